@@ -378,6 +378,34 @@ func TestWriteAfterAFailedSyncSurvivesAPowerLoss(t *testing.T) {
 	}
 }
 
+// TestWriteOnADiskWithoutInodesSurvivesAPowerLoss: a sync of the directory failed, and after the
+// restart no file can be created. Before this was fixed, the store took its manifest for durable,
+// and a power loss brought back an older one.
+func TestWriteOnADiskWithoutInodesSurvivesAPowerLoss(t *testing.T) {
+	rng, mem, failing, renamed := seeded(t), vfs.NewMem(), false, false
+	s := mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+		renamed = failing && (renamed || op.Kind == vfs.OpRename)
+		if !renamed || op.Kind != vfs.OpSyncDir {
+			return nil
+		}
+		mem.FailSync(op.Name)
+		return &vfs.Fault{Err: syscall.EIO}
+	})))
+	must(t, s.sizeReserve(reserveName, 1<<20))
+	failing = true
+	for err := error(nil); err == nil; { // until a segment is full
+		err = s.Put([]byte("k"), make([]byte, 300))
+	}
+	left := mem.KillClone()
+	_ = s.Close() // it is poisoned
+	fs, noInodes := breakable(left, vfs.Fault{Err: syscall.ENOSPC}, func(op vfs.Op) bool { return op.Kind == vfs.OpCreate })
+	noInodes.Store(true)
+	must(t, mustOpen(t, tinyOptions(fs)).Put([]byte("after"), []byte("the restart")))
+	for range 20 {
+		wantValue(t, mustOpen(t, tinyOptions(left.CrashClone(rng))), "after", "the restart")
+	}
+}
+
 // TestBatchOfATermIsRefused: a batch that names a term has no effect in a store without raft. If
 // the store accepted the batch, an acknowledged write would be lost.
 func TestBatchOfATermIsRefused(t *testing.T) {

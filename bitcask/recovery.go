@@ -24,7 +24,7 @@ func (s *Store) recover() error {
 	}
 	// A process that was killed before it synced the directory can leave a manifest that is visible
 	// but not durable. Everything that is written or removed from here on relies on that manifest.
-	if err := disk.ConfirmManifest(s.fs, s.path, m); err != nil {
+	if err := disk.ConfirmManifest(s.fs, s.path, m, logReserveName, reserveName); err != nil {
 		return err
 	}
 	// The name of the directory may not be durable either, so sync its parent. If that is not

@@ -222,15 +222,32 @@ func syncDir(fs vfs.FS, dir string) error {
 // ConfirmManifest makes sure that m, the manifest in the directory, is durable. If the last sync of
 // the directory failed, the next one may succeed without writing anything (fsyncgate). So
 // ConfirmManifest replaces the manifest with a copy of itself, which makes the next sync write the
-// directory again.
-func ConfirmManifest(fs vfs.FS, dir string, m *Manifest) error {
+// directory again. On a full disk it changes another name instead (changeName).
+func ConfirmManifest(fs vfs.FS, dir string, m *Manifest, spares ...string) error {
 	err := WriteManifest(fs, dir, m)
 	if !IsNoSpace(err) || errors.As(err, new(*SyncError)) {
 		return err
 	}
-	// The disk is full, but the attempt has created and removed a file. So the next sync writes the
-	// directory.
+	if err := changeName(fs, dir, spares); err != nil {
+		return err
+	}
 	return syncDir(fs, dir)
+}
+
+// changeName creates an empty file and removes it. If the disk has no room even for that, it
+// renames one of the spare files and gives it its name back. A crash may take that file.
+func changeName(fs vfs.FS, dir string, spares []string) error {
+	tmp := filepath.Join(dir, ManifestName+".tmp")
+	f, err := fs.Create(tmp)
+	if err == nil {
+		return errors.Join(f.Close(), fs.Remove(tmp))
+	}
+	for _, spare := range spares {
+		if spare = filepath.Join(dir, spare); fs.Rename(spare, tmp) == nil {
+			return fs.Rename(tmp, spare)
+		}
+	}
+	return err
 }
 
 // SyncParents makes the name of a new directory durable, and the names of the directories above it,
