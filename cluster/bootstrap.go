@@ -35,9 +35,14 @@ import (
 // nodes outside this set. The lost member becomes a voter of the new cluster, and is replaced like
 // any other voter that has lost its disk. If a member just does not answer, the others wait for it,
 // because it may agree to another set.
+//
+// Two sets without a common member cannot stop each other. So no node proposes a set while enough
+// nodes of its --join are missing to be the majority of another cluster. A node can know nothing of
+// nodes that neither --join nor gossip names.
 type bootstrapper struct {
 	self     string // node id
 	expect   int
+	seeds    int // the number of addresses in --join
 	identity *datadir.IdentityStore
 	members  func() []gossip.Member // the other nodes that are alive
 	ask      asker
@@ -56,7 +61,7 @@ func (b *bootstrapper) step(ctx context.Context) (done bool, err error) {
 		return true, b.finish(ctx, &id)
 	case id.Prepared != nil:
 		return b.pursue(ctx, id.Prepared)
-	case b.expect == 0 || id.Removed:
+	case b.expect == 0 || id.Removed || b.unseen() >= quorumOf(b.expect):
 		return false, nil
 	}
 	set, err := b.propose(ctx)
@@ -65,6 +70,10 @@ func (b *bootstrapper) step(ctx context.Context) (done bool, err error) {
 	}
 	return b.pursue(ctx, set)
 }
+
+// unseen returns how many nodes of --join are missing at least. It assumes that --join names this
+// node too.
+func (b *bootstrapper) unseen() int { return max(0, b.seeds-len(b.members())-1) }
 
 // finish bootstraps raft on a founder, unless this or an earlier process has already done so.
 func (b *bootstrapper) finish(ctx context.Context, id *datadir.Identity) error {
@@ -217,9 +226,9 @@ func (b *bootstrapper) succeeded(ids []string) bool {
 
 // rivaled reports whether there is another cluster, or whether other nodes could found one together
 // with the lost members. These may have agreed to that before they lost their disks, or their
-// successors may do so now.
+// successors may do so now. Nodes of --join that are missing count too.
 func (b *bootstrapper) rivaled(set *datadir.Founders, lost []string) bool {
-	others := len(lost)
+	others := len(lost) + b.unseen()
 	for _, m := range b.members() {
 		if m.ClusterID != "" && m.ClusterID != set.ClusterID {
 			return true
@@ -363,7 +372,7 @@ func (n *Node) waitingFor() string {
 		}
 		return fmt.Sprintf("all %d nodes of the new cluster to agree", len(id.Prepared.Members))
 	case n.cfg.BootstrapExpect > 0 && seen >= n.cfg.BootstrapExpect:
-		return "the other nodes in --join, which may be in a cluster"
+		return "the other nodes in --join, which may be in a cluster; start them, or leave those that have never run out of --join"
 	case n.cfg.BootstrapExpect > 0:
 		return fmt.Sprintf("%d nodes with the same --bootstrap-expect, seen %d", n.cfg.BootstrapExpect, seen)
 	}

@@ -28,6 +28,7 @@ type foundry struct {
 	t     *testing.T
 	mu    sync.Mutex
 	nodes map[string]*founder
+	seeds int // the number of addresses in --join
 	// lose decides whether a request from one node to another is lost (before), or the answer to it
 	// (after).
 	lose func(from, to, op string) (before, after bool)
@@ -75,7 +76,7 @@ func (f *foundry) start(n *founder) {
 	must(f.t, err)
 	n.identity, n.down = identity, false
 	n.boot = &bootstrapper{
-		self: n.id, expect: n.expect, identity: identity, log: clustertest.Quiet(),
+		self: n.id, expect: n.expect, seeds: f.seeds, identity: identity, log: clustertest.Quiet(),
 		members: func() []gossip.Member { return f.seen(n) },
 		ask: func(_ context.Context, id string, req controlRequest) (controlAnswer, error) {
 			return f.deliver(n, id, req)
@@ -311,6 +312,38 @@ func TestFounderThatLostItsDiskLeavesOneCluster(t *testing.T) {
 	f.start(b)
 	f.settle()
 	f.wantOneCluster("y", "z")
+}
+
+// TestNodesThatAreCutOffFoundNoSecondCluster: all five nodes are in --join, and three found a
+// cluster. One of these loses its disk, and then meets only the two that were left out. Before this
+// was fixed, they founded a second cluster, in which clients did not find their keys.
+func TestNodesThatAreCutOffFoundNoSecondCluster(t *testing.T) {
+	for _, agreed := range []bool{false, true} {
+		f := newFoundry(t, "x", "y", "z")
+		f.settle()
+		f.seeds = 5
+		cutOff := func(id string) bool { return id != "y" && id != "z" }
+		for _, n := range []*founder{f.add("a", 3), f.add("b", 3), f.wipe("x")} {
+			n.sees = cutOff
+		}
+		if agreed { // their proposal had not reached x
+			f.agree("a", "1", "a", "b", "x")
+			f.agree("b", "1", "a", "b", "x")
+		}
+		f.settle()
+		f.wantOneCluster("y", "z")
+	}
+}
+
+// TestOneMissingSeedDoesNotStopAFounding: one node alone cannot be a working cluster of three.
+func TestOneMissingSeedDoesNotStopAFounding(t *testing.T) {
+	f := newFoundry(t)
+	f.seeds = 4
+	for _, id := range []string{"a", "b", "c"} {
+		f.add(id, 3)
+	}
+	f.settle()
+	f.wantOneCluster("a", "b", "c")
 }
 
 // twoSets returns five nodes. All but x have agreed to found a cluster with x: a and b one, y and z

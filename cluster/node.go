@@ -132,7 +132,7 @@ func openNode(cfg Config) (_ *Node, err error) {
 // newBootstrapper returns a bootstrapper that creates a cluster with this node's group.
 func (n *Node) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
-		self: n.ID(), expect: n.cfg.BootstrapExpect, identity: n.identity,
+		self: n.ID(), expect: n.cfg.BootstrapExpect, seeds: len(n.cfg.Join), identity: n.identity,
 		members: n.addrs.Alive, ask: n.ask, found: n.group.bootstrap, log: n.log,
 	}
 }
@@ -234,8 +234,8 @@ func (n *Node) saveAddresses() {
 	}
 }
 
-// seedPatience is how long a new node waits for the nodes in --join before it founds a cluster
-// without them. They may be in a cluster, and still read their data.
+// seedPatience is how long a new node waits for the last few nodes in --join before it founds a
+// cluster without them. They may be in a cluster, and still read their data.
 const seedPatience = 30 * time.Second
 
 // found (as in "to found a cluster") takes the next step towards membership in a cluster. It
@@ -244,7 +244,7 @@ func (n *Node) found() bool {
 	if n.cfg.BootstrapExpect > 0 && len(n.cfg.Join) > 0 && !n.gossip.Tried() {
 		return false // first ask the seeds: one of them may be in a cluster
 	}
-	if id := n.identity.Get(); id.ClusterID == "" && id.Prepared == nil && len(n.addrs.Alive())+1 < len(n.cfg.Join) && time.Since(n.opened) < seedPatience {
+	if id := n.identity.Get(); id.ClusterID == "" && id.Prepared == nil && n.boot.unseen() > 0 && time.Since(n.opened) < seedPatience {
 		return false
 	}
 	done, err := n.boot.step(n.ctx)

@@ -50,6 +50,10 @@ var changes = []change{
 	{"votes-of-a-minority", "cluster TestNewVotersCountInAnElection", `two of five voters have elected a leader`, edits{
 		{"cluster/internal/saferaft/tally.go", `if c.missing--; c.missing == 0 {`, `if c.missing--; c.missing == needed-1 {`},
 	}},
+	// New nodes found a cluster although the nodes of --join that they cannot reach may have one.
+	{"founding-while-cut-off", "cluster TestNodesThatAreCutOffFoundNoSecondCluster", `want one of`, edits{
+		{"cluster/bootstrap.go", `return max(0, b.seeds-len(b.members())-1)`, `return 0`},
+	}},
 	// A node accepts a snapshot of a later term than its sender's (hashicorp/raft v1.8.0).
 	{"snapshot-of-a-later-term", "cluster TestDeposedLeadersSnapshotMakesNoSecondLeader", `n1 leads in term \d+, and n2 in term \d+`, edits{
 		{"cluster/replicas.go", `if req.LastLogTerm > req.Term {`, `if false {`},
