@@ -17,24 +17,35 @@ import (
 
 // tally counts the votes that other nodes give this one in the latest election.
 type tally struct {
-	mu      sync.Mutex
-	term    uint64
-	missing int           // how many more votes this node needs
-	won     chan struct{} // closed when none is missing
+	mu     sync.Mutex
+	term   uint64
+	needed int           // the highest number that any request of this term has needed
+	votes  int           // how many were given
+	won    chan struct{} // closed when there are enough
+}
+
+// ask notes that a request for a vote is sent, and how many votes this node needs now. The highest
+// number counts: a request may be late, and another leader of this term may have removed voters.
+func (c *tally) ask(term uint64, needed int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if term > c.term || c.won == nil {
+		c.term, c.needed, c.votes, c.won = term, 0, 0, make(chan struct{})
+	}
+	if term == c.term && (c.votes == 0 || c.votes < c.needed) { // an election that is won stays won
+		c.needed = max(c.needed, needed)
+	}
 }
 
 // add counts a vote. The returned channel is closed when there are enough votes in that term. It is
 // nil if there has been a later election.
-func (c *tally) add(term uint64, needed int) <-chan struct{} {
+func (c *tally) add(term uint64) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if term < c.term {
+	if term != c.term {
 		return nil
 	}
-	if term > c.term || c.won == nil {
-		c.term, c.missing, c.won = term, needed, make(chan struct{})
-	}
-	if c.missing--; c.missing == 0 {
+	if c.votes++; c.votes == c.needed {
 		close(c.won)
 	}
 	return c.won
@@ -42,11 +53,11 @@ func (c *tally) add(term uint64, needed int) <-chan struct{} {
 
 // elected is called for each vote of another node. It waits until there are enough votes in that
 // term, and returns false if that takes too long.
-func (t *Transport) elected(term uint64, needed int) bool {
+func (t *Transport) elected(term uint64) bool {
 	late := time.NewTimer(2 * patienceLimit * t.patience.usual) // raft waits no longer for votes
 	defer late.Stop()
 	select {
-	case <-t.tally.add(term, needed):
+	case <-t.tally.add(term):
 		return true
 	case <-late.C:
 	case <-t.closing:

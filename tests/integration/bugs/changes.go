@@ -48,7 +48,7 @@ var changes = []change{
 	}},
 	// A candidate needs as many votes as before two voters were added (hashicorp/raft v1.8.0).
 	{"votes-of-a-minority", "cluster TestNewVotersCountInAnElection", `two of five voters have elected a leader`, edits{
-		{"cluster/internal/saferaft/tally.go", `if c.missing--; c.missing == 0 {`, `if c.missing--; c.missing == needed-1 {`},
+		{"cluster/internal/saferaft/tally.go", `if c.votes++; c.votes == c.needed {`, `if c.votes++; c.votes == 1 {`},
 	}},
 	// New nodes found a cluster although the nodes of --join that they cannot reach may have one.
 	{"founding-while-cut-off", "cluster TestNodesThatAreCutOffFoundNoSecondCluster", `want one of`, edits{
