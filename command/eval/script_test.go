@@ -57,8 +57,11 @@ func TestScriptIsStoppedWhereverItIs(t *testing.T) {
 		"for i = 1, 65 do redis.pcall('copy', 'large', 'more', 'replace') end":                           written,
 	} {
 		limits := Limits{Time: 50 * time.Millisecond, MemoryBytes: 4 << 20}
-		if want == memory || want == written {
+		switch want {
+		case memory, written:
 			limits.Time = time.Minute
+		case time_:
+			limits.MemoryBytes = 1 << 30
 		}
 		_, mem := newTest(limits)
 		do(mem, "SET", "large", strings.Repeat("v", 1<<20))
