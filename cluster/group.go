@@ -355,18 +355,18 @@ func (g *Group) Leader() (id, dialAddr, respAddr string, ok bool) {
 	return id, dialAddr, g.addrs.Get(id).RespAddr, true
 }
 
-// Now returns the cluster's time, by which keys expire. If this node does not know that time yet,
-// the result is the local time.
+// Now returns the cluster's time of day. If this node does not know that time yet, the result is
+// the local time.
 func (g *Group) Now() time.Time {
 	r := g.clock.Read()
 	if r.Cluster == 0 {
 		return time.Unix(0, r.Wall)
 	}
-	return time.Unix(0, r.Cluster)
+	return time.Unix(0, r.Cluster).Add(g.correction())
 }
 
 // ClockOffset returns how far this machine's clock is ahead of the cluster's, 0 if that is unknown.
-func (g *Group) ClockOffset() time.Duration { return g.clock.Offset() }
+func (g *Group) ClockOffset() time.Duration { return g.clock.Offset(g.correction()) }
 
 // Store returns the engine. Only raft writes to it.
 func (g *Group) Store() *bitcask.Store { return g.store }

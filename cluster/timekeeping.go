@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clock"
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/vfs"
 	"github.com/raftcask/raftcask/internal/wait"
 )
@@ -19,15 +20,40 @@ func (g *Group) keepTime() {
 		g.reachLog()
 		if s := g.session(); s != nil {
 			if _, ok := s.leading(); ok {
-				readings, voters := s.askClocks(g.ctx, controlTimeout, math.MaxInt)
-				g.clock.Compare(readings, voters)
+				s.compareClocks()
 			}
 		}
-		g.clock.Warn()
+		g.clock.Warn(g.correction())
 		if err := g.clock.Mark(vfs.OS(), g.dir); err != nil {
 			g.log.Debug("cannot save the cluster's time: after a restart, this node asks the others for it", "error", err)
 		}
 	})
+}
+
+// compareClocks compares the voters' clocks once. If most wall clocks have contradicted the
+// cluster's clock for long, it stores a new correction.
+func (s *session) compareClocks() {
+	g := s.group
+	old := g.correction()
+	g.clock.Compare(s.askClocks(g.ctx, controlTimeout, math.MaxInt))
+	wrong := g.clock.Wrong()
+	if wrong == 0 {
+		return
+	}
+	errs := g.Propose(g.ctx, 1, 0, func(tx *Tx, _ int) {
+		_ = command.SetCorrection(tx, (old + wrong).Milliseconds()) // a failure is the operation's outcome
+	})
+	if errs == nil { // otherwise the next comparison tries again
+		g.log.Warn("TIME and EXPIREAT follow the clocks of most nodes from now on; keys keep the time that they have left",
+			"moved_by", wrong.Round(time.Millisecond))
+	}
+}
+
+// correction returns how far the time of day is ahead of the cluster's clock. It returns 0 if the
+// value is damaged; then the node stops soon (damage.go).
+func (g *Group) correction() time.Duration {
+	ms, _ := command.Correction(g.ReadTx())
+	return time.Duration(ms) * time.Millisecond
 }
 
 // reachLog moves the clock forward to the time in the log.
@@ -77,11 +103,12 @@ func (s *session) learnTime(ctx context.Context) error {
 
 // askClocks tells the time to all members. It returns the readings of the voters' clocks, and the
 // number of voters. Both include this node. askClocks stops waiting after the time-out, or when it
-// has enough readings.
+// has enough readings. It subtracts the correction from the wall clocks.
 func (s *session) askClocks(ctx context.Context, timeout time.Duration, enough int) (readings []clock.Reading, voters int) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	own := s.group.clock
+	correction, damage := command.Correction(s.group.ReadTx())
 	var mu sync.Mutex
 	var asks sync.WaitGroup
 	for _, server := range s.servers() {
@@ -98,6 +125,11 @@ func (s *session) askClocks(ctx context.Context, timeout time.Duration, enough i
 				s.group.steady.Look()
 				return a.Clocks, err
 			})
+			if damage != nil {
+				r.Wall = 0 // without the correction, a wall clock says nothing about the cluster's time
+			} else if r.Wall != 0 {
+				r.Wall -= correction * int64(time.Millisecond)
+			}
 			if ok && voter {
 				mu.Lock()
 				defer mu.Unlock()

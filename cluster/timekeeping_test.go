@@ -140,6 +140,63 @@ func TestKeyWrittenWhileAClockIsSlowLivesOn(t *testing.T) {
 	}
 }
 
+// TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows: the only node's clock is wrong by an hour,
+// and two nodes with right clocks join it. Before this was fixed, the cluster's clock followed them
+// after ten minutes. If it was slow, all keys lost an hour.
+func TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows(t *testing.T) {
+	for _, ahead := range []time.Duration{-time.Hour, time.Hour} {
+		t.Run(ahead.String(), func(t *testing.T) {
+			c, suspend := sleepyCluster(t)
+			var right func() time.Time
+			change := c.change
+			c.change = func(cfg *Config) {
+				change(cfg)
+				if right = cfg.Engine.Now; datadir.NameOf(cfg.NodeID) == "n1" {
+					own := right
+					cfg.Engine.Now = func() time.Time { return own().Add(ahead) }
+				}
+			}
+			n1 := c.mustStart("n1", "", 1)
+			c.awaitReady(n1)
+			const life = 24 * time.Hour
+			before := right()
+			must(t, putFor(n1, "k", life))
+			after := right()
+			check := func(when string) {
+				t.Helper()
+				g := c.leader().group
+				most := life - right().Sub(after) + time.Second
+				tx := g.ReadTx()
+				meta, _ := tx.Lookup([]byte("k"))
+				least := life - right().Sub(before) - time.Second
+				if left := time.Duration(meta.ExpireAt-tx.Now()) * time.Millisecond; left < least || left > most {
+					t.Fatalf("%s, the key has %v left, want %v to %v", when, left, least, most)
+				}
+			}
+			nodes := []*testNode{n1, c.mustStart("n2", "", 0, n1.GossipAddr()), c.mustStart("n3", "", 0, n1.GossipAddr())}
+			clustertest.While(t, "they do not vote yet", func() bool {
+				others, _ := c.leader().group.session().voters()
+				return len(others) < 2
+			})
+			clustertest.While(t, "TIME does not follow the right clocks", func() bool {
+				suspend(4 * time.Minute) // so short that no node goes without the time for too long
+				for _, n := range nodes {
+					n.group.steady.Look()
+				}
+				g := c.leader().group
+				g.session().compareClocks()
+				return g.Now().Sub(right()).Abs() > time.Minute
+			})
+			check("after the correction")
+			c.stopAll()
+			clock.SinceBoot = func() (string, time.Duration) { return "", 0 }
+			c.startAgain(nodes...)
+			clustertest.While(t, "the time is not known", func() bool { return c.leader().group.clock.Read().Cluster == 0 })
+			check("after a restart of all machines")
+		})
+	}
+}
+
 // TestKeyThatKEYSLeftOutStaysGone: KEYS leaves out an expired key just after the leader has
 // corrected its clock. If the leader dies before another node has heard the time, the key must not
 // come back.

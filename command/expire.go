@@ -1,9 +1,13 @@
 package command
 
 // This file has the commands that set and return the expiry of a key. The stored time is always
-// absolute.
+// absolute, by the clock of Tx.Now. That clock never jumps, so it may differ from the time of day.
+// Commands that name a Unix time convert between the two.
 
-import "math"
+import (
+	"math"
+	"strconv"
+)
 
 const (
 	inSeconds = 1000
@@ -28,7 +32,9 @@ func expire(tx Tx, args [][]byte, base, unit int64) Reply {
 	if when > math.MaxInt64/unit || when < math.MinInt64/unit || when*unit > math.MaxInt64-base {
 		return badExpire(args[0])
 	}
-	when = when*unit + base
+	if when = when*unit + base; base == 0 {
+		when = fromUnix(tx, when)
+	}
 	meta, found := tx.Lookup(args[1])
 	switch {
 	case !found || !flags.allow(meta.ExpireAt, when):
@@ -68,6 +74,8 @@ func timeLeft(unit int64, fromNow bool) func(tx Tx, args [][]byte) Reply {
 			}
 			if fromNow {
 				left -= tx.Now()
+			} else {
+				left = toUnix(tx, left)
 			}
 			if unit == inSeconds {
 				// Round to the nearest second. Redis's (left+500)/1000 could overflow here.
@@ -76,4 +84,41 @@ func timeLeft(unit int64, fromNow bool) func(tx Tx, args [][]byte) Reply {
 			return Int(left)
 		})
 	}
+}
+
+// Correction returns how many milliseconds the time of day is ahead of tx.Now. It is 0 unless most
+// wall clocks were set, or the whole cluster was paused.
+func Correction(tx Tx) (int64, error) {
+	value, _, found, err := tx.Get(ClockKey)
+	if !found {
+		return 0, err
+	}
+	return strconv.ParseInt(string(value), 10, 64)
+}
+
+// SetCorrection stores the value that Correction returns.
+func SetCorrection(tx Tx, ms int64) error {
+	return tx.Put(ClockKey, strconv.AppendInt(nil, ms, 10), 0)
+}
+
+// fromUnix converts a Unix time in milliseconds to an expiry.
+func fromUnix(tx Tx, ms int64) int64 {
+	correction, err := Correction(tx)
+	must(err)
+	return shifted(ms, -correction)
+}
+
+// toUnix converts an expiry to a Unix time in milliseconds.
+func toUnix(tx Tx, expireAt int64) int64 {
+	correction, err := Correction(tx)
+	must(err)
+	return shifted(expireAt, correction)
+}
+
+// shifted adds to a time without an overflow. The result is at least 1, because 0 means never.
+func shifted(ms, by int64) int64 {
+	if by > 0 {
+		return max(1, min(ms, math.MaxInt64-by)+by)
+	}
+	return max(ms, 1-by) + by
 }

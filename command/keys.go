@@ -209,8 +209,12 @@ func runRestore(tx Tx, args [][]byte) Reply {
 	if err != nil {
 		return Err("ERR Bad data format")
 	}
-	expireAt := ttl
-	if ttl != 0 && !absolute {
+	var expireAt int64
+	switch {
+	case ttl == 0:
+	case absolute:
+		expireAt = fromUnix(tx, ttl)
+	default:
 		expireAt = tx.Latest() + min(ttl, math.MaxInt64-tx.Latest())
 	}
 	if expireAt != 0 && expireAt <= tx.Now() {

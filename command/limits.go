@@ -123,12 +123,14 @@ var (
 	ScriptsKey = []byte("\x00raftcask:scripts")
 	// UsersKey has the users (package acl).
 	UsersKey = []byte("\x00raftcask:users")
+	// ClockKey has the correction of the cluster's clock; see Correction.
+	ClockKey = []byte("\x00raftcask:clock")
 )
 
 // Reserved has the keys that clients cannot see. Check refuses them, SCAN and similar commands omit
 // them, DBSIZE does not count them, and FLUSHALL keeps them. Like all data, they are on every node,
 // in snapshots and in backups.
-var Reserved = [][]byte{ScriptsKey, UsersKey}
+var Reserved = [][]byte{ScriptsKey, UsersKey, ClockKey}
 
 func isReserved(key []byte) bool {
 	return len(key) > 0 && key[0] == 0 && slices.ContainsFunc(Reserved, func(r []byte) bool { return bytes.Equal(r, key) })

@@ -33,11 +33,11 @@ type expiry struct {
 }
 
 // deadline returns the absolute expiry in ms for EX, PX, EXAT and PXAT, and 0 for the other kinds.
-func (e expiry) deadline(now int64, name []byte) int64 {
+func (e expiry) deadline(tx Tx, name []byte) int64 {
 	if e.kind < expiryEX {
 		return 0
 	}
-	n, unit, base := integer(e.arg), int64(inMillis), now
+	n, unit, base := integer(e.arg), int64(inMillis), tx.Latest()
 	if e.kind == expiryEX || e.kind == expiryEXAT {
 		unit = inSeconds
 	}
@@ -46,6 +46,9 @@ func (e expiry) deadline(now int64, name []byte) int64 {
 	}
 	if n <= 0 || n > (math.MaxInt64-base)/unit {
 		panic(badExpire(name))
+	}
+	if base == 0 {
+		return fromUnix(tx, n*unit)
 	}
 	return n*unit + base
 }

@@ -112,6 +112,36 @@ func TestStoreErrorsAreNeverHidden(t *testing.T) {
 	}
 }
 
+// TestUnixTimesFollowTheCorrection: the time of day is an hour ahead of the clock by which keys
+// expire, or an hour behind it.
+func TestUnixTimesFollowTheCorrection(t *testing.T) {
+	for _, correction := range []int64{3_600_000, -3_600_000} {
+		mem := commandtest.New()
+		if err := command.SetCorrection(mem, correction); err != nil {
+			t.Fatal(err)
+		}
+		mem.Exec([]command.Call{parse(t, "FLUSHALL")}) // this also sets the time
+		now := mem.Now() + correction
+		for _, line := range []string{"SET k v PXAT %d", "GETEX k PXAT %d", "PEXPIREAT k %d", `RESTORE k %d "\x00\x05hello\n\x00cr\xdfve4 \n" REPLACE ABSTTL`} {
+			for at, left := range map[int64]int64{now + 5000: 5000, now: -2, 1: -2} {
+				run(t, mem, "SET k v")
+				run(t, mem, fmt.Sprintf(line, at))
+				if got := run(t, mem, "PTTL k").Int(); got != left {
+					t.Errorf("%s, %d ms from now: PTTL is %d, want %d", line, at-now, got, left)
+				}
+				if got := run(t, mem, "PEXPIRETIME k").Int(); left > 0 && got != at {
+					t.Errorf("%s: PEXPIRETIME is %d, want %d", line, got, at)
+				}
+			}
+			run(t, mem, "SET k v")
+			run(t, mem, fmt.Sprintf(line, int64(math.MaxInt64)))
+			if got := run(t, mem, "PEXPIRETIME k").Int(); got < math.MaxInt64/2 {
+				t.Errorf("%s with the latest time: PEXPIRETIME is %d", line, got)
+			}
+		}
+	}
+}
+
 func TestScanSeesEveryKeyOnce(t *testing.T) {
 	mem := commandtest.New()
 	want := map[string]bool{}

@@ -75,7 +75,7 @@ func runSet(tx Tx, args [][]byte) Reply {
 		return put(tx, args[1], args[2], 0, OK())
 	}
 	o := parseSetOptions(args[3:])
-	expireAt := o.expiry.deadline(tx.Latest(), args[0])
+	expireAt := o.expiry.deadline(tx, args[0])
 	past := expireAt != 0 && expireAt <= tx.Now() // EXAT, PXAT: the key would expire immediately
 	if o.condition == always && !o.get && o.expiry.kind != expiryKeep && !past {
 		return put(tx, args[1], args[2], expireAt, OK())
@@ -156,7 +156,7 @@ func (m Meta) hasRevision(text []byte) bool {
 // setWithTTL returns the Run function of SETEX or PSETEX.
 func setWithTTL(kind expiryKind) func(tx Tx, args [][]byte) Reply {
 	return func(tx Tx, args [][]byte) Reply {
-		return put(tx, args[1], args[3], expiry{kind, args[2]}.deadline(tx.Latest(), args[0]), OK())
+		return put(tx, args[1], args[3], expiry{kind, args[2]}.deadline(tx, args[0]), OK())
 	}
 }
 
@@ -175,7 +175,7 @@ func runGetEX(tx Tx, args [][]byte) Reply {
 	if !found {
 		return Nil()
 	}
-	expireAt := e.deadline(tx.Latest(), args[0])
+	expireAt := e.deadline(tx, args[0])
 	switch {
 	case e.kind == expiryNone || (e.kind == expiryPersist && meta.ExpireAt == 0):
 		return Bulk(value)

@@ -113,7 +113,11 @@ func (r *run) command(args [][]byte) command.Reply {
 	case spec.Name == "ping" || spec.Name == "echo":
 		return command.Bulk(args[1])
 	case spec.Name == "time":
-		return command.Time(time.UnixMilli(r.tx.Now()))
+		correction, err := command.Correction(r.tx)
+		if err != nil {
+			return command.Err("ERR " + err.Error())
+		}
+		return command.Time(time.UnixMilli(r.tx.Now() + correction))
 	case spec.Name == "select":
 		if bad := command.CheckDBIndex(args[1]); bad != nil {
 			return *bad

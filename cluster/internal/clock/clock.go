@@ -8,6 +8,10 @@
 //     They answer with the time of their wall clocks.
 //   - If a majority of the voters' wall clocks agree, the cluster's time moves towards their
 //     median, by at most a millisecond per second.
+//   - If they are further away than a second, the cluster's time does not follow them: that would
+//     end keys early or late. After ten minutes, Wrong reports the difference. The leader stores it
+//     as a correction for the commands that name a time of day (command.ClockKey). The caller
+//     subtracts the stored correction from all readings of wall clocks.
 //
 // Other cases:
 //
@@ -17,12 +21,10 @@
 //     leader takes it from the wall clocks.
 //   - The monotonic clock of a virtual machine may stand still while the machine is suspended. So a
 //     new leader compares its time with that of the others before it serves, and takes over theirs
-//     if its own is behind. If the whole cluster was suspended, the leader sets the time by the
-//     wall clocks after a majority of them has agreed for ten minutes.
+//     if its own is behind. If the whole cluster was suspended, that time does not count for keys.
 //   - No monotonic clock is exact. So if a node was not told the time for ten minutes, it no longer
 //     relies on its own clock.
-//   - The time in the log never goes back. If the cluster's clock is ahead of the wall clocks, it
-//     runs slower until they have caught up.
+//   - The time in the log never goes back.
 package clock
 
 import (
@@ -43,7 +45,7 @@ const (
 	// mostDoubt is the highest Clock.Doubt. Keys may live that much too long.
 	mostDoubt = time.Hour
 	// patience is how long a majority of the wall clocks must disagree with the cluster's clock
-	// before they correct it.
+	// before Wrong reports it.
 	patience = 10 * time.Minute
 	// trusted is how long a node knows the time after it was told. Monotonic clocks are exact to a
 	// thousandth, so the error stays below the tolerance.
@@ -52,8 +54,8 @@ const (
 	reminder = 10 * time.Minute
 
 	// slewNear is how much the clock may gain or lose per second to stay close to the wall clocks:
-	// twice the highest rate at which NTP slews wall clocks. slewFar applies if the clock is far
-	// ahead.
+	// twice the highest rate at which NTP slews wall clocks. slewFar applies to a follower that is
+	// ahead of its leader.
 	slewNear = time.Millisecond
 	slewFar  = 100 * time.Millisecond
 )
@@ -75,6 +77,7 @@ type Clock struct {
 	// monotonic clock; 0 if none does. A jump of these wall clocks sets apart anew.
 	apart time.Duration
 	heard int64 // what the majority's wall clocks showed at the last comparison (Reading.asOf)
+	wrong int64 // see Wrong
 	// warned is when Warn last logged that the wall clock is wrong; 0 if the wall clock is right.
 	warned time.Duration
 }
@@ -146,14 +149,14 @@ func (r Reading) asOf(steady time.Duration) Reading {
 	return r
 }
 
-// Offset returns how far this machine's wall clock is ahead of the cluster's clock, 0 if that is
-// unknown.
-func (c *Clock) Offset() time.Duration {
+// Offset returns how far this machine's wall clock is ahead of the cluster's clock with its
+// correction, 0 if that is unknown.
+func (c *Clock) Offset(correction time.Duration) time.Duration {
 	r := c.Read()
 	if r.Cluster == 0 {
 		return 0
 	}
-	return time.Duration(r.Wall - r.Cluster)
+	return time.Duration(r.Wall-r.Cluster) - correction
 }
 
 // distrust is called just before this clock is compared with others. If the last comparison was
@@ -187,7 +190,7 @@ func (c *Clock) Follow(leader int64) {
 	if behind := leader - c.line.Load().at(c.steady()); behind > 0 {
 		c.forward(behind)
 	} else {
-		c.drift(behind, slewFar) // slewFar, because the leader's clock may itself be slowed down by that much
+		c.drift(behind, slewFar)
 	}
 }
 
@@ -196,7 +199,10 @@ func (c *Clock) Follow(leader int64) {
 func (c *Clock) Compare(readings []Reading, voters int) (known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.distrust()
+	if !c.outweighs(readings, voters) {
+		c.distrust()
+	}
+	c.wrong = 0
 	steady := c.steady()
 	own := c.line.Load().at(steady) - int64(steady)
 	var clocks, walls []int64
@@ -228,6 +234,18 @@ func (c *Clock) Compare(readings []Reading, voters int) (known bool) {
 	return c.known
 }
 
+// outweighs reports whether this is the only voter, and its wall clock is further from this clock
+// than the error of a monotonic clock can explain. Then somebody has set the wall clock, perhaps
+// while no process ran. This clock is the better one, however long ago it was compared.
+func (c *Clock) outweighs(readings []Reading, voters int) bool {
+	if !c.known || voters != 1 || len(readings) != 1 {
+		return false
+	}
+	steady := c.steady()
+	apart := time.Duration(readings[0].Wall-c.line.Load().at(steady)) + steady
+	return apart.Abs() > tolerance+(steady-c.told)/1000
+}
+
 // heed adjusts the clock to the wall clocks of a majority. The first argument is what these wall
 // clocks show, the second what this clock shows. Both are relative to the monotonic clock
 // (Reading.asOf).
@@ -244,14 +262,17 @@ func (c *Clock) heed(wall, own int64, steady time.Duration) {
 		c.drift(behind, slewNear)
 	case c.apart == 0, max(jump, -jump) > int64(tolerance):
 		c.apart = steady
-	case steady-c.apart < patience:
-	case behind > 0:
-		c.log.Warn("the cluster's clock was behind for too long: setting it to the time of most nodes", "behind", time.Duration(behind).Round(time.Millisecond))
-		c.apart = 0
-		c.forward(behind)
-	default:
-		c.drift(behind, slewFar)
+	case steady-c.apart >= patience:
+		c.wrong = behind
 	}
+}
+
+// Wrong returns how far the wall clocks of a majority were ahead of this clock at the last Compare,
+// if they have been for ten minutes. The result is negative if they were behind. Otherwise it is 0.
+func (c *Clock) Wrong() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Duration(c.wrong)
 }
 
 // Guess is for a leader that must begin while nobody knows the time and the wall clocks disagree.
@@ -300,8 +321,8 @@ func (c *Clock) drift(behind int64, most time.Duration) {
 }
 
 // Warn logs from time to time that this machine's clock is wrong, and once when it is right again.
-func (c *Clock) Warn() {
-	offset := c.Offset()
+func (c *Clock) Warn(correction time.Duration) {
+	offset := c.Offset(correction)
 	right := offset.Abs() <= tolerance
 	now := c.steady()
 	c.mu.Lock()

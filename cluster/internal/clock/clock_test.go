@@ -17,6 +17,8 @@ type clockSim struct {
 	leader  *simulated
 	logged  time.Time     // the time in the last entry of the log
 	allowed time.Duration // how wrong the leader's clock may be
+	// correction is what the leaders have stored (Clock.Wrong).
+	correction time.Duration
 }
 
 type simulated struct {
@@ -65,7 +67,9 @@ func (s *clockSim) lead(n *simulated) {
 func (s *clockSim) readings() (readings []Reading) {
 	for _, n := range s.nodes {
 		if !n.down && !n.cutOff {
-			readings = append(readings, n.Read().asOf(s.leader.uptime))
+			r := n.Read().asOf(s.leader.uptime)
+			r.Wall -= int64(s.correction)
+			readings = append(readings, r)
 		}
 	}
 	return readings
@@ -97,6 +101,7 @@ func (s *clockSim) pass(d time.Duration) {
 			continue
 		}
 		s.leader.Compare(s.readings(), len(s.nodes))
+		s.correction += s.leader.Wrong()
 		for _, n := range s.nodes {
 			if told := s.leader.Read().Cluster; told != 0 && !n.down && !n.cutOff && n != s.leader {
 				n.Follow(told)
@@ -109,6 +114,14 @@ func (s *clockSim) pass(d time.Duration) {
 	}
 	if !s.leader.down {
 		s.write()
+	}
+}
+
+// wantTimeOfDay checks how far the cluster's time, with its correction, is ahead of the true time.
+func (s *clockSim) wantTimeOfDay(ahead time.Duration) {
+	s.t.Helper()
+	if got := s.leader.Now().Add(s.correction).Sub(s.right); (got - ahead).Abs() > tolerance {
+		s.t.Errorf("the time of day is %v ahead, want %v", got, ahead)
 	}
 }
 
@@ -163,36 +176,48 @@ func TestShortDisagreementsDoNotAddUp(t *testing.T) {
 	}
 }
 
-// TestAloneNodeIgnoresAClockThatJumps: a single node has nobody to ask. It follows its wall clock
-// only after this clock has differed from the cluster's time for a while.
-func TestAloneNodeIgnoresAClockThatJumps(t *testing.T) {
+// TestAloneNodeEndsNoKeyEarlyOrLate: a single node has nobody to ask. Its time of day follows its
+// wall clock after a while, but the time by which keys expire never does.
+func TestAloneNodeEndsNoKeyEarlyOrLate(t *testing.T) {
 	s := newClockSim(t, 1)
+	n := s.nodes[0]
 	for _, ahead := range []time.Duration{time.Hour, 0, -time.Hour, 0} {
-		s.nodes[0].ahead = ahead
+		n.ahead = ahead
 		s.pass(patience - time.Minute)
+		s.wantTimeOfDay(0)
 	}
-	s.nodes[0].ahead = time.Hour
-	s.allowed = time.Hour + tolerance
+	for _, ahead := range []time.Duration{time.Hour, -time.Hour} {
+		n.ahead = ahead
+		s.pass(patience + time.Minute)
+		s.wantTimeOfDay(ahead)
+		s.right = s.right.Add(24 * time.Hour) // the machine is off for a day
+		s.restart(n)
+		s.lead(n)
+	}
+	s.right, n.uptime, n.ahead = s.right.Add(time.Hour), n.uptime+time.Hour, 0 // only the process is stopped, and the clock is set
+	s.lead(n)
 	s.pass(patience + time.Minute)
-	if got := s.leader.Now().Sub(s.right); got < time.Hour-tolerance {
-		t.Errorf("the machine's clock is an hour ahead for good, that of the cluster by %v", got)
-	}
+	s.wantTimeOfDay(0)
 }
 
-// TestJumpOfTheWallClocksIsNotFollowedAtOnce: all wall clocks were set back by a minute, and the
-// cluster's clock slows down for them. In that time they jump an hour ahead for a moment.
+// TestAloneNodeCountsALongStopByItsWallClock: its steady clock is a thousandth too slow.
+func TestAloneNodeCountsALongStopByItsWallClock(t *testing.T) {
+	s := newClockSim(t, 1)
+	s.right, s.leader.uptime = s.right.Add(24*time.Hour), s.leader.uptime+24*time.Hour-86*time.Second
+	s.lead(s.leader)
+}
+
+// TestJumpOfTheWallClocksIsNotFollowedAtOnce: all wall clocks were set back by a minute. Just
+// before the time of day would follow them, they jump an hour ahead.
 func TestJumpOfTheWallClocksIsNotFollowedAtOnce(t *testing.T) {
 	s := newClockSim(t, 3)
-	s.allowed = time.Minute
-	set := func(ahead time.Duration) {
+	for _, ahead := range []time.Duration{-time.Minute, time.Hour} {
 		for _, n := range s.nodes {
 			n.ahead = ahead
 		}
+		s.pass(patience - time.Minute)
 	}
-	set(-time.Minute)
-	s.pass(patience + time.Minute)
-	set(time.Hour)
-	s.pass(time.Second)
+	s.wantTimeOfDay(0)
 }
 
 // TestTwoNodesThatDisagree: nobody can tell which clock is right. So the cluster's clock follows
@@ -202,6 +227,7 @@ func TestTwoNodesThatDisagree(t *testing.T) {
 	s := newClockSim(t, 2)
 	s.nodes[1].ahead = time.Hour
 	s.pass(time.Hour)
+	s.wantTimeOfDay(0)
 	s.restart(s.nodes...)
 	s.lead(s.nodes[1])
 	s.pass(time.Hour)
@@ -234,12 +260,11 @@ func TestSuspendedMachines(t *testing.T) {
 	s.right = s.right.Add(8 * time.Hour) // all machines were suspended
 	s.allowed = 9 * time.Hour
 	s.pass(patience + time.Minute)
-	s.allowed = tolerance
-	s.pass(time.Second)
+	s.wantTimeOfDay(0)
 }
 
 // TestLogThatIsAhead: a leader of an older version had a wrong clock, so the time in the log is an
-// hour ahead. The cluster's clock goes on from there, a tenth slower, until it is right.
+// hour ahead. The cluster's clock goes on from there, at the usual pace.
 func TestLogThatIsAhead(t *testing.T) {
 	s := newClockSim(t, 3)
 	s.logged = s.right.Add(time.Hour)
@@ -247,20 +272,10 @@ func TestLogThatIsAhead(t *testing.T) {
 	s.lead(s.nodes[1])
 	before := s.leader.Now()
 	s.pass(time.Hour)
-	if passed := s.leader.Now().Sub(before); passed < 54*time.Minute {
+	if passed := s.leader.Now().Sub(before); passed < time.Hour-tolerance {
 		t.Errorf("in an hour %v have passed", passed)
 	}
-	follower, leader := s.nodes[2], s.leader
-	leader.down, before = true, follower.Now()
-	s.pass(time.Minute)
-	if passed := follower.Now().Sub(before); passed < time.Minute-tolerance {
-		t.Errorf("in a minute without a leader %v have passed", passed)
-	}
-	leader.down = false
-	s.lead(follower)
-	s.pass(10 * time.Hour)
-	s.allowed = tolerance
-	s.pass(time.Second)
+	s.wantTimeOfDay(0)
 }
 
 // TestRestartWithoutAMajorityOfRightClocks: one of three nodes is down, and the clock of another

@@ -29,7 +29,7 @@ func TestRestartedNodeKnowsTheTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	ahead = time.Hour
-	if off := start().Offset(); (off - time.Hour).Abs() > tolerance {
+	if off := start().Offset(0); (off - time.Hour).Abs() > tolerance {
 		t.Errorf("after a restart the clock is %v behind one that is an hour ahead", off)
 	}
 	defer func() { SinceBoot = machineUptime }()

@@ -211,6 +211,11 @@ var changes = []change{
 	{"lives-by-a-guess", "cluster TestKeyWrittenWhileAClockIsSlowLivesOn", `live for 4 minutes is gone`, edits{
 		{"cluster/propose/proposer.go", `b.now+doubt`, `b.now+0*doubt`},
 	}},
+	// The cluster's clock jumps when most wall clocks have contradicted it for ten minutes.
+	{"clock-follows-a-majority", "cluster TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows", `after the correction, the key has`, edits{
+		{"cluster/internal/clock/clock.go", `c.wrong = behind`, `c.wrong = min(0, behind)
+		c.forward(behind)`},
+	}},
 	// KEYS leaves out keys that have expired by the leader's clock. By the clock of the next
 	// leader, they may still live.
 	{"keys-by-the-clock", "cluster TestKeyThatKEYSLeftOutStaysGone", `the key was gone, and is back`, edits{
@@ -221,7 +226,7 @@ var changes = []change{
 		{"cluster/fulldisks.go", `return max(s.watchedStore.Fullness(), bitcask.Fullness(s.session.fullness.Load()))`, `return bitcask.HasRoom`},
 	}},
 	// The cluster follows the median of the wall clocks also when no majority agrees with it.
-	{"one-clock-decides", "cluster/internal/clock TestTwoNodesThatDisagree", `its clock is wrong by 1h`, edits{
+	{"one-clock-decides", "cluster/internal/clock TestTwoNodesThatDisagree", `the time of day is 1h`, edits{
 		{"cluster/internal/clock/clock.go", `agree > voters/2`, `agree > 0`},
 	}},
 
