@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -94,6 +95,40 @@ func TestClientThatIsClosedLeavesNoWriteBehind(t *testing.T) {
 	dial(t, srv).ask("CLIENT KILL SKIPME yes", ":1\r\n")
 	if err := <-ended; !errors.Is(err, command.ErrGone) {
 		t.Errorf("the write ended with %v", err)
+	}
+}
+
+// slowClose is a connection that takes a while to close.
+type slowClose struct{ net.Conn }
+
+func (c slowClose) Close() error {
+	time.Sleep(50 * time.Millisecond)
+	return c.Conn.Close()
+}
+
+// TestClientThatIsClosedGetsNoEarlyUnknown: a follower closes a client while its write is on the
+// way to the leader. Before this was fixed, the client could get UNKNOWN at once. It read the key
+// and wrote it again, and then the first write was applied.
+func TestClientThatIsClosedGetsNoEarlyUnknown(t *testing.T) {
+	fake, running := newFake(), make(chan bool)
+	fake.before = func(ctx context.Context, _ []command.Call) {
+		close(running)
+		<-ctx.Done()
+	}
+	srv := start(t, Config{}, fake)
+	near, far := net.Pipe()
+	defer near.Close()
+	srv.accept(slowClose{far})
+	go func() { _, _ = near.Write([]byte(encode("SET", "k", "v"))) }() // after an error, nothing runs
+	<-running
+	replies := make(chan []byte)
+	go func() {
+		all, _ := io.ReadAll(near) // it ends when the connection is closed
+		replies <- all
+	}()
+	dial(t, srv).ask("CLIENT KILL SKIPME yes", ":1\r\n")
+	if got := <-replies; len(got) > 0 {
+		t.Errorf("the client got %q", got)
 	}
 }
 

@@ -111,10 +111,12 @@ func (s *Server) closeLargest() {
 
 // cutOff closes the connection, without the closing message of TLS, which could block.
 func (c *session) cutOff() {
-	c.cut()
 	conn := c.conn
 	if t, ok := conn.(*tls.Conn); ok {
 		conn = t.NetConn()
 	}
 	_ = conn.Close() // the session logs how it ended
+	// Not earlier: after command.ErrGone, the backend answers UNKNOWN before the write is over. The
+	// client must not get that reply.
+	c.cut()
 }

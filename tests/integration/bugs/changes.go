@@ -211,6 +211,11 @@ var changes = []change{
 	{"lives-by-a-guess", "cluster TestKeyWrittenWhileAClockIsSlowLivesOn", `live for 4 minutes is gone`, edits{
 		{"cluster/propose/proposer.go", `b.now+doubt`, `b.now+0*doubt`},
 	}},
+	// A client that is being closed gets UNKNOWN while its write can still be applied.
+	{"unknown-before-the-close", "transport/resp TestClientThatIsClosedGetsNoEarlyUnknown", `the client got`, edits{
+		{"transport/resp/memory.go", `conn := c.conn`, `c.cut()
+	conn := c.conn`},
+	}},
 	// The cluster's clock jumps when most wall clocks have contradicted it for ten minutes.
 	{"clock-follows-a-majority", "cluster TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows", `after the correction, the key has`, edits{
 		{"cluster/internal/clock/clock.go", `c.wrong = behind`, `c.wrong = min(0, behind)
