@@ -192,7 +192,7 @@ func (n *Node) removeLocked(ctx context.Context, s *session, id string) (AdminRe
 		}
 		return AdminResult{}, err
 	}
-	err := n.change(ctx, func() raft.IndexFuture { return s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) })
+	err := s.change(ctx, func() raft.IndexFuture { return s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) })
 	if err != nil {
 		return AdminResult{}, changeOutcome(err)
 	}

@@ -503,7 +503,7 @@ func TestRemovalDuringTheFirstSyncIsFinal(t *testing.T) {
 		return err
 	})
 	c.isolate(n4, true)
-	must(t, leader.change(t.Context(), func() raft.IndexFuture {
+	must(t, leader.group.session().change(t.Context(), func() raft.IndexFuture {
 		return leader.group.session().raft.AddNonvoter(raft.ServerID(n4.ID()), raft.ServerAddress(n4.ID()), 0, changeTimeout)
 	}))
 	unlock()

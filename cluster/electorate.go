@@ -83,7 +83,7 @@ func (n *Node) welcome(ctx context.Context, s *session, servers []raft.Server, m
 		return fmt.Errorf("it does not want to join: %s", a.Reason)
 	}
 	n.log.Info("adding a node", "member", m.ID, "peer_addr", m.PeerAddr)
-	return n.change(ctx, func() raft.IndexFuture {
+	return s.change(ctx, func() raft.IndexFuture {
 		return s.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, changeTimeout)
 	})
 }
@@ -143,18 +143,31 @@ func (n *Node) refuse(ctx context.Context, m gossip.Member, reason string) error
 	return errors.New(reason)
 }
 
-// change starts a change of the configuration, and waits until it is committed.
-func (n *Node) change(ctx context.Context, start func() raft.IndexFuture) error {
+// change starts a change of the configuration, and waits until it is committed. If the caller of an
+// earlier change gave up, change first waits for the end of that one. Otherwise a read lease could
+// outlast two changes, and the voters that gave it could be outvoted.
+func (s *session) change(ctx context.Context, start func() raft.IndexFuture) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout)
 	defer cancel()
-	if s := n.group.session(); s != nil {
-		s.rounds.EndLease()
+	if err := s.changing.Acquire(ctx, 1); err != nil {
+		return fmt.Errorf("wait for the last change of the configuration: %w", err)
 	}
-	if err := errorOf(ctx, start()); err != nil {
+	s.rounds.EndLease()
+	future := start()
+	err := errorOf(ctx, futureFunc(func() error {
+		defer s.changing.Release(1)
+		return future.Error()
+	}))
+	if err != nil {
 		return fmt.Errorf("change the configuration: %w", err)
 	}
 	return nil
 }
+
+// futureFunc makes a function a raft.Future.
+type futureFunc func() error
+
+func (f futureFunc) Error() error { return f() }
 
 // This file decides who votes. The leader keeps the number of voters odd and at most Config.Voters.
 // All other nodes are standbys. No automatic step may leave the cluster less able to survive a
@@ -192,12 +205,12 @@ func (n *Node) arrangeVotes(ctx context.Context, s *session) error {
 	n.noteConditions(c)
 	if id := n.forgettable(c); id != "" {
 		n.log.Warn("removing a standby that was silent for too long; if it comes back, it needs --join and an empty directory", "member", id)
-		return n.change(ctx, func() raft.IndexFuture { return s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) })
+		return s.change(ctx, func() raft.IndexFuture { return s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) })
 	}
 	lose, get := n.electorate(c).revise()
 	for _, id := range lose {
 		n.log.Warn("a voter is lost: it becomes a standby", "member", id, "problem", c.unfit(id))
-		if err := n.change(ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(raft.ServerID(id), 0, changeTimeout) }); err != nil {
+		if err := s.change(ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(raft.ServerID(id), 0, changeTimeout) }); err != nil {
 			return err
 		}
 	}
@@ -213,7 +226,7 @@ func (n *Node) promote(ctx context.Context, s *session, id string) error {
 	n.log.Info("a standby gets a vote", "member", id)
 	n.promoting.Store(id)
 	defer n.promoting.Store("")
-	return n.change(ctx, func() raft.IndexFuture {
+	return s.change(ctx, func() raft.IndexFuture {
 		return s.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, changeTimeout)
 	})
 }

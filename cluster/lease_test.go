@@ -87,7 +87,7 @@ func TestTransferDoesNotWaitForPromises(t *testing.T) {
 	if held = awaitLease(t, leader); leader.group.term() != term {
 		t.Error("the leader gave up its lease for good")
 	}
-	err := leader.change(t.Context(), func() raft.IndexFuture { // while the voters still keep their promises
+	err := leader.group.session().change(t.Context(), func() raft.IndexFuture { // while the voters still keep their promises
 		if held() {
 			t.Error("the voters change, and the leader still reads by the promises of those before")
 		}
@@ -305,4 +305,33 @@ func (c noticedContext) Done() <-chan struct{} {
 	default:
 	}
 	return c.Context.Done()
+}
+
+// slowChange is a change of the configuration that raft answers when the channel is closed.
+type slowChange chan struct{}
+
+func (c slowChange) Error() error { <-c; return nil }
+func (slowChange) Index() uint64  { return 0 }
+
+// TestLeaseOutlastsNoTwoChanges: somebody gives up a change of the voters while raft still stores
+// it. The next change must wait, or it would end the lease while the old voters can still renew it.
+func TestLeaseOutlastsNoTwoChanges(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, nil)
+	n := c.mustStart("n1", "", 1)
+	c.awaitReady(n)
+	slow, started := make(slowChange), 0
+	change := func(patience time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		return n.group.session().change(ctx, func() raft.IndexFuture { started++; return slow })
+	}
+	for started == 0 {
+		_ = change(10 * time.Millisecond) // it gives up
+	}
+	if _ = change(10 * time.Millisecond); started > 1 {
+		t.Error("a change began before the last one had ended")
+	}
+	close(slow)
+	must(t, change(time.Minute))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
@@ -34,6 +35,7 @@ type session struct {
 	stuck     atomic.Pointer[error]
 	fullness  atomic.Int32 // a bitcask.Fullness: the disks of a majority are at most this full (fulldisks.go)
 	disks     disks
+	changing  *semaphore.Weighted // held until raft has answered a change of the configuration
 
 	ctx    context.Context // ends when the session is stopped
 	cancel context.CancelFunc
@@ -58,7 +60,7 @@ func (g *Group) newSession() (*session, error) {
 	if err := g.resumeBootstrap(); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	s := &session{group: g, disks: disks{asking: map[string]bool{}, last: map[string]answerOf{}}}
+	s := &session{group: g, changing: semaphore.NewWeighted(1), disks: disks{asking: map[string]bool{}, last: map[string]answerOf{}}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	log := saferaft.NewLogger(g.log, "raft")
 	machine := fsm.New(g.store, g.log)

@@ -292,7 +292,7 @@ func (p *process) exchangeVoters() {
 	if get >= 0 && n.promote(n.ctx, s, string(servers[get].ID)) != nil || lose < 0 {
 		return
 	}
-	if n.change(n.ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(servers[lose].ID, 0, changeTimeout) }) == nil {
+	if s.change(n.ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(servers[lose].ID, 0, changeTimeout) }) == nil {
 		p.sim.tally.count("voters exchanged", 1)
 	}
 }
