@@ -215,13 +215,14 @@ func (s *Store) flush(run []*pendingEntry, crc uint32, sync bool) error {
 	if err := s.reserve(end); err != nil {
 		return err
 	}
-	if n, err := a.active.File.WriteAt(a.buf, start); err != nil {
+	if _, err := a.active.File.WriteAt(a.buf, start); err != nil {
 		err = s.undoWrite(start, fmt.Errorf("write segment %d at %d: %w", a.active.ID, start, err))
-		if n == 0 || !errors.Is(err, ErrNoSpace) {
+		if !errors.Is(err, ErrNoSpace) {
 			return err
 		}
-		// The failed write may have put whole frames into the file. undoWrite has cut them off, but
-		// only a sync makes sure that a power loss cannot bring them back.
+		// The failed write may have put whole frames into the file, although os.File reports no bytes
+		// then. undoWrite has cut them off, but only a sync makes sure that a power loss cannot bring
+		// them back.
 		return cmp.Or(s.syncSegment(a.active, math.MaxInt64), err)
 	}
 	a.active.Size.Store(end)

@@ -250,8 +250,13 @@ func (f *faultyFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.transfer(OpRead, p, off, f.inner.ReadAt)
 }
 
+// WriteAt reports no bytes after an error, even if it wrote some. os.File does the same.
 func (f *faultyFile) WriteAt(p []byte, off int64) (int, error) {
-	return f.transfer(OpWrite, p, off, f.inner.WriteAt)
+	n, err := f.transfer(OpWrite, p, off, f.inner.WriteAt)
+	if err != nil {
+		return 0, err
+	}
+	return n, nil
 }
 
 // transfer performs a read or a write. If there is a fault, it may transfer all bytes, some or

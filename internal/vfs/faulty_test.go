@@ -101,14 +101,13 @@ func TestFaultBeforeEffectChangesNothingAndAfterEffectChangesAll(t *testing.T) {
 // returned.
 func TestPartialWriteLeavesThePrefix(t *testing.T) {
 	for _, c := range []struct {
-		fault   Fault
-		written int
-		err     error
-		left    string
+		fault Fault
+		err   error
+		left  string
 	}{
-		{Fault{Err: errDisk}, 0, errDisk, "f="},
-		{Fault{Err: errDisk, PartialBytes: 3}, 3, errDisk, "f=hel"},
-		{Fault{AfterPersisting: true}, 5, io.ErrShortWrite, "f=hello"}, // without Err, it must not look like success
+		{Fault{Err: errDisk}, errDisk, "f="},
+		{Fault{Err: errDisk, PartialBytes: 3}, errDisk, "f=hel"},
+		{Fault{AfterPersisting: true}, io.ErrShortWrite, "f=hello"}, // without Err, it must not look like success
 	} {
 		m, seen := NewMem(), ""
 		c.fault.Then = func() { seen = tree(m) }
@@ -119,7 +118,7 @@ func TestPartialWriteLeavesThePrefix(t *testing.T) {
 			return nil
 		}).Create("f")
 		must(t, err)
-		if n, err := f.WriteAt([]byte("hello"), 0); n != c.written || !errors.Is(err, c.err) || seen != c.left || tree(m) != c.left {
+		if n, err := f.WriteAt([]byte("hello"), 0); n != 0 || !errors.Is(err, c.err) || seen != c.left || tree(m) != c.left {
 			t.Errorf("%+v: wrote %d, %v; it left %q, Then saw %q", c.fault, n, err, tree(m), seen)
 		}
 	}
