@@ -382,27 +382,37 @@ func TestWriteAfterAFailedSyncSurvivesAPowerLoss(t *testing.T) {
 // restart no file can be created. Before this was fixed, the store took its manifest for durable,
 // and a power loss brought back an older one.
 func TestWriteOnADiskWithoutInodesSurvivesAPowerLoss(t *testing.T) {
-	rng, mem, failing, renamed := seeded(t), vfs.NewMem(), false, false
-	s := mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-		renamed = failing && (renamed || op.Kind == vfs.OpRename)
-		if !renamed || op.Kind != vfs.OpSyncDir {
-			return nil
+	rng := seeded(t)
+	for _, hasReserve := range []bool{false, true} {
+		mem, failing, renamed := vfs.NewMem(), false, false
+		s := mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+			renamed = failing && (renamed || op.Kind == vfs.OpRename)
+			if !renamed || op.Kind != vfs.OpSyncDir {
+				return nil
+			}
+			mem.FailSync(op.Name)
+			return &vfs.Fault{Err: syscall.EIO}
+		})))
+		if hasReserve {
+			must(t, s.sizeReserve(reserveName, 1<<20))
 		}
-		mem.FailSync(op.Name)
-		return &vfs.Fault{Err: syscall.EIO}
-	})))
-	must(t, s.sizeReserve(reserveName, 1<<20))
-	failing = true
-	for err := error(nil); err == nil; { // until a segment is full
-		err = s.Put([]byte("k"), make([]byte, 300))
-	}
-	left := mem.KillClone()
-	_ = s.Close() // it is poisoned
-	fs, noInodes := breakable(left, vfs.Fault{Err: syscall.ENOSPC}, func(op vfs.Op) bool { return op.Kind == vfs.OpCreate })
-	noInodes.Store(true)
-	must(t, mustOpen(t, tinyOptions(fs)).Put([]byte("after"), []byte("the restart")))
-	for range 20 {
-		wantValue(t, mustOpen(t, tinyOptions(left.CrashClone(rng))), "after", "the restart")
+		failing = true
+		for err := error(nil); err == nil; { // until a segment is full
+			err = s.Put([]byte("k"), make([]byte, 300))
+		}
+		left := mem.KillClone()
+		_ = s.Close() // it is poisoned
+		fs, noInodes := breakable(left, vfs.Fault{Err: syscall.ENOSPC}, func(op vfs.Op) bool { return op.Kind == vfs.OpCreate })
+		noInodes.Store(true)
+		s = mustOpen(t, tinyOptions(fs))
+		put := func() error { return s.Put([]byte("after"), []byte("the restart")) }
+		if !hasReserve && errors.Is(put(), ErrNoSpace) {
+			noInodes.Store(false)
+		}
+		must(t, put())
+		for range 20 {
+			wantValue(t, mustOpen(t, tinyOptions(left.CrashClone(rng))), "after", "the restart")
+		}
 	}
 }
 

@@ -67,6 +67,8 @@ type appender struct {
 	// The size of the active segment when syncSoon last asked for a sync, and when watchSpace last
 	// checked the occupancy.
 	asked, watched int64
+
+	unconfirmed bool // the disk was too full for confirmManifest during Open
 }
 
 // logIndex finds log entries on disk. Only a replicated store records their places, because nobody
@@ -142,6 +144,11 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 		return err
 	}
 	a := &s.appender
+	if a.unconfirmed {
+		if err := s.confirmManifest(); err != nil {
+			return err
+		}
+	}
 	if a.active.inherited.Load() > 0 { // the disk was too full for rewrite during Open
 		if err := s.syncActiveLocked(); err != nil {
 			return err

@@ -24,16 +24,28 @@ func (s *Store) recover() error {
 	}
 	// A process that was killed before it synced the directory can leave a manifest that is visible
 	// but not durable. Everything that is written or removed from here on relies on that manifest.
-	if err := disk.ConfirmManifest(s.fs, s.path, m, logReserveName, reserveName); err != nil {
-		return err
+	s.files.manifest = *m
+	if err := s.confirmManifest(); err != nil && (s.opts.Replicated || !errors.Is(err, ErrNoSpace)) {
+		return err // otherwise the next write tries again, as in syncRecovered
 	}
 	// The name of the directory may not be durable either, so sync its parent. If that is not
 	// permitted, go on, because the directory has usually existed for a long time.
 	if err := disk.SyncParents(s.fs, s.path); err != nil && !errors.Is(err, iofs.ErrPermission) {
 		return err
 	}
-	s.files.manifest = *m
 	return s.load()
+}
+
+// confirmManifest makes sure that the manifest is durable. Nothing may be appended before it has
+// succeeded.
+func (s *Store) confirmManifest() error {
+	s.files.mu.Lock()
+	defer s.files.mu.Unlock()
+	err := disk.ConfirmManifest(s.fs, s.path, &s.files.manifest, logReserveName, reserveName)
+	if s.appender.unconfirmed = err != nil; err != nil {
+		return s.failWrite(err)
+	}
+	return nil
 }
 
 // create makes an empty store. If there are segments with content but no manifest, they are
