@@ -3,6 +3,7 @@ package bitcask
 import (
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/vfs"
@@ -130,6 +131,39 @@ func TestMergeThatFindsNoRoomUsesTheReserve(t *testing.T) {
 	}
 	if s.Stats().Merges == 0 {
 		t.Error("nothing was merged")
+	}
+	must(t, s.Close())
+}
+
+// TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom: before this was fixed, the deletes of expired
+// keys used up the log's reserve before any segment was worth a merge. Then there were neither
+// deletes nor merges, and the disk stayed full for ever.
+func TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom(t *testing.T) {
+	const keys = 10_000
+	mem := vfs.NewMem()
+	o := replicatedOptions(mem)
+	o.SegmentBytes, o.MaxValueBytes = mib, 4096
+	s := mustOpen(t, o)
+	index := uint64(0)
+	put := func(key int, value string) {
+		index++
+		commit(t, s, dataEntry(index, 1, 1, strconv.Itoa(key), value))
+	}
+	for key := range keys {
+		put(key, strings.Repeat("v", 4000))
+	}
+	for key := 0; key < keys; key += 20 {
+		put(key, "") // now a twentieth of each segment is dead
+	}
+	s.ForgetBefore(index + 1)
+	must(t, s.maintainOnce())
+	mem.SetLimit(mem.Used())
+	for s.Fullness() != Full {
+		put(int(index), strings.Repeat("v", 4000)) // uses up the reserve, and adds no dead bytes
+	}
+	err := s.maintainOnce() // there may be no room for hints
+	if s.Fullness() == Full {
+		t.Errorf("deletes are still refused after %d merges; error %v", s.Stats().Merges, err)
 	}
 	must(t, s.Close())
 }

@@ -65,13 +65,24 @@ func (s *Store) maintainOnce() error {
 // less, the merge would free too little for the room that it needs.
 const worthOnFullDisk = 10
 
+// worthNow is worthOnFullDisk, or 0 if a replica has no room left for deletes. Then no segment can
+// get more dead bytes, so the disk would stay full for ever.
+func (s *Store) worthNow() int64 {
+	s.spare.mu.Lock()
+	defer s.spare.mu.Unlock()
+	if s.opts.Replicated && s.spare.log <= electionBytes {
+		return 0
+	}
+	return worthOnFullDisk
+}
+
 // maintainNext makes one hint or does one merge, and reports whether there was anything to do.
 // Hints come first, because the next Open needs them. But merges come first while they cannot keep
 // up: the segments that they remove need no hints.
 func (s *Store) maintainNext() (more bool, err error) {
 	full := s.full.Load()
 	if full {
-		if more, err := s.makeRoom(s.ctx, worthOnFullDisk); more || err != nil {
+		if more, err := s.makeRoom(s.ctx, s.worthNow()); more || err != nil {
 			return more, err
 		}
 	}
