@@ -298,18 +298,23 @@ func TestIdleClientsDoNotTakeTheFilesOfTheStore(t *testing.T) {
 	defer func() { _ = writer.Close() }()
 	write := func(i int) error { return writer.Set(t.Context(), fmt.Sprint("k", i), make([]byte, 1<<20)) }
 	eventually(t, "the node takes writes", func() bool { return write(0) == nil })
-	for range 200 {
-		conn, err := net.Dial("tcp", loopback(port))
-		if err != nil {
-			t.Fatal(err)
+	for _, idle := range []int{port, port + httpPortOffset} {
+		for range 200 {
+			conn, err := net.Dial("tcp", loopback(idle))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = conn.Close() })
 		}
-		t.Cleanup(func() { _ = conn.Close() })
 	}
 	for i := range 70 { // each value needs a new segment, so the node must close idle clients
 		eventually(t, "a write is taken", func() bool { return write(i) == nil })
 	}
 	if !strings.Contains(p.stderr.text(), "raise its limit") {
 		t.Error("nothing in the log says that the limit is low")
+	}
+	if strings.Contains(p.stderr.text(), "too many open files") {
+		t.Errorf("the process ran out of descriptors:\n%s", p.stderr.text())
 	}
 }
 

@@ -22,6 +22,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/raftcask/raftcask/internal/fdlimit"
 )
 
 const (
@@ -31,6 +33,10 @@ const (
 	idleTimeout       = 120 * time.Second // longer than the scrape interval of most setups
 	maxHeaderBytes    = 64 << 10
 	maxConns          = 1024 // at this limit, a new connection replaces an old one
+
+	// descriptorShare lowers maxConns to a sixteenth of the process's file descriptors. The others
+	// are for the store, the other nodes and Redis clients.
+	descriptorShare = 16
 
 	// closeGrace is how long Close waits for running requests.
 	closeGrace = 5 * time.Second
@@ -67,7 +73,7 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for HTTP: %w", err)
 	}
-	limited := limit(listener, maxConns)
+	limited := limit(listener, min(maxConns, fdlimit.Max()/descriptorShare))
 	var accepted net.Listener = limited
 	if cfg.TLS != nil {
 		accepted = tls.NewListener(accepted, cfg.TLS)
