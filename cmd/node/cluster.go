@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -21,6 +22,9 @@ func newCluster() *cobra.Command {
 // askJSON sends a subcommand of RAFTCASK and reads its answer into v.
 func askJSON(ctx context.Context, sdk *client.Client, v any, args ...any) error {
 	answer, err := sdk.Do(ctx, append([]any{"RAFTCASK"}, args...)...)
+	if gaveUp := new(client.NotAppliedError); errors.As(err, &gaveUp) && ctx.Err() == nil {
+		return fmt.Errorf(`%w; start the nodes that are down, or see "raftcask recover --help" if most are lost for good`, err)
+	}
 	if err != nil {
 		return err
 	}

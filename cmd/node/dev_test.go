@@ -147,6 +147,9 @@ func TestDevReportsAKilledNodeAndGoesOn(t *testing.T) {
 		if code != cli.ExitFailed || !strings.Contains(stderr, "not applied: no leader is known") || strings.Contains(stderr, "may or may not") {
 			t.Errorf("%s without a majority: exit code %d, %s", args, code, stderr)
 		}
+		if strings.HasPrefix(args, "cluster") && !strings.Contains(stderr, "raftcask recover") {
+			t.Errorf("%s without a majority does not point to recover: %s", args, stderr)
+		}
 	}
 	if code := dev.stop(t); code != cli.ExitDone {
 		t.Errorf("exit code %d", code)

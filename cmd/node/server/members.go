@@ -24,7 +24,7 @@ func adminReply(result cluster.AdminResult, err error) command.Reply {
 	case errors.Is(err, cluster.ErrUnknown):
 		return command.Err("UNKNOWN the change may or may not have been made: " + executor.Reason(err))
 	case errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrNotLeader):
-		return command.Err(`CLUSTERDOWN not applied: no leader is known; start the nodes that are down, or see "raftcask recover --help" if most are lost for good`)
+		return command.NoLeader()
 	case err != nil:
 		return command.Err("ERR refused: " + executor.Reason(err))
 	}
