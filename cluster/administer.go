@@ -302,19 +302,33 @@ func (n *Node) replace(ctx context.Context, s *session, req *AdminRequest) (Admi
 		result.Done = true
 	case oldServer.Suffrage == raft.Voter && !votes:
 		result, err = n.swap(ctx, s, c, string(oldServer.ID), m.ID)
-	case oldServer.Suffrage == raft.Voter && odd:
-		// The operator has probably named an old voter by mistake. If the new node had got its vote
-		// for this replacement, the number of voters would be even.
-		return AdminResult{}, fmt.Errorf("%w: %s has a vote already, so it cannot replace %s: start a new node with --join and name that one; "+
-			"or, if the cluster may survive fewer failures than now, use \"raftcask cluster remove %s\"", ErrNotApplied, next, old, old)
 	default:
-		result, err = n.remove(ctx, s, string(oldServer.ID))
+		result, err = n.removeReplaced(ctx, s, string(oldServer.ID), req)
 	}
 	if err != nil || !result.Done {
 		return result, err
 	}
 	result.Message = strings.TrimSuffix(fmt.Sprintf("%s has replaced %s; %s", next, old, result.Message), "; ")
 	return result, nil
+}
+
+// removeReplaced removes the old node of a replacement whose new node needs no promotion. It counts
+// the voters under the lock, because another change may have removed one meanwhile.
+func (n *Node) removeReplaced(ctx context.Context, s *session, old string, req *AdminRequest) (AdminResult, error) {
+	n.changing.Lock()
+	defer n.changing.Unlock()
+	voters := (&census{servers: s.servers()}).voters("")
+	if slices.Contains(voters, old) && len(voters)%2 == 1 {
+		// The operator has probably named an old voter by mistake. If the new node had got its vote
+		// for this replacement, the number of voters would be even.
+		return AdminResult{}, fmt.Errorf("%w: %s has a vote already, so it cannot replace %s: start a new node with --join and name that one; "+
+			"or, if the cluster may survive fewer failures than now, use \"raftcask cluster remove %s\"", ErrNotApplied, req.New, req.Node, req.Node)
+	}
+	result, err := n.removeLocked(ctx, s, old)
+	if err == nil {
+		_ = n.arrangeVotes(ctx, s) // if this fails, reconcile tries again
+	}
+	return result, err
 }
 
 // isNew reports whether a node runs and was never a member. Gossip may still list the node that was

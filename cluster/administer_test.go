@@ -516,3 +516,24 @@ func TestRemovalDuringTheFirstSyncIsFinal(t *testing.T) {
 		return !n4.Removed()
 	})
 }
+
+// TestTwoReplacementsAtOnceRemoveOneVoter: before this was fixed, both requests counted four voters
+// before either of them removed one, and two voters were left.
+func TestTwoReplacementsAtOnceRemoveOneVoter(t *testing.T) {
+	t.Parallel()
+	c, leader, a, b := threeNodes(t, nil)
+	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
+	c.awaitReady(n4)
+	leader.changing.Lock()
+	err := leader.promote(t.Context(), leader.group.session(), n4.ID()) // the first half of a replacement
+	var requests sync.WaitGroup
+	for _, old := range []*testNode{a, b} {
+		requests.Go(func() { _, _ = leader.Administer(t.Context(), AdminRequest{Op: AdminReplace, Node: old.id, New: "n4"}) })
+	}
+	time.Sleep(500 * time.Millisecond) // until both wait for the lock
+	leader.changing.Unlock()
+	requests.Wait()
+	if members := leader.memberIDs(); err != nil || len(members) != 3 {
+		t.Errorf("the members are %v; error %v", members, err)
+	}
+}
