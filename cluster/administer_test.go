@@ -537,3 +537,33 @@ func TestTwoReplacementsAtOnceRemoveOneVoter(t *testing.T) {
 		t.Errorf("the members are %v; error %v", members, err)
 	}
 }
+
+// TestTwoTransfersAtOnceTakeTurns: before this was fixed, both successors began an election in the
+// same term. That could cost both the election, and both requests were reported as done.
+func TestTwoTransfersAtOnceTakeTurns(t *testing.T) {
+	t.Parallel()
+	c, _, _, _ := threeNodes(t, nil)
+	elections := func() (won uint64) {
+		for _, n := range c.running() {
+			won += n.group.Counters().Elected.Load()
+		}
+		return won
+	}
+	for range 5 {
+		c.spread("k")
+		leader, before := c.leader(), elections()
+		var requests sync.WaitGroup
+		for _, next := range c.others(leader) {
+			requests.Go(func() {
+				_, _ = leader.Administer(t.Context(), AdminRequest{Op: AdminTransfer, Node: next.id}) // the elections are counted below
+			})
+		}
+		requests.Wait()
+		clustertest.Until(t, 10*time.Second, func() error {
+			if now := elections(); now < before+2 {
+				return fmt.Errorf("%d of the 2 successors were elected", now-before)
+			}
+			return nil
+		})
+	}
+}

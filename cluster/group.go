@@ -194,7 +194,7 @@ func (g *Group) HandOver(ctx context.Context) {
 	if others, _ := s.voters(); len(others) == 0 {
 		return
 	}
-	if err := g.Transfer(ctx, ""); err != nil {
+	if err := g.Transfer(ctx, ""); err != nil && !errors.Is(err, ErrNotLeader) { // another transfer may have come first
 		g.log.Warn("leadership was not handed over; the others will elect a leader", "error", err)
 	}
 }

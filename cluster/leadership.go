@@ -90,7 +90,13 @@ func (s *session) barrier(ctx context.Context) error { return errorOf(ctx, s.raf
 // It does not use raft's own transfer. During such a transfer raft refuses all entries, perhaps for
 // ever if the other node does not answer (hashicorp/raft#696). Instead, this node waits until the
 // other one has the whole log, and then asks it to begin an election.
+//
+// Transfers take turns. Otherwise two nodes would begin an election in the same term.
 func (s *session) transfer(ctx context.Context, id string) error {
+	if err := s.transferring.Acquire(ctx, 1); err != nil {
+		return fmt.Errorf("wait for another transfer: %w", err)
+	}
+	defer s.transferring.Release(1)
 	term, ok := s.leading()
 	if !ok {
 		return ErrNotLeader

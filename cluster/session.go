@@ -35,7 +35,9 @@ type session struct {
 	stuck     atomic.Pointer[error]
 	fullness  atomic.Int32 // a bitcask.Fullness: the disks of a majority are at most this full (fulldisks.go)
 	disks     disks
-	changing  *semaphore.Weighted // held until raft has answered a change of the configuration
+
+	changing     *semaphore.Weighted // held until raft has answered a change of the configuration
+	transferring *semaphore.Weighted // held during a transfer of the leadership
 
 	ctx    context.Context // ends when the session is stopped
 	cancel context.CancelFunc
@@ -60,7 +62,10 @@ func (g *Group) newSession() (*session, error) {
 	if err := g.resumeBootstrap(); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	s := &session{group: g, changing: semaphore.NewWeighted(1), disks: disks{asking: map[string]bool{}, last: map[string]answerOf{}}}
+	s := &session{
+		group: g, disks: disks{asking: map[string]bool{}, last: map[string]answerOf{}},
+		changing: semaphore.NewWeighted(1), transferring: semaphore.NewWeighted(1),
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	log := saferaft.NewLogger(g.log, "raft")
 	machine := fsm.New(g.store, g.log)
