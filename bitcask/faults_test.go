@@ -416,6 +416,35 @@ func TestWriteOnADiskWithoutInodesSurvivesAPowerLoss(t *testing.T) {
 	}
 }
 
+// TestStoreOpenedWithoutInodesSurvivesAPowerLoss: a merge is killed before its manifest is durable,
+// and the next Open cannot confirm that manifest. It must keep the segments that were merged.
+func TestStoreOpenedWithoutInodesSurvivesAPowerLoss(t *testing.T) {
+	rng, mem := seeded(t), vfs.NewMem()
+	var merging, renamed bool
+	var killed []*vfs.Mem
+	s := mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+		if renamed = merging && (renamed || op.Kind == vfs.OpRename); renamed && op.Kind == vfs.OpSyncDir {
+			killed, renamed = append(killed, mem.KillClone()), false
+		}
+		return nil
+	})))
+	for range 40 {
+		must(t, s.Put([]byte("k"), make([]byte, 300)))
+	}
+	merging = true
+	must(t, s.Merge(t.Context()))
+	merging = false
+	for _, left := range killed {
+		_ = left.Remove(filepath.Join("db", reserveName)) // it may be missing already
+		fs, noInodes := breakable(left, vfs.Fault{Err: syscall.ENOSPC}, func(op vfs.Op) bool { return op.Kind == vfs.OpCreate })
+		noInodes.Store(true)
+		mustOpen(t, tinyOptions(fs))
+		for range 20 {
+			wantValue(t, mustOpen(t, tinyOptions(left.CrashClone(rng))), "k", string(make([]byte, 300)))
+		}
+	}
+}
+
 // TestBatchOfATermIsRefused: a batch that names a term has no effect in a store without raft. If
 // the store accepted the batch, an acknowledged write would be lost.
 func TestBatchOfATermIsRefused(t *testing.T) {

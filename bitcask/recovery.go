@@ -103,8 +103,10 @@ func (s *Store) load() error {
 	if err := s.pinCheckpoints(m.Checkpoints); err != nil {
 		return err
 	}
-	if err := disk.RemoveUnnamed(s.fs, s.path, m, ""); err != nil {
-		return err
+	if !s.appender.unconfirmed { // otherwise a power loss could bring back a manifest that names these files
+		if err := disk.RemoveUnnamed(s.fs, s.path, m, ""); err != nil {
+			return err
+		}
 	}
 	s.log.forgotten.Store(m.Forgotten)
 	if err := s.loadStore(); err != nil {
