@@ -230,6 +230,24 @@ func TestKeyThatKEYSLeftOutStaysGone(t *testing.T) {
 	}
 }
 
+// TestKeyThatExpiresDuringAPipelineStaysGone: the reads of a pipeline share a ReadTx. Before this
+// was fixed, KEYS left out a key that had just expired, and the GET after it returned the key. PTTL
+// could be longer than a key's whole life.
+func TestKeyThatExpiresDuringAPipelineStaysGone(t *testing.T) {
+	t.Parallel()
+	_, n := oneNode(t, nil)
+	must(t, putFor(n, "lock", time.Minute))
+	get, ttl := n.group.ReadTx(), n.group.ReadTx()
+	n.group.clock.Follow(time.Now().Add(time.Hour).UnixNano()) // the first commands take long
+	must(t, putFor(n, "session", time.Minute))
+	if _, _, found, _ := get.Get([]byte("lock")); found {
+		t.Error("the key has expired, and GET returns it")
+	}
+	if meta, _ := ttl.Lookup([]byte("session")); meta.ExpireAt-ttl.Now() > time.Minute.Milliseconds() {
+		t.Errorf("a key that lives for a minute has %d ms left", meta.ExpireAt-ttl.Now())
+	}
+}
+
 // TestPromiseAfterASleepHolds: a voter that has promised the leader a lease must not help to elect
 // another leader before the promise is over. Otherwise the old leader could still read by its lease
 // while the new one writes.

@@ -1,8 +1,8 @@
 package command
 
 // This file has the commands that set and return the expiry of a key. The stored time is always
-// absolute, by the clock of Tx.Now. That clock never jumps, so it may differ from the time of day.
-// Commands that name a Unix time convert between the two.
+// absolute, by the clock of Tx.Now. That clock does not follow wall clocks that are set, so it may
+// differ from the time of day. Commands that name a Unix time convert between the two.
 
 import (
 	"math"

@@ -5,15 +5,15 @@ import "errors"
 // Meta is what is known about a key without reading its value.
 type Meta struct {
 	Version  uint64 // Raft index of the last write
-	ExpireAt int64  // absolute, Unix milliseconds; 0 is never
+	ExpireAt int64  // absolute, by the clock of Tx.Now; 0 is never
 	ValueLen int
 }
 
 // Tx is the view of the data that a command gets while it is evaluated. Tx does not show a key
 // whose expiry is at or before Now.
 type Tx interface {
-	// Now returns the time of evaluation in Unix milliseconds. It stays the same while one command
-	// runs.
+	// Now returns the time of evaluation: Unix milliseconds minus Correction. It stays the same
+	// while a write runs. In a read, it may advance when a key is looked up.
 	Now() int64
 	// Latest returns Now plus the possible error of the clock. Commands count expiry times from
 	// Latest, so that no key expires early when the clock is corrected.

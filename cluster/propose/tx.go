@@ -45,12 +45,11 @@ type Tx struct {
 	scanned  map[string]struct{} // keys that Scan leaves out when it walks through the engine (see scanPending); nil before the first walk
 }
 
-// Now is the time of evaluation in Unix milliseconds, by the cluster's clock (package clock). It
-// never goes back from one entry to the next.
+// Now is the time of evaluation, in milliseconds of the cluster's clock (package clock). It never
+// goes back from one entry to the next.
 func (tx *Tx) Now() int64 { return tx.now }
 
-// Latest returns Now plus the possible error of the clock, in Unix milliseconds; see
-// clock.Clock.Doubt.
+// Latest returns Now plus the possible error of the clock; see clock.Clock.Doubt.
 func (tx *Tx) Latest() int64 { return tx.latest }
 
 // Lookup returns what is known of a live key without reading its value.
@@ -109,7 +108,7 @@ func (tx *Tx) expire(key []byte, expireAt int64) bool {
 	return true
 }
 
-// Put sets key to value. expireAt is in Unix milliseconds; 0 means never. The transaction keeps
+// Put sets key to value. expireAt is by the clock of Now; 0 means never. The transaction keeps
 // references to key and value until they are applied. The caller must not modify or reuse them,
 // whatever the outcome.
 func (tx *Tx) Put(key, value []byte, expireAt int64) error {
@@ -288,10 +287,10 @@ type ReadTx struct {
 	expired bool
 }
 
-// NewReadTx returns a ReadTx that judges expiry by the present time.
+// NewReadTx returns a ReadTx. Its time advances whenever it reads a key that expires.
 func NewReadTx(store Engine) *ReadTx { return &ReadTx{store: store, now: store.Now()} }
 
-// Now returns the time by which expiry is judged, in Unix milliseconds.
+// Now returns the time by which expiry is judged, in milliseconds of the cluster's clock.
 func (tx *ReadTx) Now() int64 { return tx.now }
 
 // Latest returns Now, because a read sets no expiry.
@@ -305,7 +304,7 @@ func (tx *ReadTx) SawExpired() bool { return tx.expired }
 // Lookup returns what is known of a live key without reading its value.
 func (tx *ReadTx) Lookup(key []byte) (command.Meta, bool) {
 	it, ok := tx.store.Lookup(key)
-	if !ok || tx.judge(it) {
+	if !ok || tx.judgeNow(it) {
 		return command.Meta{}, false
 	}
 	return meta(it), true
@@ -325,7 +324,7 @@ func (tx *ReadTx) GetUpTo(key []byte, maxBytes int) (value []byte, m command.Met
 		return nil, command.Meta{}, false, nil
 	case err != nil && !tooLarge:
 		return nil, command.Meta{}, false, fmt.Errorf("read the value: %w", err)
-	case tx.judge(it):
+	case tx.judgeNow(it):
 		return nil, command.Meta{}, false, nil
 	case tooLarge:
 		return nil, command.Meta{}, false, command.ErrTooMuch
@@ -377,6 +376,15 @@ func (tx *ReadTx) Count(keys [][]byte) (int, error) {
 		}
 	}
 	return n, nil
+}
+
+// judgeNow is judge for an item that was just read. The item may be newer than tx.now, and an
+// earlier command of the pipeline may have seen a later time.
+func (tx *ReadTx) judgeNow(it bitcask.Item) (gone bool) {
+	if it.ExpireAt != 0 {
+		tx.now = max(tx.now, tx.store.Now())
+	}
+	return tx.judge(it)
 }
 
 func (tx *ReadTx) judge(it bitcask.Item) (gone bool) {

@@ -216,6 +216,10 @@ var changes = []change{
 		{"transport/resp/memory.go", `conn := c.conn`, `c.cut()
 	conn := c.conn`},
 	}},
+	// All reads of a pipeline judge expiry by the time at which the first one began.
+	{"one-time-for-a-pipeline", "cluster TestKeyThatExpiresDuringAPipelineStaysGone", `and GET returns it`, edits{
+		{"cluster/propose/tx.go", `tx.now = max(tx.now, tx.store.Now())`, ``},
+	}},
 	// The cluster's clock jumps when most wall clocks have contradicted it for ten minutes.
 	{"clock-follows-a-majority", "cluster TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows", `after the correction, the key has`, edits{
 		{"cluster/internal/clock/clock.go", `c.wrong = behind`, `c.wrong = min(0, behind)

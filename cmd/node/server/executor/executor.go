@@ -39,7 +39,7 @@ type Group interface {
 	ReadTx() ReadTx
 }
 
-// ReadTx reads the store. It judges expiry by the time when it was created.
+// ReadTx reads the store.
 type ReadTx interface {
 	command.Tx
 	// GetUpTo is like Get, but returns command.ErrTooMuch if the value is longer than maxBytes.
