@@ -15,7 +15,8 @@ const (
 // snapshotByBytes takes a snapshot whenever the log has grown by a number of bytes. raft's own
 // trigger counts entries, but an entry may hold one operation or 512 KiB of them. On a full disk,
 // snapshotByBytes takes a snapshot immediately and keeps less of the log, because merges cannot
-// free what the log still needs.
+// free what the log still needs. It also replaces a snapshot that keeps many merged segments on
+// disk, because the log of a quiet node may not grow for a long time.
 func (g *Group) snapshotByBytes() {
 	var left int64 // bytes of log that the last snapshot left behind
 	var notBefore time.Time
@@ -27,6 +28,7 @@ func (g *Group) snapshotByBytes() {
 		// lost is true if the files of a snapshot were given up on a full disk, and the disk has
 		// room again. No follower could get that snapshot, so another one is due.
 		lost := !stats.DiskFull && slices.ContainsFunc(g.store.Checkpoints(), func(c bitcask.CheckpointInfo) bool { return c.Emptied })
+		pinning := !stats.DiskFull && stats.PinnedBytes > max(limits.SnapshotBytes/16, stats.LiveBytes/4)
 		s := g.session()
 		trailing := limits.TrailingBytes
 		switch {
@@ -37,10 +39,10 @@ func (g *Group) snapshotByBytes() {
 			return
 		case stats.DiskFull:
 			trailing = min(trailing, stats.LogBytes/4) // not 0: followers that lack entries may have no room for a snapshot
-		case stats.LogBytes < due:
+		case stats.LogBytes < due && !pinning:
 			return
 		}
-		taken, err := s.snapshots.Take(lost)
+		taken, err := s.snapshots.Take(lost || pinning)
 		if err != nil {
 			notBefore = time.Now().Add(snapshotRetry)
 			g.log.Info("no snapshot yet", "log_bytes", stats.LogBytes, "error", err)

@@ -131,3 +131,21 @@ func (n *testNode) newestSnapshot(t *testing.T) (*raft.InstallSnapshotRequest, i
 		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
 	}, data
 }
+
+// TestQuietNodeGivesBackTheDiskOfDeletedKeys: before this was fixed, the last snapshot kept the
+// segments of deleted keys until the log had grown enough for the next one.
+func TestQuietNodeGivesBackTheDiskOfDeletedKeys(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMem()
+	c, n := oneNode(t, func(cfg *Config) {
+		cfg.Engine.FS, cfg.Engine.SegmentBytes = disk, 64<<10
+		cfg.Limits.SnapshotBytes = 256 << 10
+	})
+	const keys, valueBytes = 500, 8 << 10
+	for i := range keys {
+		c.write(fmt.Sprint("k", i), letters(i, valueBytes))
+	}
+	before := disk.Used()
+	must(t, errors.Join(n.group.Propose(n.ctx, 1, 0, func(tx *Tx, _ int) { _ = tx.Clear() })...)) // Clear never fails
+	clustertest.While(t, "the disk is not given back", func() bool { return before-disk.Used() < keys*valueBytes*3/4 })
+}
