@@ -207,15 +207,20 @@ func TestFullDiskTakesDeletesUntilOnlyElectionsHaveRoom(t *testing.T) {
 }
 
 // TestFullClusterWithUsersCanBeEmptied: FLUSHALL writes the users back, and was refused because of
-// that.
+// that. It is also taken when deletes have used up their room, but only if it frees something.
 func TestFullClusterWithUsersCanBeEmptied(t *testing.T) {
-	p, r, engine := testProposerOnFullDisk(t)
-	mustAll(t, do(p, put(string(command.UsersKey), "users")), do(p, put("k", "v")))
-	engine.fullness.Store(int32(bitcask.RoomForDeletes))
-	flush := calls("FLUSHALL")[0]
-	mustAll(t, do(p, func(tx *Tx, _ int) { flush.Run(tx, nil) }))
-	if _, found := r.get("k"); found {
-		t.Error("the key is still there")
+	for _, fullness := range []bitcask.Fullness{bitcask.RoomForDeletes, bitcask.Full} {
+		p, r, engine := testProposerOnFullDisk(t)
+		mustAll(t, do(p, put(string(command.UsersKey), "users")), do(p, put("i", "v")), do(p, put("j", "v")), do(p, put("k", "v")))
+		engine.fullness.Store(int32(fullness))
+		flush := func(tx *Tx, _ int) { calls("FLUSHALL")[0].Run(tx, nil) }
+		mustAll(t, do(p, flush))
+		if _, found := r.get("k"); found {
+			t.Error("the key is still there")
+		}
+		if err := <-do(p, flush); fullness == bitcask.Full && err == nil {
+			t.Error("FLUSHALL of an empty store takes the room for elections")
+		}
 	}
 }
 

@@ -52,6 +52,7 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 		r.eval(tx, r.evaluated)
 		var refusal error
 		switch {
+		case tx.full == bitcask.Full && tx.err == nil && tx.freesAll():
 		case tx.full == bitcask.Full, tx.full == bitcask.RoomForDeletes && tx.err == nil && (tx.grows || e.size > entryBytes):
 			refusal = errFull
 		case tx.err == nil && e.size > mostEntryBytes:

@@ -154,6 +154,14 @@ func (tx *Tx) Clear() error {
 	return nil
 }
 
+// freesAll reports whether the entry is small and clears a store that has keys. Such an entry may
+// use the room that is kept for elections, because merges can then free the whole disk.
+func (tx *Tx) freesAll() bool {
+	const small = 64 << 10
+	e, kept := tx.entry, len(command.Reserved)
+	return e.clears && e.size <= small && len(e.effects) <= kept && tx.store.Len() > kept
+}
+
 // Len counts the keys, including expired ones that are not removed yet. If an entry is applied
 // meanwhile, Len counts again, at most once for each entry in flight.
 func (tx *Tx) Len() int {
