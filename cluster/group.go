@@ -362,11 +362,11 @@ func (g *Group) Now() time.Time {
 	if r.Cluster == 0 {
 		return time.Unix(0, r.Wall)
 	}
-	return time.Unix(0, r.Cluster).Add(g.correction())
+	return time.Unix(0, r.Cluster).Add(g.ClockCorrection())
 }
 
 // ClockOffset returns how far this machine's clock is ahead of the cluster's, 0 if that is unknown.
-func (g *Group) ClockOffset() time.Duration { return g.clock.Offset(g.correction()) }
+func (g *Group) ClockOffset() time.Duration { return g.clock.Offset(g.ClockCorrection()) }
 
 // Store returns the engine. Only raft writes to it.
 func (g *Group) Store() *bitcask.Store { return g.store }

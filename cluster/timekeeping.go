@@ -23,7 +23,7 @@ func (g *Group) keepTime() {
 				s.compareClocks()
 			}
 		}
-		g.clock.Warn(g.correction())
+		g.clock.Warn(g.ClockCorrection())
 		if err := g.clock.Mark(vfs.OS(), g.dir); err != nil {
 			g.log.Debug("cannot save the cluster's time: after a restart, this node asks the others for it", "error", err)
 		}
@@ -31,10 +31,10 @@ func (g *Group) keepTime() {
 }
 
 // compareClocks compares the voters' clocks once. If most wall clocks have contradicted the
-// cluster's clock for long, it stores a new correction.
+// cluster's clock for a while, it stores a new correction.
 func (s *session) compareClocks() {
 	g := s.group
-	old := g.correction()
+	old := g.ClockCorrection()
 	g.clock.Compare(s.askClocks(g.ctx, controlTimeout, math.MaxInt))
 	wrong := g.clock.Wrong()
 	if wrong == 0 {
@@ -49,9 +49,9 @@ func (s *session) compareClocks() {
 	}
 }
 
-// correction returns how far the time of day is ahead of the cluster's clock. It returns 0 if the
-// value is damaged; then the node stops soon (damage.go).
-func (g *Group) correction() time.Duration {
+// ClockCorrection returns how far the time of day is ahead of the cluster's clock. It returns 0 if
+// the value is damaged; then the node stops soon (damage.go).
+func (g *Group) ClockCorrection() time.Duration {
 	ms, _ := command.Correction(g.ReadTx())
 	return time.Duration(ms) * time.Millisecond
 }

@@ -62,7 +62,7 @@ groups:
           summary: One sync in a hundred takes more than 100 ms on {{ $labels.instance }}. Every write waits for them.
       - alert: RaftcaskClockWrong
         expr: abs(raftcask_clock_offset_seconds) > 1
-        for: 10m
+        for: 5m # a cluster of one node follows its clock after ten minutes
         labels: {severity: warning}
         annotations:
           summary: The clock of {{ $labels.instance }} is {{ $value }} seconds off. Keys expire by the cluster's clock, which is right as long as most clocks are.

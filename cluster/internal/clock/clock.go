@@ -9,9 +9,9 @@
 //   - If a majority of the voters' wall clocks agree, the cluster's time moves towards their
 //     median, by at most a millisecond per second.
 //   - If they are further away than a second, the cluster's time does not follow them: that would
-//     end keys early or late. After ten minutes, Wrong reports the difference. The leader stores it
-//     as a correction for the commands that name a time of day (command.ClockKey). The caller
-//     subtracts the stored correction from all readings of wall clocks.
+//     end keys early or late. Wrong reports the difference instead. The leader stores it as a
+//     correction for the commands that name a time of day (command.ClockKey). The caller subtracts
+//     the stored correction from all readings of wall clocks.
 //
 // Other cases:
 //
@@ -45,8 +45,9 @@ const (
 	// mostDoubt is the highest Clock.Doubt. Keys may live that much too long.
 	mostDoubt = time.Hour
 	// patience is how long a majority of the wall clocks must disagree with the cluster's clock
-	// before Wrong reports it.
-	patience = 10 * time.Minute
+	// before Wrong reports it. An only voter waits for patienceAlone: no other clock confirms its
+	// own, and somebody may set it right again.
+	patience, patienceAlone = 3 * time.Second, 10 * time.Minute
 	// trusted is how long a node knows the time after it was told. Monotonic clocks are exact to a
 	// thousandth, so the error stays below the tolerance.
 	trusted = 10 * time.Minute
@@ -223,7 +224,7 @@ func (c *Clock) Compare(readings []Reading, voters int) (known bool) {
 		c.known = true
 	}
 	if wall, agreed := majority(walls, voters); agreed {
-		c.heed(wall, own, steady)
+		c.heed(wall, own, steady, voters)
 	} else {
 		c.apart = 0
 	}
@@ -249,7 +250,7 @@ func (c *Clock) outweighs(readings []Reading, voters int) bool {
 // heed adjusts the clock to the wall clocks of a majority. The first argument is what these wall
 // clocks show, the second what this clock shows. Both are relative to the monotonic clock
 // (Reading.asOf).
-func (c *Clock) heed(wall, own int64, steady time.Duration) {
+func (c *Clock) heed(wall, own int64, steady time.Duration, voters int) {
 	behind, jump := wall-own, wall-c.heard
 	c.heard = wall
 	near := max(behind, -behind) <= int64(tolerance)
@@ -262,13 +263,13 @@ func (c *Clock) heed(wall, own int64, steady time.Duration) {
 		c.drift(behind, slewNear)
 	case c.apart == 0, max(jump, -jump) > int64(tolerance):
 		c.apart = steady
-	case steady-c.apart >= patience:
+	case steady-c.apart >= patienceAlone, voters > 1 && steady-c.apart >= patience:
 		c.wrong = behind
 	}
 }
 
 // Wrong returns how far the wall clocks of a majority were ahead of this clock at the last Compare,
-// if they have been for ten minutes. The result is negative if they were behind. Otherwise it is 0.
+// if they have been for a while. The result is negative if they were behind. Otherwise it is 0.
 func (c *Clock) Wrong() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -161,19 +161,17 @@ func TestFewWrongClocksChangeNoExpiry(t *testing.T) {
 	s.pass(time.Hour)
 }
 
-// TestShortDisagreementsDoNotAddUp: twice, most wall clocks are wrong for a minute, and the same
-// node leads both times.
-func TestShortDisagreementsDoNotAddUp(t *testing.T) {
+// TestGrownClusterThatRestartsEndsNoKeyEarly: the first node's clock is an hour slow. Soon after
+// two nodes with right clocks have joined it, all machines restart.
+func TestGrownClusterThatRestartsEndsNoKeyEarly(t *testing.T) {
 	s := newClockSim(t, 3)
-	s.pass(time.Minute)
-	for range 2 {
-		s.nodes[1].ahead, s.nodes[2].ahead = time.Hour, time.Hour
-		s.lead(s.nodes[0])
-		s.pass(time.Minute)
-		s.nodes[1].ahead, s.nodes[2].ahead = 0, 0
-		s.lead(s.nodes[1])
-		s.pass(time.Hour)
+	for _, n := range s.nodes[1:] {
+		n.ahead = time.Hour // the simulation's true time is that of the first node
 	}
+	s.pass(patience + 2*time.Second)
+	s.wantTimeOfDay(time.Hour)
+	s.restart(s.nodes...)
+	s.lead(s.nodes[1])
 }
 
 // TestAloneNodeEndsNoKeyEarlyOrLate: a single node has nobody to ask. Its time of day follows its
@@ -183,12 +181,12 @@ func TestAloneNodeEndsNoKeyEarlyOrLate(t *testing.T) {
 	n := s.nodes[0]
 	for _, ahead := range []time.Duration{time.Hour, 0, -time.Hour, 0} {
 		n.ahead = ahead
-		s.pass(patience - time.Minute)
+		s.pass(patienceAlone - time.Minute)
 		s.wantTimeOfDay(0)
 	}
 	for _, ahead := range []time.Duration{time.Hour, -time.Hour} {
 		n.ahead = ahead
-		s.pass(patience + time.Minute)
+		s.pass(patienceAlone + time.Minute)
 		s.wantTimeOfDay(ahead)
 		s.right = s.right.Add(24 * time.Hour) // the machine is off for a day
 		s.restart(n)
@@ -196,7 +194,7 @@ func TestAloneNodeEndsNoKeyEarlyOrLate(t *testing.T) {
 	}
 	s.right, n.uptime, n.ahead = s.right.Add(time.Hour), n.uptime+time.Hour, 0 // only the process is stopped, and the clock is set
 	s.lead(n)
-	s.pass(patience + time.Minute)
+	s.pass(patienceAlone + time.Minute)
 	s.wantTimeOfDay(0)
 }
 
@@ -207,15 +205,13 @@ func TestAloneNodeCountsALongStopByItsWallClock(t *testing.T) {
 	s.lead(s.leader)
 }
 
-// TestJumpOfTheWallClocksIsNotFollowedAtOnce: all wall clocks were set back by a minute. Just
-// before the time of day would follow them, they jump an hour ahead.
-func TestJumpOfTheWallClocksIsNotFollowedAtOnce(t *testing.T) {
-	s := newClockSim(t, 3)
+// TestJumpOfTheWallClockIsNotFollowedAtOnce: the only wall clock was set back by a minute. Just
+// before the time of day would follow it, it jumps an hour ahead.
+func TestJumpOfTheWallClockIsNotFollowedAtOnce(t *testing.T) {
+	s := newClockSim(t, 1)
 	for _, ahead := range []time.Duration{-time.Minute, time.Hour} {
-		for _, n := range s.nodes {
-			n.ahead = ahead
-		}
-		s.pass(patience - time.Minute)
+		s.leader.ahead = ahead
+		s.pass(patienceAlone - time.Minute)
 	}
 	s.wantTimeOfDay(0)
 }
@@ -259,7 +255,7 @@ func TestSuspendedMachines(t *testing.T) {
 
 	s.right = s.right.Add(8 * time.Hour) // all machines were suspended
 	s.allowed = 9 * time.Hour
-	s.pass(patience + time.Minute)
+	s.pass(patienceAlone + time.Minute)
 	s.wantTimeOfDay(0)
 }
 

@@ -72,6 +72,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(counter, "confirmation_rounds_total", "Rounds in which the leader asked the voters whether it still leads.", group, float64(counters.Rounds.Load()))
 	add(counter, "confirmation_rounds_failed_total", "Confirmation rounds that did not confirm the leader.", group, float64(counters.RoundsFailed.Load()))
 	add(gauge, "clock_offset_seconds", "How far this machine's clock is ahead of the cluster's clock (negative: behind). Keys expire by the cluster's clock.", group, node.Group().ClockOffset().Seconds())
+	add(gauge, "clock_correction_seconds", "How far the time of day was moved, because most clocks were set. Keys have kept the time that they had left.", group, node.Group().ClockCorrection().Seconds())
 	add(counter, "expired_keys_total", "Keys removed because their time was over.", group, float64(counters.ExpiredKeys.Load()))
 	add(gauge, "keys", "Keys, including expired ones that are not removed yet.", group, float64(engine.Keys))
 	add(gauge, "segments", "Files of the store.", group, float64(engine.Segments))
