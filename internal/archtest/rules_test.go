@@ -222,7 +222,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/cask",
-		own:      []string{"bitcask", "cluster/datadir", "cmd/node/cli", "cmd/node/server"},
+		own:      []string{"bitcask", "cluster/datadir", "cmd/node/cli", "cmd/node/server", "command"},
 		others:   []string{cobra},
 		reason:   "these subcommands work on files: they are no clients",
 	},

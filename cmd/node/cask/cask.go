@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,12 +41,16 @@ The store may be closed or in use: it is only read, without a lock.`,
 }
 
 // options are the flags that all commands of "raftcask cask" share.
-type options struct{ cli.Output }
+type options struct {
+	cli.Output
+	correction atomic.Int64 // of the cluster's clock, in ms; see command.Correction
+}
 
 // engine returns the options for reading a store.
 func (o *options) engine(cmd *cobra.Command) *bitcask.Options {
 	handler := slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})
-	return &bitcask.Options{Logger: slog.New(handler)}
+	now := func() time.Time { return time.Now().Add(-time.Duration(o.correction.Load()) * time.Millisecond) }
+	return &bitcask.Options{Logger: slog.New(handler), Now: now}
 }
 
 // nodeNotes is how long open waits for a node to record that its newest entries are committed.

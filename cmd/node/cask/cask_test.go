@@ -9,11 +9,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/command"
 )
 
 // filledCask makes a store of some segments and returns it open.
@@ -212,4 +214,17 @@ func raftcask(t *testing.T, args string) (code int, stdout, stderr string) {
 	root.AddCommand(New())
 	code = cli.Run(t.Context(), root, append([]string{"cask"}, strings.Fields(args)...), strings.NewReader(""), &out, &errs)
 	return code, out.String(), errs.String()
+}
+
+// TestDumpShowsLiveKeysAfterClocksWereSet: the time of day is an hour ahead of the cluster's clock.
+func TestDumpShowsLiveKeysAfterClocksWereSet(t *testing.T) {
+	dir := t.TempDir()
+	s, err := bitcask.Open(dir, &bitcask.Options{Now: func() time.Time { return time.Now().Add(-time.Hour) }})
+	must(t, err)
+	must(t, s.Put(command.ClockKey, []byte("3600000")))
+	must(t, s.PutWithTTL([]byte("session"), []byte("v"), 30*time.Minute))
+	must(t, s.Close())
+	if out := run(t, cli.ExitDone, "dump --live "+dir); !strings.Contains(out, "session") {
+		t.Errorf("a key with 30 minutes left is missing: %q", out)
+	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/command"
 )
 
 func newVerify() *cobra.Command {
@@ -176,6 +177,13 @@ func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
 		return err
 	}
 	defer func() { _ = s.Close() }() // the store was only read
+	switch value, err := s.Get(command.ClockKey); {
+	case err == nil:
+		ms, _ := command.ParseInt(value) // 0 if an embedded store uses this key for something else
+		o.correction.Store(ms)
+	case !errors.Is(err, bitcask.ErrNotFound):
+		return err
+	}
 	return s.Scan(nil, func(key, value []byte) error {
 		if d.json {
 			return json.NewEncoder(d.out).Encode(liveRecord{key, value})
