@@ -207,7 +207,7 @@ func (w *world) step(rng *rand.Rand) string {
 	case 12:
 		return "truncate " + class(handle().Truncate(rng.Int64N(10000)))
 	case 13:
-		return "preallocate " + class(handle().Preallocate(rng.Int64N(10000)))
+		return "preallocate " + class(handle().Preallocate(1+rng.Int64N(10000)))
 	case 14:
 		return "sync " + class(handle().Sync())
 	case 15:
