@@ -42,7 +42,7 @@ import (
 type bootstrapper struct {
 	self     string // node id
 	expect   int
-	seeds    int // the number of addresses in --join
+	unseen   func() int // how many addresses of --join do not answer
 	identity *datadir.IdentityStore
 	members  func() []gossip.Member // the other nodes that are alive
 	ask      asker
@@ -70,10 +70,6 @@ func (b *bootstrapper) step(ctx context.Context) (done bool, err error) {
 	}
 	return b.pursue(ctx, set)
 }
-
-// unseen returns how many nodes of --join are missing at least. It assumes that --join names this
-// node too.
-func (b *bootstrapper) unseen() int { return max(0, b.seeds-len(b.members())-1) }
 
 // finish bootstraps raft on a founder, unless this or an earlier process has already done so.
 func (b *bootstrapper) finish(ctx context.Context, id *datadir.Identity) error {
@@ -372,7 +368,7 @@ func (n *Node) waitingFor() string {
 		}
 		return fmt.Sprintf("all %d nodes of the new cluster to agree", len(id.Prepared.Members))
 	case n.cfg.BootstrapExpect > 0 && seen >= n.cfg.BootstrapExpect:
-		return "the other nodes in --join, which may be in a cluster; start them, or leave those that have never run out of --join"
+		return fmt.Sprintf("the other nodes in --join, which may be in a cluster: %v; start them, or leave them out of --join if they have never run", n.gossip.Silent(n.cfg.Join))
 	case n.cfg.BootstrapExpect > 0:
 		return fmt.Sprintf("%d nodes with the same --bootstrap-expect, seen %d", n.cfg.BootstrapExpect, seen)
 	}

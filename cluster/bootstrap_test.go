@@ -25,10 +25,10 @@ import (
 
 // foundry is a set of new nodes that create clusters. They have neither gossip nor raft.
 type foundry struct {
-	t     *testing.T
-	mu    sync.Mutex
-	nodes map[string]*founder
-	seeds int // the number of addresses in --join
+	t      *testing.T
+	mu     sync.Mutex
+	nodes  map[string]*founder
+	unseen int // how many addresses of --join do not answer
 	// lose decides whether a request from one node to another is lost (before), or the answer to it
 	// (after).
 	lose func(from, to, op string) (before, after bool)
@@ -76,7 +76,8 @@ func (f *foundry) start(n *founder) {
 	must(f.t, err)
 	n.identity, n.down = identity, false
 	n.boot = &bootstrapper{
-		self: n.id, expect: n.expect, seeds: f.seeds, identity: identity, log: clustertest.Quiet(),
+		self: n.id, expect: n.expect, identity: identity, log: clustertest.Quiet(),
+		unseen:  func() int { return f.unseen },
 		members: func() []gossip.Member { return f.seen(n) },
 		ask: func(_ context.Context, id string, req controlRequest) (controlAnswer, error) {
 			return f.deliver(n, id, req)
@@ -321,7 +322,7 @@ func TestNodesThatAreCutOffFoundNoSecondCluster(t *testing.T) {
 	for _, agreed := range []bool{false, true} {
 		f := newFoundry(t, "x", "y", "z")
 		f.settle()
-		f.seeds = 5
+		f.unseen = 2
 		cutOff := func(id string) bool { return id != "y" && id != "z" }
 		for _, n := range []*founder{f.add("a", 3), f.add("b", 3), f.wipe("x")} {
 			n.sees = cutOff
@@ -338,7 +339,7 @@ func TestNodesThatAreCutOffFoundNoSecondCluster(t *testing.T) {
 // TestOneMissingSeedDoesNotStopAFounding: one node alone cannot be a working cluster of three.
 func TestOneMissingSeedDoesNotStopAFounding(t *testing.T) {
 	f := newFoundry(t)
-	f.seeds = 4
+	f.unseen = 1
 	for _, id := range []string{"a", "b", "c"} {
 		f.add(id, 3)
 	}
@@ -627,6 +628,25 @@ func TestFirstNodeSaysThatItNeedsJoinNow(t *testing.T) {
 	}
 	c.mustStart("n2", "", 0, n1.GossipAddr())
 	clustertest.While(t, "the first node does not say so", func() bool { return !strings.Contains(log.String(), advice) })
+}
+
+// TestAddedNodesDoNotStandInForMissingSeeds: --join names the three nodes of a cluster. Two are
+// down, and the third has lost its disk. It meets two added nodes that have the same flags.
+func TestAddedNodesDoNotStandInForMissingSeeds(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, nil)
+	log := c.keepLog()
+	seeds := []string{"127.0.0.1:1", "127.0.0.1:2"}
+	n1 := c.mustStart("n1", "", 3, seeds...)
+	seeds = append(seeds, strings.Replace(n1.GossipAddr(), "127.0.0.1", "localhost", 1))
+	c.mustStart("n4", "", 3, seeds...)
+	c.mustStart("n5", "", 3, seeds...)
+	clustertest.While(t, "they do not say for whom they wait", func() bool {
+		if n1.ClusterID() != "" {
+			t.Fatal("they have founded a second cluster")
+		}
+		return strings.Count(log.String(), "may be in a cluster: [127.0.0.1:1 127.0.0.1:2]") < 3
+	})
 }
 
 func TestNodeWithoutClusterSaysForWhomItWaits(t *testing.T) {

@@ -132,7 +132,8 @@ func openNode(cfg Config) (_ *Node, err error) {
 // newBootstrapper returns a bootstrapper that creates a cluster with this node's group.
 func (n *Node) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
-		self: n.ID(), expect: n.cfg.BootstrapExpect, seeds: len(n.cfg.Join), identity: n.identity,
+		self: n.ID(), expect: n.cfg.BootstrapExpect, identity: n.identity,
+		unseen:  func() int { return len(n.gossip.Silent(n.cfg.Join)) },
 		members: n.addrs.Alive, ask: n.ask, found: n.group.bootstrap, log: n.log,
 	}
 }
@@ -244,7 +245,7 @@ func (n *Node) found() bool {
 	if n.cfg.BootstrapExpect > 0 && len(n.cfg.Join) > 0 && !n.gossip.Tried() {
 		return false // first ask the seeds: one of them may be in a cluster
 	}
-	if id := n.identity.Get(); id.ClusterID == "" && id.Prepared == nil && n.boot.unseen() > 0 && time.Since(n.opened) < seedPatience {
+	if id := n.identity.Get(); id.ClusterID == "" && id.Prepared == nil && len(n.addrs.Alive())+1 < len(n.cfg.Join) && time.Since(n.opened) < seedPatience {
 		return false
 	}
 	done, err := n.boot.step(n.ctx)

@@ -63,9 +63,9 @@ type Gossip struct {
 
 	cancel    context.CancelFunc
 	joiner    sync.WaitGroup
-	tried     atomic.Bool
-	strangers atomic.Bool // the last attempt to join met a node of another cluster
-	warned    atomic.Bool // the operator was told that a seed has another secret or another cluster
+	answered  atomic.Pointer[[]string] // the addresses that answered the last attempt to join; nil before the first one
+	strangers atomic.Bool              // the last attempt to join met a node of another cluster
+	warned    atomic.Bool              // the operator was told that a seed has another secret or another cluster
 }
 
 // Options are those fields of cluster.Config that gossip needs.
@@ -78,6 +78,9 @@ type Options struct {
 
 const (
 	joinMin, joinMax = 200 * time.Millisecond, 5 * time.Second
+	// foundingMax replaces joinMax while this node is in no cluster, because a founding waits for
+	// the seeds.
+	foundingMax = 500 * time.Millisecond
 	// rejoinPause is the time between attempts to reach the members that memberlist considers dead.
 	// Without these attempts, a partition would never heal.
 	rejoinPause = 5 * time.Second
@@ -203,7 +206,13 @@ func (g *Gossip) UseKeys(keys [][]byte) error {
 func (g *Gossip) Addr() string { return g.addr }
 
 // Tried reports whether every seed was tried at least once.
-func (g *Gossip) Tried() bool { return g.tried.Load() }
+func (g *Gossip) Tried() bool { return g.answered.Load() != nil }
+
+// Silent returns those of the seeds at which no node runs, as far as this node knows.
+func (g *Gossip) Silent(seeds []string) []string {
+	answered := g.answered.Load()
+	return slices.DeleteFunc(g.absent(seeds), func(s string) bool { return answered != nil && slices.Contains(*answered, s) })
+}
 
 // clusterIDBytes is the number of bytes that a cluster's id, a UUID, takes in the metadata.
 const clusterIDBytes = len(`"c":"00000000-0000-0000-0000-000000000000",`)
@@ -234,23 +243,37 @@ func (g *Gossip) Announce() {
 func (g *Gossip) join(ctx context.Context, seeds []string) {
 	pause := joinMin
 	for {
-		missing := g.missing(seeds)
-		if len(missing) > 0 {
-			g.strangers.Store(false)
-			if err := g.Join(missing); err != nil {
-				g.noteJoinFailed(missing, err)
-			}
-		}
-		g.tried.Store(true)
-		if len(g.book.Alive()) > 0 {
+		g.joinEach(g.missing(seeds))
+		switch {
+		case *g.clusterID.Load() == "":
+			pause = min(2*pause, foundingMax)
+		case len(g.book.Alive()) > 0:
 			pause = rejoinPause
-		} else {
+		default:
 			pause = min(2*pause, joinMax)
 		}
 		if !wait.For(ctx, pause/2+rand.N(pause)) {
 			return
 		}
 	}
+}
+
+// joinEach tries each address, and notes which ones answer.
+func (g *Gossip) joinEach(addrs []string) {
+	g.strangers.Store(false)
+	var answered []string
+	var errs error
+	for _, addr := range addrs {
+		if err := g.Join([]string{addr}); err != nil {
+			errs = errors.Join(errs, err)
+		} else {
+			answered = append(answered, addr)
+		}
+	}
+	if errs != nil && answered == nil {
+		g.noteJoinFailed(addrs, errs)
+	}
+	g.answered.Store(&answered)
 }
 
 // Join connects to the nodes at addrs, and exchanges with them what each side knows of the cluster.
@@ -277,13 +300,19 @@ func (g *Gossip) noteJoinFailed(seeds []string, err error) {
 // missing returns the seeds and all nodes that were ever seen, except this node and those that are
 // alive.
 func (g *Gossip) missing(seeds []string) []string {
-	there := map[string]bool{g.addr: true}
 	all := slices.Clone(seeds)
-	for _, m := range g.book.Alive() {
-		there[m.GossipAddr] = true
-	}
 	for _, m := range g.book.everSeen() {
 		all = append(all, m.GossipAddr)
+	}
+	return g.absent(all)
+}
+
+// absent returns the addresses, except that of this node and those of nodes that are alive. A host
+// name is never left out.
+func (g *Gossip) absent(all []string) []string {
+	there := map[string]bool{g.addr: true}
+	for _, m := range g.book.Alive() {
+		there[m.GossipAddr] = true
 	}
 	var out []string
 	for _, s := range all {

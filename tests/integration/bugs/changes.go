@@ -52,7 +52,7 @@ var changes = []change{
 	}},
 	// New nodes found a cluster although the nodes of --join that they cannot reach may have one.
 	{"founding-while-cut-off", "cluster TestNodesThatAreCutOffFoundNoSecondCluster", `want one of`, edits{
-		{"cluster/bootstrap.go", `return max(0, b.seeds-len(b.members())-1)`, `return 0`},
+		{"cluster/bootstrap.go", `b.unseen() >= quorumOf(b.expect)`, `false`},
 	}},
 	// A node accepts a snapshot of a later term than its sender's (hashicorp/raft v1.8.0).
 	{"snapshot-of-a-later-term", "cluster TestDeposedLeadersSnapshotMakesNoSecondLeader", `n1 leads in term \d+, and n2 in term \d+`, edits{
