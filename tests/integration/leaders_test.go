@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/vfs/diskfault"
 	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/integration/netfault"
 )
 
 // TestPausedLeaderServesNoStaleRead pauses leader after leader for longer than an election takes.
@@ -217,6 +218,28 @@ func TestRollingRestartByReadyzNeverStopsWrites(t *testing.T) {
 	other.Machine.Heal()
 
 	full.Machine.Heal()
+	restartByReadyz(t, c, load)
+}
+
+// TestRollingRestartWaitsForANodeThatIsCutOff: the node hears nothing from its leader.
+func TestRollingRestartWaitsForANodeThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	c, network := harness.StartOnNetwork(t, 3)
+	load := harness.StartWriters(t, c, harness.WriterCount)
+	away, cut := c.Others(c.Leader())[:1], netfault.Rule{Cut: true}
+	harness.Partition(c, network, away, cut, cut)
+	harness.Eventually(t, 20*time.Second, "the node that is cut off is not ready", func() error { return mustNotBeReady(away[0]) })
+	load.WaitForProgress(t, 200)
+	if allReady(c) == nil {
+		t.Error("the script would stop a node that writes need")
+	}
+	network.Heal()
+	restartByReadyz(t, c, load)
+}
+
+// restartByReadyz restarts each node as soon as all are ready.
+func restartByReadyz(t *testing.T, c *harness.Cluster, load *harness.Writers) {
+	t.Helper()
 	for _, n := range c.Nodes {
 		harness.Eventually(t, time.Minute, "all nodes are ready", func() error { return allReady(c) })
 		n.Stop()
