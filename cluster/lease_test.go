@@ -335,3 +335,27 @@ func TestLeaseOutlastsNoTwoChanges(t *testing.T) {
 	close(slow)
 	must(t, change(time.Minute))
 }
+
+// TestLeaderWithoutAVoteReadsNoOldValue: a late order to take over makes a standby the leader. The
+// only voter needs no vote to replace it, so nothing makes that voter keep a promise.
+func TestLeaderWithoutAVoteReadsNoOldValue(t *testing.T) {
+	t.Parallel()
+	c, voter := oneNode(t, func(cfg *Config) { cfg.ReadLease = true })
+	standby := c.mustStart("n2", "", 0, voter.GossipAddr())
+	c.awaitReady(standby)
+	c.write("k", "1")
+	c.awaitValue(standby, "k", "1")
+	clustertest.While(t, "the standby does not lead", func() bool {
+		if standby.group.session().raft.State() == raft.Follower {
+			standby.stand(t)
+		}
+		return standby.group.ConfirmLeader(t.Context()) != nil
+	})
+	held := standby.group.Lease(t.Context())
+	c.isolate(standby, true)
+	voter.stand(t)
+	c.writeWithout(standby, "k", "2")
+	if got, _ := standby.local("k"); held != nil && held() {
+		t.Errorf("the value 2 is acknowledged, and the old leader reads %s by its lease", got)
+	}
+}

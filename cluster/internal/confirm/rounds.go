@@ -120,8 +120,9 @@ func (r *Rounds) ask() error {
 // majority asks all other voters in parallel, and returns when enough of them have agreed. If each
 // of these has also given its promise, the leader gets a lease.
 func (r *Rounds) majority(term uint64) error {
-	lease, promised := r.lease.begin(), true
+	lease := r.lease.begin()
 	others, self := r.opts.Voters()
+	promised := self // a leader without a vote gets no lease (lease.go)
 	agreed, voters := 0, len(others)
 	if self {
 		agreed++
