@@ -104,11 +104,15 @@ func (s *session) learnTime(ctx context.Context) error {
 // askClocks tells the time to all members. It returns the readings of the voters' clocks, and the
 // number of voters. Both include this node. askClocks stops waiting after the time-out, or when it
 // has enough readings. It subtracts the correction from the wall clocks.
+//
+// If this node does not know the time, the readings include those of the other members that know
+// it, without their wall clocks. The machines of all voters may have restarted.
 func (s *session) askClocks(ctx context.Context, timeout time.Duration, enough int) (readings []clock.Reading, voters int) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	own := s.group.clock
 	correction, damage := command.Correction(s.group.ReadTx())
+	unknown := own.Read().Cluster == 0
 	var mu sync.Mutex
 	var asks sync.WaitGroup
 	for _, server := range s.servers() {
@@ -125,12 +129,12 @@ func (s *session) askClocks(ctx context.Context, timeout time.Duration, enough i
 				s.group.steady.Look()
 				return a.Clocks, err
 			})
-			if damage != nil {
-				r.Wall = 0 // without the correction, a wall clock says nothing about the cluster's time
+			if damage != nil || !voter {
+				r.Wall = 0 // only a voter's wall clock counts, and only together with the correction
 			} else if r.Wall != 0 {
 				r.Wall -= correction * int64(time.Millisecond)
 			}
-			if ok && voter {
+			if ok && (voter || unknown && r.Cluster != 0) {
 				mu.Lock()
 				defer mu.Unlock()
 				if readings = append(readings, r); len(readings) == enough {

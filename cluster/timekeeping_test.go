@@ -140,6 +140,24 @@ func TestKeyWrittenWhileAClockIsSlowLivesOn(t *testing.T) {
 	}
 }
 
+// TestKeyOutlivesTheOnlyVotersRestartWithAWrongClock: the voter's machine restarts, and its clock is
+// an hour ahead then. The standby has kept running, and knows the time.
+func TestKeyOutlivesTheOnlyVotersRestartWithAWrongClock(t *testing.T) {
+	uptime := clock.SinceBoot
+	clock.SinceBoot = func() (string, time.Duration) { return "", 0 } // each start is one of the machine
+	t.Cleanup(func() { clock.SinceBoot = uptime })
+	c, voter := oneNode(t, nil)
+	standby := c.mustStart("n2", "", 0, voter.GossipAddr())
+	clustertest.While(t, "it has not been told the time yet", func() bool { return standby.group.clock.Read().Cluster == 0 })
+	must(t, putFor(voter, "k", 30*time.Minute))
+	c.kill(voter)
+	c.change = func(cfg *Config) { cfg.Engine.Now = func() time.Time { return time.Now().Add(time.Hour) } }
+	c.restart(voter)
+	if _, found := c.leader().local("k"); !found {
+		t.Error("a key that was to live for 30 minutes is gone at once")
+	}
+}
+
 // TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows: the only node's clock is wrong by an hour,
 // and two nodes with right clocks join it. Before this was fixed, the cluster's clock followed them
 // after ten minutes. If it was slow, all keys lost an hour.
