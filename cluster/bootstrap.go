@@ -36,9 +36,9 @@ import (
 // any other voter that has lost its disk. If a member just does not answer, the others wait for it,
 // because it may agree to another set.
 //
-// Two sets without a common member cannot stop each other. So no node proposes a set while enough
-// nodes of its --join are missing to be the majority of another cluster. A node can know nothing of
-// nodes that neither --join nor gossip names.
+// Two sets without a common member cannot stop each other. So no node proposes a set, or agrees to
+// one, while enough nodes of its --join are missing to be the majority of another cluster. A node
+// can know nothing of nodes that neither --join nor gossip names.
 type bootstrapper struct {
 	self     string // node id
 	expect   int
@@ -61,7 +61,7 @@ func (b *bootstrapper) step(ctx context.Context) (done bool, err error) {
 		return true, b.finish(ctx, &id)
 	case id.Prepared != nil:
 		return b.pursue(ctx, id.Prepared)
-	case b.expect == 0 || id.Removed || b.unseen() >= quorumOf(b.expect):
+	case b.expect == 0 || id.Removed || b.suspectsCluster():
 		return false, nil
 	}
 	set, err := b.propose(ctx)
@@ -69,6 +69,11 @@ func (b *bootstrapper) step(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	return b.pursue(ctx, set)
+}
+
+// suspectsCluster reports whether the nodes that this one misses could be a cluster.
+func (b *bootstrapper) suspectsCluster() bool {
+	return b.unseen() >= quorumOf(b.expect)
 }
 
 // finish bootstraps raft on a founder, unless this or an earlier process has already done so.
@@ -264,6 +269,8 @@ func (b *bootstrapper) prepare(set *datadir.Founders, a *controlAnswer) error {
 			a.refuse("it was removed from a cluster")
 		case b.expect != len(set.Members):
 			a.refuse("it expects %d nodes (--bootstrap-expect), not %d", b.expect, len(set.Members))
+		case b.suspectsCluster(): // the proposing node may have another --join
+			a.refuse("it waits for nodes that may be in a cluster")
 		default:
 			id.Prepared = set
 		}

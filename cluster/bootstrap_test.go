@@ -649,6 +649,20 @@ func TestAddedNodesDoNotStandInForMissingSeeds(t *testing.T) {
 	})
 }
 
+// TestNodeThatMissesItsSeedsAgreesToNoFounding: x has lost its disk, and misses the other two
+// nodes of its cluster. Two added nodes have only x in their --join, so they miss nobody.
+func TestNodeThatMissesItsSeedsAgreesToNoFounding(t *testing.T) {
+	f := newFoundry(t, "x", "y", "z")
+	f.settle()
+	x := f.wipe("x")
+	x.boot.unseen = func() int { return 2 }
+	for _, n := range []*founder{f.add("a", 3), f.add("b", 3), x} {
+		n.sees = func(id string) bool { return id != "y" && id != "z" }
+	}
+	f.settle()
+	f.wantOneCluster("y", "z")
+}
+
 func TestNodeWithoutClusterSaysForWhomItWaits(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil)
