@@ -42,7 +42,8 @@ import (
 type bootstrapper struct {
 	self     string // node id
 	expect   int
-	unseen   func() int // how many addresses of --join do not answer
+	unseen   func() int             // how many addresses of --join do not answer
+	met      func() []gossip.Member // the nodes that were seen in a cluster, and may still have its data
 	identity *datadir.IdentityStore
 	members  func() []gossip.Member // the other nodes that are alive
 	ask      asker
@@ -71,9 +72,10 @@ func (b *bootstrapper) step(ctx context.Context) (done bool, err error) {
 	return b.pursue(ctx, set)
 }
 
-// suspectsCluster reports whether the nodes that this one misses could be a cluster.
+// suspectsCluster reports whether the nodes that this one misses could be a cluster, or whether it
+// has met one. It asks in this order, because a seed may answer between the two questions.
 func (b *bootstrapper) suspectsCluster() bool {
-	return b.unseen() >= quorumOf(b.expect)
+	return b.unseen() >= quorumOf(b.expect) || len(b.met()) > 0
 }
 
 // finish bootstraps raft on a founder, unless this or an earlier process has already done so.
@@ -366,7 +368,9 @@ func (n *Node) waitingFor() string {
 			seen++
 		}
 	}
-	switch {
+	switch met := n.addrs.InCluster(); {
+	case id.Prepared == nil && len(met) > 0:
+		return fmt.Sprintf("%s, which was in cluster %s; if that cluster is gone for good, start this node with an empty directory", datadir.NameOf(met[0].ID), met[0].ClusterID)
 	case id.Prepared != nil:
 		for _, m := range id.Prepared.Members {
 			if m.ID != n.ID() && !slices.ContainsFunc(members, func(other gossip.Member) bool { return other.ID == m.ID }) {

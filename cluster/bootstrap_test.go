@@ -78,6 +78,7 @@ func (f *foundry) start(n *founder) {
 	n.boot = &bootstrapper{
 		self: n.id, expect: n.expect, identity: identity, log: clustertest.Quiet(),
 		unseen:  func() int { return f.unseen },
+		met:     func() []gossip.Member { return nil },
 		members: func() []gossip.Member { return f.seen(n) },
 		ask: func(_ context.Context, id string, req controlRequest) (controlAnswer, error) {
 			return f.deliver(n, id, req)
@@ -647,6 +648,31 @@ func TestAddedNodesDoNotStandInForMissingSeeds(t *testing.T) {
 		}
 		return strings.Count(log.String(), "may be in a cluster: [127.0.0.1:1 127.0.0.1:2]") < 3
 	})
+}
+
+// TestNodesThatMetAClusterFoundNoSecondOne: one node of three has lost its disk, and one is down.
+// The empty node and two added ones meet the third node, which is then stopped too.
+func TestNodesThatMetAClusterFoundNoSecondOne(t *testing.T) {
+	t.Parallel()
+	c, lost, down, last := threeNodes(t, nil)
+	seeds := []string{down.GossipAddr(), strings.Replace(last.GossipAddr(), ":", ":0", 1)} // like a host name, it is not what gossip says
+	c.kill(down)
+	c.kill(lost)
+	var fresh []*testNode
+	for _, id := range []string{lost.id + "+new", "n4", "n5"} {
+		n := c.mustStart(id, "", 3, seeds...)
+		fresh, seeds = append(fresh, n), append(seeds[:2:2], n.GossipAddr())
+	}
+	clustertest.While(t, "they have not met yet", func() bool {
+		return slices.ContainsFunc(fresh, func(n *testNode) bool { return len(n.addrs.Alive()) < 3 || !n.gossip.Tried() })
+	})
+	c.kill(last)
+	time.Sleep(2 * foundingPause)
+	for _, n := range fresh {
+		if id := n.identity.Get(); id.ClusterID != "" || id.Prepared != nil {
+			t.Errorf("%s founds a second cluster", n.id)
+		}
+	}
 }
 
 // TestNodeThatMissesItsSeedsAgreesToNoFounding: x has lost its disk, and misses the other two

@@ -134,7 +134,7 @@ func (n *Node) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
 		self: n.ID(), expect: n.cfg.BootstrapExpect, identity: n.identity,
 		unseen:  func() int { return len(n.gossip.Silent(n.cfg.Join)) },
-		members: n.addrs.Alive, ask: n.ask, found: n.group.bootstrap, log: n.log,
+		members: n.addrs.Alive, met: n.addrs.InCluster, ask: n.ask, found: n.group.bootstrap, log: n.log,
 	}
 }
 

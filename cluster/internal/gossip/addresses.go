@@ -111,6 +111,25 @@ func (b *Book) Alive() []Member {
 	return out
 }
 
+// InCluster returns the other nodes that were seen in a cluster, whether they are alive or not,
+// sorted by id. It leaves out a node that has lost its data: another one runs under its name.
+func (b *Book) InCluster() []Member {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	running := map[string]bool{datadir.NameOf(b.self): true}
+	for id := range b.alive {
+		running[datadir.NameOf(id)] = true
+	}
+	var out []Member
+	for id, m := range b.known {
+		if m.ClusterID != "" && (b.alive[id] || !running[datadir.NameOf(id)]) {
+			out = append(out, m)
+		}
+	}
+	sortByID(out)
+	return out
+}
+
 // everSeen returns all other nodes that are known.
 func (b *Book) everSeen() map[string]Member {
 	b.mu.Lock()
