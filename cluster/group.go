@@ -134,7 +134,7 @@ func (g *Group) openStores() (err error) {
 // openLog opens raft's log, and checks that the group's files belong together.
 func (g *Group) openLog() error {
 	logs := fsm.NewLogStore(g.store)
-	logs.OnFatal, logs.OnDiverged, logs.CanLack = g.fatal, g.noteDiverged, g.canLack
+	logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed, g.noteDiverged, g.canLack
 	started := func() error {
 		return g.identity.Update(func(id *datadir.Identity) error { id.Started = true; return nil })
 	}
@@ -144,6 +144,15 @@ func (g *Group) openLog() error {
 		err = g.logs.NoteFirst()
 	}
 	return err
+}
+
+// logFailed stops the node. First it ends the reads: raft reports a failed write before it steps
+// down, and the next process may find that write in the log, and apply it.
+func (g *Group) logFailed(err error) {
+	if s := g.session(); s != nil {
+		s.readyTerm.Store(0)
+	}
+	g.fatal(err)
 }
 
 // release closes everything that the group opened, in reverse order.

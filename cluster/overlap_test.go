@@ -252,3 +252,33 @@ func TestSyncThatFailsAfterAFollowerHasAnsweredIsFatal(t *testing.T) {
 		t.Error("k has another value; both others had this one on disk")
 	}
 }
+
+// TestReadAfterAFailedSyncShowsNoValueThatChangesLater: raft answers a write whose sync has failed
+// before it steps down, and the process ends later still. The entry may be in the file, and then
+// the next process applies it. So no read may miss the write in between.
+func TestReadAfterAFailedSyncShowsNoValueThatChangesLater(t *testing.T) {
+	t.Parallel()
+	d := newCuttableDisks()
+	c, n := oneNode(t, d.install)
+	c.write("k", "1")
+	resume := make(chan struct{})
+	n.group.session().raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
+		<-resume // raft's thread gets no processor just before it steps down
+		return false
+	}))
+	d.hang(t, n.id, errors.New("the disk fails"))()
+	outcome := tryPut(n, "k", "2")
+	confirmed := n.group.ConfirmLeader(t.Context()) == nil
+	read, _ := n.local("k")
+	close(resume)
+	if !errors.Is(outcome, ErrUnknown) {
+		t.Fatalf("the write ended with %v", outcome)
+	}
+	c.forget(n)
+	_ = n.close(t.Context(), false) // it reports the failed sync
+	d.heal(n.id)
+	c.mustStart(n.id, n.peerAddr, 1)
+	if final, _ := c.leader().local("k"); confirmed && final != read {
+		t.Errorf("after UNKNOWN, a read showed %s, and later the key became %s", read, final)
+	}
+}

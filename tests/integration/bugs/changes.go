@@ -243,7 +243,7 @@ var changes = []change{
 
 	// A node goes on after a failed fsync (fsyncgate).
 	{"failed-sync-goes-on", "tests/integration TestFailedSyncEndsItsNode", `a sync of which failed`, edits{
-		{"cluster/group.go", `logs.OnFatal, logs.OnDiverged, logs.CanLack = g.fatal,`, `logs.OnDiverged, logs.CanLack =`},
+		{"cluster/group.go", `logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed,`, `logs.OnDiverged, logs.CanLack =`},
 	}},
 	// Entries are acknowledged when they are written, and are never synced.
 	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{
