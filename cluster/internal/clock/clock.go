@@ -283,6 +283,7 @@ func (c *Clock) Wrong() time.Duration {
 // though keys may live too long. The clock is corrected as soon as a majority agrees. Without
 // readings from a majority of the voters, Guess does nothing and returns false.
 func (c *Clock) Guess(readings []Reading, voters int) bool {
+	readings = slices.DeleteFunc(slices.Clone(readings), func(r Reading) bool { return r.Wall == 0 && r.Cluster != 0 }) // those of standbys
 	if len(readings) <= voters/2 {
 		return false
 	}

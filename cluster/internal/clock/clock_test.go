@@ -282,7 +282,7 @@ func TestRestartWithoutAMajorityOfRightClocks(t *testing.T) {
 		s.pass(time.Minute)
 		s.nodes[0].down, s.nodes[2].ahead = true, ahead
 		s.restart(s.nodes[1], s.nodes[2])
-		if alone := s.nodes[2]; alone.Guess([]Reading{alone.Read()}, 3) {
+		if alone := s.nodes[2]; alone.Guess([]Reading{alone.Read(), {Cluster: 1}}, 3) { // the second one is a standby that was paused
 			t.Error("a node takes the time from its own clock, and could ask another one")
 		}
 		s.lead(s.nodes[2])
