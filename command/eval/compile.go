@@ -69,7 +69,7 @@ func syntaxError(err error) error {
 }
 
 // rewrite replaces each operator ".." below v, and lets the bounds of loops be strings, as in Lua
-// (asNumber).
+// (asNumber). It also replaces what the compiler gets wrong (miscompiled.go).
 func rewrite(v reflect.Value, depth int) error {
 	if depth > maxSyntaxDepth {
 		return errSyntaxDepth
@@ -82,6 +82,8 @@ func rewrite(v reflect.Value, depth int) error {
 		switch e := v.Interface().(type) {
 		case *ast.StringConcatOpExpr:
 			v.Set(reflect.ValueOf(concatCall(e)))
+		case *ast.AssignStmt:
+			v.Set(reflect.ValueOf(throughLocals(e)))
 		case *ast.NumberForStmt:
 			e.Init, e.Limit, e.Step = asNumber(e.Init), asNumber(e.Limit), asNumber(e.Step)
 		}

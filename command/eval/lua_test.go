@@ -1,0 +1,38 @@
+package eval
+
+import (
+	"strings"
+	"testing"
+)
+
+// expectResults runs scripts that return a list. The expected lists come from Redis 7.0.
+func expectResults(t *testing.T, results map[string]string) {
+	t.Helper()
+	_, mem := newTest(Limits{})
+	for source, want := range results {
+		reply := do(mem, "EVAL", source, "0")
+		var got []string
+		for elem := range reply.All() {
+			got = append(got, strings.Trim(strings.TrimPrefix(elem.String(), "(integer) "), `"`))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s\n got %q %s\nwant %s", source, got, reply.Text(), want)
+		}
+	}
+}
+
+func TestScriptThatSwapsTwoValuesLosesNone(t *testing.T) {
+	expectResults(t, map[string]string{
+		`redis.call('mset', 'a', 'x', 'b', 'y') local a, b = redis.call('get', 'a'), redis.call('get', 'b')
+		 a, b = b, a redis.call('mset', 'a', a, 'b', b) return redis.call('mget', 'a', 'b')`: "y x",
+		"local a, b = 0, 1 for i = 1, 10 do a, b = b, a + b end return {a, b}":   "55 89",
+		"local t, a, b = {}, 1, 2 t.x, a = a, b return {t.x, a}":                 "1 2",
+		"local a = {1} local b = a a, a[1] = {2}, 5 return {a[1], b[1]}":         "2 5",
+		"local t, a = {} a, t.x, t.y = unpack({1, 2, 3}) return {a, t.x, t.y}":   "1 2 3",
+		"local x, y, z = 1, 2, false x = (y or x) and (z or x) return {x}":       "1",
+		"local x, y = 1, false y = (x or y) and y return {tostring(y)}":          "false",
+		"local a, b = 1, 2 a = 3, a + 1 b, a = a return {tostring(a), b}":        "nil 3",
+		"local t, i = {1, 2}, 1 i, t[i] = i + 1, 9 return {i, t[1], t[2]}":       "2 9 2",
+		"local t = {1, 2} t[1], t[2] = t[2], t[1] return {t[1] .. t[2], #t + 0}": "21 2",
+	})
+}

@@ -1,0 +1,46 @@
+package eval
+
+// The compiler of gopher-lua v1.1.2 produces wrong code for some constructs, without any error.
+// This file replaces them by simpler ones with the same meaning. Each function could be removed
+// when its test passes without it.
+
+import (
+	"strconv"
+
+	"github.com/yuin/gopher-lua/ast"
+)
+
+// throughLocals makes an assignment compute all its values before it changes a variable. The
+// compiler writes to a local variable while later expressions still need the old value. So after
+// "a, b = b, a" both would have the value of b, and "x = (y or x) and (z or x)" could go wrong too.
+func throughLocals(s *ast.AssignStmt) ast.Stmt {
+	if _, logical := s.Rhs[0].(*ast.LogicalOpExpr); len(s.Lhs) == 1 && len(s.Rhs) == 1 && !logical {
+		return s
+	}
+	locals := placed(s, &ast.LocalAssignStmt{})
+	declare := func() ast.Expr {
+		name := "\x00" + strconv.Itoa(len(locals.Names)) // no script can contain this name
+		locals.Names = append(locals.Names, name)
+		return placed(s, &ast.IdentExpr{Value: name})
+	}
+	for _, target := range s.Lhs {
+		if field, ok := target.(*ast.AttrGetExpr); ok {
+			locals.Exprs = append(locals.Exprs, field.Object, field.Key)
+			field.Object, field.Key = declare(), declare()
+		}
+	}
+	locals.Exprs = append(locals.Exprs, s.Rhs...)
+	steps := make([]ast.Stmt, 1+len(s.Lhs))
+	steps[0] = locals
+	for i, target := range s.Lhs { // Lua assigns from right to left
+		steps[len(s.Lhs)-i] = placed(s, &ast.AssignStmt{Lhs: []ast.Expr{target}, Rhs: []ast.Expr{declare()}})
+	}
+	return placed(s, &ast.DoBlockStmt{Stmts: steps})
+}
+
+// placed gives a new node the lines of the node that it replaces, for error messages.
+func placed[Node ast.PositionHolder](old ast.PositionHolder, node Node) Node {
+	node.SetLine(old.Line())
+	node.SetLastLine(old.LastLine())
+	return node
+}
