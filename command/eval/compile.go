@@ -84,6 +84,10 @@ func rewrite(v reflect.Value, depth int) error {
 			v.Set(reflect.ValueOf(concatCall(e)))
 		case *ast.AssignStmt:
 			v.Set(reflect.ValueOf(throughLocals(e)))
+		case *ast.GenericForStmt:
+			e.Exprs = asOneCall(e.Exprs)
+		case *ast.TableExpr:
+			endWithOneValue(e)
 		case *ast.NumberForStmt:
 			e.Init, e.Limit, e.Step = asNumber(e.Init), asNumber(e.Limit), asNumber(e.Step)
 		}
@@ -138,13 +142,17 @@ func concatCall(e *ast.StringConcatOpExpr) *ast.FuncCallExpr {
 		}
 		e = rest
 	}
-	last := e.Rhs
-	switch f := last.(type) { // the operator uses only the first value of a call
-	case *ast.FuncCallExpr:
-		f.AdjustRet = true
-	case *ast.Comma3Expr:
-		f.AdjustRet = true
-	}
-	call.Args = append(call.Args, last)
+	keepFirstValue(e.Rhs) // the operator uses only the first value of a call
+	call.Args = append(call.Args, e.Rhs)
 	return call
+}
+
+// keepFirstValue has the effect of parentheses around an expression that may have several values.
+func keepFirstValue(e ast.Expr) {
+	switch e := e.(type) {
+	case *ast.FuncCallExpr:
+		e.AdjustRet = true
+	case *ast.Comma3Expr:
+		e.AdjustRet = true
+	}
 }

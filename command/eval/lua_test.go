@@ -36,3 +36,15 @@ func TestScriptThatSwapsTwoValuesLosesNone(t *testing.T) {
 		"local t = {1, 2} t[1], t[2] = t[2], t[1] return {t[1] .. t[2], #t + 0}": "21 2",
 	})
 }
+
+func TestLoopWithNextSkipsNoElement(t *testing.T) {
+	expectResults(t, map[string]string{
+		"local sum = 0 for k, v in next, {1, 2, 3} do sum = sum + v end return {sum}":                   "6",
+		"local t, sum = {1, 2, 3}, 0 math.max(1, 2) for k in next, t do sum = sum + k end return {sum}": "6",
+		"local sum = 0 for k in next, unpack({{1, 2, 3}, 1}) do sum = sum + k end return {sum}":         "5",
+	})
+}
+
+func TestCallInANamedFieldAddsNoElement(t *testing.T) {
+	expectResults(t, map[string]string{"return {10, x = tostring(1)}": "10"})
+}

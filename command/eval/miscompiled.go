@@ -38,6 +38,27 @@ func throughLocals(s *ast.AssignStmt) ast.Stmt {
 	return placed(s, &ast.DoBlockStmt{Stmts: steps})
 }
 
+// asOneCall passes the expressions after "for … in" through a function that returns its arguments.
+// Only for a single call does the compiler set all three values of the loop. So "for k, v in next,
+// t" would begin at whatever was left in a register, and could skip elements.
+func asOneCall(list []ast.Expr) []ast.Expr {
+	first := list[0]
+	if call, ok := first.(*ast.FuncCallExpr); ok && len(list) == 1 && !call.AdjustRet {
+		return list
+	}
+	all := placed(first, &ast.ReturnStmt{Exprs: []ast.Expr{placed(first, &ast.Comma3Expr{})}})
+	same := placed(first, &ast.FunctionExpr{ParList: &ast.ParList{HasVargs: true}, Stmts: []ast.Stmt{all}})
+	return []ast.Expr{placed(first, &ast.FuncCallExpr{Func: same, Args: list})}
+}
+
+// endWithOneValue corrects a table like {1, x = f()}. The compiler would also append the result of
+// the call to the list.
+func endWithOneValue(t *ast.TableExpr) {
+	if n := len(t.Fields); n > 0 && t.Fields[n-1].Key != nil {
+		keepFirstValue(t.Fields[n-1].Value)
+	}
+}
+
 // placed gives a new node the lines of the node that it replaces, for error messages.
 func placed[Node ast.PositionHolder](old ast.PositionHolder, node Node) Node {
 	node.SetLine(old.Line())
