@@ -48,3 +48,18 @@ func TestLoopWithNextSkipsNoElement(t *testing.T) {
 func TestCallInANamedFieldAddsNoElement(t *testing.T) {
 	expectResults(t, map[string]string{"return {10, x = tostring(1)}": "10"})
 }
+
+func TestFunctionsShareVariablesAfterACaughtError(t *testing.T) {
+	const count = "local n = 0 local function count() n = n + 1 end "
+	expectResults(t, map[string]string{
+		count + "pcall(redis.call, 'incr') count() return {n}":                                                  "1",
+		count + "pcall(cjson.decode, '{') n = 5 count() return {n}":                                             "6",
+		count + "pcall(function() pcall(error) count() error() end) count() return {n}":                         "2",
+		count + "xpcall(function() pcall(count) error() end, count) count() return {n}":                         "3",
+		"local f xpcall(function() local v = 7 f = function() return v end error() end, tostring) return {f()}": "7",
+		"return {xpcall(function() error({5}) end, function(e) return e[1] end)}":                               "(nil) 5",
+		"return {pcall(function(a, b) return b, a end, 1, 2)}":                                                  "1 2 1",
+		"return {pcall(error, 'x')}":                                                                            "(nil) x",
+		"local function f() return pcall(f) end return {(f())}":                                                 "1",
+	})
+}

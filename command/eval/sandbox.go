@@ -28,13 +28,13 @@ type sandbox struct {
 	globals *lua.LTable // the table behind env
 	behind  map[*lua.LTable]*lua.LTable
 	concat  *lua.LFunction
+
+	protected int         // how many calls of callProtected are running
+	spare     *lua.LState // the stack for the outermost of these calls; nil until it is needed
 }
 
 func newSandbox() *sandbox {
-	l := lua.NewState(lua.Options{
-		SkipOpenLibs: true, CallStackSize: maxCalls, MinimizeStackMemory: true,
-		RegistrySize: registry, RegistryMaxSize: maxRegistry, RegistryGrowStep: registry,
-	})
+	l := newState(maxCalls)
 	s := &sandbox{l: l, globals: l.NewTable(), behind: map[*lua.LTable]*lua.LTable{}}
 	s.concat = l.NewFunction(s.guarded(s.concatenate))
 	s.env = s.protect(s.globals)
@@ -56,6 +56,14 @@ func newSandbox() *sandbox {
 	meta.RawSetString("__metatable", s.protect(meta))
 	l.SetMetatable(lua.LString(""), meta)
 	return s
+}
+
+// newState returns an empty interpreter whose stack has room for the given number of calls.
+func newState(calls int) *lua.LState {
+	return lua.NewState(lua.Options{
+		SkipOpenLibs: true, CallStackSize: calls, MinimizeStackMemory: true,
+		RegistrySize: registry, RegistryMaxSize: maxRegistry, RegistryGrowStep: registry,
+	})
 }
 
 // guarded converts a panic of a function of this package into a Lua error.
@@ -145,7 +153,7 @@ func (s *sandbox) addBase() {
 		l.Call(0, 0)
 	}
 	original, _ := l.Get(lua.GlobalsIndex).(*lua.LTable)
-	for _, name := range []string{"ipairs", "rawequal", "type", "xpcall", "_VERSION"} {
+	for _, name := range []string{"ipairs", "rawequal", "type", "_VERSION"} {
 		s.globals.RawSetString(name, original.RawGetString(name))
 	}
 	math, _ := original.RawGetString("math").(*lua.LTable)
@@ -169,6 +177,7 @@ func (s *sandbox) addBase() {
 		"load":           s.loadPieces,
 		"loadstring":     func(l *lua.LState) int { return s.loadSource(l, l.CheckString(1)) },
 		"pcall":          s.pcall,
+		"xpcall":         s.xpcall,
 		"tostring":       s.tostring,
 		"tonumber":       tonumber,
 		"unpack":         s.unpack,
@@ -268,20 +277,6 @@ func (s *sandbox) next(l *lua.LState) int {
 		return 1
 	}
 	l.Push(value)
-	return 2
-}
-
-// pcall implements Lua's pcall. Like Redis, it returns the text of an error from a Redis command,
-// not the table that contains the text.
-func (s *sandbox) pcall(l *lua.LState) int {
-	l.CheckAny(1)
-	err := l.PCall(l.GetTop()-1, lua.MultRet, nil)
-	if err == nil {
-		l.Insert(lua.LTrue, 1)
-		return l.GetTop()
-	}
-	l.Push(lua.LFalse)
-	l.Push(errorText(errorValue(err)))
 	return 2
 }
 

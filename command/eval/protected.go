@@ -1,0 +1,84 @@
+package eval
+
+import (
+	"errors"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+// maxProtected limits how deep calls of pcall and xpcall may be nested, as in Lua.
+const maxProtected = 200
+
+// pcall implements Lua's pcall. Like Redis, it returns the text of an error from a Redis command,
+// not the table that contains the text.
+func (s *sandbox) pcall(l *lua.LState) int {
+	l.CheckAny(1)
+	if err := s.callProtected(l); err != nil {
+		l.Push(lua.LFalse)
+		l.Push(errorText(errorValue(err)))
+		return 2
+	}
+	l.Insert(lua.LTrue, 1)
+	return l.GetTop()
+}
+
+// xpcall implements Lua's xpcall. The handler runs after the failed function has ended. A script
+// cannot notice that, because it has no library "debug".
+func (s *sandbox) xpcall(l *lua.LState) int {
+	l.CheckFunction(1)
+	handler := l.CheckFunction(2)
+	l.SetTop(1)
+	err := s.callProtected(l)
+	if err == nil {
+		l.Insert(lua.LTrue, 1)
+		return l.GetTop()
+	}
+	l.Push(handler)
+	l.Push(errorValue(err))
+	if err := s.callProtected(l); err != nil {
+		l.Push(errorValue(err))
+	}
+	l.SetTop(1)
+	l.Insert(lua.LFalse, 1)
+	return 2
+}
+
+// callProtected calls the first value on the stack of l, with the others as its arguments. It
+// replaces them by the results, or by nothing after an error.
+//
+// The function runs on a stack of its own. At an error, gopher-lua v1.1.2 closes the upvalues of
+// the whole stack, also those of the functions that continue. A function would then no longer share
+// its local variables with the functions that it has defined.
+func (s *sandbox) callProtected(l *lua.LState) error {
+	if s.protected == maxProtected {
+		l.RaiseError("stack overflow")
+	}
+	s.protected++
+	inner := s.spare
+	if inner == nil || s.protected > 1 {
+		// Deeper stacks are smaller, so that all of them together fit into a goroutine's stack.
+		inner = newState(maxCalls / s.protected)
+		inner.G, inner.Env = l.G, l.Env
+	}
+	if s.protected == 1 {
+		s.spare = inner
+	}
+	inner.SetContext(s.run)
+	defer func() {
+		s.protected--
+		inner.SetTop(0)
+		inner.RemoveContext()
+	}()
+	f, _ := l.Get(1).(*lua.LFunction)
+	l.XMoveTo(inner, l.GetTop())
+	err := inner.PCall(inner.GetTop()-1, lua.MultRet, nil)
+	inner.XMoveTo(l, inner.GetTop())
+	if api, ok := errors.AsType[*lua.ApiError](err); ok && f != nil && f.IsG {
+		// The error of a built-in function has no line here, but still the space after the line.
+		if message, ok := api.Object.(lua.LString); ok {
+			api.Object = lua.LString(strings.TrimPrefix(string(message), " "))
+		}
+	}
+	return err
+}
