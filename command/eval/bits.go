@@ -12,7 +12,7 @@ import (
 // signed.
 func bitFunctions() map[string]lua.LGFunction {
 	number := func(l *lua.LState, i int) uint32 {
-		return uint32(int64(math.Mod(math.RoundToEven(float64(l.CheckNumber(i))), 1<<32)))
+		return uint32(int64(math.Mod(math.RoundToEven(number(l, i)), 1<<32)))
 	}
 	fold := func(f func(a, b uint32) uint32) lua.LGFunction {
 		return func(l *lua.LState) int {

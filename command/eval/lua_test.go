@@ -63,3 +63,16 @@ func TestFunctionsShareVariablesAfterACaughtError(t *testing.T) {
 		"local function f() return pcall(f) end return {(f())}":                                                 "1",
 	})
 }
+
+func TestNumberWithALeadingZeroIsNotOctal(t *testing.T) {
+	expectResults(t, map[string]string{
+		"redis.call('set', 'k', '0100') return {redis.call('get', 'k') + 1}":                      "101",
+		"return {'010' - 1, 2 * '010', '010' / 2, '-013' % 10, '010' ^ 2, -'010', '0x10' + 0}":    "9 20 5 7 100 -10 16",
+		"local n = 0 for i = 1, '010' do n = n + 1 end return {n}":                                "10",
+		"return {math.floor('010'), math.max(1, 2, '010'), bit.bor('010'), ('%d'):format('010')}": "10 10 10 10",
+		"return {tostring('-inf' + 0)}":                                                           "-inf",
+		"return {('abcdefghijk'):sub('010')}":                                                     "jk",
+		"return {(pcall(function() return '1_0' + 1 end))}":                                       "(nil)",
+		"return {'1' + setmetatable({}, {__add = function(a) return a .. 'x' end})}":              "1x",
+	})
+}

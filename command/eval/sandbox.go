@@ -53,6 +53,7 @@ func newSandbox() *sandbox {
 	strings, _ := s.globals.RawGetString("string").(*lua.LTable)
 	meta := l.NewTable()
 	meta.RawSetString("__index", strings)
+	addArithmetic(l, meta)
 	meta.RawSetString("__metatable", s.protect(meta))
 	l.SetMetatable(lua.LString(""), meta)
 	return s
@@ -158,7 +159,11 @@ func (s *sandbox) addBase() {
 	}
 	math, _ := original.RawGetString("math").(*lua.LTable)
 	s.globals.RawSetString("select", l.NewFunction(numeric(1, original.RawGetString("select"))))
-	math.RawSetString("random", l.NewFunction(numeric(2, math.RawGetString("random"))))
+	math.ForEach(func(name, f lua.LValue) {
+		if f.Type() == lua.LTFunction {
+			math.RawSet(name, l.NewFunction(numeric(maxRegistry, f)))
+		}
+	})
 	math.RawSetString("randomseed", l.NewFunction(func(*lua.LState) int { return 0 })) // the whole process shares one generator
 	s.globals.RawSetString("math", s.protect(math))
 	s.globals.RawSetString("_G", s.env)
@@ -193,7 +198,7 @@ func (s *sandbox) addBase() {
 
 // integer returns argument i. As in Lua, the argument may be a string with a number, because KEYS
 // and ARGV contain only strings.
-func integer(l *lua.LState, i int) int { return int(l.CheckNumber(i)) }
+func integer(l *lua.LState, i int) int { return int(number(l, i)) }
 
 // optional is like integer, but has a default for a missing argument.
 func optional(l *lua.LState, i, otherwise int) int {
@@ -209,7 +214,7 @@ func numeric(numbers int, f lua.LValue) lua.LGFunction {
 	return func(l *lua.LState) int {
 		for i := 1; i <= min(numbers, l.GetTop()); i++ {
 			if text, ok := l.Get(i).(lua.LString); ok && text != "#" {
-				l.Replace(i, l.CheckNumber(i))
+				l.Replace(i, lua.LNumber(number(l, i)))
 			}
 		}
 		return original.GFunction(l)
@@ -402,7 +407,7 @@ func tonumber(l *lua.LState) int {
 	case lua.LNumber:
 		n = v
 	case lua.LString:
-		word := strings.Trim(string(v), " \t\n\v\f\r")
+		word := strings.Trim(string(v), spaces)
 		if base != 10 {
 			if i, err := strconv.ParseInt(word, base, 64); err == nil {
 				n = lua.LNumber(i)
@@ -415,9 +420,9 @@ func tonumber(l *lua.LState) int {
 	return 1
 }
 
-// parseNumber accepts what C's strtod accepts, except infinity, NaN and hexadecimal fractions.
+// parseNumber accepts what C's strtod accepts, except NaN and hexadecimal fractions.
 func parseNumber(word string) (float64, bool) {
-	if strings.ContainsAny(word, "_pPnN") {
+	if strings.ContainsAny(word, "_pP") || strings.EqualFold(word, "nan") {
 		return 0, false
 	}
 	if digits := strings.TrimLeft(word, "+-"); len(digits) > 2 && digits[0] == '0' && digits[1]|0x20 == 'x' {

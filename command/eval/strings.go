@@ -356,13 +356,13 @@ func formatOne(l *lua.LState, spec string, verb byte, arg int) string {
 	case 'c':
 		return string([]byte{byte(integer(l, arg))})
 	case 'd', 'i':
-		return fmt.Sprintf("%"+spec+"d", int64(l.CheckNumber(arg)))
+		return fmt.Sprintf("%"+spec+"d", int64(number(l, arg)))
 	case 'u':
-		return fmt.Sprintf("%"+spec+"d", uint64(int64(l.CheckNumber(arg))))
+		return fmt.Sprintf("%"+spec+"d", uint64(int64(number(l, arg))))
 	case 'o', 'x', 'X':
-		return fmt.Sprintf("%"+spec+string(verb), uint64(int64(l.CheckNumber(arg))))
+		return fmt.Sprintf("%"+spec+string(verb), uint64(int64(number(l, arg))))
 	case 'e', 'E', 'f', 'g', 'G':
-		return formatFloat(spec, verb, float64(l.CheckNumber(arg)))
+		return formatFloat(spec, verb, number(l, arg))
 	case 'q':
 		return quoted(l.CheckString(arg))
 	case 's':

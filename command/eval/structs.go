@@ -148,11 +148,11 @@ func (s *sandbox) structPack(l *lua.LState) int {
 			}
 			out = append(out, str[:f.size]...)
 		case 'f':
-			out = f.put(out, uint64(math.Float32bits(float32(l.CheckNumber(arg)))))
+			out = f.put(out, uint64(math.Float32bits(float32(number(l, arg)))))
 		case 'd':
-			out = f.put(out, math.Float64bits(float64(l.CheckNumber(arg))))
+			out = f.put(out, math.Float64bits(number(l, arg)))
 		default:
-			out = f.put(out, uint64(toInt(float64(l.CheckNumber(arg)))))
+			out = f.put(out, uint64(toInt(number(l, arg))))
 		}
 	}
 	l.Push(lua.LString(out))
