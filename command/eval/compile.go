@@ -84,6 +84,8 @@ func rewrite(v reflect.Value, depth int) error {
 			v.Set(reflect.ValueOf(concatCall(e)))
 		case *ast.AssignStmt:
 			v.Set(reflect.ValueOf(throughLocals(e)))
+		case *ast.LocalAssignStmt:
+			declareLate(e)
 		case *ast.GenericForStmt:
 			e.Exprs = asOneCall(e.Exprs)
 		case *ast.TableExpr:

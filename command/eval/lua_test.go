@@ -76,3 +76,10 @@ func TestNumberWithALeadingZeroIsNotOctal(t *testing.T) {
 		"return {'1' + setmetatable({}, {__add = function(a) return a .. 'x' end})}":              "1x",
 	})
 }
+
+func TestWrapperCallsTheFunctionThatItHides(t *testing.T) {
+	expectResults(t, map[string]string{
+		"local function f(n) return n end local f = function(n) return n > 5 and 0 or f(n + 1) end return {f(1)}": "2",
+		"local function f(n) return n > 5 and 0 or f(n + 1) end return {f(1)}":                                    "0",
+	})
+}

@@ -38,6 +38,18 @@ func throughLocals(s *ast.AssignStmt) ast.Stmt {
 	return placed(s, &ast.DoBlockStmt{Stmts: steps})
 }
 
+// declareLate corrects "local f = function() … end", in which f must still mean the earlier
+// variable of that name. The compiler takes it for "local function f", unless there is a second
+// value. The parser sets the last line only for "local function f".
+func declareLate(s *ast.LocalAssignStmt) {
+	if len(s.Exprs) != 1 || s.LastLine() != 0 {
+		return
+	}
+	if _, ok := s.Exprs[0].(*ast.FunctionExpr); ok {
+		s.Exprs = append(s.Exprs, placed(s, &ast.NilExpr{}))
+	}
+}
+
 // asOneCall passes the expressions after "for … in" through a function that returns its arguments.
 // Only for a single call does the compiler set all three values of the loop. So "for k, v in next,
 // t" would begin at whatever was left in a register, and could skip elements.
