@@ -71,3 +71,12 @@ func (c *client) lines(t testing.TB, commands, want string) string {
 	}
 	return strings.Join(got, " ")
 }
+
+// TestNoStaleReadUnderWatch: the value could be older than what WATCH saw. EXEC would succeed, and
+// overwrite an acknowledged write.
+func TestNoStaleReadUnderWatch(t *testing.T) {
+	c := dial(t, start(t, Config{}, newFake()))
+	if got := c.lines(t, "WATCH k|RAFTCASK READ ANY GET k", "+OK -ERR"); !strings.HasPrefix(got, "+OK -ERR") {
+		t.Errorf("got %s", got)
+	}
+}

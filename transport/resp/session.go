@@ -390,6 +390,11 @@ func (c *session) dispatch(spec *command.Spec, args [][]byte) {
 		case "raftcask|readmode":
 			c.reply(c.readMode(args))
 			return
+		case "raftcask|read":
+			if c.tx.watches() {
+				c.reply(errStaleWatch)
+				return
+			}
 		case "acl|whoami":
 			c.reply(command.BulkString(c.who.shown()))
 			return

@@ -26,8 +26,9 @@ type transaction struct {
 func (t *transaction) watches() bool { return t.watched != nil || t.blind }
 
 var (
-	errDiscarded = command.Err("EXECABORT Transaction discarded because of previous errors.")
-	errBlind     = command.Err("EXECABORT Transaction discarded because a WATCH before it failed.")
+	errDiscarded  = command.Err("EXECABORT Transaction discarded because of previous errors.")
+	errBlind      = command.Err("EXECABORT Transaction discarded because a WATCH before it failed.")
+	errStaleWatch = command.Err("ERR RAFTCASK READ is not allowed while keys are watched: it could return an older value than WATCH saw")
 )
 
 // refuse answers a command that will not run. After a refusal inside MULTI, EXEC discards the
