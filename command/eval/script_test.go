@@ -353,3 +353,19 @@ func TestScriptHasTheRightsOfItsUser(t *testing.T) {
 		}
 	}
 }
+
+// flushing is a data set in which another client flushes the scripts when they have been read.
+type flushing struct{ *commandtest.Memory }
+
+func (f flushing) Get(key []byte) ([]byte, command.Meta, bool, error) {
+	defer func() { _ = f.Delete(key) }() // never fails
+	return f.Memory.Get(key)
+}
+
+func TestScriptExistsSeesNoHalfOfAFlush(t *testing.T) {
+	_, mem := newTest(Limits{})
+	a, b := do(mem, "SCRIPT", "LOAD", "return 1").Bytes(), do(mem, "SCRIPT", "LOAD", "return 2").Bytes()
+	if got := New(Limits{}).exists(flushing{mem}, [][]byte{a, b}); got.Elems()[0].Int() != got.Elems()[1].Int() {
+		t.Errorf("got %v", got)
+	}
+}

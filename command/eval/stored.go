@@ -99,16 +99,19 @@ func (e *Engine) load(tx command.Tx, source string) command.Reply {
 	return command.BulkString(s.sha)
 }
 
+// exists reads the loaded scripts only once, because another client may change them meanwhile.
 func (e *Engine) exists(tx command.Tx, shas [][]byte) command.Reply {
+	sources, err := e.loaded(tx)
+	if err != nil {
+		return command.Err("ERR " + err.Error())
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	out := make([]command.Reply, len(shas))
 	for i, sha := range shas {
-		_, err := e.find(tx, string(sha))
-		switch {
-		case errors.Is(err, errNoScript):
-			out[i] = command.Int(0)
-		case err != nil:
-			return command.Err(err.Error())
-		default:
+		out[i] = command.Int(0)
+		_, stored := sources[string(sha)]
+		if s := e.known[string(sha)]; stored || s != nil && !s.loaded {
 			out[i] = command.Int(1)
 		}
 	}
