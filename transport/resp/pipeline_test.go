@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/raftcask/raftcask/command"
 )
 
@@ -115,6 +117,31 @@ func TestRefusalHoldsForTheWholePipeline(t *testing.T) {
 			}
 		}
 		c.ask("GET n", "$-1\r\n") // the next pipeline is served
+	}
+}
+
+// electing is a backend that knows no leader during the first command about the node.
+type electing struct {
+	*fakeBackend
+	elected atomic.Bool
+}
+
+func (e *electing) Server(context.Context, command.Call) command.Reply {
+	if !e.elected.Swap(true) {
+		return command.NoLeader()
+	}
+	return command.OK()
+}
+
+func TestWriteAfterARefusedStaleReadCountsOnce(t *testing.T) {
+	srv := start(t, Config{}, &electing{fakeBackend: newFake()})
+	c := redis.NewClient(&redis.Options{Addr: srv.Addr().String()})
+	t.Cleanup(func() { _ = c.Close() })
+	pipe := c.Pipeline()
+	pipe.Do(t.Context(), "RAFTCASK", "READ", 500, "GET", "k")
+	count := pipe.Incr(t.Context(), "n")
+	if _, err := pipe.Exec(t.Context()); err != nil || count.Val() != 1 {
+		t.Errorf("one INCR has counted to %d: %v", count.Val(), err)
 	}
 }
 

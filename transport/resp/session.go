@@ -383,7 +383,7 @@ func (c *session) dispatch(spec *command.Spec, args [][]byte) {
 	case command.Server:
 		c.settle() // the commands before this one must run first
 		if c.who.users != c.who.checked {
-			c.reply(errNewUsers)
+			c.replyInOrder(errNewUsers)
 			return
 		}
 		switch spec.Name { // these are about this connection or port
@@ -404,12 +404,12 @@ func (c *session) dispatch(spec *command.Spec, args [][]byte) {
 		}
 		if administers(spec) {
 			if refused := c.knowUsers(); refused != nil {
-				c.reply(*refused)
+				c.replyInOrder(*refused)
 				return
 			}
 		}
 		c.audit(spec, args)
-		c.reply(c.server(command.Call{Spec: spec, Args: args}))
+		c.replyInOrder(c.server(command.Call{Spec: spec, Args: args}))
 	default:
 		if refused := command.Check(spec, args, c.srv.cfg.MaxValueBytes); refused != nil {
 			c.reply(*refused)
@@ -438,6 +438,15 @@ func (c *session) call(call command.Call) {
 
 // reply adds a reply that is already known.
 func (c *session) reply(r command.Reply) { c.replyIn(r, 0) }
+
+// replyInOrder adds the reply to a command of class Server; all earlier commands have run. If the
+// reply is a refusal, it holds for the rest of the pipeline (see exec).
+func (c *session) replyInOrder(r command.Reply) {
+	if command.IsNotApplied(&r) && !c.independent && !c.tx.open {
+		c.refusal, c.refusedAt = &r, time.Now()
+	}
+	c.reply(r)
+}
 
 // replyIn adds a reply, and changes the version of the protocol from that reply on.
 func (c *session) replyIn(r command.Reply, proto int) {
