@@ -145,6 +145,25 @@ func TestWriteAfterARefusedStaleReadCountsOnce(t *testing.T) {
 	}
 }
 
+// slowNode is a backend whose commands about the node take long, as WAIT may.
+type slowNode struct{ *refusing }
+
+func (slowNode) Server(context.Context, command.Call) command.Reply {
+	time.Sleep(refusalTime)
+	return command.Int(0)
+}
+
+func TestWriteAfterALongWaitCountsOnce(t *testing.T) {
+	t.Parallel()
+	backend := slowNode{&refusing{fakeBackend: newFake()}}
+	backend.on.Store(true)
+	c := dial(t, start(t, Config{}, backend))
+	c.send(encode("INCR", "a") + encode("WAIT", "2", "1000") + encode("INCR", "b"))
+	if first, _, last := c.next(), c.next(), c.next(); last != first {
+		t.Errorf("the first reply makes go-redis repeat the pipeline: %q; the last one is %q", first, last)
+	}
+}
+
 // TestRefusalHoldsForNoOtherCaller: many callers share the connections of the Go SDK. Before this
 // was fixed, all of them had to wait up to a second after one was refused.
 func TestRefusalHoldsForNoOtherCaller(t *testing.T) {

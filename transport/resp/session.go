@@ -189,6 +189,9 @@ func (c *session) serve() error {
 
 // take answers the commands in the n bytes that were read.
 func (c *session) take(n int) {
+	if c.refusal != nil && time.Since(c.refusedAt) >= refusalTime {
+		c.refusal = nil
+	}
 	c.parser.Filled(n)
 	c.lastActive.Store(time.Now().UnixMilli())
 	c.srv.bytesIn.Add(uint64(n))
@@ -513,10 +516,10 @@ func size(replies []command.Reply) int {
 // exec runs calls, unless an earlier command of the same pipeline was refused. Some clients, such
 // as go-redis, send the whole pipeline again if its first reply is "try again". If the rest of the
 // pipeline had been executed, it would run twice. So exec also refuses every command that has
-// arrived, or begun to arrive, when the refusal is sent. The refusal ends after refusalTime,
-// because a client may send an endless stream.
+// arrived, or begun to arrive, when the refusal is sent. A client may send an endless stream, so
+// the refusal does not apply to what is read after refusalTime.
 func (c *session) exec(calls []command.Call) []command.Reply {
-	if c.refusal != nil && time.Since(c.refusedAt) < refusalTime {
+	if c.refusal != nil {
 		return slices.Repeat([]command.Reply{*c.refusal}, len(calls))
 	}
 	ctx := c.ctx
