@@ -90,6 +90,9 @@ func rewrite(v reflect.Value, depth int) error {
 			e.Exprs = asOneCall(e.Exprs)
 		case *ast.TableExpr:
 			endWithOneValue(e)
+			if err := checkItems(e); err != nil {
+				return err
+			}
 		case *ast.NumberForStmt:
 			e.Init, e.Limit, e.Step = asNumber(e.Init), asNumber(e.Limit), asNumber(e.Step)
 		}
@@ -144,6 +147,7 @@ func concatCall(e *ast.StringConcatOpExpr) *ast.FuncCallExpr {
 		}
 		e = rest
 	}
+	call.AdjustRet = true
 	keepFirstValue(e.Rhs) // the operator uses only the first value of a call
 	call.Args = append(call.Args, e.Rhs)
 	return call

@@ -83,3 +83,22 @@ func TestWrapperCallsTheFunctionThatItHides(t *testing.T) {
 		"local function f(n) return n > 5 and 0 or f(n + 1) end return {f(1)}":                                    "0",
 	})
 }
+
+func TestLongTableLosesNoItem(t *testing.T) {
+	fifty := strings.Repeat("1, ", 50)
+	expectResults(t, map[string]string{
+		"return {#{" + fifty + "2, unpack({3, 4})}}":   "53",
+		"return {#{" + fifty + "'a' .. 'b'}}":          "51",
+		"return {#{" + strings.Repeat(fifty, 511) + "}}": "25550",
+	})
+	_, mem := newTest(Limits{})
+	for _, items := range []string{fifty + "unpack({2, 3})", fifty + "x = 2", strings.Repeat(fifty, 512)} {
+		if reply := do(mem, "EVAL", "return {"+items+"}", "0"); !strings.Contains(reply.Text(), "cannot be compiled") {
+			t.Errorf("a table that ends with %s: %.100s", items[len(items)-20:], reply)
+		}
+	}
+}
+
+func TestEdgesOfTheLibraryAreAsInRedis(t *testing.T) {
+	expectResults(t, map[string]string{"return {unpack({[0] = 7}, 0, 0), tostring(math.huge)}": "7 inf"})
+}

@@ -5,8 +5,10 @@ package eval
 // when its test passes without it.
 
 import (
+	"fmt"
 	"strconv"
 
+	lua "github.com/yuin/gopher-lua"
 	"github.com/yuin/gopher-lua/ast"
 )
 
@@ -69,6 +71,33 @@ func endWithOneValue(t *ast.TableExpr) {
 	if n := len(t.Fields); n > 0 && t.Fields[n-1].Key != nil {
 		keepFirstValue(t.Fields[n-1].Value)
 	}
+}
+
+// checkItems refuses the tables whose items the compiler would lose. It stores the items of a list
+// in groups of 50. It miscounts after 511 groups, and if a named field or the results of a call
+// follow a full group.
+func checkItems(t *ast.TableExpr) error {
+	items := 0
+	for i, field := range t.Fields {
+		plain := field.Key == nil && (i < len(t.Fields)-1 || !hasSeveralValues(field.Value))
+		if items == 511*lua.FieldsPerFlush || !plain && items > 0 && items%lua.FieldsPerFlush == 0 {
+			return fmt.Errorf("%s:%d: this table cannot be compiled beyond its first %d items; add the others by assignments", chunkName, t.Line(), items)
+		}
+		if plain {
+			items++
+		}
+	}
+	return nil
+}
+
+func hasSeveralValues(e ast.Expr) bool {
+	switch e := e.(type) {
+	case *ast.FuncCallExpr:
+		return !e.AdjustRet
+	case *ast.Comma3Expr:
+		return !e.AdjustRet
+	}
+	return false
 }
 
 // placed gives a new node the lines of the node that it replaces, for error messages.

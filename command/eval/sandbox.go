@@ -164,6 +164,8 @@ func (s *sandbox) addBase() {
 			math.RawSet(name, l.NewFunction(numeric(maxRegistry, f)))
 		}
 	})
+	huge, _ := parseNumber("inf")
+	math.RawSetString("huge", lua.LNumber(huge)) // the library has the largest finite number
 	math.RawSetString("randomseed", l.NewFunction(func(*lua.LState) int { return 0 })) // the whole process shares one generator
 	s.globals.RawSetString("math", s.protect(math))
 	s.globals.RawSetString("_G", s.env)
@@ -446,7 +448,7 @@ func (s *sandbox) unpack(l *lua.LState) int {
 		l.RaiseError("too many results to unpack")
 	}
 	for i := from; i <= to; i++ {
-		l.Push(t.RawGetInt(i))
+		l.Push(t.RawGet(lua.LNumber(i)))
 	}
 	return to - from + 1
 }
