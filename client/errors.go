@@ -123,8 +123,9 @@ func efforts(attempts int, elapsed time.Duration) string {
 }
 
 // ServerError is an error answer that trying again would not change: a wrong type of value, a
-// syntax error, missing rights. Nothing was applied, with one exception: if a script returns an
-// error instead of raising it, what the script has written stays.
+// syntax error, missing rights. Nothing was applied, with two exceptions. If a script returns an
+// error instead of raising it, what the script has written stays. And a text that begins with "ERR
+// executed" means that only the reply was too long.
 type ServerError struct {
 	Command string
 	Text    string // the answer as it came

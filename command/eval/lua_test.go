@@ -87,8 +87,8 @@ func TestWrapperCallsTheFunctionThatItHides(t *testing.T) {
 func TestLongTableLosesNoItem(t *testing.T) {
 	fifty := strings.Repeat("1, ", 50)
 	expectResults(t, map[string]string{
-		"return {#{" + fifty + "2, unpack({3, 4})}}":   "53",
-		"return {#{" + fifty + "'a' .. 'b'}}":          "51",
+		"return {#{" + fifty + "2, unpack({3, 4})}}":     "53",
+		"return {#{" + fifty + "'a' .. 'b'}}":            "51",
 		"return {#{" + strings.Repeat(fifty, 511) + "}}": "25550",
 	})
 	_, mem := newTest(Limits{})

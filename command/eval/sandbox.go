@@ -165,7 +165,7 @@ func (s *sandbox) addBase() {
 		}
 	})
 	huge, _ := parseNumber("inf")
-	math.RawSetString("huge", lua.LNumber(huge)) // the library has the largest finite number
+	math.RawSetString("huge", lua.LNumber(huge))                                       // the library has the largest finite number
 	math.RawSetString("randomseed", l.NewFunction(func(*lua.LState) int { return 0 })) // the whole process shares one generator
 	s.globals.RawSetString("math", s.protect(math))
 	s.globals.RawSetString("_G", s.env)
