@@ -54,6 +54,26 @@ var changes = []change{
 	{"founding-while-cut-off", "cluster TestNodesThatAreCutOffFoundNoSecondCluster", `want one of`, edits{
 		{"cluster/bootstrap.go", `b.unseen() >= quorumOf(b.expect)`, `false`},
 	}},
+	// A node agrees to found a cluster although it misses the nodes of its own --join.
+	{"agreeing-while-cut-off", "cluster TestNodeThatMissesItsSeedsAgreesToNoFounding", `want one of`, edits{
+		{"cluster/bootstrap.go", `case b.suspectsCluster():`, `case false:`},
+	}},
+	// New nodes forget a cluster as soon as its last member stops.
+	{"cluster-is-forgotten", "cluster TestNodesThatMetAClusterFoundNoSecondOne", `founds a second cluster`, edits{
+		{"cluster/bootstrap.go", `|| len(b.met()) > 0`, ``},
+	}},
+	// A change of the voters begins while raft still stores the one before.
+	{"lease-over-two-changes", "cluster TestLeaseOutlastsNoTwoChanges", `a change began before`, edits{
+		{"cluster/session.go", `changing: semaphore.NewWeighted(1)`, `changing: semaphore.NewWeighted(2)`},
+	}},
+	// A leader without a vote reads by a lease, although the only voter can elect itself.
+	{"lease-without-a-vote", "cluster TestLeaderWithoutAVoteReadsNoOldValue", `by its lease`, edits{
+		{"cluster/internal/confirm/rounds.go", `promised := self`, `promised := true`},
+	}},
+	// Two transfers of the leadership run at the same time.
+	{"two-transfers-at-once", "cluster TestTwoTransfersAtOnceTakeTurns", `successors were elected`, edits{
+		{"cluster/session.go", `transferring: semaphore.NewWeighted(1)`, `transferring: semaphore.NewWeighted(2)`},
+	}},
 	// A node accepts a snapshot of a later term than its sender's (hashicorp/raft v1.8.0).
 	{"snapshot-of-a-later-term", "cluster TestDeposedLeadersSnapshotMakesNoSecondLeader", `n1 leads in term \d+, and n2 in term \d+`, edits{
 		{"cluster/replicas.go", `if req.LastLogTerm > req.Term {`, `if false {`},
@@ -211,6 +231,10 @@ var changes = []change{
 	{"lives-by-a-guess", "cluster TestKeyWrittenWhileAClockIsSlowLivesOn", `live for 4 minutes is gone`, edits{
 		{"cluster/propose/proposer.go", `b.now+doubt`, `b.now+0*doubt`},
 	}},
+	// A stale read is answered while keys are watched, and EXEC overwrites a newer value.
+	{"stale-read-under-watch", "transport/resp TestNoStaleReadUnderWatch", `got `, edits{
+		{"transport/resp/session.go", `if c.tx.watches() {`, `if false {`},
+	}},
 	// A client that is being closed gets UNKNOWN while its write can still be applied.
 	{"unknown-before-the-close", "transport/resp TestClientThatIsClosedGetsNoEarlyUnknown", `the client got`, edits{
 		{"transport/resp/memory.go", `conn := c.conn`, `c.cut()
@@ -241,6 +265,22 @@ var changes = []change{
 
 	// What is on disk when a write is acknowledged
 
+	// A leader answers reads after a sync of its log has failed.
+	{"reads-after-a-failed-sync", "cluster TestReadAfterAFailedSyncShowsNoValueThatChangesLater", `later the key became`, edits{
+		{"cluster/group.go", `s.readyTerm.Store(0)`, ``},
+	}},
+	// Without a free inode, Open takes the manifest for durable.
+	{"manifest-without-inodes", "bitcask TestWriteOnADiskWithoutInodesSurvivesAPowerLoss", `should be "the restart"`, edits{
+		{"bitcask/internal/disk/manifest.go", `err := changeName(fs, dir, spares); err != nil`, `err := changeName(fs, dir, nil); err != nil && false`},
+	}},
+	// The snapshot of a quiet node keeps the segments of deleted keys.
+	{"snapshot-pins-for-ever", "cluster TestQuietNodeGivesBackTheDiskOfDeletedKeys", `not given back`, edits{
+		{"cluster/snapshots.go", `stats.LogBytes < due && !pinning`, `stats.LogBytes < due`},
+	}},
+	// A full disk whose keys have all expired stays full.
+	{"expired-keys-fill-the-disk", "bitcask TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom", `deletes are still refused`, edits{
+		{"bitcask/merge.go", `s.makeRoom(s.ctx, s.worthNow())`, `s.makeRoom(s.ctx, worthOnFullDisk)`},
+	}},
 	// A node goes on after a failed fsync (fsyncgate).
 	{"failed-sync-goes-on", "tests/integration TestFailedSyncEndsItsNode", `a sync of which failed`, edits{
 		{"cluster/group.go", `logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed,`, `logs.OnDiverged, logs.CanLack =`},
