@@ -21,7 +21,8 @@
 //     leader takes it from the wall clocks.
 //   - The monotonic clock of a virtual machine may stand still while the machine is suspended. So a
 //     new leader compares its time with that of the others before it serves, and takes over theirs
-//     if its own is behind. If the whole cluster was suspended, that time does not count for keys.
+//     if its own is behind. If most voters were suspended, that time does not count for keys, and
+//     the nodes that kept running set their clocks back.
 //   - No monotonic clock is exact. So if a node was not told the time for ten minutes, it no longer
 //     relies on its own clock.
 //   - The time in the log never goes back.
@@ -46,7 +47,8 @@ const (
 	mostDoubt = time.Hour
 	// patience is how long a majority of the wall clocks must disagree with the cluster's clock
 	// before Wrong reports it. An only voter waits for patienceAlone: no other clock confirms its
-	// own, and somebody may set it right again.
+	// own, and somebody may set it right again. A leader that is far behind its followers gets
+	// the same patience (Follow).
 	patience, patienceAlone = 3 * time.Second, 10 * time.Minute
 	// trusted is how long a node knows the time after it was told. Monotonic clocks are exact to a
 	// thousandth, so the error stays below the tolerance.
@@ -79,6 +81,9 @@ type Clock struct {
 	apart time.Duration
 	heard int64 // what the majority's wall clocks showed at the last comparison (Reading.asOf)
 	wrong int64 // see Wrong
+	// ahead is since when this clock has been far ahead of the leader's, on the monotonic clock; 0
+	// if it is not.
+	ahead time.Duration
 	// warned is when Warn last logged that the wall clock is wrong; 0 if the wall clock is right.
 	warned time.Duration
 }
@@ -182,15 +187,28 @@ func (c *Clock) Reach(logged time.Time) {
 	c.forward(behind)
 }
 
-// Follow takes over the leader's time.
+// Follow takes over the leader's time. A leader that is far behind was suspended, and gets some
+// seconds to catch up. If it does not, most voters were suspended with it. Then this clock is set
+// back: if the cluster took its time later, the keys written until then would expire early.
 func (c *Clock) Follow(leader int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.distrust()
-	c.known, c.told, c.apart = true, c.steady(), 0
-	if behind := leader - c.line.Load().at(c.steady()); behind > 0 {
+	steady := c.steady()
+	c.known, c.told, c.apart = true, steady, 0
+	behind := leader - c.line.Load().at(steady)
+	if behind >= -int64(tolerance) {
+		c.ahead = 0
+	} else if c.ahead == 0 {
+		c.ahead = steady
+	}
+	switch {
+	case behind > 0:
 		c.forward(behind)
-	} else {
+	case c.ahead != 0 && steady-c.ahead >= patience:
+		c.line.Store(&timeline{from: steady, time: leader})
+		c.ahead = 0
+	default:
 		c.drift(behind, slewFar)
 	}
 }
@@ -203,7 +221,7 @@ func (c *Clock) Compare(readings []Reading, voters int) (known bool) {
 	if !c.outweighs(readings, voters) {
 		c.distrust()
 	}
-	c.wrong = 0
+	c.wrong, c.ahead = 0, 0
 	steady := c.steady()
 	own := c.line.Load().at(steady) - int64(steady)
 	var clocks, walls []int64

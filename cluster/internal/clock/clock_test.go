@@ -106,7 +106,7 @@ func (s *clockSim) pass(d time.Duration) {
 			if told := s.leader.Read().Cluster; told != 0 && !n.down && !n.cutOff && n != s.leader {
 				n.Follow(told)
 			}
-			if n.Now().Before(n.last) {
+			if n.Now().Before(n.last) && (n == s.leader || n.Now().Before(s.leader.Now())) { // a follower may go back to the leader's time
 				s.t.Fatalf("the clock of node %d goes back by %v", n.id, n.last.Sub(n.Now()))
 			}
 			n.last = n.Now()
@@ -402,5 +402,32 @@ func TestPausedMachineDoesNotKnowTheTime(t *testing.T) {
 	s.lead(paused)
 	if early := s.right.Sub(s.leader.Now().Add(s.leader.Doubt())); early > tolerance {
 		t.Errorf("a key that is written now will expire %v early", early)
+	}
+}
+
+// TestKeyWrittenAfterMostMachinesWerePausedLivesOn: two of three machines are paused, and the
+// leader goes on with its old time. A minute later the third node leads, or one of the two stops.
+// The time must not jump then, or the keys of that minute would expire early.
+func TestKeyWrittenAfterMostMachinesWerePausedLivesOn(t *testing.T) {
+	for _, pause := range []time.Duration{5 * time.Minute, time.Hour} {
+		for _, leads := range []bool{false, true} {
+			s := newClockSim(t, 3)
+			s.allowed = pause + tolerance
+			s.pass(time.Minute)
+			s.nodes[0].down, s.nodes[1].down = true, true
+			s.pass(pause)
+			s.nodes[0].down, s.nodes[1].down = false, false
+			s.pass(time.Minute)
+			written := s.leader.Now()
+			if leads {
+				s.lead(s.nodes[2])
+			} else {
+				s.nodes[1].down = true
+			}
+			s.pass(time.Second)
+			if aged := s.leader.Now().Sub(written); aged > time.Second+tolerance {
+				t.Errorf("after a pause of %v, keys age by %v in a second", pause, aged)
+			}
+		}
 	}
 }
