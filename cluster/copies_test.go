@@ -454,3 +454,40 @@ func (s *session) compactTo(trailing uint64) error {
 	g.store.ForgetBefore(last - trailing + 1)
 	return nil
 }
+
+// TestNewVoterWithTheLongestLogIsElectedAfterARestart: only a standby has learned that it became a
+// voter. Then all nodes stop, and the leader stays down. Before this was fixed, the others began
+// election after election, which none of them was allowed to win. The new voter caught up with
+// their terms only by luck.
+func TestNewVoterWithTheLongestLogIsElectedAfterARestart(t *testing.T) {
+	t.Parallel()
+	restarted := false
+	c, leader, a, b := threeNodes(t, func(cfg *Config) {
+		if restarted && cfg.NodeID == "n4" { // the others ask for votes more often
+			cfg.Timing.Heartbeat *= 6
+		}
+	})
+	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
+	c.awaitReady(n4)
+	c.spread("k")
+	c.isolate(a, true)
+	c.isolate(b, true)
+	leader.group.session().raft.AddVoter(raft.ServerID(n4.ID()), raft.ServerAddress(n4.ID()), 0, changeTimeout)
+	clustertest.While(t, "n4 does not know of its vote", func() bool {
+		_, votes := n4.group.session().voters()
+		return !votes
+	})
+	before := n4.group.stable.Term()
+	c.stopAll()
+	c.mu.Lock()
+	clear(c.cut)
+	c.mu.Unlock()
+	restarted = true
+	n4 = c.mustStart(n4.id, n4.peerAddr, 0)
+	for _, n := range []*testNode{a, b} {
+		c.mustStart(n.id, n.peerAddr, 3, n4.GossipAddr())
+	}
+	if elections := c.leader().group.stable.Term() - before; elections > 3 {
+		t.Errorf("it took %d elections", elections)
+	}
+}

@@ -59,5 +59,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 		case <-t.closing:
 		}
 	}
-	return t.askVote(&resp.Term, func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
+	err := t.askVote(&resp.Term, func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
+	resp.Granted = resp.Granted && t.logs.MayElect(req.LastLogIndex, req.LastLogTerm) // see holdVote
+	return err
 }

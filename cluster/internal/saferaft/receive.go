@@ -49,10 +49,11 @@ func (t *Transport) receive() {
 				if leader := t.logs.AbandonedLeader(); leader != "" {
 					req.Addr = []byte(leader) // raft uses this address only to compare it with the leader's
 				}
+				t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
 			case *raft.RequestVoteRequest:
 				req.ID = t.logs.KnownVoter(req.ID)
 				req.LeadershipTransfer = req.LeadershipTransfer || t.logs.AbandonedLeader() != ""
-				t.holdVote(&rpc, req)
+				t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
 			}
 			t.pass(rpc)
 			if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok { // heartbeats don't come this way
@@ -65,14 +66,20 @@ func (t *Transport) receive() {
 // holdVote looks at raft's answer before the candidate gets it. If this node may not give its vote
 // now, holdVote turns a yes into a no. raft has recorded the vote, so this node votes for nobody
 // else in that term.
-func (t *Transport) holdVote(rpc *raft.RPC, req *raft.RequestVoteRequest) {
+//
+// Pre-votes follow the same rule. Otherwise candidates that may not win would raise the term again
+// and again, and a voter that they do not know yet could never catch up with it.
+func (t *Transport) holdVote(rpc *raft.RPC, lastIndex, lastTerm uint64) {
 	to, from := rpc.RespChan, make(chan raft.RPCResponse, 1)
 	rpc.RespChan = from
 	go func() { // ends with raft's answer, or with the transport
 		select {
 		case answer := <-from:
-			if vote, ok := answer.Response.(*raft.RequestVoteResponse); ok && vote.Granted && !t.logs.MayElect(req.LastLogIndex, req.LastLogTerm) {
-				vote.Granted = false
+			switch vote := answer.Response.(type) {
+			case *raft.RequestVoteResponse:
+				vote.Granted = vote.Granted && t.logs.MayElect(lastIndex, lastTerm)
+			case *raft.RequestPreVoteResponse:
+				vote.Granted = vote.Granted && t.logs.MayElect(lastIndex, lastTerm)
 			}
 			to <- answer
 		case <-t.closing: // raft's transport answers the request
