@@ -58,6 +58,15 @@ type health struct {
 	closed atomic.Bool
 }
 
+// Poisoned returns the error of a failed sync, or nil. The sync may have been one in the
+// background, so that no caller has got this error yet.
+func (s *Store) Poisoned() error {
+	if cause := s.poison.Load(); cause != nil {
+		return *cause
+	}
+	return nil
+}
+
 // writable returns the reason why the store takes no writes now, or nil.
 func (s *Store) writable() error {
 	if s.closed.Load() {
@@ -66,10 +75,7 @@ func (s *Store) writable() error {
 	if s.readOnly() {
 		return ErrReadOnly
 	}
-	if cause := s.poison.Load(); cause != nil {
-		return *cause
-	}
-	return nil
+	return s.Poisoned()
 }
 
 // failWrite decides what a failed disk operation means for the store. After a failed sync it

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -281,4 +282,24 @@ func TestReadAfterAFailedSyncShowsNoValueThatChangesLater(t *testing.T) {
 	if final, _ := c.leader().local("k"); confirmed && final != read {
 		t.Errorf("after UNKNOWN, a read showed %s, and later the key became %s", read, final)
 	}
+}
+
+// TestFailedSyncInTheBackgroundEndsAQuietNode: before this was fixed, the node stayed ready until
+// the next write, although it could store nothing any more.
+func TestFailedSyncInTheBackgroundEndsAQuietNode(t *testing.T) {
+	t.Parallel()
+	var failing atomic.Bool
+	c, n := oneNode(t, func(cfg *Config) {
+		cfg.Engine.FS = vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
+			if failing.Load() && op.Kind == vfs.OpSyncDir {
+				return &vfs.Fault{Err: syscall.EIO}
+			}
+			return nil
+		})
+	})
+	c.write("k", "1")
+	failing.Store(true)
+	_, _ = n.group.session().snapshots.Take(true) // it fails, unless another sync has failed first
+	n.awaitEnd(t, bitcask.ErrPoisoned)
+	c.kill(n)
 }

@@ -228,9 +228,14 @@ func errorOf(ctx context.Context, f raft.Future) error {
 var errRestart = errors.New("raft must be restarted")
 
 // watchdog restarts raft, but not the process, when the log ends elsewhere than raft assumes
-// (hashicorp/raft#697).
+// (hashicorp/raft#697). It stops the node if a sync in the background has failed, because the node
+// would count as healthy until the next write.
 func (g *Group) watchdog() {
 	every(g.ctx, g.cfg.Timing.Heartbeat/4, func() {
+		if err := g.store.Poisoned(); err != nil {
+			g.logFailed(err)
+			return
+		}
 		s := g.session()
 		if s == nil {
 			return

@@ -281,9 +281,14 @@ var changes = []change{
 	{"expired-keys-fill-the-disk", "bitcask TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom", `deletes are still refused`, edits{
 		{"bitcask/merge.go", `s.makeRoom(s.ctx, s.worthNow())`, `s.makeRoom(s.ctx, worthOnFullDisk)`},
 	}},
+	// After a failed sync of a merge, a node counts as healthy until the next write.
+	{"failed-sync-in-the-background", "cluster TestFailedSyncInTheBackgroundEndsAQuietNode", `goes on`, edits{
+		{"cluster/session.go", `g.logFailed(err)`, ``},
+	}},
 	// A node goes on after a failed fsync (fsyncgate).
 	{"failed-sync-goes-on", "tests/integration TestFailedSyncEndsItsNode", `a sync of which failed`, edits{
 		{"cluster/group.go", `logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed,`, `logs.OnDiverged, logs.CanLack =`},
+		{"cluster/session.go", `g.logFailed(err)`, ``},
 	}},
 	// Entries are acknowledged when they are written, and are never synced.
 	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{
