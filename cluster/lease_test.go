@@ -340,8 +340,29 @@ func TestLeaseOutlastsNoTwoChanges(t *testing.T) {
 // only voter needs no vote to replace it, so nothing makes that voter keep a promise.
 func TestLeaderWithoutAVoteReadsNoOldValue(t *testing.T) {
 	t.Parallel()
-	c, voter := oneNode(t, func(cfg *Config) { cfg.ReadLease = true })
-	standby := c.mustStart("n2", "", 0, voter.GossipAddr())
+	c, voter, standby := standbyLeads(t)
+	wantNoOldValue(t, c, voter, standby)
+}
+
+// TestLeaderThatGivesItselfAVoteReadsNoOldValue: the standby that leads makes itself a voter. Until
+// the only voter has that entry, it still needs no vote to replace the leader.
+func TestLeaderThatGivesItselfAVoteReadsNoOldValue(t *testing.T) {
+	t.Parallel()
+	c, voter, standby := standbyLeads(t)
+	standby.conns.redirect(voter.peerAddr, c.host+":1") // raft's connection fails, and calls still arrive
+	standby.conns.drop()
+	s := standby.group.session()
+	go standby.promote(t.Context(), s, standby.ID()) // as reconcile does when two standbys are ready
+	clustertest.While(t, "it has no vote yet", func() bool { _, votes := s.voters(); return !votes })
+	_ = standby.group.ConfirmLeader(t.Context()) // asks for promises; a slow leader may have stepped down
+	wantNoOldValue(t, c, voter, standby)
+}
+
+// standbyLeads returns a cluster with read leases, in which a standby leads the only voter.
+func standbyLeads(t *testing.T) (c *testCluster, voter, standby *testNode) {
+	t.Helper()
+	c, voter = oneNode(t, func(cfg *Config) { cfg.ReadLease = true })
+	standby = c.mustStart("n2", "", 0, voter.GossipAddr())
 	c.awaitReady(standby)
 	c.write("k", "1")
 	c.awaitValue(standby, "k", "1")
@@ -351,6 +372,12 @@ func TestLeaderWithoutAVoteReadsNoOldValue(t *testing.T) {
 		}
 		return standby.group.ConfirmLeader(t.Context()) != nil
 	})
+	return c, voter, standby
+}
+
+// wantNoOldValue lets the only voter take over and write, while the old leader reads.
+func wantNoOldValue(t *testing.T, c *testCluster, voter, standby *testNode) {
+	t.Helper()
 	held := standby.group.Lease(t.Context())
 	c.isolate(standby, true)
 	voter.stand(t)

@@ -120,9 +120,8 @@ func (r *Rounds) ask() error {
 // majority asks all other voters in parallel, and returns when enough of them have agreed. If each
 // of these has also given its promise, the leader gets a lease.
 func (r *Rounds) majority(term uint64) error {
-	lease := r.lease.begin()
+	lease, promised := r.lease.begin(), true
 	others, self := r.opts.Voters()
-	promised := self // a leader without a vote gets no lease (lease.go)
 	agreed, voters := 0, len(others)
 	if self {
 		agreed++

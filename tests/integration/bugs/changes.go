@@ -68,7 +68,7 @@ var changes = []change{
 	}},
 	// A leader without a vote reads by a lease, although the only voter can elect itself.
 	{"lease-without-a-vote", "cluster TestLeaderWithoutAVoteReadsNoOldValue", `by its lease`, edits{
-		{"cluster/internal/confirm/rounds.go", `promised := self`, `promised := true`},
+		{"cluster/leadership.go", `s.voters(); !votes {`, `s.voters(); !votes && false {`},
 	}},
 	// Two transfers of the leadership run at the same time.
 	{"two-transfers-at-once", "cluster TestTwoTransfersAtOnceTakeTurns", `successors were elected`, edits{
