@@ -83,15 +83,14 @@ func (s *session) learnTime(ctx context.Context) error {
 	s.group.reachLog()
 	if own.Read().Cluster != 0 {
 		// This machine may have been suspended without noticing it. Compare the clocks before the
-		// first write. Otherwise keys that are written now would expire early, when keepTime moves
-		// the clock forward.
+		// first write, because a later jump would end the keys of that write early.
 		others, _ := s.voters()
-		own.Compare(s.askClocks(ctx, s.group.cfg.Timing.Heartbeat, quorumOf(len(others)+1)))
+		own.CatchUp(s.askClocks(ctx, s.group.cfg.Timing.Heartbeat, quorumOf(len(others)+1)))
 		return nil
 	}
 	for own.Read().Cluster == 0 {
 		readings, voters := s.askClocks(ctx, s.group.cfg.Timing.Heartbeat, math.MaxInt)
-		if own.Compare(readings, voters) || own.Guess(readings, voters) {
+		if own.CatchUp(readings, voters) || own.Guess(readings, voters) {
 			return nil
 		}
 		if !wait.For(ctx, s.group.cfg.Timing.Heartbeat/10) {

@@ -107,6 +107,20 @@ func TestKeyOfALeaderThatWasPausedLivesOn(t *testing.T) {
 	}
 }
 
+// TestKeyWrittenByAPausedLeaderLivesOn: one node is down, and the leader's virtual machine is
+// paused. The third node cannot elect anybody, so the leader goes on afterwards, with its old time.
+func TestKeyWrittenByAPausedLeaderLivesOn(t *testing.T) {
+	t.Parallel()
+	c, leader, ran, down := threeNodes(t, nil)
+	c.kill(down)
+	ran.group.clock.Follow(time.Now().Add(5 * time.Minute).UnixNano()) // five minutes have passed only here
+	must(t, putFor(leader, "k", 4*time.Minute))
+	leader.group.session().compareClocks()
+	if _, found := leader.local("k"); !found {
+		t.Error("a key that was to live for four minutes is gone at once")
+	}
+}
+
 // TestKeyWrittenWhileAClockIsSlowLivesOn: all machines restart after a power cut of ten minutes.
 // One clock is five minutes slow, and one machine starts late. When this machine is up, a majority
 // agrees on the time, and the cluster's clock jumps to it.

@@ -21,8 +21,9 @@
 //     leader takes it from the wall clocks.
 //   - The monotonic clock of a virtual machine may stand still while the machine is suspended. So a
 //     new leader compares its time with that of the others before it serves, and takes over theirs
-//     if its own is behind. If most voters were suspended, that time does not count for keys, and
-//     the nodes that kept running set their clocks back.
+//     if its own is behind. A leader that serves already keeps its time. So if it was suspended and
+//     nobody could replace it, that time does not count for keys, and the nodes that kept running
+//     set their clocks back.
 //   - No monotonic clock is exact. So if a node was not told the time for ten minutes, it no longer
 //     relies on its own clock.
 //   - The time in the log never goes back.
@@ -187,9 +188,9 @@ func (c *Clock) Reach(logged time.Time) {
 	c.forward(behind)
 }
 
-// Follow takes over the leader's time. A leader that is far behind was suspended, and gets some
-// seconds to catch up. If it does not, most voters were suspended with it. Then this clock is set
-// back: if the cluster took its time later, the keys written until then would expire early.
+// Follow takes over the leader's time. A leader that is far behind was suspended. If it is new, it
+// gets some seconds to catch up. If it stays behind, this clock is set back: if the cluster took
+// this clock's time later, the keys written until then would expire early.
 func (c *Clock) Follow(leader int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -214,8 +215,18 @@ func (c *Clock) Follow(leader int64) {
 }
 
 // Compare adjusts the leader's clock to the readings of the voters, including the leader's own. It
-// reports whether this node knows the time afterwards.
+// reports whether this node knows the time afterwards. A clock that knows the time does not jump,
+// even if it stood still: the keys that the leader has written since would expire early.
 func (c *Clock) Compare(readings []Reading, voters int) (known bool) {
+	return c.compare(readings, voters, false)
+}
+
+// CatchUp is Compare for a leader that has written nothing yet. Its clock may jump.
+func (c *Clock) CatchUp(readings []Reading, voters int) (known bool) {
+	return c.compare(readings, voters, true)
+}
+
+func (c *Clock) compare(readings []Reading, voters int, mayJump bool) (known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.outweighs(readings, voters) {
@@ -235,7 +246,7 @@ func (c *Clock) Compare(readings []Reading, voters int) (known bool) {
 	}
 	if len(clocks) > 0 {
 		// This clock is far behind only if its machine was suspended.
-		if behind := median(clocks) - own; !c.known || behind > int64(tolerance) {
+		if behind := median(clocks) - own; !c.known || mayJump && behind > int64(tolerance) {
 			c.forward(behind)
 			own += max(0, behind)
 		}

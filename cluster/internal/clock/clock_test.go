@@ -56,10 +56,10 @@ func (s *clockSim) lead(n *simulated) {
 	s.t.Helper()
 	s.leader = n
 	n.Reach(s.logged)
-	if !n.Compare(s.readings(), len(s.nodes)) && !n.Guess(s.readings(), len(s.nodes)) {
+	if !n.CatchUp(s.readings(), len(s.nodes)) && !n.Guess(s.readings(), len(s.nodes)) {
 		s.t.Fatalf("node %d leads, and does not know the time", n.id)
 	}
-	n.Reach(s.logged) // Compare may have set the clock back
+	n.Reach(s.logged) // CatchUp may have set the clock back
 	n.last = n.Now()
 	s.write()
 }
