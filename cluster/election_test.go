@@ -16,29 +16,7 @@ import (
 // have acknowledged a write meanwhile, and the new leader made them drop it.
 func TestNewVotersCountInAnElection(t *testing.T) {
 	n := newTestCluster(t, nil).mustStart("n1", "", 9)
-	others := stranger(t) // plays the other voters
-	addr := string(others.LocalAddr())
-	n.conns.redirect(addr, addr)
-	for _, id := range []string{"leader", "b", "c", "d"} {
-		n.addrs.See(gossip.Member{ID: id, PeerAddr: addr}, true)
-	}
-	var last raft.Log
-	setVoters := func(ids ...string) {
-		t.Helper()
-		var conf raft.Configuration
-		for _, id := range ids {
-			conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
-		}
-		next := raft.Log{Index: last.Index + 1, Term: 6, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}
-		req := raft.AppendEntriesRequest{
-			RPCHeader: headerOf("leader"), Term: 6, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: []*raft.Log{&next}, LeaderCommitIndex: next.Index,
-		}
-		var resp raft.AppendEntriesResponse
-		if err := others.AppendEntries("r", n.raftAddr(), &req, &resp); err != nil || !resp.Success {
-			t.Fatalf("the node did not store entry %d: %v", next.Index, err)
-		}
-		last = next
-	}
+	others, setVoters := n.playVoters(t)
 	setVoters(n.ID(), "leader", "b")
 	rpc := <-others.Consumer() // the first request for a pre-vote
 	n.stand(t)
@@ -58,6 +36,67 @@ func TestNewVotersCountInAnElection(t *testing.T) {
 			rpc.Respond(nil, nil)
 			t.Fatal("two of five voters have elected a leader")
 		}
+	}
+}
+
+// TestPromotedStandbyDoesNotElectItself: a late message made the standby of an only voter a
+// candidate. It became one of three voters while it waited for a pre-vote. Before this was fixed,
+// it still needed only one vote, and took its own. The other two could have acknowledged a write
+// meanwhile, and the new leader made one of them drop it.
+func TestPromotedStandbyDoesNotElectItself(t *testing.T) {
+	t.Parallel()
+	n := newTestCluster(t, nil).mustStart("n1", "", 9)
+	others, setVoters := n.playVoters(t)
+	setVoters("leader")
+	n.stand(t)
+	rpc := <-others.Consumer() // the request for a vote in term 7
+	rpc.Respond(&raft.RequestVoteResponse{Term: 7}, nil)
+	rpc = <-others.Consumer() // the request for a pre-vote in term 8
+	n.stand(t)
+	setVoters("leader", "b")
+	setVoters("leader", "b", n.ID())
+	for ; ; rpc = <-others.Consumer() {
+		switch req := rpc.Command.(type) {
+		case *raft.RequestPreVoteRequest:
+			rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term, Granted: req.Term == 8}, nil)
+			if req.Term > 8 {
+				return // the election in term 8 made no leader
+			}
+		case *raft.RequestVoteRequest:
+			rpc.Respond(&raft.RequestVoteResponse{Term: req.Term}, nil)
+		default:
+			rpc.Respond(nil, nil)
+			t.Fatal("one of three voters has elected itself")
+		}
+	}
+}
+
+// playVoters returns a transport that gets all that the node sends to "leader", "b", "c" and "d".
+// With the function setVoters, "leader" changes the voters, in term 6 or in the node's later term.
+func (n *testNode) playVoters(t *testing.T) (others *raft.NetworkTransport, setVoters func(ids ...string)) {
+	others = stranger(t)
+	addr := string(others.LocalAddr())
+	n.conns.redirect(addr, addr)
+	for _, id := range []string{"leader", "b", "c", "d"} {
+		n.addrs.See(gossip.Member{ID: id, PeerAddr: addr}, true)
+	}
+	var last raft.Log
+	return others, func(ids ...string) {
+		t.Helper()
+		var conf raft.Configuration
+		for _, id := range ids {
+			conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
+		}
+		term := max(6, n.group.term())
+		next := raft.Log{Index: last.Index + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}
+		req := raft.AppendEntriesRequest{
+			RPCHeader: headerOf("leader"), Term: term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: []*raft.Log{&next}, LeaderCommitIndex: next.Index,
+		}
+		var resp raft.AppendEntriesResponse
+		if err := others.AppendEntries("r", n.raftAddr(), &req, &resp); err != nil || !resp.Success {
+			t.Fatalf("the node did not store entry %d: %v", next.Index, err)
+		}
+		last = next
 	}
 }
 

@@ -91,6 +91,7 @@ func (g *Group) newSession() (*session, error) {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	s.raft = r
+	s.transport.CheckElections(r, s.awaitRestart)
 	s.proposer = propose.New(r, awakeStore{g.reads, s}, g.proposerOptions())
 	s.rounds = confirm.New(confirm.Options{
 		Group: g.id, Leading: s.leading, Voters: s.voters, Call: g.callConfirm, Heartbeat: g.cfg.Timing.Heartbeat,
@@ -251,7 +252,7 @@ func (g *Group) watchdog() {
 }
 
 // awaitRestart lets the watchdog restart raft. Until then it blocks raft's main goroutine, which
-// has wrong assumptions about the log (fsm.LogStore.OnCut).
+// has wrong assumptions about the log (fsm.LogStore.OnCut) or about an election.
 func (s *session) awaitRestart(reason error) {
 	s.setStuck(reason)
 	<-s.transport.Closing()

@@ -1,8 +1,11 @@
 package saferaft
 
 import (
+	"errors"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // raft decides how many votes it needs when it becomes a candidate. It asks for the votes later,
@@ -14,6 +17,22 @@ import (
 // But raft v1.8.0 stays a candidate if it was told to take over during the pre-vote (TimeoutNow),
 // and while it installs a snapshot. So the transport counts the votes too, and passes none on to
 // raft before they are a majority of the present voters.
+//
+// The candidate's own vote does not pass through the transport. If there was only one voter before,
+// raft needs no other vote. So CheckElections stops raft before it acts as the leader.
+
+var errNotElected = errors.New("raft has counted on one voter, and takes itself for elected although there are more")
+
+// CheckElections calls restart if raft becomes the leader without the votes that it needs. The
+// function restart must block raft's main thread, which calls it, until raft is told to shut down.
+func (t *Transport) CheckElections(r *raft.Raft, restart func(reason error)) {
+	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		if o.Data == raft.Leader && t.logs.VotesNeeded() > 0 && !t.tally.hasWon(r.CurrentTerm()) {
+			restart(errNotElected)
+		}
+		return false
+	}))
+}
 
 // tally counts the votes that other nodes give this one in the latest election.
 type tally struct {
@@ -49,6 +68,13 @@ func (c *tally) add(term uint64) <-chan struct{} {
 		close(c.won)
 	}
 	return c.won
+}
+
+// hasWon reports whether there are enough votes in a term.
+func (c *tally) hasWon(term uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return term == c.term && c.votes > 0 && c.votes >= c.needed
 }
 
 // elected is called for each vote of another node. It waits until there are enough votes in that

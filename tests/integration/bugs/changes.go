@@ -50,6 +50,10 @@ var changes = []change{
 	{"votes-of-a-minority", "cluster TestNewVotersCountInAnElection", `two of five voters have elected a leader`, edits{
 		{"cluster/internal/saferaft/tally.go", `if c.votes++; c.votes == c.needed {`, `if c.votes++; c.votes == 1 {`},
 	}},
+	// A candidate that began with one voter is elected by its own vote (hashicorp/raft v1.8.0).
+	{"elected-by-itself", "cluster TestPromotedStandbyDoesNotElectItself", `one of three voters has elected itself`, edits{
+		{"cluster/internal/saferaft/tally.go", `t.logs.VotesNeeded() > 0 &&`, `false &&`},
+	}},
 	// New nodes found a cluster although the nodes of --join that they cannot reach may have one.
 	{"founding-while-cut-off", "cluster TestNodesThatAreCutOffFoundNoSecondCluster", `want one of`, edits{
 		{"cluster/bootstrap.go", `b.unseen() >= quorumOf(b.expect)`, `false`},
