@@ -214,6 +214,7 @@ func TestChaosSlowFollowersCostTheLeaderNothing(t *testing.T) {
 	if grown := after - before; grown > 160<<20 {
 		t.Errorf("the leader's memory grew by %d MiB", grown>>20)
 	}
+	write(1024 - 384) // the leader keeps up to 1 GiB of log for the receiver of a snapshot
 	harness.Eventually(t, time.Minute, "the leader takes snapshots and drops its log", func() error {
 		write(2) // a snapshot needs new writes
 		taken, _ := leader.Metric("raftcask_snapshots_total")
