@@ -352,7 +352,7 @@ func TestLeaderThatGivesItselfAVoteReadsNoOldValue(t *testing.T) {
 	standby.conns.redirect(voter.peerAddr, c.host+":1") // raft's connection fails, and calls still arrive
 	standby.conns.drop()
 	s := standby.group.session()
-	go standby.promote(t.Context(), s, standby.ID()) // as reconcile does when two standbys are ready
+	go func() { _ = standby.promote(t.Context(), s, standby.ID()) }() // as reconcile does when two standbys are ready
 	clustertest.While(t, "it has no vote yet", func() bool { _, votes := s.voters(); return !votes })
 	_ = standby.group.ConfirmLeader(t.Context()) // asks for promises; a slow leader may have stepped down
 	wantNoOldValue(t, c, voter, standby)
