@@ -95,7 +95,7 @@ func (f *fleet) heal() {
 			m.Resume()
 			continue
 		}
-		if !f.killed[m] {
+		if !f.killed[m] && !refusedToStart(m.Log()) {
 			f.exited = append(f.exited, m.Name())
 			log := m.Log()
 			f.t.Logf("%s ended by itself:\n%s", m.Name(), log[max(0, len(log)-5000):])
@@ -103,6 +103,15 @@ func (f *fleet) heal() {
 		delete(f.killed, m)
 		m.Start()
 	}
+}
+
+// refusedToStart reports whether a node ended because the fault "full disk" met it during its
+// start. That fault also refuses to overwrite bytes, as a copy-on-write file system may. Then a node
+// must not start (bitcask/DESIGN.md).
+func refusedToStart(log string) bool {
+	log = strings.TrimSpace(log)
+	last := log[strings.LastIndexByte(log, '\n')+1:]
+	return strings.Contains(last, "open the engine") && strings.Contains(last, "fault disk: no space left on device")
 }
 
 func (f *fleet) waitReady() {
