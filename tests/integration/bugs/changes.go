@@ -49,6 +49,7 @@ var changes = []change{
 	// A candidate needs as many votes as before two voters were added (hashicorp/raft v1.8.0).
 	{"votes-of-a-minority", "cluster TestNewVotersCountInAnElection", `two of five voters have elected a leader`, edits{
 		{"cluster/internal/saferaft/tally.go", `if c.votes++; c.votes == c.needed {`, `if c.votes++; c.votes == 1 {`},
+		{"cluster/internal/saferaft/tally.go", `t.logs.VotesNeeded() > 0 &&`, `false &&`},
 	}},
 	// A candidate that began with one voter is elected by its own vote (hashicorp/raft v1.8.0).
 	{"elected-by-itself", "cluster TestPromotedStandbyDoesNotElectItself", `one of three voters has elected itself`, edits{
