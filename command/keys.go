@@ -112,16 +112,15 @@ func runFlush(tx Tx, args [][]byte) Reply {
 	if len(args) > 2 || (len(args) == 2 && !IsWord(args[1], "ASYNC") && !IsWord(args[1], "SYNC")) {
 		return errSyntax
 	}
-	kept := make([][]byte, len(Reserved))
+	kept := map[int][]byte{}
 	for i, key := range Reserved {
-		value, _, _ := fetch(tx, key)
-		kept[i] = value
+		if value, _, found := fetch(tx, key); found {
+			kept[i] = value
+		}
 	}
 	must(tx.Clear())
 	for i, value := range kept {
-		if value != nil {
-			must(tx.Put(Reserved[i], value, 0))
-		}
+		must(tx.Put(Reserved[i], value, 0))
 	}
 	return OK()
 }

@@ -168,6 +168,7 @@ func runRandomKey(tx Tx, _ [][]byte) Reply {
 }
 
 // runDBSize leaves the reserved keys out. It counts again if their number has changed meanwhile.
+// They are never deleted, so the same number means the same keys.
 func runDBSize(tx Tx, _ [][]byte) Reply {
 	for reserved := -1; ; {
 		all := tx.Len()

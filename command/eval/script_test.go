@@ -250,8 +250,8 @@ func TestLoadedScriptsAreData(t *testing.T) {
 		t.Errorf("the loaded scripts have no limit: %v", last)
 	}
 	do(mem, "SCRIPT", "FLUSH")
-	if got := run(); got != "(error) "+errNoScript.Error() || mem.Len() != 1 {
-		t.Errorf("after SCRIPT FLUSH: %s, %d keys", got, mem.Len())
+	if got := run(); got != "(error) "+errNoScript.Error() {
+		t.Errorf("after SCRIPT FLUSH: %s", got)
 	}
 	for name, call := range map[string][]string{"get": {"GET", string(command.ScriptsKey)}, "script": {"SET", string(command.ScriptsKey), "x"}} {
 		spec, _ := command.Find([]byte(call[0]))
@@ -367,5 +367,25 @@ func TestScriptExistsSeesNoHalfOfAFlush(t *testing.T) {
 	a, b := do(mem, "SCRIPT", "LOAD", "return 1").Bytes(), do(mem, "SCRIPT", "LOAD", "return 2").Bytes()
 	if got := New(Limits{}).exists(flushing{mem}, [][]byte{a, b}); got.Elems()[0].Int() != got.Elems()[1].Int() {
 		t.Errorf("got %v", got)
+	}
+}
+
+// flickering is a data set in which a script is loaded only while the keys are counted.
+type flickering struct{ *commandtest.Memory }
+
+func (f flickering) Len() int {
+	do(f.Memory, "SCRIPT", "LOAD", "return 1")
+	defer do(f.Memory, "FLUSHALL")
+	defer do(f.Memory, "SCRIPT", "FLUSH")
+	return f.Memory.Len()
+}
+
+func TestScriptThatComesAndGoesIsNotCountedAsAKey(t *testing.T) {
+	_, mem := newTest(Limits{})
+	args := [][]byte{[]byte("DBSIZE")}
+	spec, _ := command.Find(args[0])
+	call := command.Call{Spec: spec, Args: args}
+	if reply := call.Run(flickering{mem}, nil); reply.Int() != 0 {
+		t.Errorf("an empty store has %v keys", reply)
 	}
 }

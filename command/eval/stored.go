@@ -122,7 +122,7 @@ func (e *Engine) flush(tx command.Tx, args [][]byte) command.Reply {
 	if len(args) > 1 || len(args) == 1 && !command.IsWord(args[0], "ASYNC") && !command.IsWord(args[0], "SYNC") {
 		return command.Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 	}
-	if err := tx.Delete(command.ScriptsKey); err != nil {
+	if err := tx.Put(command.ScriptsKey, []byte{}, 0); err != nil { // a reserved key is never deleted
 		return command.Err("ERR not applied: " + err.Error())
 	}
 	e.mu.Lock()
