@@ -34,8 +34,24 @@ func (w workload) String() string {
 	return name
 }
 
-// onlyRedis reports whether etcd has no equivalent of the workload.
-func (w workload) onlyRedis() bool { return w.pipeline > 1 || w.command == "eval" }
+// isUnknownTo reports whether a system has no equivalent of the workload. An earlier build of
+// raftcask may lack transactions or scripts.
+func (w workload) isUnknownTo(ctx context.Context, s system, addr string) bool {
+	if s.name == "etcd" {
+		return w.pipeline > 1 || w.command == "eval"
+	}
+	c, err := dial(ctx, addr)
+	if err != nil {
+		return false // the run reports the error
+	}
+	defer c.close()
+	name := w.command
+	if name == transaction {
+		name = "multi"
+	}
+	_, err = c.do(name)
+	return err != nil && strings.Contains(err.Error(), "unknown command")
+}
 
 // part is a part of the run. Every system is started anew for it.
 type part struct {
@@ -157,7 +173,7 @@ func measure(ctx context.Context, o options, w workload, systems []system, leade
 	requests := make([]int, len(systems))
 	for round := range o.rounds + 1 {
 		for i, s := range systems {
-			if s.name == "etcd" && w.onlyRedis() {
+			if w.isUnknownTo(ctx, s, leaders[i]) {
 				continue
 			}
 			n := requests[i]
