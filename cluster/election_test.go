@@ -22,6 +22,34 @@ func TestNewVotersCountInAnElection(t *testing.T) {
 	n.stand(t)
 	setVoters(n.ID(), "leader", "b", "c")
 	setVoters(n.ID(), "leader", "b", "c", "d")
+	wantNoLeaderByTwoVotes(t, others, rpc)
+}
+
+// TestNewVotersInASnapshotCountInAnElection is the same without an order to take over: the two new
+// voters come in a snapshot, which arrives before the leader's next heartbeat.
+func TestNewVotersInASnapshotCountInAnElection(t *testing.T) {
+	c := newTestCluster(t, nil)
+	source := c.mustStart("n1", "", 1)
+	for range 3 {
+		c.write("k", "1")
+	}
+	n := c.mustStart("n2", "", 9)
+	others, setVoters := n.playVoters(t)
+	setVoters(n.ID(), "leader", "b")
+	rpc := <-others.Consumer() // the first request for a pre-vote
+	clustertest.While(t, "the snapshot is not adopted", func() bool {
+		req, data := source.newestSnapshot(t)
+		req.Term, req.Configuration = 6, encodeVoters(n.ID(), "leader", "b", "c", "d")
+		var resp raft.InstallSnapshotResponse
+		return others.InstallSnapshot("r", n.raftAddr(), req, &resp, data) != nil || !resp.Success
+	})
+	wantNoLeaderByTwoVotes(t, others, rpc)
+}
+
+// wantNoLeaderByTwoVotes answers a candidate's requests, beginning with rpc. In term 7, the
+// candidate gets all pre-votes, and one vote besides its own.
+func wantNoLeaderByTwoVotes(t *testing.T, others *raft.NetworkTransport, rpc raft.RPC) {
+	t.Helper()
 	for votes := 0; ; rpc = <-others.Consumer() {
 		switch req := rpc.Command.(type) {
 		case *raft.RequestPreVoteRequest:
@@ -39,40 +67,16 @@ func TestNewVotersCountInAnElection(t *testing.T) {
 	}
 }
 
-// TestPromotedStandbyDoesNotElectItself: a late message made the standby of an only voter a
-// candidate. It became one of three voters while it waited for a pre-vote. Before this was fixed,
-// it still needed only one vote, and took its own. The other two could have acknowledged a write
-// meanwhile, and the new leader made one of them drop it.
-func TestPromotedStandbyDoesNotElectItself(t *testing.T) {
-	t.Parallel()
-	n := newTestCluster(t, nil).mustStart("n1", "", 9)
-	others, setVoters := n.playVoters(t)
-	setVoters("leader")
-	n.stand(t)
-	rpc := <-others.Consumer() // the request for a vote in term 7
-	rpc.Respond(&raft.RequestVoteResponse{Term: 7}, nil)
-	rpc = <-others.Consumer() // the request for a pre-vote in term 8
-	n.stand(t)
-	setVoters("leader", "b")
-	setVoters("leader", "b", n.ID())
-	for ; ; rpc = <-others.Consumer() {
-		switch req := rpc.Command.(type) {
-		case *raft.RequestPreVoteRequest:
-			rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term, Granted: req.Term == 8}, nil)
-			if req.Term > 8 {
-				return // the election in term 8 made no leader
-			}
-		case *raft.RequestVoteRequest:
-			rpc.Respond(&raft.RequestVoteResponse{Term: req.Term}, nil)
-		default:
-			rpc.Respond(nil, nil)
-			t.Fatal("one of three voters has elected itself")
-		}
+func encodeVoters(ids ...string) []byte {
+	var conf raft.Configuration
+	for _, id := range ids {
+		conf.Servers = append(conf.Servers, saferaft.Voter(id))
 	}
+	return raft.EncodeConfiguration(conf)
 }
 
 // playVoters returns a transport that gets all that the node sends to "leader", "b", "c" and "d".
-// With the function setVoters, "leader" changes the voters, in term 6 or in the node's later term.
+// With the function setVoters, "leader" changes the voters in term 6.
 func (n *testNode) playVoters(t *testing.T) (others *raft.NetworkTransport, setVoters func(ids ...string)) {
 	others = stranger(t)
 	addr := string(others.LocalAddr())
@@ -83,19 +87,14 @@ func (n *testNode) playVoters(t *testing.T) (others *raft.NetworkTransport, setV
 	var last raft.Log
 	return others, func(ids ...string) {
 		t.Helper()
-		var conf raft.Configuration
-		for _, id := range ids {
-			conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
-		}
-		term := max(6, n.group.term())
-		next := raft.Log{Index: last.Index + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}
+		next := raft.Log{Index: last.Index + 1, Term: 6, Type: raft.LogConfiguration, Data: encodeVoters(ids...)}
 		req := raft.AppendEntriesRequest{
-			RPCHeader: headerOf("leader"), Term: term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: []*raft.Log{&next}, LeaderCommitIndex: next.Index,
+			RPCHeader: headerOf("leader"), Term: 6, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: []*raft.Log{&next},
 		}
-		var resp raft.AppendEntriesResponse
-		if err := others.AppendEntries("r", n.raftAddr(), &req, &resp); err != nil || !resp.Success {
-			t.Fatalf("the node did not store entry %d: %v", next.Index, err)
-		}
+		clustertest.While(t, "the node does not store the entry", func() bool {
+			var resp raft.AppendEntriesResponse
+			return others.AppendEntries("r", n.raftAddr(), &req, &resp) != nil || !resp.Success
+		})
 		last = next
 	}
 }
@@ -113,7 +112,7 @@ func TestDeposedLeadersSnapshotMakesNoSecondLeader(t *testing.T) {
 	send := func(term uint64) error {
 		req, data := leader.newestSnapshot(t)
 		req.Term = term
-		req.Configuration = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{saferaft.Voter(behind.ID())}})
+		req.Configuration = encodeVoters(behind.ID())
 		return stranger(t).InstallSnapshot("r", behind.raftAddr(), req, &raft.InstallSnapshotResponse{}, data)
 	}
 	term := leader.group.term()
@@ -157,7 +156,8 @@ func TestLeaderThatDiesDuringARemovalIsReplaced(t *testing.T) {
 func TestCandidateForgetsItsDeadLeader(t *testing.T) {
 	t.Parallel()
 	c, leader, candidate, _ := threeNodes(t, nil)
-	r := candidate.group.session().raft
+	first := candidate.group.session()
+	r := first.raft
 	hears := func(hears bool) {
 		c.mu.Lock()
 		c.cut[[2]string{leader.id, candidate.id}] = !hears
@@ -166,16 +166,16 @@ func TestCandidateForgetsItsDeadLeader(t *testing.T) {
 			leader.conns.drop()
 		}
 	}
-	knowsLeader := func() bool {
+	heard := func() bool {
 		_, id := r.LeaderWithID()
-		return id != ""
+		return id != "" || first.stuck.Load() != nil
 	}
-	for r.State() != raft.Candidate || !knowsLeader() { // again if it had already begun another election
+	for !heard() || r.State() == raft.Follower { // again if it had already begun another election
 		hears(false)
 		clustertest.While(t, "it does not miss its leader", func() bool { return r.State() != raft.Candidate })
 		candidate.stand(t)
 		hears(true)
-		clustertest.While(t, "it does not hear from its leader", func() bool { return !knowsLeader() })
+		clustertest.While(t, "it does not hear from its leader", func() bool { return !heard() })
 		hears(false)
 	}
 	c.write("k", "1")

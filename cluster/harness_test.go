@@ -112,7 +112,7 @@ func (n *testNode) voteFor(t *testing.T, candidate string, term uint64) (granted
 func (n *testNode) stand(t *testing.T) {
 	t.Helper()
 	req := raft.TimeoutNowRequest{RPCHeader: headerOf("x")}
-	must(t, stranger(t).TimeoutNow("r", n.raftAddr(), &req, &raft.TimeoutNowResponse{}))
+	_ = stranger(t).TimeoutNow("r", n.raftAddr(), &req, &raft.TimeoutNowResponse{}) // a node without a vote does not answer
 }
 
 // start starts a node, which may have been in the cluster before. If peerAddr is empty, a free port

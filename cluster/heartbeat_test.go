@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"errors"
-	"io"
 	"testing"
 	"time"
 
@@ -102,41 +101,4 @@ func TestLeaderNoticesAVoteOfANodeThatNeedsASnapshot(t *testing.T) {
 	c.isolate(voter, false)
 	c.write("k", "3")
 	c.awaitValue(voter, "k", "3")
-}
-
-// TestLeaderSendsASnapshotToACandidate: a node misses its leader for a moment, and becomes a
-// candidate. Then the leader's snapshot arrives before its next heartbeat. Before this was fixed,
-// the leader got no answer to its heartbeats until the node had the whole snapshot. A leader that
-// needs this node for a majority would step down.
-func TestLeaderSendsASnapshotToACandidate(t *testing.T) {
-	t.Parallel()
-	n, leader := newTestCluster(t, nil).mustStart("n1", "", 9), stranger(t)
-	var conf raft.Configuration
-	for _, id := range []string{n.ID(), "leader", "b"} {
-		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
-	}
-	voters := raft.Log{Index: 1, Term: 6, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}
-	entry := raft.AppendEntriesRequest{RPCHeader: headerOf("leader"), Term: 6, Entries: []*raft.Log{&voters}, LeaderCommitIndex: 1}
-	must(t, leader.AppendEntries("r", n.raftAddr(), &entry, &raft.AppendEntriesResponse{}))
-	r := n.group.session().raft
-	clustertest.While(t, "it does not miss its leader", func() bool { return r.State() != raft.Candidate })
-	data, rest := io.Pipe()
-	sent := make(chan struct{})
-	go func() {
-		defer close(sent)
-		req := raft.InstallSnapshotRequest{
-			RPCHeader: headerOf("leader"), Term: 6, SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: 9, LastLogTerm: 6,
-			Configuration: voters.Data, ConfigurationIndex: 1, Size: 1,
-		}
-		_ = leader.InstallSnapshot("r", n.raftAddr(), &req, &raft.InstallSnapshotResponse{}, data) // the snapshot is not valid
-	}()
-	clustertest.While(t, "the snapshot does not arrive", func() bool { _, id := r.LeaderWithID(); return id == "" })
-	heartbeat := raft.AppendEntriesRequest{RPCHeader: headerOf("leader"), Term: 6}
-	err := leader.AppendEntries("r", n.raftAddr(), &heartbeat, &raft.AppendEntriesResponse{})
-	if n.group.session().transport.Heard.Get().IsZero() {
-		t.Errorf("no answer to a heartbeat during the snapshot: %v", err)
-	}
-	_, _ = rest.Write([]byte{0})
-	_ = rest.Close()
-	<-sent
 }

@@ -65,9 +65,6 @@ func (s *session) establish(ctx context.Context) {
 		}
 		return
 	}
-	if _, votes := s.voters(); !votes {
-		s.rounds.ReleaseVoters(ctx, term) // this leader must get no lease (confirm/lease.go)
-	}
 	if s.raft.State() != raft.Leader || s.raft.CurrentTerm() != term {
 		return // another notification is coming
 	}

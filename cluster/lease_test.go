@@ -336,53 +336,29 @@ func TestLeaseOutlastsNoTwoChanges(t *testing.T) {
 	must(t, change(time.Minute))
 }
 
-// TestLeaderWithoutAVoteReadsNoOldValue: a late order to take over makes a standby the leader. The
-// only voter needs no vote to replace it, so nothing makes that voter keep a promise.
-func TestLeaderWithoutAVoteReadsNoOldValue(t *testing.T) {
+// TestStandbyReadsNoOldValueAfterALateTransfer: an order to take over arrives after the node has
+// lost its vote. Before this was fixed, the standby could lead. The only voter needs no vote to
+// replace it, so nothing made that voter keep its promise.
+func TestStandbyReadsNoOldValueAfterALateTransfer(t *testing.T) {
 	t.Parallel()
-	c, voter, standby := standbyLeads(t)
-	wantNoOldValue(t, c, voter, standby)
-}
-
-// TestLeaderThatGivesItselfAVoteReadsNoOldValue: the standby that leads makes itself a voter. Until
-// the only voter has that entry, it still needs no vote to replace the leader.
-func TestLeaderThatGivesItselfAVoteReadsNoOldValue(t *testing.T) {
-	t.Parallel()
-	c, voter, standby := standbyLeads(t)
-	standby.conns.redirect(voter.peerAddr, c.host+":1") // raft's connection fails, and calls still arrive
-	standby.conns.drop()
-	s := standby.group.session()
-	go func() { _ = standby.promote(t.Context(), s, standby.ID()) }() // as reconcile does when two standbys are ready
-	clustertest.While(t, "it has no vote yet", func() bool { _, votes := s.voters(); return !votes })
-	_ = standby.group.ConfirmLeader(t.Context()) // asks for promises; a slow leader may have stepped down
-	wantNoOldValue(t, c, voter, standby)
-}
-
-// standbyLeads returns a cluster with read leases, in which a standby leads the only voter.
-func standbyLeads(t *testing.T) (c *testCluster, voter, standby *testNode) {
-	t.Helper()
-	c, voter = oneNode(t, func(cfg *Config) { cfg.ReadLease = true })
-	standby = c.mustStart("n2", "", 0, voter.GossipAddr())
+	c, voter := oneNode(t, func(cfg *Config) { cfg.ReadLease = true })
+	standby := c.mustStart("n2", "", 0, voter.GossipAddr())
 	c.awaitReady(standby)
 	c.write("k", "1")
 	c.awaitValue(standby, "k", "1")
-	clustertest.While(t, "the standby does not lead", func() bool {
-		if standby.group.session().raft.State() == raft.Follower {
+	clustertest.While(t, "the standby neither leads nor restarts raft", func() bool {
+		if s := standby.group.session(); s != nil && s.raft.State() == raft.Follower {
 			standby.stand(t)
 		}
-		return standby.group.ConfirmLeader(t.Context()) != nil
+		return standby.group.Counters().Restarts.Load() == 0 && standby.group.ConfirmLeader(t.Context()) != nil
 	})
-	return c, voter, standby
-}
-
-// wantNoOldValue lets the only voter take over and write, while the old leader reads.
-func wantNoOldValue(t *testing.T, c *testCluster, voter, standby *testNode) {
-	t.Helper()
 	held := standby.group.Lease(t.Context())
 	c.isolate(standby, true)
 	voter.stand(t)
 	c.writeWithout(standby, "k", "2")
 	if got, _ := standby.local("k"); held != nil && held() {
-		t.Errorf("the value 2 is acknowledged, and the old leader reads %s by its lease", got)
+		t.Errorf("the value 2 is acknowledged, and the standby reads %s by its lease", got)
 	}
+	c.isolate(standby, false)
+	c.awaitValue(standby, "k", "2")
 }

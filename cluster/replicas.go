@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -88,28 +87,13 @@ func (r replicas) KnownVoter(candidate []byte) []byte {
 	return candidate
 }
 
-// AbandonedLeader implements saferaft.Replicas. A node refuses its vote while it knows a leader. If
-// raft v1.8.0 hears from the leader right after it was told to take over, it stays a candidate, and
-// remembers that leader until the next one is elected. If the leader dies, the node would refuse
-// everybody for ever. Only a node that lacks entries needs this: another one wins the election
-// itself.
-func (r replicas) AbandonedLeader() raft.ServerAddress {
-	s := r.session()
-	if s == nil || s.raft.State() != raft.Candidate {
-		return ""
-	}
-	addr, _ := s.raft.LeaderWithID()
-	return addr
-}
-
 // Leads reports whether raft leads in this term.
 func (r replicas) Leads(term uint64) bool {
 	s := r.session()
 	return s != nil && s.raft.State() == raft.Leader && s.raft.CurrentTerm() == term
 }
 
-// Follows reports whether raft follows this leader in this term. It does not ask for raft's state:
-// raft v1.8.0 can be a candidate while it installs the leader's snapshot.
+// Follows reports whether raft follows this leader in this term.
 func (r replicas) Follows(leader string, term uint64) bool {
 	s := r.session()
 	if s == nil {
@@ -129,19 +113,6 @@ func (r replicas) Holds(id string, index, term uint64) (held bool, now uint64) {
 // nobody, because the node may give that promise while it waits for the answers of the others.
 func (r replicas) MayElect(lastIndex, lastTerm uint64) bool {
 	return !r.othersHaveMore(lastIndex, lastTerm) && !r.voter.Promised()
-}
-
-// VotesNeeded implements saferaft.Replicas.
-func (r replicas) VotesNeeded() int {
-	s := r.session()
-	if s == nil {
-		return math.MaxInt // raft is starting, or stopping
-	}
-	others, self := s.voters()
-	if self {
-		return quorumOf(len(others)+1) - 1 // it votes for itself
-	}
-	return quorumOf(len(others))
 }
 
 // MayLose implements saferaft.Replicas.

@@ -91,7 +91,7 @@ func (g *Group) newSession() (*session, error) {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	s.raft = r
-	s.transport.CheckElections(r, s.awaitRestart)
+	s.transport.Serve(r, raft.ServerID(g.nodeID), s.awaitRestart)
 	s.proposer = propose.New(r, awakeStore{g.reads, s}, g.proposerOptions())
 	s.rounds = confirm.New(confirm.Options{
 		Group: g.id, Leading: s.leading, Voters: s.voters, Call: g.callConfirm, Heartbeat: g.cfg.Timing.Heartbeat,
@@ -228,9 +228,9 @@ func errorOf(ctx context.Context, f raft.Future) error {
 
 var errRestart = errors.New("raft must be restarted")
 
-// watchdog restarts raft, but not the process, when the log ends elsewhere than raft assumes
-// (hashicorp/raft#697). It stops the node if a sync in the background has failed, because the node
-// would count as healthy until the next write.
+// watchdog restarts raft, but not the process, when raft is stuck (awaitRestart). It stops the node
+// if a sync in the background has failed, because the node would count as healthy until the next
+// write.
 func (g *Group) watchdog() {
 	every(g.ctx, g.cfg.Timing.Heartbeat/4, func() {
 		if err := g.store.Poisoned(); err != nil {
@@ -252,7 +252,8 @@ func (g *Group) watchdog() {
 }
 
 // awaitRestart lets the watchdog restart raft. Until then it blocks raft's main goroutine, which
-// has wrong assumptions about the log (fsm.LogStore.OnCut) or about an election.
+// has wrong assumptions about the log (fsm.LogStore.OnCut, hashicorp/raft#697) or must not be a
+// candidate (saferaft.Transport.Serve).
 func (s *session) awaitRestart(reason error) {
 	s.setStuck(reason)
 	<-s.transport.Closing()

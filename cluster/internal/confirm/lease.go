@@ -43,9 +43,8 @@ import (
 //   - A voter's machine was suspended. When the voter notices that, its clock jumps ahead, and a
 //     promise that it gave shortly before would end too early. So the voter checks for a suspension
 //     before it gives a promise.
-//   - A late order to take over has made a node without a vote the leader. There may be only one
-//     voter, which elects itself without a message that the transport could check. So this leader
-//     gets no lease in its term, even if it gives itself a vote: the voter may lack that entry.
+//   - An only voter elects itself, without a message that the transport could check. But it is the
+//     leader already, because a node without a vote never becomes a candidate (saferaft).
 //   - A voter runs without read leases. It promises nothing, and its answer gives no lease.
 
 // leaseShare is the length of a promise, as a share of the time after which a follower doubts its

@@ -23,7 +23,6 @@ func (t *Transport) Consumer() <-chan raft.RPC { return t.incoming }
 
 // receive checks requests, and passes them on to raft, until the transport is closed.
 func (t *Transport) receive() {
-	defer close(t.received)
 	for {
 		select {
 		case <-t.closing:
@@ -46,13 +45,9 @@ func (t *Transport) receive() {
 			case *raft.RequestPreVoteRequest:
 				t.Asked.SetNow()
 				req.ID = t.logs.KnownVoter(req.ID)
-				if leader := t.logs.AbandonedLeader(); leader != "" {
-					req.Addr = []byte(leader) // raft uses this address only to compare it with the leader's
-				}
 				t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
 			case *raft.RequestVoteRequest:
 				req.ID = t.logs.KnownVoter(req.ID)
-				req.LeadershipTransfer = req.LeadershipTransfer || t.logs.AbandonedLeader() != ""
 				t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
 			}
 			t.pass(rpc)
@@ -122,7 +117,7 @@ func (t *Transport) Closing() <-chan struct{} { return t.closing }
 func (t *Transport) Close() error {
 	t.closeOnce.Do(func() { close(t.closing) })
 	err := t.NetworkTransport.Close()
-	<-t.received
+	t.receiving.Wait()
 	return err
 }
 

@@ -50,8 +50,7 @@ func changeWithout(id raft.ServerID, entries []*raft.Log) uint64 {
 			continue
 		}
 		conf, err := fsm.DecodeConfiguration(e.Data)
-		votes := func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter }
-		if err != nil || slices.ContainsFunc(conf.Servers, votes) {
+		if err != nil || hasVote(conf, id) {
 			return 0
 		}
 		return e.Index

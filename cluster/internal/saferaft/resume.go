@@ -81,8 +81,7 @@ func (t *Transport) askVote(term *uint64, ask func() error) error {
 
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	t.tally.ask(req.Term, t.logs.VotesNeeded()) // before another leader of this term could change the voters
 	err := t.askVote(&resp.Term, func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) })
-	resp.Granted = resp.Granted && t.elected(req.Term) && t.logs.MayElect(req.LastLogIndex, req.LastLogTerm)
+	resp.Granted = resp.Granted && t.logs.MayElect(req.LastLogIndex, req.LastLogTerm)
 	return err
 }

@@ -36,7 +36,7 @@ type Transport struct {
 	sending      chan struct{} // full while a snapshot is being sent
 	incoming     chan raft.RPC // unbuffered
 	closing      chan struct{}
-	received     chan struct{} // closed when receive has returned
+	receiving    sync.WaitGroup
 	closeOnce    sync.Once
 
 	taken      moment // when raft's main thread last accepted a request, or read from a snapshot
@@ -49,7 +49,6 @@ type Transport struct {
 
 	patience *Patience
 	pulses   pulses
-	tally    tally
 }
 
 // Replicas is what the transport needs to know about the logs on both sides.
@@ -68,14 +67,9 @@ type Replicas interface {
 	Follows(leader string, term uint64) bool
 	// KnownVoter returns an id that makes raft accept the candidate as a voter.
 	KnownVoter(candidate []byte) []byte
-	// AbandonedLeader returns the address of the leader that raft still names although it is a
-	// candidate itself. The result is "" if there is none.
-	AbandonedLeader() raft.ServerAddress
 	// MayElect reports whether this node may help to elect a candidate whose log ends with this
 	// entry. If not, a vote that was already given must not count.
 	MayElect(lastIndex, lastTerm uint64) bool
-	// VotesNeeded returns how many votes of other nodes make this node the leader.
-	VotesNeeded() int
 	// MayLose reports whether a node may get the change that takes away its vote: the change is
 	// committed, or the node has got its vote back since.
 	MayLose(id string, change uint64) bool
@@ -92,7 +86,7 @@ type Addresses interface {
 // SnapshotBytes counts what was sent of snapshots, before and after compression.
 type SnapshotBytes struct{ Raw, Wire atomic.Uint64 }
 
-// NewTransport starts a goroutine, which Close ends.
+// NewTransport returns the transport for raft.NewRaft. Then call Serve, and in the end Close.
 func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *Patience, log hclog.Logger, sent *SnapshotBytes, logs Replicas, own *Log) *Transport {
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -109,10 +103,9 @@ func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *P
 			MsgpackUseNewTimeFormat: true,
 		}),
 		watch: watch, patience: patience, stream: stream, addrs: addrs, sent: sent, logs: logs, log: own, snapshotIdle: snapshotIdle, pulses: pulses{of: map[raft.ServerID]*pulse{}},
-		sending: make(chan struct{}, 1), incoming: make(chan raft.RPC), closing: make(chan struct{}), received: make(chan struct{}),
+		sending: make(chan struct{}, 1), incoming: make(chan raft.RPC), closing: make(chan struct{}),
 	}
 	t.NetworkTransport.SetHeartbeatHandler(t.heartbeat)
-	go t.receive()
 	return t
 }
 

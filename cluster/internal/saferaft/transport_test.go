@@ -47,7 +47,9 @@ func testTransport(t *testing.T) *Transport {
 
 func transportOver(layer raft.StreamLayer) *Transport {
 	addrs := &book{nodes: map[string]string{}, joins: map[string]bool{}}
-	return NewTransport(NewStream(layer, "self", addrs), addrs, noWatch(), NewPatience(500*time.Millisecond), NewLogger(clustertest.Quiet(), "raft"), &SnapshotBytes{}, noReplicas{}, new(Log))
+	transport := NewTransport(NewStream(layer, "self", addrs), addrs, noWatch(), NewPatience(500*time.Millisecond), NewLogger(clustertest.Quiet(), "raft"), &SnapshotBytes{}, noReplicas{}, new(Log))
+	transport.receiving.Go(transport.receive)
+	return transport
 }
 
 // noReplicas refuses entry 666, and follows "leader".
@@ -65,13 +67,9 @@ func (noReplicas) Holds(string, uint64, uint64) (bool, uint64) { return false, 0
 
 func (noReplicas) MayElect(uint64, uint64) bool { return true }
 
-func (noReplicas) VotesNeeded() int { return 1 }
-
 func (noReplicas) MayLose(string, uint64) bool { return true }
 
 func (noReplicas) KnownVoter(candidate []byte) []byte { return candidate }
-
-func (noReplicas) AbandonedLeader() raft.ServerAddress { return "" }
 
 func (noReplicas) CheckTerm(term uint64) error {
 	if term == math.MaxUint64 {

@@ -48,12 +48,11 @@ var changes = []change{
 	}},
 	// A candidate needs as many votes as before two voters were added (hashicorp/raft v1.8.0).
 	{"votes-of-a-minority", "cluster TestNewVotersCountInAnElection", `two of five voters have elected a leader`, edits{
-		{"cluster/internal/saferaft/tally.go", `if c.votes++; c.votes == c.needed {`, `if c.votes++; c.votes == 1 {`},
-		{"cluster/internal/saferaft/tally.go", `t.logs.VotesNeeded() > 0 &&`, `false &&`},
+		{"cluster/internal/saferaft/candidate.go", `news.LeaderID != "" &&`, `news.LeaderID == "nobody" &&`},
 	}},
-	// A candidate that began with one voter is elected by its own vote (hashicorp/raft v1.8.0).
-	{"elected-by-itself", "cluster TestPromotedStandbyDoesNotElectItself", `one of three voters has elected itself`, edits{
-		{"cluster/internal/saferaft/tally.go", `t.logs.VotesNeeded() > 0 &&`, `false &&`},
+	// A snapshot brings new voters to a candidate, which does not count them (hashicorp/raft v1.8.0).
+	{"voters-in-a-snapshot", "cluster TestNewVotersInASnapshotCountInAnElection", `two of five voters have elected a leader`, edits{
+		{"cluster/internal/saferaft/candidate.go", `news.LeaderID != "" &&`, `news.LeaderID == "nobody" &&`},
 	}},
 	// New nodes found a cluster although the nodes of --join that they cannot reach may have one.
 	{"founding-while-cut-off", "cluster TestNodesThatAreCutOffFoundNoSecondCluster", `want one of`, edits{
@@ -71,9 +70,9 @@ var changes = []change{
 	{"lease-over-two-changes", "cluster TestLeaseOutlastsNoTwoChanges", `a change began before`, edits{
 		{"cluster/session.go", `changing: semaphore.NewWeighted(1)`, `changing: semaphore.NewWeighted(2)`},
 	}},
-	// A leader without a vote reads by a lease, although the only voter can elect itself.
-	{"lease-without-a-vote", "cluster TestLeaderWithoutAVoteReadsNoOldValue", `by its lease`, edits{
-		{"cluster/leadership.go", `s.voters(); !votes {`, `s.voters(); !votes && false {`},
+	// A late order to take over makes a standby the leader (hashicorp/raft v1.8.0).
+	{"leader-without-a-vote", "cluster TestStandbyReadsNoOldValueAfterALateTransfer", `by its lease`, edits{
+		{"cluster/internal/saferaft/candidate.go", `news == raft.Candidate &&`, `false &&`},
 	}},
 	// Two transfers of the leadership run at the same time.
 	{"two-transfers-at-once", "cluster TestTwoTransfersAtOnceTakeTurns", `successors were elected`, edits{
@@ -90,11 +89,7 @@ var changes = []change{
 	}},
 	// A candidate remembers a dead leader, and therefore refuses its vote (hashicorp/raft v1.8.0).
 	{"dead-leader-is-remembered", "cluster TestCandidateForgetsItsDeadLeader", `nobody leads`, edits{
-		{"cluster/replicas.go", `s.raft.State() != raft.Candidate`, `s.raft.State() != raft.Shutdown`},
-	}},
-	// A candidate that installs a snapshot does not answer its leader (hashicorp/raft v1.8.0).
-	{"candidate-without-a-word", "cluster TestLeaderSendsASnapshotToACandidate", `no answer to a heartbeat`, edits{
-		{"cluster/replicas.go", `string(id) == leader && `, `string(id) == leader && s.raft.State() == raft.Follower && `},
+		{"cluster/internal/saferaft/candidate.go", `news.LeaderID != "" &&`, `news.LeaderID == "nobody" &&`},
 	}},
 	// Raft learns of each failed attempt to reach a node, and its pauses between attempts grow to
 	// ten seconds.
