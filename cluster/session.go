@@ -39,6 +39,8 @@ type session struct {
 	changing     *semaphore.Weighted // held until raft has answered a change of the configuration
 	transferring *semaphore.Weighted // held during a transfer of the leadership
 
+	shutDown chan struct{} // closed when raft has been told to shut down
+
 	ctx    context.Context // ends when the session is stopped
 	cancel context.CancelFunc
 	worker sync.WaitGroup // the leadership monitor, the silence watch, the disk watch and the removal of expired keys
@@ -64,7 +66,7 @@ func (g *Group) newSession() (*session, error) {
 	}
 	s := &session{
 		group: g, disks: disks{asking: map[string]bool{}, last: map[string]answerOf{}},
-		changing: semaphore.NewWeighted(1), transferring: semaphore.NewWeighted(1),
+		changing: semaphore.NewWeighted(1), transferring: semaphore.NewWeighted(1), shutDown: make(chan struct{}),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	log := saferaft.NewLogger(g.log, "raft")
@@ -162,10 +164,13 @@ func (s *session) stop() {
 	s.readyTerm.Store(0)
 	s.group.logs.OnStored.Store(nil)
 	s.proposer.Close()
-	done := s.raft.Shutdown()
-	// raft waits for its running requests. They end when their connections are closed.
+	// Close the transport first. Once raft is told to shut down, it no longer waits for a snapshot
+	// that is being adopted, but may still take requests. The snapshot would replace the entries
+	// that raft acknowledges then. Closing also ends raft's own requests, for which raft waits.
 	_ = s.transport.Close() // never fails
-	_ = done.Error()        // never fails: it only waits
+	done := s.raft.Shutdown()
+	close(s.shutDown)
+	_ = done.Error() // never fails: it only waits
 	s.snapshots.Close()
 	s.rounds.Stop()
 	s.proposer.Shutdown(shutdownGrace)
@@ -256,5 +261,5 @@ func (g *Group) watchdog() {
 // candidate (saferaft.Transport.Serve).
 func (s *session) awaitRestart(reason error) {
 	s.setStuck(reason)
-	<-s.transport.Closing()
+	<-s.shutDown
 }

@@ -109,10 +109,6 @@ func (t *Transport) wrapSnapshot(rpc *raft.RPC) {
 	rpc.Reader = &incomingSnapshot{src: rpc.Reader, drop: t.stream.dropAccepted, alive: t.taken.SetNow}
 }
 
-// Closing returns a channel that is closed when the transport closes. That happens after raft was
-// told to shut down.
-func (t *Transport) Closing() <-chan struct{} { return t.closing }
-
 // Close ends all connections and stops passing on requests. It never fails.
 func (t *Transport) Close() error {
 	t.closeOnce.Do(func() { close(t.closing) })

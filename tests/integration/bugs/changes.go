@@ -32,7 +32,14 @@ var changes = []change{
 	// the entries that are gone (hashicorp/raft#697).
 	{"no-restart-after-install", "cluster TestLogThatRaftBelievesInIsNotThere", `the old leader does not catch up|restarts, the status shows|not within \S+: n\d shows`, edits{
 		{"cluster/session.go", `s.setStuck(reason)
-	<-s.transport.Closing()`, `_ = reason`},
+	<-s.shutDown`, `_ = reason`},
+	}},
+	// Raft takes requests after it was told to shut down, while a snapshot is being adopted
+	// (hashicorp/raft v1.8.0).
+	{"requests-during-shutdown", "cluster TestStopDuringASnapshotLosesNoWrite", `the write of 2 was acknowledged`, edits{
+		{"cluster/session.go", `_ = s.transport.Close() // never fails
+	done := s.raft.Shutdown()`, `done := s.raft.Shutdown()
+	_ = s.transport.Close()`},
 	}},
 	// Raft transfers the leadership, and refuses all writes while the other node does not answer
 	// (hashicorp/raft#696).
