@@ -204,7 +204,7 @@ var changes = []change{
 		{"cluster/propose/proposer.go", `b.overlay, b.epoch = p.newOverlay(), p.epoch`, `b.epoch = p.epoch`},
 	}},
 	// A write whose leader was lost is reported as not applied.
-	{"unknown-is-a-no", "tests/integration/chaos TestPartitionedLeaderServesNoStaleRead", `explains every answer`, edits{
+	{"unknown-is-a-no", "cluster/propose TestOutcomeOfEntriesInFlight", `got .*not applied`, edits{
 		{"cluster/propose/errors.go", `leadership was lost while the write was being replicated", ErrUnknown`, `leadership was lost while the write was being replicated", ErrNotApplied`},
 	}},
 	// A forwarded request is handled however late it arrives, also when its client was told UNKNOWN
