@@ -4,7 +4,8 @@
 //	node, err := cluster.Open(ctx, cfg)              // joins by itself, or bootstraps a new cluster
 //	g := node.Group()
 //	errs := g.Propose(ctx, 1, size, func(tx *cluster.Tx, _ int) { _ = tx.Put(key, value, 0) })
-//	err = g.ConfirmLeader(ctx)                       // then read g.ReadTx(): linearizable
+//	term := g.LeaderTerm()
+//	err = g.ConfirmLeader(ctx)                       // then read g.ReadTx(), and check the term again
 //	err = node.Close(ctx)                            // hands leadership over first
 //
 // # Writes
@@ -17,7 +18,7 @@
 //
 // A linearizable read waits for a confirmation round that began after the read arrived. In a round,
 // the leader asks the voters for their terms, and a majority must still be in the leader's term
-// (package confirm).
+// (package confirm). The node must still lead in that term when the read ends (Group.LeaderTerm).
 //
 // # Packages
 //

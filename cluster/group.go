@@ -283,7 +283,7 @@ func (g *Group) notLeader() error {
 
 // ConfirmLeader returns nil if this node was the leader at some moment after the call began, and
 // has applied every write that was acknowledged before the call. After that, a read through ReadTx
-// or Store is linearizable.
+// or Store is linearizable, if LeaderTerm returns the same after the read as before this call.
 //
 // It also settles every write that ended with ErrUnknown before the call: if a read after the call
 // does not show such a write, the write will never be applied.
@@ -299,6 +299,20 @@ func (g *Group) ConfirmLeader(ctx context.Context) error {
 	// nothing, because the next leader may still apply the writes in flight. Confirm notices the
 	// loss.
 	return s.rounds.Confirm(ctx)
+}
+
+// LeaderTerm returns the term in which this node leads and is ready to serve, or 0.
+//
+// A read is valid only if this term lasts until the read has ended. A deposed leader may apply a
+// write before the next leader does. If a read showed that write, a later read on the next leader
+// could show the older value.
+func (g *Group) LeaderTerm() uint64 {
+	s := g.session()
+	if s == nil {
+		return 0
+	}
+	term, _ := s.leading()
+	return term
 }
 
 // Lease allows a linearizable read without asking other nodes. Call Lease, read, and then call the

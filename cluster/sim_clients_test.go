@@ -180,6 +180,7 @@ func (c *clients) get(p *process, keys [][]byte) ([]int64, error) {
 			return state, err
 		}
 	}
+	term := g.LeaderTerm()
 	if err := g.ConfirmLeader(ctx); err != nil {
 		return nil, err
 	}
@@ -188,8 +189,8 @@ func (c *clients) get(p *process, keys [][]byte) ([]int64, error) {
 	if tx.SawExpired() {
 		err = errors.Join(g.Propose(ctx, 1, 256, func(tx *Tx, _ int) { state, _ = look(tx, keys) })...)
 	}
-	if p.dead.Load() {
-		return nil, ErrClosed
+	if p.dead.Load() || term == 0 || g.LeaderTerm() != term {
+		return nil, ErrNotLeader
 	}
 	return state, err
 }

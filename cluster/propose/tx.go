@@ -288,7 +288,7 @@ func (tx *Tx) fail(err error) error {
 }
 
 // ReadTx reads what is applied on this node. It implements command.Tx and refuses writes. Its reads
-// are linearizable if ConfirmLeader returned nil just before. It is not safe for concurrent use.
+// can be made linearizable: see cluster.Group.ConfirmLeader. It is not safe for concurrent use.
 type ReadTx struct {
 	store   Engine
 	now     int64

@@ -163,6 +163,10 @@ var changes = []change{
 	{"no-confirmation-history", "tests/integration/chaos TestHistoryWithPausedLeadersIsLinearizable", `explains every answer`, edits{
 		{"cluster/internal/confirm/rounds.go", `err := r.majority(term)`, `var err error`},
 	}},
+	// A leader answers a read although it was deposed while it read.
+	{"read-outlasts-its-leader", "cmd/node/server TestValueThatWasReadDoesNotGoBack", `after that another one read`, edits{
+		{"cmd/node/server/executor/local.go", `l.group.LeaderTerm() != term`, `false`},
+	}},
 	// Read replicas count in the confirmation of a leader, as they do in raft's VerifyLeader.
 	{"non-voters-confirm", "cluster TestNonVotersAreNotAsked", `others \[|a non-voter counts itself`, edits{
 		{"cluster/session.go", `if s.Suffrage != raft.Voter {`, `if false {`},

@@ -35,6 +35,7 @@ type Group interface {
 	// nil for those that were applied.
 	Propose(ctx context.Context, n int, size int64, eval func(tx command.Tx, i int)) []error
 	ConfirmLeader(ctx context.Context) error
+	LeaderTerm() uint64
 	Lease(ctx context.Context) (held func() bool)
 	ReadTx() ReadTx
 }

@@ -87,6 +87,8 @@ func (g *fakeGroup) ConfirmLeader(context.Context) error {
 	return nil
 }
 
+func (g *fakeGroup) LeaderTerm() uint64 { return 1 }
+
 func (g *fakeGroup) Lease(context.Context) func() bool { return g.lease }
 
 func (g *fakeGroup) ReadTx() ReadTx { return &fakeTx{g: g} }

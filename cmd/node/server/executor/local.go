@@ -222,19 +222,24 @@ func notTaken(err error) bool {
 
 // read evaluates a run of reads on the store, until there are maxBytes of replies. If this node has
 // a lease that still holds after the last read, the replies are valid. Otherwise the node must
-// confirm that it leads before it reads.
+// confirm that it leads before it reads, and must still lead afterwards. If it does not, read
+// returns no replies, and the caller may try again: at the next leader, or here when a majority
+// answers again.
 func (l local) read(ctx context.Context, calls []command.Call, maxBytes int) []command.Reply {
 	if held := l.group.Lease(ctx); held != nil {
 		if replies := l.evaluateReads(ctx, calls, maxBytes); held() {
 			return replies
 		}
 	}
-	if err := l.group.ConfirmLeader(ctx); err != nil {
-		// The caller may try the reads again: at the next leader, or here when a majority answers
-		// again.
+	term := l.group.LeaderTerm()
+	if term == 0 || l.group.ConfirmLeader(ctx) != nil {
 		return nil
 	}
-	return l.evaluateReads(ctx, calls, maxBytes)
+	replies := l.evaluateReads(ctx, calls, maxBytes)
+	if l.group.LeaderTerm() != term {
+		return nil
+	}
+	return replies
 }
 
 func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes int) []command.Reply {
