@@ -14,7 +14,7 @@ import (
 // receiveEntries sends entries from one transport to another and returns what raft gets there.
 func receiveEntries(t *testing.T, sender, receiver *Transport, entries []*raft.Log) []*raft.Log {
 	t.Helper()
-	result := sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: 5, PrevLogTerm: 1, Entries: entries})
+	result := sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm, PrevLogEntry: 5, PrevLogTerm: 1, Entries: entries})
 	rpc := <-receiver.Consumer()
 	command, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok {

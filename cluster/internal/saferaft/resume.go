@@ -23,6 +23,11 @@ const leadsLook = 500 * time.Millisecond
 // sendEntries returns an error only when the node answers again, when this node no longer leads, or
 // when the transport is closed.
 func (t *Transport) sendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	// A deposed leader may build one more request in its old term, from the next leader's log and
+	// commit index. The receiver would commit entries that a late request of that term can replace.
+	if !t.logs.Leads(req.Term) {
+		return raft.ErrNotLeader
+	}
 	if err := t.awaitRemoval(id, req); err != nil {
 		return err
 	}

@@ -132,7 +132,7 @@ func TestEntriesOfADeposedLeaderAreNotCommitted(t *testing.T) {
 		commit, want uint64
 	}{{nil, 9, 5}, {nil, 5, 5}, {nil, 3, 3}, {nil, 0, 0}, {entries, 9, 7}, {entries, 7, 7}, {entries, 6, 6}, {entries[:1], 9, 6}} {
 		result := sender.sendAside(&raft.AppendEntriesRequest{
-			RPCHeader: header, Term: 2, PrevLogEntry: 5, PrevLogTerm: 1, Entries: c.entries, LeaderCommitIndex: c.commit,
+			RPCHeader: header, Term: followedTerm, PrevLogEntry: 5, PrevLogTerm: 1, Entries: c.entries, LeaderCommitIndex: c.commit,
 		})
 		rpc := <-receiver.Consumer()
 		if got, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || got.LeaderCommitIndex != c.want {
@@ -145,9 +145,9 @@ func TestEntriesOfADeposedLeaderAreNotCommitted(t *testing.T) {
 
 func TestRefusedEntriesDoNotReachRaft(t *testing.T) {
 	sender, _ := pair(t)
-	err := <-sender.sendAside(&raft.AppendEntriesRequest{ // the receiver refuses entry 666
+	err := sender.NetworkTransport.AppendEntries("r", "r", &raft.AppendEntriesRequest{ // the receiver refuses entry 666
 		RPCHeader: header, Term: 2, PrevLogEntry: 665, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 666, Term: 1}},
-	})
+	}, &raft.AppendEntriesResponse{})
 	if err == nil || !strings.Contains(err.Error(), "refused") {
 		t.Errorf("the request was answered with %v", err)
 	}
@@ -379,7 +379,7 @@ func TestNoAnswerTakesTheTerms(t *testing.T) {
 		}
 	}()
 	for what, err := range map[string]error{
-		"entries":    <-sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, PrevLogEntry: 1}),
+		"entries":    <-sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm, PrevLogEntry: 1}),
 		"a vote":     sender.RequestVote("r", "r", &raft.RequestVoteRequest{RPCHeader: header}, &raft.RequestVoteResponse{}),
 		"a pre-vote": sender.RequestPreVote("r", "r", &raft.RequestPreVoteRequest{RPCHeader: header}, &raft.RequestPreVoteResponse{}),
 		"a snapshot": sender.send("r", strings.NewReader("x"), 1),
