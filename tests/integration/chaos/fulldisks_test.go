@@ -24,7 +24,7 @@ func TestChaosFullDisks(t *testing.T) {
 		disks = append(disks, vfstest.SmallDisk(t, 256<<20))
 	}
 	c, network := harness.NewOnNetwork(t, len(disks), chaosFlags...)
-	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}}
+	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}, slack: clockSlack}
 	for i, n := range c.Nodes {
 		// The network recognizes a node by the path of its directory (callerOf in package harness).
 		// So the node keeps this path, which becomes a link to its disk.

@@ -11,7 +11,8 @@ import (
 const (
 	// maxClockJump bounds how far a clock of the chaos run is ahead or behind.
 	maxClockJump = time.Hour
-	// clockSlack is how much earlier or later a key may expire because a clock jumped.
+	// clockSlack is how much earlier or later a key may expire (docs/guarantees.md): because a clock
+	// jumped, or because the next leader got the time in a message that was late.
 	clockSlack = time.Second
 )
 
