@@ -113,8 +113,7 @@ func takeName(c *harness.Cluster, rng *rand.Rand, load *harness.Writers) {
 }
 
 func clone(c *harness.Cluster, rng *rand.Rand, _ *harness.Writers) {
-	i := rng.IntN(len(c.Nodes))
-	original := c.Nodes[i]
+	original := c.Nodes[rng.IntN(len(c.Nodes))]
 	original.Kill()
 	copied := harness.NewNode(c.T, c.T.TempDir(), original.ID, original.Flags...)
 	if err := os.CopyFS(copied.Data, os.DirFS(original.Data)); err != nil {
@@ -133,7 +132,13 @@ func clone(c *harness.Cluster, rng *rand.Rand, _ *harness.Writers) {
 		return nil
 	})
 	if !original.Running() { // the copy runs, and has writes that the original lacks
-		c.Nodes[i] = copied
+		// Move it to the original's addresses, or in the end --join would name no living node.
+		copied.Kill()
+		original.RemoveData()
+		if err := os.Rename(copied.Data, original.Data); err != nil {
+			c.T.Fatal(err)
+		}
+		original.Start()
 	}
 }
 
