@@ -19,14 +19,8 @@ import (
 // and replaced them. The node applied the wrong entry, and stopped for good.
 //
 // The test only delays messages and a goroutine. raft chooses at random whether it sends that last
-// request, so the test makes several attempts.
+// request, so not every run would show the bug.
 func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
-	for i := 0; i < 3 && !t.Failed(); i++ {
-		t.Run("", requestsOfADeposedLeader)
-	}
-}
-
-func requestsOfADeposedLeader(t *testing.T) {
 	var disks faultyDisks
 	c, old, deposed, full := threeNodes(t, disks.install)
 	standby := c.mustStart("n4", "", 0, old.GossipAddr())

@@ -143,6 +143,15 @@ func TestEntriesOfADeposedLeaderAreNotCommitted(t *testing.T) {
 	}
 }
 
+func TestDeposedLeaderSendsNoEntries(t *testing.T) {
+	sender, receiver := pair(t)
+	select {
+	case <-receiver.Consumer():
+		t.Error("a request has arrived from a node that no longer leads in its term")
+	case <-sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm - 1, PrevLogEntry: 5, PrevLogTerm: 1}):
+	}
+}
+
 func TestRefusedEntriesDoNotReachRaft(t *testing.T) {
 	sender, _ := pair(t)
 	err := sender.NetworkTransport.AppendEntries("r", "r", &raft.AppendEntriesRequest{ // the receiver refuses entry 666

@@ -34,6 +34,10 @@ var changes = []change{
 		{"cluster/session.go", `s.setStuck(reason)
 	<-s.shutDown`, `_ = reason`},
 	}},
+	// A deposed leader sends the next leader's entries in its own old term (hashicorp/raft v1.8.0).
+	{"deposed-leader-sends-entries", "cluster/internal/saferaft TestDeposedLeaderSendsNoEntries", `no longer leads`, edits{
+		{"cluster/internal/saferaft/resume.go", `if !t.logs.Leads(req.Term) {`, `if false {`},
+	}},
 	// Raft takes requests after it was told to shut down, while a snapshot is being adopted
 	// (hashicorp/raft v1.8.0).
 	{"requests-during-shutdown", "cluster TestStopDuringASnapshotLosesNoWrite", `the write of 2 was acknowledged`, edits{
