@@ -274,3 +274,19 @@ func forgetThatItWasFounded(n *harness.Node) {
 		n.T.Fatal(err)
 	}
 }
+
+// TestNodeThatReturnsToItsOldAddressIsFound: a node runs at other addresses for a moment, and is back
+// before gossip has missed it. So gossip has no news. Before this was fixed, the others looked for
+// the node at the other addresses for ever.
+func TestNodeThatReturnsToItsOldAddressIsFound(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	n := c.Follower()
+	home := *n
+	for _, place := range []*harness.Node{harness.NewNode(t, t.TempDir(), "elsewhere"), &home} {
+		n.Kill()
+		n.TakeAddressesOf(place)
+		n.Start()
+		n.WaitReady()
+	}
+}

@@ -26,7 +26,7 @@ type Book struct {
 
 	mu    sync.Mutex
 	known map[string]Member // all nodes that were ever seen, by id
-	alive map[string]bool
+	alive map[string]Member // the nodes that are alive, with the addresses that gossip has for them
 	saved []Member
 
 	Seeds []string // gossip addresses from an older version's file, which has no ids; set by Load
@@ -34,7 +34,7 @@ type Book struct {
 
 // NewBook returns an empty book. The argument is the id of this node.
 func NewBook(self string) *Book {
-	return &Book{self: self, known: map[string]Member{}, alive: map[string]bool{}}
+	return &Book{self: self, known: map[string]Member{}, alive: map[string]Member{}}
 }
 
 // See records what a node says about itself.
@@ -45,7 +45,7 @@ func (b *Book) See(m Member, alive bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if alive {
-		b.known[m.ID], b.alive[m.ID] = m, true
+		b.known[m.ID], b.alive[m.ID] = m, m
 		return
 	}
 	delete(b.alive, m.ID)
@@ -59,6 +59,18 @@ func (b *Book) Move(m Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.known[m.ID] = m
+}
+
+// moved returns what gossip says about the nodes that Move has recorded at another address.
+func (b *Book) moved() (out []Member) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for id, m := range b.alive {
+		if m.PeerAddr != b.known[id].PeerAddr {
+			out = append(out, m)
+		}
+	}
+	return out
 }
 
 // setCluster records that a known node belongs to another cluster now, after "raftcask recover".
@@ -78,7 +90,8 @@ func (b *Book) Forget(members []raft.Server) {
 	defer b.mu.Unlock()
 	maps.DeleteFunc(b.known, func(id string, _ Member) bool {
 		isMember := slices.ContainsFunc(members, func(s raft.Server) bool { return string(s.ID) == id })
-		return !isMember && !b.alive[id]
+		_, alive := b.alive[id]
+		return !isMember && !alive
 	})
 }
 
@@ -96,7 +109,8 @@ func (b *Book) Get(id string) Member {
 func (b *Book) Look(id string) (m Member, alive bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.known[id], b.alive[id]
+	_, alive = b.alive[id]
+	return b.known[id], alive
 }
 
 // Alive returns the other nodes that are alive, sorted by id.
@@ -122,7 +136,7 @@ func (b *Book) InCluster() []Member {
 	}
 	var out []Member
 	for id, m := range b.known {
-		if m.ClusterID != "" && (b.alive[id] || !running[datadir.NameOf(id)]) {
+		if _, alive := b.alive[id]; m.ClusterID != "" && (alive || !running[datadir.NameOf(id)]) {
 			out = append(out, m)
 		}
 	}

@@ -244,6 +244,9 @@ func (g *Gossip) join(ctx context.Context, seeds []string) {
 	pause := joinMin
 	for {
 		g.joinEach(g.missing(seeds))
+		for _, m := range g.book.moved() { // if such a node returns soon, that is no news for memberlist
+			g.reportConflict(m)
+		}
 		switch {
 		case *g.clusterID.Load() == "":
 			pause = min(2*pause, foundingMax)
@@ -379,6 +382,10 @@ func (g delegate) see(n *memberlist.Node, alive bool) {
 
 func (g delegate) NotifyConflict(_, other *memberlist.Node) {
 	m, _ := decodeMember(other) // NotifyAlive has accepted it
+	g.reportConflict(m)
+}
+
+func (g *Gossip) reportConflict(m Member) {
 	select {
 	case g.Conflicts <- m:
 	default: // gossip will report it again

@@ -38,6 +38,10 @@ var changes = []change{
 	{"deposed-leader-sends-entries", "cluster/internal/saferaft TestDeposedLeaderSendsNoEntries", `no longer leads`, edits{
 		{"cluster/internal/saferaft/resume.go", `if !t.logs.Leads(req.Term) {`, `if false {`},
 	}},
+	// A node that returns to the address that gossip still has is not looked for there.
+	{"old-address-is-forgotten", "tests/integration TestNodeThatReturnsToItsOldAddressIsFound", `is ready`, edits{
+		{"cluster/internal/gossip/addresses.go", `m.PeerAddr != b.known[id].PeerAddr`, `false`},
+	}},
 	// Raft takes requests after it was told to shut down, while a snapshot is being adopted
 	// (hashicorp/raft v1.8.0).
 	{"requests-during-shutdown", "cluster TestStopDuringASnapshotLosesNoWrite", `the write of 2 was acknowledged`, edits{
