@@ -56,8 +56,8 @@ func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
 	select {
 	case second := <-held:
 		applies := pauseApplying(t)
-		deliver(second)
-		deliver(first)
+		_, _ = deliver(second) // the sender no longer waits for the answers
+		_, _ = deliver(first)
 		applies()
 	case <-time.After(time.Second):
 	}

@@ -40,7 +40,7 @@ var changes = []change{
 	}},
 	// A node that returns to the address that gossip still has is not looked for there.
 	{"old-address-is-forgotten", "tests/integration TestNodeThatReturnsToItsOldAddressIsFound", `is ready`, edits{
-		{"cluster/internal/gossip/addresses.go", `m.PeerAddr != b.known[id].PeerAddr`, `false`},
+		{"cluster/internal/gossip/addresses.go", `m.PeerAddr != b.known[id].PeerAddr`, `id == ""`},
 	}},
 	// Raft takes requests after it was told to shut down, while a snapshot is being adopted
 	// (hashicorp/raft v1.8.0).
