@@ -36,7 +36,7 @@ dev: build ## build, then run a three-node cluster on loopback until Ctrl-C (DEV
 	exec $(BIN)/raftcask dev $(DEV_FLAGS)
 
 build: ## build bin/raftcask
-	$(GOBUILD) -o $(BIN)/raftcask ./cmd/node
+	$(GOBUILD) -o $(BIN)/raftcask ./cmd/raftcask
 
 deps: ## install the Debian packages that the tests need, where missing
 	@.ci/deps
@@ -55,7 +55,7 @@ lint: ## golangci-lint, pinned; installs it when missing
 	  GOBIN=$(CURDIR)/$(BIN) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION); \
 	  mv $(BIN)/golangci-lint $(BIN)/golangci-lint-$(LINT_VERSION); }
 	$(LINT) run ./...
-	go vet -tags faults ./cmd/node ./internal/vfs # files that only the integration tests build
+	go vet -tags faults ./cmd/internal/program ./internal/vfs # files that only the integration tests build
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
 	cd tests/software && $(LINT) run --config ../../.golangci.yml ./...
 
@@ -105,7 +105,7 @@ fuzz: ## every fuzz target for FUZZTIME (default 30s)
 
 image: ## the container image raftcask:VERSION, from a static binary
 	mkdir -p $(BIN)/image/data
-	CGO_ENABLED=0 $(GOBUILD) -o $(BIN)/image/raftcask ./cmd/node
+	CGO_ENABLED=0 $(GOBUILD) -o $(BIN)/image/raftcask ./cmd/raftcask
 	@test -e deploy/secret.env || (umask 077; for name in SECRET PASSWORD; do \
 		echo "RAFTCASK_$$name=$$($(BIN)/image/raftcask secret)"; done > deploy/secret.env) # for deploy/compose.yaml
 	docker build -t raftcask:$(VERSION) -t raftcask:latest -f deploy/Containerfile $(BIN)/image

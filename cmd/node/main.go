@@ -1,67 +1,13 @@
-// Command raftcask is a replicated key-value store: one node (serve), a whole cluster on this
-// machine (dev), and the clients that talk to either.
-//
-//	raftcask dev                                  three nodes on loopback
-//	raftcask serve --id n1 --data /var/lib/rc     one node
-//	raftcask set greeting hello                   a client
-//	raftcask cluster status
-//
-// This package has a file for each subcommand that runs a node or talks to one. Larger subcommands
-// have packages of their own: dev (a cluster on this machine), cask (a store's files), bulk (import
-// and verify) and bench (measures a cluster). All subcommands share package cli, and follow four
-// rules:
-//
-//   - Results go to stdout, everything else to stderr, so that output can be piped.
-//   - The exit code is 0 for done, 1 for refused or failed, 2 for a mistake in the command line or
-//     the configuration.
-//   - An error is one line that names what was wrong and what to do. A mistake in a flag never
-//     prints the whole usage text.
-//   - Only main uses os.Args, os.Stdin and os.Stdout, so that tests can call run.
-//
-// Package server is the node itself.
+// Command node is the same program as cmd/raftcask, which go install gives the better name.
 package main
 
 import (
-	"context"
-	"io"
 	"os"
-	"os/signal"
-	"syscall"
 
-	"github.com/spf13/cobra"
-
-	"github.com/raftcask/raftcask/cmd/node/bench"
-	"github.com/raftcask/raftcask/cmd/node/bulk"
-	"github.com/raftcask/raftcask/cmd/node/cask"
-	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/cmd/node/dev"
+	"github.com/raftcask/raftcask/cmd/internal/program"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// The first signal asks for a graceful stop. A second one ends the process immediately.
-	context.AfterFunc(ctx, stop)
-	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
-}
+// version is set by the build: -ldflags "-X main.version=v1.2.3".
+var version = ""
 
-// run executes one command line and returns its exit code.
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	return cli.Run(ctx, newRoot(), args, stdin, stdout, stderr)
-}
-
-func newRoot() *cobra.Command {
-	root := cli.Group(
-		&cobra.Command{
-			Use:   "raftcask",
-			Short: "A replicated key-value store that speaks the Redis protocol",
-			Long: `A replicated key-value store that speaks the Redis protocol.
-An OK means that a majority of the nodes has the write on disk.`,
-			Version: versionText(), // for --version and -v
-		},
-		newServe(), dev.New(),
-		newGet(), newSet(), newDel(),
-		newCluster(), bulk.NewImport(), bulk.NewVerify(), bench.New(), cask.New(), cask.NewRecover(), newSecret(), newVersion(),
-	)
-	root.SetVersionTemplate("raftcask {{.Version}}\n")
-	return root
-}
+func main() { os.Exit(program.Main(version)) }

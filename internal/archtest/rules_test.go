@@ -203,8 +203,18 @@ var rules = []rule{
 		reason:   "the Redis port before a map, for the SDK's tests and examples: no product package needs it",
 	},
 	{
+		packages: "cmd/raftcask",
+		own:      []string{"cmd/internal/program"},
+		reason:   "it only gives the program its name",
+	},
+	{
 		packages: "cmd/node",
-		own:      []string{"cmd/node/...", "client", "cluster", "transport", "internal/..."},
+		own:      []string{"cmd/internal/program"},
+		reason:   "it only gives the program its first name",
+	},
+	{
+		packages: "cmd/internal/program",
+		own:      []string{"cmd/internal/...", "cmd/node/...", "client", "cluster", "transport", "internal/..."},
 		others:   []string{cobra, pflag},
 		reason:   "the command line is a client of the cluster; only cmd/node/server builds a node",
 	},

@@ -1,4 +1,4 @@
-package main
+package program
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// version is set by the build: -ldflags "-X main.version=v1.2.3".
+// version is the one that Main was given.
 var version = ""
 
 // programVersion returns the version of the build, or the one that the Go toolchain has recorded.

@@ -1,0 +1,75 @@
+// Package program is the raftcask program: one node (serve), a whole cluster on this machine (dev),
+// and the clients that talk to either. cmd/raftcask and cmd/node both run it.
+//
+//	raftcask dev                                  three nodes on loopback
+//	raftcask serve --id n1 --data /var/lib/rc     one node
+//	raftcask set greeting hello                   a client
+//	raftcask cluster status
+//
+// This package has a file for each subcommand that runs a node or talks to one. Larger subcommands
+// have packages of their own: dev (a cluster on this machine), cask (a store's files), bulk (import
+// and verify) and bench (measures a cluster). All subcommands share package cli, and follow four
+// rules:
+//
+//   - Results go to stdout, everything else to stderr, so that output can be piped.
+//   - The exit code is 0 for done, 1 for refused or failed, 2 for a mistake in the command line or
+//     the configuration.
+//   - An error is one line that names what was wrong and what to do. A mistake in a flag never
+//     prints the whole usage text.
+//   - Only Main uses os.Args, os.Stdin and os.Stdout, so that tests can call run.
+//
+// These packages are in cmd/node. Package server, beside them, is the node itself.
+package program
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/cmd/node/bench"
+	"github.com/raftcask/raftcask/cmd/node/bulk"
+	"github.com/raftcask/raftcask/cmd/node/cask"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/cmd/node/dev"
+)
+
+// Main runs the command line of this process, and returns its exit code. If buildVersion is empty,
+// the program has the version that the Go toolchain has recorded.
+func Main(buildVersion string) int {
+	version = buildVersion
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	// The first signal asks for a graceful stop. A second one ends the process immediately.
+	context.AfterFunc(ctx, stop)
+	return run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
+}
+
+// run executes one command line and returns its exit code.
+func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	return cli.Run(ctx, newRoot(), args, stdin, stdout, stderr)
+}
+
+func newRoot() *cobra.Command {
+	root := cli.Group(
+		&cobra.Command{
+			Use:   "raftcask",
+			Short: "A replicated key-value store that speaks the Redis protocol",
+			Long: `A replicated key-value store that speaks the Redis protocol.
+An OK means that a majority of the nodes has the write on disk.`,
+			Version: versionText(), // for --version and -v
+		},
+		newServe(), dev.New(),
+		newGet(), newSet(), newDel(),
+		newCluster(),
+		bulk.NewImport(), bulk.NewVerify(),
+		bench.New(),
+		cask.New(), cask.NewRecover(),
+		newSecret(),
+		newVersion(),
+	)
+	root.SetVersionTemplate("raftcask {{.Version}}\n")
+	return root
+}
