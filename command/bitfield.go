@@ -5,6 +5,11 @@ import (
 	"strings"
 )
 
+var bitfieldRows = []*Spec{
+	row("bitfield", -2, Write, grow, oneKeyBy(bitFieldAccess), "bitmap", "3.2.0", "key [GET encoding offset] [OVERFLOW WRAP|SAT|FAIL] [SET encoding offset value] [INCRBY encoding offset increment]", "Read and write integers of any length inside a value.", runBitField, reach{bitFieldReach, errBitOffset}),
+	row("bitfield_ro", -2, Read, readFast, oneKey(reads), "bitmap", "6.0.0", "key [GET encoding offset [GET encoding offset ...]]", "Read integers of any length inside a value.", runBitField, reach{bitFieldReach, errBitOffset}),
+}
+
 // BITFIELD reads and writes integers of 1 to 64 bits anywhere in a value.
 
 // fieldOp is one operation of a BITFIELD.
@@ -81,6 +86,22 @@ func (op *fieldOp) place(kind, offset []byte) *Reply {
 		return &errBitOffset
 	}
 	return nil
+}
+
+func bitFieldAccess(args [][]byte) Access {
+	if hasWord(args[2:], "SET", "INCRBY") {
+		return changes | creates | logged
+	}
+	return reads
+}
+
+func bitFieldReach(args [][]byte) int64 {
+	ops, _ := parseFieldOps(args[2:])
+	end := int64(0)
+	for i := range ops {
+		end = max(end, ops[i].end())
+	}
+	return (end + 7) / 8
 }
 
 // runBitField serves BITFIELD_RO too.

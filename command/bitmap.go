@@ -8,7 +8,16 @@ import (
 	"encoding/binary"
 	"errors"
 	"math/bits"
+	"slices"
 )
+
+var bitmapRows = []*Spec{
+	row("setbit", 4, Write, grow, oneKey(changes|creates|logged), "bitmap", "2.2.0", "key offset value", "Write a bit of a value.", runSetBit, reach{bitReach, errBitOffset}),
+	row("getbit", 3, Read, readFast, oneKey(reads), "bitmap", "2.2.0", "key offset", "Read a bit of a value.", runGetBit, reach{bitReach, errBitOffset}),
+	row("bitcount", -2, Read, read, oneKey(reads), "bitmap", "2.6.0", "key [start end [BYTE|BIT]]", "Count the bits that are set.", runBitCount),
+	row("bitpos", -3, Read, read, oneKey(reads), "bitmap", "2.8.7", "key bit [start [end [BYTE|BIT]]]", "Find the first bit that is 0, or the first that is 1.", runBitPos),
+	row("bitop", -4, Write, grow, slices.Concat(keysAt(2, 2, 1, overwrites), keysAt(3, -1, 1, reads|logged)), "bitmap", "2.6.0", "AND|OR|XOR|NOT destkey key [key ...]", "Combine the bits of values, and store the result.", runBitOp),
+}
 
 var (
 	errBitOffset = Err("ERR bit offset is not an integer or out of range")
@@ -26,6 +35,13 @@ func bitAt(value []byte, offset int64) int64 {
 		return 0
 	}
 	return int64(value[offset/8] >> (7 - offset%8) & 1)
+}
+
+func bitReach(args [][]byte) int64 {
+	if offset, ok := ParseInt(args[2]); ok {
+		return offset/8 + 1
+	}
+	return 0
 }
 
 func runGetBit(tx Tx, args [][]byte) Reply {

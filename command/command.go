@@ -18,7 +18,9 @@
 //
 //	command.go      Spec and Call
 //	tx.go           Tx, the view of the data that a command gets
-//	table.go        all commands, each with its arguments and its Run function
+//	table.go        the list of all rows; each row stands in the file with its Run function
+//	access.go       where a command's keys are, and what it does with them
+//	flags.go        the traits of a command, and its ACL categories
 //	strings.go      GET, SET, APPEND and similar commands
 //	counter.go      INCR and similar commands
 //	keys.go         DEL, EXISTS, RENAME, COPY, DUMP, RESTORE, FLUSHALL, OBJECT
@@ -26,10 +28,10 @@
 //	scan.go         SCAN, KEYS, DBSIZE, and hash slots
 //	bitmap.go, bitfield.go, lcs.go
 //	transaction.go  MULTI … EXEC and WATCH
+//	scripting.go, connection.go, node.go  the rows of commands whose code is in other packages
 //	reply.go        the replies, except for errors (errors.go, outcome.go)
 //	limits.go       how long keys and values may be, and reserved keys
 //	codec.go        the binary form of calls and replies, for messages between nodes
-//	flags.go        what a command does with its keys, and its ACL categories
 //
 // Package describe answers COMMAND, INFO, CONFIG and ROLE; package eval runs Lua.
 package command
@@ -63,15 +65,23 @@ type Spec struct {
 	Flags []string // as in COMMAND INFO
 
 	// FirstKey, FirstKey+Step … LastKey are the positions of the keys among the arguments. A
-	// negative LastKey counts from the end. If FirstKey is 0, there are no keys.
+	// negative LastKey counts from the end. If FirstKey is 0, there are no keys at fixed
+	// positions. KeysOf also finds the keys whose positions depend on the arguments.
 	FirstKey, LastKey, Step int
 
-	rewrites bool // the log gets the whole value of its first key, however small the change
+	keys       []keyRange // see KeysOf
+	traits     Trait
+	categories []string // besides those that follow from Class, Group and Flags
+	inner      int      // see Inner
+	reach      reach
 
 	Syntax  string // the arguments, as a manual writes them: "key value [NX|XX]"
 	Summary string
 	Since   string // the Redis version that introduced it
 	Group   string // such as string, generic or server
+	// Difference says in one sentence how the command differs from that of Redis. It is empty if
+	// there is no difference.
+	Difference string
 
 	// Carrier is the command that a connection sends to the leader instead of this one. Only EXEC
 	// and WATCH have a Carrier. The one of EXEC contains the whole transaction.
@@ -88,7 +98,7 @@ type Spec struct {
 }
 
 // Administers reports whether the command deletes all keys: FLUSHALL and FLUSHDB.
-func (s *Spec) Administers() bool { return s.Class == Write && s.Group == "server" }
+func (s *Spec) Administers() bool { return s.Class == Write && s.Is(Audited) }
 
 // AcceptsArgs reports whether the command may have n arguments, including its name.
 func (s *Spec) AcceptsArgs(n int) bool {
@@ -98,8 +108,8 @@ func (s *Spec) AcceptsArgs(n int) bool {
 	return n == s.Arity
 }
 
-// Keys returns the positions of the keys among n arguments: first, first+step … last. If the
-// command has no keys, first is 0.
+// Keys returns the fixed positions of the keys among n arguments: first, first+step … last. If
+// there are none, first is 0. Checks must use KeysOf, which also knows counted lists of keys.
 func (s *Spec) Keys(n int) (first, last, step int) {
 	if s.FirstKey == 0 {
 		return 0, 0, 0
@@ -127,6 +137,18 @@ func (s *Spec) Sub(args [][]byte) (*Spec, *Reply) {
 		}
 	}
 	return nil, new(UnknownSubcommand(s.Name, args[1]))
+}
+
+// Inner returns the command that stands among the arguments of this one, as in RAFTCASK READ ANY
+// GET key. It returns false if there is none, or if that command is unknown or has a wrong number
+// of arguments.
+func (s *Spec) Inner(args [][]byte) (Call, bool) {
+	if s.inner == 0 || len(args) <= s.inner {
+		return Call{}, false
+	}
+	args = args[s.inner:]
+	spec, ok := Find(args[0])
+	return Call{Spec: spec, Args: args}, ok && spec.AcceptsArgs(len(args))
 }
 
 // Call is one command with its arguments. Args[0] is the name. The arguments must not be modified.

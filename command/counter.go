@@ -9,6 +9,14 @@ import (
 	"strconv"
 )
 
+var counterRows = []*Spec{
+	row("incr", 2, Write, growFast, oneKey(changes|creates), "string", "1.0.0", "key", "Add one to an integer.", runIncr),
+	row("decr", 2, Write, growFast, oneKey(changes|creates), "string", "1.0.0", "key", "Subtract one from an integer.", runDecr),
+	row("incrby", 3, Write, growFast, oneKey(changes|creates), "string", "1.0.0", "key increment", "Add to an integer.", runIncrBy),
+	row("decrby", 3, Write, growFast, oneKey(changes|creates), "string", "1.0.0", "key decrement", "Subtract from an integer.", runDecrBy),
+	row("incrbyfloat", 3, Write, growFast, oneKey(changes|creates), "string", "2.6.0", "key increment", "Add to a floating point number.", runIncrByFloat),
+}
+
 func runIncr(tx Tx, args [][]byte) Reply { return addInt(tx, args[1], 1) }
 
 func runDecr(tx Tx, args [][]byte) Reply { return addInt(tx, args[1], -1) }

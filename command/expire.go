@@ -9,6 +9,18 @@ import (
 	"strconv"
 )
 
+var expireRows = []*Spec{
+	row("expire", -3, Write, writeFast, oneKey(updates|logged), "generic", "1.0.0", "key seconds [NX|XX|GT|LT]", "Let a key expire in seconds.", expireIn(inSeconds, true)),
+	row("pexpire", -3, Write, writeFast, oneKey(updates|logged), "generic", "2.6.0", "key milliseconds [NX|XX|GT|LT]", "Let a key expire in milliseconds.", expireIn(inMillis, true)),
+	row("expireat", -3, Write, writeFast, oneKey(updates|logged), "generic", "1.2.0", "key unix-time-seconds [NX|XX|GT|LT]", "Let a key expire at a Unix time in seconds.", expireIn(inSeconds, false)),
+	row("pexpireat", -3, Write, writeFast, oneKey(updates|logged), "generic", "2.6.0", "key unix-time-milliseconds [NX|XX|GT|LT]", "Let a key expire at a Unix time in milliseconds.", expireIn(inMillis, false)),
+	row("persist", 2, Write, writeFast, oneKey(updates|logged), "generic", "2.2.0", "key", "Remove the expiry of a key.", runPersist),
+	row("ttl", 2, Read, readFast, oneKey(reads), "generic", "1.0.0", "key", "Tell in how many seconds a key expires.", timeLeft(inSeconds, true)),
+	row("pttl", 2, Read, readFast, oneKey(reads), "generic", "2.6.0", "key", "Tell in how many milliseconds a key expires.", timeLeft(inMillis, true)),
+	row("expiretime", 2, Read, readFast, oneKey(reads), "generic", "7.0.0", "key", "Tell the Unix time in seconds at which a key expires.", timeLeft(inSeconds, false)),
+	row("pexpiretime", 2, Read, readFast, oneKey(reads), "generic", "7.0.0", "key", "Tell the Unix time in milliseconds at which a key expires.", timeLeft(inMillis, false)),
+}
+
 const (
 	inSeconds = 1000
 	inMillis  = 1

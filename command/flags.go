@@ -1,92 +1,104 @@
 package command
 
-import (
-	"slices"
-	"strings"
+import "slices"
+
+// Trait is a fact about a command that other packages act on. They ask Spec.Is, and need no lists
+// of names.
+type Trait uint32
+
+// The traits.
+const (
+	// Audited commands delete all keys, or change the settings, the users or the nodes of the
+	// cluster. They go to the audit log, and run only if the node's users are up to date.
+	Audited Trait = 1 << iota
+	// Repeated commands are sent again, with AGAIN at the end, until their change is complete. The
+	// audit log gets only the first one.
+	Repeated
+	// Passwords means that arguments which begin with one of > < # ! must not be shown.
+	Passwords
+	// Administration is the ACL category of the commands that manage the cluster, its users or its
+	// settings, or delete everything. Redis has no category for them: @admin lacks FLUSHALL, and
+	// @dangerous includes KEYS and INFO.
+	Administration
+	// Unrestricted commands are allowed to every user, whatever the user's rules say.
+	Unrestricted
+	// NeedsCaller commands run other commands, so the leader must know the user; see Call.By.
+	NeedsCaller
+	// NotQueued commands run at once, even between MULTI and EXEC.
+	NotQueued
+	// NotInTransaction commands are refused between MULTI and EXEC.
+	NotInTransaction
+	// WhileSubscribed commands are allowed to a RESP2 connection that listens to channels.
+	WhileSubscribed
+	// ReturnsValues commands answer with the values of keys, and with nil for a missing key. They
+	// count in keyspace_hits and keyspace_misses.
+	ReturnsValues
+	// Computes means that a read takes long even if its values are short.
+	Computes
+	// SkipsAbsent means that all arguments are keys, and that leaving out a key which does not exist
+	// changes neither the effect nor the reply.
+	SkipsAbsent
 )
 
-// KeyFlags returns what a command does with the key at args[i], in the words of COMMAND
-// GETKEYSANDFLAGS. "access" means that the command reveals something about the value, in its reply
-// or in another key.
-func (s *Spec) KeyFlags(args [][]byte, i int) string {
-	has := func(from int, words ...string) bool {
-		return slices.ContainsFunc(args[from:], func(arg []byte) bool {
-			return slices.ContainsFunc(words, func(word string) bool { return IsWord(arg, word) })
-		})
-	}
-	switch s.Name {
-	case "exists", "touch", "type", "strlen", "watch", "object|encoding", "object|refcount", "memory|usage":
-		return "RO"
-	case "setex", "psetex", "mset", "restore":
-		return "OW update"
-	case "setnx", "msetnx":
-		return "OW insert"
-	case "append":
-		return "RW insert"
-	case "setrange", "expire", "pexpire", "expireat", "pexpireat", "persist":
-		return "RW update"
-	case "del", "unlink":
-		return "RM delete"
-	case "delex":
-		if len(args) == 2 {
-			return "RM delete"
-		}
-		return "RW access delete" // a condition reveals something about the value
-	case "getdel", "delifeq":
-		return "RW access delete"
-	case "set":
-		if !has(3, "GET", "IFEQ", "IFNE", "IFREV") {
-			return "OW update"
-		}
-	case "rename", "renamenx":
-		switch {
-		case i == 1:
-			return "RW access delete"
-		case s.Name == "renamenx":
-			return "OW insert"
-		}
-		return "OW update"
-	case "copy", "bitop":
-		if i == 2 {
-			return "OW update"
-		}
-		return "RO access"
-	case "bitfield":
-		if !has(2, "SET", "INCRBY") {
-			return "RO access"
-		}
-	}
-	if s.Class == Write && !s.has("readonly") {
-		return "RW access update"
-	}
-	return "RO access"
+func (t Trait) apply(s *Spec) { s.traits |= t }
+
+// Is reports whether the command has the trait.
+func (s *Spec) Is(t Trait) bool { return s.traits&t != 0 }
+
+// groupCategories has the ACL category of each group whose name is not that of its category.
+var groupCategories = map[string]string{
+	"generic": "keyspace", "sorted-set": "sortedset", "transactions": "transaction",
+	"server": "", "cluster": "", "sentinel": "",
 }
 
-// Categories derives the command's ACL categories, each with its @, from class, group and flags.
+// categoryOrder has the categories of Redis, in the order in which Categories lists them.
+var categoryOrder = []string{
+	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream",
+	"admin", "fast", "slow", "blocking", "connection", "pubsub", "scripting", "transaction", "dangerous",
+}
+
+// Categories returns the command's ACL categories, each with its @.
 func (s *Spec) Categories() []string {
 	var out []string
-	add := func(name string, yes bool) {
-		if yes {
+	for _, name := range categoryOrder {
+		if s.InCategory(name) {
 			out = append(out, "@"+name)
 		}
 	}
-	data := s.Class.Data() && !s.Script && s.Group != "cluster" // as in Redis, scripts are in neither @read nor @write
-	all := data && s.FirstKey == 0                              // reads or deletes all keys
-	add("keyspace", s.Group == "generic" || (all && s.Group == "server"))
-	add("read", data && s.Class != Write)
-	add("write", data && s.Class == Write)
-	add("string", s.Group == "string")
-	add("bitmap", s.Group == "bitmap")
-	admin := s.has("admin") || slices.Contains([]string{"role", "config", "raftcask", "acl"}, s.Name)
-	add("admin", admin)
-	add("fast", s.has("fast"))
-	add("slow", !s.has("fast"))
-	add("connection", s.Group == "connection" || strings.HasPrefix(s.Name, "command") || (s.Group == "cluster" && s.has("fast")))
-	add("pubsub", s.Group == "pubsub")
-	add("scripting", s.Group == "scripting")
-	add("transaction", s.Group == "transactions")
-	add("dangerous", admin || slices.Contains([]string{"info", "keys", "restore"}, s.Name) || all && s.Class == Write)
 	return out
+}
+
+// InCategory reports whether the command is in an ACL category, which is given without its @. Most
+// categories follow from class, group and flags.
+func (s *Spec) InCategory(name string) bool {
+	ofGroup, renamed := groupCategories[s.Group]
+	if !renamed {
+		ofGroup = s.Group
+	}
+	if name != "" && name == ofGroup || slices.Contains(s.categories, name) {
+		return true
+	}
+	data := s.Class.Data() && s.Group != "scripting" && s.Group != "cluster" // as in Redis, scripts are in neither @read nor @write
+	all := data && !s.HasKeys()                                              // reads or deletes all keys
+	switch name {
+	case "keyspace":
+		return all && s.Group == "server"
+	case "read":
+		return data && s.Class != Write
+	case "write":
+		return data && s.Class == Write
+	case "admin", "fast":
+		return s.has(name)
+	case "slow":
+		return !s.has("fast")
+	case "blocking":
+		return data && s.has(name)
+	case "dangerous":
+		return s.InCategory("admin") || all && s.Class == Write
+	case "administration":
+		return s.Is(Administration)
+	}
+	return false
 }
 
 func (s *Spec) has(flag string) bool { return slices.Contains(s.Flags, flag) }

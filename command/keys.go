@@ -10,6 +10,28 @@ import (
 	"github.com/raftcask/raftcask/command/internal/rdb"
 )
 
+var keyRows = []*Spec{
+	row("del", -2, Write, write, allKeys(deletes), "generic", "1.0.0", "key [key ...]", "Delete keys.", runDel, SkipsAbsent),
+	row("delex", -2, Write, writeFast, oneKeyBy(delExAccess), "string", "8.4.0", "key [IFEQ comparison-value|IFNE comparison-value|IFREV revision]", "Delete a key if its value is, or is not, the given one, or if nobody has written it since GETREV.", runDelEx),
+	row("delifeq", 3, Write, writeFast, oneKey(takes), "string", "8.4.0", "key comparison-value", "Delete a key if its value is the given one; Valkey's name for DELEX key IFEQ.", runDelIfEq),
+	row("unlink", -2, Write, writeFast, allKeys(deletes), "generic", "4.0.0", "key [key ...]", "Delete keys; the same as DEL.", runDel, SkipsAbsent),
+	row("exists", -2, Read, readFast, allKeys(looks), "generic", "1.0.0", "key [key ...]", "Count the keys that exist.", runExists),
+	row("touch", -2, Read, readFast, allKeys(looks), "generic", "3.2.1", "key [key ...]", "Count the keys that exist; the same as EXISTS.", runExists),
+	row("type", 2, Read, readFast, oneKey(looks), "generic", "1.0.0", "key", "Tell the type of a value: string, or none.", runType),
+	row("rename", 3, Write, write, twoKeys(takes|logged, overwrites), "generic", "1.0.0", "key newkey", "Give a key another name.", runRename),
+	row("renamenx", 3, Write, writeFast, twoKeys(takes|logged, inserts), "generic", "1.0.0", "key newkey", "Give a key another name that does not exist yet.", runRenameNX),
+	row("copy", -3, Write, grow, twoKeys(reads|logged, overwrites), "generic", "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copy a value to another key.", runCopy),
+	row("dump", 2, Read, read, oneKey(reads), "generic", "2.6.0", "key", "Return a value in Redis's own format.", runDump),
+	row("restore", -4, Write, grow, oneKey(overwrites), "generic", "2.6.0", "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Write a value that DUMP returned, here or on a Redis server.", runRestore, in("dangerous"), reach{restoreReach, errTooLong}),
+	explained(container(row("object", -2, Connection, "", noKeys, "generic", "2.2.3", "subcommand [argument ...]", "Tell how a value is kept.", nil),
+		row("object|encoding", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Name the encoding that Redis would choose.", runObjectEncoding),
+		row("object|refcount", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Count the references to a value.", runObjectRefCount))),
+	explained(container(row("memory", -2, Connection, "", noKeys, "server", "4.0.0", "subcommand [argument ...]", "Tell how much memory is used.", nil),
+		row("memory|usage", -3, Read, read, subKey(looks), "server", "4.0.0", "key [SAMPLES count]", "Tell how many bytes a key takes, in memory and on disk.", runMemoryUsage))),
+	row("flushdb", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys.", runFlush, Audited, Administration),
+	row("flushall", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys.", runFlush, Audited, Administration),
+}
+
 // runDel also serves UNLINK. Redis has both, because its DEL waits until the memory is freed.
 func runDel(tx Tx, args [][]byte) Reply {
 	var n int64
@@ -20,6 +42,13 @@ func runDel(tx Tx, args [][]byte) Reply {
 		}
 	}
 	return Int(n)
+}
+
+func delExAccess(args [][]byte) Access {
+	if len(args) == 2 {
+		return deletes
+	}
+	return takes // a condition reveals something about the value
 }
 
 // runDelEx deletes a key if its value meets a condition.
@@ -180,6 +209,12 @@ func runDump(tx Tx, args [][]byte) Reply {
 		return Nil()
 	}
 	return Bulk(rdb.Dump(value))
+}
+
+// restoreReach returns the length of the value after it is decompressed.
+func restoreReach(args [][]byte) int64 {
+	d, _ := rdb.Parse(args[3])
+	return int64(d.Len)
 }
 
 func runRestore(tx Tx, args [][]byte) Reply {

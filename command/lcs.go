@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+var lcsRows = []*Spec{
+	row("lcs", -3, Read, read, twoKeys(reads, reads), "string", "7.0.0", "key key [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", "Find the longest text that two values have in common.", runLCS, Computes),
+}
+
 // maxLCSCells limits the product of the lengths of the two values, and so the memory and time of
 // LCS. Two values of 4 KiB take about 50 ms.
 const maxLCSCells = 16 << 20

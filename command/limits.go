@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
-
-	"github.com/raftcask/raftcask/command/internal/rdb"
 )
 
 const (
@@ -21,36 +18,47 @@ const (
 )
 
 // Check returns an error reply if a call must not run: if a key is reserved or too long, if a value
-// is too long, or if a write has an empty key. Otherwise it returns nil. A maxValueBytes of 0 means
-// the default.
+// is too long, or if the call could create an empty key. Otherwise it returns nil. A maxValueBytes
+// of 0 means the default. The keys of a script are checked when the script uses them.
 func Check(spec *Spec, args [][]byte, maxValueBytes int) *Reply {
 	maxValueBytes = cmp.Or(maxValueBytes, DefaultMaxValueBytes)
-	first, last, step := spec.Keys(len(args))
-	for i := 1; i < len(args); i++ {
+	next := 1 // the first argument that is not checked yet
+	for i, access := range spec.KeysOf(args) {
+		if spec.Script {
+			break
+		}
+		if refused := checkValues(args[min(next, i):i], maxValueBytes); refused != nil {
+			return refused
+		}
 		n := len(args[i])
-		if first != 0 && i >= first && i <= last && (i-first)%step == 0 {
-			if isReserved(args[i]) {
-				return refuse("this key is reserved")
-			}
-			if n > MaxKeyBytes && spec.Class != Write {
-				return new(Err(fmt.Sprintf("ERR the key of %d bytes is too long, the limit is %d: no such key can exist", n, MaxKeyBytes)))
-			}
-			if n > MaxKeyBytes {
-				return refuse("the key of %d bytes is too long, the limit is %d", n, MaxKeyBytes)
-			}
-			if n == 0 && spec.Class == Write {
-				return refuse("a key must have at least one byte")
-			}
-		} else if n > maxValueBytes {
-			return TooLong(n, maxValueBytes)
+		if isReserved(args[i]) {
+			return refuse("this key is reserved")
 		}
+		if n > MaxKeyBytes && spec.Class != Write {
+			return new(Err(fmt.Sprintf("ERR the key of %d bytes is too long, the limit is %d: no such key can exist", n, MaxKeyBytes)))
+		}
+		if n > MaxKeyBytes {
+			return refuse("the key of %d bytes is too long, the limit is %d", n, MaxKeyBytes)
+		}
+		if n == 0 && access&creates != 0 {
+			return refuse("a key must have at least one byte")
+		}
+		next = i + 1
 	}
-	if reach(spec, args) > int64(maxValueBytes) {
-		r := errTooLong
-		if spec.Group == "bitmap" {
-			r = errBitOffset
+	if refused := checkValues(args[min(next, len(args)):], maxValueBytes); refused != nil {
+		return refused
+	}
+	if spec.reach.of(args) > int64(maxValueBytes) {
+		return new(spec.reach.tooFar)
+	}
+	return nil
+}
+
+func checkValues(values [][]byte, maxBytes int) *Reply {
+	for _, value := range values {
+		if len(value) > maxBytes {
+			return TooLong(len(value), maxBytes)
 		}
-		return &r
 	}
 	return nil
 }
@@ -64,14 +72,6 @@ func refuse(format string, a ...any) *Reply {
 	return new(Err("ERR not applied: " + fmt.Sprintf(format, a...)))
 }
 
-// rewriting has the commands whose effect contains the present value of their first key. So even
-// one appended byte adds the whole value to the log.
-var rewriting = map[string]bool{
-	"append": true, "setrange": true, "setbit": true, "bitfield": true,
-	"copy": true, "rename": true, "renamenx": true,
-	"getex": true, "persist": true, "expire": true, "pexpire": true, "expireat": true, "pexpireat": true,
-}
-
 // EffectBytes estimates how much a write adds to the log. The function present returns the current
 // length of a key's value.
 func (c *Call) EffectBytes(present func(key []byte) int) int {
@@ -79,43 +79,30 @@ func (c *Call) EffectBytes(present func(key []byte) int) int {
 	for _, arg := range c.Args {
 		n += len(arg)
 	}
-	value := int(min(reach(c.Spec, c.Args), hardMaxValueBytes))
-	switch {
-	case c.Spec.rewrites:
-		value = max(value, present(c.Args[1]))
-	case c.Spec.Name == "bitop":
-		for _, source := range c.Args[3:] {
-			value = max(value, present(source))
+	value := int(min(max(c.Spec.reach.of(c.Args), 0), hardMaxValueBytes))
+	for i, access := range c.Spec.KeysOf(c.Args) {
+		if access&logged != 0 {
+			value = max(value, present(c.Args[i]))
 		}
 	}
 	return n + value
 }
 
-// reach returns how long a value must be to cover the range of a SETRANGE or bit command. For
-// RESTORE it returns the decompressed length. It returns 0 for other commands, and for arguments
-// that the command will refuse.
-func reach(spec *Spec, args [][]byte) int64 {
-	switch spec.Name {
-	case "setrange":
-		if offset, ok := ParseInt(args[2]); ok && len(args[3]) > 0 {
-			return min(offset, math.MaxInt64-int64(len(args[3]))) + int64(len(args[3]))
-		}
-	case "setbit", "getbit":
-		if offset, ok := ParseInt(args[2]); ok {
-			return offset/8 + 1
-		}
-	case "bitfield", "bitfield_ro":
-		ops, _ := parseFieldOps(args[2:])
-		end := int64(0)
-		for i := range ops {
-			end = max(end, ops[i].end())
-		}
-		return (end + 7) / 8
-	case "restore":
-		d, _ := rdb.Parse(args[3])
-		return int64(d.Len)
+// reach is the option of a row whose command can make a value longer than its arguments are.
+type reach struct {
+	// bytes returns how long the value must be to cover the range that the arguments name, or 0 for
+	// arguments that the command will refuse.
+	bytes  func(args [][]byte) int64
+	tooFar Reply // if no value may be that long
+}
+
+func (r reach) apply(s *Spec) { s.reach = r }
+
+func (r *reach) of(args [][]byte) int64 {
+	if r.bytes == nil {
+		return 0
 	}
-	return 0
+	return r.bytes(args)
 }
 
 var (

@@ -17,6 +17,52 @@ const (
 	codeRedirect = "REDIRECT"
 )
 
+// Outcome says what became of a command.
+type Outcome uint8
+
+// The outcomes. A script that returns an error, instead of raising it, keeps what it has written;
+// its outcome is OutcomeFailed or OutcomeDenied. It cannot pretend to have any other outcome.
+const (
+	OutcomeApplied    Outcome = iota // the command has run, although its condition may not have held
+	OutcomeFailed                    // the command is wrong, or does not suit the value; it had no effect
+	OutcomeDenied                    // the client is not logged in, or the user lacks the right
+	OutcomeRefused                   // certainly not applied: beyond a limit, or not to be sent again unchanged
+	OutcomeNotApplied                // certainly not applied; it may be sent again
+	OutcomeNoLeader                  // like OutcomeNotApplied, because this node knows no leader
+	OutcomeUnknown                   // a write that may or may not have been applied
+)
+
+// Outcome returns what became of the command. The binary form of a reply has no field for it, and
+// nodes of every version must agree. So Outcome is derived from the first words of an error, which
+// clients depend on too.
+func (r Reply) Outcome() Outcome {
+	switch {
+	case r.kind == KindNone:
+		return OutcomeUnknown
+	case r.kind != KindError, strings.HasPrefix(r.text, replyTooLong):
+		return OutcomeApplied
+	case strings.HasPrefix(r.text, "ERR not applied: "), strings.HasPrefix(r.text, notAnswered):
+		return OutcomeRefused
+	}
+	switch code, _, _ := strings.Cut(r.text, " "); code {
+	case codeTryAgain, codeRedirect:
+		return OutcomeNotApplied
+	case codeNoLeader:
+		return OutcomeNoLeader
+	case "UNKNOWN":
+		return OutcomeUnknown
+	case "EXECABORT":
+		return OutcomeRefused
+	case "NOAUTH", "NOPERM", "WRONGPASS":
+		return OutcomeDenied
+	}
+	return OutcomeFailed
+}
+
+// replyTooLong begins the error that replaces a reply which does not fit into a message between
+// nodes.
+const replyTooLong = "ERR executed, "
+
 // NotApplied is the reply to a command that was certainly not applied and may be sent again.
 func NotApplied(reason string) Reply {
 	return Err(codeTryAgain + " not applied: " + reason)
@@ -51,7 +97,8 @@ func RaisedErr(text string) Reply {
 	text = plain.Replace(text)
 	rest := strings.TrimPrefix(text, "ERR ") // go-redis and rueidis do the same before they look for the word
 	word, _, _ := strings.Cut(rest, " ")
-	if slices.Contains(askAgain, word) || strings.HasPrefix(text, notAnswered) || strings.HasPrefix(text, tooManyClients) {
+	if slices.Contains(askAgain, word) || strings.HasPrefix(text, notAnswered) || strings.HasPrefix(text, tooManyClients) ||
+		strings.HasPrefix(text, replyTooLong) {
 		text = scriptSays + rest
 	}
 	return Err(text)
@@ -77,8 +124,8 @@ func Redirect(addr string) Reply { return Err(codeRedirect + " " + addr) }
 
 // IsNotApplied reports whether r says that the command was not applied and may be sent again.
 func IsNotApplied(r *Reply) bool {
-	code, _, _ := strings.Cut(r.text, " ")
-	return r.kind == KindError && (code == codeTryAgain || code == codeNoLeader || code == codeRedirect)
+	o := r.Outcome()
+	return o == OutcomeNotApplied || o == OutcomeNoLeader
 }
 
 // NotAppliedOutOfOrder is the reply to a command that was not applied, although a later one on its

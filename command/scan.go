@@ -12,6 +12,13 @@ import (
 	"github.com/raftcask/raftcask/command/glob"
 )
 
+var scanRows = []*Spec{
+	row("scan", -2, ReadAll, read, noKeys, "generic", "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Go through the keys, some at a time.", runScan),
+	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous")),
+	row("randomkey", 1, ReadAll, read, noKeys, "generic", "1.0.0", "", "Return a random key.", runRandomKey),
+	row("dbsize", 1, ReadAll, readFast, noKeys, "server", "1.0.0", "", "Count the keys.", runDBSize),
+}
+
 // defaultScanCount is how many keys a SCAN without COUNT looks at, as in Redis.
 const defaultScanCount = 10
 

@@ -24,6 +24,14 @@ import (
 	"time"
 )
 
+var transactionRows = []*Spec{
+	row("multi", 1, Connection, transacting, noKeys, "transactions", "1.2.0", "", "Begin a transaction.", nil, NotQueued),
+	carried(row("exec", 1, Connection, "noscript loading stale skip_slowlog", noKeys, "transactions", "1.2.0", "", "Run the commands since MULTI as one, unless a watched key has changed.", nil, NotQueued), transaction),
+	row("discard", 1, Connection, transacting, noKeys, "transactions", "2.0.0", "", "Give up a transaction.", nil, NotQueued),
+	carried(row("watch", -2, Connection, transacting, allKeys(looks), "transactions", "2.2.0", "key [key ...]", "Let the next EXEC do nothing if one of the keys has changed by then.", nil, NotQueued), watch),
+	row("unwatch", 1, Connection, transacting, noKeys, "transactions", "2.2.0", "", "Stop watching keys.", nil),
+}
+
 // transaction is what EXEC sends to the leader. Its arguments are a header, the watched keys, and
 // the arguments of all commands. The header holds uvarints:
 //
@@ -32,7 +40,7 @@ var transaction = &Spec{Name: "exec", Arity: -2, Class: Write}
 
 // watch is what WATCH sends to the leader. The reply is an index, followed by 1 for each key that
 // exists and 0 for each that does not.
-var watch = &Spec{Name: "watch", Arity: -2, Class: Read, FirstKey: 1, LastKey: -1, Step: 1, Run: runWatch}
+var watch = row("watch", -2, Read, "", allKeys(looks), "", "", "", "", runWatch)
 
 // Watched is the result of WATCH for one key.
 type Watched struct {

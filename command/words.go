@@ -38,6 +38,18 @@ func IsWord(b []byte, word string) bool {
 	return len(b) == len(word) && strings.EqualFold(string(b), word) // the lengths differ if b has a letter such as ſ, which EqualFold takes for an s
 }
 
+// hasWord reports whether one of args is one of the words.
+func hasWord(args [][]byte, words ...string) bool {
+	for _, arg := range args {
+		for _, word := range words {
+			if IsWord(arg, word) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // maxStaleness is a day. A higher limit is most likely a mistake in the unit.
 const maxStaleness = 24 * time.Hour
 
