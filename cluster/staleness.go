@@ -68,25 +68,35 @@ func (n *Node) makeMark() error {
 // catchUp returns nil when this node shows everything that the leader had acknowledged before the
 // call.
 func (n *Node) catchUp(ctx context.Context) error {
+	index, err := n.ReadIndex(ctx)
+	if err != nil {
+		return err
+	}
+	for n.group.AppliedIndex() < index {
+		if !wait.For(ctx, time.Millisecond) {
+			return fmt.Errorf("%w: this node has applied entry %d of %d", ErrNotConfirmed, n.group.AppliedIndex(), index)
+		}
+	}
+	return nil
+}
+
+// ReadIndex asks the leader for the index of the last acknowledged write, or of a later entry. The
+// leader answers after a majority has confirmed that it still leads.
+func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	id, _, _, ok := n.group.Leader()
 	if !ok {
-		return ErrNoLeader
+		return 0, ErrNoLeader
 	}
 	a, err := n.ask(ctx, id, controlRequest{Op: opReadIndex})
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrNotConfirmed, err)
+		return 0, fmt.Errorf("%w: %w", ErrNotConfirmed, err)
 	case a.ClusterID != n.ClusterID():
-		return fmt.Errorf("%w: %s is of cluster %q", ErrNotConfirmed, id, a.ClusterID)
+		return 0, fmt.Errorf("%w: %s is of cluster %q", ErrNotConfirmed, id, a.ClusterID)
 	case !a.OK:
-		return fmt.Errorf("%w: %s: %s", ErrNotConfirmed, id, a.Reason)
+		return 0, fmt.Errorf("%w: %s: %s", ErrNotConfirmed, id, a.Reason)
 	}
-	for n.group.AppliedIndex() < a.LastIndex {
-		if !wait.For(ctx, time.Millisecond) {
-			return fmt.Errorf("%w: this node has applied entry %d of %d", ErrNotConfirmed, n.group.AppliedIndex(), a.LastIndex)
-		}
-	}
-	return nil
+	return a.LastIndex, nil
 }
 
 // answerReadIndex tells a follower which entry it must apply to be up to date.

@@ -5,10 +5,19 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/cmd/node/server/executor"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/admin"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/transport"
 )
+
+// backend joins the parts that answer clients. It implements resp.Backend.
+type backend struct {
+	*executor.Executor
+	*accounts.Accounts
+	*admin.Commands
+}
 
 // clusterGroup adapts a *cluster.Group to the executor.
 type clusterGroup struct{ *cluster.Group }

@@ -10,7 +10,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"flag"
@@ -50,8 +49,8 @@ func TestDoors(t *testing.T) {
 	old, other, shared := transport.NewSecret(), transport.NewSecret(), transport.NewSecret()
 	const password = "of the administrator"
 	home := startDoors(t, Config{Access: Access{Secret: old.Text()}, Password: password})
-	if r := home.rotateSecret(t.Context(), false); r.IsErr() || !strings.Contains(string(r.Bytes()), `"done":true`) {
-		t.Fatalf("the secret is not changed: %s %s", r.Bytes(), r.Text())
+	if r, err := home.backend.Secrets.Rotate(t.Context(), false); err != nil || !r.Done {
+		t.Fatalf("the secret is not changed: %+v, %v", r, err)
 	}
 	text, err := RotatedSecret(home.cfg.DataDir)
 	if err != nil {
@@ -90,21 +89,22 @@ func TestChangedSecretIsMadeForTheOperator(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = leaver.Close() }() // it never served
-	ring := ringAt(1, []string{old.Text(), planted.Text()})
-	request, err := json.Marshal(secretRequest{Turn: &ring})
-	if err != nil {
-		t.Fatal(err)
-	}
+	ring := fmt.Appendf(nil, `{"secrets":[%q,%q]}`, old.Text(), planted.Text())
+	request := fmt.Appendf(nil, `{"turn":%s}`, ring)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if _, err := leaver.Call(ctx, home.nodeID+"@"+home.peer.Addr().String(), transport.KindSecret, groupID, request); err == nil {
 		t.Error("the leader takes a secret from somebody who claims to be the leader")
 	}
-	if err := home.access.turn(&ring); err != nil { // followers cannot tell the stranger from their leader
+	// Followers cannot tell the stranger from their leader, and store his secret.
+	if err := os.WriteFile(filepath.Join(home.cfg.DataDir, SecretFile), ring, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := home.rotateSecret(t.Context(), false); r.IsErr() || !strings.Contains(string(r.Bytes()), `"done":true`) {
-		t.Fatalf("the secret is not changed: %s %s", r.Bytes(), r.Text())
+	if _, err := home.secrets.Read(); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := home.backend.Secrets.Rotate(t.Context(), false); err != nil || !r.Done {
+		t.Fatalf("the secret is not changed: %+v, %v", r, err)
 	}
 	if now, err := RotatedSecret(home.cfg.DataDir); err != nil || now == planted.Text() || now == old.Text() {
 		t.Errorf("the new secret is one that he knows, or there is none: %v", err)
@@ -123,8 +123,8 @@ func TestInsecureNodeSaysSo(t *testing.T) {
 	if text, err := os.ReadFile(log.Name()); err != nil || !strings.Contains(string(text), "--insecure") {
 		t.Errorf("%s, %v", text, err)
 	}
-	if r := s.rotateSecret(t.Context(), false); !r.IsErr() || !strings.Contains(r.Text(), "--insecure") {
-		t.Errorf("a change of the secret: %s %s", r.Bytes(), r.Text())
+	if r, err := s.backend.Secrets.Rotate(t.Context(), false); err == nil || !strings.Contains(err.Error(), "--insecure") {
+		t.Errorf("a change of the secret: %+v, %v", r, err)
 	}
 }
 

@@ -46,20 +46,6 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 	}
 }
 
-// TestUnknownChangeIsNotCalledRefused: if a removal seems refused, an operator may remove another
-// node. Then both could be gone.
-func TestUnknownChangeIsNotCalledRefused(t *testing.T) {
-	for err, want := range map[error]string{
-		fmt.Errorf("%w: leadership was lost", cluster.ErrUnknown): "UNKNOWN the change may or may not have been made: leadership was lost",
-		cluster.ErrNoLeader:           "CLUSTERDOWN not applied: ",
-		errors.New("n9 is no member"): "ERR refused: n9 is no member",
-	} {
-		if got := adminReply(cluster.AdminResult{}, err).Text(); !strings.HasPrefix(got, want) {
-			t.Errorf("%v: %q", err, got)
-		}
-	}
-}
-
 func TestFirstFatalErrorIsTheCause(t *testing.T) {
 	s := &Server{cfg: Config{DataDir: "/data/n1"}, fatal: make(chan error, 1)}
 	s.onFatal(fmt.Errorf("sync segment 3: %w", bitcask.ErrPoisoned))

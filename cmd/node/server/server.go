@@ -8,9 +8,9 @@
 //
 // # The path of a command
 //
-//	transport/resp → backend.Exec (info.go) → package executor → package command
+//	transport/resp → backend.Exec (adapters.go) → package executor → package command
 //
-// The commands about the node itself, such as INFO, ROLE and RAFTCASK, are answered here.
+// Package admin answers the commands about the node itself, such as INFO, ROLE and RAFTCASK.
 //
 // # Goroutines
 //
@@ -45,6 +45,10 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/cmd/node/server/executor"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/admin"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/info"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
 	"github.com/raftcask/raftcask/cmd/node/server/view"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
@@ -74,9 +78,8 @@ type Server struct {
 	http *http.Server
 	view *view.View
 
-	access    *access
-	rotating  sync.Mutex         // held during a change of the secret; see rotation.go
-	stopWatch context.CancelFunc // ends access.watch, announceLeaders and StoreFirst
+	secrets   *secrets.Keeper
+	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders and StoreFirst
 
 	auditLog   *slog.Logger
 	lock       io.Closer // the lock on the data directory
@@ -92,7 +95,6 @@ type Server struct {
 // later, in the background. If Start returns an error, it has closed everything that it had opened.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, log: cfg.Logger, started: time.Now(), turns: turns.New(runtime.GOMAXPROCS(0)), fatal: make(chan error, 1)}
-	s.backend.node = s
 	if err := s.start(ctx); err != nil {
 		return nil, explain(cfg, errors.Join(err, s.release(ctx)))
 	}
@@ -128,14 +130,20 @@ func (s *Server) start(ctx context.Context) error {
 	if err := s.openNode(ctx); err != nil {
 		return err
 	}
+	s.openData()
+	s.openAdmin()
+	s.handlePeers()
+	if err := s.registry.Register(nodeCollector{s}); err != nil {
+		return err
+	}
 	// Then the node accepts connections, first from its peers, because commands may need them.
 	s.serve("peer", s.peer.Serve)
 	s.serve("HTTP", s.http.Serve)
 	s.serve("RESP", s.resp.Serve)
 	var watching context.Context
 	watching, s.stopWatch = context.WithCancel(context.Background())
-	s.serving.Go(func() { s.access.watch(watching, s.log) })
-	s.serving.Go(func() { s.announceLeaders(watching) })
+	s.serving.Go(func() { s.secrets.Watch(watching, s.log) })
+	s.serving.Go(func() { s.backend.Places.AnnounceLeaders(watching, s.resp.Announce) })
 	if s.cfg.Password != "" {
 		s.serving.Go(func() { s.backend.StoreFirst(watching, s.cfg.ResetDefaultUser) })
 	}
@@ -145,12 +153,12 @@ func (s *Server) start(ctx context.Context) error {
 
 // listen opens all ports except the one for gossip, which package cluster opens.
 func (s *Server) listen(ctx context.Context) (err error) {
-	if s.access, err = s.cfg.Access.open(s.cfg.DataDir, s.log); err != nil {
+	if s.secrets, err = secrets.Open(s.cfg.Access, s.cfg.DataDir, s.log); err != nil {
 		return err
 	}
 	s.peer, err = transport.ListenPeer(transport.PeerConfig{
 		Addr: s.cfg.Peer.Bind, NodeID: s.nodeID, ClusterID: s.clusterID,
-		Credentials: s.access.credentials, AlsoPlain: s.cfg.Access.AlsoOpen,
+		Credentials: s.secrets.Credentials(), AlsoPlain: s.cfg.Access.AlsoOpen,
 		Logger: s.log, MaxMessageBytes: executor.MaxMessageBytes,
 	})
 	if err != nil {
@@ -229,21 +237,28 @@ func (s *Server) advertise(ctx context.Context) error {
 	return nil
 }
 
-// openNode opens the data directory, Raft and gossip, and connects them to the ports.
+// openNode opens the data directory, Raft and gossip.
 func (s *Server) openNode(ctx context.Context) error {
 	cfg := s.cfg.Config
 	cfg.NodeID, cfg.Dir, cfg.OnFatal = s.nodeID, s.cfg.DataDir, s.onFatal
 	cfg.PeerAddr, cfg.RespAddr, cfg.HTTPAddr = s.advertised.peer, s.advertised.resp, s.advertised.http
 	cfg.GossipBind, cfg.GossipAdvertise = s.cfg.Gossip.Bind, s.cfg.Gossip.Advertise
-	cfg.GossipKeys, cfg.GossipAlsoPlain = s.access.gossipKeys(), s.cfg.Access.AlsoOpen
+	cfg.GossipKeys, cfg.GossipAlsoPlain = s.secrets.GossipKeys(), s.cfg.Access.AlsoOpen
 	cfg.Peers, cfg.StreamLayer = peers{s.peer}, func() raft.StreamLayer { return s.peer.StreamLayer(groupID) }
 	node, err := cluster.Open(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	s.node.Store(node)
-	s.access.useGossip(node.UseGossipKeys)
+	s.secrets.UseGossip(node.UseGossipKeys)
 	s.left = node.Left()
+	s.view = view.Watch(node, s.log, s.cfg.ID)
+	return nil
+}
+
+// openData makes the parts that answer commands on data.
+func (s *Server) openData() {
+	node := s.node.Load()
 	scripts := s.cfg.scripts()
 	scripts.Refuses = func(who command.Caller, spec *command.Spec, args [][]byte) string {
 		return s.backend.Users().Caller(who).Refusal(spec, args)
@@ -257,6 +272,27 @@ func (s *Server) openNode(ctx context.Context) error {
 		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: s.peer,
 		Scripts: eval.New(scripts), Turns: s.turns, Accounts: s.backend.Accounts,
 	})
+}
+
+// openAdmin makes the parts that answer commands about the node and its cluster.
+func (s *Server) openAdmin() {
+	node := s.node.Load()
+	s.backend.Commands = &admin.Commands{
+		Node: node, View: s.view, Accounts: s.backend.Accounts, Executor: s.backend.Executor,
+		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Stopping: s.stopping.Load,
+		Places:  &places.Finder{Node: node, GroupID: groupID, PeerAddr: s.advertised.peer},
+		Secrets: &secrets.Rotator{Keeper: s.secrets, Node: node, Peer: s.peer, GroupID: groupID, Log: s.log},
+		Info: &info.Reporter{
+			Node: node, View: s.view, Port: s.resp, GroupID: groupID,
+			Name: s.cfg.ID, Version: s.cfg.Version, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
+			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started,
+		},
+	}
+}
+
+// handlePeers says which part answers each kind of request from other nodes.
+func (s *Server) handlePeers() {
+	node := s.node.Load()
 	s.peer.Handle(transport.KindConfirm, func(ctx context.Context, from transport.Hello, req []byte) ([]byte, error) {
 		return node.HandleConfirm(ctx, from.NodeID, req)
 	})
@@ -264,9 +300,7 @@ func (s *Server) openNode(ctx context.Context) error {
 		return node.HandleControl(ctx, from.NodeID, req)
 	})
 	s.peer.Handle(transport.KindForward, s.backend.ServeForward)
-	s.peer.Handle(transport.KindSecret, s.serveSecret)
-	s.view = view.Watch(node, s.log, s.cfg.ID)
-	return s.registry.Register(nodeCollector{s})
+	s.peer.Handle(transport.KindSecret, s.backend.Secrets.Serve)
 }
 
 // serve accepts connections on one port until the port is closed.
@@ -305,6 +339,11 @@ func (s *Server) onFatal(err error) {
 	default: // the first error is the cause
 	}
 }
+
+// leftLinger is how long a node that has left its cluster still answers its clients. The answers
+// send them to other nodes. If the node closed a connection immediately, the outcome of a write
+// that is on its way would be unknown.
+const leftLinger = time.Second
 
 // Wait returns nil when ctx ends or the node has left its cluster. If Wait returns an error, the
 // process must exit without calling Stop.

@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"context"
@@ -21,7 +21,7 @@ const (
 // wait answers WAIT with the number of nodes, except the leader, that have what this connection has
 // written. A majority of the voters has every acknowledged write already, so only a client that
 // wants more copies has to wait.
-func (s *Server) wait(ctx context.Context, args [][]byte) command.Reply {
+func (s *Commands) wait(ctx context.Context, args [][]byte) command.Reply {
 	want, ok := command.ParseInt(args[1])
 	if !ok {
 		return command.Err("ERR value is not an integer or out of range")
@@ -37,31 +37,25 @@ func (s *Server) wait(ctx context.Context, args [][]byte) command.Reply {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(ms)*time.Millisecond)
 	defer cancel()
-	copies := max(s.view.Latest().Health.Quorum-1, 0)
+	return command.Int(int64(s.copies(ctx, want)))
+}
+
+// copies waits until the wanted number of nodes, except the leader, have every acknowledged write,
+// or until ctx ends. It returns how many nodes have them.
+func (s *Commands) copies(ctx context.Context, want int64) int {
+	copies := max(s.View.Latest().Health.Quorum-1, 0)
 	var written uint64
-	for pause := waitPauseMin; int64(copies) < want && !s.stopping.Load(); pause = min(2*pause, waitPauseMax) {
+	for pause := waitPauseMin; int64(copies) < want && !s.Stopping(); pause = min(2*pause, waitPauseMax) {
 		if written == 0 {
-			written = s.lastEntry(ctx)
+			written, _ = s.Node.ReadIndex(ctx) // 0 while there is no leader
 		}
-		status := s.node.Load().ClusterStatus(ctx)
+		status := s.Node.ClusterStatus(ctx)
 		copies = max(copies, countCopies(&status, written))
 		if int64(copies) < want && !wait.For(ctx, pause) {
 			break
 		}
 	}
-	return command.Int(int64(copies))
-}
-
-// lastEntry returns the index of the last acknowledged write, or of a later entry. It returns 0
-// while there is no leader.
-func (s *Server) lastEntry(ctx context.Context) uint64 {
-	keys := [][]byte{[]byte("any")} // the reply to WATCH has the index, whatever the key is
-	reply := s.backend.Exec(ctx, []command.Call{command.WatchCall(keys)})[0]
-	found, ok := command.ParseWatched(keys, &reply)
-	if !ok {
-		return 0
-	}
-	return found[0].Index
+	return copies
 }
 
 // countCopies counts the nodes, except the leader, that have applied an entry.

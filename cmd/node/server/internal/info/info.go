@@ -1,9 +1,10 @@
-package server
+// Package info reports the state and the settings of one node, for INFO, ROLE and CONFIG. Package
+// describe lays the reports out for the Redis protocol.
+package info
 
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"runtime"
 	"strconv"
@@ -12,62 +13,37 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cmd/node/server/accounts"
-	"github.com/raftcask/raftcask/cmd/node/server/executor"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
 	"github.com/raftcask/raftcask/cmd/node/server/machine"
+	"github.com/raftcask/raftcask/cmd/node/server/view"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 
-// backend implements resp.Backend: it answers the clients of the RESP port.
-type backend struct {
-	*executor.Executor
-	*accounts.Accounts
-	node *Server
+// Reporter reports on one node.
+type Reporter struct {
+	Node    *cluster.Node
+	View    *view.View
+	Port    *resp.Server
+	GroupID uint32
+
+	Name, Version string
+	RespAddr      string // as advertised
+	DataDir       string
+	MaxValueBytes int
+	Started       time.Time
 }
 
-// Server implements resp.Backend. It answers the commands that are about this node.
-func (b backend) Server(ctx context.Context, call command.Call) command.Reply {
-	switch name, _, _ := strings.Cut(call.Spec.Name, "|"); name {
-	case "cluster":
-		return b.node.cluster(ctx, call)
-	case "sentinel":
-		return b.node.sentinel(ctx, call)
-	case "info":
-		return describe.Info(call.Args, b.node.info(ctx))
-	case "role":
-		return b.node.role()
-	case "config":
-		return describe.Config(call.Args, b.node.settings(), b.node.resp.ResetStats)
-	case "time":
-		return command.Time(b.node.node.Load().Group().Now())
-	case "wait":
-		return b.node.wait(ctx, call.Args)
-	case "acl":
-		return b.Answer(ctx, call.Args)
-	case "raftcask":
-		return b.node.raftcask(ctx, call)
-	}
-	return command.Err("ERR " + call.Spec.Name + " is not answered by this node")
-}
-
-func (b backend) Role() string {
-	if b.node.node.Load().Group().IsLeader() {
-		return "master"
-	}
-	return "replica"
-}
-
-// info returns Redis's sections, as far as they mean something here, and one about Raft.
-func (s *Server) info(ctx context.Context) []describe.Section {
-	node := s.node.Load()
+// Sections returns Redis's sections, as far as they mean something here, and one about Raft.
+func (s *Reporter) Sections(ctx context.Context) []describe.Section {
+	node := s.Node
 	status := node.Status(ctx)
 	stats := node.Group().Store().Stats()
 	sections := []describe.Section{
 		s.serverSection(),
 		section("Clients",
-			"connected_clients", strconv.Itoa(s.resp.Clients()), "maxclients", strconv.Itoa(s.resp.Stats().MaxClients), "blocked_clients", "0"),
+			"connected_clients", strconv.Itoa(s.Port.Clients()), "maxclients", strconv.Itoa(s.Port.Stats().MaxClients), "blocked_clients", "0"),
 		s.memorySection(stats.KeydirBytes),
 		section("Persistence",
 			"loading", "0", "async_loading", "0", "aof_enabled", "1", "aof_last_write_status", "ok",
@@ -81,7 +57,7 @@ func (s *Server) info(ctx context.Context) []describe.Section {
 		section("Cluster", "cluster_enabled", "1"), // redis-py's cluster client requires it
 		s.raftSection(status),
 	}
-	sections = append(sections, s.resp.Sections()...)
+	sections = append(sections, s.Port.Sections()...)
 	if status.Keys == 0 {
 		return append(sections, section("Keyspace"))
 	}
@@ -96,18 +72,18 @@ func section(title string, pairs ...string) describe.Section {
 	return s
 }
 
-func (s *Server) serverSection() describe.Section {
-	_, port := splitAddr(s.advertised.resp)
-	up := time.Since(s.started)
+func (s *Reporter) serverSection() describe.Section {
+	_, port := places.SplitAddr(s.RespAddr)
+	up := time.Since(s.Started)
 	return section("Server",
-		"redis_version", resp.Version, "redis_mode", "standalone", "raftcask_version", s.cfg.Version,
+		"redis_version", resp.Version, "redis_mode", "standalone", "raftcask_version", s.Version,
 		"os", runtime.GOOS+" "+runtime.GOARCH, "arch_bits", strconv.Itoa(strconv.IntSize),
-		"go_version", runtime.Version(), "process_id", strconv.Itoa(os.Getpid()), "run_id", s.cfg.ID, "tcp_port", port,
+		"go_version", runtime.Version(), "process_id", strconv.Itoa(os.Getpid()), "run_id", s.Name, "tcp_port", strconv.Itoa(port),
 		"server_time_usec", strconv.FormatInt(time.Now().UnixMicro(), 10),
 		"uptime_in_seconds", strconv.Itoa(int(up.Seconds())), "uptime_in_days", strconv.Itoa(int(up.Hours()/24)))
 }
 
-func (s *Server) memorySection(keydirBytes int64) describe.Section {
+func (s *Reporter) memorySection(keydirBytes int64) describe.Section {
 	heap := machine.HeapBytes()
 	used := heap + keydirBytes
 	resident, peak := machine.ResidentBytes()
@@ -116,7 +92,7 @@ func (s *Server) memorySection(keydirBytes int64) describe.Section {
 		"used_memory_peak", strconv.FormatInt(max(peak, used), 10),
 		"mem_fragmentation_ratio", strconv.FormatFloat(float64(resident)/float64(max(used, 1)), 'f', 2, 64),
 		"used_memory_heap", strconv.FormatInt(heap, 10), "used_memory_keydir", strconv.FormatInt(keydirBytes, 10),
-		"mem_clients_normal", strconv.FormatInt(s.resp.Stats().Memory, 10),
+		"mem_clients_normal", strconv.FormatInt(s.Port.Stats().Memory, 10),
 		"maxmemory", "0", "maxmemory_policy", "noeviction", "mem_allocator", "go")
 }
 
@@ -126,8 +102,8 @@ func cpuSection() describe.Section {
 		"used_cpu_sys", strconv.FormatFloat(system, 'f', 6, 64), "used_cpu_user", strconv.FormatFloat(user, 'f', 6, 64))
 }
 
-func (s *Server) statsSection(g *cluster.Group) describe.Section {
-	clients, c := s.resp.Stats(), g.Counters()
+func (s *Reporter) statsSection(g *cluster.Group) describe.Section {
+	clients, c := s.Port.Stats(), g.Counters()
 	return section("Stats",
 		"total_connections_received", fmt.Sprint(clients.Accepted), "rejected_connections", fmt.Sprint(clients.Rejected), "evicted_clients", fmt.Sprint(clients.Evicted),
 		"total_commands_processed", fmt.Sprint(clients.Commands), "instantaneous_ops_per_sec", fmt.Sprint(clients.PerSecond),
@@ -140,9 +116,9 @@ func (s *Server) statsSection(g *cluster.Group) describe.Section {
 		"proposer_queue_bytes", fmt.Sprint(g.QueueBytes()), "rejected_overloaded", fmt.Sprint(c.Overloaded.Load()))
 }
 
-func (s *Server) replicationSection(status cluster.Status) describe.Section {
+func (s *Reporter) replicationSection(status cluster.Status) describe.Section {
 	offset := fmt.Sprint(status.Applied)
-	if s.node.Load().Group().IsLeader() {
+	if s.Node.Group().IsLeader() {
 		replicas := s.replicas()
 		lines := []string{"role", "master", "connected_slaves", strconv.Itoa(len(replicas))}
 		for i, r := range replicas {
@@ -151,9 +127,9 @@ func (s *Server) replicationSection(status cluster.Status) describe.Section {
 		return section("Replication", append(lines, "master_repl_offset", offset)...)
 	}
 	id, addr := s.leader()
-	host, port := splitAddr(addr)
+	host, port := places.SplitAddr(addr)
 	silence := strconv.FormatInt(max(status.LastContactMS/1000, -1), 10)
-	lines := []string{"role", "slave", "master_host", host, "master_port", port}
+	lines := []string{"role", "slave", "master_host", host, "master_port", strconv.Itoa(port)}
 	if id != "" {
 		lines = append(lines, "master_link_status", "up", "master_last_io_seconds_ago", silence)
 	} else {
@@ -163,18 +139,18 @@ func (s *Server) replicationSection(status cluster.Status) describe.Section {
 		"slave_read_only", "0", "slave_repl_offset", offset, "connected_slaves", "0", "master_repl_offset", offset)...)
 }
 
-func (s *Server) raftSection(status cluster.Status) describe.Section {
+func (s *Reporter) raftSection(status cluster.Status) describe.Section {
 	id, addr := s.leader()
 	return section("Raft",
-		"raft_cluster_id", status.ClusterID, "raft_recovered_cluster_id", status.Recovered, "raft_node_id", status.ID, "raft_group", strconv.Itoa(groupID),
+		"raft_cluster_id", status.ClusterID, "raft_recovered_cluster_id", status.Recovered, "raft_node_id", status.ID, "raft_group", fmt.Sprint(s.GroupID),
 		"raft_role", string(status.Role), "raft_term", fmt.Sprint(status.Term),
 		"raft_applied", fmt.Sprint(status.Applied), "raft_commit", fmt.Sprint(status.Commit),
-		"raft_leader_id", id, "raft_leader_addr", addr, "raft_nodes", strings.Join(s.view.RespAddrs(), ","))
+		"raft_leader_id", id, "raft_leader_addr", addr, "raft_nodes", strings.Join(s.View.RespAddrs(), ","))
 }
 
 // leader returns the id and the client address of the leader, or "" if none is known.
-func (s *Server) leader() (id, addr string) {
-	id, _, addr, ok := s.node.Load().Group().Leader()
+func (s *Reporter) leader() (id, addr string) {
+	id, _, addr, ok := s.Node.Group().Leader()
 	if !ok {
 		return "", ""
 	}
@@ -182,21 +158,21 @@ func (s *Server) leader() (id, addr string) {
 }
 
 // replicas returns the other nodes that answered when this node last asked.
-func (s *Server) replicas() []describe.Replica {
+func (s *Reporter) replicas() []describe.Replica {
 	var list []describe.Replica
-	for _, n := range s.view.Latest().Nodes {
-		if n.ID == s.cfg.ID || n.Role == cluster.RoleUnreachable || n.RespAddr == "" {
+	for _, n := range s.View.Latest().Nodes {
+		if n.ID == s.Name || n.Role == cluster.RoleUnreachable || n.RespAddr == "" {
 			continue
 		}
-		host, port := splitAddr(n.RespAddr)
-		list = append(list, describe.Replica{Host: host, Port: portNumber(port), Offset: int64(n.Applied)})
+		host, port := places.SplitAddr(n.RespAddr)
+		list = append(list, describe.Replica{Host: host, Port: port, Offset: int64(n.Applied)})
 	}
 	return list
 }
 
-// role answers ROLE.
-func (s *Server) role() command.Reply {
-	group := s.node.Load().Group()
+// Role answers ROLE.
+func (s *Reporter) Role() command.Reply {
+	group := s.Node.Group()
 	offset := int64(group.AppliedIndex())
 	if group.IsLeader() {
 		return describe.RoleMaster(offset, s.replicas())
@@ -206,31 +182,17 @@ func (s *Server) role() command.Reply {
 	if id == "" {
 		state = "connect"
 	}
-	host, port := splitAddr(addr)
-	return describe.RoleReplica(host, portNumber(port), state, offset)
+	host, port := places.SplitAddr(addr)
+	return describe.RoleReplica(host, port, state, offset)
 }
 
-// settings returns what CONFIG GET shows, under the names that clients and tools expect.
-func (s *Server) settings() []describe.Param {
-	host, port := splitAddr(s.resp.Addr().String())
+// Settings returns what CONFIG GET shows, under the names that clients and tools expect.
+func (s *Reporter) Settings() []describe.Param {
+	host, port := places.SplitAddr(s.Port.Addr().String())
 	fixed := section("",
 		"appendfsync", "always", "appendonly", "yes", "bind", host, "cluster-enabled", "no", "databases", "1",
-		"dir", s.cfg.DataDir, "io-threads", "1", "maxmemory", "0",
-		"maxmemory-policy", "noeviction", "port", port, "proto-max-bulk-len", strconv.Itoa(s.cfg.Engine.MaxValueBytes),
+		"dir", s.DataDir, "io-threads", "1", "maxmemory", "0",
+		"maxmemory-policy", "noeviction", "port", strconv.Itoa(port), "proto-max-bulk-len", strconv.Itoa(s.MaxValueBytes),
 		"save", "", "tcp-keepalive", "300", "timeout", "0")
-	return append(fixed.Lines, s.resp.Settings()...)
-}
-
-// splitAddr splits a valid address. For an empty one, it returns "" and "0".
-func splitAddr(addr string) (host, port string) {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", "0"
-	}
-	return host, port
-}
-
-func portNumber(port string) int {
-	n, _ := strconv.Atoi(port) // 0 if port is no number
-	return n
+	return append(fixed.Lines, s.Port.Settings()...)
 }

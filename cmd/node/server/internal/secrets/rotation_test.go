@@ -1,4 +1,4 @@
-package server
+package secrets
 
 import (
 	"bytes"
@@ -28,8 +28,8 @@ func TestRotationGoesStepByStep(t *testing.T) {
 		}
 	}
 	configure(old)
-	start := func() *access {
-		a, err := Access{SecretFile: file}.open(dir, slog.New(slog.DiscardHandler))
+	start := func() *Keeper {
+		a, err := Open(Access{SecretFile: file}, dir, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,13 +129,13 @@ func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 		configure(old)
 		var said bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&said, nil))
-		a, err := Access{SecretFile: file}.open(dir, log)
+		a, err := Open(Access{SecretFile: file}, dir, log)
 		if err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go a.watch(ctx, log)
+		go a.Watch(ctx, log)
 		for step := 1; step <= 3; step++ {
 			ring := ringAt(step, []string{old, leaked})
 			if err := a.turn(&ring); err != nil {

@@ -1,4 +1,4 @@
-package server
+package places
 
 import (
 	"context"
@@ -23,13 +23,13 @@ const leaderAnswersLate = 50 * time.Millisecond
 
 var errNoMaster = command.Err("ERR No such master with that name")
 
-// sentinel answers SENTINEL. Every node also acts as a Sentinel, which watches one master: the
+// Sentinel answers SENTINEL. Every node also acts as a Sentinel, which watches one master: the
 // leader.
-func (s *Server) sentinel(ctx context.Context, call command.Call) command.Reply {
+func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply {
 	sub := strings.TrimPrefix(call.Spec.Name, "sentinel|")
 	switch sub {
 	case "myid":
-		return command.BulkString(hexID(s.nodeID))
+		return command.BulkString(hexID(s.Node.ID()))
 	case "masters":
 	default:
 		if string(call.Args[2]) == masterName {
@@ -40,8 +40,8 @@ func (s *Server) sentinel(ctx context.Context, call command.Call) command.Reply 
 		}
 		return errNoMaster
 	}
-	places, ok := s.places(ctx)
-	if len(places) == 0 || !places[0].leads { // no leader was ever known
+	places, ok := s.Places(ctx)
+	if len(places) == 0 || !places[0].Leads { // no leader was ever known
 		if sub == "masters" {
 			return command.Array()
 		}
@@ -57,10 +57,10 @@ func (s *Server) sentinel(ctx context.Context, call command.Call) command.Reply 
 		if !ok {
 			return command.NilArray() // clients then ask another Sentinel
 		}
-		if s.node.Load().Group().IsLeader() && len(places) > 1 {
+		if s.Node.Group().IsLeader() && len(places) > 1 {
 			wait.For(ctx, leaderAnswersLate)
 		}
-		return command.Array(command.BulkString(master.host), command.BulkString(strconv.Itoa(master.port)))
+		return command.Array(command.BulkString(master.Host), command.BulkString(strconv.Itoa(master.Port)))
 	case "ckquorum":
 		return quorum(places, ok)
 	case "sentinels":
@@ -69,10 +69,10 @@ func (s *Server) sentinel(ctx context.Context, call command.Call) command.Reply 
 	return describeReplicas(master, places[1:], ok)
 }
 
-func quorum(places []place, ok bool) command.Reply {
+func quorum(places []Place, ok bool) command.Reply {
 	usable := 0
 	for _, p := range places {
-		if p.alive {
+		if p.Alive {
 			usable++
 		}
 	}
@@ -85,14 +85,14 @@ func quorum(places []place, ok bool) command.Reply {
 
 // switchMessage returns the text of a +switch-master message.
 func switchMessage(from, to string) string {
-	oldHost, oldPort := splitAddr(from)
-	newHost, newPort := splitAddr(to)
-	return strings.Join([]string{masterName, oldHost, oldPort, newHost, newPort}, " ")
+	oldHost, oldPort := SplitAddr(from)
+	newHost, newPort := SplitAddr(to)
+	return fmt.Sprintf("%s %s %d %s %d", masterName, oldHost, oldPort, newHost, newPort)
 }
 
 // describeMaster, describeReplicas and describeSentinels return all fields that Redis has. Fields
 // without a meaning here have the values of an idle Redis.
-func (s *Server) describeMaster(places []place, ok bool) command.Reply {
+func (s *Finder) describeMaster(places []Place, ok bool) command.Reply {
 	return describePlace(places[0], masterName, "master", ok,
 		"info-refresh", "0", "role-reported", "master", "role-reported-time", "0",
 		"config-epoch", strconv.FormatUint(s.term(), 10),
@@ -100,27 +100,27 @@ func (s *Server) describeMaster(places []place, ok bool) command.Reply {
 		"quorum", strconv.Itoa(len(places)/2+1), "failover-timeout", "180000", "parallel-syncs", "1")
 }
 
-func describeReplicas(master place, replicas []place, ok bool) command.Reply {
+func describeReplicas(master Place, replicas []Place, ok bool) command.Reply {
 	link := "ok"
 	if !ok {
 		link = "err"
 	}
 	list := make([]command.Reply, 0, len(replicas))
 	for _, r := range replicas {
-		list = append(list, describePlace(r, r.addr(), "slave", r.alive,
+		list = append(list, describePlace(r, r.addr(), "slave", r.Alive,
 			"info-refresh", "0", "role-reported", "slave", "role-reported-time", "0",
 			"master-link-down-time", "0", "master-link-status", link,
-			"master-host", master.host, "master-port", strconv.Itoa(master.port),
+			"master-host", master.Host, "master-port", strconv.Itoa(master.Port),
 			"slave-priority", "100", "slave-repl-offset", "0", "replica-announced", "1"))
 	}
 	return command.Array(list...)
 }
 
-func (s *Server) describeSentinels(places []place) command.Reply {
+func (s *Finder) describeSentinels(places []Place) command.Reply {
 	var list []command.Reply
 	for _, p := range places {
-		if p.id != hexID(s.nodeID) {
-			list = append(list, describePlace(p, p.id, "sentinel", p.alive,
+		if p.ID != hexID(s.Node.ID()) {
+			list = append(list, describePlace(p, p.ID, "sentinel", p.Alive,
 				"last-hello-message", "0", "voted-leader", "?", "voted-leader-epoch", "0"))
 		}
 	}
@@ -129,9 +129,9 @@ func (s *Server) describeSentinels(places []place) command.Reply {
 
 // describePlace returns the fields that Sentinel has for every node, followed by those that the
 // caller passes.
-func describePlace(p place, name, kind string, up bool, more ...string) command.Reply {
+func describePlace(p Place, name, kind string, up bool, more ...string) command.Reply {
 	fields := []string{
-		"name", name, "ip", p.host, "port", strconv.Itoa(p.port), "runid", p.id, "flags", kind,
+		"name", name, "ip", p.Host, "port", strconv.Itoa(p.Port), "runid", p.ID, "flags", kind,
 		"link-pending-commands", "0", "link-refcount", "1",
 		"last-ping-sent", "0", "last-ok-ping-reply", "0", "last-ping-reply", "0",
 	}
@@ -150,6 +150,6 @@ func describePlace(p place, name, kind string, up bool, more ...string) command.
 	return command.Map(pairs...)
 }
 
-func (p *place) addr() string { return net.JoinHostPort(p.host, strconv.Itoa(p.port)) }
+func (p *Place) addr() string { return net.JoinHostPort(p.Host, strconv.Itoa(p.Port)) }
 
-func (s *Server) term() uint64 { return s.node.Load().Status(context.Background()).Term }
+func (s *Finder) term() uint64 { return s.Node.Status(context.Background()).Term }

@@ -1,4 +1,4 @@
-package server
+package secrets
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -17,7 +18,6 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/vfs"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -209,32 +209,43 @@ type secretRequest struct {
 	Again  bool        `json:"again,omitempty"`  // the operator has asked before, so start no new change
 }
 
-// rotateSecret answers RAFTCASK ROTATE-SECRET [AGAIN], with the help of the leader.
-func (s *Server) rotateSecret(ctx context.Context, again bool) command.Reply {
-	id, addr, _, ok := s.node.Load().Group().Leader()
+// Rotator takes part in changes of the secret, and directs them while this node leads.
+type Rotator struct {
+	Keeper  *Keeper
+	Node    *cluster.Node
+	Peer    *transport.Peer
+	GroupID uint32
+	Log     *slog.Logger
+
+	rotating sync.Mutex // held during a change of the secret
+}
+
+// ErrNoLeader means that a change was not begun or continued, because this node knows no leader.
+var ErrNoLeader = errors.New("no leader is known")
+
+// Rotate begins or continues a change of the secret, with the help of the leader. After an error, the
+// old secret is still accepted.
+func (s *Rotator) Rotate(ctx context.Context, again bool) (r Rotation, err error) {
+	id, addr, _, ok := s.Node.Group().Leader()
 	if !ok {
-		return command.Err("CLUSTERDOWN not applied: no leader is known")
+		return r, ErrNoLeader
 	}
-	var r Rotation
-	err := s.access.private()
+	err = s.Keeper.private()
 	switch {
 	case err != nil:
-	case id == s.nodeID:
+	case id == s.Node.ID():
 		r, err = s.rotate(ctx, again)
 	default:
 		err = s.callSecret(ctx, addr, secretRequest{Rotate: true, Again: again}, &r)
 	}
-	if err != nil {
-		return command.Err("ERR the old secret is still accepted: " + err.Error())
-	}
-	return jsonReply(r)
+	return r, err
 }
 
 // rotate takes as many steps as all members accept. It runs on the leader. If the parameter again
 // is true, rotate starts no new change. Otherwise it finishes any change in progress, and then
 // starts another one. An outsider who knows the old secret may have started the change in progress,
 // and know its new secret.
-func (s *Server) rotate(ctx context.Context, again bool) (Rotation, error) {
+func (s *Rotator) rotate(ctx context.Context, again bool) (Rotation, error) {
 	s.rotating.Lock() // one change at a time; ctx limits how long it takes
 	defer s.rotating.Unlock()
 	for {
@@ -242,7 +253,7 @@ func (s *Server) rotate(ctx context.Context, again bool) (Rotation, error) {
 		if err != nil {
 			return Rotation{}, err
 		}
-		own := s.access.ring()
+		own := s.Keeper.ring()
 		all := make([]*standing, len(members))
 		for i, m := range members {
 			all[i] = &standing{Status: m}
@@ -274,8 +285,8 @@ func (s *Server) rotate(ctx context.Context, again bool) (Rotation, error) {
 
 // confirmedMembers makes sure that this node still leads, and returns the members. The
 // configuration of a deposed leader could still include a node that was removed.
-func (s *Server) confirmedMembers(ctx context.Context) ([]cluster.Status, error) {
-	node := s.node.Load()
+func (s *Rotator) confirmedMembers(ctx context.Context) ([]cluster.Status, error) {
+	node := s.Node
 	if err := node.Freshen(ctx); err != nil {
 		return nil, err
 	}
@@ -355,13 +366,13 @@ func judge(all []*standing, pair []string) (r Rotation, behind []*standing, next
 // secretTimeout limits one question to the members, because a node that is down never answers.
 const secretTimeout = 2 * time.Second
 
-func (s *Server) askMembers(ctx context.Context, members []*standing, req secretRequest) {
+func (s *Rotator) askMembers(ctx context.Context, members []*standing, req secretRequest) {
 	ctx, cancel := context.WithTimeout(ctx, secretTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	for _, m := range members {
 		asking.Go(func() {
-			if m.RaftID == s.nodeID {
+			if m.RaftID == s.Node.ID() {
 				m.ring, m.err = s.turnSecret(req.Turn)
 				return
 			}
@@ -374,24 +385,24 @@ func (s *Server) askMembers(ctx context.Context, members []*standing, req secret
 	asking.Wait()
 }
 
-func (s *Server) callSecret(ctx context.Context, addr string, req secretRequest, answer any) error {
+func (s *Rotator) callSecret(ctx context.Context, addr string, req secretRequest, answer any) error {
 	data, err := json.Marshal(req)
 	if err != nil {
 		return err
 	}
-	if data, err = s.peer.Call(ctx, addr, transport.KindSecret, groupID, data); err != nil {
+	if data, err = s.Peer.Call(ctx, addr, transport.KindSecret, s.GroupID, data); err != nil {
 		return err
 	}
 	return json.Unmarshal(data, answer)
 }
 
-// serveSecret answers other members. It is a transport.Handler.
-func (s *Server) serveSecret(ctx context.Context, from transport.Hello, data []byte) ([]byte, error) {
+// Serve answers other members. It is a transport.Handler.
+func (s *Rotator) Serve(ctx context.Context, from transport.Hello, data []byte) ([]byte, error) {
 	var req secretRequest
 	if err := json.Unmarshal(data, &req); err != nil {
 		return nil, fmt.Errorf("a request about the secret: %w", err)
 	}
-	if err := s.access.private(); err != nil {
+	if err := s.Keeper.private(); err != nil {
 		return nil, err
 	}
 	if req.Rotate {
@@ -401,7 +412,7 @@ func (s *Server) serveSecret(ctx context.Context, from transport.Hello, data []b
 		}
 		return json.Marshal(r)
 	}
-	if id, _, _, ok := s.node.Load().Group().Leader(); req.Turn != nil && (!ok || id != from.NodeID || id == s.nodeID) {
+	if id, _, _, ok := s.Node.Group().Leader(); req.Turn != nil && (!ok || id != from.NodeID || id == s.Node.ID()) {
 		return nil, fmt.Errorf("%s does not lead, and only the leader gives out a secret", datadir.NameOf(from.NodeID))
 	}
 	ring, err := s.turnSecret(req.Turn)
@@ -412,16 +423,16 @@ func (s *Server) serveSecret(ctx context.Context, from transport.Hello, data []b
 }
 
 // turnSecret takes the next step, if there is one, and returns this node's progress.
-func (s *Server) turnSecret(next *secretRing) (secretRing, error) {
+func (s *Rotator) turnSecret(next *secretRing) (secretRing, error) {
 	if next != nil {
 		if _, err := next.parse(); err != nil {
 			return secretRing{}, err
 		}
-		if err := s.access.turn(next); err != nil {
+		if err := s.Keeper.turn(next); err != nil {
 			return secretRing{}, err
 		}
-		s.log.Info("the cluster changes its secret", "this_node", stepNames[next.step(next.pair())])
+		s.Log.Info("the cluster changes its secret", "this_node", stepNames[next.step(next.pair())])
 	}
-	ring := s.access.ring()
+	ring := s.Keeper.ring()
 	return ring.fingerprints(), nil
 }

@@ -1,0 +1,73 @@
+// Package admin answers the commands about a node and its cluster: those of class command.Server.
+// The dispatcher has checked the client's rights before a command arrives here.
+//
+// Each part first finds a Go value, and then lays it out as a reply: package info for INFO, ROLE
+// and CONFIG, package places for CLUSTER and SENTINEL, raftcask.go for RAFTCASK, wait.go for WAIT.
+package admin
+
+import (
+	"context"
+	"strings"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cmd/node/server/accounts"
+	"github.com/raftcask/raftcask/cmd/node/server/executor"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/info"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
+	"github.com/raftcask/raftcask/cmd/node/server/view"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/describe"
+)
+
+// Commands has the parts of a node that the commands need.
+type Commands struct {
+	Node     *cluster.Node
+	View     *view.View
+	Info     *info.Reporter
+	Places   *places.Finder
+	Secrets  *secrets.Rotator
+	Accounts *accounts.Accounts
+	Executor *executor.Executor
+
+	MaxValueBytes int
+	Stopping      func() bool // reports whether the node has begun to stop
+}
+
+// Server answers one command of class Server.
+func (s *Commands) Server(ctx context.Context, call command.Call) command.Reply {
+	switch name, _, _ := strings.Cut(call.Spec.Name, "|"); name {
+	case "cluster":
+		return s.Places.Cluster(ctx, call)
+	case "sentinel":
+		return s.Places.Sentinel(ctx, call)
+	case "info":
+		return describe.Info(call.Args, s.Info.Sections(ctx))
+	case "role":
+		return s.Info.Role()
+	case "config":
+		return describe.Config(call.Args, s.Info.Settings(), s.Info.Port.ResetStats)
+	case "time":
+		return command.Time(s.Node.Group().Now())
+	case "wait":
+		return s.wait(ctx, call.Args)
+	case "acl":
+		return s.Accounts.Answer(ctx, call.Args)
+	case "raftcask":
+		return s.raftcask(ctx, call)
+	}
+	return command.Err("ERR " + call.Spec.Name + " is not answered by this node")
+}
+
+// Role returns the node's role for HELLO.
+func (s *Commands) Role() string {
+	if s.Node.Group().IsLeader() {
+		return "master"
+	}
+	return "replica"
+}
+
+// LeaderElsewhere returns the client address of the leader, if another node leads and serves.
+func (s *Commands) LeaderElsewhere(ctx context.Context) (addr string, elsewhere bool) {
+	return s.Places.LeaderElsewhere(ctx)
+}

@@ -1,0 +1,147 @@
+// Package places tells clients where the nodes are, and which one leads. Finder.Places has the
+// facts. CLUSTER (shard.go) and SENTINEL (sentinel.go) show them as these two kinds of client expect.
+package places
+
+import (
+	"context"
+	"crypto/sha1"
+	"encoding/hex"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cmd/node/server/executor"
+	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/transport/resp"
+)
+
+// Clients send CLUSTER or SENTINEL to learn who leads, often because the old leader has just died.
+// For a while, the followers still believe that the dead node leads. So these commands first find a
+// leader that answers.
+
+const (
+	// leaderAnswer is how long one node may take to show that it leads.
+	leaderAnswer = 250 * time.Millisecond
+	// findPause is the pause between two attempts to find a leader.
+	findPause = 30 * time.Millisecond
+	// announceEvery is how often a node checks whether subscribers must be told about another
+	// leader.
+	announceEvery = 50 * time.Millisecond
+)
+
+// Finder finds the nodes of a cluster.
+type Finder struct {
+	Node     *cluster.Node
+	GroupID  uint32
+	PeerAddr string // of this node, as advertised
+}
+
+// Place is a node as clients of Redis Cluster and Sentinel see it.
+type Place struct {
+	ID       string // 40 hexadecimal digits, as in Redis
+	Host     string
+	Port     int
+	PeerPort int
+	Leads    bool
+	Alive    bool
+}
+
+// Places lists the members, the leader first. If ok is false, nobody leads, and the first member is
+// the last known leader, if there was one.
+//
+// A client that came through --plain-addr sees only this node, because the addresses of the others
+// require TLS.
+func (s *Finder) Places(ctx context.Context) (list []Place, ok bool) {
+	leader, _, ok := s.findLeader(ctx)
+	if addr := resp.PlainAddr(ctx); addr != "" {
+		host, port := SplitAddr(addr)
+		_, peerPort := SplitAddr(s.PeerAddr)
+		return []Place{{
+			ID: hexID(s.Node.ID()), Host: host, Port: port, PeerPort: peerPort, Leads: true, Alive: ok,
+		}}, ok
+	}
+	if !ok {
+		leader, _, _, _ = s.Node.Group().Leader()
+	}
+	for _, m := range s.Node.Places() {
+		host, port := SplitAddr(m.RespAddr)
+		_, peerPort := SplitAddr(m.PeerAddr)
+		p := Place{
+			ID: hexID(m.RaftID), Host: host, Port: port, PeerPort: peerPort,
+			Leads: m.RaftID == leader, Alive: m.Alive,
+		}
+		if p.Leads {
+			p.Alive = ok
+			list = append([]Place{p}, list...)
+		} else {
+			list = append(list, p)
+		}
+	}
+	return list, ok && len(list) > 0 && list[0].Leads
+}
+
+// hexID converts an id to the form that Redis uses.
+func hexID(id string) string {
+	sum := sha1.Sum([]byte(id))
+	return hex.EncodeToString(sum[:])
+}
+
+// findLeader returns the id and the client address of a leader that a majority has just
+// confirmed. It waits for the end of an election.
+func (s *Finder) findLeader(ctx context.Context) (id, addr string, ok bool) {
+	if s.Node.Removed() {
+		return "", "", false
+	}
+	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait)
+	defer cancel()
+	for {
+		id, _, addr, ok = s.Node.Group().Leader()
+		if ok && addr != "" {
+			attempt, done := context.WithTimeout(ctx, leaderAnswer)
+			_, err := s.Node.ReadIndex(attempt)
+			done()
+			now, _, _, _ := s.Node.Group().Leader()
+			if err == nil && now == id {
+				return id, addr, true
+			}
+		}
+		if !wait.For(ctx, findPause) {
+			return "", "", false
+		}
+	}
+}
+
+// LeaderElsewhere returns the client address of the leader, if another node leads and serves.
+func (s *Finder) LeaderElsewhere(ctx context.Context) (addr string, elsewhere bool) {
+	if s.Node.Group().IsLeader() {
+		return "", false
+	}
+	id, addr, ok := s.findLeader(ctx)
+	return addr, ok && id != s.Node.ID()
+}
+
+// AnnounceLeaders tells subscribers when another node leads, as Sentinel does after a failover.
+func (s *Finder) AnnounceLeaders(ctx context.Context, announce func(channel, message string)) {
+	var last string
+	for wait.For(ctx, announceEvery) {
+		_, _, addr, ok := s.Node.Group().Leader()
+		if !ok || addr == "" || addr == last {
+			continue
+		}
+		if last != "" {
+			announce("+switch-master", switchMessage(last, addr))
+		}
+		last = addr
+	}
+}
+
+// SplitAddr splits a valid address. For an empty one, it returns "" and 0.
+func SplitAddr(addr string) (host string, port int) {
+	host, digits, err := net.SplitHostPort(addr)
+	if err != nil {
+		return "", 0
+	}
+	port, _ = strconv.Atoi(digits) // 0 if the port is no number
+	return host, port
+}

@@ -1,0 +1,222 @@
+// Package secrets has what the nodes of a cluster recognize each other by. A Keeper reads this
+// node's secret and certificates, and reads them again when they change (access.go). A Rotator
+// gives all nodes a new secret while the cluster runs (rotation.go).
+package secrets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/transport"
+)
+
+// Access says how the nodes of a cluster recognize each other. With the zero value they trust
+// everybody who reaches them.
+type Access struct {
+	// SecretFile names the file with the cluster's secret. The node reads it again when it changes.
+	SecretFile string
+	// Secret has the text of such a file, for a node without one.
+	Secret string
+	// PKI names files with certificates, which replace those that nodes make from the secret. The
+	// node reads these files again when they change.
+	PKI *transport.PKI
+	// AlsoOpen also allows connections with nodes that have no secret.
+	AlsoOpen bool
+}
+
+func (a *Access) given() bool { return a.SecretFile != "" || a.Secret != "" }
+
+// accessCheck is the time between two checks of the files.
+const accessCheck = 2 * time.Second
+
+// Keeper is the current state of an Access.
+type Keeper struct {
+	from        Access
+	dir         string                 // the data directory, which has the secret after a rotation
+	credentials *transport.Credentials // nil: no certificates are required
+
+	mu      sync.Mutex                // guards the fields below
+	gossip  func(keys [][]byte) error // receives changed keys; nil while gossip is not running
+	given   transport.Secret          // the secret in the configuration
+	secrets []transport.Secret        // the secrets that this node accepts; it uses the first
+	rotated *secretRing               // nil: the secret in the configuration is in use
+	changed [3]time.Time              // when each file of the PKI was last modified
+}
+
+// Open reads the files for the first time.
+func Open(a Access, dir string, log *slog.Logger) (*Keeper, error) {
+	current := &Keeper{from: a, dir: dir}
+	if !a.given() {
+		return current, nil
+	}
+	current.credentials = new(transport.Credentials)
+	if _, err := current.Read(); err != nil {
+		return nil, err
+	}
+	if current.rotated != nil {
+		log.Warn("the cluster has changed its secret, and the configuration of this node has the old one, which is not used: "+
+			"\"raftcask secret --data DIR\" prints the new one", "file", filepath.Join(dir, SecretFile))
+	}
+	return current, nil
+}
+
+// Read reads the files. If one of them is wrong, nothing changes.
+func (a *Keeper) Read() (changed bool, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.readLocked()
+}
+
+func (a *Keeper) readLocked() (changed bool, err error) {
+	text, source := a.from.Secret, "RAFTCASK_SECRET"
+	if a.from.SecretFile != "" {
+		b, err := os.ReadFile(a.from.SecretFile)
+		if err != nil {
+			return false, fmt.Errorf("--secret-file: %w", err)
+		}
+		text, source = string(b), "--secret-file "+a.from.SecretFile
+	}
+	given, err := transport.ParseSecret(strings.TrimSpace(text))
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", source, err)
+	}
+	rotated, secrets, err := readRing(a.dir)
+	if err != nil {
+		return false, err
+	}
+	a.given = given
+	if rotated == nil {
+		secrets = []transport.Secret{given}
+	} else if len(secrets) == 1 && secrets[0] == given { // the configuration has the new secret now, so delete the copy
+		rotated = nil
+		if err := os.Remove(filepath.Join(a.dir, SecretFile)); err != nil {
+			return false, err
+		}
+	}
+	var modified [3]time.Time
+	if pki := a.from.PKI; pki != nil {
+		for i, name := range []string{pki.Cert, pki.Key, pki.CA} {
+			info, err := os.Stat(name)
+			if err != nil {
+				return false, err
+			}
+			modified[i] = info.ModTime()
+		}
+	}
+	if reflect.DeepEqual(secrets, a.secrets) && modified == a.changed {
+		return false, nil
+	}
+	if err := a.credentials.Use(secrets, a.from.PKI); err != nil {
+		return false, err
+	}
+	a.secrets, a.rotated, a.changed = secrets, rotated, modified
+	if a.gossip != nil {
+		err = a.gossip(a.credentials.GossipKeys())
+	}
+	return true, err
+}
+
+// UseGossip sets the function that receives changed keys. The caller must have started gossip.
+func (a *Keeper) UseGossip(take func(keys [][]byte) error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.gossip = take
+}
+
+// private returns an error if a new secret could fall into the wrong hands.
+func (a *Keeper) private() error {
+	switch {
+	case a.credentials == nil:
+		return errors.New("this node has no secret (--secret-file)")
+	case a.from.AlsoOpen:
+		return errors.New("this node lets nodes without the secret in too: restart it without --insecure first")
+	}
+	return nil
+}
+
+// ring returns the secrets in use in the form that a rotation needs.
+func (a *Keeper) ring() secretRing {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.ringLocked()
+}
+
+func (a *Keeper) ringLocked() secretRing {
+	if a.rotated != nil {
+		return *a.rotated
+	}
+	return secretRing{Secrets: []string{a.secrets[0].Text()}}
+}
+
+// turn takes the next step of a rotation. The step is on disk before it takes effect.
+func (a *Keeper) turn(next *secretRing) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now := a.ringLocked()
+	if !next.follows(&now) {
+		return errors.New("it takes part in another change of the secret")
+	}
+	if reflect.DeepEqual(next, &now) {
+		return nil
+	}
+	if err := next.write(a.dir); err != nil {
+		return fmt.Errorf("keep the new secret: %w", err)
+	}
+	_, err := a.readLocked()
+	return err
+}
+
+// Credentials returns nil if no certificates are required.
+func (a *Keeper) Credentials() *transport.Credentials { return a.credentials }
+
+// GossipKeys returns nil if gossip is not encrypted.
+func (a *Keeper) GossipKeys() [][]byte {
+	if a.credentials == nil {
+		return nil
+	}
+	return a.credentials.GossipKeys()
+}
+
+// Watch reads changed files again until ctx ends.
+func (a *Keeper) Watch(ctx context.Context, log *slog.Logger) {
+	if a.credentials == nil {
+		return
+	}
+	var last string
+	given, _ := a.configured()
+	for wait.For(ctx, accessCheck) {
+		changed, err := a.Read()
+		if changed {
+			log.Info("new connections between nodes use the changed secret or certificate")
+		}
+		now, used := a.configured()
+		if !used && now != given {
+			log.Warn("the changed secret in the configuration is not used, because the cluster has given its nodes another one: "+
+				"use \"raftcask cluster rotate-secret\" to change the secret", "file", filepath.Join(a.dir, SecretFile))
+		}
+		given = now
+		if err != nil && err.Error() != last {
+			log.Warn("the changed secret or certificate is not used", "error", err)
+		}
+		last = ""
+		if err != nil {
+			last = err.Error()
+		}
+	}
+}
+
+// configured returns the secret in the configuration, and whether it is in use.
+func (a *Keeper) configured() (given transport.Secret, used bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.given, a.given == a.secrets[0]
+}
