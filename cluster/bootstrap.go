@@ -39,6 +39,9 @@ import (
 // Two sets without a common member cannot stop each other. So no node proposes a set, or agrees to
 // one, while enough nodes of its --join are missing to be the majority of another cluster. A node
 // can know nothing of nodes that neither --join nor gossip names.
+//
+// Nodes that expect no number propose nothing until an operator asks them to (init.go). They agree
+// to a set of any size, but only while every node of their --join answers.
 type bootstrapper struct {
 	self     string // node id
 	expect   int
@@ -73,7 +76,8 @@ func (b *bootstrapper) step(ctx context.Context) (done bool, err error) {
 }
 
 // suspectsCluster reports whether the nodes that this one misses could be a cluster, or whether it
-// has met one. It asks in this order, because a seed may answer between the two questions.
+// has met one. It asks in this order, because a seed may answer between the two questions. If no
+// number is expected, one missing node could be a cluster.
 func (b *bootstrapper) suspectsCluster() bool {
 	return b.unseen() >= quorumOf(b.expect) || len(b.met()) > 0
 }
@@ -99,8 +103,8 @@ func (b *bootstrapper) propose(ctx context.Context) (*datadir.Founders, error) {
 			return nil, nil // a cluster exists, and its leader will welcome this node
 		}
 		if m.Expect == b.expect && !m.Removed {
-			if slices.ContainsFunc(fresh, func(f datadir.Founder) bool { return datadir.NameOf(f.ID) == datadir.NameOf(m.ID) }) {
-				return nil, fmt.Errorf("two new nodes are called %s: give one of them another id", datadir.NameOf(m.ID))
+			if err := checkNameIsFree(fresh, m.ID); err != nil {
+				return nil, err
 			}
 			fresh = append(fresh, datadir.Founder{ID: m.ID})
 		}
@@ -108,7 +112,7 @@ func (b *bootstrapper) propose(ctx context.Context) (*datadir.Founders, error) {
 	if len(fresh) < b.expect {
 		return nil, nil
 	}
-	slices.SortFunc(fresh, func(x, y datadir.Founder) int { return strings.Compare(x.ID, y.ID) })
+	slices.SortFunc(fresh, compareFounders)
 	fresh = fresh[:b.expect]
 	if fresh[0].ID != b.self {
 		return nil, nil
@@ -119,6 +123,21 @@ func (b *bootstrapper) propose(ctx context.Context) (*datadir.Founders, error) {
 			return nil, err // if that member has agreed to another set, it proposes that set itself
 		}
 	}
+	return b.agreeFirst(fresh)
+}
+
+func checkNameIsFree(fresh []datadir.Founder, id string) error {
+	if slices.ContainsFunc(fresh, func(f datadir.Founder) bool { return datadir.NameOf(f.ID) == datadir.NameOf(id) }) {
+		return fmt.Errorf("two new nodes are called %s: give one of them another id", datadir.NameOf(id))
+	}
+	return nil
+}
+
+func compareFounders(x, y datadir.Founder) int { return strings.Compare(x.ID, y.ID) }
+
+// agreeFirst makes a set of the given members, and agrees to it. It returns nil if this node is no
+// longer free to do so.
+func (b *bootstrapper) agreeFirst(fresh []datadir.Founder) (*datadir.Founders, error) {
 	set := &datadir.Founders{ClusterID: uuid.NewString(), Members: fresh}
 	err := b.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID != "" || id.Prepared != nil {
@@ -237,9 +256,12 @@ func (b *bootstrapper) rivaled(set *datadir.Founders, lost []string) bool {
 			return true
 		}
 		succeeds := slices.ContainsFunc(lost, func(id string) bool { return datadir.NameOf(id) == datadir.NameOf(m.ID) })
-		if m.Expect == len(set.Members) && !set.Has(m.ID) && !succeeds {
+		if (m.Expect == len(set.Members) || m.Expect == b.expect && !m.NonVoter) && !set.Has(m.ID) && !succeeds {
 			others++
 		}
+	}
+	if b.expect == 0 {
+		return others > len(lost) // the set of an init may have any size
 	}
 	return others >= len(set.Members)
 }
@@ -269,7 +291,7 @@ func (b *bootstrapper) prepare(set *datadir.Founders, a *controlAnswer) error {
 			a.Never = true
 		case id.Removed:
 			a.refuse("it was removed from a cluster")
-		case b.expect != len(set.Members):
+		case b.expect != 0 && b.expect != len(set.Members):
 			a.refuse("it expects %d nodes (--bootstrap-expect), not %d", b.expect, len(set.Members))
 		case b.suspectsCluster(): // the proposing node may have another --join
 			a.refuse("it waits for nodes that may be in a cluster")
@@ -383,5 +405,5 @@ func (n *Node) waitingFor() string {
 	case n.cfg.BootstrapExpect > 0:
 		return fmt.Sprintf("%d nodes with the same --bootstrap-expect, seen %d", n.cfg.BootstrapExpect, seen)
 	}
-	return fmt.Sprintf("a node that is in a cluster (--join %s); seen %d other nodes, none in a cluster", strings.Join(n.cfg.Join, ","), len(members))
+	return fmt.Sprintf("a node that is in a cluster (--join %s); seen %d other nodes, none in a cluster; for a new cluster, run \"raftcask cluster init\"", strings.Join(n.cfg.Join, ","), len(members))
 }

@@ -57,8 +57,8 @@ type Config struct {
 	// Join lists gossip addresses of other nodes. The node keeps trying them.
 	Join []string
 	// BootstrapExpect is the number of nodes that create a new cluster together; 0 means that this
-	// node creates none. A node that is in a cluster ignores this option. All nodes of a new
-	// cluster need the same number.
+	// node creates none unless Init is called. A node that is in a cluster ignores this option. All
+	// nodes of a new cluster need the same number.
 	BootstrapExpect int
 	// NonVoter makes the node a read replica: it joins an existing cluster and never votes. It
 	// delays no write, and cannot replace a lost voter. A voter that is restarted with this option

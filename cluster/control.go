@@ -39,6 +39,7 @@ type controlRequest struct {
 const (
 	opState     = "state"
 	opStatus    = "status"
+	opFresh     = "fresh"      // would you agree to the set of an init?
 	opPrepare   = "prepare"    // agree to a bootstrap set
 	opReject    = "reject"     // promise never to agree to this bootstrap set
 	opWelcome   = "welcome"    // become a member of an existing cluster
@@ -139,6 +140,9 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 	case opStatus:
 		status := n.status()
 		a.Status = &status
+	case opFresh:
+		a.Reason = n.whyNotFresh()
+		a.OK = a.Reason == ""
 	case opPrepare:
 		return n.boot.prepare(req.Set, a)
 	case opReject:
