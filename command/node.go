@@ -33,6 +33,7 @@ var nodeRows = []*Spec{
 	explained(container(row("raftcask", -2, Server, "noscript loading stale", noKeys, "server", "7.4.0", "subcommand [argument ...]", "Read from one node (READ, READMODE), and describe or change the cluster; see RAFTCASK HELP.", nil, in("admin")),
 		row("raftcask|status", 2, Server, admin, noKeys, "server", "7.4.0", "", "Describe every node of the cluster, as JSON.", nil, Administration),
 		row("raftcask|members", 2, Server, admin, noKeys, "server", "7.4.0", "", "List the configuration of the cluster, as JSON.", nil, Administration),
+		row("raftcask|init", -2, Server, admin, noKeys, "server", "7.4.0", "[nodes] [AGAIN]", "Found a cluster of the nodes that wait for one, unless it exists; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),
 		row("raftcask|remove", 3, Server, admin, noKeys, "server", "7.4.0", "id", "Take a node out of the cluster.", nil, Audited, Repeated, Administration),
 		row("raftcask|transfer", -2, Server, admin, noKeys, "server", "7.4.0", "[id]", "Let another node lead.", nil, Audited, Repeated, Administration),
 		row("raftcask|replace", -4, Server, admin, noKeys, "server", "7.4.0", "old new [AGAIN]", "Take a node out once a new one votes; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),

@@ -30,7 +30,7 @@ var categories = strings.Fields("keyspace read write set sortedset list hash str
 // everything. Redis has no category for them: @admin lacks FLUSHALL, and @dangerous includes KEYS
 // and INFO.
 var administration = strings.Fields("acl|deluser acl|setuser config|resetstat config|set flushall flushdb " +
-	"raftcask|digest raftcask|leave raftcask|members raftcask|remove raftcask|replace raftcask|rotate-secret raftcask|status raftcask|transfer")
+	"raftcask|digest raftcask|init raftcask|leave raftcask|members raftcask|remove raftcask|replace raftcask|rotate-secret raftcask|status raftcask|transfer")
 
 // allow adds a rule. It replaces earlier rules about the same thing.
 func (u *User) allow(yes bool, what string) error {

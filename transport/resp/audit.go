@@ -44,7 +44,7 @@ func (c *session) repeats(args [][]byte) bool {
 }
 
 var administrative = strings.Fields("config|set acl|setuser acl|deluser " +
-	"raftcask|remove raftcask|transfer raftcask|replace raftcask|leave raftcask|rotate-secret")
+	"raftcask|init raftcask|remove raftcask|transfer raftcask|replace raftcask|leave raftcask|rotate-secret")
 
 // administers reports whether a command concerns the whole cluster. Such a command runs only if
 // this node's users are up to date.

@@ -405,7 +405,9 @@ func (c *session) dispatch(spec *command.Spec, args [][]byte) {
 			c.reply(c.srv.denials.answer(args, time.Now()))
 			return
 		}
-		if administers(spec) {
+		// RAFTCASK INIT cannot wait for a leader's users: it changes something only where no cluster
+		// exists, and there the user default of the node's own settings is the only one.
+		if administers(spec) && spec.Name != "raftcask|init" {
 			if refused := c.knowUsers(); refused != nil {
 				c.replyInOrder(*refused)
 				return

@@ -45,10 +45,11 @@ func newServe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
-		Long: `Run one node of a cluster. The first start of a new cluster needs the same
---bootstrap-expect on every node, and --join with a gossip address, so that the nodes
-find each other. Once the cluster runs, keep --join, and leave --bootstrap-expect out. A
-node that is in a cluster needs neither. But if nodes find their directories empty, for
+		Long: `Run one node of a cluster. Start every node with --join and the gossip addresses of all
+nodes, and run "raftcask cluster init" once. The same settings serve every later start.
+
+Nodes with the same --bootstrap-expect found a cluster without "cluster init". Leave that
+flag out once the cluster runs, and keep --join. If nodes find their directories empty, for
 example because volumes are not mounted, then without --join each of them founds a new
 cluster of its own, and with --bootstrap-expect that many of them found one together.
 With --join alone they wait for the nodes that have the data.
@@ -96,7 +97,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.HostPort(&o.HTTP.Bind), "http-addr", "health and metrics")
 	f.Var(cli.HostPort(&o.Peer.Bind), "peer-addr", "where the other nodes connect")
 	f.Var(cli.HostPort(&o.Gossip.Bind), "gossip-addr", "where nodes find each other, TCP and UDP")
-	f.Var(cli.Count(&o.BootstrapExpect, 1, 99), "bootstrap-expect", "number of nodes that form a new cluster (default: 1, or none with --join: then the node only joins a cluster)")
+	f.Var(cli.Count(&o.BootstrapExpect, 1, 99), "bootstrap-expect", "number of nodes that form a new cluster (default: 1, or none with --join: then the node waits for a cluster, or for \"raftcask cluster init\")")
 	f.Var(cli.HostPorts(&o.Join, &o.joinGiven), "join", "gossip addresses of other nodes")
 	f.BoolVar(&o.NonVoter, "non-voter", false, "be a read replica: join, and never vote (needs --join)")
 	f.Var(cli.Count(&o.Voters, 1, 99), "voters", "largest number of nodes that vote, an odd number; further nodes are standbys")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"strconv"
 	"strings"
 	"time"
 
@@ -27,6 +28,7 @@ var subcommands = map[string]subcommand{
 	"status":        {reportBudget, (*Commands).status},
 	"members":       {reportBudget, (*Commands).members},
 	"digest":        {changeBudget, (*Commands).digest},
+	"init":          {changeBudget, (*Commands).initCluster},
 	"leave":         {changeBudget, (*Commands).leave},
 	"remove":        {changeBudget, (*Commands).remove},
 	"transfer":      {changeBudget, (*Commands).transfer},
@@ -111,6 +113,23 @@ func (s *Commands) members(ctx context.Context, _ [][]byte) (any, error) {
 // digest returns a checksum of this node's own data.
 func (s *Commands) digest(context.Context, [][]byte) (any, error) {
 	return s.Node.Group().Store().Digest()
+}
+
+// initCluster founds a cluster unless there is one.
+func (s *Commands) initCluster(ctx context.Context, args [][]byte) (any, error) {
+	nodes := 0
+	if len(args) > 0 && !command.IsWord(args[0], "AGAIN") {
+		var err error
+		if nodes, err = strconv.Atoi(string(args[0])); err != nil || nodes < 1 || nodes > 99 {
+			return nil, errors.New("the number of nodes must be from 1 to 99")
+		}
+		args = args[1:]
+	}
+	if _, err := onlyAgain(args); err != nil {
+		return nil, err
+	}
+	result, err := s.Node.Init(ctx, nodes)
+	return result, changeError(err)
 }
 
 // leave takes this node out of its cluster. The process ends after the reply.
