@@ -2,14 +2,21 @@
 
 VERSION       ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LINT_VERSION  := v2.13.1
+NFPM_VERSION  := v2.48.0
 BIN           := bin
+NFPM          := $(CURDIR)/$(BIN)/nfpm-$(NFPM_VERSION)
+
+# make release: where its files go, and for which systems.
+DIST          ?= $(BIN)/release
+TARGETS       ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 # The pinned golangci-lint: the one on PATH when it is exactly that version, otherwise one built into bin/.
 LINT = $(shell golangci-lint version --short 2>/dev/null | grep -qx '$(LINT_VERSION:v%=%)' \
          && command -v golangci-lint || echo $(CURDIR)/$(BIN)/golangci-lint-$(LINT_VERSION))
 
 # -buildvcs=false: the version comes from git describe above, and stamping fails in a checkout that belongs to another user.
-GOBUILD       := go build -buildvcs=false -trimpath -ldflags "-s -w -X main.version=$(VERSION)"
+# CGO_ENABLED=0: a static binary runs on every distribution, and in an image from scratch.
+GOBUILD       := CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w -X main.version=$(VERSION)"
 
 # How long each fuzz target runs, how many crash clones the engine soak takes, how long the chaos soak and
 # the simulation go on.
@@ -27,7 +34,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build deps test lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps test lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -35,8 +42,15 @@ help: ## show this list
 dev: build ## build, then run a three-node cluster on loopback until Ctrl-C (DEV_FLAGS: its flags)
 	exec $(BIN)/raftcask dev $(DEV_FLAGS)
 
-build: ## build bin/raftcask
+build: ## build bin/raftcask, a static binary
 	$(GOBUILD) -o $(BIN)/raftcask ./cmd/raftcask
+
+release: $(NFPM) ## archives for Linux and macOS, deb and rpm packages, and checksums, in bin/release
+	deploy/package/build $(VERSION) $(DIST) $(NFPM) $(TARGETS)
+
+$(NFPM):
+	CGO_ENABLED=0 GOBIN=$(CURDIR)/$(BIN) go install -trimpath github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
+	mv $(BIN)/nfpm $@
 
 deps: ## install the Debian packages that the tests need, where missing
 	@.ci/deps
@@ -105,7 +119,7 @@ fuzz: ## every fuzz target for FUZZTIME (default 30s)
 
 image: ## the container image raftcask:VERSION, from a static binary
 	mkdir -p $(BIN)/image/data
-	CGO_ENABLED=0 $(GOBUILD) -o $(BIN)/image/raftcask ./cmd/raftcask
+	$(GOBUILD) -o $(BIN)/image/raftcask ./cmd/raftcask
 	@test -e deploy/secret.env || (umask 077; for name in SECRET PASSWORD; do \
 		echo "RAFTCASK_$$name=$$($(BIN)/image/raftcask secret)"; done > deploy/secret.env) # for deploy/compose.yaml
 	docker build -t raftcask:$(VERSION) -t raftcask:latest -f deploy/Containerfile $(BIN)/image

@@ -213,6 +213,12 @@ var rules = []rule{
 		reason:   "it only gives the program its first name",
 	},
 	{
+		packages: "cmd/internal/manpage",
+		own:      []string{"cmd/internal/program"},
+		others:   []string{cobra, pflag},
+		reason:   "the manual page is made from the program's help, and is no part of the program",
+	},
+	{
 		packages: "cmd/internal/program",
 		own:      []string{"cmd/internal/...", "cmd/node/...", "client", "cluster", "transport", "internal/..."},
 		others:   []string{cobra, pflag},

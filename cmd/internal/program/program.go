@@ -52,6 +52,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return cli.Run(ctx, newRoot(), args, stdin, stdout, stderr)
 }
 
+// Commands returns all commands with their flags and help, for generated documents.
+func Commands() *cobra.Command { return newRoot() }
+
 func newRoot() *cobra.Command {
 	root := cli.Group(
 		&cobra.Command{

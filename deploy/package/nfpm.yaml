@@ -1,0 +1,30 @@
+# The deb and rpm packages. The script build beside this file prepares the directory in which nfpm runs.
+name: raftcask
+arch: ${GOARCH}
+platform: linux
+version: ${PACKAGE_VERSION}
+version_schema: none
+section: database
+maintainer: The raftcask authors
+homepage: https://github.com/raftcask/raftcask
+license: Apache-2.0
+description: |
+  Replicated key-value store that speaks the Redis protocol
+  An OK means that a majority of the nodes has the write on disk.
+rpm:
+  buildhost: localhost
+contents:
+  - {src: raftcask, dst: /usr/bin/raftcask, file_info: {mode: 0755}}
+  - {src: raftcask.service, dst: /usr/lib/systemd/system/raftcask.service}
+  - {type: dir, dst: /etc/raftcask, file_info: {mode: 0755}}
+  - {src: raftcask.yaml, dst: /etc/raftcask/raftcask.yaml, type: config|noreplace}
+  - {src: raftcask.1.gz, dst: /usr/share/man/man1/raftcask.1.gz}
+  - {src: completions/raftcask.bash, dst: /usr/share/bash-completion/completions/raftcask}
+  - {src: completions/raftcask.fish, dst: /usr/share/fish/vendor_completions.d/raftcask.fish}
+  - {src: completions/raftcask.zsh, dst: /usr/share/zsh/vendor-completions/_raftcask, packager: deb}
+  - {src: completions/raftcask.zsh, dst: /usr/share/zsh/site-functions/_raftcask, packager: rpm}
+  - {src: LICENSE, dst: /usr/share/doc/raftcask/copyright, packager: deb}
+  - {src: LICENSE, dst: /usr/share/licenses/raftcask/LICENSE, type: license, packager: rpm}
+scripts:
+  postinstall: postinstall
+  preremove: preremove

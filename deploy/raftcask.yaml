@@ -1,0 +1,48 @@
+# The settings of one node. Each flag of "raftcask serve" is a key here; "man raftcask" lists them.
+# The same file is right for the first start and for all later ones.
+#
+# Before the first start, make two files once, and copy them to /etc/raftcask on every machine:
+#
+#   (umask 077; raftcask secret > secret; raftcask secret > password)
+#
+# Then run "systemctl enable --now raftcask" on every machine, and on one of them:
+#
+#   raftcask cluster init --password-file /etc/raftcask/password
+
+# The node's name, different on each machine. The first start stores it in the data directory.
+#id: n1
+
+# The gossip addresses of all nodes, this one included. A node with an empty data directory waits
+# for them. As shipped, the node is alone, and "raftcask cluster init" needs --nodes 1.
+join: [127.0.0.1:10379]
+#join: [10.0.0.1:10379, 10.0.0.2:10379, 10.0.0.3:10379]
+
+# Where the node listens. The default is 127.0.0.1, which no other machine reaches. Without a host,
+# the node listens on all addresses.
+#
+# Clients, with the Redis protocol:
+#resp-addr: ":7379"
+# Health and metrics:
+#http-addr: ":8379"
+# The other nodes; gossip uses TCP and UDP:
+#peer-addr: ":9379"
+#gossip-addr: ":10379"
+
+# TLS for clients, on the Redis and HTTP ports. The secret protects the traffic between nodes. The
+# service has a user of its own, so hand the key over with "systemctl edit raftcask":
+#
+#   [Service]
+#   LoadCredential=tls.key:/etc/raftcask/tls.key
+#
+#tls-cert: /etc/raftcask/tls.crt
+#tls-key: /run/credentials/raftcask.service/tls.key
+
+# The largest number of nodes that vote. Further nodes are standbys, which replace lost voters.
+#voters: 5
+
+# The longest value. It must be the same on all nodes.
+#max-value-bytes: 8MiB
+
+# The log goes to the journal.
+#log-level: info
+#log-format: text
