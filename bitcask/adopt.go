@@ -13,7 +13,6 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
-	"github.com/raftcask/raftcask/internal/vfs"
 )
 
 // Staging is a received and verified checkpoint, in a directory beside the live files.
@@ -153,7 +152,7 @@ func (st *Staging) Abort() {
 		seg.release(st.store.fs, st.store.path)
 	}
 	st.segments = nil
-	_ = vfs.RemoveAll(st.store.fs, st.dir) // if this fails, the next Open removes it
+	_ = disk.RemoveStaging(st.store.fs, st.dir) // if this fails, the next Open removes it
 }
 
 func (st *Staging) closeHints() {
@@ -191,7 +190,7 @@ func (s *Store) Adopt(st *Staging, as CheckpointInfo) error {
 	old.keys.Close()
 	st.closeHints()
 	st.segments = nil
-	_ = vfs.RemoveAll(s.fs, st.dir) // it is empty by now; if this fails, the next Open removes it
+	_ = disk.RemoveStaging(s.fs, st.dir) // it is empty by now; if this fails, the next Open removes it
 	s.wake.Notify()
 	return nil
 }

@@ -20,6 +20,9 @@ type committer struct {
 	queue   sync.Mutex // guards pending
 	pending []*pendingEntry
 	point   atomic.Pointer[commitPoint]
+	// unloaded is the last entry with changes that a store has left out of pending when it was opened,
+	// because it will never commit it.
+	unloaded uint64
 }
 
 // commitPoint says how far the log is visible. It never goes back (I4), and is replaced as a whole.

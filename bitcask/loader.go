@@ -211,7 +211,7 @@ func (l *loader) readSegment(b *keyBatch, seg *segment) error {
 			places = append(places, disk.Place{Offset: uint32(f.Offset / disk.FrameAlign), Prev: p.Prev})
 		}
 		if seg.Kind == disk.LogSegment && f.Index > l.point.index {
-			return l.wait(seg, f)
+			return l.wait(seg, f, len(p.Records) > 0)
 		}
 		last = commitPoint{index: f.Index, term: f.Term, time: max(last.time, p.Time), segment: seg.ID, end: f.End()}
 		for i := range p.Records {
@@ -233,9 +233,15 @@ func (l *loader) readSegment(b *keyBatch, seg *segment) error {
 	return err
 }
 
-// wait keeps an entry for Commit. Only a replicated store has such entries.
-func (l *loader) wait(seg *segment, f *disk.Frame) error {
+// wait keeps an entry for Commit. Only a replicated store has such entries. Otherwise
+// wait only notes whether the entry changes keys.
+func (l *loader) wait(seg *segment, f *disk.Frame, changes bool) error {
 	if l.places == nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if c := &l.store.committer; changes {
+			c.unloaded = max(c.unloaded, f.Index)
+		}
 		return nil
 	}
 	f.Data = slices.Clone(f.Data) // the reader reuses its buffer

@@ -460,12 +460,18 @@ func (s *Store) LastIndex() uint64 {
 	return s.lastLocked()
 }
 
-// Uncommitted counts the entries at the end of the log that are not known to be committed.
+// Uncommitted counts the entries at the end of the log that are not known to be committed, up to
+// the last one that changes a key. A log may end for good in entries without changes, such as
+// Raft's barrier, which the store is never told to commit.
 func (s *Store) Uncommitted() uint64 {
-	s.log.mu.RLock()
-	defer s.log.mu.RUnlock()
-	committed := s.committer.point.Load().index // load this first: if it grew after lastLocked, the difference would be negative
-	return s.lastLocked() - committed
+	s.committer.queue.Lock()
+	defer s.committer.queue.Unlock()
+	n := len(s.committer.pending)
+	for n > 0 && len(s.committer.pending[n-1].Records) == 0 {
+		n--
+	}
+	committed, _ := s.Applied()
+	return max(uint64(n), max(s.committer.unloaded, committed)-committed)
 }
 
 // lastLocked returns the index of the newest entry, even if the log no longer has that entry. The

@@ -3,7 +3,6 @@ package bitcask
 import (
 	"errors"
 	"fmt"
-	iofs "io/fs"
 	"math"
 	"path/filepath"
 	"strings"
@@ -28,9 +27,7 @@ func (s *Store) recover() error {
 	if err := s.confirmManifest(); err != nil && (s.opts.Replicated || !errors.Is(err, ErrNoSpace)) {
 		return err // otherwise the next write tries again, as in syncRecovered
 	}
-	// The name of the directory may not be durable either, so sync its parent. If that is not
-	// permitted, go on, because the directory has usually existed for a long time.
-	if err := disk.SyncParents(s.fs, s.path); err != nil && !errors.Is(err, iofs.ErrPermission) {
+	if err := disk.SyncParents(s.fs, s.path); err != nil { // the name of the directory may not be durable either
 		return err
 	}
 	return s.load()
@@ -51,7 +48,7 @@ func (s *Store) confirmManifest() error {
 // create makes an empty store. If there are segments with content but no manifest, they are
 // somebody's data, and create refuses to overwrite them (I7).
 func (s *Store) create() error {
-	names, err := s.fs.List(s.path)
+	names, err := vfs.Contents(s.fs, s.path)
 	if err != nil {
 		return err
 	}
@@ -104,7 +101,11 @@ func (s *Store) load() error {
 		return err
 	}
 	if !s.appender.unconfirmed { // otherwise a power loss could bring back a manifest that names these files
-		if err := disk.RemoveUnnamed(s.fs, s.path, m, ""); err != nil {
+		removed, err := disk.RemoveUnnamed(s.fs, s.path, m, "")
+		if len(removed) > 0 {
+			s.logger.Info("removed files that the manifest does not name", "dir", s.path, "files", removed)
+		}
+		if err != nil {
 			return err
 		}
 	}

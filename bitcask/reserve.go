@@ -11,10 +11,11 @@ import (
 	"sync/atomic"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/vfs"
 )
 
 // A merge needs room before it frees any, so it would fail on a full disk. Therefore the store
-// keeps a reserve: a preallocated file of zeros. When the disk is full, the store empties this
+// keeps a reserve: a file that only takes up space. When the disk is full, the store empties this
 // file, and a merge uses the room. Writes are refused until the file has its size again. Otherwise
 // they would use up the room that the next merge needs.
 const reserveName = "RESERVE"
@@ -36,10 +37,10 @@ type spareRoom struct {
 // empty, the last process ended while merges were using that reserve. Then writes are refused until
 // it is restored.
 func (s *Store) findReserve() {
-	s.spare.log, _ = fileSize(s.fs, filepath.Join(s.path, logReserveName)) // 0 if it is missing
-	size, err := fileSize(s.fs, filepath.Join(s.path, reserveName))
+	_, s.spare.log, _ = s.reserveSize(logReserveName) // 0 if it is missing
+	size, reserved, err := s.reserveSize(reserveName)
 	want, wantErr := s.reserveWanted()
-	s.spare.bytes = size // 0 if the file is missing; keepReserve then makes it
+	s.spare.bytes = reserved // 0 if the file is missing; keepReserve then makes it
 	if err == nil && wantErr == nil && size == 0 && want > 0 {
 		s.spare.bytes = want
 		s.spare.lent.Store(true)
@@ -47,6 +48,19 @@ func (s *Store) findReserve() {
 		return
 	}
 	_ = s.failWrite(s.refillLogReserve()) // if there is no room for it, the disk counts as full
+}
+
+// reserveSize returns the size of a reserve file, and how much disk space it really has. A copy of
+// the directory, for example, may have holes in its place.
+func (s *Store) reserveSize(name string) (size, reserved int64, err error) {
+	f, err := s.fs.OpenRead(filepath.Join(s.path, name))
+	if err != nil {
+		return 0, 0, err
+	}
+	if size, err = f.Size(); err == nil {
+		reserved, err = vfs.Reserved(f)
+	}
+	return size, reserved, errors.Join(err, f.Close())
 }
 
 // keepReserve adjusts the merge reserve to the size that reserveWanted returns. If there is no room
@@ -99,8 +113,8 @@ func (s *Store) reserveWanted() (int64, error) {
 	return min(sealed, 2*largest, s.opts.SegmentBytes) + manifest + reserveSlack, nil
 }
 
-// sizeReserve sets the size of a reserve file. It syncs nothing: if the file is missing after a
-// power loss, it is made again.
+// sizeReserve sets the size of a reserve file. The file need not be durable: if it is missing after
+// a power loss, it is made again.
 func (s *Store) sizeReserve(name string, bytes int64) error {
 	name = filepath.Join(s.path, name)
 	f, err := s.fs.Open(name)
@@ -117,8 +131,11 @@ func (s *Store) sizeReserve(name string, bytes int64) error {
 	if err == nil && size > bytes {
 		err = f.Truncate(bytes)
 	}
+	if err == nil {
+		size, err = vfs.Reserved(f)
+	}
 	if err == nil && size < bytes {
-		err = f.Preallocate(bytes)
+		err = vfs.Reserve(f, bytes)
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("bitcask: size the reserve to %d bytes: %w", bytes, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/repair"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/vfs"
 )
 
 // OpenReadOnly opens the current contents of the store in dir. Another process may have the store
@@ -66,7 +67,7 @@ func openView(dir string, opts Options) (_ *Store, err error) {
 	s.publishLocked() // without the lock, because no other goroutine uses the store yet
 	// The view may have read bytes that the writer has not synced yet. Sync them, so that a power
 	// loss cannot undo what the view shows.
-	if err := s.appender.active.File.Sync(); err != nil {
+	if err := s.appender.active.File.Sync(); err != nil && !vfs.CannotSync(err) {
 		return nil, fmt.Errorf("sync %s: %w", s.appender.active.Name, err)
 	}
 	return s, nil

@@ -49,7 +49,7 @@ func Lock(dir string) (io.Closer, error) {
 // refuseStore refuses the directory of an engine, or of a backup. Otherwise the node would ignore
 // the data there, and create an empty cluster beside it.
 func refuseStore(fs vfs.FS, dir string) error {
-	names, _ := fs.List(dir) // a later step meets the same error
+	names, _ := vfs.Contents(fs, dir) // a later step meets the same error
 	if slices.Contains(names, IdentityFile) {
 		return nil
 	}
@@ -59,5 +59,5 @@ func refuseStore(fs vfs.FS, dir string) error {
 	}
 	return fmt.Errorf("%w: %s is not the data directory of a node: it holds a %s, so it is a store or a backup of the engine (a node has its store in the subdirectory %s); "+
 		"nothing was changed; look into it with \"raftcask cask\", make a cluster of it with \"raftcask recover --backup\", or start the node with --join and another, empty directory, which the other nodes fill",
-		ErrRefused, dir, names[i], filepath.Join(Group(""), "cask"))
+		ErrRefused, dir, names[i], storeDir(""))
 }

@@ -182,8 +182,7 @@ func readIdentity(fs vfs.FS, dir, want string) (*IdentityStore, error) {
 	}
 	data, err := vfs.ReadFile(fs, filepath.Join(dir, IdentityFile))
 	if errors.Is(err, iofs.ErrNotExist) {
-		names, err := fs.List(filepath.Join(dir, groupsDir))
-		if err == nil && len(names) > 0 {
+		if found, _ := firstContent(fs, dir, groupsDir); found != "" {
 			return nil, fmt.Errorf("%w: %s has data but no %s; restore the file if you can; if not, %s", ErrRefused, dir, IdentityFile, Rejoin)
 		}
 		return s, nil

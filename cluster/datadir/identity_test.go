@@ -69,7 +69,8 @@ func TestIdentityOfAnotherNodeIsRefused(t *testing.T) {
 
 func TestDataWithoutIdentityIsRefused(t *testing.T) {
 	fs := vfs.NewMem()
-	must(t, fs.MkdirAll(filepath.Join("data", groupsDir, "0000")))
+	must(t, fs.MkdirAll(Group("data")))
+	must(t, vfs.WriteFileSync(fs, filepath.Join(Group("data"), "raft.db"), nil))
 	if _, err := OpenIdentity(fs, "data", "n1"); !errors.Is(err, ErrRefused) {
 		t.Errorf("got %v, want errRefused", err)
 	}

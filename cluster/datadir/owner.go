@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+
+	"github.com/raftcask/raftcask/internal/vfs"
 )
 
 // giveBack gives the files that root has written in dir to the owner of dir. Otherwise the node,
@@ -27,8 +29,11 @@ func giveBack(dir string) (err error) {
 		if err != nil {
 			return err
 		}
-		if entry.Name() == "lost+found" {
-			return fs.SkipDir
+		if vfs.IsFixture(entry.Name()) {
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
+			return nil
 		}
 		info, err := entry.Info()
 		if err != nil {

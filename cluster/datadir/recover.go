@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -34,7 +35,7 @@ type Recovery struct {
 	LastTerm    uint64 `json:"last_term"`
 	Snapshot    uint64 `json:"snapshot"`
 	Term        uint64 `json:"term"`
-	Keys        int    `json:"keys"`
+	Keys        int    `json:"keys"` // those that clients can read
 	// Voters and NonVoters are the members in the last configuration on this node.
 	Voters    []string `json:"voters"`
 	NonVoters []string `json:"non_voters"`
@@ -124,12 +125,15 @@ func openOffline(fs vfs.FS, dir string) (_ *offline, err error) {
 		return nil, fmt.Errorf("%w: node %s was in no cluster yet: there is nothing to recover in %s", ErrRefused, id.Name, dir)
 	}
 	group := Group(dir)
-	names, err := fs.List(filepath.Join(group, "cask"))
-	if err != nil || len(names) == 0 {
+	names, err := vfs.Contents(fs, storeDir(dir))
+	if err != nil {
+		return nil, err
+	}
+	if len(names) == 0 {
 		return nil, fmt.Errorf("%w: %s has no data in %s", ErrRefused, dir, group)
 	}
 	stop := func(err error) { o.fatal = err }
-	if o.store, err = bitcask.Open(filepath.Join(group, "cask"), &bitcask.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	if o.store, err = bitcask.Open(storeDir(dir), &bitcask.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		return nil, fmt.Errorf("open the data: %w", err)
 	}
 	if o.stable, err = votes.Open(filepath.Join(group, "raft.db"), saferaft.NewDiskWatch(time.Minute, time.Minute, stop), stop); err != nil {
@@ -179,7 +183,7 @@ func (o *offline) inspect() (*Recovery, error) {
 	r := &Recovery{
 		Dir: o.dir, NodeID: id.Name, RaftID: id.ID, ClusterID: id.ClusterID, Applied: st.applied, AppliedTerm: st.appliedTerm,
 		First: st.first, Last: st.last, LastTerm: st.lastTerm, Snapshot: st.snapshot, Term: st.term,
-		Keys: o.store.Stats().Keys, Removed: id.Removed, Interrupted: id.Recovering,
+		Keys: countKeys(o.store), Removed: id.Removed, Interrupted: id.Recovering,
 	}
 	if r.Last < r.Snapshot {
 		r.Last = r.Snapshot
@@ -200,6 +204,24 @@ func (o *offline) inspect() (*Recovery, error) {
 		}
 	}
 	return r, nil
+}
+
+// ownKeys begins the keys in which a cluster keeps its users, its scripts and its clock.
+const ownKeys = "\x00raftcask:"
+
+// countKeys counts the keys of the clients that have not expired.
+func countKeys(store *bitcask.Store) (n int) {
+	now := store.Now()
+	for cursor := uint64(0); ; {
+		cursor = store.ScanKeys(cursor, 1000, func(key []byte, it bitcask.Item) {
+			if !it.Expired(now) && !bytes.HasPrefix(key, []byte(ownKeys)) {
+				n++
+			}
+		})
+		if cursor == 0 {
+			return n
+		}
+	}
 }
 
 // foundCluster makes the node the only member of a new cluster. It changes the identity first: from

@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	iofs "io/fs"
 	"log/slog"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
@@ -27,43 +24,41 @@ import (
 // dir is empty or missing again. If the process is killed, no node starts from the unfinished
 // directory.
 func Restore(ctx context.Context, backup, dir, nodeID string) (r *Recovery, err error) {
-	made, err := claimUnused(dir)
-	if err != nil {
+	fs := vfs.OS()
+	if found, err := firstContent(fs, dir, ""); err != nil {
+		return nil, err
+	} else if found != "" {
+		return nil, fmt.Errorf("%w: %s is not empty: it holds %s", ErrRefused, dir, found)
+	}
+	made := missingDirs(dir)
+	if err := vfs.MakeDir(fs, dir); err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err == nil {
-			return
-		}
-		if made {
-			err = errors.Join(err, os.RemoveAll(dir))
-			return
-		}
-		names, listErr := contentsOf(dir)
-		err = errors.Join(err, listErr)
-		for _, name := range names { // dir was empty before, so all of them are from this restore
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
-		}
-	}()
-	return restoreInto(ctx, vfs.OS(), backup, dir, nodeID)
-}
-
-// claimUnused refuses a directory that contains anything, and creates a missing one.
-func claimUnused(dir string) (made bool, err error) {
-	names, err := contentsOf(dir)
-	switch {
-	case errors.Is(err, iofs.ErrNotExist):
-		return true, vfs.MakeDir(vfs.OS(), dir)
-	case err == nil && len(names) > 0:
-		return false, fmt.Errorf("%w: %s is not empty: it holds %s", ErrRefused, dir, names[0])
+	if r, err = restoreInto(ctx, fs, backup, dir, nodeID); err != nil {
+		err = errors.Join(err, undoRestore(fs, dir, made))
 	}
-	return false, err
+	return r, err
 }
 
-// contentsOf lists a directory. It leaves out lost+found, which each new ext4 file system contains.
-func contentsOf(dir string) ([]string, error) {
-	names, err := vfs.OS().List(dir)
-	return slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" }), err
+// undoRestore removes the files of a failed restore, and then those of the directories in made that
+// are empty. The identity goes last, because it marks the directory as unfinished.
+func undoRestore(fs vfs.FS, dir string, made []string) error {
+	files, err := vfs.Contents(fs, storeDir(dir)) // it had none before
+	if err != nil {
+		return err
+	}
+	for i, name := range files {
+		files[i] = filepath.Join(storeDir(""), name)
+	}
+	for _, name := range append(files, filepath.Join(Group(""), "raft.db"), dirLock, IdentityFile+".tmp", IdentityFile) {
+		if err := vfs.RemoveAll(fs, filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	for _, d := range made {
+		_ = fs.Remove(d) // it stays if somebody has put a file into it
+	}
+	return nil
 }
 
 func restoreInto(ctx context.Context, fs vfs.FS, backup, dir, nodeID string) (*Recovery, error) {
@@ -84,7 +79,7 @@ func restoreInto(ctx context.Context, fs vfs.FS, backup, dir, nodeID string) (*R
 	if err := vfs.MakeDir(fs, group); err != nil {
 		return nil, err
 	}
-	if err := copyStore(ctx, fs, backup, filepath.Join(group, "cask")); err != nil {
+	if err := copyStore(ctx, fs, backup, storeDir(dir)); err != nil {
 		return nil, err
 	}
 	o, err := openOffline(fs, dir)

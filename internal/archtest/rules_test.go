@@ -238,7 +238,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/cask",
-		own:      []string{"bitcask", "cluster/datadir", "cmd/node/cli", "cmd/node/server", "command"},
+		own:      []string{"bitcask", "cluster/datadir", "cmd/node/cli", "cmd/node/server", "command", "internal/vfs"},
 		others:   []string{cobra},
 		reason:   "these subcommands work on files: they are no clients",
 	},

@@ -41,7 +41,7 @@ func AdviseRandom(mem []byte) error { return unix.Madvise(mem, unix.MADV_RANDOM)
 func BlocksRead() int64 {
 	var usage unix.Rusage
 	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage) // fails only for wrong arguments
-	return usage.Inblock
+	return int64(usage.Inblock)                  //nolint:unconvert // it is an int32 on 32-bit systems
 }
 
 // PageBytes is the size of a page of memory, and its alignment.

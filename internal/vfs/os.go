@@ -7,10 +7,18 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"runtime"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/gofrs/flock"
+)
+
+// Only the owner may read what is stored: it includes all values, and the hashes of the passwords.
+const (
+	fileMode = 0o600
+	dirMode  = 0o700
 )
 
 // osFS is the file system of the machine.
@@ -31,12 +39,15 @@ func (osFS) OpenRead(name string) (File, error) {
 
 func (osFS) Remove(name string) error     { return os.Remove(name) }
 func (osFS) Rename(from, to string) error { return os.Rename(from, to) }
-func (osFS) MkdirAll(dir string) error    { return os.MkdirAll(dir, 0o755) }
+func (osFS) MkdirAll(dir string) error    { return os.MkdirAll(dir, dirMode) }
 
 func (osFS) SyncDir(dir string) error {
-	d, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	d, err := os.Open(dir + string(os.PathSeparator)) // with the separator, only a directory opens
 	if err != nil {
 		return err
+	}
+	if runtime.GOOS == "windows" { // it cannot sync a directory, and NTFS journals the names
+		return d.Close()
 	}
 	return errors.Join(d.Sync(), d.Close())
 }
@@ -56,8 +67,12 @@ func (osFS) List(dir string) ([]string, error) {
 // Lock uses flock(2), which also refuses a second lock in the same process. The kernel frees the
 // lock when the process dies.
 func (osFS) Lock(name, holder string) (io.Closer, error) {
-	lock := flock.New(name, flock.SetFlag(os.O_CREATE|os.O_RDWR), flock.SetPermissions(0o644))
+	lock := flock.New(name, flock.SetFlag(os.O_CREATE|os.O_RDWR), flock.SetPermissions(fileMode))
 	ok, err := lock.TryLock()
+	for try := 0; try < 5 && !ok && err == nil; try++ { // IsLocked may hold the lock for a moment
+		time.Sleep(10 * time.Millisecond)
+		ok, err = lock.TryLock()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
@@ -67,8 +82,19 @@ func (osFS) Lock(name, holder string) (io.Closer, error) {
 	}
 	// The line is only for people, so ignore an error. A store on a full disk must still open, or
 	// nobody could delete anything from it.
-	_ = os.WriteFile(name, []byte(holder+"\n"), 0o644)
+	_ = os.WriteFile(name, []byte(holder+"\n"), fileMode)
 	return lock, nil
+}
+
+// IsLocked reports whether somebody holds the lock that FS.Lock takes on a file of the machine. It
+// changes no file.
+func IsLocked(name string) (bool, error) {
+	probe := flock.New(name, flock.SetFlag(os.O_RDONLY))
+	free, err := probe.TryRLock()
+	if err != nil {
+		return false, err
+	}
+	return !free, probe.Close()
 }
 
 // osFile is an os.File with further system calls. conn keeps the descriptor open during such a
@@ -80,7 +106,7 @@ type osFile struct {
 }
 
 func openOS(name string, flag int) (File, error) {
-	f, err := os.OpenFile(name, flag, 0o644)
+	f, err := os.OpenFile(name, flag, fileMode)
 	if err != nil {
 		return nil, err
 	}

@@ -57,3 +57,23 @@ func TestLockIsTakenEvenIfTheHolderCannotBeWritten(t *testing.T) {
 	must(t, err)
 	must(t, lock.Close())
 }
+
+// TestReserveTakesSpaceWithoutFallocate: ext2 has no fallocate.
+func TestReserveTakesSpaceWithoutFallocate(t *testing.T) {
+	root := vfstest.SmallDiskOf(t, "ext2", 8<<20)
+	f, err := OS().Create(filepath.Join(root, "f"))
+	must(t, err)
+	defer f.Close()
+	must(t, f.Preallocate(1<<20))
+	if held, err := Reserved(f); err != nil || held != 0 {
+		t.Fatalf("a file with only a length holds %d bytes: %v", held, err)
+	}
+	must(t, Reserve(f, 2<<20))
+	if err := Reserve(f, 16<<20); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("reserve more than the disk has: %v", err)
+	}
+	size, _ := f.Size()
+	if held, err := Reserved(f); err != nil || held != 2<<20 || size != held {
+		t.Errorf("a reserve of 2 MiB has %d bytes and holds %d: %v", size, held, err)
+	}
+}

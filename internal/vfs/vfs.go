@@ -33,7 +33,7 @@ import (
 // FS is the part of a file system that the engine needs. Names are paths as in the os package.
 // Errors satisfy errors.Is with fs.ErrNotExist, fs.ErrExist and the usual syscall numbers.
 type FS interface {
-	// Create makes a new file, mode 0o644, open for reading and writing. An existing name is an
+	// Create makes a new file, mode 0o600, open for reading and writing. An existing name is an
 	// error.
 	Create(name string) (File, error)
 	// Open opens an existing file for reading and writing.
@@ -47,7 +47,7 @@ type FS interface {
 	Rename(from, to string) error
 	// List returns the base names in dir, sorted.
 	List(dir string) ([]string, error)
-	// MkdirAll makes a directory and its missing parents, mode 0o755.
+	// MkdirAll makes a directory and its missing parents, mode 0o700.
 	MkdirAll(dir string) error
 	// SyncDir makes the names in dir durable. It does not make the name of dir itself durable.
 	SyncDir(dir string) error
@@ -70,7 +70,8 @@ type File interface {
 	Truncate(size int64) error
 	// Preallocate reserves disk space so that the file has at least size bytes. New bytes read as
 	// zeros, old ones stay. If there is not enough space, the error is ENOSPC and the size does not
-	// change. Do not call it while another goroutine makes the same file longer.
+	// change. Do not call it while another goroutine makes the same file longer. Where the file
+	// system cannot allocate ahead, Preallocate only sets the size; see Reserve.
 	Preallocate(size int64) error
 	Size() (int64, error)
 }
@@ -139,32 +140,6 @@ func WriteFileSync(fsys FS, name string, data []byte) error {
 		_ = fsys.Remove(name) // the first error is the one to report
 	}
 	return err
-}
-
-// MakeDir creates a directory and its missing parents, and makes their names durable. Otherwise a
-// power cut could take the directory, with synced files in it.
-func MakeDir(fsys FS, dir string) error {
-	var missing []string
-	for d := filepath.Clean(dir); ; d = filepath.Dir(d) {
-		if _, err := fsys.List(d); err == nil || d == filepath.Dir(d) {
-			break
-		}
-		missing = append(missing, d)
-	}
-	if err := fsys.MkdirAll(dir); err != nil {
-		return err
-	}
-	for _, d := range missing {
-		if err := fsys.SyncDir(filepath.Dir(d)); err != nil {
-			// After a failed sync, the next one writes only names that have changed since. So the
-			// next call must create the directories again.
-			for _, d := range missing {
-				_ = fsys.Remove(d)
-			}
-			return err
-		}
-	}
-	return nil
 }
 
 // WriteFileAtomic replaces a file. After a crash it has either the old contents or the new.

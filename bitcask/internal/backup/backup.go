@@ -23,14 +23,12 @@ import (
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
-const (
-	backupName    = "backup"
-	backupStaging = disk.StagingPrefix + backupName
-)
+const backupName = "backup"
 
 // Report says what a backup contains and how much was copied.
 type Report struct {
 	Index          uint64 `json:"index"` // of the last entry in the backup
+	Term           uint64 `json:"term"`  // of that entry; 0 unless the store is replicated
 	Segments       int    `json:"segments"`
 	Bytes          int64  `json:"bytes"`           // size of all segments in the backup
 	CopiedSegments int    `json:"copied_segments"` // segments that the backup did not have yet
@@ -47,7 +45,7 @@ type Source struct {
 
 // Make creates a backup of source in dst, or updates the one that is there.
 func Make(ctx context.Context, fs vfs.FS, dst string, source *Source) (Report, error) {
-	b := &backup{ctx: ctx, fs: fs, dst: dst, staging: filepath.Join(dst, backupStaging), source: source, nextID: 1}
+	b := &backup{ctx: ctx, fs: fs, dst: dst, staging: filepath.Join(dst, disk.BackupStaging), source: source, nextID: 1}
 	err := b.run()
 	return b.report, err
 }
@@ -121,7 +119,7 @@ func (b *backup) run() (err error) {
 			return err
 		}
 	}
-	if err := disk.RemoveUnnamed(b.fs, b.dst, b.old, backupStaging); err != nil { // an interrupted backup may have left segments with ids that are needed now
+	if _, err := disk.RemoveUnnamed(b.fs, b.dst, b.old, disk.BackupStaging); err != nil { // an interrupted backup may have left segments with ids that are needed now
 		return err
 	}
 	metas, err := b.gather()
@@ -138,7 +136,8 @@ func (b *backup) run() (err error) {
 	if err := disk.SyncParents(b.fs, b.dst); err != nil {
 		return err
 	}
-	return disk.RemoveUnnamed(b.fs, b.dst, m, "")
+	_, err = disk.RemoveUnnamed(b.fs, b.dst, m, "")
+	return err
 }
 
 // readOld finds the existing backup, and refuses a directory with anything else in it.
@@ -148,11 +147,11 @@ func (b *backup) readOld() error {
 		return err
 	}
 	if m == nil {
-		names, err := b.fs.List(b.dst)
+		names, err := vfs.Contents(b.fs, b.dst)
 		if err != nil {
 			return err
 		}
-		if slices.Contains(names, backupStaging) {
+		if slices.Contains(names, disk.BackupStaging) {
 			return nil // the first backup was interrupted
 		}
 		for _, name := range names {
@@ -285,7 +284,7 @@ func (b *backup) gather() ([]gathered, error) {
 		b.report.Bytes += meta.Size
 		list = append(list, g)
 	}
-	b.report.Index = b.source.Meta.AppliedIndex
+	b.report.Index, b.report.Term = b.source.Meta.AppliedIndex, b.source.Meta.AppliedTerm
 	return list, nil
 }
 

@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	iofs "io/fs"
 	"maps"
-	"path/filepath"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/raftcask/raftcask/internal/vfs"
 )
@@ -129,34 +126,6 @@ func AllFiles(m *Manifest) ([]SegmentMeta, error) {
 	return m.AllSegments(), nil
 }
 
-// RemoveUnnamed removes segments, hints and temporary files that the manifest m does not name. A
-// crash may have left them. m may be nil. The argument keep is the name of a file or directory that
-// must stay.
-func RemoveUnnamed(fs vfs.FS, dir string, m *Manifest, keep string) error {
-	known := map[string]bool{keep: true}
-	if m != nil {
-		for _, sm := range m.AllSegments() {
-			known[filepath.Base(SegmentName(dir, sm.ID))] = true
-			known[filepath.Base(HintName(dir, sm.ID))] = true
-		}
-	}
-	names, err := fs.List(dir)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		ext := filepath.Ext(name)
-		ours := strings.HasPrefix(name, StagingPrefix) || ext == ".seg" || ext == ".hint" || ext == ".tmp"
-		if known[name] || !ours {
-			continue
-		}
-		if err := vfs.RemoveAll(fs, filepath.Join(dir, name)); err != nil {
-			return fmt.Errorf("remove left-over %s: %w", name, err)
-		}
-	}
-	return nil
-}
-
 // ByID returns the segments in set, ordered by id.
 func ByID[S any](set map[uint32]S) []S {
 	list := make([]S, 0, len(set))
@@ -164,16 +133,4 @@ func ByID[S any](set map[uint32]S) []S {
 		list = append(list, set[id])
 	}
 	return list
-}
-
-// CheckEmpty refuses a directory that contains anything.
-func CheckEmpty(fs vfs.FS, dir string) error {
-	names, err := fs.List(dir)
-	if errors.Is(err, iofs.ErrNotExist) {
-		return nil
-	}
-	if err == nil && len(names) > 0 {
-		err = fmt.Errorf("%w: it holds %s", ErrNotEmpty, names[0])
-	}
-	return err
 }

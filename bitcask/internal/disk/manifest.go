@@ -255,7 +255,7 @@ func changeName(fs vfs.FS, dir string, spares []string) error {
 // process may have no permission to sync the others.
 func SyncParents(fs vfs.FS, path string) error {
 	dir := filepath.Dir(filepath.Clean(path))
-	if err := fs.SyncDir(dir); err != nil {
+	if err := vfs.SyncName(fs, path); err != nil {
 		return &SyncError{Err: fmt.Errorf("sync %s: %w", dir, err)}
 	}
 	for up := filepath.Dir(dir); up != dir; dir, up = up, filepath.Dir(up) {

@@ -9,8 +9,6 @@ import (
 	"hash/crc32"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
@@ -80,6 +78,7 @@ type Salvager struct {
 	dropped map[uint32]uint64
 	limit   uint64 // the highest index that is known to be committed
 	beyond  int    // number of entries above limit
+	inDoubt bool   // one of these entries changes a key
 	cleared uint64
 	clears  []clearAt // entries that clear the store
 	// entered has the offsets of the readable records in each damaged segment, by segment id.
@@ -133,7 +132,7 @@ func (sv *Salvager) Load() error {
 		sv.enterHint(sv.files[id])
 	}
 	sv.judgeLost()
-	if sv.beyond > 0 {
+	if sv.inDoubt {
 		sv.Report.Warnings = append(sv.Report.Warnings,
 			fmt.Sprintf("the entries after entry %d (%d in all) may not be committed: their values were copied, because they may have been acknowledged; their deletes were ignored", sv.limit, sv.beyond))
 	}
@@ -180,12 +179,11 @@ func (sv *Salvager) openAll(reason string) error {
 		return err
 	}
 	for _, name := range names {
-		digits, found := strings.CutSuffix(name, ".seg")
-		id, err := strconv.ParseUint(digits, 10, 32)
-		if !found || err != nil {
+		id, ok := disk.SegmentID(name)
+		if !ok {
 			continue
 		}
-		seg, damage := openUnnamed(sv.fs, sv.dir, uint32(id))
+		seg, damage := openUnnamed(sv.fs, sv.dir, id)
 		if damage != nil {
 			sv.Report.Damage = append(sv.Report.Damage, *damage)
 			continue
@@ -390,6 +388,7 @@ func (sv *Salvager) enterEntry(seg *disk.Segment, p *disk.Entry) {
 	beyond := sv.isBeyond(seg, p.Index)
 	if beyond {
 		sv.beyond++
+		sv.inDoubt = sv.inDoubt || len(p.Records) > 0
 	}
 	for i := range p.Records {
 		r := &p.Records[i]

@@ -13,17 +13,15 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/internal/vfs"
 )
 
 // New returns the commands that work on a store's files, without a node.
@@ -77,13 +75,24 @@ func (o *options) open(cmd *cobra.Command, dir string) (*bitcask.Store, error) {
 		}
 		if first { // not earlier, because the first opening may take long
 			deadline = time.Now().Add(nodeNotes)
-		} else if time.Now().After(deadline) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the entries after entry %d (%d in all) are left out, because they are not known to be committed: the node was killed, or has no majority; clients may have got an OK for them\n", committed, beyond)
+		}
+		if stopped := isStopped(dir); stopped || time.Now().After(deadline) {
+			reason := "the node has not learned that they are committed, as happens without a majority"
+			if stopped {
+				reason = "the node stopped before it recorded that they are committed"
+			}
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the entries after entry %d (%d in all) are left out: %s; clients may have got an OK for them\n", committed, beyond, reason)
 			return s, nil
 		}
 		_ = s.Close() // the store was only read
 		time.Sleep(nodeNotes / 20)
 	}
+}
+
+// isStopped reports whether it is certain that no process has the store in dir open.
+func isStopped(dir string) bool {
+	locked, err := vfs.IsLocked(filepath.Join(dir, "LOCK"))
+	return err == nil && !locked || errors.Is(err, fs.ErrNotExist)
 }
 
 // runner does the work of a command. It returns what to print, and whether all is well.
@@ -121,36 +130,6 @@ func onStore(run func(cmd *cobra.Command, dir string, s *bitcask.Store, args []s
 		r, err := run(cmd, dir, s, args)
 		return r, true, err
 	}
-}
-
-// find returns the store in a directory, which may also be the data directory of a node.
-func find(dir string) (string, error) {
-	info, err := os.Stat(dir)
-	if err != nil {
-		return "", err
-	}
-	if !info.IsDir() {
-		return "", fmt.Errorf("%s is not a directory", dir)
-	}
-	below := filepath.Join(datadir.Group(dir), "cask")
-	for _, place := range []string{dir, below} {
-		if held, err := holdsStore(place); held || err != nil {
-			return place, err
-		}
-	}
-	return "", fmt.Errorf("%s holds no store: there is neither a MANIFEST nor a segment in it, nor in %s", dir, below)
-}
-
-// holdsStore reports whether dir is the directory of a store. The store may have lost its MANIFEST,
-// because salvage can work without it.
-func holdsStore(dir string) (bool, error) {
-	files, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	return slices.ContainsFunc(files, func(f fs.DirEntry) bool {
-		return f.Name() == "MANIFEST" || filepath.Ext(f.Name()) == ".seg"
-	}), err
 }
 
 func printDamage(w io.Writer, list []bitcask.Damage) error {

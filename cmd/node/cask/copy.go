@@ -1,10 +1,9 @@
 package cask
 
 import (
+	"cmp"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,30 +11,52 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/cmd/node/server"
+	"github.com/raftcask/raftcask/internal/vfs"
 )
 
 func newBackup() *cobra.Command {
 	return newCommand("backup SRC DST", "Copy a store as it is now", `Copy a store as it is at one moment into DST, while it may be in use. If DST holds an
 older backup of the store, only segments that are not there yet are copied; the older
 backup stays usable until the new one is complete. The other cask commands read a backup
-too. A store that was restored from a backup needs a DST of its own.`, onStore(func(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cli.Result, error) {
-		report, err := s.Backup(cmd.Context(), args[1])
+too. A store that was restored from a backup needs a DST of its own. DST is a local
+directory. A backup of a node has what that node has: if the node is stopped, a warning
+says how old its data is.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
+		if err := checkLocal("DST", args[1]); err != nil {
+			return nil, false, err
+		}
+		return onStore(backUp)(cmd, o, args)
+	})
+}
+
+func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cli.Result, error) {
+	dst, stderr := args[1], cmd.ErrOrStderr()
+	report, err := s.Backup(cmd.Context(), dst)
+	if err != nil {
+		return nil, err
+	}
+	c := copied{verb: "backed up", Src: src, Dst: dst, BackupReport: report}
+	if file := vfs.Exposed(dst, ".seg"); file != "" {
+		fmt.Fprintf(stderr, "warning: other users of this machine can read %s: run chmod -R go= %s\n", file, shellWord(dst))
+	}
+	node := nodeOf(src)
+	if node == "" {
+		return c, nil
+	}
+	if ms := s.LoggedTime(); ms > 0 {
+		correction, err := clockCorrection(s)
 		if err != nil {
 			return nil, err
 		}
-		if err := noteBackup(args[0]); err != nil {
-			cli.Say(cmd.ErrOrStderr(), "the backup is complete, but the node's metrics won't show its age: %v", err)
-		}
-		return copied{"backed up", src, args[1], report}, nil
-	}))
-}
-
-// noteBackup tells the node in dir, if there is one, when its data was backed up.
-func noteBackup(dir string) error {
-	if _, err := os.Stat(filepath.Join(dir, "identity.json")); err != nil {
-		return nil //nolint:nilerr // a store without a node
+		c.LastWrite = time.UnixMilli(ms + correction).UTC().Format(time.RFC3339)
 	}
-	return os.WriteFile(filepath.Join(dir, server.BackupMark), []byte(time.Now().Format(time.RFC3339)+"\n"), 0o644)
+	if c.NodeStopped = isStopped(src); c.NodeStopped {
+		fmt.Fprintf(stderr, "warning: the node in %s is not running, so the backup lacks all that its cluster has written since the node stopped; the last write in the backup: %s\n",
+			node, cmp.Or(c.LastWrite, "none"))
+	}
+	if err := vfs.WriteFileAtomic(vfs.OS(), node, server.BackupMark, []byte(time.Now().Format(time.RFC3339)+"\n")); err != nil {
+		cli.Say(stderr, "the backup is complete, but the node's metrics won't show its age: %v", err)
+	}
+	return c, nil
 }
 
 func newRestore() *cobra.Command {
@@ -43,8 +64,15 @@ func newRestore() *cobra.Command {
 or not exist. It becomes the directory of an embedded store. For a cluster there is
 "raftcask recover --backup". If only one of several nodes has lost its data, restore
 nothing: the node gets its data from the others.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
+		if err := cmp.Or(checkLocal("SRC", args[0]), checkLocal("DST", args[1])); err != nil {
+			return nil, false, err
+		}
 		report, err := bitcask.Restore(cmd.Context(), args[0], args[1], o.engine(cmd))
-		return copied{"restored", args[0], args[1], report}, true, err
+		if err == nil && report.Term > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: this is the backup of a node, but %s is now an embedded store, from which no node starts; to make a node, run: raftcask recover --backup %s NEW-DIR\n",
+				args[1], shellWord(args[0]))
+		}
+		return copied{verb: "restored", Src: args[0], Dst: args[1], BackupReport: report}, true, err
 	})
 }
 
@@ -54,11 +82,18 @@ type copied struct {
 	Src  string `json:"src"`
 	Dst  string `json:"dst"`
 	bitcask.BackupReport
+	// The following are set only by the backup of a node.
+	LastWrite   string `json:"last_write,omitempty"`
+	NodeStopped bool   `json:"node_stopped,omitempty"`
 }
 
 func (c copied) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s %s to %s up to entry %d: %d segments, %s; %d of them copied, %s\n",
-		c.verb, c.Src, c.Dst, c.Index, c.Segments, cli.HumanSize(c.Bytes), c.CopiedSegments, cli.HumanSize(c.CopiedBytes))
+	age := ""
+	if c.LastWrite != "" {
+		age = "; last write " + c.LastWrite
+	}
+	_, err := fmt.Fprintf(w, "%s %s to %s up to entry %d: %d segments, %s; %d of them copied, %s%s\n",
+		c.verb, c.Src, c.Dst, c.Index, c.Segments, cli.HumanSize(c.Bytes), c.CopiedSegments, cli.HumanSize(c.CopiedBytes), age)
 	return err
 }
 
@@ -69,6 +104,9 @@ a node's log may not be committed: their values are copied and their deletes are
 with a warning. Damage is listed with file and offset, and lost keys where they are known.
 If anything was lost, or is in doubt, the exit code is 1. SRC is not changed.
 "raftcask recover --backup" makes a new cluster out of DST.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
+		if err := checkLocal("DST", args[1]); err != nil {
+			return nil, false, err
+		}
 		src, err := find(args[0])
 		if err != nil {
 			return nil, false, err

@@ -177,13 +177,11 @@ func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
 		return err
 	}
 	defer func() { _ = s.Close() }() // the store was only read
-	switch value, err := s.Get(command.ClockKey); {
-	case err == nil:
-		ms, _ := command.ParseInt(value) // 0 if an embedded store uses this key for something else
-		o.correction.Store(ms)
-	case !errors.Is(err, bitcask.ErrNotFound):
+	correction, err := clockCorrection(s)
+	if err != nil {
 		return err
 	}
+	o.correction.Store(correction)
 	return s.Scan(nil, func(key, value []byte) error {
 		if d.json {
 			return json.NewEncoder(d.out).Encode(liveRecord{key, value})
@@ -191,6 +189,16 @@ func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
 		_, err := fmt.Fprintf(d.out, "%q = %s\n", key, shortValue(value))
 		return err
 	})
+}
+
+// clockCorrection returns how far the time of day is ahead of the cluster's clock, in ms.
+func clockCorrection(s *bitcask.Store) (int64, error) {
+	value, err := s.Get(command.ClockKey)
+	if errors.Is(err, bitcask.ErrNotFound) {
+		return 0, nil
+	}
+	ms, _ := command.ParseInt(value) // 0 if an embedded store uses this key for something else
+	return ms, err
 }
 
 func newDigest() *cobra.Command {

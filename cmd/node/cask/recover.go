@@ -1,6 +1,7 @@
 package cask
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,6 +78,9 @@ func recoverBackup(cmd *cobra.Command, backup string, dirs []string, id string, 
 	if len(dirs) != 1 {
 		return cli.Usagef("recover: --backup makes one directory, not %d", len(dirs))
 	}
+	if err := cmp.Or(checkLocal("--backup", backup), checkLocal("DIR", dirs[0])); err != nil {
+		return err
+	}
 	r, err := datadir.Restore(cmd.Context(), backup, dirs[0], id)
 	if err != nil {
 		return fmt.Errorf("recover %s from %s: %w", dirs[0], backup, err)
@@ -91,16 +95,20 @@ func (r restoredNode) WriteText(w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%s holds %d keys, up to entry %d, and is node %s, the only member of the new cluster %s.\n%s\n",
 		r.Dir, r.Keys, r.Applied, r.NodeID, r.ClusterID, startAdvice(r.Recovery))
 	if err == nil && os.Geteuid() == 0 {
-		_, err = fmt.Fprintf(w, "The files belong to root: if the node runs as another user, give them to it first: chown -R USER %s\n", r.Dir)
+		_, err = fmt.Fprintf(w, "The files belong to root: if the node runs as another user, give them to it first: chown -R USER %s\n", shellWord(r.Dir))
 	}
 	return err
 }
 
 // startAdvice says how to start the first node of a new cluster, and what comes after that.
 func startAdvice(r *datadir.Recovery) string {
-	return fmt.Sprintf(`Next: raftcask serve --id %s --data %s --join localhost:10379, then new nodes with empty directories and --join to this one.
+	return fmt.Sprintf(`Next: start the node with the secret and the addresses that it is to use, or with a --config that has them:
+  raftcask serve --id %[1]s --data %[2]s --secret-file SECRET --resp-addr HOST:7379 --http-addr HOST:8379 --peer-addr HOST:9379 --gossip-addr HOST:10379 --join HOST:10379
+For clients and nodes on this machine only, this is enough:
+  raftcask serve --id %[1]s --data %[2]s --join localhost:10379
 Keep --join: without it, this node would found another cluster if it ever lost its disk.
-Restart the programs that use the SDK.`, r.NodeID, r.Dir)
+Then start new nodes with empty directories, the same secret, and --join to this one.
+Restart the programs that use the SDK.`, r.NodeID, shellWord(r.Dir))
 }
 
 // recoveryResult is what was done, or what would be done.

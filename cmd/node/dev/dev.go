@@ -122,7 +122,7 @@ func directory(given string) (string, error) {
 	}
 	dir, err := filepath.Abs(given)
 	if err == nil {
-		err = os.MkdirAll(dir, 0o755)
+		err = os.MkdirAll(dir, 0o700)
 	}
 	if err != nil {
 		return "", fmt.Errorf("--dir: %w", err)

@@ -66,10 +66,10 @@ func (s *supervisor) startAll() error {
 // start starts the process of a node. When the process ends, a goroutine reports this on the
 // channel s.exits.
 func (s *supervisor) start(n *node) error {
-	if err := os.MkdirAll(n.dir, 0o755); err != nil {
+	if err := os.MkdirAll(n.dir, 0o700); err != nil {
 		return fmt.Errorf("start %s: %w", n.id, err)
 	}
-	log, err := os.OpenFile(n.file("node.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	log, err := os.OpenFile(n.file("node.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", n.id, err)
 	}
@@ -85,7 +85,7 @@ func (s *supervisor) start(n *node) error {
 	}
 	n.pid, n.process = cmd.Process.Pid, cmd.Process
 	go func() { s.exits <- exit{n, cmd.Wait()} }() // received by watch or stopAll
-	if err := os.WriteFile(n.file("pid"), fmt.Appendln(nil, n.pid), 0o644); err != nil {
+	if err := os.WriteFile(n.file("pid"), fmt.Appendln(nil, n.pid), 0o600); err != nil {
 		return fmt.Errorf("start %s: %w", n.id, err)
 	}
 	return nil

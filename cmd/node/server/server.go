@@ -53,6 +53,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/turns"
+	"github.com/raftcask/raftcask/internal/vfs"
 	"github.com/raftcask/raftcask/internal/wait"
 	"github.com/raftcask/raftcask/transport"
 	"github.com/raftcask/raftcask/transport/http"
@@ -121,6 +122,9 @@ func (s *Server) start(ctx context.Context) error {
 	}
 	s.nodeID, s.cfg.ID = id, datadir.NameOf(id)
 	s.log = s.cfg.Logger.With("node", s.cfg.ID)
+	if file := vfs.Exposed(s.cfg.DataDir, ".seg"); file != "" {
+		s.log.Warn("other users of this machine can read the data and the hashes of the passwords: run chmod -R go= on the data directory", "dir", s.cfg.DataDir, "file", file)
+	}
 	s.limitClients()
 	// Then come the ports, so that a taken port is noticed before the node appears in a cluster.
 	// Connections wait in the backlog until they are served.

@@ -14,6 +14,12 @@ import (
 // Without them, the test is skipped.
 func SmallDisk(t *testing.T, bytes int64) string {
 	t.Helper()
+	return SmallDiskOf(t, "ext4", bytes)
+}
+
+// SmallDiskOf is SmallDisk with a choice of ext2, ext3 or ext4.
+func SmallDiskOf(t *testing.T, kind string, bytes int64) string {
+	t.Helper()
 	image, root := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	if err := os.WriteFile(image, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -22,7 +28,7 @@ func SmallDisk(t *testing.T, bytes int64) string {
 		t.Fatal(err)
 	}
 	for _, command := range [][]string{
-		{"mkfs.ext4", "-q", "-m", "0", image}, // reserve no blocks for root, because the test runs as root
+		{"mkfs." + kind, "-q", "-m", "0", image}, // reserve no blocks for root, because the test runs as root
 		{"mount", "-o", "loop", image, root},
 	} {
 		if out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput(); err != nil {

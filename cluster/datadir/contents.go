@@ -1,0 +1,39 @@
+package datadir
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/raftcask/raftcask/internal/vfs"
+)
+
+// storeDir returns the directory of the engine.
+func storeDir(dir string) string { return filepath.Join(Group(dir), "cask") }
+
+// firstContent returns the path of something in a node's directory, or in the part of it that
+// begins at below. It returns "" if there is nothing. The directories on the way to the store don't
+// count, because each of them may be a volume of its own.
+func firstContent(fs vfs.FS, dir, below string) (string, error) {
+	names, err := vfs.Contents(fs, filepath.Join(dir, below))
+	for _, name := range names {
+		name = filepath.Join(below, name)
+		if name != groupsDir && name != Group("") && name != storeDir("") {
+			return name, nil
+		}
+		if found, err := firstContent(fs, dir, name); found != "" || err != nil {
+			return found, err
+		}
+	}
+	return "", err
+}
+
+// missingDirs returns those directories from the store up to dir that do not exist, the deepest
+// first.
+func missingDirs(dir string) (missing []string) {
+	for _, d := range []string{storeDir(dir), Group(dir), filepath.Join(dir, groupsDir), dir} {
+		if _, err := os.Lstat(d); os.IsNotExist(err) {
+			missing = append(missing, d)
+		}
+	}
+	return missing
+}
