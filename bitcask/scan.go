@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // Scan calls fn for every live key that begins with prefix, with the value that the key had when
@@ -163,8 +164,9 @@ func growTo(buf *[]byte, n int) []byte {
 type Digest struct {
 	AppliedIndex uint64 `json:"applied_index"`
 	AppliedTerm  uint64 `json:"applied_term"`
-	Keys         int    `json:"keys"` // not counting keys that had expired at Store.LoggedTime
-	// Sum is a checksum of these keys with their values, versions and expiry times, in hexadecimal.
+	Keys         int    `json:"keys"` // without hidden keys (KeyCount), and those that had expired at Store.LoggedTime
+	// Sum is a checksum of these keys and the hidden ones, with their values, versions and expiry
+	// times, in hexadecimal.
 	Sum string `json:"sum"`
 }
 
@@ -178,9 +180,12 @@ func (s *Store) Digest() (Digest, error) {
 	sc.now = sc.point.time // not the local clock, which differs between replicas
 	d := Digest{AppliedIndex: sc.point.index, AppliedTerm: sc.point.term}
 	var sum contentSum
+	rule := keyspace.RuleOf(func(key []byte) bool { _, found := sc.view.Get(key); return found })
 	err = sc.each(nil,
 		func(key []byte, it keydir.Item) {
-			d.Keys++
+			if !rule.Hides(key) {
+				d.Keys++
+			}
 			sum.add('k', key, nil, it.Version, it.ExpireAt)
 		},
 		func(r *disk.Record) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // Channel is the kind of a message between nodes.
@@ -72,6 +73,10 @@ type Config struct {
 	// a majority has promised to elect no other leader. It relies on clocks (package confirm), so
 	// it is off by default.
 	ReadLease bool
+	// MaxLevel is the highest feature level to which this node agrees. The cluster raises its level
+	// as far as all members agree, and never lowers it. At level 0, which is the default, releases
+	// without levels can be members. A number above the highest level that exists means that level.
+	MaxLevel int
 	// Version of the program, shown in the status.
 	Version string
 
@@ -151,6 +156,7 @@ func (c Config) withDefaults() Config {
 	c.Timing.Replace = cmp.Or(c.Timing.Replace, 10*time.Minute)
 	c.Timing.Forget = cmp.Or(c.Timing.Forget, 7*24*time.Hour)
 	c.Voters = cmp.Or(c.Voters, 5)
+	c.MaxLevel = min(max(c.MaxLevel, 0), keyspace.KnownLevel)
 	c.Timing.Sweep = cmp.Or(c.Timing.Sweep, time.Second)
 	c.Timing.Transfer = cmp.Or(c.Timing.Transfer, 2*time.Second)
 	c.Limits.EntryBytes = cmp.Or(c.Limits.EntryBytes, 512<<10)

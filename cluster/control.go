@@ -30,6 +30,7 @@ type controlRequest struct {
 	Time      int64             `json:"time,omitempty"`       // opState: if not 0, ask the leader for the time
 	Set       *datadir.Founders `json:"set,omitempty"`        // opPrepare
 	Reason    string            `json:"reason,omitempty"`     // opRefuse
+	Level     int               `json:"level,omitempty"`      // opPromise, opWelcome: the feature level to promise
 	Admin     *AdminRequest     `json:"admin,omitempty"`      // opAdmin
 
 	doubt string // opRemoved: the result of doubtRemoval
@@ -52,6 +53,7 @@ const (
 	opExceeds   = "exceeds"    // could you lead, and is your log later than one that ends with this entry?
 	opCompare   = "compare"    // what does your log have at this entry?
 	opHealth    = "health"     // to the leader: tell how many nodes the cluster can lose
+	opPromise   = "promise"    // raise the format of your directory to this feature level
 	opTwin      = "twin"       // two processes run as one node: tell where your log ends
 )
 
@@ -74,6 +76,11 @@ type controlAnswer struct {
 	Status    *Status           `json:"status,omitempty"`   // opStatus
 	Admin     *adminAnswer      `json:"admin,omitempty"`    // opAdmin
 	Health    *Health           `json:"health,omitempty"`   // opHealth
+
+	// These fields are as in Status. Releases without levels send none of them.
+	MaxLevel   int    `json:"max_level,omitempty"`
+	Level      int    `json:"level,omitempty"`       // opState
+	LevelWaits string `json:"level_waits,omitempty"` // opState
 }
 
 // controlTimeout limits one message to one node.
@@ -124,6 +131,7 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 		n.wake.Notify() // only after a change: otherwise two nodes that ask each other would never rest
 	}
 	a.ClusterID, a.Prepared, a.Removed, a.Joined = id.ClusterID, id.Prepared, id.Removed, id.Joined
+	a.MaxLevel = n.maxLevel()
 	return a, nil
 }
 
@@ -137,6 +145,9 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 		}
 		a.Fullness = n.group.store.Fullness()
 		a.Clocks = n.group.clock.Read()
+		a.Level, a.LevelWaits = n.group.Level(), n.levelWaits()
+	case opPromise:
+		return n.promise(req.Level, a)
 	case opStatus:
 		status := n.status()
 		a.Status = &status
@@ -191,6 +202,10 @@ func (n *Node) welcomed(req *controlRequest, a *controlAnswer) error {
 	if req.ClusterID == "" {
 		return fmt.Errorf("welcome from %q without a cluster id", req.From)
 	}
+	if req.Level > n.maxLevel() {
+		a.refuse("it supports only level %d", n.maxLevel())
+		return nil
+	}
 	return n.identity.Update(func(id *datadir.Identity) error {
 		switch {
 		case id.ClusterID == req.ClusterID:
@@ -201,6 +216,9 @@ func (n *Node) welcomed(req *controlRequest, a *controlAnswer) error {
 		default:
 			id.ClusterID = req.ClusterID
 			n.log.Info("welcomed into a cluster", "cluster_id", req.ClusterID, "by", req.From)
+		}
+		if a.OK {
+			id.Format = max(id.Format, req.Level)
 		}
 		return nil
 	})

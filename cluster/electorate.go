@@ -76,8 +76,15 @@ func (n *Node) welcome(ctx context.Context, s *session, servers []raft.Server, m
 		return n.refuse(ctx, m, fmt.Sprintf("cluster %s has a member %s already, with a data directory of its own; if that one is lost for good, "+
 			"run \"raftcask cluster remove %s\", and this node takes its place; otherwise start this node with another id", n.ClusterID(), datadir.NameOf(string(other.ID)), datadir.NameOf(m.ID)))
 	}
-	if a, err = n.ask(ctx, m.ID, controlRequest{Op: opWelcome, ClusterID: n.ClusterID()}); err != nil {
+	if reason := n.levelRefusal(a.MaxLevel); reason != "" {
+		return n.refuse(ctx, m, reason)
+	}
+	level := n.identity.Get().Format
+	if a, err = n.ask(ctx, m.ID, controlRequest{Op: opWelcome, ClusterID: n.ClusterID(), Level: level}); err != nil {
 		return err
+	}
+	if a.OK && a.MaxLevel < level { // an older version, which ignores the level, has been started meanwhile
+		return n.refuse(ctx, m, n.levelRefusal(a.MaxLevel))
 	}
 	if !a.OK {
 		return fmt.Errorf("it does not want to join: %s", a.Reason)

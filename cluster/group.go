@@ -20,7 +20,6 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/cluster/votes"
-	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/vfs"
 	"github.com/raftcask/raftcask/internal/wait"
@@ -65,6 +64,7 @@ type groupParts struct {
 	addrs    *gossip.Book
 	fatal    func(error)
 	ask      asker
+	elected  wait.Signal // notified when this node begins to lead; may be nil
 }
 
 // openGroup opens the stores, checks that they belong together, and starts raft. After an error, it
@@ -393,16 +393,6 @@ func (g *Group) ClockOffset() time.Duration { return g.clock.Offset(g.ClockCorre
 
 // Store returns the engine. Only raft writes to it.
 func (g *Group) Store() *bitcask.Store { return g.store }
-
-// visibleKeys returns how many keys clients can see, given the number of keys in the engine.
-func (g *Group) visibleKeys(all int) int {
-	for _, key := range command.Reserved {
-		if _, found := g.store.Lookup(key); found {
-			all--
-		}
-	}
-	return all
-}
 
 // AppliedIndex returns the index of the last entry that the engine shows.
 func (g *Group) AppliedIndex() uint64 {

@@ -71,6 +71,7 @@ func (s *session) establish(ctx context.Context) {
 	s.proposer.SetTerm(term)
 	s.readyTerm.Store(term)
 	s.group.counters.Elected.Add(1)
+	s.group.elected.Notify()
 	s.group.log.Info("leading", "term", term, "took", time.Since(start).Round(time.Millisecond))
 }
 

@@ -52,6 +52,10 @@ type Node struct {
 	// membership loop.
 	outgrownSaid bool
 
+	stray    []byte                        // the stray that noStray found last; owned by the membership loop
+	obstacle atomic.Pointer[levelObstacle] // why this node did not raise the level when it last tried
+	reached  atomic.Int32                  // a level that the cluster is known to have
+
 	looked atomic.Uint64 // this node's applied index at the last check by stopIfDamaged; 0 before the first one
 
 	changing   sync.Mutex           // held while the membership changes, also during network calls
@@ -119,11 +123,15 @@ func openNode(cfg Config) (_ *Node, err error) {
 	n.gossip = gossip.New(n.log, n.addrs)
 	n.group, err = openGroup(n.cfg, groupParts{
 		dir: datadir.Group(cfg.Dir), nodeID: n.ID(),
-		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask,
+		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask, elected: n.wake,
 	})
 	if err != nil {
 		n.cancel()
 		return nil, err
+	}
+	if err := n.checkLevel(); err != nil {
+		n.cancel()
+		return nil, errors.Join(err, n.group.close(n.ctx, false))
 	}
 	n.boot = n.newBootstrapper()
 	return n, nil
@@ -211,6 +219,7 @@ func (n *Node) membership() {
 			n.noteJoined()
 			n.sayOutgrown()
 			n.reconcile(n.ctx)
+			n.raiseLevel(n.ctx)
 			n.settleDivergence(n.ctx)
 			n.stopIfDamaged(n.ctx)
 		}

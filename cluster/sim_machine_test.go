@@ -23,6 +23,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
@@ -102,6 +103,7 @@ func (p *process) open() (err error) {
 	}
 	cfg.Engine.Merge.BytesPerSecond = 1 << 45 // a slower merge would pause while it holds locks, which stops the simulation's clock
 	cfg.ReadLease = s.leases
+	cfg.MaxLevel = keyspace.KnownLevel
 	cfg.Limits.EntryBytes = 2000
 	cfg.Limits.SnapshotBytes = int64(16<<10 + s.dice.n(100<<10))
 	cfg.Limits.TrailingBytes = cfg.Limits.SnapshotBytes / int64(2+s.dice.n(20))
@@ -135,6 +137,7 @@ func (p *process) keepMembership() {
 		if joined = joined || p.node.found(); joined {
 			p.node.noteJoined()
 			p.node.reconcile(p.node.ctx)
+			p.node.raiseLevel(p.node.ctx)
 			p.removeLost()
 			p.exchangeVoters()
 			p.node.settleDivergence(p.node.ctx)

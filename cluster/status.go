@@ -53,6 +53,11 @@ type Status struct {
 	Restarts uint64 `json:"raft_restarts"`
 	// Insecure: the node accepts nodes without the secret.
 	Insecure bool `json:"insecure,omitempty"`
+	// Level is the feature level in the node's data, and MaxLevel the highest one that it supports.
+	Level    int `json:"level"`
+	MaxLevel int `json:"max_level"`
+	// LevelWaits is why the node does not raise the level. Only a leader has a reason.
+	LevelWaits string `json:"level_waits,omitempty"`
 
 	// Behind and MayStop come from the leader: see NodeHealth.
 	Behind  uint64 `json:"behind"`
@@ -64,7 +69,10 @@ type ClusterStatus struct {
 	ClusterID string `json:"cluster_id"`
 	Leader    string `json:"leader"`
 	Verdict
-	Nodes []Status `json:"nodes"`
+	// Level is the cluster's feature level. LevelWaits says which nodes or keys keep it from rising.
+	Level      int      `json:"level"`
+	LevelWaits string   `json:"level_waits,omitempty"`
+	Nodes      []Status `json:"nodes"`
 	// Health comes from the leader. It has no Nodes if no leader answered.
 	Health Health `json:"-"`
 }
@@ -99,8 +107,9 @@ func (n *Node) status() Status {
 	stats := n.group.store.Stats()
 	st := Status{
 		ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
-		Applied: n.group.AppliedIndex(), Keys: n.group.visibleKeys(stats.Keys), DiskBytes: stats.DiskBytes, LastContactMS: -1,
+		Applied: n.group.AppliedIndex(), Keys: n.group.store.CountKeys().Visible, DiskBytes: stats.DiskBytes, LastContactMS: -1,
 		Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
+		Level: n.group.Level(), MaxLevel: n.maxLevel(), LevelWaits: n.levelWaits(),
 	}
 	if err := n.Ready(); err != nil {
 		st.Problem = err.Error()
@@ -182,6 +191,7 @@ func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 		out.Nodes[i].judge(&out.Health)
 	}
 	slices.SortFunc(out.Nodes, func(a, b Status) int { return strings.Compare(a.ID, b.ID) })
+	out.noteLevel()
 	return out
 }
 

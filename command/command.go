@@ -171,6 +171,8 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	switch {
 	case c.Spec == transaction:
 		return runTransaction(tx, scripts, c.Args)
+	case c.namesHidden(tx):
+		return *errReserved()
 	case c.Spec.Script && scripts != nil:
 		return scripts.Run(tx, c)
 	case c.Spec.Script:

@@ -1,10 +1,10 @@
 package command
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
-	"slices"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 const (
@@ -31,8 +31,8 @@ func Check(spec *Spec, args [][]byte, maxValueBytes int) *Reply {
 			return refused
 		}
 		n := len(args[i])
-		if isReserved(args[i]) {
-			return refuse("this key is reserved")
+		if keyspace.IsSetting(args[i]) {
+			return errReserved()
 		}
 		if n > MaxKeyBytes && spec.Class != Write {
 			return new(Err(fmt.Sprintf("ERR the key of %d bytes is too long, the limit is %d: no such key can exist", n, MaxKeyBytes)))
@@ -103,22 +103,4 @@ func (r *reach) of(args [][]byte) int64 {
 		return 0
 	}
 	return r.bytes(args)
-}
-
-var (
-	// ScriptsKey has the loaded scripts, in the interpreter's format.
-	ScriptsKey = []byte("\x00raftcask:scripts")
-	// UsersKey has the users (package acl).
-	UsersKey = []byte("\x00raftcask:users")
-	// ClockKey has the correction of the cluster's clock; see Correction.
-	ClockKey = []byte("\x00raftcask:clock")
-)
-
-// Reserved has the keys that clients cannot see. Check refuses them, SCAN and similar commands omit
-// them, DBSIZE does not count them, and FLUSHALL keeps them. Like all data, they are on every node,
-// in snapshots and in backups.
-var Reserved = [][]byte{ScriptsKey, UsersKey, ClockKey}
-
-func isReserved(key []byte) bool {
-	return len(key) > 0 && key[0] == 0 && slices.ContainsFunc(Reserved, func(r []byte) bool { return bytes.Equal(r, key) })
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 var scanRows = []*Spec{
@@ -122,23 +123,23 @@ type walk struct {
 func (w *walk) next(limit int) int {
 	n := min(w.step, limit)
 	w.page.n, w.page.packed = 0, w.page.packed[:0]
+	reserved := false
 	w.cursor = w.tx.Scan(w.cursor, n, func(key []byte, _ Meta) {
-		if !isReserved(key) {
-			w.page.Add(key)
-		}
+		reserved = reserved || keyspace.Reserved(key)
+		w.page.Add(key)
 	})
 	if len(w.page.packed) > keysStepBytes {
 		w.step = max(w.step/2, 1)
 	} else {
 		w.step = min(2*w.step, keysStep)
 	}
-	if w.pattern == nil {
+	if w.pattern == nil && !reserved {
 		w.found.n += w.page.n
 		w.found.packed = append(w.found.packed, w.page.packed...)
 		return n
 	}
 	for key := range w.page.Reply().All() {
-		if w.pattern.Match(key.data) {
+		if (w.pattern == nil || w.pattern.Match(key.data)) && !hides(w.tx, key.data) {
 			w.found.Add(key.data)
 		}
 	}
@@ -157,8 +158,9 @@ const (
 // may return any key, but some are more likely than others.
 func runRandomKey(tx Tx, _ [][]byte) Reply {
 	var sample [][]byte
+	rule := ruleOf(tx)
 	take := func(key []byte, _ Meta) {
-		if len(sample) < randomKeySample && !isReserved(key) {
+		if len(sample) < randomKeySample && !rule.Hides(key) {
 			sample = append(sample, append([]byte(nil), key...))
 		}
 	}
@@ -174,19 +176,7 @@ func runRandomKey(tx Tx, _ [][]byte) Reply {
 	return Bulk(sample[rand.IntN(len(sample))])
 }
 
-// runDBSize leaves the reserved keys out. It counts again if their number has changed meanwhile.
-// They are never deleted, so the same number means the same keys.
-func runDBSize(tx Tx, _ [][]byte) Reply {
-	for reserved := -1; ; {
-		all := tx.Len()
-		now, err := tx.Count(Reserved)
-		must(err)
-		if now == reserved {
-			return Int(int64(all - reserved))
-		}
-		reserved = now
-	}
-}
+func runDBSize(tx Tx, _ [][]byte) Reply { return Int(int64(visibleLen(tx))) }
 
 // Slots is the number of hash slots into which Redis Cluster divides the keys.
 const Slots = 16384

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
@@ -59,8 +60,8 @@ func newID(name string) string {
 // Identity is what a node must never forget or invent. It is written as a whole and synced before
 // the node says anything that depends on it.
 type Identity struct {
-	// Format is 0 in this version. A later version writes a higher number if this version would
-	// misread the data directory.
+	// Format is the highest feature level that the node has promised to support. A version that
+	// lacks this level would misread the data directory, and refuses it.
 	Format int    `json:"format,omitempty"`
 	Name   string `json:"node_id"`
 	// ID has no random part in directories of old versions: there it is the same as Name.
@@ -193,7 +194,7 @@ func readIdentity(fs vfs.FS, dir, want string) (*IdentityStore, error) {
 	if err := json.Unmarshal(data, &s.cur); err != nil {
 		return nil, fmt.Errorf("%w: %s is damaged: %w", ErrRefused, filepath.Join(dir, IdentityFile), err)
 	}
-	if s.cur.Format > 0 {
+	if s.cur.Format > keyspace.KnownLevel {
 		return nil, fmt.Errorf("%w: %s was written by a newer version of raftcask; start the node with that version, or a later one: nothing is lost", ErrRefused, dir)
 	}
 	if s.cur.ID == "" {

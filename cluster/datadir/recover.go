@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -183,7 +182,7 @@ func (o *offline) inspect() (*Recovery, error) {
 	r := &Recovery{
 		Dir: o.dir, NodeID: id.Name, RaftID: id.ID, ClusterID: id.ClusterID, Applied: st.applied, AppliedTerm: st.appliedTerm,
 		First: st.first, Last: st.last, LastTerm: st.lastTerm, Snapshot: st.snapshot, Term: st.term,
-		Keys: countKeys(o.store), Removed: id.Removed, Interrupted: id.Recovering,
+		Keys: o.store.CountKeys().Visible, Removed: id.Removed, Interrupted: id.Recovering,
 	}
 	if r.Last < r.Snapshot {
 		r.Last = r.Snapshot
@@ -208,21 +207,6 @@ func (o *offline) inspect() (*Recovery, error) {
 
 // ownKeys begins the keys in which a cluster keeps its users, its scripts and its clock.
 const ownKeys = "\x00raftcask:"
-
-// countKeys counts the keys of the clients that have not expired.
-func countKeys(store *bitcask.Store) (n int) {
-	now := store.Now()
-	for cursor := uint64(0); ; {
-		cursor = store.ScanKeys(cursor, 1000, func(key []byte, it bitcask.Item) {
-			if !it.Expired(now) && !bytes.HasPrefix(key, []byte(ownKeys)) {
-				n++
-			}
-		})
-		if cursor == 0 {
-			return n
-		}
-	}
-}
 
 // foundCluster makes the node the only member of a new cluster. It changes the identity first: from
 // then on none of its old peers accepts the node, and the node does not start before everything is

@@ -92,6 +92,9 @@ func restoreInto(ctx context.Context, fs vfs.FS, backup, dir, nodeID string) (*R
 
 // finishRestore adds Raft's files to the data, and then allows the node to start.
 func (o *offline) finishRestore(group string) (*Recovery, error) {
+	if err := o.identity.Promise(LevelOf(o.store)); err != nil {
+		return nil, err
+	}
 	if err := o.renewStore(); err != nil {
 		return nil, err
 	}

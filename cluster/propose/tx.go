@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // PendingVersion is the version of a key whose last write has no index yet. It is higher than any
@@ -158,41 +159,8 @@ func (tx *Tx) Clear() error {
 // use the room that is kept for elections, because merges can then free the whole disk.
 func (tx *Tx) freesAll() bool {
 	const small = 64 << 10
-	e, kept := tx.entry, len(command.Reserved)
-	return e.clears && e.size <= small && len(e.effects) <= kept && tx.store.Len() > kept
-}
-
-// Len counts the keys, including expired ones that are not removed yet. If an entry is applied
-// meanwhile, Len counts again, at most once for each entry in flight.
-func (tx *Tx) Len() int {
-	for {
-		before, _ := tx.store.Applied()
-		n := tx.count()
-		tx.store.Len() // waits until the entry that is being applied is applied completely
-		if after, _ := tx.store.Applied(); after == before {
-			return n
-		}
-	}
-}
-
-func (tx *Tx) count() int {
-	n := 0
-	if tx.overlay.cleared == nil {
-		n = tx.store.Len()
-	}
-	for key, p := range tx.overlay.keys {
-		stored := false
-		if tx.overlay.cleared == nil {
-			_, stored = tx.store.Lookup([]byte(key))
-		}
-		switch deleted := p.entry.effects[p.i].deleted; {
-		case deleted && stored:
-			n--
-		case !deleted && !stored:
-			n++
-		}
-	}
-	return n
+	e := tx.entry
+	return e.clears && e.size <= small && len(e.effects) <= len(keyspace.Settings) && tx.store.Len() > len(e.effects)
 }
 
 // Scan calls fn for some live keys, starting at cursor. count is their approximate number. Scan

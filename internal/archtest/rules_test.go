@@ -62,13 +62,13 @@ var rules = []rule{
 	},
 	{
 		packages: "bitcask",
-		own:      []string{"internal/buffer", "internal/vfs", "internal/wait", "bitcask/internal/..."},
+		own:      []string{"internal/buffer", "internal/vfs", "internal/wait", "bitcask/internal/...", "internal/keyspace"},
 		others:   []string{xxhash, xSys},
 		reason:   "the engine is a library by itself: of Raft it knows only that an entry has an index, a term and a kind",
 	},
 	{
 		packages: "bitcask/internal/...",
-		own:      []string{"internal/buffer", "internal/vfs", "bitcask/internal/..."},
+		own:      []string{"internal/buffer", "internal/vfs", "bitcask/internal/...", "internal/keyspace"},
 		others:   []string{xxhash, xSys},
 		reason:   "the engine's parts are as free of Raft, network and flags as the engine itself",
 	},
@@ -80,7 +80,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/rdb", "internal/buffer"},
+		own:      []string{"command/glob", "command/internal/rdb", "internal/buffer", "internal/keyspace"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
 	},
 	{
@@ -238,7 +238,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/cask",
-		own:      []string{"bitcask", "cluster/datadir", "cmd/node/cli", "cmd/node/server", "command", "internal/vfs"},
+		own:      []string{"bitcask", "cluster/datadir", "cmd/node/cli", "cmd/node/server", "command", "internal/keyspace", "internal/vfs"},
 		others:   []string{cobra},
 		reason:   "these subcommands work on files: they are no clients",
 	},

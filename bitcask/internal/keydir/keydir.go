@@ -194,6 +194,11 @@ func (d *Keydir) Expiring() int {
 	return d.sum(func(s *shard) int { return s.expiring })
 }
 
+// Reserved is the number of keys that begin with keyspace.Prefix, without tombstones.
+func (d *Keydir) Reserved() int {
+	return d.sum(func(s *shard) int { return s.reserved })
+}
+
 func (d *Keydir) sum(count func(s *shard) int) (n int) {
 	for i := range d.shards {
 		s := &d.shards[i]

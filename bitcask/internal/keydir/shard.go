@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/bitcask/internal/offheap"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // An arena is compacted when more than 1/garbageDen of it is garbage. So at most seven bytes are
@@ -20,7 +21,8 @@ type shard struct {
 	closed   bool
 	keys     int      // records that are not tombstones
 	expiring int      // keys that have an expiry
-	_        [40]byte // pads the shard to two cache lines
+	reserved int      // keys that begin with keyspace.Prefix
+	_        [32]byte // pads the shard to two cache lines
 }
 
 // holding is the memory of a shard: a table, and the arena that the table points to. The mutex of
@@ -137,7 +139,7 @@ func (s *shard) remove(d *Keydir, i int) {
 	s.slots.vacate(i)
 }
 
-// count updates s.keys and s.expiring. delta is 1 for a new record, and -1 for one that is removed.
+// count updates the numbers of keys. delta is 1 for a new record, and -1 for one that is removed.
 func (s *shard) count(r record, delta int) {
 	if r.tombstone() {
 		return
@@ -145,6 +147,9 @@ func (s *shard) count(r record, delta int) {
 	s.keys += delta
 	if r.expires() {
 		s.expiring += delta
+	}
+	if keyspace.Reserved(r.key()) {
+		s.reserved += delta
 	}
 }
 
@@ -224,6 +229,7 @@ func (s *shard) detach() *holding {
 	s.holding, s.slots, s.used = nil, nil, 0
 	s.keys = 0
 	s.expiring = 0
+	s.reserved = 0
 	return h
 }
 

@@ -29,7 +29,7 @@ func (m membersResult) WriteText(w io.Writer) error {
 	if err := printHead(w, m.ClusterID, m.Leader, summary); err != nil {
 		return err
 	}
-	t := table(w, "NODE", "VOTE", "ROLE", "APPLIED", "MAY STOP", "PEER", "RESP")
+	t := table(2, "NODE", "VOTE", "ROLE", "APPLIED", "MAY STOP", "PEER", "RESP")
 	var notes []string
 	for _, n := range m.Members.Members {
 		notes = note(notes, n.ID, n.Problem)
@@ -42,5 +42,5 @@ func (m membersResult) WriteText(w io.Writer) error {
 		}
 		t.row(n.ID, n.Vote, n.Role, applied, mayStop, cmp.Or(n.PeerAddr, "-"), cmp.Or(n.RespAddr, "-"))
 	}
-	return t.flush(notes)
+	return t.print(w, notes)
 }

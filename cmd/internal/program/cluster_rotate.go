@@ -17,7 +17,7 @@ import (
 type rotateResult struct{ server.Rotation }
 
 func (r rotateResult) WriteText(w io.Writer) error {
-	t := table(w, "NODE", "STATE")
+	t := table(0, "NODE", "STATE")
 	for _, n := range r.Nodes {
 		t.row(n.ID, n.State)
 	}
@@ -26,7 +26,7 @@ func (r rotateResult) WriteText(w io.Writer) error {
 		notes = append(notes, "Nodes keep the new secret in their data directories. New nodes need it too.\n"+
 			"To print it, run this on the machine of an existing node:\n  raftcask secret --data DIR\nThen replace the old secret in the configuration.\n")
 	}
-	return t.flush(notes)
+	return t.print(w, notes)
 }
 
 func newClusterRotate() *cobra.Command {

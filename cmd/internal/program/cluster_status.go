@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,10 +28,10 @@ cluster takes no writes.`, &status, &status.Verdict)
 type statusResult struct{ cluster.ClusterStatus }
 
 func (s statusResult) WriteText(w io.Writer) error {
-	if err := printHead(w, s.ClusterID, s.Leader, s.Summary); err != nil {
+	if err := printHead(w, s.ClusterID, s.Leader, s.Summary+"\n"+s.versions()); err != nil {
 		return err
 	}
-	t := table(w, "NODE", "ROLE", "TERM", "APPLIED", "BEHIND", "LAST CONTACT", "KEYS", "DISK", "RESP")
+	t := table(1, "NODE", "ROLE", "TERM", "APPLIED", "BEHIND", "LAST CONTACT", "KEYS", "DISK", "RESP")
 	var notes []string
 	for _, n := range s.Nodes {
 		notes = note(notes, n.ID, n.Problem)
@@ -43,7 +44,27 @@ func (s statusResult) WriteText(w io.Writer) error {
 		}
 		t.row(n.ID, n.Role, n.Term, n.Applied, n.Behind, contact(n.LastContactMS), n.Keys, cli.HumanSize(n.DiskBytes), cmp.Or(n.RespAddr, "-"))
 	}
-	return t.flush(notes)
+	return t.print(w, notes)
+}
+
+// versions says which feature level the cluster has, and which versions its nodes run.
+func (s statusResult) versions() string {
+	nodes := map[string][]string{}
+	for _, n := range s.Nodes {
+		version := cmp.Or(n.Version, "unknown")
+		nodes[version] = append(nodes[version], n.ID)
+	}
+	versions := slices.Sorted(maps.Keys(nodes))
+	for i, version := range versions {
+		if len(versions) > 1 {
+			versions[i] += " on " + strings.Join(nodes[version], " and ")
+		}
+	}
+	text := fmt.Sprintf("feature level %d, version %s", s.Level, strings.Join(versions, ", "))
+	if s.LevelWaits != "" {
+		text += "\nthe next level waits: " + s.LevelWaits
+	}
+	return text
 }
 
 // newView returns a command that prints the answer to a question about the cluster. The command
@@ -69,42 +90,11 @@ func printHead(w io.Writer, clusterID, leader, summary string) error {
 	return err
 }
 
-// clusterTable is a table of nodes. Their problems follow below it, because a last column for them
-// would be too wide.
-type clusterTable struct {
-	*tabwriter.Writer
-	to io.Writer
-}
-
-func table(w io.Writer, head ...any) clusterTable {
-	t := clusterTable{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), w}
-	t.row(head...)
-	return t
-}
-
-func (t clusterTable) row(cells ...any) { // tabwriter keeps the error for Flush
-	for i, cell := range cells {
-		if i > 0 {
-			_, _ = fmt.Fprint(t, "\t")
-		}
-		_, _ = fmt.Fprint(t, cell)
-	}
-	_, _ = fmt.Fprintln(t)
-}
-
 func note(notes []string, node, problem string) []string {
 	if problem == "" {
 		return notes
 	}
 	return append(notes, node+": "+problem+"\n")
-}
-
-func (t clusterTable) flush(notes []string) error {
-	if err := t.Flush(); err != nil || len(notes) == 0 {
-		return err
-	}
-	_, err := io.WriteString(t.to, "\n"+strings.Join(notes, ""))
-	return err
 }
 
 // contact returns how long ago a node heard from the leader, in words.

@@ -16,6 +16,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/cmd/node/server"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -102,6 +103,8 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.NonVoter, "non-voter", false, "be a read replica: join, and never vote (needs --join)")
 	f.Var(cli.Count(&o.Voters, 1, 99), "voters", "largest number of nodes that vote, an odd number; further nodes are standbys")
 	f.Var(cli.Duration(&o.Timing.Replace), "replace-after", "how long a voter may be lost before a standby gets its vote")
+	o.MaxLevel = keyspace.KnownLevel
+	f.Var(cli.Count(&o.MaxLevel, 0, keyspace.KnownLevel), "max-level", "highest feature level to which this node agrees; during an upgrade, a lower one keeps the way back open (docs/upgrade.md)")
 	f.BoolVar(&o.ReadLease, "read-lease", false, "answer reads without asking the other nodes, relying on the nodes' clocks instead (docs/guarantees.md); must be the same on all nodes")
 	f.Var(cli.OptionalHostPort(&o.Resp.Advertise), "resp-advertise", "address of the RESP port as clients reach it (default: --resp-addr, or an address of this machine)")
 	f.Var(cli.OptionalHostPort(&o.HTTP.Advertise), "http-advertise", "the same for the HTTP port")

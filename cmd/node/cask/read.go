@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 func newVerify() *cobra.Command {
@@ -68,7 +69,7 @@ func statsOf(dir string, s *bitcask.Store) stats {
 	st := s.Stats()
 	index, term := s.Applied()
 	return stats{
-		Dir: dir, Keys: st.Keys, Segments: st.Segments, DiskBytes: st.DiskBytes, LiveBytes: st.LiveBytes,
+		Dir: dir, Keys: s.CountKeys().Visible, Segments: st.Segments, DiskBytes: st.DiskBytes, LiveBytes: st.LiveBytes,
 		DeadBytes: st.DeadBytes, TombstoneBytes: st.TombstoneBytes, KeydirBytes: st.KeydirBytes, AppliedIndex: index, AppliedTerm: term,
 	}
 }
@@ -182,7 +183,11 @@ func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
 		return err
 	}
 	o.correction.Store(correction)
+	rule := keyspace.RuleOf(func(key []byte) bool { _, found := s.Lookup(key); return found })
 	return s.Scan(nil, func(key, value []byte) error {
+		if rule.Hides(key) {
+			return nil
+		}
 		if d.json {
 			return json.NewEncoder(d.out).Encode(liveRecord{key, value})
 		}

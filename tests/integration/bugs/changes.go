@@ -479,6 +479,16 @@ var changes = []change{
 	{"ready-alone", "tests/integration TestRollingRestartByReadyzNeverStopsWrites", `with a full disk is not ready`, edits{
 		{"cmd/node/server/server.go", `return s.view.Fit(time.Now())`, `return nil`},
 	}},
+	// The leader raises the feature level although a client has just stored a key with the reserved
+	// prefix, so that key disappears.
+	{"level-hides-a-stray", "cluster TestStrayThatArrivesWithThePromisesIsNotHidden", `has the level, although`, edits{
+		{"cluster/level.go", `tx.CountKeys().Strays > 0`, `false`},
+	}},
+	// The leader adds a node that cannot read what the cluster writes.
+	{"old-node-joins", "tests/integration TestOldVersionCannotEnterARaisedCluster", `has agreed to feature level`, edits{
+		{"cluster/level.go", `if supported >= promised {`, `if true {`},
+		{"cluster/electorate.go", `if a.OK && a.MaxLevel < level {`, `if false {`},
+	}},
 
 	// Clients and users
 

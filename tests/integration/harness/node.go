@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ type Node struct {
 	Resp, HTTP, Peer, Gossip string
 	Flags                    []string // in addition to those for id, directory and addresses
 	Env                      []string // in addition to the environment of the tests
+	Program                  string   // path of another version of raftcask; empty for the one under test
 	LogPath                  string   // output of all its runs
 	Machine                  *Machine // nil if the test cannot break the node's disk and clock
 	proc                     *Process // the current run; nil before the first
@@ -54,7 +56,7 @@ func (n *Node) Command() *exec.Cmd {
 	if n.Machine != nil {
 		return n.Machine.command(args)
 	}
-	cmd := exec.Command(binary, args...)
+	cmd := exec.Command(cmp.Or(n.Program, binary), args...)
 	cmd.Env = append(os.Environ(), n.Env...)
 	return cmd
 }

@@ -18,6 +18,9 @@ type reader struct {
 
 func (l local) reader(tx ReadTx) *reader { return &reader{ReadTx: tx, turn: l.turns.Turn()} }
 
+// Unwrap lets commands find the optional methods of the transaction.
+func (r *reader) Unwrap() command.Tx { return r.ReadTx }
+
 // evaluate runs a command that reads.
 func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	defer r.turn.End()

@@ -1,0 +1,248 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/vfs"
+)
+
+// levels gives each node the highest level, except the node that it names.
+type levels struct {
+	held    atomic.Value // the name of the node that stays at level 0
+	answers atomic.Pointer[func(op string, a *controlAnswer)]
+}
+
+func holding(name string) *levels {
+	l := new(levels)
+	l.held.Store(name)
+	return l
+}
+
+func (l *levels) install(cfg *Config) {
+	cfg.Peers = answers{cfg.Peers, &l.answers}
+	if cfg.NodeID != l.held.Load() {
+		cfg.MaxLevel = keyspace.KnownLevel
+	}
+}
+
+func (c *testCluster) node(name string) *testNode {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.nodes[name]
+}
+
+// release restarts the node that holds the level back.
+func (l *levels) release(c *testCluster) {
+	n := c.node(l.held.Swap("").(string))
+	c.kill(n)
+	c.restart(n)
+}
+
+// awaitLevel waits until all running nodes have the highest level, and checks their promises.
+func (c *testCluster) awaitLevel() {
+	c.t.Helper()
+	for _, n := range c.running() {
+		clustertest.While(c.t, n.id+" lacks the level", func() bool { return n.group.Level() != keyspace.KnownLevel })
+		if format := n.identity.Get().Format; format != keyspace.KnownLevel {
+			c.t.Errorf("%s has the level, but its directory has format %d", n.id, format)
+		}
+	}
+}
+
+// awaitWaiting waits until every node refuses the level for a reason, and its status gives it too.
+func (c *testCluster) awaitWaiting(reason string) {
+	c.t.Helper()
+	for _, n := range c.running() {
+		clustertest.Until(c.t, time.Minute, func() error {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			err, status := n.NeedLevel(ctx, 1), n.ClusterStatus(context.Background())
+			if err == nil || status.Level != 0 {
+				c.t.Fatalf("%s has the level, although %s", n.id, reason)
+			}
+			if !errors.Is(err, ErrLevel) || !strings.Contains(err.Error(), reason) || !strings.Contains(status.LevelWaits, reason) {
+				return fmt.Errorf("%s refuses with %w, and its status says %q; want %q", n.id, err, status.LevelWaits, reason)
+			}
+			return nil
+		})
+	}
+}
+
+func TestNewClusterHasTheHighestLevel(t *testing.T) {
+	t.Parallel()
+	c, _, follower, _ := threeNodes(t, holding("").install)
+	must(t, follower.NeedLevel(t.Context(), keyspace.KnownLevel))
+	c.awaitLevel()
+	if status := follower.ClusterStatus(t.Context()); status.Level != keyspace.KnownLevel || status.LevelWaits != "" || status.Nodes[0].Keys != 0 {
+		t.Errorf("status: %+v", status)
+	}
+}
+
+// TestLevelWaitsForEveryMember: whether it leads, follows or has no vote, one member holds the level
+// back. Meanwhile no directory is closed to older versions.
+func TestLevelWaitsForEveryMember(t *testing.T) {
+	t.Parallel()
+	l := holding("n3")
+	c, _, _, _ := threeNodes(t, l.install)
+	for _, leader := range []string{"n1", "n3"} {
+		clustertest.Until(t, time.Minute, func() error {
+			_, err := c.leader().Administer(t.Context(), AdminRequest{Op: AdminTransfer, Node: leader})
+			return err
+		})
+		c.awaitWaiting("n3 supports only level 0")
+	}
+	l.held.Store("n4")
+	standby := c.mustStart("n4", "", 0, c.node("n1").GossipAddr())
+	c.awaitReady(standby)
+	n3 := c.node("n3")
+	c.kill(n3)
+	c.restart(n3)
+	c.awaitWaiting("n4 supports only level 0")
+	c.kill(standby)
+	c.awaitWaiting("n4 does not answer")
+	for _, n := range c.running() {
+		if format := n.identity.Get().Format; format != 0 {
+			t.Errorf("%s has promised level %d too early", n.id, format)
+		}
+	}
+	l.held.Store("")
+	c.restart(standby)
+	c.awaitLevel()
+}
+
+func TestNodeBelowTheLevelCannotJoin(t *testing.T) {
+	t.Parallel()
+	c, leader, _, _ := threeNodes(t, holding("n4").install)
+	c.awaitLevel()
+	old := c.mustStart("n4", "", 0, leader.GossipAddr())
+	old.awaitReason(t, "has agreed to feature level 1, and this node supports only level 0")
+	if id := old.identity.Get(); id.ClusterID != "" || len(leader.group.session().servers()) != 3 {
+		t.Errorf("the node has joined: %+v", id)
+	}
+	c.kill(old)
+	c.awaitReady(c.mustStart("n5", "", 0, leader.GossipAddr()))
+	c.awaitLevel()
+}
+
+func TestLevelNeverFalls(t *testing.T) {
+	t.Parallel()
+	l := holding("")
+	c, _, follower, _ := threeNodes(t, l.install)
+	c.awaitLevel()
+	l.held.Store(follower.id)
+	c.kill(follower)
+	c.awaitReady(c.restart(follower))
+	c.awaitLevel()
+}
+
+func TestLevelWaitsForAStray(t *testing.T) {
+	t.Parallel()
+	l := holding("n3")
+	c, _, _, _ := threeNodes(t, l.install)
+	const stray = keyspace.Prefix + "level"
+	c.write(stray, "1")
+	l.release(c)
+	c.awaitWaiting(`the key "\x00raftcask:level" begins with the reserved prefix`)
+	if keys := c.leader().Status(t.Context()).Keys; keys != 1 {
+		t.Errorf("%d keys, want the stray", keys)
+	}
+	clustertest.Until(t, time.Minute, func() error {
+		return errors.Join(c.leader().group.Propose(t.Context(), 1, 0, func(tx *Tx, _ int) { _ = tx.Delete([]byte(stray)) })...)
+	})
+	c.awaitLevel()
+}
+
+// TestStrayThatArrivesWithThePromisesIsNotHidden: the leader has already looked for strays.
+func TestStrayThatArrivesWithThePromisesIsNotHidden(t *testing.T) {
+	t.Parallel()
+	l := holding("n3")
+	c, _, _, _ := threeNodes(t, l.install)
+	l.answers.Store(new(func(op string, _ *controlAnswer) {
+		for _, n := range c.running() {
+			if op == opPromise && n.group.IsLeader() {
+				_ = tryPut(n, keyspace.Prefix+"late", "mine") // if this fails, the test does
+			}
+		}
+	}))
+	l.release(c)
+	c.awaitWaiting(`\x00raftcask:late`)
+}
+
+// TestCrashAtEachStepOfRaisingTheLevel stops all nodes without a handover. Whatever promises they
+// have saved by then, they start again, keep their data, and reach the level.
+func TestCrashAtEachStepOfRaisingTheLevel(t *testing.T) {
+	t.Parallel()
+	for _, step := range []struct {
+		name     string
+		promised []string
+		level    bool
+	}{
+		{name: "before the promises"},
+		{name: "after one promise", promised: []string{"n2"}},
+		{name: "after two promises", promised: []string{"n1", "n3"}},
+		{name: "after all promises", promised: []string{"n1", "n2", "n3"}},
+		{name: "after the level was sent", promised: []string{"n1", "n2", "n3"}, level: true},
+	} {
+		t.Run(step.name, func(t *testing.T) {
+			t.Parallel()
+			l := holding("n3")
+			c, leader, _, _ := threeNodes(t, l.install)
+			c.write("k", "v")
+			for _, name := range step.promised {
+				if name == "n3" { // otherwise the leader would go on by itself
+					l.answers.Store(new(func(_ string, a *controlAnswer) { a.MaxLevel = 0 }))
+				}
+				must(t, c.node(name).identity.Promise(keyspace.KnownLevel))
+			}
+			if step.level { // the leader has the entry, and cannot commit it
+				c.isolate(leader, true)
+				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+				defer cancel()
+				_ = leader.commitLevel(ctx, leader.group.session(), leader.group.LeaderTerm(), keyspace.KnownLevel)
+			}
+			nodes := c.running()
+			for _, n := range nodes {
+				c.kill(n)
+			}
+			l.held.Store("")
+			l.answers.Store(nil)
+			c.mustStart(nodes[0].id, nodes[0].peerAddr, 3)
+			c.restart(nodes[1])
+			c.restart(nodes[2])
+			c.awaitLevel()
+			for _, n := range c.running() {
+				c.awaitValue(n, "k", "v")
+			}
+		})
+	}
+}
+
+func TestRestoredDirectoryHasTheLevelOfItsBackup(t *testing.T) {
+	t.Parallel()
+	c, n := oneNode(t, holding("").install)
+	c.awaitLevel()
+	backup := filepath.Join(t.TempDir(), "backup")
+	_, err := n.group.store.Backup(t.Context(), backup)
+	must(t, err)
+	c.kill(n)
+	_, err = datadir.Restore(t.Context(), backup, filepath.Join(c.dir, "r1"), "r1")
+	must(t, err)
+	identity, err := datadir.OpenIdentity(vfs.OS(), filepath.Join(c.dir, "r1"), "r1")
+	must(t, err)
+	if format := identity.Get().Format; format != keyspace.KnownLevel {
+		t.Errorf("the directory has format %d, so an older version would start there", format)
+	}
+	if err := identity.Promise(keyspace.KnownLevel + 1); !errors.Is(err, datadir.ErrRefused) {
+		t.Errorf("data of a later level: %v", err)
+	}
+}

@@ -1,0 +1,74 @@
+package command
+
+import (
+	"slices"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
+
+var (
+	// ScriptsKey has the loaded scripts, in the interpreter's format.
+	ScriptsKey = keyspace.Scripts
+	// UsersKey has the users (package acl).
+	UsersKey = keyspace.Users
+	// ClockKey has the correction of the cluster's clock; see Correction.
+	ClockKey = keyspace.Clock
+)
+
+// Reserved has the hidden keys that FLUSHALL keeps. Check refuses them. Call.Run refuses all other
+// hidden keys, because which these are depends on the data.
+var Reserved = keyspace.Settings
+
+// ruleOf returns which keys of tx are hidden.
+func ruleOf(tx Tx) keyspace.Rule {
+	return keyspace.RuleOf(func(key []byte) bool {
+		_, found := tx.Lookup(key)
+		return found
+	})
+}
+
+// hides reports whether a key is hidden in tx.
+func hides(tx Tx, key []byte) bool { return keyspace.Reserved(key) && ruleOf(tx).Hides(key) }
+
+// namesHidden reports whether one of the call's keys is hidden. It passes over the keys in Reserved:
+// Check has refused them to clients, and the node's own calls name them.
+func (c *Call) namesHidden(tx Tx) bool {
+	if !slices.ContainsFunc(c.Args, keyspace.Reserved) {
+		return false
+	}
+	for i := range c.Spec.KeysOf(c.Args) {
+		if hides(tx, c.Args[i]) && !keyspace.IsSetting(c.Args[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+func errReserved() *Reply { return refuse("this key is reserved") }
+
+// as looks for an optional interface in tx. A Tx that wraps another one returns it from Unwrap.
+func as[T any](tx Tx) (found T, ok bool) {
+	for {
+		if found, ok = tx.(T); ok {
+			return found, true
+		}
+		wrapper, wraps := tx.(interface{ Unwrap() Tx })
+		if !wraps {
+			return found, false
+		}
+		tx = wrapper.Unwrap()
+	}
+}
+
+// Unwrap returns the Tx that b limits.
+func (b *Bounded) Unwrap() Tx { return b.Tx }
+
+// visibleLen counts the keys that are not hidden.
+func visibleLen(tx Tx) int {
+	if counter, ok := as[interface{ VisibleLen() int }](tx); ok {
+		return counter.VisibleLen()
+	}
+	hidden, err := tx.Count(Reserved)
+	must(err)
+	return tx.Len() - hidden
+}

@@ -1,0 +1,197 @@
+package integration
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+// startOldCluster starts three nodes of the latest release.
+func startOldCluster(t *testing.T) *harness.Cluster {
+	t.Helper()
+	old := harness.LastRelease(t)
+	c := harness.NewCluster(t, 3)
+	for _, n := range c.Nodes {
+		n.Program = old
+	}
+	c.StartAll()
+	c.WaitReady()
+	return c
+}
+
+// changeProgram restarts a node as the manual says. An empty program is the one under test.
+func changeProgram(t *testing.T, c *harness.Cluster, n *harness.Node, program string, flags ...string) {
+	t.Helper()
+	harness.Eventually(t, time.Minute, "all nodes are ready", func() error { return allReady(c) })
+	n.Stop()
+	n.Program = program
+	n.Flags = append(slices.DeleteFunc(n.Flags, func(f string) bool { return strings.HasPrefix(f, "--max-level") }), flags...)
+	n.Start()
+	harness.Eventually(t, time.Minute, "all nodes are ready", func() error { return allReady(c) })
+}
+
+// awaitStatus waits until "cluster status" at a node says something.
+func awaitStatus(t *testing.T, n *harness.Node, want string) {
+	t.Helper()
+	harness.Eventually(t, time.Minute, "the status says "+want, func() error {
+		if out := harness.RunCLI(t, time.Minute, "cluster", "status", "--addr", n.Resp); !strings.Contains(out.Stdout, want) {
+			return fmt.Errorf("%s", out)
+		}
+		return nil
+	})
+}
+
+// useOldFeatures sends each node, whatever its version, what the latest release offers.
+func useOldFeatures(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		r := harness.DialRedis(t, n.Resp)
+		sha, _ := r.Do("SCRIPT", "LOAD", "return redis.call('incrby', KEYS[1], 2) -- "+n.ID).(string)
+		got := fmt.Sprint([]any{
+			r.Do("SET", "old", "1", "EX", "100"), r.Do("EVALSHA", sha, "1", "old"),
+			r.Do("WATCH", "old"), r.Do("MULTI"), r.Do("INCR", "old"), r.Do("EXEC"), r.Do("GET", "old"),
+			r.Do("KEYS", "old*"), r.Do("ACL", "SETUSER", "u"+n.ID, "on", ">pw", "+get"), r.Do("DEL", "old"), r.Do("WAIT", "1", "0").(int64) > 0,
+		})
+		if want := "[OK 3 OK OK QUEUED [4] 4 [old] OK 1 true]"; got != want {
+			t.Errorf("%s answers %s, want %s", n.ID, got, want)
+		}
+	}
+}
+
+func TestRollingUpgradeLosesNoCall(t *testing.T) {
+	t.Parallel()
+	c := startOldCluster(t)
+	load := harness.StartWriters(t, c, harness.WriterCount)
+	first, last := c.Nodes[0], c.Nodes[2]
+	for _, n := range c.Nodes[:2] {
+		load.WaitForProgress(t, 200)
+		changeProgram(t, c, n, "")
+	}
+	for _, leader := range []*harness.Node{last, first} {
+		c.MustChange("transfer", leader.ID, "--addr", first.Resp)
+		useOldFeatures(t, c)
+		awaitStatus(t, first, "the next level waits: n3 supports only level 0")
+		awaitStatus(t, first, "ff2c0e66 on n3")
+	}
+	changeProgram(t, c, last, "")
+	awaitStatus(t, last, "feature level 1")
+	useOldFeatures(t, c)
+	load.WaitForProgress(t, 200)
+	load.StopAndCheckAll(t, c.Nodes...)
+}
+
+func TestMaxLevelKeepsTheWayBackOpen(t *testing.T) {
+	t.Parallel()
+	c := startOldCluster(t)
+	load := harness.StartWriters(t, c, harness.WriterCount)
+	for _, n := range c.Nodes {
+		changeProgram(t, c, n, "", "--max-level=0")
+	}
+	awaitStatus(t, c.Nodes[0], "feature level 0")
+	useOldFeatures(t, c)
+	for _, n := range c.Nodes {
+		load.WaitForProgress(t, 200)
+		changeProgram(t, c, n, harness.LastRelease(t))
+	}
+	useOldFeatures(t, c)
+	load.StopAndCheckAll(t, c.Nodes...)
+}
+
+func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
+	t.Parallel()
+	old := harness.LastRelease(t)
+	c := harness.StartCluster(t, 3)
+	c.MustWrite("k", 20, c.Nodes...)
+	n := c.Follower()
+	awaitStatus(t, n, "feature level 1")
+	n.Stop()
+	before := filesOf(t, n.Data)
+	n.Program = old
+	n.Start()
+	if code, err := n.Wait(time.Minute); code == 0 || err != nil {
+		t.Errorf("the old version ended with %d, %v", code, err)
+	}
+	n.AwaitLog("written by a newer version of raftcask")
+	after := filesOf(t, n.Data)
+	for path, data := range before {
+		if after[path] != data || len(after) != len(before) {
+			t.Errorf("the old version has changed %s, or made a file beside it", path)
+		}
+	}
+	n.Program = ""
+	n.Start()
+	n.WaitReady()
+	c.MustHave("k", 20, n)
+
+	stranger := harness.NewNode(t, c.Dir, "n4", "--join", n.Gossip)
+	stranger.Program = old
+	c.Nodes = append(c.Nodes, stranger) // so that it ends with the test
+	stranger.Start()
+	stranger.AwaitLog("has agreed to feature level 1, and this node supports only level 0")
+	if id := stranger.ClusterIDOnDisk(); id != "" {
+		t.Errorf("the old version has joined cluster %s", id)
+	}
+}
+
+func filesOf(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() || e.Name() == "LOCK" { // the lock names the process that took it last
+			return err
+		}
+		data, err := os.ReadFile(path)
+		files[path] = string(data)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+// TestKeyWithTheReservedPrefixStaysReadable: earlier releases let clients store such keys.
+func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
+	t.Parallel()
+	const key = "\x00raftcask:level"
+	c := startOldCluster(t)
+	n := c.Nodes[0]
+	expect := func(want string, commands ...[]string) {
+		t.Helper()
+		var got []any
+		for _, args := range commands {
+			got = append(got, n.Ask(args...))
+		}
+		if text := fmt.Sprint(got); text != want {
+			t.Errorf("%q: got %q, want %q", commands, text, want)
+		}
+	}
+	expect("[OK OK]", []string{"SET", key, "1"}, []string{"ACL", "SETUSER", "reader"})
+	for _, n := range c.Nodes {
+		changeProgram(t, c, n, "")
+	}
+	awaitStatus(t, n, `the key "\x00raftcask:level" begins with the reserved prefix`)
+	all := [][]string{{"DBSIZE"}, {"KEYS", "*"}, {"RANDOMKEY"}, {"SCAN", "0", "COUNT", "100"}}
+	expect(fmt.Sprintf("[1 [%s] %[1]s [0 [%[1]s]]]", key), all...)
+	expect("[1 OK]", []string{"GET", key}, []string{"RENAME", key, "mine"})
+
+	awaitStatus(t, n, "feature level 1")
+	expect("[1 [mine] mine [0 [mine]]]", all...)
+	for _, args := range [][]string{{"GET", key}, {"SET", key, "2"}, {"RENAME", "mine", key}, {"EVAL", "return redis.call('set', ARGV[1], 2)", "0", key}} {
+		if reply := fmt.Sprint(n.Ask(args...)); !strings.Contains(reply, "this key is reserved") {
+			t.Errorf("%q: %s", args, reply)
+		}
+	}
+	expect("[OK 0 [] <nil> [0 []]]", append([][]string{{"FLUSHALL"}}, all...)...)
+	awaitStatus(t, n, "feature level 1")
+	if digest := fmt.Sprint(c.Leader().Ask("RAFTCASK", "DIGEST")); !strings.Contains(digest, `"keys":0`) {
+		t.Errorf("the digest counts hidden keys: %s", digest)
+	}
+}
