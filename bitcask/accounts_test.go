@@ -101,7 +101,7 @@ func writeAnything(s *Store, rng *rand.Rand) error {
 // merge leaves.
 func TestMergedSegmentIsNotMergedAgain(t *testing.T) {
 	o := tinyOptions(vfs.NewMem())
-	o.Merge.trigger, o.Merge.threshold = 1, 1
+	o.Merge.FragmentationTrigger, o.Merge.FragmentationThreshold = 1, 1
 	s := mustOpen(t, o)
 	for i := range 400 {
 		must(t, s.Put(fmt.Append(nil, "key", i%100), make([]byte, 100)))

@@ -172,7 +172,7 @@ func (s *Store) Adopt(st *Staging, as CheckpointInfo) error {
 	if st.segments == nil {
 		return errors.New("bitcask: adopt: the received checkpoint was deleted")
 	}
-	keys, c := keydir.New(hashSeed), &st.checkpoint
+	keys, c := keydir.New(s.opts.HashSeed), &st.checkpoint
 	l := &loader{store: s, keys: keys, segments: st.segments, hints: st.hints, point: commitPoint{index: c.AppliedIndex, cleared: c.Cleared}}
 	if err := l.loadKeys(); err != nil {
 		keys.Close()

@@ -39,8 +39,8 @@ type CheckpointInfo struct {
 
 // Checkpoint captures everything that is committed now. The caller must release it.
 func (s *Store) Checkpoint() (*Checkpoint, error) {
-	s.committer.mu.Lock()
-	defer s.committer.mu.Unlock()
+	s.committer.mu.RLock()
+	defer s.committer.mu.RUnlock()
 	s.log.mu.RLock()
 	defer s.log.mu.RUnlock()
 	s.visible.RLock()

@@ -16,8 +16,8 @@ import (
 // committer owns the entries that are on disk but not yet visible, and the point up to which the
 // log is committed.
 type committer struct {
-	mu      sync.Mutex // held during a commit, so that entries become visible in the order of the log
-	queue   sync.Mutex // guards pending
+	mu      sync.RWMutex // held during a commit, so that entries become visible in the order of the log
+	queue   sync.Mutex   // guards pending
 	pending []*pendingEntry
 	point   atomic.Pointer[commitPoint]
 	// unloaded is the last entry with changes that a store has left out of pending when it was opened,

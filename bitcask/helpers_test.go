@@ -22,7 +22,7 @@ var quiet = slog.New(slog.DiscardHandler)
 
 // tinyOptions use one worker in Open, so that a seed always gives the same order of operations.
 func tinyOptions(fs vfs.FS) *Options {
-	return &Options{FS: fs, openWorkers: 1, SegmentBytes: 2048, Logger: quiet, Merge: MergePolicy{Disabled: true, BytesPerSecond: 1 << 40}}
+	return &Options{FS: fs, OpenWorkers: 1, SegmentBytes: 2048, Logger: quiet, Merge: MergePolicy{Disabled: true, BytesPerSecond: 1 << 40}}
 }
 
 func replicatedOptions(fs vfs.FS) *Options {

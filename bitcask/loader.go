@@ -139,7 +139,7 @@ func (l *loader) survey(seg *segment) error {
 	return nil
 }
 
-// loadKeys reads several segments at a time, on Options.openWorkers goroutines. The order does not
+// loadKeys reads several segments at a time, on Options.OpenWorkers goroutines. The order does not
 // matter, because the highest version of a key wins.
 func (l *loader) loadKeys() error {
 	var jobs []func(*keyBatch) error
@@ -162,7 +162,7 @@ func (l *loader) loadKeys() error {
 	var next atomic.Int64
 	var workers sync.WaitGroup
 	var failed atomic.Pointer[error]
-	for range min(l.store.opts.openWorkers, len(jobs)) {
+	for range min(l.store.opts.OpenWorkers, len(jobs)) {
 		workers.Go(func() {
 			b := &keyBatch{loader: l, batch: l.keys.NewBatch()}
 			for i := next.Add(1); i <= int64(len(jobs)) && failed.Load() == nil; i = next.Add(1) {

@@ -103,6 +103,9 @@ func (s *Store) maintainNext() (more bool, err error) {
 }
 
 func (s *Store) mergeNext() (more bool, err error) {
+	if !s.opts.Merge.Window.contains(s.opts.Now()) {
+		return false, nil // maintain looks again in a minute
+	}
 	inputs := s.pickMerge()
 	if len(inputs) == 0 {
 		return false, nil
@@ -210,7 +213,7 @@ func (s *Store) pickMerge() []*segment {
 	policy, o := &s.opts.Merge, s.occupancy()
 	target := s.segmentTarget(o)
 	smallBytes := min(s.opts.SegmentBytes/16, target/4) // so that four small segments fit one output, and a full segment never counts as small
-	triggered, threshold := false, policy.threshold
+	triggered, threshold := false, policy.FragmentationThreshold
 	if s.debt(o) >= 1 {
 		triggered, threshold = true, min(threshold, int(100*o.due/o.mergeable)) // at most the average share of dead bytes, so that some segments qualify
 	}
@@ -221,7 +224,7 @@ func (s *Store) pickMerge() []*segment {
 	var candidates, small []mergeCandidate
 	for _, seg := range segments {
 		c := mergeCandidate{seg, seg.Size.Load() - disk.SegmentHeaderBytes, seg.deadBytes() + limits.droppable(seg)}
-		triggered = triggered || c.percent() >= policy.trigger
+		triggered = triggered || c.percent() >= policy.FragmentationTrigger
 		switch {
 		case c.size < smallBytes:
 			small = append(small, c)

@@ -120,7 +120,7 @@ func newMetaStore(t *testing.T, rng *rand.Rand, n, of int, now *atomic.Int64) *m
 		SegmentBytes: int64(math.Round(size)), Durability: Durability(n % 3),
 		Merge: MergePolicy{
 			Disabled: rng.IntN(2) == 0, BytesPerSecond: 1 << 40,
-			trigger: 1 + rng.IntN(100), threshold: 1,
+			FragmentationTrigger: 1 + rng.IntN(100), FragmentationThreshold: 1,
 		},
 	}
 	m.eager, m.upset = []int{0, 3, 50}[n/3%3], []int{0, 5, 25}[rng.IntN(3)]

@@ -49,10 +49,14 @@ type Options struct {
 	Scrub      ScrubPolicy
 	// FS is the file system; default the operating system's.
 	FS vfs.FS
-	// openWorkers is the number of goroutines that load keys at Open and at Adopt; default one for
-	// each processor. noCommitNotes turns off noteCommits. Tests that must know every disk
-	// operation use one worker and set noCommitNotes.
-	openWorkers   int
+	// OpenWorkers is the number of goroutines that load keys at Open and at Adopt; default one for
+	// each processor. Fewer take longer, and leave processors to other work.
+	OpenWorkers int
+	// HashSeed is the seed of the keydir's hash function; default a fixed one. Replicas understand
+	// each other's cursors of ScanKeys only if they have the same seed.
+	HashSeed uint64
+	// noCommitNotes turns off noteCommits. Tests that must know every disk operation set it, and use
+	// one worker.
 	noCommitNotes bool
 	// Logger of background work; default slog.Default().
 	Logger *slog.Logger
@@ -82,8 +86,21 @@ type MergePolicy struct {
 	// at 16, and by 3 at 64. When there is much to reclaim, merges are up to 64 times as fast.
 	// Hints are made at 32 to 64 times the limit. The limit also holds for Store.Merge.
 	BytesPerSecond int64
-	// trigger and threshold are the 60 % and 40 % above. Tests change them.
-	trigger, threshold int
+	// FragmentationTrigger and FragmentationThreshold are the 60 % and 40 % above. Higher values
+	// take more space, and write less.
+	FragmentationTrigger, FragmentationThreshold int
+	// Window is the time of day at which background merges may begin; default always. A full disk is
+	// merged at any time. A narrow window needs room for the dead bytes of a day.
+	Window MergeWindow
+	// ReserveBytes limits the disk space that is kept aside for merges on a full disk; default
+	// SegmentBytes, negative for none. With less, a full disk may have no room for a merge.
+	ReserveBytes int64
+
+	// Deprecated: These are ignored. The store derives its limits from SegmentBytes and the size of
+	// the live records.
+	DeadBytesTrigger, DeadBytesThreshold, SmallFileBytes int64
+	// Deprecated: SpaceTrigger is ignored. It is always 50 %.
+	SpaceTrigger int
 }
 
 const (
@@ -92,7 +109,7 @@ const (
 	minSegmentBytes      = 400 // as small as the crash tests need
 	defaultMaxValueBytes = 8 << 20
 	mib                  = 1 << 20
-	// hashSeed is the seed of the keydir's hash function. All replicas need the same seed, because
+	// hashSeed is the default of Options.HashSeed. All replicas need the same seed, because
 	// a client may continue ScanKeys on another replica.
 	hashSeed = 0x9ae16a3b2f90404f
 )
@@ -106,12 +123,14 @@ func (o *Options) withDefaults() (Options, error) {
 	c.SyncInterval = cmp.Or(c.SyncInterval, time.Second)
 	c.SegmentBytes = cmp.Or(c.SegmentBytes, defaultSegmentBytes)
 	c.MaxValueBytes = cmp.Or(c.MaxValueBytes, defaultMaxValueBytes)
-	c.openWorkers = cmp.Or(c.openWorkers, runtime.GOMAXPROCS(0))
-	c.Merge.trigger = cmp.Or(c.Merge.trigger, 60)
-	c.Merge.threshold = cmp.Or(c.Merge.threshold, 40)
+	c.OpenWorkers = cmp.Or(c.OpenWorkers, runtime.GOMAXPROCS(0))
+	c.HashSeed = cmp.Or(c.HashSeed, hashSeed)
+	c.Merge.ReserveBytes = cmp.Or(c.Merge.ReserveBytes, c.SegmentBytes)
+	c.Merge.FragmentationTrigger = cmp.Or(c.Merge.FragmentationTrigger, 60)
+	c.Merge.FragmentationThreshold = cmp.Or(c.Merge.FragmentationThreshold, 40)
 	c.Merge.BytesPerSecond = cmp.Or(c.Merge.BytesPerSecond, 8*mib)
-	c.Scrub.bytesPerSecond = cmp.Or(c.Scrub.bytesPerSecond, scrubBytesPerSecond)
-	c.Scrub.interval = cmp.Or(c.Scrub.interval, scrubInterval)
+	c.Scrub.BytesPerSecond = cmp.Or(c.Scrub.BytesPerSecond, scrubBytesPerSecond)
+	c.Scrub.Interval = cmp.Or(c.Scrub.Interval, scrubInterval)
 	if c.FS == nil {
 		c.FS = vfs.OS()
 	}
@@ -134,9 +153,13 @@ func (o *Options) validate() error {
 		return fmt.Errorf("bitcask: option SyncInterval: %s is negative", o.SyncInterval)
 	case o.Merge.BytesPerSecond < 0:
 		return fmt.Errorf("bitcask: option Merge.BytesPerSecond: %d is negative", o.Merge.BytesPerSecond)
+	case o.OpenWorkers < 0 || o.Scrub.BytesPerSecond < 0 || o.Scrub.Interval < 0:
+		return fmt.Errorf("bitcask: options OpenWorkers, Scrub.BytesPerSecond and Scrub.Interval: none may be negative")
+	case o.Merge.FragmentationThreshold > o.Merge.FragmentationTrigger:
+		return fmt.Errorf("bitcask: option Merge.FragmentationThreshold: %d is above the trigger, so merges would never end", o.Merge.FragmentationThreshold)
 	case o.Replicated && o.Durability != Always:
 		// Raft expects that entries are durable when Append returns.
 		return fmt.Errorf("bitcask: option Durability: a replicated store needs Always")
 	}
-	return nil
+	return o.Merge.Window.validate()
 }

@@ -102,7 +102,7 @@ func (s *Store) reserveWanted() (int64, error) {
 		}
 		largest = max(largest, seg.Size.Load()) // on a full disk the active segment is sealed and merged too
 	}
-	if sealed == 0 {
+	if sealed == 0 || s.opts.Merge.ReserveBytes < 0 {
 		return 0, nil
 	}
 	manifest, err := fileSize(s.fs, filepath.Join(s.path, disk.ManifestName))
@@ -110,7 +110,7 @@ func (s *Store) reserveWanted() (int64, error) {
 		return 0, fmt.Errorf("bitcask: look at the manifest: %w", err)
 	}
 	manifest += reserveSlack - manifest%reserveSlack // rounded up, so that the reserve need not grow with each new segment
-	return min(sealed, 2*largest, s.opts.SegmentBytes) + manifest + reserveSlack, nil
+	return min(sealed, 2*largest, s.opts.Merge.ReserveBytes) + manifest + reserveSlack, nil
 }
 
 // sizeReserve sets the size of a reserve file. The file need not be durable: if it is missing after

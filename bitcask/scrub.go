@@ -12,11 +12,14 @@ import (
 // can lose data, and nobody notices until it is read (Bairavasundaram et al., SIGMETRICS'07: 3 % of
 // disks within 32 months). The scrub finds such damage while another copy still exists.
 type ScrubPolicy struct {
-	// Disabled turns the scrub off.
+	// Disabled turns the scrub in the background off. Store.Scrub still works.
 	Disabled bool
-	// Tests change how fast the scrub reads, and the time between the starts of two passes.
-	bytesPerSecond int64
-	interval       time.Duration
+	// BytesPerSecond limits how fast the scrub reads; default 4 MiB/s. A higher limit finds damage
+	// sooner, and takes more from readers and writers.
+	BytesPerSecond int64
+	// Interval is the time between the starts of two passes; default 24 h. The first pass starts ten
+	// minutes after Open, or after Interval if that is shorter.
+	Interval time.Duration
 }
 
 const (
@@ -32,15 +35,15 @@ const (
 // scrubEvery runs the passes.
 func (s *Store) scrubEvery() {
 	policy := &s.opts.Scrub
-	pause := min(firstScrubAfter, policy.interval)
+	pause := min(firstScrubAfter, policy.Interval)
 	for wait.For(s.ctx, pause) {
 		began := time.Now()
-		budget := newPace(func() float64 { return float64(policy.bytesPerSecond) })
-		err := s.scrubPass(func(n int64) error { return budget.spend(s.ctx, n) })
+		budget := newPace(func() float64 { return float64(policy.BytesPerSecond) })
+		_, err := s.scrubPass(func(n int64) error { return budget.spend(s.ctx, n) })
 		if err != nil && s.ctx.Err() == nil {
 			s.logger.Error("scrub failed", "dir", s.path, "error", err)
 		}
-		pause = max(0, policy.interval-time.Since(began))
+		pause = max(0, policy.Interval-time.Since(began))
 	}
 }
 
@@ -48,21 +51,26 @@ func (s *Store) scrubEvery() {
 // If a segment is damaged, scrubPass logs the file and the offset. The segment stays, but is no
 // longer merged. Its other values are still served. Hints need no scrub: if Open finds a damaged
 // one, it reads the segment instead.
-func (s *Store) scrubPass(spend func(int64) error) error {
+func (s *Store) scrubPass(spend func(int64) error) (report ScrubReport, err error) {
 	segments := s.holdSealed()
 	defer s.releaseEach(segments)
 	for _, seg := range segments {
 		damage, err := scrubSegment(seg, spend)
 		if err != nil {
-			return err
+			return report, err
 		}
 		for _, d := range damage {
 			s.logger.Error("damage on disk: the file is kept", "file", d.File, "offset", d.Offset, "bytes", d.Bytes, "reason", d.Reason)
 		}
 		seg.damage.Store(&damage)
+		report.Segments++
+		report.Bytes += seg.Size.Load()
+		report.Damage = append(report.Damage, damage...)
+		s.syncs.scrubbedBytes.Add(seg.Size.Load())
 	}
+	s.syncs.lastScrub.Store(new(time.Now()))
 	s.syncs.scrubPasses.Add(1)
-	return nil
+	return report, nil
 }
 
 // holdSealed takes a reference on every sealed and committed segment. The other segments may still
@@ -74,7 +82,8 @@ func (s *Store) holdSealed() []*segment {
 	defer s.log.mu.RUnlock()
 	s.visible.RLock()
 	defer s.visible.RUnlock()
-	sealed := maps.Clone(s.files.pinned)
+	sealed := map[uint32]*segment{}
+	maps.Copy(sealed, s.files.pinned)
 	for id, seg := range s.visible.segments {
 		if id != s.files.manifest.Active && s.committedLocked(seg) {
 			sealed[id] = seg

@@ -51,7 +51,8 @@ func removeHints(fs vfs.FS) error {
 // scrubbed runs a pass, and returns the damage that is known then.
 func scrubbed(t *testing.T, s *Store) []Damage {
 	t.Helper()
-	must(t, s.scrubPass(func(int64) error { return nil }))
+	_, err := s.Scrub(t.Context())
+	must(t, err)
 	return s.Stats().Damage
 }
 
@@ -138,7 +139,7 @@ func TestScrubKeepsItsBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := tinyOptions(vfs.NewMem())
 		o.SegmentBytes = 1 << 20
-		o.Scrub = ScrubPolicy{bytesPerSecond: 64 << 10, interval: time.Hour}
+		o.Scrub = ScrubPolicy{BytesPerSecond: 64 << 10, Interval: time.Hour}
 		s := mustOpen(t, o)
 		for i := range 70 {
 			must(t, s.Put(fmt.Append(nil, "k", i), make([]byte, 64<<10)))

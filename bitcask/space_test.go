@@ -59,7 +59,7 @@ func TestSmallStoreIsNotMostlyOneActiveSegment(t *testing.T) {
 func TestGarbageThatIsSpreadThinIsMergedToo(t *testing.T) {
 	o := tinyOptions(vfs.NewMem())
 	o.SegmentBytes = 64 << 10
-	o.Merge.trigger, o.Merge.threshold = 100, 90
+	o.Merge.FragmentationTrigger, o.Merge.FragmentationThreshold = 100, 90
 	s := mustOpen(t, o)
 	rng := rand.New(rand.NewPCG(2, 2))
 	fillKeys(t, s, 400)

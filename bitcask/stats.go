@@ -29,6 +29,14 @@ type Stats struct {
 	DiskFull       bool
 	ScrubPasses    uint64   // since Open
 	Damage         []Damage // damage that is known now, found by merges or the scrub; damaged segments are kept and not merged
+	Scrub          ScrubStats
+
+	// Deprecated: Use Store.Applied.
+	AppliedIndex uint64
+	// Deprecated: Use Store.Poisoned.
+	Poisoned bool
+	// Deprecated: WriteStalls is always 0, because writers never wait for merges.
+	WriteStalls time.Duration
 }
 
 // SyncBuckets are the upper bounds of the buckets in a SyncHistogram, in seconds.
@@ -49,6 +57,10 @@ type syncStats struct {
 	merges      atomic.Uint64
 	mergedBytes atomic.Int64
 	scrubPasses atomic.Uint64
+
+	scrubbedBytes atomic.Int64
+	rebuiltHints  atomic.Uint64
+	lastScrub     atomic.Pointer[time.Time]
 }
 
 func (h *syncStats) observe(d time.Duration) {
@@ -101,6 +113,7 @@ func (s *Store) Stats() Stats {
 	}
 	s.visible.RUnlock()
 	st.LogBytes, st.LogEntries, st.LogFirst = s.logSize()
+	s.completeStats(&st)
 	return st
 }
 

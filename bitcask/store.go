@@ -129,7 +129,7 @@ func (s *Store) Close() error {
 func newStore(dir string, opts Options) *Store {
 	s := &Store{path: dir, opts: opts, fs: opts.FS, logger: opts.Logger, background: newBackground()}
 	s.appender.sealAt = opts.SegmentBytes
-	s.visible.keys = keydir.New(hashSeed)
+	s.visible.keys = keydir.New(opts.HashSeed)
 	s.visible.segments = map[uint32]*segment{}
 	s.committer.point.Store(&commitPoint{})
 	return s
