@@ -7,13 +7,12 @@
 package bulk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -25,72 +24,38 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
-const (
-	atOnce = 16 // files that are processed at the same time
-	// maxValueBytes is the largest value that any cluster can be configured to accept. All files in
-	// memory together have at most twice this size.
-	maxValueBytes = 64 << 20
-)
+// maxValueBytes is the largest value that any cluster can be configured to accept. All files in
+// memory together have at most twice this size.
+const maxValueBytes = 64 << 20
 
 // options are the flags that import and verify share.
 type options struct {
 	cli.Connection
-	prefix string
+	prefix  string
+	follow  bool
+	workers int
 }
 
 func (o *options) register(cmd *cobra.Command) {
 	o.Timeout = time.Minute // the cluster may have to elect a leader
+	o.workers = 16
 	o.Register(cmd, true)
-	cmd.Flags().StringVar(&o.prefix, "prefix", "", "text in front of the path in each key")
-}
+	f := cmd.Flags()
+	f.StringVar(&o.prefix, "prefix", "", "text in front of the path in each key")
+	f.BoolVar(&o.follow, "follow-links", false, "follow symbolic links that stay inside DIR")
+	f.Var(cli.Count(&o.workers, 1, 1024), "workers", "files that are processed at the same time")
 
-// file is one regular file of a tree, with its key in the store.
-type file struct{ path, key string }
-
-// readTree lists the regular files under dir. The key of a file is the prefix, followed by the path
-// below dir, with slashes on every system. readTree does not follow links, because they could lead
-// out of the tree or in circles. skipped counts links and other files that are not regular.
-// unreadable has an error for each directory that cannot be listed.
-func readTree(dir, prefix string) (files []file, skipped int, unreadable []error, err error) {
-	info, err := os.Stat(dir)
-	if err == nil && !info.IsDir() {
-		err = fmt.Errorf("%s is not a directory", dir)
+	// --patience limits all attempts together, as --timeout does. It wins, because commands that
+	// have both mean a single attempt by --timeout.
+	var patience time.Duration
+	f.Var(cli.Duration(&patience), "patience", "deprecated: use --timeout")
+	f.Lookup("patience").Hidden = true
+	connect := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		err := connect(cmd, args)
+		o.Timeout = cmp.Or(patience, o.Timeout)
+		return err
 	}
-	if err == nil {
-		dir, err = filepath.EvalSymlinks(dir) // dir itself may be a link
-	}
-	if err != nil {
-		return nil, 0, nil, err
-	}
-	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			unreadable = append(unreadable, err)
-		case entry.IsDir():
-		case entry.Type().IsRegular():
-			name, err := filepath.Rel(dir, path)
-			if err != nil {
-				return err
-			}
-			files = append(files, file{path, prefix + filepath.ToSlash(name)})
-		default:
-			skipped++
-		}
-		return nil
-	})
-	return files, skipped, unreadable, err
-}
-
-// size returns how long the file is, and an error if no value may be that long.
-func (f file) size() (int64, error) {
-	info, err := os.Stat(f.path)
-	if err != nil {
-		return 0, err
-	}
-	if info.Size() > maxValueBytes {
-		return 0, fmt.Errorf("%s is longer than %s, the limit for a value", f.path, cli.FormatSize(maxValueBytes))
-	}
-	return info.Size(), nil
 }
 
 // summary is the result of import, or of verify through one node.
@@ -101,7 +66,7 @@ type summary struct {
 	Bytes    int64   `json:"bytes"`
 	Seconds  float64 `json:"seconds"`
 	Problems int64   `json:"problems"` // stderr has a line for each
-	Skipped  int     `json:"skipped"`  // symbolic links, sockets and the like
+	Skipped  int     `json:"skipped"`  // symbolic links, sockets and the like; stderr names them
 	Retries  uint64  `json:"retries"`
 	Complete bool    `json:"complete"` // every file was examined
 }
@@ -127,29 +92,35 @@ func isProblem(err error) bool {
 
 // job is an import, or a verify through one node.
 type job struct {
-	cmd   *cobra.Command
-	sdk   *client.Client
-	out   cli.Output
-	files []file
-	sum   summary
-	began time.Time
-	shown *cli.Progress
+	cmd     *cobra.Command
+	sdk     *client.Client
+	out     cli.Output
+	files   []file
+	workers int
+	sum     summary
+	began   time.Time
+	shown   *cli.Progress
 
-	done, bytes, problems atomic.Int64
+	done, bytes, problems     atomic.Int64
+	unknown                   atomic.Int64 // writes that import has repeated, because their outcome was unknown
+	missing, different, extra atomic.Int64 // problems that verify has found
 }
 
 // begin reads the tree. The caller must call j.end after the work.
 func (o *options) begin(cmd *cobra.Command, sdk *client.Client, dir string, sum summary) (*job, error) {
-	files, skipped, unreadable, err := readTree(dir, o.prefix)
+	t, err := readTree(dir, o.prefix, o.follow)
 	if err != nil {
 		return nil, err
 	}
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, files: files, sum: sum, began: time.Now()}
-	j.sum.Skipped = skipped
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, files: t.files, workers: o.workers, sum: sum, began: time.Now()}
+	j.sum.Skipped = len(t.skipped)
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
-		return fmt.Sprintf("%s %d of %d files, %s", sum.did, j.done.Load(), len(files), cli.HumanSize(j.bytes.Load()))
+		return fmt.Sprintf("%s %d of %d files, %s", sum.did, j.done.Load(), len(t.files), cli.HumanSize(j.bytes.Load()))
 	})
-	for _, err := range unreadable {
+	for _, line := range t.skipped {
+		j.shown.Say("skipped: %s", line)
+	}
+	for _, err := range t.unreadable {
 		j.report(err)
 	}
 	return j, nil
@@ -164,7 +135,7 @@ func (j *job) report(err error) {
 // not answer.
 func (j *job) each(work func(context.Context, file, []byte) error) error {
 	working, ctx := errgroup.WithContext(j.cmd.Context())
-	working.SetLimit(atOnce)
+	working.SetLimit(j.workers)
 	memory := semaphore.NewWeighted(2 * maxValueBytes)
 	for _, f := range j.files {
 		working.Go(func() error {
@@ -196,12 +167,13 @@ func (j *job) each(work func(context.Context, file, []byte) error) error {
 	return working.Wait()
 }
 
-// end prints the summary. err is why the work ended early.
-func (j *job) end(err error) error {
+// end prints the summary. err is why the work ended early. The function result adds the counts of the
+// command to the summary.
+func (j *job) end(err error, result func() cli.Result) error {
 	j.shown.Stop()
 	j.sum.Files, j.sum.Bytes, j.sum.Problems = j.done.Load(), j.bytes.Load(), j.problems.Load()
-	j.sum.Seconds, j.sum.Retries, j.sum.Complete = max(time.Since(j.began).Seconds(), 0.001), j.sdk.Stats().Retries, err == nil
-	if printErr := j.out.Print(j.cmd.OutOrStdout(), j.sum); printErr != nil {
+	j.sum.Seconds, j.sum.Retries, j.sum.Complete = max(time.Since(j.began).Seconds(), 0.001), j.sdk.Stats().Retries+uint64(j.unknown.Load()), err == nil
+	if printErr := j.out.Print(j.cmd.OutOrStdout(), result()); printErr != nil {
 		return printErr
 	}
 	switch {

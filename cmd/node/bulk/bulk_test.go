@@ -110,16 +110,21 @@ func (c *cluster) keys() map[string]string {
 // run runs import or verify as the shell does.
 func (c *cluster) run(ctx context.Context, t *testing.T, args ...string) (code int, sum summary, stderr string) {
 	t.Helper()
+	code, stdout, stderr := c.output(ctx, args...)
+	if len(stdout) > 0 {
+		if err := json.Unmarshal(stdout, &sum); err != nil {
+			t.Fatalf("%v in %q", err, stdout)
+		}
+	}
+	return code, sum, stderr
+}
+
+func (c *cluster) output(ctx context.Context, args ...string) (code int, stdout []byte, stderr string) {
 	var out, errs bytes.Buffer
 	root := &cobra.Command{Use: "raftcask"}
 	root.AddCommand(NewImport(), NewVerify())
 	code = cli.Run(ctx, root, append(args, "--addr", c.addr, "--output", "json"), strings.NewReader(""), &out, &errs)
-	if out.Len() > 0 {
-		if err := json.Unmarshal(out.Bytes(), &sum); err != nil {
-			t.Fatalf("%v in %q", err, out.String())
-		}
-	}
-	return code, sum, errs.String()
+	return code, out.Bytes(), errs.String()
 }
 
 // testTree is a directory with a bit of everything.
@@ -276,5 +281,92 @@ func TestTreeThatCannotBeRead(t *testing.T) {
 		if code, _, stderr := c.run(t.Context(), t, "import", dir); code != cli.ExitFailed || !strings.Contains(stderr, want) {
 			t.Errorf("exit code %d, %s", code, stderr)
 		}
+	}
+}
+
+func link(t *testing.T, dir string, targets map[string]string) {
+	t.Helper()
+	for name, target := range targets {
+		if err := os.Symlink(target, filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestImportReadsAMountedConfigMapAsItsUserSeesIt(t *testing.T) {
+	data, want := testTree(t)
+	dir := t.TempDir()
+	if err := os.Rename(data, filepath.Join(dir, "..2026_01_02_03_04_05.6")); err != nil {
+		t.Fatal(err)
+	}
+	link(t, dir, map[string]string{"..data": "..2026_01_02_03_04_05.6", "a.txt": "..data/a.txt", "empty": "..data/empty", "sub": "..data/sub"})
+	c := newCluster(t)
+	if code, sum, stderr := c.run(t.Context(), t, "import", dir); code != cli.ExitDone || !maps.Equal(c.keys(), want) || sum.Skipped != 0 {
+		t.Errorf("exit code %d, %q, %s", code, c.keys(), stderr)
+	}
+}
+
+func TestImportNamesWhatItSkipsAndFollowsLinksOnlyInsideTheTree(t *testing.T) {
+	dir, want := testTree(t)
+	link(t, dir, map[string]string{"out": t.TempDir(), "two\nlines": "nowhere", "alias": "sub/dir"})
+	c := newCluster(t)
+	if _, sum, stderr := c.run(t.Context(), t, "import", dir); sum.Skipped != 5 || strings.Count(stderr, "\n") != 5 || !strings.Contains(stderr, "/alias: a link") {
+		t.Errorf("%+v, %s", sum, stderr)
+	}
+	want["link"], want["alias/b"] = want["a.txt"], want["sub/dir/b"]
+	_, sum, stderr := c.run(t.Context(), t, "import", dir, "--follow-links")
+	if !maps.Equal(c.keys(), want) || sum.Skipped != 3 || !strings.Contains(stderr, "/out: a link that leads out") {
+		t.Errorf("%q, %s", c.keys(), stderr)
+	}
+}
+
+func TestSummariesCountEachKindOfProblem(t *testing.T) {
+	dir, _ := testTree(t)
+	c := newCluster(t)
+	unknown, no := command.Err("UNKNOWN the leader died"), command.Err("NOPERM No permissions to access a key")
+	c.spoil = func(n int, _, key string) (*command.Reply, bool) {
+		switch {
+		case n == 1:
+			return &unknown, false
+		case key == "[x]/empty":
+			return &no, false
+		}
+		return nil, true
+	}
+	counts := func(args ...string) (got map[string]any) {
+		_, stdout, stderr := c.output(t.Context(), append(args, dir, "--prefix", "[x]/", "--workers", "1", "--patience", "1m")...)
+		if err := json.Unmarshal(stdout, &got); err != nil {
+			t.Fatal(err, stderr)
+		}
+		return got
+	}
+	if got := counts("import"); got["files"] != 3.0 || got["refused"] != 1.0 || got["unknown_outcomes"] != 1.0 {
+		t.Errorf("import: %v", got)
+	}
+	for _, line := range []string{"DEL [x]/a.txt", "SET [x]/sub/dir/b other", "SET [x]/more 1", "SET x/elsewhere 1"} {
+		args := bytes.Fields([]byte(line))
+		spec, _ := command.Find(args[0])
+		c.Run(spec, args)
+	}
+	got := counts("verify", "--exact")
+	for _, name := range []string{"identical", "missing", "different", "failed", "extra"} {
+		if got[name] != 1.0 {
+			t.Errorf("verify: %s is %v", name, got[name])
+		}
+	}
+}
+
+func TestVerifyCanDemandAllNodes(t *testing.T) {
+	down, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = down.Close()
+	c, dir := newCluster(t), t.TempDir()
+	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down.Addr().String()); code != cli.ExitDone || !strings.Contains(stderr, "left out") {
+		t.Errorf("exit code %d, %s", code, stderr)
+	}
+	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down.Addr().String(), "--all-nodes"); code != cli.ExitFailed || !strings.Contains(stderr, down.Addr().String()) {
+		t.Errorf("with --all-nodes: exit code %d, %s", code, stderr)
 	}
 }

@@ -2,11 +2,13 @@ package bulk
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
 // NewImport is the subcommand import.
@@ -16,23 +18,37 @@ func NewImport() *cobra.Command {
 		Use:   "import DIR",
 		Short: "Store the files of a directory tree",
 		Long: `Store every regular file under DIR. The key is the path below DIR, with slashes, and
-the value is the contents. Links are left out. The import continues when the leader
-dies: setting the same value twice does no harm, so a write with an unknown outcome
-is repeated.`,
+the value is the contents. Links are left out and named, unless --follow-links is given.
+A ConfigMap or Secret that Kubernetes has mounted is read as programs see it. The import
+continues when the leader dies: setting the same value twice does no harm, so a write
+with an unknown outcome is repeated.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			j, err := o.begin(cmd, sdk, args[0], summary{did: "imported"})
 			if err != nil {
 				return err
 			}
-			sdk = sdk.With(client.RetryUnknown())
-			return j.end(j.each(func(ctx context.Context, f file, data []byte) error {
-				if err := sdk.Set(ctx, f.key, data); err != nil {
-					return fmt.Errorf("not imported: %s: %w", f.path, err)
-				}
-				return nil
-			}))
+			return j.end(j.each(j.store), func() cli.Result { return imported{j.sum, j.sum.Problems, j.unknown.Load()} })
 		}),
 	}
 	o.register(cmd)
 	return cmd
+}
+
+// imported is the result of import.
+type imported struct {
+	summary
+	Refused int64 `json:"refused"` // the same as Problems
+	Unknown int64 `json:"unknown_outcomes"`
+}
+
+func (j *job) store(ctx context.Context, f file, data []byte) error {
+	err := j.sdk.Set(ctx, f.key, data)
+	if errors.Is(err, client.ErrOutcomeUnknown) && ctx.Err() == nil {
+		j.unknown.Add(1)
+		err = j.sdk.With(client.RetryUnknown()).Set(ctx, f.key, data)
+	}
+	if err != nil {
+		return fmt.Errorf("not imported: %s: %w", printable(f.path), err)
+	}
+	return nil
 }

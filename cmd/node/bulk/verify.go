@@ -2,11 +2,13 @@ package bulk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,26 +20,33 @@ import (
 // NewVerify is the subcommand verify.
 func NewVerify() *cobra.Command {
 	var o options
+	var exact, allNodes bool
 	cmd := &cobra.Command{
 		Use:   "verify DIR",
 		Short: "Compare the store with a directory tree",
 		Long: `Compare every regular file under DIR with the value of its key, byte by byte, and
 report what is missing or different. The values are read through the node that --addr
 names, and no other. With several addresses, they are read through each running node
-in turn.`,
+in turn. A node that is down is passed over, unless --all-nodes is given.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var failed error
-			for _, addr := range running(cmd.Context(), o.Addrs, cmd.ErrOrStderr()) {
-				if err := verifyThrough(cmd, addr, args[0], o); err != nil && !errors.Is(err, cli.ErrReported) {
+			addrs := running(cmd.Context(), o.Addrs, cmd.ErrOrStderr())
+			if allNodes && len(addrs) < len(o.Addrs) {
+				failed = fmt.Errorf("only %d of the %d nodes were verified", len(addrs), len(o.Addrs))
+			}
+			for _, addr := range addrs {
+				if err := verifyThrough(cmd, addr, args[0], o, exact); err != nil && !errors.Is(err, cli.ErrReported) {
 					return fmt.Errorf("verify through %s: %w", addr, err)
 				} else if err != nil {
-					failed = err
+					failed = cmp.Or(failed, err)
 				}
 			}
 			return failed
 		},
 	}
 	o.register(cmd)
+	cmd.Flags().BoolVar(&exact, "exact", false, "also report keys that begin with --prefix and have no file")
+	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "fail if a node in --addr is down")
 	return cmd
 }
 
@@ -65,7 +74,7 @@ func running(ctx context.Context, addrs []string, stderr io.Writer) []string {
 	return found
 }
 
-func verifyThrough(cmd *cobra.Command, addr, dir string, o options) error {
+func verifyThrough(cmd *cobra.Command, addr, dir string, o options, exact bool) error {
 	sdk, err := o.Dial(addr)
 	if err != nil {
 		return err
@@ -75,22 +84,63 @@ func verifyThrough(cmd *cobra.Command, addr, dir string, o options) error {
 	if err != nil {
 		return err
 	}
-	return j.end(j.each(j.compare))
+	if err = j.each(j.compare); err == nil && exact {
+		err = j.findExtra(o.prefix)
+	}
+	return j.end(err, func() cli.Result {
+		v := verified{summary: j.sum, Identical: j.sum.Files, Missing: j.missing.Load(), Different: j.different.Load(), Extra: j.extra.Load()}
+		v.Failed = v.Problems - v.Missing - v.Different - v.Extra
+		return v
+	})
+}
+
+// verified is the result of verify through one node.
+type verified struct {
+	summary
+	Identical int64 `json:"identical"` // the same as Files
+	Missing   int64 `json:"missing"`
+	Different int64 `json:"different"`
+	Failed    int64 `json:"failed"` // could not be compared
+	Extra     int64 `json:"extra"`  // counted only with --exact
 }
 
 func (j *job) compare(ctx context.Context, f file, want []byte) error {
 	value, err := j.sdk.Get(ctx, f.key)
 	switch {
 	case errors.Is(err, client.ErrNotFound):
-		return problem("missing: " + f.key)
+		j.missing.Add(1)
+		return problem("missing: " + printable(f.key))
 	case err != nil:
-		return fmt.Errorf("not compared: %s: %w", f.key, err)
+		return fmt.Errorf("not compared: %s: %w", printable(f.key), err)
 	case bytes.Equal(value, want):
 		return nil
 	}
+	j.different.Add(1)
 	same := 0
 	for same < min(len(value), len(want)) && value[same] == want[same] {
 		same++
 	}
-	return problem(fmt.Sprintf("different: %s: from byte %d on (file %d bytes, value %d bytes)", f.key, same, len(want), len(value)))
+	return problem(fmt.Sprintf("different: %s: from byte %d on (file %d bytes, value %d bytes)", printable(f.key), same, len(want), len(value)))
+}
+
+// literal makes a pattern of SCAN that matches only the text itself.
+var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`)
+
+// findExtra reports the keys that begin with prefix and have no file.
+func (j *job) findExtra(prefix string) error {
+	known := make(map[string]bool, len(j.files))
+	for _, f := range j.files {
+		known[f.key] = true
+	}
+	for key, err := range j.sdk.Scan(j.cmd.Context(), literal.Replace(prefix)+"*") {
+		if err != nil {
+			return fmt.Errorf("list the keys: %w", err)
+		}
+		if !known[key] {
+			known[key] = true // a scan may return a key twice
+			j.extra.Add(1)
+			j.report(problem("extra: " + printable(key)))
+		}
+	}
+	return nil
 }

@@ -1,0 +1,127 @@
+package bulk
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/raftcask/raftcask/cmd/node/cli"
+)
+
+// file is one regular file of a tree, with its key in the store.
+type file struct{ path, key string }
+
+// size returns how long the file is, and an error if no value may be that long.
+func (f file) size() (int64, error) {
+	info, err := os.Stat(f.path)
+	if err != nil {
+		return 0, err
+	}
+	if info.Size() > maxValueBytes {
+		return 0, fmt.Errorf("%s is longer than %s, the limit for a value", f.path, cli.FormatSize(maxValueBytes))
+	}
+	return info.Size(), nil
+}
+
+// tree is what import and verify work on.
+type tree struct {
+	root       string // without links
+	follow     bool   // follow links that stay below root
+	files      []file
+	skipped    []string // a path and the reason, for each entry that is neither a file nor a directory
+	unreadable []error  // for each directory that cannot be listed
+}
+
+// readTree lists the regular files under dir. The key of a file is the prefix, followed by the path
+// below dir, with slashes on every system.
+func readTree(dir, prefix string, follow bool) (*tree, error) {
+	info, err := os.Stat(dir)
+	if err == nil && !info.IsDir() {
+		err = fmt.Errorf("%s is not a directory", dir)
+	}
+	if err == nil {
+		dir, err = resolve(dir) // dir itself may be a link
+	}
+	if err != nil {
+		return nil, err
+	}
+	t := &tree{root: dir, follow: follow}
+	t.walk([]string{dir}, prefix)
+	return t, nil
+}
+
+func resolve(path string) (string, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(path)
+}
+
+// walk adds the contents of the last directory in trail. The others are those that led to it.
+//
+// Kubernetes mounts a ConfigMap or a Secret as links into the link "..data", which leads to a
+// directory "..DATE". Its user sees only the former, so walk follows them, and hides the rest.
+func (t *tree) walk(trail []string, prefix string) {
+	dir := trail[len(trail)-1]
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.unreadable = append(t.unreadable, err)
+	}
+	target, _ := os.Readlink(filepath.Join(dir, "..data"))
+	mounted := strings.HasPrefix(target, "..") && !strings.Contains(target, "/")
+	for _, entry := range entries {
+		if mounted && strings.HasPrefix(entry.Name(), "..") {
+			continue
+		}
+		name := filepath.Join(dir, entry.Name())
+		path, kind, reason := name, entry.Type(), "a link; --follow-links follows it"
+		if kind&fs.ModeSymlink == 0 {
+			reason = ""
+		} else if t.follow || mounted {
+			path, kind, reason = t.target(name)
+		}
+		switch {
+		case reason != "":
+		case kind.IsRegular():
+			t.files = append(t.files, file{path, prefix + entry.Name()})
+		case !kind.IsDir():
+			reason = "not a regular file"
+		case slices.Contains(trail, path):
+			reason = "a link that leads in a circle"
+		default:
+			t.walk(append(trail, path), prefix+entry.Name()+"/")
+		}
+		if reason != "" {
+			t.skipped = append(t.skipped, printable(name)+": "+reason)
+		}
+	}
+}
+
+// target returns what a link leads to, or the reason not to follow it.
+func (t *tree) target(link string) (path string, kind fs.FileMode, reason string) {
+	path, err := filepath.EvalSymlinks(link)
+	if err != nil {
+		return "", 0, "a link that leads nowhere"
+	}
+	if below, err := filepath.Rel(t.root, path); err != nil || !filepath.IsLocal(below) {
+		return "", 0, "a link that leads out of the tree"
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", 0, "a link that leads nowhere"
+	}
+	return path, info.Mode().Type(), ""
+}
+
+// printable quotes a name if it would not stay one plain line on a terminal.
+func printable(name string) string {
+	if quoted := strconv.Quote(name); quoted[1:len(quoted)-1] != name {
+		return quoted
+	}
+	return name
+}
