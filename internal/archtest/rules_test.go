@@ -8,6 +8,7 @@ const (
 	boltdb     = "go.etcd.io/bbolt"
 	cobra      = "github.com/spf13/cobra"
 	flock      = "github.com/gofrs/flock"
+	goMetrics  = "github.com/hashicorp/go-metrics"
 	goRedis    = "github.com/redis/go-redis/v9"
 	hclog      = "github.com/hashicorp/go-hclog"
 	kcompress  = "github.com/klauspost/compress"
@@ -257,7 +258,7 @@ var rules = []rule{
 	{
 		packages: "cmd/node/server/...",
 		own:      []string{"cmd/node/server/...", "bitcask", "client", "cluster", "cluster/datadir", "command", "command/acl", "command/describe", "command/eval", "fsm", "transport/...", "internal/..."},
-		others:   []string{raft, hclog, prometheus, xSys},
+		others:   []string{raft, hclog, goMetrics, prometheus, xSys},
 		reason:   "here the parts are joined, and nowhere else",
 	},
 	{

@@ -13,12 +13,14 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/machine"
 )
 
-// newRegistry returns a registry with the standard metrics of a Go process.
+// newRegistry returns a registry with the standard metrics of a Go process, and those of raft and
+// memberlist.
 func newRegistry() *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		libraryMetrics(),
 	)
 	return registry
 }
