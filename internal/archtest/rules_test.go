@@ -48,6 +48,11 @@ var rules = []rule{
 		reason:   "how memory is allocated depends only on the operating system",
 	},
 	{
+		packages: "internal/dispatch",
+		own:      []string{"command", "command/acl", "command/describe", "internal/logging"},
+		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
+	},
+	{
 		packages: "internal/vfs",
 		others:   []string{flock, xSys},
 		reason:   "the door to the disk is below every package that uses it",

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 const pipelineDepth = 16
@@ -61,8 +62,8 @@ func BenchmarkSession(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer null.Close()
-			srv := newServer(cfg, backend, nil)
-			c := newSession(srv, discardConn{null: null}, 1)
+			srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), backend), nil)
+			c := newSession(srv, discardConn{farAway{}, null}, 1)
 			input := pipelineOf(name)
 			b.ReportAllocs()
 			b.SetBytes(int64(len(input) / pipelineDepth))

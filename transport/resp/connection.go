@@ -2,12 +2,13 @@ package resp
 
 import (
 	"fmt"
+	"math"
 	"strconv"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // clientInfo is what a client has told about itself.
@@ -17,26 +18,68 @@ type clientInfo struct {
 	proto                 int
 }
 
-// connection answers a command of class Connection.
-func (c *session) connection(spec *command.Spec, args [][]byte) {
-	if spec.Carrier == nil { // only EXEC and WATCH have a Carrier; they are counted when the leader has answered
-		c.srv.stats.bySpec[spec].ended[0].Add(1)
+// profile is a clientInfo that other sessions read, for CLIENT LIST. The session itself reads it
+// without the lock.
+type profile struct {
+	mu sync.Mutex
+	clientInfo
+}
+
+func (p *profile) get() clientInfo {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.clientInfo
+}
+
+func (p *profile) change(change func(*clientInfo)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	change(&p.clientInfo)
+}
+
+// setText changes one of the texts.
+func (p *profile) setText(field *string, what string, value []byte) command.Reply {
+	if !printable(value) {
+		return command.Err("ERR " + what + " cannot contain spaces, newlines or special characters.")
 	}
-	if spec.Run != nil {
-		c.reply(spec.Run(nil, args))
-		return
-	}
+	p.change(func(*clientInfo) { *field = string(value) })
+	return command.OK()
+}
+
+// held returns the memory that the texts take.
+func (p *profile) held() int { return len(p.name) + len(p.libName) + len(p.libVer) }
+
+// ownCommand returns the method that answers a command about the connection. It returns nil if the
+// dispatcher answers the command.
+func ownCommand(spec *command.Spec) func(*session, dispatch.Request) {
 	switch spec.Name {
+	case "ping", "echo", "hello", "auth", "select", "readonly", "readwrite", "asking", "reset", "monitor", "quit", "raftcask|readmode":
+		return (*session).connection
+	case "subscribe", "unsubscribe", "psubscribe", "punsubscribe":
+		return (*session).subscribe
+	case "multi", "exec", "discard", "watch", "unwatch":
+		return (*session).transact
+	case "client|id", "client|getname", "client|setname", "client|setinfo", "client|info", "client|list", "client|capa",
+		"client|kill", "client|reply", "client|no-evict", "client|no-touch":
+		return func(c *session, r dispatch.Request) { c.reply(c.clientCommand(r.Spec(), r.Args())) }
+	}
+	return nil
+}
+
+// connection answers the commands about the connection that belong to no larger group.
+func (c *session) connection(r dispatch.Request) {
+	switch spec, args := r.Spec(), r.Args(); spec.Name {
 	case "ping":
-		c.reply(c.ping(args))
+		c.reply(ping(args, c.subs.count() > 0 && c.profile.proto == 2))
 	case "readonly", "readwrite":
 		c.settle() // the old mode applies to the commands before this one
-		c.readonly = spec.Name == "readonly"
+		c.mode.ReadHere = spec.Name == "readonly"
 		c.reply(command.OK())
+	case "raftcask|readmode":
+		c.settle()
+		c.reply(c.readMode(args))
 	case "asking":
 		c.reply(command.OK())
-	case "subscribe", "unsubscribe", "psubscribe", "punsubscribe":
-		c.subscribe(spec.Name, args[1:])
 	case "echo":
 		c.reply(command.Bulk(args[1]))
 	case "hello":
@@ -45,39 +88,25 @@ func (c *session) connection(spec *command.Spec, args [][]byte) {
 		c.reply(c.auth(args))
 	case "select":
 		c.reply(c.selectDB(args[1]))
-	case "command", "command|count", "command|docs", "command|getkeys", "command|getkeysandflags", "command|info", "command|list":
-		c.reply(describe.Commands(spec.Name, args))
-	case "multi", "exec", "discard", "watch", "unwatch":
-		c.transact(spec, args)
-	case "slowlog|get", "slowlog|len", "slowlog|reset":
-		c.settle() // the log must include the commands before this one
-		c.reply(c.srv.slowLog(spec.Name, args))
-	case "latency|histogram":
-		c.settle()
-		c.reply(c.srv.stats.histogram(args[2:]))
-	case "latency|latest", "latency|history": // as in Redis, which by default records nothing for them
-		c.reply(command.Array())
-	case "latency|reset":
-		c.reply(command.Int(0))
 	case "reset":
 		c.settle() // the commands before this one run in the old mode
 		c.tx = transaction{}
-		c.mode = readMode{}
+		c.mode = dispatch.Mode{}
 		c.nowhere, c.mute, c.skip = false, false, 0
-		c.keep.Store(false)
-		c.redirects, c.readonly, c.independent = false, false, false
-		c.unsubscribeAll()
-		c.wantsFarewell = false
-		c.become("")
-		c.setInfo(func(info *clientInfo) { info.name, info.proto = "", 2 })
+		c.independent, c.wantsFarewell = false, false
+		c.subs.clear()
+		_, dropped := c.conn.takeMessages()
+		c.client.Memory.Take(-dropped)
+		c.client.Reset()
+		c.profile.change(func(info *clientInfo) { info.name, info.proto = "", 2 })
 		c.replyIn(command.Simple("RESET"), 2)
 	case "monitor":
-		c.startMonitor()
+		c.monitor = new(r)
+		c.client.Monitor(r, c.conn.push)
+		c.reply(command.OK())
 	case "quit":
 		c.quit = true
 		c.reply(command.OK())
-	default:
-		c.reply(c.client(spec, args))
 	}
 }
 
@@ -94,7 +123,7 @@ func (c *session) selectDB(index []byte) command.Reply {
 	return command.OK()
 }
 
-func (c *session) ping(args [][]byte) command.Reply {
+func ping(args [][]byte, listening bool) command.Reply {
 	message := command.Bulk(nil)
 	if len(args) == 2 {
 		message = command.Bulk(args[1])
@@ -102,7 +131,7 @@ func (c *session) ping(args [][]byte) command.Reply {
 	switch {
 	case len(args) > 2:
 		return command.WrongArgs("ping")
-	case c.subs.count() > 0 && c.info.proto == 2:
+	case listening:
 		return command.Array(command.BulkString("pong"), message)
 	case len(args) == 1:
 		return command.Simple("PONG")
@@ -110,17 +139,10 @@ func (c *session) ping(args [][]byte) command.Reply {
 	return message
 }
 
-// setInfo changes what CLIENT LIST shows.
-func (c *session) setInfo(change func(*clientInfo)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	change(&c.info)
-}
-
 // hello answers HELLO [protover [AUTH user password] [SETNAME name]]. If any argument is wrong,
 // nothing changes.
 func (c *session) hello(args [][]byte) {
-	proto := c.info.proto // c.proto changes later, when the earlier replies have been rendered
+	proto := c.profile.proto // c.proto changes later, when the earlier replies have been rendered
 	if len(args) > 1 {
 		n, ok := command.ParseInt(args[1])
 		if !ok {
@@ -135,28 +157,30 @@ func (c *session) hello(args [][]byte) {
 	}
 	name, named, user, bad := helloOptions(args)
 	if bad == nil && user != nil {
-		bad = c.authenticate(args[0], user[0], user[1])
+		c.settle() // as for AUTH
+		bad = c.client.Login(string(args[0]), string(user[0]), string(user[1]))
 	}
-	if bad == nil && c.who.user == nil {
+	if _, stranger := c.client.Stranger(); bad == nil && stranger {
 		bad = &errHelloNoAuth
 	}
 	if bad != nil {
 		c.reply(*bad)
 		return
 	}
-	c.setInfo(func(info *clientInfo) {
+	c.profile.change(func(info *clientInfo) {
 		info.proto = proto
 		if named {
 			info.name = name
 		}
 	})
+	c.client.Name = c.profile.name
 	c.replyIn(command.Map(
 		command.BulkString("server"), command.BulkString("redis"),
 		command.BulkString("version"), command.BulkString(Version),
 		command.BulkString("proto"), command.Int(int64(proto)),
 		command.BulkString("id"), command.Int(c.id),
 		command.BulkString("mode"), command.BulkString("standalone"),
-		command.BulkString("role"), command.BulkString(c.srv.backend.Role()),
+		command.BulkString("role"), command.BulkString(c.srv.dispatcher.Role()),
 		command.BulkString("modules"), command.Array(),
 	), proto)
 }
@@ -197,43 +221,37 @@ func printable(b []byte) bool {
 	return true
 }
 
-// client answers the subcommands of CLIENT.
-func (c *session) client(spec *command.Spec, args [][]byte) command.Reply {
+// clientCommand answers the subcommands of CLIENT.
+func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply {
 	switch spec.Name {
 	case "client|id":
 		return command.Int(c.id)
 	case "client|getname":
-		if c.info.name == "" {
+		if c.profile.name == "" {
 			return command.Nil()
 		}
-		return command.BulkString(c.info.name)
+		return command.BulkString(c.profile.name)
 	case "client|setname":
-		return c.setText(&c.info.name, "Client names", args[2])
+		reply := c.profile.setText(&c.profile.name, "Client names", args[2])
+		c.client.Name = c.profile.name
+		return reply
 	case "client|setinfo":
 		switch {
 		case command.IsWord(args[2], "LIB-NAME"):
-			return c.setText(&c.info.libName, "lib-name", args[3])
+			return c.profile.setText(&c.profile.libName, "lib-name", args[3])
 		case command.IsWord(args[2], "LIB-VER"):
-			return c.setText(&c.info.libVer, "lib-ver", args[3])
+			return c.profile.setText(&c.profile.libVer, "lib-ver", args[3])
 		}
 		return command.Err("ERR Unrecognized option '" + string(args[2][:min(len(args[2]), 128)]) + "'")
 	case "client|info":
-		return command.Verbatim(c.describe(time.Now()))
+		return command.Verbatim(c.describe(time.Now(), math.MaxInt))
 	case "client|list":
-		return c.clientList(args[2:])
+		return c.srv.clientList(c, args[2:])
 	case "client|capa":
 		c.capabilities(args[2:])
 		return command.OK()
 	case "client|kill":
-		return c.clientKill(args[2:])
-	case "client|pause":
-		if len(args) > 4 {
-			return command.WrongSubcommand("CLIENT", args[1])
-		}
-		return c.srv.clientPause(args[2:])
-	case "client|unpause":
-		c.srv.replacePause(nil)
-		return command.OK()
+		return c.srv.clientKill(c, args[2:])
 	case "client|reply":
 		return c.clientReply(args[2])
 	case "client|no-evict", "client|no-touch": // no-touch has no effect, because reads never change a key
@@ -242,64 +260,23 @@ func (c *session) client(spec *command.Spec, args [][]byte) command.Reply {
 			return errSyntax
 		}
 		if spec.Name == "client|no-evict" {
-			c.keep.Store(on)
+			c.client.Memory.Keep.Store(on)
 		}
 		return command.OK()
 	}
 	panic("BUG: the session does not know " + spec.Name)
 }
 
-// setText changes a text that CLIENT LIST shows.
-func (c *session) setText(field *string, what string, value []byte) command.Reply {
-	if !printable(value) {
-		return command.Err("ERR " + what + " cannot contain spaces, newlines or special characters.")
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	*field = string(value)
-	return command.OK()
-}
-
-// clientList answers CLIENT LIST [TYPE type | ID id …].
-func (c *session) clientList(args [][]byte) command.Reply {
-	keep := clientFilter(func(*session) bool { return true })
-	switch {
-	case len(args) == 0:
-	case len(args) == 2 && command.IsWord(args[0], "TYPE"):
-		ofType, bad := clientsOfType(args[1])
-		if bad != nil {
-			return *bad
-		}
-		keep = ofType
-	case len(args) >= 2 && command.IsWord(args[0], "ID"):
-		ids := map[int64]bool{}
-		for _, arg := range args[1:] {
-			id, ok := command.ParseInt(arg)
-			if !ok {
-				return command.Err("ERR Invalid client ID")
-			}
-			ids[id] = true
-		}
-		keep = func(other *session) bool { return ids[other.id] }
-	default:
-		return errSyntax
-	}
-	var list strings.Builder
-	now := time.Now()
-	for _, other := range c.srv.list() {
-		if keep(other) {
-			list.WriteString(other.describe(now))
-		}
-	}
-	return command.Verbatim(list.String())
-}
+// maxLoggedName is how many bytes of each of a client's names ACL LOG keeps.
+const maxLoggedName = 256
 
 // describe returns the line of CLIENT LIST. It has every field of Redis 7.4, because some clients
-// parse it strictly. Fields that mean nothing here are zero.
-func (c *session) describe(now time.Time) string {
-	c.mu.Lock()
-	info := c.info
-	c.mu.Unlock()
+// parse it strictly. Fields that mean nothing here are zero. Each name has at most nameBytes.
+func (c *session) describe(now time.Time, nameBytes int) string {
+	info := c.profile.get()
+	for _, name := range []*string{&info.name, &info.libName, &info.libVer} {
+		*name = (*name)[:min(len(*name), nameBytes)]
+	}
 	cmd := "NULL"
 	if spec := c.lastSpec.Load(); spec != nil {
 		cmd = spec.Name
@@ -308,7 +285,7 @@ func (c *session) describe(now time.Time) string {
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%s idle=%s flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 watch=0 "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%d tot-mem=%d events=r cmd=%s user=%s redir=-1 "+
 		"resp=%d lib-name=%s lib-ver=%s\n",
-		c.id, c.conn.RemoteAddr(), c.conn.LocalAddr(), info.name, seconds(now.Sub(c.created)), seconds(idle), c.out.Pending(), c.memory.held(), cmd, info.user,
+		c.id, c.conn.RemoteAddr(), c.conn.LocalAddr(), info.name, seconds(now.Sub(c.created)), seconds(idle), c.out.Pending(), c.client.Memory.Held(), cmd, info.user,
 		info.proto, info.libName, info.libVer)
 }
 

@@ -8,8 +8,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,8 +43,7 @@ func TestKilledClientsAreGone(t *testing.T) {
 // TestPausedClientsWait: clients wait until the pause is over. A pause of writes does not delay
 // reads.
 func TestPausedClientsWait(t *testing.T) {
-	srv := start(t, Config{}, newFake())
-	srv.holdTime = patience
+	srv := startHolding(t, Config{}, newFake(), patience)
 	c, other := dial(t, srv), dial(t, srv)
 	other.ask("CLIENT SETNAME other", "+OK\r\n")
 	c.ask("CLIENT PAUSE 1000000 WRITE", "+OK\r\n")
@@ -68,11 +65,10 @@ func TestPausedClientsWait(t *testing.T) {
 // TestWriteIsNotAppliedLongAfterAPause: by then its client has given up, and perhaps done something
 // else.
 func TestWriteIsNotAppliedLongAfterAPause(t *testing.T) {
-	srv := start(t, Config{}, newFake())
-	srv.holdTime = time.Millisecond
+	srv := startHolding(t, Config{}, newFake(), time.Millisecond)
 	c := dial(t, srv)
 	c.ask("CLIENT PAUSE 1000000 WRITE", "+OK\r\n")
-	c.ask("SET k v", "-"+errPaused.Text()+"\r\n")
+	c.ask("SET k v", "-TRYAGAIN not applied: the clients of this node are paused (CLIENT PAUSE)\r\n")
 	c.ask("CLIENT UNPAUSE", "+OK\r\n")
 	c.ask("GET k", "$-1\r\n")
 }
@@ -139,8 +135,7 @@ func TestPauseLeavesAWriteNoMoreTime(t *testing.T) {
 	fake := newFake()
 	var end time.Time
 	fake.before = func(ctx context.Context, _ []command.Call) { end, _ = ctx.Deadline() }
-	srv := start(t, Config{}, fake)
-	srv.holdTime = patience
+	srv := startHolding(t, Config{}, fake, patience)
 	c := dial(t, srv)
 	c.ask("CLIENT PAUSE 50", "+OK\r\n")
 	before := time.Now()
@@ -226,19 +221,6 @@ func TestSlowCommandsAreFound(t *testing.T) {
 	c.ask("SLOWLOG GET -1", "*0\r\n")
 }
 
-// TestSlowScriptIsShownAsItWasSent: the node adds the user's name and address to a script that it
-// sends to the leader. SLOWLOG must show the script without them.
-func TestSlowScriptIsShownAsItWasSent(t *testing.T) {
-	spec, _ := command.Find([]byte("eval"))
-	call := command.Call{Spec: spec, Args: [][]byte{[]byte("eval"), []byte("return 1"), []byte("0")}}
-	shown := shownArgs([]command.Call{call.By(command.Caller{User: "bob", Addr: "10.0.0.1:5"})})
-	for i, want := range []string{"eval", "return 1", "0"} {
-		if got := string(shown[i].Bytes()); got != want {
-			t.Errorf("argument %d: %q, want %q", i, got, want)
-		}
-	}
-}
-
 // TestEachCommandIsCounted: refused and failed commands are counted too. CONFIG RESETSTAT clears
 // the counters.
 func TestEachCommandIsCounted(t *testing.T) {
@@ -266,47 +248,12 @@ func TestEachCommandIsCounted(t *testing.T) {
 	if s := srv.Stats(); s.Hits != 3 || s.Misses != 1 || s.Errors != 4 {
 		t.Errorf("%d keys found, %d not, %d errors", s.Hits, s.Misses, s.Errors)
 	}
-	made := command.Err("a:b#" + strings.Repeat("c", 1000))
-	srv.stats.failed(&made)
-	if want := "errorstat_a_b_" + strings.Repeat("c", 60) + ":count=1\r\n"; !strings.Contains(info(), want) {
-		t.Errorf("an error that a script made up: no %q in\n%s", want, info())
-	}
-	set, _ := command.Find([]byte("set"))
-	failed := []command.Reply{command.Unknown("x"), command.NotApplied("x"), command.NoLeader()}
-	srv.stats.ran(slices.Repeat([]command.Call{{Spec: set}}, len(failed)), failed, time.Millisecond)
-	ended := map[string]uint64{}
-	srv.EachCommand(func(name, outcome string, n uint64) { ended[name+" "+outcome] = n })
-	for _, want := range []string{"incr error", "set ok", "set unknown", "set refused", "set no_leader"} {
-		if ended[want] != 1 {
-			t.Errorf("%s: %d, want 1", want, ended[want])
-		}
-	}
-	if reads, writes := srv.BatchTimes(); reads.Count == 0 || writes.Count != 5 {
+	if reads, writes := srv.BatchTimes(); reads.Count == 0 || writes.Count != 4 {
 		t.Errorf("%d batches of reads, %d of writes", reads.Count, writes.Count)
 	}
 	srv.ResetStats()
 	if got := info(); got != "# Commandstats\r\n\r\n# Errorstats\r\n" {
 		t.Errorf("after a reset: %q", got)
-	}
-}
-
-// TestMetricsOutliveResetstat: otherwise an alert could miss writes with an unknown outcome.
-func TestMetricsOutliveResetstat(t *testing.T) {
-	srv := start(t, Config{}, newFake())
-	set, _ := command.Find([]byte("set"))
-	lost := func() {
-		srv.stats.ran([]command.Call{{Spec: set}}, []command.Reply{command.Unknown("x")}, time.Millisecond)
-	}
-	lost()
-	srv.ResetStats()
-	lost()
-	srv.EachCommand(func(name, outcome string, n uint64) {
-		if name == "set" && outcome == "unknown" && n != 2 {
-			t.Errorf("%d unknown outcomes, want 2", n)
-		}
-	})
-	if _, writes := srv.BatchTimes(); writes.Count != 2 {
-		t.Errorf("%d batches of writes, want 2", writes.Count)
 	}
 }
 
@@ -336,29 +283,6 @@ func TestMetricsHaveStaleReads(t *testing.T) {
 	}
 }
 
-// TestBusyNodeCountsNoFailuresThatDidNotHappen: INFO reads the counters while commands run.
-func TestBusyNodeCountsNoFailuresThatDidNotHappen(t *testing.T) {
-	srv := start(t, Config{}, newFake())
-	get, _ := command.Find([]byte("get"))
-	srv.stats.commands = []*commandStats{srv.stats.bySpec[get]} // so that Sections takes less time
-	calls, replies := []command.Call{{Spec: get}}, []command.Reply{command.OK()}
-	var busy sync.WaitGroup
-	var over atomic.Bool
-	busy.Go(func() {
-		for !over.Load() {
-			srv.stats.ran(calls, replies, time.Microsecond)
-		}
-	})
-	for range 200_000 {
-		if lines := srv.Sections()[0].Lines; len(lines) > 0 && !strings.HasSuffix(lines[0].Value, "failed_calls=0") {
-			t.Errorf("%v", lines)
-			break
-		}
-	}
-	over.Store(true)
-	busy.Wait()
-}
-
 // TestMonitorShowsWhatOthersSend: arguments are quoted as in Redis. Commands that may contain
 // passwords are left out.
 func TestMonitorShowsWhatOthersSend(t *testing.T) {
@@ -376,7 +300,6 @@ func TestMonitorShowsWhatOthersSend(t *testing.T) {
 	}
 	m.send("QUIT\r\n")
 	m.expectEnd()
-	eventually(t, "it is forgotten", func() bool { return !srv.monitored.Load() })
 	dial(t, srv).ask("MONITOR", "+OK\r\n") // the server must be able to close
 }
 

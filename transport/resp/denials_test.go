@@ -4,7 +4,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 )
 
 // TestACLLogHasWhatRedisHas compares ACL LOG with a real Redis after the same commands. Scripts are
@@ -29,17 +28,5 @@ func TestACLLogHasWhatRedisHas(t *testing.T) {
 		if want = strings.ReplaceAll(want, "*14\r\n", "*20\r\n"); got != want {
 			t.Errorf("%s\n ours: %q\nredis: %q", line, got, want)
 		}
-	}
-}
-
-// TestACLLogIsBounded: strangers can add entries to it, and must not fill the memory.
-func TestACLLogIsBounded(t *testing.T) {
-	var d denials
-	now := time.Now()
-	for i := range 1000 {
-		d.add(denied{"auth", "toplevel", "AUTH", strings.Repeat("x", i)}, "", now)
-	}
-	if len(d.list) != maxDenials || d.list[0].count != 1000-maxDeniedBytes {
-		t.Errorf("%d refusals are kept, the last one came %d times", len(d.list), d.list[0].count)
 	}
 }

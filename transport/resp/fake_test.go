@@ -18,6 +18,7 @@ import (
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // patience is how long a test waits for something that must happen. Only a test that fails waits
@@ -105,12 +106,20 @@ func (l *logBuffer) String() string {
 // start serves b until the test ends, and then checks that no goroutine is left.
 func start(t testing.TB, cfg Config, b Backend) *Server {
 	t.Helper()
+	return startHolding(t, cfg, b, 0)
+}
+
+// startHolding is start with another limit for how long a pause delays a command.
+func startHolding(t testing.TB, cfg Config, b Backend, hold time.Duration) *Server {
+	t.Helper()
 	goroutines := runtime.NumGoroutine()
 	cfg.Addr = "127.0.0.1:0"
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	srv, err := Listen(cfg, b)
+	shared := cfg.forDispatcher()
+	shared.HoldTime = hold
+	srv, err := ListenWith(cfg, dispatch.New(shared, b))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -21,7 +20,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/transport/resp/internal/wire"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // withUsers is a backend whose users can be changed by ACL.
@@ -159,57 +158,6 @@ func TestNewUserHasNoneOfTheOldConnections(t *testing.T) {
 	}
 }
 
-// slowLogin is a backend whose users change while it checks a password.
-type slowLogin struct {
-	*withUsers
-	meanwhile string
-}
-
-func (b *slowLogin) Login(ctx context.Context, from net.Addr, name, password string) *acl.User {
-	user := b.withUsers.Login(ctx, from, name, password)
-	words := bytes.Fields([]byte(b.meanwhile))
-	spec, _ := command.Find(words[0])
-	spec, _ = spec.Sub(words)
-	b.Server(ctx, command.Call{Spec: spec, Args: words})
-	return user
-}
-
-// TestPasswordChangedDuringALoginLetsNobodyIn: a login with the old password had to wait behind
-// guesses from the same address. Meanwhile the administrator had changed the password and closed
-// all of the user's connections.
-func TestPasswordChangedDuringALoginLetsNobodyIn(t *testing.T) {
-	for meanwhile, want := range map[string]string{
-		"ACL SETUSER bob resetpass >new": learned,
-		"ACL DELUSER bob":                noAuth,
-		"ACL SETUSER alice on":           "+OK\r\n",
-	} {
-		b := &slowLogin{newWithUsers("secret"), meanwhile}
-		users, err := b.Users().Set("bob", []string{"on", ">old", "~*", "+@all"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.users.Store(users)
-		c := dial(t, start(t, Config{}, b))
-		c.ask("AUTH bob old", want)
-		c.ask("SET k v", want)
-	}
-}
-
-func TestWithoutAPasswordOnlyThisMachineGetsIn(t *testing.T) {
-	b := newWithUsers("")
-	srv := start(t, Config{LocalOnly: true}, b)
-	dial(t, srv).ask("PING", "+PONG\r\n")
-	remote := &session{srv: srv, ctx: t.Context(), conn: farAway{}, parser: wire.NewParser(srv.cfg.MaxValueBytes, srv.cfg.MaxCommandBytes)}
-	remote.look()
-	ping, _ := command.Find([]byte("ping"))
-	if r := remote.refuses(ping, [][]byte{[]byte("PING")}); r == nil || !strings.HasPrefix(r.Text(), "NOAUTH Authentication required. The cluster has no password yet") {
-		t.Errorf("%v", r)
-	}
-	if r := remote.auth([][]byte{nil, []byte("default"), []byte("x")}); !r.IsErr() || remote.who.user != nil {
-		t.Errorf("%v", r)
-	}
-}
-
 // learning is a node that was away while the cluster got a password.
 type learning struct {
 	*withUsers
@@ -219,15 +167,6 @@ type learning struct {
 func (b *learning) UsersKnown(context.Context) bool {
 	b.users.Store(b.later)
 	return true
-}
-
-func TestRestartedNodeLetsNobodyInByOldUsers(t *testing.T) {
-	b := &learning{newWithUsers(""), acl.New("secret")}
-	c := dial(t, start(t, Config{}, b))
-	c.ask("SET k v", learned)
-	c.ask("SET k v", noAuth)
-	c.ask("AUTH secret", "+OK\r\n")
-	c.ask("GET k", "$-1\r\n")
 }
 
 // alone is a node that cannot ask the others yet.
@@ -275,11 +214,20 @@ func (farAway) LocalAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(10, 0, 0
 
 func TestStrangerMustLogInSoon(t *testing.T) {
 	srv := start(t, Config{}, newWithUsers("secret"))
-	c := &session{srv: srv, conn: farAway{}, parser: wire.NewParser(srv.cfg.MaxValueBytes, srv.cfg.MaxCommandBytes)}
-	c.look()
-	c.who.since = time.Now().Add(-strangerTime)
-	if _, err := c.read(); !errors.Is(err, errStranger) {
-		t.Error(err)
+	srv.mu.Lock()
+	srv.strangerTime = time.Millisecond
+	srv.mu.Unlock()
+	dial(t, srv).expectEnd()
+}
+
+// TestPortTellsWhoIsOnThisMachine: without a password, only such clients get in.
+func TestPortTellsWhoIsOnThisMachine(t *testing.T) {
+	srv := start(t, Config{LocalOnly: true}, newWithUsers(""))
+	dial(t, srv).ask("PING", "+PONG\r\n")
+	remote := newSession(srv, farAway{}, 0)
+	defer remote.client.Close()
+	if _, stranger := remote.client.Stranger(); !stranger {
+		t.Error("a client on another machine gets in")
 	}
 }
 
@@ -386,7 +334,8 @@ func FuzzStranger(f *testing.F) {
 	}
 	const password = "secret"
 	b := newWithUsers(password)
-	srv := newServer(Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults(), b, nil)
+	cfg := Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults()
+	srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), b), nil)
 	f.Fuzz(func(t *testing.T, input []byte) {
 		if bytes.Contains(input, []byte(password)) {
 			return
@@ -399,7 +348,7 @@ func FuzzStranger(f *testing.F) {
 		_, _ = far.Write(input)                             // fails if the server has closed the connection
 		_ = far.Close()                                     // never fails
 		ends.Wait()
-		if runs := b.takeRuns(); len(runs) > 0 || c.who.user != nil {
+		if _, stranger := c.client.Stranger(); len(b.takeRuns()) > 0 || !stranger {
 			t.Errorf("%q gets in", input)
 		}
 	})

@@ -256,7 +256,7 @@ func TestWholePipelineBeforeTheFirstReply(t *testing.T) {
 	for range 40_000 {
 		c.expect(bulk(value))
 	}
-	eventually(t, "the queue is accounted for", func() bool { return srv.memory.taken.Load() == 0 })
+	eventually(t, "the queue is accounted for", func() bool { return srv.Stats().Memory == 0 })
 	c.ask("PING", "+PONG\r\n") // and the next flush goes straight to the socket again
 }
 
@@ -284,7 +284,7 @@ func TestClientThatNeverReadsIsCutOff(t *testing.T) {
 	if highest < limit/2 || highest > limit+2*flushBytes {
 		t.Errorf("up to %d bytes were pending, the limit is %d", highest, limit)
 	}
-	if left := srv.memory.taken.Load(); left != 0 {
+	if left := srv.Stats().Memory; left != 0 {
 		t.Errorf("%d bytes are still counted as pending", left)
 	}
 	dial(t, srv).ask("PING", "+PONG\r\n")

@@ -1,5 +1,6 @@
 // Package resp is the port on which clients speak the Redis protocol, RESP2 and RESP3. Package
-// command defines the commands, and the Backend runs them.
+// command defines the commands. A dispatcher (internal/dispatch) checks them, and passes them to
+// the Backend.
 //
 //	srv, err := resp.Listen(resp.Config{Addr: ":7379"}, backend)
 //	if err != nil { … }
@@ -10,11 +11,11 @@
 // # A connection
 //
 // Each connection has one goroutine, the session. In a loop, it reads, parses all complete commands
-// in the buffer, gives them to the backend, renders the replies in order, and flushes. Data
-// commands go to Backend.Exec together, so that the backend can begin all of them before it waits
+// in the buffer, gives them to the dispatcher, renders the replies in order, and flushes. Data
+// commands reach Backend.Exec together, so that the backend can begin all of them before it waits
 // for the first. The session itself answers PING, HELLO, CLIENT and the other commands about the
-// connection. For INFO, ROLE, CONFIG and TIME, the session first runs the data commands that
-// precede them, and then calls Backend.Server.
+// connection. Before a command about the node, such as INFO, the session runs the data commands
+// that precede it.
 //
 // # What a client can cost
 //
@@ -23,8 +24,8 @@
 // length over 64 MiB, or anything else that breaks the protocol, the client gets an error and is
 // disconnected. If a client leaves MaxPendingBytes of replies unread, the server reads no more
 // commands from it, and disconnects it if it reads nothing for WriteTimeout. All clients share one
-// memory budget (memory.go). A client that has not logged in may send only short commands, and is
-// disconnected after 10 s (login.go). A panic closes only the connection on which it happened.
+// memory budget (session.weigh). A client that has not logged in may send only short commands, and
+// is disconnected after 10 s (login.go). A panic closes only the connection on which it happened.
 //
 // Begin with server.go, which accepts connections, and session.go, which answers commands. Package
 // wire reads and writes the protocol.
@@ -32,35 +33,22 @@ package resp
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"log/slog"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/turns"
 )
 
 // Backend answers what a session cannot answer by itself. Many sessions call it at the same time.
-type Backend interface {
-	Accounts
-	// Exec runs commands of class Read, ReadAll and Write in the given order, and returns one reply
-	// for each. If the replies are long, Exec may run only the first commands. The session then
-	// sends their replies, and calls Exec again with the other commands. Exec may keep the calls
-	// and their arguments, because nobody changes them. The replies, and the values in them, must
-	// not change until they are written. The calls have passed command.Check.
-	Exec(ctx context.Context, calls []command.Call) []command.Reply
-	// ExecStale answers commands of the classes Read and ReadAll from this node's own data. If the
-	// data may be older than maxAge, it does what Exec does. A negative maxAge allows any age. If
-	// known is true, the data is not older than age.
-	ExecStale(ctx context.Context, calls []command.Call, maxAge time.Duration) (replies []command.Reply, age time.Duration, known bool)
-	// Server runs one command of class Server.
-	Server(ctx context.Context, call command.Call) command.Reply
-	// Role returns the node's role for HELLO: "master" or "replica".
-	Role() string
-	// LeaderElsewhere returns the client address of the leader, if another node leads and serves.
-	LeaderElsewhere(ctx context.Context) (addr string, elsewhere bool)
-}
+// Besides the methods of Accounts it has Exec and ExecStale for commands on data, Server for
+// commands about the node, Role and LeaderElsewhere.
+type Backend = dispatch.Backend
+
+// Accounts knows the users and checks their passwords.
+type Accounts = dispatch.Accounts
 
 // Version is the version of Redis that clients are told. With 8, some clients would use commands
 // that do not exist here.
@@ -120,14 +108,16 @@ func (c Config) withDefaults() Config {
 	c.MaxClients = cmp.Or(max(c.MaxClients, 0), 10_000)
 	c.MaxCommandBytes = cmp.Or(c.MaxCommandBytes, 32<<20)
 	c.MaxPendingBytes = cmp.Or(c.MaxPendingBytes, 32<<20)
-	c.ClientMemory = cmp.Or(c.ClientMemory, 256<<20)
 	c.WriteTimeout = cmp.Or(c.WriteTimeout, 30*time.Second)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 10*time.Second)
 	// A command with one key and the largest value must always fit.
 	c.MaxCommandBytes = max(c.MaxCommandBytes, c.MaxValueBytes+command.MaxKeyBytes+1<<10)
 	c.Logger = cmp.Or(c.Logger, slog.Default())
-	c.Audit = cmp.Or(c.Audit, c.Logger)
 	return c
+}
+
+func (c Config) forDispatcher() dispatch.Config {
+	return dispatch.Config{LocalOnly: c.LocalOnly, MaxValueBytes: c.MaxValueBytes, ClientMemory: c.ClientMemory, Logger: c.Logger, Audit: c.Audit}
 }
 
 // Stats has counters since Listen, for metrics and INFO.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -15,24 +16,20 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/fdlimit"
+	"github.com/raftcask/raftcask/internal/logging"
 	"github.com/raftcask/raftcask/internal/wait"
 )
 
 // Server accepts connections and runs a session on each.
 type Server struct {
-	cfg     Config
-	backend Backend
-	ln      net.Listener
-	plain   net.Listener // of PlainAddr; nil: there is none
-	memory  budget
-	denials denials
-	relief  sync.Mutex // held while closeLargest runs
-	paused  atomic.Pointer[pause]
-	stats   *statistics
-	slow    slowLog
+	cfg        Config
+	dispatcher *dispatch.Dispatcher
+	ln         net.Listener
+	plain      net.Listener // of PlainAddr; nil: there is none
 
-	lastRequest atomic.Pointer[string] // the latest command about the cluster's nodes, for session.repeats
+	strangerLog *slog.Logger // for the lines that anybody who reaches the port can cause
 
 	maxClients atomic.Int64
 
@@ -40,25 +37,22 @@ type Server struct {
 	ctx context.Context
 	cut context.CancelFunc
 
-	open      context.Context // ends when Close begins
-	shut      context.CancelFunc
-	running   sync.WaitGroup // sessions, refusals and watch
-	leaveTime time.Duration  // the constant leaveTime; tests change it
-	holdTime  time.Duration  // the constant holdTime; tests change it
-	refusing  chan struct{}  // one element for each running goroutine of refuse
-
-	monitored atomic.Bool // some client has sent MONITOR
+	open         context.Context // ends when Close begins
+	shut         context.CancelFunc
+	running      sync.WaitGroup // sessions, refusals and watch
+	leaveTime    time.Duration  // the constant leaveTime; tests change it
+	strangerTime time.Duration  // the constant strangerTime; tests change it
+	refusing     chan struct{}  // one element for each running goroutine of refuse
 
 	mu       sync.Mutex // guards what follows
 	sessions map[int64]*session
-	monitors map[*session]bool // those that have sent MONITOR
 	lastID   int64
 
 	strangers    atomic.Int64 // clients that have not logged in
 	maxStrangers int64
 
-	accepted, rejected, evicted, commands, bytesIn, bytesOut atomic.Uint64
-	perSecond                                                atomic.Int64 // of commands
+	accepted, rejected, commands, bytesIn, bytesOut atomic.Uint64
+	perSecond                                       atomic.Int64 // of commands
 }
 
 // keepAlive detects peers that have vanished, after about two minutes.
@@ -70,6 +64,13 @@ var ErrPlainAddr = errors.New("listen for Redis clients without TLS")
 // Listen opens the port. Nothing is accepted before Serve.
 func Listen(cfg Config, b Backend) (*Server, error) {
 	cfg = cfg.withDefaults()
+	return ListenWith(cfg, dispatch.New(cfg.forDispatcher(), b))
+}
+
+// ListenWith is Listen for a node whose front ends share a dispatcher. The dispatcher has its own
+// values in place of LocalOnly, ClientMemory and Audit.
+func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
+	cfg = cfg.withDefaults()
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive} // TCP_NODELAY is Go's default
 	ln, err := lc.Listen(context.Background(), "tcp", cfg.Addr)
 	if err != nil {
@@ -78,7 +79,7 @@ func Listen(cfg Config, b Backend) (*Server, error) {
 	if cfg.TLS != nil {
 		ln = tls.NewListener(ln, cfg.TLS)
 	}
-	s := newServer(cfg, b, ln)
+	s := newServer(cfg, d, ln)
 	if cfg.PlainAddr != "" {
 		if s.plain, err = lc.Listen(context.Background(), "tcp", cfg.PlainAddr); err != nil {
 			return nil, errors.Join(fmt.Errorf("%w: %w", ErrPlainAddr, err), ln.Close())
@@ -91,17 +92,14 @@ func Listen(cfg Config, b Backend) (*Server, error) {
 // just disconnected.
 const maxRefusals = 64
 
-func newServer(cfg Config, b Backend, ln net.Listener) *Server {
+func newServer(cfg Config, d *dispatch.Dispatcher, ln net.Listener) *Server {
 	s := &Server{
-		cfg: cfg, backend: b, ln: ln,
-		leaveTime: leaveTime, holdTime: holdTime, maxStrangers: maxStrangers,
+		cfg: cfg, dispatcher: d, ln: ln, strangerLog: logging.Limit(cfg.Logger),
+		leaveTime: leaveTime, strangerTime: strangerTime, maxStrangers: maxStrangers,
 		refusing: make(chan struct{}, maxRefusals),
-		sessions: map[int64]*session{}, monitors: map[*session]bool{}, stats: newStatistics(),
+		sessions: map[int64]*session{},
 	}
-	s.memory.exceed = s.closeLargest
-	s.memory.limit.Store(cfg.ClientMemory)
 	s.maxClients.Store(int64(cfg.MaxClients))
-	s.slow.init()
 	s.ctx, s.cut = context.WithCancel(context.Background())
 	s.open, s.shut = context.WithCancel(s.ctx)
 	return s
@@ -119,18 +117,19 @@ func (s *Server) Clients() int {
 
 // Stats returns the current counters.
 func (s *Server) Stats() Stats {
+	shared := s.dispatcher.Counters()
 	return Stats{
 		Clients:    s.Clients(),
 		MaxClients: int(s.maxClients.Load()),
 		Accepted:   s.accepted.Load(),
 		Rejected:   s.rejected.Load(),
-		Evicted:    s.evicted.Load(),
-		Memory:     s.memory.taken.Load(),
+		Evicted:    shared.Evicted,
+		Memory:     shared.Memory,
 		Commands:   s.commands.Load(),
 		PerSecond:  s.perSecond.Load(),
-		Errors:     s.stats.errorReplies(),
-		Hits:       s.stats.hits.Load(),
-		Misses:     s.stats.misses.Load(),
+		Errors:     shared.Errors,
+		Hits:       shared.Hits,
+		Misses:     shared.Misses,
 		BytesIn:    s.bytesIn.Load(),
 		BytesOut:   s.bytesOut.Load(),
 	}
@@ -179,7 +178,7 @@ func (s *Server) acceptFrom(ln net.Listener) error {
 		if !passing(err) {
 			return fmt.Errorf("accept Redis clients: %w", err)
 		}
-		s.cfg.Logger.Warn("cannot accept a Redis client, trying again", "error", err, "after", backOff)
+		s.strangerLog.Warn("cannot accept a Redis client, trying again", "error", err, "after", backOff)
 		if !wait.For(s.open, backOff) {
 			return nil
 		}
@@ -240,7 +239,7 @@ func (s *Server) makeRoom() bool {
 		s.rejected.Add(1)
 		delete(s.sessions, c.id)
 		c.setStranger(false)
-		c.cutOff()
+		c.client.CutOff()
 		return true
 	}
 	return false
@@ -280,10 +279,10 @@ func (s *Server) keepFilesFree() {
 	idle := s.list()
 	slices.SortStableFunc(idle, func(a, b *session) int { return cmp.Compare(a.lastActive.Load(), b.lastActive.Load()) })
 	idle = idle[:min(need, len(idle))]
-	s.cfg.Logger.Warn("Redis clients are closed because the process has few file descriptors left: raise its limit (ulimit -n)",
+	s.strangerLog.Warn("Redis clients are closed because the process has few file descriptors left: raise its limit (ulimit -n)",
 		"clients", len(idle), "limit", fdlimit.Max())
 	for _, c := range idle {
-		c.cutOff()
+		c.client.CutOff()
 	}
 }
 
@@ -311,8 +310,6 @@ func (s *Server) forget(c *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.sessions, c.id)
-	delete(s.monitors, c)
-	s.monitored.Store(len(s.monitors) > 0)
 	c.setStranger(false)
 }
 
@@ -337,7 +334,7 @@ func (s *Server) Close() error {
 			err = errors.Join(err, s.plain.Close())
 		}
 		for _, c := range s.list() {
-			c.wake()
+			c.conn.wake()
 		}
 	}
 	s.drain()

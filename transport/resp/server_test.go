@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // TestHelloChangesAllOrNothing: other tests compare the replies of HELLO with Redis.
@@ -400,7 +401,7 @@ func TestCloseCutsWhoDoesNotRead(t *testing.T) {
 	c := dial(t, srv)
 	c.ask("SET k "+strings.Repeat("v", 1<<20), "+OK\r\n")
 	c.send(strings.Repeat(encode("GET", "k"), 50))
-	eventually(t, "the queue fills", func() bool { return srv.memory.taken.Load() > 0 })
+	eventually(t, "the queue fills", func() bool { return srv.Stats().Memory > 0 })
 	if err := srv.Close(); err != nil {
 		t.Error(err)
 	}
@@ -414,9 +415,9 @@ func TestIdleConnectionGivesBackItsBuffer(t *testing.T) {
 	c.expect(strings.Repeat("+PONG\r\n", 50_000))
 	session := srv.list()[0]
 	resting := func() bool { // the session removes its read deadline when it has released its large buffers
-		session.mu.Lock()
-		defer session.mu.Unlock()
-		return !session.armed
+		session.conn.mu.Lock()
+		defer session.conn.mu.Unlock()
+		return !session.conn.armed
 	}
 	eventually(t, "the session rests", resting)
 	c.ask("PING", "+PONG\r\n")
@@ -448,7 +449,7 @@ func TestAcceptGoesOnAfterPassingErrors(t *testing.T) {
 		broken := &brokenListener{Listener: ln, err: c.err}
 		broken.failures.Store(3)
 		cfg := Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults()
-		srv := newServer(cfg, newFake(), broken)
+		srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), newFake()), broken)
 		done := make(chan error, 1)
 		go func() { done <- srv.Serve() }()
 		if c.stop {

@@ -1,20 +1,18 @@
 package resp
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
-	"runtime/debug"
-	"slices"
-	"sync"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/transport/resp/internal/wire"
 )
 
@@ -35,40 +33,32 @@ const (
 // session is one connection. Its goroutine, run, owns every field that is not marked as shared.
 type session struct {
 	srv     *Server
-	conn    net.Conn
+	conn    socket // shared
 	id      int64
 	created time.Time
+	plain   bool // the client came through Config.PlainAddr
 
-	// ctx is the context for the client's data commands. The function cut ends it.
-	ctx context.Context
-	cut context.CancelFunc
-
-	parser wire.Parser
-	out    *wire.Writer
-	batch  batch
-
-	memory  account // shared
-	weighed int64   // what the method weigh has added to the field memory
+	client  *dispatch.Client
+	parser  wire.Parser
+	out     *wire.Writer
+	batch   batch
+	weighed int64 // what the method weigh has added to the client's memory
 
 	proto  int   // 2 or 3, for the next reply that is rendered
 	quit   bool  // the session parses no more commands
-	armed  bool  // a read deadline is set
 	failed error // why the session must end, such as a protocol error
 
 	wantsFarewell bool      // the client accepts the farewell at any time; see leave
 	leaveBy       time.Time // not zero: the server closes, and nothing is executed any more
 
-	who     login
-	mode    readMode
-	tx      transaction
-	nowhere bool // SELECT was refused
-	mute    bool // the client wants no replies
-	skip    int  // how many replies the client does not want
+	mode      dispatch.Mode
+	tx        transaction
+	collected int  // bytes of the replies that EXEC has collected so far
+	nowhere   bool // SELECT was refused
+	mute      bool // the client wants no replies
+	skip      int  // how many replies the client does not want
 
-	monitors bool // the client has sent MONITOR; its next command ends the session
-
-	redirects bool // the client follows REDIRECT
-	readonly  bool // the client has sent READONLY: its reads are not redirected
+	monitor *dispatch.Request // the client has sent MONITOR; its next command ends the session
 
 	refusal   *command.Reply // the reply to the rest of a refused pipeline; see exec
 	refusedAt time.Time
@@ -78,19 +68,33 @@ type session struct {
 	stranger   atomic.Bool                  // the client has not logged in; shared
 	lastActive atomic.Int64                 // Unix ms; shared
 	lastSpec   atomic.Pointer[command.Spec] // shared
-	keep       atomic.Bool                  // closeLargest closes other clients first; shared
-
-	mu      sync.Mutex // guards the fields below, which other sessions read for CLIENT LIST
-	subs    subscriptions
-	info    clientInfo
-	closing bool // wake was called: readUntil returns errClosing
+	profile    profile                      // shared
+	subs       subscriptions                // shared
 }
 
 // batch has the commands that were parsed and not answered yet.
 type batch struct {
-	calls []command.Call // for the backend, which may keep them
-	order []*direct      // the replies in order; nil stands for the backend's reply to the next call
-	bytes int            // memory that the arguments of calls take
+	calls dispatch.Batch
+	order []*direct // the replies in order; nil stands for the backend's reply to the next call
+	bytes int       // memory that the arguments of calls, and the replies in order, take
+}
+
+func (b *batch) full() bool { return len(b.order) >= maxBatch || b.bytes >= maxBatchBytes }
+
+// added notes that a call with so many bytes was added to calls.
+func (b *batch) added(bytes int) { b.order, b.bytes = append(b.order, nil), b.bytes+bytes }
+
+func (b *batch) clear() {
+	clear(b.order)
+	*b = batch{order: b.order[:0]}
+}
+
+// argBytes returns the memory that arguments take.
+func argBytes(args [][]byte) (n int) {
+	for _, arg := range args {
+		n += len(arg) + wire.ArgOverhead
+	}
+	return n
 }
 
 // direct is a reply that needs no backend.
@@ -100,18 +104,28 @@ type direct struct {
 }
 
 func newSession(srv *Server, conn net.Conn, id int64) *session {
+	_, secure := conn.(*tls.Conn)
 	c := &session{
-		srv: srv, conn: conn, id: id, created: time.Now(), proto: 2,
-		parser: wire.NewParser(srv.cfg.MaxValueBytes, srv.cfg.MaxCommandBytes),
-		memory: account{budget: &srv.memory},
-		info:   clientInfo{proto: 2},
+		srv: srv, conn: socket{Conn: conn}, id: id, created: time.Now(), proto: 2, plain: !secure && srv.cfg.TLS != nil,
+		parser:  wire.NewParser(srv.cfg.MaxValueBytes, srv.cfg.MaxCommandBytes),
+		profile: profile{clientInfo: clientInfo{proto: 2}},
 	}
-	ctx, cancel := context.WithCancelCause(srv.ctx)
-	c.ctx, c.cut = ctx, func() { cancel(command.ErrGone) }
-	c.out = wire.NewWriter(conn, srv.cfg.WriteTimeout, srv.cfg.MaxPendingBytes, &c.memory, &srv.bytesOut)
+	from := dispatch.Origin{
+		Addr: conn.RemoteAddr(), Local: Local(conn.RemoteAddr().String(), conn.LocalAddr().String()), Certified: secure && srv.cfg.Certified,
+		Closing: srv.open.Done(), Disconnect: c.conn.disconnect, Refuses: c.refuses, Changed: c.userChanged,
+		Describe: func() (string, bool) {
+			return strings.TrimSuffix(c.describe(time.Now(), maxLoggedName), "\n"), c.tx.open
+		},
+	}
+	if c.plain {
+		from.PlainAddr = conn.LocalAddr().String()
+	}
+	c.client = srv.dispatcher.NewClient(srv.ctx, from)
+	c.conn.client = c.client
+	c.out = wire.NewWriter(conn, srv.cfg.WriteTimeout, srv.cfg.MaxPendingBytes, &c.client.Memory, &srv.bytesOut)
 	c.lastActive.Store(c.created.UnixMilli())
-	c.look()
-	if _, ok := conn.(*tls.Conn); ok {
+	c.client.Look()
+	if secure {
 		c.setStranger(true) // until the TLS handshake has succeeded
 	}
 	return c
@@ -119,12 +133,11 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 
 // run serves the connection until either side ends it.
 func (c *session) run() {
-	defer c.cut()
-	defer c.memory.close()
+	defer c.client.Close()
 	defer func() { _ = c.conn.Close() }() // everything was written, or the connection is lost
 	defer func() {
 		if reason := recover(); reason != nil {
-			c.logPanic(reason)
+			c.client.LogPanic(reason)
 			_ = c.conn.Close() // so that Finish does not wait for the client to read
 			_ = c.out.Finish() // the connection is closed
 		}
@@ -135,20 +148,15 @@ func (c *session) run() {
 	}
 	switch {
 	case c.failed != nil:
-		c.srv.cfg.Logger.Info("a Redis client broke the protocol", "client", c.conn.RemoteAddr(), "error", err)
-		linger(c.srv.open, c.conn, time.Now().Add(lingerTime))
+		c.srv.strangerLog.Info("a Redis client broke the protocol", "client", c.conn.RemoteAddr(), "error", err)
+		linger(c.srv.open, c.conn.Conn, time.Now().Add(lingerTime))
 	case err != nil:
-		c.srv.cfg.Logger.Debug("a Redis client was lost", "client", c.conn.RemoteAddr(), "error", err)
+		c.srv.strangerLog.Debug("a Redis client was lost", "client", c.conn.RemoteAddr(), "error", err)
 	case c.quit:
-		linger(c.srv.open, c.conn, time.Now().Add(lingerTime))
+		linger(c.srv.open, c.conn.Conn, time.Now().Add(lingerTime))
 	case !c.leaveBy.IsZero():
-		linger(c.srv.ctx, c.conn, c.leaveBy)
+		linger(c.srv.ctx, c.conn.Conn, c.leaveBy)
 	}
-}
-
-func (c *session) logPanic(reason any) {
-	c.srv.cfg.Logger.Error("panic while a Redis client was served, its connection is closed",
-		"client", c.conn.RemoteAddr(), "panic", reason, "stack", string(debug.Stack()))
 }
 
 // serve reads, answers and flushes in turn. It returns nil if the client has disconnected or sent
@@ -195,27 +203,25 @@ func (c *session) take(n int) {
 	c.parser.Filled(n)
 	c.lastActive.Store(time.Now().UnixMilli())
 	c.srv.bytesIn.Add(uint64(n))
-	c.look()
+	c.client.Look()
 	c.answer()
 }
 
 // readRest reads more of a refused pipeline before the refusal is sent, so that exec refuses these
 // commands too. It returns 0 if nothing was refused, or if nothing arrives for restTime.
 func (c *session) readRest() int {
-	if c.refusal == nil || c.quit || c.failed != nil || c.readUntil(time.Now().Add(restTime)) != nil {
+	if c.refusal == nil || c.quit || c.failed != nil || c.conn.readUntil(time.Now().Add(restTime), true) != nil {
 		return 0
 	}
 	n, _ := c.conn.Read(c.parser.Space()) // the next read returns the error again, unless it was the deadline
 	return n
 }
 
-var errClosing = errors.New("the server is closing")
-
 // read waits for input. If there has been none for a while, it releases large buffers and continues
 // to wait.
 func (c *session) read() (int, error) {
 	for {
-		if c.who.user == nil && time.Since(c.who.since) >= strangerTime {
+		if since, stranger := c.client.Stranger(); stranger && time.Since(since) >= c.srv.strangerTime {
 			return 0, errStranger
 		}
 		c.weigh(0)
@@ -243,37 +249,16 @@ var errStranger = errors.New("the client has not logged in")
 // arm sets or removes the deadline of the next read. A read has a deadline only if the client still
 // has to log in, or if an idle session could release memory (the parameter on).
 func (c *session) arm(on bool) error {
-	switch {
-	case c.who.user == nil:
-		return c.readUntil(c.who.since.Add(strangerTime))
+	var deadline time.Time
+	switch since, stranger := c.client.Stranger(); {
+	case stranger:
+		deadline = since.Add(c.srv.strangerTime)
 	case on:
-		return c.readUntil(time.Now().Add(idleTime))
-	case c.armed, c.srv.closed():
-		return c.readUntil(time.Time{})
+		deadline = time.Now().Add(idleTime)
+	case !c.conn.armed && !c.srv.closed():
+		return nil
 	}
-	return nil
-}
-
-// readUntil sets the read deadline, unless wake or hearLocked has set one to interrupt the session.
-func (c *session) readUntil(deadline time.Time) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closing {
-		return errClosing
-	}
-	if len(c.subs.unheard) > 0 && (c.refusal == nil || deadline.IsZero()) { // readRest reads a refused pipeline first
-		deadline = past
-	}
-	c.armed = !deadline.IsZero()
-	return c.conn.SetReadDeadline(deadline)
-}
-
-// wake makes the session end as soon as it has finished its current work.
-func (c *session) wake() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closing = true
-	_ = c.conn.SetReadDeadline(past) // fails only on a closed connection
+	return c.conn.readUntil(deadline, c.refusal != nil)
 }
 
 // answer runs all commands in the buffer and renders their replies.
@@ -295,7 +280,7 @@ func (c *session) answer() {
 			c.parser.Args = nil // an idle connection must not keep a large value
 			c.command(args)
 		}
-		if len(c.batch.order) >= maxBatch || c.batch.bytes >= maxBatchBytes {
+		if c.batch.full() {
 			c.settle()
 		}
 	}
@@ -319,7 +304,7 @@ func (c *session) next() (wire.Event, error) {
 
 // command adds one command to the batch.
 func (c *session) command(args [][]byte) {
-	if c.monitors {
+	if c.monitor != nil {
 		c.quit = true
 		return
 	}
@@ -327,7 +312,7 @@ func (c *session) command(args [][]byte) {
 		c.refuse(final(farewell, &c.tx))
 		return
 	}
-	if c.who.void { // the connection must end, because client libraries log in again only on a new one
+	if c.client.Void() { // the connection must end, because client libraries log in again only on a new one
 		c.failed = errVoidLogin
 		if c.wantsFarewell { // the farewell also says that nothing after this command was executed
 			c.refuse(farewell)
@@ -336,93 +321,68 @@ func (c *session) command(args [][]byte) {
 		c.refuse(errNewUsers)
 		return
 	}
-	c.who.checked = c.who.users
-	spec, ok := command.Find(args[0])
-	if !ok && isHTTP(args[0]) {
+	r, refused := c.client.Admit(args)
+	switch {
+	case refused == nil:
+	case isHTTP(args[0]):
 		c.failed = errHTTP
 		return
-	}
-	if !ok {
-		c.refuse(command.UnknownCommand(args))
+	case command.IsWord(args[0], "EXEC") && len(args) > 1: // such an EXEC also ends the transaction
+		c.tx = transaction{}
+		c.reply(command.Err("EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command"))
 		return
-	}
-	if !spec.AcceptsArgs(len(args)) {
-		c.srv.stats.bySpec[spec].rejected.Add(1)
-		c.refuseArity(spec)
-		return
-	}
-	sub, refused := spec.Sub(args)
-	if refused == nil {
-		refused = c.refuses(sub, args)
-	}
-	if refused != nil {
-		c.srv.stats.bySpec[spec].rejected.Add(1)
+	default:
 		c.refuse(*refused)
 		return
 	}
-	spec = sub
-	if c.nowhere && spec.Class.Data() {
-		c.refuse(errNowhere)
+	c.lastSpec.Store(r.Spec())
+	if c.tx.open && !r.Spec().Is(command.NotQueued) {
+		c.queue(r)
 		return
 	}
-	if refused := c.listens(spec); refused != nil {
-		c.refuse(*refused)
-		return
-	}
-	c.lastSpec.Store(spec)
-	c.srv.show(c, spec, args)
-	if c.queues(spec) {
-		c.queue(spec, args)
-		return
-	}
-	c.dispatch(spec, args)
+	c.route(r)
 }
 
-// dispatch passes a command to the part that answers it: the session itself, or the backend.
-func (c *session) dispatch(spec *command.Spec, args [][]byte) {
-	switch spec.Class {
-	case command.Connection:
-		c.connection(spec, args)
-	case command.Server:
-		c.settle() // the commands before this one must run first
-		if c.who.users != c.who.checked {
-			c.replyInOrder(errNewUsers)
-			return
-		}
-		switch spec.Name { // these are about this connection or port
-		case "raftcask|readmode":
-			c.reply(c.readMode(args))
-			return
-		case "raftcask|read":
-			if c.tx.watches() {
-				c.reply(errStaleWatch)
-				return
-			}
-		case "acl|whoami":
-			c.reply(command.BulkString(c.who.shown()))
-			return
-		case "acl|log":
-			c.reply(c.srv.denials.answer(args, time.Now()))
-			return
-		}
-		// RAFTCASK INIT cannot wait for a leader's users: it changes something only where no cluster
-		// exists, and there the user default of the node's own settings is the only one.
-		if administers(spec) && spec.Name != "raftcask|init" {
-			if refused := c.knowUsers(); refused != nil {
-				c.replyInOrder(*refused)
-				return
-			}
-		}
-		c.audit(spec, args)
-		c.replyInOrder(c.server(command.Call{Spec: spec, Args: args}))
-	default:
-		if refused := command.Check(spec, args, c.srv.cfg.MaxValueBytes); refused != nil {
+// refuses returns the reply to a command that the state of the connection forbids, or nil.
+func (c *session) refuses(spec *command.Spec) *command.Reply {
+	switch {
+	case c.nowhere && spec.Class.Data():
+		return &errNowhere
+	case c.subs.count() > 0 && c.profile.proto == 2 && !spec.Is(command.WhileSubscribed):
+		// In RESP2 a client could not distinguish the command's reply from a message.
+		return new(command.Err("ERR Can't execute '" + spec.Name +
+			"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"))
+	}
+	return nil
+}
+
+// route passes a command to the part that answers it: the session itself, or the dispatcher.
+func (c *session) route(r dispatch.Request) {
+	spec := r.Spec()
+	if spec.Class.Data() {
+		if refused := c.client.Add(&c.batch.calls, r); refused != nil {
 			c.reply(*refused)
 			return
 		}
-		c.audit(spec, args)
-		c.call(c.withCaller(command.Call{Spec: spec, Args: args}))
+		c.batch.added(argBytes(r.Args()))
+		return
 	}
+	if answer := ownCommand(spec); answer != nil {
+		c.client.Own(r, func() { answer(c, r) })
+		return
+	}
+	c.settle() // the commands before this one must run first
+	if spec.Name == "raftcask|read" && c.tx.watches() {
+		c.reply(errStaleWatch)
+		return
+	}
+	c.weigh(argBytes(r.Args()))
+	reply := c.client.Answer(r)
+	c.quit = c.quit || c.client.Broken()
+	if command.IsNotApplied(&reply) && !c.independent && !c.tx.open { // it holds for the rest of the pipeline; see exec
+		c.refusal, c.refusedAt = &reply, time.Now()
+	}
+	c.reply(reply)
 }
 
 // errHTTP ends a session without an answer, as in Redis. A web page can make a browser send an HTTP
@@ -431,31 +391,14 @@ var errHTTP = errors.New("this is an HTTP request, not the Redis protocol: it ma
 
 func isHTTP(name []byte) bool { return command.IsWord(name, "POST") || command.IsWord(name, "HOST:") }
 
-// call adds a command for the backend.
-func (c *session) call(call command.Call) {
-	b := &c.batch
-	b.calls = append(b.calls, call)
-	b.order = append(b.order, nil)
-	for _, arg := range call.Args {
-		b.bytes += len(arg) + wire.ArgOverhead
-	}
-}
-
 // reply adds a reply that is already known.
 func (c *session) reply(r command.Reply) { c.replyIn(r, 0) }
-
-// replyInOrder adds the reply to a command of class Server; all earlier commands have run. If the
-// reply is a refusal, it holds for the rest of the pipeline (see exec).
-func (c *session) replyInOrder(r command.Reply) {
-	if command.IsNotApplied(&r) && !c.independent && !c.tx.open {
-		c.refusal, c.refusedAt = &r, time.Now()
-	}
-	c.reply(r)
-}
 
 // replyIn adds a reply, and changes the version of the protocol from that reply on.
 func (c *session) replyIn(r command.Reply, proto int) {
 	c.batch.order = append(c.batch.order, &direct{r, proto})
+	c.batch.bytes += dispatch.Footprint(&r)
+	c.weigh(0)
 }
 
 // settle runs the calls of the batch and renders all replies in order. If the backend runs only the
@@ -465,14 +408,12 @@ func (c *session) settle() {
 		return
 	}
 	c.srv.commands.Add(uint64(len(c.batch.order)))
-	left := c.batch.calls       // not run yet
 	var replies []command.Reply // not rendered yet
 	run := func() {
-		replies = c.exec(left)
-		left = left[len(replies):]
+		replies = c.exec(&c.batch.calls)
 		c.weigh(size(replies))
 	}
-	if len(left) > 0 {
+	if c.batch.calls.Len() > 0 {
 		run()
 	}
 	for _, d := range c.batch.order {
@@ -494,16 +435,16 @@ func (c *session) settle() {
 		c.say(&replies[0])
 		replies = replies[1:]
 	}
-	c.clearBatch()
+	c.batch.clear()
 	c.lookAgain()
 }
 
-// lookAgain calls look if the session has waited for the client to read replies, because the users
+// lookAgain calls Look if the session has waited for the client to read replies, because the users
 // may have changed meanwhile.
 func (c *session) lookAgain() {
 	if c.out.Waited {
 		c.out.Waited = false
-		c.look()
+		c.client.Look()
 	}
 }
 
@@ -520,67 +461,32 @@ func size(replies []command.Reply) int {
 // pipeline had been executed, it would run twice. So exec also refuses every command that has
 // arrived, or begun to arrive, when the refusal is sent. A client may send an endless stream, so
 // the refusal does not apply to what is read after refusalTime.
-func (c *session) exec(calls []command.Call) []command.Reply {
+func (c *session) exec(calls *dispatch.Batch) []command.Reply {
 	if c.refusal != nil {
-		return slices.Repeat([]command.Reply{*c.refusal}, len(calls))
+		return calls.Refuse(*c.refusal)
 	}
-	ctx := c.ctx
-	if c.srv.paused.Load() != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, pausedTime)
-		defer cancel()
-		if !c.srv.waitWhilePaused(calls) {
-			c.refusal, c.refusedAt = &errPaused, time.Now()
-			return slices.Repeat([]command.Reply{errPaused}, len(calls))
-		}
-		c.look() // the users may have changed during the pause
-	}
-	begin := time.Now()
-	replies := c.submit(calls, func() []command.Reply { return c.runCalls(ctx, calls[:len(calls):len(calls)]) })
-	took := time.Since(begin)
-	c.srv.stats.ran(calls, replies, took)
-	c.srv.slow.look(c, calls[:len(replies)], took)
-	c.noteScripts(calls, replies)
-	if last := replies[len(replies)-1]; command.IsNotApplied(&last) && !c.independent {
-		c.refusal, c.refusedAt = new(last), time.Now()
-	} else {
-		c.refusal = nil
+	mode := c.mode
+	mode.Stale = mode.Stale && !c.tx.watches()
+	replies := c.client.Run(calls, mode)
+	c.quit = c.quit || c.client.Broken()
+	if last := &replies[len(replies)-1]; command.IsNotApplied(last) && !c.independent {
+		c.refusal, c.refusedAt = new(*last), time.Now()
 	}
 	return replies
 }
 
-// submit passes calls to the backend, and makes sure that each one gets a reply, even after a
-// panic. Without a reply, some client libraries would send a command again that may have run.
-func (c *session) submit(calls []command.Call, run func() []command.Reply) (replies []command.Reply) {
-	defer func() {
-		if reason := recover(); reason != nil {
-			c.logPanic(reason)
-			c.quit = true
-			replies = unanswered(len(calls))
-		}
-	}()
-	replies = run()
-	if len(replies) == 0 || len(replies) > len(calls) { // nobody can tell which reply belongs to which call
-		c.srv.cfg.Logger.Error("the backend gave a wrong number of replies", "calls", len(calls), "replies", len(replies))
-		replies = unanswered(len(calls))
+// weighStep is the unit in which a session's own memory is counted. Most sessions hold less, and
+// count as 0.
+const weighStep = 64 << 10
+
+// weigh counts what the session holds now: the parser's memory, commands that run, a queued
+// transaction, the client's names, replies that are not rendered, and so many bytes more. If the
+// client is closed for that, weigh sets quit.
+func (c *session) weigh(more int) {
+	now := int64(c.parser.Held()+c.batch.bytes+c.tx.held()+c.collected+c.profile.held()+more) / weighStep * weighStep
+	if now != c.weighed {
+		c.client.Memory.Take(now - c.weighed)
+		c.quit = c.quit || now > c.weighed && c.client.Memory.Closed()
+		c.weighed = now
 	}
-	return replies
-}
-
-func unanswered(n int) []command.Reply {
-	return slices.Repeat([]command.Reply{command.Unknown("internal error, see the log of the node")}, n)
-}
-
-// server asks the backend for the reply to a command of class Server.
-func (c *session) server(call command.Call) command.Reply {
-	ctx := context.WithValue(c.srv.ctx, plainAddrKey{}, c.plainAddr())
-	calls, begin := []command.Call{call}, time.Now()
-	replies := c.submit(calls, func() []command.Reply { return []command.Reply{c.srv.backend.Server(ctx, call)} })
-	c.srv.stats.ran(calls, replies, time.Since(begin))
-	return replies[0]
-}
-
-func (c *session) clearBatch() {
-	clear(c.batch.order)
-	c.batch = batch{order: c.batch.order[:0]}
 }

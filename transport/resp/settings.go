@@ -1,41 +1,30 @@
 package resp
 
 import (
-	"math"
-	"strconv"
-
-	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
+
+// The dispatcher has these figures. They include the clients of other front ends that share it.
 
 // Settings returns the settings that CONFIG SET can change. A change lasts until the node stops.
 func (s *Server) Settings() []describe.Param {
-	return []describe.Param{
-		setting("maxclients", s.maxClients.Load(), 1, s.maxClients.Store),
-		setting("maxmemory-clients", s.memory.limit.Load(), minClientMemory, s.memory.limit.Store),
-		setting("slowlog-log-slower-than", s.slow.slowerThan.Load(), -1, s.slow.slowerThan.Store),
-		setting("slowlog-max-len", s.slow.maxLen.Load(), 0, func(n int64) {
-			s.slow.mu.Lock()
-			defer s.slow.mu.Unlock()
-			s.slow.maxLen.Store(n)
-			s.slow.trim()
-		}),
-	}
+	own := dispatch.Setting("maxclients", s.maxClients.Load(), 1, s.maxClients.Store)
+	return append([]describe.Param{own}, s.dispatcher.Settings()...)
 }
 
-// minClientMemory has room for one command and its reply.
-const minClientMemory = 1 << 20
+// ResetStats answers CONFIG RESETSTAT.
+func (s *Server) ResetStats() { s.dispatcher.ResetStats() }
 
-func setting(name string, value, least int64, set func(int64)) describe.Param {
-	return describe.Param{Name: name, Value: strconv.FormatInt(value, 10), Set: func(text string) (apply func(), bad string) {
-		n, ok := command.ParseInt([]byte(text))
-		switch {
-		case !ok:
-			return nil, "argument couldn't be parsed into an integer"
-		case n < least:
-			return nil, "argument must be between " + strconv.FormatInt(least, 10) + " and " +
-				strconv.FormatInt(math.MaxInt64, 10) + " inclusive"
-		}
-		return func() { set(n) }, ""
-	}}
-}
+// Sections returns the parts of INFO about commands and errors.
+func (s *Server) Sections() []describe.Section { return s.dispatcher.Sections() }
+
+// EachCommand calls fn with each command, each way in which it can end, and how often that
+// happened. It leaves out the commands about connections, whose outcome is not known.
+func (s *Server) EachCommand(fn func(name, outcome string, n uint64)) { s.dispatcher.EachCommand(fn) }
+
+// Times is a histogram. Buckets has the number of times up to each limit in seconds.
+type Times = dispatch.Times
+
+// BatchTimes returns how long the commands took that a client had sent together.
+func (s *Server) BatchTimes() (reads, writes Times) { return s.dispatcher.BatchTimes() }

@@ -2,9 +2,11 @@ package resp
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // Clients of Redis Sentinel subscribe to +switch-master to learn of a new leader. The server
@@ -16,66 +18,74 @@ const (
 	maxChannelBytes  = 64
 )
 
-// maxUnheardBytes limits the messages that wait for a client. A client that is further behind is
-// disconnected, because it would not notice a lost message.
-const maxUnheardBytes = 8 << 20
-
-// subscriptions are the channels of a connection.
+// subscriptions are the channels of a connection. The session itself reads them without the lock.
 type subscriptions struct {
+	mu                 sync.Mutex
 	channels, patterns []string
-	unheard            []command.Reply // messages that the session has not rendered yet, including those of MONITOR
-	bytes              int             // size of these messages
 }
 
 func (s *subscriptions) count() int { return len(s.channels) + len(s.patterns) }
+
+// any reports to another session whether there are subscriptions.
+func (s *subscriptions) any() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.count() > 0
+}
+
+// set adds a channel to one of the two lists, or removes it.
+func (s *subscriptions) set(list *[]string, channel []byte, join bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.Index(*list, string(channel))
+	switch {
+	case join && i < 0:
+		*list = append(*list, string(channel))
+	case !join && i >= 0:
+		*list = slices.Delete(*list, i, i+1)
+	}
+}
+
+func (s *subscriptions) clear() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.channels, s.patterns = nil, nil
+}
 
 // Announce sends a message about a node's address to the subscribers of channel. It omits clients
 // that came through Config.PlainAddr, because they could not use that address.
 func (s *Server) Announce(channel, message string) {
 	for _, c := range s.list() {
-		if c.plainAddr() == "" {
-			c.hear(channel, message)
+		if !c.plain {
+			c.subs.hear(&c.conn, channel, message)
 		}
 	}
 }
 
 // hear passes a message to the client, if it has subscribed to the channel or to a pattern that
 // matches.
-func (c *session) hear(channel, message string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if slices.Contains(c.subs.channels, channel) {
-		c.hearLocked(push("message", command.BulkString(channel), command.BulkString(message)))
+func (s *subscriptions) hear(to *socket, channel, message string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slices.Contains(s.channels, channel) {
+		to.push(push("message", command.BulkString(channel), command.BulkString(message)))
 	}
-	for _, pattern := range c.subs.patterns {
+	for _, pattern := range s.patterns {
 		if glob.Match([]byte(pattern), []byte(channel)) {
-			c.hearLocked(push("pmessage", command.BulkString(pattern), command.BulkString(channel), command.BulkString(message)))
+			to.push(push("pmessage", command.BulkString(pattern), command.BulkString(channel), command.BulkString(message)))
 		}
 	}
 }
 
-// hearLocked queues a message, and wakes the session if it waits for input.
-func (c *session) hearLocked(message command.Reply) {
-	c.subs.unheard = append(c.subs.unheard, message)
-	if c.subs.bytes += message.Size(); c.subs.bytes > maxUnheardBytes {
-		c.subs.unheard, c.subs.bytes = nil, 0
-		c.cutOff()
-	}
-	_ = c.conn.SetReadDeadline(past) // fails only on a closed connection
-}
-
 // tell renders and flushes the waiting messages, if there are any.
 func (c *session) tell() (told bool, err error) {
-	c.mu.Lock()
-	messages := c.subs.unheard
-	c.subs.unheard, c.subs.bytes = nil, 0
-	c.mu.Unlock()
-	c.armed = true // hearLocked has set a deadline, even if RESET has dropped the message meanwhile
+	messages, bytes := c.conn.takeMessages()
 	if len(messages) == 0 {
 		return false, nil
 	}
-	c.look()
-	if c.who.user == nil || c.who.void || c.monitors && c.refuses(monitorSpec, [][]byte{[]byte("monitor")}) != nil {
+	defer c.client.Memory.Take(-bytes)
+	c.client.Look()
+	if _, stranger := c.client.Stranger(); stranger || c.client.Void() || c.monitor != nil && c.client.Readmit(c.monitor) != nil {
 		return false, errStranger
 	}
 	for i := range messages {
@@ -90,7 +100,8 @@ func push(kind string, elems ...command.Reply) command.Reply {
 
 // subscribe answers SUBSCRIBE, UNSUBSCRIBE, PSUBSCRIBE and PUNSUBSCRIBE: one message for each
 // channel.
-func (c *session) subscribe(name string, channels [][]byte) {
+func (c *session) subscribe(r dispatch.Request) {
+	name, channels := r.Spec().Name, r.Args()[1:]
 	list, patterns := &c.subs.channels, name[0] == 'p'
 	if patterns {
 		list = &c.subs.patterns
@@ -113,17 +124,12 @@ func (c *session) subscribe(name string, channels [][]byte) {
 			return
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	for _, channel := range channels {
-		i := slices.Index(*list, string(channel))
-		switch {
-		case join && i < 0:
-			*list = append(*list, string(channel))
-		case !join && i >= 0:
-			*list = slices.Delete(*list, i, i+1)
-		}
+		c.subs.set(list, channel, join)
 		c.reply(push(name, command.Bulk(channel), command.Int(int64(c.subs.count()))))
+		if c.batch.full() { // UNSUBSCRIBE takes any number of channels
+			c.settle()
+		}
 	}
 }
 
@@ -137,25 +143,4 @@ func ofSentinel(channel []byte, pattern bool) bool {
 		return true
 	}
 	return pattern && glob.Match(channel, []byte("+switch-master"))
-}
-
-// unsubscribeAll drops all subscriptions and the messages that wait, for RESET.
-func (c *session) unsubscribeAll() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.subs = subscriptions{}
-}
-
-// listens returns the error for a command that a subscriber must not send, or nil. In RESP2 a
-// client could not distinguish the command's reply from a message.
-func (c *session) listens(spec *command.Spec) *command.Reply {
-	if c.subs.count() == 0 || c.info.proto == 3 {
-		return nil
-	}
-	switch spec.Name {
-	case "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ping", "quit", "reset":
-		return nil
-	}
-	return new(command.Err("ERR Can't execute '" + spec.Name +
-		"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"))
 }

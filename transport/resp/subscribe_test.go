@@ -65,10 +65,9 @@ func TestResetDropsAMessageAndNothingElse(t *testing.T) {
 // arrived, or when another message was published.
 func TestRefusedSubscriberHearsAtOnce(t *testing.T) {
 	backend := newFake()
-	srv := start(t, Config{}, backend)
-	srv.clientPause([][]byte{[]byte("60000"), []byte("WRITE")})
-	srv.holdTime = 100 * time.Millisecond
+	srv := startHolding(t, Config{}, backend, 100*time.Millisecond)
 	c := dial(t, srv)
+	c.ask("CLIENT PAUSE 60000 WRITE", "+OK\r\n")
 	c.send("HELLO 3\r\n")
 	c.next()
 	c.send("SUBSCRIBE +switch-master\r\n")

@@ -1,29 +1,53 @@
 package resp
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/transport/resp/internal/wire"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // transaction has the commands of a connection since MULTI, and the keys that the connection
 // watches. The backend gets the commands only with EXEC.
 type transaction struct {
 	open    bool
-	broken  bool           // a command was refused, so EXEC discards the others
-	queued  []command.Call // including those about the connection or the node
+	broken  bool               // a command was refused, so EXEC discards the others
+	queued  []dispatch.Request // including those about the connection or the node
 	watched map[string]command.Watched
 	blind   bool // a WATCH failed
 	bytes   int  // bytes of queued and watched
+	copies  int  // bytes of the keys of the map watched
 }
 
 // watches reports whether the connection watches keys. If it does, no read may be stale. A stale
 // read could return an older value than WATCH saw, and EXEC would still succeed.
 func (t *transaction) watches() bool { return t.watched != nil || t.blind }
+
+// grow counts the memory of arguments that the transaction keeps. It returns false if they take more
+// than limit.
+func (t *transaction) grow(args [][]byte, limit int) bool {
+	t.bytes += argBytes(args)
+	return t.bytes <= limit
+}
+
+func tooLarge(limit int) command.Reply {
+	return command.Err(fmt.Sprintf("ERR not applied: the transaction is too large, the limit is %d bytes", limit))
+}
+
+// What a queued command and a watched key take besides their arguments, in bytes.
+const (
+	queuedOverhead  = 48
+	watchedOverhead = 128
+)
+
+// held returns the memory that the transaction takes.
+func (t *transaction) held() int {
+	return t.bytes + t.copies + cap(t.queued)*queuedOverhead + len(t.watched)*watchedOverhead
+}
 
 var (
 	errDiscarded  = command.Err("EXECABORT Transaction discarded because of previous errors.")
@@ -40,35 +64,14 @@ func (c *session) refuse(r command.Reply) {
 	c.reply(r)
 }
 
-// refuseArity answers a command with a wrong number of arguments. Such an EXEC also ends the
-// transaction.
-func (c *session) refuseArity(spec *command.Spec) {
-	wrong := command.WrongArgs(spec.Name)
-	if spec.Name == "exec" {
-		c.tx = transaction{}
-		c.reply(command.Err("EXECABORT Transaction discarded because of: " + wrong.Text()[len("ERR "):]))
-		return
-	}
-	c.refuse(wrong)
-}
-
-// queues reports whether a command waits for EXEC.
-func (c *session) queues(spec *command.Spec) bool {
-	switch spec.Name {
-	case "multi", "exec", "discard", "watch", "reset", "quit":
-		return false
-	}
-	return c.tx.open
-}
-
-func (c *session) queue(spec *command.Spec, args [][]byte) {
-	call := command.Call{Spec: spec, Args: args}
-	if spec.Group == "pubsub" || spec.Name == "monitor" {
+func (c *session) queue(r dispatch.Request) {
+	spec, args := r.Spec(), r.Args()
+	if spec.Is(command.NotInTransaction) {
 		c.refuse(command.Err("ERR Command not allowed inside a transaction"))
 		return
 	}
 	if spec.Class.Data() {
-		if refused := command.Check(spec, args, c.srv.cfg.MaxValueBytes); refused != nil {
+		if refused := c.client.Check(r); refused != nil {
 			c.refuse(*refused)
 			return
 		}
@@ -84,30 +87,18 @@ func (c *session) queue(spec *command.Spec, args [][]byte) {
 		}
 	}
 	if !c.tx.broken {
-		if !c.grow(args) {
-			c.refuse(c.tooLarge())
+		if !c.tx.grow(args, c.srv.cfg.MaxCommandBytes) {
+			c.refuse(tooLarge(c.srv.cfg.MaxCommandBytes))
 			return
 		}
-		c.tx.queued = append(c.tx.queued, call)
+		c.tx.queued = append(c.tx.queued, r)
 	}
 	c.reply(command.Simple("QUEUED"))
 }
 
-// grow counts the memory of arguments that the transaction keeps. It returns false if they take too
-// much.
-func (c *session) grow(args [][]byte) bool {
-	for _, arg := range args {
-		c.tx.bytes += len(arg) + wire.ArgOverhead
-	}
-	return c.tx.bytes <= c.srv.cfg.MaxCommandBytes
-}
-
-func (c *session) tooLarge() command.Reply {
-	return command.Err(fmt.Sprintf("ERR not applied: the transaction is too large, the limit is %d bytes", c.srv.cfg.MaxCommandBytes))
-}
-
 // transact answers MULTI, EXEC, DISCARD, WATCH and UNWATCH.
-func (c *session) transact(spec *command.Spec, args [][]byte) {
+func (c *session) transact(r dispatch.Request) {
+	spec := r.Spec()
 	if c.tx.watches() {
 		c.settle() // earlier reads must run while keys are still watched, or they could be stale
 	}
@@ -118,9 +109,10 @@ func (c *session) transact(spec *command.Spec, args [][]byte) {
 		c.tx.open = true
 		c.reply(command.OK())
 	case spec.Name == "watch" && c.tx.open:
+		c.tx.bytes += argBytes(r.Args()) // these arguments share their memory with queued ones
 		c.reply(command.Err("ERR WATCH inside MULTI is not allowed"))
 	case spec.Name == "watch":
-		c.watch(args[1:])
+		c.watch(r)
 	case spec.Name == "unwatch":
 		c.tx = transaction{}
 		c.reply(command.OK())
@@ -137,20 +129,22 @@ func (c *session) transact(spec *command.Spec, args [][]byte) {
 }
 
 // watch asks the leader for the state of keys. If a key is watched already, the older state counts.
-func (c *session) watch(keys [][]byte) {
+func (c *session) watch(r dispatch.Request) {
+	keys := r.Args()[1:]
 	c.settle() // the commands before this one must run first
 	blind := c.tx.blind
 	c.tx.blind = true
-	call := command.WatchCall(keys)
-	if refused := command.Check(call.Spec, call.Args, c.srv.cfg.MaxValueBytes); refused != nil {
+	var call dispatch.Batch
+	if refused := c.client.AddWatch(&call, r); refused != nil {
 		c.reply(*refused)
 		return
 	}
-	if !c.grow(keys) {
-		c.reply(c.tooLarge())
+	if !c.tx.grow(keys, c.srv.cfg.MaxCommandBytes) {
+		c.reply(tooLarge(c.srv.cfg.MaxCommandBytes))
 		return
 	}
-	reply := c.exec([]command.Call{call})[0]
+	c.weigh(0)
+	reply := c.exec(&call)[0]
 	found, ok := command.ParseWatched(keys, &reply)
 	if !ok {
 		c.reply(reply)
@@ -161,7 +155,9 @@ func (c *session) watch(keys [][]byte) {
 	}
 	for _, w := range found {
 		if _, known := c.tx.watched[string(w.Key)]; !known {
+			w.Key = bytes.Clone(w.Key) // the argument would keep its neighbors in memory
 			c.tx.watched[string(w.Key)] = w
+			c.tx.copies += len(w.Key)
 		}
 	}
 	c.tx.blind = blind
@@ -171,8 +167,10 @@ func (c *session) watch(keys [][]byte) {
 // execute answers EXEC.
 func (c *session) execute(tx *transaction) {
 	// The user's rights may have changed since the commands were queued.
-	forbidden := func(call command.Call) bool { return c.refuses(call.Spec, call.Args) != nil }
-	if tx.broken || slices.ContainsFunc(tx.queued, forbidden) {
+	for i := 0; i < len(tx.queued) && !tx.broken; i++ {
+		tx.broken = c.client.Readmit(&tx.queued[i]) != nil
+	}
+	if tx.broken {
 		c.reply(errDiscarded)
 		return
 	}
@@ -180,21 +178,27 @@ func (c *session) execute(tx *transaction) {
 		c.reply(errBlind)
 		return
 	}
-	data := make([]command.Call, 0, len(tx.queued))
-	for _, call := range tx.queued {
-		if call.Spec.Class.Data() {
-			c.audit(call.Spec, call.Args)
-			data = append(data, c.withCaller(call))
-		}
+	data := tx.queued
+	if other := func(r dispatch.Request) bool { return !r.Spec().Class.Data() }; slices.ContainsFunc(data, other) {
+		data = slices.DeleteFunc(slices.Clone(data), other)
 	}
-	if len(tx.watched) == 0 && len(data) == len(tx.queued) && len(data) > 0 {
-		c.call(command.TransactionCall(nil, data)) // in one batch with the commands around it
+	if len(tx.watched) == 0 && len(data) == len(tx.queued) && len(data) > 0 { // in one batch with the commands around it
+		if refused := c.client.AddTransaction(&c.batch.calls, nil, data); refused != nil {
+			c.reply(*refused)
+			return
+		}
+		c.batch.added(tx.bytes)
 		return
 	}
 	c.settle()
 	reply := command.Array()
 	if len(tx.watched) > 0 || len(data) > 0 {
-		reply = c.exec([]command.Call{command.TransactionCall(slices.Collect(maps.Values(tx.watched)), data)})[0]
+		var call dispatch.Batch
+		if refused := c.client.AddTransaction(&call, slices.Collect(maps.Values(tx.watched)), data); refused != nil {
+			c.reply(*refused)
+			return
+		}
+		reply = c.exec(&call)[0]
 	}
 	if reply.Kind() != command.KindArray {
 		c.reply(final(reply, tx))
@@ -215,20 +219,26 @@ func final(reply command.Reply, tx *transaction) command.Reply {
 
 // complete runs those commands of an applied transaction that concern the connection or the node,
 // and answers EXEC with all replies.
-func (c *session) complete(queued []command.Call, data []command.Reply) {
+func (c *session) complete(queued []dispatch.Request, data []command.Reply) {
 	replies, proto := make([]command.Reply, 0, len(queued)), 0
-	for _, call := range queued {
-		if call.Spec.Class.Data() {
+	c.collected = size(data)
+	for _, r := range queued {
+		if r.Spec().Class.Data() {
 			replies, data = append(replies, data[0]), data[1:]
 			continue
 		}
-		c.dispatch(call.Spec, call.Args)
+		c.route(r)
 		last := c.batch.order[len(c.batch.order)-1]
-		c.clearBatch()
+		c.collected += c.batch.bytes
+		c.batch.clear()
 		replies = append(replies, last.reply)
 		if last.proto != 0 {
 			proto = last.proto
 		}
+		if c.weighed > 0 && c.client.Memory.Closed() {
+			return // the replies took too much memory, and the connection is closed
+		}
 	}
+	c.collected = 0
 	c.replyIn(command.Array(replies...), proto)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/raftcask/raftcask/transport"
 )
 
-// backend joins the parts that answer clients. It implements resp.Backend.
+// backend joins the parts that answer clients. It implements dispatch.Backend.
 type backend struct {
 	*executor.Executor
 	*accounts.Accounts

@@ -8,9 +8,10 @@
 //
 // # The path of a command
 //
-//	transport/resp → backend.Exec (adapters.go) → package executor → package command
+//	transport/resp → internal/dispatch → package executor → package command
 //
 // Package admin answers the commands about the node itself, such as INFO, ROLE and RAFTCASK.
+// The ports get only the dispatcher, never the parts behind it.
 //
 // # Goroutines
 //
@@ -52,6 +53,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/view"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/turns"
 	"github.com/raftcask/raftcask/internal/vfs"
 	"github.com/raftcask/raftcask/internal/wait"
@@ -73,6 +75,8 @@ type Server struct {
 	backend  backend      // complete when the node is open
 	turns    *turns.Turns // limits how many long commands run at the same time
 
+	dispatcher *dispatch.Dispatcher // the only way from the ports of clients to backend
+
 	peer *transport.Peer
 	node atomic.Pointer[cluster.Node] // nil until the node is open; the peer port may read it earlier
 	resp *resp.Server
@@ -82,7 +86,6 @@ type Server struct {
 	secrets   *secrets.Keeper
 	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders and StoreFirst
 
-	auditLog   *slog.Logger
 	lock       io.Closer // the lock on the data directory
 	advertised struct{ resp, http, peer string }
 
@@ -172,14 +175,18 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("--tls-cert: %w", err)
 	}
-	if s.auditLog, err = newAuditLog(s.cfg.AuditLog, s.log); err != nil {
+	audit, err := newAuditLog(s.cfg.AuditLog, s.log)
+	if err != nil {
 		return err
 	}
-	s.resp, err = resp.Listen(resp.Config{
-		Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: s.auditLog,
-		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Turns: s.turns,
-		LocalOnly: !s.cfg.Access.AlsoOpen, Certified: s.cfg.ClientTLS.CA != "", PlainAddr: s.cfg.ClientTLS.PlainAddr,
+	s.dispatcher = dispatch.New(dispatch.Config{
+		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
 	}, &s.backend)
+	s.resp, err = resp.ListenWith(resp.Config{
+		Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, Logger: s.log,
+		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Turns: s.turns,
+		Certified: s.cfg.ClientTLS.CA != "", PlainAddr: s.cfg.ClientTLS.PlainAddr,
+	}, s.dispatcher)
 	if errors.Is(err, resp.ErrPlainAddr) {
 		return &portError{"RESP", "--plain-addr", s.cfg.ClientTLS.PlainAddr, err}
 	}
@@ -264,12 +271,7 @@ func (s *Server) openNode(ctx context.Context) error {
 func (s *Server) openData() {
 	node := s.node.Load()
 	scripts := s.cfg.scripts()
-	scripts.Refuses = func(who command.Caller, spec *command.Spec, args [][]byte) string {
-		return s.backend.Users().Caller(who).Refusal(spec, args)
-	}
-	scripts.Administers = func(who command.Caller, args [][]byte) {
-		s.auditLog.Info("audit", "event", "administration", "client", who.Addr, "user", who.User, "command", string(args[0]), "by", "script")
-	}
+	scripts.Refuses, scripts.Administers = s.dispatcher.ScriptRefuses, s.dispatcher.ScriptAdministers
 	exec := func(ctx context.Context, calls []command.Call) []command.Reply { return s.backend.Exec(ctx, calls) }
 	s.backend.Accounts = accounts.New(s.cfg.Password, exec, node, s.registry, s.log)
 	s.backend.Executor = executor.New(executor.Config{

@@ -6,12 +6,10 @@ import (
 	"net"
 	nethttp "net/http"
 
-	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/transport/resp"
 )
-
-var infoSpec, _ = command.Find([]byte("info"))
 
 // mayWatch reports whether a client of the HTTP port may see the metrics, and the reason why the
 // node is not ready. Both reveal much about a cluster. So clients on other machines need a
@@ -21,28 +19,19 @@ func (s *Server) mayWatch(r *nethttp.Request) bool {
 	if resp.Local(r.RemoteAddr, fmt.Sprint(own)) || r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		return true
 	}
-	name, password, given := r.BasicAuth()
-	name = cmp.Or(name, acl.Default)
-	open := s.backend.Users().Find(acl.Default).Open()
-	switch {
-	case open && s.cfg.Access.AlsoOpen:
-		return true
-	case !given, open && name == acl.Default: // the Redis port refuses such clients too
-		return false
-	}
 	from, err := net.ResolveTCPAddr("tcp", r.RemoteAddr)
 	if err != nil {
 		return false // never happens, because net/http has written the address
 	}
-	user := s.backend.Login(r.Context(), from, name, password)
-	if user == nil {
-		if r.Context().Err() != nil {
-			return false // the client is gone, and the password may not have been checked
-		}
-		s.auditLog.Info("audit", "event", "failed login", "client", r.RemoteAddr, "user", name[:min(len(name), maxAuditedName)], "port", "HTTP")
+	client := s.dispatcher.NewClient(r.Context(), dispatch.Origin{Addr: from, Port: "HTTP"})
+	defer client.Close()
+	client.Look()
+	if _, stranger := client.Stranger(); !stranger {
+		return true // "default" needs no password, and the node lets everybody in
+	}
+	name, password, given := r.BasicAuth()
+	if !given || client.Login("AUTH", cmp.Or(name, acl.Default), password) != nil {
 		return false
 	}
-	return user.Check(infoSpec, [][]byte{[]byte("info")}) == nil
+	return client.May([][]byte{[]byte("info")})
 }
-
-const maxAuditedName = 100 // bytes; anybody can send a name, of any length

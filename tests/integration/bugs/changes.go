@@ -190,7 +190,7 @@ var changes = []change{
 	}},
 	// A connection that watches keys may get stale reads, older than what WATCH saw.
 	{"stale-reads-while-watching", "transport/resp TestReadModeIsThatOfOneConnection", `after .*STALE:250.*STALE:250.*STALE:250`, edits{
-		{"transport/resp/readmode.go", `c.mode.stale && !c.tx.watches()`, `c.mode.stale`},
+		{"transport/resp/session.go", `mode.Stale && !c.tx.watches()`, `c.mode.Stale`},
 	}},
 	// MGET reads one key after the other, and may show half of an MSET.
 	{"half-an-mset", "cluster TestSimulation", `left .*, and then .* was found`, edits{
@@ -252,12 +252,12 @@ var changes = []change{
 	}},
 	// A stale read is answered while keys are watched, and EXEC overwrites a newer value.
 	{"stale-read-under-watch", "transport/resp TestNoStaleReadUnderWatch", `got `, edits{
-		{"transport/resp/session.go", `if c.tx.watches() {`, `if false {`},
+		{"transport/resp/session.go", `"raftcask|read" && c.tx.watches()`, `""`},
 	}},
 	// A client that is being closed gets UNKNOWN while its write can still be applied.
 	{"unknown-before-the-close", "transport/resp TestClientThatIsClosedGetsNoEarlyUnknown", `the client got`, edits{
-		{"transport/resp/memory.go", `conn := c.conn`, `c.cut()
-	conn := c.conn`},
+		{"internal/dispatch/client.go", `c.from.Disconnect()`, `c.cut(command.ErrGone)
+		c.from.Disconnect()`},
 	}},
 	// All reads of a pipeline judge expiry by the time at which the first one began.
 	{"one-time-for-a-pipeline", "cluster TestKeyThatExpiresDuringAPipelineStaysGone", `and GET returns it`, edits{
@@ -497,12 +497,12 @@ var changes = []change{
 		{"client/topology.go", `if t.cluster != v.cluster {`, `if false {`},
 	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
-	{"users-of-yesterday", "transport/resp TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
-		{"transport/resp/login.go", `if !c.srv.backend.UsersKnown(c.srv.ctx) {`, `if false {`},
+	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
+		{"internal/dispatch/login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},
 	}},
 	// A script may do more than the user who runs it.
 	{"scripts-may-do-everything", "tests/integration TestUsersCountOnAllNodes", `script with another key`, edits{
-		{"transport/resp/login.go", `Limited: !user.Unlimited()`, `Limited: false`},
+		{"internal/dispatch/login.go", `Limited: !user.Unlimited()`, `Limited: false`},
 	}},
 	// FLUSHALL deletes the users too, and with them all passwords.
 	{"flushall-deletes-users", "tests/integration TestUsersCountOnAllNodes", `after a restart`, edits{

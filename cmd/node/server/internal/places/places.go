@@ -12,8 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/node/server/executor"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/wait"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // Clients send CLUSTER or SENTINEL to learn who leads, often because the old leader has just died.
@@ -54,7 +54,7 @@ type Place struct {
 // require TLS.
 func (s *Finder) Places(ctx context.Context) (list []Place, ok bool) {
 	leader, _, ok := s.findLeader(ctx)
-	if addr := resp.PlainAddr(ctx); addr != "" {
+	if addr := dispatch.PlainAddr(ctx); addr != "" {
 		host, port := SplitAddr(addr)
 		_, peerPort := SplitAddr(s.PeerAddr)
 		return []Place{{

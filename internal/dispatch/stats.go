@@ -1,4 +1,4 @@
-package resp
+package dispatch
 
 import (
 	"fmt"
@@ -20,7 +20,7 @@ type statistics struct {
 	bySpec        map[*command.Spec]*commandStats
 	reads, writes times // of commands on data that ran together; a write is among them, or not
 
-	hits, misses atomic.Uint64 // keys that valueCommands have found, and not found
+	hits, misses atomic.Uint64 // keys that commands with ReturnsValues have found, and not found
 
 	mu     sync.Mutex
 	errors map[string]uint64 // by their first word; guarded by mu
@@ -34,12 +34,16 @@ type commandStats struct {
 	rejected atomic.Uint64
 	ended    [len(outcomes)]atomic.Uint64
 	cleared  [len(outcomes)]atomic.Uint64 // the part of ended that CONFIG RESETSTAT has cleared
+	// inScripts counts the calls by scripts, and those that have failed. The metrics leave them out.
+	inScripts, failedInScripts atomic.Uint64
 	times
 }
 
 // calls counts the calls since CONFIG RESETSTAT. It reads each counter once, because commands may
 // end meanwhile.
 func (c *commandStats) calls() (all, failed uint64) {
+	failed = c.failedInScripts.Load() // before inScripts, so that it is not larger
+	all = c.inScripts.Load()
 	for i := range c.ended {
 		cleared := c.cleared[i].Load() // before ended, so that it is not larger
 		n := c.ended[i].Load() - cleared
@@ -77,12 +81,16 @@ func outcomeOf(r *command.Reply) int {
 	if !r.IsErr() {
 		return 0
 	}
-	code, _, _ := strings.Cut(r.Text(), " ")
-	return max(1, slices.Index([]string{"TRYAGAIN", "CLUSTERDOWN", "UNKNOWN"}, code)+2)
+	switch r.Outcome() {
+	case command.OutcomeNotApplied:
+		return 2
+	case command.OutcomeNoLeader:
+		return 3
+	case command.OutcomeUnknown:
+		return 4
+	}
+	return 1
 }
-
-// valueCommands are counted in keyspace_hits and keyspace_misses.
-var valueCommands = strings.Fields("get getdel getex getset mget")
 
 // INFO errorstats counts errors by their first word. A script can return any error, so these words
 // are limited in length and number, and plainCode replaces characters that have a meaning in INFO.
@@ -96,7 +104,7 @@ var plainCode = strings.NewReplacer(":", "_", "#", "_", "\r", "_", "\n", "_")
 func newStatistics() *statistics {
 	s := &statistics{bySpec: map[*command.Spec]*commandStats{}, errors: map[string]uint64{}}
 	add := func(spec *command.Spec) {
-		c := &commandStats{name: spec.Name, values: slices.Contains(valueCommands, spec.Name)}
+		c := &commandStats{name: spec.Name, values: spec.Is(command.ReturnsValues)}
 		s.commands = append(s.commands, c)
 		s.bySpec[spec] = c
 		if spec.Carrier != nil {
@@ -136,7 +144,7 @@ func (s *statistics) ran(calls []command.Call, replies []command.Reply, took tim
 			together = &s.writes
 		}
 	}
-	if first := calls[0].Spec; first.Class.Data() || first.Name == "raftcask|read" {
+	if _, reads := calls[0].Spec.Inner(calls[0].Args); reads || calls[0].Spec.Class.Data() {
 		together.add(1, micros)
 	}
 }
@@ -178,13 +186,15 @@ func (s *statistics) failed(r *command.Reply) {
 }
 
 // ResetStats answers CONFIG RESETSTAT.
-func (s *Server) ResetStats() { s.stats.reset() }
+func (d *Dispatcher) ResetStats() { d.stats.reset() }
 
 func (s *statistics) reset() {
 	s.hits.Store(0)
 	s.misses.Store(0)
 	for _, c := range s.commands {
 		c.rejected.Store(0)
+		c.failedInScripts.Store(0)
+		c.inScripts.Store(0)
 		for i := range c.ended {
 			c.cleared[i].Store(c.ended[i].Load())
 		}
@@ -200,8 +210,8 @@ func (s *statistics) reset() {
 
 // EachCommand calls fn with each command, each way in which it can end, and how often that
 // happened. It leaves out the commands about connections, whose outcome is not known.
-func (s *Server) EachCommand(fn func(name, outcome string, n uint64)) {
-	for spec, c := range s.stats.bySpec {
+func (d *Dispatcher) EachCommand(fn func(name, outcome string, n uint64)) {
+	for spec, c := range d.stats.bySpec {
 		if spec.Class == command.Connection {
 			continue
 		}
@@ -219,8 +229,8 @@ type Times struct {
 }
 
 // BatchTimes returns how long the commands took that a client had sent together.
-func (s *Server) BatchTimes() (reads, writes Times) {
-	return s.stats.reads.histogram(), s.stats.writes.histogram()
+func (d *Dispatcher) BatchTimes() (reads, writes Times) {
+	return d.stats.reads.histogram(), d.stats.writes.histogram()
 }
 
 func (t *times) histogram() Times {
@@ -235,9 +245,9 @@ func (t *times) histogram() Times {
 }
 
 // Sections returns the parts of INFO about commands and errors.
-func (s *Server) Sections() []describe.Section {
+func (d *Dispatcher) Sections() []describe.Section {
 	commands := describe.Section{Title: "Commandstats", OnDemand: true}
-	for _, c := range s.stats.commands {
+	for _, c := range d.stats.commands {
 		calls, failed := c.calls()
 		rejected := c.rejected.Load()
 		if calls+rejected == 0 {
@@ -249,9 +259,9 @@ func (s *Server) Sections() []describe.Section {
 			calls, micros, float64(micros)/float64(max(calls, 1)), rejected, failed)})
 	}
 	errors := describe.Section{Title: "Errorstats"}
-	s.stats.mu.Lock()
-	defer s.stats.mu.Unlock()
-	for code, n := range s.stats.errors {
+	d.stats.mu.Lock()
+	defer d.stats.mu.Unlock()
+	for code, n := range d.stats.errors {
 		errors.Lines = append(errors.Lines, describe.Param{Name: "errorstat_" + code, Value: fmt.Sprintf("count=%d", n)})
 	}
 	slices.SortFunc(errors.Lines, func(a, b describe.Param) int { return strings.Compare(a.Name, b.Name) })

@@ -1,9 +1,10 @@
-package resp
+package dispatch
 
 import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,14 +12,15 @@ import (
 	"github.com/raftcask/raftcask/command"
 )
 
-// slowLog is the content of SLOWLOG: commands on data that took long, including the time for disks
-// and other nodes.
+// slowLog is the content of SLOWLOG: commands that took long, including the time for disks and
+// other nodes.
 type slowLog struct {
 	slowerThan atomic.Int64 // µs; negative: none
 	maxLen     atomic.Int64
 
-	mu      sync.Mutex // guards the fields below
-	entries []slowEntry
+	mu      sync.Mutex  // guards the fields below
+	entries []slowEntry // the oldest first
+	bytes   int
 	lastID  int64
 }
 
@@ -29,6 +31,7 @@ type slowEntry struct {
 	took         time.Duration
 	args         []command.Reply
 	client, name string
+	bytes        int // of memory, roughly
 }
 
 const (
@@ -38,6 +41,8 @@ const (
 	maxSlowArgs       = 32 // as in Redis, like the next two
 	maxSlowArgBytes   = 128
 	shownSlow         = 10
+	// maxSlowLogBytes limits the entries, whatever slowlog-max-len says.
+	maxSlowLogBytes = 8 << 20
 )
 
 func (l *slowLog) init() {
@@ -46,24 +51,38 @@ func (l *slowLog) init() {
 }
 
 // look records calls that together took long.
-func (l *slowLog) look(c *session, calls []command.Call, took time.Duration) {
-	if least := l.slowerThan.Load(); least < 0 || took.Microseconds() < least {
+func (l *slowLog) look(c *Client, calls []command.Call, took time.Duration) {
+	least := l.slowerThan.Load()
+	if least < 0 || took.Microseconds() < least {
 		return
 	}
+	// These wait on purpose. Strangers could also push all other entries out with wrong passwords.
+	if spec := calls[0].Spec; least > 0 && (waits(spec) || logsIn(spec)) {
+		return
+	}
+	name := strings.Clone(c.Name[:min(len(c.Name), maxSlowArgBytes)])
+	entry := slowEntry{at: time.Now(), took: took, args: shownArgs(calls), client: c.from.Addr.String(), name: name}
+	entry.bytes = 2*replyOverhead + len(entry.client) + len(name) + Footprint(new(command.Array(entry.args...)))
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	entry := slowEntry{l.lastID, time.Now(), took, shownArgs(calls), c.conn.RemoteAddr().String(), c.info.name}
+	entry.id = l.lastID
 	l.lastID++
-	l.entries = slices.Insert(l.entries, 0, entry)
+	l.entries, l.bytes = append(l.entries, entry), l.bytes+entry.bytes
 	l.trim()
 }
 
-func (l *slowLog) trim() { l.entries = l.entries[:min(int64(len(l.entries)), l.maxLen.Load())] }
+func (l *slowLog) trim() {
+	for int64(len(l.entries)) > l.maxLen.Load() || l.bytes > maxSlowLogBytes {
+		l.bytes -= l.entries[0].bytes
+		l.entries[0] = slowEntry{}
+		l.entries = l.entries[1:]
+	}
+}
 
-// shownArgs copies the first arguments of the first call.
+// shownArgs copies the first arguments of the first call, without passwords.
 func shownArgs(calls []command.Call) []command.Reply {
-	args := calls[0].Args
-	if calls[0].Spec.Name == "exec" {
+	spec, args := calls[0].Spec, calls[0].Args
+	if spec == transaction {
 		args = slices.Delete(slices.Clone(args), 1, 2) // without the binary header before the keys and commands
 	}
 	var shown []command.Reply
@@ -74,6 +93,9 @@ func shownArgs(calls []command.Call) []command.Reply {
 		}
 		if i == 0 {
 			arg, _, _ = bytes.Cut(arg, []byte(" ")) // drop the user's name and address, which command.Call.By has added
+		}
+		if i > 0 && logsIn(spec) || i > 1 && spec.Is(command.Passwords) || secretSetting(spec, args, i) {
+			arg = []byte("(redacted)")
 		}
 		text := string(arg[:min(len(arg), maxSlowArgBytes)])
 		if more := len(arg) - maxSlowArgBytes; more > 0 {
@@ -88,15 +110,15 @@ func shownArgs(calls []command.Call) []command.Reply {
 }
 
 // slowLog answers SLOWLOG GET, LEN and RESET.
-func (s *Server) slowLog(sub string, args [][]byte) command.Reply {
-	l := &s.slow
+func (d *Dispatcher) slowLog(sub string, args [][]byte) command.Reply {
+	l := &d.slow
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch sub {
 	case "slowlog|len":
 		return command.Int(int64(len(l.entries)))
 	case "slowlog|reset":
-		l.entries = nil
+		l.entries, l.bytes = nil, 0
 		return command.OK()
 	}
 	n := int64(shownSlow)
@@ -113,7 +135,8 @@ func (s *Server) slowLog(sub string, args [][]byte) command.Reply {
 		n = int64(len(l.entries))
 	}
 	out := make([]command.Reply, n)
-	for i, e := range l.entries[:n] {
+	for i := range out {
+		e := &l.entries[len(l.entries)-1-i]
 		out[i] = command.Array(command.Int(e.id), command.Int(e.at.Unix()), command.Int(e.took.Microseconds()),
 			command.Array(e.args...), command.BulkString(e.client), command.BulkString(e.name))
 	}

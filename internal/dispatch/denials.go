@@ -1,4 +1,4 @@
-package resp
+package dispatch
 
 import (
 	"regexp"
@@ -99,36 +99,42 @@ func (e *denial) reply(now time.Time) command.Reply {
 }
 
 // deny notes a refusal for ACL LOG.
-func (c *session) deny(reason, context, object, user string) {
-	now := time.Now()
+func (c *Client) deny(reason, context, object, user string) {
+	line, multi := "addr="+c.from.Addr.String(), false
+	if c.from.Describe != nil {
+		line, multi = c.from.Describe()
+	}
 	if context == "" {
-		if context = "toplevel"; c.tx.open {
+		if context = "toplevel"; multi {
 			context = "multi"
 		}
 	}
-	c.srv.denials.add(denied{reason, context, object, user}, strings.TrimSuffix(c.describe(now), "\n"), now)
+	c.d.denials.add(denied{reason, context, object, user}, line, time.Now())
 }
 
 // deniedInScript finds in a script's error which command or key was refused. The script runs on the
 // leader, so other nodes learn of the refusal only from this text.
 var deniedInScript = regexp.MustCompile(`(?s)^NOPERM ACL failure in script: User .* has no permissions to (run|access) the '(.*)' (?:command|key)`)
 
+// transaction is the row of the call that carries the commands of EXEC.
+var transaction = command.TransactionCall(nil, nil).Spec
+
 // noteScripts records what was refused to the client's scripts.
-func (c *session) noteScripts(calls []command.Call, replies []command.Reply) {
+func (c *Client) noteScripts(calls []command.Call, replies []command.Reply) {
 	if c.who.user == nil || c.who.user.Unlimited() {
 		return
 	}
 	for i := range replies {
 		results := replies[i : i+1]
-		if calls[i].Spec.Name == "exec" && replies[i].Kind() == command.KindArray {
+		if calls[i].Spec == transaction && replies[i].Kind() == command.KindArray {
 			results = replies[i].Elems()
 		}
 		for j := range results {
-			if !results[j].IsErr() {
+			if results[j].Outcome() != command.OutcomeDenied {
 				continue
 			}
 			if found := deniedInScript.FindStringSubmatch(results[j].Text()); found != nil {
-				c.deny(map[string]string{"run": "command", "access": "key"}[found[1]], "lua", found[2], c.who.shown())
+				c.deny(map[string]string{"run": "command", "access": "key"}[found[1]], "lua", found[2], c.User())
 			}
 		}
 	}

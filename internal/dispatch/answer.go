@@ -1,0 +1,107 @@
+package dispatch
+
+import (
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/describe"
+)
+
+// Answer runs a command that is not about data: the backend answers those about the node, and the
+// dispatcher those about its own state. The client's earlier commands must have run.
+func (c *Client) Answer(r Request) (reply command.Reply) {
+	c.owns(&r)
+	spec, args := r.call.Spec, r.call.Args
+	switch {
+	case spec.Class.Data():
+		panic("BUG: " + spec.Name + " is a command on data")
+	case !c.stillChecked(r.checked):
+		return errNewUsers
+	case spec.Is(command.Audited):
+		// RAFTCASK INIT cannot wait for a leader's users: it changes something only where no cluster
+		// exists, and there the user default of the node's own settings is the only one.
+		if spec.Name != "raftcask|init" {
+			if refused := c.knowUsers(r.checked); refused != nil {
+				return *refused
+			}
+		}
+		c.audit(spec, args)
+	}
+	calls, begin := []command.Call{r.call}, time.Now()
+	replies := c.submit(calls, func() []command.Reply { return []command.Reply{c.answer(r)} })
+	took := time.Since(begin)
+	c.spent += took
+	c.d.stats.ran(calls, replies, took)
+	c.d.slow.look(c, calls, took)
+	return replies[0]
+}
+
+func (c *Client) answer(r Request) command.Reply {
+	spec, args := r.call.Spec, r.call.Args
+	switch spec.Name {
+	case "acl|whoami":
+		return command.BulkString(c.User())
+	case "acl|log":
+		return c.d.denials.answer(args, time.Now())
+	case "slowlog|get", "slowlog|len", "slowlog|reset":
+		return c.d.slowLog(spec.Name, args)
+	case "latency|histogram":
+		return c.d.stats.histogram(args[2:])
+	case "latency|latest", "latency|history": // as in Redis, which by default records nothing for them
+		return command.Array()
+	case "latency|reset":
+		return command.Int(0)
+	case "client|pause":
+		if len(args) > 4 {
+			return command.WrongSubcommand("CLIENT", args[1])
+		}
+		return c.d.clientPause(args[2:])
+	case "client|unpause":
+		c.d.replacePause(nil)
+		return command.OK()
+	case "command", "command|count", "command|docs", "command|getkeys", "command|getkeysandflags", "command|info", "command|list":
+		return describe.Commands(spec.Name, args)
+	}
+	switch {
+	case spec.Class == command.Server:
+		return c.askNode(r)
+	case spec.Run != nil:
+		return spec.Run(nil, args)
+	}
+	return command.Err("ERR " + spec.Name + " needs a connection to the Redis port")
+}
+
+// askNode asks the backend for the reply to a command of class Server.
+func (c *Client) askNode(r Request) command.Reply {
+	ctx := c.port // a change of the cluster goes on if its client is cut off
+	if waits(r.call.Spec) {
+		ctx = c.ctx
+	}
+	reply := c.d.backend.Server(ctx, r.call)
+	if _, reads := r.call.Spec.Inner(r.call.Args); reads {
+		if c.Look(); !c.stillChecked(r.checked) { // as for other stale reads; see runCalls
+			return errNewUsers
+		}
+	}
+	return reply
+}
+
+func waits(spec *command.Spec) bool { return slices.Contains(spec.Flags, "blocking") }
+
+// Own runs a command that the front end answers itself, such as PING or MULTI, and counts it. The
+// function answer may run the client's earlier commands; their time does not count.
+func (c *Client) Own(r Request, answer func()) {
+	c.owns(&r)
+	if r.call.Spec.Carrier != nil { // EXEC and WATCH are counted when the leader has answered
+		answer()
+		return
+	}
+	begin, before := time.Now(), c.spent
+	answer()
+	took := time.Since(begin) - (c.spent - before)
+	stats := c.d.stats.bySpec[r.call.Spec]
+	stats.ended[0].Add(1)
+	stats.add(1, uint64(took/time.Microsecond))
+	c.d.slow.look(c, []command.Call{r.call}, took)
+}

@@ -1,0 +1,197 @@
+package dispatch
+
+import (
+	"context"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+)
+
+// Batch has commands on data that run together, in order. The zero value is empty.
+type Batch struct {
+	calls   []command.Call // for the backend, which may keep them
+	client  *Client
+	checked *acl.Users // as in Request; nil if the requests differ in this
+}
+
+// Len returns how many commands have not run yet.
+func (b *Batch) Len() int { return len(b.calls) }
+
+// Refuse empties the batch, and returns the same reply for each of its commands.
+func (b *Batch) Refuse(r command.Reply) []command.Reply {
+	replies := slices.Repeat([]command.Reply{r}, len(b.calls))
+	b.calls = nil
+	return replies
+}
+
+func (b *Batch) add(call command.Call, c *Client, checked *acl.Users) {
+	switch {
+	case len(b.calls) == 0:
+		b.client, b.checked = c, checked
+	case b.client != c || b.checked != checked:
+		b.checked = nil
+	}
+	b.calls = append(b.calls, call)
+}
+
+// Check returns the reply to a command on data whose keys or values are not allowed, or nil. Add
+// checks this too.
+func (c *Client) Check(r Request) *command.Reply {
+	return command.Check(r.call.Spec, r.call.Args, c.d.cfg.MaxValueBytes)
+}
+
+// Add adds a command on data to a batch, or returns the reply that refuses it.
+func (c *Client) Add(b *Batch, r Request) *command.Reply {
+	c.owns(&r)
+	if !r.call.Spec.Class.Data() {
+		panic("BUG: " + r.call.Spec.Name + " is no command on data")
+	}
+	if refused := c.Check(r); refused != nil {
+		return refused
+	}
+	c.audit(r.call.Spec, r.call.Args)
+	b.add(c.withCaller(r.call), c, r.checked)
+	return nil
+}
+
+// AddWatch adds a WATCH to a batch, or returns the reply that refuses it. command.ParseWatched reads
+// the reply.
+func (c *Client) AddWatch(b *Batch, r Request) *command.Reply {
+	c.owns(&r)
+	call := command.WatchCall(r.call.Args[1:])
+	if call.Spec != r.call.Spec.Carrier {
+		panic("BUG: " + r.call.Spec.Name + " watches no keys")
+	}
+	if refused := command.Check(call.Spec, call.Args, c.d.cfg.MaxValueBytes); refused != nil {
+		return refused
+	}
+	b.add(call, c, r.checked)
+	return nil
+}
+
+// AddTransaction adds commands on data to a batch as one command; see command.TransactionCall. If
+// one of them is refused, it adds nothing, and returns that reply.
+func (c *Client) AddTransaction(b *Batch, watched []command.Watched, requests []Request) *command.Reply {
+	inner := Batch{calls: make([]command.Call, 0, len(requests)), checked: c.who.users}
+	for _, r := range requests {
+		if refused := c.Add(&inner, r); refused != nil {
+			return refused
+		}
+	}
+	b.add(command.TransactionCall(watched, inner.calls), c, inner.checked)
+	return nil
+}
+
+// Mode says how a batch runs. With the zero value, this node answers, and reads are linearizable.
+type Mode struct {
+	// Stale lets this node answer from its own data, if that is not older than MaxAge. A negative
+	// MaxAge allows any age. If a batch has a write, no read is stale, so that the reads see earlier
+	// writes.
+	Stale  bool
+	MaxAge time.Duration
+	// Redirect sends the client to the leader, if another node leads. With ReadHere, a batch that
+	// only reads is not redirected.
+	Redirect, ReadHere bool
+}
+
+// Run runs a batch that is not empty, and removes what has run. If the replies are long, only the
+// first commands run. The caller then sends their replies, and calls Run again.
+func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
+	if b.client != c {
+		panic("BUG: the batch is not of this client")
+	}
+	ctx, calls := c.ctx, b.calls
+	if c.d.paused.Load() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, pausedTime)
+		defer cancel()
+		if !c.waitWhilePaused(calls) {
+			return b.Refuse(errPaused)
+		}
+		c.Look() // the users may have changed during the pause
+	}
+	begin := time.Now()
+	replies := c.submit(calls, func() []command.Reply { return c.runCalls(ctx, calls[:len(calls):len(calls)], b.checked, mode) })
+	took := time.Since(begin)
+	c.spent += took
+	c.d.stats.ran(calls, replies, took)
+	c.d.slow.look(c, calls[:len(replies)], took)
+	c.noteScripts(calls, replies)
+	if b.calls = calls[len(replies):]; len(b.calls) == 0 {
+		b.calls = nil // an idle client must not keep the arguments
+	}
+	return replies
+}
+
+// runCalls passes calls to the backend in the given mode.
+func (c *Client) runCalls(ctx context.Context, calls []command.Call, checked *acl.Users, mode Mode) []command.Reply {
+	if mode.Stale && onlyReads(calls) {
+		if c.stillChecked(checked) {
+			var replies []command.Reply
+			replies, c.age, c.ageKnown = c.d.backend.ExecStale(ctx, calls, mode.MaxAge)
+			if c.Look(); c.stillChecked(checked) { // the node may have caught up for these reads
+				return replies
+			}
+		}
+		return slices.Repeat([]command.Reply{errNewUsers}, len(calls))
+	}
+	if mode.Redirect && c.from.PlainAddr == "" && (!mode.ReadHere || !onlyReads(calls)) {
+		if addr, elsewhere := c.d.backend.LeaderElsewhere(c.port); elsewhere {
+			return slices.Repeat([]command.Reply{command.Redirect(addr)}, len(calls))
+		}
+	}
+	if refused := c.knowUsers(checked); refused != nil {
+		return slices.Repeat([]command.Reply{*refused}, len(calls))
+	}
+	return c.d.backend.Exec(ctx, calls)
+}
+
+func onlyReads(calls []command.Call) bool {
+	for i := range calls {
+		if calls[i].Spec.Class == command.Write {
+			return false
+		}
+	}
+	return true
+}
+
+// Age returns how old the data of the last stale read was at most, if that is known.
+func (c *Client) Age() (age time.Duration, known bool) { return c.age, c.ageKnown }
+
+// ForgetAge makes the age unknown until the next stale read.
+func (c *Client) ForgetAge() { c.ageKnown = false }
+
+// submit passes calls to the backend, and makes sure that each one gets a reply, even after a
+// panic. Without a reply, some client libraries would send a command again that may have run.
+func (c *Client) submit(calls []command.Call, run func() []command.Reply) (replies []command.Reply) {
+	defer func() {
+		if reason := recover(); reason != nil {
+			c.LogPanic(reason)
+			c.broken = true
+			replies = unanswered(len(calls))
+		}
+	}()
+	replies = run()
+	if len(replies) == 0 || len(replies) > len(calls) { // nobody can tell which reply belongs to which call
+		c.d.cfg.Logger.Error("the backend gave a wrong number of replies", "calls", len(calls), "replies", len(replies))
+		replies = unanswered(len(calls))
+	}
+	return replies
+}
+
+func unanswered(n int) []command.Reply {
+	return slices.Repeat([]command.Reply{command.Unknown("internal error, see the log of the node")}, n)
+}
+
+// Broken reports whether a command has caused a panic. The front end must send the replies that it
+// has, and then disconnect the client.
+func (c *Client) Broken() bool { return c.broken }
+
+// LogPanic logs a panic that the caller has recovered from.
+func (c *Client) LogPanic(reason any) {
+	c.d.cfg.Logger.Error("panic while a Redis client was served, its connection is closed",
+		"client", c.from.Addr, "panic", reason, "stack", string(debug.Stack()))
+}

@@ -1,0 +1,195 @@
+package dispatch
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+)
+
+// Origin is what a front end knows about a client. Only Addr is required.
+type Origin struct {
+	Addr      net.Addr
+	Local     bool   // the client runs on this machine
+	Certified bool   // the client must show a valid certificate before it can send commands
+	Port      string // for the audit log; "" is the Redis port
+	PlainAddr string // see the function PlainAddr
+
+	// Closing is closed when the front end stops. Commands that wait then end.
+	Closing <-chan struct{}
+	// Disconnect closes the client's connection, and must not block. Any goroutine may call it.
+	Disconnect func()
+	// Refuses returns the reply to a command that the state of the connection forbids, or nil.
+	Refuses func(*command.Spec) *command.Reply
+	// Describe returns the client's line of CLIENT LIST, and whether it is between MULTI and EXEC.
+	Describe func() (line string, multi bool)
+	// Changed is called after the client's user, or the rights of that user, may have changed.
+	Changed func()
+}
+
+// Client is one login.
+type Client struct {
+	// Name is the name that the client has given itself. The slow log shows it.
+	Name string
+	// Memory counts what the front end keeps for the client.
+	Memory Account
+
+	d    *Dispatcher
+	from Origin
+	who  login
+
+	port context.Context // ends when the front end cancels the running commands
+	ctx  context.Context // also ends when the client is cut off
+	cut  context.CancelCauseFunc
+
+	age      time.Duration // of the data of the last stale read, if ageKnown
+	ageKnown bool
+	spent    time.Duration // in Run and Answer, all together
+	broken   bool
+}
+
+// NewClient returns a client that has not logged in. The client's commands end when ctx ends. The
+// caller must call Look before Admit, and Close at the end.
+func (d *Dispatcher) NewClient(ctx context.Context, from Origin) *Client {
+	c := &Client{d: d, from: from, Memory: Account{budget: &d.memory}}
+	c.port = context.WithValue(ctx, plainAddrKey{}, from.PlainAddr)
+	c.ctx, c.cut = context.WithCancelCause(c.port)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.clients[c] = struct{}{}
+	return c
+}
+
+type plainAddrKey struct{}
+
+// PlainAddr returns the address to which the client has connected, if that address has no TLS
+// although the node's other addresses do, and otherwise "". Such a client must not be sent to other
+// nodes. The argument ctx is the context that Backend.Server gets.
+func PlainAddr(ctx context.Context) string {
+	addr, _ := ctx.Value(plainAddrKey{}).(string)
+	return addr
+}
+
+// Close releases all that the client holds.
+func (c *Client) Close() {
+	c.d.monitors.remove(c)
+	c.Memory.close()
+	c.cut(command.ErrGone)
+	c.d.mu.Lock()
+	defer c.d.mu.Unlock()
+	delete(c.d.clients, c)
+}
+
+// CutOff disconnects the client, and ends its commands. Any goroutine may call it.
+func (c *Client) CutOff() {
+	if c.from.Disconnect != nil {
+		c.from.Disconnect()
+	}
+	// Not earlier: after command.ErrGone, the backend answers UNKNOWN before the write is over. The
+	// client must not get that reply.
+	c.cut(command.ErrGone)
+}
+
+// Context ends when nobody waits for the client's replies any more.
+func (c *Client) Context() context.Context { return c.ctx }
+
+// Request is a command that a client may run.
+type Request struct {
+	call    command.Call
+	client  *Client
+	checked *acl.Users // the users by which it was judged; if they change, it must not run
+}
+
+// Spec returns the row of the command, or of its subcommand.
+func (r Request) Spec() *command.Spec { return r.call.Spec }
+
+// Args returns the arguments, beginning with the name. The caller must not modify them.
+func (r Request) Args() [][]byte { return r.call.Args }
+
+// Admit looks a command up, and checks that the client may run it. If not, Admit returns the reply.
+// Nobody may change args afterwards.
+func (c *Client) Admit(args [][]byte) (Request, *command.Reply) {
+	if c.who.void {
+		return Request{}, new(errNewUsers)
+	}
+	spec, ok := command.Find(args[0])
+	if !ok {
+		return Request{}, new(command.UnknownCommand(args))
+	}
+	if !spec.AcceptsArgs(len(args)) {
+		c.d.stats.bySpec[spec].rejected.Add(1)
+		return Request{}, new(command.WrongArgs(spec.Name))
+	}
+	sub, refused := spec.Sub(args)
+	if refused == nil {
+		refused = c.refuses(sub, args)
+	}
+	if refused != nil {
+		c.d.stats.bySpec[spec].rejected.Add(1)
+		return Request{}, refused
+	}
+	if c.from.Refuses != nil {
+		if refused := c.from.Refuses(sub); refused != nil {
+			return Request{}, refused
+		}
+	}
+	if c.d.monitors.any.Load() {
+		c.d.monitors.show(c.from.Addr.String(), sub, args)
+	}
+	return Request{command.Call{Spec: sub, Args: args}, c, c.who.users}, nil
+}
+
+// May reports whether the client's user may run a command. It is for routes that show what a command
+// would, without running it. Nothing is counted or logged.
+func (c *Client) May(args [][]byte) bool {
+	spec, ok := command.Find(args[0])
+	return ok && spec.AcceptsArgs(len(args)) && !c.who.void && c.who.user != nil && c.who.user.Check(spec, args) == nil
+}
+
+// Readmit judges a request again, by the users that Look has seen last. If the client may no longer
+// run it, Readmit returns the reply.
+func (c *Client) Readmit(r *Request) *command.Reply {
+	c.owns(r)
+	if c.who.void {
+		return new(errNewUsers)
+	}
+	refused := c.refuses(r.call.Spec, r.call.Args)
+	if refused == nil {
+		r.checked = c.who.users
+	}
+	return refused
+}
+
+func (c *Client) owns(r *Request) {
+	if r.client != c {
+		panic("BUG: this client has not admitted the request")
+	}
+}
+
+// Do runs one command. It refuses those that need a connection, such as MULTI and SUBSCRIBE.
+func (c *Client) Do(mode Mode, args [][]byte) (reply command.Reply) {
+	defer c.Replied(&reply)
+	c.Look()
+	r, refused := c.Admit(args)
+	if refused != nil {
+		return *refused
+	}
+	if !r.Spec().Class.Data() {
+		return c.Answer(r)
+	}
+	var b Batch
+	if refused := c.Add(&b, r); refused != nil {
+		return *refused
+	}
+	return c.Run(&b, mode)[0]
+}
+
+// Replied counts a reply for INFO errorstats. A front end calls it for each reply, because it makes
+// some errors itself.
+func (c *Client) Replied(r *command.Reply) {
+	if r.IsErr() {
+		c.d.stats.failed(r)
+	}
+}

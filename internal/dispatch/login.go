@@ -1,0 +1,184 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+)
+
+// loginPatience is how long a login waits until this node's users are up to date. If they still are
+// not, the login is checked against the users that the node knows, and is valid until they change.
+const loginPatience = 500 * time.Millisecond
+
+// login says which user a connection acts for.
+type login struct {
+	name  string     // "" before a login: the client then acts as the user "default", if that user needs no password
+	id    string     // acl.User.ID at the login
+	user  *acl.User  // nil: nobody
+	users *acl.Users // all users at the time when user was looked up
+	since time.Time  // when user became nil
+
+	// unsure: when the password was checked, this node may have missed changes of the users.
+	unsure bool
+	// void: the client must log in again. Either the login was unsure and the users have changed,
+	// or the user was deleted or switched off for a while.
+	void bool
+}
+
+// Look applies a change of the users to this client. It is fast. A front end calls it whenever it has
+// waited: for a request, or for the client to read.
+func (c *Client) Look() {
+	w := &c.who
+	if users := c.d.backend.Users(); users != w.users {
+		user := users.Find(w.name)
+		w.void = w.unsure || user.On() && user.ID != w.id
+		w.users = users
+		c.become(w.name)
+	}
+}
+
+// become makes the connection act for the user of that name, if there is an active one.
+func (c *Client) become(name string) {
+	w := &c.who
+	was := w.user
+	w.name, w.user = name, w.users.Find(name)
+	if name == "" {
+		if w.user = w.users.Find(acl.Default); !w.user.Open() || c.d.cfg.LocalOnly && !c.from.Local && !c.from.Certified {
+			w.user = nil
+		}
+	}
+	if !w.user.On() {
+		w.user = nil
+	}
+	if w.user == nil && (was != nil || w.since.IsZero()) {
+		w.since = time.Now()
+	}
+	if c.from.Changed != nil {
+		c.from.Changed()
+	}
+}
+
+// User returns the user's name for replies and the log.
+func (c *Client) User() string { return cmp.Or(c.who.name, acl.Default) }
+
+// Stranger reports whether the client acts for no user, and since when.
+func (c *Client) Stranger() (since time.Time, stranger bool) { return c.who.since, c.who.user == nil }
+
+// Void reports whether the login has ended because the users have changed. Admit then refuses every
+// command, so the front end must disconnect the client.
+func (c *Client) Void() bool { return c.who.void }
+
+// HasUser reports whether the cluster has a user of this name, and whether that user needs no
+// password.
+func (c *Client) HasUser(name string) (exists, open bool) {
+	user := c.who.users.Find(name)
+	return user != nil, user.Open()
+}
+
+// Reset brings the client back to its first state: it has not logged in, and has no name.
+func (c *Client) Reset() {
+	c.Name, c.ageKnown = "", false
+	c.Memory.Keep.Store(false)
+	c.become("")
+}
+
+var (
+	errNoAuth = command.Err("NOAUTH Authentication required.")
+	errDenied = command.Err("NOAUTH Authentication required. The cluster has no password yet, so it accepts only clients on the nodes' own machines. " +
+		"Set a password from there with ACL SETUSER default '>password', or start the nodes with --password-file.")
+	errWrongPassword = command.Err("WRONGPASS invalid username-password pair or user is disabled.")
+	errNewUsers      = command.NotApplied("the users or their permissions have just changed")
+)
+
+// echo is a command that needs a login.
+var echo, _ = command.Find([]byte("echo"))
+
+// refuses returns the reply to a command that the client may not run, or nil.
+func (c *Client) refuses(spec *command.Spec, args [][]byte) *command.Reply {
+	switch {
+	case c.who.user != nil:
+		refused := c.who.user.Check(spec, args)
+		if refused != nil {
+			if what, key := c.who.user.Denies(spec, args); what != "" {
+				c.deny("command", "", what, c.User())
+			} else {
+				c.deny("key", "", string(key), c.User())
+			}
+		}
+		return refused
+	case logsIn(spec):
+		return nil
+	case c.who.users.Find(acl.Default).Open():
+		return &errDenied
+	}
+	return &errNoAuth
+}
+
+// logsIn reports whether a command needs no login. Its arguments may contain a password.
+func logsIn(spec *command.Spec) bool { return slices.Contains(spec.Flags, "no_auth") }
+
+// knowUsers waits a short time until this node's users are up to date. If they are still out of
+// date, or if they have changed since the command was checked, it returns a reply that refuses the
+// command.
+func (c *Client) knowUsers(checked *acl.Users) *command.Reply {
+	if !c.d.backend.UsersKnown(c.port) {
+		return new(command.NoLeader())
+	}
+	c.Look()
+	if !c.stillChecked(checked) {
+		return &errNewUsers
+	}
+	c.who.unsure = false
+	return nil
+}
+
+// stillChecked reports whether the users are those by which a request was judged.
+func (c *Client) stillChecked(checked *acl.Users) bool { return c.who.users == checked }
+
+// Login checks a password. It returns nil, or the reply that says why the login failed. ACL LOG shows
+// the parameter by as the command. The client's earlier commands must have run.
+func (c *Client) Login(by, user, password string) *command.Reply {
+	ctx, cancel := context.WithTimeout(c.ctx, loginPatience)
+	sure := c.d.backend.UsersKnown(ctx)
+	cancel()
+	accepted := c.d.backend.Login(c.ctx, c.from.Addr, user, password)
+	if accepted == nil {
+		if c.ctx.Err() == nil { // otherwise the client is gone, and the password may have been right
+			c.note(c.d.failedLogins, "failed login", user)
+			c.deny("auth", "", by, user)
+		}
+		return &errWrongPassword
+	}
+	c.Look() // this connection may not know a new user yet
+	c.who.unsure, c.who.void, c.who.id = !sure, false, accepted.ID
+	name := user
+	if name == acl.Default && c.who.users.Find(name).Open() {
+		name = "" // no password was checked, so this login must end when the user gets a password
+	}
+	if c.become(name); c.who.user == nil {
+		return c.refuses(echo, nil)
+	}
+	// The password may have been changed during the check. A CLIENT KILL USER after the change
+	// would have missed this connection.
+	if now := c.d.backend.Users().Find(user); now == nil || now.ID != accepted.ID || now.Secrets() != accepted.Secrets() {
+		c.who.unsure, c.who.void = true, true
+		return &errNewUsers
+	}
+	return nil
+}
+
+// withCaller adds to a script the user who runs it.
+func (c *Client) withCaller(call command.Call) command.Call {
+	if !call.Spec.Is(command.NeedsCaller) {
+		return call
+	}
+	user := c.who.user
+	if user == nil { // the users have changed since the call was admitted, so Run refuses it
+		return call.By(command.Caller{Limited: true})
+	}
+	return call.By(command.Caller{User: user.Name, Limited: !user.Unlimited(), Addr: c.from.Addr.String(), ID: user.ID})
+}
