@@ -29,7 +29,8 @@ type Tx interface {
 	// ones.
 	Index() uint64
 	// WrittenSince reports whether a log entry after the given index has written or deleted the
-	// key. WrittenSince returns true if it does not know.
+	// key. WrittenSince returns true if it does not know. Clear need not count: if the key existed
+	// before it, Lookup shows the change.
 	WrittenSince(key []byte, index uint64) bool
 	// GetAll returns the values of several keys at one moment, with nil for a missing key. If the
 	// values together are longer than maxBytes, it reads none of them and returns ErrTooMuch.

@@ -17,18 +17,20 @@ const historySize = 1 << 16
 
 func newHistory(index uint64) history { return history{seed: maphash.MakeSeed(), since: index} }
 
-// note adds the effects of an applied entry.
+// note adds the effects of an applied entry. Deleting everything is no write to a key that does not
+// exist.
 func (h *history) note(e *entry) {
 	index := e.index.Load()
-	if e.clears {
-		h.since = index // as if it had written to every key
+	for i := range e.effects {
+		h.noteKey(e.effects[i].key, index)
 	}
+}
+
+func (h *history) noteKey(key string, index uint64) {
 	if h.last == nil {
 		h.last = make([]uint64, historySize)
 	}
-	for i := range e.effects {
-		h.last[maphash.String(h.seed, e.effects[i].key)%historySize] = index
-	}
+	h.last[maphash.String(h.seed, key)%historySize] = index
 }
 
 func (h *history) writtenSince(key []byte, index uint64) bool {

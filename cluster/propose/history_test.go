@@ -55,7 +55,12 @@ func TestWatchNoticesEveryWrite(t *testing.T) {
 		{"created and deleted in one entry", "absent", together(put("absent", "v"), remove("absent")), true},
 		{"deleted", "absent", inTurn(remove("absent")), false},
 		{"flushed", "there", inTurn(flush), true},
-		{"flushed", "absent", inTurn(flush), true},
+		{"flushed", "absent", inTurn(flush), false},
+		{"created, and flushed twice in one entry", "absent", together(put("absent", "v"), flush, flush), true},
+		{"created and flushed, after a flush that was taken back", "absent", together(func(tx *Tx, i int) {
+			put("absent", "v")(tx, i)
+			tx.Try(func() bool { flush(tx, i); return false })
+		}, flush), true},
 		{"created and flushed", "absent", inTurn(put("absent", "v"), flush), true},
 		{"created and flushed in one entry", "absent", together(put("absent", "v"), flush), true},
 		{"another leader", "there", otherLeader, false},
@@ -90,6 +95,15 @@ func TestWatchNoticesWhatTwoFlushesHide(t *testing.T) {
 	o.clear(second)
 	if !o.writtenSince([]byte("absent"), 7) {
 		t.Error("EXEC would not notice that the key was written")
+	}
+	if o.writtenSince([]byte("other"), 7) {
+		t.Error("EXEC would fail, although nobody has written to the key")
+	}
+	for i, applied := range []*entry{first, second} {
+		applied.index.Store(uint64(8 + i))
+		if o.purge(applied); !o.writtenSince([]byte("absent"), 7) {
+			t.Errorf("after %d entries were applied, EXEC would not notice that the key was written", i+1)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -78,7 +79,19 @@ type overlay struct {
 	peak    int // the largest number of keys since the map was made
 	undo    []undo
 	history history
+	dropped []dropped // oldest first
 }
+
+// dropped has the keys whose pending effects an entry has dropped, because it deletes everything.
+// They count as written by that entry: WATCH must notice a key that was created and flushed.
+type dropped struct {
+	by   *entry
+	keys map[string]place
+}
+
+// maxDropped limits the work of writtenSince. If more flushes are pending, every key counts as
+// written.
+const maxDropped = 16
 
 // undo is what rollback needs to take back one step of an operation.
 type undo struct {
@@ -133,8 +146,13 @@ func (o *overlay) writtenSince(key []byte, index uint64) bool {
 	if e, version, _ := o.find(key); e != nil && version > index {
 		return true
 	}
-	if o.cleared != nil && o.cleared.version() > index {
+	if len(o.dropped) > maxDropped {
 		return true
+	}
+	for _, d := range o.dropped {
+		if _, had := d.keys[string(key)]; had && d.by.version() > index {
+			return true
+		}
 	}
 	return o.history.writtenSince(key, index)
 }
@@ -162,6 +180,7 @@ func (o *overlay) clear(in *entry) {
 	o.undo = append(o.undo, undo{kind: undoClear, all: &undoAll{
 		keys: o.keys, cleared: o.cleared, effects: in.effects, clears: in.clears, size: in.size,
 	}})
+	o.dropped = append(o.dropped, dropped{by: in, keys: o.keys})
 	o.keys, o.cleared = map[string]place{}, in
 	in.effects, in.clears, in.size = nil, true, effectOverhead
 }
@@ -197,6 +216,7 @@ func (o *overlay) rollback(in *entry, mark int) {
 			in.effects[last] = effect{}
 			in.effects = in.effects[:last]
 		case undoClear:
+			o.dropped = slices.Delete(o.dropped, len(o.dropped)-1, len(o.dropped))
 			o.keys, o.cleared = u.all.keys, u.all.cleared
 			in.effects, in.clears, in.size = u.all.effects, u.all.clears, u.all.size
 		}
@@ -208,6 +228,13 @@ func (o *overlay) rollback(in *entry, mark int) {
 // purge removes the effects of an applied entry. Effects of later entries on the same keys stay.
 func (o *overlay) purge(applied *entry) {
 	o.history.note(applied)
+	for len(o.dropped) > 0 && o.dropped[0].by == applied {
+		for key := range o.dropped[0].keys {
+			o.history.noteKey(key, applied.index.Load())
+		}
+		o.dropped[0] = dropped{}
+		o.dropped = o.dropped[1:]
+	}
 	for i := range applied.effects {
 		key := applied.effects[i].key
 		if p, ok := o.keys[key]; ok && p.entry == applied {
