@@ -23,6 +23,8 @@ import (
 //     it begins a new run, which ends at the next write.
 //   - A command that reads much reads the store too. In the proposer, it would hold up the writes
 //     of all clients.
+//   - A run also ends when it has had the proposer for maxRunTime. Short commands can take long
+//     together, such as a thousand BITCOUNTs of a large value.
 type local struct {
 	group   Group
 	scripts *eval.Engine
@@ -36,26 +38,27 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, dead
 	var replies []command.Reply
 	// The group limits the time of each run, and gives large writes more time. So several runs, or
 	// one with large writes, need the deadline of the batch too.
-	if n, _, bytes := l.next(calls); n < len(calls) || bytes > maxRunBytes/4 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline)
-		defer cancel()
-	}
-	heavy := false // the next command reads too much for the proposer
+	var cancel context.CancelFunc
+	why := runDone // why the last run has ended
 	for left := calls; len(left) > 0 && maxBytes > 0; {
 		if len(replies) > 0 && !time.Now().Before(deadline) {
 			break
 		}
 		n, writes, bytes := l.next(left)
+		if cancel == nil && (n < len(calls) || bytes > maxRunBytes/4) {
+			ctx, cancel = context.WithDeadline(ctx, deadline)
+			defer cancel()
+		}
 		var got []command.Reply
 		var refused bool
 		switch {
-		case heavy:
-			n, heavy = 1, false
+		case why == runHeavy:
+			n, why = 1, runDone
 			got = l.read(ctx, left[:n], maxBytes)
 		case writes:
-			got, refused, heavy = l.propose(ctx, left[:n], bytes, maxBytes)
+			got, refused, why = l.propose(ctx, left[:n], bytes, maxBytes)
 		default:
+			why = runDone
 			got = l.read(ctx, left[:n], maxBytes)
 		}
 		if replies == nil {
@@ -66,7 +69,7 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, dead
 		if refused {
 			return fill(replies, len(calls), replies[len(replies)-1])
 		}
-		if len(replies) == len(calls) || len(got) < n && !heavy {
+		if len(replies) == len(calls) || len(got) < n && why == runDone {
 			break
 		}
 		maxBytes -= repliesBytes(got)
@@ -92,14 +95,30 @@ func first(calls []command.Call, class command.Class) int {
 	return len(calls)
 }
 
+// runEnd says why a run has ended.
+type runEnd uint8
+
+const (
+	runDone  runEnd = iota // if it has commands left, the batch ends
+	runHeavy               // the next command reads too much for the proposer
+	runLong                // the rest must wait for the writes of other clients
+)
+
+// maxRunTime is how long the proposer begins commands of one run.
+const maxRunTime = 50 * time.Millisecond
+
 // propose passes a run to the proposer. bytes is an estimate of what the run adds to the log.
-// propose stops early when there are maxBytes of replies. It also stops if the next command reads
-// too much for the proposer; then heavy is true. It returns the replies to the commands that this
-// node accepted as the leader. If refused is true, the last of these commands was certainly not
-// applied.
-func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int) (replies []command.Reply, refused, heavy bool) {
+// propose stops early when there are maxBytes of replies, and for the reasons in runEnd. It returns
+// the replies to the commands that this node accepted as the leader. If refused is true, the last of
+// these commands was certainly not applied.
+func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int) (replies []command.Reply, refused bool, why runEnd) {
 	replies = make([]command.Reply, len(calls))
-	end := len(calls)
+	// The function below shares these with the proposer. One variable needs only one allocation.
+	run := struct {
+		end, room int // the number of commands to evaluate, and the bytes left for replies
+		began     time.Time
+		why       runEnd
+	}{end: len(calls), room: maxBytes}
 	l.scripts.Prepare(calls)
 	var ahead map[int]*deletion
 	for i := range calls {
@@ -111,11 +130,19 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 		}
 	}
 	errs := l.group.Propose(ctx, len(calls), bytes, func(tx command.Tx, i int) {
-		if i >= end {
+		if i >= run.end {
 			return
 		}
-		if heavy = readsMuch(tx, calls[i]); heavy || maxBytes <= 0 {
-			end = i
+		switch {
+		case readsMuch(tx, calls[i]):
+			run.why = runHeavy
+		case i == 0 && len(calls) > 1:
+			run.began = time.Now()
+		case i > 0 && time.Since(run.began) > maxRunTime:
+			run.why = runLong
+		}
+		if run.why != runDone || run.room <= 0 {
+			run.end = i
 			return
 		}
 		call := calls[i]
@@ -123,14 +150,17 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 			call = d.remaining(tx)
 		}
 		replies[i] = call.Run(tx, l.scripts)
-		maxBytes -= replies[i].Size()
+		run.room -= replies[i].Size()
 	})
-	replies = replies[:end]
+	replies = replies[:run.end]
 	if errs == nil {
-		return replies, false, heavy
+		return replies, false, run.why
 	}
-	replies, refused = withOutcomes(replies, errs[:end])
-	return replies, refused, heavy && !refused && len(replies) == end
+	replies, refused = withOutcomes(replies, errs[:run.end])
+	if refused || len(replies) < run.end {
+		run.why = runDone
+	}
+	return replies, refused, run.why
 }
 
 const (
@@ -142,19 +172,29 @@ const (
 
 // readsMuch reports whether a command that reads several keys would hold the proposer up.
 func readsMuch(tx command.Tx, call command.Call) bool {
-	first, last, step := call.Spec.Keys(len(call.Args))
-	if call.Spec.Class != command.Read || first == last {
+	if call.Spec.Class != command.Read {
 		return false
 	}
-	if last-first >= heavyKeys || call.Spec.Name == "lcs" { // LCS takes long even for short values
+	if call.Spec.Is(command.Computes) {
 		return true
 	}
-	bytes := 0
-	for i := first; i <= last; i += step {
-		meta, _ := tx.Lookup(call.Args[i])
-		bytes += meta.ValueLen
+	keys := 0
+	for range call.Spec.KeysOf(call.Args) {
+		if keys++; keys > heavyKeys {
+			return true
+		}
 	}
-	return bytes > heavyBytes
+	if keys < 2 {
+		return false
+	}
+	bytes := 0
+	for i := range call.Spec.KeysOf(call.Args) {
+		meta, _ := tx.Lookup(call.Args[i])
+		if bytes += meta.ValueLen; bytes > heavyBytes {
+			return true
+		}
+	}
+	return false
 }
 
 // withOutcomes replaces the replies of failed commands by their errors. It leaves out the commands
@@ -281,8 +321,7 @@ func (l local) removeExpired(ctx context.Context, calls []command.Call) (done bo
 		if calls[i].Spec.Class != command.Read {
 			continue
 		}
-		first, last, step := calls[i].Spec.Keys(len(calls[i].Args))
-		for at := first; 0 < at && at <= last; at += step { // first is 0 if the command has no keys
+		for at := range calls[i].Spec.KeysOf(calls[i].Args) {
 			key := calls[i].Args[at]
 			if tx.Lookup(key); tx.SawExpired() {
 				expired = append(expired, key)

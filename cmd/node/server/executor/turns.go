@@ -25,7 +25,7 @@ func (r *reader) Unwrap() command.Tx { return r.ReadTx }
 func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	defer r.turn.End()
 	r.began = time.Time{}
-	if call.Spec.Name == "lcs" { // LCS takes long even for short values
+	if call.Spec.Is(command.Computes) {
 		r.turn.Take()
 	}
 	return call.Run(r, l.scripts)
@@ -79,10 +79,10 @@ type deletion struct {
 	absent []bool // which keys did not exist, by their position in call.Args
 }
 
-// lookAhead looks up the keys of a DEL or UNLINK with many keys. It returns nil for any other
-// command.
+// lookAhead looks up the keys of a command such as DEL, if they are many. It returns nil for any
+// other command.
 func (l local) lookAhead(call command.Call) *deletion {
-	if len(call.Args) <= heavyKeys || call.Spec.Name != "del" && call.Spec.Name != "unlink" {
+	if len(call.Args) <= heavyKeys || !call.Spec.Is(command.SkipsAbsent) {
 		return nil
 	}
 	tx := l.group.ReadTx()

@@ -117,3 +117,29 @@ func TestDeleteOfManyKeysHoldsNobodyUp(t *testing.T) {
 		t.Errorf("the proposer looked up %d keys", g.lookups)
 	}
 }
+
+// TestLongPipelineLetsOtherWritesPass: each command takes the proposer 20 ms. All are executed, in
+// order, and in runs between which the proposer can serve other clients.
+func TestLongPipelineLetsOtherWritesPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newFakeGroup()
+		g.fail = func(int) error { time.Sleep(20 * time.Millisecond); return nil }
+		l := local{group: g, turns: turns.New(1)}
+		var batch []command.Call
+		for range 8 {
+			batch = append(batch, calls(t, "INCR n")...)
+		}
+		replies := l.run(t.Context(), batch, 1<<20, time.Now().Add(time.Minute))
+		if len(replies) != len(batch) {
+			t.Fatalf("%d replies", len(replies))
+		}
+		for i, r := range replies {
+			if r.Int() != int64(i+1) {
+				t.Errorf("reply %d is %v", i, r)
+			}
+		}
+		if got := strings.Join(g.runs, ", "); got != "propose 8, propose 5, propose 2" {
+			t.Errorf("the runs are %s", got)
+		}
+	})
+}
