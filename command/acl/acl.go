@@ -13,7 +13,8 @@
 //
 // If the user has an ID, the words "&id:ID reset" stand before the rules. ACL LIST leaves them out.
 // Earlier versions, which know no IDs, take the first word for a channel, which the second word
-// removes.
+// removes. In the same way, "&rule:-debug" before "resetchannels" stands for a rule that they do not
+// know. Otherwise they would switch the user off.
 package acl
 
 import (
@@ -30,10 +31,6 @@ import (
 
 // Default is the user of a connection that has not named a user.
 const Default = "default"
-
-// maxBytes limits the text of all users together, because every node parses it again after each
-// change.
-const maxBytes = 1 << 20
 
 // Users has all users as they were at one time. It never changes.
 type Users struct {
@@ -83,7 +80,11 @@ func Parse(text []byte) (users *Users, unknown error) {
 			id, rules = rules[0][len(idWord):], rules[1:]
 		}
 		u := newUser(fields[1], id)
-		for _, rule := range rules {
+		channels := slices.Index(rules, "resetchannels") // real channels come after it
+		for i, rule := range rules {
+			if i < channels {
+				rule = strings.TrimPrefix(rule, ruleWord)
+			}
 			if err := u.apply(rule); err != nil {
 				unknown = fmt.Errorf("user %s cannot be read: %w", u.Name, err)
 				u = newUser(u.Name, id)
@@ -129,9 +130,16 @@ func (u *Users) Set(name string, rules []string) (*Users, error) {
 	if old != nil {
 		user = old.clone()
 	}
+	if err := u.checkRequest(name, rules); err != nil {
+		return nil, err
+	}
+	before := user.sizes()
 	for _, rule := range rules {
 		if err := user.apply(rule); err != nil {
-			return nil, fmt.Errorf("Error in ACL SETUSER modifier '%s': %w", rule, err) //nolint:staticcheck // Redis's text
+			return nil, fmt.Errorf("Error in ACL SETUSER modifier '%.1024s': %w", rule, err) //nolint:staticcheck // Redis's text
+		}
+		if err := user.checkGrowth(before); err != nil {
+			return nil, err
 		}
 	}
 	if old.On() && !user.On() {

@@ -3,7 +3,6 @@ package acl
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/raftcask/raftcask/command"
 )
@@ -39,31 +38,34 @@ func (u *User) Refusal(spec *command.Spec, args [][]byte) string {
 // Denies returns the name of the command if the user may not run it, or otherwise the first key
 // that the user may not use.
 func (u *User) Denies(spec *command.Spec, args [][]byte) (what string, key []byte) {
-	allowed, known := u.allowed[spec]
-	if !known { // spec has subcommands or is a subcommand
+	if u.allowed == nil || !u.allowed()[spec] { // a subcommand or the first argument may be allowed
 		if sub, refused := spec.Sub(args); refused == nil {
 			spec = sub
 		}
-		allowed = u.decide(spec)
-	}
-	if !allowed {
-		return spec.Name, nil
-	}
-	if spec.Name == "raftcask|read" {
-		if inner, ok := command.Find(args[3]); ok && inner.AcceptsArgs(len(args)-3) {
-			return u.Denies(inner, args[3:])
+		if !u.decide(spec, args) {
+			return spec.Name, nil
 		}
 	}
-	if spec.FirstKey == 0 || len(u.keys) == 1 && u.keys[0].all() {
+	if inner, ok := spec.Inner(args); ok {
+		return u.Denies(inner.Spec, inner.Args)
+	}
+	if spec.Script || len(u.keys) == 1 && u.keys[0].all() { // a script's keys are checked when it uses them
 		return "", nil
 	}
-	first, last, step := spec.Keys(len(args))
-	for i := first; i <= last; i += step {
-		if reads, writes := access(spec, args, i); !u.reaches(args[i], reads, writes) {
-			return "", args[i]
+	for i, access := range spec.KeysOf(args) {
+		if !u.reaches(args[i], access) {
+			return "", notNil(args[i])
 		}
 	}
 	return "", nil
+}
+
+// notNil returns an empty key as an empty slice, because nil means that no key is denied.
+func notNil(key []byte) []byte {
+	if key == nil {
+		return []byte{}
+	}
+	return key
 }
 
 // Unlimited reports whether the user may do everything. Otherwise the commands of the user's
@@ -72,17 +74,10 @@ func (u *User) Unlimited() bool {
 	return len(u.commands) == 1 && u.commands[0].allow && len(u.keys) == 1 && u.keys[0].all()
 }
 
-// reaches reports whether a pattern of the user allows this use of a key.
-func (u *User) reaches(key []byte, reads, writes bool) bool {
+// reaches reports whether a pattern of the user allows this use of a key. As in Redis, everybody who
+// may use the key at all may ask whether it exists, and how long its value is.
+func (u *User) reaches(key []byte, access command.Access) bool {
 	return slices.ContainsFunc(u.keys, func(p pattern) bool {
-		return (p.read || !reads) && (p.write || !writes) && p.matches(key)
+		return (p.read || !access.Reads()) && (p.write || !access.Writes()) && p.matches(key)
 	})
-}
-
-// access returns what a command does with the key at args[i], by Redis's rules. A command counts as
-// a read if it reveals a part of the value, in its reply or in another key. Everybody who may use
-// the key at all may ask whether it exists, and how long its value is.
-func access(spec *command.Spec, args [][]byte, i int) (reads, writes bool) {
-	flags := spec.KeyFlags(args, i)
-	return strings.Contains(flags, "access"), !strings.HasPrefix(flags, "RO")
 }

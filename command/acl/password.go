@@ -32,22 +32,50 @@ func stretch(password string, salt []byte) []byte {
 	return key
 }
 
-func hash(password string) string {
-	salt := make([]byte, saltBytes)
-	_, _ = rand.Read(salt) // never fails
-	return scheme + encoding.EncodeToString(salt) + "$" + encoding.EncodeToString(stretch(password, salt))
+// hashes computes the hashes of one password, each only once.
+type hashes struct {
+	password string
+	bySalt   map[string]string
 }
 
-// matches reports whether hashed is the hash of password.
-func matches(hashed, password string) bool {
-	rest, stretched := strings.CutPrefix(hashed, scheme)
-	if !stretched {
-		sum := sha256.Sum256([]byte(password))
-		return subtle.ConstantTimeCompare([]byte(hex.EncodeToString(sum[:])), []byte(hashed)) == 1
+// with returns the stored form of the password for a salt in base64.
+func (h *hashes) with(salt string) string {
+	if h.bySalt == nil {
+		h.bySalt = map[string]string{}
 	}
-	salt, want, _ := strings.Cut(rest, "$")
-	s, err := encoding.DecodeString(salt)
-	return err == nil && subtle.ConstantTimeCompare([]byte(encoding.EncodeToString(stretch(password, s))), []byte(want)) == 1
+	if h.bySalt[salt] == "" {
+		raw, _ := encoding.DecodeString(salt) // validHash has checked it
+		h.bySalt[salt] = scheme + salt + "$" + encoding.EncodeToString(stretch(h.password, raw))
+	}
+	return h.bySalt[salt]
+}
+
+// matches reports whether hashed is a hash of the password.
+func (h *hashes) matches(hashed string) bool {
+	if salt, stretched := saltOf(hashed); stretched {
+		return subtle.ConstantTimeCompare([]byte(h.with(salt)), []byte(hashed)) == 1
+	}
+	sum := sha256.Sum256([]byte(h.password))
+	return subtle.ConstantTimeCompare([]byte(hex.EncodeToString(sum[:])), []byte(hashed)) == 1
+}
+
+func saltOf(hashed string) (salt string, stretched bool) {
+	rest, stretched := strings.CutPrefix(hashed, scheme)
+	salt, _, _ = strings.Cut(rest, "$")
+	return salt, stretched
+}
+
+// salt returns the salt for a new password. The passwords of one user share a salt, so that a login
+// or a new password takes the same time however many the user has.
+func (u *User) salt() string {
+	for _, hashed := range slices.Backward(u.passwords) {
+		if salt, stretched := saltOf(hashed); stretched {
+			return salt
+		}
+	}
+	salt := make([]byte, saltBytes)
+	_, _ = rand.Read(salt) // never fails
+	return encoding.EncodeToString(salt)
 }
 
 func validHash(hashed string) bool {
@@ -71,16 +99,16 @@ func (u *User) Accepts(password string) bool {
 		stretch(password, nil)
 		return false
 	}
-	return slices.ContainsFunc(u.passwords, func(hashed string) bool { return matches(hashed, password) })
+	h := hashes{password: password}
+	return slices.ContainsFunc(u.passwords, h.matches)
 }
 
 // changePassword applies >password, <password, #hash or !hash.
 func (u *User) changePassword(sign byte, text string) error {
+	h := hashes{password: text}
 	find := func() int { return slices.Index(u.passwords, text) }
 	if sign == '>' || sign == '<' {
-		find = func() int {
-			return slices.IndexFunc(u.passwords, func(hashed string) bool { return matches(hashed, text) })
-		}
+		find = func() int { return slices.IndexFunc(u.passwords, h.matches) }
 	} else if !validHash(text) {
 		return errBadHash
 	}
@@ -94,7 +122,7 @@ func (u *User) changePassword(sign byte, text string) error {
 		return nil
 	case i >= 0:
 	case sign == '>':
-		u.passwords = append(u.passwords, hash(text))
+		u.passwords = append(u.passwords, h.with(u.salt()))
 	default:
 		u.passwords = append(u.passwords, text)
 	}

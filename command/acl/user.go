@@ -2,6 +2,8 @@ package acl
 
 import (
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -26,24 +28,28 @@ type User struct {
 	channels  []string // shown by ACL LIST and ACL GETUSER, but never checked
 	commands  []rule   // the first one is +@all or -@all; the last one that matches a command decides
 
-	allowed map[*command.Spec]bool // the decision for each command that has no subcommands; nil until newUsers calls compile
+	// These maps find a pattern that the user has already, so that adding n of them takes linear time.
+	keyAt      map[string]int // the index in keys
+	hasChannel map[string]bool
+
+	allowed func() map[*command.Spec]bool // the decision for each command that has no subcommands; nil until newUsers calls compile
 }
 
 // pattern describes keys that a user may use.
 type pattern struct {
 	read, write bool
 	glob        string
-	matchers    *sync.Pool // of *glob.Pattern, which only one goroutine may use at a time; nil for a plain prefix
+	matchers    *sync.Pool // of *glob.Pattern, which only one goroutine may use at a time; nil for a plain prefix or key
 }
 
-var errLongPattern = errors.New("the pattern is too long")
+var errLongPattern = fmt.Errorf("the pattern is too long, the limit is %d bytes", glob.MaxBytes)
 
 func newPattern(read, write bool, text string) (pattern, error) {
 	p := pattern{read: read, write: write, glob: text}
-	if prefix, ok := strings.CutSuffix(text, "*"); ok && !strings.ContainsAny(prefix, `*?[\`) {
+	if !strings.ContainsAny(strings.TrimSuffix(text, "*"), `*?[\`) {
 		return p, nil
 	}
-	if _, ok := glob.New([]byte(text)); !ok {
+	if len(text) > glob.MaxBytes {
 		return p, errLongPattern
 	}
 	p.matchers = &sync.Pool{New: func() any {
@@ -55,8 +61,11 @@ func newPattern(read, write bool, text string) (pattern, error) {
 
 func (p pattern) matches(key []byte) bool {
 	if p.matchers == nil {
-		n := len(p.glob) - 1
-		return len(key) >= n && string(key[:n]) == p.glob[:n]
+		text, isPrefix := strings.CutSuffix(p.glob, "*")
+		if isPrefix && len(key) > len(text) {
+			key = key[:len(text)]
+		}
+		return string(key) == text
 	}
 	g, ok := p.matchers.Get().(*glob.Pattern)
 	defer p.matchers.Put(g)
@@ -67,13 +76,14 @@ func (p pattern) matches(key []byte) bool {
 func (p pattern) all() bool { return p.read && p.write && p.glob == "*" }
 
 func newUser(name, id string) *User {
-	return &User{Name: name, ID: id, commands: []rule{{false, "@all"}}}
+	return &User{Name: name, ID: id, commands: []rule{{false, "@all"}}, keyAt: map[string]int{}, hasChannel: map[string]bool{}}
 }
 
 func (u *User) clone() *User {
 	c := *u
 	c.passwords, c.keys = slices.Clone(u.passwords), slices.Clone(u.keys)
 	c.channels, c.commands = slices.Clone(u.channels), slices.Clone(u.commands)
+	c.keyAt, c.hasChannel = maps.Clone(u.keyAt), maps.Clone(u.hasChannel)
 	return &c
 }
 
@@ -118,9 +128,9 @@ func (u *User) apply(word string) error {
 	case "resetpass":
 		u.nopass, u.passwords = false, nil
 	case "resetkeys":
-		u.keys = nil
+		u.keys, u.keyAt = nil, map[string]int{}
 	case "resetchannels":
-		u.channels = nil
+		u.channels, u.hasChannel = nil, map[string]bool{}
 	case "reset":
 		*u = *newUser(u.Name, u.ID)
 	case "sanitize-payload", "skip-sanitize-payload", "clearselectors": // payloads are always checked, and there are no selectors
@@ -139,12 +149,12 @@ func (u *User) applySigned(sign byte, rest string) error {
 		return u.addKeys(sign, rest)
 	case '&':
 		switch {
-		case rest != "*" && slices.Contains(u.channels, "*"):
+		case rest != "*" && u.hasChannel["*"]:
 			return errChannelAfterAll
 		case rest == "*":
-			u.channels = []string{"*"}
-		case !slices.Contains(u.channels, rest):
-			u.channels = append(u.channels, rest)
+			u.channels, u.hasChannel = []string{"*"}, map[string]bool{"*": true}
+		case !u.hasChannel[rest]:
+			u.channels, u.hasChannel[rest] = append(u.channels, rest), true
 		}
 		return nil
 	case '+', '-':
@@ -169,14 +179,15 @@ func (u *User) addKeys(sign byte, rest string) error {
 	if err != nil {
 		return err
 	}
-	if !p.all() && slices.ContainsFunc(u.keys, pattern.all) {
+	if i, ok := u.keyAt["*"]; ok && u.keys[i].all() && !p.all() {
 		return errAfterAll
 	}
 	if p.all() {
-		u.keys = nil
+		u.keys, u.keyAt = nil, map[string]int{}
 	}
-	i := slices.IndexFunc(u.keys, func(old pattern) bool { return old.glob == p.glob })
-	if i < 0 {
+	i, ok := u.keyAt[p.glob]
+	if !ok {
+		u.keyAt[p.glob] = len(u.keys)
 		u.keys = append(u.keys, p)
 		return nil
 	}
@@ -194,12 +205,25 @@ func (p pattern) String() string {
 	return "~" + p.glob
 }
 
-// idWord is the start of the word that contains a user's ID; see the package comment.
-const idWord = "&id:"
+// These begin the words that contain a user's ID, or a rule that earlier versions do not know; see
+// the package comment.
+const (
+	idWord   = "&id:"
+	ruleWord = "&rule:"
+)
 
 // stored returns the user's line in Users.Text.
 func (u *User) stored() string {
 	line := u.String()
+	if slices.ContainsFunc(u.commands, rule.isNew) {
+		commands := join(u.commands, func(r rule) string {
+			if r.isNew() {
+				return ruleWord + r.String()
+			}
+			return r.String()
+		})
+		line = strings.Join(u.withChannels(append(u.firstWords(), commands, "resetchannels")), " ")
+	}
 	if u.ID == "" {
 		return line
 	}
@@ -209,6 +233,15 @@ func (u *User) stored() string {
 
 // String returns the user's line in ACL LIST.
 func (u *User) String() string {
+	words := u.firstWords()
+	if !slices.Equal(u.channels, []string{"*"}) {
+		words = append(words, "resetchannels")
+	}
+	return strings.Join(append(u.withChannels(words), u.commandText()), " ")
+}
+
+// firstWords returns the user's line up to the patterns of keys.
+func (u *User) firstWords() []string {
 	words := append([]string{"user", u.Name}, u.flags()...)
 	for _, p := range u.passwords {
 		words = append(words, "#"+p)
@@ -216,13 +249,14 @@ func (u *User) String() string {
 	if len(u.keys) > 0 {
 		words = append(words, u.keyText())
 	}
-	if !slices.Equal(u.channels, []string{"*"}) {
-		words = append(words, "resetchannels")
-	}
+	return words
+}
+
+func (u *User) withChannels(words []string) []string {
 	if len(u.channels) > 0 {
 		words = append(words, u.channelText())
 	}
-	return strings.Join(append(words, u.commandText()), " ")
+	return words
 }
 
 func (u *User) flags() []string {
