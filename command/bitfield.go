@@ -6,7 +6,7 @@ import (
 )
 
 var bitfieldRows = []*Spec{
-	row("bitfield", -2, Write, grow, oneKeyBy(bitFieldAccess), "bitmap", "3.2.0", "key [GET encoding offset] [OVERFLOW WRAP|SAT|FAIL] [SET encoding offset value] [INCRBY encoding offset increment]", "Read and write integers of any length inside a value.", runBitField, reach{bitFieldReach, errBitOffset}),
+	row("bitfield", -2, Write, grow, oneKeyBy(bitFieldAccess), "bitmap", "3.2.0", "key [GET encoding offset] [OVERFLOW WRAP|SAT|FAIL] [SET encoding offset value] [INCRBY encoding offset increment]", "Read and write integers of any length inside a value.", runBitField, reach{bitFieldReach, errBitOffset}, differs("An operation that fails with OVERFLOW FAIL does not create or extend the value on its own.")),
 	row("bitfield_ro", -2, Read, readFast, oneKey(reads), "bitmap", "6.0.0", "key [GET encoding offset [GET encoding offset ...]]", "Read integers of any length inside a value.", runBitField, reach{bitFieldReach, errBitOffset}),
 }
 

@@ -12,11 +12,11 @@ import (
 )
 
 var bitmapRows = []*Spec{
-	row("setbit", 4, Write, grow, oneKey(changes|creates|logged), "bitmap", "2.2.0", "key offset value", "Write a bit of a value.", runSetBit, reach{bitReach, errBitOffset}),
+	row("setbit", 4, Write, grow, oneKey(changes|creates|logged), "bitmap", "2.2.0", "key offset value", "Write a bit of a value.", runSetBit, reach{bitReach, errBitOffset}, differs("Each change writes the whole value to the log.")),
 	row("getbit", 3, Read, readFast, oneKey(reads), "bitmap", "2.2.0", "key offset", "Read a bit of a value.", runGetBit, reach{bitReach, errBitOffset}),
 	row("bitcount", -2, Read, read, oneKey(reads), "bitmap", "2.6.0", "key [start end [BYTE|BIT]]", "Count the bits that are set.", runBitCount),
 	row("bitpos", -3, Read, read, oneKey(reads), "bitmap", "2.8.7", "key bit [start [end [BYTE|BIT]]]", "Find the first bit that is 0, or the first that is 1.", runBitPos),
-	row("bitop", -4, Write, grow, slices.Concat(keysAt(2, 2, 1, overwrites), keysAt(3, -1, 1, reads|logged)), "bitmap", "2.6.0", "AND|OR|XOR|NOT destkey key [key ...]", "Combine the bits of values, and store the result.", runBitOp),
+	row("bitop", -4, Write, grow, slices.Concat(keysAt(2, 2, 1, overwrites), keysAt(3, -1, 1, reads|logged)), "bitmap", "2.6.0", "AND|OR|XOR|NOT destkey key [key ...]", "Combine the bits of values, and store the result.", runBitOp, differs("The sources may have 64 MiB together.")),
 }
 
 var (
@@ -211,22 +211,25 @@ func runBitOp(tx Tx, args [][]byte) Reply {
 			value[i] = ^value[i]
 		}
 	}
+	shortest := len(sources[0])
 	for _, source := range sources[1:] {
 		combineInto(value, source, combine)
+		shortest = min(shortest, len(source))
+	}
+	if IsWord(args[1], "AND") { // the padding changes nothing in the other operations
+		clear(value[shortest:])
 	}
 	return put(tx, args[2], value, 0, Int(int64(n)))
 }
 
+// combineInto changes only as many bytes as source has. So BITOP takes time for the bytes that it
+// reads, even if one long value comes with a million missing ones.
 func combineInto(value, source []byte, combine func(a, b uint64) uint64) {
 	i, order := 0, binary.NativeEndian
 	for ; i+8 <= len(source); i += 8 {
 		order.PutUint64(value[i:], combine(order.Uint64(value[i:]), order.Uint64(source[i:])))
 	}
-	for ; i < len(value); i++ {
-		b := byte(0)
-		if i < len(source) {
-			b = source[i]
-		}
-		value[i] = byte(combine(uint64(value[i]), uint64(b)))
+	for ; i < len(source); i++ {
+		value[i] = byte(combine(uint64(value[i]), uint64(source[i])))
 	}
 }

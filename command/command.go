@@ -26,7 +26,7 @@
 //	keys.go         DEL, EXISTS, RENAME, COPY, DUMP, RESTORE, FLUSHALL, OBJECT
 //	expire.go       EXPIRE, TTL and similar commands
 //	scan.go         SCAN, KEYS, DBSIZE, and hash slots
-//	bitmap.go, bitfield.go, lcs.go
+//	bitmap.go, bitfield.go, lcs.go, function.go
 //	transaction.go  MULTI … EXEC and WATCH
 //	scripting.go, connection.go, node.go  the rows of commands whose code is in other packages
 //	reply.go        the replies, except for errors (errors.go, outcome.go)
@@ -92,8 +92,8 @@ type Spec struct {
 	Subs []*Spec
 
 	// Run evaluates the command; args[0] is the name. The caller must have checked the number of
-	// arguments with AcceptsArgs. In the classes Connection and Server, only HELP has a Run
-	// function, which does not use tx.
+	// arguments with AcceptsArgs. In the classes Connection and Server, only commands that need
+	// no state have a Run function, such as HELP. It does not use tx, and does not panic.
 	Run func(tx Tx, args [][]byte) Reply
 }
 

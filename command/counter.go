@@ -57,6 +57,9 @@ const (
 	maxFloatBytes = 5 << 10
 	// maxFloatExponent is the binary exponent at which a long double becomes infinite.
 	maxFloatExponent = 16384
+	// A long double rounds numbers up to 2 to the power of minFloatExponent to zero. Adding and
+	// printing smaller ones would take time and memory without limit.
+	minFloatExponent = -16446
 )
 
 func runIncrByFloat(tx Tx, args [][]byte) Reply {
@@ -72,21 +75,48 @@ func runIncrByFloat(tx Tx, args [][]byte) Reply {
 	if !ok {
 		return errNotFloat
 	}
+	if old.IsInf() || n.IsInf() {
+		return errNotFinite
+	}
 	sum := new(big.Float).SetPrec(floatPrecision).Add(old, n)
 	if sum.MantExp(nil) > maxFloatExponent {
-		return Err("ERR increment would produce NaN or Infinity")
+		return errNotFinite
 	}
 	text := formatFloat(sum)
 	return put(tx, args[1], text, meta.ExpireAt, Bulk(text))
 }
 
-// parseFloat reads a finite decimal number.
+var errNotFinite = Err("ERR increment would produce NaN or Infinity")
+
+// parseFloat reads a number as C's strtold does: decimal, hexadecimal or infinite. Like Redis, it
+// refuses NaN, and numbers that are too large or too small for a long double.
 func parseFloat(b []byte) (*big.Float, bool) {
-	if len(b) >= maxFloatBytes || bytes.ContainsAny(b, "pP") { // Go takes 1p3 for 8
+	if len(b) == 0 || len(b) >= maxFloatBytes {
 		return nil, false
 	}
-	f, _, err := big.ParseFloat(string(b), 10, floatPrecision, big.ToNearestEven)
-	return f, err == nil && !f.IsInf() && f.MantExp(nil) <= maxFloatExponent
+	digits := b
+	if b[0] == '-' || b[0] == '+' {
+		digits = b[1:]
+	}
+	if IsWord(digits, "INF") || IsWord(digits, "INFINITY") {
+		return new(big.Float).SetInf(b[0] == '-'), true
+	}
+	base, exponent, notInC := 10, "eE", "_pP" // Go takes 1p3 for 8
+	if len(digits) > 1 && IsWord(digits[:2], "0X") {
+		base, exponent, notInC = 0, "pP", "_" // ParseFloat finds the base in the prefix
+	}
+	f, _, err := big.ParseFloat(string(b), base, floatPrecision, big.ToNearestEven)
+	if err != nil || f.IsInf() || bytes.ContainsAny(digits, notInC) {
+		return nil, false
+	}
+	if f.Sign() == 0 { // or too small even for a big.Float
+		if end := bytes.IndexAny(digits, exponent); end >= 0 {
+			digits = digits[:end]
+		}
+		return f, len(bytes.Trim(digits, "0.xX")) == 0
+	}
+	tiny := new(big.Float).SetMantExp(big.NewFloat(1), minFloatExponent)
+	return f, new(big.Float).Abs(f).Cmp(tiny) > 0 && f.MantExp(nil) <= maxFloatExponent
 }
 
 func formatFloat(f *big.Float) []byte {

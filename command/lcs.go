@@ -6,7 +6,7 @@ import (
 )
 
 var lcsRows = []*Spec{
-	row("lcs", -3, Read, read, twoKeys(reads, reads), "string", "7.0.0", "key key [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", "Find the longest text that two values have in common.", runLCS, Computes),
+	row("lcs", -3, Read, read, twoKeys(reads, reads), "string", "7.0.0", "key key [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", "Find the longest text that two values have in common.", runLCS, Computes, differs("The product of the two lengths is limited to about 16 million.")),
 }
 
 // maxLCSCells limits the product of the lengths of the two values, and so the memory and time of
@@ -48,7 +48,7 @@ func runLCS(tx Tx, args [][]byte) Reply {
 	if !errors.Is(err, ErrTooMuch) {
 		must(err)
 	}
-	if err != nil || (len(values[0])+1)*(len(values[1])+1) > maxLCSCells {
+	if err != nil || int64(len(values[0])+1)*int64(len(values[1])+1) > maxLCSCells {
 		return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 	}
 	text, matches := commonSubsequence(values[0], values[1])

@@ -14,8 +14,8 @@ import (
 )
 
 var scanRows = []*Spec{
-	row("scan", -2, ReadAll, read, noKeys, "generic", "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Go through the keys, some at a time.", runScan),
-	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous")),
+	row("scan", -2, ReadAll, read, noKeys, "generic", "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Go through the keys, some at a time.", runScan, differs("The pattern may have 4 KiB.")),
+	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous"), differs("The keys may have 64 MiB together, and the pattern 4 KiB.")),
 	row("randomkey", 1, ReadAll, read, noKeys, "generic", "1.0.0", "", "Return a random key.", runRandomKey),
 	row("dbsize", 1, ReadAll, readFast, noKeys, "server", "1.0.0", "", "Count the keys.", runDBSize),
 }
@@ -117,6 +117,22 @@ type walk struct {
 	step    int
 	page    Strings
 	found   Strings
+	untimed int // bytes of keys since late looked at the clock
+}
+
+// late is called before slow work on a key. It reports whether a transaction or script has run out
+// of time, and ends the walk then. One step can have all keys that are not applied yet, and a long
+// pattern takes 0.1 s for each megabyte of them.
+func (w *walk) late(key []byte) bool {
+	b, bounded := w.tx.(*Bounded)
+	if w.untimed += len(key); !bounded || w.untimed < keysStepBytes {
+		return false
+	}
+	w.untimed = 0
+	if b.checkTime(); b.refusal != nil {
+		w.cursor = 0
+	}
+	return b.refusal != nil
 }
 
 // next examines at most limit keys, and returns how many it requested.
@@ -139,6 +155,9 @@ func (w *walk) next(limit int) int {
 		return n
 	}
 	for key := range w.page.Reply().All() {
+		if w.late(key.data) {
+			break
+		}
 		if (w.pattern == nil || w.pattern.Match(key.data)) && !hides(w.tx, key.data) {
 			w.found.Add(key.data)
 		}
@@ -239,7 +258,7 @@ func eachInSlot(tx Tx, slot int, fn func(key []byte) bool) {
 		w.found.n, w.found.packed = 0, w.found.packed[:0]
 		w.next(keysStep)
 		for key := range w.found.Reply().All() {
-			if KeySlot(key.data) == slot && !fn(key.data) {
+			if w.late(key.data) || KeySlot(key.data) == slot && !fn(key.data) {
 				return
 			}
 		}

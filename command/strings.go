@@ -14,20 +14,20 @@ import (
 
 var stringRows = []*Spec{
 	row("get", 2, Read, readFast, oneKey(reads), "string", "1.0.0", "key", "Read the value of a key.", runGet, ReturnsValues),
-	row("getrev", 2, Read, readFast, oneKey(reads), "string", "7.4.0", "key", "Read the value of a key and its revision, for IFREV.", runGetRev),
-	row("set", -3, Write, grow, oneKeyBy(setAccess), "string", "1.0.0", "key value [NX|XX|IFEQ comparison-value|IFNE comparison-value|IFREV revision] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Write the value of a key.", runSet),
+	row("getrev", 2, Read, readFast, oneKey(reads), "string", "7.4.0", "key", "Read the value of a key and its revision, for IFREV.", runGetRev, differs("Redis lacks this command.")),
+	row("set", -3, Write, grow, oneKeyBy(setAccess), "string", "1.0.0", "key value [NX|XX|IFEQ comparison-value|IFNE comparison-value|IFREV revision] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Write the value of a key.", runSet, differs("IFREV is new, and IFDEQ and IFDNE are missing.")),
 	row("getset", 3, Write, growFast, oneKey(changes|creates), "string", "1.0.0", "key value", "Write a value and return the old one.", runGetSet, ReturnsValues),
 	row("getdel", 2, Write, writeFast, oneKey(takes), "string", "6.2.0", "key", "Return a value and delete its key.", runGetDel, ReturnsValues),
 	row("getex", -2, Write, writeFast, oneKey(changes|logged), "string", "6.2.0", "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]", "Return a value and change its expiry.", runGetEX, ReturnsValues),
 	row("setex", 4, Write, grow, oneKey(overwrites), "string", "2.0.0", "key seconds value", "Write a value that expires in seconds.", setWithTTL(expiryEX)),
 	row("psetex", 4, Write, grow, oneKey(overwrites), "string", "2.6.0", "key milliseconds value", "Write a value that expires in milliseconds.", setWithTTL(expiryPX)),
 	row("setnx", 3, Write, growFast, oneKey(inserts), "string", "1.0.0", "key value", "Write a value if the key does not exist.", runMSetNX),
-	row("append", 3, Write, growFast, oneKey(appends|logged), "string", "2.0.0", "key value", "Add to the end of a value.", runAppend),
+	row("append", 3, Write, growFast, oneKey(appends|logged), "string", "2.0.0", "key value", "Add to the end of a value.", runAppend, differs("Each change writes the whole value to the log.")),
 	row("strlen", 2, Read, readFast, oneKey(looks), "string", "2.2.0", "key", "Tell the length of a value.", runStrlen),
 	row("getrange", 4, Read, read, oneKey(reads), "string", "2.4.0", "key start end", "Read a part of a value.", runGetRange),
 	row("substr", 4, Read, read, oneKey(reads), "string", "1.0.0", "key start end", "Read a part of a value; the old name of GETRANGE.", runGetRange),
-	row("setrange", 4, Write, grow, oneKey(updates|creates|logged), "string", "2.2.0", "key offset value", "Overwrite a part of a value.", runSetRange, reach{setRangeReach, errTooLong}),
-	row("mget", -2, Read, readFast, allKeys(reads), "string", "1.0.0", "key [key ...]", "Read the values of several keys.", runMGet, ReturnsValues),
+	row("setrange", 4, Write, grow, oneKeyBy(setRangeAccess), "string", "2.2.0", "key offset value", "Overwrite a part of a value.", runSetRange, reach{setRangeReach, errTooLong}, differs("Each change writes the whole value to the log.")),
+	row("mget", -2, Read, readFast, allKeys(reads), "string", "1.0.0", "key [key ...]", "Read the values of several keys.", runMGet, ReturnsValues, differs("The values may have 64 MiB together.")),
 	row("mset", -3, Write, grow, pairs(overwrites), "string", "1.0.1", "key value [key value ...]", "Write several keys at once.", runMSet),
 	row("msetnx", -3, Write, grow, pairs(inserts), "string", "1.0.1", "key value [key value ...]", "Write several keys at once if none of them exists.", runMSetNX),
 }
@@ -91,8 +91,8 @@ func part(start, end, n int64) (from, to int64) {
 	return from, max(from, min(end, n-1)+1)
 }
 
-// setAccess depends on the options: GET and a comparison reveal something about the value, and with
-// XX or IFEQ the key must exist.
+// setAccess depends on the options: GET and a comparison reveal something about the value, and some
+// conditions hold only if the key exists.
 func setAccess(args [][]byte) Access {
 	a := overwrites
 	if hasWord(args[3:], "GET", "IFEQ", "IFNE", "IFREV") {
@@ -108,7 +108,7 @@ func setAccess(args [][]byte) Access {
 func setNeedsKey(args [][]byte) (needs bool) {
 	defer func() { _ = recover() }() // the command itself reports wrong options
 	o := parseSetOptions(args[3:])
-	return o.condition == ifPresent || o.condition == ifEqual
+	return o.condition == ifPresent || o.condition == ifEqual || o.condition == ifRevision && !(Meta{}).hasRevision(o.expected)
 }
 
 func runSet(tx Tx, args [][]byte) Reply {
@@ -261,6 +261,13 @@ func runAppend(tx Tx, args [][]byte) Reply {
 	}
 	value := append(append(buffer.Grow(nil, n), old...), args[2]...)
 	return put(tx, args[1], value, meta.ExpireAt, Int(int64(n)))
+}
+
+func setRangeAccess(args [][]byte) Access {
+	if len(args[3]) == 0 { // nothing is written
+		return updates
+	}
+	return updates | creates | logged
 }
 
 func setRangeReach(args [][]byte) int64 {

@@ -23,7 +23,7 @@ const (
 // table holds every command, sorted by name. Flags, arity and key positions are those of Redis 7.4.
 var table = sorted(slices.Concat(
 	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows,
-	transactionRows, scriptingRows, connectionRows, nodeRows,
+	transactionRows, scriptingRows, functionRows, connectionRows, nodeRows,
 ))
 
 // row describes a command. The options are traits, and the results of in, wraps, differs and reach.

@@ -52,7 +52,7 @@ func TestTableIsConsistent(t *testing.T) {
 		if len(s.Name) > maxNameBytes || s.Name != strings.ToLower(s.Name) {
 			t.Errorf("%s: bad name", s.Name)
 		}
-		if (s.Run != nil || s.Script) != s.Class.Data() {
+		if s.Class.Data() && s.Run == nil && !s.Script {
 			t.Errorf("%s: Run and Class disagree", s.Name)
 		}
 		if s.Class.Data() && !s.Script && (s.Class == Write) != slices.Contains(s.Flags, "write") {

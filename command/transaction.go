@@ -26,9 +26,9 @@ import (
 
 var transactionRows = []*Spec{
 	row("multi", 1, Connection, transacting, noKeys, "transactions", "1.2.0", "", "Begin a transaction.", nil, NotQueued),
-	carried(row("exec", 1, Connection, "noscript loading stale skip_slowlog", noKeys, "transactions", "1.2.0", "", "Run the commands since MULTI as one, unless a watched key has changed.", nil, NotQueued), transaction),
+	carried(row("exec", 1, Connection, "noscript loading stale skip_slowlog", noKeys, "transactions", "1.2.0", "", "Run the commands since MULTI as one, unless a watched key has changed.", nil, NotQueued, differs("A transaction that writes or answers more than 64 MiB, or takes more than 500 ms, is not applied.")), transaction),
 	row("discard", 1, Connection, transacting, noKeys, "transactions", "2.0.0", "", "Give up a transaction.", nil, NotQueued),
-	carried(row("watch", -2, Connection, transacting, allKeys(looks), "transactions", "2.2.0", "key [key ...]", "Let the next EXEC do nothing if one of the keys has changed by then.", nil, NotQueued), watch),
+	carried(row("watch", -2, Connection, transacting, allKeys(looks), "transactions", "2.2.0", "key [key ...]", "Let the next EXEC do nothing if one of the keys has changed by then.", nil, NotQueued, differs("EXEC may fail without a change of a key that does not exist, such as after a change of leader.")), watch),
 	row("unwatch", 1, Connection, transacting, noKeys, "transactions", "2.2.0", "", "Stop watching keys.", nil),
 }
 

@@ -4,8 +4,9 @@
 package describe
 
 import (
-	"slices"
+	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/glob"
@@ -31,36 +32,86 @@ func Commands(name string, args [][]byte) command.Reply {
 	return commandInfo(nil)
 }
 
+// description is what COMMAND INFO and COMMAND DOCS say about a command or subcommand.
+type description struct {
+	spec             *command.Spec
+	name, info, docs command.Reply
+}
+
+// catalog has all descriptions. All replies share them, so a reply needs no memory for them.
+type catalog struct {
+	all              []*description // with the subcommands
+	byName           map[string]*description
+	allInfo, allDocs command.Reply
+}
+
+var described = sync.OnceValue(func() *catalog {
+	c := &catalog{byName: map[string]*description{}}
+	infos, docs := c.add(command.All())
+	c.allInfo, c.allDocs = command.Array(infos...), command.Map(docs...)
+	return c
+})
+
+// add describes commands and their subcommands. In docs, names and descriptions alternate.
+func (c *catalog) add(specs []*command.Spec) (infos, docs []command.Reply) {
+	for _, s := range specs {
+		d := &description{spec: s, name: command.BulkString(s.Name)}
+		c.all, c.byName[s.Name] = append(c.all, d), d
+		subInfos, subDocs := c.add(s.Subs)
+		d.info, d.docs = info(s, subInfos), documentation(s, subDocs)
+		infos, docs = append(infos, d.info), append(docs, d.name, d.docs)
+	}
+	return infos, docs
+}
+
+// find returns the description of a command such as GET or CONFIG|GET, or nil.
+func (c *catalog) find(name []byte) *description {
+	if d := c.byName[strings.ToLower(command.Quote(name))]; d != nil && command.IsWord(name, d.spec.Name) {
+		return d
+	}
+	return nil
+}
+
+// maxNames limits the names in COMMAND INFO and COMMAND DOCS, because a name of a few bytes gets a
+// reply of some kilobytes. Redis has about 400 commands and subcommands.
+const maxNames = 1024
+
+var tooManyNames = command.Err(fmt.Sprintf("ERR too many names, the limit is %d; without a name, all commands are described", maxNames))
+
 // commandInfo describes the named commands, or all commands if names is empty. The reply contains
 // nil for an unknown name.
 func commandInfo(names [][]byte) command.Reply {
-	var out []command.Reply
-	for _, name := range names {
-		if s, ok := command.Find(name); ok {
-			out = append(out, info(s))
-		} else {
-			out = append(out, command.Nil())
-		}
+	switch {
+	case len(names) == 0:
+		return described().allInfo
+	case len(names) > maxNames:
+		return tooManyNames
 	}
-	if len(names) == 0 {
-		for _, s := range command.All() {
-			out = append(out, info(s))
+	out := make([]command.Reply, len(names))
+	for i, name := range names {
+		out[i] = command.Nil()
+		if d := described().find(name); d != nil {
+			out[i] = d.info
 		}
 	}
 	return command.Array(out...)
 }
 
 // info returns the ten elements with which Redis 7 describes a command. The last three are tips,
-// key specifications and subcommands. They are always empty: clients can find the keys without
-// them.
-func info(s *command.Spec) command.Reply {
+// key specifications and subcommands. The first two of these are always empty: clients can find the
+// keys without them.
+func info(s *command.Spec, subs []command.Reply) command.Reply {
+	subcommands := command.Set()
+	if subs != nil {
+		subcommands = command.Array(subs...)
+	}
 	return command.Array(
 		command.BulkString(s.Name),
 		command.Int(int64(s.Arity)),
 		simpleSet(s.Flags),
 		command.Int(int64(s.FirstKey)), command.Int(int64(s.LastKey)), command.Int(int64(s.Step)),
 		simpleSet(s.Categories()),
-		command.Set(), command.Set(), command.Set(),
+		command.Set(), command.Set(), subcommands,
 	)
 }
 
@@ -81,18 +132,18 @@ func commandList(args [][]byte) command.Reply {
 	case command.IsWord(args[1], "MODULE"):
 		keep = func(*command.Spec) bool { return false } // there are no modules
 	case command.IsWord(args[1], "ACLCAT"):
-		category := "@" + strings.ToLower(string(args[2]))
-		keep = func(s *command.Spec) bool { return slices.Contains(s.Categories(), category) }
+		category := strings.ToLower(string(args[2]))
+		keep = func(s *command.Spec) bool { return s.InCategory(category) }
 	case command.IsWord(args[1], "PATTERN"):
-		lower := []byte(strings.ToLower(string(args[2])))
-		keep = func(s *command.Spec) bool { return glob.Match(lower, []byte(s.Name)) }
+		pattern, ok := glob.New([]byte(strings.ToLower(string(args[2]))))
+		keep = func(s *command.Spec) bool { return ok && pattern.Match([]byte(s.Name)) }
 	default:
 		return syntaxError
 	}
 	var names command.Strings
-	for _, s := range command.All() {
-		if keep(s) {
-			names.Add([]byte(s.Name))
+	for _, d := range described().all {
+		if keep(d.spec) {
+			names.Add(d.name.Bytes())
 		}
 	}
 	return names.Reply()
@@ -100,44 +151,37 @@ func commandList(args [][]byte) command.Reply {
 
 // commandDocs returns what redis-cli needs for its help and hints. It omits unknown names.
 func commandDocs(names [][]byte) command.Reply {
-	specs := command.All()
-	if len(names) > 0 {
-		specs = nil
-		for _, name := range names {
-			if s, ok := command.Find(name); ok {
-				specs = append(specs, s)
-			}
-		}
+	switch {
+	case len(names) == 0:
+		return described().allDocs
+	case len(names) > maxNames:
+		return tooManyNames
 	}
 	var out []command.Reply
-	for _, s := range specs {
-		arguments, _ := parse(tokenize(s.Syntax))
-		out = append(out, command.BulkString(s.Name), command.Map(
-			command.BulkString("summary"), command.BulkString(s.Summary),
-			command.BulkString("since"), command.BulkString(s.Since),
-			command.BulkString("group"), command.BulkString(s.Group),
-			command.BulkString("arguments"), replies(arguments),
-		))
+	for _, name := range names {
+		if d := described().find(name); d != nil {
+			out = append(out, d.name, d.docs)
+		}
 	}
 	return command.Map(out...)
 }
 
-// positions returns the positions of the keys among the arguments. For a script, args[2] is the
-// number of keys.
-func positions(s *command.Spec, args [][]byte) (at []int) {
-	first, last, step := s.Keys(len(args))
-	if slices.Contains(s.Flags, "movablekeys") {
-		n, _ := command.ParseInt(args[2])
-		if first, step = 3, 1; n < 0 || n > int64(len(args)-first) {
-			return nil
-		}
-		last = first + int(n) - 1
+func documentation(s *command.Spec, subs []command.Reply) command.Reply {
+	arguments, _ := parse(tokenize(s.Syntax))
+	fields := []command.Reply{
+		command.BulkString("summary"), command.BulkString(s.Summary),
+		command.BulkString("since"), command.BulkString(s.Since),
+		command.BulkString("group"), command.BulkString(s.Group),
+		command.BulkString("arguments"), replies(arguments),
 	}
-	for i := first; i > 0 && i <= last; i += step {
-		at = append(at, i)
+	if subs != nil {
+		fields = append(fields, command.BulkString("subcommands"), command.Map(subs...))
 	}
-	return at
+	return command.Map(fields...)
 }
+
+// maxFlaggedKeys limits COMMAND GETKEYSANDFLAGS, whose reply takes 250 bytes of memory for each key.
+const maxFlaggedKeys = 1 << 16
 
 // commandGetKeys returns the keys of the command in args. If flags is set, it adds the flags of
 // each key.
@@ -149,19 +193,29 @@ func commandGetKeys(args [][]byte, flags bool) command.Reply {
 	if s == nil {
 		return command.Err("ERR Invalid command specified")
 	}
-	if s.FirstKey == 0 && !slices.Contains(s.Flags, "movablekeys") {
+	if !s.HasKeys() {
 		return command.Err("ERR The command has no key arguments")
 	}
 	if !s.AcceptsArgs(len(args)) {
 		return command.Err("ERR Invalid number of arguments specified for command")
 	}
-	out := []command.Reply{}
-	for _, i := range positions(s, args) {
-		key := command.Bulk(args[i])
-		if flags {
-			key = command.Array(key, simpleSet(strings.Fields(s.KeyFlags(args, i))))
+	if !flags {
+		var keys command.Strings
+		for i := range s.KeysOf(args) {
+			keys.Add(args[i])
 		}
-		out = append(out, key)
+		return keys.Reply()
+	}
+	var out []command.Reply
+	sets := map[command.Access]command.Reply{}
+	for i, access := range s.KeysOf(args) {
+		if len(out) == maxFlaggedKeys {
+			return command.Err(fmt.Sprintf("ERR too many keys, the limit is %d", maxFlaggedKeys))
+		}
+		if _, ok := sets[access]; !ok {
+			sets[access] = simpleSet(strings.Fields(access.String()))
+		}
+		out = append(out, command.Array(command.Bulk(args[i]), sets[access]))
 	}
 	return command.Array(out...)
 }

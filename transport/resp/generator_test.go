@@ -34,7 +34,7 @@ type shape struct {
 // the same.
 var incomparable = strings.Fields("delex delifeq getrev raftcask acl info role time wait randomkey select " +
 	"config client command object memory slowlog latency monitor hello auth quit reset " +
-	"multi exec discard watch unwatch eval evalsha eval_ro evalsha_ro script " +
+	"multi exec discard watch unwatch eval evalsha eval_ro evalsha_ro script function fcall fcall_ro " +
 	"cluster readonly readwrite asking sentinel subscribe unsubscribe psubscribe punsubscribe")
 
 func newSource(t *testing.T, redis *client, seed uint64) *source {

@@ -23,7 +23,7 @@ import (
 
 const (
 	dumpVersion    = 10 // of Redis 7.0; strings have the same form in all versions
-	maxDumpVersion = 12 // of Redis 7.4
+	maxDumpVersion = 12 // of Redis 7.4; see Parse
 	dumpFooter     = 10
 	dumpedString   = 0
 
@@ -40,7 +40,10 @@ func dumpSum(b []byte) uint64 { return ^crc64.Update(math.MaxUint64, dumpTable, 
 func Dump(value []byte) []byte {
 	b := append(make([]byte, 0, len(value)+6+dumpFooter), dumpedString, 0x80)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(value)))
-	b = append(b, value...)
+	return withFooter(append(b, value...))
+}
+
+func withFooter(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint16(b, dumpVersion)
 	return binary.LittleEndian.AppendUint64(b, dumpSum(b))
 }
@@ -58,12 +61,15 @@ type String struct {
 	lzf   bool // bytes are compressed
 }
 
-// Valid checks the footer of a payload.
+// Valid checks the checksum of a payload. Any version will do, because Redis and Valkey raise theirs
+// for other types than strings.
 func Valid(payload []byte) bool {
 	n := len(payload) - dumpFooter
-	return n >= 0 && binary.LittleEndian.Uint16(payload[n:]) <= maxDumpVersion &&
-		binary.LittleEndian.Uint64(payload[n+2:]) == dumpSum(payload[:n+2])
+	return n >= 0 && binary.LittleEndian.Uint64(payload[n+2:]) == dumpSum(payload[:n+2])
 }
+
+// Empty returns a payload without any content, as FUNCTION DUMP does if there are no functions.
+func Empty() []byte { return withFooter(nil) }
 
 // Parse returns the string of a payload. It checks neither the footer nor compressed bytes.
 func Parse(payload []byte) (d String, err error) {
@@ -95,7 +101,8 @@ func Parse(payload []byte) (d String, err error) {
 		d.Len = p.length()
 		d.bytes = p.take(d.Len)
 	}
-	if p.failed {
+	// Redis ignores bytes after the string. In a later version, they could change its meaning.
+	if p.failed || len(p.rest) > 0 && binary.LittleEndian.Uint16(payload[n:]) > maxDumpVersion {
 		return d, ErrFormat
 	}
 	return d, nil

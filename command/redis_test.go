@@ -1,0 +1,147 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+var record = flag.Bool("record", false, "write the table of the installed redis-server into "+redisTable)
+
+// redisTable has a line for each command of Redis 7.0. Tabs separate name, arity, flags, fixed key
+// positions, categories, and the keys with their flags that Redis finds in the result of sample.
+const redisTable = "testdata/redis.golden"
+
+// trialRows are commands of Redis that have the forms of keys and the groups which the table lacks.
+var trialRows = []*Spec{
+	row("hset", -4, Write, growFast, oneKey(updates|creates), "hash", "", "", "", nil),
+	row("blpop", -3, Write, "write noscript blocking", keysAt(1, -2, 1, takes), "list", "", "", "", nil),
+	row("lmpop", -4, Write, write, counted(1, takes), "list", "", "", "", nil),
+	row("sintercard", -3, Read, read, counted(1, reads), "set", "", "", "", nil),
+	row("zunionstore", -4, Write, grow, slices.Concat(oneKey(overwrites), counted(2, reads)), "sorted-set", "", "", "", nil),
+	row("xread", -4, Read, "readonly blocking", halfAfter("STREAMS", map[string]int{"COUNT": 1, "BLOCK": 1}, reads), "stream", "", "", "", nil),
+	row("xreadgroup", -7, Write, "write blocking", halfAfter("STREAMS", map[string]int{"GROUP": 2, "COUNT": 1, "BLOCK": 1}, reads), "stream", "", "", "", nil),
+}
+
+// sample returns a command line whose arguments all differ. The first two can be counts of keys.
+func sample(name string, arity int) string {
+	switch name {
+	case "bitfield":
+		return "bitfield k SET u8 0 1"
+	case "xread":
+		return "xread COUNT 1 STREAMS a b 0 1"
+	case "xreadgroup":
+		return "xreadgroup GROUP streams c NOACK STREAMS a b 0 1"
+	}
+	words := strings.Split(name, "|")
+	for i := len(words); i < max(arity, 2-arity); i++ {
+		words = append(words, strconv.Itoa(cmp.Or(map[int]int{1: 2, 2: 1}[i], i)))
+	}
+	return strings.Join(words, " ")
+}
+
+func keysIn(s *Spec, line string) string {
+	args := bytes.Fields([]byte(line))
+	var keys []string
+	for i, access := range s.KeysOf(args) {
+		keys = append(keys, string(args[i])+" "+access.String())
+	}
+	return strings.Join(keys, ", ")
+}
+
+func inOrder(words []string) string { return strings.Join(slices.Sorted(slices.Values(words)), " ") }
+
+func TestRowsAgreeWithRedis(t *testing.T) {
+	if *record {
+		recordRedis(t)
+	}
+	text, err := os.ReadFile(redisTable)
+	if err != nil {
+		t.Fatal(err)
+	}
+	redis := map[string][]string{}
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
+		redis[fields[0]] = fields
+	}
+	for _, top := range slices.Concat(All(), trialRows) {
+		for _, s := range append([]*Spec{top}, top.Subs...) {
+			want := redis[s.Name]
+			if want == nil {
+				if s.Class.Data() && s.Difference == "" {
+					t.Errorf("%s: Redis 7.0 lacks it, and the row does not say how it differs", s.Name)
+				}
+				continue
+			}
+			got := []string{
+				s.Name, strconv.Itoa(s.Arity), inOrder(s.Flags), fmt.Sprint(s.FirstKey, s.LastKey, s.Step),
+				inOrder(s.Categories()), cmp.Or(keysIn(s, sample(s.Name, s.Arity)), "-"),
+			}
+			if !s.HasKeys() && (!s.Class.Data() || s.Group == "cluster") { // their flags are those of Redis 7.4, or say what holds here
+				got[2] = want[2]
+			}
+			if s.Subs != nil && s.Arity < -1 || strings.Contains(s.Difference, "@") { // only the subcommands run, or the row names the category
+				got[4] = want[4]
+			}
+			if s.Name == "command|getkeys" || s.Name == "command|getkeysandflags" { // Redis 7.0 demands one more argument
+				got[1] = want[1]
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("\n ours: %q\nRedis: %q", got, want)
+			}
+		}
+	}
+}
+
+func recordRedis(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "s")
+	server := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", socket, "--save", "")
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Wait() }) // the end of the context has killed it
+	ask := func(line string) (reply []any, err error) {
+		out, err := exec.Command("redis-cli", append([]string{"-s", socket, "-2", "--json"}, strings.Fields(line)...)...).Output()
+		if err == nil {
+			err = json.Unmarshal(out, &reply)
+		}
+		return reply, err
+	}
+	commands, err := ask("COMMAND")
+	for end := time.Now().Add(time.Minute); err != nil; commands, err = ask("COMMAND") {
+		if time.Now().After(end) {
+			t.Fatal(err)
+		}
+	}
+	words := func(v any) []string {
+		return strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(fmt.Sprint(v)))
+	}
+	var lines []string
+	for i := 0; i < len(commands); i++ {
+		c, _ := commands[i].([]any)
+		subs, _ := c[9].([]any)
+		commands = append(commands, subs...)
+		arity, _ := c[1].(float64)
+		found, _ := ask("COMMAND GETKEYSANDFLAGS " + sample(fmt.Sprint(c[0]), int(arity))) // an error means no keys
+		var keys []string
+		for _, key := range found {
+			keys = append(keys, strings.Join(words(key), " "))
+		}
+		lines = append(lines, fmt.Sprintf("%s\t%v\t%s\t%v %v %v\t%s\t%s\n",
+			c[0], arity, inOrder(words(c[2])), c[3], c[4], c[5], inOrder(words(c[6])), cmp.Or(strings.Join(keys, ", "), "-")))
+	}
+	slices.Sort(lines)
+	if err := os.WriteFile(redisTable, []byte(strings.Join(lines, "")), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
