@@ -6,10 +6,12 @@ package accounts
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,11 +30,12 @@ import (
 // value, under a key that clients cannot reach. So they are in each snapshot and backup, and each
 // node reads its own copy.
 type Accounts struct {
-	exec    func(ctx context.Context, calls []command.Call) []command.Reply
-	node    *cluster.Node
-	initial *acl.Users // used until the cluster has users
-	log     *slog.Logger
-	logins  logins
+	exec     func(ctx context.Context, calls []command.Call) []command.Reply
+	node     *cluster.Node
+	initial  *acl.Users // used until the cluster has users
+	password string     // of the initial user
+	log      *slog.Logger
+	logins   logins
 
 	known   atomic.Pointer[time.Time] // when this node last had the same users as the leader; nil: not since its start
 	current atomic.Pointer[storedUsers]
@@ -43,12 +46,15 @@ type Accounts struct {
 type storedUsers struct {
 	version uint64
 	users   *acl.Users
+	// exact differs from users if those are the initial ones: it has the salt that the cluster has
+	// stored.
+	exact *acl.Users
 }
 
 // New returns the users of a node. Until the cluster has stored its users, there is only the user
 // "default", with the given password. The function exec does what Executor.Exec does.
 func New(password string, exec func(context.Context, []command.Call) []command.Reply, node *cluster.Node, registry prometheus.Registerer, log *slog.Logger) *Accounts {
-	a := &Accounts{exec: exec, node: node, initial: acl.New(password), log: log}
+	a := &Accounts{exec: exec, node: node, initial: acl.New(password), password: password, log: log}
 	a.logins.init(registry)
 	return a
 }
@@ -81,7 +87,7 @@ func (a *Accounts) load() *acl.Users {
 	last := a.current.Load()
 	first := last == nil
 	if first {
-		last = &storedUsers{users: a.initial}
+		last = &storedUsers{users: a.initial, exact: a.initial}
 	}
 	value, meta, found, err := a.node.Group().ReadTx().Get(command.UsersKey)
 	if err == nil && !found || err == nil && meta.Version == last.version {
@@ -96,17 +102,39 @@ func (a *Accounts) load() *acl.Users {
 	case next.users != nil:
 		a.log.Error("a user cannot log in at this node", "error", err)
 	case first:
-		a.log.Error("the users cannot be read, so nobody can log in", "error", err)
+		a.log.Error("the users cannot be read, so nobody can log in: start one node with --reset-default-user", "error", err)
 		next.users = new(acl.Users)
 	default:
 		a.log.Error("the users cannot be read, the previous ones stay in effect", "error", err)
-		next.users = last.users
+		next.users = last.exact
 	}
-	if bytes.Equal(next.users.Text(), last.users.Text()) { // FLUSHALL wrote the same users again
+	next.exact = next.users
+	// FLUSHALL writes the same users again. And a node that has just started learns the first user of
+	// its cluster, which it knows already. Clients must not be told that the users have changed.
+	if bytes.Equal(next.exact.Text(), last.exact.Text()) || first && a.likeInitial(next.exact) {
 		next.users = last.users
 	}
 	a.current.Store(next)
 	return next.users
+}
+
+// likeInitial reports whether users differ from the initial ones only in the salt of the password.
+func (a *Accounts) likeInitial(users *acl.Users) bool {
+	own, theirs := a.initial.Find(acl.Default), users.Find(acl.Default)
+	if a.password == "" || theirs == nil || strings.Contains(theirs.Secrets(), " ") { // several passwords
+		return false
+	}
+	resalted := strings.Replace(string(a.initial.Text()), own.Secrets(), theirs.Secrets(), 1)
+	return resalted == string(users.Text()) && theirs.Accepts(a.password)
+}
+
+// exactUsers is Users with the hashes of the passwords as they are stored.
+func (a *Accounts) exactUsers() *acl.Users {
+	users := a.Users()
+	if last := a.current.Load(); last != nil {
+		return last.exact
+	}
+	return users
 }
 
 const (
@@ -154,11 +182,14 @@ func (a *Accounts) sameAsLeader(ctx context.Context) bool {
 func (a *Accounts) StoreFirst(ctx context.Context, reset bool) {
 	for ctx.Err() == nil {
 		if a.UsersKnown(ctx) {
-			err := a.change(ctx, func(users *acl.Users) (*acl.Users, error) {
-				if reset {
-					return users.With(a.initial.Find(acl.Default)), nil
+			err := a.rewrite(ctx, func(old stored) (stored, error) {
+				switch {
+				case !old.found:
+					return stored{text: a.initial.Text()}, nil
+				case reset:
+					return a.reset(old.text), nil
 				}
-				return users, nil
+				return old, nil
 			})
 			if err == nil {
 				return
@@ -167,6 +198,30 @@ func (a *Accounts) StoreFirst(ctx context.Context, reset bool) {
 		}
 		wait.For(ctx, time.Second)
 	}
+}
+
+// stored is a value of the key that holds the users.
+type stored struct {
+	text  []byte
+	found bool
+	// rescued is a value that is replaced although it has no users. It is kept under another key.
+	rescued []byte
+}
+
+// reset returns the users with the initial user "default". The lines of the other users stay as they
+// are, even if this version cannot read them.
+func (a *Accounts) reset(text []byte) stored {
+	next := stored{text: slices.Clone(a.initial.Text())}
+	if users, _ := acl.Parse(text); users == nil { // the first release let clients write this key
+		next.rescued = append([]byte{}, text...)
+		return next
+	}
+	for line := range bytes.Lines(text) {
+		if line = bytes.TrimSuffix(line, []byte("\n")); string(bytes.Split(line, []byte(" "))[1]) != acl.Default {
+			next.text = append(append(next.text, line...), '\n')
+		}
+	}
+	return next
 }
 
 var (
@@ -182,6 +237,23 @@ const changeTries = 10
 // change replaces the users by the result of the function edit, unless edit has changed nothing.
 // When change returns, this node normally knows the new users.
 func (a *Accounts) change(ctx context.Context, edit func(*acl.Users) (*acl.Users, error)) error {
+	return a.rewrite(ctx, func(old stored) (_ stored, err error) {
+		users := a.initial
+		if old.found {
+			users, err = acl.Parse(old.text)
+		}
+		if err == nil {
+			users, err = edit(users)
+		}
+		if err != nil {
+			return old, fmt.Errorf("ERR %w", err)
+		}
+		return stored{text: users.Text()}, nil
+	})
+}
+
+// rewrite is change for a function that edits the stored value.
+func (a *Accounts) rewrite(ctx context.Context, edit func(stored) (stored, error)) error {
 	for range changeTries {
 		done, err := a.tryChange(ctx, edit)
 		if err != nil {
@@ -204,7 +276,7 @@ func (a *Accounts) catchUp(ctx context.Context) {
 }
 
 // tryChange returns false if somebody else changed the users in between.
-func (a *Accounts) tryChange(ctx context.Context, edit func(*acl.Users) (*acl.Users, error)) (done bool, err error) {
+func (a *Accounts) tryChange(ctx context.Context, edit func(stored) (stored, error)) (done bool, err error) {
 	keys := [][]byte{command.UsersKey}
 	replies := a.exec(ctx, []command.Call{
 		command.WatchCall(keys),
@@ -217,22 +289,23 @@ func (a *Accounts) tryChange(ctx context.Context, edit func(*acl.Users) (*acl.Us
 	if replies[1].IsErr() {
 		return false, errors.New(replies[1].Text())
 	}
-	before, text := a.initial, replies[1].Bytes()
-	if len(text) > 0 {
-		if before, err = acl.Parse(text); err != nil {
-			return false, fmt.Errorf("ERR %w", err)
-		}
-	}
+	before := stored{text: replies[1].Bytes(), found: replies[1].Kind() != command.KindNil}
 	after, err := edit(before)
 	if err != nil {
-		return false, fmt.Errorf("ERR %w", err)
+		return false, err
 	}
-	if bytes.Equal(after.Text(), text) {
+	if bytes.Equal(after.text, before.text) {
 		return true, nil
 	}
-	reply := a.exec(ctx, []command.Call{command.TransactionCall(watched, []command.Call{
-		{Spec: setSpec, Args: [][]byte{[]byte("set"), command.UsersKey, after.Text()}},
-	})})[0]
+	writes := []command.Call{{Spec: setSpec, Args: [][]byte{[]byte("set"), command.UsersKey, after.text}}}
+	rescue := "raftcask-rescued-users-" + rand.Text()
+	if after.rescued != nil {
+		writes = append(writes, command.Call{Spec: setSpec, Args: [][]byte{[]byte("set"), []byte(rescue), after.rescued}})
+	}
+	reply := a.exec(ctx, []command.Call{command.TransactionCall(watched, writes)})[0]
+	if after.rescued != nil && (reply.Kind() == command.KindArray || reply.Outcome() == command.OutcomeUnknown) {
+		a.log.Warn("the key for the users has a value that is no list of users: it is moved to another key", "key", rescue, "bytes", len(after.rescued))
+	}
 	switch {
 	case reply.IsErr():
 		return false, errors.New(reply.Text())
@@ -263,7 +336,7 @@ func (a *Accounts) Answer(ctx context.Context, args [][]byte) command.Reply {
 			return next, err
 		})
 	default:
-		return a.Users().Describe(sub, args)
+		return a.exactUsers().Describe(sub, args)
 	}
 	if err != nil {
 		return command.Err(err.Error())

@@ -51,11 +51,11 @@ func (e *Executor) askLeader(ctx context.Context, calls []command.Call) []comman
 	if e.accounts == nil {
 		return e.Exec(ctx, calls)
 	}
-	users, known := e.accounts.Users(), e.accounts.Known()
+	users := e.accounts.Users()
 	if !e.accounts.UsersKnown(ctx) {
 		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls))
 	}
-	if !known || e.accounts.Users() != users {
+	if e.accounts.Users() != users {
 		return slices.Repeat([]command.Reply{command.NotApplied("the users or their permissions have just changed")}, len(calls))
 	}
 	return e.Exec(ctx, calls)

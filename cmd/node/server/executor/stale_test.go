@@ -74,7 +74,7 @@ func TestStaleReadIsNeverOlderThanItMayBe(t *testing.T) {
 type learning struct{ users, later *acl.Users }
 
 func (l *learning) Users() *acl.Users { return l.users }
-func (l *learning) Known() bool       { return true }
+func (l *learning) Known() bool       { return false } // the node has just started
 func (l *learning) UsersKnown(context.Context) bool {
 	l.users = l.later
 	return true
