@@ -103,3 +103,24 @@ func TestACLLogIsBounded(t *testing.T) {
 		t.Errorf("%d refusals are kept, the last one came %d times", len(d.list), d.list[0].count)
 	}
 }
+
+// TestSlowLogHasNoPasswordsAndALimit: with a threshold of 0 it gets every command.
+func TestSlowLogHasNoPasswordsAndALimit(t *testing.T) {
+	d := newDispatcher(Config{}, newFake(""))
+	d.slow.slowerThan.Store(0)
+	d.slow.maxLen.Store(1 << 40)
+	c := connect(t, d)
+	c.ask("ACL SETUSER bob >secret", "OK")
+	c.ask("CONFIG SET requirepass secret", "OK")
+	c.Own(c.admit("HELLO 3 AUTH bob secret"), func() {})
+	if got := c.ask("SLOWLOG GET", ""); strings.Contains(got, "secret") || !strings.Contains(got, "HELLO") || !strings.Contains(got, "SETUSER") {
+		t.Errorf("got %s", got)
+	}
+	const sent = 3000 // each entry has 4 KB of arguments
+	for range sent {
+		c.ask("EXISTS"+strings.Repeat(" "+strings.Repeat("k", maxSlowArgBytes), maxSlowArgs-1), "(integer) 0")
+	}
+	if n := len(d.slow.entries); n == 0 || n*4000 > maxSlowLogBytes {
+		t.Errorf("%d of %d entries are kept", n, sent)
+	}
+}

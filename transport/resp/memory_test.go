@@ -41,6 +41,56 @@ func TestClientThatHoldsMostIsClosed(t *testing.T) {
 	}
 }
 
+// TestAllThatAClientMakesTheServerKeepIsCounted: these requests are short, or are answered at once,
+// but each would let one client take more than the budget.
+func TestAllThatAClientMakesTheServerKeepIsCounted(t *testing.T) {
+	const mib = 1 << 20
+	name := strings.Repeat("n", 3*mib/4)
+	keys := []string{"WATCH"}
+	for i := range 20_000 {
+		keys = append(keys, fmt.Sprint(i))
+	}
+	transaction := func(n int, commands string) string { return "MULTI\r\n" + strings.Repeat(commands, n) + "EXEC\r\n" }
+	for what, request := range map[string]string{
+		"replies in a transaction": transaction(300, "COMMAND\r\n"),
+		"the same with UNWATCH":    transaction(300, "COMMAND\r\nUNWATCH\r\n"),
+		"replies about users":      "ACL SETUSER u ~" + name[:30_000] + "\r\n" + transaction(300, "ACL LIST\r\n"),
+		"queued commands":          "MULTI\r\nCLIENT REPLY ON\r\n" + strings.Repeat("PING\r\n", 40_000),
+		"names":                    encode("CLIENT", "SETNAME", name) + encode("CLIENT", "SETINFO", "LIB-NAME", name) + encode("CLIENT", "SETINFO", "LIB-VER", name),
+		"list of clients":          encode("CLIENT", "SETNAME", name[:30_000]) + transaction(300, "CLIENT LIST\r\n"),
+		"watched keys":             encode(keys...),
+		"replies to UNSUBSCRIBE":   encode(append([]string{"UNSUBSCRIBE"}, keys...)...),
+	} {
+		t.Run(what, func(t *testing.T) {
+			srv := start(t, Config{ClientMemory: 2 * mib}, newWithUsers(""))
+			c := dial(t, srv)
+			go func() { _, _ = io.WriteString(c.conn, request) }() // both end when the connection is closed
+			go func() { _, _ = io.Copy(io.Discard, c.conn) }()
+			eventually(t, "it is closed, and holds nothing", func() bool {
+				s := srv.Stats()
+				return s.Evicted == 1 && s.Clients == 0 && s.Memory == 0
+			})
+		})
+	}
+}
+
+// TestLinesThatWaitForAMonitorAreCounted: the monitor's session is busy, and renders none of them.
+func TestLinesThatWaitForAMonitorAreCounted(t *testing.T) {
+	srv := startHolding(t, Config{ClientMemory: 2 << 20}, newFake(), patience)
+	monitor, other := dial(t, srv), dial(t, srv)
+	monitor.send("CLIENT PAUSE 100000 WRITE\r\nSET k v\r\nMONITOR\r\n")
+	eventually(t, "it waits", func() bool {
+		other.send("CLIENT LIST\r\n")
+		return strings.Contains(other.next(), "cmd=monitor")
+	})
+	for srv.Stats().Evicted == 0 {
+		other.ask("GET "+strings.Repeat("k", 60_000), "$-1\r\n")
+	}
+	if sent := srv.Stats().BytesIn; sent > 3<<20 {
+		t.Errorf("%d bytes were kept for it", sent)
+	}
+}
+
 // TestReadingAMillionArgumentsLeavesTimeForOthers: the server waits for a turn before it reads so
 // many arguments, as for other work that takes long.
 func TestReadingAMillionArgumentsLeavesTimeForOthers(t *testing.T) {
