@@ -39,7 +39,7 @@ var nodeRows = []*Spec{
 		row("raftcask|replace", -4, Server, admin, noKeys, "server", "7.4.0", "old new [AGAIN]", "Take a node out once a new one votes; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),
 		row("raftcask|rotate-secret", -2, Server, admin, noKeys, "server", "7.4.0", "[AGAIN]", "Give all nodes a new secret; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),
 		row("raftcask|read", -4, Server, "loading stale", noKeys, "server", "7.4.0", "max-staleness-ms|ANY command [arg ...]", "Read from this node's own data; the reply is the age of the data in ms, and the reply of the command.", nil, wraps(3)),
-		row("raftcask|readmode", -3, Server, "loading stale", noKeys, "server", "7.4.0", "LINEARIZABLE | STALE [max-staleness-ms]", "Set how this connection reads.", nil),
+		row("raftcask|readmode", -2, Server, "loading stale", noKeys, "server", "7.4.0", "[LINEARIZABLE | STALE [max-staleness-ms]]", "Set how this connection reads. Without arguments, return the mode, its bound, and the age of the last stale read in ms.", nil),
 		row("raftcask|digest", 2, Server, admin, noKeys, "server", "7.4.0", "", "Return a checksum of this node's data, as JSON. Nodes that have applied the same entries have the same checksum. Reads all data.", nil, Administration),
 		row("raftcask|leave", 2, Server, admin, noKeys, "server", "7.4.0", "", "Take this node out of its cluster, and stop it.", nil, Audited, Repeated, Administration))),
 	explained(container(row("acl", -2, Server, "", noKeys, "server", "6.0.0", "subcommand [argument ...]", "Say who may do what; see ACL HELP.", nil, in("admin"), differs("Users are replicated, so there is no LOAD or SAVE.")),

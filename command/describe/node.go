@@ -52,6 +52,7 @@ func configGet(patterns [][]byte, params []Param) command.Reply {
 // configSet changes all of the settings or none.
 func configSet(pairs [][]byte, params []Param) command.Reply {
 	var changes []func()
+	named := make([]bool, len(params))
 	for i := 0; i < len(pairs); i += 2 {
 		name := command.Quote(pairs[i])
 		known := slices.IndexFunc(params, func(p Param) bool { return strings.EqualFold(p.Name, string(pairs[i])) })
@@ -62,6 +63,10 @@ func configSet(pairs [][]byte, params []Param) command.Reply {
 		if set := params[known].Set; set != nil {
 			apply, bad = set(string(pairs[i+1]))
 		}
+		if named[known] {
+			bad = "duplicate parameter"
+		}
+		named[known] = true
 		if bad != "" {
 			return command.Err("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + bad)
 		}

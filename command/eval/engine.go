@@ -48,6 +48,8 @@ type Limits struct {
 	Refuses func(who command.Caller, spec *command.Spec, args [][]byte) string
 	// Administers is called before a script runs FLUSHALL or FLUSHDB. It may be nil.
 	Administers func(who command.Caller, args [][]byte)
+	// Ran is called after each command on data that a script has run. It may be nil.
+	Ran func(call command.Call, failed bool, took time.Duration)
 }
 
 const (

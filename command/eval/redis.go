@@ -139,7 +139,11 @@ func (r *run) command(args [][]byte) command.Reply {
 	}
 	call := command.Call{Spec: spec, Args: args}
 	var reply command.Reply
+	begin := time.Now()
 	r.tx.Try(func() bool { reply = call.Run(r.tx, nil); return true })
+	if r.limits.Ran != nil {
+		r.limits.Ran(call, reply.IsErr(), time.Since(begin))
+	}
 	return reply
 }
 

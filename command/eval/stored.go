@@ -131,3 +131,9 @@ func (e *Engine) flush(tx command.Tx, args [][]byte) command.Reply {
 	e.knownBytes, e.stored = 0, storedScripts{}
 	return command.OK()
 }
+
+// Loaded counts the scripts that SCRIPT LOAD has stored. It returns 0 if they cannot be read.
+func (e *Engine) Loaded(tx command.Tx) int {
+	sources, _ := e.loaded(tx)
+	return len(sources)
+}

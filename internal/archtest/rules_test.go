@@ -49,8 +49,13 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/logging"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/logging", "internal/setting"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
+	},
+	{
+		packages: "internal/setting",
+		own:      []string{"command", "command/describe"},
+		reason:   "it reads the values of CONFIG SET; what they mean belongs to the part that has the setting",
 	},
 	{
 		packages: "internal/vfs",

@@ -40,6 +40,9 @@ func TestReadModeIsThatOfOneConnection(t *testing.T) {
 		{"RAFTCASK READMODE STALE soon", "-ERR the staleness"},
 		{"RAFTCASK READMODE OFTEN", "-ERR READMODE takes"},
 		{"GET k|RAFTCASK READMODE LINEARIZABLE|GET k", "+STALE:250 +OK $1 w"},
+		{"RAFTCASK READMODE", "*3 $12 linearizable :-1 :-1"},
+		{"RAFTCASK READMODE STALE 9|RAFTCASK READMODE", "+OK *3 $5 stale :9 :-1"},
+		{"RAFTCASK READMODE STALE|GET k|RAFTCASK READMODE", "+OK +STALE:0 *3 $5 stale :-1 :0"},
 		{"RAFTCASK READMODE STALE 9|RESET|GET k", "+OK +RESET $1 w"},
 	} {
 		if got := c.lines(t, step.send, step.want); !strings.HasPrefix(got, step.want) {

@@ -1,15 +1,18 @@
 package resp
 
 import (
+	"math"
+
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/setting"
 )
 
 // The dispatcher has these figures. They include the clients of other front ends that share it.
 
 // Settings returns the settings that CONFIG SET can change. A change lasts until the node stops.
 func (s *Server) Settings() []describe.Param {
-	own := dispatch.Setting("maxclients", s.maxClients.Load(), 1, s.maxClients.Store)
+	own := setting.Number("maxclients", s.maxClients.Load(), 1, math.MaxInt64, s.maxClients.Store)
 	return append([]describe.Param{own}, s.dispatcher.Settings()...)
 }
 

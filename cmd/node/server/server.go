@@ -77,11 +77,12 @@ type Server struct {
 
 	dispatcher *dispatch.Dispatcher // the only way from the ports of clients to backend
 
-	peer *transport.Peer
-	node atomic.Pointer[cluster.Node] // nil until the node is open; the peer port may read it earlier
-	resp *resp.Server
-	http *http.Server
-	view *view.View
+	peer    *transport.Peer
+	node    atomic.Pointer[cluster.Node] // nil until the node is open; the peer port may read it earlier
+	resp    *resp.Server
+	http    *http.Server
+	view    *view.View
+	scripts *eval.Engine
 
 	secrets   *secrets.Keeper
 	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders and StoreFirst
@@ -270,13 +271,14 @@ func (s *Server) openNode(ctx context.Context) error {
 // openData makes the parts that answer commands on data.
 func (s *Server) openData() {
 	node := s.node.Load()
-	scripts := s.cfg.scripts()
-	scripts.Refuses, scripts.Administers = s.dispatcher.ScriptRefuses, s.dispatcher.ScriptAdministers
+	limits := s.cfg.scripts()
+	limits.Refuses, limits.Administers, limits.Ran = s.dispatcher.ScriptRefuses, s.dispatcher.ScriptAdministers, s.dispatcher.ScriptRan
+	s.scripts = eval.New(limits)
 	exec := func(ctx context.Context, calls []command.Call) []command.Reply { return s.backend.Exec(ctx, calls) }
 	s.backend.Accounts = accounts.New(s.cfg.Password, exec, node, s.registry, s.log)
 	s.backend.Executor = executor.New(executor.Config{
 		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: s.peer,
-		Scripts: eval.New(scripts), Turns: s.turns, Accounts: s.backend.Accounts,
+		Scripts: s.scripts, Turns: s.turns, Accounts: s.backend.Accounts,
 	})
 }
 
@@ -292,6 +294,7 @@ func (s *Server) openAdmin() {
 			Node: node, View: s.view, Port: s.resp, GroupID: groupID,
 			Name: s.cfg.ID, Version: s.cfg.Version, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
 			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started,
+			Scripts: func() int { return s.scripts.Loaded(node.Group().ReadTx()) },
 		},
 	}
 }

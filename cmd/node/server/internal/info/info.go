@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -33,6 +34,10 @@ type Reporter struct {
 	DataDir       string
 	MaxValueBytes int
 	Started       time.Time
+	// Scripts counts the scripts that SCRIPT LOAD has stored.
+	Scripts func() int
+
+	inert sync.Map // what CONFIG SET has given the inert settings: int64 by name
 }
 
 // Sections returns Redis's sections, as far as they mean something here, and one about Raft.
@@ -47,6 +52,7 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		s.memorySection(stats.KeydirBytes),
 		section("Persistence",
 			"loading", "0", "async_loading", "0", "aof_enabled", "1", "aof_last_write_status", "ok",
+			"rdb_changes_since_last_save", "0", // every change is on disk
 			"rdb_bgsave_in_progress", "0", "rdb_last_bgsave_status", "ok",
 			"aof_current_size", fmt.Sprint(stats.DiskBytes), "segments", fmt.Sprint(stats.Segments), "disk_bytes", fmt.Sprint(stats.DiskBytes),
 			"live_bytes", fmt.Sprint(stats.LiveBytes), "dead_bytes", fmt.Sprint(stats.DeadBytes), "log_bytes", fmt.Sprint(stats.LogBytes),
@@ -88,12 +94,26 @@ func (s *Reporter) memorySection(keydirBytes int64) describe.Section {
 	used := heap + keydirBytes
 	resident, peak := machine.ResidentBytes()
 	return section("Memory",
-		"used_memory", strconv.FormatInt(used, 10), "used_memory_rss", strconv.FormatInt(resident, 10),
-		"used_memory_peak", strconv.FormatInt(max(peak, used), 10),
+		"used_memory", strconv.FormatInt(used, 10), "used_memory_human", human(used),
+		"used_memory_rss", strconv.FormatInt(resident, 10), "used_memory_rss_human", human(resident),
+		"used_memory_peak", strconv.FormatInt(max(peak, used), 10), "used_memory_peak_human", human(max(peak, used)),
+		"number_of_cached_scripts", strconv.Itoa(s.Scripts()),
 		"mem_fragmentation_ratio", strconv.FormatFloat(float64(resident)/float64(max(used, 1)), 'f', 2, 64),
 		"used_memory_heap", strconv.FormatInt(heap, 10), "used_memory_keydir", strconv.FormatInt(keydirBytes, 10),
 		"mem_clients_normal", strconv.FormatInt(s.Port.Stats().Memory, 10),
-		"maxmemory", "0", "maxmemory_policy", "noeviction", "mem_allocator", "go")
+		"maxmemory", "0", "maxmemory_human", human(0), "maxmemory_policy", "noeviction", "mem_allocator", "go")
+}
+
+// human writes a number of bytes as Redis does: 200B, 1.50K, 11.70M.
+func human(bytes int64) string {
+	if bytes < 1<<10 {
+		return fmt.Sprintf("%dB", bytes)
+	}
+	value, units := float64(bytes)/(1<<10), "KMGTP"
+	for value >= 1<<10 && len(units) > 1 {
+		value, units = value/(1<<10), units[1:]
+	}
+	return fmt.Sprintf("%.2f%c", value, units[0])
 }
 
 func cpuSection() describe.Section {
@@ -184,15 +204,4 @@ func (s *Reporter) Role() command.Reply {
 	}
 	host, port := places.SplitAddr(addr)
 	return describe.RoleReplica(host, port, state, offset)
-}
-
-// Settings returns what CONFIG GET shows, under the names that clients and tools expect.
-func (s *Reporter) Settings() []describe.Param {
-	host, port := places.SplitAddr(s.Port.Addr().String())
-	fixed := section("",
-		"appendfsync", "always", "appendonly", "yes", "bind", host, "cluster-enabled", "no", "databases", "1",
-		"dir", s.DataDir, "io-threads", "1", "maxmemory", "0",
-		"maxmemory-policy", "noeviction", "port", strconv.Itoa(port), "proto-max-bulk-len", strconv.Itoa(s.MaxValueBytes),
-		"save", "", "tcp-keepalive", "300", "timeout", "0")
-	return append(fixed.Lines, s.Port.Settings()...)
 }

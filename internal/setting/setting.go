@@ -1,0 +1,69 @@
+// Package setting describes the settings of CONFIG GET and CONFIG SET. It reads their values, and
+// refuses bad ones, as Redis does.
+//
+//	param := setting.Number("maxclients", limit.Load(), 1, math.MaxInt64, limit.Store)
+package setting
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/describe"
+)
+
+// Number describes an integer from least to most.
+func Number(name string, value, least, most int64, set func(int64)) describe.Param {
+	parse := func(text string) (int64, bool) { return command.ParseInt([]byte(text)) }
+	return bounded(name, value, least, most, set, parse, "argument couldn't be parsed into an integer")
+}
+
+// Bytes is Number for a size, which may have a unit: 1k is 1000 bytes, and 1kb is 1024.
+func Bytes(name string, value, least, most int64, set func(int64)) describe.Param {
+	return bounded(name, value, least, most, set, parseBytes, "argument must be a memory value")
+}
+
+func bounded(name string, value, least, most int64, set func(int64), parse func(string) (int64, bool), malformed string) describe.Param {
+	return describe.Param{Name: name, Value: strconv.FormatInt(value, 10), Set: func(text string) (apply func(), bad string) {
+		n, ok := parse(text)
+		switch {
+		case !ok:
+			return nil, malformed
+		case n < least || n > most:
+			return nil, fmt.Sprintf("argument must be between %d and %d inclusive", least, most)
+		}
+		return func() { set(n) }, ""
+	}}
+}
+
+func parseBytes(text string) (int64, bool) {
+	unit := strings.TrimLeft(text, "0123456789")
+	n, err := strconv.ParseInt(strings.TrimSuffix(text, unit), 10, 64)
+	factor := map[string]int64{"": 1, "b": 1, "k": 1e3, "kb": 1 << 10, "m": 1e6, "mb": 1 << 20, "g": 1e9, "gb": 1 << 30}[strings.ToLower(unit)]
+	return n * factor, err == nil && factor > 0 && n <= math.MaxInt64/factor
+}
+
+// Switch describes a setting that is yes (1) or no (0).
+func Switch(name string, value int64, set func(int64)) describe.Param {
+	parse := func(text string) (int64, bool) {
+		if strings.EqualFold(text, "yes") {
+			return 1, true
+		}
+		return 0, strings.EqualFold(text, "no")
+	}
+	param := bounded(name, value, 0, 1, set, parse, "argument must be 'yes' or 'no'")
+	param.Value = []string{"no", "yes"}[value]
+	return param
+}
+
+// Fixed describes a setting that accepts only the value that it has. The reason says why.
+func Fixed(name, value, reason string) describe.Param {
+	return describe.Param{Name: name, Value: value, Set: func(text string) (apply func(), bad string) {
+		if !strings.EqualFold(text, value) {
+			return nil, fmt.Sprintf("only '%s' is possible: %s", value, reason)
+		}
+		return func() {}, ""
+	}}
+}
