@@ -29,6 +29,9 @@ func (d *Dispatcher) clientPause(args [][]byte) command.Reply {
 	return command.OK()
 }
 
+// Paused reports whether a pause may delay commands.
+func (d *Dispatcher) Paused() bool { return d.paused.Load() != nil }
+
 // maxPause is longer than anybody needs, and fits into a time.Duration.
 const maxPause = 365 * 24 * time.Hour
 
