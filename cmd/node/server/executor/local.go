@@ -47,7 +47,7 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, dead
 		n, writes, bytes := l.next(left)
 		if cancel == nil && (n < len(calls) || bytes > maxRunBytes/4) {
 			ctx, cancel = context.WithDeadline(ctx, deadline)
-			defer cancel()
+			defer cancel() //nolint:revive // the loop gets here at most once
 		}
 		var got []command.Reply
 		var refused bool
