@@ -11,7 +11,7 @@ x-node: &node
     RAFTCASK_BOOTSTRAP_EXPECT: "3" # for the first start; remove it before you add nodes
     RAFTCASK_JOIN: n1:10379,n2:10379,n3:10379
   healthcheck:
-    test: ["CMD", "/raftcask", "cluster", "status", "--addr", "127.0.0.1:7379"]
+    test: ["CMD", "/raftcask", "health"]
     interval: 10s
     timeout: 5s
     start_period: 30s

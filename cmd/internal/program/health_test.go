@@ -1,0 +1,96 @@
+package program
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/cmd/node/cli"
+)
+
+// selfSigned writes a certificate for 127.0.0.1 that is its own authority, and its key.
+func selfSigned(t *testing.T, validFor time.Duration) (cert, key string) {
+	t.Helper()
+	public, private, err1 := ed25519.GenerateKey(nil)
+	template := &x509.Certificate{
+		NotBefore: time.Now().Add(-90 * 24 * time.Hour), NotAfter: time.Now().Add(validFor),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
+	}
+	template.Subject.CommonName = "node"
+	signed, err2 := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	encoded, err3 := x509.MarshalPKCS8PrivateKey(private)
+	cert, key = filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
+	if err := errors.Join(err1, err2, err3,
+		os.WriteFile(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o600),
+		os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded}), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return cert, key
+}
+
+func TestHealthNeedsNoLoginAndLeavesNoTrace(t *testing.T) {
+	cert, key := selfSigned(t, 90*24*time.Hour)
+	for name, secure := range map[string][]string{
+		"plain":               nil,
+		"client certificates": {"--tls-cert", cert, "--tls-key", key, "--tls-client-ca", cert},
+	} {
+		t.Run(name, func(t *testing.T) {
+			port, audit, config := freePorts(t, 1), filepath.Join(t.TempDir(), "audit"), filepath.Join(t.TempDir(), "config")
+			t.Setenv(cli.PasswordVariable, "the-first-password")
+			node := start(t, "node is up", serveLine(t.TempDir(), append(secure, "--http-addr", loopback(port), "--audit-log", audit, "--log-level", "info")...)...)
+			t.Setenv(cli.PasswordVariable, "a-wrong-password")
+			if err := os.WriteFile(config, fmt.Appendf(nil, "id: n1\nhttp-addr: 0.0.0.0:%d\n", port), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			ready := func(args ...string) bool {
+				code, stdout, stderr := raftcask(t, "", append([]string{"health"}, args...)...)
+				return code == cli.ExitDone && stdout == "ready\n" && stderr == ""
+			}
+			eventually(t, "ready, by the flag", func() bool { return ready("--http-addr", loopback(port)) })
+			eventually(t, "ready, by the file", func() bool { return ready("--config", config) })
+			t.Setenv("RAFTCASK_HTTP_ADDR", fmt.Sprintf(":%d", port))
+			eventually(t, "ready, by the variable", func() bool { return ready() })
+			node.stop(t)
+			if events, err := os.ReadFile(audit); err != nil || strings.Contains(string(events), "HTTP") || strings.Contains(node.stderr.text(), "handshake") {
+				t.Errorf("the probes left a trace: audit log %q, %v", events, err)
+			}
+		})
+	}
+}
+
+func TestHealthSaysWhyNot(t *testing.T) {
+	waiting := loopback(freePorts(t, 1))
+	start(t, "node is up", serveLine(t.TempDir(), "--http-addr", waiting, "--join", closedPort(t), "--log-level", "info")...).stderr.wait(t)
+	other := httptest.NewServer(http.RedirectHandler("/login", http.StatusFound))
+	defer other.Close()
+	silent := httptest.NewUnstartedServer(nil)
+	defer silent.Close()
+	for _, c := range []struct {
+		args string
+		code int
+		says string
+	}{
+		{waiting + " --live", cli.ExitDone, "live"},
+		{waiting, cli.ExitFailed, "cluster"},
+		{closedPort(t), cli.ExitFailed, "not ready: nothing listens"},
+		{other.Listener.Addr().String(), cli.ExitFailed, "HTTP status 302"},
+		{silent.Listener.Addr().String() + " --timeout 50ms", cli.ExitFailed, "within 50ms"},
+		{"127.0.0.1:0", cli.ExitUsage, "needs the port"},
+	} {
+		code, stdout, stderr := raftcask(t, "", strings.Fields("health --http-addr "+c.args)...)
+		if text := stdout + stderr; code != c.code || !strings.Contains(text, c.says) || strings.Count(text, "\n") != 1 {
+			t.Errorf("health %s: exit code %d, %q; want %d and one line with %q", c.args, code, text, c.code, c.says)
+		}
+	}
+}
