@@ -43,6 +43,11 @@ var rules = []rule{
 		reason:   "internal packages are the ground floor: everything may stand on them, they stand on the standard library",
 	},
 	{
+		packages: "internal/certs",
+		own:      []string{"internal/input"},
+		reason:   "the SDK reads certificates too, so it needs nothing but files",
+	},
+	{
 		packages: "internal/buffer",
 		others:   []string{xSys},
 		reason:   "how memory is allocated depends only on the operating system",
@@ -154,7 +159,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/internal/gossip",
-		own:      []string{"cluster/datadir", "cluster/internal/saferaft", "internal/vfs", "internal/wait"},
+		own:      []string{"cluster/datadir", "cluster/internal/saferaft", "internal/logging", "internal/vfs", "internal/wait"},
 		others:   []string{raft, memberlist},
 		reason:   "gossip says who is there; what follows from that, the cluster decides",
 	},
@@ -201,6 +206,7 @@ var rules = []rule{
 	},
 	{
 		packages: "client",
+		own:      []string{"internal/input", "internal/certs"},
 		reason:   "the SDK is linked into other people's programs: it must not bring the server along",
 	},
 	{
@@ -237,13 +243,13 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/cli",
-		own:      []string{"client"},
+		own:      []string{"client", "internal/input", "internal/logging"},
 		others:   []string{cobra, pflag, yaml, xSys},
 		reason:   "the code that all subcommands share imports none of them",
 	},
 	{
 		packages: "cmd/node/dev",
-		own:      []string{"cmd/node/cli", "internal/wait"},
+		own:      []string{"cmd/node/cli", "internal/logging", "internal/wait"},
 		others:   []string{cobra, flock},
 		reason:   "a local cluster is made of processes: it needs their command line and their ports, and nothing of the node",
 	},

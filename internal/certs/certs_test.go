@@ -1,0 +1,52 @@
+package certs
+
+import (
+	"encoding/base64"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/certs/certtest"
+)
+
+func TestFileIsReadOrTheErrorSaysWhatItHolds(t *testing.T) {
+	authority := certtest.Authority(t)
+	node := authority.Issue(t, "n1", -time.Hour, time.Hour)
+	cert, key, ca := certtest.Text(t, node.Cert), certtest.Text(t, node.Key), certtest.Text(t, authority.Cert)
+	for _, tc := range []struct{ name, cert, key, want string }{
+		{"byte order marks", "\ufeff" + cert + "\ufeff" + ca, "\ufeff" + key, ""},
+		{"UTF-16", "\xff\xfe" + strings.Join(strings.Split(cert+ca, ""), "\x00") + "\x00", key, ""},
+		{"indented", "  " + strings.ReplaceAll(cert+ca, "\n", " \r\n  "), key, ""},
+		{"joined without a line end", strings.TrimSpace(cert) + ca, cert + key, ""},
+		{"DER", string(node.Parsed.Raw), key, "is in DER"},
+		{"PKCS #12", "\x30\x05\x02\x01\x03\x30\x00", key, "PKCS #12"},
+		{"base64", base64.StdEncoding.EncodeToString([]byte(cert)), key, "base64 -d"},
+		{"cut off", cert[:100], key, "cut off"},
+		{"empty", cert, "", "is empty"},
+		{"swapped", key, cert, `holds no certificate in PEM: it begins with a "PRIVATE KEY"`},
+		{"no key", cert, cert, "holds no private key"},
+		{"wrong order", ca + cert, key, "wrong order"},
+		{"another key", cert, certtest.Text(t, authority.Key), "does not match"},
+		{"encrypted", cert, strings.ReplaceAll(key, "PRIVATE", "ENCRYPTED PRIVATE"), "is encrypted"},
+		{"encrypted in the old way", cert, strings.Replace(key, "\n", "\nProc-Type: 4,ENCRYPTED\n\n", 1), "is encrypted"},
+	} {
+		dir := t.TempDir()
+		for name, text := range map[string]string{"cert": tc.cert, "key": tc.key} {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		pair, err := LoadPair(filepath.Join(dir, "cert"), filepath.Join(dir, "key"))
+		if tc.want == "" && (err != nil || len(pair.Certificate) != 2 || !Chain(pair)[0].Equal(node.Parsed)) {
+			t.Errorf("%s: %d certificates, %v", tc.name, len(pair.Certificate), err)
+		}
+		if tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want)) {
+			t.Errorf("%s: got %v, want %q", tc.name, err, tc.want)
+		}
+	}
+	if _, err := LoadPair(node.Cert, key); err == nil || strings.Contains(err.Error(), strings.Split(key, "\n")[1]) {
+		t.Errorf("a key in place of its file's name: %v", err)
+	}
+}

@@ -1,0 +1,169 @@
+package input
+
+import (
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+)
+
+func write(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func wantError(t *testing.T, what string, err error, want string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%q: got %v, want an error with %q", what, err, want)
+	}
+}
+
+func TestNoFileIsReadWithoutEnd(t *testing.T) {
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if data, err := ReadFile(write(t, strings.Repeat("x", MaxFileBytes))); err != nil || len(data) != MaxFileBytes {
+		t.Errorf("the longest file: %d bytes, %v", len(data), err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		for path, want := range map[string]string{"/dev/zero": "longer than 1 MiB", t.TempDir(): "directory", pipe: "nobody writes"} {
+			_, err := ReadFile(path)
+			wantError(t, path, err, want)
+		}
+	})
+	written := make(chan error, 1)
+	go func() { written <- os.WriteFile(pipe, []byte("from a vault\n"), 0) }()
+	if p, err := ReadPassword(pipe, ""); err != nil || p.Text != "from a vault" {
+		t.Fatalf("from a pipe: %+v, %v", p, err)
+	}
+	if err := <-written; err != nil {
+		t.Error(err)
+	}
+}
+
+func TestPasswordIsWhatItsAuthorSees(t *testing.T) {
+	for text, want := range map[string]Password{
+		"p w\r\n":                  {Text: "p w"},
+		"\ufeffpw\r\n":             {Text: "pw", Verbatim: "\ufeffpw"},
+		"pw \n":                    {Text: "pw", Verbatim: "pw "},
+		"\xff\xfep\x00w\x00\n\x00": {Text: "pw", Verbatim: "\xff\xfep\x00w\x00\n\x00"},
+		"\xfe\xff\x00p\x00\xe4":    {Text: "pä", Verbatim: "\xfe\xff\x00p\x00\xe4"},
+		"p\x00w\x00":               {Text: "pw", Verbatim: "p\x00w\x00"},
+		"\x80\x01 random \xff":     {Text: "\x80\x01 random \xff"},
+		"pw\r\n# for staging\r\n":  {Text: "pw\r\n# for staging", Flaw: errors.New("the password has more than one line")},
+		" \n":                      {Text: " ", Flaw: errors.New("the password has only spaces or line ends")},
+	} {
+		if got, err := ReadPassword(write(t, text), "overridden"); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: got %#v, %v", text, got, err)
+		}
+	}
+	if got, err := ReadPassword("", "pw\n"); err != nil || got != (Password{Text: "pw", Verbatim: "pw\n"}) {
+		t.Errorf("a variable: %#v, %v", got, err)
+	}
+	if got, _ := ReadPassword("", "\n"); got.Text == "" {
+		t.Error("a variable with only a line end leaves the cluster without a password")
+	}
+	_, err := ReadPassword("", strings.Repeat("x", MaxValueBytes+1))
+	wantError(t, "a long password", err, "64 KiB")
+}
+
+func TestPathIsUnderstoodOrRefused(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("HOME", "/home/a")
+	for text, want := range map[string]string{"~/d": "/home/a/d", "~": "/home/a", "d\n": "d", "a~b$": "a~b$", "": ""} {
+		if got, err := Path(text); err != nil || got != want {
+			t.Errorf("%q: got %q, %v", text, got, err)
+		}
+	}
+	mistakes := map[string]string{"${STATE}/d": "not expanded", "/x/$HOME": "not expanded", "~b/d": "not expanded", `"d"`: "quotes", "s3://b/d": "URL"}
+	for text, want := range mistakes {
+		_, err := Path(text)
+		wantError(t, text, err, want)
+	}
+	for _, text := range []string{"~/d", "d\n", "${STATE}/d"} {
+		if err := os.MkdirAll(text, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := Path(text); err != nil || got != text {
+			t.Errorf("a node loses the data that it has in %q: got %q, %v", text, got, err)
+		}
+	}
+}
+
+func TestAddressesAsOtherProgramsTakeThem(t *testing.T) {
+	for text, want := range map[string]Target{
+		"db":                          {Addrs: []string{"db:7379"}},
+		"a:1,\n b, ::1 [::2] [::3]:4": {Addrs: []string{"a:1", "b:7379", "[::1]:7379", "[::2]:7379", "[::3]:4"}},
+		"redis://:p@ss@db/0":          {Addrs: []string{"db:7379"}, Password: "p@ss"},
+		"REDISS://app:a%2Cb@a:1,b":    {Addrs: []string{"a:1", "b:7379"}, User: "app", Password: "a,b", TLS: true},
+	} {
+		if got, err := ParseTarget(text); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: got %+v, %v", text, got, err)
+		}
+	}
+	for text, want := range map[string]string{
+		"": "at least one", "7379": "host:port", "::1:7379": "host:port", "a:0": "needs a host and a port", "${HOST}:1": "not expanded",
+		"http://a": "redis://", "redis://a/1": "one database", "redis://a?db=1": "no options", "redis://a,rediss://b": "scheme",
+	} {
+		_, err := ParseTarget(text)
+		wantError(t, text, err, want)
+	}
+}
+
+func TestNoMessageHasThePasswordOfAnAddress(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	noise := func() (text string) {
+		const special = ",/:@#?% []\n1a"
+		for range random.IntN(3) {
+			text += string(special[random.IntN(len(special))])
+		}
+		return text
+	}
+	for range 5000 {
+		password := noise() + "hunter" + noise() + "hunter" + noise()
+		for _, form := range []string{"redis://u:*@h:x", "redis://u:*", "u:*@h", "h:1,password=*", "a:1,rediss://h?password=*"} {
+			text := strings.Replace(form, "*", password, 1)
+			if _, err := ParseTarget(text); err != nil && strings.Contains(err.Error()+Quote(text), "hunter") {
+				t.Fatalf("%q: %s: %v", text, Quote(text), err)
+			}
+		}
+	}
+}
+
+func TestClientFileIsReadAsAShellWould(t *testing.T) {
+	for _, text := range []string{
+		"RAFTCASK_ADDR = a:1", "export RAFTCASK_ADDR=a:1\n", "\ufeffRAFTCASK_ADDR=a:1\r\n", "# x\rRAFTCASK_ADDR='a:1' # y", "RAFTCASK_ADDR=a:1 # z",
+	} {
+		if env, err := parseEnv("f", Decode([]byte(text))); err != nil || env.file["RAFTCASK_ADDR"].value != "a:1" {
+			t.Errorf("%q: got %+v, %v", text, env, err)
+		}
+	}
+	for text, want := range map[string]Password{`"a\"b"`: {Text: `a"b`, Verbatim: `"a\"b"`}, `a #b`: {Text: "a #b"}, `'a `: {Text: "'a"}} {
+		env, _ := parseEnv("f", "RAFTCASK_PASSWORD="+text)
+		if got, err := env.Password(""); err != nil || got != want {
+			t.Errorf("%s: got %#v, %v", text, got, err)
+		}
+	}
+	for text, want := range map[string]string{
+		"\nRAFTCASK_ADDRS=a": "line 2: unknown name RAFTCASK_ADDRS: did you mean RAFTCASK_ADDR?", "RAFTCASK_HOST=a": "RAFTCASK_ADDR?",
+		"RAFTCASK_addr=a": "RAFTCASK_ADDR?", "RAFTCASK_PASWORD=a": "RAFTCASK_PASSWORD?", "hunter": "line 1 is not",
+	} {
+		_, err := parseEnv("f", text)
+		wantError(t, text, err, want)
+	}
+	const ofANode = "RAFTCASK_DATA=a\nRAFTCASK_SECRET_FILE=b\nRAFTCASK_PEER_ADDR=c\nRAFTCASK_TLS_CLIENT_CA=d\nRAFTCASK_PEER_CA=e\nRAFTCASK_ID=f"
+	if env, err := parseEnv("f", ofANode); err != nil || len(env.Unused) != 6 {
+		t.Errorf("the settings of a node: %v, %v", env.Unused, err)
+	}
+}
