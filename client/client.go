@@ -28,6 +28,9 @@
 //
 // For writes that can be repeated without harm, see RetryUnknown.
 //
+// A mistake with TLS ends a call as soon as no node is left to try: a certificate that has expired,
+// is for another name or from another authority, or TLS on one side only.
+//
 // Any error answer not named above is final. The method returns it as a *ServerError.
 //
 // A call ends with its context, or after Options.Timeout if the context has no deadline. The pause
@@ -80,17 +83,26 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/input"
 )
 
 // Options configures a Client. Addrs is required; everything else has a default.
 type Options struct {
-	// Addrs are Redis addresses, host:port, of one or more nodes.
+	// Addrs are Redis addresses of one or more nodes: host:port, a host alone for port 7379, or
+	// redis://user:password@host:port. With rediss://, TLS is switched on. Username, Password and
+	// TLS override what a URL says.
 	Addrs []string
 	// Username and Password are for a cluster that has passwords. An empty Username means the user
 	// "default". Give a user with few rights +info: otherwise the SDK cannot find the leader, and
 	// uses the nodes in turn.
 	Username, Password string
+	// FallbackPassword is tried if a node refuses Password. It carries a program through a change of
+	// the password. FromEnvironment sets it if it has dropped a line end, a space, a byte order mark
+	// or quotes from a password, because a cluster may have stored these as part of the password.
+	FallbackPassword string
 	// TLS switches TLS on. If its ServerName is empty, the host of each address is used.
 	TLS *tls.Config
 	// ClientName is shown by CLIENT LIST on the nodes. It must not contain spaces.
@@ -125,10 +137,8 @@ func (o *Options) fill() error {
 	if len(o.Addrs) > maxNodes {
 		return fmt.Errorf("client: %d addresses, at most %d are allowed", len(o.Addrs), maxNodes)
 	}
-	for _, addr := range o.Addrs {
-		if !validAddr(addr) {
-			return fmt.Errorf("client: address %q is not host:port", addr)
-		}
+	if err := o.readAddrs(); err != nil {
+		return err
 	}
 	if strings.ContainsFunc(o.ClientName, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return fmt.Errorf("client: the ClientName %q contains spaces or special characters", o.ClientName)
@@ -140,6 +150,29 @@ func (o *Options) fill() error {
 	if o.Dialer == nil {
 		o.Dialer = (&net.Dialer{}).DialContext
 	}
+	return nil
+}
+
+// readAddrs turns each address into host:port, and takes the login and TLS from URLs.
+func (o *Options) readAddrs() error {
+	var addrs []string
+	for _, addr := range o.Addrs {
+		if validAddr(addr) && !strings.ContainsAny(addr, "@, \n") && !strings.Contains(addr, "://") {
+			addrs = append(addrs, addr) // a Dialer may understand any host
+			continue
+		}
+		target, err := input.ParseTarget(addr)
+		if err != nil {
+			return fmt.Errorf("client: address %s: %w", input.Quote(addr), err)
+		}
+		addrs = append(addrs, target.Addrs...)
+		user, password := target.Login(o.Username, input.Password{Text: o.Password})
+		o.Username, o.Password = cmp.Or(o.Username, user), cmp.Or(o.Password, password.Text)
+		if target.TLS && o.TLS == nil {
+			o.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
+		}
+	}
+	o.Addrs = addrs
 	return nil
 }
 
@@ -172,6 +205,8 @@ type core struct {
 	opts  Options
 	nodes *topology
 	stats counters
+
+	fallback atomic.Bool // Options.FallbackPassword has worked last, and is tried first
 
 	timers    sync.Pool // of *time.Timer
 	suspicion time.Duration

@@ -254,7 +254,7 @@ func TestMistakesAreFoundBeforeSending(t *testing.T) {
 func TestOptionsAreChecked(t *testing.T) {
 	for name, opts := range map[string]Options{
 		"no address":  {},
-		"bad address": {Addrs: []string{"localhost"}},
+		"bad address": {Addrs: []string{"localhost:x"}},
 		"too many":    {Addrs: make([]string, maxNodes+1)},
 		"bad name":    {Addrs: []string{"localhost:1"}, ClientName: "my app"}, // the nodes would refuse the login
 	} {

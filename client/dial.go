@@ -14,9 +14,25 @@ import (
 // no other node accepts the login.
 type loginError struct{ errorReply }
 
-// dial connects to a node and waits for its first answers. They show whether the node hangs, has
-// too many clients, or belongs to another cluster. They also tell who leads.
+// dial connects to a node with the password that has worked last, and then with the other one.
 func (n *node) dial() (*conn, view, error) {
+	opts, fallback := &n.core.opts, n.core.fallback.Load()
+	first, second := opts.Password, opts.FallbackPassword
+	if fallback {
+		first, second = second, first
+	}
+	c, v, err := n.dialWith(first)
+	if _, refused := errors.AsType[loginError](err); refused && second != "" {
+		if c, v, err = n.dialWith(second); err == nil {
+			n.core.fallback.Store(!fallback)
+		}
+	}
+	return c, v, err
+}
+
+// dialWith connects to a node and waits for its first answers. They show whether the node hangs,
+// has too many clients, or belongs to another cluster. They also tell who leads.
+func (n *node) dialWith(password string) (*conn, view, error) {
 	ctx, cancel := context.WithTimeout(n.core.ctx, n.core.opts.DialTimeout)
 	defer cancel()
 	raw, err := n.core.opts.Dialer(ctx, "tcp", n.addr)
@@ -25,7 +41,7 @@ func (n *node) dial() (*conn, view, error) {
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() }) // makes greet fail when ctx ends
 	c := newConn(n, raw)
-	v, err := c.greet(ctx)
+	v, err := c.greet(ctx, password)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
@@ -34,13 +50,13 @@ func (n *node) dial() (*conn, view, error) {
 		if ctx.Err() != nil && n.core.ctx.Err() == nil {
 			err = fmt.Errorf("the node accepts connections and does not answer: %w", err)
 		}
-		return nil, view{}, err
+		return nil, view{}, explainTLS(err, n.core.opts.TLS != nil)
 	}
 	return c, v, nil
 }
 
 // greet starts TLS, logs in, and asks the node what it knows about the cluster.
-func (c *conn) greet(ctx context.Context) (view, error) {
+func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	opts := &c.node.core.opts
 	if opts.TLS != nil {
 		cfg := opts.TLS.Clone()
@@ -58,8 +74,8 @@ func (c *conn) greet(ctx context.Context) (view, error) {
 		c.net = secure
 	}
 	hello := []string{"3"}
-	if opts.Password != "" {
-		hello = append(hello, "AUTH", cmp.Or(opts.Username, "default"), opts.Password)
+	if password != "" {
+		hello = append(hello, "AUTH", cmp.Or(opts.Username, "default"), password)
 	}
 	if opts.ClientName != "" {
 		hello = append(hello, "SETNAME", opts.ClientName)
@@ -99,6 +115,8 @@ func judgeGreeting(command, answer string) error {
 	switch word := code(answer); {
 	case word == "WRONGPASS":
 		return loginError{errorReply(answer)}
+	case answer == needsTLS:
+		return &tlsError{errorReply(answer), "connect with --tls, --tls-ca or rediss:// (Options.TLS)"}
 	case answer == farewell:
 		return errorReply(answer)
 	case command == "HELLO" || command == "PING":

@@ -71,7 +71,7 @@ type NotAppliedError struct {
 // Error says that nothing was applied, how long the client tried, and why it failed.
 func (e *NotAppliedError) Error() string {
 	advice := "; it is safe to try again"
-	if errors.Is(e.Cause, ErrClosed) {
+	if errors.Is(e.Cause, ErrClosed) || isTLS(e.Cause) {
 		advice = ""
 	}
 	effort := efforts(e.Attempts, e.Elapsed)
@@ -98,7 +98,7 @@ func (e *UnavailableError) Error() string {
 	switch {
 	case errors.Is(e.Cause, errProtocol):
 		advice = "; connect to the address that the nodes have as --resp-addr"
-	case errors.Is(e.Cause, ErrClosed), errors.Is(e.Cause, context.Canceled):
+	case errors.Is(e.Cause, ErrClosed), errors.Is(e.Cause, context.Canceled), isTLS(e.Cause):
 		advice = ""
 	}
 	effort := efforts(e.Attempts, e.Elapsed)

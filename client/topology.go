@@ -216,9 +216,10 @@ func (t *topology) dialLocked(l lane, begin, now time.Time) error {
 }
 
 // failureLocked returns why there is no connection. If a node belongs to another cluster, that is
-// the reason. Otherwise the reason is the error of the node that was dialed last.
+// the reason. A mistake with TLS comes before a node that is down. Otherwise the reason is the error
+// of the node that was dialed last.
 func (t *topology) failureLocked() error {
-	var last *node
+	var last, mistaken *node
 	for _, n := range t.nodes {
 		if errors.Is(n.failure, ErrOtherCluster) {
 			return n.because(n.failure)
@@ -226,9 +227,15 @@ func (t *topology) failureLocked() error {
 		if n.failure != nil && (last == nil || n.dialed.After(last.dialed)) {
 			last = n
 		}
+		if isTLS(n.failure) {
+			mistaken = n
+		}
 	}
 	if last == nil {
 		return errHungUp
+	}
+	if _, login := errors.AsType[loginError](last.failure); !login && mistaken != nil {
+		last = mistaken
 	}
 	return last.because(last.failure)
 }
@@ -289,17 +296,24 @@ func (t *topology) checkClusterLocked(addr string, v view) error {
 	return nil
 }
 
-// useless reports whether every known address has turned out not to be a Redis port. Then no
-// further try can help.
+// useless reports whether no further try can help: every known address has turned out not to be a
+// Redis port, or to disagree with this client about TLS. As long as no node has answered, one such
+// disagreement is enough if the other nodes are down.
 func (t *topology) useless() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	mistaken, down := false, false
 	for _, n := range t.nodes {
-		if !errors.Is(n.failure, errProtocol) {
+		switch {
+		case n.failure == nil:
 			return false
+		case isTLS(n.failure):
+			mistaken = true
+		case !errors.Is(n.failure, errProtocol):
+			down = true
 		}
 	}
-	return true
+	return !down || mistaken && !t.met
 }
 
 // ended handles the end of a connection. The parameter idle says that no answer was lost.

@@ -9,12 +9,15 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/big"
 	"net"
-	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/certs"
 )
 
 // Credentials prove to other nodes that this node belongs to the cluster, and check the proof of
@@ -34,6 +37,8 @@ type proof struct {
 	// not expire, and a node whose clock is wrong must not be locked out.
 	ageless bool
 	gossip  [][]byte
+
+	chain, authorities []*x509.Certificate // those of a PKI; nil without one
 }
 
 // PKI names the files of a certificate that was signed elsewhere. All three are in PEM format.
@@ -44,11 +49,14 @@ type PKI struct {
 
 // Use replaces the credentials. This node uses the first secret, and accepts nodes that use any of
 // the secrets. With a PKI, the secrets protect only the gossip, and the certificates of the PKI
-// protect the connections.
+// protect the connections. A certificate that is not valid now does not replace one that is.
 func (c *Credentials) Use(secrets []Secret, pki *PKI) error {
 	p, err := proofOf(secrets)
 	if err == nil && pki != nil {
-		err = p.load(pki)
+		if err = p.load(pki); err == nil {
+			current, _ := c.Certificates()
+			err = certs.CheckRenewal(current, p.chain, time.Now())
+		}
 	}
 	if err != nil {
 		return err
@@ -81,18 +89,23 @@ func proofOf(secrets []Secret) (*proof, error) {
 
 // load replaces the certificates that were made from secrets with those of a PKI.
 func (p *proof) load(pki *PKI) (err error) {
-	if p.own, err = tls.LoadX509KeyPair(pki.Cert, pki.Key); err != nil {
-		return fmt.Errorf("certificate %s with key %s: %w", pki.Cert, pki.Key, err)
-	}
-	text, err := os.ReadFile(pki.CA)
-	if err != nil {
+	if p.own, err = certs.LoadPair(pki.Cert, pki.Key); err != nil {
 		return err
 	}
-	p.trusted, p.ageless = x509.NewCertPool(), false
-	if !p.trusted.AppendCertsFromPEM(text) {
-		return fmt.Errorf("%s holds no certificate in PEM", pki.CA)
+	if p.authorities, err = certs.LoadAuthorities(pki.CA); err != nil {
+		return err
 	}
+	p.chain, p.trusted, p.ageless = certs.Chain(p.own), certs.Pool(p.authorities), false
 	return nil
+}
+
+// Certificates returns the certificates of the PKI that are in use: this node's chain, and the
+// authorities that it trusts. Both are nil without a PKI.
+func (c *Credentials) Certificates() (chain, authorities []*x509.Certificate) {
+	if p := c.now.Load(); p != nil {
+		return p.chain, p.authorities
+	}
+	return nil, nil
 }
 
 // GossipKeys returns the keys for gossip: the first one encrypts, all of them decrypt.
@@ -180,6 +193,9 @@ func (p *proof) verify(chain []*x509.Certificate, at time.Time) error {
 		options.Intermediates.AddCert(certificate)
 	}
 	if _, err := chain[0].Verify(options); err != nil {
+		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+			return fmt.Errorf("the certificate of the other side or of its authority is out of date, or a clock is wrong: %w", err)
+		}
 		return fmt.Errorf("the other side has another secret, or a certificate of another authority: %w", err)
 	}
 	return nil
@@ -207,7 +223,11 @@ func (p *Peer) protect(owned *ownedConn) (net.Conn, error) {
 	}
 	conn := tls.Server(raw, p.tls)
 	if err := conn.HandshakeContext(p.ctx); err != nil {
-		p.refusals.add(slog.LevelWarn, owned.RemoteAddr(), "it did not prove that it belongs to this cluster: "+err.Error())
+		level := slog.LevelWarn
+		if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) { // a probe of the port
+			level = slog.LevelDebug
+		}
+		p.refused(level, owned.RemoteAddr(), "it did not prove that it belongs to this cluster: "+explainAlert(err).Error())
 		return nil, err
 	}
 	owned.noteShown(conn)

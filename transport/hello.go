@@ -191,7 +191,7 @@ func (p *Peer) acceptHello(conn net.Conn) (Hello, route, error) {
 	if err != nil && refusal == "" {
 		// There is nobody to answer: a port scan, a client on the wrong port, or a broken
 		// connection.
-		p.refusals.add(slog.LevelDebug, conn.RemoteAddr(), err.Error())
+		p.refused(slog.LevelDebug, conn.RemoteAddr(), err.Error())
 		return Hello{}, route{}, err
 	}
 	var to route
@@ -206,7 +206,7 @@ func (p *Peer) acceptHello(conn net.Conn) (Hello, route, error) {
 		if to.closed {
 			level = slog.LevelDebug
 		}
-		p.refusals.add(level, conn.RemoteAddr(), refusal,
+		p.refused(level, conn.RemoteAddr(), refusal,
 			"peer", hello.NodeID, "cluster", hello.ClusterID, "kind", hello.Kind.String(), "group", hello.Group)
 		return Hello{}, route{}, errors.New(refusal)
 	}

@@ -219,7 +219,7 @@ func TestRefusedPeerIsNotLoggedAsTheNode(t *testing.T) {
 func TestSlowHandshakeIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := pipePeer(t)
-		p.cfg.ClusterID, p.refusals.logger = func() string { return testCluster }, discard
+		p.cfg.ClusterID, p.refusals = func() string { return testCluster }, discard
 		ours, theirs := net.Pipe()
 		start := time.Now()
 		go func() {
@@ -243,7 +243,7 @@ func TestSilentStrangerIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, credentials := pipePeer(t), new(Credentials)
 		credentials.must(t, NewSecret())
-		p.tls, p.refusals.logger = credentials.config(), discard
+		p.tls, p.refusals = credentials.config(), discard
 		ours, _ := net.Pipe()
 		start := time.Now()
 		if _, err := p.protect(&ownedConn{Conn: ours, peer: p}); err == nil || time.Since(start) != handshakeTimeout {

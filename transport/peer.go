@@ -56,6 +56,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -68,6 +69,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/logging"
 	"github.com/raftcask/raftcask/internal/wait"
 )
 
@@ -115,8 +117,8 @@ type Handler = func(ctx context.Context, from Hello, req []byte) ([]byte, error)
 type Peer struct {
 	cfg      PeerConfig
 	listener net.Listener
-	tls      *tls.Config // nil: plain TCP
-	refusals refusalLog
+	tls      *tls.Config  // nil: plain TCP
+	refusals *slog.Logger // limited, because strangers cause these lines
 
 	ctx     context.Context // Close ends it while holding mu
 	cancel  context.CancelFunc
@@ -137,7 +139,7 @@ type Peer struct {
 func ListenPeer(cfg PeerConfig) (*Peer, error) {
 	p := &Peer{
 		cfg:           cfg,
-		refusals:      refusalLog{logger: cfg.Logger},
+		refusals:      logging.Limit(cmp.Or(cfg.Logger, slog.Default())),
 		conns:         make(map[*ownedConn]struct{}),
 		strangers:     make(map[*ownedConn]struct{}),
 		mostStrangers: maxHandshakes,
@@ -188,7 +190,7 @@ func (p *Peer) Serve() error {
 		default:
 			// The process has no descriptors left, or a connection died in the backlog. Without a
 			// pause this loop would use a whole core.
-			p.cfg.Logger.Warn("accept on the peer port failed", "error", err, "retry_in", acceptPause)
+			p.refusals.Warn("accept on the peer port failed", "error", err, "retry_in", acceptPause)
 			if !wait.For(p.ctx, acceptPause) {
 				return nil
 			}
@@ -207,7 +209,7 @@ func (p *Peer) admit(raw net.Conn) {
 		return
 	}
 	if slow := p.greet(conn); slow != nil {
-		p.refusals.add(slog.LevelWarn, slow.RemoteAddr(), "too many connections are in their handshake")
+		p.refused(slog.LevelWarn, slow.RemoteAddr(), "too many connections are in their handshake")
 		closeQuietly(slow)
 	}
 	if !p.start(func() { p.receive(conn) }) {

@@ -30,14 +30,18 @@ func probe(check Check, trusted func(*nethttp.Request) bool) nethttp.HandlerFunc
 	return func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
 		defer cancel()
-		switch err := check(ctx); {
-		case err == nil:
-			writeText(w, nethttp.StatusOK, "ok\n")
-		case trusted(r):
-			writeText(w, nethttp.StatusServiceUnavailable, "node: "+strings.Join(strings.Fields(err.Error()), " ")+"\n") // one line
-		default:
-			writeText(w, nethttp.StatusServiceUnavailable, "not ok: to see the reason, log in, or ask from the node's own machine\n")
+		status, report, verdict := nethttp.StatusOK, "ok      node\n", "ok\n"
+		if err := check(ctx); err != nil {
+			status, report, verdict = nethttp.StatusServiceUnavailable, "failed  node\n", "not ok: to see the reason, log in, or ask from the node's own machine\n"
+			if trusted(r) {
+				verdict = "node: " + strings.Join(strings.Fields(err.Error()), " ") + "\n" // one line
+				report = "failed  " + verdict
+			}
 		}
+		if !r.URL.Query().Has("verbose") {
+			report = ""
+		}
+		writeText(w, status, report+verdict)
 	}
 }
 
@@ -73,7 +77,7 @@ func writeText(w nethttp.ResponseWriter, status int, text string) {
 
 func metricsHandler(gatherer prometheus.Gatherer, logger *slog.Logger) nethttp.Handler {
 	return promhttp.HandlerFor(gatherer, promhttp.HandlerOpts{
-		ErrorLog:            slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
+		ErrorLog:            newErrorLog(logger),
 		ErrorHandling:       promhttp.ContinueOnError, // one broken collector must not hide the others
 		MaxRequestsInFlight: maxScrapes,
 		Timeout:             scrapeTimeout,

@@ -5,6 +5,8 @@
 //	GET /readyz    200 "ok", or 503 and the reason: do not rely on this node now
 //	GET /metrics   the metrics of the Gatherer, for Prometheus
 //
+// With ?verbose, /livez and /readyz first list their check, as "ok" or "failed".
+//
 // Clients that are not Trusted get no metrics, and /livez and /readyz do not tell them the reason.
 //
 // New opens the port, so that a wrong address is reported immediately. All goroutines belong to
@@ -92,7 +94,7 @@ func New(cfg Config) (*Server, error) {
 			MaxHeaderBytes:    maxHeaderBytes,
 			ConnContext:       limited.began,
 			ConnState:         limited.changed,
-			ErrorLog:          slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelWarn),
+			ErrorLog:          newErrorLog(cfg.Logger),
 		},
 	}
 	mux.HandleFunc("GET /{$}", index)

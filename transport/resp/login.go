@@ -54,6 +54,10 @@ func (c *session) handshake() error {
 		if _, lost := errors.AsType[*net.OpError](err); !c.srv.closed() && !errors.Is(err, io.EOF) && (!lost || isAlert(err)) {
 			c.srv.strangerLog.Warn("the TLS handshake with a Redis client has failed", "client", c.conn.RemoteAddr(), "error", err)
 		}
+		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
+			_, _ = io.WriteString(plain.Conn, "-ERR this port needs TLS\r\n") // the SDK knows these words
+			linger(c.srv.open, plain.Conn, time.Now().Add(lingerTime))
+		}
 		return fmt.Errorf("TLS: %w", err)
 	}
 	c.userChanged()

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -324,6 +325,10 @@ func (c *session) command(args [][]byte) {
 	r, refused := c.client.Admit(args)
 	switch {
 	case refused == nil:
+	case bytes.HasPrefix(args[0], []byte("\x16\x03")): // the first record of a TLS handshake
+		c.srv.strangerLog.Warn("a Redis client speaks TLS, and this port has none (--tls-cert)", "client", c.conn.RemoteAddr())
+		c.refuse(command.Err("ERR this port has no TLS"))
+		return
 	case isHTTP(args[0]):
 		c.failed = errHTTP
 		return

@@ -27,6 +27,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/logging"
 	"github.com/raftcask/raftcask/internal/wait"
 )
 
@@ -63,6 +64,7 @@ type Gossip struct {
 
 	cancel    context.CancelFunc
 	joiner    sync.WaitGroup
+	unknown   []string                 // the names that could not be resolved; only the joiner uses it
 	answered  atomic.Pointer[[]string] // the addresses that answered the last attempt to join; nil before the first one
 	strangers atomic.Bool              // the last attempt to join met a node of another cluster
 	warned    atomic.Bool              // the operator was told that a seed has another secret or another cluster
@@ -119,6 +121,7 @@ func (g *Gossip) Start(cfg *Options, self Member, seeds []string) error {
 		conf.BindPort = g.port.GetAutoBindPort()
 		conf.AdvertisePort = conf.BindPort
 	}
+	conf.AdvertisePort = cmp.Or(conf.AdvertisePort, conf.BindPort)
 	if g.list, err = memberlist.Create(conf); err != nil {
 		return errors.Join(fmt.Errorf("start gossip on %s: %w", cfg.Bind, err), g.port.Shutdown())
 	}
@@ -133,7 +136,7 @@ func (g *Gossip) Start(cfg *Options, self Member, seeds []string) error {
 func listConfig(cfg *Options, id string) (_ *memberlist.Config, err error) {
 	c := memberlist.DefaultLANConfig()
 	c.Name = id
-	c.Logger = saferaft.NewLogger(cfg.Logger, "memberlist").StandardLogger(nil)
+	c.Logger = saferaft.NewLogger(logging.Limit(cfg.Logger), "memberlist").StandardLogger(nil) // it logs each stray packet
 	c.TCPTimeout = tcpTimeout
 	c.GossipInterval = 100 * time.Millisecond
 	c.PushPullInterval = 10 * time.Second
@@ -243,7 +246,7 @@ func (g *Gossip) Announce() {
 func (g *Gossip) join(ctx context.Context, seeds []string) {
 	pause := joinMin
 	for {
-		g.joinEach(g.missing(seeds))
+		g.joinEach(ctx, g.missing(seeds))
 		for _, m := range g.book.moved() { // if such a node returns soon, that is no news for memberlist
 			g.reportConflict(m)
 		}
@@ -262,12 +265,12 @@ func (g *Gossip) join(ctx context.Context, seeds []string) {
 }
 
 // joinEach tries each address, and notes which ones answer.
-func (g *Gossip) joinEach(addrs []string) {
+func (g *Gossip) joinEach(ctx context.Context, addrs []string) {
 	g.strangers.Store(false)
 	var answered []string
 	var errs error
 	for _, addr := range addrs {
-		if err := g.Join([]string{addr}); err != nil {
+		if err := g.joinAt(ctx, addr); err != nil {
 			errs = errors.Join(errs, err)
 		} else {
 			answered = append(answered, addr)
@@ -279,7 +282,35 @@ func (g *Gossip) joinEach(addrs []string) {
 	g.answered.Store(&answered)
 }
 
+// joinAt joins the nodes at all addresses of a host. It resolves the name itself, as every other
+// part of the node does: memberlist would ask the first name server before it reads /etc/hosts.
+func (g *Gossip) joinAt(ctx context.Context, addr string) error {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil { // a host alone has this node's port
+		host = addr
+		_, port, _ = net.SplitHostPort(g.addr)
+	}
+	addrs, err := net.DefaultResolver.LookupHost(ctx, host)
+	if err != nil {
+		g.unresolved(ctx, host, err)
+		return err
+	}
+	for i, ip := range addrs {
+		addrs[i] = net.JoinHostPort(ip, port)
+	}
+	return g.Join(addrs)
+}
+
+// unresolved tells the operator once for each seed that its name is unknown.
+func (g *Gossip) unresolved(ctx context.Context, host string, err error) {
+	if ctx.Err() == nil && !slices.Contains(g.unknown, host) {
+		g.unknown = append(g.unknown, host)
+		g.log.Info("a name in --join cannot be resolved yet; still trying", "error", err)
+	}
+}
+
 // Join connects to the nodes at addrs, and exchanges with them what each side knows of the cluster.
+// The hosts must be IP addresses.
 func (g *Gossip) Join(addrs []string) error {
 	_, err := g.list.Join(addrs)
 	return err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/cmd/node/server"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -32,6 +33,6 @@ data directories; --data prints it, for the configuration and for new nodes.`,
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&data, "data", "", "print the secret that \"rotate-secret\" has saved in this data `directory` of a node")
+	cmd.Flags().Var(cli.Path(&data), "data", "print the secret that \"rotate-secret\" has saved in this data `directory` of a node")
 	return cmd
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/cmd/node/server"
+	"github.com/raftcask/raftcask/internal/input"
 	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/logging"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -27,6 +29,8 @@ type serveOptions struct {
 	password            cli.PasswordFile
 	pki                 transport.PKI
 	joinGiven           bool
+	check               bool
+	warnings            []string // for the log, which does not exist yet when the settings are read
 	stopTimeout         time.Duration
 	logLevel, logFormat string
 }
@@ -66,14 +70,26 @@ RAFTCASK_SECRET. Nodes then encrypt what they tell each other, and let nobody el
 Clients log in as users (ACL SETUSER, as in Redis), which all nodes know. A new cluster
 has one user, "default", who may do everything. Set its password with --password-file or
 RAFTCASK_PASSWORD. As long as there is no password, nodes refuse clients on other machines.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cli.LoadSettings(cmd.Flags(), os.LookupEnv); err != nil {
+		RunE: cli.Daemon(func(cmd *cobra.Command, stderr *logging.Queue) error {
+			emptyFile, err := cli.ReadSettings(cmd.Flags(), os.LookupEnv)
+			if err != nil {
 				return err
 			}
-			return runServe(cmd.Context(), o, cmd.Flags(), cmd.ErrOrStderr())
-		},
+			if emptyFile {
+				o.warnf("--config %s has no settings", o.config)
+			}
+			if err := o.complete(cmd.Flags()); err != nil {
+				return err
+			}
+			o.openLog(stderr)
+			if o.check {
+				return runCheck(cmd.Context(), o, cmd.OutOrStdout())
+			}
+			return runServe(cmd.Context(), o)
+		}),
 	}
 	o.register(cmd.Flags())
+	cmd.Flags().BoolVar(&o.check, cli.CheckFlag, false, "only check the settings and the files that they name; change nothing, and exit with 0 or 2")
 	return cmd
 }
 
@@ -82,7 +98,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 		Config: server.Config{
 			DataDir: "raftcask-data", Resp: server.Address{Bind: "127.0.0.1:7379"}, HTTP: server.Address{Bind: "127.0.0.1:8379"},
 			Peer: server.Address{Bind: "127.0.0.1:9379"}, Gossip: server.Address{Bind: "127.0.0.1:10379"},
-			MaxClients: 10000, ClientMemory: server.DefaultClientMemory(), ScriptTime: 500 * time.Millisecond, ScriptBytes: 64 * mib,
+			MaxClients: 10000, ClientMemory: server.DefaultClientMemory(), ScriptTime: 500 * time.Millisecond, ScriptBytes: server.DefaultScriptMemory(),
 			Config: cluster.Config{
 				Voters: 5, Timing: cluster.Timing{Replace: 10 * time.Minute}, Limits: cluster.Limits{SnapshotBytes: 256 * mib, TrailingBytes: 128 * mib},
 			},
@@ -91,9 +107,9 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	}
 	o.Engine.MaxValueBytes, o.Engine.SegmentBytes = 8*mib, 256*mib
 	f.SortFlags = false
-	f.StringVar(&o.config, cli.ConfigFlag, "", "YAML `file` with settings")
-	f.StringVar(&o.ID, "id", "", "permanent `name` of the node (default: the one in the data directory, or a new one)")
-	f.StringVar(&o.DataDir, "data", o.DataDir, "data `directory`")
+	f.Var(cli.Path(&o.config), cli.ConfigFlag, "YAML `file` with settings")
+	f.Var(cli.Name(&o.ID), "id", "permanent `name` of the node (default: the one in the data directory, or a new one)")
+	f.Var(cli.Path(&o.DataDir), "data", "data `directory`")
 	f.Var(cli.HostPort(&o.Resp.Bind), "resp-addr", "where clients connect (Redis protocol)")
 	f.Var(cli.HostPort(&o.HTTP.Bind), "http-addr", "health and metrics")
 	f.Var(cli.HostPort(&o.Peer.Bind), "peer-addr", "where the other nodes connect")
@@ -106,22 +122,22 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	o.MaxLevel = keyspace.KnownLevel
 	f.Var(cli.Count(&o.MaxLevel, 0, keyspace.KnownLevel), "max-level", "highest feature level to which this node agrees; during an upgrade, a lower one keeps the way back open (docs/upgrade.md)")
 	f.BoolVar(&o.ReadLease, "read-lease", false, "answer reads without asking the other nodes, relying on the nodes' clocks instead (docs/guarantees.md); must be the same on all nodes")
-	f.Var(cli.OptionalHostPort(&o.Resp.Advertise), "resp-advertise", "address of the RESP port as clients reach it (default: --resp-addr, or an address of this machine)")
-	f.Var(cli.OptionalHostPort(&o.HTTP.Advertise), "http-advertise", "the same for the HTTP port")
-	f.Var(cli.OptionalHostPort(&o.Peer.Advertise), "peer-advertise", "the same for the peer port")
-	f.Var(cli.OptionalHostPort(&o.Gossip.Advertise), "gossip-advertise", "the same for the gossip port")
+	f.Var(cli.Advertised(&o.Resp.Advertise), "resp-advertise", "address of the RESP port as clients reach it (default: --resp-addr, or an address of this machine)")
+	f.Var(cli.Advertised(&o.HTTP.Advertise), "http-advertise", "the same for the HTTP port")
+	f.Var(cli.Advertised(&o.Peer.Advertise), "peer-advertise", "the same for the peer port")
+	f.Var(cli.Advertised(&o.Gossip.Advertise), "gossip-advertise", "the same for the gossip port")
 	f.Var(cli.Size(&o.Engine.MaxValueBytes, 1*kib, 64*mib), "max-value-bytes", "longest value; must be the same on all nodes")
-	f.StringVar(&o.Access.SecretFile, "secret-file", "", "`file` with the cluster's secret (raftcask secret)")
-	f.StringVar(&o.password.Path, "password-file", "", "`file` with the first password of the user default in a new cluster")
+	f.Var(cli.Path(&o.Access.SecretFile), "secret-file", "`file` with the cluster's secret (raftcask secret)")
+	f.Var(cli.Path(&o.password.Path), "password-file", "`file` with the first password of the user default in a new cluster")
 	f.BoolVar(&o.ResetDefaultUser, "reset-default-user", false, "give the user default the password from --password-file and all rights; use it when nobody can log in any more")
 	f.BoolVar(&o.Access.AlsoOpen, "insecure", false, "do without protection: accept nodes that lack the secret, listen on networks without a secret, and accept clients from other machines while there is no password")
-	f.StringVar(&o.ClientTLS.Cert, "tls-cert", "", "`file` with the certificate of the RESP and HTTP ports; clients must then use TLS")
-	f.StringVar(&o.ClientTLS.Key, "tls-key", "", "`file` with its key")
-	f.StringVar(&o.ClientTLS.CA, "tls-client-ca", "", "`file` with the authority that signs the certificates of clients (default: clients need no certificate)")
+	f.Var(cli.Path(&o.ClientTLS.Cert), "tls-cert", "`file` with the certificate of the RESP and HTTP ports; clients must then use TLS")
+	f.Var(cli.Path(&o.ClientTLS.Key), "tls-key", "`file` with its key")
+	f.Var(cli.Path(&o.ClientTLS.CA), "tls-client-ca", "`file` with the authority that signs the certificates of clients (default: clients need no certificate)")
 	f.Var(cli.OptionalHostPort(&o.ClientTLS.PlainAddr), "plain-addr", "second address for clients, without TLS")
-	f.StringVar(&o.pki.Cert, "peer-cert", "", "`file` with a certificate of your own for this node, instead of one made from the secret")
-	f.StringVar(&o.pki.Key, "peer-key", "", "`file` with its key")
-	f.StringVar(&o.pki.CA, "peer-ca", "", "`file` with the authority that signed the certificates of the other nodes")
+	f.Var(cli.Path(&o.pki.Cert), "peer-cert", "`file` with a certificate of your own for this node, instead of one made from the secret")
+	f.Var(cli.Path(&o.pki.Key), "peer-key", "`file` with its key")
+	f.Var(cli.Path(&o.pki.CA), "peer-ca", "`file` with the authority that signed the certificates of the other nodes")
 	f.Var(cli.Count(&o.MaxClients, 1, 1000000), "max-clients", "connections on the RESP port")
 	f.Var(cli.Size(&o.ClientMemory, 64*mib, 1024*gib), "client-memory", "memory for the input and the unread replies of all clients; beyond it, the client that holds most is closed")
 	f.Var(cli.Duration(&o.ScriptTime), "script-time", "how long one Lua script may run; other writes wait meanwhile")
@@ -130,9 +146,9 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.Size(&o.Limits.SnapshotBytes, 1*mib, 1024*gib), "snapshot-bytes", "size of the log after which a snapshot is taken")
 	f.Var(cli.Size(&o.Limits.TrailingBytes, 1*kib, 512*gib), "trailing-bytes", "size of the log that stays after a snapshot, for nodes that were away; at most half of --snapshot-bytes")
 	f.Var(cli.Duration(&o.stopTimeout), "stop-timeout", "how long a stop may take")
-	f.Var(cli.Choice(&o.logLevel, "debug", "info", "warn", "error"), "log-level", "lowest level of messages that are written")
+	f.Var(cli.LogLevel(&o.logLevel), "log-level", "lowest level of messages that are written")
 	f.Var(cli.Choice(&o.logFormat, "text", "json"), "log-format", "form of the messages, on stderr")
-	f.StringVar(&o.AuditLog, "audit-log", "", "`file` that records, in JSON lines, who changed the cluster, its users or settings, deleted all keys, or failed to log in (default: the log)")
+	f.Var(cli.Path(&o.AuditLog), "audit-log", "`file` that records, in JSON lines, who changed the cluster, its users or settings, deleted all keys, or failed to log in (default: the log)")
 }
 
 // complete checks the settings, and fills in those that depend on others.
@@ -161,13 +177,32 @@ func (o *serveOptions) complete(flags *pflag.FlagSet) error {
 	if err := o.protect(); err != nil {
 		return err
 	}
-	if err := o.password.Read(os.LookupEnv); err != nil {
-		return err
-	}
-	o.Password = o.password.Text
-	if o.ResetDefaultUser && o.Password == "" {
+	o.PrivateFiles = []string{o.Access.SecretFile, o.password.Path, o.ClientTLS.Key, o.pki.Key}
+	return o.readPassword()
+}
+
+func (o *serveOptions) warnf(format string, args ...any) {
+	o.warnings = append(o.warnings, fmt.Sprintf(format, args...))
+}
+
+// readPassword refuses a doubtful password only if this node may store it. A node of an existing
+// cluster starts with whatever it has started with before.
+func (o *serveOptions) readPassword() error {
+	source := o.password.Source()
+	password, err := input.ReadPassword(o.password.Path, os.Getenv(cli.PasswordVariable))
+	switch {
+	case err != nil:
+		return cli.Usagef("%s: %v", source, err)
+	case password.Text == "" && o.ResetDefaultUser:
 		return cli.Usagef("--reset-default-user: needs the new password, in --password-file")
+	case password.Flaw != nil && (o.ResetDefaultUser || o.BootstrapExpect > 0 && !server.HasIdentity(o.DataDir)):
+		return cli.Usagef("%s: %v: leave nothing in it but the password", source, password.Flaw)
+	case password.Flaw != nil:
+		o.warnf("%s: %v", source, password.Flaw)
+	case password.Verbatim != "":
+		o.warnf("%s: spaces, line ends and a byte order mark around the password are not part of it; a cluster that has stored its password keeps that one", source)
 	}
+	o.Password = password.Text
 	return nil
 }
 
@@ -194,6 +229,7 @@ func (o *serveOptions) protect() error {
 	if secret || o.Access.AlsoOpen {
 		return nil
 	}
+	var narrowed []string
 	for _, p := range []struct {
 		flag string
 		addr *string
@@ -202,24 +238,51 @@ func (o *serveOptions) protect() error {
 			continue
 		}
 		if strings.HasPrefix(*p.addr, ":") {
+			narrowed = append(narrowed, p.flag+" "+*p.addr)
 			*p.addr = "127.0.0.1" + *p.addr
 		}
 		if !server.Loopback(*p.addr) {
 			return cli.Usagef("%s %s: a node without a secret does not listen on a network: run \"raftcask secret > FILE\", and start every node with --secret-file FILE (or all of them with --insecure)", p.flag, *p.addr)
 		}
 	}
+	if narrowed != nil {
+		o.warnf("without a secret, this node listens only on 127.0.0.1 (%s), so no other machine and no port that a container publishes reaches it: "+
+			"give it a secret ('raftcask secret' makes one) in RAFTCASK_SECRET and a password in RAFTCASK_PASSWORD, or use --insecure", strings.Join(narrowed, ", "))
+	}
 	return nil
 }
 
-// runServe runs a node until ctx ends.
-func runServe(ctx context.Context, o serveOptions, flags *pflag.FlagSet, stderr io.Writer) error {
-	if err := o.complete(flags); err != nil {
-		return err
-	}
+// openLog makes the logger, and gives it the warnings about the settings.
+func (o *serveOptions) openLog(stderr *logging.Queue) {
 	logger := newLogger(stderr, o.logLevel, o.logFormat)
-	o.Logger, o.Version, o.Engine.Now = logger, programVersion(), clock
-	o.PrivateFiles = []string{o.Access.SecretFile, o.password.Path, o.ClientTLS.Key, o.pki.Key}
+	stderr.OnGap = func(lines uint64) {
+		logger.Warn("lines of this log were dropped, because nobody read them", "lines", lines)
+	}
+	o.Logger, o.DroppedLogLines = logger, stderr.Dropped
+	for _, warning := range o.warnings {
+		logger.Warn(warning)
+	}
+}
+
+// runCheck is serve --check.
+func runCheck(ctx context.Context, o serveOptions, stdout io.Writer) error {
+	if err := server.Check(ctx, o.Config); err != nil {
+		return cli.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
+	}
+	_, err := fmt.Fprintln(stdout, "the settings are valid")
+	return err
+}
+
+// runServe runs a node until ctx ends.
+func runServe(ctx context.Context, o serveOptions) error {
+	logger := o.Logger
+	o.Version, o.Engine.Now = programVersion(), clock
+	server.LimitHeap()
 	node, err := server.Start(ctx, o.Config)
+	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) { // told to stop while it waited for its name or network
+		logger.Info("stopped")
+		return nil
+	}
 	if errors.Is(err, cluster.ErrConfig) {
 		return cli.Usagef("serve: %v", err)
 	}

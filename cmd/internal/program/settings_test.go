@@ -56,7 +56,7 @@ func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 		"bootstrap-expect": "5", "join": "a:1,b:2", "max-clients": "7", "client-memory": "256MiB", "script-time": "20ms", "script-memory": "2MiB", "stop-timeout": "3s", "log-level": "warn", "log-format": "json",
 		"max-value-bytes": "2MiB", "segment-bytes": "64MiB", "snapshot-bytes": "32MiB", "trailing-bytes": "8MiB",
 		"id": "n7", "data": "/d", "non-voter": "true", "read-lease": "true", "insecure": "true", "reset-default-user": "true",
-		"voters": "7", "replace-after": "1m0s",
+		"voters": "7", "max-level": "0", "replace-after": "1m0s",
 	}
 	var probe serveOptions
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
@@ -117,10 +117,10 @@ func TestMistakesInSettingsNameThePlace(t *testing.T) {
 		{"strange key", nil, nil, "zzzzzzzzzz: 1", []string{"node.yaml:1", "names of the flags"}},
 		{"config in the file", nil, nil, "config: x", []string{"node.yaml:1", `unknown key "config"`}},
 		{"key twice", nil, nil, "id: a\nid: b\n", []string{"node.yaml", "line 2", "line 1"}},
-		{"bad value", nil, nil, "\n\nresp-addr: nonsense\n", []string{"node.yaml:3", "resp-addr", `"nonsense"`, "host:port"}},
+		{"bad value", nil, nil, "\n\nresp-addr: non:sense\n", []string{"node.yaml:3", "resp-addr", `"non:sense"`, "host:port"}},
 		{"bad value behind a flag is not looked at", []string{"--resp-addr", ":1"}, nil, "resp-addr: nonsense\nid: '*bad", []string{"node.yaml", "key: value"}},
-		{"no value", nil, nil, "id:\n", []string{"node.yaml:1", "id", "one value or a list"}},
-		{"mapping as value", nil, nil, "id: {a: b}", []string{"node.yaml:1", "one value or a list"}},
+		{"no value", nil, nil, "id:\n", []string{"node.yaml:1", "id takes one value"}},
+		{"mapping as value", nil, nil, "id: {a: b}", []string{"node.yaml:1", "takes one value"}},
 		{"list of lists", nil, nil, "join: [[a:1]]", []string{"node.yaml:1", "one value or a list"}},
 		{"list at the top", nil, nil, "- a\n", []string{"node.yaml", "line 1", "key: value"}},
 		{"no YAML", nil, nil, "a: [", []string{"node.yaml", "line 1"}},

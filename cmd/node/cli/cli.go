@@ -69,6 +69,7 @@ func complete(cmd *cobra.Command) {
 		cmd.Args = arguments(strings.Fields(cmd.Use)[1:])
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		widenSwitch(f)
 		if choices := strings.Split(f.Value.Type(), "|"); len(choices) > 1 {
 			// It fails only for a flag that does not exist, or that already has a completion.
 			_ = cmd.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(choices, cobra.ShellCompDirectiveNoFileComp))

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/input"
 )
 
 // Connection has the flags of the commands that are clients of a cluster.
@@ -27,34 +29,70 @@ type Connection struct {
 	tlsFiles struct{ ca, cert, key string }
 	user     string
 	password PasswordFile
+	fallback string       // see client.Options.FallbackPassword
+	target   input.Target // all that --addr says
 }
 
 // Register adds the flags, with --output if tables is true.
 func (c *Connection) Register(cmd *cobra.Command, tables bool) {
 	c.Addrs, c.Timeout = []string{"127.0.0.1:7379"}, cmp.Or(c.Timeout, 10*time.Second)
 	f := cmd.Flags()
-	f.Var(HostPorts(&c.Addrs, new(bool)), "addr", "RESP addresses of the cluster; RAFTCASK_ADDR replaces the default")
-	f.StringVar(&c.user, "user", "", "`name` to log in with (default: the user default)")
-	f.StringVar(&c.password.Path, "password-file", "", "`file` with the password; RAFTCASK_PASSWORD is the password itself")
+	f.Var(c.addresses(), "addr", "RESP addresses of the cluster: host, host:port, redis://… or rediss://…; RAFTCASK_ADDR replaces the default")
+	f.Var(Name(&c.user), "user", "`name` to log in with (default: the user default)")
+	f.Var(Path(&c.password.Path), "password-file", "`file` with the password; RAFTCASK_PASSWORD is the password itself")
 	f.BoolVar(&c.tls, "tls", false, "connect with TLS")
-	f.StringVar(&c.tlsFiles.ca, "tls-ca", "", "`file` with the authority that signed the nodes' certificates (default: those of the system)")
-	f.StringVar(&c.tlsFiles.cert, "tls-cert", "", "`file` with a certificate for this client")
-	f.StringVar(&c.tlsFiles.key, "tls-key", "", "`file` with its key")
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		c.addrsGiven = f.Changed("addr")
-		lookup, err := client.Environment()
-		if err != nil {
-			return Usagef("%v", err)
-		}
-		if err := loadEnvironment(f, accessVariables(lookup)); err != nil {
-			return err
-		}
-		return c.password.Read(lookup)
-	}
+	f.Var(Path(&c.tlsFiles.ca), "tls-ca", "`file` with the authority that signed the nodes' certificates (default: those of the system)")
+	f.Var(Path(&c.tlsFiles.cert), "tls-cert", "`file` with a certificate for this client")
+	f.Var(Path(&c.tlsFiles.key), "tls-key", "`file` with its key")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return c.load(cmd) }
 	f.Var(Duration(&c.Timeout), "timeout", "how long to wait for an answer")
 	if tables {
 		c.Output.Register(cmd)
 	}
+}
+
+// addresses is the value of --addr, which may be given repeatedly.
+func (c *Connection) addresses() pflag.Value {
+	var given []string
+	return value[[]string]{&c.Addrs, listKind, func(text string) (_ []string, err error) {
+		given = append(given, text)
+		c.target, err = input.ParseTarget(strings.Join(given, ","))
+		return c.target.Addrs, err
+	}, func(list []string) string { return strings.Join(list, ",") }}
+}
+
+// load completes the flags from the environment and the client's file. The login in a URL overrides
+// the variables, and --user and --password-file override the URL.
+func (c *Connection) load(cmd *cobra.Command) error {
+	f, url := cmd.Flags(), &c.target
+	c.addrsGiven = f.Changed("addr")
+	userGiven, passwordGiven := f.Changed("user"), f.Changed("password-file")
+	env, err := input.ClientEnv()
+	if err != nil {
+		return Usagef("%v", err)
+	}
+	for _, line := range env.Unused {
+		Say(cmd.ErrOrStderr(), "%s", line)
+	}
+	if err := loadEnvironment(f, accessVariables(env.Lookup)); err != nil {
+		return err
+	}
+	password, err := env.Password(c.password.Path)
+	if err != nil {
+		return Usagef("%s: %v", c.password.Source(), err)
+	}
+	if password.Flaw != nil {
+		Say(cmd.ErrOrStderr(), "%s: %v; it is sent as it is", c.password.Source(), password.Flaw)
+	}
+	if passwordGiven {
+		url.Password = ""
+	}
+	user, password := url.Login(c.user, password)
+	if !userGiven {
+		c.user = user
+	}
+	c.password.Text, c.fallback, c.tls = password.Text, password.Verbatim, c.tls || url.TLS
+	return nil
 }
 
 // accessVariables limits a lookup to the variables that say how to reach a cluster.
@@ -126,7 +164,7 @@ func (c *Connection) Dial(only string) (*client.Client, error) {
 	}
 	options := client.Options{
 		Addrs: c.Addrs, Timeout: c.Timeout, ClientName: "raftcask-cli", TLS: secure,
-		Username: c.user, Password: c.password.Text,
+		Username: c.user, Password: c.password.Text, FallbackPassword: c.fallback,
 	}
 	if only != "" {
 		options.Addrs = []string{only}

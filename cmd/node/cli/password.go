@@ -1,9 +1,6 @@
 package cli
 
-import (
-	"os"
-	"strings"
-)
+import "github.com/raftcask/raftcask/internal/input"
 
 // These variables contain the secret and the password, for users who do not keep them in files. No
 // flag contains them, because everybody on the machine can read a command line.
@@ -17,16 +14,19 @@ type PasswordFile struct{ Path, Text string }
 
 // Read takes the password from the file, or from the variable if no file is named.
 func (p *PasswordFile) Read(lookup func(name string) (string, bool)) error {
-	p.Text, _ = lookup(PasswordVariable)
-	if p.Path == "" {
-		return nil
-	}
-	text, err := os.ReadFile(p.Path)
+	variable, _ := lookup(PasswordVariable)
+	password, err := input.ReadPassword(p.Path, variable)
 	if err != nil {
-		return Usagef("--password-file: %v", err)
+		return Usagef("%s: %v", p.Source(), err)
 	}
-	if p.Text = strings.TrimRight(string(text), "\r\n"); p.Text == "" {
-		return Usagef("--password-file %s: the file is empty", p.Path)
-	}
+	p.Text = password.Text
 	return nil
+}
+
+// Source names the place from which the password comes.
+func (p *PasswordFile) Source() string {
+	if p.Path == "" {
+		return PasswordVariable
+	}
+	return "--password-file"
 }

@@ -1,14 +1,12 @@
 package cli
 
 import (
-	"fmt"
-	"maps"
-	"os"
-	"slices"
+	"errors"
 	"strings"
 
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
+
+	"github.com/raftcask/raftcask/internal/input"
 )
 
 // A setting of serve can be given in three places. The first one that has it wins:
@@ -23,29 +21,46 @@ import (
 // ConfigFlag is the name of the flag for the configuration file. It cannot be a key in that file.
 const ConfigFlag = "config"
 
+// CheckFlag is the name of the flag that only checks the settings. It is no setting itself: in a
+// file or a variable, it would end a service with exit code 0.
+const CheckFlag = "check"
+
 // LoadSettings sets the flags that are not on the command line. It takes each value from the
 // environment, or else from the file. A mistake is a usage error that names its place.
 func LoadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) error {
+	_, err := ReadSettings(flags, getenv)
+	return err
+}
+
+// ReadSettings is like LoadSettings, and also reports whether a file without any settings was named.
+func ReadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) (emptyFile bool, err error) {
 	if err := loadEnvironment(flags, getenv); err != nil {
-		return err
+		return false, err
 	}
 	path, err := flags.GetString(ConfigFlag)
 	if err != nil || path == "" {
-		return err
+		return false, err
 	}
 	return loadFile(flags, path)
 }
+
+func isSetting(f *pflag.Flag) bool { return f != nil && f.Name != "help" && f.Name != CheckFlag }
 
 func loadEnvironment(flags *pflag.FlagSet, getenv func(string) (string, bool)) error {
 	var failed error
 	flags.VisitAll(func(f *pflag.Flag) {
 		name := variable(f.Name)
 		text, found := getenv(name)
-		if f.Changed || !found || f.Name == "help" || failed != nil {
+		if f.Changed || !found || !isSetting(f) || failed != nil {
 			return
 		}
-		if err := set(f, text); err != nil {
-			failed = Usagef("environment variable %s=%q: %v", name, text, err)
+		// Templates leave variables empty. That means "not set", unless "" is a value of the flag.
+		empty := input.Trim(text) == ""
+		if empty && f.Value.Type() == listKind {
+			return
+		}
+		if err := set(f, text); err != nil && !empty {
+			failed = Usagef("environment variable %s=%s: %v", name, input.Quote(text), err)
 		}
 	})
 	return failed
@@ -57,46 +72,13 @@ func variable(flag string) string {
 	return "RAFTCASK_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-func loadFile(flags *pflag.FlagSet, path string) error {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return Usagef("--config: %v", err)
-	}
-	var values map[string]yaml.Node
-	if err := yaml.Unmarshal(text, &values); err != nil {
-		return Usagef("--config %s must have lines of the form \"key: value\", with the names of the flags of serve as keys: %v", path, err)
-	}
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		value := values[key]
-		place := fmt.Sprintf("%s:%d", path, value.Line)
-		f := flags.Lookup(key)
-		if f == nil || key == ConfigFlag || key == "help" {
-			if near := nearestFlag(flags, key); near != "" && near != ConfigFlag {
-				return Usagef("%s: unknown key %q: did you mean %q?", place, key, near)
-			}
-			return Usagef("%s: unknown key %q: the keys are the names of the flags of \"raftcask serve\", without dashes in front", place, key)
-		}
-		list := []string{value.Value}
-		if value.Kind != yaml.ScalarNode {
-			err = value.Decode(&list)
-		}
-		if err != nil || value.Tag == "!!null" {
-			return Usagef("%s: %s needs one value or a list of values", place, key)
-		}
-		if f.Changed {
-			continue // the command line or the environment has set the flag
-		}
-		text := strings.Join(list, ",")
-		if err := set(f, text); err != nil {
-			return Usagef("%s: %s: %q %v", place, key, text, err)
-		}
-	}
-	return nil
-}
-
 // set sets a flag. It avoids flags.Set, whose errors speak of a flag even if the user wrote a
 // variable or a line of the file.
 func set(f *pflag.Flag, text string) error {
+	if len(text) > input.MaxValueBytes {
+		return errors.New("is longer than 64 KiB")
+	}
+	widenSwitch(f)
 	if err := f.Value.Set(text); err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/raftcask/raftcask/internal/input"
 )
 
 // ErrReported is the error of a command that has already told the user what went wrong, for example
@@ -46,7 +48,7 @@ func helpOrUnknown(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
 	}
-	text := fmt.Sprintf("unknown command %q for %q", args[0], cmd.CommandPath())
+	text := fmt.Sprintf("unknown command %s for %q", input.Quote(args[0]), cmd.CommandPath())
 	if near := nearestCommand(cmd, args[0]); near != "" {
 		return Usagef("%s: did you mean %q?", text, near)
 	}
@@ -65,7 +67,7 @@ func nearestCommand(cmd *cobra.Command, word string) string {
 	for _, sub := range cmd.Commands() {
 		paths[sub.Name()] = sub.CommandPath()
 	}
-	return paths[nearest(word, slices.Sorted(maps.Keys(paths)))]
+	return paths[input.Nearest(word, slices.Sorted(maps.Keys(paths)))]
 }
 
 // arguments returns a check that a command got exactly the named arguments. If the last name ends
@@ -83,12 +85,21 @@ func arguments(names []string) cobra.PositionalArgs {
 }
 
 // flagError turns pflag's error into a usage error. For an unknown flag it adds the one that the
-// user probably meant.
+// user probably meant. It leaves out those of pflag's words that may contain a password.
 func flagError(cmd *cobra.Command, err error) error {
 	if errors.Is(err, pflag.ErrHelp) {
 		return err
 	}
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		err = fmt.Errorf("invalid argument %s for \"--%s\" flag: %w", input.Quote(invalid.GetValue()), invalid.GetFlag().Name, invalid.Unwrap())
+	}
+	if _, ok := errors.AsType[*pflag.InvalidSyntaxError](err); ok {
+		err = errors.New("bad flag syntax: a flag is --name or --name=value")
+	}
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		if unknown.GetSpecifiedShortnames() != "" {
+			err = fmt.Errorf("unknown shorthand flag: -%s", unknown.GetSpecifiedName())
+		}
 		if near := nearestFlag(cmd.Flags(), unknown.GetSpecifiedName()); near != "" {
 			return Usagef("%s: %v: did you mean --%s?", shortPath(cmd), err, near)
 		}
@@ -99,39 +110,11 @@ func flagError(cmd *cobra.Command, err error) error {
 func nearestFlag(flags *pflag.FlagSet, name string) string {
 	var names []string
 	flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-	return nearest(strings.ReplaceAll(name, "_", "-"), names)
+	return input.Nearest(strings.ReplaceAll(name, "_", "-"), names)
 }
 
 // shortPath returns the name of a command without the name of the program, which stands before
 // every message anyway.
 func shortPath(cmd *cobra.Command) string {
 	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
-}
-
-// nearest returns the candidate that the user most likely meant, or "" if none is similar. At most
-// a third of the letters may be wrong.
-func nearest(word string, candidates []string) string {
-	for mistakes := range min(len(word)/3, 3) + 1 {
-		for _, c := range candidates {
-			if similar(strings.ToLower(word), c, mistakes) {
-				return c
-			}
-		}
-	}
-	return ""
-}
-
-// similar reports whether a and b differ by at most the given number of mistakes. A mistake is a
-// letter that was inserted, deleted or replaced. Two neighboring letters that changed places are no
-// mistake.
-func similar(a, b string, mistakes int) bool {
-	switch {
-	case a == "" || b == "" || mistakes < 0:
-		return len(a)+len(b) <= mistakes
-	case a[0] == b[0]:
-		return similar(a[1:], b[1:], mistakes)
-	case len(a) > 1 && len(b) > 1 && a[0] == b[1] && a[1] == b[0] && similar(a[2:], b[2:], mistakes):
-		return true
-	}
-	return similar(a[1:], b, mistakes-1) || similar(a, b[1:], mistakes-1) || similar(a[1:], b[1:], mistakes-1)
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -10,6 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/raftcask/raftcask/internal/input"
 )
 
 // value is a flag that checks its text when it is set. So a mistake is reported with the name of
@@ -34,61 +35,91 @@ func (v value[T]) Set(text string) error {
 
 func asItIs(text string) string { return text }
 
-// HostPort is an address to listen on.
+// HostPort is an address to listen on. A host alone gets the port of the default.
 func HostPort(text *string) pflag.Value {
-	return value[string]{text, "host:port", func(text string) (string, error) { return text, checkHostPort(text) }, asItIs}
+	port := portOf(*text)
+	return value[string]{text, "host:port", func(text string) (string, error) { return input.HostPort(text, port) }, asItIs}
+}
+
+func portOf(addr string) string {
+	_, port, _ := net.SplitHostPort(addr) // "" if there is no default
+	return port
 }
 
 // OptionalHostPort is an address to listen on, or empty.
-func OptionalHostPort(text *string) pflag.Value {
+func OptionalHostPort(text *string) pflag.Value { return optionalHostPort(text, "") }
+
+// Advertised is an address to tell others, or empty. A host alone gets port 0, which stands for
+// the port on which the node listens.
+func Advertised(text *string) pflag.Value { return optionalHostPort(text, "0") }
+
+func optionalHostPort(text *string, defaultPort string) pflag.Value {
 	return value[string]{text, "host:port", func(text string) (string, error) {
-		if text == "" {
+		if input.Trim(text) == "" {
 			return "", nil
 		}
-		return text, checkHostPort(text)
+		return input.HostPort(text, defaultPort)
 	}, asItIs}
 }
 
-func checkHostPort(text string) error {
-	_, port, err := net.SplitHostPort(text)
-	if err != nil {
-		return fmt.Errorf("must be host:port, such as 127.0.0.1:7379 or [::1]:7379")
-	}
-	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
-		return fmt.Errorf("port %q must be a number from 0 to 65535", port)
-	}
-	return nil
-}
+// listKind is the type of the flags that take several values.
+const listKind = "host:port,..."
 
 // HostPorts is a list of addresses to dial, separated by commas or given repeatedly. The first
-// value replaces the default, and sets *given. Further values are added to the list.
+// value replaces the default, and sets *given. Further values are added to the list. A host alone
+// gets the port of the default. Without a default, the list has gossip addresses, and may be empty.
 func HostPorts(list *[]string, given *bool) pflag.Value {
-	return value[[]string]{list, "host:port,...", func(text string) ([]string, error) {
-		var parsed []string
-		if *given {
-			parsed = slices.Clone(*list)
-		}
-		for _, part := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' }) {
-			if err := checkHostPort(part); err != nil {
-				return nil, fmt.Errorf("%q %w", part, err)
-			}
-			if host, port, _ := net.SplitHostPort(part); host == "" || port == "0" {
-				return nil, fmt.Errorf("%q: an address to connect to needs a host and a port", part)
-			}
-			parsed = append(parsed, part)
-		}
-		if len(parsed) == 0 {
+	port, optional := input.GossipPort, len(*list) == 0
+	if !optional {
+		port = portOf((*list)[0])
+	}
+	return value[[]string]{list, listKind, func(text string) ([]string, error) {
+		parsed, err := input.Remotes(text, port)
+		switch {
+		case err != nil:
+			return nil, err
+		case len(parsed) == 0 && !optional:
 			return nil, fmt.Errorf("must name at least one host:port")
+		case *given:
+			parsed = slices.Concat(*list, parsed)
 		}
 		*given = true
 		return parsed, nil
 	}, func(list []string) string { return strings.Join(list, ",") }}
 }
 
-// Size is a number of bytes, with or without a unit: 1048576, 512KiB, 8MiB, 2GiB.
+// Path is the name of a file or a directory, in which ~ is the home directory.
+func Path(path *string) pflag.Value { return value[string]{path, "string", input.Path, asItIs} }
+
+// Name is a word, without the spaces and line ends around it.
+func Name(name *string) pflag.Value {
+	return value[string]{name, "string", func(text string) (string, error) { return input.Trim(text), nil }, asItIs}
+}
+
+// boolean lets one of pflag's switches take yes, no, on and off too.
+type boolean struct{ pflag.Value }
+
+func (boolean) IsBoolFlag() bool { return true }
+
+func (b boolean) Set(text string) error {
+	on, err := input.Bool(text)
+	if err != nil {
+		return err
+	}
+	return b.Value.Set(strconv.FormatBool(on))
+}
+
+// widenSwitch makes f a boolean if it is a switch.
+func widenSwitch(f *pflag.Flag) {
+	if _, done := f.Value.(boolean); !done && f.Value.Type() == "bool" {
+		f.Value = boolean{f.Value}
+	}
+}
+
+// Size is a number of bytes, with or without a unit: 1048576, 512KiB, 8mb, 512Mi, 1.5GiB.
 func Size[T int | int64](bytes *T, least, most int64) pflag.Value {
 	return value[T]{bytes, "size", func(text string) (T, error) {
-		n, err := parseSize(text)
+		n, err := input.Size(text)
 		if err == nil && (n < least || n > most) {
 			err = fmt.Errorf("must be from %s to %s", FormatSize(least), FormatSize(most))
 		}
@@ -99,7 +130,7 @@ func Size[T int | int64](bytes *T, least, most int64) pflag.Value {
 // Count is a whole number within bounds.
 func Count(n *int, least, most int) pflag.Value {
 	return value[int]{n, "int", func(text string) (int, error) {
-		n, err := strconv.Atoi(text)
+		n, err := strconv.Atoi(input.Trim(text))
 		if err != nil || n < least || n > most {
 			err = fmt.Errorf("must be a whole number from %d to %d", least, most)
 		}
@@ -110,7 +141,7 @@ func Count(n *int, least, most int) pflag.Value {
 // Duration is a positive duration.
 func Duration(d *time.Duration) pflag.Value {
 	return value[time.Duration]{d, "duration", func(text string) (time.Duration, error) {
-		d, err := time.ParseDuration(text)
+		d, err := time.ParseDuration(strings.ToLower(strings.ReplaceAll(input.Trim(text), " ", "")))
 		if err != nil || d <= 0 {
 			err = fmt.Errorf("must be a positive duration, such as 500ms, 5s or 1m")
 		}
@@ -118,39 +149,25 @@ func Duration(d *time.Duration) pflag.Value {
 	}, time.Duration.String}
 }
 
-// Choice is one of a few words. Its Type method lists them, and the function complete offers them
-// to the shell.
+// Choice is one of a few words, in upper or lower case. Its Type method lists them, and the
+// function complete offers them to the shell.
 func Choice(text *string, choices ...string) pflag.Value {
 	return value[string]{text, strings.Join(choices, "|"), func(text string) (string, error) {
-		if !slices.Contains(choices, text) {
+		i := slices.IndexFunc(choices, func(choice string) bool { return strings.EqualFold(choice, input.Trim(text)) })
+		if i < 0 {
 			return "", fmt.Errorf("must be one of %s", strings.Join(choices, ", "))
 		}
-		return text, nil
+		return choices[i], nil
 	}, asItIs}
 }
+
+// LogLevel is the lowest level of messages that are written.
+func LogLevel(level *string) pflag.Value { return Choice(level, "debug", "info", "warn", "error") }
 
 var sizeUnits = []struct {
 	suffix string
 	bytes  int64
-}{{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40}, {"B", 1}, {"", 1}}
-
-func parseSize(text string) (int64, error) {
-	for _, unit := range sizeUnits {
-		digits, found := strings.CutSuffix(text, unit.suffix)
-		if !found {
-			continue
-		}
-		n, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
-		if err != nil {
-			continue
-		}
-		if n > math.MaxInt64/unit.bytes || n < 0 {
-			break
-		}
-		return n * unit.bytes, nil
-	}
-	return 0, fmt.Errorf("must be a size in bytes or with a unit: B, KiB, MiB, GiB or TiB, such as 256MiB")
-}
+}{{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40}}
 
 // FormatSize returns n exactly, in the largest unit that divides it.
 func FormatSize(n int64) string {
@@ -166,7 +183,7 @@ func FormatSize(n int64) string {
 // HumanSize returns n rounded to about three digits.
 func HumanSize(n int64) string {
 	value, unit := float64(n), "B"
-	for _, u := range sizeUnits[:4] {
+	for _, u := range sizeUnits {
 		if n < u.bytes {
 			break
 		}

@@ -3,16 +3,19 @@ package cli
 import (
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/input"
 )
 
 func TestValues(t *testing.T) {
-	for text, want := range map[string]int64{"0": 0, "17": 17, "17B": 17, "4KiB": 4096, "8 MiB": 8 << 20, "2GiB": 2 << 30, "1TiB": 1 << 40} {
-		if got, err := parseSize(text); err != nil || got != want {
+	for text, want := range map[string]int64{"0": 0, "17": 17, "17B": 17, "4KiB": 4096, "8 MiB": 8 << 20, "2GiB": 2 << 30, "1TiB": 1 << 40,
+		"16mb": 16 << 20, "16MB": 16 << 20, "512Mi": 512 << 20, "1.5GiB": 1610612736, "010k": 10000, "5M": 5000000, "1gb\n": 1 << 30} {
+		if got, err := input.Size(text); err != nil || got != want {
 			t.Errorf("size %q: got %d, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "MiB", "-1", "-1KiB", "1.5MiB", "8MB", "9223372036854775807KiB", "1e3"} {
-		if n, err := parseSize(text); err == nil {
+	for _, text := range []string{"", "MiB", "-1", "-1KiB", "1.5", "1,5MiB", "8 bits", "9223372036854775807KiB", "1e3"} {
+		if n, err := input.Size(text); err == nil {
 			t.Errorf("size %q was taken for %d", text, n)
 		}
 	}
@@ -27,12 +30,12 @@ func TestValues(t *testing.T) {
 		}
 	}
 	for _, good := range []string{":7379", "127.0.0.1:0", "[::1]:7379", "node.example:65535"} {
-		if err := checkHostPort(good); err != nil {
+		if err := HostPort(new(string)).Set(good); err != nil {
 			t.Errorf("%q: %v", good, err)
 		}
 	}
 	for _, bad := range []string{"", "7379", "::1:7379", "a:b", "a:-1", "a:65536"} {
-		if err := checkHostPort(bad); err == nil {
+		if err := HostPort(new("127.0.0.1:1")).Set(bad); err == nil {
 			t.Errorf("%q was taken for an address", bad)
 		}
 	}

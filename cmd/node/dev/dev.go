@@ -22,6 +22,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/internal/logging"
 )
 
 // These are the distances of a node's other ports from its RESP port. Tools depend on them.
@@ -47,6 +48,7 @@ type options struct {
 	respPort int
 	bind     string
 	restart  bool
+	logLevel string // "": that of the nodes' own settings
 }
 
 // New is the subcommand dev.
@@ -60,19 +62,21 @@ per node, on loopback. Node i (0…) listens on RESP port 7379+i, HTTP 8379+i, p
 9379+i and gossip 10379+i; --resp-port shifts all of them. Its data is in DIR/n<i+1>,
 with its process id in the file pid and its log in node.log.
 
-When a leader serves, one line that begins with "ready" goes to stdout.
+When a leader serves, one line that begins with "ready" goes to stdout. Unless
+that is a terminal, the line has the addresses and the process id of each node.
 Ctrl-C or SIGTERM stops all nodes. RAFTCASK_… variables apply to every node:
 see "raftcask serve --help".`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return run(cmd.Context(), o, cmd.OutOrStdout(), cmd.ErrOrStderr())
-		},
+		RunE: cli.Daemon(func(cmd *cobra.Command, stderr *logging.Queue) error {
+			return run(cmd.Context(), o, cmd.OutOrStdout(), stderr)
+		}),
 	}
 	f := cmd.Flags()
 	f.Var(cli.Count(&o.nodes, 1, maxNodes), "nodes", "number of nodes")
-	f.StringVar(&o.dir, "dir", "", "directory of the nodes' data (default: a temporary one, removed at the end if all went well)")
+	f.Var(cli.Path(&o.dir), "dir", "directory of the nodes' data (default: a temporary one, removed at the end if all went well)")
 	f.Var(cli.Count(&o.respPort, 1, 65535-gossipPortOffset-maxNodes+1), "resp-port", "RESP port of the first node")
 	f.StringVar(&o.bind, "bind", o.bind, "`IP` address where the RESP and HTTP ports listen; 0.0.0.0 in a container")
 	f.BoolVar(&o.restart, "restart", false, "start a node again when its process ends")
+	f.Var(cli.LogLevel(&o.logLevel), "log-level", "lowest level of messages in the nodes' logs (default info)")
 	return cmd
 }
 
@@ -100,7 +104,7 @@ func run(ctx context.Context, o options, stdout, stderr io.Writer) error {
 	if earlier := nodesIn(dir); earlier > o.nodes {
 		cli.Say(stderr, "%s has the data of %d nodes, and more than half of a cluster must run: if it doesn't become ready, use --nodes %d", dir, earlier, earlier)
 	}
-	s := supervisor{program: program, dir: dir, options: o, nodes: layout(dir, o), stdout: stdout, stderr: stderr, exits: make(chan exit, o.nodes)}
+	s := supervisor{program: program, dir: dir, options: o, nodes: layout(dir, o), stdout: logging.NewQueue(stdout), terminal: cli.IsTerminal(stdout), stderr: stderr, exits: make(chan exit, o.nodes)}
 	err = s.run(ctx)
 	switch {
 	case err != nil:
@@ -181,6 +185,9 @@ func serveArgs(n *node, all []*node, o options) []string {
 	if !net.ParseIP(o.bind).IsLoopback() {
 		args = append(args, "--insecure") // this concerns only clients, because the nodes use loopback
 	}
+	if o.logLevel != "" {
+		args = append(args, "--log-level", o.logLevel)
+	}
 	var others []string
 	for _, m := range all {
 		if m.id != n.id {
@@ -200,8 +207,11 @@ func (o *options) listen(addr string) string {
 }
 
 // readyLine returns the line for programs that start the cluster: the word "ready", followed by
-// name=value words, grouped by node. Tools depend on it.
-func readyLine(dir string, nodes []*node) string {
+// name=value words, grouped by node. Tools depend on it. People get a short line, and the table.
+func readyLine(dir string, nodes []*node, terminal bool) string {
+	if terminal {
+		return fmt.Sprintf("ready nodes=%d resp=%s", len(nodes), nodes[0].resp)
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "ready nodes=%d dir=%s", len(nodes), dir)
 	for _, n := range nodes {

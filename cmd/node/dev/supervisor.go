@@ -23,7 +23,8 @@ type supervisor struct {
 	dir            string
 	options        options
 	nodes          []*node
-	stdout, stderr io.Writer
+	stdout, stderr io.Writer // they neither block nor fail
+	terminal       bool      // stdout is a terminal
 
 	exits chan exit // has room for each node, so that no sender blocks
 }
@@ -116,9 +117,7 @@ func (s *supervisor) watch(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("no cluster after %s (%w): see the logs in %s", readyLimit, err, s.dir)
 			}
-			if _, err := fmt.Fprintln(s.stdout, readyLine(s.dir, s.nodes)); err != nil {
-				return fmt.Errorf("write the ready line: %w", err)
-			}
+			fmt.Fprintln(s.stdout, readyLine(s.dir, s.nodes, s.terminal))
 			readyTable(s.stderr, s.nodes)
 		case e := <-s.exits:
 			if err := s.ended(ctx, e, waiting); err != nil {

@@ -24,8 +24,9 @@ const SecretFile = secrets.SecretFile
 // rotation.
 func RotatedSecret(dir string) (string, error) { return secrets.RotatedSecret(dir) }
 
-// warn logs settings that let in more people than the operator may expect.
+// warn logs settings that let in more people, or take more memory, than the operator may expect.
 func (s *Server) warn() {
+	s.warnAboutMemory()
 	for _, file := range s.cfg.PrivateFiles {
 		if info, err := os.Stat(file); err == nil && info.Mode().Perm()&0o004 != 0 {
 			s.log.Warn("every user of this machine can read a secret: change the permissions of the file", "file", file)

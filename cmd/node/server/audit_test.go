@@ -14,7 +14,7 @@ import (
 func TestAuditLogIsAFileOfItsOwn(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.json")
 	var other strings.Builder
-	log, err := newAuditLog(path, slog.New(slog.NewTextHandler(&other, nil)))
+	log, _, err := newAuditLog(path, slog.New(slog.NewTextHandler(&other, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestAuditLogIsAFileOfItsOwn(t *testing.T) {
 	if log.Info("audit", "event", "third"); !strings.Contains(other.String(), "third") {
 		t.Errorf("a line that the file does not take is lost: %s", other.String())
 	}
-	if _, err := newAuditLog(path, slog.Default()); err == nil {
+	if _, _, err := newAuditLog(path, slog.Default()); err == nil {
 		t.Error("a file that cannot be written is taken")
 	}
 }

@@ -5,9 +5,10 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/certs"
 )
 
 // ClientTLS names the PEM files that protect the RESP and HTTP ports. The node reads them again
@@ -23,23 +24,31 @@ type clientTLS struct {
 	files ClientTLS
 	log   *slog.Logger
 
-	mu       sync.Mutex
-	current  *tls.Config
-	modified [3]time.Time
-	warned   bool // the log already says that the changed files cannot be used
+	mu                 sync.Mutex // guards the fields below
+	current            *tls.Config
+	chain, authorities []*x509.Certificate // those in current
+	fingerprint        certs.Fingerprint   // of the files from which current was made
+	warned             string              // why the changed files cannot be used, if the log says so already
 }
 
-// config returns the configuration for listeners. At each connection, it looks for changed files,
-// which takes microseconds, far less than the TLS handshake.
-func (c ClientTLS) config(log *slog.Logger) (*tls.Config, error) {
+// open reads the files for the first time. It returns nil if there are none.
+func (c ClientTLS) open(log *slog.Logger) (*clientTLS, error) {
 	if c == (ClientTLS{}) {
 		return nil, nil
 	}
 	t := &clientTLS{files: c, log: log}
-	if err := t.read(); err != nil {
-		return nil, err
+	return t, t.readLocked()
+}
+
+// config returns the configuration for listeners, nil without TLS. At each connection, it looks for
+// changed files, which takes far less time than the handshake.
+func (t *clientTLS) config() *tls.Config {
+	if t == nil {
+		return nil
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: t.latest}, nil
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return t.latest(), nil
+	}}
 }
 
 // certificateOptional returns the configuration for the HTTP port, where clients need no
@@ -59,51 +68,50 @@ func certificateOptional(c *tls.Config) *tls.Config {
 	}}
 }
 
-func (t *clientTLS) latest(*tls.ClientHelloInfo) (*tls.Config, error) {
+// latest reads the files again if they have changed.
+func (t *clientTLS) latest() *tls.Config {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	err := t.read()
-	if err != nil && !t.warned {
+	if err := t.readLocked(); err == nil {
+		t.warned = ""
+	} else if err.Error() != t.warned {
+		t.warned = err.Error()
 		t.log.Warn("clients still get the earlier certificate", "error", err)
 	}
-	t.warned = err != nil
-	return t.current, nil
+	return t.current
 }
 
-// read changes nothing if a file is wrong.
-func (t *clientTLS) read() error {
-	var modified [3]time.Time
-	for i, name := range []string{t.files.Cert, t.files.Key, t.files.CA} {
-		if name == "" {
-			continue
-		}
-		info, err := os.Stat(name)
-		if err != nil {
-			return err
-		}
-		modified[i] = info.ModTime()
-	}
-	if t.current != nil && modified == t.modified {
+// certificates returns those that are in use.
+func (t *clientTLS) certificates() (chain, authorities []*x509.Certificate) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.chain, t.authorities
+}
+
+// readLocked changes nothing if a file is wrong.
+func (t *clientTLS) readLocked() error {
+	fingerprint := certs.FingerprintOf(t.files.Cert, t.files.Key, t.files.CA)
+	if t.current != nil && fingerprint == t.fingerprint {
 		return nil
 	}
-	pair, err := tls.LoadX509KeyPair(t.files.Cert, t.files.Key)
+	pair, err := certs.LoadPair(t.files.Cert, t.files.Key)
+	if err == nil {
+		err = certs.CheckRenewal(t.chain, certs.Chain(pair), time.Now())
+	}
 	if err != nil {
-		return fmt.Errorf("certificate %s with key %s: %w", t.files.Cert, t.files.Key, err)
+		return fmt.Errorf("--tls-cert, --tls-key: %w", err)
 	}
 	next := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}
+	var authorities []*x509.Certificate
 	if t.files.CA != "" {
-		text, err := os.ReadFile(t.files.CA)
-		if err != nil {
-			return err
+		if authorities, err = certs.LoadAuthorities(t.files.CA); err != nil {
+			return fmt.Errorf("--tls-client-ca: %w", err)
 		}
-		next.ClientAuth, next.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
-		if !next.ClientCAs.AppendCertsFromPEM(text) {
-			return fmt.Errorf("%s holds no certificate in PEM", t.files.CA)
-		}
+		next.ClientAuth, next.ClientCAs = tls.RequireAndVerifyClientCert, certs.Pool(authorities)
 	}
 	if t.current != nil {
 		t.log.Info("clients get the changed certificate from now on")
 	}
-	t.current, t.modified = next, modified
+	t.current, t.chain, t.authorities, t.fingerprint = next, certs.Chain(pair), authorities, fingerprint
 	return nil
 }

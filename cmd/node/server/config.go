@@ -59,6 +59,8 @@ type Config struct {
 	// AuditLog names the file that records, in JSON lines, who has changed what, and which logins
 	// have failed. If AuditLog is empty, Logger gets these events.
 	AuditLog string
+	// DroppedLogLines, if not nil, counts the lines that the writer behind Logger has dropped.
+	DroppedLogLines func() uint64
 }
 
 // Address has two addresses of a port: where this node listens, and what it tells others.
@@ -120,6 +122,67 @@ func awaitHost(ctx context.Context, log *slog.Logger, ownHost func() (string, er
 			return "", context.Cause(ctx)
 		}
 	}
+}
+
+// ownName is a host name that a node must resolve before it can start.
+type ownName struct {
+	flag, host string
+	bound      bool // the node listens there
+}
+
+// ownNames returns the names to listen on, and the one that gossip advertises: gossip takes only IP
+// addresses. Others resolve the remaining advertised names when they connect.
+func (c *Config) ownNames() (names []ownName) {
+	add := func(flag, addr string, bound bool) {
+		host, _, _ := net.SplitHostPort(addr) // listening reports a wrong address
+		if _, err := netip.ParseAddr(host); err != nil && host != "" {
+			names = append(names, ownName{flag, host, bound})
+		}
+	}
+	add("--resp-addr", c.Resp.Bind, true)
+	add("--plain-addr", c.ClientTLS.PlainAddr, true)
+	add("--http-addr", c.HTTP.Bind, true)
+	add("--peer-addr", c.Peer.Bind, true)
+	add("--gossip-addr", c.Gossip.Bind, true)
+	add("--gossip-advertise", c.Gossip.Advertise, false)
+	if host, _, _ := net.SplitHostPort(c.Gossip.Bind); c.Gossip.Advertise == "" && (host == "" || net.ParseIP(host).IsUnspecified()) {
+		add("--peer-advertise", c.Peer.Advertise, false) // gossip takes the host of the peer port
+	}
+	return names
+}
+
+// usable returns an error if the name is unknown. A name to listen on must also stand for an
+// address of this machine: after a move, name servers have the old address for a while.
+func (n ownName) usable(ctx context.Context) error {
+	if _, err := net.DefaultResolver.LookupHost(ctx, n.host); err != nil || !n.bound {
+		return err
+	}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(n.host, "0"))
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return err
+	}
+	if err == nil {
+		_ = listener.Close() // nobody has connected
+	}
+	return nil // listening on the real port reports other errors
+}
+
+// awaitNames waits until the node's own names are usable. In Kubernetes and with DHCP, the name
+// server learns a name only after the machine has started.
+func awaitNames(ctx context.Context, log *slog.Logger, names []ownName) error {
+	for _, name := range names {
+		var said time.Time
+		for err := name.usable(ctx); err != nil; err = name.usable(ctx) {
+			if time.Since(said) > time.Minute && ctx.Err() == nil {
+				log.Warn("waiting until the name in "+name.flag+" stands for this machine", "name", name.host, "error", err)
+				said = time.Now()
+			}
+			if !wait.For(ctx, networkPause) {
+				return context.Cause(ctx)
+			}
+		}
+	}
+	return nil
 }
 
 // ownHost returns the address at which other machines most likely reach this one: the address from

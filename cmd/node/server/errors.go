@@ -31,12 +31,17 @@ func (e *portError) Error() string {
 	return fmt.Sprintf("cannot listen on the %s address %s (%s): %v", e.what, e.addr, e.flag, e.err)
 }
 
+// settingError is about a file that a setting names. The data directory is not to blame.
+type settingError struct{ error }
+
+func (e settingError) Unwrap() error { return e.error }
+
 // explain turns an error of the start into what the operator needs: what is wrong, and what to do
 // next. It wraps the cause.
 func explain(cfg Config, err error) error {
 	var port *portError
 	switch {
-	case errors.As(err, &port):
+	case errors.As(err, &port), errors.As(err, new(settingError)):
 		return err
 	case errors.Is(err, bitcask.ErrLocked):
 		return fmt.Errorf("--data %s: %w", cfg.DataDir, err) // the engine names the holder of the lock and says what to do

@@ -1,10 +1,10 @@
 package server
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path"
+	"runtime/debug"
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/fdlimit"
@@ -15,33 +15,79 @@ const (
 	clientShare     = 16
 	minClientMemory = 128 << 20 // room for the largest command and the largest reply
 	maxClientMemory = 512 << 20
+	// With less than smallMemory, clients get the least that --client-memory allows.
+	smallMemory       = 512 << 20
+	smallClientMemory = 64 << 20
+
+	scriptShare     = 8
+	maxScriptMemory = 64 << 20
 )
 
 // DefaultClientMemory is a sixteenth of the memory that this process may use, from 128 to 512 MiB.
+// If the process may use less than 512 MiB, it is 64 MiB.
 func DefaultClientMemory() int64 {
-	return min(max(memoryLimit("/")/clientShare, minClientMemory), maxClientMemory)
+	clients, _ := budgets(memoryLimit("/"))
+	return clients
+}
+
+// DefaultScriptMemory is 64 MiB, or an eighth of the memory that this process may use if that is
+// less.
+func DefaultScriptMemory() int {
+	_, script := budgets(memoryLimit("/"))
+	return int(script)
+}
+
+// budgets returns the defaults for a limit of the memory, which is 0 if it is not known.
+func budgets(limit int64) (clients, script int64) {
+	if limit > 0 && limit < smallMemory {
+		return smallClientMemory, max(limit/scriptShare, 1<<20)
+	}
+	return min(max(limit/clientShare, minClientMemory), maxClientMemory), maxScriptMemory
+}
+
+// LimitHeap makes Go collect garbage before the process reaches the limit of its container, which
+// Go does not know. A quarter is left for the index, which is outside the heap. GOMEMLIMIT overrides
+// this. LimitHeap concerns the whole process, so Start does not call it.
+func LimitHeap() {
+	if limit := memoryLimit("/"); limit > 0 && limit < machineMemory("/") && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(limit / 4 * 3)
+	}
+}
+
+// warnAboutMemory logs budgets that the process cannot afford.
+func (s *Server) warnAboutMemory() {
+	if limit := memoryLimit("/"); limit > 0 && s.cfg.ClientMemory+int64(s.cfg.ScriptBytes) > limit/4*3 {
+		s.log.Warn("--client-memory and --script-memory take most of the memory that this process may use, so clients can get it killed: lower them, or raise the limit",
+			"client_memory", s.cfg.ClientMemory, "script_memory", s.cfg.ScriptBytes, "limit", limit)
+	}
 }
 
 // memoryLimit returns how much memory this process may use: all memory of the machine, or the limit
 // of its control groups if that is smaller. It returns 0 if this is not known. root is the root of
 // the file system.
 func memoryLimit(root string) int64 {
-	limit := int64(0)
-	lower := func(n int64) {
-		if n > 0 && (limit == 0 || n < limit) {
-			limit = n
-		}
-	}
-	lower(numberIn(path.Join(root, "proc/meminfo"), "MemTotal:") << 10)                // in kB
-	lower(numberIn(path.Join(root, "sys/fs/cgroup/memory/memory.limit_in_bytes"), "")) // control groups, version 1
+	limit := machineMemory(root)
 	own, _ := os.ReadFile(path.Join(root, "proc/self/cgroup"))
-	_, group, _ := bytes.Cut(own, []byte("0::")) // control groups, version 2; the groups above this one may also have limits
-	for dir := path.Join("/", string(bytes.TrimSpace(group))); ; dir = path.Dir(dir) {
-		lower(numberIn(path.Join(root, "sys/fs/cgroup", dir, "memory.max"), ""))
-		if dir == "/" {
-			return limit
+	for _, version := range []struct{ label, mount, file string }{
+		{":memory:", "sys/fs/cgroup/memory", "memory.limit_in_bytes"},
+		{"0::", "sys/fs/cgroup", "memory.max"},
+	} {
+		_, group, _ := strings.Cut(string(own), version.label)
+		group, _, _ = strings.Cut(group, "\n")
+		for dir := path.Join("/", group); ; dir = path.Dir(dir) { // the groups above this one may also have limits
+			if n := numberIn(path.Join(root, version.mount, dir, version.file), ""); n > 0 && (limit == 0 || n < limit) {
+				limit = n
+			}
+			if dir == "/" {
+				break
+			}
 		}
 	}
+	return limit
+}
+
+func machineMemory(root string) int64 {
+	return numberIn(path.Join(root, "proc/meminfo"), "MemTotal:") << 10 // in kB
 }
 
 // numberIn returns the number that follows label in a file. It returns 0 if the file says "max", or

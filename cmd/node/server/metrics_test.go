@@ -18,11 +18,14 @@ func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 	if err := yaml.Unmarshal(rules, new(any)); err != nil {
 		t.Fatal(err)
 	}
-	source, err := os.ReadFile("metrics.go") // a single node does not register all metrics
-	if err != nil {
-		t.Fatal(err)
+	known := ""
+	for _, file := range []string{"metrics.go", "certificates.go", "audit.go"} { // a single node does not register all metrics
+		source, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		known += strings.ReplaceAll(string(source), `"raftcask_`, `"`)
 	}
-	known := string(source)
 	named := regexp.MustCompile(`raftcask_\w+`).FindAllString(string(rules), -1)
 	for _, name := range named {
 		short := strings.TrimSuffix(strings.TrimPrefix(name, "raftcask_"), "_bucket")

@@ -16,7 +16,7 @@
 // # Goroutines
 //
 // Server owns the three goroutines that accept connections, one that tells subscribers about a new
-// leader, and one that reads changed secrets and certificates. If a password is configured, one
+// leader, and two that watch the secrets and the certificates. If a password is configured, one
 // more goroutine stores it in a new cluster. The ports and package view own the goroutines that
 // they start. Stop ends them all, and waits for them.
 //
@@ -87,7 +87,8 @@ type Server struct {
 	secrets   *secrets.Keeper
 	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders and StoreFirst
 
-	lock       io.Closer // the lock on the data directory
+	clientTLS  *clientTLS // nil without TLS
+	lock       io.Closer  // the lock on the data directory
 	advertised struct{ resp, http, peer string }
 
 	stopping atomic.Bool
@@ -151,6 +152,9 @@ func (s *Server) start(ctx context.Context) error {
 	var watching context.Context
 	watching, s.stopWatch = context.WithCancel(context.Background())
 	s.serving.Go(func() { s.secrets.Watch(watching, s.log) })
+	inUse := certificates{s.clientTLS, s.secrets.Credentials(), s.advertised.resp, s.cfg.HTTP.Advertise}
+	s.registry.MustRegister(inUse)
+	s.serving.Go(func() { inUse.watch(watching, s.log) })
 	s.serving.Go(func() { s.backend.Places.AnnounceLeaders(watching, s.resp.Announce) })
 	if s.cfg.Password != "" {
 		s.serving.Go(func() { s.backend.StoreFirst(watching, s.cfg.ResetDefaultUser) })
@@ -161,7 +165,11 @@ func (s *Server) start(ctx context.Context) error {
 
 // listen opens all ports except the one for gossip, which package cluster opens.
 func (s *Server) listen(ctx context.Context) (err error) {
-	if s.secrets, err = secrets.Open(s.cfg.Access, s.cfg.DataDir, s.log); err != nil {
+	audit, err := s.openFiles()
+	if err != nil {
+		return settingError{err}
+	}
+	if err := awaitNames(ctx, s.log, s.cfg.ownNames()); err != nil {
 		return err
 	}
 	s.peer, err = transport.ListenPeer(transport.PeerConfig{
@@ -172,14 +180,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	if err != nil {
 		return &portError{"peer", "--peer-addr", s.cfg.Peer.Bind, err}
 	}
-	secure, err := s.cfg.ClientTLS.config(s.log)
-	if err != nil {
-		return fmt.Errorf("--tls-cert: %w", err)
-	}
-	audit, err := newAuditLog(s.cfg.AuditLog, s.log)
-	if err != nil {
-		return err
-	}
+	secure := s.clientTLS.config()
 	s.dispatcher = dispatch.New(dispatch.Config{
 		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
 	}, &s.backend)
@@ -211,6 +212,20 @@ func (s *Server) listen(ctx context.Context) (err error) {
 		return &portError{"gossip", "--gossip-addr", s.cfg.Gossip.Bind, err}
 	}
 	return s.advertise(ctx)
+}
+
+// openFiles reads the secret and the certificates, and opens the audit log.
+func (s *Server) openFiles() (audit *slog.Logger, err error) {
+	if s.secrets, err = secrets.Open(s.cfg.Access, s.cfg.DataDir, s.log); err != nil {
+		return nil, err
+	}
+	if s.clientTLS, err = s.cfg.ClientTLS.open(s.log); err != nil {
+		return nil, err
+	}
+	audit, dropped, err := newAuditLog(s.cfg.AuditLog, s.log)
+	countDropped(s.registry, "audit", dropped)
+	countDropped(s.registry, "main", s.cfg.DroppedLogLines)
+	return audit, err
 }
 
 // tryGossip listens on the port as gossip will, with TCP and UDP, and closes it again.

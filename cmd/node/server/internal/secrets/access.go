@@ -11,10 +11,11 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/certs"
+	"github.com/raftcask/raftcask/internal/input"
 	"github.com/raftcask/raftcask/internal/wait"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -35,6 +36,44 @@ type Access struct {
 
 func (a *Access) given() bool { return a.SecretFile != "" || a.Secret != "" }
 
+// secret reads the secret in the configuration.
+func (a *Access) secret() (given transport.Secret, err error) {
+	text, source := a.Secret, "RAFTCASK_SECRET"
+	if a.SecretFile != "" {
+		if text, err = input.ReadText(a.SecretFile); err != nil {
+			return given, fmt.Errorf("--secret-file: %w", err)
+		}
+		source = "--secret-file " + a.SecretFile
+	}
+	if given, err = transport.ParseSecret(input.Trim(text)); err != nil {
+		return given, fmt.Errorf("%s: %w", source, err)
+	}
+	return given, nil
+}
+
+// apply gives credentials the secrets and the PKI.
+func (a *Access) apply(to *transport.Credentials, secrets []transport.Secret) error {
+	err := to.Use(secrets, a.PKI)
+	if err != nil && a.PKI != nil {
+		return fmt.Errorf("--peer-cert, --peer-key, --peer-ca: %w", err)
+	}
+	return err
+}
+
+// Check reads the files as Open does, but leaves the data directory alone. The credentials are nil
+// without a secret.
+func Check(a Access) (*transport.Credentials, error) {
+	if !a.given() {
+		return nil, nil
+	}
+	given, err := a.secret()
+	if err != nil {
+		return nil, err
+	}
+	credentials := new(transport.Credentials)
+	return credentials, a.apply(credentials, []transport.Secret{given})
+}
+
 // accessCheck is the time between two checks of the files.
 const accessCheck = 2 * time.Second
 
@@ -49,7 +88,7 @@ type Keeper struct {
 	given   transport.Secret          // the secret in the configuration
 	secrets []transport.Secret        // the secrets that this node accepts; it uses the first
 	rotated *secretRing               // nil: the secret in the configuration is in use
-	changed [3]time.Time              // when each file of the PKI was last modified
+	pki     certs.Fingerprint         // of the files of the PKI that are in use
 }
 
 // Open reads the files for the first time.
@@ -77,17 +116,11 @@ func (a *Keeper) Read() (changed bool, err error) {
 }
 
 func (a *Keeper) readLocked() (changed bool, err error) {
-	text, source := a.from.Secret, "RAFTCASK_SECRET"
-	if a.from.SecretFile != "" {
-		b, err := os.ReadFile(a.from.SecretFile)
-		if err != nil {
-			return false, fmt.Errorf("--secret-file: %w", err)
+	given := a.given
+	if a.secrets == nil || !input.OnlyOnce(a.from.SecretFile) {
+		if given, err = a.from.secret(); err != nil {
+			return false, err
 		}
-		text, source = string(b), "--secret-file "+a.from.SecretFile
-	}
-	given, err := transport.ParseSecret(strings.TrimSpace(text))
-	if err != nil {
-		return false, fmt.Errorf("%s: %w", source, err)
 	}
 	rotated, secrets, err := readRing(a.dir)
 	if err != nil {
@@ -102,23 +135,17 @@ func (a *Keeper) readLocked() (changed bool, err error) {
 			return false, err
 		}
 	}
-	var modified [3]time.Time
+	var files certs.Fingerprint
 	if pki := a.from.PKI; pki != nil {
-		for i, name := range []string{pki.Cert, pki.Key, pki.CA} {
-			info, err := os.Stat(name)
-			if err != nil {
-				return false, err
-			}
-			modified[i] = info.ModTime()
-		}
+		files = certs.FingerprintOf(pki.Cert, pki.Key, pki.CA)
 	}
-	if reflect.DeepEqual(secrets, a.secrets) && modified == a.changed {
+	if reflect.DeepEqual(secrets, a.secrets) && files == a.pki {
 		return false, nil
 	}
-	if err := a.credentials.Use(secrets, a.from.PKI); err != nil {
+	if err := a.from.apply(a.credentials, secrets); err != nil {
 		return false, err
 	}
-	a.secrets, a.rotated, a.changed = secrets, rotated, modified
+	a.secrets, a.rotated, a.pki = secrets, rotated, files
 	if a.gossip != nil {
 		err = a.gossip(a.credentials.GossipKeys())
 	}

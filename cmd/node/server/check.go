@@ -1,0 +1,101 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
+)
+
+// Check returns the mistakes in cfg and its files that would keep a node from starting or from
+// being reached, and logs the warnings of a start. It changes nothing, and leaves the node's ports
+// alone, so the node may be running.
+func Check(ctx context.Context, cfg Config) error {
+	s := &Server{cfg: cfg, log: cfg.Logger}
+	s.limitClients()
+	s.warn()
+	for _, name := range cfg.ownNames() {
+		if err := name.usable(ctx); err != nil {
+			s.log.Warn("the node would wait until the name in "+name.flag+" stands for this machine", "error", err)
+		}
+	}
+	peers, peersErr := secrets.Check(cfg.Access)
+	clients, clientsErr := cfg.ClientTLS.open(s.log)
+	errs := []error{peersErr, clientsErr, checkData(cfg), checkAuditLog(cfg.AuditLog, cfg.DataDir)}
+	if peersErr != nil || clientsErr != nil {
+		return errors.Join(errs...)
+	}
+	resp, _ := cfg.Resp.advertised(&net.TCPAddr{}, func() (string, error) { return ownHost(cfg.Join) }) // "" without a network
+	for _, f := range (certificates{clients, peers, resp, cfg.HTTP.Advertise}).review(time.Now()) {
+		if f.level == slog.LevelError {
+			errs = append(errs, errors.New(f.text))
+		} else {
+			s.log.Warn(f.text)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func checkData(cfg Config) error {
+	dir := cfg.DataDir
+	info, err := os.Stat(dir)
+	for errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) { // the start creates the rest
+		dir = filepath.Dir(dir)
+		info, err = os.Stat(dir)
+	}
+	if err == nil && !info.IsDir() {
+		err = syscall.ENOTDIR
+	}
+	if err == nil {
+		err = unix.Access(dir, unix.W_OK|unix.X_OK)
+	}
+	if err == nil && cfg.ID != "" {
+		if err := datadir.CheckName(cfg.ID); err != nil {
+			return fmt.Errorf("--id: %w", err)
+		}
+	}
+	if err == nil && dir == cfg.DataDir {
+		_, err = datadir.NodeID(dir, cfg.ID)
+	}
+	return explain(cfg, err)
+}
+
+func checkAuditLog(path, dataDir string) error {
+	if path == "" {
+		return nil
+	}
+	info, err := os.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		if filepath.Dir(path) == filepath.Clean(dataDir) {
+			return nil // the start creates that directory
+		}
+		err = unix.Access(filepath.Dir(path), unix.W_OK|unix.X_OK)
+	case err == nil && info.IsDir():
+		err = syscall.EISDIR
+	default:
+		err = cmp.Or(err, unix.Access(path, unix.W_OK))
+	}
+	if err != nil {
+		return fmt.Errorf("--audit-log %s: %w", path, err)
+	}
+	return nil
+}
+
+// HasIdentity reports whether a node has run with this data directory before.
+func HasIdentity(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, datadir.IdentityFile))
+	return err == nil
+}
