@@ -9,6 +9,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Nobody can write. Start the nodes that are down; if most are lost for good, see "raftcask recover --help".
+      - alert: RaftcaskAllNodesDown # the other rules need a node that answers; discovery may also list none
+        expr: max by (job) (up{job="raftcask"}) == 0 or absent(up{job="raftcask"})
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: No node answers Prometheus. Start the nodes; if they run, look at the network, the certificates and the login of Prometheus.
       - alert: RaftcaskCanLoseNoNode
         expr: max by (job) (raftcask_failure_tolerance) == 0
         for: 5m
@@ -66,6 +72,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The clock of {{ $labels.instance }} is {{ $value }} seconds off. Keys expire by the cluster's clock, which is right as long as most clocks are.
+      - alert: RaftcaskCertificateExpiresSoon # lower the time if your certificates live for less than a month
+        expr: raftcask_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: The {{ $labels.setting }} of {{ $labels.instance }} expires within two weeks. Replace the file; the node needs no restart.
+      - alert: RaftcaskCertificateNotValid
+        expr: raftcask_certificate_valid == 0
+        labels: {severity: critical}
+        annotations:
+          summary: The {{ $labels.setting }} of {{ $labels.instance }} has expired or is not valid yet, so new connections fail. Replace the file, or correct the clock.
+      - alert: RaftcaskLogLinesDropped
+        expr: increase(raftcask_log_lines_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The {{ $labels.log }} log of {{ $labels.instance }} loses lines. Look at the program or the disk that takes them.
       - alert: RaftcaskUnknownOutcomes
         expr: sum by (job) (increase(raftcask_commands_total{outcome="unknown"}[5m])) > 0
         labels: {severity: info}
