@@ -73,7 +73,7 @@ lint: ## golangci-lint, pinned; installs it when missing
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
 	cd tests/software && $(LINT) run --config ../../.golangci.yml ./...
 
-bench-compare: build deps ## beside etcd and one Redis, or BEFORE=<earlier binary>; also on slow disks; writes bench/results/<date>-compare.md (about 4 minutes)
+bench-compare: build deps ## beside etcd and one Redis, or BEFORE=<earlier binary>; also on slow disks; writes bench/results/compare.md (about 4 minutes)
 	@$(if $(BEFORE),true,test -x "$(ETCD)") || { set -e; \
 	  echo "building etcd $(ETCD_VERSION) into $(BIN)/"; mkdir -p $(BIN)/etcd-module; cd $(BIN)/etcd-module; \
 	  echo "module etcd" > go.mod; go get go.etcd.io/etcd/server/v3@$(ETCD_VERSION); \
@@ -81,19 +81,19 @@ bench-compare: build deps ## beside etcd and one Redis, or BEFORE=<earlier binar
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -sync-delay $(SYNC_DELAY) -dir $(DATA) \
 	  $(if $(BEFORE),-before $(abspath $(BEFORE)),-etcd $(abspath $(ETCD)))
 
-bench-greedy: build ## small writes beside ten clients that take all they can get (about a minute)
+bench-greedy: build ## small writes beside ten clients that take all they can get; writes bench/results/greedy.md (about a minute)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -greedy -seconds 5 -rounds 1
 
-bench-sdk: build ## the Go SDK beside go-redis, at the leader (about a minute)
+bench-sdk: build ## the Go SDK beside go-redis, at the leader; writes bench/results/sdk.md (about a minute)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -sdk -seconds 1
 
-bench-embedded: ## the engine beside other embedded stores; writes bench/results/<date>-embedded.md and plots (about 12 minutes)
+bench-embedded: ## the engine beside other embedded stores; writes bench/results/embedded.md and plots (about 12 minutes)
 	cd bench && go run ./embedded
 
-bench-merge: ## gets, puts and disk space beside merges; writes bench/results/<date>-merge.md (about 10 minutes)
+bench-merge: ## gets, puts and disk space beside merges; writes bench/results/merge.md (about 10 minutes)
 	cd bench && go run ./merge
 
-bench-failover: build ## for how long nobody can write when the leader goes; writes bench/results/<date>-failover.md (about 15 minutes)
+bench-failover: build ## for how long nobody can write when the leader goes; writes bench/results/failover.md (about 15 minutes)
 	cd bench && go run ./failover -raftcask ../$(BIN)/raftcask
 
 chaos: deps ## break a live cluster for CHAOS (default 10m), then one of containers for a fifth of it; report in bin/chaos/

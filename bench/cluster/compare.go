@@ -93,7 +93,7 @@ func compare(ctx context.Context, o options, stdout io.Writer) error {
 			return err
 		}
 		// Read the load average now, before this benchmark loads the machine.
-		r := report{when: time.Now(), options: o, machine: machine.Describe(ctx, dir), systems: systems}
+		r := report{options: o, machine: machine.Describe(ctx, dir), systems: systems}
 		fmt.Fprintln(stdout, "load average before:", r.machine.Load)
 		for i, p := range parts(o) {
 			if p.syncDelay > 0 {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -247,9 +248,10 @@ func measureGreed(ctx context.Context, o options, stdout io.Writer) error {
 		if err := loadForGreed(ctx, leader); err != nil {
 			return err
 		}
-		fmt.Fprintf(stdout, "# SET beside greedy clients, %s\n\n- Command: `cluster -greedy -rounds %d -seconds %v`; %d connections set %d bytes, one write at a time.\n",
-			time.Now().Format(time.DateOnly), o.rounds, o.round.Seconds(), calm, valueBytes)
-		fmt.Fprintf(stdout, "- raftcask: `%s`. Machine: %s, %s; load average before: %s.\n", machine.Output(ctx, o.raftcask, "version"), about.CPU, about.Kernel, about.Load)
+		fmt.Fprintf(stdout, "# SET beside greedy clients\n\n- Command: `cluster -greedy -rounds %d -seconds %v`; %d connections set %d bytes, one write at a time.\n",
+			o.rounds, o.round.Seconds(), calm, valueBytes)
+		fmt.Fprintf(stdout, "- The load comes from the benchmark itself. The three nodes share %d cores with it.\n", runtime.NumCPU())
+		fmt.Fprintf(stdout, "- raftcask: `%s`. Machine: %s, %s, %s; load average before: %s.\n", machine.Output(ctx, o.raftcask, "version"), about.CPU, about.Kernel, about.Disk, about.Load)
 		fmt.Fprint(stdout, "- The aim: beside all of them, p99 is at most 3 times that of the round before, which runs without them.\n\n")
 		fmt.Fprint(stdout, "| beside | writes/s | p50 | p99 | times | failed | leader's memory |\n|---|---:|---:|---:|---:|---:|---:|\n")
 		all := greeds()

@@ -12,10 +12,12 @@
 // median round of each system. Look at the ratios between the systems: the absolute numbers depend
 // on the machine.
 //
-// The result is printed, and written to bench/results/<date>-compare.md with a plot.
+// The result is printed, and replaces bench/results/compare.md and its plot, or greedy.md, or
+// sdk.md. If the data is on tmpfs, the name says so: compare-tmpfs.md.
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -25,6 +27,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
 )
 
@@ -59,12 +62,37 @@ func run(args []string, stdout, stderr io.Writer) int {
 	return program.Run(args, stdout, stderr, parse, func(ctx context.Context, o options, stdout io.Writer) error {
 		switch {
 		case o.greedy:
-			return measureGreed(ctx, o, stdout)
+			return record(ctx, o, stdout, measureGreed)
 		case o.sdk:
-			return compareLibraries(ctx, o, stdout)
+			return record(ctx, o, stdout, compareLibraries)
 		}
 		return compare(ctx, o, stdout)
 	})
+}
+
+// record runs a benchmark that prints its report, and writes the report to the result file too.
+func record(ctx context.Context, o options, stdout io.Writer, measure func(context.Context, options, io.Writer) error) error {
+	var text bytes.Buffer
+	if err := measure(ctx, o, io.MultiWriter(stdout, &text)); err != nil || o.out == "" {
+		return err
+	}
+	return os.WriteFile(o.out, text.Bytes(), 0o644)
+}
+
+// resultName returns the name of the benchmark that the options select. A run in memory does not
+// replace the result from a disk.
+func (o *options) resultName() string {
+	name := "compare"
+	switch {
+	case o.greedy:
+		name = "greedy"
+	case o.sdk:
+		name = "sdk"
+	}
+	if machine.InMemory(o.dir) {
+		name += "-tmpfs"
+	}
+	return name
 }
 
 func parse(args []string, stderr io.Writer) (options, error) {
@@ -75,12 +103,12 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.before, "before", "", "compare with this binary, an earlier build, instead of etcd and Redis")
 	fs.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
-	fs.StringVar(&o.out, "out", "", "result file (default results/<date>-compare.md; none with -before)")
+	fs.StringVar(&o.out, "out", "", "result file (default results/compare.md, greedy.md or sdk.md; none with -before)")
 	fs.IntVar(&o.port, "port", 17379, "first port of raftcask; the other systems listen 100 and 200 above")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
-	fs.BoolVar(&o.greedy, "greedy", false, "measure small writes beside ten greedy clients instead, and print the result")
-	fs.BoolVar(&o.sdk, "sdk", false, "measure the Go SDK beside go-redis instead, and print the result")
+	fs.BoolVar(&o.greedy, "greedy", false, "measure small writes beside ten greedy clients instead")
+	fs.BoolVar(&o.sdk, "sdk", false, "measure the Go SDK beside go-redis instead")
 	seconds := fs.Float64("seconds", 1, "aimed length of a round")
 	if err := fs.Parse(args); err != nil {
 		return o, err
@@ -90,9 +118,6 @@ func parse(args []string, stderr io.Writer) (options, error) {
 		return o, errors.New("bad arguments")
 	}
 	o.round = time.Duration(*seconds * float64(time.Second))
-	if o.out == "" && o.before == "" {
-		o.out = filepath.Join("results", time.Now().Format(time.DateOnly)+"-compare.md")
-	}
 	// Make the paths absolute, because the servers run in other directories.
 	for _, path := range []*string{&o.raftcask, &o.before, &o.dir} {
 		if *path == "" {
@@ -102,6 +127,9 @@ func parse(args []string, stderr io.Writer) (options, error) {
 		if *path, err = filepath.Abs(*path); err != nil {
 			return o, err
 		}
+	}
+	if o.out == "" && o.before == "" {
+		o.out = filepath.Join("results", o.resultName()+".md")
 	}
 	return o, nil
 }

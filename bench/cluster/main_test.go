@@ -47,7 +47,6 @@ func TestMedianKeepsTheLatenciesOfItsRound(t *testing.T) {
 func TestReportHasTheRatiosOfTheMedians(t *testing.T) {
 	once := func(rate float64) []sample { return []sample{{rate, 1, 2}} }
 	r := report{
-		when:    time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC),
 		options: options{rounds: 3, round: time.Second, out: filepath.Join(t.TempDir(), "x.md")},
 		systems: []system{{name: "raftcask"}, {name: "etcd"}, {name: "Redis"}},
 		parts: []measured{

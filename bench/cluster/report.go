@@ -16,7 +16,6 @@ import (
 
 // report is everything that the result file says.
 type report struct {
-	when    time.Time
 	options options
 	machine machine.Machine
 	systems []system
@@ -40,17 +39,18 @@ func (r *report) markdown() string {
 			others, ratios = append(others, s.name), append(ratios, "raftcask : "+s.name)
 		}
 	}
-	fmt.Fprintf(&b, "# raftcask beside %s, %s\n\n", strings.Join(others, " and "), r.when.Format(time.DateOnly))
+	fmt.Fprintf(&b, "# raftcask beside %s\n\n", strings.Join(others, " and "))
 	if r.options.out != "" {
 		fmt.Fprintf(&b, "![requests per second](%s)\n\n", filepath.Base(r.plotFile()))
 	}
+	fmt.Fprintf(&b, "raftcask and Redis are asked by redis-benchmark, etcd by its own Go client over one connection. "+
+		"All servers and the load generator share %d cores and one file system: %s.\n\n", runtime.NumCPU(), r.machine.Disk)
 	r.table(&b, " requests/s", append(names, ratios...), throughput)
 
 	fmt.Fprintf(&b, "\nHow it was measured:\n\n")
 	fmt.Fprintf(&b, "- Command: `make bench-compare` (`cluster -rounds %d -seconds %v -sync-delay %v`). All systems run at the same time and are measured\n  in turn; the median of the rounds counts, with its latencies.\n",
 		r.options.rounds, r.options.round.Seconds(), r.options.syncDelay)
 	fmt.Fprintf(&b, "- %d keys of 16 bytes, values of %d bytes. Requests go to the leader, reads are linearizable, and writes are synced before the answer.\n", keyCount, valueBytes)
-	fmt.Fprintf(&b, "- raftcask and Redis are asked by redis-benchmark, etcd by its own Go client over one connection.\n")
 	for _, s := range r.systems {
 		fmt.Fprintf(&b, "- %s: %s.\n", s.name, s.about)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/client"
 )
 
@@ -26,6 +28,10 @@ type library struct {
 // compareLibraries measures how many calls a second the Go SDK and go-redis make. Both run in this
 // process and use the leader. Each goroutine makes one call after another.
 func compareLibraries(ctx context.Context, o options, stdout io.Writer) error {
+	about := machine.Describe(ctx, o.dir)
+	fmt.Fprintf(stdout, "# The Go SDK beside go-redis\n\n- Command: `cluster -sdk -rounds %d -seconds %v`; requests go to the leader.\n", o.rounds, o.round.Seconds())
+	fmt.Fprintf(stdout, "- Both libraries run in the benchmark's process. The three nodes share %d cores with it.\n", runtime.NumCPU())
+	fmt.Fprintf(stdout, "- raftcask: commit %s. Machine: %s, %s, %s; load average before: %s.\n\n", about.Commit, about.CPU, about.Kernel, about.Disk, about.Load)
 	return withCluster(ctx, o, func(raftcask *raftcaskServer, leader string) error {
 		if err := load(ctx, leader); err != nil {
 			return err

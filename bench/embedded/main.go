@@ -11,7 +11,7 @@
 // are only two rounds, it has the higher figure. Keys have 16 bytes, and values have 256 random
 // bytes. All stores run with their defaults, except where bench/embedded/stores.go says otherwise.
 //
-// The result is printed and written to bench/results/<date>-embedded.md, with two plots.
+// The result is printed and written to bench/results/embedded.md, with two plots.
 package main
 
 import (
@@ -60,7 +60,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs := flag.NewFlagSet("embedded", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
-	fs.StringVar(&o.out, "out", "", "result file (default results/<date>-embedded.md)")
+	fs.StringVar(&o.out, "out", "", "result file (default results/embedded.md)")
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in each store")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds; the median counts, or the higher figure of two rounds")
 	fs.StringVar(&o.only, "only", "", `run only this half: "compare" or "scale"`)
@@ -83,7 +83,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	}
 	o.length = time.Duration(*seconds * float64(time.Second))
 	if o.out == "" {
-		o.out = filepath.Join("results", time.Now().Format(time.DateOnly)+"-embedded.md")
+		o.out = filepath.Join("results", "embedded.md")
 	}
 	return o, nil
 }
@@ -95,7 +95,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	r := report{when: time.Now(), options: o, machine: machine.Describe(ctx, work), rounds: map[string][]figures{}, growth: map[string][]point{}}
+	r := report{options: o, machine: machine.Describe(ctx, work), rounds: map[string][]figures{}, growth: map[string][]point{}}
 	if o.only != "scale" {
 		for n := range o.rounds {
 			for i := range engines {

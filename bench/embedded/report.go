@@ -8,14 +8,12 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 )
 
 // report is everything that the result file says.
 type report struct {
-	when    time.Time
 	options options
 	machine machine.Machine
 	rounds  map[string][]figures // by engine
@@ -95,7 +93,7 @@ func (r *report) write() error {
 
 func (r *report) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Embedded engines side by side, %s\n\n", r.when.Format(time.DateOnly))
+	fmt.Fprintf(&b, "# Embedded engines side by side\n\n")
 	fmt.Fprintf(&b, "- Command: `make bench-embedded` (`embedded -keys %d -rounds %d -seconds %v`).\n", r.options.keys, r.options.rounds, r.options.length.Seconds())
 	fmt.Fprintf(&b, "- Keys of 16 bytes, values of %d random bytes. Each phase of each store runs in a process of its own, after a sync of everything that earlier phases wrote; the stores take turns; %s.\n", valueBytes, whatCounts(r.options.rounds))
 	fmt.Fprintf(&b, "- pogreb v0.10.2, pebble v2.1.7, nutsdb v1.0.4, rosedb v2.4.0, mills: go.mills.io/bitcask/v2 v2.1.3; their defaults. raftcask: commit %s.\n", r.machine.Commit)

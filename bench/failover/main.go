@@ -13,7 +13,7 @@
 //   - a long run with a busy disk, in which no node is stopped: how often the leader changes
 //     without need.
 //
-// The result is printed and written to bench/results/<date>-failover.md.
+// The result is printed and written to bench/results/failover.md.
 package main
 
 import (
@@ -61,7 +61,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.SetOutput(stderr)
 	fs.StringVar(&o.raftcask, "raftcask", "../bin/raftcask", "the binary to measure")
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
-	fs.StringVar(&o.out, "out", filepath.Join("results", time.Now().Format(time.DateOnly)+"-failover.md"), "result file")
+	fs.StringVar(&o.out, "out", filepath.Join("results", "failover.md"), "result file")
 	fs.IntVar(&o.runs, "runs", 10, "how often to kill the leader, and how often to stop it")
 	fs.DurationVar(&o.steady, "steady", 10*time.Minute, "length of the run without a disturbance; 0: none")
 	if err := fs.Parse(args); err != nil {
@@ -92,7 +92,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	r := report{when: time.Now(), options: o, machine: machine.Describe(ctx, work), version: machine.Output(ctx, bin, "version")}
+	r := report{options: o, machine: machine.Describe(ctx, work), version: machine.Output(ctx, bin, "version")}
 
 	c, err := startCluster(ctx, bin, work)
 	if err != nil {

@@ -20,7 +20,6 @@ const (
 )
 
 type report struct {
-	when         time.Time
 	options      options
 	machine      machine.Machine
 	version      string
@@ -30,7 +29,7 @@ type report struct {
 
 func (r *report) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# For how long nobody can write, %s\n\n", r.when.Format(time.DateOnly))
+	fmt.Fprintf(&b, "# For how long nobody can write\n\n")
 	fmt.Fprintf(&b, "- Command: `make bench-failover` (`failover -runs %d -steady %v`): three `raftcask serve` at default settings on loopback,\n", r.options.runs, r.options.steady)
 	fmt.Fprintf(&b, "  %d writers of %d-byte values through one client of the Go SDK, without a pause. A gap is the longest time between two\n", writers, valueBytes)
 	fmt.Fprintf(&b, "  successful writes of any writer, from the signal to the leader until %v after its end.\n", watch)

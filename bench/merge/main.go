@@ -19,7 +19,7 @@
 //
 //	cd bench && go run ./merge -only passing -keys 20000 -value 4096 -passing 20000000
 //
-// The result is printed and written to bench/results/<date>-merge.md.
+// The result is printed and written to bench/results/merge.md.
 package main
 
 import (
@@ -63,7 +63,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs := flag.NewFlagSet("merge", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
-	fs.StringVar(&o.out, "out", "", "result file (default results/<date>-merge.md)")
+	fs.StringVar(&o.out, "out", "", "result file (default results/merge.md, or merge-PART.md with -only)")
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in the store, values of 256 bytes")
 	fs.IntVar(&o.rounds, "rounds", 2, "rounds of each load")
 	fs.StringVar(&o.only, "only", "", `run only this part: "latency", "space" or "passing"`)
@@ -83,7 +83,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	}
 	o.length = time.Duration(*seconds * float64(time.Second))
 	if o.out == "" {
-		o.out = filepath.Join("results", time.Now().Format(time.DateOnly)+"-merge.md")
+		o.out = filepath.Join("results", strings.TrimSuffix("merge-"+o.only, "-")+".md") // a part does not replace the whole
 	}
 	return o, nil
 }
@@ -95,7 +95,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	r := report{when: time.Now(), options: o, machine: machine.Describe(ctx, work)}
+	r := report{options: o, machine: machine.Describe(ctx, work)}
 	if o.only == "" || o.only == "latency" {
 		for _, l := range loads {
 			if !strings.Contains(l.name, o.load) {

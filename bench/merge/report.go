@@ -14,7 +14,6 @@ import (
 
 // report is everything that the result file says.
 type report struct {
-	when      time.Time
 	options   options
 	machine   machine.Machine
 	latencies []*latencies
@@ -32,7 +31,7 @@ func (r *report) write() error {
 func (r *report) markdown() string {
 	var b strings.Builder
 	o, m := &r.options, &r.machine
-	fmt.Fprintf(&b, "# What a merge costs, %s\n\n", r.when.Format(time.DateOnly))
+	fmt.Fprintf(&b, "# What a merge costs\n\n")
 	fmt.Fprintf(&b, "- Command: `make bench-merge` (`merge -keys %d -segment %d -rounds %d -seconds %g -turns %d`).\n", o.keys, o.segment, o.rounds, o.length.Seconds(), o.turns)
 	fmt.Fprintf(&b, "- Keys of 16 bytes, values of %d, chosen at random; the engine's defaults (merges read 8 MiB/s, and more if dead bytes come faster). Commit %s.\n", valueBytes, m.Commit)
 	fmt.Fprintf(&b, "- Machine: %d cores (%s), %s; %s; load average before the run: %s; %s.\n", runtime.NumCPU(), m.CPU, m.Kernel, m.Disk, m.Load, runtime.Version())

@@ -65,6 +65,12 @@ func Field(file, name string) (string, bool) {
 	return "", false
 }
 
+// InMemory reports whether dir, an absolute path, is on tmpfs.
+func InMemory(dir string) bool {
+	mount, _ := mountOf(dir)
+	return strings.HasPrefix(mount, "tmpfs ")
+}
+
 // mountOf returns file system and device of the mount that holds dir.
 func mountOf(dir string) (string, bool) {
 	text, err := os.ReadFile("/proc/mounts")
