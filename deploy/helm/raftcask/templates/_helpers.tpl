@@ -1,0 +1,92 @@
+{{/* The name of the StatefulSet and of the client Service. A CronJob's name may have 52 characters, with "-backup". */}}
+{{- define "raftcask.name" -}}
+{{- ternary .Release.Name (printf "%s-raftcask" .Release.Name) (contains "raftcask" .Release.Name) | trunc 45 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "raftcask.labels" -}}
+app.kubernetes.io/name: raftcask
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* Selects the nodes, and not the pods of the jobs. */}}
+{{- define "raftcask.nodeLabels" -}}
+{{ include "raftcask.labels" . }}
+app.kubernetes.io/component: node
+{{- end }}
+
+{{/* The DNS name of all nodes, ready or not. Each pod has a name below it. */}}
+{{- define "raftcask.domain" -}}
+{{ include "raftcask.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* The addresses of the first three pods, for (list $ port). They stay when the cluster grows, so no pod restarts for that. */}}
+{{- define "raftcask.firstPods" -}}
+{{- $root := first . }}{{ $port := last . }}
+{{- range $i := until (int (min 3 $root.Values.replicas)) }}
+{{- if $i }},{{ end }}{{ include "raftcask.name" $root }}-{{ $i }}.{{ include "raftcask.domain" $root }}:{{ $port }}
+{{- end }}
+{{- end }}
+
+{{/* What the pods of nodes and jobs have in common. */}}
+{{- define "raftcask.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $.Values $key }}
+{{ toYaml (dict $key .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* What their containers have in common. It ends inside the list env. */}}
+{{- define "raftcask.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false
+  capabilities:
+    drop: [ALL]
+terminationMessagePolicy: FallbackToLogsOnError
+env:
+  - name: RAFTCASK_PASSWORD_FILE
+    value: /etc/raftcask/password
+  {{- if .Values.tls.secretName }}
+  - name: RAFTCASK_TLS_CA
+    value: /etc/raftcask/ca.crt
+  {{- end }}
+{{- end }}
+
+{{/* The volume with the secrets, for (list $ isNode). Jobs get only what a client needs. */}}
+{{- define "raftcask.credentials" -}}
+{{- $root := first . }}{{ $node := last . -}}
+- name: credentials
+  projected:
+    defaultMode: 288 # 0440
+    sources:
+      - secret:
+          name: {{ $root.Values.secretName | default (include "raftcask.name" $root) | quote }}
+          items:
+            - {key: password, path: password}
+            {{- if $node }}
+            - {key: secret, path: secret}
+            {{- end }}
+      {{- with $root.Values.tls.secretName }}
+      - secret:
+          name: {{ quote . }}
+          items:
+            - {key: ca.crt, path: ca.crt}
+            {{- if $node }}
+            - {key: tls.crt, path: tls.crt}
+            - {key: tls.key, path: tls.key}
+            {{- end }}
+      {{- end }}
+{{- end }}

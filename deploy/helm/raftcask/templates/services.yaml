@@ -1,0 +1,31 @@
+# For clients: leads to the nodes that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "raftcask.name" . }}
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- include "raftcask.labels" . | nindent 4 }}
+spec:
+  selector:
+    {{- include "raftcask.nodeLabels" . | nindent 4 }}
+  ports:
+    - {name: resp, port: 7379, targetPort: resp}
+    - {name: http, port: 8379, targetPort: http}
+---
+# Gives each node its name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "raftcask.name" . }}-nodes
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- include "raftcask.nodeLabels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # nodes must find each other to become ready
+  selector:
+    {{- include "raftcask.nodeLabels" . | nindent 4 }}
+  ports:
+    - {name: resp, port: 7379, targetPort: resp}
+    - {name: http, port: 8379, targetPort: http}

@@ -1,0 +1,126 @@
+{{- $name := include "raftcask.name" . }}
+{{- $domain := include "raftcask.domain" . }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.tls.secretName) -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- include "raftcask.nodeLabels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-nodes
+  podManagementPolicy: Parallel # no node is ready before a majority runs
+  selector:
+    matchLabels:
+      {{- include "raftcask.nodeLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "raftcask.nodeLabels" . | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- include "raftcask.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: 60
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "raftcask.nodeLabels" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "raftcask.nodeLabels" . | nindent 20 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              {{- include "raftcask.nodeLabels" . | nindent 14 }}
+      containers:
+        - name: raftcask
+          {{- include "raftcask.container" . | nindent 10 }}
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+            - name: RAFTCASK_ADDR # for kubectl exec
+              value: $(POD_NAME).{{ $domain }}:7379
+          args:
+            - serve
+            - --id=$(POD_NAME)
+            - --data=/data/raftcask
+            - --secret-file=/etc/raftcask/secret
+            - --join={{ include "raftcask.firstPods" (list . 10379) }},{{ $domain }}:10379
+            # Clients get names, which a certificate can list. Nodes get addresses, which no DNS cache delays.
+            - --resp-advertise=$(POD_NAME).{{ $domain }}:7379
+            - --http-advertise=$(POD_NAME).{{ $domain }}:8379
+            - --peer-advertise=[$(POD_IP)]:9379
+            - --gossip-advertise=[$(POD_IP)]:10379
+            {{- if .Values.tls.secretName }}
+            - --tls-cert=/etc/raftcask/tls.crt
+            - --tls-key=/etc/raftcask/tls.key
+            {{- end }}
+            {{- range $flag, $value := .Values.settings }}
+            - {{ printf "--%s=%s" $flag (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
+            {{- end }}
+          ports:
+            - {name: resp, containerPort: 7379}
+            - {name: http, containerPort: 8379}
+            - {name: peer, containerPort: 9379}
+            - {name: gossip, containerPort: 10379}
+            - {name: gossip-udp, containerPort: 10379, protocol: UDP}
+          startupProbe: # a node answers when it has loaded its keys
+            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          lifecycle:
+            preStop: # the Service stops sending new connections meanwhile
+              sleep:
+                seconds: 3
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: credentials, mountPath: /etc/raftcask, readOnly: true}
+      volumes:
+        {{- include "raftcask.credentials" (list . true) | nindent 8 }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote .Values.storage.size }}

@@ -1,0 +1,56 @@
+# docs/kubernetes.md says how to install, grow, shrink and repair a cluster.
+
+# The number of nodes. Before you lower it, remove the highest pods with "raftcask cluster remove".
+replicas: 3
+
+# No image is published. "make image" builds one; push it to a registry of your own.
+image:
+  repository: raftcask
+  tag: latest
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# An existing Secret with the keys "secret" (for the nodes) and "password" (of the user default).
+# The default is the name of the StatefulSet.
+secretName: ""
+
+tls:
+  # An existing Secret with the keys tls.crt, tls.key and ca.crt. Clients must then use TLS.
+  secretName: ""
+
+# Each node's volume. Kubernetes does not allow changes to these values after the installation.
+storage:
+  size: 10Gi
+  className: "" # default: the cluster's default class
+
+# A node sizes its buffers by the memory limit. All keys must fit into memory; values need not.
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+# Further flags of "raftcask serve", without the dashes in front: {max-value-bytes: 16MiB}
+settings: {}
+
+# required: no two nodes on one machine. preferred: they may share one, and fail together.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+priorityClassName: ""
+clusterDomain: cluster.local
+
+init:
+  # A Job founds the cluster. If a cluster exists, it changes nothing.
+  enabled: true
+
+backup:
+  # An existing PersistentVolumeClaim. With it, a CronJob keeps a backup there up to date.
+  claimName: ""
+  schedule: "17 * * * *"
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi

@@ -1,0 +1,224 @@
+package kubernetes
+
+import (
+	"flag"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
+	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
+	core "k8s.io/api/core/v1"
+	policy "k8s.io/api/policy/v1"
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/validation"
+	"sigs.k8s.io/json"
+	"sigs.k8s.io/yaml"
+)
+
+var write = flag.Bool("write", false, "write deploy/kubernetes instead of comparing it with the chart")
+
+const (
+	chartDir     = "../../deploy/helm/raftcask"
+	manifestsDir = "../../deploy/kubernetes"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// render does what "helm template" does, with values in YAML. It returns the manifests by the names
+// of their templates.
+func render(release, values string) (map[string]string, error) {
+	chart, err := loader.Load(chartDir)
+	if err != nil {
+		return nil, err
+	}
+	given, err := loader.LoadValues(strings.NewReader(values))
+	if err != nil {
+		return nil, err
+	}
+	all, err := util.ToRenderValues(chart, given, common.ReleaseOptions{Name: release, Namespace: "raftcask", IsInstall: true}, nil)
+	if err != nil {
+		return nil, err
+	}
+	rendered, err := engine.Engine{Strict: true}.Render(chart, all)
+	files := map[string]string{}
+	for name, text := range rendered {
+		if text = strings.TrimSpace(text); path.Ext(name) == ".yaml" && text != "" {
+			files[path.Base(name)] = text + "\n"
+		}
+	}
+	return files, err
+}
+
+func joined(files map[string]string) string {
+	var texts []string
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		texts = append(texts, files[name])
+	}
+	return strings.Join(texts, "---\n")
+}
+
+// objects are the manifests of one release.
+type objects struct {
+	nodes    apps.StatefulSet
+	services []*core.Service
+	budget   policy.PodDisruptionBudget
+	init     batch.Job
+	backup   batch.CronJob
+}
+
+// decode is as strict as the API server: a field that is unknown, repeated, or of the wrong type or
+// case fails the test.
+func decode(t testing.TB, manifests string) *objects {
+	t.Helper()
+	o := new(objects)
+	for text := range strings.SplitSeq(manifests, "\n---\n") {
+		data, err := yaml.YAMLToJSONStrict([]byte(text))
+		must(t, err)
+		var head meta.PartialObjectMetadata
+		must(t, json.UnmarshalCaseSensitivePreserveInts(data, &head))
+		if wrong := validation.IsDNS1035Label(head.Name); len(wrong) > 0 {
+			t.Errorf("%s %s: %v", head.Kind, head.Name, wrong)
+		}
+		var into any
+		switch head.APIVersion + " " + head.Kind {
+		case "apps/v1 StatefulSet":
+			into = &o.nodes
+		case "v1 Service":
+			o.services = append(o.services, new(core.Service))
+			into = o.services[len(o.services)-1]
+		case "policy/v1 PodDisruptionBudget":
+			into = &o.budget
+		case "batch/v1 Job":
+			into = &o.init
+		case "batch/v1 CronJob":
+			into = &o.backup
+		default:
+			t.Fatalf("unknown kind:\n%s", text)
+		}
+		if wrong, err := json.UnmarshalStrict(data, into); err != nil || len(wrong) > 0 {
+			t.Fatalf("%v %v in:\n%s", err, wrong, text)
+		}
+	}
+	return o
+}
+
+func install(t testing.TB, release, values string) *objects {
+	t.Helper()
+	files, err := render(release, values)
+	must(t, err)
+	return decode(t, joined(files))
+}
+
+func TestManifestsAreThoseOfTheChart(t *testing.T) {
+	files, err := render("raftcask", "backup: {claimName: raftcask-backup}")
+	must(t, err)
+	backup := files["backup.yaml"]
+	delete(files, "backup.yaml")
+	for name, text := range map[string]string{"raftcask.yaml": joined(files), "backup.yaml": backup} {
+		text = "# Made from deploy/helm/raftcask by \"make manifests\". docs/kubernetes.md says how to use it.\n" + text
+		file := path.Join(manifestsDir, name)
+		if *write {
+			must(t, os.WriteFile(file, []byte(text), 0o644))
+		}
+		if old, err := os.ReadFile(file); err != nil || string(old) != text {
+			t.Errorf("deploy/kubernetes/%s is out of date: run \"make manifests\"", name)
+		}
+	}
+}
+
+const allValues = `
+replicas: 5
+image: {repository: example.test/raftcask, tag: "1.0", pullPolicy: Always}
+imagePullSecrets: [{name: pull}]
+secretName: "007"
+tls: {secretName: certificate}
+storage: {size: 1Ti, className: fast}
+settings: {max-clients: 1000000, read-lease: true, audit-log: "/data/a: b"}
+antiAffinity: preferred
+nodeSelector: {disk: nvme}
+tolerations: [{key: database, operator: Exists}]
+podAnnotations: {team: storage}
+priorityClassName: high
+clusterDomain: example.test
+backup: {claimName: copies, schedule: "*/5 * * * *"}
+`
+
+func TestValuesReachThePods(t *testing.T) {
+	o := install(t, strings.Repeat("long", 13), allValues)
+	pod := o.nodes.Spec.Template.Spec
+	for _, want := range []string{"--max-clients=1000000", "--read-lease=true", "--audit-log=/data/a: b"} {
+		if !slices.Contains(pod.Containers[0].Args, want) {
+			t.Errorf("%q is not in %q", want, pod.Containers[0].Args)
+		}
+	}
+	if len(pod.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution) != 1 {
+		t.Errorf("affinity: %v", pod.Affinity)
+	}
+	if len(o.backup.Name) > 52 || len(o.nodes.Name) > 52 { // Kubernetes appends 11 characters
+		t.Errorf("names are too long: %s, %s", o.backup.Name, o.nodes.Name)
+	}
+	for _, p := range []core.PodSpec{pod, o.init.Spec.Template.Spec, o.backup.Spec.JobTemplate.Spec.Template.Spec} {
+		if p.Containers[0].Image != "example.test/raftcask:1.0" || len(p.ImagePullSecrets) != 1 || len(p.Tolerations) != 1 ||
+			p.NodeSelector["disk"] != "nvme" || p.PriorityClassName != "high" {
+			t.Errorf("pod %s lacks values: %+v", p.Containers[0].Name, p)
+		}
+	}
+}
+
+func TestMistakesInValuesAreRefused(t *testing.T) {
+	for _, values := range []string{"replica: 5", "replicas: 0", "tls: {enabled: true}", "antiAffinity: hard", "settings: {bootstrap-expect: 3}"} {
+		if _, err := render("raftcask", values); err == nil {
+			t.Errorf("%s was accepted", values)
+		}
+	}
+}
+
+func TestOnlyNodesAreSelected(t *testing.T) {
+	o := install(t, "raftcask", "backup: {claimName: copies}")
+	apart := o.nodes.Spec.Template.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0]
+	selectors := []map[string]string{
+		o.nodes.Spec.Selector.MatchLabels, o.budget.Spec.Selector.MatchLabels, apart.LabelSelector.MatchLabels,
+		o.services[0].Spec.Selector, o.services[1].Spec.Selector,
+	}
+	strangers := []labels.Set{o.init.Spec.Template.Labels, o.backup.Spec.JobTemplate.Spec.Template.Labels, install(t, "other", "").nodes.Spec.Template.Labels}
+	for _, set := range selectors {
+		selector := labels.SelectorFromSet(set)
+		if !selector.Matches(labels.Set(o.nodes.Spec.Template.Labels)) {
+			t.Errorf("%v misses the nodes", selector)
+		}
+		for _, pod := range strangers {
+			if selector.Matches(pod) {
+				t.Errorf("%v selects %v", selector, pod)
+			}
+		}
+	}
+	if got := o.budget.Spec.MaxUnavailable.String(); got != "1" {
+		t.Errorf("%s nodes may be evicted at once", got)
+	}
+}
+
+// TestUpgradesChangeOnlyWhatTheyMay: Kubernetes refuses a change to a Job, and restarts all nodes
+// when their template changes.
+func TestUpgradesChangeOnlyWhatTheyMay(t *testing.T) {
+	three, five := install(t, "raftcask", ""), install(t, "raftcask", "replicas: 5")
+	if three.nodes.Spec.Template.String() != five.nodes.Spec.Template.String() {
+		t.Error("the running nodes restart when the cluster grows")
+	}
+	if three.init.Name == five.init.Name || three.init.Name == install(t, "raftcask", "image: {tag: next}").init.Name {
+		t.Errorf("the Job %s keeps its name when its pod changes", three.init.Name)
+	}
+}
