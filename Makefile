@@ -34,7 +34,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps test lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps test test-all manifests lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -52,16 +52,24 @@ $(NFPM):
 	CGO_ENABLED=0 GOBIN=$(CURDIR)/$(BIN) go install -trimpath github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 	mv $(BIN)/nfpm $@
 
-deps: ## install the Debian packages that the tests need, where missing
+deps: ## install the Debian packages that make test-all needs, where missing
 	@.ci/deps
 
-# -count=1: tests/integration runs a binary that the cache of results knows nothing of. These tests
-# begin first, because tests/integration/chaos waits for their end, and one processor would be idle
-# meanwhile. -vet=off: make lint vets all packages.
-test: deps ## all tests with the race detector (about 10 minutes on 2 cores)
-	go test -race -vet=off -count=1 -timeout 15m ./tests/integration ./...
+# -count=1: some tests run a binary that the cache of results knows nothing of. -vet=off: make lint vets all
+# packages. -p 4: many tests wait for elections, and the processors would be idle meanwhile.
+test: ## the quick tests; they need only Go (about 2 minutes on 2 cores)
+	go test -short -vet=off -count=1 -p 4 ./tests/integration ./cluster ./...
+
+# The scenarios begin first, because tests/integration/chaos waits for their end.
+test-all: ## all tests, with the race detector; they need root and the tools of make deps (about 13 minutes on 2 cores)
+	go test -race -vet=off -count=1 -timeout 20m ./tests/integration ./...
+	RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test(TransactionsAndLocksWhileLeadersDie|OneConfigurationServesEveryStart)$$' ./tests/integration
 	cd bench && go test -race -vet=off $$(go list ./... | grep -v /embedded) && go test -vet=off ./embedded # has many rivals to compile
 	cd tests/software && go test -vet=off -count=1 .
+	cd tests/kubernetes && go test -vet=off -count=1 .
+
+manifests: ## make deploy/kubernetes from the Helm chart
+	cd tests/kubernetes && go test -short -vet=off -count=1 . -write
 
 lint: ## golangci-lint, pinned; installs it when missing
 	@test -x "$(LINT)" || { set -e; \
@@ -70,8 +78,11 @@ lint: ## golangci-lint, pinned; installs it when missing
 	  mv $(BIN)/golangci-lint $(BIN)/golangci-lint-$(LINT_VERSION); }
 	$(LINT) run ./...
 	go vet -tags faults ./cmd/internal/program ./internal/vfs # files that only the integration tests build
+	GOOS=linux GOARCH=386 go vet ./... # an int has 32 bits there
+	GOOS=windows go vet ./bitcask/...
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
 	cd tests/software && $(LINT) run --config ../../.golangci.yml ./...
+	cd tests/kubernetes && $(LINT) run --config ../../.golangci.yml ./...
 
 bench-compare: build deps ## beside etcd and one Redis, or BEFORE=<earlier binary>; also on slow disks; writes bench/results/compare.md (about 4 minutes)
 	@$(if $(BEFORE),true,test -x "$(ETCD)") || { set -e; \

@@ -19,6 +19,9 @@ import (
 // The store must open, with every write that was durable, and with no value that was never written.
 // The other crash tests use a store that does one thing at a time.
 func TestCrashSoakOfABusyStore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	rounds := 6
 	if soaking() {
 		rounds = 200

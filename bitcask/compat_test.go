@@ -100,6 +100,9 @@ func TestScrubMakesAMissingHintAgain(t *testing.T) {
 }
 
 func TestMergesWaitForTheirWindowAndKeepNoReserveIfToldSo(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		o := tinyOptions(fs)

@@ -240,6 +240,9 @@ func TestTornTailKeepsPrefix(t *testing.T) {
 // TestDamageBeforeAPromiseIsNotATornTail: a frame in the newest segment of a killed store is
 // damaged, and a later frame says that the damaged one was synced. Open reports the damage.
 func TestDamageBeforeAPromiseIsNotATornTail(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	fs := vfs.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	for i := range 5 {

@@ -110,6 +110,9 @@ func TestGetsDoNotSeeTheInsideOfABatch(t *testing.T) {
 // A get holds no reference to a segment. Still, a merge must not close a segment while a get reads
 // it.
 func TestGetsOutliveTheSegmentsThatMergesTake(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	db := openOnDisk(t, Options{SegmentBytes: 64 << 10})
 	const keys = 50
 	value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, 200+100*i) }

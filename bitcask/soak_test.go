@@ -24,6 +24,9 @@ import (
 // survives or not at random. Some stores are embedded, with a random durability. The others are
 // replicated, and their disk may be full. RAFTCASK_SEED repeats a run.
 func TestCrashSoak(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	want, err := strconv.Atoi(cmp.Or(os.Getenv("RAFTCASK_CRASH_CLONES"), "250"))
 	must(t, err)
 	crashes, opening, runs := 0, 0, uint64(0)
@@ -46,6 +49,9 @@ func TestMergeEndsOnADiskWithoutRoomForAllHints(t *testing.T) {
 // TestCrashSoakOfAFailingDisk is TestCrashSoak on disks that fail again and again, also while a
 // store is opened after a crash.
 func TestCrashSoakOfAFailingDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	stores, crashes := uint64(10), 0
 	if soaking() {
 		stores = 500

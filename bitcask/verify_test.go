@@ -13,6 +13,9 @@ import (
 // a segment, which may be the active one. Verify names the file, and an offset at or before the
 // byte.
 func TestVerifyFindsAnyFlippedByte(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	rng := seeded(t)
 	fs, _ := smallStore(t)
 	o := tinyOptions(noWrites(t, fs))

@@ -72,6 +72,9 @@ func (c *testCluster) awaitMembers(n *testNode, want ...string) {
 }
 
 func TestRemovedNodeSaysSoAndItsDirectoryIsRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	c, leader, gone, stays := threeNodes(t, nil)
 	leader.mustRefuse(t, AdminRequest{Op: AdminRemove, Node: "nobody"}, "no such member")
 	stays.must(t, AdminRequest{Op: AdminRemove, Node: gone.id}) // the follower forwards the request to the leader

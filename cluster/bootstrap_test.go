@@ -634,6 +634,9 @@ func TestFirstNodeSaysThatItNeedsJoinNow(t *testing.T) {
 // TestAddedNodesDoNotStandInForMissingSeeds: --join names the three nodes of a cluster. Two are
 // down, and the third has lost its disk. It meets two added nodes that have the same flags.
 func TestAddedNodesDoNotStandInForMissingSeeds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel()
 	c := newTestCluster(t, nil)
 	log := c.keepLog()
@@ -690,6 +693,9 @@ func TestNodeThatMissesItsSeedsAgreesToNoFounding(t *testing.T) {
 }
 
 func TestNodeWithoutClusterSaysForWhomItWaits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel()
 	c := newTestCluster(t, nil)
 	log := c.keepLog()

@@ -64,6 +64,9 @@ func TestNodeWhoseLogDiffersStops(t *testing.T) {
 // came back. Their term is then higher than the third node's, so raft sees that the logs differ,
 // and tells the third node to drop committed entries.
 func TestNodeWithWhatMostHaveLostStops(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel()
 	runRestoredMajority(t, 2, false)
 }
@@ -80,6 +83,9 @@ func TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft(t *testing.T) {
 // vote of one of them. Before this was fixed, the node that had voted for it had to drop committed
 // entries, and stopped. Then the same happened to the other one.
 func TestOnlyTheNodeThatDiffersStops(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel()
 	c := newTestCluster(t, nil)
 	nodes := c.three()
@@ -131,6 +137,9 @@ func TestNodeOutvotedByOneOldCopyKeepsItsWrites(t *testing.T) {
 // led alone. Before this was fixed, it declared the third node removed, although that node had
 // everything. No other node could contradict, and the third node gave up its data for good.
 func TestOldCopyOfTheFirstNodeTakesNothingOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel()
 	for _, test := range []struct {
 		name   string
@@ -255,6 +264,9 @@ func (c *testCluster) cutOff(id string, from, to bool) {
 // although the node that still had the write was running. Then that node had to stop, and the write
 // was lost.
 func TestOldCopyAndALateNodeDoNotOutvoteTheOneThatHasEverything(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel()
 	var whole *testNode
 	c := newTestCluster(t, func(cfg *Config) {
@@ -286,6 +298,9 @@ func TestOldCopyAndALateNodeDoNotOutvoteTheOneThatHasEverything(t *testing.T) {
 // Before this was fixed, the old copy acknowledged writes, which were lost as soon as the other two
 // nodes met.
 func TestOldCopyOfTheFirstNodeAcknowledgesNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel()
 	slow := ""
 	c, first, whole, _, goBack := growFromOne(t, func(cfg *Config) {
@@ -311,6 +326,9 @@ func TestOldCopyOfTheFirstNodeAcknowledgesNothing(t *testing.T) {
 // a later log than the candidate. They were gone, so it elected a node that had missed the last
 // write.
 func TestOldCopyAsksTheVotersOfToday(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel()
 	slow := ""
 	c := newTestCluster(t, func(cfg *Config) {

@@ -21,6 +21,9 @@ import (
 // The test only delays messages and a goroutine. raft chooses at random whether it sends that last
 // request, so not every run would show the bug.
 func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	var disks faultyDisks
 	c, old, deposed, full := threeNodes(t, disks.install)
 	standby := c.mustStart("n4", "", 0, old.GossipAddr())

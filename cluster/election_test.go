@@ -28,6 +28,9 @@ func TestNewVotersCountInAnElection(t *testing.T) {
 // TestNewVotersInASnapshotCountInAnElection is the same without an order to take over: the two new
 // voters come in a snapshot, which arrives before the leader's next heartbeat.
 func TestNewVotersInASnapshotCountInAnElection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	c := newTestCluster(t, nil)
 	source := c.mustStart("n1", "", 1)
 	for range 3 {

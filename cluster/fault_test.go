@@ -166,6 +166,9 @@ func TestClusterIsFoundedAfterAFullDisk(t *testing.T) {
 // the first node refused to vote for the new voter, which was the only one that had everything, and
 // the two never had a leader again.
 func TestNodeThatMissedAPromotionVotesForTheNewVoter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	var disks faultyDisks
 	c := newTestCluster(t, func(cfg *Config) {
 		disks.install(cfg)

@@ -100,6 +100,9 @@ func (c *smallDisks) mustRead(leader *testNode) {
 // write that it could not store. No node had room for the first entry of the next leader, so nobody
 // answered reads.
 func TestReadsGoOnWhileDisksAreFull(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	for _, who := range []string{"all nodes", "the followers"} {
 		t.Run(who, func(t *testing.T) {
 			c := newSmallDisks(t, false)
@@ -138,6 +141,9 @@ func TestReadsGoOnWhileDisksAreFull(t *testing.T) {
 // that only a larger disk helped. Reads of expired keys were refused, too, because they delete the
 // key.
 func TestDeletesMakeRoomOnFullDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	c := newSmallDisks(t, true)
 	propose := func(eval func(tx *Tx)) error {
 		return errors.Join(c.leader().group.Propose(t.Context(), 1, 10, func(tx *Tx, _ int) { eval(tx) })...)
@@ -197,6 +203,9 @@ func TestFullLeaderGivesWay(t *testing.T) {
 // TestFullLeaderChoosesANodeWithRoom: otherwise two full nodes of five may pass the leadership back
 // and forth.
 func TestFullLeaderChoosesANodeWithRoom(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	c := newSmallDisks(t, false)
 	for _, id := range []string{"n4", "n5"} {
 		c.mustStart(id, "", 0, c.leader().GossipAddr())

@@ -17,6 +17,9 @@ import (
 // TestRecoveryKilledAtAnyStepIsFinishedByTheNext: two of three nodes are lost. Until the recovery
 // of the third node is complete, that node belongs to the old cluster or does not start.
 func TestRecoveryKilledAtAnyStepIsFinishedByTheNext(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	for name, compacted := range map[string]bool{"log": false, "snapshot": true} {
 		t.Run(name, func(t *testing.T) {
 			c, survivor, _, _ := threeNodes(t, nil)

@@ -136,6 +136,9 @@ func TestRestartRightAfterAnInstall(t *testing.T) {
 // log. But raft remembers the old end of the log, and refuses every AppendEntries. Without the
 // watchdog, the node would get one snapshot after the other.
 func TestLogThatRaftBelievesInIsNotThere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	c, old, _, _ := threeNodes(t, smallSnapshots)
 	s := old.group.session()
 	term := s.raft.CurrentTerm()

@@ -63,6 +63,9 @@ import (
 // If some kind of fault has not occurred by then, it goes on, up to 20 simulations in all. Each
 // simulation has a process of its own, because raft leaves goroutines behind when its node dies.
 func TestSimulation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	if seed := os.Getenv("RAFTCASK_SIM_RUN"); seed != "" {
 		simulate(t, number(t, seed))
 	}

@@ -37,6 +37,9 @@ func TestFullDisksNeedNobody(t *testing.T) {
 // entry, and for this the leader needed the follower. Before this was fixed, the two never had a
 // leader that could serve.
 func TestClusterGoesOnAfterFullDisksWithoutOneNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	disks := map[string]*vfs.Mem{"n1": vfs.NewMem(), "n2": vfs.NewMem(), "n3": vfs.NewMem()}
 	c, full, behind, lost := threeNodes(t, func(cfg *Config) {
 		cfg.Engine.FS, cfg.Engine.SegmentBytes = disks[datadir.NameOf(cfg.NodeID)], 64<<10

@@ -157,6 +157,9 @@ func TestKeyWrittenWhileAClockIsSlowLivesOn(t *testing.T) {
 // TestKeyOutlivesTheOnlyVotersRestartWithAWrongClock: the voter's machine restarts, and its clock is
 // an hour ahead then. The standby has kept running, and knows the time.
 func TestKeyOutlivesTheOnlyVotersRestartWithAWrongClock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	uptime := clock.SinceBoot
 	clock.SinceBoot = func() (string, time.Duration) { return "", 0 } // each start is one of the machine
 	t.Cleanup(func() { clock.SinceBoot = uptime })
@@ -176,6 +179,9 @@ func TestKeyOutlivesTheOnlyVotersRestartWithAWrongClock(t *testing.T) {
 // and two nodes with right clocks join it. Before this was fixed, the cluster's clock followed them
 // after ten minutes. If it was slow, all keys lost an hour.
 func TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	for _, ahead := range []time.Duration{-time.Hour, time.Hour} {
 		t.Run(ahead.String(), func(t *testing.T) {
 			c, suspend := sleepyCluster(t)

@@ -134,6 +134,9 @@ func TestLostLockEndsItsContext(t *testing.T) {
 }
 
 func TestLockIsRenewed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	t.Parallel() // it waits most of the time
 	c := openVia(t, nil)
 	l := acquire(t, c, 30*time.Second)

@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -13,7 +12,7 @@ import (
 // of 077. Before this was fixed, the node, which runs as another user, could then not read its
 // MANIFEST.
 func TestLookingAsRootLeavesTheNodeItsFiles(t *testing.T) {
-	if os.Geteuid() != 0 {
+	if testing.Short() {
 		t.Skip("needs root")
 	}
 	dir := filepath.Join(t.TempDir(), "n1")

@@ -176,10 +176,7 @@ func librariesUseTLS(t *testing.T, n *harness.Node, plain string, file func(stri
 		t.Errorf("redis-cli: %s, %v", out, err)
 	}
 	const python = "/usr/bin/python3" // Debian's Python, which finds the package python3-redis
-	if exec.Command(python, "-c", "import redis").Run() != nil {
-		t.Log("redis-py is not installed, and not tried")
-		return
-	}
+	harness.Need(t, python, "-c", "import redis")
 	out, err = exec.Command(python, "-c", `import redis, sys
 host, port, ca, cert, key, user, password = sys.argv[1:]
 r = redis.Redis(host=host, port=int(port), ssl=True, ssl_ca_certs=ca, ssl_certfile=cert, ssl_keyfile=key, username=user, password=password)

@@ -2,6 +2,7 @@
 // stopped, paused and started again, and asked through the ports and commands that a user has.
 //
 //	go test ./tests/integration/...                    # everything, about five minutes on two cores
+//	go test ./tests/integration -short                 # the scenarios in main_test.go
 //	go test ./tests/integration -run TestRealData -v   # one promise
 //	make chaos                                         # random faults, for as long as CHAOS says
 //	make bugs                                          # turns safeguards off: a test must fail

@@ -142,13 +142,11 @@ func TestClientsFindTheNextLeader(t *testing.T) {
 			return client.Do(ctx, client.B().Incr().Key(key).Build().ToRetryable()).AsInt64()
 		})
 	}
-	if exec.Command("/usr/bin/python3", "-c", "import redis").Run() == nil {
-		run("redis-py with Sentinel", "/usr/bin/python3", "testdata/count.py", "sentinel", "redis-py with Sentinel")
-		run("redis-py with Cluster", "/usr/bin/python3", "testdata/count.py", "cluster", "redis-py with Cluster")
-	}
-	if exec.Command("php", "-r", "exit((int) !extension_loaded('redis'));").Run() == nil {
-		run("phpredis with Cluster", "php", "testdata/count.php", "phpredis with Cluster")
-	}
+	harness.Need(t, "/usr/bin/python3", "-c", "import redis")
+	run("redis-py with Sentinel", "/usr/bin/python3", "testdata/count.py", "sentinel", "redis-py with Sentinel")
+	run("redis-py with Cluster", "/usr/bin/python3", "testdata/count.py", "cluster", "redis-py with Cluster")
+	harness.Need(t, "php", "--ri", "redis")
+	run("phpredis with Cluster", "php", "testdata/count.php", "phpredis with Cluster")
 
 	for _, client := range clients {
 		client.goOn(t, 20)

@@ -7,4 +7,13 @@ import (
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+// TestMain names the scenarios of make test. They must need nothing but Go.
+func TestMain(m *testing.M) {
+	os.Exit(harness.Main(m,
+		TestTransactionsAndLocksWhileLeadersDie,
+		TestRealDataThroughDeath,
+		TestGracefulStopHandsLeadershipOver,
+		TestBackupBecomesAClusterAgain,
+		TestOneConfigurationServesEveryStart,
+	))
+}

@@ -71,10 +71,7 @@ func (s *software) test(t *testing.T, addrs []string) string {
 	t.Helper()
 	if s.use == nil {
 		if out, err := exec.Command(s.probe[0], s.probe[1:]...).CombinedOutput(); err != nil {
-			if *write {
-				t.Errorf("%v\n%s", err, out)
-			}
-			t.Skipf("not installed; on Debian: apt-get install %s", s.packages)
+			t.Fatalf("not installed (on Debian: apt-get install %s): %v\n%s", s.packages, err, out)
 		}
 	}
 	for deadline := time.Now().Add(patience); ; time.Sleep(time.Second) {

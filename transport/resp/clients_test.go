@@ -177,9 +177,12 @@ func TestStoppingServerDoesNotEndProgramsWithRueidis(t *testing.T) {
 
 // TestRedisCLI runs the command line tool of Redis, which makes its help from COMMAND DOCS.
 func TestRedisCLI(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs redis-cli")
+	}
 	cli, err := exec.LookPath("redis-cli")
 	if err != nil {
-		t.Skip("redis-cli is not installed")
+		t.Fatal(err)
 	}
 	srv := start(t, Config{}, newFake())
 	_, port, _ := strings.Cut(srv.Addr().String(), ":")

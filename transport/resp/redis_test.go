@@ -18,9 +18,12 @@ import (
 
 // startRedis runs a real redis-server without persistence until the test ends.
 func startRedis(t *testing.T) string {
+	if testing.Short() {
+		t.Skip("needs redis-server")
+	}
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
-		t.Skip("redis-server is not installed: nothing to compare with")
+		t.Fatal(err)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -253,6 +253,9 @@ const bye = "-TRYAGAIN not applied: this node is stopping and reads no more comm
 // closes. Each command gets an answer, until the farewell comes, and no command after that is
 // applied. Half of the clients wait for each answer.
 func TestCommandSentWhileTheServerClosesIsNotUnknown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	for range 20 {
 		fake := newFake()
 		srv := start(t, Config{}, fake)

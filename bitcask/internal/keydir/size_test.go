@@ -33,6 +33,9 @@ func TestBytesPerKeyAtTenMillionKeys(t *testing.T) {
 }
 
 func TestBytesPerKeyAtAMillionKeysAndReturnOfMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	const keys = 1_000_000
 	d, buf := filled(keys), make([]byte, 16)
 	defer d.Close()

@@ -136,6 +136,9 @@ func resident(t *testing.T) int {
 }
 
 func TestFreedMemoryGoesBackToTheSystem(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	const total = 256 << 20
 	for _, size := range []int{2 << 10, 4 << 10, 20 << 10, 64 << 10, 1 << 20} {
 		var pool Pool
@@ -168,6 +171,9 @@ func TestFreedMemoryGoesBackToTheSystem(t *testing.T) {
 
 // TestLargeBlocksWasteNothing: no slab ends with resident memory that is too small for a block.
 func TestLargeBlocksWasteNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	for _, size := range []int{20 << 10, 704 << 10, 2304 << 10, 2560 << 10, slabBytes + 1} {
 		var pool Pool
 		blocks := make([]Block, 128<<20/size)

@@ -102,6 +102,9 @@ func TestDevRunsAClusterAndStopsIt(t *testing.T) {
 }
 
 func TestDevReportsAKilledNodeAndGoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	dir := t.TempDir()
 	dev, ports := startDev(t, 3, "--dir", dir)
 	victim := dev.pids(t)[0]

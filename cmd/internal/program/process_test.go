@@ -235,6 +235,9 @@ func TestClientCommands(t *testing.T) {
 // TestBenchMeasuresAndLeavesNothing: bench runs with several clients, then at a fixed rate, and
 // then until it is interrupted.
 func TestBenchMeasuresAndLeavesNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	_, ports := startDev(t, 3)
 	addr := loopback(ports[0])
 	sdk, err := client.New(client.Options{Addrs: []string{addr}})

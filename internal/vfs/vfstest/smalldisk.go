@@ -11,9 +11,12 @@ import (
 
 // SmallDisk mounts a new ext4 file system, of a few MiB less than the given size, and returns its
 // root. It is unmounted when the test ends. Mounting needs root, loop devices and mkfs.ext4.
-// Without them, the test is skipped.
+// So go test -short skips the test.
 func SmallDisk(t *testing.T, bytes int64) string {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("needs root, to mount a small disk")
+	}
 	return SmallDiskOf(t, "ext4", bytes)
 }
 
@@ -32,7 +35,7 @@ func SmallDiskOf(t *testing.T, kind string, bytes int64) string {
 		{"mount", "-o", "loop", image, root},
 	} {
 		if out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("skipped: a small disk cannot be made here: %s: %v: %s", command[0], err, out)
+			t.Fatalf("a small disk cannot be made here (go test -short needs none): %s: %v: %s", command[0], err, out)
 		}
 	}
 	t.Cleanup(func() {

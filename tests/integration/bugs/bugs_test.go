@@ -14,6 +14,9 @@ import (
 // all changes, and that the test of each change exists. Only "make bugs" runs the tests with their
 // changes.
 func TestChangesFitTheCode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
 	const root = "../../.."
 	overlay, err := writeOverlay(root, t.TempDir())
 	if err != nil {

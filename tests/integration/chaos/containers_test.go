@@ -20,21 +20,11 @@ import (
 // the others.
 func TestChaosContainers(t *testing.T) {
 	harness.OnlyInChaos(t)
-	needDocker(t)
+	harness.Need(t, "docker", "info")
 	rng := harness.NewRand(t)
 	f := containerFleet(t, 3, chaosFlags...)
 	const share = 5 // this run gets a fifth of the time of TestChaos
 	runChaos(t, f, rng, harness.ChaosDuration(t, 0)/share, "containers")
-}
-
-// needDocker skips the test where there is no Docker to use.
-func needDocker(t testing.TB) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	if out, err := exec.CommandContext(ctx, "docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil {
-		t.Skipf("skipped: dockerd does not answer, so nothing was tested with containers: %v: %s", err, bytes.TrimSpace(out))
-	}
 }
 
 const dockerTimeout = 2 * time.Minute

@@ -32,12 +32,15 @@ package harness
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -54,14 +57,32 @@ var (
 	root   string // has the directories of all tests; any user may enter it, because some tests run nodes as another user
 )
 
-// Main is the TestMain of each package that starts nodes.
-func Main(m *testing.M) int {
+// Main is the TestMain of each package that starts nodes. Each scenario takes seconds, so go test
+// -short runs only the quick ones, unless -run selects others.
+func Main(m *testing.M, quick ...func(*testing.T)) int {
+	flag.Parse()
+	if selected := flag.Lookup("test.run").Value; testing.Short() && selected.String() == "" {
+		if len(quick) == 0 {
+			return 0
+		}
+		_ = selected.Set(patternOf(quick)) // it takes any text
+	}
 	code, err := run(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "integration tests:", err)
 		return 1
 	}
 	return code
+}
+
+// patternOf returns the value of -run that selects these tests.
+func patternOf(tests []func(*testing.T)) string {
+	var names []string
+	for _, test := range tests {
+		name := runtime.FuncForPC(reflect.ValueOf(test).Pointer()).Name()
+		names = append(names, name[strings.LastIndex(name, ".")+1:])
+	}
+	return "^(" + strings.Join(names, "|") + ")$"
 }
 
 func run(m *testing.M) (code int, err error) {
@@ -170,6 +191,14 @@ func Eventually(t testing.TB, timeout time.Duration, what string, cond func() er
 			t.Fatalf("not within %v: %s: %v", timeout, what, err)
 		}
 		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// Need fails the test unless a command succeeds, which shows that a tool is installed.
+func Need(t testing.TB, command ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("a tool is missing (make deps installs it): %q: %v\n%s", command, err, out)
 	}
 }
 
