@@ -34,7 +34,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps test test-all manifests lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -61,12 +61,17 @@ test: ## the quick tests; they need only Go (about 2 minutes on 2 cores)
 	go test -short -vet=off -count=1 -p 4 ./tests/integration ./cluster ./...
 
 # The scenarios begin first, because tests/integration/chaos waits for their end.
-test-all: ## all tests, with the race detector; they need root and the tools of make deps (about 13 minutes on 2 cores)
+test-all: ## all tests, with the race detector; they need root and the tools of make deps (about 15 minutes on 2 cores)
 	go test -race -vet=off -count=1 -timeout 20m ./tests/integration ./...
+	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-others # the first one mostly waits
+
+test-kubernetes:
+	cd tests/kubernetes && go test -vet=off -count=1 .
+
+test-others:
 	RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test(TransactionsAndLocksWhileLeadersDie|OneConfigurationServesEveryStart)$$' ./tests/integration
 	cd bench && go test -race -vet=off $$(go list ./... | grep -v /embedded) && go test -vet=off ./embedded # has many rivals to compile
 	cd tests/software && go test -vet=off -count=1 .
-	cd tests/kubernetes && go test -vet=off -count=1 .
 
 manifests: ## make deploy/kubernetes from the Helm chart
 	cd tests/kubernetes && go test -short -vet=off -count=1 . -write
