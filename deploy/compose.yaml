@@ -8,7 +8,6 @@ x-node: &node
   stop_grace_period: 30s # time to hand leadership over
   env_file: secret.env # `make image` makes it once: the cluster's secret, and the password for clients
   environment:
-    RAFTCASK_BOOTSTRAP_EXPECT: "3" # for the first start; remove it before you add nodes
     RAFTCASK_JOIN: n1:10379,n2:10379,n3:10379
   healthcheck:
     test: ["CMD", "/raftcask", "health"]
@@ -35,6 +34,13 @@ services:
     command: ["serve", "--id", "n3"]
     ports: ["127.0.0.1:7381:7379", "127.0.0.1:8381:8379"]
     volumes: ["n3:/data"]
+  init: # founds the cluster, and ends; if a cluster exists, it changes nothing
+    image: raftcask:latest
+    env_file: secret.env
+    command: ["cluster", "init", "--addr", "n1,n2,n3", "--wait", "10m"]
+    depends_on: [n1, n2, n3]
+    healthcheck:
+      disable: true
 
 volumes:
   n1:

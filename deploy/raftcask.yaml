@@ -13,9 +13,9 @@
 #id: n1
 
 # The gossip addresses of all nodes, this one included. A node with an empty data directory waits
-# for them. As shipped, the node is alone, and "raftcask cluster init" needs --nodes 1.
+# for them. For three machines, write [10.0.0.1:10379, 10.0.0.2:10379, 10.0.0.3:10379]. As shipped,
+# the node is alone, and "raftcask cluster init" needs --nodes 1.
 join: [127.0.0.1:10379]
-#join: [10.0.0.1:10379, 10.0.0.2:10379, 10.0.0.3:10379]
 
 # Where the node listens. The default is 127.0.0.1, which no other machine reaches. Without a host,
 # the node listens on all addresses.

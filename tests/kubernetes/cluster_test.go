@@ -10,6 +10,8 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -71,6 +73,16 @@ func TestPlainManifestsStartACluster(t *testing.T) {
 	k.awaitReady(0, 1, 2)
 	must(t, connect(k, nil).Set(t.Context(), "greeting", []byte("hello")))
 	wantText(t, k.mustExec(2, "get", "greeting"), "hello")
+	wantText(t, k.mustExec(1, "health"), "ready")
+
+	p := k.pods["raftcask-0"]
+	res, err := http.Get(fmt.Sprintf("http://default:%s@%s:%d/metrics", password, p.ip, p.port("http")))
+	must(t, err)
+	defer res.Body.Close()
+	metrics, err := io.ReadAll(res.Body)
+	must(t, err)
+	limit := p.spec.Containers[0].Resources.Limits.Memory().AsApproximateFloat64()
+	wantText(t, string(metrics), fmt.Sprintf("\ngo_gc_gomemlimit_bytes %g\n", limit*3/4))
 }
 
 // TestLifeOfACluster takes the steps of docs/kubernetes.md, with TLS. Each step must keep every
