@@ -107,6 +107,7 @@ type Timing struct {
 	Write time.Duration
 	// StallLeader is how long a disk operation may take before a leader stops its heartbeats, so
 	// that another node takes over; default 2 s. After StallLimit the process ends; default 10 s.
+	// A leader also stops its heartbeats when evaluating one write takes half of StallLimit.
 	StallLeader, StallLimit time.Duration
 	// Reconcile is the time between two checks of the membership by the leader; default 1 s.
 	Reconcile time.Duration

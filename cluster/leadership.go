@@ -82,6 +82,36 @@ func (s *session) first(ctx context.Context, term uint64) error {
 	return errorOf(ctx, s.raft.ApplyLog(fsm.ClusterEntry(term, s.group.clusterID()), 0))
 }
 
+// stuckLooks is how many times in a row watchProposer must find the proposer at the same place. It
+// counts looks instead of time, so a pause of the whole process counts as one look.
+const stuckLooks = 50
+
+// watchProposer makes this node give up its leadership while the proposer is stuck in an operation.
+// The node is not ready then, sends no heartbeats and asks for no votes, so the others elect a
+// leader that can write. A transfer is not possible, because it waits for the stuck entry. If that
+// entry is proposed after all, it has no effect in a later term. The only voter of a cluster keeps
+// its term, and serves again as soon as the operation ends.
+func (s *session) watchProposer() {
+	g := s.group
+	limit := g.cfg.Timing.StallLimit / 2
+	defer g.watch.SetStuck(nil)
+	var last uint64
+	looks := 0
+	for wait.For(s.ctx, max(limit/stuckLooks, time.Millisecond)) {
+		steps, evaluating := s.proposer.Progress()
+		if !evaluating || steps != last {
+			if looks >= stuckLooks {
+				g.watch.SetStuck(nil)
+				g.log.Info("the evaluation of writes continues")
+			}
+			last, looks = steps, 0
+		} else if looks++; looks == stuckLooks {
+			g.watch.SetStuck(fmt.Errorf("the evaluation of a write has been stuck for more than %s", limit))
+			g.log.Error("the evaluation of a write is stuck; this node does not lead until it ends; restart the node if this lasts", "for", limit)
+		}
+	}
+}
+
 // barrier returns nil when everything that was proposed before the call is applied.
 func (s *session) barrier(ctx context.Context) error { return errorOf(ctx, s.raft.Barrier(0)) }
 

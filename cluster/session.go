@@ -43,7 +43,7 @@ type session struct {
 
 	ctx    context.Context // ends when the session is stopped
 	cancel context.CancelFunc
-	worker sync.WaitGroup // the leadership monitor, the silence watch, the disk watch and the removal of expired keys
+	worker sync.WaitGroup // the leadership monitor, the watches of silence, disks and proposer, and the removal of expired keys
 }
 
 // Settings of raft that are not in Timing.
@@ -106,6 +106,7 @@ func (g *Group) newSession() (*session, error) {
 	s.worker.Go(func() { s.proposer.SweepExpired(s.ctx, g.cfg.Timing.Sweep) })
 	s.worker.Go(func() { s.transport.WatchSilence(s.ctx, r, g.log) })
 	s.worker.Go(s.watchDisks)
+	s.worker.Go(s.watchProposer)
 	return s, nil
 }
 

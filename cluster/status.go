@@ -259,6 +259,9 @@ func (n *Node) Ready() error {
 	if s == nil {
 		return errRestart
 	}
+	if err := n.group.watch.Stuck(); err != nil {
+		return err
+	}
 	if _, ok := s.leading(); ok {
 		return nil
 	}

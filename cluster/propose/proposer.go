@@ -20,7 +20,7 @@
 // Files: proposer.go builds entries, queue.go and request.go hold what waits, pace.go says when
 // large writes are due, overlay.go has the effects that are not applied yet, tx.go is what an
 // operation sees, history.go serves WATCH, expiry.go deletes expired keys, errors.go has the
-// outcomes.
+// outcomes, progress.go shows whether evaluation advances.
 package propose
 
 import (
@@ -55,6 +55,8 @@ type Proposer struct {
 	store Engine
 	opts  Options
 	queue requestQueue
+
+	progress progress
 
 	wake wait.Signal // something that run waits for may have changed
 	// idle: run waits for operations, so callers have to wake it. At other times run looks at the
@@ -319,6 +321,10 @@ func (p *Proposer) sort(b *builder, r *request) {
 func (p *Proposer) build(b *builder) {
 	p.sort(b, p.queue.take())
 	tx := &Tx{store: p.store, overlay: b.overlay, entry: b.entry, maxValue: p.opts.MaxValueBytes, full: p.store.Fullness()}
+	tx.progress, tx.closeAt = &p.progress, time.Now().Add(entryTime)
+	p.progress.advance()
+	p.progress.evaluating.Store(true)
+	defer p.progress.evaluating.Store(false)
 	p.tick(b, tx)
 	turn := &b.small
 	if (b.turn || b.small.head == nil) && b.pace.due(&b.large) {
@@ -340,7 +346,10 @@ func (p *Proposer) build(b *builder) {
 			p.tick(b, tx) // take the time again: before this request arrived, its client may have seen a key expire
 		}
 		r := turn.head
-		if p.inTime(r, b.entry) && !r.evaluate(tx, p.opts.EntryBytes) {
+		p.queue.evaluating.Store(r)
+		unfinished := p.inTime(r, b.entry) && !r.evaluate(tx, p.opts.EntryBytes)
+		p.queue.evaluating.Store(nil)
+		if unfinished {
 			return
 		}
 		turn.drop()

@@ -2,6 +2,7 @@ package propose
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,8 @@ type requestQueue struct {
 	limit int64
 	large int          // in bytes; requests with larger operations may use only half of limit
 	bytes atomic.Int64 // total size of the requests that are not completely evaluated
+
+	evaluating atomic.Pointer[request] // the request whose operations run now, or nil
 
 	mu      sync.Mutex
 	closed  bool
@@ -88,8 +91,13 @@ func (q *requestQueue) outstanding(before time.Time) []*request {
 }
 
 // refuseAll refuses all operations that are not evaluated yet. They are certainly not applied.
+// The request that is being evaluated comes last, so that a stuck operation holds up no other.
 func (q *requestQueue) refuseAll(reason error) {
-	for _, r := range q.outstanding(time.Time{}) {
+	rs := q.outstanding(time.Time{})
+	if i := slices.Index(rs, q.evaluating.Load()); i >= 0 {
+		rs[i], rs[len(rs)-1] = rs[len(rs)-1], rs[i]
+	}
+	for _, r := range rs {
 		if r.refuse(reason) {
 			q.finish(r)
 		}
@@ -97,10 +105,11 @@ func (q *requestQueue) refuseAll(reason error) {
 }
 
 // abandonBefore ends the requests whose deadline is before the given time. For the zero time, it
-// ends all requests.
+// ends all requests. It leaves the request that is being evaluated to a later call, so that a stuck
+// operation holds up no other.
 func (q *requestQueue) abandonBefore(before time.Time, reason error, unknown string) {
 	for _, r := range q.outstanding(before) {
-		if r.abandon(reason, unknown) {
+		if r != q.evaluating.Load() && r.abandon(reason, unknown) {
 			q.finish(r)
 		}
 	}

@@ -67,7 +67,7 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 			tx.overlay.rollback(e, 0)
 		}
 		r.evaluated++
-		e.ops++
+		tx.finishOp()
 	}
 	if r.evaluated > from {
 		e.spans = append(e.spans, span{r, from, r.evaluated})

@@ -37,6 +37,8 @@ type Tx struct {
 	store    Engine
 	overlay  *overlay
 	entry    *entry // the entry that is being built
+	progress *progress
+	closeAt  time.Time // the entry takes no more operations after this time
 	now      int64
 	latest   int64 // see Latest
 	maxValue int
@@ -71,6 +73,7 @@ func (tx *Tx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error)
 		return value, m, ok, nil
 	}
 	value, it, err := tx.store.Read(key, math.MaxInt)
+	tx.progress.advance()
 	switch {
 	case errors.Is(err, bitcask.ErrNotFound):
 		return nil, command.Meta{}, false, nil

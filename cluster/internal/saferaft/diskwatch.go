@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/wait"
@@ -23,6 +24,7 @@ var ErrStalled = errors.New("cluster: disk stalled")
 type DiskWatch struct {
 	leaderLimit, limit time.Duration
 	onFatal            func(error)
+	stuck              atomic.Pointer[error]
 
 	mu      sync.Mutex
 	now     time.Duration // the time that Run has counted, without pauses
@@ -66,8 +68,24 @@ func (w *DiskWatch) oldest() (what string, age time.Duration) {
 	return what, age
 }
 
-// Stalled returns ErrStalled while an operation takes longer than leaderLimit.
+// SetStuck gives a reason other than the disk why this node could not use a leadership; nil takes
+// it back. The node behaves as after the first limit, but the process does not end.
+func (w *DiskWatch) SetStuck(reason error) { w.stuck.Store(&reason) }
+
+// Stuck returns the argument of the last call of SetStuck.
+func (w *DiskWatch) Stuck() error {
+	if reason := w.stuck.Load(); reason != nil {
+		return *reason
+	}
+	return nil
+}
+
+// Stalled returns ErrStalled while an operation takes longer than leaderLimit. It also returns the
+// error of Stuck.
 func (w *DiskWatch) Stalled() error {
+	if err := w.Stuck(); err != nil {
+		return err
+	}
 	if what, age := w.oldest(); age > w.leaderLimit {
 		return fmt.Errorf("%w: %s has been running for %s", ErrStalled, what, age.Round(time.Millisecond))
 	}

@@ -233,6 +233,10 @@ var changes = []change{
 	{"failed-script-keeps-its-writes", "command/eval TestErrorTakesBackWhatAScriptDid", `redis.call.'set', 'a', 1. error.'no'.: .*, and there are 2 keys`, edits{
 		{"command/eval/engine.go", `return keep && r.stopped == nil && bounded.Refusal() == nil`, `return true`},
 	}},
+	// A leader whose proposer is stuck in one operation keeps its leadership, and takes no writes.
+	{"stuck-proposer-keeps-leading", "cluster TestLeaderWhoseProposerIsStuckIsReplaced", `the stuck node still leads`, edits{
+		{"cluster/leadership.go", `looks++; looks == stuckLooks`, `looks++; false`},
+	}},
 	// Large writes follow each other without a pause, however many small ones wait.
 	{"large-writes-without-pauses", "cluster/propose TestFewSmallWritesMeetALargeOne", `small writes waited for a large one, more than one in a hundred`, edits{
 		{"cluster/propose/pace.go", `return now.Sub(p.ended) >=`, `return true || now.Sub(p.ended) >=`},
