@@ -114,6 +114,15 @@ func TransactionCall(watched []Watched, calls []Call) Call {
 	return Call{Spec: transaction, Args: args}
 }
 
+// Queued returns the calls of a transaction, and nil for any other call.
+func (c *Call) Queued() []Call {
+	if c.Spec != transaction {
+		return nil
+	}
+	_, calls, _ := parseTransaction(c.Args) // Run reports the error
+	return calls
+}
+
 // parseTransaction is the inverse of TransactionCall.
 func parseTransaction(args [][]byte) (watched []Watched, calls []Call, err error) {
 	d, rest := decoder{rest: args[1]}, args[2:]

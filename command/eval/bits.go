@@ -50,7 +50,10 @@ func bitFunctions() map[string]lua.LGFunction {
 			if digits < 0 {
 				digits, verb = -digits, "%0*X"
 			}
-			digits = min(digits, 8)
+			if digits = min(digits, 8); digits <= 0 {
+				l.Push(lua.LString(""))
+				return 1
+			}
 			if digits < 8 {
 				n &= 1<<(4*digits) - 1
 			}

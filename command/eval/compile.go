@@ -3,7 +3,7 @@ package eval
 import (
 	"errors"
 	"fmt"
-	"reflect"
+	"io"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
@@ -11,48 +11,153 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 )
 
+// The compiler of gopher-lua cannot be stopped. So a script is measured before it gets there, and
+// refused if it exceeds one of these limits.
 const (
-	// chunkName is what Redis calls a script in its errors.
-	chunkName = "user_script"
-	// maxScriptBytes limits the source. Parsing that much takes about 50 ms.
+	// maxScriptBytes limits the source.
 	maxScriptBytes = 1 << 20
-	// maxSyntaxDepth keeps the compiler's recursion far below the limit of a goroutine's stack.
-	// Exceeding that limit would end the process.
+	// maxSyntaxDepth limits the parser's stack, and keeps the compiler's recursion far below the
+	// limit of a goroutine's stack. Exceeding that limit would end the process.
 	maxSyntaxDepth = 10_000
-	// maxOperands limits one call of the function that replaces "..", because each operand needs a
-	// register.
-	maxOperands = 50
-	// concatName is the name of that function. No script can contain this name.
-	concatName = "\x00concat"
+	// maxFunctions limits memory: the compiler takes functionBytes for each function.
+	maxFunctions  = 5_000
+	functionBytes = 16 << 10
+	// maxEffort limits the comparisons that the compiler may need to find variables and constants
+	// (compiler.spend). loadstring has the lower limit, because all writes wait for it.
+	maxEffort     = 1 << 28
+	maxLoadEffort = 1 << 25
 )
 
-var errSyntaxDepth = errors.New("chunk has too many syntax levels")
+// chunkName is what Redis calls a script in its errors.
+const chunkName = "user_script"
 
-// compile turns a script into a chunk that returns the script as a function. The argument of the
-// chunk is the function that replaces the operator "..".
-//
-// The operator becomes a call, because the interpreter's own operator would build a string of any
-// length, and formats numbers differently from Lua.
-func compile(source string) (*lua.FunctionProto, error) {
+var (
+	errSyntaxDepth = errors.New("chunk has too many syntax levels")
+	errFunctions   = fmt.Errorf("the script has more than %d functions", maxFunctions)
+	errEffort      = errors.New("the script is too complex: it has too many different names, or too much deeply nested code")
+)
+
+// compiler compiles one script.
+type compiler struct {
+	run        *run   // the script that called loadstring, or nil
+	effortLeft int    // see maxEffort
+	gotoName   string // what stands for "goto" in the syntax tree, or ""
+
+	functions, nested, jumps int // functions so far, functions around the present node, gotos and labels
+	names                    map[string]struct{}
+	literals                 literals
+}
+
+// compile turns a script into a chunk that returns the script as a function. The arguments of the
+// chunk are the functions that replace some operators (operatorNames). If a running script compiles
+// another one, r is its run, and compile panics when it must end. Otherwise r is nil.
+func compile(source string, r *run) (*lua.FunctionProto, error) {
 	if len(source) > maxScriptBytes {
-		return nil, fmt.Errorf("the script has %d bytes, the limit is %d", len(source), maxScriptBytes)
+		return nil, tooLong(len(source))
 	}
-	body, err := parse.Parse(strings.NewReader(source), chunkName)
+	c := &compiler{run: r, effortLeft: maxEffort, names: map[string]struct{}{}}
+	if r != nil {
+		c.effortLeft = maxLoadEffort
+	}
+	body, err := c.parse(source)
+	if err != nil && strings.Contains(source, "goto") { // a name in Lua 5.1, but a keyword for the parser
+		c.gotoName = "goto" + sha1hex(source)[:12]
+		if body, err = c.parse(strings.ReplaceAll(source, "goto", c.gotoName)); err != nil {
+			err = errors.New(c.restoreGoto(err.Error()))
+		}
+	}
 	if err != nil {
-		return nil, syntaxError(err)
+		return nil, err
 	}
-	if err := rewrite(reflect.ValueOf(&body), 0); err != nil {
+	if err := c.rewriteAll(body); err != nil {
 		return nil, err
 	}
 	function := &ast.FunctionExpr{ParList: &ast.ParList{HasVargs: true}, Stmts: body}
-	lines := strings.Count(source, "\n") + 1
 	function.SetLine(1)
-	function.SetLastLine(lines)
-	outer := []ast.Stmt{
-		&ast.LocalAssignStmt{Names: []string{concatName}, Exprs: []ast.Expr{&ast.Comma3Expr{}}},
+	function.SetLastLine(strings.Count(source, "\n") + 1)
+	proto, err := lua.Compile([]ast.Stmt{
+		&ast.LocalAssignStmt{Names: operatorNames, Exprs: []ast.Expr{&ast.Comma3Expr{}}},
 		&ast.ReturnStmt{Exprs: []ast.Expr{function}},
+	}, chunkName)
+	if err != nil {
+		return nil, errors.New(err.Error()) // the original keeps all of the compiler's memory
 	}
-	return lua.Compile(outer, chunkName)
+	return proto, c.literals.finish(proto)
+}
+
+func tooLong(bytes int) error {
+	return fmt.Errorf("the script has %d bytes, the limit is %d", bytes, maxScriptBytes)
+}
+
+func (c *compiler) restoreGoto(text string) string {
+	return strings.ReplaceAll(text, c.gotoName, "goto")
+}
+
+// step lets the script that called loadstring end in time.
+func (c *compiler) step() {
+	if c.run != nil {
+		c.run.step()
+	}
+}
+
+func (c *compiler) parse(source string) ([]ast.Stmt, error) {
+	if err := c.checkNesting(source); err != nil {
+		return nil, err
+	}
+	body, err := parse.Parse(stoppable{strings.NewReader(source), c.run}, chunkName)
+	if c.run != nil {
+		c.run.check()
+	}
+	return body, syntaxError(err)
+}
+
+// stoppable is a source that ends early when the run must end. The run may be nil.
+type stoppable struct {
+	io.Reader
+	run *run
+}
+
+func (s stoppable) Read(p []byte) (int, error) {
+	if s.run != nil {
+		if s.run.look(); s.run.stopped != nil {
+			return 0, io.EOF
+		}
+	}
+	return s.Reader.Read(p)
+}
+
+// checkNesting refuses a script for which the parser would need a deep stack, at about 1 KB a
+// level. Levels are brackets, blocks, and operators that may wait for the rest of their expression.
+func (c *compiler) checkNesting(source string) error {
+	if len(source) <= maxSyntaxDepth {
+		return nil
+	}
+	scanner, lexer := parse.NewScanner(strings.NewReader(source), chunkName), &parse.Lexer{}
+	depth, open := 0, []int{0} // for each open bracket or block, the depth inside it
+	for depth <= maxSyntaxDepth {
+		c.step()
+		token, err := scanner.Scan(lexer)
+		if err != nil || token.Type == parse.EOF {
+			return syntaxError(err)
+		}
+		switch token.Type {
+		case '-', '#', '^', parse.TNot, parse.T2Comma:
+			depth++
+		case '(', '[', '{', parse.TFunction, parse.TDo, parse.TIf, parse.TRepeat:
+			if token.Type == parse.TDo || token.Type == parse.TIf || token.Type == parse.TRepeat {
+				depth = open[len(open)-1] // no expression continues across these
+			}
+			depth++
+			open = append(open, depth)
+		case ')', ']', '}', parse.TEnd, parse.TUntil:
+			if len(open) > 1 {
+				depth, open = open[len(open)-1]-1, open[:len(open)-1]
+			}
+		case ',', ';', '=', parse.TThen:
+			depth = open[len(open)-1]
+		}
+	}
+	return errSyntaxDepth
 }
 
 // syntaxError puts the parser's error on one line, with the position first, as in Lua.
@@ -65,100 +170,40 @@ func syntaxError(err error) error {
 	if e.Pos.Line == parse.EOF || near == "" {
 		near = "<eof>"
 	}
-	return fmt.Errorf("%s:%d: %s near '%s'", chunkName, max(e.Pos.Line, 1), e.Message, near)
+	return fmt.Errorf("%s:%d: %s near '%.200s'", chunkName, max(e.Pos.Line, 1), e.Message, near)
 }
 
-// rewrite replaces each operator ".." below v, and lets the bounds of loops be strings, as in Lua
-// (asNumber). It also replaces what the compiler gets wrong (miscompiled.go).
-func rewrite(v reflect.Value, depth int) error {
-	if depth > maxSyntaxDepth {
-		return errSyntaxDepth
+// spend counts what the compiler will need for a node of the syntax tree at the given depth. It
+// searches lists for everything: enclosing blocks, local variables, constants and labels.
+func (c *compiler) spend(node any, depth int) error {
+	c.step()
+	effort := depth
+	named := func(name string) {
+		c.names[name] = struct{}{}
+		effort += len(c.names) + directLiterals + 50*c.nested // a function has up to 200 variables, which are quick to compare
 	}
-	switch v.Kind() {
-	case reflect.Interface:
-		if v.IsNil() {
-			return nil
+	switch e := node.(type) {
+	case *ast.IdentExpr:
+		named(e.Value)
+	case *ast.FuncName:
+		named(e.Method)
+	case *ast.FuncCallExpr:
+		if e.Method != "" {
+			named(e.Method)
 		}
-		switch e := v.Interface().(type) {
-		case *ast.StringConcatOpExpr:
-			v.Set(reflect.ValueOf(concatCall(e)))
-		case *ast.AssignStmt:
-			v.Set(reflect.ValueOf(throughLocals(e)))
-		case *ast.LocalAssignStmt:
-			declareLate(e)
-		case *ast.GenericForStmt:
-			e.Exprs = asOneCall(e.Exprs)
-		case *ast.TableExpr:
-			endWithOneValue(e)
-			if err := checkItems(e); err != nil {
-				return err
-			}
-		case *ast.NumberForStmt:
-			e.Init, e.Limit, e.Step = asNumber(e.Init), asNumber(e.Limit), asNumber(e.Step)
+	case *ast.GotoStmt, *ast.LabelStmt:
+		c.jumps++
+		effort += 8 * (c.jumps + depth)
+	case *ast.FunctionExpr:
+		if c.functions++; c.functions > maxFunctions {
+			return errFunctions
 		}
-		return rewrite(v.Elem(), depth)
-	case reflect.Pointer:
-		if v.IsNil() {
-			return nil
+		if c.run != nil {
+			c.run.allocate(c.functions * functionBytes) // the sum, because the compiler takes it at once
 		}
-		return rewrite(v.Elem(), depth+1)
-	case reflect.Slice:
-		for i := range v.Len() {
-			if err := rewrite(v.Index(i), depth); err != nil {
-				return err
-			}
-		}
-	case reflect.Struct:
-		for i := range v.NumField() {
-			if v.Type().Field(i).Anonymous { // skip positions in the source
-				continue
-			}
-			if err := rewrite(v.Field(i), depth); err != nil {
-				return err
-			}
-		}
+	}
+	if c.effortLeft -= effort; c.effortLeft < 0 {
+		return errEffort
 	}
 	return nil
-}
-
-// asNumber adds 0 to a bound of a loop. In Lua, a bound may be a string that contains a number,
-// such as an element of ARGV. The interpreter accepts such strings in additions, but not as bounds.
-func asNumber(e ast.Expr) ast.Expr {
-	if e == nil {
-		return nil
-	}
-	sum := &ast.ArithmeticOpExpr{Operator: "+", Lhs: e, Rhs: &ast.NumberExpr{Value: "0"}}
-	sum.SetLine(e.Line())
-	sum.SetLastLine(e.LastLine())
-	return sum
-}
-
-// concatCall turns a whole chain a .. b .. c into one call.
-func concatCall(e *ast.StringConcatOpExpr) *ast.FuncCallExpr {
-	call := &ast.FuncCallExpr{Func: &ast.IdentExpr{Value: concatName}, AdjustRet: true}
-	call.SetLine(e.Line())
-	call.SetLastLine(e.LastLine())
-	call.Func.SetLine(e.Line())
-	for {
-		call.Args = append(call.Args, e.Lhs)
-		rest, ok := e.Rhs.(*ast.StringConcatOpExpr)
-		if !ok || len(call.Args) == maxOperands {
-			break
-		}
-		e = rest
-	}
-	call.AdjustRet = true
-	keepFirstValue(e.Rhs) // the operator uses only the first value of a call
-	call.Args = append(call.Args, e.Rhs)
-	return call
-}
-
-// keepFirstValue has the effect of parentheses around an expression that may have several values.
-func keepFirstValue(e ast.Expr) {
-	switch e := e.(type) {
-	case *ast.FuncCallExpr:
-		e.AdjustRet = true
-	case *ast.Comma3Expr:
-		e.AdjustRet = true
-	}
 }

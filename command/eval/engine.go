@@ -9,8 +9,9 @@
 //
 // The interpreter is gopher-lua, Lua 5.1. Some of its instructions and functions can take any time
 // and memory. This package replaces them by code that keeps to the limits of a script (run.go): the
-// operator ".." (compile.go), strings and patterns (strings.go, pattern.go), and tables
-// (sandbox.go).
+// operator ".." (rewrite.go), strings and patterns (strings.go, pattern.go), and tables
+// (tables.go). Its compiler cannot be stopped either. So scripts are measured first (compile.go),
+// and compiled before they are evaluated (prepare.go).
 //
 // Scripts from SCRIPT LOAD are replicated, as the value of a special key (command.ScriptsKey).
 // Scripts from EVAL are not replicated. The leader keeps them in memory, and forgets them after it
@@ -61,20 +62,14 @@ const (
 	maxKnownBytes = 4 << 20
 )
 
-// The interpreter keeps elements of a table in an array if their index is below lua.MaxArrayIndex,
-// and in a map otherwise. When a script sets an element of the array, the interpreter first fills
-// the array up to there, in one step that cannot be stopped. So New limits the array to a script's
-// memory. Only the first call of New does so, because MaxArrayIndex is a global variable.
-const bytesPerPlace = 16
-
-var setMaxArray sync.Once
-
 // Engine implements command.Interpreter.
 type Engine struct {
 	limits  Limits
 	running atomic.Pointer[run]
 	one     sync.Mutex // held while a script runs
 	box     *sandbox   // nil if the next script needs a new one; guarded by the mutex above
+
+	compilers [2]chan struct{} // a place for each short, and for each long script that Compile works on
 
 	mu         sync.Mutex // guards what follows
 	known      map[string]*compiled
@@ -101,28 +96,36 @@ func New(limits Limits) *Engine {
 	if limits.Logger == nil {
 		limits.Logger = slog.Default()
 	}
-	setMaxArray.Do(func() { lua.MaxArrayIndex = limits.MemoryBytes / bytesPerPlace })
-	return &Engine{limits: limits, known: map[string]*compiled{}}
+	return &Engine{limits: limits, known: map[string]*compiled{}, compilers: [2]chan struct{}{make(chan struct{}, 2), make(chan struct{}, 1)}}
 }
 
-// Run implements command.Interpreter.
+// Run implements command.Interpreter. It compiles the scripts that it does not know yet. A caller
+// for whom others wait uses Compile instead.
 func (e *Engine) Run(tx command.Tx, call *command.Call) command.Reply {
+	return e.answer(tx, call, e.compile)
+}
+
+// compileFunc returns the compiled form of a script.
+type compileFunc func(source string) (*compiled, error)
+
+func (e *Engine) answer(tx command.Tx, call *command.Call, compile compileFunc) command.Reply {
 	args := call.Args
 	switch name := call.Spec.Name; name {
 	case "eval", "eval_ro":
-		s, err := e.compile(string(args[1]), false)
+		s, err := compile(string(args[1]))
 		if err != nil {
 			return notCompiled(err)
 		}
+		e.remember(s, false)
 		return e.eval(tx, s, call, name == "eval_ro")
 	case "evalsha", "evalsha_ro":
-		s, err := e.find(tx, strings.ToLower(string(args[1])))
+		s, err := e.find(tx, strings.ToLower(string(args[1])), compile)
 		if err != nil {
 			return command.Err(err.Error())
 		}
 		return e.eval(tx, s, call, name == "evalsha_ro")
 	case "script|load":
-		return e.load(tx, string(args[2]))
+		return e.load(tx, string(args[2]), compile)
 	case "script|exists":
 		return e.exists(tx, args[2:])
 	case "script|flush":
@@ -135,56 +138,54 @@ func (e *Engine) Run(tx command.Tx, call *command.Call) command.Reply {
 	return command.Err("NOTBUSY No scripts in execution right now.")
 }
 
-// Prepare compiles the scripts of EVAL commands before they are evaluated, so that the evaluation
-// takes less time. It does nothing if e is nil.
-func (e *Engine) Prepare(calls []command.Call) {
-	if e == nil {
-		return
-	}
-	for i := range calls {
-		if name := calls[i].Spec.Name; name == "eval" || name == "eval_ro" {
-			_, _ = e.compile(string(calls[i].Args[1]), false) // the evaluation returns the error again
-		}
-	}
-}
-
 func notCompiled(err error) command.Reply {
+	if errors.Is(err, errCompilerBusy) {
+		return command.Err("ERR not applied: " + err.Error())
+	}
 	return command.Err("ERR Error compiling script (new function): " + err.Error())
 }
 
-// compile returns a compiled script and remembers it. loaded is false if the script came with EVAL.
-func (e *Engine) compile(source string, loaded bool) (*compiled, error) {
+// compile returns a compiled script, from the cache if it is there.
+func (e *Engine) compile(source string) (*compiled, error) {
+	if len(source) > maxScriptBytes {
+		return nil, tooLong(len(source))
+	}
 	sha := sha1hex(source)
-	s := e.lookup(sha)
-	if s != nil && s.loaded == loaded {
+	if s := e.lookup(sha); s != nil {
 		return s, nil
 	}
-	if s != nil {
-		again := *s // other goroutines may read s
-		again.loaded = loaded
-		s = &again
-	} else {
-		body, readOnly, err := flags(source)
-		if err != nil {
-			return nil, err
-		}
-		proto, err := compile(body)
-		if err != nil {
-			return nil, err
-		}
-		s = &compiled{sha: sha, proto: proto, bytes: len(source), readOnly: readOnly, loaded: loaded}
+	body, readOnly, err := flags(source)
+	if err != nil {
+		return nil, err
 	}
+	proto, err := compile(body, nil)
+	if err != nil {
+		return nil, err
+	}
+	// Until EVAL has run it, the script is valid for EVALSHA only if it is among the loaded ones.
+	s := &compiled{sha: sha, proto: proto, bytes: len(source), readOnly: readOnly}
+	e.remember(s, true)
+	return s, nil
+}
+
+// remember puts a script into the cache. loaded is false if the script came with EVAL.
+func (e *Engine) remember(s *compiled, loaded bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.known) == maxKnown || e.knownBytes+s.bytes > maxKnownBytes {
-		clear(e.known) // client libraries send EVAL after the reply NOSCRIPT
-		e.knownBytes = 0
+	old := e.known[s.sha]
+	if old != nil && old.loaded == loaded {
+		return
 	}
-	if e.known[sha] == nil {
+	if old == nil {
+		if len(e.known) == maxKnown || e.knownBytes+s.bytes > maxKnownBytes {
+			clear(e.known) // client libraries send EVAL after the reply NOSCRIPT
+			e.knownBytes = 0
+		}
 		e.knownBytes += s.bytes
 	}
-	e.known[sha] = s
-	return s, nil
+	again := *s // other goroutines may read s
+	again.loaded = loaded
+	e.known[s.sha] = &again
 }
 
 func (e *Engine) lookup(sha string) *compiled {
@@ -255,7 +256,8 @@ func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly b
 // eval runs a script in this sandbox, which no other script uses meanwhile. ok is true if the
 // script ended without an error.
 func (s *sandbox) eval(r *run, script *compiled, keys, argv [][]byte) (reply command.Reply, ok bool) {
-	s.run = r
+	s.run, s.json = r, defaultJSON
+	s.random.reseed()
 	s.l.SetContext(r)
 	defer func() {
 		s.run = nil
@@ -275,7 +277,7 @@ func (s *sandbox) eval(r *run, script *compiled, keys, argv [][]byte) (reply com
 		return raised(err, script.sha), false
 	}
 	s.l.Push(f)
-	if err := s.l.PCall(0, 1, nil); err != nil {
+	if err := s.try(s.l, 1); err != nil {
 		return raised(err, script.sha), false
 	}
 	return s.toReply(s.l.Get(-1), 0), true
@@ -289,6 +291,9 @@ func (s *sandbox) list(args [][]byte) *lua.LTable {
 	return t
 }
 
+// maxErrorBytes limits the text of an error that a script raises.
+const maxErrorBytes = 64 << 10
+
 var lineOf = regexp.MustCompile(chunkName + `:(\d+)`)
 
 // raised returns the reply for a script that ended with an error.
@@ -301,6 +306,7 @@ func raised(err error, sha string) command.Reply {
 	if _, isTable := v.(*lua.LTable); !isTable || !isText {
 		message = "ERR " + message
 	}
+	message = message[:min(len(message), maxErrorBytes)]
 	line := "1"
 	places := message
 	if api, ok := errors.AsType[*lua.ApiError](err); ok {

@@ -1,9 +1,9 @@
 package eval
 
 import (
-	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -12,15 +12,84 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// This file has the Lua library cjson: encode, decode and null.
+// This file has the Lua library cjson: encode, decode, null and the settings.
 
+// maxJSONDepth limits the nesting. A script can only lower it.
 const maxJSONDepth = 1000
+
+// jsonSettings last until the script ends. In Redis, they would affect later scripts too.
+type jsonSettings struct {
+	encodeDepth, decodeDepth, precision int
+	sparseRatio, sparseSafe             int
+	// These have the value 0 for off and 1 for on. encodeInvalid may also be encodeNull.
+	convertSparse, keepBuffer, encodeInvalid, decodeInvalid int
+}
+
+const encodeNull = 2
+
+var defaultJSON = jsonSettings{
+	encodeDepth: maxJSONDepth, decodeDepth: maxJSONDepth, precision: 14, sparseRatio: 2, sparseSafe: 10, keepBuffer: 1, decodeInvalid: 1,
+}
+
+// numberSetting sets a setting to argument i, if there is one, and returns the setting.
+func numberSetting(l *lua.LState, i int, setting *int, least, most int) lua.LValue {
+	if l.Get(i) != lua.LNil {
+		n := integer(l, i)
+		if n < least || n > most {
+			l.ArgError(i, fmt.Sprintf("expected integer between %d and %d", least, most))
+		}
+		*setting = n
+	}
+	return lua.LNumber(*setting)
+}
+
+// switchSetting is like numberSetting, for a first argument that is a boolean or one of the words.
+func switchSetting(l *lua.LState, setting *int, words ...string) lua.LValue {
+	words = append([]string{"off", "on"}, words...)
+	switch v := l.Get(1); v {
+	case lua.LNil:
+	case lua.LFalse:
+		*setting = 0
+	case lua.LTrue:
+		*setting = 1
+	default:
+		i := slices.Index(words, stringArg(l, 1))
+		if i < 0 {
+			l.ArgError(1, fmt.Sprintf("invalid option '%.100s'", v))
+		}
+		*setting = i
+	}
+	if *setting > 1 {
+		return lua.LString(words[*setting])
+	}
+	return lua.LBool(*setting == 1)
+}
 
 // jsonNull stands for null in tables, which cannot contain nil.
 var jsonNull = &lua.LUserData{}
 
 func (s *sandbox) jsonFunctions() map[string]lua.LGFunction {
+	set := &s.json
+	numeric := func(setting *int, most int) lua.LGFunction {
+		return func(l *lua.LState) int { l.Push(numberSetting(l, 1, setting, 1, most)); return 1 }
+	}
+	onOff := func(setting *int, words ...string) lua.LGFunction {
+		return func(l *lua.LState) int { l.Push(switchSetting(l, setting, words...)); return 1 }
+	}
 	return map[string]lua.LGFunction{
+		"encode_max_depth":        numeric(&set.encodeDepth, math.MaxInt32),
+		"decode_max_depth":        numeric(&set.decodeDepth, math.MaxInt32),
+		"encode_number_precision": numeric(&set.precision, 14),
+		"encode_keep_buffer":      onOff(&set.keepBuffer),
+		"encode_invalid_numbers":  onOff(&set.encodeInvalid, "null"),
+		"decode_invalid_numbers":  onOff(&set.decodeInvalid),
+		"encode_sparse_array": func(l *lua.LState) int {
+			l.SetTop(3)
+			l.Push(switchSetting(l, &set.convertSparse))
+			l.Push(numberSetting(l, 2, &set.sparseRatio, 0, math.MaxInt32))
+			l.Push(numberSetting(l, 3, &set.sparseSafe, 0, math.MaxInt32))
+			return 3
+		},
 		"encode": func(l *lua.LState) int {
 			var out strings.Builder
 			s.encodeJSON(&out, l.CheckAny(1), 0)
@@ -28,7 +97,7 @@ func (s *sandbox) jsonFunctions() map[string]lua.LGFunction {
 			return 1
 		},
 		"decode": func(l *lua.LState) int {
-			d := &jsonDecoder{sandbox: s, text: l.CheckString(1)}
+			d := &jsonDecoder{sandbox: s, text: stringArg(l, 1)}
 			v := d.value(0)
 			if d.space(); d.at < len(d.text) {
 				d.fail("the end")
@@ -43,23 +112,26 @@ func (s *sandbox) encodeJSON(out *strings.Builder, v lua.LValue, depth int) {
 	s.run.step()
 	switch v := v.(type) {
 	case lua.LString:
-		s.run.allocate(2 * len(v))
-		quoteJSON(out, string(v))
+		s.quoteJSON(out, string(v))
 	case lua.LNumber:
-		if math.IsInf(float64(v), 0) || math.IsNaN(float64(v)) {
+		switch invalid := math.IsInf(float64(v), 0) || math.IsNaN(float64(v)); {
+		case invalid && s.json.encodeInvalid == 0:
 			fail("Cannot serialise number: must not be NaN or Inf") //nolint:misspell // cjson's word
+		case invalid && s.json.encodeInvalid == encodeNull:
+			out.WriteString("null")
+		default:
+			out.WriteString(formatNumber(float64(v), s.json.precision))
 		}
-		out.WriteString(display(v))
 	case lua.LBool:
 		out.WriteString(strconv.FormatBool(bool(v)))
 	case *lua.LNilType:
 		out.WriteString("null")
 	case *lua.LTable:
-		if depth++; depth > maxJSONDepth {
-			fail("Cannot serialise, excessive depth (%d)", depth) //nolint:misspell // cjson's word
+		if depth++; depth > min(s.json.encodeDepth, maxJSONDepth) {
+			fail("Cannot serialise, excessive nesting (%d)", depth) //nolint:misspell // cjson's word
 		}
 		s.run.allocate(replyOverhead)
-		if n := arrayLength(v, true); n > 0 {
+		if n := s.jsonLength(v); n > 0 {
 			s.encodeArray(out, v, n, depth)
 		} else {
 			s.encodeObject(out, v, depth)
@@ -75,22 +147,21 @@ func (s *sandbox) encodeJSON(out *strings.Builder, v lua.LValue, depth int) {
 func (s *sandbox) encodeArray(out *strings.Builder, t *lua.LTable, n, depth int) {
 	for i := range n {
 		out.WriteByte("[,"[min(i, 1)])
-		s.encodeJSON(out, t.RawGetInt(i+1), depth)
+		s.encodeJSON(out, item(t, i+1), depth)
 	}
 	out.WriteByte(']')
 }
 
 func (s *sandbox) encodeObject(out *strings.Builder, t *lua.LTable, depth int) {
 	separator := byte('{')
-	for key, value := t.Next(lua.LNil); key != lua.LNil; key, value = t.Next(key) {
+	for key, value := range s.all(t) {
 		name, ok := text(key)
 		if !ok {
 			fail("Cannot serialise table: table key must be a number or string") //nolint:misspell // cjson's word
 		}
 		out.WriteByte(separator)
 		separator = ','
-		s.run.allocate(2 * len(name))
-		quoteJSON(out, name)
+		s.quoteJSON(out, name)
 		out.WriteByte(':')
 		s.encodeJSON(out, value, depth)
 	}
@@ -100,31 +171,38 @@ func (s *sandbox) encodeObject(out *strings.Builder, t *lua.LTable, depth int) {
 	out.WriteByte('}')
 }
 
-// arrayLength returns the highest index of a table whose keys are all positive integers, and 0 for
-// other tables. If sparse is set, elements may be missing, but it is an error if most of them are.
-// If sparse is not set, the result is 0 if any element is missing.
-func arrayLength(t *lua.LTable, sparse bool) int {
-	highest, n := 0, 0
-	for key, _ := t.Next(lua.LNil); key != lua.LNil; key, _ = t.Next(key) {
-		f, ok := key.(lua.LNumber)
-		if !ok || f < 1 || f != lua.LNumber(math.Floor(float64(f))) || f > math.MaxInt32 {
-			return 0
+// countKeys returns the number of keys, and the highest key. That is -1 unless all keys are
+// positive integers.
+func (s *sandbox) countKeys(t *lua.LTable) (n, highest int) {
+	for key := range s.all(t) {
+		n++
+		if f, ok := key.(lua.LNumber); !ok || f < 1 || f != lua.LNumber(math.Floor(float64(f))) || f > math.MaxInt32 {
+			highest = -1
+		} else if highest >= 0 {
+			highest = max(highest, int(f))
 		}
-		highest, n = max(highest, int(f)), n+1
 	}
-	if !sparse && highest != n {
+	return n, highest
+}
+
+// jsonLength returns the length of the array that stands for a table, or less than 1 for an object.
+// Elements may be missing, but it is an error if most of them are.
+func (s *sandbox) jsonLength(t *lua.LTable) int {
+	n, highest := s.countKeys(t)
+	if set := &s.json; set.sparseRatio > 0 && highest > set.sparseSafe && int64(highest) > int64(set.sparseRatio)*int64(n) {
+		if set.convertSparse == 0 {
+			fail("Cannot serialise table: excessively sparse array") //nolint:misspell // cjson's word
+		}
 		return 0
-	}
-	if highest > 10 && highest > 2*n {
-		fail("Cannot serialise table: excessively sparse array") //nolint:misspell // cjson's word
 	}
 	return highest
 }
 
-func quoteJSON(out *strings.Builder, str string) {
+func (s *sandbox) quoteJSON(out *strings.Builder, str string) {
 	const short = "btnvfr" // escapes of the bytes 8 to 13; JSON has no \v
 	out.WriteByte('"')
 	for i := range len(str) {
+		s.run.allocate(len(`\u0000`))
 		switch c := str[i]; {
 		case c == '"' || c == '\\' || c == '/':
 			out.Write([]byte{'\\', c})
@@ -168,9 +246,6 @@ func (d *jsonDecoder) take(c byte) bool {
 func (d *jsonDecoder) value(depth int) lua.LValue {
 	d.run.step()
 	d.run.allocate(replyOverhead)
-	if depth > maxJSONDepth {
-		fail("Found too many nested data structures (%d)", depth)
-	}
 	d.space()
 	rest := d.text[d.at:]
 	for word, v := range map[string]lua.LValue{"null": jsonNull, "true": lua.LTrue, "false": lua.LFalse} {
@@ -181,18 +256,36 @@ func (d *jsonDecoder) value(depth int) lua.LValue {
 	}
 	switch {
 	case d.take('['):
-		return d.array(depth + 1)
+		return d.array(d.deeper(depth))
 	case d.take('{'):
-		return d.object(depth + 1)
+		return d.object(d.deeper(depth))
 	case rest != "" && rest[0] == '"':
 		return lua.LString(d.str())
 	}
-	n := 0
-	for n < len(rest) && strings.IndexByte("+-0123456789.eE", rest[n]) >= 0 {
-		n++
+	return d.number(rest)
+}
+
+func (d *jsonDecoder) deeper(depth int) int {
+	if depth++; depth > min(d.json.decodeDepth, maxJSONDepth) {
+		fail("Found too many nested data structures (%d) at character %d", depth, d.at)
 	}
-	f, err := strconv.ParseFloat(rest[:n], 64)
-	if err != nil && !errors.Is(err, strconv.ErrRange) {
+	return depth
+}
+
+// number parses the number with which rest begins. Unless a script forbids it, cjson accepts all
+// that C does, such as 0x10 and inf.
+func (d *jsonDecoder) number(rest string) lua.LValue {
+	n := strings.IndexAny(rest, ",]} \t\r\n")
+	if n < 0 {
+		n = len(rest)
+	}
+	f, ok := parseNumber(rest[:n])
+	if !ok || rest[0] == '.' {
+		d.fail("value")
+	}
+	digits := strings.TrimPrefix(rest[:n], "-")
+	leadingZero := len(digits) > 1 && digits[0] == '0' && !strings.Contains(".eE", digits[1:2])
+	if d.json.decodeInvalid == 0 && (digits[0] < '0' || digits[0] > '9' || leadingZero) {
 		d.fail("value")
 	}
 	d.at += n
@@ -249,6 +342,7 @@ func (d *jsonDecoder) str() string {
 	}
 	var out []byte
 	for d.at < len(d.text) {
+		d.run.allocate(1)
 		c := d.text[d.at]
 		d.at++
 		switch c {
@@ -281,7 +375,7 @@ func (d *jsonDecoder) escape(out []byte) []byte {
 		unit = utf16.DecodeRune(unit, low)
 		ok = unit != utf8.RuneError
 	}
-	if !ok {
+	if !ok || utf16.IsSurrogate(unit) {
 		fail("Expected value but found invalid escape code at character %d", d.at)
 	}
 	return utf8.AppendRune(out, unit)

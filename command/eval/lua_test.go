@@ -3,6 +3,7 @@ package eval
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 // expectResults runs scripts that return a list. The expected lists come from Redis 7.0.
@@ -87,18 +88,67 @@ func TestWrapperCallsTheFunctionThatItHides(t *testing.T) {
 func TestLongTableLosesNoItem(t *testing.T) {
 	fifty := strings.Repeat("1, ", 50)
 	expectResults(t, map[string]string{
-		"return {#{" + fifty + "2, unpack({3, 4})}}":     "53",
-		"return {#{" + fifty + "'a' .. 'b'}}":            "51",
-		"return {#{" + strings.Repeat(fifty, 511) + "}}": "25550",
+		"return {#{" + fifty + "2, unpack({3, 4})}}":      "53",
+		"return {#{" + fifty + "'a' .. 'b'}}":             "51",
+		"return {#{" + strings.Repeat(fifty, 511) + "}}":  "25550",
+		"return {#{" + fifty + "unpack({2, 3})}}":         "52",
+		"local t = {" + fifty + "x = 2} return {#t, t.x}": "50 2",
+		"return {#{" + strings.Repeat(fifty, 512) + "}}":  "25600",
 	})
-	_, mem := newTest(Limits{})
-	for _, items := range []string{fifty + "unpack({2, 3})", fifty + "x = 2", strings.Repeat(fifty, 512)} {
-		if reply := do(mem, "EVAL", "return {"+items+"}", "0"); !strings.Contains(reply.Text(), "cannot be compiled") {
-			t.Errorf("a table that ends with %s: %.100s", items[len(items)-20:], reply)
-		}
-	}
 }
 
 func TestEdgesOfTheLibraryAreAsInRedis(t *testing.T) {
 	expectResults(t, map[string]string{"return {unpack({[0] = 7}, 0, 0), tostring(math.huge)}": "7 inf"})
+}
+
+func TestAssignmentToTheLastParameterKeepsOtherVariables(t *testing.T) {
+	results := map[string]string{}
+	for value, want := range map[string]string{"a .. 'x'": "2x", "b[a]": "8", "#b": "2", "a % 2": "0", "(tostring(a))": "2"} {
+		results["local function f(a) local b = {7, 8} a = "+value+" return {a, b[1]} end return f(2)"] = want + " 7"
+	}
+	expectResults(t, results)
+}
+
+func TestValuesAreAsInRedis(t *testing.T) {
+	expectResults(t, map[string]string{
+		"return {tostring(tonumber('f000000000000000', 16)), tonumber('0x1F', 16), tonumber(101, 2)}":                                "1.7293822569103e+19 31 5",
+		"return {tostring(0xffffffffffffffff), tostring(1e400), 0010, string.len(0.1 + 0.2)}":                                        "1.844674407371e+19 inf 10 3",
+		"return {struct.pack('>I8', 2^63 + 2^62):byte(), ('%x %#06x'):format(2^63 + 2^62, 1)}":                                       "192 c000000000000000 0x0001",
+		"math.randomseed(42) return {math.random(100), math.random(100)}":                                                            "75 35",
+		"return {table.maxn({[5000000] = 1}), table.concat({[0] = 'a', 'b'}, '', 0)}":                                                "5000000 ab",
+		"return {{big_number = '12'}, {verbatim_string = {format = 'txt', string = 'hi'}}}":                                          "12 hi",
+		"local goto = {goto = 'goto'} return {goto['go' .. 'to']}":                                                                   "goto",
+		"return {tostring(-3 % 0.1), math.floor(math.log10(1e15))}":                                                                  "0 15",
+		"return {select(2, pcall(redis.acl_check_cmd, 'nope'))}":                                                                     "Invalid command passed to redis.acl_check_cmd()",
+		"cjson.encode_number_precision(3) cjson.encode_sparse_array(true) return {cjson.encode(math.pi), #cjson.encode({[20] = 1})}": "3.14 8",
+		"return {cjson.encode(math.pi), cjson.decode('0x10')}":                                                                       "3.1415926535898 16",
+		`local m, t = {__lt = function(a, b) return a.i % 3 < b.i % 3 end}, {} for i = 1, 20 do t[i] = setmetatable({i = i}, m) end
+		 table.sort(t) for i = 1, 20 do t[i] = t[i].i end return t`: "15 9 6 12 18 3 13 1 16 19 10 4 7 17 2 11 8 14 5 20",
+	})
+}
+
+// Random changes of a table with number keys must agree with those of one with string keys.
+func TestTableWithNumberKeysLosesNothing(t *testing.T) {
+	_, mem := newTest(Limits{Time: time.Minute})
+	reply := do(mem, "EVAL", `
+		math.randomseed(1)
+		for round = 1, 200 do
+			local t, model = {}, {}
+			for step = 1, 60 do
+				local key = math.random(-1, 12) * (math.random(8) == 1 and 1e6 or 1)
+				local value = math.random(4) > 1 and step or nil
+				t[key], model['k' .. key] = value, value
+				local n = 0
+				for k, v in pairs(t) do n = n + 1 assert(model['k' .. k] == v and t[k] == v and n < 99, 'wrong value') end
+				for _ in pairs(model) do n = n - 1 end
+				assert(n == 0, 'wrong number of keys')
+				assert(t[#t + 1] == nil and (#t == 0 or t[#t]), 'wrong length')
+			end
+			for k in pairs(t) do t[k] = nil end
+			assert(next(t) == nil, 'not empty')
+		end
+		return 'right'`, "0")
+	if string(reply.Bytes()) != "right" {
+		t.Error(reply)
+	}
 }

@@ -5,7 +5,6 @@ package eval
 // when its test passes without it.
 
 import (
-	"fmt"
 	"strconv"
 
 	lua "github.com/yuin/gopher-lua"
@@ -16,7 +15,7 @@ import (
 // compiler writes to a local variable while later expressions still need the old value. So after
 // "a, b = b, a" both would have the value of b, and "x = (y or x) and (z or x)" could go wrong too.
 func throughLocals(s *ast.AssignStmt) ast.Stmt {
-	if _, logical := s.Rhs[0].(*ast.LogicalOpExpr); len(s.Lhs) == 1 && len(s.Rhs) == 1 && !logical {
+	if len(s.Lhs) == 1 && len(s.Rhs) == 1 && !overwritesEarly(s.Rhs[0]) {
 		return s
 	}
 	locals := placed(s, &ast.LocalAssignStmt{})
@@ -38,6 +37,23 @@ func throughLocals(s *ast.AssignStmt) ast.Stmt {
 		steps[len(s.Lhs)-i] = placed(s, &ast.AssignStmt{Lhs: []ast.Expr{target}, Rhs: []ast.Expr{declare()}})
 	}
 	return placed(s, &ast.DoBlockStmt{Stmts: steps})
+}
+
+// overwritesEarly reports whether the compiler may damage variables if it computes e directly in
+// the register of one. That holds for a call with one result, and so for most operators that become
+// calls: it overwrites the variables that follow a function's last parameter.
+func overwritesEarly(e ast.Expr) bool {
+	switch e := e.(type) {
+	case *ast.LogicalOpExpr, *ast.StringConcatOpExpr, *ast.UnaryLenOpExpr, *ast.TableExpr:
+		return true
+	case *ast.FuncCallExpr, *ast.Comma3Expr:
+		return !hasSeveralValues(e)
+	case *ast.AttrGetExpr:
+		return mayBeNumber(e.Key)
+	case *ast.ArithmeticOpExpr:
+		return e.Operator == "%"
+	}
+	return false
 }
 
 // declareLate corrects "local f = function() … end", in which f must still mean the earlier
@@ -73,21 +89,33 @@ func endWithOneValue(t *ast.TableExpr) {
 	}
 }
 
-// checkItems refuses the tables whose items the compiler would lose. It stores the items of a list
-// in groups of 50. It miscounts after 511 groups, and if a named field or the results of a call
-// follow a full group.
-func checkItems(t *ast.TableExpr) error {
-	items := 0
+// numberItems gives keys to the items of a list if the compiler would lose some. It stores items in
+// groups of 50. It miscounts after 511 groups, and if a named field or the results of a call follow
+// a full group. A last item with several values cannot have a key, so it is removed and returned.
+func numberItems(t *ast.TableExpr) (rest []ast.Expr) {
+	items, loses := 0, false
 	for i, field := range t.Fields {
 		plain := field.Key == nil && (i < len(t.Fields)-1 || !hasSeveralValues(field.Value))
-		if items == 511*lua.FieldsPerFlush || !plain && items > 0 && items%lua.FieldsPerFlush == 0 {
-			return fmt.Errorf("%s:%d: this table cannot be compiled beyond its first %d items; add the others by assignments", chunkName, t.Line(), items)
-		}
+		loses = loses || items == 511*lua.FieldsPerFlush || !plain && items > 0 && items%lua.FieldsPerFlush == 0
 		if plain {
 			items++
 		}
 	}
-	return nil
+	if !loses {
+		return nil
+	}
+	if last := t.Fields[len(t.Fields)-1]; last.Key == nil && hasSeveralValues(last.Value) {
+		rest, t.Fields = []ast.Expr{last.Value}, t.Fields[:len(t.Fields)-1]
+	}
+	items = 0
+	for _, field := range t.Fields {
+		if field.Key == nil {
+			items++
+			field.Key = placed(field.Value, &ast.NumberExpr{Value: strconv.Itoa(items)})
+			keepFirstValue(field.Value)
+		}
+	}
+	return rest
 }
 
 func hasSeveralValues(e ast.Expr) bool {

@@ -26,28 +26,37 @@ func (s *sandbox) msgpackFunctions() map[string]lua.LGFunction {
 			for i := 1; i <= l.GetTop(); i++ {
 				out = s.packValue(out, l.Get(i), 0)
 			}
+			s.run.allocate(len(out))
 			l.Push(lua.LString(out))
 			return 1
 		},
-		"unpack": func(l *lua.LState) int {
-			d := &msgpackDecoder{sandbox: s, rest: l.CheckString(1)}
-			n := 0
-			for ; d.rest != ""; n++ {
-				if n == maxUnpacked {
-					l.RaiseError("too many results to unpack")
-				}
-				l.Push(d.value(0))
+		"unpack":     s.unpackAll,
+		"unpack_one": func(l *lua.LState) int { return s.unpackSome(l, 1, optional(l, 2, 0)) },
+		"unpack_limit": func(l *lua.LState) int {
+			limit, offset := integer(l, 2), optional(l, 3, 0)
+			if limit == 0 && offset == 0 {
+				return s.unpackAll(l)
 			}
-			return n
+			return s.unpackSome(l, limit, offset)
 		},
-		"unpack_one":   func(l *lua.LState) int { return s.unpackSome(l, 1, optional(l, 2, 0)) },
-		"unpack_limit": func(l *lua.LState) int { return s.unpackSome(l, integer(l, 2), optional(l, 3, 0)) },
 	}
+}
+
+func (s *sandbox) unpackAll(l *lua.LState) int {
+	d := &msgpackDecoder{sandbox: s, rest: stringArg(l, 1)}
+	n := 0
+	for ; d.rest != ""; n++ {
+		if n == maxUnpacked {
+			l.RaiseError("too many results to unpack")
+		}
+		l.Push(d.value(0))
+	}
+	return n
 }
 
 // unpackSome returns the next offset (-1 at the end) and up to limit values.
 func (s *sandbox) unpackSome(l *lua.LState, limit, offset int) int {
-	str := l.CheckString(1)
+	str := stringArg(l, 1)
 	if offset < 0 || offset > len(str) || limit < 0 || limit > maxUnpacked {
 		l.RaiseError("Start offset %d or limit %d out of range", offset, limit)
 	}
@@ -106,29 +115,23 @@ func packHead(out []byte, n int, fixed byte, below int, wide byte) []byte {
 }
 
 func (s *sandbox) packTable(out []byte, t *lua.LTable, depth int) []byte {
-	if first, _ := t.Next(lua.LNil); first == lua.LNil {
-		return append(out, 0x90)
-	}
-	if n := arrayLength(t, false); n > 0 {
+	n, highest := s.countKeys(t)
+	if highest == n {
 		out = packHead(out, n, 0x90, 16, 0xdb)
 		for i := range n {
-			out = s.packValue(out, t.RawGetInt(i+1), depth)
+			out = s.packValue(out, item(t, i+1), depth)
 		}
 		return out
 	}
-	n := 0
-	for key, _ := t.Next(lua.LNil); key != lua.LNil; key, _ = t.Next(key) {
-		n++
-	}
 	out = packHead(out, n, 0x80, 16, 0xdd)
-	for key, value := t.Next(lua.LNil); key != lua.LNil; key, value = t.Next(key) {
+	for key, value := range s.all(t) {
 		out = s.packValue(s.packValue(out, key, depth), value, depth)
 	}
 	return out
 }
 
 func packNumber(out []byte, f float64) []byte {
-	if f != math.Floor(f) || math.Abs(f) >= 1<<63 {
+	if f != math.Floor(f) || f >= 1<<63 || f < -1<<63 {
 		if float64(float32(f)) == f {
 			return binary.BigEndian.AppendUint32(append(out, 0xca), math.Float32bits(float32(f)))
 		}
@@ -235,9 +238,7 @@ func (d *msgpackDecoder) pairs(n, depth int) lua.LValue {
 	t := d.l.NewTable()
 	for range n {
 		key := d.value(depth + 1)
-		if value := d.value(depth + 1); key != lua.LNil {
-			t.RawSet(key, value)
-		}
+		rawSet(t, key, d.value(depth+1))
 	}
 	return t
 }

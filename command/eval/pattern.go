@@ -38,7 +38,7 @@ type matcher struct {
 	src, pat string
 	captures []capture
 	depth    int
-	step     func() // called for each step; may panic
+	run      *run
 }
 
 // m.at(start, patStart) looks for a match that begins exactly at position start of the source. It
@@ -55,7 +55,7 @@ func (m *matcher) match(s, p int) int {
 	}
 	defer func() { m.depth-- }()
 	for s >= 0 {
-		m.step()
+		m.run.step()
 		if p == len(m.pat) {
 			return s
 		}
@@ -142,7 +142,7 @@ func (m *matcher) longest(s, p, end int, repeat byte) int {
 	n := 0
 	for m.single(s+n, p, end) {
 		n++
-		m.step()
+		m.run.step()
 	}
 	least := 0
 	if repeat == '+' {
@@ -202,6 +202,7 @@ func (m *matcher) matchCapture(s int, digit byte) int {
 		fail("invalid capture index")
 	}
 	c := m.captures[i]
+	m.run.read(c.length)
 	if c.length < 0 || !strings.HasPrefix(m.src[s:], m.src[c.start:c.start+c.length]) {
 		return -1
 	}
@@ -217,7 +218,7 @@ func (m *matcher) balance(s, p int) int {
 	}
 	open := 1
 	for i := s + 1; i < len(m.src); i++ {
-		m.step()
+		m.run.step()
 		switch m.src[i] {
 		case m.pat[p+1]:
 			if open--; open == 0 {
@@ -246,7 +247,7 @@ func (m *matcher) classEnd(p int) int {
 		}
 		for n := 0; n == 0 || p >= len(m.pat) || m.pat[p] != ']'; n++ { // a ] at the start is an ordinary character
 			if n%setStep == setStep-1 {
-				m.step()
+				m.run.step()
 			}
 			if p >= len(m.pat) {
 				panic(errPatternSet)
@@ -289,7 +290,7 @@ func (m *matcher) inSet(c byte, p, last int) bool {
 	}
 	for n := 1; p < last; n, p = n+1, p+1 {
 		if n%setStep == 0 {
-			m.step()
+			m.run.step()
 		}
 		switch {
 		case m.pat[p] == '%':

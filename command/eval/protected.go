@@ -2,6 +2,7 @@ package eval
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
@@ -72,7 +73,7 @@ func (s *sandbox) callProtected(l *lua.LState) error {
 	}()
 	f, _ := l.Get(1).(*lua.LFunction)
 	l.XMoveTo(inner, l.GetTop())
-	err := inner.PCall(inner.GetTop()-1, lua.MultRet, nil)
+	err := s.try(inner, lua.MultRet)
 	inner.XMoveTo(l, inner.GetTop())
 	if api, ok := errors.AsType[*lua.ApiError](err); ok && f != nil && f.IsG {
 		// The error of a built-in function has no line here, but still the space after the line.
@@ -81,4 +82,32 @@ func (s *sandbox) callProtected(l *lua.LState) error {
 		}
 	}
 	return err
+}
+
+// try calls the first value on the stack of l, with the others as its arguments, and catches errors.
+func (s *sandbox) try(l *lua.LState, results int) error {
+	l.Insert(s.untraced, 1)
+	return l.PCall(l.GetTop()-1, results, nil)
+}
+
+// untraced calls its first argument with the others. It gives an error the line as its only trace.
+// Otherwise the interpreter would describe every call on the stack, which can take gigabytes.
+func untraced(l *lua.LState) int {
+	defer func() {
+		reason := recover()
+		if reason == nil {
+			return
+		}
+		err, ok := reason.(*lua.ApiError)
+		if !ok {
+			err = &lua.ApiError{Type: lua.ApiErrorPanic, Object: lua.LString(fmt.Sprint(reason))}
+		}
+		err.StackTrace = " "
+		for level := 0; level < 3 && !strings.Contains(err.StackTrace, chunkName); level++ {
+			err.StackTrace += l.Where(level)
+		}
+		panic(err)
+	}()
+	l.Call(l.GetTop()-1, lua.MultRet)
+	return l.GetTop()
 }

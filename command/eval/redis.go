@@ -7,6 +7,7 @@ import (
 	"math"
 	"strings"
 	"time"
+	"unsafe"
 
 	lua "github.com/yuin/gopher-lua"
 
@@ -20,6 +21,12 @@ const maxReplyDepth = 100
 // table.
 const replyOverhead = 100
 
+// redis.log cuts a line after maxLogBytes, and drops a script's lines after the first maxLogLines.
+const (
+	maxLogBytes = 4 << 10
+	maxLogLines = 1000
+)
+
 func (s *sandbox) addRedis() {
 	t := s.addLibrary("redis", map[string]lua.LGFunction{
 		"call":         func(l *lua.LState) int { return s.call(l, true) },
@@ -30,7 +37,8 @@ func (s *sandbox) addRedis() {
 			if l.GetTop() != 1 {
 				panic(plainError("wrong number of arguments"))
 			}
-			l.Push(lua.LString(sha1hex(l.CheckString(1))))
+			data, _ := text(l.Get(1)) // as in Redis, other values count as empty
+			l.Push(lua.LString(sha1hex(data)))
 			return 1
 		},
 		"log":     s.log,
@@ -39,6 +47,7 @@ func (s *sandbox) addRedis() {
 		"replicate_commands": func(l *lua.LState) int { l.Push(lua.LTrue); return 1 },
 		"set_repl":           func(*lua.LState) int { return 0 },
 		"acl_check_cmd":      s.checkCommand,
+		"debug":              func(*lua.LState) int { return 0 },
 		"breakpoint":         func(l *lua.LState) int { l.Push(lua.LFalse); return 1 },
 	})
 	for i, level := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
@@ -52,7 +61,7 @@ func (s *sandbox) addRedis() {
 }
 
 func sha1hex(text string) string {
-	sum := sha1.Sum([]byte(text)) //nolint:gosec // the protocol names scripts by it
+	sum := sha1.Sum(unsafe.Slice(unsafe.StringData(text), len(text))) //nolint:gosec // the protocol names scripts by it; Sum only reads the bytes
 	return hex.EncodeToString(sum[:])
 }
 
@@ -165,11 +174,14 @@ func (r *run) refuses(spec *command.Spec, args [][]byte) *command.Reply {
 func (s *sandbox) checkCommand(l *lua.LState) int {
 	args, bad := s.commandArgs(l)
 	if bad != "" {
-		panic(plainError("ERR " + bad))
+		panic(plainError(bad))
 	}
 	spec, ok := command.Find(args[0])
-	if !ok || !spec.AcceptsArgs(len(args)) {
-		panic(plainError("ERR Invalid command passed to redis.acl_check_cmd()"))
+	switch {
+	case !ok:
+		panic(plainError("Invalid command passed to redis.acl_check_cmd()"))
+	case !spec.AcceptsArgs(len(args)):
+		panic(plainError("Wrong number of args for redis.acl_check_cmd()"))
 	}
 	l.Push(lua.LBool(s.run.refuses(spec, args) == nil))
 	return 1
@@ -197,7 +209,7 @@ func (s *sandbox) fromReply(r *command.Reply) lua.LValue {
 	if r.Kind() == command.KindMap && s.run.resp3 {
 		m, pairs := s.l.NewTable(), r.Elems()
 		for i := 0; i < len(pairs); i += 2 {
-			m.RawSet(s.fromReply(&pairs[i]), s.fromReply(&pairs[i+1]))
+			rawSet(m, s.fromReply(&pairs[i]), s.fromReply(&pairs[i+1]))
 		}
 		t := s.l.NewTable()
 		t.RawSetString("map", m)
@@ -212,13 +224,27 @@ func (s *sandbox) fromReply(r *command.Reply) lua.LValue {
 }
 
 func (s *sandbox) single(field, text string) *lua.LTable {
-	t := s.l.NewTable()
+	t := s.l.CreateTable(0, 1)
 	t.RawSetString(field, lua.LString(text))
 	return t
 }
 
+// oneString reports whether a function has exactly one argument, a string. If not, it pushes the
+// error table that Redis returns.
+func (s *sandbox) oneString(l *lua.LState) bool {
+	ok := l.GetTop() == 1 && l.Get(1).Type() == lua.LTString
+	if !ok {
+		l.Push(s.single("err", "ERR wrong number or type of arguments"))
+	}
+	return ok
+}
+
 func (s *sandbox) errorReply(l *lua.LState) int {
-	message := l.CheckString(1)
+	if !s.oneString(l) {
+		return 1
+	}
+	message := stringArg(l, 1)
+	s.run.allocate(len(message))
 	if message = strings.TrimPrefix(message, "-"); !strings.Contains(message, " ") {
 		message = "ERR " + message
 	}
@@ -227,7 +253,9 @@ func (s *sandbox) errorReply(l *lua.LState) int {
 }
 
 func (s *sandbox) statusReply(l *lua.LState) int {
-	l.Push(s.single("ok", l.CheckString(1)))
+	if s.oneString(l) {
+		l.Push(s.single("ok", stringArg(l, 1)))
+	}
 	return 1
 }
 
@@ -242,10 +270,14 @@ func (s *sandbox) log(l *lua.LState) int {
 	if level < 0 || level > 3 {
 		panic(plainError("Invalid debug level."))
 	}
+	if s.run.logged++; s.run.logged > maxLogLines {
+		return 0
+	}
 	var parts []string
-	for i := 2; i <= l.GetTop(); i++ {
+	for i, room := 2, maxLogBytes; i <= l.GetTop() && room > 0; i++ {
 		part, _ := text(l.Get(i))
-		parts = append(parts, part)
+		parts = append(parts, part[:min(len(part), room)])
+		room -= len(part) + 1
 	}
 	levels := [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
 	s.run.limits.Logger.Log(s.run, levels[int(level)], "a script says", "text", strings.Join(parts, " "))
@@ -270,7 +302,7 @@ func (s *sandbox) toReply(v lua.LValue, depth int) command.Reply {
 	s.run.allocate(replyOverhead)
 	switch v := v.(type) {
 	case lua.LString:
-		s.run.allocate(len(v))
+		s.run.reply(len(v))
 		return command.Bulk([]byte(v))
 	case lua.LNumber:
 		return command.Int(toInt(float64(v)))
@@ -302,24 +334,36 @@ func toInt(f float64) int64 {
 
 func (s *sandbox) tableReply(t *lua.LTable, depth int) command.Reply {
 	if text, ok := t.RawGetString("err").(lua.LString); ok {
+		s.run.reply(len(text))
 		return command.ScriptErr(strings.TrimRight(strings.TrimPrefix(string(text), "-"), "\r\n"))
 	}
 	if text, ok := t.RawGetString("ok").(lua.LString); ok {
+		s.run.reply(len(text))
 		return command.Simple(string(text))
 	}
 	if f, ok := t.RawGetString("double").(lua.LNumber); ok {
 		return command.Double(float64(f))
 	}
+	if digits, ok := t.RawGetString("big_number").(lua.LString); ok { // there is no such kind of reply, so it is a string as in RESP2
+		s.run.reply(len(digits))
+		return command.BulkString(strings.NewReplacer("\r", " ", "\n", " ").Replace(string(digits)))
+	}
+	if v, ok := t.RawGetString("verbatim_string").(*lua.LTable); ok && v.RawGetString("format").Type() == lua.LTString {
+		if text, ok := v.RawGetString("string").(lua.LString); ok {
+			s.run.reply(len(text))
+			return command.Verbatim(string(text))
+		}
+	}
 	if m, ok := t.RawGetString("map").(*lua.LTable); ok {
 		var pairs []command.Reply
-		for key, value := m.Next(lua.LNil); key != lua.LNil; key, value = m.Next(key) {
+		for key, value := range s.all(m) {
 			pairs = append(pairs, s.toReply(key, depth), s.toReply(value, depth))
 		}
 		return command.Map(pairs...)
 	}
 	if m, ok := t.RawGetString("set").(*lua.LTable); ok {
 		var elems []command.Reply
-		for key, _ := m.Next(lua.LNil); key != lua.LNil; key, _ = m.Next(key) {
+		for key := range s.all(m) {
 			elems = append(elems, s.toReply(key, depth))
 		}
 		return command.Set(elems...)

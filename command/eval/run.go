@@ -28,6 +28,9 @@ type run struct {
 	stopped  error // why the script must end; the script cannot catch this error
 
 	steps     int
+	effort    int // bytes that functions have read since the last look at the clock
+	replied   int // bytes of text in the reply
+	logged    int // calls of redis.log
 	nextHeap  time.Time
 	allocated int // bytes allocated by functions since the heap was measured
 	baseHeap  uint64
@@ -35,8 +38,11 @@ type run struct {
 
 const (
 	// stepsPerLook is the number of instructions between looks at the clock. It is small, because a
-	// single instruction may fill a large array.
-	stepsPerLook = 4
+	// single instruction may compare two long strings.
+	stepsPerLook = 8
+	// Functions look at the clock after reading effortPerLook bytes. A step counts as stepEffort.
+	effortPerLook = 64 << 10
+	stepEffort    = 256
 	// The heap is measured when the time heapEvery has passed, or when functions have allocated
 	// more than allocatedPerLook bytes.
 	heapEvery        = time.Millisecond
@@ -64,18 +70,32 @@ func (r *run) Done() <-chan struct{} {
 func (r *run) Err() error { return r.stopped }
 
 // step is called by functions in their loops. It panics if the script must end.
-func (r *run) step() {
-	if r.steps++; r.steps%256 == 0 {
-		r.look()
-		if r.stopped != nil {
-			panic(r.stopped)
-		}
+func (r *run) step() { r.read(stepEffort) }
+
+// read is like step, for a step that may read n bytes.
+func (r *run) read(n int) {
+	if r.effort += n; r.effort > effortPerLook || r.stopped != nil {
+		r.check()
 	}
+}
+
+// check looks at the clock now. It panics if the script must end.
+func (r *run) check() {
+	r.effort = 0
+	if r.look(); r.stopped != nil {
+		panic(r.stopped)
+	}
+}
+
+// runOf returns the run of the script that l is running.
+func runOf(l *lua.LState) *run {
+	r, _ := l.Context().(*run)
+	return r
 }
 
 // allocate is called before a function allocates n bytes.
 func (r *run) allocate(n int) {
-	if n > r.limits.MemoryBytes {
+	if n < 0 || n > r.limits.MemoryBytes { // a negative size has overflowed
 		r.stopped = r.tooMuch()
 	} else if r.allocated += n; r.allocated > allocatedPerLook {
 		r.look()
@@ -83,6 +103,15 @@ func (r *run) allocate(n int) {
 	if r.stopped != nil {
 		panic(r.stopped)
 	}
+}
+
+// reply is allocate for n bytes of the script's reply. Parts of a reply may share memory, but each
+// takes its own when it is sent. So the sum counts.
+func (r *run) reply(n int) {
+	if r.replied += n; r.replied > r.limits.MemoryBytes {
+		r.stopped = r.tooMuch()
+	}
+	r.allocate(n)
 }
 
 func (r *run) tooMuch() error {

@@ -50,7 +50,7 @@ func TestScriptIsStoppedWhereverItIs(t *testing.T) {
 		"return ('x'):rep(2^20):gsub('x', ('y'):rep(2^18))":                                              memory,
 		"return string.format('%99s', 'x'):rep(2^24)":                                                    memory,
 		"local s, t = ('x'):rep(2^20), {} for i = 1, 100 do t[i] = s end return t":                       memory,
-		"local t = {} for i = 1, 100 do t[i] = {} t[i][200000] = 1 end":                                  memory,
+		"local t = {} for i = 1, 1e9 do t[i * 1000] = 1 end":                                             memory,
 		"local t = 'x' for i = 1, 90 do t = {t, t} end return t":                                         "",
 		"local t = 'x' for i = 1, 90 do t = {t, t} end return cjson.encode(t)":                           "",
 		"local t = {} for i = 1, 99 do t[i] = redis.call('get', 'large') end return t":                   memory,

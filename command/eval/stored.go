@@ -13,11 +13,15 @@ import (
 // script writes all of them again.
 const maxStoredBytes = 4 << 20
 
+// maxStored limits their number, because the leader hashes all of them after each change.
+const maxStored = 10_000
+
 var errNoScript = plainError("NOSCRIPT No matching script. Please use EVAL.")
 
 // storedScripts caches the replicated scripts.
 type storedScripts struct {
 	version uint64
+	value   string            // of command.ScriptsKey
 	sources map[string]string // by SHA1
 }
 
@@ -38,24 +42,35 @@ func (e *Engine) loaded(tx command.Tx) (sources map[string]string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if known.sources == nil || known.value != string(value) {
+		known.value = string(value)
+		if known.sources, err = parseStored(known.value); err != nil {
+			return nil, err
+		}
+	}
+	known.version = meta.Version
+	e.mu.Lock()
+	e.stored = known
+	e.mu.Unlock()
+	return known.sources, nil
+}
+
+func parseStored(rest string) (sources map[string]string, err error) {
 	sources = map[string]string{}
-	for rest := value; len(rest) > 0; {
-		n, w := binary.Uvarint(rest)
+	for rest != "" {
+		n, w := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen64)]))
 		if w <= 0 || n > uint64(len(rest)-w) {
 			return nil, errors.New("the loaded scripts cannot be read")
 		}
-		source := string(rest[w : w+int(n)])
+		source := rest[w : w+int(n)]
 		sources[sha1hex(source)] = source
 		rest = rest[w+int(n):]
 	}
-	e.mu.Lock()
-	e.stored = storedScripts{meta.Version, sources}
-	e.mu.Unlock()
 	return sources, nil
 }
 
 // find returns the script with this SHA1.
-func (e *Engine) find(tx command.Tx, sha string) (*compiled, error) {
+func (e *Engine) find(tx command.Tx, sha string, compile compileFunc) (*compiled, error) {
 	s := e.lookup(sha)
 	if s != nil && !s.loaded {
 		return s, nil
@@ -71,19 +86,26 @@ func (e *Engine) find(tx command.Tx, sha string) (*compiled, error) {
 	case s != nil:
 		return s, nil
 	}
-	return e.compile(source, true)
+	if s, err = compile(source); err != nil {
+		return nil, plainError(notCompiled(err).Text())
+	}
+	return s, nil
 }
 
-func (e *Engine) load(tx command.Tx, source string) command.Reply {
-	s, err := e.compile(source, true)
+func (e *Engine) load(tx command.Tx, source string, compile compileFunc) command.Reply {
+	s, err := compile(source)
 	if err != nil {
 		return notCompiled(err)
 	}
+	e.remember(s, true)
 	sources, err := e.loaded(tx)
 	if err != nil {
 		return command.Err("ERR " + err.Error())
 	}
 	if _, ok := sources[s.sha]; !ok {
+		if len(sources) >= maxStored {
+			return command.Err(fmt.Sprintf("ERR not applied: %d scripts are loaded, which is the limit; SCRIPT FLUSH removes them", len(sources)))
+		}
 		old, _, _, err := tx.Get(command.ScriptsKey)
 		if err != nil {
 			return command.Err("ERR " + err.Error())

@@ -3,6 +3,7 @@ package eval
 import (
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -15,7 +16,7 @@ import (
 func (s *sandbox) stringFunctions() map[string]lua.LGFunction {
 	gmatch := s.gmatch
 	return map[string]lua.LGFunction{
-		"len":     func(l *lua.LState) int { l.Push(lua.LNumber(len(l.CheckString(1)))); return 1 },
+		"len":     func(l *lua.LState) int { l.Push(lua.LNumber(len(stringArg(l, 1)))); return 1 },
 		"lower":   s.mapped('A', 'Z', 'a'-'A'),
 		"upper":   s.mapped('a', 'z', 'A'-'a'+256),
 		"reverse": s.reverse,
@@ -34,7 +35,7 @@ func (s *sandbox) stringFunctions() map[string]lua.LGFunction {
 
 func (s *sandbox) mapped(from, to byte, add int) lua.LGFunction {
 	return func(l *lua.LState) int {
-		str := l.CheckString(1)
+		str := stringArg(l, 1)
 		s.run.allocate(2 * len(str))
 		b := []byte(str)
 		for i, c := range b {
@@ -48,7 +49,7 @@ func (s *sandbox) mapped(from, to byte, add int) lua.LGFunction {
 }
 
 func (s *sandbox) reverse(l *lua.LState) int {
-	str := l.CheckString(1)
+	str := stringArg(l, 1)
 	s.run.allocate(2 * len(str))
 	b := make([]byte, len(str))
 	for i := range b {
@@ -59,7 +60,7 @@ func (s *sandbox) reverse(l *lua.LState) int {
 }
 
 func (s *sandbox) rep(l *lua.LState) int {
-	str, n := l.CheckString(1), max(integer(l, 2), 0)
+	str, n := stringArg(l, 1), max(integer(l, 2), 0)
 	if len(str) > 0 && n > math.MaxInt32/len(str) {
 		n = math.MaxInt32 / len(str) // avoid an overflow; allocate refuses this size too
 	}
@@ -85,14 +86,14 @@ func part(n, from, to int) (int, int) {
 }
 
 func sub(l *lua.LState) int {
-	str := l.CheckString(1)
+	str := stringArg(l, 1)
 	from, to := part(len(str), integer(l, 2), optional(l, 3, -1))
 	l.Push(lua.LString(str[from:to]))
 	return 1
 }
 
 func byteValues(l *lua.LState) int {
-	str := l.CheckString(1)
+	str := stringArg(l, 1)
 	first := optional(l, 2, 1)
 	from, to := part(len(str), first, optional(l, 3, first))
 	if to-from > maxUnpacked {
@@ -118,7 +119,7 @@ func char(l *lua.LState) int {
 }
 
 func (s *sandbox) matcher(src, pattern string) *matcher {
-	return &matcher{src: src, pat: pattern, step: s.run.step}
+	return &matcher{src: src, pat: pattern, run: s.run}
 }
 
 // pushCaptures pushes the captures of a match from start to end, or the whole match if there are
@@ -160,7 +161,7 @@ func (m *matcher) search(start int) (from, to int) {
 
 // find implements string.find if places is set, and string.match otherwise.
 func (s *sandbox) find(l *lua.LState, places bool) int {
-	src, pattern, start := l.CheckString(1), l.CheckString(2), optional(l, 3, 1)
+	src, pattern, start := stringArg(l, 1), stringArg(l, 2), optional(l, 3, 1)
 	if start < 0 {
 		start = max(len(src)+start+1, 1)
 	}
@@ -168,7 +169,7 @@ func (s *sandbox) find(l *lua.LState, places bool) int {
 		start = len(src) // as in Lua 5.1, search at the end
 	}
 	if places && (lua.LVAsBool(l.Get(4)) || !strings.ContainsAny(pattern, "^$*+?.([%-")) {
-		i := strings.Index(src[start:], pattern)
+		i := s.indexOf(src[start:], pattern)
 		if i < 0 {
 			l.Push(lua.LNil)
 			return 1
@@ -194,8 +195,23 @@ func (s *sandbox) find(l *lua.LState, places bool) int {
 	return 2 + m.pushCaptures(l, from, to)
 }
 
+// indexOf is like strings.Index, which can take quadratic time for a long text to find.
+func (s *sandbox) indexOf(src, wanted string) int {
+	head := wanted[:min(len(wanted), 32)]
+	for at := 0; ; at++ {
+		i := strings.Index(src[at:], head)
+		if i < 0 {
+			return -1
+		}
+		if at += i; strings.HasPrefix(src[at:], wanted) {
+			return at
+		}
+		s.run.read(len(wanted))
+	}
+}
+
 func (s *sandbox) gmatch(l *lua.LState) int {
-	m, at := s.matcher(l.CheckString(1), l.CheckString(2)), 0
+	m, at := s.matcher(stringArg(l, 1), stringArg(l, 2)), 0
 	l.Push(l.NewFunction(s.guarded(func(l *lua.LState) int {
 		for ; at <= len(m.src); at++ {
 			if end := m.at(at, 0); end >= 0 {
@@ -213,7 +229,7 @@ func (s *sandbox) gmatch(l *lua.LState) int {
 }
 
 func (s *sandbox) gsub(l *lua.LState) int {
-	src, pattern := l.CheckString(1), l.CheckString(2)
+	src, pattern := stringArg(l, 1), stringArg(l, 2)
 	by := l.Get(3)
 	if n, ok := by.(lua.LNumber); ok {
 		by = lua.LString(display(n))
@@ -265,6 +281,7 @@ func (s *sandbox) replacement(l *lua.LState, m *matcher, start, end int, by lua.
 	var v lua.LValue
 	switch by := by.(type) {
 	case lua.LString:
+		s.run.read(len(by))
 		return m.expand(string(by), start, end)
 	case *lua.LFunction:
 		l.Push(by)
@@ -276,7 +293,7 @@ func (s *sandbox) replacement(l *lua.LState, m *matcher, start, end int, by lua.
 		if len(m.captures) > 0 {
 			key = m.captured(0)
 		}
-		v = l.GetTable(by, key)
+		v = index(l, by, key)
 	}
 	if lua.LVIsFalse(v) {
 		return m.src[start:end]
@@ -295,6 +312,7 @@ func (m *matcher) expand(by string, start, end int) string {
 	}
 	var out strings.Builder
 	for i := 0; i < len(by); i++ {
+		m.run.allocate(1)
 		if by[i] != '%' || i+1 == len(by) {
 			out.WriteByte(by[i])
 			continue
@@ -302,6 +320,7 @@ func (m *matcher) expand(by string, start, end int) string {
 		i++
 		switch c := by[i]; {
 		case c == '0', c == '1' && len(m.captures) == 0:
+			m.run.allocate(end - start)
 			out.WriteString(m.src[start:end])
 		case c < '1' || c > '9':
 			out.WriteByte(c)
@@ -309,19 +328,23 @@ func (m *matcher) expand(by string, start, end int) string {
 			fail("invalid capture index")
 		default:
 			captured, _ := text(m.captured(int(c - '1')))
+			m.run.allocate(len(captured))
 			out.WriteString(captured)
 		}
 	}
 	return out.String()
 }
 
+// formatSpec matches the flags, width and precision that Lua accepts.
+var formatSpec = regexp.MustCompile(`^[-+ #0]{0,5}\d{0,2}(\.\d{0,2})?$`)
+
 // format implements the part of C's printf that Lua has.
 func (s *sandbox) format(l *lua.LState) int {
-	f := l.CheckString(1)
+	f := stringArg(l, 1)
 	var out strings.Builder
 	arg := 1
 	for i := 0; i < len(f); i++ {
-		if f[i] != '%' {
+		if s.run.allocate(1); f[i] != '%' {
 			out.WriteByte(f[i])
 			continue
 		}
@@ -334,7 +357,7 @@ func (s *sandbox) format(l *lua.LState) int {
 			i++
 		}
 		spec := f[from:i]
-		if len(spec) > 8 {
+		if spec != "" && !formatSpec.MatchString(spec) {
 			l.RaiseError("invalid format (width or precision too long)")
 		}
 		if i == len(f) {
@@ -354,28 +377,53 @@ func (s *sandbox) format(l *lua.LState) int {
 func formatOne(l *lua.LState, spec string, verb byte, arg int) string {
 	switch verb {
 	case 'c':
-		return string([]byte{byte(integer(l, arg))})
+		return padded(strings.Split(spec, ".")[0], string([]byte{byte(integer(l, arg))}))
 	case 'd', 'i':
-		return fmt.Sprintf("%"+spec+"d", int64(number(l, arg)))
+		return fmt.Sprintf("%"+spec+"d", toInt(number(l, arg)))
 	case 'u':
-		return fmt.Sprintf("%"+spec+"d", uint64(int64(number(l, arg))))
+		return formatUnsigned(spec, 'd', toUnsigned(number(l, arg)))
 	case 'o', 'x', 'X':
-		return fmt.Sprintf("%"+spec+string(verb), uint64(int64(number(l, arg))))
+		return formatUnsigned(spec, verb, toUnsigned(number(l, arg)))
 	case 'e', 'E', 'f', 'g', 'G':
 		return formatFloat(spec, verb, number(l, arg))
 	case 'q':
-		return quoted(l.CheckString(arg))
+		str := stringArg(l, arg)
+		runOf(l).allocate(len(str) + 3*strings.Count(str, "\x00"))
+		return quoted(str)
 	case 's':
-		return padded(spec, l.CheckString(arg))
+		return padded(spec, stringArg(l, arg))
 	}
 	l.RaiseError("invalid option '%%%s%c' to 'format'", spec, verb)
 	return ""
 }
 
+// formatUnsigned drops the flags that C ignores: signs, and the prefix of a zero.
+func formatUnsigned(spec string, verb byte, n uint64) string {
+	spec = strings.Map(func(flag rune) rune {
+		if flag == '+' || flag == ' ' || flag == '#' && n == 0 {
+			return -1
+		}
+		return flag
+	}, spec)
+	if width, ok := strings.CutPrefix(strings.Replace(spec, "0#", "#0", 1), "#0"); ok && verb|0x20 == 'x' {
+		if digits, err := strconv.Atoi(width); err == nil && digits >= 0 { // in C, the width includes "0x"
+			spec = "#0" + strconv.Itoa(max(digits-2, 0))
+		}
+	}
+	return fmt.Sprintf("%"+spec+string(verb), n)
+}
+
 func formatFloat(spec string, verb byte, f float64) string {
 	if math.IsInf(f, 0) || math.IsNaN(f) {
 		spec, _, _ = strings.Cut(spec, ".")
-		return padded(strings.TrimLeft(spec, "+ #0"), formatNumber(f, 6))
+		word := formatNumber(f, 6)
+		if verb < 'a' {
+			word = strings.ToUpper(word)
+		}
+		if strings.Contains(spec, "+") && word[0] != '-' {
+			word = "+" + word
+		}
+		return padded(spec, word)
 	}
 	if !strings.Contains(spec, ".") {
 		spec += ".6"
@@ -389,7 +437,7 @@ func padded(spec, str string) string {
 	if n, err := strconv.Atoi("0" + precision); cut && err == nil && n < len(str) {
 		str = str[:n]
 	}
-	left := strings.HasPrefix(width, "-")
+	left := strings.Contains(width, "-")
 	n, err := strconv.Atoi("0" + strings.TrimLeft(width, "-+ #0"))
 	if err != nil || n <= len(str) {
 		return str

@@ -18,8 +18,9 @@ func (s *sandbox) structFunctions() map[string]lua.LGFunction {
 		"unpack": s.structUnpack,
 		"size": func(l *lua.LState) int {
 			size := 0
-			f := structFormat{text: l.CheckString(1), align: 1}
+			f := structFormat{text: stringArg(l, 1), align: 1}
 			for f.next(size) {
+				s.run.step()
 				if f.letter == 's' || f.letter == 'c' && f.size == 0 {
 					l.ArgError(1, "variable-size format in 'size'")
 				}
@@ -124,7 +125,7 @@ func (f *structFormat) get(b string) uint64 {
 }
 
 func (s *sandbox) structPack(l *lua.LState) int {
-	f := structFormat{text: l.CheckString(1), align: 1}
+	f := structFormat{text: stringArg(l, 1), align: 1}
 	var out []byte
 	arg := 1
 	for f.next(len(out)) {
@@ -137,11 +138,14 @@ func (s *sandbox) structPack(l *lua.LState) int {
 		case 'x':
 			out = append(out, 0)
 		case 's':
-			out = append(append(out, l.CheckString(arg)...), 0)
+			str := stringArg(l, arg)
+			s.run.allocate(len(str))
+			out = append(append(out, str...), 0)
 		case 'c':
-			str := l.CheckString(arg)
+			str := stringArg(l, arg)
 			if f.size == 0 {
 				f.size = len(str)
+				s.run.allocate(f.size)
 			}
 			if len(str) < f.size {
 				l.ArgError(arg, "string too short")
@@ -152,22 +156,24 @@ func (s *sandbox) structPack(l *lua.LState) int {
 		case 'd':
 			out = f.put(out, math.Float64bits(number(l, arg)))
 		default:
-			out = f.put(out, uint64(toInt(number(l, arg))))
+			out = f.put(out, toUnsigned(number(l, arg)))
 		}
 	}
+	s.run.allocate(len(out))
 	l.Push(lua.LString(out))
 	return 1
 }
 
 // structUnpack returns the values and the position after them.
 func (s *sandbox) structUnpack(l *lua.LState) int {
-	f, data := structFormat{text: l.CheckString(1), align: 1}, l.CheckString(2)
+	f, data := structFormat{text: stringArg(l, 1), align: 1}, stringArg(l, 2)
 	at := optional(l, 3, 1) - 1
 	if at < 0 || at > len(data) {
 		l.ArgError(3, "offset must be 1 or greater")
 	}
 	var values []lua.LValue
 	for f.next(at) {
+		s.run.step()
 		at += f.padding
 		if f.letter == 'c' && f.size == 0 { // the value before the string is its length
 			n, ok := lua.LNumber(-1), false

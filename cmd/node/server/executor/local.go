@@ -119,7 +119,7 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 		began     time.Time
 		why       runEnd
 	}{end: len(calls), room: maxBytes}
-	l.scripts.Prepare(calls)
+	scripts := l.scripts.Compile(ctx, func() command.Tx { return l.group.ReadTx() }, calls)
 	var ahead map[int]*deletion
 	for i := range calls {
 		if d := l.lookAhead(calls[i]); d != nil {
@@ -149,7 +149,7 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 		if d := ahead[i]; d != nil {
 			call = d.remaining(tx)
 		}
-		replies[i] = call.Run(tx, l.scripts)
+		replies[i] = call.Run(tx, scripts)
 		run.room -= replies[i].Size()
 	})
 	replies = replies[:run.end]
