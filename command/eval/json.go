@@ -110,6 +110,7 @@ func (s *sandbox) jsonFunctions() map[string]lua.LGFunction {
 
 func (s *sandbox) encodeJSON(out *strings.Builder, v lua.LValue, depth int) {
 	s.run.step()
+	s.run.grow(out.Len(), 1)
 	switch v := v.(type) {
 	case lua.LString:
 		s.quoteJSON(out, string(v))
@@ -202,7 +203,7 @@ func (s *sandbox) quoteJSON(out *strings.Builder, str string) {
 	const short = "btnvfr" // escapes of the bytes 8 to 13; JSON has no \v
 	out.WriteByte('"')
 	for i := range len(str) {
-		s.run.allocate(len(`\u0000`))
+		s.run.grow(out.Len(), len(`\u0000`))
 		switch c := str[i]; {
 		case c == '"' || c == '\\' || c == '/':
 			out.Write([]byte{'\\', c})

@@ -78,10 +78,10 @@ func (s *sandbox) unpackSome(l *lua.LState, limit, offset int) int {
 
 func (s *sandbox) packValue(out []byte, v lua.LValue, depth int) []byte {
 	s.run.step()
-	s.run.allocate(8)
+	s.run.grow(len(out), 8)
 	switch v := v.(type) {
 	case lua.LString:
-		s.run.allocate(2 * len(v))
+		s.run.grow(len(out), len(v))
 		return append(packHead(out, len(v), 0xa0, 32, 0xd9), v...)
 	case lua.LNumber:
 		return packNumber(out, float64(v))

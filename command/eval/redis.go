@@ -88,10 +88,12 @@ func (s *sandbox) commandArgs(l *lua.LState) (args [][]byte, bad string) {
 		return nil, "Please specify at least one argument for this redis lib call"
 	}
 	args = make([][]byte, n)
+	size := 0
 	for i := range args {
 		switch v := l.Get(i + 1).(type) {
 		case lua.LString:
-			s.run.allocate(len(v))
+			s.run.grow(size, len(v))
+			size += len(v)
 			args[i] = []byte(v)
 		case lua.LNumber:
 			args[i] = []byte(formatNumber(float64(v), 17))

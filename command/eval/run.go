@@ -105,13 +105,20 @@ func (r *run) allocate(n int) {
 	}
 }
 
-// reply is allocate for n bytes of the script's reply. Parts of a reply may share memory, but each
-// takes its own when it is sent. So the sum counts.
-func (r *run) reply(n int) {
-	if r.replied += n; r.replied > r.limits.MemoryBytes {
+// grow is allocate for n more bytes of a text that has size bytes already. The heap alone would
+// show too late that the text is too long, because garbage from before the script hides growth.
+func (r *run) grow(size, n int) {
+	if n > r.limits.MemoryBytes-size {
 		r.stopped = r.tooMuch()
 	}
 	r.allocate(n)
+}
+
+// reply is allocate for n bytes of the script's reply. Parts of a reply may share memory, but each
+// takes its own when it is sent. So the sum counts.
+func (r *run) reply(n int) {
+	r.grow(r.replied, n)
+	r.replied += n
 }
 
 func (r *run) tooMuch() error {
@@ -131,12 +138,12 @@ func (r *run) look() {
 	}
 }
 
-// weigh compares the heap with its size at the first call. If the heap has grown by MemoryBytes,
+// weigh compares the heap with its smallest size so far. If the heap has grown by MemoryBytes,
 // weigh starts a garbage collection, to see how much is still in use.
 func (r *run) weigh(now time.Time) {
 	r.nextHeap, r.allocated = now.Add(heapEvery), 0
 	heap := heapBytes()
-	if r.baseHeap == 0 {
+	if r.baseHeap == 0 || heap < r.baseHeap {
 		r.baseHeap = heap
 	}
 	if heap < r.baseHeap+uint64(r.limits.MemoryBytes) {

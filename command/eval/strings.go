@@ -251,7 +251,7 @@ func (s *sandbox) gsub(l *lua.LState) int {
 		if end >= 0 {
 			n++
 			replacement := s.replacement(l, m, at, end, by)
-			s.run.allocate(len(replacement))
+			s.run.grow(out.Len(), len(replacement))
 			out.WriteString(replacement)
 		}
 		switch {
@@ -312,7 +312,7 @@ func (m *matcher) expand(by string, start, end int) string {
 	}
 	var out strings.Builder
 	for i := 0; i < len(by); i++ {
-		m.run.allocate(1)
+		m.run.grow(out.Len(), 1)
 		if by[i] != '%' || i+1 == len(by) {
 			out.WriteByte(by[i])
 			continue
@@ -320,7 +320,7 @@ func (m *matcher) expand(by string, start, end int) string {
 		i++
 		switch c := by[i]; {
 		case c == '0', c == '1' && len(m.captures) == 0:
-			m.run.allocate(end - start)
+			m.run.grow(out.Len(), end - start)
 			out.WriteString(m.src[start:end])
 		case c < '1' || c > '9':
 			out.WriteByte(c)
@@ -328,7 +328,7 @@ func (m *matcher) expand(by string, start, end int) string {
 			fail("invalid capture index")
 		default:
 			captured, _ := text(m.captured(int(c - '1')))
-			m.run.allocate(len(captured))
+			m.run.grow(out.Len(), len(captured))
 			out.WriteString(captured)
 		}
 	}
@@ -344,7 +344,7 @@ func (s *sandbox) format(l *lua.LState) int {
 	var out strings.Builder
 	arg := 1
 	for i := 0; i < len(f); i++ {
-		if s.run.allocate(1); f[i] != '%' {
+		if s.run.grow(out.Len(), 1); f[i] != '%' {
 			out.WriteByte(f[i])
 			continue
 		}
@@ -367,7 +367,7 @@ func (s *sandbox) format(l *lua.LState) int {
 			l.ArgError(arg, "no value")
 		}
 		formatted := formatOne(l, spec, f[i], arg)
-		s.run.allocate(len(formatted))
+		s.run.grow(out.Len(), len(formatted))
 		out.WriteString(formatted)
 	}
 	l.Push(lua.LString(out.String()))

@@ -133,19 +133,19 @@ func (s *sandbox) structPack(l *lua.LState) int {
 		if f.letter != 'x' {
 			arg++
 		}
-		s.run.allocate(f.size + 8)
+		s.run.grow(len(out), f.size + 8)
 		switch f.letter {
 		case 'x':
 			out = append(out, 0)
 		case 's':
 			str := stringArg(l, arg)
-			s.run.allocate(len(str))
+			s.run.grow(len(out), len(str))
 			out = append(append(out, str...), 0)
 		case 'c':
 			str := stringArg(l, arg)
 			if f.size == 0 {
 				f.size = len(str)
-				s.run.allocate(f.size)
+				s.run.grow(len(out), f.size)
 			}
 			if len(str) < f.size {
 				l.ArgError(arg, "string too short")

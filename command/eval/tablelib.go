@@ -92,7 +92,7 @@ func (s *sandbox) tableConcat(l *lua.LState) int {
 		if !ok {
 			l.RaiseError("invalid value (%s) at index %d in table for 'concat'", item(t, i).Type(), i)
 		}
-		s.run.allocate(len(part) + len(separator))
+		s.run.grow(b.Len(), len(part) + len(separator))
 		b.WriteString(part)
 		if i < to {
 			b.WriteString(separator)
