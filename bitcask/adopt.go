@@ -311,6 +311,7 @@ func (s *Store) switchTo(st *Staging, keys *keydir.Keydir, active *segment, poin
 		old.segments = append(old.segments, seg)
 	}
 	s.visible.keys = keys
+	s.beginOrdersLocked()
 	s.visible.segments = maps.Clone(st.segments)
 	s.visible.segments[active.ID] = active
 	s.publishLocked()

@@ -19,6 +19,7 @@ type background struct {
 	wake    wait.Signal // for maintain, which finds out by itself what to do
 	syncNow wait.Signal // for writeBehind
 	noteNow wait.Signal // for noteCommits
+	sortNow wait.Signal // for sortKeys
 	// foreground is read-locked during the calls that Close must wait for: Merge, TruncateAfter,
 	// Checkpoint.Save and Adopt. Lock it before merges.merging.
 	foreground sync.RWMutex
@@ -26,7 +27,7 @@ type background struct {
 
 func newBackground() background {
 	ctx, stop := context.WithCancel(context.Background())
-	return background{ctx: ctx, stop: stop, wake: wait.NewSignal(), syncNow: wait.NewSignal(), noteNow: wait.NewSignal()}
+	return background{ctx: ctx, stop: stop, wake: wait.NewSignal(), syncNow: wait.NewSignal(), noteNow: wait.NewSignal(), sortNow: wait.NewSignal()}
 }
 
 // start runs the background goroutines; Close waits for them.
@@ -42,6 +43,9 @@ func (s *Store) start() {
 	}
 	if s.opts.Replicated && !s.opts.noCommitNotes {
 		s.workers.Go(s.noteCommits)
+	}
+	if s.opts.Ordered {
+		s.workers.Go(s.sortKeys)
 	}
 	if !s.opts.Scrub.Disabled {
 		s.workers.Go(s.scrubEvery)

@@ -104,6 +104,7 @@ func (s *Store) apply(p *pendingEntry) {
 		case r.Flags&disk.FlagDelete != 0:
 			if old, existed := s.visible.keys.Delete(r.Key); existed {
 				s.markDead(old)
+				s.visible.orders.note(s.visible.keys, r.Key, &old, nil)
 			}
 			p.segment.tombstoneBytes.Add(int64(r.Size))
 		default:
@@ -113,6 +114,9 @@ func (s *Store) apply(p *pendingEntry) {
 			}
 			if old, replaced := s.visible.keys.Put(r.Key, it); replaced {
 				s.markDead(old)
+				s.visible.orders.note(s.visible.keys, r.Key, &old, &it)
+			} else {
+				s.visible.orders.note(s.visible.keys, r.Key, nil, &it)
 			}
 			p.segment.records.Add(1)
 			p.segment.addLive(int64(r.Size))
@@ -127,6 +131,7 @@ func (s *Store) apply(p *pendingEntry) {
 
 func (s *Store) clearKeys() {
 	s.visible.keys.Clear()
+	s.visible.orders.clear()
 	for _, seg := range s.visible.segments {
 		seg.liveBytes.Store(0)
 		seg.liveRecords.Store(0)

@@ -45,8 +45,12 @@ type Options struct {
 	// Replicated is for a store that a consensus protocol writes to: all writes go through Append
 	// and Commit, and Put, Delete and Write are refused.
 	Replicated bool
-	Merge      MergePolicy
-	Scrub      ScrubPolicy
+	// Ordered keeps the keys in order, for Range, Walk and ExpiredKeys. For a key of 40 bytes this
+	// takes 16 to 44 bytes of memory, the less the more it shares with its neighbors, and about a
+	// microsecond when the key is created or deleted. OpenReadOnly ignores the option.
+	Ordered bool
+	Merge   MergePolicy
+	Scrub   ScrubPolicy
 	// FS is the file system; default the operating system's.
 	FS vfs.FS
 	// OpenWorkers is the number of goroutines that load keys at Open and at Adopt; default one for

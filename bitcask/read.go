@@ -26,6 +26,7 @@ type liveData struct {
 	visible struct {
 		sync.RWMutex
 		keys     *keydir.Keydir
+		orders   *orders             // nil without Options.Ordered
 		segments map[uint32]*segment // the live set; replaced, never changed
 	}
 	// published is a copy of visible for gets, which take no lock.

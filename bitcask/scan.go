@@ -223,6 +223,8 @@ func (c *contentSum) add(kind byte, key, value []byte, version uint64, expireAt 
 type Moment struct {
 	// Now is the time of the moment in ms since 1970. Use it to judge expiry.
 	Now int64
+	// Index is that of the last entry that was committed at the moment.
+	Index uint64
 
 	keys    [][]byte
 	places  []momentPlace
@@ -250,8 +252,14 @@ func (s *Store) At(keys [][]byte) (*Moment, error) {
 	if s.visible.segments == nil {
 		return nil, ErrClosed
 	}
-	m := &Moment{Now: s.Now(), keys: keys}
+	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index, keys: keys}
 	m.look(s.visible.keys.Get, s.visible.segments)
+	s.hold(m)
+	return m, nil
+}
+
+// hold keeps the segments of a moment until it is closed. The caller must hold visible.
+func (s *Store) hold(m *Moment) {
 	for i := range m.places {
 		if seg := m.places[i].segment; seg != nil {
 			seg.acquire()
@@ -264,7 +272,6 @@ func (s *Store) At(keys [][]byte) (*Moment, error) {
 			}
 		}
 	}
-	return m, nil
 }
 
 func (s *Store) viewAt(keys [][]byte) (*Moment, error) {
@@ -272,7 +279,7 @@ func (s *Store) viewAt(keys [][]byte) (*Moment, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Moment{Now: sc.now, keys: keys, release: sc.end}
+	m := &Moment{Now: sc.now, Index: sc.point.index, keys: keys, release: sc.end}
 	m.look(sc.view.Get, sc.segments)
 	sc.view.Close() // from here on, writers need not copy the keydir
 	return m, nil

@@ -19,6 +19,7 @@ type Stats struct {
 	TombstoneBytes int64 // size of the deletes that must be kept for now
 	PinnedBytes    int64 // size of segments that only saved checkpoints keep
 	KeydirBytes    int64 // memory of the keydir, which is outside the garbage-collected heap
+	OrderBytes     int64 // memory for Options.Ordered; 0 until the keys are sorted
 	LogBytes       int64 // size of the entries that are still needed as log
 	LogEntries     uint64
 	LogFirst       uint64 // first entry that is still needed as log, 0 if there is none
@@ -110,6 +111,9 @@ func (s *Store) Stats() Stats {
 	}
 	if keys := s.visible.keys; s.visible.segments != nil {
 		st.Keys, st.Expiring, st.KeydirBytes = keys.Len(), keys.Expiring(), keys.Bytes()
+	}
+	if o := s.visible.orders; o.isComplete() {
+		st.OrderBytes = o.keys.Bytes() + o.expiries.Bytes()
 	}
 	s.visible.RUnlock()
 	st.LogBytes, st.LogEntries, st.LogFirst = s.logSize()

@@ -72,6 +72,7 @@ func Open(dir string, options *Options) (_ *Store, err error) {
 	}
 	s.findReserve()
 	s.publishLocked() // without the lock, because no other goroutine uses the store yet
+	s.beginOrdersLocked()
 	s.appender.active.MapBytes = opts.SegmentBytes
 	s.start()
 	return s, nil
@@ -173,6 +174,7 @@ func (s *Store) releaseAll() {
 	s.visible.Lock()
 	live := s.visible.segments
 	s.visible.segments = nil
+	s.visible.orders.clear()
 	s.publishLocked()
 	s.visible.Unlock()
 	s.readers.wait()

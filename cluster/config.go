@@ -84,7 +84,7 @@ type Config struct {
 	// StreamLayer returns a layer for raft's connections, whose addresses are id@host:port;
 	// required. It is called at each start of raft, after the previous layer was closed.
 	StreamLayer func() raft.StreamLayer
-	Engine      bitcask.Options // Replicated is set by Open
+	Engine      bitcask.Options // Replicated and Ordered are set by Open
 	Logger      *slog.Logger    // default slog.Default()
 	// OnFatal is called at most once, from any goroutine, when the node must stop: a sync has
 	// failed or hangs, data is damaged, or an invariant is broken. It should end the process. The
@@ -119,7 +119,7 @@ type Timing struct {
 	Replace time.Duration
 	// Forget is how long a standby may be silent before it is removed; default a week.
 	Forget time.Duration
-	// Sweep is the time between two searches for expired keys; default 1 s.
+	// Sweep is the time between two searches for expired keys; default 50 ms.
 	Sweep time.Duration
 	// Transfer limits a transfer of leadership, for example when the node closes; default 2 s.
 	Transfer time.Duration
@@ -158,7 +158,7 @@ func (c Config) withDefaults() Config {
 	c.Timing.Forget = cmp.Or(c.Timing.Forget, 7*24*time.Hour)
 	c.Voters = cmp.Or(c.Voters, 5)
 	c.MaxLevel = min(max(c.MaxLevel, 0), keyspace.KnownLevel)
-	c.Timing.Sweep = cmp.Or(c.Timing.Sweep, time.Second)
+	c.Timing.Sweep = cmp.Or(c.Timing.Sweep, 50*time.Millisecond)
 	c.Timing.Transfer = cmp.Or(c.Timing.Transfer, 2*time.Second)
 	c.Limits.EntryBytes = cmp.Or(c.Limits.EntryBytes, 512<<10)
 	c.Limits.SnapshotBytes = cmp.Or(c.Limits.SnapshotBytes, 256*mib)
@@ -168,7 +168,7 @@ func (c Config) withDefaults() Config {
 	if c.OnFatal == nil {
 		c.OnFatal = exitOnFatal(c.Logger)
 	}
-	c.Engine.Replicated = true
+	c.Engine.Replicated, c.Engine.Ordered = true, true
 	c.Engine.Logger = cmp.Or(c.Engine.Logger, c.Logger)
 	c.Engine.MaxValueBytes = cmp.Or(c.Engine.MaxValueBytes, 8*mib)
 	if c.Engine.Now == nil {

@@ -208,12 +208,9 @@ func (n *Node) levelRefusal(supported int) string {
 		"start it with a version as new as that of the other nodes, and without --max-level", n.ClusterID(), promised, supported)
 }
 
-// ErrLevel means that the cluster's feature level is too low for a request.
-var ErrLevel = errors.New("the feature level is too low")
-
-// NeedLevel returns nil if the cluster has reached a feature level. If it has not, the error is
-// ErrLevel, and names the nodes or the key that hold the level back. A new cluster reaches its level
-// within moments, and NeedLevel waits for that until ctx ends. Then the error is ErrNoLeader.
+// NeedLevel returns nil if the cluster has reached a feature level. Otherwise the error names the
+// nodes or the key that hold the level back. A new cluster reaches its level within moments, and
+// NeedLevel waits for that until ctx ends.
 func (n *Node) NeedLevel(ctx context.Context, level int) error {
 	for int(n.reached.Load()) < level {
 		a := controlAnswer{Level: n.group.Level()}
@@ -227,9 +224,9 @@ func (n *Node) NeedLevel(ctx context.Context, level int) error {
 		case a.Level >= level:
 			n.reached.Store(int32(a.Level))
 		case a.LevelWaits != "":
-			return fmt.Errorf("%w: %s", ErrLevel, a.LevelWaits)
+			return errors.New(a.LevelWaits)
 		case !wait.For(ctx, levelPause):
-			return ErrNoLeader
+			return errors.New("no leader has answered")
 		default:
 			n.wake.Notify()
 		}

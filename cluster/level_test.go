@@ -70,7 +70,7 @@ func (c *testCluster) awaitWaiting(reason string) {
 			if err == nil || status.Level != 0 {
 				c.t.Fatalf("%s has the level, although %s", n.id, reason)
 			}
-			if !errors.Is(err, ErrLevel) || !strings.Contains(err.Error(), reason) || !strings.Contains(status.LevelWaits, reason) {
+			if !strings.Contains(err.Error(), reason) || !strings.Contains(status.LevelWaits, reason) {
 				return fmt.Errorf("%s refuses with %w, and its status says %q; want %q", n.id, err, status.LevelWaits, reason)
 			}
 			return nil

@@ -22,8 +22,9 @@ const (
 	flagInsert
 	flagDelete
 
-	creates // the key may exist afterwards although it did not before
-	logged  // the log gets the key's whole value, however small the change
+	creates  // the key may exist afterwards although it did not before
+	logged   // the log gets the key's whole value, however small the change
+	prefixed // the argument stands for all keys that begin with it
 )
 
 var accessWords = strings.Fields("RO RW OW RM access update insert delete")
@@ -47,6 +48,9 @@ func (a Access) Reads() bool { return a&flagAccess != 0 }
 
 // Writes reports whether the command may change or delete the key.
 func (a Access) Writes() bool { return a&flagRO == 0 }
+
+// Prefix reports whether the argument stands for all keys that begin with it.
+func (a Access) Prefix() bool { return a&prefixed != 0 }
 
 // String returns the words of COMMAND GETKEYSANDFLAGS, such as "RW access update".
 func (a Access) String() string {

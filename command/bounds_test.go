@@ -42,7 +42,7 @@ func (onePage) Scan(_ uint64, _ int, fn func([]byte, command.Meta)) uint64 {
 func TestKeysStopsMatchingWhenTheTimeIsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := command.Bound(onePage{commandtest.New()}, "transaction", time.Second/2)
-		if n := run(t, b, "KEYS a*").Len(); n > 2 || b.Refusal() == nil {
+		if n := run(t, b, "KEYS ?a*").Len(); n > 2 || b.Refusal() == nil {
 			t.Errorf("%d keys were matched, and the refusal is %v", n, b.Refusal())
 		}
 	})

@@ -26,6 +26,7 @@
 //	keys.go         DEL, EXISTS, RENAME, COPY, DUMP, RESTORE, FLUSHALL, OBJECT
 //	expire.go       EXPIRE, TTL and similar commands
 //	scan.go         SCAN, KEYS, DBSIZE, and hash slots
+//	ranges.go       RANGE, DELPREFIX
 //	bitmap.go, bitfield.go, lcs.go, function.go
 //	transaction.go  MULTI … EXEC and WATCH
 //	scripting.go, connection.go, node.go  the rows of commands whose code is in other packages
@@ -79,6 +80,8 @@ type Spec struct {
 	Summary string
 	Since   string // the Redis version that introduced it
 	Group   string // such as string, generic or server
+	// Level is the feature level that the cluster must have reached for the command.
+	Level int
 	// Difference says in one sentence how the command differs from that of Redis. It is empty if
 	// there is no difference.
 	Difference string
@@ -171,6 +174,8 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	switch {
 	case c.Spec == transaction:
 		return runTransaction(tx, scripts, c.Args)
+	case c.Spec.Level > 0 && levelOf(tx) < c.Spec.Level:
+		return *LevelTooLow(c.Spec, `"raftcask cluster status" says why`)
 	case c.namesHidden(tx):
 		return *errReserved()
 	case c.Spec.Script && scripts != nil:

@@ -38,6 +38,8 @@ const (
 	// SkipsAbsent means that all arguments are keys, and that leaving out a key which does not exist
 	// changes neither the effect nor the reply.
 	SkipsAbsent
+	// Walks means that the command needs the keys in order.
+	Walks
 )
 
 func (t Trait) apply(s *Spec) { s.traits |= t }

@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 var update = flag.Bool("update", false, "write what the commands answer into testdata/*.txt")
@@ -25,6 +26,7 @@ var update = flag.Bool("update", false, "write what the commands answer into tes
 //	clock 1000     sets the clock, in Unix milliseconds
 //	wait 1.5s      moves the clock forward
 //	limit 16       bounds the length of a value
+//	level 1        sets the feature level
 //	> SET k "a b"  a command; a word in double quotes is a Go string
 //
 // The lines below a command are its reply, as redis-cli would show it, and its effects, each after
@@ -97,6 +99,8 @@ func (s *script) replay(text []byte) []byte {
 			s.clock = time.UnixMilli(s.number(rest))
 		case verb == "limit":
 			s.mem.MaxValueBytes = int(s.number(rest))
+		case verb == "level":
+			_ = s.mem.Put(keyspace.Level, []byte(rest), 0) // it fails only for a long value
 		case verb == "wait":
 			d, err := time.ParseDuration(rest)
 			if err != nil {

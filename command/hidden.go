@@ -68,7 +68,15 @@ func visibleLen(tx Tx) int {
 	if counter, ok := as[interface{ VisibleLen() int }](tx); ok {
 		return counter.VisibleLen()
 	}
-	hidden, err := tx.Count(Reserved)
-	must(err)
-	return tx.Len() - hidden
+	// Count again if the number of hidden keys has changed meanwhile. They are never deleted, so the
+	// same number means the same keys.
+	for hidden := -1; ; {
+		all := tx.Len()
+		now, err := tx.Count(Reserved)
+		must(err)
+		if now == hidden {
+			return all - hidden
+		}
+		hidden = now
+	}
 }

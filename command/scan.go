@@ -26,6 +26,7 @@ const defaultScanCount = 10
 type scanOptions struct {
 	count   int
 	pattern *glob.Pattern // nil matches all
+	prefix  []byte        // of all keys that the pattern matches
 	none    bool          // the option TYPE names a type that no key has
 }
 
@@ -44,7 +45,7 @@ func parseScanOptions(args [][]byte) (o scanOptions) {
 			}
 			o.count = int(min(n, math.MaxInt))
 		case IsWord(args[i], "MATCH"):
-			o.pattern = pattern(arg)
+			o.pattern, o.prefix = pattern(arg), glob.Prefix(arg)
 		case IsWord(args[i], "TYPE"):
 			o.none = !IsWord(arg, "STRING")
 		default:
@@ -75,7 +76,8 @@ func runScan(tx Tx, args [][]byte) Reply {
 	}
 	o := parseScanOptions(args)
 	w := walk{tx: tx, cursor: cursor, pattern: o.pattern, step: firstStep}
-	for left := o.count; left > 0 && len(w.found.packed) < maxScanBytes; {
+	inOrder := cursor == 0 && w.withPrefix(o.prefix, max(o.count, scanPrefixKeys), maxScanBytes)
+	for left := o.count; !inOrder && left > 0 && len(w.found.packed) < maxScanBytes; {
 		left -= w.next(left)
 		if w.cursor == 0 {
 			break
@@ -89,6 +91,9 @@ func runScan(tx Tx, args [][]byte) Reply {
 
 func runKeys(tx Tx, args [][]byte) Reply {
 	w := walk{tx: tx, pattern: pattern(args[1]), step: firstStep}
+	if w.withPrefix(glob.Prefix(args[1]), math.MaxInt, maxReplyBytes) {
+		return w.found.Reply()
+	}
 	for w.next(keysStep); w.cursor != 0; w.next(keysStep) {
 		if len(w.found.packed) > maxReplyBytes {
 			return Err(fmt.Sprintf("ERR the keys are longer than %d bytes together: use SCAN", maxReplyBytes))
@@ -106,6 +111,9 @@ const (
 	keysStepBytes = 64 << 10
 	// A SCAN ends early when the keys in its reply have maxScanBytes bytes together.
 	maxScanBytes = 16 << 20
+	// A SCAN whose pattern has a prefix ends with its first call if at most scanPrefixKeys keys have
+	// that prefix, or at most as many as its COUNT.
+	scanPrefixKeys = 1000
 )
 
 // walk goes through the keys from a cursor on, and collects those that match a pattern. It matches
@@ -133,6 +141,41 @@ func (w *walk) late(key []byte) bool {
 		w.cursor = 0
 	}
 	return b.refusal != nil
+}
+
+// withPrefix finds all matching keys by their order, without a look at keys that lack the prefix. It
+// gives up, and finds nothing, if the keys are not in order, if more than maxKeys have the prefix, or
+// if those that match have more than maxBytes.
+func (w *walk) withPrefix(prefix []byte, maxKeys, maxBytes int) (done bool) {
+	if len(prefix) == 0 {
+		return false
+	}
+	var from []byte
+	for more := true; more; {
+		more = false
+		w.page.n, w.page.packed = 0, w.page.packed[:0]
+		_, _, err := walkVisible(w.tx, prefix, from, func(key []byte, _ Meta) Step {
+			if more = w.page.n == keysStep || len(w.page.packed) > keysStepBytes; more {
+				from = bytes.Clone(key)
+			} else {
+				w.page.Add(key)
+			}
+			return Step{Stop: more}
+		})
+		for key := range w.page.Reply().All() {
+			if w.late(key.data) {
+				return true // the transaction is refused
+			}
+			if w.pattern.Match(key.data) {
+				w.found.Add(key.data)
+			}
+		}
+		if maxKeys -= int(w.page.n); err != nil || maxKeys < 0 || len(w.found.packed) > maxBytes {
+			w.found = Strings{}
+			return false
+		}
+	}
+	return true
 }
 
 // next examines at most limit keys, and returns how many it requested.

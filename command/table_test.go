@@ -58,7 +58,7 @@ func TestTableIsConsistent(t *testing.T) {
 		if s.Class.Data() && !s.Script && (s.Class == Write) != slices.Contains(s.Flags, "write") {
 			t.Errorf("%s: Class and Flags disagree", s.Name)
 		}
-		if s.Class == Read && s.FirstKey == 0 || s.Class == ReadAll && s.FirstKey != 0 {
+		if s.Class == Read && s.FirstKey == 0 || s.Class == ReadAll && s.FirstKey != 0 && !s.Is(Walks) {
 			t.Errorf("%s: Class and keys disagree", s.Name)
 		}
 		if (s.FirstKey == 0) != (s.Step == 0) {

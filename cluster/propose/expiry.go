@@ -9,32 +9,37 @@ import (
 	"github.com/raftcask/raftcask/internal/wait"
 )
 
-const (
-	sweepKeys = 10_000 // how many keys are checked per turn; more if a tenth of them has expired
-	sweepStep = 1_000  // how many keys are checked per call of the engine
-)
+// sweepStep is how many keys the sweep takes from the engine at a time.
+const sweepStep = 1_000
 
 // SweepExpired deletes expired keys that nobody reads, until ctx ends. Only the leader does this.
 // Each key is checked again when its deletion is evaluated.
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 	var cursor uint64
 	for wait.For(ctx, pause) {
-		for seen := 0; p.leads() && seen < sweepKeys; {
+		for more := true; more && p.leads(); {
 			var found [][]byte
-			now := p.store.Now()
-			cursor = p.store.ScanKeys(cursor, sweepStep, func(key []byte, it bitcask.Item) {
-				if it.Expired(now) {
-					found = append(found, bytes.Clone(key))
-				}
-			})
-			if len(found) < sweepStep/10 {
-				seen += sweepStep // steps that find many expired keys don't count, so the turn lasts longer
-			}
-			if len(found) > 0 && !p.deleteExpired(ctx, found) || cursor == 0 {
-				break // at most one round through all keys per turn
-			}
+			found, cursor = p.findExpired(cursor)
+			more = len(found) > 0 && p.deleteExpired(ctx, found) && len(found) >= sweepStep/10
 		}
 	}
+}
+
+// findExpired returns some expired keys. An engine that has its keys in order knows which they are.
+// In any other, findExpired looks at the keys that follow a cursor, and returns the next cursor.
+func (p *Proposer) findExpired(cursor uint64) (found [][]byte, next uint64) {
+	now := p.store.Now()
+	if engine, ok := p.store.(ordered); ok {
+		if found, err := engine.ExpiredKeys(now, sweepStep); err == nil {
+			return found, cursor
+		}
+	}
+	next = p.store.ScanKeys(cursor, sweepStep, func(key []byte, it bitcask.Item) {
+		if it.Expired(now) {
+			found = append(found, bytes.Clone(key))
+		}
+	})
+	return found, next
 }
 
 func (p *Proposer) leads() bool {

@@ -78,6 +78,6 @@ func (u *User) Unlimited() bool {
 // may use the key at all may ask whether it exists, and how long its value is.
 func (u *User) reaches(key []byte, access command.Access) bool {
 	return slices.ContainsFunc(u.keys, func(p pattern) bool {
-		return (p.read || !access.Reads()) && (p.write || !access.Writes()) && p.matches(key)
+		return (p.read || !access.Reads()) && (p.write || !access.Writes()) && p.matches(key, access.Prefix())
 	})
 }

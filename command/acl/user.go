@@ -59,17 +59,18 @@ func newPattern(read, write bool, text string) (pattern, error) {
 	return p, nil
 }
 
-func (p pattern) matches(key []byte) bool {
+// matches reports whether the pattern matches a key, or with asPrefix, all keys that begin with it.
+func (p pattern) matches(key []byte, asPrefix bool) bool {
 	if p.matchers == nil {
 		text, isPrefix := strings.CutSuffix(p.glob, "*")
 		if isPrefix && len(key) > len(text) {
 			key = key[:len(text)]
 		}
-		return string(key) == text
+		return string(key) == text && (isPrefix || !asPrefix)
 	}
 	g, ok := p.matchers.Get().(*glob.Pattern)
 	defer p.matchers.Put(g)
-	return ok && g.Match(key)
+	return ok && g.Match(key) && (!asPrefix || g.EndsOpen())
 }
 
 // all reports whether every key may be used in every way.

@@ -11,6 +11,7 @@ import (
 	"hash/maphash"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -166,6 +167,24 @@ func (m *Memory) WrittenSince(key []byte, index uint64) bool { return m.written[
 
 // Len is part of command.Tx. It counts expired keys too.
 func (m *Memory) Len() int { return len(m.items) }
+
+// Walk implements command.Walker.
+func (m *Memory) Walk(prefix, from []byte, visit func(key []byte, meta command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
+	for _, key := range slices.Sorted(maps.Keys(m.items)) {
+		value, meta, ok, _ := m.Get([]byte(key)) // never fails
+		if !ok || key < string(from) || !strings.HasPrefix(key, string(prefix)) {
+			continue
+		}
+		step := visit([]byte(key), meta)
+		if from = step.Seek; step.Take {
+			values = append(values, value)
+		}
+		if step.Stop {
+			break
+		}
+	}
+	return m.version, values, nil
+}
 
 // Scan is part of command.Tx. The cursor is the 48-bit hash of the next key. So a key that exists
 // from the start to the end of an iteration is seen, even if other keys are created or deleted.

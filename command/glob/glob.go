@@ -94,6 +94,21 @@ func (g *Pattern) Match(s []byte) bool {
 	return g.state[g.end/64]>>(g.end%64)&1 == 1
 }
 
+// EndsOpen reports whether the pattern ends with a star. If such a pattern matches a string, it also
+// matches everything that begins with that string.
+func (g *Pattern) EndsOpen() bool { return g.words > 0 && g.stars[g.end/64]>>(g.end%64)&1 == 1 }
+
+// Prefix returns the bytes with which everything begins that a pattern matches.
+func Prefix(pattern []byte) (prefix []byte) {
+	for p := 0; p < len(pattern) && pattern[p] != '*' && pattern[p] != '?' && pattern[p] != '['; p++ {
+		if pattern[p] == '\\' && p+1 < len(pattern) {
+			p++
+		}
+		prefix = append(prefix, pattern[p])
+	}
+	return prefix
+}
+
 // Match reports whether pattern matches s. A pattern that is too long matches nothing.
 func Match(pattern, s []byte) bool {
 	g, ok := New(pattern)

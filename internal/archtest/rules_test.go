@@ -6,6 +6,7 @@ const module = "github.com/raftcask/raftcask"
 // module.
 const (
 	boltdb     = "go.etcd.io/bbolt"
+	btree      = "github.com/google/btree"
 	cobra      = "github.com/spf13/cobra"
 	flock      = "github.com/gofrs/flock"
 	goMetrics  = "github.com/hashicorp/go-metrics"
@@ -87,6 +88,12 @@ var rules = []rule{
 		own:      []string{"internal/buffer", "internal/vfs", "bitcask/internal/...", "internal/keyspace"},
 		others:   []string{xxhash, xSys},
 		reason:   "the engine's parts are as free of Raft, network and flags as the engine itself",
+	},
+	{
+		packages: "bitcask/internal/order",
+		own:      []string{"bitcask/internal/offheap"},
+		others:   []string{btree},
+		reason:   "a sorted set of bytes knows nothing of the engine",
 	},
 	{
 		packages: "fsm",

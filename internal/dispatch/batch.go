@@ -37,9 +37,20 @@ func (b *Batch) add(call command.Call, c *Client, checked *acl.Users) {
 	b.calls = append(b.calls, call)
 }
 
-// Check returns the reply to a command on data whose keys or values are not allowed, or nil. Add
-// checks this too.
+// levelWait is how long a command waits to learn the feature level. Only a node whose own data lacks
+// that level has to ask the leader.
+const levelWait = time.Second
+
+// Check returns the reply to a command on data whose keys or values are not allowed, or whose
+// feature level the cluster has not reached. Otherwise it returns nil. Add checks this too.
 func (c *Client) Check(r Request) *command.Reply {
+	if level := r.call.Spec.Level; level > 0 && c.d.cfg.NeedLevel != nil {
+		ctx, cancel := context.WithTimeout(c.ctx, levelWait)
+		defer cancel()
+		if err := c.d.cfg.NeedLevel(ctx, level); err != nil {
+			return command.LevelTooLow(r.call.Spec, err.Error())
+		}
+	}
 	return command.Check(r.call.Spec, r.call.Args, c.d.cfg.MaxValueBytes)
 }
 

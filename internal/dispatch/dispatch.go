@@ -88,6 +88,9 @@ type Config struct {
 	MaxValueBytes int
 	// ClientMemory is how many bytes all clients may hold together; default 256 MiB.
 	ClientMemory int64
+	// NeedLevel returns why the cluster has not reached a feature level, or nil if it has. If the
+	// function is nil, commands are passed on whatever their level.
+	NeedLevel func(ctx context.Context, level int) error
 	// HoldTime is how long a pause can delay a command; default 1.5 s. Only tests change it.
 	HoldTime time.Duration
 

@@ -79,9 +79,17 @@ func TestRollingUpgradeLosesNoCall(t *testing.T) {
 		useOldFeatures(t, c)
 		awaitStatus(t, first, "the next level waits: n3 supports only level 0")
 		awaitStatus(t, first, "ff2c0e66 on n3")
+		for _, n := range c.Nodes[:2] {
+			if reply := fmt.Sprint(n.Ask("DELPREFIX", "unique")); !strings.Contains(reply, "needs feature level 1") || !strings.Contains(reply, "n3 supports only") {
+				t.Errorf("%s answers a new command with %s", n.ID, reply)
+			}
+		}
 	}
 	changeProgram(t, c, last, "")
 	awaitStatus(t, last, "feature level 1")
+	if reply := last.Ask("DELPREFIX", "nothing"); reply != int64(0) {
+		t.Errorf("a new command: %v", reply)
+	}
 	useOldFeatures(t, c)
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)

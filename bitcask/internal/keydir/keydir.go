@@ -114,6 +114,26 @@ func (d *Keydir) Holds(key []byte, segment, offset uint32) bool {
 	return s.holds(h, segment, offset)
 }
 
+// Hash returns the hash of a key. It takes no lock, so the function of Scan may call it.
+func (d *Keydir) Hash(key []byte) uint64 { return d.hash(key) }
+
+// WithHash calls fn for the keys that have a hash. The rules for fn are those of Scan.
+func (d *Keydir) WithHash(h uint64, fn func(key []byte, it Item)) {
+	s := d.shard(h)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if len(s.slots) == 0 {
+		return
+	}
+	for i := s.slots.home(slotHash(h)); s.slots[i].addr != 0; i = s.slots.next(i) {
+		if at := &s.slots[i]; at.hash == slotHash(h) {
+			if r := s.holding.record(at); d.hash(r.key()) == h {
+				fn(r.key(), at.item(r))
+			}
+		}
+	}
+}
+
 // Move stores the new position of a key whose record was copied. Version and expiry stay the same.
 // If the key has another version by now, Move changes nothing and returns false.
 func (d *Keydir) Move(key []byte, version uint64, to Position) bool {

@@ -1,7 +1,10 @@
 package program
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -11,9 +14,17 @@ import (
 
 func newDel() *cobra.Command {
 	var c cli.Connection
-	return c.Command(false, "del KEY...", "Delete keys", "Delete keys and print how many of them existed. If none did, the exit code is 1.",
+	prefix := false
+	cmd := c.Command(false, "del KEY...", "Delete keys", `Delete keys and print how many of them existed. If none did, the exit code is 1.
+With --prefix, up to 100,000 keys are deleted in one step, and more in several.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
-			n, err := sdk.Delete(cmd.Context(), args...)
+			remove := sdk.Delete
+			if prefix {
+				remove = func(ctx context.Context, prefixes ...string) (int64, error) {
+					return deletePrefixes(ctx, sdk, prefixes)
+				}
+			}
+			n, err := remove(cmd.Context(), args...)
 			if err != nil {
 				return err
 			}
@@ -25,4 +36,23 @@ func newDel() *cobra.Command {
 			}
 			return nil
 		})
+	cmd.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that begin with KEY")
+	return cmd
+}
+
+func deletePrefixes(ctx context.Context, sdk *client.Client, prefixes []string) (total int64, err error) {
+	const most = 100_000 // the limit of DELPREFIX
+	if slices.Contains(prefixes, "") {
+		return 0, errors.New("a prefix is empty, so nothing was deleted: FLUSHALL deletes all keys")
+	}
+	for _, prefix := range prefixes {
+		for n := int64(1); n > 0; total += n {
+			if n, err = sdk.DeletePrefix(ctx, prefix, most); err != nil && total > 0 {
+				return total, fmt.Errorf("after %d keys were deleted: %w", total, err)
+			} else if err != nil {
+				return 0, err
+			}
+		}
+	}
+	return total, nil
 }

@@ -65,7 +65,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 			Version: versionText(), // for --version and -v
 		},
 		newServe(), dev.New(),
-		newGet(), newSet(), newDel(),
+		newGet(), newSet(), newDel(), newList(),
 		newCluster(), newHealth(),
 		bulk.NewImport(), bulk.NewVerify(),
 		bench.New(),

@@ -87,6 +87,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "tombstone_bytes", "Bytes of deletes that must be kept for now.", group, float64(engine.TombstoneBytes))
 	add(gauge, "pinned_bytes", "Bytes of files that are kept for snapshots only.", group, float64(engine.PinnedBytes))
 	add(gauge, "keydir_bytes", "Memory of the index, outside the Go heap.", group, float64(engine.KeydirBytes))
+	add(gauge, "order_bytes", "Memory for the order of the keys and of their expiry times. It is 0 while a node that has started is still sorting them.", group, float64(engine.OrderBytes))
 	add(gauge, "log_bytes", "Bytes of the log that are kept for replication.", group, float64(engine.LogBytes))
 	add(gauge, "log_first_index", "First entry of the log that is kept for replication.", group, float64(engine.LogFirst))
 	add(gauge, "pending_entries", "Log entries that are stored but not committed yet.", group, float64(engine.Pending))

@@ -182,6 +182,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	}
 	secure := s.clientTLS.config()
 	s.dispatcher = dispatch.New(dispatch.Config{
+		NeedLevel: func(ctx context.Context, level int) error { return s.node.Load().NeedLevel(ctx, level) },
 		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
 	}, &s.backend)
 	s.resp, err = resp.ListenWith(resp.Config{

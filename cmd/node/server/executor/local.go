@@ -35,6 +35,13 @@ type local struct {
 // lead, if the replies reach maxBytes, or if the next run would begin after the deadline. The rest
 // was certainly not executed.
 func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
+	switch n := l.beforeUnordered(calls); n {
+	case len(calls):
+	case 0:
+		return fill(nil, len(calls), command.NotApplied(command.ErrUnordered.Error()))
+	default:
+		calls = calls[:n]
+	}
 	var replies []command.Reply
 	// The group limits the time of each run, and gives large writes more time. So several runs, or
 	// one with large writes, need the deadline of the batch too.
@@ -76,6 +83,21 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, dead
 		left = left[len(got):]
 	}
 	return replies
+}
+
+// beforeUnordered counts the commands before the first one that must wait until this node has sorted
+// its keys. Such a command would fail by itself too, but then clients could not repeat it.
+func (l local) beforeUnordered(calls []command.Call) int {
+	for i := range calls {
+		if !calls[i].Spec.Is(command.Walks) {
+			continue
+		}
+		if tx, ok := l.group.ReadTx().(interface{ InOrder() bool }); ok && !tx.InOrder() {
+			return i
+		}
+		break
+	}
+	return len(calls)
 }
 
 // fill refuses the commands that follow a refused one: it appends the refusal until there are n

@@ -26,7 +26,7 @@ const FreshenBudget = 500 * time.Millisecond
 // ExecStale does what Exec does, and age is 0. Otherwise age is the highest possible age of the
 // data, rounded up to whole milliseconds.
 func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge time.Duration) (replies []command.Reply, age time.Duration, known bool) {
-	if e.node == nil || e.node.CheckStale() != nil || !e.freshEnough(ctx, maxAge) {
+	if e.node == nil || e.node.CheckStale() != nil || e.local.beforeUnordered(calls) < len(calls) || !e.freshEnough(ctx, maxAge) {
 		return e.askLeader(ctx, calls), 0, true
 	}
 	begin := time.Now()

@@ -1,0 +1,106 @@
+package order
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/raftcask/raftcask/bitcask/internal/offheap"
+)
+
+// leaf holds neighboring keys, in the first size bytes of its block.
+type leaf struct {
+	block offheap.Block
+	size  int
+}
+
+// entry is one key of a leaf.
+type entry struct {
+	shared int    // how many bytes it shares with the key before
+	rest   []byte // points into the leaf
+	end    int    // the offset of the next entry
+}
+
+func appendHeader(b []byte, shared, rest int) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(shared)), uint64(rest))
+}
+
+func appendEntry(b []byte, shared int, rest []byte) []byte {
+	return append(appendHeader(b, shared, len(rest)), rest...)
+}
+
+// header returns the two numbers of the entry at an offset, and the offset of its rest.
+func header(b []byte, at int) (shared, length, rest int) {
+	s, n := binary.Uvarint(b[at:])
+	l, m := binary.Uvarint(b[at+n:])
+	return int(s), int(l), at + n + m
+}
+
+// entry returns the entry at an offset.
+func (l *leaf) entry(at int) entry {
+	shared, length, rest := header(l.block.Mem, at)
+	return entry{shared, l.block.Mem[rest : rest+length], rest + length}
+}
+
+// next turns the key before an offset into the key at that offset, and returns the next offset.
+func (l *leaf) next(key []byte, at int) (_ []byte, end int) {
+	e := l.entry(at)
+	return append(key[:e.shared], e.rest...), e.end
+}
+
+// place is where a key is in a leaf, or where it belongs.
+type place struct {
+	at     int // the offset of the first entry that is not below the key
+	found  bool
+	before int // how many bytes the key shares with the entry before that one
+	after  int // and with that one
+}
+
+// search finds the place of a key. It compares each byte of the key about once: an entry that shares
+// more with its predecessor than the key does is below the key, and one that shares less is above.
+func (l *leaf) search(key []byte) (p place) {
+	b := l.block.Mem[:l.size]
+	for p.at < len(b) {
+		shared, length, start := int(b[p.at]), int(b[p.at+1]), p.at+2
+		if shared|length >= 0x80 { // one of the numbers has several bytes
+			shared, length, start = header(b, p.at)
+		}
+		if shared < p.before {
+			p.after = shared
+			return p
+		}
+		if shared == p.before {
+			rest, tail, n := b[start:start+length], key[shared:], 0
+			for n < len(rest) && n < len(tail) && rest[n] == tail[n] {
+				n++
+			}
+			if n == len(tail) || n < len(rest) && rest[n] > tail[n] {
+				p.after, p.found = shared+n, n == len(tail) && n == len(rest)
+				return p
+			}
+			p.before += n
+		}
+		p.at = start + length
+	}
+	return p
+}
+
+// splice replaces the bytes from … to-1. It moves the leaf to another block if the present one is too
+// small, or a third empty.
+func (l *leaf) splice(pool *offheap.Pool, from, to int, with []byte) {
+	const smallest = 128 // a smaller block saves too little
+	size, old := l.size-(to-from)+len(with), l.block
+	moves := size > len(old.Mem) || len(old.Mem) > max(size*3/2, smallest)
+	if moves {
+		var err error
+		if l.block, err = pool.Alloc(max(size, smallest)); err != nil {
+			panic(fmt.Sprintf("order: %v", err))
+		}
+		copy(l.block.Mem, old.Mem[:from])
+	}
+	copy(l.block.Mem[from+len(with):], old.Mem[to:l.size])
+	copy(l.block.Mem[from:], with)
+	l.size = size
+	if moves {
+		pool.Free(old)
+	}
+}

@@ -1,0 +1,105 @@
+package order
+
+import (
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestSetIsASortedMap lets a set grow and shrink beside a map. The keys are prefixes of each other,
+// have long common beginnings, or are longer than a leaf.
+func TestSetIsASortedMap(t *testing.T) {
+	seed := rand.Uint64()
+	t.Log("seed", seed)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	beginnings := []string{"", "", "", "a", "svc/web/", strings.Repeat("x", 127), strings.Repeat("x", 5000)}
+	randomKey := func() string {
+		key := beginnings[rng.IntN(len(beginnings))]
+		for range rng.IntN(7) {
+			key += []string{"\x00", "a", "b", "\xff", strings.Repeat("c", 130)}[rng.IntN(5)]
+		}
+		if rng.IntN(300) == 0 {
+			key += strings.Repeat("z", 3000)
+		}
+		return key
+	}
+	var s Set
+	model := map[string]bool{}
+	for round := range 12 {
+		for range 1500 {
+			key := randomKey()
+			if model[key] = true; rng.IntN(5) > 0 {
+				s.Add([]byte(key))
+			} else {
+				s.Remove([]byte(key))
+				delete(model, key)
+			}
+		}
+		sorted := slices.Sorted(maps.Keys(model))
+		if round%4 == 3 {
+			sorted = slices.DeleteFunc(sorted, func(key string) bool {
+				if rng.IntN(20) == 0 {
+					return false
+				}
+				s.Remove([]byte(key))
+				delete(model, key)
+				return true
+			})
+		}
+		for _, from := range []string{"", randomKey(), randomKey(), sorted[len(sorted)/2]} {
+			var got []string
+			s.Ascend([]byte(from), func(key []byte) bool { got = append(got, string(key)); return true })
+			if i, _ := slices.BinarySearch(sorted, from); !slices.Equal(got, sorted[i:]) {
+				t.Fatalf("round %d: %d keys from %.20q on, want %d, or other ones", round, len(got), from, len(sorted)-i)
+			}
+		}
+	}
+	for key := range model {
+		s.Remove([]byte(key))
+	}
+	if leaves := s.tree.Len(); leaves != 1 {
+		t.Errorf("an empty set has %d leaves", leaves)
+	}
+	if s.Clear(); s.Bytes() != 0 {
+		t.Errorf("a cleared set holds %d bytes", s.Bytes())
+	}
+}
+
+// BenchmarkAdd adds a million keys of 40 bytes in random order.
+func BenchmarkAdd(b *testing.B) {
+	const keys = 1_000_000
+	random := func(rng *rand.ChaCha8, n int) string {
+		digits := make([]byte, n/2)
+		_, _ = rng.Read(digits) // it never fails
+		return hex.EncodeToString(digits)
+	}
+	for name, key := range map[string]func(*rand.ChaCha8) string{
+		"paths": func(rng *rand.ChaCha8) string {
+			return fmt.Sprintf("service/%04d/instance/%011d/config", rng.Uint64()%1000, rng.Uint64()%1e7)
+		},
+		"sessions": func(rng *rand.ChaCha8) string { return "session:" + random(rng, 32) },
+		"hashes":   func(rng *rand.ChaCha8) string { return random(rng, 40) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			rng, all := rand.NewChaCha8([32]byte{}), make([]byte, 0, 40*keys)
+			for range keys {
+				all = append(all, key(rng)...)
+			}
+			var s Set
+			b.ReportAllocs()
+			for b.Loop() {
+				s.Clear()
+				for key := range slices.Chunk(all, 40) {
+					s.Add(key)
+				}
+			}
+			b.ReportMetric(float64(s.Bytes())/keys, "bytes/key")
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/keys, "ns/key")
+			s.Clear()
+		})
+	}
+}

@@ -1,0 +1,268 @@
+package bitcask
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/bitcask/internal/order"
+)
+
+// ErrUnordered means that the store does not have its keys in order: Options.Ordered is not set, or
+// the store is still sorting them after Open or Adopt.
+var ErrUnordered = errors.New("bitcask: the keys are not in order")
+
+// orders has the keys in the order of their bytes, and in the order of their expiry. Both are made
+// from the keydir, so nothing about them is on disk. Commits change them while visible is locked.
+// Until they are complete, sortKeys adds to them while visible is read-locked, and no other reader
+// looks at them.
+type orders struct {
+	keys     order.Set
+	expiries order.Set     // of expiryItems
+	complete chan struct{} // closed when both sets have all keys
+	cursor   uint64        // where sortKeys goes on in the keydir
+}
+
+// expiryItem is an expiry time in 6 bytes, and then the hash of its key, by which the keydir finds
+// the key.
+type expiryItem [6 + 8]byte
+
+// lastExpiry is the latest time that an expiryItem can hold. It is in the year 10889.
+const lastExpiry = 1<<48 - 1
+
+func newExpiryItem(expireAt int64, hash uint64) (item expiryItem) {
+	binary.BigEndian.PutUint64(item[:], uint64(min(max(expireAt, 0), lastExpiry))<<16)
+	binary.BigEndian.PutUint64(item[6:], hash)
+	return item
+}
+
+// note records that a key has changed from one item to another. A nil item means that the key is
+// absent. note does nothing in a store without orders.
+func (o *orders) note(keys *keydir.Keydir, key []byte, from, to *keydir.Item) {
+	if o == nil {
+		return
+	}
+	var before, after int64
+	if from != nil {
+		before = from.ExpireAt
+	} else {
+		o.keys.Add(key)
+	}
+	if to != nil {
+		after = to.ExpireAt
+	} else {
+		o.keys.Remove(key)
+	}
+	if before != after && before != 0 {
+		item := newExpiryItem(before, keys.Hash(key))
+		o.expiries.Remove(item[:])
+	}
+	if before != after && after != 0 {
+		item := newExpiryItem(after, keys.Hash(key))
+		o.expiries.Add(item[:])
+	}
+}
+
+func (o *orders) clear() {
+	if o != nil {
+		o.keys.Clear()
+		o.expiries.Clear()
+	}
+}
+
+func (o *orders) isComplete() bool {
+	if o == nil {
+		return false
+	}
+	select {
+	case <-o.complete:
+		return true
+	default:
+		return false
+	}
+}
+
+// beginOrdersLocked starts new orders for a new keydir, if the store keeps any.
+func (s *Store) beginOrdersLocked() {
+	if !s.opts.Ordered {
+		return
+	}
+	if o := s.visible.orders; o != nil && !o.isComplete() {
+		o.clear()
+		o.cursor = 0 // Range may be waiting for these orders
+	} else {
+		o.clear()
+		s.visible.orders = &orders{complete: make(chan struct{})}
+	}
+	if s.visible.keys.Len() == 0 {
+		close(s.visible.orders.complete)
+	}
+	s.sortNow.Notify()
+}
+
+// sortStep is how many keys sortKeys adds while commits wait, which takes about 0.1 ms.
+const sortStep = 64
+
+// sortKeys completes the orders after Open and after each Adopt. It runs in the background, so that
+// gets and writes need not wait for it.
+func (s *Store) sortKeys() {
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.sortNow:
+		}
+		for more := true; more && s.ctx.Err() == nil; {
+			more = s.sortSome()
+		}
+	}
+}
+
+func (s *Store) sortSome() (more bool) {
+	s.visible.RLock()
+	defer s.visible.RUnlock()
+	o, keys := s.visible.orders, s.visible.keys
+	if o.isComplete() {
+		return false
+	}
+	o.cursor = keys.Scan(o.cursor, sortStep, func(key []byte, it keydir.Item) { o.note(keys, key, nil, &it) })
+	if o.cursor == 0 {
+		close(o.complete)
+	}
+	return o.cursor != 0
+}
+
+// InOrder reports whether Walk and ExpiredKeys work now.
+func (s *Store) InOrder() bool {
+	s.visible.RLock()
+	defer s.visible.RUnlock()
+	return s.visible.orders.isComplete()
+}
+
+// Step is what Walk does after it has passed a key. The zero value goes on to the next key.
+type Step struct {
+	Take bool   // add the key to the moment, so that its value can be read
+	Stop bool   // end the walk
+	Seek []byte // go on with the first key that is not below this one, which must be above the present key
+}
+
+// Walk passes the keys from the given one on to visit, in order, and at one moment. Expired keys are
+// included. Commits wait meanwhile, so visit must be quick and must end the walk soon. It must not
+// call the store, or keep the key. The caller must close the moment.
+func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
+	s.visible.RLock()
+	defer s.visible.RUnlock()
+	if s.visible.segments == nil {
+		return nil, ErrClosed
+	}
+	if !s.visible.orders.isComplete() {
+		return nil, ErrUnordered
+	}
+	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index}
+	for more := true; more; {
+		more = false
+		s.visible.orders.keys.Ascend(from, func(key []byte) bool {
+			it, _ := s.visible.keys.Get(key) // the order has only keys that the keydir has
+			seg := s.visible.segments[it.Segment]
+			step := visit(key, itemOf(seg, key, it))
+			if step.Take {
+				m.keys, m.places = append(m.keys, bytes.Clone(key)), append(m.places, momentPlace{it, seg})
+			}
+			from, more = step.Seek, step.Seek != nil && !step.Stop
+			return !step.Stop && !more
+		})
+	}
+	s.hold(m)
+	return m, nil
+}
+
+// rangeStep is how many keys Range looks at while commits wait.
+const rangeStep = 512
+
+// Range calls fn for every live key that begins with prefix, in the order of the keys. It needs
+// Options.Ordered, and waits until the keys are sorted. An error from fn ends it and is returned.
+//
+// Range takes time only for the keys that it finds. Unlike Scan, it does not show one moment: a key
+// that is written meanwhile may have its old or its new value. fn may call the store.
+func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
+	if !s.opts.Ordered || s.readOnly() {
+		return fmt.Errorf("%w: use Open with Options.Ordered", ErrUnordered)
+	}
+	for from, more := prefix, true; more; {
+		seen := 0
+		m, err := s.Walk(from, func(key []byte, _ Item) Step {
+			if !bytes.HasPrefix(key, prefix) {
+				return Step{Stop: true}
+			}
+			seen++
+			return Step{Take: true, Stop: seen == rangeStep}
+		})
+		if errors.Is(err, ErrUnordered) {
+			s.awaitOrders()
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if more = seen == rangeStep; more {
+			from = append(bytes.Clone(m.keys[seen-1]), 0)
+		}
+		if err := m.each(fn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) awaitOrders() {
+	s.visible.RLock()
+	complete := s.visible.orders.complete
+	s.visible.RUnlock()
+	select {
+	case <-complete:
+	case <-s.ctx.Done(): // Walk is about to return ErrClosed
+	}
+}
+
+// each passes the live keys of the moment and their values to fn, and closes the moment.
+func (m *Moment) each(fn func(key, value []byte) error) error {
+	defer m.Close()
+	for i, key := range m.keys {
+		if it, _ := m.Item(i); it.Expired(m.Now) {
+			continue
+		}
+		value, err := m.Read(i)
+		if err == nil {
+			err = fn(key, value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ExpiredKeys returns the keys that have expired at a time, the earliest first. It stops at limit
+// keys, or when they have a MiB together. It takes time only for the keys that it finds.
+func (s *Store) ExpiredKeys(now int64, limit int) (keys [][]byte, err error) {
+	s.visible.RLock()
+	defer s.visible.RUnlock()
+	if !s.visible.orders.isComplete() {
+		return nil, ErrUnordered
+	}
+	last, room := newExpiryItem(now, 1<<64-1), 1<<20
+	s.visible.orders.expiries.Ascend(nil, func(item []byte) bool {
+		if bytes.Compare(item, last[:]) > 0 {
+			return false
+		}
+		s.visible.keys.WithHash(binary.BigEndian.Uint64(item[6:]), func(key []byte, it keydir.Item) {
+			if (Item{ExpireAt: it.ExpireAt}).Expired(now) {
+				keys, room = append(keys, bytes.Clone(key)), room-len(key)
+			}
+		})
+		return len(keys) < limit && room > 0
+	})
+	return keys, nil
+}

@@ -1,0 +1,239 @@
+package command
+
+// This file has the commands that need the keys in order: RANGE and DELPREFIX.
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
+
+var rangeRows = []*Spec{
+	row("range", -2, ReadAll, read, oneKey(reads|prefixed), "generic", "7.4.0", "prefix [AFTER key] [COUNT count] [NOVALUES] [SEPARATOR text]",
+		"List keys that begin with a prefix, in order, with their values and revisions.", runRange, Walks, level(1), differs("Redis lacks this command.")),
+	row("delprefix", -2, Write, write, oneKey(deletes|prefixed), "generic", "7.4.0", "prefix [LIMIT count]",
+		"Delete the keys that begin with a prefix, in one step.", runDelPrefix, Walks, level(1), in("dangerous"), differs("Redis lacks this command.")),
+}
+
+// Walker is a Tx that has its keys in order.
+type Walker interface {
+	// Walk passes live keys to visit, in order and at one moment: those that begin with prefix and
+	// are not below from. from must not be below prefix. Walk returns the revision of that moment,
+	// and the values of the keys that visit has taken. Writers wait meanwhile, so visit must be
+	// quick and must end the walk soon. It must not call the Tx, or keep the key.
+	Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error)
+}
+
+// Step is what Walk does after it has passed a key. The zero value goes on to the next key.
+type Step struct {
+	Take bool   // return the key's value
+	Stop bool   // end the walk
+	Seek []byte // go on with the first key that is not below this one, which must be above the present key
+}
+
+// ErrUnordered is returned by Walk while the keys are not in order.
+var ErrUnordered = errors.New("the node is still sorting its keys, as it does after each start; try again in a few seconds")
+
+// walkVisible is Walk without the hidden keys.
+func walkVisible(tx Tx, prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error) {
+	walker, ok := as[Walker](tx)
+	if !ok {
+		return 0, nil, ErrUnordered
+	}
+	if bytes.Compare(from, prefix) < 0 {
+		from = prefix
+	}
+	rule := ruleOf(tx)
+	return walker.Walk(prefix, from, func(key []byte, m Meta) Step {
+		switch {
+		case !rule.Hides(key):
+			return visit(key, m)
+		case rule.Whole:
+			return Step{Seek: above([]byte(keyspace.Prefix))}
+		}
+		return Step{}
+	})
+}
+
+// walkFailed returns the reply to a command whose walk has failed. It also refuses the transaction
+// or script of that command.
+func walkFailed(tx Tx, err error) Reply {
+	if b, ok := as[*Bounded](tx); ok {
+		b.noteError(err)
+	}
+	return *refuse("%v", err)
+}
+
+// above returns the first key that is above all keys with a prefix, or nil if there is none.
+func above(prefix []byte) []byte {
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] != 0xff {
+			return append(prefix[:i:i], prefix[i]+1)
+		}
+	}
+	return nil
+}
+
+// after returns the first key that is above a key.
+func after(key []byte) []byte { return append(key[:len(key):len(key)], 0) }
+
+const (
+	defaultPageKeys = 1000
+	// A page ends at maxPageKeys keys, or before its keys and values exceed maxPageBytes. It always
+	// has room for one key.
+	maxPageKeys  = 10_000
+	maxPageBytes = 4 << 20
+)
+
+// page is one answer of RANGE.
+type page struct {
+	prefix, from, separator []byte
+	count                   int
+	values                  bool
+
+	entries []pageEntry
+	bytes   int
+	more    bool
+}
+
+type pageEntry struct {
+	key      []byte
+	revision uint64 // 0 for a folder
+}
+
+// runRange returns the page's revision, whether more keys follow, and key, value and revision of each
+// key. With SEPARATOR, keys that have the separator after the prefix are cut off behind it. They
+// appear as one folder, which has no value, and revision 0. Revisions are -1 as in GETREV.
+func runRange(tx Tx, args [][]byte) Reply {
+	p, exhausted := parseRange(args)
+	revision, values, err := walkVisible(tx, p.prefix, p.from, func(key []byte, m Meta) Step {
+		if exhausted {
+			return Step{Stop: true}
+		}
+		return p.add(key, m)
+	})
+	if err != nil {
+		return walkFailed(tx, err)
+	}
+	entries, fields := make([]Reply, len(p.entries)), make([]Reply, 3*len(p.entries))
+	for i, e := range p.entries {
+		entry := fields[3*i:][:3:3]
+		entry[0], entry[1], entry[2] = Bulk(e.key), Nil(), Int(int64(e.revision))
+		if p.values && e.revision != 0 {
+			entry[1], values = Bulk(values[0]), values[1:]
+		}
+		entries[i] = Array(entry...)
+	}
+	more := Int(0)
+	if p.more {
+		more = Int(1)
+	}
+	return Array(Int(int64(revision)), more, Array(entries...))
+}
+
+// parseRange reads the arguments. If exhausted is true, no key can follow the one after AFTER.
+func parseRange(args [][]byte) (p *page, exhausted bool) {
+	p = &page{prefix: args[1], count: defaultPageKeys, values: true}
+	var last []byte
+	for i := 2; i < len(args); i++ {
+		switch hasArg := i+1 < len(args); {
+		case IsWord(args[i], "NOVALUES"):
+			p.values = false
+			continue
+		case hasArg && IsWord(args[i], "AFTER"):
+			last, p.from = args[i+1], after(args[i+1])
+		case hasArg && IsWord(args[i], "COUNT"):
+			p.count = countUpTo("COUNT", args[i+1], maxPageKeys)
+		case hasArg && IsWord(args[i], "SEPARATOR"):
+			if p.separator = args[i+1]; len(p.separator) == 0 || len(p.separator) > maxSeparatorBytes {
+				panic(Err(fmt.Sprintf("ERR the separator must have 1 to %d bytes", maxSeparatorBytes)))
+			}
+		default:
+			panic(errSyntax)
+		}
+		i++
+	}
+	if folder := p.folderOf(last); folder != nil {
+		p.from = above(folder)
+		return p, p.from == nil
+	}
+	return p, false
+}
+
+const maxSeparatorBytes = 16
+
+func countUpTo(option string, arg []byte, most int64) int {
+	n, ok := ParseInt(arg)
+	if !ok || n < 1 || n > most {
+		panic(Err(fmt.Sprintf("ERR %s must be a whole number from 1 to %d", option, most)))
+	}
+	return int(n)
+}
+
+// folderOf returns the folder in which a key appears, or nil.
+func (p *page) folderOf(key []byte) []byte {
+	if rest, ok := bytes.CutPrefix(key, p.prefix); ok && p.separator != nil {
+		if i := bytes.Index(rest, p.separator); i >= 0 {
+			return key[:len(p.prefix)+i+len(p.separator)]
+		}
+	}
+	return nil
+}
+
+func (p *page) add(key []byte, m Meta) (step Step) {
+	e, size := pageEntry{key, m.Version}, len(key)
+	if folder := p.folderOf(key); folder != nil {
+		e, size = pageEntry{key: folder}, len(folder)
+		step.Seek = above(folder)
+		step.Stop = step.Seek == nil
+	} else if p.values {
+		step.Take, size = true, size+m.ValueLen
+	}
+	if p.more = len(p.entries) == p.count || len(p.entries) > 0 && p.bytes+size > maxPageBytes; p.more {
+		return Step{Stop: true}
+	}
+	e.key = bytes.Clone(e.key)
+	p.entries, p.bytes = append(p.entries, e), p.bytes+size
+	return step
+}
+
+// DELPREFIX writes a tombstone for each key into one entry, while all other writes wait.
+const (
+	maxDeletedKeys  = 100_000
+	maxDeletedBytes = 16 << 20
+)
+
+// runDelPrefix returns the number of deleted keys. Without LIMIT, it deletes all keys or none. With
+// LIMIT, it deletes the first keys, at least one, and the caller repeats it until it returns 0.
+func runDelPrefix(tx Tx, args [][]byte) Reply {
+	limit, whole := maxDeletedKeys, len(args) == 2
+	switch {
+	case len(args) == 4 && IsWord(args[2], "LIMIT"):
+		limit = countUpTo("LIMIT", args[3], maxDeletedKeys)
+	case !whole:
+		return errSyntax
+	}
+	if len(args[1]) == 0 {
+		return *refuse("the prefix is empty: FLUSHALL deletes all keys")
+	}
+	var keys [][]byte
+	room, more := maxDeletedBytes, false
+	_, _, err := walkVisible(tx, args[1], nil, func(key []byte, _ Meta) Step {
+		if more = len(keys) == limit || len(key) > room; !more {
+			keys, room = append(keys, bytes.Clone(key)), room-len(key)
+		}
+		return Step{Stop: more}
+	})
+	if err != nil {
+		return walkFailed(tx, err)
+	}
+	if more && whole {
+		return *refuse("more than %d keys, or %d bytes of keys, have this prefix: delete them in parts, with LIMIT", maxDeletedKeys, maxDeletedBytes)
+	}
+	for _, key := range keys {
+		must(tx.Delete(key))
+	}
+	return Int(int64(len(keys)))
+}
