@@ -27,12 +27,19 @@ func (b *Batch) Refuse(r command.Reply) []command.Reply {
 	return replies
 }
 
+// maxGuess limits the room that a new batch gets because the previous one was long. Growing a batch
+// of 16 step by step would take a tenth of BenchmarkSession's time.
+const maxGuess = 128
+
 func (b *Batch) add(call command.Call, c *Client, checked *acl.Users) {
 	switch {
 	case len(b.calls) == 0:
 		b.client, b.checked = c, checked
 	case b.client != c || b.checked != checked:
 		b.checked = nil
+	}
+	if b.calls == nil {
+		b.calls = make([]command.Call, 0, min(c.lastBatch, maxGuess))
 	}
 	b.calls = append(b.calls, call)
 }
@@ -115,6 +122,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 		panic("BUG: the batch is not of this client")
 	}
 	ctx, calls := c.ctx, b.calls
+	c.lastBatch = len(calls)
 	if c.d.paused.Load() != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, pausedTime)

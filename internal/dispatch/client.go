@@ -44,10 +44,11 @@ type Client struct {
 	ctx  context.Context // also ends when the client is cut off
 	cut  context.CancelCauseFunc
 
-	age      time.Duration // of the data of the last stale read, if ageKnown
-	ageKnown bool
-	spent    time.Duration // in Run and Answer, all together
-	broken   bool
+	age       time.Duration // of the data of the last stale read, if ageKnown
+	ageKnown  bool
+	spent     time.Duration // in Run and Answer, all together
+	lastBatch int           // how many commands Run got last
+	broken    bool
 }
 
 // NewClient returns a client that has not logged in. The client's commands end when ctx ends. The
