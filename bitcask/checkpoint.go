@@ -225,12 +225,8 @@ func (s *Store) Backup(ctx context.Context, dst string) (BackupReport, error) {
 		return BackupReport{}, err
 	}
 	defer c.Release()
-	if !s.readOnly() {
-		// In a store that does not sync every write, the newest writes may be in memory only. After
-		// a power loss, they would be in the backup but not in the store.
-		if err := s.Sync(); err != nil {
-			return BackupReport{}, err
-		}
+	if err := c.sync(); err != nil {
+		return BackupReport{}, err
 	}
 	source := &backup.Source{Path: s.path, StoreID: s.storeID(), Meta: c.meta}
 	for _, seg := range c.segments {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/lastbackup"
 )
 
 // Role of a node, as `cluster status` prints it.
@@ -58,6 +59,8 @@ type Status struct {
 	MaxLevel int `json:"max_level"`
 	// LevelWaits is why the node does not raise the level. Only a leader has a reason.
 	LevelWaits string `json:"level_waits,omitempty"`
+	// LastBackup is when the last verified backup through this node ended.
+	LastBackup time.Time `json:"last_backup,omitzero"`
 
 	// Behind and MayStop come from the leader: see NodeHealth.
 	Behind  uint64 `json:"behind"`
@@ -109,7 +112,7 @@ func (n *Node) status() Status {
 		ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
 		Applied: n.group.AppliedIndex(), Keys: n.group.store.CountKeys().Visible, DiskBytes: stats.DiskBytes, LastContactMS: -1,
 		Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
-		Level: n.group.Level(), MaxLevel: n.maxLevel(), LevelWaits: n.levelWaits(),
+		Level: n.group.Level(), MaxLevel: n.maxLevel(), LevelWaits: n.levelWaits(), LastBackup: lastbackup.Time(n.cfg.Dir),
 	}
 	if err := n.Ready(); err != nil {
 		st.Problem = err.Error()

@@ -8,8 +8,8 @@ type Trait uint32
 
 // The traits.
 const (
-	// Audited commands delete all keys, or change the settings, the users or the nodes of the
-	// cluster. They go to the audit log, and run only if the node's users are up to date.
+	// Audited commands delete or copy all keys, or change the settings, the users or the nodes of
+	// the cluster. They go to the audit log, and run only if the node's users are up to date.
 	Audited Trait = 1 << iota
 	// Repeated commands are sent again, with AGAIN at the end, until their change is complete. The
 	// audit log gets only the first one.
@@ -40,6 +40,8 @@ const (
 	SkipsAbsent
 	// Walks means that the command needs the keys in order.
 	Walks
+	// ReadsEverything commands return all keys and values, so the user must be allowed to read all.
+	ReadsEverything
 )
 
 func (t Trait) apply(s *Spec) { s.traits |= t }

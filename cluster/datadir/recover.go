@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/lastbackup"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
@@ -226,6 +227,9 @@ func (o *offline) foundCluster(r *Recovery) error {
 	}
 	if err := o.fs.Remove(filepath.Join(o.dir, PeersFile)); err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		return fmt.Errorf("forget the old peers: %w", err)
+	}
+	if err := o.fs.Remove(filepath.Join(o.dir, lastbackup.File)); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+		return fmt.Errorf("forget the old cluster's last backup: %w", err)
 	}
 	if err := o.renewStore(); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
@@ -23,7 +24,20 @@ import (
 // from bitcask.Salvage. nodeID is the node's id; if it is empty, one is generated. After an error,
 // dir is empty or missing again. If the process is killed, no node starts from the unfinished
 // directory.
-func Restore(ctx context.Context, backup, dir, nodeID string) (r *Recovery, err error) {
+func Restore(ctx context.Context, backup, dir, nodeID string) (*Recovery, error) {
+	return restore(dir, nodeID, func(fs vfs.FS, to string) error { return copyStore(ctx, fs, backup, to) })
+}
+
+// RestoreArchive is Restore for the archive of a backup. It reads the archive to its end.
+func RestoreArchive(ctx context.Context, archive io.Reader, dir, nodeID string) (*Recovery, error) {
+	return restore(dir, nodeID, func(fs vfs.FS, to string) error {
+		_, err := bitcask.RestoreArchive(ctx, archive, to, &bitcask.Options{FS: fs})
+		return err
+	})
+}
+
+// restore calls fill to make the node's store.
+func restore(dir, nodeID string, fill func(fs vfs.FS, to string) error) (r *Recovery, err error) {
 	fs := vfs.OS()
 	if found, err := firstContent(fs, dir, ""); err != nil {
 		return nil, err
@@ -34,7 +48,7 @@ func Restore(ctx context.Context, backup, dir, nodeID string) (r *Recovery, err 
 	if err := vfs.MakeDir(fs, dir); err != nil {
 		return nil, err
 	}
-	if r, err = restoreInto(ctx, fs, backup, dir, nodeID); err != nil {
+	if r, err = restoreInto(fs, dir, nodeID, fill); err != nil {
 		err = errors.Join(err, undoRestore(fs, dir, made))
 	}
 	return r, err
@@ -61,7 +75,7 @@ func undoRestore(fs vfs.FS, dir string, made []string) error {
 	return nil
 }
 
-func restoreInto(ctx context.Context, fs vfs.FS, backup, dir, nodeID string) (*Recovery, error) {
+func restoreInto(fs vfs.FS, dir, nodeID string, fill func(fs vfs.FS, to string) error) (*Recovery, error) {
 	ids, err := readIdentity(fs, dir, nodeID)
 	if err != nil {
 		return nil, err
@@ -79,7 +93,7 @@ func restoreInto(ctx context.Context, fs vfs.FS, backup, dir, nodeID string) (*R
 	if err := vfs.MakeDir(fs, group); err != nil {
 		return nil, err
 	}
-	if err := copyStore(ctx, fs, backup, storeDir(dir)); err != nil {
+	if err := fill(fs, storeDir(dir)); err != nil {
 		return nil, err
 	}
 	o, err := openOffline(fs, dir)

@@ -128,7 +128,7 @@ func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 	backup, dir := clustertest.Backup(t, true), t.TempDir()
 	whole := 0
 	for i, dir := range clustertest.KilledAtEachStep(t, dir, func(fs vfs.FS) error {
-		_, err := restoreInto(t.Context(), fs, backup, dir, "r1")
+		_, err := restoreInto(fs, dir, "r1", func(fs vfs.FS, to string) error { return copyStore(t.Context(), fs, backup, to) })
 		return err
 	}) {
 		if _, err := os.Stat(filepath.Join(dir, IdentityFile)); errors.Is(err, os.ErrNotExist) {

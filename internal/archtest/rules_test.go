@@ -59,6 +59,11 @@ var rules = []rule{
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
+		packages: "internal/lastbackup",
+		own:      []string{"internal/vfs"},
+		reason:   "it is one file in a data directory",
+	},
+	{
 		packages: "internal/setting",
 		own:      []string{"command", "command/describe"},
 		reason:   "it reads the values of CONFIG SET; what they mean belongs to the part that has the setting",
@@ -249,6 +254,17 @@ var rules = []rule{
 		reason:   "the command line is a client of the cluster; only cmd/node/server builds a node",
 	},
 	{
+		packages: "cmd/internal/backup",
+		own:      []string{"bitcask", "client", "cluster/datadir", "cmd/internal/paths", "cmd/node/cli", "internal/vfs"},
+		others:   []string{cobra},
+		reason:   "it joins a connection to the engine's backup, and builds no node",
+	},
+	{
+		packages: "cmd/internal/paths",
+		own:      []string{"cmd/node/cli"},
+		reason:   "it judges the words of a command line, and opens no file",
+	},
+	{
 		packages: "cmd/node/cli",
 		own:      []string{"client", "internal/input", "internal/logging"},
 		others:   []string{cobra, pflag, yaml, xSys},
@@ -262,7 +278,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/cask",
-		own:      []string{"bitcask", "cluster/datadir", "cmd/node/cli", "cmd/node/server", "command", "internal/keyspace", "internal/vfs"},
+		own:      []string{"bitcask", "cluster/datadir", "cmd/internal/backup", "cmd/internal/paths", "cmd/node/cli", "cmd/node/server", "command", "internal/keyspace", "internal/lastbackup", "internal/vfs"},
 		others:   []string{cobra},
 		reason:   "these subcommands work on files: they are no clients",
 	},

@@ -55,12 +55,20 @@ type Client struct {
 // caller must call Look before Admit, and Close at the end.
 func (d *Dispatcher) NewClient(ctx context.Context, from Origin) *Client {
 	c := &Client{d: d, from: from, Memory: Account{budget: &d.memory}}
-	c.port = context.WithValue(ctx, plainAddrKey{}, from.PlainAddr)
+	c.port = context.WithValue(context.WithValue(ctx, plainAddrKey{}, from.PlainAddr), clientKey{}, c)
 	c.ctx, c.cut = context.WithCancelCause(c.port)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.clients[c] = struct{}{}
 	return c
+}
+
+type clientKey struct{}
+
+// Gone returns a channel that is closed when the client is closed or cut off. It is the same for all
+// commands of a client. The argument ctx is the context that Backend.Server gets.
+func Gone(ctx context.Context) <-chan struct{} {
+	return ctx.Value(clientKey{}).(*Client).ctx.Done()
 }
 
 type plainAddrKey struct{}

@@ -7,6 +7,9 @@
 //
 // Make first copies new segments into a staging directory, and replaces the manifest last. If Make
 // is interrupted, the next call uses the undamaged copies.
+//
+// The checkpoint may be in another process (remote.go), and the backup may be one stream
+// (archive.go).
 package backup
 
 import (
@@ -23,7 +26,10 @@ import (
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
-const backupName = "backup"
+const (
+	backupName = "backup"
+	copyBytes  = 1 << 20 // of one read from the source
+)
 
 // Report says what a backup contains and how much was copied.
 type Report struct {
@@ -41,6 +47,24 @@ type Source struct {
 	StoreID disk.UID
 	Meta    disk.Checkpoint
 	Files   []*disk.Segment // open, in the order of Meta.Segments
+
+	Progress func(done, total int64) // may be nil
+	// Finish, if not nil, is called after the last read. Its error keeps the copy from being used.
+	Finish func() error
+	once   bool // Files can be read only once, in order
+}
+
+// progress returns a function that reports how many bytes are done.
+func (s *Source) progress() func(done int64) {
+	var total int64
+	for _, m := range s.Meta.Segments {
+		total += m.Size
+	}
+	return func(done int64) {
+		if s.Progress != nil {
+			s.Progress(done, total)
+		}
+	}
 }
 
 // Make creates a backup of source in dst, or updates the one that is there.
@@ -69,28 +93,33 @@ func Restore(ctx context.Context, fs vfs.FS, src, dst string) (Report, error) {
 		return Report{}, err
 	}
 	defer set.Close()
+	source.Files = set.Segments
+	return restore(ctx, fs, source, dst, set.Manifest.NextID)
+}
+
+func restore(ctx context.Context, fs vfs.FS, source *Source, dst string, nextID uint32) (Report, error) {
 	if err := disk.CheckEmpty(fs, dst); err != nil {
 		return Report{}, err
 	}
-	source.Files = set.Segments
 	// The copy needs no staging directory: until it is complete, dst has segments but no manifest,
 	// and Open refuses that.
-	b := &backup{ctx: ctx, fs: fs, dst: dst, staging: dst, source: source, nextID: set.Manifest.NextID, restore: true}
-	err = b.run()
+	b := &backup{ctx: ctx, fs: fs, dst: dst, staging: dst, source: source, nextID: nextID, restore: true}
+	err := b.run()
 	return b.report, err
 }
 
 // backup is one call of Make or Restore.
 type backup struct {
-	ctx     context.Context
-	fs      vfs.FS
-	dst     string
-	staging string
-	source  *Source
-	restore bool           // dst becomes a store, with hints, and without a saved checkpoint
-	old     *disk.Manifest // the previous backup, nil if there is none
-	nextID  uint32
-	report  Report
+	ctx      context.Context
+	fs       vfs.FS
+	dst      string
+	staging  string
+	source   *Source
+	restore  bool           // dst becomes a store, with hints, and without a saved checkpoint
+	old      *disk.Manifest // the previous backup, nil if there is none
+	nextID   uint32
+	report   Report
+	progress func(done int64)
 }
 
 // run keeps the previous backup intact until the new one is complete.
@@ -113,6 +142,9 @@ func (b *backup) run() (err error) {
 		return err
 	}
 	if b.old != nil {
+		if !b.continues(backupIn(b.old)) {
+			return fmt.Errorf("%w: it holds a backup with entries that the store no longer has, because the store was set back to an older state; back up into another directory", disk.ErrNotEmpty)
+		}
 		// If the last backup was killed, its manifest may not be durable. The next step removes the
 		// files that only the manifest before it names.
 		if err := disk.ConfirmManifest(b.fs, b.dst, b.old); err != nil {
@@ -123,6 +155,9 @@ func (b *backup) run() (err error) {
 		return err
 	}
 	metas, err := b.gather()
+	if err == nil && b.source.Finish != nil {
+		err = b.source.Finish()
+	}
 	if err != nil {
 		return err
 	}
@@ -164,7 +199,11 @@ func (b *backup) readOld() error {
 	if backupIn(m) == nil {
 		return fmt.Errorf("%w: it holds a store, not a backup", disk.ErrNotEmpty)
 	}
-	if m.StoreID != b.source.StoreID {
+	had, has := originOf(backupIn(m)).Cluster, originOf(&b.source.Meta).Cluster
+	switch known := had != "" && has != ""; {
+	case known && had != has:
+		return fmt.Errorf("%w: it holds the backup of another cluster, %q (a restored cluster is a new one); back up into another directory", disk.ErrNotEmpty, had)
+	case !known && m.StoreID != b.source.StoreID:
 		return fmt.Errorf("%w: it holds the backup of another store, %s (this store may have been restored from that backup); back up into another directory", disk.ErrNotEmpty, m.StoreID)
 	}
 	if written, err := b.writtenSince(m); err != nil {
@@ -174,9 +213,6 @@ func (b *backup) readOld() error {
 	}
 	if c := backupIn(m); c.AppliedIndex > b.source.Meta.AppliedIndex {
 		return fmt.Errorf("the backup there is newer: it ends at index %d, the store at %d", c.AppliedIndex, b.source.Meta.AppliedIndex)
-	}
-	if !b.continues(backupIn(m)) {
-		return fmt.Errorf("%w: it holds a backup with entries that the store no longer has, because the store was set back to an older state; back up into another directory", disk.ErrNotEmpty)
 	}
 	b.old, b.nextID = m, m.NextID
 	return nil
@@ -189,6 +225,9 @@ func (b *backup) continues(c *disk.Checkpoint) bool {
 	var own, copied *disk.Frame
 	for i, sm := range b.source.Meta.Segments {
 		if mayHold(&sm, c.AppliedIndex) {
+			if have := b.inOld(sm); have != nil && have.Last == c.AppliedIndex && isCopy(b.fs, b.dst, *have, b.source.Files[i]) {
+				return true // and the source's segment need not be read
+			}
 			own = entryIn(b.source.Files[i], c.AppliedIndex)
 		}
 	}
@@ -217,6 +256,7 @@ func entryIn(seg *disk.Segment, index uint64) (found *disk.Frame) {
 		if f.Index == index {
 			found = new(*f)
 			found.Data, found.Ext = bytes.Clone(f.Data), bytes.Clone(f.Ext)
+			return io.EOF // ends the scan
 		}
 		return nil
 	})
@@ -271,6 +311,7 @@ func (b *backup) gather() ([]gathered, error) {
 		return nil, &disk.SyncError{Err: fmt.Errorf("sync %s: %w", b.dst, err)}
 	}
 	var list []gathered
+	b.progress = b.source.progress()
 	for i, seg := range b.source.Files {
 		if err := b.ctx.Err(); err != nil {
 			return nil, context.Cause(b.ctx)
@@ -282,6 +323,7 @@ func (b *backup) gather() ([]gathered, error) {
 		}
 		b.report.Segments++
 		b.report.Bytes += meta.Size
+		b.progress(b.report.Bytes)
 		list = append(list, g)
 	}
 	b.report.Index, b.report.Term = b.source.Meta.AppliedIndex, b.source.Meta.AppliedTerm
@@ -289,7 +331,12 @@ func (b *backup) gather() ([]gathered, error) {
 }
 
 func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, error) {
-	if have := b.inOld(meta); have != nil && isCopy(b.fs, b.dst, *have, seg) {
+	have := b.inOld(meta)
+	if have != nil && !isCopy(b.fs, b.dst, *have, seg) {
+		have = nil
+	}
+	if have != nil && have.Size == meta.Size {
+		have.First, have.Last = meta.First, meta.Last
 		return gathered{meta: *have}, nil
 	}
 	staged := disk.SegmentName(b.staging, meta.ID)
@@ -299,10 +346,14 @@ func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, 
 	if err := b.fs.Remove(staged); err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		return gathered{}, err
 	}
-	if err := copyFile(b.ctx, b.fs, staged, seg.File, meta.Size); err != nil {
+	copied, err := b.copySegment(staged, seg, meta.Size, have)
+	if err != nil {
 		return gathered{}, fmt.Errorf("copy %s: %w", seg.Name, err)
 	}
 	if err := b.finishSegment(meta); err != nil {
+		if b.source.once {
+			return gathered{}, fmt.Errorf("%s in %s: %w", seg.Name, b.source.Path, err)
+		}
 		// If the copy is damaged because the source is, report the damage in the source.
 		if damage := firstDamage(seg, meta.Size); damage != nil {
 			return gathered{}, damage
@@ -310,7 +361,7 @@ func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, 
 		return gathered{}, err
 	}
 	b.report.CopiedSegments++
-	b.report.CopiedBytes += meta.Size
+	b.report.CopiedBytes += copied
 	if b.restore {
 		staged = ""
 	}
@@ -332,14 +383,13 @@ func (b *backup) finishSegment(meta disk.SegmentMeta) error {
 	return disk.WriteHint(b.fs, b.dst, seg, nil)
 }
 
-// inOld finds the segment with the same uid and length in the previous backup.
+// inOld finds the segment in the previous backup. It may have been shorter then.
 func (b *backup) inOld(meta disk.SegmentMeta) *disk.SegmentMeta {
 	if b.old == nil {
 		return nil
 	}
 	for _, have := range backupIn(b.old).Segments {
-		if have.UID == meta.UID && have.Size == meta.Size {
-			have.First, have.Last = meta.First, meta.Last
+		if have.UID == meta.UID && have.Size <= meta.Size {
 			return &have
 		}
 	}
@@ -418,16 +468,22 @@ func (b *backup) moveIn(list []gathered) (*disk.Manifest, error) {
 	if err := active.File.Close(); err != nil {
 		return nil, err
 	}
-	m := &disk.Manifest{
-		Format: disk.ManifestFormat, StoreID: b.source.StoreID, NextID: b.nextID,
-		AppliedIndex: meta.AppliedIndex, AppliedTerm: meta.AppliedTerm, Cleared: meta.Cleared, Time: meta.Time, Forgotten: meta.AppliedIndex,
-		Segments: append(slices.Clone(meta.Segments), disk.SegmentMeta{ID: active.ID, UID: active.UID, Kind: disk.LogSegment, Synced: disk.SegmentHeaderBytes}),
-		Active:   active.ID,
-	}
+	m := manifestOf(b.source.StoreID, meta, active.ID, active.UID)
 	if !b.restore {
 		m.Checkpoints = []disk.Checkpoint{meta}
 	}
 	return m, m.Validate()
+}
+
+// manifestOf describes a store that consists of a checkpoint and an empty active segment, which has
+// the highest id.
+func manifestOf(store disk.UID, meta disk.Checkpoint, active uint32, uid disk.UID) *disk.Manifest {
+	return &disk.Manifest{
+		Format: disk.ManifestFormat, StoreID: store, NextID: active + 1,
+		AppliedIndex: meta.AppliedIndex, AppliedTerm: meta.AppliedTerm, Cleared: meta.Cleared, Time: meta.Time, Forgotten: meta.AppliedIndex,
+		Segments: append(slices.Clone(meta.Segments), disk.SegmentMeta{ID: active, UID: uid, Kind: disk.LogSegment, Synced: disk.SegmentHeaderBytes}),
+		Active:   active,
+	}
 }
 
 func (b *backup) takeID() uint32 {
@@ -436,28 +492,53 @@ func (b *backup) takeID() uint32 {
 	return id
 }
 
-// copyFile writes the first size bytes of src to a new file. It syncs the file but not its name.
-func copyFile(ctx context.Context, fs vfs.FS, name string, src io.ReaderAt, size int64) (err error) {
-	out, err := fs.Create(name)
+// copySegment writes the first size bytes of seg to a new file. It syncs the file but not its name.
+// If have is not nil, the start of the segment comes from that file of the previous backup. The
+// result is how many bytes came from seg.
+func (b *backup) copySegment(name string, seg *disk.Segment, size int64, have *disk.SegmentMeta) (copied int64, err error) {
+	file, err := b.fs.Create(name)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	defer func() { err = errors.Join(err, out.Close()) }()
-	buf := make([]byte, min(1<<20, size))
-	for at := int64(0); at < size; at += int64(len(buf)) {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
+	defer func() { err = errors.Join(err, file.Close()) }()
+	out, from := &disk.WriteOut{File: file}, int64(0) // one large sync would hold up a node on the same disk
+	if have != nil {
+		start, err := b.fs.OpenRead(disk.SegmentName(b.dst, have.ID))
+		if err != nil {
+			return 0, err
 		}
-		b := buf[:min(int64(len(buf)), size-at)]
-		if n, err := src.ReadAt(b, at); n < len(b) {
+		if err := errors.Join(b.copyRange(out, start, 0, have.Size), start.Close()); err != nil {
+			return 0, err
+		}
+		from = have.Size
+	}
+	if err := b.copyRange(out, seg.File, from, size); err != nil {
+		return 0, err
+	}
+	if err := file.Sync(); err != nil {
+		return 0, &disk.SyncError{Err: fmt.Errorf("sync %s: %w", name, err)}
+	}
+	return size - from, nil
+}
+
+func (b *backup) copyRange(out *disk.WriteOut, src io.ReaderAt, from, to int64) error {
+	buf := make([]byte, min(copyBytes, to-from))
+	for at := from; at < to; {
+		if b.ctx.Err() != nil {
+			return context.Cause(b.ctx)
+		}
+		p := buf[:min(int64(len(buf)), to-at)]
+		if n, err := src.ReadAt(p, at); n < len(p) {
 			return fmt.Errorf("read at offset %d: %w", at, err)
 		}
-		if _, err := out.WriteAt(b, at); err != nil {
+		if _, err := out.File.WriteAt(p, at); err != nil {
 			return err
 		}
-	}
-	if err := out.Sync(); err != nil {
-		return &disk.SyncError{Err: fmt.Errorf("sync %s: %w", name, err)}
+		at += int64(len(p))
+		if err := out.UpTo(at); err != nil {
+			return err
+		}
+		b.progress(b.report.Bytes + at)
 	}
 	return nil
 }

@@ -72,15 +72,15 @@ func FuzzFrames(f *testing.F) {
 // FuzzManifest: any bytes are refused, or decode to a manifest that can be encoded.
 func FuzzManifest(f *testing.F) {
 	m := Manifest{Format: ManifestFormat, StoreID: NewUID(), NextID: 2, Active: 1, Segments: []SegmentMeta{{ID: 1, Kind: LogSegment}}}
-	data, err := encodeManifest(&m)
+	data, err := EncodeManifest(&m)
 	must(f, err)
 	f.Add(data)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		m, err := decodeManifest(data)
+		m, err := DecodeManifest(data)
 		if err != nil {
 			return
 		}
-		_, err = encodeManifest(m)
+		_, err = EncodeManifest(m)
 		must(t, err)
 	})
 }

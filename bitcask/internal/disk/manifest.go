@@ -75,7 +75,8 @@ type Checkpoint struct {
 	Emptied bool `json:"emptied,omitempty"`
 }
 
-func encodeManifest(m *Manifest) ([]byte, error) {
+// EncodeManifest returns the contents of the file.
+func EncodeManifest(m *Manifest) ([]byte, error) {
 	body, err := json.MarshalIndent(m, "", " ")
 	if err != nil {
 		return nil, fmt.Errorf("encode the manifest: %w", err)
@@ -89,7 +90,8 @@ func manifestHead(body []byte) string {
 	return fmt.Sprintf("raftcask manifest %d length %d crc32c %08x\n", ManifestFormat, len(body), crc32.Checksum(body, Castagnoli))
 }
 
-func decodeManifest(data []byte) (*Manifest, error) {
+// DecodeManifest checks and parses the contents of the file.
+func DecodeManifest(data []byte) (*Manifest, error) {
 	head, body, ok := bytes.Cut(data, []byte("\n"))
 	if !ok {
 		return nil, errors.New("it has no first line")
@@ -181,7 +183,7 @@ func ReadManifest(fs vfs.FS, dir string) (*Manifest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
-	m, err := decodeManifest(data)
+	m, err := DecodeManifest(data)
 	if err != nil {
 		return nil, &CorruptError{File: name, Reason: err.Error()}
 	}
@@ -191,7 +193,7 @@ func ReadManifest(fs vfs.FS, dir string) (*Manifest, error) {
 // WriteManifest replaces the manifest. If it returns nil, m survives a crash. After a SyncError,
 // the disk may have the old or the new manifest. After any other error, it has the old one.
 func WriteManifest(fs vfs.FS, dir string, m *Manifest) error {
-	data, err := encodeManifest(m)
+	data, err := EncodeManifest(m)
 	if err != nil {
 		return err
 	}

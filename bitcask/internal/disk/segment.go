@@ -87,7 +87,7 @@ func HintName(dir string, id uint32) string { return filepath.Join(dir, fmt.Spri
 // the manifest may name the segment.
 func CreateSegment(fs vfs.FS, dir string, id uint32, kind SegmentKind, store UID) (_ *Segment, err error) {
 	s := &Segment{ID: id, UID: NewUID(), Kind: kind, Name: SegmentName(dir, id)}
-	header := encodeSegmentHeader(s.UID, kind, store)
+	header := EncodeSegmentHeader(s.UID, kind, store)
 	s.Seed = binary.LittleEndian.Uint32(header[60:])
 	// A process that crashed before the manifest named the segment may have left this file.
 	_ = fs.Remove(s.Name)
@@ -119,7 +119,7 @@ func OpenSegment(fs vfs.FS, dir string, m SegmentMeta) (*Segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := checkSegment(file, dir, m)
+	s, err := CheckSegment(file, dir, m)
 	if err != nil {
 		_ = file.Close()
 	}
@@ -139,9 +139,9 @@ func openNamed(fs vfs.FS, dir string, id uint32) (vfs.File, error) {
 	return file, nil
 }
 
-// checkSegment checks an open file against its description in the manifest. The file must be at
+// CheckSegment checks an open file against its description in the manifest. The file must be at
 // least as long as the manifest says.
-func checkSegment(file vfs.File, dir string, m SegmentMeta) (*Segment, error) {
+func CheckSegment(file vfs.File, dir string, m SegmentMeta) (*Segment, error) {
 	s := &Segment{ID: m.ID, Kind: m.Kind, UID: m.UID, Name: SegmentName(dir, m.ID), File: file}
 	fileSize, err := file.Size()
 	if err != nil {
@@ -166,7 +166,8 @@ func checkSegment(file vfs.File, dir string, m SegmentMeta) (*Segment, error) {
 	return s, nil
 }
 
-func encodeSegmentHeader(id UID, kind SegmentKind, store UID) []byte {
+// EncodeSegmentHeader returns the contents of an empty segment.
+func EncodeSegmentHeader(id UID, kind SegmentKind, store UID) []byte {
 	b := make([]byte, SegmentHeaderBytes)
 	copy(b, SegmentMagic)
 	binary.LittleEndian.PutUint16(b[8:], SegmentFormat)
@@ -208,7 +209,7 @@ func (s *Segment) Scan(fn func(f *Frame, p *Entry) error) error {
 
 // CheckHeader reads the header again, and checks it.
 func (s *Segment) CheckHeader() error {
-	_, err := checkSegment(s.File, filepath.Dir(s.Name), SegmentMeta{ID: s.ID, UID: s.UID, Kind: s.Kind})
+	_, err := CheckSegment(s.File, filepath.Dir(s.Name), SegmentMeta{ID: s.ID, UID: s.UID, Kind: s.Kind})
 	return err
 }
 

@@ -30,6 +30,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/node/bench"
 	"github.com/raftcask/raftcask/cmd/node/bulk"
 	"github.com/raftcask/raftcask/cmd/node/cask"
@@ -68,6 +69,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 		newGet(), newSet(), newDel(), newList(),
 		newCluster(), newHealth(),
 		bulk.NewImport(), bulk.NewVerify(),
+		backup.New(), backup.NewRestore(),
 		bench.New(),
 		cask.New(), cask.NewRecover(),
 		newSecret(),

@@ -9,8 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/cmd/node/server"
+	"github.com/raftcask/raftcask/internal/lastbackup"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
@@ -21,7 +22,7 @@ backup stays usable until the new one is complete. The other cask commands read 
 too. A store that was restored from a backup needs a DST of its own. DST is a local
 directory. A backup of a node has what that node has: if the node is stopped, a warning
 says how old its data is.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
-		if err := checkLocal("DST", args[1]); err != nil {
+		if err := paths.CheckLocal("DST", args[1]); err != nil {
 			return nil, false, err
 		}
 		return onStore(backUp)(cmd, o, args)
@@ -36,7 +37,7 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 	}
 	c := copied{verb: "backed up", Src: src, Dst: dst, BackupReport: report}
 	if file := vfs.Exposed(dst, ".seg"); file != "" {
-		fmt.Fprintf(stderr, "warning: other users of this machine can read %s: run chmod -R go= %s\n", file, shellWord(dst))
+		fmt.Fprintf(stderr, "warning: other users of this machine can read %s: run chmod -R go= %s\n", file, paths.ShellWord(dst))
 	}
 	node := nodeOf(src)
 	if node == "" {
@@ -53,7 +54,7 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 		fmt.Fprintf(stderr, "warning: the node in %s is not running, so the backup lacks all that its cluster has written since the node stopped; the last write in the backup: %s\n",
 			node, cmp.Or(c.LastWrite, "none"))
 	}
-	if err := vfs.WriteFileAtomic(vfs.OS(), node, server.BackupMark, []byte(time.Now().Format(time.RFC3339)+"\n")); err != nil {
+	if err := lastbackup.Record(node); err != nil {
 		cli.Say(stderr, "the backup is complete, but the node's metrics won't show its age: %v", err)
 	}
 	return c, nil
@@ -64,13 +65,13 @@ func newRestore() *cobra.Command {
 or not exist. It becomes the directory of an embedded store. For a cluster there is
 "raftcask recover --backup". If only one of several nodes has lost its data, restore
 nothing: the node gets its data from the others.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
-		if err := cmp.Or(checkLocal("SRC", args[0]), checkLocal("DST", args[1])); err != nil {
+		if err := cmp.Or(paths.CheckLocal("SRC", args[0]), paths.CheckLocal("DST", args[1])); err != nil {
 			return nil, false, err
 		}
 		report, err := bitcask.Restore(cmd.Context(), args[0], args[1], o.engine(cmd))
 		if err == nil && report.Term > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: this is the backup of a node, but %s is now an embedded store, from which no node starts; to make a node, run: raftcask recover --backup %s NEW-DIR\n",
-				args[1], shellWord(args[0]))
+				args[1], paths.ShellWord(args[0]))
 		}
 		return copied{verb: "restored", Src: args[0], Dst: args[1], BackupReport: report}, true, err
 	})
@@ -104,7 +105,7 @@ a node's log may not be committed: their values are copied and their deletes are
 with a warning. Damage is listed with file and offset, and lost keys where they are known.
 If anything was lost, or is in doubt, the exit code is 1. SRC is not changed.
 "raftcask recover --backup" makes a new cluster out of DST.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
-		if err := checkLocal("DST", args[1]); err != nil {
+		if err := paths.CheckLocal("DST", args[1]); err != nil {
 			return nil, false, err
 		}
 		src, err := find(args[0])

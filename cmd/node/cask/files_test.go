@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/command"
 )
@@ -165,7 +166,7 @@ func TestRecoverCountsTheKeysThatClientsSee(t *testing.T) {
 	must(t, s.Close())
 	r, err := datadir.Restore(t.Context(), store, filepath.Join(t.TempDir(), "my node"), "n1")
 	must(t, err)
-	if advice := startAdvice(r); r.Keys != 49 || !strings.Contains(advice, "my node' --secret-file") {
+	if advice := backup.StartAdvice(r); r.Keys != 49 || !strings.Contains(advice, "my node' --secret-file") {
 		t.Errorf("%d keys, and the advice %q", r.Keys, advice)
 	}
 }

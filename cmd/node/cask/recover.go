@@ -1,12 +1,10 @@
 package cask
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,13 +13,15 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/internal/backup"
+	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
 // NewRecover is the subcommand recover.
 func NewRecover() *cobra.Command {
 	var yes bool
-	var backup, id string
+	var from, id string
 	var output cli.Output
 	cmd := &cobra.Command{
 		Use:   "recover DIR...",
@@ -46,8 +46,14 @@ replaces nothing. Stop all other nodes first, and start them with other, empty d
 afterwards: nodes that lost their data may have founded a new cluster together, which would
 go on beside this one.`,
 		RunE: func(cmd *cobra.Command, dirs []string) error {
-			if backup != "" {
-				return recoverBackup(cmd, backup, dirs, id, output)
+			if from != "" {
+				if len(dirs) != 1 {
+					return cli.Usagef("recover: --backup makes one directory, not %d", len(dirs))
+				}
+				if err := paths.CheckLocal("--backup", from); err != nil {
+					return err
+				}
+				return backup.Restore(cmd, from, dirs[0], id, output)
 			}
 			if id != "" {
 				return cli.Usagef("recover: --id works only with --backup: a directory that survived already has an id")
@@ -67,48 +73,10 @@ go on beside this one.`,
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "make the new cluster; without this, only say what would be done")
-	cmd.Flags().StringVar(&backup, "backup", "", "make the new cluster out of this backup or salvaged store")
+	cmd.Flags().StringVar(&from, "backup", "", "make the new cluster out of this backup or salvaged store")
 	cmd.Flags().StringVar(&id, "id", "", "with --backup: id of the node (default: a generated one)")
 	output.Register(cmd)
 	return cmd
-}
-
-// recoverBackup makes the first node of a new cluster.
-func recoverBackup(cmd *cobra.Command, backup string, dirs []string, id string, output cli.Output) error {
-	if len(dirs) != 1 {
-		return cli.Usagef("recover: --backup makes one directory, not %d", len(dirs))
-	}
-	if err := cmp.Or(checkLocal("--backup", backup), checkLocal("DIR", dirs[0])); err != nil {
-		return err
-	}
-	r, err := datadir.Restore(cmd.Context(), backup, dirs[0], id)
-	if err != nil {
-		return fmt.Errorf("recover %s from %s: %w", dirs[0], backup, err)
-	}
-	return output.Print(cmd.OutOrStdout(), restoredNode{r})
-}
-
-// restoredNode is the first node of a new cluster.
-type restoredNode struct{ *datadir.Recovery }
-
-func (r restoredNode) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s holds %d keys, up to entry %d, and is node %s, the only member of the new cluster %s.\n%s\n",
-		r.Dir, r.Keys, r.Applied, r.NodeID, r.ClusterID, startAdvice(r.Recovery))
-	if err == nil && os.Geteuid() == 0 {
-		_, err = fmt.Fprintf(w, "The files belong to root: if the node runs as another user, give them to it first: chown -R USER %s\n", shellWord(r.Dir))
-	}
-	return err
-}
-
-// startAdvice says how to start the first node of a new cluster, and what comes after that.
-func startAdvice(r *datadir.Recovery) string {
-	return fmt.Sprintf(`Next: start the node with the secret and the addresses that it is to use, or with a --config that has them:
-  raftcask serve --id %[1]s --data %[2]s --secret-file SECRET --resp-addr HOST:7379 --http-addr HOST:8379 --peer-addr HOST:9379 --gossip-addr HOST:10379 --join HOST:10379
-For clients and nodes on this machine only, this is enough:
-  raftcask serve --id %[1]s --data %[2]s --join localhost:10379
-Keep --join: without it, this node would found another cluster if it ever lost its disk.
-Then start new nodes with empty directories, the same secret, and --join to this one.
-Restart the programs that use the SDK.`, r.NodeID, shellWord(r.Dir))
 }
 
 // recoveryResult is what was done, or what would be done.
@@ -238,7 +206,7 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 	}
 	say("")
 	if r.Done {
-		say("%s", startAdvice(c))
+		say("%s", backup.StartAdvice(c))
 	} else {
 		say("Nothing was changed. Next:")
 		if len(r.Lost) > 0 {

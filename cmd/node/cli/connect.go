@@ -158,13 +158,9 @@ func (c *Connection) Run(run func(cmd *cobra.Command, sdk *client.Client, args [
 // leader. If the address of one node is given, every connection goes to this node, which forwards
 // commands to the leader.
 func (c *Connection) Dial(only string) (*client.Client, error) {
-	secure, err := c.secure()
+	options, err := c.Options()
 	if err != nil {
 		return nil, err
-	}
-	options := client.Options{
-		Addrs: c.Addrs, Timeout: c.Timeout, ClientName: "raftcask-cli", TLS: secure,
-		Username: c.user, Password: c.password.Text, FallbackPassword: c.fallback,
 	}
 	if only != "" {
 		options.Addrs = []string{only}
@@ -176,4 +172,17 @@ func (c *Connection) Dial(only string) (*client.Client, error) {
 		options.AttemptTimeout = c.Timeout
 	}
 	return client.New(options)
+}
+
+// Options returns what the flags say about the addresses, the login and TLS.
+func (c *Connection) Options() (client.Options, error) {
+	secure, err := c.secure()
+	if err != nil {
+		return client.Options{}, err
+	}
+	options := client.Options{
+		Addrs: c.Addrs, Timeout: c.Timeout, ClientName: "raftcask-cli", TLS: secure,
+		Username: c.user, Password: c.password.Text, FallbackPassword: c.fallback,
+	}
+	return options, nil
 }

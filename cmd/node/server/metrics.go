@@ -2,8 +2,6 @@ package server
 
 import (
 	"context"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/node/server/machine"
+	"github.com/raftcask/raftcask/internal/lastbackup"
 )
 
 // newRegistry returns a registry with the standard metrics of a Go process, and those of raft and
@@ -51,7 +50,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "insecure", "1 if the node lets in whoever reaches its ports (--insecure).", nil, truth(status.Insecure))
 	add(gauge, "filesystem_free_bytes", "Free bytes where the data is.", nil, float64(disk.Free))
 	add(gauge, "filesystem_size_bytes", "Size of the file system where the data is.", nil, float64(disk.Size))
-	add(gauge, "last_backup_timestamp_seconds", "When \"raftcask cask backup\" last copied this node's data; 0: never.", nil, float64(max(lastBackup(s.cfg.DataDir).Unix(), 0)))
+	add(gauge, "last_backup_timestamp_seconds", "When the last verified backup of this node ended; 0: never. For a cluster, take the maximum.", nil, float64(max(status.LastBackup.Unix(), 0)))
 	add(gauge, "writes_possible", "1 if this node reaches a leader that has a majority for writes.", group, truth(latest.Writes))
 	add(gauge, "failure_tolerance", "How many more nodes may fail before writes stop.", group, float64(latest.CanLose))
 	add(gauge, "is_leader", "1 on the node that leads and serves.", group, truth(node.Group().IsLeader()))
@@ -132,12 +131,4 @@ func truth(v bool) float64 {
 
 // BackupMark is the file that "raftcask cask backup" leaves in a node's directory. The file's
 // modification time is the time of the backup.
-const BackupMark = "last-backup"
-
-func lastBackup(dir string) time.Time {
-	info, err := os.Stat(filepath.Join(dir, BackupMark))
-	if err != nil {
-		return time.Unix(0, 0)
-	}
-	return info.ModTime()
-}
+const BackupMark = lastbackup.File

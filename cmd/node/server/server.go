@@ -47,6 +47,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/cmd/node/server/executor"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/admin"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/backups"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/info"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
@@ -305,6 +306,7 @@ func (s *Server) openAdmin() {
 		Node: node, View: s.view, Accounts: s.backend.Accounts, Executor: s.backend.Executor,
 		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Stopping: s.stopping.Load,
 		Places:  &places.Finder{Node: node, GroupID: groupID, PeerAddr: s.advertised.peer},
+		Backups: &backups.Keeper{Store: node.Group().Store(), ReadIndex: node.ReadIndex, Dir: s.cfg.DataDir, Log: s.log},
 		Secrets: &secrets.Rotator{Keeper: s.secrets, Node: node, Peer: s.peer, GroupID: groupID, Log: s.log},
 		Info: &info.Reporter{
 			Node: node, View: s.view, Port: s.resp, GroupID: groupID,
@@ -409,6 +411,9 @@ func (s *Server) release(ctx context.Context) error {
 	// Health checks and metrics need the node too.
 	if s.http != nil {
 		errs = append(errs, s.http.Close())
+	}
+	if s.backend.Commands != nil {
+		s.backend.Backups.Wait()
 	}
 	if s.view != nil {
 		s.view.Close()

@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/cmd/node/server/executor"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/backups"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/info"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
@@ -27,6 +28,7 @@ type Commands struct {
 	Info     *info.Reporter
 	Places   *places.Finder
 	Secrets  *secrets.Rotator
+	Backups  *backups.Keeper
 	Accounts *accounts.Accounts
 	Executor *executor.Executor
 

@@ -28,6 +28,8 @@ var subcommands = map[string]subcommand{
 	"status":        {reportBudget, (*Commands).status},
 	"members":       {reportBudget, (*Commands).members},
 	"digest":        {changeBudget, (*Commands).digest},
+	"backup":        {changeBudget, (*Commands).backup},
+	"backup-done":   {reportBudget, (*Commands).backupDone},
 	"init":          {changeBudget, (*Commands).initCluster},
 	"leave":         {changeBudget, (*Commands).leave},
 	"remove":        {changeBudget, (*Commands).remove},
@@ -53,6 +55,9 @@ func (s *Commands) raftcask(ctx context.Context, call command.Call) command.Repl
 	name := strings.TrimPrefix(call.Spec.Name, "raftcask|")
 	if name == "read" {
 		return s.readStale(ctx, call.Args)
+	}
+	if name == "backup-read" {
+		return s.backupRead(ctx, call.Args[2:])
 	}
 	sub, known := subcommands[name]
 	if !known {

@@ -1,0 +1,145 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+
+	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/vfs"
+)
+
+// Origin says where a backup of a replicated store came from. The backup records it.
+type Origin struct {
+	// Cluster is the same for all stores that have the same log. A backup of one of them may replace
+	// an older backup of another.
+	Cluster string `json:"cluster_id"`
+	Addr    string `json:"addr"` // at which the store was reached
+}
+
+// originOf returns the zero value for a backup that records no origin.
+func originOf(c *disk.Checkpoint) (o Origin) {
+	if json.Unmarshal(c.Info, &o) != nil {
+		return Origin{}
+	}
+	return o
+}
+
+// OriginIn returns the origin of the backup in dir, or the zero value if there is none.
+func OriginIn(fs vfs.FS, dir string) Origin {
+	m, err := disk.ReadManifest(fs, dir)
+	if err != nil || m == nil || backupIn(m) == nil {
+		return Origin{}
+	}
+	return originOf(backupIn(m))
+}
+
+// description is what another process must know of a checkpoint to copy it.
+type description struct {
+	StoreID    disk.UID        `json:"store_id"`
+	Checkpoint disk.Checkpoint `json:"checkpoint"`
+}
+
+// Describe returns the value for Remote.Description.
+func Describe(store disk.UID, c disk.Checkpoint) ([]byte, error) {
+	return json.Marshal(description{store, c})
+}
+
+// Remote is a checkpoint that another process holds.
+type Remote struct {
+	Origin      Origin
+	Description []byte // from Checkpoint.Describe
+	// Read fills p as Checkpoint.ReadSegment does. It is called by one goroutine, mostly for
+	// consecutive parts of 1 MiB. After an error it is not called again.
+	Read func(segment uint32, p []byte, offset int64) error
+	// Progress, if not nil, is told how many bytes are copied or found in place.
+	Progress func(done, total int64)
+}
+
+// Backup does for the checkpoint what Store.Backup does for a store. dst may also hold an older
+// backup of another store of the same cluster.
+func (r *Remote) Backup(ctx context.Context, dst string) (Report, error) {
+	source, err := r.open()
+	if err != nil {
+		return Report{}, err
+	}
+	return Make(ctx, vfs.OS(), dst, source)
+}
+
+// Archive writes a backup of the checkpoint to w, as a tar archive. It checks every frame on the
+// way. After an error, the archive lacks its end, and RestoreArchive refuses it.
+func (r *Remote) Archive(ctx context.Context, w io.Writer) (Report, error) {
+	source, err := r.open()
+	if err != nil {
+		return Report{}, err
+	}
+	return writeArchive(ctx, w, source)
+}
+
+func (r *Remote) open() (*Source, error) {
+	var d description
+	if err := json.Unmarshal(r.Description, &d); err != nil {
+		return nil, fmt.Errorf("read the description of the checkpoint: %w", err)
+	}
+	if err := checkSegments(d.Checkpoint.Segments); err != nil {
+		return nil, fmt.Errorf("the description of the checkpoint is wrong: %w", err)
+	}
+	source := &Source{Path: r.Origin.Addr, StoreID: d.StoreID, Meta: d.Checkpoint, Progress: r.Progress}
+	var err error
+	if source.Meta.Info, err = json.Marshal(r.Origin); err != nil {
+		return nil, err
+	}
+	// A failed read must fail the backup, also where the caller takes it for a damaged segment.
+	var failed error
+	source.Finish = func() error { return failed }
+	for _, meta := range d.Checkpoint.Segments {
+		seg, err := disk.CheckSegment(sourceFile{size: meta.Size, read: func(p []byte, offset int64) error {
+			if failed == nil {
+				failed = r.Read(meta.ID, p, offset)
+			}
+			return failed
+		}}, r.Origin.Addr, meta)
+		if err != nil {
+			return nil, err
+		}
+		source.Files = append(source.Files, seg)
+	}
+	return source, nil
+}
+
+// checkSegments checks a list of segments that comes from outside.
+func checkSegments(list []disk.SegmentMeta) error {
+	var previous uint32
+	for _, m := range list {
+		switch {
+		case m.ID <= previous || m.ID > math.MaxInt32:
+			return fmt.Errorf("segment id %d is out of order or out of range", m.ID)
+		case m.Size < disk.SegmentHeaderBytes || m.Size > math.MaxUint32:
+			return fmt.Errorf("segment %d cannot have %d bytes", m.ID, m.Size)
+		}
+		previous = m.ID
+	}
+	return nil
+}
+
+// sourceFile is a segment that is not on this machine's disk. A backup only reads its source, so
+// the other methods of vfs.File are missing.
+type sourceFile struct {
+	vfs.File
+	size int64
+	read func(p []byte, offset int64) error
+}
+
+func (f sourceFile) Size() (int64, error) { return f.size, nil }
+
+func (f sourceFile) ReadAt(p []byte, offset int64) (int, error) {
+	if offset+int64(len(p)) > f.size {
+		return 0, io.EOF
+	}
+	if err := f.read(p, offset); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}

@@ -1,0 +1,104 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/internal/paths"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+)
+
+// NewRestore is the subcommand restore.
+func NewRestore() *cobra.Command {
+	var id string
+	var output cli.Output
+	cmd := &cobra.Command{
+		Use:   "restore SRC DIR",
+		Short: "Make the first node of a new cluster from a backup",
+		Long: `Make DIR the data directory of the first node of a new cluster, with the data and
+the users of a backup. SRC is what "raftcask backup" made: a directory, a file with
+an archive, or - for an archive on standard input. DIR must be empty or not exist.
+Every checksum is verified. If the restore fails, it leaves nothing behind.
+
+If only some nodes have lost their data, restore nothing: they get it from the
+others. Otherwise stop all old nodes, and start them with empty directories once
+the restored node runs.`,
+		RunE: func(cmd *cobra.Command, args []string) error { return Restore(cmd, args[0], args[1], id, output) },
+	}
+	cmd.Flags().StringVar(&id, "id", "", "`name` of the node (default: a generated one)")
+	output.Register(cmd)
+	return cmd
+}
+
+// Restore makes the first node of a new cluster, and says how to start it.
+func Restore(cmd *cobra.Command, src, dir, id string, output cli.Output) error {
+	if err := cmp.Or(checkSource(src, cmd.InOrStdin()), paths.CheckLocal("DIR", dir)); err != nil {
+		return err
+	}
+	if err := datadir.CheckName(id); id != "" && err != nil {
+		return cli.Usagef("--id: %v", err)
+	}
+	r, err := restoreFrom(cmd, src, dir, id)
+	if err != nil {
+		return fmt.Errorf("nothing was restored from %s into %s: %w", src, dir, err)
+	}
+	return output.Print(cmd.OutOrStdout(), restoredNode{r})
+}
+
+func checkSource(src string, stdin io.Reader) error {
+	if src != stream {
+		return paths.CheckLocal("SRC", src)
+	}
+	if f, ok := stdin.(*os.File); ok && cli.IsTerminal(f) {
+		return cli.Usagef("standard input is a terminal: redirect an archive to it, and leave out -t with docker and kubectl")
+	}
+	return nil
+}
+
+func restoreFrom(cmd *cobra.Command, src, dir, id string) (*datadir.Recovery, error) {
+	ctx, archive := cmd.Context(), cmd.InOrStdin()
+	if src != stream {
+		info, err := os.Stat(src)
+		if err != nil {
+			return nil, err
+		}
+		if info.IsDir() {
+			return datadir.Restore(ctx, src, dir, id)
+		}
+		f, err := os.Open(src)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = f.Close() }() // the file was only read
+		archive = f
+	}
+	return datadir.RestoreArchive(ctx, interruptible{ctx, archive.Read}, dir, id)
+}
+
+// restoredNode is the first node of a new cluster.
+type restoredNode struct{ *datadir.Recovery }
+
+func (r restoredNode) WriteText(w io.Writer) error {
+	_, err := fmt.Fprintf(w, "%s holds %d keys, up to entry %d, and is node %s, the only member of the new cluster %s.\n%s\n",
+		r.Dir, r.Keys, r.Applied, r.NodeID, r.ClusterID, StartAdvice(r.Recovery))
+	if err == nil && os.Geteuid() == 0 {
+		_, err = fmt.Fprintf(w, "The files belong to root: if the node runs as another user, give them to it first: chown -R USER %s\n", paths.ShellWord(r.Dir))
+	}
+	return err
+}
+
+// StartAdvice says how to start the first node of a new cluster, and what comes after that.
+func StartAdvice(r *datadir.Recovery) string {
+	return fmt.Sprintf(`Next: start the node with the secret and the addresses that it is to use, or with a --config that has them:
+  raftcask serve --id %[1]s --data %[2]s --secret-file SECRET --resp-addr HOST:7379 --http-addr HOST:8379 --peer-addr HOST:9379 --gossip-addr HOST:10379 --join HOST:10379
+For clients and nodes on this machine only, this is enough:
+  raftcask serve --id %[1]s --data %[2]s --join localhost:10379
+Keep --join: without it, this node would found another cluster if it ever lost its disk.
+Then start new nodes with empty directories, the same secret, and --join to this one.
+Restart the programs that use the SDK.`, r.NodeID, paths.ShellWord(r.Dir))
+}

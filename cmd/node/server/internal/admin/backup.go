@@ -1,0 +1,37 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/backups"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
+)
+
+func (s *Commands) backup(ctx context.Context, _ [][]byte) (any, error) {
+	checkpoint, err := s.Backups.Begin(ctx, dispatch.Gone(ctx))
+	return map[string]any{"node": datadir.NameOf(s.Node.ID()), "cluster_id": s.Node.ClusterID(), "checkpoint": checkpoint}, err
+}
+
+// backupRead gets the arguments after the subcommand's name. Its reply is not JSON.
+func (s *Commands) backupRead(ctx context.Context, args [][]byte) command.Reply {
+	var n [3]int64
+	for i, most := range [...]int64{math.MaxUint32, math.MaxInt64, backups.MaxReadBytes} {
+		var ok bool
+		if n[i], ok = command.ParseInt(args[i]); !ok || n[i] < 0 || n[i] > most {
+			return command.Err(fmt.Sprintf("ERR the %s must be a number from 0 to %d", [...]string{"segment", "offset", "length"}[i], most))
+		}
+	}
+	data, err := s.Backups.Read(dispatch.Gone(ctx), uint32(n[0]), n[1], int(n[2]))
+	if err != nil {
+		return refusal(err)
+	}
+	return command.Bulk(data)
+}
+
+func (s *Commands) backupDone(ctx context.Context, _ [][]byte) (any, error) {
+	return struct{}{}, s.Backups.Done(dispatch.Gone(ctx))
+}
