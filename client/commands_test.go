@@ -33,7 +33,7 @@ func TestCommandsOnTheWire(t *testing.T) {
 		{func() (any, error) { return nil, c.Set(ctx, "k", nil, WithTTL(1500*time.Microsecond)) }, "SET k  PX 2", "+OK\r\n", nil, nil},
 		{func() (any, error) { return nil, c.Set(ctx, "k", nil, IfAbsent(), KeepTTL()) }, "SET k  KEEPTTL NX", "+OK\r\n", nil, nil},
 		{func() (any, error) { return nil, c.Expire(ctx, "k", time.Minute) }, "PEXPIRE k 60000", ":1\r\n", nil, nil},
-		{func() (any, error) { v, err := c.TTL(ctx, "k"); return v > 0, err }, "PTTL k", fmt.Sprintf(":%d\r\n", math.MaxInt64), true, nil},
+		{func() (any, error) { v, err := c.TTL(ctx, "k"); return v > 0, err }, "PTTL k", fmt.Sprintf(":%d\r\n", int64(math.MaxInt64)), true, nil},
 		{func() (any, error) { return nil, c.MSet(ctx, map[string][]byte{"b": []byte("2"), "a": []byte("1")}) }, "MSET a 1 b 2", "+OK\r\n", nil, nil},
 		{func() (any, error) { return c.Do(ctx, "getrange", []byte("k"), 0, int64(-1)) }, "GETRANGE k 0 -1", "$1\r\nx\r\n", "x", nil},
 		{func() (any, error) { return c.Do(ctx, "INCRBYFLOAT", "k", 1.5) }, "INCRBYFLOAT k 1.5", ",2.5\r\n", 2.5, nil},

@@ -49,8 +49,8 @@ func (v Validity) Check(now time.Time) error {
 
 // CheckRenewal returns an error if next would replace a valid chain by one that others refuse.
 func CheckRenewal(current, next []*x509.Certificate, now time.Time) error {
-	if len(current) == 0 || ValidityOf(current).Check(now) != nil {
-		return nil
+	if len(current) > 0 && ValidityOf(current).Check(now) == nil {
+		return ValidityOf(next).Check(now)
 	}
-	return ValidityOf(next).Check(now)
+	return nil
 }

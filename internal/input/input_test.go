@@ -2,6 +2,7 @@ package input
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -64,7 +65,7 @@ func TestPasswordIsWhatItsAuthorSees(t *testing.T) {
 		"pw\r\n# for staging\r\n":  {Text: "pw\r\n# for staging", Flaw: errors.New("the password has more than one line")},
 		" \n":                      {Text: " ", Flaw: errors.New("the password has only spaces or line ends")},
 	} {
-		if got, err := ReadPassword(write(t, text), "overridden"); err != nil || !reflect.DeepEqual(got, want) {
+		if got, err := ReadPassword(write(t, text), "overridden"); err != nil || fmt.Sprintf("%q", got) != fmt.Sprintf("%q", want) {
 			t.Errorf("%q: got %#v, %v", text, got, err)
 		}
 	}

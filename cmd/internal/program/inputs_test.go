@@ -61,12 +61,14 @@ func TestCheckFindsMistakesAndChangesNothing(t *testing.T) {
 		want string
 	}{
 		{[]string{"--secret-file", fileWith(t, "\ufeff"+transport.NewSecret().Text()+"\r\n"), "--read-lease=yes"}, cli.ExitDone, "valid"},
+		{config("client-memory: 1.5GiB"), cli.ExitDone, `client-memory: "1536MiB"`},
 		{config("# nothing"), cli.ExitDone, "has no settings"},
 		{[]string{"--resp-addr", ":7379"}, cli.ExitDone, "listens only on 127.0.0.1 (--resp-addr :7379)"},
 		{config("id: n1\n---\ntls-cert: c\n"), cli.ExitUsage, "line 2: only one document"},
 		{config("join:\n\t- a\n"), cli.ExitUsage, "line 2 is indented with a tab"},
 		{config("audit-log: [a, b]"), cli.ExitUsage, "takes one value"},
 		{config("audit-log: ${LOGS}/a"), cli.ExitUsage, "variables are not expanded"},
+		{config("voters: 3\nid:\u00a0n1\n"), cli.ExitUsage, "line 2 has a no-break space"},
 		{config("check: true"), cli.ExitUsage, "unknown key"},
 		{[]string{"--password-file", fileWith(t, "pw\n# staging\n")}, cli.ExitUsage, "more than one line"},
 		{[]string{"--config", "/dev/zero"}, cli.ExitUsage, "longer than 1 MiB"},

@@ -83,13 +83,13 @@ RAFTCASK_PASSWORD. As long as there is no password, nodes refuse clients on othe
 			}
 			o.openLog(stderr)
 			if o.check {
-				return runCheck(cmd.Context(), o, cmd.OutOrStdout())
+				return runCheck(cmd.Context(), o, cmd.Flags(), cmd.OutOrStdout())
 			}
 			return runServe(cmd.Context(), o)
 		}),
 	}
 	o.register(cmd.Flags())
-	cmd.Flags().BoolVar(&o.check, cli.CheckFlag, false, "only check the settings and the files that they name; change nothing, and exit with 0 or 2")
+	cmd.Flags().BoolVar(&o.check, cli.CheckFlag, false, "check the settings and the files that they name, print the settings, and exit with 0 or 2")
 	return cmd
 }
 
@@ -264,11 +264,16 @@ func (o *serveOptions) openLog(stderr *logging.Queue) {
 	}
 }
 
-// runCheck is serve --check.
-func runCheck(ctx context.Context, o serveOptions, stdout io.Writer) error {
+// runCheck is serve --check. It prints the given settings as the node understands them.
+func runCheck(ctx context.Context, o serveOptions, flags *pflag.FlagSet, stdout io.Writer) error {
 	if err := server.Check(ctx, o.Config); err != nil {
 		return cli.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Changed && f.Name != cli.CheckFlag && f.Name != cli.ConfigFlag {
+			fmt.Fprintf(stdout, "%s: %q\n", f.Name, f.Value)
+		}
+	})
 	_, err := fmt.Fprintln(stdout, "the settings are valid")
 	return err
 }

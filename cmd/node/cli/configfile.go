@@ -26,6 +26,9 @@ func loadFile(flags *pflag.FlagSet, path string) (empty bool, err error) {
 	}
 	values, err := parseYAML(text)
 	if err != nil {
+		if at := noBreakSpace.FindStringIndex(text); at != nil { // from a web page
+			err = fmt.Errorf("line %d has a no-break space, which is no space in YAML; %w", lineAt(text, at[0]), err)
+		}
 		return false, Usagef("--config %s: %v", path, err)
 	}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
@@ -67,7 +70,8 @@ func parseYAML(text string) (values map[string]yaml.Node, _ error) {
 }
 
 var (
-	leadingTab = regexp.MustCompile(`(?m)^ *\t[ \t]*[^\s#]`)
+	leadingTab   = regexp.MustCompile(`(?m)^ *\t[ \t]*[^\s#]`)
+	noBreakSpace = regexp.MustCompile(`(?m)^[^#\n]*\x{a0}`)
 	// excerpt matches where the library repeats a part of the file, which may be a password.
 	excerpt = regexp.MustCompile("(?s) `.*`|(anchor) '.*'|(invalid map key):.*")
 	keyForm = regexp.MustCompile(`^[\w-]{1,40}$`)
@@ -75,10 +79,12 @@ var (
 
 func syntaxError(text string, err error) error {
 	if at := leadingTab.FindStringIndex(text); at != nil {
-		return fmt.Errorf("line %d is indented with a tab: YAML allows only spaces", 1+strings.Count(text[:at[0]], "\n"))
+		return fmt.Errorf("line %d is indented with a tab: YAML allows only spaces", lineAt(text, at[0]))
 	}
 	return fmt.Errorf("%s: %.300s", form, excerpt.ReplaceAllString(err.Error(), "$1$2"))
 }
+
+func lineAt(text string, offset int) int { return 1 + strings.Count(text[:offset], "\n") }
 
 func loadKey(flags *pflag.FlagSet, key string, value *yaml.Node) error {
 	f := flags.Lookup(key)
