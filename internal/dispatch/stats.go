@@ -18,7 +18,7 @@ import (
 type statistics struct {
 	commands      []*commandStats // sorted by name
 	bySpec        map[*command.Spec]*commandStats
-	reads, writes times // of commands on data that ran together; a write is among them, or not
+	reads, writes batchTimes // of commands on data that ran together; a write is among them, or not
 
 	hits, misses atomic.Uint64 // keys that commands with ReturnsValues have found, and not found
 
@@ -145,7 +145,7 @@ func (s *statistics) ran(calls []command.Call, replies []command.Reply, took tim
 		}
 	}
 	if _, reads := calls[0].Spec.Inner(calls[0].Args); reads || calls[0].Spec.Class.Data() {
-		together.add(1, micros)
+		together.add(micros)
 	}
 }
 
@@ -233,12 +233,35 @@ func (d *Dispatcher) BatchTimes() (reads, writes Times) {
 	return d.stats.reads.histogram(), d.stats.writes.histogram()
 }
 
-func (t *times) histogram() Times {
+// batchBounds are the limits of the buckets, in µs. A read on loopback takes 50 µs, and the time for
+// a batch is limited to about 2 s. One release had the bounds 50<<n, and another 64<<n. Rules of
+// alerts name them, so both stay.
+var batchBounds = func() (bounds [34]uint64) {
+	for n := range len(bounds) / 2 {
+		bounds[2*n], bounds[2*n+1] = 50<<n, 64<<n
+	}
+	return bounds
+}()
+
+// batchTimes says how long batches took.
+type batchTimes struct {
+	micros atomic.Uint64 // all together
+	// counts[i] counts the times above batchBounds[i-1], up to batchBounds[i].
+	counts [len(batchBounds) + 1]atomic.Uint64
+}
+
+func (t *batchTimes) add(micros uint64) {
+	i, _ := slices.BinarySearch(batchBounds[:], micros)
+	t.micros.Add(micros)
+	t.counts[i].Add(1)
+}
+
+func (t *batchTimes) histogram() Times {
 	h := Times{Seconds: float64(t.micros.Load()) / 1e6, Buckets: map[float64]uint64{}}
-	for i := range t.slower {
-		h.Count += t.slower[i].Load()
-		if 1<<i >= 50 && i < 23 { // a read on loopback takes 50 µs, and the time for a batch is limited to about 2 s
-			h.Buckets[float64(uint64(1)<<i)/1e6] = h.Count
+	for i := range t.counts {
+		h.Count += t.counts[i].Load()
+		if i < len(batchBounds) {
+			h.Buckets[float64(batchBounds[i])/1e6] = h.Count
 		}
 	}
 	return h

@@ -124,3 +124,16 @@ func TestSlowLogHasNoPasswordsAndALimit(t *testing.T) {
 		t.Errorf("%d of %d entries are kept", n, sent)
 	}
 }
+
+func TestBatchesAreCountedWithinTheBoundsOfBothReleases(t *testing.T) {
+	var times batchTimes
+	for _, micros := range []uint64{50, 51, 102_400, 102_401, 5_000_000} {
+		times.add(micros)
+	}
+	h := times.histogram()
+	for bound, want := range map[float64]uint64{0.00005: 1, 0.000064: 2, 0.1024: 3, 0.131072: 4, 4.194304: 4} {
+		if h.Buckets[bound] != want || h.Count != 5 {
+			t.Errorf("%d of %d batches took up to %v s, want %d of 5", h.Buckets[bound], h.Count, bound, want)
+		}
+	}
+}
