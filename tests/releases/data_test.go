@@ -1,0 +1,211 @@
+package releases
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/bitcask"
+)
+
+// An archive holds:
+//
+//	n1, n2, n3      a cluster; n1 was stopped, the others were killed
+//	secret          its secret, made for this test, if the release has secrets
+//	backup          a backup of n1, from before the last writes
+//	close, crash    embedded stores; the second was not closed
+//	stored.json     what was written to them
+
+// stored is stored.json.
+type stored struct {
+	Cluster, Backup, Embedded contents
+	Revision                  int64    // of the key "counter"; 0 if the release has no revisions
+	Script                    string   // SHA1 of a stored script that returns "kept"; "" if there is none
+	Password                  string   // of the user "reader", who may read "counter" only; "" if there is none
+	Addresses                 []string // peer and gossip address of each node
+}
+
+// contents has a line for each key: the key, and a summary of the value and the expiry time.
+type contents map[string]string
+
+func (c contents) set(key, value []byte, expireAt int64) {
+	c[fmt.Sprintf("%q", key)] = fmt.Sprintf("%d bytes, %.8x, until %d", len(value), sha256.Sum256(value), expireAt)
+}
+
+func (c contents) differsFrom(want contents) error {
+	for _, key := range slices.Concat(slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(c))) {
+		if c[key] != want[key] {
+			return fmt.Errorf("%d keys, want %d; %.60s is %q, want %q", len(c), len(want), key, c[key], want[key])
+		}
+	}
+	return nil
+}
+
+func TestEmbeddedStoresOpenWhole(t *testing.T) {
+	eachArchive(t, func(t *testing.T, home string, want *stored) {
+		for _, name := range []string{"close", "crash"} {
+			dir := filepath.Join(home, name)
+			if report, err := bitcask.Verify(t.Context(), dir, nil); err != nil || len(report.Damage) > 0 {
+				t.Fatalf("%s: %+v, %v", name, report, err)
+			}
+			for range 2 { // the second time after this version has merged the files
+				store, err := bitcask.Open(dir, nil)
+				must(t, err)
+				got := contents{}
+				must(t, store.Fold(func(key, value []byte, expireAt int64) error { got.set(key, value, expireAt); return nil }))
+				must(t, errors.Join(got.differsFrom(want.Embedded), store.Merge(t.Context()), store.Close()))
+			}
+		}
+	})
+}
+
+func TestClustersOpenWholeAndTheirBackupsContinue(t *testing.T) {
+	p := current(t)
+	eachArchive(t, func(t *testing.T, home string, want *stored) {
+		nodes := newNodes(t, home, 3)
+		moveAddresses(t, nodes, want.Addresses)
+		p.serve(t, nodes, secretFlags(home)...)
+		for _, n := range nodes {
+			wantWhole(t, n, want, want.Cluster)
+		}
+		backup := filepath.Join(home, "backup")
+		p.run(t, "cask", "backup", nodes[0].dir, backup)
+		for _, n := range nodes {
+			n.stop(syscall.SIGKILL)
+		}
+		wantWhole(t, p.recoverFrom(t, backup), want, want.Cluster)
+	})
+}
+
+func TestBackupsRestoreWhole(t *testing.T) {
+	p := current(t)
+	eachArchive(t, func(t *testing.T, home string, want *stored) {
+		wantWhole(t, p.recoverFrom(t, filepath.Join(home, "backup")), want, want.Backup)
+	})
+}
+
+func (p program) recoverFrom(t *testing.T, backup string) *node {
+	t.Helper()
+	nodes := newNodes(t, t.TempDir(), 1)
+	p.run(t, "cask", "verify", backup)
+	p.run(t, "recover", "--backup", backup, nodes[0].dir, "--id", "n1")
+	p.serve(t, nodes)
+	return nodes[0]
+}
+
+func secretFlags(home string) []string {
+	secret := filepath.Join(home, "secret")
+	if _, err := os.Stat(secret); err != nil {
+		return nil
+	}
+	return []string{"--secret-file", secret}
+}
+
+// moveAddresses replaces the addresses that the nodes remember, which may belong to other programs
+// on this machine.
+func moveAddresses(t *testing.T, nodes []*node, old []string) {
+	var pairs []string
+	for i, n := range nodes {
+		pairs = append(pairs, old[2*i], n.peer, old[2*i+1], n.gossip)
+	}
+	for _, n := range nodes {
+		name := filepath.Join(n.dir, "peers.json")
+		text, err := os.ReadFile(name)
+		must(t, err)
+		must(t, os.WriteFile(name, []byte(strings.NewReplacer(pairs...).Replace(string(text))), 0o600))
+	}
+}
+
+// wantWhole checks the node's own copy of the keys, and everything else that the cluster stored.
+func wantWhole(t *testing.T, n *node, want *stored, keys contents) {
+	t.Helper()
+	c, ctx := n.client(t), t.Context()
+	if want.Script != "" {
+		if got, err := c.EvalSha(ctx, want.Script, nil).Text(); got != "kept" {
+			t.Errorf("the stored script returns %q, %v", got, err)
+		}
+	}
+	if want.Revision != 0 {
+		if got, err := c.Do(ctx, "GETREV", "counter").Slice(); err != nil || got[1] != want.Revision {
+			t.Errorf("GETREV returns %v, %v; want the revision %d", got, err, want.Revision)
+		}
+	}
+	wantKeys(t, n, keys)
+	if want.Password != "" {
+		must(t, c.Do(ctx, "AUTH", "reader", want.Password).Err())
+		if own, other := c.Get(ctx, "counter"), c.Get(ctx, "key:1"); own.Val() != "41" || !redis.HasErrorPrefix(other.Err(), "NOPERM") {
+			t.Errorf("the stored user gets %v and %v", own, other)
+		}
+	}
+}
+
+// wantKeys waits until the node's own copy has the given contents.
+func wantKeys(t *testing.T, n *node, want contents) {
+	t.Helper()
+	c, ctx := n.client(t), t.Context()
+	must(t, c.Do(ctx, "RAFTCASK", "READMODE", "STALE").Err())
+	eventually(t, func() error {
+		got := contents{}
+		keys := c.Scan(ctx, 0, "", 1000).Iterator()
+		for keys.Next(ctx) {
+			value, err := c.Get(ctx, keys.Val()).Bytes()
+			if err != nil {
+				return err
+			}
+			expireAt, err := c.Do(ctx, "PEXPIRETIME", keys.Val()).Int64()
+			if err != nil {
+				return err
+			}
+			got.set([]byte(keys.Val()), value, max(expireAt, 0))
+		}
+		return errors.Join(keys.Err(), got.differsFrom(want))
+	})
+}
+
+// eachArchive runs a test on a copy of the data of each release.
+func eachArchive(t *testing.T, test func(t *testing.T, home string, want *stored)) {
+	for _, release := range releases(t) {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			home, want := t.TempDir(), new(stored)
+			unpack(t, "testdata/"+release+"/data.tar.gz", home)
+			text, err := os.ReadFile(filepath.Join(home, "stored.json"))
+			must(t, errors.Join(err, json.Unmarshal(text, want)))
+			if min(len(want.Cluster), len(want.Backup), len(want.Embedded)) < 100 {
+				t.Fatal("stored.json lacks keys")
+			}
+			test(t, home, want)
+		})
+	}
+}
+
+func unpack(t *testing.T, archive, dir string) {
+	f, err := os.Open(archive)
+	must(t, err)
+	defer f.Close()
+	unzipped, err := gzip.NewReader(f)
+	must(t, err)
+	for files := tar.NewReader(unzipped); ; {
+		header, err := files.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		must(t, err)
+		name := filepath.Join(dir, header.Name)
+		data, err := io.ReadAll(files)
+		must(t, errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, data, 0o600)))
+	}
+}

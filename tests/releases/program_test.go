@@ -1,0 +1,212 @@
+package releases
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// checkout is the root of the code under test.
+const checkout = "../.."
+
+// patience limits everything that takes a second or two on a quiet machine.
+const patience = time.Minute
+
+// binDir holds the program under test.
+var binDir string
+
+func TestMain(m *testing.M) {
+	var err error
+	if binDir, err = os.MkdirTemp("", "raftcask-releases-"); err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(binDir)
+	m.Run()
+}
+
+// program is the path of a build of raftcask.
+type program string
+
+var buildCurrent = sync.OnceValues(func() (program, error) { return build(checkout, "./cmd/node", binDir) })
+
+func current(t *testing.T) program {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("builds and runs the program")
+	}
+	p, err := buildCurrent()
+	must(t, err)
+	return p
+}
+
+func build(source, pkg, dir string) (program, error) {
+	path := filepath.Join(dir, "program")
+	_, err := goTool(source, nil, "build", "-buildvcs=false", "-o", path, pkg)
+	return program(path), err
+}
+
+func goTool(dir string, env []string, args ...string) (string, error) {
+	var stderr bytes.Buffer
+	cmd := exec.Command("go", args...)
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), env...), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%s: %w\n%s", cmd, err, &stderr)
+	}
+	return string(out), err
+}
+
+// command keeps the settings of the person who runs the tests away from the program.
+func (p program) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, string(p), args...)
+	cmd.Env = []string{"HOME=" + binDir}
+	return cmd
+}
+
+// try returns what the program prints, whatever its exit code is.
+func (p program) try(t *testing.T, args ...string) (stdout, stderr string, err error) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	var out, errs bytes.Buffer
+	cmd := p.command(ctx, args...)
+	cmd.Stdout, cmd.Stderr = &out, &errs
+	err = cmd.Run()
+	return out.String(), errs.String(), err
+}
+
+func (p program) run(t *testing.T, args ...string) string {
+	t.Helper()
+	stdout, stderr, err := p.try(t, args...)
+	if err != nil {
+		t.Fatalf("raftcask %q: %v\n%s%s", args, err, stdout, stderr)
+	}
+	return stdout
+}
+
+// node is a process that serves on loopback. The harness of the integration tests cannot start the
+// programs of other releases.
+type node struct {
+	dir                      string
+	resp, http, peer, gossip string
+	process                  *exec.Cmd
+}
+
+// newNodes returns nodes with the directories home/n1, home/n2 and so on, and with free addresses.
+func newNodes(t *testing.T, home string, count int) (nodes []*node) {
+	for i := range count {
+		n := &node{dir: filepath.Join(home, fmt.Sprint("n", i+1))}
+		for _, addr := range []*string{&n.resp, &n.http, &n.peer, &n.gossip} {
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			must(t, err)
+			defer l.Close() // at the end, so that all ports differ
+			*addr = l.Addr().String()
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes
+}
+
+// serve starts the nodes, and waits until each of them answers reads.
+func (p program) serve(t *testing.T, nodes []*node, flags ...string) {
+	t.Helper()
+	if len(nodes) > 1 {
+		for _, n := range nodes {
+			flags = append(flags, "--join", n.gossip)
+		}
+	}
+	for _, n := range nodes {
+		var log bytes.Buffer
+		n.process = p.command(t.Context(), slices.Concat([]string{
+			"serve", "--id", filepath.Base(n.dir), "--data", n.dir,
+			"--resp-addr", n.resp, "--http-addr", n.http, "--peer-addr", n.peer, "--gossip-addr", n.gossip,
+		}, flags)...)
+		n.process.Stderr = &log
+		must(t, n.process.Start())
+		t.Cleanup(func() {
+			if n.stop(syscall.SIGKILL); t.Failed() {
+				t.Logf("the log of %s:\n%s", n.dir, &log)
+			}
+		})
+	}
+	for _, n := range nodes {
+		c := n.client(t)
+		eventually(t, func() error { return c.DBSize(t.Context()).Err() })
+	}
+}
+
+// stop may be called again.
+func (n *node) stop(signal syscall.Signal) {
+	if n.process.Process.Signal(signal) == nil {
+		_ = n.process.Wait() // a signal is no success
+	}
+}
+
+// client has a single connection.
+func (n *node) client(t *testing.T) *redis.Client {
+	c := redis.NewClient(&redis.Options{Addr: n.resp, Protocol: 2, DisableIdentity: true, PoolSize: 1, ReadTimeout: patience, Dialer: patientDial})
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// patientDial waits for a node that is starting.
+func patientDial(ctx context.Context, network, addr string) (net.Conn, error) {
+	for {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			return conn, err
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func eventually(t *testing.T, check func() error) {
+	t.Helper()
+	deadline := time.Now().Add(patience)
+	for err := check(); err != nil; err = check() {
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// releases returns the names of the recorded releases.
+func releases(t *testing.T) (names []string) {
+	t.Helper()
+	lists, err := filepath.Glob("testdata/*/offers.txt")
+	if err != nil || len(lists) == 0 {
+		t.Fatal("no release is recorded", err)
+	}
+	for _, list := range lists {
+		names = append(names, filepath.Base(filepath.Dir(list)))
+	}
+	return names
+}
+
+// readLines leaves out comments and empty lines.
+func readLines(t *testing.T, name string) []string {
+	t.Helper()
+	text, err := os.ReadFile(name)
+	must(t, err)
+	return slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool { return line == "" || line[0] == '#' })
+}

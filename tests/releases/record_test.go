@@ -1,0 +1,218 @@
+package releases
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+)
+
+var (
+	newRelease  = flag.String("release", "", "record a release under this name")
+	newSource   = flag.String("source", checkout, "checkout of the release to record")
+	newPackages = flag.String("packages", "./...", "Go packages that the release offers, separated by spaces")
+)
+
+// TestRecord is no test: it writes the files of a new release.
+func TestRecord(t *testing.T) {
+	if *newRelease == "" {
+		t.Skip("runs only with -release")
+	}
+	dir := filepath.Join("testdata", *newRelease)
+	if _, err := os.Stat(dir); err == nil {
+		t.Fatalf("%s exists, and what a release has left must never change", dir)
+	}
+	p, err := build(*newSource, "./cmd/node", t.TempDir())
+	must(t, err)
+
+	found := goNames(loadPackages(t, *newSource, strings.Fields(*newPackages)...), nil)
+	p.surveyHelp(t, found)
+	for _, line := range found.without(nil) {
+		if name, ok := strings.CutPrefix(line, "flag\tserve --"); ok && p.accepts(t, "setting\t"+name) {
+			found.add("setting", name)
+		}
+	}
+	p.surveyAnswers(t, found, nil)
+
+	home, s := t.TempDir(), new(stored)
+	p.writeCluster(t, home, s)
+	writeEmbedded(t, home, s)
+	text, err := json.MarshalIndent(s, "", " ")
+	must(t, errors.Join(err, os.WriteFile(filepath.Join(home, "stored.json"), text, 0o600)))
+	archive := pack(t, home)
+
+	must(t, os.Mkdir(dir, 0o755))
+	must(t, os.WriteFile(filepath.Join(dir, "data.tar.gz"), archive, 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "offers.txt"), []byte(strings.Join(found.without(nil), "\n")+"\n"), 0o644))
+}
+
+type write struct {
+	Key, Value []byte
+	ExpireAt   int64
+	Delete     bool
+}
+
+// farFuture is the year 2200, in ms since 1970.
+const farFuture = 7_258_118_400_000
+
+func oddWrites() []write {
+	return []write{
+		{Key: []byte("counter"), Value: []byte("41")},
+		{Key: []byte("\x00\xff\r\n binary"), Value: []byte("\x00\xff")},
+		{Key: bytes.Repeat([]byte("k"), 65535), Value: []byte("the longest key")},
+		{Key: []byte("larger than a segment"), Value: bytes.Repeat([]byte("large "), 200_000)},
+		{Key: []byte("expired"), Value: []byte("v"), ExpireAt: 1000},
+	}
+}
+
+// randomWrites sets, overwrites and deletes keys. The values repeat a word, so the archive is small.
+func randomWrites(rng *rand.Rand, count int) (writes []write) {
+	for range count {
+		w := write{Key: fmt.Append(nil, "key:", rng.IntN(200)), Delete: rng.IntN(5) == 0}
+		w.Value = bytes.Repeat(fmt.Appendf(nil, "%07x ", rng.IntN(1<<28)), []int{0, 1, 30, 4000}[rng.IntN(4)])
+		if rng.IntN(3) == 0 {
+			w.ExpireAt = farFuture + rng.Int64N(1e6)
+		}
+		writes = append(writes, w)
+	}
+	return writes
+}
+
+func (c contents) apply(writes []write) {
+	for _, w := range writes {
+		c.set(w.Key, w.Value, w.ExpireAt)
+		if w.Delete || w.ExpireAt != 0 && w.ExpireAt < farFuture {
+			delete(c, fmt.Sprintf("%q", w.Key))
+		}
+	}
+}
+
+func (p program) writeCluster(t *testing.T, home string, s *stored) {
+	if secret, _, err := p.try(t, "secret"); err == nil {
+		must(t, os.WriteFile(filepath.Join(home, "secret"), []byte(secret), 0o600))
+	}
+	nodes := newNodes(t, home, 3)
+	p.serve(t, nodes, append(secretFlags(home), "--bootstrap-expect", "3", "--segment-bytes", "1MiB", "--snapshot-bytes", "2MiB")...)
+	c, ctx, rng := nodes[0].client(t), t.Context(), rand.New(rand.NewPCG(1, 1))
+	send := func(writes []write) {
+		for _, w := range writes {
+			must(t, c.Do(ctx, w.command()...).Err())
+		}
+		s.Cluster.apply(writes)
+	}
+	s.Cluster = contents{}
+	send(randomWrites(rng, 20))
+	must(t, c.FlushAll(ctx).Err())
+	s.Cluster = contents{}
+	send(oddWrites())
+	send(randomWrites(rng, 400))
+	s.storeExtras(t, c)
+	eventually(t, func() error {
+		send(randomWrites(rng, 20))
+		return wantMergeAndSnapshot(nodes)
+	})
+	wantKeys(t, nodes[0], s.Cluster)
+	p.run(t, "cask", "backup", nodes[0].dir, filepath.Join(home, "backup"))
+	s.Backup = maps.Clone(s.Cluster)
+	send(randomWrites(rng, 30))
+	nodes[0].stop(syscall.SIGTERM)
+	c = nodes[1].client(t)
+	eventually(t, func() error { return c.DBSize(ctx).Err() })
+	send(randomWrites(rng, 30)) // n1 lacks these
+	for _, n := range nodes {
+		n.stop(syscall.SIGKILL)
+		s.Addresses = append(s.Addresses, n.peer, n.gossip)
+	}
+}
+
+func (w write) command() []any {
+	switch {
+	case w.Delete:
+		return []any{"DEL", w.Key}
+	case w.ExpireAt != 0:
+		return []any{"SET", w.Key, w.Value, "PXAT", w.ExpireAt}
+	}
+	return []any{"SET", w.Key, w.Value}
+}
+
+// storeExtras stores what a cluster keeps beside the keys, as far as the release has it.
+func (s *stored) storeExtras(t *testing.T, c *redis.Client) {
+	ctx := t.Context()
+	has := func(err error) bool {
+		if err != nil && !strings.HasPrefix(err.Error(), "ERR ") {
+			t.Fatal(err)
+		}
+		return err == nil
+	}
+	if reply, err := c.Do(ctx, "GETREV", "counter").Slice(); has(err) {
+		s.Revision = reply[1].(int64)
+	}
+	if sha, err := c.ScriptLoad(ctx, "return 'kept'").Result(); has(err) {
+		s.Script = sha
+	}
+	if has(c.Do(ctx, "ACL", "SETUSER", "reader", "on", ">example-password", "~counter", "+get").Err()) {
+		s.Password = "example-password"
+	}
+	t.Logf("revision %d, script %q, password %q", s.Revision, s.Script, s.Password)
+}
+
+var mergedAndSaved = regexp.MustCompile(`(?s)"kind": 2.*"checkpoints": \[\s*\{`)
+
+func wantMergeAndSnapshot(nodes []*node) error {
+	for _, n := range nodes {
+		manifest, err := os.ReadFile(filepath.Join(n.dir, "groups", "0000", "cask", "MANIFEST"))
+		if err != nil || !mergedAndSaved.Match(manifest) {
+			return errors.Join(err, fmt.Errorf("%s lacks a merged segment or a snapshot", n.dir))
+		}
+	}
+	return nil
+}
+
+func writeEmbedded(t *testing.T, home string, s *stored) {
+	source, err := filepath.Abs("testdata/embedded/main.go")
+	must(t, err)
+	p, err := build(*newSource, source, t.TempDir())
+	must(t, err)
+	writes := append(oddWrites(), randomWrites(rand.New(rand.NewPCG(2, 2)), 400)...)
+	input, err := json.Marshal(writes)
+	must(t, err)
+	for _, end := range []string{"close", "crash"} {
+		cmd := p.command(t.Context(), filepath.Join(home, end), end)
+		cmd.Stdin, cmd.Stderr = bytes.NewReader(input), t.Output()
+		must(t, cmd.Run())
+	}
+	s.Embedded = contents{}
+	s.Embedded.apply(writes)
+}
+
+// pack leaves out the reserves, which only take up space, and the locks, which name the machine.
+func pack(t *testing.T, dir string) []byte {
+	var archive bytes.Buffer
+	zipped, _ := gzip.NewWriterLevel(&archive, gzip.BestCompression) // fails only for a wrong level
+	files := tar.NewWriter(zipped)
+	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() || entry.Name() == "LOCK" || strings.HasPrefix(entry.Name(), "RESERVE") {
+			return err
+		}
+		data, err := os.ReadFile(filepath.Join(dir, name))
+		must(t, errors.Join(err, files.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(data))})))
+		_, err = files.Write(data)
+		return err
+	}))
+	must(t, errors.Join(files.Close(), zipped.Close()))
+	return archive.Bytes()
+}
