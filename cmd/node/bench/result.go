@@ -109,16 +109,24 @@ func (m *meter) result(length time.Duration, notSent int) result {
 // WriteText writes the result as a table.
 func (r result) WriteText(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	_, _ = fmt.Fprintln(t, "REQUEST\tSUCCEEDED\tPER SECOND\tP50 MS\tP90\tP99\tP99.9\tMAX\tERRORS\tUNKNOWN\t") // Flush reports errors
+	_, _ = fmt.Fprintln(t, "KIND\tSUCCEEDED\tPER SEC\tP50 MS\tP90\tP99\tP99.9\tMAX\tERRORS\tUNKNOWN\t") // Flush reports errors
 	for _, k := range r.Requests {
-		_, _ = fmt.Fprintf(t, "%s\t%d\t%.0f\t%.2f\t%.2f\t%.2f\t%.2f\t%.2f\t%d\t%d\t\n", k.Kind, k.Succeeded, k.PerSecond,
-			k.Latency.P50, k.Latency.P90, k.Latency.P99, k.Latency.P999, k.Latency.Max, k.Errors, k.UnknownOutcomes)
+		_, _ = fmt.Fprintf(t, "%s\t%d\t%.0f\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t\n", k.Kind, k.Succeeded, k.PerSecond,
+			short(k.Latency.P50), short(k.Latency.P90), short(k.Latency.P99), short(k.Latency.P999), short(k.Latency.Max), k.Errors, k.UnknownOutcomes)
 	}
 	if err := t.Flush(); err != nil || r.NotSent == 0 {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "%d requests were due and not sent, because %d others waited for their answer: the rate is too high.\n", r.NotSent, mostAtOnce)
+	_, err := fmt.Fprintf(w, "%d requests were due and not sent, because %d others waited\nfor their answer: the rate is too high.\n", r.NotSent, mostAtOnce)
 	return err
+}
+
+// short returns a latency in at most five characters, so that the table fits 80 columns.
+func short(ms float64) string {
+	if text := fmt.Sprintf("%.2f", ms); len(text) <= 5 {
+		return text
+	}
+	return fmt.Sprintf("%.0f", ms)
 }
 
 func ms(d time.Duration) string { return fmt.Sprintf("%.1f ms", float64(d)/float64(time.Millisecond)) }
