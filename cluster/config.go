@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/vitals"
 )
 
 // Channel is the kind of a message between nodes.
@@ -79,6 +80,8 @@ type Config struct {
 	MaxLevel int
 	// Version of the program, shown in the status.
 	Version string
+	// Vitals returns what the status says about the machine; optional. It must not block.
+	Vitals func() *vitals.Vitals
 
 	Peers Peers // required
 	// StreamLayer returns a layer for raft's connections, whose addresses are id@host:port;

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/lastbackup"
+	"github.com/raftcask/raftcask/internal/vitals"
 )
 
 // Role of a node, as `cluster status` prints it.
@@ -61,6 +62,9 @@ type Status struct {
 	LevelWaits string `json:"level_waits,omitempty"`
 	// LastBackup is when the last verified backup through this node ended.
 	LastBackup time.Time `json:"last_backup,omitzero"`
+	// Vitals is nil if the node does not answer, or if it or the node that asked it is of a release
+	// without vitals.
+	Vitals *vitals.Vitals `json:"vitals,omitempty"`
 
 	// Behind and MayStop come from the leader: see NodeHealth.
 	Behind  uint64 `json:"behind"`
@@ -113,6 +117,9 @@ func (n *Node) status() Status {
 		Applied: n.group.AppliedIndex(), Keys: n.group.store.CountKeys().Visible, DiskBytes: stats.DiskBytes, LastContactMS: -1,
 		Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
 		Level: n.group.Level(), MaxLevel: n.maxLevel(), LevelWaits: n.levelWaits(), LastBackup: lastbackup.Time(n.cfg.Dir),
+	}
+	if n.cfg.Vitals != nil {
+		st.Vitals = n.cfg.Vitals()
 	}
 	if err := n.Ready(); err != nil {
 		st.Problem = err.Error()

@@ -242,6 +242,11 @@ var rules = []rule{
 		reason:   "it only gives the program its first name",
 	},
 	{
+		packages: "cmd/internal/doctor",
+		own:      []string{"cluster", "cmd/node/cli", "internal/vitals"},
+		reason:   "it judges what the nodes have reported, and asks nobody itself",
+	},
+	{
 		packages: "cmd/internal/manpage",
 		own:      []string{"cmd/internal/program"},
 		others:   []string{cobra, pflag},

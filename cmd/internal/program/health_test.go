@@ -1,13 +1,7 @@
 package program
 
 import (
-	"crypto/ed25519"
-	"crypto/rand"
-	"crypto/x509"
-	"encoding/pem"
-	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -17,33 +11,15 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/internal/certs/certtest"
 )
 
-// selfSigned writes a certificate for 127.0.0.1 that is its own authority, and its key.
-func selfSigned(t *testing.T, validFor time.Duration) (cert, key string) {
-	t.Helper()
-	public, private, err1 := ed25519.GenerateKey(nil)
-	template := &x509.Certificate{
-		NotBefore: time.Now().Add(-90 * 24 * time.Hour), NotAfter: time.Now().Add(validFor),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
-	}
-	template.Subject.CommonName = "node"
-	signed, err2 := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	encoded, err3 := x509.MarshalPKCS8PrivateKey(private)
-	cert, key = filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
-	if err := errors.Join(err1, err2, err3,
-		os.WriteFile(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o600),
-		os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded}), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	return cert, key
-}
-
 func TestHealthNeedsNoLoginAndLeavesNoTrace(t *testing.T) {
-	cert, key := selfSigned(t, 90*24*time.Hour)
+	ca := certtest.Authority(t)
+	own := ca.Issue(t, "n1.example", -time.Hour, certtest.Year)
 	for name, secure := range map[string][]string{
 		"plain":               nil,
-		"client certificates": {"--tls-cert", cert, "--tls-key", key, "--tls-client-ca", cert},
+		"client certificates": {"--tls-cert", own.Cert, "--tls-key", own.Key, "--tls-client-ca", ca.Cert},
 	} {
 		t.Run(name, func(t *testing.T) {
 			port, audit, config := freePorts(t, 1), filepath.Join(t.TempDir(), "audit"), filepath.Join(t.TempDir(), "config")

@@ -76,6 +76,11 @@ func (c certificates) review(now time.Time) (list []finding) {
 			list = append(list, finding{slog.LevelWarn, fmt.Sprintf("--%s: the certificate expires at %s: renew it", d.setting, d.Until.UTC().Format(time.RFC3339))})
 		}
 	}
+	return append(list, c.flaws()...)
+}
+
+// flaws returns the findings that are not about dates.
+func (c certificates) flaws() (list []finding) {
 	if c.clients != nil {
 		chain, _ := c.clients.certificates()
 		list = append(list, c.reviewForClients(chain[0])...)

@@ -16,9 +16,9 @@
 // # Goroutines
 //
 // Server owns the three goroutines that accept connections, one that tells subscribers about a new
-// leader, and two that watch the secrets and the certificates. If a password is configured, one
-// more goroutine stores it in a new cluster. The ports and package view own the goroutines that
-// they start. Stop ends them all, and waits for them.
+// leader, one that measures the vitals, and two that watch the secrets and the certificates. If a
+// password is configured, one more goroutine stores it in a new cluster. The ports and package view
+// own the goroutines that they start. Stop ends them all, and waits for them.
 //
 // # Errors
 //
@@ -53,10 +53,12 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
 	"github.com/raftcask/raftcask/cmd/node/server/view"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/turns"
 	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/vitals"
 	"github.com/raftcask/raftcask/internal/wait"
 	"github.com/raftcask/raftcask/transport"
 	"github.com/raftcask/raftcask/transport/http"
@@ -84,6 +86,7 @@ type Server struct {
 	http    *http.Server
 	view    *view.View
 	scripts *eval.Engine
+	vitals  atomic.Pointer[vitals.Vitals] // the last measurement
 
 	secrets   *secrets.Keeper
 	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders and StoreFirst
@@ -131,6 +134,7 @@ func (s *Server) start(ctx context.Context) error {
 	if file := vfs.Exposed(s.cfg.DataDir, ".seg"); file != "" {
 		s.log.Warn("other users of this machine can read the data and the hashes of the passwords: run chmod -R go= on the data directory", "dir", s.cfg.DataDir, "file", file)
 	}
+	clientsWanted := s.cfg.MaxClients
 	s.limitClients()
 	// Then come the ports, so that a taken port is noticed before the node appears in a cluster.
 	// Connections wait in the backlog until they are served.
@@ -157,6 +161,8 @@ func (s *Server) start(ctx context.Context) error {
 	s.registry.MustRegister(inUse)
 	s.serving.Go(func() { inUse.watch(watching, s.log) })
 	s.serving.Go(func() { s.backend.Places.AnnounceLeaders(watching, s.resp.Announce) })
+	noPassword := func() bool { return s.backend.Users().Find(acl.Default).Open() }
+	s.serving.Go(func() { s.watchVitals(watching, inUse, clientsWanted, noPassword) })
 	if s.cfg.Password != "" {
 		s.serving.Go(func() { s.backend.StoreFirst(watching, s.cfg.ResetDefaultUser) })
 	}
@@ -274,6 +280,7 @@ func (s *Server) openNode(ctx context.Context) error {
 	cfg.GossipBind, cfg.GossipAdvertise = s.cfg.Gossip.Bind, s.cfg.Gossip.Advertise
 	cfg.GossipKeys, cfg.GossipAlsoPlain = s.secrets.GossipKeys(), s.cfg.Access.AlsoOpen
 	cfg.Peers, cfg.StreamLayer = peers{s.peer}, func() raft.StreamLayer { return s.peer.StreamLayer(groupID) }
+	cfg.Vitals = s.latestVitals
 	node, err := cluster.Open(ctx, cfg)
 	if err != nil {
 		return err

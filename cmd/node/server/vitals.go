@@ -1,0 +1,91 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/node/server/machine"
+	"github.com/raftcask/raftcask/internal/fdlimit"
+	"github.com/raftcask/raftcask/internal/vitals"
+	"github.com/raftcask/raftcask/internal/wait"
+)
+
+// measureEvery is the time between two measurements of the vitals.
+const measureEvery = time.Second
+
+// latestVitals returns the last measurement, or nil before the first. Readiness depends on the
+// status that carries the vitals, so this function must not wait for a disk or a lock.
+func (s *Server) latestVitals() *vitals.Vitals {
+	measured := s.vitals.Load()
+	if measured == nil {
+		return nil
+	}
+	v := *measured
+	v.Time = time.Now().UTC()
+	return &v
+}
+
+// watchVitals measures the vitals until ctx ends. The parameter clientsWanted is --max-clients as
+// the operator gave it.
+func (s *Server) watchVitals(ctx context.Context, inUse certificates, clientsWanted int, noPassword func() bool) {
+	var window vitals.Window
+	settings := s.sharedSettings()
+	for {
+		group, clients, disk := s.node.Load().Group(), s.resp.Stats(), machine.SpaceOf(s.cfg.DataDir)
+		resident, _ := machine.ResidentBytes()
+		syncs := group.Store().Stats().Syncs
+		v := &vitals.Vitals{
+			ClockOffsetMS: group.ClockOffset().Milliseconds(),
+			Disk:          vitals.Use{Used: int64(disk.Size - disk.Free), Limit: int64(disk.Size)}, SegmentBytes: s.cfg.Engine.SegmentBytes,
+			Memory:  vitals.Use{Used: resident, Limit: memoryLimit("/")},
+			Files:   vitals.Use{Used: int64(fdlimit.Open()), Limit: int64(fdlimit.Max())},
+			Clients: vitals.Use{Used: int64(clients.Clients), Limit: int64(clients.MaxClients)},
+			Recent: window.Recent(time.Now(), vitals.Events{
+				Syncs: syncs.Count, SlowSyncs: slowSyncs(&syncs), SyncSeconds: syncs.Seconds, ElectionsWon: group.Counters().Elected.Load(),
+				RejectedClients: clients.Rejected, EvictedClients: clients.Evicted,
+			}),
+			Settings: settings, Founds: s.cfg.BootstrapExpect > 0,
+			OnNetwork: !Loopback(s.cfg.Resp.Bind), TLS: s.cfg.ClientTLS.Cert != "", NoPassword: s.cfg.ClientTLS.CA == "" && noPassword(),
+		}
+		for _, d := range inUse.dates() {
+			v.Certificates = append(v.Certificates, vitals.Certificate{Setting: d.setting, From: d.From, Until: d.Until})
+		}
+		for _, f := range inUse.flaws() {
+			v.CertificateFlaws = append(v.CertificateFlaws, f.text)
+		}
+		if clientsWanted > s.cfg.MaxClients {
+			v.ClientsWanted = clientsWanted
+		}
+		s.vitals.Store(v)
+		if !wait.For(ctx, measureEvery) {
+			return
+		}
+	}
+}
+
+// sharedSettings returns the settings that must be the same on all nodes. Otherwise the cluster
+// behaves differently after an election, or clients cannot fail over.
+func (s *Server) sharedSettings() map[string]string {
+	given := map[bool]string{true: "set", false: "not set"}
+	return map[string]string{
+		"max-value-bytes": fmt.Sprint(s.cfg.Engine.MaxValueBytes),
+		"read-lease":      given[s.cfg.ReadLease],
+		"voters":          fmt.Sprint(s.cfg.Voters),
+		"replace-after":   s.cfg.Timing.Replace.String(),
+		"script-time":     s.cfg.ScriptTime.String(),
+		"tls-cert":        given[s.cfg.ClientTLS.Cert != ""],
+		"tls-client-ca":   given[s.cfg.ClientTLS.CA != ""],
+	}
+}
+
+func slowSyncs(h *bitcask.SyncHistogram) uint64 {
+	quick := uint64(0)
+	for i, bound := range bitcask.SyncBuckets {
+		if bound <= vitals.SlowSync.Seconds() {
+			quick += h.Buckets[i]
+		}
+	}
+	return h.Count - min(quick, h.Count) // the buckets are read after Count
+}

@@ -1,0 +1,104 @@
+// Package vitals has the facts that a node reports about its machine, its limits and its settings.
+// The server measures them, they travel in cluster.Status, and "raftcask doctor" judges them.
+package vitals
+
+import "time"
+
+// SlowSync is the time above which a sync of the log counts as slow. deploy/alerts.yaml has the
+// same time.
+const SlowSync = 100 * time.Millisecond
+
+// Vitals describes one node. Tools read the JSON names. A value that the system does not provide
+// is 0. Nobody may modify the maps and slices.
+type Vitals struct {
+	// Time is what the machine's clock showed when the node answered. ClockOffsetMS is how far that
+	// clock is ahead of the cluster's.
+	Time          time.Time `json:"time"`
+	ClockOffsetMS int64     `json:"clock_offset_ms"`
+
+	Disk         Use   `json:"disk_bytes"` // the file system of the data directory
+	SegmentBytes int64 `json:"segment_bytes"`
+	Memory       Use   `json:"memory_bytes"` // resident; the limit is the container's or the machine's
+	Files        Use   `json:"files"`
+	Clients      Use   `json:"clients"`
+	// ClientsWanted is --max-clients, if the node has lowered it for lack of file descriptors.
+	ClientsWanted int `json:"clients_wanted,omitempty"`
+
+	// Recent counts what has happened in the last five to ten minutes, or since the node started.
+	Recent Events `json:"recent"`
+
+	// Settings has the values of the flags that must be the same on all nodes.
+	Settings map[string]string `json:"settings"`
+	// Founds reports that the node could found a new cluster if its directory were empty.
+	Founds bool `json:"founds,omitempty"`
+
+	OnNetwork bool `json:"on_network,omitempty"` // other machines can reach the port for clients
+	TLS       bool `json:"tls,omitempty"`
+	// NoPassword reports that clients need neither a password nor a certificate.
+	NoPassword bool `json:"no_password,omitempty"`
+
+	Certificates []Certificate `json:"certificates,omitempty"`
+	// CertificateFlaws say what others would refuse in the certificates, apart from their dates.
+	CertificateFlaws []string `json:"certificate_flaws,omitempty"`
+}
+
+// Use is how much of something limited is taken.
+type Use struct {
+	Used  int64 `json:"used"`
+	Limit int64 `json:"limit"`
+}
+
+// Percent returns the share that is taken, or 0 if the limit is not known.
+func (u Use) Percent() int {
+	if u.Limit <= 0 {
+		return 0
+	}
+	return int(100 * float64(u.Used) / float64(u.Limit))
+}
+
+// Certificate is the time in which the file of a setting, such as tls-cert, is valid.
+type Certificate struct {
+	Setting string    `json:"setting"`
+	From    time.Time `json:"from"`
+	Until   time.Time `json:"until"`
+}
+
+// Events are counters of a node.
+type Events struct {
+	Syncs           uint64  `json:"syncs"`
+	SlowSyncs       uint64  `json:"slow_syncs"`
+	SyncSeconds     float64 `json:"sync_seconds"` // of all syncs together
+	ElectionsWon    uint64  `json:"elections_won"`
+	RejectedClients uint64  `json:"rejected_clients"` // because of --max-clients
+	EvictedClients  uint64  `json:"evicted_clients"`  // because of --client-memory
+}
+
+// windowStep is how long a Window counts at least. It counts at most twice as long.
+const windowStep = 5 * time.Minute
+
+// Window turns counters since the start of a node into recent ones. The zero value is ready.
+type Window struct {
+	older, newer Events
+	stepped      time.Time // when newer was taken
+}
+
+// Recent takes the current totals, and returns how much they have grown recently.
+func (w *Window) Recent(now time.Time, total Events) Events {
+	if now.Sub(w.stepped) >= windowStep {
+		w.older, w.newer, w.stepped = w.newer, total, now
+	}
+	return Events{
+		Syncs: grown(w.older.Syncs, total.Syncs), SlowSyncs: grown(w.older.SlowSyncs, total.SlowSyncs),
+		SyncSeconds:     grown(w.older.SyncSeconds, total.SyncSeconds),
+		ElectionsWon:    grown(w.older.ElectionsWon, total.ElectionsWon),
+		RejectedClients: grown(w.older.RejectedClients, total.RejectedClients),
+		EvictedClients:  grown(w.older.EvictedClients, total.EvictedClients),
+	}
+}
+
+func grown[T uint64 | float64](before, now T) T {
+	if now < before {
+		return now // the counter has begun again, for example after CONFIG RESETSTAT
+	}
+	return now - before
+}
