@@ -32,6 +32,7 @@ var nodeRows = []*Spec{
 		row("config|set", -4, Server, admin, noKeys, "server", "2.0.0", "directive value [directive value ...]", "Change settings of this node until it stops.", nil, Audited, Administration, differs("A change lasts until the node stops, and there is no CONFIG REWRITE.")))),
 	explained(container(row("raftcask", -2, Server, "noscript loading stale", noKeys, "server", "7.4.0", "subcommand [argument ...]", "Read from one node (READ, READMODE), and describe or change the cluster; see RAFTCASK HELP.", nil, in("admin"), differs("Redis lacks this command.")),
 		row("raftcask|status", 2, Server, admin, noKeys, "server", "7.4.0", "", "Describe every node of the cluster, as JSON.", nil, Administration),
+		row("raftcask|profile", -3, Server, admin+" blocking", noKeys, "server", "7.4.0", "CPU [seconds] | HEAP | ALLOCS | GOROUTINE", "Return a profile of this node, for go tool pprof.", nil, Audited, Administration),
 		row("raftcask|members", 2, Server, admin, noKeys, "server", "7.4.0", "", "List the configuration of the cluster, as JSON.", nil, Administration),
 		row("raftcask|init", -2, Server, admin, noKeys, "server", "7.4.0", "[nodes] [AGAIN]", "Found a cluster of the nodes that wait for one, unless it exists; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),
 		row("raftcask|remove", 3, Server, admin, noKeys, "server", "7.4.0", "id", "Take a node out of the cluster.", nil, Audited, Repeated, Administration),

@@ -62,6 +62,7 @@ const endpoints = `raftcask
 GET /livez     is the process sound? 200 or 503 with the reason
 GET /readyz    may clients and the other nodes rely on this one? 200 or 503 with the reason
 GET /metrics   metrics, for Prometheus
+GET /debug/pprof/profile, heap, allocs, goroutine   profiles, for administrators
 `
 
 func index(w nethttp.ResponseWriter, _ *nethttp.Request) { writeText(w, nethttp.StatusOK, endpoints) }

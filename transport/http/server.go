@@ -4,6 +4,7 @@
 //	GET /livez     200 "ok", or 503 and the reason: the process must be restarted
 //	GET /readyz    200 "ok", or 503 and the reason: do not rely on this node now
 //	GET /metrics   the metrics of the Gatherer, for Prometheus
+//	GET /debug/pprof/{kind}   whatever Config.Profiles answers
 //
 // With ?verbose, /livez and /readyz first list their check, as "ok" or "failed".
 //
@@ -44,7 +45,7 @@ const (
 	closeGrace = 5 * time.Second
 )
 
-// Config configures a Server. All fields except TLS are required.
+// Config configures a Server. All fields except TLS and Profiles are required.
 type Config struct {
 	// Addr is where to listen, host:port; port 0 picks a free one.
 	Addr string
@@ -56,6 +57,8 @@ type Config struct {
 	Trusted func(*nethttp.Request) bool
 	// Gatherer provides the metrics for /metrics.
 	Gatherer prometheus.Gatherer
+	// Profiles answers /debug/pprof/{kind}. It must check the client's rights itself.
+	Profiles nethttp.HandlerFunc
 	// Logger receives errors from net/http and the metrics handler.
 	Logger *slog.Logger
 }
@@ -101,6 +104,9 @@ func New(cfg Config) (*Server, error) {
 	mux.HandleFunc("GET /livez", probe(cfg.Live, cfg.Trusted))
 	mux.HandleFunc("GET /readyz", probe(cfg.Ready, cfg.Trusted))
 	mux.Handle("GET /metrics", trustedOnly(cfg.Trusted, metricsHandler(cfg.Gatherer, cfg.Logger)))
+	if cfg.Profiles != nil {
+		mux.Handle("GET /debug/pprof/{kind}", cfg.Profiles)
+	}
 	return s, nil
 }
 

@@ -500,7 +500,7 @@ func clientDoors(t *testing.T, page io.Writer, home, certified *Server, password
 			row(page, "Redis", names, outcome[0], outcome[1], expiredPing, adminPing)
 		}
 	}
-	for _, path := range []string{"/livez", "/readyz", "/metrics"} {
+	for _, path := range []string{"/livez", "/readyz", "/metrics", "/debug/pprof/heap"} {
 		get := func(conn net.Conn, user string) string {
 			request := "GET " + path + " HTTP/1.1\r\nHost: x\r\n"
 			if user != "" {

@@ -209,6 +209,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 		Trusted:  s.mayWatch,
 		Live:     func(context.Context) error { return s.node.Load().Live() },
 		Ready:    s.ready,
+		Profiles: s.serveProfile,
 		Gatherer: s.registry, Logger: s.log,
 	})
 	if err != nil {

@@ -8,6 +8,7 @@ package admin
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/node/server/accounts"
@@ -34,6 +35,8 @@ type Commands struct {
 
 	MaxValueBytes int
 	Stopping      func() bool // reports whether the node has begun to stop
+
+	profiling atomic.Bool // a profile is being made
 }
 
 // Server answers one command of class Server.

@@ -49,6 +49,9 @@ const (
 // raftcask answers RAFTCASK. Every client may use READ. The other subcommands here are for
 // administrators.
 func (s *Commands) raftcask(ctx context.Context, call command.Call) command.Reply {
+	if call.Spec.Name == "raftcask|profile" {
+		return s.profile(ctx, call.Args[2:])
+	}
 	if s.Node.Removed() {
 		return executor.RemovedReply() // a removed node no longer learns how the cluster changes
 	}
