@@ -1,5 +1,5 @@
 # Alert rules for Prometheus, one cluster per Prometheus job "raftcask" (rule_files: in prometheus.yml). Each says what to do
-# first; `raftcask cluster status` names the node and the reason.
+# first, and links to its remedy in docs/monitoring.md. `raftcask doctor` names the node and the reason.
 groups:
   - name: raftcask
     rules:
@@ -9,92 +9,109 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Nobody can write. Start the nodes that are down; if most are lost for good, see "raftcask recover --help".
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcasktakesnowrites
       - alert: RaftcaskAllNodesDown # the other rules need a node that answers; discovery may also list none
         expr: max by (job) (up{job="raftcask"}) == 0 or absent(up{job="raftcask"})
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: No node answers Prometheus. Start the nodes; if they run, look at the network, the certificates and the login of Prometheus.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskallnodesdown
       - alert: RaftcaskCanLoseNoNode
         expr: max by (job) (raftcask_failure_tolerance) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The next failure stops all writes. Bring back the node that is down or behind, and stop no other.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskcanlosenonode
       - alert: RaftcaskNodeDown
         expr: up{job="raftcask"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer."
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcasknodedown
       - alert: RaftcaskNodeNotReady
         expr: raftcask_ready == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is not ready. Its /readyz says why."
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcasknodenotready
       - alert: RaftcaskNodeBehind
         expr: max by (job, member) (raftcask_peer_behind_entries) > 1024
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} is {{ $value }} log entries behind. Look at its disk and its network."
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcasknodebehind
       - alert: RaftcaskDiskFull
         expr: raftcask_disk_full == 1
         labels: {severity: critical}
         annotations:
           summary: The disk of {{ $labels.instance }} is full. Make room; the node goes on by itself.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskdiskfull
       - alert: RaftcaskDiskFullSoon
         expr: predict_linear(raftcask_filesystem_free_bytes[1h], 4 * 3600) < 0 and raftcask_filesystem_free_bytes < 0.3 * raftcask_filesystem_size_bytes
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: At this rate the disk of {{ $labels.instance }} is full within four hours.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskdiskfullsoon
       - alert: RaftcaskDamagedData
         expr: raftcask_damaged_places > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has damaged data. Its log says what to do."
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskdamageddata
       - alert: RaftcaskLeaderChanges
         expr: sum by (job) (increase(raftcask_elections_won_total[15m])) > 3
         labels: {severity: warning}
         annotations:
           summary: The leader keeps changing. Look for a slow disk, a busy machine or a bad network.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskleaderchanges
       - alert: RaftcaskSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(raftcask_log_sync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: One sync in a hundred takes more than 100 ms on {{ $labels.instance }}. Every write waits for them.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskslowdisk
       - alert: RaftcaskClockWrong
         expr: abs(raftcask_clock_offset_seconds) > 1
         for: 5m # a cluster of one node follows its clock after ten minutes
         labels: {severity: warning}
         annotations:
           summary: The clock of {{ $labels.instance }} is {{ $value }} seconds off. Keys expire by the cluster's clock, which is right as long as most clocks are.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskclockwrong
       - alert: RaftcaskCertificateExpiresSoon # lower the time if your certificates live for less than a month
         expr: raftcask_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: The {{ $labels.setting }} of {{ $labels.instance }} expires within two weeks. Replace the file; the node needs no restart.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskcertificateexpiressoon
       - alert: RaftcaskCertificateNotValid
         expr: raftcask_certificate_valid == 0
         labels: {severity: critical}
         annotations:
           summary: The {{ $labels.setting }} of {{ $labels.instance }} has expired or is not valid yet, so new connections fail. Replace the file, or correct the clock.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskcertificatenotvalid
       - alert: RaftcaskLogLinesDropped
         expr: increase(raftcask_log_lines_dropped_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: The {{ $labels.log }} log of {{ $labels.instance }} loses lines. Look at the program or the disk that takes them.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskloglinesdropped
       - alert: RaftcaskUnknownOutcomes
         expr: sum by (job) (increase(raftcask_commands_total{outcome="unknown"}[5m])) > 0
         labels: {severity: info}
         annotations:
           summary: Some clients don't know whether their writes were applied. They must read before they write again.
-      - alert: RaftcaskBackupTooOld # remove it if you make no backups with "raftcask cask backup"
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskunknownoutcomes
+      - alert: RaftcaskBackupTooOld # remove it if you make no backups with "raftcask backup"
         expr: time() - max by (job) (raftcask_last_backup_timestamp_seconds) > 2 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: No node's data was backed up for two days.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskbackuptooold

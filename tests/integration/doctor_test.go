@@ -1,0 +1,76 @@
+package integration
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+// awaitFindings runs raftcask doctor until it exits with 1, and has findings that begin like these:
+// "status check [nodes] text".
+func awaitFindings(t *testing.T, args []string, want ...string) {
+	t.Helper()
+	harness.Eventually(t, time.Minute, "the findings", func() error {
+		out := harness.RunCLI(t, time.Minute, append(args, "--output", "json")...)
+		var report struct {
+			Findings []struct {
+				Check, Status, Text string
+				Nodes               []string
+			}
+		}
+		if err := json.Unmarshal([]byte(out.Stdout), &report); err != nil || out.Code != 1 {
+			return fmt.Errorf("%s", out)
+		}
+		got := ""
+		for _, f := range report.Findings {
+			got += fmt.Sprintf("\n%s %s %v %s", f.Status, f.Check, f.Nodes, f.Text)
+		}
+		for _, finding := range want {
+			if !strings.Contains(got, "\n"+finding) {
+				return fmt.Errorf("no %q in%s", finding, got)
+			}
+		}
+		return nil
+	})
+}
+
+func TestDoctorChecksEveryNodeThroughOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds the program whose clock a test can set")
+	}
+	t.Parallel()
+	c := newSecuredCluster(t)
+	c.Nodes[1].Flags = append(c.Nodes[1].Flags, "--script-time", "200ms")
+	harness.PutOnMachine(c.Nodes[2])
+	c.start()
+	harness.MustCLI(t, time.Minute, c.at("set", "a", "1")...)
+	awaitFindings(t, c.at("doctor"), "ok majority", "ok nodes", "ok versions", "ok clocks", "ok clients", "ok security",
+		"action settings [] --script-time is 200ms on n2; 500ms on n1, n3",
+		"action certificates [n1 n2 n3] --tls-cert expires in", "action backup [] no backup is known")
+
+	harness.MustCLI(t, time.Minute, "cask", "backup", c.Nodes[1].Data, filepath.Join(c.Dir, "backup"))
+	c.Nodes[2].Machine.SetClock(-time.Hour)
+	awaitFindings(t, c.at("doctor"), "ok backup", "action clocks [n3] the clock is")
+
+	c.Nodes[2].Kill()
+	awaitFindings(t, c.at("doctor"), "action majority", "action nodes [n3] does not answer")
+	c.Nodes[1].Kill()
+	awaitFindings(t, c.at("doctor"), "action majority [] the node that answered cannot reach a leader",
+		"action nodes [n2 n3] does not answer", "action certificates [n1]", "unknown backup")
+}
+
+// TestDoctorDuringAnUpgrade: an old node drops the vitals of a new one from its answer.
+func TestDoctorDuringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	c := startOldCluster(t)
+	upgraded := c.Follower()
+	old := c.Others(upgraded)
+	changeProgram(t, c, upgraded, "")
+	awaitFindings(t, []string{"doctor", "--addr", old[0].Resp}, "ok majority", "ok clients [] ",
+		fmt.Sprintf("unknown nodes [%s %s]", old[0].ID, old[1].ID), "action versions", "note versions [] the feature level is 0")
+}
