@@ -206,9 +206,6 @@ func (o *offline) inspect() (*Recovery, error) {
 	return r, nil
 }
 
-// ownKeys begins the keys in which a cluster keeps its users, its scripts and its clock.
-const ownKeys = "\x00raftcask:"
-
 // foundCluster makes the node the only member of a new cluster. It changes the identity first: from
 // then on none of its old peers accepts the node, and the node does not start before everything is
 // done.

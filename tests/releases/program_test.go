@@ -111,7 +111,7 @@ func newNodes(t *testing.T, home string, count int) (nodes []*node) {
 		for _, addr := range []*string{&n.resp, &n.http, &n.peer, &n.gossip} {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			must(t, err)
-			defer l.Close() // at the end, so that all ports differ
+			defer l.Close() //nolint:revive // at the end, so that all ports differ
 			*addr = l.Addr().String()
 		}
 		nodes = append(nodes, n)
