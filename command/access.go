@@ -99,7 +99,7 @@ func (s *Spec) HasKeys() bool { return s.keys != nil || s.FirstKey != 0 }
 
 // KeyFlags returns what a command does with the key at args[i], in the words of COMMAND
 // GETKEYSANDFLAGS. For all keys of a command, KeysOf is faster.
-func (s *Spec) KeyFlags(args [][]byte, i int) string {
+func (s *Spec) KeyFlags(args [][]byte, i int) (words string) {
 	for at, access := range s.KeysOf(args) {
 		if at == i {
 			return access.String()
