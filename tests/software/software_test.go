@@ -109,7 +109,7 @@ const (
 	page     = "../../docs/software.md"
 	pageHead = `# Software that was written for Redis
 
-` + "`make test`" + ` uses all of these on a cluster of three nodes, and this page is made from that test
+` + "`make test-all`" + ` uses all of these on a cluster of three nodes, and this page is made from that test
 (in ` + "`tests/software`: `go test -write`" + `). Versions without a v are those of Debian's packages.
 
 | software | version | what the test does |

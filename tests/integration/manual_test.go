@@ -1,0 +1,45 @@
+package integration
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+// TestFirstClusterPageWorks: the page's commands make a cluster with TLS and users, which keeps
+// every file of an import while its leader is killed.
+func TestFirstClusterPageWorks(t *testing.T) {
+	t.Parallel()
+	harness.Need(t, "openssl", "version")
+	harness.Need(t, "redis-cli", "--version")
+	harness.Need(t, "curl", "--version")
+	wantInOrder(t, harness.RunPage(t, "first-cluster.md"),
+		"the settings are valid", "founded cluster", "can lose 1 node", "\nhello\n", "\nblue\n", "NOPERM",
+		"10000 files", "can lose no node", "can lose 1 node")
+}
+
+// TestRangesPageWorks: the page's commands print what its comments say.
+func TestRangesPageWorks(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1)
+	harness.Eventually(t, harness.ReadyTimeout, "feature level 1", func() error {
+		if refused, ok := harness.Ask(c.Nodes[0].Resp, "RANGE", "svc/").(error); ok {
+			return refused
+		}
+		return nil
+	})
+	wantInOrder(t, harness.RunPage(t, "ranges.md", c.Nodes...),
+		"10.0.0.5:5432", "10.0.0.7:80", "10.0.0.8:80", "svc/db\nsvc/web/\n2\n")
+}
+
+func wantInOrder(t *testing.T, output string, texts ...string) {
+	t.Helper()
+	rest := output
+	for _, text := range texts {
+		var found bool
+		if _, rest, found = strings.Cut(rest, text); !found {
+			t.Fatalf("%q is missing or out of order in:\n%s", text, output)
+		}
+	}
+}
