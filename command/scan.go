@@ -14,8 +14,8 @@ import (
 )
 
 var scanRows = []*Spec{
-	row("scan", -2, ReadAll, read, noKeys, "generic", "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Go through the keys, some at a time.", runScan, differs("The pattern may have 4 KiB.")),
-	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous"), differs("The keys may have 64 MiB together, and the pattern 4 KiB.")),
+	row("scan", -2, ReadAll, read, noKeys, "generic", "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Go through the keys, some at a time.", runScan, differs("The pattern may have 4 KiB, and a reply ends early at 16 MiB of keys.")),
+	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous"), differs("Outside MULTI it may see only a part of a concurrent write; the keys may have 64 MiB together, and the pattern 4 KiB.")),
 	row("randomkey", 1, ReadAll, read, noKeys, "generic", "1.0.0", "", "Return a random key.", runRandomKey),
 	row("dbsize", 1, ReadAll, readFast, noKeys, "server", "1.0.0", "", "Count the keys.", runDBSize),
 }
