@@ -34,7 +34,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests docs lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -75,6 +75,9 @@ test-others:
 
 manifests: ## make deploy/kubernetes from the Helm chart
 	cd tests/kubernetes && go test -short -vet=off -count=1 . -write
+
+docs: ## make docs/reference from the code
+	go test -vet=off -count=1 ./cmd/internal/reference -run TestPagesAgree -update
 
 lint: ## golangci-lint, pinned; installs it when missing
 	@test -x "$(LINT)" || { set -e; \

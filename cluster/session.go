@@ -20,6 +20,9 @@ import (
 	"github.com/raftcask/raftcask/fsm"
 )
 
+// maxQueueBytes limits the writes that wait for the proposer.
+const maxQueueBytes = 64 * mib
+
 // session is one run of a raft.Raft on the group's store. When raft is restarted while the process
 // keeps running, the group gets a new session. Everything that depends on raft's memory belongs to
 // the session.
@@ -123,7 +126,7 @@ func (g *Group) resumeBootstrap() error {
 
 func (g *Group) proposerOptions() propose.Options {
 	return propose.Options{
-		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, QueueBytes: 64 * mib,
+		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, QueueBytes: maxQueueBytes,
 		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
 	}
 }

@@ -253,6 +253,10 @@ var rules = []rule{
 		reason:   "the manual page is made from the program's help, and is no part of the program",
 	},
 	{
+		packages: "cmd/internal/reference",
+		reason:   "only its tests make the reference pages, so nothing of it is in the program",
+	},
+	{
 		packages: "cmd/internal/program",
 		own:      []string{"cmd/internal/...", "cmd/node/...", "client", "cluster", "transport", "internal/..."},
 		others:   []string{cobra, pflag},

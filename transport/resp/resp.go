@@ -102,13 +102,19 @@ type Config struct {
 	Audit *slog.Logger
 }
 
+const (
+	defaultMaxCommandBytes = 32 << 20
+	defaultMaxPendingBytes = 32 << 20
+	defaultWriteTimeout    = 30 * time.Second
+)
+
 func (c Config) withDefaults() Config {
 	c.Addr = cmp.Or(c.Addr, "127.0.0.1:7379")
 	c.MaxValueBytes = cmp.Or(c.MaxValueBytes, command.DefaultMaxValueBytes)
 	c.MaxClients = cmp.Or(max(c.MaxClients, 0), 10_000)
-	c.MaxCommandBytes = cmp.Or(c.MaxCommandBytes, 32<<20)
-	c.MaxPendingBytes = cmp.Or(c.MaxPendingBytes, 32<<20)
-	c.WriteTimeout = cmp.Or(c.WriteTimeout, 30*time.Second)
+	c.MaxCommandBytes = cmp.Or(c.MaxCommandBytes, defaultMaxCommandBytes)
+	c.MaxPendingBytes = cmp.Or(c.MaxPendingBytes, defaultMaxPendingBytes)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, defaultWriteTimeout)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 10*time.Second)
 	// A command with one key and the largest value must always fit.
 	c.MaxCommandBytes = max(c.MaxCommandBytes, c.MaxValueBytes+command.MaxKeyBytes+1<<10)
