@@ -34,7 +34,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests docs lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests docs lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -111,6 +111,9 @@ bench-embedded: ## the engine beside other embedded stores; writes bench/results
 
 bench-merge: ## gets, puts and disk space beside merges; writes bench/results/merge.md (about 10 minutes)
 	cd bench && go run ./merge
+
+bench-backup: build ## a backup of 2 GiB over the network beside a local one; writes bench/results/backup.md (about 2 minutes, 10 GiB of disk)
+	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask
 
 bench-failover: build ## for how long nobody can write when the leader goes; writes bench/results/failover.md (about 15 minutes)
 	cd bench && go run ./failover -raftcask ../$(BIN)/raftcask

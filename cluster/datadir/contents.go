@@ -27,13 +27,14 @@ func firstContent(fs vfs.FS, dir, below string) (string, error) {
 	return "", err
 }
 
-// missingDirs returns those directories from the store up to dir that do not exist, the deepest
-// first.
+// missingDirs returns the store's directory and those above it, as far as they do not exist, the
+// deepest first.
 func missingDirs(dir string) (missing []string) {
-	for _, d := range []string{storeDir(dir), Group(dir), filepath.Join(dir, groupsDir), dir} {
-		if _, err := os.Lstat(d); os.IsNotExist(err) {
-			missing = append(missing, d)
+	for d := storeDir(dir); d != filepath.Dir(d); d = filepath.Dir(d) {
+		if _, err := os.Lstat(d); !os.IsNotExist(err) {
+			break
 		}
+		missing = append(missing, d)
 	}
 	return missing
 }

@@ -170,7 +170,7 @@ func (a *archiveReader) manifest() (*disk.Manifest, error) {
 	case backupIn(m) == nil || m.NextID > math.MaxInt32:
 		err = errors.New("it is not that of a backup")
 	default:
-		err = checkSegments(backupIn(m).Segments)
+		err = checkCheckpoint(backupIn(m))
 	}
 	if err != nil {
 		return nil, a.damaged("%s: %v", disk.ManifestName, err)
@@ -218,7 +218,8 @@ func (a *archiveReader) header() (*tar.Header, error) {
 		return nil, err
 	}
 	h, err := tar.NewReader(bytes.NewReader(block)).Next()
-	if err != nil || h.Typeflag != tar.TypeReg {
+	const afterSum = 154 // the header's checksum covers neither itself nor the two bytes after its digits
+	if err != nil || h.Typeflag != tar.TypeReg || string(block[afterSum:afterSum+2]) != "\x00 " {
 		return nil, a.damaged("the header of a plain file is missing")
 	}
 	return h, nil

@@ -83,7 +83,7 @@ func (r *Remote) open() (*Source, error) {
 	if err := json.Unmarshal(r.Description, &d); err != nil {
 		return nil, fmt.Errorf("read the description of the checkpoint: %w", err)
 	}
-	if err := checkSegments(d.Checkpoint.Segments); err != nil {
+	if err := checkCheckpoint(&d.Checkpoint); err != nil {
 		return nil, fmt.Errorf("the description of the checkpoint is wrong: %w", err)
 	}
 	source := &Source{Path: r.Origin.Addr, StoreID: d.StoreID, Meta: d.Checkpoint, Progress: r.Progress}
@@ -109,15 +109,20 @@ func (r *Remote) open() (*Source, error) {
 	return source, nil
 }
 
-// checkSegments checks a list of segments that comes from outside.
-func checkSegments(list []disk.SegmentMeta) error {
+// checkCheckpoint checks a description that comes from outside.
+func checkCheckpoint(c *disk.Checkpoint) error {
+	if c.AppliedIndex > math.MaxInt64/2 || c.AppliedTerm > math.MaxInt64/2 {
+		return fmt.Errorf("entry %d of term %d is out of range", c.AppliedIndex, c.AppliedTerm)
+	}
 	var previous uint32
-	for _, m := range list {
+	for _, m := range c.Segments {
 		switch {
 		case m.ID <= previous || m.ID > math.MaxInt32:
 			return fmt.Errorf("segment id %d is out of order or out of range", m.ID)
 		case m.Size < disk.SegmentHeaderBytes || m.Size > math.MaxUint32:
 			return fmt.Errorf("segment %d cannot have %d bytes", m.ID, m.Size)
+		case m.First > m.Last || m.Last > c.AppliedIndex:
+			return fmt.Errorf("segment %d cannot have the entries from %d to %d", m.ID, m.First, m.Last)
 		}
 		previous = m.ID
 	}

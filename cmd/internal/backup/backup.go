@@ -29,10 +29,13 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/wait"
 )
 
 // stream stands for standard output or standard input.
 const stream = "-"
+
+var errInterrupted = errors.New("interrupted")
 
 // New is the subcommand backup.
 func New() *cobra.Command {
@@ -76,13 +79,13 @@ func run(cmd *cobra.Command, c *cli.Connection, dest string) error {
 	cli.Say(stderr, "backing up node %s at %s", s.Node, s.addr)
 	report, err := s.copyTo(ctx, dest, stdout, stderr)
 	if ctx.Err() != nil && err != nil {
-		err = errors.New("interrupted")
+		err = errInterrupted
 	}
 	switch {
 	case err != nil && dest == stream:
 		return fmt.Errorf("the archive is incomplete: %w", err)
 	case err != nil:
-		return fmt.Errorf("back up into %s: %w; an earlier backup there is still whole", dest, err)
+		return fmt.Errorf("back up into %s: %w; no earlier backup was harmed", dest, err)
 	}
 	if dest == stream && isDiscarded(stdout) {
 		cli.Say(stderr, "the archive went to %s, so it does not count as the node's last backup", os.DevNull)
@@ -137,20 +140,27 @@ type source struct {
 	Checkpoint json.RawMessage `json:"checkpoint"`
 }
 
-// beginAtAny tries each address once.
+// beginAtAny tries the addresses in order. While a node has no leader, it goes on until the timeout.
 func beginAtAny(ctx context.Context, o *client.Options) (*source, error) {
-	var reasons []string
-	for _, addr := range o.Addrs {
-		s, err := begin(ctx, addr, o)
-		if err == nil {
-			return s, nil
+	for deadline := time.Now().Add(o.Timeout); ; {
+		var reasons []string
+		electing := false
+		for _, addr := range o.Addrs {
+			s, err := begin(ctx, addr, o)
+			if err == nil {
+				return s, nil
+			}
+			electing = electing || isRefusal(err, "CLUSTERDOWN") || isRefusal(err, "TRYAGAIN")
+			reasons = append(reasons, fmt.Sprintf("%s: %v%s", addr, err, advice(err)))
 		}
+		again := electing && time.Now().Before(deadline) && wait.For(ctx, 250*time.Millisecond)
 		if ctx.Err() != nil {
-			return nil, errors.New("interrupted")
+			return nil, errInterrupted
 		}
-		reasons = append(reasons, fmt.Sprintf("%s: %v%s", addr, err, advice(err, o)))
+		if !again {
+			return nil, errors.New(strings.Join(reasons, "; "))
+		}
 	}
-	return nil, errors.New(strings.Join(reasons, "; "))
 }
 
 func begin(ctx context.Context, addr string, o *client.Options) (*source, error) {
@@ -171,14 +181,16 @@ func begin(ctx context.Context, addr string, o *client.Options) (*source, error)
 }
 
 // advice returns what to add to the reason why a backup could not begin.
-func advice(err error, o *client.Options) string {
+func advice(err error) string {
 	switch {
 	case isRefusal(err, "ERR unknown subcommand"):
 		return ` (the node runs a version without backups over the network: upgrade it, use another node, or run "raftcask cask backup" on its machine)`
+	case isRefusal(err, "CLUSTERDOWN"):
+		return ` (without a leader, "raftcask cask backup" on the node's machine copies what that node has)`
 	case isRefusal(err, "NOAUTH"):
 		return " (give the password with --password-file or " + cli.PasswordVariable + ")"
-	case o.TLS == nil && (errors.Is(err, errClosed) || errors.Is(err, syscall.ECONNRESET)):
-		return " (does it need --tls?)"
+	case isRefusal(err, "ERR this port needs TLS"):
+		return " (use --tls, or --tls-ca)"
 	}
 	return ""
 }

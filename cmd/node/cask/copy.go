@@ -63,14 +63,14 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 func newRestore() *cobra.Command {
 	return newCommand("restore SRC DST", "Make a store from a backup", `Make a store in DST from the backup in SRC, with every checksum checked. DST must be empty
 or not exist. It becomes the directory of an embedded store. For a cluster there is
-"raftcask recover --backup". If only one of several nodes has lost its data, restore
+"raftcask restore". If only one of several nodes has lost its data, restore
 nothing: the node gets its data from the others.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
 		if err := cmp.Or(paths.CheckLocal("SRC", args[0]), paths.CheckLocal("DST", args[1])); err != nil { //nolint:staticcheck // cmp.Or returns nil if both are nil
 			return nil, false, err
 		}
 		report, err := bitcask.Restore(cmd.Context(), args[0], args[1], o.engine(cmd))
 		if err == nil && report.Term > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: this is the backup of a node, but %s is now an embedded store, from which no node starts; to make a node, run: raftcask recover --backup %s NEW-DIR\n",
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: this is the backup of a node, but %s is now an embedded store, from which no node starts; to make a node, run: raftcask restore %s NEW-DIR\n",
 				args[1], paths.ShellWord(args[0]))
 		}
 		return copied{verb: "restored", Src: args[0], Dst: args[1], BackupReport: report}, true, err

@@ -142,7 +142,7 @@ func TestBackupOfAStoppedNodeSaysHowOldItIs(t *testing.T) {
 	if code != cli.ExitDone || !strings.Contains(stdout, "node_stopped") || !strings.Contains(stderr, "is not running") || !strings.Contains(stderr, "2100-01-01") {
 		t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
-	if _, _, stderr := raftcask(t, "restore "+backup+" "+t.TempDir()); !strings.Contains(stderr, "raftcask recover --backup "+backup) {
+	if _, _, stderr := raftcask(t, "restore "+backup+" "+t.TempDir()); !strings.Contains(stderr, "raftcask restore "+backup) {
 		t.Errorf("restore of a node's backup says %q", stderr)
 	}
 }

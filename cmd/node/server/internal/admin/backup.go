@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 
@@ -13,6 +14,9 @@ import (
 
 func (s *Commands) backup(ctx context.Context, _ [][]byte) (any, error) {
 	checkpoint, err := s.Backups.Begin(ctx, dispatch.Gone(ctx))
+	if errors.Is(err, backups.ErrNoLeader) {
+		return nil, replyError{command.Err("CLUSTERDOWN " + err.Error())}
+	}
 	return map[string]any{"node": datadir.NameOf(s.Node.ID()), "cluster_id": s.Node.ClusterID(), "checkpoint": checkpoint}, err
 }
 

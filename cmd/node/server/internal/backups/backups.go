@@ -37,6 +37,9 @@ const (
 	pollEvery  = 10 * time.Millisecond // while the node waits for a leader, or catches up
 )
 
+// ErrNoLeader means that the node may lack acknowledged writes.
+var ErrNoLeader = errors.New("no leader confirms that this node is up to date")
+
 var errNone = errors.New("no backup runs on this connection: begin one with RAFTCASK BACKUP")
 
 // Connection identifies a client connection. It is closed when the connection is.
@@ -60,10 +63,9 @@ type Keeper struct {
 
 // backup is the latest backup of a connection.
 type backup struct {
-	began time.Time
-
 	mu         sync.Mutex // held during a read, so that the files stay open
 	checkpoint *bitcask.Checkpoint
+	began      time.Time
 	lastRead   time.Time
 	ended      error // why checkpoint is nil
 }
@@ -73,8 +75,8 @@ type backup struct {
 func (k *Keeper) Begin(ctx context.Context, conn Connection) (json.RawMessage, error) {
 	b := k.backupOf(conn)
 	b.mu.Lock()
-	defer b.mu.Unlock()
 	k.releaseLocked(b, errNone)
+	b.mu.Unlock()
 	if !k.count(+1) {
 		return nil, fmt.Errorf("%d backups of this node are running, which is the limit: try later, or use another node", maxRunning)
 	}
@@ -83,8 +85,15 @@ func (k *Keeper) Begin(ctx context.Context, conn Connection) (json.RawMessage, e
 		k.count(-1)
 		return nil, err
 	}
-	b.checkpoint, b.began, b.lastRead = checkpoint, time.Now(), time.Now()
 	description, err := checkpoint.Describe()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.checkpoint, b.began, b.lastRead = checkpoint, time.Now(), time.Now()
+	select {
+	case <-conn: // its watcher may have ended already
+		err = errors.New("the connection was closed")
+	default:
+	}
 	if err != nil {
 		k.releaseLocked(b, errNone)
 	}
@@ -164,7 +173,7 @@ func (k *Keeper) currentCheckpoint(ctx context.Context) (*bitcask.Checkpoint, er
 	index, err := k.ReadIndex(ctx)
 	for err != nil {
 		if !wait.For(ctx, pollEvery) {
-			return nil, fmt.Errorf(`no leader confirms that this node is up to date (%w); "raftcask cask backup" on the node's machine copies what it has`, err)
+			return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
 		}
 		index, err = k.ReadIndex(ctx)
 	}
@@ -212,7 +221,7 @@ func (k *Keeper) reasonToEndLocked(b *backup, closed bool) string {
 	case time.Since(b.began) > maxDuration:
 		return fmt.Sprintf("it took longer than %v", maxDuration)
 	case b.checkpoint.KeepsSpace() && k.Store.Stats().DiskFull:
-		return "the disk is full, and the backup kept files that writers need the space of"
+		return "the disk is full, and writers need the space of files that the backup kept"
 	}
 	return ""
 }

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/client"
+)
+
+const (
+	valueBytes  = 64 << 10
+	writers     = 8
+	writerPause = 2 * time.Millisecond
+	idleTime    = 3 * time.Second
+	sampleEvery = 10 * time.Millisecond
+)
+
+// cluster is a running "raftcask dev".
+type cluster struct {
+	bin string
+	dev *exec.Cmd
+	sdk *client.Client
+
+	followerAddr, followerDir, followerPID string
+}
+
+func startCluster(ctx context.Context, o options, dir string) (*cluster, error) {
+	c := &cluster{bin: o.bin, dev: exec.Command(o.bin, "dev", "--dir", filepath.Join(dir, "nodes"), "--resp-port", strconv.Itoa(o.port))}
+	c.dev.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
+	out, err := c.dev.StdoutPipe()
+	if err == nil {
+		err = c.dev.Start()
+	}
+	if err != nil {
+		return nil, err
+	}
+	for lines := bufio.NewScanner(out); !strings.HasPrefix(lines.Text(), "ready"); {
+		if !lines.Scan() {
+			return nil, errors.Join(errors.New("raftcask dev has ended: are its ports free?"), c.dev.Wait())
+		}
+	}
+	go func() { _, _ = io.Copy(io.Discard, out) }() // ends with the process
+	if err := c.connect(ctx, o.port, dir); err != nil {
+		return nil, errors.Join(err, c.stop())
+	}
+	return c, nil
+}
+
+// connect opens the SDK, and finds a follower.
+func (c *cluster) connect(ctx context.Context, port int, dir string) (err error) {
+	addrs := make([]string, 3)
+	for i := range addrs {
+		addrs[i] = fmt.Sprint("127.0.0.1:", port+i)
+	}
+	if c.sdk, err = client.New(client.Options{Addrs: addrs, Timeout: time.Minute}); err != nil {
+		return err
+	}
+	status, err := exec.CommandContext(ctx, c.bin, "cluster", "status", "--output", "json", "--addr", addrs[0]).Output()
+	if err != nil {
+		return fmt.Errorf("raftcask cluster status: %w", err)
+	}
+	follower := 0
+	if strings.Contains(string(status), `"leader": "n1"`) {
+		follower = 1
+	}
+	c.followerAddr, c.followerDir = addrs[follower], filepath.Join(dir, "nodes", fmt.Sprint("n", follower+1))
+	pid, err := os.ReadFile(filepath.Join(c.followerDir, "pid"))
+	c.followerPID = strings.TrimSpace(string(pid))
+	return err
+}
+
+func (c *cluster) stop() (err error) {
+	if c.sdk != nil {
+		err = c.sdk.Close()
+	}
+	return errors.Join(err, c.dev.Process.Signal(syscall.SIGTERM), c.dev.Wait())
+}
+
+func (c *cluster) fill(ctx context.Context, mib int) error {
+	const loaders = 1 << 20 / valueBytes * 4
+	value := make([]byte, valueBytes)
+	_, _ = rand.Read(value) // never fails
+	var all sync.WaitGroup
+	errs := make([]error, loaders)
+	for w := range loaders {
+		all.Go(func() {
+			for i := w; i < mib<<20/valueBytes && errs[w] == nil; i += loaders {
+				errs[w] = c.sdk.Set(ctx, fmt.Sprint("data:", i), value)
+			}
+		})
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// measure does one round of r while the writers write.
+func (c *cluster) measure(ctx context.Context, r *run, dest string) error {
+	if !r.keepDest {
+		if err := os.RemoveAll(dest); err != nil {
+			return err
+		}
+	}
+	syscall.Sync() // the last round must not slow this one down
+	cmd := exec.CommandContext(ctx, c.bin, r.args...)
+	if r.args == nil {
+		cmd = exec.CommandContext(ctx, "sleep", fmt.Sprint(idleTime.Seconds()))
+	}
+	var stderr strings.Builder
+	cmd.Stdout, cmd.Stderr = io.Discard, &stderr
+	start := time.Now()
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	running, stop := context.WithCancel(ctx)
+	var all sync.WaitGroup
+	times, errs := make([][]time.Duration, writers), make([]error, writers)
+	for w := range writers {
+		all.Go(func() { times[w], errs[w] = c.write(ctx, running, fmt.Sprint("writer:", w)) })
+	}
+	all.Go(func() {
+		for ; running.Err() == nil; time.Sleep(sampleEvery) {
+			r.clientKiB, r.nodeKiB = max(r.clientKiB, memoryKiB(strconv.Itoa(cmd.Process.Pid))), max(r.nodeKiB, memoryKiB(c.followerPID))
+		}
+	})
+	err := cmd.Wait()
+	r.took += time.Since(start)
+	stop()
+	all.Wait()
+	if err != nil {
+		return fmt.Errorf("%w: %s", err, &stderr)
+	}
+	r.writes = append(r.writes, slices.Concat(times...)...)
+	slices.Sort(r.writes)
+	return errors.Join(errs...)
+}
+
+// write returns the time of each write. It makes at least one, and goes on until running ends.
+func (c *cluster) write(ctx, running context.Context, key string) (times []time.Duration, err error) {
+	for value := make([]byte, 100); err == nil && (len(times) == 0 || running.Err() == nil); time.Sleep(writerPause) {
+		start := time.Now()
+		err = c.sdk.Set(ctx, key, value)
+		times = append(times, time.Since(start))
+	}
+	return times, err
+}
+
+// memoryKiB returns 0 for a process that has ended.
+func memoryKiB(pid string) int {
+	text, _ := machine.Field("/proc/"+pid+"/status", "RssAnon")
+	n, _ := strconv.Atoi(strings.TrimSuffix(text, " kB"))
+	return n
+}

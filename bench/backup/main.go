@@ -1,0 +1,112 @@
+// Command backup measures "raftcask backup" beside a local "raftcask cask backup": speed, memory,
+// and what it costs writers. It runs three nodes on this machine, and backs up through a follower.
+//
+//	go run ./backup -raftcask ../bin/raftcask -mib 2048
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/program"
+)
+
+type options struct {
+	bin, dir, out     string
+	mib, port, rounds int
+}
+
+func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
+
+func parse(args []string, stderr io.Writer) (o options, err error) {
+	f := flag.NewFlagSet("backup", flag.ContinueOnError)
+	f.SetOutput(stderr)
+	f.StringVar(&o.bin, "raftcask", "../bin/raftcask", "the program")
+	f.StringVar(&o.dir, "dir", os.TempDir(), "directory on the disk to measure; it needs room for five times the data")
+	f.StringVar(&o.out, "out", "results/backup.md", "file for the result")
+	f.IntVar(&o.mib, "mib", 2048, "size of the data")
+	f.IntVar(&o.port, "port", 18379, "RESP port of the first node")
+	f.IntVar(&o.rounds, "rounds", 2, "how often each backup runs")
+	if err = f.Parse(args); err == nil && (o.mib < 1 || o.rounds < 1 || f.NArg() > 0) {
+		err = errors.New("-mib and -rounds must be positive, and there are no other arguments")
+		fmt.Fprintln(stderr, err)
+	}
+	return o, err
+}
+
+func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
+	dir, err := os.MkdirTemp(o.dir, "raftcask-bench-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	host := machine.Describe(ctx, dir)
+	c, err := startCluster(ctx, o, dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.stop()) }()
+	if err := c.fill(ctx, o.mib); err != nil {
+		return err
+	}
+	dest := filepath.Join(dir, "backup")
+	idle := &run{name: "no backup"}
+	local := &run{name: "local `cask backup`", args: []string{"cask", "backup", c.followerDir, dest}}
+	remote := &run{name: "`backup DIR`", args: []string{"backup", dest, "--addr", c.followerAddr}}
+	again := &run{name: "`backup DIR` again", args: remote.args, keepDest: true}
+	archive := &run{name: "`backup -` into a pipe", args: []string{"backup", "-", "--addr", c.followerAddr}}
+	runs := []*run{idle, local, remote, again, archive}
+	for range o.rounds {
+		for _, r := range runs {
+			if err := c.measure(ctx, r, dest); err != nil {
+				return fmt.Errorf("%s: %w", r.name, err)
+			}
+		}
+	}
+
+	var b strings.Builder
+	fmt.Fprintf(&b, "# Backups\n\n%d MiB in values of %d KiB. Three nodes, the backup and %d writers share one machine and one disk; every write is synced. "+
+		"The backup goes through a follower, over loopback without TLS, and the page cache is not dropped. Each writer sets 100 bytes through the Go SDK, and pauses for %v. Means of %d rounds.\n\n",
+		o.mib, valueBytes>>10, writers, writerPause, o.rounds)
+	fmt.Fprintf(&b, "`make bench-backup` (`-mib %d`), commit %s; %s; %s; disk %s; load before the run %s.\n\n", o.mib, host.Commit, host.CPU, host.Kernel, host.Disk, host.Load)
+	b.WriteString("| | seconds | MiB/s | writes | p50, ms | p99, ms | client's peak, MiB | node's peak, MiB |\n|---|--:|--:|--:|--:|--:|--:|--:|\n")
+	for _, r := range runs {
+		seconds := r.took.Seconds() / float64(o.rounds)
+		speed, memory := fmt.Sprintf("%.0f", float64(o.mib)/seconds), fmt.Sprint(r.clientKiB>>10)
+		if r == idle {
+			speed, memory = "", ""
+		}
+		fmt.Fprintf(&b, "| %s | %.2f | %s | %d | %.1f | %.1f | %s | %d |\n", r.name, seconds, speed, len(r.writes), r.quantile(0.5), r.quantile(0.99), memory, r.nodeKiB>>10)
+	}
+	speed, delay := local.took.Seconds()/remote.took.Seconds(), remote.quantile(0.99)/idle.quantile(0.99)
+	verdict := map[bool]string{true: "met", false: "missed"}
+	fmt.Fprintf(&b, "\nMemory is resident and anonymous, read every %v. The second run into a directory verifies all data, and copies only what is new.\n\n", sampleEvery)
+	fmt.Fprintf(&b, "- `backup DIR` has **%.2f** times the speed of the local backup (target 0.5 or more: %s).\n", speed, verdict[speed >= 0.5])
+	fmt.Fprintf(&b, "- It makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, verdict[delay <= 2])
+	_, err = io.WriteString(stdout, b.String())
+	return errors.Join(err, os.WriteFile(o.out, []byte(b.String()), 0o644))
+}
+
+// run is one row of the result.
+type run struct {
+	name     string
+	args     []string // of raftcask; nil for a pause
+	keepDest bool     // the backup of the run before stays
+
+	took               time.Duration // of all rounds
+	writes             []time.Duration
+	clientKiB, nodeKiB int
+}
+
+// quantile returns milliseconds. The writes must be sorted.
+func (r *run) quantile(q float64) float64 {
+	return r.writes[int(q*float64(len(r.writes)))].Seconds() * 1000
+}

@@ -1,0 +1,275 @@
+package integration
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+const backupMetric = "raftcask_last_backup_timestamp_seconds"
+
+// backUp returns the size of the backup, and how much of it was copied.
+func backUp(t *testing.T, dir, addrs string) (size, copied int64) {
+	t.Helper()
+	var r struct {
+		Bytes  int64
+		Copied int64 `json:"copied_bytes"`
+	}
+	if err := json.Unmarshal([]byte(harness.MustCLI(t, time.Minute, "backup", dir, "--addr", addrs, "--output", "json").Stdout), &r); err != nil {
+		t.Fatal(err)
+	}
+	return r.Bytes, r.Copied
+}
+
+// writeMiB writes values of 1.5 MiB, which need more than one read each, and returns the value.
+func writeMiB(t *testing.T, n *harness.Node, prefix string, count int) string {
+	t.Helper()
+	sdk, value := harness.OpenSDK(t, []string{n.Resp}), strings.Repeat("v", 3<<19)
+	for i := range count {
+		if err := sdk.Set(t.Context(), fmt.Sprint(prefix, i), []byte(value)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return value
+}
+
+// startRestored runs a program, or the one under test, on a directory that is made from a backup.
+func startRestored(t *testing.T, c *harness.Cluster, backup, id, program string) *harness.Node {
+	t.Helper()
+	n := harness.NewNode(t, c.Dir, id)
+	n.Program = program
+	mustSay(t, 0, "raftcask serve --id "+id+" --data "+n.Data, "restore", backup, n.Data, "--id", id)
+	c.Nodes = append(c.Nodes, n)
+	n.Start()
+	n.WaitReady()
+	return n
+}
+
+// bash runs a script in the cluster's directory, with the program under test in its PATH.
+func bash(t *testing.T, c *harness.Cluster, script string) harness.Result {
+	t.Helper()
+	bin := t.TempDir()
+	if err := os.Symlink(harness.NewNode(t, bin, "unused").Command().Path, filepath.Join(bin, "raftcask")); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
+	cmd.Dir, cmd.Env = c.Dir, append(os.Environ(), "HOME="+c.Dir, "RAFTCASK_ADDR="+c.Nodes[0].Resp, "PATH="+bin+":"+os.Getenv("PATH"))
+	result, err := harness.StartCommand(t, cmd).Finish(2 * time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+func TestBackupThroughAFollowerHasEveryAcknowledgedWrite(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	leader, follower, dir := c.Leader(), c.Follower(), filepath.Join(c.Dir, "backup")
+	value := writeMiB(t, leader, "big", 3)
+	backUp(t, dir, leader.Resp)
+	if size, copied := backUp(t, dir, follower.Resp); copied != size {
+		t.Errorf("through another node: copied %d of %d bytes", copied, size)
+	}
+	follower.Pause()
+	c.MustWrite("k", 50, leader)
+	follower.Resume()
+	if size, copied := backUp(t, dir, leader.Resp+","+follower.Resp); copied == 0 || copied > size/10 {
+		t.Errorf("through the same node: copied %d of %d bytes", copied, size)
+	}
+	follower.Kill()
+	follower.Start()
+	follower.WaitReady()
+	if at, _ := follower.Metric(backupMetric); at == 0 {
+		t.Error("the node has forgotten its last backup")
+	}
+	if status := harness.MustCLI(t, time.Minute, "cluster", "status", "--addr", follower.Resp, "--output", "json"); strings.Count(status.Stdout, `"last_backup": "2`) != 2 {
+		t.Errorf("two nodes have served a backup: %v", status)
+	}
+	restored := startRestored(t, c, dir, "r1", "")
+	c.MustHave("k", 50, restored)
+	if restored.Ask("GET", "big2") != value {
+		t.Error("a long value has changed")
+	}
+	mustSay(t, 1, "backup of another cluster", "backup", dir, "--addr", restored.Resp)
+}
+
+func TestBackupNeedsTheRightsOfAnAdministrator(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, 1)
+	file := func(name string) string { return filepath.Join(c.Dir, name) }
+	makeCertificate(t, file("cert"), file("key"))
+	const password = "a-password-for-this-test"
+	if err := os.WriteFile(file("password"), []byte(password), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n, plain := c.Nodes[0], harness.FreeAddr(t)
+	n.Flags = append(n.Flags, "--tls-cert", file("cert"), "--tls-key", file("key"), "--plain-addr", plain, "--password-file", file("password"))
+	n.Start()
+	backup := []string{"backup", file("backup"), "--addr", n.Resp, "--tls-ca", file("cert"), "--password-file", file("password")}
+	harness.Eventually(t, time.Minute, "the node makes a backup", func() error {
+		if o := harness.RunCLI(t, time.Minute, backup...); o.Code != 0 {
+			return fmt.Errorf("%v", o)
+		}
+		return nil
+	})
+	n.AwaitLog("audit", "RAFTCASK BACKUP")
+	mustSay(t, 1, "--tls", backup[:4]...)
+	mustSay(t, 1, "--password-file", backup[:6]...)
+	r := harness.DialRedis(t, plain)
+	r.Do("AUTH", password)
+	r.Do("ACL", "SETUSER", "app", "on", ">"+password, "~*", "+@all", "-@administration")
+	r.Do("ACL", "SETUSER", "tenant", "on", ">"+password, "~mine:*", "+raftcask")
+	for _, user := range []string{"app", "tenant"} {
+		mustSay(t, 1, "NOPERM", append(backup, "--user", user)...)
+	}
+}
+
+// stallAfter passes one connection on to a node. After some bytes of replies it closes stalled, and
+// passes nothing more until release is called.
+func stallAfter(t *testing.T, n *harness.Node, bytes int64) (addr string, stalled chan struct{}, release func()) {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	node, err := net.Dial("tcp", n.Resp)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stalled, released := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer func() { _ = node.Close() }()
+		client, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer func() { _ = client.Close() }()
+		go func() { _, _ = io.Copy(node, client) }()
+		_, _ = io.CopyN(client, node, bytes)
+		close(stalled)
+		<-released
+		_, _ = io.Copy(client, node)
+	}()
+	return listener.Addr().String(), stalled, func() { close(released) }
+}
+
+func TestInterruptedBackupLeavesTheLastOneWhole(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1)
+	n, dir := c.Nodes[0], filepath.Join(c.Dir, "backup")
+	c.MustWrite("k", 20, n)
+	backUp(t, dir, n.Resp)
+	writeMiB(t, n, "big", 8)
+	for _, victim := range []string{"client", "node"} {
+		addr, stalled, release := stallAfter(t, n, 3<<20)
+		client := harness.StartCLI(t, "backup", dir, "--addr", addr)
+		<-stalled
+		if victim == "client" {
+			if err := client.Kill(); err != nil {
+				t.Fatal(err)
+			}
+			release()
+			n.AwaitLog("a backup ends unfinished")
+		} else {
+			n.Kill()
+			release()
+			if o, err := client.Finish(time.Minute); err != nil || o.Code != 1 {
+				t.Errorf("the node was killed: %v, %v", o, err)
+			}
+			n.Start()
+			n.WaitReady()
+		}
+		mustSay(t, 0, "holds 20 keys", "restore", dir, filepath.Join(c.Dir, victim))
+	}
+	backUp(t, dir, n.Resp)
+	mustSay(t, 0, "holds 28 keys", "restore", dir, filepath.Join(c.Dir, "all"))
+}
+
+func TestBackupAndRestoreReportNoFalseSuccess(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1)
+	writeMiB(t, c.Nodes[0], "big", 2)
+	check := func(script string, code int, want string) {
+		t.Helper()
+		if o := bash(t, c, script); o.Code != code || !strings.Contains(o.Stdout+o.Stderr, want) {
+			t.Errorf("%s: %v; want exit code %d and %q", script, o, code, want)
+		}
+	}
+	check("raftcask backup s3://bucket/x", 2, "not a URL")
+	check("raftcask backup x.tar", 2, "raftcask backup - > x.tar")
+	check("raftcask backup - | true", 1, "broken pipe")
+	check("touch file; raftcask backup - 1< file", 1, "incomplete")
+	check("raftcask backup - > /dev/null", 0, "does not count")
+	if at, found := c.Nodes[0].Metric(backupMetric); at != 0 || !found {
+		t.Errorf("the last backup is at %v, and there was none", at)
+	}
+	check("raftcask backup - > a.tar; mkdir unpacked; tar -xf a.tar -C unpacked; raftcask restore unpacked whole", 0, "holds 2 keys")
+	check("head -c 2000000 a.tar | raftcask restore - new/data", 1, "truncated")
+	check("tr v w < a.tar | raftcask restore - new/data", 1, "corrupt")
+	check("gzip -k a.tar; raftcask restore a.tar.gz new/data", 1, "decompress")
+	check("test ! -e new", 0, "")
+}
+
+func TestBackupOfAMixedClusterOpensUnderTheLastRelease(t *testing.T) {
+	t.Parallel()
+	c := startOldCluster(t)
+	c.MustWrite("k", 20, c.Nodes...)
+	n, dir := c.Follower(), filepath.Join(c.Dir, "backup")
+	mustSay(t, 1, "a version without backups over the network", "backup", dir, "--addr", n.Resp)
+	changeProgram(t, c, n, "", "--max-level=0")
+	backUp(t, dir, c.AddrList())
+	old := harness.LastRelease(t)
+	changeProgram(t, c, n, old)
+	if o := bash(t, c, old+" recover --backup backup by-old"); o.Code != 0 {
+		t.Errorf("the last release refuses the backup: %v", o)
+	}
+	c.MustHave("k", 20, startRestored(t, c, dir, "r1", old))
+}
+
+// TestCommandsOfTheBackupPage runs them in order. Functions stand in for aws and kubectl.
+func TestCommandsOfTheBackupPage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs redis-cli")
+	}
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/backup.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := harness.StartCluster(t, 4)
+	harness.MustCLI(t, time.Minute, "set", "greeting", "hello from the backup", "--addr", c.AddrList())
+	survivor := c.Nodes[3]
+	c.WaitCaughtUp(survivor, time.Minute)
+	survivor.Stop()
+	script := `mv ` + survivor.Data + ` survivor
+kubectl() { shift 3; "$@"; }
+aws() {
+	if [ "$2" = mv ]; then mv "bucket-${3##*/}" "bucket-${4##*/}"
+	elif [ "$3" = - ]; then cat > "bucket-${4##*/}"
+	else cat "bucket-${3##*/}"; fi
+}
+`
+	for _, block := range regexp.MustCompile("(?s)```(?:sh\n|crontab\n(?:\\S+ ){5})(.*?)```").FindAllSubmatch(page, -1) {
+		script += string(block[1])
+	}
+	host, port, _ := net.SplitHostPort(c.Nodes[0].Resp)
+	places := []string{"-h host1 -p 7379", "-h " + host + " -p " + port, "host1:7379", c.Nodes[0].Resp, "host2:7379", c.Nodes[1].Resp, "host3:7379", c.Nodes[2].Resp}
+	for _, port := range []string{"7400", "8400", "9400", "10400"} {
+		places = append(places, "127.0.0.1:"+port, harness.FreeAddr(t))
+	}
+	o := bash(t, c, strings.NewReplacer(places...).Replace(script))
+	if o.Code != 0 || !strings.Contains(o.Stdout, "hello from the backup") || strings.Count(o.Stdout, "holds 1 keys") != 4 {
+		t.Errorf("%v", o)
+	}
+}
