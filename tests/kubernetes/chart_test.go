@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"context"
 	"flag"
 	"maps"
 	"os"
@@ -53,7 +54,7 @@ func render(release, values string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	rendered, err := engine.Engine{Strict: true}.Render(chart, all)
+	rendered, err := engine.Engine{Strict: true}.RenderWithContext(context.Background(), chart, all)
 	files := map[string]string{}
 	for name, text := range rendered {
 		if text = strings.TrimSpace(text); path.Ext(name) == ".yaml" && text != "" {

@@ -77,6 +77,15 @@ var changes = []change{
 	{"agreeing-while-cut-off", "cluster TestNodeThatMissesItsSeedsAgreesToNoFounding", `want one of`, edits{
 		{"cluster/bootstrap.go", `case b.suspectsCluster():`, `case false:`},
 	}},
+	// An init founds a cluster although nodes of --join do not answer.
+	{"init-while-cut-off", "cluster TestInitsUnderFaultsLeaveOneCluster", `round \d+: clusters`, edits{
+		{"cluster/init.go", `if b.suspectsCluster() {`, `if false {`},
+		{"cluster/bootstrap.go", `return b.unseen() >=`, `return b.expect > 0 && b.unseen() >=`},
+	}},
+	// The founders of an init go on without a lost one, which may have founded another cluster.
+	{"init-without-the-lost", "cluster TestLostFounderOfAnInitIsNotSkippedBesideOtherNodes", `clusters: map`, edits{
+		{"cluster/bootstrap.go", `return others > len(lost)`, `return false`},
+	}},
 	// New nodes forget a cluster as soon as its last member stops.
 	{"cluster-is-forgotten", "cluster TestNodesThatMetAClusterFoundNoSecondOne", `founds a second cluster`, edits{
 		{"cluster/bootstrap.go", `|| len(b.met()) > 0`, ``},
