@@ -77,7 +77,7 @@ type objects struct {
 	nodes    apps.StatefulSet
 	services []*core.Service
 	budget   policy.PodDisruptionBudget
-	init     batch.Job
+	job      batch.Job
 	backup   batch.CronJob
 }
 
@@ -101,10 +101,12 @@ func decode(t testing.TB, manifests string) *objects {
 		case "v1 Service":
 			o.services = append(o.services, new(core.Service))
 			into = o.services[len(o.services)-1]
+		case "v1 PersistentVolumeClaim":
+			into = new(core.PersistentVolumeClaim)
 		case "policy/v1 PodDisruptionBudget":
 			into = &o.budget
 		case "batch/v1 Job":
-			into = &o.init
+			into = &o.job
 		case "batch/v1 CronJob":
 			into = &o.backup
 		default:
@@ -172,7 +174,7 @@ func TestValuesReachThePods(t *testing.T) {
 	if len(o.backup.Name) > 52 || len(o.nodes.Name) > 52 { // Kubernetes appends 11 characters
 		t.Errorf("names are too long: %s, %s", o.backup.Name, o.nodes.Name)
 	}
-	for _, p := range []core.PodSpec{pod, o.init.Spec.Template.Spec, o.backup.Spec.JobTemplate.Spec.Template.Spec} {
+	for _, p := range []core.PodSpec{pod, o.job.Spec.Template.Spec, o.backup.Spec.JobTemplate.Spec.Template.Spec} {
 		if p.Containers[0].Image != "example.test/raftcask:1.0" || len(p.ImagePullSecrets) != 1 || len(p.Tolerations) != 1 ||
 			p.NodeSelector["disk"] != "nvme" || p.PriorityClassName != "high" {
 			t.Errorf("pod %s lacks values: %+v", p.Containers[0].Name, p)
@@ -195,7 +197,7 @@ func TestOnlyNodesAreSelected(t *testing.T) {
 		o.nodes.Spec.Selector.MatchLabels, o.budget.Spec.Selector.MatchLabels, apart.LabelSelector.MatchLabels,
 		o.services[0].Spec.Selector, o.services[1].Spec.Selector,
 	}
-	strangers := []labels.Set{o.init.Spec.Template.Labels, o.backup.Spec.JobTemplate.Spec.Template.Labels, install(t, "other", "").nodes.Spec.Template.Labels}
+	strangers := []labels.Set{o.job.Spec.Template.Labels, o.backup.Spec.JobTemplate.Spec.Template.Labels, install(t, "other", "").nodes.Spec.Template.Labels}
 	for _, set := range selectors {
 		selector := labels.SelectorFromSet(set)
 		if !selector.Matches(labels.Set(o.nodes.Spec.Template.Labels)) {
@@ -219,7 +221,7 @@ func TestUpgradesChangeOnlyWhatTheyMay(t *testing.T) {
 	if three.nodes.Spec.Template.String() != five.nodes.Spec.Template.String() {
 		t.Error("the running nodes restart when the cluster grows")
 	}
-	if three.init.Name == five.init.Name || three.init.Name == install(t, "raftcask", "image: {tag: next}").init.Name {
-		t.Errorf("the Job %s keeps its name when its pod changes", three.init.Name)
+	if three.job.Name == five.job.Name || three.job.Name == install(t, "raftcask", "image: {tag: next}").job.Name {
+		t.Errorf("the Job %s keeps its name when its pod changes", three.job.Name)
 	}
 }

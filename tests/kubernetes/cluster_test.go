@@ -64,10 +64,8 @@ func connect(k *kubelet, secure *tls.Config) *client.Client {
 
 func TestPlainManifestsStartACluster(t *testing.T) {
 	k := newKubelet(t, map[string]map[string][]byte{"raftcask": newSecret()})
-	text, err := os.ReadFile(filepath.Join(manifestsDir, "raftcask.yaml"))
-	must(t, err)
-	k.release = decode(t, string(text))
-	job := k.run("init", k.release.init.Spec.Template.Spec, nil) // Kubernetes may start it before the nodes
+	k.release = manifest(t, "raftcask.yaml")
+	job := k.run("init", k.release.job.Spec.Template.Spec, nil) // Kubernetes may start it before the nodes
 	k.apply(k.release)
 	wantText(t, k.finish(job), "founded cluster")
 	k.awaitReady(0, 1, 2)
@@ -91,9 +89,9 @@ func TestLifeOfACluster(t *testing.T) {
 	certificate, secure := newCertificate(t)
 	k := newKubelet(t, map[string]map[string][]byte{"raftcask": newSecret(), "raftcask-tls": certificate})
 	release := func(replicas int) *objects {
-		return install(t, "raftcask", fmt.Sprintf("{replicas: %d, tls: {secretName: raftcask-tls}, backup: {claimName: copies}}", replicas))
+		return install(t, "raftcask", fmt.Sprintf("{replicas: %d, tls: {secretName: raftcask-tls}, backup: {claimName: raftcask-backup}}", replicas))
 	}
-	runInit := func(want string) { wantText(t, k.job("init", k.release.init.Spec.Template.Spec), want) }
+	runInit := func(want string) { wantText(t, k.job("init", k.release.job.Spec.Template.Spec), want) }
 	k.apply(release(3))
 	w := &writers{t: t, sdk: connect(k, secure), acknowledged: map[string]string{}}
 	step := func(name string, do func()) {
@@ -161,6 +159,31 @@ func TestLifeOfACluster(t *testing.T) {
 		k.kill(2) // from now on, the new node is needed for a majority
 		eventually(t, func() error { return w.sdk.Set(t.Context(), "last", []byte("write")) })
 	})
+	step("backup while a node is down", func() {
+		backup := k.release.backup.Spec.JobTemplate.Spec.Template.Spec
+		k.job("backup", backup)
+		w.during(func() {})
+		k.job("backup", backup)
+	})
+	step("all volumes lost, and restored", func() {
+		k.kill(0)
+		k.kill(1)
+		for i := range 3 {
+			k.deleteClaim(i)
+		}
+		k.job("restore", manifest(t, "restore.yaml").job.Spec.Template.Spec)
+		k.apply(k.release)
+		runInit("exists; nothing was changed")
+		k.awaitVoters(3)
+		w.sdk = connect(k, secure) // the cluster has a new id
+	})
+}
+
+func manifest(t *testing.T, name string) *objects {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(manifestsDir, name))
+	must(t, err)
+	return decode(t, string(text))
 }
 
 func wantText(t *testing.T, got, want string) {
