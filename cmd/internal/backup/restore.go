@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -37,7 +36,10 @@ the restored node runs.`,
 
 // Restore makes the first node of a new cluster, and says how to start it.
 func Restore(cmd *cobra.Command, src, dir, id string, output cli.Output) error {
-	if err := cmp.Or(checkSource(src, cmd.InOrStdin()), paths.CheckLocal("DIR", dir)); err != nil {
+	if err := checkSource(src, cmd.InOrStdin()); err != nil {
+		return err
+	}
+	if err := paths.CheckLocal("DIR", dir); err != nil {
 		return err
 	}
 	if err := datadir.CheckName(id); id != "" && err != nil {
