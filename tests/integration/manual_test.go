@@ -8,7 +8,7 @@ import (
 )
 
 // TestFirstClusterPageWorks: the page's commands make a cluster with TLS and users, which keeps
-// every file of an import while its leader is killed.
+// every file of an import while its leader is killed, and returns from a backup.
 func TestFirstClusterPageWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "openssl", "version")
@@ -16,7 +16,7 @@ func TestFirstClusterPageWorks(t *testing.T) {
 	harness.Need(t, "curl", "--version")
 	wantInOrder(t, harness.RunPage(t, "first-cluster.md"),
 		"the settings are valid", "founded cluster", "can lose 1 node", "\nhello\n", "\nblue\n", "NOPERM",
-		"10000 files", "can lose no node", "can lose 1 node")
+		"imported 5000 files", "can lose no node", "can lose 1 node", "holds 5002 keys", "\nblue\n", "identical")
 }
 
 // TestRangesPageWorks: the page's commands print what its comments say.
