@@ -6,9 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -55,20 +53,10 @@ func startRestored(t *testing.T, c *harness.Cluster, backup, id, program string)
 	return n
 }
 
-// bash runs a script in the cluster's directory, with the program under test in its PATH.
+// bash runs a script in the cluster's directory. Its commands go to the first node.
 func bash(t *testing.T, c *harness.Cluster, script string) harness.Result {
 	t.Helper()
-	bin := t.TempDir()
-	if err := os.Symlink(harness.NewNode(t, bin, "unused").Command().Path, filepath.Join(bin, "raftcask")); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
-	cmd.Dir, cmd.Env = c.Dir, append(os.Environ(), "HOME="+c.Dir, "RAFTCASK_ADDR="+c.Nodes[0].Resp, "PATH="+bin+":"+os.Getenv("PATH"))
-	result, err := harness.StartCommand(t, cmd).Finish(2 * time.Minute)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return result
+	return harness.RunShell(t, c.Dir, "export RAFTCASK_ADDR="+c.Nodes[0].Resp+"\n"+script)
 }
 
 func TestBackupThroughAFollowerHasEveryAcknowledgedWrite(t *testing.T) {
@@ -243,26 +231,19 @@ func TestCommandsOfTheBackupPage(t *testing.T) {
 		t.Skip("needs redis-cli")
 	}
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/backup.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	c := harness.StartCluster(t, 4)
 	harness.MustCLI(t, time.Minute, "set", "greeting", "hello from the backup", "--addr", c.AddrList())
 	survivor := c.Nodes[3]
 	c.WaitCaughtUp(survivor, time.Minute)
 	survivor.Stop()
 	script := `mv ` + survivor.Data + ` survivor
-kubectl() { shift 3; "$@"; }
+kubectl() { [ "$4" = /raftcask ] && raftcask "${@:5}"; }
 aws() {
 	if [ "$2" = mv ]; then mv "bucket-${3##*/}" "bucket-${4##*/}"
 	elif [ "$3" = - ]; then cat > "bucket-${4##*/}"
 	else cat "bucket-${3##*/}"; fi
 }
-`
-	for _, block := range regexp.MustCompile("(?s)```(?:sh\n|crontab\n(?:\\S+ ){5})(.*?)```").FindAllSubmatch(page, -1) {
-		script += string(block[1])
-	}
+` + harness.PageCommands(t, "backup.md")
 	host, port, _ := net.SplitHostPort(c.Nodes[0].Resp)
 	places := []string{"-h host1 -p 7379", "-h " + host + " -p " + port, "host1:7379", c.Nodes[0].Resp, "host2:7379", c.Nodes[1].Resp, "host3:7379", c.Nodes[2].Resp}
 	for _, port := range []string{"7400", "8400", "9400", "10400"} {

@@ -13,55 +13,72 @@ import (
 )
 
 var (
-	shellBlock = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
+	// commandBlock matches a block of shell commands, or a crontab without its five fields of time.
+	commandBlock = regexp.MustCompile("(?ms)^```(?:sh\n|crontab\n(?:\\S+ ){5})(.*?)^```$")
 	// usualPort matches the four ports of the first three nodes on one machine.
 	usualPort = regexp.MustCompile(`\b(7|8|9|10)3(79|80|81)\b`)
 )
 
-// RunPage runs the commands of a page in docs, and returns what they print. The first command that
-// fails ends the test.
+// RunPage runs the commands of a page in docs in an empty directory, and returns their standard
+// output. The first command that fails ends the test.
 //
-// All blocks that are marked "sh" run in one shell, in an empty directory. The usual ports are
-// replaced by free ones. If the page expects a running cluster, nodes are its members, and take the
-// Redis ports from 7379 on.
+// The usual ports are replaced by free ones. If the page expects a running cluster, nodes are its
+// members, and take the Redis ports from 7379 on.
 func RunPage(t testing.TB, name string, nodes ...*Node) string {
+	t.Helper()
+	script := "export RAFTCASK_ADDR=127.0.0.1:7379\n" + PageCommands(t, name)
+	o := RunShell(t, TempDir(t), movePorts(t, script, nodes))
+	if o.Code != 0 {
+		t.Fatalf("the commands of %s: %v", name, o)
+	}
+	return o.Stdout
+}
+
+// PageCommands returns the blocks of a page in docs that are marked "sh" or "crontab", as one script.
+func PageCommands(t testing.TB, name string) string {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var script string
-	for _, block := range shellBlock.FindAllStringSubmatch(string(page), -1) {
-		script += block[1]
+	var script strings.Builder
+	for _, block := range commandBlock.FindAllSubmatch(page, -1) {
+		script.Write(block[1])
 	}
-	if script == "" {
-		t.Fatalf("%s has no sh block", name)
+	if script.Len() == 0 {
+		t.Fatalf("%s has no commands", name)
 	}
-	script = movePorts(t, "export RAFTCASK_ADDR=127.0.0.1:7379\n"+script, nodes)
+	return script.String()
+}
 
-	// The output goes to a file, because nodes in the background would keep a pipe open.
-	out, err := os.Create(filepath.Join(TempDir(t), "output"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = out.Close() }() // only the children write to it
-	cmd := exec.Command("bash", "-euo", "pipefail", "-c", `trap 'echo "failed: $BASH_COMMAND"' ERR`+"\n"+script)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = TempDir(t), out, out
-	cmd.Env = []string{"HOME=" + cmd.Dir, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
+// RunShell runs a script with bash until a command fails, and then ends whatever the script has left
+// running. dir is its working and home directory. The program under test is in its PATH.
+func RunShell(t testing.TB, dir, script string) Result {
+	t.Helper()
+	// The output goes to files, because a node in the background would keep a pipe open.
+	out := TempDir(t)
+	stdout, stderr := filepath.Join(out, "stdout"), filepath.Join(out, "stderr")
+	prelude := `exec > "$1" 2> "$2"; trap 'echo "failed: $BASH_COMMAND" >&2' ERR` + "\n"
+	cmd := exec.Command("bash", "-euo", "pipefail", "-c", prelude+script, "bash", stdout, stderr)
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
 	shell, err := StartProcess(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	code, waitErr := shell.wait(5 * time.Minute)
-	_ = syscall.Kill(-shell.PID(), syscall.SIGKILL) // fails if the page has left nothing running
-	printed, err := os.ReadFile(out.Name())
+	code, err := shell.wait(5 * time.Minute)
+	_ = syscall.Kill(-shell.PID(), syscall.SIGKILL) // fails if nothing is left
+	read := func(path string) string {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	o := Result{code, read(stdout), read(stderr)}
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("%v\n%s%s", err, o.Stdout, o.Stderr)
 	}
-	if waitErr != nil || code != 0 {
-		t.Fatalf("the commands of %s: exit code %d, %v\n%s", name, code, waitErr, printed)
-	}
-	return string(printed)
+	return o
 }
 
 // movePorts replaces each usual port by the Redis port of a node, or else by a free one.
