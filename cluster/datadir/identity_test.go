@@ -74,7 +74,7 @@ func TestDataWithoutIdentityIsRefused(t *testing.T) {
 	if _, err := OpenIdentity(fs, "data", "n1"); !errors.Is(err, ErrRefused) {
 		t.Errorf("got %v, want errRefused", err)
 	}
-	for what, text := range map[string]string{"damaged": "{", "written by a newer version": `{"format":1,"node_id":"n1"}`} {
+	for what, text := range map[string]string{"damaged": "{", "written by a newer version": `{"format":999,"node_id":"n1"}`} {
 		must(t, vfs.WriteFileAtomic(fs, "data", IdentityFile, []byte(text)))
 		if _, err := OpenIdentity(fs, "data", "n1"); !errors.Is(err, ErrRefused) {
 			t.Errorf("%s: got %v, want errRefused", what, err)

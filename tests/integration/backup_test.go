@@ -25,7 +25,7 @@ func TestBackupBecomesAClusterAgain(t *testing.T) {
 	mustSay(t, 1, "is not empty", "recover", "--backup", backup, c.Nodes[0].Data, "--id", "r1")
 	mustSay(t, 0, "holds 50 keys", "recover", "--backup", backup, restored.Data, "--id", "r1")
 	// If damage keeps every node from starting, an operator salvages the data of one.
-	mustSay(t, 0, "no damage, 0 keys known to be lost", "cask", "salvage", c.Nodes[0].Data, salvaged)
+	mustSay(t, 0, "saved 50 keys", "cask", "salvage", c.Nodes[0].Data, salvaged)
 	mustSay(t, 0, "holds 50 keys", "recover", "--backup", salvaged, filepath.Join(c.Dir, "r3"))
 	restored.Start()
 	restored.WaitReady()

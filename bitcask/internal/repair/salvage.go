@@ -12,12 +12,13 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
 // SalvageReport says what Salvage saved and what it could not save.
 type SalvageReport struct {
-	Keys  int   `json:"keys"`  // number of keys that were copied
+	Keys  int   `json:"keys"`  // number of keys that were copied, without hidden ones
 	Bytes int64 `json:"bytes"` // size of these keys and their values
 	// Last and LastTerm are the index and term of the last known entry. Of several nodes, the one
 	// with the highest LastTerm has the newest data. If these are equal, it is the one with the
@@ -483,6 +484,8 @@ func (sv *Salvager) judgeLost() {
 // disk.
 func (sv *Salvager) CopyTo(put func(key, value []byte, expireAt int64) error) error {
 	var buf []byte
+	missing := sv.keys.Len()
+	rule := keyspace.RuleOf(func(key []byte) bool { _, found := sv.keys.Get(key); return found })
 	for _, seg := range disk.ByID(sv.segments) {
 		err := sv.eachEntry(seg, func(p *disk.Entry) error {
 			for i := range p.Records {
@@ -498,7 +501,10 @@ func (sv *Salvager) CopyTo(put func(key, value []byte, expireAt int64) error) er
 				if err := put(r.Key, value, r.ExpireAt); err != nil {
 					return err
 				}
-				sv.Report.Keys++
+				missing--
+				if !rule.Hides(r.Key) {
+					sv.Report.Keys++
+				}
 				sv.Report.Bytes += int64(len(r.Key) + len(value))
 			}
 			return nil
@@ -507,7 +513,7 @@ func (sv *Salvager) CopyTo(put func(key, value []byte, expireAt int64) error) er
 			return err
 		}
 	}
-	if missing := sv.keys.Len() - sv.Report.Keys; missing > 0 {
+	if missing > 0 {
 		sv.Report.Warnings = append(sv.Report.Warnings, fmt.Sprintf("%d keys are missing, though they could be read a moment ago: the disk is failing", missing))
 	}
 	return nil
