@@ -733,3 +733,29 @@ func TestReadIsRepeatedWhenTheLeaseRanOut(t *testing.T) {
 		}
 	}
 }
+
+// sortingGroup has its keys in order as soon as it has refused a write.
+type sortingGroup struct{ *fakeGroup }
+
+type sortingTx struct{ *fakeTx }
+
+func (g sortingGroup) ReadTx() ReadTx { return sortingTx{&fakeTx{g: g.fakeGroup}} }
+
+func (tx sortingTx) InOrder() bool { return tx.g.proposed > 0 }
+
+// TestRefusedPipelineWithARangeCountsNothing: go-redis sends the whole pipeline again, so the INCR
+// would count twice.
+func TestRefusedPipelineWithARangeCountsNothing(t *testing.T) {
+	g := newFakeGroup()
+	g.fail = func(n int) error {
+		if n == 0 {
+			return cluster.ErrOverloaded
+		}
+		return nil
+	}
+	e := &Executor{local: local{group: sortingGroup{g}}}
+	got := e.Exec(t.Context(), calls(t, "SET a 1; RANGE a; INCR n"))
+	if want := "TRYAGAIN; TRYAGAIN; TRYAGAIN"; script(got) != want || len(g.data) > 0 {
+		t.Errorf("got %s, want %s; the data is %v", script(got), want, g.data)
+	}
+}

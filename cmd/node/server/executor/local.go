@@ -35,10 +35,11 @@ type local struct {
 // lead, if the replies reach maxBytes, or if the next run would begin after the deadline. The rest
 // was certainly not executed.
 func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
+	all := len(calls) // a refusal holds for all of them
 	switch n := l.beforeUnordered(calls); n {
-	case len(calls):
+	case all:
 	case 0:
-		return fill(nil, len(calls), command.NotApplied(command.ErrUnordered.Error()))
+		return fill(nil, all, command.NotApplied(command.ErrUnordered.Error()))
 	default:
 		calls = calls[:n]
 	}
@@ -74,7 +75,7 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, dead
 			replies = append(replies, got...)
 		}
 		if refused {
-			return fill(replies, len(calls), replies[len(replies)-1])
+			return fill(replies, all, replies[len(replies)-1])
 		}
 		if len(replies) == len(calls) || len(got) < n && why == runDone {
 			break
