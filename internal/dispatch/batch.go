@@ -48,13 +48,35 @@ func (b *Batch) add(call command.Call, c *Client, checked *acl.Users) {
 // that level has to ask the leader.
 const levelWait = time.Second
 
+// levelQuestions is what a client has learned about the feature level since the last Look. Commands
+// that are in a batch already wait meanwhile, so one refusal serves the whole pipeline.
+type levelQuestions struct {
+	took    time.Duration
+	level   int
+	refusal error // why the cluster lacks that level; nil if no level was refused
+}
+
+// needLevel returns why the cluster has not reached a feature level, or nil if it has.
+func (c *Client) needLevel(level int) error {
+	q := &c.levels
+	if q.refusal != nil && level >= q.level {
+		return q.refusal
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, levelWait)
+	defer cancel()
+	begin := time.Now()
+	err := c.d.cfg.NeedLevel(ctx, level)
+	if q.took += time.Since(begin); err != nil {
+		q.level, q.refusal = level, err
+	}
+	return err
+}
+
 // Check returns the reply to a command on data whose keys or values are not allowed, or whose
 // feature level the cluster has not reached. Otherwise it returns nil. Add checks this too.
 func (c *Client) Check(r Request) *command.Reply {
 	if level := r.call.Spec.Level; level > 0 && c.d.cfg.NeedLevel != nil {
-		ctx, cancel := context.WithTimeout(c.ctx, levelWait)
-		defer cancel()
-		if err := c.d.cfg.NeedLevel(ctx, level); err != nil {
+		if err := c.needLevel(level); err != nil {
 			return command.LevelTooLow(r.call.Spec, err.Error())
 		}
 	}
@@ -123,10 +145,13 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	}
 	ctx, calls := c.ctx, b.calls
 	c.lastBatch = len(calls)
-	if c.d.paused.Load() != nil {
+	paused := c.d.paused.Load() != nil
+	if waited := c.levels.took; paused || waited > levelWait/10 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, pausedTime)
+		ctx, cancel = context.WithTimeout(ctx, pausedTime-waited)
 		defer cancel()
+	}
+	if paused {
 		if !c.waitWhilePaused(calls) {
 			return b.Refuse(errPaused)
 		}

@@ -49,6 +49,7 @@ type Client struct {
 	spent     time.Duration // in Run and Answer, all together
 	lastBatch int           // how many commands Run got last
 	broken    bool
+	levels    levelQuestions
 }
 
 // NewClient returns a client that has not logged in. The client's commands end when ctx ends. The

@@ -32,6 +32,7 @@ type login struct {
 // Look applies a change of the users to this client. It is fast. A front end calls it whenever it has
 // waited: for a request, or for the client to read.
 func (c *Client) Look() {
+	c.levels = levelQuestions{}
 	w := &c.who
 	if users := c.d.backend.Users(); users != w.users {
 		user := users.Find(w.name)

@@ -1,0 +1,55 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+)
+
+// leaderless is a backend that tries to reach a leader for as long as the executor does.
+type leaderless struct{ *fake }
+
+func (leaderless) Exec(ctx context.Context, _ []command.Call) []command.Reply {
+	ctx, cancel := context.WithTimeout(ctx, pausedTime)
+	defer cancel()
+	<-ctx.Done()
+	return []command.Reply{command.NoLeader()}
+}
+
+// TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp: the node cannot learn the feature level.
+// Jedis gives up after 2 s, and the INCR would count twice if it were sent again.
+func TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reached := false
+		needLevel := func(ctx context.Context, _ int) error {
+			if reached {
+				return nil
+			}
+			<-ctx.Done()
+			return errors.New("no leader has answered")
+		}
+		c := connect(t, newDispatcher(Config{NeedLevel: needLevel}, leaderless{newFake("")}))
+		var b Batch
+		begin := time.Now()
+		c.Add(&b, c.admit("INCR n"))
+		for range 8 {
+			if refused := c.Add(&b, c.admit("RANGE k")); refused == nil || !strings.Contains(refused.Text(), "no leader has answered") {
+				t.Fatalf("RANGE got %v", refused)
+			}
+		}
+		c.Run(&b, Mode{})
+		if took := time.Since(begin); took >= 2*time.Second {
+			t.Errorf("the INCR could be applied until %v after it had arrived", took)
+		}
+		reached = true
+		c.Look()
+		if refused := c.Add(&b, c.admit("RANGE k")); refused != nil {
+			t.Errorf("the next request got %v", refused)
+		}
+	})
+}
