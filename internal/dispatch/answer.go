@@ -35,6 +35,7 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 	c.spent += took
 	c.d.stats.ran(calls, replies, took)
 	c.d.slow.look(c, calls, took)
+	c.Look() // the command may have waited, or changed the users itself
 	return replies[0]
 }
 

@@ -474,3 +474,14 @@ func TestRevokedPasswordRunsNothingSentAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// TestCommandsAfterSetuserRun: a pipeline or transaction may make several users. Each command is
+// judged by the users that the commands before it have left.
+func TestCommandsAfterSetuserRun(t *testing.T) {
+	c := dial(t, start(t, Config{}, newWithUsers("")))
+	c.send("ACL SETUSER a on\r\nACL SETUSER b on\r\nSET k v\r\nACL SETUSER default -set\r\nSET k w\r\nGET k\r\n")
+	c.expect("+OK\r\n+OK\r\n+OK\r\n+OK\r\n-NOPERM User default has no permissions to run the 'set' command\r\n$1\r\nv\r\n")
+	c.send("MULTI\r\nACL DELUSER a\r\nACL DELUSER b\r\nACL SETUSER default -acl|users\r\nACL USERS\r\nEXEC\r\n")
+	c.expect("+OK\r\n" + strings.Repeat("+QUEUED\r\n", 4) +
+		"*4\r\n:1\r\n:1\r\n+OK\r\n-NOPERM User default has no permissions to run the 'acl|users' command\r\n")
+}

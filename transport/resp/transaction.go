@@ -227,7 +227,15 @@ func (c *session) complete(queued []dispatch.Request, data []command.Reply) {
 			replies, data = append(replies, data[0]), data[1:]
 			continue
 		}
-		c.route(r)
+		var refused *command.Reply
+		if ownCommand(r.Spec()) == nil {
+			refused = c.client.Readmit(&r) // an earlier one of these commands may have changed the users
+		}
+		if refused != nil {
+			c.reply(*refused)
+		} else {
+			c.route(r)
+		}
 		last := c.batch.order[len(c.batch.order)-1]
 		c.collected += c.batch.bytes
 		c.batch.clear()
