@@ -76,6 +76,8 @@ type Spec struct {
 	inner      int      // see Inner
 	reach      reach
 
+	secretAfter []string // see Secret
+
 	Syntax  string // the arguments, as a manual writes them: "key value [NX|XX]"
 	Summary string
 	Since   string // the Redis version that introduced it
@@ -152,6 +154,11 @@ func (s *Spec) Inner(args [][]byte) (Call, bool) {
 	args = args[s.inner:]
 	spec, ok := Find(args[0])
 	return Call{Spec: spec, Args: args}, ok && spec.AcceptsArgs(len(args))
+}
+
+// Secret reports whether args[i] is the value of a setting that holds a password. No log may show it.
+func (s *Spec) Secret(args [][]byte, i int) bool {
+	return i > 0 && slices.ContainsFunc(s.secretAfter, func(word string) bool { return IsWord(args[i-1], word) })
 }
 
 // Call is one command with its arguments. Args[0] is the name. The arguments must not be modified.

@@ -42,6 +42,8 @@ const (
 	Walks
 	// ReadsEverything commands return all keys and values, so the user must be allowed to read all.
 	ReadsEverything
+	// WithoutLeader commands are Audited, but run even if no leader can confirm the node's users.
+	WithoutLeader
 )
 
 func (t Trait) apply(s *Spec) { s.traits |= t }

@@ -29,12 +29,16 @@ var nodeRows = []*Spec{
 	explained(container(row("config", -2, Server, "", noKeys, "server", "2.0.0", "subcommand [argument ...]", "Read the settings of the node, and change some.", nil, in("admin")),
 		row("config|get", -3, Server, admin, noKeys, "server", "2.0.0", "pattern [pattern ...]", "Show the settings that match a pattern.", nil, differs("It knows only some of the settings of Redis.")),
 		row("config|resetstat", 2, Server, admin, noKeys, "server", "2.0.0", "", "Reset the counters of INFO commandstats, INFO errorstats and LATENCY HISTOGRAM.", nil, Administration),
-		row("config|set", -4, Server, admin, noKeys, "server", "2.0.0", "directive value [directive value ...]", "Change settings of this node until it stops.", nil, Audited, Administration, differs("A change lasts until the node stops, and there is no CONFIG REWRITE.")))),
+		row("config|set", -4, Server, admin, noKeys, "server", "2.0.0", "directive value [directive value ...]", "Change settings of this node until it stops.", nil, Audited, Administration, differs("A change lasts until the node stops, and there is no CONFIG REWRITE."),
+			secretAfter{"REQUIREPASS", "MASTERAUTH"}))), // the node refuses these settings of Redis, but tools try them
 	explained(container(row("raftcask", -2, Server, "noscript loading stale", noKeys, "server", "7.4.0", "subcommand [argument ...]", "Read from one node (READ, READMODE), and describe or change the cluster; see RAFTCASK HELP.", nil, in("admin"), differs("Redis lacks this command.")),
 		row("raftcask|status", 2, Server, admin, noKeys, "server", "7.4.0", "", "Describe every node of the cluster, as JSON.", nil, Administration),
-		row("raftcask|profile", -3, Server, admin+" blocking", noKeys, "server", "7.4.0", "CPU [seconds] | HEAP | ALLOCS | GOROUTINE", "Return a profile of this node, for go tool pprof.", nil, Audited, Administration),
+		// PROFILE changes nothing, and is needed most when the node has no leader.
+		row("raftcask|profile", -3, Server, admin+" blocking", noKeys, "server", "7.4.0", "CPU [seconds] | HEAP | ALLOCS | GOROUTINE", "Return a profile of this node, for go tool pprof.", nil, Audited, WithoutLeader, Administration),
 		row("raftcask|members", 2, Server, admin, noKeys, "server", "7.4.0", "", "List the configuration of the cluster, as JSON.", nil, Administration),
-		row("raftcask|init", -2, Server, admin, noKeys, "server", "7.4.0", "[nodes] [AGAIN]", "Found a cluster of the nodes that wait for one, unless it exists; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),
+		// INIT changes something only where no cluster exists. There the user default of the node's own
+		// settings is the only one.
+		row("raftcask|init", -2, Server, admin, noKeys, "server", "7.4.0", "[nodes] [AGAIN]", "Found a cluster of the nodes that wait for one, unless it exists; ask again with AGAIN until it is done.", nil, Audited, WithoutLeader, Repeated, Administration),
 		row("raftcask|remove", 3, Server, admin, noKeys, "server", "7.4.0", "id", "Take a node out of the cluster.", nil, Audited, Repeated, Administration),
 		row("raftcask|transfer", -2, Server, admin, noKeys, "server", "7.4.0", "[id]", "Let another node lead.", nil, Audited, Repeated, Administration),
 		row("raftcask|replace", -4, Server, admin, noKeys, "server", "7.4.0", "old new [AGAIN]", "Take a node out once a new one votes; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),

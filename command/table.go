@@ -52,6 +52,11 @@ type wraps int
 
 func (at wraps) apply(s *Spec) { s.inner = int(at) }
 
+// secretAfter has the words, in upper case, that a password follows.
+type secretAfter []string
+
+func (words secretAfter) apply(s *Spec) { s.secretAfter = words }
+
 // differs is Spec.Difference.
 type differs string
 

@@ -19,10 +19,7 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 	case !c.stillChecked(r.checked):
 		return errNewUsers
 	case spec.Is(command.Audited):
-		// RAFTCASK INIT cannot wait for a leader's users: it changes something only where no cluster
-		// exists, and there the user default of the node's own settings is the only one. RAFTCASK
-		// PROFILE changes nothing, and is needed most when the node has no leader.
-		if spec.Name != "raftcask|init" && spec.Name != "raftcask|profile" {
+		if !spec.Is(command.WithoutLeader) {
 			if refused := c.knowUsers(r.checked); refused != nil {
 				return *refused
 			}

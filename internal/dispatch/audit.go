@@ -33,7 +33,7 @@ func summary(spec *command.Spec, args [][]byte, n int) string {
 		switch {
 		case spec.Is(command.Passwords) && len(arg) > 0 && bytes.IndexByte([]byte("><#!"), arg[0]) >= 0:
 			arg = append([]byte{arg[0]}, "..."...)
-		case secretSetting(spec, args, i):
+		case spec.Secret(args, i):
 			arg = []byte("...")
 		}
 		if i > 0 {
@@ -42,12 +42,6 @@ func summary(spec *command.Spec, args [][]byte, n int) string {
 		text = append(text, arg[:min(len(arg), n)]...)
 	}
 	return string(text[:min(len(text), n)])
-}
-
-// secretSetting reports whether args[i] is a password for CONFIG SET. The node refuses these
-// settings of Redis, but tools try them.
-func secretSetting(spec *command.Spec, args [][]byte, i int) bool {
-	return spec.Name == "config|set" && i > 2 && (command.IsWord(args[i-1], "REQUIREPASS") || command.IsWord(args[i-1], "MASTERAUTH"))
 }
 
 // repeats reports whether args are the previous request about the cluster's nodes, with AGAIN at

@@ -94,7 +94,7 @@ func shownArgs(calls []command.Call) []command.Reply {
 		if i == 0 {
 			arg, _, _ = bytes.Cut(arg, []byte(" ")) // drop the user's name and address, which command.Call.By has added
 		}
-		if i > 0 && logsIn(spec) || i > 1 && spec.Is(command.Passwords) || secretSetting(spec, args, i) {
+		if i > 0 && logsIn(spec) || i > 1 && spec.Is(command.Passwords) || spec.Secret(args, i) {
 			arg = []byte("(redacted)")
 		}
 		text := string(arg[:min(len(arg), maxSlowArgBytes)])
