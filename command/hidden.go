@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/raftcask/raftcask/internal/keyspace"
@@ -31,13 +32,14 @@ func ruleOf(tx Tx) keyspace.Rule {
 func hides(tx Tx, key []byte) bool { return keyspace.Reserved(key) && ruleOf(tx).Hides(key) }
 
 // namesHidden reports whether one of the call's keys is hidden. It passes over the keys in Reserved:
-// Check has refused them to clients, and the node's own calls name them.
+// Check has refused them to clients, and the node's own calls name them. The level is the exception,
+// because a node without levels forwards commands that name it.
 func (c *Call) namesHidden(tx Tx) bool {
 	if !slices.ContainsFunc(c.Args, keyspace.Reserved) {
 		return false
 	}
 	for i := range c.Spec.KeysOf(c.Args) {
-		if hides(tx, c.Args[i]) && !keyspace.IsSetting(c.Args[i]) {
+		if key := c.Args[i]; hides(tx, key) && !keyspace.IsSetting(key) || bytes.Equal(key, keyspace.Level) {
 			return true
 		}
 	}
