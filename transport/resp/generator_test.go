@@ -30,9 +30,8 @@ type shape struct {
 	inner             []shape
 }
 
-// incomparable are the commands that Redis 7.0 does not have, and those whose replies need not be
-// the same.
-var incomparable = strings.Fields("delex delifeq getrev raftcask acl info role time wait randomkey select " +
+// incomparable are the commands, besides newCommands, whose replies need not be those of Redis 7.0.
+var incomparable = strings.Fields("raftcask acl info role time wait randomkey select " +
 	"config client command object memory slowlog latency monitor hello auth quit reset " +
 	"multi exec discard watch unwatch eval evalsha eval_ro evalsha_ro script function fcall fcall_ro " +
 	"cluster readonly readwrite asking sentinel subscribe unsubscribe psubscribe punsubscribe")
@@ -52,7 +51,7 @@ func newSource(t *testing.T, redis *client, seed uint64) *source {
 	docs := describe.Commands("command|docs", make([][]byte, 2)).Elems()
 	for i := 0; i < len(docs); i += 2 {
 		name := string(docs[i].Bytes())
-		if !slices.Contains(incomparable, name) {
+		if !slices.Contains(incomparable, name) && !slices.Contains(newCommands, name) {
 			s.syntax[name] = shapes(field(docs[i+1], "arguments"))
 			s.names = append(s.names, name)
 		}

@@ -231,7 +231,7 @@ func (f fixedAddr) Addr() net.Addr {
 
 // newCommands and newSubcommands are unknown to the Redis 7.0 of Debian.
 var (
-	newCommands    = []string{"delex", "delifeq", "getrev"}
+	newCommands    = []string{"delex", "delifeq", "delprefix", "getrev", "range"}
 	newSubcommands = []string{"client|capa", "client|no-touch", "client|setinfo", "cluster|myshardid"}
 )
 
@@ -243,7 +243,10 @@ func TestSameTableAsRedis(t *testing.T) {
 		switch spec.Name {
 		case "client", "config", "script": // containers carry their flags in their subcommands
 			continue
-		case "ping", "wait", "raftcask", "sentinel", "delex", "delifeq", "getrev": // the first two differ between 7.0 and 7.4, and 7.0 lacks the others
+		case "ping", "wait", "raftcask", "sentinel": // the first two differ between 7.0 and 7.4, and 7.0 lacks the others
+			continue
+		}
+		if slices.Contains(newCommands, spec.Name) {
 			continue
 		}
 		var lines [2][]string
