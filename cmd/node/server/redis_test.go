@@ -128,3 +128,19 @@ func monitor(t *testing.T, addr string) *bufio.Reader {
 	}
 	return lines
 }
+
+// TestUsedMemoryHasTheOrderOfTheKeys: the order is outside the heap, and may be as large as the
+// keydir.
+func TestUsedMemoryHasTheOrderOfTheKeys(t *testing.T) {
+	node := talkTo(t, startDoors(t, Config{}).resp.Addr().String())
+	node("SET k v")
+	info := node("INFO memory")
+	number := func(name string) (n int64) {
+		_, rest, _ := strings.Cut(info, "\n"+name+":")
+		_, _ = fmt.Sscan(rest, &n) // a missing field counts as 0
+		return n
+	}
+	if order := number("used_memory_order"); order == 0 || number("used_memory") != number("used_memory_heap")+number("used_memory_keydir")+order {
+		t.Errorf("used_memory is not the sum of heap, keydir and order:\n%s", info)
+	}
+}

@@ -49,7 +49,7 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		s.serverSection(),
 		section("Clients",
 			"connected_clients", strconv.Itoa(s.Port.Clients()), "maxclients", strconv.Itoa(s.Port.Stats().MaxClients), "blocked_clients", "0"),
-		s.memorySection(stats.KeydirBytes),
+		s.memorySection(stats.KeydirBytes, stats.OrderBytes),
 		section("Persistence",
 			"loading", "0", "async_loading", "0", "aof_enabled", "1", "aof_last_write_status", "ok",
 			"rdb_changes_since_last_save", "0", // every change is on disk
@@ -89,9 +89,9 @@ func (s *Reporter) serverSection() describe.Section {
 		"uptime_in_seconds", strconv.Itoa(int(up.Seconds())), "uptime_in_days", strconv.Itoa(int(up.Hours()/24)))
 }
 
-func (s *Reporter) memorySection(keydirBytes int64) describe.Section {
+func (s *Reporter) memorySection(keydirBytes, orderBytes int64) describe.Section {
 	heap := machine.HeapBytes()
-	used := heap + keydirBytes
+	used := heap + keydirBytes + orderBytes
 	resident, peak := machine.ResidentBytes()
 	return section("Memory",
 		"used_memory", strconv.FormatInt(used, 10), "used_memory_human", human(used),
@@ -100,6 +100,7 @@ func (s *Reporter) memorySection(keydirBytes int64) describe.Section {
 		"number_of_cached_scripts", strconv.Itoa(s.Scripts()),
 		"mem_fragmentation_ratio", strconv.FormatFloat(float64(resident)/float64(max(used, 1)), 'f', 2, 64),
 		"used_memory_heap", strconv.FormatInt(heap, 10), "used_memory_keydir", strconv.FormatInt(keydirBytes, 10),
+		"used_memory_order", strconv.FormatInt(orderBytes, 10),
 		"mem_clients_normal", strconv.FormatInt(s.Port.Stats().Memory, 10),
 		"maxmemory", "0", "maxmemory_human", human(0), "maxmemory_policy", "noeviction", "mem_allocator", "go")
 }
