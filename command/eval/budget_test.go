@@ -140,6 +140,7 @@ func TestLongCallIsStopped(t *testing.T) {
 		"return s:find(s:sub(1e7) .. 'x', 1, true)",
 		"return s:find('^(.*)%1x')",
 		"return s:gsub('', ('%0'):rep(1e6))",
+		"local u = s .. 'x' while s < u do end",
 		"table.insert(t, -2^40, 1)",
 		"for i = 1, #t do t[i] = s:sub(i) end table.sort(t)",
 		"local f = ('a = 1 '):rep(1e4) while true do loadstring(f) end",

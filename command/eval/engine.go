@@ -236,6 +236,7 @@ func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly b
 		deadline: now.Add(e.limits.Time), nextHeap: now.Add(heapEvery),
 	}
 	r.caller = call.Caller()
+	defer time.AfterFunc(e.limits.Time, func() { r.overdue.Store(true) }).Stop()
 	e.running.Store(r)
 	defer e.running.Store(nil)
 	var reply command.Reply

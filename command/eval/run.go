@@ -24,6 +24,7 @@ type run struct {
 	caller   command.Caller
 	resp3    bool // the script has called redis.setresp(3)
 	deadline time.Time
+	overdue  atomic.Bool // set by a timer at the deadline
 	killed   atomic.Bool
 	stopped  error // why the script must end; the script cannot catch this error
 
@@ -37,9 +38,9 @@ type run struct {
 }
 
 const (
-	// stepsPerLook is the number of instructions between looks at the clock. It is small, because a
-	// single instruction may compare two long strings.
-	stepsPerLook = 8
+	// stepsPerLook is the number of instructions between looks at the clock. A look costs as much as
+	// several instructions. Slow instructions, which compare long strings, are ended by run.overdue.
+	stepsPerLook = 128
 	// Functions look at the clock after reading effortPerLook bytes. A step counts as stepEffort.
 	effortPerLook = 64 << 10
 	stepEffort    = 256
@@ -57,7 +58,7 @@ var stop = func() <-chan struct{} {
 
 // Done is called by the interpreter before each instruction.
 func (r *run) Done() <-chan struct{} {
-	if r.steps++; r.steps%stepsPerLook == 0 || r.stopped != nil {
+	if r.steps++; r.steps%stepsPerLook == 0 || r.overdue.Load() || r.stopped != nil {
 		r.look()
 		if r.stopped != nil {
 			return stop

@@ -320,7 +320,7 @@ func (m *matcher) expand(by string, start, end int) string {
 		i++
 		switch c := by[i]; {
 		case c == '0', c == '1' && len(m.captures) == 0:
-			m.run.grow(out.Len(), end - start)
+			m.run.grow(out.Len(), end-start)
 			out.WriteString(m.src[start:end])
 		case c < '1' || c > '9':
 			out.WriteByte(c)

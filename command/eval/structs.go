@@ -133,7 +133,7 @@ func (s *sandbox) structPack(l *lua.LState) int {
 		if f.letter != 'x' {
 			arg++
 		}
-		s.run.grow(len(out), f.size + 8)
+		s.run.grow(len(out), f.size+8)
 		switch f.letter {
 		case 'x':
 			out = append(out, 0)

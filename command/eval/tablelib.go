@@ -6,6 +6,9 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
+// valueBytes is the size of an element of an array.
+const valueBytes = 16
+
 // tableFunctions returns Lua's library "table".
 func (s *sandbox) tableFunctions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
@@ -55,9 +58,14 @@ func (s *sandbox) tableInsert(l *lua.LState) int {
 		setItem(t, length(t)+1, l.Get(2))
 	case 3:
 		at := integer(l, 2)
-		for i := length(t); i >= at; i-- {
-			s.run.step()
-			setItem(t, i+1, item(t, i))
+		n := length(t)
+		for i := n; i >= at; i-- {
+			if s.run.read(valueBytes); i >= 1 && i < n {
+				t.RawSetInt(i+1, t.RawGetInt(i)) // both are in the array
+			} else {
+				s.run.step()
+				setItem(t, i+1, item(t, i))
+			}
 		}
 		setItem(t, at, l.Get(3))
 	default:
@@ -75,7 +83,7 @@ func (s *sandbox) tableRemove(l *lua.LState) int {
 	}
 	l.Push(t.RawGetInt(at))
 	for ; at < n; at++ {
-		s.run.step()
+		s.run.read(valueBytes)
 		t.RawSetInt(at, t.RawGetInt(at+1))
 	}
 	t.RawSetInt(n, lua.LNil)
@@ -92,7 +100,7 @@ func (s *sandbox) tableConcat(l *lua.LState) int {
 		if !ok {
 			l.RaiseError("invalid value (%s) at index %d in table for 'concat'", item(t, i).Type(), i)
 		}
-		s.run.grow(b.Len(), len(part) + len(separator))
+		s.run.grow(b.Len(), len(part)+len(separator))
 		b.WriteString(part)
 		if i < to {
 			b.WriteString(separator)
@@ -105,7 +113,6 @@ func (s *sandbox) tableConcat(l *lua.LState) int {
 // tableSort replaces the interpreter's function, which cannot be stopped.
 func (s *sandbox) tableSort(l *lua.LState) int {
 	t, by := s.changeable(l, 1), l.OptFunction(2, nil)
-	const valueBytes = 16
 	s.run.allocate(valueBytes * length(t))
 	values := make([]lua.LValue, length(t))
 	for i := range values {
