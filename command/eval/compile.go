@@ -44,6 +44,7 @@ type compiler struct {
 	gotoName   string // what stands for "goto" in the syntax tree, or ""
 
 	functions, nested, jumps int // functions so far, functions around the present node, gotos and labels
+	breaks                   int // so far
 	names                    map[string]struct{}
 	literals                 literals
 }
@@ -191,6 +192,8 @@ func (c *compiler) spend(node any, depth int) error {
 		if e.Method != "" {
 			named(e.Method)
 		}
+	case *ast.BreakStmt:
+		c.breaks++
 	case *ast.GotoStmt, *ast.LabelStmt:
 		c.jumps++
 		effort += 8 * (c.jumps + depth)

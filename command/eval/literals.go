@@ -41,6 +41,10 @@ func (ls *literals) replace(e ast.Expr, v lua.LValue) ast.Expr {
 	if ls.seen++; ls.seen <= directLiterals {
 		return e
 	}
+	return ls.hide(e, v)
+}
+
+func (ls *literals) hide(e ast.Expr, v lua.LValue) ast.Expr {
 	ls.hidden = append(ls.hidden, literal{v, e.Line()})
 	read := &ast.IdentExpr{Value: literalName}
 	read.SetLine(-len(ls.hidden))

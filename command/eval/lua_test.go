@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -43,6 +44,36 @@ func TestLoopWithNextSkipsNoElement(t *testing.T) {
 		"local sum = 0 for k, v in next, {1, 2, 3} do sum = sum + v end return {sum}":                   "6",
 		"local t, sum = {1, 2, 3}, 0 math.max(1, 2) for k in next, t do sum = sum + k end return {sum}": "6",
 		"local sum = 0 for k in next, unpack({{1, 2, 3}, 1}) do sum = sum + k end return {sum}":         "5",
+	})
+}
+
+func TestLoopThatBeginsWithAConstantRunsAllItsRounds(t *testing.T) {
+	results := map[string]string{}
+	for _, loop := range []string{"for _ in ipairs{1, 2, 3} do %s end", "repeat %s until n == 3", "while true do %s if n == 3 then break end end"} {
+		for _, first := range []string{
+			"if false then n = 9 end", "if nil then n = 9 end", "if true then else n = 9 end", "if not not false then n = 9 end", "while false do n = 9 end",
+			"local x = false and 1 or 2", "local x = true or n", "local x = 1 and n", "local x = 'a' and n", "repeat break until true",
+		} {
+			results["local n = 0 "+fmt.Sprintf(loop, first+" n = n + 1")+" return {n}"] = "3"
+		}
+	}
+	expectResults(t, results)
+}
+
+func TestFunctionKeepsItsVariableAfterABreak(t *testing.T) {
+	results := map[string]string{}
+	for _, loop := range []string{"for i = 1, 3 do %s end", "for _ in ipairs{1, 2} do %s end", "while true do %s end", "repeat %s until false"} {
+		body := fmt.Sprintf(loop, "if not f then local x = 70 f = function() return x end break end")
+		results["local f "+body+" local a, b, c, d, e, g, h = 1, 2, 3, 4, 5, 6, 7 return {f()}"] = "70"
+	}
+	expectResults(t, results)
+}
+
+func TestListOfValuesKeepsItsLengthIfOneIsMissing(t *testing.T) {
+	expectResults(t, map[string]string{
+		`redis.call('mset', 'a', 1, 'c', 3, 'd', 4) local t = {}
+		 for i, v in ipairs(redis.call('mget', 'a', 'b', 'c', 'd')) do t[i] = tonumber(v) end
+		 return {#t, select('#', unpack(t))}`: "4 4",
 	})
 }
 

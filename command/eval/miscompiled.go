@@ -81,6 +81,70 @@ func asOneCall(list []ast.Expr) []ast.Expr {
 	return []ast.Expr{placed(first, &ast.FuncCallExpr{Func: same, Args: list})}
 }
 
+// tested hides a constant whose truth is tested, because the compiler would turn it into a bare
+// jump. No loop may begin with a jump: the compiler follows it when it shortens the jump back from
+// the loop's end, mistakes its distance for a label, and so lets the loop continue anywhere.
+func (c *compiler) tested(e ast.Expr) ast.Expr {
+	switch constant := e.(type) {
+	case *ast.NilExpr:
+		return c.literals.hide(e, lua.LNil)
+	case *ast.FalseExpr:
+		return c.literals.hide(e, lua.LFalse)
+	case *ast.TrueExpr:
+		return c.literals.hide(e, lua.LTrue)
+	case *ast.StringExpr:
+		return c.literals.hide(e, c.stringValue(constant))
+	case *ast.NumberExpr:
+		if f, ok := parseNumber(constant.Value); ok { // otherwise literals.number reports it
+			return c.literals.hide(e, lua.LNumber(f))
+		}
+	}
+	return e
+}
+
+// rewrittenBreak marks a break that replace must not wrap again.
+type rewrittenBreak struct{ *ast.BreakStmt }
+
+// afterInstruction puts an instruction without effect before a break, which is a jump too (see
+// tested).
+func afterInstruction(s *ast.BreakStmt) ast.Stmt {
+	unused := placed(s, &ast.LocalAssignStmt{Names: []string{"\x00unused"}})
+	return placed(s, &ast.DoBlockStmt{Stmts: []ast.Stmt{unused, rewrittenBreak{s}}})
+}
+
+// closeAtBreak returns the first statements for a loop that has a function and a break. A function
+// that outlives the loop needs its own copy of the loop's variables. At a break, the compiler makes
+// these copies only if some function uses a variable of the loop's outermost block. Otherwise a
+// variable of an inner block would take on the values of later variables. So these statements have
+// such a function, which is never created.
+func closeAtBreak(at ast.PositionHolder) []ast.Stmt {
+	const name = "\x00loop"
+	variable := func() ast.Expr { return placed(at, &ast.IdentExpr{Value: name}) }
+	function := placed(at, &ast.FunctionExpr{ParList: &ast.ParList{}, Stmts: []ast.Stmt{placed(at, &ast.ReturnStmt{Exprs: []ast.Expr{variable()}})}})
+	return []ast.Stmt{
+		placed(at, &ast.LocalAssignStmt{Names: []string{name}}),
+		placed(at, &ast.IfStmt{Condition: variable(), Then: []ast.Stmt{placed(at, &ast.ReturnStmt{Exprs: []ast.Expr{function}})}}),
+	}
+}
+
+// loopBody returns nil unless node is a loop with statements.
+func loopBody(node any) (body *[]ast.Stmt) {
+	switch loop := node.(type) {
+	case *ast.WhileStmt:
+		body = &loop.Stmts
+	case *ast.RepeatStmt:
+		body = &loop.Stmts
+	case *ast.NumberForStmt:
+		body = &loop.Stmts
+	case *ast.GenericForStmt:
+		body = &loop.Stmts
+	}
+	if body == nil || len(*body) == 0 {
+		return nil
+	}
+	return body
+}
+
 // endWithOneValue corrects a table like {1, x = f()}. The compiler would also append the result of
 // the call to the list.
 func endWithOneValue(t *ast.TableExpr) {

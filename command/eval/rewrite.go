@@ -74,10 +74,16 @@ func (c *compiler) rewriteNode(v reflect.Value, depth int) error {
 	if err := c.spend(node, depth); err != nil {
 		return err
 	}
+	functions, breaks := c.functions, c.breaks
 	for i := range v.Elem().NumField() {
 		if err := c.rewrite(v.Elem().Field(i), depth); err != nil {
 			return err
 		}
+	}
+	if body := loopBody(node); body != nil && c.functions > functions && c.breaks > breaks {
+		first := closeAtBreak((*body)[0])
+		*body = append(first, *body...)
+		return c.rewrite(reflect.ValueOf((*body)[:len(first)]), depth)
 	}
 	return nil
 }
@@ -89,10 +95,23 @@ func (c *compiler) replace(node any) (any, error) {
 	case *ast.NumberExpr:
 		return c.literals.number(e)
 	case *ast.StringExpr:
-		if c.gotoName != "" {
-			e.Value = c.restoreGoto(e.Value)
+		return c.literals.replace(e, c.stringValue(e)), nil
+	case *ast.LogicalOpExpr:
+		e.Lhs = c.tested(e.Lhs)
+	case *ast.UnaryNotOpExpr:
+		e.Expr = c.tested(e.Expr)
+	case *ast.IfStmt:
+		e.Condition = c.tested(e.Condition)
+	case *ast.WhileStmt:
+		if _, endless := e.Condition.(*ast.TrueExpr); !endless { // which needs no instruction
+			e.Condition = c.tested(e.Condition)
 		}
-		return c.literals.replace(e, lua.LString(e.Value)), nil
+	case *ast.RepeatStmt:
+		e.Condition = c.tested(e.Condition)
+	case *ast.BreakStmt:
+		return afterInstruction(e), nil
+	case rewrittenBreak:
+		return e.BreakStmt, nil
 	case *ast.StringConcatOpExpr:
 		return concatCall(e), nil
 	case *ast.ArithmeticOpExpr:
@@ -122,6 +141,13 @@ func (c *compiler) replace(node any) (any, error) {
 		e.Init, e.Limit, e.Step = asNumber(e.Init), asNumber(e.Limit), asNumber(e.Step)
 	}
 	return node, nil
+}
+
+func (c *compiler) stringValue(e *ast.StringExpr) lua.LString {
+	if c.gotoName != "" {
+		e.Value = c.restoreGoto(e.Value)
+	}
+	return lua.LString(e.Value)
 }
 
 func mayBeNumber(key ast.Expr) bool {

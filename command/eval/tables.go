@@ -54,13 +54,14 @@ func setItem(t *lua.LTable, i int, v lua.LValue) {
 	switch size := arraySize(t); {
 	case i >= 1 && i <= size:
 		t.RawSetInt(i, v)
-	case i == size+1:
-		for v != lua.LNil { // the elements that follow move from the map to the array
+	case i == size+1: // also for nil, so that a list that is filled in order keeps its length across a hole
+		for { // the elements that follow move from the map to the array
 			t.RawSetInt(i, v)
 			i++
-			if v = t.RawGetH(lua.LNumber(i)); v != lua.LNil {
-				t.RawSetH(lua.LNumber(i), lua.LNil)
+			if v = t.RawGetH(lua.LNumber(i)); v == lua.LNil {
+				return
 			}
+			t.RawSetH(lua.LNumber(i), lua.LNil)
 		}
 	default:
 		if size == 0 { // LTable.Next finds its place in the map only if there is an array
