@@ -99,7 +99,7 @@ func parseEnv(path, text string) (Env, error) {
 		} else if meant != name {
 			return Env{}, fmt.Errorf("%s: unknown name %s: did you mean %s?", place, name, meant)
 		}
-		env.file[name] = assignment{unquote(name, Trim(parts[2])), parts[2]}
+		env.file[name] = assignment{unquote(name, parts[2]), parts[2]}
 	}
 	return env, nil
 }
@@ -107,13 +107,13 @@ func parseEnv(path, text string) (Env, error) {
 // unquote drops the quotes around a value and a comment after it, as a shell does. A # in a
 // password without quotes is part of the password.
 func unquote(name, value string) string {
-	if parts := quotedForm.FindStringSubmatch(value); parts != nil {
+	if parts := quotedForm.FindStringSubmatch(Trim(value)); parts != nil {
 		return escapeForm.ReplaceAllString(parts[1], "$1") + parts[2]
 	}
 	if name == passwordVariable {
-		return value
+		return Trim(value)
 	}
-	return commentForm.ReplaceAllString(value, "")
+	return Trim(commentForm.ReplaceAllString(value, ""))
 }
 
 // Lookup is like os.LookupEnv.

@@ -142,6 +142,13 @@ func TestNoMessageHasThePasswordOfAnAddress(t *testing.T) {
 	}
 }
 
+func TestCommentAfterAnEmptyValueIsNoValue(t *testing.T) {
+	env, err := parseEnv("f", "RAFTCASK_USER= # the default")
+	if got := env.file["RAFTCASK_USER"].value; err != nil || got != "" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
 func TestClientFileIsReadAsAShellWould(t *testing.T) {
 	for _, text := range []string{
 		"RAFTCASK_ADDR = a:1", "export RAFTCASK_ADDR=a:1\n", "\ufeffRAFTCASK_ADDR=a:1\r\n", "# x\rRAFTCASK_ADDR='a:1' # y", "RAFTCASK_ADDR=a:1 # z",

@@ -66,6 +66,7 @@ func TestCheckFindsMistakesAndChangesNothing(t *testing.T) {
 		{[]string{"--resp-addr", ":7379"}, cli.ExitDone, "listens only on 127.0.0.1 (--resp-addr :7379)"},
 		{config("id: n1\n---\ntls-cert: c\n"), cli.ExitUsage, "line 2: only one document"},
 		{config("join:\n\t- a\n"), cli.ExitUsage, "line 2 is indented with a tab"},
+		{config("resp-addr: [::1]:7379\n"), cli.ExitUsage, "line 1: in YAML, an address that begins with [ or * needs quotes"},
 		{config("audit-log: [a, b]"), cli.ExitUsage, "takes one value"},
 		{config("audit-log: ${LOGS}/a"), cli.ExitUsage, "variables are not expanded"},
 		{config("voters: 3\nid:\u00a0n1\n"), cli.ExitUsage, "line 2 has a no-break space"},

@@ -72,6 +72,8 @@ func parseYAML(text string) (values map[string]yaml.Node, _ error) {
 var (
 	leadingTab   = regexp.MustCompile(`(?m)^ *\t[ \t]*[^\s#]`)
 	noBreakSpace = regexp.MustCompile(`(?m)^[^#\n]*\x{a0}`)
+	// unquoted matches values such as [::1]:7379 and *:7379, whose first character has a meaning in YAML.
+	unquoted = regexp.MustCompile(`(?m)^[^#"'\n]*(?:\[[\w:.%]*\]:\d|\*:\d)`)
 	// excerpt matches where the library repeats a part of the file, which may be a password.
 	excerpt = regexp.MustCompile("(?s) `.*`|(anchor) '.*'|(invalid map key):.*")
 	keyForm = regexp.MustCompile(`^[\w-]{1,40}$`)
@@ -80,6 +82,9 @@ var (
 func syntaxError(text string, err error) error {
 	if at := leadingTab.FindStringIndex(text); at != nil {
 		return fmt.Errorf("line %d is indented with a tab: YAML allows only spaces", lineAt(text, at[0]))
+	}
+	if at := unquoted.FindStringIndex(text); at != nil {
+		return fmt.Errorf("line %d: in YAML, an address that begins with [ or * needs quotes", lineAt(text, at[0]))
 	}
 	return fmt.Errorf("%s: %.300s", form, excerpt.ReplaceAllString(err.Error(), "$1$2"))
 }
