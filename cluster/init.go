@@ -91,7 +91,8 @@ func (n *Node) awaitFounding(ctx context.Context, set *datadir.Founders) AdminRe
 	n.wake.Notify()
 	ctx, cancel := context.WithTimeout(ctx, initPatience)
 	defer cancel()
-	for n.identity.Get().Prepared == set && n.Ready() != nil && wait.For(ctx, adminPause) {
+	for n.identity.Get().Prepared == set && n.Ready() != nil && ctx.Err() == nil {
+		wait.For(ctx, adminPause)
 	}
 	switch id := n.identity.Get(); {
 	case id.ClusterID == set.ClusterID:
