@@ -14,15 +14,15 @@ import (
 // So go test -short skips the test.
 func SmallDisk(t *testing.T, bytes int64) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs root, to mount a small disk")
-	}
 	return SmallDiskOf(t, "ext4", bytes)
 }
 
 // SmallDiskOf is SmallDisk with a choice of ext2, ext3 or ext4.
 func SmallDiskOf(t *testing.T, kind string, bytes int64) string {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("needs root, to mount a small disk")
+	}
 	image, root := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	if err := os.WriteFile(image, nil, 0o600); err != nil {
 		t.Fatal(err)
