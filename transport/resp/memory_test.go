@@ -79,6 +79,19 @@ func TestAllThatAClientMakesTheServerKeepIsCounted(t *testing.T) {
 	}
 }
 
+// TestArgumentsThatWaitForATurnAreCounted: one read can bring so many arguments that the parser makes
+// room for a million. Many such clients wait for their turns at once.
+func TestArgumentsThatWaitForATurnAreCounted(t *testing.T) {
+	busy := turns.New(1)
+	srv := start(t, Config{Turns: busy, ClientMemory: 512 << 10}, newFake())
+	turn := busy.Turn()
+	turn.Take()
+	defer turn.End()
+	emptyLines := strings.Repeat("\r\n", 8<<10) // these fill the first read, so the second one is longer
+	dial(t, srv).send(emptyLines + "*40960\r\n" + strings.Repeat(bulk(""), 4096))
+	eventually(t, "it is closed", func() bool { return srv.Stats().Evicted == 1 })
+}
+
 // TestLinesThatWaitForAMonitorAreCounted: the monitor's session is busy, and renders none of them.
 func TestLinesThatWaitForAMonitorAreCounted(t *testing.T) {
 	srv := startHolding(t, Config{ClientMemory: 2 << 20}, newFake(), patience)

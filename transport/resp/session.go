@@ -297,7 +297,13 @@ func (c *session) next() (wire.Event, error) {
 	turn := c.srv.cfg.Turns.Turn()
 	defer turn.End()
 	for event == wire.Part {
-		turn.Take()
+		// The list of arguments grows in large steps. So each is counted before it is taken, and a
+		// client that was closed while it waited takes no further one.
+		c.weigh(c.parser.Growth())
+		if turn.Take(); c.client.Memory.Closed() {
+			c.quit, c.parser.Args = true, nil
+			return wire.More, nil
+		}
 		event, err = c.parser.Next()
 	}
 	return event, err

@@ -230,13 +230,23 @@ func (p *Parser) begin(n int) {
 // arguments many times, and the garbage collector has to wait for each copy.
 func (p *Parser) add(arg []byte) {
 	if n := len(p.Args); n == cap(p.Args) {
-		args := make([][]byte, n, min(32*n, n+p.left))
+		args := make([][]byte, n, p.nextCapacity())
 		copy(args, p.Args)
 		p.bytes += (cap(args) - n) * ArgOverhead
 		p.Args = args
 	}
 	p.Args = append(p.Args, arg)
 	p.bytes += len(arg)
+}
+
+func (p *Parser) nextCapacity() int { return min(32*cap(p.Args), len(p.Args)+p.left) }
+
+// Growth returns how many bytes Args may grow by in the call of Next that follows a Part.
+func (p *Parser) Growth() int {
+	if len(p.Args)+partArgs <= cap(p.Args) {
+		return 0
+	}
+	return (p.nextCapacity() - cap(p.Args)) * ArgOverhead
 }
 
 // copied copies an argument out of the read buffer, because the caller may keep the argument. Small

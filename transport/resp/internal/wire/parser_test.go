@@ -300,3 +300,23 @@ func FuzzSplitWords(f *testing.F) {
 		}
 	})
 }
+
+// The session counts a large step of Args before the parser takes it.
+func TestGrowthOfALongCommandIsKnownBeforehand(t *testing.T) {
+	p := NewParser(1<<20, 1<<30)
+	input := []byte("*100000\r\n" + strings.Repeat("$0\r\n\r\n", 100_000))
+	for allowed := 1 << 20; ; {
+		switch event, err := p.Next(); {
+		case err != nil || cap(p.Args)*ArgOverhead > allowed:
+			t.Fatalf("room for %d arguments, but only %d bytes were announced: %v", cap(p.Args), allowed, err)
+		case event == Command:
+			return
+		case event == Part:
+			allowed = cap(p.Args)*ArgOverhead + p.Growth()
+		default:
+			n := copy(p.Space(), input)
+			p.Filled(n)
+			input = input[n:]
+		}
+	}
+}
