@@ -63,10 +63,16 @@ func (s *Server) warnAboutMemory() {
 }
 
 // memoryLimit returns how much memory this process may use: all memory of the machine, or the limit
-// of its control groups if that is smaller. It returns 0 if this is not known. root is the root of
-// the file system.
+// of its control groups or its address space (ulimit -v) if that is smaller. It returns 0 if this is
+// not known. root is the root of the file system.
 func memoryLimit(root string) int64 {
 	limit := machineMemory(root)
+	lower := func(n int64) {
+		if n > 0 && (limit == 0 || n < limit) {
+			limit = n
+		}
+	}
+	lower(numberIn(path.Join(root, "proc/self/limits"), "Max address space"))
 	own, _ := os.ReadFile(path.Join(root, "proc/self/cgroup"))
 	for _, version := range []struct{ label, mount, file string }{
 		{":memory:", "sys/fs/cgroup/memory", "memory.limit_in_bytes"},
@@ -75,9 +81,7 @@ func memoryLimit(root string) int64 {
 		_, group, _ := strings.Cut(string(own), version.label)
 		group, _, _ = strings.Cut(group, "\n")
 		for dir := path.Join("/", group); ; dir = path.Dir(dir) { // the groups above this one may also have limits
-			if n := numberIn(path.Join(root, version.mount, dir, version.file), ""); n > 0 && (limit == 0 || n < limit) {
-				limit = n
-			}
+			lower(numberIn(path.Join(root, version.mount, dir, version.file), ""))
 			if dir == "/" {
 				break
 			}

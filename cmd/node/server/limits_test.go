@@ -19,6 +19,8 @@ func TestMemoryLimitIsThatOfTheContainer(t *testing.T) {
 		{"sys/fs/cgroup/a/b/memory.max", "max\n", 16 << 20},
 		{"sys/fs/cgroup/a/memory.max", "8388608\n", 8 << 20},
 		{"sys/fs/cgroup/memory/memory.limit_in_bytes", "4194304\n", 4 << 20},
+		{"proc/self/limits", "Max address space         unlimited            unlimited            bytes\n", 4 << 20},
+		{"proc/self/limits", "Max address space         2097152              unlimited            bytes\n", 2 << 20},
 	} {
 		name := filepath.Join(root, step.file)
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
