@@ -157,7 +157,7 @@ func TestArchiveWithAWrongManifestIsRefused(t *testing.T) {
 		must(t, out.WriteHeader(h))
 		_, err = out.Write(text)
 		must(t, errors.Join(err, out.Flush()))
-		changed.Write(archive[bytes.Index(archive, []byte("00000001.seg")):])
+		changed.Write(archive[max(bytes.Index(archive, []byte("00000001.seg")), 0):])
 		if _, err := fromArchive(t, changed.Bytes()); (err == nil) != (what == "nothing") {
 			t.Errorf("%s: %v", what, err)
 		}

@@ -285,7 +285,7 @@ func (d *jsonDecoder) number(rest string) lua.LValue {
 		d.fail("value")
 	}
 	digits := strings.TrimPrefix(rest[:n], "-")
-	leadingZero := len(digits) > 1 && digits[0] == '0' && !strings.Contains(".eE", digits[1:2])
+	leadingZero := len(digits) > 1 && digits[0] == '0' && !strings.ContainsAny(digits[1:2], ".eE")
 	if d.json.decodeInvalid == 0 && (digits[0] < '0' || digits[0] > '9' || leadingZero) {
 		d.fail("value")
 	}

@@ -69,7 +69,10 @@ type clientKey struct{}
 // Gone returns a channel that is closed when the client is closed or cut off. It is the same for all
 // commands of a client. The argument ctx is the context that Backend.Server gets.
 func Gone(ctx context.Context) <-chan struct{} {
-	return ctx.Value(clientKey{}).(*Client).ctx.Done()
+	if c, ok := ctx.Value(clientKey{}).(*Client); ok {
+		return c.ctx.Done()
+	}
+	return ctx.Done()
 }
 
 type plainAddrKey struct{}
