@@ -12,11 +12,14 @@ func storeDir(dir string) string { return filepath.Join(Group(dir), "cask") }
 
 // firstContent returns the path of something in a node's directory, or in the part of it that
 // begins at below. It returns "" if there is nothing. The directories on the way to the store don't
-// count, because each of them may be a volume of its own.
+// count, because each of them may be a volume of its own. Nor does the lock file.
 func firstContent(fs vfs.FS, dir, below string) (string, error) {
 	names, err := vfs.Contents(fs, filepath.Join(dir, below))
 	for _, name := range names {
 		name = filepath.Join(below, name)
+		if name == dirLock {
+			continue
+		}
 		if name != groupsDir && name != Group("") && name != storeDir("") {
 			return name, nil
 		}

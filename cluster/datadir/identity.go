@@ -272,5 +272,5 @@ func (id *Identity) refuseUnfinished(dir string) error {
 	case id.Started:
 		return fmt.Errorf("%w: the recovery of %s was interrupted; run \"raftcask recover --yes %s\" again", ErrRefused, dir, dir)
 	}
-	return fmt.Errorf("%w: %s was being made out of a backup, which was interrupted; empty it and repeat \"raftcask recover --backup\"", ErrRefused, dir)
+	return fmt.Errorf("%w: %s was being made out of a backup, which was interrupted; empty it and repeat \"raftcask restore\"", ErrRefused, dir)
 }

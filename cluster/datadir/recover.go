@@ -101,7 +101,9 @@ type offline struct {
 	fatal    error
 }
 
-func openOffline(fs vfs.FS, dir string) (_ *offline, err error) {
+func openOffline(fs vfs.FS, dir string) (*offline, error) { return openOfflineWith(fs, dir, Lock) }
+
+func openOfflineWith(fs vfs.FS, dir string, lock func(dir string) (io.Closer, error)) (_ *offline, err error) {
 	o := &offline{fs: fs, dir: dir}
 	defer func() {
 		if err != nil {
@@ -114,7 +116,7 @@ func openOffline(fs vfs.FS, dir string) (_ *offline, err error) {
 	if _, err := vfs.ReadFile(fs, filepath.Join(dir, IdentityFile)); errors.Is(err, iofs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %s has no %s: it is not the data directory of a node", ErrRefused, dir, IdentityFile)
 	}
-	if o.lock, err = Lock(dir); err != nil {
+	if o.lock, err = lock(dir); err != nil {
 		return nil, err
 	}
 	if o.identity, err = OpenIdentity(fs, dir, ""); err != nil {

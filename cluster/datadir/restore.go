@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 
 	"github.com/google/uuid"
@@ -39,23 +40,39 @@ func RestoreArchive(ctx context.Context, archive io.Reader, dir, nodeID string) 
 // restore calls fill to make the node's store.
 func restore(dir, nodeID string, fill func(fs vfs.FS, to string) error) (r *Recovery, err error) {
 	fs := vfs.OS()
-	if found, err := firstContent(fs, dir, ""); err != nil {
+	if err := refuseContent(fs, dir); err != nil { // check first, because a directory in use must not get a lock file
 		return nil, err
-	} else if found != "" {
-		return nil, fmt.Errorf("%w: %s is not empty: it holds %s", ErrRefused, dir, found)
 	}
 	made := missingDirs(dir)
-	if err := vfs.MakeDir(fs, dir); err != nil {
+	lock, err := Lock(dir)
+	if err != nil {
 		return nil, err
 	}
-	if r, err = restoreInto(fs, dir, nodeID, fill); err != nil {
-		err = errors.Join(err, undoRestore(fs, dir, made))
+	defer func() { _ = lock.Close() }() // it holds no data
+	held, err := os.Stat(filepath.Join(dir, dirLock))
+	if err = errors.Join(err, refuseContent(fs, dir)); err != nil {
+		return nil, err
 	}
-	return r, err
+	if r, err = restoreInto(fs, dir, nodeID, fill); err == nil {
+		return r, nil
+	}
+	// If somebody has emptied or replaced the directory meanwhile, its files belong to another process.
+	if now, statErr := os.Stat(filepath.Join(dir, dirLock)); statErr != nil || !os.SameFile(held, now) {
+		return nil, err
+	}
+	return nil, errors.Join(err, undoRestore(fs, dir, made))
+}
+
+func refuseContent(fs vfs.FS, dir string) error {
+	found, err := firstContent(fs, dir, "")
+	if found != "" {
+		return fmt.Errorf("%w: %s is not empty: it holds %s", ErrRefused, dir, found)
+	}
+	return err
 }
 
 // undoRestore removes the files of a failed restore, and then those of the directories in made that
-// are empty. The identity goes last, because it marks the directory as unfinished.
+// are empty. The identity goes after the data, because it marks the directory as unfinished.
 func undoRestore(fs vfs.FS, dir string, made []string) error {
 	files, err := vfs.Contents(fs, storeDir(dir)) // it had none before
 	if err != nil {
@@ -64,7 +81,7 @@ func undoRestore(fs vfs.FS, dir string, made []string) error {
 	for i, name := range files {
 		files[i] = filepath.Join(storeDir(""), name)
 	}
-	for _, name := range append(files, filepath.Join(Group(""), "raft.db"), dirLock, IdentityFile+".tmp", IdentityFile) {
+	for _, name := range append(files, filepath.Join(Group(""), "raft.db"), IdentityFile+".tmp", IdentityFile, dirLock) {
 		if err := vfs.RemoveAll(fs, filepath.Join(dir, name)); err != nil {
 			return err
 		}
@@ -75,6 +92,7 @@ func undoRestore(fs vfs.FS, dir string, made []string) error {
 	return nil
 }
 
+// restoreInto does the work of restore. The caller holds the lock of dir.
 func restoreInto(fs vfs.FS, dir, nodeID string, fill func(fs vfs.FS, to string) error) (*Recovery, error) {
 	ids, err := readIdentity(fs, dir, nodeID)
 	if err != nil {
@@ -96,7 +114,7 @@ func restoreInto(fs vfs.FS, dir, nodeID string, fill func(fs vfs.FS, to string) 
 	if err := fill(fs, storeDir(dir)); err != nil {
 		return nil, err
 	}
-	o, err := openOffline(fs, dir)
+	o, err := openOfflineWith(fs, dir, func(string) (io.Closer, error) { return io.NopCloser(nil), nil })
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -138,7 +139,7 @@ func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 			if _, taken := Recover(dir); taken == nil {
 				t.Errorf("killed at step %d: recover without the backup takes it", i)
 			}
-			if _, err := NodeID(dir, "r1"); err == nil || !strings.Contains(err.Error(), "repeat \"raftcask recover --backup\"") {
+			if _, err := NodeID(dir, "r1"); err == nil || !strings.Contains(err.Error(), "repeat \"raftcask restore\"") {
 				t.Errorf("killed at step %d: a start says %v", i, err)
 			}
 			continue
@@ -172,5 +173,49 @@ func TestRemovedNodeCanBeRecovered(t *testing.T) {
 	}
 	if _, err := NodeID(dir, "n1"); err != nil {
 		t.Errorf("it was recovered, and does not start: %v", err)
+	}
+}
+
+// stalledRestore begins a restore from a pipe that delivers nothing. The result breaks the pipe, and
+// waits for the restore to fail.
+func stalledRestore(t *testing.T, dir string) (breakPipe func()) {
+	t.Helper()
+	archive, pipe := io.Pipe()
+	failed := make(chan error)
+	go func() {
+		_, err := RestoreArchive(t.Context(), archive, dir, "r1")
+		_ = archive.Close() // ends the write below if the restore has not read
+		failed <- err
+	}()
+	_, err := pipe.Write([]byte("M"))
+	must(t, err)
+	return func() {
+		must(t, pipe.Close())
+		if <-failed == nil {
+			t.Error("a restore of one byte has succeeded")
+		}
+	}
+}
+
+// TestRunningRestoreIsNotCalledInterrupted: that message tells the operator to empty the directory.
+func TestRunningRestoreIsNotCalledInterrupted(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "r1")
+	defer stalledRestore(t, dir)()
+	if _, err := Lock(dir); !errors.Is(err, bitcask.ErrLocked) {
+		t.Errorf("a node that starts gets %v", err)
+	}
+}
+
+// TestFailedRestoreLeavesTheDataOfALaterOne: the operator takes a restore for dead, removes its
+// directory, and restores again.
+func TestFailedRestoreLeavesTheDataOfALaterOne(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "r1")
+	breakPipe := stalledRestore(t, dir)
+	must(t, os.RemoveAll(dir))
+	_, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "r1")
+	must(t, err)
+	breakPipe()
+	if r, err := Inspect(dir); err != nil || r.Keys != 10 {
+		t.Errorf("the second restore has become %+v, %v", r, err)
 	}
 }
