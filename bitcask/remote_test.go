@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/raftcask/raftcask/bitcask/internal/backup"
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
@@ -230,4 +231,31 @@ func TestRemoteBackupFetchesOnlyWhatASegmentHasGained(t *testing.T) {
 	must(t, err)
 	wantContents(t, copied, contents(t, s))
 	must(t, copied.Close())
+}
+
+func TestBackupFitsAgainAfterTheDataHasShrunk(t *testing.T) {
+	s, fs := storeWith(t, 200), vfs.NewMem()
+	fs.SetLimit(20 << 10)
+	backUp := func() error {
+		c, err := s.Checkpoint()
+		must(t, err)
+		defer c.Release()
+		_, err = backup.Make(t.Context(), fs, "backup", &backup.Source{StoreID: s.storeID(), Meta: c.meta, Files: filesOf(c)})
+		return err
+	}
+	if err := backUp(); !disk.IsNoSpace(err) {
+		t.Fatalf("too much data: %v", err)
+	}
+	for i := range 190 {
+		must(t, s.Delete(fmt.Append(nil, "k", i)))
+	}
+	must(t, s.Merge(t.Context()))
+	must(t, backUp())
+}
+
+func filesOf(c *Checkpoint) (files []*disk.Segment) {
+	for _, seg := range c.segments {
+		files = append(files, seg.Segment)
+	}
+	return files
 }

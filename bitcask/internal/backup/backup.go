@@ -310,6 +310,9 @@ func (b *backup) gather() ([]gathered, error) {
 	if err := b.fs.SyncDir(b.dst); err != nil { // if the backup is interrupted, readOld must find the staging directory
 		return nil, &disk.SyncError{Err: fmt.Errorf("sync %s: %w", b.dst, err)}
 	}
+	if err := b.dropUseless(); err != nil {
+		return nil, err
+	}
 	var list []gathered
 	b.progress = b.source.progress()
 	for i, seg := range b.source.Files {
@@ -328,6 +331,23 @@ func (b *backup) gather() ([]gathered, error) {
 	}
 	b.report.Index, b.report.Term = b.source.Meta.AppliedIndex, b.source.Meta.AppliedTerm
 	return list, nil
+}
+
+// dropUseless removes the copies of an interrupted backup that this one cannot use. They may take
+// the room that it needs.
+func (b *backup) dropUseless() error {
+	if b.restore {
+		return nil
+	}
+	useful := slices.DeleteFunc(slices.Clone(b.source.Meta.Segments), func(meta disk.SegmentMeta) bool {
+		seg, err := disk.OpenSegment(disk.ReadOnly(b.fs), b.staging, meta)
+		if err == nil {
+			_ = seg.File.Close() // the file was only read
+		}
+		return err != nil
+	})
+	_, err := disk.RemoveUnnamed(b.fs, b.staging, &disk.Manifest{Segments: useful}, "")
+	return err
 }
 
 func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, error) {
