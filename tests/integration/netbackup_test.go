@@ -254,3 +254,47 @@ aws() {
 		t.Errorf("%v", o)
 	}
 }
+
+// TestBackupGoesOnThroughTheNextNode: the first node is killed during the backup, or has a damaged
+// file.
+func TestBackupGoesOnThroughTheNextNode(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	leader, follower := c.Leader(), c.Follower()
+	writeMiB(t, leader, "big", 3)
+	backUp(t, filepath.Join(c.Dir, "caught-up"), follower.Resp)
+	wantNextNode := func(o harness.Result) {
+		t.Helper()
+		if o.Code != 0 || !strings.Contains(o.Stderr, "the next address is tried") || !strings.Contains(o.Stdout, "from node "+leader.ID) {
+			t.Errorf("%v", o)
+		}
+	}
+
+	segments, _ := filepath.Glob(filepath.Join(follower.Data, "groups", "*", "cask", "*.seg"))
+	damaged := false
+	for _, name := range segments {
+		if f, err := os.OpenFile(name, os.O_RDWR, 0); err == nil {
+			b := []byte{0}
+			if _, _ = f.ReadAt(b, 1<<20); b[0] == 'v' {
+				_, err = f.WriteAt([]byte("x"), 1<<20)
+				damaged = err == nil
+			}
+			_ = f.Close()
+		}
+	}
+	if !damaged {
+		t.Fatalf("no value in %v", segments)
+	}
+	wantNextNode(harness.RunCLI(t, time.Minute, "backup", filepath.Join(c.Dir, "damaged"), "--addr", follower.Resp+","+leader.Resp))
+
+	addr, stalled, release := stallAfter(t, follower, 1<<19)
+	run := harness.StartCLI(t, "backup", filepath.Join(c.Dir, "killed"), "--addr", addr+","+leader.Resp)
+	<-stalled
+	follower.Kill()
+	release()
+	o, err := run.Finish(time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantNextNode(o)
+}

@@ -16,6 +16,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -71,13 +72,23 @@ func run(cmd *cobra.Command, c *cli.Connection, dest string) error {
 	if dest != stream {
 		options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackup(dest).Addr)
 	}
-	s, err := beginAtAny(ctx, &options)
-	if err != nil {
-		return fmt.Errorf("no backup was made: %w", err)
+	var s *source
+	var report bitcask.BackupReport
+	for {
+		if s, err = beginAtAny(ctx, &options); err != nil {
+			return fmt.Errorf("no backup was made: %w", err)
+		}
+		cli.Say(stderr, "backing up node %s at %s", s.Node, s.addr)
+		report, err = s.copyTo(ctx, dest, stdout, stderr)
+		options.Addrs = slices.DeleteFunc(slices.Clone(options.Addrs), func(addr string) bool { return addr == s.addr })
+		// An archive cannot begin again, because its first bytes have gone out.
+		if !s.isToBlame(err) || dest == stream || len(options.Addrs) == 0 || ctx.Err() != nil {
+			break
+		}
+		s.close()
+		cli.Say(stderr, "node %s has failed, so the next address is tried: %v", s.Node, err)
 	}
 	defer s.close()
-	cli.Say(stderr, "backing up node %s at %s", s.Node, s.addr)
-	report, err := s.copyTo(ctx, dest, stdout, stderr)
 	if ctx.Err() != nil && err != nil {
 		err = errInterrupted
 	}
@@ -135,9 +146,16 @@ func withFirst(addrs []string, first string) []string {
 type source struct {
 	*conn      `json:"-"`
 	addr       string
+	failed     bool            // a read has failed
 	Node       string          `json:"node"`
 	ClusterID  string          `json:"cluster_id"`
 	Checkpoint json.RawMessage `json:"checkpoint"`
+}
+
+// isToBlame reports whether the error of a copy comes from the node, so that another node may succeed.
+func (s *source) isToBlame(err error) bool {
+	damage, damaged := errors.AsType[*bitcask.CorruptError](err)
+	return err != nil && s.failed || damaged && filepath.Dir(damage.File) == s.addr
 }
 
 // beginAtAny tries the addresses in order. While a node has no leader, it goes on until the timeout.
@@ -199,7 +217,12 @@ func advice(err error) string {
 func (s *source) copyTo(ctx context.Context, dest string, stdout, stderr io.Writer) (bitcask.BackupReport, error) {
 	var done, total atomic.Int64
 	remote := &bitcask.RemoteCheckpoint{
-		Origin: bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr}, Description: s.Checkpoint, Read: s.read,
+		Origin: bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr}, Description: s.Checkpoint,
+		Read: func(segment uint32, p []byte, offset int64) error {
+			err := s.read(segment, p, offset)
+			s.failed = err != nil
+			return err
+		},
 		Progress: func(d, t int64) { done.Store(d); total.Store(t) },
 	}
 	progress := cli.ShowProgress(stderr, func() string {
