@@ -59,6 +59,16 @@ func (n *Node) proposeOnRequest(ctx context.Context, nodes int) error {
 	if why := n.whyNotFresh(); why != "" {
 		return fmt.Errorf("%s %s", datadir.NameOf(n.ID()), why)
 	}
+	if nodes == 0 { // the operator relies on --join to list all nodes
+		silent, err := n.gossip.SilentInLists(ctx, n.cfg.Join)
+		if err != nil {
+			return err
+		}
+		if len(silent) > 0 {
+			return fmt.Errorf("%s knows no node at %s, where a cluster may exist; start all nodes of the names in --join, or, if those addresses are not those of nodes, give the number of all nodes with --nodes",
+				datadir.NameOf(n.ID()), strings.Join(silent, ", "))
+		}
+	}
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	if n.closed {

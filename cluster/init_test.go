@@ -1,10 +1,14 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
+	"io"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -156,4 +160,46 @@ func TestInitAtAnEmptyNodeFindsTheCluster(t *testing.T) {
 	if id := again.identity.Get(); id.Prepared != nil || id.ClusterID != "" {
 		t.Errorf("the empty node has changed: %+v", id)
 	}
+}
+
+// resolveAllNamesTo replaces the name server of the process, so its test must not be parallel.
+func resolveAllNamesTo(t *testing.T, ips *[]string) {
+	answer := func(c net.Conn) {
+		defer func() { _ = c.Close() }()
+		var size uint16
+		_ = binary.Read(c, binary.BigEndian, &size)
+		m := make([]byte, size)
+		if _, err := io.ReadFull(c, m); err != nil || size < 12 {
+			return
+		}
+		m = m[:12+bytes.IndexByte(m[12:], 0)+5] // the header and the question
+		m[2], m[3], m[11] = 0x85, 0x80, 0       // an answer, without further records
+		if wantsIPv4 := m[len(m)-3] == 1; wantsIPv4 {
+			for _, ip := range *ips {
+				m = append(append(m, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4), net.ParseIP(ip).To4()...)
+				m[7]++
+			}
+		}
+		_, _ = c.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(m))), m...))
+	}
+	system := net.DefaultResolver
+	t.Cleanup(func() { net.DefaultResolver = system })
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		go answer(server)
+		return client, nil
+	}}
+}
+
+// TestInitWaitsForAllAddressesOfAName: one name in --join lists all machines. Those with the data
+// are down, and two empty nodes run.
+func TestInitWaitsForAllAddressesOfAName(t *testing.T) {
+	var ips []string
+	resolveAllNamesTo(t, &ips)
+	c := newTestCluster(t, nil)
+	ips = []string{c.host, strings.Replace(c.host, "127.1.", "127.2.", 1)}
+	_, port, _ := net.SplitHostPort(c.mustStart("n1", "", 0).GossipAddr())
+	n2 := c.mustStart("n2", "", 0, "nodes.test:"+port)
+	awaitInit(t, n2, 0, false, "knows no node at "+ips[1]+":"+port)
+	awaitInit(t, n2, 2, true, "founded cluster")
 }

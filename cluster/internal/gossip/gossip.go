@@ -217,6 +217,25 @@ func (g *Gossip) Silent(seeds []string) []string {
 	return slices.DeleteFunc(g.absent(seeds), func(s string) bool { return answered != nil && slices.Contains(*answered, s) })
 }
 
+// SilentInLists returns where no node runs, of the addresses of seeds whose name has several. Silent
+// is content with one node for each name. Only addresses of this node's IP version count: the others
+// may be those of the same machines.
+func (g *Gossip) SilentInLists(ctx context.Context, seeds []string) ([]string, error) {
+	isV6 := func(addr string) bool { return strings.HasPrefix(addr, "[") }
+	var listed []string
+	for _, seed := range seeds {
+		_, addrs, err := g.lookUp(ctx, strings.TrimSpace(seed))
+		if err != nil {
+			return nil, err
+		}
+		if addrs = slices.DeleteFunc(addrs, func(a string) bool { return isV6(a) != isV6(g.addr) }); len(addrs) > 1 {
+			listed = append(listed, addrs...)
+		}
+	}
+	slices.Sort(listed)
+	return g.absent(listed), nil
+}
+
 // clusterIDBytes is the number of bytes that a cluster's id, a UUID, takes in the metadata.
 const clusterIDBytes = len(`"c":"00000000-0000-0000-0000-000000000000",`)
 
@@ -282,23 +301,29 @@ func (g *Gossip) joinEach(ctx context.Context, addrs []string) {
 	g.answered.Store(&answered)
 }
 
-// joinAt joins the nodes at all addresses of a host. It resolves the name itself, as every other
-// part of the node does: memberlist would ask the first name server before it reads /etc/hosts.
+// joinAt joins the nodes at all addresses of a host.
 func (g *Gossip) joinAt(ctx context.Context, addr string) error {
+	host, addrs, err := g.lookUp(ctx, addr)
+	if err != nil {
+		g.unresolved(ctx, host, err)
+		return err
+	}
+	return g.Join(addrs)
+}
+
+// lookUp returns the addresses of a seed. It resolves the name as every other part of the node
+// does: memberlist would ask the first name server before it reads /etc/hosts.
+func (g *Gossip) lookUp(ctx context.Context, addr string) (host string, addrs []string, err error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil { // a host alone has this node's port
 		host = addr
 		_, port, _ = net.SplitHostPort(g.addr)
 	}
-	addrs, err := net.DefaultResolver.LookupHost(ctx, host)
-	if err != nil {
-		g.unresolved(ctx, host, err)
-		return err
-	}
+	addrs, err = net.DefaultResolver.LookupHost(ctx, host)
 	for i, ip := range addrs {
 		addrs[i] = net.JoinHostPort(ip, port)
 	}
-	return g.Join(addrs)
+	return host, addrs, err
 }
 
 // unresolved tells the operator once for each seed that its name is unknown.
