@@ -49,6 +49,8 @@ init:
 backup:
   # An existing PersistentVolumeClaim. With it, a CronJob keeps a backup there up to date.
   claimName: ""
+  # A directory takes the backups of one cluster. A restored cluster is a new one, so give it another directory.
+  directory: raftcask
   schedule: "17 * * * *"
   resources:
     requests:

@@ -1,5 +1,5 @@
 {{- if .Values.backup.claimName -}}
-# Brings the backup in the directory raftcask of the claim's volume up to date.
+# Brings the backup in the directory {{ .Values.backup.directory }} of the claim's volume up to date.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -27,7 +27,7 @@ spec:
               {{- include "raftcask.container" . | nindent 14 }}
               args:
                 - backup
-                - /backup/raftcask
+                - /backup/{{ .Values.backup.directory }}
                 - --addr={{ include "raftcask.firstPods" (list . 7379) }}
               resources:
                 {{- toYaml .Values.backup.resources | nindent 16 }}
