@@ -168,8 +168,8 @@ func resolveAllNamesTo(t *testing.T, ips *[]string) {
 		defer func() { _ = c.Close() }()
 		var size uint16
 		_ = binary.Read(c, binary.BigEndian, &size)
-		m := make([]byte, size)
-		if _, err := io.ReadFull(c, m); err != nil || size < 12 {
+		m, err := io.ReadAll(io.LimitReader(c, int64(size)))
+		if err != nil || len(m) < 12 {
 			return
 		}
 		m = m[:12+bytes.IndexByte(m[12:], 0)+5] // the header and the question

@@ -200,7 +200,8 @@ func stalledRestore(t *testing.T, dir string) (breakPipe func()) {
 // TestRunningRestoreIsNotCalledInterrupted: that message tells the operator to empty the directory.
 func TestRunningRestoreIsNotCalledInterrupted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "r1")
-	defer stalledRestore(t, dir)()
+	breakPipe := stalledRestore(t, dir)
+	defer breakPipe()
 	if _, err := Lock(dir); !errors.Is(err, bitcask.ErrLocked) {
 		t.Errorf("a node that starts gets %v", err)
 	}
