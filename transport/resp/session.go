@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
@@ -459,10 +460,21 @@ func (c *session) lookAgain() {
 	}
 }
 
+// size returns the memory of replies. For a long array of short values, most of it is in the
+// elements themselves.
 func size(replies []command.Reply) int {
 	n := 0
 	for i := range replies {
-		n += replies[i].Size()
+		n += replies[i].Size() + elements(&replies[i])*int(unsafe.Sizeof(replies[i]))
+	}
+	return n
+}
+
+func elements(r *command.Reply) int {
+	elems := r.Elems()
+	n := len(elems)
+	for i := range elems {
+		n += elements(&elems[i])
 	}
 	return n
 }
