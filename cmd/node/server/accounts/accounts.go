@@ -255,22 +255,28 @@ func (a *Accounts) change(ctx context.Context, edit func(*acl.Users) (*acl.Users
 // rewrite is change for a function that edits the stored value.
 func (a *Accounts) rewrite(ctx context.Context, edit func(stored) (stored, error)) error {
 	for range changeTries {
-		done, err := a.tryChange(ctx, edit)
+		changed := false
+		done, err := a.tryChange(ctx, func(before stored) (stored, error) {
+			after, err := edit(before)
+			changed = !bytes.Equal(after.text, before.text)
+			return after, err
+		})
 		if err != nil {
 			return err
 		}
 		if done {
-			a.catchUp(ctx)
+			a.catchUp(ctx, changed)
 			return nil
 		}
 	}
 	return errors.New("TRYAGAIN not applied: others change the users at the same time")
 }
 
-func (a *Accounts) catchUp(ctx context.Context) {
+// catchUp waits until this node has the users that the leader has.
+func (a *Accounts) catchUp(ctx context.Context, changed bool) {
 	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait)
 	defer cancel()
-	if err := a.node.Freshen(ctx); err != nil {
+	if err := a.node.Freshen(ctx); err != nil && changed {
 		a.log.Warn("the users were changed, and this node does not know of it yet", "error", err)
 	}
 }
