@@ -58,10 +58,12 @@ func Switch(name string, value int64, set func(int64)) describe.Param {
 	return param
 }
 
-// Fixed describes a setting that accepts only the value that it has. The reason says why.
+// Fixed describes a setting that accepts only the value that it has, also as a size with a unit.
+// The reason says why.
 func Fixed(name, value, reason string) describe.Param {
 	return describe.Param{Name: name, Value: value, Set: func(text string) (apply func(), bad string) {
-		if !strings.EqualFold(text, value) {
+		size, isSize := parseBytes(text)
+		if !strings.EqualFold(text, value) && (!isSize || strconv.FormatInt(size, 10) != value) {
 			return nil, fmt.Sprintf("only '%s' is possible: %s", value, reason)
 		}
 		return func() {}, ""

@@ -45,6 +45,7 @@ func TestNodeTellsOfItselfAsRedisDoes(t *testing.T) {
 		CONFIG SET list-max-listpack-size -99999999999
 		CONFIG SET activerehashing 1
 		CONFIG SET maxmemory 0 maxmemory-policy noeviction timeout 0 maxmemory-clients 1g
+		CONFIG SET maxmemory 0mb latency-tracking yes
 		CONFIG GET maxmemory-clients
 		CONFIG SET databases 1
 		SCRIPT LOAD return(1)

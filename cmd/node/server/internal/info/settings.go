@@ -21,6 +21,7 @@ func (s *Reporter) Settings() []describe.Param {
 	fixed := []describe.Param{
 		setting.Fixed("appendfsync", "always", durable),
 		setting.Fixed("appendonly", "yes", durable),
+		setting.Fixed("latency-tracking", "yes", "the node always measures its commands"),
 		setting.Fixed("maxmemory", "0", noEviction),
 		setting.Fixed("maxmemory-policy", "noeviction", noEviction),
 		setting.Fixed("notify-keyspace-events", "", "there are no keyspace notifications"),
