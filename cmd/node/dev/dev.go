@@ -6,6 +6,7 @@
 package dev
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -220,13 +221,16 @@ func readyLine(dir string, nodes []*node, terminal bool) string {
 	return b.String()
 }
 
-// readyTable writes the addresses of the nodes as a table, for people.
+// readyTable writes the addresses of the nodes as a table, for people. It writes only once: stdout and
+// stderr may be one pipe, and the ready line must not land in the middle of a row.
 func readyTable(w io.Writer, nodes []*node) {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	var table bytes.Buffer
+	t := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintln(t, "\nNODE\tREDIS PORT\tHTTP\tPID")
 	for _, n := range nodes {
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%d\n", n.id, n.resp, n.http, n.pid)
 	}
 	_, _ = fmt.Fprintln(t)
-	_ = t.Flush() // there is no other place to report an error
+	_ = t.Flush()           // there is no other place to report an error
+	_, _ = table.WriteTo(w) // the writer never fails
 }
