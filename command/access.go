@@ -99,13 +99,15 @@ func (s *Spec) HasKeys() bool { return s.keys != nil || s.FirstKey != 0 }
 
 // KeyFlags returns what a command does with the key at args[i], in the words of COMMAND
 // GETKEYSANDFLAGS. For all keys of a command, KeysOf is faster.
-func (s *Spec) KeyFlags(args [][]byte, i int) (words string) {
+func (s *Spec) KeyFlags(args [][]byte, i int) string {
+	found := s.usualAccess()
 	for at, access := range s.KeysOf(args) {
 		if at == i {
-			return access.String()
+			found = access
+			break
 		}
 	}
-	return s.usualAccess().String()
+	return found.String()
 }
 
 // usualAccess is the most that a command of its class can do with a key.

@@ -20,8 +20,11 @@ const (
 // Check returns an error reply if a call must not run: if a key is reserved or too long, if a value
 // is too long, or if the call could create an empty key. Otherwise it returns nil. A maxValueBytes
 // of 0 means the default. The keys of a script are checked when the script uses them.
-func Check(spec *Spec, args [][]byte, maxValueBytes int) (refusal *Reply) {
-	maxValueBytes = cmp.Or(maxValueBytes, DefaultMaxValueBytes)
+func Check(spec *Spec, args [][]byte, maxValueBytes int) *Reply {
+	return checkArgs(spec, args, cmp.Or(maxValueBytes, DefaultMaxValueBytes))
+}
+
+func checkArgs(spec *Spec, args [][]byte, maxValueBytes int) *Reply {
 	next := 1 // the first argument that is not checked yet
 	for i, access := range spec.KeysOf(args) {
 		if spec.Script {
