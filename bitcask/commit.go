@@ -20,8 +20,8 @@ type committer struct {
 	queue   sync.Mutex   // guards pending
 	pending []*pendingEntry
 	point   atomic.Pointer[commitPoint]
-	// unloaded is the last entry with changes that a store has left out of pending when it was opened,
-	// because it will never commit it.
+	// unloaded is the last entry with changes that a store has left out of pending when it was
+	// opened, because it will never commit it.
 	unloaded uint64
 }
 

@@ -124,7 +124,8 @@ func (s *Store) PutFrom(key []byte, r io.Reader, size int64, ttl time.Duration) 
 	return s.PutWithTTL(key, value, ttl)
 }
 
-// GetReader returns a reader of the value of key, or ErrNotFound. The value has passed its checksum.
+// GetReader returns a reader of the value of key, or ErrNotFound. The value has passed its
+// checksum.
 //
 // Deprecated: Use Get or GetInto. GetReader holds the whole value in memory too.
 func (s *Store) GetReader(key []byte) (*ValueReader, error) {
@@ -192,8 +193,8 @@ type ScrubStats struct {
 	Damage       []Damage  // the same as Stats.Damage
 }
 
-// Scrub runs one pass of the scrub now, as fast as the disk allows (see ScrubPolicy). It also checks
-// the hints, and makes damaged ones again. Reads, writes and merges continue.
+// Scrub runs one pass of the scrub now, as fast as the disk allows (see ScrubPolicy). It also
+// checks the hints, and makes damaged ones again. Reads, writes and merges continue.
 func (s *Store) Scrub(ctx context.Context) (report ScrubReport, err error) {
 	err = s.inForeground(ctx, func(ctx context.Context) error {
 		if s.closed.Load() {

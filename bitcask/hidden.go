@@ -3,8 +3,8 @@ package bitcask
 import "github.com/raftcask/raftcask/internal/keyspace"
 
 // KeyCount divides the keys of a store by who may see them. A node keeps its own state in hidden
-// keys, which begin with "\x00raftcask:". The engine only counts them apart: it reads and writes them
-// like any key. Expired keys count until they are removed.
+// keys, which begin with "\x00raftcask:". The engine only counts them apart: it reads and writes
+// them like any key. Expired keys count until they are removed.
 type KeyCount struct {
 	Visible int
 	Hidden  int

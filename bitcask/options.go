@@ -59,8 +59,8 @@ type Options struct {
 	// HashSeed is the seed of the keydir's hash function; default a fixed one. Replicas understand
 	// each other's cursors of ScanKeys only if they have the same seed.
 	HashSeed uint64
-	// noCommitNotes turns off noteCommits. Tests that must know every disk operation set it, and use
-	// one worker.
+	// noCommitNotes turns off noteCommits. Tests that must know every disk operation set it, and
+	// use one worker.
 	noCommitNotes bool
 	// Logger of background work; default slog.Default().
 	Logger *slog.Logger
@@ -93,8 +93,8 @@ type MergePolicy struct {
 	// FragmentationTrigger and FragmentationThreshold are the 60 % and 40 % above. Higher values
 	// take more space, and write less.
 	FragmentationTrigger, FragmentationThreshold int
-	// Window is the time of day at which background merges may begin; default always. A full disk is
-	// merged at any time. A narrow window needs room for the dead bytes of a day.
+	// Window is the time of day at which background merges may begin; default always. A full disk
+	// is merged at any time. A narrow window needs room for the dead bytes of a day.
 	Window MergeWindow
 	// ReserveBytes limits the disk space that is kept aside for merges on a full disk; default
 	// SegmentBytes, negative for none. With less, a full disk may have no room for a merge.

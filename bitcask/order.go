@@ -148,9 +148,9 @@ type Step struct {
 	Seek []byte // go on with the first key that is not below this one, which must be above the present key
 }
 
-// Walk passes the keys from the given one on to visit, in order, and at one moment. Expired keys are
-// included. Commits wait meanwhile, so visit must be quick and must end the walk soon. It must not
-// call the store, or keep the key. The caller must close the moment.
+// Walk passes the keys from the given one on to visit, in order, and at one moment. Expired keys
+// are included. Commits wait meanwhile, so visit must be quick and must end the walk soon. It must
+// not call the store, or keep the key. The caller must close the moment.
 func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()

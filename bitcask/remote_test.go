@@ -127,8 +127,8 @@ func TestArchiveWithOtherFilesIsRefused(t *testing.T) {
 	}
 }
 
-// TestArchiveWithAWrongManifestIsRefused: the manifest has a correct checksum, but does not describe
-// the segments.
+// TestArchiveWithAWrongManifestIsRefused: the manifest has a correct checksum, but does not
+// describe the segments.
 func TestArchiveWithAWrongManifestIsRefused(t *testing.T) {
 	archive := archiveOf(t, storeWith(t, 12))
 	in := tar.NewReader(bytes.NewReader(archive))

@@ -17,8 +17,8 @@ type ScrubPolicy struct {
 	// BytesPerSecond limits how fast the scrub reads; default 4 MiB/s. A higher limit finds damage
 	// sooner, and takes more from readers and writers.
 	BytesPerSecond int64
-	// Interval is the time between the starts of two passes; default 24 h. The first pass starts ten
-	// minutes after Open, or after Interval if that is shorter.
+	// Interval is the time between the starts of two passes; default 24 h. The first pass starts
+	// ten minutes after Open, or after Interval if that is shorter.
 	Interval time.Duration
 }
 

@@ -99,9 +99,10 @@ type Options struct {
 	// "default". Give a user with few rights +info: otherwise the SDK cannot find the leader, and
 	// uses the nodes in turn.
 	Username, Password string
-	// FallbackPassword is tried if a node refuses Password. It carries a program through a change of
-	// the password. FromEnvironment sets it if it has dropped a line end, a space, a byte order mark
-	// or quotes from a password, because a cluster may have stored these as part of the password.
+	// FallbackPassword is tried if a node refuses Password. It carries a program through a change
+	// of the password. FromEnvironment sets it if it has dropped a line end, a space, a byte order
+	// mark or quotes from a password, because a cluster may have stored these as part of the
+	// password.
 	FallbackPassword string
 	// TLS switches TLS on. If its ServerName is empty, the host of each address is used.
 	TLS *tls.Config

@@ -8,7 +8,8 @@ import (
 	"strconv"
 )
 
-// RangeOptions says which keys Range and Pages return. The zero value returns keys with their values.
+// RangeOptions says which keys Range and Pages return. The zero value returns keys with their
+// values.
 type RangeOptions struct {
 	// After leaves out the keys up to this one. For the next page, give the last key of a page.
 	After string
@@ -16,8 +17,8 @@ type RangeOptions struct {
 	Count int
 	// NoValues leaves the values out.
 	NoValues bool
-	// Separator, such as "/", makes folders: all keys that have it after the prefix are cut off behind
-	// it, and equal ones appear once.
+	// Separator, such as "/", makes folders: all keys that have it after the prefix are cut off
+	// behind it, and equal ones appear once.
 	Separator string
 }
 
@@ -89,9 +90,9 @@ func parsePage(answer any) (page Page, ok bool) {
 	return page, ok && (!page.More || len(entries) > 0)
 }
 
-// Pages yields all pages of the keys that begin with prefix. Each page shows a moment of its own. So
-// a key that exists all the time comes exactly once, and one that is written meanwhile comes at most
-// once. An error ends the pages.
+// Pages yields all pages of the keys that begin with prefix. Each page shows a moment of its own.
+// So a key that exists all the time comes exactly once, and one that is written meanwhile comes at
+// most once. An error ends the pages.
 func (c *Client) Pages(ctx context.Context, prefix string, o RangeOptions) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
 		for next := o; ; {
@@ -109,8 +110,8 @@ func (c *Client) Pages(ctx context.Context, prefix string, o RangeOptions) iter.
 // DeletePrefix deletes the keys that begin with prefix in one step, and returns their number. The
 // prefix must not be empty, and the cluster must have feature level 1.
 //
-// With a limit of 0, it deletes all these keys, or none if there are more than 100,000. With a limit
-// up to that number, it deletes the first keys: repeat it until it returns 0.
+// With a limit of 0, it deletes all these keys, or none if there are more than 100,000. With a
+// limit up to that number, it deletes the first keys: repeat it until it returns 0.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string, limit int) (int64, error) {
 	r := newRequest("DELPREFIX", prefix)
 	if limit != 0 {

@@ -14,7 +14,8 @@ import (
 // needsTLS is how a port with TLS answers a client without it, before it hangs up.
 const needsTLS = "ERR this port needs TLS"
 
-// tlsError is a mistake in the TLS settings of this client or of a node. Trying again does not help.
+// tlsError is a mistake in the TLS settings of this client or of a node. Trying again does not
+// help.
 type tlsError struct {
 	cause  error
 	advice string

@@ -216,8 +216,8 @@ func (t *topology) dialLocked(l lane, begin, now time.Time) error {
 }
 
 // failureLocked returns why there is no connection. If a node belongs to another cluster, that is
-// the reason. A mistake with TLS comes before a node that is down. Otherwise the reason is the error
-// of the node that was dialed last.
+// the reason. A mistake with TLS comes before a node that is down. Otherwise the reason is the
+// error of the node that was dialed last.
 func (t *topology) failureLocked() error {
 	var last, mistaken *node
 	for _, n := range t.nodes {

@@ -88,8 +88,8 @@ func TestNewClusterHasTheHighestLevel(t *testing.T) {
 	}
 }
 
-// TestLevelWaitsForEveryMember: whether it leads, follows or has no vote, one member holds the level
-// back. Meanwhile no directory is closed to older versions.
+// TestLevelWaitsForEveryMember: whether it leads, follows or has no vote, one member holds the
+// level back. Meanwhile no directory is closed to older versions.
 func TestLevelWaitsForEveryMember(t *testing.T) {
 	t.Parallel()
 	l := holding("n3")

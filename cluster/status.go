@@ -76,7 +76,8 @@ type ClusterStatus struct {
 	ClusterID string `json:"cluster_id"`
 	Leader    string `json:"leader"`
 	Verdict
-	// Level is the cluster's feature level. LevelWaits says which nodes or keys keep it from rising.
+	// Level is the cluster's feature level. LevelWaits says which nodes or keys keep it from
+	// rising.
 	Level      int      `json:"level"`
 	LevelWaits string   `json:"level_waits,omitempty"`
 	Nodes      []Status `json:"nodes"`

@@ -156,7 +156,8 @@ func (s *Spec) Inner(args [][]byte) (Call, bool) {
 	return Call{Spec: spec, Args: args}, ok && spec.AcceptsArgs(len(args))
 }
 
-// Secret reports whether args[i] is the value of a setting that holds a password. No log may show it.
+// Secret reports whether args[i] is the value of a setting that holds a password. No log may show
+// it.
 func (s *Spec) Secret(args [][]byte, i int) bool {
 	return i > 0 && slices.ContainsFunc(s.secretAfter, func(word string) bool { return IsWord(args[i-1], word) })
 }

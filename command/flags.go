@@ -35,8 +35,8 @@ const (
 	ReturnsValues
 	// Computes means that a read takes long even if its values are short.
 	Computes
-	// SkipsAbsent means that all arguments are keys, and that leaving out a key which does not exist
-	// changes neither the effect nor the reply.
+	// SkipsAbsent means that all arguments are keys, and that leaving out a key which does not
+	// exist changes neither the effect nor the reply.
 	SkipsAbsent
 	// Walks means that the command needs the keys in order.
 	Walks

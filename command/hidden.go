@@ -31,9 +31,9 @@ func ruleOf(tx Tx) keyspace.Rule {
 // hides reports whether a key is hidden in tx.
 func hides(tx Tx, key []byte) bool { return keyspace.Reserved(key) && ruleOf(tx).Hides(key) }
 
-// namesHidden reports whether one of the call's keys is hidden. It passes over the keys in Reserved:
-// Check has refused them to clients, and the node's own calls name them. The level is the exception,
-// because a node without levels forwards commands that name it.
+// namesHidden reports whether one of the call's keys is hidden. It passes over the keys in
+// Reserved: Check has refused them to clients, and the node's own calls name them. The level is the
+// exception, because a node without levels forwards commands that name it.
 func (c *Call) namesHidden(tx Tx) bool {
 	if !slices.ContainsFunc(c.Args, keyspace.Reserved) {
 		return false
@@ -70,8 +70,8 @@ func visibleLen(tx Tx) int {
 	if counter, ok := as[interface{ VisibleLen() int }](tx); ok {
 		return counter.VisibleLen()
 	}
-	// Count again if the number of hidden keys has changed meanwhile. They are never deleted, so the
-	// same number means the same keys.
+	// Count again if the number of hidden keys has changed meanwhile. They are never deleted, so
+	// the same number means the same keys.
 	for hidden := -1; ; {
 		all := tx.Len()
 		now, err := tx.Count(Reserved)

@@ -103,9 +103,9 @@ type pageEntry struct {
 	revision uint64 // 0 for a folder
 }
 
-// runRange returns the page's revision, whether more keys follow, and key, value and revision of each
-// key. With SEPARATOR, keys that have the separator after the prefix are cut off behind it. They
-// appear as one folder, which has no value, and revision 0. Revisions are -1 as in GETREV.
+// runRange returns the page's revision, whether more keys follow, and key, value and revision of
+// each key. With SEPARATOR, keys that have the separator after the prefix are cut off behind it.
+// They appear as one folder, which has no value, and revision 0. Revisions are -1 as in GETREV.
 func runRange(tx Tx, args [][]byte) Reply {
 	p, exhausted := parseRange(args)
 	revision, values, err := walkVisible(tx, p.prefix, p.from, func(key []byte, m Meta) Step {

@@ -111,8 +111,8 @@ const (
 	keysStepBytes = 64 << 10
 	// A SCAN ends early when the keys in its reply have maxScanBytes bytes together.
 	maxScanBytes = 16 << 20
-	// A SCAN whose pattern has a prefix ends with its first call if at most scanPrefixKeys keys have
-	// that prefix, or at most as many as its COUNT.
+	// A SCAN whose pattern has a prefix ends with its first call if at most scanPrefixKeys keys
+	// have that prefix, or at most as many as its COUNT.
 	scanPrefixKeys = 1000
 )
 
@@ -143,9 +143,9 @@ func (w *walk) late(key []byte) bool {
 	return b.refusal != nil
 }
 
-// withPrefix finds all matching keys by their order, without a look at keys that lack the prefix. It
-// gives up, and finds nothing, if the keys are not in order, if more than maxKeys have the prefix, or
-// if those that match have more than maxBytes.
+// withPrefix finds all matching keys by their order, without a look at keys that lack the prefix.
+// It gives up, and finds nothing, if the keys are not in order, if more than maxKeys have the
+// prefix, or if those that match have more than maxBytes.
 func (w *walk) withPrefix(prefix []byte, maxKeys, maxBytes int) (done bool) {
 	if len(prefix) == 0 {
 		return false

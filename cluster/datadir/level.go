@@ -13,8 +13,8 @@ func LevelOf(store *bitcask.Store) int {
 	return keyspace.ParseLevel(value)
 }
 
-// Promise raises the directory's format to a feature level. Versions that lack the level then refuse
-// the directory.
+// Promise raises the directory's format to a feature level. Versions that lack the level then
+// refuse the directory.
 func (s *IdentityStore) Promise(level int) error {
 	if level > keyspace.KnownLevel {
 		return fmt.Errorf("%w: the data has feature level %d, and this version knows only level %d; use a newer version of raftcask: nothing is lost",

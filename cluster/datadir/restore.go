@@ -56,7 +56,8 @@ func restore(dir, nodeID string, fill func(fs vfs.FS, to string) error) (r *Reco
 	if r, err = restoreInto(fs, dir, nodeID, fill); err == nil {
 		return r, nil
 	}
-	// If somebody has emptied or replaced the directory meanwhile, its files belong to another process.
+	// If somebody has emptied or replaced the directory meanwhile, its files belong to another
+	// process.
 	if now, statErr := os.Stat(filepath.Join(dir, dirLock)); statErr != nil || !os.SameFile(held, now) {
 		return nil, err
 	}

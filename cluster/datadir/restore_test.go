@@ -176,8 +176,8 @@ func TestRemovedNodeCanBeRecovered(t *testing.T) {
 	}
 }
 
-// stalledRestore begins a restore from a pipe that delivers nothing. The result breaks the pipe, and
-// waits for the restore to fail.
+// stalledRestore begins a restore from a pipe that delivers nothing. The result breaks the pipe,
+// and waits for the restore to fail.
 func stalledRestore(t *testing.T, dir string) (breakPipe func()) {
 	t.Helper()
 	archive, pipe := io.Pipe()

@@ -77,8 +77,8 @@ func (u *User) Unlimited() bool {
 	return len(u.commands) == 1 && u.commands[0].allow && len(u.keys) == 1 && u.keys[0].all()
 }
 
-// reaches reports whether a pattern of the user allows this use of a key. As in Redis, everybody who
-// may use the key at all may ask whether it exists, and how long its value is.
+// reaches reports whether a pattern of the user allows this use of a key. As in Redis, everybody
+// who may use the key at all may ask whether it exists, and how long its value is.
 func (u *User) reaches(key []byte, access command.Access) bool {
 	return slices.ContainsFunc(u.keys, func(p pattern) bool {
 		return (p.read || !access.Reads()) && (p.write || !access.Writes()) && p.matches(key, access.Prefix())

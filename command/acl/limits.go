@@ -12,13 +12,14 @@ const (
 	maxNameBytes = 1024
 	// maxWords limits the rules of one request. It is enough for a user who is at all limits.
 	maxWords = 32 << 10
-	// maxPatterns limits a user's patterns of keys, and also those of channels. Each key of a command
-	// may be compared with each pattern.
+	// maxPatterns limits a user's patterns of keys, and also those of channels. Each key of a
+	// command may be compared with each pattern.
 	maxPatterns = 10_000
-	// maxRules limits a user's rules about commands. Only rules about a first argument can reach it.
+	// maxRules limits a user's rules about commands. Only rules about a first argument can reach
+	// it.
 	maxRules = 1024
-	// maxPasswords limits the passwords of a user, and also those in clear text in one request, each
-	// of which takes 20 ms.
+	// maxPasswords limits the passwords of a user, and also those in clear text in one request,
+	// each of which takes 20 ms.
 	maxPasswords = 64
 )
 

@@ -29,9 +29,9 @@ func (r rule) String() string {
 var categories = strings.Fields("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow " +
 	"blocking dangerous connection transaction scripting administration")
 
-// lackingText has commands and subcommands of Redis that the table may lack. Rules may name them, so
-// that the users of a Redis server can be copied. Such a rule takes effect once the table has the
-// command.
+// lackingText has commands and subcommands of Redis that the table may lack. Rules may name them,
+// so that the users of a Redis server can be copied. Such a rule takes effect once the table has
+// the command.
 //
 //go:embed lacking.txt
 var lackingText string

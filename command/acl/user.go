@@ -28,7 +28,8 @@ type User struct {
 	channels  []string // shown by ACL LIST and ACL GETUSER, but never checked
 	commands  []rule   // the first one is +@all or -@all; the last one that matches a command decides
 
-	// These maps find a pattern that the user has already, so that adding n of them takes linear time.
+	// These maps find a pattern that the user has already, so that adding n of them takes linear
+	// time.
 	keyAt      map[string]int // the index in keys
 	hasChannel map[string]bool
 

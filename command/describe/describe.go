@@ -180,7 +180,8 @@ func documentation(s *command.Spec, subs []command.Reply) command.Reply {
 	return command.Map(fields...)
 }
 
-// maxFlaggedKeys limits COMMAND GETKEYSANDFLAGS, whose reply takes 250 bytes of memory for each key.
+// maxFlaggedKeys limits COMMAND GETKEYSANDFLAGS, whose reply takes 250 bytes of memory for each
+// key.
 const maxFlaggedKeys = 1 << 16
 
 // commandGetKeys returns the keys of the command in args. If flags is set, it adds the flags of

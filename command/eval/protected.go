@@ -84,7 +84,8 @@ func (s *sandbox) callProtected(l *lua.LState) error {
 	return err
 }
 
-// try calls the first value on the stack of l, with the others as its arguments, and catches errors.
+// try calls the first value on the stack of l, with the others as its arguments, and catches
+// errors.
 func (s *sandbox) try(l *lua.LState, results int) error {
 	l.Insert(s.untraced, 1)
 	return l.PCall(l.GetTop()-1, results, nil)

@@ -38,8 +38,9 @@ type run struct {
 }
 
 const (
-	// stepsPerLook is the number of instructions between looks at the clock. A look costs as much as
-	// several instructions. Slow instructions, which compare long strings, are ended by run.overdue.
+	// stepsPerLook is the number of instructions between looks at the clock. A look costs as much
+	// as several instructions. Slow instructions, which compare long strings, are ended by
+	// run.overdue.
 	stepsPerLook = 128
 	// Functions look at the clock after reading effortPerLook bytes. A step counts as stepEffort.
 	effortPerLook = 64 << 10

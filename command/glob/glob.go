@@ -94,8 +94,8 @@ func (g *Pattern) Match(s []byte) bool {
 	return g.state[g.end/64]>>(g.end%64)&1 == 1
 }
 
-// EndsOpen reports whether the pattern ends with a star. If such a pattern matches a string, it also
-// matches everything that begins with that string.
+// EndsOpen reports whether the pattern ends with a star. If such a pattern matches a string, it
+// also matches everything that begins with that string.
 func (g *Pattern) EndsOpen() bool { return g.words > 0 && g.stars[g.end/64]>>(g.end%64)&1 == 1 }
 
 // Prefix returns the bytes with which everything begins that a pattern matches.

@@ -44,8 +44,8 @@ func (b *Batch) add(call command.Call, c *Client, checked *acl.Users) {
 	b.calls = append(b.calls, call)
 }
 
-// levelWait is how long a command waits to learn the feature level. Only a node whose own data lacks
-// that level has to ask the leader.
+// levelWait is how long a command waits to learn the feature level. Only a node whose own data
+// lacks that level has to ask the leader.
 const levelWait = time.Second
 
 // levelQuestions is what a client has learned about the feature level since the last Look. Commands
@@ -97,8 +97,8 @@ func (c *Client) Add(b *Batch, r Request) *command.Reply {
 	return nil
 }
 
-// AddWatch adds a WATCH to a batch, or returns the reply that refuses it. command.ParseWatched reads
-// the reply.
+// AddWatch adds a WATCH to a batch, or returns the reply that refuses it. command.ParseWatched
+// reads the reply.
 func (c *Client) AddWatch(b *Batch, r Request) *command.Reply {
 	c.owns(&r)
 	call := command.WatchCall(r.call.Args[1:])
@@ -128,8 +128,8 @@ func (c *Client) AddTransaction(b *Batch, watched []command.Watched, requests []
 // Mode says how a batch runs. With the zero value, this node answers, and reads are linearizable.
 type Mode struct {
 	// Stale lets this node answer from its own data, if that is not older than MaxAge. A negative
-	// MaxAge allows any age. If a batch has a write, no read is stale, so that the reads see earlier
-	// writes.
+	// MaxAge allows any age. If a batch has a write, no read is stale, so that the reads see
+	// earlier writes.
 	Stale  bool
 	MaxAge time.Duration
 	// Redirect sends the client to the leader, if another node leads. With ReadHere, a batch that

@@ -66,8 +66,8 @@ func (d *Dispatcher) NewClient(ctx context.Context, from Origin) *Client {
 
 type clientKey struct{}
 
-// Gone returns a channel that is closed when the client is closed or cut off. It is the same for all
-// commands of a client. The argument ctx is the context that Backend.Server gets.
+// Gone returns a channel that is closed when the client is closed or cut off. It is the same for
+// all commands of a client. The argument ctx is the context that Backend.Server gets.
 func Gone(ctx context.Context) <-chan struct{} {
 	if c, ok := ctx.Value(clientKey{}).(*Client); ok {
 		return c.ctx.Done()
@@ -154,8 +154,8 @@ func (c *Client) Admit(args [][]byte) (Request, *command.Reply) {
 	return Request{command.Call{Spec: sub, Args: args}, c, c.who.users}, nil
 }
 
-// May reports whether the client's user may run a command. It is for routes that show what a command
-// would, without running it. Nothing is counted or logged.
+// May reports whether the client's user may run a command. It is for routes that show what a
+// command would, without running it. Nothing is counted or logged.
 func (c *Client) May(args [][]byte) bool {
 	spec, ok := command.Find(args[0])
 	return ok && spec.AcceptsArgs(len(args)) && !c.who.void && c.who.user != nil && c.who.user.Check(spec, args) == nil

@@ -1,7 +1,7 @@
 // Package dispatch is the one way in for commands. A front end, such as transport/resp, parses
 // requests and renders replies. Everything in between happens here: lookup, logins, ACLs, reserved
-// keys, audit, the callers of scripts, pauses, statistics, the slow log, MONITOR, and the budget for
-// the clients' memory.
+// keys, audit, the callers of scripts, pauses, statistics, the slow log, MONITOR, and the budget
+// for the clients' memory.
 //
 //	d := dispatch.New(cfg, backend)                  // one for the node
 //	c := d.NewClient(ctx, dispatch.Origin{Addr: a})  // one for each connection or HTTP request
@@ -44,7 +44,8 @@ import (
 	"github.com/raftcask/raftcask/internal/logging"
 )
 
-// Backend answers what the dispatcher cannot answer by itself. Many clients call it at the same time.
+// Backend answers what the dispatcher cannot answer by itself. Many clients call it at the same
+// time.
 type Backend interface {
 	Accounts
 	// Exec runs commands of class Read, ReadAll and Write in the given order, and returns one reply

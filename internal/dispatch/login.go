@@ -29,8 +29,8 @@ type login struct {
 	void bool
 }
 
-// Look applies a change of the users to this client. It is fast. A front end calls it whenever it has
-// waited: for a request, or for the client to read.
+// Look applies a change of the users to this client. It is fast. A front end calls it whenever it
+// has waited: for a request, or for the client to read.
 func (c *Client) Look() {
 	c.levels = levelQuestions{}
 	w := &c.who
@@ -140,8 +140,8 @@ func (c *Client) knowUsers(checked *acl.Users) *command.Reply {
 // stillChecked reports whether the users are those by which a request was judged.
 func (c *Client) stillChecked(checked *acl.Users) bool { return c.who.users == checked }
 
-// Login checks a password. It returns nil, or the reply that says why the login failed. ACL LOG shows
-// the parameter by as the command. The client's earlier commands must have run.
+// Login checks a password. It returns nil, or the reply that says why the login failed. ACL LOG
+// shows the parameter by as the command. The client's earlier commands must have run.
 func (c *Client) Login(by, user, password string) *command.Reply {
 	ctx, cancel := context.WithTimeout(c.ctx, loginPatience)
 	sure := c.d.backend.UsersKnown(ctx)

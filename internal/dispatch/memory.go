@@ -37,7 +37,8 @@ type Account struct {
 	closed bool
 }
 
-// Take adds n bytes, or gives them back if n is negative. It may cut off clients, this one included.
+// Take adds n bytes, or gives them back if n is negative. It may cut off clients, this one
+// included.
 func (a *Account) Take(n int64) {
 	if a.change(n) > a.budget.limit.Load() && n > 0 {
 		a.budget.exceed()

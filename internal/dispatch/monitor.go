@@ -9,8 +9,8 @@ import (
 	"github.com/raftcask/raftcask/command"
 )
 
-// MaxMonitorBytes limits a line of MONITOR. A client that would get a longer one is cut off, because
-// it would not notice a lost line.
+// MaxMonitorBytes limits a line of MONITOR. A client that would get a longer one is cut off,
+// because it would not notice a lost line.
 const MaxMonitorBytes = 8 << 20
 
 // monitors are the clients that have sent MONITOR.

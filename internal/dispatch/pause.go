@@ -46,8 +46,8 @@ func (d *Dispatcher) replacePause(next *pause) {
 // after 2 s or more, and their command must not be applied after that.
 const holdTime = 1500 * time.Millisecond
 
-// pausedTime limits a command that a pause, or a wait for the feature level, delays. It includes the
-// delay.
+// pausedTime limits a command that a pause, or a wait for the feature level, delays. It includes
+// the delay.
 const pausedTime = 1800 * time.Millisecond
 
 var errPaused = command.NotApplied("the clients of this node are paused (CLIENT PAUSE)")

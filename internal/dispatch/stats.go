@@ -34,7 +34,8 @@ type commandStats struct {
 	rejected atomic.Uint64
 	ended    [len(outcomes)]atomic.Uint64
 	cleared  [len(outcomes)]atomic.Uint64 // the part of ended that CONFIG RESETSTAT has cleared
-	// inScripts counts the calls by scripts, and those that have failed. The metrics leave them out.
+	// inScripts counts the calls by scripts, and those that have failed. The metrics leave them
+	// out.
 	inScripts, failedInScripts atomic.Uint64
 	times
 }
@@ -233,9 +234,9 @@ func (d *Dispatcher) BatchTimes() (reads, writes Times) {
 	return d.stats.reads.histogram(), d.stats.writes.histogram()
 }
 
-// batchBounds are the limits of the buckets, in µs. A read on loopback takes 50 µs, and the time for
-// a batch is limited to about 2 s. One release had the bounds 50<<n, and another 64<<n. Rules of
-// alerts name them, so both stay.
+// batchBounds are the limits of the buckets, in µs. A read on loopback takes 50 µs, and the time
+// for a batch is limited to about 2 s. One release had the bounds 50<<n, and another 64<<n. Rules
+// of alerts name them, so both stay.
 var batchBounds = func() (bounds [34]uint64) {
 	for n := range len(bounds) / 2 {
 		bounds[2*n], bounds[2*n+1] = 50<<n, 64<<n

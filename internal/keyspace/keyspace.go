@@ -8,10 +8,10 @@
 // counts keys leaves them out. Whatever copies or checks the data includes them. FLUSHALL keeps
 // those in Settings.
 //
-// From feature level 1 on, every key that begins with Prefix is hidden. At level 0 only the Settings
-// are, because releases without levels let clients store other keys with that prefix. Such a key is
-// a stray: it works like any other key, and the cluster stays at level 0 until it is renamed or
-// deleted. So the store never takes a client's key for one of its own.
+// From feature level 1 on, every key that begins with Prefix is hidden. At level 0 only the
+// Settings are, because releases without levels let clients store other keys with that prefix. Such
+// a key is a stray: it works like any other key, and the cluster stays at level 0 until it is
+// renamed or deleted. So the store never takes a client's key for one of its own.
 //
 // A hidden key that belongs to a client's key must contain the hash slot of that key, so that both
 // can move to another group together.

@@ -21,8 +21,9 @@ const (
 )
 
 // Limit returns a logger for events that anybody who reaches a port can cause. It passes each
-// message to log three times at once, and then once in 20 s. A line that follows omitted ones counts
-// them in more_since_last_line. What varies belongs into the attributes, not into the message.
+// message to log three times at once, and then once in 20 s. A line that follows omitted ones
+// counts them in more_since_last_line. What varies belongs into the attributes, not into the
+// message.
 func Limit(log *slog.Logger) *slog.Logger {
 	return slog.New(limited{log.Handler(), &allowances{byKind: map[kind]*allowance{}}})
 }

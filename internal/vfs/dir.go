@@ -88,7 +88,8 @@ func CannotSync(err error) bool {
 // users read. It returns "" if there is none.
 func Exposed(dir, ext string) (found string) {
 	const othersEnter, othersRead = 0o011, 0o044
-	// Unlike filepath.WalkDir, this walk enters dir if it is a link. It passes over what it cannot read.
+	// Unlike filepath.WalkDir, this walk enters dir if it is a link. It passes over what it cannot
+	// read.
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		var info fs.FileInfo
 		if err == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-// TestPagesGoOnWhenTheLeaderDies lists keys through a follower, and kills the leader after the first
-// page. Then it deletes them by their prefix.
+// TestPagesGoOnWhenTheLeaderDies lists keys through a follower, and kills the leader after the
+// first page. Then it deletes them by their prefix.
 func TestPagesGoOnWhenTheLeaderDies(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)

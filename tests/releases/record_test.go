@@ -79,7 +79,8 @@ func oddWrites() []write {
 	}
 }
 
-// randomWrites sets, overwrites and deletes keys. The values repeat a word, so the archive is small.
+// randomWrites sets, overwrites and deletes keys. The values repeat a word, so the archive is
+// small.
 func randomWrites(rng *rand.Rand, count int) (writes []write) {
 	for range count {
 		w := write{Key: fmt.Append(nil, "key:", rng.IntN(200)), Delete: rng.IntN(5) == 0}

@@ -79,8 +79,8 @@ func TestAllThatAClientMakesTheServerKeepIsCounted(t *testing.T) {
 	}
 }
 
-// TestArgumentsThatWaitForATurnAreCounted: one read can bring so many arguments that the parser makes
-// room for a million. Many such clients wait for their turns at once.
+// TestArgumentsThatWaitForATurnAreCounted: one read can bring so many arguments that the parser
+// makes room for a million. Many such clients wait for their turns at once.
 func TestArgumentsThatWaitForATurnAreCounted(t *testing.T) {
 	busy := turns.New(1)
 	srv := start(t, Config{Turns: busy, ClientMemory: 512 << 10}, newFake())

@@ -492,7 +492,8 @@ func (c *session) exec(calls *dispatch.Batch) []command.Reply {
 	mode.Stale = mode.Stale && !c.tx.watches()
 	replies := c.client.Run(calls, mode)
 	c.quit = c.quit || c.client.Broken()
-	// During a pause each further batch would wait again, and might run after its client has given up.
+	// During a pause each further batch would wait again, and might run after its client has given
+	// up.
 	if last := &replies[len(replies)-1]; command.IsNotApplied(last) && (!c.independent || c.srv.dispatcher.Paused()) {
 		c.refusal, c.refusedAt = new(*last), time.Now()
 	}

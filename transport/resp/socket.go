@@ -27,8 +27,8 @@ type socket struct {
 var errClosing = errors.New("the server is closing")
 
 // readUntil sets the read deadline, unless wake or push has set one to interrupt the session. If
-// refusing is true, messages wait until the deadline, so that the session reads the rest of a refused
-// pipeline first.
+// refusing is true, messages wait until the deadline, so that the session reads the rest of a
+// refused pipeline first.
 func (s *socket) readUntil(deadline time.Time, refusing bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -27,8 +27,8 @@ type transaction struct {
 // read could return an older value than WATCH saw, and EXEC would still succeed.
 func (t *transaction) watches() bool { return t.watched != nil || t.blind }
 
-// grow counts the memory of arguments that the transaction keeps. It returns false if they take more
-// than limit.
+// grow counts the memory of arguments that the transaction keeps. It returns false if they take
+// more than limit.
 func (t *transaction) grow(args [][]byte, limit int) bool {
 	t.bytes += argBytes(args)
 	return t.bytes <= limit

@@ -13,8 +13,8 @@ import (
 
 // Origin says where a backup of a replicated store came from. The backup records it.
 type Origin struct {
-	// Cluster is the same for all stores that have the same log. A backup of one of them may replace
-	// an older backup of another.
+	// Cluster is the same for all stores that have the same log. A backup of one of them may
+	// replace an older backup of another.
 	Cluster string `json:"cluster_id"`
 	Addr    string `json:"addr"` // at which the store was reached
 }

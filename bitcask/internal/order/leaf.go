@@ -55,8 +55,9 @@ type place struct {
 	after  int // and with that one
 }
 
-// search finds the place of a key. It compares each byte of the key about once: an entry that shares
-// more with its predecessor than the key does is below the key, and one that shares less is above.
+// search finds the place of a key. It compares each byte of the key about once: an entry that
+// shares more with its predecessor than the key does is below the key, and one that shares less is
+// above.
 func (l *leaf) search(key []byte) (p place) {
 	b := l.block.Mem[:l.size]
 	for p.at < len(b) {
@@ -84,8 +85,8 @@ func (l *leaf) search(key []byte) (p place) {
 	return p
 }
 
-// splice replaces the bytes from … to-1. It moves the leaf to another block if the present one is too
-// small, or a third empty.
+// splice replaces the bytes from … to-1. It moves the leaf to another block if the present one is
+// too small, or a third empty.
 func (l *leaf) splice(pool *offheap.Pool, from, to int, with []byte) {
 	const smallest = 128 // a smaller block saves too little
 	size, old := l.size-(to-from)+len(with), l.block

@@ -5,13 +5,13 @@
 //	s.Add(key)
 //	s.Ascend(from, func(key []byte) (more bool) { … })
 //
-// A B-tree points to leaves of up to 2 KiB, which are outside the garbage-collected heap. In a leaf,
-// each key leaves out the beginning that it shares with the key before it:
+// A B-tree points to leaves of up to 2 KiB, which are outside the garbage-collected heap. In a
+// leaf, each key leaves out the beginning that it shares with the key before it:
 //
 //	uvarint shared | uvarint len(rest) | rest
 //
-// A leaf's memory follows its contents, so leaves need not be full. BenchmarkAdd gives the bytes for
-// a key. A B-tree of strings would need 73 bytes for a key of 40, all of it on the heap.
+// A leaf's memory follows its contents, so leaves need not be full. BenchmarkAdd gives the bytes
+// for a key. A B-tree of strings would need 73 bytes for a key of 40, all of it on the heap.
 //
 // Several goroutines may call Ascend and Bytes at once. The other methods need the set for
 // themselves. Methods panic if the system has no memory left.
@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// leafBytes is the size at which a leaf is split. Its first key does not count, so that long keys
-	// with a common beginning share a leaf.
+	// leafBytes is the size at which a leaf is split. Its first key does not count, so that long
+	// keys with a common beginning share a leaf.
 	leafBytes = 2 << 10
 	// leastBytes is the size below which a leaf passes its keys to the one before it.
 	leastBytes = leafBytes / 8

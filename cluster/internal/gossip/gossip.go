@@ -217,9 +217,9 @@ func (g *Gossip) Silent(seeds []string) []string {
 	return slices.DeleteFunc(g.absent(seeds), func(s string) bool { return answered != nil && slices.Contains(*answered, s) })
 }
 
-// SilentInLists returns where no node runs, of the addresses of seeds whose name has several. Silent
-// is content with one node for each name. Only addresses of this node's IP version count: the others
-// may be those of the same machines.
+// SilentInLists returns where no node runs, of the addresses of seeds whose name has several.
+// Silent is content with one node for each name. Only addresses of this node's IP version count:
+// the others may be those of the same machines.
 func (g *Gossip) SilentInLists(ctx context.Context, seeds []string) ([]string, error) {
 	isV6 := func(addr string) bool { return strings.HasPrefix(addr, "[") }
 	var listed []string

@@ -152,13 +152,15 @@ type source struct {
 	Checkpoint json.RawMessage `json:"checkpoint"`
 }
 
-// isToBlame reports whether the error of a copy comes from the node, so that another node may succeed.
+// isToBlame reports whether the error of a copy comes from the node, so that another node may
+// succeed.
 func (s *source) isToBlame(err error) bool {
 	damage, damaged := errors.AsType[*bitcask.CorruptError](err)
 	return err != nil && s.failed || damaged && filepath.Dir(damage.File) == s.addr
 }
 
-// beginAtAny tries the addresses in order. While a node has no leader, it goes on until the timeout.
+// beginAtAny tries the addresses in order. While a node has no leader, it goes on until the
+// timeout.
 func beginAtAny(ctx context.Context, o *client.Options) (*source, error) {
 	for deadline := time.Now().Add(o.Timeout); ; {
 		var reasons []string

@@ -18,8 +18,8 @@ import (
 
 const (
 	readBytes = 1 << 20 // the most that a node sends for one request
-	// readAhead is how many requests are on their way while a segment is copied. With a round trip of
-	// 40 ms, they allow 100 MB/s.
+	// readAhead is how many requests are on their way while a segment is copied. With a round trip
+	// of 40 ms, they allow 100 MB/s.
 	readAhead     = 4
 	maxReplyBytes = 64 << 20 // the description of a checkpoint has about 150 bytes for each segment
 )
@@ -109,7 +109,8 @@ func (c *conn) call(args ...string) ([]byte, error) {
 	return []byte(reply.String()), err
 }
 
-// read fills p with a part of a segment. After a part of the full length, it asks for the next ones.
+// read fills p with a part of a segment. After a part of the full length, it asks for the next
+// ones.
 func (c *conn) read(segment uint32, p []byte, offset int64) error {
 	for len(p) > 0 {
 		want := part{segment, offset, min(len(p), readBytes)}

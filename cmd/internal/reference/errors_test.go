@@ -28,8 +28,8 @@ var outcomes = map[command.Outcome]string{
 	command.OutcomeUnknown:    "**unknown**",
 }
 
-// replyCells returns the first cells of an error's row: the text, its outcome, and what the SDK does.
-// In the text, … stands for what varies. All other parts must be in the source.
+// replyCells returns the first cells of an error's row: the text, its outcome, and what the SDK
+// does. In the text, … stands for what varies. All other parts must be in the source.
 func replyCells(t *testing.T, text string) string {
 	for _, part := range regexp.MustCompile(`^[A-Z]+|[^…:;]+`).FindAllString(text, -1) {
 		has := func(source string) bool { return strings.Contains(source, strings.TrimSpace(part)) }

@@ -25,8 +25,8 @@ import (
 	"github.com/raftcask/raftcask/internal/certs/certtest"
 )
 
-// node is the leader of a cluster in this process. It has a standby, a certificate and an audit log,
-// because some metrics exist only then.
+// node is the leader of a cluster in this process. It has a standby, a certificate and an audit
+// log, because some metrics exist only then.
 type node struct {
 	redis      *redis.Client
 	web        *http.Client
@@ -158,8 +158,8 @@ var metricTopics = []struct{ title, pattern string }{
 	{"Data and disk", ``},
 }
 
-// metrics returns the tables of all metrics raftcask_*. It waits until the node reports every metric
-// that the source names.
+// metrics returns the tables of all metrics raftcask_*. It waits until the node reports every
+// metric that the source names.
 func (n *node) metrics(t *testing.T) (text string) {
 	named := slices.Concat(search(t, "", `"raftcask_(\w+)", (?:Help|ConstLabels|"[A-Z0-9])`),
 		search(t, "cmd/node/server/metrics.go", `(?:describe\(|add\(\w+, )"(\w+)"`))

@@ -167,8 +167,8 @@ func (j *job) each(work func(context.Context, file, []byte) error) error {
 	return working.Wait()
 }
 
-// end prints the summary. err is why the work ended early. The function result adds the counts of the
-// command to the summary.
+// end prints the summary. err is why the work ended early. The function result adds the counts of
+// the command to the summary.
 func (j *job) end(err error, result func() cli.Result) error {
 	j.shown.Stop()
 	j.sum.Files, j.sum.Bytes, j.sum.Problems = j.done.Load(), j.bytes.Load(), j.problems.Load()

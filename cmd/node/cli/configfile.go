@@ -72,7 +72,8 @@ func parseYAML(text string) (values map[string]yaml.Node, _ error) {
 var (
 	leadingTab   = regexp.MustCompile(`(?m)^ *\t[ \t]*[^\s#]`)
 	noBreakSpace = regexp.MustCompile(`(?m)^[^#\n]*\x{a0}`)
-	// unquoted matches values such as [::1]:7379 and *:7379, whose first character has a meaning in YAML.
+	// unquoted matches values such as [::1]:7379 and *:7379, whose first character has a meaning in
+	// YAML.
 	unquoted = regexp.MustCompile(`(?m)^[^#"'\n]*(?:\[[\w:.%]*\]:\d|\*:\d)`)
 	// excerpt matches where the library repeats a part of the file, which may be a password.
 	excerpt = regexp.MustCompile("(?s) `.*`|(anchor) '.*'|(invalid map key):.*")

@@ -32,7 +32,8 @@ func LoadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) erro
 	return err
 }
 
-// ReadSettings is like LoadSettings, and also reports whether a file without any settings was named.
+// ReadSettings is like LoadSettings, and also reports whether a file without any settings was
+// named.
 func ReadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) (emptyFile bool, err error) {
 	if err := loadEnvironment(flags, getenv); err != nil {
 		return false, err

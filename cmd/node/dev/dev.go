@@ -221,8 +221,8 @@ func readyLine(dir string, nodes []*node, terminal bool) string {
 	return b.String()
 }
 
-// readyTable writes the addresses of the nodes as a table, for people. It writes only once: stdout and
-// stderr may be one pipe, and the ready line must not land in the middle of a row.
+// readyTable writes the addresses of the nodes as a table, for people. It writes only once: stdout
+// and stderr may be one pipe, and the ready line must not land in the middle of a row.
 func readyTable(w io.Writer, nodes []*node) {
 	var table bytes.Buffer
 	t := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// expiryWarning is how long before its end a certificate is reported; deploy/alerts.yaml has the
-	// same time.
+	// expiryWarning is how long before its end a certificate is reported; deploy/alerts.yaml has
+	// the same time.
 	expiryWarning = 14 * 24 * time.Hour
 	// reviewEvery is the time between two looks at the certificates. A finding that stays is logged
 	// again after remindEvery.

@@ -46,8 +46,8 @@ func budgets(limit int64) (clients, script int64) {
 }
 
 // LimitHeap makes Go collect garbage before the process reaches the limit of its container, which
-// Go does not know. A quarter is left for the index, which is outside the heap. GOMEMLIMIT overrides
-// this. LimitHeap concerns the whole process, so Start does not call it.
+// Go does not know. A quarter is left for the index, which is outside the heap. GOMEMLIMIT
+// overrides this. LimitHeap concerns the whole process, so Start does not call it.
 func LimitHeap() {
 	if limit := memoryLimit("/"); limit > 0 && limit < machineMemory("/") && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(limit / 4 * 3)
@@ -63,8 +63,8 @@ func (s *Server) warnAboutMemory() {
 }
 
 // memoryLimit returns how much memory this process may use: all memory of the machine, or the limit
-// of its control groups or its address space (ulimit -v) if that is smaller. It returns 0 if this is
-// not known. root is the root of the file system.
+// of its control groups or its address space (ulimit -v) if that is smaller. It returns 0 if this
+// is not known. root is the root of the file system.
 func memoryLimit(root string) int64 {
 	limit := machineMemory(root)
 	lower := func(n int64) {

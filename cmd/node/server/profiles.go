@@ -59,8 +59,8 @@ func (s *Server) serveProfile(w nethttp.ResponseWriter, r *nethttp.Request) {
 }
 
 // mayBeRebound reports whether the request may come from a web page whose site has pointed its own
-// name at this node. A browser lets such a page read the answer. With TLS, the certificate would not
-// match that name.
+// name at this node. A browser lets such a page read the answer. With TLS, the certificate would
+// not match that name.
 func mayBeRebound(r *nethttp.Request) bool {
 	host := (&url.URL{Host: r.Host}).Hostname()
 	return r.TLS == nil && net.ParseIP(host) == nil && !strings.EqualFold(host, "localhost")

@@ -61,8 +61,8 @@ type String struct {
 	lzf   bool // bytes are compressed
 }
 
-// Valid checks the checksum of a payload. Any version will do, because Redis and Valkey raise theirs
-// for other types than strings.
+// Valid checks the checksum of a payload. Any version will do, because Redis and Valkey raise
+// theirs for other types than strings.
 func Valid(payload []byte) bool {
 	n := len(payload) - dumpFooter
 	return n >= 0 && binary.LittleEndian.Uint64(payload[n+2:]) == dumpSum(payload[:n+2])

@@ -34,7 +34,8 @@ func RunPage(t testing.TB, name string, nodes ...*Node) string {
 	return o.Stdout
 }
 
-// PageCommands returns the blocks of a page in docs that are marked "sh" or "crontab", as one script.
+// PageCommands returns the blocks of a page in docs that are marked "sh" or "crontab", as one
+// script.
 func PageCommands(t testing.TB, name string) string {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
@@ -51,8 +52,8 @@ func PageCommands(t testing.TB, name string) string {
 	return script.String()
 }
 
-// RunShell runs a script with bash until a command fails, and then ends whatever the script has left
-// running. dir is its working and home directory. The program under test is in its PATH.
+// RunShell runs a script with bash until a command fails, and then ends whatever the script has
+// left running. dir is its working and home directory. The program under test is in its PATH.
 func RunShell(t testing.TB, dir, script string) Result {
 	t.Helper()
 	// The output goes to files, because a node in the background would keep a pipe open.

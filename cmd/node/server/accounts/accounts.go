@@ -109,8 +109,8 @@ func (a *Accounts) load() *acl.Users {
 		next.users = last.exact
 	}
 	next.exact = next.users
-	// FLUSHALL writes the same users again. And a node that has just started learns the first user of
-	// its cluster, which it knows already. Clients must not be told that the users have changed.
+	// FLUSHALL writes the same users again. And a node that has just started learns the first user
+	// of its cluster, which it knows already. Clients must not be told that the users have changed.
 	if bytes.Equal(next.exact.Text(), last.exact.Text()) || first && a.likeInitial(next.exact) {
 		next.users = last.users
 	}
@@ -208,8 +208,8 @@ type stored struct {
 	rescued []byte
 }
 
-// reset returns the users with the initial user "default". The lines of the other users stay as they
-// are, even if this version cannot read them.
+// reset returns the users with the initial user "default". The lines of the other users stay as
+// they are, even if this version cannot read them.
 func (a *Accounts) reset(text []byte) stored {
 	next := stored{text: slices.Clone(a.initial.Text())}
 	if users, _ := acl.Parse(text); users == nil { // the first release let clients write this key

@@ -86,8 +86,8 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, dead
 	return replies
 }
 
-// beforeUnordered counts the commands before the first one that must wait until this node has sorted
-// its keys. Such a command would fail by itself too, but then clients could not repeat it.
+// beforeUnordered counts the commands before the first one that must wait until this node has
+// sorted its keys. Such a command would fail by itself too, but then clients could not repeat it.
 func (l local) beforeUnordered(calls []command.Call) int {
 	for i := range calls {
 		if !calls[i].Spec.Is(command.Walks) {
@@ -132,8 +132,8 @@ const maxRunTime = 50 * time.Millisecond
 
 // propose passes a run to the proposer. bytes is an estimate of what the run adds to the log.
 // propose stops early when there are maxBytes of replies, and for the reasons in runEnd. It returns
-// the replies to the commands that this node accepted as the leader. If refused is true, the last of
-// these commands was certainly not applied.
+// the replies to the commands that this node accepted as the leader. If refused is true, the last
+// of these commands was certainly not applied.
 func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int) (replies []command.Reply, refused bool, why runEnd) {
 	replies = make([]command.Reply, len(calls))
 	// The function below shares these with the proposer. One variable needs only one allocation.

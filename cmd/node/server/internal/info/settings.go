@@ -34,8 +34,8 @@ func (s *Reporter) Settings() []describe.Param {
 }
 
 // inertSettings are those with which Redis trades memory against speed, or tunes work that a node
-// does not have. They cannot change a result, and provisioning tools send them. So CONFIG SET checks
-// and remembers them, and nothing else reads them. The first values are those of Redis.
+// does not have. They cannot change a result, and provisioning tools send them. So CONFIG SET
+// checks and remembers them, and nothing else reads them. The first values are those of Redis.
 func (s *Reporter) inertSettings() (params []describe.Param) {
 	// of returns a setting's value, and the function that changes it.
 	of := func(name string, first int64) (int64, func(int64)) {

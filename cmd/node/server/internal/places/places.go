@@ -1,5 +1,6 @@
 // Package places tells clients where the nodes are, and which one leads. Finder.Places has the
-// facts. CLUSTER (shard.go) and SENTINEL (sentinel.go) show them as these two kinds of client expect.
+// facts. CLUSTER (shard.go) and SENTINEL (sentinel.go) show them as these two kinds of client
+// expect.
 package places
 
 import (

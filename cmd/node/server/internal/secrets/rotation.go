@@ -223,8 +223,8 @@ type Rotator struct {
 // ErrNoLeader means that a change was not begun or continued, because this node knows no leader.
 var ErrNoLeader = errors.New("no leader is known")
 
-// Rotate begins or continues a change of the secret, with the help of the leader. After an error, the
-// old secret is still accepted.
+// Rotate begins or continues a change of the secret, with the help of the leader. After an error,
+// the old secret is still accepted.
 func (s *Rotator) Rotate(ctx context.Context, again bool) (r Rotation, err error) {
 	id, addr, _, ok := s.Node.Group().Leader()
 	if !ok {
