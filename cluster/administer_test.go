@@ -140,6 +140,10 @@ func TestRemovalThatIsNotCommittedHarmsNobody(t *testing.T) {
 		c.write("fill", strings.Repeat("x", 4<<10))
 		return !full.group.store.Stats().DiskFull
 	})
+	// The full follower must lack an entry that the other has applied. Otherwise its word would keep
+	// the other from believing the leader (doubtRemoval).
+	c.write("last", strings.Repeat("x", 4<<10))
+	c.awaitValue(healthy, "last", strings.Repeat("x", 4<<10))
 	leader.mustRefuse(t, AdminRequest{Op: AdminRemove, Node: healthy.id}, full.id+" is impaired: its disk is full")
 	_ = leader.group.session().raft.RemoveServer(raft.ServerID(healthy.ID()), 0, 0) // as if the disk had filled up after the leader's check
 	time.Sleep(10 * leader.cfg.Timing.Reconcile)                                    // the follower would be told by then
