@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -43,6 +44,9 @@ func FreeAddr(t testing.TB) string {
 }
 
 func free(addr string) bool {
+	// A process that another test starts meanwhile would keep these sockets open until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	tcp, err := net.Listen("tcp", addr)
 	if err != nil {
 		return false
