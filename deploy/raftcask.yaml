@@ -22,7 +22,7 @@ join: [127.0.0.1:10379]
 #
 # Clients, with the Redis protocol:
 #resp-addr: ":7379"
-# Health and metrics:
+# Health, metrics, the HTTP API and the console ("http-api: off" leaves only the first two):
 #http-addr: ":8379"
 # The other nodes; gossip uses TCP and UDP:
 #peer-addr: ":9379"

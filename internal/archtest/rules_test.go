@@ -59,6 +59,11 @@ var rules = []rule{
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
+		packages: "internal/door",
+		own:      []string{"command", "command/acl", "internal/dispatch", "internal/fdlimit"},
+		reason:   "the door leads HTTP requests to the dispatcher, and knows nothing behind it",
+	},
+	{
 		packages: "internal/lastbackup",
 		own:      []string{"internal/vfs"},
 		reason:   "it is one file in a data directory",

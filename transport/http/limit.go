@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -12,14 +13,15 @@ import (
 
 // crowd limits the number of open connections. At the limit, a new connection replaces the one on
 // which no request has begun or ended for the longest time. So a health probe always gets a
-// connection.
+// connection. Connections that the door has adopted do not count, and are never replaced.
 type crowd struct {
 	net.Listener
 	limit int
 
-	mu    sync.Mutex // guards what follows
-	conns map[net.Conn]*place
-	last  uint64
+	mu      sync.Mutex // guards what follows
+	conns   map[net.Conn]*place
+	adopted map[net.Conn]*place
+	last    uint64
 }
 
 // place is what crowd knows of a connection.
@@ -29,7 +31,7 @@ type place struct {
 }
 
 func limit(l net.Listener, n int) *crowd {
-	return &crowd{Listener: l, limit: n, conns: map[net.Conn]*place{}}
+	return &crowd{Listener: l, limit: n, conns: map[net.Conn]*place{}, adopted: map[net.Conn]*place{}}
 }
 
 // Accept makes room for each new connection.
@@ -63,10 +65,23 @@ func (c *crowd) enter(conn net.Conn, scarce bool) (oldest net.Conn) {
 }
 
 func (c *crowd) leaveLocked(conn net.Conn) {
-	if p := c.conns[conn]; p != nil && p.end != nil {
+	if p := cmp.Or(c.conns[conn], c.adopted[conn]); p != nil && p.end != nil {
 		p.end()
 	}
 	delete(c.conns, conn)
+	delete(c.adopted, conn)
+}
+
+// adopt stops counting a connection. It returns false if the connection was replaced already.
+func (c *crowd) adopt(conn net.Conn) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.conns[conn]
+	if p != nil {
+		c.adopted[conn] = p
+		delete(c.conns, conn)
+	}
+	return p != nil
 }
 
 // began is the ConnContext of the http.Server. It returns the context for the requests of a
@@ -89,7 +104,7 @@ func (c *crowd) changed(conn net.Conn, state nethttp.ConnState) {
 	conn = socket(conn)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := c.conns[conn]
+	p := cmp.Or(c.conns[conn], c.adopted[conn])
 	switch {
 	case p == nil:
 	case state == nethttp.StateClosed || state == nethttp.StateHijacked:

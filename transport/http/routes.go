@@ -9,6 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/raftcask/raftcask/internal/door"
 )
 
 const (
@@ -65,7 +67,18 @@ GET /metrics   metrics, for Prometheus
 GET /debug/pprof/profile, heap, allocs, goroutine   profiles, for administrators
 `
 
-func index(w nethttp.ResponseWriter, _ *nethttp.Request) { writeText(w, nethttp.StatusOK, endpoints) }
+func index(d *door.Door) nethttp.HandlerFunc {
+	return func(w nethttp.ResponseWriter, _ *nethttp.Request) {
+		text := endpoints
+		if d != nil && d.Serves("/ui/") {
+			text += "GET /ui/       the console\n"
+		}
+		if d != nil && d.Serves("/v1/") {
+			text += "GET /v1/openapi.json   describes the HTTP API: keys, sessions and changes\n"
+		}
+		writeText(w, nethttp.StatusOK, text)
+	}
+}
 
 func writeText(w nethttp.ResponseWriter, status int, text string) {
 	header := w.Header()

@@ -1,10 +1,11 @@
-// Package http is the HTTP port of a node: health and metrics.
+// Package http is the HTTP port of a node: health, metrics, and the routes of package door.
 //
 //	GET /          the endpoints, one per line
 //	GET /livez     200 "ok", or 503 and the reason: the process must be restarted
 //	GET /readyz    200 "ok", or 503 and the reason: do not rely on this node now
 //	GET /metrics   the metrics of the Gatherer, for Prometheus
 //	GET /debug/pprof/{kind}   whatever Config.Profiles answers
+//	/v1/…, /ui/…   whatever Config.Door answers
 //
 // With ?verbose, /livez and /readyz first list their check, as "ok" or "failed".
 //
@@ -26,6 +27,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/raftcask/raftcask/internal/door"
 	"github.com/raftcask/raftcask/internal/fdlimit"
 )
 
@@ -45,7 +47,7 @@ const (
 	closeGrace = 5 * time.Second
 )
 
-// Config configures a Server. All fields except TLS and Profiles are required.
+// Config configures a Server. All fields except TLS, Profiles and Door are required.
 type Config struct {
 	// Addr is where to listen, host:port; port 0 picks a free one.
 	Addr string
@@ -59,6 +61,8 @@ type Config struct {
 	Gatherer prometheus.Gatherer
 	// Profiles answers /debug/pprof/{kind}. It must check the client's rights itself.
 	Profiles nethttp.HandlerFunc
+	// Door answers the paths that it has routes for. It limits its own connections.
+	Door *door.Door
 	// Logger receives errors from net/http and the metrics handler.
 	Logger *slog.Logger
 }
@@ -100,7 +104,10 @@ func New(cfg Config) (*Server, error) {
 			ErrorLog:          newErrorLog(cfg.Logger),
 		},
 	}
-	mux.HandleFunc("GET /{$}", index)
+	if cfg.Door != nil {
+		s.mount(cfg.Door, limited)
+	}
+	mux.HandleFunc("GET /{$}", index(cfg.Door))
 	mux.HandleFunc("GET /livez", probe(cfg.Live, cfg.Trusted))
 	mux.HandleFunc("GET /readyz", probe(cfg.Ready, cfg.Trusted))
 	mux.Handle("GET /metrics", trustedOnly(cfg.Trusted, metricsHandler(cfg.Gatherer, cfg.Logger)))
@@ -108,6 +115,22 @@ func New(cfg Config) (*Server, error) {
 		mux.Handle("GET /debug/pprof/{kind}", cfg.Profiles)
 	}
 	return s, nil
+}
+
+// mount puts the door in front of the other routes. A ServeMux would redirect keys that contain "//".
+func (s *Server) mount(d *door.Door, limited *crowd) {
+	s.server.Handler = nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
+		if d.Serves(r.URL.Path) {
+			d.ServeHTTP(w, r)
+		} else {
+			s.mux.ServeHTTP(w, r)
+		}
+	})
+	s.server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		below := socket(conn)
+		return d.Connect(limited.began(ctx, conn), below, func() bool { return limited.adopt(below) })
+	}
+	s.server.RegisterOnShutdown(d.Close)
 }
 
 // Addr returns the address of the listener, with the port that was picked.

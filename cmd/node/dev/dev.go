@@ -184,7 +184,7 @@ func serveArgs(n *node, all []*node, o options) []string {
 		"--bootstrap-expect", fmt.Sprint(len(all)),
 	}
 	if !net.ParseIP(o.bind).IsLoopback() {
-		args = append(args, "--insecure") // this concerns only clients, because the nodes use loopback
+		args = append(args, "--insecure", "--http-api", "open") // this concerns only clients, because the nodes use loopback
 	}
 	if o.logLevel != "" {
 		args = append(args, "--log-level", o.logLevel)

@@ -37,6 +37,10 @@ type Config struct {
 	Access Access
 	// ClientTLS protects the RESP and HTTP ports.
 	ClientTLS ClientTLS
+	// HTTPAPI says who may use the HTTP API and the console. "off": nobody. "open": whoever may use
+	// the RESP port. "auto" or "": the same, but clients on other machines need a password or a
+	// certificate even with Access.AlsoOpen, because a firewall may protect only the RESP port.
+	HTTPAPI string
 	// Password is the first password of the user "default" in a new cluster. As long as there is
 	// none, only clients on the nodes' own machines may connect. Access.AlsoOpen and ClientTLS.CA
 	// lift this restriction.
@@ -51,7 +55,8 @@ type Config struct {
 	// is evaluated while a script runs.
 	ScriptTime  time.Duration
 	ScriptBytes int
-	// MaxClients limits the clients of the RESP port. Each one costs two buffers and a goroutine.
+	// MaxClients limits the clients of the RESP port, and separately those of the HTTP API. Each one
+	// costs two buffers and a goroutine.
 	MaxClients int
 	// ClientMemory is how many bytes all clients may hold together; see DefaultClientMemory.
 	ClientMemory int64

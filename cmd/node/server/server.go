@@ -210,6 +210,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 		Live:     func(context.Context) error { return s.node.Load().Live() },
 		Ready:    s.ready,
 		Profiles: s.serveProfile,
+		Door:     s.openDoor(),
 		Gatherer: s.registry, Logger: s.log,
 	})
 	if err != nil {

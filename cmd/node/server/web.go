@@ -1,0 +1,35 @@
+package server
+
+import (
+	"net"
+
+	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/transport/resp"
+)
+
+// openDoor returns the routes of the HTTP port that run commands, or nil if they are switched off.
+// The Redis port must be open.
+func (s *Server) openDoor() *door.Door {
+	if s.cfg.HTTPAPI == "off" {
+		return nil
+	}
+	cfg := door.Config{
+		Dispatcher: s.dispatcher, Local: resp.Local, MaxConns: s.cfg.MaxClients,
+		NeedCertificate: s.cfg.ClientTLS.CA != "", Open: s.cfg.HTTPAPI == "open", Names: s.hostNames,
+	}
+	if addr, ok := s.resp.Addr().(*net.TCPAddr); ok {
+		cfg.RedisIP = addr.IP
+	}
+	d := door.New(cfg)
+	return d
+}
+
+// hostNames returns the hosts by which the node tells clients to reach it.
+func (s *Server) hostNames() (names []string) {
+	for _, addr := range []string{s.advertised.http, s.advertised.resp} {
+		if host, _, err := net.SplitHostPort(addr); err == nil {
+			names = append(names, host)
+		}
+	}
+	return names
+}

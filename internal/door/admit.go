@@ -1,0 +1,172 @@
+package door
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/dispatch"
+)
+
+// refusal says why a request does not reach its route.
+type refusal struct {
+	status int
+	text   string
+}
+
+var (
+	errCertificate = &refusal{http.StatusForbidden, "Permission denied: this node demands a client certificate (--tls-client-ca)"}
+	errAddress     = &refusal{http.StatusForbidden, "Permission denied: the node serves data only at the address of its Redis port (--resp-addr)"}
+	errOtherSite   = &refusal{http.StatusForbidden, "Permission denied: the request comes from a page of another site"}
+	errRemote      = &refusal{http.StatusForbidden, "Permission denied: clients on other machines, and those behind a proxy, need a user with a password; " +
+		"see --http-api"}
+	errHost = &refusal{http.StatusForbidden, "Permission denied: without a password, call the node by its IP address, as localhost, " +
+		"or by the name in --http-advertise"}
+	errScheme     = &refusal{http.StatusUnauthorized, "Permission denied: the header Authorization must be valid Basic or Bearer"}
+	errQueryToken = &refusal{http.StatusBadRequest, "a token in the address would end up in logs: send it in the header X-Consul-Token"}
+	errCrowded    = &refusal{http.StatusTooManyRequests, "not applied: this node has too many HTTP clients (--max-clients, or its limit of open files)"}
+)
+
+// login is all that a dispatch.Client was made from, apart from its connection.
+type login struct {
+	user, password   string
+	given            bool // the request has credentials
+	local, certified bool
+}
+
+// admit makes the checks of the package comment, and sets v.Client.
+func (v *Visit) admit() *refusal {
+	r, c, cfg := v.R, v.conn, &v.conn.door.cfg
+	own, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	who, ok := credentials(r)
+	who.local = cfg.Local(r.RemoteAddr, fmt.Sprint(own)) && !proxied(r)
+	who.certified = r.TLS != nil && len(r.TLS.VerifiedChains) > 0
+	switch {
+	case cfg.NeedCertificate && !who.certified:
+		return errCertificate
+	case !who.local && cfg.RedisIP != nil && !cfg.RedisIP.IsUnspecified() && (own == nil || !cfg.RedisIP.Equal(own.IP) || own.IP.IsLoopback()):
+		return errAddress
+	case fromOtherSite(r):
+		return errOtherSite
+	case !ok:
+		return errScheme
+	case strings.Contains(r.URL.RawQuery, "token") && r.URL.Query().Has("token"):
+		return errQueryToken
+	}
+	if c.client == nil || c.login != who || c.client.Context().Err() != nil || c.client.Broken() {
+		c.logOutLocked()
+		from, _ := net.ResolveTCPAddr("tcp", r.RemoteAddr) // net/http has written the address
+		c.login, c.changed = who, true
+		c.client = cfg.Dispatcher.NewClient(c.ctx, dispatch.Origin{
+			Addr: from, Port: "HTTP", Local: who.local, Certified: who.certified,
+			Closing: c.door.closing, Disconnect: c.disconnect, Changed: func() { c.changed = true },
+		})
+	}
+	v.Client = c.client
+	refused := v.logIn()
+	if refused == nil && !c.countLocked() {
+		refused = errCrowded
+		v.W.Header().Set("Connection", "close")
+	}
+	if refused != nil {
+		c.logOutLocked()
+	}
+	return refused
+}
+
+// logIn checks the password if this connection has not done so since the users last changed.
+func (v *Visit) logIn() *refusal {
+	c, who := v.conn, v.conn.login
+	if c.client.Look(); c.changed && who.given {
+		if refused := c.client.Login("AUTH", who.user, who.password); refused != nil {
+			c.changed = true
+			if refused.Outcome() != command.OutcomeDenied {
+				return &refusal{Status(refused), refused.Text()}
+			}
+			return &refusal{http.StatusUnauthorized, "Permission denied: " + refused.Text()}
+		}
+	}
+	c.changed = false
+	_, stranger := c.client.Stranger()
+	_, open := c.client.HasUser(c.client.User())
+	switch {
+	case stranger && !open:
+		return &refusal{http.StatusUnauthorized, "Permission denied: log in, with the token user:password or with Basic authentication"}
+	case stranger, open && !who.local && !who.certified && !c.door.cfg.Open:
+		return errRemote
+	case open && c.door.mayBeRebound(v.R):
+		return errHost
+	}
+	return nil
+}
+
+// turnAway sends a refusal.
+func (v *Visit) turnAway(r *refusal) {
+	status := r.status
+	switch {
+	case status != http.StatusUnauthorized:
+	case strings.HasPrefix(v.R.URL.Path, "/v1/"): // the clients of Consul's API know only 403
+		status = http.StatusForbidden
+	default: // Basic would make a browser show a dialog, and remember the password
+		v.W.Header().Set("WWW-Authenticate", `Bearer realm="raftcask"`)
+	}
+	http.Error(v.W, r.text, status)
+}
+
+// credentials returns the user and the password of a request, and false if they are malformed. A
+// token is "user:password", or only the password of the user "default".
+func credentials(r *http.Request) (who login, ok bool) {
+	token := r.Header.Get("X-Consul-Token")
+	if header := r.Header.Get("Authorization"); token == "" && header != "" {
+		scheme, rest, _ := strings.Cut(header, " ")
+		if !strings.EqualFold(scheme, "Bearer") {
+			user, password, ok := r.BasicAuth()
+			return login{user: cmp.Or(user, acl.Default), password: password, given: true}, ok
+		}
+		token = strings.TrimLeft(rest, " ")
+	}
+	user, password, found := strings.Cut(token, ":")
+	if !found {
+		user, password = "", token
+	}
+	return login{user: cmp.Or(user, acl.Default), password: password, given: token != ""}, true
+}
+
+// proxied reports whether a proxy says that it has passed the request on. A proxy on this machine
+// that was set up for the metrics must not make its clients local.
+func proxied(r *http.Request) bool {
+	h := r.Header
+	return h["Forwarded"] != nil || h["X-Forwarded-For"] != nil || h["X-Real-Ip"] != nil || h["Via"] != nil
+}
+
+// fromOtherSite reports whether a browser says that a page with another origin has caused the
+// request. Browsers send Sec-Fetch-Site only with TLS or to localhost, and Origin with every request
+// that can write. A GET that has none of the three headers changes nothing, and the headers of the
+// answer keep it from the page.
+func fromOtherSite(r *http.Request) bool {
+	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
+		return site != "same-origin" && site != "none"
+	}
+	page := cmp.Or(r.Header.Get("Origin"), r.Header.Get("Referer"))
+	if page == "" {
+		return false
+	}
+	u, err := url.Parse(page)
+	return err != nil || u.Host == "" || !strings.EqualFold(u.Host, r.Host)
+}
+
+// mayBeRebound reports whether the request may come from a page whose site has pointed its own name
+// at this node. With TLS, the certificate would not match that name.
+func (d *Door) mayBeRebound(r *http.Request) bool {
+	host := (&url.URL{Host: r.Host}).Hostname()
+	if r.TLS != nil || net.ParseIP(host) != nil || strings.EqualFold(host, "localhost") {
+		return false
+	}
+	return d.cfg.Names == nil || !slices.ContainsFunc(d.cfg.Names(), func(name string) bool { return strings.EqualFold(name, host) })
+}

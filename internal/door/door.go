@@ -1,0 +1,213 @@
+// Package door lets HTTP requests reach the dispatcher. The HTTP API and the console are its routes.
+//
+//	d := door.New(cfg)
+//	d.Handle("/v1/", func(v *door.Visit) {
+//		reply := v.Do(dispatch.Mode{}, door.Args("GET", "k")...)
+//		v.Text(http.StatusOK, reply.Text())
+//	})
+//
+// # Never a weaker way in than the Redis port
+//
+// Operators open the HTTP port to Prometheus and to probes, which must get no data. So a route runs
+// only if all of this holds (admit.go):
+//
+//   - The client could use the Redis port too. It has a certificate if that port demands one, and it
+//     has reached an address on which that port listens.
+//   - No page of another site has sent the request. Browsers add certificates and Basic
+//     credentials by themselves, so this does not depend on the login.
+//   - The client has logged in, and the dispatcher judges each of its commands.
+//   - If its user needs no password, the client runs on this machine or has a certificate, and it
+//     calls the node by a name that no stranger controls. Otherwise any site could point its own
+//     name at the node, and the browser would take the node for a part of that site.
+//
+// # Connections
+//
+// A connection keeps its login while the credentials and the users stay the same. So a changed
+// password takes effect at the next command, and a neighbour who guesses passwords delays only the
+// first request. A connection that has logged in counts towards Config.MaxConns, and no longer
+// towards the limit of the port. So waiting clients take no room from probes.
+//
+// The package starts no goroutine.
+package door
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/fdlimit"
+)
+
+// Config says who may come in. Dispatcher, Local and MaxConns are required.
+type Config struct {
+	Dispatcher *dispatch.Dispatcher
+	// Local reports whether a client at the address remote, which has connected to the address own,
+	// runs on this machine.
+	Local func(remote, own string) bool
+	// MaxConns limits the connections that have logged in.
+	MaxConns int
+
+	// RedisIP is the address on which the Redis port listens. Nil or unspecified: all addresses.
+	RedisIP net.IP
+	// NeedCertificate says that the Redis port demands a client certificate.
+	NeedCertificate bool
+	// Open lets the dispatcher alone decide about clients of other machines that need no password.
+	Open bool
+	// Names returns the host names of this node, besides localhost. It may be nil.
+	Names func() []string
+}
+
+// Door is an http.Handler. All routes must be added before the first request.
+type Door struct {
+	cfg     Config
+	routes  []route
+	conns   atomic.Int64 // connections that have logged in
+	closing chan struct{}
+	close   func()
+}
+
+// route has either a handler that needs a login, or a public one.
+type route struct {
+	prefix string
+	visit  func(*Visit)
+	public http.Handler
+}
+
+// New returns a door without routes.
+func New(cfg Config) *Door {
+	d := &Door{cfg: cfg, closing: make(chan struct{})}
+	d.close = sync.OnceFunc(func() { close(d.closing) })
+	return d
+}
+
+// Handle adds a route that needs a login. A prefix that ends in a slash matches all paths that
+// begin with it, and any other prefix matches only itself. The longest prefix wins. Paths are not
+// cleaned, because "a//b" and "a/../b" are valid keys.
+func (d *Door) Handle(prefix string, handler func(*Visit)) {
+	d.routes = append(d.routes, route{prefix: prefix, visit: handler})
+}
+
+// Public adds a route for files that are the same in every cluster. It needs no login.
+func (d *Door) Public(prefix string, handler http.Handler) {
+	d.routes = append(d.routes, route{prefix: prefix, public: handler})
+}
+
+// Serves reports whether a route matches the path.
+func (d *Door) Serves(path string) bool { return d.find(path) != nil }
+
+func (d *Door) find(path string) (best *route) {
+	for i := range d.routes {
+		r := &d.routes[i]
+		matches := path == r.prefix || strings.HasSuffix(r.prefix, "/") && strings.HasPrefix(path, r.prefix)
+		if matches && (best == nil || len(r.prefix) > len(best.prefix)) {
+			best = r
+		}
+	}
+	return best
+}
+
+// Conns returns the number of connections that have logged in.
+func (d *Door) Conns() int { return int(d.conns.Load()) }
+
+// Close ends the requests that wait.
+func (d *Door) Close() { d.close() }
+
+// ServeHTTP answers a request.
+func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	header := w.Header()
+	header.Set("X-Content-Type-Options", "nosniff")
+	route := d.find(r.URL.Path)
+	switch {
+	case route == nil:
+		http.NotFound(w, r)
+		return
+	case route.public != nil:
+		route.public.ServeHTTP(w, r)
+		return
+	}
+	header.Set("Cache-Control", "no-store")
+	header.Set("Cross-Origin-Resource-Policy", "same-origin")
+	header.Set("Content-Security-Policy", "default-src 'none'; sandbox; frame-ancestors 'none'")
+
+	c, ok := r.Context().Value(connKey{}).(*conn)
+	if !ok { // the server does not use Connect, so the login lasts for this request
+		c = &conn{ctx: r.Context(), door: d}
+		defer c.close()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := &Visit{W: w, R: r, conn: c}
+	if refused := v.admit(); refused != nil {
+		v.turnAway(refused)
+		return
+	}
+	defer v.end()
+	v.begin()
+	route.visit(v)
+}
+
+type connKey struct{}
+
+// conn is what the door keeps of a connection between its requests.
+type conn struct {
+	door   *Door
+	ctx    context.Context // ends when the connection is closed
+	socket net.Conn        // nil without Connect
+	adopt  func() bool     // see Connect
+
+	mu      sync.Mutex // held during a request; guards what follows
+	counted bool       // in Door.conns
+	client  *dispatch.Client
+	login   login // what client has logged in with
+	changed bool  // the users have changed since then
+}
+
+// Connect returns the context for the requests of a new connection; ctx must end when the
+// connection is closed. The door calls adopt when the client has logged in, so that the port stops
+// counting the connection. If adopt returns false, the port has closed the connection already.
+func (d *Door) Connect(ctx context.Context, socket net.Conn, adopt func() bool) context.Context {
+	c := &conn{door: d, ctx: ctx, socket: socket, adopt: adopt}
+	context.AfterFunc(ctx, c.close)
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// countLocked counts the connection, or returns false if there is no room for it.
+func (c *conn) countLocked() bool {
+	if c.counted {
+		return true
+	}
+	d := c.door
+	c.counted = d.conns.Add(1) <= int64(d.cfg.MaxConns) && c.ctx.Err() == nil &&
+		(c.socket == nil || fdlimit.Left(c.socket) >= fdlimit.Reserve() && c.adopt())
+	if !c.counted {
+		d.conns.Add(-1)
+	}
+	return c.counted
+}
+
+func (c *conn) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.logOutLocked()
+	if c.counted {
+		c.counted = false
+		c.door.conns.Add(-1)
+	}
+}
+
+func (c *conn) logOutLocked() {
+	if c.client != nil {
+		c.client.Close()
+		c.client = nil
+	}
+}
+
+func (c *conn) disconnect() {
+	if c.socket != nil {
+		_ = c.socket.Close() // net/http notices that the connection is closed
+	}
+}

@@ -1,0 +1,206 @@
+package door
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
+)
+
+const (
+	// sendTimeout is how long a client may take to read an answer, or one chunk of a stream.
+	sendTimeout = 60 * time.Second
+
+	// firstChunk is the room that a body gets before it arrives. Content-Length is only a claim.
+	firstChunk = 64 << 10
+
+	// maxAttempts limits how often a command is tried if the users change each time.
+	maxAttempts = 3
+)
+
+// Visit is one request of a client that has logged in. It belongs to the goroutine of the request.
+type Visit struct {
+	W http.ResponseWriter
+	R *http.Request
+	// Client runs the commands. The door closes it.
+	Client *dispatch.Client
+
+	conn *conn
+	held int64       // bytes of Client.Memory
+	stop func() bool // stops watching the context of the request
+}
+
+func (v *Visit) begin() {
+	v.stop = context.AfterFunc(v.R.Context(), v.Client.CutOff)
+	size := len(v.R.RequestURI)
+	for name, values := range v.R.Header {
+		for _, value := range values {
+			size += len(name) + len(value)
+		}
+	}
+	v.Hold(size)
+}
+
+func (v *Visit) end() {
+	v.stop()
+	v.Client.Memory.Take(-v.held)
+}
+
+// Hold counts n bytes in the budget of the clients until the request ends; a negative n gives bytes
+// back. It returns false if the client was cut off.
+func (v *Visit) Hold(n int) bool {
+	v.held += int64(n)
+	v.Client.Memory.Take(int64(n))
+	return v.Client.Context().Err() == nil
+}
+
+// Closing returns a channel that is closed when the node stops.
+func (v *Visit) Closing() <-chan struct{} { return v.conn.door.closing }
+
+// Args turns words into the arguments of a command.
+func Args(words ...string) [][]byte {
+	args := make([][]byte, len(words))
+	for i, word := range words {
+		args[i] = []byte(word)
+	}
+	return args
+}
+
+// Do runs a command. If the users have changed, it first checks the password again, so a request
+// that lasts ends with its password.
+func (v *Visit) Do(mode dispatch.Mode, args ...[]byte) (reply command.Reply) {
+	for range maxAttempts {
+		switch refused := v.logIn(); {
+		case refused == nil:
+			reply = v.Client.Do(mode, args)
+		case refused.status == http.StatusServiceUnavailable:
+			reply = command.Err(refused.text)
+		default:
+			return command.Err("NOAUTH the users have changed, and this login is no longer valid")
+		}
+		if !v.conn.changed || reply.Outcome() != command.OutcomeNotApplied {
+			break
+		}
+	}
+	return reply
+}
+
+// Body reads the body of the request, which may have limit bytes. If it returns false, it has sent
+// the answer.
+func (v *Visit) Body(limit int) (body []byte, ok bool) {
+	tooLarge := func() ([]byte, bool) {
+		v.W.Header().Set("Connection", "close")
+		v.Text(http.StatusRequestEntityTooLarge, fmt.Sprintf("the body is too large: the limit is %d bytes", limit))
+		return nil, false
+	}
+	most := limit
+	switch length := v.R.ContentLength; {
+	case length > int64(limit):
+		return tooLarge()
+	case length >= 0:
+		most = int(length)
+	}
+	if encoding := v.R.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
+		v.Text(http.StatusUnsupportedMediaType, "the body must not have a Content-Encoding")
+		return nil, false
+	}
+	for {
+		if len(body) == cap(body) { // one byte more than allowed shows that there is too much
+			more := min(max(len(body), firstChunk), most+1-len(body))
+			if !v.Hold(more) {
+				return nil, false
+			}
+			body = slices.Grow(body, more)
+		}
+		n, err := v.R.Body.Read(body[len(body):cap(body)])
+		switch body = body[:len(body)+n]; {
+		case len(body) > most:
+			return tooLarge()
+		case errors.Is(err, io.EOF):
+			return body, true
+		case err != nil:
+			v.Text(http.StatusBadRequest, "not applied: the body did not arrive whole: "+err.Error())
+			return nil, false
+		}
+	}
+}
+
+// Send sends a whole answer.
+func (v *Visit) Send(status int, contentType string, body []byte) {
+	header := v.W.Header()
+	header.Set("Content-Type", contentType)
+	header.Set("Content-Length", strconv.Itoa(len(body)))
+	v.W.WriteHeader(status)
+	_ = v.write(body) // if the client has gone, nobody needs the answer
+}
+
+// Text sends a sentence.
+func (v *Visit) Text(status int, text string) {
+	v.Send(status, "text/plain; charset=utf-8", []byte(text))
+}
+
+// JSON sends a value as JSON.
+func (v *Visit) JSON(status int, value any) {
+	body, err := json.Marshal(value)
+	if err != nil {
+		v.Text(http.StatusInternalServerError, "encode the answer: "+err.Error())
+		return
+	}
+	v.Send(status, "application/json", body)
+}
+
+// Stream sends a part of an answer at once. The caller sets the headers before the first part.
+func (v *Visit) Stream(chunk []byte) error {
+	if err := v.write(chunk); err != nil {
+		return err
+	}
+	return http.NewResponseController(v.W).Flush()
+}
+
+func (v *Visit) write(b []byte) error {
+	// The request may have waited. Only the recorders of tests have no deadline.
+	_ = http.NewResponseController(v.W).SetWriteDeadline(time.Now().Add(sendTimeout))
+	defer v.Hold(-len(b))
+	v.Hold(len(b))
+	_, err := v.W.Write(b)
+	return err
+}
+
+// Refuse sends an error reply as text, with its Status.
+func (v *Visit) Refuse(r *command.Reply) {
+	status, text := Status(r), r.Text()
+	switch status {
+	case http.StatusForbidden:
+		text = "Permission denied: " + text // the clients of Consul's API look for these words
+	case http.StatusServiceUnavailable:
+		v.W.Header().Set("Retry-After", "1")
+	}
+	v.Text(status, text)
+}
+
+// Status returns the status for an error reply. An unknown outcome is 504, because clients repeat a
+// request after 500 and 503.
+func Status(r *command.Reply) int {
+	switch r.Outcome() {
+	case command.OutcomeDenied:
+		return http.StatusForbidden
+	case command.OutcomeNotApplied, command.OutcomeNoLeader:
+		return http.StatusServiceUnavailable
+	case command.OutcomeUnknown, command.OutcomeApplied: // applied, but the reply is lost
+		return http.StatusGatewayTimeout
+	case command.OutcomeFailed, command.OutcomeRefused:
+	}
+	if strings.HasPrefix(r.Text(), "WRONGTYPE ") {
+		return http.StatusConflict
+	}
+	return http.StatusBadRequest
+}
