@@ -27,6 +27,7 @@
 //	expire.go       EXPIRE, TTL and similar commands
 //	scan.go         SCAN, KEYS, DBSIZE, and hash slots
 //	ranges.go       RANGE, DELPREFIX
+//	lease.go        LEASE; attributes.go ties a key to its lease
 //	bitmap.go, bitfield.go, lcs.go, function.go
 //	transaction.go  MULTI … EXEC and WATCH
 //	scripting.go, connection.go, node.go  the rows of commands whose code is in other packages
@@ -211,7 +212,8 @@ type Caller struct {
 // appended to the command's name, after a space. A node refuses such a name from a client.
 func (c Call) By(who Caller) Call {
 	c.Args = slices.Clone(c.Args)
-	c.Args[0] = fmt.Appendf(nil, "%s %s %t %s", c.Spec.Name, who.User, who.Limited, who.Addr)
+	name, _, _ := strings.Cut(c.Spec.Name, "|") // a subcommand stays the next argument
+	c.Args[0] = fmt.Appendf(nil, "%s %s %t %s", name, who.User, who.Limited, who.Addr)
 	if who.ID != "" {
 		c.Args[0] = fmt.Appendf(c.Args[0], " %s", who.ID) // earlier versions take it for a part of Addr
 	}

@@ -14,7 +14,7 @@ var expireRows = []*Spec{
 	row("pexpire", -3, Write, writeFast, oneKey(updates|logged), "generic", "2.6.0", "key milliseconds [NX|XX|GT|LT]", "Let a key expire in milliseconds.", expireIn(inMillis, true)),
 	row("expireat", -3, Write, writeFast, oneKey(updates|logged), "generic", "1.2.0", "key unix-time-seconds [NX|XX|GT|LT]", "Let a key expire at a Unix time in seconds.", expireIn(inSeconds, false)),
 	row("pexpireat", -3, Write, writeFast, oneKey(updates|logged), "generic", "2.6.0", "key unix-time-milliseconds [NX|XX|GT|LT]", "Let a key expire at a Unix time in milliseconds.", expireIn(inMillis, false)),
-	row("persist", 2, Write, writeFast, oneKey(updates|logged), "generic", "2.2.0", "key", "Remove the expiry of a key.", runPersist),
+	row("persist", 2, Write, writeFast, oneKey(updates|logged), "generic", "2.2.0", "key", "Remove the expiry of a key, and take the key out of its lease.", runPersist),
 	row("ttl", 2, Read, readFast, oneKey(reads), "generic", "1.0.0", "key", "Tell in how many seconds a key expires.", timeLeft(inSeconds, true)),
 	row("pttl", 2, Read, readFast, oneKey(reads), "generic", "2.6.0", "key", "Tell in how many milliseconds a key expires.", timeLeft(inMillis, true)),
 	row("expiretime", 2, Read, readFast, oneKey(reads), "generic", "7.0.0", "key", "Tell the Unix time in seconds at which a key expires.", timeLeft(inSeconds, false)),
@@ -58,7 +58,8 @@ func expire(tx Tx, args [][]byte, base, unit int64) Reply {
 }
 
 func runPersist(tx Tx, args [][]byte) Reply {
-	if meta, found := tx.Lookup(args[1]); !found || meta.ExpireAt == 0 {
+	meta, found := tx.Lookup(args[1])
+	if !found || !setLease(tx, args[1], leaseID{}) && meta.ExpireAt == 0 {
 		return Int(0)
 	}
 	return setExpiry(tx, args[1], 0)

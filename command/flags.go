@@ -22,7 +22,8 @@ const (
 	Administration
 	// Unrestricted commands are allowed to every user, whatever the user's rules say.
 	Unrestricted
-	// NeedsCaller commands run other commands, so the leader must know the user; see Call.By.
+	// NeedsCaller commands run other commands, or concern what belongs to one user. So the leader
+	// must know the user; see Call.By.
 	NeedsCaller
 	// NotQueued commands run at once, even between MULTI and EXEC.
 	NotQueued
@@ -44,6 +45,8 @@ const (
 	ReadsEverything
 	// WithoutLeader commands are Audited, but run even if no leader can confirm the node's users.
 	WithoutLeader
+	// ownRecords means that a command on data without keys does not read or delete all keys.
+	ownRecords
 )
 
 func (t Trait) apply(s *Spec) { s.traits |= t }
@@ -85,7 +88,7 @@ func (s *Spec) InCategory(name string) bool {
 		return true
 	}
 	data := s.Class.Data() && s.Group != "scripting" && s.Group != "cluster" // as in Redis, scripts are in neither @read nor @write
-	all := data && !s.HasKeys()                                              // reads or deletes all keys
+	all := data && !s.HasKeys() && !s.Is(ownRecords)                         // reads or deletes all keys
 	switch name {
 	case "keyspace":
 		return all && s.Group == "server"

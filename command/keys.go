@@ -89,11 +89,13 @@ func runRename(tx Tx, args [][]byte) Reply {
 	if bytes.Equal(args[1], args[2]) {
 		return aboutKey(tx, args[1], errNoKey, func(Meta) Reply { return OK() })
 	}
+	refuseLeased(tx, args[1])
 	copied, reply := copyValue(tx, args, true, errNoKey, OK())
 	return deleteFound(tx, args[1], copied, reply)
 }
 
 func runRenameNX(tx Tx, args [][]byte) Reply {
+	refuseLeased(tx, args[1])
 	copied, reply := copyValue(tx, args, false, errNoKey, Int(1))
 	return deleteFound(tx, args[1], copied, reply)
 }

@@ -65,6 +65,7 @@ func (e *expiry) set(kind expiryKind, arg []byte) {
 type setOptions struct {
 	condition condition
 	expected  []byte // the argument of IFEQ, IFNE or IFREV
+	lease     []byte // the argument of LEASE
 	get       bool
 	expiry    expiry
 }
@@ -86,6 +87,9 @@ func parseSetOptions(args [][]byte) (o setOptions) {
 		case IsWord(arg, "IFREV") && o.condition == always && i+1 < len(args):
 			i++
 			o.condition, o.expected = ifRevision, args[i]
+		case IsWord(arg, "LEASE") && o.lease == nil && i+1 < len(args):
+			i++
+			o.lease = notNil(args[i])
 		case IsWord(arg, "GET"):
 			o.get = true
 		case IsWord(arg, "KEEPTTL"):

@@ -15,7 +15,7 @@ import (
 var stringRows = []*Spec{
 	row("get", 2, Read, readFast, oneKey(reads), "string", "1.0.0", "key", "Read the value of a key.", runGet, ReturnsValues),
 	row("getrev", 2, Read, readFast, oneKey(reads), "string", "7.4.0", "key", "Read the value of a key and its revision, for IFREV.", runGetRev, differs("Redis lacks this command.")),
-	row("set", -3, Write, grow, oneKeyBy(setAccess), "string", "1.0.0", "key value [NX|XX|IFEQ comparison-value|IFNE comparison-value|IFREV revision] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Write the value of a key.", runSet, differs("IFREV is new, and IFDEQ and IFDNE are missing.")),
+	row("set", -3, Write, grow, oneKeyBy(setAccess), "string", "1.0.0", "key value [NX|XX|IFEQ comparison-value|IFNE comparison-value|IFREV revision] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] [LEASE id]", "Write the value of a key.", runSet, differs("IFREV and LEASE are new, and IFDEQ and IFDNE are missing.")),
 	row("getset", 3, Write, growFast, oneKey(changes|creates), "string", "1.0.0", "key value", "Write a value and return the old one.", runGetSet, ReturnsValues),
 	row("getdel", 2, Write, writeFast, oneKey(takes), "string", "6.2.0", "key", "Return a value and delete its key.", runGetDel, ReturnsValues),
 	row("getex", -2, Write, writeFast, oneKey(changes|logged), "string", "6.2.0", "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]", "Return a value and change its expiry.", runGetEX, ReturnsValues),
@@ -118,8 +118,12 @@ func runSet(tx Tx, args [][]byte) Reply {
 	o := parseSetOptions(args[3:])
 	expireAt := o.expiry.deadline(tx, args[0])
 	past := expireAt != 0 && expireAt <= tx.Now() // EXAT, PXAT: the key would expire immediately
-	if o.condition == always && !o.get && o.expiry.kind != expiryKeep && !past {
+	if o.condition == always && !o.get && o.expiry.kind != expiryKeep && !past && o.lease == nil {
 		return put(tx, args[1], args[2], expireAt, OK())
+	}
+	var id leaseID
+	if o.lease != nil {
+		id = liveLease(tx, o.lease).id
 	}
 	old := o.look(tx, args[1])
 	reply := OK()
@@ -135,6 +139,9 @@ func runSet(tx Tx, args [][]byte) Reply {
 		return deleteFound(tx, args[1], old.found, reply)
 	case o.expiry.kind == expiryKeep:
 		expireAt = old.meta.ExpireAt
+	}
+	if o.lease != nil {
+		setLease(tx, args[1], id)
 	}
 	return put(tx, args[1], args[2], expireAt, reply)
 }

@@ -20,6 +20,7 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 		for more := true; more && p.leads(); {
 			var found [][]byte
 			found, cursor = p.findExpired(cursor)
+			found = p.spareLeases(found)
 			more = len(found) > 0 && p.deleteExpired(ctx, found) && len(found) >= sweepStep/10
 		}
 	}
@@ -55,6 +56,10 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte) bool {
 		size += int64(len(key))
 	}
 	errs := p.Propose(ctx, len(keys), size, func(tx *Tx, i int) {
+		if isTimer(keys[i]) {
+			tx.endLease(keys[i])
+			return
+		}
 		tx.Lookup(keys[i]) // looking up an expired key deletes it
 	})
 	if errs != nil {

@@ -77,6 +77,8 @@ type Proposer struct {
 	storing  bool          // the last entry is not stored yet
 	answered chan struct{} // closed when the next entry is answered; nil when nobody waits
 	applied  []*entry      // to be purged from the overlay
+
+	leadsSince time.Time // the last SetTerm; guarded by mu
 }
 
 // Raft is the part of raft.Raft that the proposer uses.
@@ -205,7 +207,7 @@ func (p *Proposer) QueueBytes() int64 { return p.queue.bytes.Load() }
 // calls it.
 func (p *Proposer) SetTerm(term uint64) {
 	p.mu.Lock()
-	p.term = term
+	p.term, p.leadsSince = term, time.Now()
 	p.epoch++
 	p.mu.Unlock()
 	if term == 0 {

@@ -109,6 +109,7 @@ func (tx *Tx) expire(key []byte, expireAt int64) bool {
 		return false
 	}
 	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true})
+	tx.dropAttributes(key)
 	return true
 }
 
@@ -122,10 +123,9 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 	if len(value) > tx.maxValue {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, len(value), tx.maxValue))
 	}
-	if tx.scanned != nil {
-		if _, found := tx.Lookup(key); !found {
-			tx.scanned[string(key)] = struct{}{}
-		}
+	// The lookup deletes an expired key, so that the new one does not inherit its attributes.
+	if _, found := tx.Lookup(key); !found && tx.scanned != nil {
+		tx.scanned[string(key)] = struct{}{}
 	}
 	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
 	// but frees more space than they need.
@@ -149,6 +149,7 @@ func (tx *Tx) Delete(key []byte) error {
 		}
 	}
 	tx.overlay.set(tx.entry, effect{key: keyString(key), deleted: true})
+	tx.dropAttributes(key)
 	return nil
 }
 

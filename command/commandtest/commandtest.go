@@ -139,7 +139,7 @@ func (m *Memory) Delete(key []byte) error {
 	}
 	delete(m.items, string(key))
 	m.effect("delete %q", key)
-	return nil
+	return command.DropAttributes(m, key)
 }
 
 // Clear is part of command.Tx.

@@ -134,7 +134,7 @@ func (r *run) command(args [][]byte) command.Reply {
 			return *bad
 		}
 		return command.OK()
-	case !spec.Class.Data() || spec.Script:
+	case !spec.Class.Data() || spec.Script || spec.Is(command.NeedsCaller):
 		return command.Err("ERR This Redis command is not allowed from script")
 	case spec.Class == command.Write && r.readOnly:
 		return command.Err("ERR Write commands are not allowed from read-only scripts.")

@@ -1,0 +1,41 @@
+package keyspace
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+)
+
+// The hidden keys of leases. The id of a lease begins with a hash slot, and the other keys contain
+// the client's key, so each of them can be given to a group.
+var (
+	// Leases is followed by the id of a lease. Nobody may modify this slice.
+	Leases = []byte(Prefix + "L:")
+	// LeaseCount has the number of leases. Nobody may modify this slice.
+	LeaseCount = []byte(Prefix + "L#")
+
+	timers     = []byte(Prefix + "L@")
+	members    = []byte(Prefix + "M")
+	attributes = []byte(Prefix + "A")
+	lockDelays = []byte(Prefix + "W")
+)
+
+// Lease returns the key of a lease's record.
+func Lease(id []byte) []byte { return slices.Concat(Leases, id) }
+
+// Timer returns the key of an empty record that expires at the deadline of a lease.
+func Timer(id []byte) []byte { return slices.Concat(timers, id) }
+
+// LeaseOfTimer is the inverse of Timer. It returns false for any other key.
+func LeaseOfTimer(key []byte) (id []byte, ok bool) { return bytes.CutPrefix(key, timers) }
+
+// Member returns the key of the record that names the i-th key of a lease.
+func Member(id []byte, i int) []byte {
+	return binary.BigEndian.AppendUint16(slices.Concat(members, id), uint16(i))
+}
+
+// AttributesOf returns the key of the record with the attributes of a client's key.
+func AttributesOf(key []byte) []byte { return slices.Concat(attributes, key) }
+
+// LockDelayOf returns the key of a record that exists while no session may lock a client's key.
+func LockDelayOf(key []byte) []byte { return slices.Concat(lockDelays, key) }
