@@ -12,7 +12,7 @@ import (
 //
 //	calls:   version(1) count { argc { len bytes }* }*        args[0] is the command's name
 //	replies: version(1) count { reply }*
-//	reply:   kind then
+//	reply:   form<<5|kind then                                 forms exist from feature level 1
 //	         None, Nil, NilArray  nothing
 //	         Simple, Error,
 //	         Verbatim, Bulk       len bytes
@@ -107,7 +107,7 @@ func AppendReplies(dst []byte, rs []Reply) []byte {
 }
 
 func appendReply(dst []byte, r *Reply) []byte {
-	dst = append(dst, byte(r.kind))
+	dst = append(dst, byte(r.kind)|byte(r.form)<<formShift)
 	switch r.kind {
 	case KindNone, KindNil, KindNilArray:
 	case KindSimple, KindError, KindVerbatim:
@@ -236,7 +236,8 @@ func (d *decoder) replies(n, depth int) []Reply {
 }
 
 func (d *decoder) reply(depth int) Reply {
-	r := Reply{kind: Kind(d.byte())}
+	first := d.byte()
+	r := Reply{kind: Kind(first & (1<<formShift - 1)), form: form(first >> formShift)}
 	switch r.kind {
 	case KindNone, KindNil, KindNilArray:
 	case KindSimple, KindError, KindVerbatim:
@@ -254,6 +255,9 @@ func (d *decoder) reply(depth int) Reply {
 		r.num, r.data = d.strings()
 	default:
 		d.fail(fmt.Errorf("unknown kind of reply %d", r.kind))
+	}
+	if r.form != formPlain && !r.wellFormed() {
+		d.fail(fmt.Errorf("a reply of kind %d lacks what its form %d needs", r.kind, r.form))
 	}
 	return r
 }

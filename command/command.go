@@ -76,6 +76,7 @@ type Spec struct {
 	categories []string // besides those that follow from Class, Group and Flags
 	inner      int      // see Inner
 	reach      reach
+	blocks     *blocks // nil if the command never waits
 
 	secretAfter []string // see Secret
 

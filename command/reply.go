@@ -36,6 +36,7 @@ const (
 // keep references to the bytes that they get.
 type Reply struct {
 	kind  Kind
+	form  form    // see forms.go
 	num   int64   // Int; bits of a Double; 1 for true; the number of Strings
 	text  string  // Simple, Error, Verbatim
 	data  []byte  // Bulk; packed Strings: a uvarint length and the bytes of each

@@ -207,22 +207,50 @@ func (s *sandbox) fromReply(r *command.Reply) lua.LValue {
 		return s.single("ok", r.Text())
 	case command.KindError, command.KindNone:
 		return s.single("err", r.Text())
-	}
-	if r.Kind() == command.KindMap && s.run.resp3 {
-		m, pairs := s.l.NewTable(), r.Elems()
-		for i := 0; i < len(pairs); i += 2 {
-			rawSet(m, s.fromReply(&pairs[i]), s.fromReply(&pairs[i+1]))
+	case command.KindDouble:
+		if !s.run.resp3 {
+			return lua.LString(command.AppendDouble(nil, r.Float()))
 		}
-		t := s.l.NewTable()
-		t.RawSetString("map", m)
+		t := s.l.CreateTable(0, 1)
+		t.RawSetString("double", lua.LNumber(r.Float()))
 		return t
 	}
-	t, i := s.l.NewTable(), 0
-	for elem := range r.All() {
-		i++
-		t.RawSetInt(i, s.fromReply(&elem))
+	return s.fromElements(r)
+}
+
+// fromElements converts an array, a set or a map. In RESP2 all of them are arrays.
+func (s *sandbox) fromElements(r *command.Reply) *lua.LTable {
+	kind, elems := command.KindArray, r.All()
+	if s.run.resp3 {
+		if kind, _, elems = r.RESP3(); elems == nil {
+			elems = r.All()
+		}
 	}
-	return t
+	t, i := s.l.NewTable(), 0
+	var key lua.LValue
+	for elem := range elems {
+		i++
+		switch v := s.fromReply(&elem); {
+		case kind == command.KindSet:
+			rawSet(t, v, lua.LTrue)
+		case kind != command.KindMap:
+			t.RawSetInt(i, v)
+		case i%2 == 1:
+			key = v
+		default:
+			rawSet(t, key, v)
+		}
+	}
+	if kind != command.KindSet && kind != command.KindMap {
+		return t
+	}
+	outer := s.l.CreateTable(0, 1)
+	if kind == command.KindSet {
+		outer.RawSetString("set", t)
+	} else {
+		outer.RawSetString("map", t)
+	}
+	return outer
 }
 
 func (s *sandbox) single(field, text string) *lua.LTable {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -254,6 +253,8 @@ func (w *Writer) Reply(r *command.Reply, proto int) {
 		case command.KindBool:
 			kind = command.KindInt
 		}
+	} else if (kind == command.KindStrings || kind == command.KindArray) && w.formed(r) {
+		return
 	}
 	switch kind {
 	case command.KindSimple:
@@ -303,6 +304,26 @@ func (w *Writer) elements(r *command.Reply, mark byte, n, proto int) {
 	}
 }
 
+// formed renders an array that RESP3 shows as a set, a map or pairs. It returns false for any other
+// array.
+func (w *Writer) formed(r *command.Reply) bool {
+	kind, n, elems := r.RESP3()
+	switch {
+	case elems == nil:
+		return false
+	case kind == command.KindSet:
+		w.buf = appendNumber(w.buf, '~', int64(n))
+	case kind == command.KindMap:
+		w.buf = appendNumber(w.buf, '%', int64(n/2))
+	default:
+		w.buf = appendNumber(w.buf, '*', int64(n))
+	}
+	for elem := range elems {
+		w.Reply(&elem, 3)
+	}
+	return true
+}
+
 // strings renders a list. The list may have millions of elements, so it is flushed in parts.
 func (w *Writer) strings(r *command.Reply) {
 	w.buf = appendNumber(w.buf, '*', int64(r.Len()))
@@ -341,12 +362,11 @@ func (w *Writer) verbatim(text string, proto int) {
 }
 
 func (w *Writer) double(f float64, proto int) {
-	text := strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'g', -1, 64), "+")) // infinity and NaN become inf, -inf and nan
 	if proto == 2 {
-		w.bulk([]byte(text))
+		w.bulk(command.AppendDouble(nil, f))
 		return
 	}
-	w.buf = appendLine(append(w.buf, ','), text)
+	w.buf = append(command.AppendDouble(append(w.buf, ','), f), '\r', '\n')
 }
 
 func appendNumber(buf []byte, mark byte, n int64) []byte {
