@@ -32,6 +32,7 @@ type controlRequest struct {
 	Reason    string            `json:"reason,omitempty"`     // opRefuse
 	Level     int               `json:"level,omitempty"`      // opPromise, opWelcome: the feature level to promise
 	Admin     *AdminRequest     `json:"admin,omitempty"`      // opAdmin
+	Trace     *traceRequest     `json:"trace,omitempty"`      // opTrace
 
 	doubt string // opRemoved: the result of doubtRemoval
 }
@@ -55,6 +56,7 @@ const (
 	opHealth    = "health"     // to the leader: tell how many nodes the cluster can lose
 	opPromise   = "promise"    // raise the format of your directory to this feature level
 	opTwin      = "twin"       // two processes run as one node: tell where your log ends
+	opTrace     = "trace"      // begin or end the trace of a write; needs feature level 1
 )
 
 type controlAnswer struct {
@@ -76,6 +78,7 @@ type controlAnswer struct {
 	Status    *Status           `json:"status,omitempty"`   // opStatus
 	Admin     *adminAnswer      `json:"admin,omitempty"`    // opAdmin
 	Health    *Health           `json:"health,omitempty"`   // opHealth
+	Trace     *traceAnswer      `json:"trace,omitempty"`    // opTrace
 
 	// These fields are as in Status. Releases without levels send none of them.
 	MaxLevel   int    `json:"max_level,omitempty"`
@@ -107,6 +110,8 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 		return n.answerAdmin(ctx, req)
 	case req.Op == opReadIndex:
 		return n.answerReadIndex(ctx)
+	case req.Op == opTrace:
+		return n.answerTrace(ctx, req.Trace)
 	case req.Op == opHealth:
 		return controlAnswer{ClusterID: n.ClusterID(), OK: true, Health: n.health(ctx)}, nil
 	case req.Op == opRemoved && !n.Removed():

@@ -271,6 +271,11 @@ func (g *Group) Propose(ctx context.Context, n int, bytes int64, eval func(tx *T
 	if s == nil || s.raft.State() != raft.Leader {
 		return propose.SameError(n, g.notLeader())
 	}
+	if t := g.logs.Traces.Running(); t != nil {
+		var done func()
+		eval, done = traced(t, eval)
+		defer done()
+	}
 	return s.proposer.Propose(ctx, n, bytes, eval)
 }
 

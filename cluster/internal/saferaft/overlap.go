@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/trace"
 )
 
 // raft stores an entry on the leader's disk before it sends the entry to the followers. So each
@@ -60,12 +61,15 @@ type Log struct {
 	needsOthers func() bool
 	// OnStored is called after each StoreLogs. Until then the proposer collects operations.
 	OnStored atomic.Pointer[func()]
+	// Traces has the trace that gets the times of the log and of the transport.
+	Traces trace.Recorder
 
 	mu      sync.Mutex
 	ended   sync.Cond    // signaled when a sync has ended
 	syncLog func() error // LogStore.Sync, which simulations make slower
 	written uint64       // number of writes that returned before their sync
 	synced  uint64       // how many of them are durable
+	last    uint64       // index of the last entry that these writes have stored
 	running bool
 	failed  error // error of the first sync that failed; Await returns it from then on
 }
@@ -125,12 +129,16 @@ func (l *Log) check(err error, step string) error {
 }
 
 func (l *Log) store(entries []*raft.Log) error {
+	took := l.stopwatch()
 	if !l.mayOverlap(entries) {
+		defer took.note(trace.Store, "", entries)
 		return l.LogStore.StoreLogs(entries)
 	}
 	err := l.WriteLogs(entries)
+	took.note(trace.Append, "", entries)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.last = entries[len(entries)-1].Index
 	l.written++ // also after an error, which may have left some of the entries in the log
 	if !l.running {
 		l.running = true
@@ -161,10 +169,12 @@ func (l *Log) run() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.failed == nil && l.synced < l.written {
-		covers, syncLog := l.written, l.syncLog
+		covers, last, syncLog := l.written, l.last, l.syncLog
 		l.mu.Unlock()
 		done := l.watch.Begin("sync the log")
+		took := l.stopwatch()
 		err := syncLog() // LogStore ends the process if this fails
+		took.noteSync(last)
 		done()
 		l.mu.Lock()
 		if l.failed = err; err == nil {

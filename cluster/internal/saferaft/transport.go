@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/trace"
 )
 
 const (
@@ -120,12 +122,14 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		send = t.sendHeartbeat
 	}
 	mark := t.log.Mark() // covers the entries in req
+	took := t.log.stopwatch()
 	if err := send(id, target, req, resp); err != nil {
 		return err
 	}
 	if err := t.logs.CheckTerm(resp.Term); err != nil || len(req.Entries) == 0 || !resp.Success {
 		return err
 	}
+	took.note(trace.Replicate, id, req.Entries)
 	return t.log.Await(mark) // raft may commit the entries when this returns, so they must be on this node's disk too
 }
 

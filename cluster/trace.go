@@ -1,0 +1,158 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/trace"
+	"github.com/raftcask/raftcask/internal/wait"
+)
+
+// traceRequest is the argument of opTrace. It begins a trace, or ends it and asks for its result.
+type traceRequest struct {
+	Key   []byte `json:"key"`
+	End   bool   `json:"end,omitempty"`
+	Index uint64 `json:"index,omitempty"` // End: the entry; 0 asks the leader for the whole report
+}
+
+// traceAnswer has the leader's report, or the time that a follower needed to store the entry.
+type traceAnswer struct {
+	Report   trace.Report `json:"report,omitzero"`
+	StoredUS int64        `json:"stored_us,omitempty"`
+}
+
+// stragglerWait is how long the leader waits for followers that the write did not need.
+const stragglerWait = 500 * time.Millisecond
+
+// StartTrace makes all members measure the next write of a key, for ten seconds at most. The write
+// itself takes the usual way. A cluster runs one trace at a time.
+func (n *Node) StartTrace(ctx context.Context, key []byte) error {
+	leader, _, _, ok := n.group.Leader()
+	s := n.group.session()
+	if !ok || s == nil {
+		return ErrNoLeader
+	}
+	if err := n.NeedLevel(ctx, 1); err != nil {
+		return err
+	}
+	var ids []string
+	for _, server := range s.servers() {
+		ids = append(ids, string(server.ID))
+	}
+	var err error
+	for a := range askAll(ctx, n.ask, ids, controlRequest{Op: opTrace, Trace: &traceRequest{Key: key}}) {
+		if a.err != nil && a.id == leader {
+			err = fmt.Errorf("%w: %s: %w", ErrNoLeader, datadir.NameOf(leader), a.err)
+		}
+	}
+	return err
+}
+
+// EndTrace returns the steps of the write for which StartTrace has asked.
+func (n *Node) EndTrace(ctx context.Context, key []byte) (trace.Report, error) {
+	leader, _, _, ok := n.group.Leader()
+	if !ok {
+		return trace.Report{}, ErrNoLeader
+	}
+	if err := n.NeedLevel(ctx, 1); err != nil {
+		return trace.Report{}, err
+	}
+	a, err := n.askWithin(ctx, stragglerWait+controlTimeout, leader, controlRequest{Op: opTrace, Trace: &traceRequest{Key: key, End: true}})
+	switch {
+	case err != nil:
+		return trace.Report{}, fmt.Errorf("%w: %s: %w", ErrNoLeader, datadir.NameOf(leader), err)
+	case a.Trace == nil || a.Trace.Report.Index == 0:
+		return trace.Report{}, errors.New("the leader has seen no write of this key: nothing was written, the leader has changed, or the trace has ended")
+	}
+	report := a.Trace.Report
+	var followers []string
+	for _, step := range report.Steps {
+		if step.Kind == trace.Replicate {
+			followers = append(followers, step.Node)
+		}
+	}
+	storedUS := map[string]int64{}
+	for a := range askAll(ctx, n.ask, followers, controlRequest{Op: opTrace, Trace: &traceRequest{Key: key, End: true, Index: report.Index}}) {
+		if a.Trace != nil {
+			storedUS[a.id] = a.Trace.StoredUS
+		}
+	}
+	for i := range report.Steps {
+		step := &report.Steps[i]
+		step.Node, step.DiskUS = datadir.NameOf(step.Node), storedUS[step.Node]
+	}
+	return report, nil
+}
+
+// answerTrace does this node's part of StartTrace and EndTrace.
+func (n *Node) answerTrace(ctx context.Context, req *traceRequest) (controlAnswer, error) {
+	if req == nil {
+		return controlAnswer{}, errors.New("a request for a trace is empty")
+	}
+	traces, a := &n.group.logs.Traces, controlAnswer{ClusterID: n.ClusterID(), OK: true}
+	if !req.End {
+		traces.Start(req.Key)
+		return a, nil
+	}
+	t, s := traces.Running(), n.group.session()
+	if t == nil || s == nil || !bytes.Equal(t.Key, req.Key) {
+		return a, nil
+	}
+	defer traces.Stop(t)
+	if req.Index != 0 {
+		a.Trace = &traceAnswer{StoredUS: t.Stored(req.Index).Microseconds()}
+		return a, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, stragglerWait)
+	defer cancel()
+	for {
+		a.Trace = &traceAnswer{Report: withMembers(t.Report(), n.ID(), s.servers())}
+		if r := &a.Trace.Report; r.Index == 0 || len(r.Silent) == 0 || !wait.For(ctx, stragglerWait/50) {
+			return a, nil
+		}
+	}
+}
+
+// withMembers adds to a report who leads, who votes, and who has not confirmed the entry.
+func withMembers(r trace.Report, leader string, servers []raft.Server) trace.Report {
+	others, votes := votersOf(servers, leader)
+	r.Leader, r.Quorum = datadir.NameOf(leader), quorumOf(len(others)+1)
+	for i := range r.Steps {
+		step := &r.Steps[i]
+		if step.Voter = slices.Contains(others, step.Node); step.Node == "" {
+			step.Node, step.Voter = leader, votes
+		}
+	}
+	for _, server := range servers {
+		if !slices.ContainsFunc(r.Steps, func(step trace.Step) bool { return step.Node == string(server.ID) }) {
+			r.Silent = append(r.Silent, datadir.NameOf(string(server.ID)))
+		}
+	}
+	return r
+}
+
+// traced wraps the eval function of a call of Propose, to see whether it writes the key of the
+// trace. The caller calls done when Propose has returned.
+func traced(t *trace.Trace, eval func(tx *Tx, i int)) (wrapped func(tx *Tx, i int), done func()) {
+	w := trace.Write{Arrived: time.Now()}
+	var index func() uint64
+	wrapped = func(tx *Tx, i int) {
+		before := tx.Changes(t.Key)
+		if eval(tx, i); before == nil && index == nil {
+			index, w.Evaluated = tx.Changes(t.Key), time.Now()
+		}
+	}
+	return wrapped, func() {
+		if index != nil {
+			w.Index, w.Applied = index(), time.Now()
+			t.Found(w)
+		}
+	}
+}
