@@ -34,12 +34,17 @@ type Members struct {
 
 // Members lists the members of the cluster, and the nodes that want to join.
 func (n *Node) Members(ctx context.Context) Members {
+	status := n.ClusterStatus(ctx)
+	return n.MembersOf(&status)
+}
+
+// MembersOf adds the votes to a status. It asks no other node.
+func (n *Node) MembersOf(status *ClusterStatus) Members {
 	var servers []raft.Server
 	if s := n.group.session(); s != nil {
 		servers = s.servers()
 	}
-	status := n.ClusterStatus(ctx)
-	out := Members{ClusterID: status.ClusterID, Leader: status.Leader, Verdict: status.Verdict, Members: status.Nodes}
+	out := Members{ClusterID: status.ClusterID, Leader: status.Leader, Verdict: status.Verdict, Members: slices.Clone(status.Nodes)}
 	for i := range out.Members {
 		m := &out.Members[i]
 		server, ok := findServer(servers, m.RaftID)

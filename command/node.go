@@ -36,6 +36,8 @@ var nodeRows = []*Spec{
 		// PROFILE changes nothing, and is needed most when the node has no leader.
 		row("raftcask|profile", -3, Server, admin+" blocking", noKeys, "server", "7.4.0", "CPU [seconds] | HEAP | ALLOCS | GOROUTINE", "Return a profile of this node, for go tool pprof.", nil, Audited, WithoutLeader, Administration),
 		row("raftcask|members", 2, Server, admin, noKeys, "server", "7.4.0", "", "List the configuration of the cluster, as JSON.", nil, Administration),
+		row("raftcask|overview", -2, Server, admin, noKeys, "server", "7.4.0", "[after-unix-time-milliseconds]", "Describe the cluster and its last hour from this node's memory, as JSON.", nil, Administration),
+		row("raftcask|trace", 4, Server, admin+" blocking", noKeys, "server", "7.4.0", "START|END key", "Measure the next write of a key on all nodes. END returns its steps, as JSON.", nil, Administration),
 		// INIT changes something only where no cluster exists. There the user default of the node's
 		// own settings is the only one.
 		row("raftcask|init", -2, Server, admin, noKeys, "server", "7.4.0", "[nodes] [AGAIN]", "Found a cluster of the nodes that wait for one, unless it exists; ask again with AGAIN until it is done.", nil, Audited, WithoutLeader, Repeated, Administration),

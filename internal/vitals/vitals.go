@@ -26,6 +26,8 @@ type Vitals struct {
 
 	// Recent counts what has happened in the last five to ten minutes, or since the node started.
 	Recent Events `json:"recent"`
+	// Activity is the zero value if the node is of a release without a console.
+	Activity Activity `json:"activity,omitzero"`
 
 	// Settings has the values of the flags that must be the same on all nodes.
 	Settings map[string]string `json:"settings"`

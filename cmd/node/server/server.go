@@ -48,6 +48,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/executor"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/admin"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/backups"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/history"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/info"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
@@ -311,8 +312,10 @@ func (s *Server) openData() {
 // openAdmin makes the parts that answer commands about the node and its cluster.
 func (s *Server) openAdmin() {
 	node := s.node.Load()
+	past := history.New(s.cfg.ID)
+	s.view.Observe(func(now time.Time, status *cluster.ClusterStatus) { past.Look(now, node.MembersOf(status)) })
 	s.backend.Commands = &admin.Commands{
-		Node: node, View: s.view, Accounts: s.backend.Accounts, Executor: s.backend.Executor,
+		Node: node, View: s.view, History: past, Accounts: s.backend.Accounts, Executor: s.backend.Executor,
 		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Stopping: s.stopping.Load,
 		Places:  &places.Finder{Node: node, GroupID: groupID, PeerAddr: s.advertised.peer},
 		Backups: &backups.Keeper{Store: node.Group().Store(), ReadIndex: node.ReadIndex, Dir: s.cfg.DataDir, Log: s.log},

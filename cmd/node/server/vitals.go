@@ -31,11 +31,13 @@ func (s *Server) latestVitals() *vitals.Vitals {
 // the operator gave it.
 func (s *Server) watchVitals(ctx context.Context, inUse certificates, clientsWanted int, noPassword func() bool) {
 	var window vitals.Window
+	activity := activityMeter{started: s.started}
 	settings := s.sharedSettings()
 	for {
 		group, clients, disk := s.node.Load().Group(), s.resp.Stats(), machine.SpaceOf(s.cfg.DataDir)
 		resident, _ := machine.ResidentBytes()
-		syncs := group.Store().Stats().Syncs
+		engine := group.Store().Stats()
+		syncs := engine.Syncs
 		v := &vitals.Vitals{
 			ClockOffsetMS: group.ClockOffset().Milliseconds(),
 			Disk:          vitals.Use{Used: int64(disk.Size - disk.Free), Limit: int64(disk.Size)}, SegmentBytes: s.cfg.Engine.SegmentBytes,
@@ -46,6 +48,7 @@ func (s *Server) watchVitals(ctx context.Context, inUse certificates, clientsWan
 				Syncs: syncs.Count, SlowSyncs: slowSyncs(&syncs), SyncSeconds: syncs.Seconds, ElectionsWon: group.Counters().Elected.Load(),
 				RejectedClients: clients.Rejected, EvictedClients: clients.Evicted,
 			}),
+			Activity: activity.measure(s.dispatcher.Totals(), &engine),
 			Settings: settings, Founds: s.cfg.BootstrapExpect > 0,
 			OnNetwork: !Loopback(s.cfg.Resp.Bind), TLS: s.cfg.ClientTLS.Cert != "", NoPassword: s.cfg.ClientTLS.CA == "" && noPassword(),
 		}

@@ -25,8 +25,9 @@ const (
 // View has the latest reports of all nodes. INFO and ROLE use these reports, so they never wait for
 // a node that is down.
 type View struct {
-	latest  atomic.Pointer[cluster.ClusterStatus]
-	fitness fitness
+	latest   atomic.Pointer[cluster.ClusterStatus]
+	fitness  fitness
+	observer atomic.Pointer[func(time.Time, *cluster.ClusterStatus)]
 
 	mu       sync.Mutex
 	answered map[string]time.Time // when each other node last answered, by its name; guarded by mu
@@ -53,6 +54,9 @@ func Watch(node *cluster.Node, log *slog.Logger, name string) *View {
 			now := time.Now()
 			v.note(now, &status)
 			news.look(now, &status)
+			if observe := v.observer.Load(); observe != nil {
+				(*observe)(now, &status)
+			}
 			v.fitness.look(now, &status, node.Group().Store().Stats().Pending)
 			pause := every
 			if v.fitness.check(now) != nil {
@@ -65,6 +69,9 @@ func Watch(node *cluster.Node, log *slog.Logger, name string) *View {
 	})
 	return v
 }
+
+// Observe passes each further status to fn, which must be quick and must not modify it.
+func (v *View) Observe(fn func(now time.Time, status *cluster.ClusterStatus)) { v.observer.Store(&fn) }
 
 // note remembers when the other nodes answered.
 func (v *View) note(now time.Time, status *cluster.ClusterStatus) {

@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/cmd/node/server/executor"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/backups"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/history"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/info"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
 	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
@@ -26,6 +27,7 @@ import (
 type Commands struct {
 	Node     *cluster.Node
 	View     *view.View
+	History  *history.History
 	Info     *info.Reporter
 	Places   *places.Finder
 	Secrets  *secrets.Rotator

@@ -27,6 +27,8 @@ type subcommand struct {
 var subcommands = map[string]subcommand{
 	"status":        {reportBudget, (*Commands).status},
 	"members":       {reportBudget, (*Commands).members},
+	"overview":      {reportBudget, (*Commands).overview},
+	"trace":         {changeBudget, (*Commands).trace},
 	"digest":        {changeBudget, (*Commands).digest},
 	"backup":        {changeBudget, (*Commands).backup},
 	"backup-done":   {reportBudget, (*Commands).backupDone},

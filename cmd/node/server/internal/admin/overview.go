@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+)
+
+// overview answers RAFTCASK OVERVIEW [after-ms] from this node's memory. It asks no other node.
+func (s *Commands) overview(_ context.Context, args [][]byte) (any, error) {
+	after, ok := int64(0), true
+	switch {
+	case len(args) > 1:
+		return nil, errArgs
+	case len(args) == 1:
+		after, ok = command.ParseInt(args[0])
+	}
+	if !ok || after < 0 {
+		return nil, errors.New("the time must be a number of milliseconds since 1970")
+	}
+	return s.History.Overview(time.Now(), after), nil
+}
+
+// maxTracedKeyBytes keeps the messages of a trace small.
+const maxTracedKeyBytes = 1024
+
+// trace answers RAFTCASK TRACE START key, and RAFTCASK TRACE END key.
+func (s *Commands) trace(ctx context.Context, args [][]byte) (any, error) {
+	switch key := args[1]; {
+	case len(key) > maxTracedKeyBytes:
+		return nil, errors.New("the key of a trace may have 1024 bytes at most")
+	case command.IsWord(args[0], "START"):
+		return struct{}{}, changeError(s.Node.StartTrace(ctx, key))
+	case command.IsWord(args[0], "END"):
+		report, err := s.Node.EndTrace(ctx, key)
+		return report, changeError(err)
+	}
+	return nil, errors.New("syntax error: RAFTCASK TRACE takes START or END, and a key")
+}

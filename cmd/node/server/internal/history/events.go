@@ -1,0 +1,155 @@
+package history
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster"
+)
+
+// Event is a change between two looks at the cluster. It has happened up to a second before At.
+type Event struct {
+	At   int64  `json:"at"`
+	Kind Kind   `json:"kind"`
+	Node string `json:"node,omitempty"`
+	Text string `json:"text"`
+}
+
+// Kind says how an event matters.
+type Kind string
+
+// The kinds.
+const (
+	Election Kind = "election"
+	Trouble  Kind = "trouble"
+	Relief   Kind = "relief" // the end of a trouble
+	Info     Kind = "info"
+)
+
+const (
+	// troubleAfter is how long a problem must last to become an event. Each election gives all
+	// nodes a problem for a moment.
+	troubleAfter = 2 * time.Second
+	// mergeEvery keeps the merges of a busy node from pushing out all other events.
+	mergeEvery = 5 * time.Minute
+)
+
+func (h *History) note(kind Kind, node, format string, args ...any) {
+	h.events = append(h.events, Event{At: h.at, Kind: kind, Node: node, Text: fmt.Sprintf(format, args...)})
+}
+
+// lasting notices when a trouble has lasted long enough to be told, and when it ends after that.
+type lasting struct {
+	since int64 // 0: there is no trouble
+	told  bool
+}
+
+func (l *lasting) look(at int64, there bool) (begins, ends bool) {
+	switch {
+	case !there:
+		ends, *l = l.told, lasting{}
+	case l.since == 0:
+		l.since = at
+	case !l.told && at-l.since >= troubleAfter.Milliseconds():
+		begins, l.told = true, true
+	}
+	return begins, ends
+}
+
+// leadership is the last leader that was seen.
+type leadership struct {
+	term   uint64
+	outage lasting
+}
+
+func (h *History) noteLeader(state *cluster.Members) {
+	l := &h.leader
+	i := slices.IndexFunc(state.Members, func(st cluster.Status) bool { return st.ID == state.Leader && st.Role == cluster.RoleLeader })
+	if i >= 0 && state.Members[i].Term > l.term {
+		verb := "was elected"
+		if l.term == 0 {
+			verb = "leads" // it may have led long before this node started
+		}
+		l.term = state.Members[i].Term
+		h.note(Election, state.Leader, "%s %s in term %d", state.Leader, verb, l.term)
+	}
+	if l.term == 0 {
+		return
+	}
+	since := l.outage.since
+	switch begins, ends := l.outage.look(h.at, !state.Writes); {
+	case begins:
+		h.note(Trouble, "", "%s can take no writes", h.self)
+	case ends:
+		h.note(Relief, "", "Writes resumed after about %s", (time.Duration(h.at-since) * time.Millisecond).Round(time.Second))
+	}
+}
+
+func (h *History) noteMembers(state *cluster.Members) {
+	founded := len(h.members) > 0 // the first members that this node sees have not just joined
+	present := map[string]bool{}
+	for i := range state.Members {
+		st := &state.Members[i]
+		if st.Vote == cluster.NotMember {
+			continue
+		}
+		present[st.RaftID] = true
+		m := h.members[st.RaftID]
+		switch {
+		case m == nil:
+			m = &member{name: st.ID}
+			if h.members[st.RaftID] = m; founded {
+				h.note(Info, st.ID, "%s joined as a %s", st.ID, st.Vote)
+			}
+		case m.vote != st.Vote:
+			h.note(Info, st.ID, "%s became a %s", st.ID, st.Vote)
+		}
+		m.vote = st.Vote
+		h.noteMember(m, st, state.Writes)
+	}
+	if len(present) == 0 {
+		return // raft is restarting, and the configuration is not known
+	}
+	for id, m := range h.members {
+		if !present[id] {
+			h.note(Info, m.name, "%s left the cluster", m.name)
+			delete(h.members, id)
+		}
+	}
+}
+
+func (h *History) noteMember(m *member, st *cluster.Status, writes bool) {
+	was := m.silent
+	if m.silent = st.Role == cluster.RoleUnreachable; m.silent {
+		if !was && m.last.At != 0 {
+			h.note(Trouble, st.ID, "%s stopped answering", st.ID)
+		}
+		return
+	}
+	last := m.last
+	m.last = Report{At: h.at, Status: *st}
+	measured := st.Vitals != nil && last.Status.Vitals != nil
+	switch {
+	case measured && !st.Vitals.Activity.Started.Equal(last.Status.Vitals.Activity.Started):
+		h.note(Relief, st.ID, "%s was restarted", st.ID)
+	case was && last.At != 0:
+		h.note(Relief, st.ID, "%s answers again", st.ID)
+	case measured && st.Vitals.Activity.Merges > last.Status.Vitals.Activity.Merges && h.at-m.merged >= mergeEvery.Milliseconds():
+		m.merged = h.at
+		h.note(Info, st.ID, "%s merged segments", st.ID)
+	}
+	if last.At != 0 && st.LastBackup.After(last.Status.LastBackup) {
+		h.note(Info, st.ID, "A backup through %s was verified", st.ID)
+	}
+	if !writes && strings.HasPrefix(st.Problem, cluster.ErrNoLeader.Error()) {
+		return // the outage is an event of its own
+	}
+	switch begins, ends := m.lasts.look(h.at, st.Problem != ""); {
+	case begins:
+		h.note(Trouble, st.ID, "%s: %s", st.ID, st.Problem)
+	case ends:
+		h.note(Relief, st.ID, "%s is well again", st.ID)
+	}
+}
