@@ -133,7 +133,7 @@ func runBitField(tx Tx, args [][]byte) Reply {
 	if !wrote || bytes.Equal(value, old) {
 		return Array(replies...)
 	}
-	return put(tx, args[1], value, meta.ExpireAt, Array(replies...))
+	return putString(tx, "setbit", args[1], value, meta.ExpireAt, Array(replies...))
 }
 
 // run applies the operation to value. If the operation writes, value must be long enough.

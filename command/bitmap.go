@@ -69,7 +69,7 @@ func runSetBit(tx Tx, args [][]byte) Reply {
 	}
 	value := grown(old, offset/8+1)
 	value[offset/8] ^= byte(was^bit) << (7 - offset%8)
-	return put(tx, args[1], value, meta.ExpireAt, Int(was))
+	return putString(tx, "setbit", args[1], value, meta.ExpireAt, Int(was))
 }
 
 // grown returns a copy of value that has at least n bytes.
@@ -219,7 +219,7 @@ func runBitOp(tx Tx, args [][]byte) Reply {
 	if IsWord(args[1], "AND") { // the padding changes nothing in the other operations
 		clear(value[shortest:])
 	}
-	return put(tx, args[2], value, 0, Int(int64(n)))
+	return putString(tx, "set", args[2], value, 0, Int(int64(n)))
 }
 
 // combineInto changes only as many bytes as source has. So BITOP takes time for the bytes that it

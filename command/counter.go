@@ -44,7 +44,7 @@ func addInt(tx Tx, key []byte, n int64) Reply {
 		return errOverflow
 	}
 	sum := old + n
-	return put(tx, key, strconv.AppendInt(nil, sum, 10), meta.ExpireAt, Int(sum))
+	return putString(tx, "incrby", key, strconv.AppendInt(nil, sum, 10), meta.ExpireAt, Int(sum))
 }
 
 const (
@@ -83,7 +83,7 @@ func runIncrByFloat(tx Tx, args [][]byte) Reply {
 		return errNotFinite
 	}
 	text := formatFloat(sum)
-	return put(tx, args[1], text, meta.ExpireAt, Bulk(text))
+	return putString(tx, "incrbyfloat", args[1], text, meta.ExpireAt, Bulk(text))
 }
 
 var errNotFinite = Err("ERR increment would produce NaN or Infinity")

@@ -2,40 +2,37 @@ package command
 
 // Keyspace events tell subscribers what a command has done to a key. A command reports each one
 // with notify, after the write. The event then travels in the log entry of that write, and is taken
-// back with it.
+// back with it. The proposer reports the events "new" and "expired" itself.
 
-// eventClass is a set of the classes that notify-keyspace-events switches on and off.
-type eventClass uint16
+import "github.com/raftcask/raftcask/internal/note"
 
-// The classes, with their letters in the setting.
+// eventClass is one of the classes that notify-keyspace-events switches on and off.
+type eventClass = note.Setting
+
+// The classes of the events that commands report.
 const (
-	eventGeneric eventClass = 1 << iota // g: del, expire, rename_from …
-	eventString                         // $
-	eventList                           // l
-	eventSet                            // s
-	eventHash                           // h
-	eventZset                           // z
-	eventExpired                        // x: the leader reports it, and no command does
-	eventEvicted                        // e: never reported, because no key is evicted
-	eventStream                         // t
-	eventModule                         // d: never reported
-	eventNew                            // n: the leader reports it, and no command does
-	eventKeyMiss                        // m: never reported, because reads are not in the log
+	eventGeneric = note.Generic // del, expire, rename_from …
+	eventString  = note.String
+	eventList    = note.List
+	eventSet     = note.Set
+	eventHash    = note.Hash
+	eventZset    = note.Zset
+	eventStream  = note.Stream
 )
 
-// notifier is a Tx that can report events.
-type notifier interface {
-	// Notifies reports whether a class of events is switched on.
-	Notifies(class uint16) bool
-	// Notify adds an event to the transaction.
-	Notify(db int, event string, key []byte)
+// notebook is a Tx whose log entry can carry notes.
+type notebook interface {
+	// Events returns the value of notify-keyspace-events.
+	Events() note.Setting
+	// Note adds a copy of a note to the transaction.
+	Note(n note.Note)
 }
 
 // notify reports a keyspace event, such as notify(tx, eventList, "lpush", key). The key is the one
 // that the client has named. While the class is switched off, notify does nothing.
 func notify(tx Tx, class eventClass, event string, key []byte) {
-	if n, ok := as[notifier](tx); ok && n.Notifies(uint16(class)) {
-		n.Notify(databaseNumber(tx), event, key)
+	if book, ok := as[notebook](tx); ok && book.Events().Wants(class) {
+		book.Note(note.Note{Kind: note.Event, Number: note.EventNumber(databaseNumber(tx), book.Events()), Name: []byte(event), Body: key})
 	}
 }
 
@@ -45,4 +42,20 @@ func databaseNumber(tx Tx) int {
 		return db.Database()
 	}
 	return 0
+}
+
+// putString is put for a command that reports an event of the class of strings.
+func putString(tx Tx, event string, key, value []byte, expireAt int64, reply Reply) Reply {
+	must(tx.Put(key, value, expireAt))
+	notify(tx, eventString, event, key)
+	return reply
+}
+
+// notifyExpiry reports that a command has given a key an expiry, or has removed it.
+func notifyExpiry(tx Tx, key []byte, expireAt int64) {
+	if expireAt == 0 {
+		notify(tx, eventGeneric, "persist", key)
+		return
+	}
+	notify(tx, eventGeneric, "expire", key)
 }

@@ -71,7 +71,9 @@ func setExpiry(tx Tx, key []byte, expireAt int64) Reply {
 	if !found {
 		return Int(0)
 	}
-	return put(tx, key, value, expireAt, Int(1))
+	must(tx.Put(key, value, expireAt))
+	notifyExpiry(tx, key, expireAt)
+	return Int(1)
 }
 
 // timeLeft returns the Run function of TTL, PTTL, EXPIRETIME or PEXPIRETIME. unit says whether the

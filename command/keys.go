@@ -38,6 +38,7 @@ func runDel(tx Tx, args [][]byte) Reply {
 	for _, key := range args[1:] {
 		if _, found := tx.Lookup(key); found {
 			must(tx.Delete(key))
+			notify(tx, eventGeneric, "del", key)
 			n++
 		}
 	}
@@ -90,14 +91,22 @@ func runRename(tx Tx, args [][]byte) Reply {
 		return aboutKey(tx, args[1], errNoKey, func(Meta) Reply { return OK() })
 	}
 	refuseLeased(tx, args[1])
-	copied, reply := copyValue(tx, args, true, errNoKey, OK())
-	return deleteFound(tx, args[1], copied, reply)
+	return rename(tx, args, true, OK())
 }
 
 func runRenameNX(tx Tx, args [][]byte) Reply {
 	refuseLeased(tx, args[1])
-	copied, reply := copyValue(tx, args, false, errNoKey, Int(1))
-	return deleteFound(tx, args[1], copied, reply)
+	return rename(tx, args, false, Int(1))
+}
+
+func rename(tx Tx, args [][]byte, replace bool, done Reply) Reply {
+	copied, reply := copyValue(tx, args, replace, errNoKey, done)
+	if copied {
+		must(tx.Delete(args[1]))
+		notify(tx, eventGeneric, "rename_from", args[1])
+		notify(tx, eventGeneric, "rename_to", args[2])
+	}
+	return reply
 }
 
 // copyValue copies the value of args[1] with its expiry to args[2]. It overwrites an existing key
@@ -133,7 +142,10 @@ func runCopy(tx Tx, args [][]byte) Reply {
 	if bytes.Equal(args[1], args[2]) {
 		return Err("ERR source and destination objects are the same")
 	}
-	_, reply := copyValue(tx, args, replace, Int(0), Int(1))
+	copied, reply := copyValue(tx, args, replace, Int(0), Int(1))
+	if copied {
+		notify(tx, eventGeneric, "copy_to", args[2])
+	}
 	return reply
 }
 
@@ -256,7 +268,9 @@ func runRestore(tx Tx, args [][]byte) Reply {
 	if expireAt != 0 && expireAt <= tx.Now() {
 		return deleteFound(tx, args[1], found, OK())
 	}
-	return put(tx, args[1], value, expireAt, OK())
+	must(tx.Put(args[1], value, expireAt))
+	notify(tx, eventGeneric, "restore", args[1])
+	return OK()
 }
 
 // parseRestoreOptions reads the arguments after the payload.

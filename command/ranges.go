@@ -234,6 +234,7 @@ func runDelPrefix(tx Tx, args [][]byte) Reply {
 	}
 	for _, key := range keys {
 		must(tx.Delete(key))
+		notify(tx, eventGeneric, "del", key)
 	}
 	return Int(int64(len(keys)))
 }

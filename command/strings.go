@@ -113,13 +113,13 @@ func setNeedsKey(args [][]byte) (needs bool) {
 
 func runSet(tx Tx, args [][]byte) Reply {
 	if len(args) == 3 { // the common form does not depend on the old value
-		return put(tx, args[1], args[2], 0, OK())
+		return putString(tx, "set", args[1], args[2], 0, OK())
 	}
 	o := parseSetOptions(args[3:])
 	expireAt := o.expiry.deadline(tx, args[0])
 	past := expireAt != 0 && expireAt <= tx.Now() // EXAT, PXAT: the key would expire immediately
 	if o.condition == always && !o.get && o.expiry.kind != expiryKeep && !past && o.lease == nil {
-		return put(tx, args[1], args[2], expireAt, OK())
+		return setString(tx, args[1], args[2], expireAt, OK())
 	}
 	var id leaseID
 	if o.lease != nil {
@@ -137,13 +137,23 @@ func runSet(tx Tx, args [][]byte) Reply {
 		return Nil()
 	case past:
 		return deleteFound(tx, args[1], old.found, reply)
-	case o.expiry.kind == expiryKeep:
-		expireAt = old.meta.ExpireAt
 	}
 	if o.lease != nil {
 		setLease(tx, args[1], id)
 	}
-	return put(tx, args[1], args[2], expireAt, reply)
+	if o.expiry.kind == expiryKeep {
+		return putString(tx, "set", args[1], args[2], old.meta.ExpireAt, reply)
+	}
+	return setString(tx, args[1], args[2], expireAt, reply)
+}
+
+// setString stores a value, and a new expiry unless expireAt is 0.
+func setString(tx Tx, key, value []byte, expireAt int64, reply Reply) Reply {
+	putString(tx, "set", key, value, expireAt, reply)
+	if expireAt != 0 {
+		notifyExpiry(tx, key, expireAt)
+	}
+	return reply
 }
 
 // present describes a key before SET writes it.
@@ -204,12 +214,12 @@ func (m Meta) hasRevision(text []byte) bool {
 // setWithTTL returns the Run function of SETEX or PSETEX.
 func setWithTTL(kind expiryKind) func(tx Tx, args [][]byte) Reply {
 	return func(tx Tx, args [][]byte) Reply {
-		return put(tx, args[1], args[3], expiry{kind, args[2]}.deadline(tx, args[0]), OK())
+		return setString(tx, args[1], args[3], expiry{kind, args[2]}.deadline(tx, args[0]), OK())
 	}
 }
 
 func runGetSet(tx Tx, args [][]byte) Reply {
-	return put(tx, args[1], args[2], 0, get(tx, args[1]))
+	return putString(tx, "set", args[1], args[2], 0, get(tx, args[1]))
 }
 
 func runGetDel(tx Tx, args [][]byte) Reply {
@@ -230,7 +240,9 @@ func runGetEX(tx Tx, args [][]byte) Reply {
 	case expireAt != 0 && expireAt <= tx.Now():
 		return deleteFound(tx, args[1], true, Bulk(value))
 	}
-	return put(tx, args[1], value, expireAt, Bulk(value))
+	must(tx.Put(args[1], value, expireAt))
+	notifyExpiry(tx, args[1], expireAt)
+	return Bulk(value)
 }
 
 func runMSet(tx Tx, args [][]byte) Reply {
@@ -256,6 +268,7 @@ func runMSetNX(tx Tx, args [][]byte) Reply {
 func putAll(tx Tx, args [][]byte, reply Reply) Reply {
 	for i := 1; i < len(args); i += 2 {
 		must(tx.Put(args[i], args[i+1], 0))
+		notify(tx, eventString, "set", args[i])
 	}
 	return reply
 }
@@ -267,7 +280,7 @@ func runAppend(tx Tx, args [][]byte) Reply {
 		return errTooLong
 	}
 	value := append(append(buffer.Grow(nil, n), old...), args[2]...)
-	return put(tx, args[1], value, meta.ExpireAt, Int(int64(n)))
+	return putString(tx, "append", args[1], value, meta.ExpireAt, Int(int64(n)))
 }
 
 func setRangeAccess(args [][]byte) Access {
@@ -299,7 +312,7 @@ func runSetRange(tx Tx, args [][]byte) Reply {
 	}
 	value := grown(old, offset+int64(len(patch)))
 	copy(value[offset:], patch)
-	return put(tx, args[1], value, meta.ExpireAt, Int(int64(len(value))))
+	return putString(tx, "setrange", args[1], value, meta.ExpireAt, Int(int64(len(value))))
 }
 
 // put stores a value and returns reply. If the store refuses the value, put ends the command.
@@ -312,6 +325,7 @@ func put(tx Tx, key, value []byte, expireAt int64, reply Reply) Reply {
 func deleteFound(tx Tx, key []byte, found bool, reply Reply) Reply {
 	if found {
 		must(tx.Delete(key))
+		notify(tx, eventGeneric, "del", key)
 	}
 	return reply
 }

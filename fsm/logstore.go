@@ -339,18 +339,20 @@ func (c *logCache) put(logs []*raft.Log, generation uint64) {
 		c.generation, c.low, c.high, c.bytes = generation, logs[0].Index, logs[0].Index, 0
 	}
 	for _, log := range logs {
-		for c.high-c.low >= cacheEntries || (c.high > c.low && c.bytes+len(log.Data) > cacheBytes) {
+		for c.high-c.low >= cacheEntries || (c.high > c.low && c.bytes+logBytes(log) > cacheBytes) {
 			c.dropOldest()
 		}
 		c.slots[log.Index%cacheEntries] = log
-		c.bytes += len(log.Data)
+		c.bytes += logBytes(log)
 		c.high = log.Index + 1
 	}
 }
 
+func logBytes(log *raft.Log) int { return len(log.Data) + len(log.Extensions) }
+
 func (c *logCache) dropOldest() {
 	slot := &c.slots[c.low%cacheEntries]
-	c.bytes -= len((*slot).Data)
+	c.bytes -= logBytes(*slot)
 	*slot = nil
 	c.low++
 }

@@ -27,7 +27,8 @@ type entry struct {
 	effects []effect
 	// clears: the entry begins by deleting everything.
 	clears bool
-	size   int // bytes, roughly
+	size   int    // bytes, roughly
+	notes  []byte // the entry's extension; see notes.go
 	spans  []span
 	ops    int
 	// refused is how many of the operations have failed already, without an effect.
@@ -101,6 +102,8 @@ type undo struct {
 	had  bool // undoAdd: the overlay already had an effect on the key; prev is its place
 	prev place
 	all  *undoAll
+
+	notes int // undoNote: the length of the notes before
 }
 
 type undoKind uint8
@@ -109,6 +112,7 @@ const (
 	undoAdd    undoKind = iota // an effect was added to the entry
 	undoChange                 // an effect of this entry was replaced
 	undoClear                  // everything was dropped
+	undoNote                   // a note was added
 )
 
 type undoAll struct {
@@ -215,6 +219,8 @@ func (o *overlay) rollback(in *entry, mark int) {
 			}
 			in.effects[last] = effect{}
 			in.effects = in.effects[:last]
+		case undoNote:
+			in.notes = in.notes[:u.notes]
 		case undoClear:
 			o.dropped = slices.Delete(o.dropped, len(o.dropped)-1, len(o.dropped))
 			o.keys, o.cleared = u.all.keys, u.all.cleared

@@ -20,7 +20,7 @@
 // Files: proposer.go builds entries, queue.go and request.go hold what waits, pace.go says when
 // large writes are due, overlay.go has the effects that are not applied yet, tx.go is what an
 // operation sees, history.go serves WATCH, expiry.go deletes expired keys, errors.go has the
-// outcomes, progress.go shows whether evaluation advances.
+// outcomes, progress.go shows whether evaluation advances, notes.go adds messages and events.
 package propose
 
 import (
@@ -81,7 +81,7 @@ type Proposer struct {
 	leadsSince time.Time // the last SetTerm; guarded by mu
 }
 
-// Raft is the part of raft.Raft that the proposer uses.
+// Raft is the part of raft.Raft that the proposer uses. Entries with notes need ApplyLog too.
 type Raft interface {
 	Apply(data []byte, timeout time.Duration) raft.ApplyFuture
 }
@@ -328,6 +328,7 @@ func (p *Proposer) build(b *builder) {
 	p.progress.evaluating.Store(true)
 	defer p.progress.evaluating.Store(false)
 	p.tick(b, tx)
+	tx.loadEvents()
 	turn := &b.small
 	if (b.turn || b.small.head == nil) && b.pace.due(&b.large) {
 		turn = &b.large
@@ -403,12 +404,11 @@ func (p *Proposer) submit(b *builder) {
 	}
 	p.opts.Counters.Entries.Add(1)
 	p.opts.Counters.Operations.Add(uint64(e.ops))
-	p.opts.Counters.EntryBytes.Add(uint64(len(data)))
+	p.opts.Counters.EntryBytes.Add(uint64(len(data) + len(e.notes)))
 	p.mu.Lock()
 	p.storing, e.data = true, &data[0]
 	p.mu.Unlock()
-	// This blocks while raft's main thread is busy, and returns when raft shuts down.
-	p.proposed <- &proposal{entry: e, epoch: b.epoch, future: p.raft.Apply(data, 0)}
+	p.proposed <- &proposal{entry: e, epoch: b.epoch, future: p.apply(data, e.notes)}
 }
 
 // answeredLocked notes that an entry is no longer in flight.

@@ -53,9 +53,9 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 		var refusal error
 		switch {
 		case tx.full == bitcask.Full && tx.err == nil && tx.freesAll():
-		case tx.full == bitcask.Full, tx.full == bitcask.RoomForDeletes && tx.err == nil && (tx.grows || e.size > entryBytes):
+		case tx.full == bitcask.Full, tx.full == bitcask.RoomForDeletes && tx.err == nil && (tx.grows || e.bytes() > entryBytes):
 			refusal = errFull
-		case tx.err == nil && e.size > mostEntryBytes:
+		case tx.err == nil && e.bytes() > mostEntryBytes:
 			refusal = fmt.Errorf("%w: the command's changes, including the expired keys that it removes, are too large for one log entry", ErrNotApplied)
 		}
 		if refusal != nil {
@@ -152,13 +152,13 @@ func (r *request) ended() bool {
 // without effects add no bytes, so they alone would never fill an entry.
 const maxEntryOps = 1 << 14
 
-// mostEntryBytes limits the effects in one entry. The engine stores at most 80 MiB in one entry,
-// and a leader that cannot store an entry stops. Commands limit what they write, but a script also
-// deletes the expired keys that it looks up, and no other limit counts these deletions.
+// mostEntryBytes limits the effects and notes in one entry. The engine stores at most 80 MiB in one
+// entry, and a leader that cannot store an entry stops. Commands limit what they write, but no
+// other limit counts their keyspace events, or the expired keys that a script looks up.
 const mostEntryBytes = 72 << 20
 
 // full reports whether the next operation must go into another entry. hint is the approximate size
 // of the operation in bytes. An operation that is larger than entryBytes gets an entry of its own.
 func (e *entry) full(hint, entryBytes int) bool {
-	return e.ops > 0 && (e.closed || e.size+hint > entryBytes || e.ops >= maxEntryOps)
+	return e.ops > 0 && (e.closed || e.bytes()+hint > entryBytes || e.ops >= maxEntryOps)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/note"
 )
 
 // PendingVersion is the version of a key whose last write has no index yet. It is higher than any
@@ -42,6 +43,7 @@ type Tx struct {
 	now      int64
 	latest   int64 // see Latest
 	maxValue int
+	events   note.Setting
 	full     bitcask.Fullness
 	grows    bool                // this operation has put a value, and no Clear precedes it in the entry
 	err      error               // the first failure of this operation
@@ -110,6 +112,7 @@ func (tx *Tx) expire(key []byte, expireAt int64) bool {
 	}
 	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true})
 	tx.dropAttributes(key)
+	tx.notify(note.Expired, "expired", key)
 	return true
 }
 
@@ -124,8 +127,11 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, len(value), tx.maxValue))
 	}
 	// The lookup deletes an expired key, so that the new one does not inherit its attributes.
-	if _, found := tx.Lookup(key); !found && tx.scanned != nil {
-		tx.scanned[string(key)] = struct{}{}
+	if _, found := tx.Lookup(key); !found {
+		tx.notify(note.New, "new", key)
+		if tx.scanned != nil {
+			tx.scanned[string(key)] = struct{}{}
+		}
 	}
 	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
 	// but frees more space than they need.
@@ -164,7 +170,7 @@ func (tx *Tx) Clear() error {
 func (tx *Tx) freesAll() bool {
 	const small = 64 << 10
 	e := tx.entry
-	return e.clears && e.size <= small && len(e.effects) <= len(keyspace.Settings) && tx.store.Len() > len(e.effects)
+	return e.clears && e.bytes() <= small && len(e.effects) <= len(keyspace.Settings) && tx.store.Len() > len(e.effects)
 }
 
 // Scan calls fn for some live keys, starting at cursor. count is their approximate number. Scan

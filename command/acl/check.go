@@ -14,14 +14,18 @@ func (u *User) Check(spec *command.Spec, args [][]byte) *command.Reply {
 	if why == "" {
 		return nil
 	}
-	if _, key := u.Denies(spec, args); key != nil && u.On() {
+	switch what, key := u.Denies(spec, args); {
+	case what != "" || !u.On():
+	case key != nil:
 		why = "No permissions to access a key"
+	default:
+		why = "No permissions to access a channel"
 	}
 	return new(command.Err("NOPERM " + why))
 }
 
 // Refusal returns why the user may not run a command, in Redis's words, or "" if the user may.
-// Unlike Check, it names the key.
+// Unlike Check, it names the key or the channel.
 func (u *User) Refusal(spec *command.Spec, args [][]byte) string {
 	if !u.On() {
 		return "The user does not exist or is off"
@@ -31,6 +35,9 @@ func (u *User) Refusal(spec *command.Spec, args [][]byte) string {
 		return fmt.Sprintf("User %s has no permissions to run the '%s' command", u.Name, what)
 	case key != nil:
 		return fmt.Sprintf("User %s has no permissions to access the '%.128s' key", u.Name, key)
+	}
+	if channel := u.DeniesChannel(spec, args); channel != nil {
+		return fmt.Sprintf("User %s has no permissions to access the '%.128s' channel", u.Name, channel)
 	}
 	return ""
 }
@@ -71,8 +78,8 @@ func notNil(key []byte) []byte {
 	return key
 }
 
-// Unlimited reports whether the user may do everything. Otherwise the commands of the user's
-// scripts must be checked.
+// Unlimited reports whether the user may run all commands on all keys. Otherwise the commands of
+// the user's scripts must be checked. See also AllChannels.
 func (u *User) Unlimited() bool {
 	return len(u.commands) == 1 && u.commands[0].allow && len(u.keys) == 1 && u.keys[0].all()
 }

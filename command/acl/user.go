@@ -25,8 +25,8 @@ type User struct {
 	nopass    bool
 	passwords []string // hashes; see password.go
 	keys      []pattern
-	channels  []string // shown by ACL LIST and ACL GETUSER, but never checked
-	commands  []rule   // the first one is +@all or -@all; the last one that matches a command decides
+	channels  []pattern
+	commands  []rule // the first one is +@all or -@all; the last one that matches a command decides
 
 	// These maps find a pattern that the user has already, so that adding n of them takes linear
 	// time.
@@ -36,7 +36,7 @@ type User struct {
 	allowed func() map[*command.Spec]bool // the decision for each command that has no subcommands; nil until newUsers calls compile
 }
 
-// pattern describes keys that a user may use.
+// pattern describes keys or channels that a user may use.
 type pattern struct {
 	read, write bool
 	glob        string
@@ -154,9 +154,9 @@ func (u *User) applySigned(sign byte, rest string) error {
 		case rest != "*" && u.hasChannel["*"]:
 			return errChannelAfterAll
 		case rest == "*":
-			u.channels, u.hasChannel = []string{"*"}, map[string]bool{"*": true}
+			u.channels, u.hasChannel = []pattern{channelPattern("*")}, map[string]bool{"*": true}
 		case !u.hasChannel[rest]:
-			u.channels, u.hasChannel[rest] = append(u.channels, rest), true
+			u.channels, u.hasChannel[rest] = append(u.channels, channelPattern(rest)), true
 		}
 		return nil
 	case '+', '-':
@@ -236,7 +236,7 @@ func (u *User) stored() string {
 // String returns the user's line in ACL LIST.
 func (u *User) String() string {
 	words := u.firstWords()
-	if !slices.Equal(u.channels, []string{"*"}) {
+	if !u.AllChannels() {
 		words = append(words, "resetchannels")
 	}
 	return strings.Join(append(u.withChannels(words), u.commandText()), " ")
@@ -275,7 +275,7 @@ func (u *User) flags() []string {
 func (u *User) keyText() string { return join(u.keys, pattern.String) }
 
 func (u *User) channelText() string {
-	return join(u.channels, func(c string) string { return "&" + c })
+	return join(u.channels, func(p pattern) string { return "&" + p.glob })
 }
 
 func (u *User) commandText() string { return join(u.commands, rule.String) }

@@ -64,6 +64,10 @@ var rules = []rule{
 		reason:   "the door leads HTTP requests to the dispatcher, and knows nothing behind it",
 	},
 	{
+		packages: "internal/note",
+		reason:   "the format of notes is shared by commands, the proposer and the subscribers, so it is below them all",
+	},
+	{
 		packages: "internal/lastbackup",
 		own:      []string{"internal/vfs"},
 		reason:   "it is one file in a data directory",
@@ -113,7 +117,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/rdb", "internal/buffer", "internal/keyspace"},
+		own:      []string{"command/glob", "command/internal/rdb", "internal/buffer", "internal/keyspace", "internal/note"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
 	},
 	{
@@ -131,7 +135,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command/acl",
-		own:      []string{"command", "command/glob"},
+		own:      []string{"command", "command/glob", "internal/note"},
 		reason:   "who may do what is decided on commands and their arguments alone; connections and nodes ask",
 	},
 	{

@@ -37,9 +37,11 @@ var (
 	// Level has the feature level as a decimal number, and is absent at level 0. Its name ends in
 	// arbitrary digits, so that it is not the name of a stray.
 	Level = []byte(Prefix + "level.6f1c9a52e07b")
+	// Events has the value of notify-keyspace-events. It counts only from level 1 on.
+	Events = []byte(Prefix + "events.b83d07e5c21f")
 
 	// Settings are these keys. They are hidden at every level, and never deleted.
-	Settings = [][]byte{Scripts, Users, Clock, Level}
+	Settings = [][]byte{Scripts, Users, Clock, Level, Events}
 )
 
 // KnownLevel is the highest feature level that this version knows:

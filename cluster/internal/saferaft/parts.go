@@ -15,9 +15,9 @@ import (
 // partBytes is the most that go-msgpack v2.1.5 reads in one step.
 const partBytes = 256 << 10
 
-// logPart is the type of an entry that only holds a part of a large entry's data. The parts precede
-// the large entry, which holds the rest. A part has no index, so a node that does not know the type
-// refuses the request.
+// logPart is the type of an entry that only holds a part of a large entry's data or extension. The
+// parts precede the large entry, which holds the rest. A part has no index, so a node that does not
+// know the type refuses the request. Extensions are large only from feature level 1 on.
 const logPart = ^raft.LogType(0)
 
 // inParts returns the request with its large entries split into parts. It does not modify req,
@@ -25,7 +25,7 @@ const logPart = ^raft.LogType(0)
 func inParts(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	parts := 0
 	for _, e := range req.Entries {
-		parts += len(e.Data) / partBytes
+		parts += len(e.Data)/partBytes + len(e.Extensions)/partBytes
 	}
 	if parts == 0 {
 		return req
@@ -38,6 +38,10 @@ func inParts(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 			split.Entries = append(split.Entries, &raft.Log{Type: logPart, Data: last.Data[:partBytes]})
 			last.Data = last.Data[partBytes:]
 		}
+		for len(last.Extensions) > partBytes {
+			split.Entries = append(split.Entries, &raft.Log{Type: logPart, Extensions: last.Extensions[:partBytes]})
+			last.Extensions = last.Extensions[partBytes:]
+		}
 		split.Entries = append(split.Entries, &last)
 	}
 	return &split
@@ -47,25 +51,35 @@ func inParts(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 // refused.
 func joinParts(req *raft.AppendEntriesRequest) {
 	whole := req.Entries[:0]
-	first, size := 0, 0 // index of the entry's first part, and size of its parts so far
+	first := 0 // index of the entry's first part
 	for i, e := range req.Entries {
 		switch {
 		case e == nil:
 		case e.Type == logPart:
-			size += len(e.Data)
 			if i+1 < len(req.Entries) {
 				continue
 			}
 		case i > first:
-			data := buffer.Grow(nil, size+len(e.Data))
-			for _, part := range req.Entries[first : i+1] {
-				data = append(data, part.Data...)
-			}
-			e.Data = data
+			parts := req.Entries[first : i+1]
+			e.Data = joined(parts, func(part *raft.Log) []byte { return part.Data })
+			e.Extensions = joined(parts, func(part *raft.Log) []byte { return part.Extensions })
 		}
 		whole = append(whole, e)
-		first, size = i+1, 0
+		first = i + 1
 	}
 	clear(req.Entries[len(whole):])
 	req.Entries = whole
+}
+
+// joined returns one field of all parts in one piece.
+func joined(parts []*raft.Log, field func(*raft.Log) []byte) []byte {
+	size := 0
+	for _, part := range parts {
+		size += len(field(part))
+	}
+	all := buffer.Grow(nil, size)
+	for _, part := range parts {
+		all = append(all, field(part)...)
+	}
+	return all
 }

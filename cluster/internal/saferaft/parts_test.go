@@ -33,7 +33,7 @@ func TestLargeValueCostsFollowersNoMoreThanItsSize(t *testing.T) {
 	data := make([]byte, 7<<20)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	receiveEntries(t, sender, receiver, []*raft.Log{{Index: 6, Term: 2, Data: data}})
+	receiveEntries(t, sender, receiver, []*raft.Log{{Index: 6, Term: 2, Data: data[:3<<20], Extensions: data[3<<20:]}})
 	runtime.ReadMemStats(&after)
 	if times := (after.TotalAlloc - before.TotalAlloc) / uint64(len(data)); times > 3 {
 		t.Errorf("an entry of 7 MB took %d times its size in memory", times)
@@ -49,7 +49,7 @@ func TestLargeEntriesArriveAsTheyWere(t *testing.T) {
 		for i, size := range []int{0, 3*partBytes + 1, 10, partBytes, partBytes + 1, 2 * partBytes, 1} {
 			data := make([]byte, size)
 			_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(data) // it never fails
-			sent = append(sent, &raft.Log{Index: uint64(6 + i), Term: 2, Data: data, Extensions: []byte{byte(i)}})
+			sent = append(sent, &raft.Log{Index: uint64(6 + i), Term: 2, Data: data, Extensions: append([]byte{byte(i)}, data[:size*(i%2)]...)})
 		}
 		got := receiveEntries(t, sender, receiver, sent)
 		if len(got) != len(sent) {

@@ -1,0 +1,69 @@
+package propose
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/note"
+)
+
+// Note adds a copy of a note to the entry. Like an effect, it is taken back if the operation fails.
+// Unlike an effect, it stays if a later Clear deletes all keys.
+func (tx *Tx) Note(n note.Note) {
+	// A message needs room on the disk like a value. The event of a deletion must not, or nothing
+	// could be deleted from a full disk.
+	tx.grows = tx.grows || n.Kind != note.Event
+	e := tx.entry
+	tx.overlay.undo = append(tx.overlay.undo, undo{kind: undoNote, notes: len(e.notes)})
+	e.notes = note.Append(e.notes, n)
+}
+
+// Events returns the value of notify-keyspace-events at the beginning of the entry.
+func (tx *Tx) Events() note.Setting { return tx.events }
+
+// loadEvents reads the setting for a new entry.
+func (tx *Tx) loadEvents() {
+	if _, set := tx.Lookup(keyspace.Events); !set {
+		return
+	}
+	if _, leveled := tx.Lookup(keyspace.Level); !leveled {
+		return
+	}
+	text, _, _, err := tx.Get(keyspace.Events)
+	if err == nil {
+		tx.events, err = note.ParseSetting(string(text))
+	}
+	if err != nil {
+		tx.events = ^note.Setting(0) // subscribers would not notice a missing event
+	}
+}
+
+// notify reports an event that no command reports. The key is given as it is stored.
+func (tx *Tx) notify(class note.Setting, event string, stored []byte) {
+	if tx.events.Wants(class) && !keyspace.Reserved(stored) {
+		tx.Note(note.Note{Kind: note.Event, Number: note.EventNumber(0, tx.events), Name: []byte(event), Body: stored})
+	}
+}
+
+// bytes returns the approximate size of the entry's effects and notes.
+func (e *entry) bytes() int { return e.size + len(e.notes) }
+
+// extender is a Raft that takes entries with an extension, as raft.Raft does.
+type extender interface {
+	ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture
+}
+
+// apply gives an entry to raft. It blocks while raft's main thread is busy, and returns when raft
+// shuts down.
+func (p *Proposer) apply(data, notes []byte) raft.ApplyFuture {
+	if len(notes) == 0 {
+		return p.raft.Apply(data, 0)
+	}
+	r, ok := p.raft.(extender)
+	if !ok {
+		panic("propose: an entry has notes, and this Raft has no method ApplyLog")
+	}
+	return r.ApplyLog(raft.Log{Data: data, Extensions: notes}, 0)
+}
