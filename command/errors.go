@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // ErrTooLarge is wrapped by the error of Tx.Put if the value is longer than the store accepts.
@@ -40,8 +42,16 @@ func must(err error) {
 	}
 }
 
-// fetch is Tx.Get, but ends the command if there is an error.
+// fetch is fetchAny for a string. It ends the command if the key holds a collection.
 func fetch(tx Tx, key []byte) (value []byte, meta Meta, found bool) {
+	if value, meta, found = fetchAny(tx, key); meta.Kind != keyspace.String {
+		panic(errWrongType)
+	}
+	return value, meta, found
+}
+
+// fetchAny is Tx.Get, but ends the command if there is an error.
+func fetchAny(tx Tx, key []byte) (value []byte, meta Meta, found bool) {
 	value, meta, found, err := tx.Get(key)
 	must(err)
 	return value, meta, found

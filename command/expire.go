@@ -67,11 +67,11 @@ func runPersist(tx Tx, args [][]byte) Reply {
 
 // setExpiry stores the present value of an existing key with another expiry.
 func setExpiry(tx Tx, key []byte, expireAt int64) Reply {
-	value, _, found := fetch(tx, key)
+	value, meta, found := fetchAny(tx, key)
 	if !found {
 		return Int(0)
 	}
-	must(tx.Put(key, value, expireAt))
+	rewrite(tx, key, value, expireAt, meta.Kind)
 	notifyExpiry(tx, key, expireAt)
 	return Int(1)
 }

@@ -206,6 +206,7 @@ type Bounded struct {
 	limit            time.Duration
 	deadline         time.Time
 	written, replied int
+	longest          map[string]int // the longest value that Write has got for each key
 	refusal          *Reply
 }
 

@@ -1,12 +1,17 @@
 package command
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
 
 // Meta is what is known about a key without reading its value.
 type Meta struct {
 	Version  uint64 // Raft index of the last write
 	ExpireAt int64  // absolute, by the clock of Tx.Now; 0 is never
 	ValueLen int
+	Kind     keyspace.Kind // the zero value is a string
 }
 
 // Tx is the view of the data that a command gets while it is evaluated. Tx does not show a key
@@ -32,8 +37,9 @@ type Tx interface {
 	// key. WrittenSince returns true if it does not know. Clear need not count: if the key existed
 	// before it, Lookup shows the change.
 	WrittenSince(key []byte, index uint64) bool
-	// GetAll returns the values of several keys at one moment, with nil for a missing key. If the
-	// values together are longer than maxBytes, it reads none of them and returns ErrTooMuch.
+	// GetAll returns the values of several keys at one moment, with nil for a missing key and for
+	// a collection. If the values together are longer than maxBytes, it reads none of them and
+	// returns ErrTooMuch.
 	GetAll(keys [][]byte, maxBytes int) (values [][]byte, err error)
 	// Count returns how many of the keys exist at one moment. A key that is named twice counts
 	// twice.
@@ -60,18 +66,20 @@ var ErrTooMuch = errors.New("the values are too long together")
 func GetEach(tx Tx, keys [][]byte, maxBytes int) ([][]byte, error) {
 	total := 0
 	for _, key := range keys {
-		meta, _ := tx.Lookup(key)
-		if total += meta.ValueLen; total > maxBytes {
+		if meta, _ := tx.Lookup(key); meta.Kind == keyspace.String {
+			total += meta.ValueLen
+		}
+		if total > maxBytes {
 			return nil, ErrTooMuch
 		}
 	}
 	values := make([][]byte, len(keys))
 	for i, key := range keys {
-		value, _, ok, err := tx.Get(key)
+		value, meta, ok, err := tx.Get(key)
 		if err != nil {
 			return nil, err
 		}
-		if ok {
+		if ok && meta.Kind == keyspace.String {
 			values[i] = notNil(value)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // Memory is a map that implements command.Tx. Run and Exec may be called concurrently. Only the
@@ -40,6 +41,7 @@ type item struct {
 	value    []byte
 	expireAt int64
 	version  uint64
+	kind     keyspace.Kind
 }
 
 // New returns an empty data set.
@@ -88,7 +90,11 @@ func (m *Memory) Latest() int64 { return m.now }
 
 func (m *Memory) live(key []byte) (item, bool) {
 	it, ok := m.items[string(key)]
-	return it, ok && (it.expireAt == 0 || it.expireAt > m.now)
+	if ok && it.expireAt != 0 && it.expireAt <= m.now {
+		m.discard(key)
+		return item{}, false
+	}
+	return it, ok
 }
 
 // Lookup is part of command.Tx.
@@ -103,7 +109,7 @@ func (m *Memory) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if !ok {
 		return nil, command.Meta{}, false, nil
 	}
-	return it.value, command.Meta{Version: it.version, ExpireAt: it.expireAt, ValueLen: len(it.value)}, true, nil
+	return it.value, command.Meta{Version: it.version, ExpireAt: it.expireAt, ValueLen: len(it.value), Kind: it.kind}, true, nil
 }
 
 // GetAll is part of command.Tx.
@@ -120,6 +126,7 @@ func (m *Memory) Put(key, value []byte, expireAt int64) error {
 		m.failed = true
 		return fmt.Errorf("put %d bytes: %w", len(value), command.ErrTooLarge)
 	}
+	m.discard(key)
 	m.version++
 	m.items[string(key)] = item{value: value, expireAt: expireAt, version: m.version}
 	m.written[string(key)] = m.version
@@ -133,10 +140,16 @@ func (m *Memory) Put(key, value []byte, expireAt int64) error {
 
 // Delete is part of command.Tx.
 func (m *Memory) Delete(key []byte) error {
-	if _, ok := m.items[string(key)]; ok {
+	it, ok := m.items[string(key)]
+	if it.kind == keyspace.Node {
+		delete(m.items, string(key))
+		return nil
+	}
+	if ok {
 		m.version++
 		m.written[string(key)] = m.version
 	}
+	m.discard(key)
 	delete(m.items, string(key))
 	m.effect("delete %q", key)
 	return command.DropAttributes(m, key)

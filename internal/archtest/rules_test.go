@@ -78,6 +78,11 @@ var rules = []rule{
 		reason:   "it reads the values of CONFIG SET; what they mean belongs to the part that has the setting",
 	},
 	{
+		packages: "internal/tree",
+		own:      []string{"internal/keyspace"},
+		reason:   "a tree is made of records, whoever stores them and whatever its items mean",
+	},
+	{
 		packages: "internal/vfs",
 		others:   []string{flock, xSys},
 		reason:   "the door to the disk is below every package that uses it",
@@ -99,7 +104,7 @@ var rules = []rule{
 	},
 	{
 		packages: "bitcask/internal/...",
-		own:      []string{"internal/buffer", "internal/vfs", "bitcask/internal/...", "internal/keyspace"},
+		own:      []string{"internal/buffer", "internal/vfs", "bitcask/internal/...", "internal/keyspace", "internal/tree"},
 		others:   []string{xxhash, xSys},
 		reason:   "the engine's parts are as free of Raft, network and flags as the engine itself",
 	},
@@ -117,7 +122,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/rdb", "internal/buffer", "internal/keyspace", "internal/note"},
+		own:      []string{"command/glob", "command/internal/rdb", "internal/buffer", "internal/keyspace", "internal/tree", "internal/note"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
 	},
 	{
@@ -140,7 +145,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command/commandtest",
-		own:      []string{"command"},
+		own:      []string{"command", "internal/keyspace", "internal/tree"},
 		reason:   "a transaction in memory for tests: it needs what a command sees, and no product package needs it",
 	},
 	{

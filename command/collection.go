@@ -1,0 +1,211 @@
+package command
+
+// This file opens and saves collections: lists, hashes, sets, sorted sets and streams. Each is a
+// tree (package tree) whose head is the record under the client's key.
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/tree"
+)
+
+var errWrongType = Err("WRONGTYPE Operation against a key holding the wrong kind of value")
+
+// kindWriter is a Tx that can hold collections.
+type kindWriter interface {
+	// Write is Put for a record that is not a string. Unlike Put and Delete, it does not hand the
+	// nodes of the head that it replaces to the trash, and it is allowed on a full disk.
+	Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
+}
+
+// collection is an open collection. A command changes it in memory, and then calls save. Every
+// failure ends the command with panic(reply).
+type collection struct {
+	*tree.Tree
+	key      []byte
+	exists   bool // false if the key is missing, or is to be replaced
+	expireAt int64
+	drains   bool // the change is allowed on a full disk, even if it adds bytes
+
+	tx       Tx
+	kind     keyspace.Kind // without HasNodes
+	replaces bool
+}
+
+// openCollection returns the collection under a key, or an empty one if the key is missing. A
+// command must not open one key twice; see openCollections.
+func openCollection(tx Tx, key []byte, kind keyspace.Kind) *collection {
+	holdMoment(tx)
+	meta, found := tx.Lookup(key)
+	if !found {
+		return newCollection(tx, key, kind, nil)
+	}
+	if meta.Kind.Type() != kind {
+		panic(errWrongType)
+	}
+	head, meta, found := fetchAny(tx, key)
+	c := newCollection(tx, key, kind, head)
+	c.exists, c.expireAt = found, meta.ExpireAt
+	return c
+}
+
+// openCollections opens several keys. A key that is named twice gets the same collection twice.
+func openCollections(tx Tx, kind keyspace.Kind, keys ...[]byte) []*collection {
+	all, byKey := make([]*collection, len(keys)), map[string]*collection{}
+	for i, key := range keys {
+		if all[i] = byKey[string(key)]; all[i] == nil {
+			all[i] = openCollection(tx, key, kind)
+			byKey[string(key)] = all[i]
+		}
+	}
+	return all
+}
+
+// replaceCollection returns an empty collection without expiry. Its save replaces whatever the key
+// holds.
+func replaceCollection(tx Tx, key []byte, kind keyspace.Kind) *collection {
+	c := newCollection(tx, key, kind, nil)
+	c.replaces = true
+	return c
+}
+
+func newCollection(tx Tx, key []byte, kind keyspace.Kind, head []byte) *collection {
+	c := &collection{tx: tx, key: key, kind: kind}
+	c.Tree = tree.Open((*nodes)(c), uint16(KeySlot(key)), head)
+	return c
+}
+
+// save writes the changes. It deletes an empty collection, unless that is a stream. Ending a
+// command with an error undoes nothing, so save must come after all checks.
+func (c *collection) save() {
+	empty := c.Len() == 0 && c.kind != keyspace.Stream
+	if c.replaces {
+		if _, found := c.tx.Lookup(c.key); found {
+			must(c.tx.Delete(c.key))
+		}
+		c.replaces = false
+	}
+	if !empty && !c.drains && (c.Grew() || !c.exists) {
+		noteGrowth(c.tx)
+	}
+	head, kind := c.Save(), c.kind
+	if c.HasNodes() {
+		kind |= keyspace.HasNodes
+	}
+	switch {
+	case !empty:
+		writeKind(c.tx, c.key, head, c.expireAt, kind)
+	case c.exists:
+		deleteHead(c.tx, c.key, c.kind)
+		c.expireAt = 0
+	}
+	c.exists = !empty
+}
+
+// deleteHead deletes a head whose nodes are deleted already, or belong to another head now. It
+// first writes a head without nodes, so that Delete finds nothing for the trash.
+func deleteHead(tx Tx, key []byte, kind keyspace.Kind) {
+	writeKind(tx, key, nil, 0, kind.Type())
+	must(tx.Delete(key))
+}
+
+// rewrite stores a value that was read with fetchAny, whatever its kind.
+func rewrite(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) {
+	if kind == keyspace.String {
+		must(tx.Put(key, value, expireAt))
+		return
+	}
+	noteGrowth(tx)
+	writeKind(tx, key, value, expireAt, kind)
+}
+
+func writeKind(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) {
+	must(writeTo(tx, key, value, expireAt, kind))
+}
+
+func writeTo(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	w, ok := as[kindWriter](tx)
+	if !ok {
+		return errors.New("collections cannot be written here")
+	}
+	return w.Write(key, value, expireAt, kind)
+}
+
+// Write counts the record, and passes it on. See Put.
+func (b *Bounded) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	if err := b.writeOnce(key, len(value)); err != nil {
+		return err
+	}
+	return writeTo(b.Tx, key, value, expireAt, kind)
+}
+
+// writeOnce counts a record that replaces its earlier versions in the log entry. A thousand pushes
+// write the head of their list a thousand times, but only the last version is logged.
+func (b *Bounded) writeOnce(key []byte, valueLen int) error {
+	before, again := b.longest[string(key)]
+	if again && valueLen <= before {
+		return nil
+	}
+	n := len(key) + valueLen
+	if again {
+		n = valueLen - before - changeOverhead
+	}
+	if err := b.write(n); err != nil {
+		return err
+	}
+	if b.longest == nil {
+		b.longest = map[string]int{}
+	}
+	b.longest[string(key)] = valueLen
+	return nil
+}
+
+// noteGrowth tells tx that the command needs more space, so that a full disk refuses it.
+func noteGrowth(tx Tx) {
+	if t, ok := as[interface{ NoteGrowth() }](tx); ok {
+		t.NoteGrowth()
+	}
+}
+
+// holdMoment makes all further reads of the command see one moment. A write needs no help for that.
+func holdMoment(tx Tx) {
+	if t, ok := as[interface{ HoldMoment() }](tx); ok {
+		t.HoldMoment()
+	}
+}
+
+// nodes is the tree.Store of a collection.
+type nodes collection
+
+func (n *nodes) Read(key []byte) []byte {
+	value, _, _ := fetchAny(n.tx, key)
+	return value
+}
+
+func (n *nodes) Write(key, value []byte, kind keyspace.Kind) { writeKind(n.tx, key, value, 0, kind) }
+
+func (n *nodes) Delete(key []byte) { must(n.tx.Delete(key)) }
+
+func (n *nodes) Fail(err error) {
+	if errors.Is(err, tree.ErrTooMuch) {
+		panic(*refuse("the command would write more than %d bytes of one collection", tree.MaxWriteBytes))
+	}
+	if b, ok := as[*Bounded](n.tx); ok {
+		b.noteError(err)
+	}
+	panic(Err(fmt.Sprintf("ERR key '%s': %v; DEL removes it", Quote(n.key), err)))
+}
+
+// replySize adds up the elements of a reply, or of another result that is kept in memory.
+type replySize int
+
+// add counts an element of n bytes. It ends the command if the reply becomes too long.
+func (s *replySize) add(n int) {
+	const overhead = 16
+	if *s > 0 && n+overhead > maxReplyBytes-int(*s) {
+		panic(Err(fmt.Sprintf("ERR the reply would be longer than %d bytes: ask for a part at a time", maxReplyBytes)))
+	}
+	*s += replySize(n + overhead)
+}

@@ -1,0 +1,260 @@
+package tree
+
+// This file reads and writes heads and nodes.
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/bits"
+	"math/rand/v2"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
+
+const idBytes = 10
+
+// node is a leaf with items, or an inner node with children. Only the root may be empty.
+type node struct {
+	level    uint8 // 0 is a leaf
+	dirty    bool  // Save must write it; then its parent is dirty too
+	size     int   // of the encoded items
+	items    []Item
+	children []child
+}
+
+type child struct {
+	number    uint64 // 0 until Save gives it one
+	count     int
+	separator []byte // means nothing in the first child
+	node      *node  // nil until it is read
+}
+
+func (n *node) count() int {
+	count := len(n.items)
+	for i := range n.children {
+		count += n.children[i].count
+	}
+	return count
+}
+
+// child returns child i of n, and keeps it in memory.
+func (t *Tree) child(n *node, i int) *node {
+	n.children[i].node = t.peek(n, i)
+	return n.children[i].node
+}
+
+// peek returns child i of n. Salvage can leave a node missing or outdated, so peek compares it with
+// what its parent says.
+func (t *Tree) peek(n *node, i int) *node {
+	c := &n.children[i]
+	if c.node != nil {
+		return c.node
+	}
+	below, err := decodeChild(t.store.Read(recordKey(keyspace.NodePrefix, t.id, c.number)), n.level, c)
+	if err != nil {
+		t.store.Fail(err)
+	}
+	return below
+}
+
+// Save writes the nodes that have changed, and returns the head. It reads nothing.
+func (t *Tree) Save() (head []byte) {
+	for _, number := range t.freed {
+		t.store.Delete(recordKey(keyspace.NodePrefix, t.id, number))
+	}
+	for _, n := range t.trash {
+		t.store.Write(trashKey(t.id, n), n.encode(), keyspace.Trash)
+	}
+	t.freed, t.trash, t.written, t.largest, t.growth = nil, nil, 0, 0, 0
+
+	switch {
+	case !t.HasNodes():
+		t.id, t.last = nil, 0
+	case t.id == nil:
+		t.id = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, t.slot), rand.Uint64())
+	}
+	t.saveChildren(t.root)
+	t.root.dirty = false
+	head = make([]byte, 0, len(t.Extra)+idBytes+16+t.root.size+t.root.innerSize())
+	head = append(appendBytes(head, t.Extra), t.root.level)
+	if t.HasNodes() {
+		head = binary.AppendUvarint(append(head, t.id...), t.last)
+	}
+	return t.root.appendEntries(head)
+}
+
+func (t *Tree) saveChildren(n *node) {
+	for i := range n.children {
+		c := &n.children[i]
+		if c.node == nil || !c.node.dirty {
+			continue
+		}
+		if c.number == 0 {
+			t.last++
+			c.number = t.last
+		}
+		t.saveChildren(c.node)
+		t.store.Write(recordKey(keyspace.NodePrefix, t.id, c.number), c.node.encode(), keyspace.Node)
+		c.node.dirty = false
+	}
+}
+
+func recordKey(prefix string, id []byte, number uint64) []byte {
+	key := make([]byte, 0, len(prefix)+idBytes+uvarintSize(number))
+	return binary.AppendUvarint(append(append(key, prefix...), id...), number)
+}
+
+func (n *node) encode() []byte {
+	return n.appendEntries(append(make([]byte, 0, 1+n.size+n.innerSize()), n.level))
+}
+
+func (n *node) appendEntries(b []byte) []byte {
+	for i := range n.items {
+		b = appendBytes(appendBytes(b, n.items[i].Key), n.items[i].Value)
+	}
+	for i := range n.children {
+		c := &n.children[i]
+		b = appendBytes(binary.AppendUvarint(binary.AppendUvarint(b, c.number), uint64(c.count)), c.separator)
+	}
+	return b
+}
+
+func appendBytes(b, field []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
+}
+
+func (it Item) size() int {
+	return uvarintSize(uint64(len(it.Key))) + len(it.Key) + uvarintSize(uint64(len(it.Value))) + len(it.Value)
+}
+
+func sizeOf(items []Item) (size int) {
+	for _, it := range items {
+		size += it.size()
+	}
+	return size
+}
+
+// innerSize returns the size of the encoded children. It assumes three bytes for a number that is
+// not known yet.
+func (n *node) innerSize() (size int) {
+	for i := range n.children {
+		c := &n.children[i]
+		if c.number == 0 {
+			size += 2
+		}
+		size += uvarintSize(c.number) + uvarintSize(uint64(c.count)) + 1 + len(c.separator)
+	}
+	return size
+}
+
+func uvarintSize(x uint64) int { return (bits.Len64(x|1) + 6) / 7 }
+
+func (t *Tree) decodeHead(head []byte) error {
+	d := decoder{rest: head}
+	t.Extra = d.bytes()
+	level := d.level()
+	if level > 0 {
+		t.id, t.last = d.take(idBytes), d.uvarint()
+	}
+	if t.root = d.entries(level); d.bad {
+		return fmt.Errorf("%w: its head is malformed", ErrDamaged)
+	}
+	return nil
+}
+
+// decodeChild decodes the record of a child whose parent has the given level.
+func decodeChild(record []byte, level uint8, c *child) (*node, error) {
+	if record == nil {
+		return nil, fmt.Errorf("%w: node %d is missing", ErrDamaged, c.number)
+	}
+	n, ok := decodeNode(record)
+	if !ok || n.level != level-1 || n.count() != c.count {
+		return nil, fmt.Errorf("%w: node %d does not fit its parent", ErrDamaged, c.number)
+	}
+	return n, nil
+}
+
+func decodeNode(record []byte) (n *node, ok bool) {
+	d := decoder{rest: record}
+	n = d.entries(d.level())
+	return n, !d.bad
+}
+
+// decoder reads fields. After the first mistake, bad is true and nothing is left to read.
+type decoder struct {
+	rest []byte
+	bad  bool
+}
+
+func (d *decoder) fail() { d.rest, d.bad = nil, true }
+
+func (d *decoder) uvarint() uint64 {
+	if len(d.rest) > 0 && d.rest[0] < 0x80 {
+		x := d.rest[0]
+		d.rest = d.rest[1:]
+		return uint64(x)
+	}
+	x, n := binary.Uvarint(d.rest)
+	if n <= 0 {
+		d.fail()
+		return 0
+	}
+	d.rest = d.rest[n:]
+	return x
+}
+
+func (d *decoder) take(n uint64) []byte {
+	if n > uint64(len(d.rest)) {
+		d.fail()
+		return nil
+	}
+	b := d.rest[:n:n]
+	d.rest = d.rest[n:]
+	return b
+}
+
+func (d *decoder) bytes() []byte { return d.take(d.uvarint()) }
+
+func (d *decoder) level() uint8 {
+	if b := d.take(1); b != nil {
+		return b[0]
+	}
+	return 0
+}
+
+// entries reads the rest as a node. It leaves room for one more entry.
+func (d *decoder) entries(level uint8) *node {
+	n, entries := &node{level: level}, 1
+	for ahead := *d; len(ahead.rest) > 0; entries++ {
+		if level == 0 {
+			ahead.bytes()
+		} else {
+			ahead.uvarint()
+			ahead.uvarint()
+		}
+		ahead.bytes()
+	}
+	if level == 0 {
+		n.items = make([]Item, 0, entries)
+		for len(d.rest) > 0 {
+			n.items = append(n.items, Item{d.bytes(), d.bytes()})
+		}
+		n.size = sizeOf(n.items)
+		return n
+	}
+	n.children = make([]child, 0, entries)
+	for room := uint64(math.MaxInt); len(d.rest) > 0; {
+		number, count := d.uvarint(), d.uvarint()
+		if number == 0 || count == 0 || count > room {
+			d.fail()
+			break
+		}
+		room -= count
+		n.children = append(n.children, child{number: number, count: int(count), separator: d.bytes()})
+	}
+	if len(n.children) == 0 {
+		d.fail()
+	}
+	return n
+}

@@ -1,0 +1,350 @@
+// Package tree keeps a collection in ordinary records, as a B+tree whose inner nodes count the
+// items below them. So an item is found by its key or by its rank. A tree uses either keys (Put) or
+// none (Insert).
+//
+//	t := tree.Open(store, slot, head) // or a nil head, for an empty tree
+//	t.Put(key, value)
+//	head = t.Save()                   // writes the nodes that changed
+//
+// A Tree serves one command, on one goroutine. It reads nodes when it needs them, and writes
+// nothing before Save.
+//
+// # Format
+//
+// The caller stores the head, which contains the root. A small collection has no other record.
+// Numbers are uvarints, and bytes follow their length.
+//
+//	head   extra bytes, level u8, [id, number of the last node, if level > 0], entries
+//	node   level u8, entries           under keyspace.NodePrefix, id, number
+//	trash  level u8, entries           under keyspace.TrashPrefix, id, number of the first child
+//	id     hash slot u16, 8 random bytes
+//
+//	entry of level 0   key bytes, value bytes
+//	any other entry    number of the child, count of its items, separator bytes
+//
+// A separator is greater than all keys before its child, and not greater than any key in it. One of
+// maxSeparatorBytes may have been cut off; see Tree.reaches. Numbers are never used again. Nodes
+// are not merged; they are freed when they are empty.
+package tree
+
+import (
+	"bytes"
+	"errors"
+	"iter"
+	"slices"
+	"sort"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
+
+// MaxWriteBytes limits how much of a tree may change between Open and Save. A single large item
+// does not count, even if it is stored twice.
+const MaxWriteBytes = 64 << 20
+
+// Store.Fail gets errors that wrap one of these.
+var (
+	ErrDamaged = errors.New("the collection is damaged")
+	ErrTooMuch = errors.New("too much of the collection would change")
+)
+
+// Store holds the records of trees. If it cannot read or write, it panics.
+type Store interface {
+	// Read returns a value that nobody modifies, or nil if the key is missing.
+	Read(key []byte) []byte
+	Write(key, value []byte, kind keyspace.Kind)
+	Delete(key []byte)
+	// Fail must panic. Afterwards the tree is unusable.
+	Fail(err error)
+}
+
+// Item is an element of a tree. Nobody may modify its bytes.
+type Item struct{ Key, Value []byte }
+
+// Tree is an open collection.
+type Tree struct {
+	// Extra has a few bytes that the caller keeps in the head.
+	Extra []byte
+
+	store Store
+	slot  uint16
+	id    []byte // nil while the tree has no nodes
+	last  uint64 // the highest number that a node has had
+	root  *node
+	count int
+	path  []step // the result of the last seek, from the root down
+
+	freed   []uint64 // stored nodes that Save deletes
+	trash   []*node  // their children are subtrees that Save hands to Collect
+	written int      // roughly, the bytes that Save will write
+	largest int      // the size of the largest item or leaf in written
+	growth  int      // bytes of items added, less those known to be removed
+}
+
+// step is a position in a node: that of a child, or of an item.
+type step struct {
+	node *node
+	i    int
+}
+
+// Open returns the tree with the given head, or an empty one if head is nil. The slot is the hash
+// slot of the collection's key.
+func Open(store Store, slot uint16, head []byte) *Tree {
+	t := &Tree{store: store, slot: slot}
+	if head == nil {
+		t.root = &node{}
+		return t
+	}
+	if err := t.decodeHead(head); err != nil {
+		store.Fail(err)
+	}
+	t.count = t.root.count()
+	return t
+}
+
+// Len returns the number of items.
+func (t *Tree) Len() int { return t.count }
+
+// HasNodes reports whether the tree has records besides its head.
+func (t *Tree) HasNodes() bool { return t.root.level > 0 }
+
+// Grew reports whether the changes since the last Save may have added more bytes than they removed.
+func (t *Tree) Grew() bool { return t.growth > 0 }
+
+// At returns the item with a rank from 0 to Len()-1.
+func (t *Tree) At(rank int) Item {
+	leaf, i := t.seekRank(rank)
+	return leaf.items[i]
+}
+
+// Get returns the value of a key.
+func (t *Tree) Get(key []byte) (value []byte, ok bool) {
+	leaf, i, found := t.seekKey(key)
+	if !found {
+		return nil, false
+	}
+	return leaf.items[i].Value, true
+}
+
+// Rank returns the number of items whose key is less than key, and whether key exists.
+func (t *Tree) Rank(key []byte) (rank int, found bool) {
+	_, rank, found = t.seekKey(key)
+	for _, s := range t.path[:len(t.path)-1] {
+		for i := range s.i {
+			rank += s.node.children[i].count
+		}
+	}
+	return rank, found
+}
+
+// Ascend yields the items with the ranks from … to-1, as far as they exist. The tree must not
+// change meanwhile. Ascend does not keep the nodes that it reads.
+func (t *Tree) Ascend(from, to int) iter.Seq2[int, Item] {
+	return func(yield func(int, Item) bool) { t.visit(t.root, 0, t.count, from, to, false, yield) }
+}
+
+// Descend is like Ascend, but begins at to-1.
+func (t *Tree) Descend(from, to int) iter.Seq2[int, Item] {
+	return func(yield func(int, Item) bool) { t.visit(t.root, 0, t.count, from, to, true, yield) }
+}
+
+// visit yields the wanted items of a node that has the ranks first … end-1.
+func (t *Tree) visit(n *node, first, end, from, to int, backward bool, yield func(int, Item) bool) bool {
+	from, to = max(from, first), min(to, end)
+	if from >= to {
+		return true
+	}
+	if n.level == 0 {
+		for k := range to - from {
+			rank := from + k
+			if backward {
+				rank = to - 1 - k
+			}
+			if !yield(rank, n.items[rank-first]) {
+				return false
+			}
+		}
+		return true
+	}
+	for k := range n.children {
+		i, at := k, first
+		if backward {
+			i = len(n.children) - 1 - k
+			end -= n.children[i].count
+			at = end
+		} else {
+			first += n.children[i].count
+		}
+		if next := at + n.children[i].count; at < to && next > from && !t.visit(t.peek(n, i), at, next, from, to, backward, yield) {
+			return false
+		}
+	}
+	return true
+}
+
+// Put sets the value of a key, and returns the value that it had.
+func (t *Tree) Put(key, value []byte) (old []byte, existed bool) {
+	leaf, i, found := t.seekKey(key)
+	if !found {
+		t.insert(Item{key, value})
+		return nil, false
+	}
+	old = leaf.items[i].Value
+	t.replace(value)
+	return old, true
+}
+
+// Insert adds an item without a key. It gets the given rank, from 0 to Len().
+func (t *Tree) Insert(rank int, value []byte) {
+	t.seekRank(rank)
+	t.insert(Item{Value: value})
+}
+
+// Append adds an item after all others. Its key, if the tree has keys, must be the greatest.
+func (t *Tree) Append(item Item) {
+	t.seekRank(t.count)
+	t.insert(item)
+}
+
+// Replace sets the value of the item with a rank from 0 to Len()-1.
+func (t *Tree) Replace(rank int, value []byte) {
+	t.seekRank(rank)
+	t.replace(value)
+}
+
+// Remove deletes a key, and returns the value that it had.
+func (t *Tree) Remove(key []byte) (old []byte, existed bool) {
+	rank, found := t.Rank(key)
+	if !found {
+		return nil, false
+	}
+	at := t.path[len(t.path)-1]
+	old = at.node.items[at.i].Value
+	t.Delete(rank, rank+1)
+	return old, true
+}
+
+// Delete removes the items with the ranks from … to-1, as far as they exist. It reads only the
+// nodes at both ends of the range.
+func (t *Tree) Delete(from, to int) {
+	from, to = max(from, 0), min(to, t.count)
+	if from >= to {
+		return
+	}
+	t.cut(t.root, from, to)
+	if t.count -= to - from; t.count == 0 {
+		t.root = &node{}
+	}
+	// A root with one child gives way to it. A leaf with one item may be large, and is not read to
+	// find that out.
+	for len(t.root.children) == 1 {
+		if only := t.root.children[0]; only.node == nil && t.root.level == 1 && only.count == 1 {
+			break
+		}
+		below := t.child(t.root, 0)
+		if below.level == 0 && below.size > maxLeafBytes {
+			break
+		}
+		t.free(t.root.children[0])
+		t.root = below
+	}
+}
+
+// cut removes a range of items from a node. The ranks count from the node's first item.
+func (t *Tree) cut(n *node, from, to int) {
+	t.touch(n)
+	if n.level == 0 {
+		removed := sizeOf(n.items[from:to])
+		n.size, t.growth = n.size-removed, t.growth-removed
+		n.items = slices.Delete(n.items, from, to)
+		return
+	}
+	first, covered, firstCovered := 0, 0, 0
+	for i := 0; i < len(n.children) && first < to; i++ {
+		c := &n.children[i]
+		lo, hi := max(from-first, 0), min(to-first, c.count)
+		first += c.count
+		switch {
+		case lo >= hi:
+		case hi-lo < c.count:
+			t.cut(t.child(n, i), lo, hi)
+			c.count -= hi - lo
+		default:
+			if covered++; covered == 1 {
+				firstCovered = i
+			}
+		}
+	}
+	t.drop(n.level, n.children[firstCovered:firstCovered+covered])
+	n.children = slices.Delete(n.children, firstCovered, firstCovered+covered)
+}
+
+// drop frees whole subtrees, the children of a node of the given level. Inner nodes that are not in
+// memory go to the trash.
+func (t *Tree) drop(level uint8, children []child) {
+	var unread []child
+	for _, c := range children {
+		switch {
+		case c.node != nil:
+			t.growth -= c.node.size
+			t.drop(level-1, c.node.children)
+			t.free(c)
+		case level == 1:
+			t.free(c)
+		default:
+			unread = append(unread, child{number: c.number, count: c.count})
+		}
+	}
+	if unread != nil {
+		t.trash = append(t.trash, &node{level: level, children: unread})
+	}
+}
+
+func (t *Tree) free(c child) {
+	if c.number != 0 {
+		t.freed = append(t.freed, c.number)
+	}
+}
+
+// seekRank sets t.path to the item with a rank, or to the end of the last leaf for the rank Len().
+func (t *Tree) seekRank(rank int) (leaf *node, i int) {
+	t.path = t.path[:0]
+	n := t.root
+	for n.level > 0 {
+		i := 0
+		for ; i < len(n.children)-1 && rank >= n.children[i].count; i++ {
+			rank -= n.children[i].count
+		}
+		t.path = append(t.path, step{n, i})
+		n = t.child(n, i)
+	}
+	t.path = append(t.path, step{n, rank})
+	return n, rank
+}
+
+// seekKey sets t.path to the place where a key is or belongs.
+func (t *Tree) seekKey(key []byte) (leaf *node, i int, found bool) {
+	t.path = t.path[:0]
+	n := t.root
+	for n.level > 0 {
+		i := sort.Search(len(n.children)-1, func(i int) bool { return !t.reaches(key, n, i+1) })
+		t.path = append(t.path, step{n, i})
+		n = t.child(n, i)
+	}
+	i, found = slices.BinarySearchFunc(n.items, key, func(it Item, key []byte) int { return bytes.Compare(it.Key, key) })
+	t.path = append(t.path, step{n, i})
+	return n, i, found
+}
+
+// reaches reports whether a key belongs to child i of n or to a later one. If the key begins with a
+// separator that may have been cut off, the child's first key decides. So the order is exact, and
+// two long keys with a common beginning do not make every write of their parent long.
+func (t *Tree) reaches(key []byte, n *node, i int) bool {
+	bound := n.children[i].separator
+	if len(bound) == maxSeparatorBytes && bytes.HasPrefix(key, bound) {
+		for n = t.child(n, i); n.level > 0; {
+			n = t.child(n, 0)
+		}
+		bound = n.items[0].Key
+	}
+	return bytes.Compare(key, bound) >= 0
+}
