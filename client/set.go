@@ -15,6 +15,7 @@ type setCommand struct {
 	keepTTL      bool
 	conditions   int
 	condition    []string // the arguments of SET for the condition
+	lease        string
 	retryUnknown bool
 }
 
@@ -76,6 +77,9 @@ func newSet(key string, value []byte, opts []SetOption) (request, error) {
 	}
 	if s.keepTTL {
 		r.args = append(r.args, "KEEPTTL")
+	}
+	if s.lease != "" {
+		r.args = append(r.args, "LEASE", s.lease)
 	}
 	r.args = append(r.args, s.condition...)
 	r.repeatable = s.retryUnknown && r.onlySets()

@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/client/internal/renewal"
 )
 
 // ErrLost means that a lock could not be renewed in time, or that its key was deleted. It is the
@@ -87,10 +88,10 @@ func Acquire(ctx context.Context, c *client.Client, name string, ttl time.Durati
 		answer, err := c.Eval(ctx, take, []string{name, name + ":token"}, l.holder, ttl.Milliseconds(), last)
 		token, _ := answer.(int64)
 		// If the answer took longer than ttl, the lock may have expired: take it again.
-		if token > 0 && time.Now().Before(l.endAfter(begin)) {
+		if token > 0 && time.Now().Before(renewal.End(begin, ttl)) {
 			l.token = token
 			l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
-			l.until = l.endAfter(begin)
+			l.until = renewal.End(begin, ttl)
 			go l.renew()
 			return l, nil
 		}
@@ -124,38 +125,19 @@ func passes(err error) bool {
 	return errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrNotApplied)
 }
 
-// endAfter returns when this process must give the lock up, so that no other process can take it
-// earlier. The parameter begin is when this process sent the request that took or renewed the lock.
-// endAfter subtracts a hundredth of ttl, because the cluster's clock may run faster than the clock
-// of this machine.
-func (l *Lock) endAfter(begin time.Time) time.Time { return begin.Add(l.ttl - l.ttl/100) }
-
 // renew keeps the lock until its context ends.
 func (l *Lock) renew() {
 	defer close(l.renewed)
-	for next := l.until.Add(-2 * l.ttl / 3); ; {
-		select {
-		case <-time.After(min(time.Until(next), time.Until(l.until))):
-		case <-l.ctx.Done():
-			return
-		}
-		begin := time.Now()
-		if !begin.Before(l.until) {
-			l.end(ErrLost)
-			return
-		}
-		ctx, cancel := context.WithDeadline(l.ctx, l.until)
-		err := l.client.Set(ctx, l.name, l.holder, client.IfEquals(l.holder), client.WithTTL(l.ttl))
-		cancel()
-		switch {
-		case err == nil:
-			l.until, next = l.endAfter(begin), begin.Add(l.ttl/3)
-		case passes(err):
-			next = time.Now().Add(longestPause)
-		default:
-			l.end(fmt.Errorf("%w: %w", ErrLost, err))
-			return
-		}
+	set := func(ctx context.Context) error {
+		return l.client.Set(ctx, l.name, l.holder, client.IfEquals(l.holder), client.WithTTL(l.ttl))
+	}
+	var err error
+	switch l.until, err = renewal.Keep(l.ctx, l.until, l.ttl, set, passes); {
+	case err == nil:
+	case !time.Now().Before(l.until):
+		l.end(ErrLost)
+	default:
+		l.end(fmt.Errorf("%w: %w", ErrLost, err))
 	}
 }
 

@@ -232,13 +232,23 @@ var rules = []rule{
 	},
 	{
 		packages: "client",
-		own:      []string{"internal/input", "internal/certs"},
+		own:      []string{"client/internal/renewal", "internal/input", "internal/certs"},
 		reason:   "the SDK is linked into other people's programs: it must not bring the server along",
 	},
 	{
 		packages: "client/lock",
-		own:      []string{"client"},
+		own:      []string{"client", "client/internal/renewal"},
 		reason:   "locks are made of what the SDK offers everybody",
+	},
+	{
+		packages: "client/internal/renewal",
+		reason:   "it only keeps time for locks and leases",
+	},
+	{
+		packages: "cmd/internal/locked",
+		own:      []string{"client", "client/lock", "cmd/node/cli"},
+		others:   []string{cobra},
+		reason:   "it is a client of the cluster, like any program with a lock",
 	},
 	{
 		packages: "client/internal/demo",

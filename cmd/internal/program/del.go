@@ -14,12 +14,24 @@ import (
 
 func newDel() *cobra.Command {
 	var c cli.Connection
+	var revision ifRevision
 	prefix := false
 	cmd := c.Command(false, "del KEY...", "Delete keys", `Delete keys and print how many of them existed. If none did, the exit code is 1.
 With --prefix, up to 100,000 keys are deleted in one step, and more in several.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			remove := sdk.Delete
-			if prefix {
+			switch {
+			case revision.given && (prefix || len(args) > 1):
+				return cli.Usagef("del: --if-revision takes one key, and no --prefix")
+			case revision.given:
+				remove = func(ctx context.Context, _ ...string) (int64, error) {
+					err := sdk.DeleteIfRevision(ctx, args[0], revision.number)
+					if errors.Is(err, client.ErrConditionFailed) {
+						err = fmt.Errorf("%q does not have revision %d: not deleted", args[0], revision.number)
+					}
+					return 1, err
+				}
+			case prefix:
 				remove = func(ctx context.Context, prefixes ...string) (int64, error) {
 					return deletePrefixes(ctx, sdk, prefixes)
 				}
@@ -37,6 +49,7 @@ With --prefix, up to 100,000 keys are deleted in one step, and more in several.`
 			return nil
 		})
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that begin with KEY")
+	cmd.Flags().Var(&revision, "if-revision", "only if nobody has written the key since it had this revision")
 	return cmd
 }
 

@@ -2,6 +2,7 @@ package program
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 
@@ -13,11 +14,19 @@ import (
 
 func newGet() *cobra.Command {
 	var c cli.Connection
-	return c.Command(false, "get KEY", "Print the value of a key",
+	withRevision := false
+	cmd := c.Command(false, "get KEY", "Print the value of a key",
 		`Print the value of a key to stdout, exactly as it is; only a
 terminal gets a newline after it. A key that does not exist is an error (exit code 1).`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
-			value, err := sdk.Get(cmd.Context(), args[0])
+			get := sdk.Get
+			if withRevision {
+				get = func(ctx context.Context, key string) ([]byte, error) {
+					value, revision, err := sdk.GetRevision(ctx, key)
+					return fmt.Appendf(nil, "%d\n%s", revision, value), err
+				}
+			}
+			value, err := get(cmd.Context(), args[0])
 			if errors.Is(err, client.ErrNotFound) {
 				return fmt.Errorf("%q: not found", args[0])
 			}
@@ -31,4 +40,6 @@ terminal gets a newline after it. A key that does not exist is an error (exit co
 			_, err = out.Write(value)
 			return err
 		})
+	cmd.Flags().BoolVar(&withRevision, "with-revision", false, "print a line with the key's revision first, for --if-revision of set and del")
+	return cmd
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/cmd/internal/backup"
+	"github.com/raftcask/raftcask/cmd/internal/locked"
 	"github.com/raftcask/raftcask/cmd/node/bench"
 	"github.com/raftcask/raftcask/cmd/node/bulk"
 	"github.com/raftcask/raftcask/cmd/node/cask"
@@ -67,6 +68,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 		},
 		newServe(), dev.New(),
 		newGet(), newSet(), newDel(), newList(),
+		locked.New(),
 		newCluster(), newHealth(), newDoctor(),
 		bulk.NewImport(), bulk.NewVerify(),
 		backup.New(), backup.NewRestore(),

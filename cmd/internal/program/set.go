@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,9 +21,11 @@ func newSet() *cobra.Command {
 	var c cli.Connection
 	var ttl time.Duration
 	var ifAbsent, ifPresent bool
+	var revision ifRevision
 	cmd := c.Command(false, "set KEY VALUE", "Set the value of a key",
 		`Set the value of a key. A VALUE of - is read from stdin, to its end. When the
-condition --nx or --xx does not hold, nothing is written and the exit code is 1.`,
+condition --nx, --xx or --if-revision does not hold, nothing is written and the
+exit code is 1.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			var options []client.SetOption
 			if ttl != 0 {
@@ -30,6 +34,10 @@ condition --nx or --xx does not hold, nothing is written and the exit code is 1.
 			switch {
 			case ifAbsent && ifPresent:
 				return cli.Usagef("set: --nx and --xx exclude each other: give one")
+			case revision.given && (ifAbsent || ifPresent):
+				return cli.Usagef("set: --if-revision excludes --nx and --xx: revision 0 means that the key does not exist")
+			case revision.given:
+				options = append(options, client.IfRevision(revision.number))
 			case ifAbsent:
 				options = append(options, client.IfAbsent())
 			case ifPresent:
@@ -47,6 +55,8 @@ condition --nx or --xx does not hold, nothing is written and the exit code is 1.
 			}
 			err := sdk.Set(cmd.Context(), args[0], value, options...)
 			switch {
+			case errors.Is(err, client.ErrConditionFailed) && revision.given:
+				return fmt.Errorf("%q does not have revision %d: not set", args[0], revision.number)
 			case errors.Is(err, client.ErrConditionFailed) && ifAbsent:
 				return fmt.Errorf("%q exists: not set (--nx)", args[0])
 			case errors.Is(err, client.ErrConditionFailed):
@@ -61,5 +71,24 @@ condition --nx or --xx does not hold, nothing is written and the exit code is 1.
 	f.Var(cli.Duration(&ttl), "ttl", "let the key expire after this time")
 	f.BoolVar(&ifAbsent, "nx", false, "only if the key does not exist")
 	f.BoolVar(&ifPresent, "xx", false, "only if the key exists")
+	f.Var(&revision, "if-revision", "only if nobody has written the key since it had this revision; 0: it does not exist")
 	return cmd
+}
+
+// ifRevision is the value of --if-revision.
+type ifRevision struct {
+	number int64
+	given  bool
+}
+
+func (*ifRevision) Type() string   { return "revision" }
+func (*ifRevision) String() string { return "" }
+
+func (r *ifRevision) Set(text string) error {
+	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
+	if err != nil {
+		return errors.New(`is not a revision: "raftcask get --with-revision" prints one`)
+	}
+	*r = ifRevision{int64(n), true}
+	return nil
 }

@@ -43,6 +43,9 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stdin io.Reade
 	if err == nil {
 		return ExitDone
 	}
+	if code, ok := errors.AsType[ExitCode](err); ok {
+		return int(code)
+	}
 	if !errors.Is(err, ErrReported) {
 		Say(stderr, "%s", oneLine(err.Error()))
 	}

@@ -18,6 +18,11 @@ import (
 // with one line for each of many files.
 var ErrReported = errors.New("failed")
 
+// ExitCode is the error of a command that has run another program, and ends with its exit code.
+type ExitCode int
+
+func (c ExitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
+
 // usageError is a mistake in the command line or the configuration: exit code 2.
 type usageError struct{ text string }
 

@@ -1,0 +1,132 @@
+// Package locked is "raftcask lock": it runs a program while it holds a lock of package
+// client/lock.
+package locked
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/client/lock"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+)
+
+// killAfter is how long a program may take to end after its lock was lost.
+const killAfter = time.Second
+
+// New returns the command.
+func New() *cobra.Command {
+	var c cli.Connection
+	var patience time.Duration
+	ttl := 10 * time.Second
+	cmd := c.Command(false, "lock NAME -- COMMAND...", "Run a command while holding a lock",
+		`Wait for a lock, run a command, and release the lock when the command ends. The
+exit code is that of the command. LOCK_TOKEN in its environment is a number that
+is higher than that of every earlier holder. If the lock is lost, the command
+gets SIGTERM, and SIGKILL a second later, and the exit code is 1.`,
+		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
+			if ttl < time.Second {
+				return cli.Usagef("lock: --ttl must be at least 1s, so that the lock survives an election")
+			}
+			if _, err := exec.LookPath(args[1]); err != nil {
+				return cli.Usagef("lock: %v", err)
+			}
+			l, err := acquire(cmd.Context(), sdk, args[0], ttl, patience)
+			if err != nil {
+				return err
+			}
+			err = run(cmd, l, args[1:])
+			switch released := l.Release(); {
+			case errors.Is(context.Cause(l.Context()), lock.ErrLost), errors.Is(released, lock.ErrLost):
+				return fmt.Errorf("the lock %q was lost while the command ran: another holder may have run beside it", args[0])
+			case released != nil:
+				cli.Say(cmd.ErrOrStderr(), "%v; it is free in %v", released, ttl)
+			}
+			return err
+		})
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if cmd.ArgsLenAtDash() != 1 || len(args) < 2 || args[0] == "" {
+			return cli.Usagef("lock: give the name of the lock, then --, then the command: raftcask lock NAME -- COMMAND")
+		}
+		return nil
+	}
+	cmd.Flags().Var(cli.Duration(&ttl), "ttl", "how long the lock stays taken if this process dies")
+	cmd.Flags().Var(cli.Duration(&patience), "wait", "give up after this time, with exit code 1 (default: wait for ever)")
+	return cmd
+}
+
+func acquire(ctx context.Context, sdk *client.Client, name string, ttl, patience time.Duration) (*lock.Lock, error) {
+	if patience > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, patience)
+		defer cancel()
+	}
+	l, err := lock.Acquire(ctx, sdk, name, ttl)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("the lock %q was not free within %v, so the command did not run", name, patience)
+	}
+	return l, err
+}
+
+// run runs the program to its end. If raftcask is asked to stop, the program gets SIGTERM, and
+// keeps the lock until it has ended.
+func run(cmd *cobra.Command, l *lock.Lock, args []string) error {
+	child := exec.Command(args[0], args[1:]...)
+	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+	child.Env = append(os.Environ(), "LOCK_TOKEN="+strconv.FormatInt(l.Token(), 10))
+	// A process group lets signals reach the children of a script too. But only the terminal's own
+	// group may read from it.
+	in, _ := child.Stdin.(*os.File)
+	group := in == nil || !cli.IsTerminal(in)
+	child.SysProcAttr = childAttributes(group)
+	if err := child.Start(); err != nil {
+		return err
+	}
+	signal := func(s syscall.Signal) {
+		pid := child.Process.Pid
+		if group {
+			pid = -pid
+		}
+		_ = syscall.Kill(pid, s) // fails if the program has just ended
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- child.Wait() }()
+	var kill <-chan time.Time
+	for stop, lost := cmd.Context().Done(), l.Context().Done(); ; {
+		select {
+		case <-stop:
+			stop = nil
+			signal(syscall.SIGTERM)
+		case <-lost:
+			lost, kill = nil, time.After(killAfter)
+			signal(syscall.SIGTERM)
+		case <-kill:
+			signal(syscall.SIGKILL)
+		case err := <-ended:
+			if lost == nil && group {
+				signal(syscall.SIGKILL)
+			}
+			return exitCode(err)
+		}
+	}
+}
+
+// exitCode turns the end of a program into the error with which raftcask ends like a shell would.
+func exitCode(err error) error {
+	failed, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return err
+	}
+	if status, ok := failed.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return cli.ExitCode(128 + int(status.Signal()))
+	}
+	return cli.ExitCode(failed.ExitCode())
+}

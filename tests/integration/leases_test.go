@@ -1,0 +1,91 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+// TestLeaseLivesThroughAnElectionAndEndsWithItsHolder: the keys of a holder that is alive stay when
+// the leader dies. Those of a holder that has stopped go together.
+func TestLeaseLivesThroughAnElectionAndEndsWithItsHolder(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	leader := c.Leader()
+	survivor := c.Others(leader)[0]
+	hold := func(name string) (harness.SDK, *client.Lease) {
+		db := harness.OpenSDK(t, c.Addrs())
+		lease, err := db.Lease(t.Context(), 6*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range 3 {
+			if err := db.Set(t.Context(), fmt.Sprint(name, i), nil, client.WithLease(lease)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return db, lease
+	}
+	db, alive := hold("alive") // first, so that it would end first without renewals
+	stopped, lost := hold("stopped")
+	_ = stopped.Close() // its renewals end
+	leader.Kill()
+
+	harness.Eventually(t, time.Minute, "the end of the lease", func() error {
+		n, ok := survivor.Ask("EXISTS", "stopped0", "stopped1", "stopped2").(int64)
+		if ok && n%3 != 0 {
+			t.Fatalf("%d of the lease's 3 keys are left", n)
+		}
+		if !ok || n != 0 {
+			return errors.New("the keys are still there")
+		}
+		return nil
+	})
+	if lost.Context().Err() == nil || alive.Context().Err() != nil {
+		t.Fatalf("the contexts: %v of the ended lease, %v of the other", lost.Context().Err(), alive.Context().Err())
+	}
+	if n := survivor.Ask("DBSIZE"); n != int64(3) {
+		t.Fatalf("%v keys, want those of the living holder", n)
+	}
+	if refused, ok := errors.AsType[*client.ServerError](db.Set(t.Context(), "late", nil, client.WithLease(lost))); !ok || refused.Code() != "NOLEASE" {
+		t.Errorf("a key for the ended lease: %v", refused)
+	}
+	if err := alive.Revoke(t.Context()); err != nil || survivor.Ask("DBSIZE") != int64(0) {
+		t.Errorf("Revoke has left keys: %v", err)
+	}
+	if err := alive.Revoke(t.Context()); !errors.Is(err, client.ErrLeaseLost) {
+		t.Errorf("a second Revoke: %v", err)
+	}
+}
+
+func TestLeaseAndLockPagesWork(t *testing.T) {
+	t.Parallel()
+	harness.Need(t, "redis-cli", "--version")
+	c := harness.StartCluster(t, 1)
+	wantInOrder(t, harness.RunPage(t, "leases.md", c.Nodes...), "OK\nOK\n10000\n", "svc/admin/a\t10.0.0.7:81\nsvc/web/a\t10.0.0.7:80\n2\n")
+	wantInOrder(t, harness.RunPage(t, "locks.md", c.Nodes...),
+		"leads with token 1\ndone\nleads with token 2\ndone\nleads with token 3\ndone\n", "OK\nOK\nstale\n")
+}
+
+func TestCommandUnderALockEndsWithTheLock(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 1).Nodes[0]
+	lock := func(script string, flags ...string) harness.Result {
+		script = "export RAFTCASK_ADDR=" + n.Resp + "\nraftcask lock job --ttl 3s " + strings.Join(flags, " ") + " -- sh -c '" + script + "'"
+		return harness.RunShell(t, harness.TempDir(t), script)
+	}
+	if o := lock("exit 7"); o.Code != 7 || n.Ask("EXISTS", "job") != int64(0) {
+		t.Errorf("a command that fails: %v", o)
+	}
+	if o := lock(`trap "" TERM; raftcask set job thief; sleep 240; echo survived`); o.Code != 1 || strings.Contains(o.Stdout, "survived") || !strings.Contains(o.Stderr, "was lost") {
+		t.Errorf("a command whose lock is taken away: %v", o)
+	}
+	if o := lock("echo ran", "--wait 100ms"); o.Code != 1 || o.Stdout != "" || !strings.Contains(o.Stderr, "was not free") {
+		t.Errorf("a lock that is taken: %v", o)
+	}
+}
