@@ -27,6 +27,8 @@ type FSM struct {
 	OnFatal func(error)
 	// OnCommit is called with committed entries before the store shows them.
 	OnCommit func(logs []*raft.Log)
+	// OnApplied is called when the store shows further entries, or a snapshot.
+	OnApplied func()
 	// OnClusterID is called for each entry that names the cluster (ClusterEntry).
 	OnClusterID func(index, term uint64, clusterID string)
 	// OnAdopt is called when a received snapshot has replaced the contents.
@@ -37,7 +39,7 @@ var _ raft.BatchingFSM = (*FSM)(nil)
 
 // New returns the state machine of a store.
 func New(store *bitcask.Store, logger *slog.Logger) *FSM {
-	return &FSM{store: store, logger: logger, OnFatal: func(error) {}, OnCommit: func([]*raft.Log) {}, OnClusterID: func(uint64, uint64, string) {}, OnAdopt: func() {}}
+	return &FSM{store: store, logger: logger, OnFatal: func(error) {}, OnCommit: func([]*raft.Log) {}, OnApplied: func() {}, OnClusterID: func(uint64, uint64, string) {}, OnAdopt: func() {}}
 }
 
 // clusterMark begins the extension of an entry that names the cluster.
@@ -75,6 +77,7 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 			}
 			return responses
 		}
+		f.OnApplied()
 	}
 	for i, log := range logs {
 		if log.Type != raft.LogCommand {
@@ -113,6 +116,7 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 		return err
 	}
 	f.OnAdopt()
+	f.OnApplied()
 	f.logger.Info("adopted a snapshot", "index", f.AppliedIndex(), "keys", f.store.Len())
 	return nil
 }

@@ -29,7 +29,9 @@ func (p *Proposer) spareLeases(expired [][]byte) [][]byte {
 
 // endLease ends the lease of an expired timer.
 func (tx *Tx) endLease(timer []byte) {
+	tx.expiring = true
 	tx.tidy(func() error { return command.EndLease(tx, timer) })
+	tx.expiring = false
 }
 
 // dropAttributes follows the deletion of a key.

@@ -13,6 +13,8 @@ type effect struct {
 	value    []byte
 	expireAt int64
 	deleted  bool
+	expired  bool   // deleted because its time was over
+	write    uint32 // see overlay.write
 }
 
 // bytes returns the approximate size of the effect in an entry: a record header, an expiry time,
@@ -21,8 +23,8 @@ func (e *effect) bytes() int { return effectOverhead + len(e.key) + len(e.value)
 
 const effectOverhead = 20
 
-// entry is a Raft entry that is being built or in flight. It has the last effect on each key, in
-// the order in which the keys were first touched.
+// entry is a Raft entry that is being built or in flight. It has the effects of its writes in
+// order; see writes.go.
 type entry struct {
 	effects []effect
 	// clears: the entry begins by deleting everything.
@@ -79,6 +81,7 @@ type overlay struct {
 	cleared *entry
 	peak    int // the largest number of keys since the map was made
 	undo    []undo
+	write   uint32 // counts the writes
 	history history
 	dropped []dropped // oldest first
 }
@@ -164,7 +167,7 @@ func (o *overlay) writtenSince(key []byte, index uint64) bool {
 // set puts an effect into the entry that is being built.
 func (o *overlay) set(in *entry, e effect) {
 	p, had := o.keys[e.key]
-	if had && p.entry == in {
+	if e.write = o.write; had && p.entry == in && e.replaces(&in.effects[p.i]) {
 		old := &in.effects[p.i]
 		o.undo = append(o.undo, undo{kind: undoChange, old: *old, at: p})
 		in.size += e.bytes() - old.bytes()
@@ -191,6 +194,7 @@ func (o *overlay) clear(in *entry) {
 
 // begin starts an operation.
 func (o *overlay) begin() {
+	o.write++
 	clear(o.undo)
 	o.undo = o.undo[:0]
 }

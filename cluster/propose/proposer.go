@@ -20,7 +20,8 @@
 // Files: proposer.go builds entries, queue.go and request.go hold what waits, pace.go says when
 // large writes are due, overlay.go has the effects that are not applied yet, tx.go is what an
 // operation sees, history.go serves WATCH, expiry.go deletes expired keys, errors.go has the
-// outcomes, progress.go shows whether evaluation advances, notes.go adds messages and events.
+// outcomes, progress.go shows whether evaluation advances, notes.go adds messages and events,
+// writes.go keeps each write for watchers.
 package propose
 
 import (
@@ -607,9 +608,12 @@ func encode(b *bitcask.Batch, e *entry, term uint64, now int64) ([]byte, error) 
 		ef := &e.effects[i]
 		key := unsafe.Slice(unsafe.StringData(ef.key), len(ef.key)) // the batch only reads these bytes
 		var err error
-		if ef.deleted {
+		switch {
+		case ef.expired:
+			err = b.Expire(key)
+		case ef.deleted:
 			err = b.Delete(key)
-		} else {
+		default:
 			err = b.Put(key, ef.value, ef.expireAt)
 		}
 		if err != nil {

@@ -134,10 +134,8 @@ func TestOperationsSeeThoseBeforeThem(t *testing.T) {
 	if got, _ := r.get("n"); got != "1001" {
 		t.Errorf("n is %s after 1000 increments of 1", got)
 	}
-	var last bitcask.Batch
-	_ = last.Put([]byte("n"), []byte("1001"), 0)
-	if got := len(r.entries[1]); got != last.Size() {
-		t.Errorf("1000 increments of one key take %d bytes, want one record: %d", got, last.Size())
+	if got := len(changesOf(t, r.entries[1])); got != 1000 {
+		t.Errorf("1000 increments of one key are %d records, so watchers would miss some", got)
 	}
 }
 

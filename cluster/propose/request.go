@@ -48,8 +48,14 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 	from := r.evaluated
 	for r.evaluated < r.end && !e.full(r.hint, entryBytes) {
 		tx.overlay.begin()
-		tx.err, tx.scanned, tx.grows = nil, nil, false
+		tx.err, tx.scanned, tx.grows, tx.cleared = nil, nil, false, false
+		used := len(e.effects) > 0 || e.clears
 		r.eval(tx, r.evaluated)
+		if tx.cleared && used { // watchers would miss the earlier writes of this entry
+			tx.overlay.rollback(e, 0)
+			e.closed = true
+			break
+		}
 		var refusal error
 		switch {
 		case tx.full == bitcask.Full && tx.err == nil && tx.freesAll():

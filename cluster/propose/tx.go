@@ -46,6 +46,8 @@ type Tx struct {
 	events   note.Setting
 	full     bitcask.Fullness
 	grows    bool                // this operation has put a value, and no Clear precedes it in the entry
+	cleared  bool                // this operation has called Clear
+	expiring bool                // what is deleted now has expired
 	err      error               // the first failure of this operation
 	scanned  map[string]struct{} // keys that Scan leaves out when it walks through the engine (see scanPending); nil before the first walk
 }
@@ -110,7 +112,7 @@ func (tx *Tx) expire(key []byte, expireAt int64) bool {
 	if !expired(expireAt, tx.now) {
 		return false
 	}
-	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true})
+	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true, expired: true})
 	tx.dropAttributes(key)
 	tx.notify(note.Expired, "expired", key)
 	return true
@@ -154,13 +156,15 @@ func (tx *Tx) Delete(key []byte) error {
 			return nil
 		}
 	}
-	tx.overlay.set(tx.entry, effect{key: keyString(key), deleted: true})
+	tx.overlay.set(tx.entry, effect{key: keyString(key), deleted: true, expired: tx.expiring})
 	tx.dropAttributes(key)
 	return nil
 }
 
-// Clear removes every key, in one record.
+// Clear removes every key, in one record. That record must begin its entry, so the operation is
+// evaluated again in the next entry if this one has effects of earlier operations.
 func (tx *Tx) Clear() error {
+	tx.cleared = true
 	tx.overlay.clear(tx.entry)
 	return nil
 }

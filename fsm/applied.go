@@ -1,0 +1,16 @@
+package fsm
+
+import "github.com/raftcask/raftcask/bitcask"
+
+// AppliedEntry reads an applied entry for somebody other than raft. Its Ext is the proposer's
+// extension, without the digest. The caller must not modify the entry. Unlike GetLog, AppliedEntry
+// never stops the node.
+func (l *LogStore) AppliedEntry(index uint64) (e bitcask.Entry, err error) {
+	if log := l.cache.get(index, l.store.LogGeneration()); log != nil {
+		e = bitcask.Entry{Index: log.Index, Term: log.Term, Kind: bitcask.Kind(log.Type), Data: log.Data, Ext: log.Extensions}
+	} else {
+		e, err = l.store.Entry(index)
+	}
+	_, e.Ext, _ = splitExtension(e.Ext)
+	return e, err
+}
