@@ -31,6 +31,7 @@ type controlRequest struct {
 	Set       *datadir.Founders `json:"set,omitempty"`        // opPrepare
 	Reason    string            `json:"reason,omitempty"`     // opRefuse
 	Level     int               `json:"level,omitempty"`      // opPromise, opWelcome: the feature level to promise
+	Waiting   bool              `json:"waiting,omitempty"`    // opReadIndex: clients wait on the sender, so tell it of commits at once
 	Admin     *AdminRequest     `json:"admin,omitempty"`      // opAdmin
 	Trace     *traceRequest     `json:"trace,omitempty"`      // opTrace
 
@@ -109,6 +110,9 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 	case req.Op == opAdmin:
 		return n.answerAdmin(ctx, req)
 	case req.Op == opReadIndex:
+		if req.Waiting {
+			n.group.tellCommits(req.From)
+		}
 		return n.answerReadIndex(ctx)
 	case req.Op == opTrace:
 		return n.answerTrace(ctx, req.Trace)

@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/feed"
 	"github.com/raftcask/raftcask/internal/vfs"
 	"github.com/raftcask/raftcask/internal/wait"
 )
@@ -40,6 +41,7 @@ type Group struct {
 	logs     *saferaft.Log
 	watch    *saferaft.DiskWatch
 	patience *saferaft.Patience
+	feed     *feed.Feed
 
 	counters Counters
 	voter    *confirm.Voter
@@ -64,6 +66,7 @@ type groupParts struct {
 	addrs    *gossip.Book
 	fatal    func(error)
 	ask      asker
+	marks    feed.Marks
 	elected  wait.Signal // notified when this node begins to lead; may be nil
 }
 
@@ -77,6 +80,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
 	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLeader, cfg.Timing.StallLimit, g.fatal)
 	g.patience = saferaft.NewPatience(cfg.Timing.Heartbeat)
+	g.feed = feed.New(feedLog{g}, g.marks)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, g.release())
@@ -94,6 +98,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	}
 	g.current.Store(s)
 	g.workers.Go(func() { g.watch.Run(g.ctx) })
+	g.workers.Go(func() { g.feed.Run(g.ctx) })
 	g.workers.Go(g.snapshotByBytes)
 	g.workers.Go(g.keepTime)
 	g.workers.Go(g.watchdog)
@@ -260,9 +265,9 @@ func (g *Group) session() *session { return g.current.Load() }
 //
 // eval is called for i = 0 … n-1 on another goroutine, and never after Propose has returned. If
 // an operation fails, don't use what eval has computed for it. Don't modify bytes that eval has
-// passed to Tx.Put. Each operation is atomic, but the n operations together are not: they can be in
-// several entries. Propose takes at most Timing.Write, and TimePerMiB more for each MiB, or less if
-// ctx ends earlier.
+// passed to Tx.Put. An operation that calls Tx.Clear may be evaluated twice; the second time counts.
+// Each operation is atomic, but the n operations together are not: they can be in several entries.
+// Propose takes at most Timing.Write, and TimePerMiB more for each MiB, or less if ctx ends earlier.
 func (g *Group) Propose(ctx context.Context, n int, bytes int64, eval func(tx *Tx, i int)) []error {
 	if n == 0 {
 		return nil
@@ -287,8 +292,9 @@ func (g *Group) notLeader() error {
 }
 
 // ConfirmLeader returns nil if this node was the leader at some moment after the call began, and
-// has applied every write that was acknowledged before the call. After that, a read through ReadTx
-// or Store is linearizable, if LeaderTerm returns the same after the read as before this call.
+// has applied every write that any node had shown before the call. After that, a read through
+// ReadTx or Store is linearizable, if LeaderTerm returns the same after the read as before this
+// call.
 //
 // It also settles every write that ended with ErrUnknown before the call: if a read after the call
 // does not show such a write, the write will never be applied.
@@ -299,6 +305,9 @@ func (g *Group) ConfirmLeader(ctx context.Context) error {
 	}
 	if err := s.proposer.Settle(ctx); err != nil {
 		return fmt.Errorf("%w: a write whose outcome is unknown is still being replicated", ErrNotConfirmed)
+	}
+	if err := s.awaitCommitted(ctx); err != nil {
+		return err
 	}
 	// Confirm after Settle, not before. If this node has lost the leadership, Settle proves
 	// nothing, because the next leader may still apply the writes in flight. Confirm notices the
@@ -329,7 +338,7 @@ func (g *Group) Lease(ctx context.Context) (held func() bool) {
 		return nil
 	}
 	term := s.readyTerm.Load()
-	if !s.rounds.Leased() || s.proposer.Settle(ctx) != nil { // ConfirmLeader says why Settle is needed
+	if !s.rounds.Leased() || s.proposer.Settle(ctx) != nil || s.awaitCommitted(ctx) != nil { // as in ConfirmLeader
 		return nil
 	}
 	// If this node has lost the leadership, Settle proves nothing: writes in flight may be applied

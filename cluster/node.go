@@ -123,7 +123,7 @@ func openNode(cfg Config) (_ *Node, err error) {
 	n.gossip = gossip.New(n.log, n.addrs)
 	n.group, err = openGroup(n.cfg, groupParts{
 		dir: datadir.Group(cfg.Dir), nodeID: n.ID(),
-		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask, elected: n.wake,
+		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask, marks: n, elected: n.wake,
 	})
 	if err != nil {
 		n.cancel()

@@ -78,8 +78,10 @@ func (g *Group) newSession() (*session, error) {
 	machine.OnCommit = func(logs []*raft.Log) {
 		if now := g.session(); now != nil {
 			now.proposer.NoteCommitted(logs)
+			now.transport.NoteCommitted(logs[len(logs)-1].Index)
 		}
 	}
+	machine.OnApplied = g.feed.Notify
 	machine.OnAdopt = func() { g.counters.Adopted.Add(1) }
 	g.logs.OnCut = s.awaitRestart
 	s.snapshots = fsm.NewSnapshotStore(g.logs.LogStore)

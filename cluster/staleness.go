@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/raftcask/raftcask/internal/wait"
 )
 
 // A stale read is answered from this node's store. Marks tell how old its data can be. To make a
@@ -72,10 +70,8 @@ func (n *Node) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for n.group.AppliedIndex() < index {
-		if !wait.For(ctx, time.Millisecond) {
-			return fmt.Errorf("%w: this node has applied entry %d of %d", ErrNotConfirmed, n.group.AppliedIndex(), index)
-		}
+	if n.group.awaitApplied(ctx, index) != nil {
+		return fmt.Errorf("%w: this node has applied entry %d of %d", ErrNotConfirmed, n.group.AppliedIndex(), index)
 	}
 	return nil
 }
@@ -87,7 +83,7 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	if !ok {
 		return 0, ErrNoLeader
 	}
-	a, err := n.ask(ctx, id, controlRequest{Op: opReadIndex})
+	a, err := n.ask(ctx, id, controlRequest{Op: opReadIndex, Waiting: n.group.feed.InUse()})
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("%w: %w", ErrNotConfirmed, err)

@@ -55,7 +55,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/logging", "internal/setting"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/wait", "internal/logging", "internal/setting"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
@@ -66,6 +66,11 @@ var rules = []rule{
 	{
 		packages: "internal/note",
 		reason:   "the format of notes is shared by commands, the proposer and the subscribers, so it is below them all",
+	},
+	{
+		packages: "internal/feed",
+		own:      []string{"internal/keyspace", "internal/wait"},
+		reason:   "it reads a log through an interface, and knows neither Raft nor clients",
 	},
 	{
 		packages: "internal/lastbackup",

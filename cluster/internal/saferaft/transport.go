@@ -51,6 +51,7 @@ type Transport struct {
 
 	patience *Patience
 	pulses   pulses
+	commits  commits
 }
 
 // Replicas is what the transport needs to know about the logs on both sides.
@@ -125,6 +126,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	took := t.log.stopwatch()
 	if err := send(id, target, req, resp); err != nil {
 		return err
+	}
+	if resp.Success && !IsHeartbeat(req) {
+		t.commits.noteAccepted(id, target, req)
 	}
 	if err := t.logs.CheckTerm(resp.Term); err != nil || len(req.Entries) == 0 || !resp.Success {
 		return err

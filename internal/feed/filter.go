@@ -1,0 +1,74 @@
+package feed
+
+import (
+	"slices"
+	"strings"
+	"unsafe"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
+
+// Filter says which keys a reader wants. It is immutable.
+type Filter struct {
+	keys     []string // sorted
+	prefixes []string // sorted; none begins with another one
+}
+
+// everyEntry is the filter of those who want each entry, even one that changes nothing.
+var everyEntry = &Filter{}
+
+// NewFilter returns a filter for some keys, and for the keys with some prefixes. A hidden key
+// matches only if it is named in full.
+func NewFilter(keys, prefixes [][]byte) *Filter {
+	f := &Filter{keys: slices.Compact(sorted(keys))}
+	for _, p := range sorted(prefixes) {
+		if n := len(f.prefixes); n == 0 || !strings.HasPrefix(p, f.prefixes[n-1]) {
+			f.prefixes = append(f.prefixes, p)
+		}
+	}
+	return f
+}
+
+func sorted(list [][]byte) []string {
+	out := make([]string, len(list))
+	for i, b := range list {
+		out[i] = string(b)
+	}
+	slices.Sort(out)
+	return out
+}
+
+// Matches reports whether the reader wants a key.
+func (f *Filter) Matches(key []byte) bool {
+	k := unsafe.String(unsafe.SliceData(key), len(key))
+	if _, found := slices.BinarySearch(f.keys, k); found {
+		return true
+	}
+	i, found := slices.BinarySearch(f.prefixes, k)
+	return (found || i > 0 && strings.HasPrefix(k, f.prefixes[i-1])) && !keyspace.Reserved(key)
+}
+
+// hits reports whether an entry has something for the reader.
+func (f *Filter) hits(e *Entry) bool {
+	if e.Flush || f == everyEntry {
+		return true
+	}
+	for i := range e.Changes {
+		if f.Matches(e.Changes[i].Key) {
+			return true
+		}
+	}
+	return false
+}
+
+// Bytes returns about how much memory a waiter with this filter takes.
+func (f *Filter) Bytes() int {
+	const overhead = 256 // a place in a map of maps
+	n := overhead
+	for _, list := range [][]string{f.keys, f.prefixes} {
+		for _, s := range list {
+			n += len(s) + overhead
+		}
+	}
+	return n
+}

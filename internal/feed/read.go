@@ -1,0 +1,86 @@
+package feed
+
+import (
+	"errors"
+	"time"
+)
+
+// Event is a change as a watcher sees it.
+type Event struct {
+	Op  Op
+	Key []byte // empty for Flush
+	// Value is that of a string that was set. Otherwise it is nil.
+	Value []byte
+	// Revision is the index of the entry. It is 0 if the entry changes the key again: a write on
+	// condition of that revision would overwrite the later change unseen.
+	Revision uint64
+}
+
+// Limits bound one Read. It returns whole entries, so its last entry may go beyond them.
+type Limits struct {
+	Events   int
+	NoValues bool
+}
+
+const (
+	// maxEventBytes limits the keys and values of one Read.
+	maxEventBytes = 4 << 20
+	// maxPinnedBytes limits the entries that the events of one Read keep in memory.
+	maxPinnedBytes = 8 << 20
+	// maxReadTime limits the search for rare keys in a long log.
+	maxReadTime = time.Second
+)
+
+// Read returns the events after a position, and the position up to which it has returned them all.
+// It does not wait.
+func (f *Feed) Read(filter *Filter, after uint64, limits Limits) (events []Event, position uint64, err error) {
+	bytes, pinned, began := 0, 0, time.Now()
+	for end := f.log.Applied(); after < end && len(events) < limits.Events && bytes < maxEventBytes && pinned < maxPinnedBytes; after++ {
+		e, err := f.Entry(after + 1)
+		if err != nil && len(events) > 0 {
+			break // the next Read meets the error again
+		}
+		if err != nil {
+			if errors.As(err, new(*TooOldError)) {
+				f.tooOld.Add(1)
+			}
+			return nil, after, err
+		}
+		before := len(events)
+		events = e.appendEvents(events, filter, !limits.NoValues)
+		for i := before; i < len(events); i++ {
+			bytes += len(events[i].Key) + len(events[i].Value)
+		}
+		if len(events) > before {
+			pinned += len(e.Data)
+		}
+		if after%64 == 0 && time.Since(began) > maxReadTime {
+			end = after
+		}
+	}
+	f.events.Add(uint64(len(events)))
+	return events, after, nil
+}
+
+func (e *Entry) appendEvents(events []Event, filter *Filter, values bool) []Event {
+	if e.Flush {
+		events = append(events, Event{Op: Flush, Revision: e.Index})
+	}
+	for i := range e.Changes {
+		c := &e.Changes[i]
+		if !filter.Matches(c.Key) {
+			continue
+		}
+		event := Event{Op: c.Op, Key: c.Key}
+		if !e.Overwritten(i) {
+			event.Revision = e.Index
+		}
+		if values && c.Op == Set && c.Kind == 0 {
+			if event.Value = c.Value; c.Value == nil {
+				event.Value = []byte{}
+			}
+		}
+		events = append(events, event)
+	}
+	return events
+}
