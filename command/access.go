@@ -77,6 +77,14 @@ func (s *Spec) eachKey(args [][]byte, yield func(int, Access) bool) {
 	}
 	for r := range ranges {
 		keys := &ranges[r]
+		if keys.next != nil {
+			for i, access := keys.next(args, 0); i > 0; i, access = keys.next(args, i) {
+				if !yield(i, access) {
+					return
+				}
+			}
+			continue
+		}
 		first, last, access := keys.first, keys.last, keys.access
 		if keys.locate != nil {
 			first, last = keys.locate(args)
@@ -126,6 +134,9 @@ type keyRange struct {
 
 	locate   func(args [][]byte) (first, last int) // if set, replaces first and last
 	accessBy func(args [][]byte) Access            // if set, replaces access
+	// next, if set, replaces all other fields. It returns the key that follows the one at args[after],
+	// or the first key if after is 0. It returns 0 at the end.
+	next func(args [][]byte, after int) (int, Access)
 }
 
 // setKeys stores the ranges, and derives what COMMAND INFO says about them.
@@ -133,14 +144,14 @@ func (s *Spec) setKeys(ranges []keyRange) {
 	s.keys = ranges
 	for _, r := range ranges {
 		switch {
-		case r.locate != nil:
+		case r.locate != nil, r.next != nil:
 		case s.FirstKey == 0:
 			s.FirstKey, s.LastKey, s.Step = r.first, r.last, r.step
 		default:
 			s.LastKey = r.last
 		}
 	}
-	if slices.ContainsFunc(ranges, func(r keyRange) bool { return r.locate != nil }) {
+	if slices.ContainsFunc(ranges, func(r keyRange) bool { return r.locate != nil || r.next != nil }) {
 		s.Flags = append(s.Flags, "movablekeys")
 	}
 }

@@ -22,7 +22,7 @@ const (
 
 // table holds every command, sorted by name. Flags, arity and key positions are those of Redis 7.4.
 var table = sorted(slices.Concat(
-	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows, rangeRows,
+	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows, rangeRows, changesRows,
 	leaseRows,
 	transactionRows, scriptingRows, functionRows, connectionRows, nodeRows,
 ))

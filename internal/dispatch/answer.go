@@ -26,10 +26,11 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 		}
 		c.audit(spec, args)
 	}
-	calls, begin := []command.Call{r.call}, time.Now()
+	calls, begin, slept := []command.Call{r.call}, time.Now(), c.slept
 	replies := c.submit(calls, func() []command.Reply { return []command.Reply{c.answer(r)} })
 	took := time.Since(begin)
 	c.spent += took
+	took -= c.slept - slept
 	c.d.stats.ran(calls, replies, took)
 	c.d.slow.look(c, calls, took)
 	c.Look() // the command may have waited, or changed the users itself
@@ -39,6 +40,8 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 func (c *Client) answer(r Request) command.Reply {
 	spec, args := r.call.Spec, r.call.Args
 	switch spec.Name {
+	case "changes":
+		return c.changes(r)
 	case "acl|whoami":
 		return command.BulkString(c.User())
 	case "acl|log":

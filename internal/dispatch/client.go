@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/wait"
 )
 
 // Origin is what a front end knows about a client. Only Addr is required.
@@ -21,6 +22,12 @@ type Origin struct {
 	Closing <-chan struct{}
 	// Disconnect closes the client's connection, and must not block. Any goroutine may call it.
 	Disconnect func()
+	// Sleep sends the replies that the client has not got yet. Then it waits until the deadline,
+	// until it takes a signal from woken, or until Interrupt is called; it may return earlier. If the
+	// client leaves meanwhile, Sleep calls Client.CutOff. If it returns false, it has not waited.
+	Sleep func(woken <-chan struct{}, deadline time.Time) bool
+	// Interrupt is called after each signal for Sleep. It must not block.
+	Interrupt func()
 	// Refuses returns the reply to a command that the state of the connection forbids, or nil.
 	Refuses func(*command.Spec) *command.Reply
 	// Describe returns the client's line of CLIENT LIST, and whether it is between MULTI and EXEC.
@@ -44,6 +51,9 @@ type Client struct {
 	ctx  context.Context // also ends when the client is cut off
 	cut  context.CancelCauseFunc
 
+	woken wait.Signal   // see Wake
+	slept time.Duration // in Sleep, all together
+
 	age       time.Duration // of the data of the last stale read, if ageKnown
 	ageKnown  bool
 	spent     time.Duration // in Run and Answer, all together
@@ -55,7 +65,7 @@ type Client struct {
 // NewClient returns a client that has not logged in. The client's commands end when ctx ends. The
 // caller must call Look before Admit, and Close at the end.
 func (d *Dispatcher) NewClient(ctx context.Context, from Origin) *Client {
-	c := &Client{d: d, from: from, Memory: Account{budget: &d.memory}}
+	c := &Client{d: d, from: from, woken: wait.NewSignal(), Memory: Account{budget: &d.memory}}
 	c.port = context.WithValue(context.WithValue(ctx, plainAddrKey{}, from.PlainAddr), clientKey{}, c)
 	c.ctx, c.cut = context.WithCancelCause(c.port)
 	d.mu.Lock()

@@ -24,7 +24,8 @@
 //
 // A Request may be kept and run again. Before each further attempt, and before each message that
 // the client gets without asking, call Look and Readmit: rights that were taken away then end the
-// wait. Wait on Client.Context and Origin.Closing too, and count what is kept in Client.Memory.
+// wait. Client.Sleep does that, and notices a client that leaves and a node that stops. Client.Wait
+// sleeps until a key changes. Count what is kept meanwhile in Client.Memory.
 //
 // The package starts no goroutine. A Client belongs to one goroutine, except where a method says
 // otherwise.
@@ -41,6 +42,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/feed"
 	"github.com/raftcask/raftcask/internal/logging"
 )
 
@@ -92,6 +94,8 @@ type Config struct {
 	// NeedLevel returns why the cluster has not reached a feature level, or nil if it has. If the
 	// function is nil, commands are passed on whatever their level.
 	NeedLevel func(ctx context.Context, level int) error
+	// Feed returns the feed of the node's log. If the function is nil, nothing can wait for changes.
+	Feed func() *feed.Feed
 	// HoldTime is how long a pause can delay a command; default 1.5 s. Only tests change it.
 	HoldTime time.Duration
 
@@ -113,6 +117,7 @@ type Dispatcher struct {
 	stats    *statistics
 	slow     slowLog
 	monitors monitors
+	blocked  atomic.Int64 // clients in Sleep
 
 	lastRequest atomic.Pointer[string] // the latest command about the cluster's nodes, for Client.repeats
 
@@ -141,6 +146,7 @@ func (d *Dispatcher) Role() string { return d.backend.Role() }
 type Counters struct {
 	Evicted uint64 // clients closed because of ClientMemory
 	Memory  int64  // bytes of ClientMemory that are taken now
+	Blocked int    // clients in Sleep
 	Errors  uint64 // error replies; ResetStats clears Errors, Hits and Misses
 	Hits    uint64 // keys that the commands with command.ReturnsValues have found
 	Misses  uint64 // keys that these commands have not found
@@ -148,5 +154,5 @@ type Counters struct {
 
 // Counters returns the current counters.
 func (d *Dispatcher) Counters() Counters {
-	return Counters{d.memory.evicted.Load(), d.memory.taken.Load(), d.stats.errorReplies(), d.stats.hits.Load(), d.stats.misses.Load()}
+	return Counters{d.memory.evicted.Load(), d.memory.taken.Load(), d.Blocked(), d.stats.errorReplies(), d.stats.hits.Load(), d.stats.misses.Load()}
 }

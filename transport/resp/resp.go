@@ -141,4 +141,5 @@ type Stats struct {
 	Misses     uint64 // keys that these commands have not found
 	BytesIn    uint64
 	BytesOut   uint64
+	Blocked    int // clients that wait in a blocking command
 }

@@ -125,6 +125,7 @@ func (s *Server) Stats() Stats {
 		Rejected:   s.rejected.Load(),
 		Evicted:    shared.Evicted,
 		Memory:     shared.Memory,
+		Blocked:    shared.Blocked,
 		Commands:   s.commands.Load(),
 		PerSecond:  s.perSecond.Load(),
 		Errors:     shared.Errors,

@@ -16,12 +16,15 @@ import (
 type socket struct {
 	net.Conn
 	client *dispatch.Client
-	armed  bool // a read deadline is set; owned by the session
+	armed  bool    // a read deadline is set; owned by the session
+	ahead  []byte  // input that came while a command waited (sleep.go); owned by the session
+	first  [1]byte // for the first byte of that input, because mostly none comes
 
-	mu      sync.Mutex      // guards the fields below
-	closing bool            // wake was called: readUntil returns errClosing
-	unheard []command.Reply // messages that the session has not rendered yet
-	bytes   int             // memory of these messages
+	mu        sync.Mutex      // guards the fields below
+	closing   bool            // wake was called: readUntil returns errClosing
+	listening bool            // the session reads while a command waits
+	unheard   []command.Reply // messages that the session has not rendered yet
+	bytes     int             // memory of these messages
 }
 
 var errClosing = errors.New("the server is closing")

@@ -57,6 +57,7 @@ import (
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/feed"
 	"github.com/raftcask/raftcask/internal/turns"
 	"github.com/raftcask/raftcask/internal/vfs"
 	"github.com/raftcask/raftcask/internal/vitals"
@@ -151,6 +152,7 @@ func (s *Server) start(ctx context.Context) error {
 	if err := s.registry.Register(nodeCollector{s}); err != nil {
 		return err
 	}
+	s.registry.MustRegister(feedCollector{s})
 	// Then the node accepts connections, first from its peers, because commands may need them.
 	s.serve("peer", s.peer.Serve)
 	s.serve("HTTP", s.http.Serve)
@@ -190,6 +192,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	}
 	secure := s.clientTLS.config()
 	s.dispatcher = dispatch.New(dispatch.Config{
+		Feed:      func() *feed.Feed { return s.node.Load().Group().Feed() },
 		NeedLevel: func(ctx context.Context, level int) error { return s.node.Load().NeedLevel(ctx, level) },
 		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
 	}, &s.backend)

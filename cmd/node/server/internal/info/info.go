@@ -19,6 +19,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/view"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/feed"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 
@@ -48,7 +49,7 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 	sections := []describe.Section{
 		s.serverSection(),
 		section("Clients",
-			"connected_clients", strconv.Itoa(s.Port.Clients()), "maxclients", strconv.Itoa(s.Port.Stats().MaxClients), "blocked_clients", "0"),
+			"connected_clients", strconv.Itoa(s.Port.Clients()), "maxclients", strconv.Itoa(s.Port.Stats().MaxClients), "blocked_clients", strconv.Itoa(s.Port.Stats().Blocked)),
 		s.memorySection(stats.KeydirBytes, stats.OrderBytes),
 		section("Persistence",
 			"loading", "0", "async_loading", "0", "aof_enabled", "1", "aof_last_write_status", "ok",
@@ -62,12 +63,19 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		cpuSection(),
 		section("Cluster", "cluster_enabled", "1"), // redis-py's cluster client requires it
 		s.raftSection(status),
+		changesSection(node.Group().Feed().Stats()),
 	}
 	sections = append(sections, s.Port.Sections()...)
 	if status.Keys == 0 {
 		return append(sections, section("Keyspace"))
 	}
 	return append(sections, section("Keyspace", "db0", fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", status.Keys, stats.Expiring)))
+}
+
+func changesSection(stats feed.Stats) describe.Section {
+	return section("Changes",
+		"changes_oldest_cursor", feed.Cursor(stats.Oldest), "changes_waiters", strconv.Itoa(stats.Waiters), "changes_events", fmt.Sprint(stats.Events),
+		"changes_too_old", fmt.Sprint(stats.TooOld), "changes_cut_off", fmt.Sprint(stats.CutOff))
 }
 
 func section(title string, pairs ...string) describe.Section {
