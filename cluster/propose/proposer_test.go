@@ -134,8 +134,12 @@ func TestOperationsSeeThoseBeforeThem(t *testing.T) {
 	if got, _ := r.get("n"); got != "1001" {
 		t.Errorf("n is %s after 1000 increments of 1", got)
 	}
-	if got := len(changesOf(t, r.entries[1])); got != 1000 {
-		t.Errorf("1000 increments of one key are %d records, so watchers would miss some", got)
+	records := 0
+	for _, data := range r.entries[1:] {
+		records += len(changesOf(t, data))
+	}
+	if records != 1000 {
+		t.Errorf("1000 increments of one key are %d records, so watchers would miss some", records)
 	}
 }
 

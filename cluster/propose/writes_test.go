@@ -42,7 +42,7 @@ func TestEveryWriteStaysInTheLog(t *testing.T) {
 		{"an operation may have several writes", 1, func(tx *Tx, _ int) { set(tx, "a", "0"); tx.NextWrite(); set(tx, "a", "1") }, "[a=0 a=1]"},
 		{"hidden keys have no watchers", 3, func(tx *Tx, i int) { set(tx, keyspace.Prefix+"h", fmt.Sprint(i)) }, "[h=2]"},
 		{"a failed write leaves the earlier one", 3, func(tx *Tx, i int) {
-			tx.Try(func() bool { set(tx, "a", value(tx, "a")+fmt.Sprint(i)); return i != 1 })
+			tx.Try(func() bool { set(tx, "a", strings.TrimPrefix(value(tx, "a"), "(none)")+fmt.Sprint(i)); return i != 1 })
 		}, "[a=0 a=02]"},
 		{"an expiry stays before the new key", 2, func(tx *Tx, i int) { _ = tx.Put([]byte("a"), nil, int64(1-i)) }, "[a= expired:a a=]"},
 		{"a flush begins an entry", 5, func(tx *Tx, i int) {
