@@ -67,7 +67,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 			Version: versionText(), // for --version and -v
 		},
 		newServe(), dev.New(),
-		newGet(), newSet(), newDel(), newList(),
+		newGet(), newSet(), newDel(), newList(), newWatch(),
 		locked.New(),
 		newCluster(), newHealth(), newDoctor(),
 		bulk.NewImport(), bulk.NewVerify(),

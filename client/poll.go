@@ -1,0 +1,232 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+)
+
+const (
+	// mostEvents is the highest COUNT of CHANGES and RANGE.
+	mostEvents = 10_000
+	// longestBlock is how long a node may keep a watch waiting. A node that hangs is noticed after
+	// Options.AttemptTimeout, which must be longer.
+	longestBlock = 2 * time.Second
+	// briefBlock is that time while a listing waits for a node that is a little behind.
+	briefBlock = 10 * time.Millisecond
+)
+
+// watch is the state of one Watch or List. It belongs to one goroutine.
+type watch struct {
+	client             *Client
+	keys, prefixes     []string
+	existing, noValues bool
+	cursor             Cursor // "": now
+	brief              bool   // see briefBlock
+
+	conn     *conn            // serves this watch alone; nil if there is none
+	failed   map[string]error // why each node has failed, since the last answer or the last round
+	answered bool             // a node has answered, so the watch no longer gives up
+}
+
+// poll returns the next events, and moves the cursor. It asks the nodes in turn.
+func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
+	r, began := w.request(block), time.Now()
+	observer := w.client.core.begin(ctx, []request{r})
+	var e effort
+	last := outcome{err: errHungUp}
+	for over := false; !over; e.attempts++ {
+		o := w.client.operate(ctx)
+		if !w.answered || w.brief {
+			if _, limited := ctx.Deadline(); !limited {
+				o.deadline = began.Add(w.client.opts.Timeout)
+			}
+		} else if e.attempts > 0 || block {
+			o.expired = nil // the connection notices a node that hangs
+			if _, limited := ctx.Deadline(); !limited {
+				o.deadline = time.Now().Add(time.Hour)
+			}
+		}
+		if e.ended = o.again(e.attempts); e.ended == nil {
+			now := w.try(&o, r, &e)
+			now.follow(&last, false)
+			last = now
+		}
+		o.end()
+		over = e.ended != nil || last.fate == answered || last.fate == refused || errors.Is(last.err, ErrOtherCluster) && w.answered ||
+			!w.answered && w.client.nodes.useless()
+	}
+	e.elapsed = time.Since(began)
+	events, err := w.conclude(&r, &last, &e)
+	w.client.core.end(observer, &e, err)
+	return events, err
+}
+
+func (w *watch) request(block bool) request {
+	r := newRequest("CHANGES")
+	for _, prefix := range w.prefixes {
+		r.args = append(r.args, "PREFIX", prefix)
+	}
+	for _, key := range w.keys {
+		r.args = append(r.args, "KEY", key)
+	}
+	r.args = append(r.args, "COUNT", strconv.Itoa(mostEvents))
+	if w.cursor != "" {
+		r.args = append(r.args, "AFTER", string(w.cursor))
+	}
+	if w.noValues {
+		r.args = append(r.args, "NOVALUES")
+	}
+	if wait := min(longestBlock, w.client.opts.AttemptTimeout*2/3); block {
+		if w.brief {
+			wait = briefBlock
+		}
+		r.args = append(r.args, "BLOCK", strconv.FormatInt(max(wait.Milliseconds(), 1), 10))
+	}
+	return r
+}
+
+// try asks one node. If that node cannot serve the watch, the next try asks another one.
+func (w *watch) try(o *operation, r request, e *effort) outcome {
+	t := w.client.nodes
+	if w.conn == nil {
+		n, err := w.pickNode(o)
+		if err == nil {
+			if w.conn, err = t.connectionFor(o, n); err != nil {
+				err = n.because(err)
+				w.failed[n.addr] = err
+			}
+		}
+		if login, ok := errors.AsType[loginError](err); ok && n == nil {
+			return outcome{fate: refused, err: login.errorReply}
+		} else if errors.Is(err, ErrTooOld) {
+			return outcome{fate: refused, err: err}
+		} else if err != nil {
+			return outcome{fate: notApplied, err: err}
+		}
+	}
+	n, got := w.conn.node, make([]outcome, 1)
+	e.node = n.addr
+	err := o.exchange(w.conn, []request{r}, got, 0)
+	t.report(n, got)
+	if got[0].fate == refused && code(got[0].err.Error()) == "TOOOLD" { // another node may have a longer log
+		got[0] = outcome{fate: notApplied, err: fmt.Errorf("%w: %w", ErrTooOld, n.because(got[0].err))}
+	}
+	if got[0].fate == answered || got[0].fate == refused {
+		clear(w.failed)
+		return got[0]
+	}
+	w.failed[n.addr] = got[0].err
+	t.keep(w.conn, err == nil)
+	w.conn = nil
+	return got[0]
+}
+
+// pickNode returns a node that has not failed this watch. After all have, they get another turn,
+// unless one of them has said that the cursor is too old.
+func (w *watch) pickNode(o *operation) (*node, error) {
+	t := w.client.nodes
+	if w.failed == nil {
+		w.failed = map[string]error{}
+	}
+	c, err := t.pick(o, readLane, true) // any node will do, so watches spread over the cluster
+	if err != nil {
+		return nil, err
+	}
+	if w.failed[c.node.addr] == nil {
+		return c.node, nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if i := slices.IndexFunc(t.order, func(addr string) bool { return w.failed[addr] == nil }); i >= 0 {
+		return t.nodes[t.order[i]], nil
+	}
+	defer clear(w.failed)
+	for _, err := range w.failed {
+		if errors.Is(err, ErrTooOld) {
+			return nil, err
+		}
+	}
+	return c.node, nil
+}
+
+// connectionFor returns a connection for one caller. Watches last long, so unlike lend it does not
+// count towards Options.PoolSize.
+func (t *topology) connectionFor(o *operation, n *node) (*conn, error) {
+	for {
+		if c := t.takeIdle(n); c != nil {
+			return c, nil
+		}
+		if err := t.dialFor(o, n); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// leave gives the connection back, unless enough are idle.
+func (w *watch) leave() {
+	if w.conn == nil {
+		return
+	}
+	t := w.client.nodes
+	t.mu.Lock()
+	room := len(w.conn.node.idle) < w.client.opts.PoolSize
+	t.mu.Unlock()
+	t.keep(w.conn, room)
+	w.conn = nil
+}
+
+// pause waits between two tries of a listing. It returns an error if the watch is over.
+func (w *watch) pause(ctx context.Context) error {
+	o := w.client.operate(ctx)
+	defer o.end()
+	return o.pause(longestPause, nil)
+}
+
+// conclude turns the last outcome of a poll into its result.
+func (w *watch) conclude(r *request, last *outcome, e *effort) ([]Event, error) {
+	switch {
+	case last.fate == refused && errors.Is(last.err, ErrTooOld):
+		return nil, last.err
+	case e.ended != nil && w.answered && !w.brief:
+		return nil, e.ended
+	}
+	result := conclude(r, last, e)
+	if result.Err != nil {
+		return nil, result.Err
+	}
+	cursor, events, ok := parseChanges(result.Value)
+	if !ok {
+		return nil, fmt.Errorf("client: unexpected answer to CHANGES: %.100v", result.Value)
+	}
+	w.cursor, w.answered = cursor, true
+	return events, nil
+}
+
+func parseChanges(answer any) (cursor Cursor, events []Event, ok bool) {
+	parts, _ := answer.([]any)
+	if len(parts) != 2 {
+		return "", nil, false
+	}
+	text, _ := parts[0].([]byte)
+	rows, ok := parts[1].([]any)
+	events = slices.Grow(events, len(rows))
+	for _, row := range rows {
+		fields, _ := row.([]any)
+		if len(fields) != 4 {
+			return "", nil, false
+		}
+		kind, hasKind := fields[0].([]byte)
+		key, hasKey := fields[1].([]byte)
+		if !hasKind || !hasKey {
+			return "", nil, false
+		}
+		value, _ := fields[2].([]byte)
+		revision, _ := fields[3].(int64)
+		events = append(events, Event{EventKind(kind), string(key), value, revision})
+	}
+	return Cursor(text), events, ok && len(text) > 0
+}

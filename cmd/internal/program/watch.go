@@ -1,0 +1,145 @@
+package program
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+)
+
+// watcher is one run of "raftcask watch".
+type watcher struct {
+	cli.Connection
+	keys               []string
+	after, exec        string
+	count              int
+	existing, noValues bool
+}
+
+func newWatch() *cobra.Command {
+	var w watcher
+	cmd := w.Command(true, "watch [PREFIX...]", "Print the changes of keys as they happen",
+		`Print each change of the keys that begin with a prefix, once and in order, until
+you interrupt it. The watch moves to another node if its node fails. A line has
+the kind (set, del, expired or flush), the key, and the value. With --existing,
+a line "reset" precedes each list of all keys.
+
+JSON has one object for each line, as in "raftcask list", with "kind". The last
+one of each batch has "cursor", for --after.
+
+--exec runs a shell command at the start, and after each batch of changes. It
+gets the lines on its standard input, and the cursor in WATCH_CURSOR. The watch
+waits for it. If it fails, that is reported, and the watch goes on.`, w.run)
+	cmd.Args = cobra.ArbitraryArgs
+	f := cmd.Flags()
+	f.StringArrayVar(&w.keys, "key", nil, "watch this whole `key`; may be repeated")
+	f.Var(cli.Name(&w.after), "after", "begin after this `cursor` or revision instead of now")
+	f.BoolVar(&w.existing, "existing", false, "begin with the keys that exist, and list them again if the watch falls too far behind")
+	f.BoolVar(&w.noValues, "no-values", false, "leave the values out")
+	f.StringVar(&w.exec, "exec", "", "shell `command` to run instead of printing")
+	f.IntVar(&w.count, "count", 0, "end after the batch that has event number `n` (default: never)")
+	return cmd
+}
+
+func (w *watcher) run(cmd *cobra.Command, sdk *client.Client, prefixes []string) error {
+	switch {
+	case w.count < 0:
+		return cli.Usagef("watch: --count must not be negative")
+	case slices.Contains(w.keys, ""):
+		return cli.Usagef("watch: --key must have at least one byte")
+	case len(prefixes)+len(w.keys) == 0:
+		prefixes = []string{""}
+	}
+	opts := []client.WatchOption{client.WithPrefixes(prefixes...), client.After(client.Cursor(w.after))}
+	if w.existing {
+		opts = append(opts, client.WithExisting())
+	}
+	if w.noValues {
+		opts = append(opts, client.WithoutValues())
+	}
+	events, first := 0, true
+	for changes, err := range sdk.WatchKeys(cmd.Context(), w.keys, opts...) {
+		switch {
+		case cmd.Context().Err() != nil:
+			return nil // an interrupt is the usual end
+		case errors.Is(err, client.ErrTooOld):
+			return fmt.Errorf("%w; with --existing, the watch lists the keys instead", err)
+		case err != nil:
+			return err
+		case w.exec == "":
+			err = w.print(cmd.OutOrStdout(), changes)
+		case first || changes.Reset || len(changes.Events) > 0:
+			w.runCommand(cmd, changes)
+		}
+		if events, first = events+len(changes.Events), false; err != nil || w.count > 0 && events >= w.count {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *watcher) print(to io.Writer, changes client.Changes) error {
+	out, events := bufio.NewWriter(to), changes.Events // out keeps an error for its Flush
+	if changes.Reset {
+		events = slices.Insert(slices.Clip(events), 0, client.Event{Kind: "reset"})
+	}
+	for i, e := range events {
+		switch {
+		case w.Output == cli.JSON:
+			object := eventObject(e)
+			if i == len(events)-1 {
+				object["cursor"] = changes.Cursor
+			}
+			_ = json.NewEncoder(out).Encode(object) // these types can always be encoded
+		case e.Key == "":
+			fmt.Fprintln(out, e.Kind)
+		default:
+			fmt.Fprintf(out, "%s\t", e.Kind)
+			printEntry(out, client.Entry{Key: e.Key, Value: e.Value}, false)
+		}
+	}
+	return out.Flush()
+}
+
+func eventObject(e client.Event) map[string]any {
+	object := map[string]any{"kind": e.Kind}
+	if e.Key != "" {
+		addText(object, "key", []byte(e.Key))
+	}
+	if e.Value != nil {
+		addText(object, "value", e.Value)
+	}
+	if e.Revision != 0 {
+		object["revision"] = e.Revision
+	}
+	return object
+}
+
+// commandGrace is how long the command of --exec may take to end after an interrupt.
+const commandGrace = 2 * time.Second
+
+// runCommand runs the command of --exec. Keys and values reach it only as its input, so the shell
+// never interprets them.
+func (w *watcher) runCommand(cmd *cobra.Command, changes client.Changes) {
+	var lines bytes.Buffer
+	_ = w.print(&lines, changes) // a buffer takes everything
+	child := exec.CommandContext(cmd.Context(), "/bin/sh", "-c", w.exec)
+	child.Stdin, child.Stdout, child.Stderr = &lines, cmd.OutOrStdout(), cmd.ErrOrStderr()
+	child.Env = append(os.Environ(), "WATCH_CURSOR="+string(changes.Cursor))
+	child.Cancel, child.WaitDelay = func() error { return child.Process.Signal(syscall.SIGTERM) }, commandGrace
+	if err := child.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) && cmd.Context().Err() == nil {
+		cli.Say(cmd.ErrOrStderr(), "the command of --exec failed: %v; the watch goes on", err)
+	}
+}
