@@ -305,6 +305,7 @@ func (s *Store) switchTo(st *Staging, keys *keydir.Keydir, active *segment, poin
 	s.committer.queue.Unlock()
 
 	s.visible.Lock()
+	s.detachPinsLocked()
 	old.keys = s.visible.keys
 	for _, seg := range s.visible.segments {
 		seg.retired.Store(true)

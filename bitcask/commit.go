@@ -103,6 +103,7 @@ func (s *Store) apply(p *pendingEntry) {
 			point.cleared = p.Index
 		case r.Flags&disk.FlagDelete != 0:
 			if old, existed := s.visible.keys.Delete(r.Key); existed {
+				s.keepForPinsLocked(r.Key, old)
 				s.markDead(old)
 				s.visible.orders.note(s.visible.keys, r.Key, &old, nil)
 			}
@@ -110,9 +111,10 @@ func (s *Store) apply(p *pendingEntry) {
 		default:
 			it := keydir.Item{
 				Position: keydir.Position{Segment: p.segment.ID, Offset: r.Offset, Size: r.Size},
-				Version:  r.Version, ExpireAt: r.ExpireAt,
+				Version:  r.Version, ExpireAt: r.ExpireAt, Kind: r.Flags.Kind(),
 			}
 			if old, replaced := s.visible.keys.Put(r.Key, it); replaced {
+				s.keepForPinsLocked(r.Key, old)
 				s.markDead(old)
 				s.visible.orders.note(s.visible.keys, r.Key, &old, &it)
 			} else {
@@ -130,6 +132,7 @@ func (s *Store) apply(p *pendingEntry) {
 }
 
 func (s *Store) clearKeys() {
+	s.detachPinsLocked()
 	s.visible.keys.Clear()
 	s.visible.orders.clear()
 	for _, seg := range s.visible.segments {

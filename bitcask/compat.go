@@ -68,7 +68,7 @@ func (s *Store) Fold(fn func(key, value []byte, expireAt int64) error) error {
 		return err
 	}
 	defer sc.end()
-	return sc.each(nil, func([]byte, keydir.Item) {}, func(r *disk.Record) error { return fn(r.Key, r.Value, r.ExpireAt) })
+	return sc.each(nil, isString, func([]byte, keydir.Item) {}, func(r *disk.Record) error { return fn(r.Key, r.Value, r.ExpireAt) })
 }
 
 // Keys calls fn for every key that begins with prefix and was live when Keys was called, in no
@@ -81,7 +81,7 @@ func (s *Store) Keys(prefix []byte, fn func(key []byte, it Item) error) error {
 	}
 	defer sc.end()
 	sc.view.Range(prefix, func(key []byte, found keydir.Item) {
-		if it := itemOf(sc.segments[found.Segment], key, found); err == nil && !it.Expired(sc.now) {
+		if it := itemOf(sc.segments[found.Segment], key, found); err == nil && it.liveString(sc.now) == nil {
 			err = fn(key, it)
 		}
 	})
@@ -130,11 +130,11 @@ func (s *Store) PutFrom(key []byte, r io.Reader, size int64, ttl time.Duration) 
 // Deprecated: Use Get or GetInto. GetReader holds the whole value in memory too.
 func (s *Store) GetReader(key []byte) (*ValueReader, error) {
 	value, it, err := s.Read(key, disk.MaxValueBytes)
+	if err == nil {
+		err = it.liveString(s.Now())
+	}
 	if err != nil {
 		return nil, err
-	}
-	if it.Expired(s.Now()) {
-		return nil, ErrNotFound
 	}
 	return &ValueReader{value: bytes.NewReader(value), item: it}, nil
 }

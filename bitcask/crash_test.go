@@ -58,7 +58,7 @@ func (h *history) do(s *Store, changes ...change) error {
 		case c.delete:
 			err = b.Delete([]byte(c.key))
 		default:
-			err = b.Put([]byte(c.key), []byte(c.value), 0)
+			err = b.PutKind([]byte(c.key), []byte(c.value), 0, kindFor(c.value))
 		}
 		if err != nil {
 			return err
@@ -87,7 +87,7 @@ func randomChange(rng *rand.Rand, n int) []change {
 		if n%10 == 0 {
 			return change{key: key()} // an empty value is not a delete
 		}
-		return change{key: key(), value: fmt.Sprint("v", n, strings.Repeat("x", rng.IntN(200)))}
+		return change{key: key(), value: fmt.Sprint([]string{"v", kindMark}[n%2], n, strings.Repeat("x", rng.IntN(200)))}
 	}
 	switch rng.IntN(20) {
 	case 0:

@@ -29,6 +29,8 @@ var (
 	ErrTooLarge = errors.New("bitcask: too large")
 	// ErrEmptyKey: keys have at least one byte. Nothing was written.
 	ErrEmptyKey = errors.New("bitcask: empty key")
+	// ErrCollection: the key holds a list or another collection of a node, or a part of one.
+	ErrCollection = errors.New("bitcask: the key holds a collection, not a string")
 	// ErrClosed: the store was closed.
 	ErrClosed = errors.New("bitcask: closed")
 	// ErrReplicated: a direct write to a store whose writes must come through Append.

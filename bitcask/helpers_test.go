@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
@@ -60,7 +61,23 @@ func contents(t *testing.T, s *Store) map[string]string {
 		return nil
 	}))
 	for k, v := range m {
-		wantValue(t, s, k, v)
+		if wantValue(t, s, k, v); kindFor(v) != keyspace.String {
+			t.Fatalf("%s has lost its kind", k)
+		}
+	}
+	var others []string
+	for cursor, more := uint64(0), true; more; more = cursor != 0 {
+		cursor = s.ScanKeys(cursor, 1000, func(key []byte, it Item) {
+			if it.Kind != keyspace.String {
+				others = append(others, string(key))
+			}
+		})
+	}
+	for _, k := range others {
+		v, it, err := s.Read([]byte(k), 1<<30)
+		if m[k] = string(v); err != nil || it.Kind != kindFor(m[k]) {
+			t.Fatalf("%s has the kind %d and the value %.20q, %v", k, it.Kind, v, err)
+		}
 	}
 	if s.Len() != len(m) {
 		t.Fatalf("Len is %d, Scan gave %d keys", s.Len(), len(m))

@@ -6,7 +6,7 @@ import "github.com/raftcask/raftcask/internal/keyspace"
 // keys, which begin with "\x00raftcask:". The engine only counts them apart: it reads and writes
 // them like any key. Expired keys count until they are removed.
 type KeyCount struct {
-	Visible int
+	Visible int // the keys of clients, in all databases
 	Hidden  int
 	// Strays are those of the visible keys that begin like hidden ones. A cluster has none from
 	// feature level 1 on.
@@ -21,10 +21,34 @@ func (s *Store) CountKeys() (c KeyCount) {
 		return c
 	}
 	keys := s.visible.keys
-	c.Hidden, c.Strays = keyspace.Split(keys.Reserved(), func(key []byte) bool {
-		_, found := keys.Get(key)
-		return found
-	})
+	c.Hidden, c.Strays = keyspace.Split(keys.Reserved(), s.hasLocked)
+	census := s.censusLocked()
+	for _, db := range census.Databases[1:] {
+		c.Hidden -= db.Keys
+	}
 	c.Visible = keys.Len() - c.Hidden
 	return c
+}
+
+// Census counts the keys of each database, and the parts of collections, at one moment.
+func (s *Store) Census() keyspace.Census {
+	s.visible.RLock()
+	defer s.visible.RUnlock()
+	return s.censusLocked()
+}
+
+func (s *Store) censusLocked() keyspace.Census {
+	c := s.visible.keys.Census()
+	if !keyspace.RuleOf(s.hasLocked).Whole { // then what looks like a key of a database is a stray
+		_, strays := keyspace.Split(s.visible.keys.Reserved(), s.hasLocked)
+		c.Databases[0].Keys += strays
+		c.Databases[0].Expiring = s.visible.keys.Expiring()
+		clear(c.Databases[1:])
+	}
+	return c
+}
+
+func (s *Store) hasLocked(key []byte) bool {
+	_, found := s.visible.keys.Get(key)
+	return found
 }

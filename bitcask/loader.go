@@ -322,7 +322,7 @@ func (b *keyBatch) add(seg *segment, r *disk.Change) {
 	}
 	it := keydir.Item{
 		Position: keydir.Position{Segment: seg.ID, Offset: r.Offset, Size: r.Size},
-		Version:  r.Version, ExpireAt: r.ExpireAt, Tombstone: deleted,
+		Version:  r.Version, ExpireAt: r.ExpireAt, Kind: r.Flags.Kind(), Tombstone: deleted,
 	}
 	if !b.batch.Add(r.Key, it) {
 		b.put()

@@ -159,7 +159,7 @@ func (m *merger) add(r *disk.Change, value []byte) error {
 			return err
 		}
 	}
-	flags := disk.FlagVersion | r.Flags&disk.FlagDelete
+	flags := disk.FlagVersion | r.Flags&(disk.FlagDelete|disk.FlagsOfKind)
 	if r.ExpireAt != 0 {
 		flags |= disk.FlagExpiry
 	}

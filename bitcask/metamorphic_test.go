@@ -53,7 +53,7 @@ func metaHistory(rng *rand.Rand, n int) []metaOp {
 		case r < 52:
 			op.changes = []change{{key: one.key, delete: true}}
 		case r < 62:
-			op.changes = randomChange(rng, i)
+			op.changes = randomChange(rng, i&^1) // only strings, because the probes use Get
 		case r < 70:
 			op.changes, op.ttl = []change{one}, time.Duration(1+rng.IntN(50))*time.Second
 		case r < 75:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/bitcask/internal/order"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // ErrUnordered means that the store does not have its keys in order: Options.Ordered is not set, or
@@ -39,9 +40,19 @@ func newExpiryItem(expireAt int64, hash uint64) (item expiryItem) {
 }
 
 // note records that a key has changed from one item to another. A nil item means that the key is
-// absent. note does nothing in a store without orders.
+// absent. note does nothing in a store without orders. Nodes of collections are left out, because
+// nobody lists them.
 func (o *orders) note(keys *keydir.Keydir, key []byte, from, to *keydir.Item) {
 	if o == nil {
+		return
+	}
+	if from != nil && from.Kind == keyspace.Node {
+		from = nil
+	}
+	if to != nil && to.Kind == keyspace.Node {
+		to = nil
+	}
+	if from == nil && to == nil {
 		return
 	}
 	var before, after int64
@@ -149,7 +160,7 @@ type Step struct {
 }
 
 // Walk passes the keys from the given one on to visit, in order, and at one moment. Expired keys
-// are included. Commits wait meanwhile, so visit must be quick and must end the walk soon. It must
+// are included, nodes of collections are not. Commits wait meanwhile, so visit must be quick and must end the walk soon. It must
 // not call the store, or keep the key. The caller must close the moment.
 func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
 	s.visible.RLock()
@@ -230,7 +241,7 @@ func (s *Store) awaitOrders() {
 func (m *Moment) each(fn func(key, value []byte) error) error {
 	defer m.Close()
 	for i, key := range m.keys {
-		if it, _ := m.Item(i); it.Expired(m.Now) {
+		if it, _ := m.Item(i); it.liveString(m.Now) != nil {
 			continue
 		}
 		value, err := m.Read(i)

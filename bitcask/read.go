@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // Item is what the keydir knows about the value of a key.
@@ -17,6 +18,8 @@ type Item struct {
 	Version  uint64 // index of the entry that wrote it
 	ExpireAt int64  // ms since 1970, 0 for never
 	ValueLen int    // bytes
+	// Kind is 0 for a string. Only the stores of nodes have other kinds: the parts of collections.
+	Kind keyspace.Kind
 }
 
 // liveData is what readers see.
@@ -35,6 +38,7 @@ type liveData struct {
 	// visible is locked.
 	batches atomic.Uint64
 	readers readers
+	pins    pins
 }
 
 // GetInto appends the value of key to buf and returns the extended slice. If buf has room, reading
@@ -43,13 +47,24 @@ func (s *Store) GetInto(key, buf []byte) ([]byte, error) {
 	l := s.readers.enter()
 	defer l.leave()
 	value, it, err := s.read(key, buf, math.MaxInt)
-	if err == nil && it.Expired(s.Now()) {
-		err = ErrNotFound
+	if err == nil {
+		err = it.liveString(s.Now())
 	}
 	if err != nil {
 		return buf, err
 	}
 	return value, nil
+}
+
+// liveString returns the error with which Get refuses the item, or nil.
+func (it Item) liveString(now int64) error {
+	switch {
+	case it.Expired(now):
+		return ErrNotFound
+	case it.Kind != keyspace.String:
+		return ErrCollection
+	}
+	return nil
 }
 
 // Expired reports whether the value has expired at the given time, in ms since 1970.
@@ -70,7 +85,7 @@ func (s *Store) Lookup(key []byte) (Item, bool) {
 // itemOf converts the keydir's entry for a key whose record is in seg.
 func itemOf(seg *segment, key []byte, it keydir.Item) Item {
 	merged := seg != nil && seg.Kind == disk.MergedSegment
-	return Item{Version: it.Version, ExpireAt: it.ExpireAt, ValueLen: disk.ValueLen(it.Size, len(key), it.ExpireAt, merged)}
+	return Item{Version: it.Version, ExpireAt: it.ExpireAt, ValueLen: disk.ValueLen(it.Size, len(key), it.ExpireAt, merged), Kind: it.Kind}
 }
 
 // Read returns the value of key, with one read from disk. It returns expired values too. If the

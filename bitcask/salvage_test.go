@@ -19,6 +19,8 @@ import (
 func salvaged(t *testing.T, fs *vfs.Mem) (map[string]string, SalvageReport) {
 	t.Helper()
 	report, err := Salvage(t.Context(), "db", "saved/new", tinyOptions(noWrites(t, fs, "saved")))
+	// The values of randomChange have kinds, but form no trees.
+	report.Warnings = slices.DeleteFunc(report.Warnings, func(w string) bool { return strings.Contains(w, "the collection is damaged") })
 	must(t, err)
 	s, err := Open("saved/new", tinyOptions(fs))
 	must(t, err)

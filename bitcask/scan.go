@@ -16,7 +16,7 @@ import (
 // Scan calls fn for every live key that begins with prefix, with the value that the key had when
 // Scan was called. The order is that of the records on disk. Key and value are valid only during
 // fn. An error from fn ends the scan and is returned. For a damaged record, Scan returns
-// ErrCorrupt.
+// ErrCorrupt. In the store of a node, Scan leaves out the collections.
 //
 // Scan first notes where the values are, which takes about 0.3 s and 16 MB for a million keys. Then
 // it reads them in the order of the disk, 256 KiB or one record at a time. Writers continue
@@ -28,18 +28,20 @@ func (s *Store) Scan(prefix []byte, fn func(key, value []byte) error) error {
 		return err
 	}
 	defer sc.end()
-	return sc.each(prefix, func([]byte, keydir.Item) {}, func(r *disk.Record) error { return fn(r.Key, r.Value) })
+	return sc.each(prefix, isString, func([]byte, keydir.Item) {}, func(r *disk.Record) error { return fn(r.Key, r.Value) })
 }
 
-// each calls the function note for every live key that begins with prefix, in no particular order.
-// After that, it calls fn for the records of these keys, in the order of the records on disk.
-func (sc *scan) each(prefix []byte, note func(key []byte, it keydir.Item), fn func(r *disk.Record) error) error {
+func isString(kind keyspace.Kind) bool { return kind == keyspace.String }
+
+// each calls the function note for every live key of a wanted kind that begins with prefix, in no
+// particular order. After that, it calls fn for their records, in the order of the records on disk.
+func (sc *scan) each(prefix []byte, wanted func(keyspace.Kind) bool, note func(key []byte, it keydir.Item), fn func(r *disk.Record) error) error {
 	var places []scanPlace
 	if len(prefix) == 0 {
 		places = make([]scanPlace, 0, sc.store.Len())
 	}
 	sc.view.Range(prefix, func(key []byte, it keydir.Item) {
-		if !(Item{ExpireAt: it.ExpireAt}).Expired(sc.now) {
+		if wanted(it.Kind) && !(Item{ExpireAt: it.ExpireAt}).Expired(sc.now) {
 			places = append(places, scanPlace{it.Position, crc32.Checksum(key, disk.Castagnoli)})
 			note(key, it)
 		}
@@ -81,13 +83,17 @@ func (s *Store) beginScan() (*scan, error) {
 	if s.visible.segments == nil {
 		return nil, ErrClosed
 	}
+	return s.beginScanLocked(), nil
+}
+
+func (s *Store) beginScanLocked() *scan {
 	for _, seg := range s.visible.segments {
 		seg.acquire()
 	}
 	return &scan{
 		store: s, view: s.visible.keys.View(), segments: s.visible.segments,
 		point: *s.committer.point.Load(), now: s.Now(),
-	}, nil
+	}
 }
 
 func (sc *scan) end() {
@@ -165,8 +171,8 @@ type Digest struct {
 	AppliedIndex uint64 `json:"applied_index"`
 	AppliedTerm  uint64 `json:"applied_term"`
 	Keys         int    `json:"keys"` // without hidden keys (KeyCount), and those that had expired at Store.LoggedTime
-	// Sum is a checksum of these keys and the hidden ones, with their values, versions and expiry
-	// times, in hexadecimal.
+	// Sum is a checksum of these keys and the hidden ones, with their values, kinds, versions and
+	// expiry times, in hexadecimal.
 	Sum string `json:"sum"`
 }
 
@@ -181,15 +187,15 @@ func (s *Store) Digest() (Digest, error) {
 	d := Digest{AppliedIndex: sc.point.index, AppliedTerm: sc.point.term}
 	var sum contentSum
 	rule := keyspace.RuleOf(func(key []byte) bool { _, found := sc.view.Get(key); return found })
-	err = sc.each(nil,
+	err = sc.each(nil, func(keyspace.Kind) bool { return true },
 		func(key []byte, it keydir.Item) {
-			if !rule.Hides(key) {
+			if rule.Counts(key) {
 				d.Keys++
 			}
 			sum.add('k', key, nil, it.Version, it.ExpireAt)
 		},
 		func(r *disk.Record) error {
-			sum.add('v', r.Key, r.Value, 0, r.ExpireAt)
+			sum.add('v', r.Key, r.Value, uint64(r.Flags.Kind()), r.ExpireAt)
 			return nil
 		})
 	if err != nil {

@@ -85,6 +85,7 @@ func Open(dir string, options *Options) (_ *Store, err error) {
 func (s *Store) Put(key, value []byte) error { return s.put(key, value, 0) }
 
 // Get returns a copy of the value of key, or ErrNotFound if the key has no value or has expired.
+// For a collection in the store of a node, it returns ErrCollection.
 //
 // The keydir knows the segment and the offset of the value, so one read from disk is enough
 // (read.go).

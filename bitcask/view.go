@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/raftcask/raftcask/bitcask/internal/repair"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
@@ -114,7 +117,8 @@ type SalvageReport = repair.SalvageReport
 // key it copies the readable value with the highest index, unless a later entry deleted or cleared
 // the key. The last entries of a replicated log may have been acknowledged although the files do
 // not show that they are committed. Salvage copies the values that they set, ignores their deletes,
-// and adds a warning to the report. src is not changed and may be open. dst must be empty or
+// and adds a warning to the report. An entry that changes a collection keeps its deletes, because
+// half of it would damage the collection. src is not changed and may be open. dst must be empty or
 // missing.
 func Salvage(ctx context.Context, src, dst string, options *Options) (SalvageReport, error) {
 	opts, err := options.withDefaults()
@@ -132,7 +136,42 @@ func Salvage(ctx context.Context, src, dst string, options *Options) (SalvageRep
 	if err := fill(dst, opts, sv.CopyTo); err != nil {
 		return sv.Report, fmt.Errorf("bitcask: salvage into %s, which is not complete: %w", dst, err)
 	}
+	if sv.Collections {
+		problems, err := checkCollectionsIn(dst, opts)
+		if err != nil {
+			return sv.Report, fmt.Errorf("bitcask: check the collections in %s: %w", dst, err)
+		}
+		sv.Report.Warnings = append(sv.Report.Warnings, problems...)
+	}
 	return sv.Report, nil
+}
+
+func checkCollectionsIn(dir string, opts Options) (problems []string, err error) {
+	opts.Replicated = false
+	s, err := OpenReadOnly(dir, &opts)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	return s.CheckCollections()
+}
+
+// CheckCollections reads all collections at one moment, and describes what is wrong with them: each
+// of their nodes must fit its parent, and belong to exactly one collection or to the trash. Only
+// Salvage should leave problems. It returns the first hundred, and the number of the others. The
+// check needs about 200 bytes of memory for each node.
+func (s *Store) CheckCollections() (problems []string, err error) {
+	sc, err := s.beginScan()
+	if err != nil {
+		return nil, err
+	}
+	defer sc.end()
+	sc.now = math.MinInt64 // an expired head keeps its nodes until it is deleted
+	var check repair.Collections
+	if err := sc.each(nil, func(kind keyspace.Kind) bool { return !isString(kind) }, func([]byte, keydir.Item) {}, check.Add); err != nil {
+		return nil, err
+	}
+	return check.Problems(), nil
 }
 
 // fillBatchBytes is how much the function fill writes at a time.
@@ -140,7 +179,7 @@ const fillBatchBytes = mib
 
 // fill creates a store in dir from the records that copyTo passes on. It does not sync each write,
 // because half a copy is useless.
-func fill(dir string, opts Options, copyTo func(put func(key, value []byte, expireAt int64) error) error) (err error) {
+func fill(dir string, opts Options, copyTo func(put func(key, value []byte, expireAt int64, kind keyspace.Kind) error) error) (err error) {
 	opts.Replicated, opts.Durability, opts.Merge.Disabled, opts.Scrub.Disabled = false, Never, true, true
 	opts.MaxValueBytes = disk.MaxValueBytes
 	out, err := Open(dir, &opts)
@@ -154,8 +193,8 @@ func fill(dir string, opts Options, copyTo func(put func(key, value []byte, expi
 		batch.Reset(0, 0)
 		return err
 	}
-	err = copyTo(func(key, value []byte, expireAt int64) error {
-		if err := batch.Put(key, value, expireAt); err != nil || batch.Size() < fillBatchBytes {
+	err = copyTo(func(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+		if err := batch.PutKind(key, value, expireAt, kind); err != nil || batch.Size() < fillBatchBytes {
 			return err
 		}
 		return flush()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/buffer"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // PutWithTTL is Put for a value that expires after ttl.
@@ -111,15 +112,24 @@ func (b *Batch) Detach() []byte {
 // Put adds a record that sets key to value. The parameter expireAt is in ms since 1970, 0 for
 // never. Put copies key and value.
 func (b *Batch) Put(key, value []byte, expireAt int64) error {
+	return b.PutKind(key, value, expireAt, keyspace.String)
+}
+
+// PutKind is Put for a record of any kind. Nodes store the parts of collections with it. Releases
+// without collections take a store with such records for damaged.
+func (b *Batch) PutKind(key, value []byte, expireAt int64, kind keyspace.Kind) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
 	if len(value) > disk.MaxValueBytes {
 		return fmt.Errorf("%w: value of %d bytes, the limit is %d", ErrTooLarge, len(value), disk.MaxValueBytes)
 	}
-	var flags disk.Flags
+	flags := disk.KindFlags(kind)
+	if !flags.Known() || flags.Kind() != kind {
+		return fmt.Errorf("bitcask: %d is no kind of record", kind)
+	}
 	if expireAt != 0 {
-		flags = disk.FlagExpiry
+		flags |= disk.FlagExpiry
 	}
 	b.add(flags, key, value, expireAt)
 	b.maxValue = max(b.maxValue, len(value))

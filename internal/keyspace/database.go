@@ -33,3 +33,16 @@ func SplitDatabase(stored []byte) (db int, key []byte, ok bool) {
 	}
 	return db, stored[DatabaseOverhead:], true
 }
+
+// Counts reports whether a stored key is a client's key, in any database.
+func (r Rule) Counts(stored []byte) bool {
+	_, _, ok := SplitDatabase(stored)
+	return ok || !r.Hides(stored)
+}
+
+// Census counts the records of a store by what they are.
+type Census struct {
+	Databases [Databases]struct{ Keys, Expiring int }
+	Nodes     int
+	Trash     int
+}

@@ -44,12 +44,13 @@
 //	0  CRC of all that follows    6  key length u16
 //	4  flags u8: 1 delete,        8  value length u32
 //	   2 expiry, 4 clear,         12 expiry in ms since 1970 u64, if flagged
-//	   8 version                     version u64, if flagged
+//	   8 version, 16×kind            version u64, if flagged
 //	5  zero u8                       key, value
 //
 // The version is the index of the log entry that wrote the record. Only records in merged segments
 // contain it. A record with the flag "clear" deletes all keys that earlier entries wrote. It has no
-// key, and is the first in its batch.
+// key, and is the first in its batch. The kind is a keyspace.Kind. It is 0 for a string, and in a
+// record that deletes.
 //
 // # Hints
 //

@@ -108,7 +108,7 @@ func (w *HintWriter) tmpName() string { return HintName(w.dir, w.id) + ".tmp" }
 
 // AddKey adds one record, which must not be a clear.
 func (w *HintWriter) AddKey(k *Change) error {
-	w.keys = append(w.keys, byte(k.Flags&FlagDelete))
+	w.keys = append(w.keys, byte(k.Flags&(FlagDelete|FlagsOfKind)))
 	w.keys = binary.LittleEndian.AppendUint16(w.keys, uint16(len(k.Key)))
 	w.keys = binary.LittleEndian.AppendUint32(w.keys, k.Offset)
 	w.keys = binary.LittleEndian.AppendUint32(w.keys, k.Size)
@@ -393,7 +393,7 @@ func (h *HintSum) Add(k *Change) {
 		return
 	}
 	var b [25]byte
-	b[0] = byte(k.Flags & FlagDelete)
+	b[0] = byte(k.Flags & (FlagDelete | FlagsOfKind))
 	binary.LittleEndian.PutUint32(b[1:], k.Offset)
 	binary.LittleEndian.PutUint32(b[5:], k.Size)
 	binary.LittleEndian.PutUint64(b[9:], k.Version)

@@ -213,7 +213,7 @@ func (s *Segment) corruptRecord(offset uint32, reason string) error {
 // lengthsFit reports whether head belongs to a put, and has the correct lengths of key and value.
 func lengthsFit(head, value []byte) bool {
 	flags := Flags(head[4])
-	if flags&^(FlagExpiry|FlagVersion) != 0 || head[5] != 0 {
+	if flags&^(FlagExpiry|FlagVersion|FlagsOfKind) != 0 || head[5] != 0 {
 		return false
 	}
 	at := RecordHeaderBytes + int(binary.LittleEndian.Uint16(head[6:]))

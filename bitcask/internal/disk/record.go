@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 const (
@@ -32,8 +34,21 @@ const (
 	FlagClear                     // deletes all older keys; a record with this flag has no key and comes first in its batch
 	FlagVersion                   // an 8-byte version follows; only in merged segments
 
-	knownFlags = FlagDelete | FlagExpiry | FlagClear | FlagVersion
+	// FlagsOfKind are the upper four bits, which hold the keyspace.Kind of a put.
+	FlagsOfKind Flags = 0xf0
 )
+
+// KindFlags returns the flags that stand for a kind.
+func KindFlags(kind keyspace.Kind) Flags { return Flags(kind) << 4 }
+
+// Kind returns what the record holds.
+func (f Flags) Kind() keyspace.Kind { return keyspace.Kind(f >> 4) }
+
+// Known reports whether any version writes these flags.
+func (f Flags) Known() bool {
+	kind := f.Kind()
+	return kind == keyspace.String || f&(FlagDelete|FlagClear) == 0 && (kind.Collection() || kind == keyspace.Trash || kind == keyspace.Node)
+}
 
 // Castagnoli is the table of every CRC on disk.
 var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -94,7 +109,7 @@ func ParseRecord(b []byte) (Record, error) {
 		return Record{}, fmt.Errorf("record header cut off after %d bytes", len(b))
 	}
 	flags := Flags(b[4])
-	if flags&^knownFlags != 0 || b[5] != 0 {
+	if !flags.Known() || b[5] != 0 {
 		return Record{}, fmt.Errorf("unknown record flags %#x", b[4])
 	}
 	at, keyLen, size := recordLengths(b)

@@ -33,6 +33,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/raftcask/raftcask/bitcask/internal/offheap"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 const (
@@ -52,7 +53,8 @@ type Item struct {
 	Position
 	Version   uint64 // less than 2^56
 	ExpireAt  int64  // ms since 1970; 0: never
-	Tombstone bool   // only while loading: the key was deleted at this version
+	Kind      keyspace.Kind
+	Tombstone bool // only while loading: the key was deleted at this version
 }
 
 // Keydir maps keys to items. Make one with New.
@@ -217,6 +219,26 @@ func (d *Keydir) Expiring() int {
 // Reserved is the number of keys that begin with keyspace.Prefix, without tombstones.
 func (d *Keydir) Reserved() int {
 	return d.sum(func(s *shard) int { return s.reserved })
+}
+
+// Census counts the records, without tombstones. Database 0 gets the keys that do not begin with
+// keyspace.Prefix.
+func (d *Keydir) Census() (c keyspace.Census) {
+	for i := range d.shards {
+		s := &d.shards[i]
+		s.mu.RLock()
+		c.Databases[0].Keys += s.keys - s.reserved
+		c.Databases[0].Expiring += s.expiring
+		if h := s.hidden; h != nil {
+			for db, n := range h.Databases {
+				c.Databases[db].Keys += n.Keys
+				c.Databases[db].Expiring += n.Expiring
+			}
+			c.Nodes, c.Trash = c.Nodes+h.Nodes, c.Trash+h.Trash
+		}
+		s.mu.RUnlock()
+	}
+	return c
 }
 
 func (d *Keydir) sum(count func(s *shard) int) (n int) {

@@ -1,12 +1,16 @@
 package keydir
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
 
 // record is one key in an arena. The slot that points to it says where the value is on disk. The
 // record has the rest:
 //
 //	0  size on disk u32
-//	4  u64: version in the upper 56 bits, flags in the lowest 8
+//	4  u64: version in the upper 56 bits, then 4 bits of kind, and 4 of flags
 //	12 key length u16
 //	14 expiry i64, if flagExpires; then the key
 //
@@ -27,6 +31,8 @@ const (
 const (
 	flagExpires   = 1 << iota // an expiry precedes the key
 	flagTombstone             // Item.Tombstone
+
+	kindShift = 4
 )
 
 func recordBytes(keyLen int, expires bool) int {
@@ -65,7 +71,7 @@ func (s *slot) load(r record, it *Item) {
 	word := binary.LittleEndian.Uint64(r[versionAt:])
 	it.Segment, it.Offset, it.Size = s.segment, s.offset, binary.LittleEndian.Uint32(r[sizeAt:])
 	it.Version, it.Tombstone = word>>8, word&flagTombstone != 0
-	it.ExpireAt = 0
+	it.Kind, it.ExpireAt = keyspace.Kind(byte(word)>>kindShift), 0
 	if word&flagExpires != 0 {
 		it.ExpireAt = int64(binary.LittleEndian.Uint64(r[headerBytes:]))
 	}
@@ -76,7 +82,7 @@ func (s *slot) load(r record, it *Item) {
 func (s *slot) setItem(r record, it *Item) {
 	s.segment, s.offset = it.Segment, it.Offset
 	binary.LittleEndian.PutUint32(r[sizeAt:], it.Size)
-	word := it.Version << 8
+	word := it.Version<<8 | uint64(it.Kind)<<kindShift
 	if it.Tombstone {
 		word |= flagTombstone
 	}

@@ -19,10 +19,11 @@ type shard struct {
 	holding  *holding     // nil when there is no key
 	used     int          // occupied slots
 	closed   bool
-	keys     int      // records that are not tombstones
-	expiring int      // keys that have an expiry
-	reserved int      // keys that begin with keyspace.Prefix
-	_        [32]byte // pads the shard to two cache lines
+	keys     int              // records that are not tombstones
+	expiring int              // keys that have an expiry
+	reserved int              // keys that begin with keyspace.Prefix
+	hidden   *keyspace.Census // see countHidden; nil until such a key comes
+	_        [24]byte         // pads the shard to two cache lines
 }
 
 // holding is the memory of a shard: a table, and the arena that the table points to. The mutex of
@@ -150,6 +151,30 @@ func (s *shard) count(r record, delta int) {
 	}
 	if keyspace.Reserved(r.key()) {
 		s.reserved += delta
+		s.countHidden(r, delta)
+	}
+}
+
+// countHidden counts a key with keyspace.Prefix. If it expires, it is subtracted from database 0,
+// to which Census adds s.expiring.
+func (s *shard) countHidden(r record, delta int) {
+	if s.hidden == nil {
+		s.hidden = new(keyspace.Census)
+	}
+	c, expiring := s.hidden, 0
+	if r.expires() {
+		expiring = delta
+	}
+	c.Databases[0].Expiring -= expiring
+	if db, _, ok := keyspace.SplitDatabase(r.key()); ok {
+		c.Databases[db].Keys += delta
+		c.Databases[db].Expiring += expiring
+	}
+	switch keyspace.Kind(r.flags() >> kindShift) {
+	case keyspace.Node:
+		c.Nodes += delta
+	case keyspace.Trash:
+		c.Trash += delta
 	}
 }
 
@@ -229,7 +254,7 @@ func (s *shard) detach() *holding {
 	s.holding, s.slots, s.used = nil, nil, 0
 	s.keys = 0
 	s.expiring = 0
-	s.reserved = 0
+	s.reserved, s.hidden = 0, nil
 	return h
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/vfs"
 )
 
@@ -18,6 +19,7 @@ type DumpRecord struct {
 	Index    uint64    `json:"index"` // index of the log entry that wrote the record
 	Term     uint64    `json:"term,omitempty"`
 	Kind     disk.Kind `json:"kind,omitempty"` // if Op is entry
+	Type     string    `json:"type,omitempty"` // of a put that is no string: list, hash, set, zset, stream, node or trash
 	Key      []byte    `json:"key,omitempty"`
 	Value    []byte    `json:"value,omitempty"`
 	ExpireAt int64     `json:"expire_at,omitempty"` // ms since 1970
@@ -78,6 +80,9 @@ func dumpFrame(seg *disk.Segment, f *disk.Frame, p *disk.Entry, fn func(*DumpRec
 		default:
 			d.Op = "put"
 			d.Value = f.Value(r)
+			if kind := r.Flags.Kind(); kind != keyspace.String {
+				d.Type = kind.String()
+			}
 		}
 		if err := fn(d); err != nil {
 			return err

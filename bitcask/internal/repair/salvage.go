@@ -59,11 +59,12 @@ func NewSalvager(ctx context.Context, fs vfs.FS, dir string, replicated bool) *S
 
 // Salvager first finds out what can be read, then copies it.
 type Salvager struct {
-	ctx        context.Context
-	fs         vfs.FS // refuses changes
-	dir        string
-	replicated bool
-	Report     SalvageReport
+	Collections bool // CopyTo has copied a part of a collection
+	ctx         context.Context
+	fs          vfs.FS // refuses changes
+	dir         string
+	replicated  bool
+	Report      SalvageReport
 
 	keys     *keydir.Keydir
 	segments map[uint32]*disk.Segment
@@ -391,9 +392,10 @@ func (sv *Salvager) enterEntry(seg *disk.Segment, p *disk.Entry) {
 		sv.beyond++
 		sv.inDoubt = sv.inDoubt || len(p.Records) > 0
 	}
+	keepsDeletes := !beyond || slices.ContainsFunc(p.Records, changesCollection)
 	for i := range p.Records {
 		r := &p.Records[i]
-		if r.Flags&disk.FlagClear != 0 || (beyond && r.Flags&disk.FlagDelete != 0) {
+		if r.Flags&disk.FlagClear != 0 || (!keepsDeletes && r.Flags&disk.FlagDelete != 0) {
 			continue
 		}
 		if entered := sv.entered[seg.ID]; entered != nil {
@@ -404,6 +406,12 @@ func (sv *Salvager) enterEntry(seg *disk.Segment, p *disk.Entry) {
 			Version:  r.Version, ExpireAt: r.ExpireAt, Tombstone: r.Flags&disk.FlagDelete != 0,
 		})
 	}
+}
+
+// changesCollection reports whether a record shows that its entry must count as a whole. Without
+// its deletes, a deleted or renamed head would share its nodes with the trash or with another head.
+func changesCollection(r disk.Change) bool {
+	return r.Flags.Kind() != keyspace.String || keyspace.IsNode(r.Key)
 }
 
 func (sv *Salvager) noteEnd(index, term uint64) {
@@ -482,7 +490,7 @@ func (sv *Salvager) judgeLost() {
 
 // CopyTo calls put for every key in the keydir, with its value, in the order of the records on
 // disk.
-func (sv *Salvager) CopyTo(put func(key, value []byte, expireAt int64) error) error {
+func (sv *Salvager) CopyTo(put func(key, value []byte, expireAt int64, kind keyspace.Kind) error) error {
 	var buf []byte
 	missing := sv.keys.Len()
 	rule := keyspace.RuleOf(func(key []byte) bool { _, found := sv.keys.Get(key); return found })
@@ -498,11 +506,12 @@ func (sv *Salvager) CopyTo(put func(key, value []byte, expireAt int64) error) er
 					continue // the key is reported as missing below
 				}
 				buf = value
-				if err := put(r.Key, value, r.ExpireAt); err != nil {
+				if err := put(r.Key, value, r.ExpireAt, r.Flags.Kind()); err != nil {
 					return err
 				}
+				sv.Collections = sv.Collections || r.Flags.Kind() != keyspace.String
 				missing--
-				if !rule.Hides(r.Key) {
+				if rule.Counts(r.Key) {
 					sv.Report.Keys++
 				}
 				sv.Report.Bytes += int64(len(r.Key) + len(value))

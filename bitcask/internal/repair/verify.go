@@ -13,13 +13,14 @@ import (
 
 // VerifyReport is the result of Verify.
 type VerifyReport struct {
-	Segments     int           `json:"segments"` // live segments, and those of saved checkpoints
-	Frames       uint64        `json:"frames"`
-	Records      uint64        `json:"records"`
-	Bytes        int64         `json:"bytes"` // size of the segments
-	Hints        int           `json:"hints"`
-	MissingHints int           `json:"missing_hints"` // live sealed segments without a hint; an open store makes missing hints later
-	Damage       []disk.Damage `json:"damage"`
+	Segments       int           `json:"segments"` // live segments, and those of saved checkpoints
+	Frames         uint64        `json:"frames"`
+	Records        uint64        `json:"records"`
+	Bytes          int64         `json:"bytes"` // size of the segments
+	Hints          int           `json:"hints"`
+	MissingHints   int           `json:"missing_hints"` // live sealed segments without a hint; an open store makes missing hints later
+	HasCollections bool          `json:"-"`             // some record, live or not, is a part of a collection
+	Damage         []disk.Damage `json:"damage"`
 }
 
 // Verify checks everything that the manifest in dir names.
@@ -115,6 +116,9 @@ func (v *verifier) walk(seg *disk.Segment) (end int64, err error) {
 			v.records += uint64(len(p.Records))
 			for i := range p.Records {
 				v.sum.Add(&p.Records[i])
+				if p.Records[i].Flags&disk.FlagsOfKind != 0 {
+					v.report.HasCollections = true
+				}
 			}
 			return nil
 		},

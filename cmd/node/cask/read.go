@@ -8,6 +8,7 @@ import (
 	"io"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,28 +21,48 @@ import (
 
 func newVerify() *cobra.Command {
 	return newCommand("verify DIR", "Read every byte of a store and check its checksums", `Read every byte of a store and check its checksums: the manifest, every segment up to
-its last entry, and every hint, which is compared with its segment. Damage is printed
-with file and offset, and makes the exit code 1. Nothing is changed.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
+its last entry, and every hint, which is compared with its segment. In collections,
+check that each part fits, and belongs to exactly one key or to the trash. Damage is printed
+with file and offset, or with its key, and makes the exit code 1. Nothing is changed.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
 		dir, err := find(args[0])
 		if err != nil {
 			return nil, false, err
 		}
 		report, err := bitcask.Verify(cmd.Context(), dir, o.engine(cmd))
-		return verified{dir, report}, len(report.Damage) == 0, err
+		v := verified{Dir: dir, VerifyReport: report}
+		if err == nil && len(report.Damage) == 0 && report.HasCollections {
+			v.Collections, err = checkCollections(dir, o.engine(cmd))
+		}
+		return v, len(report.Damage)+len(v.Collections) == 0, err
 	})
+}
+
+func checkCollections(dir string, options *bitcask.Options) (problems []string, err error) {
+	s, err := bitcask.OpenReadOnly(dir, options)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = s.Close() }() // the store was only read
+	return s.CheckCollections()
 }
 
 type verified struct {
 	Dir string `json:"dir"`
 	bitcask.VerifyReport
+	Collections []string `json:"collections,omitempty"` // what is wrong with them
 }
 
 func (v verified) WriteText(w io.Writer) error {
 	if err := printDamage(w, v.Damage); err != nil {
 		return err
 	}
+	for _, problem := range v.Collections {
+		if _, err := fmt.Fprintln(w, problem); err != nil {
+			return err
+		}
+	}
 	_, err := fmt.Fprintf(w, "verified %s: %d segments, %s, %d entries, %d records, %d hints (%d missing): %s\n",
-		v.Dir, v.Segments, cli.HumanSize(v.Bytes), v.Frames, v.Records, v.Hints, v.MissingHints, places(len(v.Damage)))
+		v.Dir, v.Segments, cli.HumanSize(v.Bytes), v.Frames, v.Records, v.Hints, v.MissingHints, places(len(v.Damage)+len(v.Collections)))
 	return err
 }
 
@@ -96,9 +117,9 @@ func newDump() *cobra.Command {
 		Short: "Print every record in the files of a store",
 		Long: `Print every record in the files of a store, in their order. This includes old values,
 deletes, and entries that are not committed. With --live, print each key once, with the
-value that a reader would get. Text has one line per record, with long values cut. JSON has
-one object per line, with keys and values in base64. Damage is printed as a line too, and
-makes the exit code 1.`,
+value that a reader would get; of a collection, only its type is printed. Text has one
+line per record, with long values cut. JSON has one object per line, with keys and values
+in base64. Damage is printed as a line too, and makes the exit code 1.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir, err := find(args[0])
 			if err != nil {
@@ -150,7 +171,7 @@ func (d *dumper) record(r *bitcask.DumpRecord) error {
 		line += " " + strconv.Quote(string(r.Key))
 	}
 	if r.Op == "put" {
-		line += " = " + shortValue(r.Value)
+		line += " = " + strings.TrimSpace(r.Type+" "+shortValue(r.Value))
 	}
 	if r.ExpireAt != 0 {
 		line += " until " + time.UnixMilli(r.ExpireAt).UTC().Format(time.RFC3339)
@@ -170,6 +191,8 @@ func shortValue(value []byte) string {
 type liveRecord struct {
 	Key   []byte `json:"key"`
 	Value []byte `json:"value"`
+	DB    int    `json:"db,omitempty"`
+	Type  string `json:"type,omitempty"` // of a collection, which has no Value
 }
 
 func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
@@ -184,16 +207,38 @@ func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
 	}
 	o.correction.Store(correction)
 	rule := keyspace.RuleOf(func(key []byte) bool { _, found := s.Lookup(key); return found })
-	return s.Scan(nil, func(key, value []byte) error {
-		if rule.Hides(key) {
+	err = s.Scan(nil, func(key, value []byte) error { return d.liveKey(rule, liveRecord{Key: key, Value: value}) })
+	now := s.Now()
+	for cursor, more := uint64(0), true; more && err == nil; more = cursor != 0 {
+		cursor = s.ScanKeys(cursor, 1000, func(key []byte, it bitcask.Item) {
+			if err == nil && it.Kind.Collection() && !it.Expired(now) {
+				err = d.liveKey(rule, liveRecord{Key: key, Type: it.Kind.String()})
+			}
+		})
+	}
+	return err
+}
+
+// liveKey prints a record, unless its key, which is given as it is stored, is no client's.
+func (d *dumper) liveKey(rule keyspace.Rule, r liveRecord) error {
+	if rule.Hides(r.Key) {
+		var ok bool
+		if r.DB, r.Key, ok = keyspace.SplitDatabase(r.Key); !ok {
 			return nil
 		}
-		if d.json {
-			return json.NewEncoder(d.out).Encode(liveRecord{key, value})
-		}
-		_, err := fmt.Fprintf(d.out, "%q = %s\n", key, shortValue(value))
-		return err
-	})
+	}
+	if d.json {
+		return json.NewEncoder(d.out).Encode(r)
+	}
+	name, what := strconv.Quote(string(r.Key)), "= "+shortValue(r.Value)
+	if r.DB != 0 {
+		name += fmt.Sprint(" in database ", r.DB)
+	}
+	if r.Type != "" {
+		what = "is a " + r.Type
+	}
+	_, err := fmt.Fprintln(d.out, name, what)
+	return err
 }
 
 // clockCorrection returns how far the time of day is ahead of the cluster's clock, in ms.

@@ -1,0 +1,139 @@
+package bitcask
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+)
+
+// Pin shows all keys as they were at one moment, for a reader that does not know its keys in
+// advance. Writers continue. While a pin is open, each commit notes the old place of the keys that
+// it replaces or deletes, and the files with these values stay. So close a pin soon. It is not safe
+// for concurrent use.
+//
+// A view of the keydir would do the same, but then writers copy its shards: with two million keys,
+// committing 2,048 writes takes 250 ms with a view, 1.4 ms with a pin, and 0.8 ms without either.
+type Pin struct {
+	// Now is the time of the moment in ms since 1970. Use it to judge expiry.
+	Now int64
+	// Index is that of the last entry that was committed at the moment.
+	Index uint64
+
+	store *Store
+	// Commits change these fields, with visible locked.
+	old map[string]momentPlace // the pin holds a reference for each
+	// rest has the other keys, once a clear or Adopt has dropped them all.
+	rest *scan
+}
+
+// pins are the open pins whose rest is nil. To use them, lock visible, or read-lock it and lock mu.
+type pins struct {
+	mu   sync.Mutex
+	open []*Pin
+}
+
+// Pin returns the present moment. The caller must close it.
+func (s *Store) Pin() *Pin {
+	s.visible.RLock()
+	defer s.visible.RUnlock()
+	p := &Pin{Now: s.Now(), Index: s.committer.point.Load().index, store: s}
+	s.pins.mu.Lock()
+	defer s.pins.mu.Unlock()
+	s.pins.open = append(s.pins.open, p)
+	return p
+}
+
+// keepForPinsLocked notes the item that a key had before the present commit.
+func (s *Store) keepForPinsLocked(key []byte, old keydir.Item) {
+	for _, p := range s.pins.open {
+		if old.Version > p.Index {
+			continue
+		}
+		if p.old == nil {
+			p.old = map[string]momentPlace{}
+		}
+		seg := s.visible.segments[old.Segment]
+		seg.acquire()
+		p.old[string(key)] = momentPlace{old, seg}
+	}
+}
+
+// detachPinsLocked must be called before the keydir drops all keys. The views cost writers nothing,
+// because the keydir does not change that memory again.
+func (s *Store) detachPinsLocked() {
+	for _, p := range s.pins.open {
+		p.rest = s.beginScanLocked()
+	}
+	s.pins.open = nil
+}
+
+// findLocked returns where the value of a key was. The segment is nil if there was none.
+func (p *Pin) findLocked(key []byte) momentPlace {
+	if place, ok := p.old[string(key)]; ok {
+		return place
+	}
+	get, segments := p.store.visible.keys.Get, p.store.visible.segments
+	if p.rest != nil {
+		get, segments = p.rest.view.Get, p.rest.segments
+	}
+	if it, ok := get(key); ok && it.Version <= p.Index {
+		return momentPlace{it, segments[it.Segment]}
+	}
+	return momentPlace{}
+}
+
+// Lookup is Store.Lookup at the moment of the pin.
+func (p *Pin) Lookup(key []byte) (Item, bool) {
+	p.store.visible.RLock()
+	defer p.store.visible.RUnlock()
+	place := p.findLocked(key)
+	if place.segment == nil {
+		return Item{}, false
+	}
+	return itemOf(place.segment, key, place.item), true
+}
+
+// Read is Store.Read at the moment of the pin.
+func (p *Pin) Read(key []byte, maxBytes int) ([]byte, Item, error) {
+	s := p.store
+	l := s.readers.enter() // keeps a segment open that a merge replaces meanwhile
+	defer l.leave()
+	s.visible.RLock()
+	place, closed := p.findLocked(key), s.visible.segments == nil
+	s.visible.RUnlock()
+	switch {
+	case closed:
+		return nil, Item{}, ErrClosed
+	case place.segment == nil:
+		return nil, Item{}, ErrNotFound
+	}
+	it := itemOf(place.segment, key, place.item)
+	if it.ValueLen > maxBytes {
+		return nil, it, ErrTooLarge
+	}
+	value, err := place.segment.Value(place.item.Offset, place.item.Size, it.ExpireAt, key, nil)
+	if err != nil {
+		return nil, it, fmt.Errorf("bitcask: read at entry %d: %w", p.Index, err)
+	}
+	return value, it, nil
+}
+
+// Close releases the files. Call it exactly once.
+func (p *Pin) Close() {
+	s := p.store
+	s.visible.RLock()
+	s.pins.mu.Lock()
+	if i := slices.Index(s.pins.open, p); i >= 0 {
+		s.pins.open = slices.Delete(s.pins.open, i, i+1)
+	}
+	s.pins.mu.Unlock()
+	s.visible.RUnlock()
+	for _, place := range p.old {
+		place.segment.release(s.fs, s.path)
+	}
+	if p.rest != nil {
+		p.rest.end()
+	}
+}
