@@ -129,7 +129,7 @@ func (g *Group) resumeBootstrap() error {
 func (g *Group) proposerOptions() propose.Options {
 	return propose.Options{
 		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, QueueBytes: maxQueueBytes,
-		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
+		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Fate: g.fate, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
 	}
 }
 

@@ -87,7 +87,7 @@ type Raft interface {
 	Apply(data []byte, timeout time.Duration) raft.ApplyFuture
 }
 
-// Options of a Proposer. All are needed.
+// Options of a Proposer. All but Fate are needed.
 type Options struct {
 	// Timeout ends an operation whose context has no earlier deadline.
 	Timeout time.Duration
@@ -101,7 +101,10 @@ type Options struct {
 	QueueBytes    int64
 	MaxValueBytes int
 	// Doubt returns how far the right time may be ahead of the engine's.
-	Doubt    func() time.Duration
+	Doubt func() time.Duration
+	// Fate tells whether an entry was applied that this node had stored at an index when it lost
+	// the leadership. Without Fate, the outcome of such an entry is unknown.
+	Fate     func(index, term uint64, data []byte) (applied, known bool)
 	Counters *Counters
 	Logger   *slog.Logger
 }
@@ -116,6 +119,8 @@ type Counters struct {
 type proposal struct {
 	entry  *entry
 	epoch  uint64
+	term   uint64 // in which the entry was evaluated
+	data   []byte
 	future raft.ApplyFuture // nil if all operations were refused, and nothing is proposed
 }
 
@@ -409,7 +414,7 @@ func (p *Proposer) submit(b *builder) {
 	p.mu.Lock()
 	p.storing, e.data = true, &data[0]
 	p.mu.Unlock()
-	p.proposed <- &proposal{entry: e, epoch: b.epoch, future: p.apply(data, e.notes)}
+	p.proposed <- &proposal{entry: e, epoch: b.epoch, term: b.term, data: data, future: p.apply(data, e.notes)}
 }
 
 // answeredLocked notes that an entry is no longer in flight.
@@ -431,12 +436,7 @@ func (p *Proposer) complete() {
 	for f := range p.proposed {
 		var outcome error
 		if f.future != nil {
-			err := f.future.Error()
-			var response any
-			if err == nil {
-				response = f.future.Response()
-			}
-			if outcome = entryOutcome(err, response); outcome == nil {
+			if outcome = p.outcomeOf(f); outcome == nil {
 				f.entry.index.Store(f.future.Index()) // before the answers, because a client may then immediately WATCH the key that it has written
 			}
 		}
@@ -472,11 +472,15 @@ func (p *Proposer) noteAnswer(f *proposal, outcome error) {
 func (p *Proposer) expire() {
 	ticker := time.NewTicker(max(p.opts.Timeout/30, time.Millisecond))
 	defer ticker.Stop()
+	var still stillness
 	for {
 		select {
 		case <-p.stop:
 			return
 		case now := <-ticker.C:
+			if still.grace(max(p.opts.Timeout/3, stillTime)) {
+				continue
+			}
 			p.queue.abandonBefore(now,
 				fmt.Errorf("%w: the operation was queued until its time was over", ErrNotApplied), "its time was over")
 			if p.queue.bytes.Load() > 0 {
