@@ -71,8 +71,8 @@ func (b *Batch) add(r request, err error) {
 // of Result report them. If a command is invalid, Run sends nothing and returns no results.
 //
 // Commands are tried again as the package comment says. They stay in order, because Run only sends
-// the commands again that follow the last answered one. If a write has an unknown outcome, no
-// command is tried again, unless RetryUnknown allows that write to be repeated.
+// the commands again that follow the last answered one. If the outcome of a write stays
+// unknown, no command is tried again, unless RetryUnknown allows that write to be repeated.
 func (c *Client) Run(ctx context.Context, b *Batch) ([]Result, error) {
 	if b.err != nil || len(b.requests) == 0 {
 		return nil, b.err

@@ -15,18 +15,18 @@
 // an election, which takes less than a second. The client gives up a write when less time is left
 // than the slowest answer took.
 //
-// If the outcome of a write is unknown, the client does not send it again: a second INCR could
-// count twice. The method returns an *UnknownError (errors.Is(err, ErrOutcomeUnknown)). There are
-// two cases:
+// A write is applied at most once. It carries a ticket (ONCE), and the cluster keeps its reply. If
+// the answer is lost, because a node dies or a connection breaks, the client asks for that reply.
+// It gets the reply, or learns that the write was not applied and never will be, and tries again.
 //
-//   - The server answered UNKNOWN, because it lost leadership before the commit or the disks were
-//     slow. By now the write has been applied, or it never will be. Read the key to find out, but
-//     not with Stale.
-//   - The answer was lost: the connection broke, or time ran out. The write may still be on its
-//     way, so wait a few seconds before you read the key. A node finishes a write within about 2 s,
-//     but the network may delay the write for longer.
+// If the call's time ends before the client knows, or after a minute of asking, the method returns
+// an *UnknownError (errors.Is(err, ErrOutcomeUnknown)). The write may still be on its way, so wait a
+// few seconds before you read the key, and do not read with Stale.
 //
-// For writes that can be repeated without harm, see RetryUnknown.
+// A write without a ticket is not sent again after an unknown outcome, and returns an *UnknownError
+// at once. These writes have none: commands about the cluster or its users, all writes while the
+// cluster is below feature level 1 or keeps as many receipts as it may, and those beyond 16,384 that
+// are in flight. For writes that can be repeated without harm, see RetryUnknown.
 //
 // A mistake with TLS ends a call as soon as no node is left to try: a certificate that has expired,
 // is for another name or from another authority, or TLS on one side only.
@@ -207,6 +207,8 @@ type core struct {
 	nodes *topology
 	stats counters
 
+	receipts receipts
+
 	fallback atomic.Bool // Options.FallbackPassword has worked last, and is tried first
 
 	timers    sync.Pool // of *time.Timer
@@ -270,7 +272,8 @@ func (c *Client) With(opts ...CallOption) *Client {
 }
 
 // RetryUnknown allows idempotent writes to be sent again after an unknown outcome: Set without a
-// condition, MSet, Delete, Expire and Persist. It does nothing for other writes.
+// condition, MSet, Delete, Expire and Persist. It does nothing for other writes. These writes
+// then need no receipt, which makes large batches faster.
 //
 // RetryUnknown can do harm in two ways. If somebody else has written the key since the first try,
 // the repetition overwrites the newer value. And a try whose answer was lost may reach the cluster

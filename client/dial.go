@@ -107,7 +107,14 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	if _, refused := replies[1].(errorReply); !refused && replies[1] != "PONG" {
 		return view{}, fmt.Errorf("%w: PING was answered with %.40v", errProtocol, replies[1])
 	}
-	return readView(c.node.addr, replies[2]), nil
+	v := readView(c.node.addr, replies[2])
+	if text, _ := replies[2].(errorReply); code(string(text)) == "NOPERM" && !c.node.core.receipts.offered.Load() {
+		var err error
+		if v.receipts, err = c.probeReceipts(); err != nil {
+			return view{}, fmt.Errorf("greet the node: %w", err)
+		}
+	}
+	return v, nil
 }
 
 // judgeGreeting returns an error if an answer means that the connection is useless.

@@ -140,6 +140,7 @@ type effort struct {
 func (o *operation) run(requests []request, outcomes []outcome) (e effort) {
 	start, from := time.Now(), 0
 	var slowest time.Duration // the longest time that an answer took
+	defer o.core.receipts.release(requests)
 	for from < len(requests) {
 		if e.ended = o.again(e.attempts); e.ended != nil {
 			break
@@ -152,6 +153,9 @@ func (o *operation) run(requests []request, outcomes []outcome) (e effort) {
 		begin := time.Now()
 		if o.try(requests[from:], outcomes[from:], &e) {
 			slowest = max(slowest, time.Since(begin))
+		}
+		if e.ended = o.settle(requests[from:], outcomes[from:], begin); e.ended != nil {
+			break
 		}
 		from = unsettled(requests, outcomes)
 		if from < len(requests) && o.core.nodes.useless() {
@@ -185,11 +189,13 @@ func (o *operation) try(requests []request, outcomes []outcome, e *effort) bool 
 			patience = c.patienceAt(e.attempts)
 		}
 		e.node = c.node.addr
+		o.core.receipts.stamp(requests) // only now, because the first connection tells the feature level
 		err = o.exchange(c, requests, fresh, patience)
 		o.core.nodes.giveBack(c, way, err == nil)
 		o.core.nodes.report(c.node, fresh)
 	}
 	for i := range fresh {
+		o.core.receipts.noteRefusal(&requests[i], &fresh[i])
 		fresh[i].follow(&outcomes[i], !requests[i].read)
 		outcomes[i] = fresh[i]
 	}

@@ -14,6 +14,8 @@ type request struct {
 	args       []string
 	stale      string // how old the answer may be, as an argument of RAFTCASK READ; "": not a stale read
 	repeatable bool   // a write that may be sent again after an unknown outcome
+	slot       *slot  // the request goes inside ONCE; nil if it has no receipt
+	plain      bool   // a write that must go without a receipt
 	kind
 }
 

@@ -12,13 +12,16 @@ import (
 // appendCommand appends a command as an array of bulk strings.
 func appendCommand(b []byte, r *request) []byte {
 	words := 1 + len(r.args)
-	if r.stale != "" {
+	if r.stale != "" || r.slot != nil {
 		words += 3
 	}
 	b = strconv.AppendInt(append(b, '*'), int64(words), 10)
 	b = append(b, "\r\n"...)
 	if r.stale != "" {
 		b = appendBulk(appendBulk(appendBulk(b, "RAFTCASK"), "READ"), r.stale)
+	} else if r.slot != nil {
+		var digits [20]byte
+		b = appendBulk(appendBulk(appendBulk(b, "ONCE"), r.slot.name), string(strconv.AppendUint(digits[:0], r.slot.number, 10)))
 	}
 	b = appendBulk(b, r.name)
 	for _, arg := range r.args {

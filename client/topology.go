@@ -259,6 +259,9 @@ func (t *topology) dialFailedLocked(n *node, err error) {
 // connections to that node.
 func (t *topology) admitLocked(addr string, v view) error {
 	err := t.checkClusterLocked(addr, v)
+	if err == nil && v.receipts {
+		t.core.receipts.offered.Store(true)
+	}
 	if n := t.nodes[addr]; err != nil && n != nil {
 		t.retireLocked(n)
 	}
@@ -495,6 +498,7 @@ type view struct {
 	cluster   string // id of the cluster; "" if the node does not tell
 	informs   bool   // the node has answered INFO
 	recovered string // id of the cluster that "raftcask recover" has made from a node of this cluster, if any
+	receipts  bool   // the cluster has the feature level of ONCE
 	leads     bool   // the node says that it leads
 	leader    string // address of the leader that the node names; if the node itself leads, the address that this client uses for it
 	term      uint64
@@ -512,6 +516,8 @@ func readView(self string, info any) view {
 	}
 	v := view{informs: informs, cluster: fields["raft_cluster_id"], recovered: fields["raft_recovered_cluster_id"]}
 	v.term, _ = strconv.ParseUint(fields["raft_term"], 10, 64) // 0 if it is not a number
+	level, _ := strconv.Atoi(fields["raft_feature_level"])     // 0 for a release without levels
+	v.receipts = level >= 1
 	if v.leads = fields["raft_role"] == "leader"; v.leads {
 		v.leader = self
 	} else if addr := fields["raft_leader_addr"]; validAddr(addr) {

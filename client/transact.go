@@ -15,8 +15,8 @@ import (
 //
 // As with Run, there is one result for each command. If fn returns an error, Transact applies
 // nothing and returns that error. But if others have written to the keys that fn has read, fn may
-// have seen values that never existed together, so it runs again. A transaction whose outcome is
-// unknown is not sent again.
+// have seen values that never existed together, so it runs again. A transaction is applied at most
+// once, as any write.
 func (c *Client) Transact(ctx context.Context, fn func(s *Snapshot, b *Batch) error) ([]Result, error) {
 	end := c.core.begin(ctx, []request{{name: "MULTI"}})
 	o := c.operate(ctx)
@@ -163,11 +163,19 @@ func (s *Snapshot) commit(commands []request) ([]Result, error) {
 	}
 	requests := append(slices.Clone(commands), request{name: "EXEC"})
 	outcomes := make([]outcome, len(requests))
+	writes, last, sent := slices.ContainsFunc(commands, request.writes), requests[len(commands):], time.Now()
+	if writes {
+		s.o.core.receipts.stamp(last)
+		defer s.o.core.receipts.release(last)
+	}
 	err := s.o.exchange(s.conn, requests, outcomes, 0)
 	exec := &outcomes[len(commands)]
 	s.open = err != nil || exec.fate == refused // if the user may not use EXEC, the transaction stays open
 	s.o.core.nodes.report(s.conn.node, outcomes[len(commands):])
-	writes := slices.ContainsFunc(commands, request.writes)
+	s.o.core.receipts.noteRefusal(&last[0], exec)
+	if ended := s.o.settle(last, outcomes[len(commands):], sent); ended != nil && !errors.Is(exec.err, ended) {
+		exec.err = fmt.Errorf("%w (%w)", exec.err, ended)
+	}
 	switch {
 	case exec.fate == unknown && writes:
 		return nil, &UnknownError{Command: theTransaction, Cause: exec.err}

@@ -35,7 +35,11 @@ func AppendCalls(dst []byte, calls []Call) []byte {
 	dst = append(dst, codecVersion)
 	dst = binary.AppendUvarint(dst, uint64(len(calls)))
 	for i := range calls {
-		dst = binary.AppendUvarint(dst, uint64(len(calls[i].Args)))
+		if t := calls[i].ticket; t != nil {
+			dst = appendTicket(binary.AppendUvarint(dst, uint64(len(calls[i].Args)+1)), t)
+		} else {
+			dst = binary.AppendUvarint(dst, uint64(len(calls[i].Args)))
+		}
 		for _, arg := range calls[i].Args {
 			dst = appendBytes(dst, arg)
 		}
@@ -62,11 +66,15 @@ func ParseCalls(b []byte, maxBytes int) ([]Call, error) {
 		if d.err != nil {
 			break
 		}
+		ticket, args, err := cutTicket(args)
+		if err != nil {
+			return nil, fmt.Errorf("parse calls: %w", err)
+		}
 		call, err := newCall(args)
 		if err != nil {
 			return nil, fmt.Errorf("parse calls: %w", err)
 		}
-		calls = append(calls, call)
+		calls = append(calls, call.Once(ticket))
 	}
 	if err := d.end(); err != nil {
 		return nil, fmt.Errorf("parse calls: %w", err)

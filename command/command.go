@@ -30,6 +30,7 @@
 //	lease.go        LEASE; attributes.go ties a key to its lease
 //	bitmap.go, bitfield.go, lcs.go, function.go
 //	transaction.go  MULTI … EXEC and WATCH
+//	once.go         ONCE
 //	scripting.go, connection.go, node.go  the rows of commands whose code is in other packages
 //	reply.go        the replies, except for errors (errors.go, outcome.go)
 //	limits.go       how long keys and values may be, and reserved keys
@@ -42,6 +43,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/raftcask/raftcask/internal/receipt"
 )
 
 // Class says who answers a command, and which data it uses.
@@ -168,6 +171,8 @@ func (s *Spec) Secret(args [][]byte, i int) bool {
 type Call struct {
 	Spec *Spec
 	Args [][]byte
+
+	ticket *receipt.Ticket // see Once
 }
 
 // Run evaluates a call of class Read, ReadAll or Write. The parameter scripts is the interpreter
@@ -182,6 +187,8 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 		}
 	}()
 	switch {
+	case c.ticket != nil:
+		return c.runOnce(tx, scripts)
 	case c.Spec == transaction:
 		return runTransaction(tx, scripts, c.Args)
 	case c.Spec.Level > 0 && levelOf(tx) < c.Spec.Level:

@@ -51,7 +51,7 @@ func (r Reply) Outcome() Outcome {
 		return OutcomeNoLeader
 	case "UNKNOWN":
 		return OutcomeUnknown
-	case "EXECABORT":
+	case "EXECABORT", "NORECEIPT":
 		return OutcomeRefused
 	case "NOAUTH", "NOPERM", "WRONGPASS":
 		return OutcomeDenied
@@ -74,8 +74,8 @@ func Farewell() Reply { return NotApplied("this node is stopping and reads no mo
 
 // askAgain has the first words of errors after which nodes or client libraries send a command
 // again. After NOAUTH and WRONGPASS, redis-py opens a new connection first.
-var askAgain = strings.Fields("ASK CLUSTERDOWN EXECABORT LOADING MASTERDOWN MOVED NOAUTH NOREPLICAS NOSCRIPT READONLY " +
-	"REDIRECT TRYAGAIN UNKNOWN WRONGPASS")
+var askAgain = strings.Fields("ASK CLUSTERDOWN EXECABORT LOADING MASTERDOWN MOVED NOAUTH NORECEIPT NOREPLICAS NOSCRIPT " +
+	"READONLY REDIRECT TRYAGAIN UNKNOWN WRONGPASS")
 
 // scriptSays is put before a script's error if clients would misunderstand the error.
 const scriptSays = "ERR the script says: "

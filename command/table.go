@@ -24,7 +24,7 @@ const (
 var table = sorted(slices.Concat(
 	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows, rangeRows, changesRows,
 	leaseRows,
-	transactionRows, scriptingRows, functionRows, connectionRows, nodeRows,
+	transactionRows, onceRows, scriptingRows, functionRows, connectionRows, nodeRows,
 ))
 
 // row describes a command. The options are traits, and the results of in, wraps, differs and reach.

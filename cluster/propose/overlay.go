@@ -83,6 +83,7 @@ type overlay struct {
 	undo    []undo
 	write   uint32 // counts the writes
 	history history
+	ledger  ledger
 	dropped []dropped // oldest first
 }
 

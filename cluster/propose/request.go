@@ -72,9 +72,11 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 		if tx.err != nil {
 			tx.overlay.rollback(e, 0)
 		}
+		tx.tellWitness(r.evaluated, refusal)
 		r.evaluated++
 		tx.finishOp()
 	}
+	tx.seal()
 	if r.evaluated > from {
 		e.spans = append(e.spans, span{r, from, r.evaluated})
 		r.last = e

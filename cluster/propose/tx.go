@@ -10,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/receipt"
 )
 
 // PendingVersion is the version of a key whose last write has no index yet. It is higher than any
@@ -43,6 +44,7 @@ type Tx struct {
 	now      int64
 	latest   int64 // see Latest
 	maxValue int
+	witness  receipt.Witness // of the request that is being evaluated; may be nil
 	events   note.Setting
 	full     bitcask.Fullness
 	grows    bool                // this operation has put a value, and no Clear precedes it in the entry
@@ -161,11 +163,15 @@ func (tx *Tx) Delete(key []byte) error {
 	return nil
 }
 
-// Clear removes every key, in one record. That record must begin its entry, so the operation is
+// Clear removes every key but the receipts, in one record. That record must begin its entry, so the operation is
 // evaluated again in the next entry if this one has effects of earlier operations.
 func (tx *Tx) Clear() error {
 	tx.cleared = true
+	kept := tx.receiptsToKeep()
 	tx.overlay.clear(tx.entry)
+	for _, e := range kept {
+		tx.overlay.set(tx.entry, e)
+	}
 	return nil
 }
 
@@ -174,7 +180,11 @@ func (tx *Tx) Clear() error {
 func (tx *Tx) freesAll() bool {
 	const small = 64 << 10
 	e := tx.entry
-	return e.clears && e.bytes() <= small && len(e.effects) <= len(keyspace.Settings) && tx.store.Len() > len(e.effects)
+	if !e.clears || e.bytes() > small {
+		return false
+	}
+	receipts, added := tx.receiptsIn()
+	return len(e.effects)-receipts <= len(keyspace.Settings) && tx.store.Len() > len(e.effects)-added
 }
 
 // Scan calls fn for some live keys, starting at cursor. count is their approximate number. Scan

@@ -55,7 +55,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/wait", "internal/logging", "internal/setting"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/wait", "internal/logging", "internal/receipt", "internal/setting"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
@@ -127,7 +127,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/rdb", "internal/buffer", "internal/keyspace", "internal/tree", "internal/note"},
+		own:      []string{"command/glob", "command/internal/rdb", "internal/receipt", "internal/buffer", "internal/keyspace", "internal/tree", "internal/note"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
 	},
 	{

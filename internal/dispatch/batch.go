@@ -58,6 +58,9 @@ type levelQuestions struct {
 
 // needLevel returns why the cluster has not reached a feature level, or nil if it has.
 func (c *Client) needLevel(level int) error {
+	if level <= c.reached {
+		return nil
+	}
 	q := &c.levels
 	if q.refusal != nil && level >= q.level {
 		return q.refusal
@@ -68,8 +71,10 @@ func (c *Client) needLevel(level int) error {
 	err := c.d.cfg.NeedLevel(ctx, level)
 	if q.took += time.Since(begin); err != nil {
 		q.level, q.refusal = level, err
+		return err
 	}
-	return err
+	c.reached = level
+	return nil
 }
 
 // Check returns the reply to a command on data whose keys or values are not allowed, or whose

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/receipt"
 	"github.com/raftcask/raftcask/internal/wait"
 )
 
@@ -60,6 +61,7 @@ type Client struct {
 	lastBatch int           // how many commands Run got last
 	broken    bool
 	levels    levelQuestions
+	reached   int // the cluster has this feature level at least
 }
 
 // NewClient returns a client that has not logged in. The client's commands end when ctx ends. The
@@ -122,7 +124,8 @@ func (c *Client) Context() context.Context { return c.ctx }
 type Request struct {
 	call    command.Call
 	client  *Client
-	checked *acl.Users // the users by which it was judged; if they change, it must not run
+	checked *acl.Users      // the users by which it was judged; if they change, it must not run
+	ticket  *receipt.Ticket // nil unless the command came inside ONCE
 }
 
 // Spec returns the row of the command, or of its subcommand.
@@ -145,6 +148,9 @@ func (c *Client) Admit(args [][]byte) (Request, *command.Reply) {
 		c.d.stats.bySpec[spec].rejected.Add(1)
 		return Request{}, new(command.WrongArgs(spec.Name))
 	}
+	if spec == once {
+		return c.admitOnce(args)
+	}
 	sub, refused := spec.Sub(args)
 	if refused == nil {
 		refused = c.refuses(sub, args)
@@ -161,7 +167,7 @@ func (c *Client) Admit(args [][]byte) (Request, *command.Reply) {
 	if c.d.monitors.any.Load() {
 		c.d.monitors.show(c.from.Addr.String(), sub, args)
 	}
-	return Request{command.Call{Spec: sub, Args: args}, c, c.who.users}, nil
+	return Request{call: command.Call{Spec: sub, Args: args}, client: c, checked: c.who.users}, nil
 }
 
 // May reports whether the client's user may run a command. It is for routes that show what a

@@ -66,7 +66,7 @@ func (c *session) refuse(r command.Reply) {
 
 func (c *session) queue(r dispatch.Request) {
 	spec, args := r.Spec(), r.Args()
-	if spec.Is(command.NotInTransaction) {
+	if spec.Is(command.NotInTransaction) || r.Once() {
 		c.refuse(command.Err("ERR Command not allowed inside a transaction"))
 		return
 	}
@@ -123,7 +123,7 @@ func (c *session) transact(r dispatch.Request) {
 		c.reply(command.OK())
 	default:
 		tx := c.tx
-		c.execute(&tx)
+		c.execute(r, &tx)
 		c.tx = transaction{}
 	}
 }
@@ -165,7 +165,7 @@ func (c *session) watch(r dispatch.Request) {
 }
 
 // execute answers EXEC.
-func (c *session) execute(tx *transaction) {
+func (c *session) execute(exec dispatch.Request, tx *transaction) {
 	// The user's rights may have changed since the commands were queued.
 	for i := 0; i < len(tx.queued) && !tx.broken; i++ {
 		tx.broken = c.client.Readmit(&tx.queued[i]) != nil
@@ -187,6 +187,7 @@ func (c *session) execute(tx *transaction) {
 			c.reply(*refused)
 			return
 		}
+		c.batch.calls.Ticket(exec)
 		c.batch.added(tx.bytes)
 		return
 	}
@@ -198,9 +199,10 @@ func (c *session) execute(tx *transaction) {
 			c.reply(*refused)
 			return
 		}
+		call.Ticket(exec)
 		reply = c.exec(&call)[0]
 	}
-	if reply.Kind() != command.KindArray {
+	if reply.Kind() != command.KindArray || len(reply.Elems()) != len(data) { // ONCE may repeat the reply to another command
 		c.reply(final(reply, tx))
 		return
 	}

@@ -3,7 +3,8 @@
 //	Exec → is this node the leader?
 //	       yes → local.go:  the proposer (cluster/propose) evaluates writes,
 //	                        the store answers reads after a confirmation round
-//	       no  → remote.go: over the peer port to the leader, which runs them (ServeForward)
+//	       no  → forward.go: writes go to the leader together, with a receipt (convoy.go)
+//	             remote.go:  all else goes to the leader as it is (ServeForward)
 //
 // ExecStale (stale.go) answers reads from this node's own data instead. Package command executes
 // each command (Call.Run), in a transaction that the proposer or the store provides.
@@ -15,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -22,6 +24,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/turns"
 	"github.com/raftcask/raftcask/internal/wait"
 )
@@ -69,10 +72,12 @@ const (
 // If a command is refused, all that follow it in the batch are refused too. Client libraries depend
 // on this: go-redis repeats a whole pipeline if the first reply allows another try.
 type Executor struct {
-	local    local
-	remote   remote
-	node     Node     // nil in tests that don't need it
-	accounts Accounts // nil in tests that don't need it
+	local     local
+	remote    remote
+	forwarder *forwarder
+	leveled   atomic.Bool // this node's data has feature level 1
+	node      Node        // nil in tests that don't need it
+	accounts  Accounts    // nil in tests that don't need it
 
 	// ServeForward holds a read lock while it answers. Close takes the write lock for ever.
 	forwarded sync.RWMutex
@@ -101,17 +106,24 @@ type Accounts interface {
 
 // New returns an Executor.
 func New(c Config) *Executor {
-	return &Executor{
+	e := &Executor{
 		local:  local{c.Group, c.Scripts, c.Turns},
 		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers},
 		node:   c.Node, accounts: c.Accounts,
 	}
+	e.forwarder = newForwarder(e.remote, e.local)
+	return e
 }
 
 // Close refuses further batches from other nodes, and waits for those that are running. Call it
 // once, before the store is closed. A closed store shows no keys, so a KEYS that is running would
 // miss some.
-func (e *Executor) Close() { e.forwarded.Lock() }
+func (e *Executor) Close() {
+	e.forwarded.Lock()
+	if e.forwarder != nil {
+		e.forwarder.close()
+	}
+}
 
 // batchBytes limits the memory for the replies that Exec returns. The rest of the batch runs after
 // these replies have been written.
@@ -188,9 +200,65 @@ func (e *Executor) Attempt(ctx context.Context, calls []command.Call, maxBytes i
 	if e.local.group.IsLeader() {
 		return e.local.run(ctx, calls, maxBytes, deadline)
 	}
+	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
+		deadline = callers
+	}
+	if e.hasLevel() {
+		return e.follow(ctx, calls, maxBytes, deadline)
+	}
+	return e.sendPlain(ctx, calls, maxBytes, deadline)
+}
+
+// hasLevel reports whether the cluster has reached feature level 1. Then every leader understands
+// the requests of message.go.
+func (e *Executor) hasLevel() bool {
+	if e.leveled.Load() {
+		return true
+	}
+	_, found := e.local.group.ReadTx().Lookup(keyspace.Level)
+	if found {
+		e.leveled.Store(true)
+	}
+	return found
+}
+
+func (e *Executor) sendPlain(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	return e.remote.run(ctx, calls, maxBytes)
+}
+
+// follow is Attempt on a node that does not lead. It cuts the batch into the same runs as a leader.
+func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) (replies []command.Reply) {
+	for left := calls; len(left) > 0 && maxBytes > 0 && (replies == nil || time.Now().Before(deadline)); {
+		n, writes, bytes := e.local.next(left)
+		n = forwardable(left[:n])
+		reads := first(left[:n], command.Write)
+		var got []command.Reply
+		if writes && reads < n {
+			var plain bool
+			if got, plain = e.forwarder.send(ctx, left[:n], bytes, deadline); plain {
+				got = e.sendPlain(ctx, left[:n], maxBytes, deadline)
+			}
+		}
+		if len(got) == 0 && reads > 0 { // also if the first read was too heavy for the proposer
+			got = e.sendPlain(ctx, left[:reads], maxBytes, deadline)
+		}
+		if len(got) == 0 {
+			break
+		}
+		if replies == nil {
+			replies = got // most batches are one run, and need no copy
+		} else {
+			replies = append(replies, got...)
+		}
+		if last := got[len(got)-1]; command.IsNotApplied(&last) {
+			return fill(replies, len(calls), last)
+		}
+		left = left[len(got):]
+		maxBytes -= repliesBytes(got)
+	}
+	return replies
 }
 
 // notTakenReply says why no node has accepted the rest of a batch. None of these commands was

@@ -135,55 +135,73 @@ const maxRunTime = 50 * time.Millisecond
 // the replies to the commands that this node accepted as the leader. If refused is true, the last
 // of these commands was certainly not applied.
 func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int) (replies []command.Reply, refused bool, why runEnd) {
-	replies = make([]command.Reply, len(calls))
-	// The function below shares these with the proposer. One variable needs only one allocation.
-	run := struct {
-		end, room int // the number of commands to evaluate, and the bytes left for replies
-		began     time.Time
-		why       runEnd
-	}{end: len(calls), room: maxBytes}
-	scripts := l.scripts.Compile(ctx, func() command.Tx { return l.group.ReadTx() }, calls)
-	var ahead map[int]*deletion
+	r := l.newRun(ctx, calls, maxBytes)
+	return r.outcome(l.group.Propose(ctx, len(calls), bytes, r.evaluate))
+}
+
+// run has the commands of one client that go through the proposer together. The proposer's
+// goroutine owns it until Propose returns.
+type run struct {
+	calls   []command.Call
+	replies []command.Reply
+	scripts command.Interpreter
+	ahead   map[int]*deletion
+
+	end, room int // the number of commands to evaluate, and the bytes left for replies
+	began     time.Time
+	why       runEnd
+}
+
+// newRun does the work that need not hold the proposer up.
+func (l local) newRun(ctx context.Context, calls []command.Call, maxBytes int) run {
+	r := run{calls: calls, replies: make([]command.Reply, len(calls)), end: len(calls), room: maxBytes}
+	r.scripts = l.scripts.Compile(ctx, func() command.Tx { return l.group.ReadTx() }, calls)
 	for i := range calls {
 		if d := l.lookAhead(calls[i]); d != nil {
-			if ahead == nil {
-				ahead = map[int]*deletion{}
+			if r.ahead == nil {
+				r.ahead = map[int]*deletion{}
 			}
-			ahead[i] = d
+			r.ahead[i] = d
 		}
 	}
-	errs := l.group.Propose(ctx, len(calls), bytes, func(tx command.Tx, i int) {
-		if i >= run.end {
-			return
-		}
-		switch {
-		case readsMuch(tx, calls[i]):
-			run.why = runHeavy
-		case i == 0 && len(calls) > 1:
-			run.began = time.Now()
-		case i > 0 && time.Since(run.began) > maxRunTime:
-			run.why = runLong
-		}
-		if run.why != runDone || run.room <= 0 {
-			run.end = i
-			return
-		}
-		call := calls[i]
-		if d := ahead[i]; d != nil {
-			call = d.remaining(tx)
-		}
-		replies[i] = call.Run(tx, scripts)
-		run.room -= replies[i].Size()
-	})
-	replies = replies[:run.end]
+	return r
+}
+
+// evaluate runs command i, unless the run has ended.
+func (r *run) evaluate(tx command.Tx, i int) {
+	if i >= r.end {
+		return
+	}
+	switch {
+	case readsMuch(tx, r.calls[i]):
+		r.why = runHeavy
+	case i == 0 && len(r.calls) > 1:
+		r.began = time.Now()
+	case i > 0 && time.Since(r.began) > maxRunTime:
+		r.why = runLong
+	}
+	if r.why != runDone || r.room <= 0 {
+		r.end = i
+		return
+	}
+	call := r.calls[i]
+	if d := r.ahead[i]; d != nil {
+		call = d.remaining(tx)
+	}
+	r.replies[i] = call.Run(tx, r.scripts)
+	r.room -= r.replies[i].Size()
+}
+
+// outcome returns the results of local.propose, given those of Group.Propose.
+func (r *run) outcome(errs []error) (replies []command.Reply, refused bool, why runEnd) {
 	if errs == nil {
-		return replies, false, run.why
+		return r.replies[:r.end], false, r.why
 	}
-	replies, refused = withOutcomes(replies, errs[:run.end])
-	if refused || len(replies) < run.end {
-		run.why = runDone
+	replies, refused = withOutcomes(r.replies[:r.end], errs[:r.end])
+	if refused || len(replies) < r.end {
+		return replies, refused, runDone
 	}
-	return replies, refused, run.why
+	return replies, refused, r.why
 }
 
 const (

@@ -28,7 +28,8 @@ type Peers interface {
 	Call(ctx context.Context, addr string, kind transport.Kind, group uint32, req []byte) ([]byte, error)
 }
 
-// remote executes batches on the leader, if that is another node.
+// remote executes batches on the leader, if that is another node. It uses no receipts, so it is for
+// reads, and for writes at feature level 0.
 //
 // The request is in the format of command.AppendCalls. The answer, in the format of
 // command.AppendReplies, has the replies to a prefix of the calls. The other calls were certainly
@@ -139,20 +140,21 @@ func brokenText(err error) string {
 // ServeForward answers the batches that other nodes forward. It is a transport.Handler.
 func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []byte) ([]byte, error) {
 	if !e.forwarded.TryRLock() { // only Close keeps it locked
-		return command.AppendReplies(nil, nil), nil
+		return notLeading(req), nil
 	}
 	defer e.forwarded.RUnlock()
 	if !e.local.group.IsLeader() {
-		return command.AppendReplies(nil, nil), nil
+		return notLeading(req), nil
 	}
-	calls, err := command.ParseCalls(req, MaxMessageBytes)
+	switch kindOf(req) {
+	case askWrites:
+		return e.local.serveWrites(ctx, req[1:])
+	case askSettle:
+		return e.local.serveSettle(ctx, req[1:])
+	}
+	calls, err := parseCalls(req)
 	if err != nil {
-		return nil, fmt.Errorf("forwarded batch: %w", err) // from a node of another version
-	}
-	for i := range calls {
-		if !calls[i].Spec.Class.Data() {
-			return nil, fmt.Errorf("forwarded batch: %s is not for forwarding", calls[i].Spec.Name)
-		}
+		return nil, err
 	}
 	deadline, ok := ctx.Deadline() // a little earlier than the caller's deadline
 	if !ok {
@@ -161,9 +163,40 @@ func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []by
 	return encodeReplies(e.local.run(ctx, calls, batchBytes, deadline)), nil
 }
 
+// kindOf returns the first byte of a request.
+func kindOf(req []byte) byte {
+	if len(req) == 0 {
+		return 0
+	}
+	return req[0]
+}
+
+// notLeading is the answer of a node that executes nothing.
+func notLeading(req []byte) []byte {
+	if kindOf(req) >= askWrites {
+		return []byte{statusNotLeader}
+	}
+	return command.AppendReplies(nil, nil)
+}
+
+func parseCalls(b []byte) ([]command.Call, error) {
+	calls, err := command.ParseCalls(b, MaxMessageBytes)
+	if err != nil {
+		return nil, fmt.Errorf("forwarded batch: %w", err) // from a node of another version
+	}
+	for i := range calls {
+		if !calls[i].Spec.Class.Data() {
+			return nil, fmt.Errorf("forwarded batch: %s is not for forwarding", calls[i].Spec.Name)
+		}
+	}
+	return calls, nil
+}
+
 // encodeReplies encodes the answer to a forwarded batch. An error replaces each reply that does not
 // fit: without any reply, the command would count as not executed.
-func encodeReplies(replies []command.Reply) []byte {
+func encodeReplies(replies []command.Reply) []byte { return appendReplies(nil, replies) }
+
+func appendReplies(dst []byte, replies []command.Reply) []byte {
 	size := 0
 	for i := range replies {
 		n := replies[i].Size()
@@ -173,5 +206,5 @@ func encodeReplies(replies []command.Reply) []byte {
 		}
 		size += n
 	}
-	return command.AppendReplies(make([]byte, 0, size), replies)
+	return command.AppendReplies(slices.Grow(dst, size), replies)
 }

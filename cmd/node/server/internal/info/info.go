@@ -172,7 +172,7 @@ func (s *Reporter) raftSection(status cluster.Status) describe.Section {
 	id, addr := s.leader()
 	return section("Raft",
 		"raft_cluster_id", status.ClusterID, "raft_recovered_cluster_id", status.Recovered, "raft_node_id", status.ID, "raft_group", fmt.Sprint(s.GroupID),
-		"raft_role", string(status.Role), "raft_term", fmt.Sprint(status.Term),
+		"raft_role", string(status.Role), "raft_term", fmt.Sprint(status.Term), "raft_feature_level", strconv.Itoa(s.Node.Group().Level()),
 		"raft_applied", fmt.Sprint(status.Applied), "raft_commit", fmt.Sprint(status.Commit),
 		"raft_leader_id", id, "raft_leader_addr", addr, "raft_nodes", strings.Join(s.View.RespAddrs(), ","))
 }

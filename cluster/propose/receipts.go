@@ -1,0 +1,186 @@
+package propose
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/receipt"
+)
+
+// A slot without a receipt means that nothing has run under it. So no receipt may vanish before its
+// time. The budget refuses new slots instead of dropping old ones, and Clear writes the receipts
+// again. If Clear has no room for those of one kind, it leaves a marker under the bare prefix of
+// that kind. The marker lasts as long as they would have, and meanwhile a missing receipt proves
+// nothing.
+
+// Receipt implements receipt.Book.
+func (tx *Tx) Receipt(key []byte) (r receipt.Receipt, replyBytes int, err error) {
+	value, _, found, err := tx.Get(key)
+	if err != nil {
+		return r, 0, err
+	}
+	kind := keyspace.ReceiptKind(key)
+	usedUp := kind == keyspace.ClientReceipts && tx.budgetUsedUp(!found)
+	if replyBytes = receipt.MaxReplyBytes; usedUp || tx.full != bitcask.HasRoom {
+		replyBytes = receipt.SmallReplyBytes
+	}
+	if found {
+		r, err = receipt.Parse(value)
+		return r, replyBytes, err
+	}
+	if _, dropped := tx.Lookup([]byte(kind)); dropped {
+		return r, 0, receipt.ErrDropped
+	}
+	if usedUp {
+		return r, 0, receipt.ErrBudget
+	}
+	return r, replyBytes, nil
+}
+
+// expiryStep rounds the expiry of receipts up, in ms. A busy slot then keeps its place in the order
+// of expiry times, and the sweep deletes many receipts in one entry.
+const expiryStep = 10_000
+
+// PutReceipt implements receipt.Book.
+func (tx *Tx) PutReceipt(key []byte, r receipt.Receipt) {
+	value, life := r.Encode(), receipt.NodeLife
+	if keyspace.ReceiptKind(key) == keyspace.ClientReceipts {
+		life = receipt.ClientLife
+		l := &tx.overlay.ledger
+		if old, found := tx.Lookup(key); found {
+			l.bytes += len(value) - old.ValueLen
+		} else {
+			l.slots, l.bytes = l.slots+1, l.bytes+len(key)+len(value)
+		}
+	}
+	expireAt := ((tx.latest+life.Milliseconds())/expiryStep + 1) * expiryStep
+	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt})
+}
+
+// Witness implements receipt.Book.
+func (tx *Tx) Witness(w receipt.Witness) { tx.witness = w }
+
+// tellWitness reports an operation after its effects were kept or taken back.
+func (tx *Tx) tellWitness(i int, refusal error) {
+	if tx.witness != nil {
+		tx.witness.Evaluated(i, tx.overlay.mark() > 0, refusal)
+	}
+}
+
+// seal ends the operations of one request in this entry.
+func (tx *Tx) seal() {
+	if w := tx.witness; w != nil {
+		tx.witness = nil
+		w.Seal(tx)
+	}
+}
+
+// ledger counts the receipts of clients. It misses those that expire, so it is an upper bound until
+// the next count.
+type ledger struct {
+	slots, bytes int
+	countedAt    time.Time // zero before the first count
+	triedAt      time.Time
+}
+
+// recountEvery limits the counts, because writes wait for about 20 ms during one.
+const recountEvery = 5 * time.Second
+
+// budgetUsedUp reports whether the clients' receipts have reached their limit in bytes, or, for a
+// new slot, in number.
+func (tx *Tx) budgetUsedUp(newSlot bool) bool {
+	l := &tx.overlay.ledger
+	usedUp := func() bool { return l.bytes >= receipt.MaxClientBytes || newSlot && l.slots >= receipt.MaxClientSlots }
+	if (l.countedAt.IsZero() || usedUp()) && time.Since(l.triedAt) > recountEvery {
+		l.triedAt = time.Now()
+		slots, size := 0, 0
+		err := tx.walkReceipts(keyspace.ClientReceipts, func(key []byte, m command.Meta) {
+			slots, size = slots+1, size+len(key)+m.ValueLen
+		})
+		if err == nil { // otherwise the keys are not in order yet
+			l.slots, l.bytes, l.countedAt = slots, size, l.triedAt
+		}
+	}
+	return usedUp()
+}
+
+// walkReceipts calls fn for the receipts of one kind, and for its marker.
+func (tx *Tx) walkReceipts(kind string, fn func(key []byte, m command.Meta)) error {
+	_, _, err := tx.Walk([]byte(kind), []byte(kind), func(key []byte, m command.Meta) command.Step {
+		fn(key, m)
+		return command.Step{}
+	})
+	return err
+}
+
+// How many bytes the receipts of one kind may add to an entry that deletes everything. Full disks
+// take only a small entry (freesAll).
+const (
+	keptBytes         = receipt.MaxClientBytes + 2<<20
+	keptBytesWhenFull = 24 << 10
+)
+
+// receiptsToKeep returns the effects that must follow a Clear.
+func (tx *Tx) receiptsToKeep() (kept []effect) {
+	if _, leveled := tx.Lookup(keyspace.Level); !leveled { // the keys with the prefix are clients' keys
+		return nil
+	}
+	room := keptBytes
+	if tx.full != bitcask.HasRoom {
+		room = keptBytesWhenFull
+	}
+	for _, kind := range [...]string{keyspace.ClientReceipts, keyspace.NodeReceipts} {
+		found, size, marker := tx.listReceipts(kind), 0, effect{key: kind}
+		for key, m := range found {
+			size += effectOverhead + len(key) + m.ValueLen
+			marker.expireAt = max(marker.expireAt, m.ExpireAt)
+		}
+		if size > room {
+			kept = append(kept, marker)
+			continue
+		}
+		for key, m := range found {
+			value, _, _, err := tx.Get([]byte(key))
+			if err != nil { // FLUSHALL must work on damaged data too
+				kept = append(kept, marker)
+				continue
+			}
+			kept = append(kept, effect{key: key, value: value, expireAt: m.ExpireAt})
+		}
+	}
+	return kept
+}
+
+// listReceipts finds what walkReceipts does, even if the keys are not in order.
+func (tx *Tx) listReceipts(kind string) map[string]command.Meta {
+	found := map[string]command.Meta{}
+	add := func(key []byte, m command.Meta) {
+		if bytes.HasPrefix(key, []byte(kind)) {
+			found[string(key)] = m
+		}
+	}
+	if tx.walkReceipts(kind, add) == nil {
+		return found
+	}
+	for cursor := tx.Scan(0, sweepStep, add); cursor != 0; cursor = tx.Scan(cursor, sweepStep, add) {
+		tx.progress.advance()
+	}
+	return found
+}
+
+// receiptsIn counts the receipts among the effects of the entry, and those of them that the engine
+// lacks.
+func (tx *Tx) receiptsIn() (all, added int) {
+	for i := range tx.entry.effects {
+		if key := tx.entry.effects[i].key; keyspace.IsReceipt(key) {
+			all++
+			if _, stored := tx.store.Lookup([]byte(key)); !stored {
+				added++
+			}
+		}
+	}
+	return all, added
+}

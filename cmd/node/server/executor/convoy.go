@@ -1,0 +1,208 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/receipt"
+)
+
+// convoy is a message with the writes of many clients, while the leader evaluates it (forward.go
+// has the sender). Each client's batch is one run, and all runs are one proposal with one receipt.
+//
+// The receipt has, for each batch, the replies up to its last command that has changed something.
+// Later commands have left no trace, so the sender may run them again. If nothing was changed, there
+// is no receipt.
+type convoy struct {
+	ticket receipt.Ticket
+	runs   []run
+	starts []int             // the number of the first operation of each run
+	kept   [][]command.Reply // what the receipt gets of each run's replies, so far
+	needed []int             // how many of these it must have
+
+	// The proposer's goroutine owns the rest until Propose returns.
+	at         int  // the run that has the current operation
+	opened     bool // the receipt was read for the current log entry
+	unsealed   bool // something was changed since the last receipt
+	stopped    bool // no more commands may run
+	noReceipt  bool // it has stopped before the first command, because there can be no receipt
+	replyBytes int  // the longest reply that may be kept
+	keptBytes  int
+	allBytes   int
+	began      time.Time
+}
+
+const (
+	// maxReceiptBytes ends a convoy. Each of its log entries has the whole receipt again.
+	maxReceiptBytes = 1 << 20
+	// keptReadBytes limits the reply to a read that is kept because a write follows it. Pipelines
+	// would otherwise copy all that they read into the log.
+	keptReadBytes = 4 << 10
+)
+
+// serveWrites answers askWrites.
+func (l local) serveWrites(ctx context.Context, req []byte) ([]byte, error) {
+	ticket, batches, err := parseWrites(req)
+	if err != nil {
+		return nil, err
+	}
+	n := len(batches)
+	c := &convoy{ticket: ticket, runs: make([]run, n), starts: make([]int, n+1), kept: make([][]command.Reply, n), needed: make([]int, n)}
+	bytes := int64(0)
+	for i, calls := range batches {
+		if len(calls) == 0 || slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Class == command.ReadAll }) {
+			return nil, errors.New("forwarded batch: it is not one run")
+		}
+		calls = calls[:l.beforeUnordered(calls)]
+		for j := range calls {
+			if calls[j].Spec.Class == command.Write {
+				bytes += int64(calls[j].EffectBytes(l.present))
+			}
+		}
+		c.runs[i], c.starts[i+1] = l.newRun(ctx, calls, batchBytes), c.starts[i]+len(calls)
+	}
+	return c.answer(l.group.Propose(ctx, c.starts[n], bytes, c.evaluate)), nil
+}
+
+// evaluate runs operation i.
+func (c *convoy) evaluate(tx command.Tx, i int) {
+	for i >= c.starts[c.at+1] {
+		c.at++
+	}
+	if !c.opened && !c.stopped {
+		c.open(tx, i)
+	}
+	// One client with slow commands or long replies ends the convoy, and the others' commands come
+	// again with the next one.
+	c.stopped = c.stopped || c.keptBytes >= maxReceiptBytes || c.allBytes >= batchBytes || i > 0 && time.Since(c.began) > maxRunTime
+	r, j := &c.runs[c.at], i-c.starts[c.at]
+	if c.stopped {
+		r.end = min(r.end, j)
+	}
+	r.evaluate(tx, j)
+}
+
+// open reads the receipt. It is read again for each log entry, because the sender may have settled
+// the ticket in between.
+func (c *convoy) open(tx command.Tx, i int) {
+	if i == 0 {
+		c.began = time.Now()
+	}
+	book, ok := tx.(receipt.Book)
+	var last receipt.Receipt
+	var err error
+	if ok {
+		last, c.replyBytes, err = book.Receipt(c.ticket.Key)
+	}
+	switch {
+	case !ok || err != nil:
+		c.stopped, c.noReceipt = true, i == 0
+	case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:
+		c.stopped = true
+	default:
+		c.opened = true
+		book.Witness(c)
+	}
+}
+
+// Evaluated implements receipt.Witness.
+func (c *convoy) Evaluated(i int, changed bool, refusal error) {
+	r, j := &c.runs[c.at], i-c.starts[c.at]
+	if j >= r.end {
+		return
+	}
+	reply, size := r.replies[j], r.replies[j].Size()
+	c.allBytes += size
+	switch {
+	case refusal != nil:
+		reply = command.NotAppliedOutOfOrder(Reason(refusal))
+	case r.calls[j].Spec.Class != command.Write && size > min(keptReadBytes, c.replyBytes):
+		reply = command.Err("ERR the reply to this read was lost with the leader; the commands after it have run, so read again")
+	case size > c.replyBytes:
+		reply = command.Err("ERR executed, but the reply was lost with the leader, and was too long to be kept")
+	default:
+		c.keptBytes += size
+		if c.kept[c.at] == nil || &c.kept[c.at][0] == &r.replies[0] {
+			c.kept[c.at] = r.replies[: j+1 : j+1] // no copy, as long as no reply was replaced
+		}
+	}
+	if len(c.kept[c.at]) == j {
+		c.kept[c.at] = append(c.kept[c.at], reply)
+	}
+	if changed {
+		c.needed[c.at], c.unsealed = j+1, true
+	}
+}
+
+// Seal implements receipt.Witness.
+func (c *convoy) Seal(book receipt.Book) {
+	c.opened = false
+	if !c.unsealed {
+		return
+	}
+	c.unsealed = false
+	results := make([][]command.Reply, len(c.runs))
+	for i := range results {
+		results[i] = c.kept[i][:c.needed[i]]
+	}
+	book.PutReceipt(c.ticket.Key, receipt.Receipt{Number: c.ticket.Number, Replies: appendResults(nil, results)})
+}
+
+// answer returns the answer for the outcomes of the operations.
+func (c *convoy) answer(errs []error) []byte {
+	switch {
+	case c.noReceipt:
+		return []byte{statusNoReceipt}
+	case slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, cluster.ErrUnknown) }):
+		return []byte{statusInDoubt}
+	}
+	results := make([][]command.Reply, len(c.runs))
+	for i := range c.runs {
+		switch r := &c.runs[i]; {
+		case len(r.calls) == 0:
+			results[i] = []command.Reply{command.NotApplied(command.ErrUnordered.Error())}
+		case errs == nil:
+			results[i], _, _ = r.outcome(nil)
+		default:
+			results[i], _, _ = r.outcome(errs[c.starts[i]:])
+		}
+	}
+	return appendResults([]byte{statusDone}, results)
+}
+
+// serveSettle answers askSettle. The answer waits for a log entry, so it is final.
+func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
+	f := fields{rest: req}
+	ticket, sentAt := f.ticket(), int64(f.number())
+	if f.err != nil {
+		return nil, f.err
+	}
+	answer := []byte{statusNoReceipt}
+	errs := l.group.Propose(ctx, 1, 0, func(tx command.Tx, _ int) {
+		book, ok := tx.(receipt.Book)
+		// The sender's machine may have been suspended for so long that the receipt has expired.
+		if !ok || tx.Now()-sentAt >= receipt.NodeLife.Milliseconds() {
+			return
+		}
+		last, _, err := book.Receipt(ticket.Key)
+		if err != nil || last.Number > ticket.Number {
+			return
+		}
+		if last.Number < ticket.Number {
+			last = receipt.Receipt{Number: ticket.Number}
+		}
+		if !last.Closed {
+			last.Closed = true
+			book.PutReceipt(ticket.Key, last)
+		}
+		answer = append([]byte{statusDone}, last.Replies...)
+	})
+	if errs != nil {
+		return []byte{statusNotLeader}, nil
+	}
+	return answer, nil
+}

@@ -1,0 +1,335 @@
+package executor
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/transport"
+)
+
+// forwarder passes writes to the leader exactly once, from feature level 1 on.
+//
+// The writes of all clients that wait travel in one message, under one ticket (convoy.go). If the
+// answer is lost, or another node begins to lead before it comes, the forwarder settles the ticket
+// with whichever node leads then. That tells which commands have run, and with which replies. The
+// other ones will never run under that ticket, so the executor passes them on like new ones.
+//
+// No client waits long for another one's commands. A batch that is large or may be slow travels
+// alone, and a message that takes long lets the next one leave.
+type forwarder struct {
+	remote remote
+	local  local // settles tickets when this node has become the leader
+
+	ctx     context.Context // ends with close
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	slots   chan struct{} // one token for each slot in use
+
+	mu      sync.Mutex
+	closed  bool
+	waiting []*parcel
+	senders int              // goroutines that take parcels from waiting
+	idle    []receipt.Ticket // the last tickets of the slots that are not in use
+}
+
+const (
+	// maxSenders is how many shared messages may be on their way. With more, each is smaller and
+	// costs the leader more. With one, a write that misses a message waits for two log entries.
+	maxSenders = 2
+	// slowMessage is the time after which a message no longer counts among those, and between two
+	// checks whether its leader still leads.
+	slowMessage = 10 * time.Millisecond
+	// A batch travels alone if it has more commands or bytes than these.
+	sharedCalls = 256
+	sharedBytes = 64 << 10
+	// A shared message takes no further batch when it has this many commands or bytes.
+	messageCalls = 4096
+	messageBytes = 256 << 10
+	// maxSlots limits the messages that are on their way, and so the receipts of this node.
+	maxSlots = 1024
+)
+
+// parcel is one run of one client.
+type parcel struct {
+	ctx      context.Context
+	calls    []command.Call
+	bytes    int
+	deadline time.Time
+
+	done    chan struct{} // closed when the following fields are set
+	replies []command.Reply
+	plain   bool // nothing has run, and the calls must go without a receipt
+}
+
+func newForwarder(r remote, l local) *forwarder {
+	f := &forwarder{remote: r, local: l, slots: make(chan struct{}, maxSlots)}
+	f.ctx, f.cancel = context.WithCancel(context.Background())
+	return f
+}
+
+// close ends the goroutines. No client may wait for a reply any more.
+func (f *forwarder) close() {
+	f.mu.Lock()
+	f.closed = true
+	f.mu.Unlock()
+	f.cancel()
+	f.running.Wait()
+}
+
+// send passes a run with writes to the leader, and returns the replies to a prefix. bytes is about
+// what the run adds to the log. If plain is true, the leader can keep no receipt, and nothing has run.
+func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, deadline time.Time) (replies []command.Reply, plain bool) {
+	p := &parcel{ctx: ctx, calls: calls, deadline: deadline, done: make(chan struct{})}
+	for i := range calls {
+		p.bytes += callBytes(calls[i])
+	}
+	alone := len(calls) > sharedCalls || max(bytes, int64(p.bytes)) > sharedBytes || slices.ContainsFunc(calls, mayBeSlow)
+	f.mu.Lock()
+	switch {
+	case f.closed:
+		close(p.done)
+	case alone:
+		f.running.Go(func() { f.carry([]*parcel{p}, nil) })
+	default:
+		if f.waiting = append(f.waiting, p); f.senders < maxSenders {
+			f.senders++
+			f.running.Go(f.drain)
+		}
+	}
+	f.mu.Unlock()
+	select {
+	case <-p.done:
+	case <-ctx.Done():
+		if errors.Is(context.Cause(ctx), command.ErrGone) {
+			return brokenReplies(calls, ctx.Err()), false
+		}
+		<-p.done // the client must not get UNKNOWN while the write can still be applied
+	}
+	return p.replies, p.plain
+}
+
+// mayBeSlow reports whether the leader may need long to prepare or to evaluate a call.
+func mayBeSlow(call command.Call) bool {
+	return call.Spec.Script || call.Spec.Is(command.Walks|command.Computes) || call.Spec.Administers() ||
+		len(call.Args) > heavyKeys || slices.ContainsFunc(call.Queued(), mayBeSlow)
+}
+
+// drain sends shared messages, one after another, until no parcel waits. If a message is slow,
+// another goroutine takes its place.
+func (f *forwarder) drain() {
+	for {
+		runtime.Gosched() // clients that have just got their replies can add their next writes
+		parcels := f.take()
+		if parcels == nil {
+			return
+		}
+		var replaced atomic.Bool
+		f.carry(parcels, func() {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			if !f.closed && !replaced.Swap(true) {
+				f.running.Go(f.drain)
+			}
+		})
+		if replaced.Swap(true) {
+			return
+		}
+	}
+}
+
+// take returns the parcels of the next message. If it returns nil, the caller is no sender any more.
+func (f *forwarder) take() []*parcel {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n := 0
+	for calls, bytes := 0, 0; n < len(f.waiting) && calls < messageCalls && bytes < messageBytes; n++ {
+		calls, bytes = calls+len(f.waiting[n].calls), bytes+f.waiting[n].bytes
+	}
+	if n == 0 {
+		f.senders--
+		return nil
+	}
+	parcels := slices.Clone(f.waiting[:n])
+	f.waiting = slices.Delete(f.waiting, 0, n)
+	return parcels
+}
+
+// trip is one message, from its departure until all its clients have their replies.
+type trip struct {
+	parcels []*parcel // nil for those that have their replies
+	batches [][]command.Call
+	ticket  receipt.Ticket
+	sentAt  int64  // by the cluster's clock
+	slow    func() // may be nil; called again and again if the message takes long
+}
+
+// carry sends one message, and gives each parcel its replies.
+func (f *forwarder) carry(parcels []*parcel, slow func()) {
+	t, bytes, now := trip{parcels: parcels[:0], batches: make([][]command.Call, 0, len(parcels)), slow: slow}, 0, time.Now()
+	for _, p := range parcels {
+		if p.ctx.Err() != nil || !now.Before(p.deadline) {
+			close(p.done)
+			continue
+		}
+		t.parcels, t.batches, bytes = append(t.parcels, p), append(t.batches, p.calls), bytes+p.bytes
+	}
+	defer t.finish(func(int, *parcel) bool { return true }) // the parcels that are left were not executed
+	if len(t.parcels) == 0 {
+		return
+	}
+	// The leader begins nothing after this deadline, so it is safe for each of the clients.
+	ctx, cancel := context.WithDeadline(f.ctx, t.nextDeadline())
+	defer cancel()
+	var ok bool
+	if t.ticket, ok = f.borrow(ctx); !ok {
+		return
+	}
+	defer f.giveBack(t.ticket)
+	t.sentAt = f.local.group.ReadTx().Now()
+	answer, err := f.remote.ask(ctx, encodeWrites(t.ticket, t.batches, bytes), slow)
+	_, refused := errors.AsType[*transport.RemoteError](err)
+	switch {
+	case errors.Is(err, transport.ErrNotSent), err == nil && answer[0] == statusNotLeader:
+	case refused, err == nil && answer[0] == statusNoReceipt:
+		// The leader refuses a message before it executes anything. One command may be to blame,
+		// such as one of a later version, so each client sends its own.
+		t.finish(func(_ int, p *parcel) bool { p.plain = true; return true })
+	case err == nil && answer[0] == statusDone && t.deliver(answer[1:]):
+	default:
+		f.settle(&t, err)
+	}
+}
+
+// settle asks the leader what has become of a message, until the time of its clients is over. cause
+// is why the message has no answer, or nil if the leader did not know the outcome.
+func (f *forwarder) settle(t *trip, cause error) {
+	if cause == nil {
+		cause = context.DeadlineExceeded
+	}
+	req := binary.AppendUvarint(appendTicket([]byte{askSettle}, t.ticket), uint64(t.sentAt))
+	for pause := pauseMin; ; pause = min(2*pause, slowMessage) {
+		if t.slow != nil {
+			t.slow()
+		}
+		now := time.Now()
+		t.finish(func(_ int, p *parcel) bool {
+			if now.Before(p.deadline) && f.ctx.Err() == nil {
+				return false
+			}
+			p.replies = brokenReplies(p.calls, cause)
+			return true
+		})
+		deadline := t.nextDeadline()
+		if deadline.IsZero() {
+			return
+		}
+		ctx, cancel := context.WithDeadline(f.ctx, deadline)
+		var answer []byte
+		var err error
+		if f.local.group.IsLeader() {
+			answer, err = f.local.serveSettle(ctx, req[1:])
+		} else {
+			answer, err = f.remote.ask(ctx, req, nil)
+		}
+		if settled := err == nil && answer[0] == statusDone && t.deliver(answer[1:]); !settled {
+			wait.For(ctx, pause)
+		}
+		cancel()
+	}
+}
+
+// deliver gives the parcels their replies. It returns false if these cannot be read.
+func (t *trip) deliver(b []byte) bool {
+	results, err := parseResults(b, t.batches)
+	if err == nil {
+		t.finish(func(i int, p *parcel) bool { p.replies = results[i]; return true })
+	}
+	return err == nil
+}
+
+// finish calls fn for each parcel whose client waits, and wakes the client if fn returns true.
+func (t *trip) finish(fn func(i int, p *parcel) bool) {
+	for i, p := range t.parcels {
+		if p != nil && fn(i, p) {
+			close(p.done)
+			t.parcels[i] = nil
+		}
+	}
+}
+
+// nextDeadline returns the earliest deadline of the clients that wait, or zero if none does.
+func (t *trip) nextDeadline() (deadline time.Time) {
+	for _, p := range t.parcels {
+		if p != nil && (deadline.IsZero() || p.deadline.Before(deadline)) {
+			deadline = p.deadline
+		}
+	}
+	return deadline
+}
+
+// borrow returns the next ticket of a slot that is not in use. It prefers the slot that was used
+// last, so that few receipts exist.
+func (f *forwarder) borrow(ctx context.Context) (t receipt.Ticket, ok bool) {
+	select {
+	case f.slots <- struct{}{}:
+	case <-ctx.Done():
+		return t, false
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if last := len(f.idle) - 1; last >= 0 {
+		t, f.idle = f.idle[last], f.idle[:last]
+	} else {
+		t.Key = keyspace.NewNodeReceipt()
+	}
+	t.Number++
+	return t, true
+}
+
+func (f *forwarder) giveBack(t receipt.Ticket) {
+	f.mu.Lock()
+	f.idle = append(f.idle, t)
+	f.mu.Unlock()
+	<-f.slots
+}
+
+var errNewLeader = errors.New("another node has begun to lead")
+
+// ask sends a request of message.go to the leader, and returns an answer that has a status. A leader
+// that is paused or cut off breaks no connection, so ask gives up when another node leads. While it
+// waits for long, it calls slow, which may be nil.
+func (r remote) ask(ctx context.Context, req []byte, slow func()) ([]byte, error) {
+	id, addr, _, ok := r.group.Leader()
+	if !ok || id == r.self {
+		return nil, transport.ErrNotSent
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watch := time.AfterFunc(slowMessage, func() { // its goroutine ends with ctx
+		for ctx.Err() == nil {
+			if slow != nil {
+				slow()
+			}
+			if now, _, _, ok := r.group.Leader(); ok && now != id {
+				cancel(errNewLeader)
+			}
+			wait.For(ctx, slowMessage)
+		}
+	})
+	defer watch.Stop()
+	answer, err := r.peers.Call(ctx, addr, transport.KindForward, r.groupID, req)
+	if err == nil && len(answer) == 0 {
+		err = errMalformed
+	}
+	return answer, err
+}

@@ -1,0 +1,168 @@
+package executor
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/receipt"
+)
+
+// From feature level 1 on, a follower has three more requests to its leader. Their first byte
+// differs from that of command.AppendCalls. Numbers are uvarints.
+//
+//	request                                  answer, after the status
+//	askWrites  ticket counts calls           counts replies
+//	askSettle  ticket time                   counts replies, or nothing if nothing has run
+//	askIndex                                 index time
+//
+//	ticket: number len key       counts: n { number of calls or replies of a batch }*
+//
+// The calls of all batches, and their replies, are in the format of package command. As in a plain
+// request, a batch gets the replies to a prefix, and the rest of it was certainly not executed.
+const (
+	askWrites byte = 0x81 + iota
+	askSettle
+	askIndex
+)
+
+// An answer begins with its status.
+const (
+	statusDone      byte = iota
+	statusNotLeader      // nothing has run; the node does not lead, or cannot answer now
+	statusInDoubt        // some writes may have been applied: settle the ticket
+	statusNoReceipt      // nothing has run; receipts cannot tell what had run before
+)
+
+var errMalformed = errors.New("the message is malformed")
+
+func appendTicket(dst []byte, t receipt.Ticket) []byte {
+	dst = binary.AppendUvarint(dst, t.Number)
+	return append(binary.AppendUvarint(dst, uint64(len(t.Key))), t.Key...)
+}
+
+// fields reads the parts of a message in order. After the first error it returns zeros.
+type fields struct {
+	rest []byte
+	err  error
+}
+
+func (f *fields) fail() { f.rest, f.err = nil, errMalformed }
+
+func (f *fields) number() uint64 {
+	v, n := binary.Uvarint(f.rest)
+	if n <= 0 {
+		f.fail()
+		return 0
+	}
+	f.rest = f.rest[n:]
+	return v
+}
+
+// length reads the number of some things that follow, each of a byte or more.
+func (f *fields) length() int {
+	n := f.number()
+	if n > uint64(len(f.rest)) {
+		f.fail()
+		return 0
+	}
+	return int(n)
+}
+
+func (f *fields) ticket() receipt.Ticket {
+	t := receipt.Ticket{Number: f.number()}
+	n := f.length()
+	t.Key, f.rest = f.rest[:n:n], f.rest[n:]
+	if t.Number == 0 || keyspace.ReceiptKind(t.Key) != keyspace.NodeReceipts {
+		f.fail()
+	}
+	return t
+}
+
+func (f *fields) counts() []int {
+	counts := make([]int, f.length())
+	for i := range counts {
+		counts[i] = f.length()
+	}
+	return counts
+}
+
+// split cuts a list into parts of the given lengths.
+func split[T any](all []T, counts []int) ([][]T, error) {
+	parts := make([][]T, len(counts))
+	for i, n := range counts {
+		if n > len(all) {
+			return nil, errMalformed
+		}
+		parts[i], all = all[:n:n], all[n:]
+	}
+	if len(all) > 0 {
+		return nil, errMalformed
+	}
+	return parts, nil
+}
+
+// join is the inverse of split. It appends the counts to dst.
+func join[T any](dst []byte, parts [][]T) (_ []byte, all []T) {
+	dst = binary.AppendUvarint(dst, uint64(len(parts)))
+	total := 0
+	for _, part := range parts {
+		dst = binary.AppendUvarint(dst, uint64(len(part)))
+		total += len(part)
+	}
+	all = make([]T, 0, total)
+	for _, part := range parts {
+		all = append(all, part...)
+	}
+	return dst, all
+}
+
+func encodeWrites(t receipt.Ticket, batches [][]command.Call, bytes int) []byte {
+	req, calls := join(appendTicket(append(make([]byte, 0, bytes+16*len(batches)+64), askWrites), t), batches)
+	return command.AppendCalls(req, calls)
+}
+
+// parseWrites reads what follows askWrites.
+func parseWrites(req []byte) (receipt.Ticket, [][]command.Call, error) {
+	f := fields{rest: req}
+	t, counts := f.ticket(), f.counts()
+	if f.err != nil {
+		return t, nil, f.err
+	}
+	calls, err := parseCalls(f.rest)
+	if err != nil {
+		return t, nil, err
+	}
+	batches, err := split(calls, counts)
+	return t, batches, err
+}
+
+// appendResults appends the replies of several batches, for an answer or a receipt.
+func appendResults(dst []byte, results [][]command.Reply) []byte {
+	dst, replies := join(dst, results)
+	return appendReplies(dst, replies)
+}
+
+// parseResults is the inverse of appendResults. It checks that the replies suit the batches.
+func parseResults(b []byte, batches [][]command.Call) ([][]command.Reply, error) {
+	if len(b) == 0 {
+		return make([][]command.Reply, len(batches)), nil
+	}
+	f := fields{rest: b}
+	counts := f.counts()
+	if f.err != nil || len(counts) != len(batches) {
+		return nil, errMalformed
+	}
+	for i, n := range counts {
+		if n > len(batches[i]) {
+			return nil, fmt.Errorf("%d replies to %d commands", n, len(batches[i]))
+		}
+	}
+	replies, err := command.ParseReplies(f.rest)
+	if err != nil {
+		return nil, err
+	}
+	return split(replies, counts)
+}
