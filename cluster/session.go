@@ -109,6 +109,7 @@ func (g *Group) newSession() (*session, error) {
 	s.proposer.Start()
 	s.worker.Go(func() { s.monitor(notify) })
 	s.worker.Go(func() { s.proposer.SweepExpired(s.ctx, g.cfg.Timing.Sweep) })
+	s.worker.Go(func() { s.proposer.CollectTrash(s.ctx, g.cfg.Timing.Sweep) })
 	s.worker.Go(func() { s.transport.WatchSilence(s.ctx, r, g.log) })
 	s.worker.Go(s.watchDisks)
 	s.worker.Go(s.watchProposer)

@@ -32,6 +32,7 @@ type collection struct {
 	tx       Tx
 	kind     keyspace.Kind // without HasNodes
 	replaces bool
+	reads    int // of nodes
 }
 
 // openCollection returns the collection under a key, or an empty one if the key is missing. A
@@ -176,10 +177,32 @@ func holdMoment(tx Tx) {
 	}
 }
 
+// releaseMoment ends holdMoment. Every command passes here, and as would take longer.
+func releaseMoment(tx Tx) {
+	for {
+		switch t := tx.(type) {
+		case interface{ ReleaseMoment() }:
+			t.ReleaseMoment()
+			return
+		case interface{ Unwrap() Tx }:
+			tx = t.Unwrap()
+		default:
+			return
+		}
+	}
+}
+
 // nodes is the tree.Store of a collection.
 type nodes collection
 
 func (n *nodes) Read(key []byte) []byte {
+	if n.reads++; n.reads%256 == 0 { // a transaction or a script must not walk on after its time
+		if b, ok := as[*Bounded](n.tx); ok {
+			if b.checkTime(); b.refusal != nil {
+				panic(*b.refusal)
+			}
+		}
+	}
 	value, _, _ := fetchAny(n.tx, key)
 	return value
 }

@@ -179,6 +179,7 @@ type Call struct {
 // for the commands that need Lua. If it is nil, these commands are refused.
 func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	defer func() { // a command may end with panic(reply)
+		releaseMoment(tx)
 		if reason := recover(); reason != nil {
 			var ok bool
 			if reply, ok = reason.(Reply); !ok {

@@ -17,3 +17,8 @@ func storedKey(tx Tx, key []byte) []byte {
 	}
 	return keyspace.InDatabase(databaseOf(tx), key)
 }
+
+// databaseCounter is a Tx that can hold the databases 1 to 15.
+type databaseCounter interface {
+	KeysByDatabase() [keyspace.Databases]int
+}

@@ -65,8 +65,11 @@ func as[T any](tx Tx) (found T, ok bool) {
 // Unwrap returns the Tx that b limits.
 func (b *Bounded) Unwrap() Tx { return b.Tx }
 
-// visibleLen counts the keys that are not hidden.
+// visibleLen counts the keys of the database that tx shows.
 func visibleLen(tx Tx) int {
+	if counter, ok := as[databaseCounter](tx); ok {
+		return counter.KeysByDatabase()[databaseOf(tx)]
+	}
 	if counter, ok := as[interface{ VisibleLen() int }](tx); ok {
 		return counter.VisibleLen()
 	}

@@ -11,51 +11,97 @@ func (tx *Tx) Len() int {
 	return c.Visible + c.Hidden
 }
 
-// VisibleLen is like Len, but leaves out the hidden keys.
-func (tx *Tx) VisibleLen() int { return tx.CountKeys().Visible }
+// VisibleLen is like Len, but counts only the clients' keys in database 0.
+func (tx *Tx) VisibleLen() int { return tx.KeysByDatabase()[0] }
 
-// VisibleLen is like Len, but leaves out the hidden keys.
-func (tx *ReadTx) VisibleLen() int { return countKeys(tx.store).Visible }
+// VisibleLen is like Len, but counts only the clients' keys in database 0.
+func (tx *ReadTx) VisibleLen() int { return tx.KeysByDatabase()[0] }
 
-// CountKeys is like the engine's method, but includes the pending effects. If an entry is applied
-// meanwhile, CountKeys counts again, at most once for each entry in flight.
-func (tx *Tx) CountKeys() bitcask.KeyCount {
+// KeysByDatabase counts the keys of each database, including expired ones that are not removed yet.
+func (tx *ReadTx) KeysByDatabase() [keyspace.Databases]int { return keysByDatabase(tx.store) }
+
+// KeysByDatabase counts the keys of each database, including expired ones that are not removed yet.
+func (tx *Tx) KeysByDatabase() (keys [keyspace.Databases]int) {
+	tx.atOneEntry(func() {
+		if clear(keys[:]); tx.overlay.cleared == nil {
+			keys = keysByDatabase(tx.store)
+		}
+		rule := keyspace.RuleOf(tx.has)
+		tx.eachChange(func(key []byte, change int) {
+			if !rule.Hides(key) {
+				keys[0] += change
+			} else if db, _, ok := keyspace.SplitDatabase(key); ok {
+				keys[db] += change
+			}
+		})
+	})
+	return keys
+}
+
+// CountKeys is like the engine's method, but includes the pending effects.
+func (tx *Tx) CountKeys() (c bitcask.KeyCount) {
+	tx.atOneEntry(func() {
+		if c = (bitcask.KeyCount{}); tx.overlay.cleared == nil {
+			c = countKeys(tx.store)
+		}
+		all, reserved, rule := c.Visible+c.Hidden, c.Hidden+c.Strays, keyspace.RuleOf(tx.has)
+		tx.eachChange(func(key []byte, change int) {
+			if all += change; keyspace.Reserved(key) && !(rule.Whole && rule.Counts(key)) {
+				reserved += change
+			}
+		})
+		c.Hidden, c.Strays = keyspace.Split(reserved, tx.has)
+		c.Visible = all - c.Hidden
+	})
+	return c
+}
+
+// atOneEntry calls count until no entry was applied meanwhile. That takes at most one more call for
+// each entry in flight.
+func (tx *Tx) atOneEntry(count func()) {
 	for {
 		before, _ := tx.store.Applied()
-		c := tx.count()
+		count()
 		tx.store.Len() // waits until the entry that is being applied is applied completely
 		if after, _ := tx.store.Applied(); after == before {
-			return c
+			return
 		}
 	}
 }
 
-func (tx *Tx) count() (c bitcask.KeyCount) {
-	stored := func([]byte) bool { return false }
-	if tx.overlay.cleared == nil {
-		c, stored = countKeys(tx.store), has(tx.store)
-	}
-	all, reserved := c.Visible+c.Hidden, c.Hidden+c.Strays
+// eachChange calls fn with 1 for each key that the pending effects create, and with -1 for each
+// that they delete.
+func (tx *Tx) eachChange(fn func(key []byte, change int)) {
+	stored := has(tx.store)
 	for key, p := range tx.overlay.keys {
-		change := 0
-		switch deleted, stored := p.entry.effects[p.i].deleted, stored([]byte(key)); {
+		key := []byte(key)
+		switch deleted, stored := p.entry.effects[p.i].deleted, tx.overlay.cleared == nil && stored(key); {
 		case deleted && stored:
-			change = -1
+			fn(key, -1)
 		case !deleted && !stored:
-			change = 1
-		}
-		if all += change; keyspace.Reserved([]byte(key)) {
-			reserved += change
+			fn(key, 1)
 		}
 	}
-	c.Hidden, c.Strays = keyspace.Split(reserved, func(key []byte) bool {
-		if e, _, _ := tx.overlay.find(key); e != nil {
-			return !e.deleted
-		}
-		return stored(key)
-	})
-	c.Visible = all - c.Hidden
-	return c
+}
+
+// has reports whether a key exists, expired or not.
+func (tx *Tx) has(key []byte) bool {
+	if e, _, hidden := tx.overlay.find(key); hidden {
+		return e != nil && !e.deleted
+	}
+	return has(tx.store)(key)
+}
+
+func keysByDatabase(store Engine) (keys [keyspace.Databases]int) {
+	s, ok := store.(interface{ Census() keyspace.Census })
+	if !ok {
+		keys[0] = countKeys(store).Visible
+		return keys
+	}
+	for db, n := range s.Census().Databases {
+		keys[db] = n.Keys
+	}
+	return keys
 }
 
 // countKeys counts the keys of an engine. One that lacks the method CountKeys must have no hidden

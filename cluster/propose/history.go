@@ -1,6 +1,10 @@
 package propose
 
-import "hash/maphash"
+import (
+	"hash/maphash"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
 
 // history remembers which entry last wrote to a key. WATCH needs it for keys that don't exist,
 // because the engine has no version of them. Keys share places by their hash, so a busy key may
@@ -22,7 +26,9 @@ func newHistory(index uint64) history { return history{seed: maphash.MakeSeed(),
 func (h *history) note(e *entry) {
 	index := e.index.Load()
 	for i := range e.effects {
-		h.noteKey(e.effects[i].key, index)
+		if key := e.effects[i].key; !keyspace.IsNode(key) { // nobody watches nodes, and they are many
+			h.noteKey(key, index)
+		}
 	}
 }
 

@@ -42,8 +42,11 @@ func (tx *Tx) loadEvents() {
 
 // notify reports an event that no command reports. The key is given as it is stored.
 func (tx *Tx) notify(class note.Setting, event string, stored []byte) {
-	if tx.events.Wants(class) && !keyspace.Reserved(stored) {
-		tx.Note(note.Note{Kind: note.Event, Number: note.EventNumber(0, tx.events), Name: []byte(event), Body: stored})
+	if !tx.events.Wants(class) {
+		return
+	}
+	if db, key, ok := keyspace.SplitDatabase(stored); ok {
+		tx.Note(note.Note{Kind: note.Event, Number: note.EventNumber(db, tx.events), Name: []byte(event), Body: key})
 	}
 }
 

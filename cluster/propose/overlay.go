@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unsafe"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // effect is what an operation does to one key.
@@ -12,6 +14,7 @@ type effect struct {
 	key      string // aliases the bytes that Put was given
 	value    []byte
 	expireAt int64
+	kind     keyspace.Kind
 	deleted  bool
 	expired  bool   // deleted because its time was over
 	write    uint32 // see overlay.write

@@ -618,7 +618,7 @@ func encode(b *bitcask.Batch, e *entry, term uint64, now int64) ([]byte, error) 
 		case ef.deleted:
 			err = b.Delete(key)
 		default:
-			err = b.Put(key, ef.value, ef.expireAt)
+			err = b.PutKind(key, ef.value, ef.expireAt, ef.kind)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("encode an effect: %w", err)

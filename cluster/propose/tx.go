@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -67,7 +68,7 @@ func (tx *Tx) Lookup(key []byte) (command.Meta, bool) {
 		return m, ok
 	}
 	it, ok := tx.store.Lookup(key)
-	if !ok || tx.expire(key, it.ExpireAt) {
+	if !ok || tx.expire(key, it.ExpireAt, it.Kind) {
 		return command.Meta{}, false
 	}
 	return meta(it), true
@@ -85,7 +86,7 @@ func (tx *Tx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error)
 		return nil, command.Meta{}, false, nil
 	case err != nil:
 		return nil, command.Meta{}, false, fmt.Errorf("read the present value: %w", err)
-	case tx.expire(key, it.ExpireAt):
+	case tx.expire(key, it.ExpireAt, it.Kind):
 		return nil, command.Meta{}, false, nil
 	}
 	return value, meta(it), true, nil
@@ -94,10 +95,10 @@ func (tx *Tx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error)
 // pending returns what the overlay has for a key. If known is false, the engine must be asked.
 func (tx *Tx) pending(key []byte) (value []byte, m command.Meta, ok, known bool) {
 	e, version, hidden := tx.overlay.find(key)
-	if e == nil || e.deleted || tx.expire(key, e.expireAt) {
+	if e == nil || e.deleted || tx.expire(key, e.expireAt, e.kind) {
 		return nil, command.Meta{}, false, hidden
 	}
-	return e.value, command.Meta{Version: version, ExpireAt: e.expireAt, ValueLen: len(e.value)}, true, true
+	return e.value, command.Meta{Version: version, ExpireAt: e.expireAt, ValueLen: len(e.value), Kind: e.kind}, true, true
 }
 
 // GetAll returns the values of several keys; see command.Tx.
@@ -110,10 +111,11 @@ func (tx *Tx) Count(keys [][]byte) (int, error) { return command.CountEach(tx, k
 
 // expire reports whether a key has expired, and adds its deletion to the entry then. A client that
 // saw the key absent must never see it again, not even from a leader whose clock is behind.
-func (tx *Tx) expire(key []byte, expireAt int64) bool {
+func (tx *Tx) expire(key []byte, expireAt int64, kind keyspace.Kind) bool {
 	if !expired(expireAt, tx.now) {
 		return false
 	}
+	tx.discard(key, kind)
 	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true, expired: true})
 	tx.dropAttributes(key)
 	tx.notify(note.Expired, "expired", key)
@@ -131,11 +133,10 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, len(value), tx.maxValue))
 	}
 	// The lookup deletes an expired key, so that the new one does not inherit its attributes.
-	if _, found := tx.Lookup(key); !found {
-		tx.notify(note.New, "new", key)
-		if tx.scanned != nil {
-			tx.scanned[string(key)] = struct{}{}
-		}
+	if old, found := tx.Lookup(key); found {
+		tx.discard(key, old.Kind)
+	} else {
+		tx.noteNew(key)
 	}
 	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
 	// but frees more space than they need.
@@ -154,9 +155,13 @@ func (tx *Tx) Delete(key []byte) error {
 	case e != nil && e.deleted, e == nil && hidden:
 		return nil
 	case e == nil:
-		if _, ok := tx.store.Lookup(key); !ok {
+		it, ok := tx.store.Lookup(key)
+		if !ok {
 			return nil
 		}
+		tx.discard(key, it.Kind)
+	default:
+		tx.discard(key, e.kind)
 	}
 	tx.overlay.set(tx.entry, effect{key: keyString(key), deleted: true, expired: tx.expiring})
 	tx.dropAttributes(key)
@@ -205,7 +210,7 @@ func (tx *Tx) Scan(cursor uint64, count int, fn func(key []byte, m command.Meta)
 			if _, seen := tx.scanned[string(key)]; seen || e.deleted {
 				return
 			}
-			m = command.Meta{Version: version, ExpireAt: e.expireAt, ValueLen: len(e.value)}
+			m = command.Meta{Version: version, ExpireAt: e.expireAt, ValueLen: len(e.value), Kind: e.kind}
 		}
 		if !expired(m.ExpireAt, tx.now) {
 			fn(key, m)
@@ -235,7 +240,7 @@ func (tx *Tx) scanPending(fn func(key []byte, m command.Meta)) {
 			continue
 		}
 		tx.scanned[key] = struct{}{}
-		fn([]byte(key), command.Meta{Version: p.entry.version(), ExpireAt: e.expireAt, ValueLen: len(e.value)})
+		fn([]byte(key), command.Meta{Version: p.entry.version(), ExpireAt: e.expireAt, ValueLen: len(e.value), Kind: e.kind})
 	}
 }
 
@@ -282,9 +287,11 @@ func (tx *Tx) fail(err error) error {
 // ReadTx reads what is applied on this node. It implements command.Tx and refuses writes. Its reads
 // can be made linearizable: see cluster.Group.ConfirmLeader. It is not safe for concurrent use.
 type ReadTx struct {
-	store   Engine
-	now     int64
-	expired bool
+	store       Engine
+	now         int64
+	expired     bool
+	expiredKeys [][]byte
+	pin         *bitcask.Pin // see HoldMoment
 }
 
 // NewReadTx returns a ReadTx. Its time advances whenever it reads a key that expires.
@@ -303,8 +310,8 @@ func (tx *ReadTx) SawExpired() bool { return tx.expired }
 
 // Lookup returns what is known of a live key without reading its value.
 func (tx *ReadTx) Lookup(key []byte) (command.Meta, bool) {
-	it, ok := tx.store.Lookup(key)
-	if !ok || tx.judgeNow(it) {
+	it, ok := tx.lookup(key)
+	if !ok || tx.judgeNow(key, it) {
 		return command.Meta{}, false
 	}
 	return meta(it), true
@@ -317,14 +324,14 @@ func (tx *ReadTx) Get(key []byte) (value []byte, m command.Meta, ok bool, err er
 
 // GetUpTo is like Get, but returns command.ErrTooMuch if the value is longer than maxBytes.
 func (tx *ReadTx) GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error) {
-	value, it, err := tx.store.Read(key, maxBytes)
+	value, it, err := tx.read(key, maxBytes)
 	tooLarge := errors.Is(err, bitcask.ErrTooLarge)
 	switch {
 	case errors.Is(err, bitcask.ErrNotFound):
 		return nil, command.Meta{}, false, nil
 	case err != nil && !tooLarge:
 		return nil, command.Meta{}, false, fmt.Errorf("read the value: %w", err)
-	case tx.judgeNow(it):
+	case tx.judgeNow(key, it):
 		return nil, command.Meta{}, false, nil
 	case tooLarge:
 		return nil, command.Meta{}, false, command.ErrTooMuch
@@ -335,6 +342,9 @@ func (tx *ReadTx) GetUpTo(key []byte, maxBytes int) (value []byte, m command.Met
 // GetAll returns the values that the keys have at one moment, so it never shows half of an MSET.
 // Writes do not wait for it. Expiry is judged by the time of that moment.
 func (tx *ReadTx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
+	if tx.pin != nil {
+		return command.GetEach(tx, keys, maxBytes)
+	}
 	at, err := tx.store.At(keys)
 	if err != nil {
 		return nil, fmt.Errorf("look the keys up: %w", err)
@@ -343,7 +353,7 @@ func (tx *ReadTx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 	tx.now = max(tx.now, at.Now)
 	total := 0
 	for i := range keys {
-		if it, ok := at.Item(i); ok && !tx.judge(it) {
+		if it, ok := at.Item(i); ok && !tx.judge(it) && it.Kind == keyspace.String {
 			if total += it.ValueLen; total > maxBytes {
 				return nil, command.ErrTooMuch
 			}
@@ -351,7 +361,7 @@ func (tx *ReadTx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 	}
 	values := make([][]byte, len(keys))
 	for i := range keys {
-		if it, ok := at.Item(i); !ok || expired(it.ExpireAt, tx.now) {
+		if it, ok := at.Item(i); !ok || expired(it.ExpireAt, tx.now) || it.Kind != keyspace.String {
 			continue
 		}
 		if values[i], err = at.Read(i); err != nil {
@@ -363,6 +373,9 @@ func (tx *ReadTx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 
 // Count returns how many of the keys exist at one moment.
 func (tx *ReadTx) Count(keys [][]byte) (int, error) {
+	if tx.pin != nil {
+		return command.CountEach(tx, keys)
+	}
 	at, err := tx.store.At(keys)
 	if err != nil {
 		return 0, fmt.Errorf("look the keys up: %w", err)
@@ -380,11 +393,14 @@ func (tx *ReadTx) Count(keys [][]byte) (int, error) {
 
 // judgeNow is judge for an item that was just read. The item may be newer than tx.now, and an
 // earlier command of the pipeline may have seen a later time.
-func (tx *ReadTx) judgeNow(it bitcask.Item) (gone bool) {
-	if it.ExpireAt != 0 {
+func (tx *ReadTx) judgeNow(key []byte, it bitcask.Item) (gone bool) {
+	if it.ExpireAt != 0 && tx.pin == nil {
 		tx.now = max(tx.now, tx.store.Now())
 	}
-	return tx.judge(it)
+	if gone = tx.judge(it); gone {
+		tx.expiredKeys = append(tx.expiredKeys, bytes.Clone(key))
+	}
+	return gone
 }
 
 func (tx *ReadTx) judge(it bitcask.Item) (gone bool) {
@@ -434,7 +450,7 @@ func (tx *ReadTx) Scan(cursor uint64, count int, fn func(key []byte, m command.M
 func expired(expireAt, now int64) bool { return expireAt != 0 && expireAt <= now }
 
 func meta(it bitcask.Item) command.Meta {
-	return command.Meta{Version: it.Version, ExpireAt: it.ExpireAt, ValueLen: it.ValueLen}
+	return command.Meta{Version: it.Version, ExpireAt: it.ExpireAt, ValueLen: it.ValueLen, Kind: it.Kind}
 }
 
 func checkKey(key []byte) error {

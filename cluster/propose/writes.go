@@ -18,5 +18,5 @@ func (e *effect) replaces(old *effect) bool {
 
 // coalesces reports whether watchers need only the last of such effects in an entry.
 func (e *effect) coalesces() bool {
-	return len(e.key) >= len(keyspace.Prefix) && e.key[:len(keyspace.Prefix)] == keyspace.Prefix
+	return e.kind != keyspace.String || len(e.key) >= len(keyspace.Prefix) && e.key[:len(keyspace.Prefix)] == keyspace.Prefix
 }

@@ -44,7 +44,7 @@ func (m *Memory) Audit() []error {
 		more = false
 		for key := range m.items {
 			if strings.HasPrefix(key, keyspace.TrashPrefix) && m.items[key].kind == keyspace.Trash {
-				tree.Collect(records(m.items), []byte(key))
+				tree.Collect(records(m.items), []byte(key), 1000)
 				more = true
 			}
 		}
@@ -68,13 +68,15 @@ func (r records) Write(key, value []byte, kind keyspace.Kind) {
 	r[string(key)] = item{value: value, kind: kind}
 }
 
-// VisibleLen is like Len, but leaves out the hidden keys.
-func (m *Memory) VisibleLen() (n int) {
+// KeysByDatabase counts the keys of each database, expired ones too.
+func (m *Memory) KeysByDatabase() (keys [keyspace.Databases]int) {
 	rule := keyspace.RuleOf(func(key []byte) bool { _, ok := m.items[string(key)]; return ok })
 	for key := range m.items {
 		if !rule.Hides([]byte(key)) {
-			n++
+			keys[0]++
+		} else if db, _, ok := keyspace.SplitDatabase([]byte(key)); ok {
+			keys[db]++
 		}
 	}
-	return n
+	return keys
 }

@@ -21,18 +21,24 @@ func trashKey(id []byte, n *node) []byte {
 	return recordKey(keyspace.TrashPrefix, id, n.children[0].number)
 }
 
-// Collect deletes a record of trash and the two levels of nodes below it. What lies deeper becomes
-// new trash. It returns the number of records that it has written or deleted, which is at most
-// about 20,000. Collect reads no leaves, and passes over nodes that are missing or malformed.
-func Collect(store Store, key []byte) (records int) {
+// Collect deletes a record of trash and the nodes below it, until it has written or deleted about
+// limit records. It returns their number. What is left becomes new trash. Collect reads no leaves,
+// and passes over nodes that are missing or malformed.
+func Collect(store Store, key []byte, limit int) (records int) {
 	n, ok := decodeNode(store.Read(key))
 	store.Delete(key)
 	if !ok || len(key) <= len(keyspace.TrashPrefix)+idBytes {
 		return 1
 	}
 	id := key[len(keyspace.TrashPrefix):][:idBytes]
-	records = 1 + len(n.children)
-	for _, c := range n.children {
+	records = 1
+	for i, c := range n.children {
+		if i > 0 && records >= limit {
+			n.children = n.children[i:]
+			store.Write(trashKey(id, n), n.encode(), keyspace.Trash)
+			return records + 1
+		}
+		records++
 		childKey := recordKey(keyspace.NodePrefix, id, c.number)
 		if n.level > 1 {
 			switch below, ok := decodeNode(store.Read(childKey)); {

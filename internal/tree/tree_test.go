@@ -60,7 +60,7 @@ func (m *memory) problems() error {
 func (m *memory) collect() bool {
 	for key, r := range m.records {
 		if r.kind == keyspace.Trash {
-			Collect(m, []byte(key))
+			Collect(m, []byte(key), 100)
 			return true
 		}
 	}
@@ -335,7 +335,7 @@ func FuzzRecords(f *testing.F) {
 			t.Save()
 		})
 		if key, _, ok := Discard(head); ok {
-			Collect(store, key)
+			Collect(store, key, 100)
 		}
 	})
 }

@@ -1,0 +1,186 @@
+package propose
+
+// This file writes the records of collections, and hands the nodes of dead ones to the trash.
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/tree"
+	"github.com/raftcask/raftcask/internal/wait"
+)
+
+// maxRecordBytes is the longest value that the engine stores. A leaf may be longer than a client's
+// value, because it has a field and its value.
+const maxRecordBytes = 64 << 20
+
+// Write is Put for a part of a collection. The caller is responsible for the nodes of a head that
+// it replaces. Write is allowed on a full disk, because a pop writes too; see NoteGrowth.
+func (tx *Tx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	if err := checkKey(key); err != nil {
+		return tx.fail(err)
+	}
+	if len(value) > maxRecordBytes {
+		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, len(value), maxRecordBytes))
+	}
+	if kind.Collection() {
+		if _, found := tx.Lookup(key); !found {
+			tx.noteNew(key)
+		}
+	}
+	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt, kind: kind})
+	return nil
+}
+
+// NoteGrowth tells that the operation needs more space, so that a full disk refuses it.
+func (tx *Tx) NoteGrowth() { tx.grows = true }
+
+// noteNew is called before an absent key gets a value.
+func (tx *Tx) noteNew(key []byte) {
+	tx.notify(note.New, "new", key)
+	if tx.scanned != nil {
+		tx.scanned[string(key)] = struct{}{}
+	}
+}
+
+// discard is called before a key is replaced or deleted, with the kind that the key has. If that is
+// a head with nodes, discard hands them to the trash in the same entry. If the head cannot be read,
+// its nodes stay until FLUSHALL: it must be possible to delete a damaged key.
+func (tx *Tx) discard(key []byte, kind keyspace.Kind) {
+	if kind&keyspace.HasNodes == 0 {
+		return
+	}
+	head, _ := tx.readRecord(key)
+	if key, value, ok := tree.Discard(head); ok {
+		tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, kind: keyspace.Trash})
+	}
+}
+
+// readRecord returns a value even if it has expired, and nil if there is none.
+func (tx *Tx) readRecord(key []byte) ([]byte, error) {
+	switch e, _, hidden := tx.overlay.find(key); {
+	case e != nil:
+		return e.value, nil
+	case hidden:
+		return nil, nil
+	}
+	value, _, err := tx.store.Read(key, math.MaxInt)
+	tx.progress.advance()
+	if errors.Is(err, bitcask.ErrNotFound) {
+		return nil, nil
+	}
+	return value, err
+}
+
+// collectStep is about how many records one entry of the collector deletes. Other writes wait for
+// that, about 2 ms.
+const collectStep = 1_000
+
+// CollectTrash deletes the nodes that no collection needs any more, until ctx ends. Only the leader
+// does this. Its progress is in the log, so the next leader goes on from there.
+func (p *Proposer) CollectTrash(ctx context.Context, pause time.Duration) {
+	for wait.For(ctx, pause) {
+		for from := []byte(keyspace.TrashPrefix); p.leads() && ctx.Err() == nil; {
+			keys := p.findTrash(from)
+			if len(keys) == 0 {
+				break
+			}
+			var unread []byte
+			errs := p.Propose(ctx, 1, collectStep*64, func(tx *Tx, _ int) { unread = tx.collect(keys) })
+			if errs != nil {
+				break
+			}
+			if unread != nil { // pass over it until the next round
+				from = append(unread, 0)
+			}
+		}
+	}
+}
+
+func (p *Proposer) findTrash(from []byte) (keys [][]byte) {
+	m, err := walkEngine(p.store, []byte(keyspace.TrashPrefix), from,
+		func(_ []byte, it bitcask.Item) bool { return it.Kind == keyspace.Trash },
+		func(key []byte, _ command.Meta) command.Step {
+			keys = append(keys, bytes.Clone(key))
+			return command.Step{Stop: len(keys) == collectStep/4}
+		})
+	if err != nil {
+		return nil
+	}
+	m.Close()
+	return keys
+}
+
+// collect works on records of trash until it has done a step. If the disk fails to read for one of
+// them, collect returns a copy of its key.
+func (tx *Tx) collect(keys [][]byte) (unread []byte) {
+	for left := collectStep; left > 0 && len(keys) > 0 && unread == nil; keys = keys[1:] {
+		tx.Try(func() bool {
+			store := &trash{tx: tx}
+			if left -= tree.Collect(store, keys[0], left); store.failed {
+				unread = bytes.Clone(keys[0])
+			}
+			return !store.failed
+		})
+	}
+	return unread
+}
+
+// trash is the tree.Store of the collector. A damaged record counts as missing. The keys come from
+// package tree, so writing cannot fail.
+type trash struct {
+	tx     *Tx
+	failed bool
+}
+
+func (t *trash) Read(key []byte) []byte {
+	value, err := t.tx.readRecord(key)
+	t.failed = t.failed || err != nil && !errors.Is(err, bitcask.ErrCorrupt)
+	return value
+}
+
+func (t *trash) Write(key, value []byte, kind keyspace.Kind) { _ = t.tx.Write(key, value, 0, kind) }
+func (t *trash) Delete(key []byte)                           { _ = t.tx.Delete(key) }
+func (t *trash) Fail(err error)                              { panic(err) } // Collect never calls it
+
+// HoldMoment makes Lookup, Get, GetAll and Count see the present moment, until ReleaseMoment. If a
+// moment is held already, it stays.
+func (tx *ReadTx) HoldMoment() {
+	if engine, ok := tx.store.(interface{ Pin() *bitcask.Pin }); ok && tx.pin == nil {
+		tx.pin = engine.Pin()
+		tx.now = max(tx.now, tx.pin.Now)
+	}
+}
+
+// ReleaseMoment ends HoldMoment. command.Call.Run calls it after each command.
+func (tx *ReadTx) ReleaseMoment() {
+	if tx.pin != nil {
+		tx.pin.Close()
+		tx.pin = nil
+	}
+}
+
+// ExpiredKeys returns the keys that have made SawExpired true in Lookup and Get.
+func (tx *ReadTx) ExpiredKeys() [][]byte { return tx.expiredKeys }
+
+func (tx *ReadTx) lookup(key []byte) (bitcask.Item, bool) {
+	if tx.pin != nil {
+		return tx.pin.Lookup(key)
+	}
+	return tx.store.Lookup(key)
+}
+
+func (tx *ReadTx) read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+	if tx.pin != nil {
+		return tx.pin.Read(key, maxBytes)
+	}
+	return tx.store.Read(key, maxBytes)
+}
