@@ -230,7 +230,7 @@ func readyTable(w io.Writer, nodes []*node) {
 	for _, n := range nodes {
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%d\n", n.id, n.resp, n.http, n.pid)
 	}
-	_, _ = fmt.Fprintln(t)
+	_, _ = fmt.Fprintf(t, "\nConsole: http://%s/ui/\n\n", nodes[0].http)
 	_ = t.Flush()           // there is no other place to report an error
 	_, _ = table.WriteTo(w) // the writer never fails
 }

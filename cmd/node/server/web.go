@@ -3,6 +3,7 @@ package server
 import (
 	"net"
 
+	"github.com/raftcask/raftcask/cmd/node/server/internal/console"
 	"github.com/raftcask/raftcask/internal/door"
 	"github.com/raftcask/raftcask/transport/resp"
 )
@@ -21,6 +22,7 @@ func (s *Server) openDoor() *door.Door {
 		cfg.RedisIP = addr.IP
 	}
 	d := door.New(cfg)
+	console.Mount(d, console.Config{Node: s.cfg.ID, Clients: s.resp.ClientLines})
 	return d
 }
 

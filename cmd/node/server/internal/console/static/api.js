@@ -1,0 +1,205 @@
+// The requests to the node that has served the page. commands.go describes their form.
+
+import { decode, encode, toTyped } from './bytes.js';
+import { sentence } from './format.js';
+
+/** @typedef {import('./bytes.js').Bytes} Bytes */
+/** @typedef {Array<Bytes | number>} Command */
+/** @typedef {'failed' | 'denied' | 'refused' | 'unknown' | 'silent' | 'login'} Outcome */
+
+/** Failure is an error reply, or a request without an answer, whose outcome is "silent". */
+export class Failure extends Error {
+  /**
+   * @param {string} message
+   * @param {Outcome} outcome
+   */
+  constructor(message, outcome) {
+    super(message);
+    this.outcome = outcome;
+  }
+}
+
+/** @param {unknown} error */
+export const outcomeOf = (error) => (error instanceof Failure ? error.outcome : 'failed');
+
+/** @param {unknown} error */
+export const explain = (error) => sentence(error instanceof Error ? error.message : String(error));
+
+/**
+ * Reports whether a change that ended with this error may have been made.
+ * @param {unknown} error
+ */
+export const uncertain = (error) => ['unknown', 'silent'].includes(outcomeOf(error));
+
+/** Who uses the page, and at which node. */
+export const session = {
+  node: '',
+  user: '',
+  /** @type {Bytes[]} the prefixes that the user may read */
+  prefixes: [],
+  /** @type {Record<string, boolean>} by the names in rights */
+  may: {},
+  /** Called when the node no longer accepts the login. */
+  ended: () => {},
+};
+
+/** @type {Record<string, Command>} */
+const rights = {
+  overview: ['RAFTCASK', 'OVERVIEW'],
+  trace: ['RAFTCASK', 'TRACE', 'START', 'key'],
+  transfer: ['RAFTCASK', 'TRANSFER'],
+  remove: ['RAFTCASK', 'REMOVE', 'node'],
+  replace: ['RAFTCASK', 'REPLACE', 'old', 'new'],
+  slowlog: ['SLOWLOG', 'GET'],
+  clients: ['CLIENT', 'LIST'],
+};
+
+// The login stays in the tab's session storage. A cookie would also go to the other ports of the
+// host, and with requests that other sites cause.
+const storageKey = 'raftcask.login';
+
+export const hasLogin = () => sessionStorage.getItem(storageKey) !== null;
+export const forgetLogin = () => sessionStorage.removeItem(storageKey);
+
+/**
+ * @param {string} user
+ * @param {string} password
+ */
+export const keepLogin = (user, password) => sessionStorage.setItem(storageKey, `Basic ${btoa(encode(`${user}:${password}`))}`);
+
+/** Asks who is logged in, and what that user may do. */
+export async function openSession() {
+  const { node, user, prefixes } = await request('session');
+  const { may } = await send({ may: Object.values(rights) });
+  Object.assign(session, { node, user, prefixes, may: Object.fromEntries(Object.keys(rights).map((name, i) => [name, may[i]])) });
+}
+
+/** @typedef {{signal?: AbortSignal, timeoutMS?: number}} Patience */
+
+/**
+ * @param {string} route
+ * @param {object} [body]
+ * @param {Patience} patience
+ * @returns {Promise<any>}
+ */
+export async function request(route, body, { signal, timeoutMS = 12000 } = {}) {
+  const login = sessionStorage.getItem(storageKey);
+  const abort = new AbortController();
+  const stop = () => abort.abort();
+  const timer = setTimeout(stop, signal && signal.aborted ? 0 : timeoutMS);
+  if (signal) signal.addEventListener('abort', stop);
+  let response, text;
+  try {
+    response = await fetch(`api/${route}`, {
+      method: body ? 'POST' : 'GET',
+      headers: { ...(body && { 'Content-Type': 'application/json' }), ...(login && { Authorization: login }) },
+      body: body && JSON.stringify(body),
+      signal: abort.signal,
+    });
+    text = await response.text();
+  } catch {
+    throw new Failure(`${session.node || 'the node'} does not answer`, 'silent');
+  } finally {
+    clearTimeout(timer);
+    if (signal) signal.removeEventListener('abort', stop);
+  }
+  if (response.ok) return JSON.parse(text);
+  if (response.status === 401) {
+    session.ended();
+    throw new Failure(text, 'login');
+  }
+  if (response.status >= 500) throw new Failure(`${session.node || 'the node'} does not answer (status ${response.status})`, 'silent'); // from a proxy
+  throw new Failure(text, response.status === 403 ? 'denied' : 'refused');
+}
+
+/**
+ * Runs commands in order, and asks whether the user may run others. An error reply becomes a
+ * Failure among the replies.
+ * @param {{run?: Command[], may?: Command[], cut?: number}} what
+ * @param {Patience} [patience]
+ * @returns {Promise<{replies: any[], tookUS: number[], may: boolean[]}>}
+ */
+export async function send({ run = [], may = [], cut = 0 }, patience) {
+  const answer = await request('commands', { run: run.map((c) => c.map(String)), may: may.map((c) => c.map(String)), cut }, patience);
+  /** @type {any[]} */
+  const replies = answer.replies || [];
+  return {
+    replies: replies.map((r) => (r && r.error !== undefined ? new Failure(toTyped(r.error), r.outcome) : r)),
+    tookUS: answer.took_us,
+    may: answer.may,
+  };
+}
+
+/**
+ * Returns a reply, or throws it if it is a Failure.
+ * @param {any} reply
+ */
+export function must(reply) {
+  if (reply instanceof Failure) throw reply;
+  return reply;
+}
+
+/**
+ * Runs one command, and throws if it fails.
+ * @param {Command} command
+ * @param {Patience} [patience]
+ */
+export async function call(command, patience) {
+  return must((await send({ run: [command] }, patience)).replies[0]);
+}
+
+/**
+ * Reads the reply to a subcommand of RAFTCASK.
+ * @param {Bytes} reply
+ */
+export const json = (reply) => JSON.parse(decode(reply) || '');
+
+/**
+ * Waits for some time, and then for as long as the tab is hidden: nobody reads it then.
+ * @param {number} ms
+ */
+export async function rest(ms) {
+  await new Promise((resolve) => setTimeout(resolve, ms));
+  while (document.hidden) {
+    await new Promise((resolve) => document.addEventListener('visibilitychange', resolve, { once: true }));
+  }
+}
+
+const blockMS = 15000;
+// Without the right to run CHANGES, the page reads again after this time.
+const pollMS = 5000;
+
+/**
+ * Calls load now, and again after each change that matches a filter of CHANGES, but at most once a
+ * second. It takes the cursor before it loads, so it misses no change.
+ * @param {Command} filter
+ * @param {AbortSignal} signal
+ * @param {() => Promise<void>} load
+ * @param {(error: unknown, lastGood: number) => void} failed lastGood is when the data was last known to be current, or 0
+ */
+export async function keepCurrent(filter, signal, load, failed) {
+  let lastGood = 0;
+  while (!signal.aborted) {
+    const began = Date.now();
+    try {
+      const [first] = (await send({ run: [['CHANGES', 'NOVALUES', ...filter]] }, { signal })).replies;
+      if (first instanceof Failure && first.outcome === 'refused') throw first;
+      await load();
+      lastGood = Date.now();
+      if (first instanceof Failure) {
+        await rest(pollMS);
+        continue;
+      }
+      for (let [cursor, events] = [first[0], []]; events.length === 0 && !signal.aborted;) {
+        [cursor, events] = await call(['CHANGES', 'AFTER', cursor, 'BLOCK', blockMS, 'COUNT', 1, 'NOVALUES', ...filter], { signal, timeoutMS: blockMS + 3000 });
+        lastGood = Date.now();
+        await rest(0);
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      if (!(error instanceof Failure && error.message.startsWith('TOOOLD'))) failed(error, lastGood);
+      if (outcomeOf(error) === 'denied') await rest(pollMS);
+    }
+    await rest(began + 1000 - Date.now());
+  }
+}

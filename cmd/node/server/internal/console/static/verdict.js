@@ -1,0 +1,109 @@
+// One sentence on the state of the cluster, and the next step.
+
+import { answers, isFit, votersOf } from './cluster.js';
+import { duration, list, plural, sentence } from './format.js';
+
+/** @typedef {import('./cluster.js').Member} Member */
+
+/**
+ * @typedef {object} Verdict
+ * @property {import('./dom.js').Tone} tone
+ * @property {string} brief for the header and the title of the tab
+ * @property {string} says
+ * @property {string} next
+ * @property {string} [command]
+ */
+
+// An election takes a second or two. A cluster that has no leader for longer has another problem.
+const electionMS = 10000;
+
+/** @param {Member[]} members */
+const names = (members) => list(members.map((m) => m.id));
+
+/** @param {Member} m */
+export const isFull = (m) => (m.problem || '').includes('disk is full');
+
+/**
+ * @param {import('./cluster.js').Overview} o
+ * @returns {Verdict}
+ */
+export function judge(o) {
+  if (o.cluster.cluster_id === '' || o.cluster.voters === 0) {
+    return {
+      tone: 'warn', brief: 'No cluster', says: `${o.node} is in no cluster yet.`,
+      next: 'Start the other nodes with --join. If this is a new cluster, found it once they run:', command: 'raftcask cluster init',
+    };
+  }
+  return o.cluster.writes ? withWrites(o.cluster) : withoutWrites(o);
+}
+
+/**
+ * @param {import('./cluster.js').Members} cluster
+ * @returns {Verdict}
+ */
+function withWrites(cluster) {
+  const rests = `Each acknowledged write is on at least ${cluster.quorum} of ${cluster.voters} disks.`;
+  const spare = cluster.can_lose === 0 ? 'no further node may fail' : `${cluster.can_lose === 1 ? 'one node' : `${cluster.can_lose} nodes`} may fail`;
+  const unwell = cluster.members.filter((m) => m.vote !== 'not-a-member' && !isFit(m));
+  if (unwell.length > 0) {
+    const first = unwell.find((m) => m.vote === 'voter') || unwell[0];
+    return { tone: 'warn', brief: `${names(unwell)} ${unwell.length > 1 ? 'need' : 'needs'} attention`, says: `Writes go on, ${cluster.can_lose === 0 ? 'but' : 'and'} ${spare}.`, ...remedy(first) };
+  }
+  if (cluster.can_lose === 0) {
+    return {
+      tone: 'warn', brief: 'No node may fail', says: 'Writes go on, but no node may fail.',
+      next: `${cluster.voters === 1 ? 'Each acknowledged write is on one disk only.' : rests} Three nodes survive a failure: start more with --join.`,
+    };
+  }
+  const tight = cluster.members.find((m) => m.vitals && m.vitals.disk_bytes.used > 0.9 * m.vitals.disk_bytes.limit);
+  if (tight) {
+    return { tone: 'warn', brief: `${tight.id} is short of space`, says: `Writes are safe, and ${spare}.`, next: `The disk of ${tight.id} is more than 90 % full. Make room before it fills.` };
+  }
+  return { tone: 'good', brief: 'Writes are safe', says: `Writes are safe, and ${spare}.`, next: `${rests} There is nothing to do.` };
+}
+
+/**
+ * Says what to do about a member that cannot take part in writes.
+ * @param {Member} m
+ */
+function remedy(m) {
+  if (!answers(m)) {
+    return { next: `${m.id} does not answer. Start it again. If it is lost for good, start a new node and run:`, command: `raftcask cluster replace ${m.id} NEW` };
+  }
+  if (isFull(m)) return { next: `The disk of ${m.id} is full. Make room there, and it catches up by itself.` };
+  if (/behind|has applied/.test(m.problem || '')) return { next: `${m.id} is ${plural(m.behind, 'entry', 'entries')} behind. Stop no node until it has caught up.` };
+  return { next: `${m.id} is not ready. ${m.problem ? sentence(m.problem) : ''} If this lasts, run:`, command: 'raftcask doctor' };
+}
+
+/**
+ * @param {import('./cluster.js').Overview} o
+ * @returns {Verdict}
+ */
+function withoutWrites(o) {
+  const { cluster } = o;
+  const voters = votersOf(cluster);
+  const silent = voters.filter((m) => !answers(m));
+  const full = voters.filter(isFull);
+  const since = o.now - o.no_writes_since;
+  if (voters.length - silent.length < cluster.quorum) {
+    return {
+      tone: 'bad', brief: 'No majority', says: `${o.node} reaches no majority, and takes no writes.`,
+      next: `${names(silent)} ${silent.length > 1 ? 'do' : 'does'} not answer. If they run, ${o.node} is cut off, and they may be serving without it. If not, start them again. Only if they are lost for good, read:`,
+      command: 'raftcask recover --help',
+    };
+  }
+  if (full.length > 0 && voters.length - silent.length - full.length < cluster.quorum) {
+    return {
+      tone: 'bad', brief: 'Disks are full', says: `Writes are refused: ${full.length > 1 ? `the disks of ${names(full)} are` : `the disk of ${names(full)} is`} full.`,
+      next: 'Make room or delete keys. Writes then resume by themselves.',
+    };
+  }
+  if (since < electionMS) {
+    return {
+      tone: 'warn', brief: 'Election', says: 'The nodes are electing a leader.',
+      next: `${voters.length - silent.length} of ${voters.length} voters answer, which is enough. Writes resume by themselves, and no acknowledged write is lost.`,
+    };
+  }
+  const reasons = voters.filter((m) => m.problem).map((m) => `${m.id}: ${sentence(m.problem || '')}`);
+  return { tone: 'bad', brief: 'No writes', says: `${o.node} has taken no writes for ${duration(since)}.`, next: `${reasons.join(' ')} To find the cause, run:`, command: 'raftcask doctor' };
+}
