@@ -20,7 +20,7 @@ type attributes struct {
 // attributesOf returns the attributes of a key, which must exist.
 func attributesOf(tx Tx, key []byte) attributes {
 	name := keyspace.AttributesOf(key)
-	if len(name) > MaxKeyBytes || databaseNumber(tx) != 0 {
+	if len(name) > MaxKeyBytes || databaseOf(tx) != 0 {
 		return attributes{}
 	}
 	value, _, found := fetch(tx, name)

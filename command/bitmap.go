@@ -192,6 +192,9 @@ func runBitOp(tx Tx, args [][]byte) Reply {
 	case len(args) != 4:
 		return Err("ERR BITOP NOT must be called with a single source key.")
 	}
+	if anyCollection(tx, args[3:]) {
+		return errWrongType
+	}
 	sources, err := tx.GetAll(args[3:], maxReplyBytes)
 	if errors.Is(err, ErrTooMuch) {
 		return *refuse("the values are longer than %d bytes together", maxReplyBytes)

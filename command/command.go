@@ -12,7 +12,7 @@
 // Tx.Delete and Tx.Clear. Replicas do not evaluate the command, so its result may depend on the
 // clock. A Run function keeps no state. Several goroutines may call it, each with its own Tx.
 //
-// The texts of errors are those of Redis 7.4, because clients compare them. All values are strings.
+// The texts of errors are those of Redis 7.4, because clients compare them.
 //
 // # Where is it?
 //
@@ -24,6 +24,8 @@
 //	strings.go      GET, SET, APPEND and similar commands
 //	counter.go      INCR and similar commands
 //	keys.go         DEL, EXISTS, RENAME, COPY, DUMP, RESTORE, FLUSHALL, OBJECT
+//	collection.go   opens and saves lists, hashes, sets, sorted sets and streams
+//	database.go     the databases 1 to 15, and FLUSHDB
 //	expire.go       EXPIRE, TTL and similar commands
 //	scan.go         SCAN, KEYS, DBSIZE, and hash slots
 //	ranges.go       RANGE, DELPREFIX
@@ -171,6 +173,7 @@ func (s *Spec) Secret(args [][]byte, i int) bool {
 type Call struct {
 	Spec *Spec
 	Args [][]byte
+	DB   int // the database, from 0 to 15
 
 	ticket *receipt.Ticket // see Once
 }
@@ -196,6 +199,8 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 		return *LevelTooLow(c.Spec, `"raftcask cluster status" says why`)
 	case c.namesHidden(tx):
 		return *errReserved()
+	case c.DB != 0 && !c.Spec.Script:
+		return c.Spec.Run(c.enterDatabase(tx), c.Args)
 	case c.Spec.Script && scripts != nil:
 		return scripts.Run(tx, c)
 	case c.Spec.Script:

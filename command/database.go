@@ -1,24 +1,200 @@
 package command
 
-import "github.com/raftcask/raftcask/internal/keyspace"
+// The databases 1 to 15 are hidden keys (keyspace.InDatabase). Call.Run gives a command a Tx that
+// translates its keys, so commands know nothing of databases. This file has that Tx, and FLUSHDB.
 
-// databaseOf returns the number of the database that tx shows.
-func databaseOf(tx Tx) int {
-	if d, ok := as[interface{ database() int }](tx); ok {
-		return d.database()
-	}
-	return 0
-}
+import (
+	"bytes"
 
-// storedKey returns the key under which the store has a key of tx.
-func storedKey(tx Tx, key []byte) []byte {
-	if keyspace.Reserved(key) {
-		return key
-	}
-	return keyspace.InDatabase(databaseOf(tx), key)
-}
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
 
 // databaseCounter is a Tx that can hold the databases 1 to 15.
 type databaseCounter interface {
 	KeysByDatabase() [keyspace.Databases]int
+}
+
+// database is the Tx of one of the databases 1 to 15. Hidden keys, such as nodes, belong to no
+// database and pass unchanged. No other Tx wraps a database.
+type database struct {
+	Tx
+	number int
+}
+
+// inDatabase returns the Tx of a database. The given tx may show any database.
+func inDatabase(tx Tx, number int) Tx {
+	if d, ok := tx.(*database); ok {
+		tx = d.Tx
+	}
+	if number == 0 {
+		return tx
+	}
+	if !ruleOf(tx).Whole {
+		panic(*refuse(`database %d needs feature level 1, which the cluster has not reached: "raftcask cluster status" says why`, number))
+	}
+	return &database{tx, number}
+}
+
+// enterDatabase returns the Tx of the call's database.
+func (c *Call) enterDatabase(tx Tx) Tx {
+	if c.Spec.Is(ownRecords) {
+		return tx
+	}
+	tx = inDatabase(tx, c.DB)
+	for i := range c.Spec.KeysOf(c.Args) {
+		checkKeyFits(tx, c.Args[i])
+	}
+	return tx
+}
+
+// checkKeyFits ends the command if a key is too long for the database that tx shows.
+func checkKeyFits(tx Tx, key []byte) {
+	if most := MaxKeyBytes - keyspace.DatabaseOverhead; len(key) > most && databaseOf(tx) != 0 {
+		panic(*refuse("the key of %d bytes is too long, the limit outside database 0 is %d", len(key), most))
+	}
+}
+
+// databaseOf returns the number of the database that tx shows.
+func databaseOf(tx Tx) int {
+	if d, ok := as[*database](tx); ok {
+		return d.number
+	}
+	return 0
+}
+
+// Between nodes, and in a transaction, the name of a call in the databases 1 to 15 follows one byte
+// with that number.
+
+func (c *Call) nameWithDatabase() []byte {
+	if c.DB == 0 {
+		return c.Args[0]
+	}
+	return append([]byte{byte(c.DB)}, c.Args[0]...)
+}
+
+// cutDatabase is the inverse of nameWithDatabase. It does not modify args.
+func cutDatabase(args [][]byte) (db int, rest [][]byte) {
+	if name := args[0]; len(name) > 0 && name[0] > 0 && name[0] < keyspace.Databases {
+		return int(name[0]), append([][]byte{name[1:]}, args[1:]...)
+	}
+	return 0, args
+}
+
+func (d *database) stored(key []byte) []byte {
+	if keyspace.Reserved(key) {
+		return key
+	}
+	return keyspace.InDatabase(d.number, key)
+}
+
+func (d *database) allStored(keys [][]byte) [][]byte {
+	stored := make([][]byte, len(keys))
+	for i, key := range keys {
+		stored[i] = d.stored(key)
+	}
+	return stored
+}
+
+func (d *database) Unwrap() Tx                                 { return d.Tx }
+func (d *database) Lookup(key []byte) (Meta, bool)             { return d.Tx.Lookup(d.stored(key)) }
+func (d *database) Get(key []byte) ([]byte, Meta, bool, error) { return d.Tx.Get(d.stored(key)) }
+func (d *database) Count(keys [][]byte) (int, error)           { return d.Tx.Count(d.allStored(keys)) }
+func (d *database) Delete(key []byte) error                    { return d.Tx.Delete(d.stored(key)) }
+
+func (d *database) WrittenSince(key []byte, index uint64) bool {
+	return d.Tx.WrittenSince(d.stored(key), index)
+}
+
+func (d *database) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
+	return d.Tx.GetAll(d.allStored(keys), maxBytes)
+}
+
+func (d *database) Put(key, value []byte, expireAt int64) error {
+	return d.Tx.Put(d.stored(key), value, expireAt)
+}
+
+func (d *database) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	return writeTo(d.Tx, d.stored(key), value, expireAt, kind)
+}
+
+func (d *database) Scan(cursor uint64, count int, fn func(key []byte, m Meta)) (next uint64) {
+	return d.Tx.Scan(cursor, count, func(stored []byte, m Meta) {
+		if db, key, _ := keyspace.SplitDatabase(stored); db == d.number {
+			fn(key, m)
+		}
+	})
+}
+
+func (d *database) Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error) {
+	walker, ok := as[Walker](d.Tx)
+	if !ok {
+		return 0, nil, ErrUnordered
+	}
+	return walker.Walk(keyspace.InDatabase(d.number, prefix), keyspace.InDatabase(d.number, from), func(stored []byte, m Meta) Step {
+		step := visit(stored[keyspace.DatabaseOverhead:], m)
+		if step.Seek != nil {
+			step.Seek = keyspace.InDatabase(d.number, step.Seek)
+		}
+		return step
+	})
+}
+
+// runFlushDB deletes the keys of one database. That takes one record if the other databases are
+// empty, and otherwise one for each key, as DELPREFIX does.
+func runFlushDB(tx Tx, args [][]byte) Reply {
+	checkFlushOptions(args)
+	counter, ok := as[databaseCounter](tx)
+	if !ok {
+		return runFlushAll(tx, args)
+	}
+	db, counts := databaseOf(tx), counter.KeysByDatabase()
+	own := counts[db]
+	counts[db] = 0
+	alone := counts == [keyspace.Databases]int{}
+	switch {
+	case alone && db == 0:
+		return runFlushAll(tx, args)
+	case own == 0:
+		return OK()
+	}
+	keys, more, err := keysWithPrefix(tx, nil, maxDeletedKeys)
+	switch {
+	case (more || err != nil) && alone && !hasLeases(tx): // leases belong to database 0
+		return runFlushAll(tx, args)
+	case err != nil:
+		return walkFailed(tx, err)
+	case more:
+		return *refuse("this database has more than %d keys, or %d bytes of keys, and the others are not empty: "+
+			"delete keys in parts, with SCAN and DEL or with DELPREFIX, or use FLUSHALL", maxDeletedKeys, maxDeletedBytes)
+	}
+	for _, key := range keys {
+		must(tx.Delete(key))
+	}
+	return OK()
+}
+
+// keysWithPrefix returns the first keys with a prefix: at most limit, and at most maxDeletedBytes.
+func keysWithPrefix(tx Tx, prefix []byte, limit int) (keys [][]byte, more bool, err error) {
+	room := maxDeletedBytes
+	_, _, err = walkVisible(tx, prefix, nil, func(key []byte, _ Meta) Step {
+		if more = len(keys) == limit || len(key) > room; !more {
+			keys, room = append(keys, bytes.Clone(key)), room-len(key)
+		}
+		return Step{Stop: more}
+	})
+	return keys, more, err
+}
+
+// hasLeases returns true if it cannot tell.
+func hasLeases(tx Tx) (found bool) {
+	walker, ok := as[Walker](inDatabase(tx, 0))
+	if !ok {
+		return true
+	}
+	prefix := []byte(keyspace.Leases)
+	_, _, err := walker.Walk(prefix, prefix, func([]byte, Meta) Step {
+		found = true
+		return Step{Stop: true}
+	})
+	return found || err != nil
 }

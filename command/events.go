@@ -32,16 +32,8 @@ type notebook interface {
 // that the client has named. While the class is switched off, notify does nothing.
 func notify(tx Tx, class eventClass, event string, key []byte) {
 	if book, ok := as[notebook](tx); ok && book.Events().Wants(class) {
-		book.Note(note.Note{Kind: note.Event, Number: note.EventNumber(databaseNumber(tx), book.Events()), Name: []byte(event), Body: key})
+		book.Note(note.Note{Kind: note.Event, Number: note.EventNumber(databaseOf(tx), book.Events()), Name: []byte(event), Body: key})
 	}
-}
-
-// databaseNumber returns the number of the database that tx shows.
-func databaseNumber(tx Tx) int {
-	if db, ok := as[interface{ Database() int }](tx); ok {
-		return db.Database()
-	}
-	return 0
 }
 
 // putString is put for a command that reports an event of the class of strings.

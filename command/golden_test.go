@@ -27,6 +27,7 @@ var update = flag.Bool("update", false, "write what the commands answer into tes
 //	wait 1.5s      moves the clock forward
 //	limit 16       bounds the length of a value
 //	level 1        sets the feature level
+//	select 1       chooses the database
 //	> SET k "a b"  a command; a word in double quotes is a Go string
 //
 // The lines below a command are its reply, as redis-cli would show it, and its effects, each after
@@ -77,6 +78,7 @@ type script struct {
 	t     *testing.T
 	mem   *commandtest.Memory
 	clock time.Time
+	db    int
 	out   bytes.Buffer
 }
 
@@ -101,6 +103,8 @@ func (s *script) replay(text []byte) []byte {
 			s.mem.MaxValueBytes = int(s.number(rest))
 		case verb == "level":
 			_ = s.mem.Put(keyspace.Level, []byte(rest), 0) // it fails only for a long value
+		case verb == "select":
+			s.db = int(s.number(rest))
 		case verb == "wait":
 			d, err := time.ParseDuration(rest)
 			if err != nil {
@@ -147,7 +151,7 @@ func (s *script) run(args [][]byte) command.Reply {
 	if refused := command.Check(spec, args, 0); refused != nil {
 		return *refused
 	}
-	return s.mem.Run(spec, args)
+	return s.mem.Exec([]command.Call{{Spec: spec, Args: args, DB: s.db}})[0]
 }
 
 // words splits a line at spaces; what stands in double quotes is a Go string.

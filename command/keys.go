@@ -1,6 +1,6 @@
 package command
 
-// This file has DEL, EXISTS, TYPE, RENAME, COPY, DUMP, RESTORE, FLUSHALL, OBJECT and MEMORY.
+// This file has DEL, EXISTS, TYPE, RENAME, MOVE, COPY, DUMP, RESTORE, FLUSHALL, OBJECT and MEMORY.
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"github.com/raftcask/raftcask/command/internal/rdb"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 var keyRows = []*Spec{
@@ -17,19 +18,20 @@ var keyRows = []*Spec{
 	row("unlink", -2, Write, writeFast, allKeys(deletes), "generic", "4.0.0", "key [key ...]", "Delete keys; the same as DEL.", runDel, SkipsAbsent, differs("It does the same as DEL.")),
 	row("exists", -2, Read, readFast, allKeys(looks), "generic", "1.0.0", "key [key ...]", "Count the keys that exist.", runExists),
 	row("touch", -2, Read, readFast, allKeys(looks), "generic", "3.2.1", "key [key ...]", "Count the keys that exist; the same as EXISTS.", runExists, differs("Keys have no access time.")),
-	row("type", 2, Read, readFast, oneKey(looks), "generic", "1.0.0", "key", "Tell the type of a value: string, or none.", runType),
+	row("type", 2, Read, readFast, oneKey(looks), "generic", "1.0.0", "key", "Tell the type of a value: string, list, hash, set, zset, stream, or none.", runType),
 	row("rename", 3, Write, write, twoKeys(takes|logged, overwrites), "generic", "1.0.0", "key newkey", "Give a key another name.", runRename),
 	row("renamenx", 3, Write, writeFast, twoKeys(takes|logged, inserts), "generic", "1.0.0", "key newkey", "Give a key another name that does not exist yet.", runRenameNX),
-	row("copy", -3, Write, grow, twoKeys(reads|logged, overwrites), "generic", "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copy a value to another key.", runCopy, differs("There is only database 0.")),
+	row("copy", -3, Write, grow, twoKeys(reads|logged, overwrites), "generic", "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copy a value to another key.", runCopy, differs("A collection of more than 64 MiB is not copied.")),
+	row("move", 3, Write, writeFast, oneKey(changes|logged), "generic", "1.0.0", "key db", "Move a key to another database.", runMove, level(1)),
 	row("dump", 2, Read, read, oneKey(reads), "generic", "2.6.0", "key", "Return a value in Redis's own format.", runDump, differs("The payload is never compressed.")),
 	row("restore", -4, Write, grow, oneKey(overwrites), "generic", "2.6.0", "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Write a value that DUMP returned, here or on a Redis server.", runRestore, in("dangerous"), reach{restoreReach, errTooLong}, differs("It takes strings of any format version and no other types, and ignores IDLETIME and FREQ.")),
 	explained(container(row("object", -2, Connection, "", noKeys, "generic", "2.2.3", "subcommand [argument ...]", "Tell how a value is kept.", nil, differs("FREQ and IDLETIME are missing.")),
 		row("object|encoding", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Name the encoding that Redis would choose.", runObjectEncoding, differs("The answer follows from the value alone, not from the commands that made it.")),
 		row("object|refcount", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Count the references to a value.", runObjectRefCount, differs("The answer is always 1.")))),
 	explained(container(row("memory", -2, Connection, "", noKeys, "server", "4.0.0", "subcommand [argument ...]", "Tell how much memory is used.", nil, differs("It has only USAGE.")),
-		row("memory|usage", -3, Read, read, subKey(looks), "server", "4.0.0", "key [SAMPLES count]", "Tell how many bytes a key takes, in memory and on disk.", runMemoryUsage, differs("The answer includes the bytes on disk.")))),
-	row("flushdb", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys.", runFlush, Audited, Administration, differs("ASYNC and SYNC make no difference.")),
-	row("flushall", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys.", runFlush, Audited, Administration, differs("ASYNC and SYNC make no difference.")),
+		row("memory|usage", -3, Read, read, subKey(looks), "server", "4.0.0", "key [SAMPLES count]", "Tell how many bytes a key takes, in memory and on disk.", runMemoryUsage, differs("The answer includes the bytes on disk. SAMPLES has no effect.")))),
+	row("flushdb", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys of the database.", runFlushDB, Audited, Administration, differs("ASYNC and SYNC make no difference. While other databases have keys, it deletes at most 100,000 keys, or none.")),
+	row("flushall", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys of all databases.", runFlushAll, Audited, Administration, differs("ASYNC and SYNC make no difference.")),
 }
 
 // runDel also serves UNLINK. Redis has both, because its DEL waits until the memory is freed.
@@ -83,7 +85,7 @@ func runExists(tx Tx, args [][]byte) Reply {
 }
 
 func runType(tx Tx, args [][]byte) Reply {
-	return aboutKey(tx, args[1], Simple("none"), func(Meta) Reply { return Simple("string") })
+	return aboutKey(tx, args[1], Simple("none"), func(m Meta) Reply { return Simple(m.Kind.String()) })
 }
 
 func runRename(tx Tx, args [][]byte) Reply {
@@ -100,61 +102,106 @@ func runRenameNX(tx Tx, args [][]byte) Reply {
 }
 
 func rename(tx Tx, args [][]byte, replace bool, done Reply) Reply {
-	copied, reply := copyValue(tx, args, replace, errNoKey, done)
-	if copied {
-		must(tx.Delete(args[1]))
-		notify(tx, eventGeneric, "rename_from", args[1])
-		notify(tx, eventGeneric, "rename_to", args[2])
+	if _, found := tx.Lookup(args[1]); !found {
+		return errNoKey
 	}
-	return reply
+	if _, taken := tx.Lookup(args[2]); taken && !replace {
+		return Int(0)
+	}
+	moveValue(tx, args[1], tx, args[2])
+	notify(tx, eventGeneric, "rename_from", args[1])
+	notify(tx, eventGeneric, "rename_to", args[2])
+	return done
 }
 
-// copyValue copies the value of args[1] with its expiry to args[2]. It overwrites an existing key
-// only if replace is set.
-func copyValue(tx Tx, args [][]byte, replace bool, missing, done Reply) (copied bool, reply Reply) {
-	value, meta, found := fetch(tx, args[1])
-	if !found {
-		return false, missing
+func runMove(tx Tx, args [][]byte) Reply {
+	key, to := args[1], inDatabase(tx, databaseIndex(args[2]))
+	if databaseOf(to) == databaseOf(tx) {
+		return errSameObject
 	}
-	if !replace {
-		if _, taken := tx.Lookup(args[2]); taken {
-			return false, Int(0)
-		}
+	checkKeyFits(to, key)
+	refuseLeased(tx, key)
+	_, found := tx.Lookup(key)
+	if _, taken := to.Lookup(key); taken || !found {
+		return Int(0)
 	}
-	return true, put(tx, args[2], value, meta.ExpireAt, done)
+	moveValue(tx, key, to, key)
+	notify(tx, eventGeneric, "move_from", key)
+	notify(to, eventGeneric, "move_to", key)
+	return Int(1)
 }
+
+// moveValue gives an existing value and its expiry to another key, and replaces what that key has.
+// The nodes of a collection stay where they are.
+func moveValue(from Tx, source []byte, to Tx, destination []byte) {
+	value, meta, _ := fetchAny(from, source)
+	if meta.Kind == keyspace.String {
+		must(to.Put(destination, value, meta.ExpireAt))
+		must(from.Delete(source))
+		return
+	}
+	if _, taken := to.Lookup(destination); taken {
+		must(to.Delete(destination))
+	}
+	rewrite(to, destination, value, meta.ExpireAt, meta.Kind)
+	deleteHead(from, source, meta.Kind)
+}
+
+var errSameObject = Err("ERR source and destination objects are the same")
 
 func runCopy(tx Tx, args [][]byte) Reply {
-	replace := false
+	replace, to := false, tx
 	for i := 3; i < len(args); i++ {
 		switch {
 		case IsWord(args[i], "REPLACE"):
 			replace = true
 		case IsWord(args[i], "DB") && i+1 < len(args):
 			i++
-			if bad := CheckDBIndex(args[i]); bad != nil {
-				return *bad
-			}
+			to = inDatabase(tx, databaseIndex(args[i]))
 		default:
 			return errSyntax
 		}
 	}
-	if bytes.Equal(args[1], args[2]) {
-		return Err("ERR source and destination objects are the same")
+	if bytes.Equal(args[1], args[2]) && databaseOf(to) == databaseOf(tx) {
+		return errSameObject
 	}
-	copied, reply := copyValue(tx, args, replace, Int(0), Int(1))
-	if copied {
-		notify(tx, eventGeneric, "copy_to", args[2])
+	checkKeyFits(to, args[2])
+	meta, found := tx.Lookup(args[1])
+	if _, taken := to.Lookup(args[2]); !found || taken && !replace {
+		return Int(0)
 	}
-	return reply
+	if meta.Kind == keyspace.String {
+		value, _, _ := fetch(tx, args[1])
+		must(to.Put(args[2], value, meta.ExpireAt))
+	} else {
+		source, copied := openCollection(tx, args[1], meta.Kind.Type()), replaceCollection(to, args[2], meta.Kind.Type())
+		for _, item := range source.Ascend(0, source.Len()) {
+			copied.Append(item)
+		}
+		copied.Extra, copied.expireAt = source.Extra, meta.ExpireAt
+		copied.save()
+	}
+	notify(to, eventGeneric, "copy_to", args[2])
+	return Int(1)
 }
 
-// runFlush serves FLUSHALL and FLUSHDB, because there is only one database. ASYNC and SYNC make no
-// difference: one record in the log deletes all keys.
-func runFlush(tx Tx, args [][]byte) Reply {
-	if len(args) > 2 || (len(args) == 2 && !IsWord(args[1], "ASYNC") && !IsWord(args[1], "SYNC")) {
-		return errSyntax
+// databaseIndex reads the number of a database, or ends the command.
+func databaseIndex(arg []byte) int {
+	if bad := CheckDBIndex(arg); bad != nil {
+		panic(*bad)
 	}
+	return int(integer(arg))
+}
+
+func checkFlushOptions(args [][]byte) {
+	if len(args) > 2 || (len(args) == 2 && !IsWord(args[1], "ASYNC") && !IsWord(args[1], "SYNC")) {
+		panic(errSyntax)
+	}
+}
+
+// runFlushAll deletes all keys with one record in the log, so ASYNC and SYNC make no difference.
+func runFlushAll(tx Tx, args [][]byte) Reply {
+	checkFlushOptions(args)
 	kept := map[int][]byte{}
 	for i, key := range Reserved {
 		if value, _, found := fetch(tx, key); found {
@@ -173,13 +220,24 @@ func runFlush(tx Tx, args [][]byte) Reply {
 // maxEmbedded is the length up to which Redis stores a string in one piece with its header.
 const maxEmbedded = 44
 
-// runObjectEncoding returns the encoding that Redis would choose. Here all values are bytes.
+// encodings has what Redis calls a small and a large collection of each type.
+var encodings = map[keyspace.Kind]string{
+	keyspace.List: "listpack", keyspace.List | keyspace.HasNodes: "quicklist",
+	keyspace.Hash: "listpack", keyspace.Hash | keyspace.HasNodes: "hashtable",
+	keyspace.Set: "listpack", keyspace.Set | keyspace.HasNodes: "hashtable",
+	keyspace.SortedSet: "listpack", keyspace.SortedSet | keyspace.HasNodes: "skiplist",
+	keyspace.Stream: "stream", keyspace.Stream | keyspace.HasNodes: "stream",
+}
+
+// runObjectEncoding returns an encoding that Redis might choose.
 func runObjectEncoding(tx Tx, args [][]byte) Reply {
-	value, _, found := fetch(tx, args[2])
+	value, meta, found := fetchAny(tx, args[2])
 	_, isInt := ParseInt(value)
 	switch {
 	case !found:
 		return Nil()
+	case meta.Kind.Collection():
+		return BulkString(encodings[meta.Kind])
 	case isInt:
 		return BulkString("int")
 	case len(value) > maxEmbedded:
@@ -206,7 +264,7 @@ func aboutKey(tx Tx, key []byte, missing Reply, describe func(Meta) Reply) Reply
 const recordOverhead = 80
 
 func runMemoryUsage(tx Tx, args [][]byte) Reply {
-	for i := 3; i < len(args); i += 2 { // values have no elements, so there is nothing to sample
+	for i := 3; i < len(args); i += 2 {
 		if !IsWord(args[i], "SAMPLES") || i+1 == len(args) {
 			return errSyntax
 		}
@@ -214,7 +272,25 @@ func runMemoryUsage(tx Tx, args [][]byte) Reply {
 			return errSyntax
 		}
 	}
-	return aboutKey(tx, args[2], Nil(), func(m Meta) Reply { return Int(int64(len(args[2]) + m.ValueLen + recordOverhead)) })
+	holdMoment(tx)
+	return aboutKey(tx, args[2], Nil(), func(m Meta) Reply {
+		size := int64(len(args[2]) + m.ValueLen + recordOverhead)
+		if m.Kind&keyspace.HasNodes != 0 {
+			size += nodeBytes(openCollection(tx, args[2], m.Kind.Type()))
+		}
+		return Int(size)
+	})
+}
+
+// nodeBytes estimates the space that the nodes of a collection take, from a few of its items.
+func nodeBytes(c *collection) int64 {
+	samples, sampled := int64(min(c.Len(), 16)), int64(0)
+	for i := range samples {
+		item := c.At(int(i * int64(c.Len()) / samples))
+		sampled += int64(len(item.Key) + len(item.Value) + 2)
+	}
+	items := sampled * int64(c.Len()) / samples
+	return items + min(items/768+1, int64(c.Len()))*recordOverhead // a leaf has about 768 bytes
 }
 
 func runDump(tx Tx, args [][]byte) Reply {

@@ -43,6 +43,9 @@ func parseLCSOptions(args [][]byte) (o lcsOptions) {
 
 // runLCS returns the longest common subsequence of two values.
 func runLCS(tx Tx, args [][]byte) Reply {
+	if holdMoment(tx); anyCollection(tx, args[1:3]) {
+		return Err("ERR The specified keys must contain string values")
+	}
 	o := parseLCSOptions(args[3:])
 	values, err := tx.GetAll(args[1:3], maxLCSCells)
 	if !errors.Is(err, ErrTooMuch) {

@@ -212,7 +212,7 @@ func liveLease(tx Tx, text []byte) lease {
 }
 
 func needFirstDatabase(tx Tx) {
-	if databaseNumber(tx) != 0 {
+	if databaseOf(tx) != 0 {
 		panic(Err("ERR leases exist only in database 0"))
 	}
 }

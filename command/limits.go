@@ -15,6 +15,8 @@ const (
 	// hardMaxValueBytes is Redis's proto-max-bulk-len, 512 MiB. No command builds a longer value,
 	// so SETRANGE with a huge offset cannot exhaust the memory.
 	hardMaxValueBytes = 512 << 20
+	// leafBytes is about what a change of a collection logs besides its members.
+	leafBytes = 1 << 10
 )
 
 // Check returns an error reply if a call must not run: if a key is reserved or too long, if a value
@@ -76,7 +78,7 @@ func refuse(format string, a ...any) *Reply {
 }
 
 // EffectBytes estimates how much a write adds to the log. The function present returns the current
-// length of a key's value.
+// length of the value under a stored key.
 func (c *Call) EffectBytes(present func(key []byte) int) int {
 	n := 0
 	for _, arg := range c.Args {
@@ -85,8 +87,14 @@ func (c *Call) EffectBytes(present func(key []byte) int) int {
 	value := int(min(max(c.Spec.reach.of(c.Args), 0), hardMaxValueBytes))
 	for i, access := range c.Spec.KeysOf(c.Args) {
 		if access&logged != 0 {
-			value = max(value, present(c.Args[i]))
+			value = max(value, present(keyspace.InDatabase(c.DB, c.Args[i])))
 		}
+	}
+	switch c.Spec.Group {
+	case "sorted-set": // each member is stored twice
+		return 2*(n+leafBytes) + value
+	case "list", "hash", "set", "stream":
+		return n + leafBytes + value
 	}
 	return n + value
 }

@@ -101,11 +101,13 @@ type page struct {
 type pageEntry struct {
 	key      []byte
 	revision uint64 // 0 for a folder
+	hasValue bool
 }
 
 // runRange returns the page's revision, whether more keys follow, and key, value and revision of
 // each key. With SEPARATOR, keys that have the separator after the prefix are cut off behind it.
 // They appear as one folder, which has no value, and revision 0. Revisions are -1 as in GETREV.
+// A collection has no value either.
 func runRange(tx Tx, args [][]byte) Reply {
 	p, exhausted := parseRange(args)
 	revision, values, err := walkVisible(tx, p.prefix, p.from, func(key []byte, m Meta) Step {
@@ -121,7 +123,7 @@ func runRange(tx Tx, args [][]byte) Reply {
 	for i, e := range p.entries {
 		entry := fields[3*i:][:3:3]
 		entry[0], entry[1], entry[2] = Bulk(e.key), Nil(), Int(int64(e.revision))
-		if p.values && e.revision != 0 {
+		if e.hasValue {
 			entry[1], values = Bulk(values[0]), values[1:]
 		}
 		entries[i] = Array(entry...)
@@ -183,13 +185,13 @@ func (p *page) folderOf(key []byte) []byte {
 }
 
 func (p *page) add(key []byte, m Meta) (step Step) {
-	e, size := pageEntry{key, m.Version}, len(key)
+	e, size := pageEntry{key: key, revision: m.Version}, len(key)
 	if folder := p.folderOf(key); folder != nil {
 		e, size = pageEntry{key: folder}, len(folder)
 		step.Seek = above(folder)
 		step.Stop = step.Seek == nil
-	} else if p.values {
-		step.Take, size = true, size+m.ValueLen
+	} else if p.values && m.Kind == keyspace.String {
+		step.Take, e.hasValue, size = true, true, size+m.ValueLen
 	}
 	if p.more = len(p.entries) == p.count || len(p.entries) > 0 && p.bytes+size > maxPageBytes; p.more {
 		return Step{Stop: true}
@@ -218,14 +220,7 @@ func runDelPrefix(tx Tx, args [][]byte) Reply {
 	if len(args[1]) == 0 {
 		return *refuse("the prefix is empty: FLUSHALL deletes all keys")
 	}
-	var keys [][]byte
-	room, more := maxDeletedBytes, false
-	_, _, err := walkVisible(tx, args[1], nil, func(key []byte, _ Meta) Step {
-		if more = len(keys) == limit || len(key) > room; !more {
-			keys, room = append(keys, bytes.Clone(key)), room-len(key)
-		}
-		return Step{Stop: more}
-	})
+	keys, more, err := keysWithPrefix(tx, args[1], limit)
 	if err != nil {
 		return walkFailed(tx, err)
 	}

@@ -10,7 +10,6 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/command/glob"
-	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 var scanRows = []*Spec{
@@ -27,7 +26,7 @@ type scanOptions struct {
 	count   int
 	pattern *glob.Pattern // nil matches all
 	prefix  []byte        // of all keys that the pattern matches
-	none    bool          // the option TYPE names a type that no key has
+	kind    []byte        // the argument of TYPE, or nil
 }
 
 func parseScanOptions(args [][]byte) (o scanOptions) {
@@ -47,7 +46,7 @@ func parseScanOptions(args [][]byte) (o scanOptions) {
 		case IsWord(args[i], "MATCH"):
 			o.pattern, o.prefix = pattern(arg), glob.Prefix(arg)
 		case IsWord(args[i], "TYPE"):
-			o.none = !IsWord(arg, "STRING")
+			o.kind = notNil(arg)
 		default:
 			panic(errSyntax)
 		}
@@ -75,23 +74,21 @@ func runScan(tx Tx, args [][]byte) Reply {
 		return Err("ERR invalid cursor")
 	}
 	o := parseScanOptions(args)
-	w := walk{tx: tx, cursor: cursor, pattern: o.pattern, step: firstStep}
-	inOrder := cursor == 0 && w.withPrefix(o.prefix, max(o.count, scanPrefixKeys), maxScanBytes)
-	for left := o.count; !inOrder && left > 0 && len(w.found.packed) < maxScanBytes; {
+	w := walk{tx: tx, cursor: cursor, pattern: o.pattern, kind: o.kind, step: firstStep}
+	most := max(o.count, scanPrefixKeys)
+	inOrder := cursor == 0 && (len(o.prefix) > 0 || fewAmongMany(tx, most)) && w.withPrefix(o.prefix, most, maxScanBytes)
+	for left := o.count; !inOrder && left > 0 && len(w.found.packed) < maxScanBytes && w.foreign < maxScanForeign; {
 		left -= w.next(left)
 		if w.cursor == 0 {
 			break
 		}
-	}
-	if o.none {
-		w.found = Strings{}
 	}
 	return Array(Bulk(strconv.AppendUint(nil, w.cursor, 10)), w.found.Reply())
 }
 
 func runKeys(tx Tx, args [][]byte) Reply {
 	w := walk{tx: tx, pattern: pattern(args[1]), step: firstStep}
-	if w.withPrefix(glob.Prefix(args[1]), math.MaxInt, maxReplyBytes) {
+	if prefix := glob.Prefix(args[1]); (len(prefix) > 0 || fewAmongMany(tx, math.MaxInt)) && w.withPrefix(prefix, math.MaxInt, maxReplyBytes) {
 		return w.found.Reply()
 	}
 	for w.next(keysStep); w.cursor != 0; w.next(keysStep) {
@@ -100,6 +97,18 @@ func runKeys(tx Tx, args [][]byte) Reply {
 		}
 	}
 	return w.found.Reply()
+}
+
+// fewAmongMany reports whether the database has at most so many keys, and most records of the store
+// are something else: nodes of collections, or keys of other databases. Then walking in order is
+// faster than looking at all records.
+func fewAmongMany(tx Tx, most int) bool {
+	all := tx.Len()
+	if all <= keysStep {
+		return false
+	}
+	own := visibleLen(tx)
+	return own <= most && own < all/4
 }
 
 const (
@@ -114,6 +123,10 @@ const (
 	// A SCAN whose pattern has a prefix ends with its first call if at most scanPrefixKeys keys
 	// have that prefix, or at most as many as its COUNT.
 	scanPrefixKeys = 1000
+	// COUNT does not count the records that are no keys of the database, beyond the first freeForeign.
+	// A SCAN ends early after maxScanForeign of them, which take about 2 ms.
+	freeForeign    = 32
+	maxScanForeign = 32 << 10
 )
 
 // walk goes through the keys from a cursor on, and collects those that match a pattern. It matches
@@ -122,7 +135,9 @@ type walk struct {
 	tx      Tx
 	cursor  uint64
 	pattern *glob.Pattern
+	kind    []byte // if not nil, the type that keys must have
 	step    int
+	foreign int // records that Scan has passed over
 	page    Strings
 	found   Strings
 	untimed int // bytes of keys since late looked at the clock
@@ -132,7 +147,7 @@ type walk struct {
 // of time, and ends the walk then. One step can have all keys that are not applied yet, and a long
 // pattern takes 0.1 s for each megabyte of them.
 func (w *walk) late(key []byte) bool {
-	b, bounded := w.tx.(*Bounded)
+	b, bounded := as[*Bounded](w.tx)
 	if w.untimed += len(key); !bounded || w.untimed < keysStepBytes {
 		return false
 	}
@@ -147,17 +162,15 @@ func (w *walk) late(key []byte) bool {
 // It gives up, and finds nothing, if the keys are not in order, if more than maxKeys have the
 // prefix, or if those that match have more than maxBytes.
 func (w *walk) withPrefix(prefix []byte, maxKeys, maxBytes int) (done bool) {
-	if len(prefix) == 0 {
-		return false
-	}
 	var from []byte
 	for more := true; more; {
 		more = false
+		seen := 0
 		w.page.n, w.page.packed = 0, w.page.packed[:0]
-		_, _, err := walkVisible(w.tx, prefix, from, func(key []byte, _ Meta) Step {
-			if more = w.page.n == keysStep || len(w.page.packed) > keysStepBytes; more {
+		_, _, err := walkVisible(w.tx, prefix, from, func(key []byte, m Meta) Step {
+			if more = seen == keysStep || len(w.page.packed) > keysStepBytes; more {
 				from = bytes.Clone(key)
-			} else {
+			} else if seen++; w.wants(m) {
 				w.page.Add(key)
 			}
 			return Step{Stop: more}
@@ -166,11 +179,11 @@ func (w *walk) withPrefix(prefix []byte, maxKeys, maxBytes int) (done bool) {
 			if w.late(key.data) {
 				return true // the transaction is refused
 			}
-			if w.pattern.Match(key.data) {
+			if w.pattern == nil || w.pattern.Match(key.data) {
 				w.found.Add(key.data)
 			}
 		}
-		if maxKeys -= int(w.page.n); err != nil || maxKeys < 0 || len(w.found.packed) > maxBytes {
+		if maxKeys -= seen; err != nil || maxKeys < 0 || len(w.found.packed) > maxBytes {
 			w.found = Strings{}
 			return false
 		}
@@ -178,21 +191,31 @@ func (w *walk) withPrefix(prefix []byte, maxKeys, maxBytes int) (done bool) {
 	return true
 }
 
-// next examines at most limit keys, and returns how many it requested.
+func (w *walk) wants(m Meta) bool { return w.kind == nil || IsWord(w.kind, m.Kind.String()) }
+
+// next examines about limit keys, and returns how many of them count. It takes larger steps while
+// it meets mostly other records.
 func (w *walk) next(limit int) int {
-	n := min(w.step, limit)
+	n := min(w.step, max(limit, w.foreign-freeForeign))
 	w.page.n, w.page.packed = 0, w.page.packed[:0]
-	reserved := false
-	w.cursor = w.tx.Scan(w.cursor, n, func(key []byte, _ Meta) {
-		reserved = reserved || keyspace.Reserved(key)
-		w.page.Add(key)
+	rule, own := ruleOf(w.tx), 0
+	w.cursor = w.tx.Scan(w.cursor, n, func(key []byte, m Meta) {
+		if rule.Hides(key) {
+			return
+		}
+		if own++; w.wants(m) {
+			w.page.Add(key)
+		}
 	})
+	if w.foreign += max(n-own, 0); rule.Whole && own < n {
+		n = own
+	}
 	if len(w.page.packed) > keysStepBytes {
 		w.step = max(w.step/2, 1)
 	} else {
 		w.step = min(2*w.step, keysStep)
 	}
-	if w.pattern == nil && !reserved {
+	if w.pattern == nil {
 		w.found.n += w.page.n
 		w.found.packed = append(w.found.packed, w.page.packed...)
 		return n
@@ -201,7 +224,7 @@ func (w *walk) next(limit int) int {
 		if w.late(key.data) {
 			break
 		}
-		if (w.pattern == nil || w.pattern.Match(key.data)) && !hides(w.tx, key.data) {
+		if w.pattern.Match(key.data) {
 			w.found.Add(key.data)
 		}
 	}
@@ -220,6 +243,11 @@ const (
 // may return any key, but some are more likely than others.
 func runRandomKey(tx Tx, _ [][]byte) Reply {
 	var sample [][]byte
+	if fewAmongMany(tx, keysStep) {
+		if keys, _, err := keysWithPrefix(tx, nil, keysStep); err == nil {
+			return randomOf(keys)
+		}
+	}
 	rule := ruleOf(tx)
 	take := func(key []byte, _ Meta) {
 		if len(sample) < randomKeySample && !rule.Hides(key) {
@@ -232,10 +260,14 @@ func runRandomKey(tx Tx, _ [][]byte) Reply {
 			cursor = tx.Scan(cursor, randomKeySample, take)
 		}
 	}
-	if len(sample) == 0 {
+	return randomOf(sample)
+}
+
+func randomOf(keys [][]byte) Reply {
+	if len(keys) == 0 {
 		return Nil()
 	}
-	return Bulk(sample[rand.IntN(len(sample))])
+	return Bulk(keys[rand.IntN(len(keys))])
 }
 
 func runDBSize(tx Tx, _ [][]byte) Reply { return Int(int64(visibleLen(tx))) }

@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/raftcask/raftcask/internal/buffer"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 var stringRows = []*Spec{
@@ -64,7 +66,20 @@ func runMGet(tx Tx, args [][]byte) Reply {
 }
 
 func runStrlen(tx Tx, args [][]byte) Reply {
-	return aboutKey(tx, args[1], Int(0), func(m Meta) Reply { return Int(int64(m.ValueLen)) })
+	return aboutKey(tx, args[1], Int(0), func(m Meta) Reply {
+		if m.Kind != keyspace.String {
+			return errWrongType
+		}
+		return Int(int64(m.ValueLen))
+	})
+}
+
+// anyCollection reports whether one of the keys holds a collection.
+func anyCollection(tx Tx, keys [][]byte) bool {
+	return slices.ContainsFunc(keys, func(key []byte) bool {
+		meta, _ := tx.Lookup(key)
+		return meta.Kind != keyspace.String
+	})
 }
 
 // runGetRange also serves SUBSTR, its old name.
@@ -185,6 +200,9 @@ func (o *setOptions) look(tx Tx, key []byte) (p present) {
 	case ifOther:
 		p.holds = !p.found || !bytes.Equal(value, o.expected)
 	case ifRevision:
+		if p.meta.Kind != keyspace.String {
+			panic(errWrongType)
+		}
 		p.holds = p.meta.hasRevision(o.expected)
 	default:
 		p.holds = true

@@ -44,7 +44,7 @@ var watch = row("watch", -2, Read, "", allKeys(looks), "", "", "", "", runWatch)
 
 // Watched is the result of WATCH for one key.
 type Watched struct {
-	Key     []byte
+	Key     []byte // as it is stored, if its database is not 0
 	Index   uint64
 	Existed bool
 }
@@ -108,7 +108,7 @@ func TransactionCall(watched []Watched, calls []Call) Call {
 	header = binary.AppendUvarint(header, uint64(len(calls)))
 	for i := range calls {
 		header = binary.AppendUvarint(header, uint64(len(calls[i].Args)))
-		args = append(args, calls[i].Args...)
+		args = append(append(args, calls[i].nameWithDatabase()), calls[i].Args[1:]...)
 	}
 	args[0], args[1] = []byte(transaction.Name), header
 	return Call{Spec: transaction, Args: args}

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // ParseInt accepts only the decimal form that Redis writes: no plus sign, no leading zero, no
@@ -18,8 +20,7 @@ func ParseInt(b []byte) (int64, bool) {
 	return n, err == nil && bytes.Equal(b, strconv.AppendInt(canonical[:0], n, 10))
 }
 
-// CheckDBIndex returns nil for database 0, which is the only one, and an error reply for any other
-// number.
+// CheckDBIndex returns nil for the databases 0 to 15, and an error reply for anything else.
 func CheckDBIndex(b []byte) *Reply {
 	n, ok := ParseInt(b)
 	switch {
@@ -27,7 +28,7 @@ func CheckDBIndex(b []byte) *Reply {
 		return &errNotInteger
 	case n < -1<<31 || n > 1<<31-1:
 		return &errDBNumber
-	case n != 0:
+	case n < 0 || n >= keyspace.Databases:
 		return &errDBIndex
 	}
 	return nil

@@ -51,11 +51,14 @@ func New() *Memory {
 
 // Run evaluates one command.
 func (m *Memory) Run(spec *command.Spec, args [][]byte) command.Reply {
+	return m.run(command.Call{Spec: spec, Args: args})
+}
+
+func (m *Memory) run(call command.Call) command.Reply {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.now = m.Clock().UnixMilli()
 	m.effects = nil
-	call := command.Call{Spec: spec, Args: args}
 	return call.Run(m, m.Scripts)
 }
 
@@ -63,7 +66,7 @@ func (m *Memory) Run(spec *command.Spec, args [][]byte) command.Reply {
 func (m *Memory) Exec(calls []command.Call) []command.Reply {
 	replies := make([]command.Reply, 0, len(calls))
 	for _, call := range calls {
-		replies = append(replies, m.Run(call.Spec, call.Args))
+		replies = append(replies, m.run(call))
 	}
 	return replies
 }

@@ -78,7 +78,7 @@ func spelled(name string) string { return strings.ToUpper(strings.ReplaceAll(nam
 var families = []struct{ title, words string }{
 	{"Sorting", "sort sort_ro"}, {"Hashes", "@hash"}, {"Lists", "@list"}, {"Sets", "@set"}, {"Sorted sets", "@sortedset"},
 	{"Streams", "@stream xgroup xinfo"}, {"Geo", "@geo"}, {"HyperLogLog", "@hyperloglog"}, {"Pub/Sub", "@pubsub pubsub"},
-	{"Several databases", "move swapdb"}, {"Client-side caching", "client|caching client|getredir client|tracking client|trackinginfo"},
+	{"Swapping databases", "swapdb"}, {"Client-side caching", "client|caching client|getredir client|tracking client|trackinginfo"},
 	{"Persistence", "bgrewriteaof bgsave lastsave save acl|load acl|save config|rewrite"},
 	{"Replication", "failover psync replconf replicaof slaveof sync"}, {"Sharding", "cluster migrate restore-asking"},
 	{"Modules", "module"}, {"Inspection", "debug latency memory object script|debug"}, {"Others", "@fast @slow"},

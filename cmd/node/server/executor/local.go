@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/turns"
 )
 
@@ -188,7 +189,15 @@ func (r *run) evaluate(tx command.Tx, i int) {
 	if d := r.ahead[i]; d != nil {
 		call = d.remaining(tx)
 	}
-	r.replies[i] = call.Run(tx, r.scripts)
+	if mayReadNodes(call.Spec) {
+		ration := &rationed{Tx: tx}
+		if r.replies[i] = call.Run(ration, r.scripts); ration.exceeded {
+			r.why, r.end = runHeavy, i
+			return
+		}
+	} else {
+		r.replies[i] = call.Run(tx, r.scripts)
+	}
 	r.room -= r.replies[i].Size()
 }
 
@@ -230,7 +239,7 @@ func readsMuch(tx command.Tx, call command.Call) bool {
 	}
 	bytes := 0
 	for i := range call.Spec.KeysOf(call.Args) {
-		meta, _ := tx.Lookup(call.Args[i])
+		meta, _ := tx.Lookup(keyspace.InDatabase(call.DB, call.Args[i]))
 		if bytes += meta.ValueLen; bytes > heavyBytes {
 			return true
 		}
@@ -331,9 +340,10 @@ func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes
 		call := &calls[len(replies)]
 		reply := l.evaluate(tx, call)
 		if tx.SawExpired() {
+			seen := tx.ReadTx
 			tx.ReadTx = l.group.ReadTx() // resets SawExpired
 			if call.Spec.Class == command.Read {
-				if !l.removeExpired(ctx, calls[len(replies):]) {
+				if !l.removeExpired(ctx, calls[len(replies):], seen) {
 					break
 				}
 				continue
@@ -353,9 +363,13 @@ func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes
 
 // removeExpired deletes all expired keys that the commands in calls read. Otherwise these keys
 // could come back on a leader whose clock is behind. It proposes all keys together, because each
-// proposal takes as long as a write.
-func (l local) removeExpired(ctx context.Context, calls []command.Call) (done bool) {
+// proposal takes as long as a write. The transaction seen knows the keys that the first command has
+// read without naming them, as SORT_RO does.
+func (l local) removeExpired(ctx context.Context, calls []command.Call, seen ReadTx) (done bool) {
 	var expired [][]byte
+	if tx, ok := seen.(interface{ ExpiredKeys() [][]byte }); ok {
+		expired = tx.ExpiredKeys()
+	}
 	size := int64(0)
 	tx := l.group.ReadTx()
 	for i := range calls {
@@ -363,7 +377,7 @@ func (l local) removeExpired(ctx context.Context, calls []command.Call) (done bo
 			continue
 		}
 		for at := range calls[i].Spec.KeysOf(calls[i].Args) {
-			key := calls[i].Args[at]
+			key := keyspace.InDatabase(calls[i].DB, calls[i].Args[at])
 			if tx.Lookup(key); tx.SawExpired() {
 				expired = append(expired, key)
 				size += int64(len(key))

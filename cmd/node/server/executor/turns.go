@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/turns"
 )
 
@@ -14,6 +15,7 @@ type reader struct {
 	ReadTx
 	turn  turns.Turn
 	began time.Time // when the command first called Scan
+	bytes int       // that the command has read from collections since it last took a turn
 }
 
 func (l local) reader(tx ReadTx) *reader { return &reader{ReadTx: tx, turn: l.turns.Turn()} }
@@ -24,7 +26,7 @@ func (r *reader) Unwrap() command.Tx { return r.ReadTx }
 // evaluate runs a command that reads.
 func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	defer r.turn.End()
-	r.began = time.Time{}
+	r.began, r.bytes = time.Time{}, 0
 	if call.Spec.Is(command.Computes) {
 		r.turn.Take()
 	}
@@ -40,7 +42,42 @@ func (r *reader) Get(key []byte) ([]byte, command.Meta, bool, error) {
 		r.turn.Take()
 		return r.ReadTx.Get(key)
 	}
+	if meta.Kind != keyspace.String {
+		if r.bytes += len(value) + recordCost; r.bytes > heavyBytes {
+			r.bytes = 0
+			r.turn.Take()
+		}
+	}
 	return value, meta, ok, err
+}
+
+// recordCost is the time that it takes to find a record, expressed in bytes that could be read.
+const recordCost = heavyBytes / heavyKeys
+
+// mayReadNodes reports whether a command only reads, and its arguments may not show how much.
+func mayReadNodes(spec *command.Spec) bool {
+	return spec.Class == command.Read && spec.Group != "string" && spec.Group != "bitmap"
+}
+
+// rationed is the transaction of such a command in the proposer. Once the command has met a
+// collection, it may read heavyBytes. Beyond that it fails, and must run again on the store.
+type rationed struct {
+	command.Tx
+	bytes    int
+	exceeded bool
+}
+
+// Unwrap lets commands find the optional methods of the transaction.
+func (r *rationed) Unwrap() command.Tx { return r.Tx }
+
+func (r *rationed) Get(key []byte) ([]byte, command.Meta, bool, error) {
+	if meta, _ := r.Lookup(key); meta.Kind != keyspace.String || r.bytes > 0 {
+		r.bytes += meta.ValueLen + recordCost
+	}
+	if r.exceeded = r.bytes > heavyBytes; r.exceeded {
+		return nil, command.Meta{}, false, command.ErrTooMuch
+	}
+	return r.Tx.Get(key)
 }
 
 func (r *reader) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
@@ -93,7 +130,7 @@ func (l local) lookAhead(call command.Call) *deletion {
 		if i%heavyKeys == 0 {
 			turn.Take()
 		}
-		_, found := tx.Lookup(key)
+		_, found := tx.Lookup(keyspace.InDatabase(call.DB, key))
 		if tx.SawExpired() { // the proposer must delete the expired key
 			found, tx = true, l.group.ReadTx()
 		}
@@ -107,7 +144,7 @@ func (d *deletion) remaining(tx command.Tx) command.Call {
 	call := d.call
 	call.Args = nil
 	for i, arg := range d.call.Args {
-		if !d.absent[i] || tx.WrittenSince(arg, d.index) {
+		if !d.absent[i] || tx.WrittenSince(keyspace.InDatabase(call.DB, arg), d.index) {
 			call.Args = append(call.Args, arg)
 		}
 	}
