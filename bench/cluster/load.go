@@ -129,6 +129,9 @@ func (c *conn) receive() (string, error) {
 		return "", errors.New(line[1:])
 	case '$':
 		size, err := strconv.Atoi(line[1:])
+		if size == -1 {
+			return "", nil
+		}
 		if err != nil || size < 0 || size > 1<<20 {
 			return "", fmt.Errorf("bulk reply of length %s", line[1:])
 		}

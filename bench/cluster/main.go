@@ -6,14 +6,17 @@
 //	cd bench && go run ./cluster -sync-delay 5ms   # on slower disks
 //	make bench-greedy                              # small writes beside ten greedy clients
 //	make bench-sdk                                 # the Go SDK beside go-redis
+//	make bench-coordination                        # watches, ranges and leases beside etcd
+//	make bench-collections                         # the five types beside Redis
+//	make bench-http                                # the HTTP API beside the Redis port
 //
 // All systems run on loopback at the same time, with the same keys. They are measured in turn,
 // round by round, so that a change in the machine's speed affects all of them. The report has the
 // median round of each system. Look at the ratios between the systems: the absolute numbers depend
 // on the machine.
 //
-// The result is printed, and replaces bench/results/compare.md and its plot, or greedy.md, or
-// sdk.md. If the data is on tmpfs, the name says so: compare-tmpfs.md.
+// The result is printed, and replaces bench/results/compare.md and its plot, or the file with the
+// benchmark's name. If the data is on tmpfs, the name says so: compare-tmpfs.md.
 package main
 
 import (
@@ -47,8 +50,23 @@ type options struct {
 	rounds    int           // rounds per workload and system
 	round     time.Duration // intended length of one round
 	syncDelay time.Duration // added to each sync in the part with slow disks
-	greedy    bool          // see greedy.go
-	sdk       bool          // see sdk.go
+	large     int           // keys or members in the parts that measure size
+	chosen    *benchmark    // nil: the comparison
+}
+
+// benchmark is a measurement that replaces the comparison. Its name is also that of its flag, of
+// its result, and of its source file.
+type benchmark struct {
+	name, about string
+	measure     func(context.Context, options, io.Writer) error
+}
+
+var benchmarks = []benchmark{
+	{"greedy", "small writes beside ten greedy clients", measureGreed},
+	{"sdk", "the Go SDK beside go-redis", compareLibraries},
+	{"coordination", "watches, ranges and leases beside etcd", measureCoordination},
+	{"collections", "collections beside Redis", measureCollections},
+	{"http", "the HTTP API beside the Redis port", measureHTTP},
 }
 
 func main() {
@@ -60,11 +78,8 @@ func main() {
 
 func run(args []string, stdout, stderr io.Writer) int {
 	return program.Run(args, stdout, stderr, parse, func(ctx context.Context, o options, stdout io.Writer) error {
-		switch {
-		case o.greedy:
-			return record(ctx, o, stdout, measureGreed)
-		case o.sdk:
-			return record(ctx, o, stdout, compareLibraries)
+		if o.chosen != nil {
+			return record(ctx, o, stdout, o.chosen.measure)
 		}
 		return compare(ctx, o, stdout)
 	})
@@ -83,11 +98,8 @@ func record(ctx context.Context, o options, stdout io.Writer, measure func(conte
 // replace the result from a disk.
 func (o *options) resultName() string {
 	name := "compare"
-	switch {
-	case o.greedy:
-		name = "greedy"
-	case o.sdk:
-		name = "sdk"
+	if o.chosen != nil {
+		name = o.chosen.name
 	}
 	if machine.InMemory(o.dir) {
 		name += "-tmpfs"
@@ -103,18 +115,20 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.before, "before", "", "compare with this binary, an earlier build, instead of etcd and Redis")
 	fs.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
-	fs.StringVar(&o.out, "out", "", "result file (default results/compare.md, greedy.md or sdk.md; none with -before)")
+	fs.StringVar(&o.out, "out", "", "result file (default results/compare.md, or the name of the benchmark; no compare.md with -before)")
 	fs.IntVar(&o.port, "port", 17379, "first port of raftcask; the other systems listen 100 and 200 above")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
-	fs.BoolVar(&o.greedy, "greedy", false, "measure small writes beside ten greedy clients instead")
-	fs.BoolVar(&o.sdk, "sdk", false, "measure the Go SDK beside go-redis instead")
+	fs.IntVar(&o.large, "large", 10_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
+	for _, b := range benchmarks {
+		fs.BoolFunc(b.name, "measure "+b.about+" instead", func(string) error { o.chosen = &b; return nil })
+	}
 	seconds := fs.Float64("seconds", 1, "aimed length of a round")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.syncDelay < 0 {
-		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds and -seconds must be positive, -sync-delay not negative")
+	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.syncDelay < 0 || o.large < 1 || o.large%100_000 != 0 {
+		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds and -seconds must be positive, -sync-delay not negative, -large a multiple of 100,000")
 		return o, errors.New("bad arguments")
 	}
 	o.round = time.Duration(*seconds * float64(time.Second))
@@ -128,7 +142,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 			return o, err
 		}
 	}
-	if o.out == "" && o.before == "" {
+	if o.out == "" && (o.before == "" || o.chosen != nil) {
 		o.out = filepath.Join("results", o.resultName()+".md")
 	}
 	return o, nil

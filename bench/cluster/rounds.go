@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/machine"
+)
+
+// heading begins a report.
+func heading(ctx context.Context, o options, w io.Writer, title, flag string) {
+	about := machine.Describe(ctx, o.dir)
+	fmt.Fprintf(w, "# %s\n\n- Command: `cluster -%s -rounds %d -seconds %v -large %d`. The systems take turns, and the median round counts.\n",
+		title, flag, o.rounds, o.round.Seconds(), o.large)
+	fmt.Fprintf(w, "- raftcask: commit %s, three nodes. All servers and the load generator share %d cores.\n", about.Commit, runtime.NumCPU())
+	fmt.Fprintf(w, "- Machine: %s, %s, %s; load average before: %s.\n", about.CPU, about.Kernel, about.Disk, about.Load)
+}
+
+// inTurn takes each measurement once in each round, and returns the median of each.
+func inTurn(rounds int, measurements ...func() (float64, error)) ([]float64, error) {
+	all := make([][]float64, len(measurements))
+	for range rounds {
+		for i, measure := range measurements {
+			figure, err := measure()
+			if err != nil {
+				return nil, err
+			}
+			all[i] = append(all[i], figure)
+		}
+	}
+	medians := make([]float64, len(all))
+	for i := range all {
+		medians[i] = middle(all[i])
+	}
+	return medians, nil
+}
+
+func middle(figures []float64) float64 { return slices.Sorted(slices.Values(figures))[len(figures)/2] }
+
+func millis(d time.Duration) float64 { return d.Seconds() * 1000 }
+
+// requester sends one request on a connection of its own, and checks the answer.
+type requester func() error
+
+// rate returns how many requests a second some clients make together.
+func rate(clients int, d time.Duration, open func() (requester, io.Closer, error)) (float64, error) {
+	s, err := runClients(clients, 0, func(int) (took []time.Duration, err error) {
+		request, c, err := open()
+		if err != nil {
+			return nil, err
+		}
+		defer func() { err = errors.Join(err, c.Close()) }()
+		for end := time.Now().Add(d); err == nil && time.Now().Before(end); {
+			begin := time.Now()
+			err = request()
+			took = append(took, time.Since(begin))
+		}
+		return took, err
+	})
+	return s.opsPerSecond, err
+}
+
+// commandRate is rate for commands of the Redis protocol. next returns the next command.
+func commandRate(ctx context.Context, addr string, clients int, d time.Duration, next func() []string) (float64, error) {
+	return rate(clients, d, func() (requester, io.Closer, error) {
+		c, err := dial(ctx, addr)
+		return func() error { _, err := c.ask(next()...); return err }, c, err
+	})
+}
+
+// ask sends a command, and returns the strings and numbers of its reply, without the nesting.
+func (c *conn) ask(args ...string) ([]string, error) {
+	if err := c.send(args...); err != nil {
+		return nil, err
+	}
+	return c.leaves()
+}
+
+// leaves reads a whole reply; see ask. Nil is an empty string.
+func (c *conn) leaves() (all []string, err error) {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(2*time.Minute)), c.w.Flush()); err != nil {
+		return nil, err
+	}
+	for missing := 1; missing > 0; missing-- {
+		first, err := c.r.Peek(1)
+		if err != nil {
+			return nil, err
+		}
+		array := first[0] == '*'
+		text, err := c.receive()
+		if err != nil {
+			return nil, err
+		}
+		if !array {
+			all = append(all, text)
+		} else if n, _ := strconv.Atoi(text); n > 0 {
+			missing += n
+		}
+	}
+	return all, nil
+}
+
+// fill sends the items from … to-1, a thousand in each command. The command is followed by the
+// arguments that item returns for each.
+func fill(ctx context.Context, addr string, from, to int, command []string, item func(i int) []string) error {
+	c, err := dial(ctx, addr)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	for from < to && err == nil {
+		args := slices.Clone(command)
+		for end := min(from+1000, to); from < end; from++ {
+			args = append(args, item(from)...)
+		}
+		_, err = c.ask(args...)
+	}
+	return err
+}
+
+// follower returns an address that is not the leader's.
+func follower(addrs []string, leader string) string {
+	return addrs[(slices.Index(addrs, leader)+1)%len(addrs)]
+}
+
+// anonymousBytes returns the memory of a process, without the files that it has mapped.
+func anonymousBytes(pid int) (float64, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0, err
+	}
+	_, rest, _ := strings.Cut(string(status), "RssAnon:")
+	var kib float64
+	_, err = fmt.Sscan(rest, &kib)
+	return kib * 1024, err
+}
+
+// delay returns the median time in ms from the answer to a write until a waiting client has heard
+// of it. It is negative if the client hears first.
+func delay(write, hear func() error) (float64, error) {
+	var delays []float64
+	for range 200 {
+		var heardAt time.Time
+		heard := make(chan error, 1)
+		go func() { err := hear(); heardAt = time.Now(); heard <- err }()
+		time.Sleep(5 * time.Millisecond) // the client is waiting by then, and the cluster is idle
+		if err := write(); err != nil {
+			return 0, err
+		}
+		answered := time.Now()
+		if err := <-heard; err != nil {
+			return 0, err
+		}
+		delays = append(delays, millis(heardAt.Sub(answered)))
+	}
+	return middle(delays), nil
+}
