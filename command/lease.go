@@ -21,6 +21,7 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/note"
 )
 
 var leaseRows = []*Spec{
@@ -150,7 +151,10 @@ func (l *lease) end(tx Tx) (keys int) {
 	must(tx.Delete(keyspace.Lease(l.id[:]))) // first, so that its keys need not leave it one by one
 	must(tx.Delete(keyspace.Timer(l.id[:])))
 	countLeases(tx, -1)
-	room := maxReleasedBytes
+	room, class, event := maxReleasedBytes, eventGeneric, "del"
+	if l.ttl > 0 && l.deadline <= tx.Now() {
+		class, event = note.Expired, "expired"
+	}
 	for i := range l.keys {
 		member := keyspace.Member(l.id[:], i)
 		key, _, _ := fetch(tx, member)
@@ -165,14 +169,15 @@ func (l *lease) end(tx Tx) (keys int) {
 		}
 		if !l.release {
 			must(tx.Delete(key))
-			notify(tx, eventGeneric, "del", key)
+			notify(tx, class, event, key)
 			continue
 		}
 		a := attributesOf(tx, key)
 		a.lease = leaseID{}
 		a.save(tx, key)
 		if room -= meta.ValueLen; room >= 0 { // a new revision tells watchers that the key is free
-			setExpiry(tx, key, meta.ExpireAt)
+			value, _, _ := fetchAny(tx, key)
+			rewrite(tx, key, value, meta.ExpireAt, meta.Kind)
 		}
 	}
 	return keys

@@ -23,7 +23,6 @@ import (
 	crand "crypto/rand"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"time"
@@ -64,12 +63,6 @@ redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
 if holder then return tonumber(last) end
 return redis.call('INCR', KEYS[2])`)
 
-// These are the pauses between two attempts to get a lock that somebody else has.
-const (
-	firstPause   = 5 * time.Millisecond
-	longestPause = 200 * time.Millisecond
-)
-
 // Acquire waits until the lock is free and takes it. If this process dies, the lock is free again
 // after ttl. ttl must be at least a second, so that the lock survives an election in the cluster.
 // Acquire continues through failures of the cluster until ctx ends. If ctx ends while a request is
@@ -83,7 +76,9 @@ func Acquire(ctx context.Context, c *client.Client, name string, ttl time.Durati
 	if text, err := c.Get(ctx, name+":token"); err == nil {
 		last, _ = strconv.ParseInt(string(text), 10, 64) // a wrong number does no harm: the script returns the right one
 	}
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	w := &waiter{client: c, name: name}
+	defer w.close()
+	for {
 		begin := time.Now()
 		answer, err := c.Eval(ctx, take, []string{name, name + ":token"}, l.holder, ttl.Milliseconds(), last)
 		token, _ := answer.(int64)
@@ -102,10 +97,8 @@ func Acquire(ctx context.Context, c *client.Client, name string, ttl time.Durati
 			last = -token
 			continue // the lock may be free
 		}
-		select {
-		case <-time.After(pause/2 + rand.N(pause/2)):
-		case <-ctx.Done():
-			return nil, fmt.Errorf("lock: wait for %q: %w", name, errors.Join(ctx.Err(), err))
+		if ended := w.wait(ctx, err == nil && token <= 0); ended != nil {
+			return nil, fmt.Errorf("lock: wait for %q: %w", name, errors.Join(ended, err))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/client/lock"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -63,6 +64,48 @@ func TestLeaseLivesThroughAnElectionAndEndsWithItsHolder(t *testing.T) {
 	}
 }
 
+// TestWaiterForALockWatchesIt: the holder is a client that knows nothing of watches. It dies without
+// releasing the lock, and so does the leader.
+func TestWaiterForALockWatchesIt(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	leader := c.Leader()
+	survivor := c.Others(leader)[0]
+	survivor.Ask("SET", "job", "somebody else")
+	acquired := make(chan error, 1)
+	go func() {
+		l, err := lock.Acquire(t.Context(), harness.OpenSDK(t, c.Addrs()).Client, "job", 5*time.Second)
+		if err == nil {
+			err = l.Release()
+		}
+		acquired <- err
+	}()
+	harness.Eventually(t, time.Minute, "the waiter sleeps in a watch", func() error {
+		for _, n := range c.Nodes {
+			if info, _ := n.Ask("INFO", "clients").(string); strings.Contains(info, "blocked_clients:1") {
+				return nil
+			}
+		}
+		return errors.New("no client is blocked")
+	})
+	leader.Kill()
+	c.AwaitNextLeader(leader, harness.ReadyTimeout)
+	harness.Eventually(t, time.Minute, "the lock is still the other client's, and expires", func() error {
+		if reply := survivor.Ask("SET", "job", "somebody else", "IFEQ", "somebody else", "PX", "100"); reply != harness.SimpleString("OK") {
+			return fmt.Errorf("%v", reply)
+		}
+		return nil
+	})
+	select {
+	case err := <-acquired:
+		if err != nil {
+			t.Fatal(err)
+		}
+	case <-time.After(time.Minute):
+		t.Fatal("the waiter has not noticed that the lock is free")
+	}
+}
+
 func TestLeaseAndLockPagesWork(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "redis-cli", "--version")
@@ -75,17 +118,17 @@ func TestLeaseAndLockPagesWork(t *testing.T) {
 func TestCommandUnderALockEndsWithTheLock(t *testing.T) {
 	t.Parallel()
 	n := harness.StartCluster(t, 1).Nodes[0]
-	lock := func(script string, flags ...string) harness.Result {
+	locked := func(script string, flags ...string) harness.Result {
 		script = "export RAFTCASK_ADDR=" + n.Resp + "\nraftcask lock job --ttl 3s " + strings.Join(flags, " ") + " -- sh -c '" + script + "'"
 		return harness.RunShell(t, harness.TempDir(t), script)
 	}
-	if o := lock("exit 7"); o.Code != 7 || n.Ask("EXISTS", "job") != int64(0) {
+	if o := locked("exit 7"); o.Code != 7 || n.Ask("EXISTS", "job") != int64(0) {
 		t.Errorf("a command that fails: %v", o)
 	}
-	if o := lock(`trap "" TERM; raftcask set job thief; sleep 240; echo survived`); o.Code != 1 || strings.Contains(o.Stdout, "survived") || !strings.Contains(o.Stderr, "was lost") {
+	if o := locked(`trap "" TERM; raftcask set job thief; sleep 240; echo survived`); o.Code != 1 || strings.Contains(o.Stdout, "survived") || !strings.Contains(o.Stderr, "was lost") {
 		t.Errorf("a command whose lock is taken away: %v", o)
 	}
-	if o := lock("echo ran", "--wait 100ms"); o.Code != 1 || o.Stdout != "" || !strings.Contains(o.Stderr, "was not free") {
+	if o := locked("echo ran", "--wait 100ms"); o.Code != 1 || o.Stdout != "" || !strings.Contains(o.Stderr, "was not free") {
 		t.Errorf("a lock that is taken: %v", o)
 	}
 }
