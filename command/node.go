@@ -29,7 +29,7 @@ var nodeRows = []*Spec{
 	explained(container(row("config", -2, Server, "", noKeys, "server", "2.0.0", "subcommand [argument ...]", "Read the settings of the node, and change some.", nil, in("admin")),
 		row("config|get", -3, Server, admin, noKeys, "server", "2.0.0", "pattern [pattern ...]", "Show the settings that match a pattern.", nil, differs("It knows only some of the settings of Redis.")),
 		row("config|resetstat", 2, Server, admin, noKeys, "server", "2.0.0", "", "Reset the counters of INFO commandstats, INFO errorstats and LATENCY HISTOGRAM.", nil, Administration),
-		row("config|set", -4, Server, admin, noKeys, "server", "2.0.0", "directive value [directive value ...]", "Change settings of this node until it stops.", nil, Audited, Administration, differs("A change lasts until the node stops, and there is no CONFIG REWRITE."),
+		row("config|set", -4, Server, admin, noKeys, "server", "2.0.0", "directive value [directive value ...]", "Change settings of this node until it stops.", nil, Audited, Administration, differs("A change lasts until the node stops, except for notify-keyspace-events, which the cluster stores. There is no CONFIG REWRITE."),
 			secretAfter{"REQUIREPASS", "MASTERAUTH"}))), // the node refuses these settings of Redis, but tools try them
 	explained(container(row("raftcask", -2, Server, "noscript loading stale", noKeys, "server", "7.4.0", "subcommand [argument ...]", "Read from one node (READ, READMODE), and describe or change the cluster; see RAFTCASK HELP.", nil, in("admin"), differs("Redis lacks this command.")),
 		row("raftcask|status", 2, Server, admin, noKeys, "server", "7.4.0", "", "Describe every node of the cluster, as JSON.", nil, Administration),
@@ -60,7 +60,7 @@ var nodeRows = []*Spec{
 		row("acl|getuser", 3, Server, admin, noKeys, "server", "6.0.0", "username", "Describe a user.", nil, differs("Passwords are shown as PBKDF2 hashes.")),
 		row("acl|list", 2, Server, admin, noKeys, "server", "6.0.0", "", "List the users with their rules.", nil, differs("Passwords are shown as PBKDF2 hashes.")),
 		row("acl|log", -2, Server, admin, noKeys, "server", "6.0.0", "[count | RESET]", "List the latest commands and logins that this node has refused. RESET forgets them.", nil),
-		row("acl|setuser", -3, Server, admin, noKeys, "server", "6.0.0", "username rule [rule ...]", "Make or change a user, on all nodes.", nil, Audited, Passwords, Administration, differs("There are no selectors, patterns of channels are not checked, and users and their rules are limited in number.")),
+		row("acl|setuser", -3, Server, admin, noKeys, "server", "6.0.0", "username rule [rule ...]", "Make or change a user, on all nodes.", nil, Audited, Passwords, Administration, differs("There are no selectors, and users and their rules are limited in number.")),
 		row("acl|users", 2, Server, admin, noKeys, "server", "6.0.0", "", "List the names of the users.", nil),
 		row("acl|whoami", 2, Server, "loading stale", noKeys, "server", "6.0.0", "", "Return the user of this connection.", nil))),
 	row("time", 1, Server, session, noKeys, "server", "2.6.0", "", "Tell the time of the node.", nil, differs("It is the time of the cluster, by which keys expire.")),

@@ -24,7 +24,7 @@ const (
 var table = sorted(slices.Concat(
 	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows, rangeRows, changesRows,
 	leaseRows,
-	transactionRows, onceRows, scriptingRows, functionRows, connectionRows, nodeRows,
+	transactionRows, onceRows, scriptingRows, functionRows, connectionRows, nodeRows, pubsubRows,
 ))
 
 // row describes a command. The options are traits, and the results of in, wraps, differs and reach.
@@ -81,7 +81,11 @@ func container(s *Spec, subs ...*Spec) *Spec {
 // explained adds HELP to a container: the syntax and the summaries of its subcommands, as in Redis.
 func explained(s *Spec) *Spec {
 	var help Reply
-	s.Subs = append(s.Subs, row(s.Name+"|help", 2, Connection, "loading stale", noKeys, s.Group, s.Since, "",
+	group := s.Group
+	if group == "pubsub" { // as in Redis, this HELP is not in the category of its container
+		group = "server"
+	}
+	s.Subs = append(s.Subs, row(s.Name+"|help", 2, Connection, "loading stale", noKeys, group, s.Since, "",
 		"Print this help.", func(Tx, [][]byte) Reply { return help }))
 	if s.InCategory("connection") {
 		in("connection").apply(s.Subs[len(s.Subs)-1])

@@ -51,6 +51,8 @@ type Limits struct {
 	Administers func(who command.Caller, args [][]byte)
 	// Ran is called after each command on data that a script has run. It may be nil.
 	Ran func(call command.Call, failed bool, took time.Duration)
+	// Subscribers returns the reply to PUBSUB, or to a PUBLISH that has succeeded. It may be nil.
+	Subscribers func(call command.Call) command.Reply
 }
 
 const (

@@ -134,6 +134,11 @@ func (r *run) command(args [][]byte) command.Reply {
 			return *bad
 		}
 		return command.OK()
+	case strings.HasPrefix(spec.Name, "pubsub|") && spec.Run == nil && r.limits.Subscribers != nil:
+		if refused := r.refuses(spec, args); refused != nil {
+			return *refused
+		}
+		return r.limits.Subscribers(command.Call{Spec: spec, Args: args})
 	case !spec.Class.Data() || spec.Script || spec.Is(command.NeedsCaller):
 		return command.Err("ERR This Redis command is not allowed from script")
 	case spec.Class == command.Write && r.readOnly:
@@ -152,6 +157,9 @@ func (r *run) command(args [][]byte) command.Reply {
 	var reply command.Reply
 	begin := time.Now()
 	r.tx.Try(func() bool { reply = call.Run(r.tx, nil); return true })
+	if spec.Group == "pubsub" && !reply.IsErr() && r.limits.Subscribers != nil {
+		reply = r.limits.Subscribers(call)
+	}
 	if r.limits.Ran != nil {
 		r.limits.Ran(call, reply.IsErr(), time.Since(begin))
 	}

@@ -55,7 +55,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/wait", "internal/logging", "internal/receipt", "internal/setting"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/wait", "internal/logging", "internal/receipt", "internal/setting", "internal/pubsub"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
@@ -71,6 +71,11 @@ var rules = []rule{
 		packages: "internal/feed",
 		own:      []string{"internal/keyspace", "internal/wait"},
 		reason:   "it reads a log through an interface, and knows neither Raft nor clients",
+	},
+	{
+		packages: "internal/pubsub",
+		own:      []string{"command", "command/glob", "internal/feed", "internal/keyspace", "internal/note", "internal/wait"},
+		reason:   "the hub turns entries of the feed into messages, and knows neither sockets nor users",
 	},
 	{
 		packages: "internal/lastbackup",

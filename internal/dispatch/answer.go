@@ -59,6 +59,8 @@ func (c *Client) answer(r Request) command.Reply {
 			return command.WrongSubcommand("CLIENT", args[1])
 		}
 		return c.d.clientPause(args[2:])
+	case "pubsub|channels", "pubsub|numpat", "pubsub|numsub", "pubsub|shardchannels", "pubsub|shardnumsub":
+		return c.d.hub.Answer(r.call)
 	case "client|unpause":
 		c.d.replacePause(nil)
 		return command.OK()

@@ -169,6 +169,9 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	c.d.stats.ran(calls, replies, took)
 	c.d.slow.look(c, calls[:len(replies)], took)
 	c.noteScripts(calls, replies)
+	if c.d.hub.Any() {
+		c.d.countReceivers(calls, replies)
+	}
 	if b.calls = calls[len(replies):]; len(b.calls) == 0 {
 		b.calls = nil // an idle client must not keep the arguments
 	}

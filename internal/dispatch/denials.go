@@ -112,16 +112,16 @@ func (c *Client) deny(reason, context, object, user string) {
 	c.d.denials.add(denied{reason, context, object, user}, line, time.Now())
 }
 
-// deniedInScript finds in a script's error which command or key was refused. The script runs on the
-// leader, so other nodes learn of the refusal only from this text.
-var deniedInScript = regexp.MustCompile(`(?s)^NOPERM ACL failure in script: User .* has no permissions to (run|access) the '(.*)' (?:command|key)`)
+// deniedInScript finds in a script's error which command, key or channel was refused. The script
+// runs on the leader, so other nodes learn of the refusal only from this text.
+var deniedInScript = regexp.MustCompile(`(?s)^NOPERM ACL failure in script: User .* has no permissions to (?:run|access) the '(.*)' (command|key|channel)`)
 
 // transaction is the row of the call that carries the commands of EXEC.
 var transaction = command.TransactionCall(nil, nil).Spec
 
 // noteScripts records what was refused to the client's scripts.
 func (c *Client) noteScripts(calls []command.Call, replies []command.Reply) {
-	if c.who.user == nil || c.who.user.Unlimited() {
+	if c.who.user == nil || c.who.user.Unlimited() && c.who.user.AllChannels() {
 		return
 	}
 	for i := range replies {
@@ -134,7 +134,7 @@ func (c *Client) noteScripts(calls []command.Call, replies []command.Reply) {
 				continue
 			}
 			if found := deniedInScript.FindStringSubmatch(results[j].Text()); found != nil {
-				c.deny(map[string]string{"run": "command", "access": "key"}[found[1]], "lua", found[2], c.User())
+				c.deny(found[2], "lua", found[1], c.User())
 			}
 		}
 	}

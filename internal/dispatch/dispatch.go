@@ -27,8 +27,8 @@
 // wait. Client.Sleep does that, and notices a client that leaves and a node that stops. Client.Wait
 // sleeps until a key changes. Count what is kept meanwhile in Client.Memory.
 //
-// The package starts no goroutine. A Client belongs to one goroutine, except where a method says
-// otherwise.
+// The package starts no goroutine, except for that of its Hub. A Client belongs to one goroutine,
+// except where a method says otherwise.
 package dispatch
 
 import (
@@ -44,6 +44,7 @@ import (
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/feed"
 	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/pubsub"
 )
 
 // Backend answers what the dispatcher cannot answer by itself. Many clients call it at the same
@@ -117,6 +118,7 @@ type Dispatcher struct {
 	stats    *statistics
 	slow     slowLog
 	monitors monitors
+	hub      *pubsub.Hub
 	blocked  atomic.Int64 // clients in Sleep
 
 	lastRequest atomic.Pointer[string] // the latest command about the cluster's nodes, for Client.repeats
@@ -136,6 +138,7 @@ func New(cfg Config, b Backend) *Dispatcher {
 	d.memory.exceed, d.memory.log = d.closeLargest, logging.Limit(cfg.Logger)
 	d.memory.limit.Store(cfg.ClientMemory)
 	d.slow.init()
+	d.hub = d.newHub()
 	return d
 }
 

@@ -106,8 +106,10 @@ func (c *Client) refuses(spec *command.Spec, args [][]byte) *command.Reply {
 		if refused != nil {
 			if what, key := c.who.user.Denies(spec, args); what != "" {
 				c.deny("command", "", what, c.User())
-			} else {
+			} else if key != nil {
 				c.deny("key", "", string(key), c.User())
+			} else {
+				c.deny("channel", "", string(c.who.user.DeniesChannel(spec, args)), c.User())
 			}
 		}
 		return refused
@@ -181,5 +183,6 @@ func (c *Client) withCaller(call command.Call) command.Call {
 	if user == nil { // the users have changed since the call was admitted, so Run refuses it
 		return call.By(command.Caller{Limited: true})
 	}
-	return call.By(command.Caller{User: user.Name, Limited: !user.Unlimited(), Addr: c.from.Addr.String(), ID: user.ID})
+	limited := !user.Unlimited() || call.Spec.Script && !user.AllChannels()
+	return call.By(command.Caller{User: user.Name, Limited: limited, Addr: c.from.Addr.String(), ID: user.ID})
 }

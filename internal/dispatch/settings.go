@@ -11,6 +11,7 @@ import (
 func (d *Dispatcher) Settings() []describe.Param {
 	return []describe.Param{
 		setting.Bytes("maxmemory-clients", d.memory.limit.Load(), minClientMemory, math.MaxInt64, d.memory.limit.Store),
+		d.trackingSetting(),
 		setting.Number("slowlog-log-slower-than", d.slow.slowerThan.Load(), -1, math.MaxInt64, d.slow.slowerThan.Store),
 		setting.Number("slowlog-max-len", d.slow.maxLen.Load(), 0, math.MaxInt64, func(n int64) {
 			d.slow.mu.Lock()

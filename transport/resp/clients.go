@@ -20,9 +20,9 @@ type clientFilter func(*session) bool
 func clientsOfType(t []byte) (clientFilter, *command.Reply) {
 	switch {
 	case command.IsWord(t, "NORMAL"):
-		return func(other *session) bool { return !other.subs.any() }, nil
+		return func(other *session) bool { return !other.listener.State().Subscribed() }, nil
 	case command.IsWord(t, "PUBSUB"):
-		return func(other *session) bool { return other.subs.any() }, nil
+		return func(other *session) bool { return other.listener.State().Subscribed() }, nil
 	case command.IsWord(t, "MASTER"), command.IsWord(t, "REPLICA"), command.IsWord(t, "SLAVE"):
 		return func(*session) bool { return false }, nil
 	}

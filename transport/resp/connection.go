@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/pubsub"
 )
 
 // clientInfo is what a client has told about itself.
@@ -55,8 +56,12 @@ func ownCommand(spec *command.Spec) func(*session, dispatch.Request) {
 	switch spec.Name {
 	case "ping", "echo", "hello", "auth", "select", "readonly", "readwrite", "asking", "reset", "monitor", "quit", "raftcask|readmode":
 		return (*session).connection
-	case "subscribe", "unsubscribe", "psubscribe", "punsubscribe":
+	case "subscribe", "psubscribe", "ssubscribe":
 		return (*session).subscribe
+	case "unsubscribe", "punsubscribe", "sunsubscribe":
+		return (*session).unsubscribe
+	case "client|tracking", "client|caching", "client|getredir", "client|trackinginfo":
+		return (*session).trackingCommand
 	case "multi", "exec", "discard", "watch", "unwatch":
 		return (*session).transact
 	case "client|id", "client|getname", "client|setname", "client|setinfo", "client|info", "client|list", "client|capa",
@@ -70,7 +75,7 @@ func ownCommand(spec *command.Spec) func(*session, dispatch.Request) {
 func (c *session) connection(r dispatch.Request) {
 	switch spec, args := r.Spec(), r.Args(); spec.Name {
 	case "ping":
-		c.reply(ping(args, c.subs.count() > 0 && c.profile.proto == 2))
+		c.reply(ping(args, c.listener.Subscribed() && c.profile.proto == 2))
 	case "readonly", "readwrite":
 		c.settle() // the old mode applies to the commands before this one
 		c.mode.ReadHere = spec.Name == "readonly"
@@ -94,8 +99,9 @@ func (c *session) connection(r dispatch.Request) {
 		c.mode = dispatch.Mode{}
 		c.nowhere, c.mute, c.skip = false, false, 0
 		c.independent, c.wantsFarewell = false, false
-		c.subs.clear()
-		_, dropped := c.conn.takeMessages()
+		c.listener.Reset()
+		c.caching = caching{}
+		_, dropped, _ := c.conn.takeMessages()
 		c.client.Memory.Take(-dropped)
 		c.client.Reset()
 		c.profile.change(func(info *clientInfo) { info.name, info.proto = "", 2 })
@@ -281,12 +287,15 @@ func (c *session) describe(now time.Time, nameBytes int) string {
 	if spec := c.lastSpec.Load(); spec != nil {
 		cmd = spec.Name
 	}
+	state := c.listener.State()
+	subs := state.Subscriptions
 	idle := now.Sub(time.UnixMilli(c.lastActive.Load()))
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%s idle=%s flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 watch=0 "+
-		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%d tot-mem=%d events=r cmd=%s user=%s redir=-1 "+
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%s idle=%s flags=%s db=0 sub=%d psub=%d ssub=%d multi=-1 watch=0 "+
+		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%d tot-mem=%d events=r cmd=%s user=%s redir=%d "+
 		"resp=%d lib-name=%s lib-ver=%s\n",
-		c.id, c.conn.RemoteAddr(), c.conn.LocalAddr(), info.name, seconds(now.Sub(c.created)), seconds(idle), c.out.Pending(), c.client.Memory.Held(), cmd, info.user,
-		info.proto, info.libName, info.libVer)
+		c.id, c.conn.RemoteAddr(), c.conn.LocalAddr(), info.name, seconds(now.Sub(c.created)), seconds(idle),
+		listenerFlags(state), subs[pubsub.Channel], subs[pubsub.Pattern], subs[pubsub.Shard], c.out.Pending(), c.client.Memory.Held(), cmd, info.user,
+		redirection(state.Tracking), info.proto, info.libName, info.libVer)
 }
 
 func seconds(d time.Duration) string { return strconv.FormatInt(max(int64(d/time.Second), 0), 10) }

@@ -25,6 +25,9 @@ func (c *session) userChanged() {
 	_, stranger := c.client.Stranger()
 	c.parser.Stranger = stranger
 	c.setStranger(stranger)
+	if c.recheck = true; c.listener.Follows() {
+		c.conn.nudge()
+	}
 	c.profile.change(func(info *clientInfo) { info.user = c.client.User() })
 }
 

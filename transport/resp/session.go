@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/pubsub"
 	"github.com/raftcask/raftcask/transport/resp/internal/wire"
 )
 
@@ -61,6 +62,8 @@ type session struct {
 	skip      int  // how many replies the client does not want
 
 	monitor *dispatch.Request // the client has sent MONITOR; its next command ends the session
+	caching caching
+	recheck bool // the rights to listen must be checked before the next message
 
 	refusal   *command.Reply // the reply to the rest of a refused pipeline; see exec
 	refusedAt time.Time
@@ -71,7 +74,7 @@ type session struct {
 	lastActive atomic.Int64                 // Unix ms; shared
 	lastSpec   atomic.Pointer[command.Spec] // shared
 	profile    profile                      // shared
-	subs       subscriptions                // shared
+	listener   *pubsub.Listener             // shared
 }
 
 // batch has the commands that were parsed and not answered yet.
@@ -125,6 +128,8 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 	}
 	c.client = srv.dispatcher.NewClient(srv.ctx, from)
 	c.conn.client = c.client
+	c.listener = srv.dispatcher.Hub().NewListener(owner{&c.conn})
+	c.listener.Unlisted = c.plain
 	c.out = wire.NewWriter(conn, srv.cfg.WriteTimeout, srv.cfg.MaxPendingBytes, &c.client.Memory, &srv.bytesOut)
 	c.lastActive.Store(c.created.UnixMilli())
 	c.client.Look()
@@ -165,6 +170,7 @@ func (c *session) run() {
 // serve reads, answers and flushes in turn. It returns nil if the client has disconnected or sent
 // QUIT, or if the server closes.
 func (c *session) serve() error {
+	defer c.listener.Close()
 	if err := c.handshake(); err != nil {
 		return err
 	}
@@ -282,12 +288,14 @@ func (c *session) answer() {
 			args := c.parser.Args
 			c.parser.Args = nil // an idle connection must not keep a large value
 			c.command(args)
+			c.endCaching(args[0])
 		}
 		if c.batch.full() {
 			c.settle()
 		}
 	}
 	c.settle()
+	c.afterWrites()
 }
 
 // next parses the next command. It waits for a turn if the command has very many arguments.
@@ -353,6 +361,7 @@ func (c *session) command(args [][]byte) {
 		c.queue(r)
 		return
 	}
+	c.track(r)
 	c.route(r)
 }
 
@@ -361,7 +370,7 @@ func (c *session) refuses(spec *command.Spec) *command.Reply {
 	switch {
 	case c.nowhere && spec.Class.Data():
 		return &errNowhere
-	case c.subs.count() > 0 && c.profile.proto == 2 && !spec.Is(command.WhileSubscribed):
+	case c.profile.proto == 2 && c.listener.Subscribed() && !spec.Is(command.WhileSubscribed):
 		// In RESP2 a client could not distinguish the command's reply from a message.
 		return new(command.Err("ERR Can't execute '" + spec.Name +
 			"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"))

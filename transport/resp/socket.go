@@ -23,13 +23,23 @@ type socket struct {
 	mu        sync.Mutex      // guards the fields below
 	closing   bool            // wake was called: readUntil returns errClosing
 	listening bool            // the session reads while a command waits
-	unheard   []command.Reply // messages that the session has not rendered yet
-	bytes     int             // memory of these messages
+	news      bool            // nudge was called since the last takeMessages
+	patient   bool            // nudge must not interrupt the present read
+	skipped   int             // how many reads in a row were left out because of news
+	unheard   []command.Reply // lines of MONITOR that the session has not rendered yet
+	bytes     int             // memory of these lines
 }
 
 var errClosing = errors.New("the server is closing")
 
-// readUntil sets the read deadline, unless wake or push has set one to interrupt the session. If
+// A client that gets messages all the time must still be able to send commands. So after maxSkipped
+// reads that were left out, the session reads for pollTime whatever comes.
+const (
+	maxSkipped = 16
+	pollTime   = time.Millisecond
+)
+
+// readUntil sets the read deadline, unless wake or nudge has set one to interrupt the session. If
 // refusing is true, messages wait until the deadline, so that the session reads the rest of a
 // refused pipeline first.
 func (s *socket) readUntil(deadline time.Time, refusing bool) error {
@@ -38,8 +48,14 @@ func (s *socket) readUntil(deadline time.Time, refusing bool) error {
 	if s.closing {
 		return errClosing
 	}
-	if len(s.unheard) > 0 && (!refusing || deadline.IsZero()) {
-		deadline = past
+	s.patient = refusing && !deadline.IsZero()
+	switch {
+	case !s.news || s.patient:
+		s.skipped = 0
+	case s.skipped < maxSkipped:
+		deadline, s.skipped = past, s.skipped+1
+	default:
+		deadline, s.skipped, s.patient = time.Now().Add(pollTime), 0, true
 	}
 	s.armed = !deadline.IsZero()
 	return s.SetReadDeadline(deadline)
@@ -53,11 +69,24 @@ func (s *socket) wake() {
 	_ = s.SetReadDeadline(past) // fails only on a closed connection
 }
 
-// maxUnheardBytes limits the messages that wait for a client. A client that is further behind is
-// disconnected, because it would not notice a lost message.
+// nudge makes the session call tell before it waits for input again.
+func (s *socket) nudge() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nudgeLocked()
+}
+
+func (s *socket) nudgeLocked() {
+	if s.news = true; !s.patient && !s.closing {
+		_ = s.SetReadDeadline(past) // fails only on a closed connection
+	}
+}
+
+// maxUnheardBytes limits the lines of MONITOR that wait for a client. A client that is further
+// behind is disconnected, because it would not notice a lost line.
 const maxUnheardBytes = 8 << 20
 
-// push queues a message, and wakes the session if it waits for input.
+// push queues a line of MONITOR, and wakes the session if it waits for input.
 func (s *socket) push(message command.Reply) {
 	bytes := dispatch.Footprint(&message)
 	s.mu.Lock()
@@ -69,18 +98,18 @@ func (s *socket) push(message command.Reply) {
 		s.unheard, s.bytes = nil, 0
 		s.client.CutOff()
 	}
-	_ = s.SetReadDeadline(past) // fails only on a closed connection
+	s.nudgeLocked()
 }
 
-// takeMessages removes the messages that wait. The caller must give their bytes back to the
-// client's account.
-func (s *socket) takeMessages() (messages []command.Reply, bytes int64) {
+// takeMessages removes the lines that wait, and reports whether nudge was called. The caller must
+// give their bytes back to the client's account.
+func (s *socket) takeMessages() (messages []command.Reply, bytes int64, nudged bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	messages, bytes = s.unheard, int64(s.bytes)
-	s.unheard, s.bytes = nil, 0
-	s.armed = true // push has set a deadline, even if RESET has dropped the message meanwhile
-	return messages, bytes
+	messages, bytes, nudged = s.unheard, int64(s.bytes), s.news
+	s.unheard, s.bytes, s.news = nil, 0, false
+	s.armed = true // nudge has set a deadline, even if RESET has dropped the message meanwhile
+	return messages, bytes, nudged
 }
 
 // disconnect closes the connection, without the closing message of TLS, which could block.

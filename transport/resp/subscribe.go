@@ -1,146 +1,212 @@
 package resp
 
 import (
+	"context"
+	"errors"
 	"slices"
-	"sync"
+	"strings"
+	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/glob"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/pubsub"
 )
 
-// Clients of Redis Sentinel subscribe to +switch-master to learn of a new leader. The server
-// refuses subscriptions to channels that Sentinel does not have. They would stay silent for ever,
-// because there is no PUBLISH.
+// This file has the commands that subscribe, and renders what a client gets without asking. The
+// subscriptions themselves are in package pubsub.
 
-const (
-	maxSubscriptions = 128 // of one client; Sentinel has about 40 channels
-	maxChannelBytes  = 64
-)
+// Announce sends a message about a node's address to this server's subscribers of channel. It omits
+// clients that came through Config.PlainAddr, because they could not use that address.
+func (s *Server) Announce(channel, message string) { s.dispatcher.Hub().Announce(channel, message) }
 
-// subscriptions are the channels of a connection. The session itself reads them without the lock.
-type subscriptions struct {
-	mu                 sync.Mutex
-	channels, patterns []string
+// owner is a session as its listener sees it.
+type owner struct{ *socket }
+
+func (o owner) Wake()   { o.nudge() }
+func (o owner) CutOff() { o.client.CutOff() }
+
+func (o owner) Hold(bytes int64) bool {
+	o.client.Memory.Take(bytes)
+	return !o.client.Memory.Closed()
 }
 
-func (s *subscriptions) count() int { return len(s.channels) + len(s.patterns) }
+// syncTime limits the wait for what other nodes have acknowledged.
+const syncTime = 500 * time.Millisecond
 
-// any reports to another session whether there are subscriptions.
-func (s *subscriptions) any() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.count() > 0
+// sync waits until the listener has everything that was acknowledged so far.
+func (c *session) sync() error {
+	ctx, cancel := context.WithTimeout(c.client.Context(), syncTime)
+	defer cancel()
+	return c.srv.dispatcher.Hub().Sync(ctx)
 }
 
-// set adds a channel to one of the two lists, or removes it.
-func (s *subscriptions) set(list *[]string, channel []byte, join bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	i := slices.Index(*list, string(channel))
-	switch {
-	case join && i < 0:
-		*list = append(*list, string(channel))
-	case !join && i >= 0:
-		*list = slices.Delete(*list, i, i+1)
-	}
-}
-
-func (s *subscriptions) clear() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.channels, s.patterns = nil, nil
-}
-
-// Announce sends a message about a node's address to the subscribers of channel. It omits clients
-// that came through Config.PlainAddr, because they could not use that address.
-func (s *Server) Announce(channel, message string) {
-	for _, c := range s.list() {
-		if !c.plain {
-			c.subs.hear(&c.conn, channel, message)
-		}
-	}
-}
-
-// hear passes a message to the client, if it has subscribed to the channel or to a pattern that
-// matches.
-func (s *subscriptions) hear(to *socket, channel, message string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if slices.Contains(s.channels, channel) {
-		to.push(push("message", command.BulkString(channel), command.BulkString(message)))
-	}
-	for _, pattern := range s.patterns {
-		if glob.Match([]byte(pattern), []byte(channel)) {
-			to.push(push("pmessage", command.BulkString(pattern), command.BulkString(channel), command.BulkString(message)))
-		}
-	}
-}
-
-// tell renders and flushes the waiting messages, if there are any.
-func (c *session) tell() (told bool, err error) {
-	messages, bytes := c.conn.takeMessages()
-	if len(messages) == 0 {
-		return false, nil
-	}
-	defer c.client.Memory.Take(-bytes)
-	c.client.Look()
-	if _, stranger := c.client.Stranger(); stranger || c.client.Void() || c.monitor != nil && c.client.Readmit(c.monitor) != nil {
-		return false, errStranger
-	}
-	for i := range messages {
-		c.out.Reply(&messages[i], c.proto)
-	}
-	return true, c.out.Flush()
-}
-
-func push(kind string, elems ...command.Reply) command.Reply {
-	return command.Push(append([]command.Reply{command.BulkString(kind)}, elems...)...)
-}
-
-// subscribe answers SUBSCRIBE, UNSUBSCRIBE, PSUBSCRIBE and PUNSUBSCRIBE: one message for each
-// channel.
+// subscribe answers SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE: one message for each channel.
 func (c *session) subscribe(r dispatch.Request) {
 	name, channels := r.Spec().Name, r.Args()[1:]
-	list, patterns := &c.subs.channels, name[0] == 'p'
-	if patterns {
-		list = &c.subs.patterns
-	}
-	join := name == "subscribe" || name == "psubscribe"
-	foreign := func(channel []byte) bool { return !ofSentinel(channel, patterns) }
-	switch {
-	case join && slices.ContainsFunc(channels, foreign):
-		c.reply(command.Err("ERR only the channels of Redis Sentinel exist, such as +switch-master, and clients cannot publish"))
-		return
-	case join && c.subs.count()+len(channels) > maxSubscriptions:
-		c.reply(command.Err("ERR too many channels"))
-		return
-	case !join && len(channels) == 0:
-		for _, channel := range *list {
-			channels = append(channels, []byte(channel))
-		}
-		if len(channels) == 0 {
-			c.reply(push(name, command.Nil(), command.Int(int64(c.subs.count()))))
+	kind := kindOf(name)
+	c.settle() // an earlier PUBLISH must not reach this subscription
+	if slices.ContainsFunc(channels, func(channel []byte) bool { return !ofSentinel(channel, kind) }) {
+		if refused := c.client.CheckListen(r); refused != nil {
+			c.reply(*refused)
 			return
 		}
 	}
+	if err := c.listener.CheckSubscribe(kind, channels); err != nil {
+		c.reply(command.Err("ERR " + err.Error()))
+		return
+	}
+	if slices.ContainsFunc(channels, func(channel []byte) bool { return !note.OfSentinel(channel) }) {
+		// Without this, the client may get messages from a moment before it subscribed. That is
+		// better than an error, after which most libraries never subscribe again.
+		_ = c.sync()
+	}
 	for _, channel := range channels {
-		c.subs.set(list, channel, join)
-		c.reply(push(name, command.Bulk(channel), command.Int(int64(c.subs.count()))))
-		if c.batch.full() { // UNSUBSCRIBE takes any number of channels
-			c.settle()
+		if c.listener.Subscribe(kind, string(channel)); c.client.Memory.Closed() {
+			c.quit = true
+			return
 		}
+		c.confirm(name, command.Bulk(channel), c.subscriptions(kind))
+	}
+	c.recheck = true // the users may have changed since the command was admitted
+	c.conn.nudge()
+}
+
+// unsubscribe answers UNSUBSCRIBE, PUNSUBSCRIBE and SUNSUBSCRIBE. The messages of a channel must
+// come before the confirmation, because in RESP2 the client takes what follows it for replies.
+func (c *session) unsubscribe(r dispatch.Request) {
+	name := r.Spec().Name
+	kind := kindOf(name)
+	var channels []string
+	for _, channel := range r.Args()[1:] {
+		channels = append(channels, string(channel))
+	}
+	if channels == nil {
+		channels = c.listener.Subscriptions(kind)
+	}
+	c.settle()
+	if c.listener.Count(kind) > 0 && c.listener.Follows() {
+		_ = c.sync() // at worst, the subscription ends a moment earlier than the client has asked
+	}
+	// The rights are checked before the subscriptions end, because they decide about the messages.
+	if c.client.Look(); !c.keepsRights() {
+		c.quit = true
+		return
+	}
+	left, listening := make([]int, len(channels)), c.listener.Subscribed()
+	for i, channel := range channels {
+		c.listener.Unsubscribe(kind, channel)
+		left[i] = c.subscriptions(kind)
+	}
+	c.render(listening)
+	if len(channels) == 0 {
+		c.confirm(name, command.Nil(), c.subscriptions(kind))
+	}
+	for i, channel := range channels {
+		c.confirm(name, command.BulkString(channel), left[i])
 	}
 }
 
-// ofSentinel reports whether Sentinel has such a channel, or one that matches the pattern. The
-// names of Sentinel's channels begin with + or -.
-func ofSentinel(channel []byte, pattern bool) bool {
+func kindOf(name string) pubsub.Kind {
+	switch strings.TrimSuffix(strings.TrimSuffix(name, "subscribe"), "un") {
+	case "p":
+		return pubsub.Pattern
+	case "s":
+		return pubsub.Shard
+	}
+	return pubsub.Channel
+}
+
+// subscriptions returns the count in a confirmation. Shard channels have a count of their own.
+func (c *session) subscriptions(kind pubsub.Kind) int {
+	if kind == pubsub.Shard {
+		return c.listener.Count(kind)
+	}
+	return c.listener.Count(pubsub.Channel) + c.listener.Count(pubsub.Pattern)
+}
+
+func (c *session) confirm(name string, channel command.Reply, count int) {
+	c.reply(push(name, channel, command.Int(int64(count))))
+	if c.batch.full() { // the commands take any number of channels
+		c.settle()
+	}
+}
+
+// ofSentinel reports whether a subscription could be meant for Sentinel, whose channels begin with
+// + or -. Such a subscription needs no feature level.
+func ofSentinel(channel []byte, kind pubsub.Kind) bool {
+	const maxBytes = 64
 	switch {
-	case len(channel) == 0 || len(channel) > maxChannelBytes:
+	case len(channel) == 0 || len(channel) > maxBytes || kind == pubsub.Shard:
 		return false
 	case channel[0] == '+' || channel[0] == '-':
 		return true
 	}
-	return pattern && glob.Match(channel, []byte("+switch-master"))
+	return kind == pubsub.Pattern && glob.Match(channel, []byte("+switch-master"))
+}
+
+var errRights = errors.New("the client may no longer listen")
+
+// tell renders and flushes the waiting messages, if anybody has woken the session for them. The
+// replies to all commands that have run must be rendered already.
+func (c *session) tell() (told bool, err error) {
+	lines, bytes, woken := c.conn.takeMessages()
+	if !woken {
+		return false, nil
+	}
+	defer c.client.Memory.Take(-bytes)
+	if c.client.Look(); !c.keepsRights() {
+		return false, errRights
+	}
+	for i := range lines {
+		c.out.Reply(&lines[i], c.proto)
+	}
+	c.render(c.listener.Subscribed())
+	return true, c.out.Flush()
+}
+
+// keepsRights reports whether the client may still get what it has asked for.
+func (c *session) keepsRights() bool {
+	if c.recheck && !c.client.MayListen(c.listener) {
+		return false
+	}
+	c.recheck = false
+	return c.monitor == nil || c.client.Readmit(c.monitor) == nil
+}
+
+// render writes the listener's messages. subscribed says whether the client is a subscriber, and
+// so expects messages even in RESP2.
+func (c *session) render(subscribed bool) {
+	messages, bytes := c.listener.Take()
+	defer c.client.Memory.Take(-bytes)
+	if len(messages) > 0 {
+		// The messages may come from entries after the last Look, and one may have changed the users.
+		if c.client.Look(); !c.keepsRights() {
+			c.hangUp()
+			return
+		}
+	}
+	for len(messages) > 0 {
+		m, n := &messages[0], 1
+		var out command.Reply
+		switch m.Kind {
+		case pubsub.Channel:
+			out = push("message", command.Bulk(m.Channel), command.Bulk(m.Payload))
+		case pubsub.Pattern:
+			out = push("pmessage", command.BulkString(m.Pattern), command.Bulk(m.Channel), command.Bulk(m.Payload))
+		case pubsub.Shard:
+			out = push("smessage", command.Bulk(m.Channel), command.Bulk(m.Payload))
+		default:
+			out, n = c.invalidation(messages, subscribed)
+		}
+		if out.Kind() != command.KindNone {
+			c.out.Reply(&out, c.proto)
+		}
+		messages = messages[n:]
+	}
+}
+
+func push(kind string, elems ...command.Reply) command.Reply {
+	return command.Push(append([]command.Reply{command.BulkString(kind)}, elems...)...)
 }

@@ -25,7 +25,7 @@ func TestSubscriberHearsOfTheNextLeader(t *testing.T) {
 	c.send("PING\r\nGET k\r\nSUBSCRIBE news\r\n")
 	c.expect("*2\r\n$4\r\npong\r\n$0\r\n\r\n")
 	c.expect("-ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context\r\n")
-	c.expect("-ERR only the channels of Redis Sentinel exist, such as +switch-master, and clients cannot publish\r\n")
+	c.expect("-ERR this server has no log of changes\r\n")
 	c.send("UNSUBSCRIBE\r\nUNSUBSCRIBE\r\nGET k\r\n")
 	c.expect("*3\r\n$11\r\nunsubscribe\r\n" + channel + ":0\r\n*3\r\n$11\r\nunsubscribe\r\n$-1\r\n:0\r\n$-1\r\n")
 	publish(srv)

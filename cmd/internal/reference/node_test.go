@@ -117,6 +117,8 @@ func await(t *testing.T, try func() error) {
 var effective = map[string]string{
 	"maxclients":              "The same as `--max-clients`.",
 	"maxmemory-clients":       "The same as `--client-memory`.",
+	"notify-keyspace-events":  "Which [keyspace events](../pubsub.md#keyspace-events) there are. The cluster stores it, for all nodes and beyond restarts.",
+	"tracking-table-max-keys": "How many keys the node tracks for `CLIENT TRACKING`; with 0, only their memory is limited. It starts at %s.",
 	"slowlog-log-slower-than": "A command that takes longer, in microseconds, goes into `SLOWLOG`; -1 switches that off. It starts at %s.",
 	"slowlog-max-len":         "How many commands `SLOWLOG` keeps. It starts at %s.",
 }

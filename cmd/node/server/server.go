@@ -152,7 +152,7 @@ func (s *Server) start(ctx context.Context) error {
 	if err := s.registry.Register(nodeCollector{s}); err != nil {
 		return err
 	}
-	s.registry.MustRegister(feedCollector{s})
+	s.registry.MustRegister(feedCollector{s}, hubCollector{s.dispatcher.Hub()})
 	// Then the node accepts connections, first from its peers, because commands may need them.
 	s.serve("peer", s.peer.Serve)
 	s.serve("HTTP", s.http.Serve)
@@ -303,6 +303,7 @@ func (s *Server) openData() {
 	node := s.node.Load()
 	limits := s.cfg.scripts()
 	limits.Refuses, limits.Administers, limits.Ran = s.dispatcher.ScriptRefuses, s.dispatcher.ScriptAdministers, s.dispatcher.ScriptRan
+	limits.Subscribers = s.dispatcher.Hub().Answer
 	s.scripts = eval.New(limits)
 	exec := func(ctx context.Context, calls []command.Call) []command.Reply { return s.backend.Exec(ctx, calls) }
 	s.backend.Accounts = accounts.New(s.cfg.Password, exec, node, s.registry, s.log)
@@ -324,7 +325,7 @@ func (s *Server) openAdmin() {
 		Backups: &backups.Keeper{Store: node.Group().Store(), ReadIndex: node.ReadIndex, Dir: s.cfg.DataDir, Log: s.log},
 		Secrets: &secrets.Rotator{Keeper: s.secrets, Node: node, Peer: s.peer, GroupID: groupID, Log: s.log},
 		Info: &info.Reporter{
-			Node: node, View: s.view, Port: s.resp, GroupID: groupID,
+			Node: node, View: s.view, Port: s.resp, Hub: s.dispatcher.Hub(), GroupID: groupID,
 			Name: s.cfg.ID, Version: s.cfg.Version, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
 			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started,
 			Scripts: func() int { return s.scripts.Loaded(node.Group().ReadTx()) },
@@ -422,6 +423,7 @@ func (s *Server) release(ctx context.Context) error {
 	// The client connections finish their current commands, for which they need the node.
 	if s.resp != nil {
 		errs = append(errs, s.resp.Close())
+		s.dispatcher.Hub().Wait()
 	}
 	// Health checks and metrics need the node too.
 	if s.http != nil {

@@ -53,7 +53,7 @@ func (s *Commands) Server(ctx context.Context, call command.Call) command.Reply 
 	case "role":
 		return s.Info.Role()
 	case "config":
-		return describe.Config(call.Args, s.Info.Settings(), s.Info.Port.ResetStats)
+		return s.config(ctx, call.Args)
 	case "time":
 		return command.Time(s.Node.Group().Now())
 	case "wait":

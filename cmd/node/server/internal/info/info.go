@@ -20,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/feed"
+	"github.com/raftcask/raftcask/internal/pubsub"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 
@@ -28,6 +29,7 @@ type Reporter struct {
 	Node    *cluster.Node
 	View    *view.View
 	Port    *resp.Server
+	Hub     *pubsub.Hub
 	GroupID uint32
 
 	Name, Version string
@@ -65,7 +67,7 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		s.raftSection(status),
 		changesSection(node.Group().Feed().Stats()),
 	}
-	sections = append(sections, s.Port.Sections()...)
+	sections = append(withListeners(sections, s.Hub.Stats()), s.Port.Sections()...)
 	if status.Keys == 0 {
 		return append(sections, section("Keyspace"))
 	}

@@ -24,7 +24,6 @@ func (s *Reporter) Settings() []describe.Param {
 		setting.Fixed("latency-tracking", "yes", "the node always measures its commands"),
 		setting.Fixed("maxmemory", "0", noEviction),
 		setting.Fixed("maxmemory-policy", "noeviction", noEviction),
-		setting.Fixed("notify-keyspace-events", "", "there are no keyspace notifications"),
 		setting.Fixed("proto-max-bulk-len", strconv.Itoa(s.MaxValueBytes), "the limit for values is set when the node starts"),
 		setting.Fixed("save", "", "there are no RDB files, and "+durable),
 		setting.Fixed("tcp-keepalive", "300", "the probes of connections cannot be changed"),

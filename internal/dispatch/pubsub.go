@@ -1,0 +1,92 @@
+package dispatch
+
+import (
+	"math"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/pubsub"
+	"github.com/raftcask/raftcask/internal/setting"
+)
+
+func (d *Dispatcher) newHub() *pubsub.Hub {
+	return pubsub.New(pubsub.Config{
+		Feed: func() pubsub.Feed {
+			if f := d.Feed(); f != nil {
+				return f
+			}
+			return nil
+		},
+		// A full table invalidates keys. With a larger share, it would get clients closed instead.
+		TableBytes: func() int64 { return d.memory.limit.Load() / 4 },
+		Logger:     logging.Limit(d.cfg.Logger),
+	})
+}
+
+// Hub returns the node's subscriptions and tracked keys. A front end may change a listener only for
+// a command that Admit has accepted.
+func (d *Dispatcher) Hub() *pubsub.Hub { return d.hub }
+
+func (d *Dispatcher) trackingSetting() describe.Param {
+	return setting.Number("tracking-table-max-keys", d.hub.MaxTrackedKeys(), 0, math.MaxInt64, d.hub.SetMaxTrackedKeys)
+}
+
+// CheckListen returns the reply to a command that would make the client listen to the log, if the
+// node has no log or the cluster lacks feature level 1. Otherwise it returns nil.
+func (c *Client) CheckListen(r Request) *command.Reply {
+	if !c.d.hub.Live() {
+		return &errNoFeed
+	}
+	if c.d.cfg.NeedLevel == nil {
+		return nil
+	}
+	if err := c.needLevel(1); err != nil {
+		return command.LevelTooLow(&command.Spec{Name: r.call.Spec.Name, Level: 1}, err.Error())
+	}
+	return nil
+}
+
+// MayListen reports whether the client's user may have the subscriptions and the tracked prefixes
+// of a listener.
+func (c *Client) MayListen(l *pubsub.Listener) bool {
+	user := c.who.user
+	if user == nil || c.who.void {
+		return false
+	}
+	for kind := pubsub.Channel; kind <= pubsub.Shard && !user.AllChannels(); kind++ {
+		for _, name := range l.Subscriptions(kind) {
+			if !user.MayUseChannel([]byte(name), kind == pubsub.Pattern) {
+				return false
+			}
+		}
+	}
+	return l.Tracking() == nil || c.MaySee(l.Tracking().Prefixes)
+}
+
+// MaySee reports whether the client's user may learn the names of all keys with these prefixes.
+func (c *Client) MaySee(prefixes []string) bool {
+	for _, prefix := range prefixes {
+		if c.who.user == nil || !c.who.user.Sees([]byte(prefix)) {
+			return false
+		}
+	}
+	return true
+}
+
+// countReceivers puts the number of this node's subscribers into the replies to PUBLISH.
+func (d *Dispatcher) countReceivers(calls []command.Call, replies []command.Reply) {
+	for i := range replies {
+		call := calls[i]
+		switch kind := replies[i].Kind(); {
+		case kind == command.KindInt && call.Spec.Group == "pubsub":
+			replies[i] = d.hub.Answer(call)
+		case kind == command.KindArray && call.Spec == transaction:
+			if queued := call.Queued(); len(queued) == replies[i].Len() {
+				inner := append([]command.Reply(nil), replies[i].Elems()...)
+				d.countReceivers(queued, inner)
+				replies[i] = command.Array(inner...)
+			}
+		}
+	}
+}
