@@ -1,15 +1,18 @@
 // Package rdb reads and writes Redis's form of a value, which DUMP and RESTORE use, so that values
 // can move between Redis and raftcask. A payload is
 //
-//	type(1)=0 string { version(2) crc64(8) }   little-endian; the checksum covers all before it
+//	form(1) value { version(2) crc64(8) }   little-endian; the checksum covers all before it
 //
-// A string has one of these forms:
+// The form 0 is a string; collection.go lists the others. A string is one of
 //
 //	00nnnnnn, 01nnnnnn n(1), 10000000 n(4), 10000001 n(8)   a length, big-endian, and the bytes
 //	11000000 n(1), 11000001 n(2), 11000010 n(4)             an integer, little-endian
 //	11000011 length length bytes                            LZF: packed and unpacked length, data
 //
 // Dump writes all strings in the form that begins with 10000000.
+//
+// Any client can send a payload, and the leader reads it. So the decoder is ours: it must not trust
+// a length, and must stop at a limit on what a payload unpacks to.
 package rdb
 
 import (

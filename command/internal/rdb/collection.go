@@ -1,0 +1,377 @@
+package rdb
+
+// This file reads and writes lists, sets, hashes and sorted sets. The first byte of a payload names
+// one of these forms; "packed" is a string that holds a ziplist or a listpack (see packed.go).
+//
+//	 1, 2       list, set    length, and as many strings
+//	 4          hash         length, and as many pairs of strings
+//	 3, 5       sorted set   length, and as many members, each with its score as text or in 8 bytes
+//	11          set          a string that holds an intset
+//	10, 20      list, set    packed
+//	13, 16      hash         packed: field, value, field, value …
+//	12, 17      sorted set   packed: member, score, member, score …
+//	14          list         length, and as many ziplists
+//	18          list         length, and as many nodes: 1 and an element, or 2 and a listpack
+//	15, 19, 21  stream       see stream.go
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+)
+
+// Type is the type of a value.
+type Type uint8
+
+// The types. Each has the number of its plain form, which Writer writes.
+const (
+	TypeString    Type = dumpedString
+	TypeList      Type = 1
+	TypeSet       Type = 2
+	TypeHash      Type = 4
+	TypeSortedSet Type = 5
+	TypeStream    Type = 19
+)
+
+// form is one way to store a type.
+type form struct {
+	of   Type
+	read func(*decoder)
+}
+
+func formOf(first byte) (form, error) {
+	switch first {
+	case dumpedString:
+		return form{TypeString, nil}, nil
+	case 1, 2, 4:
+		return form{Type(first), (*decoder).plain}, nil
+	case 3:
+		return form{TypeSortedSet, func(d *decoder) { d.scored(d.textScore) }}, nil
+	case 5:
+		return form{TypeSortedSet, func(d *decoder) { d.scored(d.binaryScore) }}, nil
+	case 10:
+		return form{TypeList, (*decoder).ziplist}, nil
+	case 11:
+		return form{TypeSet, (*decoder).intset}, nil
+	case 12:
+		return form{TypeSortedSet, (*decoder).ziplist}, nil
+	case 13:
+		return form{TypeHash, (*decoder).ziplist}, nil
+	case 14:
+		return form{TypeList, (*decoder).quicklist1}, nil
+	case 16:
+		return form{TypeHash, (*decoder).listpack}, nil
+	case 17:
+		return form{TypeSortedSet, (*decoder).listpack}, nil
+	case 18:
+		return form{TypeList, (*decoder).quicklist2}, nil
+	case 20:
+		return form{TypeSet, (*decoder).listpack}, nil
+	case 15, 19, 21:
+		version := map[byte]int{15: 1, 19: 2, 21: 3}[first]
+		return form{TypeStream, func(d *decoder) { d.stream(version) }}, nil
+	case 6, 7:
+		return form{}, UnsupportedError("a value of a module")
+	case 22, 23, 24, 25:
+		return form{}, UnsupportedError("a hash with fields that expire")
+	case 26, 27:
+		return form{}, UnsupportedError("a stream in the form of Redis 8.6 or later")
+	}
+	return form{}, UnsupportedError(fmt.Sprintf("a value of the unknown type %d", first))
+}
+
+// UnsupportedError names a form that Redis or Valkey writes, and that Read does not know.
+type UnsupportedError string
+
+func (e UnsupportedError) Error() string { return string(e) + " is not supported" }
+
+// ErrTooLarge is returned for a payload that stands for more bytes than the caller allows.
+var ErrTooLarge = errors.New("too large")
+
+// TypeOf returns the type of the value in a payload.
+func TypeOf(payload []byte) (Type, error) {
+	if len(payload) < 2+dumpFooter {
+		return 0, ErrFormat
+	}
+	f, err := formOf(payload[0])
+	return f.of, err
+}
+
+// Visitor receives the contents of a collection. A nil function is not called. The functions may
+// keep the strings that they get, but must not modify them.
+type Visitor struct {
+	// Member gets each element of a list in order, or each member of a set, a hash or a sorted set.
+	// Only a hash has values, and only a sorted set has scores. Read does not look for duplicates.
+	Member func(name, value []byte, score float64)
+	// Entry gets the entries of a stream in order. Fields and values alternate. The slice that
+	// holds them is valid only during the call.
+	Entry func(id ID, fields [][]byte)
+	// Stream gets the rest of a stream, after its entries.
+	Stream func(*Stream)
+}
+
+// ItemBytes is what each string of a collection counts besides its length, so that a limit on the
+// bytes also limits the number of strings.
+const ItemBytes = 8
+
+// Read passes the collection in a payload to v, and returns its size: the length of each string,
+// plus ItemBytes. It does not check the footer. After an error, v has seen a part of the value.
+//
+// Read stops with ErrTooLarge when the size, or the sum of all that it has decompressed, exceeds
+// maxBytes. It never allocates for a length that the payload only announces.
+func Read(payload []byte, maxBytes int, v Visitor) (size int, err error) {
+	if _, err := TypeOf(payload); err != nil {
+		return 0, err
+	}
+	f, _ := formOf(payload[0])
+	if f.read == nil {
+		return 0, ErrFormat // a string; see Parse
+	}
+	end := len(payload) - dumpFooter
+	d := decoder{reader: payload[1:end], Visitor: v, of: f.of, maxBytes: maxBytes}
+	defer func() {
+		if reason := recover(); reason != nil {
+			failed, ok := reason.(failure)
+			if !ok {
+				panic(reason)
+			}
+			size, err = d.size, failed.error
+		}
+	}()
+	f.read(&d)
+	check(f.of == TypeStream || d.size > 0)                                                  // only a stream can be empty
+	check(len(d.reader) == 0 || binary.LittleEndian.Uint16(payload[end:]) <= maxDumpVersion) // as in Parse
+	return d.size, nil
+}
+
+// failure is the panic that ends Read.
+type failure struct{ error }
+
+func check(ok bool) {
+	if !ok {
+		panic(failure{ErrFormat})
+	}
+}
+
+// reader is the bytes that are not read yet. Its methods fail if there are too few.
+type reader []byte
+
+func (r *reader) take(n uint64) []byte {
+	check(n <= uint64(len(*r)))
+	taken := (*r)[:n:n]
+	*r = (*r)[n:]
+	return taken
+}
+
+func (r *reader) byte() byte { return r.take(1)[0] }
+
+// unsigned reads a little-endian number of 1 to 8 bytes.
+func (r *reader) unsigned(bytes uint64) uint64 {
+	var wide [8]byte
+	copy(wide[:], r.take(bytes))
+	return binary.LittleEndian.Uint64(wide[:])
+}
+
+// signed is unsigned for a number in two's complement.
+func (r *reader) signed(bytes uint64) int64 {
+	return int64(r.unsigned(bytes)<<(64-8*bytes)) >> (64 - 8*bytes)
+}
+
+// length reads a number in one of the forms that the package comment shows.
+func (r *reader) length() uint64 {
+	switch first := r.byte(); {
+	case first < 0x40:
+		return uint64(first)
+	case first < 0x80:
+		return uint64(first&0x3f)<<8 | uint64(r.byte())
+	case first == 0x80:
+		return uint64(binary.BigEndian.Uint32(r.take(4)))
+	default:
+		check(first == 0x81)
+		return binary.BigEndian.Uint64(r.take(8))
+	}
+}
+
+// decoder reads one payload. A loop over an announced length ends with the payload at the latest,
+// because each turn reads a byte.
+type decoder struct {
+	reader
+	Visitor
+	of                       Type
+	maxBytes, size, unpacked int
+}
+
+// count adds a string to the size, and returns it.
+func (d *decoder) count(b []byte) []byte {
+	if d.size += len(b) + ItemBytes; d.size > d.maxBytes {
+		panic(failure{ErrTooLarge})
+	}
+	return b
+}
+
+func (d *decoder) string() []byte {
+	check(len(d.reader) > 0)
+	switch first := d.reader[0]; first {
+	case encodedInt8, encodedInt16, encodedInt32:
+		d.byte()
+		return decimal(d.signed(1 << (first - encodedInt8)))
+	case encodedLZF:
+		d.byte()
+		packedBytes, n := d.length(), d.length()
+		packed := d.take(packedBytes)
+		check(n <= packedBytes*lzfRatio)
+		if n > uint64(d.maxBytes-d.unpacked) {
+			panic(failure{ErrTooLarge})
+		}
+		d.unpacked += int(n)
+		b, err := unpackLZF(packed, int(n))
+		check(err == nil)
+		return b
+	}
+	return d.take(d.length())
+}
+
+func decimal(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
+
+// member takes one member from next, with its value or score if the type has one.
+func (d *decoder) member(next func() []byte) {
+	var value []byte
+	var score float64
+	name := next()
+	switch d.of {
+	case TypeHash:
+		value = d.count(next())
+	case TypeSortedSet:
+		score = parseScore(next())
+	}
+	d.visit(name, value, score)
+}
+
+func (d *decoder) visit(name, value []byte, score float64) {
+	check(!math.IsNaN(score))
+	if d.count(name); d.Member != nil {
+		d.Member(name, value, score)
+	}
+}
+
+func (d *decoder) plain() {
+	for range d.length() {
+		d.member(d.string)
+	}
+}
+
+func (d *decoder) scored(score func() float64) {
+	for range d.length() {
+		d.visit(d.string(), nil, score())
+	}
+}
+
+func (d *decoder) binaryScore() float64 { return math.Float64frombits(d.unsigned(8)) }
+
+func (d *decoder) textScore() float64 {
+	switch n := d.byte(); n {
+	case 253:
+		return math.NaN()
+	case 254:
+		return math.Inf(1)
+	case 255:
+		return math.Inf(-1)
+	default:
+		return parseScore(d.take(uint64(n)))
+	}
+}
+
+func parseScore(text []byte) float64 {
+	check(len(text) <= math.MaxUint8)
+	score, err := strconv.ParseFloat(string(text), 64)
+	check(err == nil)
+	return score
+}
+
+func (d *decoder) ziplist()  { d.members(openZiplist(d.string())) }
+func (d *decoder) listpack() { d.members(openListpack(d.string())) }
+
+func (d *decoder) members(p *packed) {
+	for p.more() {
+		d.member(p.string)
+	}
+}
+
+// intset reads width(4) count(4), and count little-endian numbers of that width.
+func (d *decoder) intset() {
+	r := reader(d.string())
+	width, count := r.unsigned(4), r.unsigned(4)
+	check((width == 2 || width == 4 || width == 8) && uint64(len(r)) == width*count)
+	for range count {
+		d.visit(decimal(r.signed(width)), nil, 0)
+	}
+}
+
+func (d *decoder) quicklist1() {
+	for range d.length() {
+		d.ziplist()
+	}
+}
+
+func (d *decoder) quicklist2() {
+	const plainNode, packedNode = 1, 2
+	for range d.length() {
+		if node := d.length(); node == plainNode {
+			d.member(d.string)
+		} else {
+			check(node == packedNode)
+			d.listpack()
+		}
+	}
+}
+
+// plainVersion is the format of Redis 5 and 6. Redis accepts no payload of a later version than its
+// own, so a payload names the earliest one that has its form.
+const plainVersion = 9
+
+// Writer builds the payload of a list, a set, a hash or a sorted set, in its plain form.
+type Writer struct {
+	of Type
+	b  []byte
+}
+
+// NewWriter begins a payload. The caller must add exactly that many members.
+func NewWriter(of Type, members uint64) *Writer {
+	return &Writer{of: of, b: appendLength([]byte{byte(of)}, members)}
+}
+
+// Member adds a member. The arguments are those of Visitor.Member.
+func (w *Writer) Member(name, value []byte, score float64) {
+	w.b = appendString(w.b, name)
+	switch w.of {
+	case TypeHash:
+		w.b = appendString(w.b, value)
+	case TypeSortedSet:
+		w.b = binary.LittleEndian.AppendUint64(w.b, math.Float64bits(score))
+	}
+}
+
+// Len returns how many bytes the payload has so far.
+func (w *Writer) Len() int { return len(w.b) }
+
+// Payload ends the payload.
+func (w *Writer) Payload() []byte {
+	b := binary.LittleEndian.AppendUint16(w.b, plainVersion)
+	return binary.LittleEndian.AppendUint64(b, dumpSum(b))
+}
+
+func appendLength(b []byte, n uint64) []byte {
+	switch {
+	case n < 1<<6:
+		return append(b, byte(n))
+	case n < 1<<14:
+		return append(b, 0x40|byte(n>>8), byte(n))
+	case n < 1<<32:
+		return binary.BigEndian.AppendUint32(append(b, 0x80), uint32(n))
+	}
+	return binary.BigEndian.AppendUint64(append(b, 0x81), n)
+}
+
+func appendString(b, s []byte) []byte { return append(appendLength(b, uint64(len(s))), s...) }
