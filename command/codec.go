@@ -40,7 +40,7 @@ func AppendCalls(dst []byte, calls []Call) []byte {
 		} else {
 			dst = binary.AppendUvarint(dst, uint64(len(calls[i].Args)))
 		}
-		dst = appendBytes(dst, calls[i].nameWithDatabase())
+		dst = appendBytes(dst, calls[i].sentName())
 		for _, arg := range calls[i].Args[1:] {
 			dst = appendBytes(dst, arg)
 		}
@@ -87,6 +87,7 @@ func newCall(args [][]byte) (Call, error) {
 	if len(args) == 0 {
 		return Call{}, errors.New("a call without a name")
 	}
+	writer, args := cutWriter(args)
 	db, args := cutDatabase(args)
 	name, _, _ := bytes.Cut(args[0], []byte(" ")) // Call.By appends the caller after a space
 	spec, ok := Find(name)
@@ -103,7 +104,7 @@ func newCall(args [][]byte) (Call, error) {
 	if refused != nil {
 		return Call{}, errors.New(refused.text)
 	}
-	return Call{Spec: spec, Args: args, DB: db}, nil
+	return Call{Spec: spec, Args: args, DB: db}.WrittenBy(writer), nil
 }
 
 // AppendReplies appends the binary form of rs to dst.

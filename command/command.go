@@ -31,6 +31,7 @@
 //	ranges.go       RANGE, DELPREFIX
 //	lease.go        LEASE; attributes.go ties a key to its lease
 //	bitmap.go, bitfield.go, lcs.go, function.go
+//	pubsub.go       PUBLISH; events.go reports keyspace events, writer.go serves NOLOOP
 //	transaction.go  MULTI … EXEC and WATCH
 //	once.go         ONCE
 //	scripting.go, connection.go, node.go  the rows of commands whose code is in other packages
@@ -176,6 +177,7 @@ type Call struct {
 	DB   int // the database, from 0 to 15
 
 	ticket *receipt.Ticket // see Once
+	writer uint64          // see WrittenBy
 }
 
 // Run evaluates a call of class Read, ReadAll or Write. The parameter scripts is the interpreter
@@ -193,6 +195,8 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	switch {
 	case c.ticket != nil:
 		return c.runOnce(tx, scripts)
+	case c.writer != 0:
+		return c.runAsWriter(tx, scripts)
 	case c.Spec == transaction:
 		return runTransaction(tx, scripts, c.Args)
 	case c.Spec.Level > 0 && levelOf(tx) < c.Spec.Level:

@@ -108,7 +108,7 @@ func TransactionCall(watched []Watched, calls []Call) Call {
 	header = binary.AppendUvarint(header, uint64(len(calls)))
 	for i := range calls {
 		header = binary.AppendUvarint(header, uint64(len(calls[i].Args)))
-		args = append(append(args, calls[i].nameWithDatabase()), calls[i].Args[1:]...)
+		args = append(append(args, calls[i].sentName()), calls[i].Args[1:]...)
 	}
 	args[0], args[1] = []byte(transaction.Name), header
 	return Call{Spec: transaction, Args: args}

@@ -50,6 +50,39 @@ func (tx *Tx) notify(class note.Setting, event string, stored []byte) {
 	}
 }
 
+// SetWriter says which client makes the next changes; 0 stands for any.
+func (tx *Tx) SetWriter(writer uint64) { tx.overlay.writer, tx.entry.writers = writer, true }
+
+// maxWriterBytes limits the notes about writers in an entry. Without such a note, a client merely
+// hears of its own write.
+const maxWriterBytes = 1 << 20
+
+// noteWriters adds a note for each key that only one known client has changed in the entry.
+func (e *entry) noteWriters() {
+	if !e.writers {
+		return
+	}
+	writers := make(map[string]uint64, len(e.effects))
+	for i := range e.effects {
+		ef := &e.effects[i]
+		writer := ef.writer
+		if before, seen := writers[ef.key]; seen && before != writer || ef.expired {
+			writer = 0
+		}
+		writers[ef.key] = writer
+	}
+	limit := len(e.notes) + maxWriterBytes
+	for key, writer := range writers {
+		if writer == 0 || len(e.notes) >= limit {
+			continue
+		}
+		stored := []byte(key)
+		if _, _, ok := keyspace.SplitDatabase(stored); ok {
+			e.notes = note.Append(e.notes, note.Note{Kind: note.Writer, Number: writer, Body: stored})
+		}
+	}
+}
+
 // bytes returns the approximate size of the entry's effects and notes.
 func (e *entry) bytes() int { return e.size + len(e.notes) }
 

@@ -46,6 +46,18 @@ func TestNotesShareTheFateOfTheirWrites(t *testing.T) {
 		}},
 		{"a failed operation has none", "", func(tx *Tx) { say(tx, "1"); _ = tx.Put(nil, nil, 0) }},
 		{"Clear keeps them", "c 1", func(tx *Tx) { say(tx, "1"); _ = tx.Clear() }},
+		{"a key has a writer only if nobody else has changed it", " own", func(tx *Tx) {
+			for _, w := range []struct {
+				writer uint64
+				keys   string
+			}{{0, "before"}, {7, "own before after"}, {0, "after"}, {7, "own after"}} {
+				tx.SetWriter(w.writer)
+				for key := range strings.FieldsSeq(w.keys) {
+					_ = tx.Put([]byte(key), nil, 0)
+				}
+			}
+			tx.SetWriter(0)
+		}},
 		{"no events before level 1", "", func(tx *Tx) { _ = tx.Put(keyspace.Events, []byte("Enx"), 0) }},
 		{"no events before level 1", "", func(tx *Tx) { _ = tx.Put([]byte("old"), nil, 1); _ = tx.Put(keyspace.Level, []byte("1"), 0) }},
 		{"a key expires before it is new", "expired old, new old", func(tx *Tx) {

@@ -18,6 +18,7 @@ type effect struct {
 	deleted  bool
 	expired  bool   // deleted because its time was over
 	write    uint32 // see overlay.write
+	writer   uint64 // the client that has made this effect and all that it replaces, or 0; see Tx.SetWriter
 }
 
 // bytes returns the approximate size of the effect in an entry: a record header, an expiry time,
@@ -31,11 +32,12 @@ const effectOverhead = 20
 type entry struct {
 	effects []effect
 	// clears: the entry begins by deleting everything.
-	clears bool
-	size   int    // bytes, roughly
-	notes  []byte // the entry's extension; see notes.go
-	spans  []span
-	ops    int
+	clears  bool
+	size    int    // bytes, roughly
+	notes   []byte // the entry's extension; see notes.go
+	writers bool   // an effect may have a writer
+	spans   []span
+	ops     int
 	// refused is how many of the operations have failed already, without an effect.
 	refused int
 	// deadline is the earliest deadline of its operations. The proposer's goroutine sets it, with
@@ -85,6 +87,7 @@ type overlay struct {
 	peak    int // the largest number of keys since the map was made
 	undo    []undo
 	write   uint32 // counts the writes
+	writer  uint64 // of the next effects
 	history history
 	ledger  ledger
 	dropped []dropped // oldest first
@@ -171,11 +174,15 @@ func (o *overlay) writtenSince(key []byte, index uint64) bool {
 // set puts an effect into the entry that is being built.
 func (o *overlay) set(in *entry, e effect) {
 	p, had := o.keys[e.key]
+	e.writer = o.writer
 	if e.write = o.write; had && p.entry == in && e.replaces(&in.effects[p.i]) {
 		old := &in.effects[p.i]
 		o.undo = append(o.undo, undo{kind: undoChange, old: *old, at: p})
 		in.size += e.bytes() - old.bytes()
 		e.key = old.key // the map's key aliases these bytes
+		if e.writer != old.writer {
+			e.writer = 0
+		}
 		*old = e
 		return
 	}

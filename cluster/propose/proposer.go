@@ -404,6 +404,7 @@ func (p *Proposer) submit(b *builder) {
 		p.proposed <- &proposal{entry: e, epoch: b.epoch}
 		return
 	}
+	e.noteWriters()
 	data, err := encode(&b.batch, e, b.term, b.now)
 	if err != nil {
 		panic(fmt.Sprintf("propose: an effect that was checked cannot be encoded: %v", err))

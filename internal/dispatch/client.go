@@ -43,6 +43,8 @@ type Client struct {
 	Name string
 	// Memory counts what the front end keeps for the client.
 	Memory Account
+	// Writer, if not 0, marks the client's writes in the log; see command.Call.WrittenBy.
+	Writer uint64
 
 	d    *Dispatcher
 	from Origin

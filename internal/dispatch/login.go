@@ -82,7 +82,7 @@ func (c *Client) HasUser(name string) (exists, open bool) {
 
 // Reset brings the client back to its first state: it has not logged in, and has no name.
 func (c *Client) Reset() {
-	c.Name, c.ageKnown = "", false
+	c.Name, c.Writer, c.ageKnown = "", 0, false
 	c.Memory.Keep.Store(false)
 	c.become("")
 }
@@ -174,8 +174,11 @@ func (c *Client) Login(by, user, password string) *command.Reply {
 	return nil
 }
 
-// withCaller adds to a script the user who runs it.
+// withCaller adds to a script the user who runs it, and to a write the client's Writer.
 func (c *Client) withCaller(call command.Call) command.Call {
+	if c.Writer != 0 {
+		call = call.WrittenBy(c.Writer)
+	}
 	if !call.Spec.Is(command.NeedsCaller) {
 		return call
 	}

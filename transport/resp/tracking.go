@@ -50,7 +50,7 @@ func (c *session) clientTracking(r dispatch.Request) command.Reply {
 		c.settle()
 		c.afterWrites()
 		c.listener.StopTracking()
-		c.caching = caching{}
+		c.caching, c.client.Writer = caching{}, 0
 		return command.OK()
 	case !command.IsWord(args[2], "ON"):
 		return errSyntax
@@ -69,6 +69,9 @@ func (c *session) clientTracking(r dispatch.Request) command.Reply {
 		_ = c.sync() // at worst, the client hears of earlier changes too
 	}
 	c.listener.StartTracking(options)
+	if c.client.Writer = 0; options.NoLoop {
+		c.client.Writer = c.listener.Token()
+	}
 	return command.OK()
 }
 
