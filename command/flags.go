@@ -45,6 +45,8 @@ const (
 	ReadsEverything
 	// WithoutLeader commands are Audited, but run even if no leader can confirm the node's users.
 	WithoutLeader
+	// fillsPatterns means that the command may read keys whose names it makes from the data.
+	fillsPatterns
 	// ownRecords means that a command on data without keys does not read or delete all keys.
 	ownRecords
 )
@@ -83,6 +85,9 @@ func (s *Spec) InCategory(name string) bool {
 	ofGroup, renamed := groupCategories[s.Group]
 	if !renamed {
 		ofGroup = s.Group
+	}
+	if s.Is(fillsPatterns) { // SORT is generic, but in the categories of the types that it sorts
+		ofGroup = ""
 	}
 	if name != "" && name == ofGroup || slices.Contains(s.categories, name) {
 		return true

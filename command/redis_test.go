@@ -24,11 +24,7 @@ const redisTable = "testdata/redis.golden"
 
 // trialRows are commands of Redis that have the forms of keys and the groups which the table lacks.
 var trialRows = []*Spec{
-	row("hset", -4, Write, growFast, oneKey(updates|creates), "hash", "", "", "", nil),
 	row("blpop", -3, Write, "write noscript blocking", keysAt(1, -2, 1, takes), "list", "", "", "", nil),
-	row("lmpop", -4, Write, write, counted(1, takes), "list", "", "", "", nil),
-	row("sintercard", -3, Read, read, counted(1, reads), "set", "", "", "", nil),
-	row("zunionstore", -4, Write, grow, slices.Concat(oneKey(overwrites), counted(2, reads)), "sorted-set", "", "", "", nil),
 	row("xread", -4, Read, "readonly blocking", halfAfter("STREAMS", map[string]int{"COUNT": 1, "BLOCK": 1}, reads), "stream", "", "", "", nil),
 	row("xreadgroup", -7, Write, "write blocking", halfAfter("STREAMS", map[string]int{"GROUP": 2, "COUNT": 1, "BLOCK": 1}, reads), "stream", "", "", "", nil),
 }
@@ -94,6 +90,9 @@ func TestRowsAgreeWithRedis(t *testing.T) {
 				got[4] = want[4]
 			}
 			if s.Name == "command|getkeys" || s.Name == "command|getkeysandflags" { // Redis 7.0 demands one more argument
+				got[1] = want[1]
+			}
+			if s.Name == "zrank" || s.Name == "zrevrank" { // WITHSCORE is newer
 				got[1] = want[1]
 			}
 			if !slices.Equal(got, want) {

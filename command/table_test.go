@@ -17,7 +17,7 @@ func TestFindIgnoresCase(t *testing.T) {
 }
 
 func TestFindRefusesOtherNames(t *testing.T) {
-	for _, name := range []string{"", "g", "ge", "gett", "get ", "get\x00", "Gßt", "lpush", "g\x45\x54\x00", strings.Repeat("get", 1000)} {
+	for _, name := range []string{"", "g", "ge", "gett", "get ", "get\x00", "Gßt", "geoadd", "g\x45\x54\x00", strings.Repeat("get", 1000)} {
 		if s, ok := Find([]byte(name)); ok {
 			t.Errorf("Find(%q) = %s", name, s.Name)
 		}
@@ -58,7 +58,7 @@ func TestTableIsConsistent(t *testing.T) {
 		if s.Class.Data() && !s.Script && (s.Class == Write) != slices.Contains(s.Flags, "write") {
 			t.Errorf("%s: Class and Flags disagree", s.Name)
 		}
-		if s.Class == Read && s.FirstKey == 0 || s.Class == ReadAll && s.FirstKey != 0 && !s.Is(Walks) {
+		if s.Class == Read && !s.HasKeys() || s.Class == ReadAll && s.FirstKey != 0 && !s.Is(Walks|fillsPatterns) {
 			t.Errorf("%s: Class and keys disagree", s.Name)
 		}
 		if (s.FirstKey == 0) != (s.Step == 0) {

@@ -59,7 +59,7 @@ func (u *User) Denies(spec *command.Spec, args [][]byte) (what string, key []byt
 	if spec.Script || len(u.keys) == 1 && u.keys[0].all() { // a script's keys are checked when it uses them
 		return "", nil
 	}
-	if spec.Is(command.ReadsEverything) && !slices.ContainsFunc(u.keys, func(p pattern) bool { return p.read && p.glob == "*" }) {
+	if spec.ReadsAnyKey(args) && !slices.ContainsFunc(u.keys, func(p pattern) bool { return p.read && p.glob == "*" }) {
 		return "", []byte("*")
 	}
 	for i, access := range spec.KeysOf(args) {

@@ -132,8 +132,14 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/rdb", "internal/receipt", "internal/buffer", "internal/keyspace", "internal/tree", "internal/note"},
+		own:      []string{"command/glob", "command/internal/members", "command/internal/rdb", "internal/receipt", "internal/buffer", "internal/keyspace", "internal/tree", "internal/note"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
+	},
+	{
+		packages: "command/internal/members",
+		own:      []string{"internal/tree"},
+		others:   []string{xxhash},
+		reason:   "the layout of hashes and sorted sets is a matter of items in a tree, not of commands or replies",
 	},
 	{
 		packages: "command/internal/rdb",

@@ -231,8 +231,11 @@ func (f fixedAddr) Addr() net.Addr {
 
 // newCommands and newSubcommands are unknown to the Redis 7.0 of Debian.
 var (
-	newCommands    = []string{"delex", "delifeq", "delprefix", "getrev", "range"}
-	newSubcommands = []string{"client|capa", "client|no-touch", "client|setinfo", "cluster|myshardid"}
+	newCommands    = []string{"changes", "delex", "delifeq", "delprefix", "getrev", "lease", "once", "range"}
+	newSubcommands = []string{
+		"client|capa", "client|no-touch", "client|setinfo", "cluster|myshardid",
+		"lease|grant", "lease|help", "lease|info", "lease|renew", "lease|revoke",
+	}
 )
 
 // TestSameTableAsRedis compares arity, flags and key positions with COMMAND INFO of the real
@@ -242,6 +245,8 @@ func TestSameTableAsRedis(t *testing.T) {
 	for _, spec := range command.All() {
 		switch spec.Name {
 		case "client", "config", "script": // containers carry their flags in their subcommands
+			continue
+		case "zrank", "zrevrank": // WITHSCORE is newer than 7.0
 			continue
 		case "ping", "wait", "raftcask", "sentinel": // the first two differ between 7.0 and 7.4, and 7.0 lacks the others
 			continue

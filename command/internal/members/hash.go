@@ -1,0 +1,128 @@
+// Package members lays out hashes, sets and sorted sets as the items of a tree. It knows nothing of
+// commands or replies. A list needs no layout: its elements are the items.
+//
+//	hash, set    hash(6) name      → value, which is empty in a set
+//	sorted set   m hash(6) member  → score(8)
+//	             s score(8) member → nothing
+//
+// The hash is the first 48 bits of the name's XXH64. It is also the cursor of a scan, so a scan can
+// go on at any node, and misses nothing while others write. A score is stored so that its bytes
+// sort as its number does. This layout is on disk: it must never change.
+package members
+
+import (
+	"bytes"
+	"encoding/binary"
+	"iter"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/raftcask/raftcask/internal/tree"
+)
+
+// Hash is a hash or a set. Its names have ranks, in an order that means nothing.
+type Hash struct{ Tree *tree.Tree }
+
+// Field is an element of a Hash.
+type Field struct{ Name, Value []byte }
+
+const hashBytes = 6
+
+// hashed returns the key of a name, after a prefix.
+func hashed(prefix string, name []byte) []byte {
+	key := make([]byte, 0, len(prefix)+8+len(name))
+	return append(appendHash(append(key, prefix...), xxhash.Sum64(name)>>16), name...)
+}
+
+func appendHash(dst []byte, hash uint64) []byte {
+	return binary.BigEndian.AppendUint64(dst, hash<<16)[:len(dst)+hashBytes]
+}
+
+// Len counts the names.
+func (h Hash) Len() int { return h.Tree.Len() }
+
+// Get returns the value of a name.
+func (h Hash) Get(name []byte) (value []byte, ok bool) { return h.Tree.Get(hashed("", name)) }
+
+// Has reports whether the name exists.
+func (h Hash) Has(name []byte) bool {
+	_, ok := h.Get(name)
+	return ok
+}
+
+// Put sets the value of a name, and reports whether the name is new.
+func (h Hash) Put(name, value []byte) (added bool) {
+	_, existed := h.Tree.Put(hashed("", name), value)
+	return !existed
+}
+
+// Remove deletes a name, and reports whether it existed.
+func (h Hash) Remove(name []byte) bool {
+	_, existed := h.Tree.Remove(hashed("", name))
+	return existed
+}
+
+// At returns the name with that rank, and its value.
+func (h Hash) At(rank int) (name, value []byte) {
+	item := h.Tree.At(rank)
+	return item.Key[hashBytes:], item.Value
+}
+
+// Name returns the name in an item of the tree.
+func (Hash) Name(item tree.Item) []byte { return item.Key[hashBytes:] }
+
+// All yields the names with their values.
+func (h Hash) All() iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		for _, item := range h.Tree.Ascend(0, h.Len()) {
+			if !yield(item.Key[hashBytes:], item.Value) {
+				return
+			}
+		}
+	}
+}
+
+// Fill puts fields into an empty hash.
+func (h Hash) Fill(fields []Field) {
+	items := make([]tree.Item, len(fields))
+	for i, f := range fields {
+		items[i] = tree.Item{Key: hashed("", f.Name), Value: f.Value}
+	}
+	fill(h.Tree, items)
+}
+
+// fill puts items in the order of their keys, which leaves the nodes full.
+func fill(t *tree.Tree, items []tree.Item) {
+	slices.SortFunc(items, func(a, b tree.Item) int { return bytes.Compare(a.Key, b.Key) })
+	for _, item := range items {
+		t.Put(item.Key, item.Value)
+	}
+}
+
+// Scan visits names from a cursor on, until visit returns false. It returns the next cursor, or 0
+// at the end. A scan begins with 0.
+func (h Hash) Scan(cursor uint64, visit func(name, value []byte) (more bool)) (next uint64) {
+	return scan(h.Tree, "", h.Len(), cursor, visit)
+}
+
+// scan visits the items whose keys begin with the prefix and a hash. They end at the rank end. It
+// does not stop between two names with the same hash, because no cursor could name that place.
+func scan(t *tree.Tree, prefix string, end int, cursor uint64, visit func(name, value []byte) bool) uint64 {
+	if cursor>>(8*hashBytes) != 0 {
+		return 0
+	}
+	from, _ := t.Rank(appendHash([]byte(prefix), cursor))
+	more := true
+	for _, item := range t.Ascend(from, end) {
+		var hash [8]byte
+		copy(hash[8-hashBytes:], item.Key[len(prefix):])
+		next := binary.BigEndian.Uint64(hash[:])
+		if !more && next != cursor {
+			return next
+		}
+		cursor = next
+		more = visit(item.Key[len(prefix)+hashBytes:], item.Value) && more
+	}
+	return 0
+}

@@ -1,0 +1,159 @@
+package members
+
+import (
+	"encoding/binary"
+	"iter"
+	"math"
+
+	"github.com/raftcask/raftcask/internal/tree"
+)
+
+// Sorted is a sorted set. Each member has two items, so the first half of the tree is in the order
+// of the hashes, and the second half in the order of the scores. No score may be NaN.
+type Sorted struct{ Tree *tree.Tree }
+
+// Scored is an element of a Sorted.
+type Scored struct {
+	Member []byte
+	Score  float64
+}
+
+const (
+	byName     = "m"
+	byScore    = "s"
+	scoreBytes = 8
+)
+
+// sortable maps scores to numbers in the same order. It takes -0 for 0.
+func sortable(score float64) uint64 {
+	if score < 0 {
+		return ^math.Float64bits(score)
+	}
+	return math.Float64bits(score) | 1<<63
+}
+
+// scoreOf reads a score that sortable has mapped.
+func scoreOf(b []byte) float64 {
+	bits := binary.BigEndian.Uint64(b)
+	if bits>>63 == 0 {
+		return math.Float64frombits(^bits)
+	}
+	return math.Float64frombits(bits &^ (1 << 63))
+}
+
+func scored(score uint64, member []byte) []byte {
+	key := make([]byte, 0, len(byScore)+scoreBytes+len(member)+1)
+	return append(binary.BigEndian.AppendUint64(append(key, byScore...), score), member...)
+}
+
+// itemsOf returns the two items of a member.
+func itemsOf(member []byte, score float64) (named, ordered tree.Item) {
+	key := scored(sortable(score), member)
+	return tree.Item{Key: hashed(byName, member), Value: key[len(byScore):][:scoreBytes:scoreBytes]}, tree.Item{Key: key}
+}
+
+// Len counts the members.
+func (z Sorted) Len() int { return z.Tree.Len() / 2 }
+
+// Score returns the score of a member.
+func (z Sorted) Score(member []byte) (score float64, ok bool) {
+	value, ok := z.Tree.Get(hashed(byName, member))
+	if !ok {
+		return 0, false
+	}
+	return scoreOf(value), true
+}
+
+// Put adds a member, or changes its score.
+func (z Sorted) Put(member []byte, score float64) {
+	named, ordered := itemsOf(member, score)
+	if old, existed := z.Tree.Put(named.Key, named.Value); existed {
+		z.Tree.Remove(scored(binary.BigEndian.Uint64(old), member))
+	}
+	z.Tree.Put(ordered.Key, nil)
+}
+
+// Fill puts members, which must all differ, into an empty set.
+func (z Sorted) Fill(all []Scored) {
+	items := make([]tree.Item, 2*len(all))
+	for i, s := range all {
+		items[2*i], items[2*i+1] = itemsOf(s.Member, s.Score)
+	}
+	fill(z.Tree, items)
+}
+
+// Remove deletes a member, and reports whether it existed.
+func (z Sorted) Remove(member []byte) bool {
+	old, existed := z.Tree.Remove(hashed(byName, member))
+	if existed {
+		z.Tree.Remove(scored(binary.BigEndian.Uint64(old), member))
+	}
+	return existed
+}
+
+// Delete removes the members with the ranks from … to-1.
+func (z Sorted) Delete(from, to int) {
+	if to-from == z.Len() {
+		z.Tree.Delete(0, z.Tree.Len())
+		return
+	}
+	const step = 1024 // members that are in memory at a time
+	for left := to - from; left > 0; left -= step {
+		n, half := min(left, step), z.Len()
+		names := make([][]byte, 0, n)
+		for member := range z.Range(from, from+n, false) {
+			names = append(names, hashed(byName, member))
+		}
+		z.Tree.Delete(half+from, half+from+n)
+		for _, name := range names {
+			z.Tree.Remove(name)
+		}
+	}
+}
+
+// At returns the member with that rank, and its score.
+func (z Sorted) At(rank int) (member []byte, score float64) { return parse(z.Tree.At(z.Len() + rank)) }
+
+func parse(item tree.Item) (member []byte, score float64) {
+	return item.Key[len(byScore)+scoreBytes:], scoreOf(item.Key[len(byScore):])
+}
+
+// Range yields the members with the ranks from … to-1, or to-1 … from.
+func (z Sorted) Range(from, to int, reverse bool) iter.Seq2[[]byte, float64] {
+	return func(yield func([]byte, float64) bool) {
+		walk := z.Tree.Ascend
+		if reverse {
+			walk = z.Tree.Descend
+		}
+		for _, item := range walk(z.Len()+from, z.Len()+to) {
+			if !yield(parse(item)) {
+				return
+			}
+		}
+	}
+}
+
+// Rank counts the members that sort before a member with this score. With after, it counts that
+// member too, if it exists.
+func (z Sorted) Rank(member []byte, score float64, after bool) int {
+	rank, found := z.Tree.Rank(scored(sortable(score), member))
+	if found && after {
+		rank++
+	}
+	return rank - z.Len()
+}
+
+// Below counts the members with a lower score. With orEqual, it counts those with this score too.
+func (z Sorted) Below(score float64, orEqual bool) int {
+	bound := sortable(score)
+	if orEqual {
+		bound++
+	}
+	rank, _ := z.Tree.Rank(scored(bound, nil))
+	return rank - z.Len()
+}
+
+// Scan is like Hash.Scan.
+func (z Sorted) Scan(cursor uint64, visit func(member []byte, score float64) (more bool)) (next uint64) {
+	return scan(z.Tree, byName, z.Len(), cursor, func(member, score []byte) bool { return visit(member, scoreOf(score)) })
+}
