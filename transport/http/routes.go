@@ -68,9 +68,13 @@ GET /debug/pprof/profile, heap, allocs, goroutine   profiles, for administrators
 `
 
 func index(d *door.Door) nethttp.HandlerFunc {
-	return func(w nethttp.ResponseWriter, _ *nethttp.Request) {
+	return func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		text := endpoints
 		if d != nil && d.Serves("/ui/") {
+			if strings.HasPrefix(r.Header.Get("Accept"), "text/html") { // a browser
+				nethttp.Redirect(w, r, "/ui/", nethttp.StatusFound)
+				return
+			}
 			text += "GET /ui/       the console\n"
 		}
 		if d != nil && d.Serves("/v1/") {

@@ -143,13 +143,23 @@ func (h *History) noteMember(m *member, st *cluster.Status, writes bool) {
 	if last.At != 0 && st.LastBackup.After(last.Status.LastBackup) {
 		h.note(Info, st.ID, "A backup through %s was verified", st.ID)
 	}
+	h.noteProblem(m, st, writes)
+}
+
+func (h *History) noteProblem(m *member, st *cluster.Status, writes bool) {
 	if !writes && strings.HasPrefix(st.Problem, cluster.ErrNoLeader.Error()) {
 		return // the outage is an event of its own
 	}
-	switch begins, ends := m.lasts.look(h.at, st.Problem != ""); {
+	wasFull := m.full
+	m.full = strings.Contains(st.Problem, "disk is full")
+	switch begins, ends := m.lasts.look(h.at, st.Problem != "" && !m.full); {
+	case m.full && !wasFull:
+		h.note(Trouble, st.ID, "The disk of %s is full", st.ID)
+	case wasFull && !m.full:
+		h.note(Relief, st.ID, "The disk of %s has room again", st.ID)
 	case begins:
-		h.note(Trouble, st.ID, "%s: %s", st.ID, st.Problem)
+		h.note(Trouble, st.ID, "%s is not ready: %s", st.ID, strings.TrimPrefix(st.Problem, "is impaired: "))
 	case ends:
-		h.note(Relief, st.ID, "%s is well again", st.ID)
+		h.note(Relief, st.ID, "%s is ready again", st.ID)
 	}
 }

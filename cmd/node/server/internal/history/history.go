@@ -91,6 +91,7 @@ type member struct {
 	name   string
 	silent bool
 	lasts  lasting // its problem
+	full   bool    // its disk
 	merged int64   // when its last merge was noted
 }
 
@@ -132,7 +133,7 @@ func (h *History) Look(now time.Time, state cluster.Members) {
 }
 
 func (h *History) point(state *cluster.Members) Point {
-	p := Point{At: h.at, NoWrites: !state.Writes}
+	p := Point{At: h.at, NoWrites: !state.Writes && h.leader.term != 0} // a start is no outage
 	for i := range state.Members {
 		st := &state.Members[i]
 		switch {

@@ -165,7 +165,9 @@ export async function rest(ms) {
   }
 }
 
-const blockMS = 15000;
+// A browser has six connections to a node for all its tabs, and a request that waits takes one. So
+// the wait is short.
+const blockMS = 1500;
 // Without the right to run CHANGES, the page reads again after this time.
 const pollMS = 5000;
 
@@ -190,9 +192,12 @@ export async function keepCurrent(filter, signal, load, failed) {
         await rest(pollMS);
         continue;
       }
-      for (let [cursor, events] = [first[0], []]; events.length === 0 && !signal.aborted;) {
-        [cursor, events] = await call(['CHANGES', 'AFTER', cursor, 'BLOCK', blockMS, 'COUNT', 1, 'NOVALUES', ...filter], { signal, timeoutMS: blockMS + 3000 });
-        lastGood = Date.now();
+      for (let [cursor] = first; !signal.aborted;) {
+        const asked = Date.now();
+        const [next, events] = await call(['CHANGES', 'AFTER', cursor, 'BLOCK', blockMS, 'COUNT', 1, 'NOVALUES', ...filter], { signal });
+        // An early answer without events means that much of the log is still unread. Loading is cheaper.
+        if (events.length > 0 || Date.now() - asked < blockMS / 2) break;
+        [cursor, lastGood] = [next, Date.now()];
         await rest(0);
       }
     } catch (error) {

@@ -20,7 +20,7 @@ const series = [
   { title: 'Sync time, mean', hint: 'One sync of the log, on the slowest disk', of: (p) => p.sync_us, isTime: true },
 ];
 
-const ranges = { '5m': 300000, '15m': 900000, '1h': hourMS };
+const ranges = { '1m': 60000, '5m': 300000, '15m': 900000, '1h': hourMS };
 /** @type {Record<string, import('./dom.js').Tone>} */
 const tones = { election: 'idle', trouble: 'bad', relief: 'good', info: 'idle' };
 const height = 64;
@@ -51,9 +51,9 @@ export function newCharts() {
     axis = { from: to - span, to, width, x: (at) => Math.round((at - to + span) / span * width * 10) / 10 };
     const points = state.points.filter((p) => p.at >= axis.from);
     const at = hovered || pinned;
-    const point = nearest(points, at || to);
+    const point = nearest(points, at || (isOld() && state.latest ? state.latest.at : to));
     patch(choice, Object.keys(ranges).map((key) => h('a', { href: linkWith({ range: key }), 'aria-current': key === name && 'true' }, key.replace('m', ' min').replace('h', ' hour'))));
-    patch(moment, at ? `at ${clock(at)}` : !isOld() && 'now', point && remark(point), pinned > 0 && [' · ', h('a', { href: linkWith({ at: undefined }) }, 'back to now')]);
+    patch(moment, at || isOld() ? `at ${clock(at || (state.latest ? state.latest.at : to))}` : 'now', point && remark(point), pinned > 0 && [' · ', h('a', { href: linkWith({ at: undefined }) }, 'back to now')]);
     patch(rows, series.map((s) => row(s, axis, points, point, at)), h('div', 'row axis', h('div'), ticks(axis)));
     patch(events, eventList(at));
     patch(outcomes, countOutcomes(points));
@@ -115,7 +115,7 @@ function remark(p) {
  */
 function row(s, axis, points, point, at) {
   const runs = columns(s, axis, points);
-  const top = ceiling(Math.max(s.isTime ? 100 : 10, ...runs.flat().map((c) => c.value)));
+  const top = ceiling(Math.max(s.isTime ? 1000 : 10, ...runs.flat().map((c) => c.value)));
   /** @param {number} value */
   const y = (value) => (height - 0.5 - value / top * (height - 16)).toFixed(1);
   const lines = runs.map((run) => `M${run[0].x - 0.5} ${y(run[0].value)}${run.map((c) => `L${c.x} ${y(c.value)}`).join('')}`);
@@ -129,7 +129,7 @@ function row(s, axis, points, point, at) {
       svg('path', { class: 'outage', d: outages(axis, points) }),
       svg('line', { class: 'grid', x1: 0, x2: '100%', y1: y(top), y2: y(top) }),
       svg('path', { class: 'area', d: areas.join('') }), svg('path', { class: 'line', d: lines.join('') }),
-      svg('text', { x: 0, y: 11 }, s.isTime ? `${top / 1000} ms` : short(top)),
+      svg('text', { x: 0, y: 11 }, s.isTime ? latency(top).replace(/\.0+ |(\.\d)0 /, '$1 ') : short(top)),
       state.events.filter((e) => e.at >= axis.from && e.kind !== 'info').map((e) => upright(`mark ${e.kind}`, axis.x(e.at))),
       at > 0 && upright('cursor', axis.x(at))));
 }
@@ -188,10 +188,10 @@ function outages(axis, points) {
  * @param {Axis} axis
  */
 function ticks(axis) {
-  const step = 60000 * ([1, 2, 5, 10, 15].find((minutes) => axis.x(axis.from + minutes * 60000) >= 70) || 20);
+  const step = 1000 * ([10, 15, 30, 60, 120, 300, 600, 900].find((s) => axis.x(axis.from + s * 1000) >= 80) || 1200);
   const labels = [];
   for (let at = Math.ceil(axis.from / step) * step; at < axis.to; at += step) {
-    if (axis.x(at) > 16 && axis.x(at) < axis.width - 16) labels.push(svg('text', { x: axis.x(at), y: 26, 'text-anchor': 'middle' }, clock(at).slice(0, 5)));
+    if (axis.x(at) > 24 && axis.x(at) < axis.width - 16) labels.push(svg('text', { x: axis.x(at), y: 26, 'text-anchor': 'middle' }, clock(at).slice(0, step < 60000 ? 8 : 5)));
   }
   return svg('svg', { class: 'plot', height: 30, 'aria-hidden': 'true' }, labels,
     state.events.filter((e) => e.at >= axis.from).map((e) => svg('circle', { class: e.kind, cx: axis.x(e.at), cy: 7, r: 3.5 }, svg('title', {}, `${clock(e.at)} ${e.text}`))));

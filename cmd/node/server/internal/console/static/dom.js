@@ -39,7 +39,7 @@ function dress(element, attributes, children) {
       element.setAttribute(name, value === true ? '' : String(value));
     }
   }
-  element.append(...nodes(children));
+  for (const node of nodes(children)) element.append(node); // they may be too many for one call
   return element;
 }
 
@@ -85,7 +85,7 @@ export function patch(parent, ...children) {
       for (const { name, value } of next.attributes) {
         if (now.getAttribute(name) !== value) now.setAttribute(name, value);
       }
-      patch(now, ...next.childNodes);
+      patch(now, Array.from(next.childNodes));
     } else if (now.nodeValue !== next.nodeValue) {
       now.nodeValue = next.nodeValue;
     }

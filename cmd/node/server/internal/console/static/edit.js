@@ -50,6 +50,7 @@ export function openEditor(seen, signal) {
     }
     const theirs = await readAgain(key);
     fill(result, conflict(revision, theirs, value));
+    save.scrollIntoView({ block: 'nearest' });
     if (theirs.revision !== undefined) {
       ({ revision } = theirs);
       save.textContent = revision === 0 ? 'Create it again' : `Overwrite revision ${count(revision)}`;
@@ -81,7 +82,7 @@ function mistakeIn(key, isNew, value, seconds) {
  * @param {Bytes} value
  */
 function newDraft(value) {
-  const area = h('textarea', { id: 'draft', class: 'data', rows: 10, spellcheck: 'false', autocapitalize: 'off' });
+  const area = h('textarea', { id: 'draft', class: 'data', rows: 8, spellcheck: 'false', autocapitalize: 'off' });
   const choice = h('select', { id: 'form' }, h('option', { value: 'text' }, 'Text'), h('option', { value: 'hex' }, 'Hex'));
   let isHex = !isText(value);
   const bytes = () => (isHex ? fromHex(area.value) : encode(area.value));
@@ -113,14 +114,15 @@ function newDraft(value) {
  * @param {() => Promise<unknown>} change
  */
 async function attempt(button, result, change) {
-  button.disabled = true;
+  if (button.ariaDisabled === 'true') return;
+  button.ariaDisabled = 'true'; // a disabled button would lose the focus
   try {
     await change();
   } catch (error) {
     fill(result, notice('bad', h('strong', {}, uncertain(error) ? 'The change may or may not have been made. ' : 'Nothing was changed. '), explain(error),
       uncertain(error) && ' It is safe to try again: if the first try was applied, the second shows a conflict.'));
   }
-  button.disabled = false;
+  button.ariaDisabled = 'false';
 }
 
 /**

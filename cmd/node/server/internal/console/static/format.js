@@ -58,6 +58,6 @@ export function list(names, word = 'and') {
  * @param {string} text
  */
 export function sentence(text) {
-  const plain = text.replace(/^(ERR|NOPERM|TRYAGAIN|CLUSTERDOWN|UNKNOWN|WRONGTYPE|cluster:) /, '').trim();
+  const plain = text.replace(/^(ERR|NOPERM|TRYAGAIN|CLUSTERDOWN|UNKNOWN|WRONGTYPE|cluster:|is impaired:) /, '').replace(/^has /, 'it has ').trim();
   return plain.replace(/^[a-z](?=[a-z]*[ :,])/, (c) => c.toUpperCase()).replace(/\.?$/, '.');
 }

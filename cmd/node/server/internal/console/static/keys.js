@@ -165,7 +165,7 @@ function entry({ key, revision }, place, chosen) {
   const shown = h('span', 'data clip', show(name.slice(0, shownKeyBytes)));
   if (revision === 0) return h('li', {}, h('a', { class: 'folder', href: link('keys', { prefix: key, sep: current().params.sep }) }, shown, h('span', { class: 'faint', 'aria-label': 'folder' }, '›')));
   return h('li', {}, h('a', { href: linkWith({ prefix: place.prefix, key, view: undefined, from: undefined }), 'aria-current': key === chosen && 'true' },
-    shown, h('span', { class: 'faint', title: 'Revision' }, count(revision))));
+    shown, h('span', { class: 'faint', title: 'Revision' }, `rev ${count(revision)}`)));
 }
 
 /** @param {Place} place */

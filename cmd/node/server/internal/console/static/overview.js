@@ -97,12 +97,12 @@ function card(o, m) {
   return h('a', { class: `panel node ${toneOf(m)}`, href: link('node', { id: encode(m.raft_id) }), 'data-node': m.id },
     h('div', 'title', sign(toneOf(m)), h('h2', {}, m.id), h('span', `tag ${m.role}`, roleOf(m)), h('span', 'address', m.resp_addr)),
     h('div', from ? 'past' : '', answers(report) ? facts([
-      ['Log', [known && h('span', 'muted', `${lag} · `), `entry ${count(report.applied)}`]],
-      ['Sync', v ? syncTime(v) : 'not reported'],
+      ['Log', known ? lag : `at entry ${count(report.applied)}`],
+      ['Sync time', v ? syncTime(v) : 'not reported'],
       ['Disk', v && v.disk_bytes.limit > 0 ? [meter(v.disk_bytes.used / v.disk_bytes.limit, isFull(m)), `${size(v.disk_bytes.limit - v.disk_bytes.used)} free`] : 'not reported'],
     ]) : h('p', 'muted', `${o.node} has had no report from it since its own start.`)),
     problem && h('p', 'problem', problem),
-    h('div', 'foot', h('span', {}, stopAdvice(o, m)), from > 0 && h('span', {}, `figures from ${clock(from)}`)));
+    h('div', 'foot', !(from && isOld()) && h('span', {}, stopAdvice(o, m)), from > 0 && h('span', {}, `figures from ${clock(from)}`)));
 }
 
 /**

@@ -5,7 +5,7 @@ import { dump, indent, isText, show } from './bytes.js';
 import { collections } from './collections.js';
 import { facts, h, notice, patch, table } from './dom.js';
 import { confirmDelete, maxValueBytes, openEditor } from './edit.js';
-import { clock, count, duration, plural, size } from './format.js';
+import { clock, count, duration, plural, sentence, size } from './format.js';
 import { linkWith } from './route.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
@@ -33,7 +33,7 @@ const cellBytes = 512;
  * @param {number} lastGood
  */
 export function notCurrent(error, lastGood) {
-  return notice('warn', lastGood > 0 && h('strong', {}, `Not current: last confirmed at ${clock(lastGood)}. `), explain(error));
+  return notice('warn', lastGood > 0 && h('strong', {}, `Not current: last confirmed at ${clock(lastGood)}. `), sentence(explain(error).replace(/^Not applied: /, '')));
 }
 
 /** @param {AbortSignal} signal */

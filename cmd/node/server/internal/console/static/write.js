@@ -77,7 +77,13 @@ function describe(key, r, totalUS) {
     node: s.node, from: s.begin_us, to: s.end_us, ...words(s), kind: disks.includes(s) ? (needed.includes(s) ? 'needed' : 'spare') : 'work',
   }));
   bars.push({ node: r.leader, what: 'Commits and applies', detail: 'reads see it from now on', from: Math.min(majorityUS, r.applied_us), to: r.applied_us, kind: 'work' });
-  const endUS = Math.max(1, ...bars.map((b) => b.to));
+  // A follower that is very late must not squeeze the steps that the OK waited for.
+  const endUS = Math.max(1, Math.min(2 * r.applied_us, Math.max(...bars.map((b) => b.to))));
+  /** @param {Bar} b */
+  const bar = (b) => [
+    b.from < endUS && svg('rect', { class: b.kind, x: x(b.from), width: x(Math.max(Math.min(b.to, endUS) - b.from, endUS / 400)), y: '36%', height: '28%', rx: 2 }),
+    b.to > endUS && svg('text', { x: '100%', y: b.from < endUS ? '28%' : '58%', 'text-anchor': 'end' }, b.from < endUS ? 'goes on →' : 'later →'),
+  ];
   /** @param {number} us */
   const x = (us) => `${(100 * us / endUS).toFixed(2)}%`;
   const rules = () => [majorityUS, r.applied_us].map((us, i) => svg('line', { class: i ? 'ok' : 'majority', x1: x(us), x2: x(us), y1: 0, y2: '100%' }));
@@ -89,7 +95,7 @@ function describe(key, r, totalUS) {
         session.node === r.leader ? `Besides the steps below, the checks and the reply took ${outside}.` : `Besides the steps below, the way from ${session.node} to the leader ${r.leader} and back took ${outside}.`)),
     h('ol', 'steps', bars.map((b) => h('li', {},
       h('span', 'who', b.node), h('span', 'what', b.what, h('small', {}, b.detail)),
-      svg('svg', { 'aria-hidden': 'true' }, rules(), svg('rect', { class: b.kind, x: x(b.from), width: x(Math.max(b.to - b.from, endUS / 400)), y: '36%', height: '28%', rx: 2 })),
+      svg('svg', { 'aria-hidden': 'true' }, rules(), bar(b)),
       h('span', 'number', latency(b.to - b.from), h('small', {}, `done at ${latency(b.to)}`)))),
     (r.silent || []).map((node) => h('li', {}, h('span', 'who', node), h('span', 'what muted', 'Has not confirmed it', h('small', {}, 'the OK did not need it'))))),
     h('p', 'legend', h('span', 'needed', 'a disk that the OK waited for'), h('span', 'spare', 'a further copy'),
@@ -99,7 +105,7 @@ function describe(key, r, totalUS) {
 /** @param {Step} s */
 function words(s) {
   return {
-    queue: { what: 'Takes and evaluates the write', detail: 'after the entry before it' },
+    queue: { what: 'Queues and evaluates it', detail: 'waits for the entry before it' },
     append: { what: 'Appends it to the log', detail: 'not durable yet' },
     sync: { what: 'Syncs its disk', detail: 'while the followers sync theirs' },
     store: { what: 'Appends it, and syncs its disk', detail: '' },
