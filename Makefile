@@ -4,6 +4,7 @@ VERSION       ?= $(shell git describe --tags --always --dirty 2>/dev/null || ech
 LINT_VERSION  := v2.13.1
 NFPM_VERSION  := v2.48.0
 BIN           := bin
+CONSOLE       := cmd/node/server/internal/console
 NFPM          := $(CURDIR)/$(BIN)/nfpm-$(NFPM_VERSION)
 
 # make release: where its files go, and for which systems.
@@ -34,7 +35,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests docs lint bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests docs lint lint-console bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -72,6 +73,7 @@ test-others:
 	RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test(TransactionsAndLocksWhileLeadersDie|OneConfigurationServesEveryStart)$$' ./tests/integration
 	cd bench && go test -race -vet=off $$(go list ./... | grep -v /embedded) && go test -vet=off ./embedded # has many rivals to compile
 	cd tests/software && go test -vet=off -count=1 .
+	cd tests/software/console && go test -vet=off -count=1 .
 
 manifests: ## make deploy/kubernetes from the Helm chart
 	cd tests/kubernetes && go test -short -vet=off -count=1 . -write
@@ -79,7 +81,7 @@ manifests: ## make deploy/kubernetes from the Helm chart
 docs: ## make docs/reference from the code
 	go test -vet=off -count=1 ./cmd/internal/reference -run TestPagesAgree -update
 
-lint: ## golangci-lint, pinned; installs it when missing
+lint: lint-console ## golangci-lint, pinned and installed when missing; tsc and eslint for the console
 	@test -x "$(LINT)" || { set -e; \
 	  echo "installing golangci-lint $(LINT_VERSION) into $(BIN)/"; \
 	  GOBIN=$(CURDIR)/$(BIN) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION); \
@@ -91,6 +93,12 @@ lint: ## golangci-lint, pinned; installs it when missing
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
 	cd tests/software && $(LINT) run --config ../../.golangci.yml ./...
 	cd tests/kubernetes && $(LINT) run --config ../../.golangci.yml ./...
+	cd tests/software/console && $(LINT) run --config ../../../.golangci.yml ./...
+
+# Debian's eslint finds its modules through NODE_PATH if node itself is not Debian's.
+lint-console:
+	tsc -p $(CONSOLE)
+	NODE_PATH=/usr/share/nodejs eslint --format unix $(CONSOLE)/static
 
 bench-compare: build deps ## beside etcd and one Redis, or BEFORE=<earlier binary>; also on slow disks; writes bench/results/compare.md (about 4 minutes)
 	@$(if $(BEFORE),true,test -x "$(ETCD)") || { set -e; \

@@ -1,0 +1,119 @@
+package console
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/integration/netfault"
+)
+
+func card(n *harness.Node) string { return "[data-node=" + n.ID + "]" }
+
+// TestOpenPageTellsTheTruthThroughFailures keeps one page open while its cluster breaks.
+func TestOpenPageTellsTheTruthThroughFailures(t *testing.T) {
+	c, network := harness.StartOnNetwork(t, 3)
+	leader, own := c.Leader(), c.Follower()
+	third := c.Others(leader, own)[0]
+	awaitLevel(t, own)
+	b := openBrowser(t)
+	b.open(own, "/")
+	b.sees(".verdict", "Writes are safe, and one node may fail", "2 of 3 disks")
+	b.sees(card(leader), "leader", "May be stopped")
+
+	t.Log("the charts count the clients of other nodes")
+	harness.Eventually(t, patience, "writes in the chart", func() error {
+		c.MustWrite("k", 20, third)
+		if got := b.text(".row:first-child strong"); got == "0" || got == "–" {
+			return fmt.Errorf("it shows %s", got)
+		}
+		return nil
+	})
+
+	t.Log("a trace names the entry of a real write")
+	b.follow("/write")
+	b.fill("#trace-key", "followed")
+	b.click("#follow", "")
+	b.sees("#trace", "It rests on the disks of "+leader.ID+" and ", "Syncs its disk", "of it on the disk")
+	b.sees("#trace", fmt.Sprintf("is entry %s of the log", b.eval(fmt.Sprintf("(%d).toLocaleString('en-US')", run(t, own, "GETREV", "followed").([]any)[1]))))
+	b.click("#follow", "")
+	b.sees("#trace", "nothing was written")
+
+	t.Log("the leader is killed")
+	b.follow("/")
+	leader.Kill()
+	b.sees(".verdict", "Writes go on, but no further node may fail", "raftcask cluster replace "+leader.ID)
+	b.sees(card(leader), "does not answer", "figures from")
+	b.sees(card(third), "Do not stop")
+	b.sees(".events", leader.ID+" stopped answering", c.Leader().ID+" was elected")
+
+	t.Log("a removal that would end the majority cannot be confirmed")
+	b.click(card(third), "")
+	b.click("#remove", "")
+	b.sees("dialog", "no majority", "could take no writes", "raftcask cluster remove "+third.ID+" --addr "+own.Resp)
+	b.holds("document.querySelector('#confirm').disabled")
+	b.follow("/")
+	leader.Start()
+	b.sees(".verdict", "Writes are safe")
+	b.sees(".events", leader.ID+" was restarted")
+
+	t.Log("the page's node is cut off")
+	run(t, own, "SET", "mode", "before")
+	b.follow("/keys?key=mode")
+	b.sees("#value", "before")
+	cut := netfault.Rule{Cut: true}
+	harness.Partition(c, network, []*harness.Node{own}, cut, cut)
+	b.sees(".value", "Not current")
+	run(t, third, "SET", "mode", "after")
+	b.sees(".pulse", "No majority")
+	harness.Partition(c, network, []*harness.Node{own}, netfault.Rule{}, netfault.Rule{})
+	b.sees("#value", "after")
+	b.lacks(".value .notice")
+
+	t.Log("the page's node dies")
+	b.follow("/")
+	b.sees(".verdict", "Writes are safe")
+	own.Kill()
+	b.sees("#old", own.ID+" does not answer", "What you see is from")
+	b.sees("h1", "not known")
+	b.sees(card(third), "Not known whether it may be stopped")
+	b.click("#old a", third.ID)
+	b.sees(".verdict", own.ID+" does not answer. Start it again")
+	b.lacks("#old .notice")
+}
+
+func TestChangesOfTheMembershipShowTheirResultFirst(t *testing.T) {
+	c := harness.StartCluster(t, 3)
+	own, next := c.Leader(), c.Follower()
+	old := c.Others(own, next)[0]
+	b := openBrowser(t)
+	b.open(own, "/node?id="+next.ID)
+	b.click("#transfer", "")
+	b.sees("dialog", "raftcask cluster transfer "+next.ID)
+	b.sees("[data-when=Afterwards]", "2 of 3", "1 node")
+	b.click("#confirm", "")
+	b.sees("dialog", "handed leadership to "+next.ID)
+	c.AwaitNextLeader(own, patience)
+
+	b.open(own, "/node?id="+old.ID)
+	b.click("#replace", "")
+	b.fill("#successor", next.ID)
+	b.sees("dialog", "votes already")
+	b.fill("#successor", "n4")
+	b.sees("dialog", "raftcask cluster replace "+old.ID+" n4", "No new node n4 is seen yet")
+	b.click("#confirm", "")
+	b.sees("dialog .notice", "start it with --join")
+	n4 := harness.NewNode(t, c.Dir, "n4", "--join", own.Gossip)
+	c.Nodes = append(c.Nodes, n4)
+	n4.Start()
+	b.sees("dialog", "n4 has replaced "+old.ID)
+	c.AwaitVoters(own.ID, next.ID, "n4")
+
+	b.open(own, "/node?id=n4")
+	b.click("#remove", "")
+	b.sees("[data-when=Afterwards]", "2 of 2", "no node")
+	b.click("#confirm", "")
+	b.sees("dialog", "n4 was removed")
+	b.follow("/")
+	b.sees(".events", "n4 joined", old.ID+" left the cluster", "n4 left the cluster")
+}
