@@ -43,8 +43,10 @@
 //
 // # Nodes
 //
-// Every node answers every command, and forwards it to the leader if necessary. To save that hop,
-// the SDK prefers the leader. It finds the leader by sending INFO raft to the nodes that it knows:
+// Every node answers every command, with the help of the leader. To save that hop, the SDK prefers
+// the leader, unless SpreadReads or NearestReads say otherwise.
+//
+// The SDK finds the leader by sending INFO raft to the nodes that it knows:
 // when a connection fails, and every few seconds while the Client is in use. The answers also name
 // the other nodes, so Addrs need not have all of them. A client that can reach only one node, for
 // example through a tunnel, works too.
@@ -186,6 +188,7 @@ type Client struct {
 // settings are what the method With can change.
 type settings struct {
 	retryUnknown bool
+	reach        reach
 	stale        *StaleOption // nil: linearizable
 }
 
@@ -195,6 +198,9 @@ func (s *settings) apply(requests []request) {
 	for i := range requests {
 		r := &requests[i]
 		r.repeatable = r.repeatable || s.retryUnknown && r.onlySets()
+		if s.reach != toLeader && r.aboutData() {
+			r.reach = s.reach
+		}
 		if stale && readsKeys[r.name] {
 			r.stale = s.stale.bound()
 		}

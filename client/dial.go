@@ -88,6 +88,7 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	for i := range greeting {
 		b = appendCommand(b, &greeting[i])
 	}
+	begin := time.Now()
 	if _, err := c.net.Write(b); err != nil {
 		return view{}, err
 	}
@@ -107,6 +108,7 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	if _, refused := replies[1].(errorReply); !refused && replies[1] != "PONG" {
 		return view{}, fmt.Errorf("%w: PING was answered with %.40v", errProtocol, replies[1])
 	}
+	c.node.noteRoundTrip(time.Since(begin))
 	v := readView(c.node.addr, replies[2])
 	if text, _ := replies[2].(errorReply); code(string(text)) == "NOPERM" && !c.node.core.receipts.offered.Load() {
 		var err error

@@ -3,7 +3,7 @@ package client
 // lend returns a connection for requests: either a shared one, or one for these requests alone. The
 // caller must return the connection with giveBack.
 func (t *topology) lend(o *operation, w way) (*conn, error) {
-	c, err := t.pick(o, w.lane, w.anyone)
+	c, err := t.pick(o, w)
 	if err != nil || w.quick {
 		return c, err
 	}

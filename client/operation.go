@@ -223,6 +223,7 @@ func isTime(err error) bool {
 type way struct {
 	lane   lane
 	anyone bool // any node may answer
+	near   bool // the nearest node should
 	quick  bool // the requests can share a connection; otherwise they need one of their own
 }
 
@@ -232,14 +233,15 @@ const (
 )
 
 func route(requests []request) way {
-	w := way{lane: readLane, anyone: true, quick: true}
+	w := way{lane: readLane, anyone: true, near: true, quick: true}
 	bytes := 0
 	for i := range requests {
 		r := &requests[i]
 		if !r.read {
 			w.lane = writeLane
 		}
-		w.anyone = w.anyone && r.stale != ""
+		w.anyone = w.anyone && (r.stale != "" || r.reach != toLeader)
+		w.near = w.near && r.reach == nearest
 		w.quick = w.quick && r.quick
 		for _, arg := range r.args {
 			bytes += len(arg)

@@ -132,7 +132,7 @@ func (w *watch) pickNode(o *operation) (*node, error) {
 	if w.failed == nil {
 		w.failed = map[string]error{}
 	}
-	c, err := t.pick(o, readLane, true) // any node will do, so watches spread over the cluster
+	c, err := t.pick(o, way{lane: readLane, anyone: true}) // any node will do, so watches spread over the cluster
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ type request struct {
 	stale      string // how old the answer may be, as an argument of RAFTCASK READ; "": not a stale read
 	repeatable bool   // a write that may be sent again after an unknown outcome
 	slot       *slot  // the request goes inside ONCE; nil if it has no receipt
+	reach      reach  // for a read
 	plain      bool   // a write that must go without a receipt
 	kind
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,8 @@ type node struct {
 	own    chan struct{} // semaphore for the connections that serve one call at a time
 	silent atomic.Bool   // answers are due, and no byte has arrived for a while
 
+	roundTrip atomic.Int64 // in ns; see noteRoundTrip
+
 	lanes     [lanes]*conn // nil or dead: must be dialed
 	dialing   [lanes]bool
 	dialed    time.Time // when the last dial began
@@ -57,6 +60,7 @@ type node struct {
 	retired   bool      // no longer part of the cluster
 	failures  int       // failed dials in a row
 	downUntil time.Time // until then, other nodes are dialed first
+	failedAt  time.Time // when the node last answered that it has no leader, or could not take a command
 	failure   error     // error of the last dial; nil if it worked
 }
 
@@ -114,12 +118,12 @@ func (t *topology) announceLocked() {
 }
 
 // pick returns a connection that works: to the leader if possible, and otherwise to the other nodes
-// in turn. If the parameter anyone is true, any node can answer.
-func (t *topology) pick(o *operation, l lane, anyone bool) (*conn, error) {
+// in turn, unless the way asks for something else.
+func (t *topology) pick(o *operation, w way) (*conn, error) {
 	begin := time.Now()
 	for {
 		t.mu.Lock()
-		c, err := t.pickLocked(l, anyone, begin)
+		c, err := t.pickLocked(w, begin)
 		changed := t.changed
 		t.mu.Unlock()
 		if c != nil || err != nil {
@@ -132,13 +136,19 @@ func (t *topology) pick(o *operation, l lane, anyone bool) (*conn, error) {
 }
 
 // pickLocked returns neither a connection nor an error if the caller should wait.
-func (t *topology) pickLocked(l lane, anyone bool, begin time.Time) (*conn, error) {
+func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
+	l, anyone := w.lane, w.anyone
 	if t.core.ctx.Err() != nil {
 		return nil, ErrClosed
 	}
 	now := time.Now()
 	if age := now.Sub(t.discovered); age > discoverEvery || t.leader == "" && age > discoverSoon {
 		t.discoverLocked(now)
+	}
+	if w.near {
+		if c := t.nearestLocked(); c != nil {
+			return c, nil
+		}
 	}
 	if n := t.nodes[t.leader]; n != nil && !anyone {
 		if c := n.ready(l); c != nil {
@@ -151,14 +161,23 @@ func (t *topology) pickLocked(l lane, anyone bool, begin time.Time) (*conn, erro
 	if l == writeLane && t.leader == "" && t.lost != "" && now.Sub(t.lostAt) < succession {
 		return nil, nil
 	}
+	var doubtful *conn
 	for range t.order {
 		n := t.turnLocked()
 		if c := n.ready(l); c != nil {
+			if anyone && now.Sub(n.failedAt) < discoverEvery { // it may be cut off, and then each read waits for its refusal
+				doubtful = cmp.Or(doubtful, c)
+				continue
+			}
 			return c, nil
 		}
 		if anyone && !n.dialing[l] && !n.silent.Load() && now.After(n.downUntil) {
 			t.connectLocked(n, l)
 		}
+	}
+	if doubtful != nil {
+		t.next++ // the next call gets another one
+		return doubtful, nil
 	}
 	return nil, t.dialLocked(l, begin, now)
 }
@@ -378,8 +397,13 @@ func (t *topology) report(n *node, outcomes []outcome) {
 			continue
 		}
 		switch code(string(answer)) {
+		case "TRYAGAIN":
+			t.mu.Lock()
+			n.failedAt = time.Now()
+			t.mu.Unlock()
 		case "MOVED", "READONLY", "CLUSTERDOWN", "LOADING", "UNKNOWN":
 			t.mu.Lock()
+			n.failedAt = time.Now()
 			if t.leader == n.addr {
 				t.leader = ""
 			}
@@ -419,7 +443,9 @@ func (t *topology) ask(n *node, c *conn) {
 	o := t.core.operate(ctx)
 	defer o.end()
 	var answer [1]outcome
+	begin := time.Now()
 	err := o.exchange(c, []request{newRequest("INFO", "raft")}, answer[:], c.patience())
+	n.noteRoundTrip(time.Since(begin))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n.asked = false

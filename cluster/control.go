@@ -69,6 +69,7 @@ type controlAnswer struct {
 	Never     bool              `json:"never,omitempty"`  // opPrepare: the node has promised never to agree
 	Reason    string            `json:"reason,omitempty"` // why OK is false
 	LastIndex uint64            `json:"last_index,omitempty"`
+	Now       int64             `json:"now,omitempty"`      // opReadIndex: the cluster's time, in ms
 	Applied   uint64            `json:"applied,omitempty"`  // opState: unlike LastIndex, it includes what an earlier process of the node has applied
 	Run       string            `json:"run,omitempty"`      // opTwin
 	Point     fsm.Point         `json:"point,omitzero"`     // opCompare

@@ -71,6 +71,9 @@ type Node struct {
 	serving sync.RWMutex
 	closed  bool
 
+	indexes   confirm.Coalescer         // asks for read indexes (readindex.go)
+	readPoint atomic.Pointer[readPoint] // the answer to the last question; nil if there was none
+
 	marks confirm.Coalescer // makes marks for stale reads (staleness.go)
 	mark  atomic.Int64      // time of the last mark, by the group's monotonic clock; 0 if there is none yet
 	gone  atomic.Bool       // a copy of identity.Removed that needs no lock, because every command reads it
@@ -93,6 +96,7 @@ func Open(_ context.Context, cfg Config) (*Node, error) {
 	}
 	n.workers.Go(n.membership)
 	n.workers.Go(func() { n.marks.Run(n.ctx, n.makeMark) })
+	n.workers.Go(func() { n.indexes.Run(n.ctx, n.askReadPoint) })
 	return n, nil
 }
 
@@ -101,7 +105,7 @@ func openNode(cfg Config) (_ *Node, err error) {
 	cfg = cfg.withDefaults()
 	n := &Node{
 		cfg: cfg, wake: wait.NewSignal(), conditions: map[string]condition{}, problems: map[string]string{}, freed: map[string]time.Time{},
-		left: make(chan struct{}), marks: confirm.NewCoalescer(),
+		left: make(chan struct{}), marks: confirm.NewCoalescer(), indexes: confirm.NewCoalescer(),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if n.identity, err = datadir.OpenIdentity(vfs.OS(), cfg.Dir, cfg.NodeID); err != nil {

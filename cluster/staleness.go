@@ -79,35 +79,42 @@ func (n *Node) catchUp(ctx context.Context) error {
 // ReadIndex asks the leader for the index of the last acknowledged write, or of a later entry. The
 // leader answers after a majority has confirmed that it still leads.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
+	a, err := n.askReadIndex(ctx, controlRequest{Op: opReadIndex, Waiting: n.group.feed.InUse()})
+	return a.LastIndex, err
+}
+
+func (n *Node) askReadIndex(ctx context.Context, req controlRequest) (controlAnswer, error) {
 	id, _, _, ok := n.group.Leader()
 	if !ok {
-		return 0, ErrNoLeader
+		return controlAnswer{}, ErrNoLeader
 	}
-	a, err := n.ask(ctx, id, controlRequest{Op: opReadIndex, Waiting: n.group.feed.InUse()})
+	a, err := n.ask(ctx, id, req)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%w: %w", ErrNotConfirmed, err)
+		return controlAnswer{}, fmt.Errorf("%w: %w", ErrNotConfirmed, err)
 	case a.ClusterID != n.ClusterID():
-		return 0, fmt.Errorf("%w: %s is of cluster %q", ErrNotConfirmed, id, a.ClusterID)
+		return controlAnswer{}, fmt.Errorf("%w: %s is of cluster %q", ErrNotConfirmed, id, a.ClusterID)
 	case !a.OK:
-		return 0, fmt.Errorf("%w: %s: %s", ErrNotConfirmed, id, a.Reason)
+		return controlAnswer{}, fmt.Errorf("%w: %s: %s", ErrNotConfirmed, id, a.Reason)
 	}
-	return a.LastIndex, nil
+	return a, nil
 }
 
 // answerReadIndex tells a follower which entry it must apply to be up to date.
 func (n *Node) answerReadIndex(ctx context.Context) (controlAnswer, error) {
 	a := controlAnswer{ClusterID: n.ClusterID(), OK: true}
-	if err := n.group.ConfirmLeader(ctx); err != nil {
-		a.refuse("%v", err)
-		return a, nil
+	if held := n.group.Lease(ctx); held == nil || !held() {
+		if err := n.group.ConfirmLeader(ctx); err != nil {
+			a.refuse("%v", err)
+			return a, nil
+		}
 	}
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	if n.closed {
 		return a, ErrClosed
 	}
-	a.LastIndex = n.group.AppliedIndex()
+	a.LastIndex, a.Now = n.group.AppliedIndex(), n.group.store.Now()
 	return a, nil
 }
 

@@ -198,7 +198,24 @@ func (c *Client) runCalls(ctx context.Context, calls []command.Call, checked *ac
 	if refused := c.knowUsers(checked); refused != nil {
 		return slices.Repeat([]command.Reply{*refused}, len(calls))
 	}
-	return c.d.backend.Exec(ctx, calls)
+	replies := c.d.backend.Exec(ctx, calls)
+	if c.d.backend.Users() != checked && onlyReads(calls) && !c.mayStill(calls) {
+		return slices.Repeat([]command.Reply{errNewUsers}, len(calls))
+	}
+	return replies
+}
+
+// mayStill reports whether the present users allow calls. A follower catches up before it reads,
+// and may then show what was written after the client's user lost a right.
+func (c *Client) mayStill(calls []command.Call) bool {
+	c.Look()
+	return !c.who.void && c.who.user != nil && !slices.ContainsFunc(calls, func(call command.Call) bool {
+		spec := call.Spec
+		if row, ok := command.Find([]byte(spec.Name)); ok { // WATCH travels as its Carrier, which has no categories
+			spec = row
+		}
+		return c.who.user.Check(spec, call.Args) != nil
+	})
 }
 
 func onlyReads(calls []command.Call) bool {

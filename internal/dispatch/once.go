@@ -61,14 +61,14 @@ func (c *Client) ticketOf(args [][]byte) (*receipt.Ticket, *command.Reply) {
 	}
 	number, ok := command.ParseInt(args[2])
 	switch {
+	case len(args) == 3 && !slices.ContainsFunc(command.All(), c.mayWriteWith): // settling takes a slot of the budget
+		return nil, new(command.Err("NOPERM User " + c.User() + " has no permissions to run any command that writes"))
 	case len(args[1]) == 0 || len(args[1]) > receipt.MaxSlotBytes:
 		return nil, new(command.Err(fmt.Sprintf("ERR the slot of ONCE must have 1 to %d bytes", receipt.MaxSlotBytes)))
 	case !ok || number < 1:
 		return nil, new(command.Err("ERR the number of ONCE must be a positive integer"))
 	case len(args) > 3 && command.IsWord(args[3], "ONCE"):
 		return nil, new(command.Err("ERR ONCE calls can not be nested"))
-	case len(args) == 3 && !slices.ContainsFunc(command.All(), c.mayWriteWith): // settling takes a slot of the budget
-		return nil, new(command.Err("NOPERM User " + c.User() + " has no permissions to run any command that writes"))
 	}
 	return &receipt.Ticket{Key: keyspace.ClientReceipt(c.User(), args[1]), Number: uint64(number)}, nil
 }

@@ -4,6 +4,7 @@
 //	       yes → local.go:  the proposer (cluster/propose) evaluates writes,
 //	                        the store answers reads after a confirmation round
 //	       no  → forward.go: writes go to the leader together, with a receipt (convoy.go)
+//	             here.go:    this node answers reads, after it has asked the leader for a read index
 //	             remote.go:  all else goes to the leader as it is (ServeForward)
 //
 // ExecStale (stale.go) answers reads from this node's own data instead. Package command executes
@@ -75,6 +76,7 @@ type Executor struct {
 	local     local
 	remote    remote
 	forwarder *forwarder
+	counters  Counters
 	leveled   atomic.Bool // this node's data has feature level 1
 	node      Node        // nil in tests that don't need it
 	accounts  Accounts    // nil in tests that don't need it
@@ -111,9 +113,19 @@ func New(c Config) *Executor {
 		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers},
 		node:   c.Node, accounts: c.Accounts,
 	}
-	e.forwarder = newForwarder(e.remote, e.local)
+	e.forwarder = newForwarder(e.remote, e.local, &e.counters)
 	return e
 }
+
+// Counters count what a node does while another one leads, from feature level 1 on.
+type Counters struct {
+	ReadsHere, ReadsForwarded atomic.Uint64 // linearizable reads that this node has answered, and passed on
+	Messages, Batches         atomic.Uint64 // messages with writes, and the batches of clients in them
+	Settled                   atomic.Uint64 // messages whose outcome this node has learned by their receipt
+}
+
+// Counters returns the counters. They continue to count.
+func (e *Executor) Counters() *Counters { return &e.counters }
 
 // Close refuses further batches from other nodes, and waits for those that are running. Call it
 // once, before the store is closed. A closed store shows no keys, so a KEYS that is running would
@@ -242,7 +254,7 @@ func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes in
 			}
 		}
 		if len(got) == 0 && reads > 0 { // also if the first read was too heavy for the proposer
-			got = e.sendPlain(ctx, left[:reads], maxBytes, deadline)
+			got = e.readHere(ctx, left[:reads], maxBytes, deadline)
 		}
 		if len(got) == 0 {
 			break

@@ -27,8 +27,9 @@ import (
 // No client waits long for another one's commands. A batch that is large or may be slow travels
 // alone, and a message that takes long lets the next one leave.
 type forwarder struct {
-	remote remote
-	local  local // settles tickets when this node has become the leader
+	remote   remote
+	local    local // settles tickets when this node has become the leader
+	counters *Counters
 
 	ctx     context.Context // ends with close
 	cancel  context.CancelFunc
@@ -71,8 +72,8 @@ type parcel struct {
 	plain   bool // nothing has run, and the calls must go without a receipt
 }
 
-func newForwarder(r remote, l local) *forwarder {
-	f := &forwarder{remote: r, local: l, slots: make(chan struct{}, maxSlots)}
+func newForwarder(r remote, l local, counters *Counters) *forwarder {
+	f := &forwarder{remote: r, local: l, counters: counters, slots: make(chan struct{}, maxSlots)}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
 }
@@ -195,6 +196,8 @@ func (f *forwarder) carry(parcels []*parcel, slow func()) {
 		return
 	}
 	defer f.giveBack(t.ticket)
+	f.counters.Messages.Add(1)
+	f.counters.Batches.Add(uint64(len(t.batches)))
 	t.sentAt = f.local.group.ReadTx().Now()
 	answer, err := f.remote.ask(ctx, encodeWrites(t.ticket, t.batches, bytes), slow)
 	_, refused := errors.AsType[*transport.RemoteError](err)
@@ -241,7 +244,9 @@ func (f *forwarder) settle(t *trip, cause error) {
 		} else {
 			answer, err = f.remote.ask(ctx, req, nil)
 		}
-		if settled := err == nil && answer[0] == statusDone && t.deliver(answer[1:]); !settled {
+		if err == nil && answer[0] == statusDone && t.deliver(answer[1:]) {
+			f.counters.Settled.Add(1)
+		} else {
 			wait.For(ctx, pause)
 		}
 		cancel()
@@ -305,9 +310,9 @@ func (f *forwarder) giveBack(t receipt.Ticket) {
 
 var errNewLeader = errors.New("another node has begun to lead")
 
-// ask sends a request of message.go to the leader, and returns an answer that has a status. A leader
-// that is paused or cut off breaks no connection, so ask gives up when another node leads. While it
-// waits for long, it calls slow, which may be nil.
+// ask sends a request to the leader, and returns an answer that is not empty. A leader that is
+// paused or cut off breaks no connection, so ask gives up when another node leads. While it waits
+// for long, it calls slow, which may be nil.
 func (r remote) ask(ctx context.Context, req []byte, slow func()) ([]byte, error) {
 	id, addr, _, ok := r.group.Leader()
 	if !ok || id == r.self {

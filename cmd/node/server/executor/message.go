@@ -10,13 +10,12 @@ import (
 	"github.com/raftcask/raftcask/internal/receipt"
 )
 
-// From feature level 1 on, a follower has three more requests to its leader. Their first byte
+// From feature level 1 on, a follower has two more requests to its leader. Their first byte
 // differs from that of command.AppendCalls. Numbers are uvarints.
 //
 //	request                                  answer, after the status
 //	askWrites  ticket counts calls           counts replies
 //	askSettle  ticket time                   counts replies, or nothing if nothing has run
-//	askIndex                                 index time
 //
 //	ticket: number len key       counts: n { number of calls or replies of a batch }*
 //
@@ -25,7 +24,6 @@ import (
 const (
 	askWrites byte = 0x81 + iota
 	askSettle
-	askIndex
 )
 
 // An answer begins with its status.

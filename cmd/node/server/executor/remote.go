@@ -78,7 +78,13 @@ func forwardable(calls []command.Call) int {
 }
 
 func (r remote) send(ctx context.Context, addr string, calls []command.Call) []command.Reply {
-	answer, err := r.peers.Call(ctx, addr, transport.KindForward, r.groupID, command.AppendCalls(nil, calls))
+	var answer []byte
+	var err error
+	if req := command.AppendCalls(nil, calls); first(calls, command.Write) == len(calls) {
+		answer, err = r.ask(ctx, req, nil) // the next leader can answer reads as well
+	} else {
+		answer, err = r.peers.Call(ctx, addr, transport.KindForward, r.groupID, req)
+	}
 	if errors.Is(err, transport.ErrNotSent) {
 		return nil
 	}

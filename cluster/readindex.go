@@ -1,0 +1,104 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/propose"
+)
+
+// A follower or a read replica can answer a linearizable read itself. It asks the leader for a read
+// index, once for all reads that wait, and reads its own store when it has applied that entry.
+//
+// Why this is safe. A store shows only committed entries, in order. So a read shows the state after
+// some entry, and that entry was committed before the read ended. It remains to show that the read
+// misses nothing that anybody had seen before it began.
+//
+//   - The question leaves after the read has begun (confirm.Coalescer). The answer to a later
+//     question is as good.
+//   - A follower that has applied more than the leader. Another node may have shown an entry that
+//     the leader has committed and not applied yet. So the leader applies all that it has committed
+//     before it names the index, as it does before its own reads (ConfirmLeader).
+//   - A deposed leader. It names an index only after a majority has confirmed, since the question
+//     arrived, that it still leads. No later leader had committed anything by then. If it is deposed
+//     afterwards, the index is still that of a committed entry.
+//   - Overdue writes. A client that was told UNKNOWN relies on its next read being final. So the
+//     leader waits for the overdue writes in flight first (ConfirmLeader again).
+//   - Expiry. The answer has the leader's time, and the read counts no earlier time. So it shows no
+//     key that had expired when it began. But it must not report an expired key as missing either:
+//     a later leader with a slower clock could show the key again. Such a read goes to the leader,
+//     which deletes the key first (ReadTx.SawExpired). So a clock that is ahead costs only time.
+//   - A snapshot under a read. The engine adopts only a later state, and switches to it at one
+//     moment, as if it applied one large entry. The applied index follows the contents.
+//   - Users that have changed. The read may show what was written after its user lost the right. But
+//     then this node has applied that change too, and the dispatcher judges the read again.
+//   - A leader of a release without feature levels. Its own reads do not wait for the commit index,
+//     so they could miss what a follower has just shown. The caller must not use ReadHere below
+//     level 1. From that level on, no such node can be a member.
+
+const (
+	// indexTimeout is the time for one question. A read may wait for two.
+	indexTimeout = 300 * time.Millisecond
+	// A node lags, and leaves a read to the leader, if it lacks more than lagEntries, or needs more
+	// than lagTime to apply them. Asking the leader is quicker then.
+	lagEntries = 256
+	lagTime    = 5 * time.Millisecond
+	// maxAheadMillis is how far this node's time may be past the leader's answer. A clock that is
+	// ahead makes TTL too short by that much.
+	maxAheadMillis = 250
+)
+
+// readPoint is an answer of the leader.
+type readPoint struct {
+	index uint64
+	now   int64 // the cluster's time, in ms
+}
+
+var errLags = errors.New("cluster: this node cannot answer reads itself now")
+
+// ReadHere returns a transaction on this node's data whose reads are linearizable, unless its
+// SawExpired returns true. The cluster must have feature level 1. After an error, the leader may
+// still be able to answer.
+func (n *Node) ReadHere(ctx context.Context) (*ReadTx, error) {
+	g := n.group
+	if g.damage.Load() != nil || g.diverged.Load() != nil {
+		return nil, errLags
+	}
+	if n.readPoint.Load() == nil { // no read waits for a leader that has not answered the last question
+		n.indexes.Ask()
+		return nil, errLags
+	}
+	if err := n.indexes.Wait(ctx); err != nil {
+		return nil, err
+	}
+	point := n.readPoint.Load()
+	if point == nil {
+		return nil, errLags
+	}
+	if applied := g.AppliedIndex(); applied < point.index {
+		ctx, cancel := context.WithTimeout(ctx, lagTime)
+		defer cancel()
+		if point.index-applied > lagEntries || g.awaitApplied(ctx, point.index) != nil {
+			return nil, errLags
+		}
+	}
+	tx := propose.NewReadTxFrom(g.reads, point.now)
+	if tx.Now()-point.now > maxAheadMillis {
+		return nil, errLags
+	}
+	return tx, nil
+}
+
+// askReadPoint asks the leader for everybody who waits in ReadHere.
+func (n *Node) askReadPoint() error {
+	ctx, cancel := context.WithTimeout(n.ctx, indexTimeout)
+	defer cancel()
+	a, err := n.askReadIndex(ctx, controlRequest{Op: opReadIndex, Waiting: true})
+	if err != nil {
+		n.readPoint.Store(nil)
+		return err
+	}
+	n.readPoint.Store(&readPoint{a.LastIndex, a.Now})
+	return nil
+}
