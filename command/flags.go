@@ -92,8 +92,9 @@ func (s *Spec) InCategory(name string) bool {
 	if name != "" && name == ofGroup || slices.Contains(s.categories, name) {
 		return true
 	}
-	data := s.Class.Data() && s.Group != "scripting" && s.Group != "cluster" // as in Redis, scripts are in neither @read nor @write
-	all := data && !s.HasKeys() && !s.Is(ownRecords)                         // reads or deletes all keys
+	// As in Redis, scripts and PUBLISH are in neither @read nor @write.
+	data := s.Class.Data() && s.Group != "scripting" && s.Group != "cluster" && s.Group != "pubsub"
+	all := data && !s.HasKeys() && !s.Is(ownRecords) // reads or deletes all keys
 	switch name {
 	case "keyspace":
 		return all && s.Group == "server"

@@ -15,12 +15,9 @@ const (
 	ofThisNode = differs("It counts the subscribers of one node.")
 )
 
-var publishRows = []*Spec{
+var pubsubRows = []*Spec{
 	row("publish", 3, Write, publishing, noKeys, "pubsub", "2.0.0", "channel message", "Send a message to the subscribers of a channel, on all nodes.", publishAs(note.Message), level(1), differs("The message goes through the log, like a write. The reply counts the subscribers of one node.")),
 	row("spublish", 3, Write, publishing, noKeys, "pubsub", "7.0.0", "shardchannel message", "Send a message to the subscribers of a shard channel, on all nodes.", publishAs(note.ShardMessage), level(1), routedUpTo(1), differs("The message goes through the log, like a write. The reply counts the subscribers of one node.")),
-}
-
-var pubsubRows = []*Spec{
 	row("subscribe", -2, Connection, subscribing, noKeys, "pubsub", "2.0.0", "channel [channel ...]", "Listen to channels.", nil, NotInTransaction, WhileSubscribed, differs("It is refused between MULTI and EXEC. On +switch-master the node announces a new leader.")),
 	row("unsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "2.0.0", "[channel [channel ...]]", "Stop listening to channels.", nil, NotInTransaction, WhileSubscribed),
 	row("psubscribe", -2, Connection, subscribing, noKeys, "pubsub", "2.0.0", "pattern [pattern ...]", "Listen to the channels that match a pattern.", nil, NotInTransaction, WhileSubscribed, differs("It is refused between MULTI and EXEC.")),

@@ -55,7 +55,7 @@ func TestTableIsConsistent(t *testing.T) {
 		if s.Class.Data() && s.Run == nil && !s.Script {
 			t.Errorf("%s: Run and Class disagree", s.Name)
 		}
-		if s.Class.Data() && !s.Script && (s.Class == Write) != slices.Contains(s.Flags, "write") {
+		if s.Class.Data() && !s.Script && s.Group != "pubsub" && (s.Class == Write) != slices.Contains(s.Flags, "write") {
 			t.Errorf("%s: Class and Flags disagree", s.Name)
 		}
 		if s.Class == Read && !s.HasKeys() || s.Class == ReadAll && s.FirstKey != 0 && !s.Is(Walks|fillsPatterns) {

@@ -34,7 +34,7 @@ type shape struct {
 var incomparable = strings.Fields("raftcask acl info role time wait randomkey select " +
 	"config client command object memory slowlog latency monitor hello auth quit reset " +
 	"multi exec discard watch unwatch eval evalsha eval_ro evalsha_ro script function fcall fcall_ro " +
-	"cluster readonly readwrite asking sentinel subscribe unsubscribe psubscribe punsubscribe")
+	"cluster readonly readwrite asking sentinel subscribe unsubscribe psubscribe punsubscribe pubsub")
 
 func newSource(t *testing.T, redis *client, seed uint64) *source {
 	s := &source{Rand: rand.New(rand.NewPCG(seed, 1)), t: t, syntax: map[string][]shape{}}
