@@ -28,9 +28,8 @@ var (
 		"see --http-api"}
 	errHost = &refusal{http.StatusForbidden, "Permission denied: without a password, call the node by its IP address, as localhost, " +
 		"or by the name in --http-advertise"}
-	errScheme     = &refusal{http.StatusUnauthorized, "Permission denied: the header Authorization must be valid Basic or Bearer"}
-	errQueryToken = &refusal{http.StatusBadRequest, "a token in the address would end up in logs: send it in the header X-Consul-Token"}
-	errCrowded    = &refusal{http.StatusTooManyRequests, "not applied: this node has too many HTTP clients (--max-clients, or its limit of open files)"}
+	errScheme  = &refusal{http.StatusUnauthorized, "Permission denied: the header Authorization must be valid Basic or Bearer"}
+	errCrowded = &refusal{http.StatusTooManyRequests, "not applied: this node has too many HTTP clients (--max-clients, or its limit of open files)"}
 )
 
 // login is all that a dispatch.Client was made from, apart from its connection.
@@ -50,14 +49,12 @@ func (v *Visit) admit() *refusal {
 	switch {
 	case cfg.NeedCertificate && !who.certified:
 		return errCertificate
-	case !who.local && cfg.RedisIP != nil && !cfg.RedisIP.IsUnspecified() && (own == nil || !cfg.RedisIP.Equal(own.IP) || own.IP.IsLoopback()):
+	case !who.local && cfg.RedisIP != nil && !cfg.RedisIP.IsUnspecified() && (own == nil || !cfg.RedisIP.Equal(own.IP) || own.IP.IsLoopback() && proxied(r)):
 		return errAddress
 	case fromOtherSite(r):
 		return errOtherSite
 	case !ok:
 		return errScheme
-	case strings.Contains(r.URL.RawQuery, "token") && r.URL.Query().Has("token"):
-		return errQueryToken
 	}
 	if c.client == nil || c.login != who || c.client.Context().Err() != nil || c.client.Broken() {
 		c.logOutLocked()
@@ -123,6 +120,9 @@ func (v *Visit) turnAway(r *refusal) {
 // token is "user:password", or only the password of the user "default".
 func credentials(r *http.Request) (who login, ok bool) {
 	token := r.Header.Get("X-Consul-Token")
+	if strings.Contains(r.URL.RawQuery, "token=") { // python-consul can send it only there
+		token = cmp.Or(r.URL.Query().Get("token"), token)
+	}
 	if header := r.Header.Get("Authorization"); token == "" && header != "" {
 		scheme, rest, _ := strings.Cut(header, " ")
 		if !strings.EqualFold(scheme, "Bearer") {

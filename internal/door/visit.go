@@ -34,9 +34,10 @@ type Visit struct {
 	// Client runs the commands. The door closes it.
 	Client *dispatch.Client
 
-	conn *conn
-	held int64       // bytes of Client.Memory
-	stop func() bool // stops watching the context of the request
+	conn    *conn
+	held    int64       // bytes of Client.Memory
+	headers int64       // the part of held that the request itself takes
+	stop    func() bool // stops watching the context of the request
 }
 
 func (v *Visit) begin() {
@@ -48,6 +49,7 @@ func (v *Visit) begin() {
 		}
 	}
 	v.Hold(size)
+	v.headers = v.held
 }
 
 func (v *Visit) end() {
@@ -62,6 +64,9 @@ func (v *Visit) Hold(n int) bool {
 	v.Client.Memory.Take(int64(n))
 	return v.Client.Context().Err() == nil
 }
+
+// Release gives back all that the route has counted with Hold and Body.
+func (v *Visit) Release() { v.Hold(int(v.headers - v.held)) }
 
 // Closing returns a channel that is closed when the node stops.
 func (v *Visit) Closing() <-chan struct{} { return v.conn.door.closing }
@@ -79,19 +84,28 @@ func Args(words ...string) [][]byte {
 // that lasts ends with its password.
 func (v *Visit) Do(mode dispatch.Mode, args ...[]byte) (reply command.Reply) {
 	for range maxAttempts {
-		switch refused := v.logIn(); {
-		case refused == nil:
+		if refused := v.CheckLogin(); refused != nil {
+			reply = *refused
+		} else {
 			reply = v.Client.Do(mode, args)
-		case refused.status == http.StatusServiceUnavailable:
-			reply = command.Err(refused.text)
-		default:
-			return command.Err("NOAUTH the users have changed, and this login is no longer valid")
 		}
 		if !v.conn.changed || reply.Outcome() != command.OutcomeNotApplied {
 			break
 		}
 	}
 	return reply
+}
+
+// CheckLogin returns a reply if the credentials of the request are no longer valid, and otherwise
+// nil. A route calls it before it sends what a command has waited for.
+func (v *Visit) CheckLogin() *command.Reply {
+	switch refused := v.logIn(); {
+	case refused == nil:
+		return nil
+	case refused.status == http.StatusServiceUnavailable:
+		return new(command.Err(refused.text))
+	}
+	return new(command.Err("NOAUTH the users have changed, and this login is no longer valid"))
 }
 
 // Body reads the body of the request, which may have limit bytes. If it returns false, it has sent
