@@ -36,6 +36,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -48,7 +49,7 @@ func TestDoors(t *testing.T) {
 	valid, expired := company.issue("valid", time.Now().Add(time.Hour)), company.issue("expired", time.Now().Add(-time.Minute))
 	old, other, shared := transport.NewSecret(), transport.NewSecret(), transport.NewSecret()
 	const password = "of the administrator"
-	home := startDoors(t, Config{Access: Access{Secret: old.Text()}, Password: password})
+	home := startDoors(t, Config{Access: Access{Secret: old.Text()}, Password: password, Config: cluster.Config{MaxLevel: keyspace.KnownLevel}})
 	if r, err := home.backend.Secrets.Rotate(t.Context(), false); err != nil || !r.Done {
 		t.Fatalf("the secret is not changed: %+v, %v", r, err)
 	}
@@ -297,7 +298,7 @@ func credentials(t *testing.T, pki *transport.PKI, secret transport.Secret) *tra
 }
 
 // startDoors runs a cluster of one node.
-func startDoors(t *testing.T, cfg Config) *Server {
+func startDoors(t testing.TB, cfg Config) *Server {
 	t.Helper()
 	local := Address{Bind: "127.0.0.1:0"}
 	cfg.DataDir, cfg.BootstrapExpect = t.TempDir(), 1
@@ -500,16 +501,29 @@ func clientDoors(t *testing.T, page io.Writer, home, certified *Server, password
 			row(page, "Redis", names, outcome[0], outcome[1], expiredPing, adminPing)
 		}
 	}
-	for _, path := range []string{"/livez", "/readyz", "/metrics", "/debug/pprof/heap"} {
+	for deadline := time.Now().Add(time.Minute); home.node.Load().NeedLevel(t.Context(), 1) != nil && time.Now().Before(deadline); {
+		time.Sleep(10 * time.Millisecond)
+	}
+	for _, route := range []string{
+		"/livez", "/readyz", "/metrics", "/debug/pprof/heap", "PUT /v1/kv/k", "/v1/kv/k", "/v1/kv/?recurse", "DELETE /v1/kv/k", "PUT /v1/txn",
+		"PUT /v1/session/create", "/v1/session/list", "/v1/status/leader", "/v1/changes/", "/v1/openapi.json", "/ui/", "/ui/api/clients",
+	} {
 		get := func(conn net.Conn, user string) string {
-			request := "GET " + path + " HTTP/1.1\r\nHost: x\r\n"
+			request, body := route+" HTTP/1.1\r\nHost: x\r\n", ""
+			if strings.HasPrefix(route, "/") {
+				request = "GET " + request
+			}
+			if route == "PUT /v1/txn" {
+				body = `[{"KV":{"Verb":"set","Key":"k"}}]`
+			}
+			request += fmt.Sprintf("Content-Length: %d\r\n", len(body))
 			if user != "" {
 				request += "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(user)) + "\r\n"
 			}
-			return answered(strings.Contains(ask(conn, request+"\r\n"), " 200 "))
+			return answered(strings.Contains(ask(conn, request+"\r\n"+body), " 200 "))
 		}
 		at := home.http.Addr()
-		row(page, "HTTP", path, get(dial(at), ""), get(dial(at), "nobody:x"), get(withExpired(certified.http.Addr()), ""), get(dial(at), "default:"+password))
+		row(page, "HTTP", route, get(dial(at), ""), get(dial(at), "nobody:x"), get(withExpired(certified.http.Addr()), ""), get(dial(at), "default:"+password))
 	}
 }
 

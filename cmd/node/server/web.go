@@ -4,6 +4,7 @@ import (
 	"net"
 
 	"github.com/raftcask/raftcask/cmd/node/server/internal/console"
+	"github.com/raftcask/raftcask/cmd/node/server/internal/consul"
 	"github.com/raftcask/raftcask/internal/door"
 	"github.com/raftcask/raftcask/transport/resp"
 )
@@ -23,6 +24,7 @@ func (s *Server) openDoor() *door.Door {
 	}
 	d := door.New(cfg)
 	console.Mount(d, console.Config{Node: s.cfg.ID, Clients: s.resp.ClientLines})
+	consul.Mount(d, consul.Config{Node: s.cfg.ID, MaxValueBytes: s.cfg.Engine.MaxValueBytes})
 	return d
 }
 

@@ -1,0 +1,350 @@
+// Package consul is the HTTP API: the keys, sessions and transactions of Consul's API, and the feed
+// of changes. It parses requests and renders replies. The commands CONSUL, RANGE, CHANGES and LEASE
+// do the work, so ACLs, forwarding and receipts apply as on the Redis port.
+//
+//	consul.Mount(d, consul.Config{MaxValueBytes: 8 << 20})
+//
+// # Decisions
+//
+//   - An API of our own would have no clients. That of etcd needs old revisions, and one revision for
+//     each transaction, which would end the batching of writes.
+//   - What Consul has and we lack is refused, also a parameter that we do not know. If "?cas" were
+//     misspelled and ignored, the write would succeed wrongly.
+//   - A request that was not applied gets status 500, as in Consul. Patroni and the Go client repeat
+//     only those, and Patroni gives up its leadership after any other. So an unknown outcome is 504.
+//   - X-Consul-Index of a key is its ModifyIndex, because Patroni compares the two. That of a prefix
+//     or a missing key is the current revision, and a blocking query asks the feed what has happened
+//     since. So deleted keys need no tombstones.
+//   - A session lasts twice its TTL, as in Consul. Patroni halves its TTL for that reason, and could
+//     have two primaries otherwise.
+package consul
+
+import (
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/door"
+)
+
+// Config describes the node.
+type Config struct {
+	Node          string // its name
+	MaxValueBytes int
+}
+
+// route is one method on one path. A path that ends in a slash is followed by a key or an id.
+type route struct {
+	method, path string
+	params       string // those that it accepts besides commonParams
+	answer       func(*request)
+}
+
+// commonParams are accepted everywhere, because clients add them to every request.
+const commonParams = "consistent dc index ns partition pretty stale token wait"
+
+var routes = []route{
+	{http.MethodGet, "/v1/kv/", "keys raw recurse separator", (*request).getKeys},
+	{http.MethodPut, "/v1/kv/", "acquire cas flags release", (*request).putKey},
+	{http.MethodDelete, "/v1/kv/", "cas recurse", (*request).deleteKeys},
+	{http.MethodPut, "/v1/txn", "", (*request).transact},
+	{http.MethodPut, "/v1/session/create", "", (*request).createSession},
+	{http.MethodPut, "/v1/session/renew/", "", (*request).renewSession},
+	{http.MethodPut, "/v1/session/destroy/", "", (*request).destroySession},
+	{http.MethodGet, "/v1/session/info/", "", (*request).describeSession},
+	{http.MethodGet, "/v1/session/node/", "", (*request).listNodeSessions},
+	{http.MethodGet, "/v1/session/list", "", (*request).listSessions},
+	{http.MethodGet, "/v1/status/leader", "", (*request).leader},
+	{http.MethodGet, "/v1/status/peers", "", (*request).peers},
+	{http.MethodGet, "/v1/changes/", "after novalues", (*request).changes},
+	{http.MethodGet, "/v1/openapi.json", "", func(r *request) { r.Send(http.StatusOK, "application/json", openAPI) }},
+}
+
+//go:embed openapi.json
+var openAPI []byte
+
+// Mount adds the API to a door.
+func Mount(d *door.Door, cfg Config) {
+	d.Handle("/v1/", func(v *door.Visit) {
+		r := &request{Visit: v, cfg: &cfg}
+		if route := r.route(); route != nil && r.parse(route) {
+			route.answer(r)
+		}
+	})
+}
+
+// request is a request that has a route. Its methods that return false have sent the answer.
+type request struct {
+	*door.Visit
+	cfg   *Config
+	rest  string // of the path, after that of the route
+	query url.Values
+
+	mode  dispatch.Mode
+	index uint64        // a blocking query waits for a change after it; 0: the query does not block
+	wait  time.Duration // for how long
+}
+
+// route finds the route of the request. If there is none, it sends the answer.
+func (r *request) route() *route {
+	method, path := r.R.Method, r.R.URL.Path
+	if method == http.MethodHead {
+		method = http.MethodGet
+	}
+	var allowed []string
+	for i := range routes {
+		rest, found := strings.CutPrefix(path, routes[i].path)
+		switch {
+		case path+"/" == routes[i].path:
+			rest = ""
+		case !found || rest != "" && !strings.HasSuffix(routes[i].path, "/"):
+			continue
+		}
+		if routes[i].method == method {
+			r.rest = rest
+			return &routes[i]
+		}
+		allowed = append(allowed, routes[i].method)
+	}
+	if allowed != nil {
+		r.W.Header().Set("Allow", strings.Join(allowed, ", "))
+		r.fail(http.StatusMethodNotAllowed, "method %.20s not allowed: use %s", method, strings.Join(allowed, " or "))
+		return nil
+	}
+	// Not 404: clients take that for an empty list of services or checks.
+	r.fail(http.StatusNotImplemented, "raftcask does not have %.100q. Of Consul's API it has /v1/kv, /v1/txn, /v1/session and /v1/status, "+
+		"and no catalog, agent, health checks, events or ACL tokens", path)
+	return nil
+}
+
+const (
+	defaultWait = 5 * time.Minute // as in Consul
+	maxWait     = 10 * time.Minute
+	// datacenter is Consul's default, which some clients send although nobody has configured it.
+	datacenter = "dc1"
+)
+
+// parse reads the parameters that all routes share.
+func (r *request) parse(route *route) (ok bool) {
+	var err error
+	if r.query, err = url.ParseQuery(r.R.URL.RawQuery); err != nil {
+		return r.fail(http.StatusBadRequest, "the query cannot be read: %.200v", err)
+	}
+	for name, values := range r.query {
+		switch {
+		case !hasWord(commonParams, name) && !hasWord(route.params, name):
+			return r.fail(http.StatusBadRequest, "%s %s has no parameter %.40q", route.method, route.path, name)
+		case len(slices.Compact(values)) > 1:
+			return r.fail(http.StatusBadRequest, "the parameter %s has several values", name)
+		}
+	}
+	if dc := r.query.Get("dc"); dc != "" && dc != datacenter {
+		return r.fail(http.StatusBadRequest, "raftcask has no datacenters: leave out dc, or give %s", datacenter)
+	}
+	if !r.checkTenants(r.query.Get("ns"), r.query.Get("partition"), r.R.Header.Get("X-Consul-Namespace"), r.R.Header.Get("X-Consul-Partition")) {
+		return false
+	}
+	if r.query.Has("stale") {
+		if r.query.Has("consistent") {
+			return r.fail(http.StatusBadRequest, "Cannot specify ?stale with ?consistent, conflicting semantics.")
+		}
+		r.mode = dispatch.Mode{Stale: true, MaxAge: -1}
+	}
+	if r.query.Get("index") != "" {
+		if r.index, ok = r.number("index"); !ok {
+			return false
+		}
+	}
+	if text := r.query.Get("wait"); text != "" {
+		if r.wait, err = time.ParseDuration(text); err != nil || r.wait < 0 {
+			return r.fail(http.StatusBadRequest, "Invalid wait time %.40q: give a number with its unit, such as 30s", text)
+		}
+		r.wait = min(r.wait, maxWait)
+	}
+	return true
+}
+
+func hasWord(list, word string) bool {
+	for w := range strings.FieldsSeq(list) {
+		if w == word {
+			return true
+		}
+	}
+	return false
+}
+
+// checkTenants refuses namespaces and partitions, because their keys would not be kept apart.
+func (r *request) checkTenants(names ...string) (ok bool) {
+	for _, name := range names {
+		if name != "" && name != "default" {
+			return r.fail(http.StatusBadRequest, "raftcask has no namespaces or partitions, so it has none named %.40q: use a prefix, and a user for it", name)
+		}
+	}
+	return true
+}
+
+// number returns a parameter, or 0 if the request lacks it.
+func (r *request) number(name string) (n uint64, ok bool) {
+	if !r.query.Has(name) {
+		return 0, true
+	}
+	n, err := strconv.ParseUint(r.query.Get(name), 10, 64)
+	if err != nil {
+		return 0, r.fail(http.StatusBadRequest, "Invalid %s %.40q: it must be a whole number from 0 to 2^64-1", name, r.query.Get(name))
+	}
+	return n, true
+}
+
+// fail sends an error, and returns false.
+func (r *request) fail(status int, format string, a ...any) (ok bool) {
+	r.Text(status, fmt.Sprintf(format, a...))
+	return false
+}
+
+const (
+	// holdTime is how long a request is repeated while the cluster has no leader. Consul does the
+	// same, so its clients expect to notice nothing of an election.
+	holdTime  = 5 * time.Second
+	holdPause = 50 * time.Millisecond
+)
+
+// try runs a command, and repeats it for a while if it was not applied.
+func (r *request) try(args ...[]byte) command.Reply {
+	for begin := time.Now(); ; {
+		reply := r.Do(r.mode, args...)
+		if !command.IsNotApplied(&reply) || time.Since(begin) > holdTime || !r.sleep(holdPause) {
+			return reply
+		}
+	}
+}
+
+// sleep returns false if the client has gone, or if the node stops.
+func (r *request) sleep(d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-r.Client.Context().Done():
+	case <-r.Closing():
+	}
+	return false
+}
+
+// run is try, but sends an error to the client.
+func (r *request) run(args ...[]byte) (reply command.Reply, ok bool) {
+	if reply = r.try(args...); reply.IsErr() {
+		return reply, r.refuse(&reply)
+	}
+	return reply, r.Hold(dispatch.Footprint(&reply))
+}
+
+// refuse sends an error reply, and returns false.
+func (r *request) refuse(reply *command.Reply) (ok bool) {
+	switch text := reply.Text(); {
+	case reply.Outcome() == command.OutcomeNoLeader:
+		r.Text(http.StatusInternalServerError, "No cluster leader: "+text)
+	case command.IsNotApplied(reply):
+		r.Text(http.StatusInternalServerError, text)
+	case reply.Outcome() == command.OutcomeRefused && strings.Contains(text, " is too large: "):
+		r.Text(http.StatusRequestEntityTooLarge, text)
+	default:
+		r.Refuse(reply)
+	}
+	return false
+}
+
+const (
+	// staleAge is the age from which a node does not claim to know a leader.
+	staleAge = 2 * time.Second
+	// markTime is enough for a node to learn how old its data is, which it does only on demand.
+	markTime = 20 * time.Millisecond
+	// unknownAge is reported by a node that has not reached a leader since it started.
+	unknownAge = 24 * time.Hour
+)
+
+// read is run for a command that reads. It tells the client how old the data may be.
+func (r *request) read(args ...[]byte) (reply command.Reply, ok bool) {
+	var age time.Duration
+	for attempt := range 2 {
+		if reply, ok = r.run(args...); !ok || !r.mode.Stale {
+			break
+		}
+		var known bool
+		if age, known = r.Client.Age(); !known {
+			age = unknownAge
+		}
+		if age < staleAge || attempt > 0 || !r.sleep(markTime) {
+			break
+		}
+	}
+	if ok {
+		r.setHeader("X-Consul-KnownLeader", strconv.FormatBool(age < staleAge))
+		r.setHeader("X-Consul-LastContact", strconv.FormatInt(age.Milliseconds(), 10))
+	}
+	return reply, ok
+}
+
+// setIndex never sends 0, with which the client's next query would not block.
+func (r *request) setIndex(index uint64) {
+	r.setHeader("X-Consul-Index", strconv.FormatUint(max(index, 1), 10))
+}
+
+func (r *request) setHeader(name, value string) { r.W.Header().Set(name, value) }
+
+// deadline returns when a blocking query that begins now must be answered.
+func (r *request) deadline() time.Time {
+	if r.wait == 0 {
+		return time.Now().Add(defaultWait)
+	}
+	return time.Now().Add(r.wait)
+}
+
+// send answers with JSON.
+func (r *request) send(status int, value any) {
+	if r.query.Has("pretty") {
+		if text, err := json.MarshalIndent(value, "", "    "); err == nil {
+			r.Send(status, "application/json", append(text, '\n'))
+			return
+		}
+	}
+	r.JSON(status, value)
+}
+
+// leader answers with the address of the leader's peer port, or with "" if there is no leader.
+func (r *request) leader() {
+	reply := r.Do(dispatch.Mode{}, door.Args("CLUSTER", "NODES")...)
+	if reply.Outcome() == command.OutcomeNoLeader {
+		r.send(http.StatusOK, "")
+	} else if addrs, ok := r.members(&reply); ok {
+		r.send(http.StatusOK, addrs[0])
+	}
+}
+
+func (r *request) peers() {
+	reply := r.try(door.Args("CLUSTER", "NODES")...)
+	if addrs, ok := r.members(&reply); ok {
+		r.send(http.StatusOK, addrs)
+	}
+}
+
+// members returns the peer addresses in the reply to CLUSTER NODES, that of the leader first.
+func (r *request) members(reply *command.Reply) (addrs []string, ok bool) {
+	if reply.IsErr() {
+		return nil, r.refuse(reply)
+	}
+	for line := range strings.Lines(reply.Text()) { // id host:port@peer-port …
+		clients, port, _ := strings.Cut(strings.Fields(line)[1], "@")
+		addrs = append(addrs, net.JoinHostPort(clients[:strings.LastIndexByte(clients, ':')], port))
+	}
+	return addrs, true
+}

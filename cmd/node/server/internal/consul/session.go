@@ -1,0 +1,202 @@
+package consul
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/door"
+)
+
+// session is a lease, as Consul shows it.
+type session struct {
+	ID string
+	description
+	LockDelay                 time.Duration
+	Behavior                  string
+	NodeChecks, ServiceChecks []string // there are none
+	CreateIndex, ModifyIndex  uint64
+}
+
+// description is what a lease keeps for this package, as JSON.
+type description struct{ Name, Node, TTL string }
+
+const (
+	// graceFactor is how many times its TTL a session lasts; see the package comment.
+	graceFactor      = 2
+	minTTL           = time.Second
+	maxTTL           = 24 * time.Hour // as in Consul
+	defaultLockDelay = 15 * time.Second
+	maxLockDelay     = 60 * time.Second
+	maxSessionBytes  = 16 << 10 // of a request's body
+
+	// sessionPoll is how often a blocking query looks at the sessions. The feed does not show them.
+	sessionPoll = 500 * time.Millisecond
+)
+
+func (r *request) createSession() {
+	var s struct {
+		description
+		Behavior             string
+		LockDelay            any
+		Checks, NodeChecks   []string
+		ServiceChecks        []json.RawMessage
+		Namespace, Partition string
+	}
+	body, ok := r.Body(maxSessionBytes)
+	if !ok {
+		return
+	}
+	if len(bytes.TrimSpace(body)) > 0 {
+		d, ok := r.decoder(body)
+		if !ok {
+			return
+		}
+		if err := d.Decode(&s); err != nil {
+			r.fail(http.StatusBadRequest, "Request decode failed: %.200v", err)
+			return
+		}
+		if !r.atEnd(d) || !r.checkTenants(s.Namespace, s.Partition) {
+			return
+		}
+	}
+	ttl, err := time.ParseDuration(cmp.Or(s.TTL, "0s"))
+	delay, delayOK := parseLockDelay(s.LockDelay)
+	switch behavior := cmp.Or(s.Behavior, "release"); {
+	case err != nil || ttl != 0 && (ttl < minTTL || ttl > maxTTL):
+		r.fail(http.StatusBadRequest, "Invalid Session TTL %.40q, must be between %v and %v, with its unit", s.TTL, minTTL, maxTTL)
+	case !delayOK:
+		r.fail(http.StatusBadRequest, "Invalid LockDelay: give a time that is not negative, such as \"15s\"")
+	case behavior != "release" && behavior != "delete":
+		r.fail(http.StatusBadRequest, "Invalid Behavior setting %.40q: give release or delete", behavior)
+	case len(s.ServiceChecks) > 0 || slices.ContainsFunc(slices.Concat(s.Checks, s.NodeChecks), func(c string) bool { return c != "serfHealth" }):
+		r.fail(http.StatusNotImplemented, "raftcask has no health checks, so none can end a session: give the session a TTL instead")
+	default:
+		s.Node = cmp.Or(s.Node, r.cfg.Node)
+		text, _ := json.Marshal(s.description) // strings never fail
+		if id, ok := r.run(door.Args("CONSUL", "GRANT", millis(graceFactor*ttl), millis(delay), behavior, string(text))...); ok {
+			r.send(http.StatusOK, struct{ ID string }{string(id.Bytes())})
+		}
+	}
+}
+
+// parseLockDelay reads a LockDelay as Consul does: a small number means seconds, a larger one
+// nanoseconds, and a delay above the limit means the limit.
+func parseLockDelay(given any) (delay time.Duration, ok bool) {
+	switch given := given.(type) {
+	case nil:
+		return defaultLockDelay, true
+	case string:
+		delay, err := time.ParseDuration(given)
+		return min(delay, maxLockDelay), err == nil && delay >= 0
+	case float64:
+		if given < 1000 {
+			given *= float64(time.Second)
+		}
+		return time.Duration(min(given, float64(maxLockDelay))), given >= 0
+	}
+	return 0, false
+}
+
+func (r *request) needSession() (ok bool) {
+	return r.rest != "" || r.fail(http.StatusBadRequest, "Missing session")
+}
+
+// changeLease runs a subcommand of LEASE. These may be repeated, so an unknown outcome gets the
+// status after which clients do that.
+func (r *request) changeLease(verb string) (ok bool) {
+	if !r.needSession() {
+		return false
+	}
+	switch reply := r.try(door.Args("LEASE", verb, r.rest)...); {
+	case !reply.IsErr(), strings.HasPrefix(reply.Text(), "NOLEASE "):
+		return true
+	case reply.Outcome() == command.OutcomeUnknown:
+		return r.fail(http.StatusInternalServerError, "%s", reply.Text())
+	default:
+		return r.refuse(&reply)
+	}
+}
+
+func (r *request) destroySession() {
+	if r.changeLease("REVOKE") {
+		r.send(http.StatusOK, true)
+	}
+}
+
+func (r *request) renewSession() {
+	r.mode.Stale = false // a lagging node could deny the session
+	if !r.changeLease("RENEW") {
+		return
+	}
+	switch sessions, _, ok := r.readSessions("SESSION", r.rest); {
+	case !ok:
+	case len(sessions) == 0:
+		r.fail(http.StatusNotFound, "Session id '%s' not found", r.rest)
+	default:
+		r.send(http.StatusOK, sessions)
+	}
+}
+
+func (r *request) describeSession() {
+	if r.needSession() {
+		r.querySessions(func(session) bool { return false }, "SESSION", r.rest)
+	}
+}
+
+func (r *request) listSessions() { r.querySessions(func(session) bool { return false }, "SESSIONS") }
+
+func (r *request) listNodeSessions() {
+	if r.rest == "" {
+		r.fail(http.StatusBadRequest, "Missing node name")
+		return
+	}
+	r.querySessions(func(s session) bool { return s.Node != r.rest }, "SESSIONS")
+}
+
+// noSession is an id that no lease has.
+const noSession = "00000000-0000-0000-0000-000000000000"
+
+// querySessions answers a query that may block until any session begins or ends.
+func (r *request) querySessions(leaveOut func(session) bool, words ...string) {
+	for deadline := r.deadline(); r.index != 0; r.Release() {
+		_, index, ok := r.readSessions("SESSION", noSession)
+		if !ok {
+			return
+		}
+		if left := time.Until(deadline); index != r.index || left <= 0 || !r.sleep(min(left, sessionPoll)) {
+			break
+		}
+	}
+	if sessions, index, ok := r.readSessions(words...); ok {
+		r.setIndex(index)
+		r.send(http.StatusOK, slices.DeleteFunc(sessions, leaveOut))
+	}
+}
+
+// readSessions runs CONSUL SESSION or SESSIONS.
+func (r *request) readSessions(words ...string) (sessions []session, index uint64, ok bool) {
+	reply, ok := r.read(append(door.Args("CONSUL"), door.Args(words...)...)...)
+	if !ok {
+		return nil, 0, false
+	}
+	sessions = []session{}
+	for _, lease := range reply.Elems()[1].Elems() {
+		f := lease.Elems()
+		s := session{ID: string(f[0].Bytes()), LockDelay: time.Duration(f[2].Int()) * time.Millisecond, Behavior: "delete"}
+		if f[3].Int() != 0 {
+			s.Behavior = "release"
+		}
+		if json.Unmarshal(f[4].Bytes(), &s.description) != nil { // a lease of LEASE GRANT
+			s.TTL = (time.Duration(f[1].Int()) * time.Millisecond / graceFactor).String()
+		}
+		s.CreateIndex, s.ModifyIndex = uint64(f[5].Int()), uint64(f[5].Int())
+		sessions = append(sessions, s)
+	}
+	return sessions, max(uint64(reply.Elems()[0].Int()), 1), true
+}

@@ -1,0 +1,219 @@
+package consul
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/door"
+)
+
+// op is an operation of a transaction.
+type op struct {
+	Verb, Key            string
+	Value                []byte
+	Flags, Index         uint64
+	Session              string
+	Namespace, Partition string
+}
+
+func (o *op) reads() bool {
+	return strings.HasPrefix(o.Verb, "get") || strings.HasPrefix(o.Verb, "check")
+}
+
+// txnArgs returns the least powerful command that can run the operations.
+func txnArgs(ops []op) [][]byte {
+	args := append(make([][]byte, 0, 2+6*len(ops)), []byte("CONSUL"), nil)
+	name := "READ"
+	for _, o := range ops {
+		switch {
+		case o.Verb == "delete-tree":
+			name = "PRUNE"
+		case !o.reads() && name == "READ":
+			name = "WRITE"
+		}
+		args = append(args, []byte(o.Verb), []byte(o.Key), o.Value,
+			strconv.AppendUint(nil, o.Flags, 10), strconv.AppendUint(nil, o.Index, 10), []byte(o.Session))
+	}
+	args[1] = []byte(name)
+	return args
+}
+
+// failure is an operation whose condition has not held.
+type failure struct {
+	OpIndex int64
+	What    string
+}
+
+func parseFailures(reply *command.Reply) (failures []failure) {
+	for _, f := range reply.Elems()[1].Elems() {
+		failures = append(failures, failure{f.Elems()[0].Int(), string(f.Elems()[1].Bytes())})
+	}
+	return failures
+}
+
+type (
+	txnAnswer struct {
+		Results []txnResult
+		Errors  []failure
+	}
+	txnResult struct{ KV *entry }
+)
+
+const (
+	maxOps = 128 // as in Consul
+	// The body of a transaction has room for the longest value in base64, and at least minTxnBytes.
+	minTxnBytes = 1 << 20
+)
+
+func (r *request) transact() {
+	ops, ok := r.readOps()
+	if !ok {
+		return
+	}
+	answer := txnAnswer{Results: []txnResult{}}
+	if len(ops) == 0 {
+		r.send(http.StatusOK, answer)
+		return
+	}
+	run, writes := r.read, slices.ContainsFunc(ops, func(o op) bool { return !o.reads() })
+	if writes {
+		run = r.run
+	}
+	reply, ok := run(txnArgs(ops)...)
+	if !ok {
+		return
+	}
+	if failures := parseFailures(&reply); failures != nil {
+		r.send(http.StatusConflict, txnAnswer{Errors: failures})
+		return
+	}
+	var entries, valueless []*entry
+	for i, keys := range reply.Elems()[2].Elems() {
+		switch o := &ops[i]; {
+		case o.Verb == "get-tree":
+			entries = append(entries, r.listed(&keys)...)
+		case len(keys.Elems()) > 0:
+			e := parseEntry(&keys.Elems()[0])
+			if entries = append(entries, e); !o.reads() {
+				e.Value = o.Value
+			}
+			if !strings.HasPrefix(o.Verb, "get") {
+				valueless = append(valueless, e)
+			}
+		}
+	}
+	r.learnIndexes(entries)
+	for _, e := range valueless {
+		e.Value = nil
+	}
+	for _, e := range entries {
+		answer.Results = append(answer.Results, txnResult{e})
+	}
+	if !writes {
+		r.setIndex(uint64(reply.Elems()[0].Int()))
+	}
+	r.send(http.StatusOK, answer)
+}
+
+// noIndex is the revision of no key, because the first entry of a log lists the members.
+const noIndex = 1
+
+// learnIndexes fills in the revisions that a transaction could not know, because it was evaluated
+// before its entry had a place in the log. It reads the keys again. Many writes share a revision, so
+// a key gets its present one only if it still is as the transaction saw it. Otherwise it gets
+// noIndex, and a cas that relies on it fails, as it should.
+func (r *request) learnIndexes(entries []*entry) {
+	args := door.Args("CONSUL", "GET")
+	at := map[string]int{}
+	for _, e := range entries {
+		if !e.pending {
+			continue
+		}
+		e.setIndex(noIndex)
+		if _, asked := at[e.Key]; !asked && r.Client.May(door.Args("CONSUL", "GET", e.Key)) {
+			at[e.Key] = len(at)
+			args = append(args, []byte(e.Key))
+		}
+	}
+	if len(at) == 0 {
+		return
+	}
+	r.mode = dispatch.Mode{}
+	reply := r.try(args...)
+	if reply.IsErr() { // the transaction is applied, and its client must learn that
+		return
+	}
+	for _, e := range entries {
+		if i, asked := at[e.Key]; asked && e.pending {
+			now := parseEntry(&reply.Elems()[1].Elems()[i])
+			if now.kind == "string" && bytes.Equal(now.Value, e.Value) && now.Flags == e.Flags && now.Session == e.Session && now.LockIndex == e.LockIndex {
+				e.setIndex(now.ModifyIndex)
+			}
+		}
+	}
+}
+
+// readOps decodes one operation at a time, so that a long list of empty ones takes no memory.
+func (r *request) readOps() (ops []op, ok bool) {
+	body, ok := r.Body(max(2*r.cfg.MaxValueBytes, minTxnBytes))
+	if !ok || !r.Hold(len(body)) { // the values are decoded into copies
+		return nil, false
+	}
+	d, ok := r.decoder(body)
+	if !ok {
+		return nil, false
+	}
+	if first, err := d.Token(); err != nil || first != json.Delim('[') {
+		return nil, r.fail(http.StatusBadRequest, `Failed to parse body: it must be a list of operations, such as [{"KV": {"Verb": "get", "Key": "k"}}]`)
+	}
+	for d.More() {
+		var item struct {
+			KV                   *op
+			Node, Service, Check *json.RawMessage
+		}
+		switch err := d.Decode(&item); {
+		case err != nil:
+			return nil, r.fail(http.StatusBadRequest, "Failed to parse body: operation %d: %.200v", len(ops), err)
+		case item.Node != nil || item.Service != nil || item.Check != nil:
+			return nil, r.fail(http.StatusNotImplemented, "operation %d: raftcask has no catalog, so a transaction may have only operations on KV", len(ops))
+		case item.KV == nil:
+			return nil, r.fail(http.StatusBadRequest, "Failed to parse body: operation %d has no KV", len(ops))
+		case len(ops) == maxOps:
+			return nil, r.fail(http.StatusRequestEntityTooLarge, "Transaction contains too many operations: it is too large with more than %d", maxOps)
+		case len(item.KV.Value) > r.cfg.MaxValueBytes:
+			return nil, r.fail(http.StatusRequestEntityTooLarge, "Value for key %.100q is too large (%d > %d bytes)", item.KV.Key, len(item.KV.Value), r.cfg.MaxValueBytes)
+		case !r.checkTenants(item.KV.Namespace, item.KV.Partition):
+			return nil, false
+		}
+		ops = append(ops, *item.KV)
+	}
+	if _, err := d.Token(); err != nil {
+		return nil, r.fail(http.StatusBadRequest, "Failed to parse body: the list does not end")
+	}
+	return ops, r.atEnd(d)
+}
+
+// decoder returns a decoder for a body. It refuses unknown fields: a misspelled Index would turn a
+// condition into another one. Package json would replace bytes that are not UTF-8.
+func (r *request) decoder(body []byte) (d *json.Decoder, ok bool) {
+	if !utf8.Valid(body) {
+		return nil, r.fail(http.StatusBadRequest, "Failed to parse body: it must be UTF-8")
+	}
+	d = json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(body, []byte("\ufeff"))))
+	d.DisallowUnknownFields()
+	return d, true
+}
+
+func (r *request) atEnd(d *json.Decoder) (ok bool) {
+	_, err := d.Token()
+	return errors.Is(err, io.EOF) || r.fail(http.StatusBadRequest, "Failed to parse body: text follows the JSON, at byte %d", d.InputOffset())
+}
