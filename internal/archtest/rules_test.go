@@ -333,9 +333,9 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/bulk",
-		own:      []string{"client", "cmd/node/cli"},
+		own:      []string{"client", "cmd/node/cli", "internal/input", "internal/keyspace"},
 		others:   []string{cobra, xSync},
-		reason:   "import and verify use a cluster as everybody can, by the SDK",
+		reason:   "import, export and verify use a cluster as everybody can, by the SDK",
 	},
 	{
 		packages: "cmd/node/bench",

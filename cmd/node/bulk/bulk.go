@@ -1,9 +1,10 @@
-// Package bulk is "raftcask import" and "raftcask verify". import stores the files of a directory
-// tree as keys and values. verify compares the files with the values in the store.
+// Package bulk is "raftcask import", "export" and "verify". import stores the files of a directory
+// tree as keys and values, or the keys of a dump of Consul or etcd. export is its inverse. verify
+// compares the files with the values in the store.
 //
-// Both process several files at the same time. While the cluster elects a leader, the SDK repeats
-// requests that were not answered. import allows this for writes too, because storing the same
-// value twice does no harm.
+// import and verify process several files at the same time. While the cluster elects a leader, the
+// SDK repeats requests that were not answered. import allows this for writes too, because storing
+// the same value twice does no harm.
 package bulk
 
 import (
@@ -41,8 +42,8 @@ func (o *options) register(cmd *cobra.Command) {
 	o.workers = 16
 	o.Register(cmd, true)
 	f := cmd.Flags()
-	f.StringVar(&o.prefix, "prefix", "", "text in front of the path in each key")
-	f.BoolVar(&o.follow, "follow-links", false, "follow symbolic links that stay inside DIR")
+	f.StringVar(&o.prefix, "prefix", "", "text in front of each key")
+	f.BoolVar(&o.follow, "follow-links", false, "follow symbolic links that stay inside the directory")
 	f.Var(cli.Count(&o.workers, 1, 1024), "workers", "files that are processed at the same time")
 
 	// --patience limits all attempts together, as --timeout does. It wins, because commands that

@@ -15,14 +15,21 @@ import (
 func NewImport() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
-		Use:   "import DIR",
-		Short: "Store the files of a directory tree",
-		Long: `Store every regular file under DIR. The key is the path below DIR, with slashes, and
-the value is the contents. Links are left out and named, unless --follow-links is given.
-A ConfigMap or Secret that Kubernetes has mounted is read as programs see it. The import
-continues when the leader dies: setting the same value twice does no harm, so a write
-with an unknown outcome is repeated.`,
+		Use:   "import SOURCE",
+		Short: "Store the files of a directory tree, or the keys of Consul or etcd",
+		Long: `If SOURCE is a directory, store every regular file under it. The key is the path below
+SOURCE, with slashes, and the value is the contents. Links are left out and named, unless
+--follow-links is given. A ConfigMap or Secret that Kubernetes has mounted is read as
+programs see it. The import continues when the leader dies: setting the same value twice
+does no harm, so a write with an unknown outcome is repeated.
+
+A file, or - for standard input, must have the JSON of "consul kv export" or of
+"etcdctl get --prefix PREFIX -w json". All of it is checked before the first write. Flags
+are kept. Keys that have a lease in etcd are left out and named.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
+			if isDump(args[0]) {
+				return o.importDump(cmd, sdk, args[0])
+			}
 			j, err := o.begin(cmd, sdk, args[0], summary{did: "imported"})
 			if err != nil {
 				return err

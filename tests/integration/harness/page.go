@@ -23,7 +23,7 @@ var (
 // output. The first command that fails ends the test.
 //
 // The usual ports are replaced by free ones. If the page expects a running cluster, nodes are its
-// members, and take the Redis ports from 7379 on.
+// members, and take the Redis ports from 7379 on, and the HTTP ports from 8379 on.
 func RunPage(t testing.TB, name string, nodes ...*Node) string {
 	t.Helper()
 	script := "export RAFTCASK_ADDR=127.0.0.1:7379\n" + PageCommands(t, name)
@@ -82,11 +82,11 @@ func RunShell(t testing.TB, dir, script string) Result {
 	return o
 }
 
-// movePorts replaces each usual port by the Redis port of a node, or else by a free one.
+// movePorts replaces each usual port by that port of a node, or else by a free one.
 func movePorts(t testing.TB, script string, nodes []*Node) string {
 	addrs := map[string]string{}
 	for i, port := range strings.Fields("7379 7380 7381")[:min(len(nodes), 3)] {
-		addrs[port] = nodes[i].Resp
+		addrs[port], addrs["8"+port[1:]] = nodes[i].Resp, nodes[i].HTTP
 	}
 	return usualPort.ReplaceAllStringFunc(script, func(usual string) string {
 		if addrs[usual] == "" {
