@@ -4,7 +4,10 @@ package command
 // with notify, after the write. The event then travels in the log entry of that write, and is taken
 // back with it. The proposer reports the events "new" and "expired" itself.
 
-import "github.com/raftcask/raftcask/internal/note"
+import (
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/note"
+)
 
 // eventClass is one of the classes that notify-keyspace-events switches on and off.
 type eventClass = note.Setting
@@ -29,9 +32,10 @@ type notebook interface {
 }
 
 // notify reports a keyspace event, such as notify(tx, eventList, "lpush", key). The key is the one
-// that the client has named. While the class is switched off, notify does nothing.
+// that the client has named. While the class is switched off, notify does nothing. Hidden
+// keys, which a node changes with SET, have no events.
 func notify(tx Tx, class eventClass, event string, key []byte) {
-	if book, ok := as[notebook](tx); ok && book.Events().Wants(class) {
+	if book, ok := as[notebook](tx); ok && book.Events().Wants(class) && !keyspace.Reserved(key) {
 		book.Note(note.Note{Kind: note.Event, Number: note.EventNumber(databaseOf(tx), book.Events()), Name: []byte(event), Body: key})
 	}
 }

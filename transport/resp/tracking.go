@@ -139,7 +139,7 @@ func joinOptions(t, present *pubsub.Tracking) (bad string) {
 	case t.Broadcast && (t.OptIn || t.OptOut):
 		return "OPTIN and OPTOUT are not compatible with BCAST"
 	case t.OptIn && t.OptOut:
-		return "You can't use both OPTIN and OPTOUT"
+		return "You can't specify both OPTIN mode and OPTOUT mode"
 	case present != nil && (t.OptIn && present.OptOut || t.OptOut && present.OptIn):
 		return "You can't switch OPTIN/OPTOUT mode" + offFirst
 	case !t.Broadcast:
