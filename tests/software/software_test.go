@@ -41,7 +41,7 @@ func TestSoftware(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := pageHead
-	for _, s := range slices.Concat(libraries, programs) {
+	for _, s := range slices.Concat(libraries, programs, listeners) {
 		version := versionIn(string(old), s.name)
 		t.Run(s.name, func(t *testing.T) {
 			used := s.test(t, addrs)

@@ -1,0 +1,36 @@
+"""A Socket.IO server on each node. What one of them emits must reach the clients of all."""
+import importlib.metadata
+import queue
+import sys
+import threading
+import time
+
+import redis
+import socketio
+
+addrs = sys.argv[1:]
+servers, sent = [], []
+for addr in addrs:
+    server = socketio.Server(client_manager=socketio.RedisManager("redis://" + addr), async_mode="threading")
+    server.start_background_task = lambda run: threading.Thread(target=run, daemon=True).start()
+    packets = queue.Queue()
+    server.eio.send = lambda sid, packet, packets=packets: packets.put(packet)  # in place of a browser
+    server._handle_eio_connect("browser", {})
+    server._handle_eio_message("browser", "0")
+    packets.get(timeout=10)  # the server has accepted the browser
+    servers.append(server)
+    sent.append(packets)
+
+deadline = time.time() + 10
+for addr in addrs:
+    while redis.Redis.from_url("redis://" + addr).pubsub_numsub("socketio")[0][1] == 0:
+        assert time.time() < deadline, "the server has not subscribed"
+        time.sleep(0.01)
+
+for i in range(30):
+    servers[i % len(servers)].emit("count", i)
+for packets in sent:
+    got = [packets.get(timeout=10) for _ in range(30)]
+    assert got == ['2["count",%d]' % i for i in range(30)], got
+
+print(importlib.metadata.version("python-socketio"))
