@@ -28,6 +28,9 @@ func (l feedLog) Oldest() uint64 {
 }
 
 func (l feedLog) Entry(index uint64) (*feed.Entry, error) {
+	if index <= l.Oldest() { // raft's cache may have it, but the history should not depend on luck
+		return nil, bitcask.ErrNoEntry
+	}
 	stored, err := l.logs.AppliedEntry(index)
 	if err != nil {
 		if errors.Is(err, bitcask.ErrCorrupt) {

@@ -37,10 +37,10 @@ func TestWalkInTheProposerSeesPendingWrites(t *testing.T) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	rng, model := rand.New(rand.NewPCG(seed, 0)), map[string]string{}
-	step := func(tx *Tx, _ int) {
+	step := func(tx *Tx, clears bool) {
 		key := fmt.Sprintf("%c/%d/%d", "jkl"[rng.IntN(3)], rng.IntN(4), rng.IntN(6))
 		switch dice := rng.IntN(200); {
-		case dice == 0:
+		case clears: // not by chance, because such an operation may be evaluated twice
 			_ = tx.Clear() // Propose returns the errors of writes
 			clear(model)
 		case dice < 60:
@@ -67,8 +67,9 @@ func TestWalkInTheProposerSeesPendingWrites(t *testing.T) {
 	var clients sync.WaitGroup
 	for range 4 {
 		clients.Go(func() {
-			for range 100 {
-				if err := errors.Join(n.group.Propose(t.Context(), 5, 0, step)...); err != nil {
+			for round := range 100 {
+				eval := func(tx *Tx, i int) { step(tx, round%33 == 20 && i == round%5) }
+				if err := errors.Join(n.group.Propose(t.Context(), 5, 0, eval)...); err != nil {
 					t.Error(err)
 				}
 			}

@@ -46,6 +46,7 @@ func (c *Client) changes(r Request) command.Reply {
 		return *refused
 	}
 	// The rights are judged after the events were read, so no event is newer than these rights.
+	// Users and events come from the same log, so the leader need not be asked for the users.
 	c.Look()
 	if refused := c.Readmit(&r); refused != nil {
 		return *refused
@@ -77,11 +78,7 @@ func (c *Client) beginWatch(r *Request, w *watch) *command.Reply {
 			w.after = applied
 		}
 	}
-	if !c.d.backend.UsersKnown(c.port) {
-		return new(command.NoLeader())
-	}
-	c.Look()
-	return c.Readmit(r)
+	return nil
 }
 
 // awaitEvents returns the next events, and moves the watch past them.

@@ -38,8 +38,11 @@ func (f *Feed) Freshen(ctx context.Context) error {
 // Current returns nil when this node's data is no older than MaxAge. A reader calls it before it
 // says that nothing has changed.
 func (f *Feed) Current(ctx context.Context) error {
-	if f.young() {
+	switch {
+	case f.young():
 		return nil
+	case f.unanswered.Load(): // the reader has waited long enough
+		return ErrCutOff
 	}
 	return f.Freshen(ctx)
 }
@@ -69,6 +72,7 @@ func (f *Feed) keepFresh(ctx context.Context) {
 			limited, cancel := context.WithTimeout(ctx, freshEvery)
 			err, pause := f.marks.Freshen(limited), freshEvery
 			cancel()
+			f.unanswered.Store(err != nil)
 			if err != nil && ctx.Err() == nil {
 				if pause = retryPause; time.Since(began) >= MaxAge && !f.young() {
 					f.cutOff.Add(uint64(f.waiters.endAll(ErrCutOff)))
@@ -78,6 +82,7 @@ func (f *Feed) keepFresh(ctx context.Context) {
 				return
 			}
 		}
+		f.unanswered.Store(false)
 		f.cache.clear()
 	}
 }
