@@ -40,15 +40,12 @@ func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
 	last := outcome{err: errHungUp}
 	for over := false; !over; e.attempts++ {
 		o := w.client.operate(ctx)
-		if !w.answered || w.brief {
-			if _, limited := ctx.Deadline(); !limited {
-				o.deadline = began.Add(w.client.opts.Timeout)
-			}
-		} else if e.attempts > 0 || block {
-			o.expired = nil // the connection notices a node that hangs
-			if _, limited := ctx.Deadline(); !limited {
-				o.deadline = time.Now().Add(time.Hour)
-			}
+		switch _, limited := ctx.Deadline(); {
+		case limited:
+		case w.patient():
+			o.deadline, o.expired = time.Now().Add(time.Hour), nil // the connection notices a node that hangs
+		default:
+			o.deadline = began.Add(w.client.opts.Timeout)
 		}
 		if e.ended = o.again(e.attempts); e.ended == nil {
 			now := w.try(&o, r, &e)
@@ -56,14 +53,16 @@ func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
 			last = now
 		}
 		o.end()
-		over = e.ended != nil || last.fate == answered || last.fate == refused || errors.Is(last.err, ErrOtherCluster) && w.answered ||
-			!w.answered && w.client.nodes.useless()
+		over = e.ended != nil || last.fate == answered || last.fate == refused || !w.patient() && w.client.nodes.useless()
 	}
 	e.elapsed = time.Since(began)
 	events, err := w.conclude(&r, &last, &e)
 	w.client.core.end(observer, &e, err)
 	return events, err
 }
+
+// patient reports whether the watch outlasts an outage.
+func (w *watch) patient() bool { return w.answered && !w.brief }
 
 func (w *watch) request(block bool) request {
 	r := newRequest("CHANGES")
@@ -102,7 +101,7 @@ func (w *watch) try(o *operation, r request, e *effort) outcome {
 		}
 		if login, ok := errors.AsType[loginError](err); ok && n == nil {
 			return outcome{fate: refused, err: login.errorReply}
-		} else if errors.Is(err, ErrTooOld) {
+		} else if errors.Is(err, ErrTooOld) || errors.Is(err, ErrOtherCluster) && n == nil && w.answered {
 			return outcome{fate: refused, err: err}
 		} else if err != nil {
 			return outcome{fate: notApplied, err: err}
@@ -189,9 +188,9 @@ func (w *watch) pause(ctx context.Context) error {
 // conclude turns the last outcome of a poll into its result.
 func (w *watch) conclude(r *request, last *outcome, e *effort) ([]Event, error) {
 	switch {
-	case last.fate == refused && errors.Is(last.err, ErrTooOld):
+	case last.fate == refused && (errors.Is(last.err, ErrTooOld) || errors.Is(last.err, ErrOtherCluster)):
 		return nil, last.err
-	case e.ended != nil && w.answered && !w.brief:
+	case e.ended != nil && w.patient():
 		return nil, e.ended
 	}
 	result := conclude(r, last, e)

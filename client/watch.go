@@ -123,10 +123,13 @@ func (c *Client) watch(ctx context.Context, keys, prefixes []string, opts []Watc
 
 // List returns all keys that begin with prefix, in order, as they were at one moment, however many
 // pages they take. A watch with After(cursor) gets all later changes. The entries must fit into
-// memory; Pages has no such limit.
-func (c *Client) List(ctx context.Context, prefix string) (entries []Entry, cursor Cursor, err error) {
+// memory; Pages has no such limit. Of the options, WithoutValues and WithPrefixes apply.
+func (c *Client) List(ctx context.Context, prefix string, opts ...WatchOption) (entries []Entry, cursor Cursor, err error) {
 	w := &watch{client: c, prefixes: []string{prefix}}
 	defer w.leave()
+	for _, o := range opts {
+		o(w)
+	}
 	entries, err = w.list(ctx)
 	return entries, w.cursor, err
 }

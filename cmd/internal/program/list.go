@@ -2,9 +2,11 @@ package program
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -20,16 +22,25 @@ func newList() *cobra.Command {
 		c      cli.Connection
 		o      client.RangeOptions
 		values bool
+		exact  bool
 	)
 	cmd := c.Command(true, "list [PREFIX]", "List the keys that begin with a prefix, in order",
 		`List the keys that begin with a prefix, in order, one on each line. Text that a
 terminal could misread is quoted. JSON has one object for each line, with "key",
 "value" and "revision"; bytes that are not UTF-8 are in "key_base64" and
-"value_base64" instead. Each thousand keys are read at a moment of their own.`,
+"value_base64" instead. Each thousand keys are read at a moment of their own,
+unless you give --exact.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			o.NoValues = !values
 			out := bufio.NewWriter(cmd.OutOrStdout())
-			for page, err := range sdk.Pages(cmd.Context(), strings.Join(args, ""), o) {
+			pages := sdk.Pages(cmd.Context(), strings.Join(args, ""), o)
+			if exact {
+				if o.Separator != "" {
+					return cli.Usagef("list: --exact and --separator exclude each other")
+				}
+				pages = exactly(cmd.Context(), sdk, strings.Join(args, ""), values)
+			}
+			for page, err := range pages {
 				if err != nil {
 					return err
 				}
@@ -43,8 +54,21 @@ terminal could misread is quoted. JSON has one object for each line, with "key",
 			return nil
 		})
 	cmd.Flags().BoolVar(&values, "values", false, "print the values too")
+	cmd.Flags().BoolVar(&exact, "exact", false, "list all keys as they were at one moment; they must fit into memory")
 	cmd.Flags().StringVar(&o.Separator, "separator", "", "show keys that have this `text` after the prefix as one folder")
 	return cmd
+}
+
+// exactly yields all keys as one page.
+func exactly(ctx context.Context, sdk *client.Client, prefix string, values bool) iter.Seq2[client.Page, error] {
+	return func(yield func(client.Page, error) bool) {
+		var opts []client.WatchOption
+		if !values {
+			opts = append(opts, client.WithoutValues())
+		}
+		entries, _, err := sdk.List(ctx, prefix, opts...)
+		yield(client.Page{Entries: entries}, err)
+	}
 }
 
 // printEntry prints one line. The writer keeps an error for its Flush.
