@@ -50,6 +50,8 @@ var nodeRows = []*Spec{
 		row("raftcask|digest", 2, Server, admin, noKeys, "server", "7.4.0", "", "Return a checksum of this node's data, as JSON. Nodes that have applied the same entries have the same checksum. Reads all data.", nil, Administration),
 		row("raftcask|backup", 2, Server, admin, noKeys, "server", "7.4.0", "", "Begin a backup on this connection, with every write that was acknowledged so far, and describe its files, as JSON.", nil, Audited, Administration, ReadsEverything),
 		row("raftcask|backup-read", 5, Server, admin, noKeys, "server", "7.4.0", "segment offset length", "Return up to 1 MiB of a file of this connection's backup.", nil, Administration),
+		row("raftcask|backup-follow", 2, Server, admin, noKeys, "server", "7.4.0", "", "Let this connection read the log, and tell where the log ends, as JSON.", nil, Audited, Administration, ReadsEverything),
+		row("raftcask|backup-log", 4, Server, admin, noKeys, "server", "7.4.0", "index term", "Return the log entries after one that a backup has.", nil, Administration, ReadsEverything),
 		row("raftcask|backup-done", 2, Server, admin, noKeys, "server", "7.4.0", "", "End this connection's backup, and record that it is complete and verified.", nil, Administration),
 		row("raftcask|leave", 2, Server, admin, noKeys, "server", "7.4.0", "", "Take this node out of its cluster, and stop it.", nil, Audited, Repeated, Administration))),
 	explained(container(row("acl", -2, Server, "", noKeys, "server", "6.0.0", "subcommand [argument ...]", "Say who may do what; see ACL HELP.", nil, in("admin"), differs("Users are replicated, so there is no LOAD or SAVE.")),

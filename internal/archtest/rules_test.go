@@ -304,7 +304,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/backup",
-		own:      []string{"bitcask", "client", "cluster/datadir", "cmd/internal/paths", "cmd/node/cli", "internal/vfs", "internal/wait"},
+		own:      []string{"bitcask", "client", "cluster/datadir", "cmd/internal/paths", "cmd/node/cli", "internal/entrylog", "internal/vfs", "internal/wait"},
 		others:   []string{cobra},
 		reason:   "it joins a connection to the engine's backup, and builds no node",
 	},

@@ -6,6 +6,9 @@
 //
 // The node holds a checkpoint and serves its bytes (cmd/node/server/internal/backups). The engine
 // copies and verifies them with the code of a local backup. This package joins the two.
+//
+// With --follow it also copies the log (follow.go) into a history (history.go), from which restore
+// replays it (until.go).
 package backup
 
 import (
@@ -41,6 +44,7 @@ var errInterrupted = errors.New("interrupted")
 // New is the subcommand backup.
 func New() *cobra.Command {
 	c := &cli.Connection{Timeout: 30 * time.Second}
+	follow, keep := false, 7*24*time.Hour
 	cmd := &cobra.Command{
 		Use:   "backup DEST",
 		Short: "Back up a running cluster, through any node",
@@ -53,11 +57,45 @@ several addresses, the one of the last run is tried first: through another node,
 everything is copied again.
 
 With - as DEST, a tar archive goes to standard output, and the result to standard
-error. "raftcask restore" takes both forms.`,
-		RunE: func(cmd *cobra.Command, args []string) error { return run(cmd, c, args[0]) },
+error. "raftcask restore" takes both forms.
+
+With --follow, the command goes on until it is interrupted, and copies every write
+as it happens. "raftcask restore --until" can then restore any moment. DEST must
+be a directory of its own; the next run with --follow goes on in it.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case follow:
+				return runFollow(cmd, c, args[0], keep)
+			case cmd.Flags().Changed("keep"):
+				return cli.Usagef("backup: --keep needs --follow")
+			case isHistory(args[0]):
+				return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", args[0])
+			}
+			return run(cmd, c, args[0])
+		},
 	}
 	c.Register(cmd, true)
+	cmd.Flags().BoolVar(&follow, "follow", false, "keep the backup current, and keep its earlier states")
+	cmd.Flags().Var(cli.Duration(&keep), "keep", "with --follow: how far back a restore must reach; what is older is removed")
 	return cmd
+}
+
+func runFollow(cmd *cobra.Command, c *cli.Connection, dest string, keep time.Duration) error {
+	if dest == stream {
+		return cli.Usagef("backup: --follow needs a directory")
+	}
+	if err := checkDest(dest, nil); err != nil {
+		return err
+	}
+	options, err := c.Options()
+	if err != nil {
+		return err
+	}
+	f := &follower{dir: dest, keep: keep, options: options, output: c.Output, stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
+	if err := f.run(cmd.Context()); err != nil {
+		return fmt.Errorf("back up into %s: %w", dest, err)
+	}
+	return nil
 }
 
 func run(cmd *cobra.Command, c *cli.Connection, dest string) error {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,7 +15,7 @@ import (
 
 // NewRestore is the subcommand restore.
 func NewRestore() *cobra.Command {
-	var id string
+	var id, until string
 	var output cli.Output
 	cmd := &cobra.Command{
 		Use:   "restore SRC DIR",
@@ -24,11 +25,24 @@ the users of a backup. SRC is what "raftcask backup" made: a directory, a file w
 an archive, or - for an archive on standard input. DIR must be empty or not exist.
 Every checksum is verified. If the restore fails, it leaves nothing behind.
 
+If SRC was made with --follow, --until chooses the moment. A revision is included,
+and a time is not. A time without a zone is local.
+
 If only some nodes have lost their data, restore nothing: they get it from the
 others. Otherwise stop all old nodes, and start them with empty directories once
 the restored node runs.`,
-		RunE: func(cmd *cobra.Command, args []string) error { return Restore(cmd, args[0], args[1], id, output) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			moment := latest
+			if cmd.Flags().Changed("until") {
+				var err error
+				if moment, err = parseTarget(until); err != nil {
+					return err
+				}
+			}
+			return restoreUntil(cmd, args[0], args[1], id, moment, output)
+		},
 	}
+	cmd.Flags().StringVar(&until, "until", "", "`revision or time` to restore, such as 2026-03-14T09:26:00Z (default: the end of the backup)")
 	cmd.Flags().StringVar(&id, "id", "", "`name` of the node (default: a generated one)")
 	output.Register(cmd)
 	return cmd
@@ -36,6 +50,10 @@ the restored node runs.`,
 
 // Restore makes the first node of a new cluster, and says how to start it.
 func Restore(cmd *cobra.Command, src, dir, id string, output cli.Output) error {
+	return restoreUntil(cmd, src, dir, id, latest, output)
+}
+
+func restoreUntil(cmd *cobra.Command, src, dir, id string, until target, output cli.Output) error {
 	if err := checkSource(src, cmd.InOrStdin()); err != nil {
 		return err
 	}
@@ -45,7 +63,7 @@ func Restore(cmd *cobra.Command, src, dir, id string, output cli.Output) error {
 	if err := datadir.CheckName(id); id != "" && err != nil {
 		return cli.Usagef("--id: %v", err)
 	}
-	r, err := restoreFrom(cmd, src, dir, id)
+	r, err := restoreFrom(cmd, src, dir, id, until)
 	if err != nil {
 		return fmt.Errorf("nothing was restored from %s into %s: %w", src, dir, err)
 	}
@@ -62,8 +80,14 @@ func checkSource(src string, stdin io.Reader) error {
 	return nil
 }
 
-func restoreFrom(cmd *cobra.Command, src, dir, id string) (*datadir.Recovery, error) {
+func restoreFrom(cmd *cobra.Command, src, dir, id string, until target) (*datadir.Recovery, error) {
 	ctx, archive := cmd.Context(), cmd.InOrStdin()
+	switch {
+	case src != stream && isHistory(src):
+		return restoreHistory(ctx, src, dir, id, until, cmd.ErrOrStderr())
+	case until != latest:
+		return nil, errors.New(`--until needs the directory of "raftcask backup --follow"; any other backup has only one moment`)
+	}
 	if src != stream {
 		info, err := os.Stat(src)
 		if err != nil {

@@ -8,6 +8,7 @@ package admin
 import (
 	"context"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -38,6 +39,7 @@ type Commands struct {
 	MaxValueBytes int
 	Stopping      func() bool // reports whether the node has begun to stop
 
+	following sync.Map    // the connections that have sent RAFTCASK BACKUP-FOLLOW
 	profiling atomic.Bool // a profile is being made
 }
 

@@ -31,6 +31,7 @@ var subcommands = map[string]subcommand{
 	"trace":         {changeBudget, (*Commands).trace},
 	"digest":        {changeBudget, (*Commands).digest},
 	"backup":        {changeBudget, (*Commands).backup},
+	"backup-follow": {changeBudget, (*Commands).backupFollow},
 	"backup-done":   {reportBudget, (*Commands).backupDone},
 	"init":          {changeBudget, (*Commands).initCluster},
 	"leave":         {changeBudget, (*Commands).leave},
@@ -60,6 +61,9 @@ func (s *Commands) raftcask(ctx context.Context, call command.Call) command.Repl
 	name := strings.TrimPrefix(call.Spec.Name, "raftcask|")
 	if name == "read" {
 		return s.readStale(ctx, call.Args)
+	}
+	if name == "backup-log" {
+		return s.backupLog(ctx, call.Args[2:])
 	}
 	if name == "backup-read" {
 		return s.backupRead(ctx, call.Args[2:])

@@ -1,0 +1,363 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/paths"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/internal/entrylog"
+	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/wait"
+)
+
+const (
+	// pollPause is the pause after a reply that was not full. It lets one sync serve many entries.
+	pollPause = 100 * time.Millisecond
+	// retryPause is the pause after all nodes have failed.
+	retryPause = 500 * time.Millisecond
+	// lastWords is how long the log is still copied after an interrupt.
+	lastWords = 3 * time.Second
+	// baseEvery is the age at which a base gets a successor. It limits what a restore replays.
+	baseEvery = 24 * time.Hour
+	// maxLogReply is a full reply of BACKUP-LOG, and one more entry.
+	maxLogReply = entrylog.MaxDataBytes + 8<<20
+	lockFile    = "LOCK"
+)
+
+// follower is one run of "backup --follow". One goroutine copies the log, and another one makes
+// the bases.
+type follower struct {
+	dir            string
+	keep           time.Duration
+	options        client.Options
+	output         cli.Output
+	stdout, stderr io.Writer
+
+	cluster string // set before the first signal in begun
+	begun   wait.Signal
+	log     logWriter
+	reached bool // a node has answered in this run
+}
+
+// localError is a failure that no other node and no later try can mend.
+type localError struct{ error }
+
+func (e localError) Unwrap() error { return e.error }
+
+func local(err error) error {
+	if err == nil {
+		return nil
+	}
+	return localError{err}
+}
+
+func isLocal(err error) bool { return errors.As(err, new(localError)) }
+
+// run follows the cluster until ctx ends.
+func (f *follower) run(ctx context.Context) (err error) {
+	lock, err := f.open()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.log.close(), lock.Close()) }()
+	working, stop := context.WithCancel(ctx)
+	var bases sync.WaitGroup
+	var baseErr error
+	bases.Go(func() {
+		defer stop()
+		baseErr = f.makeBases(working)
+	})
+	err = f.copyLog(working)
+	stop()
+	bases.Wait()
+	if err = errors.Join(err, baseErr); err != nil {
+		return err
+	}
+	h, err := readHistory(f.dir)
+	if err == nil && !h.restorable() {
+		err = fmt.Errorf("%w before the first whole copy was complete; the next run goes on with it", errInterrupted)
+	}
+	if err == nil {
+		cli.Say(f.stderr, "the backup ends with entry %d", f.log.index)
+	}
+	return err
+}
+
+// open locks the directory, and finds the end of its log.
+func (f *follower) open() (io.Closer, error) {
+	fs := vfs.OS()
+	if err := vfs.MakeDir(fs, f.dir); err != nil {
+		return nil, err
+	}
+	names, err := vfs.Contents(fs, f.dir)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != historyFile+".tmp" }); i >= 0 && !isHistory(f.dir) {
+		return nil, fmt.Errorf("it is not empty (there is %s), and --follow needs a directory of its own", names[i])
+	}
+	lock, err := fs.Lock((&history{dir: f.dir}).path(lockFile), "raftcask backup --follow")
+	if err != nil {
+		return nil, err
+	}
+	var damage error
+	if f.log.history, err = readHistory(f.dir); err == nil {
+		f.cluster, f.begun = f.log.history.cluster, wait.NewSignal()
+		damage, err = f.log.resume()
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.log.close(), lock.Close())
+	}
+	if damage != nil {
+		cli.Say(f.stderr, "%v; the log is copied again from there", damage)
+	}
+	return lock, nil
+}
+
+// greeting is the reply to RAFTCASK BACKUP-FOLLOW.
+type greeting struct {
+	Node      string `json:"node"`
+	ClusterID string `json:"cluster_id"`
+	Index     uint64 `json:"index"` // all acknowledged writes are in the entries up to this one
+	Millis    int64  `json:"time_ms"`
+}
+
+// greet asks a node where its log ends, and refuses a node of another cluster.
+func (f *follower) greet(c *conn) (g greeting, err error) {
+	reply, err := c.call("RAFTCASK", "BACKUP-FOLLOW")
+	switch {
+	case isRefusal(err, "ERR unknown subcommand"):
+		return g, refusal("the node runs a version without --follow")
+	case err != nil:
+		return g, err
+	case json.Unmarshal(reply, &g) != nil || g.ClusterID == "":
+		return g, errProtocol
+	case f.cluster != "" && g.ClusterID != f.cluster:
+		return g, refusal(fmt.Sprintf("the directory holds the backup of another cluster, %q (a restored cluster is a new one); back up into another directory", f.cluster))
+	}
+	return g, nil
+}
+
+// mayPass reports whether a node's refusal can end by itself.
+func mayPass(err error) bool {
+	return isRefusal(err, "TRYAGAIN") || isRefusal(err, "CLUSTERDOWN") || isRefusal(err, "TOOOLD") || isRefusal(err, "ERR max number of clients")
+}
+
+// copyLog copies the log from one node after the other, until ctx ends.
+func (f *follower) copyLog(ctx context.Context) error {
+	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })()
+	said, deadline := "", time.Now().Add(f.options.Timeout)
+	for lost := false; ; {
+		var reasons []string
+		before, tooOld, passing, refused := f.log.index, false, false, 0
+		for _, addr := range f.options.Addrs {
+			err := f.copyFrom(ctx, late, addr, &lost)
+			if err == nil || isLocal(err) {
+				return err
+			}
+			reasons = append(reasons, fmt.Sprintf("%s: %v%s", addr, err, advice(err)))
+			tooOld, passing = tooOld || isRefusal(err, "TOOOLD"), passing || mayPass(err)
+			if isRefusal(err, "") && !mayPass(err) {
+				refused++
+			}
+		}
+		why := strings.Join(reasons, "; ")
+		switch lost = tooOld && f.log.index == before; {
+		case refused == len(reasons), !f.reached && (!passing || time.Now().After(deadline)):
+			return errors.New(why)
+		case ctx.Err() != nil:
+			cli.Say(f.stderr, "the last writes may be missing: %s", why)
+			return nil
+		case !lost && why != said:
+			cli.Say(f.stderr, "no node serves the log after entry %d; still trying: %s", f.log.index, why)
+			said = why
+		}
+		wait.For(ctx, retryPause)
+	}
+}
+
+// copyFrom copies the log from one node. It returns nil when ctx has ended, and it has all writes
+// that were acknowledged until then. The context late ends the connection. If lost is true, no node
+// has had the next entry, and the log begins anew.
+func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) error {
+	c, err := dial(late, addr, &f.options)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	g, err := f.greet(c)
+	if err != nil {
+		return err
+	}
+	if *lost {
+		cli.Say(f.stderr, "GAP: the entries after %d have left the nodes' logs, so no moment between that entry and the next whole copy can be restored", f.log.index)
+	}
+	if *lost || f.log.file == nil {
+		if err := f.beginLog(g); err != nil {
+			return local(err)
+		}
+		*lost = false
+	}
+	for first := true; ctx.Err() == nil; first = false {
+		size, err := f.pull(c)
+		if err != nil {
+			return err
+		}
+		if first {
+			f.reached = true
+			f.begun.Notify()
+			cli.Say(f.stderr, "following node %s at %s, from entry %d on", g.Node, addr, f.log.index)
+		}
+		if size < readBytes {
+			wait.For(ctx, pollPause)
+		}
+	}
+	for g, err = f.greet(c); err == nil && f.log.index < g.Index; {
+		_, err = f.pull(c)
+	}
+	return err
+}
+
+func (f *follower) beginLog(g greeting) error {
+	if f.cluster == "" {
+		if err := vfs.WriteFileAtomic(vfs.OS(), f.dir, historyFile, []byte(historyHead+g.ClusterID+"\n")); err != nil {
+			return err
+		}
+		f.cluster = g.ClusterID
+	}
+	return f.log.begin(g.Index)
+}
+
+// pull copies the next entries, and returns their size.
+func (f *follower) pull(c *conn) (size int, err error) {
+	if err := c.send("RAFTCASK", "BACKUP-LOG", fmt.Sprint(f.log.index), fmt.Sprint(f.log.term)); err != nil {
+		return 0, err
+	}
+	var reply bytes.Buffer
+	err = c.receive(maxLogReply, func(n int) error {
+		_, err := io.CopyN(&reply, c.in, int64(n))
+		return err
+	})
+	if err != nil || reply.Len() == 0 {
+		return 0, err
+	}
+	records, last := reply.Bytes(), entrylog.Record{Index: f.log.index}
+	var flushes []entrylog.Record
+	for reply.Len() > 0 {
+		r, err := entrylog.Read(&reply)
+		if err != nil || r.Index != last.Index+1 {
+			return 0, fmt.Errorf("entry %d has arrived damaged", last.Index+1)
+		}
+		if last = r; flushesAll(r) {
+			flushes = append(flushes, r)
+		}
+	}
+	if err := f.log.write(records, last); err != nil {
+		return 0, local(err)
+	}
+	for _, r := range flushes {
+		cli.Say(f.stderr, "entry %d deleted all keys at %s; to undo that: raftcask restore %s DIR --until %d", r.Index, moment(r.Time), paths.ShellWord(f.dir), r.Index-1)
+	}
+	return len(records), nil
+}
+
+func flushesAll(r entrylog.Record) (cleared bool) {
+	e := entryOf(r)
+	_, _, _ = e.Changes(func(c bitcask.Change) { cleared = cleared || c.Cleared }) // the node has decoded the same bytes
+	return cleared
+}
+
+// makeBases makes a base whenever the history needs one, and removes what is too old, until ctx
+// ends.
+func (f *follower) makeBases(ctx context.Context) error {
+	var next <-chan time.Time // nil until the log has begun
+	for said := ""; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-f.begun:
+		case <-next:
+		}
+		next = time.After(time.Minute)
+		switch err := f.tend(ctx); {
+		case ctx.Err() != nil:
+			return nil
+		case isLocal(err):
+			return err
+		case err != nil:
+			if next = time.After(10 * retryPause); err.Error() != said {
+				said = err.Error()
+				cli.Say(f.stderr, "no whole copy was made; still trying: %v", err)
+			}
+		}
+	}
+}
+
+func (f *follower) tend(ctx context.Context) error {
+	h, err := readHistory(f.dir)
+	if err == nil {
+		err = h.prune(time.Now().Add(-f.keep))
+	}
+	if err != nil {
+		return local(err)
+	}
+	if h.restorable() && time.Since(time.UnixMilli(h.bases[len(h.bases)-1].millis)) < baseEvery {
+		return nil
+	}
+	var errs []error
+	refused := 0
+	for _, addr := range f.options.Addrs {
+		err := f.makeBase(ctx, h, addr)
+		if err == nil || isLocal(err) {
+			return err
+		}
+		if errs = append(errs, fmt.Errorf("%s: %w", addr, err)); isRefusal(err, "NOPERM") {
+			refused++
+		}
+	}
+	err = errors.New(strings.ReplaceAll(errors.Join(errs...).Error(), "\n", "; "))
+	if refused == len(errs) {
+		return local(err)
+	}
+	return err
+}
+
+func (f *follower) makeBase(ctx context.Context, h *history, addr string) error {
+	s, err := begin(ctx, addr, &f.options)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	g, err := f.greet(s.conn)
+	if err != nil {
+		return err
+	}
+	report, err := s.copyTo(ctx, h.path(newBase), nil, f.stderr)
+	if s.isToBlame(err) {
+		return err
+	}
+	made := h.path(base{report.Index, g.Millis}.name())
+	if err == nil {
+		err = errors.Join(vfs.OS().Rename(h.path(newBase), made), vfs.OS().SyncDir(h.dir))
+	}
+	if err != nil {
+		return local(err)
+	}
+	if _, err := s.call("RAFTCASK", "BACKUP-DONE"); err != nil {
+		cli.Say(f.stderr, "the whole copy is complete, but the node's metrics won't show its age: %v", err)
+	}
+	return local(f.output.Print(f.stdout, result{Dest: made, Node: s.Node, ClusterID: s.ClusterID, BackupReport: report}))
+}

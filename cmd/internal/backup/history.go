@@ -1,0 +1,227 @@
+package backup
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/entrylog"
+	"github.com/raftcask/raftcask/internal/vfs"
+)
+
+// The directory of "backup --follow" is a history: whole backups, and the log between them.
+//
+//	HISTORY              the format, and the cluster's id
+//	base-INDEX-TIME/     an ordinary backup up to that entry; no entry in it is later than TIME
+//	log-START-FIRST      entries from FIRST on (package entrylog)
+//	new/, old/           a base that is being made, and one that is being removed
+//
+// Log files with the same START have the entries after that one without a gap. The log is copied
+// while a base is made, so a slow base cannot make it fall behind.
+const (
+	historyFile = "HISTORY"
+	historyHead = "raftcask history 1\n"
+	baseName    = "base-%020d-%013d"
+	logName     = "log-%020d-%020d"
+	newBase     = "new"
+	oldBase     = "old"
+)
+
+// history is what such a directory has at one moment. The lists are in the order of the log.
+type history struct {
+	dir     string
+	cluster string // "" if the directory is no history
+	bases   []base
+	logs    []logFile
+}
+
+type base struct {
+	index  uint64
+	millis int64
+}
+
+func (b base) name() string { return fmt.Sprintf(baseName, b.index, b.millis) }
+
+type logFile struct{ start, first uint64 }
+
+func (l logFile) name() string { return fmt.Sprintf(logName, l.start, l.first) }
+
+func isHistory(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, historyFile))
+	return err == nil
+}
+
+func readHistory(dir string) (*history, error) {
+	h := &history{dir: dir}
+	if !isHistory(dir) {
+		return h, nil
+	}
+	text, err := vfs.ReadFile(vfs.OS(), h.path(historyFile))
+	if err != nil {
+		return nil, err
+	}
+	id, known := strings.CutPrefix(string(text), historyHead)
+	if h.cluster = strings.TrimSpace(id); !known || h.cluster == "" {
+		return nil, fmt.Errorf("%s is damaged, or from a later version", h.path(historyFile))
+	}
+	names, err := vfs.Contents(vfs.OS(), dir)
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		var b base
+		var l logFile
+		if _, err := fmt.Sscanf(name, baseName, &b.index, &b.millis); err == nil && b.name() == name {
+			h.bases = append(h.bases, b)
+		} else if _, err := fmt.Sscanf(name, logName, &l.start, &l.first); err == nil && l.name() == name {
+			h.logs = append(h.logs, l)
+		}
+	}
+	return h, nil
+}
+
+func (h *history) path(name string) string { return filepath.Join(h.dir, name) }
+
+// restorable reports whether the end of the log can be restored: a base must have no gap after it.
+func (h *history) restorable() bool {
+	return len(h.bases) > 0 && len(h.logs) > 0 && h.bases[len(h.bases)-1].index >= h.logs[len(h.logs)-1].start
+}
+
+// scan calls fn for the records of a log file until fn fails. It returns the size of the records
+// that fn has accepted. A record that is cut off at the end does not count.
+func (h *history) scan(l logFile, fn func(entrylog.Record) error) (size int64, err error) {
+	f, err := vfs.OS().OpenRead(h.path(l.name()))
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = f.Close() }() // the file was only read
+	in := bufio.NewReaderSize(io.NewSectionReader(f, 0, math.MaxInt64), 1<<20)
+	for index := l.first; ; index++ {
+		r, err := entrylog.Read(in)
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+			return size, nil
+		}
+		if err == nil && r.Index != index {
+			err = entrylog.ErrDamaged
+		}
+		if err != nil {
+			return size, fmt.Errorf("entry %d in %s: %w", index, h.path(l.name()), err)
+		}
+		if err := fn(r); err != nil {
+			return size, err
+		}
+		size += int64(entrylog.HeaderBytes + len(r.Data))
+	}
+}
+
+// prune removes what is needed only for moments before a time.
+func (h *history) prune(before time.Time) error {
+	fs := vfs.OS()
+	if err := vfs.RemoveAll(fs, h.path(oldBase)); err != nil {
+		return err
+	}
+	for ; len(h.bases) > 1 && h.bases[1].millis <= before.UnixMilli(); h.bases = h.bases[1:] {
+		// The base goes first and as a whole, so that no base lacks files or its log.
+		if err := errors.Join(fs.Rename(h.path(h.bases[0].name()), h.path(oldBase)), fs.SyncDir(h.dir)); err != nil {
+			return err
+		}
+		if err := vfs.RemoveAll(fs, h.path(oldBase)); err != nil {
+			return err
+		}
+	}
+	for ; len(h.bases) > 0 && len(h.logs) > 1 && h.logs[1].first <= h.bases[0].index+1; h.logs = h.logs[1:] {
+		if err := fs.Remove(h.path(h.logs[0].name())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// logFileBytes is the size at which the next log file begins.
+const logFileBytes = 64 << 20
+
+// logWriter appends to the last log file of a history.
+type logWriter struct {
+	history     *history
+	name        logFile
+	file        vfs.File // nil if the history has no log yet
+	size        int64
+	index, term uint64 // of the last entry; the term is 0 if it is unknown
+}
+
+// resume opens the last log file. It cuts off what an interrupted write has left, and returns the
+// damage if that was more than an incomplete record.
+func (w *logWriter) resume() (damage, err error) {
+	h := w.history
+	if len(h.logs) == 0 {
+		return nil, nil
+	}
+	w.name = h.logs[len(h.logs)-1]
+	w.index = w.name.first - 1
+	w.size, damage = h.scan(w.name, func(r entrylog.Record) error {
+		w.index, w.term = r.Index, r.Term
+		return nil
+	})
+	if damage != nil && !errors.Is(damage, entrylog.ErrDamaged) {
+		return nil, damage
+	}
+	if w.file, err = vfs.OS().Open(h.path(w.name.name())); err != nil {
+		return nil, err
+	}
+	return damage, errors.Join(w.file.Truncate(w.size), w.file.Sync())
+}
+
+// begin starts the log after an entry, whatever came before.
+func (w *logWriter) begin(after uint64) error {
+	w.index, w.term = after, 0
+	return w.create(logFile{after, after + 1})
+}
+
+func (w *logWriter) create(name logFile) (err error) {
+	if err := w.close(); err != nil {
+		return err
+	}
+	if w.file, err = vfs.OS().Create(w.history.path(name.name())); err != nil {
+		return err
+	}
+	w.name, w.size = name, 0
+	return vfs.OS().SyncDir(w.history.dir)
+}
+
+// write makes records durable. The last of them is given.
+func (w *logWriter) write(records []byte, last entrylog.Record) error {
+	if w.size >= logFileBytes {
+		if err := w.create(logFile{w.name.start, w.index + 1}); err != nil {
+			return err
+		}
+	}
+	if _, err := w.file.WriteAt(records, w.size); err != nil {
+		return err
+	}
+	if err := w.file.Sync(); err != nil {
+		return err
+	}
+	w.size, w.index, w.term = w.size+int64(len(records)), last.Index, last.Term
+	return nil
+}
+
+func (w *logWriter) close() error {
+	file := w.file
+	if w.file = nil; file == nil {
+		return nil
+	}
+	return file.Close()
+}
+
+// moment formats a time in a form that --until takes.
+func moment(millis int64) string {
+	return time.UnixMilli(millis).UTC().Format("2006-01-02T15:04:05.000Z07:00")
+}

@@ -1,0 +1,164 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/internal/entrylog"
+)
+
+// target is the moment to restore: the entries up to an index that were made before a time.
+type target struct {
+	index  uint64
+	millis int64
+}
+
+// latest is the end of a backup.
+var latest = target{math.MaxUint64, math.MaxInt64}
+
+// parseTarget reads the value of --until.
+func parseTarget(text string) (target, error) {
+	if index, err := strconv.ParseUint(text, 10, 63); err == nil {
+		return target{index, latest.millis}, nil
+	}
+	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05", time.DateTime} {
+		if at, err := time.ParseInLocation(layout, text, time.Local); err == nil {
+			return target{latest.index, at.UnixMilli()}, nil
+		}
+	}
+	return target{}, cli.Usagef(`--until: %.40q is neither a revision nor a time such as 2026-03-14T09:26:00Z or "2026-03-14 10:26:00"`, text)
+}
+
+// restoreHistory restores the last base before a moment, and replays the log up to that moment.
+func restoreHistory(ctx context.Context, src, dir, id string, until target, stderr io.Writer) (*datadir.Recovery, error) {
+	h, err := readHistory(src)
+	if err != nil {
+		return nil, err
+	}
+	if len(h.bases) == 0 {
+		return nil, errors.New("its first whole copy is not complete")
+	}
+	i := len(h.bases) - 1
+	for ; i >= 0 && (h.bases[i].index > until.index || h.bases[i].millis > until.millis); i-- {
+	}
+	if i < 0 {
+		return nil, fmt.Errorf("the backup begins later, with revision %d at %s", h.bases[0].index, moment(h.bases[0].millis))
+	}
+	r := &replay{ctx: ctx, until: until, index: h.bases[i].index, millis: h.bases[i].millis}
+	recovery, err := datadir.RestoreAndReplay(ctx, h.path(h.bases[i].name()), dir, id, func(store *bitcask.Store) error {
+		r.store = store
+		return r.run(h)
+	})
+	if err == nil {
+		note := ""
+		if until != latest && !r.arrived {
+			note = "; the backup has nothing later"
+		}
+		cli.Say(stderr, "the data is that of revision %d, at %s%s", r.index, moment(r.millis), note)
+	}
+	return recovery, err
+}
+
+// replay applies the log of a history to a store.
+type replay struct {
+	ctx     context.Context
+	store   *bitcask.Store
+	until   target
+	arrived bool
+
+	index  uint64 // of the last entry that was taken
+	millis int64  // a time at which the data was like this
+
+	pending []bitcask.Entry
+	bytes   int
+}
+
+var errArrived = errors.New("the replay has arrived")
+
+func (r *replay) run(h *history) error {
+	if r.arrived = r.index == r.until.index; r.arrived {
+		return nil
+	}
+	for i, l := range h.logs {
+		if i+1 < len(h.logs) && h.logs[i+1].first <= r.index+1 {
+			continue
+		}
+		if l.first > r.index+1 {
+			return fmt.Errorf("the backup lacks the entries %d to %d; %s", r.index+1, l.first-1, r.advice())
+		}
+		switch _, err := h.scan(l, r.take); {
+		case errors.Is(err, errArrived):
+			r.arrived = true
+			return r.apply()
+		case errors.Is(err, entrylog.ErrDamaged):
+			return fmt.Errorf("%w; %s", err, r.advice())
+		case err != nil:
+			return err
+		}
+	}
+	switch {
+	case r.until.index != latest.index:
+		return fmt.Errorf("the backup ends before revision %d; %s", r.until.index, r.advice())
+	case r.index < h.bases[len(h.bases)-1].index:
+		return fmt.Errorf("the backup lacks the entries after %d; %s", r.index, r.advice())
+	}
+	return r.apply()
+}
+
+func (r *replay) advice() string {
+	return fmt.Sprintf("--until %d restores what comes before, the data of %s", r.index, moment(r.millis))
+}
+
+// replayBytes is how much is appended with one sync.
+const replayBytes = 8 << 20
+
+func (r *replay) take(record entrylog.Record) error {
+	switch {
+	case r.ctx.Err() != nil:
+		return errInterrupted
+	case record.Index <= r.index:
+		return nil
+	case record.Time >= r.until.millis:
+		return errArrived
+	}
+	r.index, r.millis = record.Index, max(r.millis, record.Time)
+	r.pending, r.bytes = append(r.pending, entryOf(record)), r.bytes+entrylog.HeaderBytes+cap(record.Data)
+	switch {
+	case r.index == r.until.index:
+		return errArrived
+	case r.bytes >= replayBytes:
+		return r.apply()
+	}
+	return nil
+}
+
+func (r *replay) apply() error {
+	if len(r.pending) == 0 {
+		return nil
+	}
+	if err := r.store.Append(r.pending); err != nil {
+		return err
+	}
+	r.pending, r.bytes = nil, 0
+	err := r.store.Commit(r.index)
+	r.store.ForgetBefore(r.index) // so that merges can free what later entries have replaced
+	return err
+}
+
+// kindNothing is the kind of an entry without changes. The engine looks only into KindData.
+const kindNothing = bitcask.KindData + 1
+
+func entryOf(r entrylog.Record) bitcask.Entry {
+	if len(r.Data) == 0 {
+		return bitcask.Entry{Index: r.Index, Term: r.Term, Kind: kindNothing}
+	}
+	return bitcask.Entry{Index: r.Index, Term: r.Term, Kind: bitcask.KindData, Data: r.Data}
+}
