@@ -14,8 +14,8 @@ const AnyAge time.Duration = 0
 // most maxAge old: a node with older data catches up first, or asks the leader. With AnyAge, reads
 // work even while there is no leader.
 //
-// Stale applies to Get, GetRange, MGet, StrLen, Exists, TTL and Len, but not in a Batch that also
-// writes. Other methods, such as GetRevision and Scan, ignore it.
+// Stale applies to Get, GetRange, MGet, StrLen, Exists, TTL, Len and the reads of collections, but
+// not in a Batch that also writes. Other methods, such as GetRevision and Scan, ignore it.
 //
 //	local := c.With(client.Stale(2 * time.Second))
 //	value, err := local.Get(ctx, "greeting")
@@ -40,7 +40,7 @@ func (o StaleOption) applyCall(s *settings) { s.stale = &o }
 
 // readsKeys has the commands that may be answered with stale data.
 var readsKeys = set("DBSIZE EXISTS EXPIRETIME GET GETRANGE KEYS MGET PEXPIRETIME PTTL RANDOMKEY STRLEN " +
-	"SUBSTR TOUCH TTL TYPE")
+	"SUBSTR TOUCH TTL TYPE " + smallCollectionReads + " " + largeCollectionReads)
 
 // bound returns maxAge as an argument of RAFTCASK READ.
 func (o *StaleOption) bound() string {

@@ -27,7 +27,7 @@ func TestKeysOfOddCommands(t *testing.T) {
 		"xread block 0 streams streams 0":              "streams RO access",
 		"xread STREAMS a b 0":                          "a RO access, b RO access",
 		"xread COUNT 1 BLOCK":                          "",
-		"xreadgroup COUNT 1 GROUP g streams STREAMS a": "a RO access",
+		"xreadgroup COUNT 1 GROUP g streams STREAMS a": "a RW access update",
 	} {
 		if got := keysIn(callOf(line).Spec, line); got != want {
 			t.Errorf("%s: %q, want %q", line, got, want)

@@ -1,0 +1,185 @@
+package command_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/raftcask/raftcask/command"
+)
+
+// levelOne runs commands on a data set that has feature level 1.
+type levelOne struct{ *script }
+
+func newLevelOne(t *testing.T) levelOne {
+	s := newScript(t)
+	s.mem.KeepEffects = false
+	s.replay([]byte("level 1"))
+	return levelOne{s}
+}
+
+func (s levelOne) try(args ...any) command.Reply {
+	var words [][]byte
+	for _, arg := range args {
+		words = append(words, fmt.Append(nil, arg))
+	}
+	return s.run(words)
+}
+
+func (s levelOne) do(args ...any) command.Reply {
+	s.t.Helper()
+	reply := s.try(args...)
+	if reply.IsErr() {
+		s.t.Fatalf("%.100v: %v", args, reply)
+	}
+	return reply
+}
+
+// firstPart returns the part of an id before the dash.
+func firstPart(id command.Reply) int {
+	ms, _, _ := strings.Cut(string(id.Bytes()), "-")
+	n, _ := strconv.Atoi(ms)
+	return n
+}
+
+// TestGroupsAgreeWithAModel checks what no comparison with Redis 7.0 can: a lag, if there is one,
+// is the true number of entries ahead. It also follows the pending entries through large trees.
+func TestGroupsAgreeWithAModel(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	r, s := rand.New(rand.NewPCG(seed, 0)), newLevelOne(t)
+	s.do("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+	s.do("XGROUP", "CREATE", "s", "other", 0)
+	var entries []int
+	owners, last, delivered := map[int]string{}, 0, 0
+	ahead := func() []int { i, _ := slices.BinarySearch(entries, delivered+1); return entries[i:] }
+	for step := range 1500 {
+		who := strconv.Itoa(r.IntN(3))
+		switch n := r.IntN(100); {
+		case n < 35:
+			for range r.IntN(12) {
+				last++
+				s.do("XADD", "s", last, "f", strings.Repeat("v", r.IntN(200)))
+				entries = append(entries, last)
+			}
+		case n < 65:
+			count := 1 + r.IntN(12)
+			s.do("XREADGROUP", "GROUP", "g", who, "COUNT", count, "STREAMS", "s", ">")
+			s.do("XREADGROUP", "GROUP", "other", who, "STREAMS", "s", ">")
+			for _, id := range ahead()[:min(count, len(ahead()))] {
+				owners[id], delivered = who, id
+			}
+		case n < 80:
+			id := max(delivered-r.IntN(50), 0)
+			s.do("XACK", "s", "g", id)
+			delete(owners, id)
+		case n < 92:
+			id := max(delivered-r.IntN(50), 0)
+			if s.do("XCLAIM", "s", "g", who, 0, id); !slices.Contains(entries, id) {
+				delete(owners, id)
+			} else if owners[id] != "" {
+				owners[id] = who
+			}
+		case n < 95:
+			id := max(last-r.IntN(30), 0)
+			s.do("XDEL", "s", id)
+			entries = slices.DeleteFunc(entries, func(e int) bool { return e == id })
+		case n < 98:
+			keep := r.IntN(len(entries) + 1)
+			s.do("XTRIM", "s", "MAXLEN", keep)
+			entries = entries[len(entries)-keep:]
+		default:
+			before := len(owners)
+			maps.DeleteFunc(owners, func(_ int, owner string) bool { return owner == who })
+			if got := s.do("XGROUP", "DELCONSUMER", "s", "g", who).Int(); got != int64(before-len(owners)) {
+				t.Fatalf("step %d: the consumer had %d entries, not %d", step, before-len(owners), got)
+			}
+		}
+		lag := s.do("XINFO", "GROUPS", "s").Elems()[0].Elems()[11]
+		if lag.Kind() != command.KindNil && lag.Int() != int64(len(ahead())) {
+			t.Fatalf("step %d: the lag is %v with %d entries ahead", step, lag, len(ahead()))
+		}
+		if step%20 != 0 {
+			continue
+		}
+		all, each := map[int]string{}, map[int]string{}
+		for _, p := range s.do("XPENDING", "s", "g", "-", "+", last).Elems() {
+			all[firstPart(p.Elems()[0])] = string(p.Elems()[1].Bytes())
+		}
+		for who := range 3 {
+			for _, p := range s.do("XPENDING", "s", "g", "-", "+", last, who).Elems() {
+				each[firstPart(p.Elems()[0])] = strconv.Itoa(who)
+			}
+		}
+		if !maps.Equal(all, owners) || !maps.Equal(each, owners) {
+			t.Fatalf("step %d: pending entries\n%v, by consumer\n%v, want\n%v", step, all, each, owners)
+		}
+	}
+}
+
+func TestRoughTrimmingKeepsAtMostAPackTooMany(t *testing.T) {
+	for size, spare := range map[int]int64{1: 99, 1000: 3, 10_000: 0} {
+		s := newLevelOne(t)
+		var longest int64
+		for i := range int64(400) {
+			s.do("XADD", "s", "MAXLEN", "~", 50, "*", "f", strings.Repeat("v", size))
+			n := s.do("XLEN", "s").Int()
+			if longest = max(longest, n); n < min(i+1, 50) {
+				t.Fatalf("values of %d bytes: only %d entries are left", size, n)
+			}
+		}
+		if longest != 50+spare {
+			t.Errorf("values of %d bytes: up to %d entries, want %d", size, longest, 50+spare)
+		}
+	}
+}
+
+func TestLongBacklogIsDeliveredInParts(t *testing.T) {
+	s := newLevelOne(t)
+	s.do("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+	for range 6 {
+		s.do("XADD", "s", "*", "f", strings.Repeat("v", 1<<20))
+	}
+	for _, want := range []int{4, 2} {
+		if got := s.do("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">").Elems()[0].Elems()[1].Len(); got != want {
+			t.Errorf("%d entries, want %d", got, want)
+		}
+	}
+}
+
+func TestTooLongAReplyDeliversNothing(t *testing.T) {
+	s, value := newLevelOne(t), strings.Repeat("v", 7<<20)
+	args := []any{"XREADGROUP", "GROUP", "g", "c", "STREAMS"}
+	for key := range 10 {
+		s.do("XGROUP", "CREATE", key, "g", 0, "MKSTREAM")
+		s.do("XADD", key, "*", "f", value)
+		args = append(args, key)
+	}
+	if reply := s.try(append(args, slices.Repeat([]any{">"}, 10)...)...); !strings.Contains(reply.Text(), "a part at a time") {
+		t.Fatalf("a reply of %d bytes, %q", reply.Size(), reply.Text())
+	}
+	if n := s.do("XPENDING", 0, "g").Elems()[0].Int(); n != 0 {
+		t.Errorf("%d entries are pending", n)
+	}
+}
+
+func TestLongNamesOfGroupsAndConsumersAreRefused(t *testing.T) {
+	s, name := newLevelOne(t), strings.Repeat("n", 1024)
+	s.do("XGROUP", "CREATE", "s", name, 0, "MKSTREAM")
+	s.do("XREADGROUP", "GROUP", name, name, "STREAMS", "s", ">")
+	for _, args := range [][]any{
+		{"XGROUP", "CREATE", "new", name + "n", 0, "MKSTREAM"},
+		{"XREADGROUP", "GROUP", name, name + "n", "STREAMS", "s", ">"},
+	} {
+		if reply := s.try(args...); !strings.Contains(reply.Text(), "the limit is 1024") {
+			t.Errorf("%s: %v", args[0], reply)
+		}
+	}
+	if s.do("EXISTS", "new").Int() != 0 {
+		t.Error("a refused command has created its stream")
+	}
+}
