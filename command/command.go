@@ -23,8 +23,10 @@
 //	flags.go        the traits of a command, and its ACL categories
 //	strings.go      GET, SET, APPEND and similar commands
 //	counter.go      INCR and similar commands
-//	keys.go         DEL, EXISTS, RENAME, COPY, DUMP, RESTORE, FLUSHALL, OBJECT
+//	keys.go         DEL, EXISTS, RENAME, COPY, FLUSHALL, OBJECT
+//	dump.go         DUMP, RESTORE
 //	collection.go   opens and saves lists, hashes, sets, sorted sets and streams
+//	stream.go       streams; it names the other files on them
 //	database.go     the databases 1 to 15, and FLUSHDB
 //	expire.go       EXPIRE, TTL and similar commands
 //	scan.go         SCAN, KEYS, DBSIZE, and hash slots

@@ -1,13 +1,10 @@
 package command
 
-// This file has DEL, EXISTS, TYPE, RENAME, MOVE, COPY, DUMP, RESTORE, FLUSHALL, OBJECT and MEMORY.
+// This file has DEL, EXISTS, TYPE, RENAME, MOVE, COPY, FLUSHALL, OBJECT and MEMORY.
 
 import (
 	"bytes"
-	"errors"
-	"math"
 
-	"github.com/raftcask/raftcask/command/internal/rdb"
 	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
@@ -23,8 +20,6 @@ var keyRows = []*Spec{
 	row("renamenx", 3, Write, writeFast, twoKeys(takes|logged, inserts), "generic", "1.0.0", "key newkey", "Give a key another name that does not exist yet.", runRenameNX),
 	row("copy", -3, Write, grow, twoKeys(reads|logged, overwrites), "generic", "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copy a value to another key.", runCopy, differs("A collection of more than 64 MiB is not copied.")),
 	row("move", 3, Write, writeFast, oneKey(changes|logged), "generic", "1.0.0", "key db", "Move a key to another database.", runMove, level(1)),
-	row("dump", 2, Read, read, oneKey(reads), "generic", "2.6.0", "key", "Return a value in Redis's own format.", runDump, differs("The payload is never compressed.")),
-	row("restore", -4, Write, grow, oneKey(overwrites), "generic", "2.6.0", "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Write a value that DUMP returned, here or on a Redis server.", runRestore, in("dangerous"), reach{restoreReach, errTooLong}, differs("It takes strings of any format version and no other types, and ignores IDLETIME and FREQ.")),
 	explained(container(row("object", -2, Connection, "", noKeys, "generic", "2.2.3", "subcommand [argument ...]", "Tell how a value is kept.", nil, differs("FREQ and IDLETIME are missing.")),
 		row("object|encoding", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Name the encoding that Redis would choose.", runObjectEncoding, differs("The answer follows from the value alone, not from the commands that made it.")),
 		row("object|refcount", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Count the references to a value.", runObjectRefCount, differs("The answer is always 1.")))),
@@ -291,77 +286,4 @@ func nodeBytes(c *collection) int64 {
 	}
 	items := sampled * int64(c.Len()) / samples
 	return items + min(items/768+1, int64(c.Len()))*recordOverhead // a leaf has about 768 bytes
-}
-
-func runDump(tx Tx, args [][]byte) Reply {
-	value, _, found := fetch(tx, args[1])
-	if !found {
-		return Nil()
-	}
-	return Bulk(rdb.Dump(value))
-}
-
-// restoreReach returns the length of the value after it is decompressed.
-func restoreReach(args [][]byte) int64 {
-	d, _ := rdb.Parse(args[3])
-	return int64(d.Len)
-}
-
-func runRestore(tx Tx, args [][]byte) Reply {
-	replace, absolute := parseRestoreOptions(args[4:])
-	_, found := tx.Lookup(args[1])
-	if found && !replace {
-		return Err("BUSYKEY Target key name already exists.")
-	}
-	ttl := integer(args[2])
-	if ttl < 0 {
-		return Err("ERR Invalid TTL value, must be >= 0")
-	}
-	if !rdb.Valid(args[3]) {
-		return Err("ERR DUMP payload version or checksum are wrong")
-	}
-	d, err := rdb.Parse(args[3])
-	var value []byte
-	switch {
-	case errors.Is(err, rdb.ErrType):
-		return Err("ERR Bad data format: there are only strings here, and this is a value of another type")
-	case err == nil && d.Len > hardMaxValueBytes:
-		return errTooLong
-	case err == nil:
-		value, err = d.Unpack()
-	}
-	if err != nil {
-		return Err("ERR Bad data format")
-	}
-	var expireAt int64
-	switch {
-	case ttl == 0:
-	case absolute:
-		expireAt = fromUnix(tx, ttl)
-	default:
-		expireAt = tx.Latest() + min(ttl, math.MaxInt64-tx.Latest())
-	}
-	if expireAt != 0 && expireAt <= tx.Now() {
-		return deleteFound(tx, args[1], found, OK())
-	}
-	must(tx.Put(args[1], value, expireAt))
-	notify(tx, eventGeneric, "restore", args[1])
-	return OK()
-}
-
-// parseRestoreOptions reads the arguments after the payload.
-func parseRestoreOptions(args [][]byte) (replace, absolute bool) {
-	for i := 0; i < len(args); i++ {
-		switch {
-		case IsWord(args[i], "REPLACE"):
-			replace = true
-		case IsWord(args[i], "ABSTTL"):
-			absolute = true
-		case (IsWord(args[i], "IDLETIME") || IsWord(args[i], "FREQ")) && i+1 < len(args):
-			i++ // the number has no effect
-		default:
-			panic(errSyntax)
-		}
-	}
-	return replace, absolute
 }

@@ -24,7 +24,7 @@ const (
 var table = sorted(slices.Concat(
 	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows, rangeRows, changesRows,
 	listRows, hashRows, setRows, zsetRows, zrangeRows, algebraRows, sortRows,
-	leaseRows, streamRows,
+	leaseRows, streamRows, dumpRows,
 	consulRows,
 	transactionRows, onceRows, scriptingRows, functionRows, connectionRows, nodeRows, pubsubRows,
 ))

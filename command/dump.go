@@ -1,0 +1,285 @@
+package command
+
+// This file has DUMP and RESTORE. Package rdb has their format.
+
+import (
+	"errors"
+	"math"
+
+	"github.com/raftcask/raftcask/command/internal/members"
+	"github.com/raftcask/raftcask/command/internal/rdb"
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/tree"
+)
+
+var dumpRows = []*Spec{
+	row("dump", 2, Read, read, oneKey(reads), "generic", "2.6.0", "key", "Return a value in Redis's own format.", runDump, differs("The payload is never compressed, and has at most 64 MiB. That of a stream needs Redis 7.0 or later, and lacks the consumers' active-time.")),
+	row("restore", -4, Write, grow, oneKey(overwrites), "generic", "2.6.0", "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Write a value that DUMP returned, here or on a Redis server.", runRestore, in("dangerous"), reach{restoreReach, errTooLong},
+		differs("It takes any format version, but no hashes with fields that expire, no values of modules, and no streams of Redis 8.6 or later. The unpacked value, with 8 more bytes for each string of a collection, must fit the limit for values. It ignores IDLETIME and FREQ.")),
+}
+
+var errBadPayload = Err("ERR Bad data format")
+
+func runDump(tx Tx, args [][]byte) Reply {
+	holdMoment(tx)
+	value, meta, found := fetchAny(tx, args[1])
+	switch kind := meta.Kind.Type(); {
+	case !found:
+		return Nil()
+	case kind == keyspace.String:
+		return Bulk(rdb.Dump(value))
+	case kind == keyspace.Stream:
+		return Bulk(dumpStream(openStream(tx, args[1])))
+	default:
+		return Bulk(dumpMembers(openCollection(tx, args[1], kind), kind))
+	}
+}
+
+// dumpedKinds has the kind for each type of collection in a payload.
+var dumpedKinds = map[rdb.Type]keyspace.Kind{
+	rdb.TypeList: keyspace.List, rdb.TypeSet: keyspace.Set, rdb.TypeHash: keyspace.Hash,
+	rdb.TypeSortedSet: keyspace.SortedSet, rdb.TypeStream: keyspace.Stream,
+}
+
+func dumpMembers(c *collection, kind keyspace.Kind) []byte {
+	var w *rdb.Writer
+	for of, its := range dumpedKinds {
+		if its == kind {
+			w = rdb.NewWriter(of, uint64(lengthOf(c, kind)))
+		}
+	}
+	add := func(name, value []byte, score float64) {
+		if w.Member(name, value, score); w.Len() > maxReplyBytes {
+			panic(errReplyTooLong)
+		}
+	}
+	switch kind {
+	case keyspace.List:
+		for _, item := range c.Ascend(0, c.Len()) {
+			add(item.Value, nil, 0)
+		}
+	case keyspace.SortedSet: // the highest first, which Redis loads fastest
+		for member, score := range sortedOf(c).Range(0, sortedOf(c).Len(), true) {
+			add(member, nil, score)
+		}
+	default:
+		for name, value := range hashOf(c).All() {
+			add(name, value, 0)
+		}
+	}
+	return w.Payload()
+}
+
+func dumpStream(s *stream) []byte {
+	var w rdb.StreamWriter
+	var fields [][]byte
+	for e := range s.entriesAfter(streamID{}) {
+		fields = fields[:0]
+		for v := varints(e.fields); len(v) > 0; {
+			fields = append(fields, v.string())
+		}
+		if w.Entry(rdb.ID(e.id), fields); w.Len() > maxReplyBytes {
+			panic(errReplyTooLong)
+		}
+	}
+	size := streamReplySize(w.Len())
+	state := rdb.Stream{Last: rdb.ID(s.last), MaxDeleted: rdb.ID(s.maxDeleted), Added: s.added}
+	for g := range s.groups() {
+		state.Groups = append(state.Groups, dumpGroup(g, &size))
+	}
+	return w.Payload(&state)
+}
+
+func dumpGroup(g *group, size *streamReplySize) rdb.Group {
+	const itemBytes = 48 // about what a payload has for a group, a consumer or a pending entry
+	size.add(itemBytes + len(g.name))
+	dumped := rdb.Group{Name: g.name, Last: rdb.ID(g.last), Read: g.read}
+	unix, indexes := g.stream.clockToUnix(), map[int64]int{}
+	for c := range g.consumers() {
+		size.add(itemBytes + len(c.name))
+		indexes[c.number] = len(dumped.Consumers)
+		dumped.Consumers = append(dumped.Consumers, rdb.Consumer{Name: c.name, Seen: unix(c.seen), Active: unix(c.active)})
+	}
+	for p := range g.allPending(streamID{}, maxStreamID) {
+		owner, found := indexes[p.ownerNumber]
+		if size.add(itemBytes); !found {
+			panic(errStreamDamaged)
+		}
+		dumped.Pending = append(dumped.Pending, rdb.Pending{ID: rdb.ID(p.id), Consumer: owner, Time: unix(p.delivered), Count: p.deliveries})
+	}
+	return dumped
+}
+
+// restoreReach returns the size of the value after it is decompressed.
+func restoreReach(args [][]byte) int64 {
+	if d, err := rdb.Parse(args[3]); !errors.Is(err, rdb.ErrType) {
+		return int64(d.Len)
+	}
+	switch size, err := rdb.Read(args[3], tree.MaxWriteBytes, rdb.Visitor{}); {
+	case errors.Is(err, rdb.ErrTooLarge):
+		return math.MaxInt64
+	case err != nil:
+		return 0
+	default:
+		return int64(size)
+	}
+}
+
+func runRestore(tx Tx, args [][]byte) Reply {
+	replace, absolute := parseRestoreOptions(args[4:])
+	_, found := tx.Lookup(args[1])
+	if found && !replace {
+		return Err("BUSYKEY Target key name already exists.")
+	}
+	ttl := integer(args[2])
+	if ttl < 0 {
+		return Err("ERR Invalid TTL value, must be >= 0")
+	}
+	if !rdb.Valid(args[3]) {
+		return Err("ERR DUMP payload version or checksum are wrong")
+	}
+	save := unpack(tx, args[1], args[3])
+	var expireAt int64
+	switch {
+	case ttl == 0:
+	case absolute:
+		expireAt = fromUnix(tx, ttl)
+	default:
+		expireAt = tx.Latest() + min(ttl, math.MaxInt64-tx.Latest())
+	}
+	if expireAt != 0 && expireAt <= tx.Now() {
+		return deleteFound(tx, args[1], found, OK())
+	}
+	save(expireAt)
+	notify(tx, eventGeneric, "restore", args[1])
+	return OK()
+}
+
+// parseRestoreOptions reads the arguments after the payload.
+func parseRestoreOptions(args [][]byte) (replace, absolute bool) {
+	for i := 0; i < len(args); i++ {
+		switch {
+		case IsWord(args[i], "REPLACE"):
+			replace = true
+		case IsWord(args[i], "ABSTTL"):
+			absolute = true
+		case (IsWord(args[i], "IDLETIME") || IsWord(args[i], "FREQ")) && i+1 < len(args):
+			i++ // the number has no effect
+		default:
+			panic(errSyntax)
+		}
+	}
+	return replace, absolute
+}
+
+// unpack reads a payload whole, and returns the function that writes its value.
+func unpack(tx Tx, key, payload []byte) (save func(expireAt int64)) {
+	of, err := rdb.TypeOf(payload)
+	mustUnpack(err)
+	if of == rdb.TypeString {
+		value := unpackString(payload)
+		return func(expireAt int64) { must(tx.Put(key, value, expireAt)) }
+	}
+	if levelOf(tx) < 1 {
+		panic(*LevelTooLow(&Spec{Name: "restore of a collection", Level: 1}, `"raftcask cluster status" says why`))
+	}
+	c := replaceCollection(tx, key, dumpedKinds[of])
+	if of == rdb.TypeStream {
+		s := &stream{tx: tx, key: key, items: c}
+		s.unpack(payload)
+		return func(expireAt int64) { c.expireAt = expireAt; s.save() }
+	}
+	unpackMembers(c, dumpedKinds[of], payload)
+	return func(expireAt int64) { c.expireAt = expireAt; c.save() }
+}
+
+func mustUnpack(err error) {
+	if unsupported, ok := errors.AsType[rdb.UnsupportedError](err); ok {
+		panic(Err(errBadPayload.text + ": " + unsupported.Error()))
+	}
+	switch {
+	case errors.Is(err, rdb.ErrTooLarge):
+		panic(errTooLong)
+	case err != nil:
+		panic(errBadPayload)
+	}
+}
+
+func readPayload(payload []byte, v rdb.Visitor) {
+	_, err := rdb.Read(payload, tree.MaxWriteBytes, v)
+	mustUnpack(err)
+}
+
+func unpackString(payload []byte) []byte {
+	d, err := rdb.Parse(payload)
+	if mustUnpack(err); d.Len > hardMaxValueBytes {
+		panic(errTooLong)
+	}
+	value, err := d.Unpack()
+	mustUnpack(err)
+	return value
+}
+
+func unpackMembers(c *collection, kind keyspace.Kind, payload []byte) {
+	var fields []members.Field
+	var scored []members.Scored
+	readPayload(payload, rdb.Visitor{Member: func(name, value []byte, score float64) {
+		switch kind {
+		case keyspace.List:
+			c.Insert(c.Len(), name)
+		case keyspace.SortedSet:
+			scored = append(scored, members.Scored{Member: name, Score: score})
+		default:
+			fields = append(fields, members.Field{Name: name, Value: value})
+		}
+	}})
+	// A name that comes twice leaves fewer items than there should be.
+	switch kind {
+	case keyspace.List:
+	case keyspace.SortedSet:
+		if sortedOf(c).Fill(scored); c.Len() != 2*len(scored) {
+			panic(errBadPayload)
+		}
+	default:
+		if hashOf(c).Fill(fields); c.Len() != len(fields) {
+			panic(errBadPayload)
+		}
+	}
+}
+
+// unpack fills an empty stream.
+func (s *stream) unpack(payload []byte) {
+	readPayload(payload, rdb.Visitor{
+		Entry: func(id rdb.ID, fields [][]byte) { s.addEntry(streamID(id), fields) },
+		Stream: func(state *rdb.Stream) {
+			s.last, s.maxDeleted, s.added = streamID(state.Last), streamID(state.MaxDeleted), max(state.Added, s.length)
+			for i := range state.Groups {
+				s.unpackGroup(&state.Groups[i])
+			}
+		},
+	})
+}
+
+func (s *stream) unpackGroup(dumped *rdb.Group) {
+	if _, twice := s.group(dumped.Name); twice {
+		panic(errBadPayload)
+	}
+	g := s.addGroup(dumped.Name, streamID(dumped.Last), dumped.Read)
+	// A clock that runs ahead of ours must not keep an entry from being claimed.
+	now, unixNow := s.tx.Now(), toUnix(s.tx, s.tx.Now())
+	ours := func(unix int64) int64 { return now - (unixNow - min(max(unix, 0), unixNow)) }
+	consumers := make([]*consumer, len(dumped.Consumers))
+	for i, c := range dumped.Consumers {
+		if _, twice := g.consumer(c.Name); twice {
+			panic(errBadPayload)
+		}
+		active := int64(neverActive)
+		if c.Active >= 0 {
+			active = ours(c.Active)
+		}
+		consumers[i] = g.addConsumer(c.Name, ours(c.Seen), active)
+	}
+	for _, p := range dumped.Pending {
+		g.assign(pending{id: streamID(p.ID)}, consumers[p.Consumer], ours(p.Time), p.Count)
+	}
+}
