@@ -13,7 +13,7 @@ import (
 // groups has the page's sections, and the values of Spec.Group in each.
 var groups = []struct{ title, names string }{
 	{"Strings", "string"}, {"Lists", "list"}, {"Hashes", "hash"}, {"Sets", "set"}, {"Sorted sets", "sorted-set"},
-	{"Keys", "generic"}, {"Bits", "bitmap"}, {"Transactions", "transactions"},
+	{"Streams", "stream"}, {"Keys", "generic"}, {"Bits", "bitmap"}, {"Transactions", "transactions"},
 	{"Scripts", "scripting"}, {"Connections", "connection"}, {"Server", "server"},
 	{"Finding the nodes", "cluster sentinel pubsub"},
 }
