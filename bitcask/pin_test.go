@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/vfs"
@@ -46,6 +49,43 @@ func TestPinShowsOneMomentWhateverHappens(t *testing.T) {
 	for _, seg := range s.liveSegments() {
 		if refs := seg.refs.Load(); refs > 2 { // the live set, and the adopted checkpoint
 			t.Errorf("segment %d has %d references after all pins were closed", seg.ID, refs)
+		}
+	}
+}
+
+// TestPinsSeeBatchesWholeBesideWritersAndMerges: each batch gives all keys one value.
+func TestPinsSeeBatchesWholeBesideWritersAndMerges(t *testing.T) {
+	rng, s := seeded(t), mustOpen(t, tinyOptions(vfs.NewMem()))
+	var done atomic.Bool
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	defer done.Store(true)
+	for range 2 {
+		readers.Go(func() {
+			for !done.Load() {
+				pin, values := s.Pin(), map[string]bool{}
+				for key := range byte(8) {
+					value, _, err := pin.Read([]byte{key}, math.MaxInt)
+					values[fmt.Sprint(value, err)] = true
+					runtime.Gosched()
+				}
+				if pin.Close(); len(values) > 1 {
+					t.Errorf("one pin saw %v", values)
+					return
+				}
+			}
+		})
+	}
+	for n := range 300 {
+		var b Batch
+		if n%20 == 0 {
+			b.Clear()
+		}
+		for key := range byte(8) {
+			must(t, b.Put([]byte{key}, fmt.Append(nil, n), 0))
+		}
+		if must(t, s.Write(&b)); n%10 == 0 {
+			must(t, mergeSome(s, rng))
 		}
 	}
 }

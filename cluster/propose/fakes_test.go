@@ -47,7 +47,7 @@ func (f *fakeFuture) Index() uint64 { return f.index }
 
 func newFakeRaft(t testing.TB, now func() time.Time) *fakeRaft {
 	t.Helper()
-	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, FS: vfs.NewMem(), Logger: clustertest.Quiet(), Now: now, SegmentBytes: 64 << 20})
+	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, Ordered: true, FS: vfs.NewMem(), Logger: clustertest.Quiet(), Now: now, SegmentBytes: 64 << 20})
 	must(t, err)
 	t.Cleanup(func() { _ = store.Close() })
 	return &fakeRaft{t: t, store: store, term: 1, noteCommitted: func([]*raft.Log) {}, arrived: make(chan struct{}, 1000)}

@@ -1,0 +1,24 @@
+package executor
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/raftcask/raftcask/command/commandtest"
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
+
+func TestLongReadOfACollectionLeavesTheProposer(t *testing.T) {
+	mem := commandtest.New()
+	if err := mem.Put(keyspace.Level, []byte("1"), 0); err != nil {
+		t.Fatal(err)
+	}
+	mem.Exec(calls(t, "RPUSH jobs"+strings.Repeat(" "+strings.Repeat("j", 600), 1000)))
+	for read, want := range map[string]runEnd{"LRANGE jobs 0 9": runDone, "LLEN jobs": runDone, "LRANGE jobs 0 -1": runHeavy, "LPOS jobs x": runHeavy} {
+		r := run{calls: calls(t, read), end: 1, room: 1 << 30}
+		r.replies = mem.Exec(r.calls)
+		if r.evaluate(mem, 0); r.why != want || (r.end == 0) != (want == runHeavy) {
+			t.Errorf("%s: the run ends for reason %d, after %d commands", read, r.why, r.end)
+		}
+	}
+}
