@@ -160,6 +160,25 @@ func TestNodeThatIsCutOffDisconnectsItsListeners(t *testing.T) {
 	wantReply(t, sentinel.Do("PING"), []any{"pong", ""})
 }
 
+// TestOnlySentinelListensBeforeLevelOne: nothing may enter the log that an earlier release would
+// not pass on.
+func TestOnlySentinelListensBeforeLevelOne(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3, "--max-level", "0")
+	n, leader := c.Follower(), c.Leader()
+	for _, line := range []string{"PUBLISH c m", "SUBSCRIBE c", "SSUBSCRIBE c", "CLIENT TRACKING ON", "CONFIG SET notify-keyspace-events KEA"} {
+		if got := fmt.Sprint(n.Ask(strings.Fields(line)...)); !strings.Contains(got, "needs feature level 1") {
+			t.Errorf("%s: %s", line, got)
+		}
+	}
+	wantReply(t, n.Ask("CONFIG", "SET", "notify-keyspace-events", ""), harness.OK)
+	sentinel := listenOn(t, n, "SUBSCRIBE", "+switch-master")
+	leader.Kill()
+	if got, err := nextPayload(sentinel); !strings.HasPrefix(fmt.Sprint(got), "mymaster ") {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
 // TestListeners has the promises that need a cluster and no failure.
 func TestListeners(t *testing.T) {
 	t.Parallel()
@@ -219,6 +238,41 @@ func TestListeners(t *testing.T) {
 			wantReply(t, ask("MSET uncached 1 own 1"), "+OK")
 			wantReply(t, ask("PING"), `[>2 "invalidate" [*1 "own"]]`)
 			wantReply(t, conn.frame(), "+PONG")
+		}
+	})
+	t.Run("a client that waits gets its messages", func(t *testing.T) {
+		conn := dialRaw(t, n.RespAddr())
+		for _, line := range []string{"HELLO 3", "SUBSCRIBE c"} {
+			conn.send(strings.Fields(line)...)
+			conn.frame()
+		}
+		conn.send("CHANGES", "BLOCK", "0", "KEY", "never")
+		harness.Eventually(t, time.Minute, "the client waits", func() error {
+			if got, _ := n.Metric("raftcask_blocked_clients"); got == 0 {
+				return errors.New("no client is blocked")
+			}
+			return nil
+		})
+		db.Do("PUBLISH", "c", "meanwhile")
+		wantReply(t, conn.frame(), `[>3 "message" "c" "meanwhile"]`)
+	})
+	t.Run("a subscriber that does not read is disconnected", func(t *testing.T) {
+		slow := listenOn(t, n, "SUBSCRIBE", "big")
+		for stars := 1; stars < 16; stars++ { // each message comes 16 times, which spares the disks
+			slow.Do("PSUBSCRIBE", "big"+strings.Repeat("*", stars))
+		}
+		padding := strings.Repeat(" ", 256<<10)
+		for i := 0; n.Ask("PUBSUB", "NUMPAT") != int64(0); i++ {
+			if db.Do("PUBLISH", "big", fmt.Sprint(i, padding)); i > 100 {
+				t.Fatal("the subscriber is still there")
+			}
+		}
+		for i := 0; ; i++ {
+			got, err := nextPayload(slow)
+			if disconnected(err) || errors.Is(err, io.ErrUnexpectedEOF) {
+				return
+			}
+			wantReply(t, got, fmt.Sprint(i/16, padding))
 		}
 	})
 	t.Run("lost rights end a subscription", func(t *testing.T) {
