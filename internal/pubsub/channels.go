@@ -118,7 +118,7 @@ func (l *Listener) Subscribe(kind Kind, name string) {
 		}
 	}
 	h.subscribed.Add(1)
-	h.enlistLocked(l, l.Follows())
+	h.enlistLocked(l)
 	t.after[l] = h.position()
 }
 
@@ -148,7 +148,7 @@ func (l *Listener) Unsubscribe(kind Kind, name string) {
 		}
 	}
 	h.subscribed.Add(-1)
-	h.enlistLocked(l, l.Follows())
+	h.enlistLocked(l)
 }
 
 // each calls fn for the topics that get the messages of a channel or a shard channel.

@@ -4,7 +4,7 @@
 //	hub := pubsub.New(cfg)             // one for the node
 //	l := hub.NewListener(owner)        // one for each connection
 //	defer l.Close()
-//	err := l.Subscribe(pubsub.Channel, name)
+//	l.Subscribe(pubsub.Channel, name)
 //	messages, bytes := l.Take()        // after owner.Wake
 //
 // Messages and events are notes in log entries (package note), and invalidations follow from the
@@ -144,11 +144,10 @@ func (h *Hub) Sync(ctx context.Context) error {
 }
 
 // enlistLocked makes the hub read the feed as long as any listener needs it. The caller must call
-// it after each change of a listener, and before it asks from which position a new subscription
-// counts.
-func (h *Hub) enlistLocked(l *Listener, needs bool) {
+// it after each change of a listener, before it takes the position of a new subscription.
+func (h *Hub) enlistLocked(l *Listener) {
 	f := h.cfg.Feed()
-	if needs && f != nil {
+	if l.Follows() && f != nil {
 		h.followers[l] = struct{}{}
 	} else {
 		delete(h.followers, l)

@@ -100,7 +100,7 @@ func (l *Listener) StartTracking(options Tracking) {
 		h.table.trackers++
 	}
 	l.tracking.Tracking = options
-	h.enlistLocked(l, true)
+	h.enlistLocked(l)
 	for _, prefix := range options.Prefixes {
 		if _, has := l.tracking.after[prefix]; !has {
 			l.tracking.after[prefix] = h.position()
@@ -125,7 +125,7 @@ func (l *Listener) StopTracking() {
 	}
 	l.tracking = nil
 	h.table.trackers--
-	h.enlistLocked(l, l.Follows())
+	h.enlistLocked(l)
 }
 
 // Track notes that the client is about to read a key.

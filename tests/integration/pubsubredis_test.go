@@ -269,6 +269,9 @@ const eventSettings = `
 	w SET k v
 	w SET k v EX 100
 	w RENAME k l
+	w COPY l m DB 2
+	w SET m v
+	w MOVE m 3
 	p CONFIG SET notify-keyspace-events Kg
 	w SET l v EX 100
 	p CONFIG SET notify-keyspace-events A

@@ -515,12 +515,31 @@ var changes = []change{
 	}},
 	// A script may do more than the user who runs it.
 	{"scripts-may-do-everything", "tests/integration TestUsersCountOnAllNodes", `script with another key`, edits{
-		{"internal/dispatch/login.go", `Limited: !user.Unlimited()`, `Limited: false`},
+		{"internal/dispatch/login.go", `Limited: limited`, `Limited: limited && false`},
 	}},
 	// FLUSHALL deletes the users too, and with them all passwords.
 	{"flushall-deletes-users", "tests/integration TestUsersCountOnAllNodes", `after a restart`, edits{
 		{"command/keys.go", `kept[i] = value`, `if string(key) != string(UsersKey) {
 			kept[i] = value
 		}`},
+	}},
+
+	// Pub/Sub and tracking
+
+	// A message of a script or transaction that was not applied is delivered all the same.
+	{"notes-outlive-rollback", "cluster/propose TestNotesShareTheFateOfTheirWrites", `Try takes its own back`, edits{
+		{"cluster/propose/overlay.go", `in.notes = in.notes[:u.notes]`, ``},
+	}},
+	// A NOLOOP client does not hear of another's write that shares an entry with its own.
+	{"noloop-hides-others", "cluster/propose TestNotesShareTheFateOfTheirWrites", `nobody else has changed it`, edits{
+		{"cluster/propose/notes.go", `seen && before != writer || ef.expired`, `seen && before != writer && false || ef.expired`},
+	}},
+	// Listeners stay connected although entries have left the log before the hub has read them.
+	{"silent-gap", "internal/pubsub TestNobodyIsLeftWithAGap", `wrong listeners are disconnected`, edits{
+		{"internal/pubsub/hub.go", `h.dropAllLocked(&h.stats.Gap, err)`, ``},
+	}},
+	// A full table forgets a key, and the client keeps its value for ever.
+	{"tracking-forgets-silently", "internal/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{
+		{"internal/pubsub/tracking.go", `l.tellLocked(Invalid, key)`, ``},
 	}},
 }
