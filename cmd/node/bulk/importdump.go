@@ -33,9 +33,9 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 		return err
 	}
 	d, err := parseDump(data, o.prefix, maxValueBytes)
-	if err == nil {
-		// Only now, so that a wrong file is refused without a cluster.
-		if limit := valueLimit(cmd.Context(), sdk); d.longestValue() > limit {
+	if err == nil { // only now, so that a wrong file is refused without a cluster
+		var limit int
+		if limit, err = valueLimit(cmd.Context(), sdk); err == nil && d.longestValue() > limit {
 			d, err = parseDump(data, o.prefix, limit)
 		}
 	}
@@ -86,14 +86,17 @@ func (d *dump) longestValue() (n int) {
 
 // valueLimit returns the longest value that the cluster accepts. If the user may not ask, it returns
 // the limit of any cluster.
-func valueLimit(ctx context.Context, sdk *client.Client) int {
-	answer, _ := sdk.Do(ctx, "CONFIG", "GET", "proto-max-bulk-len") // the writes report a cluster that does not answer
-	if fields, _ := answer.([]any); len(fields) == 2 {
-		if n, err := strconv.Atoi(fmt.Sprintf("%s", fields[1])); err == nil {
-			return n
-		}
+func valueLimit(ctx context.Context, sdk *client.Client) (int, error) {
+	const setting = "proto-max-bulk-len"
+	answer, err := sdk.Do(ctx, "CONFIG", "GET", setting)
+	if err != nil && !isProblem(err) {
+		return 0, err
 	}
-	return maxValueBytes
+	settings, _ := answer.(map[any]any)
+	if n, err := strconv.Atoi(fmt.Sprint(settings[setting])); err == nil {
+		return n, nil
+	}
+	return maxValueBytes, nil
 }
 
 // storePair writes a key, with its flags if the dump has flags.
