@@ -43,7 +43,7 @@ func startCluster(t *testing.T) []string {
 // startAt starts a cluster, and returns when the cluster is ready. After an error, the cluster has
 // ended.
 func startAt(t *testing.T, binary string, port int) error {
-	cmd := exec.Command(binary, "dev", "--resp-port", strconv.Itoa(port), "--dir", t.TempDir())
+	cmd := exec.Command(binary, "dev", "--restart", "--resp-port", strconv.Itoa(port), "--dir", t.TempDir())
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	runtime.LockOSThread() // Linux sends Pdeathsig when the thread that called Start ends

@@ -1,5 +1,5 @@
-// Package software runs programs and libraries that were written for Redis against a cluster, and
-// lists them in docs/software.md.
+// Package software runs programs and libraries that were written for Redis or Consul against a
+// cluster, and lists them in docs/software.md.
 package software
 
 import (
@@ -31,6 +31,9 @@ type software struct {
 	// are not installed.
 	program, probe []string
 	packages       string
+
+	// killsLeader: instead of the addresses, the software gets what followerAndLeader returns.
+	killsLeader bool
 }
 
 // TestSoftware uses all programs and libraries on the same cluster.
@@ -41,7 +44,7 @@ func TestSoftware(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := pageHead
-	for _, s := range slices.Concat(libraries, programs, listeners) {
+	for _, s := range slices.Concat(libraries, programs, listeners, forConsul) {
 		version := versionIn(string(old), s.name)
 		t.Run(s.name, func(t *testing.T) {
 			used := s.test(t, addrs)
@@ -82,6 +85,7 @@ func (s *software) test(t *testing.T, addrs []string) string {
 		if time.Now().After(deadline) {
 			t.Fatal(err)
 		}
+		t.Log("trying again after:", err)
 	}
 }
 
@@ -91,6 +95,11 @@ func (s *software) try(ctx context.Context, addrs []string) (version string, err
 	defer func() { _ = client.Close() }()
 	if err := client.FlushAll(ctx).Err(); err != nil {
 		return "", err
+	}
+	if s.killsLeader {
+		if addrs, err = followerAndLeader(ctx, addrs); err != nil {
+			return "", err
+		}
 	}
 	if s.use != nil {
 		return moduleVersion(s.name), s.use(ctx, addrs)
@@ -107,7 +116,7 @@ func (s *software) try(ctx context.Context, addrs []string) (version string, err
 
 const (
 	page     = "../../docs/software.md"
-	pageHead = `# Software that was written for Redis
+	pageHead = `# Software that was written for Redis or Consul
 
 ` + "`make test-all`" + ` uses all of these on a cluster of three nodes, and this page is made from that test
 (in ` + "`tests/software`: `go test -write`" + `). Versions without a v are those of Debian's packages.
