@@ -110,9 +110,6 @@ func (d *Door) find(path string) (best *route) {
 	return best
 }
 
-// Conns returns the number of connections that have logged in.
-func (d *Door) Conns() int { return int(d.conns.Load()) }
-
 // Close ends the requests that wait.
 func (d *Door) Close() { d.close() }
 
