@@ -540,6 +540,6 @@ var changes = []change{
 	}},
 	// A full table forgets a key, and the client keeps its value for ever.
 	{"tracking-forgets-silently", "internal/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{
-		{"internal/pubsub/tracking.go", `l.tellLocked(Invalid, key)`, ``},
+		{"internal/pubsub/tracking.go", `l.tellLocked(Invalid, key)`, `_ = key`},
 	}},
 }
