@@ -6,10 +6,6 @@ import "github.com/raftcask/raftcask/internal/keyspace"
 // replaces an earlier one on its key only within one write, which is a command, a transaction or a
 // script. A hot counter then takes 20 bytes of log for each write instead of 3.
 
-// NextWrite tells that what follows in this operation is another client's write, or another
-// command of a pipeline.
-func (tx *Tx) NextWrite() { tx.overlay.write++ }
-
 // replaces reports whether e may take the place of an earlier effect of its entry on the same key.
 // That a key has expired stays, even if the same write makes a new one.
 func (e *effect) replaces(old *effect) bool {

@@ -39,7 +39,6 @@ func TestEveryWriteStaysInTheLog(t *testing.T) {
 		want string
 	}{
 		{"a write shows its last effect", 2, func(tx *Tx, i int) { set(tx, "a", "x"); set(tx, "a", fmt.Sprint(i)) }, "[a=0 a=1]"},
-		{"an operation may have several writes", 1, func(tx *Tx, _ int) { set(tx, "a", "0"); tx.NextWrite(); set(tx, "a", "1") }, "[a=0 a=1]"},
 		{"hidden keys have no watchers", 3, func(tx *Tx, i int) { set(tx, keyspace.Prefix+"h", fmt.Sprint(i)) }, "[h=2]"},
 		{"a failed write leaves the earlier one", 3, func(tx *Tx, i int) {
 			tx.Try(func() bool { set(tx, "a", strings.TrimPrefix(value(tx, "a"), "(none)")+fmt.Sprint(i)); return i != 1 })

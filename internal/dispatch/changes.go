@@ -34,6 +34,9 @@ func (c *Client) changes(r Request) command.Reply {
 	if refused != nil {
 		return *refused
 	}
+	if r.call.DB != 0 {
+		return command.Err("ERR CHANGES watches only database 0")
+	}
 	if len(w.keys)+len(w.prefixes) == 0 { // all keys, so the user must be allowed to read them all
 		w.prefixes = [][]byte{{}}
 		r.call.Args = append(slices.Clip(r.call.Args), []byte("PREFIX"), []byte{})

@@ -107,23 +107,25 @@ func TestChanges(t *testing.T) {
 	follower := c.Others(leader)[0]
 	awaitChanges(t, follower)
 
-	t.Run("every write of a pipeline is an event, and a transaction shows its result", func(t *testing.T) {
-		cursor, _ := changes(t, follower)
-		conn := dialPlain(t, leader)
-		conn.send("INCR a/n", "INCR a/n", "SET b x", "DEL a/n", "SET a/n 7", "FLUSHALL", "MULTI", "INCR a/t", "INCR a/t", "EXEC",
-			`SET a/empty ""`, "SET a/short v PX 1", "ECHO end")
-		conn.readUntil("end")
-		var got []string
-		for len(got) == 0 || got[len(got)-1] != "expired a/short" {
-			var events []string
-			cursor, events = changes(t, follower, "AFTER", cursor, "BLOCK", "1000", "PREFIX", "a/")
-			got = append(got, events...)
-		}
-		want := "set a/n=1, set a/n=2, del a/n, set a/n=7, flush , set a/t=2, set a/empty=, set a/short=v, expired a/short"
-		if got := strings.Join(got, ", "); got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
-	})
+	for role, through := range map[string]*harness.Node{"leader": leader, "follower": follower} {
+		t.Run("every write of a pipeline is an event, and a transaction shows its result, through the "+role, func(t *testing.T) {
+			cursor, _ := changes(t, follower)
+			conn := dialPlain(t, through)
+			conn.send("INCR a/n", "INCR a/n", "SET b x", "DEL a/n", "SET a/n 7", "FLUSHALL", "MULTI", "INCR a/t", "INCR a/t", "EXEC",
+				"RPUSH a/list x", `SET a/empty ""`, "SET a/short v PX 1", "ECHO end")
+			conn.readUntil("end")
+			var got []string
+			for len(got) == 0 || got[len(got)-1] != "expired a/short" {
+				var events []string
+				cursor, events = changes(t, follower, "AFTER", cursor, "BLOCK", "1000", "PREFIX", "a/")
+				got = append(got, events...)
+			}
+			want := "set a/n=1, set a/n=2, del a/n, set a/n=7, flush , set a/t=2, set a/list, set a/empty=, set a/short=v, expired a/short"
+			if got := strings.Join(got, ", "); got != want {
+				t.Errorf("got  %s\nwant %s", got, want)
+			}
+		})
+	}
 
 	t.Run("a waiting client gets its earlier replies, and its later commands run afterwards", func(t *testing.T) {
 		conn := dialPlain(t, follower)
