@@ -94,9 +94,11 @@ import (
 // Options configures a Client. Addrs is required; everything else has a default.
 type Options struct {
 	// Addrs are Redis addresses of one or more nodes: host:port, a host alone for port 7379, or
-	// redis://user:password@host:port. With rediss://, TLS is switched on. Username, Password and
-	// TLS override what a URL says.
+	// redis://user:password@host:port/database. With rediss://, TLS is switched on. Username,
+	// Password, Database and TLS override what a URL says.
 	Addrs []string
+	// Database is the database of all calls, from 0 to 15. Those above 0 need feature level 1.
+	Database int
 	// Username and Password are for a cluster that has passwords. An empty Username means the user
 	// "default". Give a user with few rights +info: otherwise the SDK cannot find the leader, and
 	// uses the nodes in turn.
@@ -122,7 +124,8 @@ type Options struct {
 	// DialTimeout limits connecting to a node. Default 1 s.
 	DialTimeout time.Duration
 	// PoolSize limits how many transactions and long commands a node gets at a time: each needs a
-	// connection for itself. Further ones wait. Default 32.
+	// connection for itself. Further ones wait. A call that waits for an element or an entry has a
+	// connection too, but does not count. Default 32.
 	PoolSize int
 	// Dialer replaces net.Dialer, for tunnels and tests.
 	Dialer func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -156,9 +159,10 @@ func (o *Options) fill() error {
 	return nil
 }
 
-// readAddrs turns each address into host:port, and takes the login and TLS from URLs.
+// readAddrs turns each address into host:port, and takes login, database and TLS from URLs.
 func (o *Options) readAddrs() error {
 	var addrs []string
+	var database int
 	for _, addr := range o.Addrs {
 		if validAddr(addr) && !strings.ContainsAny(addr, "@, \n") && !strings.Contains(addr, "://") {
 			addrs = append(addrs, addr) // a Dialer may understand any host
@@ -168,14 +172,19 @@ func (o *Options) readAddrs() error {
 		if err != nil {
 			return fmt.Errorf("client: address %s: %w", input.Quote(addr), err)
 		}
-		addrs = append(addrs, target.Addrs...)
+		if database != 0 && target.Database != 0 && target.Database != database {
+			return fmt.Errorf("client: Addrs name the databases %d and %d", database, target.Database)
+		}
+		addrs, database = append(addrs, target.Addrs...), cmp.Or(database, target.Database)
 		user, password := target.Login(o.Username, input.Password{Text: o.Password})
 		o.Username, o.Password = cmp.Or(o.Username, user), cmp.Or(o.Password, password.Text)
 		if target.TLS && o.TLS == nil {
 			o.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
 		}
 	}
-	o.Addrs = addrs
+	if o.Addrs, o.Database = addrs, cmp.Or(o.Database, database); o.Database < 0 || o.Database >= input.Databases {
+		return fmt.Errorf("client: there is no Database %d, only 0 to %d", o.Database, input.Databases-1)
+	}
 	return nil
 }
 

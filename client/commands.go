@@ -334,8 +334,11 @@ func (c *Client) Len(ctx context.Context) (int64, error) {
 	return c.integer(ctx, newRequest("DBSIZE"))
 }
 
-// Flush deletes all keys.
+// Flush deletes all keys of all databases; or, if Options.Database is not 0, only of that one.
 func (c *Client) Flush(ctx context.Context) error {
+	if c.opts.Database != 0 {
+		return c.one(ctx, newRequest("FLUSHDB")).OK()
+	}
 	return c.one(ctx, newRequest("FLUSHALL")).OK()
 }
 

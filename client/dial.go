@@ -84,6 +84,9 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 		{name: "HELLO", args: hello}, {name: "PING"}, {name: "INFO", args: []string{"raft"}},
 		{name: "CLIENT", args: []string{"CAPA", "FAREWELL", "INDEPENDENT"}},
 	}
+	if opts.Database != 0 {
+		greeting = append(greeting, request{name: "SELECT", args: []string{number(int64(opts.Database))}})
+	}
 	var b []byte
 	for i := range greeting {
 		b = appendCommand(b, &greeting[i])
@@ -92,7 +95,7 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	if _, err := c.net.Write(b); err != nil {
 		return view{}, err
 	}
-	var replies [4]any
+	replies := make([]any, len(greeting))
 	for i := range replies {
 		reply, err := readReply(c.in, 0)
 		if err != nil {
@@ -128,6 +131,10 @@ func judgeGreeting(command, answer string) error {
 		return &tlsError{errorReply(answer), "connect with --tls, --tls-ca or rediss:// (Options.TLS)"}
 	case answer == farewell:
 		return errorReply(answer)
+	case command == "SELECT" && definite[word]: // in any case, the connection must not be used
+		return errorReply(answer)
+	case command == "SELECT":
+		return loginError{errorReply(answer)}
 	case command == "HELLO" || command == "PING":
 		// Ignore a missing password or missing rights: each later command reports them itself. Also
 		// ignore that an old server does not know HELLO.

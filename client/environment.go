@@ -47,7 +47,7 @@ func FromEnvironment() (Options, error) {
 		return Options{}, fmt.Errorf("RAFTCASK_PASSWORD_FILE or RAFTCASK_PASSWORD: %w", err)
 	}
 	user, password := target.Login(input.Trim(get("USER")), password)
-	o := Options{Addrs: target.Addrs, Username: user, Password: password.Text, FallbackPassword: password.Verbatim}
+	o := Options{Addrs: target.Addrs, Database: target.Database, Username: user, Password: password.Text, FallbackPassword: password.Verbatim}
 	secure, err := input.Bool(cmp.Or(input.Trim(get("TLS")), "false"))
 	if err != nil {
 		return Options{}, fmt.Errorf("RAFTCASK_TLS: %w", err)

@@ -91,10 +91,14 @@ type Target struct {
 	Addrs          []string // host:port
 	User, Password string
 	TLS            bool
+	Database       int
 }
 
+// Databases is how many databases a cluster has.
+const Databases = 16
+
 // ParseTarget reads the addresses of a cluster's Redis ports. Each is host, host:port, or a URL
-// redis://user:password@host:port; rediss:// means TLS.
+// redis://user:password@host:port/database; rediss:// means TLS.
 func ParseTarget(text string) (Target, error) {
 	var t Target
 	var first *url.URL
@@ -107,6 +111,11 @@ func ParseTarget(text string) (Target, error) {
 			}
 			if first = cmp.Or(first, u); u.Scheme != first.Scheme || u.User != nil && u.User.String() != first.User.String() {
 				return Target{}, errors.New("all URLs must have the scheme and the login of the first one")
+			}
+			if database, _ := databaseOf(u); database != 0 && u != first && database != t.Database {
+				return Target{}, errors.New("all URLs must have the database of the first one")
+			} else if u == first {
+				t.Database = database
 			}
 			host = u.Host
 		}
@@ -128,17 +137,23 @@ func ParseTarget(text string) (Target, error) {
 
 func parseURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	switch {
-	case err != nil: // its text has the password
+	if err != nil { // its text has the password
 		return nil, errors.New("must be redis://user:password@host:port, with special characters of the password as %2F, %2C and so on")
+	}
+	switch _, isDatabase := databaseOf(u); {
 	case u.Scheme != "redis" && u.Scheme != "rediss":
 		return nil, errors.New("a URL must begin with redis://, or rediss:// for TLS")
-	case u.Path != "" && u.Path != "/" && u.Path != "/0":
-		return nil, errors.New("only /0 may follow the host of a URL: there is one database")
+	case !isDatabase:
+		return nil, errors.New("only a database from /0 to /15 may follow the host of a URL")
 	case u.RawQuery != "" || u.Fragment != "":
 		return nil, errors.New("a URL takes no options after ? or #")
 	}
 	return u, nil
+}
+
+func databaseOf(u *url.URL) (int, bool) {
+	n, err := strconv.ParseUint(cmp.Or(strings.TrimPrefix(u.Path, "/"), "0"), 10, 8)
+	return int(n), err == nil && n < Databases
 }
 
 // Login returns the user and the password for t. The arguments are those from other settings, and

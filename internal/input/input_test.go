@@ -107,6 +107,7 @@ func TestAddressesAsOtherProgramsTakeThem(t *testing.T) {
 		"db":                          {Addrs: []string{"db:7379"}},
 		"a:1,\n b, ::1 [::2] [::3]:4": {Addrs: []string{"a:1", "b:7379", "[::1]:7379", "[::2]:7379", "[::3]:4"}},
 		"redis://:p@ss@db/0":          {Addrs: []string{"db:7379"}, Password: "p@ss"},
+		"redis://a/15,redis://b":      {Addrs: []string{"a:7379", "b:7379"}, Database: 15},
 		"REDISS://app:a%2Cb@a:1,b":    {Addrs: []string{"a:1", "b:7379"}, User: "app", Password: "a,b", TLS: true},
 	} {
 		if got, err := ParseTarget(text); err != nil || !reflect.DeepEqual(got, want) {
@@ -115,7 +116,7 @@ func TestAddressesAsOtherProgramsTakeThem(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"": "at least one", "7379": "host:port", "::1:7379": "host:port", "a:0": "needs a host and a port", "${HOST}:1": "not expanded",
-		"http://a": "redis://", "redis://a/1": "one database", "redis://a?db=1": "no options", "redis://a,rediss://b": "scheme",
+		"http://a": "redis://", "redis://a/16": "/0 to /15", "redis://a,redis://b/1": "database of the first", "redis://a?db=1": "no options", "redis://a,rediss://b": "scheme",
 	} {
 		_, err := ParseTarget(text)
 		wantError(t, text, err, want)

@@ -19,6 +19,7 @@ import (
 type Connection struct {
 	Addrs      []string      // addresses of one cluster, or of the nodes to which the command applies
 	addrsGiven bool          // Addrs is from the command line
+	Database   int           // from a URL in --addr
 	Timeout    time.Duration // how long to wait for an answer
 	// Patient lets a single attempt take as long as Timeout. A change of the membership may have to
 	// wait for an election, and giving up earlier would only hide its outcome.
@@ -77,6 +78,7 @@ func (c *Connection) load(cmd *cobra.Command) error {
 	if err := loadEnvironment(f, accessVariables(env.Lookup)); err != nil {
 		return err
 	}
+	c.Database = url.Database
 	password, err := env.Password(c.password.Path)
 	if err != nil {
 		return Usagef("%s: %v", c.password.Source(), err)
@@ -181,7 +183,7 @@ func (c *Connection) Options() (client.Options, error) {
 		return client.Options{}, err
 	}
 	options := client.Options{
-		Addrs: c.Addrs, Timeout: c.Timeout, ClientName: "raftcask-cli", TLS: secure,
+		Addrs: c.Addrs, Database: c.Database, Timeout: c.Timeout, ClientName: "raftcask-cli", TLS: secure,
 		Username: c.user, Password: c.password.Text, FallbackPassword: c.fallback,
 	}
 	return options, nil
