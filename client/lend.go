@@ -7,22 +7,26 @@ func (t *topology) lend(o *operation, w way) (*conn, error) {
 	if err != nil || w.quick {
 		return c, err
 	}
-	n := c.node // this node has answered, so another connection to it is likely to work
-	select {
-	case n.own <- struct{}{}:
-	case <-o.expired:
-		return nil, n.because(o.over())
-	case <-o.ctx.Done():
-		return nil, n.because(o.over())
-	case <-t.core.ctx.Done():
-		return nil, ErrClosed
+	n := c.node   // this node has answered, so another connection to it is likely to work
+	if !w.waits { // otherwise idle workers could take all places
+		select {
+		case n.own <- struct{}{}:
+		case <-o.expired:
+			return nil, n.because(o.over())
+		case <-o.ctx.Done():
+			return nil, n.because(o.over())
+		case <-t.core.ctx.Done():
+			return nil, ErrClosed
+		}
 	}
 	for {
 		if c := t.takeIdle(n); c != nil {
 			return c, nil
 		}
 		if err := t.dialFor(o, n); err != nil {
-			<-n.own
+			if !w.waits {
+				<-n.own
+			}
 			return nil, n.because(err)
 		}
 	}
@@ -34,8 +38,9 @@ func (t *topology) giveBack(c *conn, w way, clean bool) {
 	if w.quick {
 		return
 	}
-	t.keep(c, clean)
-	<-c.node.own
+	if t.keep(c, clean); !w.waits {
+		<-c.node.own
+	}
 }
 
 // keep stores an unused connection for a later call. The parameter clean says that such a call can

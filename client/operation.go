@@ -225,6 +225,7 @@ type way struct {
 	anyone bool // any node may answer
 	near   bool // the nearest node should
 	quick  bool // the requests can share a connection; otherwise they need one of their own
+	waits  bool // that connection does not count against PoolSize
 }
 
 const (
@@ -242,7 +243,7 @@ func route(requests []request) way {
 		}
 		w.anyone = w.anyone && (r.stale != "" || r.reach != toLeader)
 		w.near = w.near && r.reach == nearest
-		w.quick = w.quick && r.quick
+		w.quick, w.waits = w.quick && r.quick, r.waits
 		for _, arg := range r.args {
 			bytes += len(arg)
 		}

@@ -17,6 +17,7 @@ type request struct {
 	slot       *slot  // the request goes inside ONCE; nil if it has no receipt
 	reach      reach  // for a read
 	plain      bool   // a write that must go without a receipt
+	waits      bool   // a blocking command, whose wait is short
 	kind
 }
 

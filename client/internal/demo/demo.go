@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 
@@ -22,6 +23,7 @@ import (
 func Start() string {
 	mem := commandtest.New()
 	mem.Scripts = eval.New(eval.Limits{})
+	_ = mem.Put(keyspace.Level, []byte("1"), 0) // it fails only for a long value
 	srv, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}, backend{mem})
 	if err != nil {
 		panic(err) // examples have no testing.T
