@@ -268,7 +268,7 @@ var rules = []rule{
 	},
 	{
 		packages: "client/internal/demo",
-		own:      []string{"command", "command/acl", "command/commandtest", "command/describe", "command/eval", "transport/resp"},
+		own:      []string{"command", "command/acl", "command/commandtest", "command/describe", "command/eval", "internal/keyspace", "transport/resp"},
 		reason:   "the Redis port before a map, for the SDK's tests and examples: no product package needs it",
 	},
 	{
@@ -332,8 +332,14 @@ var rules = []rule{
 		reason:   "these subcommands work on files: they are no clients",
 	},
 	{
+		packages: "cmd/internal/fromredis",
+		own:      []string{"client", "cmd/node/cli", "internal/input"},
+		others:   []string{cobra, goRedis, pflag, xSync},
+		reason:   "it reads a Redis server with the client of Redis, and writes to a cluster by the SDK",
+	},
+	{
 		packages: "cmd/node/bulk",
-		own:      []string{"client", "cmd/node/cli", "internal/input", "internal/keyspace"},
+		own:      []string{"client", "cmd/internal/fromredis", "cmd/node/cli", "internal/input", "internal/keyspace"},
 		others:   []string{cobra, xSync},
 		reason:   "import, export and verify use a cluster as everybody can, by the SDK",
 	},

@@ -1,6 +1,6 @@
 // Package bulk is "raftcask import", "export" and "verify". import stores the files of a directory
 // tree as keys and values, or the keys of a dump of Consul or etcd. export is its inverse. verify
-// compares the files with the values in the store.
+// compares the files with the values in the store. A running Redis is left to package fromredis.
 //
 // import and verify process several files at the same time. While the cluster elects a leader, the
 // SDK repeats requests that were not answered. import allows this for writes too, because storing
@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
@@ -35,6 +36,7 @@ type options struct {
 	prefix  string
 	follow  bool
 	workers int
+	redis   fromredis.Flags
 }
 
 func (o *options) register(cmd *cobra.Command) {
@@ -44,7 +46,8 @@ func (o *options) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.prefix, "prefix", "", "text in front of each key")
 	f.BoolVar(&o.follow, "follow-links", false, "follow symbolic links that stay inside the directory")
-	f.Var(cli.Count(&o.workers, 1, 1024), "workers", "files that are processed at the same time")
+	f.Var(cli.Count(&o.workers, 1, 1024), "workers", "files, or batches of keys, that are processed at the same time")
+	o.redis.Register(f)
 
 	// --patience limits all attempts together, as --timeout does. It wins, because commands that
 	// have both mean a single attempt by --timeout.
@@ -57,6 +60,11 @@ func (o *options) register(cmd *cobra.Command) {
 		o.Timeout = cmp.Or(patience, o.Timeout)
 		return err
 	}
+}
+
+// target is the cluster for a source that is a Redis server. only may name one node.
+func (o *options) target(only string) fromredis.Target {
+	return fromredis.Target{Connection: &o.Connection, Prefix: o.prefix, Workers: o.workers, Only: only}
 }
 
 // summary is the result of import, or of verify through one node.

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
@@ -16,7 +17,7 @@ func NewImport() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:   "import SOURCE",
-		Short: "Store the files of a directory tree, or the keys of Consul or etcd",
+		Short: "Store the files of a directory tree, or the keys of Redis, Consul or etcd",
 		Long: `If SOURCE is a directory, store every regular file under it. The key is the path below
 SOURCE, with slashes, and the value is the contents. Links are left out and named, unless
 --follow-links is given. A ConfigMap or Secret that Kubernetes has mounted is read as
@@ -25,8 +26,16 @@ does no harm, so a write with an unknown outcome is repeated.
 
 A file, or - for standard input, must have the JSON of "consul kv export" or of
 "etcdctl get --prefix PREFIX -w json". All of it is checked before the first write. Flags
-are kept. Keys that have a lease in etcd are left out and named.`,
+are kept. Keys that have a lease in etcd are left out and named.
+
+A URL redis://user:password@host:port, or rediss:// for TLS, names a running Redis or
+Valkey. All its databases are copied, with types and expiry times; or only one, if the URL
+ends in its number. Keys that cannot be copied are named. Stop the writers first: later
+changes are not copied. The import replaces keys, deletes none, and can be repeated.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
+			if fromredis.IsURL(args[0]) {
+				return fromredis.Import(cmd, &o.redis, args[0], o.target(""))
+			}
 			if isDump(args[0]) {
 				return o.importDump(cmd, sdk, args[0])
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
@@ -22,12 +23,16 @@ func NewVerify() *cobra.Command {
 	var o options
 	var exact, allNodes bool
 	cmd := &cobra.Command{
-		Use:   "verify DIR",
-		Short: "Compare the store with a directory tree",
-		Long: `Compare every regular file under DIR with the value of its key, byte by byte, and
-report what is missing or different. The values are read through the node that --addr
-names, and no other. With several addresses, they are read through each running node
-in turn. A node that is down is passed over, unless --all-nodes is given.`,
+		Use:   "verify SOURCE",
+		Short: "Compare the store with a directory tree, or with Redis",
+		Long: `Compare every regular file under the directory SOURCE with the value of its key, byte by
+byte, and report what is missing or different. If SOURCE is a URL as for import, compare
+the keys of that Redis server: types, contents, consumer groups, and expiry times to
+within 30 seconds.
+
+The values are read through the node that --addr names, and no other. With several
+addresses, they are read through each running node in turn. A node that is down is passed
+over, unless --all-nodes is given.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var failed error
 			addrs := running(cmd.Context(), o.Addrs, cmd.ErrOrStderr())
@@ -45,7 +50,7 @@ in turn. A node that is down is passed over, unless --all-nodes is given.`,
 		},
 	}
 	o.register(cmd)
-	cmd.Flags().BoolVar(&exact, "exact", false, "also report keys that begin with --prefix and have no file")
+	cmd.Flags().BoolVar(&exact, "exact", false, "also report keys that begin with --prefix and are not in SOURCE")
 	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "fail if a node in --addr is down")
 	return cmd
 }
@@ -75,6 +80,9 @@ func running(ctx context.Context, addrs []string, stderr io.Writer) []string {
 }
 
 func verifyThrough(cmd *cobra.Command, addr, dir string, o options, exact bool) error {
+	if fromredis.IsURL(dir) {
+		return fromredis.Verify(cmd, &o.redis, dir, o.target(addr), exact)
+	}
 	sdk, err := o.Dial(addr)
 	if err != nil {
 		return err

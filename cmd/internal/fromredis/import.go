@@ -1,0 +1,232 @@
+package fromredis
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+)
+
+const (
+	// maxDumpBytes limits the keys that move in one piece, by the memory that they take in Redis.
+	// Neither side serves anybody else while it builds or stores a payload.
+	maxDumpBytes = 1 << 20
+	// abandonedAfter is how long a temporary key outlives an import that was interrupted.
+	abandonedAfter = time.Hour
+)
+
+// Import copies the keys of the Redis server at url into the cluster.
+func Import(cmd *cobra.Command, flags *Flags, url string, target Target) error {
+	j, err := begin(cmd, flags, url, target, Summary{did: "imported"})
+	if err != nil {
+		return err
+	}
+	return j.end(j.eachBatch(importBatch), func() cli.Result { return j.sum })
+}
+
+func importBatch(ctx context.Context, p *pair, keys []*key) error {
+	var rest []*key
+	if err := repeated(ctx, func() (err error) { rest, err = p.restore(ctx, keys); return err }); err != nil {
+		return err
+	}
+	p.done.Add(int64(len(keys) - len(rest)))
+	for _, k := range rest {
+		if err := p.conclude(k, repeated(ctx, func() error { return p.copyPages(ctx, k) })); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// repeated runs a step again if the outcome of one of its writes is unknown. Replacing a key twice
+// does no harm.
+func repeated(ctx context.Context, step func() error) error {
+	for tries := 1; ; tries++ {
+		if err := step(); !errors.Is(err, client.ErrOutcomeUnknown) || ctx.Err() != nil || tries == 3 {
+			return err
+		}
+	}
+}
+
+// restore copies the keys that DUMP and RESTORE can move, and returns the others.
+func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error) {
+	var small, sent []*key
+	var dumps, restores []command
+	for _, k := range keys {
+		if k.bytes > maxDumpBytes {
+			rest = append(rest, k)
+		} else {
+			small, dumps = append(small, k), append(dumps, command{"DUMP", k.name})
+		}
+	}
+	payloads, err := p.from(ctx, dumps...)
+	if err != nil {
+		return nil, err
+	}
+	for i, k := range small {
+		if payload := text(payloads[i].Value); payload == "" || k.expired() || len(payload) > batchBytes {
+			rest = append(rest, k)
+		} else {
+			sent, restores = append(sent, k), append(restores, command{"RESTORE", k.stored, k.ttl(), payload, "REPLACE"})
+		}
+	}
+	answers, err := p.to(ctx, restores...)
+	for i, a := range answers {
+		if a.Err != nil {
+			rest = append(rest, sent[i])
+		}
+	}
+	return rest, err
+}
+
+// ttl returns the milliseconds that the key has left, at least 1; or 0 if it does not expire.
+func (k *key) ttl() int64 {
+	if k.expires.IsZero() {
+		return 0
+	}
+	return max(k.expires.UnixMilli()-time.Now().UnixMilli(), 1)
+}
+
+func (k *key) expired() bool { return !k.expires.IsZero() && time.Now().After(k.expires) }
+
+// copyPages copies a key with the ordinary commands of its type.
+func (p *pair) copyPages(ctx context.Context, k *key) (err error) {
+	if k.kind == "string" {
+		return p.copyString(ctx, k)
+	}
+	d := &draft{to: p.to, name: k.stored + ":raftcask-import:" + rand.Text()}
+	if k.kind == "stream" {
+		err = p.copyStream(ctx, k, d)
+	} else {
+		err = p.eachPage(ctx, k, func(page []member) error { return d.write(ctx, addCommand(k.kind, d.name, page)) })
+	}
+	if err == nil {
+		err = d.publish(ctx, k)
+	}
+	if k.expired() && isProblem(err) {
+		err = errGone
+	}
+	if err != nil && d.begun && (isProblem(err) || errors.Is(err, errGone)) {
+		_, _ = p.to.one(ctx, "DEL", d.name) // otherwise it expires
+	}
+	return err
+}
+
+func (p *pair) copyString(ctx context.Context, k *key) error {
+	value, err := p.from.one(ctx, "GET", k.name)
+	switch {
+	case err != nil:
+		return err
+	case value == nil || k.expired():
+		return errGone
+	case k.expires.IsZero():
+		_, err = p.to.one(ctx, "SET", k.stored, value)
+	default:
+		_, err = p.to.one(ctx, "SET", k.stored, value, "PX", k.ttl())
+	}
+	return err
+}
+
+// eachPage passes the members of a key to visit, in pages that are not empty.
+func (p *pair) eachPage(ctx context.Context, k *key, visit func([]member) error) error {
+	for pages := newPager(k); !pages.done; {
+		answer, err := p.from.one(ctx, pages.next(k.name)...)
+		if err != nil {
+			return err
+		}
+		for rest := pages.take(answer); len(rest) > 0; { // Redis may give far more than it was asked for
+			n, bytes := 1, rest[0].bytes()
+			for ; n < min(len(rest), maxPageMembers) && bytes+rest[n].bytes() <= pageBytes; n++ {
+				bytes += rest[n].bytes()
+			}
+			if err := p.checkFields(ctx, k, rest[:n]); err != nil {
+				return err
+			}
+			if err := visit(rest[:n]); err != nil {
+				return err
+			}
+			p.members.Add(int64(n))
+			rest = rest[n:]
+		}
+	}
+	// A key that goes away ends its pages early, and a part must not pass for the whole.
+	kind, err := p.from.one(ctx, "TYPE", k.name)
+	if err == nil && kind != k.kind {
+		return errGone
+	}
+	return err
+}
+
+// checkFields refuses a hash with fields that expire: here they would stay for ever. A source that
+// does not know HPTTL has no such fields.
+func (p *pair) checkFields(ctx context.Context, k *key, page []member) error {
+	if k.kind != "hash" {
+		return nil
+	}
+	answers, err := p.from(ctx, withNames(command{"HPTTL", k.name, "FIELDS", len(page)}, page))
+	if err == nil && slices.ContainsFunc(list(answers[0].Value), func(ttl any) bool { return number(ttl) >= 0 }) {
+		return problem("the hash has fields that expire, which raftcask does not have")
+	}
+	return err
+}
+
+func addCommand(kind, name string, page []member) command {
+	c := command{types[kind].add, name}
+	for _, m := range page {
+		switch kind {
+		case "hash":
+			c = append(c, m[0], m[1])
+		case "zset":
+			c = append(c, m[1], m[0])
+		default:
+			c = append(c, m[0])
+		}
+	}
+	return c
+}
+
+// draft is the temporary key in which a collection grows.
+type draft struct {
+	to    server
+	name  string
+	begun bool
+}
+
+// write runs commands on the draft, and puts off its expiry.
+func (d *draft) write(ctx context.Context, commands ...command) error {
+	renew := command{"PEXPIRE", d.name, abandonedAfter.Milliseconds()}
+	for part := range slices.Chunk(commands, maxPageMembers) {
+		existed := d.begun
+		d.begun = true
+		answers, err := d.to.all(ctx, slices.Concat([]command{renew}, part, []command{renew})...)
+		if err != nil {
+			return err
+		}
+		if existed && number(answers[0]) == 0 {
+			return problem("its temporary key in the cluster has expired, or somebody has deleted it")
+		}
+	}
+	return nil
+}
+
+// publish gives the draft the expiry and the name of the key.
+func (d *draft) publish(ctx context.Context, k *key) error {
+	if !d.begun || k.expired() {
+		return errGone
+	}
+	expire := command{"PERSIST", d.name}
+	if !k.expires.IsZero() {
+		expire = command{"PEXPIRE", d.name, k.ttl()}
+	}
+	_, err := d.to.one(ctx, expire...) // not in one pipeline: if this fails, the draft must keep its name
+	if err == nil {
+		_, err = d.to.one(ctx, "RENAME", d.name, k.stored)
+	}
+	return err
+}

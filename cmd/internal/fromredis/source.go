@@ -1,0 +1,282 @@
+package fromredis
+
+// This file connects to the two sides, and gives them one interface.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/spf13/pflag"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/internal/input"
+)
+
+// IsURL reports whether an argument names a Redis server.
+func IsURL(arg string) bool {
+	scheme, _, found := strings.Cut(strings.ToLower(arg), "://")
+	return found && (scheme == "redis" || scheme == "rediss")
+}
+
+// Flags say what a URL cannot, or should not, say about the source.
+type Flags struct{ password, ca, cert, key string }
+
+// Register adds the flags.
+func (f *Flags) Register(set *pflag.FlagSet) {
+	set.Var(cli.Path(&f.password), "redis-password-file", "`file` with the password of the Redis server, instead of the one in its URL")
+	set.Var(cli.Path(&f.ca), "redis-tls-ca", "`file` with the authority that signed the certificate of the Redis server (default: those of the system)")
+	set.Var(cli.Path(&f.cert), "redis-tls-cert", "`file` with a client certificate for the Redis server")
+	set.Var(cli.Path(&f.key), "redis-tls-key", "`file` with its key")
+}
+
+// source is the Redis server.
+type source struct {
+	options   redis.Options
+	named     bool       // the URL names the one database to work on
+	databases []database // those with keys, or the named one
+	shard     bool
+}
+
+type database struct {
+	number int
+	keys   int64
+}
+
+// parse reads redis://user:password@host:port/database. No error repeats the URL, which may have a
+// password. As for redis-cli, a single word before the @ is the password, unless a file has one.
+func (f *Flags) parse(text string) (*source, error) {
+	u, err := url.Parse(text)
+	if err != nil || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" {
+		return nil, cli.Usagef("the source must be redis://user:password@host:port/database, with special characters of the password as %%2F, %%23 and so on")
+	}
+	s := &source{options: redis.Options{Addr: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")), Protocol: 2, DisableIdentity: true}}
+	if path := strings.TrimPrefix(u.Path, "/"); path != "" {
+		number, err := strconv.ParseUint(path, 10, 31)
+		if err != nil {
+			return nil, cli.Usagef("only the number of a database may follow the host of the source")
+		}
+		s.named, s.options.DB = true, int(number)
+	}
+	login := input.Target{User: u.User.Username()}
+	var password input.Password
+	if f.password == "" {
+		login.Password, _ = u.User.Password()
+	} else if password, err = input.ReadPassword(f.password, ""); err != nil {
+		return nil, cli.Usagef("--redis-password-file: %v", err)
+	}
+	s.options.Username, password = login.Login("", password)
+	s.options.Password = password.Text
+	if u.Scheme == "rediss" || f.ca != "" || f.cert != "" || f.key != "" {
+		if s.options.TLSConfig, err = client.LoadTLS(f.ca, f.cert, f.key); err != nil {
+			return nil, cli.Usagef("--redis-tls-ca, --redis-tls-cert, --redis-tls-key: %v", err)
+		}
+		s.options.TLSConfig.ServerName = u.Hostname()
+	}
+	return s, nil
+}
+
+// connect finds out which databases the source has.
+func (f *Flags) connect(ctx context.Context, url string, target Target) (*source, error) {
+	s, err := f.parse(url)
+	if err != nil {
+		return nil, err
+	}
+	if target.Database != 0 && !s.named {
+		return nil, cli.Usagef("--addr names a database, so the source must name one too")
+	}
+	s.options.ReadTimeout, s.options.PoolSize, s.options.ContextTimeoutEnabled = target.Timeout, target.Workers+1, true
+	redis.SetLogger(silence{})
+	c := s.open(s.options.DB)
+	defer func() { _ = c.Close() }() // everything was answered
+	keys, err := c.DBSize(ctx).Result()
+	if err != nil {
+		return nil, fmt.Errorf("the Redis server at %s: %w", s.options.Addr, err)
+	}
+	s.shard = strings.Contains(c.Info(ctx, "cluster").Val(), "cluster_enabled:1")
+	if s.named {
+		s.databases = []database{{s.options.DB, keys}}
+		return s, nil
+	}
+	info, err := c.Info(ctx, "keyspace").Result()
+	for line := range strings.Lines(info) {
+		var db database
+		if _, err := fmt.Sscanf(line, "db%d:keys=%d", &db.number, &db.keys); err == nil {
+			s.databases = append(s.databases, db)
+		}
+	}
+	if err == nil && keys > 0 && !slices.ContainsFunc(s.databases, func(db database) bool { return db.number == 0 }) {
+		err = errors.New("INFO keyspace lacks database 0")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the Redis server at %s does not list its databases, so name one in the URL, such as /0: %w", s.options.Addr, err)
+	}
+	return s, nil
+}
+
+// silence replaces the log of go-redis, which would repeat the errors that it returns.
+type silence struct{}
+
+func (silence) Printf(context.Context, string, ...any) {}
+
+func (s *source) open(database int) *redis.Client {
+	options := s.options
+	options.DB = database
+	return redis.NewClient(&options)
+}
+
+// dial connects to the database that gets the keys of the source's database.
+func (t Target) dial(database int) (*client.Client, error) {
+	connection := *t.Connection
+	connection.Database = cmp.Or(t.Database, database)
+	return connection.Dial(t.Only)
+}
+
+// command is a name and its arguments.
+type command = []any
+
+// server sends commands to one side in a pipeline. An answer has an error only if that concerns one
+// key. Redis answers in RESP2 and the cluster in RESP3; text, number, list and fields read both.
+type server func(ctx context.Context, commands ...command) ([]client.Result, error)
+
+func redisServer(c *redis.Client) server {
+	return func(ctx context.Context, commands ...command) ([]client.Result, error) {
+		pipeline := c.Pipeline()
+		sent := make([]*redis.Cmd, len(commands))
+		for i, args := range commands {
+			sent[i] = pipeline.Do(ctx, args...)
+		}
+		if _, err := pipeline.Exec(ctx); err != nil && !aboutOneKey(err) {
+			return nil, fmt.Errorf("the Redis server at %s: %w", c.Options().Addr, err)
+		}
+		answers := make([]client.Result, len(commands))
+		for i, cmd := range sent {
+			switch value, err := cmd.Result(); {
+			case err == nil || errors.Is(err, redis.Nil):
+				answers[i].Value = value
+			case aboutOneKey(err):
+				answers[i].Err = problem("Redis refuses " + text(commands[i][0]) + ": " + err.Error())
+			default:
+				return nil, fmt.Errorf("the Redis server at %s: %w", c.Options().Addr, err)
+			}
+		}
+		return answers, nil
+	}
+}
+
+func aboutOneKey(err error) bool {
+	code, _, _ := strings.Cut(err.Error(), " ")
+	return errors.Is(err, redis.Nil) || slices.Contains([]string{"ERR", "WRONGTYPE", "NOPERM", "NOGROUP"}, code)
+}
+
+func clusterServer(sdk *client.Client) server {
+	return func(ctx context.Context, commands ...command) ([]client.Result, error) {
+		var batch client.Batch
+		for _, args := range commands {
+			batch.Do(args...)
+		}
+		answers, err := sdk.Run(ctx, &batch)
+		if answers == nil {
+			return nil, err
+		}
+		for _, a := range answers {
+			if a.Err != nil && !isProblem(a.Err) {
+				return nil, a.Err
+			}
+		}
+		return answers, nil
+	}
+}
+
+// all is for commands that must all succeed.
+func (s server) all(ctx context.Context, commands ...command) ([]any, error) {
+	answers, err := s(ctx, commands...)
+	if err != nil {
+		return nil, err
+	}
+	values := make([]any, len(answers))
+	for i, a := range answers {
+		if values[i] = a.Value; a.Err != nil {
+			return nil, a.Err
+		}
+	}
+	return values, nil
+}
+
+func (s server) one(ctx context.Context, args ...any) (any, error) {
+	values, err := s.all(ctx, args)
+	if err != nil {
+		return nil, err
+	}
+	return values[0], nil
+}
+
+// scan passes the keys that match a pattern to visit. A key may come twice.
+func (s server) scan(ctx context.Context, pattern string, visit func(names []string) error) error {
+	for cursor := "0"; ; {
+		page, err := s.one(ctx, "SCAN", cursor, "MATCH", pattern, "COUNT", scanCount)
+		if err != nil {
+			return fmt.Errorf("list the keys: %w", err)
+		}
+		for names := range slices.Chunk(texts(at(page, 1)), 2*scanCount) {
+			if err := visit(names); err != nil {
+				return err
+			}
+		}
+		if cursor = text(at(page, 0)); cursor == "0" {
+			return nil
+		}
+	}
+}
+
+// These functions read an answer. An answer of another shape gives the zero value.
+
+func text(v any) string {
+	s, _ := v.(string)
+	return s
+}
+
+func number(v any) int64 {
+	n, _ := v.(int64)
+	return n
+}
+
+func list(v any) []any {
+	items, _ := v.([]any)
+	return items
+}
+
+func at(v any, i int) any {
+	if items := list(v); i < len(items) {
+		return items[i]
+	}
+	return nil
+}
+
+func texts(v any) []string {
+	var all []string
+	for _, item := range list(v) {
+		all = append(all, text(item))
+	}
+	return all
+}
+
+// fields reads a map, which RESP2 shows as an array.
+func fields(v any) map[any]any {
+	m, ok := v.(map[any]any)
+	if !ok {
+		m = map[any]any{}
+		for pair := range slices.Chunk(list(v), 2) {
+			m[text(pair[0])] = at(pair, 1)
+		}
+	}
+	return m
+}
