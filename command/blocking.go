@@ -1,6 +1,33 @@
 package command
 
-import "time"
+// This file says what a command that waits needs, and has those of lists and sorted sets. The
+// waiting itself is in package dispatch.
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/receipt"
+)
+
+var blockingRows = slices.Concat(
+	typed("list",
+		row("blpop", -3, Write, "write blocking", keysAt(1, -2, 1, takes), "", "2.0.0", "key [key ...] timeout", "Take the first element of one of several lists, or wait for one.", poppingFirst(left), awaits(keyspace.List, lastTimeout), waitDiffers),
+		row("brpop", -3, Write, "write blocking", keysAt(1, -2, 1, takes), "", "2.0.0", "key [key ...] timeout", "Take the last element of one of several lists, or wait for one.", poppingFirst(right), awaits(keyspace.List, lastTimeout), waitDiffers),
+		row("blmpop", -5, Write, "write blocking", counted(2, takes), "", "7.0.0", "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Like LMPOP, but wait for an element.", runBLMPop, awaits(keyspace.List, multiPopTimeout("LEFT", "RIGHT")), waitDiffers),
+		row("blmove", 6, Write, "write denyoom blocking", twoKeys(takes, appends), "", "6.2.0", "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Like LMOVE, but wait for an element.", runBLMove, awaitsSource(moveTimeout), waitDiffers),
+		row("brpoplpush", 4, Write, "write denyoom blocking", twoKeys(takes, appends), "", "2.2.0", "source destination timeout", "Like RPOPLPUSH, but wait for an element.", runBRPopLPush, awaitsSource(lastTimeout), waitDiffers),
+	),
+	typed("sorted-set",
+		row("bzpopmin", -3, Write, "write blocking fast", keysAt(1, -2, 1, takes), "", "5.0.0", "key [key ...] timeout", "Take the member with the lowest score from one of several sorted sets, or wait for one.", poppingFirstScore(false), awaits(keyspace.SortedSet, lastTimeout), waitDiffers),
+		row("bzpopmax", -3, Write, "write blocking fast", keysAt(1, -2, 1, takes), "", "5.0.0", "key [key ...] timeout", "Take the member with the highest score from one of several sorted sets, or wait for one.", poppingFirstScore(true), awaits(keyspace.SortedSet, lastTimeout), waitDiffers),
+		row("bzmpop", -5, Write, "write blocking", counted(2, takes), "", "7.0.0", "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Like ZMPOP, but wait for a member.", runBZMPop, awaits(keyspace.SortedSet, multiPopTimeout("MIN", "MAX")), waitDiffers),
+	),
+)
+
+var waitDiffers = differs("Waiters are served in order on each node, and the nodes take turns by chance.")
 
 // blocks is the option of a command that can wait for its keys, such as BLPOP. The row's Run never
 // waits: it answers nil if there is nothing.
@@ -15,6 +42,214 @@ type blocks struct {
 	line func(args [][]byte) []byte
 	// pin, if set, runs once, and returns the arguments for all attempts. It only reads.
 	pin func(tx Tx, args [][]byte) [][]byte
+
+	// only, if set, is the type that the call waits for. A key that gets another type during the
+	// wait counts as missing.
+	only     keyspace.Kind
+	firstKey bool // the call waits only for its first key
 }
 
 func (b blocks) apply(s *Spec) { s.blocks = &b }
+
+// awaits is the option of a command that waits for a member of a list or a sorted set.
+func awaits(kind keyspace.Kind, timeout func(args [][]byte) time.Duration) blocks {
+	return blocks{
+		timeout: func(args [][]byte) (time.Duration, bool) { return timeout(args), true },
+		ready:   func(tx Tx, args [][]byte, i int) int { return lengthOf(openCollection(tx, args[i], kind), kind) },
+		only:    kind,
+	}
+}
+
+func awaitsSource(timeout func(args [][]byte) time.Duration) blocks {
+	b := awaits(keyspace.List, timeout)
+	b.firstKey = true
+	return b
+}
+
+// parseTimeout reads a number of seconds, and rounds it up to milliseconds.
+func parseTimeout(arg []byte) time.Duration {
+	f, ok := parseFloat(arg)
+	if !ok {
+		panic(Err("ERR timeout is not a float or out of range"))
+	}
+	seconds, _ := f.Float64()
+	switch ms := math.Ceil(seconds * 1000); {
+	case ms < 0:
+		panic(Err("ERR timeout is negative"))
+	case ms >= math.MaxInt64:
+		panic(Err("ERR timeout is out of range"))
+	case ms > float64(math.MaxInt64/time.Millisecond/2): // more than a century
+		return 0
+	default:
+		return time.Duration(ms) * time.Millisecond
+	}
+}
+
+func lastTimeout(args [][]byte) time.Duration { return parseTimeout(args[len(args)-1]) }
+
+// moveTimeout and multiPopTimeout check the other arguments first: a wrong call must not wait.
+func moveTimeout(args [][]byte) time.Duration {
+	parseEnd(args[3])
+	parseEnd(args[4])
+	return lastTimeout(args)
+}
+
+func multiPopTimeout(first, last string) func(args [][]byte) time.Duration {
+	return func(args [][]byte) time.Duration {
+		parseMultiPop(args[2:], first, last)
+		return parseTimeout(args[1])
+	}
+}
+
+func poppingFirst(end listEnd) func(Tx, [][]byte) Reply {
+	return func(tx Tx, args [][]byte) Reply {
+		lastTimeout(args)
+		if c := firstOf(tx, keyspace.List, args[1:len(args)-1]); c != nil {
+			return Array(Bulk(c.key), end.takeOne(tx, c))
+		}
+		return NilArray()
+	}
+}
+
+func poppingFirstScore(highest bool) func(Tx, [][]byte) Reply {
+	return func(tx Tx, args [][]byte) Reply {
+		lastTimeout(args)
+		if c := firstOf(tx, keyspace.SortedSet, args[1:len(args)-1]); c != nil {
+			return takeScore(tx, c, highest, Bulk(c.key))
+		}
+		return NilArray()
+	}
+}
+
+func runBLMPop(tx Tx, args [][]byte) Reply {
+	p := parseMultiPop(args[2:], "LEFT", "RIGHT")
+	parseTimeout(args[1])
+	return popLists(tx, p)
+}
+
+func runBZMPop(tx Tx, args [][]byte) Reply {
+	p := parseMultiPop(args[2:], "MIN", "MAX")
+	parseTimeout(args[1])
+	return popSorted(tx, p)
+}
+
+func runBLMove(tx Tx, args [][]byte) Reply {
+	moveTimeout(args)
+	return runLMove(tx, args)
+}
+
+func runBRPopLPush(tx Tx, args [][]byte) Reply {
+	lastTimeout(args)
+	return runRPopLPush(tx, args)
+}
+
+// Wait describes a call that waits until it has something to answer, such as BLPOP. Running the
+// call is one attempt, which answers nil if there is nothing.
+type Wait struct {
+	Timeout time.Duration // 0 is for ever
+	Keys    [][]byte      // as the client names them; only a change of these can end the wait
+	// Line is the same for all calls that take the same things from a key. It is empty for a call
+	// that takes nothing, because it only reads.
+	Line string
+
+	call Call
+	at   []int // the positions of Keys
+}
+
+// Wait returns how the call waits. It returns nil if the call does not wait, or has a wrong
+// argument, which Run will report.
+func (c *Call) Wait() *Wait {
+	if c.Spec.blocks == nil {
+		return nil
+	}
+	return newWait(*c)
+}
+
+func newWait(c Call) *Wait {
+	b, w, waits := c.Spec.blocks, &Wait{call: c}, false
+	if fails(func() { w.Timeout, waits = b.timeout(c.Args) }) || !waits {
+		return nil
+	}
+	if c.Spec.Class == Write {
+		if w.Line = c.Spec.Group; b.line != nil {
+			w.Line += " " + string(b.line(c.Args))
+		}
+	}
+	seen := map[string]bool{}
+	for i := range c.Spec.KeysOf(c.Args) {
+		if key := c.Args[i]; !seen[string(key)] {
+			seen[string(key)] = true
+			w.Keys, w.at = append(w.Keys, key), append(w.at, i)
+		}
+		if b.firstKey {
+			break
+		}
+	}
+	return w
+}
+
+// fails reports whether fn ends with panic(reply).
+func fails(fn func()) (failed bool) {
+	defer func() {
+		if reason := recover(); reason != nil {
+			if _, failed = reason.(Reply); !failed {
+				panic(reason)
+			}
+		}
+	}()
+	fn()
+	return false
+}
+
+// reading returns a call that runs fn in place of the command. It has no binary form, so it must be
+// evaluated on this node.
+func (w *Wait) reading(fn func(tx Tx, args [][]byte) Reply) Call {
+	call := w.call
+	call.ticket = nil
+	call.Spec = &Spec{Name: call.Spec.Name, Class: Read, keys: call.Spec.keys, Run: fn}
+	return call
+}
+
+// Pin returns a read for this node's own store that must run once, on up-to-date data, before the
+// first attempt. It passes the arguments for all attempts to use. Most calls need none.
+func (w *Wait) Pin(use func(args [][]byte)) (read Call, needed bool) {
+	pin := w.call.Spec.blocks.pin
+	return w.reading(func(tx Tx, args [][]byte) Reply {
+		use(pin(tx, args))
+		return OK()
+	}), pin != nil
+}
+
+// Probe returns a read for this node's own store that tells whether an attempt is worth a log
+// entry. It passes each key that could serve such calls to found: its place in Keys, how many calls
+// it could serve, and its revision. If the read answers an error, the attempt must be made at once.
+// The parameter first says that the call has not waited yet.
+func (w *Wait) Probe(first bool, found func(key, calls int, revision uint64)) Call {
+	b := w.call.Spec.blocks
+	return w.reading(func(tx Tx, args [][]byte) Reply {
+		holdMoment(tx)
+		if first && spent(tx, w.call.ticket) {
+			return Err("ERR the receipt has the reply")
+		}
+		for key, i := range w.at {
+			meta, _ := tx.Lookup(args[i])
+			if !first && b.only != keyspace.String && meta.Kind.Type() != b.only {
+				continue
+			}
+			if calls := b.ready(tx, args, i); calls > 0 {
+				found(key, calls, meta.Version)
+			}
+		}
+		return OK()
+	})
+}
+
+// spent reports whether a ticket has its receipt already.
+func spent(tx Tx, t *receipt.Ticket) bool {
+	if t == nil {
+		return false
+	}
+	value, _, found := fetch(tx, t.Key)
+	last, err := receipt.Parse(value)
+	return found && (err != nil || last.Number >= t.Number)
+}

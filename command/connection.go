@@ -27,6 +27,7 @@ var connectionRows = []*Spec{
 		row("client|setname", 3, Connection, "loading stale", noKeys, "connection", "2.6.9", "name", "Give this connection a name.", nil),
 		row("client|tracking", -3, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "(ON|OFF) [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Tell this client when keys that it has read change, or with BCAST, keys with a prefix.", nil, NotInTransaction, level(1), differs("It is refused between MULTI and EXEC. For BCAST, the user must be allowed to read all keys with each prefix.")),
 		row("client|trackinginfo", 2, Connection, "noscript loading stale", noKeys, "connection", "6.2.0", "", "Describe the tracking of this connection.", nil),
+		row("client|unblock", -3, Connection, admin, noKeys, "connection", "5.0.0", "client-id [TIMEOUT|ERROR]", "End the wait of a connection to this node in BLPOP, XREAD or a similar command.", nil, differs("It answers 0 for a command that is just trying to take something.")),
 		row("client|unpause", 2, Connection, admin, noKeys, "connection", "6.2.0", "", "End a pause.", nil))),
 	explained(container(row("command", -1, Connection, "loading stale", noKeys, "server", "2.8.13", "[subcommand [argument ...]]", "Describe the commands.", nil, in("connection")),
 		row("command|count", 2, Connection, "loading stale", noKeys, "server", "2.8.13", "", "Count the commands.", nil, in("connection")),

@@ -23,9 +23,7 @@ var record = flag.Bool("record", false, "write the table of the installed redis-
 const redisTable = "testdata/redis.golden"
 
 // trialRows are commands of Redis that have the forms of keys and the groups which the table lacks.
-var trialRows = []*Spec{
-	row("blpop", -3, Write, "write noscript blocking", keysAt(1, -2, 1, takes), "list", "", "", "", nil),
-}
+var trialRows = []*Spec{}
 
 // sample returns a command line whose arguments all differ. The first two can be counts of keys.
 func sample(name string, arity int) string {
@@ -89,6 +87,9 @@ func TestRowsAgreeWithRedis(t *testing.T) {
 			}
 			if s.Name == "command|getkeys" || s.Name == "command|getkeysandflags" { // Redis 7.0 demands one more argument
 				got[1] = want[1]
+			}
+			if s.blocks != nil { // scripts may call them, as in later versions
+				want[2] = strings.Replace(want[2], " noscript", "", 1)
 			}
 			if s.Name == "zrank" || s.Name == "zrevrank" { // WITHSCORE is newer
 				got[1] = want[1]

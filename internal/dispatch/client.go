@@ -210,6 +210,9 @@ func (c *Client) Do(mode Mode, args [][]byte) (reply command.Reply) {
 	if !r.Spec().Class.Data() {
 		return c.Answer(r)
 	}
+	if r.Blocks() {
+		return c.Await(r, mode)
+	}
 	var b Batch
 	if refused := c.Add(&b, r); refused != nil {
 		return *refused

@@ -109,6 +109,8 @@ func TestListsAnswerAsInRedis(t *testing.T) {
 			"LPOS key element [RANK index] [COUNT count] [MAXLEN index]", "LSET key index element",
 			"LINSERT key BEFORE|AFTER element element", "LREM key count element", "LTRIM key count index",
 			"SORT|SORT_RO key [BY NOSORT] [LIMIT index index] [ASC|DESC] [ALPHA] [STORE key]",
+			"BLPOP|BRPOP {key} timeout", "BLMOVE key key LEFT|RIGHT LEFT|RIGHT timeout", "BRPOPLPUSH key key timeout",
+			"BLMPOP timeout n2 key key LEFT|RIGHT [COUNT count]",
 		},
 		words: words(map[string]func(*draw) string{"element": element}),
 		fill:  filling("RPUSH", element),
@@ -225,6 +227,7 @@ func TestSortedSetsAnswerAsInRedis(t *testing.T) {
 			"ZUNION|ZINTER n2 operand operand [WEIGHTS score score] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
 			"ZUNIONSTORE|ZINTERSTORE key 3 operand operand operand [WEIGHTS score score score] [AGGREGATE SUM|MIN|MAX]",
 			"ZDIFF n2 operand operand [WITHSCORES]", "ZDIFFSTORE key n2 operand operand", "ZINTERCARD n2 operand operand [LIMIT count]",
+			"BZPOPMIN|BZPOPMAX {key} timeout", "BZMPOP timeout n2 key key MIN|MAX [COUNT count]",
 		},
 		words: words(map[string]func(*draw) string{
 			"score": score, "bound": bound, "operand": func(d *draw) string { return d.often(commonWords["key"](d), "set") },

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -65,7 +66,7 @@ func ownCommand(spec *command.Spec) func(*session, dispatch.Request) {
 	case "multi", "exec", "discard", "watch", "unwatch":
 		return (*session).transact
 	case "client|id", "client|getname", "client|setname", "client|setinfo", "client|info", "client|list", "client|capa",
-		"client|kill", "client|reply", "client|no-evict", "client|no-touch":
+		"client|kill", "client|reply", "client|no-evict", "client|no-touch", "client|unblock":
 		return func(c *session, r dispatch.Request) { c.reply(c.clientCommand(r.Spec(), r.Args())) }
 	}
 	return nil
@@ -258,6 +259,9 @@ func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply
 		return command.OK()
 	case "client|kill":
 		return c.srv.clientKill(c, args[2:])
+	case "client|unblock":
+		c.settle() // the client's earlier commands come first
+		return c.srv.clientUnblock(args)
 	case "client|reply":
 		return c.clientReply(args[2])
 	case "client|no-evict", "client|no-touch": // no-touch has no effect, because reads never change a key
@@ -289,12 +293,16 @@ func (c *session) describe(now time.Time, nameBytes int) string {
 	}
 	state := c.listener.State()
 	subs := state.Subscriptions
+	flags := listenerFlags(state)
+	if c.client.Waits() {
+		flags = "b" + strings.TrimPrefix(flags, "N")
+	}
 	idle := now.Sub(time.UnixMilli(c.lastActive.Load()))
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%s idle=%s flags=%s db=0 sub=%d psub=%d ssub=%d multi=-1 watch=0 "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%d tot-mem=%d events=r cmd=%s user=%s redir=%d "+
 		"resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.conn.RemoteAddr(), c.conn.LocalAddr(), info.name, seconds(now.Sub(c.created)), seconds(idle),
-		listenerFlags(state), subs[pubsub.Channel], subs[pubsub.Pattern], subs[pubsub.Shard], c.out.Pending(), c.client.Memory.Held(), cmd, info.user,
+		flags, subs[pubsub.Channel], subs[pubsub.Pattern], subs[pubsub.Shard], c.out.Pending(), c.client.Memory.Held(), cmd, info.user,
 		redirection(state.Tracking), info.proto, info.libName, info.libVer)
 }
 

@@ -33,7 +33,7 @@ func startRedis(t *testing.T) string {
 	ln.Close()
 	_, port, _ := strings.Cut(addr, ":")
 	cmd := exec.Command(path, "--port", port, "--databases", "1", "--bind", "127.0.0.1", "--dir", t.TempDir(),
-		"--save", "", "--appendonly", "no", "--proto-max-bulk-len", strconv.Itoa(command.DefaultMaxValueBytes))
+		"--hz", "500", "--save", "", "--appendonly", "no", "--proto-max-bulk-len", strconv.Itoa(command.DefaultMaxValueBytes))
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -245,6 +245,8 @@ func TestSameTableAsRedis(t *testing.T) {
 	for _, spec := range command.All() {
 		switch spec.Name {
 		case "client", "config", "script": // containers carry their flags in their subcommands
+			continue
+		case "blpop", "brpop", "blmove", "brpoplpush", "bzpopmin", "bzpopmax": // 7.0 has the flag noscript
 			continue
 		case "zrank", "zrevrank": // WITHSCORE is newer than 7.0
 			continue

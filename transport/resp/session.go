@@ -381,6 +381,10 @@ func (c *session) refuses(spec *command.Spec) *command.Reply {
 // route passes a command to the part that answers it: the session itself, or the dispatcher.
 func (c *session) route(r dispatch.Request) {
 	spec := r.Spec()
+	if r.Blocks() {
+		c.await(r)
+		return
+	}
 	if spec.Class.Data() {
 		if refused := c.client.Add(&c.batch.calls, r); refused != nil {
 			c.reply(*refused)

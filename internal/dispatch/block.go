@@ -1,0 +1,348 @@
+package dispatch
+
+// This file runs the commands on data that wait, such as BLPOP and XREAD. They wait on the client's
+// node, and have nothing under way meanwhile, so a change of leader does not concern them.
+//
+//	look at this node's own data ── something to take, and it is this waiter's turn ──▶ attempt
+//	      ▲                │                                                               │
+//	      │                ▼ nothing                                                       ▼
+//	      └──────────── sleep until the feed shows a change of a key ◀── nil ──────────  reply
+//
+// An attempt is an ordinary command, which the leader evaluates. So this node's data, which may be
+// old, decides only when to try, and never what a client gets.
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/feed"
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
+
+const (
+	// maxAwaited limits the keys of a command that waits. The node's waiters share one lock.
+	maxAwaited = 16_384
+	// awaitedBytes is about the memory that each of these keys takes, besides three copies of it.
+	awaitedBytes = 512
+	// patience is how long a waiter goes on when its node is cut off, or its attempts are refused.
+	// An election is over long before.
+	patience = 3 * time.Second
+	// retryPause is the pause before the next attempt then.
+	retryPause = 50 * time.Millisecond
+	// A waiter that has not listened to its client for deafTime does so before an attempt, for
+	// listenTime. The client may have left.
+	deafTime   = 50 * time.Millisecond
+	listenTime = time.Millisecond
+)
+
+// peeker is a Backend that can evaluate a read on this node's store, without asking another node.
+type peeker interface {
+	Peek(call command.Call) command.Reply
+}
+
+// Blocks reports whether a request is a command on data that may wait. Such a request goes to
+// Await. In a Batch it would answer at once, as it does in a transaction.
+func (r *Request) Blocks() bool { return r.call.Wait() != nil }
+
+// Await runs a request for which Blocks is true. The client's earlier commands must have run.
+func (c *Client) Await(r Request, mode Mode) command.Reply {
+	var batch Batch
+	if refused := c.Add(&batch, r); refused != nil {
+		return *refused
+	}
+	calls, begin, spent, slept := batch.calls, time.Now(), c.spent, c.slept
+	r.call = calls[0] // with what Add has noted about the client
+	replies := c.submit(calls, func() []command.Reply { return []command.Reply{c.await(r, mode)} })
+	took := time.Since(begin)
+	c.spent = spent + took
+	took -= c.slept - slept
+	c.d.stats.ran(calls, replies, took)
+	c.d.slow.look(c, calls, took)
+	return replies[0]
+}
+
+// blocked is one command while it waits. The client's goroutine owns it.
+type blocked struct {
+	c        *Client
+	r        Request
+	mode     Mode
+	wait     *command.Wait
+	deadline time.Time // zero: none
+	feed     *feed.Feed
+	filter   *feed.Filter
+	store    peeker
+	waiter   waiter
+
+	fresh    bool      // since the command arrived, this node has caught up with the leader
+	settled  bool      // the command has found nothing on such data, so it may time out
+	pushed   bool      // the feed has ended the last sleep
+	listened time.Time // when the client was last known to be there
+	troubled time.Time // since when nothing has worked; zero if all is well
+}
+
+func (c *Client) await(r Request, mode Mode) command.Reply {
+	b := &blocked{c: c, r: r, mode: mode, wait: r.call.Wait(), feed: c.d.Feed(), waiter: waiter{client: c}, listened: time.Now()}
+	if b.wait.Timeout > 0 {
+		b.deadline = b.listened.Add(b.wait.Timeout)
+	}
+	var ok bool
+	if b.store, ok = c.d.backend.(peeker); !ok || b.feed == nil {
+		if reply := b.run(); !isNil(&reply) {
+			return reply
+		}
+		return errNoFeed
+	}
+	if len(b.wait.Keys) > maxAwaited {
+		return command.Err(fmt.Sprintf("ERR not applied: a command may wait for at most %d keys", maxAwaited))
+	}
+	if mode.Redirect && c.from.PlainAddr == "" && (!mode.ReadHere || b.takes()) {
+		if addr, elsewhere := c.d.backend.LeaderElsewhere(c.port); elsewhere {
+			return command.Redirect(addr)
+		}
+	}
+	bytes := b.nameKeys(r.call.DB)
+	c.Memory.Take(bytes)
+	defer c.Memory.Take(-bytes)
+	c.d.lines.join(&b.waiter)
+	defer c.d.lines.leave(&b.waiter)
+	reply := b.pin()
+	for reply == nil {
+		reply = b.round()
+	}
+	return *reply
+}
+
+func (b *blocked) takes() bool { return b.wait.Line != "" }
+
+// nameKeys makes the filter and the names of the lines, and returns the memory that they take.
+func (b *blocked) nameKeys(db int) (bytes int64) {
+	keys := make([][]byte, len(b.wait.Keys))
+	for i, key := range b.wait.Keys {
+		keys[i] = keyspace.InDatabase(db, key)
+		bytes += int64(awaitedBytes + 3*len(keys[i]))
+		if b.takes() {
+			b.waiter.names = append(b.waiter.names, lineName{string(keys[i]), b.wait.Line})
+		}
+	}
+	b.filter = feed.NewFilter(keys, nil)
+	return bytes
+}
+
+// The methods below return nil if the command goes on, and otherwise its reply.
+
+// pin fixes the arguments that depend on the data at the command's arrival.
+func (b *blocked) pin() *command.Reply {
+	read, needed := b.wait.Pin(func(args [][]byte) { b.r.call.Args = args })
+	if !needed {
+		return nil
+	}
+	if refused := b.freshen(); refused != nil {
+		return refused
+	}
+	if reply := b.store.Peek(read); reply.IsErr() {
+		return &reply
+	}
+	return nil
+}
+
+// freshen waits until this node has all acknowledged writes.
+func (b *blocked) freshen() *command.Reply {
+	for {
+		err := b.feed.Freshen(b.c.ctx)
+		if err == nil {
+			b.fresh, b.troubled = true, time.Time{}
+			return nil
+		}
+		if refused := b.endure(b.c.feedFailed(err)); refused != nil {
+			return refused
+		}
+	}
+}
+
+// round looks at the keys, makes an attempt if that is worth it, and otherwise sleeps.
+func (b *blocked) round() *command.Reply {
+	status := b.c.d.lines.look(&b.waiter)
+	after := b.feed.Applied() // before the data is read, so that the sleep misses no change
+	var reply *command.Reply
+	if b.takes() {
+		var again bool
+		if reply, again = b.take(status); again {
+			return reply
+		}
+	} else {
+		reply = b.attempt()
+	}
+	if reply != nil {
+		return reply
+	}
+	b.settled = true
+	return b.sleep(after, status.watches)
+}
+
+// take makes an attempt if this node's data has something for the waiter. If again is true, the
+// waiter must not sleep before its next round.
+func (b *blocked) take(s status) (reply *command.Reply, again bool) {
+	lines, pushed := &b.c.d.lines, b.pushed
+	b.pushed = false
+	supplies, fails := b.probe()
+	if s.behind && len(supplies) > 0 && supplies[0].calls <= inOrder { // they may be gone already
+		return b.freshen(), true
+	}
+	from, mine := lines.turn(&b.waiter, supplies, !b.settled)
+	switch {
+	case fails || mine && (!pushed || from.calls > inOrder):
+		reply = b.attempt()
+	case mine:
+		reply = b.race(from)
+	}
+	if reply == nil && !b.fresh {
+		return b.freshen(), true
+	}
+	return reply, false
+}
+
+// probe returns what the keys have, and whether an attempt would get an error.
+func (b *blocked) probe() (supplies []supply, fails bool) {
+	reply := b.store.Peek(b.wait.Probe(!b.settled, func(key, calls int, revision uint64) {
+		supplies = append(supplies, supply{key, calls, revision})
+	}))
+	return supplies, reply.IsErr()
+}
+
+// race is attempt for a waiter that competes with those of other nodes; see lines.delay.
+func (b *blocked) race(from supply) (reply *command.Reply) {
+	lines, name, left := &b.c.d.lines, b.waiter.names[from.key], true
+	if delay := lines.delay(name, from.revision); delay > 0 {
+		if refused := b.pause(delay); refused != nil {
+			return refused
+		}
+		supplies, fails := b.probe()
+		left = fails || len(supplies) > 0
+	}
+	if left {
+		reply = b.attempt()
+	}
+	lines.raced(name, reply != nil)
+	return reply
+}
+
+// attempt runs the command. A refusal does not end a wait that has begun, unless it lasts.
+func (b *blocked) attempt() *command.Reply {
+	lines := &b.c.d.lines
+	for {
+		if b.takes() && time.Since(b.listened) > deafTime {
+			if refused := b.pause(listenTime); refused != nil {
+				return refused
+			}
+		}
+		if end := lines.setTrying(&b.waiter, true); end != nil {
+			return end
+		}
+		reply := b.run()
+		if !isNil(&reply) && (!b.settled || !command.IsNotApplied(&reply) || b.mode.Redirect) {
+			return &reply
+		}
+		lines.setTrying(&b.waiter, false)
+		if isNil(&reply) {
+			b.troubled = time.Time{}
+			return nil
+		}
+		if refused := b.endure(&reply); refused != nil {
+			return refused
+		}
+	}
+}
+
+// run is Client.Run for one attempt, which does not count in the statistics.
+func (b *blocked) run() command.Reply {
+	c, calls := b.c, []command.Call{b.r.call}
+	if c.d.paused.Load() != nil {
+		if !c.waitWhilePaused(calls) {
+			return errPaused
+		}
+		c.Look()
+	}
+	return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, b.r.checked, b.mode) })[0]
+}
+
+func isNil(r *command.Reply) bool {
+	return r.Kind() == command.KindNil || r.Kind() == command.KindNilArray
+}
+
+// sleep returns nil when the waiter should look at its keys again. With watch, a change of one of
+// them after that position is such a reason.
+func (b *blocked) sleep(after uint64, watch bool) *command.Reply {
+	if !watch {
+		return b.sleepUntil(func() bool { return false })
+	}
+	w := b.feed.Watch(b.filter, after, b.c.Wake)
+	reply := b.sleepUntil(w.Done)
+	_, hit, err := w.Stop()
+	b.pushed = hit
+	switch {
+	case reply != nil || err == nil || errors.As(err, new(*feed.TooOldError)):
+		return reply
+	case !errors.Is(err, feed.ErrCutOff):
+		return b.c.feedFailed(err)
+	}
+	if refused := b.endure(CutOff); refused != nil {
+		return refused
+	}
+	return b.freshen()
+}
+
+func (b *blocked) sleepUntil(done func() bool) *command.Reply {
+	for {
+		switch roused, end := b.c.d.lines.news(&b.waiter); {
+		case end != nil:
+			return end
+		case b.late():
+			if err := b.feed.Current(b.c.ctx); err != nil { // then "nothing has come" may be untrue
+				return b.c.feedFailed(err)
+			}
+			return new(command.NilArray())
+		case roused || done():
+			return nil
+		}
+		if refused := b.listen(b.deadline); refused != nil {
+			return refused
+		}
+	}
+}
+
+func (b *blocked) late() bool { return !b.deadline.IsZero() && !time.Now().Before(b.deadline) }
+
+// listen sleeps once, and notices if the client has left or has lost its rights.
+func (b *blocked) listen(until time.Time) *command.Reply {
+	refused := b.c.Sleep(&b.r, until)
+	b.listened = time.Now()
+	return refused
+}
+
+// pause lets time pass, whatever happens to the keys.
+func (b *blocked) pause(d time.Duration) *command.Reply {
+	for until := time.Now().Add(d); time.Now().Before(until); {
+		if refused := b.listen(until); refused != nil {
+			return refused
+		}
+	}
+	_, end := b.c.d.lines.news(&b.waiter)
+	return end
+}
+
+// endure pauses after a refusal that may pass, or returns the refusal if it has lasted too long.
+func (b *blocked) endure(refusal *command.Reply) *command.Reply {
+	if b.troubled.IsZero() {
+		b.troubled = time.Now()
+	}
+	switch {
+	case time.Since(b.troubled) > patience && refusal == CutOff:
+		b.c.d.lines.endAll(CutOff) // the others in the lines would each begin to be patient now
+		return refusal
+	case time.Since(b.troubled) > patience || b.late():
+		return refusal
+	}
+	return b.pause(retryPause)
+}
