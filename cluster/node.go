@@ -73,6 +73,7 @@ type Node struct {
 
 	indexes   confirm.Coalescer         // asks for read indexes (readindex.go)
 	readPoint atomic.Pointer[readPoint] // the answer to the last question; nil if there was none
+	lagged    atomic.Int64              // when a read last lacked an entry, by the group's monotonic clock
 
 	marks confirm.Coalescer // makes marks for stale reads (staleness.go)
 	mark  atomic.Int64      // time of the last mark, by the group's monotonic clock; 0 if there is none yet

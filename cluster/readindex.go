@@ -44,6 +44,8 @@ const (
 	// than lagTime to apply them. Asking the leader is quicker then.
 	lagEntries = 256
 	lagTime    = 5 * time.Millisecond
+	// promptTime is how long after a read has lacked an entry this node wants commits at once.
+	promptTime = time.Second
 	// maxAheadMillis is how far this node's time may be past the leader's answer. A clock that is
 	// ahead makes TTL too short by that much.
 	maxAheadMillis = 250
@@ -51,8 +53,9 @@ const (
 
 // readPoint is an answer of the leader.
 type readPoint struct {
-	index uint64
-	now   int64 // the cluster's time, in ms
+	index  uint64
+	now    int64 // the cluster's time, in ms
+	prompt bool  // the leader tells this node of commits at once
 }
 
 var errLags = errors.New("cluster: this node cannot answer reads itself now")
@@ -77,9 +80,10 @@ func (n *Node) ReadHere(ctx context.Context) (*ReadTx, error) {
 		return nil, errLags
 	}
 	if applied := g.AppliedIndex(); applied < point.index {
+		n.lagged.Store(int64(g.steady.Now()))
 		ctx, cancel := context.WithTimeout(ctx, lagTime)
 		defer cancel()
-		if point.index-applied > lagEntries || g.awaitApplied(ctx, point.index) != nil {
+		if !point.prompt || point.index-applied > lagEntries || g.awaitApplied(ctx, point.index) != nil {
 			return nil, errLags
 		}
 	}
@@ -94,11 +98,14 @@ func (n *Node) ReadHere(ctx context.Context) (*ReadTx, error) {
 func (n *Node) askReadPoint() error {
 	ctx, cancel := context.WithTimeout(n.ctx, indexTimeout)
 	defer cancel()
-	a, err := n.askReadIndex(ctx, controlRequest{Op: opReadIndex, Waiting: true})
+	// To hear of each commit at once costs the leader a message, so only a node whose reads would
+	// wait for commits asks for that.
+	prompt := n.group.steady.Now()-time.Duration(n.lagged.Load()) < promptTime
+	a, err := n.askReadIndex(ctx, controlRequest{Op: opReadIndex, Waiting: prompt})
 	if err != nil {
 		n.readPoint.Store(nil)
 		return err
 	}
-	n.readPoint.Store(&readPoint{a.LastIndex, a.Now})
+	n.readPoint.Store(&readPoint{a.LastIndex, a.Now, prompt})
 	return nil
 }

@@ -35,7 +35,7 @@ func (c *Call) runOnce(tx Tx, scripts Interpreter) Reply {
 		return *LevelTooLow(once, `"raftcask cluster status" says why`)
 	}
 	t := c.ticket
-	last, replyBytes, err := book.Receipt(t.Key)
+	last, replyBytes, err := book.Receipt(*t)
 	switch {
 	case err != nil:
 		return Err("NORECEIPT this command did not run: " + err.Error())

@@ -17,18 +17,21 @@ import (
 // nothing.
 
 // Receipt implements receipt.Book.
-func (tx *Tx) Receipt(key []byte) (r receipt.Receipt, replyBytes int, err error) {
-	value, _, found, err := tx.Get(key)
-	if err != nil {
-		return r, 0, err
-	}
-	kind := keyspace.ReceiptKind(key)
+func (tx *Tx) Receipt(t receipt.Ticket) (r receipt.Receipt, replyBytes int, err error) {
+	_, found := tx.Lookup(t.Key)
+	kind := keyspace.ReceiptKind(t.Key)
 	usedUp := kind == keyspace.ClientReceipts && tx.budgetUsedUp(!found)
 	if replyBytes = receipt.MaxReplyBytes; usedUp || tx.full != bitcask.HasRoom {
 		replyBytes = receipt.SmallReplyBytes
 	}
 	if found {
-		r, err = receipt.Parse(value)
+		if highest := tx.overlay.ledger.highest[string(t.Key)]; highest != nil && *highest < t.Number {
+			return r, replyBytes, nil
+		}
+		value, _, _, err := tx.Get(t.Key)
+		if err == nil {
+			r, err = receipt.Parse(value)
+		}
 		return r, replyBytes, err
 	}
 	if _, dropped := tx.Lookup([]byte(kind)); dropped {
@@ -47,9 +50,10 @@ const expiryStep = 10_000
 // PutReceipt implements receipt.Book.
 func (tx *Tx) PutReceipt(key []byte, r receipt.Receipt) {
 	value, life := r.Encode(), receipt.NodeLife
+	l := &tx.overlay.ledger
+	l.note(key, r.Number)
 	if keyspace.ReceiptKind(key) == keyspace.ClientReceipts {
 		life = receipt.ClientLife
-		l := &tx.overlay.ledger
 		if old, found := tx.Lookup(key); found {
 			l.bytes += len(value) - old.ValueLen
 		} else {
@@ -78,12 +82,30 @@ func (tx *Tx) seal() {
 	}
 }
 
-// ledger counts the receipts of clients. It misses those that expire, so it is an upper bound until
-// the next count.
+// ledger is what a leader remembers about receipts.
 type ledger struct {
+	// highest has, for some slots, a number that the slot's receipt does not exceed. That saves a
+	// read from the disk for each new write, about 7 % of the leader's time for a SET of the SDK.
+	highest map[string]*uint64
+
+	// The receipts of clients. Those that expire stay in these sums until the next count.
 	slots, bytes int
 	countedAt    time.Time // zero before the first count
 	triedAt      time.Time
+}
+
+// maxHighest limits the memory of ledger.highest to about 1 MiB.
+const maxHighest = 1 << 14
+
+func (l *ledger) note(key []byte, number uint64) {
+	if highest := l.highest[string(key)]; highest != nil {
+		*highest = max(*highest, number) // the new receipt may be taken back
+		return
+	}
+	if l.highest == nil || len(l.highest) >= maxHighest {
+		l.highest = map[string]*uint64{}
+	}
+	l.highest[string(key)] = new(number)
 }
 
 // recountEvery limits the counts, because writes wait for about 20 ms during one.

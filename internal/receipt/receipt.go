@@ -85,8 +85,9 @@ var (
 
 // Book keeps receipts. The transaction of the proposer implements it.
 type Book interface {
-	// Receipt returns what a slot holds, and how long a reply in its next receipt may be.
-	Receipt(key []byte) (r Receipt, replyBytes int, err error)
+	// Receipt returns what a ticket's slot holds, and how long a reply in its next receipt may be. In
+	// place of a receipt with a lower number than the ticket's, it may return the zero value.
+	Receipt(t Ticket) (r Receipt, replyBytes int, err error)
 	// PutReceipt replaces what a slot holds. It works on full disks too, as a delete does.
 	PutReceipt(key []byte, r Receipt)
 	// Witness lets w follow the operations of this proposal that are in the current log entry,

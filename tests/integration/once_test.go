@@ -119,10 +119,11 @@ func TestPlainClientCountsExactlyWhileLeadersFail(t *testing.T) {
 }
 
 // The leader's entry reaches the others, or does not. The leader hears nothing until it is deposed.
+// In the last round, it is also paused for longer than a write may take.
 func TestDeposedLeaderTellsItsClientsTheTruth(t *testing.T) {
 	t.Parallel()
 	c, network := harness.StartOnNetwork(t, 3)
-	for i, rules := 0, []netfault.Rule{{}, {Cut: true}}; len(rules) > 0; i++ {
+	for i, rules := 0, []netfault.Rule{{}, {Cut: true}, {}}; len(rules) > 0; i++ {
 		if i == 10 {
 			t.Fatal("the leader answers UNKNOWN again and again")
 		}
@@ -132,8 +133,19 @@ func TestDeposedLeaderTellsItsClientsTheTruth(t *testing.T) {
 		harness.Partition(c, network, []*harness.Node{leader}, out, netfault.Rule{Cut: true})
 		replies := make(chan any, 1)
 		go func() { reply, _ := conn.Try("INCR", key); replies <- reply }()
+		if len(rules) == 1 {
+			harness.Eventually(t, 30*time.Second, "the write is in flight", func() error {
+				if pending, _ := leader.Metric("raftcask_pending_entries"); pending == 0 && len(replies) == 0 {
+					return errors.New("no entry is pending")
+				}
+				return nil
+			})
+			leader.Pause()
+			time.Sleep(2 * time.Second)
+		}
 		awaitSuccessor(t, c, leader)
 		network.Heal()
+		leader.Resume()
 		reply, want := <-replies, "1"
 		c.WaitReady()
 		switch t.Logf("round %d: %v", i, reply); {

@@ -96,7 +96,7 @@ func (c *convoy) open(tx command.Tx, i int) {
 	var last receipt.Receipt
 	var err error
 	if ok {
-		last, c.replyBytes, err = book.Receipt(c.ticket.Key)
+		last, c.replyBytes, err = book.Receipt(c.ticket)
 	}
 	switch {
 	case !ok || err != nil:
@@ -188,7 +188,7 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 		if !ok || tx.Now()-sentAt >= receipt.NodeLife.Milliseconds() {
 			return
 		}
-		last, _, err := book.Receipt(ticket.Key)
+		last, _, err := book.Receipt(ticket)
 		if err != nil || last.Number > ticket.Number {
 			return
 		}

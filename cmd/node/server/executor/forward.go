@@ -39,16 +39,14 @@ type forwarder struct {
 	mu      sync.Mutex
 	closed  bool
 	waiting []*parcel
-	senders int              // goroutines that take parcels from waiting
+	sending bool             // a goroutine takes parcels from waiting
 	idle    []receipt.Ticket // the last tickets of the slots that are not in use
 }
 
 const (
-	// maxSenders is how many shared messages may be on their way. With more, each is smaller and
-	// costs the leader more. With one, a write that misses a message waits for two log entries.
-	maxSenders = 2
-	// slowMessage is the time after which a message no longer counts among those, and between two
-	// checks whether its leader still leads.
+	// One shared message is on its way at a time, as the leader has one small entry in flight. More
+	// would be smaller, and make more entries. slowMessage is the time after which the next one may
+	// leave all the same, and the time between two checks whether the leader still leads.
 	slowMessage = 10 * time.Millisecond
 	// A batch travels alone if it has more commands or bytes than these.
 	sharedCalls = 256
@@ -102,8 +100,8 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 	case alone:
 		f.running.Go(func() { f.carry([]*parcel{p}, nil) })
 	default:
-		if f.waiting = append(f.waiting, p); f.senders < maxSenders {
-			f.senders++
+		if f.waiting = append(f.waiting, p); !f.sending {
+			f.sending = true
 			f.running.Go(f.drain)
 		}
 	}
@@ -148,7 +146,7 @@ func (f *forwarder) drain() {
 	}
 }
 
-// take returns the parcels of the next message. If it returns nil, the caller is no sender any more.
+// take returns the parcels of the next message. After nil, the caller must take no more.
 func (f *forwarder) take() []*parcel {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -157,7 +155,7 @@ func (f *forwarder) take() []*parcel {
 		calls, bytes = calls+len(f.waiting[n].calls), bytes+f.waiting[n].bytes
 	}
 	if n == 0 {
-		f.senders--
+		f.sending = false
 		return nil
 	}
 	parcels := slices.Clone(f.waiting[:n])

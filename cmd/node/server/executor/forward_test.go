@@ -229,10 +229,10 @@ func TestWritesOfManyClientsShareAMessage(t *testing.T) {
 			clients.Go(func() { r.want(r.follower, fmt.Sprintf("SET k%d v", c), "OK") })
 		}
 		clients.Wait()
-		if n := r.writes.Load(); n > maxSenders+1 {
+		if n := r.writes.Load(); n > 3 {
 			t.Errorf("64 clients needed %d messages", n)
 		}
-		if n := r.CountKeys().Hidden - 1; n > maxSenders {
+		if n := r.CountKeys().Hidden - 1; n > 1 {
 			t.Errorf("%d receipts", n)
 		}
 	})
@@ -248,7 +248,7 @@ func TestSlowMessagesHoldNobodyUp(t *testing.T) {
 			return serve()
 		}
 		var clients sync.WaitGroup
-		for range 2 * maxSenders {
+		for range 4 {
 			clients.Go(func() { r.want(r.follower, "SET slow v", "OK") })
 			time.Sleep(2 * slowMessage)
 		}
