@@ -70,7 +70,7 @@ func disconnected(err error) bool {
 }
 
 // TestSubscribersOnEveryNodeMissNothingWhenTheLeaderDies: each message is published together with
-// an INCR, so the subscribers must get 1, 2, 3 … up to the counter, whatever the publishers are told.
+// an INCR, so the subscribers must get 1, 2, 3 … up to the counter, with no gap or repeat.
 func TestSubscribersOnEveryNodeMissNothingWhenTheLeaderDies(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
@@ -109,7 +109,7 @@ func TestSubscribersOnEveryNodeMissNothingWhenTheLeaderDies(t *testing.T) {
 			}
 		})
 	}
-	// The node of a subscriber may disconnect it if the election is very slow, but not both nodes may.
+	// A very slow election may disconnect a subscriber, but one of the two must stay.
 	hear := func(what string, count func() int64) {
 		harness.Eventually(t, time.Minute, what, func() error {
 			want := count()

@@ -37,7 +37,7 @@ func (s *Commands) config(ctx context.Context, args [][]byte) command.Reply {
 	return describe.Config(args, append(params, events), s.Info.Port.ResetStats)
 }
 
-// events returns the stored setting. Without a leader, it returns the last one that this node knows.
+// events returns the stored setting. Without a leader, it is the last that this node knows.
 func (s *Commands) events(ctx context.Context) (string, error) {
 	if s.Node.Group().Level() == 0 {
 		return "", nil
