@@ -189,8 +189,8 @@ func outrun(t *testing.T, n *harness.Node, cursor string) {
 		}
 		var oldest, at uint64
 		_, info, _ := strings.Cut(fmt.Sprint(n.Ask("INFO", "changes")), "changes_oldest_cursor:")
-		if _, err := fmt.Sscan(cursor+" "+info, &at, &oldest); err != nil || oldest <= at {
-			return fmt.Errorf("the oldest cursor is %d (%v)", oldest, err)
+		if _, _ = fmt.Sscan(cursor+" "+info, &at, &oldest); oldest <= at {
+			return fmt.Errorf("the oldest cursor is %.20q", info)
 		}
 		return nil
 	})

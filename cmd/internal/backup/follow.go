@@ -158,7 +158,8 @@ func mayPass(err error) bool {
 func (f *follower) copyLog(ctx context.Context) error {
 	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })()
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })
+	defer stop()
 	said, deadline := "", time.Now().Add(f.options.Timeout)
 	for lost := false; ; {
 		var reasons []string
@@ -294,7 +295,7 @@ func (f *follower) makeBases(ctx context.Context) error {
 		next = time.After(time.Minute)
 		switch err := f.tend(ctx); {
 		case ctx.Err() != nil:
-			return nil
+			return nil //nolint:nilerr // an interrupted base is finished by the next run
 		case isLocal(err):
 			return err
 		case err != nil:

@@ -47,7 +47,8 @@ func restoreHistory(ctx context.Context, src, dir, id string, until target, stde
 		return nil, errors.New("its first whole copy is not complete")
 	}
 	i := len(h.bases) - 1
-	for ; i >= 0 && (h.bases[i].index > until.index || h.bases[i].millis > until.millis); i-- {
+	for i >= 0 && (h.bases[i].index > until.index || h.bases[i].millis > until.millis) {
+		i--
 	}
 	if i < 0 {
 		return nil, fmt.Errorf("the backup begins later, with revision %d at %s", h.bases[0].index, moment(h.bases[0].millis))
