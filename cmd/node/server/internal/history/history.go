@@ -116,8 +116,8 @@ func (h *History) Look(now time.Time, state cluster.Members) {
 	defer h.mu.Unlock()
 	h.at = max(h.millis(now), h.at+1, h.started.UnixMilli()+1) // a reader asks for what follows the last At
 	h.latest = state
+	h.noteMembers(&state) // first, because the loss of a node is the cause of an election
 	h.noteLeader(&state)
-	h.noteMembers(&state)
 	switch {
 	case state.Writes:
 		h.noWrites = 0

@@ -114,7 +114,7 @@ function showConsole() {
       location.replace(link('keys'));
       return;
     }
-    if (!shown || shown.name !== name) {
+    if (!shown || shown.name !== name || !found) {
       left.abort();
       left = new AbortController();
       const page = found ? found.open(left.signal) : { element: h('p', 'empty', 'There is no such page, or this user may not see it.') };
@@ -131,7 +131,8 @@ function showConsole() {
   window.addEventListener('resize', tick, { signal: life.signal });
   document.addEventListener('visibilitychange', tick, { signal: life.signal });
   document.addEventListener('keydown', shortcut, { signal: life.signal });
-  watchCluster(life.signal, tick);
+  const isForbidden = () => pages.some((p) => shown && shown.title === p.title && !p.allowed()); // the user has lost a right
+  watchCluster(life.signal, () => (isForbidden() ? route() : tick()));
   route();
 }
 
