@@ -267,6 +267,13 @@ func loginAndRights(t *testing.T, b *tab, n *harness.Node) {
 	}
 	b.follow("/node?id=n1")
 	b.sees("main", "may not see it")
+	// The node refuses what the page does not offer.
+	const ask = "import('./api.js').then(api => api.%s).then(() => 'allowed', error => error.outcome)"
+	for _, request := range []string{"request('clients')", "call(['RAFTCASK', 'OVERVIEW'])", "call(['SLOWLOG', 'GET'])", "call(['SET', 'app/mode', ''])"} {
+		if got := b.eval(fmt.Sprintf(ask, request)); got != "denied" {
+			t.Errorf("%s by the reader: %s", request, got)
+		}
+	}
 
 	admin := harness.DialRedis(t, n.Resp)
 	admin.Do("AUTH", "first")

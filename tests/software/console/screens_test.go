@@ -176,8 +176,11 @@ func TestPicture(t *testing.T) {
 	if *picture == "" {
 		t.Skip("needs -picture")
 	}
+	b := openBrowser(t) // first, so that its start is not in the charts
+	b.resize(1200, 720, 1.5)
 	c := harness.StartCluster(t, 3)
 	leader, own := c.Leader(), c.Follower()
+	b.open(own, "/write")
 	fillShop(t, own)
 	startTraffic(t, c, 32)
 	harness.Sleep(t.Context(), 130*time.Second) // time itself is what the picture shows
@@ -187,9 +190,7 @@ func TestPicture(t *testing.T) {
 	harness.Sleep(t.Context(), 60*time.Second)
 	harness.MustCLI(t, patience, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", own.Resp)
 	harness.Sleep(t.Context(), 55*time.Second)
-	b := openBrowser(t)
-	b.resize(1200, 720, 1.5)
-	b.open(own, "/?range=5m")
+	b.follow("/?range=5m")
 	b.sees("h1", "Writes are safe")
 	b.save(*picture)
 }
