@@ -144,7 +144,7 @@ func groupReady(tx Tx, args [][]byte, i int) int {
 	r := parseStreamRead(args)
 	g := r.openGroup(openStream(tx, args[i]))
 	if _, known := g.consumer(r.consumer); !known {
-		return 1
+		panic(Err("ERR the attempt must create the consumer")) // at once, whoever waits before it
 	}
 	next, ok := g.last.next()
 	if !ok {
