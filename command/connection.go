@@ -9,7 +9,7 @@ var connectionRows = []*Spec{
 	row("auth", -2, Connection, handshake, noKeys, "connection", "1.0.0", "[username] password", "Log in with a password.", nil, Unrestricted),
 	row("quit", -1, Connection, handshake, noKeys, "connection", "1.0.0", "", "Close the connection.", nil, Unrestricted, NotQueued, WhileSubscribed),
 	row("reset", 1, Connection, handshake, noKeys, "connection", "6.2.0", "", "Bring the connection back to its first state.", nil, Unrestricted, NotQueued, WhileSubscribed),
-	row("select", 2, Connection, session, noKeys, "connection", "1.0.0", "index", "Choose the database; there is only 0.", nil, differs("There is only database 0.")),
+	row("select", 2, Connection, session, noKeys, "connection", "1.0.0", "index", "Choose one of the databases 0 to 15.", nil, differs("After a refused SELECT, commands on data are refused until another SELECT succeeds.")),
 	explained(container(row("client", -2, Connection, "", noKeys, "connection", "2.4.0", "subcommand [argument ...]", "Describe and close connections, and set up this one.", nil),
 		row("client|caching", 3, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "(YES|NO)", "Say whether the keys of the next command are tracked, with OPTIN or OPTOUT.", nil),
 		row("client|capa", -3, Connection, "loading stale", noKeys, "connection", "7.4.0", "capability [capability ...]", "Tell what the client can do. REDIRECT: it follows the reply REDIRECT to the leader. FAREWELL: it accepts an error reply from a node that stops, even if it has sent no command. INDEPENDENT: an error reply to one command does not make it send other commands again.", nil, Unrestricted),

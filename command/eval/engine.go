@@ -237,7 +237,7 @@ func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly b
 		Context: context.Background(), limits: &e.limits, tx: bounded, readOnly: readOnly || s.readOnly,
 		deadline: now.Add(e.limits.Time), nextHeap: now.Add(heapEvery),
 	}
-	r.caller = call.Caller()
+	r.caller, r.db = call.Caller(), call.DB
 	defer time.AfterFunc(e.limits.Time, func() { r.overdue.Store(true) }).Stop()
 	e.running.Store(r)
 	defer e.running.Store(nil)

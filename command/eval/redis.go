@@ -133,6 +133,8 @@ func (r *run) command(args [][]byte) command.Reply {
 		if bad := command.CheckDBIndex(args[1]); bad != nil {
 			return *bad
 		}
+		db, _ := command.ParseInt(args[1])
+		r.db = int(db)
 		return command.OK()
 	case strings.HasPrefix(spec.Name, "pubsub|") && spec.Run == nil && r.limits.Subscribers != nil:
 		if refused := r.refuses(spec, args); refused != nil {
@@ -153,7 +155,7 @@ func (r *run) command(args [][]byte) command.Reply {
 	if spec.Administers() && r.limits.Administers != nil {
 		r.limits.Administers(r.caller, args)
 	}
-	call := command.Call{Spec: spec, Args: args}
+	call := command.Call{Spec: spec, Args: args, DB: r.db}
 	var reply command.Reply
 	begin := time.Now()
 	r.tx.Try(func() bool { reply = call.Run(r.tx, nil); return true })

@@ -17,6 +17,7 @@ import (
 // run counts what a running script uses. The interpreter calls Done before each instruction, so a
 // script can be stopped anywhere. A function that may take a long time calls step.
 type run struct {
+	db int // SELECT changes it until the script ends
 	context.Context
 	limits   *Limits
 	tx       command.Tx

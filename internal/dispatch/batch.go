@@ -85,6 +85,9 @@ func (c *Client) Check(r Request) *command.Reply {
 			return command.LevelTooLow(r.call.Spec, err.Error())
 		}
 	}
+	if refused := c.checkDatabase(r); refused != nil {
+		return refused
+	}
 	return command.Check(r.call.Spec, r.call.Args, c.d.cfg.MaxValueBytes)
 }
 
@@ -110,6 +113,10 @@ func (c *Client) AddWatch(b *Batch, r Request) *command.Reply {
 	if call.Spec != r.call.Spec.Carrier {
 		panic("BUG: " + r.call.Spec.Name + " watches no keys")
 	}
+	if refused := c.checkDatabase(r); refused != nil {
+		return refused
+	}
+	call.DB = r.call.DB
 	if refused := command.Check(call.Spec, call.Args, c.d.cfg.MaxValueBytes); refused != nil {
 		return refused
 	}

@@ -49,6 +49,7 @@ type Client struct {
 	d    *Dispatcher
 	from Origin
 	who  login
+	db   int
 
 	port context.Context // ends when the front end cancels the running commands
 	ctx  context.Context // also ends when the client is cut off
@@ -167,9 +168,9 @@ func (c *Client) Admit(args [][]byte) (Request, *command.Reply) {
 		}
 	}
 	if c.d.monitors.any.Load() {
-		c.d.monitors.show(c.from.Addr.String(), sub, args)
+		c.d.monitors.show(c.from.Addr.String(), c.db, sub, args)
 	}
-	return Request{call: command.Call{Spec: sub, Args: args}, client: c, checked: c.who.users}, nil
+	return Request{call: command.Call{Spec: sub, Args: args, DB: c.db}, client: c, checked: c.who.users}, nil
 }
 
 // May reports whether the client's user may run a command. It is for routes that show what a

@@ -82,7 +82,7 @@ func (c *Client) HasUser(name string) (exists, open bool) {
 
 // Reset brings the client back to its first state: it has not logged in, and has no name.
 func (c *Client) Reset() {
-	c.Name, c.Writer, c.ageKnown = "", 0, false
+	c.Name, c.Writer, c.ageKnown, c.db = "", 0, false, 0
 	c.Memory.Keep.Store(false)
 	c.become("")
 }

@@ -47,12 +47,12 @@ func (m *monitors) remove(c *Client) {
 
 // show passes a command to the clients that have sent MONITOR. It leaves out logins and
 // administration, because they may contain passwords.
-func (m *monitors) show(sender string, spec *command.Spec, args [][]byte) {
+func (m *monitors) show(sender string, db int, spec *command.Spec, args [][]byte) {
 	if logsIn(spec) || spec.InCategory("admin") {
 		return
 	}
 	now := time.Now()
-	line := fmt.Appendf(nil, "%d.%06d [0 %s]", now.Unix(), now.Nanosecond()/1000, sender)
+	line := fmt.Appendf(nil, "%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, sender)
 	tooLong := false
 	for _, arg := range args {
 		if tooLong = len(line)+len(arg) > MaxMonitorBytes; tooLong {

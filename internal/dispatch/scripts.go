@@ -22,7 +22,7 @@ func (d *Dispatcher) ScriptAdministers(who command.Caller, args [][]byte) {
 // ScriptRan shows a command of a script to MONITOR, and counts it for INFO commandstats.
 func (d *Dispatcher) ScriptRan(call command.Call, failed bool, took time.Duration) {
 	if d.monitors.any.Load() {
-		d.monitors.show("lua", call.Spec, call.Args)
+		d.monitors.show("lua", call.DB, call.Spec, call.Args)
 	}
 	stats := d.stats.bySpec[call.Spec]
 	stats.inScripts.Add(1)

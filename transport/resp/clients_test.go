@@ -197,7 +197,7 @@ func TestRedisCLI(t *testing.T) {
 		{"-r 3 incr n", "", "1\n2\n3"},
 		{"--scan --pattern a*", "", "a"},
 		{"-e foo bar", "", "ERR unknown command 'foo', with args beginning with: 'bar'"},
-		{"-n 1 set k other", "", "SELECT 1 failed: ERR DB index is out of range\nERR not applied: "},
+		{"-n 16 set k other", "", "SELECT 16 failed: ERR DB index is out of range\nERR not applied: "},
 		{"get k", "", "hello"},
 		{"--pipe", "SET piped 1\r\nINCR piped\r\n", "errors: 0, replies: 2"},
 		{"command count", "", fmt.Sprint(len(command.All()))},

@@ -17,7 +17,7 @@ import (
 type clientInfo struct {
 	name, libName, libVer string
 	user                  string
-	proto                 int
+	proto, db             int
 }
 
 // profile is a clientInfo that other sessions read, for CLIENT LIST. The session itself reads it
@@ -105,7 +105,7 @@ func (c *session) connection(r dispatch.Request) {
 		_, dropped, _ := c.conn.takeMessages()
 		c.client.Memory.Take(-dropped)
 		c.client.Reset()
-		c.profile.change(func(info *clientInfo) { info.name, info.proto = "", 2 })
+		c.profile.change(func(info *clientInfo) { info.name, info.proto, info.db = "", 2, 0 })
 		c.replyIn(command.Simple("RESET"), 2)
 	case "monitor":
 		c.monitor = new(r)
@@ -119,15 +119,24 @@ func (c *session) connection(r dispatch.Request) {
 
 // errNowhere answers data commands after a refused SELECT. Otherwise clients that ignore the
 // refusal would overwrite keys of database 0.
-var errNowhere = command.Err("ERR not applied: this connection has selected a database that does not exist. There is only database 0: " +
-	"send SELECT 0, or remove the database number from the client's settings")
+var errNowhere = command.Err("ERR not applied: this connection has selected a database that does not exist. There are the databases 0 to 15: " +
+	"send SELECT with one of them, or correct the database number in the client's settings")
 
 func (c *session) selectDB(index []byte) command.Reply {
 	bad := command.CheckDBIndex(index)
 	if c.nowhere = bad != nil; c.nowhere {
 		return *bad
 	}
+	db, _ := command.ParseInt(index)
+	c.useDB(int(db))
 	return command.OK()
+}
+
+func (c *session) useDB(db int) {
+	if db != c.client.DB() {
+		c.client.Select(db)
+		c.profile.change(func(info *clientInfo) { info.db = db })
+	}
 }
 
 func ping(args [][]byte, listening bool) command.Reply {
@@ -298,11 +307,11 @@ func (c *session) describe(now time.Time, nameBytes int) string {
 		flags = "b" + strings.TrimPrefix(flags, "N")
 	}
 	idle := now.Sub(time.UnixMilli(c.lastActive.Load()))
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%s idle=%s flags=%s db=0 sub=%d psub=%d ssub=%d multi=-1 watch=0 "+
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%s idle=%s flags=%s db=%d sub=%d psub=%d ssub=%d multi=-1 watch=0 "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%d tot-mem=%d events=r cmd=%s user=%s redir=%d "+
 		"resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.conn.RemoteAddr(), c.conn.LocalAddr(), info.name, seconds(now.Sub(c.created)), seconds(idle),
-		flags, subs[pubsub.Channel], subs[pubsub.Pattern], subs[pubsub.Shard], c.out.Pending(), c.client.Memory.Held(), cmd, info.user,
+		flags, info.db, subs[pubsub.Channel], subs[pubsub.Pattern], subs[pubsub.Shard], c.out.Pending(), c.client.Memory.Held(), cmd, info.user,
 		redirection(state.Tracking), info.proto, info.libName, info.libVer)
 }
 

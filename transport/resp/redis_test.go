@@ -32,7 +32,7 @@ func startRedis(t *testing.T) string {
 	addr := ln.Addr().String()
 	ln.Close()
 	_, port, _ := strings.Cut(addr, ":")
-	cmd := exec.Command(path, "--port", port, "--databases", "1", "--bind", "127.0.0.1", "--dir", t.TempDir(),
+	cmd := exec.Command(path, "--port", port, "--bind", "127.0.0.1", "--dir", t.TempDir(),
 		"--hz", "500", "--save", "", "--appendonly", "no", "--proto-max-bulk-len", strconv.Itoa(command.DefaultMaxValueBytes))
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

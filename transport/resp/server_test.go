@@ -48,7 +48,7 @@ func TestNothingGoesToDatabase0InsteadOfAnother(t *testing.T) {
 	c := dial(t, start(t, Config{}, newFake()))
 	refused := "-" + errNowhere.Text() + "\r\n"
 	c.ask("SET k v", "+OK\r\n")
-	c.ask("SELECT 1", "-ERR DB index is out of range\r\n")
+	c.ask("SELECT 16", "-ERR DB index is out of range\r\n")
 	c.ask("SET k other", refused)
 	c.ask("GET k", refused)
 	c.ask("PING", "+PONG\r\n")
@@ -58,7 +58,7 @@ func TestNothingGoesToDatabase0InsteadOfAnother(t *testing.T) {
 	c.ask("SELECT 0", "+OK\r\n")
 	c.ask("GET k", "$1\r\nv\r\n")
 	c.ask("MULTI", "+OK\r\n")
-	c.ask("SELECT 1", "-ERR DB index is out of range\r\n")
+	c.ask("SELECT 16", "-ERR DB index is out of range\r\n")
 	c.ask("SET k other", refused)
 	c.ask("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n")
 	c.ask("MULTI", "+OK\r\n")

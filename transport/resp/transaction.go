@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // transaction has the commands of a connection since MULTI, and the keys that the connection
@@ -18,9 +19,12 @@ type transaction struct {
 	broken  bool               // a command was refused, so EXEC discards the others
 	queued  []dispatch.Request // including those about the connection or the node
 	watched map[string]command.Watched
-	blind   bool // a WATCH failed
-	bytes   int  // bytes of queued and watched
-	copies  int  // bytes of the keys of the map watched
+	// db is the database at MULTI. A queued SELECT applies at once to the commands that are queued
+	// after it, but to the connection only when the transaction has run.
+	db     int
+	blind  bool // a WATCH failed
+	bytes  int  // bytes of queued and watched
+	copies int  // bytes of the keys of the map watched
 }
 
 // watches reports whether the connection watches keys. If it does, no read may be stale. A stale
@@ -106,7 +110,7 @@ func (c *session) transact(r dispatch.Request) {
 	case spec.Name == "multi" && c.tx.open:
 		c.reply(command.Err("ERR MULTI calls can not be nested"))
 	case spec.Name == "multi":
-		c.tx.open = true
+		c.tx.open, c.tx.db = true, c.client.DB()
 		c.reply(command.OK())
 	case spec.Name == "watch" && c.tx.open:
 		c.tx.bytes += argBytes(r.Args()) // these arguments share their memory with queued ones
@@ -119,10 +123,12 @@ func (c *session) transact(r dispatch.Request) {
 	case !c.tx.open:
 		c.reply(command.Err("ERR " + strings.ToUpper(spec.Name) + " without MULTI"))
 	case spec.Name == "discard":
+		c.useDB(c.tx.db)
 		c.tx = transaction{}
 		c.reply(command.OK())
 	default:
 		tx := c.tx
+		c.useDB(tx.db)
 		c.execute(r, &tx)
 		c.tx = transaction{}
 	}
@@ -154,6 +160,7 @@ func (c *session) watch(r dispatch.Request) {
 		c.tx.watched = make(map[string]command.Watched, len(keys))
 	}
 	for _, w := range found {
+		w.Key = keyspace.InDatabase(r.DB(), w.Key)
 		if _, known := c.tx.watched[string(w.Key)]; !known {
 			w.Key = bytes.Clone(w.Key) // the argument would keep its neighbors in memory
 			c.tx.watched[string(w.Key)] = w

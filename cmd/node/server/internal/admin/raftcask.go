@@ -60,7 +60,7 @@ func (s *Commands) raftcask(ctx context.Context, call command.Call) command.Repl
 	}
 	name := strings.TrimPrefix(call.Spec.Name, "raftcask|")
 	if name == "read" {
-		return s.readStale(ctx, call.Args)
+		return s.readStale(ctx, call)
 	}
 	if name == "backup-log" {
 		return s.backupLog(ctx, call.Args[2:])

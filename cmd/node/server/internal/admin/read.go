@@ -11,7 +11,8 @@ import (
 // readStale answers RAFTCASK READ <max-staleness-ms | ANY> <command> [<argument> ...]: one stale
 // read, whatever the READMODE of the connection. The reply has the age of the data in ms (-1:
 // unknown) and the command's reply.
-func (s *Commands) readStale(ctx context.Context, args [][]byte) command.Reply {
+func (s *Commands) readStale(ctx context.Context, call command.Call) command.Reply {
+	args := call.Args
 	maxAge := time.Duration(-1)
 	if !command.IsWord(args[2], "ANY") {
 		var ok bool
@@ -32,7 +33,7 @@ func (s *Commands) readStale(ctx context.Context, args [][]byte) command.Reply {
 	if refused := command.Check(spec, inner, s.MaxValueBytes); refused != nil {
 		return *refused
 	}
-	replies, age, known := s.Executor.ExecStale(ctx, []command.Call{{Spec: spec, Args: inner}}, maxAge)
+	replies, age, known := s.Executor.ExecStale(ctx, []command.Call{{Spec: spec, Args: inner, DB: call.DB}}, maxAge)
 	if replies[0].IsErr() {
 		return replies[0]
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/feed"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/pubsub"
 	"github.com/raftcask/raftcask/transport/resp"
 )
@@ -68,10 +69,18 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		changesSection(node.Group().Feed().Stats()),
 	}
 	sections = append(withListeners(sections, s.Hub.Stats()), s.Port.Sections()...)
-	if status.Keys == 0 {
-		return append(sections, section("Keyspace"))
+	return append(sections, keyspaceSection(node.Group().Store().Census()))
+}
+
+// keyspaceSection has a line for each database that has keys.
+func keyspaceSection(census keyspace.Census) describe.Section {
+	var fields []string
+	for db, n := range census.Databases {
+		if n.Keys > 0 {
+			fields = append(fields, fmt.Sprint("db", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n.Keys, n.Expiring))
+		}
 	}
-	return append(sections, section("Keyspace", "db0", fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", status.Keys, stats.Expiring)))
+	return section("Keyspace", fields...)
 }
 
 func changesSection(stats feed.Stats) describe.Section {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/setting"
 )
 
@@ -15,7 +16,7 @@ import (
 func (s *Reporter) Settings() []describe.Param {
 	host, port := places.SplitAddr(s.Port.Addr().String())
 	immutable := section("",
-		"bind", host, "cluster-enabled", "no", "databases", "1", "dir", s.DataDir, "io-threads", "1", "port", strconv.Itoa(port))
+		"bind", host, "cluster-enabled", "no", "databases", strconv.Itoa(keyspace.Databases), "dir", s.DataDir, "io-threads", "1", "port", strconv.Itoa(port))
 	const durable, noEviction = "every write is in the log on disk before its reply", "values are on disk, and no key is ever evicted"
 	// Any other value would promise something untrue.
 	fixed := []describe.Param{
