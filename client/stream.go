@@ -146,7 +146,7 @@ func (s *consumer) claim(ctx context.Context) error {
 		s.searchFrom, s.searchAt = "-", time.Now().Add(s.ClaimAfter/4)
 		return nil
 	}
-	s.searchFrom = string(id) // the entry is not idle any more, whoever gets it
+	s.searchFrom = "(" + string(id) // an entry that fails again and again must not hide the later ones
 	deliveries, _ := itemAt(pending, 3).(int64)
 	return s.process(ctx, s.client.one(ctx, newRequest("XCLAIM", s.key, s.Group, s.Consumer, idle, string(id))), deliveries+1)
 }

@@ -92,7 +92,7 @@ func (c *Client) await(r Request, mode Mode) command.Reply {
 		if reply := b.run(); !isNil(&reply) {
 			return reply
 		}
-		return errNoFeed
+		return command.NilArray() // a backend without a log has waited by itself, or cannot
 	}
 	if len(b.wait.Keys) > maxAwaited {
 		return command.Err(fmt.Sprintf("ERR not applied: a command may wait for at most %d keys", maxAwaited))

@@ -193,9 +193,6 @@ func (f *family) round(t *testing.T, d *draw, p *pair) (same bool) {
 	}
 	for i, args := range script {
 		want, got := p.both(args...)
-		if got == "-ERR this server has no log of changes\r\n" { // the fake backend cannot wait
-			got = map[string]string{"2": "*-1\r\n", "3": "_\r\n"}[p.proto]
-		}
 		same = got == want || f.allows != nil && f.allows(args, got, want)
 		if f.mend != nil && same {
 			same = f.mend(p, args, got, want)

@@ -34,8 +34,17 @@ func Start() string {
 
 type backend struct{ mem *commandtest.Memory }
 
-func (b backend) Exec(_ context.Context, calls []command.Call) []command.Reply {
-	return b.mem.Exec(calls)
+// Exec polls for a command that waits, because there is no log to follow.
+func (b backend) Exec(ctx context.Context, calls []command.Call) []command.Reply {
+	for begin := time.Now(); ; time.Sleep(5 * time.Millisecond) {
+		replies := b.mem.Exec(calls)
+		if len(calls) != 1 || replies[0].Kind() != command.KindNil && replies[0].Kind() != command.KindNilArray {
+			return replies
+		}
+		if wait := calls[0].Wait(); wait == nil || wait.Timeout > 0 && time.Since(begin) >= wait.Timeout || ctx.Err() != nil {
+			return replies
+		}
+	}
 }
 
 func (b backend) ExecStale(ctx context.Context, calls []command.Call, _ time.Duration) ([]command.Reply, time.Duration, bool) {
