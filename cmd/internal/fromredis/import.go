@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -170,10 +171,15 @@ func (p *pair) checkFields(ctx context.Context, k *key, page []member) error {
 		return nil
 	}
 	answers, err := p.from(ctx, withNames(command{"HPTTL", k.name, "FIELDS", len(page)}, page))
-	if err == nil && slices.ContainsFunc(list(answers[0].Value), func(ttl any) bool { return number(ttl) >= 0 }) {
+	switch {
+	case err != nil:
+		return err
+	case answers[0].Err != nil && !strings.Contains(strings.ToLower(answers[0].Err.Error()), "unknown command"):
+		return answers[0].Err
+	case slices.ContainsFunc(list(answers[0].Value), func(ttl any) bool { return number(ttl) >= 0 }):
 		return problem("the hash has fields that expire, which raftcask does not have")
 	}
-	return err
+	return nil
 }
 
 func addCommand(kind, name string, page []member) command {

@@ -1,0 +1,177 @@
+package fromredis
+
+// These tests play sources that the installed Redis cannot be. tests/integration has a real one.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/node/cli"
+	redis "github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/commandtest"
+	"github.com/raftcask/raftcask/internal/keyspace"
+)
+
+// side runs commands on a data set in memory. If play returns true, its result is the answer.
+type side struct {
+	*commandtest.Memory
+	play func(line string) (client.Result, bool)
+}
+
+func newSide() *side {
+	s := &side{Memory: commandtest.New(), play: func(string) (client.Result, bool) { return client.Result{}, false }}
+	_ = s.Put(keyspace.Level, []byte("1"), 0) // it fails only for a long value
+	return s
+}
+
+func (s *side) do(args ...any) client.Result {
+	var words [][]byte
+	for _, arg := range args {
+		words = append(words, fmt.Append(nil, arg))
+	}
+	spec, known := redis.Find(words[0])
+	if !known {
+		return client.Result{Err: problem("ERR unknown command")}
+	}
+	spec, _ = spec.Sub(words)
+	reply := s.Run(spec, words)
+	if reply.IsErr() {
+		return client.Result{Err: problem(reply.Text())}
+	}
+	return client.Result{Value: valueOf(reply)}
+}
+
+func valueOf(r redis.Reply) any {
+	switch r.Kind() {
+	case redis.KindNil, redis.KindNilArray:
+		return nil
+	case redis.KindInt:
+		return r.Int()
+	case redis.KindSimple, redis.KindBulk:
+		return r.Text() + string(r.Bytes())
+	}
+	var items []any
+	for item := range r.All() {
+		items = append(items, valueOf(item))
+	}
+	return items
+}
+
+func (s *side) serve(_ context.Context, commands ...command) (answers []client.Result, _ error) {
+	for _, c := range commands {
+		answer, played := s.play(fmt.Sprintln(c...))
+		if !played {
+			answer = s.do(c...)
+		}
+		answers = append(answers, answer)
+	}
+	return answers, nil
+}
+
+// importKey imports the key "k", and returns what is said about it.
+func importKey(t *testing.T, from, to *side) (said string, j *job) {
+	var stderr strings.Builder
+	j = &job{shown: cli.ShowProgress(&stderr, func() string { return "" })}
+	p := &pair{job: j, from: from.serve, to: to.serve}
+	keys, err := p.describe(t.Context(), []string{"k"})
+	if err == nil {
+		err = importBatch(t.Context(), p, keys)
+	}
+	if j.shown.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	return stderr.String(), j
+}
+
+// answering plays the answers for the commands that begin with the given texts.
+func answering(answers map[string]any) func(string) (client.Result, bool) {
+	return func(line string) (client.Result, bool) {
+		for start, answer := range answers {
+			if strings.HasPrefix(line, start) {
+				err, _ := answer.(error)
+				return client.Result{Value: answer, Err: err}, true
+			}
+		}
+		return client.Result{}, false
+	}
+}
+
+func wantOnlyTheOldValue(t *testing.T, to *side) {
+	t.Helper()
+	if keys, value := to.do("KEYS", "*").Value, to.do("GET", "k").Value; fmt.Sprint(keys, value) != "[k]old" {
+		t.Errorf("the cluster has the keys %v, and k is %v", keys, value)
+	}
+}
+
+func TestWhatCannotBeTakenIsNamed(t *testing.T) {
+	for want, answers := range map[string]map[string]any{
+		`the type "ReJSON-RL"`: {"TYPE": "ReJSON-RL"},
+		"fields that expire":   {"DUMP": "a form of Redis 7.4", "HPTTL": []any{int64(5000)}},
+		"NOPERM":               {"DUMP": "a form of Redis 7.4", "HPTTL": problem("NOPERM")},
+	} {
+		from, to := newSide(), newSide()
+		from.do("HSET", "k", "f", "v")
+		to.do("SET", "k", "old")
+		from.play = answering(answers)
+		if said, j := importKey(t, from, to); !strings.Contains(said, `key "k": `) || !strings.Contains(said, want) || j.problems.Load() != 1 {
+			t.Errorf("said %q, want %q", said, want)
+		}
+		wantOnlyTheOldValue(t, to)
+	}
+}
+
+func TestPartOfAKeyNeverPassesForTheWhole(t *testing.T) {
+	for _, loser := range []string{"source", "cluster"} {
+		from, to := newSide(), newSide()
+		from.do(append([]any{"RPUSH", "k"}, slices.Repeat([]any{"element"}, 3*firstPageMembers)...)...)
+		to.do("SET", "k", "old")
+		from.play = func(line string) (client.Result, bool) {
+			if second := strings.HasPrefix(line, fmt.Sprint("LRANGE k ", firstPageMembers)); second && loser == "source" {
+				from.do("DEL", "k")
+			} else if second {
+				to.do("DEL", at(to.do("KEYS", "k:*").Value, 0))
+			}
+			return client.Result{}, strings.HasPrefix(line, "MEMORY")
+		}
+		if said, j := importKey(t, from, to); j.done.Load() != 0 || j.gone.Load()+j.problems.Load() != 1 || (said == "") != (loser == "source") {
+			t.Errorf("the %s has lost the key: %d imported, said %q", loser, j.done.Load(), said)
+		}
+		wantOnlyTheOldValue(t, to)
+	}
+}
+
+func TestStreamInAnUnknownFormIsCopiedByCommands(t *testing.T) {
+	from, to := newSide(), newSide()
+	for line := range strings.Lines("XADD k 1 f a\nXADD k 2 f b\nXADD k 3 f c\nXGROUP CREATE k g 0\nXREADGROUP GROUP g c STREAMS k >\nXTRIM k MAXLEN 0\nEXPIRE k 1000") {
+		var args []any
+		for word := range strings.FieldsSeq(line) {
+			args = append(args, word)
+		}
+		from.do(args...)
+	}
+	from.play = answering(map[string]any{"DUMP": "a form of Redis 8.6"})
+	if said, j := importKey(t, from, to); j.done.Load() != 1 || number(to.do("TTL", "k").Value) < 900 {
+		t.Fatalf("said %q; the time to live is %v", said, to.do("TTL", "k"))
+	}
+	for _, c := range []command{{"XINFO", "STREAM", "k"}, {"XINFO", "GROUPS", "k"}, {"XPENDING", "k", "g"}, {"DBSIZE"}} {
+		if got, want := fmt.Sprint(to.do(c...)), fmt.Sprint(from.do(c...)); got != want {
+			t.Errorf("%s: %s, want %s", c, got, want)
+		}
+	}
+}
+
+// FuzzSourceURL checks that no error shows the password.
+func FuzzSourceURL(f *testing.F) {
+	for _, rest := range []string{"@host", "@[::1]:1/15", "/x@host", "#@host", "@host:port", "%zz@host/0", "@host/-1", "@"} {
+		f.Add(rest)
+	}
+	f.Fuzz(func(t *testing.T, rest string) {
+		if _, err := new(Flags).parse("redis://user:hunter2" + rest); err != nil && (strings.Contains(err.Error(), "hunter2") || !cli.IsUsage(err)) {
+			t.Error(err)
+		}
+	})
+}
