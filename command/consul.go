@@ -6,11 +6,12 @@ package command
 //	verb key value flags index session
 //
 // The verbs are those of Consul's /v1/txn. Three subcommands run such a list, so that an ACL can
-// tell them apart as it does GET, SET and DELPREFIX: READ only reads, WRITE also writes single keys,
-// and PRUNE also deletes prefixes.
+// tell them apart as it does GET, SET and DELPREFIX: READ only reads, WRITE also writes single
+// keys, and PRUNE also deletes prefixes.
 //
 // A key in a reply is [key, type, value, revision, flags, lock index, session]. The type is that of
-// TYPE, the value is nil unless it is a string that was asked for, and the revision is as in GETREV.
+// TYPE, the value is nil unless it is a string that was asked for, and the revision is as in
+// GETREV.
 
 import (
 	"bytes"
@@ -140,8 +141,8 @@ func (k *consulKey) reply(withValue bool) Reply {
 		BulkString(strconv.FormatUint(k.flags, 10)), Int(int64(k.lockIndex)), BulkString(k.session()))
 }
 
-// readConsulKey reads a key and its attributes at one moment. A change of the attributes rewrites the
-// key, so they belong together if the key has the same revision before and after.
+// readConsulKey reads a key and its attributes at one moment. A change of the attributes rewrites
+// the key, so they belong together if the key has the same revision before and after.
 func readConsulKey(tx Tx, key []byte, withValue bool) consulKey {
 	const attempts = 1000 // one takes microseconds, and a commit takes far longer
 	k := consulKey{key: key}
@@ -195,8 +196,8 @@ func runConsulGet(tx Tx, args [][]byte) Reply {
 }
 
 // consulTxn collects the reply to a transaction: [revision, failures, results]. A failure is
-// [number of the operation, reason]. If there is none, results has a list of keys for each operation.
-// Otherwise nothing was written.
+// [number of the operation, reason]. If there is none, results has a list of keys for each
+// operation. Otherwise nothing was written.
 type consulTxn struct {
 	failures, results []Reply
 	room              consulRoom
@@ -224,8 +225,8 @@ func (t *consulTxn) reply(revision uint64) Reply {
 	return Array(Int(int64(revision)), Array(t.failures...), Array(t.results...))
 }
 
-// returnsValue includes check-session, because the HTTP API needs the value to learn the revision of
-// a write that is not applied yet.
+// returnsValue includes check-session, because the HTTP API needs the value to learn the revision
+// of a write that is not applied yet.
 func (op *consulOp) returnsValue() bool {
 	return strings.HasPrefix(op.verb, "get") || op.verb == "check-session"
 }
@@ -294,8 +295,8 @@ func (s keySpan) has(key []byte) bool {
 	return bytes.HasPrefix(key, s.from) && (s.prefix || len(key) == len(s.from))
 }
 
-// walkConsulKeys returns the keys that the operations name, in order. One walk jumps over them and over
-// their attributes, so all are of one moment.
+// walkConsulKeys returns the keys that the operations name, in order. One walk jumps over them and
+// over their attributes, so all are of one moment.
 func walkConsulKeys(tx Tx, ops []consulOp) (revision uint64, keys []consulKey) {
 	walker, ok := as[Walker](tx)
 	if !ok {
@@ -487,9 +488,9 @@ func runConsulGrant(tx Tx, args [][]byte) Reply {
 	return BulkString(l.id.String())
 }
 
-// sessionsReply is [index, sessions]. The index changes when any lease begins or ends, and must have
-// been read before the leases. A session is [id, milliseconds, lock delay, 1 if it releases its
-// keys, description, revision].
+// sessionsReply is [index, sessions]. The index changes when any lease begins or ends, and must
+// have been read before the leases. A session is [id, milliseconds, lock delay, 1 if it releases
+// its keys, description, revision].
 func sessionsReply(index uint64, leases ...lease) Reply {
 	sessions := make([]Reply, len(leases))
 	for i, l := range leases {

@@ -146,9 +146,9 @@ func proxied(r *http.Request) bool {
 }
 
 // fromOtherSite reports whether a browser says that a page with another origin has caused the
-// request. Browsers send Sec-Fetch-Site only with TLS or to localhost, and Origin with every request
-// that can write. A GET that has none of the three headers changes nothing, and the headers of the
-// answer keep it from the page.
+// request. Browsers send Sec-Fetch-Site only with TLS or to localhost, and Origin with every
+// request that can write. A GET that has none of the three headers changes nothing, and the headers
+// of the answer keep it from the page.
 func fromOtherSite(r *http.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
 		return site != "same-origin" && site != "none"

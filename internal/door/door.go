@@ -1,4 +1,5 @@
-// Package door lets HTTP requests reach the dispatcher. The HTTP API and the console are its routes.
+// Package door lets HTTP requests reach the dispatcher. The HTTP API and the console are its
+// routes.
 //
 //	d := door.New(cfg)
 //	d.Handle("/v1/", func(v *door.Visit) {
@@ -11,8 +12,8 @@
 // Operators open the HTTP port to Prometheus and to probes, which must get no data. So a route runs
 // only if all of this holds (admit.go):
 //
-//   - The client could use the Redis port too. It has a certificate if that port demands one, and it
-//     has reached an address on which that port listens.
+//   - The client could use the Redis port too. It has a certificate if that port demands one, and
+//     it has reached an address on which that port listens.
 //   - No page of another site has sent the request. Browsers add certificates and Basic
 //     credentials by themselves, so this does not depend on the login.
 //   - The client has logged in, and the dispatcher judges each of its commands.
@@ -23,7 +24,7 @@
 // # Connections
 //
 // A connection keeps its login while the credentials and the users stay the same. So a changed
-// password takes effect at the next command, and a neighbour who guesses passwords delays only the
+// password takes effect at the next command, and a neighbor who guesses passwords delays only the
 // first request. A connection that has logged in counts towards Config.MaxConns, and no longer
 // towards the limit of the port. So waiting clients take no room from probes.
 //

@@ -16,8 +16,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-// forConsul was written for Consul. Each test gets the HTTP address of a follower and the process id
-// of the leader, and kills the leader halfway.
+// forConsul was written for Consul. Each test gets the HTTP address of a follower and the process
+// id of the leader, and kills the leader halfway.
 var forConsul = []software{
 	{
 		name: "github.com/hashicorp/consul/api", use: useConsulAPI, killsLeader: true,

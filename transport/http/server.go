@@ -117,7 +117,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// mount puts the door in front of the other routes. A ServeMux would redirect keys that contain "//".
+// mount puts the door in front of the other routes. A ServeMux would redirect keys that contain
+// "//".
 func (s *Server) mount(d *door.Door, limited *crowd) {
 	s.server.Handler = nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		if d.Serves(r.URL.Path) {

@@ -84,8 +84,8 @@ func (d *dump) longestValue() (n int) {
 	return n
 }
 
-// valueLimit returns the longest value that the cluster accepts. If the user may not ask, it returns
-// the limit of any cluster.
+// valueLimit returns the longest value that the cluster accepts. If the user may not ask, it
+// returns the limit of any cluster.
 func valueLimit(ctx context.Context, sdk *client.Client) (int, error) {
 	const setting = "proto-max-bulk-len"
 	answer, err := sdk.Do(ctx, "CONFIG", "GET", setting)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -313,8 +314,8 @@ func transactionIsAllOrNothing(a *api) {
 	a.want("PUT /v1/txn", txn(`"Verb":"delete-cas","Key":"t/3","Index":`+index), "409 …index is stale…")
 }
 
-// indexOfATransactionLosesNoUpdate: writes that share an entry share a revision, but only the last of
-// them may build on it.
+// indexOfATransactionLosesNoUpdate: writes that share an entry share a revision, but only the last
+// of them may build on it.
 func indexOfATransactionLosesNoUpdate(a *api) {
 	var writers sync.WaitGroup
 	var owners sync.Map
@@ -385,7 +386,8 @@ func queriesBlockUntilTheirKeysChange(a *api) {
 	changed("200 2")
 	created("200 3")
 
-	// A deletion between two queries ends the second one at once, and so does an index of the future.
+	// A deletion between two queries ends the second one at once, and so does an index of the
+	// future.
 	list = a.do("GET /v1/kv/w/?recurse", "").index()
 	a.redis("DEL", "w/c")
 	a.want("GET /v1/kv/w/?keys&index="+list, "", `200 ["w/a"]`)
@@ -457,8 +459,8 @@ func aclsHold(a *api) {
 	a.check("a stream", answer{body: next()}, "0 event: error\n…NOAUTH…")
 }
 
-// TestWaitingQueriesLeaveRoomForProbes: there are more of them than the port has room for probes, and
-// none is closed for a newer one. They end when their clients leave.
+// TestWaitingQueriesLeaveRoomForProbes: there are more of them than the port has room for probes,
+// and none is closed for a newer one. They end when their clients leave.
 func TestWaitingQueriesLeaveRoomForProbes(t *testing.T) {
 	queries := 5000
 	if testing.Short() {
@@ -477,7 +479,7 @@ func TestWaitingQueriesLeaveRoomForProbes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if conns = append(conns, conn); i%100 == 99 {
-			a.until(strconv.Itoa(i+1)+" queries to wait", func() bool { return int(a.s.dispatcher.Blocked()) == i+1 })
+			a.until(strconv.Itoa(i+1)+" queries to wait", func() bool { return a.s.dispatcher.Blocked() == i+1 })
 		}
 	}
 	a.web.CloseIdleConnections()
@@ -506,6 +508,37 @@ func TestStoppingNodeEndsItsWaits(t *testing.T) {
 	}
 	waiting("404 ")
 	a.check("a stream", answer{body: next()}, "0 event: error\n…TRYAGAIN…")
+}
+
+// TestAPIDemandsTheCertificateThatProbesLack also switches the API off.
+func TestAPIDemandsTheCertificateThatProbesLack(t *testing.T) {
+	company := newCompany(t)
+	valid := company.issue("valid", time.Now().Add(time.Hour))
+	pair, err := tls.LoadX509KeyPair(valid.cert, valid.key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := ClientTLS{Cert: valid.cert, Key: valid.key, CA: company.ca}
+	on, off := startDoors(t, Config{ClientTLS: files}), startDoors(t, Config{ClientTLS: files, HTTPAPI: "off"})
+	for _, test := range []struct {
+		s      *Server
+		shown  []tls.Certificate
+		path   string
+		status int
+	}{
+		{on, nil, "/readyz", 200}, {on, nil, "/v1/status/leader", 403}, {on, []tls.Certificate{pair}, "/v1/status/leader", 200},
+		{off, nil, "/readyz", 200}, {off, []tls.Certificate{pair}, "/v1/status/leader", 404}, {off, nil, "/ui/", 404},
+	} {
+		secure := &tls.Config{InsecureSkipVerify: true, Certificates: test.shown} //nolint:gosec // this test is not about the server's certificate
+		web := nethttp.Client{Transport: &nethttp.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
+		response, err := web.Get("https://" + test.s.http.Addr().String() + test.path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _ = response.Body.Close(); response.StatusCode != test.status {
+			t.Errorf("%s with %d certificates and --http-api %q: %s", test.path, len(test.shown), test.s.cfg.HTTPAPI, response.Status)
+		}
+	}
 }
 
 // FuzzHTTPAPI: no request causes a panic, or an outcome that is not certain.

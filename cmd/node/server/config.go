@@ -55,8 +55,8 @@ type Config struct {
 	// is evaluated while a script runs.
 	ScriptTime  time.Duration
 	ScriptBytes int
-	// MaxClients limits the clients of the RESP port, and separately those of the HTTP API. Each one
-	// costs two buffers and a goroutine.
+	// MaxClients limits the clients of the RESP port, and separately those of the HTTP API. Each
+	// one costs two buffers and a goroutine.
 	MaxClients int
 	// ClientMemory is how many bytes all clients may hold together; see DefaultClientMemory.
 	ClientMemory int64

@@ -6,17 +6,18 @@
 //
 // # Decisions
 //
-//   - An API of our own would have no clients. That of etcd needs old revisions, and one revision for
-//     each transaction, which would end the batching of writes.
+//   - An API of our own would have no clients. That of etcd needs old revisions, and one revision
+//     for each transaction, which would end the batching of writes.
 //   - What Consul has and we lack is refused, also a parameter that we do not know. If "?cas" were
 //     misspelled and ignored, the write would succeed wrongly.
-//   - A request that was not applied gets status 500, as in Consul. Patroni and the Go client repeat
-//     only those, and Patroni gives up its leadership after any other. So an unknown outcome is 504.
-//   - X-Consul-Index of a key is its ModifyIndex, because Patroni compares the two. That of a prefix
-//     or a missing key is the current revision, and a blocking query asks the feed what has happened
-//     since. So deleted keys need no tombstones.
-//   - A session lasts twice its TTL, as in Consul. Patroni halves its TTL for that reason, and could
-//     have two primaries otherwise.
+//   - A request that was not applied gets status 500, as in Consul. Patroni and the Go client
+//     repeat only those, and Patroni gives up its leadership after any other. So an unknown outcome
+//     is 504.
+//   - X-Consul-Index of a key is its ModifyIndex, because Patroni compares the two. That of a
+//     prefix or a missing key is the current revision, and a blocking query asks the feed what has
+//     happened since. So deleted keys need no tombstones.
+//   - A session lasts twice its TTL, as in Consul. Patroni halves its TTL for that reason, and
+//     could have two primaries otherwise.
 package consul
 
 import (

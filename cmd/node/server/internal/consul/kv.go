@@ -90,7 +90,6 @@ func (r *request) getKey() {
 		if e.kind == "none" { // it may have been deleted after the client's index
 			revision = min(revision, r.index)
 		}
-		e = nil // a query that waits must not keep the value
 		if r.Release(); !r.block("KEY", revision) {
 			return
 		}
@@ -121,9 +120,9 @@ func (r *request) lookUp() (e *entry, revision uint64, ok bool) {
 	return parseEntry(&reply.Elems()[1].Elems()[0]), uint64(reply.Elems()[0].Int()), true
 }
 
-// block returns when the KEY or PREFIX of the request may have changed after a revision, or when the
-// time is over. Consul allows a query to return without a change, so it also returns if the feed
-// cannot tell.
+// block returns when the KEY or PREFIX of the request may have changed after a revision, or when
+// the time is over. Consul allows a query to return without a change, so it also returns if the
+// feed cannot tell.
 func (r *request) block(what string, after uint64) (ok bool) {
 	cursor, deadline := []byte(feed.Cursor(after)), r.deadline()
 	for {

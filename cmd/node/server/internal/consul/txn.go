@@ -128,8 +128,8 @@ func (r *request) transact() {
 const noIndex = 1
 
 // learnIndexes fills in the revisions that a transaction could not know, because it was evaluated
-// before its entry had a place in the log. It reads the keys again. Many writes share a revision, so
-// a key gets its present one only if it still is as the transaction saw it. Otherwise it gets
+// before its entry had a place in the log. It reads the keys again. Many writes share a revision,
+// so a key gets its present one only if it still is as the transaction saw it. Otherwise it gets
 // noIndex, and a cas that relies on it fails, as it should.
 func (r *request) learnIndexes(entries []*entry) {
 	args := door.Args("CONSUL", "GET")
