@@ -566,4 +566,35 @@ var changes = []change{
 	{"pop-hangs-up", "client TestPopReturnsWhatTheNodeTookAfterTheContextEnded", `context canceled`, edits{
 		{"client/collections.go", `context.WithTimeout(context.WithoutCancel(ctx), wait`, `context.WithTimeout(ctx, wait`},
 	}},
+
+	// Receipts, and reads on followers
+
+	// A message that arrives after its sender has settled it still runs.
+	{"settled-message-runs", "cmd/node/server/executor TestWriteLeavesALeaderThatHangs", `want "1"`, edits{
+		{"cmd/node/server/executor/convoy.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case false:`},
+	}},
+	// Only a message's last entry has the receipt, although its first one may be committed alone.
+	{"receipt-in-last-entry", "cmd/node/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
+		{"cluster/propose/request.go", `tx.seal()`, `if r.evaluated == r.end { tx.seal() }; tx.witness = nil`},
+	}},
+	// FLUSHALL deletes the receipts, so a repeated write runs again.
+	{"flush-drops-receipts", "cmd/node/server/executor TestFlushKeepsReceipts", `want \(integer\) 2`, edits{
+		{"cluster/propose/receipts.go", `_, leveled := tx.Lookup(keyspace.Level); !leveled`, `true`},
+	}},
+	// A receipt for which FLUSHALL had no room looks like a write that never ran.
+	{"dropped-receipt-proves", "cmd/node/server/executor TestFullDisksTakeDeletesAndFlushWithReceipts", `want NORECEIPT`, edits{
+		{"cluster/propose/receipts.go", `tx.Lookup([]byte(kind)); dropped`, `tx.Lookup([]byte(kind)); dropped && false`},
+	}},
+	// A follower reports an expired key as missing, and no entry deletes the key.
+	{"follower-expires-alone", "cmd/node/server/executor TestExpiredKeyIsLeftToTheLeader", `slower clock`, edits{
+		{"cmd/node/server/executor/here.go", `r.SawExpired() || reply.IsErr()`, `reply.IsErr()`},
+	}},
+	// A follower reads before it has applied the read index.
+	{"follower-reads-behind", "cmd/node/server TestFollowerThatLagsLeavesReadsToTheLeader", `cannot apply the last write`, edits{
+		{"cluster/readindex.go", `applied < point.index {`, `false {`},
+	}},
+	// A follower that has caught up shows data to a user who has just lost the right to it.
+	{"read-by-old-users", "internal/dispatch TestReadIsJudgedByTheUsersThatItsDataHas", `want \(error\) TRYAGAIN`, edits{
+		{"internal/dispatch/batch.go", `&& !c.mayStill(calls)`, `&& false`},
+	}},
 }

@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+)
+
+// putAndWait proposes a write, and returns when it is evaluated. Its outcome comes later.
+func putAndWait(n *testNode, key string) <-chan error {
+	outcome, evaluated := make(chan error, 1), make(chan struct{})
+	go func() {
+		outcome <- errors.Join(n.group.Propose(context.Background(), 1, 1, func(tx *Tx, _ int) {
+			_ = tx.Put([]byte(key), []byte("v"), 0) // Propose returns the error
+			close(evaluated)
+		})...)
+	}()
+	<-evaluated
+	return outcome
+}
+
+func TestDeposedLeaderLearnsThatItsWriteWasDropped(t *testing.T) {
+	t.Parallel()
+	c, old, _, _ := threeNodes(t, func(cfg *Config) { cfg.Timing.Write = time.Minute })
+	c.isolate(old, true)
+	outcome := putAndWait(old, "k")
+	c.writeWithout(old, "other", "v")
+	c.isolate(old, false)
+	if err := <-outcome; !errors.Is(err, ErrNotLeader) {
+		t.Errorf("the write ended with %v", err)
+	}
+	c.awaitValue(old, "other", "v")
+	if _, found := old.local("k"); found {
+		t.Error("the write was applied")
+	}
+}
+
+// The followers store the entry while the leader's own disk hangs, so its successor commits it.
+func TestDeposedLeaderLearnsThatItsWriteWasApplied(t *testing.T) {
+	t.Parallel()
+	var disks faultyDisks
+	c, old, a, b := threeNodes(t, func(cfg *Config) {
+		disks.install(cfg)
+		cfg.Timing.Write, cfg.Timing.StallLeader, cfg.Timing.StallLimit = time.Minute, 300*time.Millisecond, time.Minute
+	})
+	last := old.group.store.LastIndex()
+	release := disks.hang(t, old.id, nil)
+	outcome := putAndWait(old, "k")
+	clustertest.While(t, "a follower lacks the entry", func() bool {
+		return min(a.group.store.LastIndex(), b.group.store.LastIndex()) <= last
+	})
+	c.writeWithout(old, "other", "v")
+	disks.heal(old.id)
+	release()
+	err := <-outcome
+	c.awaitValue(old, "other", "v")
+	if _, found := old.local("k"); found != (err == nil) || errors.Is(err, ErrUnknown) {
+		t.Errorf("the write ended with %v; applied: %t", err, found)
+	}
+	t.Log("outcome:", err)
+}
