@@ -80,11 +80,29 @@ func (o operand) all(yield func([]byte, float64) bool) {
 type combination struct {
 	operands  []operand
 	aggregate func(a, b float64) float64
+	maxSteps  int
+	steps     int // members that were read or looked up
+}
+
+// These limit the steps of an operation. Its result does not: it may be empty, and a command may
+// name one large key a million times. Other writes wait for a write, a transaction or a script.
+const (
+	maxReadSteps  = 1 << 26
+	maxWriteSteps = 1 << 22
+)
+
+func (in *combination) step() {
+	if in.steps++; in.steps > in.maxSteps {
+		panic(*refuse("the command would examine more than %d members", in.maxSteps))
+	}
 }
 
 // openOperands opens keys that must be sets, or one of the other kinds.
-func openOperands(tx Tx, keys [][]byte, others ...keyspace.Kind) combination {
-	in := combination{operands: make([]operand, len(keys)), aggregate: sumScores}
+func openOperands(tx Tx, keys [][]byte, others ...keyspace.Kind) *combination {
+	in := &combination{operands: make([]operand, len(keys)), aggregate: sumScores, maxSteps: maxReadSteps}
+	if _, bounded := as[*Bounded](tx); bounded {
+		in.maxSteps = maxWriteSteps
+	}
 	opened := map[string]operand{} // so that a key that is named often takes its memory once
 	for i, key := range keys {
 		o, known := opened[string(key)]
@@ -128,7 +146,7 @@ func minScore(a, b float64) float64 {
 func maxScore(a, b float64) float64 { return -minScore(-a, -b) }
 
 // of yields the members of the result, in any order.
-func (op operation) of(in combination) iter.Seq2[[]byte, float64] {
+func (op operation) of(in *combination) iter.Seq2[[]byte, float64] {
 	if op == difference {
 		return in.difference
 	}
@@ -141,9 +159,10 @@ func (op operation) of(in combination) iter.Seq2[[]byte, float64] {
 	return in.intersection
 }
 
-func (in combination) difference(yield func([]byte, float64) bool) {
+func (in *combination) difference(yield func([]byte, float64) bool) {
 	for member, score := range in.operands[0].all {
 		elsewhere := slices.ContainsFunc(in.operands[1:], func(o operand) bool {
+			in.step()
 			_, found := o.score(member)
 			return found
 		})
@@ -153,11 +172,12 @@ func (in combination) difference(yield func([]byte, float64) bool) {
 	}
 }
 
-func (in combination) intersection(yield func([]byte, float64) bool) {
+func (in *combination) intersection(yield func([]byte, float64) bool) {
 members:
 	for member, score := range in.operands[0].all {
 		score = orZero(score * in.operands[0].weight)
 		for _, o := range in.operands[1:] {
+			in.step()
 			other, found := o.score(member)
 			if !found {
 				continue members
@@ -170,11 +190,12 @@ members:
 	}
 }
 
-func (in combination) union(yield func([]byte, float64) bool) {
+func (in *combination) union(yield func([]byte, float64) bool) {
 	var size replySize
 	scores := map[string]float64{}
 	for _, o := range in.operands {
 		for member, score := range o.all {
+			in.step()
 			score = orZero(score * o.weight)
 			if old, found := scores[string(member)]; found {
 				score = in.aggregate(old, score)
@@ -222,7 +243,9 @@ func (op operation) listSets(tx Tx, args [][]byte) Reply {
 }
 
 func (op operation) storeSets(tx Tx, args [][]byte) Reply {
-	all := collect(op.of(openOperands(tx, args[2:])))
+	in := openOperands(tx, args[2:])
+	in.maxSteps = maxWriteSteps
+	all := collect(op.of(in))
 	fields := make([]members.Field, len(all))
 	for i := range all {
 		fields[i].Name = all[i].Member
@@ -251,7 +274,7 @@ func parseCardLimit(args [][]byte) (limit int64) {
 }
 
 // openCounted opens "numkeys key [key ...]" for a command, and returns the arguments after them.
-func openCounted(tx Tx, name string, args [][]byte) (in combination, rest [][]byte) {
+func openCounted(tx Tx, name string, args [][]byte) (in *combination, rest [][]byte) {
 	switch n := integer(args[0]); {
 	case n < 1:
 		panic(Err("ERR at least 1 input key is needed for '" + name + "' command"))
@@ -307,6 +330,7 @@ func (op operation) storeSorted(tx Tx, args [][]byte) Reply {
 	name := "z" + string(op) + "store"
 	in, rest := openCounted(tx, name, args[2:])
 	in.parseOptions(op, rest, false)
+	in.maxSteps = maxWriteSteps
 	return storeSorted(tx, args[1], name, collect(op.of(in)))
 }
 

@@ -179,6 +179,17 @@ func TestTooLongReplyIsRefusedWhole(t *testing.T) {
 	}
 }
 
+func TestOneKeyNamedOftenCannotHoldUpWritesForEver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes four million steps")
+	}
+	c := newObserved(t)
+	c.fill(100)
+	if reply := c.line("SUNIONSTORE l" + strings.Repeat(" s", 50_000)); !strings.Contains(reply.Text(), "would examine more") || c.events != nil {
+		t.Errorf("%v, events %q", reply, c.events)
+	}
+}
+
 func TestScriptsSeeCollectionsAsInRedis(t *testing.T) {
 	c := newObserved(t)
 	c.Scripts = eval.New(eval.Limits{})
