@@ -210,3 +210,29 @@ func TestNoWriteGoesToDatabaseZeroIfSelectIsRefused(t *testing.T) {
 		t.Errorf("%v after %d writes", err, f.count("SET"))
 	}
 }
+
+func TestClientStaysInItsDatabase(t *testing.T) {
+	addr, ctx := DemoCluster()[0], t.Context()
+	open := func(o Options) *Client {
+		c, err := New(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		return c
+	}
+	zero, three := open(Options{Addrs: []string{addr}}), open(Options{Addrs: []string{"redis://" + addr + "/3"}})
+	mustDo(t, zero, "SET", "k", "zero")
+	mustDo(t, three, "RPUSH", "k", "three")
+	if _, element, err := open(Options{Addrs: []string{addr}, Database: 3}).BLPop(ctx, "k"); string(element) != "three" {
+		t.Errorf("%q, %v", element, err)
+	}
+	if err := three.Flush(ctx); err != nil || mustDo(t, zero, "GET", "k") != "zero" {
+		t.Errorf("Flush of database 3 has reached database 0, or failed: %v", err)
+	}
+	for _, o := range []Options{{Addrs: []string{addr}, Database: 16}, {Addrs: []string{"redis://a/1", "redis://b/2"}}} {
+		if _, err := New(o); err == nil {
+			t.Errorf("%+v is accepted", o)
+		}
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/commandtest"
+	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // levelOne runs commands on a data set that has feature level 1.
@@ -181,5 +183,67 @@ func TestLongNamesOfGroupsAndConsumersAreRefused(t *testing.T) {
 	}
 	if s.do("EXISTS", "new").Int() != 0 {
 		t.Error("a refused command has created its stream")
+	}
+}
+
+// meter counts the records that a command touches, and notes whether a full disk would refuse it.
+type meter struct {
+	*commandtest.Memory
+	records int
+	grows   bool
+}
+
+func (m *meter) NoteGrowth() { m.grows = true }
+
+func (m *meter) Get(key []byte) ([]byte, command.Meta, bool, error) {
+	m.records++
+	return m.Memory.Get(key)
+}
+
+func (m *meter) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	m.records++
+	return m.Memory.Write(key, value, expireAt, kind)
+}
+
+func (m *meter) Delete(key []byte) error {
+	m.records++
+	return m.Memory.Delete(key)
+}
+
+// TestLongStreamCostsLittleAndDrainsOnAFullDisk uses a stream of about 5,000 nodes.
+func TestLongStreamCostsLittleAndDrainsOnAFullDisk(t *testing.T) {
+	s := newLevelOne(t)
+	for i := 1; i <= 20_000; i++ {
+		s.do("XADD", "s", i, "f", strings.Repeat("v", 100))
+	}
+	for _, group := range []string{"g", "h"} {
+		s.do("XGROUP", "CREATE", "s", group, 0)
+		s.do("XREADGROUP", "GROUP", group, "old", "COUNT", 15_000, "STREAMS", "s", ">")
+	}
+	for line := range strings.Lines(`XADD s * f v
+		XRANGE s 9000 + COUNT 2
+		XREADGROUP GROUP g new COUNT 2 STREAMS s >
+		XREADGROUP GROUP g old COUNT 2 STREAMS s 9000
+		XPENDING s g
+		XPENDING s g - + 10 new
+		XINFO STREAM s FULL COUNT 2
+		XCLAIM s g new 0 7000
+		XAUTOCLAIM s g new 0 8000 COUNT 2
+		XACK s g 7000
+		XDEL s 12000
+		XGROUP DELCONSUMER s g old
+		XGROUP DESTROY s h
+		XTRIM s MAXLEN 10`) {
+		args, m := words(t, line), &meter{Memory: s.mem}
+		spec, _ := command.Find(args[0])
+		spec, _ = spec.Sub(args)
+		call := command.Call{Spec: spec, Args: args}
+		most := 60
+		if spec.Name == "xgroup|delconsumer" { // of 15,000 entries
+			most = 1500
+		}
+		if reply := call.Run(m, nil); reply.IsErr() || m.records > most || m.grows != (spec.Name == "xadd") {
+			t.Errorf("%s: %d records, refused on a full disk: %t; %.100v", args, m.records, m.grows, reply)
+		}
 	}
 }

@@ -139,7 +139,7 @@ func namedStreams(found []Reply) Reply {
 	return Array(found...).as(formNamed)
 }
 
-// groupReady is blocks.ready. A new consumer is ready once, so that the call creates it.
+// groupReady is blocks.ready. It fails for a new consumer, so that its call runs and creates it.
 func groupReady(tx Tx, args [][]byte, i int) int {
 	r := parseStreamRead(args)
 	g := r.openGroup(openStream(tx, args[i]))
