@@ -272,6 +272,10 @@ const eventSettings = `
 	w COPY l m DB 2
 	w SET m v
 	w MOVE m 3
+	w SELECT 5
+	w SET k v
+	w DEL k
+	w SELECT 0
 	p CONFIG SET notify-keyspace-events Kg
 	w SET l v EX 100
 	p CONFIG SET notify-keyspace-events A
@@ -328,6 +332,12 @@ const tracking = `
 	w SET other 1
 	c GET a
 	w MSET a 3 b 3
+	c SELECT 2
+	c GET a
+	w SELECT 2
+	w SET a 1
+	w SELECT 0
+	c SELECT 0
 	c STRLEN a
 	c DEL a
 	c EXISTS a

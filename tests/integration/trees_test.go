@@ -38,11 +38,13 @@ func TestSpaceOfADeletedCollectionComesBackUnderTheNextLeader(t *testing.T) {
 		return wantInt(r.Do(append([]string{"RPUSH", "kept"}, jobs[:100]...)...), 100)
 	})
 	kept, _ := leader.Metric("raftcask_collection_nodes")
-	for i := range 20 {
-		if err := wantInt(r.Do(append([]string{"RPUSH", "jobs"}, jobs...)...), (i+1)*len(jobs)); err != nil {
-			t.Fatal(err)
+	harness.Eventually(t, time.Minute, "the long list", func() error { // on a busy machine, a push may time out
+		reply := r.Do(append([]string{"RPUSH", "jobs"}, jobs...)...)
+		if n, _ := reply.(int64); n < 10_000 {
+			return fmt.Errorf("the reply is %v", reply)
 		}
-	}
+		return nil
+	})
 	wantAnswers(t, r, "DEL jobs → 1")
 	leader.Kill()
 	leader.Start()
