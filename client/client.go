@@ -20,13 +20,13 @@
 // It gets the reply, or learns that the write was not applied and never will be, and tries again.
 //
 // If the call's time ends before the client knows, or after a minute of asking, the method returns
-// an *UnknownError (errors.Is(err, ErrOutcomeUnknown)). The write may still be on its way, so wait a
-// few seconds before you read the key, and do not read with Stale.
+// an *UnknownError (errors.Is(err, ErrOutcomeUnknown)). The write may still be on its way, so wait
+// a few seconds before you read the key, and do not read with Stale.
 //
 // A write without a ticket is not sent again after an unknown outcome, and returns an *UnknownError
 // at once. These writes have none: commands about the cluster or its users, all writes while the
-// cluster is below feature level 1 or keeps as many receipts as it may, and those beyond 16,384 that
-// are in flight. For writes that can be repeated without harm, see RetryUnknown.
+// cluster is below feature level 1 or keeps as many receipts as it may, and those beyond 16,384
+// that are in flight. For writes that can be repeated without harm, see RetryUnknown.
 //
 // A mistake with TLS ends a call as soon as no node is left to try: a certificate that has expired,
 // is for another name or from another authority, or TLS on one side only.

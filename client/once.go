@@ -134,11 +134,11 @@ func (c *conn) probeReceipts() (offered bool, err error) {
 	return strings.HasPrefix(string(text), noReceipt), err
 }
 
-// settle finds out what has become of the writes whose outcome is unknown, if they have a slot. They
-// were sent at the given time. If the operation ends first, settle returns the reason.
+// settle finds out what has become of the writes whose outcome is unknown, if they have a slot.
+// They were sent at the given time. If the operation ends first, settle returns the reason.
 func (o *operation) settle(requests []request, outcomes []outcome, sent time.Time) error {
-	// The last write comes first. The writes may still be on their way, and so only a prefix of them
-	// can be applied.
+	// The last write comes first. The writes may still be on their way, and so only a prefix of
+	// them can be applied.
 	var open []int
 	for i := range slices.Backward(requests) {
 		if requests[i].slot != nil && outcomes[i].fate == unknown {
@@ -176,8 +176,8 @@ func (o *operation) settle(requests []request, outcomes []outcome, sent time.Tim
 
 var errSettled = errors.New("its answer was lost, and the cluster has confirmed that it was not applied")
 
-// learn replaces an unknown outcome by what the answer to ONCE slot number says. It returns false if
-// the question should be asked again.
+// learn replaces an unknown outcome by what the answer to ONCE slot number says. It returns false
+// if the question should be asked again.
 func (o *outcome) learn(answer *outcome) (final bool) {
 	if answer.fate != answered {
 		return answer.fate == refused

@@ -21,8 +21,8 @@ import (
 //     the leader has committed and not applied yet. So the leader applies all that it has committed
 //     before it names the index, as it does before its own reads (ConfirmLeader).
 //   - A deposed leader. It names an index only after a majority has confirmed, since the question
-//     arrived, that it still leads. No later leader had committed anything by then. If it is deposed
-//     afterwards, the index is still that of a committed entry.
+//     arrived, that it still leads. No later leader had committed anything by then. If it is
+//     deposed afterwards, the index is still that of a committed entry.
 //   - Overdue writes. A client that was told UNKNOWN relies on its next read being final. So the
 //     leader waits for the overdue writes in flight first (ConfirmLeader again).
 //   - Expiry. The answer has the leader's time, and the read counts no earlier time. So it shows no
@@ -31,8 +31,8 @@ import (
 //     which deletes the key first (ReadTx.SawExpired). So a clock that is ahead costs only time.
 //   - A snapshot under a read. The engine adopts only a later state, and switches to it at one
 //     moment, as if it applied one large entry. The applied index follows the contents.
-//   - Users that have changed. The read may show what was written after its user lost the right. But
-//     then this node has applied that change too, and the dispatcher judges the read again.
+//   - Users that have changed. The read may show what was written after its user lost the right.
+//     But then this node has applied that change too, and the dispatcher judges the read again.
 //   - A leader of a release without feature levels. Its own reads do not wait for the commit index,
 //     so they could miss what a follower has just shown. The caller must not use ReadHere below
 //     level 1. From that level on, no such node can be a member.

@@ -5,8 +5,8 @@
 // leader has both or neither. A sender that has lost the reply settles its ticket with the leader:
 //
 //   - If the receipt has the ticket's number, the write was applied, and the sender gets its reply.
-//   - Otherwise the leader stores the number without a reply. The write was not applied, and will be
-//     refused if it is still on its way. The sender may send it again with the next number.
+//   - Otherwise the leader stores the number without a reply. The write was not applied, and will
+//     be refused if it is still on its way. The sender may send it again with the next number.
 //
 // Clients do this with ONCE (command/once.go). A node does it for the writes that it forwards
 // (cmd/node/server/executor). The proposer keeps the receipts (cluster/propose/receipts.go).
@@ -32,7 +32,8 @@ const (
 	ClientLife = 15 * time.Minute
 	NodeLife   = time.Minute
 
-	// MaxReplyBytes limits a reply that is kept: 1 MiB of values, and room for their keys and framing.
+	// MaxReplyBytes limits a reply that is kept: 1 MiB of values, and room for their keys and
+	// framing.
 	MaxReplyBytes = 1<<20 + 128<<10
 	// SmallReplyBytes replaces MaxReplyBytes while the disks are full or the budget is used up.
 	SmallReplyBytes = 128
@@ -85,8 +86,8 @@ var (
 
 // Book keeps receipts. The transaction of the proposer implements it.
 type Book interface {
-	// Receipt returns what a ticket's slot holds, and how long a reply in its next receipt may be. In
-	// place of a receipt with a lower number than the ticket's, it may return the zero value.
+	// Receipt returns what a ticket's slot holds, and how long a reply in its next receipt may be.
+	// In place of a receipt with a lower number than the ticket's, it may return the zero value.
 	Receipt(t Ticket) (r Receipt, replyBytes int, err error)
 	// PutReceipt replaces what a slot holds. It works on full disks too, as a delete does.
 	PutReceipt(key []byte, r Receipt)

@@ -31,8 +31,8 @@ func awaitReceipts(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-// awaitSuccessor waits until another node leads. Unlike Cluster.AwaitNextLeader, it does not wait for
-// a status of the old leader.
+// awaitSuccessor waits until another node leads. Unlike Cluster.AwaitNextLeader, it does not wait
+// for a status of the old leader.
 func awaitSuccessor(t *testing.T, c *harness.Cluster, old *harness.Node) {
 	t.Helper()
 	harness.Eventually(t, 30*time.Second, "another node leads", func() error {

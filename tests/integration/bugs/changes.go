@@ -571,7 +571,7 @@ var changes = []change{
 
 	// A message that arrives after its sender has settled it still runs.
 	{"settled-message-runs", "cmd/node/server/executor TestWriteLeavesALeaderThatHangs", `want "1"`, edits{
-		{"cmd/node/server/executor/convoy.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case false:`},
+		{"cmd/node/server/executor/convoy.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case last.Closed && false:`},
 	}},
 	// Only a message's last entry has the receipt, although its first one may be committed alone.
 	{"receipt-in-last-entry", "cmd/node/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{

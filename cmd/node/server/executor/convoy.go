@@ -15,8 +15,8 @@ import (
 // has the sender). Each client's batch is one run, and all runs are one proposal with one receipt.
 //
 // The receipt has, for each batch, the replies up to its last command that has changed something.
-// Later commands have left no trace, so the sender may run them again. If nothing was changed, there
-// is no receipt.
+// Later commands have left no trace, so the sender may run them again. If nothing was changed,
+// there is no receipt.
 type convoy struct {
 	ticket receipt.Ticket
 	runs   []run

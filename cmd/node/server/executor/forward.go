@@ -86,7 +86,8 @@ func (f *forwarder) close() {
 }
 
 // send passes a run with writes to the leader, and returns the replies to a prefix. bytes is about
-// what the run adds to the log. If plain is true, the leader can keep no receipt, and nothing has run.
+// what the run adds to the log. If plain is true, the leader can keep no receipt, and nothing has
+// run.
 func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, deadline time.Time) (replies []command.Reply, plain bool) {
 	p := &parcel{ctx: ctx, calls: calls, deadline: deadline, done: make(chan struct{})}
 	for i := range calls {
