@@ -37,7 +37,7 @@ func words(own map[string]func(*draw) string) map[string]func(*draw) string {
 	own["picks"] = func(d *draw) string {
 		return d.often(strconv.Itoa(d.IntN(4*d.size)-2*d.size), "0", "9223372036854775807", "-9223372036854775808", "x")
 	}
-	own["timeout"] = func(d *draw) string { return d.often("0.001", "-1", "x", "", "1e100") }
+	own["timeout"] = func(d *draw) string { return d.often("0.001", "-1", "x", "", "nan") }
 	return own
 }
 
@@ -48,7 +48,7 @@ func risky(args []string) bool {
 		timeout = args[1]
 	}
 	seconds, err := strconv.ParseFloat(timeout, 64)
-	if args[0][0] == 'B' && err == nil && seconds >= 0 && seconds != 0.001 && seconds != 1e100 {
+	if args[0][0] == 'B' && err == nil && seconds >= 0 && seconds != 0.001 {
 		return true
 	}
 	return oneOf(args, "HRANDFIELD SRANDMEMBER ZRANDMEMBER") && slices.ContainsFunc(args, func(arg string) bool {
