@@ -207,8 +207,9 @@ func collectionsInPages(t *testing.T, b *tab, n *harness.Node) {
 		if rows := strings.Count(first, "m"); rows == 0 || rows > members/2 {
 			t.Fatalf("the first page of the %s has %d members", key, rows)
 		}
+		_, rest, _ := strings.Cut(first, "m")
 		b.click("#more", "")
-		b.holds("!document.querySelector('#value tbody').innerText.includes(" + quote(first[strings.Index(first, "m"):][:4]) + ")")
+		b.holds("!document.querySelector('#value tbody').innerText.includes(" + quote("m"+rest[:3]) + ")")
 		b.lacks("main b")
 	}
 	b.follow("/keys?key=c/zset&from=550")

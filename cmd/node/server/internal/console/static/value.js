@@ -79,11 +79,13 @@ export function newValuePane(signal) {
     tick();
     if (params.key === undefined) {
       patch(body, h('p', 'empty', 'Choose a key to see its value.'));
-    } else if (item && item.sheet) {
+    } else if (!item) {
+      patch(body, !problem.hasChildNodes() && h('p', 'empty', 'Loading…'));
+    } else if (item.sheet) {
       if (item.sheet.next !== undefined) previous.set(item.sheet.next, params.from);
       patch(body, sheet(item.sheet, params.from, previous));
     } else {
-      patch(body, item && (item.value === undefined ? h('p', 'empty', 'This key does not exist.') : string(item.value, item.length, params.view)));
+      patch(body, item.value === undefined ? h('p', 'empty', 'This key does not exist.') : string(item.value, item.length, params.view));
     }
   }
 

@@ -99,7 +99,7 @@ function describe(key, r, totalUS) {
       h('span', 'number', latency(b.to - b.from), h('small', {}, `done at ${latency(b.to)}`)))),
     (r.silent || []).map((node) => h('li', {}, h('span', 'who', node), h('span', 'what muted', 'Has not confirmed it', h('small', {}, 'the OK did not need it'))))),
     h('p', 'legend', h('span', 'needed', 'a disk that the OK waited for'), h('span', 'spare', 'a further copy'),
-      h('span', 'majority', `majority on disk, ${latency(majorityUS)}`), h('span', 'ok', `the leader says OK, ${latency(r.applied_us)}`)));
+      h('span', 'majority', `these disks have it, ${latency(majorityUS)}`), h('span', 'ok', `the leader says OK, ${latency(r.applied_us)}`)));
 }
 
 /** @param {Step} s */
