@@ -35,7 +35,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests docs lint lint-console bench-compare bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests docs lint lint-console bench-compare bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -100,13 +100,26 @@ lint-console:
 	tsc -p $(CONSOLE)
 	NODE_PATH=/usr/share/nodejs eslint --format unix $(CONSOLE)/static
 
-bench-compare: build deps ## beside etcd and one Redis, or BEFORE=<earlier binary>; also on slow disks; writes bench/results/compare.md (about 4 minutes)
-	@$(if $(BEFORE),true,test -x "$(ETCD)") || { set -e; \
-	  echo "building etcd $(ETCD_VERSION) into $(BIN)/"; mkdir -p $(BIN)/etcd-module; cd $(BIN)/etcd-module; \
-	  echo "module etcd" > go.mod; go get go.etcd.io/etcd/server/v3@$(ETCD_VERSION); \
-	  go build -o ../etcd-$(ETCD_VERSION) go.etcd.io/etcd/server/v3; }
+$(BIN)/etcd-$(ETCD_VERSION):
+	mkdir -p $(BIN)/etcd-module
+	cd $(BIN)/etcd-module && echo "module etcd" > go.mod && go get go.etcd.io/etcd/server/v3@$(ETCD_VERSION) && \
+	  CGO_ENABLED=0 go build -o ../etcd-$(ETCD_VERSION) go.etcd.io/etcd/server/v3
+
+bench-compare: build deps $(if $(BEFORE),,$(ETCD)) ## beside etcd and one Redis, or BEFORE=<earlier binary>; also on slow disks; writes bench/results/compare.md (about 5 minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -sync-delay $(SYNC_DELAY) -dir $(DATA) \
 	  $(if $(BEFORE),-before $(abspath $(BEFORE)),-etcd $(abspath $(ETCD)))
+
+bench-coordination: build $(ETCD) ## watches, ranges and leases beside etcd, and beside BEFORE if it is set; writes bench/results/coordination.md
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -coordination -etcd $(abspath $(ETCD)) $(if $(BEFORE),-before $(abspath $(BEFORE)))
+
+bench-collections: build deps ## the five types beside Redis, with up to ten million members; writes bench/results/collections.md
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -collections
+
+bench-containers: build $(ETCD) ## 1, 3 and 5 nodes with equal shares of a core, and data larger than memory; needs Docker; writes bench/results/containers.md
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -containers -etcd $(abspath $(ETCD))
+
+bench-http: build ## the HTTP API beside the Redis port; writes bench/results/http.md
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -http
 
 bench-greedy: build ## small writes beside ten clients that take all they can get; writes bench/results/greedy.md (about a minute)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -greedy -seconds 5 -rounds 1

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -11,37 +13,115 @@ import (
 	"time"
 )
 
-// transaction is MULTI, two SETs and EXEC, sent together. redis-benchmark cannot send transactions.
-const transaction = "transaction of 2 sets"
+// One load generator drives all systems. Each of its clients has a connection of its own, and sends
+// the next request when it has the answer to the last one.
 
-// runTransactions does for transactions what redisBenchmark does for other commands.
-func runTransactions(ctx context.Context, addr string, clients, requests int) (sample, error) {
-	return runClients(clients, requests, func(times int) ([]time.Duration, error) {
-		c, err := dial(ctx, addr)
-		if err != nil {
-			return nil, err
-		}
-		defer c.close()
-		return clock(times, c.transact)
-	})
+// sample has the results of one run of a workload.
+type sample struct {
+	opsPerSecond float64
+	p50Ms, p99Ms float64
+	leaderMicros float64 // the leader's processor time for a request
 }
 
-func (c *conn) transact() error {
-	value := strings.Repeat("x", valueBytes)
-	for _, args := range [][]string{
-		{"MULTI"}, {"SET", key(rand.IntN(keyCount)), value}, {"SET", key(rand.IntN(keyCount)), value}, {"EXEC"},
-	} {
-		if err := c.send(args...); err != nil {
-			return err
+// median returns the sample with the median throughput. The other figures are of the same round.
+func median(samples []sample) sample {
+	sorted := slices.SortedFunc(slices.Values(samples), func(a, b sample) int { return cmp.Compare(a.opsPerSecond, b.opsPerSecond) })
+	return sorted[len(sorted)/2]
+}
+
+// driver is one client of a system.
+type driver interface {
+	// request sends a command for some keys together, and checks the answers.
+	request(command string, keys []int) error
+	io.Closer
+}
+
+// connector connects a client that reads and writes this value.
+type connector func(ctx context.Context, addr, value string) (driver, error)
+
+// transaction is two SETs in one step.
+const transaction = "transaction of 2 sets"
+
+// generate runs a workload for some time. The clients are dealt to the addresses in turn.
+func generate(ctx context.Context, connect connector, addrs []string, w workload, d time.Duration) (s sample, err error) {
+	value, drivers := strings.Repeat("x", cmp.Or(w.valueBytes, valueBytes)), make(chan driver, w.clients)
+	for i := range w.clients {
+		c, failed := connect(ctx, addrs[i%len(addrs)], value)
+		if failed != nil {
+			return s, failed
+		}
+		defer func() { err = errors.Join(err, c.Close()) }() //nolint:revive // all are needed until the end
+		// The first request may have to set the connection up.
+		if err := c.request("get", []int{0}); err != nil {
+			return s, err
+		}
+		drivers <- c
+	}
+	s, err = runClients(w.clients, 0, func(int) ([]time.Duration, error) {
+		c, next, keys := <-drivers, w.chooser(), make([]int, w.pipeline)
+		return during(d, func() error {
+			command := w.command
+			if command == "mix" {
+				if command = "set"; rand.IntN(100) < w.readPercent {
+					command = "get"
+				}
+			}
+			for i := range keys {
+				keys[i] = next()
+			}
+			return c.request(command, keys)
+		})
+	})
+	s.opsPerSecond *= float64(w.pipeline)
+	return s, err
+}
+
+// chooser returns a function that picks keys: evenly, or for a mix by Zipf's law.
+func (w workload) chooser() func() int {
+	keys := cmp.Or(w.keys, keyCount)
+	if w.command != "mix" {
+		return func() int { return rand.IntN(keys) }
+	}
+	zipf := rand.NewZipf(rand.New(rand.NewPCG(rand.Uint64(), 0)), 1.01, 1, uint64(keys-1))
+	return func() int { return int(zipf.Uint64() * 7919 % uint64(keys)) } // hot keys are not neighbors
+}
+
+// redisDriver drives raftcask and Redis.
+type redisDriver struct {
+	*conn
+	value string
+}
+
+func connectRedis(ctx context.Context, addr, value string) (driver, error) {
+	c, err := dial(ctx, addr)
+	return redisDriver{c, value}, err
+}
+
+func (c redisDriver) request(command string, keys []int) (err error) {
+	want := []string{"OK"}
+	for _, i := range keys {
+		switch command {
+		case "get":
+			want, err = []string{c.value}, c.send("GET", key(i))
+		case "eval":
+			err = c.send("EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", "1", key(i), c.value)
+		case transaction:
+			want = []string{"OK", "QUEUED", "QUEUED", "2", "OK", "OK"}
+			err = errors.Join(c.send("MULTI"), c.send("SET", key(i), c.value), c.send("SET", key(otherKey(i)), c.value), c.send("EXEC"))
+		default:
+			err = c.send("SET", key(i), c.value)
 		}
 	}
-	for _, want := range []string{"OK", "QUEUED", "QUEUED", "2", "OK", "OK"} {
-		if err := expect(want)(c.receive()); err != nil {
-			return fmt.Errorf("a transaction: %w", err)
-		}
+	for i := 0; i < len(keys)*len(want) && err == nil; i++ {
+		err = expect(want[i%len(want)])(c.receive())
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", command, err)
 	}
 	return nil
 }
+
+func otherKey(i int) int { return (i + 1 + rand.IntN(keyCount-1)) % keyCount }
 
 // runClients divides the requests among clients that run at the same time. It returns the
 // throughput and the latencies.
@@ -65,8 +145,8 @@ func runClients(clients, requests int, client func(times int) ([]time.Duration, 
 		return sample{}, err
 	}
 	slices.Sort(took)
-	at := func(q float64) float64 { return took[int(q*float64(len(took)-1))].Seconds() * 1000 }
-	return sample{float64(len(took)) / seconds, at(0.5), at(0.99)}, nil
+	at := func(q float64) float64 { return millis(took[int(q*float64(len(took)-1))]) }
+	return sample{opsPerSecond: float64(len(took)) / seconds, p50Ms: at(0.5), p99Ms: at(0.99)}, nil
 }
 
 // clock makes requests one after another, and returns how long each took.
@@ -80,4 +160,14 @@ func clock(times int, request func() error) ([]time.Duration, error) {
 		took[i] = time.Since(begin)
 	}
 	return took, nil
+}
+
+// during is like clock, but goes on for a time.
+func during(d time.Duration, request func() error) (took []time.Duration, err error) {
+	for first, begin := time.Now(), time.Now(); err == nil && (len(took) == 0 || begin.Sub(first) < d); {
+		err = request()
+		now := time.Now()
+		took, begin = append(took, now.Sub(begin)), now
+	}
+	return took, err
 }

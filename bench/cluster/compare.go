@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,13 +17,47 @@ import (
 
 // workload is one line of the table.
 type workload struct {
-	command  string // set, get, eval, or transaction
+	command  string // set, get, mix, eval, or transaction
 	clients  int
 	pipeline int
+
+	readPercent      int   // of a mix
+	at               nodes // where the clients connect
+	keys, valueBytes int   // 0: keyCount and valueBytes
+}
+
+// nodes names some nodes of a cluster.
+type nodes string
+
+const (
+	atLeader   nodes = ""
+	atFollower nodes = ", through a follower"
+	atAll      nodes = ", spread over the nodes"
+)
+
+func (n nodes) of(all []string, leader string) []string {
+	switch n {
+	case atFollower:
+		return []string{follower(all, leader)}
+	case atAll:
+		return all
+	}
+	return []string{leader}
+}
+
+// plain returns a workload for each number of clients.
+func plain(command string, clients ...int) (list []workload) {
+	for _, n := range clients {
+		list = append(list, workload{command: command, clients: n, pipeline: 1})
+	}
+	return list
 }
 
 func (w workload) String() string {
 	name := strings.ToUpper(w.command) + ", " + strconv.Itoa(w.clients)
+	if w.command == "mix" {
+		name = fmt.Sprintf("%d %% reads, Zipf, %d", w.readPercent, w.clients)
+	}
 	if w.clients == 1 {
 		name += " client"
 	} else {
@@ -31,7 +66,7 @@ func (w workload) String() string {
 	if w.pipeline > 1 {
 		name += " × pipeline " + strconv.Itoa(w.pipeline)
 	}
-	return name
+	return name + string(w.at)
 }
 
 // isUnknownTo reports whether a system has no equivalent of the workload. An earlier build of
@@ -39,6 +74,9 @@ func (w workload) String() string {
 func (w workload) isUnknownTo(ctx context.Context, s system, addr string) bool {
 	if s.name == "etcd" {
 		return w.pipeline > 1 || w.command == "eval"
+	}
+	if s.name == "Redis" && w.at == atFollower || w.command == "mix" {
+		return w.at == atFollower
 	}
 	c, err := dial(ctx, addr)
 	if err != nil {
@@ -62,18 +100,20 @@ type part struct {
 }
 
 func parts(o options) []part {
-	list := []part{{workloads: []workload{
-		{"set", 1, 1}, {"set", 16, 1}, {"set", 64, 1}, {"set", 256, 1}, {"set", 64, 16}, {transaction, 64, 1}, {"eval", 64, 1},
-		{"get", 1, 1}, {"get", 16, 1}, {"get", 64, 1}, {"get", 256, 1},
-	}}, {
-		note: "raftcask with leases", settings: []string{"RAFTCASK_READ_LEASE=true"},
-		workloads: []workload{{"get", 1, 1}, {"get", 16, 1}, {"get", 64, 1}, {"get", 256, 1}},
-	}}
+	others := []workload{
+		{command: "set", clients: 64, pipeline: 16},
+		{command: "set", clients: 64, pipeline: 1, at: atFollower},
+		{command: "get", clients: 64, pipeline: 1, at: atFollower},
+		{command: "mix", clients: 64, pipeline: 1, at: atAll, readPercent: 95},
+		{command: "mix", clients: 64, pipeline: 1, at: atAll, readPercent: 50},
+	}
+	sets, gets := plain("set", 1, 16, 64, 256), plain("get", 1, 16, 64, 256)
+	list := []part{
+		{workloads: slices.Concat(sets, gets, others, plain(transaction, 64), plain("eval", 64))},
+		{note: "raftcask with leases", settings: []string{"RAFTCASK_READ_LEASE=true"}, workloads: gets},
+	}
 	if o.syncDelay > 0 { // the last part, because slowSyncs cannot be undone
-		list = append(list, part{
-			note: fmt.Sprintf("each sync %v longer", o.syncDelay), syncDelay: o.syncDelay,
-			workloads: []workload{{"set", 1, 1}, {"set", 16, 1}, {"set", 64, 1}, {"set", 256, 1}},
-		})
+		list = append(list, part{note: fmt.Sprintf("each sync %v longer", o.syncDelay), syncDelay: o.syncDelay, workloads: sets})
 	}
 	return list
 }
@@ -144,7 +184,7 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 		}
 	}
 	for _, w := range p.workloads {
-		r, err := measure(ctx, o, w, systems, leaders)
+		r, err := measure(ctx, o, w, systems, servers, leaders)
 		if err != nil {
 			return nil, err
 		}
@@ -166,27 +206,17 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 	return results, nil
 }
 
-// measure runs a workload. First, a short run of each system shows how many requests fill a round.
-// Then the rounds begin, in which the systems take turns.
-func measure(ctx context.Context, o options, w workload, systems []system, leaders []string) (result, error) {
+// measure runs a workload. The systems take turns in each round.
+func measure(ctx context.Context, o options, w workload, systems []system, servers []running, leaders []string) (result, error) {
 	r := result{w, make([][]sample, len(systems))}
-	requests := make([]int, len(systems))
-	for round := range o.rounds + 1 {
+	for range o.rounds {
 		for i, s := range systems {
 			if w.isUnknownTo(ctx, s, leaders[i]) {
 				continue
 			}
-			n := requests[i]
-			if round == 0 {
-				n = max(200, w.clients*w.pipeline*10)
-			}
-			sample, err := s.run(ctx, leaders[i], w, n)
+			sample, err := measureOnce(ctx, s.connect, servers[i], leaders[i], w, o.round)
 			if err != nil {
 				return r, fmt.Errorf("%s, %s: %w", s.name, w, err)
-			}
-			if round == 0 {
-				requests[i] = max(int(sample.opsPerSecond*o.round.Seconds()), w.clients*w.pipeline*20)
-				continue
 			}
 			r.rounds[i] = append(r.rounds[i], sample)
 		}
@@ -194,9 +224,29 @@ func measure(ctx context.Context, o options, w workload, systems []system, leade
 	return r, nil
 }
 
+// measureOnce is generate, and also measures the leader's processor time. That includes the time
+// for accepting the connections.
+func measureOnce(ctx context.Context, connect connector, server running, leader string, w workload, d time.Duration) (sample, error) {
+	pid, err := server.pid(leader)
+	if err != nil {
+		return sample{}, err
+	}
+	before, err := processorTime(pid)
+	if err != nil {
+		return sample{}, err
+	}
+	s, err := generate(ctx, connect, w.at.of(server.addresses(), leader), w, d)
+	if err != nil {
+		return sample{}, err
+	}
+	after, err := processorTime(pid)
+	s.leaderMicros = (after - before).Seconds() * 1e6 / (s.opsPerSecond * d.Seconds())
+	return s, err
+}
+
 // line returns the line that the terminal shows for a result.
 func (r result) line(systems []system) string {
-	text := fmt.Sprintf("%-32s", r.workload)
+	text := fmt.Sprintf("%-52s", r.workload)
 	for i, s := range systems {
 		if len(r.rounds[i]) > 0 {
 			text += fmt.Sprintf("  %s %.0f/s", s.name, median(r.rounds[i]).opsPerSecond)

@@ -60,7 +60,7 @@ func besideEtcd(ctx context.Context, o options, dir string, ours watchedRaftcask
 		return err
 	}
 	defer func() { _ = theirs.leader.Close() }() // all requests were answered
-	if theirs.follower, err = dialEtcd(follower([]string{server.nodes[0].addr, server.nodes[1].addr, server.nodes[2].addr}, leader)); err != nil {
+	if theirs.follower, err = dialEtcd(follower(server.addresses(), leader)); err != nil {
 		return err
 	}
 	defer func() { _ = theirs.follower.Close() }() // all watches have ended

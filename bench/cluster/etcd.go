@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,18 +20,23 @@ type etcdServer struct {
 	nodes []*server
 }
 
-// startEtcd runs three nodes with etcd's default settings. The nodes listen for clients at port,
-// port+1 and port+2, and for each other at port+10, port+11 and port+12.
+// startEtcd runs three nodes with etcd's default settings.
 func startEtcd(ctx context.Context, bin, dir string, port int) (*etcdServer, error) {
+	return startEtcdNodes(ctx, dir, 3, port, func(args ...string) *exec.Cmd { return exec.Command(bin, args...) })
+}
+
+// startEtcdNodes runs n nodes. They listen for clients from port on, and for each other from
+// port+10 on.
+func startEtcdNodes(ctx context.Context, dir string, n, port int, command func(args ...string) *exec.Cmd) (*etcdServer, error) {
 	url := func(port int) string { return "http://" + loopback(port) }
 	var all []string
-	for i := range 3 {
+	for i := range n {
 		all = append(all, fmt.Sprintf("e%d=%s", i+1, url(port+10+i)))
 	}
 	e := &etcdServer{}
-	for i := range 3 {
+	for i := range n {
 		name, client, peer := "e"+strconv.Itoa(i+1), url(port+i), url(port+10+i)
-		s, err := start(filepath.Join(dir, name), exec.Command(bin, "--name", name, "--data-dir", filepath.Join(dir, name, "data"),
+		s, err := start(filepath.Join(dir, name), command("--name", name, "--data-dir", filepath.Join(dir, name, "data"),
 			"--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(all, ",")))
 		if err != nil {
@@ -49,13 +54,18 @@ func startEtcd(ctx context.Context, bin, dir string, port int) (*etcdServer, err
 	return e, nil
 }
 
-func (e *etcdServer) stop() error {
-	var errs []error
+func (e *etcdServer) addresses() (addrs []string) {
 	for _, s := range e.nodes {
-		errs = append(errs, s.stop())
+		addrs = append(addrs, s.addr)
 	}
-	return errors.Join(errs...)
+	return addrs
 }
+
+func (e *etcdServer) pid(addr string) (int, error) {
+	return e.nodes[slices.Index(e.addresses(), addr)].pid(addr)
+}
+
+func (e *etcdServer) stop() error { return stopAll(e.nodes) }
 
 // leader returns the client address of the node that leads.
 func (e *etcdServer) leader(ctx context.Context) (string, error) {
@@ -103,7 +113,7 @@ func loadEtcd(ctx context.Context, addr string) error {
 }
 
 // verifyEtcd checks that etcd has keyCount keys. It does not check the length of the values:
-// benchmarkEtcd does that when it reads them.
+// etcdDriver does that when it reads them.
 func verifyEtcd(ctx context.Context, addr string) error {
 	c, err := dialEtcd(addr)
 	if err != nil {
@@ -117,34 +127,38 @@ func verifyEtcd(ctx context.Context, addr string) error {
 	return err
 }
 
-// benchmarkEtcd runs one workload on etcd, with etcd's own client. All clients share a connection,
-// as the goroutines of a program do. With a connection for each client, etcd answered a third fewer
-// reads.
-func benchmarkEtcd(ctx context.Context, addr string, w workload, requests int) (sample, error) {
+// etcdDriver drives etcd with its own client.
+type etcdDriver struct {
+	*etcd.Client
+	value string
+}
+
+func connectEtcd(_ context.Context, addr, value string) (driver, error) {
 	c, err := dialEtcd(addr)
-	if err != nil {
-		return sample{}, err
+	return etcdDriver{c, value}, err
+}
+
+// request writes several keys in one transaction, because etcd has no pipelines.
+func (c etcdDriver) request(command string, keys []int) (err error) {
+	ctx, cancel := context.WithTimeout(c.Ctx(), time.Minute)
+	defer cancel()
+	if command == transaction {
+		keys = []int{keys[0], otherKey(keys[0])}
 	}
-	defer func() { _ = c.Close() }() // all requests were answered
-	value := strings.Repeat("x", valueBytes)
-	return runClients(w.clients, requests, func(times int) ([]time.Duration, error) {
-		return clock(times, func() error {
-			i := rand.IntN(keyCount)
-			switch w.command {
-			case "get":
-				found, err := c.Get(ctx, key(i))
-				if err == nil && (len(found.Kvs) != 1 || len(found.Kvs[0].Value) != valueBytes) {
-					err = fmt.Errorf("%s has no value of %d bytes", key(i), valueBytes)
-				}
-				return err
-			case transaction:
-				other := (i + 1 + rand.IntN(keyCount-1)) % keyCount // etcd refuses the same key twice
-				_, err := c.Txn(ctx).Then(etcd.OpPut(key(i), value), etcd.OpPut(key(other), value)).Commit()
-				return err
-			default:
-				_, err := c.Put(ctx, key(i), value)
-				return err
-			}
-		})
-	})
+	switch {
+	case command == "get":
+		var found *etcd.GetResponse
+		if found, err = c.Get(ctx, key(keys[0])); err == nil && (len(found.Kvs) != 1 || string(found.Kvs[0].Value) != c.value) {
+			err = fmt.Errorf("%s has another value", key(keys[0]))
+		}
+	case len(keys) == 1:
+		_, err = c.Put(ctx, key(keys[0]), c.value)
+	default:
+		var puts []etcd.Op
+		for _, i := range keys {
+			puts = append(puts, etcd.OpPut(key(i), c.value))
+		}
+		_, err = c.Txn(ctx).Then(puts...).Commit()
+	}
+	return err
 }

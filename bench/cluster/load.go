@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// key returns the i-th key as redis-benchmark writes it.
-func key(i int) string { return fmt.Sprintf("key:%012d", i) }
+// key returns the i-th key, which has 16 bytes.
+func key(i int) string { return "key:" + strconv.Itoa(1e12 + i)[1:] }
 
 // load writes every key, so that each GET finds a value and each SET replaces one. Then it calls
 // verify.
@@ -63,7 +63,7 @@ func verify(ctx context.Context, addr string) error {
 func expect(want string) func(reply string, err error) error {
 	return func(reply string, err error) error {
 		if err == nil && reply != want {
-			err = fmt.Errorf("the reply is %q, want %q", reply, want)
+			err = fmt.Errorf("the reply is %.100q, want %.100q", reply, want)
 		}
 		return err
 	}
@@ -81,7 +81,7 @@ func dial(ctx context.Context, addr string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := nc.SetDeadline(time.Now().Add(2 * time.Minute)); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(5 * time.Minute)); err != nil {
 		return nil, errors.Join(err, nc.Close())
 	}
 	return &conn{Conn: nc, r: bufio.NewReader(nc), w: bufio.NewWriter(nc)}, nil
@@ -98,12 +98,12 @@ func (c *conn) do(args ...string) (string, error) {
 
 // send buffers one command. The next receive sends all buffered commands.
 func (c *conn) send(args ...string) error {
-	_, err := fmt.Fprintf(c.w, "*%d\r\n", len(args))
+	b := append(strconv.AppendInt(append(c.w.AvailableBuffer(), '*'), int64(len(args)), 10), "\r\n"...)
 	for _, arg := range args {
-		if err == nil {
-			_, err = fmt.Fprintf(c.w, "$%d\r\n%s\r\n", len(arg), arg)
-		}
+		b = append(strconv.AppendInt(append(b, '$'), int64(len(arg)), 10), "\r\n"...)
+		b = append(append(b, arg...), "\r\n"...)
 	}
+	_, err := c.w.Write(b)
 	return err
 }
 

@@ -8,6 +8,7 @@
 //	make bench-sdk                                 # the Go SDK beside go-redis
 //	make bench-coordination                        # watches, ranges and leases beside etcd
 //	make bench-collections                         # the five types beside Redis
+//	make bench-containers                          # growth with nodes; data larger than memory
 //	make bench-http                                # the HTTP API beside the Redis port
 //
 // All systems run on loopback at the same time, with the same keys. They are measured in turn,
@@ -36,7 +37,7 @@ import (
 
 const (
 	valueBytes = 256
-	keyCount   = 100_000 // redis-benchmark -r: keys are key:000000000000 … key:000000099999, 16 bytes each
+	keyCount   = 100_000 // keys are key:000000000000 … key:000000099999, 16 bytes each
 )
 
 // options are the values of the command-line flags.
@@ -66,6 +67,7 @@ var benchmarks = []benchmark{
 	{"sdk", "the Go SDK beside go-redis", compareLibraries},
 	{"coordination", "watches, ranges and leases beside etcd", measureCoordination},
 	{"collections", "collections beside Redis", measureCollections},
+	{"containers", "growth with nodes, and data larger than the memory,", measureContainers},
 	{"http", "the HTTP API beside the Redis port", measureHTTP},
 }
 

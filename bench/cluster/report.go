@@ -43,14 +43,14 @@ func (r *report) markdown() string {
 	if r.options.out != "" {
 		fmt.Fprintf(&b, "![requests per second](%s)\n\n", filepath.Base(r.plotFile()))
 	}
-	fmt.Fprintf(&b, "raftcask and Redis are asked by redis-benchmark, etcd by its own Go client over one connection. "+
+	fmt.Fprintf(&b, "One load generator drives all systems, with a connection for each client; for etcd it uses etcd's own library. "+
 		"All servers and the load generator share %d cores and one file system: %s.\n\n", runtime.NumCPU(), r.machine.Disk)
 	r.table(&b, " requests/s", append(names, ratios...), throughput)
 
 	fmt.Fprintf(&b, "\nHow it was measured:\n\n")
 	fmt.Fprintf(&b, "- Command: `make bench-compare` (`cluster -rounds %d -seconds %v -sync-delay %v`). All systems run at the same time and are measured\n  in turn; the median of the rounds counts, with its latencies.\n",
 		r.options.rounds, r.options.round.Seconds(), r.options.syncDelay)
-	fmt.Fprintf(&b, "- %d keys of 16 bytes, values of %d bytes. Requests go to the leader, reads are linearizable, and writes are synced before the answer.\n", keyCount, valueBytes)
+	fmt.Fprintf(&b, "- %d keys of 16 bytes, values of %d bytes. Requests go to the leader unless a row says otherwise, reads are linearizable, and writes are synced before the answer.\n", keyCount, valueBytes)
 	for _, s := range r.systems {
 		fmt.Fprintf(&b, "- %s: %s.\n", s.name, s.about)
 	}
@@ -70,6 +70,8 @@ func (r *report) markdown() string {
 		m := median(rounds)
 		return fmt.Sprintf("%.2f / %.2f", m.p50Ms, m.p99Ms)
 	}))
+	fmt.Fprintf(&b, "\nThe leader's processor time for a request, in µs:\n\n")
+	r.table(&b, "", names, each(func(rounds []sample) string { return fmt.Sprintf("%.1f", median(rounds).leaderMicros) }))
 	fmt.Fprintf(&b, "\nEvery round, requests/s:\n\n")
 	r.table(&b, "", names, each(func(rounds []sample) string {
 		var all []string
@@ -139,7 +141,7 @@ func (r *report) plot() error {
 			for i, s := range r.systems {
 				lines[i].Name = s.name
 				for _, res := range p.results {
-					if res.command == command && res.pipeline == 1 {
+					if res.command == command && res.pipeline == 1 && res.at == atLeader {
 						lines[i].Points = append(lines[i].Points, plotter.XY{X: float64(res.clients), Y: median(res.rounds[i]).opsPerSecond})
 					}
 				}

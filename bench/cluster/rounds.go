@@ -20,7 +20,7 @@ func heading(ctx context.Context, o options, w io.Writer, title, flag string) {
 	about := machine.Describe(ctx, o.dir)
 	fmt.Fprintf(w, "# %s\n\n- Command: `cluster -%s -rounds %d -seconds %v -large %d`. The systems take turns, and the median round counts.\n",
 		title, flag, o.rounds, o.round.Seconds(), o.large)
-	fmt.Fprintf(w, "- raftcask: commit %s, three nodes. All servers and the load generator share %d cores.\n", about.Commit, runtime.NumCPU())
+	fmt.Fprintf(w, "- raftcask: commit %s. All servers and the load generator share %d cores.\n", about.Commit, runtime.NumCPU())
 	fmt.Fprintf(w, "- Machine: %s, %s, %s; load average before: %s.\n", about.CPU, about.Kernel, about.Disk, about.Load)
 }
 
@@ -58,12 +58,7 @@ func rate(clients int, d time.Duration, open func() (requester, io.Closer, error
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, c.Close()) }()
-		for end := time.Now().Add(d); err == nil && time.Now().Before(end); {
-			begin := time.Now()
-			err = request()
-			took = append(took, time.Since(begin))
-		}
-		return took, err
+		return during(d, request)
 	})
 	return s.opsPerSecond, err
 }

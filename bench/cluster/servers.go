@@ -13,8 +13,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -100,6 +103,28 @@ func (s *server) stop() error {
 // leader returns the address of the server, which is the only node.
 func (s *server) leader(context.Context) (string, error) { return s.addr, nil }
 
+func (s *server) addresses() []string { return []string{s.addr} }
+
+func (s *server) pid(string) (int, error) { return s.cmd.Process.Pid, nil }
+
+// stopAll stops servers at the same time, so that none waits for a successor.
+func stopAll(servers []*server) error {
+	errs := make([]error, len(servers))
+	var stopping sync.WaitGroup
+	for i, s := range servers {
+		stopping.Go(func() { errs[i] = s.stop() })
+	}
+	stopping.Wait()
+	return errors.Join(errs...)
+}
+
+// processorTime returns how long all threads of a process have run.
+func processorTime(pid int) (time.Duration, error) {
+	var t unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|2), &t) // the id that clock_getcpuclockid(3) makes
+	return time.Duration(t.Nano()), err
+}
+
 // tail returns the end of the process's output.
 func (s *server) tail() string {
 	text, err := os.ReadFile(s.log)
@@ -181,6 +206,8 @@ func (r *raftcaskServer) leader(ctx context.Context) (string, error) {
 	}
 	return "", fmt.Errorf("raftcask cluster status names no leader: %s", out)
 }
+
+func (r *raftcaskServer) addresses() []string { return r.addrs }
 
 // pid returns the process id of the node that has this RESP address.
 func (r *raftcaskServer) pid(addr string) (int, error) {

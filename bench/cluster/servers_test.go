@@ -6,12 +6,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestLoadedKeysAreChecked runs the part of the benchmark that needs no raftcask: start Redis,
 // load, check, measure, stop.
 func TestLoadedKeysAreChecked(t *testing.T) {
-	for _, tool := range []string{"redis-server", "redis-benchmark"} {
+	for _, tool := range []string{"redis-server"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Fatalf("%v: .ci/deps installs it", err)
 		}
@@ -33,17 +34,17 @@ func TestLoadedKeysAreChecked(t *testing.T) {
 	if err := load(ctx, redis.addr); err != nil {
 		t.Fatal(err)
 	}
-	for _, command := range []string{"set", "eval", transaction} {
-		s, err := redisBenchmark(ctx, redis.addr, workload{command, 4, 2}, 1000)
+	for _, command := range []string{"set", "get", "mix", "eval", transaction} {
+		s, err := measureOnce(ctx, connectRedis, redis, redis.addr, workload{command: command, clients: 4, pipeline: 2, readPercent: 50}, 50*time.Millisecond)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s.opsPerSecond <= 0 || s.p50Ms <= 0 || s.p99Ms < s.p50Ms {
+		if s.opsPerSecond <= 0 || s.p50Ms <= 0 || s.p99Ms < s.p50Ms || s.leaderMicros <= 0 {
 			t.Errorf("%s measured %+v", command, s)
 		}
 	}
 	if err := verify(ctx, redis.addr); err != nil {
-		t.Errorf("redis-benchmark writes other keys or values than were loaded: %v", err)
+		t.Errorf("the load generator writes other keys or values than were loaded: %v", err)
 	}
 
 	c, err := dial(ctx, redis.addr)

@@ -14,21 +14,23 @@ type system struct {
 	name, about string
 	// start runs the system on the data of its previous run, if any. settings are environment
 	// variables, which only raftcask uses.
-	start  func(ctx context.Context, settings []string) (running, error)
-	load   func(ctx context.Context, addr string) error
-	verify func(ctx context.Context, addr string) error
-	run    func(ctx context.Context, addr string, w workload, requests int) (sample, error)
+	start   func(ctx context.Context, settings []string) (running, error)
+	load    func(ctx context.Context, addr string) error
+	verify  func(ctx context.Context, addr string) error
+	connect connector
 }
 
 // running is a system that has been started.
 type running interface {
 	leader(ctx context.Context) (addr string, err error)
+	addresses() []string
+	pid(addr string) (int, error)
 	stop() error
 }
 
 // systems returns raftcask and the systems to compare it with.
 func systems(ctx context.Context, o options, dir string) ([]system, error) {
-	tools := []string{o.raftcask, "redis-benchmark"}
+	tools := []string{o.raftcask}
 	if o.before == "" {
 		tools = append(tools, "redis-server", o.etcd)
 	} else {
@@ -46,7 +48,7 @@ func systems(ctx context.Context, o options, dir string) ([]system, error) {
 			start: func(ctx context.Context, settings []string) (running, error) {
 				return startRaftcask(ctx, bin, filepath.Join(dir, name), port, settings...)
 			},
-			load: load, verify: verify, run: redisBenchmark,
+			load: load, verify: verify, connect: connectRedis,
 		}
 	}
 	ours := raftcask("raftcask", o.raftcask, o.port)
@@ -58,12 +60,12 @@ func systems(ctx context.Context, o options, dir string) ([]system, error) {
 		start: func(ctx context.Context, _ []string) (running, error) {
 			return startEtcd(ctx, o.etcd, filepath.Join(dir, "etcd"), o.port+100)
 		},
-		load: loadEtcd, verify: verifyEtcd, run: benchmarkEtcd,
+		load: loadEtcd, verify: verifyEtcd, connect: connectEtcd,
 	}, {
 		name: "Redis", about: machine.Output(ctx, "redis-server", "--version") + "; one node, `appendonly yes`, `appendfsync always`, no RDB saves",
 		start: func(ctx context.Context, _ []string) (running, error) {
 			return startRedis(ctx, filepath.Join(dir, "redis"), o.port+200)
 		},
-		load: load, verify: verify, run: redisBenchmark,
+		load: load, verify: verify, connect: connectRedis,
 	}}, nil
 }
