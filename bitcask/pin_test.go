@@ -66,7 +66,7 @@ func TestPinsSeeBatchesWholeBesideWritersAndMerges(t *testing.T) {
 				pin, values := s.Pin(), map[string]bool{}
 				for key := range byte(8) {
 					value, _, err := pin.Read([]byte{key}, math.MaxInt)
-					values[fmt.Sprint(value, err)] = true
+					values[fmt.Sprint(string(value), err)] = true
 					runtime.Gosched()
 				}
 				if pin.Close(); len(values) > 1 {

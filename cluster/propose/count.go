@@ -46,7 +46,7 @@ func (tx *Tx) CountKeys() (c bitcask.KeyCount) {
 		}
 		all, reserved, rule := c.Visible+c.Hidden, c.Hidden+c.Strays, keyspace.RuleOf(tx.has)
 		tx.eachChange(func(key []byte, change int) {
-			if all += change; keyspace.Reserved(key) && !(rule.Whole && rule.Counts(key)) {
+			if all += change; keyspace.Reserved(key) && (!rule.Whole || !rule.Counts(key)) {
 				reserved += change
 			}
 		})

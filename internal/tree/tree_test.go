@@ -67,6 +67,12 @@ func (m *memory) collect() bool {
 	return false
 }
 
+func (m *memory) collectAll() {
+	for more := true; more; {
+		more = m.collect()
+	}
+}
+
 func (m *memory) discard() {
 	if key, value, ok := Discard(m.records["head"].value); ok {
 		m.Write(key, value, keyspace.Trash)
@@ -207,8 +213,7 @@ func TestTreeBehavesLikeASlice(t *testing.T) {
 				}
 			}
 		}
-		for store.collect() {
-		}
+		store.collectAll()
 		if len(store.records) != 1 {
 			t.Errorf("an empty tree has %d records", len(store.records))
 		}
@@ -265,8 +270,8 @@ func TestDeletingARangeCostsALogarithmAndTheSpaceComesBack(t *testing.T) {
 	if err := store.problems(); err != nil {
 		t.Fatal(err)
 	}
-	for store.discard(); store.collect(); {
-	}
+	store.discard()
+	store.collectAll()
 	if len(store.records) != 0 {
 		t.Errorf("%d records are left", len(store.records))
 	}
@@ -294,14 +299,13 @@ func TestDamageIsNoticedAndCanBeDeleted(t *testing.T) {
 		store := filled(300, 300)
 		damage(store, recordKey(keyspace.NodePrefix, store.open().id, 5))
 		err := failure(func() {
-			for range store.open().Ascend(0, 300) {
-			}
+			store.open().Ascend(0, 300)(func(int, Item) bool { return true })
 		})
 		if audit := store.problems(); !errors.Is(err, ErrDamaged) || !errors.Is(audit, ErrDamaged) {
 			t.Errorf("%s node: reading says %v, and the audit %v", name, err, audit)
 		}
-		for store.discard(); store.collect(); {
-		}
+		store.discard()
+		store.collectAll()
 		if len(store.records) != 0 {
 			t.Errorf("%s node: %d records are left", name, len(store.records))
 		}

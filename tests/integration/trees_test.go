@@ -48,6 +48,7 @@ func TestSpaceOfADeletedCollectionComesBackUnderTheNextLeader(t *testing.T) {
 	wantAnswers(t, r, "DEL jobs → 1")
 	leader.Kill()
 	leader.Start()
+	leader.WaitReady()
 	for _, n := range c.Nodes {
 		harness.Eventually(t, time.Minute, "the space on "+n.ID, func() error {
 			if nodes, _ := n.Metric("raftcask_collection_nodes"); nodes != kept || kept < 100 {
