@@ -75,7 +75,7 @@ func shapes(arguments command.Reply) (list []shape) {
 	for _, a := range arguments.Elems() {
 		token := string(field(a, "token").Bytes())
 		switch token {
-		case "IFEQ", "IFNE", "IFREV": // newer than Redis 7.0
+		case "IFEQ", "IFNE", "IFREV", "LEASE": // newer than Redis 7.0
 			continue
 		case "IDLETIME", "FREQ": // their numbers have no effect here, and are not checked
 			continue
