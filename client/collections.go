@@ -136,7 +136,8 @@ func (c *Client) waitOnce(ctx context.Context, command func(wait time.Duration) 
 	wait = max(wait, 0).Truncate(time.Millisecond) + time.Millisecond // 0 would mean for ever
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), wait+c.opts.Timeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(wait+c.opts.AttemptTimeout, cancel) })()
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(wait+c.opts.AttemptTimeout, cancel) })
+	defer stop()
 	r := command(wait)
 	r.waits = true
 	return c.one(call, r)

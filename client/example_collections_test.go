@@ -44,7 +44,8 @@ func ExampleClient_BLMove() {
 	ctx, c := context.Background(), demoClient()
 	defer c.Close()
 	if _, err := c.RPush(ctx, "jobs", []byte("resize 1.png"), []byte("resize 2.png")); err != nil {
-		log.Fatal(err)
+		fmt.Println(err)
+		return
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -57,7 +58,8 @@ func ExampleClient_BLMove() {
 		}
 		fmt.Println(string(job))
 		if _, err := c.LRem(context.WithoutCancel(ctx), "jobs:worker-1", 1, job); err != nil {
-			log.Fatal(err)
+			fmt.Println(err)
+			return
 		}
 	}
 	// Output:
@@ -102,7 +104,8 @@ func ExampleClient_Consume() {
 	c := demoClient()
 	defer c.Close()
 	if _, err := c.XAdd(ctx, "mails", map[string][]byte{"to": []byte("ada@example.com")}); err != nil {
-		log.Fatal(err)
+		fmt.Println(err)
+		return
 	}
 
 	options := client.ConsumeOptions{Group: "senders", ClaimAfter: 100 * time.Millisecond} // short only for this example

@@ -93,7 +93,7 @@ func begin(cmd *cobra.Command, flags *Flags, url string, target Target, sum Summ
 		total += db.keys
 	}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
-		return fmt.Sprintf("%s %d of about %d keys; %d members read one by one", sum.did, j.done.Load(), total, j.members.Load())
+		return fmt.Sprintf("%s %d of about %d keys; %d members read in pages", sum.did, j.done.Load(), total, j.members.Load())
 	})
 	if source.shard {
 		j.shown.Say("%s is one shard of a Redis Cluster: repeat this for each master", source.options.Addr)
