@@ -51,7 +51,7 @@ func newSource(t *testing.T, redis *client, seed uint64) *source {
 	docs := describe.Commands("command|docs", make([][]byte, 2)).Elems()
 	for i := 0; i < len(docs); i += 2 {
 		name := string(docs[i].Bytes())
-		if spec, _ := command.Find([]byte(name)); spec.Level > 0 { // see compareFamily
+		if spec, _ := command.Find([]byte(name)); spec.Level > 0 || spec.Group == "stream" { // see compareFamily
 			continue
 		}
 		if !slices.Contains(incomparable, name) && !slices.Contains(newCommands, name) {
