@@ -70,6 +70,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/rawtcp"
 	"github.com/raftcask/raftcask/internal/wait"
 )
 
@@ -296,7 +297,7 @@ type ownedConn struct {
 // own adds a connection to those that Peer.Close closes. If the Peer is closed, it closes the
 // connection and returns false.
 func (p *Peer) own(conn net.Conn) (*ownedConn, bool) {
-	owned := &ownedConn{Conn: conn, peer: p}
+	owned := &ownedConn{Conn: rawtcp.Wrap(conn), peer: p}
 	p.mu.Lock()
 	ok := p.ctx.Err() == nil
 	if ok {

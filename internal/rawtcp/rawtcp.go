@@ -1,0 +1,27 @@
+// Package rawtcp reads and writes TCP connections without waking the Go runtime's monitor thread.
+//
+//	conn = rawtcp.Wrap(conn) // the same bytes, deadlines and errors as before
+//
+// Package net treats each read and write as a system call that may block. So it wakes the monitor,
+// which then checks every 20 µs whether another thread must take over. That took an eighth of a
+// leader's processor time under load, and more than a quarter when it was idle (perf, three nodes).
+// But these sockets never block. So on Linux this package makes short calls without telling the
+// scheduler, and still waits for the socket in the runtime's poller.
+//
+// The monitor also preempts goroutines that run for long. It still wakes with the next timer of the
+// process, which in a node is at most 20 ms away.
+package rawtcp
+
+import "net"
+
+// Listener wraps each connection that it accepts.
+type Listener struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l Listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return Wrap(conn), nil
+}
