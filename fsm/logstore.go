@@ -309,7 +309,10 @@ func isFatal(err error) bool {
 
 const (
 	cacheEntries = 4096 // more than a follower is behind in normal operation
-	cacheBytes   = 64 << 20
+	// cacheBytes holds 32 full entries, twice as many as one request to a follower. GetLog reads
+	// older ones from the segment. Under load this cache is most of the heap, and the garbage
+	// collector doubles it.
+	cacheBytes = 16 << 20
 )
 
 // logCache keeps the newest entries. A leader sends them to its followers, and a follower applies
