@@ -499,7 +499,7 @@ func (g *Group) QueueBytes() int64 {
 
 // every(ctx, pause, fn) calls fn again and again until ctx ends, with a pause before each call.
 func every(ctx context.Context, pause time.Duration, fn func()) {
-	for wait.For(ctx, pause) {
+	for wait.Tick(ctx, pause) {
 		fn()
 	}
 }

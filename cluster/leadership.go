@@ -97,7 +97,7 @@ func (s *session) watchProposer() {
 	defer g.watch.SetStuck(nil)
 	var last uint64
 	looks := 0
-	for wait.For(s.ctx, max(limit/stuckLooks, time.Millisecond)) {
+	for wait.Tick(s.ctx, max(limit/stuckLooks, time.Millisecond)) {
 		steps, evaluating := s.proposer.Progress()
 		if !evaluating || steps != last {
 			if looks >= stuckLooks {

@@ -87,7 +87,7 @@ const collectStep = 1_000
 // CollectTrash deletes the nodes that no collection needs any more, until ctx ends. Only the leader
 // does this. Its progress is in the log, so the next leader goes on from there.
 func (p *Proposer) CollectTrash(ctx context.Context, pause time.Duration) {
-	for wait.For(ctx, pause) {
+	for wait.Tick(ctx, pause) {
 		for from := []byte(keyspace.TrashPrefix); p.leads() && ctx.Err() == nil; {
 			keys := p.findTrash(from)
 			if len(keys) == 0 {

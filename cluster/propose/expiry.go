@@ -16,7 +16,7 @@ const sweepStep = 1_000
 // Each key is checked again when its deletion is evaluated.
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 	var cursor uint64
-	for wait.For(ctx, pause) {
+	for wait.Tick(ctx, pause) {
 		for more := true; more && p.leads(); {
 			var found [][]byte
 			found, cursor = p.findExpired(cursor)

@@ -471,14 +471,16 @@ func (p *Proposer) noteAnswer(f *proposal, outcome error) {
 
 // expire ends the requests whose time is over.
 func (p *Proposer) expire() {
-	ticker := time.NewTicker(max(p.opts.Timeout/30, time.Millisecond))
-	defer ticker.Stop()
+	period := max(p.opts.Timeout/30, time.Millisecond)
+	timer := time.NewTimer(period)
+	defer timer.Stop()
 	var still stillness
 	for {
 		select {
 		case <-p.stop:
 			return
-		case now := <-ticker.C:
+		case now := <-timer.C:
+			timer.Reset(wait.UntilTick(period))
 			if still.grace(max(p.opts.Timeout/3, stillTime)) {
 				continue
 			}

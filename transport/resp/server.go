@@ -19,6 +19,7 @@ import (
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/fdlimit"
 	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/rawtcp"
 	"github.com/raftcask/raftcask/internal/wait"
 )
 
@@ -76,6 +77,7 @@ func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for Redis clients: %w", err)
 	}
+	ln = rawtcp.Listener{Listener: ln}
 	if cfg.TLS != nil {
 		ln = tls.NewListener(ln, cfg.TLS)
 	}
@@ -84,6 +86,7 @@ func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
 		if s.plain, err = lc.Listen(context.Background(), "tcp", cfg.PlainAddr); err != nil {
 			return nil, errors.Join(fmt.Errorf("%w: %w", ErrPlainAddr, err), ln.Close())
 		}
+		s.plain = rawtcp.Listener{Listener: s.plain}
 	}
 	return s, nil
 }
@@ -260,6 +263,7 @@ func (s *Server) watch() {
 		case <-s.open.Done():
 			return
 		case <-files.C:
+			files.Reset(wait.UntilTick(filesEvery))
 			s.keepFilesFree()
 		case <-seconds.C:
 			now := s.commands.Load()

@@ -95,7 +95,7 @@ func (w *DiskWatch) Stalled() error {
 // Run ends the process when an operation exceeds the limit.
 func (w *DiskWatch) Run(ctx context.Context) {
 	looked := time.Now()
-	for wait.For(ctx, max(w.leaderLimit/20, time.Millisecond)) {
+	for wait.Tick(ctx, max(w.leaderLimit/20, time.Millisecond)) {
 		now := time.Now()
 		w.pass(now.Sub(looked))
 		looked = now

@@ -125,7 +125,7 @@ func (s *Finder) LeaderElsewhere(ctx context.Context) (addr string, elsewhere bo
 // AnnounceLeaders tells subscribers when another node leads, as Sentinel does after a failover.
 func (s *Finder) AnnounceLeaders(ctx context.Context, announce func(channel, message string)) {
 	var last string
-	for wait.For(ctx, announceEvery) {
+	for wait.Tick(ctx, announceEvery) {
 		_, _, addr, ok := s.Node.Group().Leader()
 		if !ok || addr == "" || addr == last {
 			continue
