@@ -40,8 +40,24 @@ func (n *node) count() int {
 
 // child returns child i of n, and keeps it in memory.
 func (t *Tree) child(n *node, i int) *node {
-	n.children[i].node = t.peek(n, i)
-	return n.children[i].node
+	const entryBytes = 48 // of an Item or a child
+	c := &n.children[i]
+	if c.node == nil {
+		c.node = t.peek(n, i)
+		t.kept += c.node.size + entryBytes*(len(c.node.items)+len(c.node.children))
+	}
+	return c.node
+}
+
+// forget lets go of the unchanged nodes below n.
+func (n *node) forget() {
+	for i := range n.children {
+		if c := &n.children[i]; c.node != nil && c.node.dirty {
+			c.node.forget()
+		} else {
+			c.node = nil
+		}
+	}
 }
 
 // peek returns child i of n. Salvage can leave a node missing or outdated, so peek compares it with

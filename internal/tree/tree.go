@@ -41,6 +41,10 @@ import (
 // does not count, even if it is stored twice.
 const MaxWriteBytes = 64 << 20
 
+// maxKeptBytes limits the memory for the unchanged nodes that a Tree keeps. A collection may be
+// larger than memory, and one command may look up any number of its items.
+const maxKeptBytes = 128 << 20
+
 // Store.Fail gets errors that wrap one of these.
 var (
 	ErrDamaged = errors.New("the collection is damaged")
@@ -73,6 +77,8 @@ type Tree struct {
 	count int
 	path  []step // the result of the last seek, from the root down
 
+	kept, maxKept int // the memory of the nodes that were read since forget, and its limit
+
 	freed   []uint64 // stored nodes that Save deletes
 	trash   []*node  // their children are subtrees that Save hands to Collect
 	written int      // roughly, the bytes that Save will write
@@ -89,7 +95,7 @@ type step struct {
 // Open returns the tree with the given head, or an empty one if head is nil. The slot is the hash
 // slot of the collection's key.
 func Open(store Store, slot uint16, head []byte) *Tree {
-	t := &Tree{store: store, slot: slot}
+	t := &Tree{store: store, slot: slot, maxKept: maxKeptBytes}
 	if head == nil {
 		t.root = &node{}
 		return t
@@ -305,9 +311,18 @@ func (t *Tree) free(c child) {
 	}
 }
 
+// beginSeek empties t.path. Only then can the tree let go of nodes.
+func (t *Tree) beginSeek() {
+	t.path = t.path[:0]
+	if t.kept > t.maxKept {
+		t.root.forget()
+		t.kept = 0
+	}
+}
+
 // seekRank sets t.path to the item with a rank, or to the end of the last leaf for the rank Len().
 func (t *Tree) seekRank(rank int) (leaf *node, i int) {
-	t.path = t.path[:0]
+	t.beginSeek()
 	n := t.root
 	for n.level > 0 {
 		i := 0
@@ -323,7 +338,7 @@ func (t *Tree) seekRank(rank int) (leaf *node, i int) {
 
 // seekKey sets t.path to the place where a key is or belongs.
 func (t *Tree) seekKey(key []byte) (leaf *node, i int, found bool) {
-	t.path = t.path[:0]
+	t.beginSeek()
 	n := t.root
 	for n.level > 0 {
 		i := sort.Search(len(n.children)-1, func(i int) bool { return !t.reaches(key, n, i+1) })

@@ -193,6 +193,9 @@ func TestTreeBehavesLikeASlice(t *testing.T) {
 		m, store := &model{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), keyed: keyed}, newMemory()
 		for round := 0; round < 1000 || len(m.items) > 0; round++ {
 			store.change(func(tree *Tree) {
+				if round%3 == 0 {
+					tree.maxKept = m.IntN(10_000)
+				}
 				for range 1 + m.IntN(20) {
 					m.step(tree)
 				}
@@ -228,6 +231,33 @@ func filled(n, size int) *memory {
 		}
 	})
 	return store
+}
+
+// HRANDFIELD, HMGET and SINTER look up many items.
+func TestLookupsDoNotBringACollectionIntoMemory(t *testing.T) {
+	const size = 10_000
+	tree := filled(1000, size).open()
+	tree.maxKept = 100 * size
+	tree.Replace(500, []byte("changed"))
+	for rank := range tree.Len() {
+		tree.At(rank)
+	}
+	var held func(n *node) int
+	held = func(n *node) int {
+		sum := n.size
+		for _, c := range n.children {
+			if c.node != nil {
+				sum += held(c.node)
+			}
+		}
+		return sum
+	}
+	if got := held(tree.root); got > tree.maxKept+2*size {
+		t.Errorf("the tree holds %d bytes", got)
+	}
+	if got := tree.At(500).Value; string(got) != "changed" {
+		t.Errorf("the change is lost: %.20q", got)
+	}
 }
 
 func TestQueuesFillTheirNodes(t *testing.T) {
