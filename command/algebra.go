@@ -82,6 +82,7 @@ type combination struct {
 	aggregate func(a, b float64) float64
 	maxSteps  int
 	steps     int // members that were read or looked up
+	meter     *meter
 }
 
 // These limit the steps of an operation. Its result does not: it may be empty, and a command may
@@ -91,7 +92,8 @@ const (
 	maxWriteSteps = 1 << 22
 )
 
-func (in *combination) step() {
+func (in *combination) step(member []byte) {
+	in.meter.add(len(member))
 	if in.steps++; in.steps > in.maxSteps {
 		panic(*refuse("the command would examine more than %d members", in.maxSteps))
 	}
@@ -99,7 +101,7 @@ func (in *combination) step() {
 
 // openOperands opens keys that must be sets, or one of the other kinds.
 func openOperands(tx Tx, keys [][]byte, others ...keyspace.Kind) *combination {
-	in := &combination{operands: make([]operand, len(keys)), aggregate: sumScores, maxSteps: maxReadSteps}
+	in := &combination{operands: make([]operand, len(keys)), aggregate: sumScores, maxSteps: maxReadSteps, meter: meterOf(tx)}
 	if _, bounded := as[*Bounded](tx); bounded {
 		in.maxSteps = maxWriteSteps
 	}
@@ -162,7 +164,7 @@ func (op operation) of(in *combination) iter.Seq2[[]byte, float64] {
 func (in *combination) difference(yield func([]byte, float64) bool) {
 	for member, score := range in.operands[0].all {
 		elsewhere := slices.ContainsFunc(in.operands[1:], func(o operand) bool {
-			in.step()
+			in.step(member)
 			_, found := o.score(member)
 			return found
 		})
@@ -177,7 +179,7 @@ members:
 	for member, score := range in.operands[0].all {
 		score = orZero(score * in.operands[0].weight)
 		for _, o := range in.operands[1:] {
-			in.step()
+			in.step(member)
 			other, found := o.score(member)
 			if !found {
 				continue members
@@ -195,7 +197,7 @@ func (in *combination) union(yield func([]byte, float64) bool) {
 	scores := map[string]float64{}
 	for _, o := range in.operands {
 		for member, score := range o.all {
-			in.step()
+			in.step(member)
 			score = orZero(score * o.weight)
 			if old, found := scores[string(member)]; found {
 				score = in.aggregate(old, score)

@@ -26,6 +26,7 @@
 //	keys.go         DEL, EXISTS, RENAME, COPY, FLUSHALL, OBJECT
 //	dump.go         DUMP, RESTORE
 //	collection.go   opens and saves lists, hashes, sets, sorted sets and streams
+//	meter.go        limits how long a command on them holds up other writes
 //	stream.go       streams; it names the other files on them
 //	database.go     the databases 1 to 15, and FLUSHDB
 //	expire.go       EXPIRE, TTL and similar commands
@@ -206,11 +207,13 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	case c.namesHidden(tx):
 		return *errReserved()
 	case c.DB != 0 && !c.Spec.Script:
-		return c.Spec.Run(c.enterDatabase(tx), c.Args)
+		return c.Spec.Run(c.enterDatabase(c.Spec.metered(tx)), c.Args)
 	case c.Spec.Script && scripts != nil:
 		return scripts.Run(tx, c)
 	case c.Spec.Script:
 		return Err("ERR scripts are not offered here")
+	case c.Spec.Level > 0:
+		tx = c.Spec.metered(tx)
 	}
 	return c.Spec.Run(tx, c.Args)
 }

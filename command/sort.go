@@ -222,6 +222,7 @@ func (o sortOptions) weigh(tx Tx, member []byte) weighed {
 // lookUpPattern returns what a pattern names for a member: # is the member, w_* the string in the
 // key w_member, and h_*->f a field of the hash h_member. Hidden keys count as missing.
 func lookUpPattern(tx Tx, pattern, member []byte) (value []byte, found bool) {
+	meterOf(tx).add(len(pattern) + len(member))
 	before, after, ok := bytes.Cut(pattern, []byte("*"))
 	if !ok {
 		if string(pattern) == "#" {
