@@ -145,6 +145,16 @@ func (l *Listener) Track(key []byte) {
 	h.shrinkLocked()
 }
 
+// Confirm invalidates a key again if it is no longer tracked. It follows a read whose invalidation
+// may have been sent before its reply.
+func (l *Listener) Confirm(key []byte) {
+	l.hub.mu.Lock()
+	defer l.hub.unlock()
+	if _, has := l.tracking.keys[string(key)]; !has {
+		l.tellLocked(Invalid, bytes.Clone(key))
+	}
+}
+
 // MayCache reports whether a write can make the tracking listener's cache wrong.
 func (l *Listener) MayCache() bool {
 	l.hub.mu.Lock()

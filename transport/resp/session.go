@@ -361,8 +361,11 @@ func (c *session) command(args [][]byte) {
 		c.queue(r)
 		return
 	}
-	c.track(r)
+	awaited := c.track(r)
 	c.route(r)
+	for _, key := range awaited {
+		c.listener.Confirm(key)
+	}
 }
 
 // refuses returns the reply to a command that the state of the connection forbids, or nil.

@@ -216,12 +216,15 @@ func (c *session) trackingInfo() command.Reply {
 
 // track is called before a command runs. It tracks the keys that the command reads: for EXEC those
 // of the transaction, and for a script those that it declares.
-func (c *session) track(r dispatch.Request) {
+//
+// Invalidations are also sent while a command waits, and so before its reply. For such a command
+// track returns the keys, which must go to Listener.Confirm after the reply.
+func (c *session) track(r dispatch.Request) (awaited [][]byte) {
 	t := c.listener.Tracking()
 	if t == nil {
-		return
+		return nil
 	}
-	requests, asked := []dispatch.Request{r}, c.caching.asked
+	requests, asked, waits := []dispatch.Request{r}, c.caching.asked, r.Blocks()
 	if r.Spec().Name == "exec" {
 		requests = c.tx.queued
 	}
@@ -232,17 +235,20 @@ func (c *session) track(r dispatch.Request) {
 			spec, args = inner.Spec, inner.Args
 		}
 		c.caching.wrote = c.caching.wrote || spec.Class == command.Write
-		// A command that waits is left out, because invalidations are sent while it waits.
-		reads := spec.Script || spec.Class == command.Read && !spec.InCategory("blocking")
+		reads := spec.Script || spec.Class == command.Read
 		if !reads || t.Broadcast || t.OptIn && !asked || t.OptOut && asked {
 			continue
 		}
 		for i, access := range spec.KeysOf(args) {
 			if !access.Prefix() && len(args[i]) <= command.MaxKeyBytes {
 				c.listener.Track(args[i])
+				if waits {
+					awaited = append(awaited, args[i])
+				}
 			}
 		}
 	}
+	return awaited
 }
 
 // endCaching is called after each command. As in Redis, CLIENT CACHING lasts until the end of a
