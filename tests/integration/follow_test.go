@@ -151,6 +151,29 @@ func TestFollowingBackupNamesItsGapsAndItsDamage(t *testing.T) {
 	}
 }
 
+func TestFollowingBackupMakesAWholeCopyEachDay(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1)
+	n, dir := c.Nodes[0], filepath.Join(c.Dir, "history")
+	awaitChanges(t, n)
+	stop := startFollowing(t, dir, n.Resp, 1)
+	n.Ask("SET", "k", "yesterday")
+	yesterday := awaitChanges(t, n)
+	stop()
+	bases, _ := filepath.Glob(filepath.Join(dir, "base-*"))
+	older := fmt.Sprint(strings.TrimRight(bases[0], "0123456789"), time.Now().Add(-25*time.Hour).UnixMilli())
+	if err := os.Rename(bases[0], older); err != nil {
+		t.Fatal(err)
+	}
+	n.Ask("SET", "k", "today")
+	startFollowing(t, dir, n.Resp, 2)()
+	for want, flags := range map[string][]string{"yesterday": {"--until", yesterday}, "today": nil} {
+		if got := restoreAt(t, c, dir, flags...).Ask("GET", "k"); got != want {
+			t.Errorf("restore %v has %v", flags, got)
+		}
+	}
+}
+
 func TestPointInTimePageWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "redis-cli", "--version")

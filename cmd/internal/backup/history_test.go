@@ -1,0 +1,58 @@
+package backup
+
+import (
+	"os"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/entrylog"
+)
+
+func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	h := &history{dir: t.TempDir()}
+	must(os.WriteFile(h.path(historyFile), []byte(historyHead+"id\n"), 0o600))
+	w := logWriter{history: h}
+	must(w.begin(10))
+	for index := uint64(11); index <= 19; index++ {
+		r := entrylog.Record{Index: index, Term: 1}
+		must(w.write(entrylog.Append(nil, r), r))
+		if index == 13 || index == 16 {
+			w.size = logFileBytes // the next entry begins a file
+		}
+	}
+	must(w.close())
+	for _, b := range []base{{10, 1000}, {15, 2000}, {16, 3000}} {
+		must(os.Mkdir(h.path(b.name()), 0o700))
+	}
+
+	for _, c := range []struct {
+		before  int64
+		oldest  uint64 // base
+		entries []uint64
+	}{
+		{1999, 10, []uint64{11, 12, 13, 14, 15, 16, 17, 18, 19}},
+		{2000, 15, []uint64{14, 15, 16, 17, 18, 19}},
+		{9000, 16, []uint64{17, 18, 19}},
+	} {
+		h, err := readHistory(h.dir)
+		must(err)
+		must(h.prune(time.UnixMilli(c.before)))
+		h, err = readHistory(h.dir)
+		must(err)
+		var entries []uint64
+		for _, l := range h.logs {
+			_, err := h.scan(l, func(r entrylog.Record) error { entries = append(entries, r.Index); return nil })
+			must(err)
+		}
+		if !h.restorable() || h.bases[0].index != c.oldest || !reflect.DeepEqual(entries, c.entries) {
+			t.Errorf("for the moments from %d on, it has the copies %v and the entries %v", c.before, h.bases, entries)
+		}
+	}
+}
