@@ -23,7 +23,9 @@ func (u *User) MayUseChannel(channel []byte, isPattern bool) bool {
 	return slices.ContainsFunc(u.channels, func(p pattern) bool { return p.matches(channel, false) })
 }
 
-// DeniesChannel returns the first channel of a command that the user may not use, or nil.
+// DeniesChannel returns the first channel of a command that the user may not use, or nil. Every
+// user may make a subscription that could be meant for Sentinel, such as to the pattern *. Unless
+// MayUseChannel is true for it, the front end must pass it only Sentinel's messages.
 func (u *User) DeniesChannel(spec *command.Spec, args [][]byte) []byte {
 	if u.AllChannels() {
 		return nil
@@ -32,8 +34,9 @@ func (u *User) DeniesChannel(spec *command.Spec, args [][]byte) []byte {
 		return u.DeniesChannel(inner.Spec, inner.Args)
 	}
 	channels, patterns := spec.Channels(args)
+	open := patterns || spec.Name == "subscribe"
 	for _, channel := range channels {
-		if !u.MayUseChannel(channel, patterns) {
+		if !u.MayUseChannel(channel, patterns) && (!open || !note.ForSentinel(channel, patterns)) {
 			return notNil(channel)
 		}
 	}

@@ -55,7 +55,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/wait", "internal/logging", "internal/receipt", "internal/setting", "internal/pubsub"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/wait", "internal/logging", "internal/note", "internal/receipt", "internal/setting", "internal/pubsub"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
@@ -65,6 +65,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/note",
+		own:      []string{"command/glob"},
 		reason:   "the format of notes is shared by commands, the proposer and the subscribers, so it is below them all",
 	},
 	{

@@ -6,6 +6,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/note"
 	"github.com/raftcask/raftcask/internal/pubsub"
 	"github.com/raftcask/raftcask/internal/setting"
 )
@@ -56,12 +57,25 @@ func (c *Client) MayListen(l *pubsub.Listener) bool {
 	}
 	for kind := pubsub.Channel; kind <= pubsub.Shard && !user.AllChannels(); kind++ {
 		for _, name := range l.Subscriptions(kind) {
-			if !user.MayUseChannel([]byte(name), kind == pubsub.Pattern) {
+			if l.HearsLog(kind, name) && !user.MayUseChannel([]byte(name), kind == pubsub.Pattern) {
 				return false
 			}
 		}
 	}
 	return l.Tracking() == nil || c.MaySee(l.Tracking().Prefixes)
+}
+
+// HearsLog reports whether a subscription that Admit has accepted gets messages from the log.
+// Otherwise it gets only the announcements of this node, as a subscriber of Sentinel does.
+func (c *Client) HearsLog(kind pubsub.Kind, name []byte) bool {
+	switch isPattern := kind == pubsub.Pattern; {
+	case note.OfSentinel(name):
+		return false
+	case kind == pubsub.Shard || !note.ForSentinel(name, isPattern):
+		return true // if the right was lost since, MayListen says so
+	default:
+		return c.who.user != nil && c.who.user.MayUseChannel(name, isPattern)
+	}
 }
 
 // MaySee reports whether the client's user may learn the names of all keys with these prefixes.

@@ -3,6 +3,8 @@ package note
 import (
 	"slices"
 	"strings"
+
+	"github.com/raftcask/raftcask/command/glob"
 )
 
 // sentinelChannels are those of Redis Sentinel.
@@ -20,4 +22,17 @@ var sentinelChannels = strings.Fields(`
 // channel: each node announces a new leader there by itself, even while it has no majority.
 func OfSentinel(channel []byte) bool {
 	return len(channel) > 0 && (channel[0] == '+' || channel[0] == '-') && slices.Contains(sentinelChannels, string(channel))
+}
+
+// ForSentinel reports whether a subscription could be meant for Sentinel, whose channels begin with
+// + or -. Such a subscription needs neither a feature level nor the right to a channel.
+func ForSentinel(name []byte, isPattern bool) bool {
+	const maxBytes = 64
+	switch {
+	case len(name) == 0 || len(name) > maxBytes:
+		return false
+	case name[0] == '+' || name[0] == '-':
+		return true
+	}
+	return isPattern && glob.Match(name, []byte("+switch-master"))
 }

@@ -91,10 +91,24 @@ func (l *Listener) CheckSubscribe(kind Kind, names [][]byte) error {
 
 // Subscribe adds a subscription that CheckSubscribe has accepted.
 func (l *Listener) Subscribe(kind Kind, name string) {
-	if _, has := l.subscriptions[kind][name]; has {
+	l.subscribe(kind, name, !note.OfSentinel([]byte(name)))
+}
+
+// SubscribeToNode is Subscribe for a subscription that gets only announcements.
+func (l *Listener) SubscribeToNode(kind Kind, name string) { l.subscribe(kind, name, false) }
+
+// HearsLog reports whether the listener has a subscription that gets more than announcements.
+func (l *Listener) HearsLog(kind Kind, name string) bool { return l.subscriptions[kind][name] }
+
+func (l *Listener) subscribe(kind Kind, name string, fromLog bool) {
+	had, has := l.subscriptions[kind][name]
+	if has && (had || !fromLog) {
 		return
 	}
-	l.owner.Hold(subscriptionBytes(kind, name))
+	if !has {
+		l.owner.Hold(subscriptionBytes(kind, name))
+		l.hub.subscribed.Add(1)
+	}
 	h, c := l.hub, &l.hub.channels
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -102,10 +116,10 @@ func (l *Listener) Subscribe(kind Kind, name string) {
 		c.subscribers++
 	}
 	if l.subscriptions[kind] == nil {
-		l.subscriptions[kind] = map[string]struct{}{}
+		l.subscriptions[kind] = map[string]bool{}
 	}
-	l.subscriptions[kind][name] = struct{}{}
-	if !note.OfSentinel([]byte(name)) {
+	l.subscriptions[kind][name] = fromLog
+	if fromLog {
 		l.fromFeed++
 	}
 	t := c.topics[kind][name]
@@ -117,14 +131,16 @@ func (l *Listener) Subscribe(kind Kind, name string) {
 			c.patterns.add(string(glob.Prefix([]byte(name))), t)
 		}
 	}
-	h.subscribed.Add(1)
 	h.enlistLocked(l)
-	t.after[l] = h.position()
+	if t.after[l] = announcement - 1; fromLog {
+		t.after[l] = h.position()
+	}
 }
 
 // Unsubscribe ends a subscription, if there is one. Its messages that wait stay in the queue.
 func (l *Listener) Unsubscribe(kind Kind, name string) {
-	if _, has := l.subscriptions[kind][name]; !has {
+	fromLog, has := l.subscriptions[kind][name]
+	if !has {
 		return
 	}
 	l.owner.Hold(-subscriptionBytes(kind, name))
@@ -137,7 +153,7 @@ func (l *Listener) Unsubscribe(kind Kind, name string) {
 	if !l.Subscribed() {
 		c.subscribers--
 	}
-	if !note.OfSentinel([]byte(name)) {
+	if fromLog {
 		l.fromFeed--
 	}
 	t := c.topics[kind][name]

@@ -55,8 +55,8 @@ type Listener struct {
 	Unlisted bool
 
 	// The owner changes these with the hub's lock held, and may read them without it.
-	subscriptions [Shard + 1]map[string]struct{}
-	fromFeed      int // how many subscriptions are not to channels of Sentinel
+	subscriptions [Shard + 1]map[string]bool // true: it gets messages from the log
+	fromFeed      int                        // how many are true
 	tracking      *tracking
 
 	// The hub's lock guards these.

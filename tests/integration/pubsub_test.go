@@ -298,6 +298,53 @@ func TestListeners(t *testing.T) {
 			}
 		}
 	})
+	t.Run("a user without channels hears of a new leader and of nothing else", func(t *testing.T) {
+		db.Do("ACL", "SETUSER", "old", "on", "nopass", "+@all", "&mine")
+		conn := harness.DialRedis(t, n.RespAddr())
+		wantReply(t, conn.Do("AUTH", "old", "any"), harness.OK)
+		for _, line := range []string{"PUBLISH +private x", "SSUBSCRIBE +private", "PSUBSCRIBE p*"} {
+			wantReply(t, harness.FirstWord(fmt.Sprint(conn.Do(strings.Fields(line)...))), "NOPERM")
+		}
+		wantReply(t, conn.Do("PSUBSCRIBE", "*"), []any{"psubscribe", "*", int64(1)})
+		wantReply(t, conn.Do("SUBSCRIBE", "+private"), []any{"subscribe", "+private", int64(2)})
+		conn.Do("SUBSCRIBE", "mine")
+		db.Do("PUBLISH", "private", "secret")
+		db.Do("PUBLISH", "+private", "secret")
+		db.Do("PUBLISH", "mine", "allowed")
+		wantPayload(t, conn, "allowed")
+		next := c.Others(n, c.Leader())[0]
+		c.MustChange("transfer", next.ID, "--addr", n.Resp)
+		if got, err := nextPayload(conn); !strings.HasSuffix(fmt.Sprint(got), strings.Replace(next.RespAddr(), ":", " ", 1)) {
+			t.Fatalf("got %v, %v in place of the new leader", got, err)
+		}
+		db.Do("ACL", "SETUSER", "old", "&+private")
+		conn.Do("SUBSCRIBE", "+private")
+		db.Do("PUBLISH", "+private", "allowed now")
+		wantPayload(t, conn, "allowed now")
+	})
+	t.Run("a cached XREAD is invalidated", func(t *testing.T) {
+		conn := dialRaw(t, n.RespAddr())
+		ask := func(line string) string { conn.send(strings.Fields(line)...); return conn.frame() }
+		ask("HELLO 3")
+		ask("CLIENT TRACKING ON")
+		const invalid = `[>2 "invalidate" [*1 "jobs"]]`
+		ask("XREAD STREAMS jobs 0")
+		db.Do("XADD", "jobs", "1-1", "f", "v")
+		wantReply(t, conn.frame(), invalid)
+
+		conn.send("XREAD", "BLOCK", "0", "STREAMS", "jobs", "1-1")
+		harness.Eventually(t, time.Minute, "the client waits", func() error {
+			if got := fmt.Sprint(n.Ask("INFO")); !strings.Contains(got, "tracking_total_keys:1\r\n") {
+				return errors.New("the stream is not tracked")
+			}
+			return nil
+		})
+		db.Do("XADD", "jobs", "2-1", "f", "v")
+		for conn.frame() == invalid { // one that comes before the reply does not concern it
+		}
+		db.Do("XADD", "jobs", "3-1", "f", "v")
+		wantReply(t, conn.frame(), invalid)
+	})
 	t.Run("operators see them", func(t *testing.T) {
 		listenOn(t, n, "SSUBSCRIBE", "seen")
 		for _, c := range [][2]string{{"CLIENT LIST TYPE PUBSUB", "flags=P db=0 sub=0 psub=0 ssub=1"}, {"INFO", "pubsubshard_channels:1\r\n"}} {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/glob"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/note"
 	"github.com/raftcask/raftcask/internal/pubsub"
@@ -47,7 +46,8 @@ func (c *session) subscribe(r dispatch.Request) {
 	name, channels := r.Spec().Name, r.Args()[1:]
 	kind := kindOf(name)
 	c.settle() // an earlier PUBLISH must not reach this subscription
-	if slices.ContainsFunc(channels, func(channel []byte) bool { return !ofSentinel(channel, kind) }) {
+	isPattern := kind == pubsub.Pattern
+	if kind == pubsub.Shard || slices.ContainsFunc(channels, func(channel []byte) bool { return !note.ForSentinel(channel, isPattern) }) {
 		if refused := c.client.CheckListen(r); refused != nil {
 			c.reply(*refused)
 			return
@@ -61,9 +61,15 @@ func (c *session) subscribe(r dispatch.Request) {
 		// Without this, the client may get messages from a moment before it subscribed. That is
 		// better than an error, after which most libraries never subscribe again.
 		_ = c.sync()
+		c.client.Look() // the user may have got channels through another node just now
 	}
 	for _, channel := range channels {
-		if c.listener.Subscribe(kind, string(channel)); c.client.Memory.Closed() {
+		if c.client.HearsLog(kind, channel) {
+			c.listener.Subscribe(kind, string(channel))
+		} else {
+			c.listener.SubscribeToNode(kind, string(channel))
+		}
+		if c.client.Memory.Closed() {
 			c.quit = true
 			return
 		}
@@ -131,19 +137,6 @@ func (c *session) confirm(name string, channel command.Reply, count int) {
 	if c.batch.full() { // the commands take any number of channels
 		c.settle()
 	}
-}
-
-// ofSentinel reports whether a subscription could be meant for Sentinel, whose channels begin with
-// + or -. Such a subscription needs no feature level.
-func ofSentinel(channel []byte, kind pubsub.Kind) bool {
-	const maxBytes = 64
-	switch {
-	case len(channel) == 0 || len(channel) > maxBytes || kind == pubsub.Shard:
-		return false
-	case channel[0] == '+' || channel[0] == '-':
-		return true
-	}
-	return kind == pubsub.Pattern && glob.Match(channel, []byte("+switch-master"))
 }
 
 var errRights = errors.New("the client may no longer listen")
