@@ -238,7 +238,7 @@ var rules = []rule{
 	},
 	{
 		packages: "transport/resp/internal/wire",
-		own:      []string{"command", "internal/buffer"},
+		own:      []string{"command", "internal/buffer", "internal/rawtcp"},
 		reason:   "the protocol turns bytes into arguments and replies into bytes: other packages know who sends them and what they mean",
 	},
 	{
