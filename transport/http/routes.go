@@ -71,10 +71,8 @@ func index(d *door.Door) nethttp.HandlerFunc {
 	return func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		text := endpoints
 		if d != nil && d.Serves("/ui/") {
-			if strings.HasPrefix(r.Header.Get("Accept"), "text/html") { // a browser
-				nethttp.Redirect(w, r, "/ui/", nethttp.StatusFound)
-				return
-			}
+			// Only browsers obey this. A redirect would also reach health checks that accept HTML.
+			w.Header().Set("Refresh", "0; url=/ui/")
 			text += "GET /ui/       the console\n"
 		}
 		if d != nil && d.Serves("/v1/") {
