@@ -28,6 +28,8 @@ var (
 		"see --http-api"}
 	errHost = &refusal{http.StatusForbidden, "Permission denied: without a password, call the node by its IP address, as localhost, " +
 		"or by the name in --http-advertise"}
+	errUnknownPage = &refusal{http.StatusForbidden, "Permission denied: the browser does not say which page has caused this request; " +
+		"use the console or localhost, or log in with a password"}
 	errScheme  = &refusal{http.StatusUnauthorized, "Permission denied: the header Authorization must be valid Basic or Bearer"}
 	errCrowded = &refusal{http.StatusTooManyRequests, "not applied: this node has too many HTTP clients (--max-clients, or its limit of open files)"}
 )
@@ -99,6 +101,8 @@ func (v *Visit) logIn() *refusal {
 		return errRemote
 	case open && c.door.mayBeRebound(v.R):
 		return errHost
+	case open && fromUnknownPage(v.R):
+		return errUnknownPage
 	}
 	return nil
 }
@@ -147,8 +151,7 @@ func proxied(r *http.Request) bool {
 
 // fromOtherSite reports whether a browser says that a page with another origin has caused the
 // request. Browsers send Sec-Fetch-Site only with TLS or to localhost, and Origin with every
-// request that can write. A GET that has none of the three headers changes nothing, and the headers
-// of the answer keep it from the page.
+// request that can write. For a GET that has none of the three headers, see fromUnknownPage.
 func fromOtherSite(r *http.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
 		return site != "same-origin" && site != "none"
@@ -159,6 +162,16 @@ func fromOtherSite(r *http.Request) bool {
 	}
 	u, err := url.Parse(page)
 	return err != nil || u.Host == "" || !strings.EqualFold(u.Host, r.Host)
+}
+
+// fromUnknownPage reports whether a browser has sent the request without saying for which page. Any
+// page can cause such a GET. It cannot read the answer, but it sees whether a blocking query waits,
+// and so learns the names of keys. A page cannot change User-Agent in a request to another site.
+// PowerShell calls itself Mozilla too.
+func fromUnknownPage(r *http.Request) bool {
+	agent, h := r.UserAgent(), r.Header
+	return strings.HasPrefix(agent, "Mozilla/") && !strings.Contains(agent, "PowerShell/") &&
+		cmp.Or(h.Get("Sec-Fetch-Site"), h.Get("Origin"), h.Get("Referer")) == ""
 }
 
 // mayBeRebound reports whether the request may come from a page whose site has pointed its own name

@@ -19,7 +19,8 @@
 //   - The client has logged in, and the dispatcher judges each of its commands.
 //   - If its user needs no password, the client runs on this machine or has a certificate, and it
 //     calls the node by a name that no stranger controls. Otherwise any site could point its own
-//     name at the node, and the browser would take the node for a part of that site.
+//     name at the node, and the browser would take the node for a part of that site. A browser
+//     must also say that a page of the node has sent the request.
 //
 // # Connections
 //

@@ -39,24 +39,37 @@ type tab struct {
 	ctx context.Context
 }
 
-// openBrowser starts a Chromium that reaches nothing but this machine. The test fails if the page
-// throws an exception, or if its content security policy has to block something.
-func openBrowser(t *testing.T) *tab {
+// startBrowser starts a Chromium that reaches nothing but this machine, also by the names below
+// "test".
+func startBrowser(t *testing.T) *tab {
 	t.Helper()
 	harness.Need(t, "chromium", "--version")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.NoSandbox, // the tests run as root
 		chromedp.DisableGPU, chromedp.WSURLReadTimeout(patience), chromedp.Flag("hide-scrollbars", true), chromedp.Flag("font-render-hinting", "none"),
 		chromedp.Flag("disable-lcd-text", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true),
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
+		chromedp.Flag("host-resolver-rules", "MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
 	allocator, stopBrowser := chromedp.NewExecAllocator(context.Background(), options...)
 	ctx, closeTab := chromedp.NewContext(allocator)
-	var reader sync.WaitGroup
 	t.Cleanup(func() {
 		closeTab()
 		stopBrowser()
-		reader.Wait()
 	})
-	messages := chromedp.Console(ctx)
+	if err := chromedp.Do(ctx); err != nil { // the browser ends with the context of its first use
+		t.Fatal(err)
+	}
+	b := &tab{t, ctx}
+	b.resize(1280, 800, 1)
+	return b
+}
+
+// openBrowser is startBrowser, but the test fails if the page throws an exception, or if its
+// content security policy has to block something.
+func openBrowser(t *testing.T) *tab {
+	t.Helper()
+	var reader sync.WaitGroup
+	t.Cleanup(reader.Wait) // after the browser has stopped
+	b := startBrowser(t)
+	messages := chromedp.Console(b.ctx)
 	reader.Go(func() {
 		for m, err := range messages {
 			if err != nil {
@@ -67,8 +80,6 @@ func openBrowser(t *testing.T) *tab {
 			}
 		}
 	})
-	b := &tab{t, ctx}
-	b.resize(1280, 800, 1)
 	return b
 }
 
