@@ -206,6 +206,8 @@ func wrongRequestsWriteNothing(a *api) {
 	set := `"Verb":"set","Key":"k"`
 	for _, test := range [][3]string{
 		{"PUT /v1/kv/k?cass=1", "", `400 …no parameter "cass"`},
+		{"PUT /v1/kv/k?index=1", "", "400 index is no condition…"},
+		{"DELETE /v1/kv/k?index=1", "", "400 index is no condition…"},
 		{"PUT /v1/kv/k?cas=%zz", "", "400 the query cannot be read…"},
 		{"PUT /v1/kv/k?cas=", "", "400 Invalid cas…"},
 		{"PUT /v1/kv/k?cas=0&cas=1", "", "400 …several values"},
@@ -233,6 +235,8 @@ func wrongRequestsWriteNothing(a *api) {
 		{"PUT /v1/txn", txn(set + `,"Indx":3`), `400 …"Indx"`},
 		{"PUT /v1/txn", txn(set, `"Verb":"put","Key":"k"`), "400 …no verb 'put'"},
 		{"PUT /v1/txn", txn(set, `"Verb":"set","Key":"`+"\xff"+`"`), "400 …UTF-8"},
+		{"PUT /v1/txn", txn(`"Verb":"set","Key":"k\ud800"`), "400 …half of a character…"},
+		{"PUT /v1/txn", `[{"KV":{"Verb":"check-not-exists","Key":"k"},"KV":{` + set + `}}]`, `400 …"KV" twice`},
 		{"PUT /v1/txn", `[{"Service":{"Verb":"set"}}]`, "501 …no catalog…"},
 		{"PUT /v1/txn", txn(strings.Fields(strings.Repeat(set+" ", 129))...), "413 …too large…"},
 		{"PUT /v1/txn", txn(set, `"Verb":"set","Flags":1,"Key":"`+strings.Repeat("k", command.MaxKeyBytes)+`"`), "400 …a key with flags…"},
@@ -496,6 +500,18 @@ func TestWaitingQueriesLeaveRoomForProbes(t *testing.T) {
 		}
 	}
 	a.until("their memory to be given back", func() bool { return a.s.dispatcher.Counters().Memory == 0 })
+}
+
+// TestHealthCheckThatAcceptsHTMLGetsNoRedirect sends the header of Java's HttpURLConnection.
+func TestHealthCheckThatAcceptsHTMLGetsNoRedirect(t *testing.T) {
+	a := startAPI(t)
+	response, err := a.open("GET /", "", "Accept", "text/html, image/gif, image/jpeg, */*; q=0.2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _ = response.Body.Close(); response.StatusCode != nethttp.StatusOK || response.Request.URL.Path != "/" {
+		t.Errorf("%s from %s", response.Status, response.Request.URL)
+	}
 }
 
 func TestStoppingNodeEndsItsWaits(t *testing.T) {

@@ -264,6 +264,10 @@ func (r *request) deleteKeys() {
 
 // write runs one operation, and answers whether its condition has held.
 func (r *request) write(o op) {
+	if r.index != 0 {
+		r.fail(http.StatusBadRequest, "index is no condition of a write: give the key's ModifyIndex as cas")
+		return
+	}
 	reply, ok := r.run(txnArgs([]op{o})...)
 	if !ok {
 		return

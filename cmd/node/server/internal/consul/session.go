@@ -61,7 +61,7 @@ func (r *request) createSession() {
 			r.fail(http.StatusBadRequest, "Request decode failed: %.200v", err)
 			return
 		}
-		if !r.atEnd(d) || !r.checkTenants(s.Namespace, s.Partition) {
+		if !r.isWhole(d, body) || !r.checkTenants(s.Namespace, s.Partition) {
 			return
 		}
 	}

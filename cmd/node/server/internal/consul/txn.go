@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/input"
 )
 
 // op is an operation of a transaction.
@@ -199,7 +200,7 @@ func (r *request) readOps() (ops []op, ok bool) {
 	if _, err := d.Token(); err != nil {
 		return nil, r.fail(http.StatusBadRequest, "Failed to parse body: the list does not end")
 	}
-	return ops, r.atEnd(d)
+	return ops, r.isWhole(d, body)
 }
 
 // decoder returns a decoder for a body. It refuses unknown fields: a misspelled Index would turn a
@@ -213,7 +214,12 @@ func (r *request) decoder(body []byte) (d *json.Decoder, ok bool) {
 	return d, true
 }
 
-func (r *request) atEnd(d *json.Decoder) (ok bool) {
-	_, err := d.Token()
-	return errors.Is(err, io.EOF) || r.fail(http.StatusBadRequest, "Failed to parse body: text follows the JSON, at byte %d", d.InputOffset())
+// isWhole checks that the decoder has dropped nothing of the body, such as one of two operations in
+// the same object.
+func (r *request) isWhole(d *json.Decoder, body []byte) (ok bool) {
+	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+		return r.fail(http.StatusBadRequest, "Failed to parse body: text follows the JSON, at byte %d", d.InputOffset())
+	}
+	err := input.CheckJSON(body)
+	return err == nil || r.fail(http.StatusBadRequest, "Failed to parse body: %v", err)
 }
