@@ -9,9 +9,9 @@ package command
 // tell them apart as it does GET, SET and DELPREFIX: READ only reads, WRITE also writes single
 // keys, and PRUNE also deletes prefixes.
 //
-// A key in a reply is [key, type, value, revision, flags, lock index, session]. The type is that of
-// TYPE, the value is nil unless it is a string that was asked for, and the revision is as in
-// GETREV.
+// A key in a reply is [key, type, value, revision, flags, lock index, session, expires]. The type is
+// that of TYPE, the value is nil unless it is a string that was asked for, the revision is as in
+// GETREV, and expires is 1 if the key has a time to live.
 
 import (
 	"bytes"
@@ -130,7 +130,10 @@ func (k *consulKey) heldBy(session []byte) bool {
 }
 
 func (k *consulKey) reply(withValue bool) Reply {
-	kind, value := "none", Nil()
+	kind, value, expires := "none", Nil(), Int(0)
+	if k.meta.ExpireAt != 0 {
+		expires = Int(1)
+	}
 	if k.exists() {
 		kind = k.meta.Kind.String()
 		if withValue && !k.meta.Kind.Collection() {
@@ -138,7 +141,7 @@ func (k *consulKey) reply(withValue bool) Reply {
 		}
 	}
 	return Array(Bulk(k.key), BulkString(kind), value, Int(int64(k.meta.Version)),
-		BulkString(strconv.FormatUint(k.flags, 10)), Int(int64(k.lockIndex)), BulkString(k.session()))
+		BulkString(strconv.FormatUint(k.flags, 10)), Int(int64(k.lockIndex)), BulkString(k.session()), expires)
 }
 
 // readConsulKey reads a key and its attributes at one moment. A change of the attributes rewrites

@@ -82,6 +82,16 @@ func TestExportIsTheInverseOfImport(t *testing.T) {
 	}
 }
 
+func TestExportWarnsOfKeysThatWouldStayForEver(t *testing.T) {
+	t.Parallel()
+	n := startWithAPI(t, 1).Nodes[0]
+	n.Ask("SET", "plain", "v")
+	n.Ask("SET", "cached", "v", "EX", "3600")
+	n.Ask("SET", "lock", "v", "LEASE", fmt.Sprint(n.Ask("LEASE", "GRANT", "3600000")))
+	o := harness.RunShell(t, harness.TempDir(t), "raftcask export keys.json --addr "+n.Resp+" 2>&1")
+	wantInOrder(t, o.Stdout, "warning: 2 keys have a time to live or a lease", "exported 3 keys")
+}
+
 // TestHTTPWritesAreAppliedOnceWhenTheLeaderDies: each write creates a key of its own, so it would
 // answer false if it were applied twice.
 func TestHTTPWritesAreAppliedOnceWhenTheLeaderDies(t *testing.T) {

@@ -24,6 +24,8 @@ type pair struct {
 	key   string
 	value []byte
 	flags uint64
+
+	temporary bool // in an export: the key has a time to live or a lease
 }
 
 // consulPair is an element of the list that "consul kv export" writes.
@@ -148,7 +150,7 @@ func decodeFields(element []byte, v any) error {
 	err := d.Decode(v)
 	switch wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); {
 	case err == nil:
-		return nil
+		return input.CheckJSON(element)
 	case !ok:
 		return fmt.Errorf("%.200s", strings.TrimPrefix(err.Error(), "json: "))
 	case wrong.Field == "":
@@ -260,6 +262,6 @@ func (p *dumpParser) add(key, encoded string, flags uint64) error {
 		return fmt.Errorf("the key %.100q is at %s too", key, p.place(first))
 	}
 	p.seen[whole] = p.at
-	p.pairs = append(p.pairs, pair{whole, value, flags})
+	p.pairs = append(p.pairs, pair{key: whole, value: value, flags: flags})
 	return nil
 }

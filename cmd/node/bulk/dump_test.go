@@ -27,9 +27,9 @@ func inUTF16(text string, order binary.AppendByteOrder) (data []byte) {
 
 func TestDumpsAreReadHoweverTheyWereSaved(t *testing.T) {
 	for text, want := range map[string]dump{
-		consulDump: {consul: true, pairs: []pair{{"p/app/größe", []byte("\x00\xff\n"), 1<<64 - 1}, {"p/app/", []byte{}, 0}}},
+		consulDump: {consul: true, pairs: []pair{{"p/app/größe", []byte("\x00\xff\n"), 1<<64 - 1, false}, {"p/app/", []byte{}, 0, false}}},
 		etcdDump: {
-			pairs:   []pair{{"p//a\n\xff", []byte("v"), 0}, {"p/empty", []byte{}, 0}},
+			pairs:   []pair{{"p//a\n\xff", []byte("v"), 0, false}, {"p/empty", []byte{}, 0, false}},
 			skipped: []string{"lock: it has a lease, so its owner must write it again"},
 		},
 		"[]\n":                      {consul: true},
@@ -69,6 +69,7 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 
 		second(`{"key":"\ud800","value":""}`):                                           "U+FFFD",
 		second(`{"key":"b","value":"","flags":-1}`):                                     "the field flags cannot be this number -1",
+		second(`{"key":"b","value":"","key":"c","value":""}`):                           `line 3, column 3: an object has the field "key" twice`,
 		second(`{"key":"b","value":"","ttl":5}`):                                        `unknown field "ttl"`,
 		second(`{"key":"b","value":"","namespace":"x"}`):                                "namespace",
 		second(`{"key":"b","value":"MDEyMzQ1Njc4OTA="}`):                                "has 11 bytes, the cluster's limit is 10",

@@ -37,8 +37,9 @@ with whole keys and their flags. Otherwise DEST is a new or empty directory. Eac
 a file, whose path is the key without --prefix. Nothing is overwritten.
 
 A key that cannot be written in that form, such as a list, is named, and the exit code is 1.
-Times to live and leases are left out. Keys are read a page at a time, so the export is not
-of one moment: "raftcask backup" makes a copy that is exact and complete.`,
+Times to live and leases are left out, and a warning counts the keys that have one. Keys are
+read a page at a time, so the export is not of one moment: "raftcask backup" makes a copy
+that is exact and complete.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "exported"}, began: time.Now()}
 			to, err := j.openDestination(args[0], o.prefix)
@@ -91,6 +92,12 @@ func (j *job) openDestination(dest, prefix string) (destination, error) {
 // export passes the keys to their destination. RANGE finds as many as fit into one reply, and
 // CONSUL GET reads these with their types and flags.
 func (j *job) export(ctx context.Context, prefix string, to destination) error {
+	temporary := 0
+	defer func() {
+		if temporary > 0 {
+			j.shown.Say("warning: %d keys have a time to live or a lease, which is not exported: after an import they stay for ever", temporary)
+		}
+	}()
 	for page, err := range j.sdk.Pages(ctx, prefix, client.RangeOptions{}) {
 		if err != nil || len(page.Entries) == 0 {
 			return err
@@ -118,7 +125,9 @@ func (j *job) export(ctx context.Context, prefix string, to destination) error {
 			case kind != "string":
 				err = problem("it holds a " + kind)
 			default:
-				err = to.add(p)
+				if err = to.add(p); err == nil && p.temporary {
+					temporary++
+				}
 			}
 			if err := j.count(err, "not exported", p.key, len(p.value)); err != nil {
 				return err
@@ -128,17 +137,18 @@ func (j *job) export(ctx context.Context, prefix string, to destination) error {
 	return nil
 }
 
-// parseKey reads a key in the reply to CONSUL GET: key, type, value, revision, flags, and more.
+// parseKey reads a key in the reply to CONSUL GET: key, type, value, revision, flags, lock index,
+// session, and whether it expires.
 func parseKey(answer any) (p pair, kind string, err error) {
 	fields, _ := answer.([]any)
-	if len(fields) < 5 {
+	if len(fields) < 8 {
 		return p, "", fmt.Errorf("unexpected answer to CONSUL GET: %.100v", answer)
 	}
 	text := func(i int) []byte {
 		b, _ := client.Result{Value: fields[i]}.Bytes() // only strings have a value
 		return b
 	}
-	p = pair{key: string(text(0)), value: text(2)}
+	p = pair{key: string(text(0)), value: text(2), temporary: len(text(6)) > 0 || fields[7] != int64(0)}
 	p.flags, err = strconv.ParseUint(string(text(4)), 10, 64)
 	return p, string(text(1)), err
 }
