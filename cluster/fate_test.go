@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
@@ -61,4 +63,31 @@ func TestDeposedLeaderLearnsThatItsWriteWasApplied(t *testing.T) {
 		t.Errorf("the write ended with %v; applied: %t", err, found)
 	}
 	t.Log("outcome:", err)
+}
+
+// Of the last entry of a snapshot, the log knows only the index and the term. If that entry counted
+// as dropped, its writes would go to the next leader and run again.
+func TestWriteAtTheEndOfASnapshotIsNotReportedAsDropped(t *testing.T) {
+	t.Parallel()
+	c, _, behind, _ := threeNodes(t, smallSnapshots)
+	c.kill(behind)
+	c.fill("k", 120, 4<<10)
+	for _, n := range c.running() {
+		awaitCompaction(t, n, behind.group.store.LastIndex()+1)
+	}
+	leader := c.restartAll()
+	behind = c.mustStart(behind.id, behind.peerAddr, 3)
+	c.awaitValue(behind, "k119", letters(119, 4<<10))
+	g := behind.group
+	var write, left raft.Log
+	must(t, leader.group.logs.GetLog(g.store.Checkpoints()[0].Index, &write))
+	if must(t, g.logs.GetLog(write.Index, &left)); len(left.Data) > 0 {
+		t.Fatal("the node has got the entry, and no snapshot")
+	}
+	if applied, known := g.fate(write.Index, write.Term, write.Data); known && !applied {
+		t.Error("a write that was applied is reported as dropped")
+	}
+	if applied, known := g.fate(write.Index, write.Term-1, write.Data); !known || applied {
+		t.Errorf("a write of an earlier term: applied %t, known %t", applied, known)
+	}
 }
