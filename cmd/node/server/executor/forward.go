@@ -25,7 +25,8 @@ import (
 // other ones will never run under that ticket, so the executor passes them on like new ones.
 //
 // No client waits long for another one's commands. A batch that is large or may be slow travels
-// alone, and a message that takes long lets the next one leave.
+// alone, and a message that takes long lets the next one leave. If the leader ends a shared message
+// early, the batches that it has left out travel again, each alone.
 type forwarder struct {
 	remote   remote
 	local    local // settles tickets when this node has become the leader
@@ -51,6 +52,9 @@ const (
 	// A batch travels alone if it has more commands or bytes than these.
 	sharedCalls = 256
 	sharedBytes = 64 << 10
+	// A batch also travels alone if it has less time left than this, because a message ends with the
+	// earliest deadline of its clients.
+	sharedTime = 500 * time.Millisecond
 	// A shared message takes no further batch when it has this many commands or bytes.
 	messageCalls = 4096
 	messageBytes = 256 << 10
@@ -68,6 +72,7 @@ type parcel struct {
 	done    chan struct{} // closed when the following fields are set
 	replies []command.Reply
 	plain   bool // nothing has run, and the calls must go without a receipt
+	leftOut bool // nothing has run, perhaps because of other clients in the message
 }
 
 func newForwarder(r remote, l local, counters *Counters) *forwarder {
@@ -89,12 +94,33 @@ func (f *forwarder) close() {
 // what the run adds to the log. If plain is true, the leader can keep no receipt, and nothing has
 // run.
 func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, deadline time.Time) (replies []command.Reply, plain bool) {
-	p := &parcel{ctx: ctx, calls: calls, deadline: deadline, done: make(chan struct{})}
+	size := 0
 	for i := range calls {
-		p.bytes += callBytes(calls[i])
+		size += callBytes(calls[i])
 	}
-	alone := len(calls) > sharedCalls || max(bytes, int64(p.bytes)) > sharedBytes || slices.ContainsFunc(calls, mayBeSlow)
+	alone := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || time.Until(deadline) < sharedTime ||
+		slices.ContainsFunc(calls, mayBeSlow)
+	for ; ; alone = true {
+		p := &parcel{ctx: ctx, calls: calls, bytes: size, deadline: deadline, done: make(chan struct{})}
+		f.post(p, alone)
+		select {
+		case <-p.done:
+		case <-ctx.Done():
+			if errors.Is(context.Cause(ctx), command.ErrGone) {
+				return brokenReplies(calls, ctx.Err()), false
+			}
+			<-p.done // the client must not get UNKNOWN while the write can still be applied
+		}
+		if !p.leftOut {
+			return p.replies, p.plain
+		}
+	}
+}
+
+// post puts a parcel on its way.
+func (f *forwarder) post(p *parcel, alone bool) {
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	switch {
 	case f.closed:
 		close(p.done)
@@ -106,16 +132,6 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 			f.running.Go(f.drain)
 		}
 	}
-	f.mu.Unlock()
-	select {
-	case <-p.done:
-	case <-ctx.Done():
-		if errors.Is(context.Cause(ctx), command.ErrGone) {
-			return brokenReplies(calls, ctx.Err()), false
-		}
-		<-p.done // the client must not get UNKNOWN while the write can still be applied
-	}
-	return p.replies, p.plain
 }
 
 // mayBeSlow reports whether the leader may need long to prepare or to evaluate a call.
@@ -206,7 +222,7 @@ func (f *forwarder) carry(parcels []*parcel, slow func()) {
 		// The leader refuses a message before it executes anything. One command may be to blame,
 		// such as one of a later version, so each client sends its own.
 		t.finish(func(_ int, p *parcel) bool { p.plain = true; return true })
-	case err == nil && answer[0] == statusDone && t.deliver(answer[1:]):
+	case err == nil && answer[0] == statusDone && t.deliver(answer[1:], len(t.batches) > 1):
 	default:
 		f.settle(&t, err)
 	}
@@ -243,7 +259,7 @@ func (f *forwarder) settle(t *trip, cause error) {
 		} else {
 			answer, err = f.remote.ask(ctx, req, nil)
 		}
-		if err == nil && answer[0] == statusDone && t.deliver(answer[1:]) {
+		if err == nil && answer[0] == statusDone && t.deliver(answer[1:], false) {
 			f.counters.Settled.Add(1)
 		} else {
 			wait.For(ctx, pause)
@@ -252,11 +268,15 @@ func (f *forwarder) settle(t *trip, cause error) {
 	}
 }
 
-// deliver gives the parcels their replies. It returns false if these cannot be read.
-func (t *trip) deliver(b []byte) bool {
+// deliver gives the parcels their replies. It returns false if these cannot be read. If crowded
+// is true, a parcel without replies counts as left out.
+func (t *trip) deliver(b []byte, crowded bool) bool {
 	results, err := parseResults(b, t.batches)
 	if err == nil {
-		t.finish(func(i int, p *parcel) bool { p.replies = results[i]; return true })
+		t.finish(func(i int, p *parcel) bool {
+			p.replies, p.leftOut = results[i], crowded && len(results[i]) == 0
+			return true
+		})
 	}
 	return err == nil
 }

@@ -262,6 +262,47 @@ func TestSlowMessagesHoldNobodyUp(t *testing.T) {
 	})
 }
 
+// A long reply ends a shared message, so the clients behind it must be served in another way.
+func TestClientsWithLongRepliesCrowdNobodyOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 512<<10)
+		r.want(r.leader, "SET long "+strings.Repeat("v", batchBytes), "OK")
+		r.entry = func() (committed, told bool) { time.Sleep(250 * time.Millisecond); return true, true }
+		var clients sync.WaitGroup
+		for range 16 {
+			clients.Go(func() {
+				if got := r.follower.Exec(t.Context(), calls(t, "INCR reads; GET long"))[0]; got.IsErr() {
+					t.Error(got)
+				}
+			})
+		}
+		r.want(r.follower, "INCR n", "(integer) 1")
+		clients.Wait()
+	})
+}
+
+// The last run of a long pipeline may have almost no time left.
+func TestClientWhoseTimeEndsFailsNobodyElse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 512<<10)
+		r.entry = func() (committed, told bool) { time.Sleep(100 * time.Millisecond); return true, true }
+		r.network = func(ctx context.Context, req []byte, _ func() ([]byte, error)) ([]byte, error) {
+			deadline, _ := ctx.Deadline()
+			ctx, cancel := context.WithDeadline(ctx, deadline.Add(-time.Millisecond)) // as the transport does
+			defer cancel()
+			return r.leader.ServeForward(ctx, transport.Hello{}, req)
+		}
+		var clients sync.WaitGroup
+		clients.Go(func() { r.want(r.follower, "SET first v", "OK") }) // the other two wait for it
+		time.Sleep(time.Millisecond)
+		clients.Go(func() {
+			r.follower.Attempt(t.Context(), calls(t, "SET hurried v"), batchBytes, time.Now().Add(50*time.Millisecond))
+		})
+		r.want(r.follower, "INCR n", "(integer) 1")
+		clients.Wait()
+	})
+}
+
 func TestTakenValueOutlivesItsAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 512<<10)
