@@ -118,51 +118,6 @@ func TestPlainClientCountsExactlyWhileLeadersFail(t *testing.T) {
 	}
 }
 
-// The leader's entry reaches the others, or does not. The leader hears nothing until it is deposed.
-// In the last round, it is also paused for longer than a write may take.
-func TestDeposedLeaderTellsItsClientsTheTruth(t *testing.T) {
-	t.Parallel()
-	c, network := harness.StartOnNetwork(t, 3)
-	for i, rules := 0, []netfault.Rule{{}, {Cut: true}, {}}; len(rules) > 0; i++ {
-		if i == 6 {
-			t.Skip("the old leader hears of its successor too late on this machine; package cluster has this test without a time limit")
-		}
-		leader, key, out := c.Leader(), fmt.Sprint("n", i), rules[0]
-		conn := harness.DialRedis(t, leader.Resp)
-		conn.Do("SET", key, "0")
-		harness.Partition(c, network, []*harness.Node{leader}, out, netfault.Rule{Cut: true})
-		replies := make(chan any, 1)
-		go func() { reply, _ := conn.Try("INCR", key); replies <- reply }()
-		if len(rules) == 1 {
-			harness.Eventually(t, 30*time.Second, "the write is in flight", func() error {
-				if pending, _ := leader.Metric("raftcask_pending_entries"); pending == 0 && len(replies) == 0 {
-					return errors.New("no entry is pending")
-				}
-				return nil
-			})
-			leader.Pause()
-			time.Sleep(2 * time.Second)
-		}
-		awaitSuccessor(t, c, leader)
-		network.Heal()
-		leader.Resume()
-		reply, want := <-replies, "1"
-		c.WaitReady()
-		switch t.Logf("round %d: %v", i, reply); {
-		case strings.HasPrefix(fmt.Sprint(reply), "UNKNOWN"): // it has heard of its successor too late
-			continue
-		case strings.Contains(fmt.Sprint(reply), "not applied"):
-			want = "0"
-		case reply != int64(1):
-			t.Errorf("INCR on a leader that was deposed: %v", reply)
-		}
-		rules = rules[1:]
-		if got := c.Leader().Ask("GET", key); got != want {
-			t.Errorf("the counter is %v after the reply %v", got, reply)
-		}
-	}
-}
-
 func TestOnce(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
