@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -101,9 +102,10 @@ func ReadyAt(addr string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = res.Body.Close() }() // its content does not matter
+	defer func() { _ = res.Body.Close() }()
 	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("/readyz says %s", res.Status)
+		why, _ := io.ReadAll(res.Body) // a part of it helps too
+		return fmt.Errorf("/readyz says %s: %s", res.Status, strings.TrimSpace(string(why)))
 	}
 	return nil
 }
