@@ -71,6 +71,10 @@ func TestBelowTheLevelFollowersForwardAsBefore(t *testing.T) {
 	if got := fmt.Sprint(follower.Ask("ONCE", "s", "1", "INCR", "n")); !strings.Contains(got, "needs feature level 1") {
 		t.Errorf("ONCE: %s", got)
 	}
+	reader := harness.DialRedis(t, follower.Resp)
+	for range 200 { // at any level, a follower leaves its first reads to the leader
+		reader.Do("GET", "n")
+	}
 	if messages, _ := follower.Metric("raftcask_forward_messages_total"); messages > 0 || readsAt(follower) > 0 {
 		t.Errorf("%v messages with receipts, %v reads on the follower", messages, readsAt(follower))
 	}

@@ -597,4 +597,73 @@ var changes = []change{
 	{"read-by-old-users", "internal/dispatch TestReadIsJudgedByTheUsersThatItsDataHas", `want \(error\) TRYAGAIN`, edits{
 		{"internal/dispatch/batch.go", `&& !c.mayStill(calls)`, `&& false`},
 	}},
+	// A leader answers a read before it has applied a write that a follower has shown.
+	{"leader-reads-behind", "cluster TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows", `would answer with the old value`, edits{
+		{"cluster/feed.go", `if index <= g.AppliedIndex() {`, `if true {`},
+	}},
+	// A read takes the answer to a question that had left before the read began.
+	{"answer-to-an-earlier-question", "cluster/internal/confirm TestReadIsServedByARoundThatBeganAfterIt", `a round that had begun before it`, edits{
+		{"cluster/internal/confirm/coalesce.go", `now.err = ask()`, `c.mu.Lock(); c.next = now; c.mu.Unlock()
+		now.err = ask()
+		c.mu.Lock(); c.next = nil; c.mu.Unlock()`},
+	}},
+	// A leader that is cut off names a read index without asking the majority.
+	{"read-index-unconfirmed", "cluster TestLeaderThatIsCutOffKnowsNoAge", `would be told`, edits{
+		{"cluster/staleness.go", `held == nil || !held() {`, `held == nil && false {`},
+	}},
+	// A read or a read index by the lease does not wait for a write that was reported as unknown.
+	{"lease-overtakes-unknown-writes", "cluster TestReadAfterAnUnknownWriteSettlesIt", `a read by the lease does not wait`, edits{
+		{"cluster/group.go", `|| s.proposer.Settle(ctx) != nil`, ``},
+	}},
+	// A follower whose clock is behind shows a key that has expired at the leader.
+	{"follower-keeps-its-own-time", "cmd/node/server/executor TestExpiredKeyIsLeftToTheLeader", `got "v"; "v"; "v"`, edits{
+		{"cluster/propose/readtime.go", `tx.now = max(tx.now, now)`, ``},
+	}},
+	// A follower answers reads below feature level 1, where the leader's own reads may lag.
+	{"follower-reads-below-the-level", "tests/integration TestBelowTheLevelFollowersForwardAsBefore", `[1-9]\d* reads on the follower`, edits{
+		{"cmd/node/server/executor/executor.go", `if e.hasLevel() {`, `if e.hasLevel() || first(calls, command.Write) == len(calls) {`},
+	}},
+	// A deposed leader acknowledges a write although another entry has taken its place.
+	{"fate-of-another-entry", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with <nil>`, edits{
+		{"cluster/fate.go", `return log.Term == term &&`, `return true ||`},
+	}},
+	// A deposed leader does not look for its writes in the next leader's log.
+	{"fate-stays-unknown", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with .*outcome unknown`, edits{
+		{"cluster/propose/doubt.go", `p.opts.Fate == nil`, `true`},
+	}},
+	// A write whose entry ends a snapshot counts as dropped, and runs again.
+	{"fate-at-the-end-of-a-snapshot", "cluster TestWriteAtTheEndOfASnapshotIsNotReportedAsDropped", `is reported as dropped`, edits{
+		{"cluster/fate.go", `log.Type != raft.LogCommand`, `false`},
+	}},
+	// Clients that a long reply has pushed out of a shared message queue up behind the next one.
+	{"long-replies-crowd-out", "cmd/node/server/executor TestClientsWithLongRepliesCrowdNobodyOut", `could not be reached`, edits{
+		{"cmd/node/server/executor/forward.go", `if !p.leftOut {`, `if true {`},
+	}},
+	// A client whose time is almost over shares a message, and the others are refused with it.
+	{"one-deadline-for-all", "cmd/node/server/executor TestClientWhoseTimeEndsFailsNobodyElse", `got TRYAGAIN`, edits{
+		{"cmd/node/server/executor/forward.go", `time.Until(deadline) < sharedTime`, `false`},
+	}},
+
+	// The feed, collections, leases and the HTTP port
+
+	// FLUSHALL shares an entry with earlier writes, so watchers never hear of these.
+	{"flush-swallows-writes", "cluster/propose TestEveryWriteStaysInTheLog", `the log has .*, want \[a=0\]\[flush\]`, edits{
+		{"cluster/propose/request.go", `tx.cleared && used`, `tx.cleared && used && false`},
+	}},
+	// The nodes of a collection that is deleted or replaced stay for ever.
+	{"nodes-without-a-head", "cluster/propose TestOneHeadReachesEachNodeAfterAnyCommands", `<nil> \[`, edits{
+		{"cluster/propose/collections.go", `if kind&keyspace.HasNodes == 0 {`, `if true {`},
+	}},
+	// A read of a collection sees some nodes before a write, and some after it.
+	{"collection-at-two-moments", "cluster/propose TestReadOfACollectionSeesOneMoment", `the read answered`, edits{
+		{"cluster/propose/collections.go", `ok && tx.pin == nil`, `ok && false`},
+	}},
+	// A new leader ends leases that their holders could not renew during the election.
+	{"leases-end-with-an-election", "cluster/propose TestLeaseEndsInOneEntryAndNotRightAfterAnElection", `before its holder could renew it`, edits{
+		{"cluster/propose/leases.go", `if fresh {`, `if fresh && false {`},
+	}},
+	// A page of another site reads and writes through its visitor's browser.
+	{"other-sites-get-in", "internal/door TestWhoGetsIn", `a page of another site: 200`, edits{
+		{"internal/door/admit.go", `case fromOtherSite(r):`, `case fromOtherSite(r) && false:`},
+	}},
 }
