@@ -235,6 +235,25 @@ func TestSortRevealsNoKeyThatItsUserMayNotRead(t *testing.T) {
 	}
 }
 
+func TestProducerWhoMayOnlyWriteCannotClaimEntries(t *testing.T) {
+	users, err := acl.New("").Set("u", strings.Fields("on +@all %W~jobs"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line, allowed := range map[string]bool{
+		"xadd jobs * to ada":                  true,
+		"xclaim jobs g c 0 1-0 FORCE":         false,
+		"xautoclaim jobs g c 0 0":             false,
+		"xreadgroup GROUP g c STREAMS jobs >": false,
+	} {
+		args := bytes.Fields([]byte(line))
+		spec, _ := command.Find(args[0])
+		if refusal := users.Find("u").Check(spec, args); (refusal == nil) != allowed {
+			t.Errorf("%s: %v", line, refusal)
+		}
+	}
+}
+
 // FuzzScores checks that a score is refused, or comes back as the same number and can be found.
 func FuzzScores(f *testing.F) {
 	for _, score := range []string{"1.5", "-0", "0x1p-1074", "1e400", "-inf", "nan", "0x", "1e-400", "123456789012345678901"} {

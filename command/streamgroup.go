@@ -10,7 +10,7 @@ import (
 
 const (
 	watchSeesGroups = differs("For WATCH, a change of a group is a change of its stream.")
-	claimsQuietly   = "A call that claims nothing leaves the consumer's idle time as it is. " + watchSeesGroups
+	claimsQuietly   = "The user needs the right to read the key. A call that claims nothing leaves the consumer's idle time as it is. " + watchSeesGroups
 )
 
 var streamGroupRows = []*Spec{
@@ -22,8 +22,8 @@ var streamGroupRows = []*Spec{
 		row("xgroup|setid", -5, Write, write, subKey(updates), "stream", "5.0.0", "key group id|$ [ENTRIESREAD entries-read]", "Set the id after which a group delivers entries.", runXGroupSetID, level(1), watchSeesGroups))),
 	row("xack", -4, Write, writeFast, oneKey(updates), "stream", "5.0.0", "key group id [id ...]", "Acknowledge pending entries of a group.", runXAck, level(1), watchSeesGroups),
 	row("xpending", -3, Read, read, oneKey(reads), "stream", "5.0.0", "key group [[IDLE min-idle-time] start end count [consumer]]", "Count or list the entries that a group has delivered and nobody has acknowledged.", runXPending, level(1)),
-	row("xclaim", -6, Write, writeFast, oneKey(updates), "stream", "5.0.0", "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]", "Give pending entries to another consumer.", runXClaim, level(1), claimsQuietly),
-	row("xautoclaim", -6, Write, writeFast, oneKey(flagRW|flagDelete), "stream", "6.2.0", "key group consumer min-idle-time start [COUNT count] [JUSTID]", "Find entries that have been pending for long, and give them to a consumer.", runXAutoClaim, level(1), claimsQuietly),
+	row("xclaim", -6, Write, writeFast, oneKey(changes), "stream", "5.0.0", "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]", "Give pending entries to another consumer.", runXClaim, level(1), claimsQuietly),
+	row("xautoclaim", -6, Write, writeFast, oneKey(takes), "stream", "6.2.0", "key group consumer min-idle-time start [COUNT count] [JUSTID]", "Find entries that have been pending for long, and give them to a consumer.", runXAutoClaim, level(1), claimsQuietly),
 }
 
 var errGroupNeedsKey = Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
