@@ -69,8 +69,15 @@ func TestPageOfAnotherSiteLearnsAndChangesNothing(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "node.test"} {
 		node := "http://" + host + ":" + port
 		b.do(chromedp.Navigate(node + "/"))
-		b.holds("location.pathname === '/ui/'")
-		b.follow("/keys?key=secret")
+		harness.Eventually(t, patience, "the browser to go on to the console", func() error {
+			// Unlike b.holds, this survives an evaluation that the change of page interrupts.
+			path, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("location.pathname"))
+			if err == nil && path != "/ui/" {
+				err = fmt.Errorf("it is at %s", path)
+			}
+			return err
+		})
+		b.do(chromedp.Navigate("about:blank"), chromedp.Navigate(node+"/ui/#/keys?key=secret"))
 		b.sees("#value", secret)
 
 		for _, page := range []string{site.URL, strings.Replace(site.URL, "127.0.0.1", "site.test", 1)} {
