@@ -63,7 +63,7 @@ type chaos struct {
 func runChaos(t *testing.T, f *fleet, rng *rand.Rand, duration time.Duration, title string) {
 	t.Helper()
 	x := &chaos{
-		traffic: startTraffic(t, f.addrs(), rng, kinds, true), fleet: f, rng: rng,
+		traffic: startTraffic(t, f.addrs(), rng, kinds, &extras{f.httpAddrs}), fleet: f, rng: rng,
 		settled: map[string]any{}, report: newReport(title, f), sequence: f.faults,
 	}
 	x.slack += f.slack // before the first history is checked
@@ -145,10 +145,14 @@ func (x *chaos) checkpoint() {
 	resume := x.quiesce()
 	defer x.enter(quiet)
 	defer resume()
+	for _, s := range x.stories {
+		s.settle(x)
+	}
 	if err := x.fleet.compareReplicas(); err != nil {
 		x.report.violate(err)
 	}
 	x.report.comparisons++
+	x.checkTrees()
 	x.readAll()
 	x.segment.Add(1)
 	x.checker.begin(x.history.take())
@@ -167,6 +171,11 @@ func (x *chaos) finish(t *testing.T) {
 	x.checker.begin(x.history.take()) // what is left if the run was cut short
 	operations, violations := x.checker.result()
 	x.report.violate(violations...)
+	for _, s := range x.stories {
+		violations, summary := s.verdict()
+		x.report.violate(violations...)
+		x.report.stories = append(x.report.stories, summary)
+	}
 	x.report.end(x.traffic, operations)
 	for _, name := range x.fleet.exited {
 		x.report.violate(fmt.Errorf("%s ended by itself", name))

@@ -21,6 +21,10 @@
 // fault had ended. checkers_test.go gives each checker wrong histories, which it must refuse. To
 // add a fault, append to the fleet's list; to add traffic, append to kinds.
 //
+// Three stories (stories_test.go) have checkers of their own: watchers and subscribers get exactly
+// the committed writes (events_test.go), no two leases hold one key (leases_test.go), and no job is
+// lost or taken twice (jobs_test.go). Some registers are used over HTTP (httpcaller_test.go).
+//
 // A report (report_test.go) is printed and written to a file. If no order explains a history, its
 // text and a picture of it are written to files, too. The tests use the environment variables of
 // package harness, and one more:

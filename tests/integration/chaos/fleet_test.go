@@ -31,6 +31,7 @@ type host interface {
 type fleet struct {
 	t           testing.TB
 	hosts       []host
+	httpAddrs   []string // only of processes
 	faults      []fault
 	healNetwork func()
 	slack       time.Duration // how much earlier or later keys may expire because of faults
@@ -59,7 +60,7 @@ func processFleet(t testing.TB, n int, flags ...string) *fleet {
 	c.StartAll()
 	c.WaitReady()
 	for _, node := range c.Nodes {
-		f.hosts = append(f.hosts, node)
+		f.hosts, f.httpAddrs = append(f.hosts, node), append(f.httpAddrs, node.HTTP)
 	}
 	return f
 }

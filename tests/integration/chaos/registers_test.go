@@ -57,5 +57,5 @@ func TestHistoryWithPausedLeadersIsLinearizable(t *testing.T) {
 // commands.
 func startRegisters(t testing.TB, c *harness.Cluster, rng *rand.Rand) *traffic {
 	t.Helper()
-	return startTraffic(t, c.Addrs(), rng, kinds[:1], false)
+	return startTraffic(t, c.Addrs(), rng, kinds[:1], nil)
 }

@@ -23,9 +23,11 @@ type report struct {
 	gap, gapOfAll        time.Duration // longest waits: until one client is served, until all are
 	gapAfter             string
 	comparisons, terms   int
+	trees                int                // how often the collections were checked
 	counts               map[string]*counts // by kind
 	operations           int                // how many were checked
 	violations           []error
+	stories              []string // a line for each
 	elapsed              time.Duration
 	unknown, refused, ok uint64
 	phases
@@ -117,7 +119,10 @@ func (r *report) String() string {
 	}
 	fmt.Fprintf(&b, "after healing  the longest wait was %v until anybody was served (after %s), %v until every kind was\n",
 		r.gap.Round(time.Millisecond), r.gapAfter, r.gapOfAll.Round(time.Millisecond))
-	fmt.Fprintf(&b, "checked        %d operations for linearizability, replicas %d times at one entry, %d terms\n", r.operations, r.comparisons, r.terms)
+	fmt.Fprintf(&b, "checked        %d operations for linearizability, replicas %d times at one entry, their trees %d times, %d terms\n", r.operations, r.comparisons, r.trees, r.terms)
+	for _, line := range r.stories {
+		fmt.Fprintf(&b, "               %s\n", line)
+	}
 	fmt.Fprintf(&b, "violations     %d\n", len(r.violations))
 	for _, err := range r.violations {
 		fmt.Fprintf(&b, "  %v\n", err)

@@ -33,6 +33,7 @@ type traffic struct {
 	addrs   []string
 	history *history
 	counts  map[string]*counts // by kind
+	stories []story
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 	gate    sync.RWMutex // held for reading during each operation; quiesce holds it for writing
@@ -43,9 +44,12 @@ type traffic struct {
 // refused.
 type counts struct{ done, unknown, refused atomic.Uint64 }
 
-// startTraffic begins traffic of some kinds through the nodes at addrs, with or without stale
-// reads.
-func startTraffic(t testing.TB, addrs []string, rng *rand.Rand, kinds []kind, stale bool) *traffic {
+// extras is the traffic of a whole chaos run besides the kinds: stale reads, stories, and clients of
+// the HTTP API at these addresses.
+type extras struct{ httpAddrs []string }
+
+// startTraffic begins traffic of some kinds through the nodes at addrs. more may be nil.
+func startTraffic(t testing.TB, addrs []string, rng *rand.Rand, kinds []kind, more *extras) *traffic {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	f := &traffic{
@@ -53,14 +57,18 @@ func startTraffic(t testing.TB, addrs []string, rng *rand.Rand, kinds []kind, st
 		t:         t, begin: time.Now(), addrs: addrs, history: newHistory(), counts: map[string]*counts{}, cancel: cancel,
 	}
 	t.Cleanup(f.stop)
-	for _, name := range []string{shortReadKind, staleKind} { // the map must be complete before the first client reads it
+	names := []string{shortReadKind}
+	if more != nil {
+		names = append(append(names, staleKind), storyKinds...)
+		if len(more.httpAddrs) > 0 {
+			names = append(names, httpKind)
+		}
+	}
+	for _, name := range names { // the map must be complete before the first client reads it
 		f.counts[name] = &counts{}
 	}
 	for _, k := range kinds {
 		f.counts[k.name] = &counts{}
-	}
-	if !stale {
-		delete(f.counts, staleKind)
 	}
 	id := 0
 	for i, k := range kinds {
@@ -77,13 +85,15 @@ func startTraffic(t testing.TB, addrs []string, rng *rand.Rand, kinds []kind, st
 			me, clientRng := id, rand.New(rand.NewPCG(rng.Uint64(), uint64(id)))
 			f.wg.Go(func() {
 				defer c.close()
-				f.work(ctx, me, k, c, clientRng)
+				f.work(ctx, me, k, f.counts[k.name], c, clientRng)
 			})
 		}
 	}
 	f.startShortReads(ctx, rng)
-	if stale {
+	if more != nil {
 		f.startStaleReads(ctx, id, rng)
+		f.startStories(ctx, rng)
+		f.startHTTP(ctx, more.httpAddrs, rng)
 	}
 	return f
 }
@@ -102,12 +112,12 @@ func (f *traffic) group(kind string, rng *rand.Rand) string {
 	return fmt.Sprintf("%s-%d-%d-%d", strings.ReplaceAll(kind, " ", "-"), f.segment.Load(), epoch, rng.IntN(groupCount))
 }
 
-func (f *traffic) work(ctx context.Context, id int, k kind, c caller, rng *rand.Rand) {
+func (f *traffic) work(ctx context.Context, id int, k kind, n *counts, c caller, rng *rand.Rand) {
 	for i := 0; ctx.Err() == nil; i++ {
 		f.gate.RLock()
 		group := f.group(k.name, rng)
 		commands := k.draw(&draw{Rand: rng, group: group, unique: fmt.Sprintf("%d.%d", id, i)})
-		settled := f.operate(harness.OpTimeout, id, f.counts[k.name], group, c, commands)
+		settled := f.operate(harness.OpTimeout, id, n, group, c, commands)
 		f.gate.RUnlock()
 		rest := harness.RandomDuration(rng, 2*pace)
 		if !settled {
