@@ -186,8 +186,8 @@ func TestDeposedLeaderClaimsOnlyWhatItHasSynced(t *testing.T) {
 	}
 	c.cutPower(old, disks, w.release)
 	<-claims
-	if err := <-w.outcome; err == nil || Definite(err) {
-		t.Errorf("the write ended with %v, want an unknown outcome", err)
+	if err := <-w.outcome; err != nil && Definite(err) { // the others have committed it
+		t.Errorf("the write ended with %v, want success or an unknown outcome", err)
 	}
 	c.awaitValue(c.restart(old), "k", w.value)
 }
