@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/node/server/executor"
 	"github.com/raftcask/raftcask/cmd/node/server/machine"
 	"github.com/raftcask/raftcask/internal/lastbackup"
 )
@@ -25,7 +26,10 @@ func newRegistry() *prometheus.Registry {
 }
 
 // nodeCollector reads the node's values for each scrape.
-type nodeCollector struct{ *Server }
+type nodeCollector struct {
+	*Server
+	forwarding *executor.Counters
+}
 
 // Describe sends nothing, so the registry checks the metrics only when they are collected.
 func (nodeCollector) Describe(chan<- *prometheus.Desc) {}
@@ -70,7 +74,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "proposer_queue_bytes", "Bytes of writes that wait for the proposer.", group, float64(node.Group().QueueBytes()))
 	add(counter, "overloaded_total", "Operations refused because the proposer's queue was full.", group, float64(counters.Overloaded.Load()))
 	add(counter, "linearizable_reads_total", "Batches of reads that waited for a confirmation round.", group, float64(counters.Reads.Load()))
-	follower := s.backend.Executor.Counters()
+	follower := s.forwarding
 	add(counter, "follower_reads_total", "Linearizable reads that this node has answered from its own data while another node led.", group, float64(follower.ReadsHere.Load()))
 	add(counter, "follower_reads_forwarded_total", "Linearizable reads that this node has left to the leader: it lagged, a key had expired, or the command needs the leader.", group, float64(follower.ReadsForwarded.Load()))
 	add(counter, "forward_messages_total", "Messages with writes and a receipt that this node has sent to a leader.", group, float64(follower.Messages.Load()))

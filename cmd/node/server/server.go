@@ -149,7 +149,7 @@ func (s *Server) start(ctx context.Context) error {
 	s.openData()
 	s.openAdmin()
 	s.handlePeers()
-	if err := s.registry.Register(nodeCollector{s}); err != nil {
+	if err := s.registry.Register(nodeCollector{s, s.backend.Executor.Counters()}); err != nil {
 		return err
 	}
 	s.registry.MustRegister(feedCollector{s}, hubCollector{s.dispatcher.Hub()})
