@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -300,7 +301,7 @@ func TestWaitingForAConnectionIsNotSent(t *testing.T) {
 	}
 }
 
-// waiting returns how many requests were sent and not answered.
+// waiting returns how many requests were sent and not answered, without the client's own questions.
 func (c *Client) waiting() int {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()
@@ -308,7 +309,7 @@ func (c *Client) waiting() int {
 	for conn := range c.nodes.conns {
 		conn.mu.Lock()
 		for _, call := range conn.flying {
-			if !call.left {
+			if !call.left && slices.Contains([]string{"GET", "INCR"}, call.requests[0].name) {
 				n += call.expected
 			}
 		}

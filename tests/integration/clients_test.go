@@ -51,7 +51,7 @@ func useRedisCLI(t *testing.T, n *harness.Node) {
 	key := "redis-cli-" + n.ID
 	tests := [][2]string{ // the command, and how its reply begins
 		{"set " + key + " hello", "OK"}, {"get " + key, "hello"}, {"--scan --pattern " + key, key}, {"config get appendonly", "appendonly\nyes"},
-		{"select 1", "ERR DB index is out of range"}, {"wait 1 0", "1"}, {"wait 2 10000", "2"}, {"info", "# Server\r\nredis_version:"},
+		{"select 16", "ERR DB index is out of range"}, {"wait 1 0", "1"}, {"wait 2 10000", "2"}, {"info", "# Server\r\nredis_version:"},
 	}
 	for _, spec := range command.All() {
 		if strings.Contains(spec.Syntax, "subcommand") {
