@@ -153,7 +153,7 @@ func DropAttributes(tx Tx, key []byte) (err error) {
 
 // recoverReply turns the reply with which a command would end into an error.
 func recoverReply(err *error) {
-	switch reason := recover().(type) {
+	switch reason := recover().(type) { //nolint:revive // its callers defer it
 	case nil:
 	case Reply:
 		*err = errors.New(reason.text)

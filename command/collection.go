@@ -52,18 +52,6 @@ func openCollection(tx Tx, key []byte, kind keyspace.Kind) *collection {
 	return c
 }
 
-// openCollections opens several keys. A key that is named twice gets the same collection twice.
-func openCollections(tx Tx, kind keyspace.Kind, keys ...[]byte) []*collection {
-	all, byKey := make([]*collection, len(keys)), map[string]*collection{}
-	for i, key := range keys {
-		if all[i] = byKey[string(key)]; all[i] == nil {
-			all[i] = openCollection(tx, key, kind)
-			byKey[string(key)] = all[i]
-		}
-	}
-	return all
-}
-
 // replaceCollection returns an empty collection without expiry. Its save replaces whatever the key
 // holds.
 func replaceCollection(tx Tx, key []byte, kind keyspace.Kind) *collection {
@@ -145,7 +133,10 @@ func (b *Bounded) Write(key, value []byte, expireAt int64, kind keyspace.Kind) e
 // writeOnce counts a record that replaces its earlier versions in the log entry. A thousand pushes
 // write the head of their list a thousand times, but only the last version is logged.
 func (b *Bounded) writeOnce(key []byte, valueLen int) error {
-	before, again := b.longest[string(key)]
+	if b.longest == nil {
+		b.longest = &map[string]int{}
+	}
+	before, again := (*b.longest)[string(key)]
 	if again && valueLen <= before {
 		return nil
 	}
@@ -156,10 +147,7 @@ func (b *Bounded) writeOnce(key []byte, valueLen int) error {
 	if err := b.write(n); err != nil {
 		return err
 	}
-	if b.longest == nil {
-		b.longest = map[string]int{}
-	}
-	b.longest[string(key)] = valueLen
+	(*b.longest)[string(key)] = valueLen
 	return nil
 }
 

@@ -191,7 +191,7 @@ func hasLeases(tx Tx) (found bool) {
 	if !ok {
 		return true
 	}
-	prefix := []byte(keyspace.Leases)
+	prefix := keyspace.Leases
 	_, _, err := walker.Walk(prefix, prefix, func([]byte, Meta) Step {
 		found = true
 		return Step{Stop: true}

@@ -333,12 +333,6 @@ func runSetRange(tx Tx, args [][]byte) Reply {
 	return putString(tx, "setrange", args[1], value, meta.ExpireAt, Int(int64(len(value))))
 }
 
-// put stores a value and returns reply. If the store refuses the value, put ends the command.
-func put(tx Tx, key, value []byte, expireAt int64, reply Reply) Reply {
-	must(tx.Put(key, value, expireAt))
-	return reply
-}
-
 // deleteFound deletes the key if found is set, and returns reply.
 func deleteFound(tx Tx, key []byte, found bool, reply Reply) Reply {
 	if found {

@@ -206,8 +206,10 @@ type Bounded struct {
 	limit            time.Duration
 	deadline         time.Time
 	written, replied int
-	longest          map[string]int // the longest value that Write has got for each key
 	refusal          *Reply
+	// longest has the longest value that Write has got for each key. It is a pointer, because
+	// released programs may compare a Bounded.
+	longest *map[string]int
 }
 
 // Bound limits a transaction or a script. The second argument is "transaction" or "script", for the

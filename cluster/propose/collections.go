@@ -169,7 +169,12 @@ func (tx *ReadTx) ReleaseMoment() {
 }
 
 // ExpiredKeys returns the keys that have made SawExpired true in Lookup and Get.
-func (tx *ReadTx) ExpiredKeys() [][]byte { return tx.expiredKeys }
+func (tx *ReadTx) ExpiredKeys() [][]byte {
+	if tx.expiredKeys == nil {
+		return nil
+	}
+	return *tx.expiredKeys
+}
 
 func (tx *ReadTx) lookup(key []byte) (bitcask.Item, bool) {
 	if tx.pin != nil {

@@ -290,7 +290,7 @@ type ReadTx struct {
 	store       Engine
 	now         int64
 	expired     bool
-	expiredKeys [][]byte
+	expiredKeys *[][]byte    // a pointer, because released programs may compare a ReadTx
 	pin         *bitcask.Pin // see HoldMoment
 }
 
@@ -398,7 +398,7 @@ func (tx *ReadTx) judgeNow(key []byte, it bitcask.Item) (gone bool) {
 		tx.now = max(tx.now, tx.store.Now())
 	}
 	if gone = tx.judge(it); gone {
-		tx.expiredKeys = append(tx.expiredKeys, bytes.Clone(key))
+		tx.expiredKeys = new(append(tx.ExpiredKeys(), bytes.Clone(key)))
 	}
 	return gone
 }

@@ -340,7 +340,8 @@ func TestListeners(t *testing.T) {
 			return nil
 		})
 		db.Do("XADD", "jobs", "2-1", "f", "v")
-		for conn.frame() == invalid { // one that comes before the reply does not concern it
+		for early := true; early; { // one that comes before the reply does not concern it
+			early = conn.frame() == invalid
 		}
 		db.Do("XADD", "jobs", "3-1", "f", "v")
 		wantReply(t, conn.frame(), invalid)

@@ -299,7 +299,7 @@ func randomWrites(t *testing.T) string {
 	for range 800 {
 		script.WriteString("w")
 		for word := range strings.FieldsSeq(forms[rng.IntN(len(forms))]) {
-			if len(word) == 1 && strings.Contains("kLHSZX", word) {
+			if len(word) == 1 && strings.ContainsAny(word, "kLHSZX") {
 				word = fmt.Sprint(word, rng.IntN(3))
 			}
 			script.WriteString(" " + word)

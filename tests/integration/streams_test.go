@@ -136,7 +136,7 @@ func TestSDKWorkersLoseNoJobWhenTheLeaderDies(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(popped) != jobs || len(handled) != jobs || fmt.Sprint(pending) != "[]" {
-			return fmt.Errorf("%d popped, %d handled, pending %v %v", len(popped), len(handled), pending, err)
+			return fmt.Errorf("%d popped, %d handled, pending %v %w", len(popped), len(handled), pending, err)
 		}
 		return nil
 	})

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
 // checkout is the root of the code under test.
@@ -109,10 +111,7 @@ func newNodes(t *testing.T, home string, count int) (nodes []*node) {
 	for i := range count {
 		n := &node{dir: filepath.Join(home, fmt.Sprint("n", i+1))}
 		for _, addr := range []*string{&n.resp, &n.http, &n.peer, &n.gossip} {
-			l, err := net.Listen("tcp", "127.0.0.1:0")
-			must(t, err)
-			defer l.Close() //nolint:revive // at the end, so that all ports differ
-			*addr = l.Addr().String()
+			*addr = harness.FreeAddr(t)
 		}
 		nodes = append(nodes, n)
 	}

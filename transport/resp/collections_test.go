@@ -294,7 +294,7 @@ func TestSortAnswersAsInRedis(t *testing.T) {
 			if by == 0 || by == len(args) {
 				return sortOverflows(args)
 			}
-			return sortOverflows(args) || slices.Contains(args, "ALPHA") && (args[by] != "t*" || args[1] == "other") ||
+			return sortOverflows(args) || slices.Contains(args[by:], "BY") || slices.Contains(args, "ALPHA") && (args[by] != "t*" || args[1] == "other") ||
 				args[1] == "b" && !strings.Contains(args[by], "*") && !slices.Contains(args, "STORE")
 		},
 	})

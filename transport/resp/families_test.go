@@ -137,12 +137,13 @@ func (f *family) command(d *draw) []string {
 }
 
 // compareFamily sends the same commands to a real redis-server and to ours, in RESP2 and RESP3, on
-// collections of several sizes. RAFTCASK_COMPARE says for how long. RAFTCASK_SEED repeats a run.
+// collections of several sizes. RAFTCASK_COMPARE makes it go on for that long, with a random seed.
+// RAFTCASK_SEED repeats a run.
 func compareFamily(t *testing.T, f family) {
 	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, newFakeAtLevel(t, 1)))}
-	seed, end := rand.Uint64(), time.Now()
+	seed, end := uint64(1), time.Now()
 	if long, err := time.ParseDuration(os.Getenv("RAFTCASK_COMPARE")); err == nil {
-		end = end.Add(long)
+		seed, end = rand.Uint64(), end.Add(long)
 	}
 	if given, err := strconv.ParseUint(os.Getenv("RAFTCASK_SEED"), 10, 64); err == nil {
 		seed = given

@@ -292,6 +292,9 @@ func TestSameUsersAsRedis(t *testing.T) {
 				if n := max(spec.Arity, -spec.Arity); n <= 4 {
 					args = args[:3+n]
 				}
+				if slices.Contains(spec.Flags, "movablekeys") && strings.HasSuffix(spec.Name, "store") { // the count of keys comes second
+					args = []string{"ACL", "DRYRUN", "u", spec.Name, first, "1", second}
+				}
 				compare(args...)
 			}
 		}
@@ -317,7 +320,7 @@ func TestSameUsersAsRedis(t *testing.T) {
 			}
 		}
 		for _, name := range strings.Split(got, "\r\n") {
-			if strings.Contains(name, "|") && !strings.HasPrefix(name, "raftcask") && !strings.HasPrefix(name, "sentinel") && !slices.Contains(newSubcommands, name) && !strings.Contains(want, name+"\r\n") {
+			if strings.Contains(name, "|") && !strings.HasPrefix(name, "raftcask") && !strings.HasPrefix(name, "sentinel") && !strings.HasPrefix(name, "consul") && !slices.Contains(newSubcommands, name) && !strings.Contains(want, name+"\r\n") {
 				t.Errorf("%s is not of @%s in Redis", name, c)
 			}
 		}

@@ -327,5 +327,7 @@ func TestValuesMoveBetweenRedisAndHere(t *testing.T) {
 	theirs.expect(":1\r\n:2\r\n")
 	_, dump, _ := strings.Cut(theirs.next(), "\r\n")
 	ours.send(encode("RESTORE", "k", "0", strings.TrimSuffix(dump, "\r\n"), "REPLACE"))
-	ours.expect("-ERR Bad data format: there are only strings here, and this is a value of another type\r\n")
+	if got := ours.next(); !strings.Contains(got, "needs feature level 1") {
+		t.Errorf("RESTORE of a list at level 0: %q", got)
+	}
 }

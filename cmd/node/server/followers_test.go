@@ -10,7 +10,8 @@ func TestFollowerThatLagsLeavesReadsToTheLeader(t *testing.T) {
 		before := counters.ReadsHere.Load()
 		return ask(follower, "GET k") == `"1"` && counters.ReadsHere.Load() > before
 	})
-	defer pauseInScan(follower)()
+	resume := pauseInScan(follower)
+	defer resume()
 	if got := ask(leader, "SET k 2"); got != "OK" {
 		t.Fatal(got)
 	}

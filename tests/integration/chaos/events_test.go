@@ -181,7 +181,8 @@ func (e *events) subscribe(ctx context.Context, addr string) {
 	if !ok || conn.SetDeadline(time.Time{}) != nil {
 		return
 	}
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // ends Receive
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // ends Receive
+	defer stop()
 	var last atomic.Int64
 	for {
 		reply, err := conn.Receive()

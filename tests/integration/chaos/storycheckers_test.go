@@ -27,7 +27,7 @@ func TestStoriesNoticeWhatTheyLookFor(t *testing.T) {
 		"":                        watch("x", "N 1 W a N 2 W b", "N 3 W c"),
 		`"3" after write 1`:       watch("x", "N 1 W a", "N 3 W c"),
 		`"1" after write 1`:       watch("x", "N 1 W a", "N 1 W a"),
-		"part of a transaction":   watch("x", "N 1", "W a"),
+		"part of a transaction":   watch("x", "N 1"),
 		"applied twice":           watch("x", "N 1 W a", "N 2 W a"),
 		"refused, and applied":    watch("a", "N 1 W a"),
 		"two holders":             &leases{tenures: []tenure{{"b", 19, 30}, {"a", 10, 20}}},
