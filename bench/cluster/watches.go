@@ -120,7 +120,8 @@ func fanOut(ctx context.Context, s watched) (perSecond float64, err error) {
 		}
 		go func() {
 			var err error
-			for got, n := 0, 0; got < writes && err == nil; got += n {
+			var n int
+			for got := 0; got < writes && err == nil; got += n {
 				n, err = next()
 			}
 			done <- errors.Join(err, c.Close())

@@ -71,7 +71,7 @@ func useRueidisLock(ctx context.Context, addrs []string) error {
 		if err != nil {
 			return err
 		}
-		defer locker.Close()
+		defer locker.Close() //nolint:revive // all lockers are needed until the end
 		lockers[i] = locker
 	}
 	_, release, err := lockers[0].WithContext(ctx, "lock")
