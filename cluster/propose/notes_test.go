@@ -71,3 +71,18 @@ func TestNotesShareTheFateOfTheirWrites(t *testing.T) {
 		}
 	}
 }
+
+// TestClientWithNoLoopHearsOfAnotherClientsWrite: both write one key in the same entry.
+func TestClientWithNoLoopHearsOfAnotherClientsWrite(t *testing.T) {
+	p, _ := testProposer(t, nil)
+	var e *entry
+	must(t, <-doN(p, 2, func(tx *Tx, i int) {
+		e = tx.entry
+		tx.SetWriter(uint64(i + 1))
+		_ = tx.Put([]byte("k"), nil, 0)
+		tx.SetWriter(0)
+	}))
+	if e.ops != 2 || len(e.notes) > 0 {
+		t.Errorf("after %d operations, the key has one writer: %q", e.ops, e.notes)
+	}
+}

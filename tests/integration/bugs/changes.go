@@ -531,7 +531,7 @@ var changes = []change{
 		{"cluster/propose/overlay.go", `in.notes = in.notes[:u.notes]`, ``},
 	}},
 	// A NOLOOP client does not hear of another's write that shares an entry with its own.
-	{"noloop-hides-others", "cluster/propose TestNotesShareTheFateOfTheirWrites", `nobody else has changed it`, edits{
+	{"noloop-hides-others", "cluster/propose TestClientWithNoLoopHearsOfAnotherClientsWrite", `the key has one writer`, edits{
 		{"cluster/propose/notes.go", `seen && before != writer || ef.expired`, `seen && before != writer && false || ef.expired`},
 	}},
 	// Listeners stay connected although entries have left the log before the hub has read them.
