@@ -185,8 +185,10 @@ func TestLeadershipTransferThatHangs(t *testing.T) {
 	c.spread("k")
 	hole := clustertest.NewTCPLayer(t, "127.0.0.1:0") // accepts, and never answers
 	defer hole.Close()
-	leader.group.session().transport.CloseStreams() // so that the transfer opens a new connection
+	// The transfer must open a new connection. One that a heartbeat uses now would return to the pool.
 	leader.conns.redirect(successor.peerAddr, hole.Addr().String())
+	leader.conns.drop()
+	leader.group.session().transport.CloseStreams()
 	transferred := make(chan error, 1)
 	go func() { transferred <- leader.group.Transfer(t.Context(), successor.ID()) }()
 	time.Sleep(200 * time.Millisecond) // until the message is on its way
