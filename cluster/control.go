@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clock"
+	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -25,7 +26,7 @@ type controlRequest struct {
 	Node      string            `json:"node,omitempty"`       // opMember
 	Addr      string            `json:"addr,omitempty"`       // opTwin: the peer address of From
 	Index     uint64            `json:"index,omitempty"`      // opHolds, opExceeds, opCompare, opMember
-	Term      uint64            `json:"term,omitempty"`       // opHolds, opExceeds
+	Term      uint64            `json:"term,omitempty"`       // opHolds, opExceeds; opReadIndex: the sender's term, if it tells
 	Point     fsm.Point         `json:"point,omitzero"`       // opCompare, opMember
 	Time      int64             `json:"time,omitempty"`       // opState: if not 0, ask the leader for the time
 	Set       *datadir.Founders `json:"set,omitempty"`        // opPrepare
@@ -114,7 +115,7 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 		if req.Waiting {
 			n.group.tellCommits(req.From)
 		}
-		return n.answerReadIndex(ctx)
+		return n.answerReadIndex(ctx, confirm.Witness{Node: req.From, Term: req.Term})
 	case req.Op == opTrace:
 		return n.answerTrace(ctx, req.Trace)
 	case req.Op == opHealth:

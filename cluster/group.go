@@ -299,6 +299,11 @@ func (g *Group) notLeader() error {
 // It also settles every write that ended with ErrUnknown before the call: if a read after the call
 // does not show such a write, the write will never be applied.
 func (g *Group) ConfirmLeader(ctx context.Context) error {
+	return g.confirmLeader(ctx, confirm.Witness{})
+}
+
+// confirmLeader is ConfirmLeader for a read that has begun on another node, the witness.
+func (g *Group) confirmLeader(ctx context.Context, w confirm.Witness) error {
 	s := g.session()
 	if s == nil || s.raft.State() != raft.Leader {
 		return g.notLeader()
@@ -312,6 +317,9 @@ func (g *Group) ConfirmLeader(ctx context.Context) error {
 	// Confirm after Settle, not before. If this node has lost the leadership, Settle proves
 	// nothing, because the next leader may still apply the writes in flight. Confirm notices the
 	// loss.
+	if w.Term != 0 && s.rounds.Suffices(w) {
+		return nil
+	}
 	return s.rounds.Confirm(ctx)
 }
 

@@ -20,9 +20,13 @@ import (
 //   - A follower that has applied more than the leader. Another node may have shown an entry that
 //     the leader has committed and not applied yet. So the leader applies all that it has committed
 //     before it names the index, as it does before its own reads (ConfirmLeader).
-//   - A deposed leader. It names an index only after a majority has confirmed, since the question
-//     arrived, that it still leads. No later leader had committed anything by then. If it is
-//     deposed afterwards, the index is still that of a committed entry.
+//   - A deposed leader. It names an index only if each node of a majority was still in its term at
+//     some moment after the read began. So no later leader had been elected when the read began.
+//     If it is deposed afterwards, the index is still that of a committed entry.
+//   - No round among three voters. The question tells the term that the follower had on disk after
+//     the read began. If that is the leader's term, the two are such a majority (confirm.Witness).
+//     A vote that the follower gives afterwards elects a leader whose writes end after the read
+//     began, so the read may miss them.
 //   - Overdue writes. A client that was told UNKNOWN relies on its next read being final. So the
 //     leader waits for the overdue writes in flight first (ConfirmLeader again).
 //   - Expiry. The answer has the leader's time, and the read counts no earlier time. So it shows no

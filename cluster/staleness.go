@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/raftcask/raftcask/cluster/internal/confirm"
 )
 
 // A stale read is answered from this node's store. Marks tell how old its data can be. To make a
@@ -88,6 +90,7 @@ func (n *Node) askReadIndex(ctx context.Context, req controlRequest) (controlAns
 	if !ok {
 		return controlAnswer{}, ErrNoLeader
 	}
+	req.Term = n.group.stable.Term() // read after the reads have begun: see confirm.Witness
 	a, err := n.ask(ctx, id, req)
 	switch {
 	case err != nil:
@@ -101,10 +104,10 @@ func (n *Node) askReadIndex(ctx context.Context, req controlRequest) (controlAns
 }
 
 // answerReadIndex tells a follower which entry it must apply to be up to date.
-func (n *Node) answerReadIndex(ctx context.Context) (controlAnswer, error) {
+func (n *Node) answerReadIndex(ctx context.Context, asker confirm.Witness) (controlAnswer, error) {
 	a := controlAnswer{ClusterID: n.ClusterID(), OK: true}
 	if held := n.group.Lease(ctx); held == nil || !held() {
-		if err := n.group.ConfirmLeader(ctx); err != nil {
+		if err := n.group.confirmLeader(ctx, asker); err != nil {
 			a.refuse("%v", err)
 			return a, nil
 		}

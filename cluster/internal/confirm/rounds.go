@@ -14,6 +14,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,6 +63,7 @@ type Stats struct{ Reads, Rounds, RoundsFailed atomic.Uint64 }
 type Rounds struct {
 	opts  Options
 	lease lease
+	quick quickest
 
 	reads  Coalescer
 	ctx    context.Context
@@ -96,6 +98,28 @@ func (r *Rounds) Confirm(ctx context.Context) error {
 	return r.reads.Wait(ctx)
 }
 
+// Witness is a node and the term that it had on disk at some moment after a read began.
+type Witness struct {
+	Node string
+	Term uint64
+}
+
+// Suffices reports whether this node and the witness are a majority in this node's term. The read
+// needs no round then: the witness has said what a round would ask it.
+func (r *Rounds) Suffices(w Witness) bool {
+	others, self := r.opts.Voters()
+	term, ok := r.opts.Leading() // read last, so that the voters are those of this leader
+	return ok && term == w.Term && lacking(others, self) == 1 && slices.Contains(others, w.Node)
+}
+
+// lacking returns how many of the other voters a leader needs for a majority.
+func lacking(others []string, self bool) int {
+	if self {
+		return (len(others) + 1) / 2
+	}
+	return len(others)/2 + 1
+}
+
 // ask runs one round.
 func (r *Rounds) ask() error {
 	r.opts.Stats.Rounds.Add(1)
@@ -117,58 +141,70 @@ func (r *Rounds) ask() error {
 	return err
 }
 
-// majority asks all other voters in parallel, and returns when enough of them have agreed. If each
-// of these has also given its promise, the leader gets a lease.
+// majority asks other voters in parallel, and returns when enough of them have agreed. If each of
+// these has also given its promise, the leader gets a lease.
 func (r *Rounds) majority(term uint64) error {
 	lease, promised := r.lease.begin(), true
 	others, self := r.opts.Voters()
-	agreed, voters := 0, len(others)
-	if self {
-		agreed++
-		voters++
-	}
-	needed := voters/2 + 1
-	if agreed >= needed {
+	needed := lacking(others, self)
+	if needed == 0 {
 		r.lease.extend(term, lease)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, 2*r.opts.Heartbeat)
 	defer cancel() // cancels calls that are no longer needed
 	id, leases := r.id.Add(1), r.lease.possible(term)
-	type answer struct {
-		promised bool
-		err      error
-	}
 	answers := make(chan answer, len(others))
-	for _, v := range others {
-		r.asks.Go(func() {
-			if leases && r.askVoter(ctx, v, encodeLease(r.opts.Group, id, term, r.lease.length), id, term) == nil {
-				answers <- answer{promised: true}
-				return
-			}
-			// Ask only for the term if there are no leases, or if the voter gave no promise.
-			answers <- answer{err: r.askVoter(ctx, v, encodeConfirm(r.opts.Group, id, term), id, term)}
-		})
-	}
-	var last error
-	for range others {
-		switch a := <-answers; {
-		case a.err == nil:
-			promised = promised && a.promised
-			if agreed++; agreed < needed {
-				continue
-			}
-			if promised {
-				r.lease.extend(term, lease)
-			}
-			return nil
-		case errors.Is(a.err, propose.ErrNotLeader):
-			return a.err
-		default:
-			last = a.err
+	ask := func(voters []string) {
+		for _, v := range voters {
+			r.asks.Go(func() { answers <- r.question(ctx, v, id, term, leases) })
 		}
 	}
-	return fmt.Errorf("%w: %d of %d voters agreed, %d are needed: %w", ErrNotConfirmed, agreed, voters, needed, last)
+	first, rest := r.quick.split(others, needed)
+	ask(first)
+	late := time.NewTimer(askRestAfter)
+	defer late.Stop()
+	var agreed []string
+	var last error
+	for left := len(others); left > 0; {
+		select {
+		case <-late.C:
+		case a := <-answers:
+			left--
+			if a.err == nil {
+				promised = promised && a.promised
+				if agreed = append(agreed, a.voter); len(agreed) < needed {
+					continue
+				}
+				r.quick.voters = agreed
+				if promised {
+					r.lease.extend(term, lease)
+				}
+				return nil
+			}
+			if last = a.err; errors.Is(last, propose.ErrNotLeader) {
+				return last
+			}
+		}
+		ask(rest)
+		rest = nil
+	}
+	return fmt.Errorf("%w: %d of %d other voters agreed, %d are needed: %w", ErrNotConfirmed, len(agreed), len(others), needed, last)
+}
+
+// answer is what a voter has said in a round.
+type answer struct {
+	voter    string
+	promised bool
+	err      error
+}
+
+// question asks a voter only for its term if there are no leases, or if it gives no promise.
+func (r *Rounds) question(ctx context.Context, voter string, id, term uint64, leases bool) answer {
+	if leases && r.askVoter(ctx, voter, encodeLease(r.opts.Group, id, term, r.lease.length), id, term) == nil {
+		return answer{voter: voter, promised: true}
+	}
+	return answer{voter: voter, err: r.askVoter(ctx, voter, encodeConfirm(r.opts.Group, id, term), id, term)}
 }
 
 // askVoter returns nil if the voter is in our term, and ErrNotLeader if it is in a higher one.
