@@ -54,9 +54,9 @@ const (
 	// maxAppendEntries limits the entries in one AppendEntries. The leader keeps them in memory,
 	// for each follower that is behind, and an entry can hold a value of 8 MiB.
 	maxAppendEntries = 16
-	// commitTimeout is the shortest time after which an idle follower learns of a commit. raft
-	// chooses a random time up to twice as long. A shorter time costs more messages.
-	commitTimeout = 25 * time.Millisecond
+	// commitTimeout is the shortest time after which raft sends an idle follower its commit index.
+	// It chooses a random time up to twice as long. The transport tells of new commits sooner.
+	commitTimeout = 100 * time.Millisecond
 	// notifyBuffer is large because raft's main thread blocks when the channel is full.
 	notifyBuffer = 16
 	// shutdownGrace is how long to wait for raft's answers at shutdown.
@@ -244,7 +244,7 @@ var errRestart = errors.New("raft must be restarted")
 // if a sync in the background has failed, because the node would count as healthy until the next
 // write.
 func (g *Group) watchdog() {
-	every(g.ctx, g.cfg.Timing.Heartbeat/4, func() {
+	every(g.ctx, g.cfg.Timing.Heartbeat/5, func() {
 		if err := g.store.Poisoned(); err != nil {
 			g.logFailed(err)
 			return

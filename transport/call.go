@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/wait"
 )
 
 const (
@@ -225,7 +227,7 @@ func (c *callConn) write() error {
 
 // watch probes the peer, and gives up the connection when the peer has fallen silent.
 func (c *callConn) watch() error {
-	ticker := time.NewTicker(probeEvery)
+	ticker := time.NewTicker(wait.UntilTick(probeEvery))
 	defer ticker.Stop()
 	dontWait := make(chan struct{}) // push must not wait if the outbox is full: no probe is needed then
 	close(dontWait)
@@ -234,6 +236,7 @@ func (c *callConn) watch() error {
 		case <-c.done:
 			return nil
 		case <-ticker.C:
+			ticker.Reset(wait.UntilTick(probeEvery))
 		}
 		if c.finished() {
 			return nil

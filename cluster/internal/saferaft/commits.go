@@ -10,22 +10,24 @@ import (
 	"github.com/raftcask/raftcask/internal/wait"
 )
 
-// raft tells a follower of a commit with the next entries, or after 25 to 50 ms. Clients that wait
-// on the follower would hear of a write that much later. So the transport sends such a follower a
-// request without entries as soon as an entry is committed and the follower has it.
+// raft tells a follower of a commit with the next entries, or when a timer ends. That timer runs in
+// an idle cluster too, so it is a long one. The transport sends the follower a request without
+// entries instead, when an entry is committed and the follower has it.
 //
 // raft could have sent the same request. It has the term in which the follower accepted the entry,
 // and this node still leads in that term. Its answer is ignored, so it counts towards nothing.
 //
-// These requests cost a lone writer a third more CPU, so a follower gets them only if it asks.
+// One such request for each commit costs a lone writer a third more CPU. So the transport first
+// waits a while for raft to tell, unless the follower has asked to hear of commits at once.
 
-// tellTime is how long one call of TellCommits lasts.
-const tellTime = 2 * time.Second
+const (
+	tellAfter = 25 * time.Millisecond // how long the transport waits for raft to tell
+	tellTime  = 2 * time.Second       // how long one call of TellCommits lasts
+)
 
-// commits knows which followers want to hear of commits at once.
+// commits knows which followers have accepted entries lately, or want to hear of commits at once.
 type commits struct {
-	index  atomic.Uint64 // the last entry that this node knows to be committed
-	wanted atomic.Bool   // listeners is not empty
+	index atomic.Uint64 // the last entry that this node knows to be committed
 
 	mu        sync.Mutex
 	listeners map[raft.ServerID]*listener
@@ -34,7 +36,8 @@ type commits struct {
 // listener is such a follower. commits.mu guards its fields.
 type listener struct {
 	wake   wait.Signal
-	until  time.Time
+	until  time.Time // until then it hears of commits at once
+	busy   bool      // it has accepted entries since the last call of dropIfOver
 	target raft.ServerAddress
 	has    raft.AppendEntriesRequest // no entries; names the last one that the follower has accepted
 	told   uint64                    // the highest commit index that was sent to the follower
@@ -42,9 +45,13 @@ type listener struct {
 
 // TellCommits makes the transport tell a follower of each commit at once, for the next two seconds.
 func (t *Transport) TellCommits(id raft.ServerID) {
+	t.commits.mu.Lock()
+	defer t.commits.mu.Unlock()
+	t.listenerLocked(id).until = time.Now().Add(tellTime)
+}
+
+func (t *Transport) listenerLocked(id raft.ServerID) *listener {
 	c := &t.commits
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	l := c.listeners[id]
 	if l == nil {
 		if c.listeners == nil {
@@ -52,18 +59,15 @@ func (t *Transport) TellCommits(id raft.ServerID) {
 		}
 		l = &listener{wake: wait.NewSignal()}
 		c.listeners[id] = l
-		c.wanted.Store(true)
-		go t.tell(id, l) // ends when the follower stops asking, or with the transport
+		go t.tell(id, l) // ends when there is nothing to tell for a while, or with the transport
 	}
-	l.until = time.Now().Add(tellTime)
+	return l
 }
 
 // NoteCommitted is called when the entries up to index are committed.
 func (t *Transport) NoteCommitted(index uint64) {
 	c := &t.commits
-	if c.index.Store(index); !c.wanted.Load() {
-		return
-	}
+	c.index.Store(index)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.listeners {
@@ -72,18 +76,17 @@ func (t *Transport) NoteCommitted(index uint64) {
 }
 
 // noteAccepted is called when a follower has accepted a request of raft that is no heartbeat.
-func (c *commits) noteAccepted(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest) {
-	if !c.wanted.Load() {
-		return
-	}
+func (t *Transport) noteAccepted(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest) {
+	c := &t.commits
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.listeners[id]
-	if l == nil {
+	if len(req.Entries) == 0 && c.listeners[id] == nil {
 		return
 	}
+	l := t.listenerLocked(id)
 	l.target, l.has = target, *req
 	if n := len(req.Entries); n > 0 {
+		l.busy = true
 		l.has.PrevLogEntry, l.has.PrevLogTerm, l.has.Entries = req.Entries[n-1].Index, req.Entries[n-1].Term, nil
 	}
 	l.told = max(l.told, min(req.LeaderCommitIndex, l.has.PrevLogEntry))
@@ -102,31 +105,53 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 				return
 			}
 		case <-l.wake:
+			index, patient := t.commits.untold(l)
+			if index == 0 {
+				continue
+			}
+			if patient {
+				select {
+				case <-t.closing:
+					return
+				case <-time.After(tellAfter):
+				}
+			}
 			// The commit index is read first. If this node leads afterwards, it is of that term.
-			if req, target, news := t.commits.next(l); news && t.logs.Leads(req.Term) && t.watch.Stalled() == nil {
+			if req, target, news := t.commits.next(l, index); news && t.logs.Leads(req.Term) && t.watch.Stalled() == nil {
 				_ = t.NetworkTransport.AppendEntries(id, target, &req, new(raft.AppendEntriesResponse)) // raft tells it later
 			}
 		}
 	}
 }
 
-// next returns the request for a listener, if there is a commit that it does not know of.
-func (c *commits) next(l *listener) (req raft.AppendEntriesRequest, target raft.ServerAddress, news bool) {
+// untold returns the last committed entry that a listener has, or 0 if it knows of that commit.
+func (c *commits) untold(l *listener) (index uint64, patient bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if index = min(c.index.Load(), l.has.PrevLogEntry); index <= l.told {
+		return 0, false
+	}
+	return index, time.Now().After(l.until)
+}
+
+// next returns the request for a listener, unless it has heard of the commit of this entry by now.
+func (c *commits) next(l *listener, index uint64) (req raft.AppendEntriesRequest, target raft.ServerAddress, news bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	req = l.has
 	req.LeaderCommitIndex = min(c.index.Load(), req.PrevLogEntry)
-	news = req.LeaderCommitIndex > l.told
-	l.told = max(l.told, req.LeaderCommitIndex)
+	if news = min(index, req.LeaderCommitIndex) > l.told; news {
+		l.told = req.LeaderCommitIndex
+	}
 	return req, l.target, news
 }
 
 func (c *commits) dropIfOver(id raft.ServerID, l *listener) (over bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if over = time.Now().After(l.until); over {
+	if over = !l.busy && time.Now().After(l.until); over {
 		delete(c.listeners, id)
-		c.wanted.Store(len(c.listeners) > 0)
 	}
+	l.busy = false
 	return over
 }

@@ -28,6 +28,9 @@ func TestFollowerHearsOfACommitAsSoonAsItHasTheEntry(t *testing.T) {
 			t.Fatalf("for the commit of entry %d, the follower gets %+v", index, req)
 		}
 	}
+	replicate(4)
+	sender.NoteCommitted(4)
+	wantCommit(4) // after a while, because it has not asked
 	sender.TellCommits("r")
 	replicate(5)
 	sender.NoteCommitted(6) // other followers are ahead

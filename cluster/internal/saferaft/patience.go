@@ -17,7 +17,7 @@ type Patience struct {
 	usual   time.Duration
 	longest [2]time.Duration // the longest delay of the current period, and of the previous one
 	began   time.Time        // start of the current period
-	ticked  time.Time        // time of the last tick
+	due     time.Time        // when the next tick should come
 	woke    time.Time        // when a tick last came late
 }
 
@@ -53,15 +53,15 @@ func (p *Patience) Now() time.Duration {
 	return min(max(patienceFactor*max(p.longest[0], p.longest[1]), p.usual), patienceLimit*p.usual)
 }
 
-// Tick is called at intervals of silenceLook. It records how long ago the previous call was.
-func (p *Patience) Tick() {
+// Tick records how late this call is. The next call should come after the time next.
+func (p *Patience) Tick(next time.Duration) {
 	p.mu.Lock()
-	last := p.ticked
-	p.ticked = time.Now()
-	late := p.ticked.Sub(last)
-	if !last.IsZero() && late > asleep {
-		p.woke = p.ticked
+	now := time.Now()
+	late := now.Sub(p.due)
+	if !p.due.IsZero() && late > asleep {
+		p.woke = now
 	}
+	p.due = now.Add(next)
 	p.mu.Unlock()
 	p.Note(late)
 }
@@ -70,7 +70,7 @@ func (p *Patience) Tick() {
 func (p *Patience) justWoke() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.ticked.IsZero() && (time.Since(p.ticked) > asleep || time.Since(p.woke) < asleep)
+	return !p.due.IsZero() && (time.Since(p.due) > asleep || time.Since(p.woke) < asleep)
 }
 
 // extra is how much longer than usual this node waits, because the machine is busy.

@@ -29,7 +29,19 @@ type silence struct {
 	told      bool          // over has returned true for this silence
 }
 
-const silenceLook = 20 * time.Millisecond
+const (
+	silenceLook = 20 * time.Millisecond // the longest time between two checks while the leader is late
+	calmLook    = 50 * time.Millisecond // the time between them otherwise
+)
+
+// untilLook returns the time until the next check. While the leader is late it is random, so that
+// followers whose clocks agree don't check at the same moments.
+func untilLook(calm bool) time.Duration {
+	if calm {
+		return wait.UntilTick(calmLook)
+	}
+	return silenceLook/2 + rand.N(silenceLook/2)
+}
 
 // over reports whether the leader has been silent for more than 1.1 to 1.4 heartbeat time-outs. It
 // returns true only once for each silence. The factor is random, so that followers don't start
@@ -63,14 +75,15 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 	watch := silence{heartbeat: t.patience.usual, looked: time.Now()}
 	var last time.Time // the contact at the previous check
 	var lastTerm uint64
-	for wait.For(ctx, silenceLook) {
+	for pause := silenceLook; wait.For(ctx, pause); {
 		contact, term, state := r.LastContact(), r.CurrentTerm(), r.State()
 		if heard := t.Heard.Get(); heard.After(contact) {
 			contact = heard
 		}
-		t.patience.Tick()
-		if term == lastTerm {
-			t.patience.Note(contact.Sub(last))
+		pause = untilLook(state == raft.Leader || state == raft.Follower && time.Since(contact) < t.patience.usual/4)
+		t.patience.Tick(pause)
+		if term == lastTerm && contact.After(last) {
+			t.patience.Note(watch.looked.Sub(last)) // the leader was silent for at least this long
 		}
 		last, lastTerm = contact, term
 		if timeout := t.heartbeatTimeout(state, contact); timeout != watch.heartbeat {

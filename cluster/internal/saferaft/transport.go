@@ -128,7 +128,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		return err
 	}
 	if resp.Success && !IsHeartbeat(req) {
-		t.commits.noteAccepted(id, target, req)
+		t.noteAccepted(id, target, req)
 	}
 	if err := t.logs.CheckTerm(resp.Term); err != nil || len(req.Entries) == 0 || !resp.Success {
 		return err

@@ -157,7 +157,7 @@ var changes = []change{
 	}},
 	// After a pause, a node decides that the others are gone before it has read their messages.
 	{"pauses-cost-the-leader", "tests/integration TestPausedMachineKeepsItsLeader", `pauses, and [0-9]+ elections`, edits{
-		{"cluster/internal/saferaft/patience.go", `return !p.ticked.IsZero() &&`, `return false &&`},
+		{"cluster/internal/saferaft/patience.go", `return !p.due.IsZero() &&`, `return false &&`},
 	}},
 	// A leader steps down after half a second without an answer, even if answers have been slow
 	// recently.
@@ -610,6 +610,22 @@ var changes = []change{
 	// A leader that is cut off names a read index without asking the majority.
 	{"read-index-unconfirmed", "cluster TestLeaderThatIsCutOffKnowsNoAge", `would be told`, edits{
 		{"cluster/staleness.go", `held == nil || !held() {`, `held == nil && false {`},
+	}},
+	// A deposed leader names a read index to a voter that has helped to elect the next one.
+	{"witness-of-any-term", "cluster TestLeaderThatIsCutOffKnowsNoAge", `has voted since would be told`, edits{
+		{"cluster/internal/confirm/rounds.go", `ok && term == w.Term`, `ok && term != 0`},
+	}},
+	// A leader that is cut off from the voters takes a read replica's word that it still leads.
+	{"witness-without-a-vote", "cluster TestLeaderThatIsCutOffKnowsNoAge", `a read replica would be told`, edits{
+		{"cluster/internal/confirm/rounds.go", ` && slices.Contains(others, w.Node)`, ` && !slices.Contains(others, "")`},
+	}},
+	// Two of five voters count as a majority for a read.
+	{"witness-among-five", "cluster/internal/confirm TestWitnessSufficesOnlyForAMajorityInTheLeadersTerm", `two of five: `, edits{
+		{"cluster/internal/confirm/rounds.go", ` && lacking(others, self) == 1`, ` && self`},
+	}},
+	// Reads fail while the voter that was the quickest is silent, although a majority would answer.
+	{"only-the-quickest-are-asked", "cluster/internal/confirm TestLostVoterDelaysOneReadALittle", `not confirmed|the first read took`, edits{
+		{"cluster/internal/confirm/rounds.go", `time.NewTimer(askRestAfter)`, `time.NewTimer(time.Hour)`},
 	}},
 	// A read or a read index by the lease does not wait for a write that was reported as unknown.
 	{"lease-overtakes-unknown-writes", "cluster TestReadAfterAnUnknownWriteSettlesIt", `a read by the lease does not wait`, edits{
