@@ -66,8 +66,8 @@ func newCollection(tx Tx, key []byte, kind keyspace.Kind, head []byte) *collecti
 	return c
 }
 
-// save writes the changes. It deletes an empty collection, unless that is a stream. Ending a
-// command with an error undoes nothing, so save must come after all checks.
+// save writes the changes. It deletes an empty collection, unless that is a stream. Returning
+// an error undoes nothing, so save must come after all checks.
 func (c *collection) save() {
 	empty := c.Len() == 0 && c.kind != keyspace.Stream
 	if c.replaces {

@@ -186,12 +186,15 @@ type Call struct {
 // Run evaluates a call of class Read, ReadAll or Write. The parameter scripts is the interpreter
 // for the commands that need Lua. If it is nil, these commands are refused.
 func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
-	defer func() { // a command may end with panic(reply)
+	defer func() { // a command may end with panic(reply), and has no effect then
 		releaseMoment(tx)
 		if reason := recover(); reason != nil {
 			var ok bool
 			if reply, ok = reason.(Reply); !ok {
 				panic(reason)
+			}
+			if t, ok := as[interface{ Abort() }](tx); ok {
+				t.Abort()
 			}
 		}
 	}()

@@ -36,6 +36,7 @@ func (tx *Tx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
 			tx.noteNew(key)
 		}
 	}
+	tx.wrote = true
 	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt, kind: kind})
 	return nil
 }

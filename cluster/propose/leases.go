@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -49,11 +50,11 @@ func (tx *Tx) dropAttributes(key []byte) {
 }
 
 // tidy runs the bookkeeping of a deletion. Its puts replace records that exist, so it is allowed on
-// a full disk.
+// a full disk. The command does not learn of a failure, so its reply must not reach the client.
 func (tx *Tx) tidy(fn func() error) {
-	grows := tx.grows
-	if err := fn(); err != nil {
-		_ = tx.fail(err) // the operation gets the error
+	grows, wrote := tx.grows, tx.wrote
+	if err := fn(); err != nil && tx.refusal == nil {
+		tx.refusal = fmt.Errorf("%w: %w", ErrNotApplied, err)
 	}
-	tx.grows = grows
+	tx.grows, tx.wrote = grows, wrote
 }

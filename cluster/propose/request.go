@@ -48,7 +48,7 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 	from := r.evaluated
 	for r.evaluated < r.end && !e.full(r.hint, entryBytes) {
 		tx.overlay.begin()
-		tx.err, tx.scanned, tx.grows, tx.cleared = nil, nil, false, false
+		tx.err, tx.refusal, tx.scanned, tx.grows, tx.cleared, tx.wrote = nil, nil, nil, false, false, false
 		used := len(e.effects) > 0 || e.clears
 		r.eval(tx, r.evaluated)
 		if tx.cleared && used { // watchers would miss the earlier writes of this entry
@@ -56,8 +56,9 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 			e.closed = true
 			break
 		}
-		var refusal error
+		refusal := tx.refusal
 		switch {
+		case refusal != nil:
 		case tx.full == bitcask.Full && tx.err == nil && tx.freesAll():
 		case tx.full == bitcask.Full, tx.full == bitcask.RoomForDeletes && tx.err == nil && (tx.grows || e.bytes() > entryBytes):
 			refusal = errFull

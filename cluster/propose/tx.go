@@ -51,7 +51,9 @@ type Tx struct {
 	grows    bool                // this operation has put a value, and no Clear precedes it in the entry
 	cleared  bool                // this operation has called Clear
 	expiring bool                // what is deleted now has expired
-	err      error               // the first failure of this operation
+	wrote    bool                // the innermost Try, or else the operation, has written; expiry does not count
+	err      error               // the first failure of this operation, which its command has reported
+	refusal  error               // a failure that replaces the reply of this operation
 	scanned  map[string]struct{} // keys that Scan leaves out when it walks through the engine (see scanPending); nil before the first walk
 }
 
@@ -140,7 +142,7 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 	}
 	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
 	// but frees more space than they need.
-	tx.grows = tx.grows || !tx.entry.clears
+	tx.grows, tx.wrote = tx.grows || !tx.entry.clears, true
 	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt})
 	return nil
 }
@@ -163,6 +165,7 @@ func (tx *Tx) Delete(key []byte) error {
 	default:
 		tx.discard(key, e.kind)
 	}
+	tx.wrote = true
 	tx.overlay.set(tx.entry, effect{key: keyString(key), deleted: true, expired: tx.expiring})
 	tx.dropAttributes(key)
 	return nil
@@ -171,7 +174,7 @@ func (tx *Tx) Delete(key []byte) error {
 // Clear removes every key but the receipts, in one record. That record must begin its entry, so the operation is
 // evaluated again in the next entry if this one has effects of earlier operations.
 func (tx *Tx) Clear() error {
-	tx.cleared = true
+	tx.cleared, tx.wrote = true, true
 	kept := tx.receiptsToKeep()
 	tx.overlay.clear(tx.entry)
 	for _, e := range kept {
@@ -247,19 +250,29 @@ func (tx *Tx) scanPending(fn func(key []byte, m command.Meta)) {
 // Try runs fn as a part of the operation. If a Put or Delete in fn fails, or if fn returns false,
 // the effects of this part are taken back.
 func (tx *Tx) Try(fn func() (keep bool)) {
-	outer, mark, began, walked := tx.err, tx.overlay.mark(), time.Now(), tx.scanned != nil
-	tx.err = nil
+	outer, wrote, mark, began, walked := tx.err, tx.wrote, tx.overlay.mark(), time.Now(), tx.scanned != nil
+	tx.err, tx.wrote = nil, false
 	if !fn() || tx.err != nil {
 		tx.overlay.rollback(tx.entry, mark)
 		if !walked {
 			tx.scanned = nil // the first walk began in fn, and does not count any more
 		}
 	}
-	tx.err = outer
+	tx.err, tx.wrote = outer, wrote
 	if time.Since(began) > slowPart {
 		tx.entry.closed = true
 	}
 }
+
+// Abort takes back what a command has written before it broke off with an error; command.Call.Run
+// calls it. If the command has only found expired keys, they stay deleted, as its reply may say.
+func (tx *Tx) Abort() {
+	if tx.wrote {
+		_ = tx.fail(errAborted) // the command has its own error
+	}
+}
+
+var errAborted = errors.New("the command broke off")
 
 // slowPart is the time after which a part of an operation, such as a script, counts as slow. The
 // entry then gets no more operations, so that the writes in it don't wait for another slow one.

@@ -627,6 +627,18 @@ var changes = []change{
 	{"only-the-quickest-are-asked", "cluster/internal/confirm TestLostVoterDelaysOneReadALittle", `not confirmed|the first read took`, edits{
 		{"cluster/internal/confirm/rounds.go", `time.NewTimer(askRestAfter)`, `time.NewTimer(time.Hour)`},
 	}},
+	// After a read error, half a LEASE REVOKE is applied, and its keys never end.
+	{"half-a-command", "cluster/propose TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne", `has changed data`, edits{
+		{"command/command.go", `t.Abort()`, `_ = t`},
+	}},
+	// A write is taken back because a key's lease cannot be read, and is acknowledged all the same.
+	{"ok-after-a-read-error", "cluster/propose TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne", `has changed nothing`, edits{
+		{"cluster/propose/leases.go", `tx.refusal = fmt.Errorf("%w: %w", ErrNotApplied, err)`, `_ = tx.fail(fmt.Errorf("%w", err))`},
+	}},
+	// A command's error takes the deletion of an expired key back, so the key can return.
+	{"error-revives-an-expired-key", "cluster/propose TestErrorReplyKeepsAnExpiredKeyDeleted", `could come back`, edits{
+		{"cluster/propose/tx.go", `if tx.wrote {`, `if true {`},
+	}},
 	// A read or a read index by the lease does not wait for a write that was reported as unknown.
 	{"lease-overtakes-unknown-writes", "cluster TestReadAfterAnUnknownWriteSettlesIt", `a read by the lease does not wait`, edits{
 		{"cluster/group.go", `|| s.proposer.Settle(ctx) != nil`, ``},
