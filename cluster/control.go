@@ -26,13 +26,14 @@ type controlRequest struct {
 	Node      string            `json:"node,omitempty"`       // opMember
 	Addr      string            `json:"addr,omitempty"`       // opTwin: the peer address of From
 	Index     uint64            `json:"index,omitempty"`      // opHolds, opExceeds, opCompare, opMember
-	Term      uint64            `json:"term,omitempty"`       // opHolds, opExceeds; opReadIndex: the sender's term, if it tells
+	Term      uint64            `json:"term,omitempty"`       // opHolds, opExceeds
 	Point     fsm.Point         `json:"point,omitzero"`       // opCompare, opMember
 	Time      int64             `json:"time,omitempty"`       // opState: if not 0, ask the leader for the time
 	Set       *datadir.Founders `json:"set,omitempty"`        // opPrepare
 	Reason    string            `json:"reason,omitempty"`     // opRefuse
 	Level     int               `json:"level,omitempty"`      // opPromise, opWelcome: the feature level to promise
 	Waiting   bool              `json:"waiting,omitempty"`    // opReadIndex: clients wait on the sender, so tell it of commits at once
+	Claim     *confirm.Claim    `json:"claim,omitempty"`      // opReadIndex: if this holds, the sender finds the majority itself
 	Admin     *AdminRequest     `json:"admin,omitempty"`      // opAdmin
 	Trace     *traceRequest     `json:"trace,omitempty"`      // opTrace
 
@@ -83,6 +84,8 @@ type controlAnswer struct {
 	Health    *Health           `json:"health,omitempty"`   // opHealth
 	Trace     *traceAnswer      `json:"trace,omitempty"`    // opTrace
 
+	Unconfirmed bool `json:"unconfirmed,omitempty"` // opReadIndex: the claim holds, and the leader has asked nobody
+
 	// These fields are as in Status. Releases without levels send none of them.
 	MaxLevel   int    `json:"max_level,omitempty"`
 	Level      int    `json:"level,omitempty"`       // opState
@@ -115,7 +118,7 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 		if req.Waiting {
 			n.group.tellCommits(req.From)
 		}
-		return n.answerReadIndex(ctx, confirm.Witness{Node: req.From, Term: req.Term})
+		return n.answerReadIndex(ctx, req.Claim)
 	case req.Op == opTrace:
 		return n.answerTrace(ctx, req.Trace)
 	case req.Op == opHealth:

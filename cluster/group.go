@@ -299,28 +299,29 @@ func (g *Group) notLeader() error {
 // It also settles every write that ended with ErrUnknown before the call: if a read after the call
 // does not show such a write, the write will never be applied.
 func (g *Group) ConfirmLeader(ctx context.Context) error {
-	return g.confirmLeader(ctx, confirm.Witness{})
+	_, err := g.confirmUnless(ctx, nil)
+	return err
 }
 
-// confirmLeader is ConfirmLeader for a read that has begun on another node, the witness.
-func (g *Group) confirmLeader(ctx context.Context, w confirm.Witness) error {
+// confirmUnless is ConfirmLeader, but leaves the round to a follower whose claim holds.
+func (g *Group) confirmUnless(ctx context.Context, claim *confirm.Claim) (left bool, err error) {
 	s := g.session()
 	if s == nil || s.raft.State() != raft.Leader {
-		return g.notLeader()
+		return false, g.notLeader()
 	}
 	if err := s.proposer.Settle(ctx); err != nil {
-		return fmt.Errorf("%w: a write whose outcome is unknown is still being replicated", ErrNotConfirmed)
+		return false, fmt.Errorf("%w: a write whose outcome is unknown is still being replicated", ErrNotConfirmed)
 	}
 	if err := s.awaitCommitted(ctx); err != nil {
-		return err
+		return false, err
 	}
 	// Confirm after Settle, not before. If this node has lost the leadership, Settle proves
 	// nothing, because the next leader may still apply the writes in flight. Confirm notices the
 	// loss.
-	if w.Term != 0 && s.rounds.Suffices(w) {
-		return nil
+	if claim != nil && s.rounds.Holds(*claim, g.nodeID) {
+		return true, nil
 	}
-	return s.rounds.Confirm(ctx)
+	return false, s.rounds.Confirm(ctx)
 }
 
 // LeaderTerm returns the term in which this node leads and is ready to serve, or 0.

@@ -74,6 +74,8 @@ type Node struct {
 	indexes   confirm.Coalescer         // asks for read indexes (readindex.go)
 	readPoint atomic.Pointer[readPoint] // the answer to the last question; nil if there was none
 	lagged    atomic.Int64              // when a read last lacked an entry, by the group's monotonic clock
+	witnesses *confirm.Witnesses        // used by the goroutine of indexes
+	restUntil time.Time                 // until then that goroutine leaves the majority to the leader
 
 	marks confirm.Coalescer // makes marks for stale reads (staleness.go)
 	mark  atomic.Int64      // time of the last mark, by the group's monotonic clock; 0 if there is none yet
@@ -97,6 +99,7 @@ func Open(_ context.Context, cfg Config) (*Node, error) {
 	}
 	n.workers.Go(n.membership)
 	n.workers.Go(func() { n.marks.Run(n.ctx, n.makeMark) })
+	n.witnesses = confirm.NewWitnesses(n.group.id, n.group.callConfirm)
 	n.workers.Go(func() { n.indexes.Run(n.ctx, n.askReadPoint) })
 	return n, nil
 }

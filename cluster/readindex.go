@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/cluster/propose"
 )
 
@@ -20,13 +21,10 @@ import (
 //   - A follower that has applied more than the leader. Another node may have shown an entry that
 //     the leader has committed and not applied yet. So the leader applies all that it has committed
 //     before it names the index, as it does before its own reads (ConfirmLeader).
-//   - A deposed leader. It names an index only if each node of a majority was still in its term at
-//     some moment after the read began. So no later leader had been elected when the read began.
-//     If it is deposed afterwards, the index is still that of a committed entry.
-//   - No round among three voters. The question tells the term that the follower had on disk after
-//     the read began. If that is the leader's term, the two are such a majority (confirm.Witness).
-//     A vote that the follower gives afterwards elects a leader whose writes end after the read
-//     began, so the read may miss them.
+//   - A deposed leader. Its index counts only if each node of a majority was still in its term at
+//     some moment after the read began. The follower finds that out (confirm.Witnesses), or else
+//     the leader does. So no later leader had been elected when the read began. If the leader is
+//     deposed afterwards, the index is still that of a committed entry.
 //   - Overdue writes. A client that was told UNKNOWN relies on its next read being final. So the
 //     leader waits for the overdue writes in flight first (ConfirmLeader again).
 //   - Expiry. The answer has the leader's time, and the read counts no earlier time. So it shows no
@@ -48,6 +46,10 @@ const (
 	// than lagTime to apply them. Asking the leader is quicker then.
 	lagEntries = 256
 	lagTime    = 5 * time.Millisecond
+	// When the leader has answered, the other voters get as much time again, and witnessTime. If
+	// that is not enough, this node leaves the majority to the leader for witnessRest.
+	witnessTime = 20 * time.Millisecond
+	witnessRest = time.Second
 	// promptTime is how long after a read has lacked an entry this node wants commits at once.
 	promptTime = time.Second
 	// maxAheadMillis is how far this node's time may be past the leader's answer. A clock that is
@@ -105,11 +107,41 @@ func (n *Node) askReadPoint() error {
 	// To hear of each commit at once costs the leader a message, so only a node whose reads would
 	// wait for commits asks for that.
 	prompt := n.group.steady.Now()-time.Duration(n.lagged.Load()) < promptTime
-	a, err := n.askReadIndex(ctx, controlRequest{Op: opReadIndex, Waiting: prompt})
+	a, err := n.askWithWitnesses(ctx, controlRequest{Op: opReadIndex, Waiting: prompt})
 	if err != nil {
 		n.readPoint.Store(nil)
 		return err
 	}
 	n.readPoint.Store(&readPoint{a.LastIndex, a.Now, prompt})
 	return nil
+}
+
+// askWithWitnesses asks for a read index, and saves the leader its round if it can. A leader with a
+// lease runs none anyway.
+func (n *Node) askWithWitnesses(ctx context.Context, req controlRequest) (controlAnswer, error) {
+	g := n.group
+	leader, _, _, _ := g.Leader()
+	s, began := g.session(), time.Now()
+	if s == nil || leader == "" || g.cfg.ReadLease || began.Before(n.restUntil) {
+		return n.askReadIndex(ctx, leader, req)
+	}
+	voters, _ := votersOf(s.servers(), "")
+	claim := confirm.Claim{Term: g.stable.Term(), Voters: voters}
+	search, stop := context.WithCancel(ctx)
+	defer stop()
+	found := make(chan error, 1)
+	go func() { found <- n.witnesses.Find(search, claim, n.ID(), leader) }() // is awaited below
+	req.Claim = &claim
+	a, err := n.askReadIndex(ctx, leader, req)
+	if err != nil || !a.Unconfirmed {
+		stop()
+	} else if len(found) == 0 {
+		late := time.AfterFunc(time.Since(began)+witnessTime, stop)
+		defer late.Stop()
+	}
+	if missed := <-found; err != nil || !a.Unconfirmed || missed == nil {
+		return a, err
+	}
+	n.restUntil, req.Claim = time.Now().Add(witnessRest), nil
+	return n.askReadIndex(ctx, leader, req)
 }

@@ -81,16 +81,16 @@ func (n *Node) catchUp(ctx context.Context) error {
 // ReadIndex asks the leader for the index of the last acknowledged write, or of a later entry. The
 // leader answers after a majority has confirmed that it still leads.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
-	a, err := n.askReadIndex(ctx, controlRequest{Op: opReadIndex, Waiting: n.group.feed.InUse()})
+	leader, _, _, _ := n.group.Leader()
+	a, err := n.askReadIndex(ctx, leader, controlRequest{Op: opReadIndex, Waiting: n.group.feed.InUse()})
 	return a.LastIndex, err
 }
 
-func (n *Node) askReadIndex(ctx context.Context, req controlRequest) (controlAnswer, error) {
-	id, _, _, ok := n.group.Leader()
-	if !ok {
+// askReadIndex asks the node with this id, which is empty if no leader is known.
+func (n *Node) askReadIndex(ctx context.Context, id string, req controlRequest) (controlAnswer, error) {
+	if id == "" {
 		return controlAnswer{}, ErrNoLeader
 	}
-	req.Term = n.group.stable.Term() // read after the reads have begun: see confirm.Witness
 	a, err := n.ask(ctx, id, req)
 	switch {
 	case err != nil:
@@ -104,10 +104,11 @@ func (n *Node) askReadIndex(ctx context.Context, req controlRequest) (controlAns
 }
 
 // answerReadIndex tells a follower which entry it must apply to be up to date.
-func (n *Node) answerReadIndex(ctx context.Context, asker confirm.Witness) (controlAnswer, error) {
+func (n *Node) answerReadIndex(ctx context.Context, claim *confirm.Claim) (controlAnswer, error) {
 	a := controlAnswer{ClusterID: n.ClusterID(), OK: true}
 	if held := n.group.Lease(ctx); held == nil || !held() {
-		if err := n.group.confirmLeader(ctx, asker); err != nil {
+		var err error
+		if a.Unconfirmed, err = n.group.confirmUnless(ctx, claim); err != nil {
 			a.refuse("%v", err)
 			return a, nil
 		}

@@ -158,27 +158,33 @@ func rateAt(ctx context.Context, o options, connect connector, w workload, addrs
 
 func byNodes(ctx context.Context, o options, image string, w io.Writer) error {
 	gets := workload{command: "get", clients: 120, pipeline: 1, keys: 1024, valueBytes: valueBytes}
-	sets := gets
-	sets.command = "set"
-	fmt.Fprintf(w, "\n## Growth with nodes\n\n![requests per second by nodes](containers.svg)\n\nEach node has 15 %% of a core. Requests a second of %d clients:\n\n", gets.clients)
-	fmt.Fprintf(w, "| | nodes | GET, spread | to a cluster of one | GET at the leader | spread, to that | SET, spread | SET at the leader |\n|---|---:|---:|---:|---:|---:|---:|---:|\n")
-	lines := []chart.Line{{Name: "raftcask"}, {Name: "etcd"}}
-	for i := range lines {
-		line := &lines[i]
+	sets, crowd := gets, gets
+	// A client gets about one answer in each period of the quota, so few clients cannot keep five nodes busy.
+	sets.command, crowd.clients = "set", 5*gets.clients
+	fmt.Fprintf(w, "\n## Growth with nodes\n\n![requests per second by nodes](containers.svg)\n\nEach node has 15 %% of a core. Requests a second of %d clients, unless a column says otherwise:\n\n", gets.clients)
+	fmt.Fprintf(w, "| | nodes | GET, spread | to a cluster of one | GET, spread, %d clients | to the higher rate of one node | GET at the leader ", crowd.clients)
+	fmt.Fprintf(w, "| SET, spread | SET at the leader |\n|---|---:|---:|---:|---:|---:|---:|---:|---:|\n")
+	var lines []chart.Line
+	for _, name := range []string{"raftcask", "etcd"} {
+		few, many := chart.Line{Name: fmt.Sprintf("%s, %d clients", name, gets.clients)}, chart.Line{Name: fmt.Sprintf("%s, %d clients", name, crowd.clients)}
 		for _, n := range []int{1, 3, 5} {
-			err := inBoxes(ctx, o, boxes{image: image, limits: shareLimit}, line.Name, n, gets, func(c connector, all []string, leader string) error {
-				r, err := inTurn(o.rounds, rateAt(ctx, o, c, gets, all...), rateAt(ctx, o, c, gets, leader), rateAt(ctx, o, c, sets, all...), rateAt(ctx, o, c, sets, leader))
+			err := inBoxes(ctx, o, boxes{image: image, limits: shareLimit}, name, n, gets, func(c connector, all []string, leader string) error {
+				r, err := inTurn(o.rounds, rateAt(ctx, o, c, gets, all...), rateAt(ctx, o, c, crowd, all...), rateAt(ctx, o, c, gets, leader),
+					rateAt(ctx, o, c, sets, all...), rateAt(ctx, o, c, sets, leader))
 				if err != nil {
 					return err
 				}
-				line.Points = append(line.Points, plotter.XY{X: float64(n), Y: r[0]})
-				fmt.Fprintf(w, "| %s | %d | %.0f | **%.2f** | %.0f | %.2f | %.0f | %.0f |\n", line.Name, n, r[0], r[0]/line.Points[0].Y, r[1], r[0]/r[1], r[2], r[3])
+				few.Points, many.Points = append(few.Points, plotter.XY{X: float64(n), Y: r[0]}), append(many.Points, plotter.XY{X: float64(n), Y: r[1]})
+				one := few.Points[0].Y
+				fmt.Fprintf(w, "| %s | %d | %.0f | **%.2f** | %.0f | **%.2f** | %.0f | %.0f | %.0f |\n",
+					name, n, r[0], r[0]/one, r[1], r[1]/max(one, many.Points[0].Y), r[2], r[3], r[4])
 				return nil
 			})
 			if err != nil {
-				return fmt.Errorf("%d nodes of %s: %w", n, line.Name, err)
+				return fmt.Errorf("%d nodes of %s: %w", n, name, err)
 			}
 		}
+		lines = append(lines, many, few)
 	}
 	p, err := chart.New("Linearizable GETs, spread over the nodes", "nodes, with 15 % of a core each", "requests per second", lines)
 	if err != nil || o.out == "" {

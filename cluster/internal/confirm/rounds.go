@@ -6,7 +6,7 @@
 //
 // The leader asks the voters for their term (rounds.go). With leases, they also promise to elect
 // nobody else for a while, and the leader need not ask before each read (lease.go). Voter is the
-// side that answers.
+// side that answers. For reads on a follower, that follower asks the voters (witnesses.go).
 package confirm
 
 import (
@@ -14,7 +14,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -63,19 +62,18 @@ type Stats struct{ Reads, Rounds, RoundsFailed atomic.Uint64 }
 type Rounds struct {
 	opts  Options
 	lease lease
-	quick quickest
+	poll  poll
 
 	reads  Coalescer
 	ctx    context.Context
 	cancel context.CancelFunc
 	worker sync.WaitGroup
-	asks   sync.WaitGroup // calls that may still run after their round has ended
-	id     atomic.Uint64
 }
 
 // New starts a goroutine. Stop ends it.
 func New(opts Options) *Rounds {
 	r := &Rounds{opts: opts, reads: NewCoalescer(), lease: lease{now: opts.Clock.Now, stalled: opts.Stalled}}
+	r.poll.group, r.poll.call = opts.Group, opts.Call
 	if opts.Leases {
 		r.lease.length = time.Duration(leaseShare * float64(opts.Heartbeat))
 	}
@@ -88,7 +86,7 @@ func New(opts Options) *Rounds {
 func (r *Rounds) Stop() {
 	r.cancel()
 	r.worker.Wait()
-	r.asks.Wait()
+	r.poll.asks.Wait()
 }
 
 // Confirm waits for a round that begins after this call has begun. It returns nil if that round
@@ -96,28 +94,6 @@ func (r *Rounds) Stop() {
 func (r *Rounds) Confirm(ctx context.Context) error {
 	r.opts.Stats.Reads.Add(1)
 	return r.reads.Wait(ctx)
-}
-
-// Witness is a node and the term that it had on disk at some moment after a read began.
-type Witness struct {
-	Node string
-	Term uint64
-}
-
-// Suffices reports whether this node and the witness are a majority in this node's term. The read
-// needs no round then: the witness has said what a round would ask it.
-func (r *Rounds) Suffices(w Witness) bool {
-	others, self := r.opts.Voters()
-	term, ok := r.opts.Leading() // read last, so that the voters are those of this leader
-	return ok && term == w.Term && lacking(others, self) == 1 && slices.Contains(others, w.Node)
-}
-
-// lacking returns how many of the other voters a leader needs for a majority.
-func lacking(others []string, self bool) int {
-	if self {
-		return (len(others) + 1) / 2
-	}
-	return len(others)/2 + 1
 }
 
 // ask runs one round.
@@ -141,90 +117,26 @@ func (r *Rounds) ask() error {
 	return err
 }
 
-// majority asks other voters in parallel, and returns when enough of them have agreed. If each of
-// these has also given its promise, the leader gets a lease.
+// majority returns when enough of the other voters have agreed. If each of these has also given its
+// promise, the leader gets a lease.
 func (r *Rounds) majority(term uint64) error {
-	lease, promised := r.lease.begin(), true
+	lease := r.lease.begin()
 	others, self := r.opts.Voters()
-	needed := lacking(others, self)
-	if needed == 0 {
-		r.lease.extend(term, lease)
-		return nil
+	needed := len(others)/2 + 1
+	if self {
+		needed = (len(others) + 1) / 2
+	}
+	var promise time.Duration
+	if r.lease.possible(term) {
+		promise = r.lease.length
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, 2*r.opts.Heartbeat)
-	defer cancel() // cancels calls that are no longer needed
-	id, leases := r.id.Add(1), r.lease.possible(term)
-	answers := make(chan answer, len(others))
-	ask := func(voters []string) {
-		for _, v := range voters {
-			r.asks.Go(func() { answers <- r.question(ctx, v, id, term, leases) })
-		}
+	defer cancel()
+	promised, err := r.poll.run(ctx, others, needed, term, promise)
+	if promised {
+		r.lease.extend(term, lease)
 	}
-	first, rest := r.quick.split(others, needed)
-	ask(first)
-	late := time.NewTimer(askRestAfter)
-	defer late.Stop()
-	var agreed []string
-	var last error
-	for left := len(others); left > 0; {
-		select {
-		case <-late.C:
-		case a := <-answers:
-			left--
-			if a.err == nil {
-				promised = promised && a.promised
-				if agreed = append(agreed, a.voter); len(agreed) < needed {
-					continue
-				}
-				r.quick.voters = agreed
-				if promised {
-					r.lease.extend(term, lease)
-				}
-				return nil
-			}
-			if last = a.err; errors.Is(last, propose.ErrNotLeader) {
-				return last
-			}
-		}
-		ask(rest)
-		rest = nil
-	}
-	return fmt.Errorf("%w: %d of %d other voters agreed, %d are needed: %w", ErrNotConfirmed, len(agreed), len(others), needed, last)
-}
-
-// answer is what a voter has said in a round.
-type answer struct {
-	voter    string
-	promised bool
-	err      error
-}
-
-// question asks a voter only for its term if there are no leases, or if it gives no promise.
-func (r *Rounds) question(ctx context.Context, voter string, id, term uint64, leases bool) answer {
-	if leases && r.askVoter(ctx, voter, encodeLease(r.opts.Group, id, term, r.lease.length), id, term) == nil {
-		return answer{voter: voter, promised: true}
-	}
-	return answer{voter: voter, err: r.askVoter(ctx, voter, encodeConfirm(r.opts.Group, id, term), id, term)}
-}
-
-// askVoter returns nil if the voter is in our term, and ErrNotLeader if it is in a higher one.
-func (r *Rounds) askVoter(ctx context.Context, node string, req []byte, id, term uint64) error {
-	data, err := r.opts.Call(ctx, node, req)
-	if err != nil {
-		return fmt.Errorf("ask %s: %w", node, err)
-	}
-	a, err := decodeConfirmAnswer(data)
-	switch {
-	case err != nil:
-		return fmt.Errorf("ask %s: %w", node, err)
-	case a.term > term:
-		return fmt.Errorf("%w: %s is at term %d, this node at %d", propose.ErrNotLeader, node, a.term, term)
-	case a.round != id:
-		return fmt.Errorf("ask %s: it answered round %d, not %d", node, a.round, id)
-	case a.term < term:
-		return fmt.Errorf("ask %s: it is at term %d only", node, a.term)
-	}
-	return nil
+	return err
 }
 
 // The messages of a round. Request: format, group, round, term, and in the second format the length

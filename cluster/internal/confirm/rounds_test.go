@@ -213,28 +213,3 @@ func TestConfirmMessages(t *testing.T) {
 		}
 	}
 }
-
-func TestWitnessSufficesOnlyForAMajorityInTheLeadersTerm(t *testing.T) {
-	leader := func(leads, self bool, others ...string) *fakeQuorum {
-		return &fakeQuorum{term: 7, leads: leads, self: self, others: others}
-	}
-	for name, c := range map[string]struct {
-		leader  *fakeQuorum
-		witness Witness
-		want    bool
-	}{
-		"two of three":            {leader(true, true, "b", "c"), Witness{"b", 7}, true},
-		"two of two":              {leader(true, true, "b"), Witness{"b", 7}, true},
-		"two of four":             {leader(true, true, "b", "c", "d"), Witness{"b", 7}, false},
-		"two of five":             {five(), Witness{"b", 7}, false},
-		"a later term":            {leader(true, true, "b", "c"), Witness{"b", 8}, false},
-		"an earlier term":         {leader(true, true, "b", "c"), Witness{"b", 6}, false},
-		"a read replica":          {leader(true, true, "b", "c"), Witness{"r", 7}, false},
-		"a leader without a vote": {leader(true, false, "b", "c"), Witness{"b", 7}, false},
-		"a deposed leader":        {leader(false, true, "b", "c"), Witness{"b", 7}, false},
-	} {
-		if got := testRounds(t, c.leader, nil).Suffices(c.witness); got != c.want {
-			t.Errorf("%s: suffices is %v, want %v", name, got, c.want)
-		}
-	}
-}

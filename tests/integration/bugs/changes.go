@@ -611,21 +611,25 @@ var changes = []change{
 	{"read-index-unconfirmed", "cluster TestLeaderThatIsCutOffKnowsNoAge", `would be told`, edits{
 		{"cluster/staleness.go", `held == nil || !held() {`, `held == nil && false {`},
 	}},
-	// A deposed leader names a read index to a voter that has helped to elect the next one.
-	{"witness-of-any-term", "cluster TestLeaderThatIsCutOffKnowsNoAge", `has voted since would be told`, edits{
-		{"cluster/internal/confirm/rounds.go", `ok && term == w.Term`, `ok && term != 0`},
+	// A follower that has helped to elect the next leader reads by the word of the deposed one.
+	{"claim-of-any-term", "cluster/internal/confirm TestClaimHoldsOnlyWithTheLeadersTermAndVoters", `a later term: `, edits{
+		{"cluster/internal/confirm/witnesses.go", `term == c.Term &&`, `term != 0 &&`},
 	}},
-	// A leader that is cut off from the voters takes a read replica's word that it still leads.
-	{"witness-without-a-vote", "cluster TestLeaderThatIsCutOffKnowsNoAge", `a read replica would be told`, edits{
-		{"cluster/internal/confirm/rounds.go", ` && slices.Contains(others, w.Node)`, ` && !slices.Contains(others, "")`},
+	// A follower counts a majority among voters that the cluster no longer has.
+	{"claim-of-any-voters", "cluster/internal/confirm TestClaimHoldsOnlyWithTheLeadersTermAndVoters", `fewer voters: `, edits{
+		{"cluster/internal/confirm/witnesses.go", `sorted(c.Voters))`, `sorted(append(voters, self)))`},
 	}},
-	// Two of five voters count as a majority for a read.
-	{"witness-among-five", "cluster/internal/confirm TestWitnessSufficesOnlyForAMajorityInTheLeadersTerm", `two of five: `, edits{
-		{"cluster/internal/confirm/rounds.go", ` && lacking(others, self) == 1`, ` && self`},
+	// A read replica counts itself towards the majority.
+	{"replica-as-witness", "cluster/internal/confirm TestFollowerNeedsAMajorityOfWitnesses", `a replica and the leader: `, edits{
+		{"cluster/internal/confirm/witnesses.go", `counted := len(c.Voters) - len(others)`, `counted := 2`},
+	}},
+	// A follower and a leader that are cut off from the majority together answer reads.
+	{"read-without-witnesses", "cluster TestReadOnAFollowerNeedsAMajorityButNoRound", `two of five`, edits{
+		{"cluster/readindex.go", `|| missed == nil {`, `|| missed == nil || true {`},
 	}},
 	// Reads fail while the voter that was the quickest is silent, although a majority would answer.
 	{"only-the-quickest-are-asked", "cluster/internal/confirm TestLostVoterDelaysOneReadALittle", `not confirmed|the first read took`, edits{
-		{"cluster/internal/confirm/rounds.go", `time.NewTimer(askRestAfter)`, `time.NewTimer(time.Hour)`},
+		{"cluster/internal/confirm/poll.go", `time.NewTimer(askRestAfter)`, `time.NewTimer(time.Hour)`},
 	}},
 	// After a read error, half a LEASE REVOKE is applied, and its keys never end.
 	{"half-a-command", "cluster/propose TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne", `has changed data`, edits{

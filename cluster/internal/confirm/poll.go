@@ -1,0 +1,125 @@
+package confirm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/propose"
+)
+
+const (
+	// askRestAfter is the longest delay that a voter which has fallen silent adds to a read.
+	askRestAfter = 2 * time.Millisecond
+	// askAllEvery: after this time a poll asks all voters, because another one may be quicker now.
+	// With leases, rounds are rarer than that, so each of them asks all voters for a promise.
+	askAllEvery = 100 * time.Millisecond
+)
+
+// poll asks voters for their term. Each question beyond a majority would only cost two nodes some
+// processor time. So it asks the voters that agreed first last time, and the rest when one of these
+// fails or is late. Only one goroutine at a time uses a poll.
+type poll struct {
+	group uint32
+	call  func(ctx context.Context, node string, req []byte) ([]byte, error)
+
+	id       uint64
+	quickest []string
+	askedAll time.Time
+	asks     sync.WaitGroup // calls that may go on until the context of their run ends
+}
+
+// answer is what a voter has said.
+type answer struct {
+	voter    string
+	promised bool
+	err      error
+}
+
+// run returns nil when enough of the voters are in this term. If promise is not 0, it asks them for
+// a promise of that length, and reports whether all who count have given it.
+func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64, promise time.Duration) (promised bool, err error) {
+	if needed <= 0 {
+		return true, nil
+	}
+	p.id++
+	id, answers := p.id, make(chan answer, len(voters))
+	ask := func(some []string) {
+		for _, v := range some {
+			p.asks.Go(func() { answers <- p.question(ctx, v, id, term, promise) })
+		}
+	}
+	first, rest := p.split(voters, needed)
+	ask(first)
+	late := time.NewTimer(askRestAfter)
+	defer late.Stop()
+	var agreed []string
+	promised = true
+	for left := len(voters); left > 0; {
+		select {
+		case <-late.C:
+		case a := <-answers:
+			if left--; a.err == nil {
+				promised = promised && a.promised
+				if agreed = append(agreed, a.voter); len(agreed) < needed {
+					continue
+				}
+				p.quickest = agreed
+				return promised, nil
+			}
+			if err = a.err; errors.Is(err, propose.ErrNotLeader) {
+				return false, err
+			}
+		}
+		ask(rest)
+		rest = nil
+	}
+	return false, fmt.Errorf("%w: %d of %d other voters agreed, %d are needed: %w", ErrNotConfirmed, len(agreed), len(voters), needed, err)
+}
+
+// split divides the voters into those who are asked at once, and the rest.
+func (p *poll) split(voters []string, needed int) (first, rest []string) {
+	for _, v := range voters {
+		if slices.Contains(p.quickest, v) {
+			first = append(first, v)
+		} else {
+			rest = append(rest, v)
+		}
+	}
+	if now := time.Now(); len(first) < needed || now.Sub(p.askedAll) >= askAllEvery {
+		p.askedAll = now
+		return voters, nil
+	}
+	return first, rest
+}
+
+// question asks a voter only for its term if no promise is wanted, or if the voter gives none.
+func (p *poll) question(ctx context.Context, voter string, id, term uint64, promise time.Duration) answer {
+	if promise > 0 && p.askVoter(ctx, voter, encodeLease(p.group, id, term, promise), id, term) == nil {
+		return answer{voter: voter, promised: true}
+	}
+	return answer{voter: voter, err: p.askVoter(ctx, voter, encodeConfirm(p.group, id, term), id, term)}
+}
+
+// askVoter returns nil if the voter is in our term, and ErrNotLeader if it is in a higher one.
+func (p *poll) askVoter(ctx context.Context, node string, req []byte, id, term uint64) error {
+	data, err := p.call(ctx, node, req)
+	if err != nil {
+		return fmt.Errorf("ask %s: %w", node, err)
+	}
+	a, err := decodeConfirmAnswer(data)
+	switch {
+	case err != nil:
+		return fmt.Errorf("ask %s: %w", node, err)
+	case a.term > term:
+		return fmt.Errorf("%w: %s is at term %d, this node at %d", propose.ErrNotLeader, node, a.term, term)
+	case a.round != id:
+		return fmt.Errorf("ask %s: it answered round %d, not %d", node, a.round, id)
+	case a.term < term:
+		return fmt.Errorf("ask %s: it is at term %d only", node, a.term)
+	}
+	return nil
+}
