@@ -140,7 +140,7 @@ func (g *Group) raftConfig(notify chan<- bool, log hclog.Logger) *raft.Config {
 	c.LocalID = raft.ServerID(g.nodeID)
 	c.HeartbeatTimeout, c.ElectionTimeout = t.Heartbeat, t.Heartbeat
 	c.LeaderLeaseTimeout = t.Heartbeat
-	c.CommitTimeout = commitTimeout
+	c.CommitTimeout = max(min(commitTimeout, t.Heartbeat/5), time.Millisecond) // see saferaft.Transport.OutOfTouch
 	c.MaxAppendEntries = maxAppendEntries
 	c.ShutdownOnRemove = false
 	c.NotifyCh = notify

@@ -49,7 +49,8 @@ func (c *Call) runOnce(tx Tx, scripts Interpreter) Reply {
 	}
 	inner := *c
 	inner.ticket = nil
-	reply := inner.Run(tx, scripts)
+	var reply Reply
+	tx.Try(func() bool { reply = inner.Run(tx, scripts); return true }) // a failure gets a receipt too
 	if c.Spec.has("blocking") && (reply.kind == KindNil || reply.kind == KindNilArray) {
 		return reply // the command waits, and its next attempt has the same ticket
 	}

@@ -238,6 +238,9 @@ func (b *Bounded) checkTime() {
 func (b *Bounded) noteError(err error) {
 	if err != nil && !errors.Is(err, ErrTooMuch) {
 		b.refuse("could not be finished: %v", err)
+		if outer, ok := as[*Bounded](b.Tx); ok {
+			outer.noteError(err)
+		}
 	}
 }
 

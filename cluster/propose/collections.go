@@ -53,13 +53,16 @@ func (tx *Tx) noteNew(key []byte) {
 }
 
 // discard is called before a key is replaced or deleted, with the kind that the key has. If that is
-// a head with nodes, discard hands them to the trash in the same entry. If the head cannot be read,
+// a head with nodes, discard hands them to the trash in the same entry. If the head is damaged,
 // its nodes stay until FLUSHALL: it must be possible to delete a damaged key.
 func (tx *Tx) discard(key []byte, kind keyspace.Kind) {
 	if kind&keyspace.HasNodes == 0 {
 		return
 	}
-	head, _ := tx.readRecord(key)
+	head, err := tx.readRecord(key)
+	if !errors.Is(err, bitcask.ErrCorrupt) {
+		tx.refuse(err)
+	}
 	if key, value, ok := tree.Discard(head); ok {
 		tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, kind: keyspace.Trash})
 	}

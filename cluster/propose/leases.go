@@ -1,7 +1,6 @@
 package propose
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -50,11 +49,9 @@ func (tx *Tx) dropAttributes(key []byte) {
 }
 
 // tidy runs the bookkeeping of a deletion. Its puts replace records that exist, so it is allowed on
-// a full disk. The command does not learn of a failure, so its reply must not reach the client.
+// a full disk.
 func (tx *Tx) tidy(fn func() error) {
 	grows, wrote := tx.grows, tx.wrote
-	if err := fn(); err != nil && tx.refusal == nil {
-		tx.refusal = fmt.Errorf("%w: %w", ErrNotApplied, err)
-	}
+	tx.refuse(fn())
 	tx.grows, tx.wrote = grows, wrote
 }

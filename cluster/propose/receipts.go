@@ -164,13 +164,17 @@ func (tx *Tx) receiptsToKeep() (kept []effect) {
 			kept = append(kept, marker)
 			continue
 		}
+		lost := false
 		for key, m := range found {
 			value, _, _, err := tx.Get([]byte(key))
 			if err != nil { // FLUSHALL must work on damaged data too
-				kept = append(kept, marker)
+				lost = true
 				continue
 			}
 			kept = append(kept, effect{key: key, value: value, expireAt: m.ExpireAt})
+		}
+		if lost { // last, so that it replaces an earlier marker
+			kept = append(kept, marker)
 		}
 	}
 	return kept

@@ -297,6 +297,14 @@ func (tx *Tx) fail(err error) error {
 	return err
 }
 
+// refuse is fail for an error that the command does not learn of, so that its reply must not reach
+// the client. It ignores nil.
+func (tx *Tx) refuse(err error) {
+	if err != nil && tx.refusal == nil {
+		tx.refusal = fmt.Errorf("%w: %w", ErrNotApplied, err)
+	}
+}
+
 // ReadTx reads what is applied on this node. It implements command.Tx and refuses writes. Its reads
 // can be made linearizable: see cluster.Group.ConfirmLeader. It is not safe for concurrent use.
 type ReadTx struct {

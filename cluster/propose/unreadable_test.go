@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,21 +9,24 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"syscall"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/receipt"
 )
 
 // failingEngine fails one read: the one that makes left 0.
 type failingEngine struct {
 	*bitcask.Store
 	left atomic.Int64
+	err  error // default bitcask.ErrCorrupt
 }
 
 func (e *failingEngine) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
 	if e.left.Add(-1) == 0 {
-		return nil, bitcask.Item{}, bitcask.ErrCorrupt
+		return nil, bitcask.Item{}, cmp.Or(e.err, bitcask.ErrCorrupt)
 	}
 	return e.Store.Read(key, maxBytes)
 }
@@ -56,11 +60,7 @@ func TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne(t *testing.T) {
 			pushJobs(t, l.Proposer, "done", 300)
 			clock.Add(5)
 
-			engine := &failingEngine{Store: l.raft.store}
-			p := New(l.raft, engine, l.opts)
-			p.Start()
-			t.Cleanup(func() { p.Shutdown(5 * time.Second) })
-			p.SetTerm(1)
+			p, engine := withFailingReads(l)
 			args := strings.Fields(strings.NewReplacer("ONE", one, "TWO", two).Replace(line))
 			for i := range args {
 				args[i] = strings.TrimPrefix(args[i], "-")
@@ -104,5 +104,95 @@ func TestErrorReplyKeepsAnExpiredKeyDeleted(t *testing.T) {
 		if _, found := l.raft.store.Lookup(key); found {
 			t.Errorf("%q could come back on a leader whose clock is behind", key)
 		}
+	}
+}
+
+func TestPassingReadErrorLeavesNoNodesBehind(t *testing.T) {
+	l := newLeaseLeader(t, clockAt(1000).now)
+	pushJobs(t, l.Proposer, "jobs", 300)
+	p, engine := withFailingReads(l)
+	engine.err = syscall.EIO
+	engine.left.Store(1)
+	if err := <-do(p, func(tx *Tx, _ int) { _ = tx.Delete([]byte("jobs")) }); !errors.Is(err, ErrNotApplied) {
+		t.Errorf("DEL ended with %v", err)
+	}
+	wantSoundTrees(t, engine.Store)
+}
+
+// withFailingReads returns a second proposer for the store of l.
+func withFailingReads(l leaseLeader) (*Proposer, *failingEngine) {
+	engine := &failingEngine{Store: l.raft.store}
+	p := New(l.raft, engine, l.opts)
+	p.Start()
+	l.t.Cleanup(func() { p.Shutdown(5 * time.Second) })
+	p.SetTerm(1)
+	return p, engine
+}
+
+// A client that is told of a failure relies on it, although an earlier try may still be on its way.
+func TestOnceThatBrokeOffDoesNotRunLater(t *testing.T) {
+	for failing := int64(1); ; failing++ {
+		l := newLeaseLeader(t, clockAt(1000).now)
+		id := l.grant(60_000)
+		mustSend(t, l.Proposer, "SET", "lock", "v", "LEASE", id)
+		p, engine := withFailingReads(l)
+		call := callOf(0, "LEASE", "REVOKE", id)
+		call.Spec, _ = call.Spec.Sub(call.Args)
+		call = call.By(command.Caller{User: "default"}).Once(&receipt.Ticket{Key: keyspace.ClientReceipt("default", []byte("s")), Number: 1})
+		var first, late command.Reply
+		engine.left.Store(failing)
+		err := <-do(p, func(tx *Tx, _ int) { first = call.Run(tx, nil) })
+		if engine.left.Swap(0) > 0 {
+			return
+		}
+		mustAll(t, do(p, func(tx *Tx, _ int) { late = call.Run(tx, nil) }))
+		if err == nil && first.Outcome() == command.OutcomeFailed && !late.IsErr() {
+			t.Errorf("with read %d failing, one try answers %v, and the next one %v", failing, first, late)
+		}
+	}
+}
+
+// A read error refuses a whole transaction, also if a command with limits of its own meets it.
+func TestReadErrorInANestedWalkRefusesTheTransaction(t *testing.T) {
+	l := newLeaseLeader(t, clockAt(1000).now)
+	mustSend(t, l.Proposer, "SET", "tree/a", "v")
+	p, engine := withFailingReads(l)
+	walk := callOf(0, "CONSUL", "WRITE", "get-tree", "tree/", "", "0", "0", "")
+	walk.Spec, _ = walk.Spec.Sub(walk.Args)
+	call := command.TransactionCall(nil, []command.Call{callOf(0, "SET", "first", "v"), walk})
+	for failing := int64(1); ; failing++ {
+		var reply command.Reply
+		engine.left.Store(failing)
+		mustAll(t, do(p, func(tx *Tx, _ int) { reply = call.Run(tx, nil) }))
+		if engine.left.Load() > 0 {
+			return
+		}
+		if !reply.IsErr() {
+			t.Fatalf("with read %d failing, it answers %v", failing, reply)
+		}
+	}
+}
+
+// The marker for an unreadable receipt must last as long as that receipt, even if there is an older
+// marker. The order of a map decides, so the test tries several times.
+func TestFlushKeepsTheLaterMarker(t *testing.T) {
+	for range 40 {
+		clock := clockAt(1000)
+		l := newLeaseLeader(t, clock.now)
+		ticket := receipt.Ticket{Key: keyspace.ClientReceipt("default", []byte("s")), Number: 1}
+		mustAll(t, do(l.Proposer, func(tx *Tx, _ int) {
+			tx.PutReceipt(ticket.Key, receipt.Receipt{Number: 1})
+			_ = tx.Put([]byte(keyspace.ClientReceipts), nil, 2000) // the marker of an earlier FLUSHALL
+		}))
+		p, engine := withFailingReads(l)
+		mustAll(t, do(p, func(tx *Tx, _ int) { engine.left.Store(1); _ = tx.Clear() }))
+		clock.Add(2000)
+		var problem error
+		mustAll(t, do(p, func(tx *Tx, _ int) {
+			if r, _, err := tx.Receipt(ticket); r.Number != 1 && !errors.Is(err, receipt.ErrDropped) {
+				problem = fmt.Errorf("after 2 s the slot looks unused, so its write would run again: %v, %v", r, err)
+			}
+		}))
+		must(t, problem)
 	}
 }

@@ -17,8 +17,7 @@ func TestPayloadsMoveBetweenRedisAndUs(t *testing.T) {
 		return c.next()
 	}
 	ask(p.theirs, "CONFIG", "SET", "sanitize-dump-payload", "yes")
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed, _ := comparison(t)
 	d := &draw{Rand: rand.New(rand.NewPCG(seed, 0))}
 	// Numbers of each width, and strings at the lengths where a packed form changes.
 	number := func(d *draw) string { return strconv.FormatInt(int64(d.Uint64())>>d.IntN(64), 10) }

@@ -7,7 +7,6 @@ import (
 	"bufio"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -137,18 +136,10 @@ func (f *family) command(d *draw) []string {
 }
 
 // compareFamily sends the same commands to a real redis-server and to ours, in RESP2 and RESP3, on
-// collections of several sizes. RAFTCASK_COMPARE makes it go on for that long, with a random seed.
-// RAFTCASK_SEED repeats a run.
+// collections of several sizes.
 func compareFamily(t *testing.T, f family) {
 	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, newFakeAtLevel(t, 1)))}
-	seed, end := uint64(1), time.Now()
-	if long, err := time.ParseDuration(os.Getenv("RAFTCASK_COMPARE")); err == nil {
-		seed, end = rand.Uint64(), end.Add(long)
-	}
-	if given, err := strconv.ParseUint(os.Getenv("RAFTCASK_SEED"), 10, 64); err == nil {
-		seed = given
-	}
-	t.Logf("RAFTCASK_SEED=%d", seed)
+	seed, end := comparison(t)
 	d := &draw{Rand: rand.New(rand.NewPCG(seed, 2))}
 	sizes := []int{2, 5, 5, 10, 60, 60, 800} // the largest trees have three levels
 	for round, failures := 0, 0; failures < 5 && (round < 2*len(sizes) || time.Now().Before(end)); round++ {

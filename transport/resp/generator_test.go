@@ -269,7 +269,7 @@ func (s *source) transacted(p *pair, watched bool) []string {
 	}
 	for {
 		args := s.command()
-		if soon(args) {
+		if soon(args) || args[0] == "bitfield" && slices.Contains(args, "-9223372036854775808") { // Redis saturates that to the maximum
 			continue
 		}
 		switch args[0] {

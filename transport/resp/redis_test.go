@@ -53,20 +53,27 @@ func startRedis(t *testing.T) string {
 	return addr
 }
 
-// TestSameRepliesAsRedis sends the same made-up commands to a real redis-server and to ours, over
-// sockets, and compares the bytes of the replies. RAFTCASK_COMPARE says for how long. RAFTCASK_SEED
-// repeats a run.
-func TestSameRepliesAsRedis(t *testing.T) {
-	addr := startRedis(t)
-	srv := start(t, Config{}, newFake())
-	seed, end, least := rand.Uint64(), time.Now(), 10_000
+// comparison returns the seed of a comparison with Redis, and until when it goes on at least.
+// RAFTCASK_COMPARE gives it that much time, and a random seed. RAFTCASK_SEED repeats a run.
+func comparison(t *testing.T) (seed uint64, end time.Time) {
+	seed, end = 1, time.Now()
 	if long, err := time.ParseDuration(os.Getenv("RAFTCASK_COMPARE")); err == nil {
-		end = end.Add(long)
+		seed, end = rand.Uint64(), end.Add(long)
 	}
 	if given, err := strconv.ParseUint(os.Getenv("RAFTCASK_SEED"), 10, 64); err == nil {
 		seed = given
 	}
 	t.Logf("RAFTCASK_SEED=%d", seed)
+	return seed, end
+}
+
+// TestSameRepliesAsRedis sends the same made-up commands to a real redis-server and to ours, over
+// sockets, and compares the bytes of the replies.
+func TestSameRepliesAsRedis(t *testing.T) {
+	addr := startRedis(t)
+	srv := start(t, Config{}, newFakeAtLevel(t, 1))
+	const least = 10_000
+	seed, end := comparison(t)
 	rng := newSource(t, dialAddr(t, addr), seed)
 	var recent [][]string
 	for round := 0; round < 2 || time.Now().Before(end); round++ {
@@ -279,8 +286,7 @@ func TestSameTableAsRedis(t *testing.T) {
 func TestSameKeysAsRedis(t *testing.T) {
 	addr := startRedis(t)
 	p := &pair{theirs: dialAddr(t, addr), ours: dial(t, start(t, Config{}, newFake()))}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed, _ := comparison(t)
 	rng := newSource(t, dialAddr(t, addr), seed)
 	for _, name := range append(rng.names, "eval", "evalsha", "eval_ro", "evalsha_ro", "watch") {
 		for range 5 {

@@ -1,23 +1,17 @@
 package resp
 
 import (
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/raftcask/raftcask/command/eval"
 )
 
 // TestSameScriptsAsRedis runs random scripts on a real redis-server and on ours. Each script calls
 // a few commands and library functions with random arguments, and returns their results.
 func TestSameScriptsAsRedis(t *testing.T) {
 	addr := startRedis(t)
-	fake := newFake()
-	fake.mem.Scripts = eval.New(eval.Limits{})
-	srv := start(t, Config{}, fake)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	srv := start(t, Config{}, newFakeAtLevel(t, 1))
+	seed, _ := comparison(t)
 	rng := newSource(t, dialAddr(t, addr), seed)
 	for _, proto := range []string{"2", "3"} {
 		p := &pair{theirs: dialAddr(t, addr), ours: dial(t, srv), proto: proto}

@@ -52,8 +52,7 @@ func olderError(args []string, want string) bool {
 // the server. Their arguments are made up: some are wrong, missing or too many.
 func TestSameAdministrationAsRedis(t *testing.T) {
 	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, newFake()))}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed, _ := comparison(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	p.both("MSET", "number", "-12", "text", "hello", "long", strings.Repeat("x", 45))
 	for range 2000 {

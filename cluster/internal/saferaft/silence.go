@@ -80,7 +80,8 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 		if heard := t.Heard.Get(); heard.After(contact) {
 			contact = heard
 		}
-		pause = untilLook(state == raft.Leader || state == raft.Follower && time.Since(contact) < t.patience.usual/4)
+		calm := state == raft.Leader || state == raft.Follower && time.Since(contact) < t.patience.usual/4
+		pause = untilLook(calm && t.patience.usual >= 10*calmLook)
 		t.patience.Tick(pause)
 		if term == lastTerm && contact.After(last) {
 			t.patience.Note(watch.looked.Sub(last)) // the leader was silent for at least this long

@@ -637,7 +637,7 @@ var changes = []change{
 	}},
 	// A write is taken back because a key's lease cannot be read, and is acknowledged all the same.
 	{"ok-after-a-read-error", "cluster/propose TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne", `has changed nothing`, edits{
-		{"cluster/propose/leases.go", `tx.refusal = fmt.Errorf("%w: %w", ErrNotApplied, err)`, `_ = tx.fail(fmt.Errorf("%w", err))`},
+		{"cluster/propose/tx.go", `tx.refusal = fmt.Errorf("%w: %w", ErrNotApplied, err)`, `_ = tx.fail(fmt.Errorf("%w", err))`},
 	}},
 	// A command's error takes the deletion of an expired key back, so the key can return.
 	{"error-revives-an-expired-key", "cluster/propose TestErrorReplyKeepsAnExpiredKeyDeleted", `could come back`, edits{
