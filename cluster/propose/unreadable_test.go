@@ -7,9 +7,9 @@ import (
 	"maps"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
-	"syscall"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
@@ -190,7 +190,7 @@ func TestFlushKeepsTheLaterMarker(t *testing.T) {
 		var problem error
 		mustAll(t, do(p, func(tx *Tx, _ int) {
 			if r, _, err := tx.Receipt(ticket); r.Number != 1 && !errors.Is(err, receipt.ErrDropped) {
-				problem = fmt.Errorf("after 2 s the slot looks unused, so its write would run again: %v, %v", r, err)
+				problem = fmt.Errorf("after 2 s the slot looks unused, so its write would run again: %v, %w", r, err)
 			}
 		}))
 		must(t, problem)
