@@ -108,18 +108,18 @@ func TestMergesWaitForTheirWindowAndKeepNoReserveIfToldSo(t *testing.T) {
 		o := tinyOptions(fs)
 		o.Merge = MergePolicy{Window: MergeWindow{From: 23 * time.Hour, To: time.Hour}, ReserveBytes: -1}
 		began := time.Now()
-		o.Now = func() time.Time { return time.Date(2030, 1, 1, 12, 0, 0, 0, time.Local).Add(time.Since(began)) }
+		o.Now = func() time.Time { return time.Date(2030, 1, 1, 22, 0, 0, 0, time.Local).Add(time.Since(began)) }
 		s := mustOpen(t, o)
 		for range 200 {
 			must(t, s.Put([]byte("k"), []byte("value")))
 		}
-		time.Sleep(10 * time.Hour)
+		time.Sleep(59 * time.Minute)
 		if size, _ := fileSize(fs, "db/"+reserveName); s.Stats().Merges > 0 || size > 0 {
-			t.Errorf("at 22:00 there were %d merges, and the reserve has %d bytes", s.Stats().Merges, size)
+			t.Errorf("at 22:59 there were %d merges, and the reserve has %d bytes", s.Stats().Merges, size)
 		}
-		time.Sleep(2 * time.Hour)
+		time.Sleep(11 * time.Minute)
 		if s.Stats().Merges == 0 {
-			t.Error("there was no merge by midnight")
+			t.Error("there was no merge by 23:10")
 		}
 		must(t, s.Close())
 	})
