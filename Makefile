@@ -19,6 +19,9 @@ LINT = $(shell golangci-lint version --short 2>/dev/null | grep -qx '$(LINT_VERS
 # CGO_ENABLED=0: a static binary runs on every distribution, and in an image from scratch.
 GOBUILD       := CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w -X main.version=$(VERSION)"
 
+# vet compiles every library for the other system. That code never runs, so it need not be optimized.
+CROSSVET      := go vet -gcflags='all=-N -l -dwarf=false'
+
 # How long each fuzz target runs, how many crash clones the engine soak takes, how long the chaos soak and
 # the simulation go on.
 FUZZTIME      ?= 30s
@@ -90,8 +93,8 @@ lint: lint-console ## golangci-lint, pinned and installed when missing; tsc and 
 	  mv $(BIN)/golangci-lint $(BIN)/golangci-lint-$(LINT_VERSION); }
 	$(LINT) run ./...
 	go vet -tags faults ./cmd/internal/program ./internal/vfs # files that only the integration tests build
-	GOOS=linux GOARCH=386 go vet ./... # an int has 32 bits there
-	GOOS=windows go vet ./bitcask/...
+	GOOS=linux GOARCH=386 $(CROSSVET) ./... # an int has 32 bits there
+	GOOS=windows $(CROSSVET) ./bitcask/...
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
 	cd tests/software && $(LINT) run --config ../../.golangci.yml ./...
 	cd tests/kubernetes && $(LINT) run --config ../../.golangci.yml ./...

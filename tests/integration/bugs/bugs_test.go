@@ -22,7 +22,7 @@ func TestChangesFitTheCode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	build := exec.CommandContext(t.Context(), "go", "build", "-gcflags=-e", "-overlay="+overlay, "./...")
+	build := exec.CommandContext(t.Context(), "go", "build", "-gcflags=-e -N -l", "-overlay="+overlay, "./...")
 	build.Dir = root
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
