@@ -54,12 +54,14 @@ func TestReadOnAFollowerNeedsAMajorityButNoRound(t *testing.T) {
 		})
 	}
 	read("1", false)
-	lost.Store(new(func(id string) bool { return id == follower.id }))
-	read("2", true)
-	lost.Store(nil)
-	read("3", false)
 	lost.Store(new(func(string) bool { return true }))
 	if _, err := follower.ReadHere(t.Context()); err == nil {
-		t.Error("two of five nodes have confirmed a read")
+		t.Fatal("two of five nodes have confirmed a read")
 	}
+	lost.Store(nil)
+	read("2", false)
+	lost.Store(new(func(id string) bool { return id == follower.id }))
+	read("3", true)
+	lost.Store(nil)
+	read("4", false)
 }
