@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"log/slog"
 	"math"
+	"slices"
 	"strings"
 	"time"
 	"unsafe"
@@ -141,7 +142,7 @@ func (r *run) command(args [][]byte) command.Reply {
 			return *refused
 		}
 		return r.limits.Subscribers(command.Call{Spec: spec, Args: args})
-	case !spec.Class.Data() || spec.Script || spec.Is(command.NeedsCaller):
+	case !spec.Class.Data() || spec.Script || spec.Is(command.NeedsCaller) || slices.Contains(spec.Flags, "noscript"):
 		return command.Err("ERR This Redis command is not allowed from script")
 	case spec.Class == command.Write && r.readOnly:
 		return command.Err("ERR Write commands are not allowed from read-only scripts.")

@@ -389,3 +389,12 @@ func TestScriptThatComesAndGoesIsNotCountedAsAKey(t *testing.T) {
 		t.Errorf("an empty store has %v keys", reply)
 	}
 }
+
+func TestScriptCannotCallWhatIsFlaggedNoscript(t *testing.T) {
+	_, mem := newTest(Limits{})
+	for _, call := range []string{"'consul', 'get', 'k'", "'consul', 'write', 'set', 'k', 'v', '0', '0', ''", "'lease', 'grant', '1000'"} {
+		if reply := do(mem, "EVAL", "return redis.pcall("+call+")", "0"); !strings.Contains(reply.Text(), "not allowed from script") {
+			t.Errorf("%s: %v", call, reply)
+		}
+	}
+}
