@@ -17,7 +17,8 @@ import (
 	"github.com/raftcask/raftcask/transport"
 )
 
-// fakeGroup is a Group that keeps its data in a map. A write is applied when it is proposed.
+// fakeGroup is a Group that keeps its data in a map. A write is applied when it is proposed. A test
+// that counts its runs needs synctest, because a run also ends after maxRunTime.
 type fakeGroup struct {
 	mu     sync.Mutex
 	data   map[string]string
@@ -210,39 +211,43 @@ func script(replies []command.Reply) string {
 }
 
 func TestBatchKeepsProgramOrder(t *testing.T) {
-	for _, tc := range []struct{ batch, replies, runs string }{
-		{"SET k 1; GET k; SET k 2; GET k", `OK; "1"; OK; "2"`, "propose 4"},
-		{"GET k; STRLEN k", `(nil); (integer) 0`, "confirm"},
-		{"SET k 1; DBSIZE; SET j 2; DBSIZE; GET k", `OK; (integer) 1; OK; (integer) 2; "1"`, "propose 1 confirm propose 1 confirm"},
-		{"GET k; DBSIZE; GET k; SET k 1", `(nil); (integer) 0; (nil); OK`, "confirm propose 1"},
-		{"GET k; SET k 1; GET k", `(nil); OK; "1"`, "propose 3"},
-	} {
-		g := newFakeGroup()
-		got := newTestExecutor(g, nil).Exec(t.Context(), calls(t, tc.batch))
-		if script(got) != tc.replies {
-			t.Errorf("%s\n got %s\nwant %s", tc.batch, script(got), tc.replies)
+	synctest.Test(t, func(t *testing.T) {
+		for _, tc := range []struct{ batch, replies, runs string }{
+			{"SET k 1; GET k; SET k 2; GET k", `OK; "1"; OK; "2"`, "propose 4"},
+			{"GET k; STRLEN k", `(nil); (integer) 0`, "confirm"},
+			{"SET k 1; DBSIZE; SET j 2; DBSIZE; GET k", `OK; (integer) 1; OK; (integer) 2; "1"`, "propose 1 confirm propose 1 confirm"},
+			{"GET k; DBSIZE; GET k; SET k 1", `(nil); (integer) 0; (nil); OK`, "confirm propose 1"},
+			{"GET k; SET k 1; GET k", `(nil); OK; "1"`, "propose 3"},
+		} {
+			g := newFakeGroup()
+			got := newTestExecutor(g, nil).Exec(t.Context(), calls(t, tc.batch))
+			if script(got) != tc.replies {
+				t.Errorf("%s\n got %s\nwant %s", tc.batch, script(got), tc.replies)
+			}
+			if runs := strings.Join(g.runs, " "); runs != tc.runs {
+				t.Errorf("%s: runs %q, want %q", tc.batch, runs, tc.runs)
+			}
 		}
-		if runs := strings.Join(g.runs, " "); runs != tc.runs {
-			t.Errorf("%s: runs %q, want %q", tc.batch, runs, tc.runs)
-		}
-	}
+	})
 }
 
 // TestExpiredKeysOfAPipelineAreRemovedTogether: the deletion of each key used to take a log entry
 // of its own. So a pipeline that read a thousand such keys took seconds, and clients gave up.
 func TestExpiredKeysOfAPipelineAreRemovedTogether(t *testing.T) {
-	g := newFakeGroup()
-	for _, key := range []string{"a", "b", "c", "d"} {
-		g.data[key], g.expired[key] = "x", true
-	}
-	g.data["k"] = "v"
-	got := newTestExecutor(g, nil).Exec(t.Context(), calls(t, "GET a; GET k; MGET b k c; DBSIZE; GET d"))
-	if want := "(nil); \"v\"; 1) (nil)\n2) \"v\"\n3) (nil); (integer) 1; (nil)"; script(got) != want {
-		t.Errorf("got %s\nwant %s", script(got), want)
-	}
-	if runs := strings.Join(g.runs, " "); runs != "confirm propose 4" || len(g.expired) > 0 {
-		t.Errorf("runs %q, still there: %v", runs, g.expired)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		g := newFakeGroup()
+		for _, key := range []string{"a", "b", "c", "d"} {
+			g.data[key], g.expired[key] = "x", true
+		}
+		g.data["k"] = "v"
+		got := newTestExecutor(g, nil).Exec(t.Context(), calls(t, "GET a; GET k; MGET b k c; DBSIZE; GET d"))
+		if want := "(nil); \"v\"; 1) (nil)\n2) \"v\"\n3) (nil); (integer) 1; (nil)"; script(got) != want {
+			t.Errorf("got %s\nwant %s", script(got), want)
+		}
+		if runs := strings.Join(g.runs, " "); runs != "confirm propose 4" || len(g.expired) > 0 {
+			t.Errorf("runs %q, still there: %v", runs, g.expired)
+		}
+	})
 }
 
 func TestKEYSLeavesExpiredKeysOut(t *testing.T) {
@@ -540,31 +545,33 @@ func loop(t *testing.T, leader *Executor) *fakePeers {
 }
 
 func TestLongBatchIsForwardedInParts(t *testing.T) {
-	leading := newFakeGroup()
-	leader := newTestExecutor(leading, nil)
-	follower := newFakeGroup()
-	follower.leads, follower.leader = false, "leader:1"
-	peers := loop(t, leader)
-	value := bytes.Repeat([]byte("x"), 1<<20)
-	spec, _ := command.Find([]byte("set"))
-	get, _ := command.Find([]byte("get"))
-	var batch []command.Call
-	for i := range 20 {
-		key := fmt.Appendf(nil, "k%d", i)
-		batch = append(batch, command.Call{Spec: spec, Args: [][]byte{[]byte("SET"), key, value}})
-	}
-	for i := range 20 { // the answers are longer than one message may be
-		batch = append(batch, command.Call{Spec: get, Args: [][]byte{[]byte("GET"), fmt.Appendf(nil, "k%d", i)}})
-	}
-	got := newTestExecutor(follower, peers).Exec(t.Context(), batch)
-	for i, r := range got {
-		if i < 20 && r.Text() != "OK" || i >= 20 && !bytes.Equal(r.Bytes(), value) {
-			t.Fatalf("reply %d is wrong: %.40s", i, r.String())
+	synctest.Test(t, func(t *testing.T) {
+		leading := newFakeGroup()
+		leader := newTestExecutor(leading, nil)
+		follower := newFakeGroup()
+		follower.leads, follower.leader = false, "leader:1"
+		peers := loop(t, leader)
+		value := bytes.Repeat([]byte("x"), 1<<20)
+		spec, _ := command.Find([]byte("set"))
+		get, _ := command.Find([]byte("get"))
+		var batch []command.Call
+		for i := range 20 {
+			key := fmt.Appendf(nil, "k%d", i)
+			batch = append(batch, command.Call{Spec: spec, Args: [][]byte{[]byte("SET"), key, value}})
 		}
-	}
-	if peers.calls < 6 {
-		t.Errorf("%d requests for 20 MiB, want at least 5 for the writes and 2 for the reads", peers.calls)
-	}
+		for i := range 20 { // the answers are longer than one message may be
+			batch = append(batch, command.Call{Spec: get, Args: [][]byte{[]byte("GET"), fmt.Appendf(nil, "k%d", i)}})
+		}
+		got := newTestExecutor(follower, peers).Exec(t.Context(), batch)
+		for i, r := range got {
+			if i < 20 && r.Text() != "OK" || i >= 20 && !bytes.Equal(r.Bytes(), value) {
+				t.Fatalf("reply %d is wrong: %.40s", i, r.String())
+			}
+		}
+		if peers.calls < 6 {
+			t.Errorf("%d requests for 20 MiB, want at least 5 for the writes and 2 for the reads", peers.calls)
+		}
+	})
 }
 
 // TestNothingFollowsARefusedPart: go-redis sends the whole pipeline again when its first reply is
@@ -650,50 +657,54 @@ func TestBudgetGrowsWithTheBatch(t *testing.T) {
 // TestPipelineOfLargeReadsIsExecutedInParts: otherwise 8 KB of commands could make the node hold
 // gigabytes of replies.
 func TestPipelineOfLargeReadsIsExecutedInParts(t *testing.T) {
-	leading := newFakeGroup()
-	leading.data["k"], leading.data["small"] = strings.Repeat("v", 1<<20), "s"
-	leader := newTestExecutor(leading, nil)
-	g := newFakeGroup()
-	g.leads, g.leader = false, "n9:1"
-	for name, e := range map[string]*Executor{"leader": leader, "follower": newTestExecutor(g, loop(t, leader))} {
-		for _, batch := range []string{"GET k", "GETSET k " + leading.data["k"], "MGET small k"} {
-			got := e.Exec(t.Context(), calls(t, strings.Repeat(batch+";", 99)+batch))
-			if n := len(got); n < 4 || n > 6 { // 6 through a follower: it forwards at most 3 commands of 1 MiB at a time
-				t.Errorf("%s: %.10s: %d replies of 1 MiB at a time", name, batch, n)
+	synctest.Test(t, func(t *testing.T) {
+		leading := newFakeGroup()
+		leading.data["k"], leading.data["small"] = strings.Repeat("v", 1<<20), "s"
+		leader := newTestExecutor(leading, nil)
+		g := newFakeGroup()
+		g.leads, g.leader = false, "n9:1"
+		for name, e := range map[string]*Executor{"leader": leader, "follower": newTestExecutor(g, loop(t, leader))} {
+			for _, batch := range []string{"GET k", "GETSET k " + leading.data["k"], "MGET small k"} {
+				got := e.Exec(t.Context(), calls(t, strings.Repeat(batch+";", 99)+batch))
+				if n := len(got); n < 4 || n > 6 { // 6 through a follower: it forwards at most 3 commands of 1 MiB at a time
+					t.Errorf("%s: %.10s: %d replies of 1 MiB at a time", name, batch, n)
+				}
+			}
+			// A command that reads much does not hold the proposer up, and sees the writes before it.
+			leading.runs = nil
+			got := e.Exec(t.Context(), calls(t, "SET small t; MGET small k; SET small u; GET small"))
+			if runs := strings.Join(leading.runs, " "); runs != "propose 4 confirm propose 2" {
+				t.Errorf("%s: runs %q", name, runs)
+			}
+			if len(got) != 4 || string(got[1].Elems()[0].Bytes()) != "t" || string(got[3].Bytes()) != "u" {
+				t.Errorf("%s: got %.100s", name, script(got))
 			}
 		}
-		// A command that reads much does not hold the proposer up, and sees the writes before it.
-		leading.runs = nil
-		got := e.Exec(t.Context(), calls(t, "SET small t; MGET small k; SET small u; GET small"))
-		if runs := strings.Join(leading.runs, " "); runs != "propose 4 confirm propose 2" {
-			t.Errorf("%s: runs %q", name, runs)
-		}
-		if len(got) != 4 || string(got[1].Elems()[0].Bytes()) != "t" || string(got[3].Bytes()) != "u" {
-			t.Errorf("%s: got %.100s", name, script(got))
-		}
-	}
+	})
 }
 
 // TestLargeEffectsGoOneByOne: an appended byte adds the whole value to the log, and other clients
 // must be able to write in between.
 func TestLargeEffectsGoOneByOne(t *testing.T) {
-	for batch, runs := range map[string]string{
-		"APPEND k x; APPEND k x; SET j 1; EXPIRE k 9": "propose 1 propose 2 propose 1",
-		"APPEND j x; APPEND j x; SETRANGE j 5 x":      "propose 3",
-		"SETRANGE j 4000000 x; SETRANGE j 4000000 x":  "propose 1 propose 1",
-	} {
-		g := newFakeGroup()
-		g.data["k"] = strings.Repeat("v", maxRunBytes*3/4)
-		e := newTestExecutor(g, nil)
-		for i, reply := range e.Exec(t.Context(), calls(t, batch)) {
-			if reply.IsErr() {
-				t.Errorf("%s: reply %d: %s", batch, i, reply.Text())
+	synctest.Test(t, func(t *testing.T) {
+		for batch, runs := range map[string]string{
+			"APPEND k x; APPEND k x; SET j 1; EXPIRE k 9": "propose 1 propose 2 propose 1",
+			"APPEND j x; APPEND j x; SETRANGE j 5 x":      "propose 3",
+			"SETRANGE j 4000000 x; SETRANGE j 4000000 x":  "propose 1 propose 1",
+		} {
+			g := newFakeGroup()
+			g.data["k"] = strings.Repeat("v", maxRunBytes*3/4)
+			e := newTestExecutor(g, nil)
+			for i, reply := range e.Exec(t.Context(), calls(t, batch)) {
+				if reply.IsErr() {
+					t.Errorf("%s: reply %d: %s", batch, i, reply.Text())
+				}
+			}
+			if got := strings.Join(g.runs, " "); got != runs {
+				t.Errorf("%s: runs %q, want %q", batch, got, runs)
 			}
 		}
-		if got := strings.Join(g.runs, " "); got != runs {
-			t.Errorf("%s: runs %q, want %q", batch, got, runs)
-		}
-	}
+	})
 }
 
 // BenchmarkExecOneRead measures what the executor itself adds to the cost of a command.
