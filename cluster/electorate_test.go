@@ -129,7 +129,10 @@ func TestHalfAPairIsCompletedOrTakenBack(t *testing.T) {
 	c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Voter", "n4:Nonvoter")
 	half := func() {
 		t.Helper()
-		must(t, leader.promote(t.Context(), leader.group.session(), n4.ID()))
+		clustertest.Until(t, time.Minute, func() error { // among four voters, one slow node can cost the leadership
+			now := c.leader()
+			return now.promote(t.Context(), now.group.session(), n4.ID())
+		})
 	}
 	half()
 	c.kill(n4)

@@ -67,55 +67,62 @@ const slowElection = 1300 * time.Millisecond
 
 func TestPlainClientCountsExactlyWhileLeadersFail(t *testing.T) {
 	t.Parallel()
-	const python = "/usr/bin/python3"
-	harness.Need(t, python, "-c", "import redis")
+	harness.Need(t, "/usr/bin/python3", "-c", "import redis")
+	for _, fault := range []string{"kill", "pause", "cut"} {
+		// Each try has a new cluster: nodes that have seen delays wait longer for their leader.
+		for try, unknown := 0, true; unknown && !t.Failed(); try++ {
+			if try == 12 {
+				t.Fatal("the elections are too slow")
+			}
+			unknown = false
+			t.Run(fault, func(t *testing.T) { unknown = countThroughFault(t, fault) })
+		}
+	}
+}
+
+// countThroughFault lets redis-py count at both followers while the leader has a fault. It reports
+// whether a slow election has left an outcome unknown.
+func countThroughFault(t *testing.T, fault string) (unknown bool) {
 	c, network := harness.StartOnNetwork(t, 3)
 	awaitReceipts(t, c)
-	faults := []struct{ begin, end func(*harness.Node) }{
-		{(*harness.Node).Kill, (*harness.Node).Start},
-		{(*harness.Node).Pause, (*harness.Node).Resume},
-		{
-			func(n *harness.Node) {
-				harness.Partition(c, network, []*harness.Node{n}, netfault.Rule{Cut: true}, netfault.Rule{Cut: true})
-			},
-			func(*harness.Node) { network.Heal() },
-		},
+	leader := c.Leader()
+	var counters []*harness.CLI
+	var ends []func() error
+	for _, n := range c.Others(leader) { // one of them will lead, and the other will follow it
+		cmd := exec.Command("/usr/bin/python3", "testdata/increments.py", n.Resp, n.ID)
+		input, err := cmd.StdinPipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		counters, ends = append(counters, harness.StartCommand(t, cmd)), append(ends, input.Close)
+		awaitGrowth(t, n, n.ID+":0")
 	}
-	for i := 0; len(faults) > 0; i++ {
-		if i == 12 {
-			t.Fatal("the elections are too slow")
-		}
-		leader, fault := c.Leader(), faults[0]
-		var counters []*harness.CLI
-		var ends []func() error
-		for _, n := range c.Others(leader) { // one of them will lead, and the other will follow it
-			cmd := exec.Command(python, "testdata/increments.py", n.Resp, fmt.Sprint(n.ID, i))
-			input, err := cmd.StdinPipe()
-			if err != nil {
-				t.Fatal(err)
-			}
-			counters, ends = append(counters, harness.StartCommand(t, cmd)), append(ends, input.Close)
-			awaitGrowth(t, n, fmt.Sprint(n.ID, i, ":0"))
-		}
-		begin := time.Now()
-		fault.begin(leader)
-		awaitSuccessor(t, c, leader)
-		took, unknown := time.Since(begin), false
-		for j, n := range c.Others(leader) {
-			awaitGrowth(t, n, fmt.Sprint(n.ID, i, ":1"))
-			_ = ends[j]()
-			result, err := counters[j].Finish(time.Minute)
-			if err != nil || result.Code != 0 || result.Stdout != "" && took < slowElection {
-				t.Fatalf("round %d, redis-py at %s, after an election of %v: %v %v", i, n.ID, took, result, err)
-			}
-			unknown = unknown || result.Stdout != ""
-		}
-		if t.Logf("round %d: election of %v, UNKNOWN: %t", i, took, unknown); !unknown {
-			faults = faults[1:]
-		}
-		fault.end(leader)
-		c.WaitReady()
+	begin, heal := time.Now(), network.Heal
+	switch fault {
+	case "kill":
+		leader.Kill()
+		heal = leader.Start
+	case "pause":
+		leader.Pause()
+		heal = leader.Resume
+	case "cut":
+		harness.Partition(c, network, []*harness.Node{leader}, netfault.Rule{Cut: true}, netfault.Rule{Cut: true})
 	}
+	awaitSuccessor(t, c, leader)
+	took := time.Since(begin)
+	for j, n := range c.Others(leader) {
+		awaitGrowth(t, n, n.ID+":1")
+		_ = ends[j]()
+		result, err := counters[j].Finish(time.Minute)
+		if err != nil || result.Code != 0 || result.Stdout != "" && took < slowElection {
+			t.Fatalf("redis-py at %s, after an election of %v: %v %v", n.ID, took, result, err)
+		}
+		unknown = unknown || result.Stdout != ""
+	}
+	t.Logf("election of %v, UNKNOWN: %t", took, unknown)
+	heal()
+	c.WaitReady()
+	return unknown
 }
 
 func TestOnce(t *testing.T) {
