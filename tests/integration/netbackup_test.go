@@ -217,7 +217,7 @@ func TestBackupOfAMixedClusterOpensUnderTheLastRelease(t *testing.T) {
 	mustSay(t, 1, "a version without backups over the network", "backup", dir, "--addr", n.Resp)
 	changeProgram(t, c, n, "", "--max-level=0")
 	backUp(t, dir, c.AddrList())
-	old := harness.LastRelease(t)
+	old := harness.Release(t, "0.2")
 	changeProgram(t, c, n, old)
 	if o := bash(t, c, old+" recover --backup backup by-old"); o.Code != 0 {
 		t.Errorf("the last release refuses the backup: %v", o)

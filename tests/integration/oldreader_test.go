@@ -17,7 +17,7 @@ func TestLastReleaseKeepsTheLastOfManyWritesToAKey(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, 3, append([]string{"--segment-bytes", "1MiB"}, shortLog...)...)
 	leader, present, absent := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	present.Program, absent.Program = harness.LastRelease(t), harness.LastRelease(t)
+	present.Program, absent.Program = harness.Release(t, "0.2"), harness.Release(t, "0.2")
 	c.StartAll()
 	c.WaitReady()
 	lead := func() {

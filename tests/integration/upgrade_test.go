@@ -16,7 +16,7 @@ import (
 // startOldCluster starts three nodes of the latest release.
 func startOldCluster(t *testing.T) *harness.Cluster {
 	t.Helper()
-	old := harness.LastRelease(t)
+	old := harness.Release(t, "0.2")
 	c := harness.NewCluster(t, 3)
 	for _, n := range c.Nodes {
 		n.Program = old
@@ -78,7 +78,7 @@ func TestRollingUpgradeLosesNoCall(t *testing.T) {
 		c.MustChange("transfer", leader.ID, "--addr", first.Resp)
 		useOldFeatures(t, c)
 		awaitStatus(t, first, "the next level waits: n3 supports only level 0")
-		awaitStatus(t, first, "ff2c0e66 on n3")
+		awaitStatus(t, first, "0.2 on n3")
 		for _, n := range c.Nodes[:2] {
 			if reply := fmt.Sprint(n.Ask("DELPREFIX", "unique")); !strings.Contains(reply, "needs feature level 1") || !strings.Contains(reply, "n3 supports only") {
 				t.Errorf("%s answers a new command with %s", n.ID, reply)
@@ -106,7 +106,7 @@ func TestMaxLevelKeepsTheWayBackOpen(t *testing.T) {
 	useOldFeatures(t, c)
 	for _, n := range c.Nodes {
 		load.WaitForProgress(t, 200)
-		changeProgram(t, c, n, harness.LastRelease(t))
+		changeProgram(t, c, n, harness.Release(t, "0.2"))
 	}
 	useOldFeatures(t, c)
 	load.StopAndCheckAll(t, c.Nodes...)
@@ -114,7 +114,7 @@ func TestMaxLevelKeepsTheWayBackOpen(t *testing.T) {
 
 func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	t.Parallel()
-	old := harness.LastRelease(t)
+	old := harness.Release(t, "0.2")
 	c := harness.StartCluster(t, 3)
 	c.MustWrite("k", 20, c.Nodes...)
 	n := c.Follower()

@@ -26,16 +26,19 @@ import (
 //	n1, n2, n3      a cluster; n1 was stopped, the others were killed
 //	secret          its secret, made for this test, if the release has secrets
 //	backup          a backup of n1, from before the last writes
+//	backup.tar      from release 0.3 on: the same moment as an archive
+//	continuous      from release 0.3 on: a continuous backup that has all writes
 //	close, crash    embedded stores; the second was not closed
 //	stored.json     what was written to them
 
 // stored is stored.json.
 type stored struct {
 	Cluster, Backup, Embedded contents
-	Revision                  int64    // of the key "counter"; 0 if the release has no revisions
-	Script                    string   // SHA1 of a stored script that returns "kept"; "" if there is none
-	Password                  string   // of the user "reader", who may read "counter" only; "" if there is none
-	Addresses                 []string // peer and gossip address of each node
+	Revision                  int64     // of the key "counter"; 0 if the release has no revisions
+	Script                    string    // SHA1 of a stored script that returns "kept"; "" if there is none
+	Password                  string    // of the user "reader", who may read "counter" only; "" if there is none
+	Addresses                 []string  // peer and gossip address of each node
+	LevelOne                  *levelOne // nil before release 0.3
 }
 
 // contents has a line for each key: the key, and a summary of the value and the expiry time.
@@ -144,6 +147,9 @@ func wantWhole(t *testing.T, n *node, want *stored, keys contents) {
 		}
 	}
 	wantKeys(t, n, keys)
+	if want.LevelOne != nil {
+		want.LevelOne.want(t, n)
+	}
 	if want.Password != "" {
 		must(t, c.Do(ctx, "AUTH", "reader", want.Password).Err())
 		if own, other := c.Get(ctx, "counter"), c.Get(ctx, "key:1"); own.Val() != "41" || !redis.HasErrorPrefix(other.Err(), "NOPERM") {
@@ -161,6 +167,9 @@ func wantKeys(t *testing.T, n *node, want contents) {
 		got := contents{}
 		keys := c.Scan(ctx, 0, "", 1000).Iterator()
 		for keys.Next(ctx) {
+			if keys.Val() == leasedKey {
+				continue
+			}
 			value, err := c.Get(ctx, keys.Val()).Bytes()
 			if err != nil {
 				return err
@@ -198,7 +207,11 @@ func unpack(t *testing.T, archive, dir string) {
 	defer f.Close()
 	unzipped, err := gzip.NewReader(f)
 	must(t, err)
-	for files := tar.NewReader(unzipped); ; {
+	untar(t, unzipped, dir)
+}
+
+func untar(t *testing.T, archive io.Reader, dir string) {
+	for files := tar.NewReader(archive); ; {
 		header, err := files.Next()
 		if errors.Is(err, io.EOF) {
 			return

@@ -4,7 +4,7 @@
 // The tests need neither git nor old programs. Each release has left two files in testdata:
 //
 //	RELEASE/offers.txt    one line for each name that it offered: a kind, a tab, and the name
-//	RELEASE/data.tar.gz   a cluster, a backup and embedded stores that it wrote, and their contents
+//	RELEASE/data.tar.gz   a cluster, backups and embedded stores that it wrote, and their contents
 //
 // TestRecord makes them from a checkout of the release (CONTRIBUTING.md). After that they never
 // change. testdata/exceptions.txt lists what cannot be kept, with the reasons.

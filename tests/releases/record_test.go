@@ -122,10 +122,17 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	send(oddWrites())
 	send(randomWrites(rng, 400))
 	s.storeExtras(t, c)
+	s.storeLevelOne(t, nodes[0])
 	eventually(t, func() error {
 		send(randomWrites(rng, 20))
 		return wantMergeAndSnapshot(nodes)
 	})
+	stopBackup := func() {}
+	if s.LevelOne != nil {
+		stopBackup = p.followBackup(t, nodes[1], filepath.Join(home, "continuous"))
+		send([]write{{Key: []byte(lastKey), Value: []byte("v")}})
+		s.LevelOne.writeArchive(t, p, nodes[0], home)
+	}
 	wantKeys(t, nodes[0], s.Cluster)
 	p.run(t, "cask", "backup", nodes[0].dir, filepath.Join(home, "backup"))
 	s.Backup = maps.Clone(s.Cluster)
@@ -134,6 +141,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	c = nodes[1].client(t)
 	eventually(t, func() error { return c.DBSize(ctx).Err() })
 	send(randomWrites(rng, 30)) // n1 lacks these
+	stopBackup()
 	for _, n := range nodes {
 		n.stop(syscall.SIGKILL)
 		s.Addresses = append(s.Addresses, n.peer, n.gossip)

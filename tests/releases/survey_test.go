@@ -80,6 +80,10 @@ func (p program) surveyAnswers(t *testing.T, found, want offers) {
 	ask("verify", addr, tree)
 	must(t, nodes[0].client(t).Set(t.Context(), "brief", "value", time.Hour).Err())
 	surveyCommands(t, nodes[0], found)
+	if p.accepts(t, "command\tbackup") {
+		ask("backup", addr, filepath.Join(home, "network"))
+		ask("restore", filepath.Join(home, "network"), filepath.Join(home, "from-network"), "--id", "n1")
+	}
 	for deadline := time.Now().Add(patience / 4); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
 		for _, n := range nodes { // a leader and a follower differ
 			surveyNode(t, n, found, want)
