@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestCrashSoakOfABusyStore: writers, background merges, scrubs and saved checkpoints run at the

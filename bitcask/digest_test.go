@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // digestReplica makes a log, calls change(entries) to edit it, and returns a replica that has

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestEveryFailedSyncPoisons: each sync of some puts, a merge and a checkpoint fails in turn. After

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/vfs/vfstest"
+	"github.com/raftcask/raftcask/internal/sys/vfs/vfstest"
 )
 
 // TestFullDiskOnARealFileSystem fills a small ext4 file system: writes are refused, reads go on, a

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // quiet is for tests that cause thousands of warnings.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // kindMark begins the values that the tests store with a kind. Their length says which.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/buffer"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
 // Entry is one entry of the log. The caller (Raft) chooses Index and Term. Each index is one higher

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestLogLeavesMergesTheirRoomOnAFullDisk: before this was fixed, each new entry of a replica took

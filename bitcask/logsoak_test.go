@@ -6,7 +6,7 @@ import (
 	"maps"
 	"strconv"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // replica is a machine whose store is replicated, and the log that raft gave it.

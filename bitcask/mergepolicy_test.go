@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestMergesAtStartAreNoStorm: a store that opens with much to merge does one merge at a time, and

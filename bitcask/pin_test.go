@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestPinShowsOneMomentWhateverHappens: writes, deletes, clears, merges and Adopt go on meanwhile.

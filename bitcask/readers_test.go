@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestWaitEndsWhenThoseWhoWereInsideHaveLeft: if the wait ended earlier, a get could read from a

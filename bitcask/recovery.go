@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // recover creates a new store, or loads the one in the directory.

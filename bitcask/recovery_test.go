@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestLogWithoutItsLastCommittedEntryIsRefused: the other nodes rely on this node's copy of the

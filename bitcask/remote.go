@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/bitcask/internal/backup"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // RemoteCheckpoint backs up a checkpoint that another process holds. That process calls

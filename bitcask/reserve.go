@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // A merge needs room before it frees any, so it would fail on a full disk. Therefore the store

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 func TestCommittedEntryIsNeverTruncated(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestVerifyFindsAnyFlippedByte: one byte of a closed store is damaged, in the manifest, a hint or

@@ -11,7 +11,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // OpenReadOnly opens the current contents of the store in dir. Another process may have the store

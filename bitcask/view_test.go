@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 func TestReadOnlyOpenRefusesWrites(t *testing.T) {

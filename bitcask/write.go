@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/buffer"
 	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
 // PutWithTTL is Put for a value that expires after ttl.

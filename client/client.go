@@ -88,7 +88,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/input"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // Options configures a Client. Addrs is required; everything else has a default.

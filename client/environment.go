@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raftcask/raftcask/internal/certs"
-	"github.com/raftcask/raftcask/internal/input"
+	"github.com/raftcask/raftcask/internal/sys/certs"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // FromEnvironment returns options for the cluster that the environment names. The raftcask command

@@ -10,7 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/vitals"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // Channel is the kind of a message between nodes.

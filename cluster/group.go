@@ -22,8 +22,8 @@ import (
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/feed"
-	"github.com/raftcask/raftcask/internal/vfs"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Group is one Raft group on this node: an engine with a Raft on top. Its methods are safe for

@@ -16,8 +16,8 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
-	"github.com/raftcask/raftcask/internal/vfs"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // foundingPause is the pause between two steps of the membership loop while the node is in no

@@ -10,8 +10,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/vfs"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // keepTime compares the members' clocks while this node leads.

@@ -10,8 +10,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/raftcask/raftcask/internal/buffer"
 	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
 var stringRows = []*Spec{

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/certs"
+	"github.com/raftcask/raftcask/internal/sys/certs"
 )
 
 // Credentials prove to other nodes that this node belongs to the cluster, and check the proof of

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (

@@ -69,9 +69,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/logging"
-	"github.com/raftcask/raftcask/internal/rawtcp"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/rawtcp"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"crypto/x509"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // When a secret is withdrawn, the connections that were opened with it are closed, because they

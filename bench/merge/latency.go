@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/histogram"
+	"github.com/raftcask/raftcask/internal/sys/histogram"
 )
 
 const valueBytes = 256

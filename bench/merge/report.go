@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
-	"github.com/raftcask/raftcask/internal/histogram"
+	"github.com/raftcask/raftcask/internal/sys/histogram"
 )
 
 // report is everything that the result file says.

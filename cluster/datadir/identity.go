@@ -15,7 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 const (

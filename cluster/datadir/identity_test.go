@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 func mustIdentity(t *testing.T, fs vfs.FS, want string) *IdentityStore {

@@ -6,7 +6,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // giveBack gives the files that root has written in dir to the owner of dir. Otherwise the node,

@@ -17,8 +17,8 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/lastbackup"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/lastbackup"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // Recovery describes a directory whose cluster has lost its quorum.

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // RestoreAndReplay is Restore for a backup that has later log entries. After the copy it calls

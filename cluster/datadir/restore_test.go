@@ -11,8 +11,8 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/vfs"
-	"github.com/raftcask/raftcask/internal/vfs/vfstest"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/vfstest"
 )
 
 // TestRestoreIntoWhatOperatorsHave: the target may be missing, a link to an empty directory, or a

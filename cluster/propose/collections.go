@@ -14,8 +14,8 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/internal/tree"
-	"github.com/raftcask/raftcask/internal/wait"
 )
 
 // maxRecordBytes is the longest value that the engine stores. A leaf may be longer than a client's

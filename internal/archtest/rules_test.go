@@ -44,23 +44,23 @@ var rules = []rule{
 		reason:   "internal packages are the ground floor: everything may stand on them, they stand on the standard library",
 	},
 	{
-		packages: "internal/certs",
-		own:      []string{"internal/input"},
+		packages: "internal/sys/certs",
+		own:      []string{"internal/sys/input"},
 		reason:   "the SDK reads certificates too, so it needs nothing but files",
 	},
 	{
-		packages: "internal/buffer",
+		packages: "internal/sys/buffer",
 		others:   []string{xSys},
 		reason:   "how memory is allocated depends only on the operating system",
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/wait", "internal/logging", "internal/note", "internal/receipt", "internal/setting", "internal/pubsub"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/sys/wait", "internal/sys/logging", "internal/note", "internal/receipt", "internal/setting", "internal/pubsub"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
 		packages: "internal/door",
-		own:      []string{"command", "command/acl", "internal/dispatch", "internal/fdlimit"},
+		own:      []string{"command", "command/acl", "internal/dispatch", "internal/sys/fdlimit"},
 		reason:   "the door leads HTTP requests to the dispatcher, and knows nothing behind it",
 	},
 	{
@@ -70,17 +70,17 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/feed",
-		own:      []string{"internal/keyspace", "internal/wait"},
+		own:      []string{"internal/keyspace", "internal/sys/wait"},
 		reason:   "it reads a log through an interface, and knows neither Raft nor clients",
 	},
 	{
 		packages: "internal/pubsub",
-		own:      []string{"command", "command/glob", "internal/feed", "internal/keyspace", "internal/note", "internal/wait"},
+		own:      []string{"command", "command/glob", "internal/feed", "internal/keyspace", "internal/note", "internal/sys/wait"},
 		reason:   "the hub turns entries of the feed into messages, and knows neither sockets nor users",
 	},
 	{
-		packages: "internal/lastbackup",
-		own:      []string{"internal/vfs"},
+		packages: "internal/sys/lastbackup",
+		own:      []string{"internal/sys/vfs"},
 		reason:   "it is one file in a data directory",
 	},
 	{
@@ -94,28 +94,28 @@ var rules = []rule{
 		reason:   "a tree is made of records, whoever stores them and whatever its items mean",
 	},
 	{
-		packages: "internal/vfs",
+		packages: "internal/sys/vfs",
 		others:   []string{flock, xSys},
 		reason:   "the door to the disk is below every package that uses it",
 	},
 	{
-		packages: "internal/vfs/diskfault",
-		own:      []string{"internal/vfs"},
+		packages: "internal/sys/vfs/diskfault",
+		own:      []string{"internal/sys/vfs"},
 		reason:   "the disk that the integration tests break is one more file system; no product package imports it (TestProductHasNoFaults)",
 	},
 	{
-		packages: "internal/vfs/vfstest",
+		packages: "internal/sys/vfs/vfstest",
 		reason:   "a disk for tests: it needs mount and mkfs, and no product package needs it",
 	},
 	{
 		packages: "bitcask",
-		own:      []string{"internal/buffer", "internal/vfs", "internal/wait", "bitcask/internal/...", "internal/keyspace"},
+		own:      []string{"internal/sys/buffer", "internal/sys/vfs", "internal/sys/wait", "bitcask/internal/...", "internal/keyspace"},
 		others:   []string{xxhash, xSys},
 		reason:   "the engine is a library by itself: of Raft it knows only that an entry has an index, a term and a kind",
 	},
 	{
 		packages: "bitcask/internal/...",
-		own:      []string{"internal/buffer", "internal/vfs", "bitcask/internal/...", "internal/keyspace", "internal/tree"},
+		own:      []string{"internal/sys/buffer", "internal/sys/vfs", "bitcask/internal/...", "internal/keyspace", "internal/tree"},
 		others:   []string{xxhash, xSys},
 		reason:   "the engine's parts are as free of Raft, network and flags as the engine itself",
 	},
@@ -133,7 +133,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/members", "command/internal/rdb", "internal/receipt", "internal/buffer", "internal/keyspace", "internal/tree", "internal/note"},
+		own:      []string{"command/glob", "command/internal/members", "command/internal/rdb", "internal/receipt", "internal/sys/buffer", "internal/keyspace", "internal/tree", "internal/note"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
 	},
 	{
@@ -179,7 +179,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/internal/clustertest",
-		own:      []string{"bitcask", "internal/vfs"},
+		own:      []string{"bitcask", "internal/sys/vfs"},
 		others:   []string{raft},
 		reason:   "what the tests of the cluster's packages share: no product package needs it",
 	},
@@ -191,18 +191,18 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/internal/clock",
-		own:      []string{"internal/vfs"},
+		own:      []string{"internal/sys/vfs"},
 		others:   []string{xSys},
 		reason:   "the cluster's time follows from readings of clocks; who is asked for them is not its business",
 	},
 	{
 		packages: "cluster/internal/confirm",
-		own:      []string{"cluster/propose", "cluster/internal/clock", "internal/wait"},
+		own:      []string{"cluster/propose", "cluster/internal/clock", "internal/sys/wait"},
 		reason:   "who still leads follows from terms and clocks; how the voters are reached is not its business",
 	},
 	{
 		packages: "cluster/internal/gossip",
-		own:      []string{"cluster/datadir", "cluster/internal/saferaft", "internal/logging", "internal/vfs", "internal/wait"},
+		own:      []string{"cluster/datadir", "cluster/internal/saferaft", "internal/sys/logging", "internal/sys/vfs", "internal/sys/wait"},
 		others:   []string{raft, memberlist},
 		reason:   "gossip says who is there; what follows from that, the cluster decides",
 	},
@@ -238,7 +238,7 @@ var rules = []rule{
 	},
 	{
 		packages: "transport/resp/internal/wire",
-		own:      []string{"command", "internal/buffer", "internal/rawtcp"},
+		own:      []string{"command", "internal/sys/buffer", "internal/sys/rawtcp"},
 		reason:   "the protocol turns bytes into arguments and replies into bytes: other packages know who sends them and what they mean",
 	},
 	{
@@ -249,7 +249,7 @@ var rules = []rule{
 	},
 	{
 		packages: "client",
-		own:      []string{"client/internal/renewal", "internal/input", "internal/certs"},
+		own:      []string{"client/internal/renewal", "internal/sys/input", "internal/sys/certs"},
 		reason:   "the SDK is linked into other people's programs: it must not bring the server along",
 	},
 	{
@@ -284,7 +284,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/doctor",
-		own:      []string{"cluster", "cmd/node/cli", "internal/vitals"},
+		own:      []string{"cluster", "cmd/node/cli", "internal/sys/vitals"},
 		reason:   "it judges what the nodes have reported, and asks nobody itself",
 	},
 	{
@@ -305,7 +305,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/backup",
-		own:      []string{"bitcask", "client", "cluster/datadir", "cmd/internal/paths", "cmd/node/cli", "internal/entrylog", "internal/vfs", "internal/wait"},
+		own:      []string{"bitcask", "client", "cluster/datadir", "cmd/internal/paths", "cmd/node/cli", "internal/entrylog", "internal/sys/vfs", "internal/sys/wait"},
 		others:   []string{cobra},
 		reason:   "it joins a connection to the engine's backup, and builds no node",
 	},
@@ -316,37 +316,37 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/cli",
-		own:      []string{"client", "internal/input", "internal/logging"},
+		own:      []string{"client", "internal/sys/input", "internal/sys/logging"},
 		others:   []string{cobra, pflag, yaml, xSys},
 		reason:   "the code that all subcommands share imports none of them",
 	},
 	{
 		packages: "cmd/node/dev",
-		own:      []string{"cmd/node/cli", "internal/logging", "internal/wait"},
+		own:      []string{"cmd/node/cli", "internal/sys/logging", "internal/sys/wait"},
 		others:   []string{cobra, flock},
 		reason:   "a local cluster is made of processes: it needs their command line and their ports, and nothing of the node",
 	},
 	{
 		packages: "cmd/node/cask",
-		own:      []string{"bitcask", "cluster/datadir", "cmd/internal/backup", "cmd/internal/paths", "cmd/node/cli", "cmd/node/server", "command", "internal/keyspace", "internal/lastbackup", "internal/vfs"},
+		own:      []string{"bitcask", "cluster/datadir", "cmd/internal/backup", "cmd/internal/paths", "cmd/node/cli", "cmd/node/server", "command", "internal/keyspace", "internal/sys/lastbackup", "internal/sys/vfs"},
 		others:   []string{cobra},
 		reason:   "these subcommands work on files: they are no clients",
 	},
 	{
 		packages: "cmd/internal/fromredis",
-		own:      []string{"client", "cmd/node/cli", "internal/input"},
+		own:      []string{"client", "cmd/node/cli", "internal/sys/input"},
 		others:   []string{cobra, goRedis, pflag, xSync},
 		reason:   "it reads a Redis server with the client of Redis, and writes to a cluster by the SDK",
 	},
 	{
 		packages: "cmd/node/bulk",
-		own:      []string{"client", "cmd/internal/fromredis", "cmd/node/cli", "internal/input", "internal/keyspace"},
+		own:      []string{"client", "cmd/internal/fromredis", "cmd/node/cli", "internal/sys/input", "internal/keyspace"},
 		others:   []string{cobra, xSync},
 		reason:   "import, export and verify use a cluster as everybody can, by the SDK",
 	},
 	{
 		packages: "cmd/node/bench",
-		own:      []string{"client", "cmd/node/cli", "internal/histogram"},
+		own:      []string{"client", "cmd/node/cli", "internal/sys/histogram"},
 		others:   []string{cobra, xSync, xSys},
 		reason:   "what it measures is what every program with the SDK sees",
 	},
@@ -358,7 +358,7 @@ var rules = []rule{
 	},
 	{
 		packages: "tests/...",
-		own:      []string{"client", "tests/...", "internal/vfs/diskfault"},
+		own:      []string{"client", "tests/...", "internal/sys/vfs/diskfault"},
 		others:   []string{goRedis, rueidis, porcupine, xSync, xSys},
 		reason:   "the integration tests come in by the front door, as a user does: processes, ports, files; and break the disk below. No product package may import their harness: no row allows it",
 	},

@@ -43,8 +43,8 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/feed"
-	"github.com/raftcask/raftcask/internal/logging"
 	"github.com/raftcask/raftcask/internal/pubsub"
+	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
 // Backend answers what the dispatcher cannot answer by itself. Many clients call it at the same

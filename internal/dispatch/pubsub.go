@@ -5,10 +5,10 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
-	"github.com/raftcask/raftcask/internal/logging"
 	"github.com/raftcask/raftcask/internal/note"
 	"github.com/raftcask/raftcask/internal/pubsub"
 	"github.com/raftcask/raftcask/internal/setting"
+	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
 func (d *Dispatcher) newHub() *pubsub.Hub {

@@ -41,7 +41,7 @@ import (
 	"sync/atomic"
 
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/fdlimit"
 )
 
 // Config says who may come in. Dispatcher, Local and MaxConns are required.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (

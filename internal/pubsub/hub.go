@@ -39,7 +39,7 @@ import (
 	"github.com/raftcask/raftcask/internal/feed"
 	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/note"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Feed is what the hub needs of a *feed.Feed.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/vfs/diskfault"
+	"github.com/raftcask/raftcask/internal/sys/vfs/diskfault"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 

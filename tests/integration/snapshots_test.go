@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/vfs/diskfault"
+	"github.com/raftcask/raftcask/internal/sys/vfs/diskfault"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/integration/netfault"
 )

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
 // errorLog takes the lines of net/http, which has no other way to report its errors. Anybody who

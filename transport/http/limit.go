@@ -8,7 +8,7 @@ import (
 	nethttp "net/http"
 	"sync"
 
-	"github.com/raftcask/raftcask/internal/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/fdlimit"
 )
 
 // crowd limits the number of open connections. At the limit, a new connection replaces the one on

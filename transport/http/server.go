@@ -28,7 +28,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/raftcask/raftcask/internal/door"
-	"github.com/raftcask/raftcask/internal/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/fdlimit"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/turns"
+	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
 // TestClientThatHoldsMostIsClosed: unfinished commands and unread replies of all clients share one

@@ -39,7 +39,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/turns"
+	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
 // Backend answers what a session cannot answer by itself. Many sessions call it at the same time.

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/fdlimit"
-	"github.com/raftcask/raftcask/internal/logging"
-	"github.com/raftcask/raftcask/internal/rawtcp"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/rawtcp"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Server accepts connections and runs a session on each.

@@ -8,7 +8,7 @@ import (
 	"math"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // Origin says where a backup of a replicated store came from. The backup records it.

@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // SettleTries limits how often a directory is read again because another process changes it.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 func encodeBatch(term uint64, records ...*Record) []byte {

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // The names of files in a store, and the format of the manifest.

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/buffer"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // A get reads a small record through a shared memory map of the segment, because a system call

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // Operators keep files of their own beside those of a store, such as a copy of a segment before a

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // VerifyReport is the result of Verify.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestRestartedNodeKnowsTheTime: the node's wall clock is wrong, and it has nobody to ask.

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/cluster/propose"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Coalescer lets many callers share the answer to one question. It never asks twice at the same

@@ -27,8 +27,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
-	"github.com/raftcask/raftcask/internal/logging"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Member is what a node says about itself by gossip.

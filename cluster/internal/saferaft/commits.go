@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // raft tells a follower of a commit with the next entries, or when a timer ends. That timer runs in

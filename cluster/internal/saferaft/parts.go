@@ -3,7 +3,7 @@ package saferaft
 import (
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/internal/buffer"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
 // raft's transport decodes the data of an entry 256 KiB at a time. Each time, it copies everything

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // raft checks for its leader only when a random timer of one to two heartbeat time-outs ends. If

@@ -17,8 +17,8 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/internal/entrylog"
-	"github.com/raftcask/raftcask/internal/vfs"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/entrylog"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // The directory of "backup --follow" is a history: whole backups, and the log between them.

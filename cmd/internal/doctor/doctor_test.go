@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/internal/vitals"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 var now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/vitals"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/input"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // expiryTolerance is by how much the expiry times of a key may differ. Each of them is measured

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/vfs"
-	"github.com/raftcask/raftcask/internal/vfs/diskfault"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/diskfault"
 )
 
 // clock is the clock for expiry times. The integration tests make it jump.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/certs/certtest"
+	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 )
 
 func TestHealthNeedsNoLoginAndLeavesNoTrace(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/certs/certtest"
+	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 	"github.com/raftcask/raftcask/transport"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/cmd/node/server"
-	"github.com/raftcask/raftcask/internal/input"
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/sys/input"
+	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/transport"
 )
 

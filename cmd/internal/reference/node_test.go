@@ -22,7 +22,7 @@ import (
 
 	"github.com/raftcask/raftcask/cmd/internal/program"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/certs/certtest"
+	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 )
 
 // node is the leader of a cluster in this process. It has a standby, a certificate and an audit

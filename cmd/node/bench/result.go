@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/internal/histogram"
+	"github.com/raftcask/raftcask/internal/sys/histogram"
 )
 
 // meter counts the outcomes of the requests.

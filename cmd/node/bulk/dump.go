@@ -12,8 +12,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/raftcask/raftcask/internal/input"
 	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // maxKeyBytes is the longest key of the store, less the room that its flags need.

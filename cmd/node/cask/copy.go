@@ -11,8 +11,8 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/lastbackup"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/lastbackup"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 func newBackup() *cobra.Command {

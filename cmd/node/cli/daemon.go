@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
 // lastWords is how long the end of a process waits for the reader of its log.

@@ -1,6 +1,6 @@
 package cli
 
-import "github.com/raftcask/raftcask/internal/input"
+import "github.com/raftcask/raftcask/internal/sys/input"
 
 // These variables contain the secret and the password, for users who do not keep them in files. No
 // flag contains them, because everybody on the machine can read a command line.

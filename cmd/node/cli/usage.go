@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/raftcask/raftcask/internal/input"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // ErrReported is the error of a command that has already told the user what went wrong, for example

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/input"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 func TestValues(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
 // These are the distances of a node's other ports from its RESP port. Tools depend on them.

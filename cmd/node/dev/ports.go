@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // checkPorts checks whether the ports are free before anything is started. Otherwise awaitServing

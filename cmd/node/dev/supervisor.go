@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // supervisor starts the processes of a cluster and watches them. Only the goroutine that calls run

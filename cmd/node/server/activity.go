@@ -5,7 +5,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/vitals"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // activityMeter makes the part of the vitals from which the charts of the console come.

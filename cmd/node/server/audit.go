@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/raftcask/raftcask/internal/logging"
+	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
 // auditPatience is how long a command waits for its line in the audit log. So the line is normally

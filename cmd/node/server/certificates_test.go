@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
-	"github.com/raftcask/raftcask/internal/certs/certtest"
+	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 	"github.com/raftcask/raftcask/transport"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/certs"
+	"github.com/raftcask/raftcask/internal/sys/certs"
 )
 
 // ClientTLS names the PEM files that protect the RESP and HTTP ports. The node reads them again

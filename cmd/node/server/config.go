@@ -14,7 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command/eval"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Config is the configuration of a node. DataDir, the four addresses, Engine.MaxValueBytes,

@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/fdlimit"
 )
 
 const (

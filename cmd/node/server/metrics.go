@@ -10,7 +10,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/node/server/executor"
 	"github.com/raftcask/raftcask/cmd/node/server/machine"
-	"github.com/raftcask/raftcask/internal/lastbackup"
+	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 )
 
 // newRegistry returns a registry with the standard metrics of a Go process, and those of raft and

@@ -7,9 +7,9 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/node/server/machine"
-	"github.com/raftcask/raftcask/internal/fdlimit"
-	"github.com/raftcask/raftcask/internal/vitals"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // measureEvery is the time between two measurements of the vitals.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/vfs/vfstest"
+	"github.com/raftcask/raftcask/internal/sys/vfs/vfstest"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 

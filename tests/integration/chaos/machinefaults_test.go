@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/vfs/diskfault"
+	"github.com/raftcask/raftcask/internal/sys/vfs/diskfault"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 

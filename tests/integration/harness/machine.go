@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/vfs/diskfault"
+	"github.com/raftcask/raftcask/internal/sys/vfs/diskfault"
 )
 
 // Machine is the disk and the clock below one node, which a test can break at run time. The node

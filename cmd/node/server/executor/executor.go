@@ -26,8 +26,8 @@ import (
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/turns"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Group is what the executor needs of a *cluster.Group.

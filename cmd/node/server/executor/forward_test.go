@@ -22,7 +22,7 @@ import (
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/keyspace"
 	"github.com/raftcask/raftcask/internal/receipt"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/transport"
 )
 

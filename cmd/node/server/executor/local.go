@@ -10,7 +10,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/turns"
+	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
 // local executes batches on this node while it leads.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/turns"
+	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
 // reader is the transaction of commands that read. Package turns limits how many commands read much

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/turns"
+	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
 // slowTx takes a second to count keys, and 2 ms for each page of a scan.

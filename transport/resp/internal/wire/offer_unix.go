@@ -6,7 +6,7 @@ import (
 	"errors"
 	"syscall"
 
-	"github.com/raftcask/raftcask/internal/rawtcp"
+	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 )
 
 // writeNow writes parts to a socket until it accepts no more, and returns how many bytes it took.

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/buffer"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
 const (

@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/lastbackup"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/lastbackup"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (

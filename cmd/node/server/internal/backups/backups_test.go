@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/lastbackup"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/lastbackup"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // withKeeper runs a test in simulated time. The store has one entry, and so has the leader.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/internal/vitals"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // scene is a cluster of three that a History looks at once a second.

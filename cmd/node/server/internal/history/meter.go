@@ -3,7 +3,7 @@ package history
 import (
 	"math"
 
-	"github.com/raftcask/raftcask/internal/vitals"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // meter turns the counters of one node into its share of the points.

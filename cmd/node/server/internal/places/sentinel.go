@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // masterName is the name under which clients of Redis Sentinel ask for the leader. Their manuals

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/certs"
-	"github.com/raftcask/raftcask/internal/input"
-	"github.com/raftcask/raftcask/internal/wait"
+	"github.com/raftcask/raftcask/internal/sys/certs"
+	"github.com/raftcask/raftcask/internal/sys/input"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // unlocked is a disk without locks. A process that "dies" in these tests lives on, and would keep

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // Rule makes matching operations fail. If several rules match, the first one applies.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/vfs/vfstest"
+	"github.com/raftcask/raftcask/internal/sys/vfs/vfstest"
 )
 
 // TestPreallocateOnFullDiskGivesBackWhatItFound: if the disk is too small for a preallocation, ext4

@@ -17,7 +17,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/input"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // LoadPair reads a certificate with its chain, and its key. Both may be in one file.

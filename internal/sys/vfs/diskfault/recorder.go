@@ -9,7 +9,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/raftcask/raftcask/internal/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // recorder passes all operations on to a file system. Before each change it notes how to undo the

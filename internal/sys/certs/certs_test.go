@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/certs/certtest"
+	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 )
 
 func TestFileIsReadOrTheErrorSaysWhatItHolds(t *testing.T) {
