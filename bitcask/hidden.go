@@ -1,6 +1,6 @@
 package bitcask
 
-import "github.com/raftcask/raftcask/internal/keyspace"
+import "github.com/raftcask/raftcask/internal/data/keyspace"
 
 // KeyCount divides the keys of a store by who may see them. A node keeps its own state in hidden
 // keys, which begin with "\x00raftcask:". The engine only counts them apart: it reads and writes

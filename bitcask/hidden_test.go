@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 func TestHiddenKeysAreCountedApart(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/bitcask/internal/order"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // ErrUnordered means that the store does not have its keys in order: Options.Ordered is not set, or

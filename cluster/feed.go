@@ -9,7 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/propose"
-	"github.com/raftcask/raftcask/internal/feed"
+	"github.com/raftcask/raftcask/internal/data/feed"
 )
 
 // Feed returns the feed of the group's applied entries.

@@ -21,7 +21,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/feed"
+	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )

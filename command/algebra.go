@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/command/internal/members"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var resultLimited = differs("The result may have 64 MiB.")

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/tree"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 var errWrongType = Err("WRONGTYPE Operation against a key holding the wrong kind of value")

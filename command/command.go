@@ -50,7 +50,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
 // Class says who answers a command, and which data it uses.

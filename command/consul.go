@@ -21,7 +21,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const consulSyntax = "verb key value flags index session [verb key value flags index session ...]"

@@ -6,7 +6,7 @@ package command
 import (
 	"bytes"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // databaseCounter is a Tx that can hold the databases 1 to 15.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/command/internal/rdb"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/tree"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 var dumpRows = []*Spec{

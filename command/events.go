@@ -5,8 +5,8 @@ package command
 // back with it. The proposer reports the events "new" and "expired" itself.
 
 import (
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 // eventClass is one of the classes that notify-keyspace-events switches on and off.

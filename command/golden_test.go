@@ -15,7 +15,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/describe"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var update = flag.Bool("update", false, "write what the commands answer into testdata/*.txt")

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/command/internal/members"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var unordered = differs("The order means nothing, also in a small collection.")

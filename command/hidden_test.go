@@ -6,7 +6,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/commandtest"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // TestClientOfAnOldNodeCannotSetTheLevel: a node without levels does not know the key, and forwards

@@ -5,7 +5,7 @@ package command
 import (
 	"bytes"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var keyRows = []*Spec{

@@ -20,8 +20,8 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 var leaseRows = []*Spec{

@@ -3,7 +3,7 @@ package command
 import (
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // level is the option for Spec.Level.

@@ -12,7 +12,7 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/command/glob"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // typed sets the group and the feature level of the rows of one type.

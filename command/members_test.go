@@ -12,8 +12,8 @@ import (
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/eval"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 // observed is a data set at feature level 1. It records keyspace events, and counts reads.

@@ -8,8 +8,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
 // once is the command without an inner one, which settles a ticket.

@@ -6,7 +6,7 @@ package command
 import (
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 const (

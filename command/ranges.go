@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var rangeRows = []*Spec{

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/command/internal/members"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var setRows = typed("set",

@@ -22,7 +22,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const (

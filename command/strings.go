@@ -10,7 +10,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 

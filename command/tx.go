@@ -3,7 +3,7 @@ package command
 import (
 	"errors"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Meta is what is known about a key without reading its value.

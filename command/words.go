@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // ParseInt accepts only the decimal form that Redis writes: no plus sign, no leading zero, no

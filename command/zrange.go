@@ -7,7 +7,7 @@ import (
 	"bytes"
 
 	"github.com/raftcask/raftcask/command/internal/members"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var zrangeRows = typed("sorted-set",

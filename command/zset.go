@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/command/internal/members"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var zsetRows = typed("sorted-set",

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // LevelOf returns the feature level in a store's data.

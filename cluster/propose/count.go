@@ -2,7 +2,7 @@ package propose
 
 import (
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Len counts the keys, including hidden ones, and expired ones that are not removed yet.

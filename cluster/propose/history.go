@@ -3,7 +3,7 @@ package propose
 import (
 	"hash/maphash"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // history remembers which entry last wrote to a key. WATCH needs it for keys that don't exist,

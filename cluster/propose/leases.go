@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // leaseGrace is how long a new leader ends no lease, so that holders can find it and renew theirs.

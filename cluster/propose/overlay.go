@@ -6,7 +6,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // effect is what an operation does to one key.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
 // A slot without a receipt means that nothing has run under it. So no receipt may vanish before its

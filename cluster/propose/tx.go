@@ -9,9 +9,9 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/note"
-	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
 // PendingVersion is the version of a key whose last write has no index yet. It is higher than any

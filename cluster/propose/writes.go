@@ -1,6 +1,6 @@
 package propose
 
-import "github.com/raftcask/raftcask/internal/keyspace"
+import "github.com/raftcask/raftcask/internal/data/keyspace"
 
 // Watchers read the log, so the log must have every write that a client was told of. An effect
 // replaces an earlier one on its key only within one write, which is a command, a transaction or a

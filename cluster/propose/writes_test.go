@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // changesOf returns the records of an entry's data as words.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 // AllChannels reports whether the user may use every channel.

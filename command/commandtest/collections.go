@@ -3,8 +3,8 @@ package commandtest
 import (
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/tree"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // Write stores a part of a collection. Its effect is `write list "k"`; nodes have none.

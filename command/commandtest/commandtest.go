@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Memory is a map that implements command.Tx. Run and Exec may be called concurrently. Only the

@@ -55,7 +55,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/feed", "internal/keyspace", "internal/sys/wait", "internal/sys/logging", "internal/note", "internal/receipt", "internal/setting", "internal/pubsub"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/data/feed", "internal/data/keyspace", "internal/sys/wait", "internal/sys/logging", "internal/data/note", "internal/data/receipt", "internal/setting", "internal/pubsub"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
@@ -64,18 +64,18 @@ var rules = []rule{
 		reason:   "the door leads HTTP requests to the dispatcher, and knows nothing behind it",
 	},
 	{
-		packages: "internal/note",
+		packages: "internal/data/note",
 		own:      []string{"command/glob"},
 		reason:   "the format of notes is shared by commands, the proposer and the subscribers, so it is below them all",
 	},
 	{
-		packages: "internal/feed",
-		own:      []string{"internal/keyspace", "internal/sys/wait"},
+		packages: "internal/data/feed",
+		own:      []string{"internal/data/keyspace", "internal/sys/wait"},
 		reason:   "it reads a log through an interface, and knows neither Raft nor clients",
 	},
 	{
 		packages: "internal/pubsub",
-		own:      []string{"command", "command/glob", "internal/feed", "internal/keyspace", "internal/note", "internal/sys/wait"},
+		own:      []string{"command", "command/glob", "internal/data/feed", "internal/data/keyspace", "internal/data/note", "internal/sys/wait"},
 		reason:   "the hub turns entries of the feed into messages, and knows neither sockets nor users",
 	},
 	{
@@ -89,8 +89,8 @@ var rules = []rule{
 		reason:   "it reads the values of CONFIG SET; what they mean belongs to the part that has the setting",
 	},
 	{
-		packages: "internal/tree",
-		own:      []string{"internal/keyspace"},
+		packages: "internal/data/tree",
+		own:      []string{"internal/data/keyspace"},
 		reason:   "a tree is made of records, whoever stores them and whatever its items mean",
 	},
 	{
@@ -109,13 +109,13 @@ var rules = []rule{
 	},
 	{
 		packages: "bitcask",
-		own:      []string{"internal/sys/buffer", "internal/sys/vfs", "internal/sys/wait", "bitcask/internal/...", "internal/keyspace"},
+		own:      []string{"internal/sys/buffer", "internal/sys/vfs", "internal/sys/wait", "bitcask/internal/...", "internal/data/keyspace"},
 		others:   []string{xxhash, xSys},
 		reason:   "the engine is a library by itself: of Raft it knows only that an entry has an index, a term and a kind",
 	},
 	{
 		packages: "bitcask/internal/...",
-		own:      []string{"internal/sys/buffer", "internal/sys/vfs", "bitcask/internal/...", "internal/keyspace", "internal/tree"},
+		own:      []string{"internal/sys/buffer", "internal/sys/vfs", "bitcask/internal/...", "internal/data/keyspace", "internal/data/tree"},
 		others:   []string{xxhash, xSys},
 		reason:   "the engine's parts are as free of Raft, network and flags as the engine itself",
 	},
@@ -133,12 +133,12 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/members", "command/internal/rdb", "internal/receipt", "internal/sys/buffer", "internal/keyspace", "internal/tree", "internal/note"},
+		own:      []string{"command/glob", "command/internal/members", "command/internal/rdb", "internal/data/receipt", "internal/sys/buffer", "internal/data/keyspace", "internal/data/tree", "internal/data/note"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
 	},
 	{
 		packages: "command/internal/members",
-		own:      []string{"internal/tree"},
+		own:      []string{"internal/data/tree"},
 		others:   []string{xxhash},
 		reason:   "the layout of hashes and sorted sets is a matter of items in a tree, not of commands or replies",
 	},
@@ -157,12 +157,12 @@ var rules = []rule{
 	},
 	{
 		packages: "command/acl",
-		own:      []string{"command", "command/glob", "internal/note"},
+		own:      []string{"command", "command/glob", "internal/data/note"},
 		reason:   "who may do what is decided on commands and their arguments alone; connections and nodes ask",
 	},
 	{
 		packages: "command/commandtest",
-		own:      []string{"command", "internal/keyspace", "internal/tree"},
+		own:      []string{"command", "internal/data/keyspace", "internal/data/tree"},
 		reason:   "a transaction in memory for tests: it needs what a command sees, and no product package needs it",
 	},
 	{
@@ -269,7 +269,7 @@ var rules = []rule{
 	},
 	{
 		packages: "client/internal/demo",
-		own:      []string{"command", "command/acl", "command/commandtest", "command/describe", "command/eval", "internal/keyspace", "transport/resp"},
+		own:      []string{"command", "command/acl", "command/commandtest", "command/describe", "command/eval", "internal/data/keyspace", "transport/resp"},
 		reason:   "the Redis port before a map, for the SDK's tests and examples: no product package needs it",
 	},
 	{
@@ -305,7 +305,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/backup",
-		own:      []string{"bitcask", "client", "cluster/datadir", "cmd/internal/paths", "cmd/node/cli", "internal/entrylog", "internal/sys/vfs", "internal/sys/wait"},
+		own:      []string{"bitcask", "client", "cluster/datadir", "cmd/internal/paths", "cmd/node/cli", "internal/data/entrylog", "internal/sys/vfs", "internal/sys/wait"},
 		others:   []string{cobra},
 		reason:   "it joins a connection to the engine's backup, and builds no node",
 	},
@@ -328,7 +328,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/cask",
-		own:      []string{"bitcask", "cluster/datadir", "cmd/internal/backup", "cmd/internal/paths", "cmd/node/cli", "cmd/node/server", "command", "internal/keyspace", "internal/sys/lastbackup", "internal/sys/vfs"},
+		own:      []string{"bitcask", "cluster/datadir", "cmd/internal/backup", "cmd/internal/paths", "cmd/node/cli", "cmd/node/server", "command", "internal/data/keyspace", "internal/sys/lastbackup", "internal/sys/vfs"},
 		others:   []string{cobra},
 		reason:   "these subcommands work on files: they are no clients",
 	},
@@ -340,7 +340,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/bulk",
-		own:      []string{"client", "cmd/internal/fromredis", "cmd/node/cli", "internal/sys/input", "internal/keyspace"},
+		own:      []string{"client", "cmd/internal/fromredis", "cmd/node/cli", "internal/sys/input", "internal/data/keyspace"},
 		others:   []string{cobra, xSync},
 		reason:   "import, export and verify use a cluster as everybody can, by the SDK",
 	},

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/feed"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const (

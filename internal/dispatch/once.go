@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
 var once, _ = command.Find([]byte("once"))

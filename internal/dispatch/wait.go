@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/feed"
+	"github.com/raftcask/raftcask/internal/data/feed"
 )
 
 // CutOff ends a wait on a node that cannot tell whether anything has changed. Nobody may modify it.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/glob"
-	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 const (

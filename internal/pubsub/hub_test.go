@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command/glob"
-	"github.com/raftcask/raftcask/internal/feed"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 // fakeFeed is a log whose entries a test writes. Next sees them only after flow.

@@ -10,9 +10,9 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/raftcask/raftcask/internal/feed"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/note"
+	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command/eval"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // family describes the commands of one type.

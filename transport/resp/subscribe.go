@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/note"
 	"github.com/raftcask/raftcask/internal/pubsub"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // transaction has the commands of a connection since MULTI, and the keys that the connection

@@ -33,7 +33,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/raftcask/raftcask/bitcask/internal/offheap"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const (

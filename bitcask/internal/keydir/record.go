@@ -3,7 +3,7 @@ package keydir
 import (
 	"encoding/binary"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // record is one key in an arena. The slot that points to it says where the value is on disk. The

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/bitcask/internal/offheap"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // An arena is compacted when more than 1/garbageDen of it is garbage. So at most seven bytes are

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/tree"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // Collections checks the live records of collections. The zero value is ready for use.

@@ -15,7 +15,7 @@ import (
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/command/eval"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/entrylog"
+	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/entrylog"
+	"github.com/raftcask/raftcask/internal/data/entrylog"
 )
 
 func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {

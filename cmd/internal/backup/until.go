@@ -12,7 +12,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/internal/entrylog"
+	"github.com/raftcask/raftcask/internal/data/entrylog"
 )
 
 // target is the moment to restore: the entries up to an index that were made before a time.

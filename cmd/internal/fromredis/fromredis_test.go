@@ -13,7 +13,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/cli"
 	redis "github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/commandtest"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // side runs commands on a data set in memory. If play returns true, its result is the answer.

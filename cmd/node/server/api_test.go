@@ -21,9 +21,9 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/door"
-	"github.com/raftcask/raftcask/internal/keyspace"
 )
 
 // api is a client of the HTTP API of a cluster of one node.

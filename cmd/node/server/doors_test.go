@@ -36,7 +36,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/transport"
 )
 

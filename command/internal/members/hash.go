@@ -18,7 +18,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/raftcask/raftcask/internal/tree"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // Hash is a hash or a set. Its names have ranks, in an order that means nothing.

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"math"
 
-	"github.com/raftcask/raftcask/internal/tree"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // Sorted is a sorted set. Each member has two items, so the first half of the tree is in the order

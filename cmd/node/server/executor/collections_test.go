@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/command/commandtest"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 func TestLongReadOfACollectionLeavesTheProposer(t *testing.T) {

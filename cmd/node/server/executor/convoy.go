@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
 // convoy is a message with the writes of many clients, while the leader evaluates it (forward.go

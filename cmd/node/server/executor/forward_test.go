@@ -20,8 +20,8 @@ import (
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/transport"
 )

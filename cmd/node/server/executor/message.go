@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/keyspace"
-	"github.com/raftcask/raftcask/internal/receipt"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
 // From feature level 1 on, a follower has two more requests to its leader. Their first byte

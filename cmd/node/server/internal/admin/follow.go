@@ -7,9 +7,9 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/entrylog"
+	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/entrylog"
-	"github.com/raftcask/raftcask/internal/feed"
 )
 
 // maxLogBytes is the size at which a reply of BACKUP-LOG gets no further entry.

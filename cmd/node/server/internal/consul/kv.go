@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/door"
-	"github.com/raftcask/raftcask/internal/feed"
 )
 
 // entry is a key, as Consul shows it.

@@ -19,8 +19,8 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/view"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
-	"github.com/raftcask/raftcask/internal/feed"
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/pubsub"
 	"github.com/raftcask/raftcask/transport/resp"
 )

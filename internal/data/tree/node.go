@@ -9,7 +9,7 @@ import (
 	"math/bits"
 	"math/rand/v2"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const idBytes = 10

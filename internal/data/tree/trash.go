@@ -4,7 +4,7 @@ package tree
 // makes its subtrees unreachable, and Collect replaces it in one entry too. So at every entry,
 // exactly one head or one record of trash reaches each node.
 
-import "github.com/raftcask/raftcask/internal/keyspace"
+import "github.com/raftcask/raftcask/internal/data/keyspace"
 
 // Discard returns the record of trash that takes over the nodes of a head. It returns false if the
 // head has no nodes, or is malformed.

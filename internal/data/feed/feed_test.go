@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // node is a log in memory, and a cluster that it can be cut off from.

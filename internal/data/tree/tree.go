@@ -34,7 +34,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/raftcask/raftcask/internal/keyspace"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // MaxWriteBytes limits how much of a tree may change between Open and Save. A single large item
