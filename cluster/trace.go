@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/trace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
-	"github.com/raftcask/raftcask/internal/trace"
 )
 
 // traceRequest is the argument of opTrace. It begins a trace, or ends it and asks for its result.

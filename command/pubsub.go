@@ -1,7 +1,7 @@
 package command
 
 // PUBLISH is a write without changes: it adds a note to its log entry. Each node passes the notes
-// of the entries that it applies to its own subscribers (package internal/pubsub).
+// of the entries that it applies to its own subscribers (package internal/dispatch/pubsub).
 
 import (
 	"strings"

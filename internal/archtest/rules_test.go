@@ -55,7 +55,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/data/feed", "internal/data/keyspace", "internal/sys/wait", "internal/sys/logging", "internal/data/note", "internal/data/receipt", "internal/setting", "internal/pubsub"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/data/feed", "internal/data/keyspace", "internal/sys/wait", "internal/sys/logging", "internal/data/note", "internal/data/receipt", "internal/dispatch/setting", "internal/dispatch/pubsub"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
@@ -74,7 +74,7 @@ var rules = []rule{
 		reason:   "it reads a log through an interface, and knows neither Raft nor clients",
 	},
 	{
-		packages: "internal/pubsub",
+		packages: "internal/dispatch/pubsub",
 		own:      []string{"command", "command/glob", "internal/data/feed", "internal/data/keyspace", "internal/data/note", "internal/sys/wait"},
 		reason:   "the hub turns entries of the feed into messages, and knows neither sockets nor users",
 	},
@@ -84,7 +84,7 @@ var rules = []rule{
 		reason:   "it is one file in a data directory",
 	},
 	{
-		packages: "internal/setting",
+		packages: "internal/dispatch/setting",
 		own:      []string{"command", "command/describe"},
 		reason:   "it reads the values of CONFIG SET; what they mean belongs to the part that has the setting",
 	},

@@ -43,7 +43,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/data/feed"
-	"github.com/raftcask/raftcask/internal/pubsub"
+	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/data/note"
-	"github.com/raftcask/raftcask/internal/pubsub"
-	"github.com/raftcask/raftcask/internal/setting"
+	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
+	"github.com/raftcask/raftcask/internal/dispatch/setting"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/raftcask/raftcask/command/describe"
-	"github.com/raftcask/raftcask/internal/setting"
+	"github.com/raftcask/raftcask/internal/dispatch/setting"
 )
 
 // Settings returns the settings that CONFIG SET can change. A change lasts until the node stops.

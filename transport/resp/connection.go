@@ -10,7 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/pubsub"
+	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 )
 
 // clientInfo is what a client has told about itself.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/setting"
+	"github.com/raftcask/raftcask/internal/dispatch/setting"
 )
 
 // The dispatcher has these figures. They include the clients of other front ends that share it.

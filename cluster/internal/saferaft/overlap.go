@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster/internal/trace"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/trace"
 )
 
 // raft stores an entry on the leader's disk before it sends the entry to the followers. So each

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/internal/trace"
+	"github.com/raftcask/raftcask/cluster/internal/trace"
 )
 
 // stopwatch measures one step for the trace that runs. The zero value measures nothing.

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/internal/trace"
+	"github.com/raftcask/raftcask/cluster/internal/trace"
 )
 
 const (

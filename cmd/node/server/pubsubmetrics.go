@@ -3,7 +3,7 @@ package server
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/raftcask/raftcask/internal/pubsub"
+	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 )
 
 // hubCollector reads the numbers of Pub/Sub and tracking for each scrape.

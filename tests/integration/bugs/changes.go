@@ -535,12 +535,12 @@ var changes = []change{
 		{"cluster/propose/notes.go", `seen && before != writer || ef.expired`, `seen && before != writer && false || ef.expired`},
 	}},
 	// Listeners stay connected although entries have left the log before the hub has read them.
-	{"silent-gap", "internal/pubsub TestNobodyIsLeftWithAGap", `wrong listeners are disconnected`, edits{
-		{"internal/pubsub/hub.go", `h.dropAllLocked(&h.stats.Gap, err)`, ``},
+	{"silent-gap", "internal/dispatch/pubsub TestNobodyIsLeftWithAGap", `wrong listeners are disconnected`, edits{
+		{"internal/dispatch/pubsub/hub.go", `h.dropAllLocked(&h.stats.Gap, err)`, ``},
 	}},
 	// A full table forgets a key, and the client keeps its value for ever.
-	{"tracking-forgets-silently", "internal/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{
-		{"internal/pubsub/tracking.go", `l.tellLocked(Invalid, key)`, `_ = key`},
+	{"tracking-forgets-silently", "internal/dispatch/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{
+		{"internal/dispatch/pubsub/tracking.go", `l.tellLocked(Invalid, key)`, `_ = key`},
 	}},
 
 	// Streams, and moving from Redis

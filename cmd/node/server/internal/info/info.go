@@ -21,7 +21,7 @@ import (
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/pubsub"
+	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 

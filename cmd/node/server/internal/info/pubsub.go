@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/command/describe"
-	"github.com/raftcask/raftcask/internal/pubsub"
+	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 )
 
 // withListeners adds the numbers of Pub/Sub and tracking to the sections in which Redis has them.

@@ -9,7 +9,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/setting"
+	"github.com/raftcask/raftcask/internal/dispatch/setting"
 )
 
 // Settings returns what CONFIG GET shows, under the names that clients and tools expect.
