@@ -299,9 +299,9 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/program",
-		own:      []string{"cmd/internal/...", "cmd/node/...", "client", "cluster", "transport", "internal/..."},
+		own:      []string{"cmd/internal/...", "cmd/node/bench", "cmd/node/bulk", "cmd/node/cask", "cmd/node/cli", "cmd/node/dev", "client", "cluster", "transport", "internal/..."},
 		others:   []string{cobra, pflag},
-		reason:   "the command line is a client of the cluster; only cmd/node/server builds a node",
+		reason:   "the command line is a client of the cluster; only internal/server builds a node",
 	},
 	{
 		packages: "cmd/internal/backup",
@@ -328,7 +328,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/cask",
-		own:      []string{"bitcask", "cluster/datadir", "cmd/internal/backup", "cmd/internal/paths", "cmd/node/cli", "cmd/node/server", "command", "internal/data/keyspace", "internal/sys/lastbackup", "internal/sys/vfs"},
+		own:      []string{"bitcask", "cluster/datadir", "cmd/internal/backup", "cmd/internal/paths", "cmd/node/cli", "internal/server", "command", "internal/data/keyspace", "internal/sys/lastbackup", "internal/sys/vfs"},
 		others:   []string{cobra},
 		reason:   "these subcommands work on files: they are no clients",
 	},
@@ -351,8 +351,19 @@ var rules = []rule{
 		reason:   "what it measures is what every program with the SDK sees",
 	},
 	{
-		packages: "cmd/node/server/...",
-		own:      []string{"cmd/node/server/...", "bitcask", "client", "cluster", "cluster/datadir", "command", "command/acl", "command/describe", "command/eval", "fsm", "transport/...", "internal/..."},
+		packages: "cmd/node/...",
+		own:      []string{"cmd/internal/...", "cluster", "command", "internal/..."},
+		others:   []string{cobra, pflag, prometheus},
+		reason:   "these packages only keep the names of releases; no row lets the product import them",
+	},
+	{
+		packages: "internal/door/...",
+		own:      []string{"command", "internal/data/...", "internal/dispatch", "internal/door", "internal/sys/..."},
+		reason:   "the routes of the HTTP port run commands through the dispatcher, and know nothing behind it",
+	},
+	{
+		packages: "internal/server/...",
+		own:      []string{"internal/server/...", "bitcask", "client", "cluster", "cluster/datadir", "command", "command/acl", "command/describe", "command/eval", "fsm", "transport/...", "internal/..."},
 		others:   []string{raft, hclog, goMetrics, prometheus, xSys},
 		reason:   "here the parts are joined, and nowhere else",
 	},

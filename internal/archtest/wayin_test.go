@@ -19,16 +19,16 @@ var runners = []string{"Exec", "ExecStale", "Attempt", "ServeForward"}
 
 // behindTheDispatcher are the places that may use runners, and why.
 var behindTheDispatcher = map[string]string{
-	"cmd/node/server/executor/":       "it is the executor",
-	"cmd/node/server/internal/admin/": "only the dispatcher calls it, for RAFTCASK READ",
-	"cmd/node/server/server.go":       "it gives the executor to package accounts and to the peer port",
+	"internal/server/executor/": "it is the executor",
+	"internal/server/admin/":    "only the dispatcher calls it, for RAFTCASK READ",
+	"internal/server/server.go": "it gives the executor to package accounts and to the peer port",
 }
 
 // TestFrontEndsHaveNoOtherWayIn: a port that ran a command itself would skip the ACL, and could
 // write the key that holds the users. The table of imports keeps the executor from the ports. This
 // test keeps them, and the code that joins them to the node, from getting it through an interface.
 func TestFrontEndsHaveNoOtherWayIn(t *testing.T) {
-	for _, tree := range []string{"transport", "internal/door", "cmd/node/server"} {
+	for _, tree := range []string{"transport", "internal/door", "internal/server"} {
 		err := filepath.WalkDir("../../"+tree, func(path string, _ fs.DirEntry, err error) error {
 			name := strings.TrimPrefix(filepath.ToSlash(path), "../../")
 			if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {

@@ -4,7 +4,7 @@
 //	raftcask backup - | gzip > prod.tar.gz              one archive
 //	raftcask restore /backups/prod /var/lib/raftcask --id n1
 //
-// The node holds a checkpoint and serves its bytes (cmd/node/server/internal/backups). The engine
+// The node holds a checkpoint and serves its bytes (internal/server/admin/backups). The engine
 // copies and verifies them with the code of a local backup. This package joins the two.
 //
 // With --follow it also copies the log (follow.go) into a history (history.go), from which restore

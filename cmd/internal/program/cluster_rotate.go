@@ -9,7 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/cmd/node/server"
+	"github.com/raftcask/raftcask/internal/server"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/cmd/node/server"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/server"
 	"github.com/raftcask/raftcask/internal/sys/input"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/transport"

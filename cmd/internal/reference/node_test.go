@@ -131,7 +131,7 @@ func (n *node) config(t *testing.T, kind string) string {
 		t.Fatal(err)
 	}
 	rows, names := map[string]string{}, map[string][]string{}
-	inert := sources(t)["cmd/node/server/internal/info/settings.go"]
+	inert := sources(t)["internal/server/admin/info/settings.go"]
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		refusal := fmt.Sprint(n.redis.ConfigSet(t.Context(), name, "?").Err())
 		_, reason, fixed := strings.Cut(refusal, "is possible: ")
@@ -164,7 +164,7 @@ var metricTopics = []struct{ title, pattern string }{
 // metric that the source names.
 func (n *node) metrics(t *testing.T) (text string) {
 	named := slices.Concat(search(t, "", `"raftcask_(\w+)", (?:Help|ConstLabels|"[A-Z0-9])`),
-		search(t, "cmd/node/server/metrics.go", `(?:describe\(|add\(\w+, )"(\w+)"`))
+		search(t, "internal/server/metrics.go", `(?:describe\(|add\(\w+, )"(\w+)"`))
 	var scrape string
 	await(t, func() error {
 		response, err := n.web.Get(n.metricsURL)

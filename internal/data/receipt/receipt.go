@@ -9,7 +9,7 @@
 //     be refused if it is still on its way. The sender may send it again with the next number.
 //
 // Clients do this with ONCE (command/once.go). A node does it for the writes that it forwards
-// (cmd/node/server/executor). The proposer keeps the receipts (cluster/propose/receipts.go).
+// (internal/server/executor). The proposer keeps the receipts (cluster/propose/receipts.go).
 //
 // A receipt is the value of a hidden key:
 //

@@ -181,8 +181,8 @@ var changes = []change{
 		{"cluster/internal/confirm/rounds.go", `err := r.majority(term)`, `var err error`},
 	}},
 	// A leader answers a read although it was deposed while it read.
-	{"read-outlasts-its-leader", "cmd/node/server TestValueThatWasReadDoesNotGoBack", `after that another one read`, edits{
-		{"cmd/node/server/executor/local.go", `l.group.LeaderTerm() != term`, `false`},
+	{"read-outlasts-its-leader", "internal/server TestValueThatWasReadDoesNotGoBack", `after that another one read`, edits{
+		{"internal/server/executor/local.go", `l.group.LeaderTerm() != term`, `false`},
 	}},
 	// Read replicas count in the confirmation of a leader, as they do in raft's VerifyLeader.
 	{"non-voters-confirm", "cluster TestNonVotersAreNotAsked", `others \[|a non-voter counts itself`, edits{
@@ -251,8 +251,8 @@ var changes = []change{
 		{"cluster/propose/pace.go", `return now.Sub(p.ended) >=`, `return true || now.Sub(p.ended) >=`},
 	}},
 	// The proposer looks up all keys of a DEL while everybody waits for it.
-	{"long-deletes-hold-everybody-up", "cmd/node/server/executor TestDeleteOfManyKeysHoldsNobodyUp", `the proposer looked up [0-9]+ keys`, edits{
-		{"cmd/node/server/executor/turns.go", `if len(call.Args) <= heavyKeys ||`, `if true ||`},
+	{"long-deletes-hold-everybody-up", "internal/server/executor TestDeleteOfManyKeysHoldsNobodyUp", `the proposer looked up [0-9]+ keys`, edits{
+		{"internal/server/executor/turns.go", `if len(call.Args) <= heavyKeys ||`, `if true ||`},
 	}},
 	// Keys expire by the wall clock of the machine that leads.
 	{"clock-may-jump", "tests/integration TestClockThatJumpsChangesNoExpiry", `s clock jumped by `, edits{
@@ -490,7 +490,7 @@ var changes = []change{
 	}},
 	// A node judges by itself whether it is ready, and does not ask the leader.
 	{"ready-alone", "tests/integration TestRollingRestartByReadyzNeverStopsWrites", `with a full disk is not ready`, edits{
-		{"cmd/node/server/server.go", `return s.view.Fit(time.Now())`, `return nil`},
+		{"internal/server/server.go", `return s.view.Fit(time.Now())`, `return nil`},
 	}},
 	// The leader raises the feature level although a client has just stored a key with the reserved
 	// prefix, so that key disappears.
@@ -570,27 +570,27 @@ var changes = []change{
 	// Receipts, and reads on followers
 
 	// A message that arrives after its sender has settled it still runs.
-	{"settled-message-runs", "cmd/node/server/executor TestWriteLeavesALeaderThatHangs", `want "1"`, edits{
-		{"cmd/node/server/executor/convoy.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case last.Closed && false:`},
+	{"settled-message-runs", "internal/server/executor TestWriteLeavesALeaderThatHangs", `want "1"`, edits{
+		{"internal/server/executor/convoy.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case last.Closed && false:`},
 	}},
 	// Only a message's last entry has the receipt, although its first one may be committed alone.
-	{"receipt-in-last-entry", "cmd/node/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
+	{"receipt-in-last-entry", "internal/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
 		{"cluster/propose/request.go", `tx.seal()`, `if r.evaluated == r.end { tx.seal() }; tx.witness = nil`},
 	}},
 	// FLUSHALL deletes the receipts, so a repeated write runs again.
-	{"flush-drops-receipts", "cmd/node/server/executor TestFlushKeepsReceipts", `want \(integer\) 2`, edits{
+	{"flush-drops-receipts", "internal/server/executor TestFlushKeepsReceipts", `want \(integer\) 2`, edits{
 		{"cluster/propose/receipts.go", `_, leveled := tx.Lookup(keyspace.Level); !leveled`, `true`},
 	}},
 	// A receipt for which FLUSHALL had no room looks like a write that never ran.
-	{"dropped-receipt-proves", "cmd/node/server/executor TestFullDisksTakeDeletesAndFlushWithReceipts", `want NORECEIPT`, edits{
+	{"dropped-receipt-proves", "internal/server/executor TestFullDisksTakeDeletesAndFlushWithReceipts", `want NORECEIPT`, edits{
 		{"cluster/propose/receipts.go", `tx.Lookup([]byte(kind)); dropped`, `tx.Lookup([]byte(kind)); dropped && false`},
 	}},
 	// A follower reports an expired key as missing, and no entry deletes the key.
-	{"follower-expires-alone", "cmd/node/server/executor TestExpiredKeyIsLeftToTheLeader", `slower clock`, edits{
-		{"cmd/node/server/executor/here.go", `r.SawExpired() || reply.IsErr()`, `reply.IsErr()`},
+	{"follower-expires-alone", "internal/server/executor TestExpiredKeyIsLeftToTheLeader", `slower clock`, edits{
+		{"internal/server/executor/here.go", `r.SawExpired() || reply.IsErr()`, `reply.IsErr()`},
 	}},
 	// A follower reads before it has applied the read index.
-	{"follower-reads-behind", "cmd/node/server TestFollowerThatLagsLeavesReadsToTheLeader", `cannot apply the last write`, edits{
+	{"follower-reads-behind", "internal/server TestFollowerThatLagsLeavesReadsToTheLeader", `cannot apply the last write`, edits{
 		{"cluster/readindex.go", `applied < point.index {`, `false {`},
 	}},
 	// A follower that has caught up shows data to a user who has just lost the right to it.
@@ -648,12 +648,12 @@ var changes = []change{
 		{"cluster/group.go", `|| s.proposer.Settle(ctx) != nil`, ``},
 	}},
 	// A follower whose clock is behind shows a key that has expired at the leader.
-	{"follower-keeps-its-own-time", "cmd/node/server/executor TestExpiredKeyIsLeftToTheLeader", `got "v"; "v"; "v"`, edits{
+	{"follower-keeps-its-own-time", "internal/server/executor TestExpiredKeyIsLeftToTheLeader", `got "v"; "v"; "v"`, edits{
 		{"cluster/propose/readtime.go", `tx.now = max(tx.now, now)`, ``},
 	}},
 	// A follower answers reads below feature level 1, where the leader's own reads may lag.
 	{"follower-reads-below-the-level", "tests/integration TestBelowTheLevelFollowersForwardAsBefore", `[1-9]\d* reads on the follower`, edits{
-		{"cmd/node/server/executor/executor.go", `if e.hasLevel() {`, `if e.hasLevel() || first(calls, command.Write) == len(calls) {`},
+		{"internal/server/executor/executor.go", `if e.hasLevel() {`, `if e.hasLevel() || first(calls, command.Write) == len(calls) {`},
 	}},
 	// A deposed leader acknowledges a write although another entry has taken its place.
 	{"fate-of-another-entry", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with <nil>`, edits{
@@ -668,12 +668,12 @@ var changes = []change{
 		{"cluster/fate.go", `log.Type != raft.LogCommand`, `false`},
 	}},
 	// Clients that a long reply has pushed out of a shared message queue up behind the next one.
-	{"long-replies-crowd-out", "cmd/node/server/executor TestClientsWithLongRepliesCrowdNobodyOut", `could not be reached`, edits{
-		{"cmd/node/server/executor/forward.go", `if !p.leftOut {`, `if true {`},
+	{"long-replies-crowd-out", "internal/server/executor TestClientsWithLongRepliesCrowdNobodyOut", `could not be reached`, edits{
+		{"internal/server/executor/forward.go", `if !p.leftOut {`, `if true {`},
 	}},
 	// A client whose time is almost over shares a message, and the others are refused with it.
-	{"one-deadline-for-all", "cmd/node/server/executor TestClientWhoseTimeEndsFailsNobodyElse", `got TRYAGAIN`, edits{
-		{"cmd/node/server/executor/forward.go", `time.Until(deadline) < sharedTime`, `false`},
+	{"one-deadline-for-all", "internal/server/executor TestClientWhoseTimeEndsFailsNobodyElse", `got TRYAGAIN`, edits{
+		{"internal/server/executor/forward.go", `time.Until(deadline) < sharedTime`, `false`},
 	}},
 
 	// The feed, collections, leases and the HTTP port

@@ -11,7 +11,7 @@ import (
 
 // TestAlertRulesNameMetricsThatExist: a rule about a metric that was renamed never fires.
 func TestAlertRulesNameMetricsThatExist(t *testing.T) {
-	rules, err := os.ReadFile("../../../deploy/alerts.yaml")
+	rules, err := os.ReadFile("../../deploy/alerts.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,9 +7,9 @@ import (
 	"math"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/backups"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/server/admin/backups"
 )
 
 func (s *Commands) backup(ctx context.Context, _ [][]byte) (any, error) {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/server/accounts"
 )
 
 // storeUsers writes the key that holds the users, as clients of the first release could.

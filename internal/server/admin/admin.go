@@ -12,16 +12,16 @@ import (
 	"sync/atomic"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/cmd/node/server/accounts"
-	"github.com/raftcask/raftcask/cmd/node/server/executor"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/backups"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/history"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/info"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
-	"github.com/raftcask/raftcask/cmd/node/server/view"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/server/accounts"
+	"github.com/raftcask/raftcask/internal/server/admin/backups"
+	"github.com/raftcask/raftcask/internal/server/admin/history"
+	"github.com/raftcask/raftcask/internal/server/admin/info"
+	"github.com/raftcask/raftcask/internal/server/admin/places"
+	"github.com/raftcask/raftcask/internal/server/admin/view"
+	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/server/secrets"
 )
 
 // Commands has the parts of a node that the commands need.

@@ -3,9 +3,9 @@ package server
 import (
 	"net"
 
-	"github.com/raftcask/raftcask/cmd/node/server/internal/console"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/consul"
 	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/door/console"
+	"github.com/raftcask/raftcask/internal/door/consul"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/cmd/node/server/executor"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/server/secrets"
 )
 
 // subcommand answers one subcommand of RAFTCASK.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/cmd/node/server/machine"
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/machine"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )

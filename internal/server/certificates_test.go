@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
+	"github.com/raftcask/raftcask/internal/server/secrets"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 	"github.com/raftcask/raftcask/transport"
 )

@@ -8,9 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/cmd/node/server/executor"
-	"github.com/raftcask/raftcask/cmd/node/server/machine"
+	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
+	"github.com/raftcask/raftcask/internal/sys/machine"
 )
 
 // newRegistry returns a registry with the standard metrics of a Go process, and those of raft and

@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/cmd/node/server/accounts"
-	"github.com/raftcask/raftcask/cmd/node/server/executor"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/admin"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/server/accounts"
+	"github.com/raftcask/raftcask/internal/server/admin"
+	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/transport"
 )
 

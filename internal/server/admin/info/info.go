@@ -14,14 +14,14 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
-	"github.com/raftcask/raftcask/cmd/node/server/machine"
-	"github.com/raftcask/raftcask/cmd/node/server/view"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
+	"github.com/raftcask/raftcask/internal/server/admin/places"
+	"github.com/raftcask/raftcask/internal/server/admin/view"
+	"github.com/raftcask/raftcask/internal/sys/machine"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 

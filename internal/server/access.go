@@ -4,7 +4,7 @@ import (
 	"net"
 	"os"
 
-	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
+	"github.com/raftcask/raftcask/internal/server/secrets"
 )
 
 type (

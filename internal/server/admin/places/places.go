@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/cmd/node/server/executor"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 

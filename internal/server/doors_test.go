@@ -33,10 +33,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/cmd/node/server/accounts"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -555,7 +555,7 @@ func otherAddress(t *testing.T) net.IP {
 // comparePage checks that docs/security.md has these tables.
 func comparePage(t *testing.T, tables string) {
 	t.Helper()
-	const path, begin, end = "../../../docs/security.md", "<!-- made by TestDoors -->\n", "<!-- end -->"
+	const path, begin, end = "../../docs/security.md", "<!-- made by TestDoors -->\n", "<!-- end -->"
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -569,7 +569,7 @@ func comparePage(t *testing.T, tables string) {
 		return
 	}
 	if !*update {
-		t.Fatalf("%s says\n%s\nbut it is\n%s\nIf that is right, run go test ./cmd/node/server -run TestDoors -update", path, was, tables)
+		t.Fatalf("%s says\n%s\nbut it is\n%s\nIf that is right, run go test ./internal/server -run TestDoors -update", path, was, tables)
 	}
 	if err := os.WriteFile(path, []byte(before+begin+tables+end+after), 0o644); err != nil {
 		t.Fatal(err)

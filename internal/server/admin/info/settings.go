@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/raftcask/raftcask/cmd/node/server/internal/places"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/setting"
+	"github.com/raftcask/raftcask/internal/server/admin/places"
 )
 
 // Settings returns what CONFIG GET shows, under the names that clients and tools expect.

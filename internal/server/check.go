@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cmd/node/server/internal/secrets"
+	"github.com/raftcask/raftcask/internal/server/secrets"
 )
 
 // Check returns the mistakes in cfg and its files that would keep a node from starting or from

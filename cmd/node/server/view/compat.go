@@ -1,0 +1,22 @@
+// Package view keeps the names that releases 0.2 and 0.3 offered under this path.
+//
+// Deprecated: Run "raftcask serve", and reach the node through package client.
+package view
+
+import (
+	"log/slog"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/server/admin/view"
+)
+
+// Types of internal/server/admin/view.
+type (
+	Peer = view.Peer
+	View = view.View
+)
+
+// Watch forwards to the function of that name in internal/server/admin/view.
+func Watch(node *cluster.Node, log *slog.Logger, name string) *View {
+	return view.Watch(node, log, name)
+}
