@@ -16,7 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/client/lock"
-	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
 // killAfter is how long a program may take to end after its lock was lost.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/doctor"
-	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
 func newDoctor() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 	"github.com/raftcask/raftcask/transport"
 )

@@ -31,12 +31,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/cmd/internal/backup"
+	"github.com/raftcask/raftcask/cmd/internal/bench"
+	"github.com/raftcask/raftcask/cmd/internal/bulk"
+	"github.com/raftcask/raftcask/cmd/internal/cask"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/dev"
 	"github.com/raftcask/raftcask/cmd/internal/locked"
-	"github.com/raftcask/raftcask/cmd/node/bench"
-	"github.com/raftcask/raftcask/cmd/node/bulk"
-	"github.com/raftcask/raftcask/cmd/node/cask"
-	"github.com/raftcask/raftcask/cmd/node/cli"
-	"github.com/raftcask/raftcask/cmd/node/dev"
 )
 
 // Main runs the command line of this process, and returns its exit code. If buildVersion is empty,

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
 func TestOnlySignalsThatMeanStopEndANode(t *testing.T) {

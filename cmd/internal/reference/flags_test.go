@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/program"
-	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
 // topics sorts the settings by their names. A setting belongs to the first topic that matches.

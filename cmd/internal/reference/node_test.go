@@ -20,8 +20,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/program"
-	"github.com/raftcask/raftcask/cmd/node/cli"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 )
 

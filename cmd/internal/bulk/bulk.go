@@ -22,8 +22,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/fromredis"
-	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
 // maxValueBytes is the largest value that any cluster can be configured to accept. All files in

@@ -14,8 +14,8 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/backup"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
-	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
 // NewRecover is the subcommand recover.

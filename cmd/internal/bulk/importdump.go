@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/cmd/node/cli"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
 // maxDumpBytes limits a dump, because all of it is checked in memory before the first write.

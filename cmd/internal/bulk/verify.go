@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/fromredis"
-	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
 // NewVerify is the subcommand verify.

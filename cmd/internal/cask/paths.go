@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
-	"github.com/raftcask/raftcask/cmd/node/cli"
 )
 
 // find returns the store in a directory, which may also be the data directory of a node.

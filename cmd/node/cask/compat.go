@@ -1,0 +1,16 @@
+// Package cask keeps the names that releases 0.2 and 0.3 offered under this path.
+//
+// Deprecated: Run the raftcask program, or use package client.
+package cask
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/cmd/internal/cask"
+)
+
+// New forwards to the function of that name in cmd/internal/cask.
+func New() *cobra.Command { return cask.New() }
+
+// NewRecover forwards to the function of that name in cmd/internal/cask.
+func NewRecover() *cobra.Command { return cask.NewRecover() }

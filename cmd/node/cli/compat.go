@@ -1,0 +1,123 @@
+// Package cli keeps the names that releases 0.2 and 0.3 offered under this path.
+//
+// Deprecated: Run the raftcask program, or use package client.
+package cli
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/logging"
+)
+
+// Types of cmd/internal/cli.
+type (
+	Connection   = cli.Connection
+	ExitCode     = cli.ExitCode
+	Output       = cli.Output
+	PasswordFile = cli.PasswordFile
+	Progress     = cli.Progress
+	Result       = cli.Result
+)
+
+// Constants of cmd/internal/cli.
+const (
+	CheckFlag        = cli.CheckFlag
+	ConfigFlag       = cli.ConfigFlag
+	ExitDone         = cli.ExitDone
+	ExitFailed       = cli.ExitFailed
+	ExitUsage        = cli.ExitUsage
+	JSON             = cli.JSON
+	PasswordVariable = cli.PasswordVariable
+	SecretVariable   = cli.SecretVariable
+	Text             = cli.Text
+)
+
+// Variables of cmd/internal/cli.
+var (
+	ErrReported = cli.ErrReported
+)
+
+// Advertised forwards to the function of that name in cmd/internal/cli.
+func Advertised(text *string) pflag.Value { return cli.Advertised(text) }
+
+// Choice forwards to the function of that name in cmd/internal/cli.
+func Choice(text *string, choices ...string) pflag.Value { return cli.Choice(text, choices...) }
+
+// Count forwards to the function of that name in cmd/internal/cli.
+func Count(n *int, least, most int) pflag.Value { return cli.Count(n, least, most) }
+
+// Daemon forwards to the function of that name in cmd/internal/cli.
+func Daemon(run func(cmd *cobra.Command, stderr *logging.Queue) error) func(*cobra.Command, []string) error {
+	return cli.Daemon(run)
+}
+
+// Duration forwards to the function of that name in cmd/internal/cli.
+func Duration(d *time.Duration) pflag.Value { return cli.Duration(d) }
+
+// FormatSize forwards to the function of that name in cmd/internal/cli.
+func FormatSize(n int64) string { return cli.FormatSize(n) }
+
+// Group forwards to the function of that name in cmd/internal/cli.
+func Group(cmd *cobra.Command, subs ...*cobra.Command) *cobra.Command { return cli.Group(cmd, subs...) }
+
+// HostPort forwards to the function of that name in cmd/internal/cli.
+func HostPort(text *string) pflag.Value { return cli.HostPort(text) }
+
+// HostPorts forwards to the function of that name in cmd/internal/cli.
+func HostPorts(list *[]string, given *bool) pflag.Value { return cli.HostPorts(list, given) }
+
+// HumanSize forwards to the function of that name in cmd/internal/cli.
+func HumanSize(n int64) string { return cli.HumanSize(n) }
+
+// IsTerminal forwards to the function of that name in cmd/internal/cli.
+func IsTerminal(w io.Writer) bool { return cli.IsTerminal(w) }
+
+// IsUsage forwards to the function of that name in cmd/internal/cli.
+func IsUsage(err error) bool { return cli.IsUsage(err) }
+
+// LoadSettings forwards to the function of that name in cmd/internal/cli.
+func LoadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) error {
+	return cli.LoadSettings(flags, getenv)
+}
+
+// LogLevel forwards to the function of that name in cmd/internal/cli.
+func LogLevel(level *string) pflag.Value { return cli.LogLevel(level) }
+
+// Name forwards to the function of that name in cmd/internal/cli.
+func Name(name *string) pflag.Value { return cli.Name(name) }
+
+// OptionalHostPort forwards to the function of that name in cmd/internal/cli.
+func OptionalHostPort(text *string) pflag.Value { return cli.OptionalHostPort(text) }
+
+// Path forwards to the function of that name in cmd/internal/cli.
+func Path(path *string) pflag.Value { return cli.Path(path) }
+
+// ReadSettings forwards to the function of that name in cmd/internal/cli.
+func ReadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) (emptyFile bool, err error) {
+	return cli.ReadSettings(flags, getenv)
+}
+
+// Run forwards to the function of that name in cmd/internal/cli.
+func Run(ctx context.Context, root *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	return cli.Run(ctx, root, args, stdin, stdout, stderr)
+}
+
+// Say forwards to the function of that name in cmd/internal/cli.
+func Say(w io.Writer, format string, args ...any) { cli.Say(w, format, args...) }
+
+// ShowProgress forwards to the function of that name in cmd/internal/cli.
+func ShowProgress(to io.Writer, text func() string) *Progress { return cli.ShowProgress(to, text) }
+
+// Size forwards to the function of that name in cmd/internal/cli.
+func Size[T int | int64](bytes *T, least, most int64) pflag.Value {
+	return cli.Size(bytes, least, most)
+}
+
+// Usagef forwards to the function of that name in cmd/internal/cli.
+func Usagef(format string, args ...any) error { return cli.Usagef(format, args...) }
