@@ -1,4 +1,4 @@
-package archtest
+package architecture
 
 const module = "github.com/raftcask/raftcask"
 

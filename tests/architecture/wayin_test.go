@@ -1,4 +1,4 @@
-package archtest
+package architecture
 
 import (
 	"go/ast"
