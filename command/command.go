@@ -16,31 +16,19 @@
 //
 // # Where is it?
 //
-//	command.go      Spec and Call
-//	tx.go           Tx, the view of the data that a command gets
-//	table.go        the list of all rows; each row stands in the file with its Run function
-//	access.go       where a command's keys are, and what it does with them
-//	flags.go        the traits of a command, and its ACL categories
-//	strings.go      GET, SET, APPEND and similar commands
-//	counter.go      INCR and similar commands
-//	keys.go         DEL, EXISTS, RENAME, COPY, FLUSHALL, OBJECT
-//	dump.go         DUMP, RESTORE
-//	collection.go   opens and saves lists, hashes, sets, sorted sets and streams
-//	meter.go        limits how long a command on them holds up other writes
-//	stream.go       streams; it names the other files on them
-//	database.go     the databases 1 to 15, and FLUSHDB
-//	expire.go       EXPIRE, TTL and similar commands
-//	scan.go         SCAN, KEYS, DBSIZE, and hash slots
-//	ranges.go       RANGE, DELPREFIX
-//	lease.go        LEASE; attributes.go ties a key to its lease
-//	bitmap.go, bitfield.go, lcs.go, function.go
-//	pubsub.go       PUBLISH; events.go reports keyspace events, writer.go serves NOLOOP
-//	transaction.go  MULTI … EXEC and WATCH
-//	once.go         ONCE
-//	scripting.go, connection.go, node.go  the rows of commands whose code is in other packages
-//	reply.go        the replies, except for errors (errors.go, outcome.go)
-//	limits.go       how long keys and values may be, and reserved keys
-//	codec.go        the binary form of calls and replies, for messages between nodes
+//	command.go     Spec and Call
+//	table*.go      the list of all rows, and their traits; each row stands in the file with its Run
+//	               function, or in a table_ file if its code is in another package
+//	call_*.go      what surrounds a call: its keys, limits, feature level and binary form; MULTI, ONCE
+//	tx*.go         Tx, the view of the data that a command gets, and its wrappers
+//	reply*.go      replies, errors and outcomes
+//	key*.go        commands on keys of any type: DEL, EXPIRE, SCAN, RANGE, DUMP, SORT, CHANGES
+//	string*.go     GET and SET, counters, bitmaps, LCS
+//	collection*.go what the five types below share: opening and saving, unions, blocking
+//	list.go, hash.go, set.go, zset*.go, stream*.go
+//	lease*.go      LEASE, and the attributes that tie a key to its lease
+//	consul.go      the commands behind Consul's API
+//	pubsub.go      PUBLISH
 //
 // Package describe answers COMMAND, INFO, CONFIG and ROLE; package eval runs Lua.
 package command

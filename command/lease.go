@@ -7,7 +7,7 @@ package command
 //     all its keys. Nobody ever sees some of its keys without the others.
 //   - A timer, which expires at the deadline. Only the leader's sweep looks at it; see EndLease.
 //   - One member for each key, numbered without gaps, so that the keys can be found without an
-//     ordered index. The key's attributes point back to its member (attributes.go).
+//     ordered index. The key's attributes point back to its member (lease_attributes.go).
 //
 // A renewal is a write. So an election does not restart the time, and a deposed leader can neither
 // renew nor end a lease.

@@ -13,7 +13,7 @@ import (
 // Kind is the type of a Reply.
 type Kind uint8
 
-// The kinds. Their numbers are part of the binary form, see codec.go.
+// The kinds. Their numbers are part of the binary form, see call_codec.go.
 const (
 	KindNone     Kind = iota // no reply was given, which is a bug; rendered as an error
 	KindSimple               // a status, such as OK
@@ -36,7 +36,7 @@ const (
 // keep references to the bytes that they get.
 type Reply struct {
 	kind  Kind
-	form  form    // see forms.go
+	form  form    // see reply_forms.go
 	num   int64   // Int; bits of a Double; 1 for true; the number of Strings
 	text  string  // Simple, Error, Verbatim
 	data  []byte  // Bulk; packed Strings: a uvarint length and the bytes of each

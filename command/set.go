@@ -1,6 +1,6 @@
 package command
 
-// This file has the commands on sets. Those that combine several are in algebra.go.
+// This file has the commands on sets. Those that combine several are in collection_algebra.go.
 
 import (
 	"bytes"

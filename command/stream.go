@@ -1,7 +1,7 @@
 package command
 
-// This file has the commands on the entries of a stream. streamread.go has XREAD and XREADGROUP,
-// streamgroup.go the other commands on consumer groups, and streaminfo.go XINFO. streamtree.go says
+// This file has the commands on the entries of a stream. stream_read.go has XREAD and XREADGROUP,
+// stream_group.go the other commands on consumer groups, and stream_info.go XINFO. stream_tree.go says
 // how a stream is stored.
 
 import (

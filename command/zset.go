@@ -1,7 +1,7 @@
 package command
 
 // This file has the commands on single members of sorted sets, and the pops. Ranges are in
-// zrange.go, and the commands that combine several sets in algebra.go.
+// zset_range.go, and the commands that combine several sets in collection_algebra.go.
 
 import (
 	"bytes"

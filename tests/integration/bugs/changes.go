@@ -519,7 +519,7 @@ var changes = []change{
 	}},
 	// FLUSHALL deletes the users too, and with them all passwords.
 	{"flushall-deletes-users", "tests/integration TestUsersCountOnAllNodes", `after a restart`, edits{
-		{"command/keys.go", `kept[i] = value`, `if string(key) != string(UsersKey) {
+		{"command/key.go", `kept[i] = value`, `if string(key) != string(UsersKey) {
 			kept[i] = value
 		}`},
 	}},
@@ -547,12 +547,12 @@ var changes = []change{
 
 	// XREADGROUP delivers from its first streams although its reply is refused.
 	{"refused-reply-delivers", "command TestTooLongAReplyDeliversNothing", `entries are pending`, edits{
-		{"command/streamread.go", `if entries := g.deliverNew(&r, &size); len(entries) > 0 {`, `if entries := g.deliverNew(&r, &size); len(entries) > 0 {
+		{"command/stream_read.go", `if entries := g.deliverNew(&r, &size); len(entries) > 0 {`, `if entries := g.deliverNew(&r, &size); len(entries) > 0 {
 				g.saveIfChanged()`},
 	}},
 	// A claimed entry stays with its old consumer too.
 	{"claim-keeps-old-owner", "command TestGroupsAgreeWithAModel", `step \d+: `, edits{
-		{"command/streamtree.go", `if p.ownerNumber != 0 {`, `if p.ownerNumber < 0 {`},
+		{"command/stream_tree.go", `if p.ownerNumber != 0 {`, `if p.ownerNumber < 0 {`},
 	}},
 	// A small payload makes the leader unpack hundreds of megabytes.
 	{"payload-unpacks-freely", "command/internal/rdb TestSmallPayloadAllocatesLittle", `one long string`, edits{

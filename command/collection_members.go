@@ -23,7 +23,7 @@ func typed(group string, rows ...*Spec) []*Spec {
 	return rows
 }
 
-// More uses of a key; see access.go.
+// More uses of a key; see call_access.go.
 const (
 	removes = flagRW | flagDelete // some members, without revealing them
 	extends = flagRW | flagInsert // a key that exists

@@ -12,7 +12,7 @@ import (
 	"strconv"
 )
 
-// form says how RESP3 shows an array. The numbers are part of the binary form, see codec.go.
+// form says how RESP3 shows an array. The numbers are part of the binary form, see call_codec.go.
 type form uint8
 
 const (
