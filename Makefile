@@ -4,7 +4,7 @@ VERSION       ?= $(shell git describe --tags --always --dirty 2>/dev/null || ech
 LINT_VERSION  := v2.13.1
 NFPM_VERSION  := v2.48.0
 BIN           := bin
-CONSOLE       := internal/door/console
+CONSOLE       := internal/web/console
 NFPM          := $(CURDIR)/$(BIN)/nfpm-$(NFPM_VERSION)
 
 # make release: where its files go, and for which systems.

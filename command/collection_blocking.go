@@ -38,8 +38,8 @@ type blocks struct {
 	// ready returns how many such calls the key args[i] could serve now. It only reads. If it ends
 	// with panic(reply), Run is tried. Only commands of class Write need it.
 	ready func(tx Tx, args [][]byte, i int) int
-	// line, if set, tells apart the calls that wait for one key but do not compete.
-	line func(args [][]byte) []byte
+	// queue, if set, tells apart the calls that wait for one key but do not compete.
+	queue func(args [][]byte) []byte
 	// pin, if set, runs once, and returns the arguments for all attempts. It only reads.
 	pin func(tx Tx, args [][]byte) [][]byte
 
@@ -171,8 +171,8 @@ func newWait(c Call) *Wait {
 		return nil
 	}
 	if c.Spec.Class == Write {
-		if w.Line = c.Spec.Group; b.line != nil {
-			w.Line += " " + string(b.line(c.Args))
+		if w.Line = c.Spec.Group; b.queue != nil {
+			w.Line += " " + string(b.queue(c.Args))
 		}
 	}
 	seen := map[string]bool{}

@@ -14,7 +14,7 @@ var streamReadRows = []*Spec{
 		blocks{timeout: xreadTimeout, pin: pinLastIDs},
 		differs("A wait ends with WRONGTYPE if one of its keys gets another type.")),
 	row("xreadgroup", -7, Write, "write blocking", halfAfter("STREAMS", map[string]int{"GROUP": 2, "COUNT": 1, "BLOCK": 1}, changes), "stream", "5.0.0", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Deliver new entries to a consumer of a group, or wait for one; or return its pending entries.", runXReadGroup, level(1),
-		blocks{timeout: xreadTimeout, ready: groupReady, line: func(args [][]byte) []byte { return parseStreamRead(args).group }},
+		blocks{timeout: xreadTimeout, ready: groupReady, queue: func(args [][]byte) []byte { return parseStreamRead(args).group }},
 		differs("The user needs the right to write the keys. Once the reply has 4 MiB, each further stream gives only one new entry. A call that delivers nothing leaves the consumer's idle time as it is. "+string(watchSeesGroups))),
 }
 

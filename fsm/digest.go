@@ -18,7 +18,7 @@ import (
 // So each entry carries a digest of the log before it. The leader adds the digest when it stores
 // the entry. A follower compares this digest with that of its own log, before raft sees the entry
 // (CheckEntries). A snapshot carries the digest of the log that it replaces, and a list of where
-// the log's terms began (history.go).
+// the log's terms began (terms.go).
 //
 //	extension of an entry:  1 | digest u32, 0 for unknown | the proposer's extension
 

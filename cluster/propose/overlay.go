@@ -83,14 +83,14 @@ type overlay struct {
 	keys map[string]place
 	// cleared is the last entry that deletes everything and is not applied yet. Until it is
 	// applied, the engine's keys count as absent.
-	cleared *entry
-	peak    int // the largest number of keys since the map was made
-	undo    []undo
-	write   uint32 // counts the writes
-	writer  uint64 // of the next effects
-	history history
-	ledger  ledger
-	dropped []dropped // oldest first
+	cleared    *entry
+	peak       int // the largest number of keys since the map was made
+	undo       []undo
+	write      uint32 // counts the writes
+	writer     uint64 // of the next effects
+	lastWrites lastWrites
+	ledger     ledger
+	dropped    []dropped // oldest first
 }
 
 // dropped has the keys whose pending effects an entry has dropped, because it deletes everything.
@@ -136,7 +136,7 @@ type undoAll struct {
 // newOverlay returns an empty overlay. The argument is the index of the last applied entry. Nothing
 // may be in flight.
 func newOverlay(index uint64) *overlay {
-	return &overlay{keys: map[string]place{}, history: newHistory(index)}
+	return &overlay{keys: map[string]place{}, lastWrites: newLastWrites(index)}
 }
 
 // keyString returns key as a string, without a copy. The bytes must not change until the effect is
@@ -168,7 +168,7 @@ func (o *overlay) writtenSince(key []byte, index uint64) bool {
 			return true
 		}
 	}
-	return o.history.writtenSince(key, index)
+	return o.lastWrites.writtenSince(key, index)
 }
 
 // set puts an effect into the entry that is being built.
@@ -248,10 +248,10 @@ func (o *overlay) rollback(in *entry, mark int) {
 
 // purge removes the effects of an applied entry. Effects of later entries on the same keys stay.
 func (o *overlay) purge(applied *entry) {
-	o.history.note(applied)
+	o.lastWrites.note(applied)
 	for len(o.dropped) > 0 && o.dropped[0].by == applied {
 		for key := range o.dropped[0].keys {
-			o.history.noteKey(key, applied.index.Load())
+			o.lastWrites.noteKey(key, applied.index.Load())
 		}
 		o.dropped[0] = dropped{}
 		o.dropped = o.dropped[1:]

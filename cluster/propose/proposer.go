@@ -19,7 +19,7 @@
 //
 // Files: proposer.go builds entries, queue.go and request.go hold what waits, pace.go says when
 // large writes are due, overlay.go has the effects that are not applied yet, tx.go is what an
-// operation sees, history.go serves WATCH, expiry.go deletes expired keys, errors.go has the
+// operation sees, lastwrites.go serves WATCH, expiry.go deletes expired keys, errors.go has the
 // outcomes, progress.go shows whether evaluation advances, notes.go adds messages and events,
 // writes.go keeps each write for watchers.
 package propose

@@ -31,10 +31,10 @@ const (
 	patience = 3 * time.Second
 	// retryPause is the pause before the next attempt then.
 	retryPause = 50 * time.Millisecond
-	// A waiter that has not listened to its client for deafTime does so before an attempt, for
+	// A waiter that has not listened to its client for maxUncheckedTime does so before an attempt, for
 	// listenTime. The client may have left.
-	deafTime   = 50 * time.Millisecond
-	listenTime = time.Millisecond
+	maxUncheckedTime = 50 * time.Millisecond
+	listenTime       = time.Millisecond
 )
 
 // peeker is a Backend that can evaluate a read on this node's store, without asking another node.
@@ -105,8 +105,8 @@ func (c *Client) await(r Request, mode Mode) command.Reply {
 	bytes := b.nameKeys(r.call.DB)
 	c.Memory.Take(bytes)
 	defer c.Memory.Take(-bytes)
-	c.d.lines.join(&b.waiter)
-	defer c.d.lines.leave(&b.waiter)
+	c.d.waiting.join(&b.waiter)
+	defer c.d.waiting.leave(&b.waiter)
 	reply := b.pin()
 	for reply == nil {
 		reply = b.round()
@@ -116,14 +116,14 @@ func (c *Client) await(r Request, mode Mode) command.Reply {
 
 func (b *blocked) takes() bool { return b.wait.Line != "" }
 
-// nameKeys makes the filter and the names of the lines, and returns the memory that they take.
+// nameKeys makes the filter and the names of the queues, and returns the memory that they take.
 func (b *blocked) nameKeys(db int) (bytes int64) {
 	keys := make([][]byte, len(b.wait.Keys))
 	for i, key := range b.wait.Keys {
 		keys[i] = keyspace.InDatabase(db, key)
 		bytes += int64(awaitedBytes + 3*len(keys[i]))
 		if b.takes() {
-			b.waiter.names = append(b.waiter.names, lineName{string(keys[i]), b.wait.Line})
+			b.waiter.names = append(b.waiter.names, queueName{string(keys[i]), b.wait.Line})
 		}
 	}
 	b.filter = feed.NewFilter(keys, nil)
@@ -155,7 +155,7 @@ func (b *blocked) freshen() *command.Reply {
 			b.fresh, b.troubled = true, time.Time{}
 			return nil
 		}
-		if refused := b.endure(b.c.feedFailed(err)); refused != nil {
+		if refused := b.retryAfter(b.c.feedFailed(err)); refused != nil {
 			return refused
 		}
 	}
@@ -163,7 +163,7 @@ func (b *blocked) freshen() *command.Reply {
 
 // round looks at the keys, makes an attempt if that is worth it, and otherwise sleeps.
 func (b *blocked) round() *command.Reply {
-	status := b.c.d.lines.look(&b.waiter)
+	status := b.c.d.waiting.look(&b.waiter)
 	after := b.feed.Applied() // before the data is read, so that the sleep misses no change
 	var reply *command.Reply
 	if b.takes() {
@@ -184,13 +184,13 @@ func (b *blocked) round() *command.Reply {
 // take makes an attempt if this node's data has something for the waiter. If again is true, the
 // waiter must not sleep before its next round.
 func (b *blocked) take(s status) (reply *command.Reply, again bool) {
-	lines, pushed := &b.c.d.lines, b.pushed
+	queues, pushed := &b.c.d.waiting, b.pushed
 	b.pushed = false
 	supplies, fails := b.probe()
 	if s.behind && len(supplies) > 0 && supplies[0].calls <= inOrder { // they may be gone already
 		return b.freshen(), true
 	}
-	from, mine := lines.turn(&b.waiter, supplies, !b.settled)
+	from, mine := queues.turn(&b.waiter, supplies, !b.settled)
 	switch {
 	case fails || mine && (!pushed || from.calls > inOrder):
 		reply = b.attempt()
@@ -211,10 +211,10 @@ func (b *blocked) probe() (supplies []supply, fails bool) {
 	return supplies, reply.IsErr()
 }
 
-// race is attempt for a waiter that competes with those of other nodes; see lines.delay.
+// race is attempt for a waiter that competes with those of other nodes; see waitQueues.delay.
 func (b *blocked) race(from supply) (reply *command.Reply) {
-	lines, name, left := &b.c.d.lines, b.waiter.names[from.key], true
-	if delay := lines.delay(name, from.revision); delay > 0 {
+	queues, name, left := &b.c.d.waiting, b.waiter.names[from.key], true
+	if delay := queues.delay(name, from.revision); delay > 0 {
 		if refused := b.pause(delay); refused != nil {
 			return refused
 		}
@@ -224,32 +224,32 @@ func (b *blocked) race(from supply) (reply *command.Reply) {
 	if left {
 		reply = b.attempt()
 	}
-	lines.raced(name, reply != nil)
+	queues.raced(name, reply != nil)
 	return reply
 }
 
 // attempt runs the command. A refusal does not end a wait that has begun, unless it lasts.
 func (b *blocked) attempt() *command.Reply {
-	lines := &b.c.d.lines
+	queues := &b.c.d.waiting
 	for {
-		if b.takes() && time.Since(b.listened) > deafTime {
+		if b.takes() && time.Since(b.listened) > maxUncheckedTime {
 			if refused := b.pause(listenTime); refused != nil {
 				return refused
 			}
 		}
-		if end := lines.setTrying(&b.waiter, true); end != nil {
+		if end := queues.setTrying(&b.waiter, true); end != nil {
 			return end
 		}
 		reply := b.run()
 		if !isNil(&reply) && (!b.settled || !command.IsNotApplied(&reply) || b.mode.Redirect) {
 			return &reply
 		}
-		lines.setTrying(&b.waiter, false)
+		queues.setTrying(&b.waiter, false)
 		if isNil(&reply) {
 			b.troubled = time.Time{}
 			return nil
 		}
-		if refused := b.endure(&reply); refused != nil {
+		if refused := b.retryAfter(&reply); refused != nil {
 			return refused
 		}
 	}
@@ -287,7 +287,7 @@ func (b *blocked) sleep(after uint64, watch bool) *command.Reply {
 	case !errors.Is(err, feed.ErrCutOff):
 		return b.c.feedFailed(err)
 	}
-	if refused := b.endure(CutOff); refused != nil {
+	if refused := b.retryAfter(CutOff); refused != nil {
 		return refused
 	}
 	return b.freshen()
@@ -295,7 +295,7 @@ func (b *blocked) sleep(after uint64, watch bool) *command.Reply {
 
 func (b *blocked) sleepUntil(done func() bool) *command.Reply {
 	for {
-		switch roused, end := b.c.d.lines.news(&b.waiter); {
+		switch notified, end := b.c.d.waiting.news(&b.waiter); {
 		case end != nil:
 			return end
 		case b.late():
@@ -303,7 +303,7 @@ func (b *blocked) sleepUntil(done func() bool) *command.Reply {
 				return b.c.feedFailed(err)
 			}
 			return new(command.NilArray())
-		case roused || done():
+		case notified || done():
 			return nil
 		}
 		if refused := b.listen(b.deadline); refused != nil {
@@ -328,18 +328,18 @@ func (b *blocked) pause(d time.Duration) *command.Reply {
 			return refused
 		}
 	}
-	_, end := b.c.d.lines.news(&b.waiter)
+	_, end := b.c.d.waiting.news(&b.waiter)
 	return end
 }
 
-// endure pauses after a refusal that may pass, or returns the refusal if it has lasted too long.
-func (b *blocked) endure(refusal *command.Reply) *command.Reply {
+// retryAfter pauses after a refusal that may pass, or returns the refusal if it has lasted too long.
+func (b *blocked) retryAfter(refusal *command.Reply) *command.Reply {
 	if b.troubled.IsZero() {
 		b.troubled = time.Now()
 	}
 	switch {
 	case time.Since(b.troubled) > patience && refusal == CutOff:
-		b.c.d.lines.endAll(CutOff) // the others in the lines would each begin to be patient now
+		b.c.d.waiting.endAll(CutOff) // the others in the queues would each begin to be patient now
 		return refusal
 	case time.Since(b.troubled) > patience || b.late():
 		return refusal

@@ -119,7 +119,7 @@ type Dispatcher struct {
 	slow     slowLog
 	monitors monitors
 	hub      *pubsub.Hub
-	lines    lines
+	waiting  waitQueues
 	blocked  atomic.Int64 // clients in Sleep
 
 	lastRequest atomic.Pointer[string] // the latest command about the cluster's nodes, for Client.repeats

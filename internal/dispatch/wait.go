@@ -73,7 +73,7 @@ func (c *Client) Sleep(r *Request, deadline time.Time) *command.Reply {
 	began := time.Now()
 	c.d.blocked.Add(1)
 	if c.from.Sleep == nil || !c.from.Sleep(c.woken, deadline) {
-		c.sleepDeaf(deadline)
+		c.sleepUnchecked(deadline)
 	}
 	c.d.blocked.Add(-1)
 	c.slept += time.Since(began)
@@ -88,8 +88,8 @@ func (c *Client) Sleep(r *Request, deadline time.Time) *command.Reply {
 	return c.Readmit(r)
 }
 
-// sleepDeaf sleeps without listening to the client.
-func (c *Client) sleepDeaf(deadline time.Time) {
+// sleepUnchecked sleeps without listening to the client.
+func (c *Client) sleepUnchecked(deadline time.Time) {
 	var over <-chan time.Time
 	if !deadline.IsZero() {
 		timer := time.NewTimer(time.Until(deadline))

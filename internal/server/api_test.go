@@ -23,7 +23,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 // api is a client of the HTTP API of a cluster of one node.
@@ -36,7 +36,7 @@ type api struct {
 
 func startAPI(t testing.TB) *api {
 	t.Helper()
-	a := &api{t: t, s: startDoors(t, Config{Config: cluster.Config{MaxLevel: keyspace.KnownLevel}})}
+	a := &api{t: t, s: startPorts(t, Config{Config: cluster.Config{MaxLevel: keyspace.KnownLevel}})}
 	a.web = &nethttp.Client{Transport: &nethttp.Transport{MaxIdleConnsPerHost: 16}}
 	t.Cleanup(a.web.CloseIdleConnections)
 	a.until("the feature level", func() bool { return a.do("GET /v1/kv/?keys", "").status == nethttp.StatusOK })
@@ -122,7 +122,7 @@ func (a *api) redis(words ...string) command.Reply {
 	a.t.Helper()
 	c := a.s.dispatcher.NewClient(a.t.Context(), dispatch.Origin{Addr: &net.TCPAddr{}, Local: true})
 	defer c.Close()
-	reply := c.Do(dispatch.Mode{}, door.Args(words...))
+	reply := c.Do(dispatch.Mode{}, web.Args(words...))
 	if reply.IsErr() {
 		a.t.Fatalf("%q: %s", words, reply.Text())
 	}
@@ -535,7 +535,7 @@ func TestAPIDemandsTheCertificateThatProbesLack(t *testing.T) {
 		t.Fatal(err)
 	}
 	files := ClientTLS{Cert: valid.cert, Key: valid.key, CA: company.ca}
-	on, off := startDoors(t, Config{ClientTLS: files}), startDoors(t, Config{ClientTLS: files, HTTPAPI: "off"})
+	on, off := startPorts(t, Config{ClientTLS: files}), startPorts(t, Config{ClientTLS: files, HTTPAPI: "off"})
 	for _, test := range []struct {
 		s      *Server
 		shown  []tls.Certificate
@@ -562,7 +562,7 @@ func FuzzHTTPAPI(f *testing.F) {
 	f.Add("PUT", "txn", "", txn(`"Verb":"cas","Key":"k","Value":"dg==","Index":0`, `"Verb":"get-tree"`))
 	f.Add("PUT", "session/create", "pretty", `{"TTL":"10s","LockDelay":1e30}`)
 	f.Add("GET", "kv/k", "keys&separator=/", "")
-	d := startAPI(f).s.openDoor()
+	d := startAPI(f).s.openRoutes()
 	f.Fuzz(func(t *testing.T, method, path, query, body string) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // some queries wait
 		defer cancel()

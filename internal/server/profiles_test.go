@@ -38,7 +38,7 @@ func fetch(ctx context.Context, s *Server, login, path string, headers ...string
 
 func TestProfilesAreForAdministratorsAndAudited(t *testing.T) {
 	audit := filepath.Join(t.TempDir(), "audit")
-	s := startDoors(t, Config{Password: "secret", AuditLog: audit})
+	s := startPorts(t, Config{Password: "secret", AuditLog: audit})
 	if r := s.backend.Answer(t.Context(), bytes.Fields([]byte("ACL SETUSER app on >pw ~* +@all -@admin"))); r.IsErr() {
 		t.Fatal(r.Text())
 	}
@@ -75,7 +75,7 @@ func TestProfilesAreForAdministratorsAndAudited(t *testing.T) {
 }
 
 func TestWebPagesGetNoProfilesWhileThereIsNoPassword(t *testing.T) {
-	s := startDoors(t, Config{})
+	s := startPorts(t, Config{})
 	for _, c := range []struct {
 		login   string
 		headers []string
@@ -96,7 +96,7 @@ func TestWebPagesGetNoProfilesWhileThereIsNoPassword(t *testing.T) {
 }
 
 func TestOneProfileAtATimeWhileProbesAreAnswered(t *testing.T) {
-	s := startDoors(t, Config{})
+	s := startPorts(t, Config{})
 	ctx, hangUp := context.WithCancel(t.Context())
 	var long sync.WaitGroup
 	long.Go(func() {
@@ -118,7 +118,7 @@ func TestOneProfileAtATimeWhileProbesAreAnswered(t *testing.T) {
 
 func TestNodeWithoutALeaderGivesProfiles(t *testing.T) {
 	local := Address{Bind: "127.0.0.1:0"}
-	cfg := startDoors(t, Config{}).cfg
+	cfg := startPorts(t, Config{}).cfg
 	cfg.Config, cfg.ID, cfg.DataDir = cluster.Config{Logger: cfg.Logger, Engine: cfg.Engine}, "", t.TempDir() // it waits for a cluster
 	cfg.Resp, cfg.HTTP, cfg.Peer, cfg.Gossip = local, local, local, local
 	s, err := Start(t.Context(), cfg)

@@ -18,7 +18,7 @@ func TestNodeTellsOfItselfAsRedisDoes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs redis-server")
 	}
-	ours, theirs := startDoors(t, Config{}).resp.Addr().String(), startRedis(t)
+	ours, theirs := startPorts(t, Config{}).resp.Addr().String(), startRedis(t)
 	node, redis := talkTo(t, ours), talkTo(t, theirs)
 	compare := func(line, part string) { // part is a regular expression for what must be equal
 		t.Helper()
@@ -133,7 +133,7 @@ func monitor(t *testing.T, addr string) *bufio.Reader {
 // TestUsedMemoryHasTheOrderOfTheKeys: the order is outside the heap, and may be as large as the
 // keydir.
 func TestUsedMemoryHasTheOrderOfTheKeys(t *testing.T) {
-	node := talkTo(t, startDoors(t, Config{}).resp.Addr().String())
+	node := talkTo(t, startPorts(t, Config{}).resp.Addr().String())
 	node("SET k v")
 	info := node("INFO memory")
 	number := func(name string) (n int64) {

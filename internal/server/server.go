@@ -52,9 +52,9 @@ import (
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin"
 	"github.com/raftcask/raftcask/internal/server/admin/backups"
-	"github.com/raftcask/raftcask/internal/server/admin/history"
 	"github.com/raftcask/raftcask/internal/server/admin/info"
-	"github.com/raftcask/raftcask/internal/server/admin/places"
+	"github.com/raftcask/raftcask/internal/server/admin/timeline"
+	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/secrets"
@@ -163,7 +163,7 @@ func (s *Server) start(ctx context.Context) error {
 	inUse := certificates{s.clientTLS, s.secrets.Credentials(), s.advertised.resp, s.cfg.HTTP.Advertise}
 	s.registry.MustRegister(inUse)
 	s.serving.Go(func() { inUse.watch(watching, s.log) })
-	s.serving.Go(func() { s.backend.Places.AnnounceLeaders(watching, s.resp.Announce) })
+	s.serving.Go(func() { s.backend.Topology.AnnounceLeaders(watching, s.resp.Announce) })
 	noPassword := func() bool { return s.backend.Users().Find(acl.Default).Open() }
 	s.serving.Go(func() { s.watchVitals(watching, inUse, clientsWanted, noPassword) })
 	if s.cfg.Password != "" {
@@ -214,7 +214,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 		Live:     func(context.Context) error { return s.node.Load().Live() },
 		Ready:    s.ready,
 		Profiles: s.serveProfile,
-		Door:     s.openDoor(),
+		Door:     s.openRoutes(),
 		Gatherer: s.registry, Logger: s.log,
 	})
 	if err != nil {
@@ -316,14 +316,14 @@ func (s *Server) openData() {
 // openAdmin makes the parts that answer commands about the node and its cluster.
 func (s *Server) openAdmin() {
 	node := s.node.Load()
-	past := history.New(s.cfg.ID)
+	past := timeline.New(s.cfg.ID)
 	s.view.Observe(func(now time.Time, status *cluster.ClusterStatus) { past.Look(now, node.MembersOf(status)) })
 	s.backend.Commands = &admin.Commands{
-		Node: node, View: s.view, History: past, Accounts: s.backend.Accounts, Executor: s.backend.Executor,
+		Node: node, View: s.view, Timeline: past, Accounts: s.backend.Accounts, Executor: s.backend.Executor,
 		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Stopping: s.stopping.Load,
-		Places:  &places.Finder{Node: node, GroupID: groupID, PeerAddr: s.advertised.peer},
-		Backups: &backups.Keeper{Store: node.Group().Store(), ReadIndex: node.ReadIndex, Dir: s.cfg.DataDir, Log: s.log},
-		Secrets: &secrets.Rotator{Keeper: s.secrets, Node: node, Peer: s.peer, GroupID: groupID, Log: s.log},
+		Topology: &topology.Finder{Node: node, GroupID: groupID, PeerAddr: s.advertised.peer},
+		Backups:  &backups.Keeper{Store: node.Group().Store(), ReadIndex: node.ReadIndex, Dir: s.cfg.DataDir, Log: s.log},
+		Secrets:  &secrets.Rotator{Keeper: s.secrets, Node: node, Peer: s.peer, GroupID: groupID, Log: s.log},
 		Info: &info.Reporter{
 			Node: node, View: s.view, Port: s.resp, Hub: s.dispatcher.Hub(), GroupID: groupID,
 			Name: s.cfg.ID, Version: s.cfg.Version, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,

@@ -30,7 +30,7 @@ func restartedAccounts(s *Server, password string) *accounts.Accounts {
 // TestResetDefaultUserWorksWhateverIsStored: and nothing of what was stored is lost.
 func TestResetDefaultUserWorksWhateverIsStored(t *testing.T) {
 	const later = "user bob on nopass ~* resetchannels -@all +@all of-a-later-version\n"
-	s := startDoors(t, Config{})
+	s := startPorts(t, Config{})
 	for value, rescued := range map[string]bool{
 		"the value of a client\x00": true, "": true, "user 17": true,
 		string(acl.New("lost").Text()) + later: false,
@@ -59,7 +59,7 @@ func TestResetDefaultUserWorksWhateverIsStored(t *testing.T) {
 // TestNewNodeDoesNotSayThatTheUsersHaveChanged: another node has stored the same first password,
 // with another salt. Clients are refused whenever Users returns another pointer.
 func TestNewNodeDoesNotSayThatTheUsersHaveChanged(t *testing.T) {
-	s := startDoors(t, Config{})
+	s := startPorts(t, Config{})
 	same, other := restartedAccounts(s, "first"), restartedAccounts(s, "other")
 	before, otherBefore := same.Users(), other.Users()
 	stored := acl.New("first")

@@ -3,26 +3,26 @@ package server
 import (
 	"net"
 
-	"github.com/raftcask/raftcask/internal/door"
-	"github.com/raftcask/raftcask/internal/door/console"
-	"github.com/raftcask/raftcask/internal/door/consul"
+	"github.com/raftcask/raftcask/internal/web"
+	"github.com/raftcask/raftcask/internal/web/console"
+	"github.com/raftcask/raftcask/internal/web/consul"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 
-// openDoor returns the routes of the HTTP port that run commands, or nil if they are switched off.
+// openRoutes returns the routes of the HTTP port that run commands, or nil if they are switched off.
 // The Redis port must be open.
-func (s *Server) openDoor() *door.Door {
+func (s *Server) openRoutes() *web.Router {
 	if s.cfg.HTTPAPI == "off" {
 		return nil
 	}
-	cfg := door.Config{
+	cfg := web.Config{
 		Dispatcher: s.dispatcher, Local: resp.Local, MaxConns: s.cfg.MaxClients,
 		NeedCertificate: s.cfg.ClientTLS.CA != "", Open: s.cfg.HTTPAPI == "open", Names: s.hostNames,
 	}
 	if addr, ok := s.resp.Addr().(*net.TCPAddr); ok {
 		cfg.RedisIP = addr.IP
 	}
-	d := door.New(cfg)
+	d := web.New(cfg)
 	console.Mount(d, console.Config{Node: s.cfg.ID, Clients: s.resp.ClientLines})
 	consul.Mount(d, consul.Config{Node: s.cfg.ID, MaxValueBytes: s.cfg.Engine.MaxValueBytes})
 	return d

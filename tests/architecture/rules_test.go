@@ -59,9 +59,9 @@ var rules = []rule{
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
-		packages: "internal/door",
+		packages: "internal/web",
 		own:      []string{"command", "command/acl", "internal/dispatch", "internal/sys/fdlimit"},
-		reason:   "the door leads HTTP requests to the dispatcher, and knows nothing behind it",
+		reason:   "the router leads HTTP requests to the dispatcher, and knows nothing behind it",
 	},
 	{
 		packages: "internal/data/note",
@@ -96,7 +96,7 @@ var rules = []rule{
 	{
 		packages: "internal/sys/vfs",
 		others:   []string{flock, xSys},
-		reason:   "the door to the disk is below every package that uses it",
+		reason:   "the way to the disk is below every package that uses it",
 	},
 	{
 		packages: "internal/sys/vfs/diskfault",
@@ -357,8 +357,8 @@ var rules = []rule{
 		reason:   "these packages only keep the names of releases; no row lets the product import them",
 	},
 	{
-		packages: "internal/door/...",
-		own:      []string{"command", "internal/data/...", "internal/dispatch", "internal/door", "internal/sys/..."},
+		packages: "internal/web/...",
+		own:      []string{"command", "internal/data/...", "internal/dispatch", "internal/web", "internal/sys/..."},
 		reason:   "the routes of the HTTP port run commands through the dispatcher, and know nothing behind it",
 	},
 	{

@@ -165,7 +165,7 @@ func (s *speller) nameOf(t *types.TypeName) string {
 	case t.Pkg() == nil:
 		return t.Name()
 	case strings.HasPrefix(t.Pkg().Path(), module):
-		return "unnamed." + t.Name() // callers cannot write its name
+		return "unnamed" // callers cannot write its name, so the name may change
 	}
 	return t.Pkg().Path() + "." + t.Name()
 }

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,9 @@ type offers map[string]bool
 
 func (o offers) add(kind string, words ...string) { o[kind+"\t"+strings.Join(words, " ")] = true }
 
+// unnamedType matches a type of an internal package, with the name that it had in a release.
+var unnamedType = regexp.MustCompile(`unnamed\.\w+`)
+
 // promised returns the offers of a release that are of the given kinds, without the exceptions.
 func promised(t *testing.T, release string, kinds ...string) offers {
 	t.Helper()
@@ -20,7 +24,7 @@ func promised(t *testing.T, release string, kinds ...string) offers {
 		before := len(o)
 		for _, line := range readLines(t, "testdata/"+release+"/offers.txt") {
 			if strings.HasPrefix(line, kind+"\t") {
-				o[line] = true
+				o[unnamedType.ReplaceAllString(line, "unnamed")] = true
 			}
 		}
 		if len(o) == before {

@@ -13,7 +13,7 @@ import (
 
 // crowd limits the number of open connections. At the limit, a new connection replaces the one on
 // which no request has begun or ended for the longest time. So a health probe always gets a
-// connection. Connections that the door has adopted do not count, and are never replaced.
+// connection. Connections that the router has adopted do not count, and are never replaced.
 type crowd struct {
 	net.Listener
 	limit int

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 const (
@@ -67,7 +67,7 @@ GET /metrics   metrics, for Prometheus
 GET /debug/pprof/profile, heap, allocs, goroutine   profiles, for administrators
 `
 
-func index(d *door.Door) nethttp.HandlerFunc {
+func index(d *web.Router) nethttp.HandlerFunc {
 	return func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		text := endpoints
 		if d != nil && d.Serves("/ui/") {

@@ -1,4 +1,4 @@
-// Package http is the HTTP port of a node: health, metrics, and the routes of package door.
+// Package http is the HTTP port of a node: health, metrics, and the routes of package web.
 //
 //	GET /          the endpoints, one per line
 //	GET /livez     200 "ok", or 503 and the reason: the process must be restarted
@@ -27,8 +27,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/raftcask/raftcask/internal/door"
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 const (
@@ -62,7 +62,7 @@ type Config struct {
 	// Profiles answers /debug/pprof/{kind}. It must check the client's rights itself.
 	Profiles nethttp.HandlerFunc
 	// Door answers the paths that it has routes for. It limits its own connections.
-	Door *door.Door
+	Door *web.Door
 	// Logger receives errors from net/http and the metrics handler.
 	Logger *slog.Logger
 }
@@ -117,9 +117,9 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// mount puts the door in front of the other routes. A ServeMux would redirect keys that contain
+// mount puts the router in front of the other routes. A ServeMux would redirect keys that contain
 // "//".
-func (s *Server) mount(d *door.Door, limited *crowd) {
+func (s *Server) mount(d *web.Router, limited *crowd) {
 	s.server.Handler = nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		if d.Serves(r.URL.Path) {
 			d.ServeHTTP(w, r)

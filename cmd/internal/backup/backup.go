@@ -7,7 +7,7 @@
 // The node holds a checkpoint and serves its bytes (internal/server/admin/backups). The engine
 // copies and verifies them with the code of a local backup. This package joins the two.
 //
-// With --follow it also copies the log (follow.go) into a history (history.go), from which restore
+// With --follow it also copies the log (follow.go) into a continuous backup (continuous.go), from which restore
 // replays it (until.go).
 package backup
 
@@ -68,7 +68,7 @@ be a directory of its own; the next run with --follow goes on in it.`,
 				return runFollow(cmd, c, args[0], keep)
 			case cmd.Flags().Changed("keep"):
 				return cli.Usagef("backup: --keep needs --follow")
-			case isHistory(args[0]):
+			case isContinuous(args[0]):
 				return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", args[0])
 			}
 			return run(cmd, c, args[0])

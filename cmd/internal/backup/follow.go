@@ -84,7 +84,7 @@ func (f *follower) run(ctx context.Context) (err error) {
 	if err = errors.Join(err, baseErr); err != nil {
 		return err
 	}
-	h, err := readHistory(f.dir)
+	h, err := readContinuous(f.dir)
 	if err == nil && !h.restorable() {
 		err = fmt.Errorf("%w before the first whole copy was complete; the next run goes on with it", errInterrupted)
 	}
@@ -104,16 +104,16 @@ func (f *follower) open() (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != historyFile+".tmp" }); i >= 0 && !isHistory(f.dir) {
+	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != markerFile+".tmp" }); i >= 0 && !isContinuous(f.dir) {
 		return nil, fmt.Errorf("it is not empty (there is %s), and --follow needs a directory of its own", names[i])
 	}
-	lock, err := fs.Lock((&history{dir: f.dir}).path(lockFile), "raftcask backup --follow")
+	lock, err := fs.Lock((&continuous{dir: f.dir}).path(lockFile), "raftcask backup --follow")
 	if err != nil {
 		return nil, err
 	}
 	var damage error
-	if f.log.history, err = readHistory(f.dir); err == nil {
-		f.cluster, f.begun = f.log.history.cluster, wait.NewSignal()
+	if f.log.continuous, err = readContinuous(f.dir); err == nil {
+		f.cluster, f.begun = f.log.continuous.cluster, wait.NewSignal()
 		damage, err = f.log.resume()
 	}
 	if err != nil {
@@ -234,7 +234,7 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 
 func (f *follower) beginLog(g greeting) error {
 	if f.cluster == "" {
-		if err := vfs.WriteFileAtomic(vfs.OS(), f.dir, historyFile, []byte(historyHead+g.ClusterID+"\n")); err != nil {
+		if err := vfs.WriteFileAtomic(vfs.OS(), f.dir, markerFile, []byte(markerHead+g.ClusterID+"\n")); err != nil {
 			return err
 		}
 		f.cluster = g.ClusterID
@@ -281,7 +281,7 @@ func flushesAll(r entrylog.Record) (cleared bool) {
 	return cleared
 }
 
-// makeBases makes a base whenever the history needs one, and removes what is too old, until ctx
+// makeBases makes a base whenever the continuous backup needs one, and removes what is too old, until ctx
 // ends.
 func (f *follower) makeBases(ctx context.Context) error {
 	var next <-chan time.Time // nil until the log has begun
@@ -308,7 +308,7 @@ func (f *follower) makeBases(ctx context.Context) error {
 }
 
 func (f *follower) tend(ctx context.Context) error {
-	h, err := readHistory(f.dir)
+	h, err := readContinuous(f.dir)
 	if err == nil {
 		err = h.prune(time.Now().Add(-f.keep))
 	}
@@ -336,7 +336,7 @@ func (f *follower) tend(ctx context.Context) error {
 	return err
 }
 
-func (f *follower) makeBase(ctx context.Context, h *history, addr string) error {
+func (f *follower) makeBase(ctx context.Context, h *continuous, addr string) error {
 	s, err := begin(ctx, addr, &f.options)
 	if err != nil {
 		return err

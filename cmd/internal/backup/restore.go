@@ -83,8 +83,8 @@ func checkSource(src string, stdin io.Reader) error {
 func restoreFrom(cmd *cobra.Command, src, dir, id string, until target) (*datadir.Recovery, error) {
 	ctx, archive := cmd.Context(), cmd.InOrStdin()
 	switch {
-	case src != stream && isHistory(src):
-		return restoreHistory(ctx, src, dir, id, until, cmd.ErrOrStderr())
+	case src != stream && isContinuous(src):
+		return restoreContinuous(ctx, src, dir, id, until, cmd.ErrOrStderr())
 	case until != latest:
 		return nil, errors.New(`--until needs the directory of "raftcask backup --follow"; any other backup has only one moment`)
 	}

@@ -37,9 +37,9 @@ func parseTarget(text string) (target, error) {
 	return target{}, cli.Usagef(`--until: %.40q is neither a revision nor a time such as 2026-03-14T09:26:00Z or "2026-03-14 10:26:00"`, text)
 }
 
-// restoreHistory restores the last base before a moment, and replays the log up to that moment.
-func restoreHistory(ctx context.Context, src, dir, id string, until target, stderr io.Writer) (*datadir.Recovery, error) {
-	h, err := readHistory(src)
+// restoreContinuous restores the last base before a moment, and replays the log up to that moment.
+func restoreContinuous(ctx context.Context, src, dir, id string, until target, stderr io.Writer) (*datadir.Recovery, error) {
+	h, err := readContinuous(src)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func restoreHistory(ctx context.Context, src, dir, id string, until target, stde
 	return recovery, err
 }
 
-// replay applies the log of a history to a store.
+// replay applies the log of a continuous backup to a store.
 type replay struct {
 	ctx     context.Context
 	store   *bitcask.Store
@@ -84,7 +84,7 @@ type replay struct {
 
 var errArrived = errors.New("the replay has arrived")
 
-func (r *replay) run(h *history) error {
+func (r *replay) run(h *continuous) error {
 	if r.arrived = r.index == r.until.index; r.arrived {
 		return nil
 	}

@@ -1,6 +1,6 @@
 // Package doctor judges the state of a cluster, and says in words what to do.
 //
-//	report := doctor.Judge(doctor.Visit{Members: members, Asked: before, Answered: time.Now()})
+//	report := doctor.Judge(doctor.Answer{Members: members, Asked: before, Answered: time.Now()})
 //	err := report.WriteText(os.Stdout)
 //
 // Judge is a pure function. cluster.go has the checks of the cluster as a whole, and nodes.go those
@@ -18,8 +18,8 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 )
 
-// Visit is one node's answer to RAFTCASK MEMBERS.
-type Visit struct {
+// Answer is one node's answer to RAFTCASK MEMBERS.
+type Answer struct {
 	cluster.Members
 	Asked, Answered time.Time // by the clock of the machine that asked
 }
@@ -78,7 +78,7 @@ var checks = []struct {
 
 // exam is the state of Judge.
 type exam struct {
-	Visit
+	Answer
 	nodes    []*cluster.Status
 	measured []*cluster.Status // the nodes that have vitals
 	check    string            // the one that runs
@@ -86,8 +86,8 @@ type exam struct {
 }
 
 // Judge runs all checks.
-func Judge(v Visit) Report {
-	e, r := exam{Visit: v}, Report{ClusterID: v.ClusterID, Leader: v.Leader}
+func Judge(v Answer) Report {
+	e, r := exam{Answer: v}, Report{ClusterID: v.ClusterID, Leader: v.Leader}
 	for i := range v.Members.Members {
 		n := &v.Members.Members[i]
 		e.nodes, r.Nodes = append(e.nodes, n), append(r.Nodes, n.ID)

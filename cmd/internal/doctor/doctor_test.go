@@ -17,8 +17,8 @@ var now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 const gib = 1 << 30
 
 // healthy returns a cluster of three nodes without any finding.
-func healthy() Visit {
-	v := Visit{Asked: now.Add(-time.Second), Answered: now, Members: cluster.Members{
+func healthy() Answer {
+	v := Answer{Asked: now.Add(-time.Second), Answered: now, Members: cluster.Members{
 		ClusterID: "c1", Leader: "n1", Voters: 3, Quorum: 2, Verdict: cluster.Verdict{Writes: true, CanLose: 1, Summary: "the cluster can lose 1 node now"},
 	}}
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -36,12 +36,12 @@ func healthy() Visit {
 	return v
 }
 
-type change func(*Visit)
+type change func(*Answer)
 
-func n2(f func(*cluster.Status)) change { return func(v *Visit) { f(&v.Members.Members[1]) } }
+func n2(f func(*cluster.Status)) change { return func(v *Answer) { f(&v.Members.Members[1]) } }
 
 func all(f func(*cluster.Status)) change {
-	return func(v *Visit) {
+	return func(v *Answer) {
 		for i := range v.Members.Members {
 			f(&v.Members.Members[i])
 		}
@@ -49,7 +49,7 @@ func all(f func(*cluster.Status)) change {
 }
 
 func and(changes ...change) change {
-	return func(v *Visit) {
+	return func(v *Answer) {
 		for _, c := range changes {
 			c(v)
 		}
@@ -72,10 +72,10 @@ func TestFindings(t *testing.T) {
 			v.ClockOffsetMS, v.Time, v.Disk.Used, v.Memory.Used, v.Files.Used, v.Clients.Used = 1000, now.Add(5*time.Second), 90*gib-1, 8*gib-1, 799, 79
 			v.Recent.SlowSyncs, v.Recent.ElectionsWon, v.Certificates[0].Until = 10, 3, now.Add(14*day)
 		}), nil},
-		{"no cluster", func(v *Visit) { v.Voters, v.Writes = 0, false }, []string{"action majority [] the node that answered is in no cluster"}},
-		{"no leader", func(v *Visit) { v.Verdict = cluster.Verdict{Summary: "no leader"} }, []string{"action majority [] no leader"}},
-		{"one voter", func(v *Visit) { v.Voters, v.CanLose = 1, 0 }, []string{"note majority [] with 1 voter,"}},
-		{"a node is down", and(down, func(v *Visit) { v.CanLose = 0 }), []string{"action majority [] n1 leads, but the next failure", "action nodes [n2] does not answer"}},
+		{"no cluster", func(v *Answer) { v.Voters, v.Writes = 0, false }, []string{"action majority [] the node that answered is in no cluster"}},
+		{"no leader", func(v *Answer) { v.Verdict = cluster.Verdict{Summary: "no leader"} }, []string{"action majority [] no leader"}},
+		{"one voter", func(v *Answer) { v.Voters, v.CanLose = 1, 0 }, []string{"note majority [] with 1 voter,"}},
+		{"a node is down", and(down, func(v *Answer) { v.CanLose = 0 }), []string{"action majority [] n1 leads, but the next failure", "action nodes [n2] does not answer"}},
 		{"a full disk", n2(func(n *node) { n.Problem = "its disk is full" }), []string{"action nodes [n2] its disk is full -> Enlarge"}},
 		{"damage", n2(func(n *node) { n.Problem = "it has damaged data" }), []string{"action nodes [n2] it has damaged data -> Check the disk"}},
 		{"behind", n2(func(n *node) { n.Problem = "9999 entries behind" }), []string{"action nodes [n2] 9999 entries behind -> A node that was away"}},
@@ -94,7 +94,7 @@ func TestFindings(t *testing.T) {
 		{"bootstrap-expect", all(func(n *node) { n.Vitals.Founds = true }), []string{"note settings [n1 n2 n3] could found"}},
 		{"one clock", n2(func(n *node) { n.Vitals.ClockOffsetMS = -90_000 }), []string{"action clocks [n2] the clock is 90 seconds behind the cluster's"}},
 		{"all clocks", all(func(n *node) { n.Vitals.Time = now.Add(3 * time.Hour) }), []string{"action clocks [n1 n2 n3] the clock is 3 hours ahead of this machine's"}},
-		{"a slow answer", func(v *Visit) { v.Answered = now.Add(time.Minute) }, nil},
+		{"a slow answer", func(v *Answer) { v.Answered = now.Add(time.Minute) }, nil},
 		{"slow syncs", n2(func(n *node) { n.Vitals.Recent.SlowSyncs = 11 }), []string{"action syncs [n2] 11 of the last 1000 syncs took more than 100ms"}},
 		{"one slow sync", n2(func(n *node) { n.Vitals.Recent = vitals.Events{Syncs: 5, SlowSyncs: 1} }), nil},
 		{"little room", n2(func(n *node) { n.Vitals.Disk.Used = 95 * gib }), []string{"action disk [n2] 5.0 GiB of 100 GiB free"}},

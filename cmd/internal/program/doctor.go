@@ -24,7 +24,7 @@ It changes nothing, and works without a leader too. The user must be allowed to
 run RAFTCASK MEMBERS. The exit code is 1 if something needs action, or if no
 node answers.`,
 		func(cmd *cobra.Command, sdk *client.Client, _ []string) error {
-			v, err := visit(cmd.Context(), sdk)
+			v, err := askMembers(cmd.Context(), sdk)
 			if err != nil {
 				return err
 			}
@@ -39,8 +39,8 @@ node answers.`,
 		})
 }
 
-func visit(ctx context.Context, sdk *client.Client) (doctor.Visit, error) {
-	v := doctor.Visit{Asked: time.Now()}
+func askMembers(ctx context.Context, sdk *client.Client) (doctor.Answer, error) {
+	v := doctor.Answer{Asked: time.Now()}
 	err := askJSON(ctx, sdk, &v.Members, "MEMBERS")
 	v.Answered = time.Now()
 	return v, err
@@ -51,7 +51,7 @@ const secondVisitTimeout = 3 * time.Second
 
 // withVitals returns v, or a better answer from another node. A node of a release without vitals
 // also drops those of the other nodes from its answer.
-func withVitals(ctx context.Context, c *cli.Connection, v doctor.Visit) doctor.Visit {
+func withVitals(ctx context.Context, c *cli.Connection, v doctor.Answer) doctor.Answer {
 	measured := func(n cluster.Status) bool { return n.Vitals != nil }
 	if slices.ContainsFunc(v.Members.Members, measured) {
 		return v
@@ -64,12 +64,12 @@ func withVitals(ctx context.Context, c *cli.Connection, v doctor.Visit) doctor.V
 			addrs = append(addrs, n.RespAddr)
 		}
 	}
-	answers := make(chan doctor.Visit, len(addrs))
+	answers := make(chan doctor.Answer, len(addrs))
 	for _, addr := range addrs {
 		go func() { // ends with ctx
-			var other doctor.Visit // stays empty after an error; then the first answer must do
+			var other doctor.Answer // stays empty after an error; then the first answer must do
 			if sdk, err := c.Dial(addr); err == nil {
-				other, _ = visit(ctx, sdk)
+				other, _ = askMembers(ctx, sdk)
 				_ = sdk.Close()
 			}
 			answers <- other

@@ -2,7 +2,7 @@
 // The dispatcher has checked the client's rights before a command arrives here.
 //
 // Each part first finds a Go value, and then lays it out as a reply: package info for INFO, ROLE
-// and CONFIG, package places for CLUSTER and SENTINEL, raftcask.go for RAFTCASK, wait.go for WAIT.
+// and CONFIG, package topology for CLUSTER and SENTINEL, raftcask.go for RAFTCASK, wait.go for WAIT.
 package admin
 
 import (
@@ -16,9 +16,9 @@ import (
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin/backups"
-	"github.com/raftcask/raftcask/internal/server/admin/history"
 	"github.com/raftcask/raftcask/internal/server/admin/info"
-	"github.com/raftcask/raftcask/internal/server/admin/places"
+	"github.com/raftcask/raftcask/internal/server/admin/timeline"
+	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/secrets"
@@ -28,9 +28,9 @@ import (
 type Commands struct {
 	Node     *cluster.Node
 	View     *view.View
-	History  *history.History
+	Timeline *timeline.Timeline
 	Info     *info.Reporter
-	Places   *places.Finder
+	Topology *topology.Finder
 	Secrets  *secrets.Rotator
 	Backups  *backups.Keeper
 	Accounts *accounts.Accounts
@@ -47,9 +47,9 @@ type Commands struct {
 func (s *Commands) Server(ctx context.Context, call command.Call) command.Reply {
 	switch name, _, _ := strings.Cut(call.Spec.Name, "|"); name {
 	case "cluster":
-		return s.Places.Cluster(ctx, call)
+		return s.Topology.Cluster(ctx, call)
 	case "sentinel":
-		return s.Places.Sentinel(ctx, call)
+		return s.Topology.Sentinel(ctx, call)
 	case "info":
 		return describe.Info(call.Args, s.Info.Sections(ctx))
 	case "role":
@@ -78,5 +78,5 @@ func (s *Commands) Role() string {
 
 // LeaderElsewhere returns the client address of the leader, if another node leads and serves.
 func (s *Commands) LeaderElsewhere(ctx context.Context) (addr string, elsewhere bool) {
-	return s.Places.LeaderElsewhere(ctx)
+	return s.Topology.LeaderElsewhere(ctx)
 }

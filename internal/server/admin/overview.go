@@ -20,7 +20,7 @@ func (s *Commands) overview(_ context.Context, args [][]byte) (any, error) {
 	if !ok || after < 0 {
 		return nil, errors.New("the time must be a number of milliseconds since 1970")
 	}
-	return s.History.Overview(time.Now(), after), nil
+	return s.Timeline.Overview(time.Now(), after), nil
 }
 
 // maxTracedKeyBytes keeps the messages of a trace small.

@@ -3,7 +3,7 @@
 //	Exec → is this node the leader?
 //	       yes → local.go:  the proposer (cluster/propose) evaluates writes,
 //	                        the store answers reads after a confirmation round
-//	       no  → forward.go: writes go to the leader together, with a receipt (convoy.go)
+//	       no  → forward.go: writes go to the leader together, with a receipt (received.go)
 //	             here.go:    this node answers reads, after it has asked the leader for a read index
 //	             remote.go:  all else goes to the leader as it is (ServeForward)
 //

@@ -19,7 +19,7 @@ import (
 
 // forwarder passes writes to the leader exactly once, from feature level 1 on.
 //
-// The writes of all clients that wait travel in one message, under one ticket (convoy.go). If the
+// The writes of all clients that wait travel in one message, under one ticket (received.go). If the
 // answer is lost, or another node begins to lead before it comes, the forwarder settles the ticket
 // with whichever node leads then. That tells which commands have run, and with which replies. The
 // other ones will never run under that ticket, so the executor passes them on like new ones.
@@ -39,8 +39,8 @@ type forwarder struct {
 
 	mu      sync.Mutex
 	closed  bool
-	waiting []*parcel
-	sending bool             // a goroutine takes parcels from waiting
+	waiting []*batch
+	sending bool             // a goroutine takes batches from waiting
 	idle    []receipt.Ticket // the last tickets of the slots that are not in use
 }
 
@@ -62,8 +62,8 @@ const (
 	maxSlots = 1024
 )
 
-// parcel is one run of one client.
-type parcel struct {
+// batch is one run of one client.
+type batch struct {
 	ctx      context.Context
 	calls    []command.Call
 	bytes    int
@@ -101,7 +101,7 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 	alone := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || time.Until(deadline) < sharedTime ||
 		slices.ContainsFunc(calls, mayBeSlow)
 	for ; ; alone = true {
-		p := &parcel{ctx: ctx, calls: calls, bytes: size, deadline: deadline, done: make(chan struct{})}
+		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: deadline, done: make(chan struct{})}
 		f.post(p, alone)
 		select {
 		case <-p.done:
@@ -117,15 +117,15 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 	}
 }
 
-// post puts a parcel on its way.
-func (f *forwarder) post(p *parcel, alone bool) {
+// post puts a batch on its way.
+func (f *forwarder) post(p *batch, alone bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case f.closed:
 		close(p.done)
 	case alone:
-		f.running.Go(func() { f.carry([]*parcel{p}, nil) })
+		f.running.Go(func() { f.carry([]*batch{p}, nil) })
 	default:
 		if f.waiting = append(f.waiting, p); !f.sending {
 			f.sending = true
@@ -140,17 +140,17 @@ func mayBeSlow(call command.Call) bool {
 		len(call.Args) > heavyKeys || slices.ContainsFunc(call.Queued(), mayBeSlow)
 }
 
-// drain sends shared messages, one after another, until no parcel waits. If a message is slow,
+// drain sends shared messages, one after another, until no batch waits. If a message is slow,
 // another goroutine takes its place.
 func (f *forwarder) drain() {
 	for {
 		runtime.Gosched() // clients that have just got their replies can add their next writes
-		parcels := f.take()
-		if parcels == nil {
+		members := f.take()
+		if members == nil {
 			return
 		}
 		var replaced atomic.Bool
-		f.carry(parcels, func() {
+		f.carry(members, func() {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			if !f.closed && !replaced.Swap(true) {
@@ -163,8 +163,8 @@ func (f *forwarder) drain() {
 	}
 }
 
-// take returns the parcels of the next message. After nil, the caller must take no more.
-func (f *forwarder) take() []*parcel {
+// take returns the batches of the next message. After nil, the caller must take no more.
+func (f *forwarder) take() []*batch {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n := 0
@@ -175,32 +175,32 @@ func (f *forwarder) take() []*parcel {
 		f.sending = false
 		return nil
 	}
-	parcels := slices.Clone(f.waiting[:n])
+	members := slices.Clone(f.waiting[:n])
 	f.waiting = slices.Delete(f.waiting, 0, n)
-	return parcels
+	return members
 }
 
-// trip is one message, from its departure until all its clients have their replies.
-type trip struct {
-	parcels []*parcel // nil for those that have their replies
+// message is one message, from its departure until all its clients have their replies.
+type message struct {
+	members []*batch // nil for those that have their replies
 	batches [][]command.Call
 	ticket  receipt.Ticket
 	sentAt  int64  // by the cluster's clock
 	slow    func() // may be nil; called again and again if the message takes long
 }
 
-// carry sends one message, and gives each parcel its replies.
-func (f *forwarder) carry(parcels []*parcel, slow func()) {
-	t, bytes, now := trip{parcels: parcels[:0], batches: make([][]command.Call, 0, len(parcels)), slow: slow}, 0, time.Now()
-	for _, p := range parcels {
+// carry sends one message, and gives each batch its replies.
+func (f *forwarder) carry(members []*batch, slow func()) {
+	t, bytes, now := message{members: members[:0], batches: make([][]command.Call, 0, len(members)), slow: slow}, 0, time.Now()
+	for _, p := range members {
 		if p.ctx.Err() != nil || !now.Before(p.deadline) {
 			close(p.done)
 			continue
 		}
-		t.parcels, t.batches, bytes = append(t.parcels, p), append(t.batches, p.calls), bytes+p.bytes
+		t.members, t.batches, bytes = append(t.members, p), append(t.batches, p.calls), bytes+p.bytes
 	}
-	defer t.finish(func(int, *parcel) bool { return true }) // the parcels that are left were not executed
-	if len(t.parcels) == 0 {
+	defer t.finish(func(int, *batch) bool { return true }) // the batches that are left were not executed
+	if len(t.members) == 0 {
 		return
 	}
 	// The leader begins nothing after this deadline, so it is safe for each of the clients.
@@ -221,7 +221,7 @@ func (f *forwarder) carry(parcels []*parcel, slow func()) {
 	case refused, err == nil && answer[0] == statusNoReceipt:
 		// The leader refuses a message before it executes anything. One command may be to blame,
 		// such as one of a later version, so each client sends its own.
-		t.finish(func(_ int, p *parcel) bool { p.plain = true; return true })
+		t.finish(func(_ int, p *batch) bool { p.plain = true; return true })
 	case err == nil && answer[0] == statusDone && t.deliver(answer[1:], len(t.batches) > 1):
 	default:
 		f.settle(&t, err)
@@ -230,7 +230,7 @@ func (f *forwarder) carry(parcels []*parcel, slow func()) {
 
 // settle asks the leader what has become of a message, until the time of its clients is over. cause
 // is why the message has no answer, or nil if the leader did not know the outcome.
-func (f *forwarder) settle(t *trip, cause error) {
+func (f *forwarder) settle(t *message, cause error) {
 	if cause == nil {
 		cause = context.DeadlineExceeded
 	}
@@ -240,7 +240,7 @@ func (f *forwarder) settle(t *trip, cause error) {
 			t.slow()
 		}
 		now := time.Now()
-		t.finish(func(_ int, p *parcel) bool {
+		t.finish(func(_ int, p *batch) bool {
 			if now.Before(p.deadline) && f.ctx.Err() == nil {
 				return false
 			}
@@ -268,12 +268,12 @@ func (f *forwarder) settle(t *trip, cause error) {
 	}
 }
 
-// deliver gives the parcels their replies. It returns false if these cannot be read. If crowded
-// is true, a parcel without replies counts as left out.
-func (t *trip) deliver(b []byte, crowded bool) bool {
+// deliver gives the batches their replies. It returns false if these cannot be read. If crowded
+// is true, a batch without replies counts as left out.
+func (t *message) deliver(b []byte, crowded bool) bool {
 	results, err := parseResults(b, t.batches)
 	if err == nil {
-		t.finish(func(i int, p *parcel) bool {
+		t.finish(func(i int, p *batch) bool {
 			p.replies, p.leftOut = results[i], crowded && len(results[i]) == 0
 			return true
 		})
@@ -281,19 +281,19 @@ func (t *trip) deliver(b []byte, crowded bool) bool {
 	return err == nil
 }
 
-// finish calls fn for each parcel whose client waits, and wakes the client if fn returns true.
-func (t *trip) finish(fn func(i int, p *parcel) bool) {
-	for i, p := range t.parcels {
+// finish calls fn for each batch whose client waits, and wakes the client if fn returns true.
+func (t *message) finish(fn func(i int, p *batch) bool) {
+	for i, p := range t.members {
 		if p != nil && fn(i, p) {
 			close(p.done)
-			t.parcels[i] = nil
+			t.members[i] = nil
 		}
 	}
 }
 
 // nextDeadline returns the earliest deadline of the clients that wait, or zero if none does.
-func (t *trip) nextDeadline() (deadline time.Time) {
-	for _, p := range t.parcels {
+func (t *message) nextDeadline() (deadline time.Time) {
+	for _, p := range t.members {
 		if p != nil && (deadline.IsZero() || p.deadline.Before(deadline)) {
 			deadline = p.deadline
 		}

@@ -571,7 +571,7 @@ var changes = []change{
 
 	// A message that arrives after its sender has settled it still runs.
 	{"settled-message-runs", "internal/server/executor TestWriteLeavesALeaderThatHangs", `want "1"`, edits{
-		{"internal/server/executor/convoy.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case last.Closed && false:`},
+		{"internal/server/executor/received.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case last.Closed && false:`},
 	}},
 	// Only a message's last entry has the receipt, although its first one may be committed alone.
 	{"receipt-in-last-entry", "internal/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
@@ -695,7 +695,7 @@ var changes = []change{
 		{"cluster/propose/leases.go", `if fresh {`, `if fresh && false {`},
 	}},
 	// A page of another site reads and writes through its visitor's browser.
-	{"other-sites-get-in", "internal/door TestWhoGetsIn", `a page of another site: 200`, edits{
-		{"internal/door/admit.go", `case fromOtherSite(r):`, `case fromOtherSite(r) && false:`},
+	{"other-sites-get-in", "internal/web TestWhoGetsIn", `a page of another site: 200`, edits{
+		{"internal/web/admit.go", `case fromOtherSite(r):`, `case fromOtherSite(r) && false:`},
 	}},
 }

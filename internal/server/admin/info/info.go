@@ -19,7 +19,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
-	"github.com/raftcask/raftcask/internal/server/admin/places"
+	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 	"github.com/raftcask/raftcask/transport/resp"
@@ -98,7 +98,7 @@ func section(title string, pairs ...string) describe.Section {
 }
 
 func (s *Reporter) serverSection() describe.Section {
-	_, port := places.SplitAddr(s.RespAddr)
+	_, port := topology.SplitAddr(s.RespAddr)
 	up := time.Since(s.Started)
 	return section("Server",
 		"redis_version", resp.Version, "redis_mode", "standalone", "raftcask_version", s.Version,
@@ -167,7 +167,7 @@ func (s *Reporter) replicationSection(status cluster.Status) describe.Section {
 		return section("Replication", append(lines, "master_repl_offset", offset)...)
 	}
 	id, addr := s.leader()
-	host, port := places.SplitAddr(addr)
+	host, port := topology.SplitAddr(addr)
 	silence := strconv.FormatInt(max(status.LastContactMS/1000, -1), 10)
 	lines := []string{"role", "slave", "master_host", host, "master_port", strconv.Itoa(port)}
 	if id != "" {
@@ -204,7 +204,7 @@ func (s *Reporter) replicas() []describe.Replica {
 		if n.ID == s.Name || n.Role == cluster.RoleUnreachable || n.RespAddr == "" {
 			continue
 		}
-		host, port := places.SplitAddr(n.RespAddr)
+		host, port := topology.SplitAddr(n.RespAddr)
 		list = append(list, describe.Replica{Host: host, Port: port, Offset: int64(n.Applied)})
 	}
 	return list
@@ -222,6 +222,6 @@ func (s *Reporter) Role() command.Reply {
 	if id == "" {
 		state = "connect"
 	}
-	host, port := places.SplitAddr(addr)
+	host, port := topology.SplitAddr(addr)
 	return describe.RoleReplica(host, port, state, offset)
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/setting"
-	"github.com/raftcask/raftcask/internal/server/admin/places"
+	"github.com/raftcask/raftcask/internal/server/admin/topology"
 )
 
 // Settings returns what CONFIG GET shows, under the names that clients and tools expect.
 func (s *Reporter) Settings() []describe.Param {
-	host, port := places.SplitAddr(s.Port.Addr().String())
+	host, port := topology.SplitAddr(s.Port.Addr().String())
 	immutable := section("",
 		"bind", host, "cluster-enabled", "no", "databases", strconv.Itoa(keyspace.Databases), "dir", s.DataDir, "io-threads", "1", "port", strconv.Itoa(port))
 	const durable, noEviction = "every write is in the log on disk before its reply", "values are on disk, and no key is ever evicted"

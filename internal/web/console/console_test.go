@@ -12,17 +12,17 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 func get(path string, header ...string) *httptest.ResponseRecorder {
-	d := door.New(door.Config{})
-	Mount(d, Config{})
+	rt := web.New(web.Config{})
+	Mount(rt, Config{})
 	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, path, nil)
 	if len(header) > 0 {
 		r.Header.Set(header[0], header[1])
 	}
-	d.ServeHTTP(w, r)
+	rt.ServeHTTP(w, r)
 	return w
 }
 

@@ -1,9 +1,9 @@
-// Package door lets HTTP requests reach the dispatcher. The HTTP API and the console are its
+// Package web lets HTTP requests reach the dispatcher. The HTTP API and the console are its
 // routes.
 //
-//	d := door.New(cfg)
-//	d.Handle("/v1/", func(v *door.Visit) {
-//		reply := v.Do(dispatch.Mode{}, door.Args("GET", "k")...)
+//	rt := web.New(cfg)
+//	rt.Handle("/v1/", func(v *web.Request) {
+//		reply := v.Do(dispatch.Mode{}, web.Args("GET", "k")...)
 //		v.Text(http.StatusOK, reply.Text())
 //	})
 //
@@ -30,7 +30,7 @@
 // towards the limit of the port. So waiting clients take no room from probes.
 //
 // The package starts no goroutine.
-package door
+package web
 
 import (
 	"context"
@@ -63,8 +63,8 @@ type Config struct {
 	Names func() []string
 }
 
-// Door is an http.Handler. All routes must be added before the first request.
-type Door struct {
+// Router is an http.Handler. All routes must be added before the first request.
+type Router struct {
 	cfg     Config
 	routes  []route
 	conns   atomic.Int64 // connections that have logged in
@@ -72,38 +72,41 @@ type Door struct {
 	close   func()
 }
 
+// Door is the name under which release 0.3 showed Router, in a field of transport/http.Config.
+type Door = Router
+
 // route has either a handler that needs a login, or a public one.
 type route struct {
 	prefix string
-	visit  func(*Visit)
+	handle func(*Request)
 	public http.Handler
 }
 
-// New returns a door without routes.
-func New(cfg Config) *Door {
-	d := &Door{cfg: cfg, closing: make(chan struct{})}
-	d.close = sync.OnceFunc(func() { close(d.closing) })
-	return d
+// New returns a router without routes.
+func New(cfg Config) *Router {
+	rt := &Router{cfg: cfg, closing: make(chan struct{})}
+	rt.close = sync.OnceFunc(func() { close(rt.closing) })
+	return rt
 }
 
 // Handle adds a route that needs a login. A prefix that ends in a slash matches all paths that
 // begin with it, and any other prefix matches only itself. The longest prefix wins. Paths are not
 // cleaned, because "a//b" and "a/../b" are valid keys.
-func (d *Door) Handle(prefix string, handler func(*Visit)) {
-	d.routes = append(d.routes, route{prefix: prefix, visit: handler})
+func (rt *Router) Handle(prefix string, handler func(*Request)) {
+	rt.routes = append(rt.routes, route{prefix: prefix, handle: handler})
 }
 
 // Public adds a route for files that are the same in every cluster. It needs no login.
-func (d *Door) Public(prefix string, handler http.Handler) {
-	d.routes = append(d.routes, route{prefix: prefix, public: handler})
+func (rt *Router) Public(prefix string, handler http.Handler) {
+	rt.routes = append(rt.routes, route{prefix: prefix, public: handler})
 }
 
 // Serves reports whether a route matches the path.
-func (d *Door) Serves(path string) bool { return d.find(path) != nil }
+func (rt *Router) Serves(path string) bool { return rt.find(path) != nil }
 
-func (d *Door) find(path string) (best *route) {
-	for i := range d.routes {
-		r := &d.routes[i]
+func (rt *Router) find(path string) (best *route) {
+	for i := range rt.routes {
+		r := &rt.routes[i]
 		matches := path == r.prefix || strings.HasSuffix(r.prefix, "/") && strings.HasPrefix(path, r.prefix)
 		if matches && (best == nil || len(r.prefix) > len(best.prefix)) {
 			best = r
@@ -113,13 +116,13 @@ func (d *Door) find(path string) (best *route) {
 }
 
 // Close ends the requests that wait.
-func (d *Door) Close() { d.close() }
+func (rt *Router) Close() { rt.close() }
 
 // ServeHTTP answers a request.
-func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("X-Content-Type-Options", "nosniff")
-	route := d.find(r.URL.Path)
+	route := rt.find(r.URL.Path)
 	switch {
 	case route == nil:
 		http.NotFound(w, r)
@@ -134,42 +137,42 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	c, ok := r.Context().Value(connKey{}).(*conn)
 	if !ok { // the server does not use Connect, so the login lasts for this request
-		c = &conn{ctx: r.Context(), door: d}
+		c = &conn{ctx: r.Context(), router: rt}
 		defer c.close()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v := &Visit{W: w, R: r, conn: c}
+	v := &Request{W: w, R: r, conn: c}
 	if refused := v.admit(); refused != nil {
 		v.turnAway(refused)
 		return
 	}
 	defer v.end()
 	v.begin()
-	route.visit(v)
+	route.handle(v)
 }
 
 type connKey struct{}
 
-// conn is what the door keeps of a connection between its requests.
+// conn is what the router keeps of a connection between its requests.
 type conn struct {
-	door   *Door
+	router *Router
 	ctx    context.Context // ends when the connection is closed
 	socket net.Conn        // nil without Connect
 	adopt  func() bool     // see Connect
 
 	mu      sync.Mutex // held during a request; guards what follows
-	counted bool       // in Door.conns
+	counted bool       // in Router.conns
 	client  *dispatch.Client
 	login   login // what client has logged in with
 	changed bool  // the users have changed since then
 }
 
 // Connect returns the context for the requests of a new connection; ctx must end when the
-// connection is closed. The door calls adopt when the client has logged in, so that the port stops
+// connection is closed. The router calls adopt when the client has logged in, so that the port stops
 // counting the connection. If adopt returns false, the port has closed the connection already.
-func (d *Door) Connect(ctx context.Context, socket net.Conn, adopt func() bool) context.Context {
-	c := &conn{door: d, ctx: ctx, socket: socket, adopt: adopt}
+func (rt *Router) Connect(ctx context.Context, socket net.Conn, adopt func() bool) context.Context {
+	c := &conn{router: rt, ctx: ctx, socket: socket, adopt: adopt}
 	context.AfterFunc(ctx, c.close)
 	return context.WithValue(ctx, connKey{}, c)
 }
@@ -179,11 +182,11 @@ func (c *conn) countLocked() bool {
 	if c.counted {
 		return true
 	}
-	d := c.door
-	c.counted = d.conns.Add(1) <= int64(d.cfg.MaxConns) && c.ctx.Err() == nil &&
+	rt := c.router
+	c.counted = rt.conns.Add(1) <= int64(rt.cfg.MaxConns) && c.ctx.Err() == nil &&
 		(c.socket == nil || fdlimit.Left(c.socket) >= fdlimit.Reserve() && c.adopt())
 	if !c.counted {
-		d.conns.Add(-1)
+		rt.conns.Add(-1)
 	}
 	return c.counted
 }
@@ -194,7 +197,7 @@ func (c *conn) close() {
 	c.logOutLocked()
 	if c.counted {
 		c.counted = false
-		c.door.conns.Add(-1)
+		c.router.conns.Add(-1)
 	}
 }
 

@@ -1,4 +1,4 @@
-package history
+package timeline
 
 import (
 	"slices"
@@ -9,16 +9,16 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
-// scene is a cluster of three that a History looks at once a second.
+// scene is a cluster of three that a Timeline looks at once a second.
 type scene struct {
-	*History
+	*Timeline
 	now   time.Time
 	state cluster.Members
 	nodes [3]vitals.Activity
 }
 
 func newScene() *scene {
-	s := &scene{History: New("n1"), state: cluster.Members{Leader: "n1", Verdict: cluster.Verdict{Writes: true}}}
+	s := &scene{Timeline: New("n1"), state: cluster.Members{Leader: "n1", Verdict: cluster.Verdict{Writes: true}}}
 	s.now = s.started
 	for i, id := range []string{"n1", "n2", "n3"} {
 		s.state.Members = append(s.state.Members, cluster.Status{ID: id, RaftID: id + "~a", Role: cluster.RoleFollower, Vote: cluster.Voter, Term: 2})
@@ -110,7 +110,7 @@ func TestEventsTellWhatHappenedOnce(t *testing.T) {
 		got = append(got, e.Text)
 	}
 	want := []string{
-		"n1 started, and began this history", "n1 leads in term 2", "The disk of n3 is full", "The disk of n3 has room again",
+		"n1 started, and began this timeline", "n1 leads in term 2", "The disk of n3 is full", "The disk of n3 has room again",
 		"n2 stopped answering", "n1 can take no writes", "n3 was elected in term 3", "Writes resumed after about 5s", "n2 was restarted", "n3 left the cluster",
 	}
 	if !slices.Equal(got, want) {
@@ -118,7 +118,7 @@ func TestEventsTellWhatHappenedOnce(t *testing.T) {
 	}
 }
 
-func TestHistoryKeepsAnHourAndReadersMissNothing(t *testing.T) {
+func TestTimelineKeepsAnHourAndReadersMissNothing(t *testing.T) {
 	s := newScene()
 	after, points, events := int64(0), 0, 0
 	const seconds = 4000
@@ -133,6 +133,6 @@ func TestHistoryKeepsAnHourAndReadersMissNothing(t *testing.T) {
 		t.Errorf("a reader got %d points and %d events in %d seconds", points, events, seconds)
 	}
 	if o := s.Overview(s.now, 0); len(o.Points) != 3600 || len(o.Events) != maxEvents {
-		t.Errorf("the history keeps %d points and %d events", len(o.Points), len(o.Events))
+		t.Errorf("the timeline keeps %d points and %d events", len(o.Points), len(o.Events))
 	}
 }

@@ -1,4 +1,4 @@
-package places
+package topology
 
 import (
 	"context"
@@ -19,27 +19,27 @@ func (s *Finder) Cluster(ctx context.Context, call command.Call) command.Reply {
 	case "keyslot":
 		return command.Int(int64(command.KeySlot(call.Args[2])))
 	case "info":
-		places, ok := s.Places(ctx)
-		return s.clusterInfo(places, ok)
+		nodes, ok := s.Nodes(ctx)
+		return s.clusterInfo(nodes, ok)
 	default:
-		places, ok := s.Places(ctx)
+		nodes, ok := s.Nodes(ctx)
 		if !ok {
 			return command.NoLeader() // clients then ask another node
 		}
-		return s.describeShard(sub, places, call.Args)
+		return s.describeShard(sub, nodes, call.Args)
 	}
 }
 
-func (s *Finder) describeShard(sub string, places []Place, args [][]byte) command.Reply {
+func (s *Finder) describeShard(sub string, nodes []Node, args [][]byte) command.Reply {
 	switch sub {
 	case "slots":
-		return clusterSlots(places)
+		return clusterSlots(nodes)
 	case "shards":
-		return s.clusterShards(places)
+		return s.clusterShards(nodes)
 	case "nodes":
-		return command.Verbatim(strings.Join(s.clusterNodes(places), ""))
+		return command.Verbatim(strings.Join(s.clusterNodes(nodes), ""))
 	}
-	return s.clusterReplicas(places, string(args[2]))
+	return s.clusterReplicas(nodes, string(args[2]))
 }
 
 // shardID returns an id for the Raft group.
@@ -48,9 +48,9 @@ func (s *Finder) shardID() string {
 }
 
 // clusterSlots omits replicas that are down, as Redis does.
-func clusterSlots(places []Place) command.Reply {
+func clusterSlots(nodes []Node) command.Reply {
 	shard := []command.Reply{command.Int(0), command.Int(command.Slots - 1)}
-	for _, p := range places {
+	for _, p := range nodes {
 		if p.Alive {
 			shard = append(shard, command.Array(
 				command.BulkString(p.Host), command.Int(int64(p.Port)), command.BulkString(p.ID), command.Map()))
@@ -59,10 +59,10 @@ func clusterSlots(places []Place) command.Reply {
 	return command.Array(command.Array(shard...))
 }
 
-func (s *Finder) clusterShards(places []Place) command.Reply {
+func (s *Finder) clusterShards(nodes []Node) command.Reply {
 	offset := int64(s.Node.Group().AppliedIndex())
-	nodes := make([]command.Reply, 0, len(places))
-	for _, p := range places {
+	described := make([]command.Reply, 0, len(nodes))
+	for _, p := range nodes {
 		role, health := "replica", "online"
 		if p.Leads {
 			role = "master"
@@ -70,7 +70,7 @@ func (s *Finder) clusterShards(places []Place) command.Reply {
 		if !p.Alive {
 			health = "fail"
 		}
-		nodes = append(nodes, command.Map(
+		described = append(described, command.Map(
 			command.BulkString("id"), command.BulkString(p.ID),
 			command.BulkString("port"), command.Int(int64(p.Port)),
 			command.BulkString("ip"), command.BulkString(p.Host),
@@ -81,15 +81,15 @@ func (s *Finder) clusterShards(places []Place) command.Reply {
 	}
 	return command.Array(command.Map(
 		command.BulkString("slots"), command.Array(command.Int(0), command.Int(command.Slots-1)),
-		command.BulkString("nodes"), command.Array(nodes...)))
+		command.BulkString("nodes"), command.Array(described...)))
 }
 
 // clusterNodes returns a line for each node: id, address@bus port, flags, master, ping, pong,
 // epoch, link, slots.
-func (s *Finder) clusterNodes(places []Place) []string {
-	lines := make([]string, 0, len(places))
-	for _, p := range places {
-		flags, master, link, slots := "slave", places[0].ID, "connected", ""
+func (s *Finder) clusterNodes(nodes []Node) []string {
+	lines := make([]string, 0, len(nodes))
+	for _, p := range nodes {
+		flags, master, link, slots := "slave", nodes[0].ID, "connected", ""
 		if p.Leads {
 			flags, master, slots = "master", "-", fmt.Sprintf(" 0-%d", command.Slots-1)
 		}
@@ -105,15 +105,15 @@ func (s *Finder) clusterNodes(places []Place) []string {
 	return lines
 }
 
-func (s *Finder) clusterReplicas(places []Place, id string) command.Reply {
-	for _, p := range places {
+func (s *Finder) clusterReplicas(nodes []Node, id string) command.Reply {
+	for _, p := range nodes {
 		switch {
 		case !strings.EqualFold(p.ID, id):
 		case !p.Leads:
 			return command.Err("ERR The specified node is not a master")
 		default:
 			var list command.Strings
-			for _, line := range s.clusterNodes(places)[1:] {
+			for _, line := range s.clusterNodes(nodes)[1:] {
 				list.Add([]byte(strings.TrimSuffix(line, "\n")))
 			}
 			return list.Reply()
@@ -122,7 +122,7 @@ func (s *Finder) clusterReplicas(places []Place, id string) command.Reply {
 	return command.Err("ERR Unknown node " + id[:min(len(id), 128)])
 }
 
-func (s *Finder) clusterInfo(places []Place, ok bool) command.Reply {
+func (s *Finder) clusterInfo(nodes []Node, ok bool) command.Reply {
 	state, served, failed := "ok", command.Slots, 0
 	if !ok {
 		state, served, failed = "fail", 0, command.Slots
@@ -131,5 +131,5 @@ func (s *Finder) clusterInfo(places []Place, ok bool) command.Reply {
 	return command.Verbatim(fmt.Sprintf("cluster_state:%s\r\n"+
 		"cluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:%d\r\n"+
 		"cluster_known_nodes:%d\r\ncluster_size:1\r\ncluster_current_epoch:%d\r\ncluster_my_epoch:%d\r\n",
-		state, command.Slots, served, failed, len(places), term, term))
+		state, command.Slots, served, failed, len(nodes), term, term))
 }

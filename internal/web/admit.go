@@ -1,4 +1,4 @@
-package door
+package web
 
 import (
 	"cmp"
@@ -42,8 +42,8 @@ type login struct {
 }
 
 // admit makes the checks of the package comment, and sets v.Client.
-func (v *Visit) admit() *refusal {
-	r, c, cfg := v.R, v.conn, &v.conn.door.cfg
+func (v *Request) admit() *refusal {
+	r, c, cfg := v.R, v.conn, &v.conn.router.cfg
 	own, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	who, ok := credentials(r)
 	who.local = cfg.Local(r.RemoteAddr, fmt.Sprint(own)) && !proxied(r)
@@ -64,7 +64,7 @@ func (v *Visit) admit() *refusal {
 		c.login, c.changed = who, true
 		c.client = cfg.Dispatcher.NewClient(c.ctx, dispatch.Origin{
 			Addr: from, Port: "HTTP", Local: who.local, Certified: who.certified,
-			Closing: c.door.closing, Disconnect: c.disconnect, Changed: func() { c.changed = true },
+			Closing: c.router.closing, Disconnect: c.disconnect, Changed: func() { c.changed = true },
 		})
 	}
 	v.Client = c.client
@@ -80,7 +80,7 @@ func (v *Visit) admit() *refusal {
 }
 
 // logIn checks the password if this connection has not done so since the users last changed.
-func (v *Visit) logIn() *refusal {
+func (v *Request) logIn() *refusal {
 	c, who := v.conn, v.conn.login
 	if c.client.Look(); c.changed && who.given {
 		if refused := c.client.Login("AUTH", who.user, who.password); refused != nil {
@@ -97,9 +97,9 @@ func (v *Visit) logIn() *refusal {
 	switch {
 	case stranger && !open:
 		return &refusal{http.StatusUnauthorized, "Permission denied: log in, with the token user:password or with Basic authentication"}
-	case stranger, open && !who.local && !who.certified && !c.door.cfg.Open:
+	case stranger, open && !who.local && !who.certified && !c.router.cfg.Open:
 		return errRemote
-	case open && c.door.mayBeRebound(v.R):
+	case open && c.router.mayBeRebound(v.R):
 		return errHost
 	case open && fromUnknownPage(v.R):
 		return errUnknownPage
@@ -108,7 +108,7 @@ func (v *Visit) logIn() *refusal {
 }
 
 // turnAway sends a refusal.
-func (v *Visit) turnAway(r *refusal) {
+func (v *Request) turnAway(r *refusal) {
 	status := r.status
 	switch {
 	case status != http.StatusUnauthorized:
@@ -176,10 +176,10 @@ func fromUnknownPage(r *http.Request) bool {
 
 // mayBeRebound reports whether the request may come from a page whose site has pointed its own name
 // at this node. With TLS, the certificate would not match that name.
-func (d *Door) mayBeRebound(r *http.Request) bool {
+func (rt *Router) mayBeRebound(r *http.Request) bool {
 	host := (&url.URL{Host: r.Host}).Hostname()
 	if r.TLS != nil || net.ParseIP(host) != nil || strings.EqualFold(host, "localhost") {
 		return false
 	}
-	return d.cfg.Names == nil || !slices.ContainsFunc(d.cfg.Names(), func(name string) bool { return strings.EqualFold(name, host) })
+	return rt.cfg.Names == nil || !slices.ContainsFunc(rt.cfg.Names(), func(name string) bool { return strings.EqualFold(name, host) })
 }

@@ -1,7 +1,7 @@
-// Package places tells clients where the nodes are, and which one leads. Finder.Places has the
+// Package topology tells clients where the nodes are, and which one leads. Finder.Nodes has the
 // facts. CLUSTER (shard.go) and SENTINEL (sentinel.go) show them as these two kinds of client
 // expect.
-package places
+package topology
 
 import (
 	"context"
@@ -38,8 +38,8 @@ type Finder struct {
 	PeerAddr string // of this node, as advertised
 }
 
-// Place is a node as clients of Redis Cluster and Sentinel see it.
-type Place struct {
+// Node is a node as clients of Redis Cluster and Sentinel see it.
+type Node struct {
 	ID       string // 40 hexadecimal digits, as in Redis
 	Host     string
 	Port     int
@@ -48,17 +48,17 @@ type Place struct {
 	Alive    bool
 }
 
-// Places lists the members, the leader first. If ok is false, nobody leads, and the first member is
+// Nodes lists the members, the leader first. If ok is false, nobody leads, and the first member is
 // the last known leader, if there was one.
 //
 // A client that came through --plain-addr sees only this node, because the addresses of the others
 // require TLS.
-func (s *Finder) Places(ctx context.Context) (list []Place, ok bool) {
+func (s *Finder) Nodes(ctx context.Context) (list []Node, ok bool) {
 	leader, _, ok := s.findLeader(ctx)
 	if addr := dispatch.PlainAddr(ctx); addr != "" {
 		host, port := SplitAddr(addr)
 		_, peerPort := SplitAddr(s.PeerAddr)
-		return []Place{{
+		return []Node{{
 			ID: hexID(s.Node.ID()), Host: host, Port: port, PeerPort: peerPort, Leads: true, Alive: ok,
 		}}, ok
 	}
@@ -68,13 +68,13 @@ func (s *Finder) Places(ctx context.Context) (list []Place, ok bool) {
 	for _, m := range s.Node.Places() {
 		host, port := SplitAddr(m.RespAddr)
 		_, peerPort := SplitAddr(m.PeerAddr)
-		p := Place{
+		p := Node{
 			ID: hexID(m.RaftID), Host: host, Port: port, PeerPort: peerPort,
 			Leads: m.RaftID == leader, Alive: m.Alive,
 		}
 		if p.Leads {
 			p.Alive = ok
-			list = append([]Place{p}, list...)
+			list = append([]Node{p}, list...)
 		} else {
 			list = append(list, p)
 		}

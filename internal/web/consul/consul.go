@@ -34,7 +34,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 // Config describes the node.
@@ -73,10 +73,10 @@ var routes = []route{
 //go:embed openapi.json
 var openAPI []byte
 
-// Mount adds the API to a door.
-func Mount(d *door.Door, cfg Config) {
-	d.Handle("/v1/", func(v *door.Visit) {
-		r := &request{Visit: v, cfg: &cfg}
+// Mount adds the API to a router.
+func Mount(rt *web.Router, cfg Config) {
+	rt.Handle("/v1/", func(v *web.Request) {
+		r := &request{Request: v, cfg: &cfg}
 		if route := r.route(); route != nil && r.parse(route) {
 			route.answer(r)
 		}
@@ -85,7 +85,7 @@ func Mount(d *door.Door, cfg Config) {
 
 // request is a request that has a route. Its methods that return false have sent the answer.
 type request struct {
-	*door.Visit
+	*web.Request
 	cfg   *Config
 	rest  string // of the path, after that of the route
 	query url.Values
@@ -323,7 +323,7 @@ func (r *request) send(status int, value any) {
 
 // leader answers with the address of the leader's peer port, or with "" if there is no leader.
 func (r *request) leader() {
-	reply := r.Do(dispatch.Mode{}, door.Args("CLUSTER", "NODES")...)
+	reply := r.Do(dispatch.Mode{}, web.Args("CLUSTER", "NODES")...)
 	if reply.Outcome() == command.OutcomeNoLeader {
 		r.send(http.StatusOK, "")
 	} else if addrs, ok := r.members(&reply); ok {
@@ -332,7 +332,7 @@ func (r *request) leader() {
 }
 
 func (r *request) peers() {
-	reply := r.try(door.Args("CLUSTER", "NODES")...)
+	reply := r.try(web.Args("CLUSTER", "NODES")...)
 	if addrs, ok := r.members(&reply); ok {
 		r.send(http.StatusOK, addrs)
 	}

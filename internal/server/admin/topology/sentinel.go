@@ -1,4 +1,4 @@
-package places
+package topology
 
 import (
 	"context"
@@ -40,38 +40,38 @@ func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply 
 		}
 		return errNoMaster
 	}
-	places, ok := s.Places(ctx)
-	if len(places) == 0 || !places[0].Leads { // no leader was ever known
+	nodes, ok := s.Nodes(ctx)
+	if len(nodes) == 0 || !nodes[0].Leads { // no leader was ever known
 		if sub == "masters" {
 			return command.Array()
 		}
 		return command.NoLeader()
 	}
-	master := places[0]
+	master := nodes[0]
 	switch sub {
 	case "masters":
-		return command.Array(s.describeMaster(places, ok))
+		return command.Array(s.describeMaster(nodes, ok))
 	case "master":
-		return s.describeMaster(places, ok)
+		return s.describeMaster(nodes, ok)
 	case "get-master-addr-by-name":
 		if !ok {
 			return command.NilArray() // clients then ask another Sentinel
 		}
-		if s.Node.Group().IsLeader() && len(places) > 1 {
+		if s.Node.Group().IsLeader() && len(nodes) > 1 {
 			wait.For(ctx, leaderAnswersLate)
 		}
 		return command.Array(command.BulkString(master.Host), command.BulkString(strconv.Itoa(master.Port)))
 	case "ckquorum":
-		return quorum(places, ok)
+		return quorum(nodes, ok)
 	case "sentinels":
-		return s.describeSentinels(places)
+		return s.describeSentinels(nodes)
 	}
-	return describeReplicas(master, places[1:], ok)
+	return describeReplicas(master, nodes[1:], ok)
 }
 
-func quorum(places []Place, ok bool) command.Reply {
+func quorum(nodes []Node, ok bool) command.Reply {
 	usable := 0
-	for _, p := range places {
+	for _, p := range nodes {
 		if p.Alive {
 			usable++
 		}
@@ -92,22 +92,22 @@ func switchMessage(from, to string) string {
 
 // describeMaster, describeReplicas and describeSentinels return all fields that Redis has. Fields
 // without a meaning here have the values of an idle Redis.
-func (s *Finder) describeMaster(places []Place, ok bool) command.Reply {
-	return describePlace(places[0], masterName, "master", ok,
+func (s *Finder) describeMaster(nodes []Node, ok bool) command.Reply {
+	return describeNode(nodes[0], masterName, "master", ok,
 		"info-refresh", "0", "role-reported", "master", "role-reported-time", "0",
 		"config-epoch", strconv.FormatUint(s.term(), 10),
-		"num-slaves", strconv.Itoa(len(places)-1), "num-other-sentinels", strconv.Itoa(len(places)-1),
-		"quorum", strconv.Itoa(len(places)/2+1), "failover-timeout", "180000", "parallel-syncs", "1")
+		"num-slaves", strconv.Itoa(len(nodes)-1), "num-other-sentinels", strconv.Itoa(len(nodes)-1),
+		"quorum", strconv.Itoa(len(nodes)/2+1), "failover-timeout", "180000", "parallel-syncs", "1")
 }
 
-func describeReplicas(master Place, replicas []Place, ok bool) command.Reply {
+func describeReplicas(master Node, replicas []Node, ok bool) command.Reply {
 	link := "ok"
 	if !ok {
 		link = "err"
 	}
 	list := make([]command.Reply, 0, len(replicas))
 	for _, r := range replicas {
-		list = append(list, describePlace(r, r.addr(), "slave", r.Alive,
+		list = append(list, describeNode(r, r.addr(), "slave", r.Alive,
 			"info-refresh", "0", "role-reported", "slave", "role-reported-time", "0",
 			"master-link-down-time", "0", "master-link-status", link,
 			"master-host", master.Host, "master-port", strconv.Itoa(master.Port),
@@ -116,20 +116,20 @@ func describeReplicas(master Place, replicas []Place, ok bool) command.Reply {
 	return command.Array(list...)
 }
 
-func (s *Finder) describeSentinels(places []Place) command.Reply {
+func (s *Finder) describeSentinels(nodes []Node) command.Reply {
 	var list []command.Reply
-	for _, p := range places {
+	for _, p := range nodes {
 		if p.ID != hexID(s.Node.ID()) {
-			list = append(list, describePlace(p, p.ID, "sentinel", p.Alive,
+			list = append(list, describeNode(p, p.ID, "sentinel", p.Alive,
 				"last-hello-message", "0", "voted-leader", "?", "voted-leader-epoch", "0"))
 		}
 	}
 	return command.Array(list...)
 }
 
-// describePlace returns the fields that Sentinel has for every node, followed by those that the
+// describeNode returns the fields that Sentinel has for every node, followed by those that the
 // caller passes.
-func describePlace(p Place, name, kind string, up bool, more ...string) command.Reply {
+func describeNode(p Node, name, kind string, up bool, more ...string) command.Reply {
 	fields := []string{
 		"name", name, "ip", p.Host, "port", strconv.Itoa(p.Port), "runid", p.ID, "flags", kind,
 		"link-pending-commands", "0", "link-refcount", "1",
@@ -150,6 +150,6 @@ func describePlace(p Place, name, kind string, up bool, more ...string) command.
 	return command.Map(pairs...)
 }
 
-func (p *Place) addr() string { return net.JoinHostPort(p.Host, strconv.Itoa(p.Port)) }
+func (p *Node) addr() string { return net.JoinHostPort(p.Host, strconv.Itoa(p.Port)) }
 
 func (s *Finder) term() uint64 { return s.Node.Status(context.Background()).Term }

@@ -16,7 +16,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
-// The directory of "backup --follow" is a history: whole backups, and the log between them.
+// The directory of "backup --follow" is a continuous backup: whole backups, and the log between them.
 //
 //	HISTORY              the format, and the cluster's id
 //	base-INDEX-TIME/     an ordinary backup up to that entry; no entry in it is later than TIME
@@ -26,18 +26,18 @@ import (
 // Log files with the same START have the entries after that one without a gap. The log is copied
 // while a base is made, so a slow base cannot make it fall behind.
 const (
-	historyFile = "HISTORY"
-	historyHead = "raftcask history 1\n"
-	baseName    = "base-%020d-%013d"
-	logName     = "log-%020d-%020d"
-	newBase     = "new"
-	oldBase     = "old"
+	markerFile = "HISTORY"
+	markerHead = "raftcask history 1\n"
+	baseName   = "base-%020d-%013d"
+	logName    = "log-%020d-%020d"
+	newBase    = "new"
+	oldBase    = "old"
 )
 
-// history is what such a directory has at one moment. The lists are in the order of the log.
-type history struct {
+// continuous is what such a directory has at one moment. The lists are in the order of the log.
+type continuous struct {
 	dir     string
-	cluster string // "" if the directory is no history
+	cluster string // "" if the directory is no continuous backup
 	bases   []base
 	logs    []logFile
 }
@@ -53,23 +53,23 @@ type logFile struct{ start, first uint64 }
 
 func (l logFile) name() string { return fmt.Sprintf(logName, l.start, l.first) }
 
-func isHistory(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, historyFile))
+func isContinuous(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, markerFile))
 	return err == nil
 }
 
-func readHistory(dir string) (*history, error) {
-	h := &history{dir: dir}
-	if !isHistory(dir) {
+func readContinuous(dir string) (*continuous, error) {
+	h := &continuous{dir: dir}
+	if !isContinuous(dir) {
 		return h, nil
 	}
-	text, err := vfs.ReadFile(vfs.OS(), h.path(historyFile))
+	text, err := vfs.ReadFile(vfs.OS(), h.path(markerFile))
 	if err != nil {
 		return nil, err
 	}
-	id, known := strings.CutPrefix(string(text), historyHead)
+	id, known := strings.CutPrefix(string(text), markerHead)
 	if h.cluster = strings.TrimSpace(id); !known || h.cluster == "" {
-		return nil, fmt.Errorf("%s is damaged, or from a later version", h.path(historyFile))
+		return nil, fmt.Errorf("%s is damaged, or from a later version", h.path(markerFile))
 	}
 	names, err := vfs.Contents(vfs.OS(), dir)
 	if err != nil {
@@ -88,16 +88,16 @@ func readHistory(dir string) (*history, error) {
 	return h, nil
 }
 
-func (h *history) path(name string) string { return filepath.Join(h.dir, name) }
+func (h *continuous) path(name string) string { return filepath.Join(h.dir, name) }
 
 // restorable reports whether the end of the log can be restored: a base must have no gap after it.
-func (h *history) restorable() bool {
+func (h *continuous) restorable() bool {
 	return len(h.bases) > 0 && len(h.logs) > 0 && h.bases[len(h.bases)-1].index >= h.logs[len(h.logs)-1].start
 }
 
 // scan calls fn for the records of a log file until fn fails. It returns the size of the records
 // that fn has accepted. A record that is cut off at the end does not count.
-func (h *history) scan(l logFile, fn func(entrylog.Record) error) (size int64, err error) {
+func (h *continuous) scan(l logFile, fn func(entrylog.Record) error) (size int64, err error) {
 	f, err := vfs.OS().OpenRead(h.path(l.name()))
 	if err != nil {
 		return 0, err
@@ -123,7 +123,7 @@ func (h *history) scan(l logFile, fn func(entrylog.Record) error) (size int64, e
 }
 
 // prune removes what is needed only for moments before a time.
-func (h *history) prune(before time.Time) error {
+func (h *continuous) prune(before time.Time) error {
 	fs := vfs.OS()
 	if err := vfs.RemoveAll(fs, h.path(oldBase)); err != nil {
 		return err
@@ -148,11 +148,11 @@ func (h *history) prune(before time.Time) error {
 // logFileBytes is the size at which the next log file begins.
 const logFileBytes = 64 << 20
 
-// logWriter appends to the last log file of a history.
+// logWriter appends to the last log file of a continuous backup.
 type logWriter struct {
-	history     *history
+	continuous  *continuous
 	name        logFile
-	file        vfs.File // nil if the history has no log yet
+	file        vfs.File // nil if the continuous backup has no log yet
 	size        int64
 	index, term uint64 // of the last entry; the term is 0 if it is unknown
 }
@@ -160,7 +160,7 @@ type logWriter struct {
 // resume opens the last log file. It cuts off what an interrupted write has left, and returns the
 // damage if that was more than an incomplete record.
 func (w *logWriter) resume() (damage, err error) {
-	h := w.history
+	h := w.continuous
 	if len(h.logs) == 0 {
 		return nil, nil
 	}
@@ -189,11 +189,11 @@ func (w *logWriter) create(name logFile) (err error) {
 	if err := w.close(); err != nil {
 		return err
 	}
-	if w.file, err = vfs.OS().Create(w.history.path(name.name())); err != nil {
+	if w.file, err = vfs.OS().Create(w.continuous.path(name.name())); err != nil {
 		return err
 	}
 	w.name, w.size = name, 0
-	return vfs.OS().SyncDir(w.history.dir)
+	return vfs.OS().SyncDir(w.continuous.dir)
 }
 
 // write makes records durable. The last of them is given.

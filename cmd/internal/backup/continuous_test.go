@@ -16,9 +16,9 @@ func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	h := &history{dir: t.TempDir()}
-	must(os.WriteFile(h.path(historyFile), []byte(historyHead+"id\n"), 0o600))
-	w := logWriter{history: h}
+	h := &continuous{dir: t.TempDir()}
+	must(os.WriteFile(h.path(markerFile), []byte(markerHead+"id\n"), 0o600))
+	w := logWriter{continuous: h}
 	must(w.begin(10))
 	for index := uint64(11); index <= 19; index++ {
 		r := entrylog.Record{Index: index, Term: 1}
@@ -41,10 +41,10 @@ func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 		{2000, 15, []uint64{14, 15, 16, 17, 18, 19}},
 		{9000, 16, []uint64{17, 18, 19}},
 	} {
-		h, err := readHistory(h.dir)
+		h, err := readContinuous(h.dir)
 		must(err)
 		must(h.prune(time.UnixMilli(c.before)))
-		h, err = readHistory(h.dir)
+		h, err = readContinuous(h.dir)
 		must(err)
 		var entries []uint64
 		for _, l := range h.logs {

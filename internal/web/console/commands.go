@@ -13,7 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 // Keys and values are bytes, and JSON has only text. So each byte travels as the character of the
@@ -48,7 +48,7 @@ type request struct {
 	cut      int
 }
 
-func serveCommands(v *door.Visit) {
+func serveCommands(v *web.Request) {
 	body, ok := v.Body(maxBodyBytes)
 	if !ok {
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 // entry is a key, as Consul shows it.
@@ -113,7 +113,7 @@ func (r *request) getKey() {
 
 // lookUp returns the key of the request, and a revision up to which it shows all writes.
 func (r *request) lookUp() (e *entry, revision uint64, ok bool) {
-	reply, ok := r.read(door.Args("CONSUL", "GET", r.rest)...)
+	reply, ok := r.read(web.Args("CONSUL", "GET", r.rest)...)
 	if !ok {
 		return nil, 0, false
 	}
@@ -130,7 +130,7 @@ func (r *request) block(what string, after uint64) (ok bool) {
 		if left <= 0 {
 			return true
 		}
-		reply := r.Do(dispatch.Mode{}, append(door.Args("CHANGES", what, r.rest, "NOVALUES", "COUNT", "1", "BLOCK", millis(left), "AFTER"), cursor)...)
+		reply := r.Do(dispatch.Mode{}, append(web.Args("CHANGES", what, r.rest, "NOVALUES", "COUNT", "1", "BLOCK", millis(left), "AFTER"), cursor)...)
 		switch {
 		case reply.Outcome() == command.OutcomeDenied:
 			return r.refuse(&reply)
@@ -172,9 +172,9 @@ const (
 // listNames joins pages of RANGE. The index is that of the first page, so that the next blocking
 // query notices what has changed between the pages.
 func (r *request) listNames() {
-	args := door.Args("RANGE", r.rest, "NOVALUES", "COUNT", strconv.Itoa(namesPerPage))
+	args := web.Args("RANGE", r.rest, "NOVALUES", "COUNT", strconv.Itoa(namesPerPage))
 	if separator := r.query.Get("separator"); separator != "" {
-		args = append(args, door.Args("SEPARATOR", separator)...)
+		args = append(args, web.Args("SEPARATOR", separator)...)
 	}
 	names, seen, size := []string{}, 0, 0
 	for next := args; ; {

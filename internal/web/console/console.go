@@ -37,10 +37,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
-// Config has what the console needs besides the door.
+// Config has what the console needs besides the router.
 type Config struct {
 	// Node is the name of this node.
 	Node string
@@ -49,10 +49,10 @@ type Config struct {
 }
 
 // Mount adds the routes of the package comment.
-func Mount(d *door.Door, cfg Config) {
-	d.Public("/ui", http.RedirectHandler("/ui/", http.StatusMovedPermanently))
-	d.Public("/ui/", http.HandlerFunc(serveFile))
-	d.Handle("/ui/api/", func(v *door.Visit) {
+func Mount(rt *web.Router, cfg Config) {
+	rt.Public("/ui", http.RedirectHandler("/ui/", http.StatusMovedPermanently))
+	rt.Public("/ui/", http.HandlerFunc(serveFile))
+	rt.Handle("/ui/api/", func(v *web.Request) {
 		switch v.R.Method + " " + strings.TrimPrefix(v.R.URL.Path, "/ui/api/") {
 		case "GET session":
 			cfg.session(v)
@@ -107,7 +107,7 @@ func serveFile(w http.ResponseWriter, r *http.Request) {
 // maxPrefixes limits the prefixes that the key browser offers to a user who may not list all keys.
 const maxPrefixes = 100
 
-func (c *Config) session(v *door.Visit) {
+func (c *Config) session(v *web.Request) {
 	prefixes := []string{}
 	for _, prefix := range v.Client.Prefixes() {
 		if len(prefixes) < maxPrefixes {
@@ -120,8 +120,8 @@ func (c *Config) session(v *door.Visit) {
 // maxClients is how many clients the page shows.
 const maxClients = 100
 
-func (c *Config) clients(v *door.Visit) {
-	if !v.Client.May(door.Args("client", "list")) {
+func (c *Config) clients(v *web.Request) {
+	if !v.Client.May(web.Args("client", "list")) {
 		v.Text(http.StatusForbidden, "NOPERM this user may not run CLIENT LIST")
 		return
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 // session is a lease, as Consul shows it.
@@ -79,7 +79,7 @@ func (r *request) createSession() {
 	default:
 		s.Node = cmp.Or(s.Node, r.cfg.Node)
 		text, _ := json.Marshal(s.description) // strings never fail
-		if id, ok := r.run(door.Args("CONSUL", "GRANT", millis(graceFactor*ttl), millis(delay), behavior, string(text))...); ok {
+		if id, ok := r.run(web.Args("CONSUL", "GRANT", millis(graceFactor*ttl), millis(delay), behavior, string(text))...); ok {
 			r.send(http.StatusOK, struct{ ID string }{string(id.Bytes())})
 		}
 	}
@@ -113,7 +113,7 @@ func (r *request) changeLease(verb string) (ok bool) {
 	if !r.needSession() {
 		return false
 	}
-	switch reply := r.try(door.Args("LEASE", verb, r.rest)...); {
+	switch reply := r.try(web.Args("LEASE", verb, r.rest)...); {
 	case !reply.IsErr(), strings.HasPrefix(reply.Text(), "NOLEASE "):
 		return true
 	case reply.Outcome() == command.OutcomeUnknown:
@@ -181,7 +181,7 @@ func (r *request) querySessions(leaveOut func(session) bool, words ...string) {
 
 // readSessions runs CONSUL SESSION or SESSIONS.
 func (r *request) readSessions(words ...string) (sessions []session, index uint64, ok bool) {
-	reply, ok := r.read(append(door.Args("CONSUL"), door.Args(words...)...)...)
+	reply, ok := r.read(append(web.Args("CONSUL"), web.Args(words...)...)...)
 	if !ok {
 		return nil, 0, false
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
-// convoy is a message with the writes of many clients, while the leader evaluates it (forward.go
+// receivedMessage is a message with the writes of many clients, while the leader evaluates it (forward.go
 // has the sender). Each client's batch is one run, and all runs are one proposal with one receipt.
 //
 // The receipt has, for each batch, the replies up to its last command that has changed something.
 // Later commands have left no trace, so the sender may run them again. If nothing was changed,
 // there is no receipt.
-type convoy struct {
+type receivedMessage struct {
 	ticket receipt.Ticket
 	runs   []run
 	starts []int             // the number of the first operation of each run
@@ -37,7 +37,7 @@ type convoy struct {
 }
 
 const (
-	// maxReceiptBytes ends a convoy. Each of its log entries has the whole receipt again.
+	// maxReceiptBytes ends a message. Each of its log entries has the whole receipt again.
 	maxReceiptBytes = 1 << 20
 	// keptReadBytes limits the reply to a read that is kept because a write follows it. Pipelines
 	// would otherwise copy all that they read into the log.
@@ -51,7 +51,7 @@ func (l local) serveWrites(ctx context.Context, req []byte) ([]byte, error) {
 		return nil, err
 	}
 	n := len(batches)
-	c := &convoy{ticket: ticket, runs: make([]run, n), starts: make([]int, n+1), kept: make([][]command.Reply, n), needed: make([]int, n)}
+	c := &receivedMessage{ticket: ticket, runs: make([]run, n), starts: make([]int, n+1), kept: make([][]command.Reply, n), needed: make([]int, n)}
 	bytes := int64(0)
 	for i, calls := range batches {
 		if len(calls) == 0 || slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Class == command.ReadAll }) {
@@ -69,14 +69,14 @@ func (l local) serveWrites(ctx context.Context, req []byte) ([]byte, error) {
 }
 
 // evaluate runs operation i.
-func (c *convoy) evaluate(tx command.Tx, i int) {
+func (c *receivedMessage) evaluate(tx command.Tx, i int) {
 	for i >= c.starts[c.at+1] {
 		c.at++
 	}
 	if !c.opened && !c.stopped {
 		c.open(tx, i)
 	}
-	// One client with slow commands or long replies ends the convoy, and the others' commands come
+	// One client with slow commands or long replies ends the message, and the others' commands come
 	// again with the next one.
 	c.stopped = c.stopped || c.keptBytes >= maxReceiptBytes || c.allBytes >= batchBytes || i > 0 && time.Since(c.began) > maxRunTime
 	r, j := &c.runs[c.at], i-c.starts[c.at]
@@ -88,7 +88,7 @@ func (c *convoy) evaluate(tx command.Tx, i int) {
 
 // open reads the receipt. It is read again for each log entry, because the sender may have settled
 // the ticket in between.
-func (c *convoy) open(tx command.Tx, i int) {
+func (c *receivedMessage) open(tx command.Tx, i int) {
 	if i == 0 {
 		c.began = time.Now()
 	}
@@ -110,7 +110,7 @@ func (c *convoy) open(tx command.Tx, i int) {
 }
 
 // Evaluated implements receipt.Witness.
-func (c *convoy) Evaluated(i int, changed bool, refusal error) {
+func (c *receivedMessage) Evaluated(i int, changed bool, refusal error) {
 	r, j := &c.runs[c.at], i-c.starts[c.at]
 	if j >= r.end {
 		return
@@ -139,7 +139,7 @@ func (c *convoy) Evaluated(i int, changed bool, refusal error) {
 }
 
 // Seal implements receipt.Witness.
-func (c *convoy) Seal(book receipt.Book) {
+func (c *receivedMessage) Seal(book receipt.Book) {
 	c.opened = false
 	if !c.unsealed {
 		return
@@ -153,7 +153,7 @@ func (c *convoy) Seal(book receipt.Book) {
 }
 
 // answer returns the answer for the outcomes of the operations.
-func (c *convoy) answer(errs []error) []byte {
+func (c *receivedMessage) answer(errs []error) []byte {
 	switch {
 	case c.noReceipt:
 		return []byte{statusNoReceipt}

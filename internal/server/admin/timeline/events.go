@@ -1,4 +1,4 @@
-package history
+package timeline
 
 import (
 	"fmt"
@@ -36,8 +36,8 @@ const (
 	mergeEvery = 5 * time.Minute
 )
 
-func (h *History) note(kind Kind, node, format string, args ...any) {
-	h.events = append(h.events, Event{At: h.at, Kind: kind, Node: node, Text: fmt.Sprintf(format, args...)})
+func (tl *Timeline) note(kind Kind, node, format string, args ...any) {
+	tl.events = append(tl.events, Event{At: tl.at, Kind: kind, Node: node, Text: fmt.Sprintf(format, args...)})
 }
 
 // lasting notices when a trouble has lasted long enough to be told, and when it ends after that.
@@ -64,8 +64,8 @@ type leadership struct {
 	outage lasting
 }
 
-func (h *History) noteLeader(state *cluster.Members) {
-	l := &h.leader
+func (tl *Timeline) noteLeader(state *cluster.Members) {
+	l := &tl.leader
 	i := slices.IndexFunc(state.Members, func(st cluster.Status) bool { return st.ID == state.Leader && st.Role == cluster.RoleLeader })
 	if i >= 0 && state.Members[i].Term > l.term {
 		verb := "was elected"
@@ -73,22 +73,22 @@ func (h *History) noteLeader(state *cluster.Members) {
 			verb = "leads" // it may have led long before this node started
 		}
 		l.term = state.Members[i].Term
-		h.note(Election, state.Leader, "%s %s in term %d", state.Leader, verb, l.term)
+		tl.note(Election, state.Leader, "%s %s in term %d", state.Leader, verb, l.term)
 	}
 	if l.term == 0 {
 		return
 	}
 	since := l.outage.since
-	switch begins, ends := l.outage.look(h.at, !state.Writes); {
+	switch begins, ends := l.outage.look(tl.at, !state.Writes); {
 	case begins:
-		h.note(Trouble, "", "%s can take no writes", h.self)
+		tl.note(Trouble, "", "%s can take no writes", tl.self)
 	case ends:
-		h.note(Relief, "", "Writes resumed after about %s", (time.Duration(h.at-since) * time.Millisecond).Round(time.Second))
+		tl.note(Relief, "", "Writes resumed after about %s", (time.Duration(tl.at-since) * time.Millisecond).Round(time.Second))
 	}
 }
 
-func (h *History) noteMembers(state *cluster.Members) {
-	founded := len(h.members) > 0 // the first members that this node sees have not just joined
+func (tl *Timeline) noteMembers(state *cluster.Members) {
+	founded := len(tl.members) > 0 // the first members that this node sees have not just joined
 	present := map[string]bool{}
 	for i := range state.Members {
 		st := &state.Members[i]
@@ -96,70 +96,70 @@ func (h *History) noteMembers(state *cluster.Members) {
 			continue
 		}
 		present[st.RaftID] = true
-		m := h.members[st.RaftID]
+		m := tl.members[st.RaftID]
 		switch {
 		case m == nil:
 			m = &member{name: st.ID}
-			if h.members[st.RaftID] = m; founded {
-				h.note(Info, st.ID, "%s joined as a %s", st.ID, st.Vote)
+			if tl.members[st.RaftID] = m; founded {
+				tl.note(Info, st.ID, "%s joined as a %s", st.ID, st.Vote)
 			}
 		case m.vote != st.Vote:
-			h.note(Info, st.ID, "%s became a %s", st.ID, st.Vote)
+			tl.note(Info, st.ID, "%s became a %s", st.ID, st.Vote)
 		}
 		m.vote = st.Vote
-		h.noteMember(m, st, state.Writes)
+		tl.noteMember(m, st, state.Writes)
 	}
 	if len(present) == 0 {
 		return // raft is restarting, and the configuration is not known
 	}
-	for id, m := range h.members {
+	for id, m := range tl.members {
 		if !present[id] {
-			h.note(Info, m.name, "%s left the cluster", m.name)
-			delete(h.members, id)
+			tl.note(Info, m.name, "%s left the cluster", m.name)
+			delete(tl.members, id)
 		}
 	}
 }
 
-func (h *History) noteMember(m *member, st *cluster.Status, writes bool) {
+func (tl *Timeline) noteMember(m *member, st *cluster.Status, writes bool) {
 	was := m.silent
 	if m.silent = st.Role == cluster.RoleUnreachable; m.silent {
 		if !was && m.last.At != 0 {
-			h.note(Trouble, st.ID, "%s stopped answering", st.ID)
+			tl.note(Trouble, st.ID, "%s stopped answering", st.ID)
 		}
 		return
 	}
 	last := m.last
-	m.last = Report{At: h.at, Status: *st}
+	m.last = Report{At: tl.at, Status: *st}
 	measured := st.Vitals != nil && last.Status.Vitals != nil
 	switch {
 	case measured && !st.Vitals.Activity.Started.Equal(last.Status.Vitals.Activity.Started):
-		h.note(Relief, st.ID, "%s was restarted", st.ID)
+		tl.note(Relief, st.ID, "%s was restarted", st.ID)
 	case was && last.At != 0:
-		h.note(Relief, st.ID, "%s answers again", st.ID)
-	case measured && st.Vitals.Activity.Merges > last.Status.Vitals.Activity.Merges && h.at-m.merged >= mergeEvery.Milliseconds():
-		m.merged = h.at
-		h.note(Info, st.ID, "%s merged segments", st.ID)
+		tl.note(Relief, st.ID, "%s answers again", st.ID)
+	case measured && st.Vitals.Activity.Merges > last.Status.Vitals.Activity.Merges && tl.at-m.merged >= mergeEvery.Milliseconds():
+		m.merged = tl.at
+		tl.note(Info, st.ID, "%s merged segments", st.ID)
 	}
 	if last.At != 0 && st.LastBackup.After(last.Status.LastBackup) {
-		h.note(Info, st.ID, "A backup through %s was verified", st.ID)
+		tl.note(Info, st.ID, "A backup through %s was verified", st.ID)
 	}
-	h.noteProblem(m, st, writes)
+	tl.noteProblem(m, st, writes)
 }
 
-func (h *History) noteProblem(m *member, st *cluster.Status, writes bool) {
+func (tl *Timeline) noteProblem(m *member, st *cluster.Status, writes bool) {
 	if !writes && strings.HasPrefix(st.Problem, cluster.ErrNoLeader.Error()) {
 		return // the outage is an event of its own
 	}
 	wasFull := m.full
 	m.full = strings.Contains(st.Problem, "disk is full")
-	switch begins, ends := m.lasts.look(h.at, st.Problem != "" && !m.full); {
+	switch begins, ends := m.lasts.look(tl.at, st.Problem != "" && !m.full); {
 	case m.full && !wasFull:
-		h.note(Trouble, st.ID, "The disk of %s is full", st.ID)
+		tl.note(Trouble, st.ID, "The disk of %s is full", st.ID)
 	case wasFull && !m.full:
-		h.note(Relief, st.ID, "The disk of %s has room again", st.ID)
+		tl.note(Relief, st.ID, "The disk of %s has room again", st.ID)
 	case begins:
-		h.note(Trouble, st.ID, "%s is not ready: %s", st.ID, strings.TrimPrefix(st.Problem, "is impaired: "))
+		tl.note(Trouble, st.ID, "%s is not ready: %s", st.ID, strings.TrimPrefix(st.Problem, "is impaired: "))
 	case ends:
-		h.note(Relief, st.ID, "%s is ready again", st.ID)
+		tl.note(Relief, st.ID, "%s is ready again", st.ID)
 	}
 }

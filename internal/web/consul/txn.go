@@ -13,8 +13,8 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/door"
 	"github.com/raftcask/raftcask/internal/sys/input"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 // op is an operation of a transaction.
@@ -133,14 +133,14 @@ const noIndex = 1
 // so a key gets its present one only if it still is as the transaction saw it. Otherwise it gets
 // noIndex, and a cas that relies on it fails, as it should.
 func (r *request) learnIndexes(entries []*entry) {
-	args := door.Args("CONSUL", "GET")
+	args := web.Args("CONSUL", "GET")
 	at := map[string]int{}
 	for _, e := range entries {
 		if !e.pending {
 			continue
 		}
 		e.setIndex(noIndex)
-		if _, asked := at[e.Key]; !asked && r.Client.May(door.Args("CONSUL", "GET", e.Key)) {
+		if _, asked := at[e.Key]; !asked && r.Client.May(web.Args("CONSUL", "GET", e.Key)) {
 			at[e.Key] = len(at)
 			args = append(args, []byte(e.Key))
 		}

@@ -6,10 +6,10 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// history remembers which entry last wrote to a key. WATCH needs it for keys that don't exist,
+// lastWrites remembers which entry last wrote to a key. WATCH needs it for keys that don't exist,
 // because the engine has no version of them. Keys share places by their hash, so a busy key may
 // make a quiet one look changed. Only the proposer's goroutine uses it.
-type history struct {
+type lastWrites struct {
 	seed  maphash.Seed
 	since uint64   // index of an entry; nothing is known about older ones
 	last  []uint64 // the last entry for each hash of a key; nil until the first entry
@@ -19,11 +19,13 @@ type history struct {
 // between WATCH and EXEC, one in 650 transactions on an absent key fails without need.
 const historySize = 1 << 16
 
-func newHistory(index uint64) history { return history{seed: maphash.MakeSeed(), since: index} }
+func newLastWrites(index uint64) lastWrites {
+	return lastWrites{seed: maphash.MakeSeed(), since: index}
+}
 
 // note adds the effects of an applied entry. Deleting everything is no write to a key that does not
 // exist.
-func (h *history) note(e *entry) {
+func (h *lastWrites) note(e *entry) {
 	index := e.index.Load()
 	for i := range e.effects {
 		if key := e.effects[i].key; !keyspace.IsNode(key) { // nobody watches nodes, and they are many
@@ -32,13 +34,13 @@ func (h *history) note(e *entry) {
 	}
 }
 
-func (h *history) noteKey(key string, index uint64) {
+func (h *lastWrites) noteKey(key string, index uint64) {
 	if h.last == nil {
 		h.last = make([]uint64, historySize)
 	}
 	h.last[maphash.String(h.seed, key)%historySize] = index
 }
 
-func (h *history) writtenSince(key []byte, index uint64) bool {
+func (h *lastWrites) writtenSince(key []byte, index uint64) bool {
 	return index < h.since || h.last != nil && h.last[maphash.Bytes(h.seed, key)%historySize] > index
 }

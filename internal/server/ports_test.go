@@ -40,16 +40,16 @@ import (
 	"github.com/raftcask/raftcask/transport"
 )
 
-var update = flag.Bool("update", false, "write the outcome of TestDoors into docs/security.md")
+var update = flag.Bool("update", false, "write the outcome of TestPorts into docs/security.md")
 
-// TestDoors sends each kind of message to each port, with and without the right to do so. The
+// TestPorts sends each kind of message to each port, with and without the right to do so. The
 // tables in docs/security.md show the results.
-func TestDoors(t *testing.T) {
+func TestPorts(t *testing.T) {
 	company := newCompany(t)
 	valid, expired := company.issue("valid", time.Now().Add(time.Hour)), company.issue("expired", time.Now().Add(-time.Minute))
 	old, other, shared := transport.NewSecret(), transport.NewSecret(), transport.NewSecret()
 	const password = "of the administrator"
-	home := startDoors(t, Config{Access: Access{Secret: old.Text()}, Password: password, Config: cluster.Config{MaxLevel: keyspace.KnownLevel}})
+	home := startPorts(t, Config{Access: Access{Secret: old.Text()}, Password: password, Config: cluster.Config{MaxLevel: keyspace.KnownLevel}})
 	if r, err := home.backend.Secrets.Rotate(t.Context(), false); err != nil || !r.Done {
 		t.Fatalf("the secret is not changed: %+v, %v", r, err)
 	}
@@ -61,20 +61,20 @@ func TestDoors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	certified := startDoors(t, Config{
+	certified := startPorts(t, Config{
 		Access:    Access{Secret: shared.Text(), PKI: &transport.PKI{Cert: valid.cert, Key: valid.key, CA: company.ca}},
 		ClientTLS: ClientTLS{Cert: valid.cert, Key: valid.key, CA: company.ca}, Password: password,
 	})
 
 	var page strings.Builder
-	nodeDoors(t, &page, []visitor{
+	nodePorts(t, &page, []visitor{
 		{"the secret", home, credentials(t, nil, secret), true},
 		{"no secret", home, nil, false},
 		{"the old secret", home, credentials(t, nil, old), false},
 		{"another cluster's secret", home, credentials(t, nil, other), false},
 		{"the secret, and an expired certificate", certified, credentials(t, &transport.PKI{Cert: expired.cert, Key: expired.key, CA: company.ca}, shared), false},
 	}, secret)
-	clientDoors(t, &page, home, certified, password, expired)
+	clientPorts(t, &page, home, certified, password, expired)
 	comparePage(t, page.String())
 }
 
@@ -83,7 +83,7 @@ func TestDoors(t *testing.T) {
 // took this second secret when the operator later changed the secret.
 func TestChangedSecretIsMadeForTheOperator(t *testing.T) {
 	old, planted := transport.NewSecret(), transport.NewSecret()
-	home := startDoors(t, Config{Access: Access{Secret: old.Text()}})
+	home := startPorts(t, Config{Access: Access{Secret: old.Text()}})
 	leaver, err := transport.ListenPeer(transport.PeerConfig{Addr: "127.0.0.1:0", NodeID: home.nodeID, ClusterID: home.clusterID, Credentials: credentials(t, nil, old),
 		Logger: slog.New(slog.DiscardHandler), MaxMessageBytes: 1 << 20})
 	if err != nil {
@@ -120,7 +120,7 @@ func TestInsecureNodeSaysSo(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = log.Close() }) // after the node has stopped
-	s := startDoors(t, Config{Access: Access{Secret: transport.NewSecret().Text(), AlsoOpen: true}, Config: cluster.Config{Logger: slog.New(slog.NewTextHandler(log, nil))}})
+	s := startPorts(t, Config{Access: Access{Secret: transport.NewSecret().Text(), AlsoOpen: true}, Config: cluster.Config{Logger: slog.New(slog.NewTextHandler(log, nil))}})
 	if text, err := os.ReadFile(log.Name()); err != nil || !strings.Contains(string(text), "--insecure") {
 		t.Errorf("%s, %v", text, err)
 	}
@@ -132,7 +132,7 @@ func TestInsecureNodeSaysSo(t *testing.T) {
 // TestMetricsForUsersWhileDefaultHasNoPassword: from another machine, only a user who has a
 // password may see the metrics.
 func TestMetricsForUsersWhileDefaultHasNoPassword(t *testing.T) {
-	s := startDoors(t, Config{})
+	s := startPorts(t, Config{})
 	words := [][]byte{[]byte("acl"), []byte("setuser"), []byte("prometheus"), []byte("on"), []byte(">pw"), []byte("+info")}
 	if r := s.backend.Answer(t.Context(), words); r.IsErr() {
 		t.Fatal(r.Text())
@@ -155,7 +155,7 @@ func TestMetricsForUsersWhileDefaultHasNoPassword(t *testing.T) {
 // TestScriptOfADeletedUserHasNoRightsOfTheNextOne: the script comes through a node that does not
 // know the new user of the same name yet.
 func TestScriptOfADeletedUserHasNoRightsOfTheNextOne(t *testing.T) {
-	s := startDoors(t, Config{})
+	s := startPorts(t, Config{})
 	change := func(line string) {
 		t.Helper()
 		if r := s.backend.Answer(t.Context(), bytes.Fields([]byte(line))); r.IsErr() {
@@ -179,7 +179,7 @@ func TestScriptOfADeletedUserHasNoRightsOfTheNextOne(t *testing.T) {
 // TestUsersThatAreMadeAtOnceAllExist: each change writes the whole list of users, and must not undo
 // another change.
 func TestUsersThatAreMadeAtOnceAllExist(t *testing.T) {
-	s := startDoors(t, Config{})
+	s := startPorts(t, Config{})
 	names := []string{"ann", "bob", "cat", "dan"}
 	var changes sync.WaitGroup
 	for _, name := range names {
@@ -200,7 +200,7 @@ func TestUsersThatAreMadeAtOnceAllExist(t *testing.T) {
 // TestWhoGuessesHasToWait: the right password has to wait too. Otherwise the delay would show which
 // password is right.
 func TestWhoGuessesHasToWait(t *testing.T) {
-	s := startDoors(t, Config{Password: "secret"})
+	s := startPorts(t, Config{Password: "secret"})
 	login := func(ctx context.Context, password string) bool {
 		return s.backend.Login(ctx, &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}, acl.Default, password) != nil
 	}
@@ -220,7 +220,7 @@ func TestWhoGuessesHasToWait(t *testing.T) {
 // TestNodeAnswersForItself: WAIT does not count the leader as a replica. The passwords cannot be
 // read. A leader that does not answer is not named. A node that is stopping is not ready.
 func TestNodeAnswersForItself(t *testing.T) {
-	s := startDoors(t, Config{Password: "secret"})
+	s := startPorts(t, Config{Password: "secret"})
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, test := range []struct {
@@ -259,7 +259,7 @@ func TestNodeAnswersForItself(t *testing.T) {
 // not know. When this node was restarted, it used to let in its initial user, who needs no
 // password.
 func TestRuleOfALaterVersionLetsNobodyIn(t *testing.T) {
-	s := startDoors(t, Config{})
+	s := startPorts(t, Config{})
 	set, _ := command.Find([]byte("set"))
 	users := string(acl.New("secret").Text())
 	later := users + "user bob on nopass ~* resetchannels -@all +of-a-later-version\n"
@@ -297,8 +297,8 @@ func credentials(t *testing.T, pki *transport.PKI, secret transport.Secret) *tra
 	return c
 }
 
-// startDoors runs a cluster of one node.
-func startDoors(t testing.TB, cfg Config) *Server {
+// startPorts runs a cluster of one node.
+func startPorts(t testing.TB, cfg Config) *Server {
 	t.Helper()
 	local := Address{Bind: "127.0.0.1:0"}
 	cfg.DataDir, cfg.BootstrapExpect = t.TempDir(), 1
@@ -331,8 +331,8 @@ func answered(yes bool) string {
 	return "refused"
 }
 
-// nodeDoors tries the peer and the gossip port.
-func nodeDoors(t *testing.T, page io.Writer, visitors []visitor, secret transport.Secret) {
+// nodePorts tries the peer and the gossip port.
+func nodePorts(t *testing.T, page io.Writer, visitors []visitor, secret transport.Secret) {
 	t.Helper()
 	heads := []string{"port", "message"}
 	for _, v := range visitors {
@@ -422,8 +422,8 @@ func (v *visitor) gossip(t *testing.T) (ping, state bool) {
 	return ping, err == nil
 }
 
-// clientDoors tries the Redis and the HTTP port, from an address that is not the node's.
-func clientDoors(t *testing.T, page io.Writer, home, certified *Server, password string, expired certificate) {
+// clientPorts tries the Redis and the HTTP port, from an address that is not the node's.
+func clientPorts(t *testing.T, page io.Writer, home, certified *Server, password string, expired certificate) {
 	t.Helper()
 	dial := func(addr net.Addr) net.Conn {
 		t.Helper()
@@ -555,7 +555,7 @@ func otherAddress(t *testing.T) net.IP {
 // comparePage checks that docs/security.md has these tables.
 func comparePage(t *testing.T, tables string) {
 	t.Helper()
-	const path, begin, end = "../../docs/security.md", "<!-- made by TestDoors -->\n", "<!-- end -->"
+	const path, begin, end = "../../docs/security.md", "<!-- made by TestPorts -->\n", "<!-- end -->"
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -569,7 +569,7 @@ func comparePage(t *testing.T, tables string) {
 		return
 	}
 	if !*update {
-		t.Fatalf("%s says\n%s\nbut it is\n%s\nIf that is right, run go test ./internal/server -run TestDoors -update", path, was, tables)
+		t.Fatalf("%s says\n%s\nbut it is\n%s\nIf that is right, run go test ./internal/server -run TestPorts -update", path, was, tables)
 	}
 	if err := os.WriteFile(path, []byte(before+begin+tables+end+after), 0o644); err != nil {
 		t.Fatal(err)

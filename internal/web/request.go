@@ -1,4 +1,4 @@
-package door
+package web
 
 import (
 	"context"
@@ -27,11 +27,11 @@ const (
 	maxAttempts = 3
 )
 
-// Visit is one request of a client that has logged in. It belongs to the goroutine of the request.
-type Visit struct {
+// Request is one request of a client that has logged in. It belongs to the goroutine of the request.
+type Request struct {
 	W http.ResponseWriter
 	R *http.Request
-	// Client runs the commands. The door closes it.
+	// Client runs the commands. The router closes it.
 	Client *dispatch.Client
 
 	conn    *conn
@@ -40,7 +40,7 @@ type Visit struct {
 	stop    func() bool // stops watching the context of the request
 }
 
-func (v *Visit) begin() {
+func (v *Request) begin() {
 	v.stop = context.AfterFunc(v.R.Context(), v.Client.CutOff)
 	size := len(v.R.RequestURI)
 	for name, values := range v.R.Header {
@@ -52,24 +52,24 @@ func (v *Visit) begin() {
 	v.headers = v.held
 }
 
-func (v *Visit) end() {
+func (v *Request) end() {
 	v.stop()
 	v.Client.Memory.Take(-v.held)
 }
 
 // Hold counts n bytes in the budget of the clients until the request ends; a negative n gives bytes
 // back. It returns false if the client was cut off.
-func (v *Visit) Hold(n int) bool {
+func (v *Request) Hold(n int) bool {
 	v.held += int64(n)
 	v.Client.Memory.Take(int64(n))
 	return v.Client.Context().Err() == nil
 }
 
 // Release gives back all that the route has counted with Hold and Body.
-func (v *Visit) Release() { v.Hold(int(v.headers - v.held)) }
+func (v *Request) Release() { v.Hold(int(v.headers - v.held)) }
 
 // Closing returns a channel that is closed when the node stops.
-func (v *Visit) Closing() <-chan struct{} { return v.conn.door.closing }
+func (v *Request) Closing() <-chan struct{} { return v.conn.router.closing }
 
 // Args turns words into the arguments of a command.
 func Args(words ...string) [][]byte {
@@ -82,7 +82,7 @@ func Args(words ...string) [][]byte {
 
 // Do runs a command. If the users have changed, it first checks the password again, so a request
 // that lasts ends with its password.
-func (v *Visit) Do(mode dispatch.Mode, args ...[]byte) (reply command.Reply) {
+func (v *Request) Do(mode dispatch.Mode, args ...[]byte) (reply command.Reply) {
 	for range maxAttempts {
 		if refused := v.CheckLogin(); refused != nil {
 			reply = *refused
@@ -98,7 +98,7 @@ func (v *Visit) Do(mode dispatch.Mode, args ...[]byte) (reply command.Reply) {
 
 // CheckLogin returns a reply if the credentials of the request are no longer valid, and otherwise
 // nil. A route calls it before it sends what a command has waited for.
-func (v *Visit) CheckLogin() *command.Reply {
+func (v *Request) CheckLogin() *command.Reply {
 	switch refused := v.logIn(); {
 	case refused == nil:
 		return nil
@@ -110,7 +110,7 @@ func (v *Visit) CheckLogin() *command.Reply {
 
 // Body reads the body of the request, which may have limit bytes. If it returns false, it has sent
 // the answer.
-func (v *Visit) Body(limit int) (body []byte, ok bool) {
+func (v *Request) Body(limit int) (body []byte, ok bool) {
 	tooLarge := func() ([]byte, bool) {
 		v.W.Header().Set("Connection", "close")
 		v.Text(http.StatusRequestEntityTooLarge, fmt.Sprintf("the body is too large: the limit is %d bytes", limit))
@@ -149,7 +149,7 @@ func (v *Visit) Body(limit int) (body []byte, ok bool) {
 }
 
 // Send sends a whole answer.
-func (v *Visit) Send(status int, contentType string, body []byte) {
+func (v *Request) Send(status int, contentType string, body []byte) {
 	header := v.W.Header()
 	header.Set("Content-Type", contentType)
 	header.Set("Content-Length", strconv.Itoa(len(body)))
@@ -158,12 +158,12 @@ func (v *Visit) Send(status int, contentType string, body []byte) {
 }
 
 // Text sends a sentence.
-func (v *Visit) Text(status int, text string) {
+func (v *Request) Text(status int, text string) {
 	v.Send(status, "text/plain; charset=utf-8", []byte(text))
 }
 
 // JSON sends a value as JSON.
-func (v *Visit) JSON(status int, value any) {
+func (v *Request) JSON(status int, value any) {
 	body, err := json.Marshal(value)
 	if err != nil {
 		v.Text(http.StatusInternalServerError, "encode the answer: "+err.Error())
@@ -173,14 +173,14 @@ func (v *Visit) JSON(status int, value any) {
 }
 
 // Stream sends a part of an answer at once. The caller sets the headers before the first part.
-func (v *Visit) Stream(chunk []byte) error {
+func (v *Request) Stream(chunk []byte) error {
 	if err := v.write(chunk); err != nil {
 		return err
 	}
 	return http.NewResponseController(v.W).Flush()
 }
 
-func (v *Visit) write(b []byte) error {
+func (v *Request) write(b []byte) error {
 	// The request may have waited. Only the recorders of tests have no deadline.
 	_ = http.NewResponseController(v.W).SetWriteDeadline(time.Now().Add(sendTimeout))
 	defer v.Hold(-len(b))
@@ -190,7 +190,7 @@ func (v *Visit) write(b []byte) error {
 }
 
 // Refuse sends an error reply as text, with its Status.
-func (v *Visit) Refuse(r *command.Reply) {
+func (v *Request) Refuse(r *command.Reply) {
 	status, text := Status(r), r.Text()
 	switch status {
 	case http.StatusForbidden:

@@ -11,7 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/door"
+	"github.com/raftcask/raftcask/internal/web"
 )
 
 // batch is a reply of CHANGES.
@@ -83,12 +83,12 @@ func (r *request) changes() {
 }
 
 func (r *request) askFeed(cursor string, wait time.Duration) command.Reply {
-	args := door.Args("CHANGES", "PREFIX", r.rest)
+	args := web.Args("CHANGES", "PREFIX", r.rest)
 	if cursor != "" {
-		args = append(args, door.Args("AFTER", cursor)...)
+		args = append(args, web.Args("AFTER", cursor)...)
 	}
 	if wait > 0 {
-		args = append(args, door.Args("BLOCK", millis(wait))...)
+		args = append(args, web.Args("BLOCK", millis(wait))...)
 	}
 	if r.query.Has("novalues") {
 		args = append(args, []byte("NOVALUES"))

@@ -1,15 +1,15 @@
-// Package history remembers the last hour of a cluster, as one node has seen it, for RAFTCASK
+// Package timeline remembers the last hour of a cluster, as one node has seen it, for RAFTCASK
 // OVERVIEW and the console.
 //
-//	h := history.New(name)
-//	h.Look(time.Now(), node.MembersOf(status))   // whenever package view has a new status
-//	overview := h.Overview(time.Now(), afterMS)
+//	tl := timeline.New(name)
+//	tl.Look(time.Now(), node.MembersOf(status))   // whenever package view has a new status
+//	overview := tl.Overview(time.Now(), afterMS)
 //
 // Every node asks all others for their status once a second anyway, and each status has the
 // node's counters (vitals.Activity). So a node records the whole cluster without a message of its
-// own, and keeps the history of a node that dies. The history is in memory, about 300 KB, and
+// own, and keeps the timeline of a node that dies. The timeline is in memory, about 300 KB, and
 // begins again with the process. The package starts no goroutine.
-package history
+package timeline
 
 import (
 	"cmp"
@@ -68,8 +68,8 @@ type Point struct {
 	NoWrites bool `json:"no_writes,omitempty"`
 }
 
-// History is safe for concurrent use.
-type History struct {
+// Timeline is safe for concurrent use.
+type Timeline struct {
 	self    string
 	started time.Time
 
@@ -83,7 +83,7 @@ type History struct {
 	events   []Event
 }
 
-// member is what the history keeps of one node.
+// member is what the timeline keeps of one node.
 type member struct {
 	last   Report // the last answer; At is 0 if there was none
 	meter  meter
@@ -95,45 +95,45 @@ type member struct {
 	merged int64   // when its last merge was noted
 }
 
-// New returns an empty history for the node of this name.
-func New(self string) *History {
-	h := &History{self: self, started: time.Now(), members: map[string]*member{}}
-	h.at = h.started.UnixMilli()
-	h.note(Info, self, "%s started, and began this history", self)
-	h.at = 0
-	return h
+// New returns an empty timeline for the node of this name.
+func New(self string) *Timeline {
+	tl := &Timeline{self: self, started: time.Now(), members: map[string]*member{}}
+	tl.at = tl.started.UnixMilli()
+	tl.note(Info, self, "%s started, and began this timeline", self)
+	tl.at = 0
+	return tl
 }
 
 // millis returns the time of day as the monotonic clock has carried it on since the start. So the
-// history stays in order if the machine's clock is set.
-func (h *History) millis(t time.Time) int64 {
-	return h.started.UnixMilli() + t.Sub(h.started).Milliseconds()
+// timeline stays in order if the machine's clock is set.
+func (tl *Timeline) millis(t time.Time) int64 {
+	return tl.started.UnixMilli() + t.Sub(tl.started).Milliseconds()
 }
 
 // Look records the state of the cluster. Nobody may modify it afterwards.
-func (h *History) Look(now time.Time, state cluster.Members) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.at = max(h.millis(now), h.at+1, h.started.UnixMilli()+1) // a reader asks for what follows the last At
-	h.latest = state
-	h.noteMembers(&state) // first, because the loss of a node is the cause of an election
-	h.noteLeader(&state)
+func (tl *Timeline) Look(now time.Time, state cluster.Members) {
+	tl.mu.Lock()
+	defer tl.mu.Unlock()
+	tl.at = max(tl.millis(now), tl.at+1, tl.started.UnixMilli()+1) // a reader asks for what follows the last At
+	tl.latest = state
+	tl.noteMembers(&state) // first, because the loss of a node is the cause of an election
+	tl.noteLeader(&state)
 	switch {
 	case state.Writes:
-		h.noWrites = 0
-	case h.noWrites == 0:
-		h.noWrites = h.at
+		tl.noWrites = 0
+	case tl.noWrites == 0:
+		tl.noWrites = tl.at
 	}
-	if n := len(h.points); n == 0 || h.at-h.points[n-1].At >= pointEvery.Milliseconds() {
-		h.points = append(h.points, h.point(&state))
+	if n := len(tl.points); n == 0 || tl.at-tl.points[n-1].At >= pointEvery.Milliseconds() {
+		tl.points = append(tl.points, tl.point(&state))
 	}
-	oldest := h.at - span.Milliseconds()
-	h.points = pointsAfter(h.points, oldest) // append drops the old ones when it makes a new array
-	h.events = eventsAfter(h.events[max(0, len(h.events)-maxEvents):], oldest)
+	oldest := tl.at - span.Milliseconds()
+	tl.points = pointsAfter(tl.points, oldest) // append drops the old ones when it makes a new array
+	tl.events = eventsAfter(tl.events[max(0, len(tl.events)-maxEvents):], oldest)
 }
 
-func (h *History) point(state *cluster.Members) Point {
-	p := Point{At: h.at, NoWrites: !state.Writes && h.leader.term != 0} // a start is no outage
+func (tl *Timeline) point(state *cluster.Members) Point {
+	p := Point{At: tl.at, NoWrites: !state.Writes && tl.leader.term != 0} // a start is no outage
 	for i := range state.Members {
 		st := &state.Members[i]
 		switch {
@@ -141,22 +141,22 @@ func (h *History) point(state *cluster.Members) Point {
 		case st.Vitals == nil || st.Vitals.Activity.Started.IsZero(): // also a node of an earlier release
 			p.Missing++
 		default:
-			h.members[st.RaftID].meter.add(&p, &st.Vitals.Activity)
+			tl.members[st.RaftID].meter.add(&p, &st.Vitals.Activity)
 		}
 	}
 	return p
 }
 
 // Overview returns the present state, and the points and events that are later than afterMS.
-func (h *History) Overview(now time.Time, afterMS int64) Overview {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (tl *Timeline) Overview(now time.Time, afterMS int64) Overview {
+	tl.mu.Lock()
+	defer tl.mu.Unlock()
 	o := Overview{
-		Node: h.self, Started: h.started.UnixMilli(), Now: h.millis(now), At: h.at, Cluster: h.latest,
-		LastSeen: map[string]Report{}, NoWritesSince: h.noWrites,
-		Points: append([]Point{}, pointsAfter(h.points, afterMS)...), Events: append([]Event{}, eventsAfter(h.events, afterMS)...),
+		Node: tl.self, Started: tl.started.UnixMilli(), Now: tl.millis(now), At: tl.at, Cluster: tl.latest,
+		LastSeen: map[string]Report{}, NoWritesSince: tl.noWrites,
+		Points: append([]Point{}, pointsAfter(tl.points, afterMS)...), Events: append([]Event{}, eventsAfter(tl.events, afterMS)...),
 	}
-	for id, m := range h.members {
+	for id, m := range tl.members {
 		if m.silent && m.last.At != 0 {
 			o.LastSeen[id] = m.last
 		}
