@@ -10,7 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // checkAccounts compares the counters of each segment with the keydir and the files.
@@ -54,7 +54,7 @@ func checkAccounts(t *testing.T, s *Store) {
 // stay exact while several writers work, and after merges.
 func TestDeadBytesAreExact(t *testing.T) {
 	rng := seeded(t)
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes, o.Merge.Disabled = 4096, false
 	for round := range 10 {
 		o.Durability = []Durability{Always, Never}[round%2]
@@ -100,7 +100,7 @@ func writeAnything(s *Store, rng *rand.Rand) error {
 // TestMergedSegmentIsNotMergedAgain: merges must end even if the policy allows less garbage than a
 // merge leaves.
 func TestMergedSegmentIsNotMergedAgain(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.Merge.FragmentationTrigger, o.Merge.FragmentationThreshold = 1, 1
 	s := mustOpen(t, o)
 	for i := range 400 {

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestAdoptionSurvivesAPowerLossAtAnyStep: power fails while the store adopts a snapshot, and again
@@ -17,18 +17,18 @@ import (
 // and no value that was not committed.
 func TestAdoptionSurvivesAPowerLossAtAnyStep(t *testing.T) {
 	rng := seeded(t)
-	from := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	from := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	fillReplicated(t, from, 40, 0)
 	stream, want := streamOf(t, from), contents(t, from)
 	must(t, from.Close())
 
-	disk := vfs.NewMem()
+	disk := simdisk.NewMem()
 	var old map[string]string
 	check := func(adopted bool) {
 		first, ops := disk.CrashClone(rng), 0
 		second := first
-		must(t, mustOpen(t, replicatedOptions(vfs.NewFaulty(first, func(op vfs.Op) *vfs.Fault {
-			if op.Kind != vfs.OpRead && op.Kind != vfs.OpSize {
+		must(t, mustOpen(t, replicatedOptions(simdisk.NewFaulty(first, func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind != simdisk.OpRead && op.Kind != simdisk.OpSize {
 				if ops++; rng.IntN(ops) == 0 { // each operation has the same chance
 					second = first.CrashClone(rng)
 				}
@@ -43,8 +43,8 @@ func TestAdoptionSurvivesAPowerLossAtAnyStep(t *testing.T) {
 		must(t, s.Close())
 	}
 	watching := false
-	fs := vfs.NewFaulty(disk, func(op vfs.Op) *vfs.Fault {
-		if watching && op.Kind != vfs.OpRead && op.Kind != vfs.OpSize {
+	fs := simdisk.NewFaulty(disk, func(op simdisk.Op) *simdisk.Fault {
+		if watching && op.Kind != simdisk.OpRead && op.Kind != simdisk.OpSize {
 			check(false)
 		}
 		return nil
@@ -71,7 +71,7 @@ func TestAdoptionSurvivesAPowerLossAtAnyStep(t *testing.T) {
 // with a higher index than the snapshot itself. That entry may be uncommitted, and raft would send
 // it again.
 func TestSnapshotOlderThanTheStoreIsRefused(t *testing.T) {
-	to := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	to := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	fillReplicated(t, to, 10, 0)
 	in, err := receive(t, to, snapshot(t, 9))
 	must(t, err)
@@ -90,9 +90,9 @@ func TestSnapshotOlderThanTheStoreIsRefused(t *testing.T) {
 // TestSnapshotThatFailedItsCheckIsRefused: the check fails in its last step, the sync of the names.
 func TestSnapshotThatFailedItsCheckIsRefused(t *testing.T) {
 	broken := false
-	to := mustOpen(t, replicatedOptions(vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-		if broken && op.Kind == vfs.OpSyncDir {
-			return &vfs.Fault{Err: syscall.EIO}
+	to := mustOpen(t, replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if broken && op.Kind == simdisk.OpSyncDir {
+			return &simdisk.Fault{Err: syscall.EIO}
 		}
 		return nil
 	})))
@@ -111,8 +111,8 @@ func TestReadThatBeganBeforeAnAdoptionIsAnswered(t *testing.T) {
 		var s *Store
 		var in *Staging
 		reading, adopted := false, make(chan error, 1)
-		fs := vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-			if reading && op.Kind == vfs.OpRead {
+		fs := simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if reading && op.Kind == simdisk.OpRead {
 				reading = false
 				go func() { adopted <- s.Adopt(in, CheckpointInfo{Name: "snapshot"}) }()
 				synctest.Wait() // until Adopt waits for this read
@@ -134,7 +134,7 @@ func TestReadThatBeganBeforeAnAdoptionIsAnswered(t *testing.T) {
 // TestAppliedSnapshotIsVisible: a follower answers a read as soon as it has applied the entries
 // before that read. If a snapshot brought these entries, the answer must come from the snapshot.
 func TestAppliedSnapshotIsVisible(t *testing.T) {
-	from, to := mustOpen(t, replicatedOptions(vfs.NewMem())), mustOpen(t, replicatedOptions(vfs.NewMem()))
+	from, to := mustOpen(t, replicatedOptions(simdisk.NewMem())), mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	for i := uint64(1); i <= 100; i++ {
 		commit(t, from, dataEntry(i, 1, 1, "k", "v"))
 		in, err := receive(t, to, streamOf(t, from))
@@ -159,7 +159,7 @@ func TestAppliedSnapshotIsVisible(t *testing.T) {
 // TestSnapshotDoesNotWaitForMerges: a replica does not vote while it adopts a snapshot, and merging
 // a large segment takes half a minute.
 func TestSnapshotDoesNotWaitForMerges(t *testing.T) {
-	o := replicatedOptions(vfs.NewMem())
+	o := replicatedOptions(simdisk.NewMem())
 	o.Merge.BytesPerSecond = 1
 	to := mustOpen(t, o)
 	fillReplicated(t, to, 200, 0)
@@ -183,7 +183,7 @@ func TestSnapshotDoesNotWaitForMerges(t *testing.T) {
 func FuzzStream(f *testing.F) {
 	f.Add([]byte(streamMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if in, err := receive(t, mustOpen(t, tinyOptions(vfs.NewMem())), data); err == nil {
+		if in, err := receive(t, mustOpen(t, tinyOptions(simdisk.NewMem())), data); err == nil {
 			in.Abort()
 		}
 	})

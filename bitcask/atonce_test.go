@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestEveryCopyIsExactWhateverGoesOnBeside uses a store as a node does: several goroutines work at
@@ -20,7 +20,7 @@ import (
 // saves checkpoints and forgets the log before them. Others merge, send snapshots, make backups,
 // and open the files from outside. Every copy must hold exactly what was committed up to its index.
 func TestEveryCopyIsExactWhateverGoesOnBeside(t *testing.T) {
-	n := &busyNode{fs: vfs.NewMem(), committed: logModel{entries: map[uint64]Entry{}}, pending: map[uint64]Entry{}, term: 1}
+	n := &busyNode{fs: simdisk.NewMem(), committed: logModel{entries: map[uint64]Entry{}}, pending: map[uint64]Entry{}, term: 1}
 	o := replicatedOptions(n.fs)
 	o.SegmentBytes, o.noCommitNotes, o.Merge = 4096, false, MergePolicy{BytesPerSecond: 1 << 40}
 	n.s = mustOpen(t, o)
@@ -55,7 +55,7 @@ func TestEveryCopyIsExactWhateverGoesOnBeside(t *testing.T) {
 
 // busyNode is a store in use by all the goroutines of a node.
 type busyNode struct {
-	fs       *vfs.Mem
+	fs       *simdisk.Mem
 	s        *Store
 	commitTo atomic.Uint64
 
@@ -136,7 +136,7 @@ func (n *busyNode) snapshot(*rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	to, err := Open("db", replicatedOptions(vfs.NewMem()))
+	to, err := Open("db", replicatedOptions(simdisk.NewMem()))
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // restored restores the backup in "backup" and returns its contents. It also checks that the new
@@ -43,8 +44,8 @@ func restored(t *testing.T, fs vfs.FS) map[string]string {
 // TestIncrementalBackupCopiesOnlyNewSegments counts the bytes that are written.
 func TestIncrementalBackupCopiesOnlyNewSegments(t *testing.T) {
 	var written int64
-	fs := vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-		if op.Kind == vfs.OpWrite && strings.HasPrefix(op.Name, "backup") {
+	fs := simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpWrite && strings.HasPrefix(op.Name, "backup") {
 			written += int64(op.Len)
 		}
 		return nil
@@ -119,13 +120,13 @@ func TestIncrementalBackupReplacesADamagedCopy(t *testing.T) {
 // first backup is complete, Restore finds no backup.
 func TestCrashDuringBackupLeavesTheOldOne(t *testing.T) {
 	rng := seeded(t)
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(mem))
 	h := &history{acked: map[string]string{}}
 	var old, updated map[string]string // nil: no backup yet
 	watching := false
-	fs := vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-		if !watching || op.Kind == vfs.OpRead || op.Kind == vfs.OpSize || rng.Int64N(oneIn(3)) != 0 {
+	fs := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+		if !watching || op.Kind == simdisk.OpRead || op.Kind == simdisk.OpSize || rng.Int64N(oneIn(3)) != 0 {
 			return nil
 		}
 		watching = false
@@ -141,7 +142,7 @@ func TestCrashDuringBackupLeavesTheOldOne(t *testing.T) {
 		if old != nil && rng.IntN(3) > 0 {
 			return nil
 		}
-		for what, clone := range map[string]*vfs.Mem{"a power loss": mem.CrashClone(rng), "a kill": mem.KillClone()} {
+		for what, clone := range map[string]*simdisk.Mem{"a power loss": mem.CrashClone(rng), "a kill": mem.KillClone()} {
 			source := mustOpen(t, tinyOptions(clone))
 			_, err := source.Backup(t.Context(), "backup")
 			must(t, errors.Join(err, source.Close()))
@@ -173,14 +174,14 @@ func TestCrashDuringBackupLeavesTheOldOne(t *testing.T) {
 // not durable yet. Power is lost before each file operation of the next backup. Before this was fixed,
 // the next backup had by then removed files that the durable manifest named.
 func TestPowerLossAfterAKilledBackupLeavesOne(t *testing.T) {
-	rng, mem := seeded(t), vfs.NewMem()
-	var killed *vfs.Mem
+	rng, mem := seeded(t), simdisk.NewMem()
+	var killed *simdisk.Mem
 	replaced := false
-	s := mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-		if replaced && op.Kind == vfs.OpSyncDir && op.Name == "backup" {
+	s := mustOpen(t, tinyOptions(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+		if replaced && op.Kind == simdisk.OpSyncDir && op.Name == "backup" {
 			killed = mem.KillClone()
 		}
-		replaced = op.Kind == vfs.OpRename && op.To == filepath.Join("backup", disk.ManifestName)
+		replaced = op.Kind == simdisk.OpRename && op.To == filepath.Join("backup", disk.ManifestName)
 		return nil
 	})))
 	for _, value := range []string{"old", "new"} {
@@ -189,7 +190,7 @@ func TestPowerLossAfterAKilledBackupLeavesOne(t *testing.T) {
 		_, err := s.Backup(t.Context(), "backup")
 		must(t, err)
 	}
-	next := mustOpen(t, tinyOptions(vfs.NewFaulty(killed, func(op vfs.Op) *vfs.Fault {
+	next := mustOpen(t, tinyOptions(simdisk.NewFaulty(killed, func(op simdisk.Op) *simdisk.Fault {
 		if strings.HasPrefix(op.Name, "backup") {
 			if got := restored(t, killed.CrashClone(rng))["k"]; got != "old" && got != "new" {
 				t.Errorf("before %s of %s: the backup has %q", op.Kind, op.Name, got)
@@ -219,7 +220,7 @@ func TestCrashDuringRestoreLeavesNoHalfStore(t *testing.T) {
 		wantContents(t, view, want)
 		return view.Close()
 	}
-	fs := vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+	fs := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
 		when := fmt.Sprintf("before %s of %s", op.Kind, op.Name)
 		if err := check(when); err != nil && !errors.Is(err, ErrNoStore) {
 			t.Errorf("%s: %v", when, err)
@@ -236,7 +237,7 @@ func TestCrashDuringRestoreLeavesNoHalfStore(t *testing.T) {
 // TestFailedBackupLeavesTheOldOne: each file operation of a backup fails in turn. Afterwards, the
 // old backup or the new one can be restored.
 func TestFailedBackupLeavesTheOldOne(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(mem))
 	for i := range 30 {
 		must(t, s.Put(fmt.Append(nil, "k", i), make([]byte, 150)))
@@ -249,7 +250,7 @@ func TestFailedBackupLeavesTheOldOne(t *testing.T) {
 		mem := mem.KillClone()
 		view, err := OpenReadOnly("db", tinyOptions(mem))
 		must(t, err)
-		faulty := vfs.NewFaulty(mem, vfs.FailOnce(seq, vfs.Fault{Err: errors.New("disk on fire")}))
+		faulty := simdisk.NewFaulty(mem, simdisk.FailOnce(seq, simdisk.Fault{Err: errors.New("disk on fire")}))
 		view.fs = disk.ReadOnly(faulty)
 		_, backupErr := view.Backup(t.Context(), "backup")
 		must(t, view.Close())
@@ -356,7 +357,7 @@ func TestBackupOfADamagedStoreFailsAndNamesTheSource(t *testing.T) {
 // TestBackupOfAReplicatedStoreEndsAtTheAppliedIndex: the restored store accepts the entry that
 // follows the backup.
 func TestBackupOfAReplicatedStoreEndsAtTheAppliedIndex(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	fillReplicated(t, s, 13, 7)
 	report, err := s.Backup(t.Context(), "backup")
@@ -378,7 +379,7 @@ func TestBackupOfAReplicatedStoreEndsAtTheAppliedIndex(t *testing.T) {
 // as the store had more entries. This deleted the only copy of the writes that were in the newest
 // backup, but not in the older one.
 func TestBackupIsNotReplacedByAnotherHistory(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	add := func(dir, to string) error {
 		t.Helper()
 		s, err := Open(dir, tinyOptions(fs))
@@ -407,7 +408,7 @@ func TestBackupIsNotReplacedByAnotherHistory(t *testing.T) {
 // of the old cluster, and the writes since the copy were lost. The term does not always tell the
 // two clusters apart, because it can be the same in both.
 func TestBackupIsNotReplacedByAStoreThatWasSetBack(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	add := func(dir string, from, to, term uint64) error {
 		t.Helper()
 		s, err := Open(dir, replicatedOptions(fs))

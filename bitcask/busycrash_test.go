@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestCrashSoakOfABusyStore: writers, background merges, scrubs and saved checkpoints run at the
@@ -48,12 +48,12 @@ func TestCrashSoakOfABusyStore(t *testing.T) {
 // the synced length of the previous segment for the new one. After a kill, Open called the store
 // damaged.
 func TestManifestWrittenWhileASegmentBeginsPromisesNothingOfIt(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	var s *Store
-	var killed *vfs.Mem
+	var killed *simdisk.Mem
 	cutting := false
-	fs := vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-		if cutting && op.Kind == vfs.OpTruncate {
+	fs := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+		if cutting && op.Kind == simdisk.OpTruncate {
 			cutting = false
 			must(t, s.edit(func(*disk.Manifest) {})) // as at the end of a merge
 			killed = mem.KillClone()
@@ -78,7 +78,7 @@ const busyKeys = 8
 // acknowledged before the crash, and most[key] is the newest write that had begun. Every fifth
 // write is a delete.
 type busyCrash struct {
-	fs          *vfs.Mem
+	fs          *simdisk.Mem
 	during      string
 	killed      bool // not a power loss
 	least, most [busyKeys]uint64
@@ -88,11 +88,11 @@ func crashBusyStore(t *testing.T, rng *rand.Rand, o Options) (crashes []*busyCra
 	t.Helper()
 	var begun, acked [busyKeys]atomic.Uint64
 	var mu sync.Mutex
-	mem := vfs.NewMem()
-	o.FS = vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+	mem := simdisk.NewMem()
+	o.FS = simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
 		mu.Lock()
 		defer mu.Unlock()
-		if op.Kind == vfs.OpRead || len(crashes) == 50 || rng.IntN(100) > 0 {
+		if op.Kind == simdisk.OpRead || len(crashes) == 50 || rng.IntN(100) > 0 {
 			return nil
 		}
 		c := &busyCrash{during: fmt.Sprint(op.Kind, " ", op.Name), killed: rng.IntN(2) == 0}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func TestDurabilityHasNames(t *testing.T) {
@@ -26,7 +26,7 @@ func TestDurabilityHasNames(t *testing.T) {
 
 func TestValuesPassThroughReadersFoldAndKeys(t *testing.T) {
 	now := time.UnixMilli(1000)
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.Now = func() time.Time { return now }
 	s := mustOpen(t, o)
 	must(t, s.PutFrom([]byte("a/long"), strings.NewReader("value and more"), 5, time.Hour))
@@ -61,7 +61,7 @@ func TestValuesPassThroughReadersFoldAndKeys(t *testing.T) {
 }
 
 func TestFrozenStoreShowsNoNewWrite(t *testing.T) {
-	s := mustOpen(t, tinyOptions(vfs.NewMem()))
+	s := mustOpen(t, tinyOptions(simdisk.NewMem()))
 	thaw := s.Freeze()
 	done := make(chan error)
 	go func() { done <- s.Put([]byte("k"), []byte("v")) }()
@@ -75,7 +75,7 @@ func TestFrozenStoreShowsNoNewWrite(t *testing.T) {
 }
 
 func TestScrubMakesAMissingHintAgain(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	for i := range 100 {
 		must(t, s.Put(fmt.Append(nil, i), []byte("value")))
@@ -104,7 +104,7 @@ func TestMergesWaitForTheirWindowAndKeepNoReserveIfToldSo(t *testing.T) {
 		t.Skip("takes long")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := simdisk.NewMem()
 		o := tinyOptions(fs)
 		o.Merge = MergePolicy{Window: MergeWindow{From: 23 * time.Hour, To: time.Hour}, ReserveBytes: -1}
 		began := time.Now()

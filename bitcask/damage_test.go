@@ -16,12 +16,13 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // smallStore writes a few segments with hints, and closes cleanly.
-func smallStore(t *testing.T) (*vfs.Mem, map[string]string) {
+func smallStore(t *testing.T) (*simdisk.Mem, map[string]string) {
 	t.Helper()
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	h := &history{acked: map[string]string{}}
 	s := mustOpen(t, tinyOptions(fs))
 	rng := rand.New(rand.NewPCG(7, 7))
@@ -39,7 +40,7 @@ func smallStore(t *testing.T) (*vfs.Mem, map[string]string) {
 // TestOpenTellsWhatItCutsOff: Open cuts off a write that a kill interrupted, and logs its place and
 // size. It logs nothing about allocated space that was never written to.
 func TestOpenTellsWhatItCutsOff(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	var log bytes.Buffer
 	o := tinyOptions(fs)
 	o.SegmentBytes, o.Logger = 4*mib, slog.New(slog.NewTextHandler(&log, nil))
@@ -85,9 +86,9 @@ func flipByte(fs vfs.FS, name string, at int64) error {
 // everyFrameStore returns a small store with every kind of frame and of record: puts, deletes, an
 // expiry, a clear, a void entry, opaque entries, an extension, and merged records with tombstones.
 // It also has a checkpoint and hints.
-func everyFrameStore(t *testing.T) (*vfs.Mem, map[string]string) {
+func everyFrameStore(t *testing.T) (*simdisk.Mem, map[string]string) {
 	t.Helper()
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, flipOptions(fs))
 	index := uint64(0)
 	add := func(kind Kind, ext string, fill func(b *Batch)) {
@@ -168,7 +169,7 @@ func TestEveryFlippedByteIsNoticed(t *testing.T) {
 
 // flipOne opens and reads the store with one byte flipped. It returns an error if the store gives
 // wrong contents, or fails without reporting damage.
-func flipOne(original *vfs.Mem, path string, at int64, want map[string]string) (noticed bool, err error) {
+func flipOne(original *simdisk.Mem, path string, at int64, want map[string]string) (noticed bool, err error) {
 	fs := original.KillClone()
 	if err := flipByte(fs, path, at); err != nil {
 		return false, err
@@ -214,7 +215,7 @@ func readAll(s *Store, want map[string]string) (map[string]string, error) {
 // turn (at every byte with RAFTCASK_CRASH_CLONES). What remains is a prefix of the writes, and the
 // store takes new ones.
 func TestTornTailKeepsPrefix(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	o := tinyOptions(fs)
 	o.SegmentBytes = 16 << 10
 	o.Durability = Never // so that no frame says that earlier ones were synced
@@ -243,7 +244,7 @@ func TestDamageBeforeAPromiseIsNotATornTail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	for i := range 5 {
 		must(t, s.Put([]byte{byte(i)}, []byte("value")))
@@ -271,7 +272,7 @@ func TestDamageBeforeAPromiseIsNotATornTail(t *testing.T) {
 // begin in one piece and end in the next.
 func TestPromiseIsFoundWhereverItsHeaderLies(t *testing.T) {
 	for before := int64(0); before <= disk.FrameHeaderBytes; before += disk.FrameAlign {
-		fs := vfs.NewMem()
+		fs := simdisk.NewMem()
 		o := tinyOptions(fs)
 		o.SegmentBytes = 4 * mib
 		s := mustOpen(t, o)
@@ -294,17 +295,17 @@ func TestPromiseIsFoundWhereverItsHeaderLies(t *testing.T) {
 
 // TestMissingFileIsCorruptNotEmpty: a segment of another store under the right name is damage too.
 func TestMissingFileIsCorruptNotEmpty(t *testing.T) {
-	original := vfs.NewMem()
+	original := simdisk.NewMem()
 	for _, dir := range []string{"db", "other"} {
 		s, err := Open(dir, tinyOptions(original))
 		must(t, err)
 		must(t, errors.Join(s.Put([]byte("k"), []byte(dir)), s.Close()))
 	}
 	segment := disk.SegmentName("db", 1)
-	for what, change := range map[string]func(fs *vfs.Mem) error{
-		"no manifest":       func(fs *vfs.Mem) error { return fs.Remove(filepath.Join("db", disk.ManifestName)) },
-		"no segment":        func(fs *vfs.Mem) error { return fs.Remove(segment) },
-		"another's segment": func(fs *vfs.Mem) error { return fs.Rename(disk.SegmentName("other", 1), segment) },
+	for what, change := range map[string]func(fs *simdisk.Mem) error{
+		"no manifest":       func(fs *simdisk.Mem) error { return fs.Remove(filepath.Join("db", disk.ManifestName)) },
+		"no segment":        func(fs *simdisk.Mem) error { return fs.Remove(segment) },
+		"another's segment": func(fs *simdisk.Mem) error { return fs.Rename(disk.SegmentName("other", 1), segment) },
 	} {
 		fs := original.KillClone()
 		must(t, change(fs))

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // This list names defects of other Bitcasks and similar stores, and the tests that would find them
@@ -64,7 +64,7 @@ import (
 //   - TestMergedSegmentIsNotMergedAgain: a file that is merged over and over (basho #205).
 
 func TestCallerMayReuseItsBuffers(t *testing.T) {
-	s := mustOpen(t, tinyOptions(vfs.NewMem()))
+	s := mustOpen(t, tinyOptions(simdisk.NewMem()))
 	key, value := []byte("key-0"), []byte("value-0")
 	must(t, s.Put(key, value))
 	copy(key, "xxxxx")
@@ -102,13 +102,13 @@ func TestOpenAndCloseLeakNoFile(t *testing.T) {
 	original, _ := smallStore(t)
 	for nth, last := int64(0), int64(0); nth <= last; nth++ {
 		mem, open, failed := original.KillClone(), 0, ""
-		fs := vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+		fs := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
 			switch {
-			case op.Kind == vfs.OpClose:
+			case op.Kind == simdisk.OpClose:
 				open--
 			case op.Seq == nth:
 				failed = fmt.Sprint(op.Kind, " of ", op.Name)
-				return &vfs.Fault{Err: syscall.EIO}
+				return &simdisk.Fault{Err: syscall.EIO}
 			case opens(mem, op):
 				open++
 			}
@@ -131,7 +131,7 @@ func TestOpenAndCloseLeakNoFile(t *testing.T) {
 func TestRecordsAtTheBordersOfTheReadBufferAreRead(t *testing.T) {
 	frame := disk.FrameBytes(disk.BatchHeaderBytes + disk.RecordHeaderBytes + 1) // for a key of one byte without a value
 	for _, shift := range []int{-64, -8, 0, 8, 64} {
-		fs := vfs.NewMem()
+		fs := simdisk.NewMem()
 		o := tinyOptions(fs)
 		o.SegmentBytes = 8 * mib
 		s := mustOpen(t, o)
@@ -147,7 +147,7 @@ func TestRecordsAtTheBordersOfTheReadBufferAreRead(t *testing.T) {
 // TestMergeNeverTakesASegmentThatIsJustBeginning: a writer seals one segment after another, and a
 // merge never chooses the active one.
 func TestMergeNeverTakesASegmentThatIsJustBeginning(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.Durability = Never
 	s := mustOpen(t, o)
 	beside(t, func() error { return s.Put([]byte("k"), make([]byte, 1500)) })
@@ -166,7 +166,7 @@ func TestMergeNeverTakesASegmentThatIsJustBeginning(t *testing.T) {
 }
 
 // opens reports whether an operation will open a file.
-func opens(mem *vfs.Mem, op vfs.Op) bool {
+func opens(mem *simdisk.Mem, op simdisk.Op) bool {
 	_, err := fileSize(mem, op.Name)
-	return op.Kind == vfs.OpLock || op.Kind == vfs.OpOpen && err == nil || op.Kind == vfs.OpCreate && err != nil
+	return op.Kind == simdisk.OpLock || op.Kind == simdisk.OpOpen && err == nil || op.Kind == simdisk.OpCreate && err != nil
 }

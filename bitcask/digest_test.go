@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // digestReplica makes a log, calls change(entries) to edit it, and returns a replica that has
 // applied the edited log. The log has overwrites, deletes, keys that expire at 2,000, and keys that
 // have expired by the clock but not by the time in the log.
-func digestReplica(t *testing.T, change func(entries []Entry)) (*vfs.Mem, *Store) {
+func digestReplica(t *testing.T, change func(entries []Entry)) (*simdisk.Mem, *Store) {
 	t.Helper()
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	o := replicatedOptions(fs)
 	o.SegmentBytes = 400
 	s := mustOpen(t, o)
@@ -73,7 +73,7 @@ func TestReplicasOfOneLogHaveOneDigest(t *testing.T) {
 // replica's own clock may be behind. So the replica uses the time of the log, which never goes
 // back.
 func TestReplicaExpiresByTheTimeOfTheLog(t *testing.T) {
-	o := replicatedOptions(vfs.NewMem())
+	o := replicatedOptions(simdisk.NewMem())
 	o.Now = func() time.Time { return time.UnixMilli(1) }
 	s := mustOpen(t, o)
 	for i, now := range []int64{5000, 4000, 3000} {

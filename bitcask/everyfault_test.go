@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // faultRun is one run on a disk that fails at some point. It records the acknowledged writes, and
@@ -109,18 +110,18 @@ func (r *faultRun) run(fs vfs.FS) {
 func TestEveryOperationFailsOnceAndForEver(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		hook  func(int64, vfs.Fault) func(vfs.Op) *vfs.Fault
-		fault vfs.Fault
+		hook  func(int64, simdisk.Fault) func(simdisk.Op) *simdisk.Fault
+		fault simdisk.Fault
 	}{
-		{"once", vfs.FailOnce, vfs.Fault{Err: syscall.EIO}},
-		{"once, after persisting", vfs.FailOnce, vfs.Fault{Err: syscall.EIO, AfterPersisting: true}},
-		{"once, half written", vfs.FailOnce, vfs.Fault{Err: syscall.EIO, PartialBytes: 77}},
-		{"once, no space", vfs.FailOnce, vfs.Fault{Err: syscall.ENOSPC, PartialBytes: 77}},
-		{"for ever", vfs.FailFrom, vfs.Fault{Err: syscall.EIO}},
-		{"for ever, after persisting", vfs.FailFrom, vfs.Fault{Err: syscall.EIO, AfterPersisting: true}},
+		{"once", simdisk.FailOnce, simdisk.Fault{Err: syscall.EIO}},
+		{"once, after persisting", simdisk.FailOnce, simdisk.Fault{Err: syscall.EIO, AfterPersisting: true}},
+		{"once, half written", simdisk.FailOnce, simdisk.Fault{Err: syscall.EIO, PartialBytes: 77}},
+		{"once, no space", simdisk.FailOnce, simdisk.Fault{Err: syscall.ENOSPC, PartialBytes: 77}},
+		{"for ever", simdisk.FailFrom, simdisk.Fault{Err: syscall.EIO}},
+		{"for ever, after persisting", simdisk.FailFrom, simdisk.Fault{Err: syscall.EIO, AfterPersisting: true}},
 	} {
-		hook := func(seq int64) func(vfs.Op) *vfs.Fault { return c.hook(seq, c.fault) }
-		sweep(t, c.name, hook, func(r *faultRun, disk *vfs.Mem, _ vfs.FS) {
+		hook := func(seq int64) func(simdisk.Op) *simdisk.Fault { return c.hook(seq, c.fault) }
+		sweep(t, c.name, hook, func(r *faultRun, disk *simdisk.Mem, _ vfs.FS) {
 			s, err := Open("db", r.options(disk.KillClone()))
 			if err != nil {
 				t.Fatalf("%s, then open: %v", r.what, err)
@@ -140,17 +141,17 @@ func TestEveryOperationFailsOnceAndForEver(t *testing.T) {
 // with ErrNoSpace, and reads go on. When there is room again, writes go on without a restart.
 func TestEveryWriteMeetsAFullDisk(t *testing.T) {
 	var full bool
-	hook := func(seq int64) func(op vfs.Op) *vfs.Fault {
+	hook := func(seq int64) func(op simdisk.Op) *simdisk.Fault {
 		full = true
-		return func(op vfs.Op) *vfs.Fault {
-			takesRoom := op.Kind == vfs.OpCreate || op.Kind == vfs.OpWrite || op.Kind == vfs.OpPreallocate
+		return func(op simdisk.Op) *simdisk.Fault {
+			takesRoom := op.Kind == simdisk.OpCreate || op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpPreallocate
 			if full && op.Seq >= seq && takesRoom {
-				return &vfs.Fault{Err: syscall.ENOSPC}
+				return &simdisk.Fault{Err: syscall.ENOSPC}
 			}
 			return nil
 		}
 	}
-	sweep(t, "for want of room", hook, func(r *faultRun, _ *vfs.Mem, fs vfs.FS) {
+	sweep(t, "for want of room", hook, func(r *faultRun, _ *simdisk.Mem, fs vfs.FS) {
 		if r.poisoned {
 			t.Fatalf("%s: a full disk poisoned the store", r.what)
 		}
@@ -175,7 +176,7 @@ func TestEveryWriteMeetsAFullDisk(t *testing.T) {
 
 // sweep runs the same history on one new disk after the other. The fault begins one step later each
 // time, until a run ends before its fault begins. The function check examines what each run left.
-func sweep(t *testing.T, what string, hook func(seq int64) func(vfs.Op) *vfs.Fault, check func(r *faultRun, disk *vfs.Mem, fs vfs.FS)) {
+func sweep(t *testing.T, what string, hook func(seq int64) func(simdisk.Op) *simdisk.Fault, check func(r *faultRun, disk *simdisk.Mem, fs vfs.FS)) {
 	t.Helper()
 	rng, step := seeded(t), oneIn(60)
 	for _, durability := range []Durability{Always, Never} {
@@ -184,8 +185,8 @@ func sweep(t *testing.T, what string, hook func(seq int64) func(vfs.Op) *vfs.Fau
 				t: t, what: fmt.Sprintf("operation %d failed %s, durability %d", seq, what, durability),
 				durability: durability, acked: map[string]string{}, unknown: map[string]map[string]bool{},
 			}
-			disk := vfs.NewMem()
-			fs := vfs.NewFaulty(disk, hook(seq))
+			disk := simdisk.NewMem()
+			fs := simdisk.NewFaulty(disk, hook(seq))
 			r.run(fs)
 			if fs.Ops() < seq {
 				if len(r.unknown) > 0 {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestEveryFailedSyncPoisons: each sync of some puts, a merge and a checkpoint fails in turn. After
@@ -24,11 +24,11 @@ func TestEveryFailedSyncPoisons(t *testing.T) {
 	for nth, name := 1, "the first"; name != ""; nth++ {
 		name = ""
 		syncs := 0
-		fs := vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-			if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir {
+		fs := simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpSync || op.Kind == simdisk.OpSyncDir {
 				if syncs++; syncs == nth {
 					name = op.Name
-					return &vfs.Fault{Err: syscall.EIO}
+					return &simdisk.Fault{Err: syscall.EIO}
 				}
 			}
 			return nil
@@ -66,8 +66,8 @@ func TestEveryFailedSyncPoisons(t *testing.T) {
 // TestManifestWithoutRoomIsACleanRefusal: some file systems report a full disk only when the file
 // is synced.
 func TestManifestWithoutRoomIsACleanRefusal(t *testing.T) {
-	for _, kind := range []vfs.OpKind{vfs.OpCreate, vfs.OpWrite, vfs.OpSync} {
-		fs, full := breakable(vfs.NewMem(), vfs.Fault{Err: syscall.ENOSPC}, func(op vfs.Op) bool {
+	for _, kind := range []simdisk.OpKind{simdisk.OpCreate, simdisk.OpWrite, simdisk.OpSync} {
+		fs, full := breakable(simdisk.NewMem(), simdisk.Fault{Err: syscall.ENOSPC}, func(op simdisk.Op) bool {
 			return op.Kind == kind && filepath.Base(op.Name) == disk.ManifestName+".tmp"
 		})
 		s := mustOpen(t, tinyOptions(fs))
@@ -86,16 +86,16 @@ func TestManifestWithoutRoomIsACleanRefusal(t *testing.T) {
 // cut it off. Before this was fixed, the store did not sync the file after the cut, so a power loss
 // brought the record back.
 func TestRefusedWriteIsNotThereAfterAPowerLoss(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	full := false
-	var left *vfs.Mem // what a power loss may leave: everything but the cut
-	fs := vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+	var left *simdisk.Mem // what a power loss may leave: everything but the cut
+	fs := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
 		switch {
-		case full && op.Kind == vfs.OpWrite:
-			return &vfs.Fault{Err: syscall.ENOSPC, PartialBytes: op.Len / 2}
-		case full && op.Kind == vfs.OpTruncate:
+		case full && op.Kind == simdisk.OpWrite:
+			return &simdisk.Fault{Err: syscall.ENOSPC, PartialBytes: op.Len / 2}
+		case full && op.Kind == simdisk.OpTruncate:
 			left = mem.KillClone()
-		case full && op.Kind == vfs.OpSync:
+		case full && op.Kind == simdisk.OpSync:
 			left = nil
 		}
 		return nil
@@ -115,7 +115,7 @@ func TestRefusedWriteIsNotThereAfterAPowerLoss(t *testing.T) {
 // TestReadErrorIsNeverNotFound: the disk refuses the read, or the file ends before the record.
 func TestReadErrorIsNeverNotFound(t *testing.T) {
 	for _, cause := range []error{syscall.EIO, io.EOF} {
-		fs, broken := breakable(vfs.NewMem(), vfs.Fault{Err: cause}, func(op vfs.Op) bool { return op.Kind == vfs.OpRead })
+		fs, broken := breakable(simdisk.NewMem(), simdisk.Fault{Err: cause}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpRead })
 		s := mustOpen(t, tinyOptions(fs))
 		must(t, s.Put([]byte("a"), []byte("1")))
 		broken.Store(true)
@@ -142,8 +142,8 @@ func TestUnreadableSegmentDoesNotStopTheMergesOfOthers(t *testing.T) {
 
 func mergeAroundUnreadable(t *testing.T, merge func(s *Store) error) {
 	reads := 0
-	fs, bad := breakable(vfs.NewMem(), vfs.Fault{Err: syscall.EIO}, func(op vfs.Op) bool {
-		if op.Kind != vfs.OpRead || op.Name != disk.SegmentName("db", 1) {
+	fs, bad := breakable(simdisk.NewMem(), simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool {
+		if op.Kind != simdisk.OpRead || op.Name != disk.SegmentName("db", 1) {
 			return false
 		}
 		reads++
@@ -191,7 +191,7 @@ func mergeAroundUnreadable(t *testing.T, merge func(s *Store) error) {
 // the same inputs again.
 func TestFailedWriteOfAMergeBlamesNoSegment(t *testing.T) {
 	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
-		fs, bad := breakable(vfs.NewMem(), vfs.Fault{Err: cause}, func(op vfs.Op) bool { return op.Kind == vfs.OpWrite })
+		fs, bad := breakable(simdisk.NewMem(), simdisk.Fault{Err: cause}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpWrite })
 		s := mustOpen(t, tinyOptions(fs))
 		for n := range 100 {
 			must(t, s.Put(fmt.Append(nil, "k", n%5), []byte(strings.Repeat("v", 100))))
@@ -229,7 +229,7 @@ func TestOpenOnAFileIsAClearError(t *testing.T) {
 }
 
 func TestLimitsAreRefusedBeforeAnythingIsWritten(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.MaxValueBytes = 1000
 	s := mustOpen(t, o)
 	for _, c := range []struct {
@@ -256,7 +256,7 @@ func TestLimitsAreRefusedBeforeAnythingIsWritten(t *testing.T) {
 // TestClearedValueIsNotTooLarge: Clear removes earlier values from the batch, so their size no
 // longer matters.
 func TestClearedValueIsNotTooLarge(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.MaxValueBytes = 1000
 	s := mustOpen(t, o)
 	var b Batch
@@ -272,7 +272,7 @@ func TestClearedValueIsNotTooLarge(t *testing.T) {
 // Before this was fixed, the store used the lowest segment id after the highest one, and no longer
 // opened.
 func TestStoreOpensAfterTheLastSegmentID(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	s.files.manifest.NextID = math.MaxUint32 - 2
 	stored := 0
@@ -291,8 +291,8 @@ func TestStoreOpensAfterTheLastSegmentID(t *testing.T) {
 // replace. Before this was fixed, the merge removed them, and the store did not open any more.
 func TestStoreOpensAfterACheckpointFailed(t *testing.T) {
 	for _, merging := range []bool{false, true} {
-		mem := vfs.NewMem()
-		fs, noFiles := breakable(mem, vfs.Fault{Err: syscall.EMFILE}, func(op vfs.Op) bool { return op.Kind == vfs.OpSyncDir })
+		mem := simdisk.NewMem()
+		fs, noFiles := breakable(mem, simdisk.Fault{Err: syscall.EMFILE}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpSyncDir })
 		s := mustOpen(t, tinyOptions(fs))
 		for range 20 {
 			must(t, s.Put([]byte("k"), make([]byte, 300)))
@@ -334,20 +334,20 @@ func TestStoreOpensAfterACheckpointFailed(t *testing.T) {
 // refuse that.
 func TestWriteAfterAFailedSyncSurvivesAPowerLoss(t *testing.T) {
 	rng, renamed := seeded(t), false
-	for what, fails := range map[string]func(op vfs.Op) bool{
-		"the log": func(op vfs.Op) bool { return op.Kind == vfs.OpSync },
-		"the directory, after a new manifest": func(op vfs.Op) bool {
-			renamed = renamed || op.Kind == vfs.OpRename
-			return renamed && op.Kind == vfs.OpSyncDir
+	for what, fails := range map[string]func(op simdisk.Op) bool{
+		"the log": func(op simdisk.Op) bool { return op.Kind == simdisk.OpSync },
+		"the directory, after a new manifest": func(op simdisk.Op) bool {
+			renamed = renamed || op.Kind == simdisk.OpRename
+			return renamed && op.Kind == simdisk.OpSyncDir
 		},
 	} {
-		mem, failing := vfs.NewMem(), false
-		s := mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+		mem, failing := simdisk.NewMem(), false
+		s := mustOpen(t, tinyOptions(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
 			if !failing || !fails(op) {
 				return nil
 			}
 			mem.FailSync(op.Name)
-			return &vfs.Fault{Err: syscall.EIO}
+			return &simdisk.Fault{Err: syscall.EIO}
 		})))
 		failing = true
 		var err error
@@ -361,7 +361,7 @@ func TestWriteAfterAFailedSyncSurvivesAPowerLoss(t *testing.T) {
 		_ = s.Close() // it is poisoned
 		for _, full := range []bool{false, true} {
 			left := killed.KillClone()
-			fs, noRoom := breakable(left, vfs.Fault{Err: syscall.ENOSPC}, func(op vfs.Op) bool { return op.Kind == vfs.OpWrite })
+			fs, noRoom := breakable(left, simdisk.Fault{Err: syscall.ENOSPC}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpWrite })
 			noRoom.Store(full)
 			if full && what == "the log" {
 				if _, err := Open("db", replicatedOptions(fs)); !errors.Is(err, ErrNoSpace) {
@@ -384,14 +384,14 @@ func TestWriteAfterAFailedSyncSurvivesAPowerLoss(t *testing.T) {
 func TestWriteOnADiskWithoutInodesSurvivesAPowerLoss(t *testing.T) {
 	rng := seeded(t)
 	for _, hasReserve := range []bool{false, true} {
-		mem, failing, renamed := vfs.NewMem(), false, false
-		s := mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-			renamed = failing && (renamed || op.Kind == vfs.OpRename)
-			if !renamed || op.Kind != vfs.OpSyncDir {
+		mem, failing, renamed := simdisk.NewMem(), false, false
+		s := mustOpen(t, tinyOptions(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+			renamed = failing && (renamed || op.Kind == simdisk.OpRename)
+			if !renamed || op.Kind != simdisk.OpSyncDir {
 				return nil
 			}
 			mem.FailSync(op.Name)
-			return &vfs.Fault{Err: syscall.EIO}
+			return &simdisk.Fault{Err: syscall.EIO}
 		})))
 		if hasReserve {
 			must(t, s.sizeReserve(reserveName, 1<<20))
@@ -402,7 +402,7 @@ func TestWriteOnADiskWithoutInodesSurvivesAPowerLoss(t *testing.T) {
 		}
 		left := mem.KillClone()
 		_ = s.Close() // it is poisoned
-		fs, noInodes := breakable(left, vfs.Fault{Err: syscall.ENOSPC}, func(op vfs.Op) bool { return op.Kind == vfs.OpCreate })
+		fs, noInodes := breakable(left, simdisk.Fault{Err: syscall.ENOSPC}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpCreate })
 		noInodes.Store(true)
 		s = mustOpen(t, tinyOptions(fs))
 		put := func() error { return s.Put([]byte("after"), []byte("the restart")) }
@@ -419,11 +419,11 @@ func TestWriteOnADiskWithoutInodesSurvivesAPowerLoss(t *testing.T) {
 // TestStoreOpenedWithoutInodesSurvivesAPowerLoss: a merge is killed before its manifest is durable,
 // and the next Open cannot confirm that manifest. It must keep the segments that were merged.
 func TestStoreOpenedWithoutInodesSurvivesAPowerLoss(t *testing.T) {
-	rng, mem := seeded(t), vfs.NewMem()
+	rng, mem := seeded(t), simdisk.NewMem()
 	var merging, renamed bool
-	var killed []*vfs.Mem
-	s := mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-		if renamed = merging && (renamed || op.Kind == vfs.OpRename); renamed && op.Kind == vfs.OpSyncDir {
+	var killed []*simdisk.Mem
+	s := mustOpen(t, tinyOptions(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+		if renamed = merging && (renamed || op.Kind == simdisk.OpRename); renamed && op.Kind == simdisk.OpSyncDir {
 			killed, renamed = append(killed, mem.KillClone()), false
 		}
 		return nil
@@ -436,7 +436,7 @@ func TestStoreOpenedWithoutInodesSurvivesAPowerLoss(t *testing.T) {
 	merging = false
 	for _, left := range killed {
 		_ = left.Remove(filepath.Join("db", reserveName)) // it may be missing already
-		fs, noInodes := breakable(left, vfs.Fault{Err: syscall.ENOSPC}, func(op vfs.Op) bool { return op.Kind == vfs.OpCreate })
+		fs, noInodes := breakable(left, simdisk.Fault{Err: syscall.ENOSPC}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpCreate })
 		noInodes.Store(true)
 		mustOpen(t, tinyOptions(fs))
 		for range 20 {
@@ -448,7 +448,7 @@ func TestStoreOpenedWithoutInodesSurvivesAPowerLoss(t *testing.T) {
 // TestBatchOfATermIsRefused: a batch that names a term has no effect in a store without raft. If
 // the store accepted the batch, an acknowledged write would be lost.
 func TestBatchOfATermIsRefused(t *testing.T) {
-	s := mustOpen(t, tinyOptions(vfs.NewMem()))
+	s := mustOpen(t, tinyOptions(simdisk.NewMem()))
 	var b Batch
 	b.Reset(7, 0)
 	if err := errors.Join(b.Put([]byte("k"), nil, 0), s.Write(&b)); err == nil || !strings.Contains(err.Error(), "term 7") || s.Len() > 0 {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // fillDisk overwrites a few keys until the disk is full, and returns what the store must hold then.
@@ -45,7 +45,7 @@ func someSealed(t *testing.T, s *Store) {
 func TestMergeRunsOnAFullDisk(t *testing.T) {
 	for name, merge := range bothMerges {
 		t.Run(name, func(t *testing.T) {
-			fs := vfs.NewMem()
+			fs := simdisk.NewMem()
 			s := mustOpen(t, tinyOptions(fs))
 			want := fillUp(t, s, fs, 40_000)
 			for round := range 8 {
@@ -77,7 +77,7 @@ func TestMergeRunsOnAFullDisk(t *testing.T) {
 // TestFullDiskMergesAStoreWithALargeManifest: a store with thousands of segments has a large
 // manifest. A merge writes a new manifest beside the old one, and needs room for both.
 func TestFullDiskMergesAStoreWithALargeManifest(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	c, err := s.Checkpoint()
 	must(t, err)
@@ -93,9 +93,9 @@ func TestFullDiskMergesAStoreWithALargeManifest(t *testing.T) {
 func TestFullDiskMergesAroundAnUnreadableSegment(t *testing.T) {
 	for name, merge := range bothMerges {
 		t.Run(name, func(t *testing.T) {
-			mem := vfs.NewMem()
-			fs, bad := breakable(mem, vfs.Fault{Err: syscall.EIO}, func(op vfs.Op) bool {
-				return op.Kind == vfs.OpRead && op.Name == disk.SegmentName("db", 1)
+			mem := simdisk.NewMem()
+			fs, bad := breakable(mem, simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool {
+				return op.Kind == simdisk.OpRead && op.Name == disk.SegmentName("db", 1)
 			})
 			s := mustOpen(t, tinyOptions(fs))
 			want := fillUp(t, s, mem, 40_000)
@@ -114,7 +114,7 @@ func TestFullDiskMergesAroundAnUnreadableSegment(t *testing.T) {
 // TestWritesDoNotEatTheReserve: the store refuses all writes while merges use the reserve, and
 // afterwards until the reserve is whole again.
 func TestWritesDoNotEatTheReserve(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	someSealed(t, s)
 	s.lendReserve()
@@ -138,7 +138,7 @@ func TestWritesDoNotEatTheReserve(t *testing.T) {
 // and answers reads. It takes writes as soon as there is room.
 func TestStoreOpensOnAFullDisk(t *testing.T) {
 	for _, replicated := range []bool{false, true} {
-		fs := vfs.NewMem()
+		fs := simdisk.NewMem()
 		o := tinyOptions(fs)
 		o.Replicated = replicated
 		s := mustOpen(t, o)
@@ -178,7 +178,7 @@ func TestStoreOpensOnAFullDisk(t *testing.T) {
 
 // TestNewStoreOnAFullDiskSaysSo: if the disk has a few megabytes left, the new store uses them.
 func TestNewStoreOnAFullDiskSaysSo(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	fs.SetLimit(1)
 	if _, err := Open("db", tinyOptions(fs)); !errors.Is(err, ErrNoSpace) {
 		t.Fatalf("Open gave %v", err)
@@ -191,7 +191,7 @@ func TestNewStoreOnAFullDiskSaysSo(t *testing.T) {
 // The disk is full when a snapshot has arrived, so the store refuses the snapshot. Before this was
 // fixed, the store kept its files, and the leader immediately sent the next one.
 func TestSnapshotThatFindsNoRoomTakesNone(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	to := mustOpen(t, replicatedOptions(mem))
 	fillReplicated(t, to, 10, 0)
 	before := mem.Used()
@@ -210,7 +210,7 @@ func TestSnapshotThatFindsNoRoomTakesNone(t *testing.T) {
 // TestFullDiskWithoutAReserveTakesTheRoomOfItsHints: merges use the space of the hints, because the
 // store can make hints again later.
 func TestFullDiskWithoutAReserveTakesTheRoomOfItsHints(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	o := tinyOptions(fs)
 	o.SegmentBytes, o.Merge.Disabled = 64<<10, true
 	s := mustOpen(t, o)
@@ -245,7 +245,7 @@ func fillReplicatedDisk(t *testing.T, s *Store, index uint64) uint64 {
 // fixed, the snapshot kept the segments that merges had replaced, so merges used up the reserve and
 // freed nothing.
 func TestFullDiskRecoversAlthoughASnapshotHoldsItsFiles(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(mem))
 	fillReplicated(t, s, 200, 0)
 	must(t, s.buildHints(s.ctx))
@@ -283,7 +283,7 @@ func TestFullDiskRecoversAlthoughASnapshotHoldsItsFiles(t *testing.T) {
 // TestDeletesOnAFullDiskLeaveRoomForElections: a new leader has to store an entry before it can
 // answer reads.
 func TestDeletesOnAFullDiskLeaveRoomForElections(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	o := replicatedOptions(mem)
 	o.SegmentBytes, o.MaxValueBytes = mib, 1000
 	s := mustOpen(t, o)
@@ -301,7 +301,7 @@ func TestDeletesOnAFullDiskLeaveRoomForElections(t *testing.T) {
 
 // TestWritesGoOnBetweenTheMergesOfAFullDisk: writes need not wait until all garbage is gone.
 func TestWritesGoOnBetweenTheMergesOfAFullDisk(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	fillUp(t, s, fs, 100_000)
 	more, err := s.maintainNext()
@@ -315,7 +315,7 @@ func TestWritesGoOnBetweenTheMergesOfAFullDisk(t *testing.T) {
 // TestFullDiskMergesNothingThatGrows: a merge adds a version to each record. If the records are
 // tiny, the output can be larger than the input.
 func TestFullDiskMergesNothingThatGrows(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes = 64 << 10
 	s := mustOpen(t, o)
 	var b Batch
@@ -342,7 +342,7 @@ func TestFullDiskMergesNothingThatGrows(t *testing.T) {
 // Before this was fixed, writes took the space of the reserve after the restart, and no merge could
 // run any more.
 func TestFullDiskRecoversAfterAKillDuringItsMerge(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	fillUp(t, s, fs, 40_000)
 	s.lendReserve()
@@ -361,7 +361,7 @@ func TestFullDiskRecoversAfterAKillDuringItsMerge(t *testing.T) {
 // TestEntryThatArrivesBeforeTheMergeOfItsSegmentStays: on a full disk, the store may choose the
 // active segment for a merge. An entry can arrive before the store seals that segment.
 func TestEntryThatArrivesBeforeTheMergeOfItsSegmentStays(t *testing.T) {
-	s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	must(t, s.Append([]Entry{dataEntry(1, 1, 1, "k", "old"), dataEntry(2, 1, 1, "k", "new")}))
 	must(t, s.Commit(2))
 	s.ForgetBefore(3)
@@ -376,7 +376,7 @@ func TestEntryThatArrivesBeforeTheMergeOfItsSegmentStays(t *testing.T) {
 }
 
 // fillUp fills the disk with a store whose data is mostly dead. It returns the live contents.
-func fillUp(t *testing.T, s *Store, disk *vfs.Mem, room int64) map[string]string {
+func fillUp(t *testing.T, s *Store, disk *simdisk.Mem, room int64) map[string]string {
 	t.Helper()
 	someSealed(t, s)
 	disk.SetLimit(disk.Used() + room)

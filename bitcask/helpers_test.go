@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // quiet is for tests that cause thousands of warnings.
@@ -108,9 +109,9 @@ func wantNoValue(t *testing.T, s *Store, key string) {
 
 // breakable returns a disk and a switch for its faults. While the switch is on, each operation for
 // which match(op) is true fails with the given fault.
-func breakable(fs vfs.FS, fault vfs.Fault, match func(op vfs.Op) bool) (_ vfs.FS, broken *atomic.Bool) {
+func breakable(fs vfs.FS, fault simdisk.Fault, match func(op simdisk.Op) bool) (_ vfs.FS, broken *atomic.Bool) {
 	broken = new(atomic.Bool)
-	return vfs.NewFaulty(fs, func(op vfs.Op) *vfs.Fault {
+	return simdisk.NewFaulty(fs, func(op simdisk.Op) *simdisk.Fault {
 		if broken.Load() && match(op) {
 			return &fault
 		}
@@ -121,9 +122,9 @@ func breakable(fs vfs.FS, fault vfs.Fault, match func(op vfs.Op) bool) (_ vfs.FS
 // noWrites returns a disk that fails the test if an operation changes a file outside the given
 // directories. Syncs are allowed.
 func noWrites(t *testing.T, fs vfs.FS, except ...string) vfs.FS {
-	return vfs.NewFaulty(fs, func(op vfs.Op) *vfs.Fault {
+	return simdisk.NewFaulty(fs, func(op simdisk.Op) *simdisk.Fault {
 		switch op.Kind {
-		case vfs.OpOpen, vfs.OpRead, vfs.OpSize, vfs.OpClose, vfs.OpList, vfs.OpSync, vfs.OpSyncDir, vfs.OpMap:
+		case simdisk.OpOpen, simdisk.OpRead, simdisk.OpSize, simdisk.OpClose, simdisk.OpList, simdisk.OpSync, simdisk.OpSyncDir, simdisk.OpMap:
 			return nil
 		}
 		for _, dir := range except {
@@ -132,7 +133,7 @@ func noWrites(t *testing.T, fs vfs.FS, except ...string) vfs.FS {
 			}
 		}
 		t.Errorf("a reader does %s of %s", op.Kind, op.Name)
-		return &vfs.Fault{Err: errors.New("not allowed")}
+		return &simdisk.Fault{Err: errors.New("not allowed")}
 	})
 }
 

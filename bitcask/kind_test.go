@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // kindMark begins the values that the tests store with a kind. Their length says which.
@@ -28,7 +28,7 @@ func writeKind(t *testing.T, s *Store, key, value string, expireAt int64, kind k
 }
 
 func TestEmbeddedCallsDoNotTakeCollectionsForStrings(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.Ordered = true
 	s := mustOpen(t, o)
 	writeKind(t, s, "list", "head", 0, keyspace.List)
@@ -51,7 +51,7 @@ func TestEmbeddedCallsDoNotTakeCollectionsForStrings(t *testing.T) {
 func TestDigestTellsKindsApart(t *testing.T) {
 	sums := map[string]bool{}
 	for _, kind := range []keyspace.Kind{keyspace.String, keyspace.Hash, keyspace.Set} {
-		s := mustOpen(t, tinyOptions(vfs.NewMem()))
+		s := mustOpen(t, tinyOptions(simdisk.NewMem()))
 		writeKind(t, s, "k", "v", 0, kind)
 		d, err := s.Digest()
 		must(t, err)
@@ -63,7 +63,7 @@ func TestDigestTellsKindsApart(t *testing.T) {
 }
 
 func TestCensusCountsEachDatabase(t *testing.T) {
-	s := mustOpen(t, tinyOptions(vfs.NewMem()))
+	s := mustOpen(t, tinyOptions(simdisk.NewMem()))
 	const later = 1 << 50
 	writeKind(t, s, string(keyspace.InDatabase(3, []byte("k"))), "v", later, keyspace.String)
 	if c := s.CountKeys(); c.Strays != 1 || s.Census().Databases[3].Keys != 0 {
@@ -94,7 +94,7 @@ const (
 // TestSalvageDoesNotSplitAnUncommittedDeleteOfACollection: if the head stayed, the collector would
 // delete the nodes of a live key.
 func TestSalvageDoesNotSplitAnUncommittedDeleteOfACollection(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	var push, del Batch
 	must(t, errors.Join(
@@ -110,7 +110,7 @@ func TestSalvageDoesNotSplitAnUncommittedDeleteOfACollection(t *testing.T) {
 }
 
 func TestSalvageNamesACollectionThatLacksANode(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	writeKind(t, s, "list", headOfOne, 0, listOfNodes)
 	must(t, s.Close())

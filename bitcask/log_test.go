@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestWriteDuringASyncIsSyncedByTheNext: a sync can miss a write that arrives while it runs, so the
@@ -16,8 +16,8 @@ import (
 func TestWriteDuringASyncIsSyncedByTheNext(t *testing.T) {
 	var s *Store
 	writing, syncs := false, 0
-	o := tinyOptions(vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-		if !writing || op.Kind != vfs.OpSync {
+	o := tinyOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if !writing || op.Kind != simdisk.OpSync {
 			return nil
 		}
 		if s.appender.syncing.TryLock() {
@@ -44,8 +44,8 @@ func TestWriteDuringASyncIsSyncedByTheNext(t *testing.T) {
 // TestHalfAFrameThatStaysEndsAllWrites: after a restart, the store would not find what was written
 // after the half frame.
 func TestHalfAFrameThatStaysEndsAllWrites(t *testing.T) {
-	fs, full := breakable(vfs.NewMem(), vfs.Fault{Err: syscall.ENOSPC, PartialBytes: 30}, func(op vfs.Op) bool {
-		return op.Kind == vfs.OpWrite || op.Kind == vfs.OpTruncate
+	fs, full := breakable(simdisk.NewMem(), simdisk.Fault{Err: syscall.ENOSPC, PartialBytes: 30}, func(op simdisk.Op) bool {
+		return op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpTruncate
 	})
 	s := mustOpen(t, tinyOptions(fs))
 	must(t, s.Put([]byte("a"), []byte("1")))
@@ -60,7 +60,7 @@ func TestHalfAFrameThatStaysEndsAllWrites(t *testing.T) {
 // TestIntervalStoreLosesNoMoreThanItsInterval: older writes survive a power loss.
 func TestIntervalStoreLosesNoMoreThanItsInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		rng, fs := seeded(t), vfs.NewMem()
+		rng, fs := seeded(t), simdisk.NewMem()
 		o := tinyOptions(fs)
 		o.Durability, o.SyncInterval = Interval, time.Second
 		s := mustOpen(t, o)
@@ -76,7 +76,7 @@ func TestIntervalStoreLosesNoMoreThanItsInterval(t *testing.T) {
 // does not sync each write. Then the manifest is written, here because the disk is full. Before
 // this was fixed, a power loss could leave an empty store.
 func TestPowerLossLeavesTheOldOrTheNewContents(t *testing.T) {
-	rng, mem := seeded(t), vfs.NewMem()
+	rng, mem := seeded(t), simdisk.NewMem()
 	o := tinyOptions(mem)
 	o.Durability = Never
 	s := mustOpen(t, o)
@@ -98,7 +98,7 @@ func TestPowerLossLeavesTheOldOrTheNewContents(t *testing.T) {
 // TestWhatTheSearchForExpiredKeysShowsIsOnDisk: the search for expired keys deletes some while a
 // put still waits for its sync. The deletes make the put visible, so it must be synced first.
 func TestWhatTheSearchForExpiredKeysShowsIsOnDisk(t *testing.T) {
-	rng, mem := seeded(t), vfs.NewMem()
+	rng, mem := seeded(t), simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(mem))
 	var put Batch
 	must(t, put.Put([]byte("k"), []byte("v"), 0))
@@ -115,7 +115,7 @@ func TestWhatTheSearchForExpiredKeysShowsIsOnDisk(t *testing.T) {
 // TestSearchForExpiredKeysSyncsNothing: if a store leaves syncs to the system, so does the search.
 // If a key is put again after the search has looked at it, the search keeps the new value.
 func TestSearchForExpiredKeysSyncsNothing(t *testing.T) {
-	o, now := tinyOptions(vfs.NewMem()), time.UnixMilli(1_000_000)
+	o, now := tinyOptions(simdisk.NewMem()), time.UnixMilli(1_000_000)
 	o.Durability, o.Now = Never, func() time.Time { return now }
 	s := mustOpen(t, o)
 	must(t, s.PutWithTTL([]byte("k"), []byte("v"), time.Second))

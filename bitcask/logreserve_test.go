@@ -6,14 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestLogLeavesMergesTheirRoomOnAFullDisk: before this was fixed, each new entry of a replica took
 // some of the room that a merge was using, and the leader was wrongly told that the disk was not
 // full.
 func TestLogLeavesMergesTheirRoomOnAFullDisk(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	o := replicatedOptions(mem)
 	o.SegmentBytes = mib
 	s := mustOpen(t, o)
@@ -47,7 +47,7 @@ func TestLogLeavesMergesTheirRoomOnAFullDisk(t *testing.T) {
 // for its log. Before this was fixed, such a store refused deletes for ever if there was no room
 // for a whole reserve.
 func TestNearlyFullDiskWithoutALogReserveTakesDeletes(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(mem))
 	must(t, s.Close())
 	must(t, mem.Remove(filepath.Join("db", logReserveName)))
@@ -73,7 +73,7 @@ func TestNearlyFullDiskWithoutALogReserveTakesDeletes(t *testing.T) {
 // TestNewLeaderReplacesEntriesOnAFullDisk: before this was fixed, a follower that had an
 // uncommitted entry of a deposed leader found no room for the entries of the next leader.
 func TestNewLeaderReplacesEntriesOnAFullDisk(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(mem))
 	fillReplicated(t, s, 20, 1)
 	mem.SetLimit(mem.Used())
@@ -85,7 +85,7 @@ func TestNewLeaderReplacesEntriesOnAFullDisk(t *testing.T) {
 // TestLogOfALargeStoreGoesOnOnAFullDisk: each new segment needs room for a new manifest, which is
 // large.
 func TestLogOfALargeStoreGoesOnOnAFullDisk(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(mem))
 	fillReplicated(t, s, 20, 0)
 	c, err := s.Checkpoint()
@@ -103,7 +103,7 @@ func TestLogOfALargeStoreGoesOnOnAFullDisk(t *testing.T) {
 // TestEntryThatTheLogHasIsRefusedOnAFullDisk: before this was fixed, the store said that it had
 // stored a second entry with the same index, but it had not.
 func TestEntryThatTheLogHasIsRefusedOnAFullDisk(t *testing.T) {
-	s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	fillReplicated(t, s, 20, 1)
 	s.lendReserve()
 	if err := s.Append([]Entry{dataEntry(21, 2, 2, "k", "another")}); err == nil {
@@ -117,7 +117,7 @@ func TestEntryThatTheLogHasIsRefusedOnAFullDisk(t *testing.T) {
 // Before this was fixed, that cleared s.full, which a merge had set when it found no room. So the
 // merge started again and again without the reserve.
 func TestMergeThatFindsNoRoomUsesTheReserve(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(mem))
 	fillReplicated(t, s, 200, 0)
 	s.ForgetBefore(201)
@@ -140,7 +140,7 @@ func TestMergeThatFindsNoRoomUsesTheReserve(t *testing.T) {
 // deletes nor merges, and the disk stayed full for ever.
 func TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom(t *testing.T) {
 	const keys = 10_000
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	o := replicatedOptions(mem)
 	o.SegmentBytes, o.MaxValueBytes = mib, 4096
 	s := mustOpen(t, o)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // replica is a machine whose store is replicated, and the log that raft gave it.
@@ -156,7 +157,7 @@ func (r *replica) bringUpAnother() error {
 	if err != nil {
 		return err
 	}
-	to, err := Open("db", replicatedOptions(vfs.NewMem()))
+	to, err := Open("db", replicatedOptions(simdisk.NewMem()))
 	must(r.t, err)
 	in, err := copyOf(c, to)
 	if err != nil {

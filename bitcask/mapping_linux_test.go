@@ -11,7 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestUnreadablePageUnderMapIsAnError: if the disk cannot read a mapped page, the get fails and the
@@ -99,7 +99,7 @@ func TestReadAllocatesNothing(t *testing.T) {
 // TestMergeReadsWithoutGarbage: a merge reads every record. If each one were allocated, writers
 // would have to wait for the garbage collector.
 func TestMergeReadsWithoutGarbage(t *testing.T) {
-	s := mustOpen(t, &Options{FS: vfs.NewMem(), Durability: Never})
+	s := mustOpen(t, &Options{FS: simdisk.NewMem(), Durability: Never})
 	for n := range 1000 {
 		must(t, s.Put(fmt.Append(nil, n), []byte("value")))
 	}

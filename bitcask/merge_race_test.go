@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func TestSnapshotSavedAfterAMergeSurvivesAnOrderlyStop(t *testing.T) {
 	for _, saved := range []bool{true, false} {
-		o := tinyOptions(vfs.NewMem())
+		o := tinyOptions(simdisk.NewMem())
 		s := mustOpen(t, o)
 		for i := range 100 {
 			must(t, s.Put(fmt.Append(nil, "k", i%10), make([]byte, 100)))
@@ -47,8 +47,8 @@ func TestWritersDoNotWaitForFilesToBeRemoved(t *testing.T) {
 		removing, written := make(chan struct{}), make(chan struct{})
 		var once sync.Once
 		var opened atomic.Bool
-		s := mustOpen(t, tinyOptions(vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-			if opened.Load() && op.Kind == vfs.OpRemove && filepath.Base(op.Name) == "00000001.seg" {
+		s := mustOpen(t, tinyOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if opened.Load() && op.Kind == simdisk.OpRemove && filepath.Base(op.Name) == "00000001.seg" {
 				once.Do(func() { close(removing) })
 				select {
 				case <-written:
@@ -86,15 +86,15 @@ func TestCheckpointSavedWhileTheStoreClosesIsNotWrittenOverItsNextOwner(t *testi
 	var armed, syncHeld atomic.Bool
 	var manifests atomic.Int32
 	syncing, closed := make(chan struct{}), make(chan struct{})
-	o := tinyOptions(vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
+	o := tinyOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
 		switch {
 		case !armed.Load():
-		case op.Kind == vfs.OpSync && !syncHeld.Swap(true):
+		case op.Kind == simdisk.OpSync && !syncHeld.Swap(true):
 			close(syncing)
 			for !s.closed.Load() {
 				time.Sleep(time.Millisecond)
 			}
-		case op.Kind == vfs.OpCreate && filepath.Base(op.Name) == disk.ManifestName+".tmp" && manifests.Add(1) == 2:
+		case op.Kind == simdisk.OpCreate && filepath.Base(op.Name) == disk.ManifestName+".tmp" && manifests.Add(1) == 2:
 			select {
 			case <-closed:
 				t.Error("a manifest is written after Close")
@@ -125,24 +125,24 @@ func TestCheckpointSavedWhileTheStoreClosesIsNotWrittenOverItsNextOwner(t *testi
 // Before this was fixed, the store could open with the state before the entry, and lacked both
 // values until the entry was committed again.
 func TestValueIsThereBeforeAndAfterACrashDuringItsReplacement(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	var s *Store
 	var inputs []*segment
-	var killed *vfs.Mem
+	var killed *simdisk.Mem
 	committed := make(chan error, 1)
 	begun, installed := false, false
-	options := replicatedOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
+	options := replicatedOptions(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
 		switch {
 		case len(inputs) == 0 || killed != nil:
-		case op.Kind == vfs.OpRead && op.Name == inputs[1].Name && !begun: // the merge has not seen the old value yet
+		case op.Kind == simdisk.OpRead && op.Name == inputs[1].Name && !begun: // the merge has not seen the old value yet
 			begun = true
 			go func() { committed <- s.Commit(3) }()
 			for it, _ := s.visible.keys.Get([]byte("k")); it.Version != 3; it, _ = s.visible.keys.Get([]byte("k")) {
 				time.Sleep(10 * time.Microsecond)
 			}
-		case op.Kind == vfs.OpRename && filepath.Base(op.To) == disk.ManifestName:
+		case op.Kind == simdisk.OpRename && filepath.Base(op.To) == disk.ManifestName:
 			installed = true
-		case op.Kind == vfs.OpSyncDir && installed:
+		case op.Kind == simdisk.OpSyncDir && installed:
 			killed = mem.KillClone()
 		}
 		return nil

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestMergesAtStartAreNoStorm: a store that opens with much to merge does one merge at a time, and
 // all of them together read no faster than the policy says.
 func TestMergesAtStartAreNoStorm(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	before := mustOpen(t, tinyOptions(fs))
 	for i := range 40 { // 40 segments, each with few live bytes
 		must(t, before.Put(fmt.Append(nil, "stays", i), make([]byte, 20)))
@@ -26,8 +26,8 @@ func TestMergesAtStartAreNoStorm(t *testing.T) {
 	must(t, before.Close())
 	synctest.Test(t, func(t *testing.T) {
 		var bytes atomic.Int64
-		counted := vfs.NewFaulty(fs, func(op vfs.Op) *vfs.Fault {
-			if op.Kind == vfs.OpRead && op.Len > disk.SegmentHeaderBytes {
+		counted := simdisk.NewFaulty(fs, func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpRead && op.Len > disk.SegmentHeaderBytes {
 				bytes.Add(int64(op.Len))
 			}
 			return nil
@@ -55,7 +55,7 @@ func TestMergesAtStartAreNoStorm(t *testing.T) {
 // TestMergesHurryWhenGarbageComesFaster: merges run at normal speed until there are half as many
 // dead bytes as live ones. Above that they speed up.
 func TestMergesHurryWhenGarbageComesFaster(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes = 32 << 10
 	s := mustOpen(t, o)
 	for n := range 200 {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // metaOp is one step of a history that runs in every configuration: time passes, keys change, and
@@ -104,7 +104,7 @@ type metaStore struct {
 	opts  Options
 	rng   *rand.Rand
 	s     *Store
-	disk  *vfs.Mem
+	disk  *simdisk.Mem
 	eager int // merges in a thousand steps
 	upset int // saves, adoptions and reopenings in a thousand steps
 }
@@ -113,7 +113,7 @@ type metaStore struct {
 // three durabilities and of zero, few or many merges. Segment sizes grow along the series, from the
 // smallest allowed to 1 MiB.
 func newMetaStore(t *testing.T, rng *rand.Rand, n, of int, now *atomic.Int64) *metaStore {
-	m := &metaStore{rng: rand.New(rand.NewPCG(rng.Uint64(), 0)), disk: vfs.NewMem()}
+	m := &metaStore{rng: rand.New(rand.NewPCG(rng.Uint64(), 0)), disk: simdisk.NewMem()}
 	size := minSegmentBytes * math.Pow((1<<20)/float64(minSegmentBytes), float64(n)/float64(of-1))
 	m.opts = Options{
 		Logger: quiet, Now: func() time.Time { return time.UnixMilli(now.Load()) }, SyncInterval: time.Millisecond,

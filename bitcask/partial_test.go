@@ -7,13 +7,13 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestAppendOnAFullDiskTellsWhatStayed: entries that a failed Append left in the log can come back
 // after a restart, so the caller must not report them as not applied.
 func TestAppendOnAFullDiskTellsWhatStayed(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	options := replicatedOptions(fs)
 	options.SegmentBytes = 64 << 10
 	s := mustOpen(t, options)
@@ -45,7 +45,7 @@ func TestAppendOnAFullDiskTellsWhatStayed(t *testing.T) {
 // TestGroupedWritesBesideAClear: several writers share a commit, and one of them clears the store.
 // The writes before the clear are gone, and those after it stay.
 func TestGroupedWritesBesideAClear(t *testing.T) {
-	s := mustOpen(t, tinyOptions(vfs.NewMem()))
+	s := mustOpen(t, tinyOptions(simdisk.NewMem()))
 	for round := range 200 {
 		var writers sync.WaitGroup
 		for n := range 8 {
@@ -71,16 +71,16 @@ func TestGroupedWritesBesideAClear(t *testing.T) {
 // TestCloseDuringMergeLeavesTheDirectoryAlone: the next process that opens the store must not find
 // a merge at work there.
 func TestCloseDuringMergeLeavesTheDirectoryAlone(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := simdisk.NewMem()
 	var s *Store
 	var closed atomic.Bool
 	var once sync.Once
 	merging := make(chan struct{})
-	o := tinyOptions(vfs.NewFaulty(disk, func(op vfs.Op) *vfs.Fault {
+	o := tinyOptions(simdisk.NewFaulty(disk, func(op simdisk.Op) *simdisk.Fault {
 		if closed.Load() {
 			t.Errorf("after Close the merge does %s of %s", op.Kind, op.Name)
 		}
-		if op.Kind != vfs.OpCreate || s == nil {
+		if op.Kind != simdisk.OpCreate || s == nil {
 			return nil
 		}
 		if s.merging.TryLock() {

@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestPinShowsOneMomentWhateverHappens: writes, deletes, clears, merges and Adopt go on meanwhile.
 func TestPinShowsOneMomentWhateverHappens(t *testing.T) {
-	rng, s, h := seeded(t), mustOpen(t, tinyOptions(vfs.NewMem())), &history{acked: map[string]string{}}
+	rng, s, h := seeded(t), mustOpen(t, tinyOptions(simdisk.NewMem())), &history{acked: map[string]string{}}
 	open := map[*Pin]map[string]string{}
 	for n := range 600 {
 		switch r := rng.IntN(100); {
@@ -55,7 +55,7 @@ func TestPinShowsOneMomentWhateverHappens(t *testing.T) {
 
 // TestPinsSeeBatchesWholeBesideWritersAndMerges: each batch gives all keys one value.
 func TestPinsSeeBatchesWholeBesideWritersAndMerges(t *testing.T) {
-	rng, s := seeded(t), mustOpen(t, tinyOptions(vfs.NewMem()))
+	rng, s := seeded(t), mustOpen(t, tinyOptions(simdisk.NewMem()))
 	var done atomic.Bool
 	var readers sync.WaitGroup
 	defer readers.Wait()

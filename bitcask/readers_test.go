@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestWaitEndsWhenThoseWhoWereInsideHaveLeft: if the wait ended earlier, a get could read from a
@@ -142,7 +142,7 @@ func TestGetsOutliveTheSegmentsThatMergesTake(t *testing.T) {
 // stops.
 func TestMetricsMayBeReadWhileAStoreCloses(t *testing.T) {
 	for range 20 {
-		s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+		s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 		fillReplicated(t, s, 100, 0)
 		end := beside(t, func() error { s.Stats(); return nil })
 		must(t, s.Close())

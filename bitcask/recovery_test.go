@@ -7,13 +7,13 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestLogWithoutItsLastCommittedEntryIsRefused: the other nodes rely on this node's copy of the
 // entry.
 func TestLogWithoutItsLastCommittedEntryIsRefused(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	fillReplicated(t, s, 4, 0)
 	must(t, s.edit(func(m *disk.Manifest) { m.AppliedIndex = 5 }))
@@ -28,7 +28,7 @@ func TestLogWithoutItsLastCommittedEntryIsRefused(t *testing.T) {
 // segment, and each fills most of a read buffer. A store that is opened without raft commits them
 // all.
 func TestUncommittedEntriesWaitThroughARestart(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	o := replicatedOptions(mem)
 	o.SegmentBytes = 8 * mib
 	s := mustOpen(t, o)
@@ -55,9 +55,9 @@ func TestUncommittedEntriesWaitThroughARestart(t *testing.T) {
 // process acknowledges must survive a power loss, although the dead process may not have synced the
 // name of the directory.
 func TestNewStoreOpensAfterAKillAtAnyStep(t *testing.T) {
-	rng, mem := seeded(t), vfs.NewMem()
-	mustOpen(t, tinyOptions(vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-		if op.Kind == vfs.OpClose {
+	rng, mem := seeded(t), simdisk.NewMem()
+	mustOpen(t, tinyOptions(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpClose {
 			return nil
 		}
 		left := mem.KillClone()
@@ -77,7 +77,7 @@ func TestNewStoreOpensAfterAKillAtAnyStep(t *testing.T) {
 // TestReadErrorIsNotTheEndOfTheLog: the disk fails two reads in a row and works again. Open may
 // fail, but it must not cut off what was acknowledged.
 func TestReadErrorIsNotTheEndOfTheLog(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	o := tinyOptions(mem)
 	o.SegmentBytes = mib
 	s := mustOpen(t, o)
@@ -87,10 +87,10 @@ func TestReadErrorIsNotTheEndOfTheLog(t *testing.T) {
 	for bad, reads := 1, 1; reads >= bad-1; bad++ {
 		reads = 0
 		killed := mem.KillClone()
-		o.FS = vfs.NewFaulty(killed, func(op vfs.Op) *vfs.Fault {
-			if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, ".seg") {
+		o.FS = simdisk.NewFaulty(killed, func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpRead && strings.HasSuffix(op.Name, ".seg") {
 				if reads++; reads == bad || reads == bad+1 {
-					return &vfs.Fault{Err: syscall.EIO}
+					return &simdisk.Fault{Err: syscall.EIO}
 				}
 			}
 			return nil

@@ -14,12 +14,13 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/backup"
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // storeWith returns a store of several segments, with n keys.
 func storeWith(t testing.TB, n int) *Store {
 	t.Helper()
-	s, err := Open("db", tinyOptions(vfs.NewMem()))
+	s, err := Open("db", tinyOptions(simdisk.NewMem()))
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Close()) })
 	for i := range n {
@@ -56,7 +57,7 @@ func archiveOf(t testing.TB, s *Store) []byte {
 // fromArchive returns the contents of an archive, or the reason why it is refused.
 func fromArchive(t *testing.T, archive []byte) (map[string]string, error) {
 	t.Helper()
-	options := tinyOptions(vfs.NewMem())
+	options := tinyOptions(simdisk.NewMem())
 	if _, err := RestoreArchive(t.Context(), bytes.NewReader(archive), "db", options); err != nil {
 		if _, err := vfs.ReadFile(options.FS, "db/MANIFEST"); err == nil {
 			t.Fatal("a refused archive has become a store")
@@ -234,7 +235,7 @@ func TestRemoteBackupFetchesOnlyWhatASegmentHasGained(t *testing.T) {
 }
 
 func TestBackupFitsAgainAfterTheDataHasShrunk(t *testing.T) {
-	s, fs := storeWith(t, 200), vfs.NewMem()
+	s, fs := storeWith(t, 200), simdisk.NewMem()
 	fs.SetLimit(20 << 10)
 	backUp := func() error {
 		c, err := s.Checkpoint()

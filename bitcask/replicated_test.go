@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // dataEntry returns an entry that sets key to value, or deletes key if value is empty. The
@@ -32,7 +33,7 @@ func dataEntry(index, term, valid uint64, key, value string) Entry {
 }
 
 func TestAppendedEntryIsInvisibleUntilCommit(t *testing.T) {
-	s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	must(t, s.Append([]Entry{dataEntry(1, 1, 1, "a", "1"), dataEntry(2, 1, 1, "a", "2")}))
 	wantNoValue(t, s, "a")
 	must(t, s.Commit(1))
@@ -51,7 +52,7 @@ func TestAppendedEntryIsInvisibleUntilCommit(t *testing.T) {
 // TestEntryOfAnotherTermIsVoidForEver: a batch that was evaluated in term 1 and stored in term 2
 // has no effect when it is committed, reopened, hinted or merged.
 func TestEntryOfAnotherTermIsVoidForEver(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	must(t, s.Append([]Entry{dataEntry(1, 1, 1, "a", "good"), dataEntry(2, 2, 1, "a", "void"), dataEntry(3, 2, 1, "b", "void")}))
 	must(t, s.Commit(3))
@@ -192,7 +193,7 @@ func streamOf(t *testing.T, s *Store) []byte {
 // The store used to accept such an entry, and the entries between the snapshot and this entry were
 // lost.
 func TestNothingIsMissingBehindASnapshot(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	fillReplicated(t, s, 10, 0)
 	must(t, adoptCopy(s, 1))
@@ -213,8 +214,8 @@ func TestSnapshotTakenDuringAnAppendEndsBeforeIt(t *testing.T) {
 	var s *Store
 	var c *Checkpoint
 	appending := false
-	s = mustOpen(t, replicatedOptions(vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-		if appending && op.Kind == vfs.OpSync {
+	s = mustOpen(t, replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if appending && op.Kind == simdisk.OpSync {
 			var err error
 			c, err = s.Checkpoint()
 			must(t, err)
@@ -246,8 +247,8 @@ func TestSnapshotOfTheLargestSegmentsIsTaken(t *testing.T) {
 // Before this was fixed, if a node sent a wrong hint with its snapshots, the keys that were missing
 // in the hint disappeared on every replica.
 func TestWrongHintDoesNotSpread(t *testing.T) {
-	fs := vfs.NewMem()
-	from, to := mustOpen(t, replicatedOptions(fs)), mustOpen(t, replicatedOptions(vfs.NewMem()))
+	fs := simdisk.NewMem()
+	from, to := mustOpen(t, replicatedOptions(fs)), mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	commit(t, from, dataEntry(1, 1, 1, "key", "value"))
 	c, err := from.Checkpoint()
 	must(t, err)
@@ -271,7 +272,7 @@ func TestWrongHintDoesNotSpread(t *testing.T) {
 // TestBrokenStreamLeavesTheStoreAlone cuts off or damages a snapshot's stream at many places. The
 // receiver refuses it and keeps its own contents.
 func TestBrokenStreamLeavesTheStoreAlone(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	to := mustOpen(t, replicatedOptions(fs))
 	fillReplicated(t, to, 5, 2)
 	stream, want := snapshot(t, 40), contents(t, to)
@@ -294,7 +295,7 @@ func TestBrokenStreamLeavesTheStoreAlone(t *testing.T) {
 // TestWriteForgottenBeforeItsCommitStaysReadable: after a crash, the manifest may tell the log to
 // forget entries that are not known to be committed. Merges must leave these entries alone.
 func TestWriteForgottenBeforeItsCommitStaysReadable(t *testing.T) {
-	o := replicatedOptions(vfs.NewMem())
+	o := replicatedOptions(simdisk.NewMem())
 	o.SegmentBytes = 400
 	s := mustOpen(t, o)
 	fillReplicated(t, s, 10, 50)
@@ -311,7 +312,7 @@ func TestWriteForgottenBeforeItsCommitStaysReadable(t *testing.T) {
 // of entries that are still needed as log. A truncation that removes all of these from a segment
 // does not make the segment empty.
 func TestSnapshotAfterACutAtTheForgottenEndIsWhole(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	fillReplicated(t, s, 8, 2)
 	want := contents(t, s)
@@ -334,8 +335,8 @@ func TestSnapshotAfterACutAtTheForgottenEndIsWhole(t *testing.T) {
 func TestEntryOfACutLogIsThereOrIsNot(t *testing.T) {
 	var s *Store
 	removing := ""
-	fs := vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-		if removing == "" || op.Kind != vfs.OpRemove || op.Name != removing {
+	fs := simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if removing == "" || op.Kind != simdisk.OpRemove || op.Name != removing {
 			return nil
 		}
 		removing = ""
@@ -362,7 +363,7 @@ func TestEntryOfACutLogIsThereOrIsNot(t *testing.T) {
 // acknowledged. Before that, a reader of the files learns how many entries are not shown.
 func TestStoreAtRestTellsWhatIsCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := simdisk.NewMem()
 		o := replicatedOptions(fs)
 		o.noCommitNotes = false
 		s := mustOpen(t, o)
@@ -385,7 +386,7 @@ func TestStoreAtRestTellsWhatIsCommitted(t *testing.T) {
 // gone.
 func TestCutSegmentNeverLooksCommittedWithWhatWasCutOff(t *testing.T) {
 	for range 2000 / oneIn(5) {
-		s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+		s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 		commit(t, s, dataEntry(1, 1, 1, "k", "v"))
 		seg := s.appender.active
 		end := seg.Size.Load()
@@ -408,7 +409,7 @@ func TestCutSegmentNeverLooksCommittedWithWhatWasCutOff(t *testing.T) {
 // snapshot is the stream of a store with n entries.
 func snapshot(t *testing.T, n uint64) []byte {
 	t.Helper()
-	s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	fillReplicated(t, s, n, 0)
 	return streamOf(t, s)
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // seal ends the active segment and returns it. A merge may then take this segment.
@@ -24,7 +24,7 @@ func seal(t *testing.T, s *Store) *segment {
 // although the old value was in a file outside the merge. The next start found the old value again
 // (basho/bitcask#82).
 func TestDeletedKeyStaysDeletedAfterPartialMerge(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	must(t, s.Put([]byte("k"), []byte("old")))
 	must(t, s.Put([]byte("other"), []byte("keeps the segment alive")))
@@ -47,7 +47,7 @@ func TestDeletedKeyStaysDeletedAfterPartialMerge(t *testing.T) {
 // TestOldValueGoesWhenTheNewOneIsOnDisk: in a store that does not sync each write, a newer record
 // must be synced before a merge drops the old one, and before a checkpoint is saved.
 func TestOldValueGoesWhenTheNewOneIsOnDisk(t *testing.T) {
-	rng, mem := seeded(t), vfs.NewMem()
+	rng, mem := seeded(t), simdisk.NewMem()
 	o := tinyOptions(mem)
 	o.Durability = Never
 	s := mustOpen(t, o)
@@ -66,7 +66,7 @@ func TestOldValueGoesWhenTheNewOneIsOnDisk(t *testing.T) {
 
 // TestMergeKeepsADamagedSegment: when in doubt, nothing is deleted (I7).
 func TestMergeKeepsADamagedSegment(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	must(t, s.Put([]byte("a"), []byte("first")))
 	must(t, s.Put([]byte("b"), []byte("second")))
@@ -91,8 +91,8 @@ func TestMergeKeepsADamagedSegment(t *testing.T) {
 func TestWriteDuringMergeWins(t *testing.T) {
 	var s *Store
 	merging := false
-	o := tinyOptions(vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-		if merging && op.Kind == vfs.OpRename && op.To == "db/"+disk.ManifestName {
+	o := tinyOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if merging && op.Kind == simdisk.OpRename && op.To == "db/"+disk.ManifestName {
 			merging = false // the copies are written, but the keydir does not point to them yet
 			must(t, s.Delete([]byte("deleted")))
 			must(t, s.Put([]byte("put"), []byte("new")))

@@ -11,12 +11,12 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // salvaged runs Salvage and returns the contents of the new store. Salvage must not write outside
 // of it.
-func salvaged(t *testing.T, fs *vfs.Mem) (map[string]string, SalvageReport) {
+func salvaged(t *testing.T, fs *simdisk.Mem) (map[string]string, SalvageReport) {
 	t.Helper()
 	report, err := Salvage(t.Context(), "db", "saved/new", tinyOptions(noWrites(t, fs, "saved")))
 	// The values of randomChange have kinds, but form no trees.
@@ -61,7 +61,7 @@ func TestSalvageOfASoundStoreCopiesAll(t *testing.T) {
 // a delete. Salvage saves everything else. It names both lost values, and says for which of them it
 // copied an older value. The deleted key stays deleted.
 func TestSalvageOfADamagedMiddle(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	want := map[string]string{}
 	put := func(key string, n int) {
@@ -157,7 +157,7 @@ func TestSalvageAfterAnyFlippedByte(t *testing.T) {
 
 // TestSalvageWithoutFiles: the manifest, a segment, or the end of one is gone.
 func TestSalvageWithoutFiles(t *testing.T) {
-	original := vfs.NewMem()
+	original := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(original))
 	for i := range 60 {
 		must(t, s.Put(fmt.Append(nil, "k", i), make([]byte, 100)))
@@ -165,10 +165,10 @@ func TestSalvageWithoutFiles(t *testing.T) {
 	must(t, s.buildHints(s.ctx))
 	must(t, s.Close())
 	segment := disk.SegmentName("db", 2)
-	for what, take := range map[string]func(fs *vfs.Mem) error{
-		"the manifest":         func(fs *vfs.Mem) error { return fs.Remove(filepath.Join("db", disk.ManifestName)) },
-		"a segment":            func(fs *vfs.Mem) error { return fs.Remove(segment) },
-		"the end of a segment": func(fs *vfs.Mem) error { return truncate(fs, segment, 1000) },
+	for what, take := range map[string]func(fs *simdisk.Mem) error{
+		"the manifest":         func(fs *simdisk.Mem) error { return fs.Remove(filepath.Join("db", disk.ManifestName)) },
+		"a segment":            func(fs *simdisk.Mem) error { return fs.Remove(segment) },
+		"the end of a segment": func(fs *simdisk.Mem) error { return truncate(fs, segment, 1000) },
 	} {
 		fs := original.KillClone()
 		must(t, take(fs))
@@ -183,7 +183,7 @@ func TestSalvageWithoutFiles(t *testing.T) {
 // committed, and warns of them. It ignores values that were evaluated in another term, and deletes
 // and clears that are not known to be committed.
 func TestSalvageTakesAlongWhatMayHaveBeenAcknowledged(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	var wipe Batch
 	wipe.Reset(2, 0)
@@ -204,7 +204,7 @@ func TestSalvageTakesAlongWhatMayHaveBeenAcknowledged(t *testing.T) {
 
 // TestSalvageRebuildsALostHeader: the manifest has most fields of the header too.
 func TestSalvageRebuildsALostHeader(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	must(t, s.Put([]byte("a"), []byte("b")))
 	must(t, s.Close())
@@ -221,7 +221,7 @@ func TestSalvageRebuildsALostHeader(t *testing.T) {
 
 // TestSalvageWithoutAManifestLeavesOutWhatWasTruncated: the file still holds the dropped entries.
 func TestSalvageWithoutAManifestLeavesOutWhatWasTruncated(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	commit(t, s, dataEntry(1, 1, 1, "a", "good"))
 	must(t, s.Append([]Entry{dataEntry(2, 1, 1, "b", "dropped"), dataEntry(3, 1, 1, "c", "dropped")}))

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // scanStore returns a store with thousands of keys in many segments, after some deletes and with
@@ -40,7 +41,7 @@ func scanStore(t *testing.T, fs vfs.FS) (*Store, map[string]string) {
 // TestScanIsOneMomentWhileAllIsRewritten: the scan's callback itself writes, so this also shows
 // that writers do not wait for a scan.
 func TestScanIsOneMomentWhileAllIsRewritten(t *testing.T) {
-	s, want := scanStore(t, vfs.NewMem())
+	s, want := scanStore(t, simdisk.NewMem())
 	got, now := map[string]string{}, map[string]string{"another": "new"}
 	must(t, s.Scan(nil, func(key, value []byte) error {
 		if len(got) == 0 { // at the first key, replace everything and merge the old files away
@@ -70,8 +71,8 @@ func TestScanIsOneMomentWhileAllIsRewritten(t *testing.T) {
 
 func TestScanReadsForwards(t *testing.T) {
 	var reads atomic.Int64
-	s, want := scanStore(t, vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-		if op.Kind == vfs.OpRead {
+	s, want := scanStore(t, simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpRead {
 			reads.Add(1)
 		}
 		return nil
@@ -94,7 +95,7 @@ func TestScanReadsForwards(t *testing.T) {
 // TestScanPassesAnUnreadablePlace: the only unreadable value has been replaced, so the scan does
 // not need it.
 func TestScanPassesAnUnreadablePlace(t *testing.T) {
-	s := mustOpen(t, tinyOptions(vfs.NewMem()))
+	s := mustOpen(t, tinyOptions(simdisk.NewMem()))
 	for _, key := range []string{"a", "replaced", "b"} {
 		must(t, s.Put([]byte(key), []byte("v")))
 	}
@@ -110,7 +111,7 @@ func TestScanPassesAnUnreadablePlace(t *testing.T) {
 // TestScanThatPanicsFreezesNothing: a caller panics in the middle of a scan, and recovers. The scan
 // then holds no copy of the keydir and no file, and blocks nobody.
 func TestScanThatPanicsFreezesNothing(t *testing.T) {
-	s, want := scanStore(t, vfs.NewMem())
+	s, want := scanStore(t, simdisk.NewMem())
 	func() {
 		defer func() { _ = recover() }()
 		_ = s.Scan(nil, func(_, _ []byte) error { panic("die") })

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // damageMiddle flips a byte in the payload of a frame in the middle of a sealed log segment, and
@@ -107,7 +108,7 @@ func TestScrubFindsAnyFlippedByte(t *testing.T) {
 
 // TestScrubReadsWhatOnlyACheckpointKeeps: a replica may receive the checkpoint later.
 func TestScrubReadsWhatOnlyACheckpointKeeps(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	for i := range 8 {
 		must(t, s.Put([]byte{byte(i)}, make([]byte, 500)))
@@ -137,7 +138,7 @@ func TestScrubReadsWhatOnlyACheckpointKeeps(t *testing.T) {
 // pass begins in each interval.
 func TestScrubKeepsItsBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := tinyOptions(vfs.NewMem())
+		o := tinyOptions(simdisk.NewMem())
 		o.SegmentBytes = 1 << 20
 		o.Scrub = ScrubPolicy{BytesPerSecond: 64 << 10, Interval: time.Hour}
 		s := mustOpen(t, o)
@@ -178,7 +179,7 @@ func TestScrubKeepsItsBudget(t *testing.T) {
 // TestUnreadableSectorIsDamageAndNotTheEnd: a scrub reports an unreadable sector in the middle of a
 // segment, and reads on after it.
 func TestUnreadableSectorIsDamageAndNotTheEnd(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes = 64 << 10
 	s := mustOpen(t, o)
 	for i := range 200 {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestCrashSoak crashes stores again and again, and opens what each crash left.
@@ -31,7 +32,7 @@ func TestCrashSoak(t *testing.T) {
 	must(t, err)
 	crashes, opening, runs := 0, 0, uint64(0)
 	for first := seed(t); crashes < want; runs++ {
-		m := &machine{t: t, rng: rand.New(rand.NewPCG(first+runs, 0)), disk: vfs.NewMem()}
+		m := &machine{t: t, rng: rand.New(rand.NewPCG(first+runs, 0)), disk: simdisk.NewMem()}
 		m.run(first + runs)
 		crashes, opening = crashes+m.crashes, opening+m.opening
 	}
@@ -42,7 +43,7 @@ func TestCrashSoak(t *testing.T) {
 // make room for other hints, and never ended. TestCrashSoak found this with the same seed.
 func TestMergeEndsOnADiskWithoutRoomForAllHints(t *testing.T) {
 	const store = 900161
-	m := &machine{t: t, rng: rand.New(rand.NewPCG(store, 0)), disk: vfs.NewMem()}
+	m := &machine{t: t, rng: rand.New(rand.NewPCG(store, 0)), disk: simdisk.NewMem()}
 	m.run(store)
 }
 
@@ -59,7 +60,7 @@ func TestCrashSoakOfAFailingDisk(t *testing.T) {
 	first := seed(t)
 	for seed := first; seed < first+stores && !t.Failed(); seed++ {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		m := &machine{t: t, rng: rng, disk: vfs.NewMem(), failing: 15 << rng.IntN(4)}
+		m := &machine{t: t, rng: rng, disk: simdisk.NewMem(), failing: 15 << rng.IntN(4)}
 		m.run(seed)
 		crashes += m.crashes
 	}
@@ -73,10 +74,10 @@ type machine struct {
 	options func(fs vfs.FS) *Options
 	check   func() // compares what Open found after a crash with what was acknowledged
 
-	disk  *vfs.Mem
+	disk  *simdisk.Mem
 	s     *Store
-	left  int      // operations of the disk until the next crash; 0 for none
-	after *vfs.Mem // what the crash left; nil while the machine runs
+	left  int          // operations of the disk until the next crash; 0 for none
+	after *simdisk.Mem // what the crash left; nil while the machine runs
 	// powerLost is false after a kill: then everything that was written is still in the page cache.
 	powerLost        bool
 	failed           bool // an operation has failed since the process started
@@ -113,10 +114,10 @@ func (m *machine) note(format string, args ...any) {
 // fs is the disk of the running machine. In the background, the store only reads, maps and closes
 // files. All other operations come one at a time.
 func (m *machine) fs() vfs.FS {
-	dead := &vfs.Fault{Err: errors.New("the machine is down")}
-	return vfs.NewFaulty(m.disk, func(op vfs.Op) *vfs.Fault {
+	dead := &simdisk.Fault{Err: errors.New("the machine is down")}
+	return simdisk.NewFaulty(m.disk, func(op simdisk.Op) *simdisk.Fault {
 		switch op.Kind {
-		case vfs.OpRead, vfs.OpSize, vfs.OpMap, vfs.OpClose:
+		case simdisk.OpRead, simdisk.OpSize, simdisk.OpMap, simdisk.OpClose:
 			return nil
 		}
 		if m.after != nil {
@@ -139,18 +140,18 @@ func (m *machine) fs() vfs.FS {
 
 // fail makes an operation fail as disks do: the operation may have taken effect, wholly or in part.
 // What a failed sync does not write, later syncs do not write either.
-func (m *machine) fail(op vfs.Op) *vfs.Fault {
+func (m *machine) fail(op simdisk.Op) *simdisk.Fault {
 	m.failed = true
-	f := &vfs.Fault{Err: syscall.EIO, AfterPersisting: m.rng.IntN(6) == 0}
+	f := &simdisk.Fault{Err: syscall.EIO, AfterPersisting: m.rng.IntN(6) == 0}
 	switch op.Kind {
-	case vfs.OpSync, vfs.OpSyncDir:
+	case simdisk.OpSync, simdisk.OpSyncDir:
 		if !f.AfterPersisting {
 			m.disk.FailSync(op.Name)
 		}
-	case vfs.OpWrite:
+	case simdisk.OpWrite:
 		f.PartialBytes = m.rng.IntN(op.Len + 1)
 	}
-	takesRoom := op.Kind == vfs.OpWrite || op.Kind == vfs.OpPreallocate || op.Kind == vfs.OpSync
+	takesRoom := op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpPreallocate || op.Kind == simdisk.OpSync
 	if takesRoom && !f.AfterPersisting && m.rng.IntN(2) == 0 {
 		f.Err = syscall.ENOSPC
 	}

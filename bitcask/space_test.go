@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // churn does the given number of puts. Each one sets one of n keys, chosen at random.
@@ -30,7 +30,7 @@ func fillKeys(t *testing.T, s *Store, n int) {
 // live data. While little is dead, it fills them.
 func TestSmallStoreIsNotMostlyOneActiveSegment(t *testing.T) {
 	const keys = 400 // 400 KB alive
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes = 256 << 10
 	o.Merge = MergePolicy{BytesPerSecond: 1} // so slow that the test ends before any merge
 	s := mustOpen(t, o)
@@ -57,7 +57,7 @@ func TestSmallStoreIsNotMostlyOneActiveSegment(t *testing.T) {
 // TestGarbageThatIsSpreadThinIsMergedToo: no segment passes a trigger of its own, but all of them
 // together hold more dead bytes than a store may have. Merges reduce these bytes, and then stop.
 func TestGarbageThatIsSpreadThinIsMergedToo(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes = 64 << 10
 	o.Merge.FragmentationTrigger, o.Merge.FragmentationThreshold = 100, 90
 	s := mustOpen(t, o)
@@ -82,7 +82,7 @@ func TestGarbageThatIsSpreadThinIsMergedToo(t *testing.T) {
 // TestMergeInHasteNeedsNoHints: when merges cannot keep up, no time is spent on hints of segments
 // that will soon be removed.
 func TestMergeInHasteNeedsNoHints(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes = 64 << 10
 	s := mustOpen(t, o)
 	fillKeys(t, s, 200)
@@ -112,7 +112,7 @@ func TestMergeInHasteNeedsNoHints(t *testing.T) {
 }
 
 func TestNothingIsMergedWhileMergesAreOff(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes, o.Merge = 64<<10, MergePolicy{Disabled: true}
 	s := mustOpen(t, o)
 	fillKeys(t, s, 100)
@@ -126,7 +126,7 @@ func TestNothingIsMergedWhileMergesAreOff(t *testing.T) {
 // reason to merge them again and again.
 func TestTrickleIntoASmallStoreDoesNotRewriteIt(t *testing.T) {
 	const keys, puts = 100, 200
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes = 256 << 10
 	s := mustOpen(t, o)
 	rng := rand.New(rand.NewPCG(4, 4))
@@ -147,7 +147,7 @@ func TestTrickleIntoASmallStoreDoesNotRewriteIt(t *testing.T) {
 // TestKeysThatComeAndGoLeaveNothingBehind: most keys are deleted or expire, and a few stay. One
 // dead record beside those that stay must not keep the tombstones of all other keys.
 func TestKeysThatComeAndGoLeaveNothingBehind(t *testing.T) {
-	o := tinyOptions(vfs.NewMem())
+	o := tinyOptions(simdisk.NewMem())
 	o.SegmentBytes = 16 << 10
 	now := time.Now()
 	o.Now = func() time.Time { return now }

@@ -5,11 +5,11 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func TestCommittedEntryIsNeverTruncated(t *testing.T) {
-	s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	fillReplicated(t, s, 10, 2)
 	if err := s.TruncateAfter(9); err == nil || s.LastIndex() != 12 {
 		t.Errorf("entry 10 is committed and was truncated: %v; the log ends at %d", err, s.LastIndex())
@@ -18,7 +18,7 @@ func TestCommittedEntryIsNeverTruncated(t *testing.T) {
 
 // TestLogCanBeEmptiedFromBothEnds: the next entry then follows the last committed one.
 func TestLogCanBeEmptiedFromBothEnds(t *testing.T) {
-	s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	fillReplicated(t, s, 10, 2)
 	s.ForgetBefore(11)
 	generation := s.LogGeneration()
@@ -41,7 +41,7 @@ func TestLogCanBeEmptiedFromBothEnds(t *testing.T) {
 // TestPartsOfTheLogAddUp: a cluster's health shows how many bytes of the log a node lacks. This
 // number must be right whichever entry the node needs next.
 func TestPartsOfTheLogAddUp(t *testing.T) {
-	s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	fillReplicated(t, s, 300, 2)
 	s.ForgetBefore(7)
 	st := s.Stats()
@@ -58,7 +58,7 @@ func TestPartsOfTheLogAddUp(t *testing.T) {
 // TestLogSkipsEntries: only an empty log can skip entries. It then continues after them, also after
 // a restart or a crash.
 func TestLogSkipsEntries(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	fillReplicated(t, s, 10, 0)
 	if err := s.SkipTo(1000); err == nil {
@@ -97,7 +97,7 @@ func TestLogSkipsEntries(t *testing.T) {
 // TestSkippedEntriesStaySkipped: the manifest is written again and again while the log skips
 // entries. Before this was fixed, a crash could undo the skip.
 func TestSkippedEntriesStaySkipped(t *testing.T) {
-	s := mustOpen(t, replicatedOptions(vfs.NewMem()))
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	end := beside(t, func() error { return s.edit(func(*disk.Manifest) {}) }) // as at the end of a merge
 	defer end()
 	for i := range uint64(2000) {

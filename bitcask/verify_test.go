@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestVerifyFindsAnyFlippedByte: one byte of a closed store is damaged, in the manifest, a hint or
@@ -56,7 +56,7 @@ func TestVerifyNamesAMissingSegment(t *testing.T) {
 
 // TestVerifyFindsAHintThatDoesNotFitItsSegment: all checksums in the hint are right.
 func TestVerifyFindsAHintThatDoesNotFitItsSegment(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	for i := range 20 {
 		must(t, s.Put([]byte{byte(i)}, make([]byte, 200)))
@@ -78,7 +78,7 @@ func TestVerifyFindsAHintThatDoesNotFitItsSegment(t *testing.T) {
 // TestVerifyOfAnOpenStoreIsNotMisledByItsTail: preallocated space, uncommitted entries and a
 // truncated log are no damage.
 func TestVerifyOfAnOpenStoreIsNotMisledByItsTail(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	check := func(when string, frames uint64) {
 		t.Helper()
@@ -104,7 +104,7 @@ func TestVerifyOfAnOpenStoreIsNotMisledByItsTail(t *testing.T) {
 // TestVerifyFindsNoDamageWhereACheckpointKeepsAPart: the checkpoint ends inside a segment that was
 // sealed, hinted and merged away since. Verify still reads the segment's hint.
 func TestVerifyFindsNoDamageWhereACheckpointKeepsAPart(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	must(t, s.Put([]byte("a"), []byte("1")))
 	must(t, saveCheckpoint(s, 1))
@@ -134,7 +134,7 @@ func TestVerifyFindsNoDamageWhereACheckpointKeepsAPart(t *testing.T) {
 }
 
 func TestDumpShowsEveryRecord(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	must(t, s.Put([]byte("a"), []byte("1")))
 	must(t, s.Delete([]byte("a")))

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func TestReadOnlyOpenRefusesWrites(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	must(t, s.Put([]byte("a"), []byte("b")))
 	view, err := OpenReadOnly("db", tinyOptions(noWrites(t, fs)))
@@ -43,14 +43,14 @@ func TestReadOnlyOpenReportsNoDamageThatASecondLookDoesNotFind(t *testing.T) {
 	fs, want := smallStore(t)
 	for bad := 1; bad > 0; bad++ {
 		reads := 0
-		view, err := OpenReadOnly("db", tinyOptions(vfs.NewFaulty(fs, func(op vfs.Op) *vfs.Fault {
-			if op.Kind != vfs.OpRead || !strings.HasSuffix(op.Name, ".seg") {
+		view, err := OpenReadOnly("db", tinyOptions(simdisk.NewFaulty(fs, func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind != simdisk.OpRead || !strings.HasSuffix(op.Name, ".seg") {
 				return nil
 			}
 			if reads++; reads != bad && reads != bad+1 {
 				return nil
 			}
-			return &vfs.Fault{Mangle: func(p []byte) { p[0] ^= 1 }}
+			return &simdisk.Fault{Mangle: func(p []byte) { p[0] ^= 1 }}
 		})))
 		if err != nil || view.Len() != len(want) {
 			t.Fatalf("reads %d and %d saw other bytes: %v", bad, bad+1, err)
@@ -64,11 +64,11 @@ func TestReadOnlyOpenReportsNoDamageThatASecondLookDoesNotFind(t *testing.T) {
 
 // TestVerifyBesideMergesFindsNoDamage: each merge removes a file just before Verify opens it.
 func TestVerifyBesideMergesFindsNoDamage(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(mem))
 	merges := 0
-	fs := vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-		if op.Kind == vfs.OpOpen && strings.HasSuffix(op.Name, ".seg") && merges < 5 {
+	fs := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpOpen && strings.HasSuffix(op.Name, ".seg") && merges < 5 {
 			merges++
 			must(t, errors.Join(s.Put([]byte("k"), fmt.Append(nil, merges)), s.Merge(t.Context())))
 		}

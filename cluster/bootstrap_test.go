@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // foundry is a set of new nodes that create clusters. They have neither gossip nor raft.
@@ -37,7 +38,7 @@ type foundry struct {
 type founder struct {
 	id       string
 	expect   int
-	fs       *vfs.Mem
+	fs       *simdisk.Mem
 	sees     func(id string) bool // whether this node sees the other one by gossip
 	boot     *bootstrapper
 	identity *datadir.IdentityStore
@@ -60,7 +61,7 @@ func (f *foundry) loseNothing() {
 }
 
 func (f *foundry) add(id string, expect int) *founder {
-	n := &founder{id: id, expect: expect, fs: vfs.NewMem(), sees: func(string) bool { return true }}
+	n := &founder{id: id, expect: expect, fs: simdisk.NewMem(), sees: func(string) bool { return true }}
 	f.nodes[id] = n
 	f.start(n)
 	return n

@@ -11,23 +11,26 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // faultyDisks lets a test make the log on a node's disk fail or hang.
 type faultyDisks struct {
-	hooks sync.Map // by node name: func(op vfs.Op) *vfs.Fault
+	hooks sync.Map // by node name: func(op simdisk.Op) *simdisk.Fault
 }
 
-func (d *faultyDisks) set(id string, hook func(op vfs.Op) *vfs.Fault) { d.hooks.Store(id, hook) }
+func (d *faultyDisks) set(id string, hook func(op simdisk.Op) *simdisk.Fault) {
+	d.hooks.Store(id, hook)
+}
 
 // heal makes a node's disk work again.
 func (d *faultyDisks) heal(id string) { d.hooks.Delete(id) }
 
 // fill makes a node's disk full.
 func (d *faultyDisks) fill(id string) {
-	d.set(id, func(op vfs.Op) *vfs.Fault {
-		if op.Kind == vfs.OpWrite || op.Kind == vfs.OpPreallocate || op.Kind == vfs.OpCreate {
-			return &vfs.Fault{Err: syscall.ENOSPC}
+	d.set(id, func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpPreallocate || op.Kind == simdisk.OpCreate {
+			return &simdisk.Fault{Err: syscall.ENOSPC}
 		}
 		return nil
 	})
@@ -38,13 +41,13 @@ func (d *faultyDisks) hang(t *testing.T, id string, err error) (release func()) 
 	over := make(chan struct{})
 	release = sync.OnceFunc(func() { close(over) })
 	t.Cleanup(release)
-	d.set(id, func(op vfs.Op) *vfs.Fault {
-		if op.Kind != vfs.OpSync {
+	d.set(id, func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind != simdisk.OpSync {
 			return nil
 		}
 		<-over
 		if err != nil {
-			return &vfs.Fault{Err: err}
+			return &simdisk.Fault{Err: err}
 		}
 		return nil
 	})
@@ -55,9 +58,9 @@ func (d *faultyDisks) install(cfg *Config) { d.installOn(vfs.OS(), cfg) }
 
 func (d *faultyDisks) installOn(disk vfs.FS, cfg *Config) {
 	id := datadir.NameOf(cfg.NodeID)
-	cfg.Engine.FS = vfs.NewFaulty(disk, func(op vfs.Op) *vfs.Fault {
+	cfg.Engine.FS = simdisk.NewFaulty(disk, func(op simdisk.Op) *simdisk.Fault {
 		found, _ := d.hooks.Load(id)
-		hook, ok := found.(func(op vfs.Op) *vfs.Fault)
+		hook, ok := found.(func(op simdisk.Op) *simdisk.Fault)
 		if !ok || !strings.HasSuffix(op.Name, ".seg") && !strings.Contains(op.Name, "RESERVE") {
 			return nil
 		}
@@ -149,9 +152,9 @@ func TestClusterIsFoundedAfterAFullDisk(t *testing.T) {
 	t.Parallel()
 	var disks faultyDisks
 	c := newTestCluster(t, disks.install)
-	disks.set("n1", func(op vfs.Op) *vfs.Fault {
-		if op.Kind == vfs.OpWrite && op.Len > 64 { // there is room for the header of a segment
-			return &vfs.Fault{Err: syscall.ENOSPC}
+	disks.set("n1", func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpWrite && op.Len > 64 { // there is room for the header of a segment
+			return &simdisk.Fault{Err: syscall.ENOSPC}
 		}
 		return nil
 	})

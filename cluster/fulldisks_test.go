@@ -12,21 +12,21 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // smallDisks is a cluster of three nodes whose disks can be full.
 type smallDisks struct {
 	*testCluster
-	disks map[string]*vfs.Mem
+	disks map[string]*simdisk.Mem
 	acked map[string]string
 }
 
 // newSmallDisks starts the cluster. Without merges, a full disk stays full.
 func newSmallDisks(t *testing.T, merges bool) *smallDisks {
-	c := &smallDisks{disks: map[string]*vfs.Mem{}, acked: map[string]string{}}
+	c := &smallDisks{disks: map[string]*simdisk.Mem{}, acked: map[string]string{}}
 	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"} {
-		c.disks[id] = vfs.NewMem()
+		c.disks[id] = simdisk.NewMem()
 	}
 	c.testCluster = newTestCluster(t, func(cfg *Config) {
 		cfg.Engine.FS = c.disks[datadir.NameOf(cfg.NodeID)]

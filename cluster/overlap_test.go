@@ -17,21 +17,21 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // cuttableDisks keep the engines' files in memory, so that power can be cut.
 type cuttableDisks struct {
 	faultyDisks
-	mem map[string]*vfs.Mem // by node id
+	mem map[string]*simdisk.Mem // by node id
 }
 
-func newCuttableDisks() *cuttableDisks { return &cuttableDisks{mem: map[string]*vfs.Mem{}} }
+func newCuttableDisks() *cuttableDisks { return &cuttableDisks{mem: map[string]*simdisk.Mem{}} }
 
 func (d *cuttableDisks) install(cfg *Config) {
 	id := datadir.NameOf(cfg.NodeID)
 	if d.mem[id] == nil {
-		d.mem[id] = vfs.NewMem()
+		d.mem[id] = simdisk.NewMem()
 	}
 	d.installOn(d.mem[id], cfg)
 	// Nobody gives up while a test looks at a sync that hangs.
@@ -290,9 +290,9 @@ func TestFailedSyncInTheBackgroundEndsAQuietNode(t *testing.T) {
 	t.Parallel()
 	var failing atomic.Bool
 	c, n := oneNode(t, func(cfg *Config) {
-		cfg.Engine.FS = vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-			if failing.Load() && op.Kind == vfs.OpSyncDir {
-				return &vfs.Fault{Err: syscall.EIO}
+		cfg.Engine.FS = simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if failing.Load() && op.Kind == simdisk.OpSyncDir {
+				return &simdisk.Fault{Err: syscall.EIO}
 			}
 			return nil
 		})

@@ -24,7 +24,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // machine is a computer with a disk and a clock. At most one process runs on it.
@@ -35,7 +35,7 @@ type machine struct {
 
 	turn     chan struct{}           // full while a process starts or ends
 	process  atomic.Pointer[process] // nil while none runs
-	disk     *vfs.Mem                // guarded by turn
+	disk     *simdisk.Mem            // guarded by turn
 	founders int                     // guarded by turn
 	lost     atomic.Int64            // number of lost disks; each new disk gets a new node
 	ahead    atomic.Int64            // how far the wall clock is ahead, ns
@@ -49,7 +49,7 @@ type machine struct {
 }
 
 func newMachine(s *simulation, name, dir string, voters int) *machine {
-	m := &machine{sim: s, name: name, dir: filepath.Join(dir, name), voters: voters, turn: make(chan struct{}, 1), disk: vfs.NewMem()}
+	m := &machine{sim: s, name: name, dir: filepath.Join(dir, name), voters: voters, turn: make(chan struct{}, 1), disk: simdisk.NewMem()}
 	m.ahead.Store(int64(s.dice.upTo(600 * time.Millisecond)))
 	return m
 }
@@ -98,7 +98,7 @@ func (p *process) open() (err error) {
 		PeerAddr: "sim:1", GossipBind: "sim:1", RespAddr: "sim:2", Peers: p, StreamLayer: p.listen, Logger: s.log, OnFatal: p.stop,
 	}
 	cfg.Engine = bitcask.Options{
-		FS: vfs.NewFaulty(p.disk, p.diskFault), SegmentBytes: 64 << 10, Scrub: bitcask.ScrubPolicy{Disabled: true}, Logger: clustertest.Quiet(),
+		FS: simdisk.NewFaulty(p.disk, p.diskFault), SegmentBytes: 64 << 10, Scrub: bitcask.ScrubPolicy{Disabled: true}, Logger: clustertest.Quiet(),
 		Now: func() time.Time { return time.Now().Add(time.Duration(p.ahead.Load())) },
 	}
 	cfg.Engine.Merge.BytesPerSecond = 1 << 45 // a slower merge would pause while it holds locks, which stops the simulation's clock
@@ -258,7 +258,7 @@ func (m *machine) loseDisk() (gone string) {
 	if err := os.RemoveAll(m.dir); err != nil {
 		m.sim.violated("empty the directory of %s: %v", m.name, err)
 	}
-	m.disk, m.founders = vfs.NewMem(), 0
+	m.disk, m.founders = simdisk.NewMem(), 0
 	return m.idOn(m.lost.Add(1) - 1)
 }
 
@@ -357,19 +357,19 @@ func (m *machine) wouldKeep(index, term uint64) (kept, known bool) {
 }
 
 // diskFault is the hook of the engine's disk.
-func (p *process) diskFault(op vfs.Op) *vfs.Fault {
+func (p *process) diskFault(op simdisk.Op) *simdisk.Fault {
 	switch op.Kind {
-	case vfs.OpSync:
+	case simdisk.OpSync:
 		if p.failSync.Swap(false) {
 			p.failed.Store(true)
 			p.sim.tally.count("failed sync", 1)
-			return &vfs.Fault{Err: syscall.EIO}
+			return &simdisk.Fault{Err: syscall.EIO}
 		}
-	case vfs.OpCreate, vfs.OpPreallocate, vfs.OpWrite:
+	case simdisk.OpCreate, simdisk.OpPreallocate, simdisk.OpWrite:
 		if p.sim.dice.n(1000) < int(p.noSpace.Load()) {
 			p.sim.tally.count("no space", 1)
-			fault := &vfs.Fault{Err: syscall.ENOSPC}
-			if op.Kind == vfs.OpWrite {
+			fault := &simdisk.Fault{Err: syscall.ENOSPC}
+			if op.Kind == simdisk.OpWrite {
 				fault.PartialBytes = p.sim.dice.n(op.Len + 1)
 			}
 			return fault

@@ -37,7 +37,7 @@ import (
 //
 //   - the network (sim_network_test.go). As with TCP, nothing gets lost on a connection: what is
 //     held up arrives later, when nobody expects it any more.
-//   - the disks of the engine (vfs.Mem), which lose what was not synced when power is cut.
+//   - the disks of the engine (simdisk.Mem), which lose what was not synced when power is cut.
 //   - wall clocks and the machines' uptime.
 //   - gossip: every node knows immediately which processes run.
 //

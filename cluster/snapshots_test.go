@@ -13,14 +13,14 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestFullDisksNeedNobody: the disk is full before the log is long enough for a snapshot, and
 // merges cannot free what the log holds. The node must go on without an operator.
 func TestFullDisksNeedNobody(t *testing.T) {
 	t.Parallel()
-	disk := vfs.NewMem()
+	disk := simdisk.NewMem()
 	c, n := oneNode(t, func(cfg *Config) { cfg.Engine.FS, cfg.Engine.SegmentBytes = disk, 64<<10 })
 	disk.SetLimit(disk.Used() + 2<<20)
 	for i := range 1000 { // four times the size of the disk
@@ -40,7 +40,7 @@ func TestClusterGoesOnAfterFullDisksWithoutOneNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	disks := map[string]*vfs.Mem{"n1": vfs.NewMem(), "n2": vfs.NewMem(), "n3": vfs.NewMem()}
+	disks := map[string]*simdisk.Mem{"n1": simdisk.NewMem(), "n2": simdisk.NewMem(), "n3": simdisk.NewMem()}
 	c, full, behind, lost := threeNodes(t, func(cfg *Config) {
 		cfg.Engine.FS, cfg.Engine.SegmentBytes = disks[datadir.NameOf(cfg.NodeID)], 64<<10
 	})
@@ -139,7 +139,7 @@ func (n *testNode) newestSnapshot(t *testing.T) (*raft.InstallSnapshotRequest, i
 // segments of deleted keys until the log had grown enough for the next one.
 func TestQuietNodeGivesBackTheDiskOfDeletedKeys(t *testing.T) {
 	t.Parallel()
-	disk := vfs.NewMem()
+	disk := simdisk.NewMem()
 	c, n := oneNode(t, func(cfg *Config) {
 		cfg.Engine.FS, cfg.Engine.SegmentBytes = disk, 64<<10
 		cfg.Limits.SnapshotBytes = 256 << 10

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestStopDuringASnapshotLosesNoWrite: a follower is stopped while it adopts a snapshot, and the
@@ -31,7 +32,7 @@ func TestStopDuringASnapshotLosesNoWrite(t *testing.T) {
 
 func stopDuringSnapshot(t *testing.T) (again bool) {
 	var adoption slowAdoption
-	c, old, next, follower := threeNodes(t, func(cfg *Config) { cfg.Engine.FS = vfs.NewFaulty(vfs.OS(), adoption.hook) })
+	c, old, next, follower := threeNodes(t, func(cfg *Config) { cfg.Engine.FS = simdisk.NewFaulty(vfs.OS(), adoption.hook) })
 	adoption.held.Lock()
 	adopt := sync.OnceFunc(adoption.held.Unlock)
 	defer adopt()
@@ -96,12 +97,12 @@ type slowAdoption struct {
 	arrived, begun atomic.Bool
 }
 
-func (a *slowAdoption) hook(op vfs.Op) *vfs.Fault {
+func (a *slowAdoption) hook(op simdisk.Op) *simdisk.Fault {
 	switch {
 	case !strings.Contains(op.Name, "incoming-"):
-	case op.Kind == vfs.OpSyncDir:
+	case op.Kind == simdisk.OpSyncDir:
 		a.arrived.Store(true)
-	case op.Kind == vfs.OpRead && a.arrived.Load():
+	case op.Kind == simdisk.OpRead && a.arrived.Load():
 		a.begun.Store(true)
 		a.held.Lock()
 		defer a.held.Unlock()

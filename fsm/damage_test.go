@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // Before this was fixed, a node that met a damaged log entry ended with raft's panic and a stack
@@ -22,9 +23,9 @@ import (
 func TestDamagedLogEntryStopsTheNodeBeforeRaftPanics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var rotten atomic.Bool
-		fs := vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-			if op.Kind == vfs.OpRead && rotten.Load() && strings.HasSuffix(op.Name, ".seg") {
-				return &vfs.Fault{Mangle: func(p []byte) { p[len(p)-1] ^= 1 }}
+		fs := simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpRead && rotten.Load() && strings.HasSuffix(op.Name, ".seg") {
+				return &simdisk.Fault{Mangle: func(p []byte) { p[len(p)-1] ^= 1 }}
 			}
 			return nil
 		})
@@ -48,11 +49,11 @@ func TestDamagedLogEntryStopsTheNodeBeforeRaftPanics(t *testing.T) {
 }
 
 // breakable returns a disk. While broken is set, operations of these kinds fail with err.
-func breakable(err error, kinds ...vfs.OpKind) (disk vfs.FS, broken *atomic.Bool) {
+func breakable(err error, kinds ...simdisk.OpKind) (disk vfs.FS, broken *atomic.Bool) {
 	broken = new(atomic.Bool)
-	return vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
+	return simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
 		if broken.Load() && slices.Contains(kinds, op.Kind) {
-			return &vfs.Fault{Err: err}
+			return &simdisk.Fault{Err: err}
 		}
 		return nil
 	}), broken
@@ -60,7 +61,7 @@ func breakable(err error, kinds ...vfs.OpKind) (disk vfs.FS, broken *atomic.Bool
 
 // openBreakable opens a node on a breakable disk. stopped counts how often the node was told to
 // stop.
-func openBreakable(t *testing.T, err error, kinds ...vfs.OpKind) (n *node, broken *atomic.Bool, stopped *int) {
+func openBreakable(t *testing.T, err error, kinds ...simdisk.OpKind) (n *node, broken *atomic.Bool, stopped *int) {
 	t.Helper()
 	disk, broken := breakable(err, kinds...)
 	n, stopped = openOn(t, disk, "db"), new(int)
@@ -70,7 +71,7 @@ func openBreakable(t *testing.T, err error, kinds ...vfs.OpKind) (n *node, broke
 }
 
 func TestFailedSyncStopsTheNode(t *testing.T) {
-	n, broken, stopped := openBreakable(t, syscall.EIO, vfs.OpSync)
+	n, broken, stopped := openBreakable(t, syscall.EIO, simdisk.OpSync)
 	n.fill(t, 1, 3)
 	broken.Store(true)
 	if err := n.log.StoreLog(command(4, 1, 1, "k", "v")); !errors.Is(err, bitcask.ErrPoisoned) || *stopped == 0 {
@@ -79,7 +80,7 @@ func TestFailedSyncStopsTheNode(t *testing.T) {
 }
 
 func TestEntryThatFoundNoRoomIsNotStored(t *testing.T) {
-	n, broken, stopped := openBreakable(t, syscall.ENOSPC, vfs.OpWrite, vfs.OpPreallocate)
+	n, broken, stopped := openBreakable(t, syscall.ENOSPC, simdisk.OpWrite, simdisk.OpPreallocate)
 	n.fill(t, 1, 3)
 	broken.Store(true)
 	if err := n.log.StoreLog(command(4, 1, 1, "k", "v")); err == nil || *stopped > 0 {
@@ -100,7 +101,7 @@ func TestFailedAdoptionStopsTheNode(t *testing.T) {
 	leader := open(t, t.TempDir())
 	leader.fill(t, 1, 50)
 	leader.takeSnapshot(t, 50)
-	n, broken, stopped := openBreakable(t, syscall.EIO, vfs.OpSyncDir)
+	n, broken, stopped := openBreakable(t, syscall.EIO, simdisk.OpSyncDir)
 	arrived, err := deliver(t, leader, n)
 	must(t, err)
 	broken.Store(true)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // follower is a real raft over a real store; the test plays its leaders.
@@ -124,7 +125,7 @@ func (f *follower) install(term uint64, from *node) error {
 // because it had applied more. So it got no new entries until the leader had a newer snapshot.
 func TestFollowerGoesOnWhenAnAnswerAfterASnapshotIsLost(t *testing.T) {
 	withLeader(t, 10, func(t *testing.T, leader *node) {
-		disk := vfs.NewMem()
+		disk := simdisk.NewMem()
 		f := startFollower(t, disk)
 		must(t, f.install(1, leader))
 		f.commit = 12
@@ -151,7 +152,7 @@ func TestFollowerOfASnapshotTakesAWholeLog(t *testing.T) {
 			whole = append(whole, command(i, 1, 1, fmt.Sprint("k", i%10), fmt.Sprint("v", i)))
 		}
 		for name, stored := range map[string][]*raft.Log{"nothing": nil, "one entry": whole[10:11]} {
-			f := startFollower(t, vfs.NewMem())
+			f := startFollower(t, simdisk.NewMem())
 			must(t, f.install(1, leader))
 			if f.append(1, 0, 0, whole[:4]...) {
 				t.Errorf("with %s after the snapshot: it acknowledged entries to a leader that may lack what it has", name)
@@ -170,7 +171,7 @@ func TestFollowerOfASnapshotTakesAWholeLog(t *testing.T) {
 func TestFollowerGoesOnAfterASnapshotThatEndsBeforeItsLog(t *testing.T) {
 	withLeader(t, 12, func(t *testing.T, leader *node) {
 		for _, deposed := range [][]*raft.Log{{command(12, 2, 2, "a", "")}, {command(12, 2, 2, "a", ""), command(13, 2, 2, "a", "")}} {
-			disk := vfs.NewMem()
+			disk := simdisk.NewMem()
 			f := startFollower(t, disk)
 			f.take(1, 11)
 			f.append(2, 11, 1, deposed...)
@@ -194,7 +195,7 @@ func TestFollowerGoesOnAfterASnapshotThatEndsBeforeItsLog(t *testing.T) {
 // entry that it no longer had, and it acknowledged entries after the missing one.
 func TestNothingIsMissingAfterAFullDisk(t *testing.T) {
 	withLeader(t, 10, func(t *testing.T, leader *node) {
-		disk, full := breakable(syscall.ENOSPC, vfs.OpPreallocate) // small entries still find room
+		disk, full := breakable(syscall.ENOSPC, simdisk.OpPreallocate) // small entries still find room
 		f := startFollower(t, disk)
 		must(t, f.install(1, leader))
 		f.append(1, 10, 1, command(11, 1, 1, "a", ""))
@@ -217,7 +218,7 @@ func TestNothingIsMissingAfterAFullDisk(t *testing.T) {
 // log, and based the next change on it.
 func TestConfigurationThatWasNotStoredIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk, full := breakable(syscall.ENOSPC, vfs.OpWrite)
+		disk, full := breakable(syscall.ENOSPC, simdisk.OpWrite)
 		f := startFollower(t, disk)
 		must(t, f.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{ID: "f", Address: "f"}}}).Error())
 		time.Sleep(3 * time.Hour) // the node elects itself
@@ -240,7 +241,7 @@ func TestConfigurationThatWasNotStoredIsForgotten(t *testing.T) {
 // recognizes its entries by that.
 func TestEntryIsToldBeforeItIsVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := startFollower(t, vfs.NewMem())
+		f := startFollower(t, simdisk.NewMem())
 		data, told := command(0, 0, 0, "k", "v").Data, false
 		f.fsm.OnCommit = func(logs []*raft.Log) {
 			for _, log := range logs {
@@ -277,7 +278,7 @@ func TestFollowerOfASnapshotTakesTheLogOfARestartedLeader(t *testing.T) {
 			whole = append(whole, command(i, 1+i/11, 1+i/11, "k", "v")) // entry 11 is from the leader's own term
 		}
 		for _, back := range []uint64{9, 3} {
-			f := startFollower(t, vfs.NewMem())
+			f := startFollower(t, simdisk.NewMem())
 			must(t, f.install(1, leader))
 			for prev := back; prev < 11; prev += 4 {
 				if !f.append(2, prev, 1, whole[prev:min(prev+4, 11)]...) {
@@ -287,7 +288,7 @@ func TestFollowerOfASnapshotTakesTheLogOfARestartedLeader(t *testing.T) {
 			f.mustHold(fmt.Sprint("from ", back+1), 11, 11)
 		}
 		// A leader that lacks entry 10 must not be told that this node has the leader's entries.
-		f := startFollower(t, vfs.NewMem())
+		f := startFollower(t, simdisk.NewMem())
 		must(t, f.install(1, leader))
 		if f.append(2, 8, 1, command(9, 2, 2, "k", "other")) || f.append(2, 8, 1, whole[8], command(10, 2, 2, "k", "other")) {
 			t.Error("it acknowledged entries to a leader that lacks what it has")
@@ -300,7 +301,7 @@ func TestFollowerOfASnapshotTakesTheLogOfARestartedLeader(t *testing.T) {
 // follower refused these entries for good, because it did not know the entry before them.
 func TestFollowerTakesTheLogFromItsFirstEntryAfterALaterSnapshot(t *testing.T) {
 	withLeader(t, 10, func(t *testing.T, leader *node) {
-		f := startFollower(t, vfs.NewMem())
+		f := startFollower(t, simdisk.NewMem())
 		must(t, f.install(1, leader))
 		var log []*raft.Log
 		for i := uint64(11); i <= 15; i++ {
@@ -326,7 +327,7 @@ func TestFollowerTakesTheLogFromItsFirstEntryAfterALaterSnapshot(t *testing.T) {
 // and refused the snapshot for ever. A restart would have helped.
 func TestNodeWhoseSyncFailedStopsOverASnapshot(t *testing.T) {
 	withLeader(t, 10, func(t *testing.T, leader *node) {
-		disk, broken := breakable(syscall.EIO, vfs.OpSync)
+		disk, broken := breakable(syscall.EIO, simdisk.OpSync)
 		f := startFollower(t, disk)
 		var fatal error
 		f.log.OnFatal = func(err error) { fatal = err }
@@ -357,7 +358,7 @@ func TestNoConfigurationIsMissedAfterAFullDisk(t *testing.T) {
 			}
 			return &raft.Log{Index: index, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}
 		}
-		disk, full := breakable(syscall.ENOSPC, vfs.OpPreallocate)
+		disk, full := breakable(syscall.ENOSPC, simdisk.OpPreallocate)
 		f := startFollower(t, disk)
 		if !f.append(1, 0, 0, members(1, "a", "b", "f")) {
 			t.Fatal("the first entry was refused")
@@ -385,7 +386,7 @@ func TestNoConfigurationIsMissedAfterAFullDisk(t *testing.T) {
 // dropped the later entries. When the leader failed, the last copy of them was gone.
 func TestSnapshotTakesNothingBackThatWasAcknowledged(t *testing.T) {
 	withLeader(t, 12, func(t *testing.T, leader *node) {
-		disk := vfs.NewMem()
+		disk := simdisk.NewMem()
 		f := startFollower(t, disk)
 		f.take(1, 20)
 		if f.install(1, leader) == nil {
@@ -413,7 +414,7 @@ func TestSnapshotTakesNothingBackThatWasAcknowledged(t *testing.T) {
 // mistook that entry for a different one, and dropped all later entries, which it had acknowledged.
 func TestSnapshotTakesNothingBackOverAnUnreadableEntry(t *testing.T) {
 	withLeader(t, 12, func(t *testing.T, leader *node) {
-		disk, bad := breakable(syscall.EIO, vfs.OpRead)
+		disk, bad := breakable(syscall.EIO, simdisk.OpRead)
 		f := startFollower(t, disk)
 		f.take(1, 20)
 		f.stop()
@@ -437,7 +438,7 @@ func TestLeaderWithoutCommittedEntriesIsNoticed(t *testing.T) {
 			"by a snapshot":  func(f *follower) { _ = f.install(3, leader) },
 			"by old entries": func(f *follower) { f.append(3, 0, 0, command(1, 2, 2, "k", "v"), command(2, 1, 1, "k", "other")) },
 		} {
-			f := startFollower(t, vfs.NewMem())
+			f := startFollower(t, simdisk.NewMem())
 			f.commit = 20
 			f.take(2, 20)
 			synctest.Wait()
@@ -455,7 +456,7 @@ func TestLeaderWithoutCommittedEntriesIsNoticed(t *testing.T) {
 // forgot committed entries, which could not be recovered.
 func TestLeaderWithoutTheFirstEntryAfterASnapshotIsNoticed(t *testing.T) {
 	withLeader(t, 10, func(t *testing.T, leader *node) {
-		f := startFollower(t, vfs.NewMem())
+		f := startFollower(t, simdisk.NewMem())
 		must(t, f.install(1, leader))
 		f.commit = 12
 		if !f.append(2, 10, 1, command(11, 2, 2, "k", "v"), command(12, 2, 2, "k", "v")) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestFollowerFromASnapshotBringsUpTheNext: a follower that got its data from a snapshot may become
@@ -68,8 +68,8 @@ func TestSnapshotNamesTheMembersOfItsTime(t *testing.T) {
 // MiB of log.
 func TestSnapshotDoesNotReadTheWholeLog(t *testing.T) {
 	var reads atomic.Int64
-	n := openOn(t, vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-		if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, ".seg") {
+	n := openOn(t, simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpRead && strings.HasSuffix(op.Name, ".seg") {
 			reads.Add(1)
 		}
 		return nil

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func mustIdentity(t *testing.T, fs vfs.FS, want string) *IdentityStore {
@@ -19,7 +20,7 @@ func mustIdentity(t *testing.T, fs vfs.FS, want string) *IdentityStore {
 }
 
 func TestIdentityIsKept(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	s := mustIdentity(t, fs, "")
 	id := s.Get().ID
 	if id == "" {
@@ -30,7 +31,7 @@ func TestIdentityIsKept(t *testing.T) {
 	if err := s.Update(func(id *Identity) error { id.ClusterID = "lost"; return errors.New("no") }); err == nil {
 		t.Error("the error of a change is lost")
 	}
-	s.fs = vfs.NewFaulty(fs, func(vfs.Op) *vfs.Fault { return &vfs.Fault{Err: syscall.ENOSPC} })
+	s.fs = simdisk.NewFaulty(fs, func(simdisk.Op) *simdisk.Fault { return &simdisk.Fault{Err: syscall.ENOSPC} })
 	if err := s.Update(func(id *Identity) error { id.ClusterID = "lost"; return nil }); err == nil || s.Get().ClusterID != "" {
 		t.Errorf("on a full disk it joined cluster %q: %v", s.Get().ClusterID, err)
 	}
@@ -42,11 +43,11 @@ func TestIdentityIsKept(t *testing.T) {
 }
 
 func TestEachDirectoryHasAnIDOfItsOwn(t *testing.T) {
-	first, second := mustIdentity(t, vfs.NewMem(), "n1").Get(), mustIdentity(t, vfs.NewMem(), "n1").Get()
+	first, second := mustIdentity(t, simdisk.NewMem(), "n1").Get(), mustIdentity(t, simdisk.NewMem(), "n1").Get()
 	if first.ID == second.ID || first.Name != "n1" || NameOf(first.ID) != "n1" || NameOf(second.ID) != "n1" {
 		t.Errorf("two directories of n1 have the ids %q and %q", first.ID, second.ID)
 	}
-	old := vfs.NewMem() // a directory of an old version, in which raft knows the node by its name
+	old := simdisk.NewMem() // a directory of an old version, in which raft knows the node by its name
 	must(t, errors.Join(vfs.MakeDir(old, "data"), vfs.WriteFileAtomic(old, "data", IdentityFile, []byte(`{"node_id":"n1","cluster_id":"c"}`))))
 	if got := mustIdentity(t, old, "n1").Get(); got.ID != "n1" || got.ClusterID != "c" {
 		t.Errorf("a directory of an older version: %+v", got)
@@ -54,21 +55,21 @@ func TestEachDirectoryHasAnIDOfItsOwn(t *testing.T) {
 }
 
 func TestIdentityOfAnotherNodeIsRefused(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	mustIdentity(t, fs, "n1")
 	_, err := OpenIdentity(fs, "data", "n2")
 	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "n1") {
 		t.Errorf("got %v", err)
 	}
 	for _, bad := range []string{"a b", "x/y", strings.Repeat("x", 65), "ä"} {
-		if _, err := OpenIdentity(vfs.NewMem(), "data", bad); !errors.Is(err, ErrConfig) {
+		if _, err := OpenIdentity(simdisk.NewMem(), "data", bad); !errors.Is(err, ErrConfig) {
 			t.Errorf("id %q: %v", bad, err)
 		}
 	}
 }
 
 func TestDataWithoutIdentityIsRefused(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	must(t, fs.MkdirAll(Group("data")))
 	must(t, vfs.WriteFileSync(fs, filepath.Join(Group("data"), "raft.db"), nil))
 	if _, err := OpenIdentity(fs, "data", "n1"); !errors.Is(err, ErrRefused) {
@@ -86,11 +87,11 @@ func TestDataWithoutIdentityIsRefused(t *testing.T) {
 func TestCrashLeavesTheOldIdentityOrTheNew(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for crashAt := 1; ; crashAt++ {
-		mem := vfs.NewMem()
+		mem := simdisk.NewMem()
 		mustIdentity(t, mem, "n1")
 		ops := 0
-		var crashed *vfs.Mem
-		faulty := vfs.NewFaulty(mem, func(vfs.Op) *vfs.Fault {
+		var crashed *simdisk.Mem
+		faulty := simdisk.NewFaulty(mem, func(simdisk.Op) *simdisk.Fault {
 			if ops++; ops == crashAt {
 				crashed = mem.CrashClone(rng)
 			}
@@ -117,16 +118,16 @@ func TestCrashLeavesTheOldIdentityOrTheNew(t *testing.T) {
 func TestIdentityInUseSurvivesAPowerCut(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, failed := range []bool{false, true} {
-		mem := vfs.NewMem()
+		mem := simdisk.NewMem()
 		s := mustIdentity(t, mem, "n1")
-		s.fs = vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-			if op.Kind != vfs.OpSyncDir {
+		s.fs = simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind != simdisk.OpSyncDir {
 				return nil
 			}
 			if failed {
 				mem.FailSync(op.Name)
 			}
-			return &vfs.Fault{Err: syscall.EIO}
+			return &simdisk.Fault{Err: syscall.EIO}
 		})
 		if err := s.Update(func(id *Identity) error { id.ClusterID = "c1"; return nil }); !errors.Is(err, syscall.EIO) {
 			t.Fatalf("the sync of the directory: %v", err)
@@ -143,13 +144,13 @@ func TestIdentityInUseSurvivesAPowerCut(t *testing.T) {
 // TestNodeWhoseFirstStartFailedSurvivesAPowerCut: the first start could not sync the name of the
 // data directory. The second start succeeds, so a power cut must not take the directory.
 func TestNodeWhoseFirstStartFailedSurvivesAPowerCut(t *testing.T) {
-	mem, rng := vfs.NewMem(), rand.New(rand.NewPCG(1, 2))
-	broken := vfs.NewFaulty(mem, func(op vfs.Op) *vfs.Fault {
-		if op.Kind != vfs.OpSyncDir {
+	mem, rng := simdisk.NewMem(), rand.New(rand.NewPCG(1, 2))
+	broken := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind != simdisk.OpSyncDir {
 			return nil
 		}
 		mem.FailSync(op.Name)
-		return &vfs.Fault{Err: syscall.EIO}
+		return &simdisk.Fault{Err: syscall.EIO}
 	})
 	if _, err := OpenIdentity(broken, "data", "n1"); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("the first start: %v", err)

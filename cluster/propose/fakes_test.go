@@ -12,7 +12,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // fakeRaft stores and applies proposed entries one after another, as the leader of a one-node
@@ -47,7 +47,7 @@ func (f *fakeFuture) Index() uint64 { return f.index }
 
 func newFakeRaft(t testing.TB, now func() time.Time) *fakeRaft {
 	t.Helper()
-	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, Ordered: true, FS: vfs.NewMem(), Logger: clustertest.Quiet(), Now: now, SegmentBytes: 64 << 20})
+	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, Ordered: true, FS: simdisk.NewMem(), Logger: clustertest.Quiet(), Now: now, SegmentBytes: 64 << 20})
 	must(t, err)
 	t.Cleanup(func() { _ = store.Close() })
 	return &fakeRaft{t: t, store: store, term: 1, noteCommitted: func([]*raft.Log) {}, arrived: make(chan struct{}, 1000)}

@@ -99,8 +99,13 @@ var rules = []rule{
 		reason:   "the way to the disk is below every package that uses it",
 	},
 	{
-		packages: "internal/sys/vfs/diskfault",
+		packages: "internal/sys/vfs/simdisk",
 		own:      []string{"internal/sys/vfs"},
+		reason:   "simulated disks are more file systems; no product package imports them (TestProductHasNoFaults)",
+	},
+	{
+		packages: "internal/sys/vfs/diskfault",
+		own:      []string{"internal/sys/vfs", "internal/sys/vfs/simdisk"},
 		reason:   "the disk that the integration tests break is one more file system; no product package imports it (TestProductHasNoFaults)",
 	},
 	{
@@ -179,7 +184,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/internal/clustertest",
-		own:      []string{"bitcask", "internal/sys/vfs"},
+		own:      []string{"bitcask", "internal/sys/vfs", "internal/sys/vfs/simdisk"},
 		others:   []string{raft},
 		reason:   "what the tests of the cluster's packages share: no product package needs it",
 	},

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func encodeBatch(term uint64, records ...*Record) []byte {
@@ -87,7 +88,7 @@ func FuzzManifest(f *testing.F) {
 
 // FuzzHint: any bytes are read as a hint file or refused.
 func FuzzHint(f *testing.F) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	seg := &Segment{ID: 1, UID: NewUID(), Kind: LogSegment}
 	seg.Size.Store(4096)
 	w, err := NewHintWriter(fs, ".", seg)
@@ -97,7 +98,7 @@ func FuzzHint(f *testing.F) {
 	must(f, err)
 	f.Add(data)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		fs := vfs.NewMem()
+		fs := simdisk.NewMem()
 		must(t, vfs.WriteFileSync(fs, HintName(".", 1), data))
 		h, err := OpenHint(fs, ".", seg)
 		if err != nil {
@@ -116,7 +117,7 @@ func FuzzHint(f *testing.F) {
 // cover the file without a gap, and no record reaches beyond its frame. The test overwrites a part
 // of a sound segment with arbitrary bytes.
 func FuzzWalkerSurvivesAnyBytes(f *testing.F) {
-	fs := vfs.NewMem()
+	fs := simdisk.NewMem()
 	var prev uint32
 	seg, err := CreateSegment(fs, "", 1, LogSegment, NewUID())
 	must(f, err)
@@ -140,7 +141,7 @@ func FuzzWalkerSurvivesAnyBytes(f *testing.F) {
 		if int(at) < len(data) {
 			copy(data[at:], patch)
 		}
-		fs := vfs.NewMem()
+		fs := simdisk.NewMem()
 		must(t, vfs.WriteFileSync(fs, "seg", data))
 		file, err := fs.OpenRead("seg")
 		must(t, err)

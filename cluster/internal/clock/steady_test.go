@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestRestartedNodeKnowsTheTime: the node's wall clock is wrong, and it has nobody to ask.
@@ -13,7 +13,7 @@ func TestRestartedNodeKnowsTheTime(t *testing.T) {
 	if boot, _ := machineUptime(); boot == "" {
 		t.Skip("this system does not tell the machine's uptime")
 	}
-	disk := vfs.NewMem()
+	disk := simdisk.NewMem()
 	if err := disk.MkdirAll("group"); err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestRestartsDoNotRenewTheTime(t *testing.T) {
 	uptime := time.Hour
 	SinceBoot = func() (string, time.Duration) { return "boot", uptime }
 	defer func() { SinceBoot = machineUptime }()
-	disk := vfs.NewMem()
+	disk := simdisk.NewMem()
 	if err := disk.MkdirAll("group"); err != nil {
 		t.Fatal(err)
 	}

@@ -23,6 +23,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // Quiet returns a logger that drops everything.
@@ -184,9 +185,9 @@ func KilledAtEachStep(t *testing.T, dir string, do func(fs vfs.FS) error) (copie
 	t.Helper()
 	var mu sync.Mutex // the store has goroutines of its own
 	parent := t.TempDir()
-	err := do(vfs.NewFaulty(vfs.OS(), func(op vfs.Op) *vfs.Fault {
+	err := do(simdisk.NewFaulty(vfs.OS(), func(op simdisk.Op) *simdisk.Fault {
 		switch op.Kind {
-		case vfs.OpOpen, vfs.OpRead, vfs.OpList, vfs.OpSize, vfs.OpClose, vfs.OpLock, vfs.OpMap, vfs.OpSync, vfs.OpSyncDir, vfs.OpWriteBack:
+		case simdisk.OpOpen, simdisk.OpRead, simdisk.OpList, simdisk.OpSize, simdisk.OpClose, simdisk.OpLock, simdisk.OpMap, simdisk.OpSync, simdisk.OpSyncDir, simdisk.OpWriteBack:
 			return nil // changes nothing
 		}
 		mu.Lock()

@@ -14,7 +14,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func noWatch() *DiskWatch { return NewDiskWatch(time.Hour, time.Hour, func(error) {}) }
@@ -48,7 +48,7 @@ func TestFailedAppendIsFatalButForAFullDisk(t *testing.T) {
 var _ raft.MonotonicLogStore = (*Log)(nil)
 
 func TestFirstEntryIsRemembered(t *testing.T) {
-	disk, first := vfs.NewMem(), 0
+	disk, first := simdisk.NewMem(), 0
 	store, err := bitcask.Open("cask", &bitcask.Options{FS: disk, Replicated: true, Logger: clustertest.Quiet()})
 	must(t, err)
 	defer func() { _ = store.Close() }()

@@ -8,13 +8,13 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestWriteDuringASyncNeedsTheNextOne: a sync covers only what was written before it began.
 // Otherwise the leader would acknowledge what it can still lose.
 func TestWriteDuringASyncNeedsTheNextOne(t *testing.T) {
-	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, FS: vfs.NewMem(), Logger: clustertest.Quiet()})
+	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, FS: simdisk.NewMem(), Logger: clustertest.Quiet()})
 	must(t, err)
 	defer func() { _ = store.Close() }() // everything is in memory
 	o := NewLog(fsm.NewLogStore(store), noWatch(), func() error { return nil }, func() bool { return true })

@@ -22,7 +22,7 @@ import (
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -48,7 +48,7 @@ type rig struct {
 
 func newRig(t *testing.T, entryBytes int) *rig {
 	quiet := slog.New(slog.DiscardHandler)
-	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, FS: vfs.NewMem(), Logger: quiet})
+	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, FS: simdisk.NewMem(), Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}

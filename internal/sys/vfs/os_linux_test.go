@@ -77,3 +77,10 @@ func TestReserveTakesSpaceWithoutFallocate(t *testing.T) {
 		t.Errorf("a reserve of 2 MiB has %d bytes and holds %d: %v", size, held, err)
 	}
 }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,12 +1,7 @@
 // Package vfs is the small interface through which the engine uses a disk.
 //
-// With it, tests can simulate disks that lose power, fail, or fill up. There are three file systems
-// behind one interface:
-//
-//   - OS is the real one. Sync is fdatasync, SyncDir is fsync of the directory.
-//   - Mem keeps everything in memory and knows what a power loss may take: see Mem.CrashClone.
-//   - Faulty wraps another file system. A hook can make any operation fail, before or after it took
-//     effect.
+// OS is the real file system: Sync is fdatasync, and SyncDir is fsync of the directory. Tests use
+// package simdisk, whose disks lose power, fail, or fill up.
 //
 // Use:
 //

@@ -13,14 +13,14 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // withKeeper runs a test in simulated time. The store has one entry, and so has the leader.
 func withKeeper(t *testing.T, test func(t *testing.T, k *Keeper, connect func() (Connection, func()))) {
 	synctest.Test(t, func(t *testing.T) {
 		log := slog.New(slog.DiscardHandler)
-		store, err := bitcask.Open("db", &bitcask.Options{FS: vfs.NewMem(), Logger: log})
+		store, err := bitcask.Open("db", &bitcask.Options{FS: simdisk.NewMem(), Logger: log})
 		want(t, err, "")
 		want(t, store.Put([]byte("k"), []byte("v")), "")
 		k := &Keeper{Store: store, Dir: t.TempDir(), Log: log, ReadIndex: func(context.Context) (uint64, error) { return 1, nil }}
@@ -105,9 +105,9 @@ func TestSlowClientGetsOneDay(t *testing.T) {
 func TestBackupGivesWayOnAFullDisk(t *testing.T) {
 	withKeeper(t, func(t *testing.T, k *Keeper, connect func() (Connection, func())) {
 		var full atomic.Bool
-		fs := vfs.NewFaulty(vfs.NewMem(), func(op vfs.Op) *vfs.Fault {
-			if full.Load() && op.Kind == vfs.OpWrite {
-				return &vfs.Fault{Err: syscall.ENOSPC}
+		fs := simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if full.Load() && op.Kind == simdisk.OpWrite {
+				return &simdisk.Fault{Err: syscall.ENOSPC}
 			}
 			return nil
 		})

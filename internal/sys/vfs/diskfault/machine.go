@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // Settings of a machine, given to the process by its environment.
@@ -78,7 +79,7 @@ func FromEnv(getenv func(string) string) (s Settings, ok bool, err error) {
 
 // Machine is a machine with faults.
 type Machine struct {
-	disk  *vfs.Faulty
+	disk  *simdisk.Faulty
 	rules ruleSet
 	skew  atomic.Int64 // nanoseconds added to the clock
 }
@@ -94,7 +95,7 @@ func Start(disk vfs.FS, s Settings) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.disk = vfs.NewFaulty(recorder, m.rules.strike)
+	m.disk = simdisk.NewFaulty(recorder, m.rules.strike)
 	listener, err := net.Listen("unix", s.Socket)
 	if err != nil {
 		return nil, err

@@ -11,13 +11,13 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // Rule makes matching operations fail. If several rules match, the first one applies.
 type Rule struct {
 	Name  string   // unique
-	Ops   []string // kinds of operation, by the names of vfs.OpKind; empty: all
+	Ops   []string // kinds of operation, by the names of simdisk.OpKind; empty: all
 	Path  string   // pattern (filepath.Match) for the base name of the file; a rename is matched by its new name; empty: all
 	Skip  int      // how many matching operations pass before the first fault
 	Count int      // how many operations fail after that; 0: all
@@ -50,7 +50,7 @@ func (r *Rule) check() error {
 	return nil
 }
 
-func (r *Rule) matches(op vfs.Op) bool {
+func (r *Rule) matches(op simdisk.Op) bool {
 	if len(r.Ops) > 0 && !slices.Contains(r.Ops, op.Kind.String()) {
 		return false
 	}
@@ -116,7 +116,7 @@ func (s *ruleSet) hits() map[string]int {
 }
 
 // strike is the hook of the disk: it returns what goes wrong with an operation, or nil.
-func (s *ruleSet) strike(op vfs.Op) *vfs.Fault {
+func (s *ruleSet) strike(op simdisk.Op) *simdisk.Fault {
 	r := s.find(op)
 	if r == nil {
 		return nil
@@ -132,16 +132,16 @@ func (s *ruleSet) strike(op vfs.Op) *vfs.Fault {
 	}
 	switch {
 	case r.Kill:
-		return &vfs.Fault{AfterPersisting: true, Then: killSelf}
+		return &simdisk.Fault{AfterPersisting: true, Then: killSelf}
 	case r.Flip:
-		return &vfs.Fault{Mangle: flipBit}
+		return &simdisk.Fault{Mangle: flipBit}
 	case r.Error != "":
-		return &vfs.Fault{Err: failures[r.Error], AfterPersisting: r.After}
+		return &simdisk.Fault{Err: failures[r.Error], AfterPersisting: r.After}
 	}
 	return nil
 }
 
-func (s *ruleSet) find(op vfs.Op) *activeRule {
+func (s *ruleSet) find(op simdisk.Op) *activeRule {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.rules {

@@ -1,4 +1,4 @@
-package vfs
+package simdisk
 
 import (
 	"bytes"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 const crashes = 300 // an outcome of probability 1/8 is missing once in 10^17 runs
@@ -47,7 +49,7 @@ func tree(m *Mem) string {
 		names, _ := m.List(dir)
 		for _, name := range names {
 			path := strings.TrimPrefix(dir+"/"+name, "/")
-			data, err := ReadFile(m, path)
+			data, err := vfs.ReadFile(m, path)
 			if err != nil {
 				parts = append(parts, path+"/")
 				walk(path)
@@ -60,7 +62,7 @@ func tree(m *Mem) string {
 	return strings.Join(parts, " ")
 }
 
-func memFileWith(t *testing.T, m *Mem, name, data string) File {
+func memFileWith(t *testing.T, m *Mem, name, data string) vfs.File {
 	t.Helper()
 	f, err := m.Create(name)
 	must(t, err)
@@ -77,7 +79,7 @@ func TestSectorsSurviveIndependently(t *testing.T) {
 	_, err := f.WriteAt(bytes.Repeat([]byte("b"), 2*sectorBytes), sectorBytes/2) // touches sectors 0, 1 and 2
 	must(t, err)
 	look := func(c *Mem) string {
-		data, err := ReadFile(c, "f")
+		data, err := vfs.ReadFile(c, "f")
 		must(t, err)
 		if len(data) != 3*sectorBytes {
 			t.Fatalf("size %d", len(data))
@@ -100,7 +102,7 @@ func TestCrashCloneIsIndependentAndRepeatable(t *testing.T) {
 	m := NewMem()
 	f := memFileWith(t, m, "f", strings.Repeat("a", 20*sectorBytes))
 	for i := range 20 {
-		must(t, WriteFileSync(m, fmt.Sprint("g", i), []byte("x")))
+		must(t, vfs.WriteFileSync(m, fmt.Sprint("g", i), []byte("x")))
 	}
 	before := tree(m)
 	one := m.CrashClone(rand.New(rand.NewPCG(7, 7)))
@@ -123,7 +125,7 @@ func TestCrashCloneIsIndependentAndRepeatable(t *testing.T) {
 func TestKillCloneKeepsEverythingWrittenAndFreesLocks(t *testing.T) {
 	m := NewMem()
 	memFileWith(t, m, "f", "data")
-	must(t, WriteFileSync(m, "g", []byte("1")))
+	must(t, vfs.WriteFileSync(m, "g", []byte("1")))
 	must(t, m.SyncDir("/"))
 	must(t, m.Rename("g", "h"))
 	_, err := m.Lock("LOCK", "me")
@@ -138,7 +140,7 @@ func TestKillCloneKeepsEverythingWrittenAndFreesLocks(t *testing.T) {
 	if _, err := k.Lock("LOCK", "other"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.Lock("LOCK", "other"); !errors.Is(err, ErrLocked) {
+	if _, err := m.Lock("LOCK", "other"); !errors.Is(err, vfs.ErrLocked) {
 		t.Fatalf("the original lost its lock: %v", err)
 	}
 	// What was not synced is still not synced.
@@ -183,14 +185,14 @@ func TestMemIsSafeForConcurrentUse(t *testing.T) {
 // TestPowerLossTakesOnlyWhatWasNotSynced: each of the listed outcomes must occur, and no other.
 func TestPowerLossTakesOnlyWhatWasNotSynced(t *testing.T) {
 	aaaa := strings.Repeat("a", 4*sectorBytes)
-	synced := func(m *Mem, name, data string) File {
+	synced := func(m *Mem, name, data string) vfs.File {
 		f := memFileWith(t, m, name, data)
 		must(t, f.Sync())
 		must(t, m.SyncDir("/"))
 		return f
 	}
 	moved := func(m *Mem, syncs ...string) { // between directories
-		must(t, errors.Join(m.MkdirAll("a"), m.MkdirAll("b"), WriteFileSync(m, "a/f", []byte("x"))))
+		must(t, errors.Join(m.MkdirAll("a"), m.MkdirAll("b"), vfs.WriteFileSync(m, "a/f", []byte("x"))))
 		must(t, errors.Join(m.SyncDir("/"), m.SyncDir("a"), m.SyncDir("b"), m.Rename("a/f", "b/f")))
 		for _, dir := range syncs {
 			must(t, m.SyncDir(dir))
@@ -202,7 +204,7 @@ func TestPowerLossTakesOnlyWhatWasNotSynced(t *testing.T) {
 		want []string
 	}{
 		{"all is synced", func(m *Mem) { synced(m, "f", "data") }, []string{"f=data"}},
-		{"name", func(m *Mem) { must(t, WriteFileSync(m, "f", []byte("data"))) }, []string{"", "f=data"}},
+		{"name", func(m *Mem) { must(t, vfs.WriteFileSync(m, "f", []byte("data"))) }, []string{"", "f=data"}},
 		{"data and size", func(m *Mem) {
 			memFileWith(t, m, "f", "data")
 			must(t, m.SyncDir("/"))
@@ -226,18 +228,18 @@ func TestPowerLossTakesOnlyWhatWasNotSynced(t *testing.T) {
 			must(t, m.Rename("tmp", "cur"))
 		}, []string{"cur=1 tmp=2", "cur=2"}},
 		{"operations on one name keep their order", func(m *Mem) {
-			must(t, errors.Join(WriteFileSync(m, "f", []byte("1")), m.Remove("f")))
-			must(t, errors.Join(WriteFileSync(m, "f", []byte("2")), m.Rename("f", "g")))
+			must(t, errors.Join(vfs.WriteFileSync(m, "f", []byte("1")), m.Remove("f")))
+			must(t, errors.Join(vfs.WriteFileSync(m, "f", []byte("2")), m.Rename("f", "g")))
 		}, []string{"", "f=1", "f=2", "g=2"}},
 		{"never a new file without the rename before it", func(m *Mem) {
-			must(t, errors.Join(WriteFileSync(m, "f", []byte("1")), m.Rename("f", "g"), WriteFileSync(m, "f", []byte("2"))))
+			must(t, errors.Join(vfs.WriteFileSync(m, "f", []byte("1")), m.Rename("f", "g"), vfs.WriteFileSync(m, "f", []byte("2"))))
 		}, []string{"", "f=1", "g=1", "f=2 g=1"}},
 		{"rename between directories", func(m *Mem) { moved(m) }, []string{"a/ a/f=x b/", "a/ b/ b/f=x"}},
 		{"the same, the new one synced", func(m *Mem) { moved(m, "b") }, []string{"a/ a/f=x b/ b/f=x", "a/ b/ b/f=x"}},
 		{"the same, the old one synced", func(m *Mem) { moved(m, "a") }, []string{"a/ b/ b/f=x"}},
 		{"removal before a rename that is synced", func(m *Mem) {
 			moved(m, "a")
-			must(t, errors.Join(WriteFileSync(m, "a/g", []byte("y")), m.Remove("b/f"), m.Rename("a/g", "b/f"), m.SyncDir("a")))
+			must(t, errors.Join(vfs.WriteFileSync(m, "a/g", []byte("y")), m.Remove("b/f"), m.Rename("a/g", "b/f"), m.SyncDir("a")))
 		}, []string{"a/ b/ b/f=y"}},
 		{"removal", func(m *Mem) {
 			synced(m, "f", "x")
@@ -248,10 +250,10 @@ func TestPowerLossTakesOnlyWhatWasNotSynced(t *testing.T) {
 			must(t, errors.Join(m.Remove("f"), m.SyncDir("/")))
 		}, []string{""}},
 		{"directory takes its files with it", func(m *Mem) {
-			must(t, errors.Join(m.MkdirAll("d"), WriteFileSync(m, "d/f", []byte("x")), m.SyncDir("d")))
+			must(t, errors.Join(m.MkdirAll("d"), vfs.WriteFileSync(m, "d/f", []byte("x")), m.SyncDir("d")))
 		}, []string{"", "d/ d/f=x"}},
-		{"MakeDir and WriteFileAtomic sync", func(m *Mem) {
-			must(t, errors.Join(MakeDir(m, "d/e"), WriteFileAtomic(m, "d/e", "f", []byte("old")), WriteFileAtomic(m, "d/e", "f", []byte("new"))))
+		{"MakeDir and vfs.WriteFileAtomic sync", func(m *Mem) {
+			must(t, errors.Join(vfs.MakeDir(m, "d/e"), vfs.WriteFileAtomic(m, "d/e", "f", []byte("old")), vfs.WriteFileAtomic(m, "d/e", "f", []byte("new"))))
 		}, []string{"d/ d/e/ d/e/f=new"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -1,4 +1,4 @@
-package vfs
+package simdisk
 
 import (
 	"errors"
@@ -7,12 +7,14 @@ import (
 	"io/fs"
 	"slices"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 var errDisk = errors.New("disk on fire")
 
 // everyOperation does each kind of operation once and returns the first error.
-func everyOperation(fsys FS) error {
+func everyOperation(fsys vfs.FS) error {
 	if err := fsys.MkdirAll("d"); err != nil {
 		return err
 	}
@@ -34,7 +36,7 @@ func everyOperation(fsys FS) error {
 		openAndClose(fsys.Open("d/b")), openAndClose(fsys.OpenRead("d/b")), fsys.Remove("d/b"))
 }
 
-func openAndClose(f File, err error) error {
+func openAndClose(f vfs.File, err error) error {
 	if err != nil {
 		return err
 	}
@@ -81,7 +83,7 @@ func TestEveryOperationCanFailBeforeAndAfterItsEffect(t *testing.T) {
 func TestFaultBeforeEffectChangesNothingAndAfterEffectChangesAll(t *testing.T) {
 	for after, want := range map[bool]string{false: "f=old", true: "d/ g=old"} {
 		m := NewMem()
-		must(t, WriteFileSync(m, "f", []byte("old")))
+		must(t, vfs.WriteFileSync(m, "f", []byte("old")))
 		fsys := NewFaulty(m, func(Op) *Fault { return &Fault{Err: errDisk, AfterPersisting: after} })
 		for what, err := range map[string]error{"rename": fsys.Rename("f", "g"), "mkdir": fsys.MkdirAll("d")} {
 			if !errors.Is(err, errDisk) {

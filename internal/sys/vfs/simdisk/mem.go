@@ -1,4 +1,4 @@
-package vfs
+package simdisk
 
 import (
 	"errors"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // Mem is a file system in memory that can simulate a power cut (CrashClone) and a killed process
@@ -56,7 +58,7 @@ func newDir() *inode {
 }
 
 // Create implements FS.
-func (m *Mem) Create(name string) (File, error) {
+func (m *Mem) Create(name string) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir, base, err := m.parentLocked(name)
@@ -72,12 +74,12 @@ func (m *Mem) Create(name string) (File, error) {
 }
 
 // Open implements FS.
-func (m *Mem) Open(name string) (File, error) { return m.open(name, true) }
+func (m *Mem) Open(name string) (vfs.File, error) { return m.open(name, true) }
 
 // OpenRead implements FS.
-func (m *Mem) OpenRead(name string) (File, error) { return m.open(name, false) }
+func (m *Mem) OpenRead(name string) (vfs.File, error) { return m.open(name, false) }
 
-func (m *Mem) open(name string, writable bool) (File, error) {
+func (m *Mem) open(name string, writable bool) (vfs.File, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	node, err := m.findLocked(name)
@@ -207,7 +209,7 @@ func (m *Mem) Lock(name, holder string) (io.Closer, error) {
 	if m.locks[node] {
 		text := make([]byte, node.data.size)
 		node.data.read(text, 0)
-		return nil, &LockedError{Name: name, Holder: strings.TrimSpace(string(text))}
+		return nil, &vfs.LockedError{Name: name, Holder: strings.TrimSpace(string(text))}
 	}
 	m.locks[node] = true
 	node.data.truncate(0)

@@ -1,4 +1,4 @@
-package vfs
+package simdisk
 
 import (
 	"bytes"
@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // seeded returns a generator whose seed is printed when the test fails.
@@ -31,8 +33,8 @@ func must(t *testing.T, err error) {
 
 // onEachFS runs a test on the real file system, on a Mem, and on a Mem behind a Faulty. dir is an
 // empty directory.
-func onEachFS(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
-	t.Run("os", func(t *testing.T) { test(t, OS(), t.TempDir()) })
+func onEachFS(t *testing.T, test func(t *testing.T, fsys vfs.FS, dir string)) {
+	t.Run("os", func(t *testing.T) { test(t, vfs.OS(), t.TempDir()) })
 	t.Run("mem", func(t *testing.T) {
 		m := NewMem()
 		must(t, m.MkdirAll("/tmp/x"))
@@ -46,13 +48,13 @@ func onEachFS(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
 }
 
 func TestSecondLockIsRefusedAndNamesTheHolder(t *testing.T) {
-	onEachFS(t, func(t *testing.T, fsys FS, dir string) {
+	onEachFS(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		name := filepath.Join(dir, "LOCK")
 		first, err := fsys.Lock(name, "pid 1 on host a, store x")
 		must(t, err)
 		_, err = fsys.Lock(name, "pid 2")
-		var locked *LockedError
-		if !errors.As(err, &locked) || !errors.Is(err, ErrLocked) {
+		var locked *vfs.LockedError
+		if !errors.As(err, &locked) || !errors.Is(err, vfs.ErrLocked) {
 			t.Fatalf("second lock: %v", err)
 		}
 		if locked.Holder != "pid 1 on host a, store x" || locked.Name != name {
@@ -61,13 +63,13 @@ func TestSecondLockIsRefusedAndNamesTheHolder(t *testing.T) {
 		must(t, first.Close())
 		second, err := fsys.Lock(name, "pid 3")
 		must(t, err)
-		data, err := ReadFile(fsys, name)
+		data, err := vfs.ReadFile(fsys, name)
 		must(t, err)
 		if string(data) != "pid 3\n" {
 			t.Fatalf("lock file holds %q", data)
 		}
 		must(t, first.Close()) // a second Close must not free the lock of the next holder
-		if _, err = fsys.Lock(name, "pid 4"); !errors.Is(err, ErrLocked) {
+		if _, err = fsys.Lock(name, "pid 4"); !errors.Is(err, vfs.ErrLocked) {
 			t.Fatalf("lock after a double close: %v", err)
 		}
 		must(t, second.Close())
@@ -78,18 +80,18 @@ func TestSecondLockIsRefusedAndNamesTheHolder(t *testing.T) {
 // stop it".
 func TestLockWhoseHolderHasNotWrittenItsNameYet(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "LOCK")
-	lock, err := OS().Lock(name, "")
+	lock, err := vfs.OS().Lock(name, "")
 	must(t, err)
 	defer func() { must(t, lock.Close()) }()
-	if _, err := OS().Lock(name, ""); err == nil || !strings.Contains(err.Error(), "taken by another process") {
+	if _, err := vfs.OS().Lock(name, ""); err == nil || !strings.Contains(err.Error(), "taken by another process") {
 		t.Error(err)
 	}
 }
 
 func TestReadOnlyFileRefusesChanges(t *testing.T) {
-	onEachFS(t, func(t *testing.T, fsys FS, dir string) {
+	onEachFS(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		name := filepath.Join(dir, "f")
-		must(t, WriteFileSync(fsys, name, []byte("abc")))
+		must(t, vfs.WriteFileSync(fsys, name, []byte("abc")))
 		f, err := fsys.OpenRead(name)
 		must(t, err)
 		if _, err := f.WriteAt([]byte("x"), 0); err == nil {
@@ -113,13 +115,13 @@ func TestReadOnlyFileRefusesChanges(t *testing.T) {
 }
 
 func TestRemoveAllTakesTheTreeAndNothingElse(t *testing.T) {
-	onEachFS(t, func(t *testing.T, fsys FS, dir string) {
+	onEachFS(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		must(t, fsys.MkdirAll(filepath.Join(dir, "a/b/c")))
 		must(t, fsys.MkdirAll(filepath.Join(dir, "ab")))
-		must(t, WriteFileSync(fsys, filepath.Join(dir, "a/1"), nil))
-		must(t, WriteFileSync(fsys, filepath.Join(dir, "a/b/2"), []byte("x")))
-		must(t, RemoveAll(fsys, filepath.Join(dir, "a")))
-		must(t, RemoveAll(fsys, filepath.Join(dir, "a")))
+		must(t, vfs.WriteFileSync(fsys, filepath.Join(dir, "a/1"), nil))
+		must(t, vfs.WriteFileSync(fsys, filepath.Join(dir, "a/b/2"), []byte("x")))
+		must(t, vfs.RemoveAll(fsys, filepath.Join(dir, "a")))
+		must(t, vfs.RemoveAll(fsys, filepath.Join(dir, "a")))
 		names, err := fsys.List(dir)
 		must(t, err)
 		if !slices.Equal(names, []string{"ab"}) {
@@ -131,7 +133,7 @@ func TestRemoveAllTakesTheTreeAndNothingElse(t *testing.T) {
 // class reduces an error to what callers may branch on.
 func class(err error) string {
 	for _, known := range []error{
-		io.EOF, fs.ErrNotExist, syscall.ENOTEMPTY, fs.ErrExist, syscall.ENOTDIR, syscall.EISDIR, ErrLocked,
+		io.EOF, fs.ErrNotExist, syscall.ENOTEMPTY, fs.ErrExist, syscall.ENOTDIR, syscall.EISDIR, vfs.ErrLocked,
 	} {
 		if errors.Is(err, known) {
 			return known.Error()
@@ -145,9 +147,9 @@ func class(err error) string {
 
 // world is one file system under the random operations of TestMemBehavesLikeOS.
 type world struct {
-	fs    FS
+	fs    vfs.FS
 	root  string
-	files []File
+	files []vfs.File
 	locks []io.Closer
 }
 
@@ -156,8 +158,8 @@ type world struct {
 func (w *world) step(rng *rand.Rand) string {
 	paths := []string{"a", "b", "c", "d/a", "d/b", "d/e/a", "d", "d/e", "g", "."}
 	path := func() string { return filepath.Join(w.root, paths[rng.IntN(len(paths))]) }
-	handle := func() File { return w.files[rng.IntN(len(w.files))] }
-	open := func(f File, err error) string {
+	handle := func() vfs.File { return w.files[rng.IntN(len(w.files))] }
+	open := func(f vfs.File, err error) string {
 		if err == nil {
 			w.files = append(w.files, f)
 		}
@@ -229,7 +231,7 @@ func TestMemBehavesLikeOS(t *testing.T) {
 	t.Logf("seed %d", seed)
 	mem := NewMem()
 	must(t, mem.MkdirAll("/r"))
-	worlds := []*world{{fs: OS(), root: t.TempDir()}, {fs: mem, root: "/r"}}
+	worlds := []*world{{fs: vfs.OS(), root: t.TempDir()}, {fs: mem, root: "/r"}}
 	rngs := []*rand.Rand{rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 1))}
 	for i := range 10000 {
 		disk, model := worlds[0].step(rngs[0]), worlds[1].step(rngs[1])

@@ -1,9 +1,11 @@
-package vfs
+package simdisk
 
 import (
 	"errors"
 	"syscall"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestLimitedDiskFillsUpAndEmpties: a write past the end of the disk stores what fits, and removing
@@ -12,7 +14,7 @@ func TestLimitedDiskFillsUpAndEmpties(t *testing.T) {
 	m := NewMem()
 	m.SetLimit(3 * sectorBytes)
 	a, b := memFileWith(t, m, "a", ""), memFileWith(t, m, "b", "")
-	write := func(f File, bytes, want int) {
+	write := func(f vfs.File, bytes, want int) {
 		t.Helper()
 		if n, err := f.WriteAt(make([]byte, bytes), 0); n != want || errors.Is(err, syscall.ENOSPC) != (n < bytes) {
 			t.Errorf("a write of %d bytes, of which there is room for %d: %d, %v", bytes, want, n, err)

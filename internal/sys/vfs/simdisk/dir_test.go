@@ -1,8 +1,10 @@
-package vfs
+package simdisk
 
 import (
 	"syscall"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestDirectoryIsMadeBelowOneThatMayNotBeListed: the parent has mode 0o311, as in containers that
@@ -20,7 +22,7 @@ func TestDirectoryIsMadeBelowOneThatMayNotBeListed(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, MakeDir(fsys, "srv/data"))
+	must(t, vfs.MakeDir(fsys, "srv/data"))
 	if _, err := mem.List("srv/data"); err != nil || synced != "srv/data" {
 		t.Errorf("synced %q; the new directory: %v", synced, err)
 	}

@@ -37,8 +37,10 @@ func TestProductHasNoFaults(t *testing.T) {
 		return strings.Fields(string(out))
 	}
 	const diskfault = module + "/internal/sys/vfs/diskfault"
-	if slices.Contains(deps(), diskfault) {
-		t.Errorf("the product contains %s", diskfault)
+	for _, path := range deps() {
+		if path == diskfault || path == module+"/internal/sys/vfs/simdisk" {
+			t.Errorf("the product contains %s", path)
+		}
 	}
 	if !slices.Contains(deps("-tags", "faults"), diskfault) {
 		t.Errorf("the binary of the integration tests does not contain %s", diskfault)

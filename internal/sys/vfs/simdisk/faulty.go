@@ -1,4 +1,4 @@
-package vfs
+package simdisk
 
 import (
 	"errors"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"sync/atomic"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // OpKind is a kind of file system operation.
@@ -107,14 +109,14 @@ func FailFrom(seq int64, f Fault) func(Op) *Fault {
 
 // Faulty passes operations on to another file system unless its hook says otherwise.
 type Faulty struct {
-	inner FS
+	inner vfs.FS
 	hook  func(Op) *Fault
 	seq   atomic.Int64
 }
 
 // NewFaulty wraps inner. Each operation first calls the hook, and passes if the hook returns nil.
 // The hook may block and may use inner. It must be safe for concurrent use.
-func NewFaulty(inner FS, hook func(Op) *Fault) *Faulty {
+func NewFaulty(inner vfs.FS, hook func(Op) *Fault) *Faulty {
 	return &Faulty{inner: inner, hook: hook}
 }
 
@@ -162,8 +164,8 @@ func opened[T io.Closer](f *Faulty, op Op, perform func() (T, error)) (T, error)
 	return none, err
 }
 
-func (f *Faulty) file(kind OpKind, name string, open func(string) (File, error)) (File, error) {
-	inner, err := opened(f, Op{Kind: kind, Name: name}, func() (File, error) { return open(name) })
+func (f *Faulty) file(kind OpKind, name string, open func(string) (vfs.File, error)) (vfs.File, error) {
+	inner, err := opened(f, Op{Kind: kind, Name: name}, func() (vfs.File, error) { return open(name) })
 	if err != nil {
 		return nil, err
 	}
@@ -171,13 +173,15 @@ func (f *Faulty) file(kind OpKind, name string, open func(string) (File, error))
 }
 
 // Create implements FS.
-func (f *Faulty) Create(name string) (File, error) { return f.file(OpCreate, name, f.inner.Create) }
+func (f *Faulty) Create(name string) (vfs.File, error) { return f.file(OpCreate, name, f.inner.Create) }
 
 // Open implements FS.
-func (f *Faulty) Open(name string) (File, error) { return f.file(OpOpen, name, f.inner.Open) }
+func (f *Faulty) Open(name string) (vfs.File, error) { return f.file(OpOpen, name, f.inner.Open) }
 
 // OpenRead implements FS.
-func (f *Faulty) OpenRead(name string) (File, error) { return f.file(OpOpen, name, f.inner.OpenRead) }
+func (f *Faulty) OpenRead(name string) (vfs.File, error) {
+	return f.file(OpOpen, name, f.inner.OpenRead)
+}
 
 // Remove implements FS.
 func (f *Faulty) Remove(name string) error {
@@ -242,7 +246,7 @@ func (f *Faulty) close(name string, inner io.Closer) error {
 
 type faultyFile struct {
 	fs    *Faulty
-	inner File
+	inner vfs.File
 	name  string
 }
 
@@ -325,7 +329,7 @@ func (f *faultyFile) Map(sizeBytes int) ([]byte, error) {
 	if fault := f.fs.fault(Op{Kind: OpMap, Name: f.name, Len: sizeBytes}); fault != nil {
 		return nil, fault.err()
 	}
-	mapper, ok := f.inner.(Mapper)
+	mapper, ok := f.inner.(vfs.Mapper)
 	if !ok {
 		return nil, errors.ErrUnsupported
 	}
@@ -334,7 +338,7 @@ func (f *faultyFile) Map(sizeBytes int) ([]byte, error) {
 
 // WriteBack implements WriteBacker if the wrapped file does.
 func (f *faultyFile) WriteBack(from, to int64) error {
-	inner, ok := f.inner.(WriteBacker)
+	inner, ok := f.inner.(vfs.WriteBacker)
 	if !ok {
 		return errors.ErrUnsupported
 	}
