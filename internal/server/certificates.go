@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/raftcask/raftcask/internal/server/metrics"
 	"github.com/raftcask/raftcask/internal/sys/certs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
@@ -152,6 +153,6 @@ func (c certificates) Collect(to chan<- prometheus.Metric) {
 	valid := prometheus.NewDesc("raftcask_certificate_valid", "0 if that certificate has expired, or is not valid yet.", labels, nil)
 	for _, d := range c.dates() {
 		to <- prometheus.MustNewConstMetric(expiry, prometheus.GaugeValue, float64(d.Until.Unix()), d.setting)
-		to <- prometheus.MustNewConstMetric(valid, prometheus.GaugeValue, truth(d.Check(time.Now()) == nil), d.setting)
+		to <- prometheus.MustNewConstMetric(valid, prometheus.GaugeValue, metrics.Truth(d.Check(time.Now()) == nil), d.setting)
 	}
 }

@@ -57,6 +57,7 @@ import (
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/server/metrics"
 	"github.com/raftcask/raftcask/internal/server/secrets"
 	"github.com/raftcask/raftcask/internal/sys/turns"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -116,7 +117,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 }
 
 func (s *Server) start(ctx context.Context) error {
-	s.registry = newRegistry()
+	s.registry = metrics.NewRegistry()
 	// The directory comes first. It has the node's id, by which the peer port introduces this node.
 	// A new id is written only when the data is opened, so the operator can choose another name
 	// after a failed start.
@@ -149,10 +150,12 @@ func (s *Server) start(ctx context.Context) error {
 	s.openData()
 	s.openAdmin()
 	s.handlePeers()
-	if err := s.registry.Register(nodeCollector{s, s.backend.Executor.Counters()}); err != nil {
+	if err := metrics.Register(s.registry, metrics.Sources{
+		Name: s.cfg.ID, Version: s.cfg.Version, DataDir: s.cfg.DataDir, Node: s.node.Load(), View: s.view,
+		Port: s.resp, Dispatcher: s.dispatcher, Forwarding: s.backend.Counters(), Ready: s.ready,
+	}); err != nil {
 		return err
 	}
-	s.registry.MustRegister(feedCollector{s}, hubCollector{s.dispatcher.Hub()})
 	// Then the node accepts connections, first from its peers, because commands may need them.
 	s.serve("peer", s.peer.Serve)
 	s.serve("HTTP", s.http.Serve)

@@ -164,7 +164,7 @@ var metricTopics = []struct{ title, pattern string }{
 // metric that the source names.
 func (n *node) metrics(t *testing.T) (text string) {
 	named := slices.Concat(search(t, "", `"raftcask_(\w+)", (?:Help|ConstLabels|"[A-Z0-9])`),
-		search(t, "internal/server/metrics.go", `(?:describe\(|add\(\w+, )"(\w+)"`))
+		search(t, "internal/server/metrics/node.go", `(?:describe\(|add\(\w+, )"(\w+)"`))
 	var scrape string
 	await(t, func() error {
 		response, err := n.web.Get(n.metricsURL)

@@ -7,6 +7,7 @@ import (
 	"context"
 
 	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 )
 
 // Types of internal/server.
@@ -22,7 +23,7 @@ type (
 
 // Constants of internal/server.
 const (
-	BackupMark = server.BackupMark
+	BackupMark = lastbackup.File
 	SecretFile = server.SecretFile
 )
 

@@ -1,4 +1,4 @@
-package server
+package metrics
 
 import (
 	"os"
@@ -11,7 +11,7 @@ import (
 
 // TestAlertRulesNameMetricsThatExist: a rule about a metric that was renamed never fires.
 func TestAlertRulesNameMetricsThatExist(t *testing.T) {
-	rules, err := os.ReadFile("../../deploy/alerts.yaml")
+	rules, err := os.ReadFile("../../../deploy/alerts.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +19,7 @@ func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	known := ""
-	for _, file := range []string{"metrics.go", "certificates.go", "audit.go"} { // a single node does not register all metrics
+	for _, file := range []string{"node.go", "../certificates.go", "../audit.go"} { // a single node does not register all metrics
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -1,35 +1,17 @@
-package server
+package metrics
 
 import (
 	"context"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/internal/server/executor"
-	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 )
 
-// newRegistry returns a registry with the standard metrics of a Go process, and those of raft and
-// memberlist.
-func newRegistry() *prometheus.Registry {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(
-		collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		libraryMetrics(),
-	)
-	return registry
-}
-
 // nodeCollector reads the node's values for each scrape.
-type nodeCollector struct {
-	*Server
-	forwarding *executor.Counters
-}
+type nodeCollector struct{ Sources }
 
 // Describe sends nothing, so the registry checks the metrics only when they are collected.
 func (nodeCollector) Describe(chan<- *prometheus.Desc) {}
@@ -43,21 +25,21 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add := func(kind prometheus.ValueType, name, help string, labels prometheus.Labels, value float64) {
 		to <- prometheus.MustNewConstMetric(describe(name, help, labels), kind, value)
 	}
-	node, clients, latest, disk := s.node.Load(), s.resp.Stats(), s.view.Latest(), machine.SpaceOf(s.cfg.DataDir)
+	node, clients, latest, disk := s.Node, s.Port.Stats(), s.View.Latest(), machine.SpaceOf(s.DataDir)
 	status, engine, counters := node.Status(context.Background()), node.Group().Store().Stats(), node.Group().Counters()
 	add(gauge, "connected_clients", "Connections on the RESP port.", nil, float64(clients.Clients))
 	add(gauge, "max_clients", "Limit for connections on the RESP port (--max-clients).", nil, float64(clients.MaxClients))
 	add(counter, "rejected_clients_total", "Connections on the RESP port refused because of --max-clients.", nil, float64(clients.Rejected))
 	add(gauge, "client_memory_bytes", "Memory that clients hold: unfinished input, commands that wait, unread replies. --client-memory bounds it.", nil, float64(clients.Memory))
 	add(counter, "clients_closed_for_memory_total", "Clients closed because all clients together held more than --client-memory, and these held most.", nil, float64(clients.Evicted))
-	add(gauge, "ready", "1 if /readyz says that the node is ready.", nil, truth(s.ready(context.Background()) == nil))
-	add(gauge, "insecure", "1 if the node lets in whoever reaches its ports (--insecure).", nil, truth(status.Insecure))
+	add(gauge, "ready", "1 if /readyz says that the node is ready.", nil, Truth(s.Ready(context.Background()) == nil))
+	add(gauge, "insecure", "1 if the node lets in whoever reaches its ports (--insecure).", nil, Truth(status.Insecure))
 	add(gauge, "filesystem_free_bytes", "Free bytes where the data is.", nil, float64(disk.Free))
 	add(gauge, "filesystem_size_bytes", "Size of the file system where the data is.", nil, float64(disk.Size))
 	add(gauge, "last_backup_timestamp_seconds", "When the last verified backup of this node ended; 0: never. For a cluster, take the maximum.", nil, float64(max(status.LastBackup.Unix(), 0)))
-	add(gauge, "writes_possible", "1 if this node reaches a leader that has a majority for writes.", group, truth(latest.Writes))
+	add(gauge, "writes_possible", "1 if this node reaches a leader that has a majority for writes.", group, Truth(latest.Writes))
 	add(gauge, "failure_tolerance", "How many more nodes may fail before writes stop.", group, float64(latest.CanLose))
-	add(gauge, "is_leader", "1 on the node that leads and serves.", group, truth(node.Group().IsLeader()))
+	add(gauge, "is_leader", "1 on the node that leads and serves.", group, Truth(node.Group().IsLeader()))
 	add(counter, "elections_won_total", "How often this node has become the leader.", group, float64(counters.Elected.Load()))
 	add(gauge, "leader_silence_seconds", "Time since this node last heard from the leader; -1: never.", group, max(float64(status.LastContactMS)/1000, -1))
 	add(gauge, "term", "Raft's current term.", group, float64(status.Term))
@@ -74,7 +56,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "proposer_queue_bytes", "Bytes of writes that wait for the proposer.", group, float64(node.Group().QueueBytes()))
 	add(counter, "overloaded_total", "Operations refused because the proposer's queue was full.", group, float64(counters.Overloaded.Load()))
 	add(counter, "linearizable_reads_total", "Batches of reads that waited for a confirmation round.", group, float64(counters.Reads.Load()))
-	follower := s.forwarding
+	follower := s.Forwarding
 	add(counter, "follower_reads_total", "Linearizable reads that this node has answered from its own data while another node led.", group, float64(follower.ReadsHere.Load()))
 	add(counter, "follower_reads_forwarded_total", "Linearizable reads that this node has left to the leader: it lagged, a key had expired, or the command needs the leader.", group, float64(follower.ReadsForwarded.Load()))
 	add(counter, "forward_messages_total", "Messages with writes and a receipt that this node has sent to a leader.", group, float64(follower.Messages.Load()))
@@ -105,22 +87,22 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "pending_entries", "Log entries that are stored but not committed yet.", group, float64(engine.Pending))
 	add(counter, "merges_total", "Merges done.", group, float64(engine.Merges))
 	add(counter, "merged_bytes_total", "Bytes written by merges.", group, float64(engine.MergedBytes))
-	add(gauge, "disk_full", "1 while writes are refused for want of space.", group, truth(engine.DiskFull))
+	add(gauge, "disk_full", "1 while writes are refused for want of space.", group, Truth(engine.DiskFull))
 
 	silence := describe("peer_silence_seconds", "Time since this node last had an answer from a member.", group, "member")
 	behind := describe("peer_behind_entries", "Log entries that a member has not applied, as the leader counts them.", group, "member")
-	for member, peer := range s.view.Peers() {
+	for member, peer := range s.View.Peers() {
 		to <- prometheus.MustNewConstMetric(silence, gauge, time.Since(peer.Answered).Seconds(), member)
 		if peer.Known {
 			to <- prometheus.MustNewConstMetric(behind, gauge, float64(peer.Behind), member)
 		}
 	}
 	commands := describe("commands_total", "Commands from clients of this node, by name and outcome; not those about connections.", nil, "command", "outcome")
-	s.resp.EachCommand(func(name, outcome string, n uint64) {
+	s.Port.EachCommand(func(name, outcome string, n uint64) {
 		to <- prometheus.MustNewConstMetric(commands, counter, float64(n), name, outcome)
 	})
 	batches := describe("batch_seconds", "Time from reading a connection's pipelined commands to having all replies; kind is write if one of them is a write.", nil, "kind")
-	reads, writes := s.resp.BatchTimes()
+	reads, writes := s.Port.BatchTimes()
 	to <- prometheus.MustNewConstHistogram(batches, reads.Count, reads.Seconds, reads.Buckets, "read")
 	to <- prometheus.MustNewConstHistogram(batches, writes.Count, writes.Seconds, writes.Buckets, "write")
 	buckets := make(map[float64]uint64, len(bitcask.SyncBuckets))
@@ -132,16 +114,13 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	syncs := describe("log_sync_seconds", "Time of one sync of the log.", group)
 	to <- prometheus.MustNewConstHistogram(syncs, engine.Syncs.Count, engine.Syncs.Seconds, buckets)
 	info := describe("info", "1; the labels say what runs here.", nil, "version", "node", "cluster_id")
-	to <- prometheus.MustNewConstMetric(info, gauge, 1, s.cfg.Version, s.cfg.ID, node.ClusterID())
+	to <- prometheus.MustNewConstMetric(info, gauge, 1, s.Version, s.Name, node.ClusterID())
 }
 
-func truth(v bool) float64 {
+// Truth returns the value of a gauge that says yes or no.
+func Truth(v bool) float64 {
 	if v {
 		return 1
 	}
 	return 0
 }
-
-// BackupMark is the file that "raftcask cask backup" leaves in a node's directory. The file's
-// modification time is the time of the backup.
-const BackupMark = lastbackup.File
