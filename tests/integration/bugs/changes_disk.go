@@ -1,0 +1,59 @@
+package main
+
+// What is on disk when a write is acknowledged.
+var diskChanges = []change{
+	// A leader answers reads after a sync of its log has failed.
+	{"reads-after-a-failed-sync", "cluster TestReadAfterAFailedSyncShowsNoValueThatChangesLater", `later the key became`, edits{
+		{"cluster/group.go", `s.readyTerm.Store(0)`, ``},
+	}},
+	// Without a free inode, Open takes the manifest for durable.
+	{"manifest-without-inodes", "bitcask TestWriteOnADiskWithoutInodesSurvivesAPowerLoss", `should be "the restart"`, edits{
+		{"bitcask/internal/disk/manifest.go", `err := changeName(fs, dir, spares); err != nil`, `err := changeName(fs, dir, nil); err != nil && false`},
+	}},
+	// The snapshot of a quiet node keeps the segments of deleted keys.
+	{"snapshot-pins-for-ever", "cluster TestQuietNodeGivesBackTheDiskOfDeletedKeys", `not given back`, edits{
+		{"cluster/snapshots.go", `stats.LogBytes < due && !pinning`, `stats.LogBytes < due`},
+	}},
+	// A full disk whose keys have all expired stays full.
+	{"expired-keys-fill-the-disk", "bitcask TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom", `deletes are still refused`, edits{
+		{"bitcask/merge.go", `s.makeRoom(s.ctx, s.worthNow())`, `s.makeRoom(s.ctx, worthOnFullDisk)`},
+	}},
+	// After a failed sync of a merge, a node counts as healthy until the next write.
+	{"failed-sync-in-the-background", "cluster TestFailedSyncInTheBackgroundEndsAQuietNode", `goes on`, edits{
+		{"cluster/session.go", `g.logFailed(err)`, ``},
+	}},
+	// A node goes on after a failed fsync (fsyncgate).
+	{"failed-sync-goes-on", "tests/integration TestFailedSyncEndsItsNode", `a sync of which failed`, edits{
+		{"cluster/group.go", `logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed,`, `logs.OnDiverged, logs.CanLack =`},
+		{"cluster/session.go", `g.logFailed(err)`, ``},
+	}},
+	// Entries are acknowledged when they are written, and are never synced.
+	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{
+		{"bitcask/log.go", `if err := seg.File.Sync(); err != nil {`, `if err := error(nil); err != nil {`},
+	}},
+	// The directory is not synced after the manifest was replaced or a segment was created.
+	{"no-directory-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{
+		{"bitcask/internal/disk/manifest.go", `if err := fs.SyncDir(dir); err != nil {
+		return &SyncError{Err: fmt.Errorf("sync %s: %w", dir, err)}
+	}
+	return nil`, `return nil`},
+		{"bitcask/internal/disk/segment.go", `if err := fs.SyncDir(dir); err != nil {`, `if err := error(nil); err != nil {`},
+	}},
+	// A leader counts the answers of followers to an entry that is not on its own disk yet.
+	{"answers-overtake-the-leaders-disk", "cluster TestPowerCutBetweenWriteAndSync", `the leader can still lose it`, edits{
+		{"cluster/internal/saferaft/transport.go", `return t.log.Await(mark)`, `_ = mark
+	return nil`},
+	}},
+	// A deposed leader tells the next leader that it has entries that are not on its disk yet.
+	{"deposed-leader-claims-too-much", "cluster TestDeposedLeaderClaimsOnlyWhatItHasSynced", `can still lose`, edits{
+		{"cluster/internal/saferaft/overlap.go", `return l.Await(l.Mark())`, `return nil`},
+	}},
+	// The only voter of a cluster acknowledges writes that are not on its disk yet.
+	{"only-voter-syncs-late", "cluster TestOnlyVoterSyncsFirst", `the only voter can still lose it`, edits{
+		{"cluster/group.go", `return len(others) > 0`, `return len(others) >= 0`},
+	}},
+	// A leader commits a smaller configuration that is not on its own disk yet.
+	{"shrinks-before-the-sync", "cluster TestOnlyVoterSyncsFirst", `while the cluster shrinks to a voter that can still lose it`, edits{
+		{"cluster/internal/saferaft/overlap.go", `entries[0].Type != raft.LogConfiguration && `, ``},
+	}},
+}

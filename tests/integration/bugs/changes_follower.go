@@ -1,0 +1,111 @@
+package main
+
+// Receipts, and reads on followers.
+var followerChanges = []change{
+	// A message that arrives after its sender has settled it still runs.
+	{"settled-message-runs", "internal/server/executor TestWriteLeavesALeaderThatHangs", `want "1"`, edits{
+		{"internal/server/executor/received.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case last.Closed && false:`},
+	}},
+	// Only a message's last entry has the receipt, although its first one may be committed alone.
+	{"receipt-in-last-entry", "internal/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
+		{"cluster/propose/request.go", `tx.seal()`, `if r.evaluated == r.end { tx.seal() }; tx.witness = nil`},
+	}},
+	// FLUSHALL deletes the receipts, so a repeated write runs again.
+	{"flush-drops-receipts", "internal/server/executor TestFlushKeepsReceipts", `want \(integer\) 2`, edits{
+		{"cluster/propose/receipts.go", `_, leveled := tx.Lookup(keyspace.Level); !leveled`, `true`},
+	}},
+	// A receipt for which FLUSHALL had no room looks like a write that never ran.
+	{"dropped-receipt-proves", "internal/server/executor TestFullDisksTakeDeletesAndFlushWithReceipts", `want NORECEIPT`, edits{
+		{"cluster/propose/receipts.go", `tx.Lookup([]byte(kind)); dropped`, `tx.Lookup([]byte(kind)); dropped && false`},
+	}},
+	// A follower reports an expired key as missing, and no entry deletes the key.
+	{"follower-expires-alone", "internal/server/executor TestExpiredKeyIsLeftToTheLeader", `slower clock`, edits{
+		{"internal/server/executor/here.go", `r.SawExpired() || reply.IsErr()`, `reply.IsErr()`},
+	}},
+	// A follower reads before it has applied the read index.
+	{"follower-reads-behind", "internal/server TestFollowerThatLagsLeavesReadsToTheLeader", `cannot apply the last write`, edits{
+		{"cluster/readindex.go", `applied < point.index {`, `false {`},
+	}},
+	// A follower that has caught up shows data to a user who has just lost the right to it.
+	{"read-by-old-users", "internal/dispatch TestReadIsJudgedByTheUsersThatItsDataHas", `want \(error\) TRYAGAIN`, edits{
+		{"internal/dispatch/batch.go", `&& !c.mayStill(calls)`, `&& false`},
+	}},
+	// A leader answers a read before it has applied a write that a follower has shown.
+	{"leader-reads-behind", "cluster TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows", `would answer with the old value`, edits{
+		{"cluster/feed.go", `if index <= g.AppliedIndex() {`, `if true {`},
+	}},
+	// A read takes the answer to a question that had left before the read began.
+	{"answer-to-an-earlier-question", "cluster/internal/confirm TestReadIsServedByARoundThatBeganAfterIt", `a round that had begun before it`, edits{
+		{"cluster/internal/confirm/coalesce.go", `now.err = ask()`, `c.mu.Lock(); c.next = now; c.mu.Unlock()
+		now.err = ask()
+		c.mu.Lock(); c.next = nil; c.mu.Unlock()`},
+	}},
+	// A leader that is cut off names a read index without asking the majority.
+	{"read-index-unconfirmed", "cluster TestLeaderThatIsCutOffKnowsNoAge", `would be told`, edits{
+		{"cluster/staleness.go", `held == nil || !held() {`, `held == nil && false {`},
+	}},
+	// A follower that has helped to elect the next leader reads by the word of the deposed one.
+	{"claim-of-any-term", "cluster/internal/confirm TestClaimHoldsOnlyWithTheLeadersTermAndVoters", `a later term: `, edits{
+		{"cluster/internal/confirm/witnesses.go", `term == c.Term &&`, `term != 0 &&`},
+	}},
+	// A follower counts a majority among voters that the cluster no longer has.
+	{"claim-of-any-voters", "cluster/internal/confirm TestClaimHoldsOnlyWithTheLeadersTermAndVoters", `fewer voters: `, edits{
+		{"cluster/internal/confirm/witnesses.go", `sorted(c.Voters))`, `sorted(append(voters, self)))`},
+	}},
+	// A read replica counts itself towards the majority.
+	{"replica-as-witness", "cluster/internal/confirm TestFollowerNeedsAMajorityOfWitnesses", `a replica and the leader: `, edits{
+		{"cluster/internal/confirm/witnesses.go", `counted := len(c.Voters) - len(others)`, `counted := 2`},
+	}},
+	// A follower and a leader that are cut off from the majority together answer reads.
+	{"read-without-witnesses", "cluster TestReadOnAFollowerNeedsAMajorityButNoRound", `two of five`, edits{
+		{"cluster/readindex.go", `|| missed == nil {`, `|| missed == nil || true {`},
+	}},
+	// Reads fail while the voter that was the quickest is silent, although a majority would answer.
+	{"only-the-quickest-are-asked", "cluster/internal/confirm TestLostVoterDelaysOneReadALittle", `not confirmed|the first read took`, edits{
+		{"cluster/internal/confirm/poll.go", `time.NewTimer(askRestAfter)`, `time.NewTimer(time.Hour)`},
+	}},
+	// After a read error, half a LEASE REVOKE is applied, and its keys never end.
+	{"half-a-command", "cluster/propose TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne", `has changed data`, edits{
+		{"command/command.go", `t.Abort()`, `_ = t`},
+	}},
+	// A write is taken back because a key's lease cannot be read, and is acknowledged all the same.
+	{"ok-after-a-read-error", "cluster/propose TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne", `has changed nothing`, edits{
+		{"cluster/propose/tx.go", `tx.refusal = fmt.Errorf("%w: %w", ErrNotApplied, err)`, `_ = tx.fail(fmt.Errorf("%w", err))`},
+	}},
+	// A command's error takes the deletion of an expired key back, so the key can return.
+	{"error-revives-an-expired-key", "cluster/propose TestErrorReplyKeepsAnExpiredKeyDeleted", `could come back`, edits{
+		{"cluster/propose/tx.go", `if tx.wrote {`, `if true {`},
+	}},
+	// A read or a read index by the lease does not wait for a write that was reported as unknown.
+	{"lease-overtakes-unknown-writes", "cluster TestReadAfterAnUnknownWriteSettlesIt", `a read by the lease does not wait`, edits{
+		{"cluster/group.go", `|| s.proposer.Settle(ctx) != nil`, ``},
+	}},
+	// A follower whose clock is behind shows a key that has expired at the leader.
+	{"follower-keeps-its-own-time", "internal/server/executor TestExpiredKeyIsLeftToTheLeader", `got "v"; "v"; "v"`, edits{
+		{"cluster/propose/readtime.go", `tx.now = max(tx.now, now)`, ``},
+	}},
+	// A follower answers reads below feature level 1, where the leader's own reads may lag.
+	{"follower-reads-below-the-level", "tests/integration TestBelowTheLevelFollowersForwardAsBefore", `[1-9]\d* reads on the follower`, edits{
+		{"internal/server/executor/executor.go", `if e.hasLevel() {`, `if e.hasLevel() || first(calls, command.Write) == len(calls) {`},
+	}},
+	// A deposed leader acknowledges a write although another entry has taken its place.
+	{"fate-of-another-entry", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with <nil>`, edits{
+		{"cluster/fate.go", `return log.Term == term &&`, `return true ||`},
+	}},
+	// A deposed leader does not look for its writes in the next leader's log.
+	{"fate-stays-unknown", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with .*outcome unknown`, edits{
+		{"cluster/propose/doubt.go", `p.opts.Fate == nil`, `true`},
+	}},
+	// A write whose entry ends a snapshot counts as dropped, and runs again.
+	{"fate-at-the-end-of-a-snapshot", "cluster TestWriteAtTheEndOfASnapshotIsNotReportedAsDropped", `is reported as dropped`, edits{
+		{"cluster/fate.go", `log.Type != raft.LogCommand`, `false`},
+	}},
+	// Clients that a long reply has pushed out of a shared message queue up behind the next one.
+	{"long-replies-crowd-out", "internal/server/executor TestClientsWithLongRepliesCrowdNobodyOut", `could not be reached`, edits{
+		{"internal/server/executor/forward.go", `if !p.leftOut {`, `if true {`},
+	}},
+	// A client whose time is almost over shares a message, and the others are refused with it.
+	{"one-deadline-for-all", "internal/server/executor TestClientWhoseTimeEndsFailsNobodyElse", `got TRYAGAIN`, edits{
+		{"internal/server/executor/forward.go", `time.Until(deadline) < sharedTime`, `false`},
+	}},
+}

@@ -1,0 +1,46 @@
+package main
+
+// Whose data a node has.
+var identityChanges = []change{
+	// A node starts even if its log, its votes or its snapshot are missing.
+	{"start-without-checks", "cluster/datadir TestStartCheckRefusesWhatWasLost", `they were lost`, edits{
+		{"cluster/datadir/startcheck.go", `case st.started && !st.hasData():`, `case true:
+			return nil
+		case st.started && !st.hasData():`},
+	}},
+	// A node that lost its disk keeps its id, and the vote that an old configuration gives it.
+	{"wiped-node-comes-back", "tests/integration TestEmptiedMachinesGetNoVoteUnderTheirOldNames", `acknowledged writes of|not within`, edits{
+		{"cluster/datadir/identity.go", `return name + "~" + strings.ToLower(rand.Text()[:random])`, `return name`},
+	}},
+	// A damaged node stops when a majority answers, even if the nodes of that majority are damaged
+	// too.
+	{"damaged-nodes-rely-on-each-other", "cluster TestOneDamagedValueOnEachOfTwoNodesStopsNeither", `stopped: bitcask: corrupt`, edits{
+		{"cluster/damage.go", `if c.checkSuccessor(id, 0, needed) == nil && c.answers[id].Impaired == "" {`, `if _, answers := c.answers[id]; answers {`},
+	}},
+	// Nobody compares the digests of two logs.
+	{"logs-may-differ", "cluster TestNodeWhoseLogDiffersStops", `the node whose log differs goes on`, edits{
+		{"cluster/copies.go", `err = g.logs.CheckEntries(req.PrevLogTerm, req.Entries)`, ``},
+	}},
+	// A node accepts a snapshot from a log that lacks entries which this node knows to be
+	// committed.
+	{"snapshot-of-another-log", "cluster TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft", `the node whose log differs goes on`, edits{
+		{"fsm/snapshots.go", `logs.checkSnapshot)`, `func([]byte) error { return nil })`},
+	}},
+	// Two processes run from copies of one directory.
+	{"copies-run-on", "tests/integration TestCopyOfANodeStops", `the copy ends with code`, edits{
+		{"cluster/copies.go", `case later || term == ownTerm && index == ownIndex && run < n.run:`, `case false && later:`},
+	}},
+	// Of two copies of a node, the one that has applied more continues, not the one that has
+	// acknowledged more.
+	{"copy-with-less-goes-on", "cluster TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy", `it stops`, edits{
+		{"cluster/copies.go", `if g.logs.GetLog(g.store.LastIndex(), &last) == nil {`, `if false {`},
+	}},
+	// A node starts with the votes of another one.
+	{"swapped-data", "cluster TestSwappedDataIsRefused", `of the other`, edits{
+		{"cluster/group.go", `datadir.ClaimVotes(g.stable, dir, g.nodeID)`, `error(nil)`},
+	}},
+	// A node starts with the log of another one.
+	{"log-of-another-node", "cluster TestSwappedDataIsRefused", `cask of the other`, edits{
+		{"cluster/group.go", `datadir.ClaimLog(g.stable, dir, g.store)`, `error(nil)`},
+	}},
+}

@@ -1,0 +1,36 @@
+package main
+
+// Who leads.
+var leaderChanges = []change{
+	// A leader whose disk hangs goes on with its heartbeats (hashicorp/raft#503, #614, consul
+	// #22064).
+	{"stalled-leader-keeps-leading", "tests/integration TestLeaderWhoseDiskHangsIsReplaced", `another node leads`, edits{
+		{"cluster/internal/saferaft/transport.go", `if err := t.watch.Stalled(); err != nil {
+		return err
+	}
+	send := t.sendEntries`, `send := t.sendEntries`},
+	}},
+	// A follower answers heartbeats only when its disk has answered, so a slow disk deposes the
+	// leader.
+	{"heartbeats-wait-for-disks", "cluster TestBusyFollowerKeepsItsLeader", `a read while the disk was slow|there was an election`, edits{
+		{"cluster/internal/saferaft/heartbeat.go", `time.NewTimer(heartbeatWait)`, `time.NewTimer(time.Hour)`},
+	}},
+	// A busy follower answers heartbeats for as long as it is busy, even those of leaders that it
+	// does not follow.
+	{"any-leader-is-answered", "cluster/internal/saferaft TestHeartbeatsWaitForRaftOnDoubt", `was answered while raft was busy`, edits{
+		{"cluster/internal/saferaft/heartbeat.go", `if ok && time.Since(t.taken.Get()) < t.watch.limit && t.logs.Follows(string(req.ID), req.Term) {`, `if ok {`},
+	}},
+	// After a pause, a node decides that the others are gone before it has read their messages.
+	{"pauses-cost-the-leader", "tests/integration TestPausedMachineKeepsItsLeader", `pauses, and [0-9]+ elections`, edits{
+		{"cluster/internal/saferaft/patience.go", `return !p.due.IsZero() &&`, `return false &&`},
+	}},
+	// A leader steps down after half a second without an answer, even if answers have been slow
+	// recently.
+	{"fixed-lease", "cluster/internal/saferaft TestLateAnswersKeepAPatientLeader", `i/o timeout`, edits{
+		{"cluster/internal/saferaft/patience.go", `return p.Now() - p.usual`, `return 0`},
+	}},
+	// A voter votes for another node although it has promised the leader not to.
+	{"votes-in-spite-of-a-promise", "cluster TestLeaseEndsBeforeAnotherLeaderWrites", `the old one reads by its lease`, edits{
+		{"cluster/replicas.go", `&& !r.voter.Promised()`, ``},
+	}},
+}

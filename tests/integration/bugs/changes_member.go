@@ -1,0 +1,52 @@
+package main
+
+// Members.
+var memberChanges = []change{
+	// A node agrees to a second set of founders.
+	{"two-promises", "cluster TestNodeKeepsItsPromises", `it agreed to two sets`, edits{
+		{"cluster/bootstrap.go", `case id.Prepared != nil && id.Prepared.ClusterID != set.ClusterID:`, `case false:`},
+	}},
+	// Founding nodes wait for one that has lost its disk.
+	{"founders-wait-for-ever", "cluster TestFoundingSurvivesALostDisk", `clusters: map`, edits{
+		{"cluster/bootstrap.go", `|| !b.succeeded(silent) {`, `|| true {`},
+	}},
+	// A removal is not refused when the remaining voters could not commit writes (consul #5922).
+	{"quorum-may-shrink", "cluster TestRemovalThatWouldLoseQuorumIsRefused", `administer_test.go:\d+: `, edits{
+		{"cluster/administer.go", `if err := c.checkRemoval(id); err != nil {`, `if err := c.checkRemoval(id); err != nil && false {`},
+	}},
+	// A node is told that it was removed before its removal is committed.
+	{"removed-before-it-is-committed", "cluster TestRemovalThatIsNotCommittedHarmsNobody", `takes itself for removed`, edits{
+		{"cluster/electorate.go", `if err := s.barrier(ctx); err != nil {
+		return fmt.Errorf("cannot find out`, `if err := ctx.Err(); err != nil {
+		return fmt.Errorf("cannot find out`},
+	}},
+	// Every standby immediately becomes a voter (consul #5922).
+	{"votes-for-everybody", "tests/integration TestShortLivedNodesDoNotStopTheCluster", `write \d+ of k\d-`, edits{
+		{"cluster/electorate.go", `lost, ready := len(e.lost), len(e.standbys)`, `lost, ready := len(e.lost), len(e.standbys)
+			if ready > 0 {
+				return nil, e.standbys[:1]
+			}`},
+	}},
+	// A node counts as healthy whenever it answers, even while it gets no entries.
+	{"answers-without-entries", "cluster TestHealthNoticesAFollowerWithoutReplication", `health_test.go:\d+: `, edits{
+		{"cluster/internal/saferaft/silence.go", `last := t.Replicated.Get()`, `last := time.Now()`},
+	}},
+	// A node answers for another one that had its address before.
+	{"anybody-answers", "tests/integration TestNodeDoesNotAnswerForTheOneThatLivedThere", `two of five nodes acknowledged a write`, edits{
+		{"transport/hello.go", `if h.To != p.cfg.NodeID {`, `if false {`},
+	}},
+	// A node judges by itself whether it is ready, and does not ask the leader.
+	{"ready-alone", "tests/integration TestRollingRestartByReadyzNeverStopsWrites", `with a full disk is not ready`, edits{
+		{"internal/server/server.go", `return s.view.Fit(time.Now())`, `return nil`},
+	}},
+	// The leader raises the feature level although a client has just stored a key with the reserved
+	// prefix, so that key disappears.
+	{"level-hides-a-stray", "cluster TestStrayThatArrivesWithThePromisesIsNotHidden", `has the level, although`, edits{
+		{"cluster/level.go", `tx.CountKeys().Strays > 0`, `false`},
+	}},
+	// The leader adds a node that cannot read what the cluster writes.
+	{"old-node-joins", "tests/integration TestOldVersionCannotEnterARaisedCluster", `has agreed to feature level`, edits{
+		{"cluster/level.go", `if supported >= promised {`, `if true {`},
+		{"cluster/electorate.go", `if a.OK && a.MaxLevel < level {`, `if false {`},
+	}},
+}

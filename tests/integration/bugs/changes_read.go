@@ -1,0 +1,46 @@
+package main
+
+// Reads.
+var readChanges = []change{
+	// A leader answers reads without asking whether it still leads (etcd #20418; Jepsen on Consul
+	// and etcd, 2014).
+	{"no-confirmation", "tests/integration TestPausedLeaderServesNoStaleRead", `stale read: n\d was paused`, edits{
+		{"cluster/internal/confirm/rounds.go", `err := r.majority(term)`, `var err error`},
+	}},
+	// The same fault as above, but only the check of the history can notice it.
+	{"no-confirmation-history", "tests/integration/chaos TestHistoryWithPausedLeadersIsLinearizable", `explains every answer`, edits{
+		{"cluster/internal/confirm/rounds.go", `err := r.majority(term)`, `var err error`},
+	}},
+	// A leader answers a read although it was deposed while it read.
+	{"read-outlasts-its-leader", "internal/server TestValueThatWasReadDoesNotGoBack", `after that another one read`, edits{
+		{"internal/server/executor/local.go", `l.group.LeaderTerm() != term`, `false`},
+	}},
+	// Read replicas count in the confirmation of a leader, as they do in raft's VerifyLeader.
+	{"non-voters-confirm", "cluster TestNonVotersAreNotAsked", `others \[|a non-voter counts itself`, edits{
+		{"cluster/session.go", `if s.Suffrage != raft.Voter {`, `if false {`},
+	}},
+	// A new leader serves before it has applied what earlier leaders acknowledged (I9).
+	{"no-barrier", "tests/integration TestNewLeaderServesWhatWasAcknowledgedBefore", `stale read: .* was acknowledged`, edits{
+		{"cluster/leadership.go", `err := s.first(ctx, term)`, `go func() { _ = s.first(ctx, term) }()
+			err := ctx.Err()`},
+	}},
+	// A read does not wait for a write that was reported as unknown and may still be applied.
+	{"reads-overtake-unknown-writes", "cluster TestReadAfterAnUnknownWriteSettlesIt", `a read saw .* while the write was on its way`, edits{
+		{"cluster/group.go", `if err := s.proposer.Settle(ctx); err != nil {`, `if err := ctx.Err(); err != nil {`},
+	}},
+	// A connection that watches keys may get stale reads, older than what WATCH saw.
+	{"stale-reads-while-watching", "transport/resp TestReadModeIsThatOfOneConnection", `after .*STALE:250.*STALE:250.*STALE:250`, edits{
+		{"transport/resp/session.go", `mode.Stale && !c.tx.watches()`, `c.mode.Stale`},
+	}},
+	// MGET reads one key after the other, and may show half of an MSET.
+	{"half-an-mset", "cluster TestSimulation", `left .*, and then .* was found`, edits{
+		{"cluster/propose/tx.go", `total := 0`, `if true {
+		return command.GetEach(tx, keys, maxBytes)
+	}
+	total := 0`},
+	}},
+	// Values are served without looking at their checksum.
+	{"reads-without-checksum", "tests/integration TestFlippedBitsAreNeverServed", `GET returned`, edits{
+		{"bitcask/internal/disk/mapping.go", `binary.LittleEndian.Uint32(head); sum != want {`, `binary.LittleEndian.Uint32(head); false {`},
+	}},
+}

@@ -1,0 +1,26 @@
+package main
+
+// Streams, and moving from Redis.
+var streamChanges = []change{
+	// XREADGROUP delivers from its first streams although its reply is refused.
+	{"refused-reply-delivers", "command TestTooLongAReplyDeliversNothing", `entries are pending`, edits{
+		{"command/stream_read.go", `if entries := g.deliverNew(&r, &size); len(entries) > 0 {`, `if entries := g.deliverNew(&r, &size); len(entries) > 0 {
+				g.saveIfChanged()`},
+	}},
+	// A claimed entry stays with its old consumer too.
+	{"claim-keeps-old-owner", "command TestGroupsAgreeWithAModel", `step \d+: `, edits{
+		{"command/stream_tree.go", `if p.ownerNumber != 0 {`, `if p.ownerNumber < 0 {`},
+	}},
+	// A small payload makes the leader unpack hundreds of megabytes.
+	{"payload-unpacks-freely", "command/internal/rdb TestSmallPayloadAllocatesLittle", `one long string`, edits{
+		{"command/internal/rdb/collection.go", `if n > uint64(d.maxBytes-d.unpacked) {`, `if false {`},
+	}},
+	// A collection that leaves Redis while it is copied arrives as its first part.
+	{"import-publishes-a-part", "cmd/internal/fromredis TestPartOfAKeyNeverPassesForTheWhole", `the source has lost the key`, edits{
+		{"cmd/internal/fromredis/import.go", `if err == nil && kind != k.kind {`, `if err == nil && kind == nil {`},
+	}},
+	// A blocking pop of the SDK hangs up when its context ends, and the element is lost.
+	{"pop-hangs-up", "client TestPopReturnsWhatTheNodeTookAfterTheContextEnded", `context canceled`, edits{
+		{"client/collections.go", `context.WithTimeout(context.WithoutCancel(ctx), wait`, `context.WithTimeout(ctx, wait`},
+	}},
+}

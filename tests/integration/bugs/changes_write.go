@@ -1,0 +1,84 @@
+package main
+
+// Writes.
+var writeChanges = []change{
+	// An entry has effects although it was evaluated in another term than the one in which it is
+	// stored.
+	{"entries-of-another-term", "fsm TestEntryOfAnotherTermIsToldNotApplied", `a is "stale"`, edits{
+		{"bitcask/internal/disk/entry.go", `void := validIn != 0 &&`, `void := false &&`},
+	}},
+	// The proposer evaluates commands on top of the effects of a lost entry of an earlier term.
+	{"overlay-survives-its-term", "cluster/propose TestNothingIsEvaluatedOnTopOfALostEntry", `of a lost entry`, edits{
+		{"cluster/propose/proposer.go", `b.overlay, b.epoch = p.newOverlay(), p.epoch`, `b.epoch = p.epoch`},
+	}},
+	// A write whose leader was lost is reported as not applied.
+	{"unknown-is-a-no", "cluster/propose TestOutcomeOfEntriesInFlight", `got .*not applied`, edits{
+		{"cluster/propose/errors.go", `leadership was lost while the write was being replicated", ErrUnknown`, `leadership was lost while the write was being replicated", ErrNotApplied`},
+	}},
+	// A forwarded request is handled however late it arrives, also when its client was told UNKNOWN
+	// and has gone on.
+	{"late-requests-are-handled", "tests/integration TestUnknownWriteIsNotAppliedLater", `the counter is 3, want 2`, edits{
+		{"transport/serve.go", `context.WithDeadline(ctx, s.accepted.Add(f.time))`, `context.WithTimeout(ctx, time.Minute)`},
+	}},
+	// The proposer does not remember which keys were written to, so a watched key may be created
+	// and deleted unseen.
+	{"absent-keys-are-not-watched", "cluster/propose TestWatchNoticesEveryWrite", `EXEC answers .empty.; the key has changed: true`, edits{
+		{"cluster/propose/tx.go", `return tx.overlay.writtenSince(key, index)`, `return false`},
+	}},
+	// A script that raises an error or is stopped leaves behind what it wrote before, as in Redis.
+	{"failed-script-keeps-its-writes", "command/eval TestErrorTakesBackWhatAScriptDid", `redis.call.'set', 'a', 1. error.'no'.: .*, and there are 2 keys`, edits{
+		{"command/eval/engine.go", `return keep && r.stopped == nil && bounded.Refusal() == nil`, `return true`},
+	}},
+	// A leader whose proposer is stuck in one operation keeps its leadership, and takes no writes.
+	{"stuck-proposer-keeps-leading", "cluster TestLeaderWhoseProposerIsStuckIsReplaced", `the stuck node still leads`, edits{
+		{"cluster/leadership.go", `looks++; looks == stuckLooks`, `looks++; false`},
+	}},
+	// Large writes follow each other without a pause, however many small ones wait.
+	{"large-writes-without-pauses", "cluster/propose TestFewSmallWritesMeetALargeOne", `small writes waited for a large one, more than one in a hundred`, edits{
+		{"cluster/propose/pace.go", `return now.Sub(p.ended) >=`, `return true || now.Sub(p.ended) >=`},
+	}},
+	// The proposer looks up all keys of a DEL while everybody waits for it.
+	{"long-deletes-hold-everybody-up", "internal/server/executor TestDeleteOfManyKeysHoldsNobodyUp", `the proposer looked up [0-9]+ keys`, edits{
+		{"internal/server/executor/turns.go", `if len(call.Args) <= heavyKeys ||`, `if true ||`},
+	}},
+	// Keys expire by the wall clock of the machine that leads.
+	{"clock-may-jump", "tests/integration TestClockThatJumpsChangesNoExpiry", `s clock jumped by `, edits{
+		{"cluster/internal/clock/clock.go", `return time.Unix(0, c.line.Load().at(c.steady()))`, `return c.wall()`},
+	}},
+	// The expiry of a new key is counted from the leader's guess of the time, and the right time
+	// may be later.
+	{"lives-by-a-guess", "cluster TestKeyWrittenWhileAClockIsSlowLivesOn", `live for 4 minutes is gone`, edits{
+		{"cluster/propose/proposer.go", `b.now+doubt`, `b.now+0*doubt`},
+	}},
+	// A stale read is answered while keys are watched, and EXEC overwrites a newer value.
+	{"stale-read-under-watch", "transport/resp TestNoStaleReadUnderWatch", `got `, edits{
+		{"transport/resp/session.go", `"raftcask|read" && c.tx.watches()`, `""`},
+	}},
+	// A client that is being closed gets UNKNOWN while its write can still be applied.
+	{"unknown-before-the-close", "transport/resp TestClientThatIsClosedGetsNoEarlyUnknown", `the client got`, edits{
+		{"internal/dispatch/client.go", `c.from.Disconnect()`, `c.cut(command.ErrGone)
+		c.from.Disconnect()`},
+	}},
+	// All reads of a pipeline judge expiry by the time at which the first one began.
+	{"one-time-for-a-pipeline", "cluster TestKeyThatExpiresDuringAPipelineStaysGone", `and GET returns it`, edits{
+		{"cluster/propose/tx.go", `tx.now = max(tx.now, tx.store.Now())`, ``},
+	}},
+	// The cluster's clock jumps when most wall clocks have contradicted it for ten minutes.
+	{"clock-follows-a-majority", "cluster TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows", `after the correction, the key has`, edits{
+		{"cluster/internal/clock/clock.go", `c.wrong = behind`, `c.wrong = min(0, behind)
+		c.forward(behind)`},
+	}},
+	// KEYS leaves out keys that have expired by the leader's clock. By the clock of the next
+	// leader, they may still live.
+	{"keys-by-the-clock", "cluster TestKeyThatKEYSLeftOutStaysGone", `the key was gone, and is back`, edits{
+		{"cluster/propose/tx.go", `!expired(it.ExpireAt, logged)`, `!expired(it.ExpireAt, max(logged, tx.now))`},
+	}},
+	// Writes reach raft although no majority has room for them.
+	{"writes-to-full-disks", "cluster TestReadsGoOnWhileDisksAreFull", `a read is refused|to full disks ended with|not within`, edits{
+		{"cluster/fulldisks.go", `return max(s.watchedStore.Fullness(), bitcask.Fullness(s.session.fullness.Load()))`, `return bitcask.HasRoom`},
+	}},
+	// The cluster follows the median of the wall clocks also when no majority agrees with it.
+	{"one-clock-decides", "cluster/internal/clock TestTwoNodesThatDisagree", `the time of day is 1h`, edits{
+		{"cluster/internal/clock/clock.go", `agree > voters/2`, `agree > 0`},
+	}},
+}
