@@ -40,13 +40,22 @@ type rule struct {
 
 var rules = []rule{
 	{
-		packages: "internal/...",
-		reason:   "internal packages are the ground floor: everything may stand on them, they stand on the standard library",
+		packages: "internal/sys/...",
+		reason:   "these packages serve the machine: everything may use them, and they use the standard library",
+	},
+	{
+		packages: "internal/data/...",
+		reason:   "the forms of stored data are shared by the engine, the commands and the cluster, so they are below them all",
 	},
 	{
 		packages: "internal/sys/certs",
 		own:      []string{"internal/sys/input"},
 		reason:   "the SDK reads certificates too, so it needs nothing but files",
+	},
+	{
+		packages: "internal/sys/machine",
+		others:   []string{xSys},
+		reason:   "it asks the operating system, and nobody else",
 	},
 	{
 		packages: "internal/sys/buffer",
@@ -132,7 +141,7 @@ var rules = []rule{
 	},
 	{
 		packages: "fsm",
-		own:      []string{"bitcask", "internal/..."},
+		own:      []string{"bitcask", "internal/data/...", "internal/sys/..."},
 		others:   []string{raft},
 		reason:   "the adapters join the engine to Raft and nothing else: who leads, and who asks, is not their business",
 	},
@@ -178,7 +187,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/propose",
-		own:      []string{"fsm", "bitcask", "command", "internal/..."},
+		own:      []string{"fsm", "bitcask", "command", "internal/data/...", "internal/sys/..."},
 		others:   []string{raft},
 		reason:   "operations become entries: it needs what they see and what raft answers, and no network",
 	},
@@ -190,7 +199,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/datadir",
-		own:      []string{"cluster/votes", "cluster/internal/saferaft", "fsm", "bitcask", "internal/..."},
+		own:      []string{"cluster/votes", "cluster/internal/saferaft", "fsm", "bitcask", "internal/data/...", "internal/sys/..."},
 		others:   []string{raft, uuid},
 		reason:   "a data directory is judged and recovered without a running node, and without the others",
 	},
@@ -213,9 +222,13 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/internal/saferaft",
-		own:      []string{"fsm", "bitcask", "internal/..."},
+		own:      []string{"cluster/internal/trace", "fsm", "bitcask", "internal/data/...", "internal/sys/..."},
 		others:   []string{raft, hclog, kcompress},
 		reason:   "the guards around raft know raft and the log; what they need of the cluster, they ask through interfaces",
+	},
+	{
+		packages: "cluster/internal/trace",
+		reason:   "it only collects the moments of one write",
 	},
 	{
 		packages: "cluster/votes",
@@ -225,19 +238,19 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster",
-		own:      []string{"cluster/propose", "cluster/datadir", "cluster/votes", "cluster/internal/...", "fsm", "bitcask", "command", "internal/..."},
+		own:      []string{"cluster/propose", "cluster/datadir", "cluster/votes", "cluster/internal/...", "fsm", "bitcask", "command", "internal/data/...", "internal/sys/..."},
 		others:   []string{raft, hclog, uuid, xSync},
-		reason:   "the cluster reaches its peers through an interface it declares itself; transport implements it, cmd/node joins them",
+		reason:   "the cluster reaches its peers through an interface it declares itself; transport implements it, internal/server joins them",
 	},
 	{
 		packages: "transport",
-		own:      []string{"internal/..."},
+		own:      []string{"internal/data/...", "internal/sys/..."},
 		others:   []string{raft, hclog, xSync},
-		reason:   "the peer port moves bytes between nodes: what they mean belongs to the handlers that cmd/node registers",
+		reason:   "the peer port moves bytes between nodes: what they mean belongs to the handlers that internal/server registers",
 	},
 	{
 		packages: "transport/resp",
-		own:      []string{"command", "command/acl", "command/describe", "command/glob", "transport/resp/internal/wire", "internal/..."},
+		own:      []string{"command", "command/acl", "command/describe", "command/glob", "transport/resp/internal/wire", "internal/dispatch/...", "internal/data/...", "internal/sys/..."},
 		others:   []string{xSync},
 		reason:   "the Redis port parses, asks its backend and answers; it does not know that there is a cluster behind it",
 	},
@@ -248,7 +261,7 @@ var rules = []rule{
 	},
 	{
 		packages: "transport/http",
-		own:      []string{"internal/..."},
+		own:      []string{"internal/web", "internal/sys/..."},
 		others:   []string{prometheus, promModel, xSync},
 		reason:   "the HTTP port asks small interfaces that it declares itself",
 	},
