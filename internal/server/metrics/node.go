@@ -75,7 +75,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "segments", "Files of the store.", group, float64(engine.Segments))
 	add(gauge, "disk_bytes", "Bytes of the store's segments. Not included: hints, space allocated ahead (up to 16 MiB), the file RESERVE, which may be as large as a segment, and RESERVE-LOG.", group, float64(engine.DiskBytes))
 	add(gauge, "live_bytes", "Bytes of records that a read can reach.", group, float64(engine.LiveBytes))
-	add(gauge, "damaged_places", "Topology in segments that merges or the scrub found damaged, and that are still there.", group, float64(len(engine.Damage)))
+	add(gauge, "damaged_places", "Places in segments that merges or the scrub found damaged, and that are still there.", group, float64(len(engine.Damage)))
 	add(counter, "scrub_passes_total", "Whole passes of the scrub over the sealed segments.", group, float64(engine.ScrubPasses))
 	add(gauge, "dead_bytes", "Bytes that merges can reclaim.", group, float64(engine.DeadBytes))
 	add(gauge, "tombstone_bytes", "Bytes of deletes that must be kept for now.", group, float64(engine.TombstoneBytes))
