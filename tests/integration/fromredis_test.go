@@ -59,7 +59,7 @@ func TestImportCopiesARunningRedis(t *testing.T) {
 	fillRedis(t, source)
 	mustAll(t, source, "ACL SETUSER hosted on >p@ss ~* +@read +@connection +info -dump -memory", "CONFIG SET requirepass secret")
 	c := harness.StartCluster(t, 3, "--max-value-bytes", "256KiB")
-	harness.Eventually(t, time.Minute, "feature level 1", func() error {
+	harness.Eventually(t, time.Minute, "the feature level", func() error {
 		err, _ := c.Follower().Ask("LLEN", "none").(error)
 		return err
 	})
@@ -148,7 +148,7 @@ func TestImportReadsRedisOverTLS(t *testing.T) {
 	if r.Code != 1 || !strings.Contains(r.Stderr, "the 1 keys of database 20") || c.Nodes[0].Ask("GET", "k") != "v" {
 		t.Errorf("%v", r)
 	}
-	harness.Eventually(t, time.Minute, "feature level 1", func() error {
+	harness.Eventually(t, time.Minute, "the feature level", func() error {
 		err, _ := c.Nodes[0].Ask("SELECT", "5").(error)
 		return err
 	})

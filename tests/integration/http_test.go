@@ -31,7 +31,7 @@ func askHTTP(n *harness.Node, method, path, body string) (answer string, err err
 
 func startWithAPI(t *testing.T, nodes int) *harness.Cluster {
 	c := harness.StartCluster(t, nodes)
-	harness.Eventually(t, harness.ReadyTimeout, "feature level 1", func() error {
+	harness.Eventually(t, harness.ReadyTimeout, "the feature level", func() error {
 		_, err := askHTTP(c.Nodes[0], http.MethodGet, "/v1/kv/?keys", "")
 		return err
 	})

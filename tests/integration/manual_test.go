@@ -23,7 +23,7 @@ func TestFirstClusterPageWorks(t *testing.T) {
 func TestRangesPageWorks(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1)
-	harness.Eventually(t, harness.ReadyTimeout, "feature level 1", func() error {
+	harness.Eventually(t, harness.ReadyTimeout, "the feature level", func() error {
 		if refused, ok := harness.Ask(c.Nodes[0].Resp, "RANGE", "svc/").(error); ok {
 			return refused
 		}

@@ -86,7 +86,7 @@ func TestSDKWorkersLoseNoJobWhenTheLeaderDies(t *testing.T) {
 	const jobs = 300
 	c := harness.StartCluster(t, 3)
 	db := harness.OpenSDK(t, c.Addrs())
-	harness.Eventually(t, time.Minute, "feature level 1", func() error {
+	harness.Eventually(t, time.Minute, "the feature level", func() error {
 		_, err := db.LLen(t.Context(), "list")
 		return err
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-// startOldCluster starts three nodes of the latest release.
+// startOldCluster starts three nodes of release 0.2.
 func startOldCluster(t *testing.T) *harness.Cluster {
 	t.Helper()
 	old := harness.Release(t, "0.2")
@@ -48,7 +48,7 @@ func awaitStatus(t *testing.T, n *harness.Node, want string) {
 	})
 }
 
-// useOldFeatures sends each node, whatever its version, what the latest release offers.
+// useOldFeatures sends each node, whatever its version, what release 0.2 offers.
 func useOldFeatures(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -86,7 +86,7 @@ func TestRollingUpgradeLosesNoCall(t *testing.T) {
 		}
 	}
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 1")
+	awaitStatus(t, last, "feature level 2")
 	if reply := last.Ask("DELPREFIX", "nothing"); reply != int64(0) {
 		t.Errorf("a new command: %v", reply)
 	}
@@ -118,7 +118,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	c.MustWrite("k", 20, c.Nodes...)
 	n := c.Follower()
-	awaitStatus(t, n, "feature level 1")
+	awaitStatus(t, n, "feature level 2")
 	n.Stop()
 	before := filesOf(t, n.Data)
 	n.Program = old
@@ -142,7 +142,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	stranger.Program = old
 	c.Nodes = append(c.Nodes, stranger) // so that it ends with the test
 	stranger.Start()
-	stranger.AwaitLog("has agreed to feature level 1, and this node supports only level 0")
+	stranger.AwaitLog("has agreed to feature level 2, and this node supports only level 0")
 	if id := stranger.ClusterIDOnDisk(); id != "" {
 		t.Errorf("the old version has joined cluster %s", id)
 	}
@@ -190,7 +190,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 	expect(fmt.Sprintf("[1 [%s] %[1]s [0 [%[1]s]]]", key), all...)
 	expect("[1 OK]", []string{"GET", key}, []string{"RENAME", key, "mine"})
 
-	awaitStatus(t, n, "feature level 1")
+	awaitStatus(t, n, "feature level 2")
 	expect("[1 [mine] mine [0 [mine]]]", all...)
 	for _, args := range [][]string{{"GET", key}, {"SET", key, "2"}, {"RENAME", "mine", key}, {"EVAL", "return redis.call('set', ARGV[1], 2)", "0", key}} {
 		if reply := fmt.Sprint(n.Ask(args...)); !strings.Contains(reply, "this key is reserved") {
@@ -198,7 +198,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 		}
 	}
 	expect("[OK 0 [] <nil> [0 []]]", append([][]string{{"FLUSHALL"}}, all...)...)
-	awaitStatus(t, n, "feature level 1")
+	awaitStatus(t, n, "feature level 2")
 	if digest := fmt.Sprint(c.Leader().Ask("RAFTCASK", "DIGEST")); !strings.Contains(digest, `"keys":0`) {
 		t.Errorf("the digest counts hidden keys: %s", digest)
 	}

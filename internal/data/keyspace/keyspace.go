@@ -48,7 +48,8 @@ var (
 //
 //	0  strings, transactions, scripts and users
 //	1  every key with Prefix is hidden
-const KnownLevel = 1
+//	2  the records and messages that came after release 0.3
+const KnownLevel = 2
 
 // FormatLevel returns the value of the key Level.
 func FormatLevel(level int) []byte { return strconv.AppendInt(nil, int64(level), 10) }
