@@ -72,7 +72,9 @@
 // reads and one for writes. A command that may take long, such as KEYS or a large Batch, has a
 // connection for itself.
 //
-// Each connection has two goroutines. Close ends all goroutines of the Client and waits for them.
+// Dial makes a single connection to a single node, for subscriptions and the like.
+//
+// Each connection of a Client has two goroutines. Close ends them all and waits for them.
 package client
 
 import (
@@ -221,6 +223,8 @@ type core struct {
 	opts  Options
 	nodes *topology
 	stats counters
+
+	pinned bool // it serves one Conn, and has no topology
 
 	receipts receipts
 

@@ -84,6 +84,9 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 		{name: "HELLO", args: hello}, {name: "PING"}, {name: "INFO", args: []string{"raft"}},
 		{name: "CLIENT", args: []string{"CAPA", "FAREWELL", "INDEPENDENT"}},
 	}
+	if c.node.core.pinned { // it needs no leader, and its commands must keep their order
+		greeting = []request{greeting[0], {name: "CLIENT", args: []string{"CAPA", "FAREWELL"}}}
+	}
 	if opts.Database != 0 {
 		greeting = append(greeting, request{name: "SELECT", args: []string{number(int64(opts.Database))}})
 	}
@@ -107,6 +110,9 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 			}
 		}
 		replies[i] = reply
+	}
+	if c.node.core.pinned {
+		return view{}, nil
 	}
 	if _, refused := replies[1].(errorReply); !refused && replies[1] != "PONG" {
 		return view{}, fmt.Errorf("%w: PING was answered with %.40v", errProtocol, replies[1])

@@ -66,7 +66,7 @@ func readReply(r *bufio.Reader, depth int) (any, error) {
 		return nil, fmt.Errorf("%w: the answer begins with %.40q", errProtocol, line)
 	}
 	switch kind, text := line[0], line[1:]; kind {
-	case '*', '~', '%':
+	case '*', '~', '%', '>':
 		return readAggregate(r, kind, text, depth)
 	case '$', '=':
 		return readBulk(r, kind, text)

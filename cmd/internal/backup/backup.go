@@ -7,8 +7,8 @@
 // The node holds a checkpoint and serves its bytes (internal/server/admin/backups). The engine
 // copies and verifies them with the code of a local backup. This package joins the two.
 //
-// With --follow it also copies the log (follow.go) into a continuous backup (continuous.go), from which restore
-// replays it (until.go).
+// With --follow it also copies the log (follow.go) into a continuous backup (continuous.go), from
+// which restore replays it (until.go).
 package backup
 
 import (
@@ -247,8 +247,6 @@ func advice(err error) string {
 		return ` (without a leader, "raftcask cask backup" on the node's machine copies what that node has)`
 	case isRefusal(err, "NOAUTH"):
 		return " (give the password with --password-file or " + cli.PasswordVariable + ")"
-	case isRefusal(err, "ERR this port needs TLS"):
-		return " (use --tls, or --tls-ca)"
 	}
 	return ""
 }

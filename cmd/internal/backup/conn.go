@@ -1,15 +1,9 @@
 package backup
 
 import (
-	"bufio"
-	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"strconv"
 	"strings"
 	"time"
 
@@ -20,18 +14,16 @@ const (
 	readBytes = 1 << 20 // the most that a node sends for one request
 	// readAhead is how many requests are on their way while a segment is copied. With a round trip
 	// of 40 ms, they allow 100 MB/s.
-	readAhead     = 4
-	maxReplyBytes = 64 << 20 // the description of a checkpoint has about 150 bytes for each segment
+	readAhead = 4
 )
 
-// conn is one connection to one node. The SDK cannot do this job: it spreads commands over
-// connections, but a backup belongs to one, and behind a load balancer each reaches another node.
+// conn reads a backup from one node. A backup belongs to one connection, and behind a load balancer
+// each connection reaches another node.
 type conn struct {
-	net.Conn
-	in      *bufio.Reader
-	timeout time.Duration // for each reply
-	asked   []part        // requests whose replies are not read yet, oldest first
-	stop    func() bool
+	node    *client.Conn
+	ctx     context.Context // ends the connection
+	timeout time.Duration   // for each reply
+	asked   []part          // requests whose replies are not read yet, oldest first
 }
 
 // part is a range of a segment.
@@ -51,47 +43,27 @@ func isRefusal(err error, prefix string) bool {
 	return ok && strings.HasPrefix(string(reply), prefix)
 }
 
-var (
-	errProtocol = errors.New("the answer is not that of a node: is this its RESP port, and does it need --tls?")
-	errClosed   = errors.New("the node closed the connection")
-)
+var errProtocol = errors.New("the answer is not that of a node: is this its RESP port?")
 
-// dial connects and logs in. The connection closes when ctx ends.
+// dial connects and logs in.
 func dial(ctx context.Context, addr string, o *client.Options) (*conn, error) {
-	plain := &net.Dialer{Timeout: min(o.Timeout, 5*time.Second)}
-	connect := plain.DialContext
-	if o.TLS != nil {
-		connect = (&tls.Dialer{NetDialer: plain, Config: o.TLS}).DialContext
-	}
-	socket, err := connect(ctx, "tcp", addr)
+	one := *o
+	one.Addrs, one.Database, one.DialTimeout = []string{addr}, 0, min(o.Timeout, 5*time.Second)
+	node, err := client.Dial(ctx, one)
 	if err != nil {
-		return nil, err
+		return nil, asRefusal(err)
 	}
-	c := &conn{Conn: socket, in: bufio.NewReader(socket), timeout: o.Timeout}
-	c.stop = context.AfterFunc(ctx, func() { _ = socket.Close() })
-	if err := c.login(o); err != nil {
-		c.close()
-		return nil, err
-	}
-	return c, nil
+	return &conn{node: node, ctx: ctx, timeout: o.Timeout}, nil
 }
 
-func (c *conn) login(o *client.Options) error {
-	if o.Password == "" && o.Username == "" {
-		return nil
-	}
-	user := cmp.Or(o.Username, "default")
-	_, err := c.call("AUTH", user, o.Password)
-	if isRefusal(err, "WRONGPASS") && o.FallbackPassword != "" {
-		_, err = c.call("AUTH", user, o.FallbackPassword)
+func asRefusal(err error) error {
+	if reply, ok := errors.AsType[*client.ServerError](err); ok {
+		return refusal(reply.Text)
 	}
 	return err
 }
 
-func (c *conn) close() {
-	c.stop()
-	_ = c.Close() // every reply that matters was read
-}
+func (c *conn) close() { _ = c.node.Close() } // every reply that matters was read
 
 // call sends a command, and returns its reply.
 func (c *conn) call(args ...string) ([]byte, error) {
@@ -101,12 +73,7 @@ func (c *conn) call(args ...string) ([]byte, error) {
 	if err := c.send(args...); err != nil {
 		return nil, err
 	}
-	reply := new(strings.Builder)
-	err := c.receive(maxReplyBytes, func(n int) error {
-		_, err := io.CopyN(reply, c.in, int64(n))
-		return err
-	})
-	return []byte(reply.String()), err
+	return c.receive()
 }
 
 // read fills p with a part of a segment. After a part of the full length, it asks for the next
@@ -118,16 +85,11 @@ func (c *conn) read(segment uint32, p []byte, offset int64) error {
 			return err
 		}
 		c.asked = c.asked[1:]
-		got := 0
-		err := c.receive(readBytes, func(n int) (err error) {
-			if got, err = io.ReadFull(c.in, p[:min(n, want.length)]); err == nil {
-				_, err = c.in.Discard(n - got)
-			}
-			return err
-		})
+		reply, err := c.receive()
 		if err != nil {
 			return err
 		}
+		got := copy(p[:want.length], reply)
 		if got < want.length {
 			return fmt.Errorf("the node sent %d bytes of segment %d in the place of %d", got, segment, want.length)
 		}
@@ -157,11 +119,7 @@ func (c *conn) ask(want part) error {
 // dropAsked reads the replies to the requests that were sent ahead in vain.
 func (c *conn) dropAsked() error {
 	for ; len(c.asked) > 0; c.asked = c.asked[1:] {
-		err := c.receive(readBytes, func(n int) error {
-			_, err := c.in.Discard(n)
-			return err
-		})
-		if err != nil {
+		if _, err := c.receive(); err != nil {
 			return err
 		}
 	}
@@ -169,52 +127,30 @@ func (c *conn) dropAsked() error {
 }
 
 func (c *conn) send(args ...string) error {
-	b := fmt.Appendf(nil, "*%d\r\n", len(args))
-	for _, arg := range args {
-		b = fmt.Appendf(b, "$%d\r\n%s\r\n", len(arg), arg)
-	}
-	if err := c.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
-		return err
-	}
-	_, err := c.Write(b)
-	return err
+	ctx, cancel := c.withTimeout()
+	defer cancel()
+	return c.node.Send(ctx, args[0], args[1:]...)
 }
 
-// receive reads one reply. If that is a string of n bytes, the function body must read them.
-func (c *conn) receive(most int, body func(n int) error) (err error) {
-	defer func() {
-		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			err = errClosed
-		}
-	}()
-	if err := c.SetReadDeadline(time.Now().Add(c.timeout)); err != nil {
-		return err
+// receive reads a reply that is a string or a status. For a status it returns nil.
+func (c *conn) receive() ([]byte, error) {
+	ctx, cancel := c.withTimeout()
+	defer cancel()
+	reply, err := c.node.Receive(ctx)
+	if err != nil {
+		return nil, asRefusal(err)
 	}
-	line, err := c.line()
-	switch {
-	case err != nil, strings.HasPrefix(line, "+"):
-		return err
-	case strings.HasPrefix(line, "-"):
-		return refusal(line[1:])
+	switch reply := reply.(type) {
+	case []byte:
+		return reply, nil
+	case string:
+		return nil, nil
 	}
-	digits, isString := strings.CutPrefix(line, "$")
-	n, err := strconv.Atoi(digits)
-	if !isString || err != nil || n < 0 || n > most {
-		return errProtocol
-	}
-	if err := body(n); err != nil {
-		return err
-	}
-	if line, err = c.line(); err == nil && line != "" {
-		return errProtocol
-	}
-	return err
+	return nil, errProtocol
 }
 
-func (c *conn) line() (string, error) {
-	line, err := c.in.ReadSlice('\n')
-	if errors.Is(err, bufio.ErrBufferFull) {
-		return "", errProtocol
-	}
-	return strings.TrimRight(string(line), "\r\n"), err
+func (c *conn) withTimeout() (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(c.ctx, c.timeout, errSilent)
 }
+
+var errSilent = errors.New("the node has not answered within --timeout")

@@ -30,9 +30,7 @@ const (
 	lastWords = 3 * time.Second
 	// baseEvery is the age at which a base gets a successor. It limits what a restore replays.
 	baseEvery = 24 * time.Hour
-	// maxLogReply is a full reply of BACKUP-LOG, and one more entry.
-	maxLogReply = entrylog.MaxDataBytes + 8<<20
-	lockFile    = "LOCK"
+	lockFile  = "LOCK"
 )
 
 // follower is one run of "backup --follow". One goroutine copies the log, and another one makes
@@ -244,21 +242,14 @@ func (f *follower) beginLog(g greeting) error {
 
 // pull copies the next entries, and returns their size.
 func (f *follower) pull(c *conn) (size int, err error) {
-	if err := c.send("RAFTCASK", "BACKUP-LOG", fmt.Sprint(f.log.index), fmt.Sprint(f.log.term)); err != nil {
+	records, err := c.call("RAFTCASK", "BACKUP-LOG", fmt.Sprint(f.log.index), fmt.Sprint(f.log.term))
+	if err != nil || len(records) == 0 {
 		return 0, err
 	}
-	var reply bytes.Buffer
-	err = c.receive(maxLogReply, func(n int) error {
-		_, err := io.CopyN(&reply, c.in, int64(n))
-		return err
-	})
-	if err != nil || reply.Len() == 0 {
-		return 0, err
-	}
-	records, last := reply.Bytes(), entrylog.Record{Index: f.log.index}
+	reply, last := bytes.NewBuffer(records), entrylog.Record{Index: f.log.index}
 	var flushes []entrylog.Record
 	for reply.Len() > 0 {
-		r, err := entrylog.Read(&reply)
+		r, err := entrylog.Read(reply)
 		if err != nil || r.Index != last.Index+1 {
 			return 0, fmt.Errorf("entry %d has arrived damaged", last.Index+1)
 		}

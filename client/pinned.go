@@ -1,0 +1,100 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+)
+
+// Conn is one connection to one node, for commands whose state belongs to the connection: a
+// subscription, MONITOR, a backup, or whatever a person types. Unlike a Client, it looks for no
+// leader, repeats nothing, and does not connect again. After any error that is not a *ServerError,
+// the outcome of an unanswered write is unknown, and the Conn is closed.
+//
+// One goroutine may call Send while another one calls Receive. Any goroutine may call Close.
+type Conn struct {
+	conn *conn
+}
+
+// Dial connects to the first of opts.Addrs that accepts the connection and the login. Of the
+// options it uses those for the login, TLS, the database, the name and dialing.
+func Dial(ctx context.Context, opts Options) (*Conn, error) {
+	opts.Addrs = slices.Clone(opts.Addrs)
+	if err := opts.fill(); err != nil {
+		return nil, err
+	}
+	pinned := &core{opts: opts, ctx: ctx, pinned: true}
+	var errs []error
+	for _, addr := range opts.Addrs {
+		n := &node{core: pinned, addr: addr}
+		c, _, err := n.dial()
+		if err == nil {
+			return &Conn{c}, nil
+		}
+		if refused, ok := errors.AsType[loginError](err); ok {
+			err = &ServerError{Command: "HELLO", Text: string(refused.errorReply)}
+		}
+		if len(opts.Addrs) > 1 {
+			err = n.because(err)
+		}
+		errs = append(errs, err)
+	}
+	return nil, errors.Join(errs...)
+}
+
+// Addr returns the address that was dialed.
+func (c *Conn) Addr() string { return c.conn.node.addr }
+
+// Do sends a command, and returns the next reply.
+func (c *Conn) Do(ctx context.Context, name string, args ...string) (any, error) {
+	if err := c.Send(ctx, name, args...); err != nil {
+		return nil, err
+	}
+	reply, err := c.Receive(ctx)
+	if refused, ok := errors.AsType[*ServerError](err); ok {
+		refused.Command = name
+	}
+	return reply, err
+}
+
+// Send sends a command, and does not wait for its reply.
+func (c *Conn) Send(ctx context.Context, name string, args ...string) error {
+	return c.until(ctx, func() error {
+		_, err := c.conn.net.Write(appendCommand(nil, &request{name: name, args: args}))
+		return err
+	})
+}
+
+// Receive returns the next reply or message: nil, string (a status), []byte, int64, float64, bool,
+// []any or map[any]any. An error reply is a *ServerError; inside an array it is an error value.
+func (c *Conn) Receive(ctx context.Context) (reply any, err error) {
+	err = c.until(ctx, func() (err error) {
+		reply, err = readReply(c.conn.in, 0)
+		return err
+	})
+	if text, refused := reply.(errorReply); refused {
+		return nil, &ServerError{Command: "reply", Text: string(text)}
+	}
+	return reply, err
+}
+
+// until runs a read or a write, and closes the connection if that fails or if ctx ends first.
+func (c *Conn) until(ctx context.Context, transfer func() error) error {
+	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+	err := transfer()
+	switch {
+	case !stop():
+		err = context.Cause(ctx)
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		err = fmt.Errorf("%w: %w", errHungUp, err)
+	}
+	if err != nil {
+		_ = c.Close() // err is the error that matters
+	}
+	return err
+}
+
+// Close closes the connection.
+func (c *Conn) Close() error { return c.conn.net.Close() }
