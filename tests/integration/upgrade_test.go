@@ -203,3 +203,53 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 		t.Errorf("the digest counts hidden keys: %s", digest)
 	}
 }
+
+// TestRollingUpgradeFromCollections: release 0.3 has feature level 1. Its features work through
+// every node while the versions are mixed, whichever version leads.
+func TestRollingUpgradeFromCollections(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, 3)
+	for _, n := range c.Nodes {
+		n.Program = harness.Release(t, "0.3")
+	}
+	c.StartAll()
+	c.WaitReady()
+	first, last := c.Nodes[0], c.Nodes[2]
+	awaitStatus(t, first, "feature level 1")
+	lease := fmt.Sprint(first.Ask("LEASE", "GRANT", "600000"))
+	load := harness.StartWriters(t, c, harness.WriterCount)
+	rounds := 0
+	useLevelOne := func() {
+		t.Helper()
+		useOldFeatures(t, c)
+		for _, n := range c.Nodes {
+			rounds++
+			r := harness.DialRedis(t, n.Resp)
+			got := fmt.Sprint([]any{
+				r.Do("SET", "leased", "v", "LEASE", lease), r.Do("PUBLISH", "nobody", "m"), r.Do("SELECT", "2"), r.Do("RPUSH", "jobs", "a"),
+				r.Do("SELECT", "3"), r.Do("ZADD", "z", "1", "m"), r.Do("BZPOPMIN", "z", "1"), r.Do("SET", "k", "v"), r.Do("FLUSHDB"), r.Do("DBSIZE"),
+			})
+			if want := fmt.Sprintf("[OK 0 OK %d OK 1 [z m 1] OK OK 0]", rounds); got != want {
+				t.Errorf("%s answers %s, want %s", n.ID, got, want)
+			}
+			if info := fmt.Sprint(n.Ask("LEASE", "INFO", lease, "KEYS")); !strings.Contains(info, "leased") {
+				t.Errorf("%s says of the lease: %s", n.ID, info)
+			}
+		}
+	}
+	for _, n := range c.Nodes[:2] {
+		load.WaitForProgress(t, 200)
+		changeProgram(t, c, n, "")
+	}
+	for _, leader := range []*harness.Node{last, first} {
+		c.MustChange("transfer", leader.ID, "--addr", first.Resp)
+		useLevelOne()
+		awaitStatus(t, first, "the next level waits: n3 supports only level 1")
+	}
+	changeProgram(t, c, last, "")
+	awaitStatus(t, last, "feature level 2")
+	useLevelOne()
+	last.Ask("LEASE", "REVOKE", lease)
+	load.WaitForProgress(t, 200)
+	load.StopAndCheckAll(t, c.Nodes...)
+}
