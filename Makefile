@@ -38,7 +38,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps test test-all test-kubernetes test-others manifests docs lint lint-console bench-compare bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick test test-all test-kubernetes test-others manifests docs lint lint-console bench-compare bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -59,9 +59,16 @@ $(NFPM):
 deps: ## install the Debian packages that make test-all needs, where missing
 	@.ci/deps
 
+# These packages' short tests start no process and open no socket, so Go's cache of results is right for them.
+QUICK := ./bitcask/... ./fsm ./command/... ./cluster/propose ./cluster/votes ./cluster/internal/clock ./cluster/internal/confirm \
+  ./internal/data/... ./internal/dispatch/... ./internal/server/executor ./internal/web/...
+
+quick: ## the tests without sockets; repeats only those that a change concerns
+	go test -short -vet=off $(QUICK)
+
 # -count=1: some tests run a binary that the cache of results knows nothing of. -vet=off: make lint vets all
 # packages. -p 4: many tests wait for elections, and the processors would be idle meanwhile.
-test: ## the quick tests; they need only Go (about 2 minutes on 2 cores)
+test: ## the short tests, with real clusters; they need only Go (about 2 minutes on 2 cores)
 	go test -short -vet=off -count=1 -p 4 ./tests/integration ./cluster ./...
 
 # The scenarios begin first, because tests/integration/chaos waits for their end. The longest packages follow,
