@@ -98,57 +98,57 @@ func (n *Node) administerOnce(ctx context.Context, req AdminRequest) (AdminResul
 
 // administer carries out a request on the leader, and says how many nodes the cluster can lose
 // afterwards.
-func (n *Node) administer(ctx context.Context, req AdminRequest) (AdminResult, error) {
+func (m *membership) administer(ctx context.Context, req AdminRequest) (AdminResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	result, err := n.carryOut(ctx, req)
+	result, err := m.carryOut(ctx, req)
 	if err == nil && result.Done && req.Op != AdminTransfer {
-		if h := n.health(ctx); h != nil {
+		if h := m.health(ctx); h != nil {
 			result.Message += "; " + h.String()
 		}
 	}
 	return result, err
 }
 
-func (n *Node) carryOut(ctx context.Context, req AdminRequest) (AdminResult, error) {
-	s := n.group.session()
+func (m *membership) carryOut(ctx context.Context, req AdminRequest) (AdminResult, error) {
+	s := m.group.instance()
 	if s == nil {
-		return AdminResult{}, n.group.notLeader()
+		return AdminResult{}, m.group.notLeader()
 	}
 	if _, ok := s.leading(); !ok {
-		return AdminResult{}, n.group.notLeader()
+		return AdminResult{}, m.group.notLeader()
 	}
 	if req.Op == AdminReplace {
-		return n.replace(ctx, s, &req)
+		return m.replace(ctx, s, &req)
 	}
 	id := ""
 	if req.Node != "" || req.Op == AdminRemove {
 		server, ok := req.member(s.servers())
 		if !ok {
-			return AdminResult{}, n.notMember(ctx, s, &req)
+			return AdminResult{}, m.notMember(ctx, s, &req)
 		}
 		id = string(server.ID)
 	}
 	switch req.Op {
 	case AdminRemove:
-		n.mu.Lock()
-		freed := time.Since(n.freed[req.Node]) < freedPause
-		n.mu.Unlock()
-		runs := slices.ContainsFunc(n.addrs.Alive(), func(m gossip.Member) bool { return m.ID == id })
+		m.mu.Lock()
+		freed := time.Since(m.freed[req.Node]) < freedPause
+		m.mu.Unlock()
+		runs := slices.ContainsFunc(m.group.addrs.Alive(), func(node gossip.Member) bool { return node.ID == id })
 		if freed && runs && !req.Exact {
 			return AdminResult{}, fmt.Errorf("%w: %s was removed a moment ago, and a new node of that name has taken its place; to remove that one too, name it %s",
 				ErrNotApplied, req.Node, id)
 		}
-		return n.remove(ctx, s, id)
+		return m.remove(ctx, s, id)
 	case AdminTransfer:
-		return n.transferTo(ctx, s, id)
+		return m.transferTo(ctx, s, id)
 	}
 	return AdminResult{}, fmt.Errorf("%w: the operation %q is not known", ErrNotApplied, req.Op)
 }
 
 // notMember returns errNotMember once it is certain that there is no such member. A node that
 // leaves takes this error as proof that it was removed.
-func (n *Node) notMember(ctx context.Context, s *session, req *AdminRequest) error {
+func (m *membership) notMember(ctx context.Context, s *raftInstance, req *AdminRequest) error {
 	if err := s.barrier(ctx); err != nil {
 		return changeOutcome(err)
 	}
@@ -169,24 +169,24 @@ func (r *AdminRequest) member(servers []raft.Server) (raft.Server, bool) {
 // remove removes a member. It refuses if the remaining voters could not commit. It tells the
 // removed node, which then stops its raft. If the leader is to be removed, it transfers its
 // leadership and returns ErrNotLeader, and the next leader does the rest.
-func (n *Node) remove(ctx context.Context, s *session, id string) (AdminResult, error) {
-	n.changing.Lock()
-	defer n.changing.Unlock()
-	result, err := n.removeLocked(ctx, s, id)
+func (m *membership) remove(ctx context.Context, s *raftInstance, id string) (AdminResult, error) {
+	m.changing.Lock()
+	defer m.changing.Unlock()
+	result, err := m.removeLocked(ctx, s, id)
 	if err == nil {
-		_ = n.arrangeVotes(ctx, s) // a standby may take its place; if this fails, reconcile tries again
+		_ = m.arrangeVotes(ctx, s) // a standby may take its place; if this fails, reconcile tries again
 	}
 	return result, err
 }
 
-// removeLocked removes a member. The caller must hold n.changing.
-func (n *Node) removeLocked(ctx context.Context, s *session, id string) (AdminResult, error) {
-	c := n.examine(ctx, s)
+// removeLocked removes a member. The caller must hold m.changing.
+func (m *membership) removeLocked(ctx context.Context, s *raftInstance, id string) (AdminResult, error) {
+	c := s.examine(ctx)
 	if err := c.checkRemoval(id); err != nil {
 		return AdminResult{}, err
 	}
-	if id == n.ID() {
-		handed, err := n.transferTo(ctx, s, "")
+	if id == m.self {
+		handed, err := m.transferTo(ctx, s, "")
 		if err == nil {
 			err = fmt.Errorf("%w: %s, to be removed", ErrNotLeader, handed.Message)
 		}
@@ -196,17 +196,17 @@ func (n *Node) removeLocked(ctx context.Context, s *session, id string) (AdminRe
 	if err != nil {
 		return AdminResult{}, changeOutcome(err)
 	}
-	n.log.Info("removed a node", "member", id)
-	n.mu.Lock()
-	n.freed[datadir.NameOf(id)] = time.Now()
-	n.mu.Unlock()
+	m.log.Info("removed a node", "member", id)
+	m.mu.Lock()
+	m.freed[datadir.NameOf(id)] = time.Now()
+	m.mu.Unlock()
 	message := datadir.NameOf(id) + " was removed"
-	if _, err := n.ask(ctx, id, controlRequest{Op: opRemoved, ClusterID: n.ClusterID()}); err != nil {
-		n.log.Warn("the removed node does not answer; it will be told when it comes back", "member", id, "error", err)
-		emptied := func(m gossip.Member) bool {
-			return m.ID != id && datadir.NameOf(m.ID) == datadir.NameOf(id) && !m.Removed
+	if _, err := m.group.ask(ctx, id, controlRequest{Op: opRemoved, ClusterID: m.group.clusterID()}); err != nil {
+		m.log.Warn("the removed node does not answer; it will be told when it comes back", "member", id, "error", err)
+		emptied := func(node gossip.Member) bool {
+			return node.ID != id && datadir.NameOf(node.ID) == datadir.NameOf(id) && !node.Removed
 		}
-		if slices.ContainsFunc(n.addrs.Alive(), emptied) {
+		if slices.ContainsFunc(m.group.addrs.Alive(), emptied) {
 			message += "; the new " + datadir.NameOf(id) + ", which has another data directory, takes its place"
 		} else {
 			message += "; " + datadir.NameOf(id) + " does not answer, and will be told when it comes back"
@@ -216,35 +216,35 @@ func (n *Node) removeLocked(ctx context.Context, s *session, id string) (AdminRe
 }
 
 // transferTo makes another node the leader.
-func (n *Node) transferTo(ctx context.Context, s *session, id string) (AdminResult, error) {
-	if id == n.ID() {
+func (m *membership) transferTo(ctx context.Context, s *raftInstance, id string) (AdminResult, error) {
+	if id == m.self {
 		return AdminResult{Done: true, Message: datadir.NameOf(id) + " leads already"}, nil
 	}
-	c := n.examine(ctx, s)
+	c := s.examine(ctx)
 	var err error
 	if id == "" {
-		id, err = c.successor(n.cfg.Limits.CatchUpEntries)
+		id, err = c.successor(m.cfg.Limits.CatchUpEntries)
 	} else {
-		err = c.checkSuccessor(id, n.cfg.Limits.CatchUpEntries, c.applied)
+		err = c.checkSuccessor(id, m.cfg.Limits.CatchUpEntries, c.applied)
 	}
 	if err != nil {
 		return AdminResult{}, err
 	}
-	if err := n.handTo(ctx, s, id); err != nil {
+	if err := m.handTo(ctx, s, id); err != nil {
 		return AdminResult{}, err
 	}
-	return AdminResult{Done: true, Message: fmt.Sprintf("%s handed leadership to %s", datadir.NameOf(n.ID()), datadir.NameOf(id))}, nil
+	return AdminResult{Done: true, Message: fmt.Sprintf("%s handed leadership to %s", datadir.NameOf(m.self), datadir.NameOf(id))}, nil
 }
 
 // handTo transfers the leadership, and returns when this node follows another one.
-func (n *Node) handTo(ctx context.Context, s *session, id string) error {
-	limit, cancel := context.WithTimeout(ctx, n.cfg.Timing.Transfer)
+func (m *membership) handTo(ctx context.Context, s *raftInstance, id string) error {
+	limit, cancel := context.WithTimeout(ctx, m.cfg.Timing.Transfer)
 	defer cancel()
 	if err := s.transfer(limit, id); err != nil {
-		return fmt.Errorf("%w: leadership was not handed to %s: %w; %s is still the leader", ErrNotApplied, datadir.NameOf(id), err, datadir.NameOf(n.ID()))
+		return fmt.Errorf("%w: leadership was not handed to %s: %w; %s is still the leader", ErrNotApplied, datadir.NameOf(id), err, datadir.NameOf(m.self))
 	}
 	for limit.Err() == nil {
-		if leader, _, _, ok := n.group.Leader(); ok && leader != n.ID() {
+		if leader, _, _, ok := m.group.Leader(); ok && leader != m.self {
 			break
 		}
 		wait.For(limit, adminPause)
@@ -255,12 +255,12 @@ func (n *Node) handTo(ctx context.Context, s *session, id string) error {
 // replace does the next step of a replacement. While the new node lacks the log, the result is not
 // Done, and the caller must repeat the request. Once the new node has the log, replace makes it a
 // voter in place of the old node.
-func (n *Node) replace(ctx context.Context, s *session, req *AdminRequest) (AdminResult, error) {
+func (m *membership) replace(ctx context.Context, s *raftInstance, req *AdminRequest) (AdminResult, error) {
 	old, next := req.Node, req.New
 	servers := s.servers()
 	oldServer, isMember := serverNamed(servers, old)
-	m, alive := n.newcomer(servers, next)
-	newServer, hasJoined := findServer(servers, m.ID)
+	node, alive := m.newcomer(servers, next)
+	newServer, hasJoined := findServer(servers, node.ID)
 	if isMember && hasJoined && oldServer.ID == newServer.ID {
 		if !req.Again {
 			return AdminResult{}, fmt.Errorf("%w: %s cannot replace itself; if this member is the new node, nothing is left to do; otherwise start a new node first", ErrNotApplied, old)
@@ -272,24 +272,24 @@ func (n *Node) replace(ctx context.Context, s *session, req *AdminRequest) (Admi
 	}
 	switch {
 	case !isMember && !req.Again:
-		return AdminResult{}, n.notMember(ctx, s, req)
+		return AdminResult{}, m.notMember(ctx, s, req)
 	case !alive:
 		return waiting("no node %q is seen yet: start it with --join", next)
-	case m.Removed:
+	case node.Removed:
 		return AdminResult{}, fmt.Errorf("%w: %q was removed from the cluster: start it with --join and an empty directory", ErrNotApplied, next)
-	case m.NonVoter:
+	case node.NonVoter:
 		return AdminResult{}, fmt.Errorf("%w: %q never votes (--non-voter): restart it without that, then replace %s", ErrNotApplied, next, old)
-	case !hasJoined && isMember && old == next && !n.isNew(ctx, m.ID):
+	case !hasJoined && isMember && old == next && !m.isNew(ctx, node.ID):
 		return waiting("no new node %q answers yet: start it with --join", next)
 	case !hasJoined && isMember && old == next:
-		result, err := n.remove(ctx, s, string(oldServer.ID))
+		result, err := m.remove(ctx, s, string(oldServer.ID))
 		result.Done = false // the new node is not a member yet
 		return result, err
 	case !hasJoined:
 		return waiting("%s is about to join", next)
 	}
-	c := n.examine(ctx, s)
-	if why := c.problem(m.ID, n.cfg.Limits.CatchUpEntries); why != "" {
+	c := s.examine(ctx)
+	if why := c.problem(node.ID, m.cfg.Limits.CatchUpEntries); why != "" {
 		return waiting("%s is not ready yet: it %s", next, why)
 	}
 	votes, odd := newServer.Suffrage == raft.Voter, len(c.voters(""))%2 == 1
@@ -297,13 +297,13 @@ func (n *Node) replace(ctx context.Context, s *session, req *AdminRequest) (Admi
 	var err error
 	switch {
 	case !isMember && !votes && !odd:
-		result, err = n.swap(ctx, s, c, "", m.ID)
+		result, err = m.swap(ctx, s, c, "", node.ID)
 	case !isMember:
 		result.Done = true
 	case oldServer.Suffrage == raft.Voter && !votes:
-		result, err = n.swap(ctx, s, c, string(oldServer.ID), m.ID)
+		result, err = m.swap(ctx, s, c, string(oldServer.ID), node.ID)
 	default:
-		result, err = n.removeReplaced(ctx, s, string(oldServer.ID), req)
+		result, err = m.removeReplaced(ctx, s, string(oldServer.ID), req)
 	}
 	if err != nil || !result.Done {
 		return result, err
@@ -314,9 +314,9 @@ func (n *Node) replace(ctx context.Context, s *session, req *AdminRequest) (Admi
 
 // removeReplaced removes the old node of a replacement whose new node needs no promotion. It counts
 // the voters under the lock, because another change may have removed one meanwhile.
-func (n *Node) removeReplaced(ctx context.Context, s *session, old string, req *AdminRequest) (AdminResult, error) {
-	n.changing.Lock()
-	defer n.changing.Unlock()
+func (m *membership) removeReplaced(ctx context.Context, s *raftInstance, old string, req *AdminRequest) (AdminResult, error) {
+	m.changing.Lock()
+	defer m.changing.Unlock()
 	voters := (&census{servers: s.servers()}).voters("")
 	if slices.Contains(voters, old) && len(voters)%2 == 1 {
 		// The operator has probably named an old voter by mistake. If the new node had got its vote
@@ -324,17 +324,17 @@ func (n *Node) removeReplaced(ctx context.Context, s *session, old string, req *
 		return AdminResult{}, fmt.Errorf("%w: %s has a vote already, so it cannot replace %s: start a new node with --join and name that one; "+
 			"or, if the cluster may survive fewer failures than now, use \"raftcask cluster remove %s\"", ErrNotApplied, req.New, req.Node, req.Node)
 	}
-	result, err := n.removeLocked(ctx, s, old)
+	result, err := m.removeLocked(ctx, s, old)
 	if err == nil {
-		_ = n.arrangeVotes(ctx, s) // if this fails, reconcile tries again
+		_ = m.arrangeVotes(ctx, s) // if this fails, reconcile tries again
 	}
 	return result, err
 }
 
 // isNew reports whether a node runs and was never a member. Gossip may still list the node that was
 // removed before, and the member of that name is the new one then.
-func (n *Node) isNew(ctx context.Context, id string) bool {
-	a, err := n.ask(ctx, id, controlRequest{Op: opState})
+func (m *membership) isNew(ctx context.Context, id string) bool {
+	a, err := m.group.ask(ctx, id, controlRequest{Op: opState})
 	return err == nil && !a.Joined && !a.Removed
 }
 
@@ -342,9 +342,9 @@ func (n *Node) isNew(ctx context.Context, id string) bool {
 // gone already, old is empty. If it is healthy, the standby gets its vote first, so that the
 // cluster never has fewer healthy voters. If it is lost, it is removed first: otherwise writes
 // could depend on the new voter immediately (electorate.go).
-func (n *Node) swap(ctx context.Context, s *session, c *census, old, next string) (AdminResult, error) {
-	n.changing.Lock()
-	defer n.changing.Unlock()
+func (m *membership) swap(ctx context.Context, s *raftInstance, c *census, old, next string) (AdminResult, error) {
+	m.changing.Lock()
+	defer m.changing.Unlock()
 	switch server, isMember := findServer(s.servers(), next); {
 	case !isMember: // a removed node can never vote, because it has stopped its raft
 		return AdminResult{}, fmt.Errorf("%w: %s was removed meanwhile", errNotMember, datadir.NameOf(next))
@@ -352,19 +352,19 @@ func (n *Node) swap(ctx context.Context, s *session, c *census, old, next string
 		return AdminResult{Message: datadir.NameOf(next) + " has just got its vote"}, nil
 	}
 	if old == "" || c.unfit(old) == "" {
-		if err := n.promote(ctx, s, next); err != nil || old == "" {
+		if err := m.promote(ctx, s, next); err != nil || old == "" {
 			return AdminResult{Done: err == nil}, changeOutcome(err)
 		}
-		return n.removeLocked(ctx, s, old)
+		return m.removeLocked(ctx, s, old)
 	}
-	result, err := n.removeLocked(ctx, s, old)
+	result, err := m.removeLocked(ctx, s, old)
 	if err != nil {
 		return AdminResult{}, err
 	}
-	if err := n.promote(ctx, s, next); err != nil {
+	if err := m.promote(ctx, s, next); err != nil {
 		// Return no error: then the caller repeats the request with Again, which accepts that the
 		// old node is gone.
-		n.log.Warn("the new node has no vote yet", "member", next, "error", err)
+		m.log.Warn("the new node has no vote yet", "member", next, "error", err)
 		return AdminResult{Message: fmt.Sprintf("%s; %s gets its vote next", result.Message, datadir.NameOf(next))}, nil
 	}
 	return result, nil
@@ -409,7 +409,7 @@ func (n *Node) noteRemoved(by string) error {
 // noteJoined saves that a committed configuration contained this node. If a leader later finds this
 // node outside the configuration, it knows that the node was removed, and is not new.
 func (n *Node) noteJoined() {
-	s := n.group.session()
+	s := n.group.instance()
 	if s == nil || n.identity.Get().Joined {
 		return
 	}
@@ -462,16 +462,16 @@ func serverNamed(servers []raft.Server, name string) (raft.Server, bool) {
 
 // newcomer finds a running node by name. If several nodes have that name, it prefers one that is
 // not a member, and was not removed.
-func (n *Node) newcomer(servers []raft.Server, name string) (found gossip.Member, ok bool) {
-	if datadir.NameOf(n.ID()) == name {
-		found, ok = gossip.Member{ID: n.ID()}, true
+func (m *membership) newcomer(servers []raft.Server, name string) (found gossip.Member, ok bool) {
+	if datadir.NameOf(m.self) == name {
+		found, ok = gossip.Member{ID: m.self}, true
 	}
-	for _, m := range n.addrs.Alive() {
-		if datadir.NameOf(m.ID) != name {
+	for _, node := range m.group.addrs.Alive() {
+		if datadir.NameOf(node.ID) != name {
 			continue
 		}
-		if _, isMember := findServer(servers, m.ID); !ok || found.Removed || !isMember && !m.Removed {
-			found, ok = m, true
+		if _, isMember := findServer(servers, node.ID); !ok || found.Removed || !isMember && !node.Removed {
+			found, ok = node, true
 		}
 	}
 	return found, ok
@@ -521,9 +521,9 @@ func (a *adminAnswer) open() (AdminResult, error) {
 }
 
 // answerAdmin answers a request that another node forwarded to this one as the leader.
-func (n *Node) answerAdmin(ctx context.Context, req *controlRequest) (controlAnswer, error) {
+func (m *membership) answerAdmin(ctx context.Context, req *controlRequest) (controlAnswer, error) {
 	if req.Admin == nil {
 		return controlAnswer{}, errors.New("an administrative request is empty")
 	}
-	return controlAnswer{ClusterID: n.ClusterID(), OK: true, Admin: packAdmin(n.administer(ctx, *req.Admin))}, nil
+	return controlAnswer{ClusterID: m.group.clusterID(), OK: true, Admin: packAdmin(m.administer(ctx, *req.Admin))}, nil
 }

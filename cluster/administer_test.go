@@ -52,7 +52,7 @@ func (n *testNode) mustRefuse(t *testing.T, req AdminRequest, why string) {
 
 func (n *testNode) memberIDs() []string {
 	var ids []string
-	if s := n.group.session(); s != nil {
+	if s := n.group.instance(); s != nil {
 		for _, server := range s.servers() {
 			ids = append(ids, fmt.Sprintf("%s:%s", datadir.NameOf(string(server.ID)), server.Suffrage))
 		}
@@ -96,7 +96,7 @@ func TestRemovedNodeSaysSoAndItsDirectoryIsRefused(t *testing.T) {
 	if err := gone.group.restart(errors.New("stuck")); err != nil { // as the watchdog may do at the same time
 		t.Error(err)
 	}
-	if s := gone.group.session(); s != nil {
+	if s := gone.group.instance(); s != nil {
 		t.Error("raft still runs on the removed node")
 	}
 	c.kill(gone)
@@ -145,8 +145,8 @@ func TestRemovalThatIsNotCommittedHarmsNobody(t *testing.T) {
 	c.write("last", strings.Repeat("x", 4<<10))
 	c.awaitValue(healthy, "last", strings.Repeat("x", 4<<10))
 	leader.mustRefuse(t, AdminRequest{Op: AdminRemove, Node: healthy.id}, full.id+" is impaired: its disk is full")
-	_ = leader.group.session().raft.RemoveServer(raft.ServerID(healthy.ID()), 0, 0) // as if the disk had filled up after the leader's check
-	time.Sleep(10 * leader.cfg.Timing.Reconcile)                                    // the follower would be told by then
+	_ = leader.group.instance().raft.RemoveServer(raft.ServerID(healthy.ID()), 0, 0) // as if the disk had filled up after the leader's check
+	time.Sleep(10 * leader.cfg.Timing.Reconcile)                                     // the follower would be told by then
 	if healthy.Removed() {
 		t.Errorf("%s takes itself for removed", healthy.id)
 	}
@@ -160,8 +160,8 @@ func TestRemovalThatIsNotCommittedHarmsNobody(t *testing.T) {
 func TestMemberIsNotToldThatItWasRemoved(t *testing.T) {
 	t.Parallel()
 	c, leader, member, _ := threeNodes(t, nil)
-	s := leader.group.session()
-	if err := leader.tellRemoved(t.Context(), s, member.ID(), 0); err == nil || member.Removed() {
+	s := leader.group.instance()
+	if err := leader.members.tellRemoved(t.Context(), s, member.ID(), 0); err == nil || member.Removed() {
 		t.Errorf("%s is a member, and was told that it was removed", member.id)
 	}
 	// Anybody who reaches the peer port can send these messages.
@@ -182,7 +182,7 @@ func TestMemberIsNotToldThatItWasRemoved(t *testing.T) {
 		say(n, n.ID(), `{"op":"twin","from":%q,"run":" ","index":%d,"addr":%q}`, n.ID(), uint64(math.MaxUint64), leader.peerAddr)
 		mustRun(t, n)
 	}
-	if err := leader.notMember(t.Context(), s, &AdminRequest{Node: member.ID()}); errors.Is(err, errNotMember) {
+	if err := leader.members.notMember(t.Context(), s, &AdminRequest{Node: member.ID()}); errors.Is(err, errNotMember) {
 		t.Errorf("%s is a member, and would leave without being removed: %v", member.id, err)
 	}
 	if a, err := leader.answer(t.Context(), &controlRequest{Op: opMember, Node: "x", Index: math.MaxInt64}); err == nil {
@@ -195,7 +195,7 @@ func TestMemberIsNotToldThatItWasRemoved(t *testing.T) {
 		t.Errorf("%s asks the others, who don't answer, and believes that it was removed", member.id)
 	}
 	c.isolate(leader, true)
-	if err := leader.notMember(t.Context(), s, &AdminRequest{Node: "x"}); errors.Is(err, errNotMember) {
+	if err := leader.members.notMember(t.Context(), s, &AdminRequest{Node: "x"}); errors.Is(err, errNotMember) {
 		t.Errorf("x would leave, and its removal may not be committed: %v", err)
 	}
 }
@@ -275,7 +275,7 @@ func TestLeavingTwiceDoesNotRemoveTheSuccessor(t *testing.T) {
 	c.mustStart("n2+new", "", 0, leader.GossipAddr())
 	c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Voter")
 	leader.mu.Lock()
-	clear(leader.freed) // as if another node led by now
+	clear(leader.members.freed) // as if another node led by now
 	leader.mu.Unlock()
 	clustertest.Until(t, time.Minute, func() error {
 		if !leader.group.IsLeader() {
@@ -294,7 +294,7 @@ func (n *testNode) finish(t *testing.T, old, next string) {
 	t.Helper()
 	for _, seer := range n.conns.cluster.running() {
 		clustertest.While(t, seer.id+" does not see the new node", func() bool {
-			_, sees := seer.newcomer(nil, next)
+			_, sees := seer.members.newcomer(nil, next)
 			return !sees && seer.id != next
 		})
 	}
@@ -359,9 +359,9 @@ func TestVoterThatWasAwayReplacesNobody(t *testing.T) {
 	leader.mustRefuse(t, req, keep.id+" has a vote already")
 
 	// The other node may also get its vote while the command waits for another change.
-	s := leader.group.session()
-	census := leader.examine(t.Context(), s)
-	if r, err := leader.swap(t.Context(), s, census, old.ID(), keep.ID()); err != nil || r.Done || len(s.servers()) != 3 {
+	s := leader.group.instance()
+	census := s.examine(t.Context())
+	if r, err := leader.members.swap(t.Context(), s, census, old.ID(), keep.ID()); err != nil || r.Done || len(s.servers()) != 3 {
 		t.Errorf("%+v, %v, %d members are left", r, err, len(s.servers()))
 	}
 }
@@ -373,11 +373,11 @@ func TestRemovedNodeGetsNoVote(t *testing.T) {
 	c, leader, old, _ := threeNodes(t, func(cfg *Config) { cfg.Voters = 3 })
 	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitReady(n4)
-	s := leader.group.session()
-	census := leader.examine(t.Context(), s)
+	s := leader.group.instance()
+	census := s.examine(t.Context())
 	leader.must(t, AdminRequest{Op: AdminRemove, Node: "n4"})
-	_, err1 := leader.swap(t.Context(), s, census, old.ID(), n4.ID()) // n4 would take the place of a voter
-	_, err2 := leader.swap(t.Context(), s, nil, "", n4.ID())
+	_, err1 := leader.members.swap(t.Context(), s, census, old.ID(), n4.ID()) // n4 would take the place of a voter
+	_, err2 := leader.members.swap(t.Context(), s, nil, "", n4.ID())
 	if !errors.Is(err1, ErrNotApplied) || !errors.Is(err2, ErrNotApplied) {
 		t.Errorf("a removed node gets a vote: %v, %v", err1, err2)
 	}
@@ -479,7 +479,7 @@ func sorted(ids ...string) []string {
 func TestRemovedNodeIsNotTakenInAgain(t *testing.T) {
 	t.Parallel()
 	_, leader, gone, _ := threeNodes(t, nil)
-	leader.changing.Lock() // a turn has begun
+	leader.members.changing.Lock() // a turn has begun
 	removed := make(chan error, 1)
 	go func() {
 		_, err := leader.Administer(t.Context(), AdminRequest{Op: AdminRemove, Node: gone.ID()})
@@ -489,7 +489,7 @@ func TestRemovedNodeIsNotTakenInAgain(t *testing.T) {
 	if len(removed) > 0 {
 		t.Error("a node was removed in the middle of a turn")
 	}
-	leader.changing.Unlock()
+	leader.members.changing.Unlock()
 	must(t, <-removed)
 	if members := leader.memberIDs(); len(members) != 2 {
 		t.Errorf("after the removal of %s the members are %v", gone.id, members)
@@ -501,8 +501,8 @@ func TestRemovedNodeIsNotTakenInAgain(t *testing.T) {
 func TestRemovalDuringTheFirstSyncIsFinal(t *testing.T) {
 	t.Parallel()
 	c, leader, _, _ := threeNodes(t, nil)
-	leader.changing.Lock() // the test adds the node in place of the membership loop
-	unlock := sync.OnceFunc(leader.changing.Unlock)
+	leader.members.changing.Lock() // the test adds the node in place of the membership loop
+	unlock := sync.OnceFunc(leader.members.changing.Unlock)
 	defer unlock()
 	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 	clustertest.Until(t, time.Minute, func() error {
@@ -510,8 +510,8 @@ func TestRemovalDuringTheFirstSyncIsFinal(t *testing.T) {
 		return err
 	})
 	c.isolate(n4, true)
-	must(t, leader.group.session().change(t.Context(), func() raft.IndexFuture {
-		return leader.group.session().raft.AddNonvoter(raft.ServerID(n4.ID()), raft.ServerAddress(n4.ID()), 0, changeTimeout)
+	must(t, leader.group.instance().change(t.Context(), func() raft.IndexFuture {
+		return leader.group.instance().raft.AddNonvoter(raft.ServerID(n4.ID()), raft.ServerAddress(n4.ID()), 0, changeTimeout)
 	}))
 	unlock()
 	leader.must(t, AdminRequest{Op: AdminRemove, Node: "n4"})
@@ -531,14 +531,14 @@ func TestTwoReplacementsAtOnceRemoveOneVoter(t *testing.T) {
 	c, leader, a, b := threeNodes(t, nil)
 	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitReady(n4)
-	leader.changing.Lock()
-	err := leader.promote(t.Context(), leader.group.session(), n4.ID()) // the first half of a replacement
+	leader.members.changing.Lock()
+	err := leader.members.promote(t.Context(), leader.group.instance(), n4.ID()) // the first half of a replacement
 	var requests sync.WaitGroup
 	for _, old := range []*testNode{a, b} {
 		requests.Go(func() { _, _ = leader.Administer(t.Context(), AdminRequest{Op: AdminReplace, Node: old.id, New: "n4"}) })
 	}
 	time.Sleep(500 * time.Millisecond) // until both wait for the lock
-	leader.changing.Unlock()
+	leader.members.changing.Unlock()
 	requests.Wait()
 	if members := leader.memberIDs(); err != nil || len(members) != 3 {
 		t.Errorf("the members are %v; error %v", members, err)

@@ -346,7 +346,7 @@ func (n *Node) sayWaiting() {
 // founded. With the same settings and an empty directory, the node could found a second cluster. If
 // it was the first node, and has no --join, it would do so at once.
 func (n *Node) sayOutgrown() {
-	s := n.group.session()
+	s := n.group.instance()
 	if n.outgrownSaid || n.cfg.BootstrapExpect == 0 || s == nil || len(s.servers()) <= n.cfg.BootstrapExpect {
 		return
 	}

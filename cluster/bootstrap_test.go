@@ -450,7 +450,7 @@ func TestNodeKeepsItsPromises(t *testing.T) {
 	}
 	ask(true, "it did not agree", prepare("o", "a", "b"))
 	welcome := controlAnswer{OK: true}
-	member := &Node{identity: n.identity, log: clustertest.Quiet()}
+	member := &Node{identity: n.identity, log: clustertest.Quiet(), levels: &levels{group: &Group{groupParts: groupParts{identity: n.identity}}}}
 	if err := member.welcomed(&controlRequest{ClusterID: "w"}, &welcome); err != nil || welcome.OK {
 		t.Errorf("it joined a cluster, and has agreed to found another one: %v", err)
 	}

@@ -113,7 +113,7 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, error) {
 	switch { // these operations wait for other nodes, so they must not hold n.serving
 	case req.Op == opAdmin:
-		return n.answerAdmin(ctx, req)
+		return n.members.answerAdmin(ctx, req)
 	case req.Op == opReadIndex:
 		if req.Waiting {
 			n.group.tellCommits(req.From)
@@ -122,7 +122,7 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 	case req.Op == opTrace:
 		return n.answerTrace(ctx, req.Trace)
 	case req.Op == opHealth:
-		return controlAnswer{ClusterID: n.ClusterID(), OK: true, Health: n.health(ctx)}, nil
+		return controlAnswer{ClusterID: n.ClusterID(), OK: true, Health: n.members.health(ctx)}, nil
 	case req.Op == opRemoved && !n.Removed():
 		req.doubt = n.doubtRemoval(ctx)
 	case req.Op == opTwin && req.Addr != "":
@@ -145,7 +145,7 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 		n.wake.Notify() // only after a change: otherwise two nodes that ask each other would never rest
 	}
 	a.ClusterID, a.Prepared, a.Removed, a.Joined = id.ClusterID, id.Prepared, id.Removed, id.Joined
-	a.MaxLevel = n.maxLevel()
+	a.MaxLevel = n.levels.supported()
 	return a, nil
 }
 
@@ -153,15 +153,15 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 	switch req.Op {
 	case opState:
 		a.Impaired, a.Applied = n.group.impaired(), n.group.AppliedIndex()
-		if s := n.group.session(); s != nil {
+		if s := n.group.instance(); s != nil {
 			a.LastIndex, a.Term = s.raft.AppliedIndex(), s.raft.CurrentTerm()
 			a.Impaired = cmp.Or(a.Impaired, s.transport.OutOfTouch(s.raft.State()))
 		}
 		a.Fullness = n.group.store.Fullness()
 		a.Clocks = n.group.clock.Read()
-		a.Level, a.LevelWaits = n.group.Level(), n.levelWaits()
+		a.Level, a.LevelWaits = n.group.Level(), n.levels.waitsFor()
 	case opPromise:
-		return n.promise(req.Level, a)
+		return n.levels.promise(req.Level, a)
 	case opStatus:
 		status := n.status()
 		a.Status = &status
@@ -184,7 +184,7 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 	case opExceeds:
 		a.OK = n.group.exceeds(req.Index, req.Term)
 	case opMember:
-		s := n.group.session()
+		s := n.group.instance()
 		if s == nil || n.Removed() {
 			return errRestart // this node does not know who is a member
 		}
@@ -216,8 +216,8 @@ func (n *Node) welcomed(req *controlRequest, a *controlAnswer) error {
 	if req.ClusterID == "" {
 		return fmt.Errorf("welcome from %q without a cluster id", req.From)
 	}
-	if req.Level > n.maxLevel() {
-		a.refuse("it supports only level %d", n.maxLevel())
+	if req.Level > n.levels.supported() {
+		a.refuse("it supports only level %d", n.levels.supported())
 		return nil
 	}
 	return n.identity.Update(func(id *datadir.Identity) error {
@@ -257,7 +257,7 @@ func (n *Node) removed(req *controlRequest, a *controlAnswer) error {
 // voter has everything that this node knows to be committed. Otherwise the voter's data may be from
 // a time before this node was a member.
 func (n *Node) doubtRemoval(ctx context.Context) string {
-	s := n.group.session()
+	s := n.group.instance()
 	if s == nil {
 		return errRestart.Error()
 	}

@@ -85,7 +85,7 @@ func (g *Group) logEnd() (index, term uint64) {
 // othersHaveMore reports whether another voter could lead, and has a later log than the candidate.
 // It asks only if this node has just started.
 func (g *Group) othersHaveMore(lastIndex, lastTerm uint64) bool {
-	s := g.session()
+	s := g.instance()
 	if s == nil {
 		return true // raft is starting, and the candidate will ask again
 	}
@@ -107,11 +107,11 @@ func (g *Group) othersHaveMore(lastIndex, lastTerm uint64) bool {
 	if more {
 		g.log.Info("no vote for a candidate: another node has a later log", "last_entry", lastIndex, "term", lastTerm)
 	}
-	return more || s.ctx.Err() != nil // if the session has ended, some answers may be missing
+	return more || s.ctx.Err() != nil // if the instance has ended, some answers may be missing
 }
 
 // caughtUp reports whether raft has committed everything that a leader has reported as committed.
-func (s *session) caughtUp() bool {
+func (s *raftInstance) caughtUp() bool {
 	told := s.transport.Committed.Load()
 	return told > 0 && s.raft.CommitIndex() >= told
 }
@@ -119,7 +119,7 @@ func (s *session) caughtUp() bool {
 // exceeds reports whether this node could lead, and has a later log than one that ends with the
 // given entry. A node that could not lead must not keep others from leading.
 func (g *Group) exceeds(index, term uint64) bool {
-	s := g.session()
+	s := g.instance()
 	if s == nil || g.impaired() != "" || g.watch.Stalled() != nil {
 		return false
 	}
@@ -132,11 +132,11 @@ func (g *Group) exceeds(index, term uint64) bool {
 // knows no other voter, and leads alone. The writes that it acknowledges are lost when it meets the
 // others. So before a leader without other voters serves, it compares its log with those of all
 // nodes of its cluster that it can reach. Later it does the same with nodes that are not members
-// (Node.tellRemoved).
+// (membership.tellRemoved).
 
 // meetOthers ends the process and returns an error if this node runs from an old copy of its
 // directory.
-func (s *session) meetOthers(ctx context.Context) error {
+func (s *raftInstance) meetOthers(ctx context.Context) error {
 	if others, _ := s.voters(); len(others) > 0 {
 		return nil
 	}
@@ -208,7 +208,7 @@ func (g *Group) includes(index uint64, theirs fsm.Point) bool {
 
 // settleDivergence stops this node if its log differs from that of a majority of the voters.
 func (n *Node) settleDivergence(ctx context.Context) {
-	d, s := n.group.diverged.Load(), n.group.session()
+	d, s := n.group.diverged.Load(), n.group.instance()
 	if d == nil || s == nil {
 		return
 	}

@@ -457,13 +457,13 @@ func (c *testCluster) awaitStop(n *testNode) {
 // compactLog replaces all entries of a node's log by a snapshot.
 func compactLog(t *testing.T, n *testNode) {
 	t.Helper()
-	if err := n.group.session().compactTo(0); err != nil {
+	if err := n.group.instance().compactTo(0); err != nil {
 		t.Fatalf("%s: %v", n.id, err)
 	}
 }
 
 // compactTo takes a snapshot, and keeps only the given number of log entries before it.
-func (s *session) compactTo(trailing uint64) error {
+func (s *raftInstance) compactTo(trailing uint64) error {
 	g := s.group
 	first, last := g.store.FirstIndex(), min(g.AppliedIndex(), s.raft.AppliedIndex())
 	if _, err := s.snapshots.Take(false); err != nil || first == 0 || last < first+trailing {
@@ -490,9 +490,9 @@ func TestNewVoterWithTheLongestLogIsElectedAfterARestart(t *testing.T) {
 	c.spread("k")
 	c.isolate(a, true)
 	c.isolate(b, true)
-	leader.group.session().raft.AddVoter(raft.ServerID(n4.ID()), raft.ServerAddress(n4.ID()), 0, changeTimeout)
+	leader.group.instance().raft.AddVoter(raft.ServerID(n4.ID()), raft.ServerAddress(n4.ID()), 0, changeTimeout)
 	clustertest.While(t, "n4 does not know of its vote", func() bool {
-		_, votes := n4.group.session().voters()
+		_, votes := n4.group.instance().voters()
 		return !votes
 	})
 	before := n4.group.stable.Term()

@@ -55,7 +55,7 @@ func (g *Group) foundDamage() error {
 // applied the entry, because then only other nodes need it. While raft is starting, the answer is
 // yes: raft itself refuses to start without the entry.
 func (g *Group) canLack(index uint64, damage error) bool {
-	s := g.session()
+	s := g.instance()
 	if s == nil {
 		return true
 	}
@@ -84,11 +84,11 @@ func (g *Group) impaired() string {
 // without it. Before that, it lets an intact node take over the leadership.
 func (n *Node) stopIfDamaged(ctx context.Context) {
 	damage := n.group.foundDamage()
-	s := n.group.session()
+	s := n.group.instance()
 	if damage == nil || s == nil {
 		return
 	}
-	c := n.examine(ctx, s)
+	c := s.examine(ctx)
 	self, isMember := findServer(c.servers, n.ID())
 	if !isMember {
 		return

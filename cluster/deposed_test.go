@@ -43,13 +43,13 @@ func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
 	c.isolate(old, true)
 	_ = tryPut(old, "k", "2") // only the old leader has this entry
 	first := <-held
-	deposed.group.session().raft.Barrier(0) // one more entry, so that raft has a reason for another request
+	deposed.group.instance().raft.Barrier(0) // one more entry, so that raft has a reason for another request
 
 	c.isolate(deposed, true)
 	c.mu.Lock()
 	c.cut[[2]string{old.id, full.id}], c.cut[[2]string{full.id, old.id}] = false, false
 	c.mu.Unlock()
-	clustertest.While(t, "the old leader is not elected", func() bool { return old.group.session().raft.State() != raft.Leader })
+	clustertest.While(t, "the old leader is not elected", func() bool { return old.group.instance().raft.State() != raft.Leader })
 	disks.heal(full.id)
 	c.awaitValue(old, "k", "2")
 	c.isolate(deposed, false) // its requests to the standby are still held back

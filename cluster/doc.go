@@ -34,8 +34,9 @@
 //
 // Close stops the goroutines of each owner, and waits for them:
 //
-//	Node     gossip joiner, membership loop, maker of marks for stale reads (staleness.go)
-//	Group    stall watch, sync of the log, snapshot trigger, comparison of clocks, watchdog
-//	session  one run of raft: leadership monitor, silence watch, watch for full disks, proposer,
-//	         completer, deadline sweeper, expiry sweep, round runner
+//	Node          gossip joiner, membership loop
+//	Group         stall watch, sync of the log, snapshot trigger, comparison of clocks, watchdog,
+//	              questions for read indexes (reads.go)
+//	raftInstance  one run of raft: leadership monitor, silence watch, watch for full disks,
+//	              proposer, completer, deadline sweeper, expiry sweep, round runner
 package cluster

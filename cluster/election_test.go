@@ -121,7 +121,7 @@ func TestDeposedLeadersSnapshotMakesNoSecondLeader(t *testing.T) {
 	term := leader.group.term()
 	if send(term-1) == nil {
 		behind.stand(t)
-		clustertest.While(t, "n2 is not elected", func() bool { return behind.group.session().raft.State() != raft.Leader })
+		clustertest.While(t, "n2 is not elected", func() bool { return behind.group.instance().raft.State() != raft.Leader })
 		t.Fatalf("n1 leads in term %d, and n2 in term %d", term, behind.group.term())
 	}
 	must(t, send(term))
@@ -137,7 +137,7 @@ func TestLeaderThatDiesDuringARemovalIsReplaced(t *testing.T) {
 	c, leader, removed, b := threeNodes(t, nil)
 	fourth := c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Voter", "n4:Nonvoter")
-	r := leader.group.session().raft
+	r := leader.group.instance().raft
 	must(t, r.AddVoter(raft.ServerID(fourth.ID()), raft.ServerAddress(fourth.ID()), 0, changeTimeout).Error())
 	c.awaitReady(removed, b, fourth)
 	c.mu.Lock()
@@ -159,7 +159,7 @@ func TestLeaderThatDiesDuringARemovalIsReplaced(t *testing.T) {
 func TestCandidateForgetsItsDeadLeader(t *testing.T) {
 	t.Parallel()
 	c, leader, candidate, _ := threeNodes(t, nil)
-	first := candidate.group.session()
+	first := candidate.group.instance()
 	r := first.raft
 	hears := func(hears bool) {
 		c.mu.Lock()

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,86 +21,112 @@ import (
 // change may take as long again.
 const changeTimeout = 2 * time.Second
 
+// membership is the leader's part in who is a member: it adds nodes and arranges their votes (this
+// file), carries out an operator's requests (administer.go), and counts how many nodes the cluster
+// can lose (health.go). It does nothing while this node does not lead.
+type membership struct {
+	self   string // node id
+	cfg    Config
+	group  *Group
+	levels *levels
+	log    *slog.Logger
+
+	changing   sync.Mutex           // held while the membership changes, also during network calls
+	conditions map[string]condition // states of the members; guarded by changing
+	problems   map[string]string    // the last logged problem of each node that should be a member; guarded by changing
+	promoting  atomic.Value         // id of the standby that is getting a vote, "" if there is none
+
+	mu    sync.Mutex
+	freed map[string]time.Time // names of the nodes that this leader has removed, and when
+}
+
+func newMembership(g *Group, l *levels) *membership {
+	return &membership{
+		self: g.nodeID, cfg: g.cfg, group: g, levels: l, log: g.cfg.Logger,
+		conditions: map[string]condition{}, problems: map[string]string{}, freed: map[string]time.Time{},
+	}
+}
+
 // reconcile adds new nodes as standbys, and arranges who votes, if this node leads.
-func (n *Node) reconcile(ctx context.Context) {
-	s := n.group.session()
+func (m *membership) reconcile(ctx context.Context) {
+	s := m.group.instance()
 	if s == nil {
 		return
 	}
-	n.changing.Lock()
-	defer n.changing.Unlock()
+	m.changing.Lock()
+	defer m.changing.Unlock()
 	if _, ok := s.leading(); !ok {
-		clear(n.conditions)
+		clear(m.conditions)
 		return
 	}
 	note := func(member string, err error) {
-		if err != nil && ctx.Err() == nil && n.problems[member] != err.Error() {
-			n.problems[member] = err.Error()
-			n.log.Info("membership is not as it should be yet", "member", member, "error", err)
+		if err != nil && ctx.Err() == nil && m.problems[member] != err.Error() {
+			m.problems[member] = err.Error()
+			m.log.Info("membership is not as it should be yet", "member", member, "error", err)
 		}
 	}
-	alive := n.addrs.Alive()
-	maps.DeleteFunc(n.problems, func(id string, _ string) bool {
-		return id != n.ID() && !slices.ContainsFunc(alive, func(m gossip.Member) bool { return m.ID == id })
+	alive := m.group.addrs.Alive()
+	maps.DeleteFunc(m.problems, func(id string, _ string) bool {
+		return id != m.self && !slices.ContainsFunc(alive, func(node gossip.Member) bool { return node.ID == id })
 	})
-	for _, m := range alive {
-		if m.Removed {
+	for _, node := range alive {
+		if node.Removed {
 			continue
 		}
 		servers := s.servers() // read again for each node: the previous one may have joined under the same name
-		if _, isMember := findServer(servers, m.ID); !isMember {
-			note(m.ID, n.welcome(ctx, s, servers, m))
-		} else if m.ClusterID == "" {
-			note(m.ID, n.questionAmnesia(ctx, m))
+		if _, isMember := findServer(servers, node.ID); !isMember {
+			note(node.ID, m.welcome(ctx, s, servers, node))
+		} else if node.ClusterID == "" {
+			note(node.ID, m.questionAmnesia(ctx, node))
 		}
 	}
-	note(n.ID(), n.arrangeVotes(ctx, s))
+	note(m.self, m.arrangeVotes(ctx, s))
 }
 
 // welcome adds a new node as a standby, because a voter without the data would weaken the quorum.
-func (n *Node) welcome(ctx context.Context, s *session, servers []raft.Server, m gossip.Member) error {
-	a, err := n.ask(ctx, m.ID, controlRequest{Op: opState})
+func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raft.Server, node gossip.Member) error {
+	a, err := m.group.ask(ctx, node.ID, controlRequest{Op: opState})
 	if err != nil || a.Removed {
 		return err // if there is no error, the node was removed, and gossip does not say so yet
 	}
-	if a.ClusterID == n.ClusterID() {
+	if a.ClusterID == m.group.clusterID() {
 		removed := a.Joined
 		if !removed {
-			removed, err = s.wasMember(m.ID)
+			removed, err = s.wasMember(node.ID)
 		}
 		if err != nil {
 			return err
 		}
 		if removed {
-			return n.tellRemoved(ctx, s, m.ID, a.Applied)
+			return m.tellRemoved(ctx, s, node.ID, a.Applied)
 		}
 	}
-	if other, taken := serverNamed(servers, datadir.NameOf(m.ID)); taken {
-		return n.refuse(ctx, m, fmt.Sprintf("cluster %s has a member %s already, with a data directory of its own; if that one is lost for good, "+
-			"run \"raftcask cluster remove %s\", and this node takes its place; otherwise start this node with another id", n.ClusterID(), datadir.NameOf(string(other.ID)), datadir.NameOf(m.ID)))
+	if other, taken := serverNamed(servers, datadir.NameOf(node.ID)); taken {
+		return m.refuse(ctx, node, fmt.Sprintf("cluster %s has a member %s already, with a data directory of its own; if that one is lost for good, "+
+			"run \"raftcask cluster remove %s\", and this node takes its place; otherwise start this node with another id", m.group.clusterID(), datadir.NameOf(string(other.ID)), datadir.NameOf(node.ID)))
 	}
-	if reason := n.levelRefusal(a.MaxLevel); reason != "" {
-		return n.refuse(ctx, m, reason)
+	if reason := m.levels.refusal(a.MaxLevel); reason != "" {
+		return m.refuse(ctx, node, reason)
 	}
-	level := n.identity.Get().Format
-	if a, err = n.ask(ctx, m.ID, controlRequest{Op: opWelcome, ClusterID: n.ClusterID(), Level: level}); err != nil {
+	level := m.group.identity.Get().Format
+	if a, err = m.group.ask(ctx, node.ID, controlRequest{Op: opWelcome, ClusterID: m.group.clusterID(), Level: level}); err != nil {
 		return err
 	}
 	if a.OK && a.MaxLevel < level { // an older version, which ignores the level, has been started meanwhile
-		return n.refuse(ctx, m, n.levelRefusal(a.MaxLevel))
+		return m.refuse(ctx, node, m.levels.refusal(a.MaxLevel))
 	}
 	if !a.OK {
 		return fmt.Errorf("it does not want to join: %s", a.Reason)
 	}
-	n.log.Info("adding a node", "member", m.ID, "peer_addr", m.PeerAddr)
+	m.log.Info("adding a node", "member", node.ID, "peer_addr", node.PeerAddr)
 	return s.change(ctx, func() raft.IndexFuture {
-		return s.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, changeTimeout)
+		return s.raft.AddNonvoter(raft.ServerID(node.ID), raft.ServerAddress(node.ID), 0, changeTimeout)
 	})
 }
 
 // wasMember reports whether a committed configuration in the log contains a node. The node itself
 // may not know: it may have been removed before it had any data.
-func (s *session) wasMember(id string) (bool, error) {
+func (s *raftInstance) wasMember(id string) (bool, error) {
 	for index := s.raft.CommitIndex(); ; index-- {
 		conf, at, err := s.group.logs.LastConfiguration(index)
 		if _, found := findServer(conf.Servers, id); found || at == 0 || err != nil {
@@ -113,7 +142,7 @@ func (s *session) wasMember(id string) (bool, error) {
 // But if this leader runs from an old copy of its directory, the node may have joined after the
 // copy was made. Then this leader stops instead. The parameter applied is the last entry that the
 // node has applied.
-func (n *Node) tellRemoved(ctx context.Context, s *session, id string, applied uint64) error {
+func (m *membership) tellRemoved(ctx context.Context, s *raftInstance, id string, applied uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if err := s.barrier(ctx); err != nil {
@@ -122,29 +151,29 @@ func (n *Node) tellRemoved(ctx context.Context, s *session, id string, applied u
 	if _, isMember := findServer(s.servers(), id); isMember {
 		return fmt.Errorf("%s was not removed after all", id)
 	}
-	if n.group.outdatedBy(ctx, id, min(applied, s.raft.CommitIndex())) {
-		n.group.stopAsCopy(id)
+	if m.group.outdatedBy(ctx, id, min(applied, s.raft.CommitIndex())) {
+		m.group.stopAsCopy(id)
 		return nil
 	}
-	_, err := n.ask(ctx, id, controlRequest{Op: opRemoved, ClusterID: n.ClusterID()})
+	_, err := m.group.ask(ctx, id, controlRequest{Op: opRemoved, ClusterID: m.group.clusterID()})
 	return err
 }
 
 // questionAmnesia checks a member that says it is in no cluster. Either it is about to learn that
 // its cluster was founded, or its directory is a copy from before it joined. Such a copy is
 // refused, because it has forgotten the node's votes.
-func (n *Node) questionAmnesia(ctx context.Context, m gossip.Member) error {
-	a, err := n.ask(ctx, m.ID, controlRequest{Op: opState})
-	if err != nil || a.ClusterID != "" || (a.Prepared != nil && a.Prepared.ClusterID == n.ClusterID()) {
+func (m *membership) questionAmnesia(ctx context.Context, node gossip.Member) error {
+	a, err := m.group.ask(ctx, node.ID, controlRequest{Op: opState})
+	if err != nil || a.ClusterID != "" || (a.Prepared != nil && a.Prepared.ClusterID == m.group.clusterID()) {
 		return err
 	}
-	return n.refuse(ctx, m, fmt.Sprintf("this node is a member of cluster %s, and its data directory is a copy from before it joined: "+
-		"start it with --join and an empty one, and run \"raftcask cluster remove %s\"", n.ClusterID(), datadir.NameOf(m.ID)))
+	return m.refuse(ctx, node, fmt.Sprintf("this node is a member of cluster %s, and its data directory is a copy from before it joined: "+
+		"start it with --join and an empty one, and run \"raftcask cluster remove %s\"", m.group.clusterID(), datadir.NameOf(node.ID)))
 }
 
 // refuse tells a node why it is not accepted, and returns the reason as an error.
-func (n *Node) refuse(ctx context.Context, m gossip.Member, reason string) error {
-	if _, err := n.ask(ctx, m.ID, controlRequest{Op: opRefuse, Reason: reason}); err != nil {
+func (m *membership) refuse(ctx context.Context, node gossip.Member, reason string) error {
+	if _, err := m.group.ask(ctx, node.ID, controlRequest{Op: opRefuse, Reason: reason}); err != nil {
 		return fmt.Errorf("%s; it was not told: %w", reason, err)
 	}
 	return errors.New(reason)
@@ -153,7 +182,7 @@ func (n *Node) refuse(ctx context.Context, m gossip.Member, reason string) error
 // change starts a change of the configuration, and waits until it is committed. If the caller of an
 // earlier change gave up, change first waits for the end of that one. Otherwise a read lease could
 // outlast two changes, and the voters that gave it could be outvoted.
-func (s *session) change(ctx context.Context, start func() raft.IndexFuture) error {
+func (s *raftInstance) change(ctx context.Context, start func() raft.IndexFuture) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout)
 	defer cancel()
 	if err := s.changing.Acquire(ctx, 1); err != nil {
@@ -207,67 +236,67 @@ type condition struct {
 const maxSilent = 8
 
 // arrangeVotes takes the next step towards the right set of voters.
-func (n *Node) arrangeVotes(ctx context.Context, s *session) error {
-	c := n.examine(ctx, s)
-	n.noteConditions(c)
-	if id := n.forgettable(c); id != "" {
-		n.log.Warn("removing a standby that was silent for too long; if it comes back, it needs --join and an empty directory", "member", id)
+func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
+	c := s.examine(ctx)
+	m.noteConditions(c)
+	if id := m.forgettable(c); id != "" {
+		m.log.Warn("removing a standby that was silent for too long; if it comes back, it needs --join and an empty directory", "member", id)
 		return s.change(ctx, func() raft.IndexFuture { return s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) })
 	}
-	lose, get := n.electorate(c).revise()
+	lose, get := m.electorate(c).revise()
 	for _, id := range lose {
-		n.log.Warn("a voter is lost: it becomes a standby", "member", id, "problem", c.unfit(id))
+		m.log.Warn("a voter is lost: it becomes a standby", "member", id, "problem", c.unfit(id))
 		if err := s.change(ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(raft.ServerID(id), 0, changeTimeout) }); err != nil {
 			return err
 		}
 	}
 	for _, id := range get {
-		if err := n.promote(ctx, s, id); err != nil {
+		if err := m.promote(ctx, s, id); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (n *Node) promote(ctx context.Context, s *session, id string) error {
-	n.log.Info("a standby gets a vote", "member", id)
-	n.promoting.Store(id)
-	defer n.promoting.Store("")
+func (m *membership) promote(ctx context.Context, s *raftInstance, id string) error {
+	m.log.Info("a standby gets a vote", "member", id)
+	m.promoting.Store(id)
+	defer m.promoting.Store("")
 	return s.change(ctx, func() raft.IndexFuture {
 		return s.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, changeTimeout)
 	})
 }
 
 // noteConditions records the state of each member, and when it began.
-func (n *Node) noteConditions(c *census) {
-	for id := range n.conditions {
+func (m *membership) noteConditions(c *census) {
+	for id := range m.conditions {
 		if _, isMember := findServer(c.servers, id); !isMember {
-			delete(n.conditions, id)
+			delete(m.conditions, id)
 		}
 	}
 	for _, server := range c.servers {
 		id := string(server.ID)
 		well := c.unfit(id) == ""
 		if server.Suffrage != raft.Voter {
-			well = c.problem(id, n.cfg.Limits.CatchUpEntries) == ""
+			well = c.problem(id, m.cfg.Limits.CatchUpEntries) == ""
 		}
-		if was, known := n.conditions[id]; !known || was.well != well {
-			n.conditions[id] = condition{well, time.Now()}
+		if was, known := m.conditions[id]; !known || was.well != well {
+			m.conditions[id] = condition{well, time.Now()}
 		}
 	}
 }
 
 // forgettable returns a standby that may be removed, or "".
-func (n *Node) forgettable(c *census) string {
+func (m *membership) forgettable(c *census) string {
 	silent, last := 0, ""
 	for _, server := range c.servers {
 		id := string(server.ID)
 		_, answers := c.answers[id]
-		quiet := time.Since(n.conditions[id].since)
-		if server.Suffrage == raft.Voter || answers || quiet < n.cfg.Timing.Replace {
+		quiet := time.Since(m.conditions[id].since)
+		if server.Suffrage == raft.Voter || answers || quiet < m.cfg.Timing.Replace {
 			continue
 		}
-		if quiet >= n.cfg.Timing.Forget {
+		if quiet >= m.cfg.Timing.Forget {
 			return id
 		}
 		silent, last = silent+1, id // the last in the list joined last
@@ -286,16 +315,16 @@ type electorate struct {
 	standbys     []string // standbys that are ready to vote
 }
 
-func (n *Node) electorate(c *census) *electorate {
+func (m *membership) electorate(c *census) *electorate {
 	voters := c.voters("")
-	e := &electorate{voters: len(voters), most: n.cfg.Voters}
-	patience := n.cfg.Timing.Replace
+	e := &electorate{voters: len(voters), most: m.cfg.Voters}
+	patience := m.cfg.Timing.Replace
 	if e.voters%2 == 0 {
-		patience = n.cfg.Timing.Stable
+		patience = m.cfg.Timing.Stable
 	}
 	for _, server := range c.servers {
 		id := string(server.ID)
-		is := n.conditions[id]
+		is := m.conditions[id]
 		lasted := time.Since(is.since)
 		switch {
 		case server.Suffrage == raft.Voter && !is.well:
@@ -303,7 +332,7 @@ func (n *Node) electorate(c *census) *electorate {
 			if id != c.self && lasted >= patience {
 				e.lost = append(e.lost, id)
 			}
-		case server.Suffrage != raft.Voter && is.well && lasted >= n.cfg.Timing.Stable && !n.neverVotes(id):
+		case server.Suffrage != raft.Voter && is.well && lasted >= m.cfg.Timing.Stable && !m.group.neverVotes(id):
 			e.standbys = append(e.standbys, id)
 		}
 	}

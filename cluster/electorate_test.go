@@ -16,11 +16,11 @@ import (
 func (n *testNode) checkNoVote(t *testing.T, newcomer, why string) {
 	t.Helper()
 	clustertest.While(t, n.id+" does not know that "+newcomer+" has joined", func() bool {
-		m, _ := n.newcomer(nil, newcomer)
+		m, _ := n.members.newcomer(nil, newcomer)
 		return m.ClusterID != n.ClusterID()
 	})
-	n.reconcile(t.Context())
-	n.reconcile(t.Context())
+	n.members.reconcile(t.Context())
+	n.members.reconcile(t.Context())
 	if got := n.memberIDs(); !slices.Contains(got, newcomer+":Nonvoter") {
 		t.Errorf("%s, and it votes: %v", why, got)
 	}
@@ -61,13 +61,13 @@ func TestNewcomerGetsNoVoteAtOnce(t *testing.T) {
 func TestOneOfTwoNewNodesOfOneNameJoins(t *testing.T) {
 	t.Parallel()
 	c, leader := oneNode(t, nil)
-	leader.changing.Lock() // the leader finds both in the same turn
+	leader.members.changing.Lock() // the leader finds both in the same turn
 	c.mustStart("n2", "", 0, leader.GossipAddr())
 	c.mustStart("n2+new", "", 0, leader.GossipAddr())
 	clustertest.While(t, "it does not see both", func() bool { return len(leader.addrs.Alive()) != 2 })
-	leader.changing.Unlock()
+	leader.members.changing.Unlock()
 	c.awaitMembers(leader, "n1:Voter", "n2:Nonvoter")
-	leader.reconcile(t.Context())
+	leader.members.reconcile(t.Context())
 	if got := leader.memberIDs(); len(got) != 2 {
 		t.Errorf("two members have one name: %v", got)
 	}
@@ -131,7 +131,7 @@ func TestHalfAPairIsCompletedOrTakenBack(t *testing.T) {
 		t.Helper()
 		clustertest.Until(t, time.Minute, func() error { // among four voters, one slow node can cost the leadership
 			now := c.leader()
-			return now.promote(t.Context(), now.group.session(), n4.ID())
+			return now.members.promote(t.Context(), now.group.instance(), n4.ID())
 		})
 	}
 	half()
@@ -147,15 +147,15 @@ func TestHalfAPairIsCompletedOrTakenBack(t *testing.T) {
 func TestLostVoterIsReplacedByAStandby(t *testing.T) {
 	t.Parallel()
 	c, leader, lost, stays := threeNodes(t, func(cfg *Config) { cfg.Timing.Replace, cfg.Timing.Forget = time.Second, 2*time.Second })
-	stays.changing.Lock()
-	stays.conditions[lost.ID()] = condition{since: time.Now().Add(-time.Hour)} // as if this node had led an hour ago
-	stays.changing.Unlock()
-	stays.reconcile(t.Context())
-	stays.changing.Lock()
-	if len(stays.conditions) > 0 {
+	stays.members.changing.Lock()
+	stays.members.conditions[lost.ID()] = condition{since: time.Now().Add(-time.Hour)} // as if this node had led an hour ago
+	stays.members.changing.Unlock()
+	stays.members.reconcile(t.Context())
+	stays.members.changing.Lock()
+	if len(stays.members.conditions) > 0 {
 		t.Error("when it leads again, it will take a node for lost that failed long ago")
 	}
-	stays.changing.Unlock()
+	stays.members.changing.Unlock()
 	c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Voter", "n4:Nonvoter")
 	c.kill(lost)
@@ -164,7 +164,7 @@ func TestLostVoterIsReplacedByAStandby(t *testing.T) {
 
 // TestLeaderKeepsItsVote: a leader never takes its own vote away, whatever is wrong with it.
 func TestLeaderKeepsItsVote(t *testing.T) {
-	n := &Node{conditions: map[string]condition{"n1": {}, "n2": {}, "n3": {well: true}}}
+	n := &membership{conditions: map[string]condition{"n1": {}, "n2": {}, "n3": {well: true}}}
 	if got := n.electorate(censusOf("", "")).lost; !slices.Equal(got, []string{"n2"}) {
 		t.Errorf("n1 leads, and gives up %v", got)
 	}
@@ -173,7 +173,7 @@ func TestLeaderKeepsItsVote(t *testing.T) {
 // TestSilentStandbysDoNotPileUp: a node that restarts again and again with an empty directory is a
 // new member each time.
 func TestSilentStandbysDoNotPileUp(t *testing.T) {
-	n := &Node{conditions: map[string]condition{}}
+	n := &membership{conditions: map[string]condition{}}
 	n.cfg.Timing.Replace, n.cfg.Timing.Forget = time.Minute, time.Hour
 	c := censusOf("s")
 	n.conditions["n2"] = condition{well: true, since: time.Now().Add(-2 * time.Hour)} // a standby that is well must stay

@@ -134,7 +134,7 @@ func TestReadAfterAnUnknownWriteSettlesIt(t *testing.T) {
 	if n.group.Counters().Reads.Load() > before {
 		t.Error("leadership was confirmed first: it may be lost before the write is settled")
 	}
-	clustertest.While(t, "there is no lease", func() bool { return !n.group.session().rounds.Leased() })
+	clustertest.While(t, "there is no lease", func() bool { return !n.group.instance().rounds.Leased() })
 	if n.group.Lease(t.Context()) != nil {
 		t.Error("a read by the lease does not wait for the write")
 	}
@@ -185,7 +185,7 @@ func TestNodeThatMissedAPromotionVotesForTheNewVoter(t *testing.T) {
 	c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Nonvoter")
 	c.spread("before")
 	disks.fill(full)
-	must(t, leader.promote(t.Context(), leader.group.session(), n3.ID()))
+	must(t, leader.members.promote(t.Context(), leader.group.instance(), n3.ID()))
 	c.write("k", "1")
 	c.kill(leader)
 	disks.heal(full)

@@ -66,7 +66,7 @@ func (g *Group) awaitApplied(ctx context.Context, index uint64) error {
 // awaitCommitted returns nil when the engine shows all that raft had committed before the call. A
 // follower can apply an entry before its leader does. Whoever has seen the entry there must find it
 // in every later read.
-func (s *session) awaitCommitted(ctx context.Context) error {
+func (s *raftInstance) awaitCommitted(ctx context.Context) error {
 	g, index := s.group, s.raft.CommitIndex()
 	// raft passes barriers and no-ops to no state machine, so the engine does not reach them.
 	for ; index > g.AppliedIndex(); index-- {
@@ -88,7 +88,7 @@ func (s *session) awaitCommitted(ctx context.Context) error {
 
 // tellCommits makes this leader tell a follower of each commit at once, for a while.
 func (g *Group) tellCommits(follower string) {
-	if s := g.session(); s != nil && follower != g.nodeID {
+	if s := g.instance(); s != nil && follower != g.nodeID {
 		s.transport.TellCommits(raft.ServerID(follower))
 	}
 }

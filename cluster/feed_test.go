@@ -45,6 +45,6 @@ func TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows(t *testing.T) {
 	must(t, <-written)
 
 	// raft commits a barrier, but the engine never reaches it.
-	must(t, g.session().barrier(t.Context()))
+	must(t, g.instance().barrier(t.Context()))
 	must(t, g.ConfirmLeader(t.Context()))
 }

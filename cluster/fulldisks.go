@@ -37,17 +37,17 @@ type disks struct {
 // Fullness implements propose.Engine. It includes the other voters: a majority must have room for
 // each write.
 func (s awakeStore) Fullness() bitcask.Fullness {
-	d := &s.session.disks
-	if proposed := s.session.group.counters.EntryBytes.Load(); proposed-d.askedAt >= diskCheckBytes {
+	d := &s.instance.disks
+	if proposed := s.instance.group.counters.EntryBytes.Load(); proposed-d.askedAt >= diskCheckBytes {
 		d.askedAt = proposed
-		s.session.askDisks()
+		s.instance.askDisks()
 	}
-	return max(s.watchedStore.Fullness(), bitcask.Fullness(s.session.fullness.Load()))
+	return max(s.watchedStore.Fullness(), bitcask.Fullness(s.instance.fullness.Load()))
 }
 
 // watchDisks asks the other voters, while this node leads, whether their disks are full. If the
 // leader's own disk is full and a majority has room, another node takes over.
-func (s *session) watchDisks() {
+func (s *raftInstance) watchDisks() {
 	d, g := &s.disks, s.group
 	for pause := diskCheck; wait.For(s.ctx, pause); {
 		pause = diskCheck
@@ -77,7 +77,7 @@ func (s *session) watchDisks() {
 
 // askDisks asks the other voters. It doesn't wait for the answers: a silent voter must not delay
 // the news that another one is full.
-func (s *session) askDisks() {
+func (s *raftInstance) askDisks() {
 	others, _ := s.voters()
 	d := &s.disks
 	d.mu.Lock()
@@ -102,7 +102,7 @@ func (s *session) askDisks() {
 // until there is an answer or an error from each of the other voters. It returns how full the
 // fullest disk is, and the node that should lead if the leader's disk is full: of the other nodes
 // with room, the one that has applied most. The caller must hold disks.mu.
-func (s *session) compareDisks(others []string) (fullest bitcask.Fullness, successor string) {
+func (s *raftInstance) compareDisks(others []string) (fullest bitcask.Fullness, successor string) {
 	all := []bitcask.Fullness{s.group.store.Fullness()}
 	var latest uint64
 	for _, id := range others {

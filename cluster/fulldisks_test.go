@@ -211,7 +211,7 @@ func TestFullLeaderChoosesANodeWithRoom(t *testing.T) {
 		c.mustStart(id, "", 0, c.leader().GossipAddr())
 	}
 	clustertest.Until(t, time.Minute, func() error {
-		if others, _ := c.leader().group.session().voters(); len(others) != 4 {
+		if others, _ := c.leader().group.instance().voters(); len(others) != 4 {
 			return fmt.Errorf("%d others vote", len(others))
 		}
 		return nil

@@ -36,12 +36,13 @@ type Group struct {
 	steady   *clock.Steady
 	clock    *clock.Clock
 	store    *bitcask.Store
-	reads    *watchedStore // the store, wrapped to record damage that reads find
+	watched  *watchedStore // the store, wrapped to record damage that reads find
 	stable   *votes.Store
 	logs     *saferaft.Log
 	watch    *saferaft.DiskWatch
 	patience *saferaft.Patience
 	feed     *feed.Feed
+	reads    *reads
 
 	counters Counters
 	voter    *confirm.Voter
@@ -55,7 +56,7 @@ type Group struct {
 	lifecycle sync.Mutex // serializes restart, retire and close
 	closed    bool
 	retired   bool // the node is no member any more
-	current   atomic.Pointer[session]
+	current   atomic.Pointer[raftInstance]
 }
 
 // groupParts are provided by the node.
@@ -66,7 +67,6 @@ type groupParts struct {
 	addrs    *gossip.Book
 	fatal    func(error)
 	ask      asker
-	marks    feed.Marks
 	elected  wait.Signal // notified when this node begins to lead; may be nil
 }
 
@@ -80,7 +80,8 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
 	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLeader, cfg.Timing.StallLimit, g.fatal)
 	g.patience = saferaft.NewPatience(cfg.Timing.Heartbeat)
-	g.feed = feed.New(feedLog{g}, g.marks)
+	g.reads = newReads(g)
+	g.feed = feed.New(feedLog{g}, g.reads)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, g.release())
@@ -92,13 +93,14 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	if err := g.openLog(); err != nil {
 		return nil, err
 	}
-	s, err := g.newSession()
+	s, err := g.newInstance()
 	if err != nil {
 		return nil, err
 	}
 	g.current.Store(s)
 	g.workers.Go(func() { g.watch.Run(g.ctx) })
 	g.workers.Go(func() { g.feed.Run(g.ctx) })
+	g.reads.start()
 	g.workers.Go(g.snapshotByBytes)
 	g.workers.Go(g.keepTime)
 	g.workers.Go(g.watchdog)
@@ -120,7 +122,7 @@ func (g *Group) openStores() (err error) {
 		return fmt.Errorf("open the engine: %w", err)
 	}
 	g.clock.Reach(time.UnixMilli(g.store.Now()))
-	g.reads = &watchedStore{g.store, g.noteDamage}
+	g.watched = &watchedStore{g.store, g.noteDamage}
 	if g.stable, err = votes.Open(filepath.Join(dir, "raft.db"), g.watch, g.fatal); err != nil {
 		return fmt.Errorf("open raft's term and vote: %w", err)
 	}
@@ -154,7 +156,7 @@ func (g *Group) openLog() error {
 // logFailed stops the node. First it ends the reads: raft reports a failed write before it steps
 // down, and the next process may find that write in the log, and apply it.
 func (g *Group) logFailed(err error) {
-	if s := g.session(); s != nil {
+	if s := g.instance(); s != nil {
 		s.readyTerm.Store(0)
 	}
 	g.fatal(err)
@@ -201,7 +203,7 @@ func (g *Group) close(ctx context.Context, handOver bool) error {
 
 // HandOver transfers the leadership if this node leads and is not the only voter.
 func (g *Group) HandOver(ctx context.Context) {
-	s := g.session()
+	s := g.instance()
 	if s == nil || !g.IsLeader() {
 		return
 	}
@@ -244,7 +246,7 @@ func (g *Group) restart(reason error) error {
 	if old := g.current.Swap(nil); old != nil {
 		old.stop()
 	}
-	s, err := g.newSession()
+	s, err := g.newInstance()
 	if err != nil {
 		err = fmt.Errorf("restart raft: %w", err)
 		g.fatal(err) // the group cannot work without raft
@@ -254,8 +256,8 @@ func (g *Group) restart(reason error) error {
 	return nil
 }
 
-// session returns the current session, or nil if raft is not running.
-func (g *Group) session() *session { return g.current.Load() }
+// instance returns the current instance, or nil if raft is not running.
+func (g *Group) instance() *raftInstance { return g.current.Load() }
 
 // Propose evaluates n operations in order on the leader. The argument bytes is the approximate size
 // of their keys and values. This size counts towards the limit of the queue. Large operations get
@@ -272,7 +274,7 @@ func (g *Group) Propose(ctx context.Context, n int, bytes int64, eval func(tx *T
 	if n == 0 {
 		return nil
 	}
-	s := g.session()
+	s := g.instance()
 	if s == nil || s.raft.State() != raft.Leader {
 		return propose.SameError(n, g.notLeader())
 	}
@@ -305,7 +307,7 @@ func (g *Group) ConfirmLeader(ctx context.Context) error {
 
 // confirmUnless is ConfirmLeader, but leaves the round to a follower whose claim holds.
 func (g *Group) confirmUnless(ctx context.Context, claim *confirm.Claim) (left bool, err error) {
-	s := g.session()
+	s := g.instance()
 	if s == nil || s.raft.State() != raft.Leader {
 		return false, g.notLeader()
 	}
@@ -330,7 +332,7 @@ func (g *Group) confirmUnless(ctx context.Context, claim *confirm.Claim) (left b
 // write before the next leader does. If a read showed that write, a later read on the next leader
 // could show the older value.
 func (g *Group) LeaderTerm() uint64 {
-	s := g.session()
+	s := g.instance()
 	if s == nil {
 		return 0
 	}
@@ -342,7 +344,7 @@ func (g *Group) LeaderTerm() uint64 {
 // function that Lease has returned. If it returns true, the read has seen the latest state.
 // Otherwise call ConfirmLeader, and read again. Without a lease, Lease returns nil.
 func (g *Group) Lease(ctx context.Context) (held func() bool) {
-	s := g.session()
+	s := g.instance()
 	if s == nil || !g.cfg.ReadLease {
 		return nil
 	}
@@ -368,13 +370,13 @@ type Tx = propose.Tx
 type ReadTx = propose.ReadTx
 
 // ReadTx returns a read transaction on the current state of this node.
-func (g *Group) ReadTx() *ReadTx { return propose.NewReadTx(g.reads) }
+func (g *Group) ReadTx() *ReadTx { return propose.NewReadTx(g.watched) }
 
 // IsLeader reports whether this node leads and is ready to serve. Another node may take over at any
 // moment. While this node's disk hangs, IsLeader returns false, although raft still believes that
 // it leads: the node sends no heartbeats, so another one takes over.
 func (g *Group) IsLeader() bool {
-	s := g.session()
+	s := g.instance()
 	if s == nil || g.watch.Stalled() != nil {
 		return false
 	}
@@ -385,7 +387,7 @@ func (g *Group) IsLeader() bool {
 // Leader returns the id of the leader that this node knows, the address for dialing it, and its
 // client address. The addresses are empty until this node has learned them by gossip.
 func (g *Group) Leader() (id, dialAddr, respAddr string, ok bool) {
-	s := g.session()
+	s := g.instance()
 	if s == nil {
 		return "", "", "", false
 	}
@@ -425,7 +427,7 @@ func (g *Group) AppliedIndex() uint64 {
 
 // Transfer makes the named node the leader, or any other voter if id is empty.
 func (g *Group) Transfer(ctx context.Context, id string) error {
-	s := g.session()
+	s := g.instance()
 	if s == nil {
 		return g.notLeader()
 	}
@@ -436,7 +438,7 @@ func (g *Group) Transfer(ctx context.Context, id string) error {
 
 // bootstrap gives raft its first configuration. If raft has one already, nothing changes.
 func (g *Group) bootstrap(ctx context.Context, members []datadir.Founder) error {
-	s := g.session()
+	s := g.instance()
 	if s == nil {
 		return ErrClosed
 	}
@@ -460,7 +462,7 @@ func (g *Group) hasEntry(index, term uint64) bool {
 func (g *Group) clusterID() string { return g.identity.Get().ClusterID }
 
 func (g *Group) term() uint64 {
-	if s := g.session(); s != nil {
+	if s := g.instance(); s != nil {
 		return s.raft.CurrentTerm()
 	}
 	return g.stable.Term() // raft is not running
@@ -468,7 +470,7 @@ func (g *Group) term() uint64 {
 
 // needsOthers reports whether this node leads and there are other voters.
 func (g *Group) needsOthers() bool {
-	s := g.session()
+	s := g.instance()
 	if s == nil || s.raft.State() != raft.Leader {
 		return false
 	}
@@ -500,7 +502,7 @@ func (g *Group) Counters() *Counters { return &g.counters }
 
 // QueueBytes returns the size of the writes that wait for the proposer.
 func (g *Group) QueueBytes() int64 {
-	if s := g.session(); s != nil {
+	if s := g.instance(); s != nil {
 		return s.proposer.QueueBytes()
 	}
 	return 0

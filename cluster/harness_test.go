@@ -215,7 +215,7 @@ func (c *testCluster) awaitReady(nodes ...*testNode) {
 	for _, n := range nodes {
 		clustertest.Until(c.t, time.Minute, func() error {
 			err := n.Ready()
-			if s := n.group.session(); err == nil && !n.group.IsLeader() && (s == nil || !s.caughtUp()) {
+			if s := n.group.instance(); err == nil && !n.group.IsLeader() && (s == nil || !s.caughtUp()) {
 				err = errors.New("it lacks entries")
 			}
 			return err

@@ -66,8 +66,8 @@ func (n *Node) Health(ctx context.Context) (Health, error) {
 }
 
 // health does the leader's part of Health. It returns nil if this node does not lead.
-func (n *Node) health(ctx context.Context) *Health {
-	s := n.group.session()
+func (m *membership) health(ctx context.Context) *Health {
+	s := m.group.instance()
 	if s == nil {
 		return nil
 	}
@@ -75,10 +75,10 @@ func (n *Node) health(ctx context.Context) *Health {
 	if !ok {
 		return nil
 	}
-	c := n.examine(ctx, s)
+	c := s.examine(ctx)
 	// A new vote does not count until it is committed, because it is lost if the leader dies before
 	// that.
-	promoting := n.promoting.Load()
+	promoting := m.promoting.Load()
 	c.servers = slices.Clone(c.servers) // raft uses the original
 	for i := range c.servers {
 		if string(c.servers[i].ID) == promoting {
@@ -93,7 +93,7 @@ func (n *Node) health(ctx context.Context) *Health {
 			return nil
 		}
 	}
-	h, awaited := c.health(), n.awaited(c)
+	h, awaited := c.health(), m.awaited(c)
 	for i := range h.Nodes {
 		h.Nodes[i].Awaited = slices.Contains(awaited, h.Nodes[i].RaftID)
 	}
@@ -101,17 +101,17 @@ func (n *Node) health(ctx context.Context) *Health {
 }
 
 // awaited returns the standbys that are about to become the second or the third voter.
-func (n *Node) awaited(c *census) (standbys []string) {
+func (m *membership) awaited(c *census) (standbys []string) {
 	voters := c.voters("")
 	for _, server := range c.servers {
 		id := string(server.ID)
 		a, answers := c.answers[id]
-		if server.Suffrage != raft.Voter && answers && a.Impaired == "" && !n.neverVotes(id) {
+		if server.Suffrage != raft.Voter && answers && a.Impaired == "" && !m.group.neverVotes(id) {
 			standbys = append(standbys, id)
 		}
 	}
 	allWell := c.tolerance(voters) == len(voters)-quorumOf(len(voters))
-	if len(voters) > 2 || n.cfg.Voters < 3 || len(voters)+len(standbys) < 3 || !allWell {
+	if len(voters) > 2 || m.cfg.Voters < 3 || len(voters)+len(standbys) < 3 || !allWell {
 		return nil
 	}
 	return standbys
@@ -158,19 +158,19 @@ type census struct {
 }
 
 // examine asks all members for their state.
-func (n *Node) examine(ctx context.Context, s *session) *census {
+func (s *raftInstance) examine(ctx context.Context) *census {
 	c := &census{
-		self: n.ID(), servers: s.servers(),
+		self: s.group.nodeID, servers: s.servers(),
 		applied: s.raft.AppliedIndex(), answers: map[string]controlAnswer{}, lacks: map[string]int64{},
 	}
 	var ids []string
 	for _, server := range c.servers {
 		ids = append(ids, string(server.ID))
 	}
-	for a := range askAll(ctx, n.ask, ids, controlRequest{Op: opState}) {
+	for a := range askAll(ctx, s.group.ask, ids, controlRequest{Op: opState}) {
 		if a.err == nil {
 			c.answers[a.id] = a.controlAnswer
-			c.lacks[a.id] = n.group.store.LogBytes(a.LastIndex+entriesOnTheirWay+1, c.applied)
+			c.lacks[a.id] = s.group.store.LogBytes(a.LastIndex+entriesOnTheirWay+1, c.applied)
 		}
 	}
 	return c

@@ -122,7 +122,7 @@ func TestHealthNoticesAFollowerWithoutReplication(t *testing.T) {
 	for range entriesOnTheirWay + 3 {
 		c.write("large", strings.Repeat("v", 1<<20))
 	}
-	if asked := leader.examine(t.Context(), leader.group.session()); asked.lacks[deaf.ID()] < 2<<20 || asked.lacks[other.ID()] > 1<<20 {
+	if asked := leader.group.instance().examine(t.Context()); asked.lacks[deaf.ID()] < 2<<20 || asked.lacks[other.ID()] > 1<<20 {
 		t.Errorf("after 5 MiB, %s lacks %v bytes, and %s none", deaf.id, asked.lacks, other.id)
 	}
 	canLose(0, deaf.id+" is impaired: it has got no entries from a leader for")
@@ -138,7 +138,7 @@ func TestHealthNoticesAFollowerWithoutReplication(t *testing.T) {
 func TestVoteCountsWhenItIsCommitted(t *testing.T) {
 	t.Parallel()
 	_, leader, a, b := threeNodes(t, func(cfg *Config) { cfg.Timing.Stable = time.Hour }) // so that no standby gets a vote by itself
-	s := leader.group.session()
+	s := leader.group.instance()
 	must(t, s.raft.DemoteVoter(raft.ServerID(b.ID()), 0, changeTimeout).Error())
 	held := make(chan struct{})
 	release := sync.OnceFunc(func() { close(held) })
@@ -148,7 +148,7 @@ func TestVoteCountsWhenItIsCommitted(t *testing.T) {
 		n.group.logs.OnStored.Store(&hold) // the leader gets no answer to the change
 	}
 	promoted := make(chan error, 1)
-	go func() { promoted <- leader.promote(t.Context(), s, b.ID()) }()
+	go func() { promoted <- leader.members.promote(t.Context(), s, b.ID()) }()
 	clustertest.While(t, "the leader has not begun the change", func() bool {
 		others, _ := s.voters()
 		return len(others) < 2

@@ -69,7 +69,7 @@ func TestLeaderNoticesAVoteForADeadNode(t *testing.T) {
 	c, leader, dead, voter := threeNodes(t, nil)
 	c.write("k", "1")
 	c.kill(dead)
-	s := leader.group.session()
+	s := leader.group.instance()
 	c.isolate(voter, true)
 	clustertest.While(t, "no request has failed yet", func() bool { return !s.transport.Holding(raft.ServerID(voter.ID())) })
 	voter.voteFor(t, dead.ID(), s.raft.CurrentTerm()+1)

@@ -14,11 +14,11 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// monitor follows raft's leadership until the session stops. A new leader may serve only after its
+// monitor follows raft's leadership until the instance stops. A new leader may serve only after its
 // state machine has applied everything from earlier terms (I9). This is certain once the leader's
 // own first entry is applied. The leader is ready only in the term of that entry, because it can
 // lose the leadership and regain it in a later term.
-func (s *session) monitor(notify <-chan bool) {
+func (s *raftInstance) monitor(notify <-chan bool) {
 	cancel := func() {}
 	var establishing sync.WaitGroup
 	defer establishing.Wait()
@@ -41,7 +41,7 @@ func (s *session) monitor(notify <-chan bool) {
 
 // lose makes this node stop evaluating writes and answering reads as the leader. It is also called
 // when leadership is gained, to clear what an earlier leadership left.
-func (s *session) lose() {
+func (s *raftInstance) lose() {
 	if s.readyTerm.Swap(0) != 0 {
 		s.group.log.Info("leadership ended")
 	}
@@ -49,7 +49,7 @@ func (s *session) lose() {
 }
 
 // establish makes this leader ready to serve.
-func (s *session) establish(ctx context.Context) {
+func (s *raftInstance) establish(ctx context.Context) {
 	term := s.raft.CurrentTerm()
 	start := time.Now()
 	err := s.first(ctx, term)
@@ -78,7 +78,7 @@ func (s *session) establish(ctx context.Context) {
 // first(ctx, term) proposes the first entry of a new leader, and waits until the entry is applied.
 // The entry names the cluster, so every replica can check that it replicates the right log
 // (Group.checkCluster). When the entry is applied, everything before it is, too.
-func (s *session) first(ctx context.Context, term uint64) error {
+func (s *raftInstance) first(ctx context.Context, term uint64) error {
 	return errorOf(ctx, s.raft.ApplyLog(fsm.ClusterEntry(term, s.group.clusterID()), 0))
 }
 
@@ -91,7 +91,7 @@ const stuckLooks = 50
 // leader that can write. A transfer is not possible, because it waits for the stuck entry. If that
 // entry is proposed after all, it has no effect in a later term. The only voter of a cluster keeps
 // its term, and serves again as soon as the operation ends.
-func (s *session) watchProposer() {
+func (s *raftInstance) watchProposer() {
 	g := s.group
 	limit := g.cfg.Timing.StallLimit / 2
 	defer g.watch.SetStuck(nil)
@@ -113,7 +113,7 @@ func (s *session) watchProposer() {
 }
 
 // barrier returns nil when everything that was proposed before the call is applied.
-func (s *session) barrier(ctx context.Context) error { return errorOf(ctx, s.raft.Barrier(0)) }
+func (s *raftInstance) barrier(ctx context.Context) error { return errorOf(ctx, s.raft.Barrier(0)) }
 
 // transfer makes the named node the leader, or any other one if id is empty. If that fails, this
 // node continues to lead.
@@ -123,7 +123,7 @@ func (s *session) barrier(ctx context.Context) error { return errorOf(ctx, s.raf
 // other one has the whole log, and then asks it to begin an election.
 //
 // Transfers take turns. Otherwise two nodes would begin an election in the same term.
-func (s *session) transfer(ctx context.Context, id string) error {
+func (s *raftInstance) transfer(ctx context.Context, id string) error {
 	if err := s.transferring.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("wait for another transfer: %w", err)
 	}
@@ -182,7 +182,7 @@ func (s *session) transfer(ctx context.Context, id string) error {
 const transferLook = 10 * time.Millisecond
 
 // successor returns the first of the candidates that has the whole log.
-func (s *session) successor(ctx context.Context, candidates []string) (string, error) {
+func (s *raftInstance) successor(ctx context.Context, candidates []string) (string, error) {
 	for {
 		index, term := s.group.logEnd()
 		for a := range askAll(ctx, s.group.ask, candidates, controlRequest{Op: opHolds, Index: index, Term: term}) {

@@ -76,7 +76,7 @@ func TestTransferEndsWithItsContext(t *testing.T) {
 func TestEstablishmentEndsWithItsLeadership(t *testing.T) {
 	var disks faultyDisks
 	_, n := oneNode(t, disks.install)
-	s, release := n.group.session(), disks.hang(t, n.id, nil)
+	s, release := n.group.instance(), disks.hang(t, n.id, nil)
 	leads := make(chan bool)
 	s.worker.Go(func() { s.monitor(leads) })
 	leads <- true // the leader's first entry waits for the disk, which hangs

@@ -87,14 +87,14 @@ func TestTransferDoesNotWaitForPromises(t *testing.T) {
 	if held = awaitLease(t, leader); leader.group.term() != term {
 		t.Error("the leader gave up its lease for good")
 	}
-	err := leader.group.session().change(t.Context(), func() raft.IndexFuture { // while the voters still keep their promises
+	err := leader.group.instance().change(t.Context(), func() raft.IndexFuture { // while the voters still keep their promises
 		if held() {
 			t.Error("the voters change, and the leader still reads by the promises of those before")
 		}
-		return leader.group.session().raft.AddVoter(raft.ServerID(next.ID()), raft.ServerAddress(next.ID()), 0, 0)
+		return leader.group.instance().raft.AddVoter(raft.ServerID(next.ID()), raft.ServerAddress(next.ID()), 0, 0)
 	})
 	must(t, err)
-	leader.group.session().rounds.ReleaseVoters(t.Context(), leader.group.term())
+	leader.group.instance().rounds.ReleaseVoters(t.Context(), leader.group.term())
 	if err := leader.group.ConfirmLeader(t.Context()); err != nil { // clients can still read
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func TestTransferToANodeThatHasJustStarted(t *testing.T) {
 	c.kill(next)
 	next = c.restart(next)
 	c.awaitReady(next)
-	next.group.session().transport.Committed.Add(1) // as if the others had one more entry
+	next.group.instance().transport.Committed.Add(1) // as if the others had one more entry
 	if !next.group.othersHaveMore(0, 0) {
 		t.Error("it would help to elect a node without any entry, and asks nobody")
 	}
@@ -324,7 +324,7 @@ func TestLeaseOutlastsNoTwoChanges(t *testing.T) {
 	change := func(patience time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		return n.group.session().change(ctx, func() raft.IndexFuture { started++; return slow })
+		return n.group.instance().change(ctx, func() raft.IndexFuture { started++; return slow })
 	}
 	for started == 0 {
 		_ = change(10 * time.Millisecond) // it gives up
@@ -347,7 +347,7 @@ func TestStandbyReadsNoOldValueAfterALateTransfer(t *testing.T) {
 	c.write("k", "1")
 	c.awaitValue(standby, "k", "1")
 	clustertest.While(t, "the standby neither leads nor restarts raft", func() bool {
-		if s := standby.group.session(); s != nil && s.raft.State() == raft.Follower {
+		if s := standby.group.instance(); s != nil && s.raft.State() == raft.Follower {
 			standby.stand(t)
 		}
 		return standby.group.Counters().Restarts.Load() == 0 && standby.group.ConfirmLeader(t.Context()) != nil

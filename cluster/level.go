@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -27,33 +30,45 @@ import (
 // log, every present and future member has promised it (I13). A crash between the steps leaves some
 // promises and no level, and the next leader begins again.
 
+// levels raises the feature level while this node leads, and answers for this node's own level.
+type levels struct {
+	group    *Group
+	log      *slog.Logger
+	changing *sync.Mutex // membership.changing: no node joins while the level rises
+	wake     wait.Signal // wakes the membership loop, which calls raise
+
+	stray    []byte                        // the stray that noStray found last; owned by the membership loop
+	obstacle atomic.Pointer[levelObstacle] // why this node did not raise the level when it last tried
+	reached  atomic.Int32                  // a level that the cluster is known to have
+}
+
 // Level returns the feature level in this node's data.
 func (g *Group) Level() int { return datadir.LevelOf(g.store) }
 
-// maxLevel returns the highest level that this node supports. A promise outweighs Config.MaxLevel,
+// supported returns the highest level that this node supports. A promise outweighs Config.MaxLevel,
 // because the cluster may use that level already.
-func (n *Node) maxLevel() int { return max(n.cfg.MaxLevel, n.identity.Get().Format) }
+func (l *levels) supported() int { return max(l.group.cfg.MaxLevel, l.group.identity.Get().Format) }
 
-// checkLevel runs when the node starts. Data from a backup may have a level that the directory has
+// check runs when the node starts. Data from a backup may have a level that the directory has
 // not promised yet.
-func (n *Node) checkLevel() error {
-	if err := n.identity.Promise(n.group.Level()); err != nil {
+func (l *levels) check() error {
+	if err := l.group.identity.Promise(l.group.Level()); err != nil {
 		return err
 	}
-	if promised := n.identity.Get().Format; promised > n.cfg.MaxLevel {
-		n.log.Warn("--max-level has no effect: this node has agreed to a higher feature level already, and a level never falls",
-			"max_level", n.cfg.MaxLevel, "level", promised)
+	if promised := l.group.identity.Get().Format; promised > l.group.cfg.MaxLevel {
+		l.log.Warn("--max-level has no effect: this node has agreed to a higher feature level already, and a level never falls",
+			"max_level", l.group.cfg.MaxLevel, "level", promised)
 	}
 	return nil
 }
 
 // promise answers the leader's request to promise a level.
-func (n *Node) promise(level int, a *controlAnswer) error {
-	if level > n.maxLevel() {
-		a.refuse("it supports only level %d", n.maxLevel())
+func (l *levels) promise(level int, a *controlAnswer) error {
+	if level > l.supported() {
+		a.refuse("it supports only level %d", l.supported())
 		return nil
 	}
-	return n.identity.Promise(level)
+	return l.group.identity.Promise(level)
 }
 
 // levelObstacle is why a leader has not raised the level.
@@ -62,47 +77,47 @@ type levelObstacle struct {
 	reason string
 }
 
-// raiseLevel raises the level as far as all members allow, if this node leads. Only the membership
+// raise raises the level as far as all members allow, if this node leads. Only the membership
 // loop calls it.
-func (n *Node) raiseLevel(ctx context.Context) {
-	s := n.group.session()
-	if s == nil || n.group.Level() >= n.maxLevel() {
+func (l *levels) raise(ctx context.Context) {
+	s := l.group.instance()
+	if s == nil || l.group.Level() >= l.supported() {
 		return
 	}
 	term, ok := s.leading()
 	if !ok {
 		return
 	}
-	n.changing.Lock()
-	defer n.changing.Unlock()
-	err := n.tryLevel(ctx, s, term)
+	l.changing.Lock()
+	defer l.changing.Unlock()
+	err := l.try(ctx, s, term)
 	if err == nil {
-		n.obstacle.Store(nil)
-		n.log.Info("raised the feature level: versions that lack it can no longer run in this cluster", "level", n.group.Level())
+		l.obstacle.Store(nil)
+		l.log.Info("raised the feature level: versions that lack it can no longer run in this cluster", "level", l.group.Level())
 		return
 	}
 	now := &levelObstacle{term, err.Error()}
-	if before := n.obstacle.Swap(now); ctx.Err() == nil && (before == nil || *before != *now) {
-		n.log.Info("the feature level waits", "level", n.group.Level(), "reason", err)
+	if before := l.obstacle.Swap(now); ctx.Err() == nil && (before == nil || *before != *now) {
+		l.log.Info("the feature level waits", "level", l.group.Level(), "reason", err)
 	}
 }
 
-// tryLevel takes the three steps. The caller must hold n.changing.
-func (n *Node) tryLevel(ctx context.Context, s *session, term uint64) error {
+// try takes the three steps. The caller must hold l.changing.
+func (l *levels) try(ctx context.Context, s *raftInstance, term uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout)
 	defer cancel()
 	if err := s.changing.Acquire(ctx, 1); err != nil { // a change whose caller has given up may still add a node
 		return errors.New("the membership is changing")
 	}
 	defer s.changing.Release(1)
-	members, level, err := n.commonLevel(n.examine(ctx, s))
+	members, level, err := l.common(s.examine(ctx))
 	if err != nil {
 		return err
 	}
-	if err := n.noStray(); err != nil {
+	if err := l.noStray(); err != nil {
 		return err
 	}
-	for a := range askAll(ctx, n.ask, members, controlRequest{Op: opPromise, Level: level}) {
+	for a := range askAll(ctx, l.group.ask, members, controlRequest{Op: opPromise, Level: level}) {
 		if a.err != nil {
 			return fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(a.id), shortReason(a.err))
 		}
@@ -110,13 +125,13 @@ func (n *Node) tryLevel(ctx context.Context, s *session, term uint64) error {
 			return fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(a.id), a.Reason)
 		}
 	}
-	return n.commitLevel(ctx, s, term, level)
+	return l.commit(ctx, s, term, level)
 }
 
-// commonLevel returns the members, and the highest level that all of them support. If that is the
+// common returns the members, and the highest level that all of them support. If that is the
 // present level, the error names the members that hold it there.
-func (n *Node) commonLevel(c *census) (members []string, level int, err error) {
-	present, level := n.group.Level(), n.maxLevel()
+func (l *levels) common(c *census) (members []string, level int, err error) {
+	present, level := l.group.Level(), l.supported()
 	var reasons []string
 	for _, server := range c.servers {
 		id := string(server.ID)
@@ -141,11 +156,11 @@ func holdsLevel(name string, level int) string {
 	return fmt.Sprintf("%s supports only level %d (an older version, or --max-level)", name, level)
 }
 
-// commitLevel writes the level. Clients may have stored a stray meanwhile, and in another term the
+// commit writes the level. Clients may have stored a stray meanwhile, and in another term the
 // cluster may have other members. So it checks both where no write can come in between.
-func (n *Node) commitLevel(ctx context.Context, s *session, term uint64, level int) error {
+func (l *levels) commit(ctx context.Context, s *raftInstance, term uint64, level int) error {
 	var refusal error
-	errs := n.group.Propose(ctx, 1, 0, func(tx *Tx, _ int) {
+	errs := l.group.Propose(ctx, 1, 0, func(tx *Tx, _ int) {
 		if now, _ := s.leading(); now != term {
 			refusal = errors.New("the leader has changed")
 		} else if tx.CountKeys().Strays > 0 {
@@ -162,73 +177,75 @@ func (n *Node) commitLevel(ctx context.Context, s *session, term uint64, level i
 
 // noStray returns an error that names a stray, if there is one (package keyspace). Finding one
 // takes a walk through all keys, so noStray remembers it.
-func (n *Node) noStray() error {
-	store := n.group.store
+func (l *levels) noStray() error {
+	store := l.group.store
 	strays := store.CountKeys().Strays
 	if strays == 0 {
 		return nil
 	}
-	if _, found := store.Lookup(n.stray); !found {
-		n.stray = nil
+	if _, found := store.Lookup(l.stray); !found {
+		l.stray = nil
 	}
-	for cursor, more := uint64(0), true; more && n.stray == nil; more = cursor != 0 {
+	for cursor, more := uint64(0), true; more && l.stray == nil; more = cursor != 0 {
 		cursor = store.ScanKeys(cursor, 1024, func(key []byte, _ bitcask.Item) {
 			if keyspace.Reserved(key) && !keyspace.IsSetting(key) {
-				n.stray = slices.Clone(key)
+				l.stray = slices.Clone(key)
 			}
 		})
 	}
-	return fmt.Errorf("the key %.200q begins with the reserved prefix %q: rename or delete it (such keys: %d)", n.stray, keyspace.Prefix, strays)
+	return fmt.Errorf("the key %.200q begins with the reserved prefix %q: rename or delete it (such keys: %d)", l.stray, keyspace.Prefix, strays)
 }
 
-// levelWaits returns why this node, if it leads, keeps the level below the highest that it knows.
+// waitsFor returns why this node, if it leads, keeps the level below the highest that it knows.
 // The result is empty if nothing stands in the way, or if the node has not found that out yet.
-func (n *Node) levelWaits() string {
-	term, level := n.group.LeaderTerm(), n.group.Level()
+func (l *levels) waitsFor() string {
+	term, level := l.group.LeaderTerm(), l.group.Level()
 	if term == 0 || level >= keyspace.KnownLevel {
 		return ""
 	}
-	if level >= n.maxLevel() {
-		return holdsLevel(datadir.NameOf(n.ID()), n.maxLevel())
+	if level >= l.supported() {
+		return holdsLevel(datadir.NameOf(l.group.nodeID), l.supported())
 	}
-	if o := n.obstacle.Load(); o != nil && o.term == term {
+	if o := l.obstacle.Load(); o != nil && o.term == term {
 		return o.reason
 	}
 	return ""
 }
 
-// levelRefusal returns why this leader does not add a node that supports at most the given level,
+// refusal returns why this leader does not add a node that supports at most the given level,
 // or "" if that level is enough.
-func (n *Node) levelRefusal(supported int) string {
-	promised := n.identity.Get().Format
+func (l *levels) refusal(supported int) string {
+	promised := l.group.identity.Get().Format
 	if supported >= promised {
 		return ""
 	}
 	return fmt.Sprintf("cluster %s has agreed to feature level %d, and this node supports only level %d: "+
-		"start it with a version as new as that of the other nodes, and without --max-level", n.ClusterID(), promised, supported)
+		"start it with a version as new as that of the other nodes, and without --max-level", l.group.clusterID(), promised, supported)
 }
 
 // NeedLevel returns nil if the cluster has reached a feature level. Otherwise the error names the
 // nodes or the key that hold the level back. A new cluster reaches its level within moments, and
 // NeedLevel waits for that until ctx ends.
-func (n *Node) NeedLevel(ctx context.Context, level int) error {
-	for int(n.reached.Load()) < level {
-		a := controlAnswer{Level: n.group.Level()}
-		if leader, _, _, ok := n.group.Leader(); ok && a.Level < level {
+func (n *Node) NeedLevel(ctx context.Context, level int) error { return n.levels.await(ctx, level) }
+
+func (l *levels) await(ctx context.Context, level int) error {
+	for int(l.reached.Load()) < level {
+		a := controlAnswer{Level: l.group.Level()}
+		if leader, _, _, ok := l.group.Leader(); ok && a.Level < level {
 			var err error
-			if a, err = n.ask(ctx, leader, controlRequest{Op: opState}); err == nil && a.MaxLevel < level && a.LevelWaits == "" {
+			if a, err = l.group.ask(ctx, leader, controlRequest{Op: opState}); err == nil && a.MaxLevel < level && a.LevelWaits == "" {
 				a.LevelWaits = holdsLevel(datadir.NameOf(leader), a.MaxLevel)
 			}
 		}
 		switch {
 		case a.Level >= level:
-			n.reached.Store(int32(a.Level))
+			l.reached.Store(int32(a.Level))
 		case a.LevelWaits != "":
 			return errors.New(a.LevelWaits)
 		case !wait.For(ctx, levelPause):
 			return errors.New("no leader has answered")
 		default:
-			n.wake.Notify()
+			l.wake.Notify()
 		}
 	}
 	return nil

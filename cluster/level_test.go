@@ -16,19 +16,19 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
-// levels gives each node the highest level, except the node that it names.
-type levels struct {
+// heldLevels gives each node the highest level, except the node that it names.
+type heldLevels struct {
 	held    atomic.Value // the name of the node that stays at level 0
 	answers atomic.Pointer[func(op string, a *controlAnswer)]
 }
 
-func holding(name string) *levels {
-	l := new(levels)
+func holding(name string) *heldLevels {
+	l := new(heldLevels)
 	l.held.Store(name)
 	return l
 }
 
-func (l *levels) install(cfg *Config) {
+func (l *heldLevels) install(cfg *Config) {
 	cfg.Peers = answers{cfg.Peers, &l.answers}
 	if cfg.NodeID != l.held.Load() {
 		cfg.MaxLevel = keyspace.KnownLevel
@@ -42,7 +42,7 @@ func (c *testCluster) node(name string) *testNode {
 }
 
 // release restarts the node that holds the level back.
-func (l *levels) release(c *testCluster) {
+func (l *heldLevels) release(c *testCluster) {
 	n := c.node(l.held.Swap("").(string))
 	c.kill(n)
 	c.restart(n)
@@ -126,7 +126,7 @@ func TestNodeBelowTheLevelCannotJoin(t *testing.T) {
 	c.awaitLevel()
 	old := c.mustStart("n4", "", 0, leader.GossipAddr())
 	old.awaitReason(t, "has agreed to feature level 2, and this node supports only level 0")
-	if id := old.identity.Get(); id.ClusterID != "" || len(leader.group.session().servers()) != 3 {
+	if id := old.identity.Get(); id.ClusterID != "" || len(leader.group.instance().servers()) != 3 {
 		t.Errorf("the node has joined: %+v", id)
 	}
 	c.kill(old)
@@ -208,7 +208,7 @@ func TestCrashAtEachStepOfRaisingTheLevel(t *testing.T) {
 				c.isolate(leader, true)
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
-				_ = leader.commitLevel(ctx, leader.group.session(), leader.group.LeaderTerm(), keyspace.KnownLevel)
+				_ = leader.levels.commit(ctx, leader.group.instance(), leader.group.LeaderTerm(), keyspace.KnownLevel)
 			}
 			nodes := c.running()
 			for _, n := range nodes {

@@ -41,7 +41,7 @@ func (n *Node) Members(ctx context.Context) Members {
 // MembersOf adds the votes to a status. It asks no other node.
 func (n *Node) MembersOf(status *ClusterStatus) Members {
 	var servers []raft.Server
-	if s := n.group.session(); s != nil {
+	if s := n.group.instance(); s != nil {
 		servers = s.servers()
 	}
 	out := Members{ClusterID: status.ClusterID, Leader: status.Leader, Verdict: status.Verdict, Members: slices.Clone(status.Nodes)}
@@ -57,7 +57,7 @@ func (n *Node) MembersOf(status *ClusterStatus) Members {
 				m.Role = RoleFollower // it has not been told yet that it may vote
 			}
 			out.Voters++
-		case n.neverVotes(m.RaftID):
+		case n.group.neverVotes(m.RaftID):
 			m.Vote = NonVoter
 		default:
 			m.Vote = Standby
@@ -68,11 +68,11 @@ func (n *Node) MembersOf(status *ClusterStatus) Members {
 }
 
 // neverVotes reports whether a node was started as a read replica.
-func (n *Node) neverVotes(id string) bool {
-	if id == n.ID() {
-		return n.cfg.NonVoter
+func (g *Group) neverVotes(id string) bool {
+	if id == g.nodeID {
+		return g.cfg.NonVoter
 	}
-	return n.addrs.Get(id).NonVoter
+	return g.addrs.Get(id).NonVoter
 }
 
 // Place is a member with its addresses, as far as this node knows them without asking anybody.
@@ -84,7 +84,7 @@ type Place struct {
 
 // Places lists the members whose client address is known, including this node, sorted by id.
 func (n *Node) Places() []Place {
-	s := n.group.session()
+	s := n.group.instance()
 	if s == nil {
 		return nil
 	}

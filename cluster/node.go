@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -32,6 +31,8 @@ type Node struct {
 	opened   time.Time
 	identity *datadir.IdentityStore
 	group    *Group
+	members  *membership
+	levels   *levels
 	gossip   *gossip.Gossip
 	boot     *bootstrapper
 	addrs    *gossip.Book
@@ -42,44 +43,22 @@ type Node struct {
 	ctx     context.Context
 	workers sync.WaitGroup
 
-	told     gossip.Member     // what this node has said about itself; owned by the membership loop
-	problems map[string]string // the last logged problem of each node that should be a member; owned by the membership loop
-
-	// waitingSaid is when the log last said what the node is waiting for; owned by the membership
-	// loop.
-	waitingSaid time.Time
-	// outgrownSaid: the log has said that the cluster has outgrown BootstrapExpect; owned by the
-	// membership loop.
-	outgrownSaid bool
-
-	stray    []byte                        // the stray that noStray found last; owned by the membership loop
-	obstacle atomic.Pointer[levelObstacle] // why this node did not raise the level when it last tried
-	reached  atomic.Int32                  // a level that the cluster is known to have
+	// The membership loop owns these fields.
+	told         gossip.Member // what this node has said about itself
+	waitingSaid  time.Time     // when the log last said what the node is waiting for
+	outgrownSaid bool          // the log has said that the cluster has outgrown BootstrapExpect
 
 	looked atomic.Uint64 // this node's applied index at the last check by stopIfDamaged; 0 before the first one
 
-	changing   sync.Mutex           // held while the membership changes, also during network calls
-	conditions map[string]condition // states of the members while this node leads; guarded by n.changing
-	promoting  atomic.Value         // id of the standby that is getting a vote, "" if there is none
-
 	mu      sync.Mutex
-	refusal string               // why the leader does not accept this node
-	freed   map[string]time.Time // names of the nodes that this leader has removed, and when
+	refusal string // why the leader does not accept this node
 
 	// serving is read-locked while this node reads its stores for another node or an operator.
 	// Close locks it, so that no request meets a closed engine.
 	serving sync.RWMutex
 	closed  bool
 
-	indexes   confirm.Coalescer         // asks for read indexes (readindex.go)
-	readPoint atomic.Pointer[readPoint] // the answer to the last question; nil if there was none
-	lagged    atomic.Int64              // when a read last lacked an entry, by the group's monotonic clock
-	witnesses *confirm.Witnesses        // used by the goroutine of indexes
-	restUntil time.Time                 // until then that goroutine leaves the majority to the leader
-
-	marks confirm.Coalescer // makes marks for stale reads (staleness.go)
-	mark  atomic.Int64      // time of the last mark, by the group's monotonic clock; 0 if there is none yet
-	gone  atomic.Bool       // a copy of identity.Removed that needs no lock, because every command reads it
+	gone  atomic.Bool // a copy of identity.Removed that needs no lock, because every command reads it
 	left  chan struct{}
 	leave sync.Once // makes sure that the channel in the field left is closed only once
 }
@@ -97,20 +76,14 @@ func Open(_ context.Context, cfg Config) (*Node, error) {
 		n.cancel()
 		return nil, errors.Join(err, n.group.close(n.ctx, false))
 	}
-	n.workers.Go(n.membership)
-	n.workers.Go(func() { n.marks.Run(n.ctx, n.makeMark) })
-	n.witnesses = confirm.NewWitnesses(n.group.id, n.group.callConfirm)
-	n.workers.Go(func() { n.indexes.Run(n.ctx, n.askReadPoint) })
+	n.workers.Go(n.membershipLoop)
 	return n, nil
 }
 
-// openNode is like Open, but starts neither gossip nor the node's own goroutines.
+// openNode is like Open, but starts neither gossip nor the membership loop.
 func openNode(cfg Config) (_ *Node, err error) {
 	cfg = cfg.withDefaults()
-	n := &Node{
-		cfg: cfg, wake: wait.NewSignal(), conditions: map[string]condition{}, problems: map[string]string{}, freed: map[string]time.Time{},
-		left: make(chan struct{}), marks: confirm.NewCoalescer(), indexes: confirm.NewCoalescer(),
-	}
+	n := &Node{cfg: cfg, wake: wait.NewSignal(), left: make(chan struct{})}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if n.identity, err = datadir.OpenIdentity(vfs.OS(), cfg.Dir, cfg.NodeID); err != nil {
 		n.cancel()
@@ -131,13 +104,16 @@ func openNode(cfg Config) (_ *Node, err error) {
 	n.gossip = gossip.New(n.log, n.addrs)
 	n.group, err = openGroup(n.cfg, groupParts{
 		dir: datadir.Group(cfg.Dir), nodeID: n.ID(),
-		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask, marks: n, elected: n.wake,
+		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask, elected: n.wake,
 	})
 	if err != nil {
 		n.cancel()
 		return nil, err
 	}
-	if err := n.checkLevel(); err != nil {
+	n.levels = &levels{group: n.group, log: n.log, wake: n.wake}
+	n.members = newMembership(n.group, n.levels)
+	n.levels.changing = &n.members.changing
+	if err := n.levels.check(); err != nil {
 		n.cancel()
 		return nil, errors.Join(err, n.group.close(n.ctx, false))
 	}
@@ -171,7 +147,7 @@ func (n *Node) UseGossipKeys(keys [][]byte) error { return n.gossip.UseKeys(keys
 
 // HandleConfirm answers a confirmation round.
 func (n *Node) HandleConfirm(_ context.Context, _ string, req []byte) ([]byte, error) {
-	s := n.group.session()
+	s := n.group.instance()
 	if s == nil {
 		return nil, errRestart
 	}
@@ -196,9 +172,9 @@ func (n *Node) close(ctx context.Context, orderly bool) error {
 	return errors.Join(n.group.close(ctx, orderly), n.gossip.Close())
 }
 
-// membership brings this node into a cluster. Then, while the node leads, it maintains the
+// membershipLoop brings this node into a cluster. Then, while the node leads, it maintains the
 // cluster's membership.
-func (n *Node) membership() {
+func (n *Node) membershipLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	member := false
@@ -226,8 +202,8 @@ func (n *Node) membership() {
 		if member {
 			n.noteJoined()
 			n.sayOutgrown()
-			n.reconcile(n.ctx)
-			n.raiseLevel(n.ctx)
+			n.members.reconcile(n.ctx)
+			n.levels.raise(n.ctx)
 			n.settleDivergence(n.ctx)
 			n.stopIfDamaged(n.ctx)
 		}
@@ -241,7 +217,7 @@ func (n *Node) membership() {
 
 func (n *Node) saveAddresses() {
 	var members []raft.Server
-	if s := n.group.session(); s != nil {
+	if s := n.group.instance(); s != nil {
 		members = s.servers()
 	}
 	if len(members) > 0 { // a node that is in no cluster yet needs every address that it knows

@@ -60,7 +60,7 @@ func TestWipedNodeTakesItsPlaceOnceTheOldOneIsRemoved(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(c.dir, victim.id)))
 	back := c.mustStart(victim.id, victim.peerAddr, 3, leader.GossipAddr())
 	back.awaitReason(t, "raftcask cluster remove "+victim.id)
-	if back.ClusterID() != "" || back.group.session().raft.LastIndex() != 0 {
+	if back.ClusterID() != "" || back.group.instance().raft.LastIndex() != 0 {
 		t.Error("the wiped node takes part")
 	}
 	if r := leader.must(t, AdminRequest{Op: AdminRemove, Node: victim.id}); !strings.Contains(r.Message, "takes its place") {

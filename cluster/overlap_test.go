@@ -207,7 +207,7 @@ func TestOnlyVoterSyncsFirst(t *testing.T) {
 
 	w := c.beginWrite(t, disks, nil)
 	shrink := func(leader *testNode) error {
-		s := leader.group.session()
+		s := leader.group.instance()
 		others, _ := s.voters()
 		if len(others) == 0 {
 			return nil
@@ -263,7 +263,7 @@ func TestReadAfterAFailedSyncShowsNoValueThatChangesLater(t *testing.T) {
 	c, n := oneNode(t, d.install)
 	c.write("k", "1")
 	resume := make(chan struct{})
-	n.group.session().raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
+	n.group.instance().raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
 		<-resume // raft's thread gets no processor just before it steps down
 		return false
 	}))
@@ -299,7 +299,7 @@ func TestFailedSyncInTheBackgroundEndsAQuietNode(t *testing.T) {
 	})
 	c.write("k", "1")
 	failing.Store(true)
-	_, _ = n.group.session().snapshots.Take(true) // it fails, unless another sync has failed first
+	_, _ = n.group.instance().snapshots.Take(true) // it fails, unless another sync has failed first
 	n.awaitEnd(t, bitcask.ErrPoisoned)
 	c.kill(n)
 }

@@ -22,7 +22,7 @@ import (
 //     the leader has committed and not applied yet. So the leader applies all that it has committed
 //     before it names the index, as it does before its own reads (ConfirmLeader).
 //   - A deposed leader. Its index counts only if each node of a majority was still in its term at
-//     some moment after the read began. The follower finds that out (confirm.Witnesses), or else
+//     some moment after the read began. The follower finds that out (confirm.Quorum), or else
 //     the leader does. So no later leader had been elected when the read began. If the leader is
 //     deposed afterwards, the index is still that of a committed entry.
 //   - Overdue writes. A client that was told UNKNOWN relies on its next read being final. So the
@@ -46,10 +46,10 @@ const (
 	// than lagTime to apply them. Asking the leader is quicker then.
 	lagEntries = 256
 	lagTime    = 5 * time.Millisecond
-	// When the leader has answered, the other voters get as much time again, and witnessTime. If
-	// that is not enough, this node leaves the majority to the leader for witnessRest.
-	witnessTime = 20 * time.Millisecond
-	witnessRest = time.Second
+	// When the leader has answered, the other voters get as much time again, and quorumTime. If
+	// that is not enough, this node leaves the majority to the leader for quorumRest.
+	quorumTime = 20 * time.Millisecond
+	quorumRest = time.Second
 	// promptTime is how long after a read has lacked an entry this node wants commits at once.
 	promptTime = time.Second
 	// maxAheadMillis is how far this node's time may be past the leader's answer. A clock that is
@@ -57,8 +57,8 @@ const (
 	maxAheadMillis = 250
 )
 
-// readPoint is an answer of the leader.
-type readPoint struct {
+// readIndex is an answer of the leader.
+type readIndex struct {
 	index  uint64
 	now    int64 // the cluster's time, in ms
 	prompt bool  // the leader tells this node of commits at once
@@ -69,79 +69,81 @@ var errLags = errors.New("cluster: this node cannot answer reads itself now")
 // ReadHere returns a transaction on this node's data whose reads are linearizable, unless its
 // SawExpired returns true. The cluster must have feature level 1. After an error, the leader may
 // still be able to answer.
-func (n *Node) ReadHere(ctx context.Context) (*ReadTx, error) {
-	g := n.group
+func (n *Node) ReadHere(ctx context.Context) (*ReadTx, error) { return n.group.reads.here(ctx) }
+
+func (r *reads) here(ctx context.Context) (*ReadTx, error) {
+	g := r.group
 	if g.damage.Load() != nil || g.diverged.Load() != nil {
 		return nil, errLags
 	}
-	if n.readPoint.Load() == nil { // no read waits for a leader that has not answered the last question
-		n.indexes.Ask()
+	if r.last.Load() == nil { // no read waits for a leader that has not answered the last question
+		r.forReads.Ask()
 		return nil, errLags
 	}
-	if err := n.indexes.Wait(ctx); err != nil {
+	if err := r.forReads.Wait(ctx); err != nil {
 		return nil, err
 	}
-	point := n.readPoint.Load()
+	point := r.last.Load()
 	if point == nil {
 		return nil, errLags
 	}
 	if applied := g.AppliedIndex(); applied < point.index {
-		n.lagged.Store(int64(g.steady.Now()))
+		r.lagged.Store(int64(g.steady.Now()))
 		ctx, cancel := context.WithTimeout(ctx, lagTime)
 		defer cancel()
 		if !point.prompt || point.index-applied > lagEntries || g.awaitApplied(ctx, point.index) != nil {
 			return nil, errLags
 		}
 	}
-	tx := propose.NewReadTxFrom(g.reads, point.now)
+	tx := propose.NewReadTxFrom(g.watched, point.now)
 	if tx.Now()-point.now > maxAheadMillis {
 		return nil, errLags
 	}
 	return tx, nil
 }
 
-// askReadPoint asks the leader for everybody who waits in ReadHere.
-func (n *Node) askReadPoint() error {
-	ctx, cancel := context.WithTimeout(n.ctx, indexTimeout)
+// askForReads asks the leader for everybody who waits in ReadHere.
+func (r *reads) askForReads() error {
+	ctx, cancel := context.WithTimeout(r.group.ctx, indexTimeout)
 	defer cancel()
 	// To hear of each commit at once costs the leader a message, so only a node whose reads would
 	// wait for commits asks for that.
-	prompt := n.group.steady.Now()-time.Duration(n.lagged.Load()) < promptTime
-	a, err := n.askWithWitnesses(ctx, controlRequest{Op: opReadIndex, Waiting: prompt})
+	prompt := r.group.steady.Now()-time.Duration(r.lagged.Load()) < promptTime
+	a, err := r.askAndCheckQuorum(ctx, controlRequest{Op: opReadIndex, Waiting: prompt})
 	if err != nil {
-		n.readPoint.Store(nil)
+		r.last.Store(nil)
 		return err
 	}
-	n.readPoint.Store(&readPoint{a.LastIndex, a.Now, prompt})
+	r.last.Store(&readIndex{a.LastIndex, a.Now, prompt})
 	return nil
 }
 
-// askWithWitnesses asks for a read index, and saves the leader its round if it can. A leader with a
-// lease runs none anyway.
-func (n *Node) askWithWitnesses(ctx context.Context, req controlRequest) (controlAnswer, error) {
-	g := n.group
+// askAndCheckQuorum asks for a read index, and saves the leader its round if it can. A leader with
+// a lease runs none anyway.
+func (r *reads) askAndCheckQuorum(ctx context.Context, req controlRequest) (controlAnswer, error) {
+	g := r.group
 	leader, _, _, _ := g.Leader()
-	s, began := g.session(), time.Now()
-	if s == nil || leader == "" || g.cfg.ReadLease || began.Before(n.restUntil) {
-		return n.askReadIndex(ctx, leader, req)
+	s, began := g.instance(), time.Now()
+	if s == nil || leader == "" || g.cfg.ReadLease || began.Before(r.restUntil) {
+		return r.ask(ctx, leader, req)
 	}
 	voters, _ := votersOf(s.servers(), "")
 	claim := confirm.Claim{Term: g.stable.Term(), Voters: voters}
 	search, stop := context.WithCancel(ctx)
 	defer stop()
 	found := make(chan error, 1)
-	go func() { found <- n.witnesses.Find(search, claim, n.ID(), leader) }() // is awaited below
+	go func() { found <- r.quorum.Check(search, claim, g.nodeID, leader) }() // is awaited below
 	req.Claim = &claim
-	a, err := n.askReadIndex(ctx, leader, req)
+	a, err := r.ask(ctx, leader, req)
 	if err != nil || !a.Unconfirmed {
 		stop()
 	} else if len(found) == 0 {
-		late := time.AfterFunc(time.Since(began)+witnessTime, stop)
+		late := time.AfterFunc(time.Since(began)+quorumTime, stop)
 		defer late.Stop()
 	}
 	if missed := <-found; err != nil || !a.Unconfirmed || missed == nil {
 		return a, err
 	}
-	n.restUntil, req.Claim = time.Now().Add(witnessRest), nil
-	return n.askReadIndex(ctx, leader, req)
+	r.restUntil, req.Claim = time.Now().Add(quorumRest), nil
+	return r.ask(ctx, leader, req)
 }

@@ -115,7 +115,7 @@ func TestRestartRightAfterAnInstall(t *testing.T) {
 	awaitCompaction(t, leader, 50)
 	leader = c.restartAll()
 	want := leader.group.AppliedIndex()
-	if _, err := leader.group.session().snapshots.Take(false); err != nil {
+	if _, err := leader.group.instance().snapshots.Take(false); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -140,7 +140,7 @@ func TestLogThatRaftBelievesInIsNotThere(t *testing.T) {
 		t.Skip("takes long")
 	}
 	c, old, _, _ := threeNodes(t, smallSnapshots)
-	s := old.group.session()
+	s := old.group.instance()
 	term := s.raft.CurrentTerm()
 	c.isolate(old, true)
 	// The entries go directly to raft, because the proposer would keep only two of them in flight.
@@ -188,7 +188,7 @@ func TestLeadershipTransferThatHangs(t *testing.T) {
 	// The transfer must open a new connection. One that a heartbeat uses now would return to the pool.
 	leader.conns.redirect(successor.peerAddr, hole.Addr().String())
 	leader.conns.drop()
-	leader.group.session().transport.CloseStreams()
+	leader.group.instance().transport.CloseStreams()
 	transferred := make(chan error, 1)
 	go func() { transferred <- leader.group.Transfer(t.Context(), successor.ID()) }()
 	time.Sleep(200 * time.Millisecond) // until the message is on its way

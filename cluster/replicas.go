@@ -71,7 +71,7 @@ func (r replicas) CheckRequest(command any) error {
 // id of a voter that it knows. raft uses the id only for this check: it records its vote by
 // address.
 func (r replicas) KnownVoter(candidate []byte) []byte {
-	s := r.session()
+	s := r.instance()
 	if s == nil {
 		return candidate // raft is starting, and will be asked again
 	}
@@ -89,13 +89,13 @@ func (r replicas) KnownVoter(candidate []byte) []byte {
 
 // Leads reports whether raft leads in this term.
 func (r replicas) Leads(term uint64) bool {
-	s := r.session()
+	s := r.instance()
 	return s != nil && s.raft.State() == raft.Leader && s.raft.CurrentTerm() == term
 }
 
 // Follows reports whether raft follows this leader in this term.
 func (r replicas) Follows(leader string, term uint64) bool {
-	s := r.session()
+	s := r.instance()
 	if s == nil {
 		return false // raft is starting
 	}
@@ -117,7 +117,7 @@ func (r replicas) MayElect(lastIndex, lastTerm uint64) bool {
 
 // MayLose implements saferaft.Replicas.
 func (r replicas) MayLose(id string, change uint64) bool {
-	s := r.session()
+	s := r.instance()
 	if s == nil {
 		return false // raft is starting, or stopping
 	}

@@ -20,7 +20,7 @@ func TestHostileRaftMessagesEndNobody(t *testing.T) {
 	// A configuration in which nobody has a vote.
 	voteless := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Nonvoter, ID: "x", Address: "x"}}})
 	for _, n := range nodes {
-		s := n.group.session()
+		s := n.group.instance()
 		last, term := s.raft.LastIndex(), s.raft.CurrentTerm()
 		var entry raft.Log
 		must(t, n.group.logs.GetLog(last, &entry))

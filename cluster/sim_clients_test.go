@@ -173,7 +173,7 @@ func (c *clients) get(p *process, keys [][]byte) ([]int64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	if held := g.Lease(ctx); held != nil {
-		tx := propose.NewReadTx(slowReads{g.reads, c.dice})
+		tx := propose.NewReadTx(slowReads{g.watched, c.dice})
 		state, err := look(tx, keys)
 		if !tx.SawExpired() && held() && !p.dead.Load() {
 			c.sim.tally.count("reads by a lease", 1)
@@ -184,7 +184,7 @@ func (c *clients) get(p *process, keys [][]byte) ([]int64, error) {
 	if err := g.ConfirmLeader(ctx); err != nil {
 		return nil, err
 	}
-	tx := propose.NewReadTx(slowReads{g.reads, c.dice})
+	tx := propose.NewReadTx(slowReads{g.watched, c.dice})
 	state, err := look(tx, keys)
 	if tx.SawExpired() {
 		err = errors.Join(g.Propose(ctx, 1, 256, func(tx *Tx, _ int) { state, _ = look(tx, keys) })...)
@@ -320,7 +320,7 @@ func (s *simulation) leader() *process {
 		if p == nil || p.dead.Load() {
 			continue
 		}
-		if raft := p.node.group.session(); raft != nil {
+		if raft := p.node.group.instance(); raft != nil {
 			if term, ok := raft.leading(); ok {
 				s.clients.decide(fmt.Sprintf("leader of term %d", term), p.name)
 				return p

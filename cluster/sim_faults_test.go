@@ -96,7 +96,7 @@ var faults = []simFault{
 		return func() { m.ahead.Add(-wrong); <-m.sim.mayStray }
 	}},
 	{name: "raft restarted", strike: func(m *machine) func() {
-		return m.withRaft(func(s *session) { s.setStuck(errors.New("the simulation wants it")) })
+		return m.withRaft(func(s *raftInstance) { s.setStuck(errors.New("the simulation wants it")) })
 	}},
 	{name: "leadership transfer", strike: func(m *machine) func() { m.sim.transfer(); return func() {} }},
 	{name: "voters exchanged", silent: true, strike: func(m *machine) func() { m.sim.exchange.Store(true); return func() {} }},
@@ -137,7 +137,7 @@ func try(place chan struct{}) bool {
 }
 
 func (m *machine) takeSnapshot(trailingLogs uint64) func() {
-	return m.withRaft(func(s *session) {
+	return m.withRaft(func(s *raftInstance) {
 		_ = s.compactTo(trailingLogs) // it fails on a full disk
 	})
 }
@@ -203,12 +203,12 @@ func (m *machine) isolate(in, out bool) (heal func()) {
 	}
 }
 
-func (m *machine) withRaft(do func(s *session)) func() {
+func (m *machine) withRaft(do func(s *raftInstance)) func() {
 	p := m.process.Load()
 	if p == nil {
 		return nil
 	}
-	s := p.node.group.session()
+	s := p.node.group.instance()
 	if s == nil {
 		return nil
 	}
@@ -219,7 +219,7 @@ func (m *machine) withRaft(do func(s *session)) func() {
 // slowDown pauses raft's main thread after each append.
 func (m *machine) slowDown(pause time.Duration) func() {
 	var over atomic.Bool // ends the pauses: the hook itself stays, because a later one may call it
-	if m.withRaft(func(s *session) {
+	if m.withRaft(func(s *raftInstance) {
 		logs := s.group.logs
 		stored := logs.OnStored.Load()
 		slow := func() {

@@ -18,7 +18,7 @@ func (s *simulation) loseLeaders(times int) {
 		// While the voters change, their number may be even, and then the cluster can lose fewer.
 		lost, voters := 1, s.dice.n(2) == 0
 		if p := s.leader(); p != nil && !voters {
-			if h := p.node.health(p.node.ctx); h != nil {
+			if h := p.node.members.health(p.node.ctx); h != nil {
 				lost = max(lost, h.CanLose)
 			}
 		}
@@ -62,16 +62,16 @@ func (s *simulation) unsettle(voters bool) (releases []func()) {
 		case kind == 3:
 			go s.transfer()
 		case kind == 4:
-			a.withRaft(func(r *session) { go r.tellToLead(b.id()) })
+			a.withRaft(func(r *raftInstance) { go r.tellToLead(b.id()) })
 		case voters:
-			a.withRaft(func(r *session) { r.changeVote(b.id()) })
+			a.withRaft(func(r *raftInstance) { r.changeVote(b.id()) })
 		}
 	}
 	return releases
 }
 
 // tellToLead sends a voter the last message of a transfer.
-func (s *session) tellToLead(id string) {
+func (s *raftInstance) tellToLead(id string) {
 	if others, _ := s.voters(); slices.Contains(others, id) {
 		req := raft.TimeoutNowRequest{RPCHeader: headerOf(s.group.nodeID)}
 		_ = s.transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), &req, &raft.TimeoutNowResponse{})
@@ -80,7 +80,7 @@ func (s *session) tellToLead(id string) {
 
 // changeVote gives a node a vote, or takes its vote away if there are more than three. It has an
 // effect only on the leader.
-func (s *session) changeVote(id string) {
+func (s *raftInstance) changeVote(id string) {
 	conf, at, err := s.group.logs.LastConfiguration(s.group.store.LastIndex())
 	voters, _ := votersOf(conf.Servers, "")
 	server, found := findServer(conf.Servers, id)

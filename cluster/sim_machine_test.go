@@ -120,7 +120,7 @@ func (p *process) open() (err error) {
 	return nil
 }
 
-// keepMembership does what Node.membership does, without gossip.
+// keepMembership does what Node.membershipLoop does, without gossip.
 func (p *process) keepMembership() {
 	joined := false
 	every(p.node.ctx, 200*time.Millisecond, func() {
@@ -136,8 +136,8 @@ func (p *process) keepMembership() {
 		}
 		if joined = joined || p.node.found(); joined {
 			p.node.noteJoined()
-			p.node.reconcile(p.node.ctx)
-			p.node.raiseLevel(p.node.ctx)
+			p.node.members.reconcile(p.node.ctx)
+			p.node.levels.raise(p.node.ctx)
 			p.removeLost()
 			p.exchangeVoters()
 			p.node.settleDivergence(p.node.ctx)
@@ -152,15 +152,15 @@ func (p *process) keepMembership() {
 // for entries of a term that the node has not reached: the node could lead in that term, beside
 // another one.
 func (p *process) checkLog() {
-	store, session := p.node.group.store, p.node.group.session()
+	store, instance := p.node.group.store, p.node.group.instance()
 	first, last := store.FirstIndex(), store.LastIndex()
 	if index, term := store.Applied(); term > p.node.group.stable.Term() {
 		p.sim.violated("%s has entry %d of term %d, and is in an earlier term", p.name, index, term)
 	}
-	if first == 0 || session == nil {
+	if first == 0 || instance == nil {
 		return
 	}
-	saved, err := session.snapshots.List()
+	saved, err := instance.snapshots.List()
 	if err != nil {
 		return // the store is closed
 	}
@@ -269,7 +269,7 @@ func (p *process) removeLost() {
 	if gone == nil {
 		return
 	}
-	_, err := p.node.administer(p.node.ctx, AdminRequest{Op: AdminRemove, Node: *gone, Exact: true})
+	_, err := p.node.members.administer(p.node.ctx, AdminRequest{Op: AdminRemove, Node: *gone, Exact: true})
 	if err == nil || errors.Is(err, errNotMember) {
 		p.sim.gone.Store(nil)
 	}
@@ -279,7 +279,7 @@ func (p *process) removeLost() {
 // wants it. As for removeLost, only keepMembership may call it. While a disk is lost, the cluster
 // may need every other voter.
 func (p *process) exchangeVoters() {
-	n, s := p.node, p.node.group.session()
+	n, s := p.node, p.node.group.instance()
 	if s == nil {
 		return
 	}
@@ -292,7 +292,7 @@ func (p *process) exchangeVoters() {
 	servers = slices.Concat(servers[first:], servers[:first])
 	get := slices.IndexFunc(servers, func(m raft.Server) bool { return m.Suffrage != raft.Voter })
 	lose := slices.IndexFunc(servers, func(m raft.Server) bool { return m.Suffrage == raft.Voter && string(m.ID) != p.id() })
-	if get >= 0 && n.promote(n.ctx, s, string(servers[get].ID)) != nil || lose < 0 {
+	if get >= 0 && n.members.promote(n.ctx, s, string(servers[get].ID)) != nil || lose < 0 {
 		return
 	}
 	if s.change(n.ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(servers[lose].ID, 0, changeTimeout) }) == nil {
@@ -304,7 +304,7 @@ func (p *process) exchangeVoters() {
 // machines lost power at this moment.
 func (s *simulation) checkDisks(p *process) {
 	g := p.node.group
-	current := g.session()
+	current := g.instance()
 	if current == nil || len(s.mayLose) > 0 {
 		return
 	}

@@ -245,7 +245,7 @@ func (s *simulation) canLoseOne() error {
 	if p == nil {
 		return ErrNoLeader
 	}
-	switch h := p.node.health(p.node.ctx); {
+	switch h := p.node.members.health(p.node.ctx); {
 	case h == nil:
 		return ErrNoLeader
 	case h.Voters < 3 || h.CanLose == 0:

@@ -29,7 +29,7 @@ func (g *Group) snapshotByBytes() {
 		// room again. No follower could get that snapshot, so another one is due.
 		lost := !stats.DiskFull && slices.ContainsFunc(g.store.Checkpoints(), func(c bitcask.CheckpointInfo) bool { return c.Emptied })
 		pinning := !stats.DiskFull && stats.PinnedBytes > max(limits.SnapshotBytes/16, stats.LiveBytes/4)
-		s := g.session()
+		s := g.instance()
 		trailing := limits.TrailingBytes
 		switch {
 		case s == nil || time.Now().Before(notBefore):
@@ -57,12 +57,12 @@ func (g *Group) snapshotByBytes() {
 
 // compact drops entries that the snapshot covers. It keeps about the last keepBytes of the log, and
 // what raft still has to apply after a restart. It does nothing while raft is being restarted.
-func (g *Group) compact(s *session, keepBytes int64) {
+func (g *Group) compact(s *raftInstance, keepBytes int64) {
 	if !g.lifecycle.TryLock() {
 		return
 	}
 	defer g.lifecycle.Unlock()
-	if g.session() == s {
+	if g.instance() == s {
 		g.logs.Compact(s.raft.AppliedIndex(), keepBytes)
 	}
 }

@@ -121,7 +121,7 @@ func TestEntriesThatArriveDuringASnapshotEndNobody(t *testing.T) {
 // send the snapshot, and the data.
 func (n *testNode) newestSnapshot(t *testing.T) (*raft.InstallSnapshotRequest, io.Reader) {
 	t.Helper()
-	s := n.group.session()
+	s := n.group.instance()
 	_, err := s.snapshots.Take(false)
 	must(t, err)
 	saved, err := s.snapshots.List()

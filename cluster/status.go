@@ -117,7 +117,7 @@ func (n *Node) status() Status {
 		ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
 		Applied: n.group.AppliedIndex(), Keys: n.group.store.CountKeys().Visible, DiskBytes: stats.DiskBytes, LastContactMS: -1,
 		Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
-		Level: n.group.Level(), MaxLevel: n.maxLevel(), LevelWaits: n.levelWaits(), LastBackup: lastbackup.Time(n.cfg.Dir),
+		Level: n.group.Level(), MaxLevel: n.levels.supported(), LevelWaits: n.levels.waitsFor(), LastBackup: lastbackup.Time(n.cfg.Dir),
 	}
 	if n.cfg.Vitals != nil {
 		st.Vitals = n.cfg.Vitals()
@@ -130,7 +130,7 @@ func (n *Node) status() Status {
 	}
 	leader, _, _, _ := n.group.Leader()
 	st.Leader = datadir.NameOf(leader)
-	s := n.group.session()
+	s := n.group.instance()
 	if s == nil {
 		return st
 	}
@@ -156,7 +156,7 @@ func (n *Node) status() Status {
 // recoveredCluster returns the cluster that "raftcask recover" has made from a member of this
 // cluster, or "" if none is known. If a member says that it belongs to another cluster, only a
 // recovery can be the reason.
-func (n *Node) recoveredCluster(s *session) string {
+func (n *Node) recoveredCluster(s *raftInstance) string {
 	for _, server := range s.servers() {
 		if id := n.addrs.Get(string(server.ID)).ClusterID; id != "" && id != n.ClusterID() {
 			return id
@@ -169,7 +169,7 @@ func (n *Node) recoveredCluster(s *session) string {
 // don't answer are listed as unreachable, with what is known about them.
 func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 	nodes := map[string]bool{}
-	if s := n.group.session(); s != nil {
+	if s := n.group.instance(); s != nil {
 		for _, server := range s.servers() {
 			nodes[string(server.ID)] = true
 		}
@@ -266,7 +266,7 @@ func (n *Node) Ready() error {
 	case id.ClusterID == "":
 		return errors.New("the node is in no cluster yet")
 	}
-	s := n.group.session()
+	s := n.group.instance()
 	if s == nil {
 		return errRestart
 	}

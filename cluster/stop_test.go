@@ -45,7 +45,7 @@ func stopDuringSnapshot(t *testing.T) (again bool) {
 	for c.leader() != old {
 		_ = next.group.Transfer(t.Context(), old.ID()) // the loop tries again
 	}
-	must(t, old.group.session().compactTo(0))
+	must(t, old.group.instance().compactTo(0))
 	answers := next.delayMessagesTo(t, follower)
 	c.mu.Lock()
 	c.cut[[2]string{old.id, follower.id}] = false
@@ -61,7 +61,7 @@ func stopDuringSnapshot(t *testing.T) (again bool) {
 
 	paused, resume, stopped := make(chan struct{}), make(chan struct{}), make(chan error)
 	var once atomic.Bool
-	follower.group.session().raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
+	follower.group.instance().raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
 		if !once.Swap(true) { // in raft.Shutdown, which forgets the leader
 			close(paused)
 			<-resume

@@ -18,7 +18,7 @@ import (
 func (g *Group) keepTime() {
 	every(g.ctx, clock.Pause, func() {
 		g.reachLog()
-		if s := g.session(); s != nil {
+		if s := g.instance(); s != nil {
 			if _, ok := s.leading(); ok {
 				s.compareClocks()
 			}
@@ -32,7 +32,7 @@ func (g *Group) keepTime() {
 
 // compareClocks compares the voters' clocks once. If most wall clocks have contradicted the
 // cluster's clock for a while, it stores a new correction.
-func (s *session) compareClocks() {
+func (s *raftInstance) compareClocks() {
 	g := s.group
 	old := g.ClockCorrection()
 	g.clock.Compare(s.askClocks(g.ctx, controlTimeout, math.MaxInt))
@@ -68,17 +68,17 @@ func (g *Group) reachLog() {
 // keys that are written in that second would expire early.
 type awakeStore struct {
 	*watchedStore
-	session *session
+	instance *raftInstance
 }
 
 func (s awakeStore) Now() int64 {
-	s.session.group.steady.Look()
+	s.instance.group.steady.Look()
 	return s.watchedStore.Now()
 }
 
 // learnTime returns when this leader knows the time, or has guessed it because the reachable voters
 // disagree.
-func (s *session) learnTime(ctx context.Context) error {
+func (s *raftInstance) learnTime(ctx context.Context) error {
 	own := s.group.clock
 	s.group.reachLog()
 	if own.Read().Cluster != 0 {
@@ -106,7 +106,7 @@ func (s *session) learnTime(ctx context.Context) error {
 //
 // If this node does not know the time, the readings include those of the other members that know
 // it, without their wall clocks. The machines of all voters may have restarted.
-func (s *session) askClocks(ctx context.Context, timeout time.Duration, enough int) (readings []clock.Reading, voters int) {
+func (s *raftInstance) askClocks(ctx context.Context, timeout time.Duration, enough int) (readings []clock.Reading, voters int) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	own := s.group.clock

@@ -81,7 +81,7 @@ func TestSleepIsNotCountedTwice(t *testing.T) {
 	for _, n := range c.others(leader) {
 		n.group.steady.Look()
 	}
-	leader.group.clock.Compare(leader.group.session().askClocks(t.Context(), time.Minute, math.MaxInt))
+	leader.group.clock.Compare(leader.group.instance().askClocks(t.Context(), time.Minute, math.MaxInt))
 	leader.group.steady.Look()
 	if passed := leader.group.Now().Sub(before); passed > 90*time.Minute {
 		t.Errorf("the machine slept for an hour, and %s have passed for the leader", passed)
@@ -115,7 +115,7 @@ func TestKeyWrittenByAPausedLeaderLivesOn(t *testing.T) {
 	c.kill(down)
 	ran.group.clock.Follow(time.Now().Add(5 * time.Minute).UnixNano()) // five minutes have passed only here
 	must(t, putFor(leader, "k", 4*time.Minute))
-	leader.group.session().compareClocks()
+	leader.group.instance().compareClocks()
 	if _, found := leader.local("k"); !found {
 		t.Error("a key that was to live for four minutes is gone at once")
 	}
@@ -213,7 +213,7 @@ func TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows(t *testing.T) {
 			}
 			nodes := []*testNode{n1, c.mustStart("n2", "", 0, n1.GossipAddr()), c.mustStart("n3", "", 0, n1.GossipAddr())}
 			clustertest.While(t, "they do not vote yet", func() bool {
-				others, _ := c.leader().group.session().voters()
+				others, _ := c.leader().group.instance().voters()
 				return len(others) < 2
 			})
 			clustertest.While(t, "TIME does not follow the right clocks", func() bool {
@@ -222,7 +222,7 @@ func TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows(t *testing.T) {
 					n.group.steady.Look()
 				}
 				g := c.leader().group
-				g.session().compareClocks()
+				g.instance().compareClocks()
 				return g.Now().Sub(right()).Abs() > time.Minute
 			})
 			check("after the correction")
@@ -277,11 +277,11 @@ func TestKeyThatExpiresDuringAPipelineStaysGone(t *testing.T) {
 	must(t, putFor(n, "lock", time.Minute))
 	get, ttl := n.group.ReadTx(), n.group.ReadTx()
 	n.group.clock.Follow(time.Now().Add(time.Hour).UnixNano()) // the first commands take long
-	must(t, putFor(n, "session", time.Minute))
+	must(t, putFor(n, "instance", time.Minute))
 	if _, _, found, _ := get.Get([]byte("lock")); found {
 		t.Error("the key has expired, and GET returns it")
 	}
-	if meta, _ := ttl.Lookup([]byte("session")); meta.ExpireAt-ttl.Now() > time.Minute.Milliseconds() {
+	if meta, _ := ttl.Lookup([]byte("instance")); meta.ExpireAt-ttl.Now() > time.Minute.Milliseconds() {
 		t.Errorf("a key that lives for a minute has %d ms left", meta.ExpireAt-ttl.Now())
 	}
 }

@@ -35,7 +35,7 @@ const stragglerWait = 500 * time.Millisecond
 // itself takes the usual way. A cluster runs one trace at a time.
 func (n *Node) StartTrace(ctx context.Context, key []byte) error {
 	leader, _, _, ok := n.group.Leader()
-	s := n.group.session()
+	s := n.group.instance()
 	if !ok || s == nil {
 		return ErrNoLeader
 	}
@@ -101,7 +101,7 @@ func (n *Node) answerTrace(ctx context.Context, req *traceRequest) (controlAnswe
 		traces.Start(req.Key)
 		return a, nil
 	}
-	t, s := traces.Running(), n.group.session()
+	t, s := traces.Running(), n.group.instance()
 	if t == nil || s == nil || !bytes.Equal(t.Key, req.Key) {
 		return a, nil
 	}

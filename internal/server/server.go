@@ -325,7 +325,7 @@ func (s *Server) openAdmin() {
 		Node: node, View: s.view, Timeline: past, Accounts: s.backend.Accounts, Executor: s.backend.Executor,
 		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Stopping: s.stopping.Load,
 		Topology: &topology.Finder{Node: node, GroupID: groupID, PeerAddr: s.advertised.peer},
-		Backups:  &backups.Keeper{Store: node.Group().Store(), ReadIndex: node.ReadIndex, Dir: s.cfg.DataDir, Log: s.log},
+		Backups:  &backups.Keeper{Store: node.Group().Store(), CatchUp: node.CatchUp, Dir: s.cfg.DataDir, Log: s.log},
 		Secrets:  &secrets.Rotator{Keeper: s.secrets, Node: node, Peer: s.peer, GroupID: groupID, Log: s.log},
 		Info: &info.Reporter{
 			Node: node, View: s.view, Port: s.resp, Hub: s.dispatcher.Hub(), GroupID: groupID,

@@ -6,7 +6,7 @@
 //
 // The leader asks the voters for their term (rounds.go). With leases, they also promise to elect
 // nobody else for a while, and the leader need not ask before each read (lease.go). Voter is the
-// side that answers. For reads on a follower, that follower asks the voters (witnesses.go).
+// side that answers. For reads on a follower, that follower asks the voters (quorum.go).
 package confirm
 
 import (

@@ -170,6 +170,9 @@ func (a *Accounts) UsersKnown(ctx context.Context) bool {
 	}
 }
 
+// sameAsLeader compares this node's users with the result of an ordinary linearizable read. It must
+// not wait until the node has caught up: a follower whose disk is full, or that is receiving a
+// snapshot, can still serve its clients through the leader.
 func (a *Accounts) sameAsLeader(ctx context.Context) bool {
 	reply := a.exec(ctx, []command.Call{{Spec: getRevSpec, Args: [][]byte{[]byte("getrev"), command.UsersKey}}})[0]
 	item, _ := a.node.Group().Store().Lookup(command.UsersKey) // revision 0 if the cluster has no users yet

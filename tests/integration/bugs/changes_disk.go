@@ -20,12 +20,12 @@ var diskChanges = []change{
 	}},
 	// After a failed sync of a merge, a node counts as healthy until the next write.
 	{"failed-sync-in-the-background", "cluster TestFailedSyncInTheBackgroundEndsAQuietNode", `goes on`, edits{
-		{"cluster/session.go", `g.logFailed(err)`, ``},
+		{"cluster/instance.go", `g.logFailed(err)`, ``},
 	}},
 	// A node goes on after a failed fsync (fsyncgate).
 	{"failed-sync-goes-on", "tests/integration TestFailedSyncEndsItsNode", `a sync of which failed`, edits{
 		{"cluster/group.go", `logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed,`, `logs.OnDiverged, logs.CanLack =`},
-		{"cluster/session.go", `g.logFailed(err)`, ``},
+		{"cluster/instance.go", `g.logFailed(err)`, ``},
 	}},
 	// Entries are acknowledged when they are written, and are never synced.
 	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{

@@ -42,22 +42,22 @@ var followerChanges = []change{
 	}},
 	// A leader that is cut off names a read index without asking the majority.
 	{"read-index-unconfirmed", "cluster TestLeaderThatIsCutOffKnowsNoAge", `would be told`, edits{
-		{"cluster/staleness.go", `held == nil || !held() {`, `held == nil && false {`},
+		{"cluster/reads.go", `held == nil || !held() {`, `held == nil && false {`},
 	}},
 	// A follower that has helped to elect the next leader reads by the word of the deposed one.
 	{"claim-of-any-term", "cluster/internal/confirm TestClaimHoldsOnlyWithTheLeadersTermAndVoters", `a later term: `, edits{
-		{"cluster/internal/confirm/witnesses.go", `term == c.Term &&`, `term != 0 &&`},
+		{"cluster/internal/confirm/quorum.go", `term == c.Term &&`, `term != 0 &&`},
 	}},
 	// A follower counts a majority among voters that the cluster no longer has.
 	{"claim-of-any-voters", "cluster/internal/confirm TestClaimHoldsOnlyWithTheLeadersTermAndVoters", `fewer voters: `, edits{
-		{"cluster/internal/confirm/witnesses.go", `sorted(c.Voters))`, `sorted(append(voters, self)))`},
+		{"cluster/internal/confirm/quorum.go", `sorted(c.Voters))`, `sorted(append(voters, self)))`},
 	}},
 	// A read replica counts itself towards the majority.
-	{"replica-as-witness", "cluster/internal/confirm TestFollowerNeedsAMajorityOfWitnesses", `a replica and the leader: `, edits{
-		{"cluster/internal/confirm/witnesses.go", `counted := len(c.Voters) - len(others)`, `counted := 2`},
+	{"replica-counts-as-voter", "cluster/internal/confirm TestFollowerNeedsAMajorityOfVoters", `a replica and the leader: `, edits{
+		{"cluster/internal/confirm/quorum.go", `counted := len(c.Voters) - len(others)`, `counted := 2`},
 	}},
 	// A follower and a leader that are cut off from the majority together answer reads.
-	{"read-without-witnesses", "cluster TestReadOnAFollowerNeedsAMajorityButNoRound", `two of five`, edits{
+	{"read-without-quorum", "cluster TestReadOnAFollowerNeedsAMajorityButNoRound", `two of five`, edits{
 		{"cluster/readindex.go", `|| missed == nil {`, `|| missed == nil || true {`},
 	}},
 	// Reads fail while the voter that was the quickest is silent, although a majority would answer.

@@ -27,7 +27,7 @@ var raftChanges = []change{
 	// Raft is not restarted after a snapshot has replaced the end of the log, and still relies on
 	// the entries that are gone (hashicorp/raft#697).
 	{"no-restart-after-install", "cluster TestLogThatRaftBelievesInIsNotThere", `the old leader does not catch up|restarts, the status shows|not within \S+: n\d shows`, edits{
-		{"cluster/session.go", `s.setStuck(reason)
+		{"cluster/instance.go", `s.setStuck(reason)
 	<-s.shutDown`, `_ = reason`},
 	}},
 	// A deposed leader sends the next leader's entries in its own old term (hashicorp/raft v1.8.0).
@@ -41,7 +41,7 @@ var raftChanges = []change{
 	// Raft takes requests after it was told to shut down, while a snapshot is being adopted
 	// (hashicorp/raft v1.8.0).
 	{"requests-during-shutdown", "cluster TestStopDuringASnapshotLosesNoWrite", `the write of 2 was acknowledged`, edits{
-		{"cluster/session.go", `_ = s.transport.Close() // never fails
+		{"cluster/instance.go", `_ = s.transport.Close() // never fails
 	done := s.raft.Shutdown()`, `done := s.raft.Shutdown()
 	_ = s.transport.Close()`},
 	}},
@@ -88,7 +88,7 @@ var raftChanges = []change{
 	}},
 	// A change of the voters begins while raft still stores the one before.
 	{"lease-over-two-changes", "cluster TestLeaseOutlastsNoTwoChanges", `a change began before`, edits{
-		{"cluster/session.go", `changing: semaphore.NewWeighted(1)`, `changing: semaphore.NewWeighted(2)`},
+		{"cluster/instance.go", `changing: semaphore.NewWeighted(1)`, `changing: semaphore.NewWeighted(2)`},
 	}},
 	// A late order to take over makes a standby the leader (hashicorp/raft v1.8.0).
 	{"leader-without-a-vote", "cluster TestStandbyReadsNoOldValueAfterALateTransfer", `by its lease`, edits{
@@ -96,7 +96,7 @@ var raftChanges = []change{
 	}},
 	// Two transfers of the leadership run at the same time.
 	{"two-transfers-at-once", "cluster TestTwoTransfersAtOnceTakeTurns", `successors were elected`, edits{
-		{"cluster/session.go", `transferring: semaphore.NewWeighted(1)`, `transferring: semaphore.NewWeighted(2)`},
+		{"cluster/instance.go", `transferring: semaphore.NewWeighted(1)`, `transferring: semaphore.NewWeighted(2)`},
 	}},
 	// A node accepts a snapshot of a later term than its sender's (hashicorp/raft v1.8.0).
 	{"snapshot-of-a-later-term", "cluster TestDeposedLeadersSnapshotMakesNoSecondLeader", `n1 leads in term \d+, and n2 in term \d+`, edits{

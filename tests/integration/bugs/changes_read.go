@@ -17,7 +17,7 @@ var readChanges = []change{
 	}},
 	// Read replicas count in the confirmation of a leader, as they do in raft's VerifyLeader.
 	{"non-voters-confirm", "cluster TestNonVotersAreNotAsked", `others \[|a non-voter counts itself`, edits{
-		{"cluster/session.go", `if s.Suffrage != raft.Voter {`, `if false {`},
+		{"cluster/instance.go", `if s.Suffrage != raft.Voter {`, `if false {`},
 	}},
 	// A new leader serves before it has applied what earlier leaders acknowledged (I9).
 	{"no-barrier", "tests/integration TestNewLeaderServesWhatWasAcknowledgedBefore", `stale read: .* was acknowledged`, edits{

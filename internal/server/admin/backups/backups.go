@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -34,7 +35,7 @@ const (
 	maxDuration = 24 * time.Hour
 
 	checkEvery = time.Second           // how often the limits are checked
-	pollEvery  = 10 * time.Millisecond // while the node waits for a leader, or catches up
+	retryPause = 10 * time.Millisecond // while the node waits for a leader
 )
 
 // ErrNoLeader means that the node may lack acknowledged writes.
@@ -48,10 +49,10 @@ type Connection = <-chan struct{}
 // Keeper holds the checkpoints of the running backups. Set the exported fields before the first
 // call. Its methods are safe for concurrent use, but a connection makes one call at a time.
 type Keeper struct {
-	Store     *bitcask.Store
-	ReadIndex func(context.Context) (uint64, error) // see cluster.Node.ReadIndex
-	Dir       string                                // the data directory
-	Log       *slog.Logger
+	Store   *bitcask.Store
+	CatchUp func(context.Context) error // see cluster.Node.CatchUp
+	Dir     string                      // the data directory
+	Log     *slog.Logger
 
 	watchers sync.WaitGroup
 	marking  sync.Mutex // held while the time of a backup is written
@@ -170,20 +171,15 @@ func (k *Keeper) count(change int) bool {
 
 // currentCheckpoint waits until the store has applied what the leader had when it was asked.
 func (k *Keeper) currentCheckpoint(ctx context.Context) (*bitcask.Checkpoint, error) {
-	index, err := k.ReadIndex(ctx)
-	for err != nil {
-		if !wait.For(ctx, pollEvery) {
-			return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
-		}
-		index, err = k.ReadIndex(ctx)
-	}
 	for {
-		applied, _ := k.Store.Applied()
-		if applied >= index {
+		var behind *cluster.BehindError
+		switch err := k.CatchUp(ctx); {
+		case err == nil:
 			return k.Store.Checkpoint()
-		}
-		if !wait.For(ctx, pollEvery) {
-			return nil, fmt.Errorf("this node is %d entries behind its leader: try later, or use another node", index-applied)
+		case errors.As(err, &behind):
+			return nil, fmt.Errorf("this node is %d entries behind its leader: try later, or use another node", behind.ReadIndex-behind.Applied)
+		case !wait.For(ctx, retryPause):
+			return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -23,7 +24,7 @@ func withKeeper(t *testing.T, test func(t *testing.T, k *Keeper, connect func() 
 		store, err := bitcask.Open("db", &bitcask.Options{FS: simdisk.NewMem(), Logger: log})
 		want(t, err, "")
 		want(t, store.Put([]byte("k"), []byte("v")), "")
-		k := &Keeper{Store: store, Dir: t.TempDir(), Log: log, ReadIndex: func(context.Context) (uint64, error) { return 1, nil }}
+		k := &Keeper{Store: store, Dir: t.TempDir(), Log: log, CatchUp: func(context.Context) error { return nil }}
 		t.Cleanup(func() {
 			k.Wait()
 			want(t, store.Close(), "")
@@ -133,13 +134,13 @@ func TestBackupGivesWayOnAFullDisk(t *testing.T) {
 func TestNodeThatMayLackWritesServesNoBackup(t *testing.T) {
 	withKeeper(t, func(t *testing.T, k *Keeper, connect func() (Connection, func())) {
 		conn, _ := connect()
-		k.ReadIndex = func(context.Context) (uint64, error) { return 0, errors.New("cut off") }
+		k.CatchUp = func(context.Context) error { return errors.New("cut off") }
 		for range maxRunning + 1 {
 			want(t, begin(t, k, conn), "no leader confirms")
 		}
-		k.ReadIndex = func(context.Context) (uint64, error) { return 2, nil }
-		want(t, begin(t, k, conn), "behind its leader")
-		time.AfterFunc(time.Second, func() { _ = k.Store.Put([]byte("late"), nil) })
+		k.CatchUp = func(context.Context) error { return &cluster.BehindError{Applied: 1, ReadIndex: 3} }
+		want(t, begin(t, k, conn), "2 entries behind its leader")
+		k.CatchUp = func(context.Context) error { return k.Store.Put([]byte("late"), nil) }
 		description, err := k.Begin(t.Context(), conn)
 		if err != nil || !strings.Contains(string(description), `"applied_index":2`) {
 			t.Errorf("%s, %v", description, err)

@@ -30,8 +30,8 @@ func TestClaimHoldsOnlyWithTheLeadersTermAndVoters(t *testing.T) {
 	}
 }
 
-// TestFollowerNeedsAMajorityOfWitnesses: a leads in term 7, and r is a read replica.
-func TestFollowerNeedsAMajorityOfWitnesses(t *testing.T) {
+// TestFollowerNeedsAMajorityOfVoters: a leads in term 7, and r is a read replica.
+func TestFollowerNeedsAMajorityOfVoters(t *testing.T) {
 	for name, c := range map[string]struct {
 		self, voters string
 		terms        map[string]uint64 // of the other nodes; 0 is too early
@@ -47,11 +47,11 @@ func TestFollowerNeedsAMajorityOfWitnesses(t *testing.T) {
 		"a replica of a single voter":   {"r", "a", nil, true},
 		"the leader itself, and nobody": {"a", "a b c", nil, false},
 	} {
-		w := NewWitnesses(0, func(_ context.Context, node string, b []byte) ([]byte, error) {
+		w := NewQuorum(0, func(_ context.Context, node string, b []byte) ([]byte, error) {
 			req, err := decodeConfirm(b)
 			return encodeConfirmAnswer(confirmAnswer{round: req.id, term: c.terms[node]}), err
 		})
-		if err := w.Find(t.Context(), Claim{7, strings.Fields(c.voters)}, c.self, "a"); (err == nil) != c.want {
+		if err := w.Check(t.Context(), Claim{7, strings.Fields(c.voters)}, c.self, "a"); (err == nil) != c.want {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

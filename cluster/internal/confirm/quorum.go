@@ -28,19 +28,19 @@ func (r *Rounds) Holds(c Claim, self string) bool {
 	return leads && votes && term == c.Term && slices.Equal(sorted(append(voters, self)), sorted(c.Voters))
 }
 
-// Witnesses finds the majority for the claims of a follower. Only one goroutine may use it.
-type Witnesses struct{ poll poll }
+// Quorum finds the majority for the claims of a follower. Only one goroutine may use it.
+type Quorum struct{ poll poll }
 
-// NewWitnesses returns Witnesses. The arguments are as in Options.
-func NewWitnesses(group uint32, call func(ctx context.Context, node string, req []byte) ([]byte, error)) *Witnesses {
-	return &Witnesses{poll{group: group, call: call}}
+// NewQuorum returns a Quorum. The arguments are as in Options.
+func NewQuorum(group uint32, call func(ctx context.Context, node string, req []byte) ([]byte, error)) *Quorum {
+	return &Quorum{poll{group: group, call: call}}
 }
 
-// Find returns nil if a majority of the claimed voters is in the claimed term. It counts this node
+// Check returns nil if a majority of the claimed voters is in the claimed term. It counts this node
 // and the leader without asking them. Its calls may go on until ctx ends.
-func (w *Witnesses) Find(ctx context.Context, c Claim, self, leader string) error {
+func (q *Quorum) Check(ctx context.Context, c Claim, self, leader string) error {
 	others := slices.DeleteFunc(slices.Clone(c.Voters), func(id string) bool { return id == self || id == leader })
 	counted := len(c.Voters) - len(others)
-	_, err := w.poll.run(ctx, others, len(c.Voters)/2+1-counted, c.Term, 0)
+	_, err := q.poll.run(ctx, others, len(c.Voters)/2+1-counted, c.Term, 0)
 	return err
 }

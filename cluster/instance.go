@@ -23,10 +23,10 @@ import (
 // maxQueueBytes limits the writes that wait for the proposer.
 const maxQueueBytes = 64 * mib
 
-// session is one run of a raft.Raft on the group's store. When raft is restarted while the process
-// keeps running, the group gets a new session. Everything that depends on raft's memory belongs to
-// the session.
-type session struct {
+// raftInstance is one run of a raft.Raft on the group's store. When raft is restarted while the process
+// keeps running, the group gets a new instance. Everything that depends on raft's memory belongs to
+// the instance.
+type raftInstance struct {
 	group     *Group
 	raft      *raft.Raft
 	snapshots *fsm.SnapshotStore
@@ -44,7 +44,7 @@ type session struct {
 
 	shutDown chan struct{} // closed when raft has been told to shut down
 
-	ctx    context.Context // ends when the session is stopped
+	ctx    context.Context // ends when the instance is stopped
 	cancel context.CancelFunc
 	worker sync.WaitGroup // the leadership monitor, the watches of silence, disks and proposer, and the removal of expired keys
 }
@@ -63,11 +63,11 @@ const (
 	shutdownGrace = 500 * time.Millisecond
 )
 
-func (g *Group) newSession() (*session, error) {
+func (g *Group) newInstance() (*raftInstance, error) {
 	if err := g.resumeBootstrap(); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	s := &session{
+	s := &raftInstance{
 		group: g, disks: disks{asking: map[string]bool{}, last: map[string]answerOf{}},
 		changing: semaphore.NewWeighted(1), transferring: semaphore.NewWeighted(1), shutDown: make(chan struct{}),
 	}
@@ -76,7 +76,7 @@ func (g *Group) newSession() (*session, error) {
 	machine := fsm.New(g.store, g.log)
 	machine.OnFatal, machine.OnClusterID = g.fatal, g.checkCluster
 	machine.OnCommit = func(logs []*raft.Log) {
-		if now := g.session(); now != nil {
+		if now := g.instance(); now != nil {
 			now.proposer.NoteCommitted(logs)
 			now.transport.NoteCommitted(logs[len(logs)-1].Index)
 		}
@@ -99,7 +99,7 @@ func (g *Group) newSession() (*session, error) {
 	}
 	s.raft = r
 	s.transport.Serve(r, raft.ServerID(g.nodeID), s.awaitRestart)
-	s.proposer = propose.New(r, awakeStore{g.reads, s}, g.proposerOptions())
+	s.proposer = propose.New(r, awakeStore{g.watched, s}, g.proposerOptions())
 	s.rounds = confirm.New(confirm.Options{
 		Group: g.id, Leading: s.leading, Voters: s.voters, Call: g.callConfirm, Heartbeat: g.cfg.Timing.Heartbeat,
 		Leases: g.cfg.ReadLease, Clock: g.steady, Stalled: g.watch.Stalled, Stats: &g.counters.Stats,
@@ -165,8 +165,8 @@ func (g *Group) checkCluster(index, term uint64, clusterID string) {
 		ErrIdentity, index, clusterID, own, datadir.Rejoin))
 }
 
-// stop ends the session. Every waiting caller gets an answer.
-func (s *session) stop() {
+// stop ends the instance. Every waiting caller gets an answer.
+func (s *raftInstance) stop() {
 	s.cancel()
 	s.readyTerm.Store(0)
 	s.group.logs.OnStored.Store(nil)
@@ -187,7 +187,7 @@ func (s *session) stop() {
 // leading returns the term in which this node leads and is ready to serve. ok is false if there is
 // none. leading must read the term before the state; otherwise the state could belong to an older
 // term.
-func (s *session) leading() (term uint64, ok bool) {
+func (s *raftInstance) leading() (term uint64, ok bool) {
 	term = s.readyTerm.Load()
 	if term == 0 || s.raft.CurrentTerm() != term || s.raft.State() != raft.Leader {
 		return 0, false
@@ -196,7 +196,7 @@ func (s *session) leading() (term uint64, ok bool) {
 }
 
 // voters returns the ids of the other voters, and whether this node is a voter.
-func (s *session) voters() (others []string, self bool) {
+func (s *raftInstance) voters() (others []string, self bool) {
 	return votersOf(s.servers(), s.group.nodeID)
 }
 
@@ -216,12 +216,12 @@ func votersOf(servers []raft.Server, self string) (others []string, isVoter bool
 }
 
 // servers returns the latest configuration, committed or not.
-func (s *session) servers() []raft.Server {
+func (s *raftInstance) servers() []raft.Server {
 	return s.raft.GetConfiguration().Configuration().Servers // never fails
 }
 
 // setStuck records why raft must be restarted. The watchdog restarts it.
-func (s *session) setStuck(err error) {
+func (s *raftInstance) setStuck(err error) {
 	s.stuck.CompareAndSwap(nil, &err)
 }
 
@@ -249,7 +249,7 @@ func (g *Group) watchdog() {
 			g.logFailed(err)
 			return
 		}
-		s := g.session()
+		s := g.instance()
 		if s == nil {
 			return
 		}
@@ -266,7 +266,7 @@ func (g *Group) watchdog() {
 // awaitRestart lets the watchdog restart raft. Until then it blocks raft's main goroutine, which
 // has wrong assumptions about the log (fsm.LogStore.OnCut, hashicorp/raft#697) or must not be a
 // candidate (saferaft.Transport.Serve).
-func (s *session) awaitRestart(reason error) {
+func (s *raftInstance) awaitRestart(reason error) {
 	s.setStuck(reason)
 	<-s.shutDown
 }

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/internal/confirm"
+)
+
+// reads brings this node's data up to date with the leader's. There is one way to do that: ask the
+// leader for a read index, and wait until this node has applied that entry. Linearizable reads on a
+// follower (readindex.go), the age of stale reads (staleness.go) and backups all rest on it.
+//
+// Callers who wait at the same time share a question. They wait in two queues, because a
+// linearizable read goes to the leader after a few milliseconds, and must not stand behind callers
+// who wait a second for this node to apply entries.
+type reads struct {
+	group *Group
+
+	forReads  confirm.Coalescer
+	last      atomic.Pointer[readIndex] // the answer to the last question of forReads; nil if there was none
+	lagged    atomic.Int64              // when a read last lacked an entry, by the group's monotonic clock
+	quorum    *confirm.Quorum           // used by the goroutine of forReads
+	restUntil time.Time                 // until then that goroutine leaves the majority to the leader
+
+	forAge  confirm.Coalescer
+	freshAt atomic.Int64 // the data is no older than this, by the group's monotonic clock; 0 if that is unknown
+}
+
+func newReads(g *Group) *reads {
+	return &reads{group: g, forReads: confirm.NewCoalescer(), forAge: confirm.NewCoalescer(), quorum: confirm.NewQuorum(g.id, g.callConfirm)}
+}
+
+// start starts the goroutines that ask. They end with the group.
+func (r *reads) start() {
+	g := r.group
+	g.workers.Go(func() { r.forReads.Run(g.ctx, r.askForReads) })
+	g.workers.Go(func() { r.forAge.Run(g.ctx, r.refresh) })
+}
+
+// ReadIndex asks the leader for the index of the last acknowledged write, or of a later entry. The
+// leader answers after a majority has confirmed that it still leads.
+func (n *Node) ReadIndex(ctx context.Context) (uint64, error) { return n.group.reads.index(ctx) }
+
+// CatchUp is like Freshen, but waits for as long as ctx allows. If the leader has answered and this
+// node has not applied its entries by then, the error is a *BehindError.
+func (n *Node) CatchUp(ctx context.Context) error { return n.group.reads.catchUp(ctx) }
+
+// BehindError says that this node has not applied the leader's entries in time. It matches
+// ErrNotConfirmed.
+type BehindError struct{ Applied, ReadIndex uint64 }
+
+func (e *BehindError) Error() string {
+	return fmt.Sprintf("%v: this node has applied entry %d of %d", ErrNotConfirmed, e.Applied, e.ReadIndex)
+}
+
+// Unwrap returns ErrNotConfirmed.
+func (e *BehindError) Unwrap() error { return ErrNotConfirmed }
+
+// catchUp returns nil when this node shows everything that the leader had acknowledged before the
+// call.
+func (r *reads) catchUp(ctx context.Context) error {
+	index, err := r.index(ctx)
+	if err != nil {
+		return err
+	}
+	if r.group.awaitApplied(ctx, index) != nil {
+		return &BehindError{Applied: min(r.group.AppliedIndex(), index), ReadIndex: index}
+	}
+	return nil
+}
+
+func (r *reads) index(ctx context.Context) (uint64, error) {
+	leader, _, _, _ := r.group.Leader()
+	a, err := r.ask(ctx, leader, controlRequest{Op: opReadIndex, Waiting: r.group.feed.InUse()})
+	return a.LastIndex, err
+}
+
+// ask asks the node with this id, which is empty if no leader is known.
+func (r *reads) ask(ctx context.Context, id string, req controlRequest) (controlAnswer, error) {
+	if id == "" {
+		return controlAnswer{}, ErrNoLeader
+	}
+	a, err := r.group.ask(ctx, id, req)
+	switch {
+	case err != nil:
+		return controlAnswer{}, fmt.Errorf("%w: %w", ErrNotConfirmed, err)
+	case a.ClusterID != r.group.clusterID():
+		return controlAnswer{}, fmt.Errorf("%w: %s is of cluster %q", ErrNotConfirmed, id, a.ClusterID)
+	case !a.OK:
+		return controlAnswer{}, fmt.Errorf("%w: %s: %s", ErrNotConfirmed, id, a.Reason)
+	}
+	return a, nil
+}
+
+// answerReadIndex tells a follower which entry it must apply to be up to date.
+func (n *Node) answerReadIndex(ctx context.Context, claim *confirm.Claim) (controlAnswer, error) {
+	a := controlAnswer{ClusterID: n.ClusterID(), OK: true}
+	if held := n.group.Lease(ctx); held == nil || !held() {
+		var err error
+		if a.Unconfirmed, err = n.group.confirmUnless(ctx, claim); err != nil {
+			a.refuse("%v", err)
+			return a, nil
+		}
+	}
+	n.serving.RLock()
+	defer n.serving.RUnlock()
+	if n.closed {
+		return a, ErrClosed
+	}
+	a.LastIndex, a.Now = n.group.AppliedIndex(), n.group.store.Now()
+	return a, nil
+}
