@@ -301,11 +301,6 @@ var rules = []rule{
 		reason:   "it only gives the program its first name",
 	},
 	{
-		packages: "cmd/internal/doctor",
-		own:      []string{"cluster", "cmd/internal/cli", "internal/sys/vitals"},
-		reason:   "it judges what the nodes have reported, and asks nobody itself",
-	},
-	{
 		packages: "cmd/internal/manpage",
 		own:      []string{"cmd/internal/program"},
 		others:   []string{cobra, pflag},
@@ -334,7 +329,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/cli",
-		own:      []string{"client", "internal/sys/input", "internal/sys/logging"},
+		own:      []string{"client", "internal/sys/bytesize", "internal/sys/input", "internal/sys/logging"},
 		others:   []string{cobra, pflag, yaml, xSys},
 		reason:   "the code that all subcommands share imports none of them",
 	},
@@ -378,6 +373,11 @@ var rules = []rule{
 		packages: "internal/web/...",
 		own:      []string{"command", "internal/data/...", "internal/dispatch", "internal/web", "internal/sys/..."},
 		reason:   "the routes of the HTTP port run commands through the dispatcher, and know nothing behind it",
+	},
+	{
+		packages: "internal/server/admin/doctor",
+		own:      []string{"cluster", "internal/sys/bytesize", "internal/sys/vitals"},
+		reason:   "it judges what the nodes have reported, and asks nobody itself",
 	},
 	{
 		packages: "internal/server/...",

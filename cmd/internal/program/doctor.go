@@ -10,7 +10,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	"github.com/raftcask/raftcask/cmd/internal/doctor"
+	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 )
 
 func newDoctor() *cobra.Command {

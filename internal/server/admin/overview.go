@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/server/admin/doctor"
+	"github.com/raftcask/raftcask/internal/server/admin/timeline"
 )
 
 // overview answers RAFTCASK OVERVIEW [after-ms] from this node's memory. It asks no other node.
@@ -20,7 +22,19 @@ func (s *Commands) overview(_ context.Context, args [][]byte) (any, error) {
 	if !ok || after < 0 {
 		return nil, errors.New("the time must be a number of milliseconds since 1970")
 	}
-	return s.Timeline.Overview(time.Now(), after), nil
+	now := time.Now()
+	o := overview{Overview: s.Timeline.Overview(now, after), Findings: []doctor.Finding{}}
+	if o.At != 0 {
+		// The reports were collected at an earlier time, so Asked stays zero.
+		o.Findings = doctor.Judge(doctor.Answer{Members: o.Cluster, Answered: now}).Findings
+	}
+	return o, nil
+}
+
+// overview adds what "raftcask doctor" finds in the same reports.
+type overview struct {
+	timeline.Overview
+	Findings []doctor.Finding `json:"findings"`
 }
 
 // maxTracedKeyBytes keeps the messages of a trace small.

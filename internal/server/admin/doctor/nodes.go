@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/bytesize"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
@@ -67,7 +67,7 @@ func highest[T cmp.Ordered](e *exam, value func(*vitals.Vitals) T) (*cluster.Sta
 
 func (e *exam) disk() string {
 	free := func(u vitals.Use) string {
-		return cli.HumanSize(u.Limit-u.Used) + " of " + cli.HumanSize(u.Limit) + " free"
+		return bytesize.Human(u.Limit-u.Used) + " of " + bytesize.Human(u.Limit) + " free"
 	}
 	for _, n := range e.measured {
 		switch d := n.Vitals.Disk; {
@@ -103,7 +103,9 @@ func (e *exam) limit(use func(*vitals.Vitals) vitals.Use, describe func(vitals.U
 
 func (e *exam) memory() string {
 	return e.limit(func(v *vitals.Vitals) vitals.Use { return v.Memory },
-		func(u vitals.Use) string { return cli.HumanSize(u.Used) + " of " + cli.HumanSize(u.Limit) + " in use" },
+		func(u vitals.Use) string {
+			return bytesize.Human(u.Used) + " of " + bytesize.Human(u.Limit) + " in use"
+		},
 		"Give the node more memory before the system kills it. All keys, without their values, must fit.")
 }
 

@@ -3,9 +3,9 @@
 //	report := doctor.Judge(doctor.Answer{Members: members, Asked: before, Answered: time.Now()})
 //	err := report.WriteText(os.Stdout)
 //
-// Judge is a pure function. cluster.go has the checks of the cluster as a whole, and nodes.go those
-// of each node's machine. Where deploy/alerts.yaml has a rule for the same thing, the limits are
-// the same.
+// Judge is a pure function, which "raftcask doctor" and RAFTCASK OVERVIEW share. cluster.go has the
+// checks of the cluster as a whole, and nodes.go those of each node's machine. Where
+// deploy/alerts.yaml has a rule for the same thing, the limits are the same.
 package doctor
 
 import (
