@@ -5,6 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
 // A node that does not lead forwards calls to the leader, and the leader sends the replies back.
@@ -19,6 +24,15 @@ import (
 //	         Int, Bool, Double    number (a Double by its bits)
 //	         Array, Map, Set, Push  count { reply }*
 //	         Strings              count len packed
+//
+// What a call has besides its arguments travels in and before its name. Each part may be missing.
+// The calls in a transaction have the same names, and no tickets.
+//
+//	ticket    an argument before the name:  0x00 number key         see Call.Once
+//	name      writer database command caller
+//	writer    0x10, then 8 bytes, big-endian                        see Call.WrittenBy
+//	database  one byte, from 1 to 15
+//	caller    " " user " " limited " " address [" " id]             see Call.By
 //
 // Before the decoder allocates memory for a count or a length, it checks that enough bytes are
 // left.
@@ -87,8 +101,7 @@ func newCall(args [][]byte) (Call, error) {
 	if len(args) == 0 {
 		return Call{}, errors.New("a call without a name")
 	}
-	writer, args := cutWriter(args)
-	db, args := cutDatabase(args)
+	writer, db, args := cutName(args)
 	name, _, _ := bytes.Cut(args[0], []byte(" ")) // Call.By appends the caller after a space
 	spec, ok := Find(name)
 	if !ok {
@@ -154,6 +167,79 @@ func ParseReplies(b []byte) ([]Reply, error) {
 		return nil, fmt.Errorf("parse replies: %w", err)
 	}
 	return rs, nil
+}
+
+// writerMark begins the name of a call that has a writer. Lower first bytes are those of tickets
+// and databases.
+const writerMark = 0x10
+
+// sentName returns the name of a call together with its writer and its database.
+func (c *Call) sentName() []byte {
+	var name []byte
+	if c.writer != 0 {
+		name = binary.BigEndian.AppendUint64([]byte{writerMark}, c.writer)
+	}
+	if c.DB != 0 {
+		name = append(name, byte(c.DB))
+	}
+	if name == nil {
+		return c.Args[0]
+	}
+	return append(name, c.Args[0]...)
+}
+
+// cutName is the inverse of sentName. It does not modify args.
+func cutName(args [][]byte) (writer uint64, db int, rest [][]byte) {
+	name := args[0]
+	if len(name) > 9 && name[0] == writerMark {
+		writer, name = binary.BigEndian.Uint64(name[1:]), name[9:]
+	}
+	if len(name) > 0 && name[0] > 0 && name[0] < keyspace.Databases {
+		db, name = int(name[0]), name[1:]
+	}
+	if len(name) == len(args[0]) {
+		return 0, 0, args
+	}
+	return writer, db, append([][]byte{name}, args[1:]...)
+}
+
+func appendTicket(dst []byte, t *receipt.Ticket) []byte {
+	arg := binary.AppendUvarint(make([]byte, 1, 64), t.Number)
+	return appendBytes(dst, append(arg, t.Key...))
+}
+
+// cutTicket takes the ticket from the arguments of a forwarded call, if they have one.
+func cutTicket(args [][]byte) (t *receipt.Ticket, rest [][]byte, err error) {
+	if len(args) == 0 || len(args[0]) == 0 || args[0][0] != 0 {
+		return nil, args, nil
+	}
+	d := decoder{rest: args[0][1:]}
+	number := d.uvarint()
+	if number == 0 || keyspace.ReceiptKind(d.rest) != keyspace.ClientReceipts {
+		return nil, nil, errors.New("a ticket cannot be read")
+	}
+	return &receipt.Ticket{Key: d.rest, Number: number}, args[1:], nil
+}
+
+// By returns the call with its caller, so that the leader knows who runs the script. The caller is
+// appended to the command's name, after a space. A node refuses such a name from a client.
+func (c Call) By(who Caller) Call {
+	c.Args = slices.Clone(c.Args)
+	name, _, _ := strings.Cut(c.Spec.Name, "|") // a subcommand stays the next argument
+	c.Args[0] = fmt.Appendf(nil, "%s %s %t %s", name, who.User, who.Limited, who.Addr)
+	if who.ID != "" {
+		c.Args[0] = fmt.Appendf(c.Args[0], " %s", who.ID) // earlier versions take it for a part of Addr
+	}
+	return c
+}
+
+// Caller returns the caller that By has added. A script without a caller may do everything.
+func (c *Call) Caller() (who Caller) {
+	if parts := strings.SplitN(string(c.Args[0]), " ", 4); len(parts) == 4 {
+		who = Caller{User: parts[1], Limited: parts[2] != "false"}
+		who.Addr, who.ID, _ = strings.Cut(parts[3], " ")
+	}
+	return who
 }
 
 // decoder reads the values of a message in order. After the first error it returns zeros.

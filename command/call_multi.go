@@ -202,6 +202,7 @@ const (
 // error reply. Then the caller must undo their effects, and must not use their replies.
 type Bounded struct {
 	Tx
+	beyondTx
 	what             string
 	limit            time.Duration
 	deadline         time.Time
@@ -215,8 +216,19 @@ type Bounded struct {
 // Bound limits a transaction or a script. The second argument is "transaction" or "script", for the
 // error reply.
 func Bound(tx Tx, what string, limit time.Duration) *Bounded {
-	return &Bounded{Tx: tx, what: what, limit: limit, deadline: time.Now().Add(limit)}
+	return &Bounded{Tx: tx, beyondTx: Whole(tx), what: what, limit: limit, deadline: time.Now().Add(limit)}
 }
+
+var _ WholeTx = (*Bounded)(nil)
+
+// Bounds returns b.
+func (b *Bounded) Bounds() *Bounded { return b }
+
+// Unwrap returns the Tx that b limits.
+func (b *Bounded) Unwrap() Tx { return b.Tx }
+
+// outer returns the limits of the transaction that contains this script, or nil.
+func (b *Bounded) outer() *Bounded { return Whole(b.Tx).Bounds() }
 
 // Refusal returns the reply if a limit was exceeded, and nil otherwise.
 func (b *Bounded) Refusal() *Reply { return b.refusal }
@@ -238,7 +250,7 @@ func (b *Bounded) checkTime() {
 func (b *Bounded) noteError(err error) {
 	if err != nil && !errors.Is(err, ErrTooMuch) {
 		b.refuse("could not be finished: %v", err)
-		if outer, ok := as[*Bounded](b.Tx); ok {
+		if outer := b.outer(); outer != nil {
 			outer.noteError(err)
 		}
 	}

@@ -4,11 +4,9 @@ package command
 // command itself, so whatever looks at a command's keys, size or rights need not know about ONCE.
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
@@ -29,14 +27,15 @@ func (c Call) Once(t *receipt.Ticket) Call {
 }
 
 // runOnce is Run for a call with a ticket.
-func (c *Call) runOnce(tx Tx, scripts Interpreter) Reply {
-	book, ok := as[receipt.Book](tx)
-	if !ok || !ruleOf(tx).Whole {
+func (c *Call) runOnce(tx WholeTx, scripts Interpreter) Reply {
+	t := c.ticket
+	if !ruleOf(tx).Whole {
 		return *LevelTooLow(once, `"raftcask cluster status" says why`)
 	}
-	t := c.ticket
-	last, replyBytes, err := book.Receipt(*t)
+	last, replyBytes, err := tx.Receipt(*t)
 	switch {
+	case errors.Is(err, errNoReceipts):
+		return *LevelTooLow(once, `"raftcask cluster status" says why`)
 	case err != nil:
 		return Err("NORECEIPT this command did not run: " + err.Error())
 	case last.Number > t.Number:
@@ -44,7 +43,7 @@ func (c *Call) runOnce(tx Tx, scripts Interpreter) Reply {
 	case last.Number == t.Number:
 		return c.repeat(last)
 	case c.Spec == once:
-		book.PutReceipt(t.Key, receipt.Receipt{Number: t.Number, Closed: true})
+		tx.PutReceipt(t.Key, receipt.Receipt{Number: t.Number, Closed: true})
 		return Nil()
 	}
 	inner := *c
@@ -61,7 +60,7 @@ func (c *Call) runOnce(tx Tx, scripts Interpreter) Reply {
 	if reply.Size() > replyBytes {
 		kept = Err(replyTooLong + "but the reply was too long to be kept")
 	}
-	book.PutReceipt(t.Key, receipt.Receipt{Number: t.Number, Replies: appendReply(nil, &kept)})
+	tx.PutReceipt(t.Key, receipt.Receipt{Number: t.Number, Replies: appendReply(nil, &kept)})
 	return reply
 }
 
@@ -82,25 +81,4 @@ func (c *Call) repeat(r receipt.Receipt) Reply {
 		return Array(reply)
 	}
 	return reply
-}
-
-// Between nodes, a ticket is an argument before the command's name: a NUL byte, the number as a
-// uvarint, and the key.
-
-func appendTicket(dst []byte, t *receipt.Ticket) []byte {
-	arg := binary.AppendUvarint(make([]byte, 1, 64), t.Number)
-	return appendBytes(dst, append(arg, t.Key...))
-}
-
-// cutTicket takes the ticket from the arguments of a forwarded call, if they have one.
-func cutTicket(args [][]byte) (t *receipt.Ticket, rest [][]byte, err error) {
-	if len(args) == 0 || len(args[0]) == 0 || args[0][0] != 0 {
-		return nil, args, nil
-	}
-	d := decoder{rest: args[0][1:]}
-	number := d.uvarint()
-	if number == 0 || keyspace.ReceiptKind(d.rest) != keyspace.ClientReceipts {
-		return nil, nil, errors.New("a ticket cannot be read")
-	}
-	return &receipt.Ticket{Key: d.rest, Number: number}, args[1:], nil
 }

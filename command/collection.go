@@ -13,13 +13,6 @@ import (
 
 var errWrongType = Err("WRONGTYPE Operation against a key holding the wrong kind of value")
 
-// kindWriter is a Tx that can hold collections.
-type kindWriter interface {
-	// Write is Put for a record that is not a string. Unlike Put and Delete, it does not hand the
-	// nodes of the head that it replaces to the trash, and it is allowed on a full disk.
-	Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
-}
-
 // collection is an open collection. A command changes it in memory, and then calls save. Every
 // failure ends the command with panic(reply).
 type collection struct {
@@ -111,15 +104,7 @@ func rewrite(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) {
 }
 
 func writeKind(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) {
-	must(writeTo(tx, key, value, expireAt, kind))
-}
-
-func writeTo(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) error {
-	w, ok := as[kindWriter](tx)
-	if !ok {
-		return errors.New("collections cannot be written here")
-	}
-	return w.Write(key, value, expireAt, kind)
+	must(Whole(tx).Write(key, value, expireAt, kind))
 }
 
 // Write counts the record, and passes it on. See Put.
@@ -127,7 +112,7 @@ func (b *Bounded) Write(key, value []byte, expireAt int64, kind keyspace.Kind) e
 	if err := b.writeOnce(key, len(value)); err != nil {
 		return err
 	}
-	return writeTo(b.Tx, key, value, expireAt, kind)
+	return Whole(b.Tx).Write(key, value, expireAt, kind)
 }
 
 // writeOnce counts a record that replaces its earlier versions in the log entry. A thousand pushes
@@ -152,40 +137,17 @@ func (b *Bounded) writeOnce(key []byte, valueLen int) error {
 }
 
 // noteGrowth tells tx that the command needs more space, so that a full disk refuses it.
-func noteGrowth(tx Tx) {
-	if t, ok := as[interface{ NoteGrowth() }](tx); ok {
-		t.NoteGrowth()
-	}
-}
+func noteGrowth(tx Tx) { Whole(tx).NoteGrowth() }
 
 // holdMoment makes all further reads of the command see one moment. A write needs no help for that.
-func holdMoment(tx Tx) {
-	if t, ok := as[interface{ HoldMoment() }](tx); ok {
-		t.HoldMoment()
-	}
-}
-
-// releaseMoment ends holdMoment. Every command passes here, and as would take longer.
-func releaseMoment(tx Tx) {
-	for {
-		switch t := tx.(type) {
-		case interface{ ReleaseMoment() }:
-			t.ReleaseMoment()
-			return
-		case interface{ Unwrap() Tx }:
-			tx = t.Unwrap()
-		default:
-			return
-		}
-	}
-}
+func holdMoment(tx Tx) { Whole(tx).HoldMoment() }
 
 // nodes is the tree.Store of a collection.
 type nodes collection
 
 func (n *nodes) Read(key []byte) []byte {
 	if n.reads++; n.reads%256 == 0 { // a transaction or a script must not walk on after its time
-		if b, ok := as[*Bounded](n.tx); ok {
+		if b := Whole(n.tx).Bounds(); b != nil {
 			if b.checkTime(); b.refusal != nil {
 				panic(*b.refusal)
 			}
@@ -203,7 +165,7 @@ func (n *nodes) Fail(err error) {
 	if errors.Is(err, tree.ErrTooMuch) {
 		panic(*refuse("the command would write more than %d bytes of one collection", tree.MaxWriteBytes))
 	}
-	if b, ok := as[*Bounded](n.tx); ok {
+	if b := Whole(n.tx).Bounds(); b != nil {
 		b.noteError(err)
 	}
 	panic(Err(fmt.Sprintf("ERR key '%s': %v; DEL removes it", Quote(n.key), err)))

@@ -102,7 +102,7 @@ func (in *combination) step(member []byte) {
 // openOperands opens keys that must be sets, or one of the other kinds.
 func openOperands(tx Tx, keys [][]byte, others ...keyspace.Kind) *combination {
 	in := &combination{operands: make([]operand, len(keys)), aggregate: sumScores, maxSteps: maxReadSteps, meter: meterOf(tx)}
-	if _, bounded := as[*Bounded](tx); bounded {
+	if Whole(tx).Bounds() != nil {
 		in.maxSteps = maxWriteSteps
 	}
 	opened := map[string]operand{} // so that a key that is named often takes its memory once

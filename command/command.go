@@ -34,7 +34,6 @@
 package command
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -174,23 +173,23 @@ type Call struct {
 // Run evaluates a call of class Read, ReadAll or Write. The parameter scripts is the interpreter
 // for the commands that need Lua. If it is nil, these commands are refused.
 func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
+	whole := Whole(tx)
+	tx = whole
 	defer func() { // a command may end with panic(reply), and has no effect then
-		releaseMoment(tx)
+		whole.ReleaseMoment()
 		if reason := recover(); reason != nil {
 			var ok bool
 			if reply, ok = reason.(Reply); !ok {
 				panic(reason)
 			}
-			if t, ok := as[interface{ Abort() }](tx); ok {
-				t.Abort()
-			}
+			whole.Abort()
 		}
 	}()
 	switch {
 	case c.ticket != nil:
-		return c.runOnce(tx, scripts)
+		return c.runOnce(whole, scripts)
 	case c.writer != 0:
-		return c.runAsWriter(tx, scripts)
+		return c.runAsWriter(whole, scripts)
 	case c.Spec == transaction:
 		return runTransaction(tx, scripts, c.Args)
 	case c.Spec.Level > 0 && levelOf(tx) < c.Spec.Level:
@@ -220,25 +219,4 @@ type Caller struct {
 	Limited bool   // the leader checks the rights of User for each command of the script
 	Addr    string // of the client
 	ID      string // acl.User.ID; may be empty
-}
-
-// By returns the call with its caller, so that the leader knows who runs the script. The caller is
-// appended to the command's name, after a space. A node refuses such a name from a client.
-func (c Call) By(who Caller) Call {
-	c.Args = slices.Clone(c.Args)
-	name, _, _ := strings.Cut(c.Spec.Name, "|") // a subcommand stays the next argument
-	c.Args[0] = fmt.Appendf(nil, "%s %s %t %s", name, who.User, who.Limited, who.Addr)
-	if who.ID != "" {
-		c.Args[0] = fmt.Appendf(c.Args[0], " %s", who.ID) // earlier versions take it for a part of Addr
-	}
-	return c
-}
-
-// Caller returns the caller that By has added. A script without a caller may do everything.
-func (c *Call) Caller() (who Caller) {
-	if parts := strings.SplitN(string(c.Args[0]), " ", 4); len(parts) == 4 {
-		who = Caller{User: parts[1], Limited: parts[2] != "false"}
-		who.Addr, who.ID, _ = strings.Cut(parts[3], " ")
-	}
-	return who
 }

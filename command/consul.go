@@ -301,10 +301,6 @@ func (s keySpan) has(key []byte) bool {
 // walkConsulKeys returns the keys that the operations name, in order. One walk jumps over them and
 // over their attributes, so all are of one moment.
 func walkConsulKeys(tx Tx, ops []consulOp) (revision uint64, keys []consulKey) {
-	walker, ok := as[Walker](tx)
-	if !ok {
-		panic(walkFailed(tx, ErrUnordered))
-	}
 	var spans []keySpan
 	for _, op := range ops {
 		spans = append(spans, keySpan{op.key, op.access.Prefix()}, keySpan{keyspace.AttributesOf(op.key), op.access.Prefix()})
@@ -313,7 +309,7 @@ func walkConsulKeys(tx Tx, ops []consulOp) (revision uint64, keys []consulKey) {
 	var taken []consulKey
 	var room, hiddenRoom consulRoom
 	fits, ofAttributes := true, keyspace.AttributesOf(nil)
-	revision, values, err := walker.Walk(nil, spans[0].from, func(key []byte, m Meta) Step {
+	revision, values, err := Whole(tx).Walk(nil, spans[0].from, func(key []byte, m Meta) Step {
 		for len(spans) > 0 && !spans[0].has(key) && bytes.Compare(spans[0].from, key) < 0 {
 			spans = spans[1:]
 		}
@@ -530,14 +526,10 @@ func runConsulSession(tx Tx, args [][]byte) Reply {
 
 func runConsulSessions(tx Tx, args [][]byte) Reply {
 	index := sessionsIndex(tx)
-	walker, ok := as[Walker](tx)
-	if !ok {
-		return walkFailed(tx, ErrUnordered)
-	}
 	var found []consulKey
 	var room consulRoom
 	fits := true
-	_, values, err := walker.Walk(keyspace.Leases, keyspace.Leases, func(key []byte, m Meta) Step {
+	_, values, err := Whole(tx).Walk(keyspace.Leases, keyspace.Leases, func(key []byte, m Meta) Step {
 		fits, found = room.take(m.ValueLen), append(found, consulKey{key: bytes.Clone(key), meta: m})
 		return Step{Take: fits, Stop: !fits}
 	})

@@ -38,15 +38,11 @@ var ErrUnordered = errors.New("the node is still sorting its keys, as it does af
 
 // walkVisible is Walk without the hidden keys.
 func walkVisible(tx Tx, prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error) {
-	walker, ok := as[Walker](tx)
-	if !ok {
-		return 0, nil, ErrUnordered
-	}
 	if bytes.Compare(from, prefix) < 0 {
 		from = prefix
 	}
 	rule := ruleOf(tx)
-	return walker.Walk(prefix, from, func(key []byte, m Meta) Step {
+	return Whole(tx).Walk(prefix, from, func(key []byte, m Meta) Step {
 		switch {
 		case !rule.Hides(key):
 			return visit(key, m)
@@ -60,7 +56,7 @@ func walkVisible(tx Tx, prefix, from []byte, visit func(key []byte, m Meta) Step
 // walkFailed returns the reply to a command whose walk has failed. It also refuses the transaction
 // or script of that command.
 func walkFailed(tx Tx, err error) Reply {
-	if b, ok := as[*Bounded](tx); ok {
+	if b := Whole(tx).Bounds(); b != nil {
 		b.noteError(err)
 	}
 	return *refuse("%v", err)

@@ -147,8 +147,8 @@ type walk struct {
 // of time, and ends the walk then. One step can have all keys that are not applied yet, and a long
 // pattern takes 0.1 s for each megabyte of them.
 func (w *walk) late(key []byte) bool {
-	b, bounded := as[*Bounded](w.tx)
-	if w.untimed += len(key); !bounded || w.untimed < keysStepBytes {
+	b := Whole(w.tx).Bounds()
+	if w.untimed += len(key); b == nil || w.untimed < keysStepBytes {
 		return false
 	}
 	w.untimed = 0

@@ -61,19 +61,16 @@ func (s *Spec) Channels(args [][]byte) (channels [][]byte, patterns bool) {
 func publishAs(kind note.Kind) func(Tx, [][]byte) Reply {
 	return func(tx Tx, args [][]byte) Reply {
 		channel, message := args[1], args[2]
-		book, ok := as[notebook](tx)
 		switch {
 		case len(channel) > MaxChannelBytes:
 			return *refuse("the channel's name of %d bytes is too long, the limit is %d", len(channel), MaxChannelBytes)
 		case note.OfSentinel(channel):
 			return *refuse("%s is a channel of Redis Sentinel, on which only the nodes publish", channel)
-		case !ok:
-			return *refuse("messages cannot be published here")
 		}
-		for b, ok := as[*Bounded](tx); ok; b, ok = as[*Bounded](b.Tx) {
+		for b := Whole(tx).Bounds(); b != nil; b = b.outer() {
 			must(b.write(len(channel) + len(message)))
 		}
-		book.Note(note.Note{Kind: kind, Name: channel, Body: message})
+		Whole(tx).Note(note.Note{Kind: kind, Name: channel, Body: message})
 		return Int(0)
 	}
 }

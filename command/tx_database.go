@@ -9,22 +9,17 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// databaseCounter is a Tx that can hold the databases 1 to 15.
-type databaseCounter interface {
-	KeysByDatabase() [keyspace.Databases]int
-}
-
 // database is the Tx of one of the databases 1 to 15. Hidden keys, such as nodes, belong to no
 // database and pass unchanged. No other Tx wraps a database.
 type database struct {
-	Tx
+	WholeTx
 	number int
 }
 
 // inDatabase returns the Tx of a database. The given tx may show any database.
 func inDatabase(tx Tx, number int) Tx {
 	if d, ok := tx.(*database); ok {
-		tx = d.Tx
+		tx = d.WholeTx
 	}
 	if number == 0 {
 		return tx
@@ -32,7 +27,7 @@ func inDatabase(tx Tx, number int) Tx {
 	if !ruleOf(tx).Whole {
 		panic(*refuse(`database %d needs feature level 1, which the cluster has not reached: "raftcask cluster status" says why`, number))
 	}
-	return &database{tx, number}
+	return &database{Whole(tx), number}
 }
 
 // enterDatabase returns the Tx of the call's database.
@@ -55,30 +50,7 @@ func checkKeyFits(tx Tx, key []byte) {
 }
 
 // databaseOf returns the number of the database that tx shows.
-func databaseOf(tx Tx) int {
-	if d, ok := as[*database](tx); ok {
-		return d.number
-	}
-	return 0
-}
-
-// Between nodes, and in a transaction, the name of a call in the databases 1 to 15 follows one byte
-// with that number.
-
-func (c *Call) nameWithDatabase() []byte {
-	if c.DB == 0 {
-		return c.Args[0]
-	}
-	return append([]byte{byte(c.DB)}, c.Args[0]...)
-}
-
-// cutDatabase is the inverse of nameWithDatabase. It does not modify args.
-func cutDatabase(args [][]byte) (db int, rest [][]byte) {
-	if name := args[0]; len(name) > 0 && name[0] > 0 && name[0] < keyspace.Databases {
-		return int(name[0]), append([][]byte{name[1:]}, args[1:]...)
-	}
-	return 0, args
-}
+func databaseOf(tx Tx) int { return Whole(tx).Database() }
 
 func (d *database) stored(key []byte) []byte {
 	if keyspace.Reserved(key) {
@@ -95,30 +67,30 @@ func (d *database) allStored(keys [][]byte) [][]byte {
 	return stored
 }
 
-func (d *database) Unwrap() Tx                                 { return d.Tx }
-func (d *database) Lookup(key []byte) (Meta, bool)             { return d.Tx.Lookup(d.stored(key)) }
-func (d *database) Get(key []byte) ([]byte, Meta, bool, error) { return d.Tx.Get(d.stored(key)) }
-func (d *database) Count(keys [][]byte) (int, error)           { return d.Tx.Count(d.allStored(keys)) }
-func (d *database) Delete(key []byte) error                    { return d.Tx.Delete(d.stored(key)) }
+func (d *database) Database() int                              { return d.number }
+func (d *database) Lookup(key []byte) (Meta, bool)             { return d.WholeTx.Lookup(d.stored(key)) }
+func (d *database) Get(key []byte) ([]byte, Meta, bool, error) { return d.WholeTx.Get(d.stored(key)) }
+func (d *database) Count(keys [][]byte) (int, error)           { return d.WholeTx.Count(d.allStored(keys)) }
+func (d *database) Delete(key []byte) error                    { return d.WholeTx.Delete(d.stored(key)) }
 
 func (d *database) WrittenSince(key []byte, index uint64) bool {
-	return d.Tx.WrittenSince(d.stored(key), index)
+	return d.WholeTx.WrittenSince(d.stored(key), index)
 }
 
 func (d *database) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
-	return d.Tx.GetAll(d.allStored(keys), maxBytes)
+	return d.WholeTx.GetAll(d.allStored(keys), maxBytes)
 }
 
 func (d *database) Put(key, value []byte, expireAt int64) error {
-	return d.Tx.Put(d.stored(key), value, expireAt)
+	return d.WholeTx.Put(d.stored(key), value, expireAt)
 }
 
 func (d *database) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
-	return writeTo(d.Tx, d.stored(key), value, expireAt, kind)
+	return d.WholeTx.Write(d.stored(key), value, expireAt, kind)
 }
 
 func (d *database) Scan(cursor uint64, count int, fn func(key []byte, m Meta)) (next uint64) {
-	return d.Tx.Scan(cursor, count, func(stored []byte, m Meta) {
+	return d.WholeTx.Scan(cursor, count, func(stored []byte, m Meta) {
 		if db, key, _ := keyspace.SplitDatabase(stored); db == d.number {
 			fn(key, m)
 		}
@@ -126,11 +98,7 @@ func (d *database) Scan(cursor uint64, count int, fn func(key []byte, m Meta)) (
 }
 
 func (d *database) Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error) {
-	walker, ok := as[Walker](d.Tx)
-	if !ok {
-		return 0, nil, ErrUnordered
-	}
-	return walker.Walk(keyspace.InDatabase(d.number, prefix), keyspace.InDatabase(d.number, from), func(stored []byte, m Meta) Step {
+	return d.WholeTx.Walk(keyspace.InDatabase(d.number, prefix), keyspace.InDatabase(d.number, from), func(stored []byte, m Meta) Step {
 		step := visit(stored[keyspace.DatabaseOverhead:], m)
 		if step.Seek != nil {
 			step.Seek = keyspace.InDatabase(d.number, step.Seek)
@@ -143,11 +111,7 @@ func (d *database) Walk(prefix, from []byte, visit func(key []byte, m Meta) Step
 // empty, and otherwise one for each key, as DELPREFIX does.
 func runFlushDB(tx Tx, args [][]byte) Reply {
 	checkFlushOptions(args)
-	counter, ok := as[databaseCounter](tx)
-	if !ok {
-		return runFlushAll(tx, args)
-	}
-	db, counts := databaseOf(tx), counter.KeysByDatabase()
+	db, counts := databaseOf(tx), Whole(tx).KeysByDatabase()
 	own := counts[db]
 	counts[db] = 0
 	alone := counts == [keyspace.Databases]int{}
@@ -187,12 +151,8 @@ func keysWithPrefix(tx Tx, prefix []byte, limit int) (keys [][]byte, more bool, 
 
 // hasLeases returns true if it cannot tell.
 func hasLeases(tx Tx) (found bool) {
-	walker, ok := as[Walker](inDatabase(tx, 0))
-	if !ok {
-		return true
-	}
 	prefix := keyspace.Leases
-	_, _, err := walker.Walk(prefix, prefix, func([]byte, Meta) Step {
+	_, _, err := Whole(inDatabase(tx, 0)).Walk(prefix, prefix, func([]byte, Meta) Step {
 		found = true
 		return Step{Stop: true}
 	})

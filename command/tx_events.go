@@ -23,19 +23,11 @@ const (
 	eventStream  = note.Stream
 )
 
-// notebook is a Tx whose log entry can carry notes.
-type notebook interface {
-	// Events returns the value of notify-keyspace-events.
-	Events() note.Setting
-	// Note adds a copy of a note to the transaction.
-	Note(n note.Note)
-}
-
 // notify reports a keyspace event, such as notify(tx, eventList, "lpush", key). The key is the one
 // that the client has named. While the class is switched off, notify does nothing. Hidden
 // keys, which a node changes with SET, have no events.
 func notify(tx Tx, class eventClass, event string, key []byte) {
-	if book, ok := as[notebook](tx); ok && book.Events().Wants(class) && !keyspace.Reserved(key) {
+	if book := Whole(tx); book.Events().Wants(class) && !keyspace.Reserved(key) {
 		book.Note(note.Note{Kind: note.Event, Number: note.EventNumber(databaseOf(tx), book.Events()), Name: []byte(event), Body: key})
 	}
 }

@@ -48,40 +48,5 @@ func (c *Call) namesHidden(tx Tx) bool {
 
 func errReserved() *Reply { return refuse("this key is reserved") }
 
-// as looks for an optional interface in tx. A Tx that wraps another one returns it from Unwrap.
-func as[T any](tx Tx) (found T, ok bool) {
-	for {
-		if found, ok = tx.(T); ok {
-			return found, true
-		}
-		wrapper, wraps := tx.(interface{ Unwrap() Tx })
-		if !wraps {
-			return found, false
-		}
-		tx = wrapper.Unwrap()
-	}
-}
-
-// Unwrap returns the Tx that b limits.
-func (b *Bounded) Unwrap() Tx { return b.Tx }
-
 // visibleLen counts the keys of the database that tx shows.
-func visibleLen(tx Tx) int {
-	if counter, ok := as[databaseCounter](tx); ok {
-		return counter.KeysByDatabase()[databaseOf(tx)]
-	}
-	if counter, ok := as[interface{ VisibleLen() int }](tx); ok {
-		return counter.VisibleLen()
-	}
-	// Count again if the number of hidden keys has changed meanwhile. They are never deleted, so
-	// the same number means the same keys.
-	for hidden := -1; ; {
-		all := tx.Len()
-		now, err := tx.Count(Reserved)
-		must(err)
-		if now == hidden {
-			return all - hidden
-		}
-		hidden = now
-	}
-}
+func visibleLen(tx Tx) int { return Whole(tx).KeysByDatabase()[databaseOf(tx)] }

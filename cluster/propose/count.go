@@ -42,7 +42,7 @@ func (tx *Tx) KeysByDatabase() (keys [keyspace.Databases]int) {
 func (tx *Tx) CountKeys() (c bitcask.KeyCount) {
 	tx.atOneEntry(func() {
 		if c = (bitcask.KeyCount{}); tx.overlay.cleared == nil {
-			c = countKeys(tx.store)
+			c = tx.store.CountKeys()
 		}
 		all, reserved, rule := c.Visible+c.Hidden, c.Hidden+c.Strays, keyspace.RuleOf(tx.has)
 		tx.eachChange(func(key []byte, change int) {
@@ -92,31 +92,11 @@ func (tx *Tx) has(key []byte) bool {
 	return has(tx.store)(key)
 }
 
-func keysByDatabase(store Engine) (keys [keyspace.Databases]int) {
-	s, ok := store.(interface{ Census() keyspace.Census })
-	if !ok {
-		keys[0] = countKeys(store).Visible
-		return keys
-	}
-	for db, n := range s.Census().Databases {
+func keysByDatabase(store WholeEngine) (keys [keyspace.Databases]int) {
+	for db, n := range store.Census().Databases {
 		keys[db] = n.Keys
 	}
 	return keys
-}
-
-// countKeys counts the keys of an engine. One that lacks the method CountKeys must have no hidden
-// keys but the settings.
-func countKeys(store Engine) bitcask.KeyCount {
-	if s, ok := store.(interface{ CountKeys() bitcask.KeyCount }); ok {
-		return s.CountKeys()
-	}
-	c, stored := bitcask.KeyCount{Visible: store.Len()}, has(store)
-	for _, key := range keyspace.Settings {
-		if stored(key) {
-			c.Visible, c.Hidden = c.Visible-1, c.Hidden+1
-		}
-	}
-	return c
 }
 
 // has returns a function that reports whether the engine has a key, expired or not.

@@ -30,10 +30,8 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 // In any other, findExpired looks at the keys that follow a cursor, and returns the next cursor.
 func (p *Proposer) findExpired(cursor uint64) (found [][]byte, next uint64) {
 	now := p.store.Now()
-	if engine, ok := p.store.(ordered); ok {
-		if found, err := engine.ExpiredKeys(now, sweepStep); err == nil {
-			return found, cursor
-		}
+	if found, err := p.store.ExpiredKeys(now, sweepStep); err == nil {
+		return found, cursor
 	}
 	next = p.store.ScanKeys(cursor, sweepStep, func(key []byte, it bitcask.Item) {
 		if it.Expired(now) {

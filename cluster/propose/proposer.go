@@ -53,7 +53,7 @@ import (
 //   - expire ends requests whose time is over.
 type Proposer struct {
 	raft  Raft
-	store Engine
+	store WholeEngine
 	opts  Options
 	queue requestQueue
 
@@ -141,7 +141,7 @@ type builder struct {
 // New returns a proposer that evaluates nothing before SetTerm.
 func New(r Raft, store Engine, opts Options) *Proposer {
 	return &Proposer{
-		raft: r, store: store, opts: opts, queue: requestQueue{limit: opts.QueueBytes, large: opts.EntryBytes, open: map[*request]struct{}{}},
+		raft: r, store: whole(store), opts: opts, queue: requestQueue{limit: opts.QueueBytes, large: opts.EntryBytes, open: map[*request]struct{}{}},
 		wake:     wait.NewSignal(),
 		proposed: make(chan *proposal, opts.InFlight),
 		stop:     make(chan struct{}),

@@ -1,7 +1,6 @@
 package propose
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -18,26 +17,13 @@ import (
 // version that a client has seen.
 const PendingVersion = ^uint64(0)
 
-// Engine is the part of bitcask.Store that transactions read.
-type Engine interface {
-	At(keys [][]byte) (*bitcask.Moment, error)
-	Lookup(key []byte) (bitcask.Item, bool)
-	Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error)
-	Len() int
-	ScanKeys(cursor uint64, count int, fn func(key []byte, it bitcask.Item)) (next uint64)
-	Now() int64
-	LoggedTime() int64
-	Applied() (index, term uint64)
-	Fullness() bitcask.Fullness
-}
-
 // Tx is what an operation sees while the leader evaluates it: the data in the engine, changed by
-// the effects that are proposed and not applied yet. Tx implements command.Tx. It is valid only
+// the effects that are proposed and not applied yet. Tx implements command.WholeTx. It is valid only
 // until the operation returns.
 //
 // If a Put or Delete fails, the whole operation has no effect: everything it did is taken back.
 type Tx struct {
-	store    Engine
+	store    WholeEngine
 	overlay  *overlay
 	entry    *entry // the entry that is being built
 	progress *progress
@@ -289,6 +275,20 @@ func (tx *Tx) Index() uint64 {
 // or after a write to another key with the same hash.
 func (tx *Tx) WrittenSince(key []byte, index uint64) bool { return tx.overlay.writtenSince(key, index) }
 
+var _ command.WholeTx = (*Tx)(nil)
+
+// HoldMoment does nothing, because nobody else changes what an operation reads.
+func (tx *Tx) HoldMoment() {}
+
+// ReleaseMoment does nothing; see HoldMoment.
+func (tx *Tx) ReleaseMoment() {}
+
+// Database returns 0: the transaction shows keys as they are stored.
+func (tx *Tx) Database() int { return 0 }
+
+// Bounds returns nil.
+func (tx *Tx) Bounds() *command.Bounded { return nil }
+
 // fail makes the whole operation have no effect.
 func (tx *Tx) fail(err error) error {
 	if tx.err == nil {
@@ -303,169 +303,6 @@ func (tx *Tx) refuse(err error) {
 	if err != nil && tx.refusal == nil {
 		tx.refusal = fmt.Errorf("%w: %w", ErrNotApplied, err)
 	}
-}
-
-// ReadTx reads what is applied on this node. It implements command.Tx and refuses writes. Its reads
-// can be made linearizable: see cluster.Group.ConfirmLeader. It is not safe for concurrent use.
-type ReadTx struct {
-	store       Engine
-	now         int64
-	expired     bool
-	expiredKeys *[][]byte    // a pointer, because released programs may compare a ReadTx
-	pin         *bitcask.Pin // see HoldMoment
-}
-
-// NewReadTx returns a ReadTx. Its time advances whenever it reads a key that expires.
-func NewReadTx(store Engine) *ReadTx { return &ReadTx{store: store, now: store.Now()} }
-
-// Now returns the time by which expiry is judged, in milliseconds of the cluster's clock.
-func (tx *ReadTx) Now() int64 { return tx.now }
-
-// Latest returns Now, because a read sets no expiry.
-func (tx *ReadTx) Latest() int64 { return tx.now }
-
-// SawExpired reports whether a key counted as absent because it has expired. A linearizable read
-// must then be evaluated again through Propose, which deletes the key. Otherwise the key could come
-// back on a leader whose clock is behind.
-func (tx *ReadTx) SawExpired() bool { return tx.expired }
-
-// Lookup returns what is known of a live key without reading its value.
-func (tx *ReadTx) Lookup(key []byte) (command.Meta, bool) {
-	it, ok := tx.lookup(key)
-	if !ok || tx.judgeNow(key, it) {
-		return command.Meta{}, false
-	}
-	return meta(it), true
-}
-
-// Get returns the value of a live key.
-func (tx *ReadTx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error) {
-	return tx.GetUpTo(key, math.MaxInt)
-}
-
-// GetUpTo is like Get, but returns command.ErrTooMuch if the value is longer than maxBytes.
-func (tx *ReadTx) GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error) {
-	value, it, err := tx.read(key, maxBytes)
-	tooLarge := errors.Is(err, bitcask.ErrTooLarge)
-	switch {
-	case errors.Is(err, bitcask.ErrNotFound):
-		return nil, command.Meta{}, false, nil
-	case err != nil && !tooLarge:
-		return nil, command.Meta{}, false, fmt.Errorf("read the value: %w", err)
-	case tx.judgeNow(key, it):
-		return nil, command.Meta{}, false, nil
-	case tooLarge:
-		return nil, command.Meta{}, false, command.ErrTooMuch
-	}
-	return value, meta(it), true, nil
-}
-
-// GetAll returns the values that the keys have at one moment, so it never shows half of an MSET.
-// Writes do not wait for it. Expiry is judged by the time of that moment.
-func (tx *ReadTx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
-	if tx.pin != nil {
-		return command.GetEach(tx, keys, maxBytes)
-	}
-	at, err := tx.store.At(keys)
-	if err != nil {
-		return nil, fmt.Errorf("look the keys up: %w", err)
-	}
-	defer at.Close()
-	tx.now = max(tx.now, at.Now)
-	total := 0
-	for i := range keys {
-		if it, ok := at.Item(i); ok && !tx.judge(it) && it.Kind == keyspace.String {
-			if total += it.ValueLen; total > maxBytes {
-				return nil, command.ErrTooMuch
-			}
-		}
-	}
-	values := make([][]byte, len(keys))
-	for i := range keys {
-		if it, ok := at.Item(i); !ok || expired(it.ExpireAt, tx.now) || it.Kind != keyspace.String {
-			continue
-		}
-		if values[i], err = at.Read(i); err != nil {
-			return nil, fmt.Errorf("read the values: %w", err)
-		}
-	}
-	return values, nil
-}
-
-// Count returns how many of the keys exist at one moment.
-func (tx *ReadTx) Count(keys [][]byte) (int, error) {
-	if tx.pin != nil {
-		return command.CountEach(tx, keys)
-	}
-	at, err := tx.store.At(keys)
-	if err != nil {
-		return 0, fmt.Errorf("look the keys up: %w", err)
-	}
-	defer at.Close()
-	tx.now = max(tx.now, at.Now)
-	n := 0
-	for i := range keys {
-		if it, ok := at.Item(i); ok && !tx.judge(it) {
-			n++
-		}
-	}
-	return n, nil
-}
-
-// judgeNow is judge for an item that was just read. The item may be newer than tx.now, and an
-// earlier command of the pipeline may have seen a later time.
-func (tx *ReadTx) judgeNow(key []byte, it bitcask.Item) (gone bool) {
-	if it.ExpireAt != 0 && tx.pin == nil {
-		tx.now = max(tx.now, tx.store.Now())
-	}
-	if gone = tx.judge(it); gone {
-		tx.expiredKeys = new(append(tx.ExpiredKeys(), bytes.Clone(key)))
-	}
-	return gone
-}
-
-func (tx *ReadTx) judge(it bitcask.Item) (gone bool) {
-	gone = expired(it.ExpireAt, tx.now)
-	tx.expired = tx.expired || gone
-	return gone
-}
-
-// Put is refused.
-func (tx *ReadTx) Put([]byte, []byte, int64) error { return ErrReadOnly }
-
-// Delete is refused.
-func (tx *ReadTx) Delete([]byte) error { return ErrReadOnly }
-
-// Clear is refused.
-func (tx *ReadTx) Clear() error { return ErrReadOnly }
-
-// Try runs fn. There is nothing to take back.
-func (tx *ReadTx) Try(fn func() (keep bool)) { fn() }
-
-// Index returns the index of the last applied entry.
-func (tx *ReadTx) Index() uint64 {
-	index, _ := tx.store.Applied()
-	return index
-}
-
-// WrittenSince returns true, because only the proposer knows which keys were written.
-func (tx *ReadTx) WrittenSince([]byte, uint64) bool { return true }
-
-// Len counts the keys, including expired ones that are not removed yet.
-func (tx *ReadTx) Len() int { return tx.store.Len() }
-
-// Scan calls fn for some live keys; see Tx.Scan. It leaves out the keys that had expired at the
-// time of the last log entry. A key that has expired since could come back on a leader whose clock
-// is behind. So Scan passes it to fn, and SawExpired returns true. After any new log entry, the
-// next Scan leaves the key out.
-func (tx *ReadTx) Scan(cursor uint64, count int, fn func(key []byte, m command.Meta)) (next uint64) {
-	logged := tx.store.LoggedTime()
-	return tx.store.ScanKeys(cursor, count, func(key []byte, it bitcask.Item) {
-		if !expired(it.ExpireAt, logged) {
-			tx.judge(it)
-			fn(key, meta(it))
-		}
-	})
 }
 
 func expired(expireAt, now int64) bool { return expireAt != 0 && expireAt <= now }

@@ -11,13 +11,6 @@ import (
 	"github.com/raftcask/raftcask/command"
 )
 
-// ordered is an Engine that can have its keys in order.
-type ordered interface {
-	InOrder() bool
-	Walk(from []byte, visit func(key []byte, it bitcask.Item) bitcask.Step) (*bitcask.Moment, error)
-	ExpiredKeys(now int64, limit int) ([][]byte, error)
-}
-
 // mostSkipped limits the keys that a walk passes over because they have expired, or are about to be
 // deleted. Commits wait during a walk, and this many keys take about 20 ms.
 const mostSkipped = 100_000
@@ -26,11 +19,7 @@ var errCrowded = errors.New("too many keys with this prefix have just expired or
 
 // walkEngine is Engine.Walk for the keys with a prefix. The function live returns false for a key
 // that does not count.
-func walkEngine(store Engine, prefix, from []byte, live func([]byte, bitcask.Item) bool, visit func([]byte, command.Meta) command.Step) (*bitcask.Moment, error) {
-	engine, ok := store.(ordered)
-	if !ok {
-		return nil, command.ErrUnordered
-	}
+func walkEngine(engine WholeEngine, prefix, from []byte, live func([]byte, bitcask.Item) bool, visit func([]byte, command.Meta) command.Step) (*bitcask.Moment, error) {
 	skipped := 0
 	m, err := engine.Walk(from, func(key []byte, it bitcask.Item) bitcask.Step {
 		if !bytes.HasPrefix(key, prefix) {
@@ -53,10 +42,7 @@ func walkEngine(store Engine, prefix, from []byte, live func([]byte, bitcask.Ite
 }
 
 // InOrder reports whether Walk works now.
-func (tx *ReadTx) InOrder() bool {
-	engine, ok := tx.store.(ordered)
-	return ok && engine.InOrder()
-}
+func (tx *ReadTx) InOrder() bool { return tx.store.InOrder() }
 
 // Walk implements command.Walker. It treats expired keys as Scan does.
 func (tx *ReadTx) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) command.Step) (revision uint64, values [][]byte, err error) {

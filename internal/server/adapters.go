@@ -22,7 +22,7 @@ type backend struct {
 // clusterGroup adapts a *cluster.Group to the executor.
 type clusterGroup struct{ *cluster.Group }
 
-func (g clusterGroup) Propose(ctx context.Context, n int, size int64, eval func(tx command.Tx, i int)) []error {
+func (g clusterGroup) Propose(ctx context.Context, n int, size int64, eval func(tx command.WholeTx, i int)) []error {
 	return g.Group.Propose(ctx, n, size, func(tx *cluster.Tx, i int) { eval(tx, i) })
 }
 

@@ -365,7 +365,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/node/...",
-		own:      []string{"cmd/internal/...", "cluster", "command", "internal/..."},
+		own:      []string{"cmd/internal/...", "cluster", "command", "command/eval", "internal/..."},
 		others:   []string{cobra, pflag, prometheus},
 		reason:   "these packages only keep the names of releases; no row lets the product import them",
 	},

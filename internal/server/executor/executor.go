@@ -37,7 +37,7 @@ type Group interface {
 	// Propose evaluates n operations in order. size is their approximate total size in bytes.
 	// Propose returns nil if all were applied. Otherwise it returns one error for each operation,
 	// nil for those that were applied.
-	Propose(ctx context.Context, n int, size int64, eval func(tx command.Tx, i int)) []error
+	Propose(ctx context.Context, n int, size int64, eval func(tx command.WholeTx, i int)) []error
 	ConfirmLeader(ctx context.Context) error
 	LeaderTerm() uint64
 	Lease(ctx context.Context) (held func() bool)
@@ -46,11 +46,15 @@ type Group interface {
 
 // ReadTx reads the store.
 type ReadTx interface {
-	command.Tx
+	command.WholeTx
 	// GetUpTo is like Get, but returns command.ErrTooMuch if the value is longer than maxBytes.
 	GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error)
 	// SawExpired reports whether a key counted as missing because it has expired.
 	SawExpired() bool
+	// ExpiredKeys returns the keys that have made SawExpired true in Lookup and Get.
+	ExpiredKeys() [][]byte
+	// InOrder reports whether Walk works now.
+	InOrder() bool
 }
 
 const (

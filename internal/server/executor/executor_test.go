@@ -49,7 +49,7 @@ func (g *fakeGroup) Leader() (id, peer, resp string, ok bool) {
 	return "n9", g.leader, "", g.leader != ""
 }
 
-func (g *fakeGroup) Propose(ctx context.Context, n int, _ int64, eval func(tx command.Tx, i int)) []error {
+func (g *fakeGroup) Propose(ctx context.Context, n int, _ int64, eval func(tx command.WholeTx, i int)) []error {
 	inTime := wait.For(ctx, g.slow)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -69,7 +69,7 @@ func (g *fakeGroup) Propose(ctx context.Context, n int, _ int64, eval func(tx co
 			failed = true
 			continue
 		}
-		eval(&fakeTx{g: g, proposer: true}, i)
+		eval(newFakeTx(g, true), i)
 	}
 	if !failed {
 		return nil
@@ -92,17 +92,25 @@ func (g *fakeGroup) LeaderTerm() uint64 { return 1 }
 
 func (g *fakeGroup) Lease(context.Context) func() bool { return g.lease }
 
-func (g *fakeGroup) ReadTx() ReadTx { return &fakeTx{g: g} }
+func (g *fakeGroup) ReadTx() ReadTx { return newFakeTx(g, false) }
 
 // fakeTx reads and writes the map. A key in g.expired does not exist for readers. The proposer
 // deletes such a key when it reads it.
 type fakeTx struct {
-	command.Tx
+	command.WholeTx
 	g        *fakeGroup
 	proposer bool
 	sawGone  bool
 }
 
+func newFakeTx(g *fakeGroup, proposer bool) *fakeTx {
+	tx := &fakeTx{g: g, proposer: proposer}
+	tx.WholeTx = command.Whole(struct{ command.Tx }{tx})
+	return tx
+}
+
+func (tx *fakeTx) ExpiredKeys() [][]byte                  { return nil }
+func (tx *fakeTx) InOrder() bool                          { return true }
 func (tx *fakeTx) Now() int64                             { return 1_000_000 }
 func (tx *fakeTx) Latest() int64                          { return tx.Now() }
 func (tx *fakeTx) Index() uint64                          { return 7 }
@@ -501,7 +509,7 @@ type closingGroup struct {
 	halfway, closed chan struct{}
 }
 
-func (g *closingGroup) ReadTx() ReadTx { return &closingTx{fakeTx{g: g.fakeGroup}, g} }
+func (g *closingGroup) ReadTx() ReadTx { return &closingTx{*newFakeTx(g.fakeGroup, false), g} }
 
 type closingTx struct {
 	fakeTx
@@ -750,7 +758,7 @@ type sortingGroup struct{ *fakeGroup }
 
 type sortingTx struct{ *fakeTx }
 
-func (g sortingGroup) ReadTx() ReadTx { return sortingTx{&fakeTx{g: g.fakeGroup}} }
+func (g sortingGroup) ReadTx() ReadTx { return sortingTx{newFakeTx(g.fakeGroup, false)} }
 
 func (tx sortingTx) InOrder() bool { return tx.g.proposed > 0 }
 

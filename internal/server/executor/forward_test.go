@@ -134,7 +134,7 @@ func (g rigGroup) ConfirmLeader(context.Context) error { return nil }
 func (g rigGroup) LeaderTerm() uint64                  { return 1 }
 func (g rigGroup) Lease(context.Context) func() bool   { return nil }
 func (g rigGroup) ReadTx() ReadTx                      { return propose.NewReadTx(g.rig) }
-func (g rigGroup) Propose(ctx context.Context, n int, size int64, eval func(command.Tx, int)) []error {
+func (g rigGroup) Propose(ctx context.Context, n int, size int64, eval func(command.WholeTx, int)) []error {
 	return g.proposer.Propose(ctx, n, size, func(tx *propose.Tx, i int) { eval(tx, i) })
 }
 

@@ -4,20 +4,14 @@ import (
 	"context"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 )
-
-// hereReader is a Node that can read its own data linearizably; cluster/readindex.go says why.
-type hereReader interface {
-	ReadHere(ctx context.Context) (*cluster.ReadTx, error)
-}
 
 // readHere executes a run of reads on a node that does not lead. The first read that this node
 // cannot answer goes to the leader, with all that follow it.
 func (e *Executor) readHere(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) (replies []command.Reply) {
-	if node, ok := e.node.(hereReader); ok && anyNodeAnswers(calls[0]) {
-		if tx, err := node.ReadHere(ctx); err == nil {
+	if e.node != nil && anyNodeAnswers(calls[0]) {
+		if tx, err := e.node.ReadHere(ctx); err == nil {
 			replies = make([]command.Reply, 0, len(calls))
 			r := e.local.reader(tx)
 			for i := 0; i < len(calls) && maxBytes > 0 && anyNodeAnswers(calls[i]); i++ {

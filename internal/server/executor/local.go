@@ -94,7 +94,7 @@ func (l local) beforeUnordered(calls []command.Call) int {
 		if !calls[i].Spec.Is(command.Walks) {
 			continue
 		}
-		if tx, ok := l.group.ReadTx().(interface{ InOrder() bool }); ok && !tx.InOrder() {
+		if !l.group.ReadTx().InOrder() {
 			return i
 		}
 		break
@@ -169,7 +169,7 @@ func (l local) newRun(ctx context.Context, calls []command.Call, maxBytes int) r
 }
 
 // evaluate runs command i, unless the run has ended.
-func (r *run) evaluate(tx command.Tx, i int) {
+func (r *run) evaluate(tx command.WholeTx, i int) {
 	if i >= r.end {
 		return
 	}
@@ -190,7 +190,7 @@ func (r *run) evaluate(tx command.Tx, i int) {
 		call = d.remaining(tx)
 	}
 	if mayReadNodes(call.Spec) {
-		ration := &rationed{Tx: tx}
+		ration := &rationed{WholeTx: tx}
 		if r.replies[i] = call.Run(ration, r.scripts); ration.exceeded {
 			r.why, r.end = runHeavy, i
 			return
@@ -350,7 +350,7 @@ func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes
 			}
 			if !timed { // KEYS and similar commands use the time in the log, so update it
 				timed = true
-				if l.group.Propose(ctx, 1, 0, func(command.Tx, int) {}) == nil {
+				if l.group.Propose(ctx, 1, 0, func(command.WholeTx, int) {}) == nil {
 					continue
 				}
 			}
@@ -366,10 +366,7 @@ func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes
 // proposal takes as long as a write. The transaction seen knows the keys that the first command has
 // read without naming them, as SORT_RO does.
 func (l local) removeExpired(ctx context.Context, calls []command.Call, seen ReadTx) (done bool) {
-	var expired [][]byte
-	if tx, ok := seen.(interface{ ExpiredKeys() [][]byte }); ok {
-		expired = tx.ExpiredKeys()
-	}
+	expired := seen.ExpiredKeys()
 	size := int64(0)
 	tx := l.group.ReadTx()
 	for i := range calls {
@@ -388,7 +385,7 @@ func (l local) removeExpired(ctx context.Context, calls []command.Call, seen Rea
 	if len(expired) == 0 { // they are deleted already
 		return true
 	}
-	errs := l.group.Propose(ctx, len(expired), size, func(tx command.Tx, i int) {
+	errs := l.group.Propose(ctx, len(expired), size, func(tx command.WholeTx, i int) {
 		tx.Lookup(expired[i]) // the proposer deletes an expired key when it is looked up
 	})
 	return errs == nil

@@ -69,7 +69,7 @@ func (l local) serveWrites(ctx context.Context, req []byte) ([]byte, error) {
 }
 
 // evaluate runs operation i.
-func (c *receivedMessage) evaluate(tx command.Tx, i int) {
+func (c *receivedMessage) evaluate(tx command.WholeTx, i int) {
 	for i >= c.starts[c.at+1] {
 		c.at++
 	}
@@ -88,24 +88,20 @@ func (c *receivedMessage) evaluate(tx command.Tx, i int) {
 
 // open reads the receipt. It is read again for each log entry, because the sender may have settled
 // the ticket in between.
-func (c *receivedMessage) open(tx command.Tx, i int) {
+func (c *receivedMessage) open(tx command.WholeTx, i int) {
 	if i == 0 {
 		c.began = time.Now()
 	}
-	book, ok := tx.(receipt.Book)
-	var last receipt.Receipt
-	var err error
-	if ok {
-		last, c.replyBytes, err = book.Receipt(c.ticket)
-	}
+	last, replyBytes, err := tx.Receipt(c.ticket)
+	c.replyBytes = replyBytes
 	switch {
-	case !ok || err != nil:
+	case err != nil:
 		c.stopped, c.noReceipt = true, i == 0
 	case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:
 		c.stopped = true
 	default:
 		c.opened = true
-		book.Witness(c)
+		tx.Witness(c)
 	}
 }
 
@@ -182,13 +178,12 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 		return nil, f.err
 	}
 	answer := []byte{statusNoReceipt}
-	errs := l.group.Propose(ctx, 1, 0, func(tx command.Tx, _ int) {
-		book, ok := tx.(receipt.Book)
+	errs := l.group.Propose(ctx, 1, 0, func(tx command.WholeTx, _ int) {
 		// The sender's machine may have been suspended for so long that the receipt has expired.
-		if !ok || tx.Now()-sentAt >= receipt.NodeLife.Milliseconds() {
+		if tx.Now()-sentAt >= receipt.NodeLife.Milliseconds() {
 			return
 		}
-		last, _, err := book.Receipt(ticket)
+		last, _, err := tx.Receipt(ticket)
 		if err != nil || last.Number > ticket.Number {
 			return
 		}
@@ -197,7 +192,7 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 		}
 		if !last.Closed {
 			last.Closed = true
-			book.PutReceipt(ticket.Key, last)
+			tx.PutReceipt(ticket.Key, last)
 		}
 		answer = append([]byte{statusDone}, last.Replies...)
 	})

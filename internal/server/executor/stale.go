@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 )
 
@@ -15,6 +16,8 @@ type Node interface {
 	NoteStaleRead()
 	Freshen(ctx context.Context) error
 	CheckStale() error
+	// ReadHere reads this node's own data linearizably; cluster/readindex.go says how.
+	ReadHere(ctx context.Context) (*cluster.ReadTx, error)
 }
 
 // FreshenBudget is how long a stale read waits for this node's data to be recent enough, before it

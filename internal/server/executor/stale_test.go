@@ -12,6 +12,7 @@ import (
 
 // fakeFreshness is a node whose data has an age. Freshen makes the data fresh or fails.
 type fakeFreshness struct {
+	Node
 	age     time.Duration
 	aging   time.Duration // each call of Age adds this to age
 	known   bool

@@ -20,9 +20,6 @@ type reader struct {
 
 func (l local) reader(tx ReadTx) *reader { return &reader{ReadTx: tx, turn: l.turns.Turn()} }
 
-// Unwrap lets commands find the optional methods of the transaction.
-func (r *reader) Unwrap() command.Tx { return r.ReadTx }
-
 // evaluate runs a command that reads.
 func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	defer r.turn.End()
@@ -62,13 +59,10 @@ func mayReadNodes(spec *command.Spec) bool {
 // rationed is the transaction of such a command in the proposer. Once the command has met a
 // collection, it may read heavyBytes. Beyond that it fails, and must run again on the store.
 type rationed struct {
-	command.Tx
+	command.WholeTx
 	bytes    int
 	exceeded bool
 }
-
-// Unwrap lets commands find the optional methods of the transaction.
-func (r *rationed) Unwrap() command.Tx { return r.Tx }
 
 func (r *rationed) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if meta, _ := r.Lookup(key); meta.Kind != keyspace.String || r.bytes > 0 {
@@ -77,7 +71,7 @@ func (r *rationed) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if r.exceeded = r.bytes > heavyBytes; r.exceeded {
 		return nil, command.Meta{}, false, command.ErrTooMuch
 	}
-	return r.Tx.Get(key)
+	return r.WholeTx.Get(key)
 }
 
 func (r *reader) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {

@@ -35,7 +35,7 @@ func TestLongReadsTakeTurns(t *testing.T) {
 		l := local{group: newFakeGroup(), turns: turns.New(1)}
 		began := time.Now()
 		took := func(script string, pages int) time.Duration {
-			l.evaluate(l.reader(&slowTx{fakeTx{g: newFakeGroup()}, pages}), &calls(t, script)[0])
+			l.evaluate(l.reader(&slowTx{*newFakeTx(newFakeGroup(), false), pages}), &calls(t, script)[0])
 			return time.Since(began)
 		}
 		var all sync.WaitGroup

@@ -12,7 +12,7 @@ var feedChanges = []change{
 	}},
 	// A read of a collection sees some nodes before a write, and some after it.
 	{"collection-at-two-moments", "cluster/propose TestReadOfACollectionSeesOneMoment", `the read answered`, edits{
-		{"cluster/propose/collections.go", `ok && tx.pin == nil`, `ok && false`},
+		{"cluster/propose/readtx.go", `tx.pin = tx.store.Pin(); tx.pin != nil`, `false`},
 	}},
 	// A new leader ends leases that their holders could not renew during the election.
 	{"leases-end-with-an-election", "cluster/propose TestLeaseEndsInOneEntryAndNotRightAfterAnElection", `before its holder could renew it`, edits{

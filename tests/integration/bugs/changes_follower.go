@@ -66,7 +66,7 @@ var followerChanges = []change{
 	}},
 	// After a read error, half a LEASE REVOKE is applied, and its keys never end.
 	{"half-a-command", "cluster/propose TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne", `has changed data`, edits{
-		{"command/command.go", `t.Abort()`, `_ = t`},
+		{"command/command.go", `whole.Abort()`, ``},
 	}},
 	// A write is taken back because a key's lease cannot be read, and is acknowledged all the same.
 	{"ok-after-a-read-error", "cluster/propose TestReadErrorLeavesNoHalfCommandAndLosesNoAcknowledgedOne", `has changed nothing`, edits{
@@ -82,7 +82,7 @@ var followerChanges = []change{
 	}},
 	// A follower whose clock is behind shows a key that has expired at the leader.
 	{"follower-keeps-its-own-time", "internal/server/executor TestExpiredKeyIsLeftToTheLeader", `got "v"; "v"; "v"`, edits{
-		{"cluster/propose/readtime.go", `tx.now = max(tx.now, now)`, ``},
+		{"cluster/propose/readtx.go", `tx.now = max(tx.now, now)`, ``},
 	}},
 	// A follower answers reads below feature level 1, where the leader's own reads may lag.
 	{"follower-reads-below-the-level", "tests/integration TestBelowTheLevelFollowersForwardAsBefore", `[1-9]\d* reads on the follower`, edits{

@@ -34,7 +34,7 @@ var readChanges = []change{
 	}},
 	// MGET reads one key after the other, and may show half of an MSET.
 	{"half-an-mset", "cluster TestSimulation", `left .*, and then .* was found`, edits{
-		{"cluster/propose/tx.go", `total := 0`, `if true {
+		{"cluster/propose/readtx.go", `total := 0`, `if true {
 		return command.GetEach(tx, keys, maxBytes)
 	}
 	total := 0`},

@@ -61,7 +61,7 @@ var writeChanges = []change{
 	}},
 	// All reads of a pipeline judge expiry by the time at which the first one began.
 	{"one-time-for-a-pipeline", "cluster TestKeyThatExpiresDuringAPipelineStaysGone", `and GET returns it`, edits{
-		{"cluster/propose/tx.go", `tx.now = max(tx.now, tx.store.Now())`, ``},
+		{"cluster/propose/readtx.go", `tx.now = max(tx.now, tx.store.Now())`, ``},
 	}},
 	// The cluster's clock jumps when most wall clocks have contradicted it for ten minutes.
 	{"clock-follows-a-majority", "cluster TestKeysKeepTheirTimeWhenAClusterWithAWrongClockGrows", `after the correction, the key has`, edits{
@@ -71,7 +71,7 @@ var writeChanges = []change{
 	// KEYS leaves out keys that have expired by the leader's clock. By the clock of the next
 	// leader, they may still live.
 	{"keys-by-the-clock", "cluster TestKeyThatKEYSLeftOutStaysGone", `the key was gone, and is back`, edits{
-		{"cluster/propose/tx.go", `!expired(it.ExpireAt, logged)`, `!expired(it.ExpireAt, max(logged, tx.now))`},
+		{"cluster/propose/readtx.go", `!expired(it.ExpireAt, logged)`, `!expired(it.ExpireAt, max(logged, tx.now))`},
 	}},
 	// Writes reach raft although no majority has room for them.
 	{"writes-to-full-disks", "cluster TestReadsGoOnWhileDisksAreFull", `a read is refused|to full disks ended with|not within`, edits{

@@ -4,20 +4,23 @@
 package executor
 
 import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
 // Types of internal/server/executor.
 type (
 	Accounts = executor.Accounts
-	Config   = executor.Config
 	Counters = executor.Counters
 	Executor = executor.Executor
-	Group    = executor.Group
-	Node     = executor.Node
 	Peers    = executor.Peers
-	ReadTx   = executor.ReadTx
 )
 
 // Constants of internal/server/executor.
@@ -28,8 +31,100 @@ const (
 	RequestBudget   = executor.RequestBudget
 )
 
-// New forwards to the function of that name in internal/server/executor.
-func New(c Config) *Executor { return executor.New(c) }
+// Config has the parts of the node that the Executor uses.
+type Config struct {
+	Self     string // id of the node in Raft
+	Node     Node
+	Group    Group
+	GroupID  uint32
+	Peers    Peers
+	Scripts  *eval.Engine
+	Turns    *turns.Turns
+	Accounts Accounts
+}
+
+// Node is what the executor of the releases needs of a *cluster.Node.
+type Node interface {
+	Removed() bool
+	Age() (age time.Duration, known bool)
+	NoteStaleRead()
+	Freshen(ctx context.Context) error
+	CheckStale() error
+}
+
+// Group is what the executor of the releases needs of a *cluster.Group.
+type Group interface {
+	IsLeader() bool
+	Leader() (id, peerAddr, respAddr string, ok bool)
+	Propose(ctx context.Context, n int, size int64, eval func(tx command.Tx, i int)) []error
+	ConfirmLeader(ctx context.Context) error
+	LeaderTerm() uint64
+	Lease(ctx context.Context) (held func() bool)
+	ReadTx() ReadTx
+}
+
+// ReadTx reads the store.
+type ReadTx interface {
+	command.Tx
+	GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error)
+	SawExpired() bool
+}
+
+// New adapts the parts to the interfaces of internal/server/executor, and returns its Executor.
+func New(c Config) *Executor {
+	whole := executor.Config{Self: c.Self, Group: group{c.Group}, GroupID: c.GroupID, Peers: c.Peers, Scripts: c.Scripts, Turns: c.Turns, Accounts: c.Accounts}
+	if c.Node != nil {
+		whole.Node = node{c.Node}
+	}
+	return executor.New(whole)
+}
+
+// node leaves reads to the leader, unless the Node has the method ReadHere.
+type node struct{ Node }
+
+func (n node) ReadHere(ctx context.Context) (*cluster.ReadTx, error) {
+	if whole, ok := n.Node.(executor.Node); ok {
+		return whole.ReadHere(ctx)
+	}
+	return nil, errors.ErrUnsupported
+}
+
+type group struct{ Group }
+
+func (g group) Propose(ctx context.Context, n int, size int64, eval func(tx command.WholeTx, i int)) []error {
+	return g.Group.Propose(ctx, n, size, func(tx command.Tx, i int) { eval(command.Whole(tx), i) })
+}
+
+func (g group) ReadTx() executor.ReadTx {
+	tx := g.Group.ReadTx()
+	if whole, ok := tx.(executor.ReadTx); ok {
+		return whole
+	}
+	return readTx{command.Whole(tx), tx}
+}
+
+type readTx struct {
+	command.WholeTx
+	tx ReadTx
+}
+
+func (r readTx) GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error) {
+	return r.tx.GetUpTo(key, maxBytes)
+}
+
+func (r readTx) SawExpired() bool { return r.tx.SawExpired() }
+
+func (r readTx) ExpiredKeys() [][]byte {
+	if tx, ok := r.tx.(interface{ ExpiredKeys() [][]byte }); ok {
+		return tx.ExpiredKeys()
+	}
+	return nil
+}
+
+func (r readTx) InOrder() bool {
+	tx, ok := r.tx.(interface{ InOrder() bool })
+	return !ok || tx.InOrder()
+}
 
 // Reason forwards to the function of that name in internal/server/executor.
 func Reason(err error) string { return executor.Reason(err) }

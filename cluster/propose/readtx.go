@@ -1,0 +1,263 @@
+package propose
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
+	"github.com/raftcask/raftcask/internal/data/receipt"
+)
+
+// ReadTx reads what is applied on this node. It implements command.WholeTx and refuses writes. Its reads
+// can be made linearizable: see cluster.Group.ConfirmLeader. It is not safe for concurrent use.
+type ReadTx struct {
+	store       WholeEngine
+	now         int64
+	expired     bool
+	expiredKeys *[][]byte    // a pointer, because released programs may compare a ReadTx
+	pin         *bitcask.Pin // see HoldMoment
+}
+
+// NewReadTx returns a ReadTx. Its time advances whenever it reads a key that expires.
+func NewReadTx(store Engine) *ReadTx { return &ReadTx{store: whole(store), now: store.Now()} }
+
+// NewReadTxFrom is NewReadTx for a read whose time must not be earlier than now, in milliseconds of
+// the cluster's clock.
+func NewReadTxFrom(store Engine, now int64) *ReadTx {
+	tx := NewReadTx(store)
+	tx.now = max(tx.now, now)
+	return tx
+}
+
+// Now returns the time by which expiry is judged, in milliseconds of the cluster's clock.
+func (tx *ReadTx) Now() int64 { return tx.now }
+
+// Latest returns Now, because a read sets no expiry.
+func (tx *ReadTx) Latest() int64 { return tx.now }
+
+// SawExpired reports whether a key counted as absent because it has expired. A linearizable read
+// must then be evaluated again through Propose, which deletes the key. Otherwise the key could come
+// back on a leader whose clock is behind.
+func (tx *ReadTx) SawExpired() bool { return tx.expired }
+
+// Lookup returns what is known of a live key without reading its value.
+func (tx *ReadTx) Lookup(key []byte) (command.Meta, bool) {
+	it, ok := tx.lookup(key)
+	if !ok || tx.judgeNow(key, it) {
+		return command.Meta{}, false
+	}
+	return meta(it), true
+}
+
+// Get returns the value of a live key.
+func (tx *ReadTx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error) {
+	return tx.GetUpTo(key, math.MaxInt)
+}
+
+// GetUpTo is like Get, but returns command.ErrTooMuch if the value is longer than maxBytes.
+func (tx *ReadTx) GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error) {
+	value, it, err := tx.read(key, maxBytes)
+	tooLarge := errors.Is(err, bitcask.ErrTooLarge)
+	switch {
+	case errors.Is(err, bitcask.ErrNotFound):
+		return nil, command.Meta{}, false, nil
+	case err != nil && !tooLarge:
+		return nil, command.Meta{}, false, fmt.Errorf("read the value: %w", err)
+	case tx.judgeNow(key, it):
+		return nil, command.Meta{}, false, nil
+	case tooLarge:
+		return nil, command.Meta{}, false, command.ErrTooMuch
+	}
+	return value, meta(it), true, nil
+}
+
+// GetAll returns the values that the keys have at one moment, so it never shows half of an MSET.
+// Writes do not wait for it. Expiry is judged by the time of that moment.
+func (tx *ReadTx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
+	if tx.pin != nil {
+		return command.GetEach(tx, keys, maxBytes)
+	}
+	at, err := tx.store.At(keys)
+	if err != nil {
+		return nil, fmt.Errorf("look the keys up: %w", err)
+	}
+	defer at.Close()
+	tx.now = max(tx.now, at.Now)
+	total := 0
+	for i := range keys {
+		if it, ok := at.Item(i); ok && !tx.judge(it) && it.Kind == keyspace.String {
+			if total += it.ValueLen; total > maxBytes {
+				return nil, command.ErrTooMuch
+			}
+		}
+	}
+	values := make([][]byte, len(keys))
+	for i := range keys {
+		if it, ok := at.Item(i); !ok || expired(it.ExpireAt, tx.now) || it.Kind != keyspace.String {
+			continue
+		}
+		if values[i], err = at.Read(i); err != nil {
+			return nil, fmt.Errorf("read the values: %w", err)
+		}
+	}
+	return values, nil
+}
+
+// Count returns how many of the keys exist at one moment.
+func (tx *ReadTx) Count(keys [][]byte) (int, error) {
+	if tx.pin != nil {
+		return command.CountEach(tx, keys)
+	}
+	at, err := tx.store.At(keys)
+	if err != nil {
+		return 0, fmt.Errorf("look the keys up: %w", err)
+	}
+	defer at.Close()
+	tx.now = max(tx.now, at.Now)
+	n := 0
+	for i := range keys {
+		if it, ok := at.Item(i); ok && !tx.judge(it) {
+			n++
+		}
+	}
+	return n, nil
+}
+
+// judgeNow is judge for an item that was just read. The item may be newer than tx.now, and an
+// earlier command of the pipeline may have seen a later time.
+func (tx *ReadTx) judgeNow(key []byte, it bitcask.Item) (gone bool) {
+	if it.ExpireAt != 0 && tx.pin == nil {
+		tx.now = max(tx.now, tx.store.Now())
+	}
+	if gone = tx.judge(it); gone {
+		tx.expiredKeys = new(append(tx.ExpiredKeys(), bytes.Clone(key)))
+	}
+	return gone
+}
+
+func (tx *ReadTx) judge(it bitcask.Item) (gone bool) {
+	gone = expired(it.ExpireAt, tx.now)
+	tx.expired = tx.expired || gone
+	return gone
+}
+
+// Put is refused.
+func (tx *ReadTx) Put([]byte, []byte, int64) error { return ErrReadOnly }
+
+// Delete is refused.
+func (tx *ReadTx) Delete([]byte) error { return ErrReadOnly }
+
+// Clear is refused.
+func (tx *ReadTx) Clear() error { return ErrReadOnly }
+
+// Try runs fn. There is nothing to take back.
+func (tx *ReadTx) Try(fn func() (keep bool)) { fn() }
+
+// Index returns the index of the last applied entry.
+func (tx *ReadTx) Index() uint64 {
+	index, _ := tx.store.Applied()
+	return index
+}
+
+// WrittenSince returns true, because only the proposer knows which keys were written.
+func (tx *ReadTx) WrittenSince([]byte, uint64) bool { return true }
+
+// Len counts the keys, including expired ones that are not removed yet.
+func (tx *ReadTx) Len() int { return tx.store.Len() }
+
+// Scan calls fn for some live keys; see Tx.Scan. It leaves out the keys that had expired at the
+// time of the last log entry. A key that has expired since could come back on a leader whose clock
+// is behind. So Scan passes it to fn, and SawExpired returns true. After any new log entry, the
+// next Scan leaves the key out.
+func (tx *ReadTx) Scan(cursor uint64, count int, fn func(key []byte, m command.Meta)) (next uint64) {
+	logged := tx.store.LoggedTime()
+	return tx.store.ScanKeys(cursor, count, func(key []byte, it bitcask.Item) {
+		if !expired(it.ExpireAt, logged) {
+			tx.judge(it)
+			fn(key, meta(it))
+		}
+	})
+}
+
+// HoldMoment makes Lookup, Get, GetAll and Count see the present moment, until ReleaseMoment. If a
+// moment is held already, it stays.
+func (tx *ReadTx) HoldMoment() {
+	if tx.pin != nil {
+		return
+	}
+	if tx.pin = tx.store.Pin(); tx.pin != nil {
+		tx.now = max(tx.now, tx.pin.Now)
+	}
+}
+
+// ReleaseMoment ends HoldMoment. command.Call.Run calls it after each command.
+func (tx *ReadTx) ReleaseMoment() {
+	if tx.pin != nil {
+		tx.pin.Close()
+		tx.pin = nil
+	}
+}
+
+// ExpiredKeys returns the keys that have made SawExpired true in Lookup and Get.
+func (tx *ReadTx) ExpiredKeys() [][]byte {
+	if tx.expiredKeys == nil {
+		return nil
+	}
+	return *tx.expiredKeys
+}
+
+func (tx *ReadTx) lookup(key []byte) (bitcask.Item, bool) {
+	if tx.pin != nil {
+		return tx.pin.Lookup(key)
+	}
+	return tx.store.Lookup(key)
+}
+
+func (tx *ReadTx) read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+	if tx.pin != nil {
+		return tx.pin.Read(key, maxBytes)
+	}
+	return tx.store.Read(key, maxBytes)
+}
+
+var _ command.WholeTx = (*ReadTx)(nil)
+
+// Write is refused.
+func (tx *ReadTx) Write([]byte, []byte, int64, keyspace.Kind) error { return ErrReadOnly }
+
+// Receipt is refused.
+func (tx *ReadTx) Receipt(receipt.Ticket) (r receipt.Receipt, replyBytes int, err error) {
+	return r, 0, ErrReadOnly
+}
+
+// Note ends the command, because a read has no log entry.
+func (tx *ReadTx) Note(note.Note) { panic(command.Err("ERR not applied: " + ErrReadOnly.Error())) }
+
+// Events returns no class, because a read has no events.
+func (tx *ReadTx) Events() note.Setting { return 0 }
+
+// PutReceipt does nothing: Receipt has refused the ticket.
+func (tx *ReadTx) PutReceipt([]byte, receipt.Receipt) {}
+
+// Witness does nothing: Receipt has refused the ticket.
+func (tx *ReadTx) Witness(receipt.Witness) {}
+
+// NoteGrowth does nothing: the write that follows is refused.
+func (tx *ReadTx) NoteGrowth() {}
+
+// SetWriter does nothing: the write that follows is refused.
+func (tx *ReadTx) SetWriter(uint64) {}
+
+// Abort has nothing to take back.
+func (tx *ReadTx) Abort() {}
+
+// Database returns 0: the transaction shows keys as they are stored.
+func (tx *ReadTx) Database() int { return 0 }
+
+// Bounds returns nil.
+func (tx *ReadTx) Bounds() *command.Bounded { return nil }

@@ -1,0 +1,100 @@
+package propose
+
+import (
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
+
+// Engine is the least that transactions need of a bitcask.Store. Releases have promised its method
+// set, so new methods go to WholeEngine.
+type Engine interface {
+	At(keys [][]byte) (*bitcask.Moment, error)
+	Lookup(key []byte) (bitcask.Item, bool)
+	Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error)
+	Len() int
+	ScanKeys(cursor uint64, count int, fn func(key []byte, it bitcask.Item)) (next uint64)
+	Now() int64
+	LoggedTime() int64
+	Applied() (index, term uint64)
+	Fullness() bitcask.Fullness
+}
+
+// WholeEngine is all that transactions use of a bitcask.Store. It is not meant for other programs,
+// and will get more methods.
+type WholeEngine interface {
+	Engine
+	ordered
+	// Pin returns nil if the engine cannot hold a moment.
+	Pin() *bitcask.Pin
+	Census() keyspace.Census
+	CountKeys() bitcask.KeyCount
+}
+
+var _ WholeEngine = (*bitcask.Store)(nil)
+
+// ordered is an Engine that can have its keys in order.
+type ordered interface {
+	InOrder() bool
+	Walk(from []byte, visit func(key []byte, it bitcask.Item) bitcask.Step) (*bitcask.Moment, error)
+	ExpiredKeys(now int64, limit int) ([][]byte, error)
+}
+
+// whole returns the engine with all methods. Only that of another program lacks some.
+func whole(engine Engine) WholeEngine {
+	if w, ok := engine.(WholeEngine); ok {
+		return w
+	}
+	return partialEngine{engine}
+}
+
+// partialEngine adapts an Engine of another program. Each method uses the engine's method of that
+// name. Without that method, the engine has no order, no moments and no databases.
+type partialEngine struct{ Engine }
+
+func (p partialEngine) InOrder() bool {
+	engine, ok := p.Engine.(ordered)
+	return ok && engine.InOrder()
+}
+
+func (p partialEngine) Walk(from []byte, visit func(key []byte, it bitcask.Item) bitcask.Step) (*bitcask.Moment, error) {
+	if engine, ok := p.Engine.(ordered); ok {
+		return engine.Walk(from, visit)
+	}
+	return nil, bitcask.ErrUnordered
+}
+
+func (p partialEngine) ExpiredKeys(now int64, limit int) ([][]byte, error) {
+	if engine, ok := p.Engine.(ordered); ok {
+		return engine.ExpiredKeys(now, limit)
+	}
+	return nil, bitcask.ErrUnordered
+}
+
+func (p partialEngine) Pin() *bitcask.Pin {
+	if engine, ok := p.Engine.(interface{ Pin() *bitcask.Pin }); ok {
+		return engine.Pin()
+	}
+	return nil
+}
+
+func (p partialEngine) Census() (c keyspace.Census) {
+	if engine, ok := p.Engine.(interface{ Census() keyspace.Census }); ok {
+		return engine.Census()
+	}
+	c.Databases[0].Keys = p.CountKeys().Visible
+	return c
+}
+
+// CountKeys assumes that an engine without this method has no hidden keys but the settings.
+func (p partialEngine) CountKeys() bitcask.KeyCount {
+	if engine, ok := p.Engine.(interface{ CountKeys() bitcask.KeyCount }); ok {
+		return engine.CountKeys()
+	}
+	c := bitcask.KeyCount{Visible: p.Len()}
+	for _, key := range keyspace.Settings {
+		if _, stored := p.Lookup(key); stored {
+			c.Visible, c.Hidden = c.Visible-1, c.Hidden+1
+		}
+	}
+	return c
+}

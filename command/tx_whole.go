@@ -1,0 +1,207 @@
+package command
+
+// Releases have promised the method set of Tx, so it cannot grow. WholeTx has all that commands
+// need. Whole is the only place that looks for methods at run time.
+
+import (
+	"errors"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
+	"github.com/raftcask/raftcask/internal/data/receipt"
+)
+
+// WholeTx is the transaction that a node gives its commands. Every transaction of the product
+// implements it, and a wrapper embeds it. It is not meant for other programs, and will get more
+// methods.
+type WholeTx interface {
+	Tx
+	beyondTx
+}
+
+// beyondTx has the methods of WholeTx that Tx lacks.
+type beyondTx interface {
+	Walker
+	receipt.Book
+
+	// Write is Put for a record that is not a string. Unlike Put and Delete, it does not hand the
+	// nodes of the head that it replaces to the trash, and it is allowed on a full disk.
+	Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
+	// NoteGrowth tells that the command needs more space, so that a full disk refuses it.
+	NoteGrowth()
+	// Abort takes back what a command has written before it broke off with an error.
+	Abort()
+	// HoldMoment makes all further reads see one moment, until ReleaseMoment.
+	HoldMoment()
+	ReleaseMoment()
+	// KeysByDatabase counts the clients' keys. It may include expired ones.
+	KeysByDatabase() [keyspace.Databases]int
+	// Events returns the value of notify-keyspace-events.
+	Events() note.Setting
+	// Note adds a copy of a note to the transaction.
+	Note(n note.Note)
+	// SetWriter says which client makes the next changes; 0 stands for any.
+	SetWriter(writer uint64)
+	// Database returns the number of the database whose keys the transaction shows.
+	Database() int
+	// Bounds returns the limits of the innermost transaction or script, or nil outside of them.
+	Bounds() *Bounded
+}
+
+// Whole returns tx with all methods of WholeTx. A transaction of the product has them already. For
+// that of another program, Whole adds those that it lacks; see partialTx.
+func Whole(tx Tx) WholeTx {
+	if whole, ok := tx.(WholeTx); ok {
+		return whole
+	}
+	return partialTx{tx}
+}
+
+// partialTx adapts a Tx of another program. Each method uses the method of that name in the Tx, or
+// in one that it wraps. Without that method, the Tx lacks the feature: it has no order, receipts,
+// collections, databases or events, and does not take back a command that breaks off.
+type partialTx struct{ Tx }
+
+var errNoReceipts = errors.New("this store keeps no receipts")
+
+// as looks for an optional interface in tx. A Tx that wraps another one returns it from Unwrap.
+func as[T any](tx Tx) (found T, ok bool) {
+	for {
+		if found, ok = tx.(T); ok {
+			return found, true
+		}
+		wrapper, wraps := tx.(interface{ Unwrap() Tx })
+		if !wraps {
+			return found, false
+		}
+		tx = wrapper.Unwrap()
+	}
+}
+
+func (p partialTx) Unwrap() Tx { return p.Tx }
+
+func (p partialTx) Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error) {
+	if t, ok := as[Walker](p.Tx); ok {
+		return t.Walk(prefix, from, visit)
+	}
+	return 0, nil, ErrUnordered
+}
+
+func (p partialTx) Receipt(ticket receipt.Ticket) (r receipt.Receipt, replyBytes int, err error) {
+	if t, ok := as[receipt.Book](p.Tx); ok {
+		return t.Receipt(ticket)
+	}
+	return r, 0, errNoReceipts
+}
+
+func (p partialTx) PutReceipt(key []byte, r receipt.Receipt) {
+	if t, ok := as[receipt.Book](p.Tx); ok {
+		t.PutReceipt(key, r)
+	}
+}
+
+func (p partialTx) Witness(w receipt.Witness) {
+	if t, ok := as[receipt.Book](p.Tx); ok {
+		t.Witness(w)
+	}
+}
+
+func (p partialTx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	type writer interface {
+		Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
+	}
+	if t, ok := as[writer](p.Tx); ok {
+		return t.Write(key, value, expireAt, kind)
+	}
+	return errors.New("collections cannot be written here")
+}
+
+func (p partialTx) NoteGrowth() {
+	if t, ok := as[interface{ NoteGrowth() }](p.Tx); ok {
+		t.NoteGrowth()
+	}
+}
+
+func (p partialTx) Abort() {
+	if t, ok := as[interface{ Abort() }](p.Tx); ok {
+		t.Abort()
+	}
+}
+
+func (p partialTx) HoldMoment() {
+	if t, ok := as[interface{ HoldMoment() }](p.Tx); ok {
+		t.HoldMoment()
+	}
+}
+
+func (p partialTx) ReleaseMoment() {
+	if t, ok := as[interface{ ReleaseMoment() }](p.Tx); ok {
+		t.ReleaseMoment()
+	}
+}
+
+func (p partialTx) KeysByDatabase() (keys [keyspace.Databases]int) {
+	type counter interface {
+		KeysByDatabase() [keyspace.Databases]int
+	}
+	if t, ok := as[counter](p.Tx); ok {
+		return t.KeysByDatabase()
+	}
+	if t, ok := as[interface{ VisibleLen() int }](p.Tx); ok {
+		keys[0] = t.VisibleLen()
+		return keys
+	}
+	// Count again if the number of hidden keys has changed meanwhile. They are never deleted, so
+	// the same number means the same keys.
+	for hidden := -1; ; {
+		all := p.Len()
+		now, err := p.Count(Reserved)
+		must(err)
+		if now == hidden {
+			keys[0] = all - hidden
+			return keys
+		}
+		hidden = now
+	}
+}
+
+// notebook is a Tx whose log entry can carry notes.
+type notebook interface {
+	Events() note.Setting
+	Note(n note.Note)
+}
+
+func (p partialTx) Events() note.Setting {
+	if t, ok := as[notebook](p.Tx); ok {
+		return t.Events()
+	}
+	return 0
+}
+
+func (p partialTx) Note(n note.Note) {
+	t, ok := as[notebook](p.Tx)
+	if !ok {
+		panic(*refuse("messages cannot be published here"))
+	}
+	t.Note(n)
+}
+
+func (p partialTx) SetWriter(writer uint64) {
+	if t, ok := as[interface{ SetWriter(writer uint64) }](p.Tx); ok {
+		t.SetWriter(writer)
+	}
+}
+
+func (p partialTx) Database() int {
+	if t, ok := as[WholeTx](p.Tx); ok {
+		return t.Database()
+	}
+	return 0
+}
+
+func (p partialTx) Bounds() *Bounded {
+	if t, ok := as[WholeTx](p.Tx); ok {
+		return t.Bounds()
+	}
+	return nil
+}
