@@ -22,7 +22,8 @@ var ErrUnordered = errors.New("bitcask: the keys are not in order")
 type orders struct {
 	keys     order.Set
 	expiries order.Set     // of expiryItems
-	complete chan struct{} // closed when both sets have all keys
+	timers   order.Set     // the same for the timers of leases, which must not wait behind other keys
+	complete chan struct{} // closed when the sets have all keys
 	cursor   uint64        // where sortKeys goes on in the keydir
 }
 
@@ -66,13 +67,20 @@ func (o *orders) note(keys *keydir.Keydir, key []byte, from, to *keydir.Item) {
 	} else {
 		o.keys.Remove(key)
 	}
-	if before != after && before != 0 {
-		item := newExpiryItem(before, keys.Hash(key))
-		o.expiries.Remove(item[:])
+	if before == after {
+		return
 	}
-	if before != after && after != 0 {
-		item := newExpiryItem(after, keys.Hash(key))
-		o.expiries.Add(item[:])
+	byExpiry, hash := &o.expiries, keys.Hash(key)
+	if keyspace.IsTimer(key) {
+		byExpiry = &o.timers
+	}
+	if before != 0 {
+		item := newExpiryItem(before, hash)
+		byExpiry.Remove(item[:])
+	}
+	if after != 0 {
+		item := newExpiryItem(after, hash)
+		byExpiry.Add(item[:])
 	}
 }
 
@@ -80,6 +88,7 @@ func (o *orders) clear() {
 	if o != nil {
 		o.keys.Clear()
 		o.expiries.Clear()
+		o.timers.Clear()
 	}
 }
 
@@ -256,15 +265,25 @@ func (m *Moment) each(fn func(key, value []byte) error) error {
 }
 
 // ExpiredKeys returns the keys that have expired at a time, the earliest first. It stops at limit
-// keys, or when they have a MiB together. It takes time only for the keys that it finds.
+// keys, or when they have a MiB together. It takes time only for the keys that it finds. It
+// leaves out the timers of a node's leases.
 func (s *Store) ExpiredKeys(now int64, limit int) (keys [][]byte, err error) {
+	return s.expiredIn(func(o *orders) *order.Set { return &o.expiries }, now, limit)
+}
+
+// ExpiredTimers is ExpiredKeys for the timers of a node's leases.
+func (s *Store) ExpiredTimers(now int64, limit int) (keys [][]byte, err error) {
+	return s.expiredIn(func(o *orders) *order.Set { return &o.timers }, now, limit)
+}
+
+func (s *Store) expiredIn(set func(*orders) *order.Set, now int64, limit int) (keys [][]byte, err error) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
 	if !s.visible.orders.isComplete() {
 		return nil, ErrUnordered
 	}
 	last, room := newExpiryItem(now, 1<<64-1), 1<<20
-	s.visible.orders.expiries.Ascend(nil, func(item []byte) bool {
+	set(s.visible.orders).Ascend(nil, func(item []byte) bool {
 		if bytes.Compare(item, last[:]) > 0 {
 			return false
 		}

@@ -5,12 +5,13 @@ package command
 //
 //   - The lease itself. It never expires, so a lease can be renewed until one entry removes it with
 //     all its keys. Nobody ever sees some of its keys without the others.
-//   - A timer, which expires at the deadline. Only the leader's sweep looks at it; see EndLease.
+//   - A timer, which expires no later than the deadline. Only the leader's sweep looks at it; see
+//     ExpireLease.
 //   - One member for each key, numbered without gaps, so that the keys can be found without an
 //     ordered index. The key's attributes point back to its member (lease_attributes.go).
 //
 // A renewal is a write. So an election does not restart the time, and a deposed leader can neither
-// renew nor end a lease.
+// renew nor end a lease. Outages do not count against a lease; see lease_clock.go.
 
 import (
 	"bytes"
@@ -19,6 +20,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
@@ -73,7 +75,7 @@ func parseLeaseID(text []byte) (id leaseID, ok bool) {
 type lease struct {
 	id        leaseID
 	ttl       int64 // in ms; 0: the lease never ends by itself
-	deadline  int64 // by the clock of Tx.Now
+	deadline  int64 // by the lease clock
 	owner     string
 	keys      int
 	release   bool   // the keys outlive the lease
@@ -109,6 +111,7 @@ func parseLease(key, value []byte, meta Meta) lease {
 
 // findLease returns a lease that has not ended. Its deadline may have passed.
 func findLease(tx Tx, id leaseID) (lease, bool) {
+	holdLeaseClock(tx)
 	key := keyspace.Lease(id[:])
 	value, meta, found := fetch(tx, key)
 	if !found || !hides(tx, key) {
@@ -140,8 +143,7 @@ func countLeases(tx Tx, change int64) {
 
 func (l *lease) renew(tx Tx) {
 	if l.ttl > 0 {
-		l.deadline = tx.Latest() + l.ttl
-		must(tx.Put(keyspace.Timer(l.id[:]), nil, l.deadline))
+		l.deadline = startTimer(tx, l.id[:], l.ttl)
 	}
 	l.save(tx)
 }
@@ -152,7 +154,7 @@ func (l *lease) end(tx Tx) (keys int) {
 	must(tx.Delete(keyspace.Timer(l.id[:])))
 	countLeases(tx, -1)
 	room, class, event := maxReleasedBytes, eventGeneric, "del"
-	if l.ttl > 0 && l.deadline <= tx.Now() {
+	if l.ttl > 0 && l.deadline <= leaseNow(tx) {
 		class, event = note.Expired, "expired"
 	}
 	for i := range l.keys {
@@ -183,13 +185,17 @@ func (l *lease) end(tx Tx) (keys int) {
 	return keys
 }
 
-// EndLease ends the lease with the given timer (package keyspace), if its deadline has passed. The
-// leader calls it for each timer that has expired.
-func EndLease(tx Tx, timer []byte) (err error) {
+// EndLease is ExpireLease without a grace.
+func EndLease(tx Tx, timer []byte) (err error) { return ExpireLease(tx, timer, 0) }
+
+// ExpireLease ends the lease with the given timer (package keyspace), if its deadline has passed by
+// grace. Otherwise it sets the timer again. The leader calls it for each timer that has expired.
+// grace is how long a renewal that was sent in time may still be on its way.
+func ExpireLease(tx Tx, timer []byte, grace time.Duration) (err error) {
 	defer recoverReply(&err)
 	id, _ := keyspace.LeaseOfTimer(timer)
 	if len(id) == len(leaseID{}) {
-		if l, found := findLease(tx, leaseID(id)); found && l.deadline <= tx.Now() {
+		if l, found := findLease(tx, leaseID(id)); found && timerDue(tx, id, l.deadline, grace) {
 			l.end(tx)
 		}
 	}
@@ -260,7 +266,7 @@ func runLeaseInfo(tx Tx, args [][]byte) Reply {
 	l := ownLease(tx, args)
 	left := int64(-1)
 	if l.ttl > 0 {
-		left = max(l.deadline-tx.Now(), 0)
+		left = min(max(l.deadline-leaseNow(tx), 0), l.ttl)
 	}
 	fields := []Reply{
 		BulkString("owner"), BulkString(l.owner), BulkString("ttl"), Int(l.ttl), BulkString("remaining"), Int(left),

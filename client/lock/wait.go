@@ -2,6 +2,7 @@ package lock
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -39,12 +40,28 @@ func (w *waiter) wait(ctx context.Context, taken bool) error {
 		w.pause = min(max(2*w.pause, firstPause), longestPause)
 		retry = time.After(w.pause/2 + rand.N(w.pause/2))
 	}
+	if taken && retry == nil {
+		retry = w.expiry(ctx)
+	}
 	select {
 	case <-retry:
 	case <-w.free:
 	case <-ctx.Done():
 	}
 	return ctx.Err()
+}
+
+// expiry returns a channel that fires when the lock expires unless it is renewed, or nil. The watch
+// learns of that only when the cluster has removed the key, which is late if many keys expire.
+func (w *waiter) expiry(ctx context.Context) <-chan time.Time {
+	left, err := w.client.TTL(ctx, w.name)
+	switch {
+	case errors.Is(err, client.ErrNotFound):
+		return time.After(0)
+	case err != nil || left == client.NoTTL:
+		return nil
+	}
+	return time.After(left + time.Millisecond)
 }
 
 func (w *waiter) watch(ctx context.Context) {

@@ -3,25 +3,33 @@ package propose
 import (
 	"bytes"
 	"context"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // sweepStep is how many keys the sweep takes from the engine at a time.
 const sweepStep = 1_000
 
-// SweepExpired deletes expired keys that nobody reads, until ctx ends. Only the leader does this.
-// Each key is checked again when its deletion is evaluated.
+// SweepExpired deletes expired keys that nobody reads, and ends leases, until ctx ends. Only the
+// leader does this. Each key is checked again when its deletion is evaluated.
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
+	var others sync.WaitGroup
+	defer others.Wait()
+	others.Go(func() { p.sweepLeases(ctx, pause) })
 	var cursor uint64
 	for wait.Tick(ctx, pause) {
 		for more := true; more && p.leads(); {
 			var found [][]byte
 			found, cursor = p.findExpired(cursor)
-			found = p.spareLeases(found)
-			more = len(found) > 0 && p.deleteExpired(ctx, found) && len(found) >= sweepStep/10
+			if _, apart := p.store.(timed); apart { // sweepLeases has the timers
+				found = slices.DeleteFunc(found, keyspace.IsTimer)
+			}
+			more = len(found) > 0 && p.deleteExpired(ctx, found, tickDelays{due: time.Now()}) && len(found) >= sweepStep/10
 		}
 	}
 }
@@ -48,14 +56,14 @@ func (p *Proposer) leads() bool {
 }
 
 // deleteExpired deletes expired keys, and reports whether the sweep may continue.
-func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte) bool {
+func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickDelays) bool {
 	size := int64(0)
 	for _, key := range keys {
 		size += int64(len(key))
 	}
 	errs := p.Propose(ctx, len(keys), size, func(tx *Tx, i int) {
-		if isTimer(keys[i]) {
-			tx.endLease(keys[i])
+		if keyspace.IsTimer(keys[i]) {
+			tx.expireLease(keys[i], p.graceNow(ticks))
 			return
 		}
 		tx.Lookup(keys[i]) // looking up an expired key deletes it

@@ -1,36 +1,102 @@
 package propose
 
+// This file keeps the lease clock running (package command), and ends the leases that are due.
+
 import (
-	"slices"
+	"context"
+	"math"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// leaseGrace is how long a new leader ends no lease, so that holders can find it and renew theirs.
+// leaseGrace is how long holders get to find a new leader. It is also the longest grace after any
+// other delay.
 const leaseGrace = 2 * time.Second
 
-func isTimer(key []byte) bool {
-	_, timer := keyspace.LeaseOfTimer(key)
-	return timer
+// timed is an Engine that finds the timers of leases apart from other keys.
+type timed interface {
+	ExpiredTimers(now int64, limit int) ([][]byte, error)
 }
 
-// spareLeases leaves the timers of leases out of the expired keys, if this leader is new.
-func (p *Proposer) spareLeases(expired [][]byte) [][]byte {
+// sweepLeases ticks the lease clock and ends leases, until ctx ends. It has a goroutine of its own,
+// so that no number of expired keys delays a lease. An engine that is still sorting its keys does
+// not know its timers, so the lease clock stands still meanwhile.
+func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
+	engine, ok := p.store.(timed)
+	if !ok {
+		return
+	}
+	ticks := tickDelays{due: time.Now(), slack: pause}
+	for wait.Tick(ctx, pause) {
+		for more := true; more; {
+			if timers, _ := engine.ExpiredTimers(math.MaxInt64, 1); len(timers) == 0 || !p.leads() {
+				ticks.due = time.Now()
+				break
+			}
+			timers, _ := engine.ExpiredTimers(p.store.Now(), sweepStep) // after an error there are none
+			// A renewal may be held up by a fault that began after the last tick. So a lease ends
+			// only after a tick that was proposed after its deadline.
+			if now := time.Now(); len(timers) > 0 && now.Before(ticks.due) {
+				ticks.due = now
+			}
+			more = p.tickLeaseClock(ctx, &ticks) && len(timers) > 0 && p.deleteExpired(ctx, timers, ticks) && len(timers) == sweepStep
+		}
+	}
+}
+
+// tickLeaseClock proposes a tick if one is due. It returns false if that fails.
+func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
+	if time.Now().Before(ticks.due) {
+		return true
+	}
+	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickLeaseClock(tx)) }) != nil {
+		return false
+	}
+	now := time.Now()
+	ticks.longest, ticks.longestAt = ticks.worst(now)
+	ticks.due = now.Add(command.LeaseTick - ticks.slack)
+	return true
+}
+
+// tickDelays knows how late the ticks of the lease clock have been. A renewal may have been as late.
+type tickDelays struct {
+	due       time.Time     // of the next tick
+	slack     time.Duration // a tick that is this late is on time
+	longest   time.Duration // the longest delay of late
+	longestAt time.Time     // when that delay ended
+}
+
+// worst returns the longest delay in the last leaseGrace, and its end. It may be the delay of the
+// tick that is due.
+func (d tickDelays) worst(now time.Time) (delay time.Duration, end time.Time) {
+	delay = min(max(now.Sub(d.due)-d.slack, 0), leaseGrace)
+	if delay < d.longest && now.Sub(d.longestAt) < leaseGrace {
+		return d.longest, d.longestAt
+	}
+	return delay, now
+}
+
+// graceNow returns how far a lease must be past its deadline to end now. The lease clock notices a
+// delay only after a moment, and a renewal that has failed needs time to come again. The grace is
+// time of the lease clock, so elections in quick succession cannot add theirs up.
+func (p *Proposer) graceNow(ticks tickDelays) time.Duration {
 	p.mu.Lock()
 	fresh := time.Since(p.leadsSince) < leaseGrace
 	p.mu.Unlock()
 	if fresh {
-		return slices.DeleteFunc(expired, isTimer)
+		return leaseGrace
 	}
-	return expired
+	delay, _ := ticks.worst(time.Now())
+	return delay
 }
 
-// endLease ends the lease of an expired timer.
-func (tx *Tx) endLease(timer []byte) {
+// expireLease ends the lease of an expired timer, if it is due.
+func (tx *Tx) expireLease(timer []byte, grace time.Duration) {
 	tx.expiring = true
-	tx.tidy(func() error { return command.EndLease(tx, timer) })
+	tx.tidy(func() error { return command.ExpireLease(tx, timer, grace) })
 	tx.expiring = false
 }
 

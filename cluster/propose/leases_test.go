@@ -140,12 +140,11 @@ func TestLeaseEndsInOneEntryAndNotRightAfterAnElection(t *testing.T) {
 		if got := l.ask("EXISTS a b"); got.Int() != 2 {
 			t.Fatalf("%v keys are left before the deadline", got)
 		}
-		entries := l.raft.count()
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 		l.wantOnly("c")
-		if n := l.raft.count() - entries; n != 1 {
-			t.Errorf("the lease has ended in %d entries", n)
+		if a, b := l.raft.lastChange("a"), l.raft.lastChange("b"); a != b {
+			t.Errorf("the lease has ended in the entries %d and %d", a, b)
 		}
 		for _, line := range []string{"LEASE RENEW %s", "LEASE REVOKE %s", "LEASE INFO %s", "SET a 1 LEASE %s"} {
 			if got := l.ask(line, id); !strings.HasPrefix(got.Text(), "NOLEASE ") {

@@ -13,6 +13,8 @@ var (
 	Leases = []byte(Prefix + "L:")
 	// LeaseCount has the number of leases. Nobody may modify this slice.
 	LeaseCount = []byte(Prefix + "L#")
+	// LeaseClock has the time by which leases end, from level 2 on. Nobody may modify this slice.
+	LeaseClock = []byte(Prefix + "L=")
 
 	timers     = []byte(Prefix + "L@")
 	members    = []byte(Prefix + "M")
@@ -23,11 +25,14 @@ var (
 // Lease returns the key of a lease's record.
 func Lease(id []byte) []byte { return slices.Concat(Leases, id) }
 
-// Timer returns the key of an empty record that expires at the deadline of a lease.
+// Timer returns the key of an empty record that expires when a lease may be due.
 func Timer(id []byte) []byte { return slices.Concat(timers, id) }
 
 // LeaseOfTimer is the inverse of Timer. It returns false for any other key.
 func LeaseOfTimer(key []byte) (id []byte, ok bool) { return bytes.CutPrefix(key, timers) }
+
+// IsTimer reports whether a key is that of a timer.
+func IsTimer(key []byte) bool { return bytes.HasPrefix(key, timers) }
 
 // Member returns the key of the record that names the i-th key of a lease.
 func Member(id []byte, i int) []byte {

@@ -1,0 +1,171 @@
+package propose
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
+
+const sweepPause = 50 * time.Millisecond
+
+// sweepingLeader returns a leader at feature level 2 that is past its first grace. The test must
+// run in a bubble of synctest.
+func sweepingLeader(t *testing.T) leaseLeader {
+	p, r := testProposerAt(t, time.Now, func(o *Options) { o.Timeout = 1800 * time.Millisecond })
+	must(t, <-do(p, put(string(keyspace.Level), "2")))
+	go p.SweepExpired(t.Context(), sweepPause)
+	time.Sleep(leaseGrace)
+	return leaseLeader{t, p, r}
+}
+
+// lastChange returns the number of the last entry that has written or deleted a key.
+func (r *fakeRaft) lastChange(key string) (last int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, data := range r.entries {
+		e := bitcask.Entry{Term: r.term, Data: data}
+		_, _, err := e.Changes(func(c bitcask.Change) {
+			if string(c.Key) == key {
+				last = i + 1
+			}
+		})
+		must(r.t, err)
+	}
+	return last
+}
+
+// holdLock grants a lease with the key "lock".
+func (l leaseLeader) holdLock(ms int) (id string) {
+	id = l.grant(ms)
+	l.ask("SET lock v LEASE %s", id)
+	return id
+}
+
+func (l leaseLeader) locked() bool {
+	_, found := l.raft.store.Lookup([]byte("lock"))
+	return found
+}
+
+// outages are the ways in which a cluster cannot take a renewal for some time.
+var outages = map[string]func(l leaseLeader, d time.Duration){
+	"no leader": func(l leaseLeader, d time.Duration) {
+		l.SetTerm(0)
+		time.Sleep(d)
+		l.SetTerm(1)
+	},
+	"a slow commit": func(l leaseLeader, d time.Duration) {
+		l.raft.setHold(true)
+		time.Sleep(d)
+		l.raft.release(nil)
+	},
+	"a stalled proposer": func(l leaseLeader, d time.Duration) {
+		must(l.t, l.Pause(l.t.Context()))
+		time.Sleep(d)
+		l.Resume()
+	},
+}
+
+func TestOutageDoesNotCountAgainstALease(t *testing.T) {
+	for name, outage := range outages {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := sweepingLeader(t)
+				id := l.holdLock(10_000)
+				time.Sleep(3 * time.Second)
+				outage(l, time.Minute)
+				time.Sleep(6500 * time.Millisecond)
+				if !l.locked() {
+					t.Fatal("the outage has taken the lock of a holder that had time left")
+				}
+				if left := l.ask("LEASE INFO %s", id).Elems()[5].Int(); left < 250 || left > 850 {
+					t.Errorf("LEASE INFO says that %d ms remain, want about 500", left)
+				}
+				time.Sleep(time.Second)
+				if l.locked() {
+					t.Error("the lease has outlived its time")
+				}
+			})
+		})
+	}
+}
+
+// The renewal is sent at the last moment, and reaches the proposer only after the delay has ended.
+func TestRenewalThatIsHeldUpIsNotTooLate(t *testing.T) {
+	for name, outage := range outages {
+		for _, delay := range []time.Duration{600 * time.Millisecond, 1500 * time.Millisecond, 8 * time.Second} {
+			t.Run(fmt.Sprint(name, " for ", delay), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					l := sweepingLeader(t)
+					id := l.holdLock(1000)
+					time.Sleep(990 * time.Millisecond)
+					outage(l, delay)
+					time.Sleep(delay / 6)
+					if got := l.ask("LEASE RENEW %s", id); got.Int() != 1000 {
+						t.Fatalf("a renewal that was sent in time got %v", got)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestDeadHoldersLockComesFreeInARestlessCluster(t *testing.T) {
+	for name, outage := range outages {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := sweepingLeader(t)
+				l.holdLock(3000)
+				for range 8 { // the lease and the longest grace take 5 s of working time
+					time.Sleep(700 * time.Millisecond)
+					outage(l, time.Second)
+				}
+				if l.locked() {
+					t.Error("the lock of a dead holder is still taken")
+				}
+			})
+		})
+	}
+}
+
+func TestLeaseEndsOnTimeWhileManyKeysExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := sweepingLeader(t)
+		const keys = 10 * sweepStep
+		must(t, <-do(l.Proposer, func(tx *Tx, _ int) {
+			for i := range keys {
+				_ = tx.Put(fmt.Append(nil, "k", i), nil, tx.Now()+990)
+			}
+		}))
+		l.holdLock(1000)
+		time.Sleep(900 * time.Millisecond)
+		for l.locked() { // each entry takes 50 ms
+			l.raft.setHold(true)
+			time.Sleep(50 * time.Millisecond)
+			l.raft.release(nil)
+		}
+		if left := l.raft.store.Len(); left < keys/4 {
+			t.Errorf("the lease has waited for other keys: only %d of them were left", left)
+		}
+	})
+}
+
+func TestClusterWithoutLeasesWritesNoTicks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := sweepingLeader(t)
+		id := l.holdLock(500)
+		time.Sleep(700 * time.Millisecond)
+		if got := l.ask("LEASE RENEW %s", id); !strings.HasPrefix(got.Text(), "NOLEASE") {
+			t.Fatalf("the lease has not ended on time: %v", got)
+		}
+		before := l.raft.count()
+		time.Sleep(time.Minute)
+		if n := l.raft.count() - before; n != 0 {
+			t.Errorf("an idle cluster has written %d entries", n)
+		}
+	})
+}

@@ -1,0 +1,112 @@
+package command
+
+// A lease measures the silence of its holder, not that of the cluster. So deadlines are times of
+// the lease clock, which runs only while the cluster could take a renewal.
+//
+// The leader proves that it could by a write of its own, a tick, which waits wherever a renewal
+// would wait. The lease clock follows the cluster's clock for a short time after each tick, and
+// then stands still until the next one. An election, a lost majority, a shutdown of all nodes, a
+// stalled proposer and a full disk all look the same: no tick. The clock is one hidden record, so
+// each node reads the same time, and a new leader goes on where the last one stopped.
+//
+// The lease clock never gains on the cluster's clock. So a holder that counts from the moment at
+// which it sent its last renewal gives up before its lease ends.
+//
+// Below feature level 2 there is no record, and the lease clock is the cluster's clock.
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
+
+// LeaseTick is the time between two ticks of the lease clock.
+const LeaseTick = 250 * time.Millisecond
+
+const (
+	// maxTickMillis is the most that the lease clock advances from one tick to the next. It leaves
+	// room for a tick that is a little late. A cluster whose writes are all slow still ends leases.
+	maxTickMillis = 400
+	// outageMillis: if two ticks are further apart, writes have failed meanwhile. Nobody knows when
+	// that began, so none of the time counts.
+	outageMillis = 2000
+	// graceLookMillis is the time between two looks at a lease that lives on its grace.
+	graceLookMillis = 100
+)
+
+// leaseClock is the record of the lease clock. Both times are in ms.
+type leaseClock struct {
+	ticked int64 // the last tick, by the cluster's clock
+	behind int64 // how far the lease clock was behind the cluster's clock then
+}
+
+// readLeaseClock returns false if the clock has never ticked.
+func readLeaseClock(tx Tx) (c leaseClock, found bool) {
+	value, _, found := fetch(tx, keyspace.LeaseClock)
+	if !found || !hides(tx, keyspace.LeaseClock) {
+		return leaseClock{ticked: tx.Now()}, false
+	}
+	d := decoder{rest: value}
+	if c = (leaseClock{ticked: d.varint(), behind: d.varint()}); d.err != nil {
+		must(fmt.Errorf("the record of the lease clock: %w", d.err))
+	}
+	return c, true
+}
+
+// at returns what the lease clock shows at a time of the cluster's clock.
+func (c leaseClock) at(now int64) int64 {
+	passed := now - c.ticked
+	if passed < 0 || passed > outageMillis {
+		passed = 0
+	}
+	return c.ticked - c.behind + min(passed, maxTickMillis)
+}
+
+// leaseNow returns the time of the lease clock, in ms.
+func leaseNow(tx Tx) int64 {
+	c, _ := readLeaseClock(tx)
+	return c.at(tx.Now())
+}
+
+// holdLeaseClock must be called with each read of a lease's record. A long command freezes the keys
+// that it reads, and renewals of the lease then wait for it. So the ticks must wait too.
+func holdLeaseClock(tx Tx) { tx.Lookup(keyspace.LeaseClock) }
+
+// TickLeaseClock records that the cluster can take renewals now. The leader calls it once in each
+// LeaseTick while a lease has a timer.
+func TickLeaseClock(tx Tx) (err error) {
+	defer recoverReply(&err)
+	if levelOf(tx) < 2 {
+		return nil
+	}
+	c, _ := readLeaseClock(tx)
+	now := max(tx.Now(), c.ticked)
+	return tx.Put(keyspace.LeaseClock, binary.AppendVarint(binary.AppendVarint(nil, now), now-c.at(now)), 0)
+}
+
+// startTimer starts the time of a lease, which is given in ms. It returns the deadline by the lease
+// clock. The timer expires by the cluster's clock, so it may be early but is never late.
+func startTimer(tx Tx, id []byte, ttl int64) (deadline int64) {
+	must(tx.Put(keyspace.Timer(id), nil, tx.Latest()+ttl))
+	return leaseNow(tx) + tx.Latest() - tx.Now() + ttl
+}
+
+// timerDue reports whether a lease whose timer has expired must end: whether the lease clock is
+// past the deadline by grace. If not, timerDue sets the timer again.
+func timerDue(tx Tx, id []byte, deadline int64, grace time.Duration) bool {
+	c, ticks := readLeaseClock(tx)
+	left := deadline - c.at(tx.Now())
+	switch {
+	case left > 0:
+	case !ticks && grace >= time.Second: // without ticks, the outage has counted, however long it was
+		left = graceLookMillis
+	default:
+		left = min(left+grace.Milliseconds(), graceLookMillis)
+	}
+	if left > 0 {
+		must(tx.Put(keyspace.Timer(id), nil, tx.Now()+left))
+	}
+	return left <= 0
+}
