@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
@@ -12,22 +13,27 @@ import (
 // dispatcher those about its own state. The client's earlier commands must have run.
 func (c *Client) Answer(r Request) (reply command.Reply) {
 	c.owns(&r)
-	spec, args := r.call.Spec, r.call.Args
+	c.interrupted = false
+	spec := r.call.Spec
 	switch {
 	case spec.Class.Data():
 		panic("BUG: " + spec.Name + " is a command on data")
 	case !c.stillChecked(r.checked):
 		return errNewUsers
-	case spec.Is(command.Audited):
-		if !spec.Is(command.WithoutLeader) {
-			if refused := c.knowUsers(r.checked); refused != nil {
-				return *refused
-			}
-		}
-		c.audit(spec, args)
 	}
 	calls, begin, slept := []command.Call{r.call}, time.Now(), c.slept
-	replies := c.submit(calls, func() []command.Reply { return []command.Reply{c.answer(r)} })
+	attempt := func() []command.Reply {
+		if refused := c.auditNow(r); refused != nil {
+			return []command.Reply{*refused}
+		}
+		return c.submit(calls, func() []command.Reply { return []command.Reply{c.answer(r)} })
+	}
+	var replies []command.Reply
+	if held(spec) {
+		replies = c.holdCalls(begin, &r.checked, attempt)
+	} else {
+		replies = attempt()
+	}
 	took := time.Since(begin)
 	c.spent += took
 	took -= c.slept - slept
@@ -35,6 +41,27 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 	c.d.slow.look(c, calls, took)
 	c.Look() // the command may have waited, or changed the users itself
 	return replies[0]
+}
+
+// held reports whether a command about the node waits for a leader. Programs send ACL and CONFIG
+// when they start. Those who send RAFTCASK, CLUSTER or SENTINEL want to know of the trouble.
+func held(spec *command.Spec) bool {
+	return spec.Is(command.Audited) && (strings.HasPrefix(spec.Name, "acl|") || strings.HasPrefix(spec.Name, "config|"))
+}
+
+// auditNow logs a command that needs it, or returns the reply if the users may be out of date.
+func (c *Client) auditNow(r Request) *command.Reply {
+	spec := r.call.Spec
+	if !spec.Is(command.Audited) {
+		return nil
+	}
+	if !spec.Is(command.WithoutLeader) {
+		if refused := c.knowUsers(r.checked); refused != nil {
+			return refused
+		}
+	}
+	c.audit(spec, r.call.Args)
+	return nil
 }
 
 func (c *Client) answer(r Request) command.Reply {

@@ -68,8 +68,17 @@ func (c *Client) needLevel(level int) error {
 	ctx, cancel := context.WithTimeout(c.ctx, levelWait)
 	defer cancel()
 	begin := time.Now()
-	err := c.d.cfg.NeedLevel(ctx, level)
-	if q.took += time.Since(begin); err != nil {
+	err := c.d.backend.NeedLevel(ctx, level)
+	if err != nil && ctx.Err() != nil { // no leader has answered
+		c.hold(begin, func(ctx context.Context) bool {
+			err = c.d.backend.NeedLevel(ctx, level)
+			return true
+		})
+	}
+	if c.LeaderWait() == 0 { // a client that is held is watched instead
+		q.took += time.Since(begin)
+	}
+	if err != nil {
 		q.level, q.refusal = level, err
 		return err
 	}
@@ -80,7 +89,7 @@ func (c *Client) needLevel(level int) error {
 // Check returns the reply to a command on data whose keys or values are not allowed, or whose
 // feature level the cluster has not reached. Otherwise it returns nil. Add checks this too.
 func (c *Client) Check(r Request) *command.Reply {
-	if level := r.call.Spec.Level; level > 0 && c.d.cfg.NeedLevel != nil {
+	if level := r.call.Spec.Level; level > 0 {
 		if err := c.needLevel(level); err != nil {
 			return command.LevelTooLow(r.call.Spec, err.Error())
 		}
@@ -149,8 +158,9 @@ type Mode struct {
 	Redirect, ReadHere bool
 }
 
-// Run runs a batch that is not empty, and removes what has run. If the replies are long, only the
-// first commands run. The caller then sends their replies, and calls Run again.
+// Run runs a batch that is not empty, and removes what has run. If the replies are long, or if
+// later commands must wait for a leader, only the first commands run. The caller then sends their
+// replies, and calls Run again.
 func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	if b.client != c {
 		panic("BUG: the batch is not of this client")
@@ -169,10 +179,15 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 		}
 		c.Look() // the users may have changed during the pause
 	}
-	begin := time.Now()
-	replies := c.submit(calls, func() []command.Reply { return c.runCalls(ctx, calls[:len(calls):len(calls)], b.checked, mode) })
+	begin, slept := time.Now(), c.slept
+	replies := c.holdCalls(begin, &b.checked, func() []command.Reply {
+		limited := ctx
+		ctx = c.ctx // for further attempts, during which the client is watched
+		return c.submit(calls, func() []command.Reply { return c.runCalls(limited, calls[:len(calls):len(calls)], b.checked, mode) })
+	})
 	took := time.Since(begin)
 	c.spent += took
+	took -= c.slept - slept
 	c.d.stats.ran(calls, replies, took)
 	c.d.slow.look(c, calls[:len(replies)], took)
 	c.noteScripts(calls, replies)

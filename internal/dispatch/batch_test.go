@@ -21,6 +21,14 @@ func (leaderless) Exec(ctx context.Context, _ []command.Call) []command.Reply {
 	return []command.Reply{command.NoLeader()}
 }
 
+// leveled is a backend with its own answer to NeedLevel.
+type leveled struct {
+	Backend
+	need func(context.Context, int) error
+}
+
+func (b leveled) NeedLevel(ctx context.Context, level int) error { return b.need(ctx, level) }
+
 // TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp: the node cannot learn the feature level.
 // Jedis gives up after 2 s, and the INCR would count twice if it were sent again.
 func TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp(t *testing.T) {
@@ -33,7 +41,7 @@ func TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp(t *testing.T) {
 			<-ctx.Done()
 			return errors.New("no leader has answered")
 		}
-		c := connect(t, newDispatcher(Config{NeedLevel: needLevel}, leaderless{newFake("")}))
+		c := connect(t, dispatcherOf(Config{}, leveled{Adapt(leaderless{newFake("")}), needLevel}))
 		var b Batch
 		begin := time.Now()
 		c.Add(&b, c.admit("INCR n"))

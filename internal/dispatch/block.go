@@ -3,10 +3,19 @@ package dispatch
 // This file runs the commands on data that wait, such as BLPOP and XREAD. They wait on the client's
 // node, and have nothing under way meanwhile, so a change of leader does not concern them.
 //
-//	look at this node's own data ── something to take, and it is this waiter's turn ──▶ attempt
-//	      ▲                │                                                               │
-//	      │                ▼ nothing                                                       ▼
-//	      └──────────── sleep until the feed shows a change of a key ◀── nil ──────────  reply
+//	arrived ── catch up with the leader ──▶ caughtUp ── nothing to take ──▶ waiting ◀─┐
+//	   │                                       │                             │ │      │
+//	   │ this node's data has something,       │ the same                    │ └──────┘
+//	   │ and it is this waiter's turn          │                             │  sleep until the feed
+//	   ▼                                       ▼                             │  shows a change
+//	attempt ◀──────────────────────────────────┴───────── the same ──────────┘
+//	   │ nil: back to the state before
+//	   ▼
+//	 reply
+//
+// A command that takes nothing, such as XREAD, always makes an attempt in place of the look. In any
+// state a question to the leader may fail. That begins an outage, and the command asks again until
+// feed.Outage says to give up. A client that is not Quick gets nil at its timeout even then.
 //
 // An attempt is an ordinary command, which the leader evaluates. So this node's data, which may be
 // old, decides only when to try, and never what a client gets.
@@ -26,10 +35,7 @@ const (
 	maxAwaited = 16_384
 	// awaitedBytes is about the memory that each of these keys takes, besides three copies of it.
 	awaitedBytes = 512
-	// patience is how long a waiter goes on when its node is cut off, or its attempts are refused.
-	// An election is over long before.
-	patience = 3 * time.Second
-	// retryPause is the pause before the next attempt then.
+	// retryPause is the pause after an attempt that was refused.
 	retryPause = 50 * time.Millisecond
 	// A waiter that has not listened to its client for maxUncheckedTime does so before an attempt, for
 	// listenTime. The client may have left.
@@ -37,17 +43,13 @@ const (
 	listenTime       = time.Millisecond
 )
 
-// peeker is a Backend that can evaluate a read on this node's store, without asking another node.
-type peeker interface {
-	Peek(call command.Call) command.Reply
-}
-
 // Blocks reports whether a request is a command on data that may wait. Such a request goes to
 // Await. In a Batch it would answer at once, as it does in a transaction.
 func (r *Request) Blocks() bool { return r.call.Wait() != nil }
 
 // Await runs a request for which Blocks is true. The client's earlier commands must have run.
 func (c *Client) Await(r Request, mode Mode) command.Reply {
+	c.interrupted = false
 	var batch Batch
 	if refused := c.Add(&batch, r); refused != nil {
 		return *refused
@@ -58,6 +60,7 @@ func (c *Client) Await(r Request, mode Mode) command.Reply {
 	took := time.Since(begin)
 	c.spent = spent + took
 	took -= c.slept - slept
+	c.endWait(&replies[0])
 	c.d.stats.ran(calls, replies, took)
 	c.d.slow.look(c, calls, took)
 	return replies[0]
@@ -72,27 +75,27 @@ type blocked struct {
 	deadline time.Time // zero: none
 	feed     *feed.Feed
 	filter   *feed.Filter
-	store    peeker
 	waiter   waiter
 
-	fresh    bool      // since the command arrived, this node has caught up with the leader
-	settled  bool      // the command has found nothing on such data, so it may time out
+	state    state
+	outage   feed.Outage
 	pushed   bool      // the feed has ended the last sleep
 	listened time.Time // when the client was last known to be there
-	troubled time.Time // since when nothing has worked; zero if all is well
 }
 
+// state says how far a blocked command has come. It never goes back.
+type state uint8
+
+const (
+	arrived  state = iota
+	caughtUp       // since the command arrived, this node has caught up with the leader
+	waiting        // the command has found nothing on such data, so it may time out
+)
+
 func (c *Client) await(r Request, mode Mode) command.Reply {
-	b := &blocked{c: c, r: r, mode: mode, wait: r.call.Wait(), feed: c.d.Feed(), waiter: waiter{client: c}, listened: time.Now()}
+	b := &blocked{c: c, r: r, mode: mode, wait: r.call.Wait(), waiter: waiter{client: c, leaderWait: c.LeaderWait()}, listened: time.Now()}
 	if b.wait.Timeout > 0 {
 		b.deadline = b.listened.Add(b.wait.Timeout)
-	}
-	var ok bool
-	if b.store, ok = c.d.backend.(peeker); !ok || b.feed == nil {
-		if reply := b.run(); !isNil(&reply) {
-			return reply
-		}
-		return command.NilArray() // a backend without a log has waited by itself, or cannot
 	}
 	if len(b.wait.Keys) > maxAwaited {
 		return command.Err(fmt.Sprintf("ERR not applied: a command may wait for at most %d keys", maxAwaited))
@@ -107,9 +110,13 @@ func (c *Client) await(r Request, mode Mode) command.Reply {
 	defer c.Memory.Take(-bytes)
 	c.d.waiting.join(&b.waiter)
 	defer c.d.waiting.leave(&b.waiter)
+	round, hasFeed := b.round, false
+	if b.feed, hasFeed = c.d.backend.Feed(); !hasFeed {
+		round, b.state = b.poll, caughtUp
+	}
 	reply := b.pin()
 	for reply == nil {
-		reply = b.round()
+		reply = round()
 	}
 	return *reply
 }
@@ -138,10 +145,12 @@ func (b *blocked) pin() *command.Reply {
 	if !needed {
 		return nil
 	}
-	if refused := b.freshen(); refused != nil {
-		return refused
+	if b.state == arrived {
+		if refused := b.freshen(); refused != nil {
+			return refused
+		}
 	}
-	if reply := b.store.Peek(read); reply.IsErr() {
+	if reply := b.c.d.backend.Peek(read); reply.IsErr() {
 		return &reply
 	}
 	return nil
@@ -152,7 +161,8 @@ func (b *blocked) freshen() *command.Reply {
 	for {
 		err := b.feed.Freshen(b.c.ctx)
 		if err == nil {
-			b.fresh, b.troubled = true, time.Time{}
+			b.state = max(b.state, caughtUp)
+			b.outage.End()
 			return nil
 		}
 		if refused := b.retryAfter(b.c.feedFailed(err)); refused != nil {
@@ -177,8 +187,19 @@ func (b *blocked) round() *command.Reply {
 	if reply != nil {
 		return reply
 	}
-	b.settled = true
+	b.state = waiting
 	return b.sleep(after, status.watches)
+}
+
+// poll is round for a backend without a feed.
+func (b *blocked) poll() *command.Reply {
+	if reply := b.attempt(); reply != nil {
+		return reply
+	}
+	if b.late() {
+		return new(command.NilArray())
+	}
+	return b.pause(retryPause)
 }
 
 // take makes an attempt if this node's data has something for the waiter. If again is true, the
@@ -190,14 +211,14 @@ func (b *blocked) take(s status) (reply *command.Reply, again bool) {
 	if s.behind && len(supplies) > 0 && supplies[0].calls <= inOrder { // they may be gone already
 		return b.freshen(), true
 	}
-	from, mine := queues.turn(&b.waiter, supplies, !b.settled)
+	from, mine := queues.turn(&b.waiter, supplies, b.state != waiting)
 	switch {
 	case fails || mine && (!pushed || from.calls > inOrder):
 		reply = b.attempt()
 	case mine:
 		reply = b.race(from)
 	}
-	if reply == nil && !b.fresh {
+	if reply == nil && b.state == arrived {
 		return b.freshen(), true
 	}
 	return reply, false
@@ -205,7 +226,7 @@ func (b *blocked) take(s status) (reply *command.Reply, again bool) {
 
 // probe returns what the keys have, and whether an attempt would get an error.
 func (b *blocked) probe() (supplies []supply, fails bool) {
-	reply := b.store.Peek(b.wait.Probe(!b.settled, func(key, calls int, revision uint64) {
+	reply := b.c.d.backend.Peek(b.wait.Probe(b.state != waiting, func(key, calls int, revision uint64) {
 		supplies = append(supplies, supply{key, calls, revision})
 	}))
 	return supplies, reply.IsErr()
@@ -228,7 +249,7 @@ func (b *blocked) race(from supply) (reply *command.Reply) {
 	return reply
 }
 
-// attempt runs the command. A refusal does not end a wait that has begun, unless it lasts.
+// attempt runs the command, and repeats it after a refusal that may pass.
 func (b *blocked) attempt() *command.Reply {
 	queues := &b.c.d.waiting
 	for {
@@ -241,12 +262,12 @@ func (b *blocked) attempt() *command.Reply {
 			return end
 		}
 		reply := b.run()
-		if !isNil(&reply) && (!b.settled || !command.IsNotApplied(&reply) || b.mode.Redirect) {
+		if !isNil(&reply) && !b.outlasts(&reply) {
 			return &reply
 		}
 		queues.setTrying(&b.waiter, false)
 		if isNil(&reply) {
-			b.troubled = time.Time{}
+			b.outage.End()
 			return nil
 		}
 		if refused := b.retryAfter(&reply); refused != nil {
@@ -255,9 +276,18 @@ func (b *blocked) attempt() *command.Reply {
 	}
 }
 
+// outlasts reports whether the command goes on after a reply. A Quick client gets a refusal at once,
+// unless its wait has begun.
+func (b *blocked) outlasts(reply *command.Reply) bool {
+	return mayPass(reply) && (!b.c.Quick || b.state == waiting && !b.mode.Redirect)
+}
+
 // run is Client.Run for one attempt, which does not count in the statistics.
 func (b *blocked) run() command.Reply {
 	c, calls := b.c, []command.Call{b.r.call}
+	if b.outage.Begun() { // the attempt may wait for a leader, and must take nothing for a client that has left
+		defer c.watchClient()()
+	}
 	if c.d.paused.Load() != nil {
 		if !c.waitWhilePaused(calls) {
 			return errPaused
@@ -299,8 +329,10 @@ func (b *blocked) sleepUntil(done func() bool) *command.Reply {
 		case end != nil:
 			return end
 		case b.late():
-			if err := b.feed.Current(b.c.ctx); err != nil { // then "nothing has come" may be untrue
-				return b.c.feedFailed(err)
+			if b.c.Quick {
+				if err := b.feed.Current(b.c.ctx); err != nil { // then "nothing has come" may be untrue
+					return b.c.feedFailed(err)
+				}
 			}
 			return new(command.NilArray())
 		case notified || done():
@@ -334,14 +366,14 @@ func (b *blocked) pause(d time.Duration) *command.Reply {
 
 // retryAfter pauses after a refusal that may pass, or returns the refusal if it has lasted too long.
 func (b *blocked) retryAfter(refusal *command.Reply) *command.Reply {
-	if b.troubled.IsZero() {
-		b.troubled = time.Now()
+	b.outage.Begin()
+	if refusal == CutOff { // the waiters behind this one do not watch the feed
+		b.c.d.waiting.endBehind(&b.waiter, &b.outage)
 	}
 	switch {
-	case time.Since(b.troubled) > patience && refusal == CutOff:
-		b.c.d.waiting.endAll(CutOff) // the others in the queues would each begin to be patient now
-		return refusal
-	case time.Since(b.troubled) > patience || b.late():
+	case b.late() && !b.c.Quick:
+		return new(command.NilArray())
+	case b.late() || b.outage.TooLong(b.waiter.leaderWait):
 		return refusal
 	}
 	return b.pause(retryPause)

@@ -29,10 +29,13 @@ type watch struct {
 }
 
 // changes answers CHANGES.
-func (c *Client) changes(r Request) command.Reply {
+func (c *Client) changes(r Request) (reply command.Reply) {
 	w, refused := parseWatch(r.call.Args)
 	if refused != nil {
 		return *refused
+	}
+	if w.blocks {
+		defer c.endWait(&reply)
 	}
 	if r.call.DB != 0 {
 		return command.Err("ERR CHANGES watches only database 0")
@@ -59,8 +62,8 @@ func (c *Client) changes(r Request) command.Reply {
 
 // beginWatch checks a watch, and finds its first position.
 func (c *Client) beginWatch(r *Request, w *watch) *command.Reply {
-	f := c.d.Feed()
-	if f == nil {
+	f, ok := c.d.backend.Feed()
+	if !ok {
 		return &errNoFeed
 	}
 	if refused := c.Readmit(r); refused != nil {
@@ -70,7 +73,7 @@ func (c *Client) beginWatch(r *Request, w *watch) *command.Reply {
 		return refused
 	}
 	if !w.resumes || w.after > f.Applied() {
-		if err := f.Freshen(c.ctx); err != nil {
+		if err := c.holdCutOff(f, f.Freshen(c.ctx)); err != nil {
 			return c.feedFailed(err)
 		}
 		applied := f.Applied()
@@ -107,7 +110,7 @@ func (c *Client) awaitEvents(r *Request, w *watch) (events []feed.Event, refused
 			}
 		}
 	}
-	if err := f.Current(c.ctx); err != nil {
+	if err := c.holdCutOff(f, f.Current(c.ctx)); err != nil {
 		return nil, c.feedFailed(err)
 	}
 	// This node may have caught up just now. An error here comes again with the next call.

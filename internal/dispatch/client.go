@@ -27,6 +27,9 @@ type Origin struct {
 	// until it takes a signal from woken, or until Interrupt is called; it may return earlier. If the
 	// client leaves meanwhile, Sleep calls Client.CutOff. If it returns false, it has not waited.
 	Sleep func(woken <-chan struct{}, deadline time.Time) bool
+	// Watch is called while a command is held. Until stop is called, the front end counts the
+	// command's memory, and calls Client.CutOff if the client leaves.
+	Watch func() (stop func())
 	// Interrupt is called after each signal for Sleep. It must not block.
 	Interrupt func()
 	// Refuses returns the reply to a command that the state of the connection forbids, or nil.
@@ -45,6 +48,9 @@ type Client struct {
 	Memory Account
 	// Writer, if not 0, marks the client's writes in the log; see command.Call.WrittenBy.
 	Writer uint64
+	// Quick says that the client can try another node. Without a leader, its commands are refused
+	// instead of held.
+	Quick bool
 
 	d    *Dispatcher
 	from Origin
@@ -56,21 +62,23 @@ type Client struct {
 	cut  context.CancelCauseFunc
 
 	woken wait.Signal   // see Wake
-	slept time.Duration // in Sleep, all together
+	slept time.Duration // in Sleep and in hold, all together
 
-	age       time.Duration // of the data of the last stale read, if ageKnown
-	ageKnown  bool
-	spent     time.Duration // in Run and Answer, all together
-	lastBatch int           // how many commands Run got last
-	broken    bool
-	levels    levelQuestions
-	reached   int // the cluster has this feature level at least
+	age         time.Duration // of the data of the last stale read, if ageKnown
+	ageKnown    bool
+	spent       time.Duration // in Run and Answer, all together
+	lastBatch   int           // how many commands Run got last
+	broken      bool
+	interrupted bool // see Interrupted
+	levels      levelQuestions
+	reached     int // the cluster has this feature level at least
 }
 
 // NewClient returns a client that has not logged in. The client's commands end when ctx ends. The
 // caller must call Look before Admit, and Close at the end.
 func (d *Dispatcher) NewClient(ctx context.Context, from Origin) *Client {
 	c := &Client{d: d, from: from, woken: wait.NewSignal(), Memory: Account{budget: &d.memory}}
+	ctx = wait.WithLeaderWait(ctx, d.cfg.LeaderWait)
 	c.port = context.WithValue(context.WithValue(ctx, plainAddrKey{}, from.PlainAddr), clientKey{}, c)
 	c.ctx, c.cut = context.WithCancelCause(c.port)
 	d.mu.Lock()

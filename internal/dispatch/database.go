@@ -19,7 +19,7 @@ func (r Request) DB() int { return r.call.DB }
 // checkDatabase refuses a request outside database 0 until the cluster has feature level 1. SELECT
 // itself always works, so a connection need not be made again when the level has risen.
 func (c *Client) checkDatabase(r Request) *command.Reply {
-	if r.call.DB == 0 || c.d.cfg.NeedLevel == nil {
+	if r.call.DB == 0 {
 		return nil
 	}
 	if err := c.needLevel(1); err != nil {

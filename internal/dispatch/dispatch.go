@@ -27,61 +27,26 @@
 // wait. Client.Sleep does that, and notices a client that leaves and a node that stops. Client.Wait
 // sleeps until a key changes. Count what is kept meanwhile in Client.Memory.
 //
-// The package starts no goroutine, except for that of its Hub. A Client belongs to one goroutine,
-// except where a method says otherwise.
+// # Without a leader
+//
+// The commands of a client are held, for Config.LeaderWait at most, unless the client is Quick
+// (hold.go). A front end needs no loop of its own for that.
+//
+// The package starts one goroutine for its Hub, and one for each command that is held. A Client
+// belongs to one goroutine, except where a method says otherwise.
 package dispatch
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
-
-// Backend answers what the dispatcher cannot answer by itself. Many clients call it at the same
-// time.
-type Backend interface {
-	Accounts
-	// Exec runs commands of class Read, ReadAll and Write in the given order, and returns one reply
-	// for each. If the replies are long, Exec may run only the first commands. Exec is then
-	// called again with the other commands, after the replies were sent. Exec may keep the calls
-	// and their arguments, because nobody changes them. The replies, and the values in them, must
-	// not change until they are written. The calls have passed command.Check.
-	Exec(ctx context.Context, calls []command.Call) []command.Reply
-	// ExecStale answers commands of the classes Read and ReadAll from this node's own data. If the
-	// data may be older than maxAge, it does what Exec does. A negative maxAge allows any age. If
-	// known is true, the data is not older than age.
-	ExecStale(ctx context.Context, calls []command.Call, maxAge time.Duration) (replies []command.Reply, age time.Duration, known bool)
-	// Server runs one command of class Server.
-	Server(ctx context.Context, call command.Call) command.Reply
-	// Role returns the node's role for HELLO: "master" or "replica".
-	Role() string
-	// LeaderElsewhere returns the client address of the leader, if another node leads and serves.
-	LeaderElsewhere(ctx context.Context) (addr string, elsewhere bool)
-}
-
-// Accounts knows the users and checks their passwords.
-type Accounts interface {
-	// Users returns the users that this node knows. If it returns the same pointer as before, no
-	// user has changed. Users must be fast, because each connection calls it after every read.
-	Users() *acl.Users
-	// UsersKnown reports whether Users is up to date. A node that was down, or whose disk is full,
-	// may have missed changes. UsersKnown waits a short time for them.
-	UsersKnown(ctx context.Context) bool
-	// Login checks a user's password. It returns the user, or nil if the login fails. It is slow
-	// after failures, and gives up when ctx ends. The result shows the user as it was when the
-	// check began.
-	Login(ctx context.Context, from net.Addr, user, password string) *acl.User
-}
 
 // Config says how to dispatch.
 type Config struct {
@@ -92,11 +57,8 @@ type Config struct {
 	MaxValueBytes int
 	// ClientMemory is how many bytes all clients may hold together; default 256 MiB.
 	ClientMemory int64
-	// NeedLevel returns why the cluster has not reached a feature level, or nil if it has. If the
-	// function is nil, commands are passed on whatever their level.
-	NeedLevel func(ctx context.Context, level int) error
-	// Feed returns the feed of the node's log. If the function is nil, nothing can wait for changes.
-	Feed func() *feed.Feed
+	// LeaderWait is how long commands are held while the cluster has no leader; 0 holds none.
+	LeaderWait time.Duration
 	// HoldTime is how long a pause can delay a command; default 1.5 s. Only tests change it.
 	HoldTime time.Duration
 
@@ -120,7 +82,7 @@ type Dispatcher struct {
 	monitors monitors
 	hub      *pubsub.Hub
 	waiting  waitQueues
-	blocked  atomic.Int64 // clients in Sleep
+	blocked  atomic.Int64 // clients that sleep or are held
 
 	lastRequest atomic.Pointer[string] // the latest command about the cluster's nodes, for Client.repeats
 
@@ -131,7 +93,7 @@ type Dispatcher struct {
 // New returns a dispatcher. It does not call the backend before the first client arrives.
 func New(cfg Config, b Backend) *Dispatcher {
 	cfg.Audit, cfg.HoldTime = cmp.Or(cfg.Audit, cfg.Logger), cmp.Or(cfg.HoldTime, holdTime)
-	cfg.ClientMemory = cmp.Or(cfg.ClientMemory, 256<<20)
+	cfg.ClientMemory, cfg.LeaderWait = cmp.Or(cfg.ClientMemory, 256<<20), min(cfg.LeaderWait, wait.Forever)
 	d := &Dispatcher{cfg: cfg, backend: b, failedLogins: cfg.Audit, stats: newStatistics(), clients: map[*Client]struct{}{}}
 	if cfg.Audit == cfg.Logger {
 		d.failedLogins = logging.Limit(cfg.Logger)
@@ -150,7 +112,7 @@ func (d *Dispatcher) Role() string { return d.backend.Role() }
 type Counters struct {
 	Evicted uint64 // clients closed because of ClientMemory
 	Memory  int64  // bytes of ClientMemory that are taken now
-	Blocked int    // clients in Sleep
+	Blocked int    // clients that sleep or are held
 	Errors  uint64 // error replies; ResetStats clears Errors, Hits and Misses
 	Hits    uint64 // keys that the commands with command.ReturnsValues have found
 	Misses  uint64 // keys that these commands have not found

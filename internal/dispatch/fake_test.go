@@ -102,7 +102,9 @@ func (b *fake) change(line string) {
 
 func words(line string) [][]byte { return bytes.Fields([]byte(line)) }
 
-func newDispatcher(cfg Config, b Backend) *Dispatcher {
+func newDispatcher(cfg Config, b Basic) *Dispatcher { return dispatcherOf(cfg, Adapt(b)) }
+
+func dispatcherOf(cfg Config, b Backend) *Dispatcher {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}

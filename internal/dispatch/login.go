@@ -82,7 +82,7 @@ func (c *Client) HasUser(name string) (exists, open bool) {
 
 // Reset brings the client back to its first state: it has not logged in, and has no name.
 func (c *Client) Reset() {
-	c.Name, c.Writer, c.ageKnown, c.db = "", 0, false, 0
+	c.Name, c.Writer, c.Quick, c.ageKnown, c.db = "", 0, false, false, 0
 	c.Memory.Keep.Store(false)
 	c.become("")
 }
@@ -145,10 +145,20 @@ func (c *Client) stillChecked(checked *acl.Users) bool { return c.who.users == c
 // Login checks a password. It returns nil, or the reply that says why the login failed. ACL LOG
 // shows the parameter by as the command. The client's earlier commands must have run.
 func (c *Client) Login(by, user, password string) *command.Reply {
+	arrived := time.Now()
 	ctx, cancel := context.WithTimeout(c.ctx, loginPatience)
 	sure := c.d.backend.UsersKnown(ctx)
 	cancel()
 	accepted := c.d.backend.Login(c.ctx, c.from.Addr, user, password)
+	if accepted == nil && !sure { // the user or the password may be new
+		tried := c.d.backend.Users()
+		if sure = c.hold(arrived, c.d.backend.UsersKnown); sure && (c.d.backend.Users() != tried || tried != c.who.users) {
+			accepted = c.d.backend.Login(c.ctx, c.from.Addr, user, password)
+		}
+		if !sure && c.closing() {
+			return &errStopping
+		}
+	}
 	if accepted == nil {
 		if c.ctx.Err() == nil { // otherwise the client is gone, and the password may have been right
 			c.note(c.d.failedLogins, "failed login", user)

@@ -13,7 +13,7 @@ import (
 
 // budget is the memory that the clients of a node may hold together: incomplete commands,
 // commands that wait, and unread replies. When half of it is taken, a client must read its replies
-// before the server reads more commands from it. When all of it is taken, the client that holds
+// before the server runs more commands of it. When all of it is taken, the client that holds
 // most is closed.
 type budget struct {
 	limit  atomic.Int64
@@ -47,6 +47,10 @@ func (a *Account) Take(n int64) {
 
 // Scarce reports whether clients must read their replies before more is queued for them.
 func (a *Account) Scarce() bool { return a.budget.taken.Load() > a.budget.limit.Load()/2 }
+
+// HasRoom reports whether the client may take n bytes that it could do without. An eighth of the
+// budget stays for what the clients need.
+func (a *Account) HasRoom(n int64) bool { return a.budget.taken.Load()+n <= a.budget.limit.Load()/8*7 }
 
 func (a *Account) change(n int64) (taken int64) {
 	a.mu.Lock()

@@ -32,10 +32,8 @@ func (c *Client) admitOnce(args [][]byte) (Request, *command.Reply) {
 	if spec := r.Spec(); !spec.Class.Data() && (spec.Carrier == nil || spec.Carrier.Class != command.Write) {
 		return Request{}, c.notOnData()
 	}
-	if c.d.cfg.NeedLevel != nil {
-		if err := c.needLevel(receipt.Level); err != nil {
-			return Request{}, command.LevelTooLow(once, err.Error())
-		}
+	if err := c.needLevel(receipt.Level); err != nil {
+		return Request{}, command.LevelTooLow(once, err.Error())
 	}
 	r.call, r.ticket = r.call.Once(ticket), ticket
 	return r, nil
@@ -46,10 +44,8 @@ func (c *Client) admitOnce(args [][]byte) (Request, *command.Reply) {
 func (c *Client) notOnData() *command.Reply {
 	ended, cancel := context.WithCancel(c.ctx)
 	cancel()
-	if c.d.cfg.NeedLevel != nil {
-		if err := c.d.cfg.NeedLevel(ended, receipt.Level); err != nil {
-			return command.LevelTooLow(once, err.Error())
-		}
+	if err := c.d.backend.NeedLevel(ended, receipt.Level); err != nil {
+		return command.LevelTooLow(once, err.Error())
 	}
 	return new(command.Err("NORECEIPT this command did not run: ONCE takes only EXEC and commands on data"))
 }

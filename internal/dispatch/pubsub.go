@@ -14,13 +14,14 @@ import (
 func (d *Dispatcher) newHub() *pubsub.Hub {
 	return pubsub.New(pubsub.Config{
 		Feed: func() pubsub.Feed {
-			if f := d.Feed(); f != nil {
+			if f, ok := d.backend.Feed(); ok {
 				return f
 			}
 			return nil
 		},
 		// A full table invalidates keys. With a larger share, it would get clients closed instead.
 		TableBytes: func() int64 { return d.memory.limit.Load() / 4 },
+		LeaderWait: d.cfg.LeaderWait,
 		Logger:     logging.Limit(d.cfg.Logger),
 	})
 }
@@ -38,9 +39,6 @@ func (d *Dispatcher) trackingSetting() describe.Param {
 func (c *Client) CheckListen(r Request) *command.Reply {
 	if !c.d.hub.Live() {
 		return &errNoFeed
-	}
-	if c.d.cfg.NeedLevel == nil {
-		return nil
 	}
 	if err := c.needLevel(1); err != nil {
 		return command.LevelTooLow(&command.Spec{Name: r.call.Spec.Name, Level: 1}, err.Error())

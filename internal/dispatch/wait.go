@@ -17,23 +17,21 @@ var (
 	errNoFeed   = command.Err("ERR this server has no log of changes")
 )
 
-// Feed returns the feed of the node's log, or nil if there is none.
+// Feed returns the feed of the node's log, or nil if the backend is from Adapt.
 func (d *Dispatcher) Feed() *feed.Feed {
-	if d.cfg.Feed == nil {
-		return nil
-	}
-	return d.cfg.Feed()
+	f, _ := d.backend.Feed()
+	return f
 }
 
-// Blocked returns how many clients are in Sleep.
+// Blocked returns how many clients sleep or are held.
 func (d *Dispatcher) Blocked() int { return int(d.blocked.Load()) }
 
 // Wait waits for an entry after a position that changes a key of the filter, at most until a
 // deadline; the zero time sets none. No entry up to quiet has changed such a key. If hit is true,
 // the next one has, or may have. If the wait ends for another reason, Wait returns the reply.
 func (c *Client) Wait(r *Request, filter *feed.Filter, after uint64, deadline time.Time) (quiet uint64, hit bool, refused *command.Reply) {
-	f := c.d.Feed()
-	if f == nil {
+	f, ok := c.d.backend.Feed()
+	if !ok {
 		return after, false, &errNoFeed
 	}
 	bytes := int64(filter.Bytes())
@@ -47,7 +45,7 @@ func (c *Client) Wait(r *Request, filter *feed.Filter, after uint64, deadline ti
 	switch {
 	case refused != nil:
 		return quiet, false, refused
-	case errors.As(err, new(*feed.TooOldError)):
+	case errors.As(err, new(*feed.TooOldError)), err != nil && c.holdCutOff(f, err) == nil:
 		return quiet, true, nil
 	case err != nil:
 		return quiet, false, c.feedFailed(err)
@@ -58,10 +56,10 @@ func (c *Client) Wait(r *Request, filter *feed.Filter, after uint64, deadline ti
 // feedFailed returns the reply for an error of the feed. Another node may not have that error.
 func (c *Client) feedFailed(err error) *command.Reply {
 	switch {
-	case errors.Is(err, feed.ErrCutOff):
-		return CutOff
 	case c.ctx.Err() != nil:
 		return &errGone
+	case errors.Is(err, feed.ErrCutOff):
+		return CutOff
 	}
 	return new(command.NotApplied(err.Error()))
 }

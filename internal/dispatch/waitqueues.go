@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/feed"
 )
 
 // waitQueues has, for each key, the commands that wait to take something from it, oldest first. Only the
@@ -29,9 +30,10 @@ type queueName struct{ key, queue string }
 
 // waiter is a command in its queues. A command that only reads stands in none.
 type waiter struct {
-	client    *Client
-	names     []queueName
-	positions []*list.Element // one for each name
+	client     *Client
+	leaderWait time.Duration // of the client
+	names      []queueName
+	positions  []*list.Element // one for each name
 
 	notified bool           // it should look at its keys again
 	behind   bool           // the waiter before it has just taken something
@@ -180,12 +182,20 @@ func (w *waiter) endLocked(reply *command.Reply) bool {
 	return true
 }
 
-// endAll ends all waits with one reply.
-func (qs *waitQueues) endAll(reply *command.Reply) {
+// endBehind ends with CutOff the waits for which an outage has lasted too long, in the queues in
+// which w is first.
+func (qs *waitQueues) endBehind(w *waiter, outage *feed.Outage) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	for _, w := range qs.waiters {
-		w.endLocked(reply)
+	for _, position := range w.positions {
+		if position.Prev() != nil {
+			continue
+		}
+		for next := position.Next(); next != nil; next = next.Next() {
+			if other := waiterAt(next); outage.TooLong(other.leaderWait) {
+				other.endLocked(CutOff)
+			}
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin"
 	"github.com/raftcask/raftcask/internal/server/executor"
@@ -17,6 +18,23 @@ type backend struct {
 	*executor.Executor
 	*accounts.Accounts
 	*admin.Commands
+	node *cluster.Node
+}
+
+func (b *backend) Feed() (*feed.Feed, bool) { return b.node.Group().Feed(), true }
+func (b *backend) Removed() bool            { return b.node.Removed() }
+
+func (b *backend) NeedLevel(ctx context.Context, level int) error {
+	return b.node.NeedLevel(ctx, level)
+}
+
+// LeaderTerm relies on invariant I9: a leader confirms nothing before an entry of its term is applied.
+func (b *backend) LeaderTerm(ctx context.Context) uint64 {
+	if b.node.Group().Feed().Freshen(ctx) != nil {
+		return 0
+	}
+	_, term := b.node.Group().Store().Applied()
+	return term
 }
 
 // clusterGroup adapts a *cluster.Group to the executor.

@@ -60,6 +60,9 @@ type Config struct {
 	MaxClients int
 	// ClientMemory is how many bytes all clients may hold together; see DefaultClientMemory.
 	ClientMemory int64
+	// LeaderWait is how long the commands of plain clients are held while the cluster has no leader.
+	// Zero holds none.
+	LeaderWait time.Duration
 
 	// AuditLog names the file that records, in JSON lines, who has changed what, and which logins
 	// have failed. If AuditLog is empty, Logger gets these events.

@@ -47,7 +47,6 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/eval"
-	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin"
@@ -195,9 +194,8 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	}
 	secure := s.clientTLS.config()
 	s.dispatcher = dispatch.New(dispatch.Config{
-		Feed:      func() *feed.Feed { return s.node.Load().Group().Feed() },
-		NeedLevel: func(ctx context.Context, level int) error { return s.node.Load().NeedLevel(ctx, level) },
-		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
+		LeaderWait: s.cfg.LeaderWait,
+		LocalOnly:  !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
 	}, &s.backend)
 	s.resp, err = resp.ListenWith(resp.Config{
 		Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, Logger: s.log,
@@ -295,6 +293,7 @@ func (s *Server) openNode(ctx context.Context) error {
 		return err
 	}
 	s.node.Store(node)
+	s.backend.node = node
 	s.secrets.UseGossip(node.UseGossipKeys)
 	s.left = node.Left()
 	s.view = view.Watch(node, s.log, s.cfg.ID)

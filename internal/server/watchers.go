@@ -25,6 +25,7 @@ func (s *Server) mayWatch(r *nethttp.Request) bool {
 	}
 	client := s.dispatcher.NewClient(r.Context(), dispatch.Origin{Addr: from, Port: "HTTP"})
 	defer client.Close()
+	client.Quick = true
 	client.Look()
 	if _, stranger := client.Stranger(); !stranger {
 		return true // "default" needs no password, and the node lets everybody in

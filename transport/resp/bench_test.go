@@ -62,7 +62,7 @@ func BenchmarkSession(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer null.Close()
-			srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), backend), nil)
+			srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatch.Adapt(backend)), nil)
 			c := newSession(srv, discardConn{farAway{}, null}, 1)
 			input := pipelineOf(name)
 			b.ReportAllocs()

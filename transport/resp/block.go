@@ -27,6 +27,9 @@ func (c *session) await(r dispatch.Request) {
 	mode.Stale = mode.Stale && !c.tx.watches()
 	reply := c.client.Await(r, mode)
 	c.quit = c.quit || c.client.Broken()
+	if c.client.Interrupted() {
+		c.drop()
+	}
 	if command.IsNotApplied(&reply) && !c.independent {
 		c.refusal, c.refusedAt = &reply, time.Now()
 	}

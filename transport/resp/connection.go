@@ -89,6 +89,7 @@ func (c *session) connection(r dispatch.Request) {
 	case "echo":
 		c.reply(command.Bulk(args[1]))
 	case "hello":
+		c.noticeSDK()
 		c.hello(args)
 	case "auth":
 		c.reply(c.auth(args))
@@ -101,6 +102,7 @@ func (c *session) connection(r dispatch.Request) {
 		c.nowhere, c.mute, c.skip = false, false, 0
 		c.independent, c.wantsFarewell = false, false
 		c.listener.Reset()
+		c.listener.Quick.Store(false)
 		c.caching = caching{}
 		_, dropped, _ := c.conn.takeMessages()
 		c.client.Memory.Take(-dropped)

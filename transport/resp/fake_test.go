@@ -119,7 +119,7 @@ func startHolding(t testing.TB, cfg Config, b Backend, hold time.Duration) *Serv
 	}
 	shared := cfg.forDispatcher()
 	shared.HoldTime = hold
-	srv, err := ListenWith(cfg, dispatch.New(shared, b))
+	srv, err := ListenWith(cfg, dispatch.New(shared, dispatch.Adapt(b)))
 	if err != nil {
 		t.Fatal(err)
 	}

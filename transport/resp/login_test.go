@@ -338,7 +338,7 @@ func FuzzStranger(f *testing.F) {
 	const password = "secret"
 	b := newWithUsers(password)
 	cfg := Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults()
-	srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), b), nil)
+	srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatch.Adapt(b)), nil)
 	f.Fuzz(func(t *testing.T, input []byte) {
 		if bytes.Contains(input, []byte(password)) {
 			return

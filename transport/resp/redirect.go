@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/raftcask/raftcask/command"
@@ -22,8 +23,27 @@ func (c *session) capabilities(names [][]byte) {
 			c.mode.Redirect = true
 		case command.IsWord(name, "FAREWELL"):
 			c.wantsFarewell = true
+			c.beQuick()
 		case command.IsWord(name, "INDEPENDENT"):
 			c.independent = true
 		}
+	}
+}
+
+// beQuick makes the node refuse the client's commands instead of holding them.
+func (c *session) beQuick() {
+	c.client.Quick = true
+	c.listener.Quick.Store(true)
+}
+
+// sdkGreeting is a part of what the Go SDK of every release since 0.2 sends together with HELLO.
+var sdkGreeting = []byte("$6\r\nCLIENT\r\n$4\r\nCAPA\r\n$8\r\nFAREWELL\r\n")
+
+// noticeSDK looks for CLIENT CAPA FAREWELL behind a HELLO. The SDK's login must not be held, and its
+// user may have no right to that command.
+func (c *session) noticeSDK() {
+	const greetingBytes = 128
+	if next := c.parser.Unparsed(); bytes.Contains(next[:min(len(next), greetingBytes)], sdkGreeting) {
+		c.beQuick()
 	}
 }

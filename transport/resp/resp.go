@@ -22,8 +22,8 @@
 // The memory for a command grows with the bytes that have arrived, not with the lengths that the
 // client announces. A value over the limit is refused, and the connection stays open. After a
 // length over 64 MiB, or anything else that breaks the protocol, the client gets an error and is
-// disconnected. If a client leaves MaxPendingBytes of replies unread, the server reads no more
-// commands from it, and disconnects it if it reads nothing for WriteTimeout. All clients share one
+// disconnected. If a client leaves MaxPendingBytes of replies unread, the server runs no more
+// commands of it, but goes on reading them (ahead.go); see also WriteTimeout. All clients share one
 // memory budget (session.weigh). A client that has not logged in may send only short commands, and
 // is disconnected after 10 s (login.go). A panic closes only the connection on which it happened.
 //
@@ -45,7 +45,7 @@ import (
 // Backend answers what a session cannot answer by itself. Many sessions call it at the same time.
 // Besides the methods of Accounts it has Exec and ExecStale for commands on data, Server for
 // commands about the node, Role and LeaderElsewhere.
-type Backend = dispatch.Backend
+type Backend = dispatch.Basic
 
 // Accounts knows the users and checks their passwords.
 type Accounts = dispatch.Accounts
@@ -83,15 +83,14 @@ type Config struct {
 	// MaxValueBytes needs more.
 	MaxCommandBytes int
 
-	// MaxPendingBytes limits the unread replies of a client. At the limit, the server reads no more
-	// commands from the client. Default 32 MiB, because many clients send a whole pipeline before
-	// they read.
+	// MaxPendingBytes limits the unread replies of a client. At the limit, the server runs no more
+	// commands of the client, and keeps its input within ClientMemory. Default 32 MiB.
 	MaxPendingBytes int
 	// ClientMemory is what all clients may hold together: incomplete commands, commands that wait,
 	// and unread replies. If they hold more, the client that holds most is closed. Default 256 MiB.
 	ClientMemory int64
 	// WriteTimeout is the time after which a client is disconnected if it reads none of its waiting
-	// replies. Default 30 s.
+	// replies. Default: a minute, but only if more than 8 MiB wait or ClientMemory is half taken.
 	WriteTimeout time.Duration
 	// DrainTimeout is how long Close waits before it cancels running commands. Default 10 s.
 	DrainTimeout time.Duration
@@ -105,7 +104,9 @@ type Config struct {
 const (
 	defaultMaxCommandBytes = 32 << 20
 	defaultMaxPendingBytes = 32 << 20
-	defaultWriteTimeout    = 30 * time.Second
+	defaultWriteTimeout    = time.Minute
+	// sparedBytes and defaultWriteTimeout are the soft limit that Redis has for subscribers.
+	sparedBytes = 8 << 20
 )
 
 func (c Config) withDefaults() Config {

@@ -43,6 +43,7 @@ type Server struct {
 	running      sync.WaitGroup // sessions, refusals and watch
 	leaveTime    time.Duration  // the constant leaveTime; tests change it
 	strangerTime time.Duration  // the constant strangerTime; tests change it
+	sparedBytes  int            // see wire.Writer.Spared
 	refusing     chan struct{}  // one element for each running goroutine of refuse
 
 	mu       sync.Mutex // guards what follows
@@ -64,13 +65,13 @@ var ErrPlainAddr = errors.New("listen for Redis clients without TLS")
 
 // Listen opens the port. Nothing is accepted before Serve.
 func Listen(cfg Config, b Backend) (*Server, error) {
-	cfg = cfg.withDefaults()
-	return ListenWith(cfg, dispatch.New(cfg.forDispatcher(), b))
+	return ListenWith(cfg, dispatch.New(cfg.withDefaults().forDispatcher(), dispatch.Adapt(b)))
 }
 
 // ListenWith is Listen for a node whose front ends share a dispatcher. The dispatcher has its own
 // values in place of LocalOnly, ClientMemory and Audit.
 func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
+	ownTimeout := cfg.WriteTimeout != 0
 	cfg = cfg.withDefaults()
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive} // TCP_NODELAY is Go's default
 	ln, err := lc.Listen(context.Background(), "tcp", cfg.Addr)
@@ -82,6 +83,9 @@ func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
 		ln = tls.NewListener(ln, cfg.TLS)
 	}
 	s := newServer(cfg, d, ln)
+	if !ownTimeout {
+		s.sparedBytes = sparedBytes
+	}
 	if cfg.PlainAddr != "" {
 		if s.plain, err = lc.Listen(context.Background(), "tcp", cfg.PlainAddr); err != nil {
 			return nil, errors.Join(fmt.Errorf("%w: %w", ErrPlainAddr, err), ln.Close())

@@ -452,7 +452,7 @@ func TestAcceptGoesOnAfterPassingErrors(t *testing.T) {
 		broken := &brokenListener{Listener: ln, err: c.err}
 		broken.failures.Store(3)
 		cfg := Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults()
-		srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), newFake()), broken)
+		srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatch.Adapt(newFake())), broken)
 		done := make(chan error, 1)
 		go func() { done <- srv.Serve() }()
 		if c.stop {

@@ -47,12 +47,13 @@ type session struct {
 	batch   batch
 	weighed int64 // what the method weigh has added to the client's memory
 
-	proto  int   // 2 or 3, for the next reply that is rendered
-	quit   bool  // the session parses no more commands
-	failed error // why the session must end, such as a protocol error
+	proto   int   // 2 or 3, for the next reply that is rendered
+	quit    bool  // the session parses no more commands
+	dropped bool  // the session sends no more replies; see drop
+	failed  error // why the session must end, such as a protocol error
 
 	wantsFarewell bool      // the client accepts the farewell at any time; see leave
-	leaveBy       time.Time // not zero: the server closes, and nothing is executed any more
+	leaveBy       time.Time // not zero: the server closes; see leave
 
 	mode      dispatch.Mode
 	tx        transaction
@@ -118,7 +119,7 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 	from := dispatch.Origin{
 		Addr: conn.RemoteAddr(), Local: Local(conn.RemoteAddr().String(), conn.LocalAddr().String()), Certified: secure && srv.cfg.Certified,
 		Closing: srv.open.Done(), Disconnect: c.conn.disconnect, Refuses: c.refuses, Changed: c.userChanged,
-		Sleep: c.sleep, Interrupt: c.conn.interrupt,
+		Sleep: c.sleep, Interrupt: c.conn.interrupt, Watch: c.watchHeld,
 		Describe: func() (string, bool) {
 			return strings.TrimSuffix(c.describe(time.Now(), maxLoggedName), "\n"), c.tx.open
 		},
@@ -160,10 +161,10 @@ func (c *session) run() {
 		linger(c.srv.open, c.conn.Conn, time.Now().Add(lingerTime))
 	case err != nil:
 		c.srv.strangerLog.Debug("a Redis client was lost", "client", c.conn.RemoteAddr(), "error", err)
-	case c.quit:
-		linger(c.srv.open, c.conn.Conn, time.Now().Add(lingerTime))
 	case !c.leaveBy.IsZero():
 		linger(c.srv.ctx, c.conn.Conn, c.leaveBy)
+	case c.quit:
+		linger(c.srv.open, c.conn.Conn, time.Now().Add(lingerTime))
 	}
 }
 
@@ -325,7 +326,7 @@ func (c *session) command(args [][]byte) {
 		c.quit = true
 		return
 	}
-	if !c.leaveBy.IsZero() {
+	if !c.leaveBy.IsZero() && c.client.Quick {
 		c.refuse(final(farewell, &c.tx))
 		return
 	}
@@ -401,6 +402,9 @@ func (c *session) route(r dispatch.Request) {
 		return
 	}
 	c.settle() // the commands before this one must run first
+	if c.dropped {
+		return
+	}
 	if spec.Name == "raftcask|read" && c.tx.watches() {
 		c.reply(errStaleWatch)
 		return
@@ -408,6 +412,9 @@ func (c *session) route(r dispatch.Request) {
 	c.weigh(argBytes(r.Args()))
 	reply := c.client.Answer(r)
 	c.quit = c.quit || c.client.Broken()
+	if c.client.Interrupted() {
+		c.drop()
+	}
 	if command.IsNotApplied(&reply) && !c.independent && !c.tx.open { // it holds for the rest of the pipeline; see exec
 		c.refusal, c.refusedAt = &reply, time.Now()
 	}
@@ -447,6 +454,9 @@ func (c *session) settle() {
 	}
 	for _, d := range c.batch.order {
 		if d != nil {
+			if c.drops(&d.reply) {
+				break
+			}
 			if d.proto != 0 {
 				c.proto = d.proto
 			}
@@ -460,6 +470,9 @@ func (c *session) settle() {
 			}
 			c.lookAgain()
 			run()
+		}
+		if c.drops(&replies[0]) {
+			break
 		}
 		c.say(&replies[0])
 		replies = replies[1:]
@@ -502,6 +515,9 @@ func elements(r *command.Reply) int {
 // arrived, or begun to arrive, when the refusal is sent. A client may send an endless stream, so
 // the refusal does not apply to what is read after refusalTime.
 func (c *session) exec(calls *dispatch.Batch) []command.Reply {
+	if c.dropped {
+		return calls.Refuse(farewell)
+	}
 	if c.refusal != nil {
 		return calls.Refuse(*c.refusal)
 	}
@@ -521,11 +537,16 @@ func (c *session) exec(calls *dispatch.Batch) []command.Reply {
 // count as 0.
 const weighStep = 64 << 10
 
-// weigh counts what the session holds now: the parser's memory, commands that run, a queued
-// transaction, the client's names, replies that are not rendered, and so many bytes more. If the
-// client is closed for that, weigh sets quit.
+// held returns the memory of the parser, the commands that run, a queued transaction, the client's
+// names, and the replies that are not rendered.
+func (c *session) held() int {
+	return c.parser.Held() + c.batch.bytes + c.tx.held() + c.collected + c.profile.held()
+}
+
+// weigh counts what the session holds now, and so many bytes more. If the client is closed for
+// that, weigh sets quit.
 func (c *session) weigh(more int) {
-	now := int64(c.parser.Held()+c.batch.bytes+c.tx.held()+c.collected+c.profile.held()+more) / weighStep * weighStep
+	now := int64(c.held()+more) / weighStep * weighStep
 	if now != c.weighed {
 		c.client.Memory.Take(now - c.weighed)
 		c.quit = c.quit || now > c.weighed && c.client.Memory.Closed()

@@ -3,7 +3,6 @@ package resp
 import (
 	"errors"
 	"os"
-	"slices"
 	"time"
 )
 
@@ -20,7 +19,7 @@ func (c *session) sleep(woken <-chan struct{}, deadline time.Time) (listened boo
 		c.hangUp()
 		return true
 	}
-	if len(c.conn.ahead) >= maxAheadBytes {
+	if c.conn.ahead.bytes >= maxAheadBytes {
 		return false
 	}
 	err := c.conn.listen(woken, deadline)
@@ -52,16 +51,7 @@ func (s *socket) listen(woken <-chan struct{}, deadline time.Time) error {
 		return nil
 	default:
 	}
-	room := s.ahead[len(s.ahead):cap(s.ahead)]
-	if len(room) == 0 {
-		room = s.first[:]
-	}
-	n, err := s.Conn.Read(room)
-	if n > 0 {
-		before := cap(s.ahead)
-		s.ahead = slices.Grow(append(s.ahead, room[:n]...), 4<<10)
-		s.client.Memory.Take(int64(cap(s.ahead) - before))
-	}
+	err := s.readMore()
 	select {
 	case <-woken:
 	default:
@@ -82,17 +72,4 @@ func (s *socket) interrupt() {
 	if s.listening {
 		_ = s.SetReadDeadline(past) // fails only on a closed connection
 	}
-}
-
-// Read returns first what listen has read.
-func (s *socket) Read(p []byte) (int, error) {
-	if len(s.ahead) == 0 {
-		return s.Conn.Read(p)
-	}
-	n, before := copy(p, s.ahead), cap(s.ahead)
-	if s.ahead = s.ahead[n:]; len(s.ahead) == 0 {
-		s.ahead = nil
-	}
-	s.client.Memory.Take(int64(cap(s.ahead) - before))
-	return n, nil
 }

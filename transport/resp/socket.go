@@ -17,8 +17,7 @@ type socket struct {
 	net.Conn
 	client *dispatch.Client
 	armed  bool    // a read deadline is set; owned by the session
-	ahead  []byte  // input that came while a command waited (sleep.go); owned by the session
-	first  [1]byte // for the first byte of that input, because mostly none comes
+	ahead  backlog // owned by the session, or by the goroutine of readAhead
 
 	mu        sync.Mutex      // guards the fields below
 	closing   bool            // wake was called: readUntil returns errClosing

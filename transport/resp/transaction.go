@@ -207,7 +207,9 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 			return
 		}
 		call.Ticket(exec)
-		reply = c.exec(&call)[0]
+		if reply = c.exec(&call)[0]; c.drops(&reply) {
+			return
+		}
 	}
 	if reply.Kind() != command.KindArray || len(reply.Elems()) != len(data) { // ONCE may repeat the reply to another command
 		c.reply(final(reply, tx))

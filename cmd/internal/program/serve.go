@@ -99,6 +99,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 			DataDir: "raftcask-data", Resp: server.Address{Bind: "127.0.0.1:7379"}, HTTP: server.Address{Bind: "127.0.0.1:8379"},
 			Peer: server.Address{Bind: "127.0.0.1:9379"}, Gossip: server.Address{Bind: "127.0.0.1:10379"},
 			MaxClients: 10000, ClientMemory: server.DefaultClientMemory(), ScriptTime: 500 * time.Millisecond, ScriptBytes: server.DefaultScriptMemory(),
+			LeaderWait: 15 * time.Second,
 			Config: cluster.Config{
 				Voters: 5, Timing: cluster.Timing{Replace: 10 * time.Minute}, Limits: cluster.Limits{SnapshotBytes: 256 * mib, TrailingBytes: 128 * mib},
 			},
@@ -142,6 +143,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.Path(&o.pki.CA), "peer-ca", "`file` with the authority that signed the certificates of the other nodes")
 	f.Var(cli.Count(&o.MaxClients, 1, 1000000), "max-clients", "connections on the RESP port, and as many for the HTTP API")
 	f.Var(cli.Size(&o.ClientMemory, 64*mib, 1024*gib), "client-memory", "memory for the input and the unread replies of all clients; beyond it, the client that holds most is closed")
+	f.Var(cli.WaitTime(&o.LeaderWait), "leader-wait", "how long commands wait while the cluster has no leader, before they are refused; 0 refuses them at once, and forever never does")
 	f.Var(cli.Duration(&o.ScriptTime), "script-time", "how long one Lua script may run; other writes wait meanwhile")
 	f.Var(cli.Size(&o.ScriptBytes, 1*mib, 1*gib), "script-memory", "approximate memory that one Lua script may take")
 	f.Var(cli.Size(&o.Engine.SegmentBytes, 1*mib, 1*gib), "segment-bytes", "size of the store's files")

@@ -14,7 +14,8 @@
 // # A node that is cut off must not look quiet
 //
 // While anybody waits, the feed asks twice a second whether this node has all acknowledged writes.
-// After two seconds without a yes, it ends all waits with ErrCutOff.
+// After two seconds without a yes, it ends all waits with ErrCutOff. Outage says how long a reader
+// then goes on.
 //
 // # Cost
 //

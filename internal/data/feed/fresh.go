@@ -86,3 +86,28 @@ func (f *Feed) keepFresh(ctx context.Context) {
 		f.cache.clear()
 	}
 }
+
+// Patience is how long a reader goes on after ErrCutOff, at least. An election is over long before.
+const Patience = 3 * time.Second
+
+// Outage is the time for which a reader has not reached the cluster. It has the rule for when the
+// reader gives up. The zero value means that all is well.
+type Outage struct{ since time.Time }
+
+// Begin notes a failure. It does nothing if the outage has begun already.
+func (o *Outage) Begin() {
+	if !o.Begun() {
+		o.since = time.Now()
+	}
+}
+
+// End notes that the reader has reached the cluster.
+func (o *Outage) End() { o.since = time.Time{} }
+
+// Begun reports whether there is an outage.
+func (o *Outage) Begun() bool { return !o.since.IsZero() }
+
+// TooLong reports whether a reader must give up whose client waits that long for a leader.
+func (o *Outage) TooLong(leaderWait time.Duration) bool {
+	return o.Begun() && time.Since(o.since) > max(Patience, leaderWait)
+}

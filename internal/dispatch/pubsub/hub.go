@@ -55,12 +55,11 @@ type Config struct {
 	Feed func() Feed
 	// TableBytes returns how much memory the tracked keys of all clients may take.
 	TableBytes func() int64
+	// LeaderWait is how long subscribers stay connected while the node is cut off; see feed.Outage.
+	// They lose nothing by waiting, but would by a reconnection. It may be 0.
+	LeaderWait time.Duration
 	Logger     *slog.Logger
 }
-
-// patience is how long listeners stay connected after the feed has reported that the node is cut
-// off. They lose nothing by waiting for a slow election, but would by a reconnection.
-const patience = 3 * time.Second
 
 // Hub has the subscriptions and the tracked keys of one node. Its methods are safe for concurrent
 // use.
@@ -188,13 +187,11 @@ func (h *Hub) follow(ctx context.Context, f Feed, at uint64) {
 			h.during(ctx, func() { h.deliverLocked(e, notes) })
 		case errors.Is(err, feed.ErrCutOff):
 			h.during(ctx, h.invalidateAllLocked)
-			if !regains(ctx, f) {
-				h.during(ctx, func() { h.dropAllLocked(&h.stats.CutOff, err) })
-			}
+			h.outlast(ctx, f)
 		default:
 			h.during(ctx, func() {
 				at = f.Applied() // with the lock held, so that no subscription begins before it unnoticed
-				h.dropAllLocked(&h.stats.Gap, err)
+				h.dropLocked(&h.stats.Gap, err, func(*Listener) bool { return true })
 				h.advanceLocked(at)
 			})
 			wait.For(ctx, retryPause)
@@ -205,16 +202,27 @@ func (h *Hub) follow(ctx context.Context, f Feed, at uint64) {
 // retryPause keeps the hub from spinning while the feed fails at once.
 const retryPause = 50 * time.Millisecond
 
-// regains reports whether the node hears from its cluster again in time.
-func regains(ctx context.Context, f Feed) bool {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	for f.Freshen(ctx) != nil {
-		if !wait.For(ctx, retryPause) {
-			return false
+// askTime limits one question to the cluster during an outage.
+const askTime = 250 * time.Millisecond
+
+// outlast returns when the node hears from its cluster again, or nobody waits for that any more. A
+// tracking client does not wait for a leader, because nobody tells it what to drop from its cache.
+func (h *Hub) outlast(ctx context.Context, f Feed) {
+	var outage feed.Outage
+	for outage.Begin(); !outage.TooLong(h.cfg.LeaderWait); {
+		limited, cancel := context.WithTimeout(ctx, askTime)
+		err := f.Freshen(limited)
+		cancel()
+		if err == nil || !wait.For(ctx, retryPause) {
+			return
+		}
+		if outage.TooLong(0) {
+			h.during(ctx, func() {
+				h.dropLocked(&h.stats.CutOff, feed.ErrCutOff, func(l *Listener) bool { return l.tracking != nil || l.Quick.Load() })
+			})
 		}
 	}
-	return true
+	h.during(ctx, func() { h.dropLocked(&h.stats.CutOff, feed.ErrCutOff, func(*Listener) bool { return true }) })
 }
 
 // during calls fn with the lock held, and then wakes the listeners that got something. It does
@@ -265,10 +273,13 @@ func (h *Hub) advanceLocked(at uint64) {
 	}
 }
 
-// dropAllLocked disconnects all who depend on the feed.
-func (h *Hub) dropAllLocked(counter *uint64, why error) {
+// dropLocked disconnects some of those who depend on the feed.
+func (h *Hub) dropLocked(counter *uint64, why error, which func(*Listener) bool) {
 	before := *counter
 	for l := range h.followers {
+		if !which(l) {
+			continue
+		}
 		if l.tracking != nil { // the cache belongs to the client that gets the invalidations
 			cmp.Or(l.tracking.Redirect, l).dropLocked(counter)
 		}

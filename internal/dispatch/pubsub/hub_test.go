@@ -225,8 +225,8 @@ func TestNobodyIsLeftWithAGap(t *testing.T) {
 		cut   bool
 	}{
 		"the log has lost entries": {&feed.TooOldError{Oldest: 9}, time.Second, true},
-		"the node is cut off":      {feed.ErrCutOff, patience + time.Second, true},
-		"an election is slow":      {feed.ErrCutOff, patience / 2, false},
+		"the node is cut off":      {feed.ErrCutOff, feed.Patience + time.Second, true},
+		"an election is slow":      {feed.ErrCutOff, feed.Patience / 2, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withHub(t, func(t *testing.T, f *fakeFeed, connect func() *conn) {

@@ -2,6 +2,7 @@ package pubsub
 
 import (
 	"sync"
+	"sync/atomic"
 	"unsafe"
 )
 
@@ -53,6 +54,8 @@ type Listener struct {
 	owner Owner
 	// Unlisted keeps the listener from getting announcements. The owner sets it at the beginning.
 	Unlisted bool
+	// Quick keeps the listener from waiting for a leader; see Config.LeaderWait.
+	Quick atomic.Bool
 
 	// The owner changes these with the hub's lock held, and may read them without it.
 	subscriptions [Shard + 1]map[string]bool // true: it gets messages from the log

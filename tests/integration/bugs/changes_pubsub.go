@@ -12,7 +12,7 @@ var pubsubChanges = []change{
 	}},
 	// Listeners stay connected although entries have left the log before the hub has read them.
 	{"silent-gap", "internal/dispatch/pubsub TestNobodyIsLeftWithAGap", `wrong listeners are disconnected`, edits{
-		{"internal/dispatch/pubsub/hub.go", `h.dropAllLocked(&h.stats.Gap, err)`, ``},
+		{"internal/dispatch/pubsub/hub.go", `h.dropLocked(&h.stats.Gap, err, func(*Listener) bool { return true })`, ``},
 	}},
 	// A full table forgets a key, and the client keeps its value for ever.
 	{"tracking-forgets-silently", "internal/dispatch/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{

@@ -47,6 +47,10 @@ func NewNode(t testing.TB, dir, id string, flags ...string) *Node {
 	}
 }
 
+// quickRefusals spares the tests the wait for a refusal, unless Flags has --leader-wait. It is a
+// variable, because earlier releases ignore that, but would refuse the flag.
+const quickRefusals = "RAFTCASK_LEADER_WAIT=0"
+
 // Command returns the node's command line.
 func (n *Node) Command() *exec.Cmd {
 	args := []string{
@@ -55,10 +59,12 @@ func (n *Node) Command() *exec.Cmd {
 	}
 	args = append(args, n.Flags...)
 	if n.Machine != nil {
-		return n.Machine.command(args)
+		cmd := n.Machine.command(args)
+		cmd.Env = append(cmd.Environ(), quickRefusals)
+		return cmd
 	}
 	cmd := exec.Command(cmp.Or(n.Program, binary), args...)
-	cmd.Env = append(os.Environ(), n.Env...)
+	cmd.Env = append(append(os.Environ(), quickRefusals), n.Env...)
 	return cmd
 }
 

@@ -164,6 +164,9 @@ func (p *Parser) Large() bool { return len(p.buf) > minBuffer }
 // Midway reports whether a command has begun and more of it must arrive.
 func (p *Parser) Midway() bool { return p.left > 0 || p.r < p.w }
 
+// Unparsed returns the input that Next has not looked at yet. The caller must not keep it.
+func (p *Parser) Unparsed() []byte { return p.buf[p.r:p.w] }
+
 // Rest releases the memory that an idle connection does not need.
 func (p *Parser) Rest() {
 	if p.w-p.r < minBuffer {

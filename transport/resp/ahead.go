@@ -1,0 +1,139 @@
+package resp
+
+// This file reads a client's input while its session cannot parse it: because a command waits or is
+// held, or because the client does not read its replies.
+
+import (
+	"errors"
+	"os"
+	"time"
+)
+
+// The input is kept in chunks of about the size of what came before, within these limits.
+const (
+	minChunkBytes = 4 << 10
+	maxChunkBytes = 256 << 10
+)
+
+// backlog is input that the parser has not got yet. It counts in the client's memory.
+type backlog struct {
+	chunks [][]byte // none is empty
+	bytes  int
+	first  [1]byte // for the first byte of a chunk, because mostly none comes
+}
+
+// readMore reads once, and keeps the input for Read.
+func (s *socket) readMore() error {
+	a := &s.ahead
+	if last := len(a.chunks) - 1; last >= 0 && len(a.chunks[last]) < cap(a.chunks[last]) {
+		chunk := a.chunks[last]
+		n, err := s.Conn.Read(chunk[len(chunk):cap(chunk)])
+		a.chunks[last], a.bytes = chunk[:len(chunk)+n], a.bytes+n
+		return err
+	}
+	n, err := s.Conn.Read(a.first[:])
+	if n > 0 {
+		chunk := append(make([]byte, 0, min(max(a.bytes, minChunkBytes), maxChunkBytes)), a.first[0])
+		a.chunks, a.bytes = append(a.chunks, chunk), a.bytes+1
+		s.client.Memory.Take(int64(cap(chunk)))
+	}
+	return err
+}
+
+// Read returns first what readMore has read.
+func (s *socket) Read(p []byte) (int, error) {
+	a := &s.ahead
+	if a.bytes == 0 {
+		return s.Conn.Read(p)
+	}
+	n := copy(p, a.chunks[0])
+	freed := n
+	if a.chunks[0], a.bytes = a.chunks[0][n:], a.bytes-n; len(a.chunks[0]) == 0 {
+		freed += cap(a.chunks[0])
+		if a.chunks[0], a.chunks = nil, a.chunks[1:]; a.bytes == 0 {
+			a.chunks = nil
+		}
+	}
+	s.client.Memory.Take(-int64(freed))
+	return n, nil
+}
+
+// roomPause is the pause before readAhead looks again whether the clients' memory has room.
+const roomPause = 50 * time.Millisecond
+
+// readAhead starts a goroutine that reads, after a delay, as far as the clients' memory has room. It
+// calls heard after each read, with the error if the input has ended. The session must not read
+// before it has called stop.
+func (s *socket) readAhead(delay time.Duration, heard func(end error)) (stop func()) {
+	stopped, done := make(chan struct{}), make(chan struct{})
+	timer := time.AfterFunc(delay, func() {
+		defer close(done)
+		for s.resume(stopped) {
+			if s.ahead.bytes > 0 && !s.client.Memory.HasRoom(maxChunkBytes) {
+				select {
+				case <-stopped:
+				case <-time.After(roomPause):
+				}
+			} else if err := s.readMore(); !errors.Is(err, os.ErrDeadlineExceeded) {
+				if heard(err); err != nil {
+					return
+				}
+			}
+		}
+	})
+	return func() {
+		if timer.Stop() {
+			return
+		}
+		s.mu.Lock()
+		close(stopped)
+		_ = s.SetReadDeadline(past) // fails only on a closed connection
+		s.mu.Unlock()
+		<-done
+		s.armed = true
+	}
+}
+
+// resume removes the deadline that wake or nudge may have set, unless stopped is closed. The session
+// learns of both in its next call of readUntil.
+func (s *socket) resume(stopped <-chan struct{}) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case <-stopped:
+		return false
+	default:
+	}
+	s.patient = true
+	_ = s.SetReadDeadline(time.Time{}) // the read fails too
+	return true
+}
+
+// watchHeld implements dispatch.Origin.Watch.
+func (c *session) watchHeld() (stop func()) {
+	rest := max(int64(c.held())-c.weighed, 0) // thousands of small commands may be held
+	c.client.Memory.Take(rest)
+	stopReading := c.conn.readAhead(0, func(end error) {
+		if end != nil {
+			c.client.CutOff()
+		}
+	})
+	return func() {
+		stopReading()
+		c.client.Memory.Take(-rest)
+		c.quit = c.quit || c.client.Context().Err() != nil
+	}
+}
+
+// stallTime is how long a client with a full queue of replies must leave them unread before the
+// session reads ahead. A client that reads while it writes is only slowed down, at no cost.
+const stallTime = 100 * time.Millisecond
+
+// stalled is wire.Writer.Stalled. Most libraries write a whole pipeline before they read its first
+// reply, so both sides would wait for each other if nobody read.
+func (c *session) stalled(alive func()) (over func()) {
+	if c.stranger.Load() {
+		return func() {}
+	}
+	return c.conn.readAhead(stallTime, func(error) { alive() })
+}
