@@ -91,7 +91,7 @@ func (c *Call) EffectBytes(present func(key []byte) int) int {
 		}
 	}
 	switch c.Spec.Group {
-	case "sorted-set": // each member is stored twice
+	case "sorted-set", "geo": // each member is stored twice
 		return 2*(n+leafBytes) + value
 	case "list", "hash", "set", "stream":
 		return n + leafBytes + value

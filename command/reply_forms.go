@@ -16,12 +16,13 @@ import (
 type form uint8
 
 const (
-	formPlain  form = iota
-	formSet         // Strings: a set
-	formMap         // Strings: a map; keys and values alternate
-	formPairs       // Strings: an array of two-element arrays
-	formScores      // Strings: like formPairs, and each second element is a double
-	formNamed       // an Array of two-element arrays: a map
+	formPlain    form = iota
+	formSet           // Strings: a set
+	formMap           // Strings: a map; keys and values alternate
+	formPairs         // Strings: an array of two-element arrays
+	formScores        // Strings: like formPairs, and each second element is a double
+	formNamed         // an Array of two-element arrays: a map
+	formDecimals      // a Double, in both protocols: 17 places after the point; needs feature level 2
 )
 
 // formShift is where the form begins in the byte that has a reply's kind.
@@ -49,6 +50,8 @@ func (r *Reply) wellFormed() bool {
 			}
 		}
 		return r.kind == KindArray
+	case formDecimals:
+		return r.kind == KindDouble
 	}
 	return false
 }
@@ -56,7 +59,7 @@ func (r *Reply) wellFormed() bool {
 // RESP3 returns the kind, the length and the elements that an array has in RESP3, where they differ
 // from what Kind, Len and All return. Otherwise elems is nil.
 func (r Reply) RESP3() (kind Kind, n int, elems iter.Seq[Reply]) {
-	if r.form == formPlain {
+	if r.form == formPlain || r.form == formDecimals {
 		return r.kind, r.Len(), nil
 	}
 	return r.formed() // a method of its own, so that only a reply with a form is moved to the heap
@@ -114,7 +117,16 @@ func (l *listing) addScore(score float64) {
 	l.add(AppendDouble(text[:0], score))
 }
 
-// AppendDouble appends the text of a Double, as Redis 7.2 writes it: the fewest digits that
+// AppendFloat appends the text of a Double.
+func (r Reply) AppendFloat(dst []byte) []byte {
+	if r.form != formDecimals {
+		return AppendDouble(dst, r.Float())
+	}
+	dst = strconv.AppendFloat(dst, r.Float(), 'f', 17, 64)
+	return bytes.TrimSuffix(bytes.TrimRight(dst, "0"), []byte("."))
+}
+
+// AppendDouble appends the text of a score, as Redis 7.2 writes it: the fewest digits that
 // identify the number, with an exponent if there are many zeros or many digits after the point.
 func AppendDouble(dst []byte, f float64) []byte {
 	switch {

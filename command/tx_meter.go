@@ -22,7 +22,7 @@ type meter struct {
 // returns tx.
 func (s *Spec) metered(tx Tx) Tx {
 	switch s.Group {
-	case "list", "hash", "set", "sorted-set", "stream":
+	case "list", "hash", "set", "sorted-set", "geo", "stream":
 	default:
 		if !s.Is(fillsPatterns) {
 			return tx

@@ -141,7 +141,11 @@ func runZIncrBy(tx Tx, args [][]byte) Reply { return addScores(tx, args, addOpti
 
 func addScores(tx Tx, args [][]byte, o addOptions) Reply {
 	given := o.parse(args[2:])
-	c := openCollection(tx, args[1], keyspace.SortedSet)
+	return o.add(tx, args[1], given)
+}
+
+func (o *addOptions) add(tx Tx, key []byte, given []members.Scored) Reply {
+	c := openCollection(tx, key, keyspace.SortedSet)
 	z, last := sortedOf(c), Nil()
 	before, changed := z.Len(), 0
 	for _, g := range given {

@@ -220,7 +220,7 @@ func (s *sandbox) fromReply(r *command.Reply) lua.LValue {
 		return s.single("err", r.Text())
 	case command.KindDouble:
 		if !s.run.resp3 {
-			return lua.LString(command.AppendDouble(nil, r.Float()))
+			return lua.LString(r.AppendFloat(nil))
 		}
 		t := s.l.CreateTable(0, 1)
 		t.RawSetString("double", lua.LNumber(r.Float()))

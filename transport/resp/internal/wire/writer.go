@@ -279,7 +279,7 @@ func (w *Writer) Reply(r *command.Reply, proto int) {
 			w.buf = append(w.buf, "*-1\r\n"...)
 		}
 	case command.KindDouble:
-		w.double(r.Float(), proto)
+		w.double(r, proto)
 	case command.KindVerbatim:
 		w.verbatim(r.Text(), proto)
 	case command.KindStrings:
@@ -361,12 +361,12 @@ func (w *Writer) verbatim(text string, proto int) {
 	w.buf = append(append(append(w.buf, "txt:"...), text...), '\r', '\n')
 }
 
-func (w *Writer) double(f float64, proto int) {
+func (w *Writer) double(r *command.Reply, proto int) {
 	if proto == 2 {
-		w.bulk(command.AppendDouble(nil, f))
+		w.bulk(r.AppendFloat(nil))
 		return
 	}
-	w.buf = append(command.AppendDouble(append(w.buf, ','), f), '\r', '\n')
+	w.buf = append(r.AppendFloat(append(w.buf, ',')), '\r', '\n')
 }
 
 func appendNumber(buf []byte, mark byte, n int64) []byte {
