@@ -68,6 +68,18 @@ return redis.call('INCR', KEYS[2])`)
 // Acquire continues through failures of the cluster until ctx ends. If ctx ends while a request is
 // under way, the lock may stay taken for ttl.
 func Acquire(ctx context.Context, c *client.Client, name string, ttl time.Duration) (*Lock, error) {
+	return acquire(ctx, c, name, ttl, true)
+}
+
+// ErrTaken is the error of TryAcquire for a lock that somebody else holds.
+var ErrTaken = errors.New("lock: taken")
+
+// TryAcquire is Acquire that does not wait for another holder: it returns ErrTaken.
+func TryAcquire(ctx context.Context, c *client.Client, name string, ttl time.Duration) (*Lock, error) {
+	return acquire(ctx, c, name, ttl, false)
+}
+
+func acquire(ctx context.Context, c *client.Client, name string, ttl time.Duration, waits bool) (*Lock, error) {
 	if ttl < time.Second {
 		return nil, fmt.Errorf("lock: a time to live of %v: it must be at least 1 s", ttl)
 	}
@@ -96,6 +108,9 @@ func Acquire(ctx context.Context, c *client.Client, name string, ttl time.Durati
 		if err == nil && token <= 0 && -token != last {
 			last = -token
 			continue // the lock may be free
+		}
+		if err == nil && token <= 0 && !waits {
+			return nil, ErrTaken
 		}
 		if ended := w.wait(ctx, err == nil && token <= 0); ended != nil {
 			return nil, fmt.Errorf("lock: wait for %q: %w", name, errors.Join(ended, err))

@@ -13,6 +13,7 @@ const (
 	goRedis    = "github.com/redis/go-redis/v9"
 	hclog      = "github.com/hashicorp/go-hclog"
 	kcompress  = "github.com/klauspost/compress"
+	liner      = "github.com/peterh/liner"
 	memberlist = "github.com/hashicorp/memberlist"
 	pflag      = "github.com/spf13/pflag"
 	porcupine  = "github.com/anishathalye/porcupine"
@@ -256,7 +257,7 @@ var rules = []rule{
 	},
 	{
 		packages: "transport/resp/internal/wire",
-		own:      []string{"command", "internal/sys/buffer", "internal/sys/rawtcp"},
+		own:      []string{"command", "internal/sys/buffer", "internal/sys/input", "internal/sys/rawtcp"},
 		reason:   "the protocol turns bytes into arguments and replies into bytes: other packages know who sends them and what they mean",
 	},
 	{
@@ -282,7 +283,7 @@ var rules = []rule{
 	{
 		packages: "cmd/internal/locked",
 		own:      []string{"client", "client/lock", "cmd/internal/cli"},
-		others:   []string{cobra},
+		others:   []string{cobra, pflag},
 		reason:   "it is a client of the cluster, like any program with a lock",
 	},
 	{
@@ -323,13 +324,19 @@ var rules = []rule{
 		reason:   "it joins a connection to the engine's backup, and builds no node",
 	},
 	{
+		packages: "cmd/internal/shell",
+		own:      []string{"client", "cmd/internal/cli", "command", "internal/sys/input", "internal/sys/wait"},
+		others:   []string{cobra, pflag, liner},
+		reason:   "it is a client of the cluster, and takes its help from the table of commands",
+	},
+	{
 		packages: "cmd/internal/paths",
 		own:      []string{"cmd/internal/cli"},
 		reason:   "it judges the words of a command line, and opens no file",
 	},
 	{
 		packages: "cmd/internal/cli",
-		own:      []string{"client", "internal/sys/bytesize", "internal/sys/input", "internal/sys/logging"},
+		own:      []string{"client", "command", "internal/sys/bytesize", "internal/sys/input", "internal/sys/logging"},
 		others:   []string{cobra, pflag, yaml, xSys},
 		reason:   "the code that all subcommands share imports none of them",
 	},

@@ -19,12 +19,13 @@ import (
 type Connection struct {
 	Addrs      []string      // addresses of one cluster, or of the nodes to which the command applies
 	addrsGiven bool          // Addrs is from the command line
-	Database   int           // from a URL in --addr
+	Database   int           // from --db, or from a URL in --addr
 	Timeout    time.Duration // how long to wait for an answer
 	// Patient lets a single attempt take as long as Timeout. A change of the membership may have to
 	// wait for an election, and giving up earlier would only hide its outcome.
 	Patient bool
 	OneNode bool // the command concerns a single node, which the user must name with --addr
+	OnKeys  bool // the command works on the keys of one database, and gets the flag --db
 	Output
 	tls      bool
 	tlsFiles struct{ ca, cert, key string }
@@ -39,6 +40,9 @@ func (c *Connection) Register(cmd *cobra.Command, tables bool) {
 	c.Addrs, c.Timeout = []string{"127.0.0.1:7379"}, cmp.Or(c.Timeout, 10*time.Second)
 	f := cmd.Flags()
 	f.Var(c.addresses(), "addr", "RESP addresses of the cluster: host, host:port, redis://… or rediss://…; RAFTCASK_ADDR replaces the default")
+	if c.OnKeys {
+		f.Var(Count(&c.Database, 0, input.Databases-1), "db", "`number` of the database; redis://host/1 in --addr names one too")
+	}
 	f.Var(Name(&c.user), "user", "`name` to log in with (default: the user default)")
 	f.Var(Path(&c.password.Path), "password-file", "`file` with the password; RAFTCASK_PASSWORD is the password itself")
 	f.BoolVar(&c.tls, "tls", false, "connect with TLS")
@@ -78,7 +82,9 @@ func (c *Connection) load(cmd *cobra.Command) error {
 	if err := loadEnvironment(f, accessVariables(env.Lookup)); err != nil {
 		return err
 	}
-	c.Database = url.Database
+	if !f.Changed("db") {
+		c.Database = url.Database
+	}
 	password, err := env.Password(c.password.Path)
 	if err != nil {
 		return Usagef("%s: %v", c.password.Source(), err)

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -60,21 +58,6 @@ func helpOrUnknown(cmd *cobra.Command, args []string) error {
 	return Usagef("%s: see %q", text, cmd.CommandPath()+" --help")
 }
 
-// nearestCommand returns the subcommand that the user probably meant. It may be one level below:
-// "status" is "cluster status".
-func nearestCommand(cmd *cobra.Command, word string) string {
-	paths := make(map[string]string)
-	for _, sub := range cmd.Commands() {
-		for _, below := range sub.Commands() {
-			paths[below.Name()] = below.CommandPath()
-		}
-	}
-	for _, sub := range cmd.Commands() {
-		paths[sub.Name()] = sub.CommandPath()
-	}
-	return paths[input.Nearest(word, slices.Sorted(maps.Keys(paths)))]
-}
-
 // arguments returns a check that a command got exactly the named arguments. If the last name ends
 // in "...", there may be more arguments. If it is in brackets, the last argument may be missing.
 func arguments(names []string) cobra.PositionalArgs {
@@ -104,18 +87,15 @@ func flagError(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if unknown.GetSpecifiedShortnames() != "" {
 			err = fmt.Errorf("unknown shorthand flag: -%s", unknown.GetSpecifiedName())
+			if strings.ContainsAny(unknown.GetSpecifiedName(), "0123456789.") {
+				return Usagef("%s: %v: put -- before an argument that begins with a minus", shortPath(cmd), err)
+			}
 		}
 		if near := nearestFlag(cmd.Flags(), unknown.GetSpecifiedName()); near != "" {
 			return Usagef("%s: %v: did you mean --%s?", shortPath(cmd), err, near)
 		}
 	}
 	return Usagef("%s: %v: see %q", shortPath(cmd), err, cmd.CommandPath()+" --help")
-}
-
-func nearestFlag(flags *pflag.FlagSet, name string) string {
-	var names []string
-	flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-	return input.Nearest(strings.ReplaceAll(name, "_", "-"), names)
 }
 
 // shortPath returns the name of a command without the name of the program, which stands before

@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -141,12 +143,24 @@ func Count(n *int, least, most int) pflag.Value {
 // Duration is a positive duration.
 func Duration(d *time.Duration) pflag.Value {
 	return value[time.Duration]{d, "duration", func(text string) (time.Duration, error) {
-		d, err := time.ParseDuration(strings.ToLower(strings.ReplaceAll(input.Trim(text), " ", "")))
+		d, err := ParseDuration(text)
 		if err != nil || d <= 0 {
-			err = fmt.Errorf("must be a positive duration, such as 500ms, 5s or 1m")
+			err = fmt.Errorf("must be a positive duration, such as 500ms, 5s, 1m or 30d")
 		}
 		return d, err
 	}, time.Duration.String}
+}
+
+// daysAndRest matches a duration that begins with days.
+var daysAndRest = regexp.MustCompile(`^(\d*\.?\d+)d(?:ays?)?(\d.*)?$`)
+
+// ParseDuration is time.ParseDuration that also takes days of 24 hours, spaces and capitals.
+func ParseDuration(text string) (time.Duration, error) {
+	text = strings.ToLower(strings.ReplaceAll(input.Trim(text), " ", ""))
+	if match := daysAndRest.FindStringSubmatch(text); match != nil {
+		text = strings.Repeat(match[1]+"h", 24) + match[2] // time.ParseDuration adds them up, and notices an overflow
+	}
+	return time.ParseDuration(text)
 }
 
 // Choice is one of a few words, in upper or lower case. Its Type method lists them, and the
@@ -162,7 +176,19 @@ func Choice(text *string, choices ...string) pflag.Value {
 }
 
 // LogLevel is the lowest level of messages that are written.
-func LogLevel(level *string) pflag.Value { return Choice(level, "debug", "info", "warn", "error") }
+func LogLevel(level *string) pflag.Value {
+	return synonymous{Choice(level, "debug", "info", "warn", "error"), map[string]string{"warning": "warn", "notice": "info", "verbose": "debug"}}
+}
+
+// synonymous is a value that also takes the words of other programs, such as those of redis.conf.
+type synonymous struct {
+	pflag.Value
+	words map[string]string
+}
+
+func (s synonymous) Set(text string) error {
+	return s.Value.Set(cmp.Or(s.words[strings.ToLower(input.Trim(text))], text))
+}
 
 var sizeUnits = []struct {
 	suffix string

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -137,6 +138,9 @@ func (s *supervisor) ended(ctx context.Context, e exit, starting bool) error {
 	if !s.options.restart {
 		if s.running() == 0 {
 			return errors.New("no node is left")
+		}
+		if i := slices.IndexFunc(s.nodes, func(n *node) bool { return n.process != nil }); i > 0 {
+			cli.Say(s.stderr, "the console is also at http://%s/ui/", s.nodes[i].http)
 		}
 		cli.Say(s.stderr, "%s stays down; \"raftcask dev --restart\" would start it again", e.id)
 		return nil

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/client/lock"
@@ -24,8 +26,8 @@ const killAfter = time.Second
 
 // New returns the command.
 func New() *cobra.Command {
-	var c cli.Connection
-	var patience time.Duration
+	c := cli.Connection{OnKeys: true}
+	patience := time.Duration(-1) // for ever
 	ttl := 10 * time.Second
 	cmd := c.Command(false, "lock NAME -- COMMAND...", "Run a command while holding a lock",
 		`Wait for a lock, run a command, and release the lock when the command ends. The
@@ -39,7 +41,7 @@ gets SIGTERM, and SIGKILL a second later, and the exit code is 1.`,
 			if _, err := exec.LookPath(args[1]); err != nil {
 				return cli.Usagef("lock: %v", err)
 			}
-			l, err := acquire(cmd.Context(), sdk, args[0], ttl, patience)
+			l, err := acquire(cmd.Context(), sdk, args[0], ttl, patience, cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -59,17 +61,42 @@ gets SIGTERM, and SIGKILL a second later, and the exit code is 1.`,
 		return nil
 	}
 	cmd.Flags().Var(cli.Duration(&ttl), "ttl", "how long the lock stays taken if this process dies")
-	cmd.Flags().Var(cli.Duration(&patience), "wait", "give up after this time, with exit code 1 (default: wait for ever)")
+	cmd.Flags().Var(waitFlag{cli.Duration(&patience), &patience}, "wait", "give up after this time, with exit code 1; 0: at once if the lock is taken (default: wait for ever)")
 	return cmd
 }
 
-func acquire(ctx context.Context, sdk *client.Client, name string, ttl, patience time.Duration) (*lock.Lock, error) {
+// waitFlag is a duration that may be 0, and has no default to show.
+type waitFlag struct {
+	pflag.Value
+	time *time.Duration
+}
+
+func (waitFlag) String() string { return "" }
+
+func (w waitFlag) Set(text string) error {
+	if d, err := cli.ParseDuration(text); err == nil && d == 0 {
+		*w.time = 0
+		return nil
+	}
+	return w.Value.Set(text)
+}
+
+func acquire(ctx context.Context, sdk *client.Client, name string, ttl, patience time.Duration, stderr io.Writer) (*lock.Lock, error) {
 	if patience > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, patience)
 		defer cancel()
 	}
-	l, err := lock.Acquire(ctx, sdk, name, ttl)
+	l, err := lock.TryAcquire(ctx, sdk, name, ttl)
+	if errors.Is(err, lock.ErrTaken) {
+		if patience == 0 {
+			return nil, fmt.Errorf("the lock %q is taken, so the command did not run", name)
+		}
+		if cli.IsTerminal(stderr) { // cron would send the line as a mail
+			cli.Say(stderr, "the lock %q is taken: waiting for it", name)
+		}
+		l, err = lock.Acquire(ctx, sdk, name, ttl)
+	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return nil, fmt.Errorf("the lock %q was not free within %v, so the command did not run", name, patience)
 	}

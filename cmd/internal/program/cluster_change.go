@@ -53,13 +53,15 @@ func anys(args []string) []any {
 // newChange returns a command that sends one request and prints the outcome.
 func newChange(c cli.Connection, use, short, long string, request func(args []string) []any) *cobra.Command {
 	c.Patient = true
-	return c.Command(true, use, short, long, func(cmd *cobra.Command, sdk *client.Client, args []string) error {
+	cmd := c.Command(true, use, short, long, func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 		var r changeResult
 		if err := askJSON(cmd.Context(), sdk, &r, request(args)...); err != nil {
 			return err
 		}
 		return c.Print(cmd.OutOrStdout(), r)
 	})
+	cmd.ValidArgsFunction = completeNodes(&c)
+	return cmd
 }
 
 func newClusterLeave() *cobra.Command {
@@ -83,6 +85,7 @@ without OLD.`,
 			}
 			return c.Print(cmd.OutOrStdout(), r)
 		})
+	cmd.ValidArgsFunction = completeNodes(&c)
 	cmd.Flags().Var(cli.Duration(&limit), "wait", "how long to wait for the new node")
 	return cmd
 }

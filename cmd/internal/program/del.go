@@ -13,7 +13,7 @@ import (
 )
 
 func newDel() *cobra.Command {
-	var c cli.Connection
+	c := cli.Connection{OnKeys: true}
 	var revision ifRevision
 	prefix := false
 	cmd := c.Command(false, "del KEY...", "Delete keys", `Delete keys and print how many of them existed. If none did, the exit code is 1.
@@ -48,6 +48,7 @@ With --prefix, up to 100,000 keys are deleted in one step, and more in several.`
 			}
 			return nil
 		})
+	cmd.ValidArgsFunction = completeKeys(&c)
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that begin with KEY")
 	cmd.Flags().Var(&revision, "if-revision", "only if nobody has written the key since it had this revision")
 	return cmd

@@ -1,10 +1,14 @@
 package program
 
 import (
+	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,33 +17,97 @@ import (
 )
 
 func newGet() *cobra.Command {
-	var c cli.Connection
+	c := cli.Connection{OnKeys: true}
 	withRevision := false
-	cmd := c.Command(false, "get KEY", "Print the value of a key",
-		`Print the value of a key to stdout, exactly as it is; only a
-terminal gets a newline after it. A key that does not exist is an error (exit code 1).`,
+	cmd := c.Command(true, "get KEY", "Print the value of a key",
+		`Print the value of a key to stdout, exactly as it is; only a terminal gets a
+newline after it. A key that does not exist is an error (exit code 1).
+
+A collection has a line for each member, with tabs between a field and its value,
+a member and its score, or an id and its fields. Each thousand members are read
+at a moment of their own.
+
+JSON is one object as in "raftcask list", or one for each member, with "type".`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
-			get := sdk.Get
-			if withRevision {
-				get = func(ctx context.Context, key string) ([]byte, error) {
-					value, revision, err := sdk.GetRevision(ctx, key)
-					return fmt.Appendf(nil, "%d\n%s", revision, value), err
-				}
+			ctx, out, e := cmd.Context(), cmd.OutOrStdout(), client.Entry{Key: args[0]}
+			var err error
+			if withRevision || c.Output == cli.JSON {
+				e.Value, e.Revision, err = sdk.GetRevision(ctx, e.Key)
+			} else {
+				e.Value, err = sdk.Get(ctx, e.Key)
 			}
-			value, err := get(cmd.Context(), args[0])
-			if errors.Is(err, client.ErrNotFound) {
-				return fmt.Errorf("%q: not found", args[0])
-			}
-			if err != nil {
+			switch refused, _ := errors.AsType[*client.ServerError](err); {
+			case errors.Is(err, client.ErrNotFound):
+				return fmt.Errorf("%q: not found%s", e.Key, otherDatabases(ctx, sdk, c.Database))
+			case refused != nil && refused.Code() == "WRONGTYPE" && withRevision:
+				return fmt.Errorf("%q is a collection, and --with-revision works only for strings", e.Key)
+			case refused != nil && refused.Code() == "WRONGTYPE":
+				return printMembers(ctx, out, sdk, e.Key, c.Output == cli.JSON)
+			case err != nil:
 				return err
+			case c.Output == cli.JSON:
+				e.Value = append([]byte{}, e.Value...) // nil would be left out
+				return json.NewEncoder(out).Encode(entryObject(e))
+			case withRevision:
+				e.Value = fmt.Appendf(nil, "%d\n%s", e.Revision, e.Value)
 			}
-			out := cmd.OutOrStdout()
-			if cli.IsTerminal(out) && !bytes.HasSuffix(value, []byte("\n")) {
-				value = append(value, '\n') // or the shell prompt would be on the same line
+			if cli.IsTerminal(out) && !bytes.HasSuffix(e.Value, []byte("\n")) {
+				e.Value = append(e.Value, '\n') // or the shell prompt would be on the same line
 			}
-			_, err = out.Write(value)
+			_, err = out.Write(e.Value)
 			return err
 		})
+	cmd.ValidArgsFunction = completeKeys(&c)
 	cmd.Flags().BoolVar(&withRevision, "with-revision", false, "print a line with the key's revision first, for --if-revision of set and del")
 	return cmd
+}
+
+// printMembers prints a line for each member of a collection.
+func printMembers(ctx context.Context, to io.Writer, sdk *client.Client, key string, asJSON bool) error {
+	reply, err := sdk.Do(ctx, "TYPE", key)
+	kind := fmt.Sprint(reply)
+	if err != nil {
+		return err
+	}
+	if lengthCommands[kind] == "" {
+		return fmt.Errorf("%q was replaced or deleted meanwhile: ask again", key)
+	}
+	out := bufio.NewWriter(to) // keeps an error for its Flush
+	for row, err := range members(ctx, sdk, key, kind) {
+		if err != nil {
+			return errors.Join(err, out.Flush())
+		}
+		if asJSON {
+			_ = json.NewEncoder(out).Encode(memberObject(key, kind, row)) // these types can always be encoded
+			continue
+		}
+		for i := range row {
+			row[i] = cli.PlainOrQuoted(row[i])
+		}
+		fmt.Fprintln(out, strings.Join(row, "\t"))
+	}
+	return out.Flush()
+}
+
+func memberObject(key, kind string, row []string) map[string]any {
+	object := map[string]any{"type": kind}
+	addText(object, "key", []byte(key))
+	names := map[string][]string{"hash": {"field", "value"}, "zset": {"member", "score"}, "stream": {"id"}}[kind]
+	if names == nil {
+		names = []string{"member"}
+	}
+	for i, name := range names[:min(len(names), len(row))] {
+		addText(object, name, []byte(row[i]))
+	}
+	if kind == "stream" {
+		var fields []map[string]any
+		for row = row[1:]; len(row) > 1; row = row[2:] {
+			field := map[string]any{}
+			addText(field, "field", []byte(row[0]))
+			addText(field, "value", []byte(row[1]))
+			fields = append(fields, field)
+		}
+		object["fields"] = fields
+	}
+	return object
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -19,7 +18,7 @@ import (
 
 func newList() *cobra.Command {
 	var (
-		c      cli.Connection
+		c      = cli.Connection{OnKeys: true}
 		o      client.RangeOptions
 		values bool
 		exact  bool
@@ -29,7 +28,8 @@ func newList() *cobra.Command {
 terminal could misread is quoted. JSON has one object for each line, with "key",
 "value" and "revision"; bytes that are not UTF-8 are in "key_base64" and
 "value_base64" instead. Each thousand keys are read at a moment of their own,
-unless you give --exact.`,
+unless you give --exact. With --values, a collection shows its type and length;
+"raftcask get" prints its members.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			o.NoValues = !values
 			out := bufio.NewWriter(cmd.OutOrStdout())
@@ -40,19 +40,29 @@ unless you give --exact.`,
 				}
 				pages = exactly(cmd.Context(), sdk, strings.Join(args, ""), values)
 			}
+			count := 0
 			for page, err := range pages {
+				var collections map[string]collection
+				if err == nil && values {
+					collections, err = collectionsAmong(cmd.Context(), sdk, page.Entries)
+				}
 				if err != nil {
 					return err
 				}
 				for _, e := range page.Entries {
-					printEntry(out, e, c.Output == cli.JSON)
+					printEntry(out, e, collections[e.Key], c.Output == cli.JSON)
 				}
 				if err := out.Flush(); err != nil {
 					return err
 				}
+				count += len(page.Entries)
+			}
+			if count == 0 {
+				explainEmptyList(cmd, sdk, strings.Join(args, ""), c.Database)
 			}
 			return nil
 		})
+	cmd.ValidArgsFunction = completeKeys(&c)
 	cmd.Flags().BoolVar(&values, "values", false, "print the values too")
 	cmd.Flags().BoolVar(&exact, "exact", false, "list all keys as they were at one moment; they must fit into memory")
 	cmd.Flags().StringVar(&o.Separator, "separator", "", "show keys that have this `text` after the prefix as one folder")
@@ -71,21 +81,40 @@ func exactly(ctx context.Context, sdk *client.Client, prefix string, values bool
 	}
 }
 
-// printEntry prints one line. The writer keeps an error for its Flush.
-func printEntry(w io.Writer, e client.Entry, asJSON bool) {
+// explainEmptyList names the likely mistake, if there is one.
+func explainEmptyList(cmd *cobra.Command, sdk *client.Client, prefix string, database int) {
+	if strings.ContainsAny(prefix, "*?[") {
+		cli.Say(cmd.ErrOrStderr(), `no key begins with %q: that is a prefix, not a pattern; "raftcask do KEYS" takes patterns`, prefix)
+	} else if others := otherDatabases(cmd.Context(), sdk, database); others != "" {
+		cli.Say(cmd.ErrOrStderr(), "no such keys%s", others)
+	}
+}
+
+// printEntry prints one line; in is zero for a string. The writer keeps an error for its Flush.
+func printEntry(w io.Writer, e client.Entry, in collection, asJSON bool) {
 	switch {
 	case asJSON:
-		object := map[string]any{"revision": e.Revision}
-		addText(object, "key", []byte(e.Key))
-		if e.Value != nil {
-			addText(object, "value", e.Value)
+		object := entryObject(e)
+		if in.kind != "" {
+			object["type"], object["length"] = in.kind, in.length
 		}
 		_ = json.NewEncoder(w).Encode(object) // these types can always be encoded
+	case in.kind != "":
+		fmt.Fprintf(w, "%s\t(%s of %d)\n", cli.PlainOrQuoted(e.Key), in.kind, in.length)
 	case e.Value != nil:
-		fmt.Fprintf(w, "%s\t%s\n", plainOrQuoted(e.Key), plainOrQuoted(string(e.Value)))
+		fmt.Fprintf(w, "%s\t%s\n", cli.PlainOrQuoted(e.Key), cli.PlainOrQuoted(string(e.Value)))
 	default:
-		fmt.Fprintln(w, plainOrQuoted(e.Key))
+		fmt.Fprintln(w, cli.PlainOrQuoted(e.Key))
 	}
+}
+
+func entryObject(e client.Entry) map[string]any {
+	object := map[string]any{"revision": e.Revision}
+	addText(object, "key", []byte(e.Key))
+	if e.Value != nil {
+		addText(object, "value", e.Value)
+	}
+	return object
 }
 
 func addText(object map[string]any, name string, text []byte) {
@@ -94,12 +123,4 @@ func addText(object map[string]any, name string, text []byte) {
 	} else {
 		object[name+"_base64"] = text
 	}
-}
-
-// plainOrQuoted quotes text that has control characters, is not UTF-8, or looks quoted itself.
-func plainOrQuoted(text string) string {
-	if !utf8.ValidString(text) || strings.HasPrefix(text, `"`) || strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
-		return strconv.Quote(text)
-	}
-	return text
 }

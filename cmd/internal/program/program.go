@@ -8,7 +8,7 @@
 //
 // This package has a file for each subcommand that runs a node or talks to one. Larger subcommands
 // have packages of their own: dev (a cluster on this machine), cask (a store's files), bulk (import
-// and verify) and bench (measures a cluster). All subcommands share package cli, and follow four
+// and verify), shell (do), backup and bench. All subcommands share package cli, and follow four
 // rules:
 //
 //   - Results go to stdout, everything else to stderr, so that output can be piped.
@@ -18,7 +18,7 @@
 //     prints the whole usage text.
 //   - Only Main uses os.Args, os.Stdin and os.Stdout, so that tests can call run.
 //
-// These packages are in cmd/node. Package server, beside them, is the node itself.
+// The node itself is internal/server.
 package program
 
 import (
@@ -37,6 +37,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/dev"
 	"github.com/raftcask/raftcask/cmd/internal/locked"
+	"github.com/raftcask/raftcask/cmd/internal/shell"
 )
 
 // Main runs the command line of this process, and returns its exit code. If buildVersion is empty,
@@ -67,7 +68,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 			Version: versionText(), // for --version and -v
 		},
 		newServe(), dev.New(),
-		newGet(), newSet(), newDel(), newList(), newWatch(),
+		newGet(), newSet(), newDel(), newList(), newWatch(), shell.New(),
 		locked.New(),
 		newCluster(), newHealth(), newDoctor(),
 		bulk.NewImport(), bulk.NewExport(), bulk.NewVerify(),

@@ -18,7 +18,7 @@ import (
 const maxStdinBytes = 64 * mib
 
 func newSet() *cobra.Command {
-	var c cli.Connection
+	c := cli.Connection{OnKeys: true}
 	var ttl time.Duration
 	var ifAbsent, ifPresent bool
 	var revision ifRevision

@@ -29,7 +29,7 @@ type watcher struct {
 }
 
 func newWatch() *cobra.Command {
-	var w watcher
+	w := watcher{Connection: cli.Connection{OnKeys: true}}
 	cmd := w.Command(true, "watch [PREFIX...]", "Print the changes of keys as they happen",
 		`Print each change of the keys that begin with a prefix, once and in order, until
 you interrupt it. The watch moves to another node if its node fails. A line has
@@ -42,7 +42,7 @@ one of each batch has "cursor", for --after.
 --exec runs a shell command at the start, and after each batch of changes. It
 gets the lines on its standard input, and the cursor in WATCH_CURSOR. The watch
 waits for it. If it fails, that is reported, and the watch goes on.`, w.run)
-	cmd.Args = cobra.ArbitraryArgs
+	cmd.Args, cmd.ValidArgsFunction = cobra.ArbitraryArgs, completeKeys(&w.Connection)
 	f := cmd.Flags()
 	f.StringArrayVar(&w.keys, "key", nil, "watch this whole `key`; may be repeated")
 	f.Var(cli.Name(&w.after), "after", "begin after this `cursor` or revision instead of now")
@@ -71,6 +71,9 @@ func (w *watcher) run(cmd *cobra.Command, sdk *client.Client, prefixes []string)
 	}
 	events, first := 0, true
 	for changes, err := range sdk.WatchKeys(cmd.Context(), w.keys, opts...) {
+		if first && err == nil && cli.IsTerminal(cmd.ErrOrStderr()) {
+			cli.Say(cmd.ErrOrStderr(), "watching; Ctrl-C ends it")
+		}
 		switch {
 		case cmd.Context().Err() != nil:
 			return nil // an interrupt is the usual end
@@ -107,7 +110,7 @@ func (w *watcher) print(to io.Writer, changes client.Changes) error {
 			fmt.Fprintln(out, e.Kind)
 		default:
 			fmt.Fprintf(out, "%s\t", e.Kind)
-			printEntry(out, client.Entry{Key: e.Key, Value: e.Value}, false)
+			printEntry(out, client.Entry{Key: e.Key, Value: e.Value}, collection{}, false)
 		}
 	}
 	return out.Flush()

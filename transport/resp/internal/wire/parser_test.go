@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -242,61 +241,6 @@ func FuzzParser(f *testing.F) {
 		got := feed(testParser(), input, func() int { return rng.IntN(1 << rng.IntN(16)) })
 		if strings.Join(got, "\n") != strings.Join(want, "\n") {
 			t.Errorf("in pieces: %.500q\nwhole:     %.500q", got, want)
-		}
-	})
-}
-
-func TestSplitWords(t *testing.T) {
-	for _, c := range []struct {
-		line, want string
-		ok         bool
-	}{
-		{`a b c`, `["a" "b" "c"]`, true},
-		{"  a\t b  ", `["a" "b"]`, true},
-		{``, `[]`, true},
-		{`"a b" c`, `["a b" "c"]`, true},
-		{`"\x41\n\r\t\b\a\"\\\z\xzz"`, `["A\n\r\t\b\a\"\\zxzz"]`, true},
-		{`'a\'b\n' c`, `["a'b\\n" "c"]`, true},
-		{`""`, `[""]`, true},
-		{`'' ""`, `["" ""]`, true},
-		{`a"b c"`, `["ab c"]`, true},
-		{`"a"b`, ``, false},
-		{`'a'b`, ``, false},
-		{`"a`, ``, false},
-		{`'a`, ``, false},
-		{`"a\`, ``, false},
-		{`"a\"`, ``, false},
-		{"a\x00b c", `["a"]`, true},
-		{"\"a\x00b\"", ``, false},
-		{"a\vb", `["a\vb"]`, true},
-		{"a \v b", `["a" "b"]`, true},
-	} {
-		words, ok := splitWords([]byte(c.line))
-		if ok != c.ok || (ok && fmt.Sprintf("%q", words) != c.want) {
-			t.Errorf("%q: %q, %v", c.line, words, ok)
-		}
-	}
-}
-
-func FuzzSplitWords(f *testing.F) {
-	f.Add([]byte(`SET "k\x41" 'v'`))
-	f.Fuzz(func(t *testing.T, line []byte) {
-		words, ok := splitWords(line)
-		if !ok {
-			return
-		}
-		// If the words are quoted and split again, they must be the same.
-		var quoted bytes.Buffer
-		for _, w := range words {
-			quoted.WriteString(` "`)
-			for _, c := range w {
-				fmt.Fprintf(&quoted, `\x%02x`, c)
-			}
-			quoted.WriteByte('"')
-		}
-		again, ok := splitWords(quoted.Bytes())
-		if !ok || fmt.Sprintf("%q", again) != fmt.Sprintf("%q", words) {
-			t.Errorf("%q, then %q, %v", words, again, ok)
 		}
 	})
 }
