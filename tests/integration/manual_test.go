@@ -12,7 +12,6 @@ import (
 func TestFirstClusterPageWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "openssl", "version")
-	harness.Need(t, "redis-cli", "--version")
 	harness.Need(t, "curl", "--version")
 	wantInOrder(t, harness.RunPage(t, "first-cluster.md"),
 		"the settings are valid", "founded cluster", "can lose 1 node", "\nhello\n", "\nblue\n", "NOPERM",
@@ -31,6 +30,19 @@ func TestRangesPageWorks(t *testing.T) {
 	})
 	wantInOrder(t, harness.RunPage(t, "ranges.md", c.Nodes...),
 		"10.0.0.5:5432", "10.0.0.7:80", "10.0.0.8:80", "svc/db\nsvc/web/\n2\n")
+}
+
+// TestTourOfTheReadmeWorks: the watch shows both writes, however late it begins.
+func TestTourOfTheReadmeWorks(t *testing.T) {
+	t.Parallel()
+	harness.Need(t, "curl", "--version")
+	c := harness.StartCluster(t, 3)
+	awaitStatus(t, c.Nodes[0], "feature level 2")
+	out := harness.RunPage(t, "../README.md", c.Nodes...)
+	wantInOrder(t, out, "OK\nhello", "hello", "mail\t(list of 2)", "set\tconfig/color\tblue", "set\tconfig/size\tlarge")
+	if _, err := c.Nodes[1].Wait(harness.ReadyTimeout); err != nil {
+		t.Errorf("the tour has not killed n2: %v", err)
+	}
 }
 
 func wantInOrder(t *testing.T, output string, texts ...string) {
