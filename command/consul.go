@@ -8,10 +8,7 @@ package command
 // The verbs are those of Consul's /v1/txn. Three subcommands run such a list, so that an ACL can
 // tell them apart as it does GET, SET and DELPREFIX: READ only reads, WRITE also writes single
 // keys, and PRUNE also deletes prefixes.
-//
-// A key in a reply is [key, type, value, revision, flags, lock index, session, expires]. The type is
-// that of TYPE, the value is nil unless it is a string that was asked for, the revision is as in
-// GETREV, and expires is 1 if the key has a time to live.
+// consul_reply.go has the replies.
 
 import (
 	"bytes"
@@ -129,21 +126,6 @@ func (k *consulKey) heldBy(session []byte) bool {
 	return ok && k.lease == id && id != leaseID{}
 }
 
-func (k *consulKey) reply(withValue bool) Reply {
-	kind, value, expires := "none", Nil(), Int(0)
-	if k.meta.ExpireAt != 0 {
-		expires = Int(1)
-	}
-	if k.exists() {
-		kind = k.meta.Kind.String()
-		if withValue && !k.meta.Kind.Collection() {
-			value = Bulk(notNil(k.value))
-		}
-	}
-	return Array(Bulk(k.key), BulkString(kind), value, Int(int64(k.meta.Version)),
-		BulkString(strconv.FormatUint(k.flags, 10)), Int(int64(k.lockIndex)), BulkString(k.session()), expires)
-}
-
 // readConsulKey reads a key and its attributes at one moment. A change of the attributes rewrites
 // the key, so they belong together if the key has the same revision before and after.
 func readConsulKey(tx Tx, key []byte, withValue bool) consulKey {
@@ -183,7 +165,6 @@ func errConsulRoom() Reply {
 	return *refuse("the answer is too large: the limit is %d keys and %d bytes; ask for less at a time", maxConsulKeys, maxConsulBytes)
 }
 
-// runConsulGet returns a revision and the keys. No key is older than that revision.
 func runConsulGet(tx Tx, args [][]byte) Reply {
 	needFirstDatabase(tx)
 	revision, keys := tx.Index(), make([]Reply, 0, len(args)-2)
@@ -195,20 +176,19 @@ func runConsulGet(tx Tx, args [][]byte) Reply {
 		}
 		keys = append(keys, k.reply(true))
 	}
-	return Array(Int(int64(revision)), Array(keys...))
+	return consulGetReply(revision, keys)
 }
 
-// consulTxn collects the reply to a transaction: [revision, failures, results]. A failure is
-// [number of the operation, reason]. If there is none, results has a list of keys for each
-// operation. Otherwise nothing was written.
+// consulTxn collects the reply to a transaction.
 type consulTxn struct {
 	failures, results []Reply
 	room              consulRoom
 }
 
-func (t *consulTxn) add(i int, op *consulOp, keys []consulKey, failure string) {
-	if failure != "" {
-		t.failures = append(t.failures, Array(Int(int64(i)), BulkString(failure)))
+func (t *consulTxn) add(i int, op *consulOp, keys []consulKey, failure *ConsulFailure) {
+	if failure != nil {
+		failure.Op = i
+		t.failures = append(t.failures, failure.reply())
 		return
 	}
 	replies := make([]Reply, len(keys))
@@ -221,13 +201,6 @@ func (t *consulTxn) add(i int, op *consulOp, keys []consulKey, failure string) {
 	t.results = append(t.results, Array(replies...))
 }
 
-func (t *consulTxn) reply(revision uint64) Reply {
-	if t.failures != nil {
-		t.results = nil
-	}
-	return Array(Int(int64(revision)), Array(t.failures...), Array(t.results...))
-}
-
 // returnsValue includes check-session, because the HTTP API needs the value to learn the revision
 // of a write that is not applied yet.
 func (op *consulOp) returnsValue() bool {
@@ -235,23 +208,23 @@ func (op *consulOp) returnsValue() bool {
 }
 
 // examine evaluates an operation that reads one key.
-func (op *consulOp) examine(k consulKey) (keys []consulKey, failure string) {
+func (op *consulOp) examine(k consulKey) (keys []consulKey, failure *ConsulFailure) {
 	switch {
 	case op.verb == "check-not-exists":
 		if k.exists() {
-			return nil, fmt.Sprintf("key %s exists", op.name())
+			return nil, conditionFailed("key %s exists", op.name())
 		}
-		return nil, ""
+		return nil, nil
 	case !k.exists() && op.verb != "get-or-empty":
-		return nil, fmt.Sprintf("key %s doesn't exist", op.name())
+		return nil, conditionFailed("key %s doesn't exist", op.name())
 	case op.verb == "check-index" && !op.matches(&k):
-		return nil, fmt.Sprintf("failed index check for key %s: it does not have the index %d", op.name(), op.index)
-	case op.verb == "check-session" && !k.heldBy(op.session):
-		return nil, fmt.Sprintf("failed session check for key %s: it is not held by that session", op.name())
+		return nil, conditionFailed("failed index check for key %s: it does not have the index %d", op.name(), op.index)
+	case op.verb == "check-session" && !strings.EqualFold(k.session(), string(op.session)): // no session: nobody holds it
+		return nil, conditionFailed("failed session check for key %s: it is not held by that session", op.name())
 	case k.meta.Kind.Collection() && strings.HasPrefix(op.verb, "get"):
-		return nil, fmt.Sprintf("key %s holds a %s, which only the Redis port can read", op.name(), k.meta.Kind)
+		return nil, conditionFailed("key %s holds a %s, which only the Redis port can read", op.name(), k.meta.Kind)
 	}
-	return []consulKey{k}, ""
+	return []consulKey{k}, nil
 }
 
 func (op *consulOp) name() string { return strconv.Quote(string(op.key[:min(len(op.key), maxQuoted)])) }
@@ -275,7 +248,7 @@ func runConsulRead(tx Tx, args [][]byte) Reply {
 			for end < len(found) && bytes.HasPrefix(found[end].key, op.key) {
 				end++
 			}
-			t.add(i, op, found[first:end], "")
+			t.add(i, op, found[first:end], nil)
 			continue
 		}
 		k := consulKey{key: op.key}
@@ -400,31 +373,31 @@ func (t *consulTxn) apply(b *Bounded, ops []consulOp) (refused *Reply) {
 	return nil
 }
 
-func (op *consulOp) apply(tx Tx) (keys []consulKey, failure string) {
+func (op *consulOp) apply(tx Tx) (keys []consulKey, failure *ConsulFailure) {
 	switch op.verb {
 	case "get-tree":
 		_, keys = walkConsulKeys(tx, []consulOp{*op})
-		return keys, ""
+		return keys, nil
 	case "delete-tree":
 		if r := runDelPrefix(tx, [][]byte{nil, op.key}); r.IsErr() {
 			panic(r)
 		}
-		return nil, ""
+		return nil, nil
 	}
 	k := readConsulKey(tx, op.key, op.returnsValue())
 	switch {
 	case !op.access.Writes():
 		return op.examine(k)
 	case op.verb == "delete-cas" && k.exists() && !op.matches(&k):
-		return nil, fmt.Sprintf("failed to delete key %s, index is stale", op.name())
+		return nil, conditionFailed("failed to delete key %s, index is stale", op.name())
 	case op.verb == "delete", op.verb == "delete-cas":
 		if k.exists() {
 			must(tx.Delete(op.key))
 			notify(tx, eventGeneric, "del", op.key)
 		}
-		return nil, ""
+		return nil, nil
 	}
-	if failure := op.prepare(tx, &k); failure != "" {
+	if failure := op.prepare(tx, &k); failure != nil {
 		return nil, failure
 	}
 	k.flags = op.flags
@@ -432,38 +405,38 @@ func (op *consulOp) apply(tx Tx) (keys []consulKey, failure string) {
 	must(tx.Put(op.key, op.value, 0))
 	notify(tx, eventString, "set", op.key)
 	k.meta, _ = tx.Lookup(op.key)
-	return []consulKey{k}, ""
+	return []consulKey{k}, nil
 }
 
 // prepare checks the condition of an operation that sets a key, and gives k its new session.
-func (op *consulOp) prepare(tx Tx, k *consulKey) (failure string) {
+func (op *consulOp) prepare(tx Tx, k *consulKey) (failure *ConsulFailure) {
 	switch op.verb {
 	case "cas":
 		if !op.matches(k) {
-			return fmt.Sprintf("failed to set key %s, index is stale", op.name())
+			return conditionFailed("failed to set key %s, index is stale", op.name())
 		}
 	case "unlock":
 		if !k.heldBy(op.session) {
-			return fmt.Sprintf("failed to unlock key %s, lock isn't held, or is held by another session", op.name())
+			return conditionFailed("failed to unlock key %s, lock isn't held, or is held by another session", op.name())
 		}
 		k.lease = leaseID{}
 	case "lock":
 		id, valid := parseLeaseID(op.session)
 		if _, found := findLease(tx, id); !valid || !found {
-			return fmt.Sprintf("invalid session %q", Quote(op.session)) // programs look for the first two words
+			return &ConsulFailure{Reason: fmt.Sprintf("%s %q", invalidSession, Quote(op.session)), Code: ConsulInvalidSession}
 		}
 		switch {
 		case k.lease == id:
 		case k.lease != leaseID{}:
-			return fmt.Sprintf("failed to lock key %s, lock is already held", op.name())
+			return conditionFailed("failed to lock key %s, lock is already held", op.name())
 		case lockDelayed(tx, op.key):
-			return fmt.Sprintf("failed to lock key %s due to lock delay", op.name())
+			return conditionFailed("failed to lock key %s due to lock delay", op.name())
 		default:
 			k.lease = id
 			k.lockIndex++
 		}
 	}
-	return ""
+	return nil
 }
 
 const (
@@ -487,29 +460,15 @@ func runConsulGrant(tx Tx, args [][]byte) Reply {
 	return BulkString(l.id.String())
 }
 
-// sessionsReply is [index, sessions]. The index changes when any lease begins or ends, and must
-// have been read before the leases. A session is [id, milliseconds, lock delay, 1 if it releases
-// its keys, description, revision].
-func sessionsReply(index uint64, leases ...lease) Reply {
-	sessions := make([]Reply, len(leases))
-	for i, l := range leases {
-		release := Int(0)
-		if l.release {
-			release = Int(1)
-		}
-		sessions[i] = Array(BulkString(l.id.String()), Int(l.ttl), Int(l.lockDelay), release, Bulk(l.data), Int(int64(l.revision)))
-	}
-	return Array(Int(int64(index)), Array(sessions...))
-}
-
-func sessionsIndex(tx Tx) uint64 {
+func sessionsNow(tx Tx) sessionsMoment {
 	needFirstDatabase(tx)
+	revision := tx.Index()
 	meta, _ := tx.Lookup(keyspace.LeaseCount)
-	return meta.Version
+	return sessionsMoment{revision, meta.Version}
 }
 
 func runConsulSession(tx Tx, args [][]byte) Reply {
-	index := sessionsIndex(tx)
+	now := sessionsNow(tx)
 	id, valid := parseLeaseID(args[2])
 	if !valid {
 		return Err(fmt.Sprintf("ERR '%s' is not the id of a session", Quote(args[2])))
@@ -517,15 +476,15 @@ func runConsulSession(tx Tx, args [][]byte) Reply {
 	l, found := findLease(tx, id)
 	switch {
 	case !found:
-		return sessionsReply(index)
+		return now.reply()
 	case !l.usableBy(callerOf(args)):
 		return Err("NOPERM the lease belongs to another user")
 	}
-	return sessionsReply(index, l)
+	return now.reply(l)
 }
 
 func runConsulSessions(tx Tx, args [][]byte) Reply {
-	index := sessionsIndex(tx)
+	now := sessionsNow(tx)
 	var found []consulKey
 	var room consulRoom
 	fits := true
@@ -546,5 +505,5 @@ func runConsulSessions(tx Tx, args [][]byte) Reply {
 			leases = append(leases, l)
 		}
 	}
-	return sessionsReply(index, leases...)
+	return now.reply(leases...)
 }

@@ -151,6 +151,11 @@ func TestHTTPAPI(t *testing.T) {
 		{"ListIsOfOneMoment", listIsOfOneMoment},
 		{"QueriesBlockUntilTheirKeysChange", queriesBlockUntilTheirKeysChange},
 		{"ChangesComeAsJSONAndAsEvents", changesComeAsJSONAndAsEvents},
+		{"IndexesFollowOnlyTheirKeys", indexesFollowOnlyTheirKeys},
+		{"IndexOfSessionsNeverGoesBack", indexOfSessionsNeverGoesBack},
+		{"WhatCannotChangeAResultIsAccepted", whatCannotChangeAResultIsAccepted},
+		{"ClientThatHalfClosesIsAnswered", clientThatHalfClosesIsAnswered},
+		{"ClientThatSendsTooMuchReadsWhy", clientThatSendsTooMuchReadsWhy},
 		{"ACLsHold", aclsHold},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -542,7 +547,7 @@ func TestAPIDemandsTheCertificateThatProbesLack(t *testing.T) {
 		path   string
 		status int
 	}{
-		{on, nil, "/readyz", 200}, {on, nil, "/v1/status/leader", 403}, {on, []tls.Certificate{pair}, "/v1/status/leader", 200},
+		{on, nil, "/readyz", 200}, {on, nil, "/v1/agent/self", 403}, {on, []tls.Certificate{pair}, "/v1/agent/self", 200},
 		{off, nil, "/readyz", 200}, {off, []tls.Certificate{pair}, "/v1/status/leader", 404}, {off, nil, "/ui/", 404},
 	} {
 		secure := &tls.Config{InsecureSkipVerify: true, Certificates: test.shown} //nolint:gosec // this test is not about the server's certificate

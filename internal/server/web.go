@@ -24,8 +24,23 @@ func (s *Server) openRoutes() *web.Router {
 	}
 	d := web.New(cfg)
 	console.Mount(d, console.Config{Node: s.cfg.ID, Clients: s.resp.ClientLines})
-	consul.Mount(d, consul.Config{Node: s.cfg.ID, MaxValueBytes: s.cfg.Engine.MaxValueBytes})
+	consul.Mount(d, consul.Config{
+		Node: s.cfg.ID, MaxValueBytes: s.cfg.Engine.MaxValueBytes, Members: s.peerAddrs, Feed: s.dispatcher.Feed, Ready: s.ready,
+	})
 	return d
+}
+
+// peerAddrs returns the peer addresses of the leader that this node knows, or "", and of all members.
+func (s *Server) peerAddrs() (leader string, all []string) {
+	node := s.node.Load()
+	id, _, _, known := node.Group().Leader()
+	for _, member := range node.Places() {
+		if known && member.RaftID == id {
+			leader = member.PeerAddr
+		}
+		all = append(all, member.PeerAddr)
+	}
+	return leader, all
 }
 
 // hostNames returns the hosts by which the node tells clients to reach it.

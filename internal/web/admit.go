@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/raftcask/raftcask/command"
@@ -64,7 +65,7 @@ func (v *Request) admit() *refusal {
 		c.login, c.changed = who, true
 		c.client = cfg.Dispatcher.NewClient(c.ctx, dispatch.Origin{
 			Addr: from, Port: "HTTP", Local: who.local, Certified: who.certified,
-			Closing: c.router.closing, Disconnect: c.disconnect, Changed: func() { c.changed = true },
+			Closing: c.waits.Done(), Disconnect: c.disconnect, Changed: func() { c.changed = true },
 		})
 	}
 	v.Client = c.client
@@ -117,7 +118,10 @@ func (v *Request) turnAway(r *refusal) {
 	default: // Basic would make a browser show a dialog, and remember the password
 		v.W.Header().Set("WWW-Authenticate", `Bearer realm="raftcask"`)
 	}
-	http.Error(v.W, r.text, status)
+	v.W.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	v.W.Header().Set("Content-Length", strconv.Itoa(len(r.text)+1))
+	v.W.WriteHeader(status)
+	_, _ = fmt.Fprintln(v.W, r.text) // if the client has gone, nobody needs the answer
 }
 
 // credentials returns the user and the password of a request, and false if they are malformed. A

@@ -20,6 +20,10 @@ const (
 	// sendTimeout is how long a client may take to read an answer, or one chunk of a stream.
 	sendTimeout = 60 * time.Second
 
+	// A client gets discardTime to send the rest of a body that was refused, and discardPause for
+	// each firstChunk bytes of it.
+	discardTime, discardPause = 30 * time.Second, 5 * time.Second
+
 	// firstChunk is the room that a body gets before it arrives. Content-Length is only a claim.
 	firstChunk = 64 << 10
 
@@ -38,10 +42,12 @@ type Request struct {
 	held    int64       // bytes of Client.Memory
 	headers int64       // the part of held that the request itself takes
 	stop    func() bool // stops watching the context of the request
+
+	bodyRead bool // to its end
 }
 
 func (v *Request) begin() {
-	v.stop = context.AfterFunc(v.R.Context(), v.Client.CutOff)
+	v.stop = context.AfterFunc(v.R.Context(), v.conn.endWaits)
 	size := len(v.R.RequestURI)
 	for name, values := range v.R.Header {
 		for _, value := range values {
@@ -68,8 +74,9 @@ func (v *Request) Hold(n int) bool {
 // Release gives back all that the route has counted with Hold and Body.
 func (v *Request) Release() { v.Hold(int(v.headers - v.held)) }
 
-// Closing returns a channel that is closed when the node stops.
-func (v *Request) Closing() <-chan struct{} { return v.conn.router.closing }
+// Closing returns a channel that is closed when the request must stop waiting: the node stops, or
+// the client has closed its side of the connection.
+func (v *Request) Closing() <-chan struct{} { return v.conn.waits.Done() }
 
 // Args turns words into the arguments of a command.
 func Args(words ...string) [][]byte {
@@ -113,7 +120,8 @@ func (v *Request) CheckLogin() *command.Reply {
 func (v *Request) Body(limit int) (body []byte, ok bool) {
 	tooLarge := func() ([]byte, bool) {
 		v.W.Header().Set("Connection", "close")
-		v.Text(http.StatusRequestEntityTooLarge, fmt.Sprintf("the body is too large: the limit is %d bytes", limit))
+		// Vault looks for the first two words.
+		v.Text(http.StatusRequestEntityTooLarge, fmt.Sprintf("Value exceeds %d byte limit: the body is too large", limit))
 		return nil, false
 	}
 	most := limit
@@ -140,12 +148,33 @@ func (v *Request) Body(limit int) (body []byte, ok bool) {
 		case len(body) > most:
 			return tooLarge()
 		case errors.Is(err, io.EOF):
+			v.bodyRead = true
 			return body, true
 		case err != nil:
 			v.Text(http.StatusBadRequest, "not applied: the body did not arrive whole: "+err.Error())
 			return nil, false
 		}
 	}
+}
+
+// discardBody sends the answer, and then reads what is left of the body. Most clients read only
+// after they have sent everything, and a connection that is closed before would lose the answer.
+func (v *Request) discardBody() {
+	control := http.NewResponseController(v.W)
+	if v.bodyRead || v.R.ContentLength == 0 || control.EnableFullDuplex() != nil || control.Flush() != nil {
+		return
+	}
+	for end := time.Now().Add(discardTime); time.Now().Before(end) && v.conn.router.closing.Err() == nil; {
+		if control.SetReadDeadline(time.Now().Add(discardPause)) != nil {
+			break
+		}
+		if _, err := io.CopyN(io.Discard, v.R.Body, firstChunk); errors.Is(err, io.EOF) || errors.Is(err, http.ErrBodyReadAfterClose) {
+			return
+		} else if err != nil {
+			break
+		}
+	}
+	v.conn.disconnect() // the rest of the body must not pass for a request
 }
 
 // Send sends a whole answer.

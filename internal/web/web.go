@@ -29,6 +29,9 @@
 // first request. A connection that has logged in counts towards Config.MaxConns, and no longer
 // towards the limit of the port. So waiting clients take no room from probes.
 //
+// A client that has closed only its sending side looks like one that has left. So its request stops
+// waiting, but runs to its end and is answered.
+//
 // The package starts no goroutine.
 package web
 
@@ -67,9 +70,9 @@ type Config struct {
 type Router struct {
 	cfg     Config
 	routes  []route
-	conns   atomic.Int64 // connections that have logged in
-	closing chan struct{}
-	close   func()
+	conns   atomic.Int64    // connections that have logged in
+	closing context.Context // ends with Close
+	close   context.CancelFunc
 }
 
 // Door is the name under which release 0.3 showed Router, in a field of transport/http.Config.
@@ -80,12 +83,14 @@ type route struct {
 	prefix string
 	handle func(*Request)
 	public http.Handler
+	// stranger, if not nil, answers a GET that is not admitted.
+	stranger http.HandlerFunc
 }
 
 // New returns a router without routes.
 func New(cfg Config) *Router {
-	rt := &Router{cfg: cfg, closing: make(chan struct{})}
-	rt.close = sync.OnceFunc(func() { close(rt.closing) })
+	rt := &Router{cfg: cfg}
+	rt.closing, rt.close = context.WithCancel(context.Background())
 	return rt
 }
 
@@ -94,6 +99,12 @@ func New(cfg Config) *Router {
 // cleaned, because "a//b" and "a/../b" are valid keys.
 func (rt *Router) Handle(prefix string, handler func(*Request)) {
 	rt.routes = append(rt.routes, route{prefix: prefix, handle: handler})
+}
+
+// HandleOr is Handle, but a GET that is not admitted goes to stranger, which must tell no more than
+// the probes do.
+func (rt *Router) HandleOr(prefix string, handler func(*Request), stranger http.HandlerFunc) {
+	rt.routes = append(rt.routes, route{prefix: prefix, handle: handler, stranger: stranger})
 }
 
 // Public adds a route for files that are the same in every cluster. It needs no login.
@@ -137,19 +148,27 @@ func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	c, ok := r.Context().Value(connKey{}).(*conn)
 	if !ok { // the server does not use Connect, so the login lasts for this request
-		c = &conn{ctx: r.Context(), router: rt}
+		c = rt.newConn(r.Context())
 		defer c.close()
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	v := &Request{W: w, R: r, conn: c}
-	if refused := v.admit(); refused != nil {
+	v.serve(route)
+	v.discardBody()
+}
+
+func (v *Request) serve(route *route) {
+	v.conn.mu.Lock()
+	defer v.conn.mu.Unlock()
+	switch refused := v.admit(); {
+	case refused == nil:
+		defer v.end()
+		v.begin()
+		route.handle(v)
+	case route.stranger != nil && (v.R.Method == http.MethodGet || v.R.Method == http.MethodHead):
+		route.stranger(v.W, v.R)
+	default:
 		v.turnAway(refused)
-		return
 	}
-	defer v.end()
-	v.begin()
-	route.handle(v)
 }
 
 type connKey struct{}
@@ -160,6 +179,10 @@ type conn struct {
 	ctx    context.Context // ends when the connection is closed
 	socket net.Conn        // nil without Connect
 	adopt  func() bool     // see Connect
+
+	// waits ends when the node stops, or when the client has closed its side of the connection.
+	waits    context.Context
+	endWaits context.CancelFunc
 
 	mu      sync.Mutex // held during a request; guards what follows
 	counted bool       // in Router.conns
@@ -172,9 +195,16 @@ type conn struct {
 // connection is closed. The router calls adopt when the client has logged in, so that the port stops
 // counting the connection. If adopt returns false, the port has closed the connection already.
 func (rt *Router) Connect(ctx context.Context, socket net.Conn, adopt func() bool) context.Context {
-	c := &conn{router: rt, ctx: ctx, socket: socket, adopt: adopt}
+	c := rt.newConn(ctx)
+	c.socket, c.adopt = socket, adopt
 	context.AfterFunc(ctx, c.close)
 	return context.WithValue(ctx, connKey{}, c)
+}
+
+func (rt *Router) newConn(ctx context.Context) *conn {
+	c := &conn{router: rt, ctx: ctx}
+	c.waits, c.endWaits = context.WithCancel(rt.closing)
+	return c
 }
 
 // countLocked counts the connection, or returns false if there is no room for it.
@@ -192,6 +222,7 @@ func (c *conn) countLocked() bool {
 }
 
 func (c *conn) close() {
+	c.endWaits()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.logOutLocked()

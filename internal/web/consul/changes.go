@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -70,6 +71,9 @@ func (r *request) changes() {
 		wait = 0 // the first event comes at once, so the client knows that it misses nothing from now on
 	}
 	reply := r.askFeed(cursor, wait)
+	if wait > 0 && reply.IsErr() && r.R.Context().Err() != nil { // the client has half-closed
+		reply = r.askFeed(cursor, 0)
+	}
 	switch {
 	case strings.HasPrefix(reply.Text(), "TOOOLD "):
 		r.Text(http.StatusGone, reply.Text())
@@ -80,6 +84,11 @@ func (r *request) changes() {
 	default:
 		r.send(http.StatusOK, parseBatch(&reply))
 	}
+}
+
+// millis rounds up, because 0 would mean for ever.
+func millis(d time.Duration) string {
+	return strconv.FormatInt((d + time.Millisecond - 1).Milliseconds(), 10)
 }
 
 func (r *request) askFeed(cursor string, wait time.Duration) command.Reply {

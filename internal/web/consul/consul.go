@@ -2,29 +2,30 @@
 // of changes. It parses requests and renders replies. The commands CONSUL, RANGE, CHANGES and LEASE
 // do the work, so ACLs, forwarding and receipts apply as on the Redis port.
 //
-//	consul.Mount(d, consul.Config{MaxValueBytes: 8 << 20})
+//	consul.Mount(router, cfg)
 //
 // # Decisions
 //
 //   - An API of our own would have no clients. That of etcd needs old revisions, and one revision
 //     for each transaction, which would end the batching of writes.
 //   - What Consul has and we lack is refused, also a parameter that we do not know. If "?cas" were
-//     misspelled and ignored, the write would succeed wrongly.
+//     misspelled and ignored, the write would succeed wrongly. What Consul's clients send, and
+//     what cannot change a result, is ignored.
 //   - A request that was not applied gets status 500, as in Consul. Patroni and the Go client
 //     repeat only those, and Patroni gives up its leadership after any other. So an unknown outcome
 //     is 504.
 //   - X-Consul-Index of a key is its ModifyIndex, because Patroni compares the two. That of a
-//     prefix or a missing key is the current revision, and a blocking query asks the feed what has
-//     happened since. So deleted keys need no tombstones.
+//     prefix or a missing key comes from the log (index.go). Tombstones would make it exact in all
+//     cases, but every DEL on the Redis port would pay for them.
 //   - A session lasts twice its TTL, as in Consul. Patroni halves its TTL for that reason, and
 //     could have two primaries otherwise.
 package consul
 
 import (
+	"context"
 	_ "embed"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -33,6 +34,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/web"
 )
@@ -41,6 +43,13 @@ import (
 type Config struct {
 	Node          string // its name
 	MaxValueBytes int
+	// Members returns the peer addresses of the leader, or "", and of all members, as this node
+	// knows them.
+	Members func() (leader string, peers []string)
+	// Feed returns the feed of the node's log.
+	Feed func() *feed.Feed
+	// Ready is the check of /readyz.
+	Ready func(context.Context) error
 }
 
 // route is one method on one path. A path that ends in a slash is followed by a key or an id.
@@ -51,7 +60,25 @@ type route struct {
 }
 
 // commonParams are accepted everywhere, because clients add them to every request.
-const commonParams = "consistent dc index ns partition pretty stale token wait"
+const commonParams = "consistent dc index max_stale ns partition pretty stale token wait"
+
+// idleParams change nothing in Consul's keys and sessions either, or only the way of a request in
+// its network. Its clients have one set of options for all requests. "_" defeats caches.
+const idleParams = "_ cached connect filter global hash leader local-only merge-central-config near node-meta peer relay-factor sameness-group"
+
+// otherMethods has the parameters of /v1/kv that mean nothing to a method. A condition is never
+// among those of a write.
+var otherMethods = map[string]string{
+	http.MethodGet:    "acquire cas flags release",
+	http.MethodPut:    "keys raw recurse separator",
+	http.MethodDelete: "flags keys raw separator",
+}
+
+// switches count by their presence, whatever their values.
+const switches = "consistent keys pretty raw stale"
+
+// aliases are other names that Consul has for a parameter.
+var aliases = map[string]string{"datacenter": "dc", "namespace": "ns", "ap": "partition"}
 
 var routes = []route{
 	{http.MethodGet, "/v1/kv/", "keys raw recurse separator", (*request).getKeys},
@@ -64,8 +91,9 @@ var routes = []route{
 	{http.MethodGet, "/v1/session/info/", "", (*request).describeSession},
 	{http.MethodGet, "/v1/session/node/", "", (*request).listNodeSessions},
 	{http.MethodGet, "/v1/session/list", "", (*request).listSessions},
-	{http.MethodGet, "/v1/status/leader", "", (*request).leader},
-	{http.MethodGet, "/v1/status/peers", "", (*request).peers},
+	{http.MethodGet, leaderPath, "", (*request).leader},
+	{http.MethodGet, peersPath, "", (*request).peers},
+	{http.MethodGet, "/v1/agent/self", "", (*request).describeAgent},
 	{http.MethodGet, "/v1/changes/", "after novalues", (*request).changes},
 	{http.MethodGet, "/v1/openapi.json", "", func(r *request) { r.Send(http.StatusOK, "application/json", openAPI) }},
 }
@@ -75,24 +103,32 @@ var openAPI []byte
 
 // Mount adds the API to a router.
 func Mount(rt *web.Router, cfg Config) {
-	rt.Handle("/v1/", func(v *web.Request) {
-		r := &request{Request: v, cfg: &cfg}
+	known := new(indexes)
+	handle := func(v *web.Request) {
+		r := &request{Request: v, cfg: &cfg, known: known}
 		if route := r.route(); route != nil && r.parse(route) {
 			route.answer(r)
 		}
-	})
+	}
+	rt.Handle("/v1/", handle)
+	rt.HandleOr(leaderPath, handle, cfg.statusForStrangers)
+	rt.HandleOr(peersPath, handle, cfg.statusForStrangers)
 }
 
 // request is a request that has a route. Its methods that return false have sent the answer.
 type request struct {
 	*web.Request
 	cfg   *Config
+	known *indexes
 	rest  string // of the path, after that of the route
 	query url.Values
 
 	mode  dispatch.Mode
 	index uint64        // a blocking query waits for a change after it; 0: the query does not block
 	wait  time.Duration // for how long
+
+	maxAge time.Duration // of the data of a stale read; 0: any
+	age    time.Duration // of the data of the last read
 }
 
 // route finds the route of the request. If there is none, it sends the answer.
@@ -122,8 +158,8 @@ func (r *request) route() *route {
 		return nil
 	}
 	// Not 404: clients take that for an empty list of services or checks.
-	r.fail(http.StatusNotImplemented, "raftcask does not have %.100q. Of Consul's API it has /v1/kv, /v1/txn, /v1/session and /v1/status, "+
-		"and no catalog, agent, health checks, events or ACL tokens", path)
+	r.fail(http.StatusNotImplemented, "raftcask does not have %.100q. Of Consul's API it has /v1/kv, /v1/txn, /v1/session, /v1/status "+
+		"and /v1/agent/self, and no catalog, services, health checks, events or ACL tokens", path)
 	return nil
 }
 
@@ -140,21 +176,39 @@ func (r *request) parse(route *route) (ok bool) {
 	if r.query, err = url.ParseQuery(r.R.URL.RawQuery); err != nil {
 		return r.fail(http.StatusBadRequest, "the query cannot be read: %.200v", err)
 	}
+	for alias, name := range aliases {
+		if r.query.Has(alias) {
+			r.query[name] = append(r.query[name], r.query[alias]...)
+			r.query.Del(alias)
+		}
+	}
 	for name, values := range r.query {
 		switch {
+		case hasWord(idleParams, name), route.path == "/v1/kv/" && hasWord(otherMethods[route.method], name):
 		case !hasWord(commonParams, name) && !hasWord(route.params, name):
 			return r.fail(http.StatusBadRequest, "%s %s has no parameter %.40q", route.method, route.path, name)
-		case len(slices.Compact(values)) > 1:
+		case !hasWord(switches, name) && slices.ContainsFunc(values, func(v string) bool { return v != values[0] }):
 			return r.fail(http.StatusBadRequest, "the parameter %s has several values", name)
 		}
 	}
-	if dc := r.query.Get("dc"); dc != "" && dc != datacenter {
+	if dc := r.query.Get("dc"); dc != "" && !strings.EqualFold(dc, datacenter) {
 		return r.fail(http.StatusBadRequest, "raftcask has no datacenters: leave out dc, or give %s", datacenter)
 	}
 	if !r.checkTenants(r.query.Get("ns"), r.query.Get("partition"), r.R.Header.Get("X-Consul-Namespace"), r.R.Header.Get("X-Consul-Partition")) {
 		return false
 	}
-	if r.query.Has("stale") {
+	return r.parseRead()
+}
+
+// parseRead reads how fresh an answer must be, and how long a query may block.
+func (r *request) parseRead() (ok bool) {
+	var err error
+	if text := r.query.Get("max_stale"); text != "" {
+		if r.maxAge, err = time.ParseDuration(text); err != nil {
+			return r.fail(http.StatusBadRequest, "Invalid max_stale value %.40q: give a number with its unit, such as 5s", text)
+		}
+	}
+	if r.query.Has("stale") || r.maxAge > 0 {
 		if r.query.Has("consistent") {
 			return r.fail(http.StatusBadRequest, "Cannot specify ?stale with ?consistent, conflicting semantics.")
 		}
@@ -186,7 +240,7 @@ func hasWord(list, word string) bool {
 // checkTenants refuses namespaces and partitions, because their keys would not be kept apart.
 func (r *request) checkTenants(names ...string) (ok bool) {
 	for _, name := range names {
-		if name != "" && name != "default" {
+		if name != "" && !strings.EqualFold(name, "default") {
 			return r.fail(http.StatusBadRequest, "raftcask has no namespaces or partitions, so it has none named %.40q: use a prefix, and a user for it", name)
 		}
 	}
@@ -228,7 +282,7 @@ func (r *request) try(args ...[]byte) command.Reply {
 	}
 }
 
-// sleep returns false if the client has gone, or if the node stops.
+// sleep returns false if the client may have gone, or if the node stops.
 func (r *request) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -288,7 +342,11 @@ func (r *request) read(args ...[]byte) (reply command.Reply, ok bool) {
 			break
 		}
 	}
-	if ok {
+	if ok && r.maxAge > 0 && age > r.maxAge {
+		r.mode, age = dispatch.Mode{}, 0
+		reply, ok = r.run(args...)
+	}
+	if r.age = age; ok {
 		r.setHeader("X-Consul-KnownLeader", strconv.FormatBool(age < staleAge))
 		r.setHeader("X-Consul-LastContact", strconv.FormatInt(age.Milliseconds(), 10))
 	}
@@ -302,14 +360,6 @@ func (r *request) setIndex(index uint64) {
 
 func (r *request) setHeader(name, value string) { r.W.Header().Set(name, value) }
 
-// deadline returns when a blocking query that begins now must be answered.
-func (r *request) deadline() time.Time {
-	if r.wait == 0 {
-		return time.Now().Add(defaultWait)
-	}
-	return time.Now().Add(r.wait)
-}
-
 // send answers with JSON.
 func (r *request) send(status int, value any) {
 	if r.query.Has("pretty") {
@@ -319,33 +369,4 @@ func (r *request) send(status int, value any) {
 		}
 	}
 	r.JSON(status, value)
-}
-
-// leader answers with the address of the leader's peer port, or with "" if there is no leader.
-func (r *request) leader() {
-	reply := r.Do(dispatch.Mode{}, web.Args("CLUSTER", "NODES")...)
-	if reply.Outcome() == command.OutcomeNoLeader {
-		r.send(http.StatusOK, "")
-	} else if addrs, ok := r.members(&reply); ok {
-		r.send(http.StatusOK, addrs[0])
-	}
-}
-
-func (r *request) peers() {
-	reply := r.try(web.Args("CLUSTER", "NODES")...)
-	if addrs, ok := r.members(&reply); ok {
-		r.send(http.StatusOK, addrs)
-	}
-}
-
-// members returns the peer addresses in the reply to CLUSTER NODES, that of the leader first.
-func (r *request) members(reply *command.Reply) (addrs []string, ok bool) {
-	if reply.IsErr() {
-		return nil, r.refuse(reply)
-	}
-	for line := range strings.Lines(reply.Text()) { // id host:port@peer-port …
-		clients, port, _ := strings.Cut(strings.Fields(line)[1], "@")
-		addrs = append(addrs, net.JoinHostPort(clients[:strings.LastIndexByte(clients, ':')], port))
-	}
-	return addrs, true
 }

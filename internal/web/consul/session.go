@@ -34,9 +34,6 @@ const (
 	defaultLockDelay = 15 * time.Second
 	maxLockDelay     = 60 * time.Second
 	maxSessionBytes  = 16 << 10 // of a request's body
-
-	// sessionPoll is how often a blocking query looks at the sessions. The feed does not show them.
-	sessionPoll = 500 * time.Millisecond
 )
 
 func (r *request) createSession() {
@@ -47,6 +44,9 @@ func (r *request) createSession() {
 		Checks, NodeChecks   []string
 		ServiceChecks        []json.RawMessage
 		Namespace, Partition string
+		// Some clients send a whole session. Consul ignores these fields too.
+		ID                       string
+		CreateIndex, ModifyIndex uint64
 	}
 	body, ok := r.Body(maxSessionBytes)
 	if !ok {
@@ -134,8 +134,8 @@ func (r *request) renewSession() {
 	if !r.changeLease("RENEW") {
 		return
 	}
-	switch sessions, _, ok := r.readSessions("SESSION", r.rest); {
-	case !ok:
+	switch sessions, v := r.readSessions(web.Args("CONSUL", "SESSION", r.rest)); {
+	case v == nil:
 	case len(sessions) == 0:
 		r.fail(http.StatusNotFound, "Session id '%s' not found", r.rest)
 	default:
@@ -156,47 +156,40 @@ func (r *request) listNodeSessions() {
 		r.fail(http.StatusBadRequest, "Missing node name")
 		return
 	}
-	r.querySessions(func(s session) bool { return s.Node != r.rest }, "SESSIONS")
+	r.querySessions(func(s session) bool { return !strings.EqualFold(s.Node, r.rest) }, "SESSIONS")
 }
-
-// noSession is an id that no lease has.
-const noSession = "00000000-0000-0000-0000-000000000000"
 
 // querySessions answers a query that may block until any session begins or ends.
 func (r *request) querySessions(leaveOut func(session) bool, words ...string) {
-	for deadline := r.deadline(); r.index != 0; r.Release() {
-		_, index, ok := r.readSessions("SESSION", noSession)
-		if !ok {
-			return
-		}
-		if left := time.Until(deadline); index != r.index || left <= 0 || !r.sleep(min(left, sessionPoll)) {
-			break
-		}
-	}
-	if sessions, index, ok := r.readSessions(words...); ok {
-		r.setIndex(index)
+	args := append(web.Args("CONSUL"), web.Args(words...)...)
+	if sessions, ok := ask(r, args, func() ([]session, *view) { return r.readSessions(args) }); ok {
 		r.send(http.StatusOK, slices.DeleteFunc(sessions, leaveOut))
 	}
 }
 
-// readSessions runs CONSUL SESSION or SESSIONS.
-func (r *request) readSessions(words ...string) (sessions []session, index uint64, ok bool) {
-	reply, ok := r.read(append(web.Args("CONSUL"), web.Args(words...)...)...)
+// readSessions runs CONSUL SESSION or SESSIONS. If it returns no view, it has sent an error.
+func (r *request) readSessions(args [][]byte) ([]session, *view) {
+	before := r.cfg.Feed().Applied()
+	reply, ok := r.read(args...)
 	if !ok {
-		return nil, 0, false
+		return nil, nil
 	}
-	sessions = []session{}
-	for _, lease := range reply.Elems()[1].Elems() {
-		f := lease.Elems()
-		s := session{ID: string(f[0].Bytes()), LockDelay: time.Duration(f[2].Int()) * time.Millisecond, Behavior: "delete"}
-		if f[3].Int() != 0 {
+	found := command.ParseConsulSessions(&reply)
+	v := &view{scope: sessionScope, revision: cmp.Or(found.Revision, before)}
+	if found.Index != 0 {
+		v.add(sessionScope.name, found.Index)
+	}
+	sessions := []session{}
+	for _, l := range found.Sessions {
+		// The revision of a lease changes with each renewal, which is no change in Consul.
+		s := session{ID: l.ID, LockDelay: l.LockDelay, Behavior: "delete", CreateIndex: max(found.Index, 1), ModifyIndex: max(found.Index, 1)}
+		if l.Release {
 			s.Behavior = "release"
 		}
-		if json.Unmarshal(f[4].Bytes(), &s.description) != nil { // a lease of LEASE GRANT
-			s.TTL = (time.Duration(f[1].Int()) * time.Millisecond / graceFactor).String()
+		if json.Unmarshal(l.Description, &s.description) != nil { // a lease of LEASE GRANT
+			s.TTL = (l.TTL / graceFactor).String()
 		}
-		s.CreateIndex, s.ModifyIndex = uint64(f[5].Int()), uint64(f[5].Int())
 		sessions = append(sessions, s)
 	}
-	return sessions, max(uint64(reply.Elems()[0].Int()), 1), true
+	return sessions, v
 }

@@ -50,15 +50,8 @@ func txnArgs(ops []op) [][]byte {
 
 // failure is an operation whose condition has not held.
 type failure struct {
-	OpIndex int64
+	OpIndex int
 	What    string
-}
-
-func parseFailures(reply *command.Reply) (failures []failure) {
-	for _, f := range reply.Elems()[1].Elems() {
-		failures = append(failures, failure{f.Elems()[0].Int(), string(f.Elems()[1].Bytes())})
-	}
-	return failures
 }
 
 type (
@@ -93,17 +86,22 @@ func (r *request) transact() {
 	if !ok {
 		return
 	}
-	if failures := parseFailures(&reply); failures != nil {
+	outcome := command.ParseConsulOutcome(&reply)
+	if outcome.Failures != nil {
+		var failures []failure
+		for _, f := range outcome.Failures {
+			failures = append(failures, failure{f.Op, f.Reason})
+		}
 		r.send(http.StatusConflict, txnAnswer{Errors: failures})
 		return
 	}
 	var entries, valueless []*entry
-	for i, keys := range reply.Elems()[2].Elems() {
+	for i, keys := range outcome.Results {
 		switch o := &ops[i]; {
 		case o.Verb == "get-tree":
-			entries = append(entries, r.listed(&keys)...)
-		case len(keys.Elems()) > 0:
-			e := parseEntry(&keys.Elems()[0])
+			entries = append(entries, r.listed(keys)...)
+		case len(keys) > 0:
+			e := newEntry(&keys[0])
 			if entries = append(entries, e); !o.reads() {
 				e.Value = o.Value
 			}
@@ -120,9 +118,18 @@ func (r *request) transact() {
 		answer.Results = append(answer.Results, txnResult{e})
 	}
 	if !writes {
-		r.setIndex(uint64(reply.Elems()[0].Int()))
+		r.setIndex(r.indexOfReads(ops, &outcome))
 	}
 	r.send(http.StatusOK, answer)
+}
+
+// indexOfReads returns the highest of the indexes that the operations would have as queries.
+func (r *request) indexOfReads(ops []op, outcome *command.ConsulOutcome) (index uint64) {
+	for i, keys := range outcome.Results {
+		s := scope{name: ops[i].Key, prefix: ops[i].Verb == "get-tree"}
+		index = max(index, r.indexOf(viewOf(s, outcome.Revision, keys), 0))
+	}
+	return index
 }
 
 // noIndex is the revision of no key, because the first entry of a log lists the members.
@@ -153,9 +160,10 @@ func (r *request) learnIndexes(entries []*entry) {
 	if reply.IsErr() { // the transaction is applied, and its client must learn that
 		return
 	}
+	_, keys := command.ParseConsulGet(&reply)
 	for _, e := range entries {
 		if i, asked := at[e.Key]; asked && e.pending {
-			now := parseEntry(&reply.Elems()[1].Elems()[i])
+			now := newEntry(&keys[i])
 			if now.kind == "string" && bytes.Equal(now.Value, e.Value) && now.Flags == e.Flags && now.Session == e.Session && now.LockIndex == e.LockIndex {
 				e.setIndex(now.ModifyIndex)
 			}
@@ -178,24 +186,29 @@ func (r *request) readOps() (ops []op, ok bool) {
 	}
 	for d.More() {
 		var item struct {
-			KV                   *op
-			Node, Service, Check *json.RawMessage
+			KV *struct {
+				op
+				LockIndex, CreateIndex, ModifyIndex uint64 // some clients send a whole entry
+			}
+			Node, Service, Check, Session *json.RawMessage
 		}
 		switch err := d.Decode(&item); {
 		case err != nil:
 			return nil, r.fail(http.StatusBadRequest, "Failed to parse body: operation %d: %.200v", len(ops), err)
-		case item.Node != nil || item.Service != nil || item.Check != nil:
+		case item.Node != nil || item.Service != nil || item.Check != nil || item.Session != nil:
 			return nil, r.fail(http.StatusNotImplemented, "operation %d: raftcask has no catalog, so a transaction may have only operations on KV", len(ops))
 		case item.KV == nil:
 			return nil, r.fail(http.StatusBadRequest, "Failed to parse body: operation %d has no KV", len(ops))
 		case len(ops) == maxOps:
 			return nil, r.fail(http.StatusRequestEntityTooLarge, "Transaction contains too many operations: it is too large with more than %d", maxOps)
 		case len(item.KV.Value) > r.cfg.MaxValueBytes:
-			return nil, r.fail(http.StatusRequestEntityTooLarge, "Value for key %.100q is too large (%d > %d bytes)", item.KV.Key, len(item.KV.Value), r.cfg.MaxValueBytes)
+			return nil, r.fail(http.StatusRequestEntityTooLarge, "Value exceeds %d byte limit: that for key %.100q is too large, with %d bytes", r.cfg.MaxValueBytes, item.KV.Key, len(item.KV.Value))
+		case item.KV.Index == 0 && item.KV.ModifyIndex != 0 && hasWord("cas delete-cas check-index", item.KV.Verb):
+			return nil, r.fail(http.StatusBadRequest, "operation %d: ModifyIndex is no condition: give it as Index", len(ops))
 		case !r.checkTenants(item.KV.Namespace, item.KV.Partition):
 			return nil, false
 		}
-		ops = append(ops, *item.KV)
+		ops = append(ops, item.KV.op)
 	}
 	if _, err := d.Token(); err != nil {
 		return nil, r.fail(http.StatusBadRequest, "Failed to parse body: the list does not end")
