@@ -85,6 +85,9 @@ func (s *Store) commitLocked(index uint64) error {
 	return nil
 }
 
+// manyRecords is the size from which an entry compacts the keydir once, at its end.
+const manyRecords = 256
+
 // apply makes one entry visible, as a whole.
 func (s *Store) apply(p *pendingEntry) {
 	point := *s.committer.point.Load()
@@ -95,6 +98,11 @@ func (s *Store) apply(p *pendingEntry) {
 	if batch {
 		s.batches.Add(1)
 	}
+	if keys := s.visible.keys; len(p.Records) >= manyRecords {
+		keys.DelayCompaction()
+		defer keys.Compact() // when readers no longer wait
+	}
+	s.flushLocked(p)
 	for i := range p.Records {
 		r := &p.Records[i]
 		switch {

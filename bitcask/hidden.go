@@ -4,7 +4,7 @@ import "github.com/raftcask/raftcask/internal/data/keyspace"
 
 // KeyCount divides the keys of a store by who may see them. A node keeps its own state in hidden
 // keys, which begin with "\x00raftcask:". The engine only counts them apart: it reads and writes
-// them like any key. Expired keys count until they are removed.
+// them like any key. Expired keys count until they are removed, and flushed ones as hidden.
 type KeyCount struct {
 	Visible int // the keys of clients, in all databases
 	Hidden  int
@@ -27,6 +27,13 @@ func (s *Store) CountKeys() (c KeyCount) {
 		c.Hidden -= db.Keys
 	}
 	c.Visible = keys.Len() - c.Hidden
+	if census.Stale > 0 { // the stale keys of database 0 do not look hidden
+		c.Visible = 0
+		for _, db := range census.Databases {
+			c.Visible += db.Keys
+		}
+		c.Hidden = keys.Len() - c.Visible
+	}
 	return c
 }
 

@@ -155,6 +155,7 @@ func (l *loader) loadKeys() error {
 		jobs = append(jobs, func(b *keyBatch) error { return l.readHint(b, l.segments[id], h) })
 	}
 	l.keys.Expect(keys, keyBytes)
+	defer l.keys.LoadFlushes()
 	defer l.keys.DropTombstones()
 	if keys > 1e6 {
 		l.store.logger.Info("loading keys", "dir", l.store.path, "records_in_hints", keys, "segments", len(jobs))

@@ -59,13 +59,15 @@ func (o *orders) note(keys *keydir.Keydir, key []byte, from, to *keydir.Item) {
 	var before, after int64
 	if from != nil {
 		before = from.ExpireAt
-	} else {
-		o.keys.Add(key)
 	}
 	if to != nil {
 		after = to.ExpireAt
-	} else {
+	}
+	switch {
+	case to == nil:
 		o.keys.Remove(key)
+	case !to.Stale && (from == nil || from.Stale):
+		o.keys.Add(key)
 	}
 	if before == after {
 		return
@@ -169,8 +171,9 @@ type Step struct {
 }
 
 // Walk passes the keys from the given one on to visit, in order, and at one moment. Expired keys
-// are included, nodes of collections are not. Commits wait meanwhile, so visit must be quick and must end the walk soon. It must
-// not call the store, or keep the key. The caller must close the moment.
+// are included, nodes of collections and flushed keys are not. Commits wait meanwhile, so visit
+// must be quick and must end the walk soon. It must not call the store, or keep the key. The caller
+// must close the moment.
 func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Pin shows all keys as they were at one moment, for a reader that does not know its keys in
@@ -21,7 +22,8 @@ type Pin struct {
 	// Index is that of the last entry that was committed at the moment.
 	Index uint64
 
-	store *Store
+	store   *Store
+	flushes *keyspace.Flushes // of the moment
 	// Commits change these fields, with visible locked.
 	old map[string]momentPlace // the pin holds a reference for each
 	// rest has the other keys, once a clear or Adopt has dropped them all.
@@ -38,7 +40,7 @@ type pins struct {
 func (s *Store) Pin() *Pin {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
-	p := &Pin{Now: s.Now(), Index: s.committer.point.Load().index, store: s}
+	p := &Pin{Now: s.Now(), Index: s.committer.point.Load().index, store: s, flushes: s.visible.keys.Flushes()}
 	s.pins.mu.Lock()
 	defer s.pins.mu.Unlock()
 	s.pins.open = append(s.pins.open, p)
@@ -71,6 +73,12 @@ func (s *Store) detachPinsLocked() {
 
 // findLocked returns where the value of a key was. The segment is nil if there was none.
 func (p *Pin) findLocked(key []byte) momentPlace {
+	place := p.placeLocked(key)
+	place.item.Stale = p.flushes.Stale(key, place.item.Version) // a later flush does not count
+	return place
+}
+
+func (p *Pin) placeLocked(key []byte) momentPlace {
 	if place, ok := p.old[string(key)]; ok {
 		return place
 	}
@@ -113,7 +121,7 @@ func (p *Pin) Read(key []byte, maxBytes int) ([]byte, Item, error) {
 	if it.ValueLen > maxBytes {
 		return nil, it, ErrTooLarge
 	}
-	value, err := place.segment.Value(place.item.Offset, place.item.Size, it.ExpireAt, key, nil)
+	value, err := place.segment.Value(place.item.Offset, place.item.Size, place.item.ExpireAt, key, nil)
 	if err != nil {
 		return nil, it, fmt.Errorf("bitcask: read at entry %d: %w", p.Index, err)
 	}

@@ -16,7 +16,7 @@ import (
 // Item is what the keydir knows about the value of a key.
 type Item struct {
 	Version  uint64 // index of the entry that wrote it
-	ExpireAt int64  // ms since 1970, 0 for never
+	ExpireAt int64  // ms since 1970, 0 for never; see also Flushed
 	ValueLen int    // bytes
 	// Kind is 0 for a string. Only the stores of nodes have other kinds: the parts of collections.
 	Kind keyspace.Kind
@@ -85,7 +85,7 @@ func (s *Store) Lookup(key []byte) (Item, bool) {
 // itemOf converts the keydir's entry for a key whose record is in seg.
 func itemOf(seg *segment, key []byte, it keydir.Item) Item {
 	merged := seg != nil && seg.Kind == disk.MergedSegment
-	return Item{Version: it.Version, ExpireAt: it.ExpireAt, ValueLen: disk.ValueLen(it.Size, len(key), it.ExpireAt, merged), Kind: it.Kind}
+	return Item{Version: it.Version, ExpireAt: expiryOf(it), ValueLen: disk.ValueLen(it.Size, len(key), it.ExpireAt, merged), Kind: it.Kind}
 }
 
 // Read returns the value of key, with one read from disk. It returns expired values too. If the

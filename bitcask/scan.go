@@ -41,7 +41,7 @@ func (sc *scan) each(prefix []byte, wanted func(keyspace.Kind) bool, note func(k
 		places = make([]scanPlace, 0, sc.store.Len())
 	}
 	sc.view.Range(prefix, func(key []byte, it keydir.Item) {
-		if wanted(it.Kind) && !(Item{ExpireAt: it.ExpireAt}).Expired(sc.now) {
+		if wanted(it.Kind) && !(Item{ExpireAt: expiryOf(it)}).Expired(sc.now) {
 			places = append(places, scanPlace{it.Position, crc32.Checksum(key, disk.Castagnoli)})
 			note(key, it)
 		}

@@ -55,6 +55,7 @@ type Item struct {
 	ExpireAt  int64  // ms since 1970; 0: never
 	Kind      keyspace.Kind
 	Tombstone bool // only while loading: the key was deleted at this version
+	Stale     bool // a flush has deleted the key; never stored, see flush.go
 }
 
 // Keydir maps keys to items. Make one with New.
@@ -66,7 +67,10 @@ type Keydir struct {
 	// sets them, and DropTombstones sets them back to 0.
 	expectKeys, expectBytes atomic.Int64
 	// Only one goroutine at a time may lock all shards: lockAll holds this mutex.
-	all sync.Mutex
+	all     sync.Mutex
+	flushes flushes
+	// While delayed is true, no shard is compacted. overdue says that one should have been.
+	delayed, overdue atomic.Bool
 }
 
 // New returns an empty Keydir. Keydirs with the same seed understand each other's Scan cursors.
@@ -90,12 +94,17 @@ func (d *Keydir) Get(key []byte) (it Item, ok bool) {
 		return it, false
 	}
 	s.load(i, &it)
+	d.flushes.mark(key, &it)
 	return it, true
 }
 
 // Put stores an item, and returns the one that it replaced, if any.
 func (d *Keydir) Put(key []byte, it Item) (old Item, replaced bool) {
 	replaced, _ = d.update(key, &it, &old, false)
+	if replaced {
+		d.flushes.mark(key, &old)
+		d.flushes.count(key, &old, -1)
+	}
 	return old, replaced
 }
 
@@ -130,7 +139,7 @@ func (d *Keydir) WithHash(h uint64, fn func(key []byte, it Item)) {
 	for i := s.slots.home(slotHash(h)); s.slots[i].addr != 0; i = s.slots.next(i) {
 		if at := &s.slots[i]; at.hash == slotHash(h) {
 			if r := s.holding.record(at); d.hash(r.key()) == h {
-				fn(r.key(), at.item(r))
+				fn(r.key(), at.item(r, d.Flushes()))
 			}
 		}
 	}
@@ -203,7 +212,27 @@ func (d *Keydir) Delete(key []byte) (old Item, existed bool) {
 	s.load(i, &old)
 	s.remove(d, i)
 	s.collect(d)
+	d.flushes.mark(key, &old)
+	d.flushes.count(key, &old, -1)
 	return old, true
+}
+
+// DelayCompaction keeps the memory of deleted keys until Compact is called. A shard that loses most
+// of its keys is then copied once, instead of after each eighth of what is left.
+func (d *Keydir) DelayCompaction() { d.delayed.Store(true) }
+
+// Compact ends DelayCompaction. It locks one shard at a time.
+func (d *Keydir) Compact() {
+	d.delayed.Store(false)
+	if !d.overdue.Swap(false) {
+		return
+	}
+	for i := range d.shards {
+		s := &d.shards[i]
+		s.mu.Lock()
+		s.collect(d)
+		s.mu.Unlock()
+	}
 }
 
 // Len is the number of keys, without tombstones. Concurrent changes may be counted or not.
@@ -222,8 +251,15 @@ func (d *Keydir) Reserved() int {
 }
 
 // Census counts the records, without tombstones. Database 0 gets the keys that do not begin with
-// keyspace.Prefix.
-func (d *Keydir) Census() (c keyspace.Census) {
+// keyspace.Prefix. Stale keys count for no database.
+func (d *Keydir) Census() keyspace.Census {
+	c := d.census()
+	d.flushes.subtractFrom(&c)
+	return c
+}
+
+// census counts stale keys like others.
+func (d *Keydir) census() (c keyspace.Census) {
 	for i := range d.shards {
 		s := &d.shards[i]
 		s.mu.RLock()
@@ -285,6 +321,7 @@ func (d *Keydir) Close() { d.clear(true) }
 func (d *Keydir) clear(closing bool) {
 	var unused []*holding
 	d.lockAll()
+	d.flushes.clear()
 	for i := range d.shards {
 		s := &d.shards[i]
 		s.closed = s.closed || closing

@@ -60,13 +60,7 @@ func (r record) key() []byte {
 	return r[at:end:end]
 }
 
-// item returns the item of a slot. r must be the record that the slot points to.
-func (s *slot) item(r record) (it Item) {
-	s.load(r, &it)
-	return it
-}
-
-// load is like item, but stores the result in *it. This saves copies.
+// load stores the item of a slot in *it, without Stale. r must be the record that the slot points to.
 func (s *slot) load(r record, it *Item) {
 	word := binary.LittleEndian.Uint64(r[versionAt:])
 	it.Segment, it.Offset, it.Size = s.segment, s.offset, binary.LittleEndian.Uint32(r[sizeAt:])

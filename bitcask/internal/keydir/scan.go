@@ -62,7 +62,7 @@ func (s *shard) scan(d *Keydir, from uint64, count int, fn func(key []byte, it I
 		// them to fn only after the last slot, to keep the order of the hashes.
 		home := i - s.slots.distance(i%n, at.hash)
 		if home >= 0 && home < n && d.hash(r.key()) >= from {
-			fn(r.key(), at.item(r))
+			fn(r.key(), at.item(r, d.Flushes()))
 			seen++
 		}
 	}

@@ -192,12 +192,16 @@ func (s *shard) own(d *Keydir) {
 // hold makes h the memory of the shard.
 func (s *shard) hold(h *holding) { s.holding, s.slots = h, h.slots }
 
-// collect compacts the shard if enough of its arena is garbage. The caller must have called own.
+// collect compacts the shard if enough of its arena is garbage.
 func (s *shard) collect(d *Keydir) {
 	if s.holding == nil {
 		return
 	}
-	if a := &s.holding.arena; a.garbage*garbageDen > a.bytes {
+	switch a := &s.holding.arena; {
+	case a.garbage*garbageDen <= a.bytes:
+	case d.delayed.Load():
+		d.overdue.Store(true)
+	default:
 		s.compact(d)
 	}
 }

@@ -1,13 +1,18 @@
 package keydir
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
 
 // View shows the Keydir as it was at one moment. It takes memory only for shards that change while
 // the view is open. Such a shard is copied only once, even if several views are open. A view must
 // not be used by several goroutines at once.
 type View struct {
-	d      *Keydir
-	pinned []*holding // what is still pinned, by shard
+	d       *Keydir
+	pinned  []*holding // what is still pinned, by shard
+	flushes *keyspace.Flushes
 }
 
 // View returns a view of the present contents, which the caller must close. It locks all shards
@@ -16,6 +21,7 @@ func (d *Keydir) View() *View {
 	v := &View{d: d, pinned: make([]*holding, shards)}
 	d.lockAll()
 	defer d.unlockAll()
+	v.flushes = d.Flushes()
 	for i := range d.shards {
 		v.pinned[i] = d.shards[i].pinLocked()
 	}
@@ -39,7 +45,7 @@ func (v *View) Range(prefix []byte, fn func(key []byte, it Item)) {
 			}
 			r := h.record(at)
 			if key := r.key(); bytes.HasPrefix(key, prefix) {
-				fn(key, at.item(r))
+				fn(key, at.item(r, v.flushes))
 			}
 		}
 		v.unpin(i)
@@ -58,6 +64,7 @@ func (v *View) Get(key []byte) (it Item, ok bool) {
 	i, ok := s.find(hash, key)
 	if ok {
 		s.load(i, &it)
+		it.Stale = v.flushes.Stale(key, it.Version)
 	}
 	return it, ok
 }

@@ -108,6 +108,40 @@ func (s *Set) Remove(key []byte) {
 	}
 }
 
+// RemoveRange removes the keys from the first argument up to, but not including, the second one. If
+// that is nil, the range has no end. It takes time for each leaf, and not for each key.
+func (s *Set) RemoveRange(from, to []byte) {
+	if s.tree == nil {
+		return
+	}
+	var inside []branch // those that begin in the range
+	s.tree.AscendGreaterOrEqual(branch{low: string(from)}, func(b branch) bool {
+		if to != nil && b.low >= string(to) {
+			return false
+		}
+		inside = append(inside, b)
+		return true
+	})
+	for _, b := range inside[:max(len(inside)-1, 0)] { // the last one may reach beyond the range
+		if b.low != "" {
+			s.tree.Delete(b)
+			s.heapBytes -= b.bytes()
+			s.pool.Free(b.leaf.block)
+		}
+	}
+	var rest [][]byte // of the leaves at both ends
+	s.Ascend(from, func(key []byte) bool {
+		if to != nil && bytes.Compare(key, to) >= 0 {
+			return false
+		}
+		rest = append(rest, bytes.Clone(key))
+		return true
+	})
+	for _, key := range rest {
+		s.Remove(key)
+	}
+}
+
 // Ascend calls fn for the keys from the given one on, in order, until fn returns false. The key is
 // valid only during the call. fn must not change the set.
 func (s *Set) Ascend(from []byte, fn func(key []byte) (more bool)) {

@@ -103,3 +103,34 @@ func BenchmarkAdd(b *testing.B) {
 		})
 	}
 }
+
+func TestRemoveRangeRemovesExactlyItsKeys(t *testing.T) {
+	key := func(i int) []byte { return fmt.Appendf(nil, "%05d-padding", i) }
+	const n = 5000
+	for _, r := range [][2]int{{-1, n}, {-1, 2500}, {2500, n}, {10, 20}, {7, 7}, {123, 4321}} {
+		var s Set
+		for i := range n {
+			s.Add(key(i))
+		}
+		from, to := key(r[0]), key(r[1])
+		if r[0] < 0 {
+			from = nil
+		}
+		if r[1] == n {
+			to = nil
+		}
+		s.RemoveRange(from, to)
+		s.Add(key(2500)) // the set still finds its leaves
+		var got, want []string
+		s.Ascend(nil, func(key []byte) bool { got = append(got, string(key)); return true })
+		for i := range n {
+			if i < r[0] || i >= r[1] || i == 2500 {
+				want = append(want, string(key(i)))
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("without the keys %d to %d, the set has %d keys, want %d", r[0], r[1], len(got), len(want))
+		}
+		s.Clear()
+	}
+}

@@ -493,6 +493,7 @@ func (sv *Salvager) judgeLost() {
 func (sv *Salvager) CopyTo(put func(key, value []byte, expireAt int64, kind keyspace.Kind) error) error {
 	var buf []byte
 	missing := sv.keys.Len()
+	sv.keys.LoadFlushes()
 	rule := keyspace.RuleOf(func(key []byte) bool { _, found := sv.keys.Get(key); return found })
 	for _, seg := range disk.ByID(sv.segments) {
 		err := sv.eachEntry(seg, func(p *disk.Entry) error {
@@ -501,17 +502,27 @@ func (sv *Salvager) CopyTo(put func(key, value []byte, expireAt int64, kind keys
 				if !sv.keys.Holds(r.Key, seg.ID, r.Offset) {
 					continue
 				}
+				// The copy has new versions, so a marker would flush other keys there. The stale
+				// keys become expired ones instead.
+				if _, marker := keyspace.ScopeOfMarker(r.Key); marker && rule.Whole {
+					missing--
+					continue
+				}
+				expireAt, stale := r.ExpireAt, sv.keys.Flushes().Stale(r.Key, r.Version)
+				if stale {
+					expireAt = 1
+				}
 				value, err := seg.Value(r.Offset, r.Size, r.ExpireAt, r.Key, buf[:0])
 				if err != nil {
 					continue // the key is reported as missing below
 				}
 				buf = value
-				if err := put(r.Key, value, r.ExpireAt, r.Flags.Kind()); err != nil {
+				if err := put(r.Key, value, expireAt, r.Flags.Kind()); err != nil {
 					return err
 				}
 				sv.Collections = sv.Collections || r.Flags.Kind() != keyspace.String
 				missing--
-				if rule.Counts(r.Key) {
+				if rule.Counts(r.Key) && !stale {
 					sv.Report.Keys++
 				}
 				sv.Report.Bytes += int64(len(r.Key) + len(value))

@@ -45,4 +45,5 @@ type Census struct {
 	Databases [Databases]struct{ Keys, Expiring int }
 	Nodes     int
 	Trash     int
+	Stale     int // keys that a flush has deleted, and that are not removed yet
 }
