@@ -10,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/data/note"
 )
 
 // Feed returns the feed of the group's applied entries.
@@ -50,10 +51,13 @@ func (l feedLog) Entry(index uint64) (*feed.Entry, error) {
 		case c.Deleted:
 			change.Op = feed.Delete
 		}
-		e.Changes = append(e.Changes, change)
+		e.Add(change)
 	})
 	if valid {
 		e.Time, e.Data, e.Ext = leaderTime, stored.Data, stored.Ext
+	}
+	if note.IsSweep(e.Ext) {
+		e.DropStale()
 	}
 	return e, err
 }

@@ -25,7 +25,7 @@ var keyRows = []*Spec{
 		row("object|refcount", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Count the references to a value.", runObjectRefCount, differs("The answer is always 1.")))),
 	explained(container(row("memory", -2, Connection, "", noKeys, "server", "4.0.0", "subcommand [argument ...]", "Tell how much memory is used.", nil, differs("It has only USAGE.")),
 		row("memory|usage", -3, Read, read, subKey(looks), "server", "4.0.0", "key [SAMPLES count]", "Tell how many bytes a key takes, in memory and on disk.", runMemoryUsage, differs("The answer includes the bytes on disk. SAMPLES has no effect.")))),
-	row("flushdb", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys of the database.", runFlushDB, Audited, Administration, differs("ASYNC and SYNC make no difference. While other databases have keys, it deletes at most 100,000 keys, or none.")),
+	row("flushdb", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys of the database.", runFlushDB, Audited, Administration, differs("ASYNC and SYNC make no difference: it returns at once, and the memory is freed later.")),
 	row("flushall", -1, Write, write, noKeys, "server", "1.0.0", "[ASYNC|SYNC]", "Delete all keys of all databases.", runFlushAll, Audited, Administration, differs("ASYNC and SYNC make no difference.")),
 }
 

@@ -19,6 +19,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -272,12 +273,30 @@ func runLeaseInfo(tx Tx, args [][]byte) Reply {
 		BulkString("owner"), BulkString(l.owner), BulkString("ttl"), Int(l.ttl), BulkString("remaining"), Int(left),
 		BulkString("count"), Int(int64(l.keys)),
 	}
-	if len(args) == 4 {
-		keys := l.members(tx)
-		fields[len(fields)-1] = Int(int64(len(keys)))
-		fields = append(fields, BulkString("keys"), Array(keys...))
+	if len(args) == 4 || justFlushed(tx) {
+		keys := l.liveMembers(tx)
+		if fields[len(fields)-1] = Int(int64(len(keys))); len(args) == 4 {
+			fields = append(fields, BulkString("keys"), Array(keys...))
+		}
 	}
 	return Map(fields...)
+}
+
+// justFlushed reports whether leases may still have members that FLUSHDB has deleted.
+func justFlushed(tx Tx) bool {
+	_, found := tx.Lookup(keyspace.Scope(0).Marker())
+	return found
+}
+
+// liveMembers is members without the keys that FLUSHDB has deleted. In a write, those leave the lease.
+func (l *lease) liveMembers(tx Tx) []Reply {
+	if !justFlushed(tx) {
+		return l.members(tx)
+	}
+	return slices.DeleteFunc(l.members(tx), func(key Reply) bool {
+		_, found := tx.Lookup(key.Bytes())
+		return !found
+	})
 }
 
 // members returns the keys that the lease has at one moment, which may be later than that of l.

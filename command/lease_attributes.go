@@ -83,6 +83,10 @@ func setAttributes(tx Tx, key []byte, a attributes) {
 // join adds a key to a lease, and returns its number there.
 func join(tx Tx, id leaseID, key []byte) (member int) {
 	l, found := findLease(tx, id)
+	if l.keys >= maxLeaseKeys && justFlushed(tx) {
+		l.liveMembers(tx)
+		l, found = findLease(tx, id)
+	}
 	switch {
 	case !found:
 		panic(errNoLease)

@@ -107,8 +107,11 @@ func (d *database) Walk(prefix, from []byte, visit func(key []byte, m Meta) Step
 	})
 }
 
-// runFlushDB deletes the keys of one database. That takes one record if the other databases are
-// empty, and otherwise one for each key, as DELPREFIX does.
+// fewKeys is how many keys FLUSHDB deletes one by one, which takes about 10 ms. The sweep after a
+// marker looks at the keys of all databases, and a test suite may flush a hundred times a second.
+const fewKeys = 2000
+
+// runFlushDB deletes the keys of one database.
 func runFlushDB(tx Tx, args [][]byte) Reply {
 	checkFlushOptions(args)
 	db, counts := databaseOf(tx), Whole(tx).KeysByDatabase()
@@ -120,7 +123,19 @@ func runFlushDB(tx Tx, args [][]byte) Reply {
 		return runFlushAll(tx, args)
 	case own == 0:
 		return OK()
+	case levelOf(tx) < 2:
+		return flushWithoutMarker(tx, args, alone)
+	case own <= fewKeys:
+		if keys, more, err := keysWithPrefix(tx, nil, fewKeys); err == nil && !more {
+			return deleteEach(tx, keys)
+		}
 	}
+	must(Whole(tx).Flush(keyspace.Scope(db)))
+	return OK()
+}
+
+// flushWithoutMarker is FLUSHDB below feature level 2. alone says that the other databases are empty.
+func flushWithoutMarker(tx Tx, args [][]byte, alone bool) Reply {
 	keys, more, err := keysWithPrefix(tx, nil, maxDeletedKeys)
 	switch {
 	case (more || err != nil) && alone && !hasLeases(tx): // leases belong to database 0
@@ -128,9 +143,13 @@ func runFlushDB(tx Tx, args [][]byte) Reply {
 	case err != nil:
 		return walkFailed(tx, err)
 	case more:
-		return *refuse("this database has more than %d keys, or %d bytes of keys, and the others are not empty: "+
-			"delete keys in parts, with SCAN and DEL or with DELPREFIX, or use FLUSHALL", maxDeletedKeys, maxDeletedBytes)
+		return *refuse("this database has more than %d keys, or %d bytes of keys, the others are not empty, and the cluster is below "+
+			"feature level 2: finish the upgrade, delete keys in parts with SCAN and DEL, or use FLUSHALL", maxDeletedKeys, maxDeletedBytes)
 	}
+	return deleteEach(tx, keys)
+}
+
+func deleteEach(tx Tx, keys [][]byte) Reply {
 	for _, key := range keys {
 		must(tx.Delete(key))
 	}

@@ -27,6 +27,8 @@ type beyondTx interface {
 	// Write is Put for a record that is not a string. Unlike Put and Delete, it does not hand the
 	// nodes of the head that it replaces to the trash, and it is allowed on a full disk.
 	Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
+	// Flush deletes all records of a scope at once. It needs feature level 2.
+	Flush(scope keyspace.Scope) error
 	// NoteGrowth tells that the command needs more space, so that a full disk refuses it.
 	NoteGrowth()
 	// Abort takes back what a command has written before it broke off with an error.
@@ -114,6 +116,13 @@ func (p partialTx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) 
 		return t.Write(key, value, expireAt, kind)
 	}
 	return errors.New("collections cannot be written here")
+}
+
+func (p partialTx) Flush(scope keyspace.Scope) error {
+	if t, ok := as[interface{ Flush(keyspace.Scope) error }](p.Tx); ok {
+		return t.Flush(scope)
+	}
+	return errors.New("so many keys cannot be flushed here")
 }
 
 func (p partialTx) NoteGrowth() {

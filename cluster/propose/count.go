@@ -26,8 +26,13 @@ func (tx *Tx) KeysByDatabase() (keys [keyspace.Databases]int) {
 		if clear(keys[:]); tx.overlay.cleared == nil {
 			keys = keysByDatabase(tx.store)
 		}
+		for db := range keys {
+			if tx.overlay.flushing(keyspace.Scope(db)) {
+				keys[db] = 0
+			}
+		}
 		rule := keyspace.RuleOf(tx.has)
-		tx.eachChange(func(key []byte, change int) {
+		tx.eachChange(tx.counted, func(key []byte, change int) {
 			if !rule.Hides(key) {
 				keys[0] += change
 			} else if db, _, ok := keyspace.SplitDatabase(key); ok {
@@ -38,14 +43,15 @@ func (tx *Tx) KeysByDatabase() (keys [keyspace.Databases]int) {
 	return keys
 }
 
-// CountKeys is like the engine's method, but includes the pending effects.
+// CountKeys is like the engine's method, but includes the pending effects. Keys that were just
+// flushed may count as visible.
 func (tx *Tx) CountKeys() (c bitcask.KeyCount) {
 	tx.atOneEntry(func() {
 		if c = (bitcask.KeyCount{}); tx.overlay.cleared == nil {
 			c = tx.store.CountKeys()
 		}
 		all, reserved, rule := c.Visible+c.Hidden, c.Hidden+c.Strays, keyspace.RuleOf(tx.has)
-		tx.eachChange(func(key []byte, change int) {
+		tx.eachChange(has(tx.store), func(key []byte, change int) {
 			if all += change; keyspace.Reserved(key) && (!rule.Whole || !rule.Counts(key)) {
 				reserved += change
 			}
@@ -70,9 +76,8 @@ func (tx *Tx) atOneEntry(count func()) {
 }
 
 // eachChange calls fn with 1 for each key that the pending effects create, and with -1 for each
-// that they delete.
-func (tx *Tx) eachChange(fn func(key []byte, change int)) {
-	stored := has(tx.store)
+// that they delete. The function stored reports whether the engine has a key.
+func (tx *Tx) eachChange(stored func(key []byte) bool, fn func(key []byte, change int)) {
 	for key, p := range tx.overlay.keys {
 		key := []byte(key)
 		switch deleted, stored := p.entry.effects[p.i].deleted, tx.overlay.cleared == nil && stored(key); {
@@ -82,6 +87,13 @@ func (tx *Tx) eachChange(fn func(key []byte, change int)) {
 			fn(key, 1)
 		}
 	}
+}
+
+// counted reports whether the engine's record of a key counts for its database: whether it exists,
+// and no flush has deleted it.
+func (tx *Tx) counted(key []byte) bool {
+	it, found := tx.store.Lookup(key)
+	return found && tx.expiryOf(key, it) != bitcask.Flushed
 }
 
 // has reports whether a key exists, expired or not.

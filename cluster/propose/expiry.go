@@ -15,12 +15,13 @@ import (
 // sweepStep is how many keys the sweep takes from the engine at a time.
 const sweepStep = 1_000
 
-// SweepExpired deletes expired keys that nobody reads, and ends leases, until ctx ends. Only the
-// leader does this. Each key is checked again when its deletion is evaluated.
+// SweepExpired deletes expired and flushed keys, and ends leases, until ctx ends. Only the leader
+// does this. Each key is checked again when its deletion is evaluated.
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	others.Go(func() { p.sweepLeases(ctx, pause) })
+	others.Go(func() { p.sweepFlushed(ctx, pause) })
 	var cursor uint64
 	for wait.Tick(ctx, pause) {
 		for more := true; more && p.leads(); {

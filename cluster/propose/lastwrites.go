@@ -24,8 +24,11 @@ func newLastWrites(index uint64) lastWrites {
 }
 
 // note adds the effects of an applied entry. Deleting everything is no write to a key that does not
-// exist.
+// exist, and neither is the removal of a stale record.
 func (h *lastWrites) note(e *entry) {
+	if e.sweeps {
+		return
+	}
 	index := e.index.Load()
 	for i := range e.effects {
 		if key := e.effects[i].key; !keyspace.IsNode(key) { // nobody watches nodes, and they are many

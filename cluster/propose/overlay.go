@@ -33,6 +33,7 @@ type entry struct {
 	effects []effect
 	// clears: the entry begins by deleting everything.
 	clears  bool
+	sweeps  bool   // the entry only removes stale records; see flush.go
 	size    int    // bytes, roughly
 	notes   []byte // the entry's extension; see notes.go
 	writers bool   // an effect may have a writer
@@ -83,7 +84,9 @@ type overlay struct {
 	keys map[string]place
 	// cleared is the last entry that deletes everything and is not applied yet. Until it is
 	// applied, the engine's keys count as absent.
-	cleared    *entry
+	cleared *entry
+	// flushedBy is the last entry that may have a marker and is not applied yet, or nil.
+	flushedBy  *entry
 	peak       int // the largest number of keys since the map was made
 	undo       []undo
 	write      uint32 // counts the writes
@@ -264,6 +267,9 @@ func (o *overlay) purge(applied *entry) {
 	}
 	if o.cleared == applied {
 		o.cleared = nil
+	}
+	if o.flushedBy == applied {
+		o.flushedBy = nil
 	}
 	if len(o.keys) == 0 && o.peak > maxIdleOverlay {
 		o.keys, o.peak = map[string]place{}, 0 // a map never shrinks

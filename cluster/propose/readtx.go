@@ -134,7 +134,7 @@ func (tx *ReadTx) judgeNow(key []byte, it bitcask.Item) (gone bool) {
 	if it.ExpireAt != 0 && tx.pin == nil {
 		tx.now = max(tx.now, tx.store.Now())
 	}
-	if gone = tx.judge(it); gone {
+	if gone = tx.judge(it); gone && it.ExpireAt != bitcask.Flushed {
 		tx.expiredKeys = new(append(tx.ExpiredKeys(), bytes.Clone(key)))
 	}
 	return gone
@@ -142,7 +142,7 @@ func (tx *ReadTx) judgeNow(key []byte, it bitcask.Item) (gone bool) {
 
 func (tx *ReadTx) judge(it bitcask.Item) (gone bool) {
 	gone = expired(it.ExpireAt, tx.now)
-	tx.expired = tx.expired || gone
+	tx.expired = tx.expired || gone && it.ExpireAt != bitcask.Flushed // no clock brings a flushed key back
 	return gone
 }
 

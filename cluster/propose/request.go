@@ -49,7 +49,7 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 	for r.evaluated < r.end && !e.full(r.hint, entryBytes) {
 		tx.overlay.begin()
 		tx.err, tx.refusal, tx.scanned, tx.grows, tx.cleared, tx.wrote = nil, nil, nil, false, false, false
-		used := len(e.effects) > 0 || e.clears
+		used := e.bytes() > 0
 		r.eval(tx, r.evaluated)
 		if tx.cleared && used { // watchers would miss the earlier writes of this entry
 			tx.overlay.rollback(e, 0)

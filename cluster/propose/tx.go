@@ -35,7 +35,7 @@ type Tx struct {
 	events   note.Setting
 	full     bitcask.Fullness
 	grows    bool                // this operation has put a value, and no Clear precedes it in the entry
-	cleared  bool                // this operation has called Clear
+	cleared  bool                // this operation has called Clear or Flush
 	expiring bool                // what is deleted now has expired
 	wrote    bool                // the innermost Try, or else the operation, has written; expiry does not count
 	err      error               // the first failure of this operation, which its command has reported
@@ -56,7 +56,7 @@ func (tx *Tx) Lookup(key []byte) (command.Meta, bool) {
 		return m, ok
 	}
 	it, ok := tx.store.Lookup(key)
-	if !ok || tx.expire(key, it.ExpireAt, it.Kind) {
+	if !ok || tx.expire(key, tx.expiryOf(key, it), it.Kind) {
 		return command.Meta{}, false
 	}
 	return meta(it), true
@@ -74,7 +74,7 @@ func (tx *Tx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error)
 		return nil, command.Meta{}, false, nil
 	case err != nil:
 		return nil, command.Meta{}, false, fmt.Errorf("read the present value: %w", err)
-	case tx.expire(key, it.ExpireAt, it.Kind):
+	case tx.expire(key, tx.expiryOf(key, it), it.Kind):
 		return nil, command.Meta{}, false, nil
 	}
 	return value, meta(it), true, nil
@@ -104,9 +104,11 @@ func (tx *Tx) expire(key []byte, expireAt int64, kind keyspace.Kind) bool {
 		return false
 	}
 	tx.discard(key, kind)
-	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true, expired: true})
+	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true, expired: expireAt != bitcask.Flushed})
 	tx.dropAttributes(key)
-	tx.notify(note.Expired, "expired", key)
+	if expireAt != bitcask.Flushed {
+		tx.notify(note.Expired, "expired", key)
+	}
 	return true
 }
 
@@ -193,6 +195,7 @@ func (tx *Tx) Scan(cursor uint64, count int, fn func(key []byte, m command.Meta)
 	}
 	return tx.store.ScanKeys(cursor, count, func(key []byte, it bitcask.Item) {
 		m := meta(it)
+		m.ExpireAt = tx.expiryOf(key, it)
 		// A key without a pending effect goes to fn even if it is in tx.scanned. Then Try has taken
 		// its effect back, and fn gets the key twice.
 		if e, version, _ := tx.overlay.find(key); e != nil {

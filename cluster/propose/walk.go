@@ -129,6 +129,9 @@ func (w *merge) isStored(key []byte, it bitcask.Item) bool {
 
 // stored passes a key of the engine, after the pending keys below it.
 func (w *merge) stored(key []byte, m command.Meta) command.Step {
+	if w.tx.overlay.flushes(key) {
+		return skipFlushed(key)
+	}
 	w.passPending(key)
 	w.pass(key, m)
 	if bytes.Compare(w.seek, key) > 0 {

@@ -1,8 +1,11 @@
 package feed
 
 import (
+	"slices"
 	"sync"
 	"unsafe"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Op is what a change does.
@@ -28,14 +31,35 @@ type Change struct {
 // or no command, has only an index and a term.
 type Entry struct {
 	Index, Term uint64
-	Time        int64    // of the leader, in ms
-	Flush       bool     // the entry begins by deleting all keys
-	Changes     []Change // in order, including those of hidden keys
-	Data        []byte   // the encoded batch, which the changes alias
-	Ext         []byte   // the proposer's extension
+	Time        int64     // of the leader, in ms
+	Flush       bool      // the entry begins by deleting all keys
+	Flushed     Databases // the entry begins by deleting all keys of these
+	Changes     []Change  // in order, including those of hidden keys
+	Data        []byte    // the encoded batch, which the changes alias
+	Ext         []byte    // the proposer's extension
 
 	once        sync.Once
 	overwritten []bool
+}
+
+// Databases is a set of databases, with one bit for each.
+type Databases uint16
+
+// Add puts a record of the entry into it. Callers add the records in order.
+func (e *Entry) Add(c Change) {
+	if scope, marker := keyspace.ScopeOfMarker(c.Key); marker && c.Op == Set && scope < keyspace.Databases {
+		e.Flushed |= 1 << scope
+	}
+	e.Changes = append(e.Changes, c)
+}
+
+// DropStale is for an entry that only removes keys which a flush has deleted before. It drops their
+// changes, because readers have heard of the flush.
+func (e *Entry) DropStale() {
+	e.Changes = slices.DeleteFunc(e.Changes, func(c Change) bool {
+		_, _, ofClient := keyspace.SplitDatabase(c.Key)
+		return ofClient
+	})
 }
 
 // Overwritten reports whether a later change of the entry has the same key as Changes[i].

@@ -10,8 +10,9 @@ import (
 
 // Filter says which keys a reader wants. It is immutable.
 type Filter struct {
-	keys     []string // sorted
-	prefixes []string // sorted; none begins with another one
+	keys      []string  // sorted
+	prefixes  []string  // sorted; none begins with another one
+	databases Databases // those that have the keys
 }
 
 // everyEntry is the filter of those who want each entry, even one that changes nothing.
@@ -21,7 +22,13 @@ var everyEntry = &Filter{}
 // matches only if it is named in full.
 func NewFilter(keys, prefixes [][]byte) *Filter {
 	f := &Filter{keys: slices.Compact(sorted(keys))}
+	for _, key := range keys {
+		if db, _, ok := keyspace.SplitDatabase(key); ok {
+			f.databases |= 1 << db
+		}
+	}
 	for _, p := range sorted(prefixes) {
+		f.databases |= 1
 		if n := len(f.prefixes); n == 0 || !strings.HasPrefix(p, f.prefixes[n-1]) {
 			f.prefixes = append(f.prefixes, p)
 		}
@@ -48,9 +55,12 @@ func (f *Filter) Matches(key []byte) bool {
 	return (found || i > 0 && strings.HasPrefix(k, f.prefixes[i-1])) && !keyspace.Reserved(key)
 }
 
+// flushedBy reports whether an entry begins by deleting all keys of a database that the reader wants.
+func (f *Filter) flushedBy(e *Entry) bool { return e.Flush || e.Flushed&f.databases != 0 }
+
 // hits reports whether an entry has something for the reader.
 func (f *Filter) hits(e *Entry) bool {
-	if e.Flush || f == everyEntry {
+	if f.flushedBy(e) || f == everyEntry {
 		return true
 	}
 	for i := range e.Changes {

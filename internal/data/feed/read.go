@@ -63,7 +63,7 @@ func (f *Feed) Read(filter *Filter, after uint64, limits Limits) (events []Event
 }
 
 func (e *Entry) appendEvents(events []Event, filter *Filter, values bool) []Event {
-	if e.Flush {
+	if filter.flushedBy(e) {
 		events = append(events, Event{Op: Flush, Revision: e.Index})
 	}
 	for i := range e.Changes {

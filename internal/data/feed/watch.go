@@ -211,6 +211,9 @@ func (ws *waiters) show(index uint64, e *Entry, err error) (ended []*Waiter) {
 		end(ws.all, nil)
 	} else {
 		end(ws.every, nil)
+		if e.Flushed != 0 {
+			end(ws.flushedByLocked(e), nil)
+		}
 		for i := 0; i < len(e.Changes) && len(ws.all) > 0; i++ {
 			key := e.Changes[i].Key
 			end(ws.byKey[string(key)], nil)
@@ -223,6 +226,16 @@ func (ws *waiters) show(index uint64, e *Entry, err error) (ended []*Waiter) {
 	}
 	ws.matched = index
 	return ended
+}
+
+func (ws *waiters) flushedByLocked(e *Entry) set {
+	flushed := set{}
+	for w := range ws.all {
+		if w.filter.flushedBy(e) {
+			flushed[w] = struct{}{}
+		}
+	}
+	return flushed
 }
 
 // endAll ends all waits with an error, and returns how many there were.

@@ -36,6 +36,9 @@ const (
 	// Writer says that only one client has changed a key in this entry. Number stands for the
 	// client, and Body is the key as it is stored.
 	Writer Kind = 4
+	// Sweep says that the entry only removes keys that a flush has deleted before. It is the entry's
+	// first note, and needs feature level 2.
+	Sweep Kind = 5
 )
 
 // Note is one note. Its kind says what the other fields mean.
@@ -61,6 +64,9 @@ func Append(ext []byte, n Note) []byte {
 	ext = append(binary.AppendUvarint(ext, uint64(len(n.Name))), n.Name...)
 	return append(binary.AppendUvarint(ext, uint64(len(n.Body))), n.Body...)
 }
+
+// IsSweep reports whether an extension begins with a note of the kind Sweep.
+func IsSweep(ext []byte) bool { return len(ext) > 1 && ext[0] == mark && Kind(ext[1]) == Sweep }
 
 var errMalformed = errors.New("note: the notes of an entry are malformed")
 

@@ -246,7 +246,7 @@ func (h *Hub) invalidateAllLocked() {
 
 // invalidateLocked queues the invalidations for the changes of an entry.
 func (h *Hub) invalidateLocked(e *feed.Entry, notes []note.Note) {
-	if e.Flush {
+	if e.Flush || e.Flushed != 0 {
 		h.invalidateAllLocked()
 	}
 	var writers map[string]uint64

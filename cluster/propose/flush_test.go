@@ -1,0 +1,237 @@
+package propose
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
+
+// runIn runs a command in a database.
+func runIn(tx command.Tx, db int, format string, a ...any) command.Reply {
+	args := bytes.Fields(fmt.Appendf(nil, format, a...))
+	spec, _ := command.Find(args[0])
+	spec, _ = spec.Sub(args)
+	call := command.Call{Spec: spec, Args: args, DB: db}
+	return call.Run(tx, nil)
+}
+
+// flushModel has the type of each key in three databases, and the keys of one lease.
+type flushModel struct {
+	types  [3]map[string]string
+	lease  string
+	leased map[string]bool
+}
+
+// change does a random write in tx and in the model.
+func (m *flushModel) change(tx *Tx, rng *rand.Rand) {
+	db, key := rng.IntN(len(m.types)), fmt.Sprint("k", rng.IntN(12))
+	gone := func(key string) {
+		if delete(m.types[db], key); db == 0 {
+			delete(m.leased, key)
+		}
+	}
+	switch step := rng.IntN(20); {
+	case step < 2:
+		_ = tx.Flush(keyspace.Scope(db))
+		for key := range m.types[db] {
+			gone(key)
+		}
+	case step < 4:
+		runIn(tx, db, "DEL %s", key)
+		gone(key)
+	case step < 8 && m.types[db][key] != "string": // a hash with nodes
+		runIn(tx, db, "HSET %s a %[2]s b %[2]s c %[2]s", key, strings.Repeat("v", 3000))
+		m.types[db][key] = "hash"
+	case step < 12 && db == 0:
+		runIn(tx, db, "SET %s v LEASE %s", key, m.lease)
+		m.types[db][key], m.leased[key] = "string", true
+	default:
+		runIn(tx, db, "SET %s v%s", key, []string{"", " EX 1000000"}[rng.IntN(2)])
+		m.types[db][key] = "string"
+	}
+}
+
+// check compares the reads of tx with the model. Reading a stale key in a write removes it, so
+// check reads only one key by its name.
+func (m *flushModel) check(t *testing.T, tx command.Tx, rng *rand.Rand) {
+	names := func(r command.Reply) (keys []string) {
+		for key := range r.All() {
+			if key.Kind() == command.KindArray {
+				key = key.Elems()[0]
+			}
+			keys = append(keys, string(key.Bytes()))
+		}
+		slices.Sort(keys)
+		return slices.Compact(keys)
+	}
+	for db, types := range m.types {
+		want := slices.Sorted(maps.Keys(types))
+		for what, got := range map[string][]string{
+			"KEYS":  names(runIn(tx, db, "KEYS *")),
+			"SCAN":  names(runIn(tx, db, "SCAN 0 COUNT 100000").Elems()[1]),
+			"RANGE": names(runIn(tx, db, "RANGE k").Elems()[2]),
+		} {
+			if !slices.Equal(got, want) {
+				t.Errorf("%T: %s in database %d shows %q, want %q", tx, what, db, got, want)
+			}
+		}
+		if got := runIn(tx, db, "DBSIZE").Int(); got != int64(len(want)) {
+			t.Errorf("%T: DBSIZE of database %d is %d, want %d", tx, db, got, len(want))
+		}
+		if got := string(runIn(tx, db, "RANDOMKEY").Bytes()); (got != "" || len(want) > 0) && types[got] == "" {
+			t.Errorf("%T: RANDOMKEY in database %d gives %q, want one of %q", tx, db, got, want)
+		}
+		key := fmt.Sprint("k", rng.IntN(12))
+		if got := runIn(tx, db, "MGET %s", key).Elems()[0].Bytes(); (got != nil) != (types[key] == "string") {
+			t.Errorf("%T: MGET %s in database %d shows %q, and the type is %q", tx, key, db, got, types[key])
+		}
+		if types[key] == "string" {
+			continue
+		}
+		if got := runIn(tx, db, "HLEN %s", key).Int(); (got == 3) != (types[key] == "hash") {
+			t.Errorf("%T: HLEN %s in database %d shows %d, and the type is %q", tx, key, db, got, types[key])
+		}
+	}
+}
+
+// TestFlushedDatabaseBehavesLikeAnEmptyOne compares three databases with maps, while flushes are
+// pending, applied and half swept.
+func TestFlushedDatabaseBehavesLikeAnEmptyOne(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	p, r := testProposerAt(t, nil, func(o *Options) { o.EntryBytes = 1 }) // so that two entries are in flight
+	must(t, <-do(p, put(string(keyspace.Level), "2")))
+	l := leaseLeader{t, p, r}
+	m := flushModel{types: [3]map[string]string{{}, {}, {}}, lease: l.grant(1e9), leased: map[string]bool{}}
+	evaluated := make(chan struct{})
+	write := func(tx *Tx, _ int) {
+		for range 1 + rng.IntN(4) {
+			m.change(tx, rng)
+		}
+		m.check(t, tx, rng)
+		evaluated <- struct{}{}
+	}
+	var pass stalePass
+	for i := 0; i < 150 && !t.Failed(); i++ {
+		r.setHold(true)
+		first := do(p, write)
+		<-evaluated
+		p.NoteStored()
+		second := do(p, write)
+		for waits := true; waits; { // the first entry may be submitted after NoteStored
+			select {
+			case <-evaluated:
+				waits = false
+			case <-r.arrived:
+				p.NoteStored()
+			}
+		}
+		r.release(nil)
+		mustAll(t, first, second)
+		read := NewReadTx(r.store)
+		m.check(t, read, rng)
+		if got := runIn(read, 0, "LEASE INFO %s", m.lease).Elems()[7].Int(); got != int64(len(m.leased)) {
+			t.Errorf("the lease has %d keys, want %d", got, len(m.leased))
+		}
+		if read.SawExpired() {
+			t.Error("a read of a flushed key needs the proposer")
+		}
+		if rng.IntN(10) == 0 {
+			pass.step(t.Context(), p)
+		}
+	}
+	for p.markers() != (keyspace.Flushes{}) {
+		pass.step(t.Context(), p)
+	}
+	m.check(t, NewReadTx(r.store), rng)
+	if stale := r.store.Census().Stale; stale != 0 {
+		t.Errorf("%d stale keys have outlasted their markers", stale)
+	}
+	if problems, err := r.store.CheckCollections(); err != nil || len(problems) > 0 {
+		t.Errorf("the collections: %v %v", problems, err)
+	}
+	if got := l.ask("LEASE REVOKE %s", m.lease).Int(); got != int64(len(m.leased)) {
+		t.Errorf("the lease has taken %d keys with it, want %d", got, len(m.leased))
+	}
+}
+
+// fill writes more keys into a database than a walk may pass over.
+func fill(t *testing.T, p *Proposer, db, keys int) {
+	must(t, <-do(p, func(tx *Tx, _ int) {
+		for i := range keys {
+			_ = tx.Put(keyspace.InDatabase(db, fmt.Append(nil, "k", i)), nil, 0)
+		}
+	}))
+}
+
+func TestFlushOfALargeDatabaseIsOneSmallEntry(t *testing.T) {
+	p, r := testProposerAt(t, nil, nil)
+	must(t, <-do(p, put(string(keyspace.Level), "2")))
+	fill(t, p, 0, 1)
+	fill(t, p, 1, mostSkipped+1)
+	wantOnlyNew := func(tx command.Tx) {
+		if got := runIn(tx, 1, "RANGE k"); got.IsErr() || len(got.Elems()[2].Elems()) != 1 {
+			t.Errorf("%T: RANGE after FLUSHDB: %.200v", tx, got)
+		}
+	}
+	must(t, <-do(p, func(tx *Tx, _ int) {
+		if got := runIn(tx, 1, "FLUSHDB"); got.IsErr() || tx.entry.bytes() > 100 {
+			t.Errorf("FLUSHDB answers %v, and writes %d bytes", got, tx.entry.bytes())
+		}
+		runIn(tx, 1, "SET k9999 new")
+		wantOnlyNew(tx)
+	}))
+	wantOnlyNew(NewReadTx(r.store))
+	if _, found := r.get("k0"); !found {
+		t.Error("the other database has lost its key")
+	}
+}
+
+// A flush makes keys stale that the sweep has passed already. Its marker must stay for a new pass.
+func TestFlushDuringTheSweepBringsNoKeyBack(t *testing.T) {
+	p, r := testProposerAt(t, nil, nil)
+	must(t, <-do(p, put(string(keyspace.Level), "2")))
+	var pass stalePass
+	for range 2 {
+		fill(t, p, 1, 3*staleStep)
+		must(t, <-do(p, func(tx *Tx, _ int) { _ = tx.Flush(1) }))
+		pass.step(t.Context(), p)
+	}
+	for p.markers() != (keyspace.Flushes{}) {
+		pass.step(t.Context(), p)
+	}
+	if left := r.store.Len() - 1; left != 0 {
+		t.Errorf("the marker is gone, and %d keys would come back after a restart", left)
+	}
+}
+
+func TestFlushOfTheLeasesSparesOtherTimers(t *testing.T) {
+	p, r := testProposerAt(t, nil, nil)
+	must(t, <-do(p, put(string(keyspace.Level), "2")))
+	l, other := leaseLeader{t, p, r}, keyspace.Timer([]byte("12345678"))
+	id := l.holdLock(60_000)
+	must(t, <-do(p, func(tx *Tx, _ int) {
+		_ = tx.Put(other, nil, tx.Now()+60_000)
+		_ = tx.Flush(0)
+		_ = tx.Flush(keyspace.LeaseScope)
+	}))
+	if got := l.ask("LEASE RENEW %s", id); !strings.HasPrefix(got.Text(), "NOLEASE") {
+		t.Errorf("a renewal after the flush: %v", got)
+	}
+	for pass := (stalePass{}); p.markers() != (keyspace.Flushes{}); {
+		pass.step(t.Context(), p)
+	}
+	l.wantOnly(string(other))
+	if it, _ := r.store.Lookup(other); it.ExpireAt == bitcask.Flushed {
+		t.Error("the other timer counts as flushed")
+	}
+}
