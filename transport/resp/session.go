@@ -132,6 +132,7 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 	c.listener = srv.dispatcher.Hub().NewListener(owner{&c.conn})
 	c.listener.Unlisted = c.plain
 	c.out = wire.NewWriter(conn, srv.cfg.WriteTimeout, srv.cfg.MaxPendingBytes, &c.client.Memory, &srv.bytesOut)
+	c.out.Stalled, c.out.Spared = c.stalled, srv.sparedBytes
 	c.lastActive.Store(c.created.UnixMilli())
 	c.client.Look()
 	if secure {

@@ -17,7 +17,7 @@ const (
 	flushBytes = 64 << 10
 	// A value of borrowBytes or more is not copied into the buffer, but written from where it is.
 	borrowBytes = 32 << 10
-	// drainStep is how much is written under one deadline, so that a client that reads a large
+	// drainStep is how much is written between two signs of life, so that a client that reads a large
 	// reply slowly is not cut off.
 	drainStep = 256 << 10
 	// keepBuffer is the largest buffer that is kept for the next replies.
@@ -30,9 +30,16 @@ const (
 // without waiting. What the socket does not accept goes to a queue. The drainer writes this queue:
 // a goroutine that exists only while the queue is not empty. So the session can continue to read
 // from a client that sends a long pipeline before it reads the first reply. With blocking writes,
-// both sides would wait for each other. When the queue is full, a flush waits. A client that reads
-// nothing until the deadline is cut off.
+// both sides would wait for each other. When the queue is full, a flush waits. A client that shows
+// no sign of life until the timeout is cut off.
 type Writer struct {
+	// Stalled, if set, is called when a flush begins to wait, and over when that wait has ended.
+	// Meanwhile any goroutine may call alive, which starts the timeout anew.
+	Stalled func(alive func()) (over func())
+	// Spared is up to how many queued bytes the timeout does not apply, unless memory is scarce or
+	// Finish was called.
+	Spared int
+
 	conn     net.Conn
 	raw      syscall.RawConn       // nil if the connection is not a socket; then everything is queued
 	once     func(fd uintptr) bool // the method offerOnce; made only once, so that a flush allocates nothing
@@ -53,8 +60,10 @@ type Writer struct {
 	queue    [][]byte
 	queued   int // bytes in queue, and those that the drainer is writing
 	draining bool
-	err      error // once it is set, nothing is written any more
-	offered  int   // how much the socket has accepted in the latest offer
+	finished bool      // Finish was called
+	lastSign time.Time // of the client's life, while draining
+	err      error     // once it is set, nothing is written any more
+	offered  int       // how much the socket has accepted in the latest offer
 }
 
 // Memory counts the replies that a client has not read.
@@ -161,15 +170,57 @@ func (w *Writer) enqueue(n int) error {
 	w.buf = nil // the drainer has it now
 	w.reuse()
 	if w.err == nil && !w.draining {
-		w.draining = true
+		w.draining, w.lastSign = true, time.Now()
 		go w.drain()
 	}
-	// While memory is scarce, enqueue waits until this client's own queue is empty.
-	for w.err == nil && (w.queued > w.maxQueue || (w.queued > 0 && w.memory.Scarce())) {
+	if w.fullLocked() && w.Stalled != nil {
+		over := w.Stalled(w.alive)
+		defer func() {
+			w.mu.Unlock() // over may wait for a call of alive
+			defer w.mu.Lock()
+			over()
+		}()
+	}
+	for w.fullLocked() {
 		w.Waited = true
 		w.changed.Wait()
 	}
 	return w.err
+}
+
+// fullLocked reports whether a flush must wait. While memory is scarce, it waits until this client's
+// own queue is empty.
+func (w *Writer) fullLocked() bool {
+	return w.err == nil && (w.queued > w.maxQueue || w.queued > 0 && w.memory.Scarce())
+}
+
+func (w *Writer) alive() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.lastSign = time.Now()
+}
+
+// watchLocked cuts the client off when its time is over. The caller must hold the lock when it calls
+// stop. A write deadline would not do, because a connection with TLS is broken after one has passed.
+func (w *Writer) watchLocked() (stop func()) {
+	var timer *time.Timer
+	timer = time.AfterFunc(w.timeout, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		switch left := w.timeout - time.Since(w.lastSign); {
+		case timer == nil:
+		case left > 0:
+			timer.Reset(left)
+		case w.queued <= w.Spared && !w.finished && !w.memory.Scarce():
+			timer.Reset(min(w.timeout, time.Second))
+		default:
+			_ = w.conn.SetWriteDeadline(time.Unix(1, 0)) // fails only on a closed connection
+		}
+	})
+	return func() {
+		timer.Stop()
+		timer = nil
+	}
 }
 
 // drain writes the queue until it is empty or the connection fails. Finish waits until drain has
@@ -177,6 +228,7 @@ func (w *Writer) enqueue(n int) error {
 func (w *Writer) drain() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	defer w.watchLocked()()
 	for w.err == nil && len(w.queue) > 0 {
 		parts := w.queue
 		w.queue = nil
@@ -200,13 +252,10 @@ func (w *Writer) drain() {
 func (w *Writer) writeParts(parts [][]byte) error {
 	for _, part := range parts {
 		for len(part) > 0 {
-			if err := w.conn.SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
-				return err
-			}
 			n, err := w.conn.Write(part[:min(len(part), drainStep)])
 			part = part[n:]
 			w.mu.Lock()
-			w.queued -= n
+			w.queued, w.lastSign = w.queued-n, time.Now()
 			w.memory.Take(-int64(n))
 			w.changed.Broadcast()
 			w.mu.Unlock()
@@ -223,6 +272,9 @@ func (w *Writer) Finish() error {
 	err := w.Flush()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if !w.finished {
+		w.finished, w.lastSign = true, time.Now()
+	}
 	for w.draining {
 		w.changed.Wait()
 	}
