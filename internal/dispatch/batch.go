@@ -53,6 +53,7 @@ const levelWait = time.Second
 type levelQuestions struct {
 	took    time.Duration
 	level   int
+	silent  bool  // the refusal says only that no leader has answered
 	refusal error // why the cluster lacks that level; nil if no level was refused
 }
 
@@ -69,9 +70,10 @@ func (c *Client) needLevel(level int) error {
 	defer cancel()
 	begin := time.Now()
 	err := c.d.backend.NeedLevel(ctx, level)
-	if err != nil && ctx.Err() != nil { // no leader has answered
+	if q.silent = err != nil && ctx.Err() != nil; q.silent {
 		c.hold(begin, func(ctx context.Context) bool {
 			err = c.d.backend.NeedLevel(ctx, level)
+			q.silent = err != nil && ctx.Err() != nil
 			return true
 		})
 	}

@@ -52,6 +52,7 @@ func (c *Client) Await(r Request, mode Mode) command.Reply {
 	c.interrupted = false
 	var batch Batch
 	if refused := c.Add(&batch, r); refused != nil {
+		c.interrupted = c.levels.silent && !c.Quick
 		return *refused
 	}
 	calls, begin, spent, slept := batch.calls, time.Now(), c.spent, c.slept

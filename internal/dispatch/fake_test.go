@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/commandtest"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // fake is a backend with its data in a map. ACL changes its users.
@@ -26,6 +27,7 @@ type fake struct {
 func newFake(password string) *fake {
 	b := &fake{mem: commandtest.New()}
 	b.users.Store(acl.New(password))
+	_ = b.mem.Put(keyspace.Level, keyspace.FormatLevel(1), 0) // a map takes any key
 	return b
 }
 

@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"sync"
@@ -61,6 +63,13 @@ func (w waiting) gets(want string) {
 	reply, err := w.Receive()
 	if got := fmt.Sprint(reply); err != nil || !strings.HasPrefix(got, want) {
 		w.t.Fatalf("the waiter got %.100s, %v; want %s", got, err, want)
+	}
+}
+
+func (w waiting) isClosed() {
+	w.t.Helper()
+	if reply, err := w.Receive(); !errors.Is(err, io.EOF) {
+		w.t.Fatalf("the waiter got %.100v, %v; want a closed connection", reply, err)
 	}
 }
 
@@ -390,8 +399,8 @@ func TestWaitersOfANodeThatIsCutOffAreTold(t *testing.T) {
 	c, network := harness.StartOnNetwork(t, 3)
 	node := c.Follower()
 	awaitChanges(t, node)
-	first, second := beginWaiting(t, node, "BLPOP q 0"), beginWaiting(t, node, "BLPOP q 0")
+	worker, sdk := beginWaiting(t, node, "BLPOP q 0"), beginWaiting(t, node, "CLIENT CAPA FAREWELL", "BLPOP q 0")
 	harness.Partition(c, network, []*harness.Node{node}, netfault.Rule{Cut: true}, netfault.Rule{Cut: true})
-	first.gets("TRYAGAIN")
-	second.gets("TRYAGAIN")
+	worker.isClosed()
+	sdk.gets("TRYAGAIN")
 }

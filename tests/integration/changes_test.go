@@ -186,7 +186,7 @@ func TestChanges(t *testing.T) {
 		writer.send("SET d 1", "DEL d", "SET d 2", "SET e 1", "DEL e", "ECHO end")
 		writer.readUntil("end")
 		conn := dialPlain(t, follower)
-		conn.send("CHANGES BLOCK 0 KEY never")
+		conn.send("CLIENT CAPA FAREWELL", "CHANGES BLOCK 0 KEY never")
 		awaitBlocked(t, follower, 1)
 		follower.Stop()
 		conn.readUntil("-TRYAGAIN")

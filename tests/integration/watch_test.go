@@ -121,7 +121,7 @@ func TestWatchLeavesANodeThatIsCutOff(t *testing.T) {
 		return nil
 	})
 	conn := dialPlain(t, away)
-	conn.send("ECHO sent", "CHANGES AFTER "+cursor+" BLOCK 0 KEY k")
+	conn.send("CLIENT CAPA FAREWELL", "ECHO sent", "CHANGES AFTER "+cursor+" BLOCK 0 KEY k")
 	conn.readUntil("sent")
 	cut := netfault.Rule{Cut: true}
 	harness.Partition(c, network, []*harness.Node{away}, cut, cut)

@@ -112,13 +112,19 @@ func start(t testing.TB, cfg Config, b Backend) *Server {
 // startHolding is start with another limit for how long a pause delays a command.
 func startHolding(t testing.TB, cfg Config, b Backend, hold time.Duration) *Server {
 	t.Helper()
+	return startWith(t, cfg, b, func(shared *dispatch.Config) { shared.HoldTime = hold })
+}
+
+// startWith is start with other settings for the dispatcher.
+func startWith(t testing.TB, cfg Config, b Backend, change func(*dispatch.Config)) *Server {
+	t.Helper()
 	goroutines := runtime.NumGoroutine()
 	cfg.Addr = "127.0.0.1:0"
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	shared := cfg.forDispatcher()
-	shared.HoldTime = hold
+	change(&shared)
 	srv, err := ListenWith(cfg, dispatch.New(shared, dispatch.Adapt(b)))
 	if err != nil {
 		t.Fatal(err)

@@ -249,7 +249,7 @@ func TestWrongNumberOfRepliesIsUnknown(t *testing.T) {
 // bye is the last answer of a server that closes.
 const bye = "-TRYAGAIN not applied: this node is stopping and reads no more commands\r\n"
 
-// TestCommandSentWhileTheServerClosesIsNotUnknown: clients never stop sending while the server
+// TestCommandSentWhileTheServerClosesIsNotUnknown: SDKs never stop sending while the server
 // closes. Each command gets an answer, until the farewell comes, and no command after that is
 // applied. Half of the clients wait for each answer.
 func TestCommandSentWhileTheServerClosesIsNotUnknown(t *testing.T) {
@@ -264,7 +264,7 @@ func TestCommandSentWhileTheServerClosesIsNotUnknown(t *testing.T) {
 		var applied atomic.Int64
 		for i := range 16 {
 			c := dial(t, srv)
-			c.ask("PING", "+PONG\r\n") // so that the server has accepted the connection
+			c.ask("CLIENT CAPA FAREWELL", "+OK\r\n")
 			waits, answered := i%2 == 0, make(chan struct{})
 			clients.Go(func() {
 				for {

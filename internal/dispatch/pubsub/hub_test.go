@@ -255,6 +255,31 @@ func TestNobodyIsLeftWithAGap(t *testing.T) {
 	}
 }
 
+func TestSubscriberWaitsForALeaderButACacheDoesNot(t *testing.T) {
+	withHub(t, func(t *testing.T, f *fakeFeed, connect func() *conn) {
+		subscriber, sdk, cache := connect(), connect(), connect()
+		subscriber.hub.cfg.LeaderWait = time.Minute
+		subscriber.Subscribe(Channel, "c")
+		sdk.Quick.Store(true)
+		sdk.Subscribe(Channel, "c")
+		cache.StartTracking(Tracking{})
+		f.fail(feed.ErrCutOff)
+		f.publish("c", "meanwhile")
+		time.Sleep(59 * time.Second)
+		if subscriber.cut.Load() || !sdk.cut.Load() || !cache.cut.Load() {
+			t.Fatal("the wrong listeners are disconnected")
+		}
+		f.fail(nil)
+		time.Sleep(time.Second)
+		f.flow()
+		subscriber.want(t, "meanwhile")
+		f.fail(feed.ErrCutOff)
+		if time.Sleep(61 * time.Second); !subscriber.cut.Load() {
+			t.Error("the subscriber of a node that stays cut off is left in silence")
+		}
+	})
+}
+
 func TestKeyIsInvalidatedOnceByAChangeAfterItsRead(t *testing.T) {
 	withHub(t, func(t *testing.T, f *fakeFeed, connect func() *conn) {
 		c, target := connect(), connect()

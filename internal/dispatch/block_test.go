@@ -1,0 +1,142 @@
+package dispatch
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/feed"
+)
+
+// takes waits for the reply to a pop, which must have the job.
+func (p pending) takes(job string) {
+	p.t.Helper()
+	select {
+	case got := <-p.reply:
+		if !strings.Contains(got, `"`+job+`"`) || p.Interrupted() {
+			p.t.Fatalf("%s got %s, want %s", p.line, got, job)
+		}
+	case <-time.After(time.Second):
+		p.t.Fatalf("%s has no reply, want %s", p.line, job)
+	}
+}
+
+func TestOldestWaiterGetsTheFirstJob(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		first, second, third := connect(t, d).begin("BLPOP q 0"), connect(t, d).begin("BLPOP other q 0"), connect(t, d).begin("BLPOP q 60")
+		if first.waitsFor(30 * time.Second); f.Applied() != 0 {
+			t.Errorf("idle waiters have written %d entries", f.Applied())
+		}
+		connect(t, d).ask("RPUSH q a b", "(integer) 2")
+		first.takes("a")
+		second.takes("b")
+		third.waitsFor(29 * time.Second)
+		third.gets("(nil)", 2*time.Second)
+		if n := d.Counters().Memory; n != 0 {
+			t.Errorf("%d bytes are still counted", n)
+		}
+	})
+}
+
+func TestWaiterThatHasLeftOrLostItsRightsTakesNothing(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.change("ACL SETUSER u on >secret ~* +@all")
+		user := connect(t, d)
+		user.ask("AUTH u secret", "OK")
+		gone, denied, last := connect(t, d).begin("BLPOP q 0"), user.begin("BLPOP q 0"), connect(t, d).begin("BLPOP q 0")
+		gone.CutOff()
+		gone.gets(tryAgain, time.Second)
+		f.change("ACL SETUSER u -blpop")
+		connect(t, d).ask("RPUSH q a", "(integer) 1")
+		if denied.gets("(error) NOPERM", time.Second); denied.Interrupted() {
+			t.Error("the user must learn why the wait has ended")
+		}
+		last.takes("a")
+	})
+}
+
+func TestWaitsLiveThroughAnOutage(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		before, watch := connect(t, d).begin("BLPOP q 0"), connect(t, d).begin("CHANGES BLOCK 0 KEY q")
+		f.loseLeader()
+		during := connect(t, d).begin("BLPOP q 0")
+		before.waitsFor(testWait - time.Second)
+		f.elect()
+		connect(t, d).ask("RPUSH q a b", "(integer) 2")
+		before.takes("q")
+		during.takes("q")
+		watch.takes("q")
+	})
+}
+
+func TestTimeoutGivesNilWithoutALeader(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		first, behind, sdk := connect(t, d).begin("BLPOP q 4"), connect(t, d).begin("BLPOP q 3"), quick(connect(t, d)).begin("BLPOP r 3")
+		f.loseLeader()
+		for _, p := range []pending{first, behind, connect(t, d).begin("BLPOP s 1"), connect(t, d).begin("XREAD BLOCK 1000 STREAMS x $")} {
+			p.gets("(nil)", 6*time.Second)
+		}
+		sdk.gets(tryAgain, time.Second)
+	})
+}
+
+func TestLongOutageEndsWaitsWithoutAnErrorForWorkers(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		first, sdk, last := connect(t, d).begin("BLPOP q 0"), quick(connect(t, d)).begin("BLPOP q 0"), connect(t, d).begin("BLPOP q 0")
+		watch := connect(t, d).begin("CHANGES BLOCK 0 KEY q")
+		f.loseLeader()
+		if sdk.gets(tryAgain, 3*feed.MaxAge+feed.Patience); sdk.Interrupted() {
+			t.Error("the SDK must get its refusal")
+		}
+		last.waitsFor(testWait - 3*feed.MaxAge - feed.Patience)
+		for _, p := range []pending{first, last, watch} {
+			if p.gets(tryAgain, 4*feed.MaxAge); !p.Interrupted() {
+				t.Errorf("%s would get an error reply", p.line)
+			}
+		}
+	})
+}
+
+func TestWorkerOfANewNodeWithoutALeaderGetsNoError(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.empty = true
+		f.loseLeader()
+		p := connect(t, d).begin("BLPOP q 0")
+		if p.gets("(error)", testWait+time.Second); !p.Interrupted() {
+			t.Error("the worker would get an error reply")
+		}
+	})
+}
+
+func TestPopThatIsRefusedIsRepeatedButNotOneThatIsUnknown(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		c := connect(t, d)
+		c.ask("RPUSH q a b", "(integer) 2")
+		once := func(reply command.Reply) {
+			f.refuse = func(command.Call) *command.Reply {
+				f.refuse = nil
+				return &reply
+			}
+		}
+		once(command.NoLeader())
+		c.begin("BLPOP q 0").takes("a")
+		once(command.Unknown("lost"))
+		if c.begin("BLPOP q 0").gets("(error) UNKNOWN", time.Second); !c.Interrupted() {
+			t.Error("the worker would get an error reply")
+		}
+	})
+}
+
+func TestWaiterPollsABackendWithoutALog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDispatcher(Config{}, newFake(""))
+		p := connect(t, d).begin("BLPOP q 0")
+		p.waitsFor(time.Minute)
+		connect(t, d).ask("RPUSH q a", "(integer) 1")
+		p.takes("a")
+		p.begin("BLPOP q 1").gets("(nil)", 2*time.Second)
+		p.ask("CHANGES KEY q", "(error) ERR this server has no log")
+	})
+}

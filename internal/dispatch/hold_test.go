@@ -1,0 +1,183 @@
+package dispatch
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+)
+
+const (
+	noLeader = "(error) CLUSTERDOWN"
+	tryAgain = "(error) TRYAGAIN"
+)
+
+func TestCommandsWaitForALeader(t *testing.T) {
+	for line, want := range map[string]string{
+		"INCR n": "(integer) 1", "GET n": "(nil)", "LPUSH l a": "(integer) 1", "ACL SETUSER u on": "OK", "CHANGES KEY k": "",
+	} {
+		t.Run(line, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+				f.empty = true
+				f.loseLeader()
+				p := connect(t, d).begin(line)
+				p.waitsFor(testWait - time.Second)
+				if d.Blocked() != 1 {
+					t.Errorf("%d clients count as blocked", d.Blocked())
+				}
+				f.elect()
+				p.gets(want, 100*time.Millisecond)
+				if n := d.Counters().Errors; n != 0 {
+					t.Errorf("%d error replies", n)
+				}
+			})
+		})
+	}
+}
+
+func TestRefusalComesWhenTheWaitIsOver(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.loseLeader()
+		p := connect(t, d).begin("INCR n")
+		p.waitsFor(testWait - time.Millisecond)
+		p.gets(noLeader, 1200*time.Millisecond)
+		f.elect()
+		p.ask("GET n", "(nil)")
+	})
+}
+
+func TestSDKAndClientsOfARemovedNodeAreNotHeld(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.loseLeader()
+		quick(connect(t, d)).begin("INCR n").gets(noLeader, 1300*time.Millisecond)
+		f.set(func() { f.removed = true })
+		connect(t, d).begin("INCR n").gets(noLeader, 1300*time.Millisecond)
+	})
+}
+
+// TestHeldWriteOfAClientThatHasLeftIsDropped: the client sends the write again on a new connection.
+func TestHeldWriteOfAClientThatHasLeftIsDropped(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		var c *tester
+		c = connectFrom(t, d, Origin{Addr: somewhere, Watch: func() func() {
+			leave := time.AfterFunc(3*time.Second, c.CutOff)
+			return func() { leave.Stop() }
+		}})
+		f.loseLeader()
+		p := c.begin("INCR n")
+		time.Sleep(5 * time.Second)
+		f.elect()
+		p.gets("", time.Second)
+		connect(t, d).ask("INCR n", "(integer) 1")
+	})
+}
+
+func TestStoppingNodeHoldsNothing(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		closing := make(chan struct{})
+		f.loseLeader()
+		p := connectFrom(t, d, Origin{Addr: somewhere, Closing: closing}).begin("INCR n")
+		p.waitsFor(5 * time.Second)
+		close(closing)
+		p.gets(noLeader, 1300*time.Millisecond)
+	})
+}
+
+func TestHeldPipelineRunsEachCommandOnceAndInOrder(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		calls := 0
+		f.refuse = func(command.Call) *command.Reply {
+			if calls++; calls != 3 {
+				return nil
+			}
+			f.down = true
+			time.AfterFunc(5*time.Second, f.elect)
+			return new(command.NotApplied("leadership changed"))
+		}
+		c, b := connect(t, d), new(Batch)
+		for _, letter := range "abcd" {
+			c.Add(b, c.admit("APPEND k "+string(letter)))
+		}
+		var lengths []int64
+		for b.Len() > 0 {
+			for _, reply := range c.Run(b, Mode{}) {
+				lengths = append(lengths, reply.Int())
+			}
+		}
+		if got := fmt.Sprint(lengths); got != "[1 2 3 4]" {
+			t.Errorf("the replies are %s", got)
+		}
+		c.ask("GET k", `"abcd"`)
+	})
+}
+
+func TestOnlyRefusalsThatPassAreHeld(t *testing.T) {
+	for name, c := range map[string]struct {
+		reply    command.Reply
+		flaps    bool // each attempt meets another leader
+		attempts int
+		want     string
+	}{
+		"an unknown write is never sent again": {command.Unknown("lost"), false, 1, "(error) UNKNOWN"},
+		"a redirection is followed at once":    {command.Redirect("there:1"), false, 1, "(error) REDIRECT"},
+		"a full disk is told":                  {command.NotApplied("the disks are full"), false, 2, tryAgain},
+		"elections follow each other":          {command.NotApplied("leadership changed"), true, 6, "OK"},
+		"the keys are being sorted":            {errUnordered, false, 6, "OK"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+				attempts := 0
+				f.refuse = func(command.Call) *command.Reply {
+					if attempts++; attempts > 5 {
+						return nil
+					}
+					if c.flaps {
+						f.term++
+					}
+					return &c.reply
+				}
+				if connect(t, d).begin("SET k v").gets(c.want, 100*time.Millisecond); attempts != c.attempts {
+					t.Errorf("%d attempts, want %d", attempts, c.attempts)
+				}
+			})
+		})
+	}
+}
+
+func TestHeldCommandIsJudgedByTheUsersAfterTheElection(t *testing.T) {
+	for change, want := range map[string]string{
+		"ACL SETUSER other on": "OK", "ACL SETUSER u -set": tryAgain, "ACL DELUSER u": tryAgain,
+	} {
+		t.Run(change, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+				f.change("ACL SETUSER u on >secret ~* +@all")
+				c := connect(t, d)
+				c.ask("AUTH u secret", "OK")
+				f.loseLeader()
+				p := c.begin("SET k v")
+				p.waitsFor(5 * time.Second)
+				f.change(change)
+				f.elect()
+				p.gets(want, time.Second)
+				if want != "OK" {
+					connect(t, d).ask("GET k", "(nil)")
+				}
+			})
+		})
+	}
+}
+
+func TestLoginWaitsUntilANewNodeKnowsTheUsers(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.loseLeader()
+		quick(connect(t, d)).begin("AUTH u secret").gets("(error) WRONGPASS", time.Second)
+		right, wrong := connect(t, d).begin("AUTH u secret"), connect(t, d).begin("AUTH u guess")
+		right.waitsFor(5 * time.Second)
+		f.change("ACL SETUSER u on >secret ~* +@all")
+		f.elect()
+		right.gets("OK", time.Second)
+		wrong.gets("(error) WRONGPASS", time.Second)
+		right.ask("ACL WHOAMI", `"u"`)
+	})
+}
