@@ -319,8 +319,8 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/backup",
-		own:      []string{"bitcask", "client", "cluster/datadir", "cmd/internal/paths", "cmd/internal/cli", "internal/data/entrylog", "internal/sys/vfs", "internal/sys/wait"},
-		others:   []string{cobra},
+		own:      []string{"bitcask", "client", "cluster/datadir", "cluster/propose", "command", "cmd/internal/compressed", "cmd/internal/fromredis", "cmd/internal/paths", "cmd/internal/cli", "internal/data/entrylog", "internal/data/keyspace", "internal/sys/vfs", "internal/sys/wait"},
+		others:   []string{cobra, pflag},
 		reason:   "it joins a connection to the engine's backup, and builds no node",
 	},
 	{
@@ -328,6 +328,11 @@ var rules = []rule{
 		own:      []string{"client", "cmd/internal/cli", "command", "internal/sys/input", "internal/sys/wait"},
 		others:   []string{cobra, pflag, liner},
 		reason:   "it is a client of the cluster, and takes its help from the table of commands",
+	},
+	{
+		packages: "cmd/internal/compressed",
+		others:   []string{kcompress},
+		reason:   "it unpacks bytes, whatever they mean",
 	},
 	{
 		packages: "cmd/internal/paths",

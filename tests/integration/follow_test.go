@@ -176,7 +176,6 @@ func TestFollowingBackupMakesAWholeCopyEachDay(t *testing.T) {
 
 func TestPointInTimePageWorks(t *testing.T) {
 	t.Parallel()
-	harness.Need(t, "redis-cli", "--version")
 	c := harness.StartCluster(t, 1)
-	wantInOrder(t, harness.RunPage(t, "point-in-time.md", c.Nodes...), "deleted all keys", "holds 1 keys")
+	wantInOrder(t, harness.RunPage(t, "point-in-time.md", c.Nodes...), "deleted all keys", "brought back 1 keys", "paid", "holds 1 keys")
 }

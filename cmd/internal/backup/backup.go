@@ -1,4 +1,4 @@
-// Package backup has the subcommands backup and restore.
+// Package backup has the subcommands backup, inspect and restore.
 //
 //	raftcask backup /backups/prod --addr host1:7379     a directory; the next run copies what is new
 //	raftcask backup - | gzip > prod.tar.gz              one archive
@@ -8,7 +8,8 @@
 // copies and verifies them with the code of a local backup. This package joins the two.
 //
 // With --follow it also copies the log (follow.go) into a continuous backup (continuous.go), from
-// which restore replays it (until.go).
+// which restore replays it (replay.go). inspect.go shows what a backup holds, and keys.go brings
+// keys back into a running cluster.
 package backup
 
 import (
@@ -63,12 +64,15 @@ With --follow, the command goes on until it is interrupted, and copies every wri
 as it happens. "raftcask restore --until" can then restore any moment. DEST must
 be a directory of its own; the next run with --follow goes on in it.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if slices.Contains([]string{"list", "ls", "show", "info", "status", "verify", "inspect", "restore"}, args[0]) {
+				cli.Say(cmd.ErrOrStderr(), `this makes a backup in the directory %q; "raftcask inspect BACKUP" shows what one holds`, args[0])
+			}
 			switch {
 			case follow:
 				return runFollow(cmd, c, args[0], keep)
 			case cmd.Flags().Changed("keep"):
 				return cli.Usagef("backup: --keep needs --follow")
-			case isContinuous(args[0]):
+			case IsContinuous(args[0]):
 				return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", args[0])
 			}
 			return run(cmd, c, args[0])

@@ -16,7 +16,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
-// The directory of "backup --follow" is a continuous backup: whole backups, and the log between them.
+// The directory of "backup --follow" is a continuous backup: whole backups, and the log between
+// them.
 //
 //	HISTORY              the format, and the cluster's id
 //	base-INDEX-TIME/     an ordinary backup up to that entry; no entry in it is later than TIME
@@ -53,14 +54,15 @@ type logFile struct{ start, first uint64 }
 
 func (l logFile) name() string { return fmt.Sprintf(logName, l.start, l.first) }
 
-func isContinuous(dir string) bool {
+// IsContinuous reports whether a directory was made by "backup --follow".
+func IsContinuous(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, markerFile))
 	return err == nil
 }
 
 func readContinuous(dir string) (*continuous, error) {
 	h := &continuous{dir: dir}
-	if !isContinuous(dir) {
+	if !IsContinuous(dir) {
 		return h, nil
 	}
 	text, err := vfs.ReadFile(vfs.OS(), h.path(markerFile))

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
@@ -41,6 +40,7 @@ type follower struct {
 	options        client.Options
 	output         cli.Output
 	stdout, stderr io.Writer
+	flushes        flushFinder // used by the goroutine that copies the log
 
 	cluster string // set before the first signal in begun
 	begun   wait.Signal
@@ -102,7 +102,7 @@ func (f *follower) open() (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != markerFile+".tmp" }); i >= 0 && !isContinuous(f.dir) {
+	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != markerFile+".tmp" }); i >= 0 && !IsContinuous(f.dir) {
 		return nil, fmt.Errorf("it is not empty (there is %s), and --follow needs a directory of its own", names[i])
 	}
 	lock, err := fs.Lock((&continuous{dir: f.dir}).path(lockFile), "raftcask backup --follow")
@@ -247,29 +247,22 @@ func (f *follower) pull(c *conn) (size int, err error) {
 		return 0, err
 	}
 	reply, last := bytes.NewBuffer(records), entrylog.Record{Index: f.log.index}
-	var flushes []entrylog.Record
+	f.flushes.found = nil
 	for reply.Len() > 0 {
 		r, err := entrylog.Read(reply)
 		if err != nil || r.Index != last.Index+1 {
 			return 0, fmt.Errorf("entry %d has arrived damaged", last.Index+1)
 		}
-		if last = r; flushesAll(r) {
-			flushes = append(flushes, r)
-		}
+		last = r
+		f.flushes.look(r)
 	}
 	if err := f.log.write(records, last); err != nil {
 		return 0, local(err)
 	}
-	for _, r := range flushes {
-		cli.Say(f.stderr, "entry %d deleted all keys at %s; to undo that: raftcask restore %s DIR --until %d", r.Index, moment(r.Time), paths.ShellWord(f.dir), r.Index-1)
+	for _, flush := range f.flushes.found {
+		cli.Say(f.stderr, "%s; to undo that: raftcask restore %s DIR --until %d", flush, paths.ShellWord(f.dir), flush.Revision-1)
 	}
 	return len(records), nil
-}
-
-func flushesAll(r entrylog.Record) (cleared bool) {
-	e := entryOf(r)
-	_, _, _ = e.Changes(func(c bitcask.Change) { cleared = cleared || c.Cleared }) // the node has decoded the same bytes
-	return cleared
 }
 
 // makeBases makes a base whenever the continuous backup needs one, and removes what is too old, until ctx

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,17 +18,26 @@ import (
 // NewRestore is the subcommand restore.
 func NewRestore() *cobra.Command {
 	var id, until string
-	var output cli.Output
+	var keys keysFlags
+	var load func(*cobra.Command, []string) error
+	c := &cli.Connection{OnKeys: true}
 	cmd := &cobra.Command{
-		Use:   "restore SRC DIR",
-		Short: "Make the first node of a new cluster from a backup",
+		Use:   "restore SRC [DIR]",
+		Short: "Make a new cluster from a backup, or bring keys back",
 		Long: `Make DIR the data directory of the first node of a new cluster, with the data and
 the users of a backup. SRC is what "raftcask backup" made: a directory, a file with
-an archive, or - for an archive on standard input. DIR must be empty or not exist.
-Every checksum is verified. If the restore fails, it leaves nothing behind.
+an archive, or - for an archive on standard input. An archive may be compressed
+with gzip, zstd or bzip2. DIR must be empty or not exist. Every checksum is
+verified. If the restore fails, it leaves nothing behind.
 
-If SRC was made with --follow, --until chooses the moment. A revision is included,
-and a time is not. A time without a zone is local.
+Without DIR, the keys that --key, --prefix or --db name are brought back into the
+running cluster at --addr. Keys that exist there stay, unless you give --replace.
+The backup is unpacked in TMPDIR meanwhile.
+
+If SRC was made with --follow, --until chooses the moment: a revision, which is
+included, or a time, which is not. A time may be a date, "2026-03-14 10:26", a
+Unix time, or "10m ago". Without a zone it is local. "raftcask inspect" shows the
+moments that a backup has.
 
 If only some nodes have lost their data, restore nothing: they get it from the
 others. Otherwise stop all old nodes, and start them with empty directories once
@@ -35,16 +46,28 @@ the restored node runs.`,
 			moment := latest
 			if cmd.Flags().Changed("until") {
 				var err error
-				if moment, err = parseTarget(until); err != nil {
+				if moment, err = parseTarget(until, time.Now()); err != nil {
 					return err
 				}
 			}
-			return restoreUntil(cmd, args[0], args[1], id, moment, output)
+			selects := slices.ContainsFunc([]string{"key", "prefix", "db"}, cmd.Flags().Changed)
+			switch {
+			case len(args) == 1 && selects && id == "":
+				if err := load(cmd, args); err != nil {
+					return err
+				}
+				return keys.bringBack(cmd, c, args[0], moment)
+			case len(args) == 1 || selects || keys.replace || cmd.Flags().Changed("addr"):
+				return cli.Usagef("restore: give DIR to make a new cluster, or --key, --prefix or --db to bring keys back into a running one")
+			}
+			return restoreUntil(cmd, args[0], args[1], id, moment, c.Output)
 		},
 	}
-	cmd.Flags().StringVar(&until, "until", "", "`revision or time` to restore, such as 2026-03-14T09:26:00Z (default: the end of the backup)")
+	cmd.Flags().StringVar(&until, "until", "", "`revision or time` to restore, such as 2026-03-14T09:26:00Z or 10m (default: the end of the backup)")
 	cmd.Flags().StringVar(&id, "id", "", "`name` of the node (default: a generated one)")
-	output.Register(cmd)
+	keys.register(cmd.Flags())
+	c.Register(cmd, true)
+	load, cmd.PreRunE = cmd.PreRunE, nil // a new cluster needs no address or login, so a wrong one must not stop it
 	return cmd
 }
 
@@ -80,38 +103,30 @@ func checkSource(src string, stdin io.Reader) error {
 	return nil
 }
 
-func restoreFrom(cmd *cobra.Command, src, dir, id string, until target) (*datadir.Recovery, error) {
-	ctx, archive := cmd.Context(), cmd.InOrStdin()
+func restoreFrom(cmd *cobra.Command, src, dir, id string, until target) (r *datadir.Recovery, err error) {
+	ctx := cmd.Context()
 	switch {
-	case src != stream && isContinuous(src):
+	case src != stream && IsContinuous(src):
 		return restoreContinuous(ctx, src, dir, id, until, cmd.ErrOrStderr())
 	case until != latest:
 		return nil, errors.New(`--until needs the directory of "raftcask backup --follow"; any other backup has only one moment`)
 	}
-	if src != stream {
-		info, err := os.Stat(src)
-		if err != nil {
-			return nil, err
-		}
-		if info.IsDir() {
-			return datadir.Restore(ctx, src, dir, id)
-		}
-		f, err := os.Open(src)
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = f.Close() }() // the file was only read
-		archive = f
+	if info, err := os.Stat(src); src != stream && err == nil && info.IsDir() {
+		return datadir.Restore(ctx, src, dir, id)
 	}
-	return datadir.RestoreArchive(ctx, interruptible{ctx, archive.Read}, dir, id)
+	err = withArchive(cmd, src, func(archive io.Reader) error {
+		r, err = datadir.RestoreArchive(ctx, archive, dir, id)
+		return err
+	})
+	return r, err
 }
 
 // restoredNode is the first node of a new cluster.
 type restoredNode struct{ *datadir.Recovery }
 
 func (r restoredNode) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s holds %d keys, up to entry %d, and is node %s, the only member of the new cluster %s.\n%s\n",
-		r.Dir, r.Keys, r.Applied, r.NodeID, r.ClusterID, StartAdvice(r.Recovery))
+	_, err := fmt.Fprintf(w, "%s holds %d keys, and is node %s, the only member of the new cluster %s.\n%s\n",
+		r.Dir, r.Keys, r.NodeID, r.ClusterID, StartAdvice(r.Recovery))
 	if err == nil && os.Geteuid() == 0 {
 		_, err = fmt.Fprintf(w, "The files belong to root: if the node runs as another user, give them to it first: chown -R USER %s\n", paths.ShellWord(r.Dir))
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
 )
@@ -39,6 +40,9 @@ func find(dir string) (string, error) {
 				return place, err
 			}
 		}
+	}
+	if backup.IsContinuous(dir) {
+		return "", fmt.Errorf(`%s is a continuous backup, not a store: "raftcask inspect %s" checks it, and shows what it holds`, dir, paths.ShellWord(dir))
 	}
 	return "", fmt.Errorf("%s holds no store: there is neither a MANIFEST nor a segment in it, nor in %s", dir, below)
 }

@@ -41,6 +41,7 @@ type Target struct {
 	Prefix  string // stands before each key
 	Workers int
 	Only    string // if not empty, the one node to talk to
+	Keep    bool   // keys that the cluster has are left as they are
 }
 
 // Summary is the result of import, or of verify through one node.
@@ -78,6 +79,7 @@ type job struct {
 	shown  *cli.Progress
 
 	done, problems, gone atomic.Int64
+	kept                 atomic.Int64 // see Target.Keep
 	members              atomic.Int64 // of the keys that take several steps
 }
 
@@ -159,10 +161,7 @@ func (p *pair) scanSource(work func(context.Context, *pair, []*key) error) error
 		workers.Go(func() error {
 			keys, err := p.describe(ctx, names)
 			for len(keys) > 0 && err == nil {
-				n, bytes := 1, keys[0].bytes
-				for ; n < len(keys) && bytes+keys[n].bytes <= batchBytes; n++ {
-					bytes += keys[n].bytes
-				}
+				n := fitting(keys)
 				err, keys = work(ctx, p, keys[:n]), keys[n:]
 			}
 			return err
@@ -173,6 +172,15 @@ func (p *pair) scanSource(work func(context.Context, *pair, []*key) error) error
 		return err
 	}
 	return listed
+}
+
+// fitting returns how many of the keys, at least one, make a batch.
+func fitting(keys []*key) int {
+	n, bytes := 1, keys[0].bytes
+	for ; n < len(keys) && bytes+keys[n].bytes <= batchBytes; n++ {
+		bytes += keys[n].bytes
+	}
+	return n
 }
 
 // key is a key of the source.
@@ -236,6 +244,8 @@ func (p *pair) conclude(k *key, err error) error {
 		p.done.Add(1)
 	case errors.Is(err, errGone):
 		p.gone.Add(1)
+	case errors.Is(err, errExists):
+		p.kept.Add(1)
 	case !isProblem(err):
 		return err
 	default:

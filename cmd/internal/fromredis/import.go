@@ -74,7 +74,11 @@ func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error
 		if payload := text(payloads[i].Value); payload == "" || k.expired() || len(payload) > batchBytes {
 			rest = append(rest, k)
 		} else {
-			sent, restores = append(sent, k), append(restores, command{"RESTORE", k.stored, k.ttl(), payload, "REPLACE"})
+			restore := command{"RESTORE", k.stored, k.ttl(), payload}
+			if !p.target.Keep {
+				restore = append(restore, "REPLACE")
+			}
+			sent, restores = append(sent, k), append(restores, restore)
 		}
 	}
 	answers, err := p.to(ctx, restores...)
@@ -108,12 +112,12 @@ func (p *pair) copyPages(ctx context.Context, k *key) (err error) {
 		err = p.eachPage(ctx, k, func(page []member) error { return d.write(ctx, addCommand(k.kind, d.name, page)) })
 	}
 	if err == nil {
-		err = d.publish(ctx, k)
+		err = d.publish(ctx, k, p.target.Keep)
 	}
 	if k.expired() && isProblem(err) {
 		err = errGone
 	}
-	if err != nil && d.begun && (isProblem(err) || errors.Is(err, errGone)) {
+	if err != nil && d.begun && (isProblem(err) || errors.Is(err, errGone) || errors.Is(err, errExists)) {
 		_, _ = p.to.one(ctx, "DEL", d.name) // otherwise it expires
 	}
 	return err
@@ -126,10 +130,17 @@ func (p *pair) copyString(ctx context.Context, k *key) error {
 		return err
 	case value == nil || k.expired():
 		return errGone
-	case k.expires.IsZero():
-		_, err = p.to.one(ctx, "SET", k.stored, value)
-	default:
-		_, err = p.to.one(ctx, "SET", k.stored, value, "PX", k.ttl())
+	}
+	set := command{"SET", k.stored, value}
+	if !k.expires.IsZero() {
+		set = append(set, "PX", k.ttl())
+	}
+	if p.target.Keep {
+		set = append(set, "NX")
+	}
+	answer, err := p.to.one(ctx, set...)
+	if err == nil && answer == nil {
+		return errExists
 	}
 	return err
 }
@@ -221,8 +232,8 @@ func (d *draft) write(ctx context.Context, commands ...command) error {
 	return nil
 }
 
-// publish gives the draft the expiry and the name of the key.
-func (d *draft) publish(ctx context.Context, k *key) error {
+// publish gives the draft the expiry and the name of the key. With keep, it replaces no key.
+func (d *draft) publish(ctx context.Context, k *key, keep bool) error {
 	if !d.begun || k.expired() {
 		return errGone
 	}
@@ -231,8 +242,16 @@ func (d *draft) publish(ctx context.Context, k *key) error {
 		expire = command{"PEXPIRE", d.name, k.ttl()}
 	}
 	_, err := d.to.one(ctx, expire...) // not in one pipeline: if this fails, the draft must keep its name
-	if err == nil {
-		_, err = d.to.one(ctx, "RENAME", d.name, k.stored)
+	if err != nil {
+		return err
+	}
+	rename := "RENAME"
+	if keep {
+		rename = "RENAMENX"
+	}
+	answer, err := d.to.one(ctx, rename, d.name, k.stored)
+	if answer == int64(0) {
+		return errExists
 	}
 	return err
 }

@@ -5,37 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
-	"strconv"
-	"time"
+	"slices"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 )
-
-// target is the moment to restore: the entries up to an index that were made before a time.
-type target struct {
-	index  uint64
-	millis int64
-}
-
-// latest is the end of a backup.
-var latest = target{math.MaxUint64, math.MaxInt64}
-
-// parseTarget reads the value of --until.
-func parseTarget(text string) (target, error) {
-	if index, err := strconv.ParseUint(text, 10, 63); err == nil {
-		return target{index, latest.millis}, nil
-	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05", time.DateTime} {
-		if at, err := time.ParseInLocation(layout, text, time.Local); err == nil {
-			return target{latest.index, at.UnixMilli()}, nil
-		}
-	}
-	return target{}, cli.Usagef(`--until: %.40q is neither a revision nor a time such as 2026-03-14T09:26:00Z or "2026-03-14 10:26:00"`, text)
-}
 
 // restoreContinuous restores the last base before a moment, and replays the log up to that moment.
 func restoreContinuous(ctx context.Context, src, dir, id string, until target, stderr io.Writer) (*datadir.Recovery, error) {
@@ -46,6 +23,9 @@ func restoreContinuous(ctx context.Context, src, dir, id string, until target, s
 	if len(h.bases) == 0 {
 		return nil, errors.New("its first whole copy is not complete")
 	}
+	if until = until.within(h); until.number != 0 {
+		cli.Say(stderr, "%d is taken for the Unix time %s", until.number, moment(until.millis))
+	}
 	i := len(h.bases) - 1
 	for i >= 0 && (h.bases[i].index > until.index || h.bases[i].millis > until.millis) {
 		i--
@@ -53,7 +33,7 @@ func restoreContinuous(ctx context.Context, src, dir, id string, until target, s
 	if i < 0 {
 		return nil, fmt.Errorf("the backup begins later, with revision %d at %s", h.bases[0].index, moment(h.bases[0].millis))
 	}
-	r := &replay{ctx: ctx, until: until, index: h.bases[i].index, millis: h.bases[i].millis}
+	r := &replay{ctx: ctx, backup: h, until: until, index: h.bases[i].index, millis: h.bases[i].millis}
 	recovery, err := datadir.RestoreAndReplay(ctx, h.path(h.bases[i].name()), dir, id, func(store *bitcask.Store) error {
 		r.store = store
 		return r.run(h)
@@ -64,6 +44,10 @@ func restoreContinuous(ctx context.Context, src, dir, id string, until target, s
 			note = "; the backup has nothing later"
 		}
 		cli.Say(stderr, "the data is that of revision %d, at %s%s", r.index, moment(r.millis), note)
+		if n := len(r.flushes.found); n > 0 {
+			last := r.flushes.found[n-1]
+			cli.Say(stderr, `that is after %s; "raftcask inspect %s" shows the moments before`, last, paths.ShellWord(src))
+		}
 	}
 	return recovery, err
 }
@@ -71,6 +55,7 @@ func restoreContinuous(ctx context.Context, src, dir, id string, until target, s
 // replay applies the log of a continuous backup to a store.
 type replay struct {
 	ctx     context.Context
+	backup  *continuous
 	store   *bitcask.Store
 	until   target
 	arrived bool
@@ -78,6 +63,7 @@ type replay struct {
 	index  uint64 // of the last entry that was taken
 	millis int64  // a time at which the data was like this
 
+	flushes flushFinder
 	pending []bitcask.Entry
 	bytes   int
 }
@@ -114,7 +100,17 @@ func (r *replay) run(h *continuous) error {
 	return r.apply()
 }
 
+// advice names a moment that the backup has. It names none that follows a flush, because the flush
+// may be why somebody restores.
 func (r *replay) advice() string {
+	c, _ := r.backup.survey(r.ctx) // after an error it has what came before
+	before := slices.DeleteFunc(c.Flushes, func(f flush) bool { return f.Revision > r.index })
+	switch {
+	case len(before) == 1 && before[0].Restorable:
+		return fmt.Sprintf("%s, and --until %d restores what came before that", before[0], before[0].Revision-1)
+	case len(before) > 0:
+		return fmt.Sprintf(`keys were flushed before that: "raftcask inspect %s" shows when, and which moments the backup has`, paths.ShellWord(r.backup.dir))
+	}
 	return fmt.Sprintf("--until %d restores what comes before, the data of %s", r.index, moment(r.millis))
 }
 
@@ -130,6 +126,7 @@ func (r *replay) take(record entrylog.Record) error {
 	case record.Time >= r.until.millis:
 		return errArrived
 	}
+	r.flushes.look(record)
 	r.index, r.millis = record.Index, max(r.millis, record.Time)
 	r.pending, r.bytes = append(r.pending, entryOf(record)), r.bytes+entrylog.HeaderBytes+cap(record.Data)
 	switch {

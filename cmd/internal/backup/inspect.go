@@ -1,0 +1,231 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/compressed"
+	"github.com/raftcask/raftcask/internal/data/entrylog"
+)
+
+// NewInspect is the subcommand inspect.
+func NewInspect() *cobra.Command {
+	var output cli.Output
+	cmd := &cobra.Command{
+		Use:   "inspect BACKUP",
+		Short: "Show which moments a backup holds, and check it",
+		Long: `Show what a backup holds: its first and last moment, the gaps between them, the
+entries that have deleted all keys, a database or a thousand keys at once, and the
+keys of its last whole copy. Every checksum is verified, and damage makes the exit
+code 1. BACKUP is what "raftcask restore" takes; an archive is unpacked in TMPDIR.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := checkSource(args[0], cmd.InOrStdin()); err != nil {
+				return err
+			}
+			c, err := inspect(cmd, args[0])
+			if err != nil {
+				return fmt.Errorf("inspect %s: %w", args[0], err)
+			}
+			if err := output.Print(cmd.OutOrStdout(), c); err != nil || len(c.Damage) == 0 {
+				return err
+			}
+			return cli.ErrReported
+		},
+	}
+	output.Register(cmd)
+	return cmd
+}
+
+// contents is what a backup holds.
+type contents struct {
+	ClusterID string `json:"cluster_id,omitempty"`
+	// Spans have the moments that can be restored, oldest first. There is a gap between two.
+	Spans   []span      `json:"spans"`
+	Flushes []flush     `json:"flushes"`
+	Copies  int         `json:"whole_copies"`
+	Keys    map[int]int `json:"keys"` // of each database, in the last whole copy
+	Damage  []string    `json:"damage"`
+}
+
+type span struct {
+	First point `json:"first"`
+	Last  point `json:"last"`
+}
+
+type point struct {
+	Revision uint64 `json:"revision"`
+	Time     string `json:"time"`
+}
+
+func (p point) String() string { return fmt.Sprintf("revision %d at %s", p.Revision, p.Time) }
+
+func inspect(cmd *cobra.Command, src string) (c contents, err error) {
+	ctx := cmd.Context()
+	if IsContinuous(src) {
+		h, err := readContinuous(src)
+		if err == nil {
+			c, err = h.survey(ctx)
+		}
+		for i := 0; err == nil && i < len(h.bases); i++ {
+			_, err = c.addCopy(ctx, h.path(h.bases[i].name()))
+		}
+		return c, err
+	}
+	if info, err := os.Stat(src); src == stream || err != nil || !info.IsDir() {
+		dir, err := os.MkdirTemp("", "raftcask-inspect-")
+		if err != nil {
+			return c, err
+		}
+		defer func() { _ = os.RemoveAll(dir) }() // it is a copy
+		if err := withArchive(cmd, src, func(archive io.Reader) error {
+			_, err := bitcask.RestoreArchive(ctx, archive, dir, quiet())
+			return err
+		}); err != nil {
+			return c, err
+		}
+		src = dir
+	}
+	c = contents{ClusterID: bitcask.OriginOfBackup(src).Cluster, Flushes: []flush{}, Damage: []string{}}
+	at, err := c.addCopy(ctx, src)
+	if c.Spans = []span{}; len(c.Damage) == 0 {
+		c.Spans = []span{{at, at}}
+	}
+	return c, err
+}
+
+func quiet() *bitcask.Options { return &bitcask.Options{Logger: slog.New(slog.DiscardHandler)} }
+
+// withArchive calls read with the unpacked archive in a file or on standard input.
+func withArchive(cmd *cobra.Command, src string, read func(io.Reader) error) error {
+	in := cmd.InOrStdin()
+	if src != stream {
+		f, err := os.Open(src)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = f.Close() }() // the file was only read
+		in = f
+	}
+	archive, err := compressed.Open(interruptible{cmd.Context(), in.Read})
+	if err != nil {
+		return err
+	}
+	return read(archive)
+}
+
+// addCopy verifies a whole copy, counts its keys, and returns its moment.
+func (c *contents) addCopy(ctx context.Context, dir string) (point, error) {
+	report, err := bitcask.Verify(ctx, dir, quiet())
+	if err != nil {
+		return point{}, err
+	}
+	for _, damage := range report.Damage {
+		c.Damage = append(c.Damage, fmt.Sprint(damage))
+	}
+	if c.Copies++; len(report.Damage) > 0 {
+		return point{}, nil
+	}
+	store, err := bitcask.OpenReadOnly(dir, quiet())
+	if err != nil {
+		return point{}, err
+	}
+	c.Keys = map[int]int{}
+	for db, count := range store.Census().Databases {
+		if count.Keys > 0 {
+			c.Keys[db] = count.Keys
+		}
+	}
+	index, _ := store.Applied()
+	return point{index, moment(store.LoggedTime())}, store.Close()
+}
+
+// survey reads the whole log, and returns the spans, the flushes and the log's damage.
+func (h *continuous) survey(ctx context.Context) (contents, error) {
+	c := contents{ClusterID: h.cluster, Spans: []span{}, Damage: []string{}}
+	bases, flushes := h.bases, flushFinder{found: []flush{}}
+	// reach lets the bases up to an index begin spans.
+	reach := func(index uint64) {
+		for ; len(bases) > 0 && bases[0].index <= index; bases = bases[1:] {
+			if n, at := len(c.Spans), (point{bases[0].index, moment(bases[0].millis)}); n == 0 || c.Spans[n-1].Last.Revision < at.Revision {
+				c.Spans = append(c.Spans, span{at, at})
+			}
+		}
+	}
+	for _, l := range h.logs {
+		_, err := h.scan(l, func(r entrylog.Record) error {
+			reach(r.Index - 1)
+			if n := len(c.Spans); n > 0 && c.Spans[n-1].Last.Revision == r.Index-1 {
+				last := &c.Spans[n-1].Last
+				last.Revision, last.Time = r.Index, max(last.Time, moment(r.Time)) // this form sorts as the times do
+			}
+			flushes.look(r)
+			return ctx.Err()
+		})
+		if errors.Is(err, entrylog.ErrDamaged) {
+			c.Damage = append(c.Damage, err.Error())
+		} else if err != nil {
+			return c, err
+		}
+	}
+	reach(latest.index)
+	c.Flushes = flushes.found
+	for i, f := range c.Flushes {
+		c.Flushes[i].Restorable = slices.ContainsFunc(c.Spans, func(s span) bool { return s.First.Revision < f.Revision && f.Revision <= s.Last.Revision+1 })
+	}
+	return c, nil
+}
+
+// shownFlushes limits the flushes in the text; a cache may be flushed every minute.
+const shownFlushes = 20
+
+func (c contents) WriteText(w io.Writer) error {
+	var b strings.Builder
+	if c.ClusterID != "" {
+		fmt.Fprintf(&b, "cluster  %s\n", c.ClusterID)
+	}
+	for i, s := range c.Spans {
+		if i > 0 {
+			fmt.Fprintln(&b, "GAP      no moment in between can be restored")
+		}
+		if s.First == s.Last {
+			fmt.Fprintf(&b, "moment   %s\n", s.First)
+		} else {
+			fmt.Fprintf(&b, "from     %s\nto       %s\n", s.First, s.Last)
+		}
+	}
+	if len(c.Spans) == 0 {
+		fmt.Fprintln(&b, "moments  none: no whole copy is complete")
+	}
+	if earlier := len(c.Flushes) - shownFlushes; earlier > 0 {
+		fmt.Fprintf(&b, "flush    %d earlier ones are in --output json\n", earlier)
+	}
+	for _, f := range c.Flushes[max(len(c.Flushes)-shownFlushes, 0):] {
+		if f.Restorable {
+			fmt.Fprintf(&b, "flush    %s; --until %d restores what came before\n", f, f.Revision-1)
+		} else {
+			fmt.Fprintf(&b, "flush    %s; the backup lacks the moment before\n", f)
+		}
+	}
+	for _, db := range slices.Sorted(maps.Keys(c.Keys)) {
+		fmt.Fprintf(&b, "keys     %d in database %d, in the last whole copy\n", c.Keys[db], db)
+	}
+	for _, damage := range c.Damage {
+		fmt.Fprintf(&b, "DAMAGE   %s\n", damage)
+	}
+	if len(c.Damage) == 0 {
+		fmt.Fprintln(&b, "checked  no damage")
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
