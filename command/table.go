@@ -25,7 +25,7 @@ var table = sorted(slices.Concat(
 	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows, rangeRows, changesRows,
 	listRows, hashRows, setRows, zsetRows, zrangeRows, algebraRows, sortRows, blockingRows,
 	leaseRows, streamRows, dumpRows,
-	consulRows,
+	consulRows, etcdRows,
 	transactionRows, onceRows, scriptingRows, functionRows, connectionRows, nodeRows, pubsubRows,
 ))
 

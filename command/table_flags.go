@@ -45,6 +45,9 @@ const (
 	ReadsEverything
 	// WithoutLeader commands are Audited, but run even if no leader can confirm the node's users.
 	WithoutLeader
+	// Explicit commands use etcd's keys. No ACL category allows them, not even @all, unless the user
+	// is "default". Spec.DeniedRange checks their keys.
+	Explicit
 	// fillsPatterns means that the command may read keys whose names it makes from the data.
 	fillsPatterns
 	// ownRecords means that a command on data without keys does not read or delete all keys.

@@ -190,6 +190,10 @@ func (o *offline) beginWithSnapshot() error {
 			return err
 		}
 	}
+	index, err := o.raiseEtcdRevision(index, term)
+	if err != nil {
+		return err
+	}
 	o.store.ForgetBefore(index + 1) // the old cluster's log is no longer needed
 	index += skipped + rand.Uint64N(skipped)
 	if err := o.store.SkipTo(index); err != nil {

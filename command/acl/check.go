@@ -67,6 +67,9 @@ func (u *User) Denies(spec *command.Spec, args [][]byte) (what string, key []byt
 			return "", notNil(args[i])
 		}
 	}
+	if spec.Is(command.Explicit) {
+		return "", spec.DeniedRange(args, u.reaches)
+	}
 	return "", nil
 }
 

@@ -143,6 +143,7 @@ func (u *User) decide(spec *command.Spec, args [][]byte) bool {
 	for _, r := range slices.Backward(u.commands) {
 		name, argument, _ := strings.Cut(r.what, "|")
 		switch {
+		case r.allow && r.what[0] == '@' && spec.Is(command.Explicit) && (r.what != "@all" || u.Name != Default):
 		case r.what == "@all", r.what == container, r.what == spec.Name,
 			r.what[0] == '@' && spec.InCategory(r.what[1:]),
 			name == container && !isSub && spec.Subs == nil && len(args) > 1 && command.IsWord(args[1], argument):

@@ -99,6 +99,11 @@ var rules = []rule{
 		reason:   "it reads the values of CONFIG SET; what they mean belongs to the part that has the setting",
 	},
 	{
+		packages: "internal/data/mvcc",
+		own:      []string{"internal/data/keyspace"},
+		reason:   "etcd's keys are made of records, whoever stores them; protobuf and gRPC stay in the front end",
+	},
+	{
 		packages: "internal/data/tree",
 		own:      []string{"internal/data/keyspace"},
 		reason:   "a tree is made of records, whoever stores them and whatever its items mean",
@@ -148,7 +153,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/members", "command/internal/rdb", "internal/data/receipt", "internal/sys/buffer", "internal/data/keyspace", "internal/data/tree", "internal/data/note"},
+		own:      []string{"command/glob", "command/internal/members", "command/internal/rdb", "internal/data/receipt", "internal/sys/buffer", "internal/data/keyspace", "internal/data/mvcc", "internal/data/tree", "internal/data/note"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
 	},
 	{

@@ -1,0 +1,8 @@
+package keyspace
+
+// EtcdPrefix begins the records of etcd's keys; see package mvcc. FLUSHALL keeps them.
+const EtcdPrefix = Prefix + "E"
+
+// EtcdState has the revision of etcd's keys. It exists from their first write on, and every entry
+// that changes them writes it. Nobody may modify this slice.
+var EtcdState = []byte(EtcdPrefix + "#")

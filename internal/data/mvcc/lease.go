@@ -1,0 +1,218 @@
+package mvcc
+
+import (
+	"bytes"
+	"encoding/binary"
+)
+
+const (
+	// minTTL and maxTTL are those of etcd with its default timeouts, in seconds.
+	minTTL    = 2
+	maxTTL    = 9_000_000_000
+	maxLeases = 1_000_000
+	// These two keep the end of a lease within the limits of a request, so that it is never refused.
+	maxLeaseKeys     = 100_000
+	maxLeaseKeyBytes = 8 << 20
+)
+
+// lease is the record of a lease. Its keys are records of their own.
+type lease struct {
+	id             int64
+	ttl            int64 // in seconds
+	deadline       int64 // by Records.Now
+	keys, keyBytes int64
+	owner          []byte // the user who has granted it; empty if it was imported
+}
+
+func idBytes(id int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
+
+func leaseKey(id int64) []byte { return name(leasePrefix, idBytes(id), nil) }
+
+func (l *lease) code(c *coder) {
+	c.ints(&l.ttl, &l.deadline, &l.keys, &l.keyBytes)
+	c.bytes(&l.owner)
+}
+
+func decodeLease(id int64, record []byte) *lease {
+	l, c := &lease{id: id}, reading(record)
+	l.code(&c)
+	must(c.end(errDamaged))
+	return l
+}
+
+// findLease returns nil if the lease has ended. Its deadline may have passed.
+func (s *store) findLease(id int64) *lease {
+	s.records.HoldClock()
+	if record, found := s.get(leaseKey(id)); found {
+		return decodeLease(id, record)
+	}
+	return nil
+}
+
+func (s *store) needLease(id int64) *lease {
+	l := s.findLease(id)
+	if l == nil {
+		must(ErrNoLease)
+	}
+	return l
+}
+
+func (s *store) saveLease(l *lease) {
+	var c coder
+	l.code(&c)
+	must(s.records.Put(leaseKey(l.id), c.b)) // it replaces itself, so it does not count as written
+}
+
+func (s *store) runLease(r *Request, user string) Result {
+	usable := func(l *lease) bool { return r.AnyOwner || user != "" && string(l.owner) == user }
+	switch r.Verb {
+	case Grant:
+		return Result{TTL: s.grant(r, user).ttl}
+	case Leases:
+		return Result{Leases: s.listLeases(usable)}
+	default:
+	}
+	l := s.findLease(r.Lease)
+	switch {
+	case l == nil && r.Verb == Revoke:
+		must(ErrNoLease)
+	case l == nil && r.Verb == TimeToLive:
+		return Result{TTL: -1}
+	case l == nil:
+		return Result{}
+	case !usable(l) && (r.Verb == Revoke || r.WithKeys || r.Verb == Renew && len(l.owner) > 0):
+		must(ErrDenied)
+	case r.Verb == Revoke:
+		s.revoke(l)
+		return Result{}
+	case r.Verb == Renew:
+		s.renew(l)
+		return Result{TTL: l.ttl}
+	}
+	result := Result{GrantedTTL: l.ttl, TTL: min(max(l.deadline-s.records.Now(), 0)/1000, l.ttl)}
+	if r.WithKeys {
+		for _, key := range s.members(l) {
+			result.KVs = append(result.KVs, KeyValue{Key: key})
+		}
+	}
+	return result
+}
+
+func (s *store) grant(r *Request, owner string) *lease {
+	switch {
+	case r.Lease == 0:
+		must(ErrNoLease)
+	case r.TTL > maxTTL:
+		must(ErrLeaseTTL)
+	case s.findLease(r.Lease) != nil:
+		must(ErrLeaseExists)
+	case s.Leases >= maxLeases:
+		must(refusal("the cluster has %d of etcd's leases, which is the limit", maxLeases))
+	}
+	l := &lease{id: r.Lease, ttl: max(r.TTL, minTTL), owner: []byte(owner)}
+	left := l.ttl
+	if r.Left > 0 {
+		left = min(r.Left, left)
+	}
+	l.deadline = s.records.StartTimer(idBytes(l.id), left*1000)
+	s.saveLease(l)
+	s.Leases++
+	s.changed = true
+	return l
+}
+
+func (s *store) renew(l *lease) {
+	l.deadline = s.records.StartTimer(idBytes(l.id), l.ttl*1000)
+	s.saveLease(l)
+}
+
+// attach adds a key to a lease if change is 1, and takes it away if change is -1.
+func (s *store) attach(id int64, key []byte, change int64) {
+	if id == 0 {
+		return
+	}
+	if member := name(memberPrefix, idBytes(id), key); change > 0 {
+		s.put(member, nil)
+	} else {
+		s.delete(member)
+	}
+	l := s.findLease(id)
+	if l == nil { // it is ending
+		return
+	}
+	l.keys, l.keyBytes = l.keys+change, l.keyBytes+change*int64(len(key))
+	if l.keys > maxLeaseKeys || l.keyBytes > maxLeaseKeyBytes {
+		must(refusal("a lease holds at most %d keys, whose names have %d bytes together", maxLeaseKeys, maxLeaseKeyBytes))
+	}
+	s.saveLease(l)
+}
+
+// revoke deletes a lease, and its keys in one revision.
+func (s *store) revoke(l *lease) {
+	keys := s.members(l)
+	s.delete(leaseKey(l.id))
+	must(s.records.StopTimer(idBytes(l.id)))
+	for _, key := range keys {
+		head := s.head(key)
+		s.add(KeyValue{Key: key}, &head)
+	}
+	s.Leases--
+	s.changed = true
+}
+
+// Expire ends the lease with the id of a timer, if due agrees for its deadline. After an error, the
+// caller must take back what Expire has written.
+func Expire(records Records, id []byte, due func(deadline int64) bool) error {
+	s := &store{records: records, writing: true}
+	return s.try(func() {
+		switch l := s.findLease(int64(binary.BigEndian.Uint64(id))); {
+		case l == nil:
+			must(records.StopTimer(id))
+		case s.Import != 0: // its holder cannot renew it yet
+			s.renew(l)
+		case due(l.deadline):
+			s.revoke(l)
+		}
+	})
+}
+
+func (s *store) members(l *lease) (keys [][]byte) {
+	if l.keys > 0 {
+		s.walk(name(memberPrefix, idBytes(l.id), nil), false, func(key, _ []byte) { keys = append(keys, key) })
+	}
+	return keys
+}
+
+func (s *store) listLeases(wanted func(*lease) bool) (ids []int64) {
+	s.walk([]byte(leasePrefix), true, func(id, record []byte) {
+		if l := decodeLease(int64(binary.BigEndian.Uint64(id)), record); wanted(l) {
+			ids = append(ids, l.id)
+		}
+	})
+	return ids
+}
+
+// walk passes all records with a prefix, each with the rest of its name.
+func (s *store) walk(prefix []byte, values bool, visit func(rest, record []byte)) {
+	for from := prefix; from != nil; {
+		var names [][]byte
+		start := from
+		from = nil
+		records, err := s.records.Walk(prefix, start, func(name []byte, _ uint64, _ int) (take, stop bool) {
+			if len(names) == walkKeys {
+				from = bytes.Clone(name)
+				return false, true
+			}
+			names = append(names, bytes.Clone(name[len(prefix):]))
+			return values, false
+		})
+		must(err)
+		for i, rest := range names {
+			var record []byte
+			if values {
+				record = records[i]
+			}
+			visit(rest, record)
+		}
+	}
+}

@@ -1,0 +1,209 @@
+// Package mvcc keeps etcd's keys, with their history, as ordinary hidden records. It knows neither
+// protobuf nor the network.
+//
+//	request := mvcc.Request{Verb: mvcc.Put, Span: mvcc.Span{Key: key}, Value: value}
+//	result, err := mvcc.Run(records, &request, user)   // on the leader
+//	events, err := mvcc.ReadEvents(records, revision)  // on any node
+//
+// # Records
+//
+// Each name begins with keyspace.EtcdPrefix.
+//
+//	#           the State: the revision, the compaction revision, how far the sweep is
+//	K key       a head: where the newest version of a key is, and all about it but its value
+//	V position  a version, which never changes; a position is a revision and a number from 0
+//	L id        a lease
+//	M id key    a key that ends with a lease
+//
+// A request that writes adds 1 to the revision. Raft's index cannot be the revision: many requests
+// share an entry, and etcd's locks let all waiters with equal revisions in.
+//
+// A read at a revision walks the heads, and follows those that are newer back through their
+// versions. It needs no snapshot, because only the sweep removes versions, and the read checks at
+// its end that the sweep has not come near. A watch reads the versions in their order, so it works
+// on any node, however short the log is. A compaction writes one number, and the sweep then deletes
+// in small steps what no read can reach. Merges give the space back.
+//
+// Files: request.go has requests and results, codec.go their binary form, records.go the records,
+// range.go reads, txn.go writes, lease.go leases, history.go events and compaction, import.go
+// copies of another store.
+package mvcc
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// Records is the transaction in which a request runs. An index is that of the log entry which wrote
+// a record, or the highest number if that entry has no index yet.
+type Records interface {
+	Get(key []byte) (value []byte, index uint64, found bool, err error)
+	Index(key []byte) (index uint64, found bool)
+	Put(key, value []byte) error
+	Delete(key []byte) error
+	// Walk passes the records with a prefix to visit, in order, beginning at from. It returns the
+	// values that visit has taken. visit must be quick, and must not keep the key.
+	Walk(prefix, from []byte, visit func(key []byte, index uint64, size int) (take, stop bool)) ([][]byte, error)
+
+	// StartTimer makes the leader end a lease after so many milliseconds, and returns that deadline.
+	StartTimer(id []byte, millis int64) (deadline int64)
+	StopTimer(id []byte) error
+	// Now returns the time by which deadlines count, in milliseconds.
+	Now() int64
+	// HoldClock is called with each read of a lease, whose renewals may have to wait for the request.
+	HoldClock()
+}
+
+// Error is the refusal of a request, which had no effect.
+type Error string
+
+func (e Error) Error() string { return string(e) }
+
+// The refusals that etcd has too, with its texts, because clients compare them.
+const (
+	ErrCompacted     Error = "etcdserver: mvcc: required revision has been compacted"
+	ErrFuture        Error = "etcdserver: mvcc: required revision is a future revision"
+	ErrKeyNotFound   Error = "etcdserver: key not found"
+	ErrEmptyKey      Error = "etcdserver: key is not provided"
+	ErrValueProvided Error = "etcdserver: value is provided"
+	ErrLeaseProvided Error = "etcdserver: lease is provided"
+	ErrDuplicateKey  Error = "etcdserver: duplicate key given in txn request"
+	ErrSortOption    Error = "etcdserver: invalid sort option"
+	ErrNoLease       Error = "etcdserver: requested lease not found"
+	ErrLeaseExists   Error = "etcdserver: lease already exists"
+	ErrLeaseTTL      Error = "etcdserver: too large lease TTL"
+	ErrDenied        Error = "etcdserver: permission denied"
+)
+
+// ErrImporting refuses all requests but those of the import.
+const ErrImporting Error = "raftcask: an import from etcd has begun and not ended; wait for it, or run it again"
+
+// ParseError returns the Error with the given text, and false if the text is not that of an Error.
+func ParseError(text string) (Error, bool) {
+	return Error(text), strings.HasPrefix(text, "etcdserver: ") || strings.HasPrefix(text, "raftcask: ")
+}
+
+func refusal(format string, a ...any) Error { return Error("raftcask: " + fmt.Sprintf(format, a...)) }
+
+// store evaluates one request.
+type store struct {
+	records Records
+	State
+	stateIndex uint64
+
+	writing  bool   // the request may write, so all other writes wait for it
+	changed  bool   // State must be saved
+	versions uint32 // how many the request has added; they share one revision
+
+	examined, readBytes, writtenBytes int
+}
+
+// Run evaluates a request of the named user. After an error, the caller must take back what Run has
+// written.
+func Run(records Records, r *Request, user string) (result Result, err error) {
+	if err := r.Check(); err != nil {
+		return Result{}, err
+	}
+	for {
+		s := &store{records: records, writing: r.Writes()}
+		err = s.try(func() { result = s.run(r, user) })
+		if !errors.Is(err, errOvertaken) { // otherwise the next attempt finds out whether that matters
+			return result, err
+		}
+	}
+}
+
+// errOvertaken ends a read if the sweep may have removed what it needed.
+var errOvertaken = errors.New("the sweep has overtaken the read")
+
+// failure is the panic with which the methods of store end a request.
+type failure struct{ error }
+
+func must(err error) {
+	if err != nil {
+		panic(failure{err})
+	}
+}
+
+// try runs fn between loading and saving the State.
+func (s *store) try(fn func()) (err error) {
+	defer func() {
+		if reason := recover(); reason != nil {
+			f, ok := reason.(failure)
+			if !ok {
+				panic(reason)
+			}
+			err = f.error
+		}
+	}()
+	s.State, s.stateIndex = s.loadState()
+	fn()
+	if s.changed {
+		s.put(stateKey, s.encode())
+	}
+	return nil
+}
+
+func (s *store) run(r *Request, user string) Result {
+	if s.Import != 0 && r.Verb != Status && r.Verb < BeginImport {
+		must(ErrImporting)
+	}
+	var result Result
+	switch r.Verb {
+	case Range, Put, Delete, Txn:
+		return s.transact(r)
+	case Watch, Status:
+		result.State = new(s.State)
+	case Compact:
+		s.compact(r.Revision)
+	case Sweep:
+		result.More = s.sweep()
+	case Grant, Renew, Revoke, TimeToLive, Leases:
+		result = s.runLease(r, user)
+	case BeginImport, Import, EndImport:
+		result = s.runImport(r)
+	}
+	result.Revision = s.Revision
+	return result
+}
+
+// Limits of one request.
+const (
+	// MaxKeyBytes leaves room for the names of records, which may have 65,535 bytes.
+	MaxKeyBytes = 65_000
+	// maxReadBytes and maxWrittenBytes keep a result within one message between nodes, and the
+	// effects within one log entry.
+	maxReadBytes    = 48 << 20
+	maxWrittenBytes = 48 << 20
+	// maxExaminedByWrite limits for how long other writes wait: about a second.
+	maxExaminedByWrite = 250_000
+	maxExaminedByRead  = 20_000_000
+)
+
+// examine counts keys and versions that the request has looked at.
+func (s *store) examine(n int) {
+	most := maxExaminedByRead
+	if s.writing {
+		most = maxExaminedByWrite
+	}
+	if s.examined += n; s.examined > most {
+		must(refusal("the request covers more than %d keys: use smaller ranges", most))
+	}
+}
+
+func (s *store) get(key []byte) (value []byte, found bool) {
+	value, _, found, err := s.records.Get(key)
+	must(err)
+	return value, found
+}
+
+func (s *store) put(key, value []byte) {
+	const recordBytes = 20 // what a record takes in an entry, besides its key and value
+	if s.writtenBytes += recordBytes + len(key) + len(value); s.writtenBytes > maxWrittenBytes {
+		must(refusal("the request would write more than %d bytes in one step: use smaller ranges", maxWrittenBytes))
+	}
+	must(s.records.Put(key, value))
+}
+
+func (s *store) delete(key []byte) { must(s.records.Delete(key)) }

@@ -1,0 +1,274 @@
+package mvcc
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+)
+
+// Commits wait during one walk, so it looks at walkKeys heads and reads walkReads of them at most.
+const (
+	walkKeys  = 4096
+	walkReads = 512
+	// pageKeys ends a page that has few bytes, because it only counts or filters.
+	pageKeys = 100_000
+)
+
+// scan passes the keys that a span had at a revision.
+type scan struct {
+	Span
+	revision int64
+	want     int64 // visit gets the first so many keys, and the others are only counted
+	paged    bool
+	// visit gets a version that may lack its value; see store.load. If it returns false, the scan
+	// ends after that key.
+	visit func(v *version) bool
+
+	count int64
+	next  []byte // where to go on, if the scan has ended early
+}
+
+func (s *store) scan(sc *scan) {
+	if len(sc.End) == 0 {
+		s.examine(1)
+		s.pass(sc, s.head(sc.Key))
+		return
+	}
+	settled, examined := s.settled(sc.revision), s.examined
+	for from := sc.Key; from != nil && sc.next == nil; {
+		if from = s.walkHeads(sc, from, settled); sc.paged && sc.next == nil && s.examined-examined >= pageKeys {
+			sc.next = from
+		}
+	}
+}
+
+// settled returns a log index: a head that was written by then is not newer than the revision.
+func (s *store) settled(revision int64) uint64 {
+	switch {
+	case revision == s.Revision && s.writing:
+		return math.MaxUint64
+	case revision == s.Revision:
+		return s.stateIndex
+	}
+	if index, found := s.records.Index(position{revision: revision}.key()); found && index > 0 && index != math.MaxUint64 {
+		return index - 1
+	}
+	return 0
+}
+
+// walkHeads takes one step of a scan. It returns the key at which the next step begins, or nil.
+func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
+	var keys [][]byte
+	seen, known, counted := 0, sc.count, int64(0) // known keys certainly precede the present one
+	records, err := s.records.Walk([]byte(headPrefix), headKey(from), func(name []byte, index uint64, size int) (take, stop bool) {
+		key := name[len(headPrefix):]
+		if !sc.endless() && bytes.Compare(key, sc.End) >= 0 {
+			return false, true
+		}
+		if seen == walkKeys || len(keys) == walkReads {
+			next = bytes.Clone(key)
+			return false, true
+		}
+		seen++
+		switch {
+		case index > settled:
+		case deletedHead(size):
+			return false, false
+		case known >= sc.want:
+			counted++
+			return false, false
+		default:
+			known++
+		}
+		keys = append(keys, bytes.Clone(key))
+		return true, false
+	})
+	must(err)
+	s.examine(seen)
+	for i, key := range keys {
+		if !s.pass(sc, decodeHead(key, records[i])) {
+			sc.next = append(key[:len(key):len(key)], 0)
+			return nil
+		}
+	}
+	sc.count += counted
+	return next
+}
+
+// pass follows a head back to the revision of a scan. It returns false if the scan must end.
+func (s *store) pass(sc *scan, v version) bool {
+	for v.Mod > sc.revision {
+		s.examine(1)
+		v, _ = s.version(v.links.towards(sc.revision)) // the sweep removes only deletions from under a read
+	}
+	if v.deleted() {
+		return true
+	}
+	sc.count++
+	return sc.count > sc.want || sc.visit(&v)
+}
+
+// load returns a version with its value.
+func (s *store) load(v *version) KeyValue {
+	kv := v.KeyValue
+	if v.ordinal != 0 { // a head
+		stored, found := s.version(v.at)
+		if !found {
+			s.checkHorizon(v.Mod)
+			must(errDamaged)
+		}
+		kv.Value = stored.Value
+	}
+	return kv
+}
+
+// keep counts a version that is part of the result.
+func (s *store) keep(kv KeyValue) KeyValue {
+	if s.readBytes += kv.Size(); s.readBytes > maxReadBytes {
+		must(refusal("the answer would have more than %d bytes: ask for less in one transaction, or leave out prev_kv", maxReadBytes))
+	}
+	return kv
+}
+
+// checkHorizon is the last step of a read, which may have run beside the sweep or an import.
+func (s *store) checkHorizon(revision int64) {
+	if s.writing {
+		return
+	}
+	if now, _ := s.loadState(); now.Import != s.Import || now.horizon > max(revision, s.horizon) {
+		must(errOvertaken)
+	}
+}
+
+// checkRevision refuses a range whose revision the store does not have.
+func (s *store) checkRevision(revision int64) {
+	switch {
+	case revision > s.Revision:
+		must(ErrFuture)
+	case revision > 0 && revision < s.Compacted:
+		must(ErrCompacted)
+	}
+}
+
+func (s *store) rangeOf(r *Request) Result {
+	var found []version
+	before, limit := s.readBytes, r.Limit
+	// Values are loaded at once if their size ends a page, or if they decide the order.
+	early := r.SortBy == ByValue || !r.sorts() && !r.KeysOnly
+	sc := scan{Span: r.Span, revision: s.Revision, want: r.Window(), paged: r.PageBytes > 0}
+	if r.Revision > 0 {
+		sc.revision = r.Revision
+	}
+	sc.visit = func(v *version) bool {
+		switch {
+		case !r.admits(&v.KeyValue), !r.sorts() && limit > 0 && int64(len(found)) > limit:
+			return true
+		case early && (r.sorts() || limit <= 0 || int64(len(found)) < limit):
+			v.KeyValue = s.load(v)
+		}
+		s.keep(v.KeyValue)
+		if found = append(found, *v); r.SortBy != ByValue && limit > 0 && len(found) >= pageKeys && int64(len(found))/2 > limit {
+			r.sortVersions(found)
+			found, s.readBytes = found[:limit+1], before
+		}
+		return !sc.paged || int64(s.readBytes-before) < r.PageBytes || limit > 0 && int64(len(found)) >= limit
+	}
+	s.scan(&sc)
+	r.sortVersions(found)
+	result := Result{Revision: s.Revision, Count: sc.count, Next: sc.next}
+	if result.More = limit > 0 && int64(len(found)) > limit; result.More {
+		found = found[:limit]
+	}
+	result.KVs = make([]KeyValue, len(found))
+	for i := range found {
+		if result.KVs[i] = found[i].KeyValue; !early && !r.KeysOnly {
+			result.KVs[i] = s.keep(s.load(&found[i]))
+		}
+		r.strip(&result.KVs[i])
+	}
+	return result
+}
+
+func (q *Query) sorts() bool { return q.SortBy != ByKey || q.Order == Descending }
+
+func (q *Query) filters() bool { return q.MinMod|q.MaxMod|q.MinCreate|q.MaxCreate != 0 }
+
+// Plain reports whether the result is the first keys of the span, in their order. As in etcd, a
+// sort target without an order counts as plain, and sorts only those keys.
+func (q *Query) Plain() bool { return !q.filters() && (q.Order == Unordered || !q.sorts()) }
+
+// Window returns how many of the first keys of the span decide the result.
+func (q *Query) Window() int64 {
+	switch {
+	case q.CountOnly:
+		return 0
+	case q.Plain() && q.Limit > 0 && q.Limit < math.MaxInt64:
+		return q.Limit + 1
+	}
+	return math.MaxInt64
+}
+
+func (q *Query) admits(kv *KeyValue) bool {
+	within := func(n, least, most int64) bool { return n >= least && (most == 0 || n <= most) }
+	return within(kv.Mod, q.MinMod, q.MaxMod) && within(kv.Create, q.MinCreate, q.MaxCreate)
+}
+
+func (q *Query) compare(a, b *KeyValue) int {
+	if q.Order == Descending {
+		a, b = b, a
+	}
+	switch q.SortBy {
+	case ByKey:
+		return bytes.Compare(a.Key, b.Key)
+	case ByValue:
+		return bytes.Compare(a.Value, b.Value)
+	default:
+		return cmp.Compare(a.number(q.SortBy), b.number(q.SortBy))
+	}
+}
+
+func (kv *KeyValue) number(f Field) int64 {
+	return [...]int64{ByVersion: kv.Version, ByCreate: kv.Create, ByMod: kv.Mod, ByLease: kv.Lease}[f]
+}
+
+// sortVersions is not stable: the same algorithm as in etcd puts equal keys into the same order.
+func (q *Query) sortVersions(found []version) {
+	if q.sorts() {
+		slices.SortFunc(found, func(a, b version) int { return q.compare(&a.KeyValue, &b.KeyValue) })
+	}
+}
+
+// strip applies KeysOnly. etcd then leaves the lease out too, unless it has read the values.
+func (q *Query) strip(kv *KeyValue) {
+	if q.KeysOnly {
+		if kv.Value = nil; q.SortBy != ByValue {
+			kv.Lease = 0
+		}
+	}
+}
+
+// Page returns the query for one page of the keys that decide the result, if have of them are read.
+func (q *Query) Page(have, pageBytes int64) Query {
+	page := *q
+	page.SortBy, page.Order, page.PageBytes = ByKey, Unordered, pageBytes
+	page.KeysOnly, page.Limit = q.KeysOnly && q.SortBy != ByValue, 0
+	if window := q.Window(); window != math.MaxInt64 {
+		page.Limit, page.CountOnly = max(window-have, 0), have >= window
+	}
+	return page
+}
+
+// Arrange makes the result of the query from the keys of all its pages.
+func (q *Query) Arrange(kvs []KeyValue) (_ []KeyValue, more bool) {
+	if q.sorts() {
+		slices.SortFunc(kvs, func(a, b KeyValue) int { return q.compare(&a, &b) })
+	}
+	if more = q.Limit > 0 && int64(len(kvs)) > q.Limit; more {
+		kvs = kvs[:q.Limit]
+	}
+	for i := range kvs {
+		q.strip(&kvs[i])
+	}
+	return kvs, more
+}

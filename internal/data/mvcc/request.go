@@ -1,0 +1,349 @@
+package mvcc
+
+import (
+	"bytes"
+	"slices"
+)
+
+// Verb says what a Request does. The numbers travel between nodes.
+type Verb uint8
+
+// The verbs, each with the fields of Request that it uses.
+const (
+	Range  Verb = iota // Span, Revision, Query
+	Put                // Key, Value, Lease, WithPrevious, KeepValue, KeepLease
+	Delete             // Span, WithPrevious
+	Txn                // If, Then, Else
+
+	Watch   // Span; returns the State to a user who may read the span
+	Status  // returns the State
+	Compact // Revision
+	Sweep   // deletes some of what Compact has made unreachable; More says whether any is left
+
+	Grant      // Lease, TTL, Left
+	Renew      // Lease, AnyOwner
+	Revoke     // Lease, AnyOwner
+	TimeToLive // Lease, AnyOwner, WithKeys
+	Leases     // AnyOwner
+
+	BeginImport // Import; must be repeated while More is true
+	Import      // Import, KVs, and grants in Then
+	EndImport   // Import, Revision
+)
+
+// Request is a request of etcd's API, or an operation in a transaction.
+type Request struct {
+	Verb Verb
+	Span
+	Revision int64
+	Query
+
+	Value                              []byte
+	Lease                              int64
+	WithPrevious, KeepValue, KeepLease bool
+
+	If         []Compare
+	Then, Else []Request
+
+	TTL      int64 // in seconds
+	Left     int64 // how much of TTL an imported lease has left; 0: all
+	WithKeys bool
+	// AnyOwner asks for the leases of other users too, and needs the rights to all keys.
+	AnyOwner bool
+
+	Import int64 // a random number that names one import
+	KVs    []KeyValue
+}
+
+// Span is the keys from Key up to, but without, End. An empty End means Key alone, and a NUL byte
+// means no end.
+type Span struct{ Key, End []byte }
+
+// All is the span of all keys.
+func All() Span { return Span{[]byte{0}, []byte{0}} }
+
+func (s Span) endless() bool { return len(s.End) == 1 && s.End[0] == 0 }
+
+// Has reports whether a key is in the span.
+func (s Span) Has(key []byte) bool {
+	if len(s.End) == 0 {
+		return bytes.Equal(key, s.Key)
+	}
+	return bytes.Compare(key, s.Key) >= 0 && (s.endless() || bytes.Compare(key, s.End) < 0)
+}
+
+// Prefix returns the longest prefix that all keys of a span with an End share.
+func (s Span) Prefix() []byte {
+	n := 0
+	if !s.endless() {
+		for n < len(s.Key) && n < len(s.End) && s.Key[n] == s.End[n] {
+			n++
+		}
+		switch {
+		case bytes.Compare(s.Key, s.End) >= 0: // the span is empty
+			return s.Key
+		case n == len(s.Key), len(s.End) != n+1 || s.End[n] != s.Key[n]+1:
+			return s.Key[:n]
+		}
+		n++
+	}
+	for n < len(s.Key) && s.Key[n] == 0xff {
+		n++
+	}
+	return s.Key[:n]
+}
+
+// WithPrefix returns the span of the keys that begin with a prefix.
+func WithPrefix(prefix []byte) Span {
+	if len(prefix) == 0 {
+		return All()
+	}
+	for i, b := range slices.Backward(prefix) {
+		if b != 0xff {
+			return Span{prefix, append(prefix[:i:i], b+1)}
+		}
+	}
+	return Span{prefix, []byte{0}}
+}
+
+// Query has the options of a Range.
+type Query struct {
+	Limit                                int64 // 0: none
+	SortBy                               Field
+	Order                                Order
+	KeysOnly, CountOnly                  bool
+	MinMod, MaxMod, MinCreate, MaxCreate int64 // 0: none
+	// PageBytes, if not 0, lets the range end after about so many bytes; see Result.Next.
+	PageBytes int64
+}
+
+// Field is a field of KeyValue.
+type Field uint8
+
+// The fields. Those before ByLease have the numbers of etcd's sort targets.
+const (
+	ByKey Field = iota
+	ByVersion
+	ByCreate
+	ByMod
+	ByValue
+	ByLease
+)
+
+// Order is a sort order, with etcd's numbers.
+type Order uint8
+
+// The orders.
+const (
+	Unordered Order = iota
+	Ascending
+	Descending
+)
+
+// Compare is a condition that all keys of a span must meet.
+type Compare struct {
+	Span
+	Field    Field
+	Relation Relation
+	Number   int64
+	Value    []byte
+}
+
+// Relation is how a field must relate to the operand of a Compare, with etcd's numbers.
+type Relation uint8
+
+// The relations.
+const (
+	Equal Relation = iota
+	Greater
+	Less
+	NotEqual
+)
+
+// KeyValue is one version of a key. A deletion has only Key and Mod.
+type KeyValue struct {
+	Key, Value  []byte
+	Create, Mod int64 // the revisions of the key's first and last put
+	Version     int64 // counts the puts since Create
+	Lease       int64
+}
+
+// Result is the answer to a Request.
+type Result struct {
+	Revision int64      // after the request
+	KVs      []KeyValue // of a range or a lease, or the previous ones of a write
+	Count    int64      // of the keys in the range, or of those deleted
+	More     bool
+	// Next is the key at which a range goes on, if PageBytes has ended it. Count then covers only
+	// the keys before Next.
+	Next []byte
+
+	Succeeded bool
+	Results   []Result // one for each operation of the branch that has run
+
+	TTL, GrantedTTL int64 // in seconds
+	Leases          []int64
+	State           *State
+}
+
+// Writes reports whether the request may change anything.
+func (r *Request) Writes() bool {
+	return r.any(func(r *Request) bool {
+		return r.Verb != Range && r.Verb != Txn && r.Verb != Watch && r.Verb != Status && r.Verb != TimeToLive && r.Verb != Leases
+	})
+}
+
+// Walks reports whether the request needs the records in order.
+func (r *Request) Walks() bool {
+	return r.any(func(r *Request) bool {
+		switch r.Verb {
+		case Range, Delete:
+			return len(r.End) > 0
+		case Txn:
+			return slices.ContainsFunc(r.If, func(c Compare) bool { return len(c.End) > 0 })
+		case TimeToLive:
+			return r.WithKeys
+		default:
+			return r.Verb == Sweep || r.Verb == Revoke || r.Verb == Leases || r.Verb == BeginImport
+		}
+	})
+}
+
+// any reports whether test holds for the request, or for one of its operations.
+func (r *Request) any(test func(*Request) bool) bool {
+	if test(r) {
+		return true
+	}
+	for _, branch := range [...][]Request{r.Then, r.Else} {
+		for i := range branch {
+			if branch[i].any(test) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Allowed reports whether may holds for each span that the request could read or write, in any
+// branch.
+func (r *Request) Allowed(may func(span Span, read, write bool) bool) bool {
+	return !r.any(func(r *Request) bool {
+		switch r.Verb {
+		case Range, Watch:
+			return !may(r.Span, true, false)
+		case Put:
+			return !may(Span{Key: r.Key}, r.WithPrevious, true)
+		case Delete:
+			return !may(r.Span, r.WithPrevious, true)
+		case Txn:
+			return slices.ContainsFunc(r.If, func(c Compare) bool { return !may(c.Span, true, false) })
+		case Status, Grant:
+			return false
+		case Renew, Revoke, TimeToLive, Leases:
+			return r.AnyOwner && !may(All(), true, r.Writes())
+		default:
+			return !may(All(), false, true)
+		}
+	})
+}
+
+// Check returns what is wrong with the request, whatever the data is.
+func (r *Request) Check() error {
+	if r.Verb > EndImport {
+		return refusal("unknown request %d", r.Verb)
+	}
+	if err := r.checkFields(); err != nil || r.Verb != Txn {
+		return err
+	}
+	for _, branch := range [...][]Request{r.Then, r.Else} {
+		if _, err := writesOf(branch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Request) checkFields() error {
+	switch {
+	case r.Verb < Txn && len(r.Key) == 0:
+		return ErrEmptyKey
+	case r.Verb == Put && len(r.Key) > MaxKeyBytes:
+		return refusal("the key of %d bytes is too long, the limit is %d", len(r.Key), MaxKeyBytes)
+	case r.SortBy > ByValue || r.Order > Descending || r.PageBytes != 0 && r.sorts():
+		return ErrSortOption
+	case r.KeepValue && len(r.Value) > 0:
+		return ErrValueProvided
+	case r.KeepLease && r.Lease != 0:
+		return ErrLeaseProvided
+	case r.Verb != Txn:
+		return nil
+	}
+	for i := range r.If {
+		if c := &r.If[i]; len(c.Key) == 0 {
+			return ErrEmptyKey
+		} else if c.Field == ByKey || c.Field > ByLease || c.Relation > NotEqual {
+			return refusal("a comparison has an unknown target or result")
+		}
+	}
+	for _, branch := range [...][]Request{r.Then, r.Else} {
+		for i := range branch {
+			if branch[i].Verb > Txn {
+				return refusal("a transaction holds only ranges, puts, deletions and transactions")
+			}
+			if err := branch[i].checkFields(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// writes is what some operations may write.
+type writes struct {
+	puts    [][]byte
+	deletes []Span
+}
+
+// writesOf returns ErrDuplicateKey if two operations put one key, or one puts a key that another
+// deletes. It compares as etcd does, which lets a few such pairs pass: a deletion without an end,
+// and one in a later nested transaction than the put. Their operations run in order.
+func writesOf(ops []Request) (all writes, err error) {
+	if len(ops) == 1 && ops[0].Verb == Put {
+		return writes{puts: [][]byte{ops[0].Key}}, nil
+	}
+	for i := range ops {
+		if ops[i].Verb == Delete && !ops[i].endless() {
+			all.deletes = append(all.deletes, ops[i].Span)
+		}
+	}
+	put := map[string]bool{}
+	add := func(keys ...[]byte) {
+		for _, key := range keys {
+			if put[string(key)] || slices.ContainsFunc(all.deletes, func(s Span) bool { return s.Has(key) }) {
+				err = ErrDuplicateKey
+			}
+		}
+		for _, key := range keys { // afterwards, because both branches may put a key
+			put[string(key)] = true
+		}
+		all.puts = append(all.puts, keys...)
+	}
+	for i := 0; i < len(ops) && err == nil; i++ {
+		if ops[i].Verb != Txn {
+			continue
+		}
+		then, thenErr := writesOf(ops[i].Then)
+		other, elseErr := writesOf(ops[i].Else)
+		if thenErr != nil || elseErr != nil {
+			return all, ErrDuplicateKey
+		}
+		add(append(then.puts, other.puts...)...)
+		all.deletes = append(append(all.deletes, then.deletes...), other.deletes...)
+	}
+	for i := 0; i < len(ops) && err == nil; i++ {
+		if ops[i].Verb == Put {
+			add(ops[i].Key)
+		}
+	}
+	return all, err
+}

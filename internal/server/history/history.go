@@ -1,0 +1,173 @@
+// Package history looks after the history of etcd's keys on one node. It compacts what is old, or
+// what a full disk cannot keep, lets the sweep remove it, and reads events for watches.
+//
+//	k := history.New(cfg)
+//	go k.Run(ctx)
+//	events, err := k.Events(revision)
+//
+// Every node runs a Keeper, also one without a port for etcd's API, because only the leader writes.
+// Each node notes the revisions that it sees, so a new leader knows how old they are.
+package history
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// Config has the parts of the node that a Keeper uses. All fields are required.
+type Config struct {
+	// Keep is how long history stays; 0 means until a client compacts it, or a disk is full.
+	Keep time.Duration
+	// ReadTx reads this node's data.
+	ReadTx func() command.Tx
+	// Write runs a command without checking it.
+	Write       func(ctx context.Context, calls []command.Call) []command.Reply
+	Leads, Full func() bool
+	Logger      *slog.Logger
+}
+
+// Keeper is safe for concurrent use.
+type Keeper struct {
+	cfg     Config
+	samples []sample // oldest first; only Run uses them
+}
+
+// sample says that a revision existed at a time.
+type sample struct {
+	at       time.Time
+	revision int64
+}
+
+const (
+	// tick is the pause between two looks at the data. A sweep begins one tick after its
+	// compaction at the earliest, so that watches have read their events.
+	tick = 500 * time.Millisecond
+	// samplesPerKeep is how often Run compacts within Config.Keep.
+	samplesPerKeep = 12
+)
+
+// New returns a Keeper.
+func New(cfg Config) *Keeper { return &Keeper{cfg: cfg} }
+
+// Events returns events from this node's data; see mvcc.ReadEvents.
+func (k *Keeper) Events(from int64) (mvcc.Events, error) {
+	return mvcc.ReadEvents(command.EtcdRecords(k.cfg.ReadTx()), from)
+}
+
+// Previous completes an event; see mvcc.ReadPrevious.
+func (k *Keeper) Previous(e *mvcc.Event) (mvcc.KeyValue, error) {
+	return mvcc.ReadPrevious(command.EtcdRecords(k.cfg.ReadTx()), e)
+}
+
+// State returns the state in this node's data, and false if etcd's API has never written.
+func (k *Keeper) State() (mvcc.State, bool) {
+	tx := k.cfg.ReadTx()
+	_, used := tx.Lookup(keyspace.EtcdState)
+	result, err := mvcc.Run(command.EtcdRecords(tx), &mvcc.Request{Verb: mvcc.Status}, "")
+	if err != nil { // the scrubber reports damage
+		return mvcc.State{}, false
+	}
+	return *result.State, used
+}
+
+// Run compacts and sweeps until ctx ends.
+func (k *Keeper) Run(ctx context.Context) {
+	unswept := false // at the last tick
+	for wait.Tick(ctx, tick) {
+		state, used := k.State()
+		if !used || state.Import != 0 {
+			continue
+		}
+		old := k.tooOld(time.Now(), state.Revision)
+		due := unswept && state.NeedsSweep()
+		if unswept = state.NeedsSweep() && !due; !k.cfg.Leads() {
+			continue
+		}
+		if due {
+			k.sweep(ctx)
+		}
+		k.compact(ctx, &state, old)
+	}
+}
+
+// tooOld notes the present revision, and returns the last one that is older than Config.Keep, or 0.
+func (k *Keeper) tooOld(now time.Time, revision int64) (old int64) {
+	if k.cfg.Keep == 0 {
+		return 0
+	}
+	if n := len(k.samples); n == 0 || now.Sub(k.samples[n-1].at) >= k.cfg.Keep/samplesPerKeep {
+		k.samples = append(k.samples, sample{now, revision})
+	}
+	for len(k.samples) > 1 && now.Sub(k.samples[1].at) >= k.cfg.Keep {
+		k.samples = k.samples[1:]
+	}
+	if now.Sub(k.samples[0].at) < k.cfg.Keep {
+		return 0
+	}
+	return k.samples[0].revision
+}
+
+func (k *Keeper) compact(ctx context.Context, state *mvcc.State, revision int64) {
+	full := k.cfg.Full()
+	if full {
+		revision = state.Revision
+	}
+	if revision <= state.Compacted {
+		return
+	}
+	if _, ok := k.write(ctx, &mvcc.Request{Verb: mvcc.Compact, Revision: revision}, 1); ok && full {
+		k.cfg.Logger.Warn("the disks are full, so all history of etcd's keys is compacted", "revision", revision)
+	}
+}
+
+// stepsTogether steps of the sweep share a sync, so that it keeps up with the clients on slow disks.
+const stepsTogether = 4
+
+// sweep takes steps until nothing is left. The writes of clients get in between them.
+func (k *Keeper) sweep(ctx context.Context) {
+	for more := true; more && ctx.Err() == nil; {
+		result, ok := k.write(ctx, &mvcc.Request{Verb: mvcc.Sweep}, stepsTogether)
+		more = ok && result.More
+	}
+}
+
+// write runs a request some times, and returns the last result. After a failure, Run tries again at
+// the next tick.
+func (k *Keeper) write(ctx context.Context, r *mvcc.Request, times int) (*mvcc.Result, bool) {
+	args := command.EtcdArgs(r)
+	spec, _ := command.Find(args[0])
+	spec, _ = spec.Sub(args)
+	replies := k.cfg.Write(ctx, slices.Repeat([]command.Call{{Spec: spec, Args: args}}, times))
+	reply := replies[len(replies)-1]
+	result, err := mvcc.DecodeResult(reply.Bytes())
+	if err != nil {
+		k.cfg.Logger.Debug("the history of etcd's keys could not be compacted", "error", reply.Text())
+	}
+	return result, err == nil
+}
+
+// Metrics returns the gauges of etcd's keys.
+func (k *Keeper) Metrics() []prometheus.Collector {
+	gauge := func(name, help string, value func(*mvcc.State) int64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "raftcask_etcd_" + name, Help: help}, func() float64 {
+			state, _ := k.State()
+			return float64(value(&state))
+		})
+	}
+	return []prometheus.Collector{
+		gauge("revision", "Revision of etcd's keys on this node.", func(s *mvcc.State) int64 { return s.Revision }),
+		gauge("compacted_revision", "Oldest revision of etcd's keys that clients can read.", func(s *mvcc.State) int64 { return s.Compacted }),
+		gauge("keys", "Keys of etcd's API.", func(s *mvcc.State) int64 { return s.Keys }),
+		gauge("versions", "Stored versions of etcd's keys, including history.", func(s *mvcc.State) int64 { return s.Versions }),
+		gauge("leases", "Leases of etcd's API.", func(s *mvcc.State) int64 { return s.Leases }),
+	}
+}
