@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"strconv"
+	"strings"
 )
 
 // RangeOptions says which keys Range and Pages return. The zero value returns keys with their
@@ -107,15 +108,31 @@ func (c *Client) Pages(ctx context.Context, prefix string, o RangeOptions) iter.
 	}
 }
 
-// DeletePrefix deletes the keys that begin with prefix in one step, and returns their number. The
-// prefix must not be empty, and the cluster must have feature level 1.
+// DeletePrefix deletes the keys that begin with prefix, and returns their number. The prefix must
+// not be empty, and the cluster must have feature level 1.
 //
-// With a limit of 0, it deletes all these keys, or none if there are more than 100,000. With a
-// limit up to that number, it deletes the first keys: repeat it until it returns 0.
+// With a limit of 0, it deletes all these keys: up to 100,000 in one atomic step, and more in
+// several. If it fails between two steps, it returns how many keys it has deleted, and an error
+// that wraps ErrOutcomeUnknown. With a limit up to 100,000, it deletes the first keys in one step:
+// repeat it until it returns 0.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string, limit int) (int64, error) {
-	r := newRequest("DELPREFIX", prefix)
-	if limit != 0 {
-		r.args = append(r.args, "LIMIT", strconv.Itoa(limit))
+	const stepKeys = 2000 // other writes wait about 10 ms for a step
+	var deleted int64
+	for next := limit; ; {
+		r := newRequest("DELPREFIX", prefix)
+		if next != 0 {
+			r.args = append(r.args, "LIMIT", strconv.Itoa(next))
+		}
+		n, err := c.one(ctx, r).Int()
+		switch deleted += n; {
+		case err != nil && next == 0 && strings.Contains(err.Error(), " of keys, have this prefix"):
+			next = stepKeys
+		case err != nil && deleted > 0: // not %w, because the error may say that nothing was applied
+			return deleted, fmt.Errorf("%w: %d keys were deleted, and then: %s", ErrOutcomeUnknown, deleted, err.Error())
+		case err != nil || next == limit:
+			return deleted, err
+		case n < stepKeys:
+			next = 0
+		}
 	}
-	return c.one(ctx, r).Int()
 }

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -13,9 +14,11 @@ import (
 var rangeRows = []*Spec{
 	row("range", -2, ReadAll, read, oneKey(reads|prefixed), "generic", "7.4.0", "prefix [AFTER key] [COUNT count] [NOVALUES] [SEPARATOR text]",
 		"List keys that begin with a prefix, in order, with their values and revisions.", runRange, Walks, level(1), differs("Redis lacks this command.")),
-	row("delprefix", -2, Write, write, oneKey(deletes|prefixed), "generic", "7.4.0", "prefix [LIMIT count]",
-		"Delete the keys that begin with a prefix, in one step.", runDelPrefix, Walks, level(1), in("dangerous"), differs("Redis lacks this command.")),
+	delPrefix,
 }
+
+var delPrefix = row("delprefix", -2, Write, write, oneKey(deletes|prefixed), "generic", "7.4.0", "prefix [LIMIT count]",
+	"Delete the keys that begin with a prefix.", runDelPrefix, Walks, level(1), in("dangerous"), differs("Redis lacks this command."))
 
 // Walker is a Tx that has its keys in order.
 type Walker interface {
@@ -197,11 +200,31 @@ func (p *page) add(key []byte, m Meta) (step Step) {
 	return step
 }
 
-// DELPREFIX writes a tombstone for each key into one entry, while all other writes wait.
+// One step of DELPREFIX writes a tombstone for each key into one entry. A node that applies the
+// entry answers nobody meanwhile.
 const (
 	maxDeletedKeys  = 100_000
 	maxDeletedBytes = 16 << 20
 )
+
+// tooManyKeys is a part of the refusal of a DELPREFIX that needs several steps. Leaders of every
+// release send these words, and package client looks for them.
+const tooManyKeys = " of keys, have this prefix"
+
+// MayTakeSteps reports whether the call is a DELPREFIX that the client's node runs in steps if the
+// leader refuses it as too large. A receipt stands for one entry, so ONCE rules that out.
+func (c *Call) MayTakeSteps() bool { return c.Spec == delPrefix && len(c.Args) == 2 && c.ticket == nil }
+
+// NeedsSteps reports whether a reply says that a prefix has too many keys to delete in one step.
+func NeedsSteps(r *Reply) bool {
+	return r.Outcome() == OutcomeRefused && strings.Contains(r.text, tooManyKeys)
+}
+
+// StoppedBetweenSteps is the reply to a DELPREFIX that has deleted some keys before a step failed.
+// It must not say that nothing was applied.
+func StoppedBetweenSteps(deleted int64, failure *Reply) Reply {
+	return Err(fmt.Sprintf("UNKNOWN DELPREFIX has deleted at least %d keys, and others may be left: send it again; its last step got: %s", deleted, failure.text))
+}
 
 // runDelPrefix returns the number of deleted keys. Without LIMIT, it deletes all keys or none. With
 // LIMIT, it deletes the first keys, at least one, and the caller repeats it until it returns 0.
@@ -221,7 +244,8 @@ func runDelPrefix(tx Tx, args [][]byte) Reply {
 		return walkFailed(tx, err)
 	}
 	if more && whole {
-		return *refuse("more than %d keys, or %d bytes of keys, have this prefix: delete them in parts, with LIMIT", maxDeletedKeys, maxDeletedBytes)
+		return *refuse("more than %d keys, or %d bytes%s, which is too many for one atomic step: delete the prefix with a request of its own",
+			maxDeletedKeys, maxDeletedBytes, tooManyKeys)
 	}
 	for _, key := range keys {
 		must(tx.Delete(key))

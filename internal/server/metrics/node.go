@@ -71,6 +71,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	census := node.Group().Store().Census()
 	add(gauge, "collection_nodes", "Records of collections besides their heads, including those that wait in the trash. Each takes about 70 bytes of memory.", group, float64(census.Nodes))
 	add(gauge, "trash_records", "Parts of deleted collections that the leader has yet to remove. It returns to 0 by itself.", group, float64(census.Trash))
+	add(gauge, "flushed_keys", "Keys that FLUSHDB has deleted, and whose memory the leader has yet to free. It returns to 0 by itself.", group, float64(census.Stale))
 	add(gauge, "feature_level", "The feature level in this node's data.", group, float64(node.Group().Level()))
 	add(gauge, "segments", "Files of the store.", group, float64(engine.Segments))
 	add(gauge, "disk_bytes", "Bytes of the store's segments. Not included: hints, space allocated ahead (up to 16 MiB), the file RESERVE, which may be as large as a segment, and RESERVE-LOG.", group, float64(engine.DiskBytes))

@@ -242,8 +242,15 @@ func (r *request) write(o op) {
 		r.fail(http.StatusBadRequest, "index is no condition of a write: give the key's ModifyIndex as cas")
 		return
 	}
-	reply, ok := r.run(txnArgs([]op{o})...)
-	if !ok {
+	reply := r.try(txnArgs([]op{o})...)
+	if command.NeedsSteps(&reply) { // a recursive DELETE
+		if _, ok := r.run(web.Args("DELPREFIX", o.Key)...); ok {
+			r.send(http.StatusOK, true)
+		}
+		return
+	}
+	if reply.IsErr() {
+		r.refuse(&reply)
 		return
 	}
 	failures := command.ParseConsulOutcome(&reply).Failures

@@ -7,6 +7,7 @@ import "slices"
 // that had the bug.
 var changes = slices.Concat(
 	raftChanges,
+	sizeChanges,
 	leaderChanges,
 	readChanges,
 	writeChanges,
