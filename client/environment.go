@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/raftcask/raftcask/internal/sys/certs"
 	"github.com/raftcask/raftcask/internal/sys/input"
@@ -24,7 +25,7 @@ import (
 // Spaces, line ends and a byte order mark around a value do not count. The variables can also be in
 // a file; see Environment.
 func FromEnvironment() (Options, error) {
-	env, err := input.ClientEnv()
+	env, err := clientEnv()
 	if err != nil {
 		return Options{}, err
 	}
@@ -63,13 +64,21 @@ func FromEnvironment() (Options, error) {
 // Environment returns a function like os.LookupEnv that also looks in a file if the environment
 // lacks a variable. RAFTCASK_CLIENT_FILE names the file. The default is .raftcask in the home
 // directory, if it exists. Each line of the file is NAME=value, and may have export, quotes and a
-// comment as in a shell. A misspelled name is an error.
+// comment as in a shell. A line with an unknown name causes a warning in slog.Default.
 func Environment() (lookup func(name string) (string, bool), err error) {
-	env, err := input.ClientEnv()
+	env, err := clientEnv()
 	if err != nil {
 		return nil, err
 	}
 	return env.Lookup, nil
+}
+
+func clientEnv() (input.Env, error) {
+	env, err := input.ClientEnv()
+	for _, line := range env.Unused {
+		slog.Warn("raftcask: " + line)
+	}
+	return env, err
 }
 
 // LoadTLS reads PEM files. ca has the authority that signed the certificates of the nodes; "" means

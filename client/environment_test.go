@@ -1,9 +1,11 @@
 package client
 
 import (
+	"log"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -48,6 +50,13 @@ func TestProgramsNeedNoSettingsOfTheirOwn(t *testing.T) {
 	t.Setenv("RAFTCASK_PASSWORD", "of the environment")
 	if o := get(); !slices.Equal(o.Addrs, []string{"c:3"}) || o.Username != "app" || o.Password != "of the environment" {
 		t.Errorf("from both: %+v", o)
+	}
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	t.Setenv("RAFTCASK_CLIENT_FILE", write("unknown", "RAFTCASK_URL=https://wiki.example\nRAFTCASK_TLS=true\n"))
+	if o := get(); o.TLS == nil || !strings.Contains(logged.String(), "line 1: unknown name RAFTCASK_URL") {
+		t.Errorf("with an unknown name: %+v, and the warning %q", o, logged.String())
 	}
 	t.Setenv("RAFTCASK_CLIENT_FILE", write("other", "PATH=/\n"))
 	if o, err := FromEnvironment(); err == nil {

@@ -97,7 +97,7 @@ func parseEnv(path, text string) (Env, error) {
 		if meant := prefix + strings.ToUpper(cmp.Or(otherWords[setting], Nearest(setting, clientSettings))); meant == prefix {
 			env.Unused = append(env.Unused, fmt.Sprintf("%s: %s is no setting of a client, and has no effect", place, name))
 		} else if meant != name {
-			return Env{}, fmt.Errorf("%s: unknown name %s: did you mean %s?", place, name, meant)
+			env.Unused = append(env.Unused, fmt.Sprintf("%s: unknown name %s has no effect: did you mean %s?", place, name, meant))
 		}
 		env.file[name] = assignment{unquote(name, parts[2]), parts[2]}
 	}

@@ -165,12 +165,15 @@ func TestClientFileIsReadAsAShellWould(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"\nRAFTCASK_ADDRS=a": "line 2: unknown name RAFTCASK_ADDRS: did you mean RAFTCASK_ADDR?", "RAFTCASK_HOST=a": "RAFTCASK_ADDR?",
-		"RAFTCASK_addr=a": "RAFTCASK_ADDR?", "RAFTCASK_PASWORD=a": "RAFTCASK_PASSWORD?", "hunter": "line 1 is not",
+		"\nRAFTCASK_ADDRS=a": "line 2: unknown name RAFTCASK_ADDRS has no effect: did you mean RAFTCASK_ADDR?", "RAFTCASK_HOST=a": "RAFTCASK_ADDR?",
+		"RAFTCASK_addr=a": "RAFTCASK_ADDR?", "RAFTCASK_PASWORD=a": "RAFTCASK_PASSWORD?",
 	} {
-		_, err := parseEnv("f", text)
-		wantError(t, text, err, want)
+		if env, err := parseEnv("f", text); err != nil || len(env.Unused) != 1 || !strings.Contains(env.Unused[0], want) {
+			t.Errorf("%q: %v, %v; want the warning %s", text, env.Unused, err, want)
+		}
 	}
+	_, err := parseEnv("f", "hunter")
+	wantError(t, "hunter", err, "line 1 is not")
 	const ofANode = "RAFTCASK_DATA=a\nRAFTCASK_SECRET_FILE=b\nRAFTCASK_PEER_ADDR=c\nRAFTCASK_TLS_CLIENT_CA=d\nRAFTCASK_PEER_CA=e\nRAFTCASK_ID=f"
 	if env, err := parseEnv("f", ofANode); err != nil || len(env.Unused) != 6 {
 		t.Errorf("the settings of a node: %v, %v", env.Unused, err)
