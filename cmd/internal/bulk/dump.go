@@ -42,6 +42,9 @@ type dump struct {
 	consul  bool
 	pairs   []pair
 	skipped []string // a key and the reason
+	// valueless says that no key of etcd has a value. The values may be empty, or the file may have
+	// been written with --keys-only: etcdctl shows no difference.
+	valueless bool
 }
 
 // dumpParser reads one file.
@@ -216,9 +219,8 @@ func (p *dumpParser) etcd() error {
 		return errNoDump
 	case count != "" && count != "0" && len(p.pairs)+len(p.skipped) == 0:
 		return errors.New("the file only counts the keys: write it without --count-only")
-	case len(p.pairs) > 0 && !p.valued:
-		return errors.New("no key has a value: write the file without --keys-only")
 	}
+	p.valueless = len(p.pairs) > 0 && !p.valued
 	return nil
 }
 

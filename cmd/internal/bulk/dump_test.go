@@ -76,7 +76,6 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 		second(`{"key":"\u0000raftcask:users","value":""}`):                             "reserved",
 		second(fmt.Sprintf(`{"key":%q,"value":""}`, strings.Repeat("k", 1<<16))):        "has 65536 bytes",
 		`{"header":{},"kvs":[{"key":"YQ==","value":"YQ=="}],"more":true,"count":9}`:     "without --limit",
-		`{"header":{},"kvs":[{"key":"YQ=="}],"count":1}`:                                "without --keys-only",
 		`{"header":{},"count":9}`:                                                       "without --count-only",
 		`{"header":{},"kvs":[{"key":"YQ==","value":"YQ=="},{"key":"a/b!","value":""}]}`: `line 1, column 51: the key "a/b!" is not base64`,
 	} {

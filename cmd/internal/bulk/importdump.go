@@ -47,13 +47,18 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 	for _, line := range d.skipped {
 		j.shown.Say("skipped: %s", line)
 	}
+	store := func(ctx context.Context, p pair) error { return j.storePair(ctx, p, d.consul) }
+	if d.valueless {
+		store = j.storeEmpty
+		j.shown.Say("warning: all values are empty; if the file was written with --keys-only, write it again without that")
+	}
 	working, ctx := errgroup.WithContext(cmd.Context())
 	working.SetLimit(o.workers)
 	for _, p := range d.pairs {
 		if ctx.Err() != nil {
 			break
 		}
-		working.Go(func() error { return j.storePair(ctx, p, d.consul) })
+		working.Go(func() error { return store(ctx, p) })
 	}
 	if err = working.Wait(); err == nil {
 		err = cmd.Context().Err()
@@ -111,6 +116,21 @@ func (j *job) storePair(ctx context.Context, p pair, flags bool) error {
 		_, err = j.sdk.Do(ctx, args...)
 	}
 	return j.count(err, "not imported", p.key, len(p.value))
+}
+
+// storeEmpty creates a key with the empty value. The file may only lack the value, so a key that has
+// one keeps it.
+func (j *job) storeEmpty(ctx context.Context, p pair) error {
+	args := []any{"SET", p.key, "", "NX", "GET"}
+	old, err := j.sdk.Do(ctx, args...)
+	if errors.Is(err, client.ErrOutcomeUnknown) && ctx.Err() == nil { // twice does no harm
+		j.unknown.Add(1)
+		old, err = j.sdk.Do(ctx, args...)
+	}
+	if err == nil && old != nil && old != "" {
+		err = problem("it has a value here, and the file has none: delete the key first if it is to be empty")
+	}
+	return j.count(err, "not imported", p.key, 0)
 }
 
 // count notes what became of a key, and returns err if the command cannot go on.

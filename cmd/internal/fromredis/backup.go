@@ -53,7 +53,7 @@ func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 	defer func() { _ = sdk.Close() }() // everything was answered
 	j := &job{cmd: cmd, target: target, began: time.Now()}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("brought back %d keys", j.done.Load()) })
-	p := &pair{job: j, number: target.Database, from: from.server, to: clusterServer(sdk)}
+	p := &pair{job: j, database: database{number: target.Database}, from: from.server, to: clusterServer(sdk)}
 	seen := map[string]bool{}
 	work := func(names []string) error {
 		var fresh []string

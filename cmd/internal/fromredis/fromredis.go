@@ -9,11 +9,16 @@
 // as some hosted services do, or if a later Redis has a new form of payload. Either way a key is
 // replaced in one step, so an import can be interrupted and repeated.
 //
+// Neither reports a success on doubt. They refuse a server that says that its data may be old or
+// incomplete, and look again at the end (state.go). What a server does not tell counts as a
+// problem. Of a Redis Cluster, they read every shard (node.go).
+//
 // verify reads the same pages from the source, and looks each member up in the cluster. Together
 // with equal lengths, that shows equal contents, whatever order each side has.
 package fromredis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +38,8 @@ import (
 const (
 	scanCount  = 256     // keys of a batch
 	batchBytes = 4 << 20 // a worker holds about this much of the source's values, or one value
+	// memberBytes is the guess for a member of a collection, if the source refuses MEMORY USAGE.
+	memberBytes = 4 << 10
 )
 
 // Target is the cluster, and how to work on it.
@@ -91,23 +98,35 @@ func begin(cmd *cobra.Command, flags *Flags, url string, target Target, sum Summ
 	}
 	j := &job{cmd: cmd, source: source, target: target, sum: sum, began: time.Now()}
 	var total int64
-	for _, db := range source.databases {
-		total += db.keys
+	for _, n := range source.nodes {
+		for _, db := range n.databases {
+			total += db.keys
+		}
 	}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
 		return fmt.Sprintf("%s %d of about %d keys; %d members read in pages", sum.did, j.done.Load(), total, j.members.Load())
 	})
-	if source.shard {
-		j.shown.Say("%s is one shard of a Redis Cluster: repeat this for each master", source.options.Addr)
+	if len(source.nodes) > 1 {
+		j.shown.Say("%s belongs to a Redis Cluster: reading all of its %d shards", source.options.Addr, len(source.nodes))
+	}
+	for _, doubt := range source.doubts {
+		j.problems.Add(1)
+		j.shown.Say("%v", doubt)
 	}
 	return j, nil
 }
 
-// end prints the summary. err is why the work ended early.
+// end checks the source again, and prints the summary. err is why the work ended early.
 func (j *job) end(err error, result func() cli.Result) error {
+	for i := 0; i < len(j.source.nodes) && err == nil; i++ {
+		n := j.source.nodes[i]
+		if doubt := n.confirm(j.cmd.Context(), j.source.named); doubt != nil {
+			err = n.wrap(doubt)
+		}
+	}
 	j.shown.Stop()
 	j.sum.Keys, j.sum.Problems, j.sum.Gone = j.done.Load(), j.problems.Load(), j.gone.Load()
-	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil
+	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil && j.source.doubts == nil
 	if printErr := j.target.Print(j.cmd.OutOrStdout(), result()); printErr != nil {
 		return printErr
 	}
@@ -123,41 +142,56 @@ func (j *job) end(err error, result func() cli.Result) error {
 // pair is one database on both sides.
 type pair struct {
 	*job
-	number   int
+	database
 	from, to server
-}
-
-// inDatabase runs work on one database.
-func (j *job) inDatabase(number int, work func(*pair) error) error {
-	sdk, err := j.target.dial(number)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = sdk.Close() }() // everything was answered
-	redis := j.source.open(number)
-	defer func() { _ = redis.Close() }()
-	return work(&pair{job: j, number: number, from: redisServer(redis), to: clusterServer(sdk)})
 }
 
 // eachBatch passes all keys of the source to work, in batches of about batchBytes.
 func (j *job) eachBatch(work func(context.Context, *pair, []*key) error) error {
-	for _, db := range j.source.databases {
-		if db.number >= input.Databases && j.target.Database == 0 {
-			j.problems.Add(1)
-			j.shown.Say("left out: the %d keys of database %d: a cluster has the databases 0 to %d", db.keys, db.number, input.Databases-1)
-			continue
+	for _, n := range j.source.nodes {
+		group, ctx := errgroup.WithContext(j.cmd.Context())
+		done := make(chan struct{})
+		if n.first.isReplica() {
+			group.Go(func() error { return n.watch(ctx, done) })
 		}
-		if err := j.inDatabase(db.number, func(p *pair) error { return p.scanSource(work) }); err != nil {
+		group.Go(func() (err error) {
+			defer close(done)
+			for i := 0; i < len(n.databases) && err == nil; i++ {
+				err = j.scanDatabase(ctx, n, n.databases[i], work)
+			}
+			return err
+		})
+		if err := group.Wait(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *pair) scanSource(work func(context.Context, *pair, []*key) error) error {
-	workers, ctx := errgroup.WithContext(p.cmd.Context())
+func (j *job) scanDatabase(ctx context.Context, n *node, db *database, work func(context.Context, *pair, []*key) error) error {
+	if db.number >= input.Databases && j.target.Database == 0 {
+		j.problems.Add(1)
+		j.shown.Say("left out: the %d keys of database %d: a cluster has the databases 0 to %d", db.keys, db.number, input.Databases-1)
+		db.listed = db.keys // they are named already
+		return nil
+	}
+	sdk, err := j.target.dial(db.number)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = sdk.Close() }() // everything was answered
+	redis := n.open(db.number)
+	defer func() { _ = redis.Close() }()
+	p := &pair{job: j, database: *db, from: redisServer(redis), to: clusterServer(sdk)}
+	db.listed, err = p.scanSource(ctx, work)
+	return err
+}
+
+func (p *pair) scanSource(ctx context.Context, work func(context.Context, *pair, []*key) error) (listed int64, err error) {
+	workers, ctx := errgroup.WithContext(ctx)
 	workers.SetLimit(p.target.Workers)
-	listed := p.from.scan(ctx, "*", func(names []string) error {
+	err = p.from.scan(ctx, "*", func(names []string) error {
+		listed += int64(len(names))
 		workers.Go(func() error {
 			keys, err := p.describe(ctx, names)
 			for len(keys) > 0 && err == nil {
@@ -168,10 +202,7 @@ func (p *pair) scanSource(work func(context.Context, *pair, []*key) error) error
 		})
 		return nil
 	})
-	if err := workers.Wait(); err != nil {
-		return err
-	}
-	return listed
+	return listed, cmp.Or(workers.Wait(), err)
 }
 
 // fitting returns how many of the keys, at least one, make a batch.
@@ -189,7 +220,8 @@ type key struct {
 	stored  string // its name in the cluster
 	kind    string // as TYPE says
 	expires time.Time
-	bytes   int64 // an estimate; batchBytes if the source gives none
+	bytes   int64  // an estimate; batchBytes if the source gives none
+	form    string // the first byte of its payload of DUMP, if that was read
 }
 
 // describe returns the keys that exist and have one of our types.
@@ -206,12 +238,12 @@ func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 	for i, name := range names {
 		kind, ttl, usage := answers[3*i], answers[3*i+1], answers[3*i+2]
 		k := &key{name: name, stored: p.target.Prefix + name, kind: text(kind.Value), expires: expiry(ttl.Value), bytes: number(usage.Value)}
-		if k.bytes <= 0 {
-			k.bytes = batchBytes
-		}
+		_, hasTTL := ttl.Value.(int64)
 		switch _, known := types[k.kind]; {
 		case kind.Err != nil || ttl.Err != nil:
 			err = p.conclude(k, errors.Join(kind.Err, ttl.Err))
+		case !hasTTL:
+			err = p.conclude(k, problem("the answer to PTTL is no number"))
 		case k.kind == "none" || number(ttl.Value) == -2:
 			err = p.conclude(k, errGone)
 		case !known:
@@ -223,7 +255,30 @@ func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 			return nil, err
 		}
 	}
-	return keys, nil
+	return keys, p.guessSizes(ctx, keys)
+}
+
+// guessSizes gives a size to the keys for which MEMORY USAGE has given none, by their lengths.
+func (p *pair) guessSizes(ctx context.Context, keys []*key) error {
+	var unknown []*key
+	var commands []command
+	for _, k := range keys {
+		if k.bytes <= 0 {
+			unknown, commands = append(unknown, k), append(commands, command{types[k.kind].length, k.name})
+		}
+	}
+	lengths, err := p.from(ctx, commands...)
+	for i, length := range lengths {
+		switch k := unknown[i]; {
+		case length.Err != nil: // the key is copied in pages, which needs no size
+			k.bytes = batchBytes
+		case k.kind == "string":
+			k.bytes = number(length.Value)
+		default:
+			k.bytes = (1 + number(length.Value)) * memberBytes
+		}
+	}
+	return err
 }
 
 // expiry converts an answer to PTTL to a time on this machine, so that the clocks of the two sides

@@ -5,6 +5,7 @@ package fromredis
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -112,6 +113,10 @@ func TestWhatCannotBeTakenIsNamed(t *testing.T) {
 		`the type "ReJSON-RL"`: {"TYPE": "ReJSON-RL"},
 		"fields that expire":   {"DUMP": "a form of Redis 7.4", "HPTTL": []any{int64(5000)}},
 		"NOPERM":               {"DUMP": "a form of Redis 7.4", "HPTTL": problem("NOPERM")},
+		"whether its fields":   {"DUMP": "\x18 of a server that has renamed HPTTL"},
+		"members that expire":  {"TYPE": "set", "DUMP": "\x18 a set of Valkey 10"},
+		"PTTL is no number":    {"PTTL": "soon"},
+		"has changed":          {"DUMP": problem("NOPERM"), "HSCAN": []any{"0", []any{}}},
 	} {
 		from, to := newSide(), newSide()
 		from.do("HSET", "k", "f", "v")
@@ -135,7 +140,7 @@ func TestPartOfAKeyNeverPassesForTheWhole(t *testing.T) {
 			} else if second {
 				to.do("DEL", at(to.do("KEYS", "k:*").Value, 0))
 			}
-			return client.Result{}, strings.HasPrefix(line, "MEMORY")
+			return client.Result{}, strings.HasPrefix(line, "DUMP")
 		}
 		if said, j := importKey(t, from, to); j.done.Load() != 0 || j.gone.Load()+j.problems.Load() != 1 || (said == "") != (loser == "source") {
 			t.Errorf("the %s has lost the key: %d imported, said %q", loser, j.done.Load(), said)
@@ -162,6 +167,54 @@ func TestStreamInAnUnknownFormIsCopiedByCommands(t *testing.T) {
 			t.Errorf("%s: %s, want %s", c, got, want)
 		}
 	}
+}
+
+func TestServerThatChangesDuringTheWorkIsDistrusted(t *testing.T) {
+	first := state{"run_id": "a", "role": "slave", "master_link_status": "up", "master_replid": "r", "slave_repl_offset": "100", "repl_backlog_first_byte_offset": "1"}
+	for change, want := range map[string]string{
+		"slave_repl_offset=900":              "<nil>",
+		"repl_backlog_first_byte_offset=50":  "<nil>",
+		"repl_backlog_first_byte_offset=101": "catch up",
+		"master_replid=s":                    "catch up",
+		"master_link_status=down":            "is down",
+		"master_last_io_seconds_ago=40":      "heard nothing",
+		"async_loading=1":                    "loading",
+		"run_id=b":                           "restarted",
+		"role=master":                        "between master and replica",
+	} {
+		now := maps.Clone(first)
+		name, value, _ := strings.Cut(change, "=")
+		if now[name] = value; !strings.Contains(fmt.Sprint(now.checkSince(first)), want) {
+			t.Errorf("%s: %v, want %s", change, now.checkSince(first), want)
+		}
+	}
+}
+
+const clusterNodes = `a 10.0.0.1:7000@17000 master - 0 0 1 connected 0-99 101
+b ::1:7001@17001 master - 0 0 2 connected 100
+c 10.0.0.3:7002@17002,c.example,shard-id=x master - 0 0 3 connected 102-16383
+d 10.0.0.4:7003@17003 myself,slave a 0 0 1 connected
+`
+
+func TestShardsThatMayLackKeysAreNamed(t *testing.T) {
+	if l, err := parseLayout(clusterNodes); err != nil || fmt.Sprint(l.others) != "[[::1]:7001 c.example:7002]" {
+		t.Errorf("%v, %v", l.others, err)
+	}
+	for slots, want := range map[string]string{"": "16383 of the 16384", " 101 [101->-b]": "moving"} {
+		if _, err := parseLayout(strings.Replace(clusterNodes, " 101", slots, 1)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: %v, want %s", slots, err, want)
+		}
+	}
+}
+
+func FuzzClusterNodes(f *testing.F) {
+	f.Add(clusterNodes)
+	f.Add("a b myself - 0 0 0 x -\nc @ d - 0 0 0 x 1")
+	f.Fuzz(func(t *testing.T, lines string) {
+		if l, err := parseLayout(lines); err == nil && l.slots == "" {
+			t.Error("a cluster without slots is taken for whole")
+		}
+	})
 }
 
 // FuzzSourceURL checks that no error shows the password.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -71,7 +72,8 @@ func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error
 		return nil, err
 	}
 	for i, k := range small {
-		if payload := text(payloads[i].Value); payload == "" || k.expired() || len(payload) > batchBytes {
+		payload := text(payloads[i].Value) // after a refusal, the key is copied in pages
+		if k.form = formOf(payload); payload == "" || k.expired() || len(payload) > batchBytes {
 			rest = append(rest, k)
 		} else {
 			restore := command{"RESTORE", k.stored, k.ttl(), payload}
@@ -104,6 +106,9 @@ func (k *key) expired() bool { return !k.expires.IsZero() && time.Now().After(k.
 func (p *pair) copyPages(ctx context.Context, k *key) (err error) {
 	if k.kind == "string" {
 		return p.copyString(ctx, k)
+	}
+	if err := p.checkForm(ctx, k); err != nil {
+		return err
 	}
 	d := &draft{to: p.to, name: k.stored + ":raftcask-import:" + rand.Text()}
 	if k.kind == "stream" {
@@ -169,24 +174,58 @@ func (p *pair) eachPage(ctx context.Context, k *key, visit func([]member) error)
 	}
 	// A key that goes away ends its pages early, and a part must not pass for the whole.
 	kind, err := p.from.one(ctx, "TYPE", k.name)
-	if err == nil && kind != k.kind {
+	switch {
+	case err != nil || kind == k.kind:
+		return err
+	case kind == "none":
 		return errGone
 	}
-	return err
+	return errChanged
+}
+
+const errChanged = problem("it has changed in the source meanwhile")
+
+// formOf returns the first byte of a payload, which is the type of its value in an RDB file.
+func formOf(payload string) string { return strings.Clone(payload[:min(len(payload), 1)]) }
+
+// isNewForm reports whether Redis 7.2 lacks the form of a key. All later forms of lists, hashes and
+// sets that we know are for members that expire.
+func (k *key) isNewForm() bool {
+	const lastKnown = 21
+	return k.form != "" && k.form[0] > lastKnown
+}
+
+// checkForm refuses a collection that may have more than its pages show, as a set of Valkey has
+// whose members expire. checkFields looks at hashes.
+func (p *pair) checkForm(ctx context.Context, k *key) error {
+	if k.kind == "hash" || k.kind == "stream" {
+		return nil
+	}
+	if k.form == "" && k.kind == "set" && p.volatileKeys > 0 {
+		payload, err := p.from.one(ctx, "DUMP", k.name)
+		if err != nil {
+			return fmt.Errorf("find out whether its members expire: %w", err)
+		}
+		k.form = formOf(text(payload))
+	}
+	if k.isNewForm() {
+		return problem("it has a form that raftcask does not know, perhaps with members that expire")
+	}
+	return nil
 }
 
 // checkFields refuses a hash with fields that expire: here they would stay for ever. A source that
-// does not know HPTTL has no such fields.
+// does not know HPTTL has no such fields, unless INFO or DUMP shows that it has only renamed it.
 func (p *pair) checkFields(ctx context.Context, k *key, page []member) error {
 	if k.kind != "hash" {
 		return nil
 	}
 	answers, err := p.from(ctx, withNames(command{"HPTTL", k.name, "FIELDS", len(page)}, page))
-	switch {
+	switch suspect := k.isNewForm() || p.volatileHashes+p.volatileKeys > 0; {
 	case err != nil:
 		return err
-	case answers[0].Err != nil && !strings.Contains(strings.ToLower(answers[0].Err.Error()), "unknown command"):
-		return answers[0].Err
+	case answers[0].Err != nil && (suspect || !strings.Contains(strings.ToLower(answers[0].Err.Error()), "unknown command")):
+		return fmt.Errorf("find out whether its fields expire: %w", answers[0].Err)
 	case slices.ContainsFunc(list(answers[0].Value), func(ttl any) bool { return number(ttl) >= 0 }):
 		return problem("the hash has fields that expire, which raftcask does not have")
 	}
@@ -234,8 +273,11 @@ func (d *draft) write(ctx context.Context, commands ...command) error {
 
 // publish gives the draft the expiry and the name of the key. With keep, it replaces no key.
 func (d *draft) publish(ctx context.Context, k *key, keep bool) error {
-	if !d.begun || k.expired() {
+	switch {
+	case k.expired():
 		return errGone
+	case !d.begun: // the source has shown no member, although it has the key
+		return errChanged
 	}
 	expire := command{"PERSIST", d.name}
 	if !k.expires.IsZero() {

@@ -38,17 +38,12 @@ func (f *Flags) Register(set *pflag.FlagSet) {
 	set.Var(cli.Path(&f.key), "redis-tls-key", "`file` with its key")
 }
 
-// source is the Redis server.
+// source is a Redis server, or a Redis Cluster.
 type source struct {
-	options   redis.Options
-	named     bool       // the URL names the one database to work on
-	databases []database // those with keys, or the named one
-	shard     bool
-}
-
-type database struct {
-	number int
-	keys   int64
+	options redis.Options // for the server of the URL
+	named   bool          // the URL names the one database to work on
+	nodes   []*node
+	doubts  []error // why the nodes may not have all keys, or old ones
 }
 
 // parse reads redis://user:password@host:port/database. No error repeats the URL, which may have a
@@ -84,7 +79,7 @@ func (f *Flags) parse(text string) (*source, error) {
 	return s, nil
 }
 
-// connect finds out which databases the source has.
+// connect finds out which servers and databases the source has.
 func (f *Flags) connect(ctx context.Context, url string, target Target) (*source, error) {
 	s, err := f.parse(url)
 	if err != nil {
@@ -95,43 +90,13 @@ func (f *Flags) connect(ctx context.Context, url string, target Target) (*source
 	}
 	s.options.ReadTimeout, s.options.PoolSize, s.options.ContextTimeoutEnabled = target.Timeout, target.Workers+1, true
 	redis.SetLogger(silence{})
-	c := s.open(s.options.DB)
-	defer func() { _ = c.Close() }() // everything was answered
-	keys, err := c.DBSize(ctx).Result()
-	if err != nil {
-		return nil, fmt.Errorf("the Redis server at %s: %w", s.options.Addr, err)
-	}
-	s.shard = strings.Contains(c.Info(ctx, "cluster").Val(), "cluster_enabled:1")
-	if s.named {
-		s.databases = []database{{s.options.DB, keys}}
-		return s, nil
-	}
-	info, err := c.Info(ctx, "keyspace").Result()
-	for line := range strings.Lines(info) {
-		var db database
-		if _, err := fmt.Sscanf(line, "db%d:keys=%d", &db.number, &db.keys); err == nil {
-			s.databases = append(s.databases, db)
-		}
-	}
-	if err == nil && keys > 0 && !slices.ContainsFunc(s.databases, func(db database) bool { return db.number == 0 }) {
-		err = errors.New("INFO keyspace lacks database 0")
-	}
-	if err != nil {
-		return nil, fmt.Errorf("the Redis server at %s does not list its databases, so name one in the URL, such as /0: %w", s.options.Addr, err)
-	}
-	return s, nil
+	return s, s.findNodes(ctx)
 }
 
 // silence replaces the log of go-redis, which would repeat the errors that it returns.
 type silence struct{}
 
 func (silence) Printf(context.Context, string, ...any) {}
-
-func (s *source) open(database int) *redis.Client {
-	options := s.options
-	options.DB = database
-	return redis.NewClient(&options)
-}
 
 // dial connects to the database that gets the keys of the source's database.
 func (t Target) dial(database int) (*client.Client, error) {
@@ -170,6 +135,12 @@ func redisServer(c *redis.Client) server {
 		}
 		return answers, nil
 	}
+}
+
+// isRefusal reports whether a server that works lacks a command, or forbids it.
+func isRefusal(err error) bool {
+	code, _, _ := strings.Cut(err.Error(), " ")
+	return code == "ERR" || code == "NOPERM"
 }
 
 func aboutOneKey(err error) bool {
@@ -223,6 +194,9 @@ func (s server) one(ctx context.Context, args ...any) (any, error) {
 func (s server) scan(ctx context.Context, pattern string, visit func(names []string) error) error {
 	for cursor := "0"; ; {
 		page, err := s.one(ctx, "SCAN", cursor, "MATCH", pattern, "COUNT", scanCount)
+		if _, isList := at(page, 1).([]any); err == nil && (!isList || text(at(page, 0)) == "") {
+			err = errors.New("the answer to SCAN has no cursor or no list")
+		}
 		if err != nil {
 			return fmt.Errorf("list the keys: %w", err)
 		}

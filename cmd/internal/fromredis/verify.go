@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/client"
@@ -46,7 +47,7 @@ func Verify(cmd *cobra.Command, flags *Flags, url string, target Target, exact b
 		first, last = j.source.options.DB, j.source.options.DB
 	}
 	for number := first; exact && err == nil && number <= last; number++ {
-		err = j.inDatabase(number, v.findExtra)
+		err = v.findExtra(j, number)
 	}
 	return j.end(err, func() cli.Result {
 		result := Verified{Summary: j.sum, Missing: v.missing.Load(), Different: v.different.Load(), Extra: v.extra.Load()}
@@ -232,22 +233,36 @@ func compareGroups(ctx context.Context, p *pair, k *key) error {
 var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`)
 
 // findExtra reports the keys that begin with the prefix, and that the source lacks.
-func (v *verifier) findExtra(p *pair) error {
-	ctx := p.cmd.Context()
-	hasKeys := slices.ContainsFunc(p.source.databases, func(db database) bool { return db.number == p.number })
-	return p.to.scan(ctx, literal.Replace(p.target.Prefix)+"*", func(names []string) (err error) {
-		commands := make([]command, len(names))
-		for i, name := range names {
-			commands[i] = command{"EXISTS", strings.TrimPrefix(name, p.target.Prefix)}
+func (v *verifier) findExtra(j *job, number int) error {
+	sdk, err := j.target.dial(number)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = sdk.Close() }() // everything was answered
+	sources := map[*node]*redis.Client{}
+	for _, n := range j.source.nodes {
+		if n.database(number) != nil { // otherwise the server may not even have the database
+			sources[n] = n.open(number)
 		}
-		var found []any
-		if hasKeys { // otherwise the source may not even have the database
-			if found, err = p.from.all(ctx, commands...); err != nil {
+	}
+	defer func() {
+		for _, c := range sources {
+			_ = c.Close() // everything was answered
+		}
+	}()
+	ctx, p := j.cmd.Context(), &pair{job: j, database: database{number: number}}
+	return clusterServer(sdk).scan(ctx, literal.Replace(j.target.Prefix)+"*", func(stored []string) error {
+		names, found := make([]string, len(stored)), make([]bool, len(stored))
+		for i, name := range stored {
+			names[i] = strings.TrimPrefix(name, j.target.Prefix)
+		}
+		for n, c := range sources {
+			if err := n.has(ctx, c, names, found); err != nil {
 				return err
 			}
 		}
-		for i, name := range names {
-			if number(at(found, i)) == 0 {
+		for i, name := range stored {
+			if !found[i] {
 				v.extra.Add(1)
 				_ = p.conclude(&key{name: name}, problem("extra")) // a problem ends nothing
 			}
