@@ -101,10 +101,11 @@ type Config struct {
 // Timing has the node's time-outs. Zero fields mean the defaults.
 type Timing struct {
 	// Heartbeat is how long a follower waits for a message from its leader, and a candidate for
-	// votes; default 500 ms. Both waits are random: a follower starts an election after 1.1 to 1.4
-	// times Heartbeat, and a candidate tries again after 1 to 2 times Heartbeat. On a busy machine
-	// both wait up to four times as long (saferaft.Patience). With a shorter time, a failed leader
-	// is replaced sooner, but short pauses of a process cause needless elections.
+	// votes; default 500 ms. A silent leader is replaced after 1.1 times Heartbeat (below feature
+	// level 2: 1.1 to 1.4 times), and a candidate tries again after 1 to 2 times Heartbeat. On a
+	// busy machine both take up to four times as long (saferaft.Patience). With a shorter time, a
+	// silent leader is replaced sooner, but short pauses of a process cause needless elections.
+	// From level 2 on, nobody waits for a leader that has crashed (failover.go).
 	Heartbeat time.Duration
 	// Write is the time-out of an operation whose context has no earlier deadline; default 1.5 s.
 	Write time.Duration

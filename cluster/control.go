@@ -25,8 +25,8 @@ type controlRequest struct {
 	ClusterID string            `json:"cluster_id,omitempty"` // opWelcome, opReject, opRemoved
 	Node      string            `json:"node,omitempty"`       // opMember
 	Addr      string            `json:"addr,omitempty"`       // opTwin: the peer address of From
-	Index     uint64            `json:"index,omitempty"`      // opHolds, opExceeds, opCompare, opMember
-	Term      uint64            `json:"term,omitempty"`       // opHolds, opExceeds
+	Index     uint64            `json:"index,omitempty"`      // opHolds, opExceeds, opCompare, opMember, opLeaderLost
+	Term      uint64            `json:"term,omitempty"`       // opHolds, opExceeds, opLeaderLost: of the entry
 	Point     fsm.Point         `json:"point,omitzero"`       // opCompare, opMember
 	Time      int64             `json:"time,omitempty"`       // opState: if not 0, ask the leader for the time
 	Set       *datadir.Founders `json:"set,omitempty"`        // opPrepare
@@ -36,6 +36,8 @@ type controlRequest struct {
 	Claim     *confirm.Claim    `json:"claim,omitempty"`      // opReadIndex: if this holds, the sender finds the majority itself
 	Admin     *AdminRequest     `json:"admin,omitempty"`      // opAdmin
 	Trace     *traceRequest     `json:"trace,omitempty"`      // opTrace
+
+	CurrentTerm uint64 `json:"current_term,omitempty"` // opLeaderLost
 
 	doubt string // opRemoved: the result of doubtRemoval
 }
@@ -60,6 +62,8 @@ const (
 	opPromise   = "promise"    // raise the format of your directory to this feature level
 	opTwin      = "twin"       // two processes run as one node: tell where your log ends
 	opTrace     = "trace"      // begin or end the trace of a write; needs feature level 1
+
+	opLeaderLost = "leader-lost" // have you lost the leader too, and where does your log end? Needs feature level 2
 )
 
 type controlAnswer struct {
@@ -75,8 +79,8 @@ type controlAnswer struct {
 	Applied   uint64            `json:"applied,omitempty"`  // opState: unlike LastIndex, it includes what an earlier process of the node has applied
 	Run       string            `json:"run,omitempty"`      // opTwin
 	Point     fsm.Point         `json:"point,omitzero"`     // opCompare
-	Term      uint64            `json:"term,omitempty"`     // opState, opTwin, opHolds
-	Impaired  string            `json:"impaired,omitempty"` // opState: why the node cannot take part in a write
+	Term      uint64            `json:"term,omitempty"`     // opState, opTwin, opHolds, opLeaderLost
+	Impaired  string            `json:"impaired,omitempty"` // opState: why the node cannot take part in a write; opLeaderLost: why it cannot lead
 	Fullness  bitcask.Fullness  `json:"fullness,omitempty"` // opState
 	Clocks    clock.Reading     `json:"clocks,omitzero"`    // opState
 	Status    *Status           `json:"status,omitempty"`   // opStatus
@@ -85,6 +89,7 @@ type controlAnswer struct {
 	Trace     *traceAnswer      `json:"trace,omitempty"`    // opTrace
 
 	Unconfirmed bool `json:"unconfirmed,omitempty"` // opReadIndex: the claim holds, and the leader has asked nobody
+	Electing    bool `json:"electing,omitempty"`    // opLeaderLost: an election that ends the sender's term has begun
 
 	// These fields are as in Status. Releases without levels send none of them.
 	MaxLevel   int    `json:"max_level,omitempty"`
@@ -183,6 +188,12 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 		}
 	case opExceeds:
 		a.OK = n.group.exceeds(req.Index, req.Term)
+	case opLeaderLost:
+		s := n.group.instance()
+		if s == nil {
+			return errRestart
+		}
+		s.failover.answer(req, a)
 	case opMember:
 		s := n.group.instance()
 		if s == nil || n.Removed() {

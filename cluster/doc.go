@@ -37,6 +37,6 @@
 //	Node          gossip joiner, membership loop
 //	Group         stall watch, sync of the log, snapshot trigger, comparison of clocks, watchdog,
 //	              questions for read indexes (reads.go)
-//	raftInstance  one run of raft: leadership monitor, silence watch, watch for full disks,
-//	              proposer, completer, deadline sweeper, expiry sweep, round runner
+//	raftInstance  one run of raft: leadership monitor, watches for silence, crashes and full
+//	              disks, failover, proposer, completer, deadline sweeper, expiry sweep, round runner
 package cluster

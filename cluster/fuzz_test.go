@@ -20,7 +20,7 @@ func FuzzControl(f *testing.F) {
 	n := c.mustStart("n1", "", 1)
 	c.awaitReady(n)
 	for _, op := range []string{
-		opState, opStatus, opPrepare, opReject, opWelcome, opRefuse, opRemoved, opReadIndex, opAdmin, opHolds, opExceeds, opCompare, opHealth, opTwin, "none",
+		opState, opStatus, opPrepare, opReject, opWelcome, opRefuse, opRemoved, opReadIndex, opAdmin, opHolds, opExceeds, opCompare, opHealth, opTwin, opLeaderLost, "none",
 	} {
 		for _, rest := range []string{
 			`}`, `,"from":"x","cluster_id":"c","release":true,"set":{"cluster_id":"c","members":[{"id":"` + n.ID() + `"}]},"admin":{"op":"remove","node":"n1"}}`,

@@ -33,6 +33,7 @@ type raftInstance struct {
 	transport *saferaft.Transport
 	proposer  *propose.Proposer
 	rounds    *confirm.Rounds
+	failover  failover
 
 	readyTerm atomic.Uint64 // the term in which this node leads and has applied everything older; 0 if there is none
 	stuck     atomic.Pointer[error]
@@ -46,7 +47,7 @@ type raftInstance struct {
 
 	ctx    context.Context // ends when the instance is stopped
 	cancel context.CancelFunc
-	worker sync.WaitGroup // the leadership monitor, the watches of silence, disks and proposer, and the removal of expired keys
+	worker sync.WaitGroup // the leadership monitor, the watches, the failover, and the removal of expired keys
 }
 
 // Settings of raft that are not in Timing.
@@ -110,7 +111,10 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.worker.Go(func() { s.monitor(notify) })
 	s.worker.Go(func() { s.proposer.SweepExpired(s.ctx, g.cfg.Timing.Sweep) })
 	s.worker.Go(func() { s.proposer.CollectTrash(s.ctx, g.cfg.Timing.Sweep) })
-	s.worker.Go(func() { s.transport.WatchSilence(s.ctx, r, g.log) })
+	s.failover.instance = s
+	s.worker.Go(func() { s.transport.WatchSilence(s.ctx, r, g.log, s.failover.possible) })
+	s.worker.Go(func() { s.transport.WatchCrash(s.ctx, r, s.failover.possible) })
+	s.worker.Go(s.failover.run)
 	s.worker.Go(s.watchDisks)
 	s.worker.Go(s.watchProposer)
 	return s, nil

@@ -18,10 +18,14 @@ import (
 // follower decides when a new leader is elected, because a node that still believes in its leader
 // refuses to vote. Therefore each follower measures the silence itself, and makes raft check when
 // the silence has lasted long enough.
+//
+// If the voters can agree on a candidate among themselves, the silence is first reported as a Loss.
+// raft then waits half a time-out longer, because TakeOver works only on a follower.
 
 // silence decides when the leader has been silent for long enough. Only one goroutine uses it.
 type silence struct {
 	heartbeat time.Duration
+	delay     time.Duration // how much longer raft waits, so that the voters can agree first
 	contact   time.Time     // time of the leader's last message
 	lasted    time.Duration // how long it has been silent since, without pauses of this process
 	factor    float64       // how many heartbeat time-outs this silence may last
@@ -30,6 +34,9 @@ type silence struct {
 }
 
 const (
+	// leastSilence is the shortest silence that counts, in heartbeat time-outs.
+	leastSilence = 1.1
+
 	silenceLook = 20 * time.Millisecond // the longest time between two checks while the leader is late
 	calmLook    = 50 * time.Millisecond // the time between them otherwise
 )
@@ -43,28 +50,34 @@ func untilLook(calm bool) time.Duration {
 	return silenceLook/2 + rand.N(silenceLook/2)
 }
 
-// over reports whether the leader has been silent for more than 1.1 to 1.4 heartbeat time-outs. It
-// returns true only once for each silence. The factor is random, so that followers don't start
-// elections at the same moment and split the votes.
+// over reports whether the leader has been silent for more than 1.1 to 1.4 heartbeat time-outs, and
+// the delay. It returns true only once for each silence. The factor is random, so that followers
+// don't start elections at the same moment and split the votes.
 func (s *silence) over(now, contact time.Time, random float64) bool {
 	since := s.looked
 	s.looked = now
 	if !contact.Equal(s.contact) {
-		s.contact, s.told, s.factor, s.lasted = contact, false, 1.1+0.3*random, 0
+		s.contact, s.told, s.factor, s.lasted = contact, false, leastSilence+0.3*random, 0
 		since = contact
 	}
 	// At most a quarter of a time-out counts for each check. If more time has passed, this process
 	// was paused or got no CPU, and could not hear the leader.
 	s.lasted += min(now.Sub(since), s.heartbeat/4)
-	if contact.IsZero() || s.told || s.lasted < time.Duration(float64(s.heartbeat)*s.factor) {
+	if contact.IsZero() || s.told || s.lasted < time.Duration(float64(s.heartbeat)*s.factor)+s.delay {
 		return false
 	}
 	s.told = true
 	return true
 }
 
-// WatchSilence lets raft notice a silent leader in time, until ctx ends.
-func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Logger) {
+// lost reports whether the leader was silent for the least time that counts, at the last check.
+func (s *silence) lost() bool {
+	return !s.contact.IsZero() && s.lasted >= time.Duration(float64(s.heartbeat)*leastSilence)
+}
+
+// WatchSilence lets raft notice a silent leader in time, until ctx ends. The function votersAgree
+// reports whether the owner acts on a Loss.
+func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Logger, votersAgree func() bool) {
 	set := func(timeout time.Duration) {
 		conf := r.ReloadableConfig()
 		conf.HeartbeatTimeout, conf.ElectionTimeout = timeout, timeout
@@ -76,10 +89,7 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 	var last time.Time // the contact at the previous check
 	var lastTerm uint64
 	for pause := silenceLook; wait.For(ctx, pause); {
-		contact, term, state := r.LastContact(), r.CurrentTerm(), r.State()
-		if heard := t.Heard.Get(); heard.After(contact) {
-			contact = heard
-		}
+		contact, term, state := t.lastContact(r), r.CurrentTerm(), r.State()
 		calm := state == raft.Leader || state == raft.Follower && time.Since(contact) < t.patience.usual/4
 		pause = untilLook(calm && t.patience.usual >= 10*calmLook)
 		t.patience.Tick(pause)
@@ -87,17 +97,25 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 			t.patience.Note(watch.looked.Sub(last)) // the leader was silent for at least this long
 		}
 		last, lastTerm = contact, term
-		if timeout := t.heartbeatTimeout(state, contact); timeout != watch.heartbeat {
-			watch.heartbeat = timeout
-			set(timeout)
+		var delay time.Duration
+		if state == raft.Follower && votersAgree() {
+			delay = t.patience.usual / 2
+		}
+		if timeout := t.heartbeatTimeout(state, contact); timeout != watch.heartbeat || delay != watch.delay {
+			watch.heartbeat, watch.delay = timeout, delay
+			set(timeout + delay)
 		}
 		if state != raft.Follower {
 			contact = time.Time{}
 		}
 		if watch.over(time.Now(), contact, rand.Float64()) {
 			// Make raft check now: it does so when its heartbeat time-out becomes shorter.
-			set(watch.heartbeat + 1)
-			set(watch.heartbeat)
+			set(watch.heartbeat + delay + 1)
+			set(watch.heartbeat + delay)
+		}
+		if delay > 0 && watch.lost() && t.Loss(r) == nil {
+			_, leader := r.LeaderWithID()
+			t.noteLoss(&Loss{Leader: string(leader), Evidence: "it is silent", contact: contact})
 		}
 	}
 }

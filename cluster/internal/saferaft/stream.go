@@ -3,9 +3,12 @@ package saferaft
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Stream is a raft.StreamLayer whose Close also closes its connections. Otherwise the connections
@@ -16,6 +19,9 @@ type Stream struct {
 	self  string // node id
 	addrs Addresses
 
+	hungUp  wait.Signal  // a connection that another node has opened has ended
+	serving atomic.Int32 // how many such connections have a request that is not answered yet
+
 	mu    sync.Mutex
 	over  bool
 	conns map[*streamConn]struct{}
@@ -24,7 +30,7 @@ type Stream struct {
 // NewStream returns a Stream on top of another layer, which Stream.Close closes too. The second
 // argument is the id of this node.
 func NewStream(inner raft.StreamLayer, self string, addrs Addresses) *Stream {
-	return &Stream{inner: inner, self: self, addrs: addrs, conns: map[*streamConn]struct{}{}}
+	return &Stream{inner: inner, self: self, addrs: addrs, hungUp: wait.NewSignal(), conns: map[*streamConn]struct{}{}}
 }
 
 // Accept implements net.Listener.
@@ -97,6 +103,19 @@ type streamConn struct {
 	accepted bool // another node opened the connection
 	// deadline is raft's deadline for a whole request. raft sets it before it uses the connection.
 	deadline time.Time
+	// serving is set from the end of a read until the next one begins. raft's transport reads the
+	// next request only when it has answered the last one.
+	serving atomic.Bool
+}
+
+func (c *streamConn) setServing(now bool) {
+	switch {
+	case !c.accepted || c.serving.Swap(now) == now:
+	case now:
+		c.owner.serving.Add(1)
+	default:
+		c.owner.serving.Add(-1)
+	}
 }
 
 func (c *streamConn) SetDeadline(t time.Time) error {
@@ -113,7 +132,10 @@ func (c *streamConn) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	return c.Conn.Read(p)
+	c.setServing(false)
+	n, err := c.Conn.Read(p)
+	c.setServing(n > 0)
+	return n, err
 }
 
 // Write implements net.Conn. raft allows time for a snapshot in proportion to its size, hours for a
@@ -130,6 +152,10 @@ func (c *streamConn) Close() error {
 	c.owner.mu.Lock()
 	delete(c.owner.conns, c)
 	c.owner.mu.Unlock()
+	if c.accepted {
+		c.setServing(false)
+		c.owner.hungUp.Notify()
+	}
 	return c.Conn.Close()
 }
 

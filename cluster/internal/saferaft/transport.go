@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/trace"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (
@@ -48,6 +49,10 @@ type Transport struct {
 
 	// Committed is the highest commit index that a leader has told this node.
 	Committed atomic.Uint64
+
+	// Lost is notified when there is new evidence that the leader is lost (Loss).
+	Lost wait.Signal
+	loss atomic.Pointer[Loss]
 
 	patience *Patience
 	pulses   pulses
@@ -106,7 +111,7 @@ func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *P
 			MsgpackUseNewTimeFormat: true,
 		}),
 		watch: watch, patience: patience, stream: stream, addrs: addrs, sent: sent, logs: logs, log: own, snapshotIdle: snapshotIdle, pulses: pulses{of: map[raft.ServerID]*pulse{}},
-		sending: make(chan struct{}, 1), incoming: make(chan raft.RPC), closing: make(chan struct{}),
+		sending: make(chan struct{}, 1), incoming: make(chan raft.RPC), closing: make(chan struct{}), Lost: wait.NewSignal(),
 	}
 	t.NetworkTransport.SetHeartbeatHandler(t.heartbeat)
 	return t
