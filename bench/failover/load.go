@@ -1,95 +1,90 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
-
-	"github.com/raftcask/raftcask/client"
 )
+
+// writer is one client with a connection of its own.
+type writer struct {
+	put   func(ctx context.Context, key, value string) error
+	close func() error
+}
 
 // load runs the writers. They continue after errors, and load counts the errors.
 type load struct {
-	sdk    *client.Client
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	writers []writer
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
 
-	mu               sync.Mutex
-	written          uint64
-	last             time.Time     // of the last successful write
-	longest          time.Duration // between two successful writes in this measurement
-	unknown, refused int           // failed writes in this measurement
-	slowest          time.Duration // duration of the slowest successful write in this measurement
+	mu      sync.Mutex
+	written uint64
+	last    time.Time // of the last acknowledged write
+	gap     gap       // since the mark
 }
 
 // gap is what happened to the writers during a measurement.
 type gap struct {
-	longest          time.Duration
-	slowest          time.Duration
-	unknown, refused int
+	longest time.Duration // between two acknowledged writes
+	slowest time.Duration // the duration of the slowest acknowledged write
+	errors  int
 }
 
-func startLoad(addrs []string) (*load, error) {
-	sdk, err := client.New(client.Options{Addrs: addrs})
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	l := &load{sdk: sdk, cancel: cancel, last: time.Now()}
-	value := bytes.Repeat([]byte("x"), valueBytes)
-	for w := range writers {
+// startLoad spreads the writers over some nodes.
+func startLoad(ctx context.Context, c *cluster, through []*node) (*load, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	l := &load{cancel: cancel, last: time.Now()}
+	value := strings.Repeat("x", valueBytes)
+	for i := range writers {
+		w, err := c.connect(through[i%len(through)])
+		if err != nil {
+			return nil, errors.Join(err, l.close())
+		}
+		l.writers = append(l.writers, w)
 		l.wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				start := time.Now()
-				err := sdk.Set(ctx, fmt.Sprintf("writer-%d-%d", w, n%keyCount), value)
-				l.note(ctx, start, err)
+				err := w.put(ctx, fmt.Sprintf("writer-%d-%d", i, n%keyCount), value)
+				if l.note(start, err); err != nil {
+					time.Sleep(time.Millisecond) // the election needs the processors too
+				}
 			}
 		})
 	}
 	return l, nil
 }
 
-func (l *load) note(ctx context.Context, start time.Time, err error) {
-	if ctx.Err() != nil {
+func (l *load) note(start time.Time, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil {
+		l.gap.errors++
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	switch {
-	case err == nil:
-		now := time.Now()
-		l.longest = max(l.longest, now.Sub(l.last))
-		l.slowest = max(l.slowest, now.Sub(start))
-		l.last = now
-		l.written++
-	case errors.Is(err, client.ErrNotApplied):
-		l.refused++
-	default:
-		l.unknown++
-	}
+	now := time.Now()
+	l.gap.longest = max(l.gap.longest, now.Sub(l.last))
+	l.gap.slowest = max(l.gap.slowest, now.Sub(start))
+	l.last = now
+	l.written++
 }
 
-// mark begins a measurement, and returns the number of writes so far. To end the measurement, pass
-// this number to the method since.
-func (l *load) mark() uint64 {
+// mark begins a measurement.
+func (l *load) mark() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.longest, l.slowest, l.unknown, l.refused = 0, 0, 0, 0
-	return l.written
+	l.gap = gap{}
 }
 
-// since ends the measurement that mark() began, and returns what happened during it. The time after
-// the last successful write counts as a gap too.
-func (l *load) since(before uint64) gap {
+// sinceMark returns the measurement. The time since the last acknowledged write is a gap too.
+func (l *load) sinceMark() gap {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g := gap{longest: max(l.longest, time.Since(l.last)), slowest: l.slowest, unknown: l.unknown, refused: l.refused}
-	if l.written == before {
-		g.longest = max(g.longest, watch)
-	}
+	g := l.gap
+	g.longest = max(g.longest, time.Since(l.last))
 	return g
 }
 
@@ -99,8 +94,23 @@ func (l *load) count() uint64 {
 	return l.written
 }
 
+// awaitWrite waits for the next acknowledged write.
+func (l *load) awaitWrite(ctx context.Context) error {
+	before := l.count()
+	return await(ctx, func() error {
+		if l.count() == before {
+			return errors.New("no write is acknowledged")
+		}
+		return nil
+	})
+}
+
 func (l *load) close() error {
 	l.cancel()
+	var errs []error
+	for _, w := range l.writers {
+		errs = append(errs, w.close())
+	}
 	l.wg.Wait()
-	return l.sdk.Close()
+	return errors.Join(errs...)
 }

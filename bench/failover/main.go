@@ -1,22 +1,24 @@
-// Command failover measures how long writes fail after the leader has stopped.
+// Command failover measures for how long nobody can write after the leader has failed.
 //
-//	make bench-failover                                # from the root of the repository
-//	cd bench && go run ./failover -runs 3 -steady 0    # shorter
+//	make bench-failover                                        # from the root of the repository
+//	make bench-failover FAILOVER="-parts raftcask,etcd/kill"   # the main figures
 //
-// Three `raftcask serve` processes at default settings run on loopback, and eight writers write
-// through one client of the Go SDK without a pause. Three things are measured:
+// Three nodes at their default settings run on loopback. Eight plain clients write without a pause,
+// each through one of the two nodes that do not lead. Then the leader meets a fault, and the
+// longest time between two acknowledged writes is measured. The leader is killed and started again
+// before the next run. The parts are:
 //
-//   - kill -9 of the leader, again and again: the longest time without a successful write. Each
-//     measurement begins just before the kill, and goes on for 3 seconds after it. The killed node
-//     is started again before the next run.
-//   - the same with SIGTERM: the leader hands over to another node and stops.
-//   - a long run with a busy disk, in which no node is stopped: how often the leader changes
-//     without need.
+//	raftcask/kill    etcd/kill     redis/kill   kill -9
+//	raftcask/freeze  etcd/freeze                SIGSTOP
+//	raftcask/cut     etcd/cut                   nothing passes between the leader and the others
+//	raftcask/stop                               SIGTERM: the leader hands over
+//	steady                                      no fault, but a busy disk: are there elections?
 //
 // The result is printed and written to bench/results/failover.md.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -24,6 +26,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -35,18 +39,53 @@ const (
 	writers    = 8
 	valueBytes = 256
 	keyCount   = 10_000 // per writer
-	// warmUp is how long the writers run before the leader is stopped. watch is how long they
-	// continue after the leader has ended.
-	warmUp = 2 * time.Second
-	watch  = 3 * time.Second
+	// warmUp is how long the writers run before the fault. aftermath is how long they go on when
+	// they are served again, so that a second gap would show.
+	warmUp    = 400 * time.Millisecond
+	aftermath = 200 * time.Millisecond
 )
 
+// fault is a way to lose the leader.
+type fault struct {
+	name, title string
+	signal      syscall.Signal // 0: the network is cut instead
+}
+
+var (
+	kill   = fault{"kill", "kill -9", syscall.SIGKILL}
+	freeze = fault{"freeze", "frozen", syscall.SIGSTOP}
+	cut    = fault{"cut", "cut off", 0}
+	stop   = fault{"stop", "SIGTERM", syscall.SIGTERM}
+)
+
+// part is one row of the result. A target of 0 means none.
+type part struct {
+	system             string
+	fault              fault
+	median, nineteenth time.Duration // the targets
+}
+
+func (p part) name() string { return p.system + "/" + p.fault.name }
+
+var parts = []part{
+	{"raftcask", kill, 60 * time.Millisecond, 200 * time.Millisecond},
+	{system: "etcd", fault: kill},
+	{system: "redis", fault: kill},
+	{"raftcask", freeze, 700 * time.Millisecond, 900 * time.Millisecond},
+	{system: "etcd", fault: freeze},
+	{"raftcask", cut, 700 * time.Millisecond, 900 * time.Millisecond},
+	{system: "etcd", fault: cut},
+	{system: "raftcask", fault: stop, median: 150 * time.Millisecond},
+}
+
 type options struct {
-	raftcask string
-	dir      string
-	out      string
-	runs     int
-	steady   time.Duration
+	args                  []string
+	raftcask, etcd, redis string
+	dir, out              string
+	port                  int
+	parts                 []part
+	runs, redisRuns       int
+	steady                time.Duration
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -60,94 +99,131 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs := flag.NewFlagSet("failover", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	fs.StringVar(&o.raftcask, "raftcask", "../bin/raftcask", "the binary to measure")
+	fs.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
+	fs.StringVar(&o.redis, "redis", "redis-server", "the binary of Redis")
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
 	fs.StringVar(&o.out, "out", filepath.Join("results", "failover.md"), "result file")
-	fs.IntVar(&o.runs, "runs", 10, "how often to kill the leader, and how often to stop it")
-	fs.DurationVar(&o.steady, "steady", 10*time.Minute, "length of the run without a disturbance; 0: none")
+	fs.IntVar(&o.port, "port", 18379, "the first of 18 ports")
+	chosen := fs.String("parts", "raftcask,etcd,redis,steady", "what to measure: systems, parts such as etcd/kill, and steady")
+	fs.IntVar(&o.runs, "runs", 20, "runs of each part")
+	fs.IntVar(&o.redisRuns, "redis-runs", 3, "runs of Redis")
+	fs.DurationVar(&o.steady, "steady", 10*time.Minute, "length of the part steady")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	if fs.NArg() > 0 || o.runs < 0 || o.steady < 0 {
-		fmt.Fprintln(stderr, "failover: no arguments are taken; -runs and -steady must not be negative")
-		return o, errors.New("bad arguments")
+	err := o.choose(strings.Split(*chosen, ","))
+	if fs.NArg() > 0 || o.runs < 1 || o.redisRuns < 1 || o.steady < 0 {
+		err = errors.New("no arguments are taken; runs must be positive, and -steady must not be negative")
 	}
-	return o, nil
+	if err != nil {
+		fmt.Fprintln(stderr, "failover:", err)
+	}
+	o.args = []string{"-parts", *chosen, "-runs", fmt.Sprint(o.runs)}
+	return o, err
+}
+
+func (o *options) choose(names []string) error {
+	for _, name := range names {
+		if name != "steady" && !slices.ContainsFunc(parts, func(p part) bool { return name == p.system || name == p.name() }) {
+			return fmt.Errorf("there is no part %q", name)
+		}
+	}
+	for _, p := range parts {
+		if slices.Contains(names, p.system) || slices.Contains(names, p.name()) {
+			o.parts = append(o.parts, p)
+		}
+	}
+	if !slices.Contains(names, "steady") {
+		o.steady = 0
+	}
+	return nil
 }
 
 // measure is the whole benchmark, top to bottom.
 func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
-	bin, err := filepath.Abs(o.raftcask)
-	if err != nil {
-		return err
-	}
-	if _, err := os.Stat(bin); err != nil {
-		return fmt.Errorf("%w: build it first (make build)", err)
-	}
 	parent, err := filepath.Abs(o.dir)
 	if err != nil {
 		return err
 	}
-	work, err := os.MkdirTemp(parent, "tmp-")
-	if err != nil {
+	if o.dir, err = os.MkdirTemp(parent, "tmp-"); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	r := report{options: o, machine: machine.Describe(ctx, work), version: machine.Output(ctx, bin, "version")}
-
-	c, err := startCluster(ctx, bin, work)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.end()) }()
-	load, err := startLoad(c.addrs())
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, load.close()) }()
-	for _, way := range []struct {
-		name   string
-		signal syscall.Signal
-		into   *[]gap
-	}{{"kill -9", syscall.SIGKILL, &r.kills}, {"SIGTERM", syscall.SIGTERM, &r.stops}} {
-		for i := range o.runs {
-			g, err := strike(ctx, c, load, way.signal)
-			if err != nil {
-				return fmt.Errorf("%s, run %d: %w", way.name, i+1, err)
-			}
-			fmt.Fprintf(stdout, "%s %2d: %4d ms without a write; %d unknown, %d not applied\n", way.name, i+1, g.longest.Milliseconds(), g.unknown, g.refused)
-			*way.into = append(*way.into, g)
+	defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
+	r := report{options: o, machine: machine.Describe(ctx, o.dir), versions: map[string]string{"raftcask": machine.Output(ctx, o.raftcask, "version")}}
+	for _, p := range o.parts {
+		if rival := map[string]string{"etcd": o.etcd, "redis": o.redis}[p.system]; rival != "" {
+			r.versions[p.system], _, _ = strings.Cut(machine.Output(ctx, rival, "--version"), "\n")
 		}
+		gaps, err := measurePart(ctx, &o, p, stdout)
+		if err != nil {
+			return fmt.Errorf("%s, run %d: %w", p.name(), len(gaps)+1, err)
+		}
+		r.rows = append(r.rows, row{p, gaps})
 	}
 	if o.steady > 0 {
-		if r.steady, err = steady(ctx, c, load, work, o.steady, stdout); err != nil {
+		if r.steady, err = steady(ctx, &o, stdout); err != nil {
 			return err
 		}
 	}
 	return r.write(stdout)
 }
 
-// strike ends the leader with a signal, measures the gap, and starts the node again.
-func strike(ctx context.Context, c *cluster, load *load, signal syscall.Signal) (gap, error) {
-	if err := sleep(ctx, warmUp); err != nil {
-		return gap{}, err
+// measurePart does all runs of a part.
+func measurePart(ctx context.Context, o *options, p part, stdout io.Writer) (gaps []gap, err error) {
+	runs, perCluster := o.runs, o.runs
+	if p.system == "redis" { // Sentinels rest for minutes after a failover
+		runs, perCluster = o.redisRuns, 1
 	}
-	leader, err := c.leader(ctx)
+	for len(gaps) < runs && err == nil {
+		err = withCluster(ctx, o, p.system, p.fault == cut, func(c *cluster) error {
+			for i := range perCluster {
+				g, leader, err := strike(ctx, c, p.fault)
+				for errors.Is(err, errNewLeader) {
+					fmt.Fprintf(stdout, "%s: %v; the run is repeated\n", p.name(), err)
+					g, leader, err = strike(ctx, c, p.fault)
+				}
+				if err != nil {
+					return err
+				}
+				gaps = append(gaps, g)
+				fmt.Fprintf(stdout, "%s %2d: %4d ms without a write; %d errors\n", p.name(), len(gaps), g.longest.Milliseconds(), g.errors)
+				if i+1 < perCluster {
+					if err := c.restart(ctx, leader); err != nil {
+						return err
+					}
+				}
+			}
+			return nil
+		})
+	}
+	return gaps, err
+}
+
+var errNewLeader = errors.New("the leader has changed without a fault")
+
+// strike lets the leader meet a fault, and measures the gap.
+func strike(ctx context.Context, c *cluster, f fault) (_ gap, leader *node, err error) {
+	if err = await(ctx, func() (err error) { leader, err = c.leader(ctx); return err }); err != nil {
+		return gap{}, nil, err
+	}
+	load, err := startLoad(ctx, c, c.others(leader))
 	if err != nil {
-		return gap{}, err
+		return gap{}, nil, err
 	}
-	before := load.mark()
-	if err := leader.proc.cmd.Process.Signal(signal); err != nil {
-		return gap{}, err
+	defer func() { err = errors.Join(err, load.close()) }()
+	if err := errors.Join(load.awaitWrite(ctx), sleep(ctx, warmUp)); err != nil {
+		return gap{}, nil, err
 	}
-	<-leader.proc.exited
-	if err := sleep(ctx, watch); err != nil {
-		return gap{}, err
+	if now, err := c.leader(ctx); err != nil || now != leader {
+		return gap{}, nil, cmp.Or(err, errNewLeader)
 	}
-	g := load.since(before)
-	if err := leader.start(); err != nil {
-		return g, err
+	load.mark()
+	if err := c.inject(f, leader); err != nil {
+		return gap{}, nil, err
 	}
-	return g, c.awaitReady(ctx)
+	// A signal takes a moment, in which the old leader may still acknowledge writes.
+	err = errors.Join(sleep(ctx, aftermath), load.awaitWrite(ctx), sleep(ctx, aftermath))
+	return load.sinceMark(), leader, err
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -156,5 +232,21 @@ func sleep(ctx context.Context, d time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+}
+
+// await calls a function until it returns nil, for a minute at most.
+func await(ctx context.Context, ok func() error) error {
+	for deadline := time.Now().Add(time.Minute); ; {
+		err := ok()
+		if err == nil {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("not within a minute: %w", err)
+		}
+		if err := sleep(ctx, 50*time.Millisecond); err != nil {
+			return err
+		}
 	}
 }

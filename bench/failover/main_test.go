@@ -1,38 +1,59 @@
 package main
 
 import (
+	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
 )
 
 func TestGapIsTheLongestTimeBetweenTwoSuccesses(t *testing.T) {
-	l := &load{last: time.Now().Add(-300 * time.Millisecond)}
-	before := l.mark()
-	l.note(t.Context(), time.Now(), nil)
-	g := l.since(before)
-	if g.longest < 300*time.Millisecond || g.longest > watch {
-		t.Errorf("got %v", g.longest)
+	l := &load{last: time.Now().Add(-time.Hour)}
+	l.note(time.Now(), errors.New("refused"))
+	if g := l.sinceMark(); g.longest < time.Hour || g.errors != 1 {
+		t.Errorf("nobody has written for an hour: %+v", g)
 	}
-	if g = l.since(l.mark()); g.longest < watch {
-		t.Errorf("nobody wrote, and the gap is only %v", g.longest)
+	l.note(time.Now(), nil)
+	if g := l.sinceMark(); g.longest < time.Hour {
+		t.Errorf("a write has ended the gap: %+v", g)
+	}
+	l.mark()
+	if g := l.sinceMark(); g.longest >= time.Hour || g.errors != 0 {
+		t.Errorf("a new measurement: %+v", g)
 	}
 }
 
 func TestReportTellsWhetherTheTargetsAreMet(t *testing.T) {
+	gaps := func(step time.Duration) (all []gap) {
+		for i := range 20 {
+			all = append(all, gap{longest: time.Duration(20-i) * step, errors: i % 2})
+		}
+		return all
+	}
 	r := &report{
-		kills:  []gap{{longest: 900 * time.Millisecond}, {longest: 2 * time.Second, unknown: 3}, {longest: 800 * time.Millisecond}},
-		stops:  []gap{{longest: 100 * time.Millisecond}, {longest: 400 * time.Millisecond}},
+		rows:   []row{{parts[0], gaps(2 * time.Millisecond)}, {parts[1], gaps(time.Second)}, {parts[3], gaps(50 * time.Millisecond)}},
 		steady: steadyRun{length: time.Minute, elections: 1},
 	}
 	text := r.markdown()
 	for _, want := range []string{
-		"| kill -9 | 3 | **900 ms** | 800 ms | 2000 ms | 1000 ms | met | 3 | 0 |",
-		"| SIGTERM | 2 | **250 ms** | 100 ms | 400 ms | 150 ms | missed | 0 | 0 |",
+		"| kill -9 | raftcask | 20 | **21 ms** | 38 ms | 40 ms | 10 | 60 ms / 200 ms: met |",
+		"| kill -9 | etcd | 20 | **10500 ms** | 19000 ms | 20000 ms | 10 |  |",
+		"| frozen | raftcask | 20 | **525 ms** | 950 ms | 1000 ms | 10 | 700 ms / 900 ms: missed |",
 		"**1 elections** (target 0: missed)",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in\n%s", want, text)
 		}
+	}
+}
+
+func TestPartsAreChosenByName(t *testing.T) {
+	o, err := parse([]string{"-parts", "raftcask,etcd/kill"}, io.Discard)
+	if err != nil || len(o.parts) != 5 || o.steady != 0 {
+		t.Errorf("%v, steady for %v: %v", o.parts, o.steady, err)
+	}
+	if _, err := parse([]string{"-parts", "redis/cut"}, io.Discard); err == nil {
+		t.Error("a part that does not exist is accepted")
 	}
 }

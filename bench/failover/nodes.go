@@ -2,65 +2,150 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
-	"strings"
+	"sync/atomic"
 	"syscall"
-	"time"
+
+	"github.com/raftcask/raftcask/tests/integration/netfault"
 )
 
-const (
-	firstPort    = 18379 // each node uses four ports; the first one is for RESP
-	readyTimeout = time.Minute
-	stopTimeout  = 30 * time.Second
-)
-
-// cluster is three nodes.
+// cluster is three nodes of one system (systems.go).
 type cluster struct {
-	bin   string
-	nodes []*node
+	system
+	dir      string
+	port     int
+	nodes    []*node
+	monitors []*node           // Redis's Sentinels
+	network  *netfault.Network // nil if the nodes reach each other directly
+}
+
+// system is what differs between raftcask, etcd and Redis.
+type system interface {
+	// start starts the nodes of a new cluster.
+	start(ctx context.Context, c *cluster) error
+	// ready returns nil if the cluster can lose its leader.
+	ready(ctx context.Context) error
+	leader(ctx context.Context) (*node, error)
+	connect(n *node) (writer, error)
 }
 
 type node struct {
-	id, resp, http string
-	cmd            func() *exec.Cmd
-	log            string
-	proc           *proc
+	id, addr string // addr is for clients
+	command  []string
+	log      string
+	proc     atomic.Pointer[proc]
 }
 
 // proc is one run of a node.
 type proc struct {
-	cmd    *exec.Cmd
+	*os.Process
 	exited chan struct{}
 }
 
-func startCluster(ctx context.Context, bin, dir string) (*cluster, error) {
-	c := &cluster{bin: bin}
-	addr := func(i, port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(firstPort+4*i+port)) }
-	join := strings.Join([]string{addr(0, 3), addr(1, 3), addr(2, 3)}, ",")
+// withCluster calls a function while a new cluster runs. If proxied is true, the nodes reach each
+// other through a network that can be cut.
+func withCluster(ctx context.Context, o *options, name string, proxied bool, use func(*cluster) error) (err error) {
+	c := &cluster{port: o.port, system: map[string]system{
+		"raftcask": &raftcaskSystem{bin: o.raftcask}, "etcd": &etcdSystem{bin: o.etcd}, "redis": &redisSystem{bin: o.redis},
+	}[name]}
+	if c.dir, err = os.MkdirTemp(o.dir, name); err != nil {
+		return err
+	}
 	for i := range 3 {
-		id := fmt.Sprintf("n%d", i+1)
-		n := &node{id: id, resp: addr(i, 0), http: addr(i, 1), log: filepath.Join(dir, id+".log")}
-		n.cmd = func() *exec.Cmd {
-			return exec.Command(bin, "serve", "--id", id, "--data", filepath.Join(dir, id), "--resp-addr", n.resp, "--http-addr", n.http,
-				"--peer-addr", addr(i, 2), "--gossip-addr", addr(i, 3), "--bootstrap-expect", "3", "--join", join)
+		c.nodes = append(c.nodes, c.newNode(fmt.Sprint("n", i+1), c.addr(i, 0)))
+	}
+	if proxied {
+		c.network = netfault.New(c.callerOf)
+		defer c.network.Close()
+	}
+	defer func() {
+		for _, n := range slices.Concat(c.monitors, c.nodes) {
+			n.kill()
 		}
-		c.nodes = append(c.nodes, n)
-		if err := n.start(); err != nil {
-			return nil, errors.Join(err, c.end())
+		err = errors.Join(err, os.RemoveAll(c.dir))
+	}()
+	if err := c.start(ctx, c); err != nil {
+		return err
+	}
+	if err := await(ctx, func() error { return c.ready(ctx) }); err != nil {
+		return err
+	}
+	return use(c)
+}
+
+func (c *cluster) newNode(id, addr string) *node {
+	return &node{id: id, addr: addr, log: filepath.Join(c.dir, id+".log")}
+}
+
+// addr returns one of the six addresses of a node. The first is for clients.
+func (c *cluster) addr(node, i int) string {
+	return net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port+6*node+i))
+}
+
+// advertise returns the address at which the others reach address i of a node, which is 2 or 3.
+func (c *cluster) advertise(node, i int) (string, error) {
+	if c.network == nil {
+		return c.addr(node, i), nil
+	}
+	return c.addr(node, i+2), c.network.Add(c.nodes[node].id, c.addr(node, i), c.addr(node, i+2))
+}
+
+// callerOf names the node that has opened a connection from an address.
+func (c *cluster) callerOf(remote net.Addr) (string, error) {
+	socket, err := netfault.SocketAt(remote)
+	if err != nil {
+		return "", err
+	}
+	for _, n := range c.nodes {
+		if p := n.proc.Load(); p != nil && socket.OpenIn(fmt.Sprint("/proc/", p.Pid)) {
+			return n.id, nil
 		}
 	}
-	if err := c.awaitReady(ctx); err != nil {
-		return nil, errors.Join(err, c.end())
+	return "", fmt.Errorf("no node has a socket at %s", remote)
+}
+
+func (c *cluster) others(n *node) []*node {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(o *node) bool { return o == n })
+}
+
+// inject begins a fault.
+func (c *cluster) inject(f fault, n *node) error {
+	if f == cut {
+		for _, other := range c.others(n) {
+			c.network.Set(n.id, other.id, netfault.Rule{Cut: true})
+			c.network.Set(other.id, n.id, netfault.Rule{Cut: true})
+		}
+		return nil
 	}
-	return c, nil
+	p := n.proc.Load()
+	err := p.Signal(f.signal)
+	if err == nil && f == stop {
+		<-p.exited
+	}
+	return err
+}
+
+// restart ends a fault. A node that had only been frozen or cut off would remember the delay, and
+// wait longer in the next run.
+func (c *cluster) restart(ctx context.Context, n *node) error {
+	n.kill()
+	if c.network != nil {
+		for _, other := range c.others(n) {
+			c.network.Reset(n.id, other.id)
+		}
+		c.network.Heal()
+	}
+	if err := n.start(); err != nil {
+		return err
+	}
+	return await(ctx, func() error { return c.ready(ctx) })
 }
 
 // start runs the node. If this program dies, the kernel kills the node.
@@ -69,114 +154,24 @@ func (n *node) start() error {
 	if err != nil {
 		return err
 	}
-	p := &proc{cmd: n.cmd(), exited: make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr = out, out
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := errors.Join(p.cmd.Start(), out.Close()); err != nil {
+	cmd := exec.Command(n.command[0], n.command[1:]...)
+	cmd.Stdout, cmd.Stderr = out, out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	if err := errors.Join(cmd.Start(), out.Close()); err != nil {
 		return fmt.Errorf("start %s: %w", n.id, err)
 	}
-	n.proc = p
+	p := &proc{Process: cmd.Process, exited: make(chan struct{})}
+	n.proc.Store(p)
 	go func() {
-		_ = p.cmd.Wait() // the log shows how the process ended
+		_ = cmd.Wait() // the log shows how the process ended
 		close(p.exited)
 	}()
 	return nil
 }
 
-func (n *node) ready() error {
-	client := http.Client{Timeout: time.Second}
-	res, err := client.Get("http://" + n.http + "/readyz")
-	if err != nil {
-		return err
+func (n *node) kill() {
+	if p := n.proc.Load(); p != nil {
+		_ = p.Kill() // it may have ended already
+		<-p.exited
 	}
-	if err := res.Body.Close(); err != nil {
-		return err
-	}
-	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: /readyz says %s", n.id, res.Status)
-	}
-	return nil
-}
-
-func (c *cluster) awaitReady(ctx context.Context) error {
-	deadline := time.Now().Add(readyTimeout)
-	for _, n := range c.nodes {
-		for err := n.ready(); err != nil; err = n.ready() {
-			if time.Now().After(deadline) {
-				return fmt.Errorf("not ready within %v: %w", readyTimeout, err)
-			}
-			if err := sleep(ctx, 50*time.Millisecond); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (c *cluster) addrs() (addrs []string) {
-	for _, n := range c.nodes {
-		addrs = append(addrs, n.resp)
-	}
-	return addrs
-}
-
-// status returns the leader, and the highest term that any node is in.
-func (c *cluster) status(ctx context.Context) (leader *node, term uint64, err error) {
-	out, err := exec.CommandContext(ctx, c.bin, "cluster", "status", "--output", "json", "--addr", strings.Join(c.addrs(), ",")).Output()
-	if err != nil {
-		return nil, 0, fmt.Errorf("raftcask cluster status: %w", err)
-	}
-	var s struct {
-		Leader string
-		Nodes  []struct {
-			ID   string
-			Term uint64
-		}
-	}
-	if err := json.Unmarshal(out, &s); err != nil {
-		return nil, 0, fmt.Errorf("raftcask cluster status: %w", err)
-	}
-	for _, st := range s.Nodes {
-		term = max(term, st.Term)
-		for _, n := range c.nodes {
-			if n.id == s.Leader {
-				leader = n
-			}
-		}
-	}
-	if leader == nil {
-		return nil, term, fmt.Errorf("raftcask cluster status names no leader: %s", out)
-	}
-	return leader, term, nil
-}
-
-func (c *cluster) leader(ctx context.Context) (*node, error) {
-	n, _, err := c.status(ctx)
-	return n, err
-}
-
-// end stops all nodes.
-func (c *cluster) end() error {
-	var errs []error
-	for _, n := range c.nodes {
-		if n.proc == nil {
-			continue
-		}
-		if err := n.proc.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
-			errs = append(errs, err)
-		}
-	}
-	for _, n := range c.nodes {
-		if n.proc == nil {
-			continue
-		}
-		select {
-		case <-n.proc.exited:
-		case <-time.After(stopTimeout):
-			_ = n.proc.cmd.Process.Kill() // it may have ended just now
-			<-n.proc.exited
-			errs = append(errs, fmt.Errorf("%s did not stop within %v", n.id, stopTimeout))
-		}
-	}
-	return errors.Join(errs...)
 }

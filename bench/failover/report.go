@@ -13,60 +13,71 @@ import (
 	"github.com/raftcask/raftcask/bench/internal/machine"
 )
 
-// Targets for the median time without a successful write.
-const (
-	killTarget = time.Second
-	stopTarget = 150 * time.Millisecond
-)
-
 type report struct {
-	options      options
-	machine      machine.Machine
-	version      string
-	kills, stops []gap
-	steady       steadyRun
+	options  options
+	machine  machine.Machine
+	versions map[string]string // by system
+	rows     []row
+	steady   steadyRun
+}
+
+type row struct {
+	part
+	gaps []gap
 }
 
 func (r *report) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# For how long nobody can write\n\n")
-	fmt.Fprintf(&b, "- Command: `make bench-failover` (`failover -runs %d -steady %v`): three `raftcask serve` at default settings on loopback,\n", r.options.runs, r.options.steady)
-	fmt.Fprintf(&b, "  %d writers of %d-byte values through one client of the Go SDK, without a pause. A gap is the longest time between two\n", writers, valueBytes)
-	fmt.Fprintf(&b, "  successful writes of any writer, from the signal to the leader until %v after its end.\n", watch)
-	fmt.Fprintf(&b, "- raftcask: commit %s, `%s`.\n", r.machine.Commit, r.version)
+	fmt.Fprintf(&b, "- Command: `make bench-failover FAILOVER=%q`: three nodes at default settings on loopback.\n", strings.Join(r.options.args, " "))
+	fmt.Fprintf(&b, "  %d plain clients write %d-byte values without a pause, each through one of the nodes that do not lead. A gap is the longest\n", writers, valueBytes)
+	fmt.Fprintf(&b, "  time between two acknowledged writes of any client. To be cut off, the nodes reach each other through a proxy.\n")
+	fmt.Fprintf(&b, "- raftcask: commit %s, `%s`, with go-redis.\n", r.machine.Commit, r.versions["raftcask"])
+	if v, ok := r.versions["etcd"]; ok {
+		fmt.Fprintf(&b, "- etcd: `%s`, with its own client, which gives up a write after %v and sends the next. These are its errors.\n", v, etcdPatience)
+	}
+	if v, ok := r.versions["redis"]; ok {
+		fmt.Fprintf(&b, "- Redis: `%s`, with two replicas, and three Sentinels that wait %v (their default is 30 s). go-redis asks the Sentinels.\n", v, downAfter)
+	}
 	fmt.Fprintf(&b, "- Machine: %d cores (%s), %s, %s; load average before the run: %s.\n\n", runtime.NumCPU(), r.machine.CPU, r.machine.Kernel, r.machine.Disk, r.machine.Load)
-	b.WriteString("| the leader ends by | runs | gap, median | least | most | target (median) | | unknown outcomes | not applied |\n")
-	b.WriteString("|---|---:|---:|---:|---:|---:|---|---:|---:|\n")
-	row(&b, "kill -9", r.kills, killTarget)
-	row(&b, "SIGTERM", r.stops, stopTarget)
+	b.WriteString("| the leader | system | runs | gap, median | 19 of 20 | longest | errors | target |\n")
+	b.WriteString("|---|---|---:|---:|---:|---:|---:|---|\n")
+	for _, row := range r.rows {
+		b.WriteString(row.markdown())
+	}
 	b.WriteString("\nEvery gap, ms:\n\n")
-	fmt.Fprintf(&b, "- kill -9: %s\n- SIGTERM: %s\n", every(r.kills), every(r.stops))
+	for _, row := range r.rows {
+		fmt.Fprintf(&b, "- %s, %s: %s\n", row.fault.title, row.system, every(row.gaps))
+	}
 	if s := r.steady; s.length > 0 {
-		verdict := "met"
-		if s.elections > 0 {
-			verdict = "missed"
-		}
-		fmt.Fprintf(&b, "\nUndisturbed for %v, with %d writes, and %.1f GB written and synced beside them in pieces of 8 MiB: **%d elections** (target 0: %s); the longest gap was %d ms, the slowest write took %d ms, %d outcomes were unknown, %d writes were not applied.\n",
-			s.length.Round(time.Second), s.writes, float64(s.diskBytes)/1e9, s.elections, verdict, s.gap.longest.Milliseconds(), s.gap.slowest.Milliseconds(), s.gap.unknown, s.gap.refused)
+		fmt.Fprintf(&b, "\nUndisturbed for %v, with %d writes, and %.1f GB written and synced beside them in pieces of 8 MiB: **%d elections** (target 0: %s); the longest gap was %d ms, the slowest write took %d ms, and %d writes failed.\n",
+			s.length.Round(time.Second), s.writes, float64(s.diskBytes)/1e9, s.elections, verdict(s.elections == 0), s.gap.longest.Milliseconds(), s.gap.slowest.Milliseconds(), s.gap.errors)
 	}
 	return b.String()
 }
 
-func row(b *strings.Builder, name string, gaps []gap, target time.Duration) {
-	if len(gaps) == 0 {
-		return
+func (r *row) markdown() string {
+	sorted, failed := sortedGaps(r.gaps), 0
+	for _, g := range r.gaps {
+		failed += g.errors
 	}
-	sorted := sortedGaps(gaps)
-	unknown, refused := 0, 0
-	for _, g := range gaps {
-		unknown, refused = unknown+g.unknown, refused+g.refused
+	middle, nineteenth := median(sorted), sorted[(19*len(sorted)+19)/20-1]
+	target := ""
+	switch {
+	case r.nineteenth > 0:
+		target = fmt.Sprintf("%d ms / %d ms: %s", r.median.Milliseconds(), r.nineteenth.Milliseconds(), verdict(middle <= r.median && nineteenth <= r.nineteenth))
+	case r.median > 0:
+		target = fmt.Sprintf("%d ms: %s", r.median.Milliseconds(), verdict(middle <= r.median))
 	}
-	verdict := "met"
-	if median(sorted) > target {
-		verdict = "missed"
+	return fmt.Sprintf("| %s | %s | %d | **%d ms** | %d ms | %d ms | %d | %s |\n", r.fault.title, r.system, len(sorted),
+		middle.Milliseconds(), nineteenth.Milliseconds(), sorted[len(sorted)-1].Milliseconds(), failed, target)
+}
+
+func verdict(met bool) string {
+	if met {
+		return "met"
 	}
-	fmt.Fprintf(b, "| %s | %d | **%d ms** | %d ms | %d ms | %d ms | %s | %d | %d |\n", name, len(gaps), median(sorted).Milliseconds(),
-		sorted[0].Milliseconds(), sorted[len(sorted)-1].Milliseconds(), target.Milliseconds(), verdict, unknown, refused)
+	return "missed"
 }
 
 func sortedGaps(gaps []gap) []time.Duration {

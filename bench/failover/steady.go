@@ -19,8 +19,20 @@ type steadyRun struct {
 	diskBytes int64 // written by keepDiskBusy
 }
 
-// steady lets the writers continue beside a busy disk, and counts the elections.
-func steady(ctx context.Context, c *cluster, load *load, dir string, length time.Duration, stdout io.Writer) (steadyRun, error) {
+// steady lets clients write through all nodes beside a busy disk, and counts the elections.
+func steady(ctx context.Context, o *options, stdout io.Writer) (r steadyRun, err error) {
+	err = withCluster(ctx, o, "raftcask", false, func(c *cluster) error {
+		load, err := startLoad(ctx, c, c.nodes)
+		if err != nil {
+			return err
+		}
+		r, err = countElections(ctx, &raftcaskSystem{o.raftcask, c}, load, c.dir, o.steady, stdout)
+		return errors.Join(err, load.close())
+	})
+	return r, err
+}
+
+func countElections(ctx context.Context, c *raftcaskSystem, load *load, dir string, length time.Duration, stdout io.Writer) (steadyRun, error) {
 	if err := sleep(ctx, warmUp); err != nil {
 		return steadyRun{}, err
 	}
@@ -30,14 +42,14 @@ func steady(ctx context.Context, c *cluster, load *load, dir string, length time
 	}
 	load.mark()
 	written, start := load.count(), time.Now()
-	disk, stop := context.WithCancel(ctx)
-	defer stop()
+	disk, rest := context.WithCancel(ctx)
+	defer rest()
 	type outcome struct {
 		bytes int64
 		err   error
 	}
 	busy := make(chan outcome, 1)
-	go func() { // the call of stop below ends this goroutine, and steady waits for it
+	go func() { // the call of rest below ends this goroutine, which is then awaited
 		n, err := keepDiskBusy(disk, filepath.Join(dir, "busy"))
 		busy <- outcome{n, err}
 	}()
@@ -47,8 +59,8 @@ func steady(ctx context.Context, c *cluster, load *load, dir string, length time
 		}
 		fmt.Fprintf(stdout, "steady, %v: %d writes\n", time.Since(start).Round(time.Second), load.count()-written)
 	}
-	r := steadyRun{length: time.Since(start), gap: load.since(0), writes: load.count() - written}
-	stop()
+	r := steadyRun{length: time.Since(start), gap: load.sinceMark(), writes: load.count() - written}
+	rest()
 	end := <-busy
 	_, after, err := c.status(ctx)
 	r.elections, r.diskBytes = after-before, end.bytes

@@ -1,7 +1,6 @@
 package harness
 
 import (
-	"bufio"
 	"fmt"
 	"net"
 	"os"
@@ -59,7 +58,7 @@ func AdvertisedGossip(n *Node) string {
 // callerOf returns the id of the node that has opened a connection from addr. The data of the
 // connection does not tell that, but the kernel knows.
 func callerOf(c *Cluster, addr net.Addr) (string, error) {
-	inode, err := socketInode(addr)
+	socket, err := netfault.SocketAt(addr)
 	if err != nil {
 		return "", err
 	}
@@ -74,41 +73,11 @@ func callerOf(c *Cluster, addr net.Addr) (string, error) {
 		}
 		_, args, isServe := strings.Cut(string(line), "\x00--id\x00")
 		id, args, _ := strings.Cut(args, "\x00")
-		if isServe && strings.HasPrefix(args, "--data\x00"+filepath.Join(c.Dir, id)+"\x00") && hasSocket(process, inode) {
+		if isServe && strings.HasPrefix(args, "--data\x00"+filepath.Join(c.Dir, id)+"\x00") && socket.OpenIn(process) {
 			return id, nil
 		}
 	}
 	return "", fmt.Errorf("no node has a socket at %s", addr)
-}
-
-func hasSocket(process, inode string) bool {
-	files, _ := filepath.Glob(filepath.Join(process, "fd", "*")) // the pattern is good
-	return slices.ContainsFunc(files, func(file string) bool {
-		link, err := os.Readlink(file)
-		return err == nil && link == "socket:["+inode+"]"
-	})
-}
-
-// socketInode looks a local IPv4 address up in /proc/net/tcp, which writes it as little-endian hex.
-func socketInode(addr net.Addr) (string, error) {
-	tcp, ok := addr.(*net.TCPAddr)
-	if !ok || tcp.IP.To4() == nil {
-		return "", fmt.Errorf("%s is not an IPv4 address of TCP", addr)
-	}
-	ip := tcp.IP.To4()
-	want := fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], tcp.Port)
-	file, err := os.Open("/proc/net/tcp")
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = file.Close() }() // the file was only read
-	const localField, inodeField = 1, 9
-	for scan := bufio.NewScanner(file); scan.Scan(); {
-		if f := strings.Fields(scan.Text()); len(f) > inodeField && f[localField] == want {
-			return f[inodeField], nil
-		}
-	}
-	return "", fmt.Errorf("no socket at %s", addr)
 }
 
 // Partition sets the rules for the traffic between the given nodes and all other nodes. The first
