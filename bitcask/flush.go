@@ -35,6 +35,7 @@ func (s *Store) flushLocked(p *pendingEntry) {
 		if o := s.visible.orders; o != nil {
 			for _, span := range scope.Spans() {
 				o.keys.RemoveRange(span.From, span.To)
+				o.queues.RemoveRange(span.From, span.To)
 			}
 		}
 	}

@@ -21,6 +21,7 @@ var ErrUnordered = errors.New("bitcask: the keys are not in order")
 // looks at them.
 type orders struct {
 	keys     order.Set
+	queues   order.Set     // the keys of lists, sorted sets and streams once more; see WalkQueues
 	expiries order.Set     // of expiryItems
 	timers   order.Set     // the same for the timers of leases, which must not wait behind other keys
 	complete chan struct{} // closed when the sets have all keys
@@ -56,6 +57,12 @@ func (o *orders) note(keys *keydir.Keydir, key []byte, from, to *keydir.Item) {
 	if from == nil && to == nil {
 		return
 	}
+	switch was, is := isQueue(from), isQueue(to); {
+	case is && !was:
+		o.queues.Add(key)
+	case was && !is:
+		o.queues.Remove(key)
+	}
 	var before, after int64
 	if from != nil {
 		before = from.ExpireAt
@@ -86,9 +93,18 @@ func (o *orders) note(keys *keydir.Keydir, key []byte, from, to *keydir.Item) {
 	}
 }
 
+func isQueue(it *keydir.Item) bool {
+	if it == nil || it.Stale {
+		return false
+	}
+	kind := it.Kind.Type()
+	return kind == keyspace.List || kind == keyspace.SortedSet || kind == keyspace.Stream
+}
+
 func (o *orders) clear() {
 	if o != nil {
 		o.keys.Clear()
+		o.queues.Clear()
 		o.expiries.Clear()
 		o.timers.Clear()
 	}
@@ -175,6 +191,16 @@ type Step struct {
 // must be quick and must end the walk soon. It must not call the store, or keep the key. The caller
 // must close the moment.
 func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
+	return s.walk(func(o *orders) *order.Set { return &o.keys }, from, visit)
+}
+
+// WalkQueues is Walk for the keys of lists, sorted sets and streams. It takes no time for the other
+// keys, so it finds a few queues among millions of strings at once.
+func (s *Store) WalkQueues(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
+	return s.walk(func(o *orders) *order.Set { return &o.queues }, from, visit)
+}
+
+func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
@@ -186,7 +212,7 @@ func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment
 	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index}
 	for more := true; more; {
 		more = false
-		s.visible.orders.keys.Ascend(from, func(key []byte) bool {
+		setOf(s.visible.orders).Ascend(from, func(key []byte) bool {
 			it, _ := s.visible.keys.Get(key) // the order has only keys that the keydir has
 			seg := s.visible.segments[it.Segment]
 			step := visit(key, itemOf(seg, key, it))

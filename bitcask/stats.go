@@ -113,7 +113,7 @@ func (s *Store) Stats() Stats {
 		st.Keys, st.Expiring, st.KeydirBytes = keys.Len(), keys.Expiring(), keys.Bytes()
 	}
 	if o := s.visible.orders; o.isComplete() {
-		st.OrderBytes = o.keys.Bytes() + o.expiries.Bytes() + o.timers.Bytes()
+		st.OrderBytes = o.keys.Bytes() + o.queues.Bytes() + o.expiries.Bytes() + o.timers.Bytes()
 	}
 	s.visible.RUnlock()
 	st.LogBytes, st.LogEntries, st.LogFirst = s.logSize()

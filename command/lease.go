@@ -32,6 +32,7 @@ var leaseRows = []*Spec{
 		leaseRow("grant", 3, Write, grow, "milliseconds", "Begin a lease, and return its id.", runLeaseGrant),
 		leaseRow("renew", 3, Write, writeFast, "id", "Restart the time of a lease.", runLeaseRenew),
 		leaseRow("revoke", 3, Write, write, "id", "End a lease, and delete its keys in one step.", runLeaseRevoke),
+		row("lease|list", -3, ReadAll, read+" noscript", noKeys, "generic", "7.4.0", "count [after-id]", "List the leases that the user may examine, in the order of their ids.", runLeaseList, NeedsCaller, ownRecords, Walks, level(2), differs("Redis lacks this command.")),
 		leaseRow("info", -3, Read, read, "id [KEYS]", "Tell the owner of a lease, its time and its keys.", runLeaseInfo))),
 }
 
@@ -265,12 +266,8 @@ func runLeaseInfo(tx Tx, args [][]byte) Reply {
 		return errSyntax
 	}
 	l := ownLease(tx, args)
-	left := int64(-1)
-	if l.ttl > 0 {
-		left = min(max(l.deadline-leaseNow(tx), 0), l.ttl)
-	}
 	fields := []Reply{
-		BulkString("owner"), BulkString(l.owner), BulkString("ttl"), Int(l.ttl), BulkString("remaining"), Int(left),
+		BulkString("owner"), BulkString(l.owner), BulkString("ttl"), Int(l.ttl), BulkString("remaining"), Int(l.remaining(tx)),
 		BulkString("count"), Int(int64(l.keys)),
 	}
 	if len(args) == 4 || justFlushed(tx) {
@@ -297,6 +294,14 @@ func (l *lease) liveMembers(tx Tx) []Reply {
 		_, found := tx.Lookup(key.Bytes())
 		return !found
 	})
+}
+
+// remaining returns the milliseconds until the lease ends, or -1 if it never ends by itself.
+func (l *lease) remaining(tx Tx) int64 {
+	if l.ttl == 0 {
+		return -1
+	}
+	return min(max(l.deadline-leaseNow(tx), 0), l.ttl)
 }
 
 // members returns the keys that the lease has at one moment, which may be later than that of l.

@@ -36,7 +36,7 @@ var nodeRows = []*Spec{
 		// PROFILE changes nothing, and is needed most when the node has no leader.
 		row("raftcask|profile", -3, Server, admin+" blocking", noKeys, "server", "7.4.0", "CPU [seconds] | HEAP | ALLOCS | GOROUTINE", "Return a profile of this node, for go tool pprof.", nil, Audited, WithoutLeader, Administration),
 		row("raftcask|members", 2, Server, admin, noKeys, "server", "7.4.0", "", "List the configuration of the cluster, as JSON.", nil, Administration),
-		row("raftcask|overview", -2, Server, admin, noKeys, "server", "7.4.0", "[after-unix-time-milliseconds]", "Describe the cluster and its last hour from this node's memory, as JSON.", nil, Administration),
+		row("raftcask|overview", -2, Server, admin, noKeys, "server", "7.4.0", "[after-unix-time-milliseconds]", "Describe the cluster, its last hour and the findings of raftcask doctor from this node's memory, as JSON.", nil, Administration),
 		row("raftcask|trace", 4, Server, admin+" blocking", noKeys, "server", "7.4.0", "START|END key", "Measure the next write of a key on all nodes. END returns its steps, as JSON.", nil, Administration),
 		// INIT changes something only where no cluster exists. There the user default of the node's
 		// own settings is the only one.
@@ -47,6 +47,7 @@ var nodeRows = []*Spec{
 		row("raftcask|rotate-secret", -2, Server, admin, noKeys, "server", "7.4.0", "[AGAIN]", "Give all nodes a new secret; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),
 		row("raftcask|read", -4, Server, "loading stale", noKeys, "server", "7.4.0", "max-staleness-ms|ANY command [arg ...]", "Read from this node's own data; the reply is the age of the data in ms, and the reply of the command.", nil, wraps(3)),
 		row("raftcask|readmode", -2, Server, "loading stale", noKeys, "server", "7.4.0", "[LINEARIZABLE | STALE [max-staleness-ms]]", "Set how this connection reads. Without arguments, return the mode, its bound, and the age of the last stale read in ms.", nil),
+		row("raftcask|queues", -4, Server, "noscript loading stale", subKey(reads|prefixed), "server", "7.4.0", "prefix count [after-key]", "List the lists, sorted sets and streams that begin with a prefix, from this node's own data. The reply is the key to go on after, or nil, and each key with its type and revision.", nil, in("read")),
 		row("raftcask|digest", 2, Server, admin, noKeys, "server", "7.4.0", "", "Return a checksum of this node's data, as JSON. Nodes that have applied the same entries have the same checksum. Reads all data.", nil, Administration),
 		row("raftcask|backup", 2, Server, admin, noKeys, "server", "7.4.0", "", "Begin a backup on this connection, with every write that was acknowledged so far, and describe its files, as JSON.", nil, Audited, Administration, ReadsEverything),
 		row("raftcask|backup-read", 5, Server, admin, noKeys, "server", "7.4.0", "segment offset length", "Return up to 1 MiB of a file of this connection's backup.", nil, Administration),

@@ -241,7 +241,7 @@ var (
 	newCommands    = []string{"changes", "consul", "delex", "delifeq", "delprefix", "getrev", "lease", "once", "range"}
 	newSubcommands = []string{
 		"client|capa", "client|no-touch", "client|setinfo", "cluster|myshardid",
-		"lease|grant", "lease|help", "lease|info", "lease|renew", "lease|revoke",
+		"lease|grant", "lease|help", "lease|info", "lease|list", "lease|renew", "lease|revoke",
 	}
 )
 

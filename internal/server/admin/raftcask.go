@@ -49,8 +49,8 @@ const (
 	changeBudget = 8 * time.Second
 )
 
-// raftcask answers RAFTCASK. Every client may use READ. The other subcommands here are for
-// administrators.
+// raftcask answers RAFTCASK. Every client may use READ, and readers may use QUEUES. The other
+// subcommands here are for administrators.
 func (s *Commands) raftcask(ctx context.Context, call command.Call) command.Reply {
 	if call.Spec.Name == "raftcask|profile" {
 		return s.profile(ctx, call.Args[2:])
@@ -61,6 +61,9 @@ func (s *Commands) raftcask(ctx context.Context, call command.Call) command.Repl
 	name := strings.TrimPrefix(call.Spec.Name, "raftcask|")
 	if name == "read" {
 		return s.readStale(ctx, call)
+	}
+	if name == "queues" {
+		return listQueues(s.Node.Group().Store(), call.DB, call.Args[2:])
 	}
 	if name == "backup-log" {
 		return s.backupLog(ctx, call.Args[2:])

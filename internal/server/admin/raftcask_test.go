@@ -27,7 +27,7 @@ func TestUnknownChangeIsNotCalledRefused(t *testing.T) {
 // TestEverySubcommandHasARowAndAnAnswer holds the table of this package against that of package
 // command.
 func TestEverySubcommandHasARowAndAnAnswer(t *testing.T) {
-	elsewhere := map[string]bool{"backup-log": true, "backup-read": true, "help": true, "profile": true, "read": true, "readmode": true}
+	elsewhere := map[string]bool{"backup-log": true, "backup-read": true, "help": true, "profile": true, "queues": true, "read": true, "readmode": true}
 	spec, _ := command.Find([]byte("raftcask"))
 	for _, sub := range spec.Subs {
 		name := strings.TrimPrefix(sub.Name, "raftcask|")

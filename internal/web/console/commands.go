@@ -19,24 +19,28 @@ import (
 // Keys and values are bytes, and JSON has only text. So each byte travels as the character of the
 // same number, U+0000 to U+00FF, in both directions:
 //
-//	→ {"run": [["GETREV", "k"]], "may": [["SET", "k", ""]], "cut": 1024}
-//	← {"replies": [["value", 7]], "took_us": [310], "may": [true]}
+//	→ {"run": [["GETREV", "k"]], "may": [["SET", "k", ""]], "cut": 1024, "stale": true}
+//	← {"replies": [["value", 7]], "took_us": [310], "may": [true], "age_ms": 12}
 //
 // A reply is a string, a number, null, an array, {"error", "outcome"}, or {"head", "length"} for a
-// string that is longer than "cut".
+// string that is longer than "cut". With "stale", the node reads its own data, and "age_ms" is the
+// highest possible age of that data, or -1 if the node cannot tell. SELECT lasts for one request.
 
 // allowed are the commands that the page sends. The route is no second way to run all others.
 var allowed = []string{
 	"raftcask|overview", "raftcask|trace", "raftcask|transfer", "raftcask|remove", "raftcask|replace", "slowlog|get",
-	"range", "changes", "type", "pttl", "strlen", "getrev", "getrange", "set", "delex",
-	"hlen", "hscan", "llen", "lrange", "scard", "sscan", "zcard", "zrange", "xlen", "xrange",
+	"changes", "select", "dbsize", "range", "scan", "raftcask|queues", "type", "pttl", "strlen", "getrev", "getrange",
+	"hlen", "hscan", "hmget", "llen", "lrange", "scard", "sscan", "zcard", "zrange",
+	"xlen", "xrange", "xrevrange", "xinfo|groups", "xinfo|consumers", "xpending",
+	"consul|get", "consul|session", "lease|info", "lease|list", "acl|list",
+	"set", "delex", "del", "delprefix",
 }
 
 const (
 	// maxBodyBytes has room for the largest value that the page edits, 256 KiB, even if JSON needs
 	// six bytes for each of its bytes.
 	maxBodyBytes = 2 << 20
-	maxCommands  = 16 // in each of the two lists
+	maxCommands  = 256 // in each of the two lists
 	// maxReplyBytes and maxReplyElements limit all replies to one request together.
 	maxReplyBytes    = 4 << 20
 	maxReplyElements = 10_000
@@ -46,6 +50,7 @@ const (
 type request struct {
 	run, may [][][]byte
 	cut      int
+	stale    bool
 }
 
 func serveCommands(v *web.Request) {
@@ -62,28 +67,103 @@ func serveCommands(v *web.Request) {
 		Replies []any   `json:"replies"`
 		TookUS  []int64 `json:"took_us"`
 		May     []bool  `json:"may"`
+		AgeMS   int64   `json:"age_ms"`
 	}
+	v.Client.Quick = true // a person is waiting, and must hear at once that there is no leader
+	defer func() {        // the connection keeps its client for the next request, which may be of another API
+		v.Client.Quick = false
+		v.Client.Select(0)
+	}()
+	run := runner{v: v, mode: dispatch.Mode{Stale: req.stale, MaxAge: -1}}
 	out := renderer{cut: req.cut, bytes: maxReplyBytes, elements: maxReplyElements}
-	var reply command.Reply
-	for i, args := range req.run {
+	for _, args := range req.run {
 		begin := time.Now()
-		if outcome := reply.Outcome(); i == 0 || outcome != command.OutcomeNotApplied && outcome != command.OutcomeNoLeader {
-			reply = v.Do(dispatch.Mode{}, args...) // as in a pipeline, a refusal refuses the rest
-		}
+		reply := run.do(args)
 		answer.TookUS = append(answer.TookUS, time.Since(begin).Microseconds())
 		answer.Replies = append(answer.Replies, out.whole(reply))
 	}
 	for _, args := range req.may {
 		answer.May = append(answer.May, v.Client.May(args))
 	}
+	answer.AgeMS = run.ageMS
 	v.JSON(http.StatusOK, answer)
+}
+
+// runner runs the commands of one request.
+type runner struct {
+	v       *web.Request
+	mode    dispatch.Mode
+	refusal *command.Reply // answers all further commands
+	retried bool
+	ageMS   int64
+}
+
+const (
+	// A node learns how old its data is only when a stale read asks. So the first read after a pause
+	// reports more than freshAge, and runs again after markTime.
+	freshAge = 2 * time.Second
+	markTime = 50 * time.Millisecond
+)
+
+func (r *runner) do(args [][]byte) command.Reply {
+	if r.refusal != nil {
+		return *r.refusal
+	}
+	if command.IsWord(args[0], "SELECT") {
+		// After a SELECT that has failed, a write would hit another database.
+		if r.refusal = r.selectDB(args); r.refusal != nil {
+			return *r.refusal
+		}
+		return command.OK()
+	}
+	r.v.Client.ForgetAge()
+	reply := r.v.Do(r.mode, args...)
+	if outcome := reply.Outcome(); outcome == command.OutcomeNotApplied || outcome == command.OutcomeNoLeader {
+		r.refusal = &reply // as in a pipeline
+		return reply
+	}
+	if !r.mode.Stale || reply.IsErr() || !readsData(args) {
+		return reply
+	}
+	age, known := r.v.Client.Age()
+	switch {
+	case (!known || age > freshAge) && !r.retried:
+		r.retried = true
+		time.Sleep(markTime)
+		return r.do(args)
+	case !known:
+		r.ageMS = -1
+	case r.ageMS >= 0:
+		r.ageMS = max(r.ageMS, age.Milliseconds())
+	}
+	return reply
+}
+
+// readsData reports whether a command that the dispatcher has accepted is a read of keys.
+func readsData(args [][]byte) bool {
+	spec, _ := command.Find(args[0])
+	sub, _ := spec.Sub(args)
+	return sub.Class.Data() && sub.Class != command.Write
+}
+
+func (r *runner) selectDB(args [][]byte) *command.Reply {
+	if _, refused := r.v.Client.Admit(args); refused != nil {
+		return refused
+	}
+	if bad := command.CheckDBIndex(args[1]); bad != nil {
+		return bad
+	}
+	db, _ := command.ParseInt(args[1])
+	r.v.Client.Select(int(db))
+	return nil
 }
 
 func parseRequest(body []byte) (request, error) {
 	var text struct {
-		Run [][]string `json:"run"`
-		May [][]string `json:"may"`
-		Cut int        `json:"cut"`
+		Run   [][]string `json:"run"`
+		May   [][]string `json:"may"`
+		Cut   int        `json:"cut"`
+		Stale bool       `json:"stale"`
 	}
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
@@ -108,7 +188,7 @@ func parseRequest(body []byte) (request, error) {
 			return request{}, fmt.Errorf("the console does not run %s: use the Redis port", sub.Name)
 		}
 	}
-	return request{run, may, text.Cut}, nil
+	return request{run, may, text.Cut, text.Stale}, nil
 }
 
 func parseCommands(commands [][]string) ([][][]byte, error) {

@@ -21,8 +21,12 @@
 //
 // The page polls once a second, and the node answers from memory. With a stream, silence could mean
 // that nothing has happened or that the node is gone. A poll that fails can mean only the latter.
-// The key browser uses CHANGES only as a signal to read its page again, at most once a second. So
-// its cost depends neither on the number of keys nor on the rate of writes.
+// Each poll reads one page of keys, and asks for more only about those whose revision has changed.
+// So its cost depends neither on the number of keys nor on the rate of writes.
+//
+// Whatever the page only shows is a stale read, which never waits for a leader, and the page says so
+// when the data is more than a few seconds old. A change of a value is a compare-and-set, so old data
+// cannot make it overwrite anything.
 //
 // The package starts no goroutine.
 package console

@@ -62,7 +62,7 @@ func TestBadRequestsAreRefusedWhole(t *testing.T) {
 		`{"run": [["TYPE", "€"]]}`:            "above U+00FF",
 		`{"run":[["TYPE","k"],["flushall"]]}`: "does not run flushall",
 		`{"run": [["RAFTCASK", "LEAVE"]]}`:    "does not run raftcask|leave",
-		`{"run": [` + strings.Repeat(`["TYPE", "k"],`, maxCommands) + `["TYPE", "k"]]}`: "16 commands at most",
+		`{"run": [` + strings.Repeat(`["TYPE", "k"],`, maxCommands) + `["TYPE", "k"]]}`: "256 commands at most",
 	} {
 		if _, err := parseRequest([]byte(body)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", body, err, want)
