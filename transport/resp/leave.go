@@ -24,9 +24,14 @@ var farewell = command.Farewell()
 //
 // A plain client gets the replies to all that has arrived, as from a Redis that stops. Libraries
 // connect again when a connection is closed, but many programs exit after an error reply.
+//
+// The Go SDK may have sent its next command already, and without an answer it could not know whether
+// that was executed. So it always gets the farewell.
 func (c *session) leave() error {
-	if c.client.Quick {
-		return c.sayFarewell()
+	defer c.setLeaveBy()
+	if c.wantsFarewell {
+		c.out.Reply(&farewell, c.proto)
+		return nil
 	}
 	// Some libraries send a whole pipeline again if a reply is missing. So the session reads to the
 	// end of a pipeline that has begun, unless that takes too long.
@@ -44,7 +49,6 @@ func (c *session) leave() error {
 		}
 		c.take(n)
 	}
-	c.setLeaveBy()
 	return nil
 }
 
@@ -69,25 +73,4 @@ func (c *session) drops(r *command.Reply) bool {
 func (c *session) drop() {
 	c.quit, c.dropped = true, true
 	c.leaveBy = time.Now().Add(c.srv.leaveTime)
-}
-
-// sayFarewell is leave for the Go SDK. It may have sent its next command already, and without an
-// answer it could not know whether that was executed. So it always gets the farewell. If its user
-// may not send CLIENT CAPA FAREWELL, it gets the farewell only in reply to a command.
-func (c *session) sayFarewell() error {
-	c.setLeaveBy()
-	if !c.parser.Midway() && !c.wantsFarewell {
-		if err := c.conn.SetReadDeadline(c.leaveBy); err != nil {
-			return err
-		}
-		n, _ := c.conn.Read(c.parser.Space())
-		if n == 0 {
-			return nil // the client is idle, or it has gone
-		}
-		c.take(n)
-	}
-	if c.parser.Midway() || c.wantsFarewell { // the server doesn't wait for the rest of a long command
-		c.out.Reply(&farewell, c.proto)
-	}
-	return nil
 }

@@ -39,8 +39,8 @@ func (c *session) beQuick() {
 // sdkGreeting is a part of what the Go SDK of every release since 0.2 sends together with HELLO.
 var sdkGreeting = []byte("$6\r\nCLIENT\r\n$4\r\nCAPA\r\n$8\r\nFAREWELL\r\n")
 
-// noticeSDK looks for CLIENT CAPA FAREWELL behind a HELLO. The SDK's login must not be held, and its
-// user may have no right to that command.
+// noticeSDK looks for CLIENT CAPA FAREWELL behind a HELLO. The SDK says who it is only after its
+// login, which must not be held either.
 func (c *session) noticeSDK() {
 	const greetingBytes = 128
 	if next := c.parser.Unparsed(); bytes.Contains(next[:min(len(next), greetingBytes)], sdkGreeting) {
