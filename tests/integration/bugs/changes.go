@@ -20,4 +20,5 @@ var changes = slices.Concat(
 	streamChanges,
 	followerChanges,
 	feedChanges,
+	heldChanges,
 )

@@ -1,0 +1,41 @@
+package main
+
+// Commands that are held without a leader, nodes that stop, and slow clients.
+var heldChanges = []change{
+	// An election reaches programs as an error reply.
+	{"refused-without-a-leader", "internal/dispatch TestCommandsWaitForALeader", `must wait, and got`, edits{
+		{"internal/dispatch/hold.go", `if c.Quick || c.d.cfg.LeaderWait == 0 ||`, `if true ||`},
+	}},
+	// A write that may have been applied is sent again.
+	{"unknown-is-held", "internal/dispatch TestOnlyRefusalsThatPassAreHeld", `want \(error\) UNKNOWN|attempts, want 1`, edits{
+		{"internal/dispatch/hold.go", `r.IsErr() && command.IsNotApplied(r) &&`, `r.IsErr() &&`},
+	}},
+	// The commands before a refused one run again with it.
+	{"held-pipeline-runs-twice", "internal/dispatch TestHeldPipelineRunsEachCommandOnceAndInOrder", `the replies are`, edits{
+		{"internal/dispatch/hold.go", `if mayPass(&replies[0]) {`, `if true {`},
+	}},
+	// A client gives up and sends its write again, and the held one is applied too.
+	{"held-write-outlives-its-client", "internal/dispatch TestHeldWriteOfAClientThatHasLeftIsDropped", `want \(integer\) 1`, edits{
+		{"internal/dispatch/hold.go", `defer c.watchClient()()`, ``},
+	}},
+	// A held command runs although its user has lost the right meanwhile.
+	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsJudgedByTheUsersAfterTheElection", `got OK`, edits{
+		{"internal/dispatch/hold.go", ` || was.String() != now.String()`, ``},
+	}},
+	// A node that stops ends workers with an error reply (Celery 7946).
+	{"stop-ends-workers", "transport/resp TestStoppingServerClosesWithoutAnErrorReply", `want the end`, edits{
+		{"transport/resp/leave.go", `c.quit, c.dropped = true, true`, `c.quit = true`},
+	}},
+	// A node that stops answers half of a pipeline, which the client then sends again.
+	{"stop-cuts-a-pipeline", "transport/resp TestStoppingServerAnswersWhatHasArrived", `want ":1`, edits{
+		{"transport/resp/leave.go", `end := time.Now().Add(drainTime)`, `end := time.Now()`},
+	}},
+	// A client that writes a long pipeline before it reads waits for the node, and the node for it.
+	{"long-pipeline-hangs", "transport/resp TestPipelineThatIsWrittenBeforeAnythingIsReadGetsAllReplies", `send: .*timeout`, edits{
+		{"transport/resp/ahead.go", `if c.stranger.Load() {`, `if true {`},
+	}},
+	// A subscriber that works on one message for a minute loses the others.
+	{"busy-client-is-closed", "transport/resp/internal/wire TestBusyClientIsClosedOnlyIfMuchWaitsForIt", `after five minutes`, edits{
+		{"transport/resp/internal/wire/writer.go", `w.queued <= w.Spared &&`, `false &&`},
+	}},
+}
