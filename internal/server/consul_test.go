@@ -53,7 +53,8 @@ func indexesFollowOnlyTheirKeys(a *api) {
 	do := func(line string) func() { return func() { a.redis(strings.Fields(line)...) } }
 	for _, query := range []string{"recurse", "keys", "keys&separator=/", "recurse&stale"} {
 		a.wantIndexFollows("GET /v1/kv/p/?"+query,
-			do("SET p/a 1"), do("SET p/dir/b 1"), do("SET p/c 1"), do("DEL p/c"), do("DEL p/a"), do("FLUSHALL"), do("SET p/a 1"), do("DELPREFIX p/"))
+			do("SET p/a 1"), do("SET p/dir/b 1"), do("SET p/c 1"), do("DEL p/c"), do("DEL p/a"), do("FLUSHALL"), do("SET p/a 1"), do("DELPREFIX p/"),
+			func() { a.redis("MSET", "p/a", "1", "p/b", "1") }, do("FLUSHDB"))
 	}
 	a.wantIndexFollows("GET /v1/kv/k?raw", do("SET k 1"), do("DEL k"), do("SET k 1"), do("FLUSHALL"))
 

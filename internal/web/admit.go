@@ -69,6 +69,7 @@ func (v *Request) admit() *refusal {
 		})
 	}
 	v.Client = c.client
+	v.Client.Quick = !strings.HasPrefix(r.URL.Path, "/v1/") // the console must show the trouble, not wait
 	refused := v.logIn()
 	if refused == nil && !c.countLocked() {
 		refused = errCrowded

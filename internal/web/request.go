@@ -22,7 +22,8 @@ const (
 
 	// A client gets discardTime to send the rest of a body that was refused, and discardPause for
 	// each firstChunk bytes of it.
-	discardTime, discardPause = 30 * time.Second, 5 * time.Second
+	discardTime  = 30 * time.Second
+	discardPause = 5 * time.Second
 
 	// firstChunk is the room that a body gets before it arrives. Content-Length is only a claim.
 	firstChunk = 64 << 10

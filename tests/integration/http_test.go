@@ -29,8 +29,8 @@ func askHTTP(n *harness.Node, method, path, body string) (answer string, err err
 	return string(text), err
 }
 
-func startWithAPI(t *testing.T, nodes int) *harness.Cluster {
-	c := harness.StartCluster(t, nodes)
+func startWithAPI(t *testing.T, nodes int, flags ...string) *harness.Cluster {
+	c := harness.StartCluster(t, nodes, flags...)
 	harness.Eventually(t, harness.ReadyTimeout, "the feature level", func() error {
 		_, err := askHTTP(c.Nodes[0], http.MethodGet, "/v1/kv/?keys", "")
 		return err
@@ -96,7 +96,7 @@ func TestExportWarnsOfKeysThatWouldStayForEver(t *testing.T) {
 // answer false if it were applied twice.
 func TestHTTPWritesAreAppliedOnceWhenTheLeaderDies(t *testing.T) {
 	t.Parallel()
-	c := startWithAPI(t, 3)
+	c := startWithAPI(t, 3, "--leader-wait", "1m")
 	leader := c.Leader()
 	survivors := c.Others(leader)
 	var created atomic.Int64

@@ -68,6 +68,9 @@ func useConsulAPI(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := startAsConsulsTools(client); err != nil {
+		return err
+	}
 	counts, lists := make(chan any, 1000), make(chan any, 1000)
 	for results, params := range map[chan any]map[string]any{
 		counts: {"type": "key", "key": "app/count"}, lists: {"type": "keyprefix", "prefix": "app/"},
@@ -135,6 +138,21 @@ func useConsulAPI(ctx context.Context, args []string) (err error) {
 	return errors.Join(
 		await(ctx, counts, func(p *consul.KVPair) bool { return string(p.Value) == strconv.Itoa(last) }),
 		await(ctx, lists, func(list consul.KVPairs) bool { return len(list) == 2 && list[1].Flags == 42 }))
+}
+
+// startAsConsulsTools asks what "consul lock", "consul watch" and Vault ask first, and reads with
+// all options that mean nothing here.
+func startAsConsulsTools(client *consul.Client) error {
+	name, noName := client.Agent().NodeName()
+	leader, noLeader := client.Status().Leader()
+	if name == "" || leader == "" {
+		return errors.Join(fmt.Errorf("the node is %q, and the leader %q", name, leader), noName, noLeader)
+	}
+	_, _, err := client.KV().List("app/", &consul.QueryOptions{
+		Datacenter: "dc1", UseCache: true, MaxAge: time.Minute, WaitHash: "h", Near: "_agent", RelayFactor: 1, LocalOnly: true,
+		NodeMeta: map[string]string{"a": "1", "b": "2"}, Connect: true, MergeCentralConfig: true, Global: true,
+	})
+	return err
 }
 
 func acquired(lost <-chan struct{}, err error) error {

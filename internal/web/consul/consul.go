@@ -265,23 +265,6 @@ func (r *request) fail(status int, format string, a ...any) (ok bool) {
 	return false
 }
 
-const (
-	// holdTime is how long a request is repeated while the cluster has no leader. Consul does the
-	// same, so its clients expect to notice nothing of an election.
-	holdTime  = 5 * time.Second
-	holdPause = 50 * time.Millisecond
-)
-
-// try runs a command, and repeats it for a while if it was not applied.
-func (r *request) try(args ...[]byte) command.Reply {
-	for begin := time.Now(); ; {
-		reply := r.Do(r.mode, args...)
-		if !command.IsNotApplied(&reply) || time.Since(begin) > holdTime || !r.sleep(holdPause) {
-			return reply
-		}
-	}
-}
-
 // sleep returns false if the client may have gone, or if the node stops.
 func (r *request) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
@@ -295,9 +278,10 @@ func (r *request) sleep(d time.Duration) bool {
 	return false
 }
 
-// run is try, but sends an error to the client.
+// run runs a command, and sends an error to the client. The dispatcher holds the command while the
+// cluster has no leader. Consul does the same, so its clients expect to notice nothing of an election.
 func (r *request) run(args ...[]byte) (reply command.Reply, ok bool) {
-	if reply = r.try(args...); reply.IsErr() {
+	if reply = r.Do(r.mode, args...); reply.IsErr() {
 		return reply, r.refuse(&reply)
 	}
 	return reply, r.Hold(dispatch.Footprint(&reply))

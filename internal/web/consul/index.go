@@ -207,7 +207,7 @@ func (r *recent) catchUp(f *feed.Feed, to uint64) {
 		if err != nil { // the log was cut here, or cannot be read; either way nothing older is known
 			break
 		}
-		if read += len(e.Data); e.Flush {
+		if read += len(e.Data); e.Flush || e.Flushed&1 != 0 { // of database 0
 			found = append(found, change{index: at})
 			kept += change{}.bytes()
 		}

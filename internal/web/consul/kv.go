@@ -242,7 +242,7 @@ func (r *request) write(o op) {
 		r.fail(http.StatusBadRequest, "index is no condition of a write: give the key's ModifyIndex as cas")
 		return
 	}
-	reply := r.try(txnArgs([]op{o})...)
+	reply := r.Do(r.mode, txnArgs([]op{o})...)
 	if command.NeedsSteps(&reply) { // a recursive DELETE
 		if _, ok := r.run(web.Args("DELPREFIX", o.Key)...); ok {
 			r.send(http.StatusOK, true)

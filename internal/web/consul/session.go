@@ -113,7 +113,7 @@ func (r *request) changeLease(verb string) (ok bool) {
 	if !r.needSession() {
 		return false
 	}
-	switch reply := r.try(web.Args("LEASE", verb, r.rest)...); {
+	switch reply := r.Do(r.mode, web.Args("LEASE", verb, r.rest)...); {
 	case !reply.IsErr(), strings.HasPrefix(reply.Text(), "NOLEASE "):
 		return true
 	case reply.Outcome() == command.OutcomeUnknown:

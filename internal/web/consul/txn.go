@@ -155,8 +155,7 @@ func (r *request) learnIndexes(entries []*entry) {
 	if len(at) == 0 {
 		return
 	}
-	r.mode = dispatch.Mode{}
-	reply := r.try(args...)
+	reply := r.Do(dispatch.Mode{}, args...)
 	if reply.IsErr() { // the transaction is applied, and its client must learn that
 		return
 	}
