@@ -148,11 +148,11 @@ bench-merge: ## gets, puts and disk space beside merges; writes bench/results/me
 bench-backup: build ## a backup of 2 GiB over the network beside a local one; writes bench/results/backup.md (about 2 minutes, 10 GiB of disk)
 	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask
 
-bench-failover: build ## for how long nobody can write when the leader goes; writes bench/results/failover.md (about 15 minutes)
-	cd bench && go run ./failover -raftcask ../$(BIN)/raftcask
+bench-failover: build $(ETCD) ## for how long nobody can write when the leader fails, beside etcd and Redis (FAILOVER: its flags); writes bench/results/failover.md (about 20 minutes)
+	cd bench && go run ./failover -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) $(FAILOVER)
 
-chaos: deps ## break a live cluster for CHAOS (default 10m), then one of containers for a fifth of it; report in bin/chaos/
-	RAFTCASK_CHAOS_DURATION=$(CHAOS) RAFTCASK_ARTIFACTS=$(CURDIR)/$(BIN)/chaos \
+chaos: deps ## break a live cluster for CHAOS (default 10m), then one of containers for a fifth of it (CHAOS_FLAGS: flags of the nodes); report in bin/chaos/
+	RAFTCASK_CHAOS_DURATION=$(CHAOS) RAFTCASK_CHAOS_FLAGS='$(CHAOS_FLAGS)' RAFTCASK_ARTIFACTS=$(CURDIR)/$(BIN)/chaos \
 	  go test -count=1 -v -timeout 0 -p 1 -run '^TestChaos' ./tests/integration/chaos ./tests/integration
 
 sim: ## simulated clusters, one after the other for SIM (default 10m); RAFTCASK_SEED repeats one

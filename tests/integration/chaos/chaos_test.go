@@ -3,6 +3,7 @@ package chaos
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,7 +15,8 @@ import (
 // chaosFlags make nodes merge, take snapshots and truncate their logs within a short run. A spare
 // node replaces a voter that is away for 2 s. The debug log shows the elections, which
 // leaderPerTerm needs.
-var chaosFlags = append(slices.Clone(harness.SmallFiles), "--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug")
+var chaosFlags = slices.Concat(harness.SmallFiles, strings.Fields(os.Getenv("RAFTCASK_CHAOS_FLAGS")),
+	[]string{"--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug"})
 
 // TestChaos breaks a live cluster again and again while two kinds of clients send every kind of
 // command. Then it checks that one order of all operations explains every answer, that stale reads

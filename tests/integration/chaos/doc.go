@@ -3,13 +3,14 @@
 //
 //	go test ./tests/integration/chaos   # 25 seconds, and each fault once
 //	make chaos CHAOS=10m                # longer, with more faults, and in containers
+//	make chaos CHAOS_FLAGS=--read-lease # the same with read leases
 //
 // TestChaos (processes that talk through package netfault), TestChaosFullDisks and
 // TestChaosContainers (containers whose networks are disconnected) share one procedure
 // (chaos_test.go). It gets a fleet of nodes and a list of faults (fleet_test.go). Each fault
 // happens once, and then random faults overlap. All choices come from one printed seed. The faults
 // are those of processes (faults_test.go), of disks, power and clocks (machinefaults_test.go), of
-// load (loadfaults_test.go) and of membership (spares_test.go).
+// load (loadfaults_test.go), of membership (spares_test.go) and of ports (refusals_test.go).
 //
 // Meanwhile traffic (traffic_test.go) of several kinds (kinds_test.go) goes through two sorts of
 // clients (callers_test.go). Some of it is stale reads (stalereads_test.go). Every minute the
@@ -27,7 +28,8 @@
 //
 // A report (report_test.go) is printed and written to a file. If no order explains a history, its
 // text and a picture of it are written to files, too. The tests use the environment variables of
-// package harness, and one more:
+// package harness, and two more:
 //
-//	RAFTCASK_ARTIFACTS  where reports and evidence go (default: $TMPDIR/raftcask-chaos)
+//	RAFTCASK_CHAOS_FLAGS  further flags for every node
+//	RAFTCASK_ARTIFACTS    where reports and evidence go (default: $TMPDIR/raftcask-chaos)
 package chaos

@@ -48,6 +48,7 @@ func processFleet(t testing.TB, n int, flags ...string) *fleet {
 	c, network := harness.NewOnNetwork(t, n, flags...)
 	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}}
 	f.faults = append(commonFaults(), networkFaults(c, network)...)
+	f.faults = append(f.faults, refusalFaults(c, network)...)
 	f.faults = append(f.faults, spareFault(c, network))
 	if os.Getenv("RAFTCASK_CHAOS_DURATION") != "" { // otherwise these faults would disturb the tests of other packages
 		f.faults = append(f.faults, greedyFault(), busyMachine(c.Dir))

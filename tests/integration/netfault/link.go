@@ -60,7 +60,7 @@ func (n *Network) connect(client *net.TCPConn, to string, target *net.TCPAddr) {
 	}
 	l := &link{from: from, to: to, client: client, server: server, done: make(chan struct{})}
 	n.mu.Lock()
-	closed := n.closed
+	closed := n.closed || n.rules[direction{from, to}].Refuse
 	n.links[l] = struct{}{}
 	n.mu.Unlock()
 	if closed {

@@ -9,7 +9,8 @@
 // A node listens on its real address, but advertises an address of this network, so that all other
 // nodes connect through the network. Each direction of a TCP connection has its own rule. During a
 // cut, the bytes of a TCP connection wait until the cut ends, because TCP would send them again.
-// UDP datagrams are lost. Close ends all goroutines of the network and waits for them.
+// UDP datagrams are lost. Like any proxy, the network accepts connections for a node that is down,
+// unless ClosePort was called. Close ends all goroutines of the network and waits for them.
 package netfault
 
 import (
@@ -26,7 +27,10 @@ import (
 type Rule struct {
 	Cut   bool          // nothing arrives
 	Delay time.Duration // each byte arrives this much later
-	Loss  float64       // share of the datagrams that are lost, 0 to 1; has no effect on TCP, which sends lost data again
+	// Refuse resets the TCP connections that the sender has opened, and each new one. Those that
+	// the other node opens still work, in both directions.
+	Refuse bool
+	Loss   float64 // share of the datagrams that are lost, 0 to 1; has no effect on TCP, which sends lost data again
 	// BytesPerSecond limits each TCP connection; 0: no limit. Datagrams are not limited, because
 	// gossip sends little.
 	BytesPerSecond int
@@ -47,6 +51,7 @@ type Network struct {
 	changed   chan struct{} // closed and replaced when rules change
 	datagrams map[string]string
 	links     map[*link]struct{}
+	ports     map[string]*port // by real address
 	listeners []interface{ Close() error }
 	closed    bool
 }
@@ -57,7 +62,7 @@ type direction struct{ from, to string }
 func New(source Source) *Network {
 	return &Network{
 		source: source, done: make(chan struct{}), rules: map[direction]Rule{}, changed: make(chan struct{}),
-		datagrams: map[string]string{}, links: map[*link]struct{}{},
+		datagrams: map[string]string{}, links: map[*link]struct{}{}, ports: map[string]*port{},
 	}
 }
 
@@ -83,9 +88,11 @@ func (n *Network) Add(node, realAddr, advertised string) error {
 	}
 	n.mu.Lock()
 	n.datagrams[target.String()] = node
-	n.listeners = append(n.listeners, tcp, udp)
+	n.listeners = append(n.listeners, udp)
+	p := &port{node: node, target: &net.TCPAddr{IP: target.IP, Port: target.Port, Zone: target.Zone}}
+	n.ports[realAddr] = p
+	n.serveLocked(p, tcp)
 	n.mu.Unlock()
-	n.wg.Go(func() { n.accept(tcp, node, &net.TCPAddr{IP: target.IP, Port: target.Port, Zone: target.Zone}) })
 	n.wg.Go(func() { n.receive(udp, node, target) })
 	return nil
 }
@@ -93,9 +100,15 @@ func (n *Network) Add(node, realAddr, advertised string) error {
 // Set replaces the rule for one direction between two nodes.
 func (n *Network) Set(from, to string, r Rule) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
 	n.rules[direction{from, to}] = r
 	n.announceLocked()
+	links := slices.Collect(maps.Keys(n.links))
+	n.mu.Unlock()
+	for _, l := range links {
+		if r.Refuse && l.from == from && l.to == to {
+			l.reset()
+		}
+	}
 }
 
 // Heal removes all rules.
@@ -138,6 +151,9 @@ func (n *Network) Close() {
 	close(n.done)
 	for _, l := range n.listeners {
 		_ = l.Close() // its goroutine ends, whatever the error
+	}
+	for _, p := range n.ports {
+		_ = p.listener.Close() // it may be closed already
 	}
 	links := slices.Collect(maps.Keys(n.links))
 	n.mu.Unlock()

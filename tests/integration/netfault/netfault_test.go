@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -141,4 +142,39 @@ func TestEndOfOneDirectionLeavesTheOther(t *testing.T) {
 		t.Errorf("read %d bytes, %v, want EOF", n, err)
 	}
 	p.send(p.b, p.a, "answer", "answer")
+}
+
+func TestRefusalHitsOnlyTheConnectionsOfOneNode(t *testing.T) {
+	p := newPair(t)
+	p.network.Set("b", "a", Rule{Refuse: true})
+	p.send(p.b, p.a, "answer", "answer")
+	p.network.Set("a", "b", Rule{Refuse: true})
+	if _, err := p.a.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the open connection: %v", err)
+	}
+	next, err := net.Dial("tcp", p.toB.String())
+	if err == nil {
+		_, err = next.Read(make([]byte, 1))
+		_ = next.Close() // it was reset
+	}
+	if !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("a new connection: %v", err)
+	}
+}
+
+func TestClosedPortRefusesOnlyNewConnections(t *testing.T) {
+	p := newPair(t)
+	reopen := p.network.ClosePort(p.b.LocalAddr().String())
+	if _, err := net.Dial("tcp", p.toB.String()); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a new connection: %v", err)
+	}
+	p.send(p.a, p.b, "still", "still")
+	if err := reopen(); err != nil {
+		t.Fatal(err)
+	}
+	next, err := net.Dial("tcp", p.toB.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = next.Close() // it was never used
 }

@@ -1,0 +1,45 @@
+package main
+
+// How a lost leader is replaced.
+var failoverChanges = []change{
+	// Everybody waits for a time-out, although the leader's process is known to be gone.
+	{"crash-is-not-noticed", "cluster TestCrashedLeaderIsReplacedWithoutATimeout", `nobody else leads`, edits{
+		{"cluster/internal/saferaft/stream.go", `c.owner.hungUp.Notify()`, ``},
+	}},
+	// One node behind a firewall deposes a healthy leader.
+	{"failover-without-majority", "cluster TestNodeThatAloneCannotReachTheLeaderDeposesNobody", `although a majority has the leader`, edits{
+		{"cluster/failover.go", `return votes >= quorum`, `return true`},
+	}},
+	// Any connection that ends counts as a crash of the leader.
+	{"closed-connection-is-a-crash", "cluster TestNodeThatAloneCannotReachTheLeaderDeposesNobody", `although a majority has the leader`, edits{
+		{"cluster/internal/saferaft/crash.go", `&& t.refuses(ctx, leader)`, ``},
+	}},
+	// Followers that have missed the leader at different times depose it.
+	{"evidence-lasts-for-ever", "cluster TestMessageFromTheLeaderCancelsTheEvidence", `and still says`, edits{
+		{"cluster/internal/saferaft/crash.go", `|| !t.lastContact(r).Equal(loss.contact)`, ``},
+	}},
+	// An election begins while the voters must still withhold their votes, and fails.
+	{"failover-ignores-promises", "cluster TestFailoverWaitsForReadLeases", `reads by its lease`, edits{
+		{"cluster/failover.go", `|| s.group.voter.Promised()`, ``},
+	}},
+	// A voter stands that cannot win.
+	{"shorter-log-stands", "cluster TestLongestLogTakesOver", `elections, want 1|nobody else leads`, edits{
+		{"cluster/failover.go", `return cmp.Or(cmp.Compare(c.term, other.term), cmp.Compare(c.index, other.index))`, `return 0`},
+	}},
+	// Two of five voters stand in one term, and split the votes.
+	{"second-candidate-stands", "cluster TestNoSecondCandidateInATerm", `a second voter stands`, edits{
+		{"cluster/failover.go", `if a.Electing {`, `if false {`},
+	}},
+	// A voter tells where its log ends while it is storing the dead leader's last entries.
+	{"agrees-during-a-request", "cluster/internal/saferaft TestTransportIsNotIdleDuringARequest", `is not answered yet`, edits{
+		{"cluster/internal/saferaft/stream.go", `c.setServing(n > 0)`, ``},
+	}},
+	// After a silence the voters stand when their timers end, and the first one may not win.
+	{"silence-without-agreement", "cluster TestSilentLeaderIsReplacedByAgreement", `never agreed`, edits{
+		{"cluster/internal/saferaft/silence.go", `delay > 0 && watch.lost()`, `false`},
+	}},
+	// Nodes of release 0.3 get a question that they do not know.
+	{"failover-below-its-level", "cluster TestLowerLevelFailsOverByTimeout", `asked each other`, edits{
+		{"cluster/failover.go", `s.group.Level() < failoverLevel`, `s.group.Level() < 0`},
+	}},
+}
