@@ -9,6 +9,7 @@ var changes = slices.Concat(
 	raftChanges,
 	sizeChanges,
 	leaderChanges,
+	failoverChanges,
 	readChanges,
 	writeChanges,
 	diskChanges,
