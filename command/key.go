@@ -197,6 +197,9 @@ func checkFlushOptions(args [][]byte) {
 // runFlushAll deletes all keys with one record in the log, so ASYNC and SYNC make no difference.
 func runFlushAll(tx Tx, args [][]byte) Reply {
 	checkFlushOptions(args)
+	if _, found := tx.Lookup(keyspace.EtcdState); found && levelOf(tx) >= 2 {
+		return flushEachScope(tx)
+	}
 	kept := map[int][]byte{}
 	for i, key := range Reserved {
 		if value, _, found := fetch(tx, key); found {

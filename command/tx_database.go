@@ -127,10 +127,21 @@ func runFlushDB(tx Tx, args [][]byte) Reply {
 		return flushWithoutMarker(tx, args, alone)
 	case own <= fewKeys:
 		if keys, more, err := keysWithPrefix(tx, nil, fewKeys); err == nil && !more {
+			sign := keyspace.Scope(db).Sign() // the entry keeps only the delete
+			must(Whole(tx).Write(sign, nil, 0, keyspace.String))
+			must(tx.Delete(sign))
 			return deleteEach(tx, keys)
 		}
 	}
 	must(Whole(tx).Flush(keyspace.Scope(db)))
+	return OK()
+}
+
+// flushEachScope is FLUSHALL beside etcd's keys, which Clear would delete too.
+func flushEachScope(tx Tx) Reply {
+	for scope := range keyspace.Scopes { // leases last, because deleting a key changes its lease
+		must(Whole(tx).Flush(scope))
+	}
 	return OK()
 }
 

@@ -214,23 +214,27 @@ func TestFlushDuringTheSweepBringsNoKeyBack(t *testing.T) {
 	}
 }
 
-func TestFlushOfTheLeasesSparesOtherTimers(t *testing.T) {
+func TestFlushAllEndsLeasesAndSparesTheKeysOfEtcd(t *testing.T) {
 	p, r := testProposerAt(t, nil, nil)
 	must(t, <-do(p, put(string(keyspace.Level), "2")))
 	l, other := leaseLeader{t, p, r}, keyspace.Timer([]byte("12345678"))
 	id := l.holdLock(60_000)
 	must(t, <-do(p, func(tx *Tx, _ int) {
 		_ = tx.Put(other, nil, tx.Now()+60_000)
-		_ = tx.Flush(0)
-		_ = tx.Flush(keyspace.LeaseScope)
+		_ = tx.Put(keyspace.EtcdState, nil, 0)
+		runIn(tx, 3, "SET k v")
+		runIn(tx, 0, "FLUSHALL")
 	}))
+	if got := l.ask("EXISTS lock"); got.Int() != 0 || r.store.CountKeys().Visible != 0 {
+		t.Errorf("FLUSHALL has left %+v", r.store.CountKeys())
+	}
 	if got := l.ask("LEASE RENEW %s", id); !strings.HasPrefix(got.Text(), "NOLEASE") {
 		t.Errorf("a renewal after the flush: %v", got)
 	}
 	for pass := (stalePass{}); p.markers() != (keyspace.Flushes{}); {
 		pass.step(t.Context(), p)
 	}
-	l.wantOnly(string(other))
+	l.wantOnly(string(keyspace.EtcdState), string(other))
 	if it, _ := r.store.Lookup(other); it.ExpireAt == bitcask.Flushed {
 		t.Error("the other timer counts as flushed")
 	}

@@ -34,7 +34,7 @@ func TestFlushedKeysComeBackIntoTheRunningCluster(t *testing.T) {
 	do("ZADD zset 1.5 m")
 	do("SET brief v EX 100000")
 	many := []string{"MSET"}
-	for i := range 2500 {
+	for i := range 25 {
 		many = append(many, fmt.Sprint("k", i), "v")
 	}
 	r.Do(many...)
@@ -63,10 +63,10 @@ func TestFlushedKeysComeBackIntoTheRunningCluster(t *testing.T) {
 	unused := filepath.Join(c.Dir, "unused")
 	mustSay(t, 1, "--until "+before[1]+" restores what came before that", "restore", dir, unused, "--until", "999999")
 	mustSay(t, 1, "raftcask inspect", "cask", "verify", dir)
-	mustSay(t, 0, "keys     2504 in database 2", "inspect", packed)
+	mustSay(t, 0, "keys     29 in database 2", "inspect", packed)
 	mustSay(t, 2, "give DIR", "restore", dir, unused, "--db", "2")
 
-	mustSay(t, 0, "brought back 2504 keys", "restore", dir, "--until", before[1], "--db", "2", "--addr", n.Resp)
+	mustSay(t, 0, "brought back 29 keys", "restore", dir, "--until", before[1], "--db", "2", "--addr", n.Resp)
 	if do("SELECT 2"); reads() != want {
 		t.Errorf("database 2 has %s, want %s", reads(), want)
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
@@ -38,6 +39,9 @@ func (ff *flushFinder) look(r entrylog.Record) {
 	cleared, deleted, e := false, 0, entryOf(r)
 	_, _, _ = e.Changes(func(c bitcask.Change) { // a node has decoded the same bytes
 		db, _, ofClient := keyspace.SplitDatabase(c.Key)
+		if scope, isSign := keyspace.ScopeOfSign(c.Key); isSign && !slices.Contains(databases, scope) {
+			databases = append(databases, scope)
+		}
 		switch scope, isMarker := keyspace.ScopeOfMarker(c.Key); {
 		case c.Cleared:
 			cleared, ff.sweeping = true, [keyspace.Scopes]bool{}

@@ -22,12 +22,24 @@ const markers = Prefix + "F.4be1a7c09d53"
 // Marker returns the key of the empty record that flushes the scope.
 func (s Scope) Marker() []byte { return append([]byte(markers), byte(s)) }
 
+// signs is followed by one byte with the scope.
+const signs = Prefix + "F-4be1a7c09d53"
+
+// Sign returns a key that never exists. An entry that flushes the scope key by key, without a
+// marker, deletes that key too. So readers of the log can tell the flush from other deletes.
+func (s Scope) Sign() []byte { return append([]byte(signs), byte(s)) }
+
+// ScopeOfSign is the inverse of Sign. It returns false for any other key.
+func ScopeOfSign(key []byte) (s Scope, ok bool) { return scopeAfter(signs, key) }
+
 // ScopeOfMarker is the inverse of Marker. It returns false for any other key.
-func ScopeOfMarker(key []byte) (s Scope, ok bool) {
-	if len(key) != len(markers)+1 || string(key[:len(markers)]) != markers {
+func ScopeOfMarker(key []byte) (s Scope, ok bool) { return scopeAfter(markers, key) }
+
+func scopeAfter(prefix string, key []byte) (s Scope, ok bool) {
+	if len(key) != len(prefix)+1 || string(key[:len(prefix)]) != prefix {
 		return 0, false
 	}
-	s = Scope(key[len(markers)])
+	s = Scope(key[len(prefix)])
 	return s, s < Scopes
 }
 
