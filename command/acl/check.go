@@ -30,6 +30,11 @@ func (u *User) Refusal(spec *command.Spec, args [][]byte) string {
 	if !u.On() {
 		return "The user does not exist or is off"
 	}
+	return u.refusalByRules(spec, args)
+}
+
+// refusalByRules is Refusal without regard to whether the user is on.
+func (u *User) refusalByRules(spec *command.Spec, args [][]byte) string {
 	switch what, key := u.Denies(spec, args); {
 	case what != "":
 		return fmt.Sprintf("User %s has no permissions to run the '%s' command", u.Name, what)
@@ -45,13 +50,11 @@ func (u *User) Refusal(spec *command.Spec, args [][]byte) string {
 // Denies returns the name of the command if the user may not run it, or otherwise the first key
 // that the user may not use.
 func (u *User) Denies(spec *command.Spec, args [][]byte) (what string, key []byte) {
-	if u.allowed == nil || !u.allowed()[spec] { // a subcommand or the first argument may be allowed
-		if sub, refused := spec.Sub(args); refused == nil {
-			spec = sub
-		}
-		if !u.decide(spec, args) {
-			return spec.Name, nil
-		}
+	if sub, refused := spec.Sub(args); refused == nil {
+		spec = sub
+	}
+	if (u.allowed == nil || !u.allowed()[spec]) && !u.decide(spec, args) { // the first argument may be allowed
+		return spec.Name, nil
 	}
 	if inner, ok := spec.Inner(args); ok {
 		return u.Denies(inner.Spec, inner.Args)
@@ -59,7 +62,7 @@ func (u *User) Denies(spec *command.Spec, args [][]byte) (what string, key []byt
 	if spec.Script || len(u.keys) == 1 && u.keys[0].all() { // a script's keys are checked when it uses them
 		return "", nil
 	}
-	if spec.ReadsAnyKey(args) && !slices.ContainsFunc(u.keys, func(p pattern) bool { return p.read && p.glob == "*" }) {
+	if spec.ReadsAnyKey(args) && !u.ReadsAll() {
 		return "", []byte("*")
 	}
 	for i, access := range spec.KeysOf(args) {
@@ -71,6 +74,11 @@ func (u *User) Denies(spec *command.Spec, args [][]byte) (what string, key []byt
 		return "", spec.DeniedRange(args, u.reaches)
 	}
 	return "", nil
+}
+
+// ReadsAll reports whether the user may read every key.
+func (u *User) ReadsAll() bool {
+	return u != nil && slices.ContainsFunc(u.keys, func(p pattern) bool { return p.read && p.glob == "*" })
 }
 
 // notNil returns an empty key as an empty slice, because nil means that no key is denied.

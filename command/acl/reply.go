@@ -98,7 +98,7 @@ func (u *Users) dryRun(args [][]byte) command.Reply {
 	case !spec.AcceptsArgs(len(args) - 1):
 		return command.WrongArgs(spec.Name)
 	}
-	if why := user.Refusal(spec, args[1:]); why != "" {
+	if why := user.refusalByRules(spec, args[1:]); why != "" {
 		return command.BulkString(why)
 	}
 	return command.OK()

@@ -72,9 +72,9 @@ func (c *Client) answer(r Request) command.Reply {
 	case "acl|whoami":
 		return command.BulkString(c.User())
 	case "acl|log":
-		return c.d.denials.answer(args, time.Now())
+		return c.d.denials.answer(args, c.who.user, time.Now())
 	case "slowlog|get", "slowlog|len", "slowlog|reset":
-		return c.d.slowLog(spec.Name, args)
+		return c.d.slowLog(spec.Name, args, c.who.user.ReadsAll())
 	case "latency|histogram":
 		return c.d.stats.histogram(args[2:])
 	case "latency|latest", "latency|history": // as in Redis, which by default records nothing for them

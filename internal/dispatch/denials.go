@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
 )
 
 // denials is the content of ACL LOG: the latest commands and logins that this node has refused,
@@ -56,7 +57,7 @@ func (d *denials) add(what denied, client string, now time.Time) {
 }
 
 // answer is the reply to ACL LOG [count | RESET].
-func (d *denials) answer(args [][]byte, now time.Time) command.Reply {
+func (d *denials) answer(args [][]byte, reader *acl.User, now time.Time) command.Reply {
 	n := int64(shownDenials)
 	switch len(args) {
 	case 2:
@@ -78,17 +79,21 @@ func (d *denials) answer(args [][]byte, now time.Time) command.Reply {
 	defer d.mu.Unlock()
 	replies := make([]command.Reply, min(max(n, 0), int64(len(d.list))))
 	for i := range replies {
-		replies[i] = d.list[i].reply(now)
+		replies[i] = d.list[i].reply(reader, now)
 	}
 	return command.Array(replies...)
 }
 
-func (e *denial) reply(now time.Time) command.Reply {
+func (e *denial) reply(reader *acl.User, now time.Time) command.Reply {
+	object := e.object
+	if e.reason == "key" && !reader.ReadsAll() && !reader.Sees([]byte(object)) {
+		object = redacted
+	}
 	return command.Map(
 		command.BulkString("count"), command.Int(e.count),
 		command.BulkString("reason"), command.BulkString(e.reason),
 		command.BulkString("context"), command.BulkString(e.context),
-		command.BulkString("object"), command.BulkString(e.object),
+		command.BulkString("object"), command.BulkString(object),
 		command.BulkString("username"), command.BulkString(e.user),
 		command.BulkString("age-seconds"), command.Double(float64(now.Sub(e.latest).Milliseconds())/1000),
 		command.BulkString("client-info"), command.BulkString(e.client),

@@ -115,7 +115,7 @@ func (c *Client) refuses(spec *command.Spec, args [][]byte) *command.Reply {
 		return refused
 	case logsIn(spec):
 		return nil
-	case c.who.users.Find(acl.Default).Open():
+	case c.who.name == "" && c.who.users.Find(acl.Default).Open():
 		return &errDenied
 	}
 	return &errNoAuth

@@ -45,6 +45,9 @@ const (
 	maxSlowLogBytes = 8 << 20
 )
 
+// redacted stands for an argument that must not be shown.
+const redacted = "(redacted)"
+
 func (l *slowLog) init() {
 	l.slowerThan.Store(defaultSlowerThan)
 	l.maxLen.Store(defaultSlowLogLen)
@@ -95,7 +98,7 @@ func shownArgs(calls []command.Call) []command.Reply {
 			arg, _, _ = bytes.Cut(arg, []byte(" ")) // drop the user's name and address, which command.Call.By has added
 		}
 		if i > 0 && logsIn(spec) || i > 1 && spec.Is(command.Passwords) || spec.Secret(args, i) {
-			arg = []byte("(redacted)")
+			arg = []byte(redacted)
 		}
 		text := string(arg[:min(len(arg), maxSlowArgBytes)])
 		if more := len(arg) - maxSlowArgBytes; more > 0 {
@@ -109,8 +112,9 @@ func shownArgs(calls []command.Call) []command.Reply {
 	return shown
 }
 
-// slowLog answers SLOWLOG GET, LEN and RESET.
-func (d *Dispatcher) slowLog(sub string, args [][]byte) command.Reply {
+// slowLog answers SLOWLOG GET, LEN and RESET. The arguments of the logged commands have keys and
+// values, so it shows them only if withArgs is true.
+func (d *Dispatcher) slowLog(sub string, args [][]byte, withArgs bool) command.Reply {
 	l := &d.slow
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,8 +141,12 @@ func (d *Dispatcher) slowLog(sub string, args [][]byte) command.Reply {
 	out := make([]command.Reply, n)
 	for i := range out {
 		e := &l.entries[len(l.entries)-1-i]
+		shown := e.args
+		if !withArgs && len(shown) > 1 {
+			shown = []command.Reply{shown[0], command.BulkString(redacted)}
+		}
 		out[i] = command.Array(command.Int(e.id), command.Int(e.at.Unix()), command.Int(e.took.Microseconds()),
-			command.Array(e.args...), command.BulkString(e.client), command.BulkString(e.name))
+			command.Array(shown...), command.BulkString(e.client), command.BulkString(e.name))
 	}
 	return command.Array(out...)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 	"github.com/raftcask/raftcask/internal/server/admin/timeline"
 )
@@ -45,6 +46,8 @@ func (s *Commands) trace(ctx context.Context, args [][]byte) (any, error) {
 	switch key := args[1]; {
 	case len(key) > maxTracedKeyBytes:
 		return nil, errors.New("the key of a trace may have 1024 bytes at most")
+	case keyspace.Reserved(key):
+		return nil, errors.New("the key of a trace must not be a hidden one")
 	case command.IsWord(args[0], "START"):
 		return struct{}{}, changeError(s.Node.StartTrace(ctx, key))
 	case command.IsWord(args[0], "END"):
