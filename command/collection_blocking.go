@@ -47,6 +47,9 @@ type blocks struct {
 	// wait counts as missing.
 	only     keyspace.Kind
 	firstKey bool // the call waits only for its first key
+	// ignore, if set, returns a function that changes args so that the key args[i] adds nothing to
+	// the reply. A call that takes from the first key that has something needs none.
+	ignore func(args [][]byte) func(i int)
 }
 
 func (b blocks) apply(s *Spec) { s.blocks = &b }
@@ -243,6 +246,55 @@ func (w *Wait) Probe(first bool, found func(key, calls int, revision uint64)) Ca
 		return OK()
 	})
 }
+
+// Narrow returns a read for this node's own store. It is for a call that has waited, and whose
+// attempt has then met a key of another type. If such keys count as missing, it passes arguments
+// without them to use, or nil if no key is left. Otherwise the error stands, and use is not called.
+func (w *Wait) Narrow(current [][]byte, use func(args [][]byte)) Call {
+	b := w.call.Spec.blocks
+	return w.reading(func(tx Tx, _ [][]byte) Reply {
+		var usable []byte
+		var others []int
+		for i := range w.call.Spec.KeysOf(current) {
+			switch meta, found := tx.Lookup(current[i]); {
+			case !found:
+			case meta.Kind.Type() != b.only:
+				others = append(others, i)
+			case usable == nil: // the first, so that the keys keep their order
+				usable = current[i]
+			}
+			if b.firstKey {
+				break
+			}
+		}
+		switch {
+		case b.only == keyspace.String || b.firstKey && usable != nil: // the error is about the group, or the destination
+		case usable == nil:
+			use(nil)
+		default:
+			use(b.replace(current, others, usable))
+		}
+		return OK()
+	})
+}
+
+// replace returns a copy of args in which the keys at some positions are without effect, because
+// another key of the call stands there.
+func (b *blocks) replace(args [][]byte, positions []int, key []byte) [][]byte {
+	args = slices.Clone(args)
+	ignore := func(int) {}
+	if b.ignore != nil {
+		ignore = b.ignore(args)
+	}
+	for _, i := range positions {
+		args[i] = key
+		ignore(i)
+	}
+	return args
+}
+
+// IsWrongType reports whether a command has met a key of another type than it needs.
+func IsWrongType(r *Reply) bool { return r.kind == KindError && r.text == errWrongType.text }
 
 // spent reports whether a ticket has its receipt already.
 func spent(tx Tx, t *receipt.Ticket) bool {

@@ -129,7 +129,8 @@ func runSort(tx Tx, args [][]byte) Reply {
 
 func (o sortOptions) sort(tx Tx, key []byte) []Reply {
 	c, kind := openOneOf(tx, key, keyspace.Set, keyspace.List, keyspace.SortedSet)
-	if o.unsorted && kind == keyspace.Set && o.stores { // as in Redis: the stored order means something
+	// Redis sorts the set if it stores the result, or gives it to a script.
+	if o.unsorted && kind == keyspace.Set && (o.stores || Whole(tx).Bounds() != nil) {
 		o.unsorted, o.by, o.alpha = false, nil, true
 	}
 	n := lengthOf(c, kind)

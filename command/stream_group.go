@@ -10,7 +10,7 @@ import (
 
 const (
 	watchSeesGroups = differs("For WATCH, a change of a group is a change of its stream.")
-	claimsQuietly   = "The user needs the right to read the key. A call that claims nothing leaves the consumer's idle time as it is. " + watchSeesGroups
+	claimsQuietly   = "The user needs the right to read the key. " + watchSeesGroups
 )
 
 var streamGroupRows = []*Spec{
@@ -261,6 +261,8 @@ func (c *claim) try(p pending, isPending bool) {
 func (c *claim) save() {
 	if len(c.claimed) > 0 {
 		c.group.touch(c.by, true)
+	} else {
+		c.group.askedInVain(c.by)
 	}
 	c.group.saveIfChanged()
 }

@@ -9,7 +9,7 @@ import (
 
 var streamInfoRows = []*Spec{
 	explained(container(row("xinfo", -2, Connection, "", noKeys, "stream", "5.0.0", "subcommand [argument ...]", "Describe a stream, its groups or their consumers.", nil),
-		row("xinfo|consumers", 4, Read, read, subKey(reads), "stream", "5.0.0", "key group", "List the consumers of a group.", runXInfoConsumers, level(1), differs("idle counts from the last call that gave the consumer an entry, or that created it.")),
+		row("xinfo|consumers", 4, Read, read, subKey(reads), "stream", "5.0.0", "key group", "List the consumers of a group.", runXInfoConsumers, level(1), differs("idle may be up to 5 s too long for a consumer whose calls have found nothing.")),
 		row("xinfo|groups", 3, Read, read, subKey(reads), "stream", "5.0.0", "key", "List the groups of a stream.", runXInfoGroups, level(1)),
 		row("xinfo|stream", -3, Read, read, subKey(reads), "stream", "5.0.0", "key [FULL [COUNT count]]", "Describe a stream.", runXInfoStream, level(1), differs("radix-tree-keys and radix-tree-nodes are estimates of what Redis would have.")))),
 }
@@ -53,6 +53,7 @@ func (g *group) lag(first streamID) Reply {
 	switch {
 	case s.added == 0 || s.length == 0:
 		return Int(0)
+	case read > s.added && !s.deletedFrom(g.last): // as in Redis 7.2, a wrong ENTRIESREAD shows as a negative lag
 	case g.last.less(first) && !s.deletedFrom(first):
 		return Int(s.length)
 	case read == unknownCount || s.deletedFrom(g.last):

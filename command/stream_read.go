@@ -7,15 +7,16 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var streamReadRows = []*Spec{
 	row("xread", -4, Read, "readonly blocking", halfAfter("STREAMS", map[string]int{"COUNT": 1, "BLOCK": 1}, reads), "stream", "5.0.0", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Return the entries after an id from each stream, or wait for one.", runXRead, level(1),
-		blocks{timeout: xreadTimeout, pin: pinLastIDs},
-		differs("A wait ends with WRONGTYPE if one of its keys gets another type.")),
+		blocks{timeout: xreadTimeout, pin: pinLastIDs, only: keyspace.Stream, ignore: ignoreStream}),
 	row("xreadgroup", -7, Write, "write blocking", halfAfter("STREAMS", map[string]int{"GROUP": 2, "COUNT": 1, "BLOCK": 1}, changes), "stream", "5.0.0", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Deliver new entries to a consumer of a group, or wait for one; or return its pending entries.", runXReadGroup, level(1),
 		blocks{timeout: xreadTimeout, ready: groupReady, queue: func(args [][]byte) []byte { return parseStreamRead(args).group }},
-		differs("The user needs the right to write the keys. Once the reply has 4 MiB, each further stream gives only one new entry. A call that delivers nothing leaves the consumer's idle time as it is. "+string(watchSeesGroups))),
+		differs("The user needs the right to write the keys. Once the reply has 4 MiB, each further stream gives only one new entry. "+string(watchSeesGroups))),
 }
 
 // streamRead is a call of XREAD or XREADGROUP.
@@ -113,6 +114,21 @@ func pinLastIDs(tx Tx, args [][]byte) [][]byte {
 	return args
 }
 
+// ignoreStream is blocks.ignore: no entry follows $.
+func ignoreStream(args [][]byte) func(i int) {
+	keys := len(parseStreamRead(args).keys)
+	return func(i int) { args[i+keys] = []byte("$") }
+}
+
+// AsksToBlock reports whether the call is an XREAD or XREADGROUP with the option BLOCK. Scripts may
+// not send that.
+func (c *Call) AsksToBlock() (blocks bool) {
+	if c.Spec.blocks != nil && c.Spec.Group == "stream" {
+		fails(func() { blocks = parseStreamRead(c.Args).waits })
+	}
+	return blocks
+}
+
 func runXRead(tx Tx, args [][]byte) Reply {
 	r := parseStreamRead(args)
 	var size streamReplySize
@@ -139,12 +155,13 @@ func namedStreams(found []Reply) Reply {
 	return Array(found...).as(formNamed)
 }
 
-// groupReady is blocks.ready. It fails for a new consumer, so that its call runs and creates it.
+// groupReady is blocks.ready. It fails for a consumer that is new or was not seen for a while, so
+// that its call runs and records it.
 func groupReady(tx Tx, args [][]byte, i int) int {
 	r := parseStreamRead(args)
 	g := r.openGroup(openStream(tx, args[i]))
-	if _, known := g.consumer(r.consumer); !known {
-		panic(Err("ERR the attempt must create the consumer")) // at once, whoever waits before it
+	if c, known := g.consumer(r.consumer); !known || g.overlooked(c) {
+		panic(Err("ERR the attempt must record the consumer")) // at once, whoever waits before it
 	}
 	next, ok := g.last.next()
 	if !ok {
@@ -206,6 +223,7 @@ func (g *group) deliverNew(r *streamRead, size *streamReplySize) (entries []Repl
 		}
 	}
 	if len(ids) == 0 {
+		g.askedInVain(c)
 		return nil
 	}
 	first, _ := g.stream.firstEntry()
@@ -242,6 +260,8 @@ func (g *group) deliverAgain(r *streamRead, after streamID, size *streamReplySiz
 	}
 	if len(entries) > 0 {
 		g.touch(c, false)
+	} else {
+		g.askedInVain(c)
 	}
 	return entries
 }

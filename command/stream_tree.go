@@ -293,7 +293,7 @@ func (g *group) owned(consumer int64) []byte {
 type consumer struct {
 	name   []byte
 	number int64
-	seen   int64 // when it last got an entry, or was created
+	seen   int64 // when it last asked for entries; see askedEvery
 	active int64 // when it last became the owner of an entry, or neverActive
 }
 
@@ -344,6 +344,20 @@ func (g *group) touch(c *consumer, owns bool) {
 		c.active = c.seen
 	}
 	g.storeConsumer(c)
+}
+
+// askedEvery is how often, in milliseconds, a consumer that asks in vain is noted as seen. Noting
+// each call would turn every poll into a write.
+const askedEvery = 5000
+
+// overlooked reports whether the consumer's next call must be noted, whatever its result.
+func (g *group) overlooked(c *consumer) bool { return g.stream.tx.Now()-c.seen >= askedEvery }
+
+// askedInVain notes that a consumer has asked for entries, and got none.
+func (g *group) askedInVain(c *consumer) {
+	if g.overlooked(c) {
+		g.touch(c, false)
+	}
 }
 
 func (g *group) storeConsumer(c *consumer) {

@@ -5,6 +5,7 @@ package command
 
 import (
 	"bytes"
+	"sort"
 
 	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -79,8 +80,8 @@ func parseScoreBound(arg []byte, upper bool) func(members.Sorted) int {
 	return func(z members.Sorted) int { return z.Below(score, upper != exclusive) }
 }
 
-// parseLexBound reads -, +, [a or (a. The result counts the members before that bound. If the
-// scores differ, it places the bound among the members with the lowest one.
+// parseLexBound reads -, +, [a or (a. The result counts the members before that bound. As in Redis,
+// that is right only if the names rise with the scores, as they do if all scores are equal.
 func parseLexBound(arg []byte, upper bool) func(members.Sorted) int {
 	switch {
 	case string(arg) == "-":
@@ -91,8 +92,16 @@ func parseLexBound(arg []byte, upper bool) func(members.Sorted) int {
 		panic(Err("ERR min or max not valid string range item"))
 	}
 	return func(z members.Sorted) int {
-		_, score := z.At(0)
-		return z.Rank(arg[1:], score, upper != (arg[0] == '('))
+		name, after := arg[1:], upper != (arg[0] == '(')
+		_, lowest := z.At(0)
+		if _, highest := z.At(z.Len() - 1); highest == lowest {
+			return z.Rank(name, lowest, after)
+		}
+		return sort.Search(z.Len(), func(rank int) bool {
+			member, _ := z.At(rank)
+			order := bytes.Compare(member, name)
+			return order > 0 || order == 0 && !after
+		})
 	}
 }
 

@@ -43,7 +43,7 @@ func (s *sandbox) addBase() {
 		"tostring":       s.tostring,
 		"tonumber":       tonumber,
 		"unpack":         s.unpack,
-		"getmetatable":   func(l *lua.LState) int { l.Push(l.GetMetatable(l.CheckAny(1))); return 1 },
+		"getmetatable":   getMetatable,
 		"setmetatable":   s.setMetatable,
 		"rawget":         func(l *lua.LState) int { l.Push(rawGet(s.readable(l, 1), l.CheckAny(2))); return 1 },
 		"rawset":         s.rawSet,

@@ -144,6 +144,9 @@ func notCompiled(err error) command.Reply {
 	if errors.Is(err, errCompilerBusy) {
 		return command.Err("ERR not applied: " + err.Error())
 	}
+	if errors.As(err, new(shebangError)) {
+		return command.Err("ERR " + err.Error())
+	}
 	return command.Err("ERR Error compiling script (new function): " + err.Error())
 }
 
@@ -205,13 +208,29 @@ func flags(source string) (body string, readOnly bool, err error) {
 		return source, false, nil
 	}
 	first, rest, _ := strings.Cut(source, "\n")
-	engine, list, _ := strings.Cut(strings.Join(strings.Fields(first), " "), " flags=")
-	words := strings.Split(list, ",")
-	if engine != "#!lua" || slices.ContainsFunc(words, func(word string) bool { return !slices.Contains(knownFlags, word) }) {
-		return "", false, fmt.Errorf("unknown engine, option or flag in %.100q", first)
+	words := strings.Fields(first)
+	if words[0] != "#!lua" {
+		return "", false, shebangError("Unexpected engine in script shebang: " + command.Quote([]byte(words[0])))
 	}
-	return "\n" + rest, slices.Contains(words, "no-writes"), nil
+	for _, option := range words[1:] {
+		list, ok := strings.CutPrefix(option, "flags=")
+		if !ok {
+			return "", false, shebangError("Unknown lua shebang option: " + command.Quote([]byte(option)))
+		}
+		for flag := range strings.SplitSeq(list, ",") {
+			if !slices.Contains(knownFlags, flag) {
+				return "", false, shebangError("Unexpected flag in script shebang: " + command.Quote([]byte(flag)))
+			}
+			readOnly = readOnly || flag == "no-writes"
+		}
+	}
+	return "\n" + rest, readOnly, nil
 }
+
+// shebangError is a mistake in the first line of a script, in Redis's words.
+type shebangError string
+
+func (e shebangError) Error() string { return string(e) }
 
 // eval runs a script with the arguments of EVAL. If the script fails, it has no effect.
 func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly bool) command.Reply {

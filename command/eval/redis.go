@@ -157,6 +157,9 @@ func (r *run) command(args [][]byte) command.Reply {
 		r.limits.Administers(r.caller, args)
 	}
 	call := command.Call{Spec: spec, Args: args, DB: r.db}
+	if call.AsksToBlock() {
+		return command.Err("ERR " + spec.Name + " command is not allowed with BLOCK option from scripts")
+	}
 	var reply command.Reply
 	begin := time.Now()
 	r.tx.Try(func() bool { reply = call.Run(r.tx, nil); return true })

@@ -43,11 +43,13 @@ func newSandbox() *sandbox {
 		s.operators = append(s.operators, l.NewFunction(s.guarded(f)))
 	}
 	s.untraced = l.NewFunction(untraced)
-	s.env = s.protect(s.globals)
-	s.globals.Metatable = s.table(map[string]lua.LGFunction{"__index": func(l *lua.LState) int {
+	undefined := s.table(map[string]lua.LGFunction{"__index": func(l *lua.LState) int {
 		l.RaiseError("Script attempted to access nonexistent global variable '%s'", lua.LVAsString(l.Get(2)))
 		return 0
 	}})
+	s.env, s.globals.Metatable = s.protect(s.globals), undefined
+	ofEnv, _ := s.env.Metatable.(*lua.LTable)
+	ofEnv.RawSetString("__metatable", s.protect(undefined))
 	s.addBase()
 	s.addLibrary("string", s.stringFunctions())
 	s.addLibrary("table", s.tableFunctions())
@@ -63,6 +65,10 @@ func newSandbox() *sandbox {
 	s.addArithmetic(meta)
 	meta.RawSetString("__metatable", s.protect(meta))
 	l.SetMetatable(lua.LString(""), meta)
+	uncallable := s.table(map[string]lua.LGFunction{"__call": refuseCall})
+	for _, v := range []lua.LValue{lua.LNil, lua.LFalse, lua.LNumber(0)} {
+		l.SetMetatable(v, uncallable)
+	}
 	return s
 }
 
@@ -116,6 +122,23 @@ func (s *sandbox) protect(t *lua.LTable) *lua.LTable {
 	meta.RawSetString("__metatable", lua.LFalse)
 	front.Metatable = meta
 	return front
+}
+
+// refuseCall names the type of the value, which the interpreter's own error does not.
+func refuseCall(l *lua.LState) int {
+	l.RaiseError("attempt to call a %s value", l.Get(1).Type())
+	return 0
+}
+
+// getMetatable hides the metatable that has refuseCall.
+func getMetatable(l *lua.LState) int {
+	switch v := l.CheckAny(1); v.Type() {
+	case lua.LTNil, lua.LTBool, lua.LTNumber:
+		l.Push(lua.LNil)
+	default:
+		l.Push(l.GetMetatable(v))
+	}
+	return 1
 }
 
 func refuseChange(l *lua.LState) int {

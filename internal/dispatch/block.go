@@ -134,7 +134,7 @@ func (b *blocked) nameKeys(db int) (bytes int64) {
 			b.waiter.names = append(b.waiter.names, queueName{string(keys[i]), b.wait.Line})
 		}
 	}
-	b.filter = feed.NewFilter(keys, nil)
+	b.filter, b.waiter.keys = feed.NewFilter(keys, nil), keys
 	return bytes
 }
 
@@ -262,7 +262,10 @@ func (b *blocked) attempt() *command.Reply {
 		if end := queues.setTrying(&b.waiter, true); end != nil {
 			return end
 		}
-		reply := b.run()
+		reply := b.run(b.r.call)
+		if b.state == waiting && command.IsWrongType(&reply) {
+			reply = b.runWithoutOtherTypes(reply)
+		}
 		if !isNil(&reply) && !b.outlasts(&reply) {
 			return &reply
 		}
@@ -277,6 +280,26 @@ func (b *blocked) attempt() *command.Reply {
 	}
 }
 
+// runWithoutOtherTypes repeats an attempt that has met a key of another type. As in Redis, a key that
+// gets another type during the wait counts as missing.
+func (b *blocked) runWithoutOtherTypes(reply command.Reply) command.Reply {
+	for command.IsWrongType(&reply) {
+		if err := b.feed.Freshen(b.c.ctx); err != nil {
+			return *b.c.feedFailed(err)
+		}
+		call, narrowed := b.r.call, false
+		b.c.d.backend.Peek(b.wait.Narrow(call.Args, func(args [][]byte) { call.Args, narrowed = args, true }))
+		switch {
+		case !narrowed:
+			return reply
+		case call.Args == nil:
+			return command.NilArray()
+		}
+		reply = b.run(call)
+	}
+	return reply
+}
+
 // outlasts reports whether the command goes on after a reply. A Quick client gets a refusal at once,
 // unless its wait has begun.
 func (b *blocked) outlasts(reply *command.Reply) bool {
@@ -284,8 +307,8 @@ func (b *blocked) outlasts(reply *command.Reply) bool {
 }
 
 // run is Client.Run for one attempt, which does not count in the statistics.
-func (b *blocked) run() command.Reply {
-	c, calls := b.c, []command.Call{b.r.call}
+func (b *blocked) run(call command.Call) command.Reply {
+	c, calls := b.c, []command.Call{call}
 	if b.outage.Begun() { // the attempt may wait for a leader, and must take nothing for a client that has left
 		defer c.watchClient()()
 	}

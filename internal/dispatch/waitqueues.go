@@ -32,6 +32,7 @@ type queueName struct{ key, queue string }
 type waiter struct {
 	client     *Client
 	leaderWait time.Duration // of the client
+	keys       [][]byte      // as they are stored
 	names      []queueName
 	positions  []*list.Element // one for each name
 
@@ -171,6 +172,23 @@ func (c *Client) Waits() bool {
 	c.d.waiting.mu.Lock()
 	defer c.d.waiting.mu.Unlock()
 	return c.d.waiting.waiters[c] != nil
+}
+
+// AwaitedKeys counts the different keys for which commands such as BLPOP wait.
+func (d *Dispatcher) AwaitedKeys() int {
+	d.waiting.mu.Lock()
+	lists := make([][][]byte, 0, len(d.waiting.waiters))
+	for _, w := range d.waiting.waiters {
+		lists = append(lists, w.keys)
+	}
+	d.waiting.mu.Unlock()
+	seen, seed := map[uint64]bool{}, maphash.MakeSeed()
+	for _, keys := range lists {
+		for _, key := range keys {
+			seen[maphash.Bytes(seed, key)] = true
+		}
+	}
+	return len(seen)
 }
 
 func (w *waiter) endLocked(reply *command.Reply) bool {

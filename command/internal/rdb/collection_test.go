@@ -76,7 +76,7 @@ var forms = []struct {
 	{name: "sorted set with scores as text", body: "\x03\x03\x01c\xfe\x01b\x030.1\x01a\xff", want: "[c +Inf] [b 0.1] [a -Inf]"},
 	{name: "set in a listpack", body: "\x14" + listpackOf("a", 70000), want: "[a] [70000]", newer: true},
 	{name: "stream 1", body: "\x0f" + someEntries + "\x01\x01g\x05\x00" + onePending + "\x01\x01c" + moment(4) + "\x01" + raw(5, 0),
-		want: "{5 0}[f a] {7 1}[g 8] {{7 1} {0 0} 2 [{[103] {5 0} -1 [{[99] 4 4}] [{{5 0} 0 9 3}]}]}"},
+		want: "{5 0}[f a] {7 1}[g 8] {{7 1} {0 0} 2 [{[103] {5 0} 1 [{[99] 4 4}] [{{5 0} 0 9 3}]}]}"},
 	{name: "stream 3", body: "\x15" + someEntries + "\x05\x00\x06\x00\x03" + "\x01\x01g\x05\x00\x01" + onePending + "\x01\x01c" + moment(4) + moment(2) + "\x01" + raw(5, 0),
 		want: "{5 0}[f a] {7 1}[g 8] {{7 1} {6 0} 3 [{[103] {5 0} 1 [{[99] 4 2}] [{{5 0} 0 9 3}]}]}", newer: true},
 }

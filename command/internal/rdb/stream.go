@@ -76,11 +76,11 @@ func (d *decoder) counter() int64 {
 
 func (d *decoder) stream(version int) {
 	var entries int64
-	var top ID
+	var first, top ID
 	for range d.length() {
 		base := reader(d.string())
 		check(len(base) == 16)
-		entries += d.entries(base.rawID(), openListpack(d.string()), &top)
+		entries += d.entries(base.rawID(), openListpack(d.string()), &first, &top)
 	}
 	check(d.counter() == entries)
 	s := Stream{Last: d.id(), Added: entries}
@@ -90,7 +90,17 @@ func (d *decoder) stream(version int) {
 		s.MaxDeleted, s.Added = d.id(), d.counter()
 	}
 	for range d.length() {
-		s.Groups = append(s.Groups, d.group(version))
+		g := d.group(version)
+		switch { // Redis 5 and 6 do not count what a group has read. It is known at the ends of the stream.
+		case version >= 2:
+		case g.Last == s.Last || entries == 0 && g.Last.compare(s.Last) < 0:
+			g.Read = entries
+		case g.Last.compare(first) < 0:
+			g.Read = 0
+		case g.Last == first:
+			g.Read = 1
+		}
+		s.Groups = append(s.Groups, g)
 	}
 	if d.Stream != nil {
 		d.Stream(&s)
@@ -98,7 +108,8 @@ func (d *decoder) stream(version int) {
 }
 
 // entries reads one listpack, and returns how many entries it has. Their ids must rise from *top.
-func (d *decoder) entries(base ID, p *packed, top *ID) int64 {
+// It sets *first to the id of the stream's first entry.
+func (d *decoder) entries(base ID, p *packed, first, top *ID) int64 {
 	live, deleted := p.number(), p.number()
 	var usual, fields [][]byte
 	for range p.number() {
@@ -127,7 +138,9 @@ func (d *decoder) entries(base ID, p *packed, top *ID) int64 {
 			continue
 		}
 		check(id.compare(*top) > 0)
-		*top = id
+		if *top = id; *first == (ID{}) {
+			*first = id
+		}
 		if foundLive++; d.Entry != nil {
 			d.Entry(id, fields)
 		}
