@@ -12,19 +12,18 @@ import (
 const (
 	publishing = "pubsub loading stale fast"
 	asking     = "pubsub loading stale"
-	ofThisNode = differs("It counts the subscribers of one node.")
 )
 
 var pubsubRows = []*Spec{
-	row("publish", 3, Write, publishing, noKeys, "pubsub", "2.0.0", "channel message", "Send a message to the subscribers of a channel, on all nodes.", publishAs(note.Message), level(1), differs("The message goes through the log, like a write. The reply counts the subscribers of one node.")),
-	row("spublish", 3, Write, publishing, noKeys, "pubsub", "7.0.0", "shardchannel message", "Send a message to the subscribers of a shard channel, on all nodes.", publishAs(note.ShardMessage), level(1), routedUpTo(1), differs("The message goes through the log, like a write. The reply counts the subscribers of one node.")),
-	row("subscribe", -2, Connection, subscribing, noKeys, "pubsub", "2.0.0", "channel [channel ...]", "Listen to channels.", nil, NotInTransaction, WhileSubscribed, differs("It is refused between MULTI and EXEC. On +switch-master the node announces a new leader.")),
-	row("unsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "2.0.0", "[channel [channel ...]]", "Stop listening to channels.", nil, NotInTransaction, WhileSubscribed),
-	row("psubscribe", -2, Connection, subscribing, noKeys, "pubsub", "2.0.0", "pattern [pattern ...]", "Listen to the channels that match a pattern.", nil, NotInTransaction, WhileSubscribed, differs("It is refused between MULTI and EXEC.")),
-	row("punsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "2.0.0", "[pattern [pattern ...]]", "Stop listening to patterns.", nil, NotInTransaction, WhileSubscribed),
-	row("ssubscribe", -2, Connection, subscribing, noKeys, "pubsub", "7.0.0", "shardchannel [shardchannel ...]", "Listen to shard channels.", nil, NotInTransaction, WhileSubscribed, level(1), routedUpTo(-1)),
-	row("sunsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "7.0.0", "[shardchannel [shardchannel ...]]", "Stop listening to shard channels.", nil, NotInTransaction, WhileSubscribed, level(1), routedUpTo(-1)),
-	explained(container(row("pubsub", -2, Connection, "", noKeys, "pubsub", "2.8.0", "subcommand [argument ...]", "Describe the subscriptions of this node.", nil, ofThisNode),
+	row("publish", 3, Write, publishing, noKeys, "pubsub", "2.0.0", "channel message", "Send a message to the subscribers of a channel, on all nodes.", publishAs(note.Message), level(1), differs("The message goes through the log, like a write.")),
+	row("spublish", 3, Write, publishing, noKeys, "pubsub", "7.0.0", "shardchannel message", "Send a message to the subscribers of a shard channel, on all nodes.", publishAs(note.ShardMessage), level(1), routedUpTo(1), differs("The message goes through the log, like a write.")),
+	row("subscribe", -2, Connection, subscribing, noKeys, "pubsub", "2.0.0", "channel [channel ...]", "Listen to channels.", nil, WhileSubscribed, differs("On +switch-master the node announces a new leader.")),
+	row("unsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "2.0.0", "[channel [channel ...]]", "Stop listening to channels.", nil, WhileSubscribed),
+	row("psubscribe", -2, Connection, subscribing, noKeys, "pubsub", "2.0.0", "pattern [pattern ...]", "Listen to the channels that match a pattern.", nil, WhileSubscribed),
+	row("punsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "2.0.0", "[pattern [pattern ...]]", "Stop listening to patterns.", nil, WhileSubscribed),
+	row("ssubscribe", -2, Connection, subscribing, noKeys, "pubsub", "7.0.0", "shardchannel [shardchannel ...]", "Listen to shard channels.", nil, WhileSubscribed, level(1), routedUpTo(-1)),
+	row("sunsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "7.0.0", "[shardchannel [shardchannel ...]]", "Stop listening to shard channels.", nil, WhileSubscribed, level(1), routedUpTo(-1)),
+	explained(container(row("pubsub", -2, Connection, "", noKeys, "pubsub", "2.8.0", "subcommand [argument ...]", "Describe the subscriptions of all nodes.", nil),
 		row("pubsub|channels", -2, Connection, asking, noKeys, "pubsub", "2.8.0", "[pattern]", "List the channels that have subscribers.", nil),
 		row("pubsub|numpat", 2, Connection, asking, noKeys, "pubsub", "2.8.0", "", "Count the patterns that have subscribers.", nil),
 		row("pubsub|numsub", -2, Connection, asking, noKeys, "pubsub", "2.8.0", "[channel [channel ...]]", "Count the subscribers of channels, without those of patterns.", nil),
@@ -57,7 +56,7 @@ func (s *Spec) Channels(args [][]byte) (channels [][]byte, patterns bool) {
 }
 
 // publishAs returns the Run function of PUBLISH or SPUBLISH. Its reply is 0. The node of the client
-// replaces it by the number of its subscribers.
+// replaces it by the number of subscribers.
 func publishAs(kind note.Kind) func(Tx, [][]byte) Reply {
 	return func(tx Tx, args [][]byte) Reply {
 		channel, message := args[1], args[2]

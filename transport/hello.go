@@ -21,9 +21,14 @@ const (
 	KindForward Kind = 'F' // calls: commands forwarded to the leader
 	KindControl Kind = 'M' // calls: cluster administration; open to nodes that belong to no cluster yet
 	KindSecret  Kind = 'S' // calls: the change of the cluster's secret
+
+	KindSubscribers Kind = 'P' // calls: the counts of Pub/Sub's subscribers; needs feature level 2
 )
 
-var kinds = map[Kind]string{KindRaft: "raft", KindConfirm: "confirm", KindForward: "forward", KindControl: "control", KindSecret: "secret"}
+var kinds = map[Kind]string{
+	KindRaft: "raft", KindConfirm: "confirm", KindForward: "forward", KindControl: "control", KindSecret: "secret",
+	KindSubscribers: "subscribers",
+}
 
 func (k Kind) valid() bool { return kinds[k] != "" }
 

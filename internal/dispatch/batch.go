@@ -181,7 +181,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 		}
 		c.Look() // the users may have changed during the pause
 	}
-	begin, slept := time.Now(), c.slept
+	begin, slept, receivers := time.Now(), c.slept, c.beforePublishing(calls)
 	replies := c.holdCalls(begin, &b.checked, func() []command.Reply {
 		limited := ctx
 		ctx = c.ctx // for further attempts, during which the client is watched
@@ -193,8 +193,8 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	c.d.stats.ran(calls, replies, took)
 	c.d.slow.look(c, calls[:len(replies)], took)
 	c.noteScripts(calls, replies)
-	if c.d.hub.Any() {
-		c.d.countReceivers(calls, replies)
+	if c.d.hub.Any() || receivers != nil {
+		c.d.countReceivers(calls, replies, receivers)
 	}
 	if b.calls = calls[len(replies):]; len(b.calls) == 0 {
 		b.calls = nil // an idle client must not keep the arguments

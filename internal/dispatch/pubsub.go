@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"math"
+	"slices"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
@@ -86,17 +87,39 @@ func (c *Client) MaySee(prefixes []string) bool {
 	return true
 }
 
-// countReceivers puts the number of this node's subscribers into the replies to PUBLISH.
-func (d *Dispatcher) countReceivers(calls []command.Call, replies []command.Reply) {
+// beforePublishing comes before calls run. It lets the subscriptions begin that have reached this
+// node earlier. It returns the number of subscribers for each PUBLISH, because one that leaves as
+// soon as it has the message must count too.
+func (c *Client) beforePublishing(calls []command.Call) (receivers []int64) {
+	hub := c.d.hub
+	if hub.Arriving() && slices.ContainsFunc(calls, func(call command.Call) bool { return call.Spec.Class == command.Write }) {
+		hub.AwaitArrivals(c.ctx, slices.ContainsFunc(calls, func(call command.Call) bool {
+			return call.Spec.Group == "pubsub" || call.Spec.Script || call.Spec == transaction
+		}))
+	}
+	for i := 0; hub.Any() && i < len(calls); i++ {
+		if calls[i].Spec.Group == "pubsub" {
+			receivers = append(receivers, make([]int64, i-len(receivers))...)
+			receivers = append(receivers, hub.Answer(calls[i]).Int())
+		}
+	}
+	return receivers
+}
+
+// countReceivers puts the number of subscribers into the replies to PUBLISH: the present one, or the
+// one from beforePublishing if that is higher.
+func (d *Dispatcher) countReceivers(calls []command.Call, replies []command.Reply, before []int64) {
 	for i := range replies {
 		call := calls[i]
 		switch kind := replies[i].Kind(); {
 		case kind == command.KindInt && call.Spec.Group == "pubsub":
-			replies[i] = d.hub.Answer(call)
+			if replies[i] = d.hub.Answer(call); i < len(before) && before[i] > replies[i].Int() {
+				replies[i] = command.Int(before[i])
+			}
 		case kind == command.KindArray && call.Spec == transaction:
 			if queued := call.Queued(); len(queued) == replies[i].Len() {
 				inner := append([]command.Reply(nil), replies[i].Elems()...)
-				d.countReceivers(queued, inner)
+				d.countReceivers(queued, inner, nil)
 				replies[i] = command.Array(inner...)
 			}
 		}

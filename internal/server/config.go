@@ -63,6 +63,8 @@ type Config struct {
 	// LeaderWait is how long the commands of plain clients are held while the cluster has no leader.
 	// Zero holds none.
 	LeaderWait time.Duration
+	// SingleRedis makes the node answer as one Redis without replicas and cluster support does.
+	SingleRedis bool
 
 	// AuditLog names the file that records, in JSON lines, who has changed what, and which logins
 	// have failed. If AuditLog is empty, Logger gets these events.

@@ -16,7 +16,8 @@
 // # Goroutines
 //
 // Server owns the three goroutines that accept connections, one that tells subscribers about a new
-// leader, one that measures the vitals, and two that watch the secrets and the certificates. If a
+// leader, one that counts the subscribers of other nodes, one that measures the vitals, and two
+// that watch the secrets and the certificates. If a
 // password is configured, one more goroutine stores it in a new cluster. The ports and package view
 // own the goroutines that they start. Stop ends them all, and waits for them.
 //
@@ -92,6 +93,7 @@ type Server struct {
 
 	secrets   *secrets.Keeper
 	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders and StoreFirst
+	stopCount context.CancelFunc // ends countSubscribers, which clients need until they have left
 
 	clientTLS  *clientTLS // nil without TLS
 	lock       io.Closer  // the lock on the data directory
@@ -159,8 +161,10 @@ func (s *Server) start(ctx context.Context) error {
 	s.serve("peer", s.peer.Serve)
 	s.serve("HTTP", s.http.Serve)
 	s.serve("RESP", s.resp.Serve)
-	var watching context.Context
+	var watching, counting context.Context
 	watching, s.stopWatch = context.WithCancel(context.Background())
+	counting, s.stopCount = context.WithCancel(context.Background())
+	s.serving.Go(func() { s.countSubscribers(counting) })
 	s.serving.Go(func() { s.secrets.Watch(watching, s.log) })
 	inUse := certificates{s.clientTLS, s.secrets.Credentials(), s.advertised.resp, s.cfg.HTTP.Advertise}
 	s.registry.MustRegister(inUse)
@@ -200,7 +204,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	s.resp, err = resp.ListenWith(resp.Config{
 		Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, Logger: s.log,
 		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Turns: s.turns,
-		Certified: s.cfg.ClientTLS.CA != "", PlainAddr: s.cfg.ClientTLS.PlainAddr,
+		Certified: s.cfg.ClientTLS.CA != "", PlainAddr: s.cfg.ClientTLS.PlainAddr, SingleRedis: s.cfg.SingleRedis,
 	}, s.dispatcher)
 	if errors.Is(err, resp.ErrPlainAddr) {
 		return &portError{"RESP", "--plain-addr", s.cfg.ClientTLS.PlainAddr, err}
@@ -329,7 +333,8 @@ func (s *Server) openAdmin() {
 		Info: &info.Reporter{
 			Node: node, View: s.view, Port: s.resp, Hub: s.dispatcher.Hub(), GroupID: groupID,
 			Name: s.cfg.ID, Version: s.cfg.Version, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
-			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started,
+			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started, FirstIndex: node.Group().AppliedIndex(),
+			SingleRedis: s.cfg.SingleRedis, AwaitedKeys: s.dispatcher.AwaitedKeys,
 			Scripts: func() int { return s.scripts.Loaded(node.Group().ReadTx()) },
 		},
 	}
@@ -346,6 +351,7 @@ func (s *Server) handlePeers() {
 	})
 	s.peer.Handle(transport.KindForward, s.backend.ServeForward)
 	s.peer.Handle(transport.KindSecret, s.backend.Secrets.Serve)
+	s.peer.Handle(transport.KindSubscribers, s.tellSubscribers)
 }
 
 // serve accepts connections on one port until the port is closed.
@@ -426,6 +432,9 @@ func (s *Server) release(ctx context.Context) error {
 	if s.resp != nil {
 		errs = append(errs, s.resp.Close())
 		s.dispatcher.Hub().Wait()
+	}
+	if s.stopCount != nil {
+		s.stopCount()
 	}
 	// Health checks and metrics need the node too.
 	if s.http != nil {

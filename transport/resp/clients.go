@@ -164,14 +164,11 @@ func (c *session) clientReply(mode []byte) command.Reply {
 	return command.OK()
 }
 
-// say sends a reply, unless the client wants none.
+// say sends a reply, unless the client wants none. The confirmation of a subscription is always sent.
 func (c *session) say(r *command.Reply) {
 	c.client.Replied(r)
-	switch {
-	case c.mute:
-	case c.skip > 0:
-		c.skip--
-	default:
+	if !c.mute && c.skip == 0 || r.Kind() == command.KindPush {
 		c.out.Reply(r, c.proto)
 	}
+	c.skip = max(c.skip-1, 0)
 }

@@ -198,7 +198,7 @@ func (c *session) hello(args [][]byte) {
 		command.BulkString("proto"), command.Int(int64(proto)),
 		command.BulkString("id"), command.Int(c.id),
 		command.BulkString("mode"), command.BulkString("standalone"),
-		command.BulkString("role"), command.BulkString(c.srv.dispatcher.Role()),
+		command.BulkString("role"), command.BulkString(c.srv.role()),
 		command.BulkString("modules"), command.Array(),
 	), proto)
 }

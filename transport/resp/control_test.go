@@ -21,11 +21,10 @@ func TestKilledClientsAreGone(t *testing.T) {
 	c := dial(t, srv)
 	c.ask("PING", "+PONG\r\n")
 	for _, kill := range []struct{ who, want string }{
-		{"ADDR", "+OK\r\n"}, {"addr ADDR SKIPME no", ":1\r\n"}, {"TYPE normal USER default", ":1\r\n"}, {"ID 5", ":1\r\n"},
+		{"ADDR", "+OK\r\n"}, {"addr ADDR SKIPME no", ":1\r\n"}, {"TYPE normal USER default", ":1\r\n"}, {"ID NUMBER", ":1\r\n"},
 	} {
 		other := dial(t, srv)
-		other.ask("PING", "+PONG\r\n")
-		c.ask("CLIENT KILL "+strings.Replace(kill.who, "ADDR", other.conn.LocalAddr().String(), 1), kill.want)
+		c.ask("CLIENT KILL "+strings.NewReplacer("ADDR", other.conn.LocalAddr().String(), "NUMBER", other.id()).Replace(kill.who), kill.want)
 		if _, err := other.in.ReadByte(); err == nil {
 			t.Errorf("%s: the connection goes on", kill.who)
 		}
@@ -45,12 +44,12 @@ func TestKilledClientsAreGone(t *testing.T) {
 func TestPausedClientsWait(t *testing.T) {
 	srv := startHolding(t, Config{}, newFake(), patience)
 	c, other := dial(t, srv), dial(t, srv)
-	other.ask("CLIENT SETNAME other", "+OK\r\n")
+	id := other.id()
 	c.ask("CLIENT PAUSE 1000000 WRITE", "+OK\r\n")
 	other.ask("GET k", "$-1\r\n")
 	other.send(encode("SET", "k", "v"))
 	eventually(t, "the write has arrived", func() bool {
-		c.send(encode("CLIENT", "LIST", "ID", "2"))
+		c.send(encode("CLIENT", "LIST", "ID", id))
 		return strings.Contains(c.next(), "cmd=set")
 	})
 	c.ask("GET k", "$-1\r\n")

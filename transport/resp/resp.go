@@ -69,6 +69,10 @@ type Config struct {
 	// them.
 	Certified bool
 
+	// SingleRedis makes the port answer as a Redis without replicas and cluster support does: CLUSTER
+	// and SENTINEL are refused, and HELLO says "master".
+	SingleRedis bool
+
 	// MaxClients bounds the connections. Default 10,000, as in Redis. An idle connection takes
 	// about 30 KiB.
 	MaxClients int

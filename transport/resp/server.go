@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -104,13 +105,19 @@ func newServer(cfg Config, d *dispatch.Dispatcher, ln net.Listener) *Server {
 		cfg: cfg, dispatcher: d, ln: ln, strangerLog: logging.Limit(cfg.Logger),
 		leaveTime: leaveTime, strangerTime: strangerTime, maxStrangers: maxStrangers,
 		refusing: make(chan struct{}, maxRefusals),
-		sessions: map[int64]*session{},
+		sessions: map[int64]*session{}, lastID: randomID(),
 	}
 	s.maxClients.Store(int64(cfg.MaxClients))
 	s.ctx, s.cut = context.WithCancel(context.Background())
 	s.open, s.shut = context.WithCancel(s.ctx)
 	return s
 }
+
+// randomID returns where the ids of a server's clients begin. Behind a load balancer, a client sends
+// the id of one connection through another, perhaps to another node or after a restart. It must not
+// name a stranger there. Two servers that have had a million clients each share an id with a chance
+// of one in two billion. Ids stay below 2^53, so that Lua and JavaScript keep all their digits.
+func randomID() int64 { return rand.Int64N(1 << 52) } //nolint:gosec // an id is no secret
 
 // Addr returns the address on which the server listens.
 func (s *Server) Addr() net.Addr { return s.ln.Addr() }

@@ -32,8 +32,9 @@ func TestHelloChangesAllOrNothing(t *testing.T) {
 		}
 	}
 	c.ask("CLIENT GETNAME", "$-1\r\n")
+	id := c.id()
 	c.send(encode("HELLO", "3", "SETNAME", "me"))
-	c.expect("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:1\r\n" +
+	c.expect("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:" + id + "\r\n" +
 		"$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n")
 	c.ask("CLIENT GETNAME", "$2\r\nme\r\n")
 	c.ask("INFO none", "=4\r\ntxt:\r\n")
@@ -79,10 +80,10 @@ func TestClientsAreListed(t *testing.T) {
 	c.ask("CLIENT LIST ID", "-ERR syntax error\r\n")
 	other.send(encode("HELLO", "3", "SETNAME", "you"))
 	other.next()
-	mine := []string{"id=1 ", "addr=" + c.conn.LocalAddr().String() + " ", "name=me ", "resp=2 ", "lib-name=go-x ", "lib-ver=1.2\n"}
-	yours := []string{"id=2 ", "name=you ", "resp=3 "}
+	mine := []string{"id=" + c.id() + " ", "addr=" + c.conn.LocalAddr().String() + " ", "name=me ", "resp=2 ", "lib-name=go-x ", "lib-ver=1.2\n"}
+	yours := []string{"id=" + other.id() + " ", "name=you ", "resp=3 "}
 	for line, has := range map[string]struct{ want, not []string }{
-		"CLIENT INFO": {mine, yours}, "CLIENT LIST": {slices.Concat(mine, yours), nil}, "CLIENT LIST ID 2 7": {yours, mine},
+		"CLIENT INFO": {mine, yours}, "CLIENT LIST": {slices.Concat(mine, yours), nil}, "CLIENT LIST ID 7 " + other.id(): {yours, mine},
 	} {
 		c.send(encode(strings.Fields(line)...))
 		list := c.next()

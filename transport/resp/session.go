@@ -62,9 +62,10 @@ type session struct {
 	mute      bool // the client wants no replies
 	skip      int  // how many replies the client does not want
 
-	monitor *dispatch.Request // the client has sent MONITOR; its next command ends the session
-	caching caching
-	recheck bool // the rights to listen must be checked before the next message
+	monitor   *dispatch.Request // the client has sent MONITOR; its next command ends the session
+	caching   caching
+	listening listening
+	recheck   bool // the rights to listen must be checked before the next message
 
 	refusal   *command.Reply // the reply to the rest of a refused pipeline; see exec
 	refusedAt time.Time
@@ -298,6 +299,7 @@ func (c *session) answer() {
 	}
 	c.settle()
 	c.afterWrites()
+	c.afterSubscribing()
 }
 
 // next parses the next command. It waits for a turn if the command has very many arguments.
@@ -359,6 +361,7 @@ func (c *session) command(args [][]byte) {
 		return
 	}
 	c.lastSpec.Store(r.Spec())
+	c.listening.synced = c.listening.synced && subscribes(r.Spec().Name)
 	if c.tx.open && !r.Spec().Is(command.NotQueued) {
 		c.queue(r)
 		return
@@ -379,6 +382,8 @@ func (c *session) refuses(spec *command.Spec) *command.Reply {
 		// In RESP2 a client could not distinguish the command's reply from a message.
 		return new(command.Err("ERR Can't execute '" + spec.Name +
 			"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"))
+	case c.srv.cfg.SingleRedis:
+		return singleRefuses(spec)
 	}
 	return nil
 }

@@ -41,42 +41,70 @@ func (c *session) sync() error {
 	return c.srv.dispatcher.Hub().Sync(ctx)
 }
 
+// listening is what a session that subscribes remembers between commands.
+type listening struct {
+	// synced says that the node has caught up with the leader since the commands in the buffer
+	// arrived, and that only subscriptions have followed.
+	synced    bool
+	changed   bool       // other nodes may not count the subscriptions yet
+	headStart *headStart // nil unless EXEC is running
+}
+
 // subscribe answers SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE: one message for each channel.
 func (c *session) subscribe(r dispatch.Request) {
-	name, channels := r.Spec().Name, r.Args()[1:]
+	name := r.Spec().Name
 	kind := kindOf(name)
 	c.settle() // an earlier PUBLISH must not reach this subscription
+	var counts []int
+	refused := c.listen(r, func(channel []byte, _ bool) {
+		delete(c.unconfirmed(kind), string(channel))
+		counts = append(counts, c.subscriptions(kind))
+	})
+	if refused != nil {
+		c.reply(*refused)
+	}
+	for i, count := range counts {
+		c.confirm(name, command.Bulk(r.Args()[1+i]), count)
+	}
+}
+
+// listen begins the subscriptions of a command, and calls done after each. Other clients' messages
+// wait meanwhile, so done must not wait for anything.
+func (c *session) listen(r dispatch.Request, done func(channel []byte, added bool)) (refused *command.Reply) {
+	kind, channels := kindOf(r.Spec().Name), r.Args()[1:]
 	isPattern := kind == pubsub.Pattern
 	if kind == pubsub.Shard || slices.ContainsFunc(channels, func(channel []byte) bool { return !note.ForSentinel(channel, isPattern) }) {
 		if refused := c.client.CheckListen(r); refused != nil {
-			c.reply(*refused)
-			return
+			return refused
 		}
 	}
 	if err := c.listener.CheckSubscribe(kind, channels); err != nil {
-		c.reply(command.Err("ERR " + err.Error()))
-		return
+		return new(command.Err("ERR " + err.Error()))
 	}
-	if slices.ContainsFunc(channels, func(channel []byte) bool { return !note.OfSentinel(channel) }) {
+	if !c.listening.synced && slices.ContainsFunc(channels, func(channel []byte) bool { return !note.OfSentinel(channel) }) {
+		defer c.srv.dispatcher.Hub().Arrive(kind, channels)()
 		// Without this, the client may get messages from a moment before it subscribed. That is
 		// better than an error, after which most libraries never subscribe again.
 		_ = c.sync()
+		c.listening.synced = true
 		c.client.Look() // the user may have got channels through another node just now
 	}
+	c.listening.changed = true
 	for _, channel := range channels {
+		before := c.listener.Count(kind)
 		if c.client.HearsLog(kind, channel) {
 			c.listener.Subscribe(kind, string(channel))
 		} else {
 			c.listener.SubscribeToNode(kind, string(channel))
 		}
-		if c.client.Memory.Closed() {
+		if done(channel, c.listener.Count(kind) > before); c.client.Memory.Closed() {
 			c.quit = true
-			return
+			return nil
 		}
-		c.confirm(name, command.Bulk(channel), c.subscriptions(kind))
 	}
 	c.recheck = true // the users may have changed since the command was admitted
 	c.conn.nudge()
+	return nil
 }
 
 // unsubscribe answers UNSUBSCRIBE, PUNSUBSCRIBE and SUNSUBSCRIBE. The messages of a channel must
@@ -88,8 +116,9 @@ func (c *session) unsubscribe(r dispatch.Request) {
 	for _, channel := range r.Args()[1:] {
 		channels = append(channels, string(channel))
 	}
+	ahead := c.unconfirmed(kind) // these are for a later command of the transaction
 	if channels == nil {
-		channels = c.listener.Subscriptions(kind)
+		channels = slices.DeleteFunc(c.listener.Subscriptions(kind), func(channel string) bool { return ahead[channel] })
 	}
 	c.settle()
 	if c.listener.Count(kind) > 0 && c.listener.Follows() {
@@ -100,18 +129,32 @@ func (c *session) unsubscribe(r dispatch.Request) {
 		c.quit = true
 		return
 	}
-	left, listening := make([]int, len(channels)), c.listener.Subscribed()
+	left, subscribed, ended := make([]int, len(channels)), c.listener.Subscribed(), map[string]bool{}
 	for i, channel := range channels {
-		c.listener.Unsubscribe(kind, channel)
+		if !ahead[channel] {
+			c.listener.Unsubscribe(kind, channel)
+			ended[channel], c.listening.changed = true, true
+		}
 		left[i] = c.subscriptions(kind)
 	}
-	c.render(listening)
+	if c.render(subscribed); c.listening.headStart != nil && c.profile.proto == 2 {
+		c.listener.Discard(kind, ended) // they would follow the reply to EXEC
+	}
 	if len(channels) == 0 {
 		c.confirm(name, command.Nil(), c.subscriptions(kind))
 	}
 	for i, channel := range channels {
 		c.confirm(name, command.BulkString(channel), left[i])
 	}
+}
+
+// afterSubscribing comes after the commands in the buffer, before their replies are sent. Whoever
+// hears from this client afterwards gets counts that include its subscriptions, from any node.
+func (c *session) afterSubscribing() {
+	if c.listening.changed {
+		c.srv.dispatcher.Hub().Spread(c.client.Context())
+	}
+	c.listening = listening{}
 }
 
 func kindOf(name string) pubsub.Kind {
@@ -126,15 +169,16 @@ func kindOf(name string) pubsub.Kind {
 
 // subscriptions returns the count in a confirmation. Shard channels have a count of their own.
 func (c *session) subscriptions(kind pubsub.Kind) int {
+	count := func(kind pubsub.Kind) int { return c.listener.Count(kind) - len(c.unconfirmed(kind)) }
 	if kind == pubsub.Shard {
-		return c.listener.Count(kind)
+		return count(kind)
 	}
-	return c.listener.Count(pubsub.Channel) + c.listener.Count(pubsub.Pattern)
+	return count(pubsub.Channel) + count(pubsub.Pattern)
 }
 
 func (c *session) confirm(name string, channel command.Reply, count int) {
 	c.reply(push(name, channel, command.Int(int64(count))))
-	if c.batch.full() { // the commands take any number of channels
+	if c.batch.full() && c.listening.headStart == nil { // the commands take any number of channels
 		c.settle()
 	}
 }
@@ -171,6 +215,9 @@ func (c *session) keepsRights() bool {
 // render writes the listener's messages. subscribed says whether the client is a subscriber, and
 // so expects messages even in RESP2.
 func (c *session) render(subscribed bool) {
+	if c.listening.headStart != nil {
+		return
+	}
 	messages, bytes := c.listener.Take()
 	defer c.client.Memory.Take(-bytes)
 	if len(messages) > 0 {

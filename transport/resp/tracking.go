@@ -23,7 +23,11 @@ type caching struct {
 func (c *session) trackingCommand(r dispatch.Request) {
 	switch r.Spec().Name {
 	case "client|tracking":
-		c.reply(c.clientTracking(r))
+		if c.listening.headStart != nil {
+			c.reply(c.trackInTransaction(r))
+		} else {
+			c.reply(c.clientTracking(r))
+		}
 	case "client|caching":
 		c.reply(c.clientCaching(r.Args()[2]))
 	case "client|getredir":
@@ -49,8 +53,7 @@ func (c *session) clientTracking(r dispatch.Request) command.Reply {
 	case command.IsWord(args[2], "OFF"):
 		c.settle()
 		c.afterWrites()
-		c.listener.StopTracking()
-		c.caching, c.client.Writer = caching{}, 0
+		c.stopTracking()
 		return command.OK()
 	case !command.IsWord(args[2], "ON"):
 		return errSyntax
@@ -73,6 +76,11 @@ func (c *session) clientTracking(r dispatch.Request) command.Reply {
 		c.client.Writer = c.listener.Token()
 	}
 	return command.OK()
+}
+
+func (c *session) stopTracking() {
+	c.listener.StopTracking()
+	c.caching, c.client.Writer = caching{}, 0
 }
 
 // trackingOptions reads the arguments after ON or OFF.
@@ -282,7 +290,7 @@ func (c *session) invalidation(messages []pubsub.Message, subscribed bool) (out 
 	first, keys := messages[0].Kind, command.Nil()
 	n = 1
 	if first == pubsub.Invalid || first == pubsub.InvalidPrefix {
-		for first == pubsub.InvalidPrefix && n < min(len(messages), maxInvalidated) && messages[n].Kind == first {
+		for first == pubsub.InvalidPrefix && n < min(len(messages), maxInvalidated) && messages[n].Kind == first && messages[n].Pattern == messages[0].Pattern {
 			n++
 		}
 		var names command.Strings

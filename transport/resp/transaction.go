@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -199,6 +200,8 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 		return
 	}
 	c.settle()
+	c.listenAhead(exec, tx.queued)
+	defer c.endHeadStart()
 	reply := command.Array()
 	if len(tx.watched) > 0 || len(data) > 0 {
 		var call dispatch.Batch
@@ -247,17 +250,21 @@ func (c *session) complete(queued []dispatch.Request, data []command.Reply) {
 		} else {
 			c.route(r)
 		}
-		last := c.batch.order[len(c.batch.order)-1]
+		answered := len(c.batch.order) > 0
+		for _, d := range c.batch.order {
+			replies, proto = append(replies, d.reply), cmp.Or(d.proto, proto)
+		}
 		c.collected += c.batch.bytes
 		c.batch.clear()
-		replies = append(replies, last.reply)
-		if last.proto != 0 {
-			proto = last.proto
-		}
-		if c.weighed > 0 && c.client.Memory.Closed() {
-			return // the replies took too much memory, and the connection is closed
+		if !answered || c.weighed > 0 && c.client.Memory.Closed() {
+			return // the client has lost its rights, or its replies took too much memory: it is closed
 		}
 	}
 	c.collected = 0
-	c.replyIn(command.Array(replies...), proto)
+	// SUBSCRIBE has a reply for each channel. As in Redis, the array has one element for each command,
+	// and the other replies follow it.
+	c.replyIn(command.Array(replies[:len(queued)]...), proto)
+	for _, reply := range replies[len(queued):] {
+		c.reply(reply)
+	}
 }

@@ -144,6 +144,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.Count(&o.MaxClients, 1, 1000000), "max-clients", "connections on the RESP port, and as many for the HTTP API")
 	f.Var(cli.Size(&o.ClientMemory, 64*mib, 1024*gib), "client-memory", "memory for the input and the unread replies of all clients; beyond it, the client that holds most is closed")
 	f.Var(cli.WaitTime(&o.LeaderWait), "leader-wait", "how long commands wait while the cluster has no leader, before they are refused; 0 refuses them at once, and forever never does")
+	f.BoolVar(&o.SingleRedis, "single-redis", false, "appear as one Redis server, for programs that behave differently with a cluster or a replica; clients of Redis Cluster and Sentinel then do not work")
 	f.Var(cli.Duration(&o.ScriptTime), "script-time", "how long one Lua script may run; other writes wait meanwhile")
 	f.Var(cli.Size(&o.ScriptBytes, 1*mib, 1*gib), "script-memory", "approximate memory that one Lua script may take")
 	f.Var(cli.Size(&o.Engine.SegmentBytes, 1*mib, 1*gib), "segment-bytes", "size of the store's files")

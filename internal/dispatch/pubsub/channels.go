@@ -31,13 +31,42 @@ type channels struct {
 type topic struct {
 	name    string
 	pattern *glob.Pattern
-	after   map[*Listener]uint64 // the last entry before each subscription
+	count   int64                // its subscriptions
+	after   map[*Listener]uint64 // the last entry before each subscription to this node
 }
 
 func (c *channels) init() {
 	for kind := range c.topics {
 		c.topics[kind] = map[string]*topic{}
 	}
+}
+
+// change adds to the count of a topic, and returns the topic. A topic exists while it is counted.
+// The caller must have checked the length of a pattern.
+func (c *channels) change(kind Kind, name string, more int64) *topic {
+	t := c.topics[kind][name]
+	if t == nil {
+		t = &topic{name: name}
+		c.topics[kind][name] = t
+		if kind == Pattern {
+			t.pattern, _ = glob.New([]byte(name))
+			c.patterns.add(string(glob.Prefix([]byte(name))), t)
+		}
+	}
+	if t.count += more; t.count == 0 {
+		delete(c.topics[kind], name)
+		if kind == Pattern {
+			c.patterns.remove(string(glob.Prefix([]byte(name))), t)
+		}
+	}
+	return t
+}
+
+func (c *channels) count(kind Kind, name string) int64 {
+	if t := c.topics[kind][name]; t != nil {
+		return t.count
+	}
+	return 0
 }
 
 // subscriptionBytes returns roughly the memory that a subscription takes.
@@ -123,13 +152,12 @@ func (l *Listener) subscribe(kind Kind, name string, fromLog bool) {
 		l.fromFeed++
 	}
 	t := c.topics[kind][name]
-	if t == nil {
-		t = &topic{name: name, after: map[*Listener]uint64{}}
-		c.topics[kind][name] = t
-		if kind == Pattern {
-			t.pattern, _ = glob.New([]byte(name)) // CheckSubscribe has checked the length
-			c.patterns.add(string(glob.Prefix([]byte(name))), t)
-		}
+	if !has {
+		t = c.change(kind, name, 1)
+		h.census.changedLocked(kind, name)
+	}
+	if t.after == nil {
+		t.after = map[*Listener]uint64{}
 	}
 	h.enlistLocked(l)
 	if t.after[l] = announcement - 1; fromLog {
@@ -156,13 +184,8 @@ func (l *Listener) Unsubscribe(kind Kind, name string) {
 	if fromLog {
 		l.fromFeed--
 	}
-	t := c.topics[kind][name]
-	if delete(t.after, l); len(t.after) == 0 {
-		delete(c.topics[kind], name)
-		if kind == Pattern {
-			c.patterns.remove(string(glob.Prefix([]byte(name))), t)
-		}
-	}
+	delete(c.change(kind, name, -1).after, l)
+	h.census.changedLocked(kind, name)
 	h.subscribed.Add(-1)
 	h.enlistLocked(l)
 }
@@ -233,10 +256,11 @@ func (h *Hub) Announce(channel, message string) {
 	h.sendLocked(announcement, Channel, []byte(channel), []byte(message))
 }
 
-// Any reports whether the node has a subscription. It is fast.
+// Any reports whether any node has a subscription. It is fast.
 func (h *Hub) Any() bool { return h.subscribed.Load() > 0 }
 
-// Answer returns the reply to PUBSUB, or to a PUBLISH or SPUBLISH that has succeeded.
+// Answer returns the reply to PUBSUB, or to a PUBLISH or SPUBLISH that has succeeded. It counts the
+// subscribers of all nodes.
 func (h *Hub) Answer(call command.Call) command.Reply {
 	args, kind := call.Args, Channel
 	if name := call.Spec.Name; name == "spublish" || name == "pubsub|shardchannels" || name == "pubsub|shardnumsub" {
@@ -246,7 +270,7 @@ func (h *Hub) Answer(call command.Call) command.Reply {
 	case "publish", "spublish":
 		return command.Int(h.receivers(kind, args[1]))
 	case "pubsub|numpat":
-		return command.Int(int64(h.Stats().Patterns))
+		return command.Int(int64(len(h.names(Pattern))))
 	case "pubsub|numsub", "pubsub|shardnumsub":
 		return h.countEach(kind, args[2:])
 	}
@@ -261,12 +285,8 @@ func (h *Hub) Answer(call command.Call) command.Reply {
 	if !ok {
 		return command.Err(fmt.Sprintf("ERR the pattern is too long, the limit is %d bytes", glob.MaxBytes))
 	}
-	h.mu.Lock()
-	names := slices.Collect(maps.Keys(h.channels.topics[kind]))
-	h.mu.Unlock()
-	slices.Sort(names)
 	var found command.Strings
-	for _, name := range names {
+	for _, name := range h.names(kind) {
 		if pattern.Match([]byte(name)) {
 			found.Add([]byte(name))
 		}
@@ -274,11 +294,22 @@ func (h *Hub) Answer(call command.Call) command.Reply {
 	return found.Reply()
 }
 
+// names returns the topics of one kind that have subscribers, in order.
+func (h *Hub) names(kind Kind) []string {
+	h.mu.Lock()
+	names := slices.AppendSeq(slices.Collect(maps.Keys(h.channels.topics[kind])), maps.Keys(h.census.elsewhere.topics[kind]))
+	h.mu.Unlock()
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // receivers counts how often a message on the channel is delivered.
 func (h *Hub) receivers(kind Kind, channel []byte) (n int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.channels.each(kind, channel, func(t *topic) { n += int64(len(t.after)) })
+	add := func(t *topic) { n += t.count }
+	h.channels.each(kind, channel, add)
+	h.census.elsewhere.each(kind, channel, add)
 	return n
 }
 
@@ -287,11 +318,8 @@ func (h *Hub) countEach(kind Kind, names [][]byte) command.Reply {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, name := range names {
-		n := 0
-		if t := h.channels.topics[kind][string(name)]; t != nil {
-			n = len(t.after)
-		}
-		counts = append(counts, command.Bulk(name), command.Int(int64(n)))
+		n := h.channels.count(kind, string(name)) + h.census.elsewhere.count(kind, string(name))
+		counts = append(counts, command.Bulk(name), command.Int(n))
 	}
 	return command.Array(counts...)
 }

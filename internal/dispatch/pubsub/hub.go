@@ -23,7 +23,8 @@
 // reads an entry once, and looks its channels and keys up, so idle listeners cost nothing.
 //
 // The hub has one goroutine while anybody listens, and none otherwise. Files: hub.go follows the
-// feed, listener.go has the queues, channels.go the subscriptions, tracking.go the tracked keys.
+// feed, listener.go has the queues, channels.go the subscriptions, arriving.go those that are about
+// to begin, census.go those of other nodes, and tracking.go the tracked keys.
 package pubsub
 
 import (
@@ -66,7 +67,8 @@ type Config struct {
 type Hub struct {
 	cfg        Config
 	goroutines sync.WaitGroup
-	subscribed atomic.Int64 // the number of subscriptions
+	subscribed atomic.Int64 // the number of subscriptions, of all nodes
+	arriving   atomic.Int64 // the length of arrivals
 
 	mu        sync.Mutex             // guards what follows; it comes before the lock of any listener
 	followers map[*Listener]struct{} // the listeners that need the feed
@@ -75,13 +77,17 @@ type Hub struct {
 	advanced  chan struct{}          // closed when at grows; nil if nobody waits for that
 	toWake    []*Listener
 	channels  channels
+	arrivals  map[*arrival]struct{}
+	census    census
 	table     table
 	stats     Stats // the counters only
 }
 
 // New returns a hub without listeners.
 func New(cfg Config) *Hub {
-	h := &Hub{cfg: cfg, followers: map[*Listener]struct{}{}}
+	h := &Hub{cfg: cfg, followers: map[*Listener]struct{}{}, arrivals: map[*arrival]struct{}{}}
+	h.census.askers = map[string]*asker{}
+	h.census.elsewhere.init()
 	h.channels.init()
 	h.table.init()
 	return h

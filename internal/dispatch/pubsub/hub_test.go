@@ -106,6 +106,8 @@ func (c *conn) got() (texts []string) {
 		switch m.Kind {
 		case InvalidAll:
 			texts = append(texts, "all")
+		case InvalidPrefix:
+			texts = append(texts, string(m.Payload))
 		case RedirectBroken:
 			texts = append(texts, "broken")
 		default:

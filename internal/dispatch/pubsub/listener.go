@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -27,7 +28,7 @@ const (
 	Pattern
 	Shard
 	Invalid        // the key in Payload has changed
-	InvalidPrefix  // the same for a prefix; those that follow each other may be sent as one
+	InvalidPrefix  // the same for a prefix; those that follow each other with one Pattern may be sent as one
 	InvalidAll     // any key may have changed
 	RedirectBroken // the client that should get this client's invalidations has left
 )
@@ -35,7 +36,7 @@ const (
 // Message is something that a client gets without asking. Nobody may modify its bytes.
 type Message struct {
 	Kind             Kind
-	Pattern          string
+	Pattern          string // or the prefix
 	Channel, Payload []byte
 }
 
@@ -81,6 +82,22 @@ func (l *Listener) Take() (messages []Message, bytes int64) {
 	messages, bytes = l.queue, l.backlog
 	l.queue, l.backlog = nil, 0
 	return messages, bytes
+}
+
+// Discard drops the waiting messages of some subscriptions that have ended.
+func (l *Listener) Discard(kind Kind, names map[string]bool) {
+	var bytes int64
+	l.mu.Lock()
+	l.queue = slices.DeleteFunc(l.queue, func(m Message) bool {
+		if m.Kind != kind || kind == Pattern && !names[m.Pattern] || kind != Pattern && !names[string(m.Channel)] {
+			return false
+		}
+		bytes += m.bytes()
+		return true
+	})
+	l.backlog -= bytes
+	l.mu.Unlock()
+	l.owner.Hold(-bytes)
 }
 
 // Reset ends all subscriptions and the tracking, and drops the waiting messages.

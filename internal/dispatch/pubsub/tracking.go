@@ -54,8 +54,9 @@ type table struct {
 
 // broadcast is one prefix of one listener.
 type broadcast struct {
-	to    *Listener
-	after uint64
+	to     *Listener
+	prefix string
+	after  uint64
 }
 
 func (t *table) init() { t.readers, t.maxKeys = map[string][]*Listener{}, DefaultTrackedKeys }
@@ -104,7 +105,7 @@ func (l *Listener) StartTracking(options Tracking) {
 	for _, prefix := range options.Prefixes {
 		if _, has := l.tracking.after[prefix]; !has {
 			l.tracking.after[prefix] = h.position()
-			h.table.prefixes.add(prefix, broadcast{l, l.tracking.after[prefix]})
+			h.table.prefixes.add(prefix, broadcast{l, prefix, l.tracking.after[prefix]})
 			l.owner.Hold(trackedBytes(prefix))
 		}
 	}
@@ -120,7 +121,7 @@ func (l *Listener) StopTracking() {
 	defer h.mu.Unlock()
 	l.forgetAllLocked()
 	for prefix, after := range l.tracking.after {
-		h.table.prefixes.remove(prefix, broadcast{l, after})
+		h.table.prefixes.remove(prefix, broadcast{l, prefix, after})
 		l.owner.Hold(-trackedBytes(prefix))
 	}
 	l.tracking = nil
@@ -151,7 +152,7 @@ func (l *Listener) Confirm(key []byte) {
 	l.hub.mu.Lock()
 	defer l.hub.unlock()
 	if _, has := l.tracking.keys[string(key)]; !has {
-		l.tellLocked(Invalid, bytes.Clone(key))
+		l.tellLocked(Message{Kind: Invalid, Payload: bytes.Clone(key)})
 	}
 }
 
@@ -167,7 +168,7 @@ func (l *Listener) InvalidateAll() {
 	l.hub.mu.Lock()
 	defer l.hub.unlock()
 	l.forgetAllLocked()
-	l.tellLocked(InvalidAll, nil)
+	l.tellLocked(Message{Kind: InvalidAll})
 }
 
 // shrinkLocked invalidates random keys until the table is within its limits.
@@ -196,7 +197,7 @@ func (h *Hub) expelLocked(key []byte, chosen func(*tracking) bool) {
 			return false
 		}
 		l.forgetLocked(name)
-		l.tellLocked(Invalid, key)
+		l.tellLocked(Message{Kind: Invalid, Payload: key})
 		return true
 	}))
 }
@@ -228,9 +229,9 @@ func (l *Listener) forgetAllLocked() {
 }
 
 // tellLocked queues an invalidation for the client that gets them.
-func (l *Listener) tellLocked(kind Kind, key []byte) {
+func (l *Listener) tellLocked(m Message) {
 	to := cmp.Or(l.tracking.Redirect, l)
-	if to.pushLocked(Message{Kind: kind, Payload: key}); to.gone {
+	if to.pushLocked(m); to.gone {
 		l.pushLocked(Message{Kind: RedirectBroken})
 	}
 }
@@ -239,7 +240,7 @@ func (h *Hub) invalidateAllLocked() {
 	for l := range h.followers {
 		if l.tracking != nil {
 			l.forgetAllLocked()
-			l.tellLocked(InvalidAll, nil)
+			l.tellLocked(Message{Kind: InvalidAll})
 		}
 	}
 }
@@ -273,7 +274,7 @@ func (h *Hub) invalidateLocked(e *feed.Entry, notes []note.Note) {
 				if shared == nil {
 					shared = bytes.Clone(key)
 				}
-				b.to.tellLocked(InvalidPrefix, shared)
+				b.to.tellLocked(Message{Kind: InvalidPrefix, Pattern: b.prefix, Payload: shared})
 			}
 		})
 	}

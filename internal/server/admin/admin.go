@@ -13,7 +13,6 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin/backups"
 	"github.com/raftcask/raftcask/internal/server/admin/info"
@@ -51,7 +50,7 @@ func (s *Commands) Server(ctx context.Context, call command.Call) command.Reply 
 	case "sentinel":
 		return s.Topology.Sentinel(ctx, call)
 	case "info":
-		return describe.Info(call.Args, s.Info.Sections(ctx))
+		return s.Info.Info(ctx, call.Args)
 	case "role":
 		return s.Info.Role()
 	case "config":

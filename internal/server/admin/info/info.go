@@ -38,25 +38,50 @@ type Reporter struct {
 	DataDir       string
 	MaxValueBytes int
 	Started       time.Time
+	FirstIndex    uint64 // what the node had applied at its start
+	// SingleRedis makes the node report itself as a master without replicas and cluster support.
+	SingleRedis bool
+	// AwaitedKeys counts the keys for which clients wait.
+	AwaitedKeys func() int
 	// Scripts counts the scripts that SCRIPT LOAD has stored.
 	Scripts func() int
 
 	inert sync.Map // what CONFIG SET has given the inert settings: int64 by name
 }
 
+// freshenTime is how long INFO waits for the entries that this node lacks.
+const freshenTime = 100 * time.Millisecond
+
+// Info answers INFO. It counts keys and scripts after the writes that came before it, unless the
+// leader is slow to answer. Clients that look for the leader ask for neither, and do not wait.
+func (s *Reporter) Info(ctx context.Context, args [][]byte) command.Reply {
+	counts := describe.Info(args, []describe.Section{{Title: "Memory"}, {Title: "Keyspace"}}).Text() != ""
+	if _, _, _, led := s.Node.Group().Leader(); counts && led && !s.Node.Group().IsLeader() {
+		limited, cancel := context.WithTimeout(ctx, freshenTime)
+		_ = s.Node.Freshen(limited)
+		cancel()
+	}
+	return describe.Info(args, s.Sections(ctx))
+}
+
 // Sections returns Redis's sections, as far as they mean something here, and one about Raft.
 func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 	node := s.Node
 	status := node.Status(ctx)
-	stats := node.Group().Store().Stats()
+	stats, census := node.Group().Store().Stats(), node.Group().Store().Census()
+	clusterEnabled := "1" // redis-py's cluster client requires it
+	if s.SingleRedis {
+		clusterEnabled = "0"
+	}
 	sections := []describe.Section{
 		s.serverSection(),
 		section("Clients",
-			"connected_clients", strconv.Itoa(s.Port.Clients()), "maxclients", strconv.Itoa(s.Port.Stats().MaxClients), "blocked_clients", strconv.Itoa(s.Port.Stats().Blocked)),
-		s.memorySection(stats.KeydirBytes, stats.OrderBytes),
+			"connected_clients", strconv.Itoa(s.Port.Clients()), "maxclients", strconv.Itoa(s.Port.Stats().MaxClients), "blocked_clients", strconv.Itoa(s.Port.Stats().Blocked),
+			"total_blocking_keys", strconv.Itoa(s.AwaitedKeys())),
+		s.memorySection(stats.KeydirBytes, stats.OrderBytes, census.Trash),
 		section("Persistence",
 			"loading", "0", "async_loading", "0", "aof_enabled", "1", "aof_last_write_status", "ok",
-			"rdb_changes_since_last_save", "0", // every change is on disk
+			"rdb_changes_since_last_save", fmt.Sprint(max(status.Applied, s.FirstIndex)-s.FirstIndex), // no RDB file is ever saved
 			"rdb_bgsave_in_progress", "0", "rdb_last_bgsave_status", "ok",
 			"aof_current_size", fmt.Sprint(stats.DiskBytes), "segments", fmt.Sprint(stats.Segments), "disk_bytes", fmt.Sprint(stats.DiskBytes),
 			"live_bytes", fmt.Sprint(stats.LiveBytes), "dead_bytes", fmt.Sprint(stats.DeadBytes), "log_bytes", fmt.Sprint(stats.LogBytes),
@@ -64,12 +89,12 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		s.statsSection(node.Group()),
 		s.replicationSection(status),
 		cpuSection(),
-		section("Cluster", "cluster_enabled", "1"), // redis-py's cluster client requires it
+		section("Cluster", "cluster_enabled", clusterEnabled),
 		s.raftSection(status),
 		changesSection(node.Group().Feed().Stats()),
 	}
 	sections = append(withListeners(sections, s.Hub.Stats()), s.Port.Sections()...)
-	return append(sections, keyspaceSection(node.Group().Store().Census()))
+	return append(sections, keyspaceSection(census))
 }
 
 // keyspaceSection has a line for each database that has keys.
@@ -108,7 +133,7 @@ func (s *Reporter) serverSection() describe.Section {
 		"uptime_in_seconds", strconv.Itoa(int(up.Seconds())), "uptime_in_days", strconv.Itoa(int(up.Hours()/24)))
 }
 
-func (s *Reporter) memorySection(keydirBytes, orderBytes int64) describe.Section {
+func (s *Reporter) memorySection(keydirBytes, orderBytes int64, trash int) describe.Section {
 	heap := machine.HeapBytes()
 	used := heap + keydirBytes + orderBytes
 	resident, peak := machine.ResidentBytes()
@@ -116,12 +141,14 @@ func (s *Reporter) memorySection(keydirBytes, orderBytes int64) describe.Section
 		"used_memory", strconv.FormatInt(used, 10), "used_memory_human", human(used),
 		"used_memory_rss", strconv.FormatInt(resident, 10), "used_memory_rss_human", human(resident),
 		"used_memory_peak", strconv.FormatInt(max(peak, used), 10), "used_memory_peak_human", human(max(peak, used)),
+		"used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(used)/float64(max(peak, used, 1))),
 		"number_of_cached_scripts", strconv.Itoa(s.Scripts()),
 		"mem_fragmentation_ratio", strconv.FormatFloat(float64(resident)/float64(max(used, 1)), 'f', 2, 64),
 		"used_memory_heap", strconv.FormatInt(heap, 10), "used_memory_keydir", strconv.FormatInt(keydirBytes, 10),
 		"used_memory_order", strconv.FormatInt(orderBytes, 10),
 		"mem_clients_normal", strconv.FormatInt(s.Port.Stats().Memory, 10),
-		"maxmemory", "0", "maxmemory_human", human(0), "maxmemory_policy", "noeviction", "mem_allocator", "go")
+		"maxmemory", "0", "maxmemory_human", human(0), "maxmemory_policy", "noeviction", "mem_allocator", "go",
+		"lazyfree_pending_objects", strconv.Itoa(trash))
 }
 
 // human writes a number of bytes as Redis does: 200B, 1.50K, 11.70M.
@@ -158,7 +185,7 @@ func (s *Reporter) statsSection(g *cluster.Group) describe.Section {
 
 func (s *Reporter) replicationSection(status cluster.Status) describe.Section {
 	offset := fmt.Sprint(status.Applied)
-	if s.Node.Group().IsLeader() {
+	if s.SingleRedis || s.Node.Group().IsLeader() {
 		replicas := s.replicas()
 		lines := []string{"role", "master", "connected_slaves", strconv.Itoa(len(replicas))}
 		for i, r := range replicas {
@@ -199,6 +226,9 @@ func (s *Reporter) leader() (id, addr string) {
 
 // replicas returns the other nodes that answered when this node last asked.
 func (s *Reporter) replicas() []describe.Replica {
+	if s.SingleRedis {
+		return nil
+	}
 	var list []describe.Replica
 	for _, n := range s.View.Latest().Nodes {
 		if n.ID == s.Name || n.Role == cluster.RoleUnreachable || n.RespAddr == "" {
@@ -214,7 +244,7 @@ func (s *Reporter) replicas() []describe.Replica {
 func (s *Reporter) Role() command.Reply {
 	group := s.Node.Group()
 	offset := int64(group.AppliedIndex())
-	if group.IsLeader() {
+	if s.SingleRedis || group.IsLeader() {
 		return describe.RoleMaster(offset, s.replicas())
 	}
 	id, addr := s.leader()

@@ -1,0 +1,35 @@
+package server
+
+// This file connects the hubs of the nodes, so that each counts the subscribers of all.
+
+import (
+	"context"
+
+	"github.com/raftcask/raftcask/transport"
+)
+
+// subscribersLevel is the feature level from which every member answers transport.KindSubscribers.
+const subscribersLevel = 2
+
+// countSubscribers keeps the counts of the other nodes' subscribers until ctx ends.
+func (s *Server) countSubscribers(ctx context.Context) {
+	node := s.node.Load()
+	others := func() (addrs []string) {
+		if node.Group().Level() < subscribersLevel || node.Removed() {
+			return nil
+		}
+		for _, place := range node.Places() {
+			if place.RaftID != s.nodeID {
+				addrs = append(addrs, place.RaftID+"@"+place.PeerAddr)
+			}
+		}
+		return addrs
+	}
+	s.dispatcher.Hub().CountOthers(ctx, others, func(ctx context.Context, addr string, question []byte) ([]byte, error) {
+		return s.peer.Call(ctx, addr, transport.KindSubscribers, groupID, question)
+	})
+}
+
+func (s *Server) tellSubscribers(ctx context.Context, from transport.Hello, question []byte) ([]byte, error) {
+	return s.dispatcher.Hub().TellCounts(ctx, from.NodeID, question)
+}
