@@ -8,9 +8,11 @@ const (
 	boltdb     = "go.etcd.io/bbolt"
 	btree      = "github.com/google/btree"
 	cobra      = "github.com/spf13/cobra"
+	etcdAPI    = "go.etcd.io/etcd/api/v3"
 	flock      = "github.com/gofrs/flock"
 	goMetrics  = "github.com/hashicorp/go-metrics"
 	goRedis    = "github.com/redis/go-redis/v9"
+	grpc       = "google.golang.org/grpc"
 	hclog      = "github.com/hashicorp/go-hclog"
 	kcompress  = "github.com/klauspost/compress"
 	liner      = "github.com/peterh/liner"
@@ -19,6 +21,7 @@ const (
 	porcupine  = "github.com/anishathalye/porcupine"
 	prometheus = "github.com/prometheus/client_golang"
 	promModel  = "github.com/prometheus/client_model"
+	protobuf   = "google.golang.org/protobuf"
 	raft       = "github.com/hashicorp/raft"
 	raftBoltdb = "github.com/hashicorp/raft-boltdb/v2"
 	gopherLua  = "github.com/yuin/gopher-lua"
@@ -72,6 +75,12 @@ var rules = []rule{
 		packages: "internal/web",
 		own:      []string{"command", "command/acl", "internal/dispatch", "internal/sys/fdlimit"},
 		reason:   "the router leads HTTP requests to the dispatcher, and knows nothing behind it",
+	},
+	{
+		packages: "internal/etcd",
+		own:      []string{"command", "command/acl", "internal/data/...", "internal/dispatch", "internal/sys/..."},
+		others:   []string{etcdAPI, grpc, protobuf, prometheus},
+		reason:   "the port for etcd's API runs commands through the dispatcher, and knows nothing behind it",
 	},
 	{
 		packages: "internal/data/note",

@@ -103,7 +103,9 @@ func (r *Request) code(c *coder) {
 		c.requests(&r.Then)
 	default:
 		c.ints(&r.Revision, &r.Lease, &r.TTL, &r.Left, &r.Import)
-		c.flags(&r.WithKeys, &r.AnyOwner)
+		if c.flags(&r.WithKeys, &r.AnyOwner); r.Verb == Renew {
+			c.requests(&r.Then)
+		}
 	}
 }
 

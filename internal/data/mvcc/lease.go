@@ -70,24 +70,28 @@ func (s *store) runLease(r *Request, user string) Result {
 		return Result{TTL: s.grant(r, user).ttl}
 	case Leases:
 		return Result{Leases: s.listLeases(usable)}
+	case Renew: // a lease that the user may not renew counts as missing, so it does not fail the others
+		results := make([]Result, len(r.Then))
+		for i := range r.Then {
+			if l := s.findLease(r.Then[i].Lease); l != nil && (usable(l) || len(l.owner) == 0) {
+				s.renew(l)
+				results[i].TTL = l.ttl
+			}
+		}
+		return Result{Results: results}
 	default:
 	}
 	l := s.findLease(r.Lease)
 	switch {
 	case l == nil && r.Verb == Revoke:
 		must(ErrNoLease)
-	case l == nil && r.Verb == TimeToLive:
-		return Result{TTL: -1}
 	case l == nil:
-		return Result{}
-	case !usable(l) && (r.Verb == Revoke || r.WithKeys || r.Verb == Renew && len(l.owner) > 0):
+		return Result{TTL: -1}
+	case !usable(l) && (r.Verb == Revoke || r.WithKeys):
 		must(ErrDenied)
 	case r.Verb == Revoke:
 		s.revoke(l)
 		return Result{}
-	case r.Verb == Renew:
-		s.renew(l)
-		return Result{TTL: l.ttl}
 	}
 	result := Result{GrantedTTL: l.ttl, TTL: min(max(l.deadline-s.records.Now(), 0)/1000, l.ttl)}
 	if r.WithKeys {

@@ -21,7 +21,7 @@ const (
 	Sweep   // deletes some of what Compact has made unreachable; More says whether any is left
 
 	Grant      // Lease, TTL, Left
-	Renew      // Lease, AnyOwner
+	Renew      // AnyOwner, and the Lease of each request in Then; Results has their TTL
 	Revoke     // Lease, AnyOwner
 	TimeToLive // Lease, AnyOwner, WithKeys
 	Leases     // AnyOwner

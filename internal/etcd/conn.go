@@ -1,0 +1,223 @@
+package etcd
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+)
+
+// conn is the connection of a client. Its calls run at the same time, each with a session.
+type conn struct {
+	net.Conn // socket, with TLS if the port has it; set by open
+
+	server   *Server
+	socket   net.Conn
+	accepted time.Time
+	// owner runs no command. It has the memory of the connection, which is closed if it takes most.
+	owner    *dispatch.Client
+	loggedIn atomic.Bool
+
+	// open sets these.
+	first     []byte // was read to tell the protocols apart
+	local     bool
+	certified bool
+	name      string // the common name of the client's certificate
+
+	unread atomic.Int64 // about how much of incomplete messages has arrived
+
+	mu     sync.Mutex
+	idle   []*session // guarded by mu
+	closed bool       // guarded by mu
+}
+
+// withProtocols adds ALPN. A client that offers both protocols wants the gateway, because clients of
+// gRPC offer only HTTP/2.
+func withProtocols(c *tls.Config) *tls.Config {
+	if c == nil {
+		return nil
+	}
+	c = c.Clone()
+	c.NextProtos = []string{"http/1.1", "h2"}
+	if latest := c.GetConfigForClient; latest != nil {
+		c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			current, err := latest(hello)
+			return withProtocols(current), err
+		}
+	}
+	return c
+}
+
+// admit returns nil, and closes the socket, if there is no room for it. The oldest connection that
+// has never logged in makes room.
+func (s *Server) admit(socket net.Conn) *conn {
+	c := &conn{server: s, socket: socket, accepted: time.Now()}
+	c.owner = s.cfg.Dispatcher.NewClient(s.ctx, dispatch.Origin{Addr: socket.RemoteAddr(), Port: port, Disconnect: c.disconnect})
+	s.mu.Lock()
+	var surplus *conn
+	if len(s.conns) >= s.cfg.MaxConns || fdlimit.Left(socket) < fdlimit.Reserve() {
+		surplus = c
+		for other := range s.conns {
+			if !other.loggedIn.Load() && other.accepted.Before(surplus.accepted) {
+				surplus = other
+			}
+		}
+	}
+	s.conns[c] = struct{}{}
+	s.mu.Unlock()
+	s.metrics.conns.Inc()
+	if surplus != nil {
+		s.log.Warn("a client of etcd's API is closed: the port has too many (--max-clients, or the limit of open files)", "client", surplus.socket.RemoteAddr())
+		_ = surplus.Close() // it has no calls
+	}
+	if surplus == c {
+		return nil
+	}
+	return c
+}
+
+const (
+	// port names this front end in the audit log.
+	port = "etcd"
+	// openTime is how long a client may take for TLS and its first bytes.
+	openTime = 10 * time.Second
+	// http2Start begins the preface of HTTP/2.
+	http2Start = "PRI "
+)
+
+// open passes the connection to the server of its protocol.
+func (c *conn) open() {
+	s := c.server
+	c.Conn, c.local = c.socket, s.cfg.Local(c.socket.RemoteAddr().String(), c.socket.LocalAddr().String())
+	_ = c.socket.SetDeadline(time.Now().Add(openTime)) // fails only if the socket is closed
+	if s.cfg.TLS != nil {
+		secure := tls.Server(c.socket, s.cfg.TLS)
+		if err := secure.HandshakeContext(s.ctx); err != nil {
+			s.log.Debug("TLS with a client of etcd's API has failed", "client", c.socket.RemoteAddr(), "error", err)
+			_ = c.Close()
+			return
+		}
+		if chains := secure.ConnectionState().VerifiedChains; len(chains) > 0 {
+			c.certified, c.name = true, chains[0][0].Subject.CommonName
+		}
+		c.Conn = secure
+	}
+	c.first = make([]byte, len(http2Start))
+	_, err := io.ReadFull(c.Conn, c.first)
+	to := s.toHTTP
+	if string(c.first) == http2Start {
+		to = s.toGRPC
+	}
+	if err != nil || c.socket.SetDeadline(time.Time{}) != nil || !to.give(c) {
+		_ = c.Close()
+	}
+}
+
+// The libraries collect a message before a call sees it, so Read counts its bytes. Short reads are
+// left out, because no message accounts for pings. A message that arrives gives back its size, and
+// framingBytes for its headers.
+const (
+	shortRead    = 1 << 10
+	framingBytes = 512
+)
+
+func (c *conn) Read(b []byte) (n int, err error) {
+	if len(c.first) > 0 {
+		n = copy(b, c.first)
+		c.first = c.first[n:]
+		return n, nil
+	}
+	if n, err = c.Conn.Read(b); n >= shortRead {
+		c.unread.Add(int64(n))
+		c.owner.Memory.Take(int64(n))
+	}
+	return n, err
+}
+
+// received notes that a message of at most n bytes has arrived, or never will.
+func (c *conn) received(n int) {
+	for {
+		unread := c.unread.Load()
+		less := min(unread, int64(n+framingBytes))
+		if less == 0 {
+			return
+		}
+		if c.unread.CompareAndSwap(unread, unread-less) {
+			c.owner.Memory.Take(-less)
+			return
+		}
+	}
+}
+
+// remoteAddr lets a call find its connection.
+type remoteAddr struct {
+	net.Addr
+	conn *conn
+}
+
+func (c *conn) RemoteAddr() net.Addr { return remoteAddr{c.socket.RemoteAddr(), c} }
+
+// disconnect does not block. The server of the protocol notices it, and calls Close.
+func (c *conn) disconnect() { _ = c.socket.Close() }
+
+func (c *conn) Close() error {
+	c.mu.Lock()
+	idle, again := c.idle, c.closed
+	c.idle, c.closed = nil, true
+	c.mu.Unlock()
+	if again {
+		return nil
+	}
+	c.disconnect()
+	for _, s := range idle {
+		s.client.Close()
+	}
+	c.owner.Close()
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	delete(c.server.conns, c)
+	c.server.metrics.conns.Dec()
+	return nil
+}
+
+// handover is the listener of one protocol's server.
+type handover struct {
+	addr   net.Addr
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func newHandover(addr net.Addr) *handover {
+	return &handover{addr: addr, conns: make(chan net.Conn), closed: make(chan struct{})}
+}
+
+func (h *handover) give(c net.Conn) bool {
+	select {
+	case h.conns <- c:
+		return true
+	case <-h.closed:
+		return false
+	}
+}
+
+func (h *handover) Accept() (net.Conn, error) {
+	select {
+	case c := <-h.conns:
+		return c, nil
+	case <-h.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (h *handover) Close() error {
+	h.once.Do(func() { close(h.closed) })
+	return nil
+}
+
+func (h *handover) Addr() net.Addr { return h.addr }

@@ -1,0 +1,234 @@
+// Package etcd is the port for etcd's API: gRPC, and the same calls as JSON over HTTP/1.
+//
+//	port, err := etcd.Listen(cfg)
+//	go port.Serve()
+//	defer port.Close()
+//
+// It is a front end like the others. A call becomes the command ETCD, which the dispatcher judges
+// and runs; package mvcc has the keys. Only events come another way, as those of CHANGES do: one
+// goroutine reads them from this node's data for all watches, and each stream has the dispatcher
+// judge its watches again before it sends any.
+//
+// # Users
+//
+// A call acts for the user of its token, or else for the user that the common name of its
+// certificate names, or else for "default" if that user has no password. A token holds the name and
+// the password. So it is valid on every node, until the password changes.
+//
+// # Errors
+//
+// Clients compare the codes and texts of errors, so those are etcd's. An unknown outcome is etcd's
+// "request timed out". "No leader" means that nothing was applied.
+//
+// Files: conn.go accepts connections and counts their memory, grpc.go and gateway.go are the two
+// protocols, methods.go lists the calls, call.go logs in and runs commands, kv.go and convert.go
+// have the calls on keys, lease.go and cluster.go the others, watch.go a stream of watches, and
+// tail.go the newest events.
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/sys/logging"
+)
+
+// Version is that of the etcd whose API the port offers. Clients choose features by it.
+const Version = "3.7.0"
+
+// The defaults of Config. The two limits are those of etcd.
+const (
+	DefaultProgressInterval = 5 * time.Second
+	DefaultMaxRequestBytes  = 1536 << 10
+	DefaultMaxTxnOps        = 128
+)
+
+// Config says how to serve. The fields after MaxTxnOps are required.
+type Config struct {
+	// TLS is nil for a port without it.
+	TLS *tls.Config
+	// ProgressInterval is how often a quiet watch that has asked for it learns the revision.
+	ProgressInterval time.Duration
+	// MaxRequestBytes and MaxTxnOps limit a request.
+	MaxRequestBytes, MaxTxnOps int
+
+	Addr       string
+	MaxConns   int
+	Dispatcher *dispatch.Dispatcher
+	History    History
+	Cluster    Cluster
+	// Local reports whether a client at the address remote, which has connected to the address own,
+	// runs on this machine.
+	Local  func(remote, own string) bool
+	Logger *slog.Logger
+}
+
+// History reads this node's data, for whichever user.
+type History interface {
+	State() (state mvcc.State, used bool)
+	Events(from int64) (mvcc.Events, error)
+	Previous(*mvcc.Event) (mvcc.KeyValue, error)
+}
+
+// Server is an open port.
+type Server struct {
+	cfg      Config
+	log      *slog.Logger
+	listener net.Listener
+	grpc     *grpc.Server
+	http     *http.Server
+	tail     *tail
+	metrics  metrics
+
+	toGRPC, toHTTP *handover
+
+	ctx     context.Context // ends when Close cancels the calls that still run
+	cancel  context.CancelFunc
+	closing chan struct{}  // closed when Close begins
+	workers sync.WaitGroup // all goroutines, and the calls of the gateway
+
+	mu     sync.Mutex
+	conns  map[*conn]struct{} // guarded by mu
+	closed bool               // guarded by mu
+}
+
+// Listen opens the port. Connections wait until Serve is called.
+func Listen(cfg Config) (*Server, error) {
+	cfg.ProgressInterval = cmp.Or(cfg.ProgressInterval, DefaultProgressInterval)
+	cfg.MaxRequestBytes, cfg.MaxTxnOps = cmp.Or(cfg.MaxRequestBytes, DefaultMaxRequestBytes), cmp.Or(cfg.MaxTxnOps, DefaultMaxTxnOps)
+	cfg.TLS = withProtocols(cfg.TLS)
+	listener, err := net.Listen("tcp", cfg.Addr)
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{
+		cfg: cfg, log: logging.Limit(cfg.Logger), listener: listener, metrics: newMetrics(),
+		toGRPC: newHandover(listener.Addr()), toHTTP: newHandover(listener.Addr()),
+		closing: make(chan struct{}), conns: map[*conn]struct{}{},
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.grpc, s.http, s.tail = s.newGRPC(), s.newGateway(), newTail(cfg.History, s.log)
+	return s, nil
+}
+
+// Addr returns the address on which the port listens.
+func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+
+// Serve accepts connections. It returns nil after Close.
+func (s *Server) Serve() error {
+	started := s.start(func() { _ = s.grpc.Serve(s.toGRPC) }) && // both end when their listener is closed
+		s.start(func() { _ = s.http.Serve(s.toHTTP) }) &&
+		s.start(func() { s.tail.follow(s.ctx, s.cfg.Dispatcher.Feed()) })
+	for started {
+		socket, err := s.listener.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			break
+		}
+		if err != nil { // such as too many open files
+			s.log.Warn("the port for etcd's API cannot accept a connection", "error", err)
+			time.Sleep(acceptPause)
+			continue
+		}
+		if c := s.admit(socket); c != nil && !s.start(c.open) {
+			_ = c.Close() // nothing was sent
+		}
+	}
+	return nil
+}
+
+const (
+	acceptPause = 50 * time.Millisecond
+	// closeTime is how long the calls that have arrived get to finish when the node stops.
+	closeTime = 3 * time.Second
+)
+
+// start runs fn in a goroutine for which Close waits. It returns false if the port is closed.
+func (s *Server) start(fn func()) bool {
+	if !s.enter() {
+		return false
+	}
+	go func() {
+		defer s.workers.Done()
+		fn()
+	}()
+	return true
+}
+
+// enter adds the caller to workers, unless the port is closed.
+func (s *Server) enter() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed {
+		s.workers.Add(1)
+	}
+	return !s.closed
+}
+
+// Close ends the streams, lets the other calls finish, and closes all connections.
+func (s *Server) Close() error {
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	close(s.closing)
+	err := s.listener.Close()
+	_, _ = s.toGRPC.Close(), s.toHTTP.Close() // they never fail
+
+	patience, cancel := context.WithTimeout(context.Background(), closeTime)
+	defer cancel()
+	stop := context.AfterFunc(patience, s.disconnectAll)
+	defer stop()
+	var both sync.WaitGroup
+	both.Go(s.grpc.GracefulStop)
+	_ = s.http.Shutdown(patience) // disconnectAll ends what is left
+	both.Wait()
+	s.disconnectAll()
+	s.cancel()
+	s.workers.Wait()
+	return err
+}
+
+func (s *Server) disconnectAll() {
+	s.mu.Lock()
+	all := make([]*conn, 0, len(s.conns))
+	for c := range s.conns {
+		all = append(all, c)
+	}
+	s.mu.Unlock()
+	for _, c := range all {
+		_ = c.Close() // the client learns nothing more
+	}
+}
+
+type metrics struct {
+	calls          *prometheus.CounterVec
+	conns, watches prometheus.Gauge
+	events         prometheus.Counter
+}
+
+func newMetrics() metrics {
+	return metrics{
+		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "raftcask_etcd_calls_total", Help: "Calls of etcd's API that have ended, by method and gRPC code.",
+		}, []string{"method", "code"}),
+		conns:   prometheus.NewGauge(prometheus.GaugeOpts{Name: "raftcask_etcd_connections", Help: "Connections to the port for etcd's API."}),
+		watches: prometheus.NewGauge(prometheus.GaugeOpts{Name: "raftcask_etcd_watches", Help: "Watches of etcd's API on this node."}),
+		events:  prometheus.NewCounter(prometheus.CounterOpts{Name: "raftcask_etcd_events_total", Help: "Events that watches of etcd's API have sent."}),
+	}
+}
+
+// Metrics returns the port's metrics.
+func (s *Server) Metrics() []prometheus.Collector {
+	return []prometheus.Collector{s.metrics.calls, s.metrics.conns, s.metrics.watches, s.metrics.events}
+}

@@ -1,0 +1,108 @@
+package etcd
+
+import (
+	"math"
+	"math/rand/v2"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+)
+
+func (c *call) grant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+	id := r.ID
+	if id == 0 {
+		id = 1 + rand.Int64N(math.MaxInt64)
+	}
+	result, err := c.do(linearizable, &mvcc.Request{Verb: mvcc.Grant, Lease: id, TTL: r.TTL})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.LeaseGrantResponse{Header: c.header(result.Revision), ID: id, TTL: result.TTL}, nil
+}
+
+// onLeases runs a request on the user's own leases, or on all if the user may use all keys.
+func (c *call) onLeases(r mvcc.Request) (*mvcc.Result, error) {
+	if err := c.logIn(); err != nil {
+		return nil, err
+	}
+	r.AnyOwner = true
+	r.AnyOwner = c.may(&r)
+	return c.do(linearizable, &r)
+}
+
+func (c *call) revoke(r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
+	result, err := c.onLeases(mvcc.Request{Verb: mvcc.Revoke, Lease: r.ID})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.LeaseRevokeResponse{Header: c.header(result.Revision)}, nil
+}
+
+func (c *call) timeToLive(r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+	result, err := c.onLeases(mvcc.Request{Verb: mvcc.TimeToLive, Lease: r.ID, WithKeys: r.Keys})
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.LeaseTimeToLiveResponse{Header: c.header(result.Revision), ID: r.ID, TTL: result.TTL, GrantedTTL: result.GrantedTTL}
+	for i := range result.KVs {
+		out.Keys = append(out.Keys, result.KVs[i].Key)
+	}
+	return out, nil
+}
+
+func (c *call) leases(*pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	result, err := c.onLeases(mvcc.Request{Verb: mvcc.Leases})
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.LeaseLeasesResponse{Header: c.header(result.Revision)}
+	for _, id := range result.Leases {
+		out.Leases = append(out.Leases, &pb.LeaseStatus{ID: id})
+	}
+	return out, nil
+}
+
+// maxRenewals limits the renewals of one stream that run together.
+const maxRenewals = 1024
+
+// keepAlive renews together all leases that wait. A client sends those of all its leases on one
+// stream, and one sync for each would let them end.
+func (c *call) keepAlive() error {
+	requests := requestsOf[pb.LeaseKeepAliveRequest](c, maxRenewals)
+	for {
+		var r received[*pb.LeaseKeepAliveRequest]
+		select {
+		case r = <-requests:
+		case <-c.ctx.Done():
+			return status.FromContextError(c.ctx.Err()).Err()
+		case <-c.server.closing:
+			return rpctypes.ErrGRPCStopped
+		}
+		var renewals []mvcc.Request
+		for ; r.err == nil; r = <-requests {
+			if renewals = append(renewals, mvcc.Request{Verb: mvcc.Renew, Lease: r.request.ID}); len(requests) == 0 || len(renewals) == maxRenewals {
+				break
+			}
+		}
+		if err := c.renew(renewals); err != nil || ended(r.err) {
+			return err
+		} else if r.err != nil {
+			return r.err
+		}
+	}
+}
+
+func (c *call) renew(renewals []mvcc.Request) error {
+	if len(renewals) == 0 {
+		return nil
+	}
+	defer c.release()
+	result, err := c.onLeases(mvcc.Request{Verb: mvcc.Renew, Then: renewals})
+	for i := 0; err == nil && i < len(renewals); i++ {
+		err = c.wire.send(&pb.LeaseKeepAliveResponse{Header: c.header(result.Revision), ID: renewals[i].Lease, TTL: result.Results[i].TTL})
+	}
+	return err
+}
