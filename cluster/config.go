@@ -44,6 +44,8 @@ type Config struct {
 	// PeerAddr, RespAddr and HTTPAddr are the addresses, host:port, at which other nodes and
 	// clients reach this node.
 	PeerAddr, RespAddr, HTTPAddr string
+	// EtcdURL is where clients reach the port for etcd's API. It is empty if the node has none.
+	EtcdURL string
 	// GossipBind is the host:port on which memberlist listens, UDP and TCP. Port 0 picks a free
 	// one.
 	GossipBind string

@@ -39,6 +39,7 @@ type Status struct {
 	RespAddr      string `json:"resp_addr"`
 	HTTPAddr      string `json:"http_addr"`
 	PeerAddr      string `json:"peer_addr"`
+	EtcdURL       string `json:"etcd_url,omitempty"` // of the port for etcd's API, if the node has one
 	Term          uint64 `json:"term"`
 	Applied       uint64 `json:"applied"` // last entry that the engine shows
 	Commit        uint64 `json:"commit"`  // last entry known to be committed
@@ -116,7 +117,7 @@ func (n *Node) status() Status {
 	st := Status{
 		ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
 		Applied: n.group.AppliedIndex(), Keys: n.group.store.CountKeys().Visible, DiskBytes: stats.DiskBytes, LastContactMS: -1,
-		Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
+		EtcdURL: n.cfg.EtcdURL, Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
 		Level: n.group.Level(), MaxLevel: n.levels.supported(), LevelWaits: n.levels.waitsFor(), LastBackup: lastbackup.Time(n.cfg.Dir),
 	}
 	if n.cfg.Vitals != nil {

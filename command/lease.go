@@ -201,6 +201,9 @@ func ExpireLease(tx Tx, timer []byte, grace time.Duration) (err error) {
 			l.end(tx)
 		}
 	}
+	if len(id) == etcdTimerBytes && levelOf(tx) >= 2 {
+		expireEtcdLease(tx, id, grace)
+	}
 	tx.Lookup(timer) // deletes a stray with this name
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 )
@@ -123,14 +124,15 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, len(value), tx.maxValue))
 	}
 	// The lookup deletes an expired key, so that the new one does not inherit its attributes.
-	if old, found := tx.Lookup(key); found {
+	old, found := tx.Lookup(key)
+	if found {
 		tx.discard(key, old.Kind)
 	} else {
 		tx.noteNew(key)
 	}
 	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
 	// but frees more space than they need.
-	tx.grows, tx.wrote = tx.grows || !tx.entry.clears, true
+	tx.grows, tx.wrote = tx.grows || !tx.entry.clears && mvcc.TakesRoom(key, value, !found), true
 	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt})
 	return nil
 }

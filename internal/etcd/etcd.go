@@ -39,6 +39,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/dispatch"
@@ -230,5 +231,6 @@ func newMetrics() metrics {
 
 // Metrics returns the port's metrics.
 func (s *Server) Metrics() []prometheus.Collector {
+	s.metrics.calls.WithLabelValues(methods[0].name, codes.OK.String()) // so that the metric exists before the first call
 	return []prometheus.Collector{s.metrics.calls, s.metrics.conns, s.metrics.watches, s.metrics.events}
 }

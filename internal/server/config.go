@@ -32,6 +32,8 @@ type Config struct {
 
 	// Resp, HTTP, Peer and Gossip are the node's four ports.
 	Resp, HTTP, Peer, Gossip Address
+	// Etcd is for etcd's API, which has a fifth port.
+	Etcd Etcd
 
 	// Access says how the nodes of the cluster recognize each other.
 	Access Access
@@ -151,6 +153,7 @@ func (c *Config) ownNames() (names []ownName) {
 	}
 	add("--resp-addr", c.Resp.Bind, true)
 	add("--plain-addr", c.ClientTLS.PlainAddr, true)
+	add("--etcd-addr", c.Etcd.Bind, true)
 	add("--http-addr", c.HTTP.Bind, true)
 	add("--peer-addr", c.Peer.Bind, true)
 	add("--gossip-addr", c.Gossip.Bind, true)

@@ -87,6 +87,7 @@ type Server struct {
 	node    atomic.Pointer[cluster.Node] // nil until the node is open; the peer port may read it earlier
 	resp    *resp.Server
 	http    *http.Server
+	etcd    etcdParts
 	view    *view.View
 	scripts *eval.Engine
 	vitals  atomic.Pointer[vitals.Vitals] // the last measurement
@@ -145,6 +146,10 @@ func (s *Server) start(ctx context.Context) error {
 	if err := s.listen(ctx); err != nil {
 		return err
 	}
+	exec := func(ctx context.Context, calls []command.Call) []command.Reply { return s.backend.Exec(ctx, calls) }
+	if err := s.listenEtcd(ctx, exec); err != nil {
+		return err
+	}
 	if err := s.openNode(ctx); err != nil {
 		return err
 	}
@@ -175,6 +180,7 @@ func (s *Server) start(ctx context.Context) error {
 	if s.cfg.Password != "" {
 		s.serving.Go(func() { s.backend.StoreFirst(watching, s.cfg.ResetDefaultUser) })
 	}
+	s.serveEtcd(watching)
 	s.warn()
 	return nil
 }
@@ -291,7 +297,7 @@ func (s *Server) openNode(ctx context.Context) error {
 	cfg.GossipBind, cfg.GossipAdvertise = s.cfg.Gossip.Bind, s.cfg.Gossip.Advertise
 	cfg.GossipKeys, cfg.GossipAlsoPlain = s.secrets.GossipKeys(), s.cfg.Access.AlsoOpen
 	cfg.Peers, cfg.StreamLayer = peers{s.peer}, func() raft.StreamLayer { return s.peer.StreamLayer(groupID) }
-	cfg.Vitals = s.latestVitals
+	cfg.Vitals, cfg.EtcdURL = s.latestVitals, s.etcd.url
 	node, err := cluster.Open(ctx, cfg)
 	if err != nil {
 		return err
@@ -429,6 +435,9 @@ func (s *Server) release(ctx context.Context) error {
 		s.stopWatch()
 	}
 	// The client connections finish their current commands, for which they need the node.
+	if s.etcd.port != nil {
+		errs = append(errs, s.etcd.port.Close())
+	}
 	if s.resp != nil {
 		errs = append(errs, s.resp.Close())
 		s.dispatcher.Hub().Wait()

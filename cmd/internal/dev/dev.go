@@ -31,6 +31,7 @@ const (
 	httpPortOffset   = 1000
 	peerPortOffset   = 2000
 	gossipPortOffset = 3000
+	etcdPortOffset   = 4000
 )
 
 const (
@@ -49,6 +50,7 @@ type options struct {
 	respPort int
 	bind     string
 	restart  bool
+	etcd     bool
 	logLevel string // "": that of the nodes' own settings
 }
 
@@ -76,6 +78,7 @@ see "raftcask serve --help".`,
 	f.Var(cli.Path(&o.dir), "dir", "directory of the nodes' data (default: a temporary one, removed at the end if all went well)")
 	f.Var(cli.Count(&o.respPort, 1, 65535-gossipPortOffset-maxNodes+1), "resp-port", "RESP port of the first node")
 	f.StringVar(&o.bind, "bind", o.bind, "`IP` address where the RESP and HTTP ports listen; 0.0.0.0 in a container")
+	f.BoolVar(&o.etcd, "etcd", false, "also serve etcd's API: node i on its RESP port + 4000")
 	f.BoolVar(&o.restart, "restart", false, "start a node again when its process ends")
 	f.Var(cli.LogLevel(&o.logLevel), "log-level", "lowest level of messages in the nodes' logs (default info)")
 	return cmd
@@ -85,6 +88,9 @@ see "raftcask serve --help".`,
 func run(ctx context.Context, o options, stdout, stderr io.Writer) error {
 	if net.ParseIP(o.bind) == nil {
 		return cli.Usagef("dev: --bind %q is not an IP address", o.bind)
+	}
+	if o.etcd && o.respPort+etcdPortOffset+o.nodes-1 > 65535 {
+		return cli.Usagef("dev: --resp-port %d is too high for --etcd, whose ports are %d above", o.respPort, etcdPortOffset)
 	}
 	if err := checkPorts(o); err != nil {
 		return err
@@ -148,6 +154,7 @@ func nodesIn(dir string) int {
 type node struct {
 	id, dir                  string
 	resp, http, peer, gossip string
+	etcd                     string // empty without --etcd
 
 	process *os.Process // nil: it does not run
 	pid     int         // of the last process
@@ -170,6 +177,9 @@ func layout(dir string, o options) []*node {
 			resp: address(host, port), http: address(host, port+httpPortOffset),
 			peer: address("127.0.0.1", port+peerPortOffset), gossip: address("127.0.0.1", port+gossipPortOffset),
 		}
+		if o.etcd {
+			nodes[i].etcd = address(host, port+etcdPortOffset)
+		}
 	}
 	return nodes
 }
@@ -185,6 +195,9 @@ func serveArgs(n *node, all []*node, o options) []string {
 	}
 	if !net.ParseIP(o.bind).IsLoopback() {
 		args = append(args, "--insecure", "--http-api", "open") // this concerns only clients, because the nodes use loopback
+	}
+	if n.etcd != "" {
+		args = append(args, "--etcd-addr", o.listen(n.etcd), "--etcd-advertise", n.etcd)
 	}
 	if o.logLevel != "" {
 		args = append(args, "--log-level", o.logLevel)
@@ -217,6 +230,9 @@ func readyLine(dir string, nodes []*node, terminal bool) string {
 	fmt.Fprintf(&b, "ready nodes=%d dir=%s", len(nodes), dir)
 	for _, n := range nodes {
 		fmt.Fprintf(&b, " %s resp=%s http=%s peer=%s gossip=%s pid=%d", n.id, n.resp, n.http, n.peer, n.gossip, n.pid)
+		if n.etcd != "" {
+			b.WriteString(" etcd=" + n.etcd)
+		}
 	}
 	return b.String()
 }
@@ -231,6 +247,9 @@ func readyTable(w io.Writer, nodes []*node) {
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%d\n", n.id, n.resp, n.http, n.pid)
 	}
 	_, _ = fmt.Fprintf(t, "\nConsole: http://%s/ui/\n\n", nodes[0].http)
+	if nodes[0].etcd != "" {
+		_, _ = fmt.Fprintf(t, "etcd's API: etcdctl --endpoints %s member list\n\n", nodes[0].etcd)
+	}
 	_ = t.Flush()           // there is no other place to report an error
 	_, _ = table.WriteTo(w) // the writer never fails
 }

@@ -15,7 +15,10 @@ import (
 // could mistake the nodes of another cluster for those of this one.
 func checkPorts(o options) error {
 	for _, n := range layout("", o) {
-		for _, addr := range []string{n.resp, n.http, n.peer, n.gossip} {
+		for _, addr := range []string{n.resp, n.http, n.peer, n.gossip, n.etcd} {
+			if addr == "" {
+				continue
+			}
 			l, err := net.Listen("tcp", addr)
 			if err != nil {
 				return fmt.Errorf("%s cannot start: %w: stop the program that has the port, or choose other ports with --resp-port", n.id, err)

@@ -115,6 +115,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.HostPort(&o.HTTP.Bind), "http-addr", "health, metrics, the HTTP API and the console")
 	o.HTTPAPI = "auto"
 	f.Var(cli.Choice(&o.HTTPAPI, "auto", "open", "off"), "http-api", "who may use the HTTP API and the console: with open, whoever may use the RESP port; with auto, clients on other machines need a password or a certificate even with --insecure")
+	o.registerEtcd(f)
 	f.Var(cli.HostPort(&o.Peer.Bind), "peer-addr", "where the other nodes connect")
 	f.Var(cli.HostPort(&o.Gossip.Bind), "gossip-addr", "where nodes find each other, TCP and UDP")
 	f.Var(cli.Count(&o.BootstrapExpect, 1, 99), "bootstrap-expect", "number of nodes that form a new cluster (default: 1, or none with --join: then the node waits for a cluster, or for \"raftcask cluster init\")")
@@ -175,6 +176,9 @@ func (o *serveOptions) complete(flags *pflag.FlagSet) error {
 	}
 	if o.Limits.TrailingBytes > o.Limits.SnapshotBytes/2 {
 		return cli.Usagef("--trailing-bytes %s: must be at most half of --snapshot-bytes, %s", cli.FormatSize(o.Limits.TrailingBytes), cli.FormatSize(o.Limits.SnapshotBytes))
+	}
+	if err := o.checkEtcd(); err != nil {
+		return err
 	}
 	if o.DataDir == "" {
 		return cli.Usagef("--data: a directory is needed")
@@ -238,7 +242,7 @@ func (o *serveOptions) protect() error {
 	for _, p := range []struct {
 		flag string
 		addr *string
-	}{{"--resp-addr", &o.Resp.Bind}, {"--http-addr", &o.HTTP.Bind}, {"--peer-addr", &o.Peer.Bind}, {"--gossip-addr", &o.Gossip.Bind}, {"--plain-addr", &o.ClientTLS.PlainAddr}} {
+	}{{"--resp-addr", &o.Resp.Bind}, {"--http-addr", &o.HTTP.Bind}, {"--peer-addr", &o.Peer.Bind}, {"--gossip-addr", &o.Gossip.Bind}, {"--plain-addr", &o.ClientTLS.PlainAddr}, {"--etcd-addr", &o.Etcd.Bind}} {
 		if *p.addr == "" {
 			continue
 		}

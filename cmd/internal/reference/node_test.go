@@ -60,7 +60,7 @@ func serve(t *testing.T, flags ...string) (addr map[string]string) {
 	await(t, func() error { // another process may take a port before the node does
 		addr = map[string]string{}
 		args := append([]string{"serve", "--data", t.TempDir(), "--log-level", "error"}, flags...)
-		for _, port := range []string{"resp", "http", "peer", "gossip"} {
+		for _, port := range []string{"resp", "http", "peer", "gossip", "etcd"} {
 			addr[port] = freeAddr(t)
 			args = append(args, "--"+port+"-addr", addr[port])
 		}
@@ -153,6 +153,7 @@ func (n *node) config(t *testing.T, kind string) string {
 
 // metricTopics sorts the metrics by their names. A metric belongs to the first topic that matches.
 var metricTopics = []struct{ title, pattern string }{
+	{"etcd's API", `^raftcask_etcd_`},
 	{"Health", `_(info|ready|insecure|writes_possible|failure_tolerance|feature_level|certificate_.*|last_backup_.*|log_lines_.*|clock_.*)$`},
 	{"Clients", `client|command|batch|login`},
 	{"Replication", `leader|election|term|(applied|commit)_index|raft_|snapshot|peer|pending`},

@@ -1,0 +1,39 @@
+package program
+
+import (
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/etcd"
+)
+
+// minProgressInterval is that of etcd.
+const minProgressInterval = 100 * time.Millisecond
+
+// registerEtcd adds the flags of serve for etcd's API.
+func (o *serveOptions) registerEtcd(f *pflag.FlagSet) {
+	e := &o.Etcd
+	e.ProgressInterval, e.History = etcd.DefaultProgressInterval, time.Hour
+	e.MaxRequestBytes, e.MaxTxnOps = etcd.DefaultMaxRequestBytes, etcd.DefaultMaxTxnOps
+	f.Var(cli.OptionalHostPort(&e.Bind), "etcd-addr", "where clients of etcd's API connect, by gRPC or JSON (default: nowhere; docs/from-etcd.md)")
+	f.Var(cli.Advertised(&e.Advertise), "etcd-advertise", "address of that port as clients reach it (default: --etcd-addr, or the host of the RESP port)")
+	f.Var(cli.Duration(&e.ProgressInterval), "etcd-progress-interval", "how often a quiet watch of etcd's API learns the revision, if it has asked for that")
+	f.Var(cli.WaitTime(&e.History), "etcd-history", "how long old revisions of etcd's keys stay; 0 or forever: until a client compacts them; should be the same on all nodes")
+	f.Var(cli.Size(&e.MaxRequestBytes, 1*kib, 32*mib), "etcd-max-request-bytes", "largest request of etcd's API; --max-value-bytes limits it too")
+	f.Var(cli.Count(&e.MaxTxnOps, 1, mvcc.MaxOperations/4), "etcd-max-txn-ops", "most comparisons, and operations in a branch, of one of etcd's transactions")
+}
+
+func (o *serveOptions) checkEtcd() error {
+	switch e := &o.Etcd; {
+	case e.ProgressInterval < minProgressInterval:
+		return cli.Usagef("--etcd-progress-interval %v: must be at least %v", e.ProgressInterval, minProgressInterval)
+	case e.History != 0 && e.History < time.Second:
+		return cli.Usagef("--etcd-history %v: must be at least 1s, or 0", e.History)
+	case e.Advertise != "" && e.Bind == "":
+		return cli.Usagef("--etcd-advertise needs --etcd-addr")
+	}
+	return nil
+}

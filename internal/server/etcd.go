@@ -1,0 +1,141 @@
+package server
+
+import (
+	"context"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/etcd"
+	"github.com/raftcask/raftcask/internal/server/history"
+	"github.com/raftcask/raftcask/transport/resp"
+)
+
+// Etcd has the settings of etcd's API. For the limits and the interval, zero means the default.
+type Etcd struct {
+	// Address is that of the port. Without Bind, the port is off.
+	Address
+	ProgressInterval           time.Duration
+	MaxRequestBytes, MaxTxnOps int
+	// History is how long old revisions stay while this node leads. 0 means until a client compacts
+	// them.
+	History time.Duration
+}
+
+// etcdParts are the parts of a node for etcd's API.
+type etcdParts struct {
+	history *history.Keeper
+	port    *etcd.Server // nil if it is off
+	url     string       // of the port, for clients
+}
+
+// recordRoom is what a version takes besides the key and the value in its request, at most.
+const recordRoom = 256
+
+// listenEtcd opens the port for etcd's API, if it is asked for. write runs the commands that
+// compact.
+func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []command.Call) []command.Reply) (err error) {
+	cfg, group := s.cfg.Etcd, func() *cluster.Group { return s.node.Load().Group() }
+	s.etcd.history = history.New(history.Config{
+		Keep: cfg.History, Write: write, Logger: s.log,
+		ReadTx: func() command.Tx { return group().ReadTx() },
+		Leads:  func() bool { return group().IsLeader() },
+		Full:   func() bool { return group().Store().Fullness() != bitcask.HasRoom },
+	})
+	if cfg.Bind == "" {
+		return nil
+	}
+	if cfg.MaxRequestBytes == 0 {
+		cfg.MaxRequestBytes = etcd.DefaultMaxRequestBytes
+	}
+	s.etcd.port, err = etcd.Listen(etcd.Config{
+		Addr: cfg.Bind, TLS: s.clientTLS.config(), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
+		MaxRequestBytes: min(cfg.MaxRequestBytes, s.cfg.Engine.MaxValueBytes-recordRoom), MaxTxnOps: cfg.MaxTxnOps,
+		Dispatcher: s.dispatcher, History: s.etcd.history, Cluster: &etcdCluster{server: s}, Local: resp.Local, Logger: s.log,
+	})
+	if err != nil {
+		return &portError{"etcd", "--etcd-addr", cfg.Bind, err}
+	}
+	addr, err := cfg.advertised(s.etcd.port.Addr(), func() (string, error) {
+		if host, _, _ := net.SplitHostPort(s.advertised.resp); !Loopback(s.advertised.resp) {
+			return host, nil // the certificate has this name
+		}
+		return awaitHost(ctx, s.log, func() (string, error) { return ownHost(s.cfg.Join) })
+	})
+	if s.etcd.url = "http://" + addr; s.clientTLS != nil {
+		s.etcd.url = "https://" + addr
+	}
+	return err
+}
+
+// serveEtcd starts the goroutines for etcd's API. The one that compacts ends with ctx.
+func (s *Server) serveEtcd(ctx context.Context) {
+	s.registry.MustRegister(s.etcd.history.Metrics()...)
+	s.serving.Go(func() { s.etcd.history.Run(ctx) })
+	if port := s.etcd.port; port != nil {
+		s.registry.MustRegister(port.Metrics()...)
+		s.serve("etcd", port.Serve)
+		s.log.Info("etcd's API is served", "url", s.etcd.url)
+	}
+}
+
+// etcdCluster adapts the node to etcd.Cluster.
+type etcdCluster struct {
+	server *Server
+
+	mu      sync.Mutex // guards what follows, and is held while the nodes are asked
+	members []etcd.Member
+	asked   time.Time
+}
+
+func (c *etcdCluster) Identity() (clusterID, nodeID string, term uint64) {
+	node := c.server.node.Load()
+	_, term = node.Group().Store().Applied()
+	return node.ClusterID(), c.server.nodeID, term
+}
+
+func (c *etcdCluster) Status(ctx context.Context) etcd.Status {
+	node := c.server.node.Load()
+	own, store := node.Status(ctx), node.Group().Store()
+	leader, _, _, _ := node.Group().Leader()
+	return etcd.Status{
+		Leader: leader, Commit: max(own.Commit, own.Applied), Applied: own.Applied, Learner: own.Role == cluster.RoleNonVoter,
+		DiskBytes: own.DiskBytes, LiveBytes: store.Stats().LiveBytes, Full: store.Fullness() != bitcask.HasRoom,
+	}
+}
+
+func (c *etcdCluster) Serves(ctx context.Context) bool {
+	return c.server.node.Load().Group().Feed().Freshen(ctx) == nil
+}
+
+const (
+	// The nodes are asked at most once in membersAge, because strangers may ask for them.
+	membersAge  = 250 * time.Millisecond
+	membersTime = time.Second
+)
+
+// Members gives a node that does not answer the URL that it had before.
+func (c *etcdCluster) Members(context.Context) []etcd.Member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.asked) < membersAge {
+		return c.members
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), membersTime) // other calls get the answer too
+	defer cancel()
+	var members []etcd.Member
+	for _, n := range c.server.node.Load().ClusterStatus(ctx).Nodes {
+		m := etcd.Member{ID: n.RaftID, Name: n.ID, PeerURL: "tcp://" + n.PeerAddr, ClientURL: n.EtcdURL, Learner: n.Role == cluster.RoleNonVoter}
+		for _, before := range c.members {
+			if before.ID == m.ID && n.Role == cluster.RoleUnreachable {
+				m = before
+			}
+		}
+		members = append(members, m)
+	}
+	c.members, c.asked = members, time.Now()
+	return members
+}
