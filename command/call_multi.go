@@ -21,12 +21,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 )
 
 var transactionRows = []*Spec{
 	row("multi", 1, Connection, transacting, noKeys, "transactions", "1.2.0", "", "Begin a transaction.", nil, NotQueued),
-	carried(row("exec", 1, Connection, "noscript loading stale skip_slowlog", noKeys, "transactions", "1.2.0", "", "Run the commands since MULTI as one, unless a watched key has changed.", nil, NotQueued, differs("A transaction that writes or answers more than 64 MiB, or takes more than 500 ms, is not applied.")), transaction),
+	carried(row("exec", 1, Connection, "noscript loading stale skip_slowlog", noKeys, "transactions", "1.2.0", "", "Run the commands since MULTI as one, unless a watched key has changed.", nil, NotQueued, differs("A transaction that writes or answers more than 64 MiB, or takes more than 30 s, is not applied.")), transaction),
 	row("discard", 1, Connection, transacting, noKeys, "transactions", "2.0.0", "", "Give up a transaction.", nil, NotQueued),
 	carried(row("watch", -2, Connection, transacting, allKeys(looks), "transactions", "2.2.0", "key [key ...]", "Let the next EXEC do nothing if one of the keys has changed by then.", nil, NotQueued, differs("EXEC may fail without a change of a key that does not exist, such as after a change of leader.")), watch),
 	row("unwatch", 1, Connection, transacting, noKeys, "transactions", "2.2.0", "", "Stop watching keys.", nil),
@@ -169,7 +170,7 @@ func runTransaction(tx Tx, scripts Interpreter, args [][]byte) Reply {
 		}
 	}
 	replies := make([]Reply, len(calls))
-	b := Bound(tx, "transaction", maxTransactionTime)
+	b := boundTransaction(tx)
 	tx.Try(func() (keep bool) {
 		for i := range calls {
 			tx.Try(func() bool { replies[i] = calls[i].Run(b, scripts); return true })
@@ -187,9 +188,9 @@ func runTransaction(tx Tx, scripts Interpreter, args [][]byte) Reply {
 }
 
 const (
-	// maxTransactionTime limits the evaluation, because nobody else's writes are evaluated
-	// meanwhile.
-	maxTransactionTime = 500 * time.Millisecond
+	// untimedTransactionTime limits a transaction on a Tx of another program, which may hold up
+	// other writes.
+	untimedTransactionTime = 500 * time.Millisecond
 	// maxTransactionBytes limits the size of all changes, and also that of all replies. Both are
 	// kept in memory. If the changes did not fit into one log entry, the leader would stop. A
 	// single change or reply may be larger.
@@ -219,6 +220,14 @@ func Bound(tx Tx, what string, limit time.Duration) *Bounded {
 	return &Bounded{Tx: tx, beyondTx: Whole(tx), what: what, limit: limit, deadline: time.Now().Add(limit)}
 }
 
+// boundTransaction limits a transaction. A node limits its time like that of any command.
+func boundTransaction(tx Tx) *Bounded {
+	if Whole(tx).Timing() == Untimed {
+		return Bound(tx, "transaction", untimedTransactionTime)
+	}
+	return Bound(tx, "transaction", math.MaxInt64/2)
+}
+
 var _ WholeTx = (*Bounded)(nil)
 
 // Bounds returns b.
@@ -240,6 +249,9 @@ func (b *Bounded) refuse(format string, a ...any) {
 }
 
 func (b *Bounded) checkTime() {
+	if Whole(b.Tx).Spend(1) {
+		b.refuse("was interrupted")
+	}
 	if time.Now().After(b.deadline) {
 		b.refuse("took longer than the limit of %v", b.limit)
 	}

@@ -109,10 +109,13 @@ func writeKind(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) {
 
 // Write counts the record, and passes it on. See Put.
 func (b *Bounded) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
-	if err := b.writeOnce(key, len(value)); err != nil {
-		return err
+	tx := Whole(b.Tx)
+	if kind != keyspace.Node || tx.Timing() == Untimed { // a node limits these itself, and allows more
+		if err := b.writeOnce(key, len(value)); err != nil {
+			return err
+		}
 	}
-	return Whole(b.Tx).Write(key, value, expireAt, kind)
+	return tx.Write(key, value, expireAt, kind)
 }
 
 // writeOnce counts a record that replaces its earlier versions in the log entry. A thousand pushes
@@ -181,4 +184,16 @@ func (s *replySize) add(n int) {
 		panic(Err(fmt.Sprintf("ERR the reply would be longer than %d bytes: ask for a part at a time", maxReplyBytes)))
 	}
 	*s += replySize(n + overhead)
+}
+
+// stored returns replySize.add for a result that may be stored, and so may be larger than a reply.
+func stored(tx Tx) func(n int) {
+	whole, size := Whole(tx), 0
+	return func(n int) {
+		const overhead = 16
+		spend(whole, n)
+		if size += n + overhead; size > tree.MaxWriteBytes {
+			panic(*refuse("the result would take more than %d bytes", tree.MaxWriteBytes))
+		}
+	}
 }

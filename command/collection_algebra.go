@@ -80,31 +80,24 @@ func (o operand) all(yield func([]byte, float64) bool) {
 type combination struct {
 	operands  []operand
 	aggregate func(a, b float64) float64
-	maxSteps  int
 	steps     int // members that were read or looked up
-	meter     *meter
+	tx        WholeTx
 }
 
-// These limit the steps of an operation. Its result does not: it may be empty, and a command may
-// name one large key a million times. Other writes wait for a write, a transaction or a script.
-const (
-	maxReadSteps  = 1 << 26
-	maxWriteSteps = 1 << 22
-)
+// maxSteps limits the work of an operation. Its result does not: it may be empty, and a command may
+// name one large key a million times.
+const maxSteps = 1 << 26
 
 func (in *combination) step(member []byte) {
-	in.meter.add(len(member))
-	if in.steps++; in.steps > in.maxSteps {
-		panic(*refuse("the command would examine more than %d members", in.maxSteps))
+	spend(in.tx, len(member))
+	if in.steps++; in.steps > maxSteps {
+		panic(*refuse("the command would examine more than %d members", maxSteps))
 	}
 }
 
 // openOperands opens keys that must be sets, or one of the other kinds.
 func openOperands(tx Tx, keys [][]byte, others ...keyspace.Kind) *combination {
-	in := &combination{operands: make([]operand, len(keys)), aggregate: sumScores, maxSteps: maxReadSteps, meter: meterOf(tx)}
-	if Whole(tx).Bounds() != nil {
-		in.maxSteps = maxWriteSteps
-	}
+	in := &combination{operands: make([]operand, len(keys)), aggregate: sumScores, tx: Whole(tx)}
 	opened := map[string]operand{} // so that a key that is named often takes its memory once
 	for i, key := range keys {
 		o, known := opened[string(key)]
@@ -193,7 +186,7 @@ members:
 }
 
 func (in *combination) union(yield func([]byte, float64) bool) {
-	var size replySize
+	count := stored(in.tx) // a listing has its own, lower limit
 	scores := map[string]float64{}
 	for _, o := range in.operands {
 		for member, score := range o.all {
@@ -202,7 +195,7 @@ func (in *combination) union(yield func([]byte, float64) bool) {
 			if old, found := scores[string(member)]; found {
 				score = in.aggregate(old, score)
 			} else {
-				size.add(len(member))
+				count(len(member))
 			}
 			scores[string(member)] = score
 		}
@@ -216,10 +209,9 @@ func (in *combination) union(yield func([]byte, float64) bool) {
 
 // collect returns a result, or ends the command if it is too large. It copies the members, because
 // each would keep a whole node in memory.
-func collect(result iter.Seq2[[]byte, float64]) (all []members.Scored) {
-	var size replySize
+func collect(result iter.Seq2[[]byte, float64], count func(n int)) (all []members.Scored) {
 	for member, score := range result {
-		size.add(len(member))
+		count(len(member))
 		all = append(all, members.Scored{Member: bytes.Clone(member), Score: score})
 	}
 	return all
@@ -246,8 +238,7 @@ func (op operation) listSets(tx Tx, args [][]byte) Reply {
 
 func (op operation) storeSets(tx Tx, args [][]byte) Reply {
 	in := openOperands(tx, args[2:])
-	in.maxSteps = maxWriteSteps
-	all := collect(op.of(in))
+	all := collect(op.of(in), stored(tx))
 	fields := make([]members.Field, len(all))
 	for i := range all {
 		fields[i].Name = all[i].Member
@@ -318,7 +309,7 @@ func (in *combination) parseOptions(op operation, args [][]byte, lists bool) (wi
 func (op operation) listSorted(tx Tx, args [][]byte) Reply {
 	in, rest := openCounted(tx, "z"+string(op), args[1:])
 	l := scoreListing{withScores: in.parseOptions(op, rest, true)}
-	all := collect(op.of(in))
+	all := collect(op.of(in), new(replySize).add)
 	slices.SortFunc(all, func(a, b members.Scored) int {
 		return cmp.Or(cmp.Compare(a.Score, b.Score), bytes.Compare(a.Member, b.Member))
 	})
@@ -332,8 +323,7 @@ func (op operation) storeSorted(tx Tx, args [][]byte) Reply {
 	name := "z" + string(op) + "store"
 	in, rest := openCounted(tx, name, args[2:])
 	in.parseOptions(op, rest, false)
-	in.maxSteps = maxWriteSteps
-	return storeSorted(tx, args[1], name, collect(op.of(in)))
+	return storeSorted(tx, args[1], name, collect(op.of(in), stored(tx)))
 }
 
 func storeSorted(tx Tx, key []byte, event string, all []members.Scored) Reply {

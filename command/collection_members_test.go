@@ -169,7 +169,7 @@ func TestTooLongReplyIsRefusedWhole(t *testing.T) {
 		c.do("RPUSH", "l", large)
 		c.do("SADD", "s", large)
 	}
-	for _, line := range []string{"LPOP l 9", "SPOP s 9", "SUNIONSTORE l s", "SORT l BY nosort"} {
+	for _, line := range []string{"LPOP l 9", "SPOP s 9", "SUNION s", "SORT l BY nosort"} {
 		if reply := c.line(line); !strings.Contains(reply.Text(), "longer than 67108864 bytes") || c.events != nil {
 			t.Errorf("%s: %.80q, events %q", line, reply.Text(), c.events)
 		}
@@ -177,16 +177,8 @@ func TestTooLongReplyIsRefusedWhole(t *testing.T) {
 	if l, s := c.line("LLEN l").Int(), c.line("SCARD s").Int(); l != 9 || s != 9 {
 		t.Errorf("%d elements and %d members are left", l, s)
 	}
-}
-
-func TestOneKeyNamedOftenCannotHoldUpWritesForEver(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes four million steps")
-	}
-	c := newObserved(t)
-	c.fill(100)
-	if reply := c.line("SUNIONSTORE l" + strings.Repeat(" s", 50_000)); !strings.Contains(reply.Text(), "would examine more") || c.events != nil {
-		t.Errorf("%v, events %q", reply, c.events)
+	if reply := c.line("SUNIONSTORE copy s"); reply.Int() != 9 {
+		t.Errorf("a result that is stored is no reply, but got %.80q", reply.Text())
 	}
 }
 

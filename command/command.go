@@ -170,6 +170,9 @@ type Call struct {
 	writer uint64          // see WrittenBy
 }
 
+// manyArgs is the number of arguments that take about as long as a lookup or two.
+const manyArgs = 64
+
 // Run evaluates a call of class Read, ReadAll or Write. The parameter scripts is the interpreter
 // for the commands that need Lua. If it is nil, these commands are refused.
 func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
@@ -185,6 +188,9 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 			whole.Abort()
 		}
 	}()
+	if len(c.Args) > manyArgs && c.ticket == nil && c.writer == 0 {
+		spendSteps(tx, len(c.Args)) // a million members are added without a call of tx
+	}
 	switch {
 	case c.ticket != nil:
 		return c.runOnce(whole, scripts)
@@ -197,13 +203,11 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	case c.namesHidden(tx):
 		return *errReserved()
 	case c.DB != 0 && !c.Spec.Script:
-		return c.Spec.Run(c.enterDatabase(c.Spec.metered(tx)), c.Args)
+		return c.Spec.Run(c.enterDatabase(tx), c.Args)
 	case c.Spec.Script && scripts != nil:
 		return scripts.Run(tx, c)
 	case c.Spec.Script:
 		return Err("ERR scripts are not offered here")
-	case c.Spec.Level > 0:
-		tx = c.Spec.metered(tx)
 	}
 	return c.Spec.Run(tx, c.Args)
 }

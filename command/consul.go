@@ -335,7 +335,7 @@ func runConsulWrite(tx Tx, args [][]byte) Reply {
 	}
 	var t consulTxn
 	var refused *Reply
-	b := Bound(tx, "transaction", maxTransactionTime)
+	b := boundTransaction(tx)
 	tx.Try(func() (keep bool) {
 		refused = t.apply(b, ops)
 		return refused == nil && b.refusal == nil && t.failures == nil

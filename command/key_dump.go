@@ -9,7 +9,6 @@ import (
 	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/command/internal/rdb"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 var dumpRows = []*Spec{
@@ -110,12 +109,15 @@ func dumpGroup(g *group, size *streamReplySize) rdb.Group {
 	return dumped
 }
 
+// maxRestoredBytes limits a collection in RESTORE after it is decompressed.
+const maxRestoredBytes = 64 << 20
+
 // restoreReach returns the size of the value after it is decompressed.
 func restoreReach(args [][]byte) int64 {
 	if d, err := rdb.Parse(args[3]); !errors.Is(err, rdb.ErrType) {
 		return int64(d.Len)
 	}
-	switch size, err := rdb.Read(args[3], tree.MaxWriteBytes, rdb.Visitor{}); {
+	switch size, err := rdb.Read(args[3], maxRestoredBytes, rdb.Visitor{}); {
 	case errors.Is(err, rdb.ErrTooLarge):
 		return math.MaxInt64
 	case err != nil:
@@ -127,6 +129,7 @@ func restoreReach(args [][]byte) int64 {
 
 func runRestore(tx Tx, args [][]byte) Reply {
 	replace, absolute := parseRestoreOptions(args[4:])
+	spendSteps(tx, len(args[3])/32) // a collection is built without a call of tx
 	_, found := tx.Lookup(args[1])
 	if found && !replace {
 		return Err("BUSYKEY Target key name already exists.")
@@ -206,7 +209,7 @@ func mustUnpack(err error) {
 }
 
 func readPayload(payload []byte, v rdb.Visitor) {
-	_, err := rdb.Read(payload, tree.MaxWriteBytes, v)
+	_, err := rdb.Read(payload, maxRestoredBytes, v)
 	mustUnpack(err)
 }
 

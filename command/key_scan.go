@@ -152,6 +152,7 @@ func (w *walk) late(key []byte) bool {
 		return false
 	}
 	w.untimed = 0
+	b.Spend(keysStepBytes / 256)
 	if b.checkTime(); b.refusal != nil {
 		w.cursor = 0
 	}

@@ -136,10 +136,16 @@ func (o sortOptions) sort(tx Tx, key []byte) []Reply {
 	n := lengthOf(c, kind)
 	from, to := limited(0, n, o.offset, o.count, o.unsorted && o.desc)
 	var result values
+	count := stored(tx)
 	add := func(member []byte) {
 		for _, pattern := range o.get {
 			value, found := lookUpPattern(tx, pattern, member)
-			result.add(bulkOrNil(bytes.Clone(value), found))
+			if reply := bulkOrNil(bytes.Clone(value), found); o.stores {
+				count(len(value) + replyBytes)
+				result.elems = append(result.elems, reply)
+			} else {
+				result.add(reply)
+			}
 		}
 	}
 	if o.unsorted {
@@ -180,11 +186,11 @@ type weighed struct {
 }
 
 func (o sortOptions) ordered(tx Tx, all iter.Seq[[]byte]) (list []weighed) {
-	var size replySize
+	count := stored(tx)
 	for member := range all {
 		w := o.weigh(tx, member)
-		if size.add(len(member)); o.alpha && o.by != nil {
-			size.add(len(w.text))
+		if count(len(member)); o.alpha && o.by != nil {
+			count(len(w.text))
 		}
 		list = append(list, w)
 	}
@@ -223,7 +229,7 @@ func (o sortOptions) weigh(tx Tx, member []byte) weighed {
 // lookUpPattern returns what a pattern names for a member: # is the member, w_* the string in the
 // key w_member, and h_*->f a field of the hash h_member. Hidden keys count as missing.
 func lookUpPattern(tx Tx, pattern, member []byte) (value []byte, found bool) {
-	meterOf(tx).add(len(pattern) + len(member))
+	spend(Whole(tx), len(pattern)+len(member))
 	before, after, ok := bytes.Cut(pattern, []byte("*"))
 	if !ok {
 		if string(pattern) == "#" {

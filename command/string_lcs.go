@@ -54,6 +54,7 @@ func runLCS(tx Tx, args [][]byte) Reply {
 	if err != nil || int64(len(values[0])+1)*int64(len(values[1])+1) > maxLCSCells {
 		return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 	}
+	spendSteps(tx, len(values[0])*len(values[1])/256)
 	text, matches := commonSubsequence(values[0], values[1])
 	switch {
 	case o.length:

@@ -48,6 +48,40 @@ type beyondTx interface {
 	Database() int
 	// Bounds returns the limits of the innermost transaction or script, or nil outside of them.
 	Bounds() *Bounded
+
+	// Spend counts work that the transaction does not see, in steps of about one lookup. If it
+	// returns true, the command must end. Its reply and its effects are then ignored. The other
+	// methods count their own work, and end the command with panic(reply).
+	Spend(steps int) (stop bool)
+	// Timing says what Spend does.
+	Timing() Timing
+	// Later calls fn as soon as it is certain that the command will not be evaluated again. That is
+	// for what cannot be taken back, such as a line in the log.
+	Later(fn func())
+}
+
+// Timing says who limits the time of a command.
+type Timing uint8
+
+// The timings.
+const (
+	Untimed Timing = iota // Spend never ends the command
+	Short                 // other writes wait; after a few milliseconds, it is evaluated again as Long
+	Long                  // it runs beside other writes, up to a limit of many seconds
+)
+
+// spendBytes are read, copied or compared in one step.
+const spendBytes = 16 << 10
+
+// spend counts one step that handles n bytes. It may end the command.
+func spend(tx WholeTx, n int) { spendSteps(tx, 1+n/spendBytes) }
+
+// spendSteps is Spend, and ends the command if it must. A command calls it before work that cannot
+// be interrupted.
+func spendSteps(tx Tx, steps int) {
+	if Whole(tx).Spend(steps) {
+		panic(*refuse("the command was interrupted"))
+	}
 }
 
 // Whole returns tx with all methods of WholeTx. A transaction of the product has them already. For
@@ -213,4 +247,24 @@ func (p partialTx) Bounds() *Bounded {
 		return t.Bounds()
 	}
 	return nil
+}
+
+func (p partialTx) Spend(steps int) (stop bool) {
+	t, ok := as[WholeTx](p.Tx)
+	return ok && t.Spend(steps)
+}
+
+func (p partialTx) Timing() Timing {
+	if t, ok := as[WholeTx](p.Tx); ok {
+		return t.Timing()
+	}
+	return Untimed
+}
+
+func (p partialTx) Later(fn func()) {
+	if t, ok := as[WholeTx](p.Tx); ok {
+		t.Later(fn)
+		return
+	}
+	fn()
 }

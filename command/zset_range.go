@@ -182,5 +182,5 @@ func (q rangeQuery) run(tx Tx, args [][]byte) Reply {
 func runZRangeStore(tx Tx, args [][]byte) Reply {
 	q := rangeQuery{open: true, stores: true}
 	z, from, to := q.find(tx, args[2:])
-	return storeSorted(tx, args[1], "zrangestore", collect(z.Range(from, to, false)))
+	return storeSorted(tx, args[1], "zrangestore", collect(z.Range(from, to, false), stored(tx)))
 }

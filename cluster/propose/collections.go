@@ -25,6 +25,7 @@ const maxRecordBytes = 64 << 20
 // Write is Put for a part of a collection. The caller is responsible for the nodes of a head that
 // it replaces. Write is allowed on a full disk, because a pop writes too; see NoteGrowth.
 func (tx *Tx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	tx.step(1)
 	if err := checkKey(key); err != nil {
 		return tx.fail(err)
 	}

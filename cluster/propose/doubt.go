@@ -27,11 +27,14 @@ func (p *Proposer) outcomeOf(f *proposal) error {
 	look := time.NewTicker(doubtLook)
 	defer look.Stop()
 	for slices.ContainsFunc(f.entry.spans, span.waits) { // the method expire ends the requests in time
-		switch applied, known := p.opts.Fate(f.future.Index(), f.term, f.data); {
+		last, _ := p.store.Applied()
+		switch applied, known := p.opts.Fate(f.future.Index(), f.entry.term, f.data); {
 		case known && applied:
 			return nil
 		case known:
 			return fmt.Errorf("%w: leadership was lost, and the next leader has dropped the write", ErrNotLeader)
+		case last >= f.future.Index() && time.Now().After(f.entry.deadline): // a snapshot hides it for good
+			return entryOutcome(err, nil)
 		}
 		select {
 		case <-look.C:

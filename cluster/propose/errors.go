@@ -20,6 +20,28 @@ var (
 	ErrReadOnly   = errors.New("cluster: read transaction") // a write on a ReadTx
 )
 
+var (
+	// ErrHeld wraps ErrNotApplied. The operation writes a key of a long command, or has waited in
+	// vain for the last entry of one. Nothing is wrong: it may be proposed again after AwaitLong.
+	ErrHeld = fmt.Errorf("%w: a long command holds it up", ErrNotApplied)
+	// ErrLimit means that a long command has exceeded a limit, and would do so again.
+	ErrLimit = errors.New("cluster: beyond a limit")
+)
+
+// heldError is ErrHeld with the id of the long command.
+type heldError uint64
+
+func (heldError) Error() string { return ErrHeld.Error() }
+func (heldError) Unwrap() error { return ErrHeld }
+
+// HeldBy returns the id for AwaitLong that an ErrHeld has. It is 0 if there is nothing to wait for.
+func HeldBy(err error) (id uint64) {
+	held, _ := errors.AsType[heldError](err)
+	return uint64(held)
+}
+
+var errQueuedTooLong = fmt.Errorf("%w: the operation was queued until its time was over", ErrNotApplied)
+
 // errFull refuses a write that raft could not store.
 var errFull = fmt.Errorf("%w: the disks are full; delete keys or make room: %w", ErrNotApplied, bitcask.ErrNoSpace)
 

@@ -27,6 +27,7 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 		for more := true; more && p.leads(); {
 			var found [][]byte
 			found, cursor = p.findExpired(cursor)
+			found = p.withoutHeld(found)
 			if _, apart := p.store.(timed); apart { // sweepLeases has the timers
 				found = slices.DeleteFunc(found, keyspace.IsTimer)
 			}
@@ -39,7 +40,7 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 // In any other, findExpired looks at the keys that follow a cursor, and returns the next cursor.
 func (p *Proposer) findExpired(cursor uint64) (found [][]byte, next uint64) {
 	now := p.store.Now()
-	if found, err := p.store.ExpiredKeys(now, sweepStep); err == nil {
+	if found, err := p.store.ExpiredKeys(now, sweepStep+p.countHeld()); err == nil {
 		return found, cursor
 	}
 	next = p.store.ScanKeys(cursor, sweepStep, func(key []byte, it bitcask.Item) {
@@ -62,16 +63,22 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 	for _, key := range keys {
 		size += int64(len(key))
 	}
-	errs := p.Propose(ctx, len(keys), size, func(tx *Tx, i int) {
+	errs := p.Offer(ctx, Proposal{N: len(keys), Bytes: size, Eval: func(tx *Tx, i int) {
 		if keyspace.IsTimer(keys[i]) {
 			tx.expireLease(keys[i], p.graceNow(ticks))
 			return
 		}
 		tx.Lookup(keys[i]) // looking up an expired key deletes it
-	})
-	if errs != nil {
-		return false
+	}})
+	deleted := len(keys)
+	for i, err := range errs {
+		if id := HeldBy(err); id != 0 {
+			p.noteHeld(id, keys[i])
+			deleted--
+		} else if err != nil {
+			return false
+		}
 	}
-	p.opts.Counters.ExpiredKeys.Add(uint64(len(keys)))
+	p.opts.Counters.ExpiredKeys.Add(uint64(deleted))
 	return true
 }

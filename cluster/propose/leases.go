@@ -36,13 +36,14 @@ func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
 				ticks.due = time.Now()
 				break
 			}
-			timers, _ := engine.ExpiredTimers(p.store.Now(), sweepStep) // after an error there are none
+			timers, _ := engine.ExpiredTimers(p.store.Now(), sweepStep+p.countHeld()) // after an error there are none
+			timers = p.withoutHeld(timers)
 			// A renewal may be held up by a fault that began after the last tick. So a lease ends
 			// only after a tick that was proposed after its deadline.
 			if now := time.Now(); len(timers) > 0 && now.Before(ticks.due) {
 				ticks.due = now
 			}
-			more = p.tickLeaseClock(ctx, &ticks) && len(timers) > 0 && p.deleteExpired(ctx, timers, ticks) && len(timers) == sweepStep
+			more = p.tickLeaseClock(ctx, &ticks) && len(timers) > 0 && p.deleteExpired(ctx, timers, ticks) && len(timers) >= sweepStep
 		}
 	}
 }

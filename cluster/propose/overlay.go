@@ -30,6 +30,10 @@ const effectOverhead = 20
 // entry is a Raft entry that is being built or in flight. It has the effects of its writes in
 // order; see writes.go.
 type entry struct {
+	term, epoch uint64 // in which it is evaluated
+	seq         uint64 // counts the entries that the proposer builds, from 1
+	alone       bool   // it is the last entry of a long command, and has no seq
+
 	effects []effect
 	// clears: the entry begins by deleting everything.
 	clears  bool
@@ -247,6 +251,27 @@ func (o *overlay) rollback(in *entry, mark int) {
 	}
 	clear(o.undo[mark:])
 	o.undo = o.undo[:mark]
+}
+
+// compact drops those steps after mark that only the Try that began there could need. The Try
+// around it began with floor effects, and would remove the later ones anyway. Without this, a long
+// script keeps each version of each node that it has written.
+func (o *overlay) compact(mark, floor int) {
+	kept := slices.DeleteFunc(o.undo[mark:], func(u undo) bool { return u.kind == undoChange && int(u.at.i) >= floor })
+	o.undo = o.undo[:mark+len(kept)]
+}
+
+// eachWritten calls fn for the keys that the operation has written. It must not have cleared.
+func (o *overlay) eachWritten(in *entry, fn func(key string)) {
+	added := len(in.effects)
+	for i := len(o.undo) - 1; i >= 0; i-- {
+		if u := &o.undo[i]; u.kind == undoChange {
+			fn(in.effects[u.at.i].key)
+		} else if u.kind == undoAdd {
+			added--
+			fn(in.effects[added].key)
+		}
+	}
 }
 
 // purge removes the effects of an applied entry. Effects of later entries on the same keys stay.

@@ -22,8 +22,12 @@ type progress struct {
 // Progress returns a number that grows as evaluation advances, and whether the proposer is
 // evaluating. The proposer is stuck if it is evaluating, and the number stays the same for long.
 // Waiting for operations, for raft or for room on the disk is not evaluating. Each value that is
-// read counts as an advance, so many slow reads do not look like a stuck operation.
+// read counts as an advance, so many slow reads do not look like a stuck operation. A long
+// command is stuck if it does not end after it was aborted.
 func (p *Proposer) Progress() (steps uint64, evaluating bool) {
+	if l := p.long.running.Load(); l != nil && l.stuck() {
+		return 0, true
+	}
 	evaluating = p.progress.evaluating.Load() // first, because build counts a step before it sets this
 	return p.progress.steps.Load(), evaluating
 }

@@ -17,23 +17,22 @@
 //     breaks this rule only while it transfers the leadership. So the Group does not use raft's own
 //     transfer (session.transfer).
 //
-// Files: proposer.go builds entries, queue.go and request.go hold what waits, pace.go says when
-// large writes are due, overlay.go has the effects that are not applied yet, tx.go is what an
-// operation sees, lastwrites.go serves WATCH, expiry.go deletes expired keys, errors.go has the
-// outcomes, progress.go shows whether evaluation advances, notes.go adds messages and events,
-// writes.go keeps each write for watchers.
+// Files: offer.go takes operations, queue.go and request.go hold what waits, proposer.go builds
+// entries, pace.go says when large writes are due, overlay.go has the effects that are not applied
+// yet, tx.go is what an operation sees, readtx.go what a read sees, lastwrites.go serves WATCH,
+// expiry.go deletes expired keys, errors.go has the outcomes, progress.go shows whether evaluation
+// advances, notes.go adds messages and events, writes.go keeps each write for watchers. attempt.go
+// takes a slow command back, and long.go runs it beside the others, with frozen.go and staging.go.
 package propose
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-	"unsafe"
 
 	"github.com/hashicorp/raft"
 
@@ -58,6 +57,7 @@ type Proposer struct {
 	queue requestQueue
 
 	progress progress
+	long     longCommands
 
 	wake wait.Signal // something that run waits for may have changed
 	// idle: run waits for operations, so callers have to wake it. At other times run looks at the
@@ -113,13 +113,12 @@ type Options struct {
 type Counters struct {
 	Operations, Entries, EntryBytes, Overloaded atomic.Uint64
 	ExpiredKeys                                 atomic.Uint64 // found by the sweep
+	LongCommands                                atomic.Uint64 // begun beside the proposer
 }
 
 // proposal is an entry whose operations are not answered yet.
 type proposal struct {
 	entry  *entry
-	epoch  uint64
-	term   uint64 // in which the entry was evaluated
 	data   []byte
 	future raft.ApplyFuture // nil if all operations were refused, and nothing is proposed
 }
@@ -133,7 +132,8 @@ type builder struct {
 	turn    bool    // the next entry is for the requests in large, if they are due
 	pace    pace
 	entry   *entry
-	term    uint64
+	long    *long  // instead of entry: its last entry is to be proposed
+	seq     uint64 // of the last entry
 	epoch   uint64
 	now     int64 // the latest time given to an entry so far, Unix ms
 }
@@ -142,6 +142,7 @@ type builder struct {
 func New(r Raft, store Engine, opts Options) *Proposer {
 	return &Proposer{
 		raft: r, store: whole(store), opts: opts, queue: requestQueue{limit: opts.QueueBytes, large: opts.EntryBytes, open: map[*request]struct{}{}},
+		long:     longCommands{turn: make(chan struct{}, 1)},
 		wake:     wait.NewSignal(),
 		proposed: make(chan *proposal, opts.InFlight),
 		stop:     make(chan struct{}),
@@ -159,52 +160,6 @@ func (p *Proposer) Start() {
 	}()
 }
 
-// TimePerMiB is how much longer a write may take for each MiB.
-const TimePerMiB = 100 * time.Millisecond
-
-// Propose evaluates n operations in order, and replicates their effects. The argument size is
-// roughly how many bytes they add to the log. Propose returns nil if all operations were applied,
-// and otherwise one outcome for each.
-func (p *Proposer) Propose(ctx context.Context, n int, size int64, eval func(tx *Tx, i int)) []error {
-	deadline := time.Now().Add(p.opts.Timeout + time.Duration(size>>20)*TimePerMiB)
-	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
-		deadline = callers
-	}
-	r := newRequest(n, size+int64(n)*effectOverhead, deadline, eval)
-	if err := p.queue.add(r); err != nil {
-		if errors.Is(err, ErrOverloaded) {
-			p.opts.Counters.Overloaded.Add(1)
-		}
-		return SameError(n, err)
-	}
-	if p.idle.Load() {
-		p.wake.Notify()
-	}
-	select {
-	case <-r.done:
-	case <-ctx.Done():
-		cause := CauseText(ctx.Err())
-		if r.abandon(fmt.Errorf("%w: %s while the operation was queued", ErrNotApplied, cause), cause) {
-			p.queue.forget(r)
-			p.noteAbandoned(r)
-			return r.errs
-		}
-		<-r.done
-	}
-	return r.errs
-}
-
-// noteAbandoned is called when the caller of a request gives up. It makes reads wait for the
-// request's operations in flight (Settle).
-func (p *Proposer) noteAbandoned(r *request) {
-	if r.last == nil { // none of its operations was evaluated, and none will be
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	r.last.abandoned = true // earlier entries are answered before this one
-}
-
 // QueueBytes returns the size of the operations that wait.
 func (p *Proposer) QueueBytes() int64 { return p.queue.bytes.Load() }
 
@@ -216,8 +171,9 @@ func (p *Proposer) SetTerm(term uint64) {
 	p.term, p.leadsSince = term, time.Now()
 	p.epoch++
 	p.mu.Unlock()
+	p.abortLong(errDeposed)
 	if term == 0 {
-		p.queue.refuseAll(fmt.Errorf("%w: leadership was lost before the write was proposed", ErrNotLeader))
+		p.queue.refuseAll(errDeposed)
 	}
 	p.wake.Notify()
 }
@@ -227,6 +183,10 @@ func (p *Proposer) run() {
 	defer close(p.proposed)
 	b := &builder{overlay: p.newOverlay(), pace: pace{timeout: p.opts.Timeout}}
 	for p.await(b) {
+		if b.long != nil {
+			p.submitLong(b)
+			continue
+		}
 		p.build(b)
 		if b.entry.largeSince.IsZero() {
 			b.pace.small(b.entry.ops)
@@ -246,6 +206,9 @@ func (p *Proposer) await(b *builder) bool {
 		for _, e := range p.applied {
 			b.overlay.purge(e)
 			b.pace.applied(e)
+			if l := p.long.running.Load(); l != nil {
+				l.notePurged(e)
+			}
 		}
 		clear(p.applied)
 		p.applied = p.applied[:0]
@@ -260,11 +223,17 @@ func (p *Proposer) await(b *builder) bool {
 			b.overlay, b.epoch = p.newOverlay(), p.epoch
 			p.applied = nil
 		}
-		ready := p.epoch == b.epoch && p.term != 0 && !p.paused && !p.storing && p.roomLocked(b)
+		if l := p.long.finishing; l != nil && p.admitLongLocked(l) {
+			b.long = l
+			p.mu.Unlock()
+			return true
+		}
+		ready := p.epoch == b.epoch && p.term != 0 && !p.paused && !p.storing && p.roomLocked(b) && !p.stillLocked()
 		p.idle.Store(ready) // first, because a caller who queues a request after the next line must wake this goroutine
 		if ready && (b.small.head != nil || !p.queue.empty() || b.pace.due(&b.large)) {
 			p.idle.Store(false)
-			b.term, b.entry = p.term, &entry{}
+			b.seq++
+			b.entry = &entry{term: p.term, epoch: p.epoch, seq: b.seq}
 			p.inFlight = append(p.inFlight, b.entry)
 			p.mu.Unlock()
 			return true
@@ -330,6 +299,7 @@ func (p *Proposer) build(b *builder) {
 	p.sort(b, p.queue.take())
 	tx := &Tx{store: p.store, overlay: b.overlay, entry: b.entry, maxValue: p.opts.MaxValueBytes, full: p.store.Fullness()}
 	tx.progress, tx.closeAt = &p.progress, time.Now().Add(entryTime)
+	tx.beside, tx.queuedLong = p.long.running.Load(), &p.long.queued
 	p.progress.advance()
 	p.progress.evaluating.Store(true)
 	defer p.progress.evaluating.Store(false)
@@ -401,21 +371,28 @@ func (p *Proposer) submit(b *builder) {
 		return
 	}
 	if e.refused == e.ops {
-		p.proposed <- &proposal{entry: e, epoch: b.epoch}
+		p.proposed <- &proposal{entry: e}
 		return
 	}
 	e.noteWriters()
-	data, err := encode(&b.batch, e, b.term, b.now)
-	if err != nil {
-		panic(fmt.Sprintf("propose: an effect that was checked cannot be encoded: %v", err))
+	logged := b.now
+	if l := p.long.running.Load(); l != nil && l.failed() == nil {
+		// Walks hide the keys that had expired at the time in the log. The long command may yet
+		// give such a key more time.
+		logged = min(logged, l.now)
 	}
+	p.send(e, mustEncode(&b.batch, e, e.term, logged))
+}
+
+// send gives an entry that is in flight to raft.
+func (p *Proposer) send(e *entry, data []byte) {
 	p.opts.Counters.Entries.Add(1)
 	p.opts.Counters.Operations.Add(uint64(e.ops))
 	p.opts.Counters.EntryBytes.Add(uint64(len(data) + len(e.notes)))
 	p.mu.Lock()
 	p.storing, e.data = true, &data[0]
 	p.mu.Unlock()
-	p.proposed <- &proposal{entry: e, epoch: b.epoch, term: b.term, data: data, future: p.apply(data, e.notes)}
+	p.proposed <- &proposal{entry: e, data: data, future: p.apply(data, e.notes)}
 }
 
 // answeredLocked notes that an entry is no longer in flight.
@@ -455,16 +432,17 @@ func (p *Proposer) complete() {
 func (p *Proposer) noteAnswer(f *proposal, outcome error) {
 	p.mu.Lock()
 	p.answeredLocked(f.entry)
-	halted := outcome != nil && p.epoch == f.epoch && p.term != 0
+	halted := outcome != nil && p.epoch == f.entry.epoch && p.term != 0
 	switch {
-	case outcome == nil && p.epoch == f.epoch:
+	case outcome == nil && p.epoch == f.entry.epoch:
 		p.applied = append(p.applied, f.entry)
 	case halted:
 		p.term = 0
 	}
 	p.mu.Unlock()
 	if halted {
-		p.queue.refuseAll(fmt.Errorf("%w: leadership was lost before the write was proposed", ErrNotLeader))
+		p.abortLong(errDeposed)
+		p.queue.refuseAll(errDeposed)
 	}
 	p.wake.Notify()
 }
@@ -484,8 +462,12 @@ func (p *Proposer) expire() {
 			if still.grace(max(p.opts.Timeout/3, stillTime)) {
 				continue
 			}
-			p.queue.abandonBefore(now,
-				fmt.Errorf("%w: the operation was queued until its time was over", ErrNotApplied), "its time was over")
+			reason := errQueuedTooLong
+			held, exempt := p.standstill()
+			if held {
+				reason = ErrHeld
+			}
+			p.queue.endOverdue(now, reason, exempt)
 			if p.queue.bytes.Load() > 0 {
 				p.pruning.Store(true)
 				p.wake.Notify()
@@ -587,6 +569,7 @@ func (p *Proposer) Close() {
 	p.closed = true
 	p.mu.Unlock()
 	p.queue.close()
+	p.abortLong(errDeposed)
 	close(p.stop)
 	p.wake.Notify()
 	p.queue.refuseAll(fmt.Errorf("%w: the node is closing", ErrNotLeader))
@@ -602,33 +585,5 @@ func (p *Proposer) Shutdown(grace time.Duration) {
 		p.opts.Logger.Warn("raft shut down without answering entries in flight; their outcome is unknown")
 	}
 	p.workers.Wait()
-	p.queue.abandonBefore(time.Time{}, fmt.Errorf("%w: the node is closing", ErrNotLeader), "the node shut down")
-}
-
-// encode returns the entry's payload. raft keeps the payload, so b must not reuse its memory.
-func encode(b *bitcask.Batch, e *entry, term uint64, now int64) ([]byte, error) {
-	b.Reset(term, now)
-	if e.clears {
-		b.Clear()
-	}
-	for i := range e.effects {
-		ef := &e.effects[i]
-		key := unsafe.Slice(unsafe.StringData(ef.key), len(ef.key)) // the batch only reads these bytes
-		var err error
-		switch {
-		case ef.expired:
-			err = b.Expire(key)
-		case ef.deleted:
-			err = b.Delete(key)
-		default:
-			err = b.PutKind(key, ef.value, ef.expireAt, ef.kind)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("encode an effect: %w", err)
-		}
-	}
-	if !e.largeSince.IsZero() { // a large value should not be copied again, nor stay in b
-		return b.Detach(), nil
-	}
-	return append([]byte(nil), b.Bytes()...), nil
+	p.queue.abandonAll(fmt.Errorf("%w: the node is closing", ErrNotLeader), "the node shut down")
 }

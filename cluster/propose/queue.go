@@ -104,15 +104,37 @@ func (q *requestQueue) refuseAll(reason error) {
 	}
 }
 
-// abandonBefore ends the requests whose deadline is before the given time. For the zero time, it
-// ends all requests. It leaves the request that is being evaluated to a later call, so that a stuck
-// operation holds up no other.
-func (q *requestQueue) abandonBefore(before time.Time, reason error, unknown string) {
-	for _, r := range q.outstanding(before) {
-		if r != q.evaluating.Load() && r.abandon(reason, unknown) {
+// endOverdue refuses what is not evaluated of the requests whose deadline has passed. It ends those
+// whose callers wait no longer for operations in flight. It leaves the request that is being
+// evaluated to a later call, so that a stuck operation holds up no other. exempt may be nil.
+func (q *requestQueue) endOverdue(now time.Time, reason error, exempt *request) {
+	for _, r := range q.outstanding(now) {
+		switch {
+		case r == exempt || r == q.evaluating.Load():
+		case now.Before(r.awaitUntil):
+			if r.refuse(reason) {
+				q.finish(r)
+			}
+		case r.abandon(reason, "its time was over"):
 			q.finish(r)
 		}
 	}
+}
+
+// abandonAll ends all requests. Nothing may be evaluated any more.
+func (q *requestQueue) abandonAll(reason error, unknown string) {
+	for _, r := range q.outstanding(time.Time{}) {
+		if r.abandon(reason, unknown) {
+			q.finish(r)
+		}
+	}
+}
+
+// watch adds a request that is evaluated already, so that it ends in time.
+func (q *requestQueue) watch(r *request) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.open[r] = struct{}{}
 }
 
 func (q *requestQueue) close() {

@@ -261,3 +261,12 @@ func (tx *ReadTx) Database() int { return 0 }
 
 // Bounds returns nil.
 func (tx *ReadTx) Bounds() *command.Bounded { return nil }
+
+// Spend never stops a read, which holds up no write.
+func (tx *ReadTx) Spend(int) (stop bool) { return false }
+
+// Timing returns command.Untimed.
+func (tx *ReadTx) Timing() command.Timing { return command.Untimed }
+
+// Later calls fn.
+func (tx *ReadTx) Later(fn func()) { fn() }

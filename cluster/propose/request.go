@@ -19,8 +19,10 @@ type request struct {
 	hint     int // bytes per operation, roughly
 	bytes    int64
 	deadline time.Time
-	eval     func(tx *Tx, i int)
-	done     chan struct{} // closed when every operation has its outcome
+	// awaitUntil is how long the caller waits for operations in flight, if that is after deadline.
+	awaitUntil time.Time
+	eval       func(tx *Tx, i int)
+	done       chan struct{} // closed when every operation has its outcome
 
 	queued *request // next in the list; belongs to the owner of the list
 
@@ -48,7 +50,7 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 	from := r.evaluated
 	for r.evaluated < r.end && !e.full(r.hint, entryBytes) {
 		tx.overlay.begin()
-		tx.err, tx.refusal, tx.scanned, tx.grows, tx.cleared, tx.wrote = nil, nil, nil, false, false, false
+		tx.beginOp()
 		used := e.bytes() > 0
 		r.eval(tx, r.evaluated)
 		if tx.cleared && used { // watchers would miss the earlier writes of this entry
@@ -62,8 +64,11 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 		case tx.full == bitcask.Full && tx.err == nil && tx.freesAll():
 		case tx.full == bitcask.Full, tx.full == bitcask.RoomForDeletes && tx.err == nil && (tx.grows || e.bytes() > entryBytes):
 			refusal = errFull
-		case tx.err == nil && e.bytes() > mostEntryBytes:
+		case tx.err == nil && e.bytes() > mostEntryBytes && !e.alone: // see Proposer.stage
 			refusal = fmt.Errorf("%w: the command's changes, including the expired keys that it removes, are too large for one log entry", ErrNotApplied)
+		}
+		if refusal == nil && !tx.admit() {
+			refusal = heldError(tx.beside.id)
 		}
 		if refusal != nil {
 			tx.err = refusal

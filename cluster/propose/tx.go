@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -42,6 +43,19 @@ type Tx struct {
 	err      error               // the first failure of this operation, which its command has reported
 	refusal  error               // a failure that replaces the reply of this operation
 	scanned  map[string]struct{} // keys that Scan leaves out when it walks through the engine (see scanPending); nil before the first walk
+	floor    int                 // the number of effects when the innermost Try began
+
+	own        *freezer      // the store, if this is the transaction of a long command
+	beside     *long         // otherwise, the long command that is running; may be nil
+	queuedLong *atomic.Int32 // long commands that wait; set if beside is
+	admitted   bool          // beside has accepted the effects of this operation
+	attempt    attempt
+}
+
+// beginOp forgets the last operation.
+func (tx *Tx) beginOp() {
+	tx.err, tx.refusal, tx.scanned, tx.floor = nil, nil, nil, 0
+	tx.grows, tx.cleared, tx.wrote, tx.admitted, tx.expiring = false, false, false, false, false
 }
 
 // Now is the time of evaluation, in milliseconds of the cluster's clock (package clock). It never
@@ -53,6 +67,7 @@ func (tx *Tx) Latest() int64 { return tx.latest }
 
 // Lookup returns what is known of a live key without reading its value.
 func (tx *Tx) Lookup(key []byte) (command.Meta, bool) {
+	tx.step(1)
 	if _, m, ok, known := tx.pending(key); known {
 		return m, ok
 	}
@@ -65,11 +80,14 @@ func (tx *Tx) Lookup(key []byte) (command.Meta, bool) {
 
 // Get returns the value of a live key. The caller must not modify the value.
 func (tx *Tx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error) {
+	tx.step(1)
 	if value, m, ok, known := tx.pending(key); known {
+		tx.step(len(value) / stepBytes)
 		return value, m, ok, nil
 	}
 	value, it, err := tx.store.Read(key, math.MaxInt)
 	tx.progress.advance()
+	tx.step(len(value) / stepBytes)
 	switch {
 	case errors.Is(err, bitcask.ErrNotFound):
 		return nil, command.Meta{}, false, nil
@@ -139,6 +157,7 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 
 // Delete removes key. If key is absent, there is no effect.
 func (tx *Tx) Delete(key []byte) error {
+	tx.step(1)
 	if err := checkKey(key); err != nil {
 		return tx.fail(err)
 	}
@@ -164,6 +183,9 @@ func (tx *Tx) Delete(key []byte) error {
 // Clear removes every key but the receipts, in one record. That record must begin its entry, so the operation is
 // evaluated again in the next entry if this one has effects of earlier operations.
 func (tx *Tx) Clear() error {
+	if tx.own != nil {
+		tx.own.long.freezeScope(scopeAll)
+	}
 	tx.cleared, tx.wrote = true, true
 	kept := tx.receiptsToKeep()
 	tx.overlay.clear(tx.entry)
@@ -189,6 +211,7 @@ func (tx *Tx) freesAll() bool {
 // returns the cursor for the next call, or 0 at the end. A scan from cursor 0 first returns the
 // keys that have a pending value.
 func (tx *Tx) Scan(cursor uint64, count int, fn func(key []byte, m command.Meta)) (next uint64) {
+	tx.step(stepsPerLook)
 	if cursor == 0 {
 		tx.scanPending(fn)
 	}
@@ -242,14 +265,18 @@ func (tx *Tx) scanPending(fn func(key []byte, m command.Meta)) {
 // the effects of this part are taken back.
 func (tx *Tx) Try(fn func() (keep bool)) {
 	outer, wrote, mark, began, walked := tx.err, tx.wrote, tx.overlay.mark(), time.Now(), tx.scanned != nil
-	tx.err, tx.wrote = nil, false
+	floor := tx.floor
+	tx.err, tx.wrote, tx.floor = nil, false, len(tx.entry.effects)
 	if !fn() || tx.err != nil {
 		tx.overlay.rollback(tx.entry, mark)
 		if !walked {
 			tx.scanned = nil // the first walk began in fn, and does not count any more
 		}
 	}
-	tx.err, tx.wrote = outer, wrote
+	tx.err, tx.wrote, tx.floor = outer, wrote, floor
+	if tx.own != nil && !tx.cleared {
+		tx.overlay.compact(mark, floor)
+	}
 	if time.Since(began) > slowPart {
 		tx.entry.closed = true
 	}
@@ -278,7 +305,12 @@ func (tx *Tx) Index() uint64 {
 // WrittenSince reports whether an entry after index has written to key. The entry need not be
 // applied yet. WrittenSince may also return true without such an entry: after a change of leader,
 // or after a write to another key with the same hash.
-func (tx *Tx) WrittenSince(key []byte, index uint64) bool { return tx.overlay.writtenSince(key, index) }
+func (tx *Tx) WrittenSince(key []byte, index uint64) bool {
+	if tx.own != nil && tx.own.writtenSince(key, index) {
+		return true
+	}
+	return tx.overlay.writtenSince(key, index)
+}
 
 var _ command.WholeTx = (*Tx)(nil)
 

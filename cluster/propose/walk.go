@@ -81,6 +81,10 @@ func (tx *ReadTx) Walk(prefix, from []byte, visit func(key []byte, m command.Met
 // Walk implements command.Walker. Entries may be applied meanwhile, but the overlay has all their
 // effects. The revision is PendingVersion if a key with the prefix has a pending effect.
 func (tx *Tx) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
+	tx.step(stepsPerLook)
+	if tx.own != nil {
+		tx.own.long.freezePrefix(prefix)
+	}
 	w := &merge{tx: tx, visit: visit}
 	revision = tx.Index()
 	for key, p := range tx.overlay.keys {

@@ -142,7 +142,7 @@ func TestLongCallIsStopped(t *testing.T) {
 		"return s:gsub('', ('%0'):rep(1e6))",
 		"local u = s .. 'x' while s < u do end",
 		"table.insert(t, -2^40, 1)",
-		"for i = 1, #t do t[i] = s:sub(i) end table.sort(t)",
+		"local u = {s, s:sub(2), s:sub(3)} for i = 1, #t do t[i] = u[i % 3 + 1] end table.sort(t)",
 		"local f = ('a = 1 '):rep(1e4) while true do loadstring(f) end",
 	} {
 		if reply := do(mem, "EVAL", long+source, "0"); !strings.Contains(reply.Text(), "took longer") {

@@ -19,6 +19,7 @@
 package eval
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,8 @@ import (
 
 // Limits of one script. Zero fields mean the defaults.
 type Limits struct {
-	// Time that a script may take; default 500 ms. The leader evaluates no other write meanwhile.
+	// Time that a script may take; default 500 ms. A node allows more, because it runs a slow script
+	// beside the other writes.
 	Time time.Duration
 	// MemoryBytes that a script may use, approximately; default 64 MiB. For a moment, a script can
 	// use twice as much.
@@ -66,10 +68,8 @@ const (
 
 // Engine implements command.Interpreter.
 type Engine struct {
-	limits  Limits
-	running atomic.Pointer[run]
-	one     sync.Mutex // held while a script runs
-	box     *sandbox   // nil if the next script needs a new one; guarded by the mutex above
+	limits      Limits
+	long, short runner // for a script beside the proposer, and for all others
 
 	compilers [2]chan struct{} // a place for each short, and for each long script that Compile works on
 
@@ -77,6 +77,13 @@ type Engine struct {
 	known      map[string]*compiled
 	knownBytes int
 	stored     storedScripts
+}
+
+// runner runs one script at a time.
+type runner struct {
+	running atomic.Pointer[run]
+	one     sync.Mutex // held while a script runs
+	box     *sandbox   // nil if the next script needs a new one; guarded by the mutex above
 }
 
 type compiled struct {
@@ -99,6 +106,14 @@ func New(limits Limits) *Engine {
 		limits.Logger = slog.Default()
 	}
 	return &Engine{limits: limits, known: map[string]*compiled{}, compilers: [2]chan struct{}{make(chan struct{}, 2), make(chan struct{}, 1)}}
+}
+
+// Time returns how long a script may take, or 0 if e is nil.
+func (e *Engine) Time() time.Duration {
+	if e == nil {
+		return 0
+	}
+	return e.limits.Time
 }
 
 // Run implements command.Interpreter. It compiles the scripts that it does not know yet. A caller
@@ -133,7 +148,7 @@ func (e *Engine) answer(tx command.Tx, call *command.Call, compile compileFunc) 
 	case "script|flush":
 		return e.flush(tx, args[2:])
 	}
-	if r := e.running.Load(); r != nil { // SCRIPT KILL
+	if r := cmp.Or(e.long.running.Load(), e.short.running.Load()); r != nil { // SCRIPT KILL
 		r.killed.Store(true)
 		return command.OK()
 	}
@@ -245,28 +260,32 @@ func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly b
 		return command.Err("ERR Number of keys can't be negative")
 	}
 	keys, argv := args[3:3+n], args[3+n:]
-	e.one.Lock()
-	defer e.one.Unlock()
-	if e.box == nil {
-		e.box = newSandbox()
+	in := &e.short
+	if command.Whole(tx).Timing() == command.Long {
+		in = &e.long
+	}
+	in.one.Lock()
+	defer in.one.Unlock()
+	if in.box == nil {
+		in.box = newSandbox()
 	}
 	bounded := command.Bound(tx, "script", e.limits.Time)
 	now := time.Now()
 	r := &run{
-		Context: context.Background(), limits: &e.limits, tx: bounded, readOnly: readOnly || s.readOnly,
-		deadline: now.Add(e.limits.Time), nextHeap: now.Add(heapEvery),
+		Context: context.Background(), limits: &e.limits, box: in.box, tx: bounded, readOnly: readOnly || s.readOnly,
+		deadline: now.Add(e.limits.Time), nextHeap: now.Add(heapEvery), looked: now,
 	}
 	r.caller, r.db = call.Caller(), call.DB
 	defer time.AfterFunc(e.limits.Time, func() { r.overdue.Store(true) }).Stop()
-	e.running.Store(r)
-	defer e.running.Store(nil)
+	in.running.Store(r)
+	defer in.running.Store(nil)
 	var reply command.Reply
 	tx.Try(func() (keep bool) {
-		reply, keep = e.box.eval(r, s, keys, argv)
+		reply, keep = in.box.eval(r, s, keys, argv)
 		return keep && r.stopped == nil && bounded.Refusal() == nil
 	})
 	if r.stopped != nil {
-		e.box = nil // the interpreter is in an unknown state
+		in.box = nil // the interpreter is in an unknown state
 		return command.Err("ERR not applied: " + r.stopped.Error())
 	}
 	if refusal := bounded.Refusal(); refusal != nil {

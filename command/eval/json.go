@@ -339,7 +339,7 @@ func (d *jsonDecoder) str() string {
 	if i := strings.IndexAny(rest, `"\`); i >= 0 && rest[i] == '"' { // most strings need no decoding
 		d.at += i + 1
 		d.run.allocate(i)
-		return rest[:i]
+		return strings.Clone(rest[:i]) // see copied
 	}
 	var out []byte
 	for d.at < len(d.text) {

@@ -173,6 +173,13 @@ func (d *msgpackDecoder) take(n int) string {
 	return taken
 }
 
+// text reads a string of n bytes.
+func (d *msgpackDecoder) text(n int) lua.LString {
+	taken := d.take(n)
+	d.run.allocate(n)
+	return copied(taken)
+}
+
 // uint reads an unsigned integer that takes size bytes.
 func (d *msgpackDecoder) uint(size int) uint64 {
 	n := uint64(0)
@@ -197,7 +204,7 @@ func (d *msgpackDecoder) value(depth int) lua.LValue {
 	case c < 0xa0:
 		return d.array(int(c&0xf), depth)
 	case c < 0xc0:
-		return lua.LString(d.take(int(c & 0x1f)))
+		return d.text(int(c & 0x1f))
 	}
 	switch c {
 	case 0xc0:
@@ -215,9 +222,9 @@ func (d *msgpackDecoder) value(depth int) lua.LValue {
 		shift := 64 - 8*size
 		return lua.LNumber(int64(d.uint(size)<<shift) >> shift)
 	case 0xc4, 0xc5, 0xc6:
-		return lua.LString(d.take(int(d.uint(1 << (c - 0xc4)))))
+		return d.text(int(d.uint(1 << (c - 0xc4))))
 	case 0xd9, 0xda, 0xdb:
-		return lua.LString(d.take(int(d.uint(1 << (c - 0xd9)))))
+		return d.text(int(d.uint(1 << (c - 0xd9))))
 	case 0xdc, 0xdd:
 		return d.array(int(d.uint(2<<(c-0xdc))), depth)
 	case 0xde, 0xdf:

@@ -3,6 +3,7 @@ package eval
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
@@ -66,8 +67,10 @@ func (s *sandbox) callProtected(l *lua.LState) error {
 		s.spare = inner
 	}
 	inner.SetContext(s.run)
+	s.stacks = append(s.stacks, inner)
 	defer func() {
 		s.protected--
+		s.stacks = slices.Delete(s.stacks, len(s.stacks)-1, len(s.stacks))
 		inner.SetTop(0)
 		inner.RemoveContext()
 	}()

@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"context"
 	"crypto/sha1" //nolint:gosec // the protocol names scripts by it
 	"encoding/hex"
 	"log/slog"
@@ -154,7 +155,7 @@ func (r *run) command(args [][]byte) command.Reply {
 		return *refused
 	}
 	if spec.Administers() && r.limits.Administers != nil {
-		r.limits.Administers(r.caller, args)
+		r.tx.Later(func() { r.limits.Administers(r.caller, args) })
 	}
 	call := command.Call{Spec: spec, Args: args, DB: r.db}
 	if call.AsksToBlock() {
@@ -167,7 +168,7 @@ func (r *run) command(args [][]byte) command.Reply {
 		reply = r.limits.Subscribers(call)
 	}
 	if r.limits.Ran != nil {
-		r.limits.Ran(call, reply.IsErr(), time.Since(begin))
+		r.noteRan(call, reply.IsErr(), time.Since(begin))
 	}
 	return reply
 }
@@ -324,7 +325,8 @@ func (s *sandbox) log(l *lua.LState) int {
 		room -= len(part) + 1
 	}
 	levels := [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
-	s.run.limits.Logger.Log(s.run, levels[int(level)], "a script says", "text", strings.Join(parts, " "))
+	logger, line := s.run.limits.Logger, strings.Join(parts, " ")
+	s.run.tx.Later(func() { logger.Log(context.Background(), levels[int(level)], "a script says", "text", line) })
 	return 0
 }
 

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
-	"runtime/metrics"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +18,8 @@ type run struct {
 	db int // SELECT changes it until the script ends
 	context.Context
 	limits   *Limits
-	tx       command.Tx
+	box      *sandbox
+	tx       command.WholeTx
 	readOnly bool
 	caller   command.Caller
 	resp3    bool // the script has called redis.setresp(3)
@@ -34,8 +33,19 @@ type run struct {
 	replied   int // bytes of text in the reply
 	logged    int // calls of redis.log
 	nextHeap  time.Time
-	allocated int // bytes allocated by functions since the heap was measured
-	baseHeap  uint64
+	allocated int    // bytes allocated by functions since the heap was measured
+	building  int    // bytes allocated by the present instruction, which no Lua value may refer to yet
+	nextCount uint64 // see weigh
+	looked    time.Time
+	ran       []ranCall // for Limits.Ran, while the script may be evaluated again
+	fewRan    [2]ranCall
+}
+
+// ranCall has the arguments of Limits.Ran.
+type ranCall struct {
+	call   command.Call
+	failed bool
+	took   time.Duration
 }
 
 const (
@@ -50,6 +60,9 @@ const (
 	// more than allocatedPerLook bytes.
 	heapEvery        = time.Millisecond
 	allocatedPerLook = 1 << 20
+	// A look spends a step of the transaction for each stepTime since the last one.
+	stepTime        = 20 * time.Microsecond
+	maxStepsPerLook = 64
 )
 
 var stop = func() <-chan struct{} {
@@ -60,6 +73,7 @@ var stop = func() <-chan struct{} {
 
 // Done is called by the interpreter before each instruction.
 func (r *run) Done() <-chan struct{} {
+	r.building = 0
 	if r.steps++; r.steps%stepsPerLook == 0 || r.overdue.Load() || r.stopped != nil {
 		r.look()
 		if r.stopped != nil {
@@ -106,10 +120,11 @@ func (r *run) allocate(n int) {
 	if r.stopped != nil {
 		panic(r.stopped)
 	}
+	r.building += n
 }
 
-// grow is allocate for n more bytes of a text that has size bytes already. The heap alone would
-// show too late that the text is too long, because garbage from before the script hides growth.
+// grow is allocate for n more bytes of a text that has size bytes already. No Lua value refers
+// to the text yet, so weigh does not see it.
 func (r *run) grow(size, n int) {
 	if n > r.limits.MemoryBytes-size {
 		r.stopped = r.tooMuch()
@@ -130,38 +145,53 @@ func (r *run) tooMuch() error {
 
 func (r *run) look() {
 	now := time.Now()
-	switch {
+	steps := 1 + min(now.Sub(r.looked)/stepTime, maxStepsPerLook)
+	switch r.looked = now; {
 	case r.stopped != nil:
 	case r.killed.Load():
 		r.stopped = errors.New("the script was killed by user with SCRIPT KILL")
 	case now.After(r.deadline):
 		r.stopped = fmt.Errorf("the script took longer than the limit of %v", r.limits.Time)
+	case r.tx.Spend(int(steps)):
+		r.stopped = errors.New("the script was interrupted")
 	case r.allocated > allocatedPerLook || now.After(r.nextHeap):
 		r.weigh(now)
 	}
 }
 
-// weigh compares the heap with its smallest size so far. If the heap has grown by MemoryBytes,
-// weigh starts a garbage collection, to see how much is still in use.
+// weigh counts the script's memory, if the process has allocated so much since the last count that
+// the script may have too much.
 func (r *run) weigh(now time.Time) {
 	r.nextHeap, r.allocated = now.Add(heapEvery), 0
-	heap := heapBytes()
-	if r.baseHeap == 0 || heap < r.baseHeap {
-		r.baseHeap = heap
+	limit, allocated := r.limits.MemoryBytes, allocatedBytes()
+	if r.nextCount == 0 {
+		r.nextCount = allocated + uint64(limit)
 	}
-	if heap < r.baseHeap+uint64(r.limits.MemoryBytes) {
+	if allocated < r.nextCount {
 		return
 	}
-	runtime.GC()
-	if heapBytes() > r.baseHeap+uint64(r.limits.MemoryBytes) {
+	own := r.box.reachable(limit) + r.building
+	if own > limit {
 		r.stopped = r.tooMuch()
 	}
+	r.nextCount = allocatedBytes() + uint64(max(limit-own, limit/2))
 }
 
-func heapBytes() uint64 {
-	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	metrics.Read(sample)
-	return sample[0].Value.Uint64()
+// noteRan reports a command to Limits.Ran, but not twice if the script is evaluated again.
+func (r *run) noteRan(call command.Call, failed bool, took time.Duration) {
+	if r.tx.Timing() != command.Short {
+		r.limits.Ran(call, failed, took)
+		return
+	}
+	if r.ran == nil {
+		r.ran = r.fewRan[:0]
+		r.tx.Later(func() {
+			for _, c := range r.ran {
+				r.limits.Ran(c.call, c.failed, c.took)
+			}
+		})
+	}
+	r.ran = append(r.ran, ranCall{call, failed, took})
 }
 
 // plainError is an error that Redis raises without the number of the line in the script.

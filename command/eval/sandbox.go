@@ -32,13 +32,14 @@ type sandbox struct {
 	random    rand48
 	json      jsonSettings
 
-	protected int         // how many calls of callProtected are running
-	spare     *lua.LState // the stack for the outermost of these calls; nil until it is needed
+	stacks    []*lua.LState // l, and those of the calls of callProtected that are running
+	protected int           // how many calls of callProtected are running
+	spare     *lua.LState   // the stack for the outermost of these calls; nil until it is needed
 }
 
 func newSandbox() *sandbox {
 	l := newState(maxCalls)
-	s := &sandbox{l: l, globals: l.NewTable(), behind: map[*lua.LTable]*lua.LTable{}}
+	s := &sandbox{l: l, stacks: []*lua.LState{l}, globals: l.NewTable(), behind: map[*lua.LTable]*lua.LTable{}}
 	for _, f := range []lua.LGFunction{s.concatenate, operator("__mod", modulo), getField, setField, lengthOf, wrapKey, s.finishTable} {
 		s.operators = append(s.operators, l.NewFunction(s.guarded(f)))
 	}

@@ -88,7 +88,8 @@ func part(n, from, to int) (int, int) {
 func sub(l *lua.LState) int {
 	str := stringArg(l, 1)
 	from, to := part(len(str), integer(l, 2), optional(l, 3, -1))
-	l.Push(lua.LString(str[from:to]))
+	runOf(l).allocate(to - from)
+	l.Push(copied(str[from:to]))
 	return 1
 }
 
@@ -126,7 +127,8 @@ func (s *sandbox) matcher(src, pattern string) *matcher {
 // none.
 func (m *matcher) pushCaptures(l *lua.LState, start, end int) int {
 	if len(m.captures) == 0 {
-		l.Push(lua.LString(m.src[start:end]))
+		m.run.allocate(end - start)
+		l.Push(copied(m.src[start:end]))
 		return 1
 	}
 	for i := range m.captures {
@@ -142,7 +144,8 @@ func (m *matcher) captured(i int) lua.LValue {
 	case capturePosition:
 		return lua.LNumber(c.start + 1)
 	default:
-		return lua.LString(m.src[c.start : c.start+c.length])
+		m.run.allocate(c.length)
+		return copied(m.src[c.start : c.start+c.length])
 	}
 }
 
@@ -212,7 +215,7 @@ func (s *sandbox) indexOf(src, wanted string) int {
 
 func (s *sandbox) gmatch(l *lua.LState) int {
 	m, at := s.matcher(stringArg(l, 1), stringArg(l, 2)), 0
-	l.Push(l.NewFunction(s.guarded(func(l *lua.LState) int {
+	l.Push(l.NewClosure(s.guarded(func(l *lua.LState) int {
 		for ; at <= len(m.src); at++ {
 			if end := m.at(at, 0); end >= 0 {
 				from := at
@@ -224,7 +227,7 @@ func (s *sandbox) gmatch(l *lua.LState) int {
 		}
 		l.Push(lua.LNil)
 		return 1
-	})))
+	}), lua.LString(m.src), lua.LString(m.pat))) // as upvalues, so that they count as the script's memory
 	return 1
 }
 
@@ -289,7 +292,7 @@ func (s *sandbox) replacement(l *lua.LState, m *matcher, start, end int, by lua.
 		v = l.Get(-1)
 		l.Pop(1)
 	case *lua.LTable:
-		key := lua.LValue(lua.LString(m.src[start:end]))
+		key := lua.LValue(copied(m.src[start:end]))
 		if len(m.captures) > 0 {
 			key = m.captured(0)
 		}

@@ -198,10 +198,10 @@ func (s *sandbox) structUnpack(l *lua.LState) int {
 			if end < 0 {
 				fail("unfinished string in data")
 			}
-			values = append(values, lua.LString(data[at:at+end]))
+			values = append(values, copied(data[at:at+end]))
 			at += end + 1
 		case 'c':
-			values = append(values, lua.LString(field))
+			values = append(values, copied(field))
 		case 'f':
 			values = append(values, lua.LNumber(math.Float32frombits(uint32(f.get(field)))))
 		case 'd':

@@ -8,6 +8,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -70,6 +71,7 @@ type Client struct {
 	lastBatch   int           // how many commands Run got last
 	broken      bool
 	interrupted bool // see Interrupted
+	watched     bool // see watchClient
 	levels      levelQuestions
 	reached     int // the cluster has this feature level at least
 }
@@ -78,7 +80,8 @@ type Client struct {
 // caller must call Look before Admit, and Close at the end.
 func (d *Dispatcher) NewClient(ctx context.Context, from Origin) *Client {
 	c := &Client{d: d, from: from, woken: wait.NewSignal(), Memory: Account{budget: &d.memory}}
-	ctx = wait.WithLeaderWait(ctx, d.cfg.LeaderWait)
+	ctx = wait.WithClientWatch(wait.WithLeaderWait(ctx, d.cfg.LeaderWait), c.watchClient)
+	ctx = logging.WithClient(ctx, from.Addr)
 	c.port = context.WithValue(context.WithValue(ctx, plainAddrKey{}, from.PlainAddr), clientKey{}, c)
 	c.ctx, c.cut = context.WithCancelCause(c.port)
 	d.mu.Lock()

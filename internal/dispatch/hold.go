@@ -60,10 +60,15 @@ func (c *Client) hold(arrived time.Time, try func(ctx context.Context) bool) boo
 
 // watchClient makes the front end cut the client off if it leaves, until stop is called.
 func (c *Client) watchClient() (stop func()) {
-	if c.from.Watch == nil {
+	if c.from.Watch == nil || c.watched { // the backend calls it too, also during a hold
 		return func() {}
 	}
-	return c.from.Watch()
+	c.watched = true
+	end := c.from.Watch()
+	return func() {
+		end()
+		c.watched = false
+	}
 }
 
 func (c *Client) closing() bool {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin"
@@ -40,8 +39,13 @@ func (b *backend) LeaderTerm(ctx context.Context) uint64 {
 // clusterGroup adapts a *cluster.Group to the executor.
 type clusterGroup struct{ *cluster.Group }
 
-func (g clusterGroup) Propose(ctx context.Context, n int, size int64, eval func(tx command.WholeTx, i int)) []error {
-	return g.Group.Propose(ctx, n, size, func(tx *cluster.Tx, i int) { eval(tx, i) })
+func (g clusterGroup) Propose(ctx context.Context, p executor.Proposal) []error {
+	eval := p.Eval
+	return g.Offer(ctx, cluster.Proposal{N: p.N, Eval: func(tx *cluster.Tx, i int) { eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, Patience: p.Patience})
+}
+
+func (g clusterGroup) ProposeLong(ctx context.Context, op executor.Long) error {
+	return g.Group.ProposeLong(ctx, cluster.Long{Eval: func(tx *cluster.Tx, i int) { op.Eval(tx, i) }, Limit: op.Limit, Deadline: op.Deadline, Patience: op.Patience})
 }
 
 func (g clusterGroup) ReadTx() executor.ReadTx { return g.Group.ReadTx() }

@@ -28,7 +28,8 @@ const Level = 1
 // Limits.
 const (
 	// ClientLife and NodeLife are how long a receipt lasts at least. A write that arrives later
-	// than that looks new. Nodes need less, because their messages have deadlines.
+	// than that looks new. Nodes need less, because their messages have deadlines. But from
+	// feature level 2 on they wait out long elections, and ask for lasting receipts.
 	ClientLife = 15 * time.Minute
 	NodeLife   = time.Minute
 
@@ -58,6 +59,8 @@ type Receipt struct {
 	Closed bool
 	// Replies has the sender's own format. It is empty if nothing has run.
 	Replies []byte
+	// Lasting gives the receipt of a node ClientLife. It is not stored.
+	Lasting bool
 }
 
 // Encode returns the value of the receipt's key.

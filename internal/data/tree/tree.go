@@ -39,7 +39,7 @@ import (
 
 // MaxWriteBytes limits how much of a tree may change between Open and Save. A single large item
 // does not count, even if it is stored twice.
-const MaxWriteBytes = 64 << 20
+const MaxWriteBytes = 512 << 20
 
 // maxKeptBytes limits the memory for the unchanged nodes that a Tree keeps. A collection may be
 // larger than memory, and one command may look up any number of its items.

@@ -311,7 +311,7 @@ func TestTooLargeAChangeIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 	store, value := newMemory(), make([]byte, 1<<20)
 	err := failure(func() {
 		store.change(func(t *Tree) {
-			for range 70 {
+			for range MaxWriteBytes>>20 + 6 {
 				t.Insert(0, value)
 			}
 		})

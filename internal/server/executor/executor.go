@@ -7,6 +7,8 @@
 //	             here.go:    this node answers reads, after it has asked the leader for a read index
 //	             remote.go:  all else goes to the leader as it is (ServeForward)
 //
+// long.go and renew.go serve commands that take long, and those that wait for them.
+//
 // ExecStale (stale.go) answers reads from this node's own data instead. Package command executes
 // each command (Call.Run), in a transaction that the proposer or the store provides.
 package executor
@@ -34,14 +36,38 @@ import (
 type Group interface {
 	IsLeader() bool
 	Leader() (id, peerAddr, respAddr string, ok bool)
-	// Propose evaluates n operations in order. size is their approximate total size in bytes.
-	// Propose returns nil if all were applied. Otherwise it returns one error for each operation,
-	// nil for those that were applied.
-	Propose(ctx context.Context, n int, size int64, eval func(tx command.WholeTx, i int)) []error
+	// Propose is cluster.Group.Offer. It returns nil if all operations were applied. Otherwise it
+	// returns one error for each operation, nil for those that were applied.
+	Propose(ctx context.Context, p Proposal) []error
+	ProposeLong(ctx context.Context, op Long) error
+	AwaitLong(ctx context.Context, id uint64) bool
 	ConfirmLeader(ctx context.Context) error
 	LeaderTerm() uint64
 	Lease(ctx context.Context) (held func() bool)
 	ReadTx() ReadTx
+}
+
+// Proposal is a cluster.Proposal whose operations get a Tx.
+type Proposal struct {
+	N        int
+	Eval     func(tx Tx, i int)
+	Bytes    int64
+	Deadline time.Time
+	Patience time.Duration
+}
+
+// Long is a cluster.Long whose operation gets a Tx.
+type Long struct {
+	Eval     func(tx Tx, i int)
+	Limit    time.Duration
+	Deadline func() time.Time
+	Patience time.Duration
+}
+
+// Tx is what the executor needs of a *cluster.Tx.
+type Tx interface {
+	command.WholeTx
+	Attempt(fn func()) cluster.AttemptResult
 }
 
 // ReadTx reads the store.
@@ -58,9 +84,9 @@ type ReadTx interface {
 }
 
 const (
-	// RequestBudget is how long a batch may take. Clients that get no answer for 2 s (Jedis) or 5 s
-	// (go-redis, redis-py) repeat their commands. So they must get an answer earlier, even if it is
-	// UNKNOWN.
+	// RequestBudget is how long after its arrival a write of a batch may be begun. It starts again
+	// after a wait for a long command. If the outcome of a write is not known by then, the client
+	// gets UNKNOWN, unless it waits longer for a leader (wait.LeaderWait).
 	RequestBudget = 1800 * time.Millisecond
 	// LeaderWait is how long a batch may wait for a leader. Noticing a dead leader and electing
 	// another one takes 0.5 to 1 s.
@@ -81,9 +107,9 @@ type Executor struct {
 	remote    remote
 	forwarder *forwarder
 	counters  Counters
-	leveled   atomic.Bool // this node's data has feature level 1
-	node      Node        // nil in tests that don't need it
-	accounts  Accounts    // nil in tests that don't need it
+	level     atomic.Int32 // the feature level that this node's data had at the last look
+	node      Node         // nil in tests that don't need it
+	accounts  Accounts     // nil in tests that don't need it
 
 	// ServeForward holds a read lock while it answers. Close takes the write lock for ever.
 	forwarded sync.RWMutex
@@ -113,7 +139,7 @@ type Accounts interface {
 // New returns an Executor.
 func New(c Config) *Executor {
 	e := &Executor{
-		local:  local{c.Group, c.Scripts, c.Turns},
+		local:  local{c.Group, c.Scripts, c.Turns, newLongCommands(c.Scripts.Time())},
 		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers},
 		node:   c.Node, accounts: c.Accounts,
 	}
@@ -138,6 +164,7 @@ func (e *Executor) Close() {
 	e.forwarded.Lock()
 	if e.forwarder != nil {
 		e.forwarder.close()
+		e.local.long.close()
 	}
 }
 
@@ -147,24 +174,14 @@ const batchBytes = 4 << 20
 
 // Exec implements resp.Backend.
 func (e *Executor) Exec(ctx context.Context, calls []command.Call) []command.Reply {
-	begin := time.Now()
 	if e.node != nil && e.node.Removed() {
 		return slices.Repeat([]command.Reply{RemovedReply()}, len(calls))
 	}
-	replies, full := e.route(ctx, calls, begin)
+	replies, full := e.route(ctx, calls)
 	if len(replies) < len(calls) && !full {
 		replies = fill(replies, len(calls), e.notTakenReply())
 	}
 	return replies
-}
-
-// budget returns the time for a batch. The proposer allows less for the writes in the batch.
-func budget(calls []command.Call) time.Duration {
-	bytes := 0
-	for i := range calls {
-		bytes += callBytes(calls[i])
-	}
-	return RequestBudget + time.Duration(bytes>>20)*cluster.TimePerMiB
 }
 
 func callBytes(call command.Call) int {
@@ -176,66 +193,61 @@ func callBytes(call command.Call) int {
 }
 
 // route passes the batch to the leader. If that node stops leading, route passes the rest to the
-// next leader. It makes no new attempt when LeaderWait has passed since begin, the arrival of the
-// batch. The result has the replies to a prefix; the rest was not executed. full is true if the
-// replies have reached their size limit.
-func (e *Executor) route(ctx context.Context, calls []command.Call, begin time.Time) (replies []command.Reply, full bool) {
-	deadline, giveUp := begin.Add(budget(calls)), begin.Add(LeaderWait)
-	replies = e.Attempt(ctx, calls, batchBytes, deadline)
-	if len(replies) == len(calls) {
-		return replies, false
-	}
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	for pause := pauseMin; len(replies) < len(calls); pause = min(2*pause, pauseMax) {
+// next leader. It makes no new attempt when the batch has spent LeaderWait. The result has the
+// replies to a prefix; the rest was not executed. full is true if the replies have reached their
+// size limit.
+func (e *Executor) route(ctx context.Context, calls []command.Call) (replies []command.Reply, full bool) {
+	limit := newTimeLimit(calls)
+	replies = e.attempt(ctx, calls, batchBytes, &limit)
+	limit.strict = true
+	for pause := time.Duration(0); len(replies) < len(calls); {
 		room := batchBytes - repliesBytes(replies)
 		if room <= 0 {
 			return replies, true
 		}
-		if time.Now().Add(pause).After(giveUp) || !wait.For(ctx, pause) {
+		if pause = retryPause(pause, limit.spent()); limit.spent()+pause > LeaderWait || !wait.For(ctx, pause) {
 			break
 		}
-		got := e.Attempt(ctx, calls[len(replies):], room, deadline)
+		got := e.attempt(ctx, calls[len(replies):], room, &limit)
 		replies = append(replies, got...)
 		if len(got) > 0 {
-			pause = pauseMin
+			pause = 0
 		}
 	}
 	return replies, false
 }
 
-const (
-	pauseMin = 2 * time.Millisecond
-	pauseMax = 30 * time.Millisecond
-)
-
 // Attempt passes the batch to the node that this one believes to be the leader, until there are
-// maxBytes of replies. If this node leads, Attempt saves the cost of a context with the deadline,
-// because the group limits the time of each operation anyway.
+// maxBytes of replies. It begins no write after the deadline.
 func (e *Executor) Attempt(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
-	if e.local.group.IsLeader() {
-		return e.local.run(ctx, calls, maxBytes, deadline)
-	}
-	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
-		deadline = callers
-	}
-	if e.hasLevel() {
-		return e.follow(ctx, calls, maxBytes, deadline)
-	}
-	return e.sendPlain(ctx, calls, maxBytes, deadline)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	return e.attempt(ctx, calls, maxBytes, &timeLimit{deadline: deadline})
 }
 
-// hasLevel reports whether the cluster has reached feature level 1. Then every leader understands
-// the requests of message.go.
-func (e *Executor) hasLevel() bool {
-	if e.leveled.Load() {
+func (e *Executor) attempt(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+	switch {
+	case e.local.group.IsLeader():
+		return e.local.run(ctx, calls, maxBytes, limit)
+	case e.hasLevel(1):
+		return e.follow(ctx, calls, maxBytes, limit)
+	}
+	return e.sendPlain(ctx, calls, maxBytes, limit.deadline)
+}
+
+// hasLevel reports whether the cluster has reached a feature level. Then every leader understands
+// the requests of that level in message.go.
+func (e *Executor) hasLevel(level int32) bool {
+	if e.level.Load() >= level {
 		return true
 	}
-	_, found := e.local.group.ReadTx().Lookup(keyspace.Level)
-	if found {
-		e.leveled.Store(true)
+	value, _, found, _ := e.local.group.ReadTx().Get(keyspace.Level) // a lower level is always safe
+	if !found {
+		return false
 	}
-	return found
+	reached := int32(keyspace.ParseLevel(value))
+	e.level.Store(reached)
+	return reached >= level
 }
 
 func (e *Executor) sendPlain(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
@@ -244,35 +256,45 @@ func (e *Executor) sendPlain(ctx context.Context, calls []command.Call, maxBytes
 	return e.remote.run(ctx, calls, maxBytes)
 }
 
-// follow is Attempt on a node that does not lead. It cuts the batch into the same runs as a leader.
-func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) (replies []command.Reply) {
-	for left := calls; len(left) > 0 && maxBytes > 0 && (replies == nil || time.Now().Before(deadline)); {
+// follow is attempt on a node that does not lead. It cuts the batch into the same runs as a leader.
+func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+	return inRuns(calls, len(calls), maxBytes, limit, func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool) {
 		n, writes, bytes := e.local.next(left)
 		n = forwardable(left[:n])
 		reads := first(left[:n], command.Write)
-		var got []command.Reply
 		if writes && reads < n {
 			var plain bool
-			if got, plain = e.forwarder.send(ctx, left[:n], bytes, deadline); plain {
-				got = e.sendPlain(ctx, left[:n], maxBytes, deadline)
+			if got, plain = e.forwarder.send(ctx, left[:n], bytes, limit, e.hasLevel(2)); plain {
+				got = e.sendPlain(ctx, left[:n], maxBytes, limit.deadline)
 			}
 		}
 		if len(got) == 0 && reads > 0 { // also if the first read was too heavy for the proposer
-			got = e.readHere(ctx, left[:reads], maxBytes, deadline)
+			ctx, cancel := limit.forReads(ctx)
+			defer cancel()
+			got = e.readHere(ctx, left[:reads], maxBytes, limit.deadline)
 		}
-		if len(got) == 0 {
-			break
-		}
+		return got, len(got) > 0 && command.IsNotApplied(&got[len(got)-1]), len(got) > 0
+	})
+}
+
+// inRuns returns the replies to a prefix of calls. It calls run for the commands that are left,
+// until that does not go on, the replies reach maxBytes, or the time is over. If run has refused
+// its last command, inRuns refuses the following ones too, so that there are all replies.
+func inRuns(calls []command.Call, all, maxBytes int, limit *timeLimit, run func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool)) (replies []command.Reply) {
+	for len(replies) < len(calls) && maxBytes > 0 && (len(replies) == 0 || time.Now().Before(limit.deadline)) {
+		got, refused, goOn := run(calls[len(replies):], maxBytes)
 		if replies == nil {
 			replies = got // most batches are one run, and need no copy
 		} else {
 			replies = append(replies, got...)
 		}
-		if last := got[len(got)-1]; command.IsNotApplied(&last) {
-			return fill(replies, len(calls), last)
+		if refused {
+			return fill(replies, all, replies[len(replies)-1])
 		}
-		left = left[len(got):]
-		maxBytes -= repliesBytes(got)
+		if !goOn || len(replies) == len(calls) {
+			break
+		}
+		maxBytes, limit.strict = maxBytes-repliesBytes(got), true
 	}
 	return replies
 }
@@ -310,7 +332,7 @@ func RemovedReply() command.Reply {
 // code of the reply says the same.
 func Reason(err error) string {
 	text := err.Error()
-	for _, sentinel := range []error{cluster.ErrUnknown, cluster.ErrNotApplied, cluster.ErrNotLeader} {
+	for _, sentinel := range []error{cluster.ErrUnknown, cluster.ErrNotApplied, cluster.ErrNotLeader, cluster.ErrLimit} {
 		if rest, ok := strings.CutPrefix(text, sentinel.Error()+": "); ok {
 			return rest
 		}

@@ -49,7 +49,17 @@ func (g *fakeGroup) Leader() (id, peer, resp string, ok bool) {
 	return "n9", g.leader, "", g.leader != ""
 }
 
-func (g *fakeGroup) Propose(ctx context.Context, n int, _ int64, eval func(tx command.WholeTx, i int)) []error {
+func (g *fakeGroup) ProposeLong(context.Context, Long) error { panic("no attempt is slow") }
+
+func (g *fakeGroup) AwaitLong(context.Context, uint64) bool { panic("no attempt is held") }
+
+func (g *fakeGroup) Propose(ctx context.Context, p Proposal) []error {
+	n, eval := p.N, p.Eval
+	if !p.Deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, p.Deadline)
+		defer cancel()
+	}
 	inTime := wait.For(ctx, g.slow)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -69,7 +79,7 @@ func (g *fakeGroup) Propose(ctx context.Context, n int, _ int64, eval func(tx co
 			failed = true
 			continue
 		}
-		eval(newFakeTx(g, true), i)
+		eval(untimedTx{newFakeTx(g, true)}, i)
 	}
 	if !failed {
 		return nil
@@ -101,6 +111,14 @@ type fakeTx struct {
 	g        *fakeGroup
 	proposer bool
 	sawGone  bool
+}
+
+// untimedTx keeps each attempt.
+type untimedTx struct{ command.WholeTx }
+
+func (untimedTx) Attempt(fn func()) cluster.AttemptResult {
+	fn()
+	return cluster.AttemptResult{}
 }
 
 func newFakeTx(g *fakeGroup, proposer bool) *fakeTx {
@@ -186,7 +204,7 @@ func (p *fakePeers) Call(ctx context.Context, _ string, _ transport.Kind, _ uint
 
 func newTestExecutor(g *fakeGroup, peers Peers) *Executor {
 	return &Executor{
-		local:  local{group: g},
+		local:  local{long: newLongCommands(0), group: g},
 		remote: remote{group: g, peers: peers},
 	}
 }
@@ -276,7 +294,7 @@ func TestKEYSLeavesExpiredKeysOut(t *testing.T) {
 func TestWatchOfAnExpiredKey(t *testing.T) {
 	g := newFakeGroup()
 	g.data["old"], g.expired["old"] = "v", true
-	got := local{group: g}.run(t.Context(), []command.Call{command.WatchCall([][]byte{[]byte("old")})}, batchBytes, time.Now().Add(time.Minute))
+	got := local{long: newLongCommands(0), group: g}.run(t.Context(), []command.Call{command.WatchCall([][]byte{[]byte("old")})}, batchBytes, &timeLimit{deadline: time.Now().Add(time.Minute)})
 	if len(got) != 1 || got[0].String() != "1) (integer) 7\n2) (integer) 0" {
 		t.Errorf("WATCH: %v", got)
 	}
@@ -654,9 +672,9 @@ func TestSlowPipelineIsAnsweredInTime(t *testing.T) {
 }
 
 func TestBudgetGrowsWithTheBatch(t *testing.T) {
-	small := budget(calls(t, "SET a 1"))
+	small := newTimeLimit(calls(t, "SET a 1")).length
 	spec, _ := command.Find([]byte("set"))
-	large := budget([]command.Call{{Spec: spec, Args: [][]byte{nil, nil, make([]byte, 8<<20)}}})
+	large := newTimeLimit([]command.Call{{Spec: spec, Args: [][]byte{nil, nil, make([]byte, 8<<20)}}}).length
 	if small != RequestBudget || small >= 2*time.Second || large <= small {
 		t.Errorf("small %s, large %s", small, large)
 	}
@@ -772,7 +790,7 @@ func TestRefusedPipelineWithARangeCountsNothing(t *testing.T) {
 		}
 		return nil
 	}
-	e := &Executor{local: local{group: sortingGroup{g}}}
+	e := &Executor{local: local{long: newLongCommands(0), group: sortingGroup{g}}}
 	got := e.Exec(t.Context(), calls(t, "SET a 1; RANGE a; INCR n"))
 	if want := "TRYAGAIN; TRYAGAIN; TRYAGAIN"; script(got) != want || len(g.data) > 0 {
 		t.Errorf("got %s, want %s; the data is %v", script(got), want, g.data)

@@ -37,11 +37,12 @@ type forwarder struct {
 	running sync.WaitGroup
 	slots   chan struct{} // one token for each slot in use
 
-	mu      sync.Mutex
-	closed  bool
-	waiting []*batch
-	sending bool             // a goroutine takes batches from waiting
-	idle    []receipt.Ticket // the last tickets of the slots that are not in use
+	mu        sync.Mutex
+	closed    bool
+	waiting   []*batch
+	sending   bool                 // a goroutine takes batches from waiting
+	idle      []receipt.Ticket     // the last tickets of the slots that are not in use
+	questions map[uint64]*question // by the id of the long command
 }
 
 const (
@@ -68,15 +69,24 @@ type batch struct {
 	calls    []command.Call
 	bytes    int
 	deadline time.Time
+	level2   bool // the leader knows askRenewable
 
 	done    chan struct{} // closed when the following fields are set
 	replies []command.Reply
-	plain   bool // nothing has run, and the calls must go without a receipt
-	leftOut bool // nothing has run, perhaps because of other clients in the message
+	plain   bool   // nothing has run, and the calls must go without a receipt
+	leftOut bool   // nothing has run, perhaps because of other clients in the message
+	held    bool   // nothing has run, because of a long command
+	heldBy  uint64 // its id
+	renewed bool   // its first command was long, and deadline has moved
+}
+
+// renewable reports whether a command of the batch may go on. It does if its client has only left.
+func (p *batch) renewable() bool {
+	return p.ctx.Err() == nil || errors.Is(context.Cause(p.ctx), command.ErrGone)
 }
 
 func newForwarder(r remote, l local, counters *Counters) *forwarder {
-	f := &forwarder{remote: r, local: l, counters: counters, slots: make(chan struct{}, maxSlots)}
+	f := &forwarder{remote: r, local: l, counters: counters, slots: make(chan struct{}, maxSlots), questions: map[uint64]*question{}}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
 }
@@ -93,15 +103,15 @@ func (f *forwarder) close() {
 // send passes a run with writes to the leader, and returns the replies to a prefix. bytes is about
 // what the run adds to the log. If plain is true, the leader can keep no receipt, and nothing has
 // run.
-func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, deadline time.Time) (replies []command.Reply, plain bool) {
+func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, limit *timeLimit, level2 bool) (replies []command.Reply, plain bool) {
 	size := 0
 	for i := range calls {
 		size += callBytes(calls[i])
 	}
-	alone := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || time.Until(deadline) < sharedTime ||
+	alone := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || time.Until(within(ctx, limit.deadline)) < sharedTime ||
 		slices.ContainsFunc(calls, mayBeSlow)
-	for ; ; alone = true {
-		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: deadline, done: make(chan struct{})}
+	for {
+		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: within(ctx, limit.deadline), level2: level2, done: make(chan struct{})}
 		f.post(p, alone)
 		select {
 		case <-p.done:
@@ -111,9 +121,16 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 			}
 			<-p.done // the client must not get UNKNOWN while the write can still be applied
 		}
-		if !p.leftOut {
+		if p.held && !f.awaitLong(ctx, p.heldBy) {
+			return nil, false
+		}
+		if p.held || p.renewed {
+			limit.renew()
+		}
+		if !p.leftOut && !p.held {
 			return p.replies, p.plain
 		}
+		alone = alone || p.leftOut
 	}
 }
 
@@ -182,11 +199,14 @@ func (f *forwarder) take() []*batch {
 
 // message is one message, from its departure until all its clients have their replies.
 type message struct {
-	members []*batch // nil for those that have their replies
-	batches [][]command.Call
-	ticket  receipt.Ticket
-	sentAt  int64  // by the cluster's clock
-	slow    func() // may be nil; called again and again if the message takes long
+	members  []*batch // nil for those that have their replies
+	batches  [][]command.Call
+	ticket   receipt.Ticket
+	sentAt   int64     // by the cluster's clock
+	departed time.Time // of the message, or of its last renewal
+	kind     byte      // askWrites or askRenewable
+	hasSlot  bool
+	slow     func() // may be nil; called again and again if the message takes long
 }
 
 // carry sends one message, and gives each batch its replies.
@@ -210,14 +230,26 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	if t.ticket, ok = f.borrow(ctx); !ok {
 		return
 	}
-	defer f.giveBack(t.ticket)
+	t.hasSlot, t.departed, t.kind = true, now, askWrites
+	defer f.giveBack(&t)
+	if t.members[0].level2 {
+		t.kind = askRenewable
+	}
 	f.counters.Messages.Add(1)
 	f.counters.Batches.Add(uint64(len(t.batches)))
 	t.sentAt = f.local.group.ReadTx().Now()
-	answer, err := f.remote.ask(ctx, encodeWrites(t.ticket, t.batches, bytes), slow)
+	answer, err := f.remote.ask(ctx, encodeWrites(t.kind, t.ticket, t.batches, bytes), slow)
 	_, refused := errors.AsType[*transport.RemoteError](err)
+	notSent := errors.Is(err, transport.ErrNotSent)
+	if err == nil && answer[0] == statusRunning && len(t.members) == 1 {
+		if slow != nil {
+			slow()
+		}
+		answer, err = f.renew(&t)
+	}
 	switch {
-	case errors.Is(err, transport.ErrNotSent), err == nil && answer[0] == statusNotLeader:
+	case notSent, err == nil && answer[0] == statusNotLeader:
+	case err == nil && answer[0] == statusHeld && t.deliverHeld(answer[1:]):
 	case refused, err == nil && answer[0] == statusNoReceipt:
 		// The leader refuses a message before it executes anything. One command may be to blame,
 		// such as one of a later version, so each client sends its own.
@@ -228,44 +260,58 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	}
 }
 
-// settle asks the leader what has become of a message, until the time of its clients is over. cause
-// is why the message has no answer, or nil if the leader did not know the outcome.
+// settle asks the leader what has become of a message, until the time of its clients is over. A
+// client that waits longer for a leader (wait.LeaderWait) gets that time, as long as a receipt can
+// tell. cause is why the message has no answer, or nil if the leader did not know the outcome.
 func (f *forwarder) settle(t *message, cause error) {
 	if cause == nil {
 		cause = context.DeadlineExceeded
 	}
 	req := binary.AppendUvarint(appendTicket([]byte{askSettle}, t.ticket), uint64(t.sentAt))
-	for pause := pauseMin; ; pause = min(2*pause, slowMessage) {
+	if t.kind == askRenewable {
+		req = append(req, 1)
+	}
+	patient := true
+	for pause := time.Duration(0); ; {
 		if t.slow != nil {
 			t.slow()
 		}
-		now := time.Now()
+		now, until := time.Now(), time.Time{} // when the next client's time is over
 		t.finish(func(_ int, p *batch) bool {
-			if now.Before(p.deadline) && f.ctx.Err() == nil {
+			end := p.deadline
+			if longer := t.departed.Add(wait.LeaderWait(p.ctx)); patient && p.ctx.Err() == nil && longer.After(end) {
+				end = longer
+			}
+			if now.Before(end) && f.ctx.Err() == nil {
+				if until.IsZero() || end.Before(until) {
+					until = end
+				}
 				return false
 			}
 			p.replies = brokenReplies(p.calls, cause)
 			return true
 		})
-		deadline := t.nextDeadline()
-		if deadline.IsZero() {
+		if until.IsZero() {
 			return
 		}
-		ctx, cancel := context.WithDeadline(f.ctx, deadline)
-		var answer []byte
-		var err error
-		if f.local.group.IsLeader() {
-			answer, err = f.local.serveSettle(ctx, req[1:])
-		} else {
-			answer, err = f.remote.ask(ctx, req, nil)
-		}
+		ctx, cancel := context.WithTimeout(f.ctx, min(until.Sub(now), RequestBudget))
+		answer, err := f.askSettle(ctx, req)
 		if err == nil && answer[0] == statusDone && t.deliver(answer[1:], false) {
 			f.counters.Settled.Add(1)
 		} else {
+			patient = patient && (err != nil || answer[0] != statusNoReceipt)
+			pause = retryPause(pause, now.Sub(t.departed))
 			wait.For(ctx, pause)
 		}
 		cancel()
 	}
+}
+
+func (f *forwarder) askSettle(ctx context.Context, req []byte) ([]byte, error) {
+	if f.local.group.IsLeader() {
+		return f.local.serveSettle(ctx, req[1:])
+	}
+	return f.remote.ask(ctx, req, nil)
 }
 
 // deliver gives the batches their replies. It returns false if these cannot be read. If crowded
@@ -274,11 +320,27 @@ func (t *message) deliver(b []byte, crowded bool) bool {
 	results, err := parseResults(b, t.batches)
 	if err == nil {
 		t.finish(func(i int, p *batch) bool {
-			p.replies, p.leftOut = results[i], crowded && len(results[i]) == 0
+			p.replies, p.leftOut = results[i], crowded && len(results[i]) == 0 && !p.held
 			return true
 		})
 	}
 	return err == nil
+}
+
+// deliverHeld is deliver for what follows statusHeld.
+func (t *message) deliverHeld(b []byte) bool {
+	id, n := binary.Uvarint(b)
+	if n <= 0 || len(b)-n < len(t.members) {
+		return false
+	}
+	held, results := b[n:], b[n+len(t.members):]
+	if _, err := parseResults(results, t.batches); err != nil {
+		return false
+	}
+	for i, p := range t.members {
+		p.held, p.heldBy = held[i] == 1, id
+	}
+	return t.deliver(results, len(t.batches) > 1)
 }
 
 // finish calls fn for each batch whose client waits, and wakes the client if fn returns true.
@@ -320,11 +382,19 @@ func (f *forwarder) borrow(ctx context.Context) (t receipt.Ticket, ok bool) {
 	return t, true
 }
 
-func (f *forwarder) giveBack(t receipt.Ticket) {
+func (f *forwarder) giveBack(t *message) {
 	f.mu.Lock()
-	f.idle = append(f.idle, t)
+	f.idle = append(f.idle, t.ticket)
 	f.mu.Unlock()
-	<-f.slots
+	f.freeSlot(t)
+}
+
+// freeSlot lets another message leave. The message keeps its ticket.
+func (f *forwarder) freeSlot(t *message) {
+	if t.hasSlot {
+		t.hasSlot = false
+		<-f.slots
+	}
 }
 
 var errNewLeader = errors.New("another node has begun to lead")

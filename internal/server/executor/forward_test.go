@@ -40,6 +40,8 @@ type rig struct {
 
 	// entry says whether the next log entry is committed, and whether its leader learns that.
 	entry func() (committed, told bool)
+	// linger is called when a long command is evaluated, and makes it last.
+	linger func()
 	// network carries a request; serve gives it to the leader.
 	network func(ctx context.Context, req []byte, serve func() ([]byte, error)) ([]byte, error)
 
@@ -111,7 +113,7 @@ func (r *rig) Apply(data []byte, _ time.Duration) raft.ApplyFuture {
 
 // Call implements Peers.
 func (r *rig) Call(ctx context.Context, _ string, _ transport.Kind, _ uint32, req []byte) ([]byte, error) {
-	if req[0] == askWrites {
+	if req[0] == askWrites || req[0] == askRenewable {
 		r.writes.Add(1)
 	}
 	serve := func() ([]byte, error) { return r.leader.ServeForward(context.Background(), transport.Hello{}, req) }
@@ -134,8 +136,21 @@ func (g rigGroup) ConfirmLeader(context.Context) error { return nil }
 func (g rigGroup) LeaderTerm() uint64                  { return 1 }
 func (g rigGroup) Lease(context.Context) func() bool   { return nil }
 func (g rigGroup) ReadTx() ReadTx                      { return propose.NewReadTx(g.rig) }
-func (g rigGroup) Propose(ctx context.Context, n int, size int64, eval func(command.WholeTx, int)) []error {
-	return g.proposer.Propose(ctx, n, size, func(tx *propose.Tx, i int) { eval(tx, i) })
+func (g rigGroup) AwaitLong(ctx context.Context, id uint64) bool {
+	return g.proposer.AwaitLong(ctx, id)
+}
+
+func (g rigGroup) Propose(ctx context.Context, p Proposal) []error {
+	return g.proposer.Offer(ctx, propose.Proposal{N: p.N, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, Patience: p.Patience})
+}
+
+func (g rigGroup) ProposeLong(ctx context.Context, op Long) error {
+	eval := func(tx *propose.Tx, i int) {
+		if op.Eval(tx, i); g.linger != nil {
+			g.linger()
+		}
+	}
+	return g.proposer.ProposeLong(ctx, propose.Long{Eval: eval, Limit: op.Limit, Deadline: op.Deadline, Patience: op.Patience})
 }
 
 func (r *rig) want(e *Executor, batch, replies string) {
@@ -419,12 +434,12 @@ func TestReceiptsOfClientsHaveABudget(t *testing.T) {
 
 func FuzzMessages(f *testing.F) {
 	batches := [][]command.Call{calls(f, "SET k v; GET k"), calls(f, "INCR n")}
-	f.Add(encodeWrites(receipt.Ticket{Key: keyspace.NewNodeReceipt(), Number: 7}, batches, 0)[1:])
+	f.Add(encodeWrites(askWrites, receipt.Ticket{Key: keyspace.NewNodeReceipt(), Number: 7}, batches, 0)[1:])
 	f.Add(appendResults(nil, [][]command.Reply{{command.OK()}, {command.Int(1)}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if ticket, got, err := parseWrites(b); err == nil {
-			again := encodeWrites(ticket, got, 0)
-			if _, same, err := parseWrites(again[1:]); err != nil || !slices.Equal(encodeWrites(ticket, same, 0), again) {
+			again := encodeWrites(askWrites, ticket, got, 0)
+			if _, same, err := parseWrites(again[1:]); err != nil || !slices.Equal(encodeWrites(askWrites, ticket, same, 0), again) {
 				t.Errorf("%q does not come back: %v", b, err)
 			}
 		}

@@ -3,6 +3,7 @@ package executor
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // local executes batches on this node while it leads.
@@ -26,16 +28,18 @@ import (
 //     of all clients.
 //   - A run also ends when it has had the proposer for maxRunTime. Short commands can take long
 //     together, such as a thousand BITCOUNTs of a large value.
+//   - A run ends before a write that takes long, or that a long command holds (long.go).
 type local struct {
 	group   Group
 	scripts *eval.Engine
 	turns   *turns.Turns
+	long    *longCommands
 }
 
 // run executes calls and returns the replies to a prefix. It stops early if this node does not
 // lead, if the replies reach maxBytes, or if the next run would begin after the deadline. The rest
 // was certainly not executed.
-func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
+func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
 	all := len(calls) // a refusal holds for all of them
 	switch n := l.beforeUnordered(calls); n {
 	case all:
@@ -44,47 +48,25 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, dead
 	default:
 		calls = calls[:n]
 	}
-	var replies []command.Reply
-	// The group limits the time of each run, and gives large writes more time. So several runs, or
-	// one with large writes, need the deadline of the batch too.
-	var cancel context.CancelFunc
 	why := runDone // why the last run has ended
-	for left := calls; len(left) > 0 && maxBytes > 0; {
-		if len(replies) > 0 && !time.Now().Before(deadline) {
-			break
-		}
+	return inRuns(calls, all, maxBytes, limit, func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool) {
 		n, writes, bytes := l.next(left)
-		if cancel == nil && (n < len(calls) || bytes > maxRunBytes/4) {
-			ctx, cancel = context.WithDeadline(ctx, deadline)
-			defer cancel() //nolint:revive // the loop gets here at most once
-		}
-		var got []command.Reply
-		var refused bool
 		switch {
+		case why == runSlow:
+			n, why = 1, runDone
+			got, refused = l.runLong(ctx, left[0], maxBytes)
+			limit.renew()
 		case why == runHeavy:
 			n, why = 1, runDone
-			got = l.read(ctx, left[:n], maxBytes)
+			got = l.read(ctx, left[:n], maxBytes, limit)
 		case writes:
-			got, refused, why = l.propose(ctx, left[:n], bytes, maxBytes)
+			got, refused, why = l.propose(ctx, left[:n], bytes, maxBytes, limit)
 		default:
 			why = runDone
-			got = l.read(ctx, left[:n], maxBytes)
+			got = l.read(ctx, left[:n], maxBytes, limit)
 		}
-		if replies == nil {
-			replies = got // most batches are one run, and need no copy
-		} else {
-			replies = append(replies, got...)
-		}
-		if refused {
-			return fill(replies, all, replies[len(replies)-1])
-		}
-		if len(replies) == len(calls) || len(got) < n && why == runDone {
-			break
-		}
-		maxBytes -= repliesBytes(got)
-		left = left[len(got):]
-	}
-	return replies
+		return got, refused, len(got) == n || why != runDone
+	})
 }
 
 // beforeUnordered counts the commands before the first one that must wait until this node has
@@ -126,6 +108,8 @@ const (
 	runDone  runEnd = iota // if it has commands left, the batch ends
 	runHeavy               // the next command reads too much for the proposer
 	runLong                // the rest must wait for the writes of other clients
+	runSlow                // the next command must run beside the proposer
+	runHeld                // the next command must wait for a long command
 )
 
 // maxRunTime is how long the proposer begins commands of one run.
@@ -134,10 +118,18 @@ const maxRunTime = 50 * time.Millisecond
 // propose passes a run to the proposer. bytes is an estimate of what the run adds to the log.
 // propose stops early when there are maxBytes of replies, and for the reasons in runEnd. It returns
 // the replies to the commands that this node accepted as the leader. If refused is true, the last
-// of these commands was certainly not applied.
-func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int) (replies []command.Reply, refused bool, why runEnd) {
+// of these commands was certainly not applied. After runHeld, the long command has ended.
+func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int, limit *timeLimit) (replies []command.Reply, refused bool, why runEnd) {
 	r := l.newRun(ctx, calls, maxBytes)
-	return r.outcome(l.group.Propose(ctx, len(calls), bytes, r.evaluate))
+	p := Proposal{N: len(calls), Eval: r.evaluate, Bytes: bytes, Deadline: limit.deadline, Patience: wait.LeaderWait(ctx)}
+	replies, refused, why = r.outcome(l.group.Propose(ctx, p))
+	if why == runHeld && !l.awaitLong(ctx, r.heldBy, 1) {
+		return replies, false, runDone
+	}
+	if why == runHeld || why == runSlow {
+		limit.renew()
+	}
+	return replies, refused, why
 }
 
 // run has the commands of one client that go through the proposer together. The proposer's
@@ -146,65 +138,86 @@ type run struct {
 	calls   []command.Call
 	replies []command.Reply
 	scripts command.Interpreter
-	ahead   map[int]*deletion
+	long    *longCommands
 
 	end, room int // the number of commands to evaluate, and the bytes left for replies
 	began     time.Time
 	why       runEnd
+	heldBy    uint64 // the id of the long command, if why is runHeld
+
+	// The operation that is being evaluated. With these, attempt is allocated only once.
+	tx      Tx
+	at      int
+	attempt func()
 }
 
 // newRun does the work that need not hold the proposer up.
 func (l local) newRun(ctx context.Context, calls []command.Call, maxBytes int) run {
-	r := run{calls: calls, replies: make([]command.Reply, len(calls)), end: len(calls), room: maxBytes}
+	r := run{calls: calls, replies: make([]command.Reply, len(calls)), end: len(calls), room: maxBytes, long: l.long}
 	r.scripts = l.scripts.Compile(ctx, func() command.Tx { return l.group.ReadTx() }, calls)
-	for i := range calls {
-		if d := l.lookAhead(calls[i]); d != nil {
-			if r.ahead == nil {
-				r.ahead = map[int]*deletion{}
-			}
-			r.ahead[i] = d
-		}
-	}
 	return r
 }
 
 // evaluate runs command i, unless the run has ended.
-func (r *run) evaluate(tx command.WholeTx, i int) {
+func (r *run) evaluate(tx Tx, i int) {
 	if i >= r.end {
 		return
 	}
-	switch {
-	case readsMuch(tx, r.calls[i]):
-		r.why = runHeavy
-	case i == 0 && len(r.calls) > 1:
+	if i == 0 && len(r.calls) > 1 {
 		r.began = time.Now()
-	case i > 0 && time.Since(r.began) > maxRunTime:
+	} else if i > 0 && time.Since(r.began) > maxRunTime {
 		r.why = runLong
 	}
 	if r.why != runDone || r.room <= 0 {
 		r.end = i
 		return
 	}
-	call := r.calls[i]
-	if d := r.ahead[i]; d != nil {
-		call = d.remaining(tx)
+	if r.tx, r.at = tx, i; r.attempt == nil {
+		r.attempt = r.execute
 	}
-	if mayReadNodes(call.Spec) {
+	switch v := tx.Attempt(r.attempt); {
+	case v.HeldBy != 0:
+		r.hold(i, v.HeldBy)
+	case v.Slow && r.calls[i].Spec.Class == command.Write:
+		r.why, r.end = runSlow, i
+	case v.Slow || r.why == runHeavy:
+		r.why, r.end = runHeavy, i
+	default:
+		r.room -= r.replies[i].Size()
+	}
+}
+
+// execute runs the present command, unless it reads too much.
+func (r *run) execute() {
+	tx, call, reply := r.tx, &r.calls[r.at], &r.replies[r.at]
+	switch {
+	case r.long.all && call.Spec.Class == command.Write && tx.Spend(math.MaxInt32/2):
+	case readsMuch(tx, *call):
+		r.why = runHeavy
+	case mayReadNodes(call.Spec):
 		ration := &rationed{WholeTx: tx}
-		if r.replies[i] = call.Run(ration, r.scripts); ration.exceeded {
-			r.why, r.end = runHeavy, i
-			return
+		if *reply = call.Run(ration, r.scripts); ration.exceeded {
+			r.why = runHeavy
 		}
-	} else {
-		r.replies[i] = call.Run(tx, r.scripts)
+	default:
+		*reply = call.Run(tx, r.scripts)
 	}
-	r.room -= r.replies[i].Size()
+}
+
+// hold ends the run before command i, which must wait for a long command.
+func (r *run) hold(i int, id uint64) {
+	r.why, r.end, r.heldBy = runHeld, i, id
+	r.long.held.Add(1)
 }
 
 // outcome returns the results of local.propose, given those of Group.Propose.
 func (r *run) outcome(errs []error) (replies []command.Reply, refused bool, why runEnd) {
 	if errs == nil {
 		return r.replies[:r.end], false, r.why
+	}
+	// Attempt has dealt with frozen keys, so these operations were never evaluated.
+	if i := slices.IndexFunc(errs[:r.end], func(err error) bool { return errors.Is(err, cluster.ErrHeld) }); i >= 0 {
+		r.hold(i, 0)
 	}
 	replies, refused = withOutcomes(r.replies[:r.end], errs[:r.end])
 	if refused || len(replies) < r.end {
@@ -308,87 +321,6 @@ func (l local) present(key []byte) int {
 // can accept such an operation.
 func notTaken(err error) bool {
 	return errors.Is(err, cluster.ErrNotLeader) || errors.Is(err, cluster.ErrNoLeader)
-}
-
-// read evaluates a run of reads on the store, until there are maxBytes of replies. If this node has
-// a lease that still holds after the last read, the replies are valid. Otherwise the node must
-// confirm that it leads before it reads, and must still lead afterwards. If it does not, read
-// returns no replies, and the caller may try again: at the next leader, or here when a majority
-// answers again.
-func (l local) read(ctx context.Context, calls []command.Call, maxBytes int) []command.Reply {
-	if held := l.group.Lease(ctx); held != nil {
-		if replies := l.evaluateReads(ctx, calls, maxBytes); held() {
-			return replies
-		}
-	}
-	term := l.group.LeaderTerm()
-	if term == 0 || l.group.ConfirmLeader(ctx) != nil {
-		return nil
-	}
-	replies := l.evaluateReads(ctx, calls, maxBytes)
-	if l.group.LeaderTerm() != term {
-		return nil
-	}
-	return replies
-}
-
-func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes int) []command.Reply {
-	tx := l.reader(l.group.ReadTx())
-	replies := make([]command.Reply, 0, len(calls))
-	timed := false // whether an empty entry has brought the time in the log up to date
-	for len(replies) < len(calls) && maxBytes > 0 {
-		call := &calls[len(replies)]
-		reply := l.evaluate(tx, call)
-		if tx.SawExpired() {
-			seen := tx.ReadTx
-			tx.ReadTx = l.group.ReadTx() // resets SawExpired
-			if call.Spec.Class == command.Read {
-				if !l.removeExpired(ctx, calls[len(replies):], seen) {
-					break
-				}
-				continue
-			}
-			if !timed { // KEYS and similar commands use the time in the log, so update it
-				timed = true
-				if l.group.Propose(ctx, 1, 0, func(command.WholeTx, int) {}) == nil {
-					continue
-				}
-			}
-		}
-		replies = append(replies, reply)
-		maxBytes -= reply.Size()
-	}
-	return replies
-}
-
-// removeExpired deletes all expired keys that the commands in calls read. Otherwise these keys
-// could come back on a leader whose clock is behind. It proposes all keys together, because each
-// proposal takes as long as a write. The transaction seen knows the keys that the first command has
-// read without naming them, as SORT_RO does.
-func (l local) removeExpired(ctx context.Context, calls []command.Call, seen ReadTx) (done bool) {
-	expired := seen.ExpiredKeys()
-	size := int64(0)
-	tx := l.group.ReadTx()
-	for i := range calls {
-		if calls[i].Spec.Class != command.Read {
-			continue
-		}
-		for at := range calls[i].Spec.KeysOf(calls[i].Args) {
-			key := keyspace.InDatabase(calls[i].DB, calls[i].Args[at])
-			if tx.Lookup(key); tx.SawExpired() {
-				expired = append(expired, key)
-				size += int64(len(key))
-				tx = l.group.ReadTx() // resets SawExpired
-			}
-		}
-	}
-	if len(expired) == 0 { // they are deleted already
-		return true
-	}
-	errs := l.group.Propose(ctx, len(expired), size, func(tx command.WholeTx, i int) {
-		tx.Lookup(expired[i]) // the proposer deletes an expired key when it is looked up
-	})
-	return errs == nil
 }
 
 func repliesBytes(replies []command.Reply) int {

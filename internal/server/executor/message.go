@@ -19,11 +19,21 @@ import (
 //
 //	ticket: number len key       counts: n { number of calls or replies of a batch }*
 //
+// From feature level 2 on, it has these too, and sends askRenewable in place of askWrites:
+//
+//	askRenewable  as askWrites               as askWrites, or what statusHeld or statusRunning says
+//	askRenew      ticket address-of-client   the answer to askRenewable, which may be statusRunning
+//	askAwait      id clients                 nothing; statusRunning until that long command ends
+//	askSettle     ticket time 1              as above, for the lasting receipt of askRenewable
+//
 // The calls of all batches, and their replies, are in the format of package command. As in a plain
 // request, a batch gets the replies to a prefix, and the rest of it was certainly not executed.
 const (
 	askWrites byte = 0x81 + iota
 	askSettle
+	askRenewable
+	askRenew
+	askAwait
 )
 
 // An answer begins with its status.
@@ -32,6 +42,10 @@ const (
 	statusNotLeader      // nothing has run; the node does not lead, or cannot answer now
 	statusInDoubt        // some writes may have been applied: settle the ticket
 	statusNoReceipt      // nothing has run; receipts cannot tell what had run before
+	statusRunning        // the first command of the only batch is long: send askRenew
+	// statusHeld is statusDone, after the id of a long command and a byte for each batch. That byte
+	// is 1 if nothing of the batch has run, and it must wait for the long command.
+	statusHeld
 )
 
 var errMalformed = errors.New("the message is malformed")
@@ -117,8 +131,8 @@ func join[T any](dst []byte, parts [][]T) (_ []byte, all []T) {
 	return dst, all
 }
 
-func encodeWrites(t receipt.Ticket, batches [][]command.Call, bytes int) []byte {
-	req, calls := join(appendTicket(append(make([]byte, 0, bytes+16*len(batches)+64), askWrites), t), batches)
+func encodeWrites(kind byte, t receipt.Ticket, batches [][]command.Call, bytes int) []byte {
+	req, calls := join(appendTicket(append(make([]byte, 0, bytes+16*len(batches)+64), kind), t), batches)
 	return command.AppendCalls(req, calls)
 }
 

@@ -2,6 +2,7 @@ package executor
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"time"
@@ -18,11 +19,12 @@ import (
 // Later commands have left no trace, so the sender may run them again. If nothing was changed,
 // there is no receipt.
 type receivedMessage struct {
-	ticket receipt.Ticket
-	runs   []run
-	starts []int             // the number of the first operation of each run
-	kept   [][]command.Reply // what the receipt gets of each run's replies, so far
-	needed []int             // how many of these it must have
+	ticket    receipt.Ticket
+	renewable bool // it came as askRenewable
+	runs      []run
+	starts    []int             // the number of the first operation of each run
+	kept      [][]command.Reply // what the receipt gets of each run's replies, so far
+	needed    []int             // how many of these it must have
 
 	// The proposer's goroutine owns the rest until Propose returns.
 	at         int  // the run that has the current operation
@@ -44,20 +46,56 @@ const (
 	keptReadBytes = 4 << 10
 )
 
-// serveWrites answers askWrites.
-func (l local) serveWrites(ctx context.Context, req []byte) ([]byte, error) {
+// serveWrites answers askWrites and askRenewable. A sender that cannot renew its deadline gets long
+// commands only within that deadline.
+func (l local) serveWrites(ctx context.Context, req []byte, renewable bool) ([]byte, error) {
 	ticket, batches, err := parseWrites(req)
 	if err != nil {
 		return nil, err
 	}
-	n := len(batches)
-	c := &receivedMessage{ticket: ticket, runs: make([]run, n), starts: make([]int, n+1), kept: make([][]command.Reply, n), needed: make([]int, n)}
-	bytes := int64(0)
+	if len(batches) == 0 {
+		return nil, errMalformed
+	}
 	for i, calls := range batches {
 		if len(calls) == 0 || slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Class == command.ReadAll }) {
 			return nil, errors.New("forwarded batch: it is not one run")
 		}
-		calls = calls[:l.beforeUnordered(calls)]
+		batches[i] = calls[:l.beforeUnordered(calls)]
+	}
+	for {
+		c, bytes := l.receive(ctx, ticket, batches, renewable)
+		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes})
+		answer, r := c.answer(errs), &c.runs[0]
+		// In a shared message, a batch that cannot begin is left out, and comes again alone.
+		if len(batches) > 1 || r.end > 0 || answer[0] != statusDone {
+			return answer, nil
+		}
+		if r.why == runSlow {
+			return l.serveLong(ctx, ticket, r.calls[0], renewable), nil
+		}
+		if r.why != runHeld || !l.awaitLong(ctx, r.heldBy, 1) {
+			return answer, nil
+		}
+	}
+}
+
+// serveLong runs the first command of a message beside the proposer.
+func (l local) serveLong(ctx context.Context, ticket receipt.Ticket, call command.Call, renewable bool) []byte {
+	c, _ := l.receive(ctx, ticket, [][]command.Call{{call}}, renewable)
+	if renewable {
+		return l.startLong(ctx, c)
+	}
+	return c.answer(l.proposeLong(ctx, newLongCall(call, ""), &c.runs[0], Long{Eval: c.evaluate, Deadline: deadlineOf(ctx)}))
+}
+
+// receive prepares a message. bytes is an estimate of what it adds to the log.
+func (l local) receive(ctx context.Context, ticket receipt.Ticket, batches [][]command.Call, renewable bool) (c *receivedMessage, bytes int64) {
+	n := len(batches)
+	c = &receivedMessage{
+		ticket: ticket, renewable: renewable,
+		runs: make([]run, n), starts: make([]int, n+1), kept: make([][]command.Reply, n), needed: make([]int, n),
+	}
+	for i, calls := range batches {
 		for j := range calls {
 			if calls[j].Spec.Class == command.Write {
 				bytes += int64(calls[j].EffectBytes(l.present))
@@ -65,11 +103,11 @@ func (l local) serveWrites(ctx context.Context, req []byte) ([]byte, error) {
 		}
 		c.runs[i], c.starts[i+1] = l.newRun(ctx, calls, batchBytes), c.starts[i]+len(calls)
 	}
-	return c.answer(l.group.Propose(ctx, c.starts[n], bytes, c.evaluate)), nil
+	return c, bytes
 }
 
 // evaluate runs operation i.
-func (c *receivedMessage) evaluate(tx command.WholeTx, i int) {
+func (c *receivedMessage) evaluate(tx Tx, i int) {
 	for i >= c.starts[c.at+1] {
 		c.at++
 	}
@@ -88,7 +126,7 @@ func (c *receivedMessage) evaluate(tx command.WholeTx, i int) {
 
 // open reads the receipt. It is read again for each log entry, because the sender may have settled
 // the ticket in between.
-func (c *receivedMessage) open(tx command.WholeTx, i int) {
+func (c *receivedMessage) open(tx Tx, i int) {
 	if i == 0 {
 		c.began = time.Now()
 	}
@@ -145,7 +183,7 @@ func (c *receivedMessage) Seal(book receipt.Book) {
 	for i := range results {
 		results[i] = c.kept[i][:c.needed[i]]
 	}
-	book.PutReceipt(c.ticket.Key, receipt.Receipt{Number: c.ticket.Number, Replies: appendResults(nil, results)})
+	book.PutReceipt(c.ticket.Key, receipt.Receipt{Number: c.ticket.Number, Replies: appendResults(nil, results), Lasting: c.renewable})
 }
 
 // answer returns the answer for the outcomes of the operations.
@@ -167,7 +205,25 @@ func (c *receivedMessage) answer(errs []error) []byte {
 			results[i], _, _ = r.outcome(errs[c.starts[i]:])
 		}
 	}
-	return appendResults([]byte{statusDone}, results)
+	return appendResults(c.status(), results)
+}
+
+// status returns what precedes the results in the answer.
+func (c *receivedMessage) status() []byte {
+	var held []byte
+	var id uint64
+	for i := range c.runs {
+		if r := &c.runs[i]; c.renewable && r.why == runHeld && r.end == 0 {
+			if held == nil {
+				held = make([]byte, len(c.runs))
+			}
+			held[i], id = 1, max(id, r.heldBy)
+		}
+	}
+	if held == nil {
+		return []byte{statusDone}
+	}
+	return append(binary.AppendUvarint([]byte{statusHeld}, id), held...)
 }
 
 // serveSettle answers askSettle. The answer waits for a log entry, so it is final.
@@ -177,10 +233,14 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
+	life, lasting := receipt.NodeLife, len(f.rest) > 0
+	if lasting {
+		life = receipt.ClientLife
+	}
 	answer := []byte{statusNoReceipt}
-	errs := l.group.Propose(ctx, 1, 0, func(tx command.WholeTx, _ int) {
+	errs := l.group.Propose(ctx, Proposal{N: 1, Eval: func(tx Tx, _ int) {
 		// The sender's machine may have been suspended for so long that the receipt has expired.
-		if tx.Now()-sentAt >= receipt.NodeLife.Milliseconds() {
+		if tx.Now()-sentAt >= life.Milliseconds() {
 			return
 		}
 		last, _, err := tx.Receipt(ticket)
@@ -191,11 +251,11 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 			last = receipt.Receipt{Number: ticket.Number}
 		}
 		if !last.Closed {
-			last.Closed = true
+			last.Closed, last.Lasting = true, lasting
 			tx.PutReceipt(ticket.Key, last)
 		}
 		answer = append([]byte{statusDone}, last.Replies...)
-	})
+	}})
 	if errs != nil {
 		return []byte{statusNotLeader}, nil
 	}

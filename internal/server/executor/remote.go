@@ -149,12 +149,17 @@ func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []by
 		return notLeading(req), nil
 	}
 	defer e.forwarded.RUnlock()
+	if kindOf(req) == askRenew { // a leader that was deposed may know the outcome
+		return e.local.serveRenew(ctx, req[1:])
+	}
 	if !e.local.group.IsLeader() {
 		return notLeading(req), nil
 	}
 	switch kindOf(req) {
-	case askWrites:
-		return e.local.serveWrites(ctx, req[1:])
+	case askWrites, askRenewable:
+		return e.local.serveWrites(ctx, req[1:], req[0] == askRenewable)
+	case askAwait:
+		return e.local.serveAwait(ctx, req[1:])
 	case askSettle:
 		return e.local.serveSettle(ctx, req[1:])
 	}
@@ -162,11 +167,7 @@ func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []by
 	if err != nil {
 		return nil, err
 	}
-	deadline, ok := ctx.Deadline() // a little earlier than the caller's deadline
-	if !ok {
-		deadline = time.Now().Add(RequestBudget)
-	}
-	return encodeReplies(e.local.run(ctx, calls, batchBytes, deadline)), nil
+	return encodeReplies(e.local.run(ctx, calls, batchBytes, &timeLimit{deadline: requestDeadline(ctx)})), nil
 }
 
 // kindOf returns the first byte of a request.

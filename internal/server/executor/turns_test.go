@@ -1,7 +1,6 @@
 package executor
 
 import (
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -32,7 +31,7 @@ func (tx *slowTx) Scan(uint64, int, func(key []byte, m command.Meta)) uint64 {
 // shorter reads pass.
 func TestLongReadsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := local{group: newFakeGroup(), turns: turns.New(1)}
+		l := local{long: newLongCommands(0), group: newFakeGroup(), turns: turns.New(1)}
 		began := time.Now()
 		took := func(script string, pages int) time.Duration {
 			l.evaluate(l.reader(&slowTx{*newFakeTx(newFakeGroup(), false), pages}), &calls(t, script)[0])
@@ -69,7 +68,7 @@ func TestLargeValuesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.data["large"], g.data["small"] = strings.Repeat("x", largeValue+1), "x"
-		l := local{group: g, turns: turns.New(1)}
+		l := local{long: newLongCommands(0), group: g, turns: turns.New(1)}
 		busy := l.turns.Turn()
 		busy.Take()
 		began := time.Now()
@@ -91,45 +90,18 @@ func TestLargeValuesTakeTurns(t *testing.T) {
 	})
 }
 
-// TestDeleteOfManyKeysHoldsNobodyUp: all writes wait for the proposer, so it looks up only the keys
-// that may exist. These include expired keys, and keys that were written after lookAhead had looked
-// them up.
-func TestDeleteOfManyKeysHoldsNobodyUp(t *testing.T) {
-	g := newFakeGroup()
-	g.data["k1"], g.data["k2"], g.expired["k2"] = "x", "x", true
-	g.fail = func(int) error { // another client writes before the DEL is evaluated
-		g.data["k3"], g.written = "x", map[string]bool{"k3": true}
-		return nil
-	}
-	l := local{group: g, turns: turns.New(1)}
-	del := "DEL"
-	for i := range 10 * heavyKeys {
-		del += fmt.Sprint(" k", i)
-	}
-	replies := l.run(t.Context(), calls(t, del), 1<<20, time.Now().Add(time.Minute))
-	if len(replies) != 1 || script(replies) != "(integer) 2" {
-		t.Errorf("got %v, want 2 deleted keys", replies)
-	}
-	if len(g.data) != 0 {
-		t.Errorf("left: %v", g.data)
-	}
-	if g.lookups > 10 {
-		t.Errorf("the proposer looked up %d keys", g.lookups)
-	}
-}
-
 // TestLongPipelineLetsOtherWritesPass: each command takes the proposer 20 ms. All are executed, in
 // order, and in runs between which the proposer can serve other clients.
 func TestLongPipelineLetsOtherWritesPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.fail = func(int) error { time.Sleep(20 * time.Millisecond); return nil }
-		l := local{group: g, turns: turns.New(1)}
+		l := local{long: newLongCommands(0), group: g, turns: turns.New(1)}
 		var batch []command.Call
 		for range 8 {
 			batch = append(batch, calls(t, "INCR n")...)
 		}
-		replies := l.run(t.Context(), batch, 1<<20, time.Now().Add(time.Minute))
+		replies := l.run(t.Context(), batch, 1<<20, &timeLimit{deadline: time.Now().Add(time.Minute)})
 		if len(replies) != len(batch) {
 			t.Fatalf("%d replies", len(replies))
 		}

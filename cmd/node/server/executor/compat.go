@@ -89,10 +89,29 @@ func (n node) ReadHere(ctx context.Context) (*cluster.ReadTx, error) {
 	return nil, errors.ErrUnsupported
 }
 
+// group has no long commands: each command runs in the proposer, however long it takes.
 type group struct{ Group }
 
-func (g group) Propose(ctx context.Context, n int, size int64, eval func(tx command.WholeTx, i int)) []error {
-	return g.Group.Propose(ctx, n, size, func(tx command.Tx, i int) { eval(command.Whole(tx), i) })
+func (g group) Propose(ctx context.Context, p executor.Proposal) []error {
+	if !p.Deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, p.Deadline)
+		defer cancel()
+	}
+	return g.Group.Propose(ctx, p.N, p.Bytes, func(tx command.Tx, i int) { p.Eval(untimedTx{command.Whole(tx)}, i) })
+}
+
+func (g group) ProposeLong(ctx context.Context, op executor.Long) error {
+	return errors.Join(g.Propose(ctx, executor.Proposal{N: 1, Eval: op.Eval})...)
+}
+
+func (g group) AwaitLong(context.Context, uint64) bool { return true }
+
+type untimedTx struct{ command.WholeTx }
+
+func (untimedTx) Attempt(fn func()) cluster.AttemptResult {
+	fn()
+	return cluster.AttemptResult{}
 }
 
 func (g group) ReadTx() executor.ReadTx {

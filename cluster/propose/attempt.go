@@ -1,0 +1,154 @@
+package propose
+
+// All writes wait while the proposer evaluates one, and the arguments of a command do not show how
+// long that takes. So a command gets an attempt, in which the Tx counts its work.
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/tree"
+)
+
+const (
+	// freeSteps is the work after which the clock of an attempt starts. A small command never reads
+	// the clock, and no pause of the process makes it slow. A step is about one lookup.
+	freeSteps = 128
+	// stepsPerLook is the work between two looks at the clock.
+	stepsPerLook = 32
+	// stepBytes of a value that is read count as one more step.
+	stepBytes = 256 << 10
+	// attemptTime is how long an attempt may take after its free steps.
+	attemptTime = 5 * time.Millisecond
+	// attemptSteps is about the work of that time. A command may spend it in advance, for work that
+	// cannot be interrupted.
+	attemptSteps = 1 << 14
+	// An attempt gets busyFactor times as much while a long command runs, for which the command
+	// would have to wait. That ends when maxBusyQueued commands wait already.
+	busyFactor    = 10
+	maxBusyQueued = 4
+)
+
+// AttemptResult says why an attempt was taken back. The zero value means that it was kept.
+type AttemptResult struct {
+	// Slow: the command must run again, with ProposeLong.
+	Slow bool
+	// HeldBy is the id of a long command whose key the command would write. The command must be
+	// proposed again after AwaitLong.
+	HeldBy uint64
+}
+
+// attempt is the state of Tx.Attempt.
+type attempt struct {
+	active, stopped           bool
+	steps, nextLook, maxSteps int64
+	stopAt                    time.Time
+	later                     []func()
+}
+
+var errInterrupted = command.Err("ERR not applied: the command was interrupted")
+
+// Attempt calls fn, which runs a command and must make all changes of the operation. If that takes
+// too long, or writes a frozen key, Attempt takes the changes back. To interrupt fn, the methods of
+// tx panic with a command.Reply. In a long command, the result is always zero.
+func (tx *Tx) Attempt(fn func()) (v AttemptResult) {
+	a := &tx.attempt
+	*a = attempt{active: true, nextLook: freeSteps}
+	tx.interruptibly(fn)
+	a.active = false
+	switch {
+	case tx.own != nil:
+		return v
+	case a.stopped:
+		v.Slow, tx.entry.closed = true, true
+	case !tx.admit():
+		v.HeldBy = tx.beside.id
+	default:
+		for _, fn := range a.later {
+			fn()
+		}
+		return v
+	}
+	tx.overlay.rollback(tx.entry, 0)
+	tx.beginOp()
+	return v
+}
+
+// interruptibly calls fn, and catches the interruption if fn does not.
+func (tx *Tx) interruptibly(fn func()) {
+	defer func() {
+		if !tx.attempt.stopped {
+			return
+		}
+		if reason := recover(); reason != nil {
+			if _, reply := reason.(command.Reply); !reply {
+				panic(reason)
+			}
+		}
+	}()
+	fn()
+}
+
+// admit reports whether the operation may keep its effects beside the long command.
+func (tx *Tx) admit() bool {
+	if tx.beside == nil || tx.admitted || tx.err != nil {
+		return true
+	}
+	tx.admitted = tx.beside.admits(tx)
+	return tx.admitted
+}
+
+// Spend implements command.WholeTx. Outside of an attempt, it never stops an operation.
+func (tx *Tx) Spend(steps int) (stop bool) {
+	a := &tx.attempt
+	if a.steps += int64(steps); a.steps >= a.nextLook && a.active && !a.stopped {
+		a.nextLook, a.stopped = a.steps+stepsPerLook, tx.mustStop()
+	}
+	return a.stopped && a.active
+}
+
+func (tx *Tx) mustStop() bool {
+	if tx.own != nil {
+		if tx.entry.bytes() > tree.MaxWriteBytes {
+			tx.own.long.abort(fmt.Errorf("%w: the command changes more than %d bytes", ErrLimit, tree.MaxWriteBytes))
+		}
+		return tx.own.long.failed() != nil
+	}
+	a, now := &tx.attempt, time.Now()
+	if a.stopAt.IsZero() {
+		factor := int64(1)
+		if tx.beside != nil && tx.queuedLong.Load() < maxBusyQueued {
+			factor = busyFactor
+		}
+		a.stopAt, a.maxSteps = now.Add(time.Duration(factor)*attemptTime), factor*attemptSteps
+	}
+	return now.After(a.stopAt) || a.steps > a.maxSteps
+}
+
+// step is Spend for the methods of tx.
+func (tx *Tx) step(steps int) {
+	if tx.Spend(steps) {
+		panic(errInterrupted)
+	}
+}
+
+// Timing implements command.WholeTx.
+func (tx *Tx) Timing() command.Timing {
+	switch {
+	case !tx.attempt.active:
+		return command.Untimed
+	case tx.own != nil:
+		return command.Long
+	}
+	return command.Short
+}
+
+// Later implements command.WholeTx.
+func (tx *Tx) Later(fn func()) {
+	if tx.Timing() == command.Short {
+		tx.attempt.later = append(tx.attempt.later, fn)
+		return
+	}
+	fn()
+}

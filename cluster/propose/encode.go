@@ -1,0 +1,45 @@
+package propose
+
+import (
+	"fmt"
+	"unsafe"
+
+	"github.com/raftcask/raftcask/bitcask"
+)
+
+// mustEncode is encode for the effects of a Tx, which has checked them.
+func mustEncode(b *bitcask.Batch, e *entry, term uint64, now int64) []byte {
+	data, err := encode(b, e, term, now)
+	if err != nil {
+		panic(fmt.Sprintf("propose: an effect that was checked cannot be encoded: %v", err))
+	}
+	return data
+}
+
+// encode returns the entry's payload. raft keeps the payload, so b must not reuse its memory.
+func encode(b *bitcask.Batch, e *entry, term uint64, now int64) ([]byte, error) {
+	b.Reset(term, now)
+	if e.clears {
+		b.Clear()
+	}
+	for i := range e.effects {
+		ef := &e.effects[i]
+		key := unsafe.Slice(unsafe.StringData(ef.key), len(ef.key)) // the batch only reads these bytes
+		var err error
+		switch {
+		case ef.expired:
+			err = b.Expire(key)
+		case ef.deleted:
+			err = b.Delete(key)
+		default:
+			err = b.PutKind(key, ef.value, ef.expireAt, ef.kind)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("encode an effect: %w", err)
+		}
+	}
+	if !e.largeSince.IsZero() { // a large value should not be copied again, nor stay in b
+		return b.Detach(), nil
+	}
+	return append([]byte(nil), b.Bytes()...), nil
+}

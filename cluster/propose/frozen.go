@@ -1,0 +1,299 @@
+package propose
+
+// A long command reads only the engine. Before it reads a key, it freezes the key, and waits until
+// the engine has all writes to it that were evaluated before. An operation that writes a frozen key
+// is taken back. Others may read frozen keys, because the long command takes effect at its end.
+//
+// Nodes of collections are not frozen. Whoever changes one also writes its head.
+
+import (
+	"hash/maphash"
+	"slices"
+	"strings"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// frozen has what a long command has read, and what others have written meanwhile. The mu of the
+// command guards it. Only the command changes keys, prefixes and scope, so it reads them without.
+type frozen struct {
+	seed     maphash.Seed
+	keys     map[uint64]struct{} // hashes, so that the garbage collector need not read them
+	prefixes []string
+	scope    scope
+	held     bool            // an operation was taken back
+	unswept  map[string]bool // see noteHeld
+
+	// Entries are known by their seq.
+	pending   map[uint64]uint64 // for the hash of a key, the last entry that writes it and is not purged
+	lastWrite uint64            // the last entry that writes anything
+	purged    uint64            // the last entry that is applied, and has left the proposer's overlay
+	advanced  wait.Signal       // notified when purged grows
+}
+
+// scope says what is frozen besides keys and prefixes.
+type scope uint8
+
+const (
+	scopeNamed   scope = iota // nothing
+	scopeClients              // the keys of clients, in all databases
+	scopeAll                  // every operation that changes or publishes anything waits
+)
+
+// maxPrefixes limits the prefixes with which each write is compared. More of them freeze all keys.
+const maxPrefixes = 64
+
+func newFrozen() frozen {
+	return frozen{seed: maphash.MakeSeed(), keys: map[uint64]struct{}{}, pending: map[uint64]uint64{}, unswept: map[string]bool{}, advanced: wait.NewSignal()}
+}
+
+// has reports whether a key is frozen.
+func (f *frozen) has(key string) bool {
+	if _, named := f.keys[maphash.String(f.seed, key)]; named || f.scope == scopeAll {
+		return true
+	}
+	if f.scope == scopeClients && (!strings.HasPrefix(key, keyspace.Prefix) || strings.HasPrefix(key, keyspace.DatabasePrefix)) {
+		return true
+	}
+	return f.covers(key)
+}
+
+func (f *frozen) covers(key string) bool {
+	return slices.ContainsFunc(f.prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
+}
+
+func (f *frozen) noteWrite(key string, seq uint64) {
+	if f.lastWrite = seq; !keyspace.IsNode(key) {
+		f.pending[maphash.String(f.seed, key)] = seq
+	}
+}
+
+// admits reports whether the operation that tx has evaluated may keep its effects. If so, the long
+// command will not read their keys before they are applied.
+func (l *long) admits(tx *Tx) bool {
+	if tx.overlay.mark() == 0 {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.failed() != nil {
+		return true
+	}
+	f := &l.frozen
+	held := tx.cleared || f.scope == scopeAll
+	if !held {
+		tx.overlay.eachWritten(tx.entry, func(key string) { held = held || f.has(key) })
+	}
+	if held {
+		f.held = true
+		return false
+	}
+	f.lastWrite = tx.entry.seq // also for a mere note, whose message gets a receipt
+	tx.overlay.eachWritten(tx.entry, func(key string) { f.noteWrite(key, tx.entry.seq) })
+	return true
+}
+
+// yieldReceipt is called before the receipt of a node is written. A node uses a slot for one
+// message at a time. So if the long command has read that receipt, its sender has given it up.
+func (l *long) yieldReceipt(key string, seq uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, read := l.frozen.keys[maphash.String(l.frozen.seed, key)]; read {
+		l.abortLocked(errSettled)
+	}
+	l.frozen.noteWrite(key, seq)
+}
+
+// notePurged is called when an applied entry has left the proposer's overlay.
+func (l *long) notePurged(e *entry) {
+	if e.alone {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := &l.frozen
+	for i := range e.effects {
+		if hash := maphash.String(f.seed, e.effects[i].key); f.pending[hash] == e.seq {
+			delete(f.pending, hash)
+		}
+	}
+	f.purged = e.seq
+	f.advanced.Notify()
+}
+
+// awaitPurged returns when an entry is applied, or the command is aborted.
+func (l *long) awaitPurged(seq uint64) {
+	for seq > 0 {
+		l.mu.Lock()
+		purged := l.frozen.purged
+		l.mu.Unlock()
+		if purged >= seq {
+			return
+		}
+		select {
+		case <-l.frozen.advanced:
+		case <-l.decided:
+			return
+		}
+	}
+}
+
+// freeze returns when the engine has the last write to a key, and no other can follow.
+func (l *long) freeze(key []byte) {
+	f := &l.frozen
+	if keyspace.IsNode(key) {
+		return
+	}
+	hash := maphash.Bytes(f.seed, key)
+	if _, had := f.keys[hash]; had {
+		return
+	}
+	l.mu.Lock()
+	f.keys[hash] = struct{}{}
+	seq := f.pending[hash]
+	l.mu.Unlock()
+	l.awaitPurged(seq)
+}
+
+// freezePrefix is freeze for all keys with a prefix.
+func (l *long) freezePrefix(prefix []byte) {
+	switch f := &l.frozen; {
+	case f.scope == scopeAll || f.covers(string(prefix)):
+	case len(f.prefixes) == maxPrefixes:
+		l.freezeScope(scopeAll)
+	default:
+		l.widen(func() { f.prefixes = append(f.prefixes, string(prefix)) })
+	}
+}
+
+// freezeScope is freeze for all keys of a scope.
+func (l *long) freezeScope(s scope) {
+	if l.frozen.scope < s {
+		l.widen(func() { l.frozen.scope = s })
+	}
+}
+
+func (l *long) widen(change func()) {
+	l.mu.Lock()
+	change()
+	seq := l.frozen.lastWrite
+	l.mu.Unlock()
+	l.awaitPurged(seq)
+}
+
+// freezer is the engine of a long command. It does not embed the engine: the compiler must ask what
+// a new method of WholeEngine has to freeze.
+type freezer struct {
+	engine   WholeEngine
+	proposer *Proposer
+	long     *long
+	oldTrees map[tree.ID]bool // the trees whose heads the command has read from the engine
+}
+
+func (f *freezer) Lookup(key []byte) (bitcask.Item, bool) {
+	f.long.freeze(key)
+	return f.engine.Lookup(key)
+}
+
+func (f *freezer) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+	f.long.freeze(key)
+	value, it, err := f.engine.Read(key, maxBytes)
+	if err == nil && it.Kind.Collection() {
+		if id, ok := tree.IDOfHead(value); ok {
+			if f.oldTrees == nil {
+				f.oldTrees = map[tree.ID]bool{}
+			}
+			f.oldTrees[id] = true
+		}
+	}
+	return value, it, err
+}
+
+func (f *freezer) At(keys [][]byte) (*bitcask.Moment, error) {
+	for _, key := range keys {
+		f.long.freeze(key)
+	}
+	return f.engine.At(keys)
+}
+
+// Walk freezes nothing, because it does not know where the walk ends. Tx.Walk freezes the prefix.
+func (f *freezer) Walk(from []byte, visit func(key []byte, it bitcask.Item) bitcask.Step) (*bitcask.Moment, error) {
+	return f.engine.Walk(from, visit)
+}
+
+// Commands use the following methods only for the keys of clients. Tx.Clear freezes all keys.
+
+func (f *freezer) ScanKeys(cursor uint64, count int, fn func(key []byte, it bitcask.Item)) (next uint64) {
+	return f.clients().ScanKeys(cursor, count, fn)
+}
+
+func (f *freezer) ExpiredKeys(now int64, limit int) ([][]byte, error) {
+	return f.clients().ExpiredKeys(now, limit)
+}
+
+func (f *freezer) Len() int                    { return f.clients().Len() }
+func (f *freezer) Census() keyspace.Census     { return f.clients().Census() }
+func (f *freezer) CountKeys() bitcask.KeyCount { return f.clients().CountKeys() }
+
+func (f *freezer) clients() WholeEngine {
+	f.long.freezeScope(scopeClients)
+	return f.engine
+}
+
+func (f *freezer) Pin() *bitcask.Pin             { return nil }
+func (f *freezer) InOrder() bool                 { return f.engine.InOrder() }
+func (f *freezer) Now() int64                    { return f.long.now }
+func (f *freezer) LoggedTime() int64             { return f.engine.LoggedTime() }
+func (f *freezer) Applied() (index, term uint64) { return f.engine.Applied() }
+func (f *freezer) Fullness() bitcask.Fullness    { return f.engine.Fullness() }
+
+// writtenSince is Tx.WrittenSince for the writes of others.
+func (f *freezer) writtenSince(key []byte, index uint64) bool {
+	f.long.freeze(key)
+	f.proposer.mu.Lock()
+	defer f.proposer.mu.Unlock()
+	return f.long.shared.lastWrites.writtenSince(key, index)
+}
+
+// The sweep takes the keys that expired first. It passes over those whose deletion a long command
+// holds up, so that these do not keep it from the others.
+
+// noteHeld remembers such a key until the long command with an id has ended.
+func (p *Proposer) noteHeld(id uint64, key []byte) {
+	if l := p.long.running.Load(); l != nil && l.id == id {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.frozen.unswept[string(key)] = true
+	}
+}
+
+// countHeld returns how many keys withoutHeld may leave out.
+func (p *Proposer) countHeld() int {
+	l := p.long.running.Load()
+	if l == nil {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.frozen.unswept)
+}
+
+// withoutHeld returns up to sweepStep of the keys, and none that noteHeld has got. It returns none
+// at all after maxUnswept, because the engine would have to list them for each step.
+func (p *Proposer) withoutHeld(keys [][]byte) [][]byte {
+	const maxUnswept = 100_000
+	l := p.long.running.Load()
+	if l == nil {
+		return keys
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.frozen.unswept) > maxUnswept {
+		return nil
+	}
+	keys = slices.DeleteFunc(keys, func(key []byte) bool { return l.frozen.unswept[string(key)] })
+	return keys[:min(len(keys), sweepStep)]
+}

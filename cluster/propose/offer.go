@@ -1,0 +1,94 @@
+package propose
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// TimePerMiB is how much longer a write may take for each MiB.
+const TimePerMiB = 100 * time.Millisecond
+
+// Proposal is the argument of Offer.
+type Proposal struct {
+	// Eval is called for i = 0 … N-1, in order, on another goroutine.
+	N    int
+	Eval func(tx *Tx, i int)
+	// Bytes is roughly what the operations add to the log.
+	Bytes int64
+	// No operation is evaluated after Deadline, nor after Options.Timeout. It may be zero.
+	Deadline time.Time
+	// Patience is how long the caller waits for operations that are proposed, if that is longer.
+	// A deposed leader learns their outcome from the next one.
+	Patience time.Duration
+}
+
+// Propose evaluates n operations in order, and replicates their effects. The argument size is
+// roughly how many bytes they add to the log. Propose returns nil if all operations were applied,
+// and otherwise one outcome for each.
+//
+// An operation that a long command holds up is evaluated again when that has ended, after the other
+// operations.
+func (p *Proposer) Propose(ctx context.Context, n int, size int64, eval func(tx *Tx, i int)) []error {
+	errs := p.Offer(ctx, Proposal{N: n, Bytes: size, Eval: eval})
+	failed := false
+	for i := range errs {
+		for errors.Is(errs[i], ErrHeld) && p.AwaitLong(ctx, HeldBy(errs[i])) {
+			again := p.Offer(ctx, Proposal{N: 1, Bytes: size / int64(n), Eval: func(tx *Tx, _ int) { eval(tx, i) }})
+			errs[i] = errors.Join(again...)
+		}
+		failed = failed || errs[i] != nil
+	}
+	if !failed {
+		return nil
+	}
+	return errs
+}
+
+// Offer is Propose for a caller that deals with long commands itself: an operation that one of them
+// holds up ends with ErrHeld.
+func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
+	now := time.Now()
+	deadline := now.Add(p.opts.Timeout + time.Duration(o.Bytes>>20)*TimePerMiB)
+	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
+		deadline = callers
+	}
+	if !o.Deadline.IsZero() && o.Deadline.Before(deadline) {
+		deadline = o.Deadline
+	}
+	r := newRequest(o.N, o.Bytes+int64(o.N)*effectOverhead, deadline, o.Eval)
+	r.awaitUntil = now.Add(o.Patience)
+	if err := p.queue.add(r); err != nil {
+		if errors.Is(err, ErrOverloaded) {
+			p.opts.Counters.Overloaded.Add(1)
+		}
+		return SameError(o.N, err)
+	}
+	if p.idle.Load() {
+		p.wake.Notify()
+	}
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		cause := CauseText(ctx.Err())
+		if r.abandon(fmt.Errorf("%w: %s while the operation was queued", ErrNotApplied, cause), cause) {
+			p.queue.forget(r)
+			p.noteAbandoned(r)
+			return r.errs
+		}
+		<-r.done
+	}
+	return r.errs
+}
+
+// noteAbandoned is called when the caller of a request gives up. It makes reads wait for the
+// request's operations in flight (Settle).
+func (p *Proposer) noteAbandoned(r *request) {
+	if r.last == nil { // none of its operations was evaluated, and none will be
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r.last.abandoned = true // earlier entries are answered before this one
+}

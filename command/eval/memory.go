@@ -1,0 +1,141 @@
+package eval
+
+// The heap is shared with other clients, so it shows only when a script may have too much. Then
+// this file counts what the script can reach.
+
+import (
+	"reflect"
+	"runtime/metrics"
+	"strings"
+	"unsafe"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+// About what values take in gopher-lua.
+const (
+	tableBytes   = 96
+	slotBytes    = 16  // an element of an array
+	boxBytes     = 16  // a number, or the header of a string
+	keyBytes     = 112 // a key that is not in the array: it is in two maps and a list
+	mapsBytes    = 512 // these maps, when they are nearly empty
+	closureBytes = 96
+	// sharedBytes is the length from which a string counts once, however often it is referred to.
+	sharedBytes = 64
+)
+
+// allocatedBytes returns how much the process has allocated since its start.
+func allocatedBytes() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
+}
+
+// copied returns a part of a string as a value. Without the copy, a short part would keep all of a
+// long string in memory, and count for little.
+func copied(part string) lua.LString { return lua.LString(strings.Clone(part)) }
+
+// census counts the memory of the values that are added to it, and of all that they refer to.
+type census struct {
+	bytes int
+	seen  map[unsafe.Pointer]struct{}
+	open  []lua.LValue // tables and functions whose contents are not counted yet
+}
+
+// reachable returns about how much memory the running script has. It stops counting above limit.
+func (s *sandbox) reachable(limit int) int {
+	c := census{seen: map[unsafe.Pointer]struct{}{unsafe.Pointer(s.env): {}}}
+	for front := range s.behind {
+		c.seen[unsafe.Pointer(front)] = struct{}{}
+	}
+	c.add(s.globals.RawGetString("KEYS"))
+	c.add(s.globals.RawGetString("ARGV"))
+	for _, l := range s.stacks {
+		registers := reflect.ValueOf(l).Elem().FieldByName("reg").Elem().FieldByName("array")
+		c.addAll(valuesIn(registers))
+	}
+	for len(c.open) > 0 && c.bytes <= limit {
+		v := c.open[len(c.open)-1]
+		switch c.open = c.open[:len(c.open)-1]; v := v.(type) {
+		case *lua.LTable:
+			c.addTable(v)
+		case *lua.LFunction:
+			c.addFunction(v)
+		}
+	}
+	return c.bytes
+}
+
+// valuesIn returns an unexported field of the interpreter, which has the type []lua.LValue.
+func valuesIn(field reflect.Value) []lua.LValue {
+	values, _ := reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Interface().(*[]lua.LValue)
+	return *values
+}
+
+// first reports whether p is met for the first time.
+func (c *census) first(p unsafe.Pointer) bool {
+	_, seen := c.seen[p]
+	c.seen[p] = struct{}{}
+	return !seen
+}
+
+func (c *census) addAll(values []lua.LValue) {
+	for _, v := range values {
+		c.add(v)
+	}
+}
+
+func (c *census) add(value lua.LValue) {
+	switch v := value.(type) {
+	case lua.LNumber:
+		c.bytes += boxBytes / 2
+	case lua.LString:
+		if c.bytes += boxBytes; len(v) < sharedBytes || c.first(unsafe.Pointer(unsafe.StringData(string(v)))) {
+			c.bytes += len(v)
+		}
+	case *lua.LTable:
+		if v != nil && c.first(unsafe.Pointer(v)) {
+			c.open = append(c.open, v)
+		}
+	case *lua.LFunction:
+		if c.first(unsafe.Pointer(v)) {
+			c.open = append(c.open, v)
+		}
+	}
+}
+
+func (c *census) addTable(t *lua.LTable) {
+	fields := reflect.ValueOf(t).Elem()
+	array, keys := valuesIn(fields.Field(1)), valuesIn(fields.Field(4)) // keys has the deleted ones too
+	if c.bytes += tableBytes + cap(array)*slotBytes + len(keys)*keyBytes; len(keys) > 0 {
+		c.bytes += mapsBytes
+	}
+	c.add(t.Metatable)
+	c.addAll(array)
+	for _, key := range keys {
+		c.add(key)
+		c.add(t.RawGetH(key))
+	}
+}
+
+func (c *census) addFunction(f *lua.LFunction) {
+	c.bytes += closureBytes + len(f.Upvalues)*closureBytes/2
+	c.add(f.Env)
+	for _, up := range f.Upvalues {
+		if up != nil {
+			c.add(up.Value())
+		}
+	}
+	c.addCode(f.Proto)
+}
+
+func (c *census) addCode(p *lua.FunctionProto) {
+	if p == nil || !c.first(unsafe.Pointer(p)) {
+		return
+	}
+	c.bytes += 4*tableBytes + 4*cap(p.Code) + 8*cap(p.DbgSourcePositions) + slotBytes*cap(p.Constants)
+	c.addAll(p.Constants)
+	for _, inner := range p.FunctionPrototypes {
+		c.addCode(inner)
+	}
+}

@@ -1,0 +1,254 @@
+package executor
+
+// A write that takes too long in the proposer is taken back, and runs again beside it as the long
+// command (cluster/propose/long.go). A write to one of its keys is held: it is taken back too, and
+// comes again when the long command has ended. Either way nothing of the batch is under way
+// meanwhile, so the batch gets a new deadline afterwards.
+//
+// This file has what the leader does for that. renew.go has what a follower does.
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+const (
+	// LongTime is how long a command may take, unless scripts may take longer.
+	LongTime = 30 * time.Second
+	// pollTime is how long the leader keeps a follower's question about a long command open.
+	pollTime = 400 * time.Millisecond
+	// allLongVariable is for tests. If this variable of the environment is not empty, every write
+	// runs as a long command.
+	allLongVariable = "RAFTCASK_TEST_ALL_LONG"
+)
+
+// longCommands is what a leader knows of long commands, and of those who wait for them.
+type longCommands struct {
+	limit time.Duration
+	all   bool // see allLongVariable
+
+	running         atomic.Pointer[longCall]
+	queued, waiting atomic.Int64
+	held            atomic.Uint64
+
+	mu        sync.Mutex
+	forwarded map[ticketKey]*forwardedLong
+	closed    bool
+	workers   sync.WaitGroup
+}
+
+// longCall is a command on its way through ProposeLong.
+type longCall struct {
+	summary LongCommand // without the fields that change
+	client  atomic.Pointer[string]
+	began   time.Time
+}
+
+func newLongCommands(scriptTime time.Duration) *longCommands {
+	return &longCommands{limit: max(LongTime, scriptTime), all: os.Getenv(allLongVariable) != "", forwarded: map[ticketKey]*forwardedLong{}}
+}
+
+// LongCommand describes the long command that runs on this node.
+type LongCommand struct {
+	Name     string // empty if none runs
+	Client   string // its address; empty if that is not known
+	Database int
+	Keys     []string // the first that it names, cut off if they are long
+	Running  time.Duration
+
+	Waiting int    // clients of all nodes whose writes it holds
+	Queued  int    // further long commands
+	Held    uint64 // how often a write was held since the node's start
+}
+
+// LongCommand returns the state of long commands. Only a leader has any.
+func (e *Executor) LongCommand() (s LongCommand) {
+	l := e.local.long
+	if c := l.running.Load(); c != nil {
+		s = c.summary
+		s.Client, s.Running = *c.client.Load(), time.Since(c.began)
+	}
+	s.Waiting, s.Queued, s.Held = int(l.waiting.Load()), int(l.queued.Load()), l.held.Load()
+	return s
+}
+
+func newLongCall(call command.Call, client string) *longCall {
+	const maxKeys, maxKeyBytes = 8, 128
+	c := &longCall{summary: LongCommand{Name: strings.ToUpper(call.Spec.Name), Database: call.DB}}
+	c.client.Store(&client)
+	for _, call := range append(call.Queued(), call) {
+		for i := range call.Spec.KeysOf(call.Args) {
+			if len(c.summary.Keys) == maxKeys {
+				return c
+			}
+			c.summary.Keys = append(c.summary.Keys, string(call.Args[i][:min(len(call.Args[i]), maxKeyBytes)]))
+		}
+	}
+	return c
+}
+
+// runLong runs one command beside the proposer. Its results are those of local.propose.
+func (l local) runLong(ctx context.Context, call command.Call, maxBytes int) (replies []command.Reply, refused bool) {
+	r := l.newRun(ctx, []command.Call{call}, maxBytes)
+	op := Long{Eval: r.evaluate, Deadline: deadlineOf(ctx), Patience: wait.LeaderWait(ctx)}
+	replies, refused, _ = r.outcome(l.proposeLong(ctx, newLongCall(call, logging.Client(ctx)), &r, op))
+	return replies, refused
+}
+
+// deadlineOf returns a Long.Deadline, which is nil if ctx has no deadline.
+func deadlineOf(ctx context.Context) func() time.Time {
+	if deadline, ok := ctx.Deadline(); ok {
+		return func() time.Time { return deadline }
+	}
+	return nil
+}
+
+// proposeLong is Group.Propose for a run with one command, which op evaluates.
+func (l local) proposeLong(ctx context.Context, c *longCall, r *run, op Long) []error {
+	eval := op.Eval
+	op.Limit, op.Eval = l.long.limit, func(tx Tx, i int) {
+		c.began = time.Now()
+		l.long.queued.Add(-1)
+		l.long.running.Store(c)
+		eval(tx, i)
+	}
+	l.long.queued.Add(1)
+	err := l.group.ProposeLong(ctx, op)
+	if l.long.running.CompareAndSwap(c, nil); c.began.IsZero() {
+		l.long.queued.Add(-1)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, cluster.ErrLimit): // another try would end the same way
+		r.replies[0] = command.Err("ERR not applied: " + Reason(err))
+		return nil
+	}
+	return []error{err}
+}
+
+// awaitLong returns true when the long command with an id has ended, and false if ctx ends first.
+// The caller waits for that many clients.
+func (l local) awaitLong(ctx context.Context, id uint64, clients int64) bool {
+	defer wait.WatchClient(ctx)()
+	l.long.waiting.Add(clients)
+	defer l.long.waiting.Add(-clients)
+	return l.group.AwaitLong(ctx, id) && ctx.Err() == nil
+}
+
+// ticketKey is a receipt.Ticket that can be compared.
+type ticketKey struct {
+	slot   string
+	number uint64
+}
+
+// forwardedLong is a long command that outlives the message in which it came. It is aborted unless
+// its sender renews its deadline. The sender moves its own deadline first. So when the sender
+// answers UNKNOWN, the command can no longer be proposed.
+type forwardedLong struct {
+	call     *longCall
+	deadline atomic.Pointer[time.Time]
+	timer    *time.Timer // at the deadline
+	cancel   context.CancelFunc
+	done     chan struct{} // closed when answer is set
+	answer   []byte
+}
+
+// startLong runs the only command of a message beside the proposer, and answers for now.
+func (l local) startLong(ctx context.Context, m *receivedMessage) []byte {
+	key, deadline := ticketKey{string(m.ticket.Key), m.ticket.Number}, requestDeadline(ctx)
+	f := &forwardedLong{call: newLongCall(m.runs[0].calls[0], ""), done: make(chan struct{})}
+	f.deadline.Store(&deadline)
+	l.long.mu.Lock()
+	defer l.long.mu.Unlock()
+	if l.long.closed {
+		return []byte{statusNotLeader}
+	}
+	ctx, f.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	f.timer = time.AfterFunc(time.Until(deadline), func() { l.long.forget(key) })
+	l.long.forwarded[key] = f
+	l.long.workers.Go(func() {
+		defer close(f.done)
+		op := Long{Eval: m.evaluate, Deadline: func() time.Time { return *f.deadline.Load() }}
+		f.answer = m.answer(l.proposeLong(ctx, f.call, &m.runs[0], op))
+	})
+	return []byte{statusRunning}
+}
+
+// serveRenew answers askRenew.
+func (l local) serveRenew(ctx context.Context, req []byte) ([]byte, error) {
+	fs := fields{rest: req}
+	ticket := fs.ticket()
+	if fs.err != nil {
+		return nil, fs.err
+	}
+	key, deadline, client := ticketKey{string(ticket.Key), ticket.Number}, requestDeadline(ctx), string(fs.rest)
+	l.long.mu.Lock()
+	f := l.long.forwarded[key]
+	if f != nil {
+		f.deadline.Store(&deadline)
+		f.timer.Reset(time.Until(deadline))
+		f.call.client.Store(&client)
+	}
+	l.long.mu.Unlock()
+	if f == nil {
+		return []byte{statusInDoubt}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, pollTime)
+	defer cancel()
+	select {
+	case <-f.done:
+		l.long.forget(key)
+		return f.answer, nil
+	case <-ctx.Done():
+		return []byte{statusRunning}, nil
+	}
+}
+
+// serveAwait answers askAwait.
+func (l local) serveAwait(ctx context.Context, req []byte) ([]byte, error) {
+	f := fields{rest: req}
+	id, clients := f.number(), f.number()
+	if f.err != nil {
+		return nil, f.err
+	}
+	ctx, cancel := context.WithTimeout(ctx, pollTime)
+	defer cancel()
+	if l.awaitLong(ctx, id, int64(uint32(clients))) {
+		return []byte{statusDone}, nil
+	}
+	return []byte{statusRunning}, nil
+}
+
+// forget aborts a forwarded command unless it is proposed, and drops its answer.
+func (l *longCommands) forget(key ticketKey) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if f := l.forwarded[key]; f != nil {
+		f.timer.Stop()
+		f.cancel()
+		delete(l.forwarded, key)
+	}
+}
+
+// close aborts the forwarded commands, and waits for their goroutines.
+func (l *longCommands) close() {
+	l.mu.Lock()
+	l.closed = true
+	for _, f := range l.forwarded {
+		f.timer.Stop()
+		f.cancel()
+	}
+	l.mu.Unlock()
+	l.workers.Wait()
+}

@@ -1,0 +1,88 @@
+package executor
+
+// From feature level 2 on, the leader may answer a message with "running" or "held" (long.go). This
+// file has what the follower does then. Neither kind of waiting takes a slot, so that any number of
+// such clients leave the others alone.
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// renew asks for the answer to a message whose only command is running, until there is one. Each
+// question gives the command a new deadline. The command goes on if its client leaves, as in Redis.
+func (f *forwarder) renew(t *message) (answer []byte, err error) {
+	f.freeSlot(t)
+	p := t.members[0]
+	req := append(appendTicket([]byte{askRenew}, t.ticket), logging.Client(p.ctx)...)
+	for {
+		if !p.renewable() {
+			return nil, p.ctx.Err()
+		}
+		t.departed = time.Now()
+		p.deadline, p.renewed = within(p.ctx, t.departed.Add(RequestBudget)), true
+		ctx, cancel := context.WithDeadline(f.ctx, p.deadline)
+		answer, err = f.remote.ask(ctx, req, nil)
+		cancel()
+		if err != nil || answer[0] != statusRunning {
+			return answer, err
+		}
+	}
+}
+
+// question asks the leader for the end of one long command, for all clients that it holds.
+type question struct {
+	clients  int // the forwarder's mu guards it
+	answered chan struct{}
+}
+
+// awaitLong returns true when the leader's long command with an id may have ended, and false if ctx
+// ends first. An id of 0 stands for none.
+func (f *forwarder) awaitLong(ctx context.Context, id uint64) bool {
+	f.mu.Lock()
+	if id == 0 || f.closed {
+		defer f.mu.Unlock()
+		return !f.closed && ctx.Err() == nil
+	}
+	q := f.questions[id]
+	if q == nil {
+		q = &question{answered: make(chan struct{})}
+		f.questions[id] = q
+		f.running.Go(func() { f.askForEnd(id, q) })
+	}
+	q.clients++
+	f.mu.Unlock()
+	defer wait.WatchClient(ctx)()
+	select {
+	case <-q.answered:
+		return true
+	case <-ctx.Done():
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		q.clients--
+		return false
+	}
+}
+
+// askForEnd answers a question. After an error the clients find out for themselves.
+func (f *forwarder) askForEnd(id uint64, q *question) {
+	defer close(q.answered)
+	for running := true; ; {
+		f.mu.Lock()
+		clients := q.clients
+		if !running || clients == 0 {
+			delete(f.questions, id)
+			f.mu.Unlock()
+			return
+		}
+		f.mu.Unlock()
+		ctx, cancel := context.WithTimeout(f.ctx, RequestBudget)
+		answer, err := f.remote.ask(ctx, binary.AppendUvarint(binary.AppendUvarint([]byte{askAwait}, id), uint64(clients)), nil)
+		cancel()
+		running = err == nil && answer[0] == statusRunning
+	}
+}
