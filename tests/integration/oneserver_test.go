@@ -161,6 +161,26 @@ func TestOneClusterAnswersAsRedis(t *testing.T) {
 			talk(t, waiter, "", test.want)
 		}
 	})
+	t.Run("commands about the node obey the key patterns", func(t *testing.T) {
+		admin, app := dial(t), dial(t)
+		talk(t, admin, "ACL SETUSER app >p +@all ~app:*", "OK", "ACL DRYRUN app GET app:1", "OK", "ACL SETUSER app on", "OK",
+			"ACL SETUSER other on >p +@all ~other:*", "OK", "ACL DRYRUN app RAFTCASK TRACE START secret", "User app has no permissions…",
+			"CONFIG SET slowlog-log-slower-than 0", "OK", "SET secret value", "OK")
+		talk(t, dial(t), "AUTH other p", "OK", "GET secret", "NOPERM…")
+		talk(t, app, "AUTH app p", "OK")
+		for _, line := range []string{"SLOWLOG GET -1", "ACL LOG"} {
+			args := strings.Fields(line)
+			if mine, all := fmt.Sprint(app.Do(args...)), fmt.Sprint(admin.Do(args...)); strings.Contains(mine, "secret") || !strings.Contains(all, "secret") {
+				t.Errorf("%s: the user gets %s, and the administrator %s", line, mine, all)
+			}
+		}
+		for _, line := range []string{"RAFTCASK TRACE START secret", "RAFTCASK TRACE END secret", "RAFTCASK DIGEST", "RAFTCASK BACKUP", "MONITOR", "CLUSTER GETKEYSINSLOT 1 1"} {
+			talk(t, app, line, "NOPERM No permissions to access a key")
+		}
+		talk(t, app, "RAFTCASK TRACE START app:1", "{}")
+		talk(t, admin, "ACL SETUSER app off", "OK")
+		talk(t, app, "GET app:1", "NOAUTH Authentication required.")
+	})
 }
 
 func TestClusterCanAppearAsOneRedis(t *testing.T) {

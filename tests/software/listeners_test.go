@@ -14,7 +14,7 @@ import (
 // listeners use Pub/Sub, keyspace events or CLIENT TRACKING.
 var listeners = []software{
 	{name: "github.com/redis/rueidis", does: "its client-side cache, in the default mode and with BCAST; a lock that waits for invalidations", use: useRueidis},
-	{name: "github.com/redis/go-redis/v9", does: "a watcher of keyspace events", use: watchKeyspace},
+	{name: "github.com/redis/go-redis/v9", does: "a watcher of keyspace events", needs: "`CONFIG SET notify-keyspace-events KEA`, once", use: watchKeyspace},
 	{
 		name: "python-socketio", does: "servers on all nodes pass events to each other",
 		program: []string{"/usr/bin/python3", "testdata/sockets.py"}, probe: []string{"/usr/bin/python3", "-c", "import socketio, redis"}, packages: "python3-socketio python3-redis",

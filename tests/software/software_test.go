@@ -3,6 +3,7 @@
 package software
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"flag"
@@ -21,8 +22,9 @@ var write = flag.Bool("write", false, "write docs/software.md; everything must b
 
 // software is one row of docs/software.md.
 type software struct {
-	name string // for a Go library, the path of its module
-	does string // what the test does with it
+	name  string // for a Go library, the path of its module
+	does  string // what the test does with it
+	needs string // the settings of the cluster that it needs, if any
 
 	use func(ctx context.Context, addrs []string) error // uses a Go library; nil for a program
 
@@ -52,8 +54,9 @@ func TestSoftware(t *testing.T) {
 				version = used
 			}
 		})
-		text += fmt.Sprintf("| %s | %s | %s |\n", s.name, version, s.does)
+		text += fmt.Sprintf("| %s | %s | %s | %s |\n", s.name, version, s.does, cmp.Or(s.needs, "none"))
 	}
+	text += strings.ReplaceAll(pageTail, "@", "`")
 	switch {
 	case t.Failed():
 	case *write:
@@ -121,8 +124,28 @@ const (
 ` + "`make test-all`" + ` uses all of these on a cluster of three nodes, and this page is made from that test
 (in ` + "`tests/software`: `go test -write`" + `). Versions without a v are those of Debian's packages.
 
-| software | version | what the test does |
-|---|---|---|
+| software | version | what the test does | settings that it needs |
+|---|---|---|---|
+`
+	// pageTail has @ for each backquote.
+	pageTail = `
+## Job queues
+
+The tests of [job queues](queues.md) run these with real workers.
+
+| software | settings that it needs |
+|---|---|
+| Sidekiq 6.4 | none |
+| Celery 5.2, RQ 1.13 | none; with @--leader-wait forever@, workers also outlive a long outage |
+
+## Not tested here
+
+These settings follow from the programs' sources.
+
+| software | settings that it needs |
+|---|---|
+| JuiceFS, and other programs that ask whether the server is a Redis Cluster | [@--single-redis@](clients.md#appearing-as-a-single-redis) |
+| a client-side cache with @REDIRECT@, such as that of Lettuce over RESP2 | the address of one node, not of a load balancer |
 `
 )
 

@@ -16,6 +16,6 @@ var pubsubChanges = []change{
 	}},
 	// A full table forgets a key, and the client keeps its value for ever.
 	{"tracking-forgets-silently", "internal/dispatch/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{
-		{"internal/dispatch/pubsub/tracking.go", `l.tellLocked(Invalid, key)`, `_ = key`},
+		{"internal/dispatch/pubsub/tracking.go", `l.tellLocked(Message{Kind: Invalid, Payload: key})`, `_ = key`},
 	}},
 }
