@@ -167,7 +167,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	if b.client != c {
 		panic("BUG: the batch is not of this client")
 	}
-	ctx, calls := c.ctx, b.calls
+	ctx, calls := c.ctx, untilSteps(b.calls)
 	c.lastBatch = len(calls)
 	paused := c.d.paused.Load() != nil
 	if waited := c.levels.took; paused || waited > levelWait/10 {
@@ -187,6 +187,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 		ctx = c.ctx // for further attempts, during which the client is watched
 		return c.submit(calls, func() []command.Reply { return c.runCalls(limited, calls[:len(calls):len(calls)], b.checked, mode) })
 	})
+	c.finishInSteps(calls, replies, &b.checked, mode)
 	took := time.Since(begin)
 	c.spent += took
 	took -= c.slept - slept
@@ -196,7 +197,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	if c.d.hub.Any() || receivers != nil {
 		c.d.countReceivers(calls, replies, receivers)
 	}
-	if b.calls = calls[len(replies):]; len(b.calls) == 0 {
+	if b.calls = b.calls[len(replies):]; len(b.calls) == 0 {
 		b.calls = nil // an idle client must not keep the arguments
 	}
 	return replies
