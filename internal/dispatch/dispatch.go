@@ -38,6 +38,7 @@ package dispatch
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -107,6 +108,10 @@ func New(cfg Config, b Backend) *Dispatcher {
 
 // Role returns the node's role for HELLO: "master" or "replica".
 func (d *Dispatcher) Role() string { return d.backend.Role() }
+
+// HasLeader reports whether the node reaches a leader that has a majority. It waits a few seconds
+// for one at most.
+func (d *Dispatcher) HasLeader(ctx context.Context) bool { return d.backend.LeaderTerm(ctx) != 0 }
 
 // Counters are the statistics that Sections does not have.
 type Counters struct {

@@ -362,20 +362,30 @@ func (s *Server) Close() error {
 
 func (s *Server) closed() bool { return s.open.Err() != nil }
 
-// drain waits for the sessions. After DrainTimeout, it cancels the running commands, and gives the
-// sessions a moment to send the replies. Without a reply, some client libraries would send the
-// command again. Then drain closes the connections that are left.
+// leaderPause is how often a server that closes asks whether its commands can still finish.
+const leaderPause = 500 * time.Millisecond
+
+// drain waits for the sessions. After DrainTimeout, or if there is no leader to finish them, it
+// cancels the running commands, and gives the sessions a moment to send the replies. Without a
+// reply, some client libraries would send the command again. Then drain closes the connections that
+// are left.
 func (s *Server) drain() {
 	defer s.cut()
 	done := make(chan struct{})
+	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.DrainTimeout)
+	defer cancel()
 	go func() { // ends when the sessions have ended, and drain waits for them
 		s.running.Wait()
 		close(done)
+		cancel()
 	}()
+	for led := true; led && wait.For(ctx, leaderPause); {
+		led = s.dispatcher.HasLeader(ctx)
+	}
 	select {
 	case <-done:
 		return
-	case <-time.After(s.cfg.DrainTimeout):
+	default:
 	}
 	s.cfg.Logger.Warn("commands of Redis clients take too long while the server closes: canceling them", "clients", s.Clients())
 	s.cut()

@@ -329,10 +329,6 @@ func (c *session) command(args [][]byte) {
 		c.quit = true
 		return
 	}
-	if !c.leaveBy.IsZero() && c.client.Quick {
-		c.refuse(final(farewell, &c.tx))
-		return
-	}
 	if c.client.Void() { // the connection must end, because client libraries log in again only on a new one
 		c.failed = errVoidLogin
 		if c.wantsFarewell { // the farewell also says that nothing after this command was executed

@@ -2,7 +2,9 @@ package resp
 
 import (
 	"context"
+	"errors"
 	"io"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -107,6 +109,36 @@ func TestStoppingServerClosesWithoutAnErrorReply(t *testing.T) {
 	}
 	if got := sdk.next(); !strings.Contains(got, " not applied: ") {
 		t.Errorf("the SDK got %q", got)
+	}
+}
+
+// cutOff is a backend that never finds a leader.
+type cutOff struct{ dispatch.Backend }
+
+func (cutOff) LeaderTerm(context.Context) uint64 { return 0 }
+
+// TestStopDoesNotWaitForALeader: when all nodes stop together, a write may be left that waits for
+// its outcome.
+func TestStopDoesNotWaitForALeader(t *testing.T) {
+	fake, entered := newFake(), make(chan struct{})
+	fake.before = func(ctx context.Context, _ []command.Call) {
+		close(entered)
+		<-ctx.Done()
+	}
+	cfg := Config{Addr: "127.0.0.1:0", DrainTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler)}
+	srv, err := ListenWith(cfg, dispatch.New(cfg.forDispatcher(), cutOff{dispatch.Adapt(fake)}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 2)
+	go func() { ended <- srv.Serve() }()
+	c := dial(t, srv)
+	c.send(encode("INCR", "n"))
+	<-entered
+	go func() { ended <- srv.Close() }()
+	c.expect(":1\r\n")
+	if err := errors.Join(<-ended, <-ended); err != nil {
+		t.Error(err)
 	}
 }
 
