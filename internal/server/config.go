@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -53,8 +54,8 @@ type Config struct {
 	// PrivateFiles contain secrets. Start logs a warning if every user can read one. "" is ignored.
 	PrivateFiles []string
 
-	// ScriptTime and ScriptBytes limit one Lua script; defaults 500 ms and 64 MiB. No other write
-	// is evaluated while a script runs.
+	// ScriptTime and ScriptBytes limit one Lua script; defaults 30 s and 64 MiB. A ScriptTime
+	// above 30 s holds for all long commands.
 	ScriptTime  time.Duration
 	ScriptBytes int
 	// MaxClients limits the clients of the RESP port, and separately those of the HTTP API. Each
@@ -85,7 +86,7 @@ type Address struct {
 
 func (c *Config) scripts() eval.Limits {
 	return eval.Limits{
-		Time: c.ScriptTime, MemoryBytes: c.ScriptBytes, MaxValueBytes: c.Engine.MaxValueBytes, Logger: c.Logger,
+		Time: cmp.Or(c.ScriptTime, executor.LongTime), MemoryBytes: c.ScriptBytes, MaxValueBytes: c.Engine.MaxValueBytes, Logger: c.Logger,
 	}
 }
 

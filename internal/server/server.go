@@ -158,7 +158,7 @@ func (s *Server) start(ctx context.Context) error {
 	s.handlePeers()
 	if err := metrics.Register(s.registry, metrics.Sources{
 		Name: s.cfg.ID, Version: s.cfg.Version, DataDir: s.cfg.DataDir, Node: s.node.Load(), View: s.view,
-		Port: s.resp, Dispatcher: s.dispatcher, Forwarding: s.backend.Counters(), Ready: s.ready,
+		Port: s.resp, Dispatcher: s.dispatcher, Forwarding: s.backend.Counters(), Long: s.backend.LongCommand, Ready: s.ready,
 	}); err != nil {
 		return err
 	}
@@ -341,6 +341,7 @@ func (s *Server) openAdmin() {
 			Name: s.cfg.ID, Version: s.cfg.Version, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
 			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started, FirstIndex: node.Group().AppliedIndex(),
 			SingleRedis: s.cfg.SingleRedis, AwaitedKeys: s.dispatcher.AwaitedKeys,
+			Long:    s.backend.LongCommand,
 			Scripts: func() int { return s.scripts.Loaded(node.Group().ReadTx()) },
 		},
 	}

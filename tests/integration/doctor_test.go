@@ -50,7 +50,7 @@ func TestDoctorChecksEveryNodeThroughOne(t *testing.T) {
 	c.start()
 	harness.MustCLI(t, time.Minute, c.at("set", "a", "1")...)
 	awaitFindings(t, c.at("doctor"), "ok majority", "ok nodes", "ok versions", "ok clocks", "ok clients", "ok security",
-		"action settings [] --script-time is 200ms on n2; 500ms on n1, n3",
+		"action settings [] --script-time is 200ms on n2; 30s on n1, n3",
 		"action certificates [n1 n2 n3] --tls-cert expires in", "action backup [] no backup is known")
 
 	harness.MustCLI(t, time.Minute, "cask", "backup", c.Nodes[1].Data, filepath.Join(c.Dir, "backup"))

@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/input"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/transport"
@@ -41,9 +42,9 @@ const (
 	gib = 1 << 30
 )
 
-// maxScriptTime is well below the 1.8 s that a write may take, so that a script, and the writes
-// that wait for it, can finish in time.
-const maxScriptTime = time.Second
+// maxScriptTime is well within the life of a receipt, so that a client or a node that has lost the
+// answer can still learn the outcome.
+const maxScriptTime = 10 * time.Minute
 
 func newServe() *cobra.Command {
 	var o serveOptions
@@ -98,7 +99,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 		Config: server.Config{
 			DataDir: "raftcask-data", Resp: server.Address{Bind: "127.0.0.1:7379"}, HTTP: server.Address{Bind: "127.0.0.1:8379"},
 			Peer: server.Address{Bind: "127.0.0.1:9379"}, Gossip: server.Address{Bind: "127.0.0.1:10379"},
-			MaxClients: 10000, ClientMemory: server.DefaultClientMemory(), ScriptTime: 500 * time.Millisecond, ScriptBytes: server.DefaultScriptMemory(),
+			MaxClients: 10000, ClientMemory: server.DefaultClientMemory(), ScriptTime: executor.LongTime, ScriptBytes: server.DefaultScriptMemory(),
 			LeaderWait: 15 * time.Second,
 			Config: cluster.Config{
 				Voters: 5, Timing: cluster.Timing{Replace: 10 * time.Minute}, Limits: cluster.Limits{SnapshotBytes: 256 * mib, TrailingBytes: 128 * mib},
@@ -146,7 +147,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.Size(&o.ClientMemory, 64*mib, 1024*gib), "client-memory", "memory for the input and the unread replies of all clients; beyond it, the client that holds most is closed")
 	f.Var(cli.WaitTime(&o.LeaderWait), "leader-wait", "how long commands wait while the cluster has no leader, before they are refused; 0 refuses them at once, and forever never does")
 	f.BoolVar(&o.SingleRedis, "single-redis", false, "appear as one Redis server, for programs that behave differently with a cluster or a replica; clients of Redis Cluster and Sentinel then do not work")
-	f.Var(cli.Duration(&o.ScriptTime), "script-time", "how long one Lua script may run; other writes wait meanwhile")
+	f.Var(cli.Duration(&o.ScriptTime), "script-time", "how long one Lua script may run; writes to its keys wait meanwhile. Above 30s, it holds for all commands")
 	f.Var(cli.Size(&o.ScriptBytes, 1*mib, 1*gib), "script-memory", "approximate memory that one Lua script may take")
 	f.Var(cli.Size(&o.Engine.SegmentBytes, 1*mib, 1*gib), "segment-bytes", "size of the store's files")
 	f.Var(cli.Size(&o.Limits.SnapshotBytes, 1*mib, 1024*gib), "snapshot-bytes", "size of the log after which a snapshot is taken")
@@ -169,7 +170,7 @@ func (o *serveOptions) complete(flags *pflag.FlagSet) error {
 		return cli.Usagef("--voters %d: must be odd: %d voters survive no more failures than %d", o.Voters, o.Voters, o.Voters-1)
 	}
 	if o.ScriptTime <= 0 || o.ScriptTime > maxScriptTime {
-		return cli.Usagef("--script-time %v: must be at most %v, because all writes wait for a script", o.ScriptTime, maxScriptTime)
+		return cli.Usagef("--script-time %v: must be at most %v", o.ScriptTime, maxScriptTime)
 	}
 	if !flags.Changed("trailing-bytes") {
 		o.Limits.TrailingBytes = min(o.Limits.TrailingBytes, o.Limits.SnapshotBytes/2)

@@ -26,6 +26,7 @@ type Sources struct {
 	Port       *resp.Server
 	Dispatcher *dispatch.Dispatcher
 	Forwarding *executor.Counters
+	Long       func() executor.LongCommand
 	Ready      func(context.Context) error // the check behind /readyz
 }
 

@@ -55,6 +55,12 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(counter, "entry_bytes_total", "Bytes of log entries proposed.", group, float64(counters.EntryBytes.Load()))
 	add(gauge, "proposer_queue_bytes", "Bytes of writes that wait for the proposer.", group, float64(node.Group().QueueBytes()))
 	add(counter, "overloaded_total", "Operations refused because the proposer's queue was full.", group, float64(counters.Overloaded.Load()))
+	long := s.Long()
+	add(counter, "long_commands_total", "Commands, transactions and scripts that were too slow for the proposer, and ran beside it.", group, float64(counters.LongCommands.Load()))
+	add(gauge, "long_command_seconds", "How long the present long command has been running; 0: there is none. INFO long names it.", group, long.Running.Seconds())
+	add(gauge, "long_command_held_clients", "Clients of all nodes that wait because they write a key of the long command.", group, float64(long.Waiting))
+	add(gauge, "long_commands_queued", "Long commands that wait for the present one.", group, float64(long.Queued))
+	add(counter, "held_writes_total", "How often a write had to wait for a long command.", group, float64(long.Held))
 	add(counter, "linearizable_reads_total", "Batches of reads that waited for a confirmation round.", group, float64(counters.Reads.Load()))
 	follower := s.Forwarding
 	add(counter, "follower_reads_total", "Linearizable reads that this node has answered from its own data while another node led.", group, float64(follower.ReadsHere.Load()))

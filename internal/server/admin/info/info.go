@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
+	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 	"github.com/raftcask/raftcask/transport/resp"
 )
@@ -45,6 +46,7 @@ type Reporter struct {
 	AwaitedKeys func() int
 	// Scripts counts the scripts that SCRIPT LOAD has stored.
 	Scripts func() int
+	Long    func() executor.LongCommand
 
 	inert sync.Map // what CONFIG SET has given the inert settings: int64 by name
 }
@@ -92,6 +94,7 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		section("Cluster", "cluster_enabled", clusterEnabled),
 		s.raftSection(status),
 		changesSection(node.Group().Feed().Stats()),
+		longSection(s.Long(), node.Group().Counters().LongCommands.Load()),
 	}
 	sections = append(withListeners(sections, s.Hub.Stats()), s.Port.Sections()...)
 	return append(sections, keyspaceSection(census))

@@ -1,0 +1,23 @@
+package info
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/server/executor"
+)
+
+// longSection describes the long command that runs on this node. Keys are quoted, because they may
+// have any bytes.
+func longSection(c executor.LongCommand, begun uint64) describe.Section {
+	keys := make([]string, len(c.Keys))
+	for i, key := range c.Keys {
+		keys[i] = strconv.QuoteToASCII(key)
+	}
+	return section("Long",
+		"long_command", c.Name, "long_command_client", c.Client, "long_command_db", strconv.Itoa(c.Database),
+		"long_command_keys", strings.Join(keys, " "), "long_command_ms", strconv.FormatInt(c.Running.Milliseconds(), 10),
+		"long_command_held_clients", strconv.Itoa(c.Waiting), "long_commands_queued", strconv.Itoa(c.Queued),
+		"total_long_commands", strconv.FormatUint(begun, 10), "total_held_writes", strconv.FormatUint(c.Held, 10))
+}
