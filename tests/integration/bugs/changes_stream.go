@@ -17,7 +17,7 @@ var streamChanges = []change{
 	}},
 	// A collection that leaves Redis while it is copied arrives as its first part.
 	{"import-publishes-a-part", "cmd/internal/fromredis TestPartOfAKeyNeverPassesForTheWhole", `the source has lost the key`, edits{
-		{"cmd/internal/fromredis/import.go", `if err == nil && kind != k.kind {`, `if err == nil && kind == nil {`},
+		{"cmd/internal/fromredis/import.go", `case err != nil || kind == k.kind:`, `case err != nil || kind != nil:`},
 	}},
 	// A blocking pop of the SDK hangs up when its context ends, and the element is lost.
 	{"pop-hangs-up", "client TestPopReturnsWhatTheNodeTookAfterTheContextEnded", `context canceled`, edits{
