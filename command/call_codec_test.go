@@ -49,7 +49,7 @@ func TestParseCallsRefuses(t *testing.T) {
 		"bytes too many":    append(bytes.Clone(whole), 0),
 		"a huge count":      huge,
 		"a huge length":     append([]byte{codecVersion, 1, 1}, huge[1:]...),
-		"an unknown name":   AppendCalls(nil, []Call{{Args: [][]byte{[]byte("GEOADD")}}}),
+		"an unknown name":   AppendCalls(nil, []Call{{Args: [][]byte{[]byte("NONSENSE")}}}),
 		"a wrong arity":     AppendCalls(nil, []Call{{Args: [][]byte{[]byte("GET")}}}),
 		"a call of nothing": {codecVersion, 1, 0, 0},
 	} {

@@ -24,7 +24,7 @@ const (
 var table = sorted(slices.Concat(
 	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows, rangeRows, changesRows,
 	listRows, hashRows, setRows, zsetRows, zrangeRows, algebraRows, sortRows, blockingRows,
-	leaseRows, streamRows, dumpRows,
+	leaseRows, streamRows, dumpRows, hyperLogLogRows, geoRows,
 	consulRows, etcdRows,
 	transactionRows, onceRows, scriptingRows, functionRows, connectionRows, nodeRows, pubsubRows,
 ))
@@ -119,8 +119,8 @@ func indexed(specs []*Spec) map[string]*Spec {
 	return m
 }
 
-// maxNameBytes is enough for the longest name, punsubscribe. Find ignores longer names.
-const maxNameBytes = 16
+// maxNameBytes is enough for the longest name, georadiusbymember_ro. Find ignores longer names.
+const maxNameBytes = 24
 
 // Find returns the command of that name, whatever its case. It does not allocate.
 func Find(name []byte) (*Spec, bool) {

@@ -17,7 +17,7 @@ func TestFindIgnoresCase(t *testing.T) {
 }
 
 func TestFindRefusesOtherNames(t *testing.T) {
-	for _, name := range []string{"", "g", "ge", "gett", "get ", "get\x00", "Gßt", "geoadd", "g\x45\x54\x00", strings.Repeat("get", 1000)} {
+	for _, name := range []string{"", "g", "ge", "gett", "get ", "get\x00", "Gßt", "geoadds", "g\x45\x54\x00", strings.Repeat("get", 1000)} {
 		if s, ok := Find([]byte(name)); ok {
 			t.Errorf("Find(%q) = %s", name, s.Name)
 		}

@@ -1,6 +1,7 @@
 package describe
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/raftcask/raftcask/command"
@@ -28,7 +29,8 @@ func TestSyntaxAgreesWithArity(t *testing.T) {
 		if optional {
 			want = -demanded
 		}
-		if s.Arity != want && s.Name != "quit" { // QUIT accepts arguments and ignores them
+		// QUIT accepts arguments and ignores them, and GEOSEARCH needs two of its options.
+		if s.Arity != want && s.Name != "quit" && !strings.HasPrefix(s.Name, "geosearch") {
 			t.Errorf("%s %s: arity %d, the syntax says %d", s.Name, s.Syntax, s.Arity, want)
 		}
 	}

@@ -162,7 +162,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command",
-		own:      []string{"command/glob", "command/internal/members", "command/internal/rdb", "internal/data/receipt", "internal/sys/buffer", "internal/data/keyspace", "internal/data/mvcc", "internal/data/tree", "internal/data/note"},
+		own:      []string{"command/glob", "command/internal/geo", "command/internal/hll", "command/internal/members", "command/internal/rdb", "internal/data/receipt", "internal/sys/buffer", "internal/data/keyspace", "internal/data/mvcc", "internal/data/tree", "internal/data/note"},
 		reason:   "what a command means is decided on a transaction alone: no wire, no sockets, no Raft, no disk",
 	},
 	{
@@ -170,6 +170,14 @@ var rules = []rule{
 		own:      []string{"internal/data/tree"},
 		others:   []string{xxhash},
 		reason:   "the layout of hashes and sorted sets is a matter of items in a tree, not of commands or replies",
+	},
+	{
+		packages: "command/internal/geo",
+		reason:   "places and their scores are arithmetic",
+	},
+	{
+		packages: "command/internal/hll",
+		reason:   "a sketch is a format and an estimate, and knows no store",
 	},
 	{
 		packages: "command/internal/rdb",

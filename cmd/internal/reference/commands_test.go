@@ -13,7 +13,8 @@ import (
 // groups has the page's sections, and the values of Spec.Group in each.
 var groups = []struct{ title, names string }{
 	{"Strings", "string"}, {"Lists", "list"}, {"Hashes", "hash"}, {"Sets", "set"}, {"Sorted sets", "sorted-set"},
-	{"Streams", "stream"}, {"Keys", "generic"}, {"Bits", "bitmap"}, {"Transactions", "transactions"},
+	{"Geo", "geo"}, {"Streams", "stream"}, {"Keys", "generic"}, {"Bits", "bitmap"}, {"HyperLogLog", "hyperloglog"},
+	{"Transactions", "transactions"},
 	{"Scripts", "scripting"}, {"Connections", "connection"}, {"Server", "server"},
 	{"Finding the nodes", "cluster sentinel pubsub"},
 }
