@@ -34,6 +34,10 @@ var sizeChanges = []change{
 	{"restart-forgets-a-flush", "bitcask TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
 		{"bitcask/loader.go", `defer l.keys.LoadFlushes()`, ``},
 	}},
+	// A DELPREFIX that has deleted keys says that nothing was applied.
+	{"half-a-delprefix-is-not-applied", "internal/dispatch TestDelPrefixInStepsTellsItsTrueOutcome", `UNKNOWN DELPREFIX`, edits{
+		{"internal/dispatch/steps.go", `reply.IsErr() && deleted == 0`, `reply.IsErr() && deleted >= 0`},
+	}},
 	// Flushed keys come back in a salvaged store.
 	{"salvage-forgets-a-flush", "bitcask TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
 		{"bitcask/internal/repair/salvage.go", `expireAt = 1`, `expireAt = 0`},
