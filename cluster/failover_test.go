@@ -55,7 +55,9 @@ func newFailoverCluster(t *testing.T, voters int, heartbeat time.Duration, chang
 	}
 	if heartbeat == noTimeout {
 		for _, n := range c.running() {
-			clustertest.While(t, n.id+" has no voters", func() bool { return len(n.group.instance().servers()) == 0 })
+			clustertest.While(t, n.id+" does not know all voters", func() bool {
+				return len(n.group.instance().servers()) == 0 || len(n.addrs.Alive()) < voters-1
+			})
 		}
 		first.stand(t)
 	}

@@ -23,9 +23,9 @@ import (
 // maxQueueBytes limits the writes that wait for the proposer.
 const maxQueueBytes = 64 * mib
 
-// raftInstance is one run of a raft.Raft on the group's store. When raft is restarted while the process
-// keeps running, the group gets a new instance. Everything that depends on raft's memory belongs to
-// the instance.
+// raftInstance is one run of a raft.Raft on the group's store. When raft is restarted while the
+// process keeps running, the group gets a new instance. Everything that depends on raft's memory
+// belongs to the instance.
 type raftInstance struct {
 	group     *Group
 	raft      *raft.Raft
