@@ -29,10 +29,10 @@ import (
 // allowed are the commands that the page sends. The route is no second way to run all others.
 var allowed = []string{
 	"raftcask|overview", "raftcask|trace", "raftcask|transfer", "raftcask|remove", "raftcask|replace", "slowlog|get",
-	"changes", "select", "dbsize", "range", "scan", "raftcask|queues", "type", "pttl", "strlen", "getrev", "getrange",
+	"select", "dbsize", "range", "scan", "raftcask|queues", "type", "pttl", "strlen", "getrev", "getrange",
 	"hlen", "hscan", "hmget", "llen", "lrange", "scard", "sscan", "zcard", "zrange",
 	"xlen", "xrange", "xrevrange", "xinfo|groups", "xinfo|consumers", "xpending",
-	"consul|get", "consul|session", "lease|info", "lease|list", "acl|list",
+	"consul|get", "consul|session", "lease|info", "lease|list", "acl|list", "etcd|info", "etcd|keys", "etcd|get",
 	"set", "delex", "del", "delprefix",
 }
 

@@ -13,7 +13,7 @@ import (
 
 var costKeys = flag.Int("cost", 0, "measure what an open console costs a node with this many `keys`")
 
-// TestCost prints the figures of docs/console.md.
+// TestCost prints how soon each page is shown, and what it costs the node while it is open.
 func TestCost(t *testing.T) {
 	if *costKeys == 0 {
 		t.Skip("needs -cost")
@@ -30,6 +30,7 @@ func TestCost(t *testing.T) {
 		}
 	}
 	awaitLevel(t, n)
+	run(t, n, "RPUSH", "shop/zz/jobs", "the last key of all")
 	measure := func(what string) {
 		const seconds = 20
 		before := cpuTime(t, n)
@@ -42,9 +43,11 @@ func TestCost(t *testing.T) {
 	harness.Sleep(t.Context(), 10*time.Second) // the node writes the hints of its new segments
 	measure("no console")
 	b := openBrowser(t)
-	for _, page := range [][2]string{{"/", "Writes per second"}, {"/keys?prefix=shop/", "000/"}, {"/keys?key=shop/000/order/00000001", "00000099"}} {
+	for _, page := range [][2]string{{"/", "Writes per second"}, {"/keys?prefix=shop/", "000/"}, {"/keys?key=shop/000/order/00000001", "00000099"}, {"/queues", "the last key of all"}} {
+		begin := time.Now()
 		b.open(n, page[0])
 		b.sees("main", page[1])
+		t.Logf("%s: shown after %v", page[0], time.Since(begin).Round(time.Millisecond))
 		measure(page[0])
 	}
 }

@@ -13,7 +13,8 @@ import (
 // TestOneNode has the tests that need no failure. They share a node and a browser, which are slow
 // to start.
 func TestOneNode(t *testing.T) {
-	n := harness.StartCluster(t, 1).Nodes[0]
+	etcd := harness.FreeAddr(t)
+	n := harness.StartCluster(t, 1, "--etcd-addr", etcd).Nodes[0]
 	awaitLevel(t, n)
 	browser := openBrowser(t)
 	for _, test := range []struct {
@@ -27,6 +28,15 @@ func TestOneNode(t *testing.T) {
 		{"bytes that are not UTF-8 survive an edit", bytesSurvive},
 		{"values are shown as they are stored", valuesAsStored},
 		{"collections come in pages", collectionsInPages},
+		{"JSON is indented for an edit, and is not broken without a warning", editJSON},
+		{"every database has its count, and its folders", databasesAndFolders},
+		{"jobs of Sidekiq, Celery and RQ", realJobs},
+		{"a stream shows its groups", streamGroups},
+		{"many sorted sets hide no queue", crowdsHideNoQueue},
+		{"leases and locks show their holders", leasesAndLocks},
+		{"markup stays text in queues, leases and users", markupInNewPages},
+		{"etcd's keys are shown", func(t *testing.T, b *tab, n *harness.Node) { keysOfEtcd(t, b, n, etcd) }},
+		{"the overview shows what doctor finds", findingsOfDoctor},
 		{"every page fits 360 pixels", fitsPhone},
 		{"users see and do what their ACL allows", loginAndRights}, // last, because it sets a password
 	} {
@@ -66,7 +76,7 @@ func browse(t *testing.T, b *tab, n *harness.Node) {
 	b.sees("#entries li:first-child", "100")
 
 	b.press("1")
-	b.sees("h1", "no node may fail")
+	b.sees("h1", "can lose no node")
 	b.press("/")
 	b.holds("document.activeElement.id === 'prefix'")
 	b.eval("document.activeElement.select()") // chromedp types the slash even though the page has prevented that
@@ -227,6 +237,7 @@ func fitsPhone(t *testing.T, b *tab, n *harness.Node) {
 	b.open(n, "/")
 	for link, text := range map[string]string{
 		"/": "Writes per second", "/keys": "www", "/keys?key=" + long: "Revision", "/write": "Follow one write", "/activity": "Last command", "/node?id=n1": "Applied entry",
+		"/queues": "OrderMailer", "/leases": "Fencing token", "/users": "Channels", "/keys?db=5&key=orders&view=groups": "billing",
 	} {
 		client := harness.DialRedis(t, n.Resp)
 		client.Do("PING")
@@ -242,6 +253,8 @@ func fitsPhone(t *testing.T, b *tab, n *harness.Node) {
 
 func loginAndRights(t *testing.T, b *tab, n *harness.Node) {
 	run(t, n, "MSET", "app/mode", "quiet", "billing/card", "hidden")
+	run(t, n, "RPUSH", "app/jobs", "mine")
+	runIn(t, n, 1, "SET", "app/mode", "of database 1")
 	run(t, n, "ACL", "SETUSER", "reader", "on", ">pä:ss", "%R~app/*", "+@read")
 	run(t, n, "ACL", "SETUSER", "default", ">first")
 	logIn := func(user, password string) {
@@ -262,15 +275,22 @@ func loginAndRights(t *testing.T, b *tab, n *harness.Node) {
 	b.click("#entries a.folder", "app/")
 	b.click("#entries a", "mode")
 	b.sees("#value", "quiet")
-	b.lacks("#edit, #delete, #new")
-	if got := b.text("header nav"); got != "Keys" {
+	b.lacks("#edit, #delete, #new, #prune")
+	b.follow("/queues")
+	b.sees("#queues", "app/jobs")
+	b.holds("document.querySelectorAll('.queues a').length === 1")
+	b.follow("/leases")
+	b.sees("#leases", "no lease")
+	b.sees("#locks", "Nobody holds a lock")
+	if got := strings.Join(strings.Fields(b.text("header nav")), " "); got != "Keys Queues Leases" {
 		t.Errorf("the reader is offered these pages: %q", got)
 	}
 	b.follow("/node?id=n1")
 	b.sees("main", "may not see it")
 	// The node refuses what the page does not offer.
 	const ask = "import('./api.js').then(api => api.%s).then(() => 'allowed', error => error.outcome)"
-	for _, request := range []string{"request('clients')", "call(['RAFTCASK', 'OVERVIEW'])", "call(['SLOWLOG', 'GET'])", "call(['SET', 'app/mode', ''])"} {
+	for _, request := range []string{"request('clients')", "call(['RAFTCASK', 'OVERVIEW'])", "call(['SLOWLOG', 'GET'])", "call(['SET', 'app/mode', ''])",
+		"call(['RAFTCASK', 'QUEUES', '', 9])", "call(['ACL', 'LIST'])", "send({db: 1, run: [['GETREV', 'app/mode']]}).then(a => api.must(a.replies[0]))"} {
 		if got := b.eval(fmt.Sprintf(ask, request)); got != "denied" {
 			t.Errorf("%s by the reader: %s", request, got)
 		}

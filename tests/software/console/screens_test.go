@@ -21,7 +21,7 @@ import (
 
 var (
 	screens = flag.String("screens", "", "write a picture of each page in each state into this `directory`")
-	picture = flag.String("picture", "", "write the picture for the README to this `file`; takes five minutes")
+	picture = flag.String("picture", "", "write the picture for the README to this `file`; takes two minutes")
 )
 
 func (b *tab) save(path string) {
@@ -73,6 +73,25 @@ func fillShop(t *testing.T, n *harness.Node) {
 	}
 }
 
+// startShop runs real Sidekiq and Celery workers behind a backlog, and adds a stream, leases, a lock
+// and users.
+func startShop(t *testing.T, n *harness.Node) {
+	t.Setenv("TASKS", "400")
+	enqueueJobs(t, n)
+	fillStream(t, n, 0, "orders:events", "worker-2")
+	startProgram(t, n, "ruby", "shop.rb", "flow")
+	startProgram(t, n, "sidekiq", "--require", "./shop.rb", "--concurrency", "4", "-q", "payments,1", "-q", "default,1", "-q", "mailers,1")
+	startProgram(t, n, "/usr/bin/python3", "-m", "celery", "--app", "reports", "worker", "--pool", "solo")
+	for i := range 3 {
+		run(t, n, "SET", fmt.Sprint("services/web/", i), fmt.Sprintf("10.0.0.%d:80", 7+i), "LEASE", run(t, n, "LEASE", "GRANT", "600000").(string))
+	}
+	session := run(t, n, "CONSUL", "GRANT", "900000", "0", "RELEASE", `{"Name":"patroni","Node":"db2"}`).(string)
+	run(t, n, "CONSUL", "WRITE", "lock", "services/postgres/leader", "db2", "0", "0", session)
+	harness.StartCLI(t, "lock", "nightly-report", "--addr", n.Resp, "--", "tail", "-f", "/dev/null")
+	run(t, n, "ACL", "SETUSER", "viewer", "on", ">password", "+raftcask|overview", "+select", "+@read", "%R~*")
+	run(t, n, "ACL", "SETUSER", "shop", "on", ">old", ">new", "+@all", "-@dangerous", "~orders/*", "~sessions/*", "%R~config/*", "&events")
+}
+
 // startTraffic lets clients read and write at a rate that rises and falls, until the test ends.
 func startTraffic(t *testing.T, c *harness.Cluster, clients int) {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -122,13 +141,29 @@ func TestScreens(t *testing.T) {
 	}
 	page("empty-overview", "/", "Writes are safe")
 	page("empty-keys", "/keys", "no keys yet")
+	page("empty-queues", "/queues", "No queue")
 	page("empty-write", "/write", "Follow one")
 	run(t, own, "CONFIG", "SET", "slowlog-log-slower-than", "1000")
 	fillShop(t, own)
 	harness.DialRedis(t, own.Resp).Do("CLIENT", "SETNAME", "billing-worker")
 	startTraffic(t, c, 8)
 	b.click("#follow", "")
-	page("write", "/write", "It rests on")
+	page("write", "/write", "It is stored on")
+	startShop(t, own)
+	b.follow("/queues")
+	harness.Sleep(t.Context(), 30*time.Second) // the charts show time
+	page("queues", "/queues", "Sidekiq")
+	page("sidekiq", "/keys?db=1&key=queue:mailers&order=reversed", "OrderMailer")
+	page("retry", "/keys?db=1&key=retry", "ChargeCard")
+	b.click("#value summary", "")
+	b.shoot("job")
+	page("celery", "/keys?db=2&key=reports", "monthly")
+	page("results", "/keys?db=3", "celery-task-meta-")
+	page("entries", "/keys?key=orders:events", "paid")
+	page("groups", "/keys?key=orders:events&view=groups&group=billing", "worker-2")
+	page("leases", "/leases", "nightly")
+	page("leased", "/keys?key=services/web/1", "with its lease")
+	page("users", "/users", "viewer")
 	page("activity", "/activity", "billing-worker")
 	page("keys", "/keys?prefix=config/", "checkout")
 	page("hex", "/keys?key=config/tls/ticket-key", "000010")
@@ -171,26 +206,20 @@ func TestScreens(t *testing.T) {
 	page("login", "/", "Log in")
 }
 
-// TestPicture makes docs/console.png: a real cluster with clients, whose leader is killed once.
+// TestPicture makes docs/console.png: the queues of real Sidekiq and Celery workers on three nodes.
 func TestPicture(t *testing.T) {
 	if *picture == "" {
 		t.Skip("needs -picture")
 	}
-	b := openBrowser(t) // first, so that its start is not in the charts
+	b := openBrowser(t)
 	b.resize(1200, 720, 1.5)
-	c := harness.StartCluster(t, 3)
-	leader, own := c.Leader(), c.Follower()
-	b.open(own, "/write")
-	fillShop(t, own)
-	startTraffic(t, c, 32)
-	harness.Sleep(t.Context(), 130*time.Second) // time itself is what the picture shows
-	leader.Kill()
-	harness.Sleep(t.Context(), 45*time.Second)
-	leader.Start()
-	harness.Sleep(t.Context(), 60*time.Second)
-	harness.MustCLI(t, patience, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", own.Resp)
-	harness.Sleep(t.Context(), 55*time.Second)
-	b.follow("/?range=5m")
-	b.sees("h1", "Writes are safe")
+	n := harness.StartCluster(t, 3).Follower()
+	awaitLevel(t, n)
+	startShop(t, n)
+	runIn(t, n, 4, "FLUSHDB") // RQ's queue would not fit
+	harness.MustCLI(t, patience, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", n.Resp)
+	b.open(n, "/queues")
+	harness.Sleep(t.Context(), 75*time.Second) // time itself is what the picture shows
+	b.sees("#queues", "Sidekiq", "Celery")
 	b.save(*picture)
 }

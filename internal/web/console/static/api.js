@@ -52,7 +52,20 @@ const rights = {
   replace: ['RAFTCASK', 'REPLACE', 'old', 'new'],
   slowlog: ['SLOWLOG', 'GET'],
   clients: ['CLIENT', 'LIST'],
+  select: ['SELECT', 1],
+  dbsize: ['DBSIZE'],
+  scan: ['SCAN', 0],
+  leases: ['LEASE', 'LIST', 1],
+  etcd: ['ETCD', 'INFO'],
+  users: ['ACL', 'LIST'],
 };
+
+/**
+ * Returns the rights that need a key. They are asked for one that the user may read.
+ * @param {Bytes} key
+ * @returns {Record<string, Command>}
+ */
+const rightsOn = (key) => ({ queues: ['RAFTCASK', 'QUEUES', key, 1], type: ['TYPE', key], leaseOfKey: ['CONSUL', 'GET', key] });
 
 // The login stays in the tab's session storage. A cookie would also go to the other ports of the
 // host, and with requests that other sites cause.
@@ -70,8 +83,9 @@ export const keepLogin = (user, password) => sessionStorage.setItem(storageKey, 
 /** Asks who is logged in, and what that user may do. */
 export async function openSession() {
   const { node, user, prefixes } = await request('session');
-  const { may } = await send({ may: Object.values(rights) });
-  Object.assign(session, { node, user, prefixes, may: Object.fromEntries(Object.keys(rights).map((name, i) => [name, may[i]])) });
+  const asked = { ...rights, ...rightsOn(prefixes[0] || '') };
+  const { may } = await send({ may: Object.values(asked) });
+  Object.assign(session, { node, user, prefixes, may: Object.fromEntries(Object.keys(asked).map((name, i) => [name, may[i]])) });
 }
 
 /** @typedef {{signal?: AbortSignal, timeoutMS?: number}} Patience */
@@ -115,18 +129,20 @@ export async function request(route, body, { signal, timeoutMS = 12000 } = {}) {
 /**
  * Runs commands in order, and asks whether the user may run others. An error reply becomes a
  * Failure among the replies.
- * @param {{run?: Command[], may?: Command[], cut?: number}} what
+ * @param {{run?: Command[], may?: Command[], cut?: number, db?: number, stale?: boolean}} what
  * @param {Patience} [patience]
- * @returns {Promise<{replies: any[], tookUS: number[], may: boolean[]}>}
+ * @returns {Promise<{replies: any[], tookUS: number[], may: boolean[], ageMS: number}>}
  */
-export async function send({ run = [], may = [], cut = 0 }, patience) {
-  const answer = await request('commands', { run: run.map((c) => c.map(String)), may: may.map((c) => c.map(String)), cut }, patience);
+export async function send({ run = [], may = [], cut = 0, db = 0, stale = false }, patience) {
+  const select = db === 0 ? [] : [['SELECT', db]]; // if it fails, so do the commands after it
+  const answer = await request('commands', { run: [...select, ...run].map((c) => c.map(String)), may: may.map((c) => c.map(String)), cut, stale }, patience);
   /** @type {any[]} */
-  const replies = answer.replies || [];
+  const replies = (answer.replies || []).slice(select.length);
   return {
     replies: replies.map((r) => (r && r.error !== undefined ? new Failure(toTyped(r.error), r.outcome) : r)),
     tookUS: answer.took_us,
     may: answer.may,
+    ageMS: answer.age_ms,
   };
 }
 
@@ -162,49 +178,5 @@ export async function rest(ms) {
   await new Promise((resolve) => setTimeout(resolve, ms));
   while (document.hidden) {
     await new Promise((resolve) => document.addEventListener('visibilitychange', resolve, { once: true }));
-  }
-}
-
-// A browser has six connections to a node for all its tabs, and a request that waits takes one. So
-// the wait is short.
-const blockMS = 1500;
-// Without the right to run CHANGES, the page reads again after this time.
-const pollMS = 5000;
-
-/**
- * Calls load now, and again after each change that matches a filter of CHANGES, but at most once a
- * second. It takes the cursor before it loads, so it misses no change.
- * @param {Command} filter
- * @param {AbortSignal} signal
- * @param {() => Promise<void>} load
- * @param {(error: unknown, lastGood: number) => void} failed lastGood is when the data was last known to be current, or 0
- */
-export async function keepCurrent(filter, signal, load, failed) {
-  let lastGood = 0;
-  while (!signal.aborted) {
-    const began = Date.now();
-    try {
-      const [first] = (await send({ run: [['CHANGES', 'NOVALUES', ...filter]] }, { signal })).replies;
-      if (first instanceof Failure && first.outcome === 'refused') throw first;
-      await load();
-      lastGood = Date.now();
-      if (first instanceof Failure) {
-        await rest(pollMS);
-        continue;
-      }
-      for (let [cursor] = first; !signal.aborted;) {
-        const asked = Date.now();
-        const [next, events] = await call(['CHANGES', 'AFTER', cursor, 'BLOCK', blockMS, 'COUNT', 1, 'NOVALUES', ...filter], { signal });
-        // An early answer without events means that much of the log is still unread. Loading is cheaper.
-        if (events.length > 0 || Date.now() - asked < blockMS / 2) break;
-        [cursor, lastGood] = [next, Date.now()];
-        await rest(0);
-      }
-    } catch (error) {
-      if (signal.aborted) return;
-      if (!(error instanceof Failure && error.message.startsWith('TOOOLD'))) failed(error, lastGood);
-      if (outcomeOf(error) === 'denied') await rest(pollMS);
-    }
-    await rest(began + 1000 - Date.now());
   }
 }

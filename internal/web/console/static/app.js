@@ -5,22 +5,30 @@ import { explain, forgetLogin, hasLogin, keepLogin, openSession, outcomeOf, sess
 import { show } from './bytes.js';
 import { isOld, now, state, watchCluster } from './cluster.js';
 import { facts, fill, h, notice, openDialog, patch, sign } from './dom.js';
+import { etcdPage } from './etcd.js';
 import { clock, duration } from './format.js';
 import { keysPage } from './keys.js';
+import { leasesPage } from './leases.js';
 import { consoleOf, nodePage } from './node.js';
 import { overviewPage } from './overview.js';
+import { queuesPage } from './queues.js';
 import { current, link } from './route.js';
+import { usersPage } from './users.js';
 import { judge } from './verdict.js';
 import { writePage } from './write.js';
 
 /** @typedef {import('./route.js').Page} Page */
 
-/** @type {Array<{name: string, title: string, key?: string, allowed: () => boolean, open: (signal: AbortSignal) => Page}>} */
+/** @type {Array<{name: string, title: string, key?: string, under?: string, allowed: () => boolean, open: (signal: AbortSignal) => Page}>} */
 const pages = [
   { name: '', title: 'Overview', key: '1', allowed: () => session.may.overview, open: overviewPage },
   { name: 'keys', title: 'Keys', key: '2', allowed: () => true, open: keysPage },
-  { name: 'write', title: 'Follow a write', key: '3', allowed: () => session.may.trace, open: writePage },
-  { name: 'activity', title: 'Activity', key: '4', allowed: () => session.may.slowlog || session.may.clients, open: activityPage },
+  { name: 'queues', title: 'Queues', key: '3', allowed: () => session.may.queues, open: queuesPage },
+  { name: 'leases', title: 'Leases', key: '4', allowed: () => session.may.leases || session.may.scan, open: leasesPage },
+  { name: 'users', title: 'Users', key: '5', allowed: () => session.may.users, open: usersPage },
+  { name: 'write', title: 'Follow a write', key: '6', allowed: () => session.may.trace, open: writePage },
+  { name: 'activity', title: 'Activity', key: '7', allowed: () => session.may.slowlog || session.may.clients, open: activityPage },
+  { name: 'etcd', title: 'etcd’s keys', under: 'keys', allowed: () => session.may.etcd, open: etcdPage },
   { name: 'node', title: 'Node', allowed: () => session.may.overview, open: nodePage },
 ];
 
@@ -99,7 +107,7 @@ function showConsole() {
   const tick = () => {
     if (!shown || document.hidden) return;
     const { name, title, page } = shown;
-    patch(nav, pages.filter((p) => p.key && p.allowed()).map((p) => h('a', { href: link(p.name), 'aria-current': p.name === name && 'page' }, p.title)));
+    patch(nav, pages.filter((p) => p.key && p.allowed()).map((p) => h('a', { href: link(p.name), 'aria-current': (p.name === name || pages.some((q) => q.name === name && q.under === p.name)) && 'page' }, p.title)));
     const { tone, brief } = briefly();
     patch(pulse, brief && name !== '' && [sign(tone), brief]);
     patch(banner, isOld() && oldNotice());
@@ -180,7 +188,7 @@ function showKeys() {
   /** @type {(...keys: string[]) => import('./dom.js').Child} */
   const kbd = (...keys) => keys.map((key) => h('kbd', {}, key));
   const dialog = openDialog('Keyboard', facts([
-    ['Go to a page', kbd('1', '2', '3', '4')],
+    ['Go to a page', [h('kbd', {}, '1'), ' to ', h('kbd', {}, '7')]],
     ['Search keys', kbd('/')],
     ['Move in the list of keys', kbd('↑', '↓')],
     ['Move through time, in the charts', kbd('←', '→')],

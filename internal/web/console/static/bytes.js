@@ -153,3 +153,25 @@ export function indent(bytes) {
     return token.startsWith('"') ? token : token.replace(/\s/g, '');
   });
 }
+
+/**
+ * Removes the white space between the tokens of JSON.
+ * @param {Bytes} json
+ */
+export const compact = (json) => json.replace(/("(?:[^"\\]|\\.)*")|[ \t\r\n]+/g, '$1');
+
+// Longer JSON gets no colours, because each token is an element.
+const maxColouredBytes = 65536;
+
+/**
+ * Shows JSON, or its beginning, in colours.
+ * @param {Bytes} json
+ */
+export function showJSON(json) {
+  if (json.length > maxColouredBytes) return show(json, true);
+  const tokens = json.matchAll(/("(?:[^"\\]|\\.)*"?)(\s*:)?|[\w.+-]+|[^"\w.+-]+/g);
+  return h('span', 'json', Array.from(tokens, ([token, string, colon]) => {
+    if (string) return [h('span', colon ? 'name' : 'string', show(string)), colon];
+    return /^[\w.+-]/.test(token) ? h('span', 'literal', token) : token;
+  }));
+}

@@ -2,7 +2,7 @@
 
 import { hourMS, isOld, now, state } from './cluster.js';
 import { h, patch, sign, svg } from './dom.js';
-import { clock, count, latency, short } from './format.js';
+import { clock, count, latency, plural, short } from './format.js';
 import { current, linkWith } from './route.js';
 
 /** @typedef {import('./cluster.js').Point} Point */
@@ -56,7 +56,7 @@ export function newCharts() {
     patch(moment, at || isOld() ? `at ${clock(at || (state.latest ? state.latest.at : to))}` : 'now', point && remark(point), pinned > 0 && [' · ', h('a', { href: linkWith({ at: undefined }) }, 'back to now')]);
     patch(rows, series.map((s) => row(s, axis, points, point, at)), h('div', 'row axis', h('div'), ticks(axis)));
     patch(events, eventList(at));
-    patch(outcomes, countOutcomes(points));
+    patch(outcomes, countOutcomes(points, name));
     if (Math.abs(plot().width - width) > 1) draw(); // the first drawing has only just made room for the labels
   }
 
@@ -204,12 +204,16 @@ function eventList(at) {
     h('time', {}, clock(e.at)), e.kind === 'election' ? h('span', 'sign election') : sign(tones[e.kind]), h('span', {}, e.text))));
 }
 
-/** @param {Point[]} points */
-function countOutcomes(points) {
+/**
+ * @param {Point[]} points
+ * @param {string} range
+ */
+function countOutcomes(points, range) {
   const refused = points.reduce((sum, p) => sum + (p.refused || 0), 0);
   const unknown = points.reduce((sum, p) => sum + (p.unknown || 0), 0);
+  const period = { '1m': 'minute', '1h': 'hour' }[range] || range.replace('m', ' minutes');
+  if (refused + unknown === 0) return `No command was refused in the last ${period}.`;
   return [
-    h('span', { title: 'Commands in the time shown that were certainly not applied' }, 'Refused ', h('strong', {}, count(refused))),
-    h('span', { title: 'Writes in the time shown whose clients were told UNKNOWN' }, 'Unknown outcome ', h('strong', {}, count(unknown))),
+    `In the last ${period}, the cluster refused `, h('strong', {}, plural(refused, 'command')), ', and left the outcome of ', h('strong', {}, plural(unknown, 'write')), ' unknown.',
   ];
 }

@@ -55,6 +55,8 @@ import { call, json, openSession, outcomeOf, request, rest, session } from './ap
  *
  * @typedef {{at: number, kind: 'election' | 'trouble' | 'relief' | 'info', text: string}} Happening
  *
+ * @typedef {{check: string, status: 'ok' | 'unknown' | 'note' | 'action', nodes?: string[], text: string, remedy?: string}} Finding
+ *
  * @typedef {object} Overview
  * @property {string} node
  * @property {number} started
@@ -65,6 +67,7 @@ import { call, json, openSession, outcomeOf, request, rest, session } from './ap
  * @property {number} no_writes_since
  * @property {Point[]} points
  * @property {Happening[]} events
+ * @property {Finding[]} [findings] those of raftcask doctor
  */
 
 export const hourMS = 3600000;

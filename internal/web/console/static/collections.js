@@ -1,12 +1,16 @@
 // How each type of collection is read in pages, and laid out as a table.
 
-import { show } from './bytes.js';
+import { encode, indent, show, showJSON } from './bytes.js';
+import { now } from './cluster.js';
 import { h } from './dom.js';
-import { count, size } from './format.js';
+import { count, moment, relative, size } from './format.js';
+import { jobOf, showJob, timeOf } from './jobs.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {Bytes | {head: Bytes, length: number}} Cell a long string comes without its end */
-/** @typedef {{headings: string[], rows: import('./dom.js').Child[][], next: string | undefined}} Sheet */
+/** @typedef {(c: Cell) => import('./dom.js').Leaf} Member shows a cell that can be opened */
+/** @typedef {{headings: string[], rows: (member: Member) => import('./dom.js').Child[][], next: string | undefined}} Sheet */
+/** @typedef {{from: string | undefined, reversed: boolean}} Start where a page begins, and in which direction it goes */
 
 /**
  * @typedef {object} Kind
@@ -14,23 +18,84 @@ import { count, size } from './format.js';
  * @property {string} one
  * @property {string} [many]
  * @property {string} length the command that counts
- * @property {(key: Bytes, from: string | undefined) => import('./api.js').Command} read
- * @property {(reply: any, from: string | undefined, length: number) => Sheet} sheet
+ * @property {[string, string]} [ends] the names of the usual order and of the reversed one
+ * @property {number} cut how much of a member is read
+ * @property {(key: Bytes, start: Start) => import('./api.js').Command} read
+ * @property {(reply: any, start: Start, length: number) => Sheet} sheet
  */
 
-const pageRows = 50;
+export const pageRows = 50;
+export const memberBytes = 16384;
+// A member that is longer is shown in one line, and can be opened.
+const lineBytes = 160;
 
 /** @param {Cell} c */
-const cell = (c) => h('span', 'data', typeof c === 'string' ? show(c) : [show(c.head), h('span', 'faint', ` … ${size(c.length)}`)]);
+export const headOf = (c) => (typeof c === 'string' ? c : c.head);
 
-/** @param {Cell[]} flat */
-const pairs = (flat) => flat.flatMap((first, i) => (i % 2 === 0 ? [[first, flat[i + 1]]] : []));
+/** @param {Cell} c */
+export const cell = (c) => h('span', 'data', show(headOf(c).slice(0, lineBytes)), (typeof c !== 'string' || c.length > lineBytes) && h('span', 'faint', ` … ${size(c.length)}`));
 
-/** @param {string | undefined} from */
-const rank = (from) => (/^\d{1,15}$/.test(from || '') ? Number(from) : 0);
+/** @param {Cell} c */
+const jsonOf = (c) => (typeof c === 'string' && /^\s*[[{]/.test(c) ? indent(c) : null);
 
-/** @type {(from: string | undefined, length: number) => string | undefined} */
-const nextRank = (from, length) => (rank(from) + pageRows < length ? String(rank(from) + pageRows) : undefined);
+/**
+ * Returns a member in one line. If there is more to see, the line can be opened; see wholeMember.
+ * @param {Cell} c
+ * @param {number} index by which the caller finds the member again
+ */
+export function briefMember(c, index) {
+  const isJSON = jsonOf(c) !== null;
+  if (!isJSON && c.length <= lineBytes) return cell(c);
+  const job = jobOf(c);
+  const start = headOf(c).slice(0, 2 * lineBytes);
+  return h('details', { 'data-member': index }, h('summary', {},
+    h('span', 'data clip', job.name ? showJob(job) : (isJSON ? showJSON : show)(start), job.error && h('span', 'failure', show(encode(job.error.slice(0, lineBytes))))),
+    job.at !== undefined && h('span', { class: 'faint', title: `Enqueued ${moment(job.at)}` }, relative(job.at - now()))));
+}
+
+/** @param {Cell} c */
+export function wholeMember(c) {
+  const json = jsonOf(c);
+  return h('pre', {}, json === null ? show(headOf(c), true) : showJSON(json), typeof c !== 'string' && h('span', 'faint', ` … ${size(c.length)}`));
+}
+
+/**
+ * @template T
+ * @param {T[]} flat
+ */
+export const pairs = (flat) => flat.flatMap((first, i) => (i % 2 === 0 ? [[first, flat[i + 1]]] : []));
+
+/**
+ * Turns a reply that is a map into an object.
+ * @param {any[]} flat
+ * @returns {Record<string, any>}
+ */
+export const record = (flat) => Object.fromEntries(pairs(flat));
+
+/**
+ * Returns the time of a stream's entry, unless its writer has chosen an id that is no time.
+ * @param {string} id
+ */
+export const timeOfId = (id) => (/^\d{13}-/.test(id) ? timeOf(id.slice(0, 13)) : undefined);
+
+/**
+ * Shows a number or an id, and the time that it stands for.
+ * @param {string} text
+ * @param {number | undefined} at
+ */
+export const dated = (text, at) => [h('span', 'data whole', text), at !== undefined && h('small', { class: 'whole', title: moment(at) }, relative(at - now()))];
+
+/** @param {string} type the reply to TYPE */
+export const typeTag = (type) => h('span', `tag type ${type}`, type);
+
+/** @param {Start} start */
+const rank = ({ from = '' }) => (/^\d{1,15}$/.test(from) ? Number(from) : 0);
+
+/** @type {(start: Start, length: number) => string | undefined} */
+const nextRank = (start, length) => (rank(start) + pageRows < length ? String(rank(start) + pageRows) : undefined);
+
+/** @type {(start: Start, length: number, row: number) => string} */
+const position = (start, length, row) => count(start.reversed ? length - 1 - rank(start) - row : rank(start) + row);
 
 /** @param {string} cursor */
 const nextCursor = (cursor) => (cursor === '0' ? undefined : cursor);
@@ -38,36 +103,47 @@ const nextCursor = (cursor) => (cursor === '0' ? undefined : cursor);
 /** @type {Record<string, Kind | undefined>} by the reply to TYPE */
 export const collections = {
   hash: {
-    name: 'hash', one: 'field', length: 'HLEN',
-    read: (key, from) => ['HSCAN', key, from || 0, 'COUNT', pageRows],
-    sheet: ([cursor, flat]) => ({ headings: ['Field', 'Value'], rows: pairs(flat).map((pair) => pair.map(cell)), next: nextCursor(cursor) }),
+    name: 'hash', one: 'field', length: 'HLEN', cut: memberBytes,
+    read: (key, { from }) => ['HSCAN', key, from || 0, 'COUNT', pageRows],
+    sheet: (/** @type {[string, Cell[]]} */ [cursor, flat]) => ({
+      headings: ['Field', '*Value'], rows: (member) => pairs(flat).map(([field, value]) => [cell(field), member(value)]), next: nextCursor(cursor),
+    }),
   },
   set: {
-    name: 'set', one: 'member', length: 'SCARD',
-    read: (key, from) => ['SSCAN', key, from || 0, 'COUNT', pageRows],
-    sheet: (/** @type {[string, Cell[]]} */ [cursor, members]) => ({ headings: ['Member'], rows: members.map((m) => [cell(m)]), next: nextCursor(cursor) }),
+    name: 'set', one: 'member', length: 'SCARD', cut: memberBytes,
+    read: (key, { from }) => ['SSCAN', key, from || 0, 'COUNT', pageRows],
+    sheet: (/** @type {[string, Cell[]]} */ [cursor, members]) => ({ headings: ['*Member'], rows: (member) => members.map((m) => [member(m)]), next: nextCursor(cursor) }),
   },
   list: {
-    name: 'list', one: 'element', length: 'LLEN',
-    read: (key, from) => ['LRANGE', key, rank(from), rank(from) + pageRows - 1],
-    sheet: (/** @type {Cell[]} */ elements, from, length) => ({
-      headings: ['#Index', 'Element'], rows: elements.map((e, i) => [count(rank(from) + i), cell(e)]), next: nextRank(from, length),
+    name: 'list', one: 'element', length: 'LLEN', ends: ['Head', 'Tail'], cut: memberBytes,
+    read: (key, start) => ['LRANGE', key, ...(start.reversed ? [-rank(start) - pageRows, -rank(start) - 1] : [rank(start), rank(start) + pageRows - 1])],
+    sheet: (/** @type {Cell[]} */ elements, start, length) => ({
+      headings: ['#Index', '*Element'], next: nextRank(start, length),
+      rows: (member) => (start.reversed ? elements.slice().reverse() : elements).map((e, i) => [position(start, length, i), member(e)]),
     }),
   },
   zset: {
-    name: 'sorted set', one: 'member', length: 'ZCARD',
-    read: (key, from) => ['ZRANGE', key, rank(from), rank(from) + pageRows - 1, 'WITHSCORES'],
-    sheet: (reply, from, length) => ({
-      headings: ['#Rank', 'Member', '#Score'], rows: pairs(reply.flat()).map((pair, i) => [count(rank(from) + i), ...pair.map(cell)]), next: nextRank(from, length),
+    name: 'sorted set', one: 'member', length: 'ZCARD', ends: ['Lowest', 'Highest'], cut: memberBytes,
+    read: (key, start) => ['ZRANGE', key, rank(start), rank(start) + pageRows - 1, ...(start.reversed ? ['REV'] : []), 'WITHSCORES'],
+    sheet: (reply, start, length) => ({
+      headings: ['#Rank', '*Member', '#Score'], next: nextRank(start, length),
+      rows: (member) => pairs(reply.flat()).map(([m, score], i) => [position(start, length, i), member(m), dated(plainScore(score), timeOf(score))]),
     }),
   },
   stream: {
-    name: 'stream', one: 'entry', many: 'entries', length: 'XLEN',
-    read: (key, from) => ['XRANGE', key, from || '-', '+', 'COUNT', pageRows + 1],
+    name: 'stream', one: 'entry', many: 'entries', length: 'XLEN', ends: ['Newest', 'Oldest'], cut: 4096, // an entry has many fields
+    read: (key, { from, reversed }) => [...(reversed ? ['XRANGE', key, from || '-', '+'] : ['XREVRANGE', key, from || '+', '-']), 'COUNT', pageRows + 1],
     sheet: (/** @type {[string, Cell[]][]} */ entries) => ({
-      headings: ['Id', 'Fields'],
-      rows: entries.slice(0, pageRows).map(([id, flat]) => [h('span', 'data whole', id), pairs(flat).map(([name, value]) => h('div', {}, h('span', 'muted', cell(name)), ' ', cell(value)))]),
-      next: entries.length > pageRows ? entries[pageRows][0] : undefined,
+      headings: ['Id', '*Fields'], next: entries.length > pageRows ? entries[pageRows][0] : undefined,
+      rows: (member) => entries.slice(0, pageRows).map(([id, flat]) => [
+        dated(id, timeOfId(id)), h('div', 'fields', pairs(flat).map(([name, value]) => [h('span', 'muted', cell(name)), member(value)])),
+      ]),
     }),
   },
 };
+
+/**
+ * Writes a score without an exponent, where that is short.
+ * @param {string} score
+ */
+export const plainScore = (score) => (Number.isFinite(Number(score)) ? String(Number(score)) : score.toLowerCase().replace('+', ''));

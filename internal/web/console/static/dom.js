@@ -94,14 +94,15 @@ export function patch(parent, ...children) {
 }
 
 /**
- * Returns a table that scrolls sideways by itself. A heading that begins with # is that of numbers.
+ * Returns a table that scrolls sideways by itself. A heading that begins with # is that of numbers,
+ * and one that begins with * takes the room that the others leave.
  * @param {string[]} headings
  * @param {Child[][]} rows
  */
 export function table(headings, rows) {
-  const kinds = headings.map((text) => (text.startsWith('#') ? 'number' : undefined));
+  const kinds = headings.map((text) => ({ '#': 'number', '*': 'wide' }[text[0]]));
   return h('div', { class: 'scroll', tabindex: 0 }, h('table', {},
-    h('thead', {}, h('tr', {}, headings.map((text, i) => h('th', { class: kinds[i], scope: 'col' }, text.replace(/^#/, ''))))),
+    h('thead', {}, h('tr', {}, headings.map((text, i) => h('th', { class: kinds[i], scope: 'col' }, text.replace(/^[#*]/, ''))))),
     h('tbody', {}, rows.map((row) => h('tr', {}, row.map((cell, i) => h('td', { class: kinds[i] }, cell)))))));
 }
 
@@ -143,4 +144,26 @@ export function openDialog(title, ...children) {
   document.body.append(dialog);
   dialog.showModal();
   return dialog;
+}
+
+/**
+ * Returns a button that copies a text.
+ * @param {string} id
+ * @param {string} label
+ * @param {() => string} text
+ */
+export function copyButton(id, label, text) {
+  /** @param {ClipboardEvent} event */
+  const put = (event) => {
+    event.preventDefault();
+    if (event.clipboardData) event.clipboardData.setData('text/plain', text());
+  };
+  const click = () => { // navigator.clipboard is missing on a page without TLS
+    document.addEventListener('copy', put);
+    button.textContent = document.execCommand('copy') ? 'Copied' : 'Not copied';
+    document.removeEventListener('copy', put);
+    setTimeout(() => fill(button, label), 1500);
+  };
+  const button = h('button', { id, class: 'quiet', click }, label);
+  return button;
 }

@@ -1,15 +1,23 @@
 // Changes of a key. Each one is a compare-and-set on the revision that the user has seen.
 
-import { call, explain, must, send, uncertain } from './api.js';
-import { decode, encode, fromHex, fromTyped, indent, isText, show, toHex, toTyped } from './bytes.js';
+import { explain, must, send, uncertain } from './api.js';
+import { compact, decode, encode, fromHex, fromTyped, indent, isText, show, toHex, toTyped } from './bytes.js';
+import { inDatabase } from './databases.js';
 import { fill, h, notice, openDialog } from './dom.js';
-import { count, size } from './format.js';
+import { count, plural, size } from './format.js';
+import { refresh } from './live.js';
 import { current, link } from './route.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
-/** @typedef {{key: Bytes, value: Bytes, revision: number, ttlMS: number}} Version revision 0: the key does not exist */
+/** @typedef {{db: number, key: Bytes, value: Bytes, revision: number, ttlMS: number}} Version revision 0: the key does not exist */
 
 export const maxValueBytes = 256 << 10;
+
+/** @type {(db: number, command: import('./api.js').Command, cut?: number) => Promise<any>} */
+const call = async (db, command, cut) => must((await send({ db, run: [command], cut })).replies[0]);
+
+/** @param {number} db */
+const where = (db) => (db === 0 ? '' : ` in database ${db}`);
 
 /**
  * Opens the editor for a version of a key, or for a new key.
@@ -24,7 +32,7 @@ export function openEditor(seen, signal) {
   const ttl = h('input', { id: 'ttl', inputmode: 'numeric', autocomplete: 'off', placeholder: seen.ttlMS === -1 ? 'never' : 'as before; 0 for never' });
   const result = h('div', { id: 'conflict', class: 'stack' });
   const save = h('button', { id: 'save', class: 'primary' }, isNew ? 'Create' : 'Save');
-  const dialog = openDialog(isNew ? 'New key' : `Edit revision ${count(revision)}`,
+  const dialog = openDialog(`${isNew ? 'New' : 'Edit'} key${where(seen.db)}`,
     h('label', {}, 'Key', name), draft.element, h('div', 'inline', h('label', {}, 'Expires after, in seconds', ttl), draft.form), result,
     h('div', 'buttons', h('button', { click: () => dialog.close() }, 'Cancel'), save));
   dialog.classList.add('wide');
@@ -36,19 +44,28 @@ export function openEditor(seen, signal) {
     fill(result);
   });
 
+  /** @type {Bytes | undefined} the broken JSON that the user was warned of */
+  let warned;
+
   async function submit() {
     const key = isNew ? fromTyped(name.value) : seen.key;
     const value = draft.bytes();
     const seconds = ttl.value.trim();
     const mistake = mistakeIn(key, isNew, value, seconds);
     if (mistake || value === null) return fill(result, notice('bad', mistake));
+    const flaw = draft.wasJSON && value !== warned && flawInJSON(value);
+    if (flaw) {
+      warned = value;
+      save.textContent = 'Save anyway';
+      return fill(result, notice('warn', h('strong', {}, 'Not saved: the value was JSON, and now it is not. '), flaw));
+    }
     const expiry = seconds === '' ? ['KEEPTTL'] : Number(seconds) > 0 ? ['EX', Number(seconds)] : [];
-    if (await call(['SET', key, value, 'IFREV', revision, ...expiry]) !== null) {
+    if (await call(seen.db, ['SET', key, value, 'IFREV', revision, ...expiry]) !== null) {
       dialog.close();
-      if (isNew) location.hash = link('keys', { key, sep: current().params.sep });
+      if (isNew) location.hash = link('keys', { db: inDatabase(seen.db), key, sep: current().params.sep });
       return undefined;
     }
-    const theirs = await readAgain(key);
+    const theirs = await readAgain(seen.db, key);
     fill(result, conflict(revision, theirs, value));
     save.scrollIntoView({ block: 'nearest' });
     if (theirs.revision !== undefined) {
@@ -78,14 +95,35 @@ function mistakeIn(key, isNew, value, seconds) {
 }
 
 /**
- * Returns a field for a value, as text or as hex. Bytes that text would change stay hex.
+ * Returns the browser's complaint about a value that is no JSON, or ''.
+ * @param {Bytes} value
+ */
+function flawInJSON(value) {
+  try {
+    JSON.parse(decode(value) || '');
+    return '';
+  } catch (error) {
+    return explain(error);
+  }
+}
+
+/**
+ * Returns a field for a value, as text or as hex. Bytes that text would change stay hex. JSON on one
+ * line is indented for the edit, and goes back to one line.
  * @param {Bytes} value
  */
 function newDraft(value) {
   const area = h('textarea', { id: 'draft', class: 'data', rows: 8, spellcheck: 'false', autocapitalize: 'off' });
   const choice = h('select', { id: 'form' }, h('option', { value: 'text' }, 'Text'), h('option', { value: 'hex' }, 'Hex'));
   let isHex = !isText(value);
-  const bytes = () => (isHex ? fromHex(area.value) : encode(area.value));
+  const json = /^\s*[[{]/.test(value) ? indent(value) : null;
+  const indented = !isHex && json !== null && !value.includes('\n') ? json : undefined;
+  const bytes = () => {
+    if (isHex) return fromHex(area.value);
+    const typed = encode(area.value);
+    if (typed === indented) return value;
+    return indented !== undefined && indent(typed) !== null ? compact(typed) : typed;
+  };
   /** @param {Bytes} b */
   const put = (b) => {
     area.value = isHex ? toHex(b) : decode(b) || '';
@@ -103,8 +141,10 @@ function newDraft(value) {
       choice.value = 'hex';
     }
   });
-  put(value);
-  return { element: h('label', {}, 'Value', area), form: h('label', 'narrow', 'Edit as', choice), area, bytes };
+  put(indented || value);
+  area.rows = Math.min(Math.max(area.value.split('\n').length, 8), 16);
+  const element = h('label', {}, indented ? 'Value (indented here, and saved on one line)' : 'Value', area);
+  return { element, wasJSON: json !== null, form: h('label', 'narrow', 'Edit as', choice), area, bytes };
 }
 
 /**
@@ -112,27 +152,30 @@ function newDraft(value) {
  * @param {HTMLButtonElement} button
  * @param {HTMLElement} result
  * @param {() => Promise<unknown>} change
+ * @param {boolean} checked whether the change is a compare-and-set
  */
-async function attempt(button, result, change) {
+async function attempt(button, result, change, checked = true) {
   if (button.ariaDisabled === 'true') return;
   button.ariaDisabled = 'true'; // a disabled button would lose the focus
   try {
     await change();
   } catch (error) {
     fill(result, notice('bad', h('strong', {}, uncertain(error) ? 'The change may or may not have been made. ' : 'Nothing was changed. '), explain(error),
-      uncertain(error) && ' It is safe to try again: if the first try was applied, the second shows a conflict.'));
+      uncertain(error) && checked && ' It is safe to try again: if the first try was applied, the second shows a conflict.'));
   }
   button.ariaDisabled = 'false';
+  refresh();
 }
 
 /**
  * Reads what has won a conflict. The result is empty if that cannot be shown.
+ * @param {number} db
  * @param {Bytes} key
  * @returns {Promise<{value?: Bytes | null, revision?: number}>}
  */
-async function readAgain(key) {
+async function readAgain(db, key) {
   try {
-    const [value, revision] = must((await send({ run: [['GETREV', key]], cut: maxValueBytes })).replies[0]);
+    const [value, revision] = await call(db, ['GETREV', key], maxValueBytes);
     return value === null || typeof value === 'string' ? { value, revision } : {};
   } catch {
     return {};
@@ -173,22 +216,51 @@ function difference(theirs, mine) {
 }
 
 /**
- * @param {Version} seen
+ * Asks before a delete.
+ * @param {{title: string, name: Bytes, warning: import('./dom.js').Leaf, checked: boolean}} question
+ * @param {() => Promise<HTMLElement | false>} remove returns why nothing was deleted
  * @param {AbortSignal} signal
  */
-export function confirmDelete({ key, revision }, signal) {
+function confirm({ title, name, warning, checked }, remove, signal) {
   const result = h('div');
   const button = h('button', { id: 'confirm', class: 'danger' }, 'Delete');
-  const dialog = openDialog('Delete this key', h('p', 'data', show(key)),
-    h('p', 'muted', `It is deleted only if it still has revision ${count(revision)}. This cannot be undone.`), result,
+  const dialog = openDialog(title, h('p', 'data', show(name)), h('p', 'muted', warning, ' This cannot be undone.'), result,
     h('div', 'buttons', h('button', { click: () => dialog.close(), autofocus: true }, 'Cancel'), button));
   signal.addEventListener('abort', () => dialog.close());
   button.addEventListener('click', () => attempt(button, result, async () => {
-    if (await call(['DELEX', key, 'IFREV', revision]) === 1) {
-      dialog.close();
-      return;
-    }
+    const refusal = await remove();
+    if (!refusal) dialog.close();
     button.hidden = true;
-    fill(result, notice('warn', h('strong', {}, 'Conflict: nothing was deleted. '), `The key was written or deleted after revision ${count(revision)}.`));
-  }));
+    fill(result, refusal);
+  }, checked));
+}
+
+/**
+ * @param {Version} seen
+ * @param {import('./collections.js').Kind | undefined} kind of a collection
+ * @param {AbortSignal} signal
+ */
+export function confirmDelete({ db, key, revision }, kind, signal) {
+  if (kind) { // a busy queue has a new revision before anybody can click
+    const warning = `It is deleted with every ${kind.one} that it has at that moment.`;
+    confirm({ title: `Delete this ${kind.name}${where(db)}`, name: key, warning, checked: false }, () => call(db, ['DEL', key]).then(() => false), signal);
+    return;
+  }
+  confirm({ title: `Delete this key${where(db)}`, name: key, warning: `It is deleted only if it still has revision ${count(revision)}.`, checked: true },
+    async () => await call(db, ['DELEX', key, 'IFREV', revision]) === 0
+      && notice('warn', h('strong', {}, 'Conflict: nothing was deleted. '), `The key was written or deleted after revision ${count(revision)}.`), signal);
+}
+
+const countedKeys = 1000;
+
+/**
+ * @param {number} db
+ * @param {Bytes} prefix
+ * @param {AbortSignal} signal
+ */
+export function confirmDeleteFolder(db, prefix, signal) {
+  const found = h('strong');
+  call(db, ['RANGE', prefix, 'COUNT', countedKeys, 'NOVALUES'], 1).then(([, more, keys]) => fill(found, `${more ? 'More than ' : ''}${plural(keys.length, 'key')} now. `), () => {}); // the count is a help only
+  const warning = h('span', {}, found, 'Every key that begins like this is deleted, also one that is written meanwhile.');
+  confirm({ title: `Delete all keys with this prefix${where(db)}`, name: prefix, warning, checked: false }, () => call(db, ['DELPREFIX', prefix]).then(() => false), signal);
 }

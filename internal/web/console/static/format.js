@@ -43,6 +43,21 @@ export function duration(ms) {
 }
 
 /**
+ * Returns a duration in its largest unit.
+ * @param {number} ms
+ */
+export const roughly = (ms) => duration(ms).split(' ').slice(0, 2).join(' ');
+
+/** @param {number} ms from now; negative for the past */
+export const relative = (ms) => (ms >= 1000 ? `in ${duration(ms)}` : `${duration(-ms)} ago`);
+
+/**
+ * Returns the date and the time in the browser's zone.
+ * @param {number} ms since 1970
+ */
+export const moment = (ms) => new Date(ms).toLocaleString('sv');
+
+/**
  * Returns the time of day in the browser's zone.
  * @param {number} ms since 1970
  */

@@ -38,6 +38,7 @@ export function nodePage(signal) {
   const offered = /** @type {Change[]} */ (Object.keys(changes)).filter((change) => session.may[change]);
   const buttons = offered.map((change) => h('button', {
     id: change,
+    class: change !== 'transfer' && 'risky',
     click: () => {
       const m = member();
       if (m) confirmChange(change, m, signal);
@@ -137,7 +138,7 @@ function quorum(title, voters, leader) {
     ['Voters', list(voters.map((v) => (v.fit ? v.id : `${v.id} (unfit)`))) || 'none'],
     ['Leader', leader || 'none'],
     ['A write needs', voters.length > 0 ? `${needed} of ${voters.length}` : '–'],
-    ['May fail', h('strong', spare > 0 ? '' : 'warn', spare < 0 ? 'no majority' : plural(spare, 'node').replace(/^0 nodes/, 'no node'))],
+    ['Can lose', h('strong', spare > 0 ? '' : 'warn', spare < 0 ? 'no majority' : plural(spare, 'node').replace(/^0 nodes/, 'no node'))],
   ]));
 }
 

@@ -16,14 +16,24 @@ export function overviewPage() {
   const verdict = h('section', 'verdict');
   const nodes = h('section', { class: 'nodes figures', 'aria-label': 'Nodes' });
   const charts = newCharts();
+  const findings = h('ul', 'findings');
+  const rest = h('ul', 'findings');
+  const tally = h('summary');
+  const checks = h('section', { class: 'panel figures', id: 'checks', 'aria-label': 'Checks' }, findings, h('details', {}, tally, rest));
   return {
-    element: h('div', 'stack', verdict, nodes, charts.element),
+    element: h('div', 'stack', verdict, checks, nodes, charts.element),
     go: charts.go,
     tick() {
       const o = state.latest;
       charts.element.hidden = !o;
       patch(verdict, o ? headline(o) : h('p', 'muted', state.failure ? '' : 'Asking the node…'));
       patch(nodes, o && o.cluster.members.map((m) => card(o, m)));
+      const all = o && o.findings || [];
+      const [urgent, others] = [all.filter((f) => f.status === 'action'), all.filter((f) => f.status !== 'action')];
+      checks.hidden = all.length === 0;
+      patch(findings, urgent.map(finding));
+      patch(tally, urgent.length > 0 ? 'The other checks of ' : 'The checks of ', h('span', 'data', 'raftcask doctor'), ': ', tallyOf(others));
+      patch(rest, [...others.filter((f) => f.status !== 'ok'), ...others.filter((f) => f.status === 'ok')].map(finding));
       if (o) charts.draw();
     },
   };
@@ -40,6 +50,20 @@ function headline(o) {
     h('div', {}, h('h1', { 'aria-live': 'polite' }, sign(v.tone), v.says), h('p', {}, v.next, v.command && [' ', h('code', {}, v.command)])),
     best && facts([['Leader', best.id], ['Term', count(best.term)], ['Keys', count(best.keys)], ['Data', size(best.disk_bytes)]]),
   ];
+}
+
+/** @param {import('./cluster.js').Finding} f */
+function finding(f) {
+  /** @type {Record<string, import('./dom.js').Tone>} */
+  const tones = { ok: 'good', action: 'warn' };
+  return h('li', f.status, sign(tones[f.status] || 'idle'), h('strong', {}, f.check),
+    h('span', {}, f.nodes ? `${f.nodes.join(', ')}: ${f.text}.` : sentence(f.text), f.remedy && h('span', 'muted', ` ${f.remedy}`)));
+}
+
+/** @param {import('./cluster.js').Finding[]} findings */
+function tallyOf(findings) {
+  const [fine, notes, unknown] = ['ok', 'note', 'unknown'].map((status) => findings.filter((f) => f.status === status).length);
+  return [`${fine} fine`, notes && plural(notes, 'note'), unknown && `${unknown} not known`].filter(Boolean).join(', ');
 }
 
 /** @param {Member} m */
@@ -64,10 +88,10 @@ export function toneOf(m) {
  * @param {Member} m
  */
 export function stopAdvice(o, m) {
-  if (isOld()) return 'Not known whether it may be stopped';
+  if (isOld()) return 'Not known whether it is safe to stop';
   if (!answers(m)) return sentence((m.problem || 'no answer').replace('does not answer: ', '').replace('time is over', 'no answer in time')).slice(0, -1);
-  if (m.vote === 'not-a-member') return 'May be stopped: it is no member';
-  if (m.may_stop) return 'May be stopped';
+  if (m.vote === 'not-a-member') return 'Safe to stop: it is no member';
+  if (m.may_stop) return m.vote === 'voter' ? `Safe to stop, ${o.cluster.can_lose > 1 ? `up to ${o.cluster.can_lose} nodes` : 'one node'} at a time` : 'Safe to stop';
   return o.cluster.writes ? 'Do not stop: writes need it' : 'Do not stop';
 }
 

@@ -1,6 +1,7 @@
 // The part of the address after the #: a page and its parameters, which are bytes.
 
 import { encode } from './bytes.js';
+import { h } from './dom.js';
 
 /** @typedef {Record<string, string | undefined>} Params */
 
@@ -40,4 +41,25 @@ export function current() {
 export function linkWith(changes) {
   const { page, params } = current();
   return link(page, { ...params, ...changes });
+}
+
+/**
+ * Returns the links between the pages of a list. A page knows only where the next one begins, so
+ * the pager remembers the way back.
+ * @param {string} name the parameter that says where a page begins
+ * @param {string} id of the link to the next page
+ */
+export function pager(name, id) {
+  /** @type {Map<string, string | undefined>} */
+  const previous = new Map();
+  return {
+    forget: () => previous.clear(),
+    /** @type {(from: string | undefined, next: string | undefined) => HTMLElement} */
+    links(from, next) {
+      if (next !== undefined) previous.set(next, from);
+      return h('span', 'pages',
+        from !== undefined && h('a', { href: linkWith({ [name]: previous.get(from) }) }, previous.has(from) ? '← Previous' : '← First'),
+        next !== undefined && h('a', { id, href: linkWith({ [name]: next }) }, 'Next →'));
+    },
+  };
 }

@@ -34,16 +34,16 @@ export function judge(o) {
       next: 'Start the other nodes with --join. If this is a new cluster, found it once they run:', command: 'raftcask cluster init',
     };
   }
-  return o.cluster.writes ? withWrites(o.cluster) : withoutWrites(o);
+  return o.cluster.writes ? withWrites(o) : withoutWrites(o);
 }
 
 /**
- * @param {import('./cluster.js').Members} cluster
+ * @param {import('./cluster.js').Overview} o
  * @returns {Verdict}
  */
-function withWrites(cluster) {
+function withWrites({ cluster, findings = [] }) {
   const rests = `Each acknowledged write is on at least ${cluster.quorum} of ${cluster.voters} disks.`;
-  const spare = cluster.can_lose === 0 ? 'no further node may fail' : `${cluster.can_lose === 1 ? 'one node' : `${cluster.can_lose} nodes`} may fail`;
+  const spare = `the cluster can lose ${['no further node', 'one node'][cluster.can_lose] || `${cluster.can_lose} nodes`}`;
   const unwell = cluster.members.filter((m) => m.vote !== 'not-a-member' && !isFit(m));
   if (unwell.length > 0) {
     const first = unwell.find((m) => m.vote === 'voter') || unwell[0];
@@ -51,15 +51,13 @@ function withWrites(cluster) {
   }
   if (cluster.can_lose === 0) {
     return {
-      tone: 'warn', brief: 'No node may fail', says: 'Writes go on, but no node may fail.',
+      tone: 'warn', brief: 'Can lose no node', says: 'Writes go on, but the cluster can lose no node.',
       next: `${cluster.voters === 1 ? 'Each acknowledged write is on one disk only.' : rests} Three nodes survive a failure: start more with --join.`,
     };
   }
-  const tight = cluster.members.find((m) => m.vitals && m.vitals.disk_bytes.used > 0.9 * m.vitals.disk_bytes.limit);
-  if (tight) {
-    return { tone: 'warn', brief: `${tight.id} is short of space`, says: `Writes are safe, and ${spare}.`, next: `The disk of ${tight.id} is more than 90 % full. Make room before it fills.` };
-  }
-  return { tone: 'good', brief: 'Writes are safe', says: `Writes are safe, and ${spare}.`, next: `${rests} There is nothing to do.` };
+  const actions = findings.filter((f) => f.status === 'action').length;
+  const todo = `${plural(actions, 'finding')} ${actions === 1 ? 'needs' : 'need'} action`;
+  return { tone: 'good', brief: actions > 0 ? `Writes are safe · ${plural(actions, 'finding')}` : 'Writes are safe', says: `Writes are safe, and ${spare}.`, next: `${rests} ${actions > 0 ? `${todo}.` : 'No check asks for action.'}` };
 }
 
 /**

@@ -90,7 +90,7 @@ function describe(key, r, totalUS) {
   const outside = latency(Math.max(0, totalUS - r.applied_us));
   return h('section', 'panel trace',
     h('div', 'outcome',
-      h('h2', {}, `OK after ${latency(totalUS)}. It rests on the ${needed.length > 1 ? 'disks' : 'disk'} of ${list(needed.map((s) => s.node))}.`),
+      h('h2', {}, `OK after ${latency(totalUS)}. It is stored on the ${needed.length > 1 ? 'disks' : 'disk'} of ${list(needed.map((s) => s.node))}.`),
       h('p', 'muted', h('a', { class: 'data', href: link('keys', { key }) }, show(key)), ` is entry ${count(r.index)} of the log. `,
         session.node === r.leader ? `Besides the steps below, the checks and the reply took ${outside}.` : `Besides the steps below, the way from ${session.node} to the leader ${r.leader} and back took ${outside}.`)),
     h('ol', 'steps', bars.map((b) => h('li', {},
