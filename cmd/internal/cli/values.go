@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/raftcask/raftcask/internal/sys/bytesize"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -207,16 +208,4 @@ func FormatSize(n int64) string {
 }
 
 // HumanSize returns n rounded to about three digits.
-func HumanSize(n int64) string {
-	value, unit := float64(n), "B"
-	for _, u := range sizeUnits {
-		if n < u.bytes {
-			break
-		}
-		value, unit = float64(n)/float64(u.bytes), u.suffix
-	}
-	if unit == "B" || value >= 100 {
-		return fmt.Sprintf("%.0f %s", value, unit)
-	}
-	return fmt.Sprintf("%.1f %s", value, unit)
-}
+func HumanSize(n int64) string { return bytesize.Human(n) }
