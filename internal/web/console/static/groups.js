@@ -56,13 +56,13 @@ export function showGroups(groups, chosen) {
   const omitted = (all) => all.length > shownRows && h('p', 'inset muted', `The first ${shownRows} of ${count(all.length)} are shown.`);
   const consumers = chosen.consumers.slice().sort((a, b) => b.pending - a.pending);
   return h('div', { class: 'scroll groups', tabindex: 0 },
-    table(['*Group', '#Lag', '#Pending', '#Consumers', 'Last delivered'], groups.slice(0, shownRows).map((g) => [
+    table(['*Group', '#Lag', '#Pending', '#Consumers', 'Has read up to'], groups.slice(0, shownRows).map((g) => [
       h('a', { href: linkWith({ group: g.name, from: undefined }), 'aria-current': g.name === chosen.name && 'true' }, named(g.name)),
       lagOf(g), count(g.pending), count(g.consumers), g.last === '0-0' ? 'nothing yet' : dated(g.last, timeOfId(g.last)),
     ])), omitted(groups),
     h('h3', {}, `${plural(consumers.length, 'consumer')} in `, show(chosen.name.slice(0, 200))),
-    consumers.length > 0 && table(['*Consumer', '#Pending', '#Last given an entry'], consumers.slice(0, shownRows).map((c) => [
-      named(c.name), count(c.pending), c.inactive < 0 ? 'never' : `${duration(c.inactive)} ago`,
+    consumers.length > 0 && table(['*Consumer', '#Pending', '#Idle for'], consumers.slice(0, shownRows).map((c) => [
+      named(c.name), count(c.pending), duration(c.idle),
     ])), omitted(consumers),
     h('h3', {}, chosen.pending.length > 0 ? 'Pending entries: delivered, and not acknowledged' : 'No pending entries'),
     chosen.pending.length > 0 && table(['Id', '*Consumer', '#Delivered', '#Deliveries'], chosen.pending.map(([id, consumer, idle, deliveries]) => [

@@ -23,7 +23,7 @@ const shownBytes = 200;
 export function leasesPage(signal) {
   const parts = [...(session.may.leases ? [newLeases(signal)] : []), ...(session.may.scan ? [newLocks(signal)] : [])];
   return {
-    element: h('div', 'stack', h('div', 'heading', h('h1', {}, 'Leases and locks'), h('p', {}, 'Each one ends unless its holder renews it in time.')), parts.map((p) => p.element)),
+    element: h('div', 'stack', h('div', 'heading', h('h1', {}, 'Leases and locks'), h('p', {}, 'Who holds what, and for how long.')), parts.map((p) => p.element)),
     go: (params) => parts.forEach((p) => p.go(params)),
   };
 }
@@ -136,8 +136,8 @@ function newLocks(signal) {
       if (found.names.length > maxLocks) found.names = locks.map((l) => l.key); // the free ones wait for the next search
       const partial = found.next !== undefined || cursor !== undefined;
       patch(body, locks.length === 0 ? h('p', 'empty', `Nobody holds a lock ${partial ? 'among the keys that were searched' : `in database ${db}`}${prefix && ' with this prefix'}.`)
-        : table(['*Lock', 'Holder', '#Fencing token', '#Ends in'], locks.map((l) => [keyLink(db, l.key), h('span', 'data', show(l.holder)), l.token, duration(l.ttlMS)])),
-      partial && h('div', 'foot', h('span', {}, 'Only a part of the keys was searched. A prefix finds its locks at once.'), pages.links(cursor, found.next)));
+        : table(['*Lock', 'Holder', '#Fencing token', '#Ends in'], locks.map((l) => [keyLink(db, l.key), h('span', 'data clip', show(l.holder)), l.token, duration(l.ttlMS)])),
+      partial && h('div', 'foot', h('span', {}, 'Only a part of the keys was searched. A prefix with up to 1,000 keys is searched at once.'), pages.links(cursor, found.next)));
     }, ({ notice }) => {
       patch(problem, notice);
       body.classList.toggle('past', Boolean(notice));
