@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -12,8 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -25,69 +24,25 @@ import (
 // node's URL in NODE.
 //
 // The producer reads the names of jobs, and repeats each name when its job is enqueued. At the end
-// of its input, it checks the results, and what the queue's dashboard shows. The worker creates a
-// file with the job's name in the directory DONE. A job whose name begins with "retry" fails once,
-// and one that begins with "later" is scheduled.
+// of its input, it checks the results, and what the queue's dashboard shows. The worker adds a
+// byte to the file with the job's name in the directory DONE. A job whose name begins with "retry"
+// fails once, and one that begins with "later" is scheduled.
 type queueProgram struct {
 	name             string
+	db               int // of its queue
 	worker, producer string
 }
 
 var queuePrograms = []queueProgram{
-	{"Sidekiq", "sidekiq --require ./sidekiq_jobs.rb --concurrency 4", "ruby sidekiq_jobs.rb"},
-	{"Celery", "/usr/bin/python3 -m celery --app celery_jobs worker --concurrency 2", "/usr/bin/python3 celery_jobs.py"},
-	{"RQ", "rq worker --with-scheduler --url $NODE/4", "/usr/bin/python3 rq_jobs.py"},
+	{"Sidekiq", 1, "sidekiq --require ./sidekiq_jobs.rb --concurrency 4", "ruby sidekiq_jobs.rb"},
+	{"Celery", 2, "/usr/bin/python3 -m celery --app celery_jobs worker --concurrency 2", "/usr/bin/python3 celery_jobs.py"},
+	{"RQ", 4, "rq worker --with-scheduler --url $NODE/4", "/usr/bin/python3 rq_jobs.py"},
 }
 
-// TestQueuesLoseNoJobWhenTheLeaderDies runs all queues together through one follower, and kills the
-// leader while they are busy.
-func TestQueuesLoseNoJobWhenTheLeaderDies(t *testing.T) {
-	t.Parallel()
-	for attempt := 1; ; attempt++ {
-		refused, err := runQueues(t)
-		switch {
-		case err == nil:
-			return
-		case !refused || attempt == 3:
-			t.Fatal(err)
-		}
-		// These programs drop the job in their hands after any error; see docs/queues.md.
-		t.Logf("the election took so long that commands were refused: %v", err)
-	}
-}
-
-// runQueues also reports whether the follower has refused any command for lack of a leader.
-func runQueues(t *testing.T) (refused bool, err error) {
-	leader, follower := findRoles(t, startCluster(t))
-	pid, err := strconv.Atoi(leader.InfoMap(t.Context(), "server").Item("Server", "process_id"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	var busy, all sync.WaitGroup
-	var killed atomic.Bool
-	errs := make([]error, len(queuePrograms))
-	for i, p := range queuePrograms {
-		busy.Add(1)
-		run := &queueRun{queueProgram: p, dir: t.TempDir(), addr: follower.Options().Addr, busy: sync.OnceFunc(busy.Done), killed: &killed}
-		all.Go(func() {
-			defer run.busy()
-			if err := run.run(ctx); err != nil {
-				log, _ := os.ReadFile(filepath.Join(run.dir, "log")) // it may be missing
-				errs[i] = fmt.Errorf("%s: %w\n%s", p.name, err, log[max(len(log)-4000, 0):])
-			}
-			t.Logf("%s: %d jobs", p.name, len(run.enqueued))
-		})
-	}
-	busy.Wait()
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-		t.Error(err)
-	}
-	killed.Store(true)
-	all.Wait()
-	stats := follower.Info(t.Context(), "errorstats").Val()
-	return strings.Contains(stats, "TRYAGAIN") || strings.Contains(stats, "CLUSTERDOWN"), errors.Join(errs...)
+func connect(t *testing.T, addr string) *goredis.Client {
+	client := goredis.NewClient(&goredis.Options{Addr: addr})
+	t.Cleanup(func() { _ = client.Close() })
+	return client
 }
 
 // findRoles waits until the cluster can hold collections, and returns clients of two of its nodes.
@@ -95,9 +50,7 @@ func findRoles(t *testing.T, addrs []string) (leader, follower *goredis.Client) 
 	t.Helper()
 	var clients []*goredis.Client
 	for _, addr := range addrs {
-		client := goredis.NewClient(&goredis.Options{Addr: addr})
-		t.Cleanup(func() { _ = client.Close() })
-		clients = append(clients, client)
+		clients = append(clients, connect(t, addr))
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -129,92 +82,127 @@ func poll(ctx context.Context, check func() error) error {
 // queueRun is one program in one test.
 type queueRun struct {
 	queueProgram
+	t         *testing.T
 	dir, addr string
-	busy      func()       // called once the worker has done some jobs
-	killed    *atomic.Bool // whether the leader was killed
-	enqueued  []string     // the jobs that were acknowledged
+	producer  *process
+	worker    *process
+	in        io.WriteCloser // of the producer
+	answers   *bufio.Scanner
+
+	asked    int      // how many jobs the producer has got
+	enqueued []string // the jobs that were acknowledged
+	ahead    []string // the last plain ones of them, which may not be done yet
 }
 
-// command returns a command that is killed with all its children when ctx ends.
-func (r *queueRun) command(ctx context.Context, line string, log *os.File) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+line)
-	cmd.Dir, cmd.Stderr = "testdata", log
-	cmd.Env = append(os.Environ(), "NODE=redis://"+r.addr, "DONE="+r.dir, "PYTHONDONTWRITEBYTECODE=1")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	return cmd
+// process is a program that is killed, with all its children, when the test ends.
+type process struct {
+	done chan struct{}
+	err  error // set before done is closed
 }
 
-func (r *queueRun) run(ctx context.Context) error {
+func startQueue(t *testing.T, p queueProgram, addr string) *queueRun {
+	t.Helper()
+	r := &queueRun{queueProgram: p, t: t, dir: t.TempDir(), addr: addr}
 	log, err := os.Create(filepath.Join(r.dir, "log"))
 	if err != nil {
-		return err
+		t.Fatal(err)
 	}
-	defer func() { _ = log.Close() }()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	worker, producer := r.command(ctx, r.worker, log), r.command(ctx, r.producer, log)
+	defer func() { _ = log.Close() }() // the children have their own descriptors
+	worker, producer := r.command(p.worker, log), r.command(p.producer, log)
 	worker.Stdout = log
 	in, err1 := producer.StdinPipe()
 	out, err2 := producer.StdoutPipe()
-	if err := errors.Join(err1, err2, worker.Start(), producer.Start()); err != nil {
-		return err
+	if err := errors.Join(err1, err2); err != nil {
+		t.Fatal(err)
 	}
-	defer func() {
-		cancel()
-		_, _ = worker.Wait(), producer.Wait() // they were killed
-	}()
-	answers := bufio.NewScanner(out)
-	if err := r.produce(ctx, func(name string) (string, error) {
-		if _, err := fmt.Fprintln(in, name); err != nil || !answers.Scan() {
-			return "", errors.New("the producer has ended")
-		}
-		return answers.Text(), nil
-	}); err != nil {
-		return err
-	}
-	if err := r.await(ctx, r.enqueued); err != nil {
-		return err
-	}
-	return errors.Join(in.Close(), producer.Wait())
+	r.worker, r.producer, r.in, r.answers = r.start(worker), r.start(producer), in, bufio.NewScanner(out)
+	return r
 }
 
-// produce enqueues jobs until the leader is dead and 30 more are acknowledged. It stays a few jobs
-// ahead of the worker, which is therefore busy when the leader dies.
-func (r *queueRun) produce(ctx context.Context, enqueue func(name string) (answer string, err error)) error {
-	const ahead = 3
-	var plain []string
-	for i, after := 0, 0; after < 30; i++ {
-		name := []string{"plain", "retry", "plain", "later", "plain"}[i%5] + strconv.Itoa(i)
-		answer, err := enqueue(name)
-		if err != nil {
-			return err
+func (r *queueRun) command(line string, log *os.File) *exec.Cmd {
+	cmd := exec.CommandContext(r.t.Context(), "sh", "-c", "exec "+line)
+	cmd.Dir, cmd.Stderr = "testdata", log
+	cmd.Env = append(os.Environ(), "NODE=redis://"+r.addr, "DONE="+r.dir, "PYTHONDONTWRITEBYTECODE=1")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	return cmd
+}
+
+func (r *queueRun) start(cmd *exec.Cmd) *process {
+	r.t.Helper()
+	if err := cmd.Start(); err != nil {
+		r.t.Fatal(err)
+	}
+	p := &process{done: make(chan struct{})}
+	go func() {
+		defer close(p.done)
+		p.err = cmd.Wait()
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // fails if it has left no children
+	}()
+	r.t.Cleanup(func() { <-p.done })
+	return p
+}
+
+// ended returns an error if the worker has exited, even with code 0.
+func (r *queueRun) ended() error {
+	select {
+	case <-r.worker.done:
+		return errors.Join(errors.New("the worker has exited"), r.worker.err)
+	default:
+		return nil
+	}
+}
+
+// log returns the end of what both programs have written.
+func (r *queueRun) log() []byte {
+	log, _ := os.ReadFile(filepath.Join(r.dir, "log")) // it only explains another failure
+	return log[max(len(log)-4000, 0):]
+}
+
+var (
+	allKinds  = []string{"plain", "retry", "plain", "later", "plain"}
+	plainKind = allKinds[:1]
+)
+
+// produce enqueues n jobs. It stays a few jobs ahead of the worker, which is therefore busy.
+func (r *queueRun) produce(n int, kinds []string) error {
+	for range n {
+		name := kinds[r.asked%len(kinds)] + strconv.Itoa(r.asked)
+		r.asked++
+		if _, err := fmt.Fprintln(r.in, name); err != nil || !r.answers.Scan() {
+			return errors.New("the producer has ended")
 		}
-		if answer != name {
-			continue
+		if answer := r.answers.Text(); answer != name {
+			return fmt.Errorf("enqueue %s: %s", name, answer)
 		}
-		if r.enqueued = append(r.enqueued, name); r.killed.Load() {
-			after++
+		if r.enqueued = append(r.enqueued, name); strings.HasPrefix(name, "plain") {
+			r.ahead = append(r.ahead, name)
 		}
-		if strings.HasPrefix(name, "plain") {
-			plain = append(plain, name)
-		}
-		if len(plain) > ahead {
-			if err := r.await(ctx, plain[:1]); err != nil {
+		if len(r.ahead) > 3 {
+			if err := r.await(r.ahead[:1]); err != nil {
 				return err
 			}
-			plain = plain[1:]
-		}
-		if len(r.enqueued) == 20 {
-			r.busy()
+			r.ahead = r.ahead[1:]
 		}
 	}
 	return nil
 }
 
+// finish checks that no plain job has run twice, and lets the producer make its own checks.
+func (r *queueRun) finish() error {
+	for _, name := range r.enqueued {
+		if runs, err := os.ReadFile(filepath.Join(r.dir, name)); err != nil || len(runs) > 1 && strings.HasPrefix(name, "plain") {
+			return errors.Join(fmt.Errorf("%s has run %d times", name, len(runs)), err)
+		}
+	}
+	r.t.Logf("%s: %d jobs", r.name, len(r.enqueued))
+	err := r.in.Close()
+	<-r.producer.done
+	return errors.Join(err, r.producer.err)
+}
+
 // await waits until the worker has done the jobs.
-func (r *queueRun) await(ctx context.Context, jobs []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (r *queueRun) await(jobs []string) error {
+	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
 	defer cancel()
 	left := slices.Clone(jobs)
 	return poll(ctx, func() error {

@@ -1,19 +1,24 @@
 """The jobs of a Celery worker and, when run as a program, their producer. See queues_test.go."""
+import gc
 import os
 import sys
 from pathlib import Path
 
 from celery import Celery
 
+# Kombu 5.2 may stop asking for jobs when the collector frees an old connection after a reconnection,
+# also beside Redis: https://github.com/celery/kombu/pull/2007
+gc.disable()
+
 app = Celery("celery_jobs", broker=os.environ["NODE"] + "/2", backend=os.environ["NODE"] + "/3")
-app.conf.task_acks_late = True
 
 
 @app.task(bind=True, name="job")
 def job(self, name):
     if name.startswith("retry") and self.request.retries == 0:
         raise self.retry(countdown=1)
-    Path(os.environ["DONE"], name).touch()
+    with Path(os.environ["DONE"], name).open("a") as runs:
+        runs.write(".")
     return name
 
 

@@ -15,7 +15,8 @@ def job(name):
     if name.startswith("retry") and not failed.exists():
         failed.touch()
         raise RuntimeError("the first attempt fails")
-    Path(os.environ["DONE"], name).touch()
+    with Path(os.environ["DONE"], name).open("a") as runs:
+        runs.write(".")
     return name
 
 

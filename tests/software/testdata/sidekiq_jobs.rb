@@ -18,7 +18,7 @@ class Job
       File.write("#{path}.failed", "")
       raise "the first attempt fails"
     end
-    File.write(path, "")
+    File.write(path, ".", mode: "a")
   end
 end
 

@@ -1,0 +1,26 @@
+"""Argument: the HTTP address of a node.
+
+A primary of Patroni, at its default settings, renews its lock until its input ends. See
+workers_test.go.
+"""
+import select
+import sys
+
+from patroni.dcs.consul import Consul
+
+
+def member(name):
+    return Consul({"name": name, "scope": "pg", "namespace": "/service", "host": sys.argv[1],
+                   "ttl": 30, "loop_wait": 10, "retry_timeout": 10})
+
+
+primary, replica = member("primary"), member("replica")
+assert primary.attempt_to_acquire_leader()
+print("leads", flush=True)
+while True:
+    ended = select.select([sys.stdin], [], [], 0.2)[0]
+    assert primary.get_cluster().leader.name == "primary", "the primary has lost its lock"
+    assert primary.update_leader(1), "the primary would demote itself"
+    if ended:
+        break
+assert not replica.attempt_to_acquire_leader()
