@@ -133,7 +133,7 @@ bench-containers: build $(ETCD) ## 1, 3 and 5 nodes with equal shares of a core,
 bench-http: build ## the HTTP API beside the Redis port; writes bench/results/http.md
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -http
 
-bench-greedy: build ## small writes beside ten clients that take all they can get; writes bench/results/greedy.md (about a minute)
+bench-greedy: build ## small writes beside ten clients that take all they can get, and beside long commands; writes bench/results/greedy.md (about five minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -greedy -seconds 5 -rounds 1
 
 bench-sdk: build ## the Go SDK beside go-redis, at the leader; writes bench/results/sdk.md (about a minute)

@@ -243,6 +243,13 @@ func resident(pid int) int64 {
 
 // measureGreed is the whole benchmark.
 func measureGreed(ctx context.Context, o options, stdout io.Writer) error {
+	if err := measureGreeds(ctx, o, stdout); err != nil {
+		return err
+	}
+	return measureLong(ctx, o, stdout)
+}
+
+func measureGreeds(ctx context.Context, o options, stdout io.Writer) error {
 	about := machine.Describe(ctx, o.dir)
 	return withCluster(ctx, o, func(cluster *raftcaskServer, leader string) error {
 		if err := loadForGreed(ctx, leader); err != nil {

@@ -64,6 +64,7 @@ type benchmark struct {
 
 var benchmarks = []benchmark{
 	{"greedy", "small writes beside ten greedy clients", measureGreed},
+	{"long", "only the second part of -greedy, a SET beside one long command,", measureLong},
 	{"sdk", "the Go SDK beside go-redis", compareLibraries},
 	{"coordination", "watches, ranges and leases beside etcd", measureCoordination},
 	{"collections", "collections beside Redis", measureCollections},

@@ -98,6 +98,22 @@ func TestEndOfALargeCollectionLogsLittleAndItsSpaceComesBack(t *testing.T) {
 // TestOneHeadReachesEachNodeAfterAnyCommands: many commands share an entry, some are taken back,
 // and keys expire.
 func TestOneHeadReachesEachNodeAfterAnyCommands(t *testing.T) {
+	t.Run("short", func(t *testing.T) { oneHeadReachesEachNode(t, doN) })
+	t.Run("long", func(t *testing.T) { oneHeadReachesEachNode(t, doLong) })
+}
+
+// doLong is doN with one long command for all operations.
+func doLong(p *Proposer, n int, eval func(*Tx, int)) chan error {
+	result := make(chan error, 1)
+	result <- p.ProposeLong(context.Background(), Long{Limit: time.Hour, Eval: func(tx *Tx, _ int) {
+		for i := range n {
+			eval(tx, i)
+		}
+	}})
+	return result
+}
+
+func oneHeadReachesEachNode(t *testing.T, propose func(*Proposer, int, func(*Tx, int)) chan error) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	rng, clock := rand.New(rand.NewPCG(seed, 0)), clockAt(1000)
@@ -121,7 +137,7 @@ func TestOneHeadReachesEachNodeAfterAnyCommands(t *testing.T) {
 			}
 			calls[i] = callOf(rng.IntN(2), args...)
 		}
-		mustAll(t, doN(p, len(calls), func(tx *Tx, i int) {
+		mustAll(t, propose(p, len(calls), func(tx *Tx, i int) {
 			tx.Try(func() bool {
 				if reply := calls[i].Run(tx, nil); strings.Contains(reply.Text(), "damaged") {
 					t.Errorf("%.20q: %v", calls[i].Args, reply)

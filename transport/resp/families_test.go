@@ -138,7 +138,7 @@ func (f *family) command(d *draw) []string {
 // compareFamily sends the same commands to a real redis-server and to ours, in RESP2 and RESP3, on
 // collections of several sizes.
 func compareFamily(t *testing.T, f family) {
-	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, newFakeAtLevel(t, keyspace.KnownLevel)))}
+	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, comparedBackend(t, keyspace.KnownLevel)))}
 	seed, end := comparison(t)
 	d := &draw{Rand: rand.New(rand.NewPCG(seed, 2))}
 	sizes := []int{2, 5, 5, 10, 60, 60, 800} // the largest trees have three levels

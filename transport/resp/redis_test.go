@@ -71,7 +71,7 @@ func comparison(t *testing.T) (seed uint64, end time.Time) {
 // sockets, and compares the bytes of the replies.
 func TestSameRepliesAsRedis(t *testing.T) {
 	addr := startRedis(t)
-	srv := start(t, Config{}, newFakeAtLevel(t, 1))
+	srv := start(t, Config{}, comparedBackend(t, 1))
 	const least = 10_000
 	seed, end := comparison(t)
 	rng := newSource(t, dialAddr(t, addr), seed)

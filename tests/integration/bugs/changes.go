@@ -22,4 +22,5 @@ var changes = slices.Concat(
 	followerChanges,
 	feedChanges,
 	heldChanges,
+	longChanges,
 )

@@ -86,7 +86,7 @@ var followerChanges = []change{
 	}},
 	// A follower answers reads below feature level 1, where the leader's own reads may lag.
 	{"follower-reads-below-the-level", "tests/integration TestBelowTheLevelFollowersForwardAsBefore", `[1-9]\d* reads on the follower`, edits{
-		{"internal/server/executor/executor.go", `if e.hasLevel() {`, `if e.hasLevel() || first(calls, command.Write) == len(calls) {`},
+		{"internal/server/executor/executor.go", `case e.hasLevel(1):`, `case e.hasLevel(1) || first(calls, command.Write) == len(calls):`},
 	}},
 	// A deposed leader acknowledges a write although another entry has taken its place.
 	{"fate-of-another-entry", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with <nil>`, edits{
@@ -102,10 +102,10 @@ var followerChanges = []change{
 	}},
 	// Clients that a long reply has pushed out of a shared message queue up behind the next one.
 	{"long-replies-crowd-out", "internal/server/executor TestClientsWithLongRepliesCrowdNobodyOut", `could not be reached`, edits{
-		{"internal/server/executor/forward.go", `if !p.leftOut {`, `if true {`},
+		{"internal/server/executor/forward.go", `if !p.leftOut && !p.held {`, `if true {`},
 	}},
 	// A client whose time is almost over shares a message, and the others are refused with it.
 	{"one-deadline-for-all", "internal/server/executor TestClientWhoseTimeEndsFailsNobodyElse", `got TRYAGAIN`, edits{
-		{"internal/server/executor/forward.go", `time.Until(deadline) < sharedTime`, `false`},
+		{"internal/server/executor/forward.go", `time.Until(within(ctx, limit.deadline)) < sharedTime`, `false`},
 	}},
 }

@@ -13,7 +13,7 @@ var readChanges = []change{
 	}},
 	// A leader answers a read although it was deposed while it read.
 	{"read-outlasts-its-leader", "internal/server TestValueThatWasReadDoesNotGoBack", `after that another one read`, edits{
-		{"internal/server/executor/local.go", `l.group.LeaderTerm() != term`, `false`},
+		{"internal/server/executor/read.go", `l.group.LeaderTerm() != term`, `false`},
 	}},
 	// Read replicas count in the confirmation of a leader, as they do in raft's VerifyLeader.
 	{"non-voters-confirm", "cluster TestNonVotersAreNotAsked", `others \[|a non-voter counts itself`, edits{

@@ -37,10 +37,6 @@ var writeChanges = []change{
 	{"large-writes-without-pauses", "cluster/propose TestFewSmallWritesMeetALargeOne", `small writes waited for a large one, more than one in a hundred`, edits{
 		{"cluster/propose/pace.go", `return now.Sub(p.ended) >=`, `return true || now.Sub(p.ended) >=`},
 	}},
-	// The proposer looks up all keys of a DEL while everybody waits for it.
-	{"long-deletes-hold-everybody-up", "internal/server/executor TestDeleteOfManyKeysHoldsNobodyUp", `the proposer looked up [0-9]+ keys`, edits{
-		{"internal/server/executor/turns.go", `if len(call.Args) <= heavyKeys ||`, `if true ||`},
-	}},
 	// Keys expire by the wall clock of the machine that leads.
 	{"clock-may-jump", "tests/integration TestClockThatJumpsChangesNoExpiry", `s clock jumped by `, edits{
 		{"cluster/internal/clock/clock.go", `return time.Unix(0, c.line.Load().at(c.steady()))`, `return c.wall()`},

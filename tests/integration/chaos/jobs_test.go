@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -75,6 +76,10 @@ func (f *traffic) startJobs(ctx context.Context, rng *rand.Rand) story {
 		// The queues grow for 5 s, and then drain, so that pops have to wait.
 		growing := time.Since(f.begin)/(5*time.Second)%2 == 0
 		q := queues[a.IntN(len(queues))]
+		if a.IntN(40) == 0 {
+			j.rebuild(a, q, q.key(f.segment.Load()))
+			return
+		}
 		j.step(a, q, q.key(f.segment.Load()), (a.IntN(5) > 0) == growing)
 	})
 	f.cast(ctx, accountKind, rng, j.account)
@@ -102,6 +107,26 @@ func (j *jobs) step(a *actor, q queue, key string, push bool) {
 			l.take(got.reply)
 		}
 	})
+}
+
+// rebuildScript replaces a collection by a copy. It also makes a set whose leaves go ahead of the
+// last entry. A job is lost or comes again if a write to the collection passes the script.
+const rebuildScript = `
+local copied = redis.call('COPY', KEYS[1], 'jobs-copy')
+for i = 1, 300 do redis.call('SADD', 'jobs-ballast', i .. ARGV[1]) end
+redis.call('ZUNIONSTORE', 'jobs-stored', 1, 'jobs-ballast')
+redis.call('DEL', 'jobs-ballast')` + takeLong + `
+if copied == 1 then redis.call('RENAME', 'jobs-copy', KEYS[1]) end`
+
+// rebuild stores a collection anew with a long command, while others push and pop.
+func (j *jobs) rebuild(a *actor, q queue, key string) {
+	args := []string{"EVAL", rebuildScript, "1", key, jobPadding}
+	if q.name == "set" {
+		args = append([]string{"SUNIONSTORE", key, key}, slices.Repeat([]string{"jobs-absent"}, 17_000)...)
+	}
+	if text, failed := a.ask(args...).reply.(harness.RedisError); failed {
+		j.violate("%s of %s: %s", args[0], key, text)
+	}
 }
 
 const moveBetweenFields = `redis.call('HINCRBY', 'accounts', ARGV[1], -ARGV[3]) return redis.call('HINCRBY', 'accounts', ARGV[2], ARGV[3])`

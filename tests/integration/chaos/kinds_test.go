@@ -128,7 +128,11 @@ var kinds = []kind{
 			return one("MGET", d.key(0), d.key(1), d.key(2))
 		}
 		a, b := d.twoKeys()
-		return one("EVAL", moveScript, "2", a, b, strconv.Itoa(1+d.IntN(1_000_000)))
+		script := moveScript
+		if d.IntN(8) == 0 {
+			script = longMoveScript
+		}
+		return one("EVAL", script, "2", a, b, strconv.Itoa(1+d.IntN(1_000_000)))
 	}},
 	{transactionKind, func(d *draw) [][]string {
 		var commands [][]string
@@ -223,6 +227,12 @@ func folded(commands [][]string, answers []answer) ([][]string, []answer) {
 }
 
 const moveScript = `return {redis.call('DECRBY', KEYS[1], ARGV[1]), redis.call('INCRBY', KEYS[2], ARGV[1])}`
+
+// takeLong makes a script a long command, by the number of arguments of one call.
+const takeLong = ` for _ = 1, 3 do redis.call('EXISTS', unpack(cjson.decode('[' .. ('1,'):rep(6000) .. '1]'))) end `
+
+// longMoveScript is moveScript as a long command. Others write its second key until it uses that.
+const longMoveScript = `local left = redis.call('DECRBY', KEYS[1], ARGV[1])` + takeLong + `return {left, redis.call('INCRBY', KEYS[2], ARGV[1])}`
 
 func one(args ...string) [][]string { return [][]string{args} }
 

@@ -1,0 +1,65 @@
+package main
+
+// Long commands.
+var longChanges = []change{
+	// A slow command stays in the proposer, and all writes wait for it.
+	{"slow-commands-stay-in-the-proposer", "cluster/propose TestShortCommandCannotStopAllWritesForHours", `Slow:false`, edits{
+		{"cluster/propose/attempt.go", `return now.After(a.stopAt) || a.steps > a.maxSteps`, `return false`},
+	}},
+	// Others write a key that the long command has read.
+	{"keys-are-not-frozen", "cluster/propose TestLongCommandLosesNoUpdate", `early is "1"`, edits{
+		{"cluster/propose/frozen.go", `held = held || f.has(key)`, `held = false`},
+	}},
+	// The long command reads a key whose last write is still in flight.
+	{"long-command-reads-past-a-write", "cluster/propose TestLongCommandLosesNoUpdate", `late is "1"`, edits{
+		{"cluster/propose/frozen.go", `seq := f.pending[hash]`, `seq := uint64(0)`},
+	}},
+	// Others create keys in a range that the long command has walked.
+	{"ranges-are-not-frozen", "cluster/propose TestLongCommandHoldsOnlyThoseWhoWriteItsKeys", `beside DELPREFIX p: <nil>`, edits{
+		{"cluster/propose/walk.go", `tx.own.long.freezePrefix(prefix)`, ``},
+	}},
+	// A flush passes a long command, which then writes heads without their nodes.
+	{"flush-passes-a-long-command", "cluster/propose TestLongCommandHoldsOnlyThoseWhoWriteItsKeys", `FLUSHALL beside`, edits{
+		{"cluster/propose/frozen.go", `held := tx.cleared || f.scope == scopeAll`, `held := f.scope == scopeAll`},
+	}},
+	// Writes fail, or miss its effects, while the last entry of a long command is applied.
+	{"slow-apply-fails-others", "cluster/propose TestSlowLastEntryOfALongCommandFailsNobody", `its time was over`, edits{
+		{"cluster/propose/long.go", `case time.Since(c.stillFrom) < longestStandstill:`, `case false:`},
+	}},
+	// WATCH misses a key that was created and deleted while the transaction ran.
+	{"long-transaction-misses-writes", "cluster/propose TestWatchSeesWritesBesideALongCommand", `key of another: false`, edits{
+		{"cluster/propose/tx.go", `tx.own != nil && tx.own.writtenSince(key, index)`, `false`},
+	}},
+	// A long command is proposed after its client was told UNKNOWN.
+	{"long-command-outlives-its-deadline", "cluster/propose TestLongCommandIsNotProposedAfterItsDeadline", `applied after its client was told UNKNOWN: true`, edits{
+		{"cluster/propose/long.go", `if !now.Before(deadline) {`, `if false {`},
+	}},
+	// A follower's next message on a slot does not end the long command that it has given up.
+	{"settled-long-command-goes-on", "cluster/propose TestLongCommandEndsWithoutATrace", `timed out|a long command holds it up|deadlock|settled: `, edits{
+		{"cluster/propose/frozen.go", `l.abortLocked(errSettled)`, ``},
+	}},
+	// KEYS hides an expired key that the long command then keeps.
+	{"kept-key-vanishes-for-a-while", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `KEYS misses a key`, edits{
+		{"cluster/propose/proposer.go", `logged = min(logged, l.now)`, ``},
+	}},
+	// Frozen keys that have expired keep the sweep from all others.
+	{"frozen-keys-block-the-sweep", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `keep the sweep from another`, edits{
+		{"cluster/propose/frozen.go", `return len(l.frozen.unswept)`, `return 0`},
+	}},
+	// The leaves of an old tree go ahead, and after a failure the collector deletes their successors.
+	{"old-trees-are-staged", "cluster/propose TestLargeResultGoesAheadAndNeverLeaks", `several parents|is missing`, edits{
+		{"cluster/propose/staging.go", `&& !oldTrees[id]`, ``},
+	}},
+	// The collector deletes leaves that have gone ahead.
+	{"staged-leaves-are-collected", "cluster/propose TestCollectorLeavesStagedLeavesAlone", `is missing`, edits{
+		{"cluster/propose/staging.go", `if l.freeze(key); l.failed() != nil {`, `if l.failed() != nil {`},
+	}},
+	// Each long command of a follower keeps a slot, until no other write can leave.
+	{"long-commands-take-all-slots", "internal/server/executor TestManyLongCommandsOfAFollowerStopNobody", `got TRYAGAIN`, edits{
+		{"internal/server/executor/renew.go", `f.freeSlot(t)`, ``},
+	}},
+	// The receipt of a forwarded write ends before a long election does.
+	{"receipts-end-before-the-election", "internal/server/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got "2"`, edits{
+		{"internal/server/executor/received.go", `Lasting: c.renewable`, `Lasting: false`},
+	}},
+}
