@@ -293,13 +293,14 @@ func randomWrites(t *testing.T) string {
 		"SADD S a b,SADD S a,SREM S a,SREM S a b,SMOVE S S a,SUNIONSTORE S S S,SINTERSTORE S S S,SDIFFSTORE S S S,"+
 		"ZADD Z 1 a 2 b,ZADD Z INCR 1 a,ZINCRBY Z 1 b,ZREM Z a,ZPOPMIN Z,ZPOPMAX Z 2,ZMPOP 2 Z Z MIN,ZREMRANGEBYRANK Z 0 0,ZREMRANGEBYSCORE Z 1 2,"+
 		"ZUNIONSTORE Z 2 Z Z,ZINTERSTORE Z 2 Z Z,ZDIFFSTORE Z 2 Z Z,ZRANGESTORE Z Z 0 0,"+
+		"PFADD P a,PFADD P,PFMERGE P P,GEOADD G 1 2 a 3 4 b,GEORADIUS G 1 2 9 km STORE G,GEOSEARCHSTORE G G FROMLONLAT 3 4 BYRADIUS 9 km,"+
 		"XADD X 1-* f v,XADD X MAXLEN 1 1-* f v,XDEL X 1-1,XTRIM X MAXLEN 0,XGROUP CREATE X g 0 MKSTREAM,XGROUP CREATECONSUMER X g c,XGROUP DESTROY X g", ",")
 	rng := harness.NewRand(t)
 	var script strings.Builder
 	for range 800 {
 		script.WriteString("w")
 		for word := range strings.FieldsSeq(forms[rng.IntN(len(forms))]) {
-			if len(word) == 1 && strings.ContainsAny(word, "kLHSZX") {
+			if len(word) == 1 && strings.ContainsAny(word, "kLHSZXPG") {
 				word = fmt.Sprint(word, rng.IntN(3))
 			}
 			script.WriteString(" " + word)
