@@ -182,7 +182,7 @@ func TestOnlySentinelListensBeforeLevelOne(t *testing.T) {
 // TestListeners has the promises that need a cluster and no failure.
 func TestListeners(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3)
+	c := harness.StartCluster(t, 3, "--script-time=500ms")
 	awaitPublishing(t, c.Leader())
 	n, db := c.Follower(), harness.DialRedis(t, c.Leader().RespAddr())
 	wantReply(t, db.Do("CONFIG", "SET", "notify-keyspace-events", "Egx"), harness.OK)

@@ -14,6 +14,10 @@ var pubsubChanges = []change{
 	{"silent-gap", "internal/dispatch/pubsub TestNobodyIsLeftWithAGap", `wrong listeners are disconnected`, edits{
 		{"internal/dispatch/pubsub/hub.go", `h.dropLocked(&h.stats.Gap, err, func(*Listener) bool { return true })`, ``},
 	}},
+	// The subscribers of a node that has died are counted for ever.
+	{"dead-subscribers-count", "internal/dispatch/pubsub TestOtherNodesCountASubscriptionOnceItHasSpread", `without a connection`, edits{
+		{"internal/dispatch/pubsub/census.go", "h.forget(counts)\n\t\tclear(token)", `clear(token)`},
+	}},
 	// A full table forgets a key, and the client keeps its value for ever.
 	{"tracking-forgets-silently", "internal/dispatch/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{
 		{"internal/dispatch/pubsub/tracking.go", `l.tellLocked(Message{Kind: Invalid, Payload: key})`, `_ = key`},
