@@ -380,6 +380,12 @@ var rules = []rule{
 		reason:   "these subcommands work on files: they are no clients",
 	},
 	{
+		packages: "cmd/internal/frometcd",
+		own:      []string{"client", "command", "cmd/internal/cli", "internal/data/mvcc", "internal/sys/input"},
+		others:   []string{cobra, pflag, etcdAPI, grpc},
+		reason:   "it reads an etcd by gRPC, and writes to a cluster by the SDK",
+	},
+	{
 		packages: "cmd/internal/fromredis",
 		own:      []string{"client", "cmd/internal/cli", "internal/sys/input"},
 		others:   []string{cobra, goRedis, pflag, xSync},
@@ -387,7 +393,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/bulk",
-		own:      []string{"client", "cmd/internal/fromredis", "cmd/internal/cli", "internal/sys/input", "internal/data/keyspace"},
+		own:      []string{"client", "cmd/internal/frometcd", "cmd/internal/fromredis", "cmd/internal/cli", "internal/sys/input", "internal/data/keyspace"},
 		others:   []string{cobra, xSync},
 		reason:   "import, export and verify use a cluster as everybody can, by the SDK",
 	},

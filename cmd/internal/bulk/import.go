@@ -9,12 +9,14 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/frometcd"
 	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 )
 
 // NewImport is the subcommand import.
 func NewImport() *cobra.Command {
 	var o options
+	var etcd frometcd.Flags
 	cmd := &cobra.Command{
 		Use:   "import SOURCE",
 		Short: "Store the files of a directory tree, or the keys of Redis, Consul or etcd",
@@ -28,11 +30,19 @@ A file, or - for standard input, must have the JSON of "consul kv export" or of
 "etcdctl get --prefix PREFIX -w json". All of it is checked before the first write. Flags
 are kept. Keys that have a lease in etcd are left out and named.
 
+A URL etcd://user:password@host:port, or etcds:// for TLS, names a running etcd. Its keys
+are copied at one revision, with versions and leases, to the keys of etcd's API, of which
+the cluster must have none yet. Stop the writers first. If the import is interrupted, the
+cluster refuses etcd's clients until you run it again.
+
 A URL redis://user:password@host:port, or rediss:// for TLS, names a running Redis or
 Valkey. All its databases are copied, with types and expiry times; or only one, if the URL
 ends in its number. Keys that cannot be copied are named. Stop the writers first: later
 changes are not copied. The import replaces keys, deletes none, and can be repeated.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
+			if frometcd.IsURL(args[0]) {
+				return frometcd.Import(cmd, &etcd, args[0], &o.Connection)
+			}
 			if fromredis.IsURL(args[0]) {
 				return fromredis.Import(cmd, &o.redis, args[0], o.target(""))
 			}
@@ -47,6 +57,7 @@ changes are not copied. The import replaces keys, deletes none, and can be repea
 		}),
 	}
 	o.register(cmd)
+	etcd.Register(cmd.Flags())
 	return cmd
 }
 

@@ -15,20 +15,22 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/frometcd"
 	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 )
 
 // NewVerify is the subcommand verify.
 func NewVerify() *cobra.Command {
 	var o options
+	var etcd frometcd.Flags
 	var exact, allNodes bool
 	cmd := &cobra.Command{
 		Use:   "verify SOURCE",
-		Short: "Compare the store with a directory tree, or with Redis",
+		Short: "Compare the store with a directory tree, Redis or etcd",
 		Long: `Compare every regular file under the directory SOURCE with the value of its key, byte by
 byte, and report what is missing or different. If SOURCE is a URL as for import, compare
 the keys of that Redis server: types, contents, consumer groups, and expiry times to
-within 30 seconds.
+within 30 seconds. Of a running etcd, compare values, revisions, versions and leases.
 
 The values are read through the node that --addr names, and no other. With several
 addresses, they are read through each running node in turn. A node that is down is passed
@@ -39,8 +41,12 @@ over, unless --all-nodes is given.`,
 			if allNodes && len(addrs) < len(o.Addrs) {
 				failed = fmt.Errorf("only %d of the %d nodes were verified", len(addrs), len(o.Addrs))
 			}
+			through := func(addr string) error { return verifyThrough(cmd, addr, args[0], o, exact) }
+			if frometcd.IsURL(args[0]) {
+				through = func(addr string) error { return frometcd.Verify(cmd, &etcd, args[0], &o.Connection, addr, exact) }
+			}
 			for _, addr := range addrs {
-				if err := verifyThrough(cmd, addr, args[0], o, exact); err != nil && !errors.Is(err, cli.ErrReported) {
+				if err := through(addr); err != nil && !errors.Is(err, cli.ErrReported) {
 					return fmt.Errorf("verify through %s: %w", addr, err)
 				} else if err != nil {
 					failed = cmp.Or(failed, err)
@@ -50,6 +56,7 @@ over, unless --all-nodes is given.`,
 		},
 	}
 	o.register(cmd)
+	etcd.Register(cmd.Flags())
 	cmd.Flags().BoolVar(&exact, "exact", false, "also report keys that begin with --prefix and are not in SOURCE")
 	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "fail if a node in --addr is down")
 	return cmd

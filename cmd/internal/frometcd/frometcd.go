@@ -1,0 +1,298 @@
+// Package frometcd is "raftcask import" and "raftcask verify" with a running etcd as the source.
+//
+// Both only read the source, in pages at one revision. import gives the keys to etcd's key space of
+// the cluster, with their revisions, versions and leases. The cluster refuses etcd's clients until
+// all keys are there, so an import can be interrupted and repeated (package mvcc). verify reads both
+// sides in order, and compares.
+package frometcd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+)
+
+// Summary is the result of import, or of verify through one node.
+type Summary struct {
+	did      string
+	Addr     string  `json:"addr,omitempty"` // the node that verify has read from
+	Keys     int64   `json:"keys"`           // imported, or identical
+	Leases   int64   `json:"leases"`
+	Revision int64   `json:"revision"` // at which the source was read
+	Seconds  float64 `json:"seconds"`
+	Problems int64   `json:"problems"` // stderr has a line for each
+	Gone     int64   `json:"gone"`     // keys whose leases ended in the source meanwhile
+}
+
+// WriteText is part of cli.Result.
+func (s Summary) WriteText(w io.Writer) error {
+	_, err := fmt.Fprintf(w, "%s %d keys and %d leases at revision %d, in %.1f seconds; %d problems, %d keys went away meanwhile\n",
+		s.did, s.Keys, s.Leases, s.Revision, s.Seconds, s.Problems, s.Gone)
+	return err
+}
+
+// job is an import, or a verify through one node.
+type job struct {
+	source *source
+	sdk    *client.Client
+	sum    Summary
+	shown  *cli.Progress
+	done   atomic.Int64
+	leases map[int64]bool // those that the job has met, and whether they are alive
+}
+
+// run connects both sides, does the work, and prints the summary.
+func run(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, sum Summary, work func(*job, context.Context) error) error {
+	for _, name := range []string{"prefix", "follow-links"} {
+		if cmd.Flags().Changed(name) {
+			return cli.Usagef("--%s does not apply to a running etcd, whose keys are taken whole", name)
+		}
+	}
+	began := time.Now()
+	source, err := flags.connect(cmd.Context(), url, to.Timeout)
+	if err != nil {
+		return err
+	}
+	defer source.close()
+	sdk, err := to.Dial(sum.Addr)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = sdk.Close() }() // everything was answered
+	j := &job{source: source, sdk: sdk, sum: sum, leases: map[int64]bool{0: true}}
+	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", sum.did, j.done.Load(), source.keys) })
+	err = work(j, cmd.Context())
+	if j.shown.Stop(); err != nil {
+		return err
+	}
+	j.sum.Keys, j.sum.Revision, j.sum.Seconds = j.done.Load(), source.revision, time.Since(began).Seconds()
+	if err := to.Print(cmd.OutOrStdout(), j.sum); err != nil || j.sum.Problems == 0 {
+		return err
+	}
+	return cli.ErrReported
+}
+
+// ask runs a request on the cluster.
+func (j *job) ask(ctx context.Context, r *mvcc.Request) (*mvcc.Result, error) {
+	var args []any
+	for _, arg := range command.EtcdArgs(r) {
+		args = append(args, string(arg))
+	}
+	reply, err := j.sdk.Do(ctx, args...)
+	if err != nil {
+		return nil, err
+	}
+	text, _ := reply.(string)
+	return mvcc.DecodeResult([]byte(text))
+}
+
+func (j *job) problem(format string, args ...any) {
+	j.sum.Problems++
+	j.shown.Say(format, args...)
+}
+
+// Import copies all keys and leases of the etcd at a URL.
+func Import(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection) error {
+	return run(cmd, flags, url, to, Summary{did: "imported"}, (*job).importAll)
+}
+
+func (j *job) importAll(ctx context.Context) error {
+	id := 1 + rand.Int64N(math.MaxInt64)
+	for more := true; more; {
+		result, err := j.ask(ctx, &mvcc.Request{Verb: mvcc.BeginImport, Import: id})
+		if err != nil {
+			return fmt.Errorf("begin the import: %w", err)
+		}
+		more = result.More
+	}
+	b := &batch{job: j, request: mvcc.Request{Verb: mvcc.Import, Import: id}}
+	err := b.copyAll(ctx)
+	if err == nil {
+		_, err = j.ask(ctx, &mvcc.Request{Verb: mvcc.EndImport, Import: id, Revision: j.source.revision})
+	}
+	if err != nil {
+		return fmt.Errorf("the import stopped before the end, and the cluster refuses etcd's clients until you run it again: %w", err)
+	}
+	if now, err := j.source.count(ctx); err == nil && now.Header.GetRevision() != j.source.revision {
+		j.shown.Say("the source has gone on to revision %d meanwhile: those changes are not copied", now.Header.GetRevision())
+	}
+	return nil
+}
+
+// batch collects the keys and leases of one command.
+type batch struct {
+	*job
+	request mvcc.Request
+	bytes   int
+}
+
+const (
+	batchBytes = 512 << 10
+	// leastLeft is how many seconds the holder of a lease gets to find the cluster, unless its lease
+	// is shorter. The other leases keep the time that they have left.
+	leastLeft = 60
+)
+
+func (b *batch) copyAll(ctx context.Context) error {
+	ids, err := b.source.leases(ctx)
+	for i := 0; i < len(ids) && err == nil; i++ {
+		err = b.addLease(ctx, ids[i])
+	}
+	for keys := b.source.all(); err == nil; {
+		var kv *mvcc.KeyValue
+		if kv, err = keys.next(ctx); kv == nil {
+			break
+		}
+		if err = b.addLease(ctx, kv.Lease); err != nil {
+			break
+		}
+		switch {
+		case !b.leases[kv.Lease]:
+			b.sum.Gone++
+		case len(kv.Key) > mvcc.MaxKeyBytes:
+			b.problem("not imported: the key %.100q… has %d bytes, the limit is %d", kv.Key, len(kv.Key), mvcc.MaxKeyBytes)
+		default:
+			err = b.makeRoom(ctx, kv.Size())
+			b.request.KVs = append(b.request.KVs, *kv)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return b.makeRoom(ctx, batchBytes)
+}
+
+// addLease adds a lease that the job has not met yet, unless it has ended.
+func (b *batch) addLease(ctx context.Context, id int64) error {
+	if _, met := b.leases[id]; met {
+		return nil
+	}
+	lease, err := b.source.lease(ctx, id)
+	if b.leases[id] = lease != nil; lease == nil {
+		return err
+	}
+	const leaseBytes = 128
+	err = b.makeRoom(ctx, leaseBytes)
+	b.request.Then = append(b.request.Then, mvcc.Request{Verb: mvcc.Grant, Lease: id, TTL: lease.GrantedTTL, Left: max(lease.TTL+1, leastLeft)})
+	b.sum.Leases++
+	return err
+}
+
+// makeRoom sends the batch if n more bytes do not fit.
+func (b *batch) makeRoom(ctx context.Context, n int) error {
+	if b.bytes += n; b.bytes <= batchBytes {
+		return nil
+	}
+	_, err := b.ask(ctx, &b.request)
+	b.done.Add(int64(len(b.request.KVs)))
+	b.request.KVs, b.request.Then, b.bytes = nil, nil, n
+	return err
+}
+
+// Verify compares the etcd at a URL with what the node at addr answers. With exact, keys that only
+// the cluster has are problems too.
+func Verify(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, addr string, exact bool) error {
+	sum := Summary{did: "identical through " + addr + ":", Addr: addr}
+	return run(cmd, flags, url, to, sum, func(j *job, ctx context.Context) error { return j.verifyAll(ctx, exact) })
+}
+
+func (j *job) verifyAll(ctx context.Context, exact bool) error {
+	source, target := j.source.all(), j.stored()
+	want, sourceErr := source.next(ctx)
+	got, targetErr := target.next(ctx)
+	for (want != nil || got != nil && exact) && sourceErr == nil && targetErr == nil {
+		switch {
+		case got == nil || want != nil && bytes.Compare(want.Key, got.Key) < 0:
+			j.problem("missing: %.200q", want.Key)
+			want, sourceErr = source.next(ctx)
+		case want == nil || !bytes.Equal(want.Key, got.Key):
+			if exact {
+				j.problem("only in the cluster: %.200q", got.Key)
+			}
+			got, targetErr = target.next(ctx)
+		default:
+			if err := j.compare(ctx, want, got); err != nil {
+				return err
+			}
+			want, sourceErr = source.next(ctx)
+			got, targetErr = target.next(ctx)
+		}
+	}
+	return errors.Join(sourceErr, targetErr)
+}
+
+func (j *job) compare(ctx context.Context, want, got *mvcc.KeyValue) error {
+	switch {
+	case !bytes.Equal(want.Value, got.Value):
+		j.problem("different: %.200q has another value", want.Key)
+	case want.Create != got.Create || want.Mod != got.Mod || want.Version != got.Version || want.Lease != got.Lease:
+		j.problem("different: %.200q has other revisions, another version or another lease", want.Key)
+	default:
+		j.done.Add(1)
+	}
+	if j.leases[want.Lease] || want.Lease != got.Lease {
+		return nil
+	}
+	j.leases[want.Lease] = true
+	theirs, err := j.source.lease(ctx, want.Lease)
+	if theirs == nil {
+		return err
+	}
+	ours, err := j.ask(ctx, &mvcc.Request{Verb: mvcc.TimeToLive, Lease: want.Lease})
+	if err != nil {
+		return err
+	}
+	if ours.GrantedTTL == theirs.GrantedTTL {
+		j.sum.Leases++
+	} else {
+		j.problem("different: lease %x was granted for %d seconds, not %d", want.Lease, ours.GrantedTTL, theirs.GrantedTTL)
+	}
+	return nil
+}
+
+// stored reads the cluster's keys at one revision.
+func (j *job) stored() *cursor {
+	r := &mvcc.Request{Span: mvcc.All(), Query: mvcc.Query{PageBytes: 2 * batchBytes}}
+	return &cursor{from: r.Key, read: func(ctx context.Context, from []byte) ([]mvcc.KeyValue, []byte, error) {
+		r.Key = from
+		page, err := j.ask(ctx, r)
+		if err != nil {
+			return nil, nil, fmt.Errorf("read the cluster's keys: %w", err)
+		}
+		if r.Revision == 0 {
+			r.Revision = page.Revision
+		}
+		return page.KVs, page.Next, nil
+	}}
+}
+
+// cursor passes the keys of one side in order.
+type cursor struct {
+	read func(ctx context.Context, from []byte) (page []mvcc.KeyValue, next []byte, err error)
+	from []byte // of the next page; nil after the last
+	page []mvcc.KeyValue
+}
+
+// next returns nil at the end, and after an error.
+func (c *cursor) next(ctx context.Context) (kv *mvcc.KeyValue, err error) {
+	for len(c.page) == 0 && c.from != nil && err == nil {
+		c.page, c.from, err = c.read(ctx, c.from)
+	}
+	if len(c.page) > 0 {
+		kv, c.page = &c.page[0], c.page[1:]
+	}
+	return kv, err
+}
