@@ -38,7 +38,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick test test-all test-kubernetes test-others manifests docs lint lint-console bench-compare bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick test test-all test-kubernetes test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -86,6 +86,10 @@ test-others:
 	cd bench && go test -race -vet=off $$(go list ./... | grep -v /embedded) && go test -vet=off ./embedded # has many rivals to compile
 	cd tests/software && go test -vet=off -count=1 .
 	cd tests/software/console && go test -vet=off -count=1 .
+	cd tests/etcd && go test -vet=off -count=1 -parallel 4 .
+
+test-etcd: ## Kubernetes's storage tests and a real kube-apiserver, on the port for etcd's API (the first build takes about 15 minutes)
+	cd tests/etcd/kubernetes && go test -vet=off -count=1 -timeout 0 .
 
 manifests: ## make deploy/kubernetes from the Helm chart
 	cd tests/kubernetes && go test -short -vet=off -count=1 . -write
@@ -104,6 +108,7 @@ lint: lint-console ## golangci-lint, pinned and installed when missing; tsc and 
 	GOOS=windows $(CROSSVET) ./bitcask/...
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
 	cd tests/software && $(LINT) run --config ../../.golangci.yml ./...
+	cd tests/etcd && $(LINT) run --config ../../.golangci.yml ./...
 	cd tests/kubernetes && $(LINT) run --config ../../.golangci.yml ./...
 	cd tests/software/console && $(LINT) run --config ../../../.golangci.yml ./...
 
@@ -123,6 +128,9 @@ bench-compare: build deps $(if $(BEFORE),,$(ETCD)) ## beside etcd and one Redis,
 
 bench-coordination: build $(ETCD) ## watches, ranges and leases beside etcd, and beside BEFORE if it is set; writes bench/results/coordination.md
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -coordination -etcd $(abspath $(ETCD)) $(if $(BEFORE),-before $(abspath $(BEFORE)))
+
+bench-etcd: build $(ETCD) ## etcd's API beside etcd, with the same client; writes bench/results/etcd.md (about 4 minutes, 10 GiB of disk)
+	cd bench && go run ./etcd -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) -out results/etcd.md
 
 bench-collections: build deps ## the five types beside Redis, with up to ten million members; writes bench/results/collections.md
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -collections
@@ -154,6 +162,7 @@ bench-failover: build $(ETCD) ## for how long nobody can write when the leader f
 chaos: deps ## break a live cluster for CHAOS (default 10m), then one of containers for a fifth of it (CHAOS_FLAGS: flags of the nodes); report in bin/chaos/
 	RAFTCASK_CHAOS_DURATION=$(CHAOS) RAFTCASK_CHAOS_FLAGS='$(CHAOS_FLAGS)' RAFTCASK_ARTIFACTS=$(CURDIR)/$(BIN)/chaos \
 	  go test -count=1 -v -timeout 0 -p 1 -run '^TestChaos' ./tests/integration/chaos ./tests/integration
+	cd tests/etcd && RAFTCASK_CHAOS_DURATION=$(CHAOS) go test -count=1 -v -timeout 0 ./robustness # as long again, with etcd's clients
 
 sim: ## simulated clusters, one after the other for SIM (default 10m); RAFTCASK_SEED repeats one
 	RAFTCASK_SIM=$(SIM) go test -count=1 -v -timeout 0 -run '^Test(Simulation|LostFounderThatReturnsLeavesOneCluster)$$' ./cluster

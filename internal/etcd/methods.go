@@ -45,7 +45,7 @@ var families = []*method{
 	refused("Cluster/MemberRemove", "cluster/member/remove", `use "raftcask cluster remove"`),
 	refused("Cluster/", "cluster/", `start a node with "raftcask serve --join", and it becomes a member by itself`),
 	refused("Maintenance/Snapshot", "maintenance/snapshot", `use "raftcask backup"`),
-	refused("Maintenance/Hash", "maintenance/hash", `use "raftcask cluster verify"`),
+	refused("Maintenance/Hash", "maintenance/hash", `use "raftcask do RAFTCASK DIGEST"`),
 	refused("Maintenance/MoveLeader", "maintenance/transfer-leadership", `use "raftcask cluster transfer"`),
 	refused("Maintenance/Downgrade", "maintenance/downgrade", `use "raftcask serve --max-level" to keep the way back open`),
 	refused("Auth/", "auth/", `use ACL SETUSER, for example with "raftcask do ACL SETUSER app on '>password' +etcd '~/app/*'"`),

@@ -1,0 +1,236 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	etcd "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	callers  = 64
+	listKeys = 10_000
+	pageKeys = 500
+	watchers = 1000
+)
+
+var workloads = []struct {
+	name string
+	run  func(context.Context, *cluster, options) (float64, error)
+}{
+	{"updates a second (compare and put, 1 KiB), 64 callers on one connection", updates(1)},
+	{"the same, a connection each", updates(callers)},
+	{"linearizable gets a second, 64 callers on one connection", gets},
+	{"keys a second in lists of 10,000, in pages of 500", lists},
+	{"events a second to 1,000 watchers on 10 connections", events},
+	{"longest pause of writes while history is given back, in ms", pause},
+}
+
+// value cannot be compressed.
+func value(bytes int) string {
+	b := make([]byte, bytes)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b) // never fails
+	return string(b)
+}
+
+// rate calls do from n goroutines for a time, and returns the calls a second.
+func rate(ctx context.Context, n int, d time.Duration, do func(caller int) error) (float64, error) {
+	var done atomic.Int64
+	began := time.Now()
+	all, ctx := errgroup.WithContext(ctx)
+	for caller := range n {
+		all.Go(func() error {
+			for ; time.Since(began) < d && ctx.Err() == nil; done.Add(1) {
+				if err := do(caller); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	err := all.Wait()
+	return float64(done.Load()) / time.Since(began).Seconds(), err
+}
+
+// connect returns n clients of the leader, which end with ctx.
+func connect(ctx context.Context, c *cluster, n int) (clients []*etcd.Client, err error) {
+	for range n {
+		client, err := dial(c.leader)
+		if err != nil {
+			return nil, err
+		}
+		context.AfterFunc(ctx, func() { _ = client.Close() }) // all requests were answered
+		if _, err := client.Get(ctx, "key"); err != nil {
+			return nil, err
+		}
+		clients = append(clients, client)
+	}
+	return clients, nil
+}
+
+// updates is what Kubernetes sends to change an object.
+func updates(connections int) func(context.Context, *cluster, options) (float64, error) {
+	return func(ctx context.Context, c *cluster, o options) (float64, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		clients, err := connect(ctx, c, connections)
+		if err != nil {
+			return 0, err
+		}
+		revisions, object := make([]int64, callers), value(1<<10)
+		return rate(ctx, callers, o.each, func(i int) error {
+			key := fmt.Sprintf("/update/%d/%d", connections, i)
+			r, err := clients[i%connections].Txn(ctx).If(etcd.Compare(etcd.ModRevision(key), "=", revisions[i])).
+				Then(etcd.OpPut(key, object)).Else(etcd.OpGet(key)).Commit()
+			if err != nil {
+				return err
+			}
+			if revisions[i] = r.Header.Revision; !r.Succeeded {
+				return errors.New("a comparison has failed")
+			}
+			return nil
+		})
+	}
+}
+
+// fill makes so many puts, which go round so many keys.
+func fill(ctx context.Context, c *etcd.Client, prefix string, puts, keys, valueBytes int) error {
+	together, object := max(min(100, keys, 1<<20/valueBytes), 1), value(valueBytes)
+	var all errgroup.Group
+	all.SetLimit(4)
+	for first := 0; first < puts; first += together {
+		all.Go(func() error {
+			var ops []etcd.Op
+			for i := first; i < min(first+together, puts); i++ {
+				ops = append(ops, etcd.OpPut(fmt.Sprintf("%s%08d", prefix, i%keys), object))
+			}
+			_, err := c.Txn(ctx).Then(ops...).Commit()
+			return err
+		})
+	}
+	return all.Wait()
+}
+
+func count(ctx context.Context, c *etcd.Client, prefix string, want int) error {
+	r, err := c.Get(ctx, prefix, etcd.WithPrefix(), etcd.WithCountOnly())
+	if err == nil && r.Count != int64(want) {
+		err = fmt.Errorf("%d keys, want %d", r.Count, want)
+	}
+	return err
+}
+
+func gets(ctx context.Context, c *cluster, o options) (float64, error) {
+	if err := fill(ctx, c.client, "/list/", listKeys, listKeys, 1<<10); err != nil {
+		return 0, err
+	}
+	return rate(ctx, callers, o.each, func(int) error {
+		r, err := c.client.Get(ctx, fmt.Sprintf("/list/%08d", rand.IntN(listKeys)))
+		if err == nil && len(r.Kvs) != 1 {
+			err = errors.New("a key is missing")
+		}
+		return err
+	})
+}
+
+// lists reads the keys of gets, as Kubernetes does: all pages at the revision of the first.
+func lists(ctx context.Context, c *cluster, o options) (float64, error) {
+	perSecond, err := rate(ctx, 1, o.each, func(int) error {
+		from, revision := "/list/", int64(0)
+		for range listKeys / pageKeys {
+			r, err := c.client.Get(ctx, from, etcd.WithRange("/list0"), etcd.WithLimit(pageKeys), etcd.WithRev(revision))
+			if err != nil || len(r.Kvs) != pageKeys {
+				return errors.Join(errors.New("a page is short"), err)
+			}
+			from, revision = string(r.Kvs[pageKeys-1].Key)+"\x00", r.Header.Revision
+		}
+		return nil
+	})
+	return perSecond * listKeys, err
+}
+
+// events counts until every watcher has had every put of eight writers.
+func events(ctx context.Context, c *cluster, o options) (float64, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	clients, err := connect(ctx, c, 10)
+	if err != nil {
+		return 0, err
+	}
+	var received, written atomic.Int64
+	for i := range watchers {
+		responses := clients[i%len(clients)].Watch(ctx, "/event/", etcd.WithPrefix(), etcd.WithCreatedNotify())
+		<-responses
+		go func() {
+			for r := range responses {
+				received.Add(int64(len(r.Events)))
+			}
+		}()
+	}
+	began, object := time.Now(), value(256)
+	_, err = rate(ctx, 8, o.each, func(i int) error {
+		for written.Load()-received.Load()/watchers > 200 && time.Since(began) < o.each { // so that the end comes soon
+			time.Sleep(time.Millisecond)
+		}
+		written.Add(1)
+		_, err := c.client.Put(ctx, fmt.Sprint("/event/", i), object)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	err = c.await(ctx, func() error {
+		if missing := written.Load()*watchers - received.Load(); missing != 0 {
+			return fmt.Errorf("%d events are missing", missing)
+		}
+		return nil
+	})
+	return float64(received.Load()) / time.Since(began).Seconds(), err
+}
+
+// pause writes while the history is compacted and each node is defragmented, until the leader's
+// files have shrunk by half of the history.
+func pause(ctx context.Context, c *cluster, o options) (float64, error) {
+	const valueBytes = 16 << 10
+	if err := fill(ctx, c.client, "/history/", o.historyMiB*(1<<20/valueBytes), 1000, valueBytes); err != nil {
+		return 0, err
+	}
+	before, err := c.client.Status(ctx, c.leader)
+	if err != nil {
+		return 0, err
+	}
+	freed := make(chan error, 1)
+	go func() { freed <- c.giveBack(ctx, before.Header.Revision, before.DbSize-int64(o.historyMiB)<<19) }()
+	longest, last := time.Duration(0), time.Now()
+	for len(freed) == 0 {
+		if _, err := c.client.Put(ctx, "/pause", "v"); err == nil { // a failure is part of a pause
+			longest, last = max(longest, time.Since(last)), time.Now()
+		}
+	}
+	return float64(max(longest, time.Since(last)).Microseconds()) / 1000, <-freed
+}
+
+// leastHistory is what raftcask's log may keep after a compaction, with its default settings.
+const leastHistory = 512 << 20
+
+func (c *cluster) giveBack(ctx context.Context, revision, goalBytes int64) error {
+	if _, err := c.client.Compact(ctx, revision, etcd.WithCompactPhysical()); err != nil {
+		return err
+	}
+	for _, addr := range c.addrs {
+		if _, err := c.client.Defragment(ctx, addr); err != nil {
+			return err
+		}
+	}
+	return c.await(ctx, func() error {
+		status, err := c.client.Status(ctx, c.leader)
+		if err == nil && status.DbSize > max(goalBytes, leastHistory) {
+			err = fmt.Errorf("the files still have %d bytes", status.DbSize)
+		}
+		return err
+	})
+}

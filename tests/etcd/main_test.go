@@ -1,0 +1,111 @@
+// Package etcd tests the port for etcd's API with etcd's own clients, and beside etcd itself.
+// RAFTCASK_ETCD names a program etcd of the version in go.mod; otherwise it is built.
+package etcd
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+// patience ends a test that hangs.
+const patience = 3 * time.Minute
+
+func testContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// start runs nodes with the port, and waits until they take etcd's requests.
+func start(t *testing.T, nodes int, flags ...string) *harness.Cluster {
+	t.Helper()
+	c := harness.NewCluster(t, nodes, flags...)
+	launch(c)
+	return c
+}
+
+func launch(c *harness.Cluster) {
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		n.Flags = append(n.Flags, "--etcd-addr", harness.FreeAddr(c.T), "--etcd-progress-interval", "200ms", "--leader-wait", "1m")
+	}
+	c.StartAll()
+	c.WaitReady()
+	for _, n := range c.Nodes {
+		harness.Eventually(c.T, patience, "feature level 2", func() error {
+			if level, _ := n.Metric("raftcask_feature_level"); level < 2 {
+				return os.ErrNotExist
+			}
+			return nil
+		})
+	}
+}
+
+func endpoints(nodes ...*harness.Node) (addrs []string) {
+	for _, n := range nodes {
+		addrs = append(addrs, n.Flags[slices.Index(n.Flags, "--etcd-addr")+1])
+	}
+	return addrs
+}
+
+func connect(t *testing.T, nodes ...*harness.Node) *clientv3.Client {
+	t.Helper()
+	return dial(t, clientv3.Config{Endpoints: endpoints(nodes...)})
+}
+
+func dial(t *testing.T, cfg clientv3.Config) *clientv3.Client {
+	t.Helper()
+	cfg.Logger, cfg.MaxCallSendMsgSize = zap.NewNop(), 64<<20
+	client, err := clientv3.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+// must returns a value, and ends the test if it came with an error: must(f())(t).
+func must[T any](value T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return value
+	}
+}
+
+// startEtcd runs a real etcd until the test ends.
+func startEtcd(t *testing.T) *clientv3.Client {
+	t.Helper()
+	program, dir := os.Getenv("RAFTCASK_ETCD"), t.TempDir()
+	if program == "" {
+		program = filepath.Join(dir, "etcd")
+		if out, err := exec.Command("go", "build", "-o", program, "go.etcd.io/etcd/server/v3").CombinedOutput(); err != nil {
+			t.Fatalf("build etcd: %v\n%s", err, out)
+		}
+	}
+	addr, peer := harness.FreeAddr(t), "http://"+harness.FreeAddr(t)
+	process := must(harness.StartProcess(exec.Command(program, "--data-dir", filepath.Join(dir, "data"), "--unsafe-no-fsync",
+		"--listen-client-urls", "http://"+addr, "--advertise-client-urls", "http://"+addr,
+		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)))(t)
+	t.Cleanup(func() { _ = process.Kill() })
+	client := dial(t, clientv3.Config{Endpoints: []string{addr}})
+	harness.Eventually(t, patience, "etcd serves", func() error {
+		_, err := client.Get(testContext(t), "key")
+		return err
+	})
+	return client
+}

@@ -1,0 +1,187 @@
+package etcd
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs/vfstest"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+func TestWritesAndWatchesOutliveTheLeader(t *testing.T) {
+	t.Parallel()
+	ctx, c := testContext(t), start(t, 3)
+	leader := c.Leader()
+	client := connect(t, c.Others(leader)[0])
+	events := connect(t, c.Nodes...).Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(1), clientv3.WithPrevKV())
+	const writers, each = 8, 100
+	var all sync.WaitGroup
+	var done atomic.Int64
+	for w := range writers {
+		all.Go(func() {
+			for i := range each {
+				if _, err := client.Put(ctx, fmt.Sprint(w), fmt.Sprint(i)); err != nil {
+					t.Errorf("a write through a surviving node: %v", err)
+				}
+				if done.Add(1) == writers*each/3 {
+					leader.Kill()
+				}
+			}
+		})
+	}
+	all.Wait()
+	for revision := int64(2); revision < 2+writers*each && !t.Failed(); {
+		r, open := <-events
+		if !open {
+			t.Fatalf("the watch has ended before revision %d", revision)
+		}
+		for _, e := range r.Events {
+			if kv := e.Kv; kv.ModRevision != revision || string(kv.Value) != fmt.Sprint(kv.Version-1) || e.PrevKv.GetVersion() != kv.Version-1 {
+				t.Fatalf("at revision %d: %v", revision, e)
+			}
+			revision++
+		}
+	}
+
+	// A node without a majority ends the watches that ask for a leader.
+	survivor := connect(t, c.Others(leader)[0])
+	needy := survivor.Watch(clientv3.WithRequireLeader(ctx), "key", clientv3.WithCreatedNotify())
+	<-needy
+	c.Others(leader)[1].Kill()
+	if r := <-needy; !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
+		t.Errorf("a watch without a leader: %+v", r)
+	}
+	if got := must(survivor.Get(ctx, "0", clientv3.WithSerializable()))(t); got.Count != 1 {
+		t.Errorf("a serializable read without a leader: %v", got)
+	}
+}
+
+func TestLeaseEndsWithAllItsKeysUnlessRenewed(t *testing.T) {
+	t.Parallel()
+	ctx, c := testContext(t), connect(t, start(t, 1).Nodes...)
+	kept, dropped := must(c.Grant(ctx, 1000))(t).ID, must(c.Grant(ctx, 5))(t).ID
+	put := must(c.Txn(ctx).Then(clientv3.OpPut("a", "", clientv3.WithLease(dropped)), clientv3.OpPut("b", "", clientv3.WithLease(dropped)),
+		clientv3.OpPut("c", "", clientv3.WithLease(kept))).Commit())(t)
+	if r := <-must(c.KeepAlive(ctx, kept))(t); r.TTL != 1000 {
+		t.Errorf("a renewal: %v", r)
+	}
+	r := <-c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(put.Header.Revision+1))
+	if len(r.Events) != 2 || r.Events[0].Type != clientv3.EventTypeDelete || r.Events[1].Kv.ModRevision != put.Header.Revision+1 {
+		t.Errorf("the end of a lease: %+v", r)
+	}
+	renewal, err := c.KeepAliveOnce(ctx, dropped)
+	wantError(t, "a late renewal", rpctypes.ErrLeaseNotFound, renewal, err)
+}
+
+func TestLargeRangesAndRevisionsComeWhole(t *testing.T) {
+	t.Parallel()
+	ctx, c := testContext(t), connect(t, start(t, 1).Nodes...)
+	const keys = 5000 // 15 MB: several walks, pages and fragments
+	value, prefix := strings.Repeat("v", 3000), clientv3.WithPrefix()
+	for i := 0; i < keys; i += 100 {
+		var ops []clientv3.Op
+		for j := range 100 {
+			ops = append(ops, clientv3.OpPut(fmt.Sprintf("k%05d", i+j), value))
+		}
+		must(c.Txn(ctx).Then(ops...).Commit())(t)
+	}
+	events := c.Watch(ctx, "k", prefix, clientv3.WithPrevKV(), clientv3.WithFragment(), clientv3.WithCreatedNotify())
+	<-events
+	then := must(c.Delete(ctx, "k", prefix))(t).Header.Revision - 1
+	if r := <-events; len(r.Events) != keys || string(r.Events[keys-1].PrevKv.GetValue()) != value {
+		t.Errorf("%d events of one deletion, want %d with their values", len(r.Events), keys)
+	}
+	for _, limit := range []int64{0, 1000, keys - 1, keys} {
+		want, request := limit, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: then, Limit: limit}
+		if limit == 0 {
+			want = keys
+		}
+		for _, method := range []string{"KV/Range", "KV/RangeStream"} {
+			got := must(invoke(ctx, c, method, request, &pb.RangeResponse{}))(t).(*pb.RangeResponse)
+			if int64(len(got.Kvs)) != want || got.Count != keys || got.More != (want < keys) || string(got.Kvs[want-1].Key) != fmt.Sprintf("k%05d", want-1) {
+				t.Errorf("%s with limit %d: %d keys, count %d, more %t", method, limit, len(got.Kvs), got.Count, got.More)
+			}
+		}
+	}
+}
+
+func awaitVersions(t *testing.T, n *harness.Node, want float64) {
+	t.Helper()
+	harness.Eventually(t, patience, "the sweep", func() error {
+		if got, _ := n.Metric("raftcask_etcd_versions"); got != want {
+			return fmt.Errorf("%v versions, want %v", got, want)
+		}
+		return nil
+	})
+}
+
+func TestHistoryIsCompactedByItself(t *testing.T) {
+	t.Parallel()
+	ctx, n := testContext(t), start(t, 1, "--etcd-history", "1s").Nodes[0]
+	c := connect(t, n)
+	must(c.Put(ctx, "gone", ""))(t)
+	must(c.Delete(ctx, "gone"))(t)
+	for range 20 {
+		must(c.Put(ctx, "key", "v"))(t)
+	}
+	awaitVersions(t, n, 1)
+	r, err := c.Get(ctx, "key", clientv3.WithRev(5))
+	wantError(t, "an old revision", rpctypes.ErrCompacted, r, err)
+	if got := must(c.Get(ctx, "key"))(t).Kvs[0]; got.Version != 20 || got.CreateRevision != 4 {
+		t.Errorf("after the sweep: %v", got)
+	}
+}
+
+func TestFullDiskGivesSpaceBack(t *testing.T) {
+	t.Parallel()
+	ctx, cluster := testContext(t), harness.NewCluster(t, 1, harness.SmallFiles...)
+	n := cluster.Nodes[0]
+	n.Data = filepath.Join(vfstest.SmallDisk(t, 96<<20), "data")
+	t.Cleanup(n.Kill) // before the disk goes
+	launch(cluster)
+	c, value := connect(t, n), strings.Repeat("v", 256<<10)
+	var err error
+	for i := 0; err == nil; i++ {
+		_, err = c.Put(ctx, fmt.Sprint("big/", i), value)
+	}
+	wantError(t, "a put", rpctypes.ErrNoSpace, nil, err)
+	ok(t, harness.DialRedis(t, n.Resp), "FLUSHALL")
+	if deleted := must(c.Delete(ctx, "big/", clientv3.WithPrefix()))(t).Deleted; deleted < 50 {
+		t.Fatalf("only %d keys were there", deleted)
+	}
+	for i := range 50 {
+		harness.Eventually(t, patience, "there is room again", func() error { _, err := c.Put(ctx, fmt.Sprint("next/", i), value); return err })
+	}
+}
+
+func TestWatchersListAgainAfterARestore(t *testing.T) {
+	t.Parallel()
+	ctx, n := testContext(t), start(t, 1).Nodes[0]
+	c, backup := connect(t, n), filepath.Join(t.TempDir(), "backup")
+	must(c.Put(ctx, "key", "kept"))(t)
+	harness.MustCLI(t, patience, "backup", "--addr", n.Resp, backup)
+	for range 2 { // the second restore must also be above the first
+		seen := must(c.Put(ctx, "key", "lost"))(t).Header.Revision
+		n.Stop()
+		n.RemoveData()
+		harness.MustCLI(t, patience, "restore", backup, n.Data, "--id", n.ID)
+		n.Start()
+		n.WaitReady()
+		c = connect(t, n)
+		if r := <-c.Watch(ctx, "key", clientv3.WithRev(seen+1)); !errors.Is(r.Err(), rpctypes.ErrCompacted) {
+			t.Errorf("a watch that resumes: %+v", r)
+		}
+		if got := must(c.Get(ctx, "key"))(t); got.Header.Revision <= seen || string(got.Kvs[0].Value) != "kept" {
+			t.Errorf("the key, after revision %d: %v", seen, got)
+		}
+	}
+}
