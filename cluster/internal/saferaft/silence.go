@@ -113,7 +113,8 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 			set(watch.heartbeat + delay + 1)
 			set(watch.heartbeat + delay)
 		}
-		if delay > 0 && watch.lost() && t.Loss(r) == nil {
+		// A node that has just woken up listens first, as it does before a pre-vote (lease.go).
+		if delay > 0 && watch.lost() && !t.patience.justWoke() && t.Loss(r) == nil {
 			_, leader := r.LeaderWithID()
 			t.noteLoss(&Loss{Leader: string(leader), Evidence: "it is silent", contact: contact})
 		}
