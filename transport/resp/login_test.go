@@ -292,6 +292,9 @@ func TestSameUsersAsRedis(t *testing.T) {
 				if n := max(spec.Arity, -spec.Arity); n <= 4 {
 					args = args[:3+n]
 				}
+				if spec.Name == "pfmerge" { // without a source, Redis 7.0 checks no key at all
+					args = append(args, second)
+				}
 				if slices.Contains(spec.Flags, "movablekeys") && strings.HasSuffix(spec.Name, "store") { // the count of keys comes second
 					args = []string{"ACL", "DRYRUN", "u", spec.Name, first, "1", second}
 				}
@@ -320,7 +323,7 @@ func TestSameUsersAsRedis(t *testing.T) {
 			}
 		}
 		for _, name := range strings.Split(got, "\r\n") {
-			if strings.Contains(name, "|") && !strings.HasPrefix(name, "raftcask") && !strings.HasPrefix(name, "sentinel") && !strings.HasPrefix(name, "consul") && !slices.Contains(newSubcommands, name) && !strings.Contains(want, name+"\r\n") {
+			if strings.Contains(name, "|") && !strings.HasPrefix(name, "raftcask") && !strings.HasPrefix(name, "sentinel") && !strings.HasPrefix(name, "consul") && !strings.HasPrefix(name, "etcd") && !slices.Contains(newSubcommands, name) && !strings.Contains(want, name+"\r\n") {
 				t.Errorf("%s is not of @%s in Redis", name, c)
 			}
 		}
