@@ -2,7 +2,10 @@ package console
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
+
+	"github.com/chromedp/chromedp/kb"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/integration/netfault"
@@ -92,6 +95,33 @@ func TestOpenPageTellsTheTruthThroughFailures(t *testing.T) {
 	b.click("#old a", third.ID)
 	b.sees(".verdict", own.ID+" does not answer. Start it again")
 	b.lacks("#old .notice")
+}
+
+func TestNodeStartedWithoutMajorityShowsKeysOfUnknownAge(t *testing.T) {
+	c := harness.StartCluster(t, 3)
+	own := c.Leader()
+	awaitLevel(t, own)
+	run(t, own, "SET", "mode", "kept")
+	admin := harness.DialRedis(t, own.Resp)
+	admin.Do("ACL", "SETUSER", "default", ">secret")
+	admin.Do("AUTH", "secret")
+	admin.Do("SET", "last", "") // the node knows after its restart that the entries before are committed
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	own.Start()
+	b := openBrowser(t)
+	harness.Eventually(t, patience, "the node answers", func() error {
+		response, err := http.Get("http://" + own.HTTP + "/ui/")
+		if err != nil {
+			return err
+		}
+		return response.Body.Close()
+	})
+	b.open(own, "/keys?key=mode")
+	b.fill("#password", "secret"+kb.Enter)
+	b.sees("#value", "kept")
+	b.sees("#age", "its age is not known")
 }
 
 func TestChangesOfTheMembershipShowTheirResultFirst(t *testing.T) {

@@ -159,7 +159,7 @@ func databasesAndFolders(t *testing.T, b *tab, n *harness.Node) {
 }
 
 func leasesAndLocks(t *testing.T, b *tab, n *harness.Node) {
-	lease := run(t, n, "LEASE", "GRANT", "7230000").(string)
+	lease := run(t, n, "LEASE", "GRANT", "9000000").(string)
 	run(t, n, "SET", "svc/web/a", "10.0.0.7", "LEASE", lease)
 	session := run(t, n, "CONSUL", "GRANT", "0", "0", "RELEASE", `{"Name":"patroni","Node":"db2"}`).(string)
 	run(t, n, "CONSUL", "WRITE", "lock", "svc/leader", "db2", "0", "0", session)
@@ -178,7 +178,7 @@ func leasesAndLocks(t *testing.T, b *tab, n *harness.Node) {
 
 	ids := []string{lease, session}
 	for range 110 {
-		ids = append(ids, run(t, n, "LEASE", "GRANT", "7230000").(string))
+		ids = append(ids, run(t, n, "LEASE", "GRANT", "9000000").(string))
 	}
 	slices.Sort(ids)
 	b.follow("/leases")

@@ -25,6 +25,9 @@ const oldAfterMS = 3000;
 // Each refusal goes to ACL LOG, so a user without the right asks less often.
 const deniedMS = 10000;
 
+// A node has looked at its cluster for the first time this long after its start.
+const startMS = 15000;
+
 const changes = new EventTarget();
 
 /** Makes every part of the page load again now, because the user has changed something. */
@@ -86,7 +89,9 @@ export function successive(page) {
 
 /** @param {number} ageMS the highest possible age of the data; Infinity if the node cannot tell */
 function oldData(ageMS) {
-  const lost = state.latest ? state.latest.no_writes_since : 0;
+  const { no_writes_since: noWrites = 0, started = 0 } = state.latest || {};
+  // A node that was started during the outage has had no leader, and its data may have any age.
+  const lost = ageMS < Infinity || noWrites - started > startMS ? noWrites : 0;
   const since = Math.max(lost, now() - ageMS);
   const head = h('strong', {}, 'Not current. ');
   if (since <= 0) return notice('warn', head, `This is ${session.node}’s own copy. No majority has confirmed it, so its age is not known.`);
