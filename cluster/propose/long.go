@@ -50,6 +50,7 @@ const (
 	longestStandstill = time.Minute
 	// After a command that has held others up, the next long one waits at least shortestTurn, so
 	// that those can come again. While the queue is not empty, it waits up to longestTurn.
+	// But it never waits longer than that command took, so long commands keep half of the time.
 	shortestTurn = 20 * time.Millisecond
 	longestTurn  = 500 * time.Millisecond
 )
@@ -66,8 +67,9 @@ type longCommands struct {
 	queued  atomic.Int32  // commands that wait for the turn
 	running atomic.Pointer[long]
 
-	// The holder of the turn owns this.
-	othersFrom time.Time // when the last command that held others up has ended
+	// The holder of the turn owns these.
+	othersFrom time.Time     // when the last command that held others up has ended
+	othersTime time.Duration // how long it took
 
 	// The proposer's mu guards these.
 	finishing          *long // it is evaluated, and has or wants the last entry
@@ -78,6 +80,7 @@ type longCommands struct {
 type long struct {
 	Long
 	id      uint64
+	began   time.Time
 	decided chan struct{} // closed when the command is aborted, or its last entry is proposed
 	ended   chan struct{} // closed when its keys are thawed
 
@@ -116,7 +119,7 @@ func (p *Proposer) ProposeLong(ctx context.Context, op Long) error {
 	if err := p.awaitTurn(ctx); err != nil {
 		return err
 	}
-	l := &long{Long: op, decided: make(chan struct{}), ended: make(chan struct{}), frozen: newFrozen()}
+	l := &long{Long: op, began: time.Now(), decided: make(chan struct{}), ended: make(chan struct{}), frozen: newFrozen()}
 	l.id = p.opts.Counters.LongCommands.Add(1)
 	defer p.endLong(l)
 	defer context.AfterFunc(ctx, func() {
@@ -153,10 +156,17 @@ func (p *Proposer) awaitTurn(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %s while another long command was running", ErrNotApplied, CauseText(ctx.Err()))
 	}
-	for from := p.long.othersFrom; time.Since(from) < shortestTurn || time.Since(from) < longestTurn && p.QueueBytes() > 0; {
-		time.Sleep(shortestTurn / 4)
+	for {
+		pause := min(p.long.othersTime, shortestTurn)
+		if p.QueueBytes() > 0 {
+			pause = min(p.long.othersTime, longestTurn)
+		}
+		left := time.Until(p.long.othersFrom.Add(pause))
+		if left <= 0 {
+			return nil
+		}
+		time.Sleep(min(left, shortestTurn/4))
 	}
-	return nil
 }
 
 // beginLong returns nil when the proposer knows of the command, and the engine has all writes that
@@ -302,7 +312,7 @@ func (p *Proposer) endLong(l *long) {
 	close(l.ended)
 	l.mu.Lock()
 	if l.frozen.held {
-		p.long.othersFrom = time.Now()
+		p.long.othersFrom, p.long.othersTime = time.Now(), time.Since(l.began)
 	}
 	l.mu.Unlock()
 	<-p.long.turn

@@ -370,3 +370,17 @@ func TestPatientCallerLearnsALateOutcome(t *testing.T) {
 		}
 	})
 }
+
+func TestHeldWriteGoesBeforeTheNextLongCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, r := newLeveled(t)
+		first := beginPaused(p, lines("APPEND order 1"), nil)
+		second := beginPaused(p, lines("APPEND order 2"), nil)
+		held := do(p, func(tx *Tx, _ int) { lines("APPEND order h")(tx) })
+		synctest.Wait()
+		must(t, errors.Join(first.end(), second.end(), <-held))
+		if order, _ := r.get("order"); order != "1h2" {
+			t.Errorf("the order is %s", order)
+		}
+	})
+}
