@@ -18,7 +18,7 @@ func WaitTime(d *time.Duration) pflag.Value {
 		if text == "forever" {
 			return math.MaxInt64, nil
 		}
-		d, err := time.ParseDuration(text)
+		d, err := ParseDuration(text)
 		if err != nil || d < 0 {
 			return 0, errors.New("must be a duration, such as 15s or 5m, or 0, or forever")
 		}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -184,11 +186,40 @@ func (o *serveOptions) complete(flags *pflag.FlagSet) error {
 	if o.DataDir == "" {
 		return cli.Usagef("--data: a directory is needed")
 	}
+	o.DataDir = absolute(o.DataDir) // so that --check and the log show which directory is meant
+	o.warnOfJoinPorts()
 	if err := o.protect(); err != nil {
 		return err
 	}
 	o.PrivateFiles = []string{o.Access.SecretFile, o.password.Path, o.ClientTLS.Key, o.pki.Key}
 	return o.readPassword()
+}
+
+// absolute returns the path itself if the working directory is unknown. Unlike filepath.Abs, it
+// finds the right ".." when a link has led to the working directory.
+func absolute(path string) string {
+	dir, err := os.Getwd()
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil || filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(dir, path)
+}
+
+// warnOfJoinPorts names the addresses in --join whose port has another purpose on this node.
+func (o *serveOptions) warnOfJoinPorts() {
+	portOf := func(addr string) string {
+		_, port, _ := net.SplitHostPort(addr) // the flags have checked it
+		return port
+	}
+	purposes := map[string]string{portOf(o.Resp.Bind): "Redis", portOf(o.HTTP.Bind): "HTTP", portOf(o.Peer.Bind): "peer"}
+	for _, addr := range o.Join {
+		if port := portOf(addr); purposes[port] != "" && port != portOf(o.Gossip.Bind) {
+			o.warnf("--join %s: %s is this node's %s port, and join takes gossip addresses; this node's gossip port is %s", addr, port, purposes[port], portOf(o.Gossip.Bind))
+		}
+	}
 }
 
 func (o *serveOptions) warnf(format string, args ...any) {
@@ -280,7 +311,7 @@ func runCheck(ctx context.Context, o serveOptions, flags *pflag.FlagSet, stdout 
 		return cli.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Changed && f.Name != cli.CheckFlag && f.Name != cli.ConfigFlag {
+		if (f.Changed || f.Name == "data") && f.Name != cli.CheckFlag && f.Name != cli.ConfigFlag {
 			fmt.Fprintf(stdout, "%s: %q\n", f.Name, f.Value)
 		}
 	})

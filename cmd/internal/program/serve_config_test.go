@@ -1,0 +1,64 @@
+package program
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+func TestCheckShowsWhereARelativeDataDirectoryIs(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	link := filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(dir, link); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(link)
+	_, stdout, stderr := raftcask(t, "", "serve", "--check", "--config", fileWith(t, "data: ../n1"))
+	if want := `data: "` + filepath.Join(filepath.Dir(dir), "n1") + `"`; !strings.Contains(stdout, want) {
+		t.Errorf("want %s in %s%s", want, stdout, stderr)
+	}
+}
+
+func TestRedisPortInJoinGetsAWarning(t *testing.T) {
+	o, err := serveFlags(t, nil, nil, "join: [127.0.0.1:7379, 127.0.0.1:10380]")
+	if err != nil || len(o.warnings) != 1 || !strings.Contains(o.warnings[0], "7379 is this node's Redis port") {
+		t.Errorf("%q, %v", o.warnings, err)
+	}
+}
+
+func TestConfigurationTakesDaysAndTheLevelWarning(t *testing.T) {
+	o, err := serveFlags(t, nil, nil, "replace-after: 1d\nlog-level: warning")
+	if err != nil || o.Timing.Replace != 24*time.Hour || o.logLevel != "warn" {
+		t.Errorf("%v, %s, %v", o.Timing.Replace, o.logLevel, err)
+	}
+}
+
+func TestEveryDurationTakesDays(t *testing.T) {
+	count := 0
+	var visit func(*cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() != "duration" {
+				return
+			}
+			count++
+			if err := f.Value.Set("2d"); err != nil || f.Value.String() != "48h0m0s" && f.Value.String() != "" { // lock --wait shows no value
+				t.Errorf("%s --%s: %s, %v", cmd.CommandPath(), f.Name, f.Value, err)
+			}
+		})
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+	}
+	if visit(newRoot()); count == 0 {
+		t.Error("no flag is a duration")
+	}
+}
