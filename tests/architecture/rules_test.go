@@ -393,7 +393,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/bulk",
-		own:      []string{"client", "cmd/internal/frometcd", "cmd/internal/fromredis", "cmd/internal/cli", "internal/sys/input", "internal/data/keyspace"},
+		own:      []string{"client", "cmd/internal/frometcd", "cmd/internal/fromredis", "cmd/internal/cli", "cmd/internal/compressed", "internal/sys/input", "internal/data/keyspace"},
 		others:   []string{cobra, xSync},
 		reason:   "import, export and verify use a cluster as everybody can, by the SDK",
 	},

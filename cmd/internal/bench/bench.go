@@ -70,6 +70,7 @@ it early, with the result so far.`,
 			return run(cmd.Context(), sdk, o, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
+	o.OnKeys = true
 	o.Register(cmd, true)
 	f := cmd.Flags()
 	f.Var(cli.Choice(&o.requests, sets, gets, mixed), "requests", "what to ask for")

@@ -1,6 +1,10 @@
 // Package bulk is "raftcask import", "export" and "verify". import stores the files of a directory
-// tree as keys and values, or the keys of a dump of Consul or etcd. export is its inverse. verify
-// compares the files with the values in the store. A running Redis is left to package fromredis.
+// tree as keys and values, or the keys in one file, which is called a dump here. export is its
+// inverse. verify compares the files with the values in the store. A running Redis is left to
+// package fromredis.
+//
+// A dump is refused where its meaning would be a guess: a table without a header, a nested map, an
+// encoding other than UTF-8 and UTF-16.
 //
 // import and verify process several files at the same time. While the cluster elects a leader, the
 // SDK repeats requests that were not answered. import allows this for writes too, because storing
@@ -41,7 +45,7 @@ type options struct {
 
 func (o *options) register(cmd *cobra.Command) {
 	o.Timeout = time.Minute // the cluster may have to elect a leader
-	o.workers = 16
+	o.workers, o.OnKeys = 16, true
 	o.Register(cmd, true)
 	f := cmd.Flags()
 	f.StringVar(&o.prefix, "prefix", "", "text in front of each key")

@@ -32,7 +32,7 @@ func TestDumpsAreReadHoweverTheyWereSaved(t *testing.T) {
 			pairs:   []pair{{"p//a\n\xff", []byte("v"), 0, false}, {"p/empty", []byte{}, 0, false}},
 			skipped: []string{"lock: it has a lease, so its owner must write it again"},
 		},
-		"[]\n":                      {consul: true},
+		"[]\n":                      {},
 		`{"header":{"revision":1}}`: {},
 	} {
 		crlf := strings.ReplaceAll(text, "\n", "\r\n")
@@ -40,7 +40,8 @@ func TestDumpsAreReadHoweverTheyWereSaved(t *testing.T) {
 			"plain": []byte(text), "BOM": []byte("\ufeff" + text), "CRLF": []byte(crlf), "blank lines": []byte("\n\n" + text + "\n "),
 			"PowerShell": inUTF16("\ufeff"+crlf, binary.LittleEndian), "UTF-16 without BOM": inUTF16(text, binary.BigEndian),
 		} {
-			if got, err := parseDump(data, "p/", 10); err != nil || !reflect.DeepEqual(got, want) {
+			got, err := parseDump(data, "p/", 10)
+			if got.warnings = nil; err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%.20q, %s: %+v, %v", text, form, got, err)
 			}
 		}
@@ -51,10 +52,7 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 	second := func(element string) string { return "[\n{\"key\":\"a\",\"value\":\"\"},\n  " + element + "\n]" }
 	for text, want := range map[string]string{
 		"":                                  "it is empty",
-		"key=value":                         `line 1, column 1 has "key=value"`,
-		"\x1f\x8b\x08":                      "compressed",
-		`{"a":"b"}`:                         `line 1, column 2 has the field "a"`,
-		"{}":                                "not the JSON of",
+		"key=value":                         "name=value",
 		consulDump[:len(consulDump)-3]:      "line 11, column 3: the file ends too early",
 		consulDump + consulDump:             "line 13, column 1: text follows",
 		etcdDump + etcdDump:                 "line 2, column 1: text follows",
@@ -68,7 +66,7 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 		second("{\"key\":\"\xf6\"}"):        "line 3, column 11: this is not UTF-8",
 
 		second(`{"key":"\ud800","value":""}`):                                           "U+FFFD",
-		second(`{"key":"b","value":"","flags":-1}`):                                     "the field flags cannot be this number -1",
+		second(`{"key":"b","value":"","flags":-1}`):                                     "the field flags must be a whole number",
 		second(`{"key":"b","value":"","key":"c","value":""}`):                           `line 3, column 3: an object has the field "key" twice`,
 		second(`{"key":"b","value":"","ttl":5}`):                                        `unknown field "ttl"`,
 		second(`{"key":"b","value":"","namespace":"x"}`):                                "namespace",
@@ -88,6 +86,9 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 func FuzzDump(f *testing.F) {
 	f.Add([]byte(consulDump))
 	f.Add([]byte(etcdDump))
+	for _, seed := range []string{"title\nkey;value\na;\"b\"\n", "a\t\"b\"\n", `{"a":1}`, `{"kind":"set","key":"a","value":"b"}`} {
+		f.Add([]byte(seed))
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		d, err := parseDump(data, "", 10)
 		if err != nil && !strings.Contains(err.Error(), "line ") && !strings.Contains(err.Error(), "not a directory") {

@@ -1,22 +1,11 @@
 package bulk
 
 import (
-	"bufio"
 	"context"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
-	"syscall"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -27,14 +16,20 @@ import (
 // NewExport is the subcommand export.
 func NewExport() *cobra.Command {
 	var o options
+	var format string
 	cmd := &cobra.Command{
 		Use:   "export DEST",
-		Short: "Write keys to a directory tree, or as the JSON of consul kv export",
-		Long: `Write the strings of database 0 to DEST, in a form that import reads.
+		Short: "Write keys as JSON, JSON lines or CSV, or to a directory tree",
+		Long: `Write the strings of one database to DEST, in a form that import reads. Nothing is
+overwritten. The end of the name chooses the form, unless --format does:
 
-If DEST ends in .json, or is - for standard output, it gets the JSON of "consul kv export",
-with whole keys and their flags. Otherwise DEST is a new or empty directory. Each key becomes
-a file, whose path is the key without --prefix. Nothing is overwritten.
+  .json, or - for standard output   consul: the JSON of "consul kv export"
+  .jsonl, .ndjson                   jsonl: JSON lines, as "raftcask list" prints them
+  .csv, .tsv                        csv, tsv: a table that is safe to open in a spreadsheet
+  only by --format                  map: one JSON object of keys and values, without flags
+
+A further .gz or .zst compresses the file. Any other DEST is a new or empty directory. Each
+key becomes a file there, whose path is the key without --prefix.
 
 A key that cannot be written in that form, such as a list, is named, and the exit code is 1.
 Times to live and leases are left out, and a warning counts the keys that have one. Keys are
@@ -42,56 +37,40 @@ read a page at a time, so the export is not of one moment: "raftcask backup" mak
 that is exact and complete.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "exported"}, began: time.Now()}
-			to, err := j.openDestination(args[0], o.prefix)
+			to, err := j.openDestination(args[0], format, o.prefix)
 			if err != nil {
 				return err
 			}
 			j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
 				return fmt.Sprintf("exported %d keys, %s", j.done.Load(), cli.HumanSize(j.bytes.Load()))
 			})
-			err = to.end(j.export(cmd.Context(), o.prefix, to))
+			read := j.readWithFlags
+			if o.Database != 0 {
+				read = j.readWithoutFlags
+			} else if others := cli.OtherDatabases(cmd.Context(), sdk, 0); others != "" && !cmd.Flags().Changed("db") {
+				j.shown.Say("exporting only the keys%s", others)
+			}
+			err = to.end(j.export(cmd.Context(), o.prefix, read, to))
 			return j.end(err, func() cli.Result { return movedKeys(j.sum) })
 		}),
 	}
 	o.Timeout = time.Minute // the cluster may have to elect a leader
+	o.OnKeys = true
 	o.Register(cmd, true)
+	cmd.Flags().Var(cli.Choice(&format, "consul", "jsonl", "csv", "tsv", "map"), "format", "form of the file (default: by its name)")
 	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only the keys that begin with this text")
 	return cmd
 }
 
-// destination takes the keys of an export.
-type destination interface {
-	// add returns a problem for a key that the destination cannot hold.
-	add(p pair) error
-	// end gets the error that has ended the export early, and returns that or its own.
-	end(failed error) error
+// stored is a key of any type, which is "none" if the key was deleted meanwhile.
+type stored struct {
+	pair
+	kind string
 }
 
-func (j *job) openDestination(dest, prefix string) (destination, error) {
-	switch {
-	case dest == "-":
-		out := j.cmd.OutOrStdout()
-		j.cmd.SetOut(j.cmd.ErrOrStderr()) // for the summary
-		return &jsonExport{w: bufio.NewWriter(out)}, nil
-	case strings.EqualFold(filepath.Ext(dest), ".json"):
-		file, err := os.OpenFile(dest, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		return &jsonExport{w: bufio.NewWriter(file), file: file}, err
-	}
-	if err := os.MkdirAll(dest, 0o700); err != nil {
-		return nil, err
-	}
-	if entries, err := os.ReadDir(dest); err != nil {
-		return nil, err
-	} else if len(entries) > 0 {
-		return nil, fmt.Errorf("%s is not empty: export overwrites nothing", printable(dest))
-	}
-	root, err := os.OpenRoot(dest)
-	return &treeExport{root, prefix}, err
-}
-
-// export passes the keys to their destination. RANGE finds as many as fit into one reply, and
-// CONSUL GET reads these with their types and flags.
-func (j *job) export(ctx context.Context, prefix string, to destination) error {
+// export passes the keys to their destination. RANGE finds as many as fit into one reply, and the
+// function read adds their types and attributes.
+func (j *job) export(ctx context.Context, prefix string, read func(context.Context, []client.Entry) ([]stored, error), to destination) error {
 	temporary := 0
 	defer func() {
 		if temporary > 0 {
@@ -102,28 +81,17 @@ func (j *job) export(ctx context.Context, prefix string, to destination) error {
 		if err != nil || len(page.Entries) == 0 {
 			return err
 		}
-		args := []any{"CONSUL", "GET"}
-		for _, e := range page.Entries {
-			args = append(args, e.Key)
-		}
-		answer, err := j.sdk.Do(ctx, args...)
+		keys, err := read(ctx, page.Entries)
 		if err != nil {
 			return err
 		}
-		parts, _ := answer.([]any)
-		if len(parts) != 2 {
-			return fmt.Errorf("unexpected answer to CONSUL GET: %.100v", answer)
-		}
-		keys, _ := parts[1].([]any)
 		for _, key := range keys {
-			p, kind, err := parseKey(key)
+			p := key.pair
 			switch {
-			case err != nil:
-				return err
-			case kind == "none": // deleted meanwhile
+			case key.kind == "none":
 				continue
-			case kind != "string":
-				err = problem("it holds a " + kind)
+			case key.kind != "string":
+				err = problem("it holds a " + key.kind)
 			default:
 				if err = to.add(p); err == nil && p.temporary {
 					temporary++
@@ -135,6 +103,58 @@ func (j *job) export(ctx context.Context, prefix string, to destination) error {
 		}
 	}
 	return nil
+}
+
+// readWithFlags works only in database 0, where keys have flags and leases.
+func (j *job) readWithFlags(ctx context.Context, entries []client.Entry) ([]stored, error) {
+	args := []any{"CONSUL", "GET"}
+	for _, e := range entries {
+		args = append(args, e.Key)
+	}
+	answer, err := j.sdk.Do(ctx, args...)
+	if err != nil {
+		return nil, err
+	}
+	var keys []any
+	if parts, _ := answer.([]any); len(parts) == 2 {
+		keys, _ = parts[1].([]any)
+	}
+	if len(keys) != len(entries) {
+		return nil, fmt.Errorf("unexpected answer to CONSUL GET: %.100v", answer)
+	}
+	found := make([]stored, len(keys))
+	for i, key := range keys {
+		if found[i].pair, found[i].kind, err = parseKey(key); err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+// readWithoutFlags works in every database.
+func (j *job) readWithoutFlags(ctx context.Context, entries []client.Entry) ([]stored, error) {
+	var batch client.Batch
+	for _, e := range entries {
+		batch.Do("TYPE", e.Key)
+		batch.Do("PTTL", e.Key)
+	}
+	answers, err := j.sdk.Run(ctx, &batch)
+	if err != nil {
+		return nil, err
+	}
+	found := make([]stored, len(entries))
+	for i, e := range entries {
+		s := stored{pair{key: e.Key, value: e.Value, temporary: answers[2*i+1].Value != int64(-1)}, fmt.Sprintf("%s", answers[2*i].Value)}
+		if s.kind == "string" && len(s.value) == 0 { // it may have been a collection when RANGE saw it
+			if s.value, err = j.sdk.Get(ctx, e.Key); errors.Is(err, client.ErrNotFound) {
+				s.kind = "none"
+			} else if err != nil {
+				return nil, err
+			}
+		}
+		found[i] = s
+	}
+	return found, nil
 }
 
 // parseKey reads a key in the reply to CONSUL GET: key, type, value, revision, flags, lock index,
@@ -152,82 +172,3 @@ func parseKey(answer any) (p pair, kind string, err error) {
 	p.flags, err = strconv.ParseUint(string(text(4)), 10, 64)
 	return p, string(text(1)), err
 }
-
-// jsonExport writes the list that "consul kv export" writes.
-type jsonExport struct {
-	w     *bufio.Writer
-	file  *os.File // nil for standard output
-	begun bool
-}
-
-func (e *jsonExport) add(p pair) error {
-	if strings.ContainsRune(p.key, utf8.RuneError) { // true for bytes that are not UTF-8 too
-		return problem("JSON cannot hold a key that is not UTF-8")
-	}
-	text, _ := json.MarshalIndent(consulPair{Key: p.key, Flags: p.flags, Value: base64.StdEncoding.EncodeToString(p.value)}, "\t", "\t") // never fails
-	before := ",\n\t"
-	if !e.begun {
-		before, e.begun = "[\n\t", true
-	}
-	_, err := fmt.Fprintf(e.w, "%s%s", before, text)
-	return err
-}
-
-// end closes the list only if it is complete, so that nobody imports a part of it by mistake.
-func (e *jsonExport) end(err error) error {
-	if err == nil {
-		last := "[]\n"
-		if e.begun {
-			last = "\n]\n"
-		}
-		_, _ = io.WriteString(e.w, last) // Flush reports the error
-		err = e.w.Flush()
-	}
-	if e.file == nil {
-		return err
-	}
-	if err == nil {
-		err = e.file.Sync()
-	}
-	if err = errors.Join(err, e.file.Close()); err != nil {
-		_ = os.Remove(e.file.Name()) // the first error matters
-	}
-	return err
-}
-
-// treeExport writes a file for each key. Whoever may write a key must not reach other files by it.
-type treeExport struct {
-	root   *os.Root
-	prefix string
-}
-
-func (e *treeExport) add(p pair) error {
-	rest := strings.TrimPrefix(p.key, e.prefix)
-	path := filepath.FromSlash(rest)
-	unusable := func(name string) bool {
-		return name == "" || name == "." || name == ".." || strings.ContainsAny(name, "\x00"+string(filepath.Separator))
-	}
-	if slices.ContainsFunc(strings.Split(rest, "/"), unusable) || !filepath.IsLocal(path) {
-		return problem(fmt.Sprintf("%q is no path below the directory; a .json file can hold any key", rest))
-	}
-	err := e.root.MkdirAll(filepath.Dir(path), 0o700)
-	var file *os.File
-	if err == nil {
-		file, err = e.root.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	}
-	switch {
-	case errors.Is(err, fs.ErrExist), errors.Is(err, syscall.ENOTDIR):
-		return problem("another key's file is in its way; a .json file can hold any key")
-	case errors.Is(err, syscall.ENAMETOOLONG), errors.Is(err, syscall.EILSEQ):
-		return problem("the file system does not allow this name; a .json file can hold any key")
-	case err != nil:
-		return err
-	}
-	_, err = file.Write(p.value)
-	if err = errors.Join(err, file.Close()); err != nil {
-		_ = e.root.Remove(path) // half a value must not be imported; the first error matters
-	}
-	return err
-}
-
-func (e *treeExport) end(err error) error { return errors.Join(err, e.root.Close()) }

@@ -13,22 +13,27 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 )
 
+var errEtcdInDatabase = cli.Usagef("the keys of etcd's API are in no database: name none with --db or in --addr")
+
 // NewImport is the subcommand import.
 func NewImport() *cobra.Command {
 	var o options
 	var etcd frometcd.Flags
 	cmd := &cobra.Command{
 		Use:   "import SOURCE",
-		Short: "Store the files of a directory tree, or the keys of Redis, Consul or etcd",
+		Short: "Store the keys of a file, a directory tree, Redis, Consul or etcd",
 		Long: `If SOURCE is a directory, store every regular file under it. The key is the path below
-SOURCE, with slashes, and the value is the contents. Links are left out and named, unless
---follow-links is given. A ConfigMap or Secret that Kubernetes has mounted is read as
-programs see it. The import continues when the leader dies: setting the same value twice
-does no harm, so a write with an unknown outcome is repeated.
+SOURCE, with slashes, and the value is the contents. .git, .DS_Store and the like are left
+out and named, and so are links, unless --follow-links is given.
+A ConfigMap or Secret that Kubernetes has mounted is read as programs see it. The import
+continues when the leader dies: setting the same value twice does no harm, so a write with
+an unknown outcome is repeated.
 
-A file, or - for standard input, must have the JSON of "consul kv export" or of
-"etcdctl get --prefix PREFIX -w json". All of it is checked before the first write. Flags
-are kept. Keys that have a lease in etcd are left out and named.
+A file, or - for standard input, may have CSV with the columns key and value, JSON lines,
+a JSON map, what export, "list --values", or get and watch with --output json have printed,
+or the JSON of "consul kv export", GET /v1/kv/?recurse or "etcdctl get -w json". It may be
+compressed with gzip, zstd or bzip2. All of it is checked before the first write. Flags
+are kept. Collections, and keys that have a lease or a session, are left out and named.
 
 A URL etcd://user:password@host:port, or etcds:// for TLS, names a running etcd. Its keys
 are copied at one revision, with versions and leases, to the keys of etcd's API, of which
@@ -41,6 +46,9 @@ ends in its number. Keys that cannot be copied are named. Stop the writers first
 changes are not copied. The import replaces keys, deletes none, and can be repeated.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			if frometcd.IsURL(args[0]) {
+				if o.Database != 0 {
+					return errEtcdInDatabase
+				}
 				return frometcd.Import(cmd, &etcd, args[0], &o.Connection)
 			}
 			if fromredis.IsURL(args[0]) {

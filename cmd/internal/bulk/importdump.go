@@ -1,11 +1,14 @@
 package bulk
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -14,9 +17,10 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/compressed"
 )
 
-// maxDumpBytes limits a dump, because all of it is checked in memory before the first write.
+// maxDumpBytes limits an unpacked dump, because all of it is checked in memory before the first write.
 const maxDumpBytes = 256 << 20
 
 // isDump reports whether the source of an import is standard input, a file or a pipe.
@@ -28,58 +32,109 @@ func isDump(source string) bool {
 // importDump stores the keys of a dump.
 func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source string) error {
 	began := time.Now()
-	data, name, err := readDump(cmd, source)
+	d, err := o.loadDump(cmd, source, func() (int, error) { return valueLimit(cmd.Context(), sdk) })
 	if err != nil {
-		return err
-	}
-	d, err := parseDump(data, o.prefix, maxValueBytes)
-	if err == nil { // only now, so that a wrong file is refused without a cluster
-		var limit int
-		if limit, err = valueLimit(cmd.Context(), sdk); err == nil && d.longestValue() > limit {
-			d, err = parseDump(data, o.prefix, limit)
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("nothing is imported from %s: %w", name, err)
+		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
 	}
 	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "imported", Skipped: len(d.skipped)}, began: began}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("imported %d of %d keys", j.done.Load(), len(d.pairs)) })
-	for _, line := range d.skipped {
-		j.shown.Say("skipped: %s", line)
-	}
+	j.sayRemarks(d, "not imported")
 	store := func(ctx context.Context, p pair) error { return j.storePair(ctx, p, d.consul) }
 	if d.valueless {
 		store = j.storeEmpty
 		j.shown.Say("warning: all values are empty; if the file was written with --keys-only, write it again without that")
 	}
-	working, ctx := errgroup.WithContext(cmd.Context())
-	working.SetLimit(o.workers)
-	for _, p := range d.pairs {
+	return j.end(j.eachPair(d.pairs, o.workers, store), func() cli.Result { return movedKeys(j.sum) })
+}
+
+// sayRemarks prints what the parser has left out of a dump, and its doubts.
+func (j *job) sayRemarks(d dump, failed string) {
+	for _, line := range d.skipped {
+		j.shown.Say("skipped: %s", line)
+	}
+	for _, line := range d.warnings {
+		j.shown.Say("warning: %s", line)
+	}
+	for _, line := range d.problems {
+		j.report(problem(failed + ": " + line))
+	}
+}
+
+// eachPair passes each key to the function work, until that returns an error.
+func (j *job) eachPair(pairs []pair, workers int, work func(context.Context, pair) error) error {
+	working, ctx := errgroup.WithContext(j.cmd.Context())
+	working.SetLimit(workers)
+	for _, p := range pairs {
 		if ctx.Err() != nil {
 			break
 		}
-		working.Go(func() error { return store(ctx, p) })
+		working.Go(func() error { return work(ctx, p) })
 	}
-	if err = working.Wait(); err == nil {
-		err = cmd.Context().Err()
-	}
-	return j.end(err, func() cli.Result { return movedKeys(j.sum) })
+	return cmp.Or(working.Wait(), j.cmd.Context().Err())
 }
 
-func readDump(cmd *cobra.Command, source string) (data []byte, name string, err error) {
-	from, name := cmd.InOrStdin(), "standard input"
+func sourceName(source string) string {
+	if source == "-" {
+		return "standard input"
+	}
+	return printable(source)
+}
+
+// loadDump reads and checks a dump. It asks for the longest allowed value last, so that a wrong
+// file is refused without a cluster.
+func (o *options) loadDump(cmd *cobra.Command, source string, longest func() (int, error)) (dump, error) {
+	from := cmd.InOrStdin()
 	if source != "-" {
 		file, err := os.Open(source)
 		if err != nil {
-			return nil, "", err
+			return dump{}, err
 		}
 		defer func() { _ = file.Close() }() // nothing was written
-		from, name = file, printable(source)
+		from = file
 	}
-	if data, err = io.ReadAll(io.LimitReader(from, maxDumpBytes+1)); len(data) > maxDumpBytes {
-		err = fmt.Errorf("nothing is imported from %s: it is longer than %s; export one prefix at a time", name, cli.FormatSize(maxDumpBytes))
+	data, err := readDump(from, maxDumpBytes)
+	if err != nil {
+		return dump{}, err
 	}
-	return data, name, err
+	d, err := parseDump(data, o.prefix, maxValueBytes)
+	if err != nil {
+		return dump{}, err
+	}
+	if o.Database != 0 {
+		if i := slices.IndexFunc(d.pairs, func(p pair) bool { return p.flags != 0 }); i >= 0 {
+			return dump{}, fmt.Errorf("the key %.100q has flags, which exist only in database 0", d.pairs[i].key)
+		}
+		d.consul = false
+	}
+	limit, err := longest()
+	if err == nil && d.longestValue() > limit {
+		return parseDump(data, o.prefix, limit) // names the place
+	}
+	return d, err
+}
+
+// readDump unpacks a file, and refuses one that is something else or has more than limit bytes.
+func readDump(from io.Reader, limit int64) ([]byte, error) {
+	unpacked, err := compressed.Open(from)
+	if err != nil {
+		return nil, err
+	}
+	in := bufio.NewReader(unpacked)
+	head, err := in.Peek(in.Size())
+	if what := foreignFile(string(head)); what != "" {
+		return nil, errors.New(what)
+	}
+	var data []byte
+	if err == nil || errors.Is(err, io.EOF) {
+		data, err = io.ReadAll(io.LimitReader(in, limit+1))
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("it cannot be read to its end: %w", err)
+	case int64(len(data)) > limit:
+		return nil, fmt.Errorf("its contents are longer than %s; export one prefix at a time", cli.FormatSize(limit))
+	}
+	return data, nil
 }
 
 func (d *dump) longestValue() (n int) {

@@ -33,7 +33,7 @@ type tree struct {
 	follow     bool   // follow links that stay below root
 	files      []file
 	skipped    []string // a path and the reason, for each entry that is neither a file nor a directory
-	unreadable []error  // for each directory that cannot be listed
+	unreadable []error  // for each directory that cannot be listed, or is the data of a database
 }
 
 // readTree lists the regular files under dir. The key of a file is the prefix, followed by the path
@@ -48,6 +48,9 @@ func readTree(dir, prefix string, follow bool) (*tree, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if what := foreignDirectory(dir); what != "" {
+		return nil, fmt.Errorf("%s: %s", printable(dir), what)
 	}
 	t := &tree{root: dir, follow: follow}
 	t.walk([]string{dir}, prefix)
@@ -86,6 +89,8 @@ func (t *tree) walk(trail []string, prefix string) {
 			path, kind, reason = t.target(name)
 		}
 		switch {
+		case isClutter(entry.Name()):
+			reason = "it belongs to version control or a file manager"
 		case reason != "":
 		case kind.IsRegular():
 			t.files = append(t.files, file{path, prefix + entry.Name()})
@@ -94,6 +99,10 @@ func (t *tree) walk(trail []string, prefix string) {
 		case slices.Contains(trail, path):
 			reason = "a link that leads in a circle"
 		default:
+			if what := foreignDirectory(path); what != "" {
+				t.unreadable = append(t.unreadable, fmt.Errorf("left out: %s: %s", printable(name), what))
+				continue
+			}
 			t.walk(append(trail, path), prefix+entry.Name()+"/")
 		}
 		if reason != "" {

@@ -26,24 +26,34 @@ func NewVerify() *cobra.Command {
 	var exact, allNodes bool
 	cmd := &cobra.Command{
 		Use:   "verify SOURCE",
-		Short: "Compare the store with a directory tree, Redis or etcd",
+		Short: "Compare the store with a file, a directory tree, Redis or etcd",
 		Long: `Compare every regular file under the directory SOURCE with the value of its key, byte by
-byte, and report what is missing or different. If SOURCE is a URL as for import, compare
-the keys of that Redis server: types, contents, consumer groups, and expiry times to
-within 30 seconds. Of a running etcd, compare values, revisions, versions and leases.
+byte, and report what is missing or different. If SOURCE is a file that import reads, or -,
+compare its keys, values and flags. If SOURCE is a URL as for import, compare the keys of
+that Redis server: types, contents, consumer groups, and expiry times to within 30 seconds.
+Of a running etcd, compare values, revisions, versions and leases.
 
 The values are read through the node that --addr names, and no other. With several
 addresses, they are read through each running node in turn. A node that is down is passed
 over, unless --all-nodes is given.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			through := func(addr string) error { return verifyThrough(cmd, addr, args[0], o, exact) }
+			if frometcd.IsURL(args[0]) {
+				if o.Database != 0 {
+					return errEtcdInDatabase
+				}
+				through = func(addr string) error { return frometcd.Verify(cmd, &etcd, args[0], &o.Connection, addr, exact) }
+			} else if isDump(args[0]) { // read once, because it may be a pipe
+				d, err := o.loadDump(cmd, args[0], func() (int, error) { return maxValueBytes, nil })
+				if err != nil {
+					return fmt.Errorf("nothing is compared with %s: %w", sourceName(args[0]), err)
+				}
+				through = func(addr string) error { return o.verifyDump(cmd, addr, d, exact) }
+			}
 			var failed error
 			addrs := running(cmd.Context(), o.Addrs, cmd.ErrOrStderr())
 			if allNodes && len(addrs) < len(o.Addrs) {
 				failed = fmt.Errorf("only %d of the %d nodes were verified", len(addrs), len(o.Addrs))
-			}
-			through := func(addr string) error { return verifyThrough(cmd, addr, args[0], o, exact) }
-			if frometcd.IsURL(args[0]) {
-				through = func(addr string) error { return frometcd.Verify(cmd, &etcd, args[0], &o.Connection, addr, exact) }
 			}
 			for _, addr := range addrs {
 				if err := through(addr); err != nil && !errors.Is(err, cli.ErrReported) {
@@ -100,14 +110,71 @@ func verifyThrough(cmd *cobra.Command, addr, dir string, o options, exact bool) 
 		return err
 	}
 	if err = j.each(j.compare); err == nil && exact {
-		err = j.findExtra(o.prefix)
+		known := make(map[string]bool, len(j.files))
+		for _, f := range j.files {
+			known[f.key] = true
+		}
+		err = j.findExtra(o.prefix, known)
 	}
-	return j.end(err, func() cli.Result {
-		v := verified{summary: j.sum, Identical: j.sum.Files, Missing: j.missing.Load(), Different: j.different.Load(), Extra: j.extra.Load()}
-		v.Failed = v.Problems - v.Missing - v.Different - v.Extra
-		return v
-	})
+	return j.end(err, func() cli.Result { return j.verified() })
 }
+
+// verifyDump compares the keys of a dump with those that one node returns.
+func (o *options) verifyDump(cmd *cobra.Command, addr string, d dump, exact bool) error {
+	sdk, err := o.Dial(addr)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = sdk.Close() }() // everything was answered
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "identical through " + addr + ":", Addr: addr, Skipped: len(d.skipped)}, began: time.Now()}
+	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", j.sum.did, j.done.Load(), len(d.pairs)) })
+	j.sayRemarks(d, "not compared")
+	err = j.eachPair(d.pairs, o.workers, func(ctx context.Context, p pair) error {
+		err := j.compare(ctx, file{key: p.key}, p.value)
+		if err == nil && d.consul {
+			err = j.compareFlags(ctx, p)
+		}
+		if isProblem(err) {
+			j.report(err)
+			return nil
+		}
+		return j.count(err, "not compared", p.key, len(p.value))
+	})
+	if err == nil && exact {
+		known := make(map[string]bool, len(d.pairs))
+		for _, p := range d.pairs {
+			known[p.key] = true
+		}
+		err = j.findExtra(o.prefix, known)
+	}
+	return j.end(err, func() cli.Result { return verifiedKeys{j.verified(), j.sum.Files} })
+}
+
+func (j *job) compareFlags(ctx context.Context, want pair) error {
+	found, err := j.readWithFlags(ctx, []client.Entry{{Key: want.key}})
+	if err != nil {
+		return fmt.Errorf("not compared: the flags of %s: %w", printable(want.key), err)
+	}
+	if found[0].flags != want.flags {
+		j.different.Add(1)
+		return problem(fmt.Sprintf("different: %s: the flags are %d, and %d in the file", printable(want.key), found[0].flags, want.flags))
+	}
+	return nil
+}
+
+func (j *job) verified() verified {
+	v := verified{summary: j.sum, Identical: j.sum.Files, Missing: j.missing.Load(), Different: j.different.Load(), Extra: j.extra.Load()}
+	v.Failed = v.Problems - v.Missing - v.Different - v.Extra
+	return v
+}
+
+// verifiedKeys is the result of verify with a dump.
+type verifiedKeys struct {
+	verified
+	Keys int64 `json:"keys"` // the same as Identical
+}
+
+func (v verifiedKeys) WriteText(w io.Writer) error { return movedKeys(v.summary).WriteText(w) }
 
 // verified is the result of verify through one node.
 type verified struct {
@@ -141,12 +208,8 @@ func (j *job) compare(ctx context.Context, f file, want []byte) error {
 // literal makes a pattern of SCAN that matches only the text itself.
 var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`)
 
-// findExtra reports the keys that begin with prefix and have no file.
-func (j *job) findExtra(prefix string) error {
-	known := make(map[string]bool, len(j.files))
-	for _, f := range j.files {
-		known[f.key] = true
-	}
+// findExtra reports the keys that begin with prefix and are not known.
+func (j *job) findExtra(prefix string, known map[string]bool) error {
 	for key, err := range j.sdk.Scan(j.cmd.Context(), literal.Replace(prefix)+"*") {
 		if err != nil {
 			return fmt.Errorf("list the keys: %w", err)

@@ -193,6 +193,9 @@ type liveRecord struct {
 	Value []byte `json:"value"`
 	DB    int    `json:"db,omitempty"`
 	Type  string `json:"type,omitempty"` // of a collection, which has no Value
+
+	// Encoding is "base64". It tells import that these lines are not plain text.
+	Encoding string `json:"encoding"`
 }
 
 func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
@@ -228,6 +231,7 @@ func (d *dumper) liveKey(rule keyspace.Rule, r liveRecord) error {
 		}
 	}
 	if d.json {
+		r.Encoding = "base64"
 		return json.NewEncoder(d.out).Encode(r)
 	}
 	name, what := strconv.Quote(string(r.Key)), "= "+shortValue(r.Value)

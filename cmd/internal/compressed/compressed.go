@@ -1,5 +1,5 @@
-// Package compressed reads files that may be compressed. It knows them by their first bytes, not by
-// their names.
+// Package compressed reads and writes files that may be compressed. It knows them by their first
+// bytes, not by their names.
 package compressed
 
 import (
@@ -41,3 +41,20 @@ func Open(in io.Reader) (io.Reader, error) {
 	}
 	return buffered, nil
 }
+
+// Create returns a writer that compresses as the extension .gz or .zst says, and otherwise not at
+// all. Its Close writes the rest, and leaves out open.
+func Create(out io.Writer, extension string) io.WriteCloser {
+	switch extension {
+	case ".gz":
+		return gzip.NewWriter(out)
+	case ".zst":
+		w, _ := zstd.NewWriter(out, zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true)) // the options are valid
+		return w
+	}
+	return plain{out}
+}
+
+type plain struct{ io.Writer }
+
+func (plain) Close() error { return nil }

@@ -86,7 +86,7 @@ func (f *Flags) connect(ctx context.Context, url string, target Target) (*source
 		return nil, err
 	}
 	if target.Database != 0 && !s.named {
-		return nil, cli.Usagef("--addr names a database, so the source must name one too")
+		return nil, cli.Usagef("--db or --addr names a database, so the source must name one too")
 	}
 	s.options.ReadTimeout, s.options.PoolSize, s.options.ContextTimeoutEnabled = target.Timeout, target.Workers+1, true
 	redis.SetLogger(silence{})

@@ -38,7 +38,7 @@ JSON is one object as in "raftcask list", or one for each member, with "type".`,
 			}
 			switch refused, _ := errors.AsType[*client.ServerError](err); {
 			case errors.Is(err, client.ErrNotFound):
-				return fmt.Errorf("%q: not found%s", e.Key, otherDatabases(ctx, sdk, c.Database))
+				return fmt.Errorf("%q: not found%s", e.Key, cli.OtherDatabases(ctx, sdk, c.Database))
 			case refused != nil && refused.Code() == "WRONGTYPE" && withRevision:
 				return fmt.Errorf("%q is a collection, and --with-revision works only for strings", e.Key)
 			case refused != nil && refused.Code() == "WRONGTYPE":

@@ -2,9 +2,7 @@ package program
 
 import (
 	"context"
-	"fmt"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,25 +14,6 @@ import (
 
 // hintTime limits the questions whose answers are only a help.
 const hintTime = time.Second
-
-var databaseInInfo = regexp.MustCompile(`(?m)^db(\d+):keys=[1-9]`)
-
-// otherDatabases returns a remark on the other databases that have keys, or "".
-func otherDatabases(ctx context.Context, sdk *client.Client, own int) string {
-	ctx, cancel := context.WithTimeout(ctx, hintTime)
-	defer cancel()
-	info, _ := sdk.Do(ctx, "INFO", "keyspace") // without it there is no remark
-	var others []string
-	for _, match := range databaseInInfo.FindAllStringSubmatch(fmt.Sprint(info), -1) {
-		if match[1] != strconv.Itoa(own) {
-			others = append(others, match[1])
-		}
-	}
-	if len(others) == 0 {
-		return ""
-	}
-	return fmt.Sprintf(" in database %d; these have keys too: --db %s", own, strings.Join(others, ", "))
-}
 
 // completeKeys lets a shell complete the names of keys.
 func completeKeys(c *cli.Connection) cobra.CompletionFunc {

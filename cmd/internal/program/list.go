@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -85,10 +86,13 @@ func exactly(ctx context.Context, sdk *client.Client, prefix string, values bool
 func explainEmptyList(cmd *cobra.Command, sdk *client.Client, prefix string, database int) {
 	if strings.ContainsAny(prefix, "*?[") {
 		cli.Say(cmd.ErrOrStderr(), `no key begins with %q: that is a prefix, not a pattern; "raftcask do KEYS" takes patterns`, prefix)
-	} else if others := otherDatabases(cmd.Context(), sdk, database); others != "" {
+	} else if others := cli.OtherDatabases(cmd.Context(), sdk, database); others != "" {
 		cli.Say(cmd.ErrOrStderr(), "no such keys%s", others)
 	}
 }
+
+// likeCollection matches a string that would be taken for a collection, unless it is quoted.
+var likeCollection = regexp.MustCompile(`^\(\w+ of \d+\)$`)
 
 // printEntry prints one line; in is zero for a string. The writer keeps an error for its Flush.
 func printEntry(w io.Writer, e client.Entry, in collection, asJSON bool) {
@@ -101,6 +105,8 @@ func printEntry(w io.Writer, e client.Entry, in collection, asJSON bool) {
 		_ = json.NewEncoder(w).Encode(object) // these types can always be encoded
 	case in.kind != "":
 		fmt.Fprintf(w, "%s\t(%s of %d)\n", cli.PlainOrQuoted(e.Key), in.kind, in.length)
+	case likeCollection.Match(e.Value):
+		fmt.Fprintf(w, "%s\t%q\n", cli.PlainOrQuoted(e.Key), e.Value)
 	case e.Value != nil:
 		fmt.Fprintf(w, "%s\t%s\n", cli.PlainOrQuoted(e.Key), cli.PlainOrQuoted(string(e.Value)))
 	default:

@@ -1,0 +1,317 @@
+package bulk
+
+import (
+	"archive/tar"
+	"bytes"
+	"encoding/binary"
+	"encoding/csv"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/compressed"
+)
+
+func load(data []byte) (dump, error) {
+	data, err := readDump(bytes.NewReader(data), 1<<20)
+	if err != nil {
+		return dump{}, err
+	}
+	return parseDump(data, "", 1<<10)
+}
+
+func valuesOf(d dump) map[string]string {
+	values := map[string]string{}
+	for _, p := range d.pairs {
+		values[p.key] = string(p.value)
+	}
+	return values
+}
+
+func packed(text, extension string) []byte {
+	var b bytes.Buffer
+	w := compressed.Create(&b, extension)
+	_, _ = w.Write([]byte(text)) // a buffer takes everything
+	_ = w.Close()
+	return b.Bytes()
+}
+
+func TestEachFormIsReadHoweverItWasSaved(t *testing.T) {
+	want := map[string]string{"a": "Café, 1", "b": "8080", "c": ""}
+	for _, text := range []string{
+		"key,value\na,\"Café, 1\"\nb,8080\nc,\n",
+		"sep=;\nKey;Value\na;Café, 1\nb;8080\nc;",
+		"sep=:\nkey:value\na:Café, 1\nb:8080\nc:",
+		"Our 5\" settings;;;\n;;;\n;VALUE;note;Key\n;Café, 1;x;a\n;;;\n\n;8080;;b\n;;;c\n",
+		"Settings\t\nkey\tvalue\na\tCafé, 1\nb\t8080\nc\t\n",
+		"key, value\na, \"Café, 1\"\n# a comment\nb, 8080\nc,\n",
+		"name | value\na    | Café, 1\nb    | 8080\nc    |\n",
+		"\"key\",\"value\",,\n\"a\",\"Café, 1\",,\n\ufeffkey,value,,\nb,8080,,\nc,,,\n",
+		"a\tCafé, 1\nb\t8080\n\nc\t\n",
+		`{"a": "Café, 1",` + "\n" + `"b": 8080, "c": ""}`,
+		`{"key":"a","revision":1,"value":"Café, 1"}` + "\n\n" + `{"Value":8080,"Key":"b"}` + "\n" + `{"key_base64":"Yw==","value_base64":""}`,
+		`[{"key":"a","revision":1,"value":"Café, 1"},{"key":"b","revision":1,"value":"8080"},{"key":"c","revision":1,"value":""}]`,
+		`{"key":"a","flags":0,"value":"Q2Fmw6ksIDE="}{"key":"b","flags":0,"value":"ODA4MA=="}{"key":"c","flags":0,"value":""}`,
+		`[{"LockIndex":0,"Key":"a","Flags":7,"Value":"Q2Fmw6ksIDE=","CreateIndex":6,"ModifyIndex":6},{"Key":"b","Value":"ODA4MA=="},` +
+			`{"Key":"c","Value":null,"LockIndex":0},{"Key":"lock","Value":null,"LockIndex":1,"Session":"x"}]`,
+		`{"key":"YQ==","value":"Q2Fmw6ksIDE=","encoding":"base64"}{"key":"Yg==","value":"ODA4MA==","encoding":"base64"}{"key":"Yw==","value":null,"encoding":"base64"}`,
+		`{"kind":"reset"}{"kind":"set","key":"old","value":"1"}{"kind":"flush"}{"kind":"set","key":"a","value":"1"}{"kind":"set","key":"x","value":"1"}` +
+			`{"kind":"set","key":"a","value":"Café, 1"}{"kind":"del","key":"x"}{"kind":"set","key":"b","value":"8080"}{"kind":"set","key":"c","value":"","cursor":"7"}`,
+	} {
+		crlf := strings.ReplaceAll(text, "\n", "\r\n")
+		for how, data := range map[string][]byte{
+			"plain": []byte(text), "Windows": []byte("\ufeff" + crlf), "UTF-16": inUTF16("\ufeff"+crlf, binary.LittleEndian),
+			"blank lines": []byte("\n" + text + "\n\n"), "gzip": packed(text, ".gz"), "zstd": packed(text, ".zst"),
+		} {
+			if d, err := load(data); err != nil || !maps.Equal(valuesOf(d), want) || d.problems != nil {
+				t.Errorf("%q, %s: %q, %q, %v", text, how, valuesOf(d), d.problems, err)
+			}
+		}
+	}
+}
+
+func TestKeysThatLookLikeSyntaxAreKeys(t *testing.T) {
+	for text, want := range map[string]map[string]string{
+		"{user}:1\t\"a\\n\\xff\"\n":          {"{user}:1": "a\n\xff"},
+		"a\t1\nkey\tvalue\nz\t2\n":           {"a": "1", "key": "value", "z": "2"},
+		"columns\tid,key,value\n":            {"columns": "id,key,value"},
+		"a\t\"(list of 3)\"\n":               {"a": "(list of 3)"},
+		`{"key":"k","header":"h","on":true}`: {"key": "k", "header": "h", "on": "true"},
+		`{"key":"k","value":"v"}`:            {"k": "v"},
+		`{"a":1.10,"A":1e400}`:               {"a": "1.10", "A": "1e400"},
+	} {
+		if d, err := load([]byte(text)); err != nil || !maps.Equal(valuesOf(d), want) {
+			t.Errorf("%q: %q, %v", text, valuesOf(d), err)
+		}
+	}
+}
+
+func TestCollectionsAreNamedAndNotStored(t *testing.T) {
+	for _, text := range []string{
+		"q\t(list of 3)\n",
+		`{"key":"q","length":3,"revision":4,"type":"list","value":""}`,
+		`{"field":"f","key":"q","type":"hash","value":"v"}{"field":"g","key":"q","type":"hash","value":"v"}`,
+		`{"kind":"set","key":"q","value":"v"}{"kind":"set","key":"q","revision":3}`,
+		"key,type,value\nq,zset,\n",
+	} {
+		if d, err := load([]byte(text)); err != nil || len(d.pairs) > 0 || len(d.problems) != 1 || !strings.HasPrefix(d.problems[0], "q: ") {
+			t.Errorf("%q: %+v, %v", text, d, err)
+		}
+	}
+}
+
+func TestDoubtfulFilesGetAWarning(t *testing.T) {
+	for text, want := range map[string]string{
+		`[{"key":"a","flags":0,"value":"true"}]`: "none of the values decodes to text",
+		`{"key":"YQ==","value":"YQ=="}`:          "look like base64",
+		"key,value,ttl\na,1,60\n":                `left out: ["ttl"]`,
+		"Title\nkey,value\n":                     `left out: "Title"`,
+		"key,value\na,1.23457E+11\n":             "a spreadsheet may have changed",
+		"Option\tContents\na\t1\n":               "is read as a key",
+	} {
+		if d, err := load([]byte(text)); err != nil || !strings.Contains(strings.Join(d.warnings, ""), want) {
+			t.Errorf("%q: %q, %v", text, d.warnings, err)
+		}
+	}
+}
+
+func tarOf(name string) string {
+	var b strings.Builder
+	w := tar.NewWriter(&b)
+	_ = w.WriteHeader(&tar.Header{Name: name}) // a builder takes everything
+	_ = w.Close()
+	return b.String()
+}
+
+func TestOtherFilesAreNamedAsWhatTheyAre(t *testing.T) {
+	whole := string(packed("key,value\na,1\n", ".gz"))
+	for text, want := range map[string]string{
+		"REDIS0010\xfa\x09redis-ver":                "an RDB file",
+		"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n":         "append-only file",
+		string(packed(tarOf("meta.json"), ".gz")):   "snapshot of Consul",
+		string(packed(tarOf("b/MANIFEST"), ".zst")): `this is a backup: use "raftcask restore"`,
+		tarOf("notes"): "tar archive",
+		strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed": "snapshot of etcd",
+
+		"RCASKSEG\x01":                      "one file of a backup",
+		"PK\x03\x04":                        "workbook",
+		"\xd0\xcf\x11\xe0":                  "workbook",
+		"# settings\napp:\n  a: 1\n":        "YAML",
+		"[db]\nhost = a\n":                  "name=value",
+		"set\ta\t1\n":                       "--output json",
+		"\x89PNG\x00":                       "binary",
+		`{"error":"no leader"}`:             "error message",
+		whole[:len(whole)-4]:                "cannot be read to its end",
+		"a,1\nb,2\n":                        "a header such as key,value",
+		"key,value\na,Caf\xe9\n":            "line 2, column 6: this is not UTF-8",
+		"key,value\na,1\n\nb,1,5\n":         `line 4, column 1: the cell "5" is in no column`,
+		"key,value\na,\"1\nb,2\n":           "line 2, column 1: the quotes",
+		"key,value\na\n":                    "has no value",
+		"key,value,Value\n":                 "two columns",
+		"key,value,flags\na,1,x\n":          "whole number",
+		`{"db":{"host":"a"}}`:               "without nesting",
+		`{"a":"1","a":"2"}`:                 "line 1, column 2 too",
+		`{"key":"a","revision":3}`:          "--values",
+		`[{"key":"a","value":"true"}]`:      "does not decode to text",
+		`{"key":"a","value":"1"}` + "\n{a}": "line 2, column 2: invalid character",
+		`{"file":"1.seg","offset":64,"op":"put","index":1,"bytes":9}`: "cask dump",
+
+		string(packed(strings.Repeat(" ", 1<<20+1), ".gz")): "longer than 1MiB",
+	} {
+		if _, err := load([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.60q: %v, want %s", text, err, want)
+		}
+	}
+}
+
+func writeFiles(t *testing.T, files map[string]string) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range files {
+		path := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func TestDataOfDatabasesIsNotStoredAsKeys(t *testing.T) {
+	for want, files := range map[string]map[string]string{
+		"this is a backup":   {"MANIFEST": "raftcask manifest 1", "LOCK": ""},
+		"raftcask restore":   {"HISTORY": "raftcask history 1\n"},
+		"left out":           {"monday/MANIFEST": "raftcask manifest 1"},
+		"salvage":            {"1.seg": "RCASKSEG"},
+		"of a node":          {"identity.json": "{}", "groups/0000/x": ""},
+		"directory of Redis": {"dump.rdb": "REDIS0011\xfa"},
+		"directory of etcd":  {"member/snap/db": ""},
+	} {
+		c := newCluster(t)
+		if code, _, stderr := c.output(t.Context(), "import", writeFiles(t, files)); code != cli.ExitFailed || c.Len() != 0 || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit code %d, %q, %s", want, code, c.keys(), stderr)
+		}
+	}
+}
+
+func TestCheckoutIsImportedWithoutItsRepository(t *testing.T) {
+	c, dir := newCluster(t), writeFiles(t, map[string]string{".git/config": "", "a/.DS_Store": "", "MANIFEST": "m", "HISTORY": "h"})
+	code, sum, stderr := c.run(t.Context(), t, "import", dir)
+	if code != cli.ExitDone || sum.Skipped != 2 || !maps.Equal(c.keys(), map[string]string{"MANIFEST": "m", "HISTORY": "h"}) || !strings.Contains(stderr, ".git: ") {
+		t.Errorf("exit code %d, %q, %s", code, c.keys(), stderr)
+	}
+}
+
+func TestVerifyComparesAFile(t *testing.T) {
+	c, dir := newCluster(t), writeFiles(t, map[string]string{"old": "key,value\na,1\nb,2\nc,3\n", "new": `{"a":1,"b":"two","d":4}`})
+	if code, _, stderr := c.output(t.Context(), "import", filepath.Join(dir, "old")); code != cli.ExitDone {
+		t.Fatal(stderr)
+	}
+	code, sum, stderr := c.run(t.Context(), t, "verify", filepath.Join(dir, "new"), "--exact")
+	for _, want := range []string{"different: b", "missing: d", "extra: c"} {
+		if code != cli.ExitFailed || sum.Files != 1 || sum.Problems != 3 || !strings.Contains(stderr, want) {
+			t.Errorf("exit code %d, %+v, %s", code, sum, stderr)
+		}
+	}
+}
+
+func exported(t *testing.T, format, packing string, pairs []pair) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	e := newFileExport(&b, format, packing)
+	for _, p := range pairs {
+		if err := e.add(p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := e.end(nil); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+var awkward = []string{"=1+1", " @a", "+1", "-2+3", "-5", "a;=1", "a\n=1", "\t=1", "'=1", "a\r\nb", "a\nb", `"q", x`, "007", "é", "key", "#", " ", "\x00", "base64:YQ=="}
+
+func TestExportsImportBackUnchanged(t *testing.T) {
+	for _, format := range []string{"consul", "jsonl", "csv", "tsv", "map"} {
+		pairs := []pair{{key: "empty"}}
+		for _, text := range awkward {
+			pairs = append(pairs, pair{key: text, value: []byte(text)})
+		}
+		if format != "map" {
+			pairs = append(pairs, pair{key: "flags", value: []byte("true"), flags: 1<<64 - 1}, pair{key: "binary", value: []byte("\xfb\xff")})
+		}
+		if format != "map" && format != "consul" {
+			pairs = append(pairs, pair{key: "\xff"}, pair{key: "\ufffd"})
+		}
+		for _, packing := range []string{"", ".gz", ".zst"} {
+			if d, err := load(exported(t, format, packing, pairs)); err != nil || fmt.Sprint(d.pairs) != fmt.Sprint(pairs) || d.warnings != nil {
+				t.Errorf("%s%s: %q, %q, %v", format, packing, valuesOf(d), d.warnings, err)
+			}
+		}
+	}
+}
+
+func TestExportedCSVHasNoFormula(t *testing.T) {
+	pairs := []pair{{key: "binary", value: []byte("\xfb\xff")}}
+	for _, text := range awkward {
+		pairs = append(pairs, pair{key: text, value: []byte(text)})
+	}
+	for _, separator := range ",;\t" {
+		r := csv.NewReader(bytes.NewReader(exported(t, "csv", "", pairs)))
+		r.Comma, r.LazyQuotes, r.FieldsPerRecord = separator, true, -1
+		rows, err := r.ReadAll()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, row := range rows {
+			for _, cell := range row {
+				if regexp.MustCompile(`^\s*[-=+@]`).MatchString(cell) && !strings.HasPrefix(cell, "-5") {
+					t.Errorf("with %q, a cell is %q", separator, cell)
+				}
+			}
+		}
+	}
+}
+
+func TestNameOfAFileNeverBecomesADirectory(t *testing.T) {
+	for dest, want := range map[string]string{
+		"k.json": "consul", "K.CSV": "csv", "k.jsonl.gz": "jsonl.gz", "-": "consul", "v1.2": "", "k.yaml/": "",
+		"k.yaml": "refused", "k.gz": "refused", "k.csv.bz2": "refused", "k.xlsx": "refused",
+	} {
+		format, packing, err := chooseFormat(dest, "")
+		if err != nil {
+			format = "refused"
+		}
+		if format+packing != want {
+			t.Errorf("%s: %s%s", dest, format, packing)
+		}
+	}
+}
+
+func TestFolderKeysBecomeDirectories(t *testing.T) {
+	dir := t.TempDir()
+	to, err := openTree(dir, "app/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = to.end(nil) }()
+	for _, key := range []string{"app/", "app/db/", "app/db/host", "app/none/"} {
+		if err := to.add(pair{key: key}); err != nil {
+			t.Errorf("%s: %v", key, err)
+		}
+	}
+	if info, err := os.Stat(filepath.Join(dir, "none")); err != nil || !info.IsDir() {
+		t.Errorf("%v, %v", info, err)
+	}
+	if err := to.add(pair{key: "app//x"}); err == nil || !strings.Contains(err.Error(), "--prefix app//") {
+		t.Error(err)
+	}
+}
