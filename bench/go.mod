@@ -13,6 +13,7 @@ require (
 	go.etcd.io/etcd/client/v3 v3.7.4
 	go.mills.io/bitcask/v2 v2.1.3
 	go.uber.org/zap v1.28.0
+	golang.org/x/sync v0.24.0
 	golang.org/x/sys v0.49.0
 	gonum.org/v1/plot v0.17.0
 )

@@ -43,7 +43,7 @@ func TestListsAgreeWithTheServersTable(t *testing.T) {
 		if s.InCategory("read") && !kinds[name].read {
 			t.Errorf("kinds lacks the read %s, so a failover would give it an unknown outcome", name)
 		}
-		if (s.Is(command.NotQueued) || s.Is(command.NotInTransaction) && !kinds[name].read) && !changesConnection[name] {
+		if (s.Is(command.NotQueued) || s.Is(command.NotInTransaction) && !kinds[name].read && !s.Class.Data()) && !changesConnection[name] {
 			t.Errorf("changesConnection lacks %s", name)
 		}
 		if s.Class.Data() && changesConnection[name] {

@@ -18,6 +18,10 @@ tls:
   # An existing Secret with the keys tls.crt, tls.key and ca.crt. Clients must then use TLS.
   secretName: ""
 
+etcd:
+  # Serve etcd's API on port 2379.
+  enabled: false
+
 # Each node's volume. Kubernetes does not allow changes to these values after the installation.
 storage:
   size: 10Gi

@@ -179,6 +179,8 @@ const (
 	// maxExaminedByWrite limits for how long other writes wait: about a second.
 	maxExaminedByWrite = 250_000
 	maxExaminedByRead  = 20_000_000
+	// bytesPerKey of a value take as long to read as one key takes to examine.
+	bytesPerKey = 4 << 10
 )
 
 // examine counts keys and versions that the request has looked at.
@@ -188,7 +190,7 @@ func (s *store) examine(n int) {
 		most = maxExaminedByWrite
 	}
 	if s.examined += n; s.examined > most {
-		must(refusal("the request covers more than %d keys: use smaller ranges", most))
+		must(refusal("the request covers more than %d keys, or too many bytes: use smaller ranges", most))
 	}
 }
 

@@ -99,8 +99,8 @@ func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
 // pass follows a head back to the revision of a scan. It returns false if the scan must end.
 func (s *store) pass(sc *scan, v version) bool {
 	for v.Mod > sc.revision {
-		s.examine(1)
 		v, _ = s.version(v.links.towards(sc.revision)) // the sweep removes only deletions from under a read
+		s.examine(1 + len(v.Value)/bytesPerKey)
 	}
 	if v.deleted() {
 		return true
@@ -119,6 +119,7 @@ func (s *store) load(v *version) KeyValue {
 			must(errDamaged)
 		}
 		kv.Value = stored.Value
+		s.examine(len(kv.Value) / bytesPerKey)
 	}
 	return kv
 }

@@ -21,6 +21,7 @@ var changes = slices.Concat(
 	streamChanges,
 	followerChanges,
 	feedChanges,
+	etcdChanges,
 	heldChanges,
 	longChanges,
 )

@@ -12,6 +12,9 @@ spec:
   ports:
     - {name: resp, port: 7379, targetPort: resp}
     - {name: http, port: 8379, targetPort: http}
+    {{- if (.Values.etcd).enabled }}
+    - {name: etcd, port: 2379, targetPort: etcd}
+    {{- end }}
 ---
 # Gives each node its name.
 apiVersion: v1
@@ -29,3 +32,6 @@ spec:
   ports:
     - {name: resp, port: 7379, targetPort: resp}
     - {name: http, port: 8379, targetPort: http}
+    {{- if (.Values.etcd).enabled }}
+    - {name: etcd, port: 2379, targetPort: etcd}
+    {{- end }}

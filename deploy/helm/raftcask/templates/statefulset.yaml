@@ -74,6 +74,10 @@ spec:
             - --http-advertise=$(POD_NAME).{{ $domain }}:8379
             - --peer-advertise=[$(POD_IP)]:9379
             - --gossip-advertise=[$(POD_IP)]:10379
+            {{- if (.Values.etcd).enabled }}
+            - --etcd-addr=:2379
+            - --etcd-advertise=$(POD_NAME).{{ $domain }}:2379
+            {{- end }}
             {{- if .Values.tls.secretName }}
             - --tls-cert=/etc/raftcask/tls.crt
             - --tls-key=/etc/raftcask/tls.key
@@ -84,6 +88,9 @@ spec:
           ports:
             - {name: resp, containerPort: 7379}
             - {name: http, containerPort: 8379}
+            {{- if (.Values.etcd).enabled }}
+            - {name: etcd, containerPort: 2379}
+            {{- end }}
             - {name: peer, containerPort: 9379}
             - {name: gossip, containerPort: 10379}
             - {name: gossip-udp, containerPort: 10379, protocol: UDP}
