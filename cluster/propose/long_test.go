@@ -311,7 +311,7 @@ func TestShortCommandCannotStopAllWritesForHours(t *testing.T) {
 			})
 		}))
 		if length := mustSend(t, p, "LLEN", "l"); !result.Slow || told || length.Int() != 1000 {
-			t.Errorf("%.20q: %+v, told: %t, the list has %v", call.Args[:3], result, told, length)
+			t.Fatalf("%.20q: %+v, told: %t, the list has %v", call.Args[:3], result, told, length)
 		}
 	}
 	wantSoundTrees(t, r.store)

@@ -59,7 +59,7 @@ var longChanges = []change{
 		{"internal/server/executor/renew.go", `f.freeSlot(t)`, ``},
 	}},
 	// The receipt of a forwarded write ends before a long election does.
-	{"receipts-end-before-the-election", "internal/server/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got "2"`, edits{
+	{"receipts-end-before-the-election", "internal/server/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got TRYAGAIN`, edits{
 		{"internal/server/executor/received.go", `Lasting: c.renewable`, `Lasting: false`},
 	}},
 }
