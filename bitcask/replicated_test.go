@@ -190,8 +190,7 @@ func streamOf(t *testing.T, s *Store) []byte {
 }
 
 // After a snapshot has replaced the log, raft may still append an entry that follows the old log.
-// The store used to accept such an entry, and the entries between the snapshot and this entry were
-// lost.
+// If the store accepted it, the entries between the snapshot and this entry would be lost.
 func TestNothingIsMissingBehindASnapshot(t *testing.T) {
 	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))

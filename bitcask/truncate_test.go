@@ -33,7 +33,7 @@ func TestLogCanBeEmptiedFromBothEnds(t *testing.T) {
 		t.Error("an applied entry was appended again")
 	}
 	must(t, s.Append([]Entry{dataEntry(11, 2, 2, "k", "next")}))
-	if st := s.Stats(); st.LogFirst != 11 || st.LogEntries != 1 { // the node used to panic here
+	if st := s.Stats(); st.LogFirst != 11 || st.LogEntries != 1 {
 		t.Errorf("the log has %d entries from %d on, should have 1 from 11 on", st.LogEntries, st.LogFirst)
 	}
 }

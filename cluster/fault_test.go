@@ -146,8 +146,8 @@ func TestReadAfterAnUnknownWriteSettlesIt(t *testing.T) {
 }
 
 // TestClusterIsFoundedAfterAFullDisk: raft had stored its first term when the disk became full, so
-// it could not store its first entry. Before this was fixed, raft then refused to bootstrap again,
-// and the node waited until it was restarted.
+// it could not store its first entry. raft refuses to bootstrap a second time, yet the node must
+// go on without a restart.
 func TestClusterIsFoundedAfterAFullDisk(t *testing.T) {
 	t.Parallel()
 	var disks faultyDisks
@@ -165,9 +165,8 @@ func TestClusterIsFoundedAfterAFullDisk(t *testing.T) {
 }
 
 // TestNodeThatMissedAPromotionVotesForTheNewVoter: a node's disk was full when another node became
-// a voter, so the first node did not learn of this. Then the leader died. Before this was fixed,
-// the first node refused to vote for the new voter, which was the only one that had everything, and
-// the two never had a leader again.
+// a voter, so the first node did not learn of this. Then the leader died. The first node must
+// vote for the new voter, which alone has everything, or the two never have a leader again.
 func TestNodeThatMissedAPromotionVotesForTheNewVoter(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")

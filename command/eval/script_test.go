@@ -83,7 +83,7 @@ func TestScriptIsStoppedWhereverItIs(t *testing.T) {
 }
 
 // TestScriptThatDeletesLongKeysStopsNoLeader: the names of the deleted keys do not fit into one
-// entry of the log. Each leader that ran the script used to stop.
+// entry of the log. That must not stop the leader that runs the script.
 func TestScriptThatDeletesLongKeysStopsNoLeader(t *testing.T) {
 	_, mem := newTest(Limits{Time: time.Minute, MemoryBytes: 1 << 30})
 	const keys = 1100
@@ -186,8 +186,8 @@ func TestScriptWithAWrongFlagDoesNotRun(t *testing.T) {
 }
 
 // TestRaisedErrorDoesNotRepeatAPipeline: go-redis sends a whole pipeline again if its first reply
-// begins with a word like TRYAGAIN. So after an error from a script, the other commands used to be
-// applied twice.
+// begins with a word like TRYAGAIN. If a script's error could begin so, the other commands would
+// be applied twice.
 func TestRaisedErrorDoesNotRepeatAPipeline(t *testing.T) {
 	_, mem := newTest(Limits{})
 	for text, want := range map[string]string{"TRYAGAIN later": "ERR the script says: TRYAGAIN later script: ", "LIMIT too often": "LIMIT too often script: "} {
@@ -197,8 +197,8 @@ func TestRaisedErrorDoesNotRepeatAPipeline(t *testing.T) {
 	}
 }
 
-// TestScriptIsStoppedInALongSet: the interpreter used to read a long set of characters 256 times
-// before it looked at the clock again. This took seconds, and nobody could write meanwhile.
+// TestScriptIsStoppedInALongSet: reading a long set of characters 256 times takes seconds, so the
+// interpreter must look at the clock sooner.
 func TestScriptIsStoppedInALongSet(t *testing.T) {
 	_, mem := newTest(Limits{})
 	began := time.Now()
@@ -316,7 +316,7 @@ func TestFlushedScriptDoesNotComeBackWithItsLeader(t *testing.T) {
 	}
 }
 
-// TestScriptThatDeletesAllKeysIsTold: a FLUSHALL in a script used to be missing from the audit log.
+// TestScriptThatDeletesAllKeysIsTold: a FLUSHALL in a script must reach the audit log.
 func TestScriptThatDeletesAllKeysIsTold(t *testing.T) {
 	var told []string
 	_, mem := newTest(Limits{Administers: func(who command.Caller, args [][]byte) {

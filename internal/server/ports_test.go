@@ -40,10 +40,10 @@ import (
 	"github.com/raftcask/raftcask/transport"
 )
 
-var update = flag.Bool("update", false, "write the outcome of TestPorts into docs/security.md")
+var update = flag.Bool("update", false, "write the outcome of TestPorts into docs/testing.md")
 
 // TestPorts sends each kind of message to each port, with and without the right to do so. The
-// tables in docs/security.md show the results.
+// tables in docs/testing.md show the results.
 func TestPorts(t *testing.T) {
 	company := newCompany(t)
 	valid, expired := company.issue("valid", time.Now().Add(time.Hour)), company.issue("expired", time.Now().Add(-time.Minute))
@@ -256,8 +256,7 @@ func TestNodeAnswersForItself(t *testing.T) {
 }
 
 // TestRuleOfALaterVersionLetsNobodyIn: a node of a later version stored a rule that this node does
-// not know. When this node was restarted, it used to let in its initial user, who needs no
-// password.
+// not know. After a restart, this node must not let in its initial user, who needs no password.
 func TestRuleOfALaterVersionLetsNobodyIn(t *testing.T) {
 	s := startPorts(t, Config{})
 	set, _ := command.Find([]byte("set"))
@@ -552,10 +551,10 @@ func otherAddress(t *testing.T) net.IP {
 	return nil
 }
 
-// comparePage checks that docs/security.md has these tables.
+// comparePage checks that docs/testing.md has these tables.
 func comparePage(t *testing.T, tables string) {
 	t.Helper()
-	const path, begin, end = "../../docs/security.md", "<!-- made by TestPorts -->\n", "<!-- end -->"
+	const path, begin, end = "../../docs/testing.md", "<!-- made by TestPorts -->\n", "<!-- end -->"
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

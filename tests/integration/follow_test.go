@@ -174,8 +174,8 @@ func TestFollowingBackupMakesAWholeCopyEachDay(t *testing.T) {
 	}
 }
 
-func TestPointInTimePageWorks(t *testing.T) {
+func TestManualUndoesAFlush(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1)
-	wantInOrder(t, harness.RunPage(t, "point-in-time.md", c.Nodes...), "deleted all keys", "brought back 1 keys", "paid", "holds 1 keys")
+	wantInOrder(t, harness.RunPage(t, "backup.md#Restore to a moment", c.Nodes...), "deleted all keys", "brought back 1 keys", "paid", "holds 1 keys")
 }

@@ -225,10 +225,11 @@ func TestBackupOfAMixedClusterOpensUnderTheLastRelease(t *testing.T) {
 	c.MustHave("k", 20, startRestored(t, c, dir, "r1", old))
 }
 
-// TestCommandsOfTheBackupPage runs them in order. Functions stand in for aws and kubectl.
+// TestCommandsOfTheBackupPage runs them in order. Functions stand in for aws and kubectl. The
+// section that flushes the cluster has a test of its own.
 func TestCommandsOfTheBackupPage(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs redis-cli")
+		t.Skip("makes and restores several backups")
 	}
 	t.Parallel()
 	c := harness.StartCluster(t, 4)
@@ -243,9 +244,8 @@ aws() {
 	elif [ "$3" = - ]; then cat > "bucket-${4##*/}"
 	else cat "bucket-${3##*/}"; fi
 }
-` + harness.PageCommands(t, "backup.md")
-	host, port, _ := net.SplitHostPort(c.Nodes[0].Resp)
-	places := []string{"-h host1 -p 7379", "-h " + host + " -p " + port, "host1:7379", c.Nodes[0].Resp, "host2:7379", c.Nodes[1].Resp, "host3:7379", c.Nodes[2].Resp}
+` + strings.Replace(harness.PageCommands(t, "backup.md"), harness.PageCommands(t, "backup.md#Restore to a moment"), "", 1)
+	places := []string{"host1:7379", c.Nodes[0].Resp, "host2:7379", c.Nodes[1].Resp, "host3:7379", c.Nodes[2].Resp}
 	for _, port := range []string{"7400", "8400", "9400", "10400"} {
 		places = append(places, "127.0.0.1:"+port, harness.FreeAddr(t))
 	}

@@ -1,5 +1,5 @@
 // Package software runs programs and libraries that were written for Redis or Consul against a
-// cluster, and lists them in docs/software.md.
+// cluster, and lists them in docs/clients.md.
 package software
 
 import (
@@ -18,9 +18,9 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-var write = flag.Bool("write", false, "write docs/software.md; everything must be installed")
+var write = flag.Bool("write", false, "write the table in docs/clients.md; everything must be installed")
 
-// software is one row of docs/software.md.
+// software is one row of the table in docs/clients.md.
 type software struct {
 	name  string // for a Go library, the path of its module
 	does  string // what the test does with it
@@ -42,12 +42,17 @@ type software struct {
 func TestSoftware(t *testing.T) {
 	addrs := startCluster(t)
 	old, err := os.ReadFile(page)
-	if err != nil && !*write {
+	if err != nil {
 		t.Fatal(err)
 	}
-	text := pageHead
+	before, rest, _ := strings.Cut(string(old), tableBegin)
+	table, after, found := strings.Cut(rest, tableEnd)
+	if !found {
+		t.Fatalf("%s has no place for the table", page)
+	}
+	text := before + tableBegin + tableHead
 	for _, s := range slices.Concat(libraries, programs, listeners, forConsul) {
-		version := versionIn(string(old), s.name)
+		version := versionIn(table, s.name)
 		t.Run(s.name, func(t *testing.T) {
 			used := s.test(t, addrs)
 			if *write || s.use != nil { // a new version in Debian must not make the page outdated
@@ -56,7 +61,7 @@ func TestSoftware(t *testing.T) {
 		})
 		text += fmt.Sprintf("| %s | %s | %s | %s |\n", s.name, version, s.does, cmp.Or(s.needs, "none"))
 	}
-	text += strings.ReplaceAll(pageTail, "@", "`")
+	text += tableEnd + after
 	switch {
 	case t.Failed():
 	case *write:
@@ -64,7 +69,7 @@ func TestSoftware(t *testing.T) {
 			t.Error(err)
 		}
 	case text != string(old):
-		t.Errorf("docs/software.md is out of date. In tests/software, run: go test -write")
+		t.Errorf("docs/clients.md is out of date. In tests/software, run: go test -write")
 	}
 }
 
@@ -118,39 +123,14 @@ func (s *software) try(ctx context.Context, addrs []string) (version string, err
 }
 
 const (
-	page     = "../../docs/software.md"
-	pageHead = `# Software that was written for Redis or Consul
-
-` + "`make test-all`" + ` uses all of these on a cluster of three nodes, and this page is made from that test
-(in ` + "`tests/software`: `go test -write`" + `). Versions without a v are those of Debian's packages.
-
-| software | version | what the test does | settings that it needs |
-|---|---|---|---|
-`
-	// pageTail has @ for each backquote.
-	pageTail = `
-## Job queues
-
-The tests of [job queues](queues.md) run these with real workers.
-
-| software | settings that it needs |
-|---|---|
-| Sidekiq 6.4 | none |
-| Celery 5.2, RQ 1.13 | none; with @--leader-wait forever@, workers also outlive a long outage |
-
-## Not tested here
-
-These settings follow from the programs' sources.
-
-| software | settings that it needs |
-|---|---|
-| JuiceFS, and other programs that ask whether the server is a Redis Cluster | [@--single-redis@](clients.md#appearing-as-a-single-redis) |
-| a client-side cache with @REDIRECT@, such as that of Lettuce over RESP2 | the address of one node, not of a load balancer |
-`
+	page       = "../../docs/clients.md"
+	tableBegin = "<!-- made by TestSoftware -->\n"
+	tableHead  = "| software | version | what the test does | settings that it needs |\n|---|---|---|---|\n"
+	tableEnd   = "<!-- end -->"
 )
 
-func versionIn(page, name string) string {
-	_, rest, _ := strings.Cut(page, "\n| "+name+" | ")
+func versionIn(table, name string) string {
+	_, rest, _ := strings.Cut(table, "\n| "+name+" | ")
 	version, _, _ := strings.Cut(rest, " |")
 	return version
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // TestRecoveryTellsNodesOfOneNameApart: there were two nodes named n1, one after the other. The
-// second is the voter, but only the directory of the first is left. Before this was fixed, recovery
-// believed that this directory belonged to the second. So it saw a majority, and refused to run.
+// second is the voter, but only the directory of the first is left. If recovery took it for that of
+// the second, it would see a majority, and refuse to run.
 func TestRecoveryTellsNodesOfOneNameApart(t *testing.T) {
 	dir, voter := clusterOfOne(t)
 	if r, err := planRecovery(t.Context(), []string{dir}); err == nil {

@@ -227,7 +227,7 @@ func TestDevSaysWhyANodeDoesNotStart(t *testing.T) {
 }
 
 // TestDevIsReadyHoweverItsNodesAreReached: with a password, TLS or another address, "raftcask dev"
-// used to wait for two minutes and then stop a working cluster.
+// must still see that its cluster works.
 func TestDevIsReadyHoweverItsNodesAreReached(t *testing.T) {
 	cert, key := certificate(t)
 	for name, tc := range map[string]struct{ env, args []string }{
@@ -279,8 +279,7 @@ func ownAddress(t *testing.T) string {
 	return "127.0.0.1"
 }
 
-// TestDevKeepsTheLogsOfAFailure: the error used to name a directory that "raftcask dev" had just
-// removed.
+// TestDevKeepsTheLogsOfAFailure: the directory that the error names must still exist.
 func TestDevKeepsTheLogsOfAFailure(t *testing.T) {
 	dev, _ := startDev(t, 1)
 	dir := readyDir.FindStringSubmatch(dev.stdout.text())[1]
@@ -298,8 +297,8 @@ func TestDevKeepsTheLogsOfAFailure(t *testing.T) {
 	}
 }
 
-// TestSecondDevLeavesTheFirstAlone: a second "raftcask dev" in the same directory used to remove
-// the pid files of the first.
+// TestSecondDevLeavesTheFirstAlone: a second "raftcask dev" in the same directory must not
+// remove the pid files of the first.
 func TestSecondDevLeavesTheFirstAlone(t *testing.T) {
 	dir := t.TempDir()
 	startDev(t, 1, "--dir", dir)

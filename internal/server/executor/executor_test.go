@@ -257,8 +257,8 @@ func TestBatchKeepsProgramOrder(t *testing.T) {
 	})
 }
 
-// TestExpiredKeysOfAPipelineAreRemovedTogether: the deletion of each key used to take a log entry
-// of its own. So a pipeline that read a thousand such keys took seconds, and clients gave up.
+// TestExpiredKeysOfAPipelineAreRemovedTogether: with a log entry for each deletion, a pipeline that
+// reads a thousand such keys would take seconds.
 func TestExpiredKeysOfAPipelineAreRemovedTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
@@ -463,8 +463,8 @@ func TestBrokenForwardIsUnknownForWritesOnly(t *testing.T) {
 	})
 }
 
-// TestUnknownWriteThroughANodeThatStopsIsOver: the node used to answer "unknown" too early. The
-// client read the old value, and only then did the write reach the leader.
+// TestUnknownWriteThroughANodeThatStopsIsOver: if the node answered "unknown" too early, the client
+// could read the old value before the write reaches the leader.
 func TestUnknownWriteThroughANodeThatStopsIsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
@@ -498,8 +498,8 @@ func TestForwardedBatchIsNeverForwardedAgain(t *testing.T) {
 	}
 }
 
-// TestForwardedKEYSFindsAllKeysOfALeaderThatStops: the leader used to close its store while KEYS
-// was running, and the client got only the keys that were found by then.
+// TestForwardedKEYSFindsAllKeysOfALeaderThatStops: if the leader closed its store while KEYS runs,
+// the client would get only the keys that were found by then.
 func TestForwardedKEYSFindsAllKeysOfALeaderThatStops(t *testing.T) {
 	g := &closingGroup{newFakeGroup(), make(chan struct{}), make(chan struct{})}
 	e := newTestExecutor(g.fakeGroup, nil)

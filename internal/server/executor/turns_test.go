@@ -62,8 +62,8 @@ func TestLongReadsTakeTurns(t *testing.T) {
 	})
 }
 
-// TestLargeValuesTakeTurns: two clients that read large values used to keep both processors busy,
-// and the writes of all others waited.
+// TestLargeValuesTakeTurns: two clients that read large values must not keep both processors
+// busy, or the writes of all others wait.
 func TestLargeValuesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFakeGroup()

@@ -35,16 +35,22 @@ func RunPage(t testing.TB, name string, nodes ...*Node) string {
 }
 
 // PageCommands returns the blocks of a page in docs that are marked "sh" or "crontab", as one
-// script.
+// script. A name such as "leases.md#Locks" selects the section with the heading "## Locks".
 func PageCommands(t testing.TB, name string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
+	file, section, _ := strings.Cut(name, "#")
+	text, err := os.ReadFile(filepath.Join("..", "..", "docs", file))
 	if err != nil {
 		t.Fatal(err)
 	}
+	page := string(text)
+	if section != "" {
+		_, page, _ = strings.Cut(page, "\n## "+section+"\n")
+		page, _, _ = strings.Cut(page, "\n## ")
+	}
 	var script strings.Builder
-	for _, block := range commandBlock.FindAllSubmatch(page, -1) {
-		script.Write(block[1])
+	for _, block := range commandBlock.FindAllStringSubmatch(page, -1) {
+		script.WriteString(block[1])
 	}
 	if script.Len() == 0 {
 		t.Fatalf("%s has no commands", name)

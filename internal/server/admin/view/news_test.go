@@ -10,7 +10,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 )
 
-// TestDeadNodeLeavesThreeLinesInTwentyMinutes: a dead node used to cause eighteen lines a minute.
+// TestDeadNodeLeavesThreeLinesInTwentyMinutes: a dead node must not fill the log.
 func TestDeadNodeLeavesThreeLinesInTwentyMinutes(t *testing.T) {
 	var log bytes.Buffer
 	n := newNews(slog.New(slog.NewTextHandler(&log, nil)), "n1")
