@@ -62,7 +62,7 @@ const (
 )
 
 var (
-	errMemory = status.Error(codes.ResourceExhausted, "raftcask: the clients of this node hold more memory than --client-memory allows; ask for less at once")
+	errMemory = status.Error(codes.ResourceExhausted, "raftcask: the clients of this node would hold more memory than --client-memory allows; use a limit, or RangeStream")
 	errRemote = status.Error(codes.PermissionDenied, "raftcask: the cluster has no password yet, so it accepts only clients on the nodes' own machines; "+
 		"start the nodes with --password-file, or with --tls-client-ca")
 	errNoRequest = status.Error(codes.InvalidArgument, "raftcask: the call has no request")

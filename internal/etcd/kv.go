@@ -91,7 +91,10 @@ func (c *call) rangeOf(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	for {
 		var kvs []mvcc.KeyValue
 		result, err := c.pages(mode, &request, func(page *mvcc.Result) error {
-			kvs = append(kvs, page.KVs...)
+			// The response takes as much again. An error now spares the other calls of the connection.
+			if kvs = append(kvs, page.KVs...); c.held > 4*pageBytes && c.conn.owner.Memory.Scarce() {
+				return errMemory
+			}
 			return nil
 		})
 		if errors.Is(err, rpctypes.ErrGRPCCompacted) && request.Revision <= 0 { // meanwhile; the client wants any present revision

@@ -84,7 +84,7 @@ func invoke(ctx context.Context, c *clientv3.Client, method string, request, emp
 }
 
 func mergeStream(ctx context.Context, conn *grpc.ClientConn, r *pb.RangeRequest, into proto.Message) error {
-	stream, err := pb.NewKVClient(conn).RangeStream(ctx, r)
+	stream, err := pb.NewKVClient(conn).RangeStream(ctx, r, grpc.MaxCallRecvMsgSize(64<<20))
 	for err == nil {
 		var part *pb.RangeStreamResponse
 		if part, err = stream.Recv(); err == nil {

@@ -114,6 +114,22 @@ func TestLargeRangesAndRevisionsComeWhole(t *testing.T) {
 	}
 }
 
+func TestRangeBeyondTheBudgetIsRefusedButStreams(t *testing.T) {
+	t.Parallel()
+	ctx, c := testContext(t), connect(t, start(t, 1, "--client-memory", "64MiB").Nodes...)
+	const keys = 70
+	for i := range keys {
+		must(c.Put(ctx, fmt.Sprint("k", i), strings.Repeat("v", 1<<20)))(t)
+	}
+	if _, err := c.Get(ctx, "k", clientv3.WithPrefix()); err == nil || !strings.Contains(err.Error(), "--client-memory") {
+		t.Errorf("a range of 70 MiB: %v", err)
+	}
+	got := must(invoke(ctx, c, "KV/RangeStream", &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, &pb.RangeResponse{}))(t)
+	if n := len(got.(*pb.RangeResponse).Kvs); n != keys {
+		t.Errorf("the stream has %d keys, want %d", n, keys)
+	}
+}
+
 func awaitVersions(t *testing.T, n *harness.Node, want float64) {
 	t.Helper()
 	harness.Eventually(t, patience, "the sweep", func() error {
