@@ -36,7 +36,7 @@ func (r *report) markdown() string {
 	for i, s := range r.systems {
 		names = append(names, s.name)
 		if i > 0 {
-			others, ratios = append(others, s.name), append(ratios, "raftcask : "+s.name)
+			others, ratios = append(others, s.name), append(ratios, "× "+s.name)
 		}
 	}
 	fmt.Fprintf(&b, "# raftcask beside %s\n\n", strings.Join(others, " and "))
