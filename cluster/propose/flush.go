@@ -89,7 +89,8 @@ const (
 func (p *Proposer) sweepFlushed(ctx context.Context, pause time.Duration) {
 	var pass stalePass
 	for wait.Tick(ctx, pause) {
-		for p.leads() && ctx.Err() == nil && pass.step(ctx, p) {
+		for more := true; more && p.leads() && ctx.Err() == nil; {
+			more = pass.step(ctx, p)
 		}
 	}
 }

@@ -122,11 +122,12 @@ func (p *Proposer) ProposeLong(ctx context.Context, op Long) error {
 	l := &long{Long: op, began: time.Now(), decided: make(chan struct{}), ended: make(chan struct{}), frozen: newFrozen()}
 	l.id = p.opts.Counters.LongCommands.Add(1)
 	defer p.endLong(l)
-	defer context.AfterFunc(ctx, func() {
+	stopWatching := context.AfterFunc(ctx, func() {
 		if !errors.Is(context.Cause(ctx), command.ErrGone) {
 			l.abort(fmt.Errorf("%w: %s before the write was proposed", ErrNotApplied, CauseText(ctx.Err())))
 		}
-	})()
+	})
+	defer stopWatching()
 	lasting := context.WithoutCancel(ctx)
 	if err := p.beginLong(lasting, l); err != nil {
 		return err

@@ -111,7 +111,8 @@ func (c *Client) await(r Request, mode Mode) command.Reply {
 	defer c.Memory.Take(-bytes)
 	c.d.waiting.join(&b.waiter)
 	defer c.d.waiting.leave(&b.waiter)
-	round, hasFeed := b.round, false
+	round := b.round
+	var hasFeed bool
 	if b.feed, hasFeed = c.d.backend.Feed(); !hasFeed {
 		round, b.state = b.poll, caughtUp
 	}
@@ -310,7 +311,8 @@ func (b *blocked) outlasts(reply *command.Reply) bool {
 func (b *blocked) run(call command.Call) command.Reply {
 	c, calls := b.c, []command.Call{call}
 	if b.outage.Begun() { // the attempt may wait for a leader, and must take nothing for a client that has left
-		defer c.watchClient()()
+		stopWatching := c.watchClient()
+		defer stopWatching()
 	}
 	if c.d.paused.Load() != nil {
 		if !c.waitWhilePaused(calls) {

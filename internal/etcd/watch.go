@@ -134,7 +134,8 @@ func (s *stream) create(r *pb.WatchCreateRequest) error {
 		return s.wire.send(&pb.WatchResponse{Header: s.localHeader(), WatchId: noWatch, Created: true, Canceled: true, CancelReason: reason})
 	}
 	if w.id == 0 {
-		for w.id = s.lastID; s.watches[w.id] != nil; w.id++ {
+		for w.id = s.lastID; s.watches[w.id] != nil; {
+			w.id++
 		}
 		s.lastID = w.id + 1
 	}

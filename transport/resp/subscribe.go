@@ -82,7 +82,8 @@ func (c *session) listen(r dispatch.Request, done func(channel []byte, added boo
 		return new(command.Err("ERR " + err.Error()))
 	}
 	if !c.listening.synced && slices.ContainsFunc(channels, func(channel []byte) bool { return !note.OfSentinel(channel) }) {
-		defer c.srv.dispatcher.Hub().Arrive(kind, channels)()
+		done := c.srv.dispatcher.Hub().Arrive(kind, channels)
+		defer done()
 		// Without this, the client may get messages from a moment before it subscribed. That is
 		// better than an error, after which most libraries never subscribe again.
 		_ = c.sync()

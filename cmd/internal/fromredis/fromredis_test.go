@@ -200,8 +200,8 @@ func TestShardsThatMayLackKeysAreNamed(t *testing.T) {
 	if l, err := parseLayout(clusterNodes); err != nil || fmt.Sprint(l.others) != "[[::1]:7001 c.example:7002]" {
 		t.Errorf("%v, %v", l.others, err)
 	}
-	for slots, want := range map[string]string{"": "16383 of the 16384", " 101 [101->-b]": "moving"} {
-		if _, err := parseLayout(strings.Replace(clusterNodes, " 101", slots, 1)); !strings.Contains(fmt.Sprint(err), want) {
+	for slots, want := range map[string]string{"": "16383 of the 16384", "101 [101->-b]": "moving"} {
+		if _, err := parseLayout(strings.Replace(clusterNodes, " 101", strings.TrimRight(" "+slots, " "), 1)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: %v, want %s", slots, err, want)
 		}
 	}

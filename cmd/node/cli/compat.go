@@ -15,14 +15,19 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
-// Types of cmd/internal/cli.
 type (
-	Connection   = cli.Connection
-	ExitCode     = cli.ExitCode
-	Output       = cli.Output
+	// Connection is deprecated with its package.
+	Connection = cli.Connection
+	// ExitCode is deprecated with its package.
+	ExitCode = cli.ExitCode
+	// Output is deprecated with its package.
+	Output = cli.Output
+	// PasswordFile is deprecated with its package.
 	PasswordFile = cli.PasswordFile
-	Progress     = cli.Progress
-	Result       = cli.Result
+	// Progress is deprecated with its package.
+	Progress = cli.Progress
+	// Result is deprecated with its package.
+	Result = cli.Result
 )
 
 // Constants of cmd/internal/cli.

@@ -10,15 +10,21 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 )
 
-// Types of internal/server.
 type (
-	Access        = server.Access
-	Address       = server.Address
-	ClientTLS     = server.ClientTLS
-	Config        = server.Config
+	// Access is deprecated with its package.
+	Access = server.Access
+	// Address is deprecated with its package.
+	Address = server.Address
+	// ClientTLS is deprecated with its package.
+	ClientTLS = server.ClientTLS
+	// Config is deprecated with its package.
+	Config = server.Config
+	// RotatedMember is deprecated with its package.
 	RotatedMember = server.RotatedMember
-	Rotation      = server.Rotation
-	Server        = server.Server
+	// Rotation is deprecated with its package.
+	Rotation = server.Rotation
+	// Server is deprecated with its package.
+	Server = server.Server
 )
 
 // Constants of internal/server.

@@ -140,7 +140,8 @@ func (l local) proposeLong(ctx context.Context, c *longCall, r *run, op Long) []
 // awaitLong returns true when the long command with an id has ended, and false if ctx ends first.
 // The caller waits for that many clients.
 func (l local) awaitLong(ctx context.Context, id uint64, clients int64) bool {
-	defer wait.WatchClient(ctx)()
+	stopWatching := wait.WatchClient(ctx)
+	defer stopWatching()
 	l.long.waiting.Add(clients)
 	defer l.long.waiting.Add(-clients)
 	return l.group.AwaitLong(ctx, id) && ctx.Err() == nil

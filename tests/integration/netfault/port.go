@@ -3,6 +3,7 @@ package netfault
 import (
 	"fmt"
 	"net"
+	"net/netip"
 )
 
 // port takes TCP connections at the advertised address of a node. Network.mu guards its fields.
@@ -32,7 +33,7 @@ func (n *Network) ClosePort(realAddr string) (reopen func() error) {
 		if p.closers--; p.closers > 0 || n.closed {
 			return nil
 		}
-		listener, err := net.ListenTCP("tcp", p.listener.Addr().(*net.TCPAddr))
+		listener, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.MustParseAddrPort(p.listener.Addr().String())))
 		if err != nil {
 			return fmt.Errorf("listen for %s again: %w", p.node, err)
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/raftcask/raftcask/internal/server/accounts"
 )
 
-// Types of internal/server/accounts.
 type (
+	// Accounts is deprecated with its package.
 	Accounts = accounts.Accounts
 )
 

@@ -15,12 +15,15 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
-// Types of internal/server/executor.
 type (
+	// Accounts is deprecated with its package.
 	Accounts = executor.Accounts
+	// Counters is deprecated with its package.
 	Counters = executor.Counters
+	// Executor is deprecated with its package.
 	Executor = executor.Executor
-	Peers    = executor.Peers
+	// Peers is deprecated with its package.
+	Peers = executor.Peers
 )
 
 // Constants of internal/server/executor.

@@ -7,8 +7,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/machine"
 )
 
-// Types of internal/sys/machine.
 type (
+	// Space is deprecated with its package.
 	Space = machine.Space
 )
 

@@ -10,9 +10,10 @@ import (
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 )
 
-// Types of internal/server/admin/view.
 type (
+	// Peer is deprecated with its package.
 	Peer = view.Peer
+	// View is deprecated with its package.
 	View = view.View
 )
 

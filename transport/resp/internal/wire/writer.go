@@ -228,7 +228,8 @@ func (w *Writer) watchLocked() (stop func()) {
 func (w *Writer) drain() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	defer w.watchLocked()()
+	stopWatching := w.watchLocked()
+	defer stopWatching()
 	for w.err == nil && len(w.queue) > 0 {
 		parts := w.queue
 		w.queue = nil
