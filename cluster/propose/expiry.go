@@ -3,6 +3,7 @@ package propose
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -20,7 +21,11 @@ const sweepStep = 1_000
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 	var others sync.WaitGroup
 	defer others.Wait()
-	others.Go(func() { p.sweepLeases(ctx, pause) })
+	_, err := p.store.ExpiredTimers(0, 1)
+	timersApart := !errors.Is(err, errors.ErrUnsupported)
+	if timersApart {
+		others.Go(func() { p.sweepLeases(ctx, pause) })
+	}
 	others.Go(func() { p.sweepFlushed(ctx, pause) })
 	var cursor uint64
 	for wait.Tick(ctx, pause) {
@@ -28,7 +33,7 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 			var found [][]byte
 			found, cursor = p.findExpired(cursor)
 			found = p.withoutHeld(found)
-			if _, apart := p.store.(timed); apart { // sweepLeases has the timers
+			if timersApart { // sweepLeases has the timers
 				found = slices.DeleteFunc(found, keyspace.IsTimer)
 			}
 			more = len(found) > 0 && p.deleteExpired(ctx, found, tickDelays{due: time.Now()}) && len(found) >= sweepStep/10

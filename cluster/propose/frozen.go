@@ -7,6 +7,7 @@ package propose
 // Nodes of collections are not frozen. Whoever changes one also writes its head.
 
 import (
+	"errors"
 	"hash/maphash"
 	"slices"
 	"strings"
@@ -232,6 +233,10 @@ func (f *freezer) ScanKeys(cursor uint64, count int, fn func(key []byte, it bitc
 
 func (f *freezer) ExpiredKeys(now int64, limit int) ([][]byte, error) {
 	return f.clients().ExpiredKeys(now, limit)
+}
+
+func (f *freezer) ExpiredTimers(int64, int) ([][]byte, error) {
+	return nil, errors.ErrUnsupported // only the sweep asks, and it is no long command
 }
 
 func (f *freezer) Len() int                    { return f.clients().Len() }

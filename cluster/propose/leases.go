@@ -16,27 +16,18 @@ import (
 // other delay.
 const leaseGrace = 2 * time.Second
 
-// timed is an Engine that finds the timers of leases apart from other keys.
-type timed interface {
-	ExpiredTimers(now int64, limit int) ([][]byte, error)
-}
-
 // sweepLeases ticks the lease clock and ends leases, until ctx ends. It has a goroutine of its own,
 // so that no number of expired keys delays a lease. An engine that is still sorting its keys does
 // not know its timers, so the lease clock stands still meanwhile.
 func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
-	engine, ok := p.store.(timed)
-	if !ok {
-		return
-	}
 	ticks := tickDelays{due: time.Now(), slack: pause}
 	for wait.Tick(ctx, pause) {
 		for more := true; more; {
-			if timers, _ := engine.ExpiredTimers(math.MaxInt64, 1); len(timers) == 0 || !p.leads() {
+			if timers, _ := p.store.ExpiredTimers(math.MaxInt64, 1); len(timers) == 0 || !p.leads() {
 				ticks.due = time.Now()
 				break
 			}
-			timers, _ := engine.ExpiredTimers(p.store.Now(), sweepStep+p.countHeld()) // after an error there are none
+			timers, _ := p.store.ExpiredTimers(p.store.Now(), sweepStep+p.countHeld()) // after an error there are none
 			timers = p.withoutHeld(timers)
 			// A renewal may be held up by a fault that began after the last tick. So a lease ends
 			// only after a tick that was proposed after its deadline.

@@ -1,6 +1,8 @@
 package propose
 
 import (
+	"errors"
+
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -24,6 +26,8 @@ type Engine interface {
 type WholeEngine interface {
 	Engine
 	ordered
+	// ExpiredTimers returns errors.ErrUnsupported if the engine does not keep timers apart.
+	ExpiredTimers(now int64, limit int) ([][]byte, error)
 	// Pin returns nil if the engine cannot hold a moment.
 	Pin() *bitcask.Pin
 	Census() keyspace.Census
@@ -37,6 +41,11 @@ type ordered interface {
 	InOrder() bool
 	Walk(from []byte, visit func(key []byte, it bitcask.Item) bitcask.Step) (*bitcask.Moment, error)
 	ExpiredKeys(now int64, limit int) ([][]byte, error)
+}
+
+// timed is an Engine that finds the timers of leases apart from other keys.
+type timed interface {
+	ExpiredTimers(now int64, limit int) ([][]byte, error)
 }
 
 // whole returns the engine with all methods. Only that of another program lacks some.
@@ -63,11 +72,21 @@ func (p partialEngine) Walk(from []byte, visit func(key []byte, it bitcask.Item)
 	return nil, bitcask.ErrUnordered
 }
 
+// ExpiredKeys needs ExpiredTimers too, because a store leaves the timers out. Without that method,
+// the sweep looks at all keys.
 func (p partialEngine) ExpiredKeys(now int64, limit int) ([][]byte, error) {
-	if engine, ok := p.Engine.(ordered); ok {
+	_, hasTimers := p.Engine.(timed)
+	if engine, ok := p.Engine.(ordered); ok && hasTimers {
 		return engine.ExpiredKeys(now, limit)
 	}
 	return nil, bitcask.ErrUnordered
+}
+
+func (p partialEngine) ExpiredTimers(now int64, limit int) ([][]byte, error) {
+	if engine, ok := p.Engine.(timed); ok {
+		return engine.ExpiredTimers(now, limit)
+	}
+	return nil, errors.ErrUnsupported
 }
 
 func (p partialEngine) Pin() *bitcask.Pin {
