@@ -167,6 +167,9 @@ func (c *Client) Admit(args [][]byte) (Request, *command.Reply) {
 	}
 	sub, refused := spec.Sub(args)
 	if refused == nil {
+		refused = c.awaitRights(sub, args)
+	}
+	if refused == nil {
 		refused = c.refuses(sub, args)
 	}
 	if refused != nil {

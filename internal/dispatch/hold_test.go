@@ -181,3 +181,24 @@ func TestLoginWaitsUntilANewNodeKnowsTheUsers(t *testing.T) {
 		right.ask("ACL WHOAMI", `"u"`)
 	})
 }
+
+// TestRightThatANodeHasMissedCausesNoNOPERM: the node was down when the user got the right.
+func TestRightThatANodeHasMissedCausesNoNOPERM(t *testing.T) {
+	for change, want := range map[string]string{"ACL SETUSER u +set": tryAgain, "": "(error) NOPERM"} {
+		withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+			f.change("ACL SETUSER u on >secret ~* +get")
+			f.loseLeader()
+			c := connect(t, d)
+			c.ask("AUTH u secret", "OK")
+			p := c.begin("SET k v")
+			p.waitsFor(5 * time.Second)
+			if change != "" {
+				f.change(change)
+			}
+			f.elect()
+			if p.gets(want, time.Second); c.Void() != (change != "") {
+				t.Errorf("after %q, Void is %t", change, c.Void())
+			}
+		})
+	}
+}

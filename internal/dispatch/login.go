@@ -27,6 +27,8 @@ type login struct {
 	// void: the client must log in again. Either the login was unsure and the users have changed,
 	// or the user was deleted or switched off for a while.
 	void bool
+	// waited: AwaitUsers has run since the last Look. One wait serves a whole pipeline.
+	waited bool
 }
 
 // Look applies a change of the users to this client. It is fast. A front end calls it whenever it
@@ -34,6 +36,7 @@ type login struct {
 func (c *Client) Look() {
 	c.levels = levelQuestions{}
 	w := &c.who
+	w.waited = false
 	if users := c.d.backend.Users(); users != w.users {
 		user := users.Find(w.name)
 		w.void = w.unsure || user.On() && user.ID != w.id
@@ -137,6 +140,35 @@ func (c *Client) knowUsers(checked *acl.Users) *command.Reply {
 	}
 	c.who.unsure = false
 	return nil
+}
+
+// AwaitUsers comes before a refusal that newer users might not cause. It holds the client until this
+// node's users are up to date, and calls Look. It returns a reply only if the front end stops.
+func (c *Client) AwaitUsers() *command.Reply {
+	if c.who.waited || c.LeaderWait() == 0 {
+		return nil
+	}
+	arrived := time.Now()
+	sure := c.d.backend.UsersKnown(c.ctx) || c.hold(arrived, c.d.backend.UsersKnown)
+	if !sure && c.closing() {
+		return &errStopping
+	}
+	c.Look()
+	c.who.waited, c.who.unsure = true, c.who.unsure && (!sure || c.who.void)
+	return nil
+}
+
+// awaitRights holds a command on data that the user may not run, if this node may have missed a
+// change of the user's rights. After such a change the login is void, and awaitRights returns the
+// reply for that.
+func (c *Client) awaitRights(spec *command.Spec, args [][]byte) *command.Reply {
+	if !c.who.unsure || !spec.Class.Data() || c.who.user == nil || c.who.user.Check(spec, args) == nil {
+		return nil
+	}
+	if refused := c.AwaitUsers(); refused != nil || !c.who.void {
+		return refused
+	}
+	return new(errNewUsers)
 }
 
 // stillChecked reports whether the users are those by which a request was judged.

@@ -60,10 +60,13 @@ func (c *session) setLeaveBy() {
 }
 
 // drops reports whether a reply must not be sent. A plain client gets a closed connection in place
-// of a refusal that only a new connection can cure: the server closes, or the login has ended.
+// of a refusal that only a new connection can cure: the server closes, or the login has ended. It
+// also gets one in place of UNKNOWN from a server that closes, because no reply means the same.
 func (c *session) drops(r *command.Reply) bool {
-	if r.IsErr() && !c.dropped && !c.client.Quick && command.IsNotApplied(r) &&
-		(c.srv.closed() || c.client.Void() && c.client.LeaderWait() > 0) {
+	switch {
+	case !r.IsErr() || c.dropped || c.client.Quick:
+	case command.IsNotApplied(r) && (c.srv.closed() || c.client.Void() && c.client.LeaderWait() > 0),
+		r.Outcome() == command.OutcomeUnknown && c.srv.closed() && c.client.LeaderWait() > 0:
 		c.drop()
 	}
 	return c.dropped

@@ -93,6 +93,12 @@ var (
 // auth answers AUTH [user] password.
 func (c *session) auth(args [][]byte) command.Reply {
 	user, password := []byte(acl.Default), args[len(args)-1]
+	if _, open := c.client.HasUser(acl.Default); open && len(args) == 2 { // a new node may lack the password
+		c.settle()
+		if refused := c.client.AwaitUsers(); refused != nil {
+			return *refused
+		}
+	}
 	switch _, open := c.client.HasUser(acl.Default); {
 	case len(args) > 3:
 		return errSyntax

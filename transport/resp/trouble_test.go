@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
@@ -83,6 +84,53 @@ func TestLoginOfTheSDKIsNotHeld(t *testing.T) {
 	c := dial(t, srv)
 	c.send(encode("HELLO", "3", "AUTH", "u", "secret") + encode("PING") + encode("INFO", "raft") + encode("CLIENT", "CAPA", "FAREWELL", "INDEPENDENT"))
 	c.expect("-WRONGPASS")
+}
+
+// joining is a backend that does not know the users until it has joined its cluster.
+type joining struct {
+	*withUsers
+	joined atomic.Bool
+}
+
+func (j *joining) UsersKnown(context.Context) bool { return j.joined.Load() }
+
+func TestNewNodeDoesNotSayThatTheClusterHasNoPassword(t *testing.T) {
+	node := &joining{withUsers: newWithUsers("")}
+	srv := startWith(t, Config{}, node, func(cfg *dispatch.Config) { cfg.LeaderWait = time.Hour })
+	c := dial(t, srv)
+	c.send(encode("AUTH", "secret") + encode("INCR", "n"))
+	awaitBlocked(t, srv, 1)
+	node.users.Store(acl.New("secret"))
+	node.joined.Store(true)
+	c.expect("+OK\r\n:1\r\n")
+}
+
+// undecided is a backend that never learns the outcome of a write.
+type undecided struct {
+	*fakeBackend
+	entered chan struct{}
+}
+
+func (u undecided) Exec(ctx context.Context, _ []command.Call) []command.Reply {
+	u.entered <- struct{}{}
+	<-ctx.Done()
+	return []command.Reply{command.Unknown("no leader")}
+}
+
+func TestStoppingServerEndsNoProgramWithUNKNOWN(t *testing.T) {
+	node := undecided{newFake(), make(chan struct{}, 2)}
+	srv := startWith(t, Config{DrainTimeout: time.Millisecond}, node, func(cfg *dispatch.Config) { cfg.LeaderWait = time.Hour })
+	plain, sdk := dial(t, srv), dial(t, srv)
+	sdk.ask("CLIENT CAPA FAREWELL", "+OK\r\n")
+	for _, c := range []*client{plain, sdk} {
+		c.send(encode("INCR", "n"))
+		<-node.entered
+	}
+	if err := srv.Close(); err != nil {
+		t.Fatal(err)
+	}
+	plain.expectEnd()
+	sdk.expect("-UNKNOWN")
 }
 
 func TestStoppingServerClosesWithoutAnErrorReply(t *testing.T) {
