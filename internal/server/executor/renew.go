@@ -28,6 +28,9 @@ func (f *forwarder) renew(t *message) (answer []byte, err error) {
 		ctx, cancel := context.WithDeadline(f.ctx, p.deadline)
 		answer, err = f.remote.ask(ctx, req, nil)
 		cancel()
+		if err == nil && answer[0] == statusNotLeader { // the node is stopping, and may have run it
+			return []byte{statusInDoubt}, nil
+		}
 		if err != nil || answer[0] != statusRunning {
 			return answer, err
 		}
@@ -56,7 +59,8 @@ func (f *forwarder) awaitLong(ctx context.Context, id uint64) bool {
 	}
 	q.clients++
 	f.mu.Unlock()
-	defer wait.WatchClient(ctx)()
+	stop := wait.WatchClient(ctx)
+	defer stop()
 	select {
 	case <-q.answered:
 		return true
