@@ -18,6 +18,9 @@ type timeLimit struct {
 	// strict: reads must keep the deadline too. The first run needs no context for that, because
 	// the group limits the time of each operation.
 	strict bool
+	// held, if it is not nil, is called where a read would wait for the long command with an id. The
+	// batch ends there.
+	held func(id uint64)
 }
 
 // newTimeLimit returns the time for a batch that arrives now. The proposer allows less for the

@@ -269,9 +269,7 @@ func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes in
 			}
 		}
 		if len(got) == 0 && reads > 0 { // also if the first read was too heavy for the proposer
-			ctx, cancel := limit.forReads(ctx)
-			defer cancel()
-			got = e.readHere(ctx, left[:reads], maxBytes, limit.deadline)
+			got = e.readHere(ctx, left[:reads], maxBytes, limit)
 		}
 		return got, len(got) > 0 && command.IsNotApplied(&got[len(got)-1]), len(got) > 0
 	})

@@ -2,15 +2,18 @@ package executor
 
 import (
 	"context"
-	"time"
+	"errors"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/transport"
 )
 
 // readHere executes a run of reads on a node that does not lead. The first read that this node
 // cannot answer goes to the leader, with all that follow it.
-func (e *Executor) readHere(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) (replies []command.Reply) {
+func (e *Executor) readHere(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) (replies []command.Reply) {
 	if e.node != nil && anyNodeAnswers(calls[0]) {
+		ctx, cancel := limit.forReads(ctx)
+		defer cancel()
 		if tx, err := e.node.ReadHere(ctx); err == nil {
 			replies = make([]command.Reply, 0, len(calls))
 			r := e.local.reader(tx)
@@ -27,9 +30,41 @@ func (e *Executor) readHere(ctx context.Context, calls []command.Call, maxBytes 
 	if len(replies) == len(calls) || maxBytes <= 0 {
 		return replies
 	}
-	rest := e.sendPlain(ctx, calls[len(replies):], maxBytes, deadline)
+	rest := e.readThere(ctx, calls[len(replies):], maxBytes, limit)
 	e.counters.ReadsForwarded.Add(uint64(len(rest)))
 	return append(replies, rest...)
+}
+
+// readThere passes reads to the leader, and returns the replies to a prefix. A read that finds an
+// expired key of the long command must wait for that, which may outlast any request. So it waits on
+// this node, as a write does.
+func (e *Executor) readThere(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+	if !e.hasLevel(2) {
+		return e.sendPlain(ctx, calls, maxBytes, limit.deadline)
+	}
+	for req := command.AppendCalls([]byte{askReads}, calls); ; {
+		asking, cancel := context.WithDeadline(ctx, limit.deadline)
+		answer, err := e.remote.ask(asking, req, nil)
+		cancel()
+		if _, refused := errors.AsType[*transport.RemoteError](err); refused { // for the reason
+			return e.sendPlain(ctx, calls, maxBytes, limit.deadline)
+		}
+		if err != nil || answer[0] == statusNotLeader {
+			return nil
+		}
+		f, held, id := fields{rest: answer[1:]}, answer[0] == statusHeld, uint64(0)
+		if held {
+			id = f.number()
+		}
+		replies, err := command.ParseReplies(f.rest)
+		if err != nil || len(replies) > len(calls) {
+			return nil
+		}
+		if len(replies) > 0 || !held || !e.forwarder.awaitLong(ctx, id) {
+			return replies
+		}
+		limit.renew()
+	}
 }
 
 // anyNodeAnswers reports whether a read gets the same reply from every node. The cursors of SCAN,

@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/wait"
+	"github.com/raftcask/raftcask/transport"
 )
 
 // newLongRig returns a rig at feature level 2 whose long commands take a given time.
@@ -207,6 +208,49 @@ func TestForwardedWriteGetsItsOutcomeAfterALongElection(t *testing.T) {
 				t.Errorf("a client that waits %v got %s", leaderWait, got)
 			}
 			r.want(r.leader, "GET n", `"1"`)
+		})
+	}
+}
+
+// A node that is stopping answers every request with statusNotLeader.
+func TestLongCommandRunsOnceIfItsLeaderStopsBeforeItAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLongRig(t, 10*time.Second)
+		var stopped atomic.Bool
+		r.network = func(_ context.Context, req []byte, serve func() ([]byte, error)) ([]byte, error) {
+			answer, err := serve()
+			if req[0] == askRenew && answer[0] == statusDone && !stopped.Swap(true) {
+				return notLeading(req), nil
+			}
+			return answer, err
+		}
+		if got := script(r.follower.Exec(t.Context(), []command.Call{slowPush(t, "hot")})); !strings.HasPrefix(got, "1) (integer) 1") {
+			t.Errorf("got %s", got)
+		}
+		r.want(r.leader, "LLEN hot", "(integer) 1")
+	})
+}
+
+// The read must delete the key, which the long command may still give more time.
+func TestReadOfAKeyThatExpiresDuringALongCommandGetsNoError(t *testing.T) {
+	for _, through := range []string{"leader", "follower"} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newLongRig(t, 20*time.Second)
+			e := map[string]*Executor{"leader": r.leader, "follower": r.follower}[through]
+			r.network = func(ctx context.Context, req []byte, _ func() ([]byte, error)) ([]byte, error) {
+				return r.leader.ServeForward(ctx, transport.Hello{}, req) // with the deadline
+			}
+			r.want(e, "SET kept v PX 1000; SET gone v PX 1000; SET other v", "OK; OK; OK")
+			var clients sync.WaitGroup
+			clients.Go(func() {
+				long := calls(t, "PERSIST kept; EXISTS gone"+strings.Repeat(" absent", 20_000))
+				e.Exec(t.Context(), []command.Call{command.TransactionCall(nil, long)})
+			})
+			time.Sleep(2 * time.Second)
+			clients.Go(func() { r.want(e, "GET kept", `"v"`) })
+			clients.Go(func() { r.want(e, "GET other; EXISTS gone; GET other", `"v"; (integer) 0; "v"`) })
+			clients.Go(func() { r.want(e, "SET new v; GET gone", "OK; (nil)") })
+			clients.Wait()
 		})
 	}
 }

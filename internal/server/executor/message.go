@@ -24,6 +24,7 @@ import (
 //	askRenewable  as askWrites               as askWrites, or what statusHeld or statusRunning says
 //	askRenew      ticket address-of-client   the answer to askRenewable, which may be statusRunning
 //	askAwait      id clients                 nothing; statusRunning until that long command ends
+//	askReads      calls                      replies; after statusHeld, the id comes first
 //	askSettle     ticket time 1              as above, for the lasting receipt of askRenewable
 //
 // The calls of all batches, and their replies, are in the format of package command. As in a plain
@@ -34,6 +35,7 @@ const (
 	askRenewable
 	askRenew
 	askAwait
+	askReads
 )
 
 // An answer begins with its status.
@@ -44,7 +46,8 @@ const (
 	statusNoReceipt      // nothing has run; receipts cannot tell what had run before
 	statusRunning        // the first command of the only batch is long: send askRenew
 	// statusHeld is statusDone, after the id of a long command and a byte for each batch. That byte
-	// is 1 if nothing of the batch has run, and it must wait for the long command.
+	// is 1 if nothing of the batch has run, and it must wait for the long command. An answer to
+	// askReads has no such byte: the first read without a reply must wait.
 	statusHeld
 )
 

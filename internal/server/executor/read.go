@@ -4,6 +4,7 @@ package executor
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -102,9 +103,28 @@ func (l local) removeExpired(ctx context.Context, calls []command.Call, seen Rea
 	errs := l.group.Propose(ctx, Proposal{N: len(expired), Bytes: size, Deadline: limit.deadline, Eval: func(tx Tx, i int) {
 		tx.Lookup(expired[i]) // the proposer deletes an expired key when it is looked up
 	}})
-	if err := errors.Join(errs...); errors.Is(err, cluster.ErrHeld) && l.awaitLong(ctx, cluster.HeldBy(err), 1) {
+	switch err := errors.Join(errs...); {
+	case !errors.Is(err, cluster.ErrHeld):
+	case limit.held != nil:
+		limit.held(cluster.HeldBy(err))
+	case l.awaitLong(ctx, cluster.HeldBy(err), 1):
 		limit.renew()
 		return true
 	}
 	return errs == nil
+}
+
+// serveReads answers askReads.
+func (l local) serveReads(ctx context.Context, req []byte) ([]byte, error) {
+	calls, err := parseCalls(req)
+	if err != nil {
+		return nil, err
+	}
+	if first(calls, command.Write) < len(calls) {
+		return nil, errMalformed
+	}
+	status := []byte{statusDone}
+	limit := timeLimit{deadline: requestDeadline(ctx), held: func(id uint64) { status = binary.AppendUvarint([]byte{statusHeld}, id) }}
+	replies := l.run(ctx, calls, batchBytes, &limit)
+	return appendReplies(status, replies), nil
 }

@@ -160,6 +160,8 @@ func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []by
 		return e.local.serveWrites(ctx, req[1:], req[0] == askRenewable)
 	case askAwait:
 		return e.local.serveAwait(ctx, req[1:])
+	case askReads:
+		return e.local.serveReads(ctx, req[1:])
 	case askSettle:
 		return e.local.serveSettle(ctx, req[1:])
 	}
