@@ -89,6 +89,9 @@ func TickLeaseClock(tx Tx) (err error) {
 // startTimer starts the time of a lease, which is given in ms. It returns the deadline by the lease
 // clock. The timer expires by the cluster's clock, so it may be early but is never late.
 func startTimer(tx Tx, id []byte, ttl int64) (deadline int64) {
+	if _, ticks := readLeaseClock(tx); !ticks { // or else a delay of the first tick would count
+		must(TickLeaseClock(tx))
+	}
 	must(tx.Put(keyspace.Timer(id), nil, tx.Latest()+ttl))
 	return leaseNow(tx) + tx.Latest() - tx.Now() + ttl
 }

@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
@@ -94,6 +96,17 @@ func TestOutageDoesNotCountAgainstALease(t *testing.T) {
 	}
 }
 
+func TestOutageRightAfterTheFirstGrantDoesNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := sweepingLeader(t)
+		l.holdLock(10_000)
+		outages["no leader"](l, time.Minute)
+		if time.Sleep(9 * time.Second); !l.locked() {
+			t.Error("the outage has taken the lock of a holder that had time left")
+		}
+	})
+}
+
 // The renewal is sent at the last moment, and reaches the proposer only after the delay has ended.
 func TestRenewalThatIsHeldUpIsNotTooLate(t *testing.T) {
 	for name, outage := range outages {
@@ -166,6 +179,28 @@ func TestClusterWithoutLeasesWritesNoTicks(t *testing.T) {
 		time.Sleep(time.Minute)
 		if n := l.raft.count() - before; n != 0 {
 			t.Errorf("an idle cluster has written %d entries", n)
+		}
+	})
+}
+
+// The list holds up the renewals of all leases, also of those that its user does not see.
+func TestLongTransactionThatListsLeasesEndsNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := sweepingLeader(t)
+		id := l.holdLock(2000)
+		lease, _ := command.Find([]byte("LEASE"))
+		list := command.Call{Args: bytes.Fields([]byte("LEASE LIST 10"))}
+		list.Spec, _ = lease.Sub(list.Args)
+		list = list.By(command.Caller{User: "other", Limited: true})
+		long := beginPaused(l.Proposer, func(tx *Tx) { list.Run(tx, nil) }, nil)
+		if err := offer(l.Proposer, "SET joins v LEASE "+id); HeldBy(err) == 0 {
+			t.Fatalf("the lease is not frozen: %v", err)
+		}
+		time.Sleep(10 * time.Second)
+		must(t, long.end())
+		time.Sleep(2 * sweepPause) // the renewal comes again from a follower
+		if got := l.ask("LEASE RENEW %s", id); got.Int() != 2000 {
+			t.Errorf("a renewal that was sent in time got %v", got)
 		}
 	})
 }
