@@ -234,8 +234,31 @@ func TestFlushAllEndsLeasesAndSparesTheKeysOfEtcd(t *testing.T) {
 	for pass := (stalePass{}); p.markers() != (keyspace.Flushes{}); {
 		pass.step(t.Context(), p)
 	}
-	l.wantOnly(string(keyspace.EtcdState), string(other))
+	l.wantOnly(string(keyspace.EtcdState), string(keyspace.LeaseClock), string(other))
 	if it, _ := r.store.Lookup(other); it.ExpireAt == bitcask.Flushed {
 		t.Error("the other timer counts as flushed")
+	}
+}
+
+func TestTransactionOnAFlushedKeyIsNotAborted(t *testing.T) {
+	p, r := newLeveled(t)
+	must(t, offer(p, "SET quiet 1; SET read 1; SET written 1; SET deleted 1"))
+	must(t, <-do(p, func(tx *Tx, _ int) { _ = tx.Flush(0) }))
+	want := map[string]bool{"quiet": true, "read": true, "written": false, "deleted": false}
+	watched := map[string][]command.Watched{}
+	for key := range want {
+		keys := [][]byte{[]byte(key)}
+		call := command.WatchCall(keys)
+		reply := call.Run(NewReadTx(r.store), nil)
+		watched[key], _ = command.ParseWatched(keys, &reply)
+	}
+	must(t, offer(p, "GET read; SET written 2; SET deleted 2; DEL deleted"))
+	for key, runs := range want {
+		var reply command.Reply
+		call := command.TransactionCall(watched[key], []command.Call{callOf(0, "SET", key, "3")})
+		must(t, <-do(p, func(tx *Tx, _ int) { reply = call.Run(tx, nil) }))
+		if (reply.Len() == 1) != runs {
+			t.Errorf("EXEC after WATCH %s: %v", key, reply)
+		}
 	}
 }

@@ -31,8 +31,8 @@ func (h *lastWrites) note(e *entry) {
 	}
 	index := e.index.Load()
 	for i := range e.effects {
-		if key := e.effects[i].key; !keyspace.IsNode(key) { // nobody watches nodes, and they are many
-			h.noteKey(key, index)
+		if ef := &e.effects[i]; !ef.stale && !keyspace.IsNode(ef.key) { // nobody watches nodes, and they are many
+			h.noteKey(ef.key, index)
 		}
 	}
 }

@@ -17,6 +17,7 @@ type effect struct {
 	kind     keyspace.Kind
 	deleted  bool
 	expired  bool   // deleted because its time was over
+	stale    bool   // it only removes the record of a key that a flush has deleted before
 	write    uint32 // see overlay.write
 	writer   uint64 // the client that has made this effect and all that it replaces, or 0; see Tx.SetWriter
 }
@@ -164,7 +165,7 @@ func (o *overlay) find(key []byte) (e *effect, version uint64, hidden bool) {
 // writtenSince reports whether the key was written by an entry whose index is higher than the given
 // one, or not known yet.
 func (o *overlay) writtenSince(key []byte, index uint64) bool {
-	if e, version, _ := o.find(key); e != nil && version > index {
+	if e, version, _ := o.find(key); e != nil && !e.stale && version > index {
 		return true
 	}
 	if len(o.dropped) > maxDropped {

@@ -123,7 +123,7 @@ func (tx *Tx) expire(key []byte, expireAt int64, kind keyspace.Kind) bool {
 		return false
 	}
 	tx.discard(key, kind)
-	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true, expired: expireAt != bitcask.Flushed})
+	tx.overlay.set(tx.entry, effect{key: string(key), deleted: true, expired: expireAt != bitcask.Flushed, stale: expireAt == bitcask.Flushed})
 	tx.dropAttributes(key)
 	if expireAt != bitcask.Flushed {
 		tx.notify(note.Expired, "expired", key)
