@@ -15,7 +15,8 @@ import (
 //
 // One goroutine may call Send while another one calls Receive. Any goroutine may call Close.
 type Conn struct {
-	conn *conn
+	conn   *conn
+	pushed bool
 }
 
 // Dial connects to the first of opts.Addrs that accepts the connection and the login. Of the
@@ -31,7 +32,7 @@ func Dial(ctx context.Context, opts Options) (*Conn, error) {
 		n := &node{core: pinned, addr: addr}
 		c, _, err := n.dial()
 		if err == nil {
-			return &Conn{c}, nil
+			return &Conn{conn: c}, nil
 		}
 		if refused, ok := errors.AsType[loginError](err); ok {
 			err = &ServerError{Command: "HELLO", Text: string(refused.errorReply)}
@@ -71,6 +72,11 @@ func (c *Conn) Send(ctx context.Context, name string, args ...string) error {
 // []any or map[any]any. An error reply is a *ServerError; inside an array it is an error value.
 func (c *Conn) Receive(ctx context.Context) (reply any, err error) {
 	err = c.until(ctx, func() (err error) {
+		kind, err := c.conn.in.Peek(1)
+		if err != nil {
+			return err
+		}
+		c.pushed = kind[0] == '>'
 		reply, err = readReply(c.conn.in, 0)
 		return err
 	})
@@ -79,6 +85,10 @@ func (c *Conn) Receive(ctx context.Context) (reply any, err error) {
 	}
 	return reply, err
 }
+
+// Pushed reports whether the last result of Receive or Do was a push: a message, an invalidation, or
+// the confirmation of a subscription or of its end.
+func (c *Conn) Pushed() bool { return c.pushed }
 
 // until runs a read or a write, and closes the connection if that fails or if ctx ends first.
 func (c *Conn) until(ctx context.Context, transfer func() error) error {

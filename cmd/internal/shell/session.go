@@ -63,9 +63,10 @@ func (s *session) do(ctx context.Context, words []string) error {
 	if name == "CLIENT" && len(words) > 2 && strings.EqualFold(words[1], "REPLY") && !strings.EqualFold(words[2], "ON") {
 		return errors.New("not sent: this program waits for each reply")
 	}
-	if s.queuing && name == "SELECT" { // the session could not tell which database a new connection needs
+	// The session could not tell which database a new connection needs, or where the reply to EXEC ends.
+	if s.queuing && (name == "SELECT" || isConfirmed(name)) {
 		s.lose()
-		return errors.New("SELECT must come before MULTI, so nothing of the transaction is applied; end it with DISCARD")
+		return fmt.Errorf("%s must stand outside MULTI, so nothing of the transaction is applied; end it with DISCARD", name)
 	}
 	reply, err := s.ask(ctx, words)
 	if name == "EXEC" || name == "DISCARD" || name == "RESET" {
@@ -78,10 +79,33 @@ func (s *session) do(ctx context.Context, words []string) error {
 		return s.out.print(reply)
 	}
 	s.note(name, words[1:])
-	if err := s.out.print(reply); err != nil || !slices.Contains([]string{"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR"}, name) {
+	if err := s.out.print(reply); err != nil {
 		return err
 	}
-	return s.listen(ctx)
+	switch name {
+	case "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR":
+		return s.listen(ctx)
+	case "EXEC":
+		return failureOf(reply)
+	}
+	return nil
+}
+
+// isConfirmed reports whether a command has a confirmation for each channel in place of a reply.
+func isConfirmed(name string) bool { return strings.HasSuffix(strings.ToUpper(name), "SUBSCRIBE") }
+
+// failureOf returns an error unless all commands of a transaction have succeeded.
+func failureOf(exec any) error {
+	if exec == nil {
+		return errors.New("a watched key has changed, so nothing of the transaction is applied")
+	}
+	replies, _ := exec.([]any)
+	for i, reply := range replies {
+		if failed, ok := reply.(error); ok {
+			return fmt.Errorf("command %d of the transaction has failed, which does not undo the others: %w", i+1, replyError(failed.Error()))
+		}
+	}
+	return nil
 }
 
 // note keeps what a command has changed about the connection.
@@ -139,7 +163,7 @@ func (s *session) try(ctx context.Context, words []string) (reply any, again boo
 		defer cancel()
 	}
 	addr := s.conn.Addr()
-	reply, err = s.conn.Do(ctx, words[0], words[1:]...)
+	reply, err = s.exchange(ctx, words)
 	s.lastUsed = time.Now()
 	if refused, answered := errors.AsType[*client.ServerError](err); answered {
 		return nil, slices.Contains([]string{"TRYAGAIN", "CLUSTERDOWN", "LOADING"}, refused.Code()), replyError(refused.Text)
@@ -155,11 +179,30 @@ func (s *session) try(ctx context.Context, words []string) (reply any, again boo
 	return nil, false, fmt.Errorf("%s: %w; the command may or may not have been applied", addr, err)
 }
 
+// exchange sends a command, and returns its reply or its last confirmation. It prints what comes
+// before that, which would otherwise pass for the reply and shift all later ones.
+func (s *session) exchange(ctx context.Context, words []string) (any, error) {
+	reply, err := s.conn.Do(ctx, words[0], words[1:]...)
+	confirmed := isConfirmed(words[0])
+	for channels := len(words) - 1; err == nil; reply, err = s.conn.Receive(ctx) {
+		items, _ := reply.([]any)
+		if confirmed && len(items) > 0 && strings.EqualFold(scalarText(items[0]), words[0]) {
+			if channels--; channels <= 0 {
+				break
+			}
+		} else if !s.conn.Pushed() {
+			break
+		}
+		_ = s.out.print(reply) // printing the reply fails too
+	}
+	return reply, err
+}
+
 // connect makes sure that there is a living connection.
 func (s *session) connect(ctx context.Context) (err error) {
 	if s.conn != nil && !s.queuing && time.Since(s.lastUsed) > maxIdleTime {
 		asking, cancel := context.WithTimeout(ctx, s.options.Timeout)
-		_, err := s.conn.Do(asking, "PING")
+		_, err := s.exchange(asking, []string{"PING"})
 		cancel()
 		if refused, answered := errors.AsType[*client.ServerError](err); err != nil && (!answered || refused.Code() == "TRYAGAIN") {
 			s.lose()

@@ -2,6 +2,7 @@ package shell
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -101,5 +102,59 @@ func TestLostConnectionRepeatsNoWriteAndSplitsNoTransaction(t *testing.T) {
 	}
 	if got, want := fmt.Sprint(sent, failed), "[SELECT INCR SELECT MULTI INCR SELECT GET] [INCR n INCR n DEL k EXEC]"; got != want {
 		t.Errorf("sent and failed: %s, want %s", got, want)
+	}
+}
+
+// answering starts a server that has a fixed answer to each command, and OK for all others.
+func answering(t *testing.T, answers map[string]string) (*session, *strings.Builder) {
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = port.Close() })
+	go func() {
+		for conn, err := port.Accept(); err == nil; conn, err = port.Accept() {
+			for lines := bufio.NewScanner(conn); lines.Scan(); {
+				if strings.HasPrefix(lines.Text(), "*") && lines.Scan() && lines.Scan() {
+					_, _ = io.WriteString(conn, cmp.Or(answers[lines.Text()], "+OK\r\n"))
+				}
+			}
+			_ = conn.Close()
+		}
+	}()
+	out := new(strings.Builder)
+	options := client.Options{Addrs: []string{port.Addr().String()}, Timeout: time.Minute, DialTimeout: time.Minute}
+	s := &session{options: options, replyTimeout: time.Minute, out: printer{to: out}}
+	t.Cleanup(s.disconnect)
+	return s, out
+}
+
+func TestPushesDoNotPassForReplies(t *testing.T) {
+	const invalidation = ">2\r\n+invalidate\r\n*1\r\n+k\r\n"
+	s, out := answering(t, map[string]string{
+		"SET":         invalidation + "+OK\r\n",
+		"UNSUBSCRIBE": invalidation + ">3\r\n+unsubscribe\r\n+a\r\n:0\r\n>3\r\n+unsubscribe\r\n+b\r\n:0\r\n",
+		"GET":         "+v\r\n",
+	})
+	for line, want := range map[string]string{"SET k v": "invalidate k OK", "UNSUBSCRIBE a b": "invalidate k unsubscribe a 0 unsubscribe b 0", "GET k": "v"} {
+		out.Reset()
+		err := s.do(t.Context(), strings.Fields(line))
+		if got := strings.Join(strings.Fields(out.String()), " "); err != nil || got != want {
+			t.Errorf("%s prints %q, %v; want %q", line, got, err, want)
+		}
+	}
+}
+
+func TestFailedTransactionEndsTheInput(t *testing.T) {
+	for _, c := range []struct{ queued, exec, want string }{
+		{"INCR n", "*2\r\n:1\r\n-WRONGTYPE no\r\n", "line 3: command 2 of the transaction has failed"},
+		{"INCR n", "_\r\n", "line 3: a watched key has changed"},
+		{"SUBSCRIBE a b", "", "line 2: SUBSCRIBE must stand outside MULTI"},
+		{"GET k", "*1\r\n_\r\n", "<nil>"},
+	} {
+		s, _ := answering(t, map[string]string{"EXEC": c.exec})
+		if err := runLines(t.Context(), s, strings.NewReader("MULTI\n"+c.queued+"\nEXEC\nDEL k\n")); !strings.HasPrefix(fmt.Sprint(err), c.want) {
+			t.Errorf("%s, and EXEC answers %q: %v, want %s", c.queued, c.exec, err, c.want)
+		}
 	}
 }
