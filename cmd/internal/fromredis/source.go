@@ -119,7 +119,9 @@ func redisServer(c *redis.Client) server {
 		for i, args := range commands {
 			sent[i] = pipeline.Do(ctx, args...)
 		}
-		if _, err := pipeline.Exec(ctx); err != nil && !aboutOneKey(err) {
+		// If the server refuses a new connection, no command has the error, and each looks like nil.
+		_, err := pipeline.Exec(ctx)
+		if err != nil && (!aboutOneKey(err) || !slices.ContainsFunc(sent, func(cmd *redis.Cmd) bool { return cmd.Err() != nil })) {
 			return nil, fmt.Errorf("the Redis server at %s: %w", c.Options().Addr, err)
 		}
 		answers := make([]client.Result, len(commands))
