@@ -44,6 +44,8 @@ func (r Returned) WriteText(w io.Writer) error {
 // errExists means that a key is in the cluster, and Target.Keep protects it.
 var errExists = errors.New("the key exists")
 
+const errNotInBackup = problem("the backup does not have it at that moment, or it has expired since")
+
 // FromBackup copies the selected keys into the target's database.
 func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 	sdk, err := target.dial(0)
@@ -66,7 +68,7 @@ func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 	}
 	for _, name := range from.Keys {
 		if number(from.Ask([]any{"EXISTS", name}).Value) == 0 {
-			_ = p.conclude(&key{name: name}, problem("the backup does not have it at that moment")) // a problem ends nothing
+			_ = p.conclude(&key{name: name}, errNotInBackup) // a problem ends nothing
 		} else if err == nil {
 			err = work([]string{name})
 		}
