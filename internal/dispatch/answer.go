@@ -75,6 +75,10 @@ func (c *Client) answer(r Request) command.Reply {
 		return c.d.denials.answer(args, c.who.user, time.Now())
 	case "slowlog|get", "slowlog|len", "slowlog|reset":
 		return c.d.slowLog(spec.Name, args, c.who.user.ReadsAll())
+	case "info":
+		if !c.who.user.ReadsAll() {
+			return withoutKeys(c.askNode(r))
+		}
 	case "latency|histogram":
 		return c.d.stats.histogram(args[2:])
 	case "latency|latest", "latency|history": // as in Redis, which by default records nothing for them
@@ -101,6 +105,16 @@ func (c *Client) answer(r Request) command.Reply {
 		return spec.Run(nil, args)
 	}
 	return command.Err("ERR " + spec.Name + " needs a connection to the Redis port")
+}
+
+// withoutKeys redacts the one field of a reply to INFO that names keys.
+func withoutKeys(info command.Reply) command.Reply {
+	const field = "\nlong_command_keys:"
+	before, rest, _ := strings.Cut(info.Text(), field)
+	if keys, after, _ := strings.Cut(rest, "\r\n"); keys != "" {
+		return command.Verbatim(before + field + redacted + "\r\n" + after)
+	}
+	return info
 }
 
 // askNode asks the backend for the reply to a command of class Server.

@@ -4,6 +4,7 @@ package integration
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
@@ -34,6 +35,23 @@ func TestEndlessScriptHoldsOnlyItsKeysUntilItIsKilled(t *testing.T) {
 		talk(t, script, "", "ERR not applied: the script was killed…")
 		talk(t, held, "", "10")
 	}
+}
+
+func TestInfoKeepsTheKeysOfALongCommandFromUsersWhoLackThem(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 1, "--script-time", "10m").Leader()
+	admin, script, monitor := harness.DialRedis(t, n.Resp), harness.DialRedis(t, n.Resp), harness.DialRedis(t, n.Resp)
+	awaitReply(t, n, "INFO raft", "raft_feature_level:2")
+	talk(t, admin, "ACL SETUSER prometheus on >p +info", "OK")
+	talk(t, monitor, "AUTH prometheus p", "OK")
+	if _, err := script.Write(harness.Encode("EVAL", endless, "1", "secret")); err != nil {
+		t.Fatal(err)
+	}
+	awaitReply(t, n, "INFO long", `long_command_keys:"secret"`)
+	if got := fmt.Sprint(monitor.Do("INFO")); !strings.Contains(got, "long_command_keys:(redacted)\r\nlong_command_ms:") {
+		t.Errorf("a user without keys gets %s", got)
+	}
+	talk(t, admin, "SCRIPT KILL", "OK")
 }
 
 func TestLongScriptRunsOnceIfItsLeaderDies(t *testing.T) {
