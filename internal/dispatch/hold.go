@@ -44,7 +44,8 @@ func (c *Client) hold(arrived time.Time, try func(ctx context.Context) bool) boo
 		case <-ctx.Done():
 		}
 	}()
-	defer c.watchClient()()
+	stopWatching := c.watchClient()
+	defer stopWatching()
 	c.d.blocked.Add(1)
 	defer func() {
 		c.d.blocked.Add(-1)

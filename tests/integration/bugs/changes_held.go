@@ -16,7 +16,7 @@ var heldChanges = []change{
 	}},
 	// A client gives up and sends its write again, and the held one is applied too.
 	{"held-write-outlives-its-client", "internal/dispatch TestHeldWriteOfAClientThatHasLeftIsDropped", `want \(integer\) 1`, edits{
-		{"internal/dispatch/hold.go", `defer c.watchClient()()`, ``},
+		{"internal/dispatch/hold.go", `stopWatching := c.watchClient()`, `stopWatching := func() {}`},
 	}},
 	// A held command runs although its user has lost the right meanwhile.
 	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsJudgedByTheUsersAfterTheElection", `got OK`, edits{
