@@ -225,7 +225,7 @@ func (s *session) listen(ctx context.Context) error {
 		message, err := s.conn.Receive(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return nil //nolint:nilerr // an interrupt is the usual end
+			return nil // an interrupt is the usual end
 		case err != nil:
 			return fmt.Errorf("%s: %w", s.conn.Addr(), err)
 		}
