@@ -99,6 +99,7 @@ func TestOutageDoesNotCountAgainstALease(t *testing.T) {
 func TestOutageRightAfterTheFirstGrantDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
+		time.Sleep(sweepPause / 2) // so that no tick comes in between
 		l.holdLock(10_000)
 		outages["no leader"](l, time.Minute)
 		if time.Sleep(9 * time.Second); !l.locked() {
