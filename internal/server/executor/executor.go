@@ -192,6 +192,10 @@ func callBytes(call command.Call) int {
 	return bytes
 }
 
+// unwatchedTime is how long writes wait for a leader even if their client has left. A client such as
+// netcat closes its side at once, and must not lose its writes to each transfer of the leadership.
+const unwatchedTime = 100 * time.Millisecond
+
 // route passes the batch to the leader. If that node stops leading, route passes the rest to the
 // next leader. It makes no new attempt when the batch has spent LeaderWait. The result has the
 // replies to a prefix; the rest was not executed. full is true if the replies have reached their
@@ -200,10 +204,20 @@ func (e *Executor) route(ctx context.Context, calls []command.Call) (replies []c
 	limit := newTimeLimit(calls)
 	replies = e.attempt(ctx, calls, batchBytes, &limit)
 	limit.strict = true
+	var stopWatching func()
+	defer func() {
+		if stopWatching != nil {
+			stopWatching()
+		}
+	}()
 	for pause := time.Duration(0); len(replies) < len(calls); {
 		room := batchBytes - repliesBytes(replies)
 		if room <= 0 {
 			return replies, true
+		}
+		if left := calls[len(replies):]; stopWatching == nil && limit.spent() > unwatchedTime &&
+			wait.LeaderWait(ctx) > 0 && first(left, command.Write) < len(left) {
+			stopWatching, pause = wait.WatchClient(ctx), LeaderWait // the longest pause lets the watch begin
 		}
 		if pause = retryPause(pause, limit.spent()); limit.spent()+pause > LeaderWait || !wait.For(ctx, pause) {
 			break
