@@ -14,7 +14,6 @@ const (
 	// MaxDepth limits how deep transactions nest.
 	MaxDepth = 128
 	// MaxOperations limits the operations and comparisons of a request, at all depths together.
-	// Check compares each put with each deletion.
 	MaxOperations = 1 << 14
 )
 

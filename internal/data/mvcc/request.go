@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"slices"
+	"sort"
 )
 
 // Verb says what a Request does. The numbers travel between nodes.
@@ -255,6 +256,13 @@ func (r *Request) Check() error {
 	if err := r.checkFields(); err != nil || r.Verb != Txn {
 		return err
 	}
+	operations := 0
+	if r.any(func(r *Request) bool {
+		operations += len(r.If) + len(r.Then) + len(r.Else)
+		return operations > MaxOperations
+	}) {
+		return ErrMalformed
+	}
 	for _, branch := range [...][]Request{r.Then, r.Else} {
 		if _, err := writesOf(branch); err != nil {
 			return err
@@ -299,51 +307,63 @@ func (r *Request) checkFields() error {
 }
 
 // writes is what some operations may write.
-type writes struct {
-	puts    [][]byte
-	deletes []Span
+type writes struct{ puts, deletes []write }
+
+// write is a put or a deletion. The writes of one nested transaction share a step.
+type write struct {
+	Span
+	step int
 }
 
 // writesOf returns ErrDuplicateKey if two operations put one key, or one puts a key that another
 // deletes. It compares as etcd does, which lets a few such pairs pass: a deletion without an end,
 // and one in a later nested transaction than the put. Their operations run in order.
 func writesOf(ops []Request) (all writes, err error) {
-	if len(ops) == 1 && ops[0].Verb == Put {
-		return writes{puts: [][]byte{ops[0].Key}}, nil
-	}
-	for i := range ops {
-		if ops[i].Verb == Delete && !ops[i].endless() {
-			all.deletes = append(all.deletes, ops[i].Span)
-		}
-	}
-	put := map[string]bool{}
-	add := func(keys ...[]byte) {
-		for _, key := range keys {
-			if put[string(key)] || slices.ContainsFunc(all.deletes, func(s Span) bool { return s.Has(key) }) {
-				err = ErrDuplicateKey
+	for i := range ops { // deletions come first, then nested transactions, then puts
+		switch op := &ops[i]; {
+		case op.Verb == Delete && !op.endless():
+			all.deletes = append(all.deletes, write{op.Span, -1})
+		case op.Verb == Put:
+			all.puts = append(all.puts, write{op.Span, len(ops) + i})
+		case op.Verb == Txn:
+			for _, branch := range [...][]Request{op.Then, op.Else} {
+				inner, err := writesOf(branch)
+				if err != nil {
+					return all, err
+				}
+				all.puts, all.deletes = appendAt(all.puts, inner.puts, i), appendAt(all.deletes, inner.deletes, i)
 			}
 		}
-		for _, key := range keys { // afterwards, because both branches may put a key
-			put[string(key)] = true
-		}
-		all.puts = append(all.puts, keys...)
 	}
-	for i := 0; i < len(ops) && err == nil; i++ {
-		if ops[i].Verb != Txn {
-			continue
-		}
-		then, thenErr := writesOf(ops[i].Then)
-		other, elseErr := writesOf(ops[i].Else)
-		if thenErr != nil || elseErr != nil {
-			return all, ErrDuplicateKey
-		}
-		add(append(then.puts, other.puts...)...)
-		all.deletes = append(append(all.deletes, then.deletes...), other.deletes...)
+	if all.collide() {
+		return all, ErrDuplicateKey
 	}
-	for i := 0; i < len(ops) && err == nil; i++ {
-		if ops[i].Verb == Put {
-			add(ops[i].Key)
+	return all, nil
+}
+
+func appendAt(list, more []write, step int) []write {
+	for _, w := range more {
+		list = append(list, write{w.Span, step})
+	}
+	return list
+}
+
+// collide reports whether a step puts a key that an earlier one writes. It sorts the puts, because
+// all other writes of the cluster would wait while each is compared with each deletion.
+func (w *writes) collide() bool {
+	slices.SortStableFunc(w.puts, func(a, b write) int { return bytes.Compare(a.Key, b.Key) }) // quick on sorted runs
+	for i := 1; i < len(w.puts); i++ {
+		if w.puts[i].step != w.puts[i-1].step && bytes.Equal(w.puts[i].Key, w.puts[i-1].Key) {
+			return true
 		}
 	}
-	return all, err
+	for _, d := range w.deletes {
+		rest := w.puts[sort.Search(len(w.puts), func(i int) bool { return bytes.Compare(w.puts[i].Key, d.Key) >= 0 }):]
+		for i := range sort.Search(len(rest), func(i int) bool { return !d.Has(rest[i].Key) }) {
+			if rest[i].step > d.step {
+				return true
+			}
+		}
+	}
+	return false
 }
