@@ -19,6 +19,7 @@ const sweepStep = 1_000
 // SweepExpired deletes expired and flushed keys, and ends leases, until ctx ends. Only the leader
 // does this. Each key is checked again when its deletion is evaluated.
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
+	defer p.large.ends.Wait()
 	var others sync.WaitGroup
 	defer others.Wait()
 	_, err := p.store.ExpiredTimers(0, 1)
@@ -68,9 +69,10 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 	for _, key := range keys {
 		size += int64(len(key))
 	}
+	attempts := make([]AttemptResult, len(keys))
 	errs := p.Offer(ctx, Proposal{N: len(keys), Bytes: size, Eval: func(tx *Tx, i int) {
 		if keyspace.IsTimer(keys[i]) {
-			tx.expireLease(keys[i], p.graceNow(ticks))
+			attempts[i] = tx.attemptExpiry(keys[i], p.graceNow(ticks))
 			return
 		}
 		tx.Lookup(keys[i]) // looking up an expired key deletes it
@@ -82,6 +84,16 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 			deleted--
 		} else if err != nil {
 			return false
+		}
+	}
+	for i, attempt := range attempts {
+		switch {
+		case attempt.Slow:
+			p.endLargeLease(ctx, keys[i], ticks)
+			deleted--
+		case attempt.HeldBy != 0:
+			p.noteHeld(attempt.HeldBy, keys[i])
+			deleted--
 		}
 	}
 	p.opts.Counters.ExpiredKeys.Add(uint64(deleted))

@@ -58,6 +58,7 @@ type Proposer struct {
 
 	progress progress
 	long     longCommands
+	large    largeLeases
 
 	wake wait.Signal // something that run waits for may have changed
 	// idle: run waits for operations, so callers have to wake it. At other times run looks at the
