@@ -86,7 +86,7 @@ func (d *denials) answer(args [][]byte, reader *acl.User, now time.Time) command
 
 func (e *denial) reply(reader *acl.User, now time.Time) command.Reply {
 	object := e.object
-	if e.reason == "key" && !reader.ReadsAll() && !reader.Sees([]byte(object)) {
+	if e.reason == "key" && !e.keyIsOpenTo(reader) {
 		object = redacted
 	}
 	return command.Map(
@@ -101,6 +101,19 @@ func (e *denial) reply(reader *acl.User, now time.Time) command.Reply {
 		command.BulkString("timestamp-created"), command.Int(e.first.UnixMilli()),
 		command.BulkString("timestamp-last-updated"), command.Int(e.latest.UnixMilli()),
 	)
+}
+
+// inEtcd is the context of a refusal for one of etcd's keys.
+const inEtcd = "etcd"
+
+func (e *denial) keyIsOpenTo(reader *acl.User) bool {
+	key := []byte(e.object)
+	if e.context != inEtcd {
+		return reader.ReadsAll() || reader.Sees(key)
+	}
+	get := [][]byte{[]byte("ETCD"), []byte("GET"), key}
+	spec, _ := command.Find(get[0])
+	return reader != nil && reader.Check(spec, get) == nil
 }
 
 // deny notes a refusal for ACL LOG.

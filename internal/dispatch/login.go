@@ -109,6 +109,8 @@ func (c *Client) refuses(spec *command.Spec, args [][]byte) *command.Reply {
 		if refused != nil {
 			if what, key := c.who.user.Denies(spec, args); what != "" {
 				c.deny("command", "", what, c.User())
+			} else if key != nil && spec.Is(command.Explicit) {
+				c.deny("key", inEtcd, string(key), c.User())
 			} else if key != nil {
 				c.deny("key", "", string(key), c.User())
 			} else {

@@ -169,3 +169,19 @@ func TestRestartedNodeLetsNobodyInByOldUsers(t *testing.T) {
 		c.ask("GET k", "(nil)")
 	}
 }
+
+func TestACLLogKeepsEtcdsKeysFromUsersOfRedis(t *testing.T) {
+	d := newDispatcher(Config{}, newFake(""))
+	admin, c := connect(t, d), connect(t, d)
+	admin.ask("ACL SETUSER app on >pw +etcd ~/app/*", "OK")
+	admin.ask("ACL SETUSER redis on >pw +@all ~*", "OK")
+	c.ask("AUTH app pw", "OK")
+	c.ask("ETCD GET /secret", noPerm)
+	if got := admin.ask("ACL LOG", ""); !strings.Contains(got, "/secret") {
+		t.Errorf("a user who may read the key gets %s", got)
+	}
+	c.ask("AUTH redis pw", "OK")
+	if got := c.ask("ACL LOG", ""); strings.Contains(got, "/secret") || !strings.Contains(got, redacted) {
+		t.Errorf("a user without +etcd gets %s", got)
+	}
+}
