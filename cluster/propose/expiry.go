@@ -24,9 +24,7 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 	defer others.Wait()
 	_, err := p.store.ExpiredTimers(0, 1)
 	timersApart := !errors.Is(err, errors.ErrUnsupported)
-	if timersApart {
-		others.Go(func() { p.sweepLeases(ctx, pause) })
-	}
+	others.Go(func() { p.sweepLeases(ctx, pause) })
 	others.Go(func() { p.sweepFlushed(ctx, pause) })
 	var cursor uint64
 	for wait.Tick(ctx, pause) {

@@ -4,6 +4,7 @@ package propose
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"sync"
@@ -25,7 +26,7 @@ func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
 	ticks := tickDelays{due: time.Now(), slack: pause}
 	for wait.Tick(ctx, pause) {
 		for more := true; more; {
-			if timers, _ := p.store.ExpiredTimers(math.MaxInt64, 1); len(timers) == 0 || !p.leads() {
+			if !p.mayHaveTimers() || !p.leads() {
 				ticks.due = time.Now()
 				break
 			}
@@ -39,6 +40,17 @@ func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
 			more = p.tickLeaseClock(ctx, &ticks) && len(timers) > 0 && p.deleteExpired(ctx, timers, ticks) && len(timers) >= sweepStep
 		}
 	}
+}
+
+// mayHaveTimers reports whether the lease clock must run. With an engine that does not keep timers
+// apart, it runs from the first lease on, and the sweep of all keys ends the leases.
+func (p *Proposer) mayHaveTimers() bool {
+	timers, err := p.store.ExpiredTimers(math.MaxInt64, 1)
+	if errors.Is(err, errors.ErrUnsupported) {
+		_, begun := p.store.Lookup(keyspace.LeaseClock)
+		return begun
+	}
+	return len(timers) > 0
 }
 
 // tickLeaseClock proposes a tick if one is due. It returns false if that fails.
