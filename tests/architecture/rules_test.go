@@ -335,7 +335,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/program",
-		own:      []string{"cmd/internal/...", "client", "cluster", "transport", "internal/..."},
+		own:      []string{"cmd/internal/...", "client", "cluster", "command", "transport", "internal/..."},
 		others:   []string{cobra, pflag},
 		reason:   "the command line is a client of the cluster; only internal/server builds a node",
 	},

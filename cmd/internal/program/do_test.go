@@ -34,7 +34,7 @@ func TestOneProgramSendsAndShowsEverything(t *testing.T) {
 		{"", "get mail", "1 raftcask: \"mail\": not found in database 0; these have keys too: --db 2\n"},
 		{"", "get mail --db 2", "0 a\nb\n"},
 		{"", "get h --db 2", "0 f\t\"a\\tb\"\n"},
-		{"", "get z --db 2", "0 low\t-Inf\nm\t1.5\n"},
+		{"", "get z --db 2", "0 low\t-inf\nm\t1.5\n"},
 		{"", "get s --db 2", "0 m\n"},
 		{"", "get x --db 2 --output json", `0 {"fields":[{"field":"f","value":"v"}],"id":"1-1","key":"x","type":"stream"}` + "\n"},
 		{"", "list --values --db 2", "0 empty\t\nh\t(hash of 1)\nmail\t(list of 2)\ns\t(set of 1)\nx\t(stream of 1)\nz\t(zset of 2)\n"},

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/command"
 )
 
 // This file reads collections for get and list.
@@ -85,7 +86,7 @@ func columns(reply any) (texts []string) {
 		}
 		return texts
 	case float64:
-		return []string{strconv.FormatFloat(v, 'f', -1, 64)}
+		return []string{string(command.Double(v).AppendFloat(nil))}
 	}
 	return []string{fmt.Sprint(reply)}
 }
