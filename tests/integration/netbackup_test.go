@@ -205,7 +205,8 @@ func TestBackupAndRestoreReportNoFalseSuccess(t *testing.T) {
 	check("raftcask backup - > a.tar; mkdir unpacked; tar -xf a.tar -C unpacked; raftcask restore unpacked whole", 0, "holds 2 keys")
 	check("head -c 2000000 a.tar | raftcask restore - new/data", 1, "truncated")
 	check("tr v w < a.tar | raftcask restore - new/data", 1, "corrupt")
-	check("gzip -k a.tar; raftcask restore a.tar.gz new/data", 1, "decompress")
+	check("gzip -k a.tar; raftcask restore a.tar.gz unzipped", 0, "holds 2 keys")
+	check("head -c -4 a.tar.gz | raftcask restore - new/data", 1, "nothing was restored")
 	check("test ! -e new", 0, "")
 }
 
