@@ -109,7 +109,7 @@ const inEtcd = "etcd"
 func (e *denial) keyIsOpenTo(reader *acl.User) bool {
 	key := []byte(e.object)
 	if e.context != inEtcd {
-		return reader.ReadsAll() || reader.Sees(key)
+		return reader.ReadsAll() || reader.Sees(key) || reader != nil && reader.Name == e.user // that user has named the key
 	}
 	get := [][]byte{[]byte("ETCD"), []byte("GET"), key}
 	spec, _ := command.Find(get[0])
