@@ -143,9 +143,6 @@ func TestRedisReadsTheseFormsAlike(t *testing.T) {
 		if f.body[0] == 3 { // Redis packs it in the other order
 			slices.Reverse(got)
 		}
-		if f.name == "stream 1" && err == nil { // Redis estimates entries-read
-			got[2] = strings.Replace(got[2], "{5 0} 1 [", "{5 0} -1 [", 1)
-		}
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %s, %v; want %s", f.name, got, err, want)
 		}
