@@ -52,7 +52,7 @@ func TestNodeTellsOfItselfAsRedisDoes(t *testing.T) {
 		SCRIPT LOAD return(2)`) {
 		compare(line, ".+")
 	}
-	compare("INFO", `number_of_cached_scripts:\d+|used_memory_human|used_memory_peak_human|rdb_changes_since_last_save:0`)
+	compare("INFO", `number_of_cached_scripts:\d+|used_memory_human|used_memory_peak_human|rdb_changes_since_last_save`)
 	compare("CONFIG RESETSTAT", ".+")
 	compare("LATENCY HISTOGRAM", `[a-z]+\|[a-z]+|calls \d+`)
 

@@ -86,6 +86,7 @@ func TestManyLongCommandsOfAFollowerStopNobody(t *testing.T) {
 			clients.Go(func() { r.want(r.follower, fmt.Sprintf("SET list%d v", i), "OK") })
 		}
 		time.Sleep(time.Second)
+		synctest.Wait() // orders the reads of the switch before its change
 		r.leader.local.long.all = false
 		r.want(r.follower, "SET other v", "OK")
 		clients.Wait()

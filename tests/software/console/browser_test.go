@@ -167,16 +167,23 @@ func (b *tab) lacks(selector string) {
 func (b *tab) click(selector, text string) {
 	b.t.Helper()
 	find := "[...document.querySelectorAll(" + quote(selector) + ")].find(e => e.checkVisibility() && !e.disabled && e.innerText.includes(" + quote(text) + "))"
-	var x, y float64
+	// The page may move between the look and the click. Such a click is swallowed, and repeated.
+	guard := "window.missed = false, addEventListener('click', (event) => { if (!event.target.closest(" + quote(selector) + ")?.innerText.includes(" + quote(text) +
+		")) { window.missed = true; event.preventDefault(); event.stopPropagation() } }, {capture: true, once: true})"
 	harness.Eventually(b.t, patience, "click on "+selector+" "+text, func() error {
 		at := b.eval("(e => { if (!e) return ''; e.scrollIntoView({block: 'nearest'}); const r = e.getBoundingClientRect(); " +
 			"return (r.x + r.width / 2) + ' ' + (r.y + r.height / 2) })(" + find + ")")
+		var x, y float64
 		if _, err := fmt.Sscan(at, &x, &y); err != nil {
 			return fmt.Errorf("there is no such element; the page shows:\n%s", b.text("body"))
 		}
+		b.eval(guard)
+		b.do(chromedp.MouseClickXY(x, y))
+		if b.eval("String(window.missed)") == "true" {
+			return fmt.Errorf("the click at %v, %v hit something else", x, y)
+		}
 		return nil
 	})
-	b.do(chromedp.MouseClickXY(x, y))
 }
 
 // fill replaces the text of a field, with the keyboard.
