@@ -132,7 +132,7 @@ func (r *report) table(b *strings.Builder) {
 		}
 		return name, value
 	}
-	b.WriteString("\n| raftcask | × the fastest other | target |\n|---|---|---:|\n")
+	b.WriteString("\n| measure | raftcask, × the fastest other | target |\n|---|---|---:|\n")
 	for _, row := range []struct {
 		what   string
 		of     func(figures) float64
