@@ -113,7 +113,7 @@ func (f *fleet) loseMajority() {
 		pids := []int{f.pid(f.others[0]), f.pid(f.others[1])}
 		for _, pid := range pids {
 			f.signal(pid, syscall.SIGSTOP)
-			defer f.signal(pid, syscall.SIGCONT) //nolint:revive // both go on after the outage
+			defer f.signal(pid, syscall.SIGCONT) // both go on after the outage
 		}
 		time.Sleep(10 * time.Second)
 	})
