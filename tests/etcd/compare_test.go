@@ -58,7 +58,7 @@ func TestRandomRequestsGetEtcdsAnswers(t *testing.T) {
 }
 
 func headerOf(m proto.Message) *pb.ResponseHeader {
-	return m.(interface{ GetHeader() *pb.ResponseHeader }).GetHeader()
+	return m.(interface{ GetHeader() *pb.ResponseHeader }).GetHeader() //nolint:errcheck // a panic fails the test
 }
 
 // invoke returns a response without what must differ.
@@ -112,9 +112,7 @@ func compareEvents(t *testing.T, ctx context.Context, theirs, ours *clientv3.Cli
 				if !ok || r.Err() != nil {
 					t.Fatalf("watch %d of side %d has ended: %v", i, side, r.Err())
 				}
-				for _, e := range r.Events {
-					events[side] = append(events[side], (*mvccpb.Event)(e))
-				}
+				events[side] = append(events[side], r.Events...)
 			}
 		}
 		for j, want := range events[0] {
