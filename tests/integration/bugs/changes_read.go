@@ -11,9 +11,11 @@ var readChanges = []change{
 	{"no-confirmation-history", "tests/integration/chaos TestHistoryWithPausedLeadersIsLinearizable", `explains every answer`, edits{
 		{"cluster/internal/confirm/rounds.go", `err := r.majority(term)`, `var err error`},
 	}},
-	// A leader answers a read although it was deposed while it read.
+	// A leader answers a read although it was deposed while it read. The next leader's wait for its
+	// commit index would hide that, so it is off too.
 	{"read-outlasts-its-leader", "internal/server TestValueThatWasReadDoesNotGoBack", `after that another one read`, edits{
 		{"internal/server/executor/read.go", `l.group.LeaderTerm() != term`, `false`},
+		{"cluster/feed.go", `if index <= g.AppliedIndex() {`, `if true {`},
 	}},
 	// Read replicas count in the confirmation of a leader, as they do in raft's VerifyLeader.
 	{"non-voters-confirm", "cluster TestNonVotersAreNotAsked", `others \[|a non-voter counts itself`, edits{
