@@ -32,7 +32,7 @@ var diskChanges = []change{
 		{"bitcask/log.go", `if err := seg.File.Sync(); err != nil {`, `if err := error(nil); err != nil {`},
 	}},
 	// The directory is not synced after the manifest was replaced or a segment was created.
-	{"no-directory-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{
+	{"no-directory-sync", "bitcask TestCrashSoak", `soak_test.go.*(missing|does not exist|no such file|acknowledged|corrupt)`, edits{
 		{"bitcask/internal/disk/manifest.go", `if err := fs.SyncDir(dir); err != nil {
 		return &SyncError{Err: fmt.Errorf("sync %s: %w", dir, err)}
 	}
