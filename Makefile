@@ -68,13 +68,13 @@ quick: ## the tests without sockets; repeats only those that a change concerns
 
 # -count=1: some tests run a binary that the cache of results knows nothing of. -vet=off: make lint vets all
 # packages. -p 4: many tests wait for elections, and the processors would be idle meanwhile.
-test: ## the short tests, with real clusters; they need only Go (about 2 minutes on 2 cores)
+test: ## the short tests, with real clusters; they need only Go (a few minutes on 2 cores)
 	go test -short -vet=off -count=1 -p 4 ./tests/integration ./cluster ./...
 
 # The scenarios begin first, because tests/integration/chaos waits for their end. The longest packages follow,
 # so that none of them runs alone at the end. Without GORACE, each process sleeps for a second before it exits.
 test-all: export GORACE = atexit_sleep_ms=0
-test-all: ## all tests, with the race detector; they need root and the tools of make deps (about 15 minutes on 2 cores)
+test-all: ## all tests, with the race detector; they need root and the tools of make deps (about half an hour on 2 cores)
 	go test -race -vet=off -count=1 -timeout 20m ./tests/integration ./cluster ./transport/resp ./bitcask ./...
 	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-others # the first one mostly waits
 
