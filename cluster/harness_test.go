@@ -447,6 +447,9 @@ func (l *cuttableLayer) Dial(address raft.ServerAddress, timeout time.Duration) 
 		return nil, err
 	}
 	l.mu.Lock()
+	if l.detoured[place] != "" { // the redirection began during the dial
+		_ = conn.Close()
+	}
 	l.conns = append(l.conns, conn)
 	l.mu.Unlock()
 	n, err := l.cluster.reachable(l.id, string(address))
