@@ -90,11 +90,12 @@ func (w workload) chooser() func() int {
 type redisDriver struct {
 	*conn
 	value string
+	wait  bool // send WAIT 1 after the writes of a request
 }
 
 func connectRedis(ctx context.Context, addr, value string) (driver, error) {
 	c, err := dial(ctx, addr)
-	return redisDriver{c, value}, err
+	return redisDriver{conn: c, value: value}, err
 }
 
 func (c redisDriver) request(command string, keys []int) (err error) {
@@ -112,8 +113,15 @@ func (c redisDriver) request(command string, keys []int) (err error) {
 			err = c.send("SET", key(i), c.value)
 		}
 	}
+	wait := c.wait && command != "get"
+	if wait && err == nil {
+		err = c.send("WAIT", "1", "10000")
+	}
 	for i := 0; i < len(keys)*len(want) && err == nil; i++ {
 		err = expect(want[i%len(want)])(c.receive())
+	}
+	if wait && err == nil {
+		err = c.receiveWait()
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", command, err)

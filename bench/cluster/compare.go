@@ -75,6 +75,9 @@ func (w workload) isUnknownTo(ctx context.Context, s system, addr string) bool {
 	if s.name == "etcd" {
 		return w.pipeline > 1 || w.command == "eval"
 	}
+	if s.name == waitingRedis {
+		return w.command == "get" || w.at != atLeader
+	}
 	if s.name == "Redis" && w.at == atFollower || w.command == "mix" {
 		return w.at == atFollower
 	}
@@ -115,7 +118,10 @@ func parts(o options) []part {
 	if o.syncDelay > 0 { // the last part, because slowSyncs cannot be undone
 		list = append(list, part{note: fmt.Sprintf("each sync %v longer", o.syncDelay), syncDelay: o.syncDelay, workloads: sets})
 	}
-	return list
+	for i, p := range list {
+		list[i].workloads = slices.DeleteFunc(slices.Clone(p.workloads), func(w workload) bool { return !o.selects(w.String() + p.suffix()) })
+	}
+	return slices.DeleteFunc(list, func(p part) bool { return len(p.workloads) == 0 })
 }
 
 // result holds the results of one workload. rounds[i] has a sample of each round of the i-th

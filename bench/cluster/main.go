@@ -1,9 +1,11 @@
-// Command cluster measures three raftcask nodes beside other stores: three nodes of etcd, and one
-// Redis that syncs every write.
+// Command cluster measures three raftcask nodes beside other stores: three nodes of etcd, one
+// Redis that syncs every write, and such a Redis with two replicas.
 //
 //	make bench-compare                             # from the root of the repository
 //	make bench-compare BEFORE=/tmp/raftcask        # compare with an earlier build instead
 //	cd bench && go run ./cluster -sync-delay 5ms   # on slower disks
+//	cd bench && go run ./cluster -only 'SET, 16 '  # only the rows that match
+//	make bench-jobs                                # job queues beside Redis
 //	make bench-greedy                              # small writes beside ten greedy clients
 //	make bench-sdk                                 # the Go SDK beside go-redis
 //	make bench-coordination                        # watches, ranges and leases beside etcd
@@ -29,6 +31,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
@@ -42,17 +45,18 @@ const (
 
 // options are the values of the command-line flags.
 type options struct {
-	raftcask  string        // path of the binary
-	before    string        // an earlier build to compare with; empty: etcd and Redis
-	etcd      string        // path of etcd
-	dir       string        // parent of the data directories; decides which disk is measured
-	out       string        // result file; empty: only print
-	port      int           // first port of raftcask; other systems add 100 and 200
-	rounds    int           // rounds per workload and system
-	round     time.Duration // intended length of one round
-	syncDelay time.Duration // added to each sync in the part with slow disks
-	large     int           // keys or members in the parts that measure size
-	chosen    *benchmark    // nil: the comparison
+	raftcask  string         // path of the binary
+	before    string         // an earlier build to compare with; empty: etcd and Redis
+	etcd      string         // path of etcd
+	dir       string         // parent of the data directories; decides which disk is measured
+	out       string         // result file; empty: only print
+	port      int            // first port of raftcask; other systems add 100 and 200
+	rounds    int            // rounds per workload and system
+	round     time.Duration  // intended length of one round
+	syncDelay time.Duration  // added to each sync in the part with slow disks
+	large     int            // keys or members in the parts that measure size
+	only      *regexp.Regexp // selects rows of the comparison and of the jobs; nil: all
+	chosen    *benchmark     // nil: the comparison
 }
 
 // benchmark is a measurement that replaces the comparison. Its name is also that of its flag, of
@@ -68,6 +72,7 @@ var benchmarks = []benchmark{
 	{"sdk", "the Go SDK beside go-redis", compareLibraries},
 	{"coordination", "watches, ranges and leases beside etcd", measureCoordination},
 	{"collections", "collections beside Redis", measureCollections},
+	{"jobs", "job queues beside Redis", measureJobs},
 	{"containers", "growth with nodes, and data larger than the memory,", measureContainers},
 	{"http", "the HTTP API beside the Redis port", measureHTTP},
 }
@@ -110,6 +115,9 @@ func (o *options) resultName() string {
 	return name
 }
 
+// selects reports whether the row with this name is to be measured.
+func (o *options) selects(row string) bool { return o.only == nil || o.only.MatchString(row) }
+
 func parse(args []string, stderr io.Writer) (options, error) {
 	var o options
 	fs := flag.NewFlagSet("cluster", flag.ContinueOnError)
@@ -123,6 +131,10 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
 	fs.IntVar(&o.large, "large", 10_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
+	fs.Func("only", "measure only the rows of the comparison or of -jobs whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
+		o.only, err = regexp.Compile(s)
+		return err
+	})
 	for _, b := range benchmarks {
 		fs.BoolFunc(b.name, "measure "+b.about+" instead", func(string) error { o.chosen = &b; return nil })
 	}
@@ -145,7 +157,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 			return o, err
 		}
 	}
-	if o.out == "" && (o.before == "" || o.chosen != nil) {
+	if o.out == "" && o.only == nil && (o.before == "" || o.chosen != nil) {
 		o.out = filepath.Join("results", o.resultName()+".md")
 	}
 	return o, nil

@@ -39,7 +39,7 @@ func (r *report) markdown() string {
 			others, ratios = append(others, s.name), append(ratios, "× "+s.name)
 		}
 	}
-	fmt.Fprintf(&b, "# raftcask beside %s\n\n", strings.Join(others, " and "))
+	fmt.Fprintf(&b, "# raftcask beside %s\n\n", strings.Join(others, ", "))
 	if r.options.out != "" {
 		fmt.Fprintf(&b, "![requests per second](%s)\n\n", filepath.Base(r.plotFile()))
 	}
@@ -137,16 +137,19 @@ func (r *report) plot() error {
 	var plots []*plot.Plot
 	for _, p := range r.parts {
 		for _, command := range []string{"set", "get"} {
-			lines := make([]chart.Line, len(r.systems))
+			var lines []chart.Line
 			for i, s := range r.systems {
-				lines[i].Name = s.name
+				line := chart.Line{Name: s.name}
 				for _, res := range p.results {
-					if res.command == command && res.pipeline == 1 && res.at == atLeader {
-						lines[i].Points = append(lines[i].Points, plotter.XY{X: float64(res.clients), Y: median(res.rounds[i]).opsPerSecond})
+					if res.command == command && res.pipeline == 1 && res.at == atLeader && len(res.rounds[i]) > 0 {
+						line.Points = append(line.Points, plotter.XY{X: float64(res.clients), Y: median(res.rounds[i]).opsPerSecond})
 					}
 				}
+				if len(line.Points) >= 2 {
+					lines = append(lines, line)
+				}
 			}
-			if len(lines[0].Points) < 2 {
+			if len(lines) == 0 {
 				continue
 			}
 			one, err := chart.New(strings.ToUpper(command)+p.suffix(), "clients", "requests per second", lines)

@@ -219,9 +219,10 @@ func (r *raftcaskServer) pid(addr string) (int, error) {
 	return strconv.Atoi(strings.TrimSpace(string(text)))
 }
 
-func startRedis(ctx context.Context, dir string, port int) (*server, error) {
-	s, err := start(dir, exec.Command("redis-server", "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", dir,
-		"--appendonly", "yes", "--appendfsync", "always", "--save", ""))
+// startRedis runs a Redis that syncs every write. settings are further arguments.
+func startRedis(ctx context.Context, dir string, port int, settings ...string) (*server, error) {
+	args := []string{"--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", ""}
+	s, err := start(dir, exec.Command("redis-server", append(args, settings...)...))
 	if err != nil {
 		return nil, err
 	}

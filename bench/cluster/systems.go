@@ -42,18 +42,9 @@ func systems(ctx context.Context, o options, dir string) ([]system, error) {
 		}
 	}
 
-	raftcask := func(name, bin string, port int) system {
-		return system{
-			name: name, about: machine.Output(ctx, bin, "version") + "; three nodes",
-			start: func(ctx context.Context, settings []string) (running, error) {
-				return startRaftcask(ctx, bin, filepath.Join(dir, name), port, settings...)
-			},
-			load: load, verify: verify, connect: connectRedis,
-		}
-	}
-	ours := raftcask("raftcask", o.raftcask, o.port)
+	ours := raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port)
 	if o.before != "" {
-		return []system{ours, raftcask("before", o.before, o.port+100)}, nil
+		return []system{ours, raftcaskSystem(ctx, "before", o.before, dir, o.port+100)}, nil
 	}
 	return []system{ours, {
 		name: "etcd", about: machine.Output(ctx, o.etcd, "--version") + "; three nodes at its own settings",
@@ -61,11 +52,35 @@ func systems(ctx context.Context, o options, dir string) ([]system, error) {
 			return startEtcd(ctx, o.etcd, filepath.Join(dir, "etcd"), o.port+100)
 		},
 		load: loadEtcd, verify: verifyEtcd, connect: connectEtcd,
-	}, {
-		name: "Redis", about: machine.Output(ctx, "redis-server", "--version") + "; one node, `appendonly yes`, `appendfsync always`, no RDB saves",
+	}, redisSystem(ctx, dir, o.port+200), {
+		name: waitingRedis, about: "the same Redis with two replicas, which have the same settings; `WAIT 1` is sent with each write, transaction or pipeline. " +
+			"It waits until a replica has received the write, and Redis elects no new primary by itself",
 		start: func(ctx context.Context, _ []string) (running, error) {
-			return startRedis(ctx, filepath.Join(dir, "redis"), o.port+200)
+			return startReplicatedRedis(ctx, filepath.Join(dir, "replicated"), o.port+210)
+		},
+		load: load, verify: verify, connect: connectWaiting,
+	}}, nil
+}
+
+// waitingRedis is the name of the Redis with replicas.
+const waitingRedis = "Redis with WAIT"
+
+func raftcaskSystem(ctx context.Context, name, bin, dir string, port int) system {
+	return system{
+		name: name, about: machine.Output(ctx, bin, "version") + "; three nodes",
+		start: func(ctx context.Context, settings []string) (running, error) {
+			return startRaftcask(ctx, bin, filepath.Join(dir, name), port, settings...)
 		},
 		load: load, verify: verify, connect: connectRedis,
-	}}, nil
+	}
+}
+
+func redisSystem(ctx context.Context, dir string, port int) system {
+	return system{
+		name: "Redis", about: machine.Output(ctx, "redis-server", "--version") + "; one node, `appendonly yes`, `appendfsync always`, no RDB saves",
+		start: func(ctx context.Context, _ []string) (running, error) {
+			return startRedis(ctx, filepath.Join(dir, "redis"), port)
+		},
+		load: load, verify: verify, connect: connectRedis,
+	}
 }

@@ -1,0 +1,188 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+)
+
+// contender is a system that runs beside the others.
+type contender struct {
+	name, addr string
+	pid        int // of the leader
+}
+
+// trial is one measurement of the benchmark of jobs. It has a row in the report for each unit.
+type trial struct {
+	name  string
+	units []string
+	// prepare, if set, runs once before the rounds.
+	prepare func(all []contender) error
+	// run takes one round, and returns a figure for each unit.
+	run func(c contender) ([]float64, error)
+}
+
+// measureJobs measures job queues beside one Redis that syncs every write, and beside an earlier
+// build if there is one.
+func measureJobs(ctx context.Context, o options, w io.Writer) error {
+	heading(ctx, o, w, "Jobs beside Redis", "jobs")
+	return inDirectory(o, func(dir string) error {
+		list := []system{raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port)}
+		if o.before != "" {
+			list = append(list, raftcaskSystem(ctx, "before", o.before, dir, o.port+100))
+		}
+		if _, err := exec.LookPath("redis-server"); err != nil {
+			return fmt.Errorf("%w (make bench-jobs installs it)", err)
+		}
+		list = append(list, redisSystem(ctx, dir, o.port+200))
+		describeJobs(w, list)
+
+		fast := slices.Concat(scriptTrials(ctx, o, 1, 16, 64), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o), loopTrials(ctx))
+		if err := runTrials(ctx, o, list, fast, "", w); err != nil || o.syncDelay == 0 {
+			return err
+		}
+		if err := slowSyncs(o.syncDelay); err != nil {
+			return err
+		}
+		slow := slices.Concat(scriptTrials(ctx, o, 1, 16, 64), independentTrials(ctx, o))
+		return runTrials(ctx, o, list, slow, fmt.Sprintf(", each sync %v longer", o.syncDelay), w)
+	})
+}
+
+func describeJobs(w io.Writer, list []system) {
+	var names, ratios []string
+	for i, s := range list {
+		fmt.Fprintf(w, "- %s: %s.\n", s.name, s.about)
+		names = append(names, s.name)
+		if i > 0 {
+			ratios = append(ratios, "× "+s.name)
+		}
+	}
+	fmt.Fprint(w, "- A job is added, taken and finished by three scripts with 13 commands in all. After each round, every job must be finished once, or still wait.\n"+
+		"- Independent requests arrive at random, whether or not earlier ones have been answered, at half the rate that the slowest system reaches with 64 clients. "+
+		"A latency counts from the planned arrival.\n"+
+		"- A ratio is the median of the ratios of the rounds.\n\n")
+	columns := append(names, ratios...)
+	fmt.Fprintf(w, "| | | %s |\n|---|---%s|\n", strings.Join(columns, " | "), strings.Repeat("|---:", len(columns)))
+}
+
+// runTrials starts all systems, runs the trials that the options select, and stops the systems.
+func runTrials(ctx context.Context, o options, list []system, trials []trial, suffix string, w io.Writer) (err error) {
+	trials = slices.DeleteFunc(trials, func(t trial) bool { return !o.selects(t.name + suffix) })
+	if len(trials) == 0 {
+		return nil
+	}
+	var all []contender
+	for _, s := range list {
+		server, failed := s.start(ctx, nil)
+		if failed != nil {
+			return failed
+		}
+		defer func() { err = errors.Join(err, server.stop()) }() //nolint:revive // all are needed until the end
+		c := contender{name: s.name}
+		if c.addr, err = server.leader(ctx); err != nil {
+			return err
+		}
+		if c.pid, err = server.pid(c.addr); err != nil {
+			return err
+		}
+		all = append(all, c)
+	}
+	for _, t := range trials {
+		figures, err := t.takeTurns(all, o.rounds)
+		if err != nil {
+			return fmt.Errorf("%s%s: %w", t.name, suffix, err)
+		}
+		for i, unit := range t.units {
+			fmt.Fprintf(w, "| %s%s | %s | %s |\n", t.name, suffix, unit, strings.Join(cells(figures[i]), " | "))
+		}
+	}
+	return nil
+}
+
+// takeTurns returns the figures by unit, contender and round.
+func (t trial) takeTurns(all []contender, rounds int) ([][][]float64, error) {
+	if t.prepare != nil {
+		if err := t.prepare(all); err != nil {
+			return nil, err
+		}
+	}
+	figures := make([][][]float64, len(t.units))
+	for unit := range figures {
+		figures[unit] = make([][]float64, len(all))
+	}
+	for round := range rounds {
+		for turn := range all {
+			i := (round + turn) % len(all) // nobody is always first
+			got, err := t.run(all[i])
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", all[i].name, err)
+			}
+			for unit, figure := range got {
+				figures[unit][i] = append(figures[unit][i], figure)
+			}
+		}
+	}
+	return figures, nil
+}
+
+// cells returns the median round of each contender, and then the ratios of the first contender to
+// the others.
+func cells(contenders [][]float64) (texts []string) {
+	for _, rounds := range contenders {
+		figure, digits := middle(rounds), 2
+		if figure >= 100 {
+			digits = 0
+		}
+		texts = append(texts, fmt.Sprintf("%.*f", digits, figure))
+	}
+	for _, rounds := range contenders[1:] {
+		ratios := make([]float64, len(rounds))
+		for i := range rounds {
+			ratios[i] = contenders[0][i] / rounds[i]
+		}
+		texts = append(texts, fmt.Sprintf("**%.2f**", middle(ratios)))
+	}
+	return texts
+}
+
+// scriptTrials returns a trial for each number of clients. Each client does one job after another.
+func scriptTrials(ctx context.Context, o options, clients ...int) (trials []trial) {
+	for _, n := range clients {
+		name := fmt.Sprintf("scripts, %d clients", n)
+		if n == 1 {
+			name = "scripts, 1 client"
+		}
+		trials = append(trials, trial{name: name, units: []string{"jobs/s", "leader's µs a job"}, run: func(c contender) ([]float64, error) {
+			var rate float64
+			var spent time.Duration
+			err := withQueue(ctx, c.addr, func(request func(*conn) error) error {
+				before, err := processorTime(c.pid)
+				if err != nil {
+					return err
+				}
+				if rate, err = rateOf(ctx, c.addr, n, o.round, request); err != nil {
+					return err
+				}
+				after, err := processorTime(c.pid)
+				spent = after - before
+				return err
+			})
+			return []float64{rate, spent.Seconds() * 1e6 / (rate * o.round.Seconds())}, err
+		}})
+	}
+	return trials
+}
+
+// rateOf is rate for requests of the Redis protocol.
+func rateOf(ctx context.Context, addr string, clients int, d time.Duration, request func(*conn) error) (float64, error) {
+	return rate(clients, d, func() (requester, io.Closer, error) {
+		c, err := dial(ctx, addr)
+		return func() error { return request(c) }, c, err
+	})
+}

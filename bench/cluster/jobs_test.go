@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func testRedis(t *testing.T) *server {
+	t.Helper()
+	redis, err := startRedis(t.Context(), t.TempDir(), freePort(t), "--appendfsync", "no")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := redis.stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return redis
+}
+
+func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
+	ctx, redis, o := t.Context(), testRedis(t), options{round: 20 * time.Millisecond}
+	all := []contender{{name: "Redis", addr: redis.addr, pid: redis.cmd.Process.Pid}}
+	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o), loopTrials(ctx)) {
+		figures, err := trial.takeTurns(all, 1)
+		if err != nil {
+			t.Fatalf("%s: %v", trial.name, err)
+		}
+		for i, unit := range trial.units {
+			if len(figures[i][0]) != 1 {
+				t.Errorf("%s, %s: figures %v", trial.name, unit, figures[i])
+			}
+		}
+	}
+}
+
+func TestLostJobIsNoticed(t *testing.T) {
+	c, err := dial(context.Background(), testRedis(t).addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.close()
+	q, err := newQueue(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := q.doJob(c); err != nil {
+		t.Fatal(err)
+	}
+	if err := q.verify(c); err != nil {
+		t.Fatal(err)
+	}
+	if err := expect("2")(c.do("RPOP", q.prefix+"wait")); err != nil {
+		t.Fatal(err)
+	}
+	if err := q.verify(c); err == nil || !strings.Contains(err.Error(), "job 2 ") {
+		t.Errorf("verify after the loss of job 2: %v", err)
+	}
+}
+
+func TestRatiosOfJobsCompareTheSameRound(t *testing.T) {
+	got := cells([][]float64{{100, 400, 300}, {50, 100, 150}})
+	if want := []string{"300", "100", "**2.00**"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
