@@ -38,7 +38,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick test test-all test-kubernetes test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick test test-all test-kubernetes test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -122,9 +122,13 @@ $(BIN)/etcd-$(ETCD_VERSION):
 	cd $(BIN)/etcd-module && echo "module etcd" > go.mod && go get go.etcd.io/etcd/server/v3@$(ETCD_VERSION) && \
 	  CGO_ENABLED=0 go build -o ../etcd-$(ETCD_VERSION) go.etcd.io/etcd/server/v3
 
-bench-compare: build deps $(if $(BEFORE),,$(ETCD)) ## beside etcd and one Redis, or BEFORE=<earlier binary>; also on slow disks; writes bench/results/compare.md (about 5 minutes)
+bench-compare: build deps $(if $(BEFORE),,$(ETCD)) ## beside etcd, one Redis and a Redis with replicas, or BEFORE=<earlier binary>; also on slow disks; writes bench/results/compare.md (about 5 minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -sync-delay $(SYNC_DELAY) -dir $(DATA) \
 	  $(if $(BEFORE),-before $(abspath $(BEFORE)),-etcd $(abspath $(ETCD)))
+
+bench-jobs: build deps ## job queues beside Redis, and beside BEFORE if it is set (ONLY: a regexp for the rows); writes bench/results/jobs.md (about 2 minutes)
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -jobs -sync-delay $(SYNC_DELAY) -dir $(DATA) \
+	  $(if $(BEFORE),-before $(abspath $(BEFORE))) $(if $(ONLY),-only '$(ONLY)')
 
 bench-coordination: build $(ETCD) ## watches, ranges and leases beside etcd, and beside BEFORE if it is set; writes bench/results/coordination.md
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -coordination -etcd $(abspath $(ETCD)) $(if $(BEFORE),-before $(abspath $(BEFORE)))
