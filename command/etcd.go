@@ -189,6 +189,5 @@ func (r etcdRecords) Put(key, value []byte) error { return r.tx.Put(key, value, 
 func (r etcdRecords) Delete(key []byte) error     { return r.tx.Delete(key) }
 func (r etcdRecords) StopTimer(id []byte) error   { return r.tx.Delete(keyspace.Timer(id)) }
 func (r etcdRecords) Now() int64                  { return leaseNow(r.tx) }
-func (r etcdRecords) HoldClock()                  { holdLeaseClock(r.tx) }
 
 func (r etcdRecords) StartTimer(id []byte, millis int64) int64 { return startTimer(r.tx, id, millis) }

@@ -113,7 +113,6 @@ func parseLease(key, value []byte, meta Meta) lease {
 
 // findLease returns a lease that has not ended. Its deadline may have passed.
 func findLease(tx Tx, id leaseID) (lease, bool) {
-	holdLeaseClock(tx)
 	key := keyspace.Lease(id[:])
 	value, meta, found := fetch(tx, key)
 	if !found || !hides(tx, key) {

@@ -36,10 +36,11 @@ const (
 	graceLookMillis = 100
 )
 
-// leaseClock is the record of the lease clock. Both times are in ms.
+// leaseClock is the record of the lease clock. All times are in ms.
 type leaseClock struct {
 	ticked int64 // the last tick, by the cluster's clock
 	behind int64 // how far the lease clock was behind the cluster's clock then
+	spared int64 // the last tick at which the leader spared leases, by the lease clock
 }
 
 // readLeaseClock returns false if the clock has never ticked.
@@ -49,7 +50,7 @@ func readLeaseClock(tx Tx) (c leaseClock, found bool) {
 		return leaseClock{ticked: tx.Now()}, false
 	}
 	d := decoder{rest: value}
-	if c = (leaseClock{ticked: d.varint(), behind: d.varint()}); d.err != nil {
+	if c = (leaseClock{ticked: d.varint(), behind: d.varint(), spared: d.varint()}); d.err != nil {
 		must(fmt.Errorf("the record of the lease clock: %w", d.err))
 	}
 	return c, true
@@ -70,27 +71,28 @@ func leaseNow(tx Tx) int64 {
 	return c.at(tx.Now())
 }
 
-// holdLeaseClock must be called with each read of a lease's record. A long command freezes the keys
-// that it reads, and renewals of the lease then wait for it. So the ticks must wait too.
-func holdLeaseClock(tx Tx) { tx.Lookup(keyspace.LeaseClock) }
-
 // TickLeaseClock records that the cluster can take renewals now. The leader calls it once in each
-// LeaseTick while a lease has a timer.
-func TickLeaseClock(tx Tx) (err error) {
+// LeaseTick while a lease has a timer. spares says that the leader keeps some leases beyond their
+// deadlines, because their renewals wait for a long command.
+func TickLeaseClock(tx Tx, spares bool) (err error) {
 	defer recoverReply(&err)
 	if levelOf(tx) < 2 {
 		return nil
 	}
 	c, _ := readLeaseClock(tx)
 	now := max(tx.Now(), c.ticked)
-	return tx.Put(keyspace.LeaseClock, binary.AppendVarint(binary.AppendVarint(nil, now), now-c.at(now)), 0)
+	if spares {
+		c.spared = c.at(now)
+	}
+	record := binary.AppendVarint(binary.AppendVarint(nil, now), now-c.at(now))
+	return tx.Put(keyspace.LeaseClock, binary.AppendVarint(record, c.spared), 0)
 }
 
 // startTimer starts the time of a lease, which is given in ms. It returns the deadline by the lease
 // clock. The timer expires by the cluster's clock, so it may be early but is never late.
 func startTimer(tx Tx, id []byte, ttl int64) (deadline int64) {
 	if _, ticks := readLeaseClock(tx); !ticks { // or else a delay of the first tick would count
-		must(TickLeaseClock(tx))
+		must(TickLeaseClock(tx, false))
 	}
 	must(tx.Put(keyspace.Timer(id), nil, tx.Latest()+ttl))
 	return leaseNow(tx) + tx.Latest() - tx.Now() + ttl
@@ -100,6 +102,9 @@ func startTimer(tx Tx, id []byte, ttl int64) (deadline int64) {
 // past the deadline by grace. If not, timerDue sets the timer again.
 func timerDue(tx Tx, id []byte, deadline int64, grace time.Duration) bool {
 	c, ticks := readLeaseClock(tx)
+	if grace >= time.Second { // as after an election: the last leader may have spared this lease
+		deadline = max(deadline, c.spared)
+	}
 	left := deadline - c.at(tx.Now())
 	switch {
 	case left > 0:

@@ -28,7 +28,6 @@ func runLeaseList(tx Tx, args [][]byte) Reply {
 		}
 		from = after(keyspace.Lease(id[:]))
 	}
-	holdLeaseClock(tx)
 	var names [][]byte
 	more := false
 	_, values, err := Whole(tx).Walk(keyspace.Leases, from, func(key []byte, _ Meta) Step {

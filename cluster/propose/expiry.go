@@ -70,7 +70,7 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 	attempts := make([]AttemptResult, len(keys))
 	errs := p.Offer(ctx, Proposal{N: len(keys), Bytes: size, Eval: func(tx *Tx, i int) {
 		if keyspace.IsTimer(keys[i]) {
-			attempts[i] = tx.attemptExpiry(keys[i], p.graceNow(ticks))
+			attempts[i] = tx.attemptExpiry(keys[i], p.graceOf(keys[i], ticks))
 			return
 		}
 		tx.Lookup(keys[i]) // looking up an expired key deletes it

@@ -7,6 +7,7 @@ package propose
 // Nodes of collections are not frozen. Whoever changes one also writes its head.
 
 import (
+	"bytes"
 	"errors"
 	"hash/maphash"
 	"slices"
@@ -90,6 +91,7 @@ func (l *long) admits(tx *Tx) bool {
 	}
 	if held {
 		f.held = true
+		l.spared.add(l.id, tx.renewals)
 		return false
 	}
 	f.lastWrite = tx.entry.seq // also for a mere note, whose message gets a receipt
@@ -194,13 +196,30 @@ type freezer struct {
 	oldTrees map[tree.ID]bool // the trees whose heads the command has read from the engine
 }
 
-func (f *freezer) Lookup(key []byte) (bitcask.Item, bool) {
+// freeze leaves out the lease clock, which must tick meanwhile. Any of its times since the command's
+// start will do, and a command writes the clock only if there is none.
+func (f *freezer) freeze(key []byte) {
+	if bytes.Equal(key, keyspace.LeaseClock) {
+		if _, ticks := f.engine.Lookup(key); ticks && f.leveled() {
+			return
+		}
+	}
 	f.long.freeze(key)
+}
+
+// leveled is false while the names of hidden keys may be those of clients' keys.
+func (f *freezer) leveled() bool {
+	_, found := f.engine.Lookup(keyspace.Level)
+	return found
+}
+
+func (f *freezer) Lookup(key []byte) (bitcask.Item, bool) {
+	f.freeze(key)
 	return f.engine.Lookup(key)
 }
 
 func (f *freezer) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
-	f.long.freeze(key)
+	f.freeze(key)
 	value, it, err := f.engine.Read(key, maxBytes)
 	if err == nil && it.Kind.Collection() {
 		if id, ok := tree.IDOfHead(value); ok {

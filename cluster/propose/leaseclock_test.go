@@ -2,6 +2,7 @@ package propose
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
 
 const sweepPause = 50 * time.Millisecond
@@ -184,6 +186,101 @@ func TestClusterWithoutLeasesWritesNoTicks(t *testing.T) {
 	})
 }
 
+func renew(id string) func(tx *Tx) {
+	lease, _ := command.Find([]byte("LEASE"))
+	call := command.Call{Args: bytes.Fields([]byte("LEASE RENEW " + id))}
+	call.Spec, _ = lease.Sub(call.Args)
+	call = call.By(command.Caller{})
+	return func(tx *Tx) { call.Run(tx, nil) }
+}
+
+// wantHeld offers an operation that must wait for the long command.
+func (l leaseLeader) wantHeld(op func(tx *Tx)) {
+	l.t.Helper()
+	if err := errors.Join(l.Offer(l.t.Context(), Proposal{N: 1, Eval: func(tx *Tx, _ int) { op(tx) }})...); HeldBy(err) == 0 {
+		l.t.Fatalf("the lease is not frozen: %v", err)
+	}
+}
+
+func TestDeadHoldersLeaseEndsOnTimeBesideALongCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := sweepingLeader(t)
+		l.holdLock(2000)
+		alive, renewed, frozen := l.grant(2000), l.grant(2000), l.grant(2000)
+		long := beginPaused(l.Proposer, func(tx *Tx) {
+			lines("SET a v LEASE " + alive + "; SET b v LEASE " + frozen)(tx)
+			renew(renewed)(tx)
+		}, nil)
+		l.wantHeld(renew(alive))
+		if time.Sleep(2200*time.Millisecond - longestTurn); l.locked() {
+			t.Error("a dead holder keeps its lock, because a long command uses other leases")
+		}
+		time.Sleep(10 * time.Second)
+		must(t, long.end())
+		time.Sleep(3 * sweepPause)
+		if _, found := l.raft.get("b"); found {
+			t.Error("a lease that nobody has renewed outlasts the command that has frozen it")
+		}
+		time.Sleep(time.Second)
+		for _, id := range []string{alive, renewed} {
+			if got := l.ask("LEASE INFO %s", id); got.IsErr() {
+				t.Errorf("a lease that was renewed in time has ended: %v", got)
+			}
+		}
+		time.Sleep(time.Second)
+		if _, found := l.raft.get("a"); found {
+			t.Error("a spared lease has outlived its time")
+		}
+	})
+}
+
+func TestRenewalThatALongCommandHoldsOutlastsTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := sweepingLeader(t)
+		id := l.holdLock(2000)
+		long := beginPaused(l.Proposer, lines("DEL lock"), nil)
+		l.wantHeld(renew(id))
+		time.Sleep(10 * time.Second)
+		l.SetTerm(0)
+		_ = long.end()
+		l.long.spared.mu.Lock()
+		clear(l.long.spared.until) // the next leader is another node
+		l.long.spared.mu.Unlock()
+		l.SetTerm(1)
+		time.Sleep(time.Second)
+		if got := l.ask("LEASE RENEW %s", id); got.Int() != 2000 {
+			t.Errorf("a renewal that was sent in time got %v", got)
+		}
+	})
+}
+
+func TestEtcdLeaseOutlastsAHeldRenewalOnItsStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := sweepingLeader(t)
+		var ttl int64
+		etcd := func(verb mvcc.Verb, id int64) func(tx *Tx) {
+			return func(tx *Tx) {
+				r := mvcc.Request{Verb: verb, Lease: id, TTL: 2}
+				if verb == mvcc.Renew {
+					r.Then = []mvcc.Request{r}
+				}
+				if result, _ := mvcc.Run(command.EtcdRecords(tx), &r, "user"); verb == mvcc.Renew {
+					ttl = result.Results[0].TTL
+				}
+			}
+		}
+		mustAll(t, do(l.Proposer, func(tx *Tx, _ int) { etcd(mvcc.Grant, 1)(tx); etcd(mvcc.Grant, 2)(tx) }))
+		long := beginPaused(l.Proposer, etcd(mvcc.TimeToLive, 1), nil)
+		l.wantHeld(etcd(mvcc.Renew, 1))
+		time.Sleep(10 * time.Second)
+		must(t, long.end())
+		time.Sleep(3 * sweepPause)
+		if mustAll(t, do(l.Proposer, func(tx *Tx, _ int) { etcd(mvcc.Renew, 2)(tx) })); ttl != 2 {
+			t.Error("the lease has ended while its renewal waited behind another")
+		}
+	})
+}
+
 // The list holds up the renewals of all leases, also of those that its user does not see.
 func TestLongTransactionThatListsLeasesEndsNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -194,9 +291,7 @@ func TestLongTransactionThatListsLeasesEndsNone(t *testing.T) {
 		list.Spec, _ = lease.Sub(list.Args)
 		list = list.By(command.Caller{User: "other", Limited: true})
 		long := beginPaused(l.Proposer, func(tx *Tx) { list.Run(tx, nil) }, nil)
-		if err := offer(l.Proposer, "SET joins v LEASE "+id); HeldBy(err) == 0 {
-			t.Fatalf("the lease is not frozen: %v", err)
-		}
+		l.wantHeld(renew(id))
 		time.Sleep(10 * time.Second)
 		must(t, long.end())
 		time.Sleep(2 * sweepPause) // the renewal comes again from a follower

@@ -58,7 +58,8 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 	if time.Now().Before(ticks.due) {
 		return true
 	}
-	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickLeaseClock(tx)) }) != nil {
+	spares := p.long.spared.prune()
+	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickLeaseClock(tx, spares)) }) != nil {
 		return false
 	}
 	now := time.Now()
@@ -99,6 +100,15 @@ func (p *Proposer) graceNow(ticks tickDelays) time.Duration {
 	return delay
 }
 
+// graceOf is graceNow for the lease with a timer, whose renewal may wait for a long command.
+func (p *Proposer) graceOf(timer []byte, ticks tickDelays) time.Duration {
+	grace := p.graceNow(ticks)
+	if p.long.spared.has(timer, grace) {
+		return wait.Forever
+	}
+	return grace
+}
+
 // expireLease ends the lease of an expired timer, if it is due.
 func (tx *Tx) expireLease(timer []byte, grace time.Duration) {
 	tx.expiring = true
@@ -109,7 +119,7 @@ func (tx *Tx) expireLease(timer []byte, grace time.Duration) {
 // attemptExpiry is expireLease, but takes the end of one of etcd's leases back if it is slow. Those
 // may have many more keys than the leases of LEASE GRANT.
 func (tx *Tx) attemptExpiry(timer []byte, grace time.Duration) AttemptResult {
-	if _, small := keyspace.ScopeOf(timer); small {
+	if !isEtcdTimer(timer) {
 		tx.expireLease(timer, grace)
 		return AttemptResult{}
 	}
@@ -138,7 +148,7 @@ func (p *Proposer) endLargeLease(ctx context.Context, timer []byte, ticks tickDe
 	}
 	p.large.ends.Go(func() {
 		defer p.large.timers.Delete(string(timer))
-		if p.ProposeLong(ctx, Long{Limit: largeLeaseTime, Eval: func(tx *Tx, _ int) { tx.attemptExpiry(timer, p.graceNow(ticks)) }}) == nil {
+		if p.ProposeLong(ctx, Long{Limit: largeLeaseTime, Eval: func(tx *Tx, _ int) { tx.attemptExpiry(timer, p.graceOf(timer, ticks)) }}) == nil {
 			p.opts.Counters.ExpiredKeys.Add(1)
 		}
 	})

@@ -66,6 +66,7 @@ type longCommands struct {
 	turn    chan struct{} // holds a token while a long command runs
 	queued  atomic.Int32  // commands that wait for the turn
 	running atomic.Pointer[long]
+	spared  sparedLeases
 
 	// The holder of the turn owns these.
 	othersFrom time.Time     // when the last command that held others up has ended
@@ -80,6 +81,7 @@ type longCommands struct {
 type long struct {
 	Long
 	id      uint64
+	spared  *sparedLeases // the proposer's
 	began   time.Time
 	decided chan struct{} // closed when the command is aborted, or its last entry is proposed
 	ended   chan struct{} // closed when its keys are thawed
@@ -119,7 +121,7 @@ func (p *Proposer) ProposeLong(ctx context.Context, op Long) error {
 	if err := p.awaitTurn(ctx); err != nil {
 		return err
 	}
-	l := &long{Long: op, began: time.Now(), decided: make(chan struct{}), ended: make(chan struct{}), frozen: newFrozen()}
+	l := &long{Long: op, spared: &p.long.spared, began: time.Now(), decided: make(chan struct{}), ended: make(chan struct{}), frozen: newFrozen()}
 	l.id = p.opts.Counters.LongCommands.Add(1)
 	defer p.endLong(l)
 	stopWatching := context.AfterFunc(ctx, func() {
@@ -139,6 +141,7 @@ func (p *Proposer) ProposeLong(ctx context.Context, op Long) error {
 	if l.request.errs != nil {
 		return l.request.errs[0]
 	}
+	l.spared.add(l.id, tx.renewals)
 	if err := p.stage(lasting, l, store.oldTrees); err != nil {
 		return err
 	}
@@ -309,6 +312,7 @@ func (p *Proposer) endLong(l *long) {
 	}
 	p.mu.Unlock()
 	p.long.running.Store(nil)
+	p.long.spared.release(l.id)
 	p.wake.Notify()
 	close(l.ended)
 	l.mu.Lock()

@@ -174,7 +174,9 @@ func TestLongCommandEndsWithoutATrace(t *testing.T) {
 				lines("SET k long")(tx)
 			}, nil)
 			tc.end(p)
-			must(t, offer(p, "SET k short"))
+			if err := offer(p, "SET k short"); err != nil { // not Fatal, which would leave the command running
+				t.Errorf("%s: its keys are still frozen: %v", name, err)
+			}
 			if err := l.end(); !errors.Is(err, tc.want) {
 				t.Errorf("%s: %v", name, err)
 			}

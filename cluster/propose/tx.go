@@ -49,12 +49,13 @@ type Tx struct {
 	beside     *long         // otherwise, the long command that is running; may be nil
 	queuedLong *atomic.Int32 // long commands that wait; set if beside is
 	admitted   bool          // beside has accepted the effects of this operation
+	renewals   []renewal     // of this operation, if own or beside is set
 	attempt    attempt
 }
 
 // beginOp forgets the last operation.
 func (tx *Tx) beginOp() {
-	tx.err, tx.refusal, tx.scanned, tx.floor = nil, nil, nil, 0
+	tx.err, tx.refusal, tx.scanned, tx.renewals, tx.floor = nil, nil, nil, nil, 0
 	tx.grows, tx.cleared, tx.wrote, tx.admitted, tx.expiring = false, false, false, false, false
 }
 
@@ -147,6 +148,9 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 		tx.discard(key, old.Kind)
 	} else {
 		tx.noteNew(key)
+	}
+	if keyspace.IsTimer(key) {
+		tx.noteRenewal(key, expireAt)
 	}
 	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
 	// but frees more space than they need.

@@ -42,7 +42,6 @@ func decodeLease(id int64, record []byte) *lease {
 
 // findLease returns nil if the lease has ended. Its deadline may have passed.
 func (s *store) findLease(id int64) *lease {
-	s.records.HoldClock()
 	if record, found := s.get(leaseKey(id)); found {
 		return decodeLease(id, record)
 	}

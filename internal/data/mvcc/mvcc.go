@@ -51,8 +51,6 @@ type Records interface {
 	StopTimer(id []byte) error
 	// Now returns the time by which deadlines count, in milliseconds.
 	Now() int64
-	// HoldClock is called with each read of a lease, whose renewals may have to wait for the request.
-	HoldClock()
 }
 
 // Error is the refusal of a request, which had no effect.

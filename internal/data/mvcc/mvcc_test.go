@@ -65,7 +65,6 @@ func (m *memory) Walk(prefix, from []byte, visit func([]byte, uint64, int) (bool
 func (m *memory) StartTimer(_ []byte, millis int64) int64 { return millis }
 func (m *memory) StopTimer([]byte) error                  { return nil }
 func (m *memory) Now() int64                              { return 0 }
-func (m *memory) HoldClock()                              {}
 
 func (m *memory) run(t *testing.T, r Request) Result {
 	t.Helper()

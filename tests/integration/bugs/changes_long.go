@@ -35,8 +35,20 @@ var longChanges = []change{
 		{"cluster/propose/long.go", `if !now.Before(deadline) {`, `if false {`},
 	}},
 	// A follower's next message on a slot does not end the long command that it has given up.
-	{"settled-long-command-goes-on", "cluster/propose TestLongCommandEndsWithoutATrace", `timed out|a long command holds it up|deadlock|settled: `, edits{
+	{"settled-long-command-goes-on", "cluster/propose TestLongCommandEndsWithoutATrace", `settled: its keys are still frozen`, edits{
 		{"cluster/propose/frozen.go", `l.abortLocked(errSettled)`, ``},
+	}},
+	// A long command that uses one lease keeps all others from ending.
+	{"long-command-stops-the-lease-clock", "cluster/propose TestDeadHoldersLeaseEndsOnTimeBesideALongCommand", `a dead holder keeps its lock`, edits{
+		{"cluster/propose/frozen.go", `ticks && f.leveled()`, `ticks && false`},
+	}},
+	// A lease ends while its renewal waits for a long command.
+	{"held-renewal-is-too-late", "cluster/propose TestDeadHoldersLeaseEndsOnTimeBesideALongCommand", `renewed in time has ended`, edits{
+		{"cluster/propose/frozen.go", `l.spared.add(l.id, tx.renewals)`, ``},
+	}},
+	// The next leader ends the leases that the last one has spared.
+	{"next-leader-ends-spared-leases", "cluster/propose TestRenewalThatALongCommandHoldsOutlastsTheLeader", `sent in time got`, edits{
+		{"command/lease_clock.go", `deadline = max(deadline, c.spared)`, ``},
 	}},
 	// KEYS hides an expired key that the long command then keeps.
 	{"kept-key-vanishes-for-a-while", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `KEYS misses a key`, edits{
