@@ -48,7 +48,7 @@ func (m *monitors) remove(c *Client) {
 // show passes a command to the clients that have sent MONITOR. It leaves out logins and
 // administration, because they may contain passwords.
 func (m *monitors) show(sender string, db int, spec *command.Spec, args [][]byte) {
-	if logsIn(spec) || spec.InCategory("admin") {
+	if confidential(spec) || len(confidentialInner(spec, args)) > 0 {
 		return
 	}
 	now := time.Now()
@@ -71,6 +71,21 @@ func (m *monitors) show(sender string, db int, spec *command.Spec, args [][]byte
 		}
 		hear(reply)
 	}
+}
+
+func confidential(spec *command.Spec) bool { return logsIn(spec) || spec.InCategory("admin") }
+
+// confidentialInner returns the arguments of the command within this one, such as ETCD GET within
+// RAFTCASK READ, if that command is confidential or a mistaken form of one that might be.
+func confidentialInner(spec *command.Spec, args [][]byte) [][]byte {
+	inner, ok := spec.Inner(args)
+	if !ok {
+		return nil
+	}
+	if sub, refused := inner.Spec.Sub(inner.Args); refused == nil && !confidential(sub) {
+		return nil
+	}
+	return inner.Args[1:]
 }
 
 // appendQuoted quotes an argument as Redis does, because tools parse the output of MONITOR.

@@ -89,6 +89,7 @@ func shownArgs(calls []command.Call) []command.Reply {
 		args = slices.Delete(slices.Clone(args), 1, 2) // without the binary header before the keys and commands
 	}
 	var shown []command.Reply
+	public := len(args) - len(confidentialInner(spec, args))
 	for i, arg := range args {
 		if left := len(args) - i; i == maxSlowArgs-1 && left > 1 {
 			shown = append(shown, command.BulkString(fmt.Sprintf("... (%d more arguments)", left)))
@@ -97,7 +98,7 @@ func shownArgs(calls []command.Call) []command.Reply {
 		if i == 0 {
 			arg, _, _ = bytes.Cut(arg, []byte(" ")) // drop the user's name and address, which command.Call.By has added
 		}
-		if i > 0 && logsIn(spec) || i > 1 && spec.Is(command.Passwords) || spec.Secret(args, i) {
+		if i > 0 && logsIn(spec) || i > 1 && spec.Is(command.Passwords) || spec.Secret(args, i) || i >= public {
 			arg = []byte(redacted)
 		}
 		text := string(arg[:min(len(arg), maxSlowArgBytes)])

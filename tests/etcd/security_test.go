@@ -131,6 +131,10 @@ func TestRedisNeitherRevealsNorRemovesEtcdsKeys(t *testing.T) {
 	must(c.Put(ctx, "hush", "hush", clientv3.WithLease(lease)))(t)
 	must(c.Put(ctx, "hush2", "hush"))(t)
 	revision := must(c.Delete(ctx, "hush2"))(t).Header.Revision
+	owner := harness.DialRedis(t, n.Resp) // has the right, so the commands are admitted
+	for _, line := range []string{"ETCD GET hush", "RAFTCASK READ ANY ETCD GET hush", "RAFTCASK READ ANY ETCD KEYS hush", "RAFTCASK READ ANY ETCD GET hush hush"} {
+		owner.Do(strings.Fields(line)...)
+	}
 	ok(t, r, "SET last v")
 	for name, listener := range map[string]*harness.Redis{"MONITOR": monitor, "keyspace events": events, "tracking": tracking} {
 		for line := ""; !strings.Contains(line, "last"); {
