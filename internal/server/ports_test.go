@@ -49,7 +49,8 @@ func TestPorts(t *testing.T) {
 	valid, expired := company.issue("valid", time.Now().Add(time.Hour)), company.issue("expired", time.Now().Add(-time.Minute))
 	old, other, shared := transport.NewSecret(), transport.NewSecret(), transport.NewSecret()
 	const password = "of the administrator"
-	home := startPorts(t, Config{Access: Access{Secret: old.Text()}, Password: password, Config: cluster.Config{MaxLevel: keyspace.KnownLevel}})
+	etcd := Etcd{Address: Address{Bind: "127.0.0.1:0"}}
+	home := startPorts(t, Config{Access: Access{Secret: old.Text()}, Password: password, Etcd: etcd, Config: cluster.Config{MaxLevel: keyspace.KnownLevel}})
 	if r, err := home.backend.Secrets.Rotate(t.Context(), false); err != nil || !r.Done {
 		t.Fatalf("the secret is not changed: %+v, %v", r, err)
 	}
@@ -63,7 +64,7 @@ func TestPorts(t *testing.T) {
 	}
 	certified := startPorts(t, Config{
 		Access:    Access{Secret: shared.Text(), PKI: &transport.PKI{Cert: valid.cert, Key: valid.key, CA: company.ca}},
-		ClientTLS: ClientTLS{Cert: valid.cert, Key: valid.key, CA: company.ca}, Password: password,
+		ClientTLS: ClientTLS{Cert: valid.cert, Key: valid.key, CA: company.ca}, Password: password, Etcd: etcd,
 	})
 
 	var page strings.Builder
@@ -421,7 +422,7 @@ func (v *visitor) gossip(t *testing.T) (ping, state bool) {
 	return ping, err == nil
 }
 
-// clientPorts tries the Redis and the HTTP port, from an address that is not the node's.
+// clientPorts tries the ports for Redis, HTTP and etcd, from an address that is not the node's.
 func clientPorts(t *testing.T, page io.Writer, home, certified *Server, password string, expired certificate) {
 	t.Helper()
 	dial := func(addr net.Addr) net.Conn {
@@ -500,7 +501,7 @@ func clientPorts(t *testing.T, page io.Writer, home, certified *Server, password
 			row(page, "Redis", names, outcome[0], outcome[1], expiredPing, adminPing)
 		}
 	}
-	for deadline := time.Now().Add(time.Minute); home.node.Load().NeedLevel(t.Context(), 1) != nil && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(time.Minute); home.node.Load().NeedLevel(t.Context(), keyspace.KnownLevel) != nil && time.Now().Before(deadline); {
 		time.Sleep(10 * time.Millisecond)
 	}
 	for _, route := range []string{
@@ -524,6 +525,42 @@ func clientPorts(t *testing.T, page io.Writer, home, certified *Server, password
 		at := home.http.Addr()
 		row(page, "HTTP", route, get(dial(at), ""), get(dial(at), "nobody:x"), get(withExpired(certified.http.Addr()), ""), get(dial(at), "default:"+password))
 	}
+	// These are the calls as JSON. Those by gRPC pass the same checks, in package etcd.
+	for _, call := range [][2]string{
+		{"/version"}, {"/health"}, {"/v3/cluster/member/list", `{}`}, {"/v3/auth/status", `{}`}, {"/v3/maintenance/status", `{}`},
+		{"/v3/maintenance/alarm", `{}`}, {"/v3/maintenance/defragment", `{}`}, {"/v3/kv/put", `{"key":"aw=="}`}, {"/v3/kv/range", `{"key":"aw=="}`},
+		{"/v3/kv/txn", `{"compare":[{"key":"aw=="}]}`}, {"/v3/kv/deleterange", `{"key":"aw=="}`}, {"/v3/kv/compaction", `{"revision":2}`},
+		{"/v3/watch", `{"create_request":{"key":"aw=="}}`}, {"/v3/lease/grant", `{"ID":1,"TTL":1000}`}, {"/v3/lease/timetolive", `{"ID":1}`},
+		{"/v3/lease/keepalive", `{"ID":1}`}, {"/v3/lease/leases", `{}`}, {"/v3/lease/revoke", `{"ID":1}`},
+	} {
+		send := func(conn net.Conn, user, password string) string {
+			return answered(etcdAnswers(conn, call[0], call[1], user, password))
+		}
+		at := home.etcd.port.Addr()
+		row(page, "etcd", call[0], send(dial(at), "", ""), send(dial(at), "nobody", "x"), send(withExpired(certified.etcd.port.Addr()), "", ""), send(dial(at), "default", password))
+	}
+}
+
+// etcdAnswers reports whether a call of etcd's API succeeds. Of a stream, the first message decides.
+func etcdAnswers(conn net.Conn, path, body, user, password string) bool {
+	request := "POST " + path
+	if body == "" {
+		request = "GET " + path
+	}
+	request += fmt.Sprintf(" HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n", len(body))
+	if encode := base64.RawURLEncoding.EncodeToString; user != "" {
+		request += "Authorization: " + encode([]byte(user)) + "." + encode([]byte(password)) + "\r\n"
+	}
+	if _, err := io.WriteString(conn, request+"\r\n"+body); err != nil {
+		return false
+	}
+	defer func() { _ = conn.Close() }()                               // it ends a stream
+	response, err := nethttp.ReadResponse(bufio.NewReader(conn), nil) // closing the body would wait for the end of a stream
+	if err != nil {
+		return false
+	}
+	first, _ := bufio.NewReader(response.Body).ReadString('\n') // the last line may have no end
+	return response.StatusCode == nethttp.StatusOK && !strings.Contains(first, `"error"`) && !strings.Contains(first, `"canceled"`)
 }
 
 func redis(args ...string) string {
