@@ -43,6 +43,7 @@ type Tx struct {
 	err      error               // the first failure of this operation, which its command has reported
 	refusal  error               // a failure that replaces the reply of this operation
 	scanned  map[string]struct{} // keys that Scan leaves out when it walks through the engine (see scanPending); nil before the first walk
+	sorted   sortedEffects       // only in a long command
 	floor    int                 // the number of effects when the innermost Try began
 
 	own        *freezer      // the store, if this is the transaction of a long command
@@ -193,6 +194,7 @@ func (tx *Tx) Clear() error {
 	tx.cleared, tx.wrote = true, true
 	kept := tx.receiptsToKeep()
 	tx.overlay.clear(tx.entry)
+	tx.sorted = sortedEffects{}
 	for _, e := range kept {
 		tx.overlay.set(tx.entry, e)
 	}
@@ -273,6 +275,7 @@ func (tx *Tx) Try(fn func() (keep bool)) {
 	tx.err, tx.wrote, tx.floor = nil, false, len(tx.entry.effects)
 	if !fn() || tx.err != nil {
 		tx.overlay.rollback(tx.entry, mark)
+		tx.sorted = sortedEffects{}
 		if !walked {
 			tx.scanned = nil // the first walk began in fn, and does not count any more
 		}

@@ -86,20 +86,12 @@ func (tx *Tx) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) c
 		tx.own.long.freezePrefix(prefix)
 	}
 	w := &merge{tx: tx, visit: visit}
-	revision = tx.Index()
-	for key, p := range tx.overlay.keys {
-		if e := &p.entry.effects[p.i]; strings.HasPrefix(key, string(prefix)) {
-			revision = max(revision, p.entry.version())
-			if !e.deleted && !expired(e.expireAt, tx.now) && key >= string(from) {
-				w.pending = append(w.pending, key)
-			}
-		}
-	}
-	slices.Sort(w.pending)
+	w.pending, revision = tx.pendingFrom(string(prefix), string(from))
+	revision = max(revision, tx.Index())
 	if cleared := tx.overlay.cleared; cleared != nil {
 		revision = max(revision, cleared.version())
 	} else {
-		m, err := walkEngine(tx.store, prefix, from, w.isStored, w.stored)
+		m, err := walkEngine(tx.store, prefix, from, w.exists, w.stored)
 		if err != nil {
 			return 0, nil, err
 		}
@@ -115,29 +107,90 @@ func (tx *Tx) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) c
 	return revision, values, nil
 }
 
+// pendingFrom returns the keys with a prefix that have a pending effect, in order and beginning at
+// from. version is the highest that any key with the prefix has from such an effect, or 0.
+func (tx *Tx) pendingFrom(prefix, from string) (keys []string, version uint64) {
+	if tx.own != nil {
+		if keys = tx.sorted.update(prefix, tx.entry.effects); len(keys) > 0 {
+			version = PendingVersion
+		}
+		first, _ := slices.BinarySearch(keys, from)
+		return keys[first:], version
+	}
+	for key, p := range tx.overlay.keys {
+		if strings.HasPrefix(key, prefix) {
+			if version = max(version, p.entry.version()); key >= from {
+				keys = append(keys, key)
+			}
+		}
+	}
+	slices.Sort(keys)
+	return keys, version
+}
+
+// sortedEffects keeps the keys that a long command has written in order from one walk to the next.
+// Otherwise a transaction of etcd's API with n ranges and writes would take n² steps. It must be
+// reset when effects are taken back.
+type sortedEffects struct {
+	prefix string
+	keys   []string // those with the prefix, each once
+	seen   int      // effects
+}
+
+// update takes in the effects that are new, and returns the keys.
+func (s *sortedEffects) update(prefix string, effects []effect) []string {
+	if prefix != s.prefix {
+		*s = sortedEffects{prefix: prefix}
+	}
+	var fresh []string
+	for ; s.seen < len(effects); s.seen++ {
+		if key := effects[s.seen].key; strings.HasPrefix(key, prefix) {
+			if _, has := slices.BinarySearch(s.keys, key); !has {
+				fresh = append(fresh, key)
+			}
+		}
+	}
+	slices.Sort(fresh)
+	fresh = slices.Compact(fresh)
+	end := len(s.keys) // the old keys before this index have not moved yet
+	s.keys = append(s.keys, fresh...)
+	for i, key := range slices.Backward(fresh) {
+		at, _ := slices.BinarySearch(s.keys[:end], key)
+		copy(s.keys[at+i+1:], s.keys[at:end])
+		s.keys[at+i], end = key, at
+	}
+	return s.keys
+}
+
 // merge puts the keys with a pending value between those of the engine.
 type merge struct {
 	tx      *Tx
 	visit   func(key []byte, m command.Meta) command.Step
-	pending []string // sorted; not passed yet
+	pending []string // sorted; not passed yet; some may be deleted
 	seek    []byte   // keys below this one are left out
 	stopped bool
 	taken   [][]byte
 }
 
-// isStored reports whether the engine's value for a key counts.
-func (w *merge) isStored(key []byte, it bitcask.Item) bool {
-	_, _, replaced := w.tx.overlay.find(key)
-	return !replaced && !expired(it.ExpireAt, w.tx.now)
+// exists reports whether a key of the engine is live, with that value or a pending one.
+func (w *merge) exists(key []byte, it bitcask.Item) bool {
+	if e, _, _ := w.tx.overlay.find(key); e != nil {
+		return w.live(e)
+	}
+	return !expired(it.ExpireAt, w.tx.now)
 }
 
-// stored passes a key of the engine, after the pending keys below it.
+func (w *merge) live(e *effect) bool { return !e.deleted && !expired(e.expireAt, w.tx.now) }
+
+// stored passes a key of the engine, after the pending keys below it. If the key is pending too, it
+// is passed with the next one.
 func (w *merge) stored(key []byte, m command.Meta) command.Step {
 	if w.tx.overlay.flushes(key) {
 		return skipFlushed(key)
 	}
-	w.passPending(key)
-	w.pass(key, m)
+	if w.passPending(key); len(w.pending) == 0 || w.pending[0] != string(key) {
+		w.pass(key, m)
+	}
 	if bytes.Compare(w.seek, key) > 0 {
 		return command.Step{Stop: w.stopped, Seek: w.seek}
 	}
@@ -148,8 +201,10 @@ func (w *merge) stored(key []byte, m command.Meta) command.Step {
 func (w *merge) passPending(below []byte) {
 	for ; !w.stopped && len(w.pending) > 0 && (below == nil || w.pending[0] < string(below)); w.pending = w.pending[1:] {
 		key := []byte(w.pending[0])
-		_, m, _, _ := w.tx.pending(key)
-		w.pass(key, m)
+		if e, _, _ := w.tx.overlay.find(key); w.live(e) {
+			_, m, _, _ := w.tx.pending(key)
+			w.pass(key, m)
+		}
 	}
 }
 

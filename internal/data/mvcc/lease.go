@@ -139,10 +139,7 @@ func (s *store) attach(id int64, key []byte, change int64) {
 	} else {
 		s.delete(member)
 	}
-	l := s.findLease(id)
-	if l == nil { // it is ending
-		return
-	}
+	l := s.needLease(id)
 	l.keys, l.keyBytes = l.keys+change, l.keyBytes+change*int64(len(key))
 	if l.keys > maxLeaseKeys || l.keyBytes > maxLeaseKeyBytes {
 		must(refusal("a lease holds at most %d keys, whose names have %d bytes together", maxLeaseKeys, maxLeaseKeyBytes))
@@ -155,8 +152,12 @@ func (s *store) revoke(l *lease) {
 	keys := s.members(l)
 	s.delete(leaseKey(l.id))
 	must(s.records.StopTimer(idBytes(l.id)))
+	for _, key := range keys { // apart from the versions, which the engine then sorts in as one run
+		s.delete(name(memberPrefix, idBytes(l.id), key))
+	}
 	for _, key := range keys {
 		head := s.head(key)
+		head.Lease = 0
 		s.add(KeyValue{Key: key}, &head)
 	}
 	s.Leases--

@@ -112,7 +112,7 @@ func (s *store) putKey(r *Request, result *Result) {
 }
 
 func (s *store) deleteRange(r *Request, result *Result) {
-	var heads []version // all are read first, because a walk takes longer with each pending write
+	var heads []version
 	s.scan(&scan{Span: r.Span, revision: s.Revision, want: math.MaxInt64, visit: func(v *version) bool {
 		if heads = append(heads, *v); r.WithPrevious {
 			result.KVs = append(result.KVs, s.keep(s.load(v)))
