@@ -185,6 +185,7 @@ func (r etcdRecords) Walk(prefix, from []byte, visit func(key []byte, index uint
 	return values, nil
 }
 
+func (r etcdRecords) Applied() uint64             { return r.tx.Index() }
 func (r etcdRecords) Put(key, value []byte) error { return r.tx.Put(key, value, 0) }
 func (r etcdRecords) Delete(key []byte) error     { return r.tx.Delete(key) }
 func (r etcdRecords) StopTimer(id []byte) error   { return r.tx.Delete(keyspace.Timer(id)) }

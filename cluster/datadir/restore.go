@@ -16,6 +16,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -170,7 +171,7 @@ func copyStore(ctx context.Context, fs vfs.FS, from, to string) error {
 // an entry as a revision (GETREV). If the new cluster used an index again, SET with IFREV could
 // overwrite a value that its client has never read. The old cluster cannot have lost so many
 // entries. A random number is added, because one backup may be restored twice.
-const skipped = 1 << 40
+const skipped = keyspace.SkippedIndexes
 
 // beginWithSnapshot creates a snapshot of the applied data, with this node as the only member, and
 // sets raft's term.

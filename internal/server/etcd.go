@@ -40,7 +40,7 @@ const recordRoom = 256
 func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []command.Call) []command.Reply) (err error) {
 	cfg, group := s.cfg.Etcd, func() *cluster.Group { return s.node.Load().Group() }
 	s.etcd.history = history.New(history.Config{
-		Keep: cfg.History, Write: write, Logger: s.log,
+		Keep: cfg.History, Write: write, Serves: cfg.Bind != "", Logger: s.log,
 		ReadTx: func() command.Tx { return group().ReadTx() },
 		Leads:  func() bool { return group().IsLeader() },
 		Full:   func() bool { return group().Store().Fullness() != bitcask.HasRoom },

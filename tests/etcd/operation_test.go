@@ -181,9 +181,21 @@ func TestFullDiskGivesSpaceBack(t *testing.T) {
 
 func TestWatchersListAgainAfterARestore(t *testing.T) {
 	t.Parallel()
+	for name, kept := range map[string][]string{"with keys": {"kept"}, "from before the first write": nil} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			restoreTwice(t, kept)
+		})
+	}
+}
+
+// restoreTwice restores a backup that was made after one put of the kept value, or after none.
+func restoreTwice(t *testing.T, kept []string) {
 	ctx, n := testContext(t), start(t, 1).Nodes[0]
 	c, backup := connect(t, n), filepath.Join(t.TempDir(), "backup")
-	must(c.Put(ctx, "key", "kept"))(t)
+	for _, value := range kept {
+		must(c.Put(ctx, "key", value))(t)
+	}
 	harness.MustCLI(t, patience, "backup", "--addr", n.Resp, backup)
 	for range 2 { // the second restore must also be above the first
 		seen := must(c.Put(ctx, "key", "lost"))(t).Header.Revision
@@ -194,9 +206,10 @@ func TestWatchersListAgainAfterARestore(t *testing.T) {
 		n.WaitReady()
 		c = connect(t, n)
 		if r := <-c.Watch(ctx, "key", clientv3.WithRev(seen+1)); !errors.Is(r.Err(), rpctypes.ErrCompacted) {
-			t.Errorf("a watch that resumes: %+v", r)
+			t.Fatalf("a watch that resumes: %+v", r)
 		}
-		if got := must(c.Get(ctx, "key"))(t); got.Header.Revision <= seen || string(got.Kvs[0].Value) != "kept" {
+		got := must(c.Get(ctx, "key"))(t)
+		if got.Header.Revision <= seen || len(got.Kvs) != len(kept) || kept != nil && string(got.Kvs[0].Value) != kept[0] {
 			t.Errorf("the key, after revision %d: %v", seen, got)
 		}
 	}

@@ -6,3 +6,7 @@ const EtcdPrefix = Prefix + "E"
 // EtcdState has the revision of etcd's keys. It exists from their first write on, and every entry
 // that changes them writes it. Nobody may modify this slice.
 var EtcdState = []byte(EtcdPrefix + "#")
+
+// SkippedIndexes is how many log indexes a restored or recovered cluster leaves unused, at least. No
+// other cluster reaches so high an index.
+const SkippedIndexes = 1 << 40

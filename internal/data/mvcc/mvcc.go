@@ -33,6 +33,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 )
 
 // Records is the transaction in which a request runs. An index is that of the log entry which wrote
@@ -40,6 +41,8 @@ import (
 type Records interface {
 	Get(key []byte) (value []byte, index uint64, found bool, err error)
 	Index(key []byte) (index uint64, found bool)
+	// Applied returns the index of the last entry that is applied.
+	Applied() uint64
 	Put(key, value []byte) error
 	Delete(key []byte) error
 	// Walk passes the records with a prefix to visit, in order, beginning at from. It returns the
@@ -136,6 +139,10 @@ func (s *store) try(fn func()) (err error) {
 		}
 	}()
 	s.State, s.stateIndex = s.loadState()
+	if s.writing && s.State == unwritten && NeedsRaise(s.records) {
+		s.raise(time.Now())
+		s.changed = true
+	}
 	fn()
 	if s.changed {
 		s.put(stateKey, s.encode())

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // memory is Records in a map. Each request is an entry of its own.
@@ -65,6 +67,7 @@ func (m *memory) Walk(prefix, from []byte, visit func([]byte, uint64, int) (bool
 func (m *memory) StartTimer(_ []byte, millis int64) int64 { return millis }
 func (m *memory) StopTimer([]byte) error                  { return nil }
 func (m *memory) Now() int64                              { return 0 }
+func (m *memory) Applied() uint64                         { return m.index }
 
 func (m *memory) run(t *testing.T, r Request) Result {
 	t.Helper()
@@ -178,4 +181,16 @@ func FuzzRequest(f *testing.F) {
 			t.Errorf("%+v: %v", result, err)
 		}
 	})
+}
+
+func TestFirstWriteAfterARestoreGivesNoRevisionAgain(t *testing.T) {
+	m, put := newMemory(), Request{Verb: Put, Span: Span{Key: []byte("key")}}
+	m.index = keyspace.SkippedIndexes
+	first := m.run(t, put).Revision
+	if state := m.run(t, Request{Verb: Status}).State; first < 1<<32 || state.Compacted != first-1 {
+		t.Errorf("the first write has revision %d, and the state is %+v", first, state)
+	}
+	if second := m.run(t, put).Revision; second != first+1 {
+		t.Errorf("revision %d follows %d", second, first)
+	}
 }

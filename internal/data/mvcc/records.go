@@ -39,6 +39,9 @@ type State struct {
 	horizon int64
 }
 
+// unwritten is the State of a store that has no record of it.
+var unwritten = State{Revision: 1}
+
 // NeedsSweep reports whether a compaction has left versions to delete.
 func (s *State) NeedsSweep() bool { return s.swept != position{} && s.Import == 0 }
 
@@ -61,26 +64,41 @@ func decodeState(record []byte) (s State, err error) {
 func (s *store) loadState() (State, uint64) {
 	record, index, found, err := s.records.Get(stateKey)
 	if must(err); !found {
-		return State{Revision: 1}, 0
+		return unwritten, 0
 	}
 	state, err := decodeState(record)
 	must(err)
 	return state, index
 }
 
-// Restored returns the record keyspace.EtcdState for a cluster that begins with older data. Its
-// revision is above all that the lost cluster has given out, and everything before it is compacted,
-// so every watcher learns that it must list again. The revision also follows the clock, by 100,000 a
-// second, so that it is above those of an earlier restore of the same backup. It stays below 10^14,
-// up to which Lua prints numbers in full, until the year 2056.
+// Restored returns the record keyspace.EtcdState for a cluster that begins with older data.
 func Restored(record []byte, now time.Time) ([]byte, error) {
 	s, err := decodeState(record)
 	if err != nil {
 		return nil, err
 	}
+	s.raise(now)
+	return s.encode(), nil
+}
+
+// NeedsRaise reports whether the cluster has begun with older data that had no State, and has none
+// yet. Its first write then does what Restored does. A restore cannot add the record, because the
+// data may be of a lower feature level, and because the record makes FLUSHALL slower.
+func NeedsRaise(records Records) bool {
+	if records.Applied() < keyspace.SkippedIndexes {
+		return false
+	}
+	_, found := records.Index(stateKey)
+	return !found
+}
+
+// raise goes to a revision above all that a lost cluster has given out, and compacts everything
+// before it, so every watcher learns that it must list again. The revision also follows the clock,
+// by 100,000 a second, so that it is above those of an earlier restore of the same backup. It stays
+// below 10^14, up to which Lua prints numbers in full, until the year 2056.
+func (s *State) raise(now time.Time) {
 	since := now.UnixMicro() - time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro()
 	s.jump(max(s.Revision+1<<32, since/10))
-	return s.encode(), nil
 }
 
 // jump goes to a revision that has no events and no history.

@@ -32,7 +32,9 @@ type Config struct {
 	// Write runs a command without checking it.
 	Write       func(ctx context.Context, calls []command.Call) []command.Reply
 	Leads, Full func() bool
-	Logger      *slog.Logger
+	// Serves says that this node has a port for etcd's API.
+	Serves bool
+	Logger *slog.Logger
 }
 
 // Keeper is safe for concurrent use.
@@ -84,6 +86,9 @@ func (k *Keeper) Run(ctx context.Context) {
 	unswept := false // at the last tick
 	for wait.Tick(ctx, tick) {
 		state, used := k.State()
+		if !used && k.cfg.Serves {
+			k.raise(ctx)
+		}
 		if !used || state.Import != 0 {
 			continue
 		}
@@ -96,6 +101,16 @@ func (k *Keeper) Run(ctx context.Context) {
 			k.sweep(ctx)
 		}
 		k.compact(ctx, &state, old)
+	}
+}
+
+// raise makes the first write after a restore of data without etcd's keys, so that watchers need not
+// wait for that of a client; see mvcc.NeedsRaise.
+func (k *Keeper) raise(ctx context.Context) {
+	tx := k.cfg.ReadTx()
+	level, _, _, _ := tx.Get(keyspace.Level) // after an error, Run tries again
+	if keyspace.ParseLevel(level) >= 2 && mvcc.NeedsRaise(command.EtcdRecords(tx)) {
+		k.write(ctx, &mvcc.Request{Verb: mvcc.Sweep}, 1)
 	}
 }
 

@@ -10,4 +10,8 @@ var etcdChanges = []change{
 	{"etcd-read-beside-sweep", "internal/data/mvcc TestReadBesideTheSweepMissesNoKey", `at revision`, edits{
 		{"internal/data/mvcc/range.go", `now.horizon > max(revision, s.horizon)`, `false`},
 	}},
+	// A cluster that is restored from before its first write gives revisions out again.
+	{"etcd-revision-after-restore", "internal/data/mvcc TestFirstWriteAfterARestoreGivesNoRevisionAgain", `the first write has revision 2,`, edits{
+		{"internal/data/mvcc/mvcc.go", `s.State == unwritten &&`, `false &&`},
+	}},
 }
