@@ -25,7 +25,7 @@ type orders struct {
 	expiries order.Set     // of expiryItems
 	timers   order.Set     // the same for the timers of leases, which must not wait behind other keys
 	complete chan struct{} // closed when the sets have all keys
-	cursor   uint64        // where sortKeys goes on in the keydir
+	sorter   *sorter       // nil from then on
 }
 
 // expiryItem is an expiry time in 6 bytes, and then the hash of its key, by which the keydir finds
@@ -127,49 +127,18 @@ func (s *Store) beginOrdersLocked() {
 	if !s.opts.Ordered {
 		return
 	}
-	if o := s.visible.orders; o != nil && !o.isComplete() {
-		o.clear()
-		o.cursor = 0 // Range may be waiting for these orders
-	} else {
-		o.clear()
-		s.visible.orders = &orders{complete: make(chan struct{})}
+	o := s.visible.orders
+	o.clear()
+	if o == nil || o.isComplete() { // Range may be waiting for incomplete orders
+		o = &orders{complete: make(chan struct{})}
 	}
+	s.visible.orders, o.sorter = o, nil
 	if s.visible.keys.Len() == 0 {
-		close(s.visible.orders.complete)
-	}
-	s.sortNow.Notify()
-}
-
-// sortStep is how many keys sortKeys adds while commits wait, which takes about 0.1 ms.
-const sortStep = 64
-
-// sortKeys completes the orders after Open and after each Adopt. It runs in the background, so that
-// gets and writes need not wait for it.
-func (s *Store) sortKeys() {
-	for {
-		select {
-		case <-s.ctx.Done():
-			return
-		case <-s.sortNow:
-		}
-		for more := true; more && s.ctx.Err() == nil; {
-			more = s.sortSome()
-		}
-	}
-}
-
-func (s *Store) sortSome() (more bool) {
-	s.visible.RLock()
-	defer s.visible.RUnlock()
-	o, keys := s.visible.orders, s.visible.keys
-	if o.isComplete() {
-		return false
-	}
-	o.cursor = keys.Scan(o.cursor, sortStep, func(key []byte, it keydir.Item) { o.note(keys, key, nil, &it) })
-	if o.cursor == 0 {
 		close(o.complete)
+		return
 	}
-	return o.cursor != 0
+	o.sorter = &sorter{orders: o}
+	s.sortNow.Notify()
 }
 
 // InOrder reports whether Walk and ExpiredKeys work now.

@@ -61,7 +61,7 @@ func (s *shard) scan(d *Keydir, from uint64, count int, fn func(key []byte, it I
 		// If the end of the table is full, keys whose home slot is there lie at the beginning. Pass
 		// them to fn only after the last slot, to keep the order of the hashes.
 		home := i - s.slots.distance(i%n, at.hash)
-		if home >= 0 && home < n && d.hash(r.key()) >= from {
+		if home >= 0 && home < n && (at.hash > slotHash(from) || d.hash(r.key()) >= from) {
 			fn(r.key(), at.item(r, d.Flushes()))
 			seen++
 		}

@@ -1,6 +1,7 @@
 package order
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 
@@ -11,6 +12,9 @@ import (
 type leaf struct {
 	block offheap.Block
 	size  int
+	// high is the low of the next branch, or less if that branch was removed. It is empty in a leaf
+	// that has always been the last one.
+	high string
 }
 
 // entry is one key of a leaf.
@@ -58,7 +62,10 @@ type place struct {
 // search finds the place of a key. It compares each byte of the key about once: an entry that
 // shares more with its predecessor than the key does is below the key, and one that shares less is
 // above.
-func (l *leaf) search(key []byte) (p place) {
+func (l *leaf) search(key []byte) place { return l.searchFrom(place{}, key) }
+
+// searchFrom is search for a key that is above the entries before a place.
+func (l *leaf) searchFrom(p place, key []byte) place {
 	b := l.block.Mem[:l.size]
 	for p.at < len(b) {
 		shared, length, start := int(b[p.at]), int(b[p.at+1]), p.at+2
@@ -83,6 +90,28 @@ func (l *leaf) search(key []byte) (p place) {
 		p.at = start + length
 	}
 	return p
+}
+
+// finger remembers the key that was added last. The search for a higher key of the same leaf begins
+// there, and not at the root of the tree. That makes ascending keys cheap.
+type finger struct {
+	leaf *leaf // nil if entries have moved since then
+	key  []byte
+	end  int // of the key's entry
+}
+
+// reaches reports whether a key belongs to the finger's leaf, after the finger.
+func (f *finger) reaches(key []byte) bool {
+	return f.leaf != nil && bytes.Compare(key, f.key) > 0 && (f.leaf.high == "" || string(key) < f.leaf.high)
+}
+
+// search finds the place of a key that the finger reaches.
+func (f *finger) search(key []byte) place {
+	p := place{at: f.end}
+	for p.before < len(f.key) && f.key[p.before] == key[p.before] {
+		p.before++
+	}
+	return f.leaf.searchFrom(p, key)
 }
 
 // splice replaces the bytes from … to-1. It moves the leaf to another block if the present one is

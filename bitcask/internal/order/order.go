@@ -42,6 +42,8 @@ type Set struct {
 	pool      offheap.Pool
 	heapBytes int64  // memory of the branches
 	scratch   []byte // for new entries
+	finger    finger
+	batch     *Batch // must learn of all removals; nil if none is open
 }
 
 // branch points to the leaf with the keys from low on, up to the low of the next branch. The first
@@ -60,14 +62,14 @@ func (b branch) bytes() int64 {
 func (s *Set) Add(key []byte) {
 	if s.tree == nil {
 		s.tree = btree.NewG(degree, func(a, b branch) bool { return a.low < b.low })
-		s.attach("", nil)
+		s.attach("", "", nil)
 	}
-	l := s.find(key).leaf
-	p := l.search(key)
+	l, p := s.locate(key)
 	if p.found {
 		return
 	}
 	s.scratch = appendEntry(s.scratch[:0], p.before, key[p.before:])
+	s.finger = finger{l, append(s.finger.key[:0], key...), p.at + len(s.scratch)}
 	end := p.at
 	if p.at < l.size { // the next key may share more with this one than with the one before
 		next := l.entry(p.at)
@@ -78,11 +80,15 @@ func (s *Set) Add(key []byte) {
 	l.splice(&s.pool, p.at, end, s.scratch)
 	if l.size > leafBytes && l.size-l.entry(0).end > leafBytes {
 		s.split(l)
+		s.finger.leaf = nil
 	}
 }
 
 // Remove removes key, if the set has it.
 func (s *Set) Remove(key []byte) {
+	if s.batch != nil {
+		s.batch.removed[string(key)] = struct{}{}
+	}
 	if s.tree == nil {
 		return
 	}
@@ -92,6 +98,7 @@ func (s *Set) Remove(key []byte) {
 	if !p.found {
 		return
 	}
+	s.finger.leaf = nil
 	gone := l.entry(p.at)
 	end := gone.end
 	s.scratch = s.scratch[:0]
@@ -111,9 +118,13 @@ func (s *Set) Remove(key []byte) {
 // RemoveRange removes the keys from the first argument up to, but not including, the second one. If
 // that is nil, the range has no end. It takes time for each leaf, and not for each key.
 func (s *Set) RemoveRange(from, to []byte) {
+	if s.batch != nil {
+		s.batch.noteRange(from, to)
+	}
 	if s.tree == nil {
 		return
 	}
+	s.finger.leaf = nil
 	var inside []branch // those that begin in the range
 	s.tree.AscendGreaterOrEqual(branch{low: string(from)}, func(b branch) bool {
 		if to != nil && b.low >= string(to) {
@@ -161,8 +172,9 @@ func (s *Set) Ascend(from []byte, fn func(key []byte) (more bool)) {
 	})
 }
 
-// Clear removes all keys, and frees their memory.
+// Clear removes all keys, those of a batch too, and frees their memory.
 func (s *Set) Clear() {
+	s.batch = nil
 	if s.tree == nil {
 		return
 	}
@@ -170,11 +182,20 @@ func (s *Set) Clear() {
 		s.pool.Free(b.leaf.block)
 		return true
 	})
-	s.tree, s.heapBytes = nil, 0
+	s.tree, s.heapBytes, s.finger.leaf = nil, 0, nil
 }
 
 // Bytes returns the memory of the set, on the heap and outside it.
 func (s *Set) Bytes() int64 { return s.pool.Bytes() + s.heapBytes }
+
+// locate returns the leaf and the place to which a key belongs.
+func (s *Set) locate(key []byte) (*leaf, place) {
+	if s.finger.reaches(key) {
+		return s.finger.leaf, s.finger.search(key)
+	}
+	l := s.find(key).leaf
+	return l, l.search(key)
+}
 
 // find returns the branch to which a key belongs.
 func (s *Set) find(key []byte) (found branch) {
@@ -186,8 +207,8 @@ func (s *Set) find(key []byte) (found branch) {
 }
 
 // attach adds a leaf with a copy of the entries.
-func (s *Set) attach(low string, entries []byte) {
-	b := branch{low, new(leaf)}
+func (s *Set) attach(low, high string, entries []byte) {
+	b := branch{low, &leaf{high: high}}
 	b.leaf.splice(&s.pool, 0, 0, entries)
 	s.tree.ReplaceOrInsert(b)
 	s.heapBytes += b.bytes()
@@ -202,7 +223,9 @@ func (s *Set) split(l *leaf) {
 	shared := l.entry(at).shared
 	key, end := l.next(key, at)
 	s.scratch = append(appendEntry(s.scratch[:0], 0, key), l.block.Mem[end:l.size]...)
-	s.attach(string(key[:shared+1]), s.scratch) // the shortest string that is above the key before
+	low := string(key[:shared+1]) // the shortest string that is above the key before
+	s.attach(low, l.high, s.scratch)
+	l.high = low
 	l.splice(&s.pool, at, l.size, nil)
 }
 
