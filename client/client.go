@@ -70,7 +70,8 @@
 //
 // A Client is safe for concurrent use. All goroutines share two connections to each node, one for
 // reads and one for writes. A command that may take long, such as KEYS or a large Batch, has a
-// connection for itself.
+// connection for itself. A write that has no answer for 300 ms keeps its connection, and the writes
+// behind it move to a new one.
 //
 // Dial makes a single connection to a single node, for subscriptions and the like.
 //
@@ -122,6 +123,9 @@ type Options struct {
 	// is sent adds 100 ms. A node gives up a write after about 2 s, and answers UNKNOWN. If
 	// AttemptTimeout is shorter than 2 s, the client gives up first, and a slow write may still be
 	// applied afterwards. A longer AttemptTimeout delays the next try if a node hangs.
+	//
+	// A long command may take longer, up to Timeout. A write goes on at the leader, and the client
+	// asks for its reply. A read that may be long gets twice the time with each further try.
 	AttemptTimeout time.Duration
 	// DialTimeout limits connecting to a node. Default 1 s.
 	DialTimeout time.Duration

@@ -59,6 +59,8 @@ type call struct {
 	outcomes []outcome
 	patience time.Duration // how long the node may be silent before the client considers it hung; 0 if the call may take long
 	reads    bool          // all requests are reads, so another node can answer them if this one hangs
+	movable  bool          // each request is a read or has a receipt, so it need not wait behind another call
+	overdue  int           // how often its reads have had no answer in time; each time doubles the next
 	expected int           // number of answers
 	done     chan struct{} // closed when all answers are there, or none will come
 
@@ -66,6 +68,7 @@ type call struct {
 	got   int       // number of answers so far
 	sent  time.Time // zero if the node has certainly read nothing of the call
 	bytes int       // size of the requests; 0 until they are sent
+	stuck bool      // it was the oldest call when the connection ended for its silence
 	left  bool      // nobody waits for the answers any more; they are skipped
 }
 
@@ -397,8 +400,9 @@ func (c *conn) watch() {
 	active := c.opened.Add(time.Duration(c.active.Load()))
 	quiet := func(call *call) time.Duration { return min(now.Sub(call.sent), now.Sub(active)) }
 	front := c.flying[0]
-	limit, silence := c.node.core.opts.AttemptTimeout+time.Duration(front.bytes>>20)*timePerMiB, quiet(front)
+	limit, silence := c.node.core.opts.AttemptTimeout<<min(front.overdue, 8)+time.Duration(front.bytes>>20)*timePerMiB, quiet(front)
 	if silence >= limit {
+		front.stuck = !front.left
 		c.mu.Unlock()
 		c.end(fmt.Errorf("no answer within %v", limit), false)
 		return
@@ -408,8 +412,11 @@ func (c *conn) watch() {
 		next = min(next, rest)
 	}
 	suspect := front.patience > 0 && silence >= c.patience()
+	// The oldest write may be a long command, or wait for one. It must not hold up the others, such
+	// as the renewal of a lock. So they go again on another connection, and this one takes no more.
+	blocked := suspect && !front.reads
 	for _, call := range c.flying {
-		if call.left || !call.reads || call.patience == 0 {
+		if call.left || call.patience == 0 || !call.reads && (!call.movable || call == front) {
 			continue
 		}
 		if rest := call.patience - quiet(call); rest > 0 {
@@ -421,6 +428,9 @@ func (c *conn) watch() {
 	}
 	c.watchAfter(next)
 	c.mu.Unlock()
+	if blocked {
+		c.retire()
+	}
 	if suspect {
 		c.node.core.nodes.suspect(c.node)
 	}

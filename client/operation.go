@@ -21,6 +21,9 @@ type operation struct {
 	deadline time.Time
 	timer    *time.Timer      // nil if ctx has a deadline
 	expired  <-chan time.Time // the channel of timer
+	// overdue counts the tries that had no answer within AttemptTimeout, although no other call was
+	// before them. The command may be a long one, or wait for one.
+	overdue int
 }
 
 // operate begins an operation, which gets Options.Timeout if ctx has no deadline. Operations reuse
@@ -99,6 +102,9 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, pa
 		requests: requests, outcomes: outcomes, expected: len(requests), patience: patience,
 		reads: !slices.ContainsFunc(requests, request.writes), done: make(chan struct{}),
 	}
+	if call.movable = !slices.ContainsFunc(requests, request.needsAnswer); call.reads && patience == 0 {
+		call.overdue = o.overdue // a read starts anew with each try, so a long one needs more time
+	}
 	if err := c.send(call); err != nil {
 		err = c.node.because(err)
 		fill(outcomes, outcome{fate: notApplied, err: err})
@@ -114,6 +120,9 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, pa
 	}
 	if ended != nil && c.abandon(call, c.node.because(ended)) {
 		return ended
+	}
+	if call.stuck {
+		o.overdue++
 	}
 	if call.left {
 		return outcomes[len(outcomes)-1].err
@@ -176,6 +185,7 @@ func (o *operation) tooLate(requests []request, slowest time.Duration) bool {
 func (o *operation) try(requests []request, outcomes []outcome, e *effort) bool {
 	fresh := make([]outcome, len(requests))
 	way := route(requests)
+	way.quick = way.quick && (o.overdue == 0 || way.lane == readLane) // or else it holds others up again
 	c, err := o.core.nodes.lend(o, way)
 	if err != nil {
 		if login, ok := errors.AsType[loginError](err); ok {

@@ -23,6 +23,11 @@ type request struct {
 
 func (r request) writes() bool { return !r.read }
 
+// needsAnswer reports whether the outcome of r could not be found out without its answer.
+func (r request) needsAnswer() bool {
+	return !r.read && r.slot == nil && (r.name != "ONCE" || !r.plain)
+}
+
 // kind says how a command may be treated. The zero value, a write that may take long, is safe for
 // any command.
 type kind struct {
