@@ -107,12 +107,13 @@ func (c *Client) answer(r Request) command.Reply {
 	return command.Err("ERR " + spec.Name + " needs a connection to the Redis port")
 }
 
-// withoutKeys redacts the one field of a reply to INFO that names keys.
+// withoutKeys redacts the fields of a reply to INFO that name keys.
 func withoutKeys(info command.Reply) command.Reply {
-	const field = "\nlong_command_keys:"
-	before, rest, _ := strings.Cut(info.Text(), field)
-	if keys, after, _ := strings.Cut(rest, "\r\n"); keys != "" {
-		return command.Verbatim(before + field + redacted + "\r\n" + after)
+	for _, field := range []string{"\nlong_command_keys:", "\nlong_command_held_keys:"} {
+		before, rest, _ := strings.Cut(info.Text(), field)
+		if keys, after, _ := strings.Cut(rest, "\r\n"); keys != "" {
+			info = command.Verbatim(before + field + redacted + "\r\n" + after)
+		}
 	}
 	return info
 }

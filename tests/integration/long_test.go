@@ -3,15 +3,23 @@ package integration
 // A long command finishes, and harms nobody else.
 
 import (
+	"context"
 	"fmt"
+	"net/http"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
 // endless writes a key, and then runs until it is stopped.
 const endless = "redis.call('INCR', KEYS[1]) while true do end"
+
+// untilGo writes a key, and then runs until the channel "go" has a subscriber.
+const untilGo = "local n = redis.call('INCR', KEYS[1]) while redis.call('PUBSUB', 'NUMSUB', 'go')[2] == 0 do end return n"
 
 func TestEndlessScriptHoldsOnlyItsKeysUntilItIsKilled(t *testing.T) {
 	t.Parallel()
@@ -28,6 +36,7 @@ func TestEndlessScriptHoldsOnlyItsKeysUntilItIsKilled(t *testing.T) {
 		awaitReply(t, leader, "INFO long", "long_command_client:127.")
 		sendLine(t, held, "INCRBY "+key+" 10")
 		awaitReply(t, leader, "INFO long", "long_command_held_clients:1")
+		awaitReply(t, leader, "INFO long", "long_command_held:"+held.LocalAddr().String()+"=INCRBY")
 		for _, n := range c.Nodes {
 			talk(t, harness.DialRedis(t, n.Resp), "SET other v", "OK", "GET "+key, "<nil>", "EVAL return(1) 0", "1")
 		}
@@ -48,7 +57,9 @@ func TestInfoKeepsTheKeysOfALongCommandFromUsersWhoLackThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitReply(t, n, "INFO long", `long_command_keys:"secret"`)
-	if got := fmt.Sprint(monitor.Do("INFO")); !strings.Contains(got, "long_command_keys:(redacted)\r\nlong_command_ms:") {
+	sendLine(t, harness.DialRedis(t, n.Resp), "INCR secret")
+	awaitReply(t, n, "INFO long", `long_command_held_keys:"secret"`)
+	if got := fmt.Sprint(monitor.Do("INFO")); !strings.Contains(got, "long_command_keys:(redacted)\r\nlong_command_ms:") || strings.Contains(got, `"secret"`) {
 		t.Errorf("a user without keys gets %s", got)
 	}
 	talk(t, admin, "SCRIPT KILL", "OK")
@@ -59,10 +70,8 @@ func TestLongScriptRunsOnceIfItsLeaderDies(t *testing.T) {
 	c := harness.StartCluster(t, 3, "--script-time", "10m", "--leader-wait", "1m")
 	leader, follower := c.Leader(), c.Follower()
 	awaitReply(t, follower, "INFO raft", "raft_feature_level:2")
-	// Its keys are frozen, but it can see subscribers come.
-	const source = "local n = redis.call('INCR', KEYS[1]) while redis.call('PUBSUB', 'NUMSUB', 'go')[2] == 0 do end return n"
 	script := harness.DialRedis(t, follower.Resp)
-	if _, err := script.Write(harness.Encode("EVAL", source, "1", "n")); err != nil {
+	if _, err := script.Write(harness.Encode("EVAL", untilGo, "1", "n")); err != nil {
 		t.Fatal(err)
 	}
 	awaitReply(t, leader, "INFO long", "long_command:EVAL")
@@ -72,4 +81,56 @@ func TestLongScriptRunsOnceIfItsLeaderDies(t *testing.T) {
 	}
 	sendLine(t, script, "GET n")
 	talk(t, script, "", "1", "", "1")
+}
+
+// The script lasts until the SDK has given up several tries, and longer than a write may take.
+func TestLongCommandGivesItsAnswerToTheSDKAndToThoseItHolds(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3, "--script-time", "10m")
+	leader, follower := c.Leader(), c.Follower()
+	awaitReply(t, follower, "INFO raft", "raft_feature_level:2")
+	db, err := client.New(client.Options{Addrs: c.Addrs(), AttemptTimeout: 700 * time.Millisecond, Timeout: 5 * time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = db.Close() }() // it never fails
+	ctx, cancel := context.WithCancel(t.Context())
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer cancel()
+	expect := func(what, want string, call func() (any, error)) {
+		calls.Go(func() {
+			if got, err := call(); err != nil || !strings.Contains(want, "|"+fmt.Sprint(got)+"|") {
+				t.Errorf("%s got %v, %v; want one of %s", what, got, err, want)
+			}
+		})
+	}
+	script := strings.Replace(untilGo, "while", "redis.call('MGET', 'web', 'probe') while", 1)
+	expect("the script", "|1|", func() (any, error) { return db.Do(ctx, "EVAL", script, 1, "n") })
+	probing, stopProbing := context.WithCancel(ctx)
+	calls.Go(func() {
+		for probing.Err() == nil {
+			_ = db.Set(probing, "probe", []byte("v")) // is held as soon as the script has frozen its keys
+		}
+	})
+	awaitReply(t, leader, "INFO long", `"probe"`)
+	stopProbing()
+	expect("a held write of the SDK", "|11|111|", func() (any, error) { return db.Do(ctx, "INCRBY", "n", 10) })
+	expect("a held request", "|true|", func() (any, error) {
+		body, err := askHTTP(follower, http.MethodPut, "/v1/kv/web?cas=0", "v")
+		return strings.TrimSpace(body), err
+	})
+	cli := harness.StartCLI(t, "do", "--addr", follower.Resp, "INCRBY", "n", "100")
+	awaitReply(t, leader, "INFO long", "=CONSUL")
+	for begin := time.Now(); time.Since(begin) < 2*time.Second; {
+		if err := db.Set(ctx, "other", []byte("v")); err != nil {
+			t.Fatal("a write to another key:", err)
+		}
+	}
+	listenOn(t, leader, "SUBSCRIBE", "go")
+	calls.Wait()
+	if result, err := cli.Finish(time.Minute); err != nil || result.Code != 0 {
+		t.Errorf("the command line: %v, %v", result, err)
+	}
+	talk(t, harness.DialRedis(t, follower.Resp), "GET n", "111")
 }

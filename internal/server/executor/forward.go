@@ -121,7 +121,7 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 			}
 			<-p.done // the client must not get UNKNOWN while the write can still be applied
 		}
-		if p.held && !f.awaitLong(ctx, p.heldBy) {
+		if p.held && !f.awaitLong(ctx, p.heldBy, calls[0]) {
 			return nil, false
 		}
 		if p.held || p.renewed {

@@ -123,7 +123,7 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 	r := l.newRun(ctx, calls, maxBytes)
 	p := Proposal{N: len(calls), Eval: r.evaluate, Bytes: bytes, Deadline: limit.deadline, Patience: wait.LeaderWait(ctx)}
 	replies, refused, why = r.outcome(l.group.Propose(ctx, p))
-	if why == runHeld && !l.awaitLong(ctx, r.heldBy, 1) {
+	if why == runHeld && !l.awaitLong(ctx, r.heldBy, 1, newWaiter(ctx, calls[r.end])) {
 		return replies, false, runDone
 	}
 	if why == runHeld || why == runSlow {

@@ -40,6 +40,7 @@ type longCommands struct {
 	running         atomic.Pointer[longCall]
 	queued, waiting atomic.Int64
 	held            atomic.Uint64
+	waiters         waiters // those that are held
 
 	mu        sync.Mutex
 	forwarded map[ticketKey]*forwardedLong
@@ -66,9 +67,10 @@ type LongCommand struct {
 	Keys     []string // the first that it names, cut off if they are long
 	Running  time.Duration
 
-	Waiting int    // clients of all nodes whose writes it holds
-	Queued  int    // further long commands
-	Held    uint64 // how often a write was held since the node's start
+	Waiting int      // clients of all nodes whose writes it holds
+	Waiters []Waiter // the first of these
+	Queued  int      // further long commands
+	Held    uint64   // how often a write was held since the node's start
 }
 
 // LongCommand returns the state of long commands. Only a leader has any.
@@ -79,21 +81,14 @@ func (e *Executor) LongCommand() (s LongCommand) {
 		s.Client, s.Running = *c.client.Load(), time.Since(c.began)
 	}
 	s.Waiting, s.Queued, s.Held = int(l.waiting.Load()), int(l.queued.Load()), l.held.Load()
+	s.Waiters = l.waiters.first()
 	return s
 }
 
 func newLongCall(call command.Call, client string) *longCall {
-	const maxKeys, maxKeyBytes = 8, 128
-	c := &longCall{summary: LongCommand{Name: strings.ToUpper(call.Spec.Name), Database: call.DB}}
+	const maxKeys = 8
+	c := &longCall{summary: LongCommand{Name: strings.ToUpper(call.Spec.Name), Database: call.DB, Keys: shownKeys(call, maxKeys)}}
 	c.client.Store(&client)
-	for _, call := range append(call.Queued(), call) {
-		for i := range call.Spec.KeysOf(call.Args) {
-			if len(c.summary.Keys) == maxKeys {
-				return c
-			}
-			c.summary.Keys = append(c.summary.Keys, string(call.Args[i][:min(len(call.Args[i]), maxKeyBytes)]))
-		}
-	}
 	return c
 }
 
@@ -138,8 +133,10 @@ func (l local) proposeLong(ctx context.Context, c *longCall, r *run, op Long) []
 }
 
 // awaitLong returns true when the long command with an id has ended, and false if ctx ends first.
-// The caller waits for that many clients.
-func (l local) awaitLong(ctx context.Context, id uint64, clients int64) bool {
+// The caller waits for that many clients, and names some of them.
+func (l local) awaitLong(ctx context.Context, id uint64, clients int64, who ...Waiter) bool {
+	remove := l.long.waiters.add(who...)
+	defer remove()
 	stopWatching := wait.WatchClient(ctx)
 	defer stopWatching()
 	l.long.waiting.Add(clients)
@@ -219,13 +216,13 @@ func (l local) serveRenew(ctx context.Context, req []byte) ([]byte, error) {
 // serveAwait answers askAwait.
 func (l local) serveAwait(ctx context.Context, req []byte) ([]byte, error) {
 	f := fields{rest: req}
-	id, clients := f.number(), f.number()
+	id, clients, who := f.number(), f.number(), f.waiters()
 	if f.err != nil {
 		return nil, f.err
 	}
 	ctx, cancel := context.WithTimeout(ctx, pollTime)
 	defer cancel()
-	if l.awaitLong(ctx, id, int64(uint32(clients))) {
+	if l.awaitLong(ctx, id, int64(uint32(clients)), who...) {
 		return []byte{statusDone}, nil
 	}
 	return []byte{statusRunning}, nil

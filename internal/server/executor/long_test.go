@@ -69,9 +69,12 @@ func TestLongCommandRunsOnceAndFailsNobody(t *testing.T) {
 			if s := r.leader.LongCommand(); s.Name != "EXEC" || s.Client != "10.0.0.1:5" || s.Keys[0] != "hot" || s.Waiting != waiters || s.Running < 10*time.Second {
 				t.Errorf("%s: operators see %+v", through, s)
 			}
+			if who := r.leader.LongCommand().Waiters; len(who) != maxWaiters || who[0] != (Waiter{Name: "RPUSH", Key: "hot"}) {
+				t.Errorf("%s: operators see the waiters %+v", through, who)
+			}
 			clients.Wait()
 			r.want(e, "LLEN hot", fmt.Sprint("(integer) ", waiters+2))
-			if s := r.leader.LongCommand(); s.Name != "" || s.Waiting != 0 || s.Queued != 0 {
+			if s := r.leader.LongCommand(); s.Name != "" || s.Waiting != 0 || len(s.Waiters) > 0 || s.Queued != 0 {
 				t.Errorf("%s: afterwards operators see %+v", through, s)
 			}
 		})

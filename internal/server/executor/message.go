@@ -23,7 +23,7 @@ import (
 //
 //	askRenewable  as askWrites               as askWrites, or what statusHeld or statusRunning says
 //	askRenew      ticket address-of-client   the answer to askRenewable, which may be statusRunning
-//	askAwait      id clients                 nothing; statusRunning until that long command ends
+//	askAwait      id clients waiters         nothing; statusRunning until that long command ends
 //	askReads      calls                      replies; after statusHeld, the id comes first
 //	askSettle     ticket time 1              as above, for the lasting receipt of askRenewable
 //

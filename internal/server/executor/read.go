@@ -107,7 +107,7 @@ func (l local) removeExpired(ctx context.Context, calls []command.Call, seen Rea
 	case !errors.Is(err, cluster.ErrHeld):
 	case limit.held != nil:
 		limit.held(cluster.HeldBy(err))
-	case l.awaitLong(ctx, cluster.HeldBy(err), 1):
+	case l.awaitLong(ctx, cluster.HeldBy(err), 1, newWaiter(ctx, calls[0])):
 		limit.renew()
 		return true
 	}

@@ -73,7 +73,7 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool) ([]b
 		if r.why == runSlow {
 			return l.serveLong(ctx, ticket, r.calls[0], renewable), nil
 		}
-		if r.why != runHeld || !l.awaitLong(ctx, r.heldBy, 1) {
+		if r.why != runHeld || !l.awaitLong(ctx, r.heldBy, 1, newWaiter(ctx, r.calls[0])) {
 			return answer, nil
 		}
 	}

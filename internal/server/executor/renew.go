@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -40,12 +41,14 @@ func (f *forwarder) renew(t *message) (answer []byte, err error) {
 // question asks the leader for the end of one long command, for all clients that it holds.
 type question struct {
 	clients  int // the forwarder's mu guards it
+	waiters  waiters
 	answered chan struct{}
 }
 
 // awaitLong returns true when the leader's long command with an id may have ended, and false if ctx
 // ends first. An id of 0 stands for none.
-func (f *forwarder) awaitLong(ctx context.Context, id uint64) bool {
+func (f *forwarder) awaitLong(ctx context.Context, id uint64, call command.Call) bool {
+	who := newWaiter(ctx, call)
 	f.mu.Lock()
 	if id == 0 || f.closed {
 		defer f.mu.Unlock()
@@ -58,6 +61,8 @@ func (f *forwarder) awaitLong(ctx context.Context, id uint64) bool {
 		f.running.Go(func() { f.askForEnd(id, q) })
 	}
 	q.clients++
+	remove := q.waiters.add(who)
+	defer remove()
 	f.mu.Unlock()
 	stop := wait.WatchClient(ctx)
 	defer stop()
@@ -85,7 +90,8 @@ func (f *forwarder) askForEnd(id uint64, q *question) {
 		}
 		f.mu.Unlock()
 		ctx, cancel := context.WithTimeout(f.ctx, RequestBudget)
-		answer, err := f.remote.ask(ctx, binary.AppendUvarint(binary.AppendUvarint([]byte{askAwait}, id), uint64(clients)), nil)
+		req := binary.AppendUvarint(binary.AppendUvarint([]byte{askAwait}, id), uint64(clients))
+		answer, err := f.remote.ask(ctx, appendWaiters(req, q.waiters.first()), nil)
 		cancel()
 		running = err == nil && answer[0] == statusRunning
 	}

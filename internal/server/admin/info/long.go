@@ -1,6 +1,7 @@
 package info
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -15,9 +16,14 @@ func longSection(c executor.LongCommand, begun uint64) describe.Section {
 	for i, key := range c.Keys {
 		keys[i] = strconv.QuoteToASCII(key)
 	}
+	var held, heldKeys []string
+	for _, w := range c.Waiters {
+		held, heldKeys = append(held, cmp.Or(w.Client, "?")+"="+w.Name), append(heldKeys, strconv.QuoteToASCII(w.Key))
+	}
 	return section("Long",
 		"long_command", c.Name, "long_command_client", c.Client, "long_command_db", strconv.Itoa(c.Database),
 		"long_command_keys", strings.Join(keys, " "), "long_command_ms", strconv.FormatInt(c.Running.Milliseconds(), 10),
-		"long_command_held_clients", strconv.Itoa(c.Waiting), "long_commands_queued", strconv.Itoa(c.Queued),
+		"long_command_held_clients", strconv.Itoa(c.Waiting), "long_command_held", strings.Join(held, " "),
+		"long_command_held_keys", strings.Join(heldKeys, " "), "long_commands_queued", strconv.Itoa(c.Queued),
 		"total_long_commands", strconv.FormatUint(begun, 10), "total_held_writes", strconv.FormatUint(c.Held, 10))
 }
