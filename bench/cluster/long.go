@@ -62,37 +62,59 @@ func (r longResult) String() string {
 // measureLong starts both servers anew for each command, so that memory which an earlier one has
 // freed hides no rise.
 func measureLong(ctx context.Context, o options, w io.Writer) error {
-	fmt.Fprint(w, "\n## Beside one long command\n\nAnother client sends SET every 5 ms, in another database. Redis has `appendfsync always`.\n\n")
-	fmt.Fprint(w, "| beside | members or keys | longest SET | the command | errors | memory rises by | Redis: longest SET | the command | errors | memory rises by |\n|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n")
+	fmt.Fprint(w, "\n## Beside one long command\n\nAnother client sends SET every 5 ms, in another database. Redis has `appendfsync always`.\n")
+	fmt.Fprint(w, "Growth is the time of the command, divided by its time for a tenth of the size. The aim is at most 15.\n\n")
+	fmt.Fprint(w, "| beside | members or keys | growth | longest SET | the command | errors | memory rises by | Redis: longest SET | the command | errors | memory rises by |\n|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n")
 	for _, c := range longCommands() {
+		if !o.selects(c.name) {
+			continue
+		}
 		n := o.large / 10 / c.part
-		err := withCluster(ctx, o, func(ours *raftcaskServer, leader string) error {
-			pid, err := ours.pid(leader)
-			if err != nil {
-				return err
-			}
-			here, err := c.measure(ctx, leader, pid, n)
-			if err != nil {
-				return err
-			}
-			redis, err := startRedis(ctx, filepath.Join(ours.dir, "..", "redis"), o.port+200)
-			if err != nil {
-				return err
-			}
-			there, err := c.measure(ctx, redis.addr, redis.cmd.Process.Pid, n)
-			if err == nil {
-				fmt.Fprintf(w, "| %s | %d | %v | %v |\n", c.name, n, here, there)
-			}
-			return errors.Join(err, redis.stop())
-		})
+		tenth, err := c.measureHere(ctx, o, n/10, 0)
+		if err != nil {
+			return fmt.Errorf("%s, a tenth: %w", c.name, err)
+		}
+		here, err := c.measureHere(ctx, o, n, aftermath)
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
+		there, err := c.measureRedis(ctx, o, n)
+		if err != nil {
+			return fmt.Errorf("%s in Redis: %w", c.name, err)
+		}
+		here.failed += tenth.failed
+		fmt.Fprintf(w, "| %s | %d | %.1f | %v | %v |\n", c.name, n, here.took.Seconds()/tenth.took.Seconds(), here, there)
 	}
 	return nil
 }
 
-func (c longCommand) measure(ctx context.Context, addr string, pid, n int) (r longResult, err error) {
+// aftermath is how long SETs go on after a command: followers apply it later, and sweeps follow it.
+const aftermath = time.Second
+
+func (c longCommand) measureHere(ctx context.Context, o options, n int, after time.Duration) (r longResult, err error) {
+	err = withCluster(ctx, o, func(ours *raftcaskServer, leader string) error {
+		pid, err := ours.pid(leader)
+		if err == nil {
+			r, err = c.measure(ctx, leader, pid, n, after)
+		}
+		return err
+	})
+	return r, err
+}
+
+func (c longCommand) measureRedis(ctx context.Context, o options, n int) (r longResult, err error) {
+	err = inDirectory(o, func(dir string) error {
+		redis, err := startRedis(ctx, filepath.Join(dir, "redis"), o.port+200)
+		if err != nil {
+			return err
+		}
+		r, err = c.measure(ctx, redis.addr, redis.cmd.Process.Pid, n, aftermath)
+		return errors.Join(err, redis.stop())
+	})
+	return r, err
+}
+
+func (c longCommand) measure(ctx context.Context, addr string, pid, n int, after time.Duration) (r longResult, err error) {
 	if c.prepare != nil {
 		if err := c.prepare(ctx, addr, n); err != nil {
 			return r, err
@@ -117,7 +139,7 @@ func (c longCommand) measure(ctx context.Context, addr string, pid, n int) (r lo
 		begin := time.Now()
 		_, err := long.do(args...)
 		took = time.Since(begin)
-		time.Sleep(time.Second) // followers apply it later, and sweeps follow it
+		time.Sleep(after)
 		ended <- err
 	}()
 	for {
