@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
@@ -30,7 +31,8 @@ func walkAll(tx command.Walker, prefix string) (pairs []string, err error) {
 }
 
 // TestWalkInTheProposerSeesPendingWrites: several clients write, so that a walk meets keys that are
-// applied, in flight, and in its own entry. Only the proposer's goroutine uses the model.
+// applied, in flight, and in its own entry. Only the proposer's goroutine uses the model. At last
+// the same steps run in long commands.
 func TestWalkInTheProposerSeesPendingWrites(t *testing.T) {
 	t.Parallel()
 	_, n := oneNode(t, nil)
@@ -76,6 +78,15 @@ func TestWalkInTheProposerSeesPendingWrites(t *testing.T) {
 		})
 	}
 	clients.Wait()
+	for round := range 20 {
+		if err := n.group.ProposeLong(t.Context(), Long{Limit: time.Hour, Eval: func(tx *Tx, _ int) {
+			for i := range 20 {
+				step(tx, round == 10 && i == 5)
+			}
+		}}); err != nil {
+			t.Error(err)
+		}
+	}
 }
 
 // TestWalkShowsOneMoment: each entry moves all keys, and gives them the same value.

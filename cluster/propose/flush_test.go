@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -103,7 +105,7 @@ func (m *flushModel) check(t *testing.T, tx command.Tx, rng *rand.Rand) {
 }
 
 // TestFlushedDatabaseBehavesLikeAnEmptyOne compares three databases with maps, while flushes are
-// pending, applied and half swept.
+// pending, applied and half swept. Some of the writes are long commands.
 func TestFlushedDatabaseBehavesLikeAnEmptyOne(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -113,11 +115,14 @@ func TestFlushedDatabaseBehavesLikeAnEmptyOne(t *testing.T) {
 	l := leaseLeader{t, p, r}
 	m := flushModel{types: [3]map[string]string{{}, {}, {}}, lease: l.grant(1e9), leased: map[string]bool{}}
 	evaluated := make(chan struct{})
-	write := func(tx *Tx, _ int) {
+	change := func(tx *Tx, _ int) {
 		for range 1 + rng.IntN(4) {
 			m.change(tx, rng)
 		}
 		m.check(t, tx, rng)
+	}
+	write := func(tx *Tx, _ int) {
+		change(tx, 0)
 		evaluated <- struct{}{}
 	}
 	var pass stalePass
@@ -137,6 +142,9 @@ func TestFlushedDatabaseBehavesLikeAnEmptyOne(t *testing.T) {
 		}
 		r.release(nil)
 		mustAll(t, first, second)
+		if i%2 == 0 {
+			mustAll(t, doLong(p, 1, change))
+		}
 		read := NewReadTx(r.store)
 		m.check(t, read, rng)
 		if got := runIn(read, 0, "LEASE INFO %s", m.lease).Elems()[7].Int(); got != int64(len(m.leased)) {
@@ -211,6 +219,66 @@ func TestFlushDuringTheSweepBringsNoKeyBack(t *testing.T) {
 	}
 	if left := r.store.Len() - 1; left != 0 {
 		t.Errorf("the marker is gone, and %d keys would come back after a restart", left)
+	}
+}
+
+func TestCopyFromTheMiddleOfTheSweepHasNoFlushedKey(t *testing.T) {
+	dir := t.TempDir()
+	open := func(name string) *bitcask.Store {
+		store, err := bitcask.Open(filepath.Join(dir, name), &bitcask.Options{Replicated: true, Ordered: true, Logger: clustertest.Quiet()})
+		must(t, err)
+		t.Cleanup(func() { _ = store.Close() })
+		return store
+	}
+	lead := func(store *bitcask.Store) *Proposer {
+		r := newFakeRaft(t, nil)
+		r.store = store
+		r.index, _ = store.Applied()
+		return startProposer(t, r, nil)
+	}
+	source := open("source")
+	p := lead(source)
+	must(t, <-do(p, put(string(keyspace.Level), "2")))
+	fill(t, p, 0, 1)
+	fill(t, p, 1, 3*staleStep)
+	must(t, <-do(p, func(tx *Tx, _ int) { runIn(tx, 1, "HSET h a %[1]s b %[1]s", strings.Repeat("v", 3000)) }))
+	must(t, <-do(p, func(tx *Tx, _ int) { _ = tx.Flush(1) }))
+	must(t, <-do(p, func(tx *Tx, _ int) { runIn(tx, 1, "SET k7 new") }))
+	new(stalePass).step(t.Context(), p)
+	if stale := source.Census().Stale; stale == 0 || stale >= 3*staleStep {
+		t.Fatalf("%d stale keys are not the middle of the sweep", stale)
+	}
+
+	_, err := source.Backup(t.Context(), filepath.Join(dir, "backup"))
+	must(t, err)
+	_, err = bitcask.Restore(t.Context(), filepath.Join(dir, "backup"), filepath.Join(dir, "restored"), nil)
+	must(t, err)
+	checkpoint, err := source.Checkpoint()
+	must(t, err)
+	defer checkpoint.Release()
+	stream, _, err := checkpoint.Stream()
+	must(t, err)
+	follower := open("follower")
+	received, err := follower.Receive(stream, func([]byte) error { return nil })
+	must(t, err)
+	must(t, follower.Adopt(received, bitcask.CheckpointInfo{Name: "snapshot", Index: checkpoint.Index(), Term: checkpoint.Term()}))
+
+	for name, store := range map[string]*bitcask.Store{"snapshot": follower, "backup": open("restored")} {
+		check := func(when string) {
+			tx := NewReadTx(store)
+			if got := fmt.Sprint(runIn(tx, 1, "KEYS *"), runIn(tx, 1, "DBSIZE"), runIn(tx, 0, "DBSIZE")); got != `1) "k7" (integer) 1 (integer) 1` {
+				t.Errorf("the %s has %.200s %s its own sweep", name, got, when)
+			}
+		}
+		check("before")
+		next := lead(store)
+		for pass := (stalePass{}); next.markers() != (keyspace.Flushes{}); {
+			pass.step(t.Context(), next)
+		}
+		collectAll(t, next, store)
+		if check("after"); store.Len() != 3 { // with the level
+			t.Errorf("the %s keeps %d records", name, store.Len())
+		}
 	}
 }
 

@@ -29,7 +29,13 @@ func newLeaseLeader(t *testing.T, now func() time.Time) leaseLeader {
 	return leaseLeader{t, p, r}
 }
 
-func (l leaseLeader) as(who command.Caller, format string, a ...any) (reply command.Reply) {
+func (l leaseLeader) as(who command.Caller, format string, a ...any) command.Reply {
+	l.t.Helper()
+	return l.through(doN, who, format, a...)
+}
+
+// through is as with doN or doLong.
+func (l leaseLeader) through(propose func(*Proposer, int, func(*Tx, int)) chan error, who command.Caller, format string, a ...any) (reply command.Reply) {
 	l.t.Helper()
 	args := bytes.Fields(fmt.Appendf(nil, format, a...))
 	spec, _ := command.Find(args[0])
@@ -38,7 +44,7 @@ func (l leaseLeader) as(who command.Caller, format string, a ...any) (reply comm
 	if spec.Is(command.NeedsCaller) {
 		call = call.By(who)
 	}
-	must(l.t, <-do(l.Proposer, func(tx *Tx, _ int) { reply = call.Run(tx, nil) }))
+	must(l.t, <-propose(l.Proposer, 1, func(tx *Tx, _ int) { reply = call.Run(tx, nil) }))
 	return reply
 }
 
@@ -67,46 +73,54 @@ func (l leaseLeader) wantOnly(keys ...string) {
 // TestLeaseTakesExactlyItsKeysWithIt compares leases with a map, while keys join and leave them in
 // every way.
 func TestLeaseTakesExactlyItsKeysWithIt(t *testing.T) {
+	t.Run("short", func(t *testing.T) { leaseTakesItsKeys(t, doN, 2000) })
+	t.Run("long", func(t *testing.T) { leaseTakesItsKeys(t, doLong, 500) })
+}
+
+func leaseTakesItsKeys(t *testing.T, propose func(*Proposer, int, func(*Tx, int)) chan error, steps int) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng, clock := rand.New(rand.NewPCG(seed, 0)), clockAt(1_000_000)
 	l := newLeaseLeader(t, clock.now)
+	ask := func(format string, a ...any) command.Reply {
+		return l.through(propose, command.Caller{User: "default"}, format, a...)
+	}
 	leases, model := []string{l.grant(1e9), l.grant(1e9), l.grant(1e9)}, map[string]string{} // key → lease
 	revoke := func(id string) {
 		before := len(model)
 		maps.DeleteFunc(model, func(_, lease string) bool { return lease == id })
-		if got := l.ask("LEASE REVOKE %s", id); got.Int() != int64(before-len(model)) {
+		if got := ask("LEASE REVOKE %s", id); got.Int() != int64(before-len(model)) {
 			t.Fatalf("REVOKE: %v, want %d", got, before-len(model))
 		}
 	}
-	for range 2000 {
+	for range steps {
 		key, i := fmt.Sprint("k", rng.IntN(20)), rng.IntN(len(leases))
 		switch step := rng.IntN(40); {
 		case step < 20:
-			l.ask("SET %s v LEASE %s", key, leases[i])
+			ask("SET %s v LEASE %s", key, leases[i])
 			model[key] = leases[i]
 		case step < 25:
-			l.ask("SET %s w", key)
+			ask("SET %s w", key)
 			model[key] += ""
 		case step < 30:
-			l.ask("DEL %s", key)
+			ask("DEL %s", key)
 			delete(model, key)
 		case step < 34:
 			if _, found := model[key]; found {
-				l.ask("PERSIST %s", key)
+				ask("PERSIST %s", key)
 				model[key] = ""
 			}
 		case step < 39: // the key expires, and somebody who has not noticed makes a new one
-			l.ask("PEXPIRE %s 5", key)
+			ask("PEXPIRE %s 5", key)
 			clock.Add(10)
-			l.ask("SET %s w", key)
+			ask("SET %s w", key)
 			model[key] = ""
 		default:
 			revoke(leases[i])
 			leases[i] = l.grant(1e9)
 		}
 		var got, want []string
-		for _, name := range l.ask("LEASE INFO %s KEYS", leases[i]).Elems()[9].Elems() {
+		for _, name := range ask("LEASE INFO %s KEYS", leases[i]).Elems()[9].Elems() {
 			got = append(got, string(name.Bytes()))
 		}
 		for key, lease := range model {

@@ -386,3 +386,32 @@ func TestHeldWriteGoesBeforeTheNextLongCommand(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandThatChangesTooMuchIsNotProposed(t *testing.T) {
+	p, r := newLeveled(t)
+	value, entries := make([]byte, 8<<20), r.count()
+	write := func(values int) func(*Tx, int) {
+		return func(tx *Tx, _ int) {
+			for i := range values {
+				_ = tx.Put(fmt.Append(nil, i), value, 0)
+			}
+		}
+	}
+	if err := <-do(p, write(10)); !errors.Is(err, ErrNotApplied) {
+		t.Errorf("a short command with 80 MiB: %v", err)
+	}
+	if err := <-doLong(p, 1, write(10)); !errors.Is(err, ErrLimit) {
+		t.Errorf("a long command with 80 MiB: %v", err)
+	}
+	finished := false
+	if err := <-doLong(p, 1, func(tx *Tx, _ int) {
+		tx.Attempt(func() { write(1000)(tx, 0); finished = true })
+	}); !errors.Is(err, ErrLimit) || finished {
+		t.Errorf("a long command goes on after 512 MiB: %t, %v", finished, err)
+	}
+	for _, data := range r.entries[entries:] {
+		if len(data) > 1<<10 {
+			t.Errorf("an entry of %d bytes was proposed", len(data))
+		}
+	}
+}

@@ -55,6 +55,21 @@ func TestOverlayAgainstModel(t *testing.T) {
 	}
 }
 
+func TestLongCommandsAgainstModel(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rng, model := rand.New(rand.NewPCG(seed, 0)), map[string]string{}
+	p, _ := testProposer(t, func(o *Options) { o.MaxValueBytes = 10 })
+	for i := 0; i < 1000 && !t.Failed(); i++ {
+		mustAll(t, doLong(p, 1, func(tx *Tx, _ int) {
+			next := maps.Clone(model)
+			if operate(t, rng, tx, next); tx.err == nil {
+				model = next
+			}
+		}))
+	}
+}
+
 // operate does the same random steps to tx and to the model, and compares what both show.
 func operate(t *testing.T, rng *rand.Rand, tx *Tx, model map[string]string) {
 	t.Helper()

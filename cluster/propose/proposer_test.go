@@ -42,6 +42,11 @@ func clockAt(ms int64) *testClock {
 // testProposerAt starts a proposer whose engine takes the time from the given function.
 func testProposerAt(t testing.TB, now func() time.Time, change func(o *Options)) (*Proposer, *fakeRaft) {
 	t.Helper()
+	r := newFakeRaft(t, now)
+	return startProposer(t, r, change), r
+}
+
+func startProposer(t testing.TB, r *fakeRaft, change func(o *Options)) *Proposer {
 	opts := Options{
 		Timeout: 10 * time.Second, EntryBytes: 512 << 10, InFlight: 2, QueueBytes: 64 << 20, MaxValueBytes: 8 << 20,
 		Doubt:    func() time.Duration { return 0 },
@@ -50,7 +55,6 @@ func testProposerAt(t testing.TB, now func() time.Time, change func(o *Options))
 	if change != nil {
 		change(&opts)
 	}
-	r := newFakeRaft(t, now)
 	p := New(r, r.store, opts)
 	r.noteCommitted = p.NoteCommitted
 	p.Start()
@@ -59,7 +63,7 @@ func testProposerAt(t testing.TB, now func() time.Time, change func(o *Options))
 		p.Shutdown(5 * time.Second)
 	})
 	p.SetTerm(1)
-	return p, r
+	return p
 }
 
 // tinyEntries makes each operation fill an entry, and lets two entries be in flight.
