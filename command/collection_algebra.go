@@ -14,7 +14,11 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-var resultLimited = differs("The result may have 64 MiB.")
+var (
+	resultLimited = differs("The result may have 64 MiB.")
+	storeLimited  = differs("The result may have 512 MiB.")
+	eitherLimited = differs("The result may have 64 MiB, or 512 MiB if it is stored.")
+)
 
 const weighted = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]"
 
@@ -23,18 +27,18 @@ var algebraRows = slices.Concat(
 		row("sunion", -2, Read, read, allKeys(reads), "", "1.0.0", "key [key ...]", "Return the members that are in any of the sets.", union.listSets, Computes, unordered),
 		row("sinter", -2, Read, read, allKeys(reads), "", "1.0.0", "key [key ...]", "Return the members that are in all of the sets.", intersection.listSets, Computes, unordered),
 		row("sdiff", -2, Read, read, allKeys(reads), "", "1.0.0", "key [key ...]", "Return the members that are only in the first set.", difference.listSets, Computes, unordered),
-		row("sunionstore", -3, Write, grow, storesKeys(overwrites), "", "1.0.0", "destination key [key ...]", "Store the result of SUNION.", union.storeSets, resultLimited),
-		row("sinterstore", -3, Write, grow, storesKeys(updates|creates), "", "1.0.0", "destination key [key ...]", "Store the result of SINTER.", intersection.storeSets, resultLimited),
-		row("sdiffstore", -3, Write, grow, storesKeys(overwrites), "", "1.0.0", "destination key [key ...]", "Store the result of SDIFF.", difference.storeSets, resultLimited),
+		row("sunionstore", -3, Write, grow, storesKeys(overwrites), "", "1.0.0", "destination key [key ...]", "Store the result of SUNION.", union.storeSets, storeLimited),
+		row("sinterstore", -3, Write, grow, storesKeys(updates|creates), "", "1.0.0", "destination key [key ...]", "Store the result of SINTER.", intersection.storeSets, storeLimited),
+		row("sdiffstore", -3, Write, grow, storesKeys(overwrites), "", "1.0.0", "destination key [key ...]", "Store the result of SDIFF.", difference.storeSets, storeLimited),
 		row("sintercard", -3, Read, read, counted(1, reads), "", "7.0.0", "numkeys key [key ...] [LIMIT limit]", "Count the members that are in all of the sets.", runSInterCard, Computes),
 	),
 	typed("sorted-set",
 		row("zunion", -3, Read, read, counted(1, reads), "", "6.2.0", weighted+" [WITHSCORES]", "Return the members that are in any of the sorted sets.", union.listSorted, Computes, resultLimited),
 		row("zinter", -3, Read, read, counted(1, reads), "", "6.2.0", weighted+" [WITHSCORES]", "Return the members that are in all of the sorted sets.", intersection.listSorted, Computes, resultLimited),
 		row("zdiff", -3, Read, read, counted(1, reads), "", "6.2.0", "numkeys key [key ...] [WITHSCORES]", "Return the members that are only in the first sorted set.", difference.listSorted, Computes, resultLimited),
-		row("zunionstore", -4, Write, grow, storesCounted, "", "2.0.0", "destination "+weighted, "Store the result of ZUNION.", union.storeSorted, resultLimited),
-		row("zinterstore", -4, Write, grow, storesCounted, "", "2.0.0", "destination "+weighted, "Store the result of ZINTER.", intersection.storeSorted, resultLimited),
-		row("zdiffstore", -4, Write, grow, storesCounted, "", "6.2.0", "destination numkeys key [key ...]", "Store the result of ZDIFF.", difference.storeSorted, resultLimited),
+		row("zunionstore", -4, Write, grow, storesCounted, "", "2.0.0", "destination "+weighted, "Store the result of ZUNION.", union.storeSorted, storeLimited),
+		row("zinterstore", -4, Write, grow, storesCounted, "", "2.0.0", "destination "+weighted, "Store the result of ZINTER.", intersection.storeSorted, storeLimited),
+		row("zdiffstore", -4, Write, grow, storesCounted, "", "6.2.0", "destination numkeys key [key ...]", "Store the result of ZDIFF.", difference.storeSorted, storeLimited),
 		row("zintercard", -3, Read, read, counted(1, reads), "", "7.0.0", "numkeys key [key ...] [LIMIT limit]", "Count the members that are in all of the sorted sets.", runZInterCard, Computes),
 	),
 )
@@ -76,6 +80,21 @@ func (o operand) all(yield func([]byte, float64) bool) {
 	hashOf(o.collection).All()(func(member, _ []byte) bool { return yield(member, 1) })
 }
 
+// scan visits the members whose hashes are from … to-1.
+func (o operand) scan(from, to uint64, visit func(member []byte, score float64)) {
+	inRange := func(member []byte, score float64) (more bool) {
+		if more = to >= members.Cursors || members.Cursor(member) < to; more {
+			visit(member, score)
+		}
+		return more
+	}
+	if o.kind == keyspace.SortedSet {
+		sortedOf(o.collection).Scan(from, inRange)
+		return
+	}
+	hashOf(o.collection).Scan(from, func(member, _ []byte) bool { return inRange(member, 1) })
+}
+
 // combination is the input of an operation.
 type combination struct {
 	operands  []operand
@@ -88,10 +107,12 @@ type combination struct {
 // name one large key a million times.
 const maxSteps = 1 << 26
 
+var errTooManySteps = *refuse("the command would examine more than %d members", maxSteps)
+
 func (in *combination) step(member []byte) {
 	spend(in.tx, len(member))
 	if in.steps++; in.steps > maxSteps {
-		panic(*refuse("the command would examine more than %d members", maxSteps))
+		panic(errTooManySteps)
 	}
 }
 
@@ -185,25 +206,51 @@ members:
 	}
 }
 
+// unionPart is about how many members a union has in its map at a time.
+const unionPart = 1 << 15
+
+// union takes one range of hashes after another. Each part looks into each operand, so many
+// operands make larger parts.
 func (in *combination) union(yield func([]byte, float64) bool) {
+	all := 0
+	for _, o := range in.operands {
+		all += o.size()
+	}
+	if all > maxSteps {
+		panic(errTooManySteps)
+	}
+	width := members.Cursors/uint64(1+all/max(unionPart, 16*len(in.operands))) + 1
 	count := stored(in.tx) // a listing has its own, lower limit
 	scores := map[string]float64{}
-	for _, o := range in.operands {
-		for member, score := range o.all {
-			in.step(member)
-			score = orZero(score * o.weight)
-			if old, found := scores[string(member)]; found {
-				score = in.aggregate(old, score)
-			} else {
-				count(len(member))
+	for from := uint64(0); from < members.Cursors; from += width {
+		for _, o := range in.operands {
+			o.scan(from, from+width, func(member []byte, score float64) {
+				in.step(member)
+				score = orZero(score * o.weight)
+				if old, found := scores[string(member)]; found {
+					score = in.aggregate(old, score)
+				} else {
+					count(len(member))
+				}
+				scores[string(member)] = score
+			})
+		}
+		for member, score := range scores {
+			if !yield([]byte(member), score) {
+				return
 			}
-			scores[string(member)] = score
 		}
+		clear(scores)
 	}
-	for member, score := range scores {
-		if !yield([]byte(member), score) {
-			return
-		}
+}
+
+// within passes a result on, and ends the command if count finds it too large.
+func within(result iter.Seq2[[]byte, float64], count func(n int)) iter.Seq2[[]byte, float64] {
+	return func(yield func([]byte, float64) bool) {
+		result(func(member []byte, score float64) bool {
+			count(len(member))
+			return yield(member, score)
+		})
 	}
 }
 
@@ -237,14 +284,14 @@ func (op operation) listSets(tx Tx, args [][]byte) Reply {
 }
 
 func (op operation) storeSets(tx Tx, args [][]byte) Reply {
-	in := openOperands(tx, args[2:])
-	all := collect(op.of(in), stored(tx))
-	fields := make([]members.Field, len(all))
-	for i := range all {
-		fields[i].Name = all[i].Member
-	}
-	store(tx, args[1], keyspace.Set, eventSet, "s"+string(op)+"store", func(c *collection) { hashOf(c).Fill(fields) })
-	return Int(int64(len(all)))
+	result, n := within(op.of(openOperands(tx, args[2:])), stored(tx)), 0
+	store(tx, args[1], keyspace.Set, eventSet, "s"+string(op)+"store", func(c *collection) {
+		hashOf(c).Fill(func(yield func(name, value []byte) bool) {
+			result(func(member []byte, _ float64) bool { return yield(member, nil) })
+		})
+		n = c.Len()
+	})
+	return Int(int64(n))
 }
 
 func runSInterCard(tx Tx, args [][]byte) Reply {
@@ -323,12 +370,17 @@ func (op operation) storeSorted(tx Tx, args [][]byte) Reply {
 	name := "z" + string(op) + "store"
 	in, rest := openCounted(tx, name, args[2:])
 	in.parseOptions(op, rest, false)
-	return storeSorted(tx, args[1], name, collect(op.of(in), stored(tx)))
+	return storeSorted(tx, args[1], name, op.of(in))
 }
 
-func storeSorted(tx Tx, key []byte, event string, all []members.Scored) Reply {
-	store(tx, key, keyspace.SortedSet, eventZset, event, func(c *collection) { sortedOf(c).Fill(all) })
-	return Int(int64(len(all)))
+// storeSorted replaces a key by a result, whose members must all differ.
+func storeSorted(tx Tx, key []byte, event string, result iter.Seq2[[]byte, float64]) Reply {
+	n := 0
+	store(tx, key, keyspace.SortedSet, eventZset, event, func(c *collection) {
+		sortedOf(c).Fill(within(result, stored(tx)))
+		n = sortedOf(c).Len()
+	})
+	return Int(int64(n))
 }
 
 func runZInterCard(tx Tx, args [][]byte) Reply {

@@ -6,6 +6,7 @@ import (
 	"bytes"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 var keyRows = []*Spec{
@@ -18,7 +19,7 @@ var keyRows = []*Spec{
 	row("type", 2, Read, readFast, oneKey(looks), "generic", "1.0.0", "key", "Tell the type of a value: string, list, hash, set, zset, stream, or none.", runType),
 	row("rename", 3, Write, write, twoKeys(takes|logged, overwrites), "generic", "1.0.0", "key newkey", "Give a key another name.", runRename),
 	row("renamenx", 3, Write, writeFast, twoKeys(takes|logged, inserts), "generic", "1.0.0", "key newkey", "Give a key another name that does not exist yet.", runRenameNX),
-	row("copy", -3, Write, grow, twoKeys(reads|logged, overwrites), "generic", "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copy a value to another key.", runCopy, differs("A collection of more than 64 MiB is not copied.")),
+	row("copy", -3, Write, grow, twoKeys(reads|logged, overwrites), "generic", "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copy a value to another key.", runCopy, differs("A collection of more than 512 MiB is not copied.")),
 	row("move", 3, Write, writeFast, oneKey(changes|logged), "generic", "1.0.0", "key db", "Move a key to another database.", runMove, level(1)),
 	explained(container(row("object", -2, Connection, "", noKeys, "generic", "2.2.3", "subcommand [argument ...]", "Tell how a value is kept.", nil, differs("FREQ and IDLETIME are missing.")),
 		row("object|encoding", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Name the encoding that Redis would choose.", runObjectEncoding, differs("The answer follows from the value alone, not from the commands that made it.")),
@@ -170,9 +171,9 @@ func runCopy(tx Tx, args [][]byte) Reply {
 		must(to.Put(args[2], value, meta.ExpireAt))
 	} else {
 		source, copied := openCollection(tx, args[1], meta.Kind.Type()), replaceCollection(to, args[2], meta.Kind.Type())
-		for _, item := range source.Ascend(0, source.Len()) {
-			copied.Append(item)
-		}
+		copied.Fill(func(yield func(tree.Item) bool) {
+			source.Ascend(0, source.Len())(func(_ int, item tree.Item) bool { return yield(item) })
+		})
 		copied.Extra, copied.expireAt = source.Extra, meta.ExpireAt
 		copied.save()
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"math"
 
-	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/command/internal/rdb"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -141,7 +140,6 @@ func runRestore(tx Tx, args [][]byte) Reply {
 	if !rdb.Valid(args[3]) {
 		return Err("ERR DUMP payload version or checksum are wrong")
 	}
-	save := unpack(tx, args[1], args[3])
 	var expireAt int64
 	switch {
 	case ttl == 0:
@@ -150,7 +148,9 @@ func runRestore(tx Tx, args [][]byte) Reply {
 	default:
 		expireAt = tx.Latest() + min(ttl, math.MaxInt64-tx.Latest())
 	}
-	if expireAt != 0 && expireAt <= tx.Now() {
+	expired := expireAt != 0 && expireAt <= tx.Now()
+	save := unpack(tx, args[1], args[3], expired)
+	if expired {
 		return deleteFound(tx, args[1], found, OK())
 	}
 	save(expireAt)
@@ -175,8 +175,9 @@ func parseRestoreOptions(args [][]byte) (replace, absolute bool) {
 	return replace, absolute
 }
 
-// unpack reads a payload whole, and returns the function that writes its value.
-func unpack(tx Tx, key, payload []byte) (save func(expireAt int64)) {
+// unpack reads a payload whole, and returns the function that writes its value. The caller
+// must call that function, unless it only wants the payload checked.
+func unpack(tx Tx, key, payload []byte, onlyCheck bool) (save func(expireAt int64)) {
 	of, err := rdb.TypeOf(payload)
 	mustUnpack(err)
 	if of == rdb.TypeString {
@@ -191,6 +192,10 @@ func unpack(tx Tx, key, payload []byte) (save func(expireAt int64)) {
 		s := &stream{tx: tx, key: key, items: c}
 		s.unpack(payload)
 		return func(expireAt int64) { c.expireAt = expireAt; s.save() }
+	}
+	if onlyCheck { // unpackMembers may write nodes
+		readPayload(payload, rdb.Visitor{Member: func(_, _ []byte, _ float64) {}})
+		return nil
 	}
 	unpackMembers(c, dumpedKinds[of], payload)
 	return func(expireAt int64) { c.expireAt = expireAt; c.save() }
@@ -224,29 +229,29 @@ func unpackString(payload []byte) []byte {
 }
 
 func unpackMembers(c *collection, kind keyspace.Kind, payload []byte) {
-	var fields []members.Field
-	var scored []members.Scored
-	readPayload(payload, rdb.Visitor{Member: func(name, value []byte, score float64) {
-		switch kind {
-		case keyspace.List:
-			c.Insert(c.Len(), name)
-		case keyspace.SortedSet:
-			scored = append(scored, members.Scored{Member: name, Score: score})
-		default:
-			fields = append(fields, members.Field{Name: name, Value: value})
-		}
-	}})
-	// A name that comes twice leaves fewer items than there should be.
+	items := 0
+	// The consumers never stop early.
+	each := func(fn func(name, value []byte, score float64)) {
+		readPayload(payload, rdb.Visitor{Member: func(name, value []byte, score float64) {
+			items++
+			fn(name, value, score)
+		}})
+	}
 	switch kind {
 	case keyspace.List:
+		each(func(name, _ []byte, _ float64) { c.Insert(c.Len(), name) })
 	case keyspace.SortedSet:
-		if sortedOf(c).Fill(scored); c.Len() != 2*len(scored) {
-			panic(errBadPayload)
-		}
+		sortedOf(c).Fill(func(yield func([]byte, float64) bool) {
+			each(func(name, _ []byte, score float64) { yield(name, score) })
+		})
+		items *= 2
 	default:
-		if hashOf(c).Fill(fields); c.Len() != len(fields) {
-			panic(errBadPayload)
-		}
+		hashOf(c).Fill(func(yield func(name, value []byte) bool) {
+			each(func(name, value []byte, _ float64) { yield(name, value) })
+		})
+	}
+	if c.Len() != items { // a name has come twice
+		panic(errBadPayload)
 	}
 }
 

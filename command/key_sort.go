@@ -4,18 +4,20 @@ package command
 
 import (
 	"bytes"
-	"cmp"
+	"encoding/binary"
 	"iter"
 	"slices"
 
+	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 const sortSyntax = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC|DESC] [ALPHA]"
 
 var sortOptionsOfRow = []option{
 	in("list"), in("set"), in("sortedset"), in("dangerous"), fillsPatterns,
-	differs("ALPHA compares bytes, whatever the locale. It sorts at most 64 MiB. " +
+	differs("ALPHA compares bytes, whatever the locale. It sorts at most 512 MiB. " +
 		"With a `*` in BY or GET, a user who may not read all keys gets NOPERM."),
 }
 
@@ -109,25 +111,33 @@ func parseSortOptions(args [][]byte, mayStore bool) sortOptions {
 	return o
 }
 
-func runSortRO(tx Tx, args [][]byte) Reply {
-	return Array(parseSortOptions(args, false).sort(tx, args[1])...)
-}
+func runSortRO(tx Tx, args [][]byte) Reply { return parseSortOptions(args, false).run(tx, args[1]) }
 
-func runSort(tx Tx, args [][]byte) Reply {
-	o := parseSortOptions(args, true)
-	result := o.sort(tx, args[1])
+func runSort(tx Tx, args [][]byte) Reply { return parseSortOptions(args, true).run(tx, args[1]) }
+
+func (o sortOptions) run(tx Tx, key []byte) Reply {
 	if !o.stores {
-		return Array(result...)
-	}
-	store(tx, o.destination, keyspace.List, eventList, "sortstore", func(c *collection) {
-		for i := range result {
-			right.push(c, result[i].data)
+		var result values
+		for value, found := range o.results(tx, key) {
+			result.add(bulkOrNil(bytes.Clone(value), found))
 		}
+		return Array(result.elems...)
+	}
+	n, count := 0, stored(tx)
+	store(tx, o.destination, keyspace.List, eventList, "sortstore", func(c *collection) {
+		c.Fill(func(yield func(tree.Item) bool) {
+			o.results(tx, key)(func(value []byte, _ bool) bool {
+				count(len(value))
+				return yield(tree.Item{Value: value})
+			})
+		})
+		n = c.Len()
 	})
-	return Int(int64(len(result)))
+	return Int(int64(n))
 }
 
-func (o sortOptions) sort(tx Tx, key []byte) []Reply {
+// results yields what each GET finds for each member, and whether it finds anything.
+func (o sortOptions) results(tx Tx, key []byte) iter.Seq2[[]byte, bool] {
 	c, kind := openOneOf(tx, key, keyspace.Set, keyspace.List, keyspace.SortedSet)
 	// Redis sorts the set if it stores the result, or gives it to a script.
 	if o.unsorted && kind == keyspace.Set && (o.stores || Whole(tx).Bounds() != nil) {
@@ -135,29 +145,19 @@ func (o sortOptions) sort(tx Tx, key []byte) []Reply {
 	}
 	n := lengthOf(c, kind)
 	from, to := limited(0, n, o.offset, o.count, o.unsorted && o.desc)
-	var result values
-	count := stored(tx)
-	add := func(member []byte) {
-		for _, pattern := range o.get {
-			value, found := lookUpPattern(tx, pattern, member)
-			if reply := bulkOrNil(bytes.Clone(value), found); o.stores {
-				count(len(value) + replyBytes)
-				result.elems = append(result.elems, reply)
-			} else {
-				result.add(reply)
+	chosen := membersOf(c, kind, from, to, o.desc)
+	if !o.unsorted {
+		chosen = o.ordered(tx, membersOf(c, kind, 0, n, false), from, to)
+	}
+	return func(yield func([]byte, bool) bool) {
+		for member := range chosen {
+			for _, pattern := range o.get {
+				if !yield(lookUpPattern(tx, pattern, member)) {
+					return
+				}
 			}
 		}
 	}
-	if o.unsorted {
-		for member := range membersOf(c, kind, from, to, o.desc) {
-			add(member)
-		}
-		return result.elems
-	}
-	for _, w := range o.ordered(tx, membersOf(c, kind, 0, n, false))[from:to] {
-		add(w.member)
-	}
-	return result.elems
 }
 
 // membersOf yields the members with the ranks from … to-1, or to-1 … from.
@@ -179,51 +179,51 @@ func membersOf(c *collection, kind keyspace.Kind, from, to int, reverse bool) it
 	}
 }
 
-// weighed is a member with what SORT compares: first the number, then the text.
-type weighed struct {
-	member, text []byte
-	number       float64
-}
-
-func (o sortOptions) ordered(tx Tx, all iter.Seq[[]byte]) (list []weighed) {
+// ordered sorts members, and yields those with the ranks from … to-1.
+func (o sortOptions) ordered(tx Tx, all iter.Seq[[]byte], from, to int) iter.Seq[[]byte] {
+	var pile members.Pile
 	count := stored(tx)
 	for member := range all {
-		w := o.weigh(tx, member)
-		if count(len(member)); o.alpha && o.by != nil {
-			count(len(w.text))
-		}
-		list = append(list, w)
+		order, text := o.weigh(tx, member)
+		count(len(member) + len(text))
+		pile.Add(order, text, member)
 	}
-	slices.SortFunc(list, func(a, b weighed) int {
-		if o.desc {
-			a, b = b, a
+	pile.Sort()
+	return func(yield func([]byte) bool) {
+		for rank := from; rank < to; rank++ {
+			i := rank
+			if o.desc {
+				i = pile.Len() - 1 - rank
+			}
+			if _, member := pile.At(i); !yield(member) {
+				return
+			}
 		}
-		if a.number != b.number {
-			return cmp.Compare(a.number, b.number)
-		}
-		return cmp.Or(bytes.Compare(a.text, b.text), bytes.Compare(a.member, b.member))
-	})
-	return list
+	}
 }
 
-func (o sortOptions) weigh(tx Tx, member []byte) weighed {
+// weigh returns what SORT compares before the members themselves: first a number, then a text.
+func (o sortOptions) weigh(tx Tx, member []byte) (order uint64, text []byte) {
 	weight, found := member, true
 	if o.by != nil {
 		weight, found = lookUpPattern(tx, o.by, member)
 	}
-	switch {
-	case o.alpha && !found:
-		return weighed{member: member, number: -1} // before all others
-	case o.alpha && o.by != nil:
-		return weighed{member: member, text: bytes.Clone(weight)}
-	case o.alpha:
-		return weighed{member: member}
+	if !o.alpha {
+		number, inRange, ok := parseLooseDouble(weight)
+		if !ok || !inRange {
+			panic(Err("ERR One or more scores can't be converted into double"))
+		}
+		return members.Sortable(number), nil
 	}
-	number, inRange, ok := parseLooseDouble(weight)
-	if !ok || !inRange {
-		panic(Err("ERR One or more scores can't be converted into double"))
+	var start [8]byte // settles most comparisons without a look at the text
+	copy(start[:], weight)
+	switch order = binary.BigEndian.Uint64(start[:]); {
+	case o.by == nil:
+		return order, nil
+	case !found:
+		return 0, nil // before all others
 	}
-	return weighed{member: member, number: number}
+	return order>>1 + 1, weight
 }
 
 // lookUpPattern returns what a pattern names for a member: # is the member, w_* the string in the

@@ -25,10 +25,10 @@ const (
 
 var geoSearchRows = []*Spec{
 	row("geosearch", -7, Read, read, oneKey(reads), "geo", "6.2.0", "key "+geoArea+geoOrder+geoWith, "Return the members in a circle or a box. It needs one FROM and one BY.", geoQuery{options: 2}.run, level(2), Computes, resultLimited),
-	row("geosearchstore", -8, Write, grow, twoKeys(overwrites, reads), "geo", "6.2.0", "destination source "+geoArea+geoOrder+" [STOREDIST]", "Store the result of GEOSEARCH.", geoQuery{options: 3, mayStore: true}.run, level(2), resultLimited),
-	row("georadius", -6, Write, grow, radiusKeys(afterPoint), "geo", "3.2.0", "key longitude latitude"+geoRadius+geoStore, "Return or store the members around a point.", geoQuery{options: afterPoint, mayStore: true}.run, level(2), resultLimited),
+	row("geosearchstore", -8, Write, grow, twoKeys(overwrites, reads), "geo", "6.2.0", "destination source "+geoArea+geoOrder+" [STOREDIST]", "Store the result of GEOSEARCH.", geoQuery{options: 3, mayStore: true}.run, level(2), storeLimited),
+	row("georadius", -6, Write, grow, radiusKeys(afterPoint), "geo", "3.2.0", "key longitude latitude"+geoRadius+geoStore, "Return or store the members around a point.", geoQuery{options: afterPoint, mayStore: true}.run, level(2), eitherLimited),
 	row("georadius_ro", -6, Read, read, oneKey(reads), "geo", "3.2.10", "key longitude latitude"+geoRadius, "Return the members around a point.", geoQuery{options: afterPoint}.run, level(2), Computes, resultLimited),
-	row("georadiusbymember", -5, Write, grow, radiusKeys(afterMember), "geo", "3.2.0", "key member"+geoRadius+geoStore, "Return or store the members around a member.", geoQuery{options: afterMember, mayStore: true}.run, level(2), resultLimited),
+	row("georadiusbymember", -5, Write, grow, radiusKeys(afterMember), "geo", "3.2.0", "key member"+geoRadius+geoStore, "Return or store the members around a member.", geoQuery{options: afterMember, mayStore: true}.run, level(2), eitherLimited),
 	row("georadiusbymember_ro", -5, Read, read, oneKey(reads), "geo", "3.2.10", "key member"+geoRadius, "Return the members around a member.", geoQuery{options: afterMember}.run, level(2), Computes, resultLimited),
 }
 
@@ -79,16 +79,20 @@ func (q geoQuery) run(tx Tx, args [][]byte) Reply {
 	if !q.stores {
 		return q.list(found)
 	}
-	all, event := make([]members.Scored, len(found)), "georadiusstore"
-	for i, p := range found {
-		if all[i] = p.Scored; q.storesDistance {
-			all[i].Score = p.distance
-		}
-	}
+	event := "georadiusstore"
 	if q.hasAreaOptions() {
 		event = "geosearchstore"
 	}
-	return storeSorted(tx, q.destination, event, all)
+	return storeSorted(tx, q.destination, event, func(yield func([]byte, float64) bool) {
+		for _, p := range found {
+			if q.storesDistance {
+				p.Score = p.distance
+			}
+			if !yield(p.Member, p.Score) {
+				return
+			}
+		}
+	})
 }
 
 // parse opens the source and reads the arguments. The order of the checks is Redis's.

@@ -18,7 +18,7 @@ var zrangeRows = typed("sorted-set",
 	row("zrevrangebyscore", -4, Read, read, oneKey(reads), "", "2.2.0", "key max min [WITHSCORES] [LIMIT offset count]", "Return a range of scores, from the highest down.", rangeQuery{by: byScore, reverse: true}.run),
 	row("zrangebylex", -4, Read, read, oneKey(reads), "", "2.8.9", "key min max [LIMIT offset count]", "Return a range of members that all have the same score.", rangeQuery{by: byLex}.run),
 	row("zrevrangebylex", -4, Read, read, oneKey(reads), "", "2.8.9", "key max min [LIMIT offset count]", "Return a range of members that all have the same score, in reverse.", rangeQuery{by: byLex, reverse: true}.run),
-	row("zrangestore", -5, Write, grow, twoKeys(overwrites, reads), "", "6.2.0", "dst src min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "Store a range of a sorted set.", runZRangeStore, resultLimited),
+	row("zrangestore", -5, Write, grow, twoKeys(overwrites, reads), "", "6.2.0", "dst src min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "Store a range of a sorted set.", runZRangeStore, storeLimited),
 	row("zcount", 4, Read, readFast, oneKey(reads), "", "2.0.0", "key min max", "Count the members in a range of scores.", byScore.count),
 	row("zlexcount", 4, Read, readFast, oneKey(reads), "", "2.8.9", "key min max", "Count the members in a range of members that all have the same score.", byLex.count),
 	row("zremrangebyrank", 4, Write, write, oneKey(removes), "", "2.0.0", "key start stop", "Remove a range of ranks.", byRank.remove, removalLimited),
@@ -26,7 +26,7 @@ var zrangeRows = typed("sorted-set",
 	row("zremrangebylex", 4, Write, write, oneKey(removes), "", "2.8.9", "key min max", "Remove a range of members that all have the same score.", byLex.remove, removalLimited),
 )
 
-var removalLimited = differs("Unless it removes all members, it is refused if it would rewrite more than 64 MiB of the set.")
+var removalLimited = differs("Unless it removes all members, it is refused if it would rewrite more than 512 MiB of the set.")
 
 // rangeBy says what the bounds of a range are.
 type rangeBy uint8
@@ -182,5 +182,5 @@ func (q rangeQuery) run(tx Tx, args [][]byte) Reply {
 func runZRangeStore(tx Tx, args [][]byte) Reply {
 	q := rangeQuery{open: true, stores: true}
 	z, from, to := q.find(tx, args[2:])
-	return storeSorted(tx, args[1], "zrangestore", collect(z.Range(from, to, false), stored(tx)))
+	return storeSorted(tx, args[1], "zrangestore", z.Range(from, to, false))
 }

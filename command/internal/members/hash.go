@@ -11,10 +11,8 @@
 package members
 
 import (
-	"bytes"
 	"encoding/binary"
 	"iter"
-	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -24,15 +22,19 @@ import (
 // Hash is a hash or a set. Its names have ranks, in an order that means nothing.
 type Hash struct{ Tree *tree.Tree }
 
-// Field is an element of a Hash.
-type Field struct{ Name, Value []byte }
+const (
+	hashBytes = 6
+	// Cursors is the number of different hashes.
+	Cursors = 1 << (8 * hashBytes)
+)
 
-const hashBytes = 6
+// Cursor returns the hash of a name, which is the cursor at which a scan finds it.
+func Cursor(name []byte) uint64 { return xxhash.Sum64(name) >> 16 }
 
 // hashed returns the key of a name, after a prefix.
 func hashed(prefix string, name []byte) []byte {
 	key := make([]byte, 0, len(prefix)+8+len(name))
-	return append(appendHash(append(key, prefix...), xxhash.Sum64(name)>>16), name...)
+	return append(appendHash(append(key, prefix...), Cursor(name)), name...)
 }
 
 func appendHash(dst []byte, hash uint64) []byte {
@@ -83,21 +85,16 @@ func (h Hash) All() iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// Fill puts fields into an empty hash.
-func (h Hash) Fill(fields []Field) {
-	items := make([]tree.Item, len(fields))
-	for i, f := range fields {
-		items[i] = tree.Item{Key: hashed("", f.Name), Value: f.Value}
+// Fill puts names with their values into an empty hash; see Tree.Fill. A name that comes twice
+// counts once.
+func (h Hash) Fill(fields iter.Seq2[[]byte, []byte]) {
+	var pile Pile
+	for name, value := range fields {
+		pile.Add(Cursor(name), name, value)
 	}
-	fill(h.Tree, items)
-}
-
-// fill puts items in the order of their keys, which leaves the nodes full.
-func fill(t *tree.Tree, items []tree.Item) {
-	slices.SortFunc(items, func(a, b tree.Item) int { return bytes.Compare(a.Key, b.Key) })
-	for _, item := range items {
-		t.Put(item.Key, item.Value)
-	}
+	h.Tree.Fill(func(yield func(tree.Item) bool) {
+		pile.byName("")(func(key, value []byte) bool { return yield(tree.Item{Key: key, Value: value}) })
+	})
 }
 
 // Scan visits names from a cursor on, until visit returns false. It returns the next cursor, or 0

@@ -24,15 +24,15 @@ const (
 	scoreBytes = 8
 )
 
-// sortable maps scores to numbers in the same order. It takes -0 for 0.
-func sortable(score float64) uint64 {
+// Sortable maps scores to numbers in the same order. It takes -0 for 0.
+func Sortable(score float64) uint64 {
 	if score < 0 {
 		return ^math.Float64bits(score)
 	}
 	return math.Float64bits(score) | 1<<63
 }
 
-// scoreOf reads a score that sortable has mapped.
+// scoreOf reads a score that Sortable has mapped.
 func scoreOf(b []byte) float64 {
 	bits := binary.BigEndian.Uint64(b)
 	if bits>>63 == 0 {
@@ -48,7 +48,7 @@ func scored(score uint64, member []byte) []byte {
 
 // itemsOf returns the two items of a member.
 func itemsOf(member []byte, score float64) (named, ordered tree.Item) {
-	key := scored(sortable(score), member)
+	key := scored(Sortable(score), member)
 	return tree.Item{Key: hashed(byName, member), Value: key[len(byScore):][:scoreBytes:scoreBytes]}, tree.Item{Key: key}
 }
 
@@ -73,13 +73,33 @@ func (z Sorted) Put(member []byte, score float64) {
 	z.Tree.Put(ordered.Key, nil)
 }
 
-// Fill puts members, which must all differ, into an empty set.
-func (z Sorted) Fill(all []Scored) {
-	items := make([]tree.Item, 2*len(all))
-	for i, s := range all {
-		items[2*i], items[2*i+1] = itemsOf(s.Member, s.Score)
+// Fill puts members into an empty set; see Tree.Fill. If a member comes twice, the tree gets fewer
+// than two items for each, and must not be saved.
+func (z Sorted) Fill(all iter.Seq2[[]byte, float64]) {
+	var pile Pile
+	var bits [scoreBytes]byte
+	for member, score := range all {
+		pile.Add(Cursor(member), member, binary.BigEndian.AppendUint64(bits[:0], Sortable(score)))
 	}
-	fill(z.Tree, items)
+	z.Tree.Fill(func(yield func(tree.Item) bool) {
+		for key, score := range pile.byName(byName) {
+			if !yield(tree.Item{Key: key, Value: score}) {
+				return
+			}
+		}
+		for i := range pile.refs {
+			_, score := pile.At(i)
+			pile.refs[i].order = binary.BigEndian.Uint64(score)
+		}
+		pile.Sort()
+		key := []byte(byScore)
+		for i := range pile.Len() {
+			member, score := pile.At(i)
+			if key = append(append(key[:len(byScore)], score...), member...); !yield(tree.Item{Key: key}) {
+				return
+			}
+		}
+	})
 }
 
 // Remove deletes a member, and reports whether it existed.
@@ -136,7 +156,7 @@ func (z Sorted) Range(from, to int, reverse bool) iter.Seq2[[]byte, float64] {
 // Rank counts the members that sort before a member with this score. With after, it counts that
 // member too, if it exists.
 func (z Sorted) Rank(member []byte, score float64, after bool) int {
-	rank, found := z.Tree.Rank(scored(sortable(score), member))
+	rank, found := z.Tree.Rank(scored(Sortable(score), member))
 	if found && after {
 		rank++
 	}
@@ -145,7 +165,7 @@ func (z Sorted) Rank(member []byte, score float64, after bool) int {
 
 // Below counts the members with a lower score. With orEqual, it counts those with this score too.
 func (z Sorted) Below(score float64, orEqual bool) int {
-	bound := sortable(score)
+	bound := Sortable(score)
 	if orEqual {
 		bound++
 	}
