@@ -65,7 +65,7 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 		}
 		return SameError(o.N, err)
 	}
-	if p.idle.Load() {
+	if p.fill.arrive() && p.idle.Load() {
 		p.wake.Notify()
 	}
 	select {

@@ -18,11 +18,12 @@
 //     transfer (session.transfer).
 //
 // Files: offer.go takes operations, queue.go and request.go hold what waits, proposer.go builds
-// entries, pace.go says when large writes are due, overlay.go has the effects that are not applied
-// yet, tx.go is what an operation sees, readtx.go what a read sees, lastwrites.go serves WATCH,
-// expiry.go deletes expired keys, errors.go has the outcomes, progress.go shows whether evaluation
-// advances, notes.go adds messages and events, writes.go keeps each write for watchers. attempt.go
-// takes a slow command back, and long.go runs it beside the others, with frozen.go and staging.go.
+// entries, fill.go and pace.go say when the next one is due, overlay.go has the effects that are
+// not applied yet, tx.go is what an operation sees, readtx.go what a read sees, lastwrites.go
+// serves WATCH, expiry.go deletes expired keys, errors.go has the outcomes, progress.go shows
+// whether evaluation advances, notes.go adds messages and events, writes.go keeps each write for
+// watchers. attempt.go takes a slow command back, and long.go runs it beside the others, with
+// frozen.go and staging.go.
 package propose
 
 import (
@@ -56,6 +57,7 @@ type Proposer struct {
 	opts  Options
 	queue requestQueue
 
+	fill     filler
 	progress progress
 	long     longCommands
 	large    largeLeases
@@ -121,6 +123,7 @@ type Counters struct {
 type proposal struct {
 	entry  *entry
 	data   []byte
+	sent   time.Time
 	future raft.ApplyFuture // nil if all operations were refused, and nothing is proposed
 }
 
@@ -153,6 +156,7 @@ func New(r Raft, store Engine, opts Options) *Proposer {
 
 // Start begins the goroutines. Shutdown ends them.
 func (p *Proposer) Start() {
+	p.fill.start(p.wake.Notify)
 	p.workers.Go(p.run)
 	p.workers.Go(p.expire)
 	go func() {
@@ -231,8 +235,9 @@ func (p *Proposer) await(b *builder) bool {
 		}
 		ready := p.epoch == b.epoch && p.term != 0 && !p.paused && !p.storing && p.roomLocked(b) && !p.stillLocked()
 		p.idle.Store(ready) // first, because a caller who queues a request after the next line must wake this goroutine
-		if ready && (b.small.head != nil || !p.queue.empty() || b.pace.due(&b.large)) {
+		if ready && (b.small.head != nil || !p.queue.empty() && p.fill.done() || b.pace.due(&b.large)) {
 			p.idle.Store(false)
+			p.fill.end()
 			b.seq++
 			b.entry = &entry{term: p.term, epoch: p.epoch, seq: b.seq}
 			p.inFlight = append(p.inFlight, b.entry)
@@ -393,7 +398,7 @@ func (p *Proposer) send(e *entry, data []byte) {
 	p.mu.Lock()
 	p.storing, e.data = true, &data[0]
 	p.mu.Unlock()
-	p.proposed <- &proposal{entry: e, data: data, future: p.apply(data, e.notes)}
+	p.proposed <- &proposal{entry: e, data: data, sent: time.Now(), future: p.apply(data, e.notes)}
 }
 
 // answeredLocked notes that an entry is no longer in flight.
@@ -417,6 +422,7 @@ func (p *Proposer) complete() {
 		if f.future != nil {
 			if outcome = p.outcomeOf(f); outcome == nil {
 				f.entry.index.Store(f.future.Index()) // before the answers, because a client may then immediately WATCH the key that it has written
+				p.fill.begin(f.entry, p.queue.len(), time.Since(f.sent))
 			}
 		}
 		for _, s := range f.entry.spans {

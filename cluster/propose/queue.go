@@ -63,6 +63,13 @@ func (q *requestQueue) empty() bool {
 	return q.waiting.head == nil
 }
 
+// len returns the number of requests that wait and were not taken yet.
+func (q *requestQueue) len() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.waiting.requests
+}
+
 // finish wakes the caller of a complete request.
 func (q *requestQueue) finish(r *request) {
 	q.forget(r)
@@ -146,12 +153,14 @@ func (q *requestQueue) close() {
 // waiting is a list of requests, linked by request.queued.
 type waiting struct {
 	head, tail *request
+	requests   int
 	ops        int
 	bytes      int64
 }
 
 func (w *waiting) add(r *request) {
 	r.queued = nil
+	w.requests++
 	w.ops += r.n
 	w.bytes += r.bytes
 	if w.tail == nil {
@@ -165,6 +174,7 @@ func (w *waiting) add(r *request) {
 // drop removes the first request.
 func (w *waiting) drop() {
 	r := w.head
+	w.requests--
 	w.ops -= r.n
 	w.bytes -= r.bytes
 	w.head, r.queued = r.queued, nil
