@@ -33,6 +33,7 @@ type controlRequest struct {
 	Reason    string            `json:"reason,omitempty"`     // opRefuse
 	Level     int               `json:"level,omitempty"`      // opPromise, opWelcome: the feature level to promise
 	Waiting   bool              `json:"waiting,omitempty"`    // opReadIndex: clients wait on the sender, so tell it of commits at once
+	Everyone  bool              `json:"everyone,omitempty"`   // opReadIndex: a client waits for all nodes, so tell them too
 	Claim     *confirm.Claim    `json:"claim,omitempty"`      // opReadIndex: if this holds, the sender finds the majority itself
 	Admin     *AdminRequest     `json:"admin,omitempty"`      // opAdmin
 	Trace     *traceRequest     `json:"trace,omitempty"`      // opTrace
@@ -122,6 +123,9 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 	case req.Op == opReadIndex:
 		if req.Waiting {
 			n.group.tellCommits(req.From)
+		}
+		if req.Everyone {
+			n.group.tellCommitsToAll()
 		}
 		return n.answerReadIndex(ctx, req.Claim)
 	case req.Op == opTrace:

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 )
 
 // TestDeposedLeaderStopsNoHealthyNode: a leader is deposed, and its entries are replaced by those
@@ -30,7 +31,7 @@ func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
 	c.awaitReady(standby)
 	c.spread("before")
 	c.isolate(standby, true)
-	disputed := standby.group.store.LastIndex() + maxAppendEntries // the last entry of one request
+	disputed := standby.group.store.LastIndex() + saferaft.MaxAppendEntries // the last entry of one request
 	for old.group.store.LastIndex() < disputed-1 {
 		must(t, tryPut(old, "k", "1"))
 	}

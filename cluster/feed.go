@@ -96,3 +96,12 @@ func (g *Group) tellCommits(follower string) {
 		s.transport.TellCommits(raft.ServerID(follower))
 	}
 }
+
+// tellCommitsToAll is tellCommits for every other member.
+func (g *Group) tellCommitsToAll() {
+	if s := g.instance(); s != nil {
+		for _, server := range s.servers() {
+			g.tellCommits(string(server.ID))
+		}
+	}
+}

@@ -52,9 +52,6 @@ type raftInstance struct {
 
 // Settings of raft that are not in Timing.
 const (
-	// maxAppendEntries limits the entries in one AppendEntries. The leader keeps them in memory,
-	// for each follower that is behind, and an entry can hold a value of 8 MiB.
-	maxAppendEntries = 16
 	// commitTimeout is the shortest time after which raft sends an idle follower its commit index.
 	// It chooses a random time up to twice as long. The transport tells of new commits sooner.
 	commitTimeout = 100 * time.Millisecond
@@ -145,7 +142,7 @@ func (g *Group) raftConfig(notify chan<- bool, log hclog.Logger) *raft.Config {
 	c.HeartbeatTimeout, c.ElectionTimeout = t.Heartbeat, t.Heartbeat
 	c.LeaderLeaseTimeout = t.Heartbeat
 	c.CommitTimeout = max(min(commitTimeout, t.Heartbeat/5), time.Millisecond) // see saferaft.Transport.OutOfTouch
-	c.MaxAppendEntries = maxAppendEntries
+	c.MaxAppendEntries = saferaft.MaxAppendEntries
 	c.ShutdownOnRemove = false
 	c.NotifyCh = notify
 	c.Logger = log

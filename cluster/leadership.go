@@ -139,6 +139,7 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 		}
 		candidates = []string{id}
 	}
+	s.group.tellCommitsToAll() // so that no candidate rests
 	defer s.proposer.Resume()
 	if err := s.proposer.Pause(ctx); err != nil { // so that no write ends with an unknown outcome
 		return err
@@ -183,14 +184,14 @@ const transferLook = 10 * time.Millisecond
 
 // successor returns the first of the candidates that has the whole log.
 func (s *raftInstance) successor(ctx context.Context, candidates []string) (string, error) {
-	for {
+	for pause := time.Millisecond; ; pause = min(2*pause, transferLook) {
 		index, term := s.group.logEnd()
 		for a := range askAll(ctx, s.group.ask, candidates, controlRequest{Op: opHolds, Index: index, Term: term}) {
 			if a.err == nil && a.OK {
 				return a.id, nil
 			}
 		}
-		if len(candidates) == 0 || !wait.For(ctx, transferLook) {
+		if len(candidates) == 0 || !wait.For(ctx, pause) {
 			return "", fmt.Errorf("%w: no other voter has the whole log", ErrNotApplied)
 		}
 	}

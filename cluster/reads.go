@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // reads brings this node's data up to date with the leader's. There is one way to do that: ask the
@@ -74,7 +75,7 @@ func (r *reads) catchUp(ctx context.Context) error {
 
 func (r *reads) index(ctx context.Context) (uint64, error) {
 	leader, _, _, _ := r.group.Leader()
-	a, err := r.ask(ctx, leader, controlRequest{Op: opReadIndex, Waiting: r.group.feed.InUse()})
+	a, err := r.ask(ctx, leader, controlRequest{Op: opReadIndex, Waiting: r.group.feed.InUse(), Everyone: wait.AllNodes(ctx)})
 	return a.LastIndex, err
 }
 

@@ -124,3 +124,13 @@ func (r replicas) MayLose(id string, change uint64) bool {
 	others, _ := s.voters()
 	return s.raft.CommitIndex() >= change || slices.Contains(others, id)
 }
+
+// OtherVoters implements saferaft.Replicas.
+func (r replicas) OtherVoters() []string {
+	s := r.instance()
+	if s == nil {
+		return nil // raft is starting, or stopping
+	}
+	others, _ := s.voters()
+	return others
+}

@@ -41,13 +41,20 @@ type listener struct {
 	target raft.ServerAddress
 	has    raft.AppendEntriesRequest // no entries; names the last one that the follower has accepted
 	told   uint64                    // the highest commit index that was sent to the follower
+	rested chan struct{}             // closed to end its last rest early (rest.go); may be nil
 }
 
 // TellCommits makes the transport tell a follower of each commit at once, for the next two seconds.
+// Meanwhile the follower does not rest.
 func (t *Transport) TellCommits(id raft.ServerID) {
 	t.commits.mu.Lock()
 	defer t.commits.mu.Unlock()
-	t.listenerLocked(id).until = time.Now().Add(tellTime)
+	l := t.listenerLocked(id)
+	l.until = time.Now().Add(tellTime)
+	if l.rested != nil {
+		close(l.rested)
+		l.rested = nil
+	}
 }
 
 func (t *Transport) listenerLocked(id raft.ServerID) *listener {
@@ -75,13 +82,14 @@ func (t *Transport) NoteCommitted(index uint64) {
 	}
 }
 
-// noteAccepted is called when a follower has accepted a request of raft that is no heartbeat.
-func (t *Transport) noteAccepted(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest) {
-	c := &t.commits
+// noteAccepted is called when a follower has accepted a request of raft that is no heartbeat. If
+// the follower may rest, the result is the argument for Transport.rest. Otherwise it is nil.
+func (t *Transport) noteAccepted(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest) <-chan struct{} {
+	c, voters := &t.commits, t.logs.OtherVoters()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(req.Entries) == 0 && c.listeners[id] == nil {
-		return
+		return nil
 	}
 	l := t.listenerLocked(id)
 	l.target, l.has = target, *req
@@ -91,6 +99,11 @@ func (t *Transport) noteAccepted(id raft.ServerID, target raft.ServerAddress, re
 	}
 	l.told = max(l.told, min(req.LeaderCommitIndex, l.has.PrevLogEntry))
 	l.wake.Notify()
+	if !c.restsLocked(id, req.Entries, voters) {
+		return nil
+	}
+	l.rested = make(chan struct{})
+	return l.rested
 }
 
 func (t *Transport) tell(id raft.ServerID, l *listener) {
@@ -118,7 +131,7 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 			}
 			// The commit index is read first. If this node leads afterwards, it is of that term.
 			if req, target, news := t.commits.next(l, index); news && t.logs.Leads(req.Term) && t.watch.Stalled() == nil {
-				_ = t.NetworkTransport.AppendEntries(id, target, &req, new(raft.AppendEntriesResponse)) // raft tells it later
+				_ = t.call(id, target, &req, new(raft.AppendEntriesResponse)) // raft tells it later
 			}
 		}
 	}

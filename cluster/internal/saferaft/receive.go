@@ -21,40 +21,55 @@ var errNotWanted = errors.New("the rest of the snapshot is not wanted")
 // Consumer implements raft.Transport. It returns the requests that receive has checked.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.incoming }
 
-// receive checks requests, and passes them on to raft, until the transport is closed.
+// receive admits the requests of raft's transport until the transport is closed. No request is
+// admitted before receive has begun, or after it has returned.
 func (t *Transport) receive() {
+	t.turn <- struct{}{}
 	for {
 		select {
 		case <-t.closing:
+			<-t.turn
 			return
 		case rpc := <-t.NetworkTransport.Consumer():
-			if rpc.Reader != nil {
-				t.wrapSnapshot(&rpc)
-			}
-			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-				joinParts(req)
-				t.Committed.Store(max(t.Committed.Load(), req.LeaderCommitIndex))
-			}
-			if err := t.logs.CheckRequest(rpc.Command); err != nil {
-				refuse(&rpc, err)
-				continue
-			}
-			switch req := rpc.Command.(type) {
-			case *raft.AppendEntriesRequest:
-				boundCommit(req)
-			case *raft.RequestPreVoteRequest:
-				t.Asked.SetNow()
-				req.ID = t.logs.KnownVoter(req.ID)
-				t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
-			case *raft.RequestVoteRequest:
-				req.ID = t.logs.KnownVoter(req.ID)
-				t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
-			}
-			t.pass(rpc)
-			if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok { // heartbeats don't come this way
-				t.Replicated.SetNow()
-			}
+			t.admit(rpc)
 		}
+	}
+}
+
+// admit checks a request, and passes it on to raft. Requests take turns, so that raft gets them in
+// the order in which they were checked.
+func (t *Transport) admit(rpc raft.RPC) {
+	select {
+	case <-t.turn:
+		defer func() { t.turn <- struct{}{} }()
+	case <-t.closing: // the connection is closed
+		return
+	}
+	if rpc.Reader != nil {
+		t.wrapSnapshot(&rpc)
+	}
+	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		joinParts(req)
+		t.Committed.Store(max(t.Committed.Load(), req.LeaderCommitIndex))
+	}
+	if err := t.logs.CheckRequest(rpc.Command); err != nil {
+		refuse(&rpc, err)
+		return
+	}
+	switch req := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		boundCommit(req)
+	case *raft.RequestPreVoteRequest:
+		t.Asked.SetNow()
+		req.ID = t.logs.KnownVoter(req.ID)
+		t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
+	case *raft.RequestVoteRequest:
+		req.ID = t.logs.KnownVoter(req.ID)
+		t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
+	}
+	t.pass(rpc)
+	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok { // heartbeats don't come this way
+		t.Replicated.SetNow()
 	}
 }
 

@@ -31,10 +31,7 @@ func (t *Transport) sendEntries(id raft.ServerID, target raft.ServerAddress, req
 	if err := t.awaitRemoval(id, req); err != nil {
 		return err
 	}
-	if t.addrs.JoinsParts(string(id)) {
-		req = inParts(req)
-	}
-	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
+	err := t.call(id, target, req, resp)
 	if err == nil {
 		return nil
 	}

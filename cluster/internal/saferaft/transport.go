@@ -36,6 +36,8 @@ type Transport struct {
 	log    *Log
 
 	snapshotIdle time.Duration
+	restTime     time.Duration
+	turn         chan struct{} // has a token while receive runs and no request is being admitted
 	sending      chan struct{} // full while a snapshot is being sent
 	incoming     chan raft.RPC // unbuffered
 	closing      chan struct{}
@@ -57,6 +59,7 @@ type Transport struct {
 	patience *Patience
 	pulses   pulses
 	commits  commits
+	wires    wires
 }
 
 // Replicas is what the transport needs to know about the logs on both sides.
@@ -81,6 +84,10 @@ type Replicas interface {
 	// MayLose reports whether a node may get the change that takes away its vote: the change is
 	// committed, or the node has got its vote back since.
 	MayLose(id string, change uint64) bool
+	// OtherVoters returns the ids of the voters, except this node.
+	OtherVoters() []string
+	// Level returns the feature level in this node's data.
+	Level() int
 }
 
 // Addresses knows where the other nodes are.
@@ -97,22 +104,23 @@ type SnapshotBytes struct{ Raw, Wire atomic.Uint64 }
 // NewTransport returns the transport for raft.NewRaft. Then call Serve, and in the end Close.
 func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *Patience, log hclog.Logger, sent *SnapshotBytes, logs Replicas, own *Log) *Transport {
 	t := &Transport{
-		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			ServerAddressProvider: idAddresses{},
-			Logger:                log,
-			Stream:                stream,
-			MaxPool:               connPool,
-			// Only one request at a time: with pipelining, a single refusal from a follower can end
-			// replication to it for the rest of the term, although its heartbeats look healthy
-			// (hashicorp/raft#612). Pipelined requests would also bypass Transport.AppendEntries,
-			// which waits for this node's disk (overlap.go).
-			MaxRPCsInFlight:         1,
-			Timeout:                 rpcTimeout,
-			MsgpackUseNewTimeFormat: true,
-		}),
 		watch: watch, patience: patience, stream: stream, addrs: addrs, sent: sent, logs: logs, log: own, snapshotIdle: snapshotIdle, pulses: pulses{of: map[raft.ServerID]*pulse{}},
 		sending: make(chan struct{}, 1), incoming: make(chan raft.RPC), closing: make(chan struct{}), Lost: wait.NewSignal(),
+		restTime: restTime, turn: make(chan struct{}, 1), wires: wires{idle: map[raft.ServerID][]*wire{}},
 	}
+	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		ServerAddressProvider: idAddresses{},
+		Logger:                log,
+		Stream:                wireListener{stream, t.serveWire},
+		MaxPool:               connPool,
+		// Only one request at a time: with pipelining, a single refusal from a follower can end
+		// replication to it for the rest of the term, although its heartbeats look healthy
+		// (hashicorp/raft#612). Pipelined requests would also bypass Transport.AppendEntries, which
+		// waits for this node's disk (overlap.go).
+		MaxRPCsInFlight:         1,
+		Timeout:                 rpcTimeout,
+		MsgpackUseNewTimeFormat: true,
+	})
 	t.NetworkTransport.SetHeartbeatHandler(t.heartbeat)
 	return t
 }
@@ -132,13 +140,17 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	if err := send(id, target, req, resp); err != nil {
 		return err
 	}
+	var resting <-chan struct{}
 	if resp.Success && !IsHeartbeat(req) {
-		t.noteAccepted(id, target, req)
+		resting = t.noteAccepted(id, target, req)
 	}
 	if err := t.logs.CheckTerm(resp.Term); err != nil || len(req.Entries) == 0 || !resp.Success {
 		return err
 	}
 	took.note(trace.Replicate, id, req.Entries)
+	if resting != nil {
+		t.rest(resting)
+	}
 	return t.log.Await(mark) // raft may commit the entries when this returns, so they must be on this node's disk too
 }
 

@@ -69,6 +69,10 @@ func (noReplicas) MayElect(uint64, uint64) bool { return true }
 
 func (noReplicas) MayLose(string, uint64) bool { return true }
 
+func (noReplicas) OtherVoters() []string { return []string{"r"} }
+
+func (noReplicas) Level() int { return 0 }
+
 func (noReplicas) KnownVoter(candidate []byte) []byte { return candidate }
 
 func (noReplicas) CheckTerm(term uint64) error {

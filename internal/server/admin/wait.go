@@ -47,7 +47,7 @@ func (s *Commands) copies(ctx context.Context, want int64) int {
 	var written uint64
 	for pause := waitPauseMin; int64(copies) < want && !s.Stopping(); pause = min(2*pause, waitPauseMax) {
 		if written == 0 {
-			written, _ = s.Node.ReadIndex(ctx) // 0 while there is no leader
+			written, _ = s.Node.ReadIndex(wait.WithAllNodes(ctx)) // 0 while there is no leader
 		}
 		status := s.Node.ClusterStatus(ctx)
 		copies = max(copies, countCopies(&status, written))

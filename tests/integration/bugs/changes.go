@@ -10,6 +10,7 @@ var changes = slices.Concat(
 	sizeChanges,
 	leaderChanges,
 	failoverChanges,
+	replicationChanges,
 	readChanges,
 	writeChanges,
 	diskChanges,

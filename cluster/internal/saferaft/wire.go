@@ -1,0 +1,188 @@
+package saferaft
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// raft's transport encodes a request by reflection, and hands it from the connection's goroutine to
+// another one. For entries, which are nearly all requests, this transport has connections of its
+// own, with a binary form (wireformat.go). Their goroutines give the requests to raft directly.
+// Heartbeats, votes and snapshots stay with raft's transport.
+//
+// The feature level decides, and not what a node says by gossip: below WireLevel, any member may
+// return with a release that does not know the form. Every node accepts both forms at any time.
+
+// WireLevel is the feature level from which all members know the binary form.
+const WireLevel = 2
+
+const (
+	// wireBufferBytes holds most requests whole, so that each takes one system call.
+	wireBufferBytes = 64 << 10
+	// wireIdle is how long a connection may have been unused. A firewall may have forgotten an
+	// older one, and the request would wait for rpcTimeout.
+	wireIdle = 10 * time.Second
+)
+
+// wires has the connections in the binary form that this node has opened.
+type wires struct {
+	allowed atomic.Bool // the cluster has WireLevel
+
+	mu sync.Mutex
+	// idle has at most two for each node: one for raft's requests, and one for telling of commits.
+	idle map[raft.ServerID][]*wire
+}
+
+// wire is one such connection. It carries one request at a time.
+type wire struct {
+	net.Conn
+	in   *bufio.Reader
+	out  *bufio.Writer
+	used time.Time
+}
+
+// call sends a request that is no heartbeat, in the best form that the node knows.
+func (t *Transport) call(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if !t.wires.allowed.Load() && t.logs.Level() >= WireLevel {
+		t.wires.allowed.Store(true)
+	}
+	if t.wires.allowed.Load() {
+		return t.callWire(id, req, resp)
+	}
+	if t.addrs.JoinsParts(string(id)) {
+		req = inParts(req)
+	}
+	return t.NetworkTransport.AppendEntries(id, target, req, resp)
+}
+
+// callWire sends a request in the binary form. If an old connection turns out to be closed, it
+// takes another one: the node may have been restarted, and after an error the entries would wait
+// for the next heartbeat (sendEntries). A request that arrives twice does no harm.
+func (t *Transport) callWire(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	for {
+		w := t.wires.take(id)
+		reused := w != nil
+		if !reused {
+			conn, err := t.stream.Dial(raft.ServerAddress(id), dialTimeout)
+			if err != nil {
+				return err
+			}
+			w = &wire{Conn: conn, in: bufio.NewReader(conn), out: bufio.NewWriterSize(conn, wireBufferBytes)}
+		}
+		refusal, err := w.exchange(req, resp)
+		if err == nil {
+			t.wires.put(id, w)
+			return refusal
+		}
+		_ = w.Close() // it has failed already
+		if !reused || errors.Is(err, os.ErrDeadlineExceeded) {
+			return err
+		}
+	}
+}
+
+// exchange sends a request and reads the answer. After a refusal, the connection is still usable.
+func (w *wire) exchange(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (refusal, err error) {
+	if err := writeRequest(w.out, req); err != nil {
+		return nil, err
+	}
+	w.used = time.Now()
+	if err := w.SetReadDeadline(w.used.Add(rpcTimeout)); err != nil {
+		return nil, err
+	}
+	return readAnswer(w.in, resp)
+}
+
+// take returns the connection to a node that was used last, or nil.
+func (ws *wires) take(id raft.ServerID) *wire {
+	for {
+		w := ws.pop(id)
+		if w == nil || time.Since(w.used) < wireIdle {
+			return w
+		}
+		_ = w.Close() // nothing is under way
+	}
+}
+
+func (ws *wires) pop(id raft.ServerID) (w *wire) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if idle := ws.idle[id]; len(idle) > 0 {
+		last := len(idle) - 1
+		w, idle[last], ws.idle[id] = idle[last], nil, idle[:last]
+	}
+	return w
+}
+
+func (ws *wires) put(id raft.ServerID, w *wire) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.idle[id] = append(ws.idle[id], w)
+}
+
+// wireListener is the Stream as raft's transport sees it. It keeps connections in the binary form
+// from that transport.
+type wireListener struct {
+	*Stream
+	serve func(in *bufio.Reader, out *bufio.Writer) error
+}
+
+// Accept implements net.Listener.
+func (l wireListener) Accept() (net.Conn, error) {
+	conn, err := l.Stream.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &acceptedConn{Conn: conn, serve: l.serve}, nil
+}
+
+// acceptedConn is a connection whose form is not known before its first byte. Accept cannot wait
+// for that byte, because other connections would wait too.
+type acceptedConn struct {
+	net.Conn
+	serve func(in *bufio.Reader, out *bufio.Writer) error
+	begun bool
+}
+
+// Read implements net.Conn. A connection in the binary form is served inside the first call, on the
+// goroutine that raft's transport has started for it. That transport only sees how it ends.
+func (c *acceptedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.begun || n == 0 {
+		return n, err
+	}
+	if c.begun = true; p[0] != wireMark {
+		return n, err
+	}
+	in := io.MultiReader(bytes.NewReader(p[:n]), c.Conn)
+	return 0, c.serve(bufio.NewReaderSize(in, wireBufferBytes), bufio.NewWriter(c.Conn))
+}
+
+// serveWire answers requests until the connection fails, or the transport is closed.
+func (t *Transport) serveWire(in *bufio.Reader, out *bufio.Writer) error {
+	answers := make(chan raft.RPCResponse, 1)
+	for {
+		req, err := readRequest(in, maxWireEntryBytes)
+		if err != nil {
+			return err
+		}
+		t.admit(raft.RPC{Command: req, RespChan: answers})
+		select {
+		case answer := <-answers:
+			if err := writeAnswer(out, answer); err != nil {
+				return err
+			}
+		case <-t.closing:
+			return raft.ErrTransportShutdown
+		}
+	}
+}

@@ -1,0 +1,208 @@
+package saferaft
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+)
+
+// leveled is a node of a cluster at a feature level.
+type leveled struct {
+	noReplicas
+	level int
+}
+
+func (l leveled) Level() int { return l.level }
+
+// wirePair is like pair, in a cluster that uses the binary form.
+func wirePair(t *testing.T) (sender, receiver *Transport) {
+	t.Helper()
+	sender, receiver = pair(t)
+	sender.logs = leveled{level: WireLevel}
+	return sender, receiver
+}
+
+const goldenRequest = "ee" + "03" + "05" + "ac02" + "04" + "ab02" + "02" + "026e31" + "0161" + "016c" +
+	"ad02" + "05" + "00" + "03736574" + "0178" +
+	"ae02" + "05" + "01" + "00" + "00"
+
+func sampleRequest() *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("n1"), Addr: []byte("a")},
+		Leader:    []byte("l"), //nolint:staticcheck // raft still sets Leader
+		Term:      5, PrevLogEntry: 300, PrevLogTerm: 4, LeaderCommitIndex: 299,
+		Entries: []*raft.Log{{Index: 301, Term: 5, Data: []byte("set"), Extensions: []byte("x")}, {Index: 302, Term: 5, Type: raft.LogNoop}},
+	}
+}
+
+func fromHex(t testing.TB, text string) []byte {
+	t.Helper()
+	data, err := hex.DecodeString(text)
+	must(t, err)
+	return data
+}
+
+func reading(data []byte) *bufio.Reader { return bufio.NewReader(bytes.NewReader(data)) }
+
+// TestBinaryFormStaysTheSame: nodes of different releases must understand each other.
+func TestBinaryFormStaysTheSame(t *testing.T) {
+	var sent bytes.Buffer
+	must(t, writeRequest(bufio.NewWriter(&sent), sampleRequest()))
+	if got := hex.EncodeToString(sent.Bytes()); got != goldenRequest {
+		t.Errorf("the request is sent as %s, want %s", got, goldenRequest)
+	}
+	if got, err := readRequest(reading(fromHex(t, goldenRequest)), maxWireEntryBytes); err != nil || !reflect.DeepEqual(got, sampleRequest()) {
+		t.Errorf("the request is read as %+v, %v", got, err)
+	}
+	for golden, answer := range map[string]raft.RPCResponse{
+		"05ae020100":   {Response: &raft.AppendEntriesResponse{Term: 5, LastLog: 302, Success: true}},
+		"06070200":     {Response: &raft.AppendEntriesResponse{Term: 6, LastLog: 7, NoRetryBackoff: true}},
+		"000004026e6f": {Response: &raft.AppendEntriesResponse{}, Error: errors.New("no")},
+	} {
+		sent.Reset()
+		must(t, writeAnswer(bufio.NewWriter(&sent), answer))
+		resp := new(raft.AppendEntriesResponse)
+		refusal, err := readAnswer(reading(fromHex(t, golden)), resp)
+		must(t, err)
+		if got := (raft.RPCResponse{Response: resp, Error: refusal}); hex.EncodeToString(sent.Bytes()) != golden || !reflect.DeepEqual(got, answer) {
+			t.Errorf("the answer %s is sent as %x, and read as %+v, %v", golden, sent.Bytes(), resp, refusal)
+		}
+	}
+}
+
+// TestBinaryFormHasAllFields fails when a new version of raft has a field that would get lost.
+func TestBinaryFormHasAllFields(t *testing.T) {
+	for value, fields := range map[any]int{new(raft.AppendEntriesRequest): 7, new(raft.RPCHeader): 3, new(raft.Log): 6, new(raft.AppendEntriesResponse): 5} {
+		if have := reflect.TypeOf(value).Elem().NumField(); have != fields {
+			t.Errorf("%T has %d fields, and the binary form was made for %d", value, have, fields)
+		}
+	}
+}
+
+func TestBrokenRequestIsRefused(t *testing.T) {
+	whole := fromHex(t, goldenRequest)
+	for size := 1; size < len(whole); size++ {
+		if req, err := readRequest(reading(whole[:size]), maxWireEntryBytes); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("the first %d bytes are read as %+v, %v", size, req, err)
+		}
+	}
+	for what, text := range map[string]string{
+		"another mark":     "ef" + goldenRequest[2:],
+		"too many entries": "ee0305000000" + "8108",
+		"a long id":        "ee030500000000" + "8120",
+		"a large type":     "ee030500000001000000" + "0105" + "8002",
+		"too much data":    "ee030500000001000000" + "010500" + "81808040",
+	} {
+		if req, err := readRequest(reading(fromHex(t, text)), maxWireEntryBytes); !errors.Is(err, errWireFormat) {
+			t.Errorf("a request with %s is read as %+v, %v", what, req, err)
+		}
+	}
+}
+
+// FuzzBinaryForm: any bytes are refused, or are a message that survives another trip.
+func FuzzBinaryForm(f *testing.F) {
+	for _, seed := range []string{goldenRequest, "ee030500000000000000", "05ae020100", "000004026e6f"} {
+		f.Add(fromHex(f, seed))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		const limit = 1 << 16
+		var sent bytes.Buffer
+		if req, err := readRequest(reading(data), limit); err == nil {
+			must(t, writeRequest(bufio.NewWriter(&sent), req))
+			if again, err := readRequest(reading(sent.Bytes()), limit); err != nil || !reflect.DeepEqual(again, req) {
+				t.Errorf("%+v arrives as %+v, %v", req, again, err)
+			}
+		}
+		var resp, again raft.AppendEntriesResponse
+		if refusal, err := readAnswer(reading(data), &resp); err == nil {
+			sent.Reset()
+			must(t, writeAnswer(bufio.NewWriter(&sent), raft.RPCResponse{Response: &resp, Error: refusal}))
+			if same, err := readAnswer(reading(sent.Bytes()), &again); err != nil || !reflect.DeepEqual(again, resp) || !reflect.DeepEqual(same, refusal) {
+				t.Errorf("%+v, %v arrives as %+v, %v, %v", resp, refusal, again, same, err)
+			}
+		}
+	})
+}
+
+func TestEntriesOfAnySizeArriveInTheBinaryForm(t *testing.T) {
+	sender, receiver := wirePair(t)
+	var sent []*raft.Log
+	for i, size := range []int{1, wireBufferBytes - 1, 3*partBytes + 1, 10, partBytes} {
+		data := make([]byte, size)
+		_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(data) // it never fails
+		sent = append(sent, &raft.Log{Index: uint64(6 + i), Term: 2, Data: data, Extensions: data[size/2:]})
+	}
+	for range 2 {
+		if got := receiveEntries(t, sender, receiver, sent); !reflect.DeepEqual(got, sent) {
+			t.Error("other entries arrive than were sent")
+		}
+	}
+	if conns := len(sender.wires.idle["r"]); conns != 1 {
+		t.Errorf("two requests have left %d connections in the binary form", conns)
+	}
+}
+
+// TestBinaryRequestsPassTheSameGuards as those of raft's transport.
+func TestBinaryRequestsPassTheSameGuards(t *testing.T) {
+	sender, receiver := wirePair(t)
+	if err := sender.call("r", "r", entriesUpTo(666), new(raft.AppendEntriesResponse)); err == nil || !strings.Contains(err.Error(), "refused") {
+		t.Errorf("entry 666 was answered with %v", err)
+	}
+	req := entriesUpTo(7)
+	req.LeaderCommitIndex = 9
+	sent := sender.sendAside(req)
+	rpc := <-receiver.Consumer()
+	if got, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || got.LeaderCommitIndex != 7 {
+		t.Errorf("a request that ends with entry 7 arrives as %+v", rpc.Command)
+	}
+	if receiver.Idle() {
+		t.Error("the node counts as idle while raft has a request")
+	}
+	rpc.Respond(&raft.AppendEntriesResponse{}, nil)
+	must(t, <-sent)
+}
+
+// TestNodeOfAnEarlierReleaseGetsEntries: below the level, the other node may have only raft's own
+// transport, whatever it said when it was last seen.
+func TestNodeOfAnEarlierReleaseGetsEntries(t *testing.T) {
+	clustertest.NoLeaks(t)
+	sender, layer := testTransport(t), clustertest.NewTCPLayer(t, "127.0.0.1:0")
+	old := raft.NewNetworkTransportWithLogger(layer, 1, rpcTimeout, NewLogger(clustertest.Quiet(), "raft"))
+	defer old.Close()
+	sender.logs = leveled{level: 1}
+	sender.addrs.(*book).add("r", layer, true)
+	sent := aside(func() error { return sender.call("r", "r", entriesUpTo(7), new(raft.AppendEntriesResponse)) })
+	select {
+	case rpc := <-old.Consumer():
+		rpc.Respond(&raft.AppendEntriesResponse{}, nil)
+		must(t, <-sent)
+	case err := <-sent:
+		t.Errorf("the node does not understand the request: %v", err)
+	}
+}
+
+// TestFirstEntriesAfterARestartAreNotLost: the leader still has a connection to the old process.
+func TestFirstEntriesAfterARestartAreNotLost(t *testing.T) {
+	sender, receiver := wirePair(t)
+	for range 2 {
+		sent := aside(func() error { return sender.call("r", "r", entriesUpTo(7), new(raft.AppendEntriesResponse)) })
+		select {
+		case rpc := <-receiver.Consumer():
+			rpc.Respond(&raft.AppendEntriesResponse{}, nil)
+			must(t, <-sent)
+		case err := <-sent:
+			t.Fatalf("the request is lost: %v", err)
+		}
+		receiver.stream.dropAccepted()
+	}
+}

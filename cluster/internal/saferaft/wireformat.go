@@ -1,0 +1,173 @@
+package saferaft
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/sys/buffer"
+)
+
+// The binary form of AppendEntries. Each number is a uvarint, and each [field] is its length and
+// its bytes:
+//
+//	request  0xEE | protocol version | term | previous index | previous term | commit index |
+//	         number of entries | [id] | [address] | [leader] | entries
+//	entry    index | term | type | [data] | [extensions]
+//	answer   term | last index | flags | [why the request was refused]
+//
+// An entry's AppendedAt is left out, because the log does not store it.
+const (
+	// wireMark is none of the types with which raft's transport begins a request.
+	wireMark = 0xEE
+
+	flagSuccess        = 1 << 0
+	flagNoRetryBackoff = 1 << 1
+	flagRefused        = 1 << 2
+
+	maxWireEntries    = 1024      // the most that raft can be told to send
+	maxWireEntryBytes = 128 << 20 // for data or extensions; the engine stores 80 MiB in one entry
+	maxWireTextBytes  = 4 << 10   // for an id or a refusal
+)
+
+var errWireFormat = errors.New("malformed AppendEntries")
+
+// writeRequest sends a request.
+func writeRequest(w *bufio.Writer, req *raft.AppendEntriesRequest) error {
+	_ = w.WriteByte(wireMark) // Flush returns the first error
+	writeNumbers(w, uint64(req.ProtocolVersion), req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex, uint64(len(req.Entries)))
+	writeFields(w, req.ID, req.Addr, req.Leader) //nolint:staticcheck // raft still sets Leader
+	for _, e := range req.Entries {
+		writeNumbers(w, e.Index, e.Term, uint64(e.Type))
+		writeFields(w, e.Data, e.Extensions)
+	}
+	return w.Flush()
+}
+
+// readRequest reads a request. It returns io.EOF only if the connection ends before the first byte.
+func readRequest(in *bufio.Reader, maxEntryBytes uint64) (*raft.AppendEntriesRequest, error) {
+	mark, err := in.ReadByte()
+	if err != nil {
+		return nil, err
+	}
+	if mark != wireMark {
+		return nil, fmt.Errorf("%w: it begins with %#x", errWireFormat, mark)
+	}
+	r, req := wireReader{in: in}, new(raft.AppendEntriesRequest)
+	req.ProtocolVersion = raft.ProtocolVersion(r.upTo(math.MaxUint8))
+	req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex = r.number(), r.number(), r.number(), r.number()
+	entries := r.upTo(maxWireEntries)
+	req.ID, req.Addr = r.field(maxWireTextBytes), r.field(maxWireTextBytes)
+	req.Leader = r.field(maxWireTextBytes) //nolint:staticcheck // raft still sets Leader
+	for ; entries > 0 && r.err == nil; entries-- {
+		req.Entries = append(req.Entries, &raft.Log{
+			Index: r.number(), Term: r.number(), Type: raft.LogType(r.upTo(math.MaxUint8)),
+			Data: r.field(maxEntryBytes), Extensions: r.field(maxEntryBytes),
+		})
+	}
+	if r.err != nil {
+		return nil, r.err
+	}
+	return req, nil
+}
+
+// writeAnswer sends raft's answer, or a refusal.
+func writeAnswer(w *bufio.Writer, answer raft.RPCResponse) error {
+	var term, last, flags uint64
+	var refusal []byte
+	if answer.Error != nil {
+		flags, refusal = flagRefused, []byte(answer.Error.Error())
+	} else if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
+		term, last = resp.Term, resp.LastLog
+		if resp.Success {
+			flags |= flagSuccess
+		}
+		if resp.NoRetryBackoff {
+			flags |= flagNoRetryBackoff
+		}
+	}
+	writeNumbers(w, term, last, flags)
+	writeFields(w, refusal[:min(len(refusal), maxWireTextBytes)])
+	return w.Flush()
+}
+
+// readAnswer reads an answer. It sets resp only if both results are nil.
+func readAnswer(in *bufio.Reader, resp *raft.AppendEntriesResponse) (refusal, err error) {
+	r := wireReader{in: in}
+	term, last, flags, text := r.number(), r.number(), r.upTo(flagRefused), r.field(maxWireTextBytes)
+	switch {
+	case r.err != nil:
+		return nil, r.err
+	case flags == flagRefused:
+		return errors.New(string(text)), nil
+	}
+	*resp = raft.AppendEntriesResponse{Term: term, LastLog: last, Success: flags&flagSuccess != 0, NoRetryBackoff: flags&flagNoRetryBackoff != 0}
+	return nil, nil
+}
+
+func writeNumbers(w *bufio.Writer, numbers ...uint64) {
+	b := w.AvailableBuffer()
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	_, _ = w.Write(b) // Flush returns the first error
+}
+
+// writeFields writes a large field in pieces, because each write must end within rpcTimeout.
+func writeFields(w *bufio.Writer, fields ...[]byte) {
+	for _, field := range fields {
+		writeNumbers(w, uint64(len(field)))
+		for piece := range slices.Chunk(field, partBytes) {
+			_, _ = w.Write(piece) // Flush returns the first error
+		}
+	}
+}
+
+// wireReader reads the parts of one message. After an error, it returns zero values.
+type wireReader struct {
+	in  *bufio.Reader
+	err error
+}
+
+func (r *wireReader) number() uint64 { return r.upTo(math.MaxUint64) }
+
+func (r *wireReader) upTo(limit uint64) uint64 {
+	if r.err != nil {
+		return 0
+	}
+	n, err := binary.ReadUvarint(r.in)
+	if err == nil && n > limit {
+		err = fmt.Errorf("%w: it has %d where the limit is %d", errWireFormat, n, limit)
+	}
+	if err != nil {
+		r.fail(err)
+		return 0
+	}
+	return n
+}
+
+// field gives each field memory of its own, because the log's cache keeps entries one by one.
+func (r *wireReader) field(maxBytes uint64) []byte {
+	size := int(r.upTo(maxBytes))
+	if size == 0 {
+		return nil
+	}
+	field := buffer.Grow(nil, size)[:size]
+	if _, err := io.ReadFull(r.in, field); err != nil {
+		r.fail(err)
+		return nil
+	}
+	return field
+}
+
+func (r *wireReader) fail(err error) {
+	if r.err = err; errors.Is(err, io.EOF) {
+		r.err = io.ErrUnexpectedEOF
+	}
+}
