@@ -53,7 +53,11 @@ func useOldFeatures(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		r := harness.DialRedis(t, n.Resp)
-		sha, _ := r.Do("SCRIPT", "LOAD", "return redis.call('incrby', KEYS[1], 2) -- "+n.ID).(string)
+		loaded := r.Do("SCRIPT", "LOAD", "return redis.call('incrby', KEYS[1], 2) -- "+n.ID)
+		sha, ok := loaded.(string)
+		if !ok {
+			t.Errorf("%s answers SCRIPT LOAD with %v", n.ID, loaded)
+		}
 		got := fmt.Sprint([]any{
 			r.Do("SET", "old", "1", "EX", "100"), r.Do("EVALSHA", sha, "1", "old"),
 			r.Do("WATCH", "old"), r.Do("MULTI"), r.Do("INCR", "old"), r.Do("EXEC"), r.Do("GET", "old"),
