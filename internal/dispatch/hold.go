@@ -133,18 +133,9 @@ func passes(r *command.Reply) bool {
 	return r.Outcome() == command.OutcomeNoLeader || r.Text() == errUnordered.Text()
 }
 
-// keepsUser reports whether the client still acts for the same user, with the same rights, as when
-// its calls were judged. Then a change of other users is no reason to refuse them, and keepsUser
-// updates checked.
+// keepsUser is stillChecked for a client that has waited. If it returns true, it updates checked.
 func (c *Client) keepsUser(checked **acl.Users) bool {
-	if c.Look(); c.stillChecked(*checked) {
-		return true
-	}
-	now := c.who.user
-	if *checked == nil || c.who.void || now == nil {
-		return false
-	}
-	if was := (*checked).Find(now.Name); was == nil || was.ID != now.ID || was.String() != now.String() {
+	if c.Look(); !c.stillChecked(*checked) {
 		return false
 	}
 	*checked = c.who.users

@@ -130,8 +130,8 @@ func (c *Client) refuses(spec *command.Spec, args [][]byte) *command.Reply {
 func logsIn(spec *command.Spec) bool { return slices.Contains(spec.Flags, "no_auth") }
 
 // knowUsers waits a short time until this node's users are up to date. If they are still out of
-// date, or if they have changed since the command was checked, it returns a reply that refuses the
-// command.
+// date, or if the client's user has changed since the command was checked, it returns a reply that
+// refuses the command.
 func (c *Client) knowUsers(checked *acl.Users) *command.Reply {
 	if !c.d.backend.UsersKnown(c.port) {
 		return new(command.NoLeader())
@@ -173,8 +173,19 @@ func (c *Client) awaitRights(spec *command.Spec, args [][]byte) *command.Reply {
 	return new(errNewUsers)
 }
 
-// stillChecked reports whether the users are those by which a request was judged.
-func (c *Client) stillChecked(checked *acl.Users) bool { return c.who.users == checked }
+// stillChecked reports whether the client acts for the same user, with the same rights, as among the
+// users by which a request was judged. A change of other users is no reason to refuse the request.
+func (c *Client) stillChecked(checked *acl.Users) bool {
+	if c.who.users == checked {
+		return true
+	}
+	now := c.who.user
+	if checked == nil || c.who.void || now == nil {
+		return false
+	}
+	was := checked.Find(now.Name)
+	return was != nil && was.ID == now.ID && was.String() == now.String()
+}
 
 // Login checks a password. It returns nil, or the reply that says why the login failed. ACL LOG
 // shows the parameter by as the command. The client's earlier commands must have run.

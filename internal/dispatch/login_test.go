@@ -99,6 +99,21 @@ func TestRequestThatWaitedIsJudgedAgain(t *testing.T) {
 	}
 }
 
+func TestChangeOfAnotherUserRefusesNoCommand(t *testing.T) {
+	b := newFake("")
+	c := connect(t, newDispatcher(Config{}, b))
+	set, list := c.admit("SET k v"), c.admit("ACL USERS")
+	b.change("ACL SETUSER bob on +get")
+	var batch Batch
+	c.Add(&batch, set)
+	if got := c.Run(&batch, Mode{})[0].String(); got != "OK" {
+		t.Errorf("SET: %s", got)
+	}
+	if got := c.Answer(list); got.IsErr() {
+		t.Errorf("ACL USERS: %s", got.String())
+	}
+}
+
 func TestRequestServesOnlyItsOwnClient(t *testing.T) {
 	d := newDispatcher(Config{}, newFake(""))
 	r := connect(t, d).admit("FLUSHALL")
