@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"math"
-	"runtime"
 	"slices"
 
 	"github.com/raftcask/raftcask/command"
@@ -93,10 +92,6 @@ func (c *Client) MaySee(prefixes []string) bool {
 // soon as it has the message must count too.
 func (c *Client) beforePublishing(calls []command.Call) (receivers []int64) {
 	hub := c.d.hub
-	if slices.ContainsFunc(calls, func(call command.Call) bool { return call.Spec.Group == "pubsub" }) {
-		// Connections whose input has arrived together wake in any order. One may have a subscription.
-		runtime.Gosched()
-	}
 	if hub.Arriving() && slices.ContainsFunc(calls, func(call command.Call) bool { return call.Spec.Class == command.Write }) {
 		hub.AwaitArrivals(c.ctx, slices.ContainsFunc(calls, func(call command.Call) bool {
 			return call.Spec.Group == "pubsub" || call.Spec.Script || call.Spec == transaction

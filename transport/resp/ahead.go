@@ -132,6 +132,7 @@ const stallTime = 100 * time.Millisecond
 // stalled is wire.Writer.Stalled. Most libraries write a whole pipeline before they read its first
 // reply, so both sides would wait for each other if nobody read.
 func (c *session) stalled(alive func()) (over func()) {
+	c.inlet.Taken()
 	if c.stranger.Load() {
 		return func() {}
 	}

@@ -31,6 +31,8 @@ type Server struct {
 	ln         net.Listener
 	plain      net.Listener // of PlainAddr; nil: there is none
 
+	intake *rawtcp.Intake // see session.keepOrder
+
 	strangerLog *slog.Logger // for the lines that anybody who reaches the port can cause
 
 	maxClients atomic.Int64
@@ -102,7 +104,7 @@ const maxRefusals = 64
 
 func newServer(cfg Config, d *dispatch.Dispatcher, ln net.Listener) *Server {
 	s := &Server{
-		cfg: cfg, dispatcher: d, ln: ln, strangerLog: logging.Limit(cfg.Logger),
+		cfg: cfg, dispatcher: d, ln: ln, intake: rawtcp.NewIntake(), strangerLog: logging.Limit(cfg.Logger),
 		leaveTime: leaveTime, strangerTime: strangerTime, maxStrangers: maxStrangers,
 		refusing: make(chan struct{}, maxRefusals),
 		sessions: map[int64]*session{}, lastID: randomID(),
@@ -354,6 +356,7 @@ func (s *Server) Close() error {
 		}
 	}
 	s.drain()
+	s.intake.Close()
 	if err != nil {
 		return fmt.Errorf("close the port for Redis clients: %w", err)
 	}

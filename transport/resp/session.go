@@ -16,6 +16,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
+	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 	"github.com/raftcask/raftcask/transport/resp/internal/wire"
 )
 
@@ -41,6 +42,7 @@ type session struct {
 	created time.Time
 	plain   bool // the client came through Config.PlainAddr
 
+	inlet   *rawtcp.Inlet // see keepOrder
 	client  *dispatch.Client
 	parser  wire.Parser
 	out     *wire.Writer
@@ -136,8 +138,10 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 	c.out.Stalled, c.out.Spared = c.stalled, srv.sparedBytes
 	c.lastActive.Store(c.created.UnixMilli())
 	c.client.Look()
-	if secure {
+	if c.inlet = srv.intake.Add(c.conn.transport()); secure {
 		c.setStranger(true) // until the TLS handshake has succeeded
+	} else {
+		c.inlet.Expect()
 	}
 	return c
 }
@@ -154,6 +158,7 @@ func (c *session) run() {
 		}
 	}()
 	err := c.serve()
+	c.inlet.Close()
 	if flushErr := c.out.Finish(); err == nil {
 		err = flushErr
 	}
@@ -184,6 +189,7 @@ func (c *session) serve() error {
 			for more := c.readRest(); more > 0; more = c.readRest() {
 				c.take(more)
 			}
+			c.inlet.Expect() // the client may send more before Flush has returned
 			if err := c.out.Flush(); err != nil {
 				return fmt.Errorf("write: %w", err)
 			}
@@ -240,6 +246,7 @@ func (c *session) read() (int, error) {
 		if err := c.arm(c.parser.Large()); err != nil {
 			return 0, err
 		}
+		c.inlet.Expect()
 		n, err := c.conn.Read(c.parser.Space())
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
@@ -297,6 +304,7 @@ func (c *session) answer() {
 			c.settle()
 		}
 	}
+	c.inlet.Taken()
 	c.settle()
 	c.afterWrites()
 	c.afterSubscribing()
@@ -308,6 +316,7 @@ func (c *session) next() (wire.Event, error) {
 	if event != wire.Part {
 		return event, err
 	}
+	c.inlet.Taken()
 	turn := c.srv.cfg.Turns.Turn()
 	defer turn.End()
 	for event == wire.Part {
@@ -356,6 +365,8 @@ func (c *session) command(args [][]byte) {
 		c.refuse(*refused)
 		return
 	}
+	c.keepOrder(r)
+	defer c.endArrival()
 	c.lastSpec.Store(r.Spec())
 	c.listening.synced = c.listening.synced && subscribes(r.Spec().Name)
 	if c.tx.open && !r.Spec().Is(command.NotQueued) {

@@ -113,9 +113,13 @@ func (s *socket) takeMessages() (messages []command.Reply, bytes int64, nudged b
 
 // disconnect closes the connection, without the closing message of TLS, which could block.
 func (s *socket) disconnect() {
-	conn := s.Conn
-	if t, ok := conn.(*tls.Conn); ok {
-		conn = t.NetConn()
+	_ = s.transport().Close() // the session logs how it ended
+}
+
+// transport returns the connection below TLS, if there is any.
+func (s *socket) transport() net.Conn {
+	if t, ok := s.Conn.(*tls.Conn); ok {
+		return t.NetConn()
 	}
-	_ = conn.Close() // the session logs how it ended
+	return s.Conn
 }

@@ -47,7 +47,47 @@ type listening struct {
 	// arrived, and that only subscriptions have followed.
 	synced    bool
 	changed   bool       // other nodes may not count the subscriptions yet
+	ordered   bool       // subscriptions that reached the node before these commands have arrived
+	begun     func()     // of Hub.Arrive; nil unless a subscription is about to begin
 	headStart *headStart // nil unless EXEC is running
+}
+
+// orderTime limits how long a message waits for other sessions to look at their input.
+const orderTime = 20 * time.Millisecond
+
+// keepOrder comes before each command. It keeps a message from overtaking a subscription that has
+// reached this node first, but whose session has not woken yet.
+func (c *session) keepOrder(r dispatch.Request) {
+	spec := r.Spec()
+	if spec.Group != "pubsub" {
+		c.inlet.Taken()
+		return
+	}
+	// Earlier commands of this session must not wait for its own subscription.
+	if subscribes(spec.Name) && !c.tx.open && len(c.batch.order) == 0 {
+		c.arrive(r)
+	}
+	if c.inlet.Taken(); !strings.HasSuffix(spec.Name, "subscribe") && !c.listening.ordered {
+		c.srv.intake.Await(orderTime)
+		c.listening.ordered = true
+	}
+}
+
+// arrive makes other clients' messages wait until endArrival, if the subscriptions of a command
+// must wait for the leader. It reports whether they must.
+func (c *session) arrive(r dispatch.Request) bool {
+	l, channels := &c.listening, r.Args()[1:]
+	if l.begun == nil && !l.synced && slices.ContainsFunc(channels, func(channel []byte) bool { return !note.OfSentinel(channel) }) {
+		l.begun = c.srv.dispatcher.Hub().Arrive(kindOf(r.Spec().Name), channels)
+	}
+	return l.begun != nil
+}
+
+func (c *session) endArrival() {
+	if begun := c.listening.begun; begun != nil {
+		c.listening.begun = nil
+		begun()
+	}
 }
 
 // subscribe answers SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE: one message for each channel.
@@ -73,6 +113,7 @@ func (c *session) subscribe(r dispatch.Request) {
 func (c *session) listen(r dispatch.Request, done func(channel []byte, added bool)) (refused *command.Reply) {
 	kind, channels := kindOf(r.Spec().Name), r.Args()[1:]
 	isPattern := kind == pubsub.Pattern
+	defer c.endArrival()
 	if kind == pubsub.Shard || slices.ContainsFunc(channels, func(channel []byte) bool { return !note.ForSentinel(channel, isPattern) }) {
 		if refused := c.client.CheckListen(r); refused != nil {
 			return refused
@@ -81,9 +122,7 @@ func (c *session) listen(r dispatch.Request, done func(channel []byte, added boo
 	if err := c.listener.CheckSubscribe(kind, channels); err != nil {
 		return new(command.Err("ERR " + err.Error()))
 	}
-	if !c.listening.synced && slices.ContainsFunc(channels, func(channel []byte) bool { return !note.OfSentinel(channel) }) {
-		done := c.srv.dispatcher.Hub().Arrive(kind, channels)
-		defer done()
+	if c.arrive(r) {
 		// Without this, the client may get messages from a moment before it subscribed. That is
 		// better than an error, after which most libraries never subscribe again.
 		_ = c.sync()

@@ -20,7 +20,8 @@ type conn struct {
 
 // transfer is the Read or the Write that is running.
 type transfer struct {
-	step func(fd uintptr) (done bool) // made only once, so that a transfer allocates nothing
+	step  func(fd uintptr) (done bool) // made only once, so that a transfer allocates nothing
+	inlet *Inlet                       // may be nil
 
 	mu    sync.Mutex // held for the whole transfer; guards the fields below
 	buf   []byte
@@ -84,12 +85,13 @@ func (t *transfer) run(op string, poll func(func(uintptr) bool) error, p []byte)
 }
 
 func (t *transfer) readSome(fd uintptr) (done bool) {
-	for {
+	for t.inlet.setReading(true); ; {
 		switch n, err := read(fd, t.buf); {
 		case err == nil:
 			t.moved = n
 			return true
 		case errors.Is(err, syscall.EAGAIN):
+			t.inlet.setReading(false)
 			return false
 		case !errors.Is(err, syscall.EINTR):
 			t.err = err

@@ -10,6 +10,8 @@
 //
 // The monitor also preempts goroutines that run for long. It still wakes with the next timer of the
 // process, which in a node is at most 20 ms away.
+//
+// An Intake tells when the input that has reached these connections has been looked at.
 package rawtcp
 
 import "net"
