@@ -22,4 +22,8 @@ var pubsubChanges = []change{
 	{"tracking-forgets-silently", "internal/dispatch/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{
 		{"internal/dispatch/pubsub/tracking.go", `l.tellLocked(Message{Kind: Invalid, Payload: key})`, `_ = key`},
 	}},
+	// A message passes a subscription that its session has read, and not parsed yet.
+	{"read-input-is-not-awaited", "internal/sys/rawtcp TestAwaitWaitsForInputThatHasArrived", `Await has not waited`, edits{
+		{"internal/sys/rawtcp/intake_linux.go", `syscall.EPOLLIN | syscall.EPOLLOUT | edges`, `syscall.EPOLLIN | edges`},
+	}},
 }
