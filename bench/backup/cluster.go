@@ -128,7 +128,7 @@ func (c *cluster) measure(ctx context.Context, r *run, dest string) error {
 	running, stop := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	times, errs := make([][]time.Duration, writers), make([]error, writers)
-	for w := range writers {
+	for w := 0; w < writers && !r.alone; w++ {
 		all.Go(func() { times[w], errs[w] = c.write(ctx, running, fmt.Sprint("writer:", w)) })
 	}
 	all.Go(func() {

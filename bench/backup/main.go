@@ -12,6 +12,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -61,9 +62,11 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	idle := &run{name: "no backup"}
 	local := &run{name: "local `cask backup`", args: []string{"cask", "backup", c.followerDir, dest}}
 	remote := &run{name: "`backup DIR`", args: []string{"backup", dest, "--addr", c.followerAddr}}
+	full := &run{name: "`backup DIR --full-speed`", args: append(slices.Clone(remote.args), "--full-speed")}
+	alone := &run{name: "`backup DIR` without writers", args: remote.args, alone: true}
 	again := &run{name: "`backup DIR` again", args: remote.args, keepDest: true}
 	archive := &run{name: "`backup -` into a pipe", args: []string{"backup", "-", "--addr", c.followerAddr}}
-	runs := []*run{idle, local, remote, again, archive}
+	runs := []*run{idle, local, full, alone, remote, again, archive}
 	for range o.rounds {
 		for _, r := range runs {
 			if err := c.measure(ctx, r, dest); err != nil {
@@ -84,13 +87,17 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		if r == idle {
 			speed, memory = "", ""
 		}
-		fmt.Fprintf(&b, "| %s | %.2f | %s | %d | %.1f | %.1f | %s | %d |\n", r.name, seconds, speed, len(r.writes), r.quantile(0.5), r.quantile(0.99), memory, r.nodeKiB>>10)
+		latencies := " | "
+		if !r.alone {
+			latencies = fmt.Sprintf("%.1f | %.1f", r.quantile(0.5), r.quantile(0.99))
+		}
+		fmt.Fprintf(&b, "| %s | %.2f | %s | %d | %s | %s | %d |\n", r.name, seconds, speed, len(r.writes), latencies, memory, r.nodeKiB>>10)
 	}
-	speed, delay := local.took.Seconds()/remote.took.Seconds(), remote.quantile(0.99)/idle.quantile(0.99)
+	speed, delay := local.took.Seconds()/full.took.Seconds(), remote.quantile(0.99)/idle.quantile(0.99)
 	verdict := map[bool]string{true: "met", false: "missed"}
 	fmt.Fprintf(&b, "\nMemory is resident and anonymous, read every %v. The second run into a directory verifies all data, and copies only what is new.\n\n", sampleEvery)
-	fmt.Fprintf(&b, "- `backup DIR` has **%.2f** times the speed of the local backup (target 0.5 or more: %s).\n", speed, verdict[speed >= 0.5])
-	fmt.Fprintf(&b, "- It makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, verdict[delay <= 2])
+	fmt.Fprintf(&b, "- `backup DIR --full-speed` has **%.2f** times the speed of the local backup (target 0.5 or more: %s).\n", speed, verdict[speed >= 0.5])
+	fmt.Fprintf(&b, "- `backup DIR` makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, verdict[delay <= 2])
 	_, err = io.WriteString(stdout, b.String())
 	return errors.Join(err, os.WriteFile(o.out, []byte(b.String()), 0o644))
 }
@@ -100,6 +107,7 @@ type run struct {
 	name     string
 	args     []string // of raftcask; nil for a pause
 	keepDest bool     // the backup of the run before stays
+	alone    bool     // nobody writes meanwhile
 
 	took               time.Duration // of all rounds
 	writes             []time.Duration

@@ -152,6 +152,24 @@ func stallAfter(t *testing.T, n *harness.Node, bytes int64) (addr string, stalle
 	return listener.Addr().String(), stalled, func() { close(released) }
 }
 
+// TestBackupYieldsToWritersUnlessToldNotTo writes while each backup is held up halfway.
+func TestBackupYieldsToWritersUnlessToldNotTo(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1)
+	n := c.Nodes[0]
+	writeMiB(t, n, "big", 6)
+	for _, fullSpeed := range []bool{false, true} {
+		addr, stalled, release := stallAfter(t, n, 1<<20)
+		client := harness.StartCLI(t, "backup", t.TempDir(), "--addr", addr, fmt.Sprint("--full-speed=", fullSpeed))
+		<-stalled
+		c.MustWrite("k", 1, n)
+		release()
+		if o, err := client.Finish(time.Minute); err != nil || o.Code != 0 || strings.Contains(o.Stderr, "yielded to writers") == fullSpeed {
+			t.Errorf("--full-speed=%v: %v, %v", fullSpeed, o, err)
+		}
+	}
+}
+
 func TestInterruptedBackupLeavesTheLastOneWhole(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1)

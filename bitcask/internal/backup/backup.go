@@ -120,10 +120,12 @@ type backup struct {
 	nextID   uint32
 	report   Report
 	progress func(done int64)
+	done     int64 // the last argument of progress
 }
 
 // run keeps the previous backup intact until the new one is complete.
 func (b *backup) run() (err error) {
+	b.progress = b.source.progress()
 	if err := b.fs.MkdirAll(b.dst); err != nil {
 		return err
 	}
@@ -225,7 +227,7 @@ func (b *backup) continues(c *disk.Checkpoint) bool {
 	var own, copied *disk.Frame
 	for i, sm := range b.source.Meta.Segments {
 		if mayHold(&sm, c.AppliedIndex) {
-			if have := b.inOld(sm); have != nil && have.Last == c.AppliedIndex && isCopy(b.fs, b.dst, *have, b.source.Files[i]) {
+			if have := b.inOld(sm); have != nil && have.Last == c.AppliedIndex && b.isCopy(b.dst, *have, b.source.Files[i]) {
 				return true // and the source's segment need not be read
 			}
 			own = entryIn(b.source.Files[i], c.AppliedIndex)
@@ -314,7 +316,6 @@ func (b *backup) gather() ([]gathered, error) {
 		return nil, err
 	}
 	var list []gathered
-	b.progress = b.source.progress()
 	for i, seg := range b.source.Files {
 		if err := b.ctx.Err(); err != nil {
 			return nil, context.Cause(b.ctx)
@@ -326,11 +327,16 @@ func (b *backup) gather() ([]gathered, error) {
 		}
 		b.report.Segments++
 		b.report.Bytes += meta.Size
-		b.progress(b.report.Bytes)
+		b.advance(b.report.Bytes)
 		list = append(list, g)
 	}
 	b.report.Index, b.report.Term = b.source.Meta.AppliedIndex, b.source.Meta.AppliedTerm
 	return list, nil
+}
+
+func (b *backup) advance(done int64) {
+	b.done = done
+	b.progress(done)
 }
 
 // dropUseless removes the copies of an interrupted backup that this one cannot use. They may take
@@ -352,7 +358,7 @@ func (b *backup) dropUseless() error {
 
 func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, error) {
 	have := b.inOld(meta)
-	if have != nil && !isCopy(b.fs, b.dst, *have, seg) {
+	if have != nil && !b.isCopy(b.dst, *have, seg) {
 		have = nil
 	}
 	if have != nil && have.Size == meta.Size {
@@ -360,7 +366,7 @@ func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, 
 		return gathered{meta: *have}, nil
 	}
 	staged := disk.SegmentName(b.staging, meta.ID)
-	if isCopy(b.fs, b.staging, meta, seg) {
+	if b.isCopy(b.staging, meta, seg) {
 		return gathered{meta: meta, staged: staged}, syncFile(b.fs, staged) // the interrupted backup may not have synced the copy
 	}
 	if err := b.fs.Remove(staged); err != nil && !errors.Is(err, iofs.ErrNotExist) {
@@ -392,7 +398,7 @@ func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, 
 // store.
 func (b *backup) finishSegment(meta disk.SegmentMeta) error {
 	if !b.restore {
-		_, _, err := checkCopy(b.fs, b.staging, meta)
+		_, _, err := b.checkCopy(b.staging, meta)
 		return err
 	}
 	seg, err := disk.OpenSegment(b.fs, b.dst, meta)
@@ -419,25 +425,25 @@ func (b *backup) inOld(meta disk.SegmentMeta) *disk.SegmentMeta {
 // isCopy reports whether a file is an undamaged copy of the start of seg. It reads the whole copy,
 // but compares only the CRC of the last frame with the source, because that CRC depends on all
 // earlier frames.
-func isCopy(fs vfs.FS, dir string, meta disk.SegmentMeta, seg *disk.Segment) bool {
-	last, seed, err := checkCopy(fs, dir, meta)
+func (b *backup) isCopy(dir string, meta disk.SegmentMeta, seg *disk.Segment) bool {
+	last, seed, err := b.checkCopy(dir, meta)
 	if err != nil || seed != seg.Seed {
 		return false
 	}
 	if last.Offset == 0 {
 		return true // there are no frames
 	}
-	var b [disk.FrameHeaderBytes]byte
-	if _, err := seg.File.ReadAt(b[:], last.Offset); err != nil {
+	var header [disk.FrameHeaderBytes]byte
+	if _, err := seg.File.ReadAt(header[:], last.Offset); err != nil {
 		return false
 	}
-	h, err := disk.ParseFrameHeader(b[:], seg.Seed, last.Offset)
+	h, err := disk.ParseFrameHeader(header[:], seg.Seed, last.Offset)
 	return err == nil && h.CRC == last.CRC
 }
 
 // checkCopy reads all frames of a file that should be a complete segment of meta.Size bytes.
-func checkCopy(fs vfs.FS, dir string, meta disk.SegmentMeta) (last disk.Frame, seed uint32, err error) {
-	seg, err := disk.OpenSegment(disk.ReadOnly(fs), dir, meta)
+func (b *backup) checkCopy(dir string, meta disk.SegmentMeta) (last disk.Frame, seed uint32, err error) {
+	seg, err := disk.OpenSegment(disk.ReadOnly(b.fs), dir, meta)
 	if err != nil {
 		return disk.Frame{}, 0, err
 	}
@@ -448,6 +454,9 @@ func checkCopy(fs vfs.FS, dir string, meta disk.SegmentMeta) (last disk.Frame, s
 	}
 	if err == nil {
 		err = seg.Scan(func(f *disk.Frame, _ *disk.Entry) error {
+			if f.Offset/copyBytes != last.Offset/copyBytes {
+				b.progress(b.done) // see Remote.Progress
+			}
 			last = *f
 			return nil
 		})
@@ -558,7 +567,7 @@ func (b *backup) copyRange(out *disk.WriteOut, src io.ReaderAt, from, to int64) 
 		if err := out.UpTo(at); err != nil {
 			return err
 		}
-		b.progress(b.report.Bytes + at)
+		b.advance(b.report.Bytes + at)
 	}
 	return nil
 }

@@ -54,7 +54,8 @@ type Remote struct {
 	// Read fills p as Checkpoint.ReadSegment does. It is called by one goroutine, mostly for
 	// consecutive parts of 1 MiB. After an error it is not called again.
 	Read func(segment uint32, p []byte, offset int64) error
-	// Progress, if not nil, is told how many bytes are copied or found in place.
+	// Progress, if not nil, is told how many bytes are copied or found in place. It is called
+	// after about each MiB that is copied or verified, so it can slow the backup down.
 	Progress func(done, total int64)
 }
 

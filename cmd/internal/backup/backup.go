@@ -5,7 +5,8 @@
 //	raftcask restore /backups/prod /var/lib/raftcask --id n1
 //
 // The node holds a checkpoint and serves its bytes (internal/server/admin/backups). The engine
-// copies and verifies them with the code of a local backup. This package joins the two.
+// copies and verifies them with the code of a local backup. This package joins the two, and lets
+// the copy yield to writers (yield.go).
 //
 // With --follow it also copies the log (follow.go) into a continuous backup (continuous.go), from
 // which restore replays it (replay.go). inspect.go shows what a backup holds, and keys.go brings
@@ -45,7 +46,7 @@ var errInterrupted = errors.New("interrupted")
 // New is the subcommand backup.
 func New() *cobra.Command {
 	c := &cli.Connection{Timeout: 30 * time.Second}
-	follow, keep := false, 7*24*time.Hour
+	follow, fullSpeed, keep := false, false, 7*24*time.Hour
 	cmd := &cobra.Command{
 		Use:   "backup DEST",
 		Short: "Back up a running cluster, through any node",
@@ -60,6 +61,9 @@ everything is copied again.
 With - as DEST, a tar archive goes to standard output, and the result to standard
 error. "raftcask restore" takes both forms.
 
+While the cluster takes writes, the backup rests for most of the time, so that
+writers hardly notice it. With --full-speed it does not.
+
 With --follow, the command goes on until it is interrupted, and copies every write
 as it happens. "raftcask restore --until" can then restore any moment. DEST must
 be a directory of its own; the next run with --follow goes on in it.`,
@@ -69,22 +73,23 @@ be a directory of its own; the next run with --follow goes on in it.`,
 			}
 			switch {
 			case follow:
-				return runFollow(cmd, c, args[0], keep)
+				return runFollow(cmd, c, args[0], keep, fullSpeed)
 			case cmd.Flags().Changed("keep"):
 				return cli.Usagef("backup: --keep needs --follow")
 			case IsContinuous(args[0]):
 				return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", args[0])
 			}
-			return run(cmd, c, args[0])
+			return run(cmd, c, args[0], fullSpeed)
 		},
 	}
 	c.Register(cmd, true)
 	cmd.Flags().BoolVar(&follow, "follow", false, "keep the backup current, and keep its earlier states")
+	cmd.Flags().BoolVar(&fullSpeed, "full-speed", false, "do not yield to writers")
 	cmd.Flags().Var(cli.Duration(&keep), "keep", "with --follow: how far back a restore must reach; what is older is removed")
 	return cmd
 }
 
-func runFollow(cmd *cobra.Command, c *cli.Connection, dest string, keep time.Duration) error {
+func runFollow(cmd *cobra.Command, c *cli.Connection, dest string, keep time.Duration, fullSpeed bool) error {
 	if dest == stream {
 		return cli.Usagef("backup: --follow needs a directory")
 	}
@@ -95,14 +100,14 @@ func runFollow(cmd *cobra.Command, c *cli.Connection, dest string, keep time.Dur
 	if err != nil {
 		return err
 	}
-	f := &follower{dir: dest, keep: keep, options: options, output: c.Output, stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
+	f := &follower{dir: dest, keep: keep, fullSpeed: fullSpeed, options: options, output: c.Output, stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
 	if err := f.run(cmd.Context()); err != nil {
 		return fmt.Errorf("back up into %s: %w", dest, err)
 	}
 	return nil
 }
 
-func run(cmd *cobra.Command, c *cli.Connection, dest string) error {
+func run(cmd *cobra.Command, c *cli.Connection, dest string, fullSpeed bool) error {
 	ctx, stdout, stderr := cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr()
 	if err := checkDest(dest, stdout); err != nil {
 		return err
@@ -121,7 +126,7 @@ func run(cmd *cobra.Command, c *cli.Connection, dest string) error {
 			return fmt.Errorf("no backup was made: %w", err)
 		}
 		cli.Say(stderr, "backing up node %s at %s", s.Node, s.addr)
-		report, err = s.copyTo(ctx, dest, stdout, stderr)
+		report, err = s.copyTo(ctx, dest, fullSpeed, stdout, stderr)
 		options.Addrs = slices.DeleteFunc(slices.Clone(options.Addrs), func(addr string) bool { return addr == s.addr })
 		// An archive cannot begin again, because its first bytes have gone out.
 		if !s.isToBlame(err) || dest == stream || len(options.Addrs) == 0 || ctx.Err() != nil {
@@ -139,6 +144,9 @@ func run(cmd *cobra.Command, c *cli.Connection, dest string) error {
 		return fmt.Errorf("the archive is incomplete: %w", err)
 	case err != nil:
 		return fmt.Errorf("back up into %s: %w; no earlier backup was harmed", dest, err)
+	}
+	if rested := s.yielder.rested; rested > 0 {
+		cli.Say(stderr, "the backup yielded to writers for %v; with --full-speed it does not", rested.Round(time.Millisecond))
 	}
 	if dest == stream && isDiscarded(stdout) {
 		cli.Say(stderr, "the archive went to %s, so it does not count as the node's last backup", os.DevNull)
@@ -192,6 +200,7 @@ type source struct {
 	Node       string          `json:"node"`
 	ClusterID  string          `json:"cluster_id"`
 	Checkpoint json.RawMessage `json:"checkpoint"`
+	TellsIndex bool            `json:"with_index"`
 }
 
 // isToBlame reports whether the error of a copy comes from the node, so that another node may
@@ -256,7 +265,8 @@ func advice(err error) string {
 }
 
 // copyTo makes the backup, and shows its progress.
-func (s *source) copyTo(ctx context.Context, dest string, stdout, stderr io.Writer) (bitcask.BackupReport, error) {
+func (s *source) copyTo(ctx context.Context, dest string, fullSpeed bool, stdout, stderr io.Writer) (bitcask.BackupReport, error) {
+	s.withIndex = s.TellsIndex && !fullSpeed
 	var done, total atomic.Int64
 	remote := &bitcask.RemoteCheckpoint{
 		Origin: bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr}, Description: s.Checkpoint,
@@ -265,7 +275,11 @@ func (s *source) copyTo(ctx context.Context, dest string, stdout, stderr io.Writ
 			s.failed = err != nil
 			return err
 		},
-		Progress: func(d, t int64) { done.Store(d); total.Store(t) },
+		Progress: func(d, t int64) {
+			done.Store(d)
+			total.Store(t)
+			s.yielder.rest(ctx)
+		},
 	}
 	progress := cli.ShowProgress(stderr, func() string {
 		return fmt.Sprintf("%s of %s (%d%%)", cli.HumanSize(done.Load()), cli.HumanSize(total.Load()), 100*done.Load()/max(total.Load(), 1))

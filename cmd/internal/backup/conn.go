@@ -24,6 +24,9 @@ type conn struct {
 	ctx     context.Context // ends the connection
 	timeout time.Duration   // for each reply
 	asked   []part          // requests whose replies are not read yet, oldest first
+	// If withIndex is true, each read also asks how far the node's log is, and tells the yielder.
+	withIndex bool
+	yielder   yielder
 }
 
 // part is a range of a segment.
@@ -108,7 +111,11 @@ func (c *conn) ask(want part) error {
 	for len(c.asked) == 0 || want.length == readBytes && len(c.asked) < readAhead {
 		next := want
 		next.offset += int64(len(c.asked)) * readBytes
-		if err := c.send("RAFTCASK", "BACKUP-READ", fmt.Sprint(next.segment), fmt.Sprint(next.offset), fmt.Sprint(next.length)); err != nil {
+		args := []string{"RAFTCASK", "BACKUP-READ", fmt.Sprint(next.segment), fmt.Sprint(next.offset), fmt.Sprint(next.length)}
+		if c.withIndex {
+			args = append(args, "WITHINDEX")
+		}
+		if err := c.send(args...); err != nil {
 			return err
 		}
 		c.asked = append(c.asked, next)
@@ -132,7 +139,8 @@ func (c *conn) send(args ...string) error {
 	return c.node.Send(ctx, args[0], args[1:]...)
 }
 
-// receive reads a reply that is a string or a status. For a status it returns nil.
+// receive reads a reply that is a status, a string, or a string with an index. For a status it
+// returns nil.
 func (c *conn) receive() ([]byte, error) {
 	ctx, cancel := c.withTimeout()
 	defer cancel()
@@ -145,6 +153,15 @@ func (c *conn) receive() ([]byte, error) {
 		return reply, nil
 	case string:
 		return nil, nil
+	case []any:
+		if len(reply) != 2 {
+			break
+		}
+		data, isData := reply[0].([]byte)
+		if index, isIndex := reply[1].(int64); isData && isIndex {
+			c.yielder.note(index)
+			return data, nil
+		}
 	}
 	return nil, errProtocol
 }

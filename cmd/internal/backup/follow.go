@@ -37,6 +37,7 @@ const (
 type follower struct {
 	dir            string
 	keep           time.Duration
+	fullSpeed      bool // for the bases; the copy of the log never yields, so that it keeps up
 	options        client.Options
 	output         cli.Output
 	stdout, stderr io.Writer
@@ -330,7 +331,7 @@ func (f *follower) makeBase(ctx context.Context, h *continuous, addr string) err
 	if err != nil {
 		return err
 	}
-	report, err := s.copyTo(ctx, h.path(newBase), nil, f.stderr)
+	report, err := s.copyTo(ctx, h.path(newBase), f.fullSpeed, nil, f.stderr)
 	if s.isToBlame(err) {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/command"
@@ -17,12 +18,19 @@ func (s *Commands) backup(ctx context.Context, _ [][]byte) (any, error) {
 	if errors.Is(err, backups.ErrNoLeader) {
 		return nil, replyError{command.Err("CLUSTERDOWN " + err.Error())}
 	}
-	return map[string]any{"node": datadir.NameOf(s.Node.ID()), "cluster_id": s.Node.ClusterID(), "checkpoint": checkpoint}, err
+	return map[string]any{
+		"node": datadir.NameOf(s.Node.ID()), "cluster_id": s.Node.ClusterID(), "checkpoint": checkpoint,
+		"with_index": true, // release 0.3 does not know WITHINDEX
+	}, err
 }
 
 // backupRead gets the arguments after the subcommand's name. Its reply is not JSON.
 func (s *Commands) backupRead(ctx context.Context, args [][]byte) command.Reply {
 	var n [3]int64
+	withIndex := len(args) > len(n)
+	if withIndex && (len(args) > len(n)+1 || !strings.EqualFold(string(args[len(n)]), "WITHINDEX")) {
+		return command.WrongArgs("raftcask|backup-read")
+	}
 	for i, most := range [...]int64{math.MaxUint32, math.MaxInt64, backups.MaxReadBytes} {
 		var ok bool
 		if n[i], ok = command.ParseInt(args[i]); !ok || n[i] < 0 || n[i] > most {
@@ -32,6 +40,10 @@ func (s *Commands) backupRead(ctx context.Context, args [][]byte) command.Reply 
 	data, err := s.Backups.Read(dispatch.Gone(ctx), uint32(n[0]), n[1], int(n[2]))
 	if err != nil {
 		return refusal(err)
+	}
+	if withIndex {
+		index, _ := s.Backups.Store.Applied()
+		return command.Array(command.Bulk(data), command.Int(int64(index)))
 	}
 	return command.Bulk(data)
 }

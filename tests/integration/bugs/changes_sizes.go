@@ -1,6 +1,6 @@
 package main
 
-// The lease clock, and flushes by a marker.
+// The lease clock, flushes by a marker, and work on all data in the background.
 var sizeChanges = []change{
 	// The time of an outage counts against a lease.
 	{"outage-counts-against-leases", "cluster/propose TestOutageDoesNotCountAgainstALease", `has taken the lock`, edits{
@@ -41,5 +41,17 @@ var sizeChanges = []change{
 	// Flushed keys come back in a salvaged store.
 	{"salvage-forgets-a-flush", "bitcask TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
 		{"bitcask/internal/repair/salvage.go", `expireAt = 1`, `expireAt = 0`},
+	}},
+	// A key that is deleted while the store sorts its keys comes back into their order.
+	{"sorter-brings-keys-back", "bitcask/internal/order TestBatchBringsNoRemovedKeyBack", `the set has`, edits{
+		{"bitcask/internal/order/order.go", `s.batch.removed[string(key)] = struct{}{}`, ``},
+	}},
+	// So does a key of a database that is flushed meanwhile.
+	{"sorter-undoes-a-flush", "bitcask/internal/order TestBatchBringsNoRemovedKeyBack", `the set has`, edits{
+		{"bitcask/internal/order/order.go", `s.batch.noteRange(from, to)`, ``},
+	}},
+	// A backup does not notice that the cluster takes writes.
+	{"backup-never-yields", "cmd/internal/backup TestBackupYieldsOnlyWhileClientsWrite", `rests for 0s`, edits{
+		{"cmd/internal/backup/yield.go", `index != y.index`, `false`},
 	}},
 }

@@ -1,8 +1,10 @@
 // Package backups is the node's part of "raftcask backup". The node holds a checkpoint for a
-// connection, and serves its bytes. The client decides what to copy, and verifies it.
+// connection, and serves its bytes. The client decides what to copy, and verifies it. By the index
+// it sees whether the cluster takes writes, to which it yields.
 //
 //	RAFTCASK BACKUP                              → the node, its cluster, and the checkpoint, as JSON
 //	RAFTCASK BACKUP-READ segment offset length   → bytes; fewer at the end of the segment
+//	RAFTCASK BACKUP-READ … WITHINDEX             → the bytes, and the index of the last applied entry
 //	RAFTCASK BACKUP-DONE                         → the backup counts as the node's last one
 //
 // A checkpoint keeps the files that merges have replaced, so none is held without a limit. Each has

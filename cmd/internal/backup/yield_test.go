@@ -1,0 +1,30 @@
+package backup
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestBackupYieldsOnlyWhileClientsWrite runs in simulated time.
+func TestBackupYieldsOnlyWhileClientsWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var y yielder
+		step := func(what string, work time.Duration, index int64, want time.Duration) {
+			t.Helper()
+			time.Sleep(work)
+			y.note(index)
+			began := time.Now()
+			y.rest(t.Context())
+			if got := time.Since(began); got != want {
+				t.Errorf("%s: the backup rests for %v, want %v", what, got, want)
+			}
+		}
+		step("the first step", time.Millisecond, 7, 0)
+		step("nobody writes", time.Millisecond, 7, 0)
+		step("a write", time.Millisecond, 8, 4*time.Millisecond)
+		step("soon after a write", 2*time.Millisecond, 8, 8*time.Millisecond)
+		step("a slow pipe", time.Minute, 9, 20*time.Millisecond)
+		step("the writers have left", time.Second, 9, 0)
+	})
+}
