@@ -38,7 +38,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick test test-all test-kubernetes test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick test test-all test-kubernetes test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -139,8 +139,8 @@ bench-etcd: build $(ETCD) ## etcd's API beside etcd, with the same client; write
 bench-collections: build deps ## the five types beside Redis, with up to ten million members; writes bench/results/collections.md
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -collections
 
-bench-containers: build $(ETCD) ## 1, 3 and 5 nodes with equal shares of a core, and data larger than memory; needs Docker; writes bench/results/containers.md
-	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -containers -etcd $(abspath $(ETCD))
+bench-containers: build $(ETCD) ## more nodes and more clusters with equal shares of a core, and data larger than memory (PARTS=nodes, clusters or memory: only that); needs Docker; writes bench/results/containers.md (about 4 minutes)
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -containers -etcd $(abspath $(ETCD)) $(if $(PARTS),-only '$(PARTS)')
 
 bench-http: build ## the HTTP API beside the Redis port; writes bench/results/http.md
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -http
@@ -159,6 +159,9 @@ bench-merge: ## gets, puts and disk space beside merges; writes bench/results/me
 
 bench-backup: build ## a backup of 2 GiB over the network beside a local one; writes bench/results/backup.md (about 2 minutes, 10 GiB of disk)
 	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask
+
+bench-sizes: build ## one node with 1, 10 and 100 million keys; writes bench/results/sizes.md (about 10 minutes, 7 GiB of memory, 10 GiB of disk)
+	cd bench && go run ./sizes -raftcask ../$(BIN)/raftcask
 
 bench-failover: build $(ETCD) ## for how long nobody can write when the leader fails, beside etcd and Redis (FAILOVER: its flags); writes bench/results/failover.md (about 20 minutes)
 	cd bench && go run ./failover -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) $(FAILOVER)

@@ -85,7 +85,8 @@ type boxedRaftcask struct {
 
 func (c *boxedRaftcask) stop() error { return stopAll(c.nodes) }
 
-// measureContainers measures how reads grow with nodes, and data that is larger than the memory.
+// measureContainers measures how reads grow with nodes, how writes grow with clusters, and data
+// that is larger than the memory. -only selects these parts as "nodes", "clusters" and "memory".
 func measureContainers(ctx context.Context, o options, w io.Writer) (err error) {
 	image := fmt.Sprintf("raftcask-bench-%d", os.Getpid())
 	empty := exec.CommandContext(ctx, "docker", "import", "-", image)
@@ -95,11 +96,18 @@ func measureContainers(ctx context.Context, o options, w io.Writer) (err error) 
 	}
 	defer func() { err = errors.Join(err, exec.Command("docker", "rmi", "--force", image).Run()) }()
 	heading(ctx, o, w, "Nodes in containers", "containers")
-	fmt.Fprintf(w, "- %s. One load generator drives both, with a connection for each client. Reads are linearizable.\n", machine.Output(ctx, o.etcd, "--version"))
-	if err := byNodes(ctx, o, image, w); err != nil {
-		return err
+	for _, part := range []struct {
+		name    string
+		measure func(context.Context, options, string, io.Writer) error
+	}{{"nodes", byNodes}, {"clusters", byClusters}, {"memory", beyondMemory}} {
+		if !o.selects(part.name) {
+			continue
+		}
+		if err := part.measure(ctx, o, image, w); err != nil {
+			return fmt.Errorf("%s: %w", part.name, err)
+		}
 	}
-	return beyondMemory(ctx, o, image, w)
+	return nil
 }
 
 // inBoxes starts a cluster of raftcask or etcd, loads the keys of a workload, and calls work.
@@ -119,7 +127,7 @@ func inBoxes(ctx context.Context, o options, b boxes, name string, n int, w work
 		}
 		defer func() { err = errors.Join(err, cluster.stop()) }()
 		leader, err := cluster.leader(ctx)
-		if err == nil {
+		if err == nil && w.keys > 0 {
 			err = setAll(ctx, connect, leader, w)
 		}
 		if err != nil {
@@ -161,7 +169,9 @@ func byNodes(ctx context.Context, o options, image string, w io.Writer) error {
 	sets, crowd := gets, gets
 	// A client gets about one answer in each period of the quota, so few clients cannot keep five nodes busy.
 	sets.command, crowd.clients = "set", 5*gets.clients
-	fmt.Fprintf(w, "\n## Growth with nodes\n\n![requests per second by nodes](containers.svg)\n\nEach node has 15 %% of a core. Requests a second of %d clients, unless a column says otherwise:\n\n", gets.clients)
+	fmt.Fprintf(w, "\n## Growth with nodes\n\n![requests per second by nodes](containers.svg)\n\n")
+	fmt.Fprintf(w, "%s. One load generator drives both systems, with a connection for each client. Reads are linearizable.\n", machine.Output(ctx, o.etcd, "--version"))
+	fmt.Fprintf(w, "Each node has 15 %% of a core. Requests a second of %d clients, unless a column says otherwise:\n\n", gets.clients)
 	fmt.Fprintf(w, "| | nodes | GET, spread | to a cluster of one | GET, spread, %d clients | to the higher rate of one node | GET at the leader ", crowd.clients)
 	fmt.Fprintf(w, "| SET, spread | SET at the leader |\n|---|---:|---:|---:|---:|---:|---:|---:|---:|\n")
 	var lines []chart.Line
@@ -198,23 +208,14 @@ func byNodes(ctx context.Context, o options, image string, w io.Writer) error {
 func beyondMemory(ctx context.Context, o options, image string, w io.Writer) error {
 	fmt.Fprintf(w, "\n## Values four times as large as the memory\n\nThree nodes may use 256 MiB each, the page cache included, and hold 1 GiB in values of 4 KiB. ")
 	fmt.Fprintf(w, "Redis cannot hold them. Requests a second of 63 clients, spread over the nodes:\n\n| | GET, any key | 95 %% reads, Zipf | 50 %% reads, Zipf |\n|---|---:|---:|---:|\n")
-	for _, name := range []string{"raftcask", "etcd"} {
-		gets := workload{command: "get", clients: 63, pipeline: 1, keys: beyondKeys, valueBytes: beyondValueBytes}
-		mostly, half := gets, gets
-		mostly.command, mostly.readPercent, half.command, half.readPercent = "mix", 95, "mix", 50
-		err := inBoxes(ctx, o, boxes{image: image, limits: memoryLimit}, name, 3, gets, func(c connector, all []string, _ string) error {
-			r, err := inTurn(o.rounds, rateAt(ctx, o, c, gets, all...), rateAt(ctx, o, c, mostly, all...), rateAt(ctx, o, c, half, all...))
-			if err == nil {
-				fmt.Fprintf(w, "| %s | %.0f | %.0f | %.0f |\n", name, r[0], r[1], r[2])
-			}
-			return err
-		})
-		if err != nil && name == "etcd" && ctx.Err() == nil { // a result too
-			cause, _, _ := strings.Cut(err.Error(), "\n")
-			fmt.Fprintf(w, "| etcd | did not get through: `%.120s` | | |\n", cause)
-		} else if err != nil {
-			return err
+	gets := workload{command: "get", clients: 63, pipeline: 1, keys: beyondKeys, valueBytes: beyondValueBytes}
+	mostly, half := gets, gets
+	mostly.command, mostly.readPercent, half.command, half.readPercent = "mix", 95, "mix", 50
+	return inBoxes(ctx, o, boxes{image: image, limits: memoryLimit}, "raftcask", 3, gets, func(c connector, all []string, _ string) error {
+		r, err := inTurn(o.rounds, rateAt(ctx, o, c, gets, all...), rateAt(ctx, o, c, mostly, all...), rateAt(ctx, o, c, half, all...))
+		if err == nil {
+			fmt.Fprintf(w, "| raftcask | %.0f | %.0f | %.0f |\n", r[0], r[1], r[2])
 		}
-	}
-	return nil
+		return err
+	})
 }

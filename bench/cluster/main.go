@@ -10,7 +10,7 @@
 //	make bench-sdk                                 # the Go SDK beside go-redis
 //	make bench-coordination                        # watches, ranges and leases beside etcd
 //	make bench-collections                         # the five types beside Redis
-//	make bench-containers                          # growth with nodes; data larger than memory
+//	make bench-containers                          # more nodes, more clusters, little memory
 //	make bench-http                                # the HTTP API beside the Redis port
 //
 // All systems run on loopback at the same time, with the same keys. They are measured in turn,
@@ -55,7 +55,7 @@ type options struct {
 	round     time.Duration  // intended length of one round
 	syncDelay time.Duration  // added to each sync in the part with slow disks
 	large     int            // keys or members in the parts that measure size
-	only      *regexp.Regexp // selects rows of the comparison, the jobs and the long commands; nil: all
+	only      *regexp.Regexp // selects rows of the comparison, the jobs and others; nil: all
 	chosen    *benchmark     // nil: the comparison
 }
 
@@ -73,7 +73,7 @@ var benchmarks = []benchmark{
 	{"coordination", "watches, ranges and leases beside etcd", measureCoordination},
 	{"collections", "collections beside Redis", measureCollections},
 	{"jobs", "job queues beside Redis", measureJobs},
-	{"containers", "growth with nodes, and data larger than the memory,", measureContainers},
+	{"containers", "growth with nodes and with clusters, and data larger than the memory,", measureContainers},
 	{"http", "the HTTP API beside the Redis port", measureHTTP},
 }
 
@@ -131,7 +131,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
 	fs.IntVar(&o.large, "large", 10_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
-	fs.Func("only", "measure only the rows of the comparison, of -jobs or of -long whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
+	fs.Func("only", "measure only the rows of the comparison, of -jobs or of -long, or the parts of -containers, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
 		o.only, err = regexp.Compile(s)
 		return err
 	})

@@ -93,10 +93,13 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 			return fmt.Errorf("measure %d keys: %w", keys, err)
 		}
 		results = append(results, r)
+		// The next size may be too large for this machine.
+		if err := os.WriteFile(o.out, []byte(report(o, host, results)), 0o644); err != nil {
+			return err
+		}
 	}
-	text := report(o, host, results)
-	_, err = io.WriteString(stdout, text)
-	return errors.Join(err, os.WriteFile(o.out, []byte(text), 0o644))
+	_, err = io.WriteString(stdout, report(o, host, results))
+	return err
 }
 
 // measure leaves the node running, with the keys that it had.
