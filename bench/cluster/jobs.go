@@ -34,12 +34,12 @@ func measureJobs(ctx context.Context, o options, w io.Writer) error {
 	return inDirectory(o, func(dir string) error {
 		list := []system{raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port)}
 		if o.before != "" {
-			list = append(list, raftcaskSystem(ctx, "before", o.before, dir, o.port+100))
+			list = append(list, raftcaskSystem(ctx, "before", o.before, dir, o.port+10))
 		}
 		if _, err := exec.LookPath("redis-server"); err != nil {
 			return fmt.Errorf("%w (make bench-jobs installs it)", err)
 		}
-		list = append(list, redisSystem(ctx, dir, o.port+200))
+		list = append(list, redisSystem(ctx, dir, o.port+20))
 		describeJobs(w, list)
 
 		fast := slices.Concat(scriptTrials(ctx, o, 1, 16, 64), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o), loopTrials(ctx))

@@ -227,13 +227,9 @@ func startRedis(ctx context.Context, dir string, port int, settings ...string) (
 		return nil, err
 	}
 	s.addr = loopback(port)
+	// If the port is taken, another server answers, and the benchmark must not write to that one.
 	err = s.await(ctx, "redis-server", func() bool {
-		c, err := dial(ctx, s.addr)
-		if err != nil {
-			return false
-		}
-		defer c.close()
-		return expect("PONG")(c.do("PING")) == nil
+		return reports(ctx, s.addr, fmt.Sprintf("process_id:%d\r", s.cmd.Process.Pid), "\nloading:0")
 	})
 	if err != nil {
 		return nil, errors.Join(err, s.stop())

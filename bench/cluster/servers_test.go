@@ -60,6 +60,14 @@ func TestLoadedKeysAreChecked(t *testing.T) {
 	}
 }
 
+func TestServerThatHasThePortAlreadyIsLeftAlone(t *testing.T) {
+	_, text, _ := net.SplitHostPort(testRedis(t).addr)
+	port, _ := strconv.Atoi(text)
+	if _, err := startRedis(t.Context(), t.TempDir(), port); err == nil || !strings.Contains(err.Error(), "ended before it was ready") {
+		t.Errorf("starting Redis on a port that is taken: %v", err)
+	}
+}
+
 func freePort(t *testing.T) int {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
