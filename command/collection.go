@@ -55,7 +55,7 @@ func replaceCollection(tx Tx, key []byte, kind keyspace.Kind) *collection {
 
 func newCollection(tx Tx, key []byte, kind keyspace.Kind, head []byte) *collection {
 	c := &collection{tx: tx, key: key, kind: kind}
-	c.Tree = tree.Open((*nodes)(c), uint16(KeySlot(key)), head)
+	c.Tree = Whole(tx).NodeCache().Open((*nodes)(c), uint16(KeySlot(key)), head)
 	return c
 }
 

@@ -180,6 +180,7 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	tx = whole
 	defer func() { // a command may end with panic(reply), and has no effect then
 		whole.ReleaseMoment()
+		whole.NodeCache().Release()
 		if reason := recover(); reason != nil {
 			var ok bool
 			if reply, ok = reason.(Reply); !ok {

@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // WholeTx is the transaction that a node gives its commands. Every transaction of the product
@@ -36,6 +37,8 @@ type beyondTx interface {
 	// HoldMoment makes all further reads see one moment, until ReleaseMoment.
 	HoldMoment()
 	ReleaseMoment()
+	// NodeCache returns the cache for the nodes of collections, or nil. Call.Run releases it.
+	NodeCache() *tree.Cache
 	// KeysByDatabase counts the clients' keys. It may include expired ones.
 	KeysByDatabase() [keyspace.Databases]int
 	// Events returns the value of notify-keyspace-events.
@@ -181,6 +184,13 @@ func (p partialTx) ReleaseMoment() {
 	if t, ok := as[interface{ ReleaseMoment() }](p.Tx); ok {
 		t.ReleaseMoment()
 	}
+}
+
+func (p partialTx) NodeCache() *tree.Cache {
+	if t, ok := as[interface{ NodeCache() *tree.Cache }](p.Tx); ok {
+		return t.NodeCache()
+	}
+	return nil
 }
 
 func (p partialTx) KeysByDatabase() (keys [keyspace.Databases]int) {

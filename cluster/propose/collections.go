@@ -45,6 +45,12 @@ func (tx *Tx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
 // NoteGrowth tells that the operation needs more space, so that a full disk refuses it.
 func (tx *Tx) NoteGrowth() { tx.grows = true }
 
+// NodeCache implements command.WholeTx.
+func (tx *Tx) NodeCache() *tree.Cache { return &tx.overlay.nodes }
+
+// NodeCache returns nil, because reads run on many goroutines.
+func (tx *ReadTx) NodeCache() *tree.Cache { return nil }
+
 // noteNew is called before an absent key gets a value.
 func (tx *Tx) noteNew(key []byte) {
 	tx.notify(note.New, "new", key)

@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // effect is what an operation does to one key.
@@ -98,7 +99,8 @@ type overlay struct {
 	writer     uint64 // of the next effects
 	lastWrites lastWrites
 	ledger     ledger
-	dropped    []dropped // oldest first
+	dropped    []dropped  // oldest first
+	nodes      tree.Cache // of collections; it is here because it has the same goroutine
 }
 
 // dropped has the keys whose pending effects an entry has dropped, because it deletes everything.

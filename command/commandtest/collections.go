@@ -25,6 +25,9 @@ func (m *Memory) Write(key, value []byte, expireAt int64, kind keyspace.Kind) er
 	return nil
 }
 
+// NodeCache is part of command.WholeTx.
+func (m *Memory) NodeCache() *tree.Cache { return &m.nodes }
+
 // discard hands the nodes of the head under a key to the trash, if there are any.
 func (m *Memory) discard(key []byte) {
 	if it := m.items[string(key)]; it.kind&keyspace.HasNodes != 0 {

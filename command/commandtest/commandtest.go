@@ -17,6 +17,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // Memory is a map that implements command.Tx. Run and Exec may be called concurrently. Only the
@@ -35,6 +36,7 @@ type Memory struct {
 	written map[string]uint64 // version of the last write, including deletes
 	failed  bool              // an effect of the innermost Try has failed
 	effects []string
+	nodes   tree.Cache
 }
 
 type item struct {

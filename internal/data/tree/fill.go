@@ -16,6 +16,7 @@ import (
 // would take three times the memory. So it writes the leaves itself, after the last item has come.
 // The caller must then call Save, or take the writes back.
 func (t *Tree) Fill(items iter.Seq[Item]) {
+	t.unsaved = true
 	leaves, records := t.encodeLeaves(items)
 	if len(records) == 0 {
 		return

@@ -21,6 +21,9 @@ type node struct {
 	size     int   // of the encoded items
 	items    []Item
 	children []child
+	// encoded has the entries as they were last read or saved. Until the node changes, all its keys,
+	// values and separators are parts of these bytes.
+	encoded []byte
 }
 
 type child struct {
@@ -43,7 +46,7 @@ func (t *Tree) child(n *node, i int) *node {
 	const entryBytes = 48 // of an Item or a child
 	c := &n.children[i]
 	if c.node == nil {
-		c.node = t.peek(n, i)
+		c.node = t.peek(n, i, t.cache)
 		t.kept += c.node.size + entryBytes*(len(c.node.items)+len(c.node.children))
 	}
 	return c.node
@@ -61,13 +64,13 @@ func (n *node) forget() {
 }
 
 // peek returns child i of n. Salvage can leave a node missing or outdated, so peek compares it with
-// what its parent says.
-func (t *Tree) peek(n *node, i int) *node {
+// what its parent says. A caller that does not keep the node passes no cache.
+func (t *Tree) peek(n *node, i int, cache *Cache) *node {
 	c := &n.children[i]
 	if c.node != nil {
 		return c.node
 	}
-	below, err := decodeChild(t.store.Read(recordKey(keyspace.NodePrefix, t.id, c.number)), n.level, c)
+	below, err := decodeChild(t.store.Read(recordKey(keyspace.NodePrefix, t.id, c.number)), n.level, c, cache)
 	if err != nil {
 		t.store.Fail(err)
 	}
@@ -97,6 +100,7 @@ func (t *Tree) Save() (head []byte) {
 	if t.HasNodes() {
 		head = binary.AppendUvarint(append(head, t.id...), t.last)
 	}
+	t.unsaved = false
 	return t.root.appendEntries(head)
 }
 
@@ -125,19 +129,35 @@ func (n *node) encode() []byte {
 	return n.appendEntries(append(make([]byte, 0, 1+n.size+n.innerSize()), n.level))
 }
 
+// appendEntries encodes the entries, and makes the node refer to the result. So the node lets go of
+// the bytes that a client has sent, which may be used for another request.
 func (n *node) appendEntries(b []byte) []byte {
+	first := len(b)
 	for i := range n.items {
-		b = appendBytes(appendBytes(b, n.items[i].Key), n.items[i].Value)
+		it := &n.items[i]
+		b, it.Key = appendField(b, it.Key)
+		b, it.Value = appendField(b, it.Value)
 	}
 	for i := range n.children {
 		c := &n.children[i]
-		b = appendBytes(binary.AppendUvarint(binary.AppendUvarint(b, c.number), uint64(c.count)), c.separator)
+		b, c.separator = appendField(binary.AppendUvarint(binary.AppendUvarint(b, c.number), uint64(c.count)), c.separator)
 	}
+	n.encoded = b[first:]
 	return b
 }
 
 func appendBytes(b, field []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
+	b = binary.AppendUvarint(b, uint64(len(field)))
+	if len(field) > 0 { // half of the fields of a list or a set are empty
+		b = append(b, field...)
+	}
+	return b
+}
+
+// appendField is appendBytes, and also returns the copy of the field.
+func appendField(b, field []byte) (longer, copied []byte) {
+	b = appendBytes(b, field)
+	return b, b[len(b)-len(field) : len(b) : len(b)]
 }
 
 func (it Item) size() int {
@@ -167,7 +187,7 @@ func (n *node) innerSize() (size int) {
 func uvarintSize(x uint64) int { return (bits.Len64(x|1) + 6) / 7 }
 
 func (t *Tree) decodeHead(head []byte) error {
-	d := decoder{rest: head}
+	d := decoder{rest: head, cache: t.cache}
 	t.Extra = d.bytes()
 	level := d.level()
 	if level > 0 {
@@ -180,12 +200,13 @@ func (t *Tree) decodeHead(head []byte) error {
 }
 
 // decodeChild decodes the record of a child whose parent has the given level.
-func decodeChild(record []byte, level uint8, c *child) (*node, error) {
+func decodeChild(record []byte, level uint8, c *child, cache *Cache) (*node, error) {
 	if record == nil {
 		return nil, fmt.Errorf("%w: node %d is missing", ErrDamaged, c.number)
 	}
-	n, ok := decodeNode(record)
-	if !ok || n.level != level-1 || n.count() != c.count {
+	d := decoder{rest: record, cache: cache}
+	n := d.entries(d.level())
+	if d.bad || n.level != level-1 || n.count() != c.count {
 		return nil, fmt.Errorf("%w: node %d does not fit its parent", ErrDamaged, c.number)
 	}
 	return n, nil
@@ -199,8 +220,9 @@ func decodeNode(record []byte) (n *node, ok bool) {
 
 // decoder reads fields. After the first mistake, bad is true and nothing is left to read.
 type decoder struct {
-	rest []byte
-	bad  bool
+	rest  []byte
+	bad   bool
+	cache *Cache // may be nil
 }
 
 func (d *decoder) fail() { d.rest, d.bad = nil, true }
@@ -241,7 +263,10 @@ func (d *decoder) level() uint8 {
 
 // entries reads the rest as a node. It leaves room for one more entry.
 func (d *decoder) entries(level uint8) *node {
-	n, entries := &node{level: level}, 1
+	if n := d.cache.take(level, d.rest); n != nil {
+		return n
+	}
+	n, entries := &node{level: level, encoded: d.rest}, 1
 	for ahead := *d; len(ahead.rest) > 0; entries++ {
 		if level == 0 {
 			ahead.bytes()

@@ -36,6 +36,7 @@ const (
 func (t *Tree) insert(item Item) {
 	at, size, where := t.path[len(t.path)-1], item.size(), t.edge()
 	leaf := at.node
+	t.unsaved = true
 	t.count++
 	t.growth += size
 	t.charge(size)
@@ -66,7 +67,7 @@ func (t *Tree) replace(value []byte) {
 		return
 	}
 	change := Item{item.Key, value}.size() - item.size()
-	item.Value = value
+	t.unsaved, item.Value = true, value
 	leaf.size += change
 	t.growth += change
 	if leaf.dirty {
@@ -127,7 +128,7 @@ func (t *Tree) splitLeaf(n *node) []*node {
 		size += n.items[at].size()
 	}
 	right := t.newLeaf(slices.Clone(n.items[at:]))
-	n.items, n.size = n.items[:at], size
+	n.items, n.size = slices.Delete(n.items, at, len(n.items)), size
 	return slices.Concat(orWhole(t.splitLeaf(n), n), orWhole(t.splitLeaf(right), right))
 }
 
@@ -145,7 +146,7 @@ func (t *Tree) splitInner(n *node, where edge) []*node {
 	}
 	right := &node{level: n.level, children: slices.Clone(n.children[at:])}
 	t.touch(right)
-	n.children = n.children[:at]
+	n.children = slices.Delete(n.children, at, len(n.children))
 	if where != inside {
 		return []*node{n, right}
 	}

@@ -7,7 +7,7 @@
 //	head = t.Save()                   // writes the nodes that changed
 //
 // A Tree serves one command, on one goroutine. It reads nodes when it needs them, and writes
-// nothing before Save.
+// nothing before Save. A Cache hands decoded nodes on to the next Tree.
 //
 // # Format
 //
@@ -70,6 +70,7 @@ type Tree struct {
 	Extra []byte
 
 	store Store
+	cache *Cache // may be nil
 	slot  uint16
 	id    []byte // nil while the tree has no nodes
 	last  uint64 // the highest number that a node has had
@@ -79,6 +80,7 @@ type Tree struct {
 
 	kept, maxKept int // the memory of the nodes that were read since forget, and its limit
 
+	unsaved bool     // the nodes may differ from node.encoded
 	freed   []uint64 // stored nodes that Save deletes
 	trash   []*node  // their children are subtrees that Save hands to Collect
 	written int      // roughly, the bytes that Save will write
@@ -94,8 +96,10 @@ type step struct {
 
 // Open returns the tree with the given head, or an empty one if head is nil. The slot is the hash
 // slot of the collection's key.
-func Open(store Store, slot uint16, head []byte) *Tree {
-	t := &Tree{store: store, slot: slot, maxKept: maxKeptBytes}
+func Open(store Store, slot uint16, head []byte) *Tree { return open(store, slot, head, nil) }
+
+func open(store Store, slot uint16, head []byte, cache *Cache) *Tree {
+	t := &Tree{store: store, cache: cache, slot: slot, maxKept: maxKeptBytes}
 	if head == nil {
 		t.root = &node{}
 		return t
@@ -180,7 +184,7 @@ func (t *Tree) visit(n *node, first, end, from, to int, backward bool, yield fun
 		} else {
 			first += n.children[i].count
 		}
-		if next := at + n.children[i].count; at < to && next > from && !t.visit(t.peek(n, i), at, next, from, to, backward, yield) {
+		if next := at + n.children[i].count; at < to && next > from && !t.visit(t.peek(n, i, nil), at, next, from, to, backward, yield) {
 			return false
 		}
 	}
@@ -236,6 +240,7 @@ func (t *Tree) Delete(from, to int) {
 	if from >= to {
 		return
 	}
+	t.unsaved = true
 	t.cut(t.root, from, to)
 	if t.count -= to - from; t.count == 0 {
 		t.root = &node{}

@@ -99,11 +99,22 @@ type model struct {
 	*testing.T
 	*rand.Rand
 	keyed bool
+	small bool // items are short, so that a leaf has many
 	items []Item
+	sent  [][]byte // the keys and values that the tree has got
+}
+
+// send returns a copy for the tree.
+func (m *model) send(b []byte) []byte {
+	m.sent = append(m.sent, bytes.Clone(b))
+	return m.sent[len(m.sent)-1]
 }
 
 func (m *model) value() []byte {
 	size := []int{0, 3, 40, 300, 300, 600, 600, 1500}[m.IntN(8)]
+	if m.small {
+		size /= 8
+	}
 	return bytes.Repeat([]byte{byte(m.Uint32())}, size)
 }
 
@@ -113,6 +124,9 @@ func (m *model) key() []byte {
 		return m.items[m.IntN(len(m.items))].Key
 	}
 	common := []int{0, 0, maxSeparatorBytes - 2, maxSeparatorBytes, 200, 1200}[m.IntN(6)]
+	if m.small {
+		common /= 16
+	}
 	return fmt.Append([]byte(strings.Repeat("5", common)), m.IntN(5000))
 }
 
@@ -132,20 +146,20 @@ func (m *model) step(t *Tree) {
 	}
 	switch {
 	case op < 750 && found:
-		if old, existed := t.Put(key, value); !existed || !bytes.Equal(old, m.items[rank].Value) {
+		if old, existed := t.Put(m.send(key), m.send(value)); !existed || !bytes.Equal(old, m.items[rank].Value) {
 			m.Fatal("Put did not return the old value")
 		}
 		m.items[rank].Value = value
 	case op < 750:
 		if m.keyed {
-			t.Put(key, value)
+			t.Put(m.send(key), m.send(value))
 		} else {
-			t.Insert(rank, value)
+			t.Insert(rank, m.send(value))
 		}
 		m.items = slices.Insert(m.items, rank, Item{key, value})
 	case rank == n:
 	case op < 850:
-		t.Replace(rank, value)
+		t.Replace(rank, m.send(value))
 		m.items[rank].Value = value
 	case found:
 		if old, existed := t.Remove(key); !existed || !bytes.Equal(old, m.items[rank].Value) {

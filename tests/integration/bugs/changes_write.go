@@ -77,4 +77,24 @@ var writeChanges = []change{
 	{"one-clock-decides", "cluster/internal/clock TestTwoNodesThatDisagree", `the time of day is 1h`, edits{
 		{"cluster/internal/clock/clock.go", `agree > voters/2`, `agree > 0`},
 	}},
+	// A cached parent keeps its children, so an LSET that was undone comes back.
+	{"cached-parent-keeps-its-children", "internal/data/tree TestUndoneChangeBelowAnUnchangedHeadIsGone", `item 500 is "undone"`, edits{
+		{"internal/data/tree/cache.go", `if n.children[i].node = nil; room > 0 {`, `if room > 0 {`},
+	}},
+	// A command that broke off leaves its changes in the cache, and the next one stores them.
+	{"cache-keeps-unsaved-changes", "internal/data/tree TestCacheNeverShowsWhatWasNotStored", `is wrong at rank|Len = |Rank = |wrong result|old value|damaged`, edits{
+		{"internal/data/tree/cache.go", `if !t.unsaved {`, `if true {`},
+	}},
+	// A cached item is a part of a connection's buffer, and changes with the next request.
+	{"cached-item-is-in-a-clients-buffer", "cluster/propose TestCollectionsShowNothingOfUndoneCommands", `in database`, edits{
+		{"internal/data/tree/node.go", `b, it.Value = appendField(b, it.Value)`, `b, _ = appendField(b, it.Value)`},
+	}},
+	// A node is found by its hash alone, so a collection gets the items of another one.
+	{"cache-trusts-the-hash", "cluster/propose TestCollectionsShowNothingOfUndoneCommands", `in database`, edits{
+		{"internal/data/tree/cache.go", `!bytes.Equal(n.encoded, encoded)`, `!bytes.Equal(encoded, encoded)`},
+	}},
+	// Two collections with equal contents get the same node, and a change of one changes both.
+	{"equal-collections-share-a-node", "internal/data/tree TestEqualCollectionsShareNoNode", `the other collection has`, edits{
+		{"internal/data/tree/cache.go", `*slot = nil`, ``},
+	}},
 }

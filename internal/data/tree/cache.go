@@ -1,0 +1,98 @@
+package tree
+
+// A queue changes the same few nodes again and again, and decoding them is half of what a push
+// costs. A Cache saves that work.
+
+import (
+	"bytes"
+	"hash/maphash"
+	"slices"
+)
+
+const (
+	// cacheSlots limits a Cache. A node takes about 5 KiB, and 50 KiB if all its items are empty.
+	cacheSlots = 256
+	// A node is not worth a slot with fewer than minCachedEntries, and is too large with more than
+	// maxCachedBytes.
+	minCachedEntries = 6
+	maxCachedBytes   = 2 * maxLeafBytes
+	// Between two calls of Release, maxLentTrees use the Cache, and each leaves maxLeftNodes. So a
+	// command on many trees or nodes does not push out all others.
+	maxLentTrees = 4
+	maxLeftNodes = 16
+)
+
+// Cache keeps decoded nodes from one command to the next. It finds a node by its encoded entries,
+// and knows no keys. A Tree still reads each record from its Store, and gets a node only if that
+// has exactly these bytes. So nothing has to tell the Cache of a rollback, a flush or another write.
+//
+// A node belongs to one Tree or to the Cache, never to both. The zero value is ready for use, and a
+// nil Cache keeps nothing. A Cache and its trees are for one goroutine.
+type Cache struct {
+	seed  maphash.Seed
+	slots []*node // by the hash of node.encoded; nil until a Tree is opened
+	lent  []*Tree // opened since the last Release
+}
+
+// Open is like the function Open. The Tree may be used until Release.
+func (c *Cache) Open(store Store, slot uint16, head []byte) *Tree {
+	if c == nil || head == nil || len(c.lent) == maxLentTrees {
+		return Open(store, slot, head)
+	}
+	if c.slots == nil {
+		c.seed, c.slots = maphash.MakeSeed(), make([]*node, cacheSlots)
+	}
+	t := open(store, slot, head, c)
+	c.lent = append(c.lent, t)
+	return t
+}
+
+// Release ends the trees that were opened, and keeps their nodes. It keeps nothing of a Tree with
+// unsaved changes.
+func (c *Cache) Release() {
+	if c == nil {
+		return
+	}
+	for _, t := range c.lent {
+		if !t.unsaved {
+			c.keep(t.root, maxLeftNodes)
+		}
+		t.root = nil // a later use must panic, and not change what the Cache has
+	}
+	c.lent = slices.Delete(c.lent, 0, len(c.lent))
+}
+
+// keep takes n and nodes below it, as far as room allows. It returns the room that is left.
+func (c *Cache) keep(n *node, room int) int {
+	room--
+	for i := range n.children {
+		if below := n.children[i].node; below != nil {
+			// Equal parents need not have equal children: the next Tree must read the child's record.
+			if n.children[i].node = nil; room > 0 {
+				room = c.keep(below, room)
+			}
+		}
+	}
+	if len(n.items)+len(n.children) >= minCachedEntries && len(n.encoded) <= maxCachedBytes {
+		*c.slot(n.encoded) = n
+	}
+	return room
+}
+
+// take removes and returns the node with this level and these encoded entries, or returns nil.
+func (c *Cache) take(level uint8, encoded []byte) *node {
+	if c == nil || len(encoded) > maxCachedBytes {
+		return nil
+	}
+	slot := c.slot(encoded)
+	n := *slot
+	if n == nil || n.level != level || !bytes.Equal(n.encoded, encoded) {
+		return nil
+	}
+	*slot = nil
+	return n
+}
+
+func (c *Cache) slot(encoded []byte) **node {
+	return &c.slots[maphash.Bytes(c.seed, encoded)%cacheSlots]
+}
