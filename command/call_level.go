@@ -11,10 +11,19 @@ type level int
 
 func (l level) apply(s *Spec) { s.Level = int(l) }
 
-// levelOf returns the feature level of the data in tx.
+// levelOf returns the feature level of the data in tx. A transaction or a script cannot change the
+// level, and reads it only once.
 func levelOf(tx Tx) int {
+	b := Whole(tx).Bounds()
+	if b != nil && b.level > 0 {
+		return b.level
+	}
 	value, _, _ := fetch(tx, keyspace.Level)
-	return keyspace.ParseLevel(value)
+	level := keyspace.ParseLevel(value)
+	if b != nil {
+		b.level = level
+	}
+	return level
 }
 
 // LevelTooLow is the reply to a command whose feature level the cluster has not reached. The reason

@@ -209,6 +209,7 @@ type Bounded struct {
 	deadline         time.Time
 	written, replied int
 	refusal          *Reply
+	level            int // see levelOf; 0 until it is read
 	// longest has the longest value that Write has got for each key. It is a pointer, because
 	// released programs may compare a Bounded.
 	longest *map[string]int

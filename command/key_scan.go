@@ -286,14 +286,9 @@ func KeySlot(key []byte) int {
 	}
 	crc := uint16(0)
 	for _, b := range key {
-		crc ^= uint16(b) << 8
-		for range 8 {
-			if crc&0x8000 != 0 {
-				crc = crc<<1 ^ 0x1021
-			} else {
-				crc <<= 1
-			}
-		}
+		x := byte(crc>>8) ^ b // eight steps of the polynomial 0x1021 at once
+		x ^= x >> 4
+		crc = crc<<8 ^ uint16(x)<<12 ^ uint16(x)<<5 ^ uint16(x)
 	}
 	return int(crc) % Slots
 }

@@ -234,13 +234,13 @@ func text(v lua.LValue) (string, bool) {
 // concatenate is the operator "..", for two or more operands.
 func (s *sandbox) concatenate(l *lua.LState) int {
 	n := l.GetTop()
-	parts, size := make([]string, n), 0
-	for i := n; i >= 1; i-- {
+	parts, size := make([]string, 0, 8), 0 // of a constant size, so that it stays on the stack
+	for i := 1; i <= n; i++ {
 		part, ok := text(l.Get(i))
 		if !ok {
 			return s.concatenateObjects(l, n)
 		}
-		parts[i-1] = part
+		parts = append(parts, part)
 		size += len(part)
 	}
 	s.run.allocate(size)

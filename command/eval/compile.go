@@ -83,6 +83,9 @@ func compile(source string, r *run) (*lua.FunctionProto, error) {
 	if err != nil {
 		return nil, errors.New(err.Error()) // the original keeps all of the compiler's memory
 	}
+	if _, named := c.names["arg"]; !named { // filling this table of the arguments takes 2 KB for each run
+		proto.FunctionPrototypes[0].IsVarArg &^= lua.VarArgNeedsArg
+	}
 	return proto, c.literals.finish(proto)
 }
 

@@ -183,3 +183,19 @@ func TestTableWithNumberKeysLosesNothing(t *testing.T) {
 		t.Error(reply)
 	}
 }
+
+func TestWholeNumbersAreWrittenAsInRedis(t *testing.T) {
+	expectResults(t, map[string]string{
+		"return {99999999999999 .. '', 1e14 .. '', -1e14 .. '', -42 .. '', 2.5 .. '', tonumber('-0') .. ''}": "99999999999999 1e+14 -1e+14 -42 2.5 -0",
+		"local function e(n) return redis.call('echo', n) end return {e(1e14), e(2^53), e(1e17), e(-7)}":     "100000000000000 9007199254740992 1e+17 -7",
+	})
+}
+
+func TestEmptyArgumentIsAValue(t *testing.T) {
+	expectResults(t, map[string]string{"redis.call('set', 'k', '') return {type(redis.call('mget', 'k')[1]), type(redis.call('echo', ''))}": "string string"})
+}
+
+// A chunk of gopher-lua has this table, although one of Lua 5.1 has not.
+func TestChunkThatNamesItsArgumentsHasThem(t *testing.T) {
+	expectResults(t, map[string]string{"return {loadstring('return arg.n, arg[2]')(7, 8)}": "2 8"})
+}

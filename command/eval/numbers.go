@@ -63,6 +63,8 @@ func formatNumber(f float64, digits int) string {
 		return "-nan"
 	case math.IsNaN(f):
 		return "nan"
+	case f == math.Trunc(f) && f != 0 && math.Abs(f) < math.Pow10(min(digits, 15)): // much faster; 0 may have a sign
+		return strconv.FormatInt(int64(f), 10)
 	}
 	return strconv.FormatFloat(f, 'g', digits, 64)
 }

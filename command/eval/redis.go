@@ -63,8 +63,16 @@ func (s *sandbox) addRedis() {
 }
 
 func sha1hex(text string) string {
-	sum := sha1.Sum(unsafe.Slice(unsafe.StringData(text), len(text))) //nolint:gosec // the protocol names scripts by it; Sum only reads the bytes
+	sum := sha1.Sum(bytesOf(text)) //nolint:gosec // the protocol names scripts by it
 	return hex.EncodeToString(sum[:])
+}
+
+// bytesOf returns the bytes of a text without a copy. Nobody may modify them.
+func bytesOf(text string) []byte {
+	if text == "" {
+		return []byte{} // to a command, nil means that a value is missing
+	}
+	return unsafe.Slice(unsafe.StringData(text), len(text))
 }
 
 // call runs a command. If raise is set, an error reply becomes a Lua error.
@@ -96,9 +104,9 @@ func (s *sandbox) commandArgs(l *lua.LState) (args [][]byte, bad string) {
 		case lua.LString:
 			s.run.grow(size, len(v))
 			size += len(v)
-			args[i] = []byte(v)
+			args[i] = bytesOf(string(v))
 		case lua.LNumber:
-			args[i] = []byte(formatNumber(float64(v), 17))
+			args[i] = bytesOf(formatNumber(float64(v), 17))
 		default:
 			return nil, "Lua redis lib command arguments must be strings or integers"
 		}
@@ -241,7 +249,7 @@ func (s *sandbox) fromElements(r *command.Reply) *lua.LTable {
 			elems = r.All()
 		}
 	}
-	t, i := s.l.NewTable(), 0
+	t, i := s.l.CreateTable(4, 0), 0 // NewTable would make room for 32 elements and 32 fields
 	var key lua.LValue
 	for elem := range elems {
 		i++
