@@ -66,6 +66,7 @@ func describeJobs(w io.Writer, list []system) {
 	fmt.Fprint(w, "- A job is added, taken and finished by three scripts with 13 commands in all. After each round, every job must be finished once, or still wait.\n"+
 		"- Independent requests arrive at random, whether or not earlier ones have been answered, at half the rate that the slowest system reaches with 64 clients. "+
 		"A latency counts from the planned arrival.\n"+
+		"- In a loop of Lua, the fastest of 40 scripts counts, less the time of a script with one step.\n"+
 		"- A ratio is the median of the ratios of the rounds.\n\n")
 	columns := append(names, ratios...)
 	fmt.Fprintf(w, "| | | %s |\n|---|---%s|\n", strings.Join(columns, " | "), strings.Repeat("|---:", len(columns)))

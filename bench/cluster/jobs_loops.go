@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 )
 
 // A round times some scripts that repeat a step, and then the same scripts with a single step. The
-// difference leaves out the network and the sync.
+// difference leaves out the network and the sync. The fastest script of each kind counts, because a
+// sync varies by more than all steps take.
 const (
 	loopScripts = 40
 	loopSteps   = 100    // in each script; few enough that raftcask treats it as a short command
@@ -72,7 +74,7 @@ func (l loop) measure(ctx context.Context, addr string) (float64, error) {
 	}
 	defer c.close()
 	name, done := uniqueName(), 0
-	// run sends a script some times, each with the next steps. It returns the median time in ms.
+	// run sends a script some times, each with the next steps. It returns the least time in ms.
 	run := func(script string, times, steps int) (float64, error) {
 		var took []float64
 		for range times {
@@ -82,7 +84,7 @@ func (l loop) measure(ctx context.Context, addr string) (float64, error) {
 			}
 			took, done = append(took, millis(time.Since(begin))), done+steps
 		}
-		return middle(took), nil
+		return slices.Min(took), nil
 	}
 	if _, err := run(repeat(l.grow), loopMembers/500, 500); err != nil {
 		return 0, err
