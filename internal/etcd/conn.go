@@ -30,6 +30,7 @@ type conn struct {
 	name      string // the common name of the client's certificate
 
 	unread atomic.Int64 // about how much of incomplete messages has arrived
+	lists  lists
 
 	mu     sync.Mutex
 	idle   []*session // guarded by mu

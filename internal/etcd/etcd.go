@@ -22,8 +22,8 @@
 //
 // Files: conn.go accepts connections and counts their memory, grpc.go and gateway.go are the two
 // protocols, methods.go lists the calls, call.go logs in and runs commands, kv.go and convert.go
-// have the calls on keys, lease.go and cluster.go the others, watch.go a stream of watches, and
-// tail.go the newest events.
+// have the calls on keys, lists.go the counts of paged lists, lease.go and cluster.go the other
+// calls, watch.go a stream of watches, and tail.go the newest events.
 package etcd
 
 import (

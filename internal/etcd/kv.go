@@ -88,6 +88,8 @@ func (c *call) rangeOf(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 		}
 		return rangeResponse(c.header(result.Revision), result), nil
 	}
+	count, known := c.conn.lists.count(&request)
+	request.Uncounted = known
 	for {
 		var kvs []mvcc.KeyValue
 		result, err := c.pages(mode, &request, func(page *mvcc.Result) error {
@@ -103,7 +105,10 @@ func (c *call) rangeOf(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		result.KVs, result.More = request.Arrange(kvs)
+		if result.KVs, result.More = request.Arrange(kvs); known {
+			result.Count = count
+		}
+		c.conn.lists.note(&request, result)
 		return rangeResponse(c.header(result.Revision), result), nil
 	}
 }

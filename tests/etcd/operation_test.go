@@ -114,6 +114,40 @@ func TestLargeRangesAndRevisionsComeWhole(t *testing.T) {
 	}
 }
 
+func TestEachPageCountsTheRestOfItsList(t *testing.T) {
+	t.Parallel()
+	ctx, c := testContext(t), connect(t, start(t, 1).Nodes...)
+	const keys, limit = 100, 7
+	name := func(i int) string { return fmt.Sprintf("k%03d", i) }
+	var puts []clientv3.Op
+	for i := range keys {
+		puts = append(puts, clientv3.OpPut(name(i), strings.Repeat("v", 10<<10)))
+	}
+	must(c.Txn(ctx).Then(puts...).Commit())(t)
+	must(c.Put(ctx, name(10), strings.Repeat("v", 1200<<10)))(t) // its page takes two commands
+	from, revision := "k", int64(0)
+	for first := 0; first < keys; first += limit {
+		page := func(end string, revision int64) *clientv3.GetResponse {
+			return must(c.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(revision)))(t)
+		}
+		got, left := page("l", revision), keys-first
+		if got.Count != int64(left) || got.More != (left > limit) || len(got.Kvs) != min(left, limit) || string(got.Kvs[0].Key) != name(first) {
+			t.Fatalf("the page from key %d has %d keys, count %d, more %t", first, len(got.Kvs), got.Count, got.More)
+		}
+		if revision == 0 {
+			revision = got.Header.Revision
+		}
+		if n := page(name(keys-1), revision).Count; n != int64(left-1) {
+			t.Errorf("a shorter range from key %d has count %d", first, n)
+		}
+		deletion := must(c.Delete(ctx, name(first+1)))(t)
+		if n := page("l", deletion.Header.Revision).Count; n != int64(left-1) {
+			t.Errorf("a later revision from key %d has count %d", first, n)
+		}
+		from = string(got.Kvs[len(got.Kvs)-1].Key) + "\x00"
+	}
+}
+
 func TestRangeBeyondTheBudgetIsRefusedButStreams(t *testing.T) {
 	t.Parallel()
 	ctx, c := testContext(t), connect(t, start(t, 1, "--client-memory", "64MiB").Nodes...)

@@ -85,7 +85,7 @@ func (r *Request) code(c *coder) {
 		c.ints(&r.Revision, &r.Limit, &r.MinMod, &r.MaxMod, &r.MinCreate, &r.MaxCreate, &r.PageBytes)
 		c.byte((*byte)(&r.SortBy))
 		c.byte((*byte)(&r.Order))
-		c.flags(&r.KeysOnly, &r.CountOnly)
+		c.flags(&r.KeysOnly, &r.CountOnly, &r.Uncounted)
 	case Put, Delete:
 		c.bytes(&r.Value)
 		c.ints(&r.Lease)

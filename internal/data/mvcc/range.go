@@ -18,9 +18,10 @@ const (
 // scan passes the keys that a span had at a revision.
 type scan struct {
 	Span
-	revision int64
-	want     int64 // visit gets the first so many keys, and the others are only counted
-	paged    bool
+	revision  int64
+	want      int64 // visit gets the first so many keys, and the others are only counted
+	paged     bool
+	uncounted bool // the others are left out
 	// visit gets a version that may lack its value; see store.load. If it returns false, the scan
 	// ends after that key.
 	visit func(v *version) bool
@@ -36,12 +37,14 @@ func (s *store) scan(sc *scan) {
 		return
 	}
 	settled, examined := s.settled(sc.revision), s.examined
-	for from := sc.Key; from != nil && sc.next == nil; {
+	for from := sc.Key; from != nil && sc.next == nil && !sc.enough(sc.count); {
 		if from = s.walkHeads(sc, from, settled); sc.paged && sc.next == nil && s.examined-examined >= pageKeys {
 			sc.next = from
 		}
 	}
 }
+
+func (sc *scan) enough(count int64) bool { return sc.uncounted && count >= sc.want }
 
 // settled returns a log index: a head that was written by then is not newer than the revision.
 func (s *store) settled(revision int64) uint64 {
@@ -66,7 +69,7 @@ func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
 		if !sc.endless() && bytes.Compare(key, sc.End) >= 0 {
 			return false, true
 		}
-		if seen == walkKeys || len(keys) == walkReads {
+		if seen == walkKeys || len(keys) == walkReads || sc.enough(known) {
 			next = bytes.Clone(key)
 			return false, true
 		}
@@ -153,11 +156,14 @@ func (s *store) checkRevision(revision int64) {
 }
 
 func (s *store) rangeOf(r *Request) Result {
-	var found []version
 	before, limit := s.readBytes, r.Limit
+	var found []version
+	if limit > 0 && r.PageBytes > 0 {
+		found = make([]version, 0, min(limit, walkReads)+1)
+	}
 	// Values are loaded at once if their size ends a page, or if they decide the order.
 	early := r.SortBy == ByValue || !r.sorts() && !r.KeysOnly
-	sc := scan{Span: r.Span, revision: s.Revision, want: r.Window(), paged: r.PageBytes > 0}
+	sc := scan{Span: r.Span, revision: s.Revision, want: r.Window(), paged: r.PageBytes > 0, uncounted: r.Uncounted}
 	if r.Revision > 0 {
 		sc.revision = r.Revision
 	}

@@ -116,6 +116,8 @@ type Query struct {
 	MinMod, MaxMod, MinCreate, MaxCreate int64 // 0: none
 	// PageBytes, if not 0, lets the range end after about so many bytes; see Result.Next.
 	PageBytes int64
+	// Uncounted ends a range after the keys that decide its result, so its Count may be too low.
+	Uncounted bool
 }
 
 // Field is a field of KeyValue.
