@@ -4,10 +4,11 @@
 // The model needs the order of the writes, which etcd's tests take from its log. Here each write
 // puts a value of its own, and one watch of all keys shows at which revision. That watch is judged
 // like the others: if it had a wrong order, the reads would not fit.
+//
+// The model has no time, so leases are granted and revoked, and never expire.
 package robustness
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -40,6 +41,7 @@ const (
 	// requestsPerStep must succeed between two faults.
 	requestsPerStep = 300
 	requestTime     = 5 * time.Second
+	leaseSeconds    = 86400
 )
 
 func TestChaosWithEtcdClients(t *testing.T) {
@@ -85,7 +87,7 @@ func runRound(t *testing.T, rng *rand.Rand) {
 	}
 	for range faultsPerRound {
 		r.awaitProgress()
-		breakCluster(c, network, rng)
+		t.Log("fault:", breakCluster(c, network, rng))
 	}
 	r.awaitProgress()
 	stopWorking()
@@ -103,7 +105,8 @@ func runRound(t *testing.T, rng *rand.Rand) {
 	r.judge()
 }
 
-func breakCluster(c *harness.Cluster, network *netfault.Network, rng *rand.Rand) {
+func breakCluster(c *harness.Cluster, network *netfault.Network, rng *rand.Rand) (fault string) {
+	defer c.WaitReady()
 	victim := c.Leader()
 	if rng.IntN(3) == 0 {
 		victim = c.Follower()
@@ -114,21 +117,24 @@ func breakCluster(c *harness.Cluster, network *netfault.Network, rng *rand.Rand)
 		victim.Pause()
 		time.Sleep(lasts)
 		victim.Resume()
+		return "a node was paused"
 	case 1:
 		harness.Partition(c, network, []*harness.Node{victim}, netfault.Rule{Cut: true}, netfault.Rule{Cut: true})
 		time.Sleep(lasts)
 		network.Heal()
+		return "a node was cut off"
 	case 2:
 		victim.Kill()
 		time.Sleep(lasts)
 		victim.Start()
+		return "a node was killed"
 	default:
 		for _, n := range c.Nodes {
 			n.Kill()
 		}
 		c.StartAll()
+		return "all nodes were killed"
 	}
-	c.WaitReady()
 }
 
 func (r *round) connect(addrs ...string) *client.RecordingClient {
@@ -184,11 +190,17 @@ func (r *round) watch(ctx context.Context, c *client.RecordingClient, rng *rand.
 	}
 }
 
+// worker is what a client remembers between its requests.
+type worker struct {
+	seen  map[string]int64 // the revisions of keys
+	lease int64            // 0: none
+}
+
 func (r *round) work(ctx context.Context, c *client.RecordingClient, rng *rand.Rand) {
-	seen := map[string]int64{}
+	w := &worker{seen: map[string]int64{}}
 	for ; ctx.Err() == nil; harness.Sleep(ctx, 10*time.Millisecond) {
 		limited, cancel := context.WithTimeout(context.Background(), requestTime)
-		if err := r.request(limited, c, rng, seen); err == nil {
+		if err := r.request(limited, c, rng, w); err == nil {
 			r.succeeded.Add(1)
 		} else {
 			harness.Sleep(ctx, 500*time.Millisecond)
@@ -197,14 +209,27 @@ func (r *round) work(ctx context.Context, c *client.RecordingClient, rng *rand.R
 	}
 }
 
-func (r *round) request(ctx context.Context, c *client.RecordingClient, rng *rand.Rand, seen map[string]int64) (err error) {
+func (r *round) request(ctx context.Context, c *client.RecordingClient, rng *rand.Rand, w *worker) (err error) {
 	key, old := fmt.Sprint("/key/", rng.IntN(5)), max(r.observed.Load()-rng.Int64N(20), 1)
 	var got *clientv3.GetResponse
 	switch n := rng.IntN(100); {
+	case n < 12 && w.lease == 0:
+		var granted *clientv3.LeaseGrantResponse
+		if granted, err = c.LeaseGrant(ctx, leaseSeconds); err == nil {
+			w.lease = int64(granted.ID)
+		}
+	case n < 3:
+		_, err = c.LeaseRevoke(ctx, w.lease)
+		w.lease = 0
+	case n < 12:
+		if rng.IntN(2) == 0 { // other clients soon take a shared key from the lease
+			key = fmt.Sprint("/leased/", rng.IntN(8))
+		}
+		_, err = c.PutWithLease(ctx, key, r.value(), w.lease)
 	case n < 20:
 		_, err = c.Put(ctx, key, r.value())
 	case n < 40:
-		same := clientv3.Compare(clientv3.ModRevision(key), "=", seen[key])
+		same := clientv3.Compare(clientv3.ModRevision(key), "=", w.seen[key])
 		_, err = c.Txn(ctx).If(same).Then(clientv3.OpPut(key, r.value())).Else(clientv3.OpGet(key)).Commit()
 	case n < 48:
 		_, err = c.Txn(ctx).Then(clientv3.OpDelete(key), clientv3.OpPut("/other", r.value())).Commit()
@@ -219,7 +244,7 @@ func (r *round) request(ctx context.Context, c *client.RecordingClient, rng *ran
 	}
 	if got != nil {
 		for _, kv := range got.Kvs {
-			seen[string(kv.Key)] = kv.ModRevision
+			w.seen[string(kv.Key)] = kv.ModRevision
 		}
 	}
 	return err
@@ -233,35 +258,45 @@ func (r *round) judge() {
 	if err := result.Error(); err != nil || len(writes) == 0 {
 		r.t.Fatalf("etcd's model, after %d writes: %v", len(writes), err)
 	}
-	r.t.Logf("%d requests have succeeded, with %d revisions", r.succeeded.Load(), r.observed.Load())
+	ends := slices.DeleteFunc(writes, func(w model.EtcdRequest) bool { return w.Type != model.LeaseRevoke })
+	r.t.Logf("%d requests have succeeded, with %d revisions; %d leases have ended with keys", r.succeeded.Load(), r.observed.Load(), len(ends))
 }
 
-// persisted returns the requests that have written, in the order of their revisions, and then the
-// compactions whose outcome is unknown.
+// persisted returns the grants, then the requests that have written, in the order of their
+// revisions, and then the compactions whose outcome is unknown.
 func persisted(reports []report.ClientReport) []model.EtcdRequest {
-	revisions := map[model.ValueOrHash]int64{}
-	for _, response := range reports[0].Watch[0].Responses {
-		for _, e := range response.Events {
-			if e.Type == model.PutOperation {
-				revisions[e.Value] = e.Revision
-			}
-		}
-	}
-	revisionOf := func(r model.EtcdRequest) int64 {
-		ops := r.Txn.OperationsOnSuccess
-		return revisions[ops[len(ops)-1].Put.Value]
-	}
-	var writes, compactions []model.EtcdRequest
+	var grants, compactions []model.EtcdRequest
+	byValue := map[model.ValueOrHash]model.EtcdRequest{}
 	for _, client := range reports {
 		for _, op := range client.KeyValue {
 			switch request := op.Input.(model.EtcdRequest); {
-			case request.Type == model.Txn && revisionOf(request) != 0:
-				writes = append(writes, request)
+			case request.Type == model.Txn:
+				byValue[putOf(request).Value] = request
+			case request.Type == model.LeaseGrant:
+				grants = append(grants, request)
 			case request.Type == model.Compact && op.Output.(model.MaybeEtcdResponse).Error != "":
 				compactions = append(compactions, request)
 			}
 		}
 	}
-	slices.SortFunc(writes, func(a, b model.EtcdRequest) int { return cmp.Compare(revisionOf(a), revisionOf(b)) })
-	return append(writes, compactions...)
+	var events []model.WatchEvent
+	for _, response := range reports[0].Watch[0].Responses {
+		events = append(events, response.Events...)
+	}
+	var writes []model.EtcdRequest
+	leases := map[string]int64{}
+	for i, e := range events {
+		switch {
+		case e.Type == model.PutOperation:
+			writes, leases[e.Key] = append(writes, byValue[e.Value]), putOf(byValue[e.Value]).LeaseID
+		case i == len(events)-1 || events[i+1].Revision != e.Revision: // only a lease's revision ends with a deletion
+			writes = append(writes, model.EtcdRequest{Type: model.LeaseRevoke, LeaseRevoke: &model.LeaseRevokeRequest{LeaseID: leases[e.Key]}})
+		}
+	}
+	return slices.Concat(grants, writes, compactions)
+}
+
+// putOf returns the put with which each transaction of the clients ends.
+func putOf(r model.EtcdRequest) model.PutOptions {
+	return r.Txn.OperationsOnSuccess[len(r.Txn.OperationsOnSuccess)-1].Put
 }
