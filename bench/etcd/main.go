@@ -51,7 +51,7 @@ func run(ctx context.Context, o options, stdout io.Writer) (err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
 	var text strings.Builder
 	host := machine.Describe(ctx, o.dir)
-	fmt.Fprintf(&text, "# etcd's API\n\nCommit %s; %d cores of %s; disk %s; load %s. Both systems sync each write.\n\n", host.Commit, runtime.NumCPU(), host.CPU, host.Disk, host.Load)
+	fmt.Fprintf(&text, "# etcd's API\n\nCommit %s; %d cores of %s; disk %s; load %s. Each write is synced.\n\n", host.Commit, runtime.NumCPU(), host.CPU, host.Disk, host.Load)
 	fmt.Fprintf(&text, "Command: `go run ./etcd -each %v -history %d -load %d`\n\n", o.each, o.historyMiB, o.loadMiB)
 	if o.loadMiB > 0 {
 		err = measureLoad(ctx, o, &text)
@@ -95,11 +95,18 @@ func measureLoad(ctx context.Context, o options, text *strings.Builder) error {
 	}
 	const valueBytes = 4 << 10
 	keys := o.loadMiB * (1 << 20 / valueBytes)
-	if err := fill(ctx, c.client, "/load/", keys, keys, valueBytes); err != nil {
+	memory := func() string {
+		field, _ := machine.Field(fmt.Sprintf("/proc/%d/status", c.running[0].Process.Pid), "RssAnon") // mapped files are the system's cache
+		return field
+	}
+	began := time.Now()
+	if err := c.fill(ctx, "/load/", keys, keys, valueBytes); err != nil {
 		return err
 	}
+	fmt.Fprintf(text, "%d keys of 4 KiB on one node.\n\n| | |\n|---|---:|\n", keys)
+	fmt.Fprintf(text, "| loading | %.0f s |\n| memory after loading | %s |\n", time.Since(began).Seconds(), memory())
 	c.stop()
-	began := time.Now()
+	began = time.Now()
 	if err := c.start(ctx); err != nil {
 		return err
 	}
@@ -107,9 +114,7 @@ func measureLoad(ctx context.Context, o options, text *strings.Builder) error {
 	if err := c.await(ctx, func() error { return count(ctx, c.client, "/load/", keys) }); err != nil {
 		return err
 	}
-	status := fmt.Sprintf("/proc/%d/status", c.running[0].Process.Pid)
-	memory, _ := machine.Field(status, "RssAnon") // mapped files are the system's cache
-	fmt.Fprintf(text, "%d keys of 4 KiB on one node. After kill -9, it answers reads after %.1f s, has counted all keys after %.1f s, and takes %s of memory.\n",
-		keys, reads.Seconds(), time.Since(began).Seconds(), memory)
+	fmt.Fprintf(text, "| from kill -9 to the first read | %.1f s |\n| and until a range has counted all keys | %.1f s |\n| memory then | %s |\n",
+		reads.Seconds(), time.Since(began).Seconds(), memory())
 	return nil
 }

@@ -98,19 +98,18 @@ func updates(connections int) func(context.Context, *cluster, options) (float64,
 	}
 }
 
-// fill makes so many puts, which go round so many keys.
-func fill(ctx context.Context, c *etcd.Client, prefix string, puts, keys, valueBytes int) error {
+// fill makes so many puts, which go round so many keys. It repeats those that fail.
+func (c *cluster) fill(ctx context.Context, prefix string, puts, keys, valueBytes int) error {
 	together, object := max(min(100, keys, 1<<20/valueBytes), 1), value(valueBytes)
-	var all errgroup.Group
+	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(4)
-	for first := 0; first < puts; first += together {
+	for first := 0; first < puts && ctx.Err() == nil; first += together {
 		all.Go(func() error {
 			var ops []etcd.Op
 			for i := first; i < min(first+together, puts); i++ {
 				ops = append(ops, etcd.OpPut(fmt.Sprintf("%s%08d", prefix, i%keys), object))
 			}
-			_, err := c.Txn(ctx).Then(ops...).Commit()
-			return err
+			return c.await(ctx, func() error { _, err := c.client.Txn(ctx).Then(ops...).Commit(); return err })
 		})
 	}
 	return all.Wait()
@@ -125,7 +124,7 @@ func count(ctx context.Context, c *etcd.Client, prefix string, want int) error {
 }
 
 func gets(ctx context.Context, c *cluster, o options) (float64, error) {
-	if err := fill(ctx, c.client, "/list/", listKeys, listKeys, 1<<10); err != nil {
+	if err := c.fill(ctx, "/list/", listKeys, listKeys, 1<<10); err != nil {
 		return 0, err
 	}
 	return rate(ctx, callers, o.each, func(int) error {
@@ -196,7 +195,7 @@ func events(ctx context.Context, c *cluster, o options) (float64, error) {
 // files have shrunk by half of the history.
 func pause(ctx context.Context, c *cluster, o options) (float64, error) {
 	const valueBytes = 16 << 10
-	if err := fill(ctx, c.client, "/history/", o.historyMiB*(1<<20/valueBytes), 1000, valueBytes); err != nil {
+	if err := c.fill(ctx, "/history/", o.historyMiB*(1<<20/valueBytes), 1000, valueBytes); err != nil {
 		return 0, err
 	}
 	before, err := c.client.Status(ctx, c.leader)
