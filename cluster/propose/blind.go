@@ -5,8 +5,8 @@ import (
 	"github.com/raftcask/raftcask/internal/data/note"
 )
 
-// Put looks at what it replaces, which costs a few cache misses: about a tenth of a leader's time
-// for a pipelined SET. That look has no consequence unless the old key has expired, was flushed or
+// Put looks at what it replaces, which costs a few cache misses: 8 % of a leader's time for a
+// pipelined SET (perf). That look has no consequence unless the old key has expired, was flushed or
 // has nodes, or somebody must know whether the key is new. So an entry with many puts asks the
 // engine once whether it has any such key, and otherwise puts blindly.
 //
