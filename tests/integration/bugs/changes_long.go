@@ -70,6 +70,10 @@ var longChanges = []change{
 	{"long-commands-take-all-slots", "internal/server/executor TestManyLongCommandsOfAFollowerStopNobody", `got TRYAGAIN`, edits{
 		{"internal/server/executor/renew.go", `f.freeSlot(t)`, ``},
 	}},
+	// The SDK's renewals wait behind a long command on their connection.
+	{"renewal-waits-behind-a-long-command", "client TestLongCommandDoesNotCostItsClientALease", `the lease is lost`, edits{
+		{"client/conn.go", `(!call.movable || call == front)`, `true`},
+	}},
 	// The receipt of a forwarded write ends before a long election does.
 	{"receipts-end-before-the-election", "internal/server/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got TRYAGAIN`, edits{
 		{"internal/server/executor/received.go", `Lasting: c.renewable`, `Lasting: false`},
