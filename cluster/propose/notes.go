@@ -16,7 +16,7 @@ func (tx *Tx) Note(n note.Note) {
 	// could be deleted from a full disk.
 	tx.grows = tx.grows || n.Kind != note.Event
 	e := tx.entry
-	tx.overlay.undo = append(tx.overlay.undo, undo{kind: undoNote, notes: len(e.notes)})
+	tx.overlay.undo = append(tx.overlay.undo, undo{kind: undoNote, notes: int32(len(e.notes))})
 	e.notes = note.Append(e.notes, n)
 }
 

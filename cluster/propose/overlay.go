@@ -114,16 +114,16 @@ type dropped struct {
 // written.
 const maxDropped = 16
 
-// undo is what rollback needs to take back one step of an operation.
+// undo is what rollback needs to take back one step of an operation. It is small, because a DEL of
+// a million keys has a million of them.
 type undo struct {
-	kind undoKind
-	old  effect // undoChange: the effect as it was
-	at   place
-	had  bool // undoAdd: the overlay already had an effect on the key; prev is its place
-	prev place
-	all  *undoAll
-
-	notes int // undoNote: the length of the notes before
+	kind  undoKind
+	notes int32 // undoNote: the length of the notes before
+	// at is, for undoChange, the effect that was replaced. For undoAdd, it is the overlay's earlier
+	// effect on the key, or zero.
+	at  place
+	old *effect // undoChange: the effect as it was
+	all *undoAll
 }
 
 type undoKind uint8
@@ -187,7 +187,7 @@ func (o *overlay) set(in *entry, e effect) {
 	e.writer = o.writer
 	if e.write = o.write; had && p.entry == in && e.replaces(&in.effects[p.i]) {
 		old := &in.effects[p.i]
-		o.undo = append(o.undo, undo{kind: undoChange, old: *old, at: p})
+		o.undo = append(o.undo, undo{kind: undoChange, old: new(*old), at: p})
 		in.size += e.bytes() - old.bytes()
 		e.key = old.key // the map's key aliases these bytes
 		if e.writer != old.writer {
@@ -196,11 +196,20 @@ func (o *overlay) set(in *entry, e effect) {
 		*old = e
 		return
 	}
-	o.undo = append(o.undo, undo{kind: undoAdd, had: had, prev: p})
-	in.effects = append(in.effects, e)
+	o.undo = append(roomy(o.undo), undo{kind: undoAdd, at: p})
+	in.effects = append(roomy(in.effects), e)
 	in.size += e.bytes()
 	o.keys[e.key] = place{in, int32(len(in.effects) - 1)}
 	o.peak = max(o.peak, len(o.keys))
+}
+
+// roomy doubles a full slice. append would add only a quarter to a large one, and so leave four times
+// its size as garbage.
+func roomy[T any](s []T) []T {
+	if len(s) < cap(s) {
+		return s
+	}
+	return append(make([]T, 0, max(2*len(s), 1)), s...)
 }
 
 // clear drops all pending effects. From now on the engine's keys are hidden.
@@ -232,15 +241,15 @@ func (o *overlay) rollback(in *entry, mark int) {
 		case undoChange:
 			now := &in.effects[u.at.i]
 			in.size += u.old.bytes() - now.bytes()
-			*now = u.old
+			*now = *u.old
 		case undoAdd:
 			last := len(in.effects) - 1
 			e := in.effects[last]
 			in.size -= e.bytes()
 			delete(o.keys, e.key)
-			if u.had {
+			if u.at.entry != nil {
 				// Not e.key, which aliases memory of the operation that is taken back.
-				o.keys[u.prev.entry.effects[u.prev.i].key] = u.prev
+				o.keys[u.at.entry.effects[u.at.i].key] = u.at
 			}
 			in.effects[last] = effect{}
 			in.effects = in.effects[:last]

@@ -7,7 +7,7 @@
 //	head = t.Save()                   // writes the nodes that changed
 //
 // A Tree serves one command, on one goroutine. It reads nodes when it needs them, and writes
-// nothing before Save. A Cache hands decoded nodes on to the next Tree.
+// nothing before Save, except in Fill. A Cache hands decoded nodes on to the next Tree.
 //
 // # Format
 //
