@@ -44,6 +44,9 @@ func (b boxes) command(program string, args ...string) *exec.Cmd {
 
 // raftcask starts a cluster of n voters.
 func (b boxes) raftcask(ctx context.Context, bin string, n, port int) (running, error) {
+	if err := wantFree(port, n); err != nil {
+		return nil, err
+	}
 	c := &boxedRaftcask{raftcaskServer: raftcaskServer{bin: bin}}
 	var gossip []string
 	for i := range n {

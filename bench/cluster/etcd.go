@@ -28,6 +28,9 @@ func startEtcd(ctx context.Context, bin, dir string, port int) (*etcdServer, err
 // startEtcdNodes runs n nodes. They listen for clients from port on, and for each other from
 // port+10 on.
 func startEtcdNodes(ctx context.Context, dir string, n, port int, command func(args ...string) *exec.Cmd) (*etcdServer, error) {
+	if err := errors.Join(wantFree(port, n), wantFree(port+10, n)); err != nil {
+		return nil, err
+	}
 	url := func(port int) string { return "http://" + loopback(port) }
 	var all []string
 	for i := range n {

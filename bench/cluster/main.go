@@ -127,7 +127,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
 	fs.StringVar(&o.out, "out", "", "result file (default results/compare.md, or the name of the benchmark; no compare.md with -before)")
-	fs.IntVar(&o.port, "port", 17379, "first port of raftcask; the other systems listen 100 and 200 above")
+	fs.IntVar(&o.port, "port", 17379, "first port of raftcask; the other systems listen above it")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
 	fs.IntVar(&o.large, "large", 10_000_000, "keys or members in the parts that measure size; a multiple of 100,000")

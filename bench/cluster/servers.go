@@ -144,6 +144,9 @@ type raftcaskServer struct {
 
 // startRaftcask runs the three nodes. env has environment variables with their settings.
 func startRaftcask(ctx context.Context, bin, dir string, port int, env ...string) (*raftcaskServer, error) {
+	if err := wantFree(port, 3); err != nil {
+		return nil, err
+	}
 	data := filepath.Join(dir, "data")
 	cmd := exec.Command(bin, "dev", "--dir", data, "--resp-port", strconv.Itoa(port))
 	cmd.Env = append(os.Environ(), env...)
@@ -159,6 +162,11 @@ func startRaftcask(ctx context.Context, bin, dir string, port int, env ...string
 		text, err := os.ReadFile(s.log)
 		return err == nil && (bytes.HasPrefix(text, []byte("ready")) || bytes.Contains(text, []byte("\nready")))
 	})
+	for _, addr := range r.addrs {
+		if pid, _ := r.pid(addr); err == nil && !answersAt(ctx, addr, pid) { // no process has the pid 0
+			err = fmt.Errorf("the server at %s is not a node of this raftcask dev", addr)
+		}
+	}
 	if err != nil {
 		return nil, errors.Join(err, r.stop())
 	}
@@ -221,20 +229,43 @@ func (r *raftcaskServer) pid(addr string) (int, error) {
 
 // startRedis runs a Redis that syncs every write. settings are further arguments.
 func startRedis(ctx context.Context, dir string, port int, settings ...string) (*server, error) {
+	if err := wantFree(port, 1); err != nil {
+		return nil, err
+	}
 	args := []string{"--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", ""}
 	s, err := start(dir, exec.Command("redis-server", append(args, settings...)...))
 	if err != nil {
 		return nil, err
 	}
 	s.addr = loopback(port)
-	// If the port is taken, another server answers, and the benchmark must not write to that one.
 	err = s.await(ctx, "redis-server", func() bool {
-		return reports(ctx, s.addr, fmt.Sprintf("process_id:%d\r", s.cmd.Process.Pid), "\nloading:0")
+		return answersAt(ctx, s.addr, s.cmd.Process.Pid) && reports(ctx, s.addr, "\nloading:0")
 	})
 	if err != nil {
 		return nil, errors.Join(err, s.stop())
 	}
 	return s, nil
+}
+
+// wantFree fails if one of n ports, from the first on, is taken. Otherwise a server that cannot
+// listen would seem ready, and the benchmark would write to somebody else's.
+func wantFree(first, n int) error {
+	for port := first; port < first+n; port++ {
+		l, err := net.Listen("tcp", loopback(port))
+		if err != nil {
+			return fmt.Errorf("%w; choose other ports with -port", err)
+		}
+		if err := l.Close(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// answersAt reports whether the process with this id serves the Redis protocol at an address.
+// Another one may have taken the port after wantFree.
+func answersAt(ctx context.Context, addr string, pid int) bool {
+	return reports(ctx, addr, fmt.Sprintf("\nprocess_id:%d\r", pid))
 }
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }

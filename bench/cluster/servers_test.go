@@ -61,10 +61,19 @@ func TestLoadedKeysAreChecked(t *testing.T) {
 }
 
 func TestServerThatHasThePortAlreadyIsLeftAlone(t *testing.T) {
-	_, text, _ := net.SplitHostPort(testRedis(t).addr)
+	ctx, other := t.Context(), testRedis(t)
+	_, text, _ := net.SplitHostPort(other.addr)
 	port, _ := strconv.Atoi(text)
-	if _, err := startRedis(t.Context(), t.TempDir(), port); err == nil || !strings.Contains(err.Error(), "ended before it was ready") {
-		t.Errorf("starting Redis on a port that is taken: %v", err)
+	_, ofRedis := startRedis(ctx, t.TempDir(), port)
+	_, ofRaftcask := startRaftcask(ctx, "raftcask", t.TempDir(), port)
+	_, ofEtcd := startEtcd(ctx, "etcd", t.TempDir(), port)
+	for _, err := range []error{ofRedis, ofRaftcask, ofEtcd} {
+		if err == nil || !strings.Contains(err.Error(), "choose other ports") {
+			t.Errorf("a start on a port that is taken: %v", err)
+		}
+	}
+	if pid := other.cmd.Process.Pid; !answersAt(ctx, other.addr, pid) || answersAt(ctx, other.addr, pid/10) {
+		t.Error("the server is not recognized by its process id")
 	}
 }
 

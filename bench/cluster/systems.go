@@ -44,19 +44,19 @@ func systems(ctx context.Context, o options, dir string) ([]system, error) {
 
 	ours := raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port)
 	if o.before != "" {
-		return []system{ours, raftcaskSystem(ctx, "before", o.before, dir, o.port+100)}, nil
+		return []system{ours, raftcaskSystem(ctx, "before", o.before, dir, o.port+10)}, nil
 	}
 	return []system{ours, {
 		name: "etcd", about: machine.Output(ctx, o.etcd, "--version") + "; three nodes at its own settings",
 		start: func(ctx context.Context, _ []string) (running, error) {
-			return startEtcd(ctx, o.etcd, filepath.Join(dir, "etcd"), o.port+100)
+			return startEtcd(ctx, o.etcd, filepath.Join(dir, "etcd"), o.port+20)
 		},
 		load: loadEtcd, verify: verifyEtcd, connect: connectEtcd,
-	}, redisSystem(ctx, dir, o.port+200), {
+	}, redisSystem(ctx, dir, o.port+40), {
 		name: waitingRedis, about: "the same Redis with two replicas, which have the same settings; `WAIT 1` is sent with each write, transaction or pipeline. " +
 			"It waits until a replica has received the write, and Redis elects no new primary by itself",
 		start: func(ctx context.Context, _ []string) (running, error) {
-			return startReplicatedRedis(ctx, filepath.Join(dir, "replicated"), o.port+210)
+			return startReplicatedRedis(ctx, filepath.Join(dir, "replicated"), o.port+50)
 		},
 		load: load, verify: verify, connect: connectWaiting,
 	}}, nil
