@@ -157,7 +157,7 @@ bench-embedded: ## the engine beside other embedded stores; writes bench/results
 bench-merge: ## gets, puts and disk space beside merges; writes bench/results/merge.md (about 10 minutes)
 	cd bench && go run ./merge
 
-bench-backup: build ## a backup of 2 GiB over the network beside a local one; writes bench/results/backup.md (about 2 minutes, 10 GiB of disk)
+bench-backup: build ## a backup of 2 GiB over the network beside a local one; writes bench/results/backup.md (about 4 minutes, 10 GiB of disk)
 	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask
 
 bench-sizes: build ## one node with 1, 10 and 100 million keys; writes bench/results/sizes.md (about 10 minutes, 7 GiB of memory, 10 GiB of disk)

@@ -17,13 +17,16 @@ const (
 	ringClients  = 120 // for each cluster
 )
 
+// Nine nodes with this share leave more than a core to go-redis. See shareLimit.
+var ringLimit = []string{"--cpu-period", "10000", "--cpu-quota", "1000"}
+
 // byClusters measures how writes grow with separate clusters, among which go-redis's Ring deals
 // the keys.
 func byClusters(ctx context.Context, o options, image string, w io.Writer) error {
 	sets := workload{command: "set", clients: ringClients, pipeline: 1, keys: 3072, valueBytes: valueBytes}
 	crowd := sets
 	crowd.clients *= ringClusters
-	return inClusters(ctx, o, boxes{image: image, limits: shareLimit}, nil, func(leaders []string) (err error) {
+	return inClusters(ctx, o, boxes{image: image, limits: ringLimit}, nil, func(leaders []string) (err error) {
 		one, all := newRing(leaders[:1]), newRing(leaders)
 		defer func() { err = errors.Join(err, one.Close(), all.Close()) }()
 		if err := setAll(ctx, all.connect, "", sets); err != nil {
@@ -43,8 +46,8 @@ func byClusters(ctx context.Context, o options, image string, w io.Writer) error
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "\n## Growth with clusters\n\nSeparate clusters of three nodes, with 15 %% of a core for each node. go-redis's Ring hashes the keys, and sends each SET to a leader. "+
-			"Of %d keys, the clusters got %s. Rounds take %v. The load generator took at most %.2f cores.\n\n", sets.keys, strings.Join(shares, ", "), o.round, cores)
+		fmt.Fprintf(w, "\n## Growth with clusters\n\nSeparate clusters of three nodes, with 10 %% of a core for each node. go-redis's Ring hashes the keys, and sends each SET to a leader. "+
+			"Of %d keys, the clusters got %s. Rounds take %v. The load generator took at most %.2f cores; the result counts only if it could have had more.\n\n", sets.keys, strings.Join(shares, ", "), o.round, cores)
 		fmt.Fprintf(w, "| clusters | clients | SETs a second |\n|---:|---:|---:|\n| 1 | %d | %.0f |\n| 1 | %d | %.0f |\n| %d | %d | %.0f |\n\n",
 			sets.clients, r[0], crowd.clients, r[1], ringClusters, crowd.clients, r[2])
 		fmt.Fprintf(w, "With %d clients each, %d clusters write **%.2f** times as much as one (target 2.5 or more). With %d clients in all, they write **%.2f** times as much.\n",
