@@ -2,13 +2,14 @@ package client
 
 import (
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
 // The node answers in order, so whatever is behind the script on its connection has no answer.
-func TestLongCommandDoesNotCostItsClientALease(t *testing.T) {
+func TestLongCommandHoldsUpNoOtherWriteOfItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 1)
 		var script string // its slot
@@ -21,25 +22,27 @@ func TestLongCommandDoesNotCostItsClientALease(t *testing.T) {
 				return late(2500*time.Millisecond, "*1\r\n:7\r\n")
 			case args[0] == "ONCE" && len(args) == 3:
 				return "$-1\r\n"
-			case strings.Contains(line, "LEASE"):
-				return bulk("id")
+			case strings.Contains(line, "SET"):
+				return "+OK\r\n"
 			}
 			return serve
 		})
 		c := newClient(t, nodes)
 		c.receipts.offered.Store(true)
-		lease, err := c.Lease(t.Context(), time.Second)
-		if err != nil {
-			t.Fatal(err)
+		var running sync.WaitGroup
+		running.Go(func() {
+			if got, err := c.Do(t.Context(), "EVAL", "long", 0); got != int64(7) {
+				t.Errorf("the script got %v, %v", got, err)
+			}
+		})
+		for range 50 { // as a lock is renewed
+			time.Sleep(100 * time.Millisecond)
+			began := time.Now()
+			if err := c.Set(t.Context(), "lock", nil); err != nil || time.Since(began) > 2*suspicion { // by the clock of synctest
+				t.Errorf("another write took %v: %v", time.Since(began), err)
+			}
 		}
-		time.Sleep(300 * time.Millisecond) // the first renewal gets behind the script
-		if got, err := c.Do(t.Context(), "EVAL", "long", 0); got != int64(7) {
-			t.Errorf("the script got %v, %v", got, err)
-		}
-		if lease.Context().Err() != nil {
-			t.Error("the lease is lost")
-		}
-		_ = lease.Revoke(t.Context()) // ends its goroutine
+		running.Wait()
 	})
 }
 

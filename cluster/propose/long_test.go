@@ -164,7 +164,8 @@ func TestLongCommandEndsWithoutATrace(t *testing.T) {
 		"deposed": {func(p *Proposer) { p.SetTerm(0); p.SetTerm(1) }, ErrNotLeader},
 		"limit":   {func(*Proposer) { time.Sleep(2 * time.Hour) }, ErrLimit},
 		"settled": {func(p *Proposer) {
-			<-do(p, func(tx *Tx, _ int) { tx.PutReceipt(slot, receipt.Receipt{Number: 1, Closed: true}) })
+			// Unlike Propose, Offer does not wait for a long command that goes on.
+			p.Offer(context.Background(), Proposal{N: 1, Eval: func(tx *Tx, _ int) { tx.PutReceipt(slot, receipt.Receipt{Number: 1, Closed: true}) }})
 		}, ErrNotApplied},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -20,7 +20,7 @@ var heldChanges = []change{
 	}},
 	// A held command runs although its user has lost the right meanwhile.
 	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsJudgedByTheUsersAfterTheElection", `got OK`, edits{
-		{"internal/dispatch/hold.go", ` || was.String() != now.String()`, ``},
+		{"internal/dispatch/login.go", ` && was.String() == now.String()`, ``},
 	}},
 	// A node that stops ends workers with an error reply (Celery 7946).
 	{"stop-ends-workers", "transport/resp TestStoppingServerClosesWithoutAnErrorReply", `want the end`, edits{

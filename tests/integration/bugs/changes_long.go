@@ -70,8 +70,8 @@ var longChanges = []change{
 	{"long-commands-take-all-slots", "internal/server/executor TestManyLongCommandsOfAFollowerStopNobody", `got TRYAGAIN`, edits{
 		{"internal/server/executor/renew.go", `f.freeSlot(t)`, ``},
 	}},
-	// The SDK's renewals wait behind a long command on their connection.
-	{"renewal-waits-behind-a-long-command", "client TestLongCommandDoesNotCostItsClientALease", `the lease is lost`, edits{
+	// The SDK's renewal of a lock waits behind a long command on their connection.
+	{"renewal-waits-behind-a-long-command", "client TestLongCommandHoldsUpNoOtherWriteOfItsClient", `another write took`, edits{
 		{"client/conn.go", `(!call.movable || call == front)`, `true`},
 	}},
 	// The receipt of a forwarded write ends before a long election does.
