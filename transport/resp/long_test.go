@@ -33,7 +33,6 @@ func TestLongCommandsAnswerAsInRedis(t *testing.T) {
 	t.Run("scripts", TestSameScriptsAsRedis)
 	t.Run("sets", TestSetsAnswerAsInRedis)
 	t.Run("lists", TestListsAnswerAsInRedis)
-	t.Run("hashes", TestHashesAnswerAsInRedis)
 	t.Run("sorted sets", TestSortedSetsAnswerAsInRedis)
 	t.Run("streams", TestStreamsAnswerAsInRedis)
 	t.Run("sort", TestSortAnswersAsInRedis)
