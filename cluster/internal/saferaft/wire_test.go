@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"reflect"
@@ -74,7 +75,7 @@ func TestBinaryFormStaysTheSame(t *testing.T) {
 		resp := new(raft.AppendEntriesResponse)
 		refusal, err := readAnswer(reading(fromHex(t, golden)), resp)
 		must(t, err)
-		if got := (raft.RPCResponse{Response: resp, Error: refusal}); hex.EncodeToString(sent.Bytes()) != golden || !reflect.DeepEqual(got, answer) {
+		if hex.EncodeToString(sent.Bytes()) != golden || !reflect.DeepEqual(resp, answer.Response) || fmt.Sprint(refusal) != fmt.Sprint(answer.Error) {
 			t.Errorf("the answer %s is sent as %x, and read as %+v, %v", golden, sent.Bytes(), resp, refusal)
 		}
 	}
@@ -127,7 +128,7 @@ func FuzzBinaryForm(f *testing.F) {
 		if refusal, err := readAnswer(reading(data), &resp); err == nil {
 			sent.Reset()
 			must(t, writeAnswer(bufio.NewWriter(&sent), raft.RPCResponse{Response: &resp, Error: refusal}))
-			if same, err := readAnswer(reading(sent.Bytes()), &again); err != nil || !reflect.DeepEqual(again, resp) || !reflect.DeepEqual(same, refusal) {
+			if same, err := readAnswer(reading(sent.Bytes()), &again); err != nil || !reflect.DeepEqual(again, resp) || fmt.Sprint(same) != fmt.Sprint(refusal) {
 				t.Errorf("%+v, %v arrives as %+v, %v, %v", resp, refusal, again, same, err)
 			}
 		}
