@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestOrderFollowsEveryWrite compares the orders with a map. Each round opens the store again, and
@@ -71,5 +73,33 @@ func TestRangeNeedsTheOption(t *testing.T) {
 	defer s.Close()
 	if err := s.Range(nil, nil); !errors.Is(err, ErrUnordered) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// TestOrderHasEveryKeyAfterSnapshotsInARow adopts snapshots, each while the keys of the one before
+// may still be sorted.
+func TestOrderHasEveryKeyAfterSnapshotsInARow(t *testing.T) {
+	const keys = 20_000
+	s := mustOpen(t, &Options{FS: simdisk.NewMem(), Ordered: true})
+	var b Batch
+	for i := range keys {
+		must(t, b.Put(fmt.Append(nil, i), nil, 0))
+	}
+	must(t, s.Write(&b))
+	var snapshots []*Staging
+	for range 3 {
+		c, err := s.Checkpoint()
+		must(t, err)
+		in, err := copyOf(c, s)
+		must(t, err)
+		snapshots = append(snapshots, in)
+	}
+	for i, in := range snapshots {
+		must(t, s.Adopt(in, CheckpointInfo{Name: fmt.Sprint(i)}))
+	}
+	found := 0
+	must(t, s.Range(nil, func(_, _ []byte) error { found++; return nil }))
+	if found != keys {
+		t.Errorf("Range finds %d of %d keys", found, keys)
 	}
 }
