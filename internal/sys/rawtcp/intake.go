@@ -31,6 +31,9 @@ type Inlet struct {
 	intake *Intake
 	fd     int32
 	state  atomic.Uint64 // the two bits below, and how often input was taken
+
+	began   uint64        // poller.reports before the last read; only the reader uses it
+	drained atomic.Uint64 // the same for the last read that has found nothing
 }
 
 const (
@@ -81,6 +84,9 @@ func (in *Intake) Await(limit time.Duration) {
 // owes reports whether the inlet has not taken the input yet that it had in the state first. That
 // input was unread, or else a read may have had it already.
 func (l *Inlet) owes(first uint64, unread bool) bool {
+	if l.drained.Load() == l.intake.poller.reports.Load() { // it has run out of input since the report
+		return false
+	}
 	now := l.state.Load()
 	if unread {
 		return now&expecting != 0 && now/oneTaken == first/oneTaken
@@ -121,8 +127,10 @@ func (l *Inlet) setReading(on bool) {
 	switch state := l.state.Load(); {
 	case state&expecting == 0:
 	case on:
+		l.began = l.intake.poller.reports.Load()
 		l.state.Store(state | reading)
 	default:
+		l.drained.Store(l.began)
 		l.set(state &^ reading)
 	}
 }

@@ -2,13 +2,15 @@ package rawtcp
 
 import (
 	"net"
+	"sync/atomic"
 	"syscall"
 )
 
 // poller tells which sockets have had input. Nobody ever waits in it.
 type poller struct {
-	fd     int // negative after close
-	events [64]syscall.EpollEvent
+	fd      int // negative after close
+	events  [64]syscall.EpollEvent
+	reports atomic.Uint64 // how often events was filled
 }
 
 func newPoller() *poller {
@@ -47,6 +49,7 @@ const maxRounds = 256
 func (p *poller) active(yield func(fd int32, unread bool) bool) {
 	for round := 0; p != nil && p.fd >= 0 && round < maxRounds; round++ {
 		n, _ := syscall.EpollWait(p.fd, p.events[:], 0) // does not wait, so no signal interrupts it
+		p.reports.Add(1)
 		for _, event := range p.events[:max(n, 0)] {
 			if !yield(event.Fd, event.Events&syscall.EPOLLIN != 0) {
 				return

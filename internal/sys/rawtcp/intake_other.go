@@ -2,9 +2,12 @@
 
 package rawtcp
 
-import "net"
+import (
+	"net"
+	"sync/atomic"
+)
 
-type poller struct{}
+type poller struct{ reports atomic.Uint64 }
 
 func newPoller() *poller { return nil }
 

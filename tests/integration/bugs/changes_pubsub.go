@@ -26,4 +26,8 @@ var pubsubChanges = []change{
 	{"read-input-is-not-awaited", "internal/sys/rawtcp TestAwaitWaitsForInputThatHasArrived", `Await has not waited`, edits{
 		{"internal/sys/rawtcp/intake_linux.go", `syscall.EPOLLIN | syscall.EPOLLOUT | edges`, `syscall.EPOLLIN | edges`},
 	}},
+	// A message waits 20 ms for a client that has long had its answer.
+	{"idle-client-is-awaited", "internal/sys/rawtcp TestMessageDoesNotWaitForAClientThatWasServedMeanwhile", `an idle connection`, edits{
+		{"internal/sys/rawtcp/intake.go", `l.drained.Store(l.began)`, ``},
+	}},
 }
