@@ -402,7 +402,9 @@ func (c *conn) watch() {
 	front := c.flying[0]
 	limit, silence := c.node.core.opts.AttemptTimeout<<min(front.overdue, 8)+time.Duration(front.bytes>>20)*timePerMiB, quiet(front)
 	if silence >= limit {
-		front.stuck = !front.left
+		if !front.left { // a caller that has left reads this without the lock
+			front.stuck = true
+		}
 		c.mu.Unlock()
 		c.end(fmt.Errorf("no answer within %v", limit), false)
 		return
