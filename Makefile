@@ -89,7 +89,7 @@ test-others:
 	cd tests/etcd && go test -vet=off -count=1 -parallel 4 .
 
 test-etcd: ## Kubernetes's storage tests and a real kube-apiserver, on the port for etcd's API (the first build takes about 15 minutes)
-	cd tests/etcd/kubernetes && go test -vet=off -count=1 -timeout 0 .
+	cd tests/etcd/kubernetes && go test -gcflags='k8s.io/...=-N -l -dwarf=false' -vet=off -count=1 -timeout 0 .
 
 manifests: ## make deploy/kubernetes from the Helm chart
 	cd tests/kubernetes && go test -short -vet=off -count=1 . -write

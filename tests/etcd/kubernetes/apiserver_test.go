@@ -2,8 +2,12 @@ package kubernetes
 
 import (
 	"bufio"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"net"
@@ -94,21 +98,25 @@ type apiServer struct {
 	client *http.Client
 }
 
+// quickly leaves Kubernetes unoptimized. The Makefile has the same flag, so that the test and the
+// server share their packages.
+const quickly = "-gcflags=k8s.io/...=-N -l -dwarf=false"
+
 func startAPIServer(t *testing.T, authority, own certtest.Pair, etcd []string) *apiServer {
 	program, dir := os.Getenv("RAFTCASK_APISERVER"), t.TempDir()
 	if program == "" {
 		program = filepath.Join(dir, "kube-apiserver")
-		if out, err := exec.Command("go", "build", "-o", program, "k8s.io/kubernetes/cmd/kube-apiserver").CombinedOutput(); err != nil {
+		if out, err := exec.Command("go", "build", quickly, "-ldflags=-s -w", "-o", program, "k8s.io/kubernetes/cmd/kube-apiserver").CombinedOutput(); err != nil {
 			t.Fatalf("build kube-apiserver: %v\n%s", err, out)
 		}
 	}
 	tokens, user := filepath.Join(dir, "tokens"), authority.Issue(t, "apiserver", -time.Hour, certtest.Year)
 	check(t, os.WriteFile(tokens, []byte("token,admin,1,system:masters\n"), 0o600))
-	api := &apiServer{t: t, addr: harness.FreeAddr(t)}
+	api, signing := &apiServer{t: t, addr: harness.FreeAddr(t)}, signingKey(t)
 	_, port, _ := net.SplitHostPort(api.addr)
 	cmd := exec.Command(program, "--bind-address", "127.0.0.1", "--advertise-address", "127.0.0.1", "--secure-port", port, "--endpoint-reconciler-type", "none",
 		"--tls-cert-file", own.Cert, "--tls-private-key-file", own.Key, "--token-auth-file", tokens, "--service-cluster-ip-range", "10.0.0.0/24",
-		"--service-account-issuer", "https://localhost", "--service-account-key-file", own.Key, "--service-account-signing-key-file", own.Key,
+		"--service-account-issuer", "https://localhost", "--service-account-key-file", signing, "--service-account-signing-key-file", signing,
 		"--etcd-servers", strings.Join(etcd, ","), "--etcd-cafile", authority.Cert, "--etcd-certfile", user.Cert, "--etcd-keyfile", user.Key,
 		"--etcd-compaction-interval", "10s")
 	log, err := os.Create(filepath.Join(dir, "log"))
@@ -129,6 +137,17 @@ func startAPIServer(t *testing.T, authority, own certtest.Pair, etcd []string) *
 	api.expect(http.MethodGet, "/readyz", "", http.StatusOK)
 	api.expect(http.MethodGet, "/api/v1/namespaces/default", "", http.StatusOK)
 	return api
+}
+
+// signingKey returns the file of a key for service accounts, which cannot be one of Ed25519.
+func signingKey(t *testing.T) string {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	check(t, err)
+	der, err := x509.MarshalECPrivateKey(key)
+	check(t, err)
+	file := filepath.Join(t.TempDir(), "signing.key")
+	check(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}), 0o600))
+	return file
 }
 
 func (a *apiServer) send(method, path, body string) (*http.Response, error) {

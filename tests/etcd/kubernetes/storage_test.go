@@ -21,10 +21,13 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apiserver/pkg/apis/example"
 	examplev1 "k8s.io/apiserver/pkg/apis/example/v1"
+	"k8s.io/apiserver/pkg/features"
 	"k8s.io/apiserver/pkg/storage"
 	"k8s.io/apiserver/pkg/storage/etcd3"
 	k8s "k8s.io/apiserver/pkg/storage/testing"
 	"k8s.io/apiserver/pkg/storage/value"
+	"k8s.io/apiserver/pkg/util/feature"
+	gates "k8s.io/component-base/featuregate/testing"
 	"k8s.io/utils/clock"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
@@ -45,8 +48,7 @@ func transforming(run func(context.Context, *testing.T, k8s.InterfaceWithPrefixT
 	return func(ctx context.Context, t *testing.T, s *store) { run(ctx, t, s) }
 }
 
-// storageTests are those that Kubernetes runs on etcd, except for the ones about objects that its own
-// code cannot decode, and about its statistics.
+// storageTests are all those of Kubernetes's package storage/testing that it runs on etcd.
 var storageTests = map[string]test{
 	"CreateWithTTL": plain(k8s.RunTestCreateWithTTL), "CreateWithKeyExist": plain(k8s.RunTestCreateWithKeyExist), "Get": plain(k8s.RunTestGet),
 	"UnconditionalDelete": plain(k8s.RunTestUnconditionalDelete), "ConditionalDelete": plain(k8s.RunTestConditionalDelete),
@@ -110,14 +112,52 @@ var storageTests = map[string]test{
 	"WatchDispatchBookmarkEvents": func(ctx context.Context, t *testing.T, s *store) {
 		k8s.RunTestWatchDispatchBookmarkEvents(ctx, t, s.Interface, false)
 	},
+	"Stats": func(ctx context.Context, t *testing.T, s *store) {
+		check(t, s.EnableResourceSizeEstimation(s.keys))
+		k8s.RunTestStats(ctx, t, s.Interface, s.codec, s, true)
+	},
+	"GetListWithoutErrorAggregation": func(ctx context.Context, t *testing.T, s *store) {
+		k8s.RunTestGetListWithoutErrorAggregation(ctx, t, s, corruption())
+	},
+	"DeleteWithSuggestionAndMissingExpectedTransformOrDecodeError": func(ctx context.Context, t *testing.T, s *store) {
+		k8s.RunTestDeleteWithSuggestionAndMissingExpectedTransformOrDecodeError(ctx, t, s.Interface)
+	},
+	"DeleteWithConflictAndMissingExpectedTransformOrDecodeError": func(ctx context.Context, t *testing.T, s *store) {
+		k8s.RunTestDeleteWithConflictAndMissingExpectedTransformOrDecodeError(ctx, t, s.Interface, s.unreadable.Store)
+	},
+	"DeleteExpectedTransformOrDecodeError": func(ctx context.Context, t *testing.T, s *store) {
+		k8s.RunTestDeleteExpectedTransformOrDecodeError(ctx, t, s.Interface, s.unreadable.Store)
+	},
+	"GetListWithErrorAggregation": func(ctx context.Context, t *testing.T, s *store) {
+		s.Interface = etcd3.NewStoreWithUnsafeCorruptObjectDeletion(s.Interface, pods)
+		k8s.RunTestGetListWithErrorAggregation(ctx, t, s, corruption())
+	},
+	"WatchWithUnsafeDelete": func(ctx context.Context, t *testing.T, s *store) {
+		k8s.RunTestWatchWithUnsafeDelete(ctx, t, s, corruption())
+	},
+}
+
+// corruption returns the error for a corrupt object, whose type is private to Kubernetes.
+func corruption() error {
+	broken := &store{}
+	broken.unreadable.Store(true)
+	_, _, err := etcd3.WithCorruptObjErrorHandlingTransformer(broken).TransformFromStorage(context.Background(), nil, nil)
+	return err
 }
 
 // TestStorage runs one test after the other, because some switch features of Kubernetes on and off.
 func TestStorage(t *testing.T) {
 	for name, run := range storageTests {
-		t.Run(name, func(t *testing.T) { run(context.Background(), t, newStore(t)) })
+		t.Run(name, func(t *testing.T) {
+			if name == "GetListWithoutErrorAggregation" { // the store reads this feature when it is made
+				gates.SetFeatureGateDuringTest(t, feature.DefaultFeatureGate, features.AllowUnsafeMalformedObjectDeletion, false)
+			}
+			run(context.Background(), t, newStore(t))
+		})
 	}
 }
+
+var pods = schema.GroupResource{Resource: "pods"}
 
 // store is Kubernetes's store on an empty node.
 type store struct {
@@ -125,7 +165,9 @@ type store struct {
 	client      *clientv3.Client
 	recorder    *k8s.KubernetesRecorder
 	prefix      *k8s.PrefixTransformer
+	codec       runtime.Codec
 	transformer atomic.Pointer[value.Transformer]
+	unreadable  atomic.Bool // all objects are
 }
 
 func newStore(t *testing.T) *store {
@@ -148,10 +190,10 @@ func newStore(t *testing.T) *store {
 	leases := etcd3.NewDefaultLeaseManagerConfig()
 	leases.ReuseDurationSeconds = 1
 	inner, err := etcd3.New(client, compactor, codec, func() runtime.Object { return &example.Pod{} }, func() runtime.Object { return &example.PodList{} },
-		"", "/pods/", schema.GroupResource{Resource: "pods"}, s, leases, etcd3.NewDefaultDecoder(codec, versioner), versioner)
+		"", "/pods/", pods, s, leases, etcd3.NewDefaultDecoder(codec, versioner), versioner)
 	check(t, err)
 	t.Cleanup(inner.Close)
-	s.Interface = inner
+	s.Interface, s.codec = inner, codec
 	return s
 }
 
@@ -163,6 +205,9 @@ func check(t *testing.T, err error) {
 }
 
 func (s *store) TransformFromStorage(ctx context.Context, data []byte, c value.Context) ([]byte, bool, error) {
+	if s.unreadable.Load() {
+		return nil, false, errors.New("bits flipped")
+	}
 	return (*s.transformer.Load()).TransformFromStorage(ctx, data, c)
 }
 
@@ -173,6 +218,22 @@ func (s *store) TransformToStorage(ctx context.Context, data []byte, c value.Con
 func (s *store) UpdatePrefixTransformer(modify k8s.PrefixTransformerModifier) (undo func()) {
 	before := s.transformer.Swap(new(modify(new(*s.prefix))))
 	return func() { s.transformer.Store(before) }
+}
+
+func (s *store) UpdateTransformer(modify k8s.TransformerModifier) (undo func()) {
+	before := s.transformer.Swap(new(modify(*s.transformer.Load())))
+	return func() { s.transformer.Store(before) }
+}
+
+func (s *store) keys(ctx context.Context) (keys []string, err error) {
+	got, err := s.client.Get(ctx, "/pods/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	if err != nil {
+		return nil, err
+	}
+	for _, kv := range got.Kvs {
+		keys = append(keys, string(kv.Key))
+	}
+	return keys, nil
 }
 
 func (s *store) hasKey(ctx context.Context, t *testing.T, key string) {
