@@ -183,7 +183,7 @@ func TestValuesReachThePods(t *testing.T) {
 }
 
 func TestMistakesInValuesAreRefused(t *testing.T) {
-	for _, values := range []string{"replica: 5", "replicas: 0", "tls: {enabled: true}", "antiAffinity: hard", "settings: {bootstrap-expect: 3}"} {
+	for _, values := range []string{"replica: 5", "replicas: 0", "tls: {enabled: true}", "etcd: true", "antiAffinity: hard", "settings: {bootstrap-expect: 3}"} {
 		if _, err := render("raftcask", values); err == nil {
 			t.Errorf("%s was accepted", values)
 		}
@@ -223,5 +223,27 @@ func TestUpgradesChangeOnlyWhatTheyMay(t *testing.T) {
 	}
 	if three.job.Name == five.job.Name || three.job.Name == install(t, "raftcask", "image: {tag: next}").job.Name {
 		t.Errorf("the Job %s keeps its name when its pod changes", three.job.Name)
+	}
+}
+
+func TestEtcdPortIsOpenOnlyIfEnabled(t *testing.T) {
+	for values, want := range map[string]bool{"": false, "etcd: {enabled: false}": false, "etcd: {enabled: true}": true} {
+		o := install(t, "raftcask", values)
+		node := o.nodes.Spec.Template.Spec.Containers[0]
+		has := map[string]bool{
+			"the flag":    slices.Contains(node.Args, "--etcd-addr=:2379"),
+			"the address": slices.Contains(node.Args, "--etcd-advertise=$(POD_NAME).raftcask-nodes.raftcask.svc.cluster.local:2379"),
+			"the port":    slices.Contains(node.Ports, core.ContainerPort{Name: "etcd", ContainerPort: 2379}),
+		}
+		for _, service := range o.services {
+			has["the service "+service.Name] = slices.ContainsFunc(service.Spec.Ports, func(p core.ServicePort) bool {
+				return p.Port == 2379 && p.TargetPort.StrVal == "etcd"
+			})
+		}
+		for what, got := range has {
+			if got != want {
+				t.Errorf("with %q, %s: %t, want %t", values, what, got, want)
+			}
+		}
 	}
 }
