@@ -49,11 +49,8 @@ func (c *Client) Lease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	return nil, fmt.Errorf("%w: the cluster answers too slowly for a lease of %v", ErrLeaseLost, ttl)
 }
 
-func leaseRequest(subcommand, arg string) request {
-	r := newRequest("LEASE", subcommand, arg)
-	r.kind = kinds["LEASE|"+subcommand]
-	return r
-}
+// leaseRequest makes a request that is not quick, so that it never waits behind other writes.
+func leaseRequest(subcommand, arg string) request { return newRequest("LEASE", subcommand, arg) }
 
 func (l *Lease) keep(until time.Time) {
 	defer close(l.renewed)
