@@ -45,7 +45,6 @@ type Tx struct {
 	scanned  map[string]struct{} // keys that Scan leaves out when it walks through the engine (see scanPending); nil before the first walk
 	sorted   sortedEffects       // only in a long command
 	floor    int                 // the number of effects when the innermost Try began
-	blind    blindPuts
 
 	own        *freezer      // the store, if this is the transaction of a long command
 	beside     *long         // otherwise, the long command that is running; may be nil
@@ -144,23 +143,6 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 	if len(value) > tx.maxValue {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, len(value), tx.maxValue))
 	}
-	isNew := tx.makeWay(key)
-	if keyspace.IsTimer(key) {
-		tx.noteRenewal(key, expireAt)
-	}
-	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
-	// but frees more space than they need.
-	tx.grows, tx.wrote = tx.grows || !tx.entry.clears && mvcc.TakesRoom(key, value, isNew), true
-	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt})
-	return nil
-}
-
-// makeWay deals with what a put replaces, and reports whether the key is known to be new.
-func (tx *Tx) makeWay(key []byte) (isNew bool) {
-	if tx.putsBlindly(key) {
-		tx.step(1)
-		return false
-	}
 	// The lookup deletes an expired key, so that the new one does not inherit its attributes.
 	old, found := tx.Lookup(key)
 	if found {
@@ -168,7 +150,14 @@ func (tx *Tx) makeWay(key []byte) (isNew bool) {
 	} else {
 		tx.noteNew(key)
 	}
-	return !found
+	if keyspace.IsTimer(key) {
+		tx.noteRenewal(key, expireAt)
+	}
+	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
+	// but frees more space than they need.
+	tx.grows, tx.wrote = tx.grows || !tx.entry.clears && mvcc.TakesRoom(key, value, !found), true
+	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt})
+	return nil
 }
 
 // Delete removes key. If key is absent, there is no effect.

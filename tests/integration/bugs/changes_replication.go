@@ -22,8 +22,4 @@ var replicationChanges = []change{
 	{"entries-wait-in-vain", "cluster/propose TestIndependentClientsDoNotWait", `have waited for others`, edits{
 		{"cluster/propose/fill.go", `case f.skip > 0:`, `case false:`},
 	}},
-	// A SET in a long pipeline replaces a large collection, whose nodes then stay for ever.
-	{"blind-put-leaks-nodes", "cluster/propose TestSetInALongPipelineDoesWhatItDoesAlone", `but in a pipeline`, edits{
-		{"cluster/propose/blind.go", ` && c.Nodes == 0`, ``},
-	}},
 }
