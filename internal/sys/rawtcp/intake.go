@@ -59,11 +59,11 @@ func (in *Intake) Await(limit time.Duration) {
 	defer in.one.Unlock()
 	var timeout <-chan time.Time
 	for fd, unread := range in.poller.active {
-		found, ok := in.inlets.Load(fd)
+		found, _ := in.inlets.Load(fd)
+		inlet, ok := found.(*Inlet)
 		if !ok {
 			continue
 		}
-		inlet := found.(*Inlet)
 		for first := inlet.state.Load(); inlet.owes(first, unread); {
 			if timeout == nil { // from now on changes are reported, so look once more
 				timeout = time.After(limit)

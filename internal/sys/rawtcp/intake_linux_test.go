@@ -10,7 +10,7 @@ import (
 func TestAwaitWaitsForInputThatHasArrived(t *testing.T) {
 	for _, read := range []bool{false, true} {
 		in := NewIntake()
-		defer in.Close()
+		t.Cleanup(in.Close)
 		near, far := pair(t)
 		inlet := in.Add(near)
 		inlet.Expect()
