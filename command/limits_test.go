@@ -37,7 +37,7 @@ func TestCommandBeyondALimitHasNoEffect(t *testing.T) {
 		{nil, []any{"PUBLISH", text(65<<10 + 1), "m"}, "the limit is 66560"},
 		{[]any{"KEYS", "?" + text(4095)}, []any{"KEYS", "?" + text(4096)}, "the limit is 4096"},
 		{[]any{"LEASE", "GRANT", 100}, []any{"LEASE", "GRANT", 99}, "from 100 to 31536000000"},
-		{[]any{"LEASE", "GRANT", 31536000000}, []any{"LEASE", "GRANT", 31536000001}, "from 100 to 31536000000"},
+		{[]any{"LEASE", "GRANT", "31536000000"}, []any{"LEASE", "GRANT", "31536000001"}, "from 100 to 31536000000"},
 		{[]any{"SET", text(1024), "v", "LEASE", lease}, []any{"SET", text(1025), "v", "LEASE", lease}, "may have 1024 bytes"},
 		{nil, []any{"COPY", "a", text(command.MaxKeyBytes), "DB", 1}, "the limit outside database 0"},
 		{nil, append([]any{"CONSUL", "WRITE"}, repeat(129, "set", "result", "v", 0, 0, "")...), "the limit is 128"},

@@ -136,10 +136,13 @@ func (n *node) processorTime() time.Duration {
 
 func (n *node) diskBytes() (bytes int64, err error) {
 	err = filepath.Walk(filepath.Join(n.dir, "data"), func(_ string, info fs.FileInfo, err error) error {
-		if err == nil {
-			bytes += info.Sys().(*syscall.Stat_t).Blocks * 512
-		} else if !errors.Is(err, fs.ErrNotExist) { // the node renames and removes files meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // the node renames and removes files meanwhile
+			return nil
+		} else if err != nil {
 			return err
+		}
+		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+			bytes += stat.Blocks * 512
 		}
 		return nil
 	})
