@@ -9,7 +9,7 @@ var identityChanges = []change{
 		case st.started && !st.hasData():`},
 	}},
 	// A node that lost its disk keeps its id, and the vote that an old configuration gives it.
-	{"wiped-node-comes-back", "tests/integration TestEmptiedMachinesGetNoVoteUnderTheirOldNames", `acknowledged writes of|not within`, edits{
+	{"wiped-node-comes-back", "cluster TestWipedNodeTakesItsPlaceOnceTheOldOneIsRemoved", `says|the wiped node takes part`, edits{
 		{"cluster/datadir/identity.go", `return name + "~" + strings.ToLower(rand.Text()[:random])`, `return name`},
 	}},
 	// A damaged node stops when a majority answers, even if the nodes of that majority are damaged
