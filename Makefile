@@ -38,13 +38,13 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick test test-all test-kubernetes test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick test test-all test-kubernetes test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 dev: build ## build, then run a three-node cluster on loopback until Ctrl-C (DEV_FLAGS: its flags)
-	exec $(BIN)/raftcask dev $(DEV_FLAGS)
+	exec $(BIN)/raftcask dev --etcd $(DEV_FLAGS)
 
 build: ## build bin/raftcask, a static binary
 	$(GOBUILD) -o $(BIN)/raftcask ./cmd/raftcask
@@ -87,8 +87,10 @@ test-others:
 	cd tests/software && go test -vet=off -count=1 .
 	cd tests/software/console && go test -vet=off -count=1 .
 	cd tests/etcd && go test -vet=off -count=1 -parallel 4 .
+	cd tests/sim && go test -vet=off -count=1 .
 
-test-etcd: ## Kubernetes's storage tests and a real kube-apiserver, on the port for etcd's API (the first build takes about 15 minutes)
+test-etcd: ## RabbitMQ (needs rabbitmq-server), Kubernetes's storage tests, its real control plane and Helm, on the port for etcd's API (the first build takes about 15 minutes)
+	cd tests/etcd && go test -vet=off -count=1 ./rabbitmq
 	cd tests/etcd/kubernetes && go test -gcflags='k8s.io/...=-N -l -dwarf=false' -vet=off -count=1 -timeout 0 .
 
 manifests: ## make deploy/kubernetes from the Helm chart
@@ -104,10 +106,12 @@ lint: lint-console ## golangci-lint, pinned and installed when missing; tsc and 
 	  mv $(BIN)/golangci-lint $(BIN)/golangci-lint-$(LINT_VERSION); }
 	$(LINT) run ./...
 	go vet -tags faults ./cmd/internal/program ./internal/sys/vfs # files that only the integration tests build
+	go vet -tags simulation ./cluster ./internal/server # files that only the simulation builds
 	GOOS=linux GOARCH=386 $(CROSSVET) ./... # an int has 32 bits there
 	GOOS=windows $(CROSSVET) ./bitcask/...
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
 	cd tests/software && $(LINT) run --config ../../.golangci.yml ./...
+	cd tests/sim && $(LINT) run --config ../../.golangci.yml ./...
 	cd tests/etcd && $(LINT) run --config ../../.golangci.yml ./...
 	cd tests/kubernetes && $(LINT) run --config ../../.golangci.yml ./...
 	cd tests/software/console && $(LINT) run --config ../../../.golangci.yml ./...
@@ -139,6 +143,9 @@ bench-etcd: build $(ETCD) ## etcd's API beside etcd, with the same client; write
 bench-collections: build deps ## the five types beside Redis, with up to ten million members; writes bench/results/collections.md
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -collections
 
+bench-fields: build ## fields that expire and functions, and hashes beside BEFORE if it is set; writes bench/results/fields.md (about 2 minutes)
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -fields $(if $(BEFORE),-before $(abspath $(BEFORE)))
+
 bench-containers: build $(ETCD) ## more nodes and more clusters with equal shares of a core, and data larger than memory (PARTS=nodes, clusters or memory: only that); needs Docker; writes bench/results/containers.md (about 4 minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -containers -etcd $(abspath $(ETCD)) $(if $(PARTS),-only '$(PARTS)')
 
@@ -151,14 +158,17 @@ bench-greedy: build ## small writes beside ten clients that take all they can ge
 bench-sdk: build ## the Go SDK beside go-redis, at the leader; writes bench/results/sdk.md (about a minute)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -sdk -seconds 1
 
-bench-embedded: ## the engine beside other embedded stores; writes bench/results/embedded.md and plots (about 12 minutes)
-	cd bench && go run ./embedded
+bench-embedded: ## the engine beside other embedded stores; writes bench/results/embedded.md and plots (about 12 minutes; ONLY=rates: each rate beside its fastest rival, in 4)
+	cd bench && go run ./embedded $(if $(ONLY),-only $(ONLY))
 
 bench-merge: ## gets, puts and disk space beside merges; writes bench/results/merge.md (about 10 minutes)
 	cd bench && go run ./merge
 
 bench-backup: build ## a backup of 2 GiB over the network beside a local one; writes bench/results/backup.md (about 4 minutes, 10 GiB of disk)
 	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask
+
+bench-heal: build ## a damaged node with 2 GiB heals, beside a new node that joins; writes bench/results/heal.md (about 3 minutes, 10 GiB of disk)
+	cd bench && go run ./backup -heal -out results/heal.md -raftcask ../$(BIN)/raftcask
 
 bench-sizes: build ## one node with 1, 10 and 100 million keys; writes bench/results/sizes.md (about 10 minutes, 7 GiB of memory, 10 GiB of disk)
 	cd bench && go run ./sizes -raftcask ../$(BIN)/raftcask
@@ -171,8 +181,8 @@ chaos: deps ## break a live cluster for CHAOS (default 10m), then one of contain
 	  go test -count=1 -v -timeout 0 -p 1 -run '^TestChaos' ./tests/integration/chaos ./tests/integration
 	cd tests/etcd && RAFTCASK_CHAOS_DURATION=$(CHAOS) go test -count=1 -v -timeout 0 ./robustness # as long again, with etcd's clients
 
-sim: ## simulated clusters, one after the other for SIM (default 10m); RAFTCASK_SEED repeats one
-	RAFTCASK_SIM=$(SIM) go test -count=1 -v -timeout 0 -run '^Test(Simulation|LostFounderThatReturnsLeavesOneCluster)$$' ./cluster
+sim: ## whole clusters in virtual time, from random seeds for SIM (default 10m; SIM_FLAGS: flags of tests/sim); RAFTCASK_SEED repeats one
+	@cd tests/sim && go run . -time $(SIM) $(SIM_FLAGS)
 
 bugs: ## switch safeguards off one by one, and see the tests notice (BUGS='clock log': only those with such names; about 10 minutes)
 	go run ./tests/integration/bugs $(BUGS)

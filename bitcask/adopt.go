@@ -82,6 +82,9 @@ func (st *Staging) read(r io.Reader, accept func(info []byte) error) error {
 	return nil
 }
 
+// receiveBytes is the size of one write to a received segment.
+const receiveBytes = 256 << 10
+
 // readFile writes the next size bytes of the stream to a file, and compares their CRC with the
 // sender's.
 func (st *Staging) readFile(r io.Reader, name string, size int64) (err error) {
@@ -91,8 +94,19 @@ func (st *Staging) readFile(r io.Reader, name string, size int64) (err error) {
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	sum := crc32.New(disk.Castagnoli)
-	if _, err := io.CopyN(io.NewOffsetWriter(file, 0), io.TeeReader(r, sum), size); err != nil {
-		return fmt.Errorf("read a segment: %w", err)
+	buf, out := make([]byte, receiveBytes), disk.WriteOut{File: file} // one large sync would hold up others on this disk
+	for at := int64(0); at < size; {
+		p := buf[:min(size-at, receiveBytes)]
+		if _, err := io.ReadFull(io.TeeReader(r, sum), p); err != nil {
+			return fmt.Errorf("read a segment: %w", err)
+		}
+		if _, err := file.WriteAt(p, at); err != nil {
+			return err
+		}
+		at += int64(len(p))
+		if err := out.UpTo(at); err != nil {
+			return err
+		}
 	}
 	var sent [4]byte
 	if _, err := io.ReadFull(r, sent[:]); err != nil {
@@ -316,7 +330,7 @@ func (s *Store) switchTo(st *Staging, keys *keydir.Keydir, active *segment, poin
 	s.visible.segments = maps.Clone(st.segments)
 	s.visible.segments[active.ID] = active
 	s.publishLocked()
-	s.committer.point.Store(&point) // last, because a reader that sees the new applied index must also find the new contents
+	s.committer.point.Store(point) // last, because a reader that sees the new applied index must also find the new contents
 	s.visible.Unlock()
 	s.appender.begin(active)
 	s.appender.active.MapBytes = s.opts.SegmentBytes

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -20,6 +21,8 @@ type background struct {
 	syncNow wait.Signal // for writeBehind
 	noteNow wait.Signal // for noteCommits
 	sortNow wait.Signal // for sortKeys
+	swept   atomic.Bool // sweepExpired has looked at all keys at least once
+	unpaced atomic.Bool // catchUp is running, so merges and hints have no speed limit
 	// foreground is read-locked during the calls that Close must wait for: Merge, TruncateAfter,
 	// Checkpoint.Save and Adopt. Lock it before merges.merging.
 	foreground sync.RWMutex
@@ -84,7 +87,7 @@ func (s *Store) inForeground(ctx context.Context, work func(context.Context) err
 	stop := context.AfterFunc(s.ctx, cancel)
 	defer stop()
 	err := work(ctx)
-	if err != nil && s.closed.Load() {
+	if err != nil && s.closing.Load() {
 		return ErrClosed
 	}
 	return err
@@ -164,6 +167,7 @@ const (
 func (s *Store) sweepExpired() {
 	for wait.For(s.ctx, sweepPause) {
 		err := s.deleteExpired(s.ctx, sweepRest)
+		s.swept.Store(s.swept.Load() || err == nil)
 		if err != nil && s.ctx.Err() == nil {
 			s.logger.Warn("expired keys stay for now", "dir", s.path, "error", err)
 		}
@@ -217,8 +221,12 @@ func (s *Store) deleteIfExpired(keys [][]byte) error {
 	if b.Len() == 0 {
 		return nil
 	}
-	if _, err := s.appendOwn(&b); err != nil {
+	index, err := s.appendOwn(b.Bytes())
+	if err != nil {
 		return err
+	}
+	if s.unpaced.Load() { // Open or Close is waiting, and a delete that gets lost is only done again
+		return s.commitOwn(index)
 	}
 	return s.commitAll()
 }
@@ -226,12 +234,13 @@ func (s *Store) deleteIfExpired(keys [][]byte) error {
 // commitAll makes all appended entries visible. With Durability Always, it syncs them first. The
 // caller holds appender.mu.
 func (s *Store) commitAll() error {
+	if applied, _ := s.Applied(); applied == s.lastLocked() {
+		return nil
+	}
 	if s.opts.Durability == Always {
 		if err := s.syncActiveLocked(); err != nil {
 			return err
 		}
 	}
-	s.committer.mu.Lock()
-	defer s.committer.mu.Unlock()
-	return s.commitLocked(s.lastLocked())
+	return s.commitOwn(s.lastLocked())
 }

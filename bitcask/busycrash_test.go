@@ -31,6 +31,7 @@ func TestCrashSoakOfABusyStore(t *testing.T) {
 	for round := range rounds {
 		o := tinyOptions(nil)
 		o.Durability, o.SegmentBytes = []Durability{Always, Never}[round%2], []int64{600, 2048, 8192}[rng.IntN(3)]
+		o.MapWrites = round%4 == 1
 		o.Merge = MergePolicy{BytesPerSecond: 1 << 40, FragmentationTrigger: 20, FragmentationThreshold: 10}
 		o.Scrub = ScrubPolicy{Interval: 20 * time.Millisecond, BytesPerSecond: 1 << 40}
 		for _, c := range crashBusyStore(t, rng, *o) {

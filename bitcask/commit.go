@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sort"
 	"sync"
-	"sync/atomic"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
@@ -17,23 +16,14 @@ import (
 // log is committed.
 type committer struct {
 	mu      sync.RWMutex // held during a commit, so that entries become visible in the order of the log
-	queue   sync.Mutex   // guards pending
+	queue   sync.Mutex   // guards pending, room and idle
 	pending []*pendingEntry
-	point   atomic.Pointer[commitPoint]
+	room    [maxIdle]*pendingEntry // the memory of pending, until that outgrows it
+	idle    []*pendingEntry        // applied entries, for later appends
+	point   sharedPoint
 	// unloaded is the last entry with changes that a store has left out of pending when it was
 	// opened, because it will never commit it.
 	unloaded uint64
-}
-
-// commitPoint says how far the log is visible. It never goes back (I4), and is replaced as a whole.
-type commitPoint struct {
-	index, term uint64
-	cleared     uint64 // index of the last clear: records with a lower version are gone
-	time        int64  // highest leader time so far, ms since 1970
-	// segment (an id) and end (an offset) say where the frame of the last visible entry ends.
-	// Checkpoints end there. segment is 0 if no log segment holds that entry.
-	segment uint32
-	end     int64
 }
 
 // pendingEntry is an entry that was appended and is not committed yet. It is already parsed, so
@@ -43,10 +33,27 @@ type pendingEntry struct {
 	segment *segment
 }
 
-// pop removes and returns the next entry if its index is at most limit.
-func (c *committer) pop(limit uint64) *pendingEntry {
+// newEntry returns an entry for the caller to parse.
+func (c *committer) newEntry() *pendingEntry {
 	c.queue.Lock()
 	defer c.queue.Unlock()
+	last := len(c.idle) - 1
+	if last < 0 {
+		return new(pendingEntry)
+	}
+	p := c.idle[last]
+	c.idle = c.idle[:last]
+	return p
+}
+
+// pop removes and returns the next entry if its index is at most limit. It takes back the entry
+// that the caller has applied, unless that is nil.
+func (c *committer) pop(limit uint64, applied *pendingEntry) *pendingEntry {
+	c.queue.Lock()
+	defer c.queue.Unlock()
+	if applied != nil {
+		c.recycleLocked(applied)
+	}
 	if len(c.pending) == 0 || c.pending[0].Index > limit {
 		return nil
 	}
@@ -54,9 +61,21 @@ func (c *committer) pop(limit uint64) *pendingEntry {
 	c.pending[0] = nil
 	c.pending = c.pending[1:]
 	if len(c.pending) == 0 {
-		c.pending = nil // release the backing array
+		c.pending = c.room[:0]
 	}
 	return p
+}
+
+// recycleLocked keeps an applied entry for newEntry. It drops the entry's keys in any case: they
+// point into the writer's data, and room may still point to the entry.
+func (c *committer) recycleLocked(p *pendingEntry) {
+	p.segment = nil
+	if cap(p.Records) > manyRecords || len(c.idle) == maxIdle {
+		p.Records = nil
+		return
+	}
+	clear(p.Records)
+	c.idle = append(c.idle, p)
 }
 
 // Commit makes the entries up to index visible. It does no I/O: the records stay where they were
@@ -76,7 +95,7 @@ func (s *Store) Commit(index uint64) error {
 }
 
 func (s *Store) commitLocked(index uint64) error {
-	for p := s.committer.pop(index); p != nil; p = s.committer.pop(index) {
+	for p := s.committer.pop(index, nil); p != nil; p = s.committer.pop(index, p) {
 		s.apply(p)
 	}
 	if at := s.committer.point.Load().index; at < index {
@@ -90,7 +109,7 @@ const manyRecords = 256
 
 // apply makes one entry visible, as a whole.
 func (s *Store) apply(p *pendingEntry) {
-	point := *s.committer.point.Load()
+	point := s.committer.point.Load()
 	point.index, point.term, point.time = p.Index, p.Term, max(point.time, p.Time)
 	point.segment, point.end = p.segment.ID, p.End
 	s.visible.Lock()
@@ -104,6 +123,10 @@ func (s *Store) apply(p *pendingEntry) {
 	}
 	s.flushLocked(p)
 	for i := range p.Records {
+		if batch && i%keydir.PrefetchKeys == 0 {
+			next := p.Records[i:]
+			s.visible.keys.Prefetch(min(len(next), keydir.PrefetchKeys), func(j int) []byte { return next[j].Key })
+		}
 		r := &p.Records[i]
 		switch {
 		case r.Flags&disk.FlagClear != 0:
@@ -132,7 +155,7 @@ func (s *Store) apply(p *pendingEntry) {
 			p.segment.addLive(int64(r.Size))
 		}
 	}
-	s.committer.point.Store(&point)
+	s.committer.point.Store(point)
 	if batch {
 		s.batches.Add(1)
 	}

@@ -8,12 +8,25 @@
 //	err = db.Delete([]byte("greeting"))
 //	err = db.Close()
 //
+// An application needs these calls. Each has an example.
+//
+//   - [Open] and [Store.Close] begin and end the use of a directory.
+//   - [Store.Put], [Store.PutWithTTL] and [Store.Delete] change one key.
+//   - [Store.Write] changes several keys, all or none.
+//   - [Store.Get] reads a value, and [Store.GetInto] does so without allocating.
+//   - [Store.Scan] visits the keys with a prefix, and [Store.Range] does so in order.
+//   - [Store.Sync] makes writes durable if [Options.Durability] does not.
+//   - [Store.Merge] frees the space of old values now, instead of in the background.
+//   - [Store.Backup] copies a store that is in use.
+//
+// Most other methods of [Store] serve a consensus protocol, and an application can ignore them.
+//
 // By default a write is on disk when the call returns. Concurrent writers share one fdatasync. Keys
 // have 1 to 65,535 bytes. All of them are in memory, outside the garbage-collected heap. Each takes
 // 33 to 37 bytes in addition to the key itself, and up to 9 more in a store with less than half a
 // million keys. Values have up to 8 MiB, or up to 64 MiB with Options.MaxValueBytes.
 //
-// # Two ways to write
+// # Under a consensus protocol
 //
 // An embedded store numbers its entries itself, and commits each entry when it is written. With
 // Options.Replicated, a consensus protocol such as Raft does both. Append makes entries durable but
@@ -65,4 +78,5 @@
 // sealed segments. A replicated store has one more, which records in the manifest how far the log
 // is committed; other stores have one that deletes expired keys. A store that does not sync each
 // write has one that syncs in the background. Close ends these goroutines and waits for them.
+// Then it does the work that is overdue (see [Store.Close]).
 package bitcask

@@ -57,7 +57,8 @@ type Damage = disk.Damage
 type health struct {
 	poison atomic.Pointer[error] // the error of the failed sync
 	full   atomic.Bool           // a write found no space, or used a reserve; succeedWrite resets it
-	closed atomic.Bool
+	// closing is set when Close begins, and closed when it has done the overdue work (catchup.go).
+	closing, closed atomic.Bool
 }
 
 // Poisoned returns the error of a failed sync, or nil. The sync may have been one in the

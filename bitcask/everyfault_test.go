@@ -24,11 +24,12 @@ type faultRun struct {
 	unknown    map[string]map[string]bool
 	poisoned   bool
 	durability Durability
+	mapWrites  bool
 }
 
 func (r *faultRun) options(fs vfs.FS) *Options {
 	o := tinyOptions(fs)
-	o.Durability = r.durability
+	o.Durability, o.MapWrites = r.durability, r.mapWrites
 	return o
 }
 
@@ -144,7 +145,7 @@ func TestEveryWriteMeetsAFullDisk(t *testing.T) {
 	hook := func(seq int64) func(op simdisk.Op) *simdisk.Fault {
 		full = true
 		return func(op simdisk.Op) *simdisk.Fault {
-			takesRoom := op.Kind == simdisk.OpCreate || op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpPreallocate
+			takesRoom := op.Kind == simdisk.OpCreate || op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpStore || op.Kind == simdisk.OpPreallocate
 			if full && op.Seq >= seq && takesRoom {
 				return &simdisk.Fault{Err: syscall.ENOSPC}
 			}
@@ -179,11 +180,11 @@ func TestEveryWriteMeetsAFullDisk(t *testing.T) {
 func sweep(t *testing.T, what string, hook func(seq int64) func(simdisk.Op) *simdisk.Fault, check func(r *faultRun, disk *simdisk.Mem, fs vfs.FS)) {
 	t.Helper()
 	rng, step := seeded(t), oneIn(60)
-	for _, durability := range []Durability{Always, Never} {
+	for _, way := range []Options{{Durability: Always}, {Durability: Never}, {Durability: Never, MapWrites: true}} {
 		for seq := 1 + rng.Int64N(step); ; seq += step {
 			r := &faultRun{
-				t: t, what: fmt.Sprintf("operation %d failed %s, durability %d", seq, what, durability),
-				durability: durability, acked: map[string]string{}, unknown: map[string]map[string]bool{},
+				t: t, what: fmt.Sprintf("operation %d failed %s, durability %d, mapped %t", seq, what, way.Durability, way.MapWrites),
+				durability: way.Durability, mapWrites: way.MapWrites, acked: map[string]string{}, unknown: map[string]map[string]bool{},
 			}
 			disk := simdisk.NewMem()
 			fs := simdisk.NewFaulty(disk, hook(seq))

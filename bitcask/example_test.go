@@ -1,50 +1,259 @@
 package bitcask_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 )
 
 func Example() {
-	dir, err := os.MkdirTemp("", "bitcask-example")
+	dir, err := os.MkdirTemp("", "example")
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Panic(err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 
 	db, err := bitcask.Open(dir, nil)
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Panic(err)
 	}
-	defer func() { _ = db.Close() }()
-
-	// Several records in one batch: all of them or none.
-	var batch bitcask.Batch
-	_ = batch.Put([]byte("user:1"), []byte("ada"), 0)
-	_ = batch.Put([]byte("user:2"), []byte("grace"), 0)
-	if err := db.Write(&batch); err != nil {
-		fmt.Println(err)
-		return
+	if err := db.Put([]byte("greeting"), []byte("hello")); err != nil {
+		log.Panic(err)
 	}
-	_ = db.PutWithTTL([]byte("session"), []byte("…"), time.Hour)
-	_ = db.Delete([]byte("user:2"))
+	value, err := db.Get([]byte("greeting"))
+	if err != nil {
+		log.Panic(err)
+	}
+	fmt.Println(string(value))
+	if err := db.Close(); err != nil {
+		log.Panic(err)
+	}
+	// Output: hello
+}
 
-	name, err := db.Get([]byte("user:1"))
-	fmt.Println(string(name), err)
-	_, err = db.Get([]byte("user:2"))
-	fmt.Println(errors.Is(err, bitcask.ErrNotFound))
-	_ = db.Scan([]byte("user:"), func(key, value []byte) error {
-		fmt.Printf("%s=%s\n", key, value)
-		return nil
-	})
+func ExampleOpen() {
+	dir, remove := tempDir()
+	defer remove()
+
+	db, err := bitcask.Open(dir, nil)
+	check(err)
+	_, err = bitcask.Open(dir, nil) // one writer at a time
+	fmt.Println(errors.Is(err, bitcask.ErrLocked))
+	check(db.Close())
+	// Output: true
+}
+
+func ExampleStore_Put() {
+	db, done := openTemp(nil)
+	defer done()
+
+	check(db.Put([]byte("user:1"), []byte("ada")))
+	check(db.Put([]byte("user:1"), []byte("grace")))
+	value, err := db.Get([]byte("user:1"))
+	fmt.Println(string(value), err)
+	// Output: grace <nil>
+}
+
+func ExampleStore_Get() {
+	db, done := openTemp(nil)
+	defer done()
+
+	value, err := db.Get([]byte("user:1"))
+	switch {
+	case errors.Is(err, bitcask.ErrNotFound):
+		fmt.Println("no such user")
+	case err != nil:
+		log.Panic(err)
+	default:
+		fmt.Println(string(value))
+	}
+	// Output: no such user
+}
+
+func ExampleStore_GetInto() {
+	db, done := openTemp(nil)
+	defer done()
+	check(db.Put([]byte("user:1"), []byte("ada")))
+	check(db.Put([]byte("user:2"), []byte("bob")))
+
+	var buf []byte
+	for _, key := range [][]byte{[]byte("user:1"), []byte("user:2")} {
+		var err error
+		buf, err = db.GetInto(key, buf[:0])
+		fmt.Println(string(buf), err)
+	}
 	// Output:
 	// ada <nil>
-	// true
-	// user:1=ada
+	// bob <nil>
+}
+
+func ExampleStore_Delete() {
+	db, done := openTemp(nil)
+	defer done()
+	check(db.Put([]byte("user:1"), []byte("ada")))
+
+	check(db.Delete([]byte("user:1")))
+	_, err := db.Get([]byte("user:1"))
+	fmt.Println(err)
+	// Output: bitcask: not found
+}
+
+func ExampleStore_PutWithTTL() {
+	later := time.Duration(0) // lets this example move the clock
+	start := time.Now()
+	db, done := openTemp(&bitcask.Options{
+		Now:   func() time.Time { return start.Add(later) },
+		Merge: bitcask.MergePolicy{Disabled: true}, // so that no other goroutine reads that clock
+	})
+	defer done()
+
+	check(db.PutWithTTL([]byte("session"), []byte("ada"), time.Hour))
+	for _, later = range []time.Duration{59 * time.Minute, 61 * time.Minute} {
+		value, err := db.Get([]byte("session"))
+		fmt.Printf("after %s: %q, %v\n", later, value, err)
+	}
+	// Output:
+	// after 59m0s: "ada", <nil>
+	// after 1h1m0s: "", bitcask: not found
+}
+
+func ExampleStore_Write() {
+	db, done := openTemp(nil)
+	defer done()
+	check(db.Put([]byte("todo:1"), []byte("call ada")))
+
+	var batch bitcask.Batch
+	check(batch.Delete([]byte("todo:1")))
+	check(batch.Put([]byte("done:1"), []byte("call ada"), 0)) // 0: it never expires
+	check(db.Write(&batch))                                   // both changes, or neither
+
+	check(db.Scan(nil, printPair))
+	// Output: done:1=call ada
+}
+
+func ExampleStore_Scan() {
+	db, done := openTemp(nil)
+	defer done()
+	for _, key := range []string{"user:2", "group:1", "user:1"} {
+		check(db.Put([]byte(key), []byte("x")))
+	}
+
+	check(db.Scan([]byte("user:"), func(key, value []byte) error {
+		fmt.Printf("%s=%s\n", key, value)
+		return nil
+	}))
+	// Unordered output:
+	// user:1=x
+	// user:2=x
+}
+
+func ExampleStore_Range() {
+	db, done := openTemp(&bitcask.Options{Ordered: true})
+	defer done()
+	for _, key := range []string{"user:2", "group:1", "user:1"} {
+		check(db.Put([]byte(key), []byte("x")))
+	}
+
+	check(db.Range([]byte("user:"), func(key, value []byte) error {
+		fmt.Printf("%s=%s\n", key, value)
+		return nil
+	}))
+	// Output:
+	// user:1=x
+	// user:2=x
+}
+
+func ExampleStore_Sync() {
+	db, done := openTemp(&bitcask.Options{Durability: bitcask.Never})
+	defer done()
+
+	for n := range 1000 {
+		check(db.Put(fmt.Append(nil, "reading:", n), []byte("21.5")))
+	}
+	check(db.Sync()) // from here on, all of them survive a power failure
+	fmt.Println(db.Len(), "keys,", db.Stats().Syncs.Count, "sync")
+	// Output: 1000 keys, 1 sync
+}
+
+func ExampleStore_Merge() {
+	db, done := openTemp(nil)
+	defer done()
+	for range 10 {
+		check(db.Put([]byte("report"), make([]byte, 10_000)))
+	}
+
+	fmt.Println(db.Stats().DiskBytes/1000, "KB")
+	ctx := context.Background()
+	check(db.Merge(ctx))
+	fmt.Println(db.Stats().DiskBytes/1000, "KB")
+	// Output:
+	// 101 KB
+	// 10 KB
+}
+
+func ExampleStore_Backup() {
+	db, done := openTemp(nil)
+	defer done()
+	dir, remove := tempDir()
+	defer remove()
+	check(db.Put([]byte("user:1"), []byte("ada")))
+
+	ctx, backup, restored := context.Background(), filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
+	_, err := db.Backup(ctx, backup)
+	check(err)
+	_, err = bitcask.Restore(ctx, backup, restored, nil)
+	check(err)
+
+	again, err := bitcask.Open(restored, nil)
+	check(err)
+	check(again.Scan(nil, printPair))
+	check(again.Close())
+	// Output: user:1=ada
+}
+
+func ExampleStore_Close() {
+	dir, remove := tempDir()
+	defer remove()
+	db, err := bitcask.Open(dir, &bitcask.Options{Durability: bitcask.Never})
+	check(err)
+	check(db.Put([]byte("user:1"), []byte("ada")))
+
+	check(db.Close()) // it syncs, so its error matters
+	_, err = db.Get([]byte("user:1"))
+	fmt.Println(err)
+	// Output: bitcask: closed
+}
+
+func check(err error) {
+	if err != nil {
+		log.Panic(err)
+	}
+}
+
+func printPair(key, value []byte) error {
+	_, err := fmt.Printf("%s=%s\n", key, value)
+	return err
+}
+
+func tempDir() (dir string, remove func()) {
+	dir, err := os.MkdirTemp("", "example")
+	check(err)
+	return dir, func() { check(os.RemoveAll(dir)) }
+}
+
+// openTemp opens an empty store. The function done closes and removes it.
+func openTemp(options *bitcask.Options) (db *bitcask.Store, done func()) {
+	dir, remove := tempDir()
+	db, err := bitcask.Open(dir, options)
+	check(err)
+	return db, func() {
+		check(db.Close())
+		remove()
+	}
 }

@@ -60,7 +60,7 @@ func (s *Store) loadStore() error {
 	}
 	slices.SortFunc(l.pending, func(a, b *pendingEntry) int { return cmp.Compare(a.Index, b.Index) })
 	s.committer.pending = l.pending
-	s.committer.point.Store(&l.point)
+	s.committer.point.Store(l.point)
 	return l.fillLog()
 }
 

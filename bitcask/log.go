@@ -51,8 +51,8 @@ func (e *Entry) Check() error {
 	return nil
 }
 
-// appender owns the active segment. mu allows one writer at a time. Write unlocks mu before the
-// sync, so that writers can share a sync. Append need not, because Raft appends from one goroutine
+// appender owns the active segment. mu allows one writer at a time. Sync and the leader of a group
+// (group.go) unlock mu before they sync. Append need not, because Raft appends from one goroutine
 // only.
 type appender struct {
 	mu        sync.Mutex
@@ -61,6 +61,8 @@ type appender struct {
 	allocated int64  // the active file's length
 	sealAt    int64  // size at which the active segment is sealed; see watchSpace
 	buf       []byte
+	run       [maxIdle]*pendingEntry // room for the entries whose frames are in buf
+	window    window
 	// syncing allows only one sync of the active file at a time. If two ran at the same time and
 	// failed, the kernel would report the failure to only one of them.
 	syncing sync.Mutex
@@ -69,6 +71,7 @@ type appender struct {
 	asked, watched int64
 
 	unconfirmed bool // the disk was too full for confirmManifest during Open
+	abandoned   bool // Open found entries that were written after the last Close
 }
 
 // logIndex finds log entries on disk. Only a replicated store records their places, because nobody
@@ -155,7 +158,7 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 		}
 	}
 	a.buf = a.buf[:0]
-	var run []*pendingEntry // the entries whose frames are in a.buf
+	run := a.run[:0] // the entries whose frames are in a.buf
 	crc := a.crc
 	for i := range entries {
 		e := &entries[i]
@@ -169,7 +172,7 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 			if err := s.flush(run, crc, sync); err != nil {
 				return err
 			}
-			run = run[:0:0]
+			run = run[:0]
 			if rotate {
 				if err := s.rotate(); err != nil {
 					return err
@@ -177,7 +180,8 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 			}
 			at, crc = a.active.Size.Load(), a.crc
 		}
-		p := &pendingEntry{segment: a.active}
+		p := s.committer.newEntry()
+		p.segment = a.active
 		if err := p.Parse(at, e.Index, e.Term, e.Kind, e.Data); err != nil {
 			return fmt.Errorf("append entry %d: %w", e.Index, err)
 		}
@@ -222,7 +226,7 @@ func (s *Store) flush(run []*pendingEntry, crc uint32, sync bool) error {
 	if err := s.reserve(end); err != nil {
 		return err
 	}
-	if _, err := a.active.File.WriteAt(a.buf, start); err != nil {
+	if err := s.writeActive(start); err != nil {
 		err = s.undoWrite(start, fmt.Errorf("write segment %d at %d: %w", a.active.ID, start, err))
 		if !errors.Is(err, ErrNoSpace) {
 			return err
@@ -271,7 +275,7 @@ func (s *Store) reserve(end int64) error {
 func (s *Store) undoWrite(end int64, cause error) error {
 	a := &s.appender
 	a.buf = a.buf[:0]
-	if err := a.active.File.Truncate(end); err != nil {
+	if err := a.cut(end); err != nil {
 		// Poison the store: after a restart, it would not find frames that follow the partial one.
 		return s.failWrite(&disk.SyncError{Err: fmt.Errorf("%w; the partial write could not be removed either: %w", cause, err)})
 	}
@@ -347,7 +351,7 @@ func (s *Store) rotate() error {
 	a := &s.appender
 	old := a.active
 	a.allocated = old.Size.Load() // set this first: Truncate can shorten the file and still return an error
-	if err := old.File.Truncate(a.allocated); err != nil {
+	if err := a.cut(a.allocated); err != nil {
 		return s.failWrite(fmt.Errorf("seal segment %d: %w", old.ID, err))
 	}
 	if err := s.syncSegment(old, math.MaxInt64); err != nil { // MaxInt64 forces a sync, which makes the truncation durable
@@ -397,6 +401,8 @@ func (a *appender) begin(seg *segment) {
 	if old := a.active; old != nil {
 		old.active.Store(false)
 	}
+	a.window.close()
+	a.window.failed = false
 	seg.active.Store(true)
 	a.active, a.crc, a.allocated = seg, seg.Seed, disk.SegmentHeaderBytes
 	a.asked, a.watched = 0, 0
@@ -552,7 +558,7 @@ func (s *Store) SkipTo(index uint64) error {
 	if err := s.writable(); err != nil {
 		return err
 	}
-	point := *s.committer.point.Load()
+	point := s.committer.point.Load()
 	if first := s.FirstIndex(); first != 0 || index < point.index {
 		return fmt.Errorf("bitcask: skip to entry %d: the log begins at %d, and %d is applied", index, first, point.index)
 	}
@@ -569,7 +575,7 @@ func (s *Store) SkipTo(index uint64) error {
 		return fmt.Errorf("bitcask: skip to entry %d: %w", index, err)
 	}
 	point.index = index
-	s.committer.point.Store(&point)
+	s.committer.point.Store(point)
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
 	s.log.last = index

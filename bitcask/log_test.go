@@ -103,7 +103,7 @@ func TestWhatTheSearchForExpiredKeysShowsIsOnDisk(t *testing.T) {
 	var put Batch
 	must(t, put.Put([]byte("k"), []byte("v"), 0))
 	s.appender.mu.Lock()
-	_, err := s.appendOwn(&put)
+	_, err := s.appendOwn(put.Bytes())
 	s.appender.mu.Unlock()
 	must(t, errors.Join(err, s.deleteIfExpired([][]byte{[]byte("expired")})))
 	wantValue(t, s, "k", "v")

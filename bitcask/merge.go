@@ -209,12 +209,17 @@ func (s *Store) mergeableLocked(seg *segment) bool {
 
 // pickMerge chooses the inputs of the next background merge, or none if no segment passes a
 // trigger. The live records of the inputs fit one output segment.
-func (s *Store) pickMerge() []*segment {
+func (s *Store) pickMerge() []*segment { return s.pickMergeOf(false) }
+
+// pickMergeOf is pickMerge. If the store is overdue (catchup.go), no segment need pass a trigger.
+func (s *Store) pickMergeOf(overdue bool) []*segment {
 	policy, o := &s.opts.Merge, s.occupancy()
 	target := s.segmentTarget(o)
 	smallBytes := min(s.opts.SegmentBytes/16, target/4) // so that four small segments fit one output, and a full segment never counts as small
 	triggered, threshold := false, policy.FragmentationThreshold
-	if s.debt(o) >= 1 {
+	if overdue {
+		triggered, threshold = true, min(threshold, overduePercent)
+	} else if s.debt(o) >= 1 {
 		triggered, threshold = true, min(threshold, int(100*o.due/o.mergeable)) // at most the average share of dead bytes, so that some segments qualify
 	}
 	segments, limits := s.mergeables(), s.tombstoneLimits()

@@ -117,7 +117,7 @@ func newMetaStore(t *testing.T, rng *rand.Rand, n, of int, now *atomic.Int64) *m
 	size := minSegmentBytes * math.Pow((1<<20)/float64(minSegmentBytes), float64(n)/float64(of-1))
 	m.opts = Options{
 		Logger: quiet, Now: func() time.Time { return time.UnixMilli(now.Load()) }, SyncInterval: time.Millisecond,
-		SegmentBytes: int64(math.Round(size)), Durability: Durability(n % 3),
+		SegmentBytes: int64(math.Round(size)), Durability: Durability(n % 3), MapWrites: n%2 == 0,
 		Merge: MergePolicy{
 			Disabled: rng.IntN(2) == 0, BytesPerSecond: 1 << 40,
 			FragmentationTrigger: 1 + rng.IntN(100), FragmentationThreshold: 1,

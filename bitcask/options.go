@@ -34,6 +34,15 @@ type Options struct {
 	// uses it. With a longer interval, a power loss can cost more writes, and less time is spent on
 	// syncs.
 	SyncInterval time.Duration
+	// MapWrites lets a busy writer copy small writes into a memory map of the log, instead of making
+	// a system call for each. Only the Durabilities Interval and Never use it, and only on Linux.
+	// Writes are as durable as without it, and a full or failing disk still gives an error.
+	//
+	// It is off by default because of disks that hang, such as a frozen file system or a lost
+	// network volume. Without MapWrites, a write to these stops only the goroutines that write. With
+	// it, a write can wait in a page fault, and the next garbage collection then stops the whole
+	// program until the disk answers.
+	MapWrites bool
 	// SegmentBytes is the size at which a segment is sealed and the next one begins; default 256
 	// MiB, at most 1 GiB. Smaller segments are merged sooner, larger ones need fewer files. A merge
 	// needs extra disk space for one segment. While the dead bytes exceed a quarter of the live
@@ -76,19 +85,23 @@ type Options struct {
 // segments that are emptier than the average are merged, even if they are less than 40 % dead. A
 // segment that cannot shrink is never merged alone.
 //
+// Close merges a store that has more garbage than live records, unless it is replicated. After a
+// program has written and ended without Close, Open does so.
+//
 // Four small segments start a merge too, because each segment costs a file descriptor and a hint.
 //
 // With the defaults and uniform overwrites, a store takes 1.7 to 1.9 times the size of its live
 // records on disk, and writes each byte about twice (make bench-merge).
 type MergePolicy struct {
-	// Disabled turns off merges, hints and the deletion of expired keys in the background.
-	// Store.Merge still does all three.
+	// Disabled turns off merges, hints and the deletion of expired keys in the background, and in
+	// Open and Close. Store.Merge still does all three.
 	Disabled bool
 	// BytesPerSecond limits how fast a merge reads while there is not much to reclaim; default 8
 	// MiB/s. A higher limit reclaims space sooner, but slows down writers more: with two busy
 	// processors, a merge multiplied the p99 of synced puts by 0.9 to 1.3 at 8 MiB/s, by 1.1 to 2.5
 	// at 16, and by 3 at 64. When there is much to reclaim, merges are up to 64 times as fast.
-	// Hints are made at 32 to 64 times the limit. The limit also holds for Store.Merge.
+	// Hints are made at 32 to 64 times the limit. The limit also holds for Store.Merge, but not
+	// for Open and Close.
 	BytesPerSecond int64
 	// FragmentationTrigger and FragmentationThreshold are the 60 % and 40 % above. Higher values
 	// take more space, and write less.

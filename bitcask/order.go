@@ -181,7 +181,7 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index}
 	for more := true; more; {
 		more = false
-		setOf(s.visible.orders).Ascend(from, func(key []byte) bool {
+		s.ascend(setOf(s.visible.orders), from, func(key []byte) bool {
 			it, _ := s.visible.keys.Get(key) // the order has only keys that the keydir has
 			seg := s.visible.segments[it.Segment]
 			step := visit(key, itemOf(seg, key, it))
@@ -194,6 +194,37 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 	}
 	s.hold(m)
 	return m, nil
+}
+
+// ascend is set.Ascend for a function that looks up each key. Once the walk has turned out to be
+// long, it prefetches the keydir's memory for several keys at a time. The caller holds visible.
+func (s *Store) ascend(set *order.Set, from []byte, fn func(key []byte) bool) {
+	var (
+		names   []byte // the collected keys, one after the other
+		ends    [keydir.PrefetchKeys + 1]int
+		n, seen int
+		more    = true
+	)
+	key := func(i int) []byte { return names[ends[i]:ends[i+1]:ends[i+1]] }
+	pass := func() {
+		s.visible.keys.Prefetch(n, key)
+		for i := 0; i < n && more; i++ {
+			more = fn(key(i))
+		}
+		n, names = 0, names[:0]
+	}
+	set.Ascend(from, func(next []byte) bool {
+		if seen++; seen <= keydir.PrefetchKeys {
+			return fn(next)
+		}
+		names = append(names, next...)
+		n++
+		if ends[n] = len(names); n == keydir.PrefetchKeys {
+			pass()
+		}
+		return more
+	})
+	pass()
 }
 
 // rangeStep is how many keys Range looks at while commits wait.
@@ -218,8 +249,10 @@ func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
 			return Step{Take: true, Stop: seen == rangeStep}
 		})
 		if errors.Is(err, ErrUnordered) {
-			s.awaitOrders()
-			continue
+			if s.awaitOrders() {
+				continue
+			}
+			err = ErrClosed
 		}
 		if err != nil {
 			return err
@@ -234,13 +267,16 @@ func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
 	return nil
 }
 
-func (s *Store) awaitOrders() {
+// awaitOrders returns true when the keys are sorted, or false when Close has begun.
+func (s *Store) awaitOrders() bool {
 	s.visible.RLock()
 	complete := s.visible.orders.complete
 	s.visible.RUnlock()
 	select {
 	case <-complete:
-	case <-s.ctx.Done(): // Walk is about to return ErrClosed
+		return true
+	case <-s.ctx.Done():
+		return false
 	}
 }
 

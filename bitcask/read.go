@@ -47,7 +47,7 @@ func (s *Store) GetInto(key, buf []byte) ([]byte, error) {
 	l := s.readers.enter()
 	defer l.leave()
 	value, it, err := s.read(key, buf, math.MaxInt)
-	if err == nil {
+	if err == nil && (it.ExpireAt != 0 || it.Kind != keyspace.String) { // reading the clock takes up to a tenth of a get
 		err = it.liveString(s.Now())
 	}
 	if err != nil {
@@ -75,7 +75,7 @@ func (it Item) Expired(now int64) bool { return it.ExpireAt != 0 && it.ExpireAt 
 func (s *Store) Lookup(key []byte) (Item, bool) {
 	l := s.readers.enter()
 	defer l.leave()
-	it, seg, err := s.find(key)
+	it, seg, err := s.find(key, false)
 	if err != nil {
 		return Item{}, false
 	}
@@ -99,7 +99,7 @@ func (s *Store) Read(key []byte, maxBytes int) ([]byte, Item, error) {
 
 // read appends the value to buf. The caller has entered a lane (see readers).
 func (s *Store) read(key, buf []byte, maxBytes int) ([]byte, Item, error) {
-	found, seg, err := s.find(key)
+	found, seg, err := s.find(key, true)
 	if err != nil {
 		return buf, Item{}, err
 	}
@@ -113,25 +113,30 @@ func (s *Store) read(key, buf []byte, maxBytes int) ([]byte, Item, error) {
 
 // find looks up a key. The caller has entered a lane (see readers), and the segment stays open
 // until the caller leaves the lane. If Commit makes an entry with several records visible
-// meanwhile, find waits until it is done, and looks again (I3).
-func (s *Store) find(key []byte) (keydir.Item, *segment, error) {
+// meanwhile, find waits until it is done, and looks again (I3). If willRead is true, it prefetches
+// the record.
+func (s *Store) find(key []byte, willRead bool) (keydir.Item, *segment, error) {
 	batches := s.batches.Load()
-	it, seg, err := s.look(key)
+	it, seg, err := s.look(key, willRead)
 	if batches&1 == 0 && s.batches.Load() == batches {
 		return it, seg, err
 	}
 	s.visible.RLock()
 	defer s.visible.RUnlock()
-	return s.look(key)
+	return s.look(key, willRead)
 }
 
-func (s *Store) look(key []byte) (keydir.Item, *segment, error) {
+func (s *Store) look(key []byte, willRead bool) (keydir.Item, *segment, error) {
 	for {
 		c := s.published.Load()
 		if c.segments == nil {
 			return keydir.Item{}, nil, ErrClosed
 		}
-		it, ok := c.keys.Get(key)
+		var ahead func(segment, offset uint32)
+		if willRead {
+			ahead = c.prefetch
+		}
+		it, ok := c.keys.GetAhead(key, ahead)
 		if !ok {
 			return it, nil, ErrNotFound
 		}
@@ -179,6 +184,12 @@ func (s *Store) ScanKeys(cursor uint64, count int, fn func(key []byte, it Item))
 type shown struct {
 	keys     *keydir.Keydir
 	segments map[uint32]*segment // nil: the store is closed
+}
+
+func (c *shown) prefetch(segment, offset uint32) {
+	if seg := c.segments[segment]; seg != nil {
+		seg.Prefetch(offset)
+	}
 }
 
 // publishLocked shows the contents of visible to all gets that begin from now on. Earlier gets may

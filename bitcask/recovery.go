@@ -152,6 +152,7 @@ func (s *Store) syncRecovered() error {
 		}
 		a.allocated = end
 	}
+	a.abandoned = s.files.manifest.SyncedUpTo(a.active.ID) < end
 	a.active.inherited.Store(end)
 	err := s.syncSegment(a.active, math.MaxInt64) // MaxInt64 forces a sync, which makes the truncation durable
 	if errors.Is(err, ErrNoSpace) && !s.opts.Replicated {

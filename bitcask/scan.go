@@ -92,7 +92,7 @@ func (s *Store) beginScanLocked() *scan {
 	}
 	return &scan{
 		store: s, view: s.visible.keys.View(), segments: s.visible.segments,
-		point: *s.committer.point.Load(), now: s.Now(),
+		point: s.committer.point.Load(), now: s.Now(),
 	}
 }
 
@@ -259,6 +259,9 @@ func (s *Store) At(keys [][]byte) (*Moment, error) {
 		return nil, ErrClosed
 	}
 	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index, keys: keys}
+	for some := range slices.Chunk(keys, keydir.PrefetchKeys) {
+		s.visible.keys.Prefetch(len(some), func(i int) []byte { return some[i] })
+	}
 	m.look(s.visible.keys.Get, s.visible.segments)
 	s.hold(m)
 	return m, nil
@@ -314,6 +317,9 @@ func (m *Moment) Read(i int) ([]byte, error) {
 	p := &m.places[i]
 	if p.segment == nil {
 		return nil, ErrNotFound
+	}
+	if next := i + 1; next < len(m.places) && m.places[next].segment != nil { // callers read in order
+		m.places[next].segment.Prefetch(m.places[next].item.Offset)
 	}
 	value, err := p.segment.Value(p.item.Offset, p.item.Size, p.item.ExpireAt, m.keys[i], nil)
 	if err != nil {

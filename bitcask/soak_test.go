@@ -148,7 +148,7 @@ func (m *machine) fail(op simdisk.Op) *simdisk.Fault {
 		if !f.AfterPersisting {
 			m.disk.FailSync(op.Name)
 		}
-	case simdisk.OpWrite:
+	case simdisk.OpWrite, simdisk.OpStore:
 		f.PartialBytes = m.rng.IntN(op.Len + 1)
 	}
 	takesRoom := op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpPreallocate || op.Kind == simdisk.OpSync
@@ -254,6 +254,7 @@ func (m *machine) runEmbedded() {
 		// The seed does not decide when a background sync runs, so there is none. Some of the steps
 		// below sync instead.
 		o.Durability, o.SyncInterval, o.SegmentBytes = durability, 1<<62, segmentBytes
+		o.MapWrites = segmentBytes > 1024
 		o.Now = func() time.Time { return time.UnixMilli(rand.Int64()) } // no clock decides which value is newer
 		return o
 	}

@@ -22,6 +22,8 @@ type occupancy struct {
 	// no log that is still needed. due is how much merges would remove from these segments: dead
 	// records, and the frames of log entries. A frame can be larger than the value in it.
 	mergeable, due int64
+	// size is that of all segments, and tombstones that of the deletes in them.
+	size, tombstones int64
 }
 
 // entryOverhead is about how much a log entry adds to the size of its records.
@@ -42,6 +44,8 @@ func (s *Store) occupancy() (o occupancy) {
 			records = max(0, dead-int64(seg.last-seg.first+1)*entryOverhead)
 		}
 		o.dead += records
+		o.size += seg.Size.Load()
+		o.tombstones += seg.tombstoneBytes.Load()
 		if !seg.active.Load() && s.mergeableLocked(seg) {
 			o.mergeable += seg.Size.Load()
 			o.due += dead
@@ -85,6 +89,8 @@ const (
 	fullHasteDebt = 1.1
 	// maxMergeHaste is how many times faster than Merge.BytesPerSecond merges can become.
 	maxMergeHaste = 64
+	// unpacedHaste makes even a limit of one byte per second faster than any disk.
+	unpacedHaste = 1 << 40
 	// Hints are made at least hintHaste times as fast as Merge.BytesPerSecond.
 	hintHaste = 32
 	// looksPerSegment is how often the store checks the occupancy while a segment fills up.
@@ -96,6 +102,9 @@ const (
 // fill up. It is also maxMergeHaste on a full disk, where writes are refused until merges have
 // freed room.
 func (s *Store) mergeHaste() float64 {
+	if s.unpaced.Load() {
+		return unpacedHaste
+	}
 	if s.full.Load() {
 		return maxMergeHaste
 	}
@@ -113,8 +122,7 @@ func (s *Store) hintRate() float64 {
 	return max(hintHaste, s.mergeHaste()) * float64(s.opts.Merge.BytesPerSecond)
 }
 
-// watchSpace checks the occupancy from time to time, and decides at which size the active segment
-// is sealed. The caller holds appender.mu.
+// watchSpace calls chooseSealSize from time to time. The caller holds appender.mu.
 func (s *Store) watchSpace() {
 	a := &s.appender
 	size := a.active.Size.Load()
@@ -123,7 +131,13 @@ func (s *Store) watchSpace() {
 		return
 	}
 	a.watched = size
-	o := s.occupancy()
+	s.chooseSealSize()
+}
+
+// chooseSealSize decides by the occupancy at which size the active segment is sealed. The caller
+// holds appender.mu, or has the store to itself.
+func (s *Store) chooseSealSize() {
+	a, o := &s.appender, s.occupancy()
 	a.sealAt = s.opts.SegmentBytes
 	if 4*o.dead >= o.live {
 		a.sealAt = s.segmentTarget(o)
@@ -165,7 +179,7 @@ func (p *pace) spend(ctx context.Context, n int64) error {
 		return nil
 	}
 	rate := p.rate()
-	p.step = min(paceStepBytes, int64(paceStep.Seconds()*rate))
+	p.step = int64(min(paceStepBytes, paceStep.Seconds()*rate))
 	p.paid = p.paid.Add(time.Duration(float64(p.unpaid) / rate * float64(time.Second)))
 	p.unpaid = 0
 	ahead := time.Until(p.paid)

@@ -8,7 +8,7 @@ import (
 
 func benchStore(b *testing.B, keys int) *Store {
 	b.Helper()
-	db := openOnDisk(b, Options{})
+	db := openOnDisk(b, Options{MapWrites: true})
 	key, value := make([]byte, 16), make([]byte, 256)
 	for i := range keys {
 		binary.BigEndian.PutUint64(key[8:], uint64(i))
@@ -19,7 +19,11 @@ func benchStore(b *testing.B, keys int) *Store {
 
 // BenchmarkPutUnsynced: what a put costs when it does not wait for the disk.
 func BenchmarkPutUnsynced(b *testing.B) {
-	db := benchStore(b, 0)
+	b.Run("calls", func(b *testing.B) { benchPuts(b, openOnDisk(b, Options{})) })
+	b.Run("mapped", func(b *testing.B) { benchPuts(b, openOnDisk(b, Options{MapWrites: true})) })
+}
+
+func benchPuts(b *testing.B, db *Store) {
 	value, key, n := make([]byte, 256), make([]byte, 16), uint64(0)
 	b.ReportAllocs()
 	for b.Loop() {

@@ -1,6 +1,7 @@
 package bitcask
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,15 +16,20 @@ import (
 
 // Store is an open Bitcask. Its methods are safe for concurrent use.
 //
-// Lock order: merging, appender.mu, committer.mu, spare.mu, files.mu, log.mu, visible. Never take
-// an earlier lock while holding a later one.
+// An application uses Put, PutWithTTL, Delete, Write, Get, GetInto, Scan, Range, Sync, Merge,
+// Backup and Close, and perhaps Len and Stats. The methods on entries, indexes, checkpoints and
+// moments are for replicated stores.
 type Store struct {
+	// Lock order: merging, appender.mu, committer.mu, spare.mu, files.mu, log.mu, visible. Never take
+	// an earlier lock while holding a later one. No other lock is taken while writers.mu is held.
+
 	path   string
 	opts   Options
 	fs     vfs.FS
 	lock   io.Closer
 	logger *slog.Logger
 
+	writers    writers   // calls of Put, Delete and Write (group.go)
 	appender   appender  // the end of the log (log.go)
 	committer  committer // what is on disk and not visible yet (commit.go)
 	log        logIndex  // where each entry is (log.go)
@@ -74,6 +80,12 @@ func Open(dir string, options *Options) (_ *Store, err error) {
 	s.publishLocked() // without the lock, because no other goroutine uses the store yet
 	s.beginOrdersLocked()
 	s.appender.active.MapBytes = opts.SegmentBytes
+	if s.catchesUp() && s.appender.abandoned {
+		if err := s.catchUp(false); err != nil { // hints would cost this call as much as they save the next
+			return nil, fmt.Errorf("bitcask: open %s: %w", dir, err)
+		}
+	}
+	s.chooseSealSize()
 	s.start()
 	return s, nil
 }
@@ -99,19 +111,25 @@ func (s *Store) Get(key []byte) ([]byte, error) {
 
 // Delete removes key. A missing key is no error.
 func (s *Store) Delete(key []byte) error {
-	var b Batch
-	if err := b.Delete(key); err != nil {
+	w := s.writers.take()
+	if err := w.own.Delete(key); err != nil {
 		return err
 	}
-	return s.Write(&b)
+	return s.writers.release(w, s.write(w, &w.own))
 }
 
 // Close syncs what was written and releases the directory. It waits for readers, for background
-// work, and for calls that remove files or write the manifest.
+// work, and for calls that remove files or write the manifest. It returns ErrPoisoned if a failed
+// sync, even an earlier one, may have lost writes that had succeeded.
+//
+// If more than half of the store is garbage, Close merges it first, so that a store that is open
+// only for moments does not grow. It also makes missing hints. For both together, it reads at most
+// about three times Options.SegmentBytes.
 func (s *Store) Close() error {
-	if s.closed.Swap(true) {
+	if s.closing.Swap(true) {
 		return ErrClosed
 	}
+	s.closed.Store(!s.catchesUp())
 	s.stop()
 	s.workers.Wait()
 	s.foreground.Lock()
@@ -120,9 +138,14 @@ func (s *Store) Close() error {
 		s.releaseAll()
 		return nil
 	}
+	var err error
+	if s.catchesUp() {
+		err = s.catchUp(true)
+		s.closed.Store(true)
+	}
 	s.appender.mu.Lock()
 	defer s.appender.mu.Unlock()
-	err := s.finishActive()
+	err = cmp.Or(s.finishActive(), err)
 	s.releaseAll()
 	return errors.Join(err, s.lock.Close())
 }
@@ -133,7 +156,6 @@ func newStore(dir string, opts Options) *Store {
 	s.appender.sealAt = opts.SegmentBytes
 	s.visible.keys = keydir.New(opts.HashSeed)
 	s.visible.segments = map[uint32]*segment{}
-	s.committer.point.Store(&commitPoint{})
 	return s
 }
 
@@ -154,11 +176,14 @@ func (s *Store) takeLock() error {
 // records the synced length in the manifest, so that the next Open takes a bad frame for damage,
 // not for a torn write.
 func (s *Store) finishActive() error {
-	if s.poison.Load() != nil {
-		return nil
-	}
 	active := s.appender.active
-	if err := active.File.Truncate(active.Size.Load()); err != nil {
+	if cause := s.Poisoned(); cause != nil {
+		if s.opts.Durability != Always && active.synced.Load() < active.Size.Load() {
+			return fmt.Errorf("bitcask: close: the last writes may be lost: %w", cause)
+		}
+		return nil // all writes that have succeeded are durable
+	}
+	if err := s.appender.cut(active.Size.Load()); err != nil {
 		return fmt.Errorf("bitcask: close: cut segment %d: %w", active.ID, err)
 	}
 	if err := s.syncActiveLocked(); err != nil {
@@ -172,6 +197,7 @@ func (s *Store) finishActive() error {
 
 // releaseAll releases the segments and the keydir.
 func (s *Store) releaseAll() {
+	s.appender.window.close()
 	s.visible.Lock()
 	live := s.visible.segments
 	s.visible.segments = nil
@@ -197,4 +223,4 @@ func (s *Store) Now() int64 { return max(s.opts.Now().UnixMilli(), s.LoggedTime(
 
 // LoggedTime returns the latest time in any committed entry, in ms since 1970. It is the same on
 // all replicas that have applied the same entries.
-func (s *Store) LoggedTime() int64 { return s.committer.point.Load().time }
+func (s *Store) LoggedTime() int64 { return s.committer.point.time.Load() }

@@ -22,11 +22,14 @@ func (s *Store) put(key, value []byte, expireAt int64) error {
 	if err := s.checkValue(len(value)); err != nil {
 		return err // checked early, before the value is copied
 	}
-	b := Batch{buf: make([]byte, 0, disk.BatchHeaderBytes+disk.RecordHeaderBytes+8+len(key)+len(value))}
-	if err := b.Put(key, value, expireAt); err != nil {
+	if s.opts.Durability != Always { // during a sync, the memory would leave the cache again
+		s.published.Load().keys.PrefetchSlots(key)
+	}
+	w := s.writers.take()
+	if err := w.own.Put(key, value, expireAt); err != nil {
 		return err
 	}
-	return s.Write(&b)
+	return s.writers.release(w, s.write(w, &w.own))
 }
 
 func (s *Store) checkValue(bytes int) error {
@@ -40,14 +43,22 @@ func (s *Store) checkValue(bytes int) error {
 // or nothing. Don't change the batch until Write returns. A batch that is valid in one term only
 // (see Batch.Reset) is refused, because this store has no terms.
 //
-// Write appends the batch to the log, syncs, and then commits. Concurrent writers share a sync
-// (syncSegment).
+// Write appends the batch to the log, syncs, and then commits. Concurrent writers share one write
+// and one sync (group.go).
 func (s *Store) Write(b *Batch) error {
 	if b.Len() == 0 {
 		return nil
 	}
+	w := s.writers.take()
+	return s.writers.release(w, s.write(w, b))
+}
+
+func (s *Store) write(w *writer, b *Batch) error {
 	if s.opts.Replicated {
 		return ErrReplicated
+	}
+	if s.closing.Load() { // new garbage would keep Close merging
+		return ErrClosed
 	}
 	if term, _ := BatchTerm(b.buf); term != 0 {
 		return fmt.Errorf("bitcask: the batch is valid in term %d only, but this store has no terms: reset the batch to term 0; nothing was applied", term)
@@ -55,29 +66,42 @@ func (s *Store) Write(b *Batch) error {
 	if err := s.checkValue(b.maxValue); err != nil {
 		return err
 	}
-	s.appender.mu.Lock()
-	index, err := s.appendOwn(b)
-	if err != nil || s.opts.Durability != Always {
-		s.appender.mu.Unlock()
-	} else {
-		err = s.unlockAndSync()
+	if b.Size() > disk.MaxFrameBytes { // checked before it can fail a whole group
+		return fmt.Errorf("%w: batch of %d bytes, the limit is %d", ErrTooLarge, b.Size(), disk.MaxFrameBytes)
 	}
+	if s.opts.Durability == Always {
+		return s.writeInGroup(w, b.Bytes())
+	}
+	s.appender.mu.Lock()
+	defer s.appender.mu.Unlock()
+	index, err := s.appendOwn(b.Bytes())
 	if err != nil {
 		return err
 	}
+	return s.commitOwn(index)
+}
+
+// appendOwn appends an encoded batch to a store that numbers its own entries. The caller holds
+// appender.mu.
+func (s *Store) appendOwn(data []byte) (index uint64, err error) {
+	index = s.lastLocked() + 1
+	return index, s.appendOwnEntries([]Entry{{Index: index, Kind: KindData, Data: data}})
+}
+
+func (s *Store) appendOwnEntries(entries []Entry) error {
+	err := s.roomForWrites()
+	if err == nil {
+		err = s.appendLocked(entries, false)
+	}
+	s.makeRoomAfter(err)
+	return err
+}
+
+// commitOwn makes the entries up to index visible in a store that numbers its own entries.
+func (s *Store) commitOwn(index uint64) error {
 	s.committer.mu.Lock()
 	defer s.committer.mu.Unlock()
 	return s.commitLocked(index)
-}
-
-// appendOwn appends an entry to a store that numbers its own entries. The caller holds appender.mu.
-func (s *Store) appendOwn(b *Batch) (index uint64, err error) {
-	index = s.lastLocked() + 1
-	if err = s.roomForWrites(); err == nil {
-		err = s.appendLocked([]Entry{{Index: index, Kind: KindData, Data: b.Bytes()}}, false)
-	}
-	s.makeRoomAfter(err)
-	return index, err
 }
 
 // MaxKeyBytes is 64 KiB - 1: a record keeps the key's length in a uint16.
@@ -99,6 +123,13 @@ func (b *Batch) Reset(term uint64, now int64) {
 	b.buf = append(b.buf[:0], make([]byte, disk.BatchHeaderBytes)...)
 	disk.PutBatchHeader(b.buf, 0, term, now)
 	b.count, b.maxValue = 0, 0
+}
+
+// Grow makes room for n more bytes of records, so that a large batch is not copied while it grows.
+// A record takes 12 bytes beside its key and value, and 8 more with an expiry.
+func (b *Batch) Grow(n int) {
+	b.lazyInit()
+	b.buf = buffer.Grow(b.buf, n)
 }
 
 // Detach returns the encoded batch and leaves an empty one behind. The caller owns the returned

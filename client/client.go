@@ -53,7 +53,8 @@
 //
 // If the SDK cannot connect to a node, it tries other nodes first for up to 5 s. If a node owes
 // answers and has sent nothing for 300 ms, it gets no more calls until it sends something. Other
-// nodes then get the reads that it has not answered.
+// nodes then get the reads that it has not answered. Its writes are settled at another node as soon
+// as that one is known to lead.
 //
 // A Client stays with the cluster of the first node that it reaches. It refuses nodes of another
 // cluster (ErrOtherCluster) and nodes without a cluster, because they would say that the keys do
@@ -71,7 +72,7 @@
 // A Client is safe for concurrent use. All goroutines share two connections to each node, one for
 // reads and one for writes. A command that may take long, such as KEYS or a large Batch, has a
 // connection for itself. A write that has no answer for 300 ms keeps its connection, and the writes
-// behind it move to a new one.
+// behind it move to a new one. The renewals of locks and leases share a third connection.
 //
 // Dial makes a single connection to a single node, for subscriptions and the like.
 //

@@ -71,6 +71,9 @@ func (c *Client) Set(ctx context.Context, key string, value []byte, opts ...SetO
 	if err != nil {
 		return err
 	}
+	if len(opts) > 0 {
+		r = r.asRenewal(ctx)
+	}
 	return c.one(ctx, r).OK()
 }
 

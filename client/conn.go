@@ -60,6 +60,8 @@ type call struct {
 	patience time.Duration // how long the node may be silent before the client considers it hung; 0 if the call may take long
 	reads    bool          // all requests are reads, so another node can answer them if this one hangs
 	movable  bool          // each request is a read or has a receipt, so it need not wait behind another call
+	renews   bool          // it is a renewal, which may be repeated
+	waits    bool          // it is a blocking command, whose silence means nothing
 	overdue  int           // how often its reads have had no answer in time; each time doubles the next
 	expected int           // number of answers
 	done     chan struct{} // closed when all answers are there, or none will come
@@ -87,13 +89,14 @@ type conn struct {
 	opened  time.Time
 	active  atomic.Int64 // when the node last sent a byte, or took a part of a long command; in ns since opened
 
-	mu      sync.Mutex
-	queued  []*call
-	flying  []*call // written and not completely answered
-	over    error   // why the connection ended; nil until then
-	watched bool    // the timer is running
-	timer   *time.Timer
-	due     time.Time // when the timer should fire
+	mu        sync.Mutex
+	queued    []*call
+	flying    []*call // written and not completely answered
+	over      error   // why the connection ended; nil until then
+	watched   bool    // the timer is running
+	timer     *time.Timer
+	due       time.Time // when the timer should fire
+	suspected time.Time // when watch last reported the silence
 }
 
 func newConn(n *node, raw net.Conn) *conn {
@@ -387,6 +390,8 @@ func (c *conn) watchAfter(d time.Duration) {
 // watch checks how long the node has been silent while answers are due. The timer calls it. The
 // callers cannot check this, because many of them give up before the silence is long enough.
 func (c *conn) watch() {
+	nodes := c.node.core.nodes
+	elsewhere, deposed := nodes.leadsElsewhere(c.node)
 	c.mu.Lock()
 	if c.over != nil || len(c.flying) == 0 {
 		c.watched = false
@@ -397,10 +402,8 @@ func (c *conn) watch() {
 	if now.Sub(c.due) > lateness || c.hungUp != nil && c.hungUp() { // an answer may be waiting to be read
 		c.active.Store(int64(now.Sub(c.opened)))
 	}
-	active := c.opened.Add(time.Duration(c.active.Load()))
-	quiet := func(call *call) time.Duration { return min(now.Sub(call.sent), now.Sub(active)) }
 	front := c.flying[0]
-	limit, silence := c.node.core.opts.AttemptTimeout<<min(front.overdue, 8)+time.Duration(front.bytes>>20)*timePerMiB, quiet(front)
+	limit, silence := c.node.core.opts.AttemptTimeout<<min(front.overdue, 8)+time.Duration(front.bytes>>20)*timePerMiB, c.quiet(front, now)
 	if silence >= limit {
 		if !front.left { // a caller that has left reads this without the lock
 			front.stuck = true
@@ -409,31 +412,68 @@ func (c *conn) watch() {
 		c.end(fmt.Errorf("no answer within %v", limit), false)
 		return
 	}
-	next := min(limit-silence, c.patience())
-	if rest := c.patience() - silence; rest > 0 {
-		next = min(next, rest)
+	late := silence >= c.patience()
+	suspect := late && front.patience > 0 && now.Sub(c.suspected) >= c.patience()
+	if suspect {
+		c.suspected = now
 	}
-	suspect := front.patience > 0 && silence >= c.patience()
-	// The oldest write may be a long command, or wait for one. It must not hold up the others, such
-	// as the renewal of a lock. So they go again on another connection, and this one takes no more.
-	blocked := suspect && !front.reads
+	if elsewhere {
+		c.leaveForLeaderLocked(now, deposed, suspect || c.node.silent.Load())
+	}
+	next := min(limit-silence, c.leaveLateLocked(now))
+	// The other nodes tell whether a late write waits for a leader that is gone.
+	looks := late && !front.reads && !front.waits && !front.left
+	switch {
+	case !late:
+		next = min(next, c.patience()-silence)
+	case looks && silence < c.patience()+succession:
+		next = min(next, discoverSoon)
+	}
+	c.watchAfter(next)
+	c.mu.Unlock()
+	// The oldest write may be a long command, or wait for one. It must not hold up the others. So they
+	// go again on another connection, and this one takes no more.
+	if suspect && !front.reads {
+		c.retire()
+	}
+	if suspect {
+		nodes.suspect(c.node)
+	} else if looks {
+		nodes.look()
+	}
+}
+
+// quiet returns for how long a call has heard nothing from the node.
+func (c *conn) quiet(call *call, now time.Time) time.Duration {
+	return min(now.Sub(call.sent), now.Sub(c.opened)-time.Duration(c.active.Load()))
+}
+
+// leaveForLeaderLocked ends the calls that the leader, another node, can finish: the writes that
+// were sent before this node was deposed, and all that a silent node has left unanswered.
+func (c *conn) leaveForLeaderLocked(now, deposed time.Time, silent bool) {
+	for _, call := range c.flying {
+		outdated := !call.reads && !call.waits && !call.sent.After(deposed)
+		if !call.left && (call.movable || call.renews) && (outdated || silent && c.quiet(call, now) >= c.patience()) {
+			call.leave(c.node.because(errReplaced))
+			close(call.done)
+		}
+	}
+}
+
+// leaveLateLocked ends the calls whose patience is over, except for the oldest write. It returns
+// when to look again.
+func (c *conn) leaveLateLocked(now time.Time) (next time.Duration) {
+	next, front := c.patience(), c.flying[0]
 	for _, call := range c.flying {
 		if call.left || call.patience == 0 || !call.reads && (!call.movable || call == front) {
 			continue
 		}
-		if rest := call.patience - quiet(call); rest > 0 {
+		if rest := call.patience - c.quiet(call, now); rest > 0 {
 			next = min(next, rest)
 			continue
 		}
 		call.leave(c.node.because(fmt.Errorf("no answer within %v", call.patience)))
 		close(call.done)
 	}
-	c.watchAfter(next)
-	c.mu.Unlock()
-	if blocked {
-		c.retire()
-	}
-	if suspect {
-		c.node.core.nodes.suspect(c.node)
-	}
+	return next
 }

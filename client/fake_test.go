@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // The script of a fakeNode may return these instead of a reply.
@@ -401,16 +403,7 @@ func newClient(t testing.TB, nodes []*fakeNode, change ...func(*Options)) *Clien
 	return c
 }
 
-func waitFor(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !holds() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited a minute for: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
+var waitFor = rig.Holds
 
 // checkLeaks fails the test if goroutines of this package still run after the test's other
 // clean-ups. Clean-ups run in reverse order, so call checkLeaks before the others are registered.

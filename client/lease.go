@@ -26,7 +26,7 @@ type Lease struct {
 
 // Lease begins a lease, and renews it in the background until Revoke or Close. If this process dies
 // or is cut off for ttl, the cluster deletes all keys of the lease in one step. ttl must be at
-// least a second, so that the lease survives an election.
+// least a second. With two or more, the lease survives a leader that falls silent.
 func (c *Client) Lease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	if ttl < time.Second {
 		return nil, fmt.Errorf("client: a lease of %v: it must be at least 1 s", ttl)
@@ -54,7 +54,9 @@ func leaseRequest(subcommand, arg string) request { return newRequest("LEASE", s
 
 func (l *Lease) keep(until time.Time) {
 	defer close(l.renewed)
-	renew := func(ctx context.Context) error { return l.client.one(ctx, leaseRequest("RENEW", l.id)).Err }
+	renew := func(ctx context.Context) error {
+		return l.client.one(ctx, leaseRequest("RENEW", l.id).asRenewal(ctx)).Err
+	}
 	passes := func(err error) bool {
 		return !errors.Is(err, ErrClosed) && (errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrNotApplied))
 	}

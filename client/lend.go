@@ -1,5 +1,10 @@
 package client
 
+import (
+	"errors"
+	"time"
+)
+
 // lend returns a connection for requests: either a shared one, or one for these requests alone. The
 // caller must return the connection with giveBack.
 func (t *topology) lend(o *operation, w way) (*conn, error) {
@@ -10,7 +15,7 @@ func (t *topology) lend(o *operation, w way) (*conn, error) {
 	n := c.node   // this node has answered, so another connection to it is likely to work
 	if !w.waits { // otherwise idle workers could take all places
 		select {
-		case n.own <- struct{}{}:
+		case n.own[w.lane] <- struct{}{}:
 		case <-o.expired:
 			return nil, n.because(o.over())
 		case <-o.ctx.Done():
@@ -25,7 +30,7 @@ func (t *topology) lend(o *operation, w way) (*conn, error) {
 		}
 		if err := t.dialFor(o, n); err != nil {
 			if !w.waits {
-				<-n.own
+				<-n.own[w.lane]
 			}
 			return nil, n.because(err)
 		}
@@ -39,7 +44,7 @@ func (t *topology) giveBack(c *conn, w way, clean bool) {
 		return
 	}
 	if t.keep(c, clean); !w.waits {
-		<-c.node.own
+		<-c.node.own[w.lane]
 	}
 }
 
@@ -71,8 +76,10 @@ func (t *topology) takeIdle(n *node) *conn {
 	return nil
 }
 
-// dialFor makes another idle connection. If the operation ends first, a later operation can use the
-// connection.
+var errReplaced = errors.New("it does not answer, and another node leads")
+
+// dialFor makes another idle connection. If the operation ends first, or the node hangs and another
+// one leads, a later operation can use the connection.
 func (t *topology) dialFor(o *operation, n *node) error {
 	made := make(chan error, 1)
 	started := t.core.start(func() {
@@ -85,12 +92,21 @@ func (t *topology) dialFor(o *operation, n *node) error {
 	if !started {
 		return ErrClosed
 	}
-	select {
-	case err := <-made:
-		return err
-	case <-o.expired:
-	case <-o.ctx.Done():
-	case <-t.core.ctx.Done():
+	began := time.Now()
+	for look := time.After(t.core.suspicion); ; look = time.After(discoverSoon) {
+		select {
+		case err := <-made:
+			return err
+		case <-look:
+			if elsewhere, deposed := t.leadsElsewhere(n); elsewhere && (n.silent.Load() || deposed.After(began)) {
+				return errReplaced
+			}
+			t.look()
+			continue
+		case <-o.expired:
+		case <-o.ctx.Done():
+		case <-t.core.ctx.Done():
+		}
+		return o.over()
 	}
-	return o.over()
 }

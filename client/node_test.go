@@ -88,12 +88,7 @@ func TestIdleConnectionThatWasCutIsReplaced(t *testing.T) {
 				if n, err := c.Incr(context.Background(), "n"); err != nil || n != int64(i+1) {
 					t.Fatalf("call %d: %d, %v", i, n, err)
 				}
-				waitFor(t, "the connections to end", func() bool {
-					f.cutAll() // again and again, because the client may be making a new connection
-					f.mu.Lock()
-					defer f.mu.Unlock()
-					return len(f.conns) == 0
-				})
+				f.cutAll() // returns when the sockets are closed
 			}
 		})
 	}

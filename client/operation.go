@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/raftcask/raftcask/client/internal/renewal"
 )
 
 const (
@@ -102,7 +104,10 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, pa
 		requests: requests, outcomes: outcomes, expected: len(requests), patience: patience,
 		reads: !slices.ContainsFunc(requests, request.writes), done: make(chan struct{}),
 	}
-	if call.movable = !slices.ContainsFunc(requests, request.needsAnswer); call.reads && patience == 0 {
+	last := &requests[len(requests)-1]
+	call.renews, call.waits = last.renewal != renewal.None, last.waits
+	call.movable = !slices.ContainsFunc(requests, request.needsAnswer) || last.name == "EXEC" && last.slot != nil
+	if call.reads && patience == 0 {
 		call.overdue = o.overdue // a read starts anew with each try, so a long one needs more time
 	}
 	if err := c.send(call); err != nil {
@@ -177,8 +182,9 @@ func (o *operation) run(requests []request, outcomes []outcome) (e effort) {
 
 // tooLate reports whether requests include a write that would probably get no answer in time,
 // judged by the slowest answer so far. Sending such a write would only make its outcome unknown.
+// That does a renewal no harm.
 func (o *operation) tooLate(requests []request, slowest time.Duration) bool {
-	return slowest > 0 && time.Until(o.deadline) <= slowest && slices.ContainsFunc(requests, request.writes)
+	return slowest > 0 && time.Until(o.deadline) <= slowest && slices.ContainsFunc(requests, request.writes) && requests[0].renewal == renewal.None
 }
 
 // try sends the requests to one node once, and reports whether the node answered.
@@ -248,7 +254,9 @@ func route(requests []request) way {
 	bytes := 0
 	for i := range requests {
 		r := &requests[i]
-		if !r.read {
+		if r.renewal != renewal.None {
+			w.lane = renewalLane
+		} else if !r.read {
 			w.lane = writeLane
 		}
 		w.anyone = w.anyone && (r.stale != "" || r.reach != toLeader)

@@ -30,6 +30,7 @@ type watch struct {
 	conn     *conn            // serves this watch alone; nil if there is none
 	failed   map[string]error // why each node has failed, since the last answer or the last round
 	answered bool             // a node has answered, so the watch no longer gives up
+	lasts    bool             // it is no mere List, so it is enough that the Client has met its cluster
 }
 
 // poll returns the next events, and moves the cursor. It asks the nodes in turn.
@@ -62,7 +63,9 @@ func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
 }
 
 // patient reports whether the watch outlasts an outage.
-func (w *watch) patient() bool { return w.answered && !w.brief }
+func (w *watch) patient() bool { return w.outlasts() && !w.brief }
+
+func (w *watch) outlasts() bool { return w.answered || w.lasts && w.client.nodes.hasMet() }
 
 func (w *watch) request(block bool) request {
 	r := newRequest("CHANGES")
@@ -101,7 +104,7 @@ func (w *watch) try(o *operation, r request, e *effort) outcome {
 		}
 		if login, ok := errors.AsType[loginError](err); ok && n == nil {
 			return outcome{fate: refused, err: login.errorReply}
-		} else if errors.Is(err, ErrTooOld) || errors.Is(err, ErrOtherCluster) && n == nil && w.answered {
+		} else if errors.Is(err, ErrTooOld) || errors.Is(err, ErrOtherCluster) && n == nil && w.outlasts() {
 			return outcome{fate: refused, err: err}
 		} else if err != nil {
 			return outcome{fate: notApplied, err: err}

@@ -1,11 +1,14 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/raftcask/raftcask/client/internal/renewal"
 )
 
 // request is one command.
@@ -18,7 +21,16 @@ type request struct {
 	reach      reach  // for a read
 	plain      bool   // a write that must go without a receipt
 	waits      bool   // a blocking command, whose wait is short
+	renewal    renewal.Kind
 	kind
+}
+
+// asRenewal returns the request as a renewal, if ctx says that it is one.
+func (r request) asRenewal(ctx context.Context) request {
+	if r.renewal = renewal.KindOf(ctx); r.renewal != renewal.None {
+		r.repeatable, r.quick = true, r.renewal == renewal.First
+	}
+	return r
 }
 
 func (r request) writes() bool { return !r.read }
@@ -51,7 +63,7 @@ var kinds = func() map[string]kind {
 	}
 	add(kind{read: true, quick: true}, "BITCOUNT BITFIELD_RO BITPOS DBSIZE ECHO EXISTS EXPIRETIME GET GETBIT "+
 		"GETRANGE GETREV MGET PEXPIRETIME PING PTTL RANDOMKEY ROLE STRLEN SUBSTR TIME TOUCH TTL TYPE")
-	add(kind{read: true}, "CHANGES DUMP EVAL_RO EVALSHA_RO INFO KEYS LCS PFCOUNT RANGE SCAN RAFTCASK|MEMBERS RAFTCASK|STATUS "+
+	add(kind{read: true}, "CHANGES DUMP EVAL_RO EVALSHA_RO FCALL_RO FUNCTION|DUMP FUNCTION|LIST FUNCTION|STATS INFO KEYS LCS PFCOUNT RANGE SCAN RAFTCASK|MEMBERS RAFTCASK|STATUS "+
 		"LEASE|INFO LEASE|LIST RAFTCASK|QUEUES CONFIG|GET SCRIPT|EXISTS OBJECT|ENCODING OBJECT|REFCOUNT MEMORY|USAGE CLUSTER|COUNTKEYSINSLOT CLUSTER|GETKEYSINSLOT")
 	add(kind{quick: true}, "APPEND BITFIELD BITOP COPY DECR DECRBY DEL DELEX DELIFEQ EVAL EVALSHA EXPIRE "+
 		"EXPIREAT GETDEL GETEX GETSET INCR INCRBY INCRBYFLOAT LEASE|GRANT LEASE|RENEW MSET MSETNX PERSIST PEXPIRE PEXPIREAT PSETEX "+
@@ -60,7 +72,7 @@ var kinds = func() map[string]kind {
 	add(kind{read: true}, "CONSUL|GET CONSUL|READ CONSUL|SESSION CONSUL|SESSIONS")
 	add(kind{read: true, quick: true}, smallCollectionReads)
 	add(kind{read: true}, largeCollectionReads+" XREAD")
-	add(kind{quick: true}, "GEOADD PFADD")
+	add(kind{quick: true}, "FCALL GEOADD HEXPIRE HEXPIREAT HPERSIST HPEXPIRE HPEXPIREAT PFADD")
 	add(kind{quick: true}, "HDEL HINCRBY HINCRBYFLOAT HMSET HSET HSETNX LMOVE LPOP LPUSH LPUSHX LREM LSET LTRIM RPOP "+
 		"RPOPLPUSH RPUSH RPUSHX SADD SMOVE SPOP SREM XACK XADD XAUTOCLAIM XCLAIM XDEL XTRIM ZADD ZINCRBY ZPOPMAX ZPOPMIN ZREM")
 	return known
@@ -69,7 +81,7 @@ var kinds = func() map[string]kind {
 // The reads of collections: those of a few members, and those that may return or examine many.
 const (
 	smallCollectionReads = "GEODIST GEOHASH GEOPOS HEXISTS HGET HLEN HMGET HSTRLEN LINDEX LLEN SCARD SISMEMBER SMISMEMBER " +
-		"XLEN ZCARD ZCOUNT ZLEXCOUNT ZMSCORE ZRANK ZREVRANK ZSCORE"
+		"HEXPIRETIME HPEXPIRETIME HPTTL HTTL XLEN ZCARD ZCOUNT ZLEXCOUNT ZMSCORE ZRANK ZREVRANK ZSCORE"
 	largeCollectionReads = "HGETALL HKEYS HRANDFIELD HSCAN HVALS LPOS LRANGE SDIFF SINTER SINTERCARD SMEMBERS " +
 		"SORT_RO SRANDMEMBER SSCAN SUNION XINFO|CONSUMERS XINFO|GROUPS XINFO|STREAM XPENDING XRANGE XREVRANGE " +
 		"ZDIFF ZINTER ZINTERCARD ZRANDMEMBER ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZREVRANGE ZREVRANGEBYLEX " +
@@ -89,10 +101,10 @@ func (r *request) describe() string {
 	return fmt.Sprintf("%s %q", r.name, first)
 }
 
-// key returns the first argument, or the first key of a script.
+// key returns the first argument, or the first key of a script or function.
 func (r *request) key() string {
 	args := r.args
-	if strings.HasPrefix(r.name, "EVAL") && len(args) > 2 {
+	if (strings.HasPrefix(r.name, "EVAL") || strings.HasPrefix(r.name, "FCALL")) && len(args) > 2 {
 		args = args[2:]
 	}
 	if len(args) == 0 {

@@ -43,7 +43,8 @@ func TestListsAgreeWithTheServersTable(t *testing.T) {
 		if s.InCategory("read") && !kinds[name].read {
 			t.Errorf("kinds lacks the read %s, so a failover would give it an unknown outcome", name)
 		}
-		if (s.Is(command.NotQueued) || s.Is(command.NotInTransaction) && !kinds[name].read && !s.Class.Data()) && !changesConnection[name] {
+		ofEtcd := strings.HasPrefix(name, "ETCD ") // that API has no state on a connection
+		if (s.Is(command.NotQueued) || s.Is(command.NotInTransaction) && !kinds[name].read && !s.Class.Data() && !ofEtcd) && !changesConnection[name] {
 			t.Errorf("changesConnection lacks %s", name)
 		}
 		if s.Class.Data() && changesConnection[name] {
@@ -59,7 +60,7 @@ func TestRepeatedWritesDoNotDependOnTheValue(t *testing.T) {
 			r := newRequest(name, "k", "1", option, "1")
 			args := [][]byte{[]byte(name), []byte("k"), []byte("1"), []byte(option), []byte("1")}
 			if s.Arity > 0 && s.Arity < len(args) || strings.Contains(name, "EXPIRE") {
-				n := max(s.Arity, -s.Arity)
+				n := min(max(s.Arity, -s.Arity), len(args))
 				r.args, args = r.args[:n-1], args[:n]
 			}
 			if !r.onlySets() {

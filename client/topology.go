@@ -27,27 +27,32 @@ const (
 
 	// succession is how long writes wait for the next leader after the client has lost the leader.
 	// Until the election ends, which takes less than a second, the other nodes would forward writes
-	// to the old leader, and the outcome would be unknown.
+	// to the old leader, and the outcome would be unknown. Renewals do not wait: that does them no
+	// harm, and perhaps only this client cannot reach the leader.
 	succession = 1200 * time.Millisecond
 )
 
 // lane selects one of the shared connections to a node. Writes wait for disks. They have a lane of
-// their own, so that reads need not wait behind them.
+// their own, so that reads need not wait behind them. Renewals have one too, because a write may
+// wait for a long command.
 type lane int
 
 const (
 	readLane lane = iota
 	writeLane
+	renewalLane
 	lanes
 )
 
 // node is one address of the cluster, with the connections to it. topology.mu guards the second
 // group of fields.
 type node struct {
-	core   *core
-	addr   string
-	own    chan struct{} // semaphore for the connections that serve one call at a time
-	silent atomic.Bool   // answers are due, and no byte has arrived for a while
+	core *core
+	addr string
+	// own has the semaphores for the connections that serve one call at a time. Reads and writes share
+	// one, so that no other call can take the places of renewals.
+	own    [lanes]chan struct{}
+	silent atomic.Bool // answers are due, and no byte has arrived for a while
 
 	roundTrip atomic.Int64 // in ns; see noteRoundTrip
 
@@ -61,6 +66,7 @@ type node struct {
 	failures  int       // failed dials in a row
 	downUntil time.Time // until then, other nodes are dialed first
 	failedAt  time.Time // when the node last answered that it has no leader, or could not take a command
+	deposed   time.Time // when the client learned that another node has taken its leadership
 	failure   error     // error of the last dial; nil if it worked
 }
 
@@ -82,10 +88,13 @@ type topology struct {
 	met     bool   // a node has answered
 	cluster string // id of the cluster of the first node that was reached; "" unknown
 
-	leader string    // "" unknown
-	term   uint64    // term of the leader
-	lost   string    // the leader that the client has lost; "" once it knows a leader again
-	lostAt time.Time // when the client last lost a leader
+	leader    string    // "" unknown
+	term      uint64    // term of the leader
+	led       string    // the last leader, even if the client has lost it
+	ledSince  uint64    // the term in which a node first named it
+	lost      string    // the leader that the client has lost; "" once it knows a leader again
+	lostAt    time.Time // when the client last lost a leader
+	changedAt time.Time // when it last learned that another node leads
 
 	dials      int       // number of dials under way
 	dialed     time.Time // when the last dial began
@@ -106,7 +115,8 @@ func newTopology(c *core) *topology {
 // addLocked makes an address known, if there is room for it.
 func (t *topology) addLocked(addr string) {
 	if _, ok := t.nodes[addr]; !ok && len(t.nodes) < maxNodes {
-		t.nodes[addr] = &node{core: t.core, addr: addr, own: make(chan struct{}, t.core.opts.PoolSize)}
+		calls, renewals := make(chan struct{}, t.core.opts.PoolSize), make(chan struct{}, t.core.opts.PoolSize)
+		t.nodes[addr] = &node{core: t.core, addr: addr, own: [lanes]chan struct{}{readLane: calls, writeLane: calls, renewalLane: renewals}}
 		t.order = append(t.order, addr)
 	}
 }
@@ -124,15 +134,24 @@ func (t *topology) pick(o *operation, w way) (*conn, error) {
 	for {
 		t.mu.Lock()
 		c, err := t.pickLocked(w, begin)
-		changed := t.changed
+		changed, pause := t.changed, t.soonLocked(time.Now())
 		t.mu.Unlock()
 		if c != nil || err != nil {
 			return c, err
 		}
-		if err := o.pause(stagger/2, changed); err != nil {
+		if err := o.pause(pause, changed); err != nil {
 			return nil, err
 		}
 	}
+}
+
+// soonLocked returns the interval at which the nodes are asked while no leader is known. It is
+// shorter at first, because a leader that has crashed is replaced within about 15 ms.
+func (t *topology) soonLocked(now time.Time) time.Duration {
+	if now.Sub(t.lostAt) < discoverSoon {
+		return discoverSoon / 10
+	}
+	return discoverSoon
 }
 
 // pickLocked returns neither a connection nor an error if the caller should wait.
@@ -142,7 +161,7 @@ func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
 		return nil, ErrClosed
 	}
 	now := time.Now()
-	if age := now.Sub(t.discovered); age > discoverEvery || t.leader == "" && age > discoverSoon {
+	if age := now.Sub(t.discovered); age > discoverEvery || t.leader == "" && age >= t.soonLocked(now) {
 		t.discoverLocked(now)
 	}
 	if w.near {
@@ -156,6 +175,9 @@ func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
 		}
 		if n.reached && !n.silent.Load() && !n.dialing[l] && now.After(n.downUntil) {
 			t.connectLocked(n, l) // the other nodes serve until the connection works
+		}
+		if n.dialing[l] && now.Sub(t.changedAt) < stagger { // but not the last leader, which may be cut off
+			return nil, nil
 		}
 	}
 	if l == writeLane && t.leader == "" && t.lost != "" && now.Sub(t.lostAt) < succession {
@@ -191,6 +213,9 @@ func (t *topology) turnLocked() *node {
 func (n *node) ready(l lane) *conn {
 	if c := n.lanes[l]; c != nil && !c.dead.Load() && !n.silent.Load() {
 		return c
+	}
+	if l == renewalLane && n.failure != nil { // the node may have too many clients for another connection
+		return cmp.Or(n.ready(writeLane), n.ready(readLane))
 	}
 	return nil
 }
@@ -364,6 +389,31 @@ func (t *topology) suspect(n *node) {
 	t.announceLocked()
 }
 
+// look asks who leads, unless that has just been done. The callers come once in each discoverSoon.
+func (t *topology) look() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now := time.Now(); now.Sub(t.discovered) > discoverSoon*4/5 {
+		t.discoverLocked(now)
+	}
+}
+
+// leadsElsewhere reports whether another node leads and answers this client. It also returns when n
+// was last known to have lost its leadership.
+func (t *topology) leadsElsewhere(n *node) (elsewhere bool, deposed time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	leader := t.nodes[t.leader]
+	return leader != nil && leader != n && leader.reached && !leader.silent.Load(), n.deposed
+}
+
+// hasMet reports whether a node has ever answered.
+func (t *topology) hasMet() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.met
+}
+
 // heard handles an answer from a node that was silent.
 func (t *topology) heard(n *node) {
 	t.mu.Lock()
@@ -478,9 +528,26 @@ func (t *topology) learnLocked(n *node, v view) {
 	if _, ok := t.nodes[v.leader]; !ok {
 		return
 	}
+	if t.led != v.leader {
+		if old := t.nodes[t.led]; old != nil && v.term > t.ledSince { // otherwise it has two addresses
+			t.deposeLocked(old)
+		}
+		t.led, t.ledSince = v.leader, v.term
+	}
 	t.leader, t.term, t.lost = v.leader, v.term, ""
 	if v.leads && len(v.nodes) > 0 {
 		t.forgetLocked(n, v.nodes)
+	}
+}
+
+// deposeLocked lets the writes that wait at a former leader move on; see conn.watch.
+func (t *topology) deposeLocked(n *node) {
+	n.deposed = time.Now()
+	t.changedAt = n.deposed
+	for c := range t.conns {
+		if c.node == n {
+			t.core.start(c.watch) // in another goroutine, because watch needs mu
+		}
 	}
 }
 

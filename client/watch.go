@@ -85,9 +85,9 @@ func WithPrefixes(prefixes ...string) WatchOption {
 // without events also come now and then to tell a later cursor.
 //
 // A watch has a connection of its own, and moves to another node if its node fails or is cut off.
-// If no node answers at its beginning, it fails like a read. Afterwards it outlasts any outage. An
-// error ends it: that of ctx, ErrClosed, ErrTooOld, ErrOtherCluster, or a *ServerError such as
-// NOPERM.
+// It outlasts any outage, also one in which it begins. It fails like a read only if the Client has
+// never reached a node, because its addresses may be wrong. An error ends it: that of ctx,
+// ErrClosed, ErrTooOld, ErrOtherCluster, or a *ServerError such as NOPERM.
 func (c *Client) Watch(ctx context.Context, prefix string, opts ...WatchOption) iter.Seq2[Changes, error] {
 	return c.watch(ctx, nil, []string{prefix}, opts)
 }
@@ -99,7 +99,7 @@ func (c *Client) WatchKeys(ctx context.Context, keys []string, opts ...WatchOpti
 
 func (c *Client) watch(ctx context.Context, keys, prefixes []string, opts []WatchOption) iter.Seq2[Changes, error] {
 	return func(yield func(Changes, error) bool) {
-		w := &watch{client: c, keys: keys, prefixes: slices.Clone(prefixes)}
+		w := &watch{client: c, keys: keys, prefixes: slices.Clone(prefixes), lasts: true}
 		defer w.leave()
 		for _, o := range opts {
 			o(w)
@@ -143,7 +143,7 @@ func (w *watch) next(ctx context.Context, first bool) (Changes, error) {
 		}
 	}
 	entries, err := w.list(ctx)
-	for !first && errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrOtherCluster) && w.pause(ctx) == nil {
+	for w.outlasts() && errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrOtherCluster) && w.pause(ctx) == nil {
 		entries, err = w.list(ctx)
 	}
 	if err != nil {

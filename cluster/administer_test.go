@@ -75,6 +75,9 @@ func TestRemovedNodeSaysSoAndItsDirectoryIsRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+	if clustertest.RanInVirtualTime(t, TestRemovedNodeSaysSoAndItsDirectoryIsRefused) {
+		return
+	}
 	c, leader, gone, stays := threeNodes(t, nil)
 	leader.mustRefuse(t, AdminRequest{Op: AdminRemove, Node: "nobody"}, "no such member")
 	stays.must(t, AdminRequest{Op: AdminRemove, Node: gone.id}) // the follower forwards the request to the leader
@@ -106,7 +109,9 @@ func TestRemovedNodeSaysSoAndItsDirectoryIsRefused(t *testing.T) {
 }
 
 func TestRemovalThatWouldLoseQuorumIsRefused(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRemovalThatWouldLoseQuorumIsRefused) {
+		return
+	}
 	c, leader, dead, alive := threeNodes(t, nil)
 	c.kill(dead)
 	leader.mustRefuse(t, AdminRequest{Op: AdminRemove, Node: alive.id}, "only 1 of the 2 voters could take writes")
@@ -128,7 +133,9 @@ func awaitJoined(t testing.TB, n *testNode) {
 // was still told that it was removed, and refused its own data from then on. Besides the leader,
 // only this follower had the last writes.
 func TestRemovalThatIsNotCommittedHarmsNobody(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRemovalThatIsNotCommittedHarmsNobody) {
+		return
+	}
 	var disks faultyDisks
 	c, leader, full, healthy := threeNodes(t, func(cfg *Config) {
 		disks.install(cfg)
@@ -158,7 +165,9 @@ func TestRemovalThatIsNotCommittedHarmsNobody(t *testing.T) {
 // It lost the leadership and this entry, and led again later. Before this was fixed, it then told
 // the node that it was removed, and the node gave up its vote and its data for good.
 func TestMemberIsNotToldThatItWasRemoved(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestMemberIsNotToldThatItWasRemoved) {
+		return
+	}
 	c, leader, member, _ := threeNodes(t, nil)
 	s := leader.group.instance()
 	if err := leader.members.tellRemoved(t.Context(), s, member.ID(), 0); err == nil || member.Removed() {
@@ -201,7 +210,9 @@ func TestMemberIsNotToldThatItWasRemoved(t *testing.T) {
 }
 
 func TestTransferGoesWhereItWasAsked(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestTransferGoesWhereItWasAsked) {
+		return
+	}
 	c, leader, next, third := threeNodes(t, nil)
 	leader.mustRefuse(t, AdminRequest{Op: AdminTransfer, Node: "nobody"}, "no such member")
 	if r := next.must(t, AdminRequest{Op: AdminTransfer, Node: leader.id}); !strings.Contains(r.Message, "leads already") {
@@ -226,6 +237,9 @@ func TestTransferGoesWhereItWasAsked(t *testing.T) {
 }
 
 func TestTransferToNodeThatIsBehindIsRefused(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestTransferToNodeThatIsBehindIsRefused) {
+		return
+	}
 	c := &census{self: "n1", applied: 1000, answers: map[string]controlAnswer{
 		"n2": {LastIndex: 800}, "n3": {LastIndex: 910}, "n4": {LastIndex: 950}, "n5": {LastIndex: 930},
 	}}
@@ -255,7 +269,9 @@ func TestChangeWithoutAnAnswerIsUnknown(t *testing.T) {
 // is its name. Such a node had been removed without noticing. Before this was fixed, when it left
 // the cluster, it removed the new node that had its name by then.
 func TestLeavingTwiceDoesNotRemoveTheSuccessor(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLeavingTwiceDoesNotRemoveTheSuccessor) {
+		return
+	}
 	c := newTestCluster(t, func(cfg *Config) {
 		if cfg.NodeID == "n2" { // n2 must not notice that it has lost its leader
 			cfg.Timing.Heartbeat = 30 * time.Second
@@ -315,7 +331,9 @@ func (n *testNode) goOn(t *testing.T, req AdminRequest) {
 }
 
 func TestReplace(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestReplace) {
+		return
+	}
 	c, leader, old, keep := threeNodes(t, nil)
 	if r := leader.must(t, AdminRequest{Op: AdminReplace, Node: old.id, New: "n4"}); r.Done || !strings.Contains(r.Message, "no node \"n4\" is seen yet") {
 		t.Errorf("nobody runs as n4: %+v", r)
@@ -340,7 +358,9 @@ func TestReplace(t *testing.T) {
 // not answer just then. Before this was fixed, the command waited, and once the voter was back, it
 // removed the old node: two voters were left.
 func TestVoterThatWasAwayReplacesNobody(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestVoterThatWasAwayReplacesNobody) {
+		return
+	}
 	c, leader, old, keep := threeNodes(t, nil)
 	c.isolate(keep, true)
 	req := AdminRequest{Op: AdminReplace, Node: old.id, New: keep.id}
@@ -369,7 +389,9 @@ func TestVoterThatWasAwayReplacesNobody(t *testing.T) {
 // TestRemovedNodeGetsNoVote: an operator removed a node just when the leader was about to make it a
 // voter. Before this was fixed, the node still became a voter, although it had stopped for good.
 func TestRemovedNodeGetsNoVote(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRemovedNodeGetsNoVote) {
+		return
+	}
 	c, leader, old, _ := threeNodes(t, func(cfg *Config) { cfg.Voters = 3 })
 	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitReady(n4)
@@ -388,7 +410,9 @@ func TestRemovedNodeGetsNoVote(t *testing.T) {
 // the new node was a voter. The operator was told to try again. Before this was fixed, the next
 // leader then answered that there was no such member.
 func TestReplacementGoesOnAfterTheLeaderIsLost(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestReplacementGoesOnAfterTheLeaderIsLost) {
+		return
+	}
 	var promoting atomic.Pointer[func()]
 	c, leader, old, keep := threeNodes(t, func(cfg *Config) {
 		cfg.Voters = 3
@@ -430,7 +454,9 @@ func (h logHook) WithAttrs(attrs []slog.Attr) slog.Handler {
 }
 
 func TestNodeStaysUntilTheNextOneHasTheData(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeStaysUntilTheNextOneHasTheData) {
+		return
+	}
 	c, leader, old, keep := threeNodes(t, func(cfg *Config) { cfg.Limits.CatchUpEntries = 1 })
 	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitReady(n4)
@@ -449,7 +475,9 @@ func TestNodeStaysUntilTheNextOneHasTheData(t *testing.T) {
 }
 
 func TestReadReplicaNeverVotes(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestReadReplicaNeverVotes) {
+		return
+	}
 	c, leader, gone, stays := threeNodes(t, nil)
 	c.change = func(cfg *Config) { cfg.NonVoter = true }
 	replica := c.mustStart("r1", "", 0, leader.GossipAddr())
@@ -477,7 +505,9 @@ func sorted(ids ...string) []string {
 // that it finds outside the cluster. So a removal waits for the end of the turn. Otherwise the
 // leader would add the removed node again.
 func TestRemovedNodeIsNotTakenInAgain(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRemovedNodeIsNotTakenInAgain) {
+		return
+	}
 	_, leader, gone, _ := threeNodes(t, nil)
 	leader.members.changing.Lock() // a turn has begun
 	removed := make(chan error, 1)
@@ -499,7 +529,9 @@ func TestRemovedNodeIsNotTakenInAgain(t *testing.T) {
 // TestRemovalDuringTheFirstSyncIsFinal: an operator removed a new node that had lost its connection
 // before it had any data. Before this was fixed, the node became a member again when it was back.
 func TestRemovalDuringTheFirstSyncIsFinal(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRemovalDuringTheFirstSyncIsFinal) {
+		return
+	}
 	c, leader, _, _ := threeNodes(t, nil)
 	leader.members.changing.Lock() // the test adds the node in place of the membership loop
 	unlock := sync.OnceFunc(leader.members.changing.Unlock)
@@ -527,7 +559,9 @@ func TestRemovalDuringTheFirstSyncIsFinal(t *testing.T) {
 // TestTwoReplacementsAtOnceRemoveOneVoter: before this was fixed, both requests counted four voters
 // before either of them removed one, and two voters were left.
 func TestTwoReplacementsAtOnceRemoveOneVoter(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestTwoReplacementsAtOnceRemoveOneVoter) {
+		return
+	}
 	c, leader, a, b := threeNodes(t, nil)
 	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitReady(n4)
@@ -548,7 +582,9 @@ func TestTwoReplacementsAtOnceRemoveOneVoter(t *testing.T) {
 // TestTwoTransfersAtOnceTakeTurns: before this was fixed, both successors began an election in the
 // same term. That could cost both the election, and both requests were reported as done.
 func TestTwoTransfersAtOnceTakeTurns(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestTwoTransfersAtOnceTakeTurns) {
+		return
+	}
 	c, _, _, _ := threeNodes(t, nil)
 	elections := func() (won uint64) {
 		for _, n := range c.running() {

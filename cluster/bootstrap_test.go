@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -520,11 +519,11 @@ func TestFoundingUnderFaults(t *testing.T) {
 // TestLostFounderThatReturnsLeavesOneCluster: in half of the rounds, only x knows that a cluster is
 // founded. In the others, all five nodes are new. All nodes act at the same time. Messages are late
 // or lost, and groups of nodes cannot reach each other for a long time. In the end there must be
-// one cluster, with a majority of its founders. make sim runs more rounds.
+// one cluster, with a majority of its founders.
 func TestLostFounderThatReturnsLeavesOneCluster(t *testing.T) {
-	rounds := 60
-	if os.Getenv("RAFTCASK_SIM") != "" {
-		rounds = 2000
+	rounds := 300
+	if testing.Short() {
+		rounds = 60
 	}
 	for round := range rounds {
 		synctest.Test(t, func(t *testing.T) {
@@ -579,7 +578,9 @@ func TestLostFounderThatReturnsLeavesOneCluster(t *testing.T) {
 // TestFounderThatLostItsDiskTakesItsPlace: n3 had agreed to found a cluster, and lost its disk
 // before the cluster existed.
 func TestFounderThatLostItsDiskTakesItsPlace(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestFounderThatLostItsDiskTakesItsPlace) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	set := &datadir.Founders{ClusterID: uuid.NewString()}
 	var identities []*datadir.IdentityStore
@@ -605,7 +606,9 @@ func TestFounderThatLostItsDiskTakesItsPlace(t *testing.T) {
 // TestNodeThatIsNotTakenKnowsWhy: before this was fixed, only the leader's log said why the cluster
 // did not accept a node.
 func TestNodeThatIsNotTakenKnowsWhy(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeThatIsNotTakenKnowsWhy) {
+		return
+	}
 	c, leader, taken, _ := threeNodes(t, nil)
 	log := c.keepLog()
 	why := "has a member " + taken.id + " already"
@@ -619,7 +622,9 @@ func TestNodeThatIsNotTakenKnowsWhy(t *testing.T) {
 // Then it lost its disk, and its unit file started it again. It founded a second cluster, in which
 // clients did not find their keys. Before this was fixed, only the documentation warned of that.
 func TestFirstNodeSaysThatItNeedsJoinNow(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestFirstNodeSaysThatItNeedsJoinNow) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	log := c.keepLog()
 	n1 := c.mustStart("n1", "", 1)
@@ -657,7 +662,9 @@ func TestAddedNodesDoNotStandInForMissingSeeds(t *testing.T) {
 // TestNodesThatMetAClusterFoundNoSecondOne: one node of three has lost its disk, and one is down.
 // The empty node and two added ones meet the third node, which is then stopped too.
 func TestNodesThatMetAClusterFoundNoSecondOne(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodesThatMetAClusterFoundNoSecondOne) {
+		return
+	}
 	c, lost, down, last := threeNodes(t, nil)
 	seeds := []string{down.GossipAddr(), strings.Replace(last.GossipAddr(), ":", ":0", 1)} // like a host name, it is not what gossip says
 	c.kill(down)
@@ -697,7 +704,9 @@ func TestNodeWithoutClusterSaysForWhomItWaits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeWithoutClusterSaysForWhomItWaits) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	log := c.keepLog()
 	n1 := c.mustStart("n1", "", 3)

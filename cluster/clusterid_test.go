@@ -5,12 +5,16 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
 // TestLogNamesItsCluster: the first entry of every leader contains the cluster id, and adds no key
 // that clients would see. A replica that receives entries of another cluster stops.
 func TestLogNamesItsCluster(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLogNamesItsCluster) {
+		return
+	}
 	_, n := oneNode(t, nil)
 	names := 0
 	for i := uint64(1); i <= n.group.store.LastIndex(); i++ {

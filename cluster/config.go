@@ -9,7 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
@@ -85,6 +87,9 @@ type Config struct {
 	// Vitals returns what the status says about the machine; optional. It must not block.
 	Vitals func() *vitals.Vitals
 
+	// Host is the computer on which the node runs; the zero value is the real one.
+	Host host.Host
+
 	Peers Peers // required
 	// StreamLayer returns a layer for raft's connections, whose addresses are id@host:port;
 	// required. It is called at each start of raft, after the previous layer was closed.
@@ -95,6 +100,10 @@ type Config struct {
 	// failed or hangs, data is damaged, or an invariant is broken. It should end the process. The
 	// default logs the error and calls os.Exit(1).
 	OnFatal func(error)
+	// OnHeal is called at most once, when the leader has allowed this node to heal (heal.go). It must
+	// not block. The owner then closes the node, calls datadir.BeginHealing, and opens the node
+	// again. Without OnHeal, the node leaves all faults of data directories to the operator.
+	OnHeal func(datadir.Healing)
 
 	Timing Timing
 	Limits Limits
@@ -120,7 +129,8 @@ type Timing struct {
 	// Stable is how long a standby must have kept up before it may vote; default 2 s.
 	Stable time.Duration
 	// Replace is how long a voter must be unable to take part in writes before a standby replaces
-	// it; default 10 min. With a shorter time, nodes that are only being restarted are replaced
+	// it, and how long a node with an empty directory waits before it replaces the member of its
+	// name; default 10 min. With a shorter time, nodes that are only being restarted are replaced
 	// too.
 	Replace time.Duration
 	// Forget is how long a standby may be silent before it is removed; default a week.
@@ -175,6 +185,9 @@ func (c Config) withDefaults() Config {
 		c.OnFatal = exitOnFatal(c.Logger)
 	}
 	c.Engine.Replicated, c.Engine.Ordered = true, true
+	if c.Engine.FS == nil {
+		c.Engine.FS = c.Host.FS
+	}
 	c.Engine.Logger = cmp.Or(c.Engine.Logger, c.Logger)
 	c.Engine.MaxValueBytes = cmp.Or(c.Engine.MaxValueBytes, 8*mib)
 	if c.Engine.Now == nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"reflect"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -40,6 +41,12 @@ type controlRequest struct {
 
 	CurrentTerm uint64 `json:"current_term,omitempty"` // opLeaderLost
 
+	// These fields are sent from feature level 3 on.
+	Marks   *datadir.Marks   `json:"marks,omitempty"`   // opState, opStatus
+	Heal    *healRequest     `json:"heal,omitempty"`    // opHeal
+	Healing *datadir.Healing `json:"healing,omitempty"` // opWelcome: the node takes the place of a member
+	Disk    *DiskState       `json:"disk,omitempty"`    // opRefuse: it will do so after a wait
+
 	doubt string // opRemoved: the result of doubtRemoval
 }
 
@@ -64,7 +71,13 @@ const (
 	opTwin      = "twin"       // two processes run as one node: tell where your log ends
 	opTrace     = "trace"      // begin or end the trace of a write; needs feature level 1
 
+	opReach      = "reach"       // which voters can you call? Earlier releases answer with an error
 	opLeaderLost = "leader-lost" // have you lost the leader too, and where does your log end? Needs feature level 2
+
+	// These need feature level 3.
+	opHeal     = "heal"     // to the leader: may I give up my id and my data?
+	opLog      = "log"      // where does your log end, and who votes in it?
+	opOutdated = "outdated" // your directory is from an earlier life of your node
 )
 
 type controlAnswer struct {
@@ -89,8 +102,17 @@ type controlAnswer struct {
 	Health    *Health           `json:"health,omitempty"`   // opHealth
 	Trace     *traceAnswer      `json:"trace,omitempty"`    // opTrace
 
+	Reached []string `json:"reached,omitempty"` // opReach
+
 	Unconfirmed bool `json:"unconfirmed,omitempty"` // opReadIndex: the claim holds, and the leader has asked nobody
 	Electing    bool `json:"electing,omitempty"`    // opLeaderLost: an election that ends the sender's term has begun
+
+	Marks     *datadir.Marks `json:"marks,omitempty"`     // opState, opStatus
+	Sidelined bool           `json:"sidelined,omitempty"` // opState: the node takes no part in any majority
+	Disk      *DiskState     `json:"disk,omitempty"`      // opState, opLog
+	Replaces  string         `json:"replaces,omitempty"`  // opState: the id whose place a leader has promised to this node
+	Heal      *healAnswer    `json:"heal,omitempty"`      // opHeal; only a leader sends it
+	Log       *logReport     `json:"log,omitempty"`       // opLog
 
 	// These fields are as in Status. Releases without levels send none of them.
 	MaxLevel   int    `json:"max_level,omitempty"`
@@ -107,6 +129,9 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 	var req controlRequest
 	if err := json.Unmarshal(data, &req); err != nil {
 		return nil, fmt.Errorf("control message from %q is not understood: %w", from, err)
+	}
+	if s := n.group.instance(); s != nil {
+		s.callers.note(req.From)
 	}
 	a, err := n.answer(ctx, &req)
 	if err != nil {
@@ -130,8 +155,12 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 		return n.answerReadIndex(ctx, req.Claim)
 	case req.Op == opTrace:
 		return n.answerTrace(ctx, req.Trace)
+	case req.Op == opReach:
+		return n.answerReach(ctx)
 	case req.Op == opHealth:
 		return controlAnswer{ClusterID: n.ClusterID(), OK: true, Health: n.members.health(ctx)}, nil
+	case req.Op == opHeal:
+		return controlAnswer{ClusterID: n.ClusterID(), OK: true, Heal: n.members.answerHeal(ctx, req.From, req.Heal)}, nil
 	case req.Op == opRemoved && !n.Removed():
 		req.doubt = n.doubtRemoval(ctx)
 	case req.Op == opTwin && req.Addr != "":
@@ -141,13 +170,17 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 	}
 	n.serving.RLock()
 	defer n.serving.RUnlock()
-	if n.closed {
+	if n.closed.Load() {
 		return controlAnswer{}, ErrClosed
 	}
 	before := n.identity.Get()
+	n.witness.hear(req.From, req.Marks)
 	a := controlAnswer{OK: true}
 	if err := n.control(req, &a); err != nil {
 		return controlAnswer{}, err
+	}
+	if carriesMarks(req.Op) {
+		a.Marks = n.witness.tell()
 	}
 	id := n.identity.Get()
 	if !reflect.DeepEqual(id, before) {
@@ -157,6 +190,8 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 	a.MaxLevel = n.levels.supported()
 	return a, nil
 }
+
+func carriesMarks(op string) bool { return op == opState || op == opStatus }
 
 func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 	switch req.Op {
@@ -169,6 +204,17 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 		a.Fullness = n.group.store.Fullness()
 		a.Clocks = n.group.clock.Read()
 		a.Level, a.LevelWaits = n.group.Level(), n.levels.waitsFor()
+		a.Sidelined, a.Disk = n.group.takesPart() != nil, n.diskState()
+		if h := n.identity.Get().Healing; h != nil {
+			a.Replaces = h.Replaces
+		}
+	case opLog:
+		var err error
+		a.Impaired, a.Disk = n.group.impaired(), n.diskState()
+		a.Log, err = n.group.reportLog()
+		return err
+	case opOutdated:
+		return n.outdated(req, a)
 	case opPromise:
 		return n.levels.promise(req.Level, a)
 	case opStatus:
@@ -185,6 +231,7 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 		return n.welcomed(req, a)
 	case opRefuse:
 		n.setRefusal(req.Reason)
+		n.claim.Store(req.Disk)
 	case opHolds:
 		a.Term = n.group.term()
 		if !n.group.hasEntry(req.Index, req.Term) {
@@ -248,6 +295,10 @@ func (n *Node) welcomed(req *controlRequest, a *controlAnswer) error {
 		}
 		if a.OK {
 			id.Format = max(id.Format, req.Level)
+			n.claim.Store(nil)
+		}
+		if a.OK && req.Healing != nil && id.Healing == nil {
+			id.Healing = &datadir.Healing{Fault: datadir.Empty, Replaces: req.Healing.Replaces, Bytes: req.Healing.Bytes, Began: time.Now().UTC()}
 		}
 		return nil
 	})
@@ -272,11 +323,11 @@ func (n *Node) removed(req *controlRequest, a *controlAnswer) error {
 // voter has everything that this node knows to be committed. Otherwise the voter's data may be from
 // a time before this node was a member.
 func (n *Node) doubtRemoval(ctx context.Context) string {
-	s := n.group.instance()
-	if s == nil {
+	servers := n.group.servers()
+	if len(servers) == 0 && n.group.instance() == nil {
 		return errRestart.Error()
 	}
-	voters, votes := votersOf(s.servers(), n.ID())
+	voters, votes := votersOf(servers, n.ID())
 	if len(voters) == 0 && !votes {
 		return "" // it has no log yet, so it has nothing to lose
 	}
@@ -361,6 +412,9 @@ func (n *Node) askWithin(ctx context.Context, timeout time.Duration, node string
 // askAt is askWithin for a node at the given address, id@host:port.
 func (n *Node) askAt(ctx context.Context, timeout time.Duration, addr string, req controlRequest) (controlAnswer, error) {
 	req.From = n.ID()
+	if carriesMarks(req.Op) {
+		req.Marks = n.witness.tell()
+	}
 	data, err := json.Marshal(req)
 	if err != nil {
 		return controlAnswer{}, fmt.Errorf("encode %s: %w", req.Op, err)
@@ -374,6 +428,11 @@ func (n *Node) askAt(ctx context.Context, timeout time.Duration, addr string, re
 	var a controlAnswer
 	if err := json.Unmarshal(data, &a); err != nil {
 		return controlAnswer{}, fmt.Errorf("answer of %s to %s is not understood: %w", addr, req.Op, err)
+	}
+	from, _, _ := strings.Cut(addr, "@")
+	n.witness.hear(from, a.Marks)
+	if carriesMarks(req.Op) {
+		n.witness.judgeRelease(from, &a)
 	}
 	return a, nil
 }

@@ -237,6 +237,9 @@ func (n *Node) settleDivergence(ctx context.Context) {
 		}
 	}
 	switch {
+	case different > voters/2 && n.cfg.OnHeal != nil && n.identity.Get().Format >= healingLevel:
+		// The node stays, so that the status and the metrics of the whole cluster show it.
+		n.group.noteLastCopy(fmt.Sprintf("its log differs from that of most others, up to entry %d of term %d", d.Index, d.Term))
 	case different > voters/2:
 		n.stop(fmt.Errorf("%w: the log of this node differs from that of most others, up to entry %d of term %d: "+
 			"some data directory is an old copy, or a disk has lost what it had. "+

@@ -18,7 +18,9 @@ import (
 // others believed that the node had moved to the copy's address, and kept this address. The clock
 // of the copy's machine may be behind, so that the copy seems to have started first.
 func TestCopyOfANodeCutsNobodyOff(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestCopyOfANodeCutsNobodyOff) {
+		return
+	}
 	c, leader, original, _ := threeNodes(t, nil)
 	c.kill(original)
 	dir := filepath.Join(c.dir, original.id)
@@ -41,7 +43,9 @@ func TestCopyOfANodeCutsNobodyOff(t *testing.T) {
 // follower, and seemed to have started first. Before this was fixed, the follower stopped, and only
 // one disk had the write.
 func TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy) {
+		return
+	}
 	_, n := oneNode(t, nil)
 	index, term := n.group.logEnd()
 	must(t, n.group.logs.StoreLog(&raft.Log{Index: index + 1, Term: term, Type: raft.LogNoop}))
@@ -56,7 +60,9 @@ func TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy(t *testing.T) {
 // assumed that the third node had the same entries. Before this was fixed, the third node served
 // values that the others never had.
 func TestNodeWhoseLogDiffersStops(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeWhoseLogDiffersStops) {
+		return
+	}
 	runRestoredMajority(t, 0, false)
 }
 
@@ -67,14 +73,18 @@ func TestNodeWithWhatMostHaveLostStops(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeWithWhatMostHaveLostStops) {
+		return
+	}
 	runRestoredMajority(t, 2, false)
 }
 
 // TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft: before this was fixed, the third node
 // installed a snapshot of the others, and silently dropped writes that it had acknowledged.
 func TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft) {
+		return
+	}
 	runRestoredMajority(t, 0, true)
 }
 
@@ -86,7 +96,9 @@ func TestOnlyTheNodeThatDiffersStops(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOnlyTheNodeThatDiffersStops) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	nodes := c.three()
 	odd, restored := nodes[0], nodes[1:]
@@ -118,7 +130,9 @@ func TestOnlyTheNodeThatDiffersStops(t *testing.T) {
 // came back with an older copy of its directory. The old copy and the third node are a majority
 // without the write. The node that has the write must not drop it silently.
 func TestNodeOutvotedByOneOldCopyKeepsItsWrites(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeOutvotedByOneOldCopyKeepsItsWrites) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	nodes := c.three()
 	whole, copied, late := nodes[0], nodes[1], nodes[2]
@@ -199,7 +213,9 @@ func growFromOne(t *testing.T, change func(cfg *Config)) (c *testCluster, first,
 // compared its log only with those of the other voters in its old configuration, and there were
 // none. So it stayed, and led alone whenever it lost contact with the leader for a moment.
 func TestOldCopyOfTheFirstNodeStopsAlthoughItFollows(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOldCopyOfTheFirstNodeStopsAlthoughItFollows) {
+		return
+	}
 	c, first, second, _, goBack := growFromOne(t, nil)
 	c.kill(first)
 	goBack()
@@ -222,7 +238,9 @@ func TestOldCopyOfTheFirstNodeStopsAlthoughItFollows(t *testing.T) {
 // everything. Then the two came back with copies of their directories from before the removal. They
 // elect each other, and their log is the longer one, but the last node must not stop.
 func TestOldCopiesOfRemovedNodesStopNobody(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOldCopiesOfRemovedNodesStopNobody) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	nodes := c.three()
 	removed := nodes[1:]
@@ -267,7 +285,9 @@ func TestOldCopyAndALateNodeDoNotOutvoteTheOneThatHasEverything(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOldCopyAndALateNodeDoNotOutvoteTheOneThatHasEverything) {
+		return
+	}
 	var whole *testNode
 	c := newTestCluster(t, func(cfg *Config) {
 		if whole != nil && cfg.NodeID == whole.id { // the others ask for votes first
@@ -301,7 +321,9 @@ func TestOldCopyOfTheFirstNodeAcknowledgesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOldCopyOfTheFirstNodeAcknowledgesNothing) {
+		return
+	}
 	slow := ""
 	c, first, whole, _, goBack := growFromOne(t, func(cfg *Config) {
 		if cfg.NodeID == slow { // so that the other node stands for election first
@@ -329,7 +351,9 @@ func TestOldCopyAsksTheVotersOfToday(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOldCopyAsksTheVotersOfToday) {
+		return
+	}
 	slow := ""
 	c := newTestCluster(t, func(cfg *Config) {
 		if cfg.NodeID == slow { // the other one asks for votes first
@@ -478,7 +502,9 @@ func (s *raftInstance) compactTo(trailing uint64) error {
 // election after election, which none of them was allowed to win. The new voter caught up with
 // their terms only by luck.
 func TestNewVoterWithTheLongestLogIsElectedAfterARestart(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNewVoterWithTheLongestLogIsElectedAfterARestart) {
+		return
+	}
 	restarted := false
 	c, leader, a, b := threeNodes(t, func(cfg *Config) {
 		if restarted && cfg.NodeID == "n4" { // the others ask for votes more often

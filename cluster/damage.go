@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 )
 
-// A node whose data is damaged must stop, because the cluster counts on the node's copy of each
-// write. But several nodes may have damage at the same time, in different places. So a damaged node
-// serves its intact data until the others can continue without it.
+// A node whose data is damaged must heal (heal.go) or stop, because the cluster counts on the
+// node's copy of each write. But several nodes may have damage at the same time, in different
+// places. So a damaged node serves its intact data until the others can continue without it.
+// Meanwhile it leaves commands that meet the damage to an intact leader.
 //
 // A node records its damage before it asks the others about theirs. So if two nodes find damage at
 // the same moment, at least one of them learns of the other's, and stays.
@@ -21,13 +25,20 @@ import (
 // truncated or merged is handled elsewhere.
 type watchedStore struct {
 	*bitcask.Store
-	note func(error)
+	group *Group
+}
+
+// Damaged implements propose.DamageWatcher.
+func (w *watchedStore) Damaged(err error) (elsewhere bool) {
+	w.group.noteDamage(err)
+	others, _ := votersOf(w.group.servers(), w.group.nodeID)
+	return len(others) > 0 && !w.group.stranded.Load()
 }
 
 func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
 	value, item, err := w.Store.Read(key, maxBytes)
 	if err != nil && errors.Is(err, bitcask.ErrCorrupt) {
-		w.note(err)
+		w.group.noteDamage(err)
 	}
 	return value, item, err
 }
@@ -36,6 +47,7 @@ func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, err
 func (g *Group) noteDamage(err error) {
 	if g.damage.CompareAndSwap(nil, &err) {
 		g.log.Error("stored data is damaged; this node serves its intact data until the other nodes can go on without it", "error", err)
+		g.elected.Notify()
 	}
 }
 
@@ -66,10 +78,51 @@ func (g *Group) canLack(index uint64, damage error) bool {
 	return true
 }
 
+// raftLog is the log as raft sees it.
+type raftLog struct {
+	*saferaft.Log
+	instance *raftInstance
+}
+
+// GetLog never returns with damage that the node cannot lack, because raft would panic. The node
+// has called OnFatal by then, and its owner may heal it in this process.
+func (l raftLog) GetLog(index uint64, out *raft.Log) error {
+	err := l.Log.GetLog(index, out)
+	if s := l.instance; errors.Is(err, bitcask.ErrCorrupt) && s.serving.Load() && index > s.raft.AppliedIndex() {
+		s.group.fatal(err)
+		<-s.shutDown
+		runtime.Goexit() // this is one of raft's goroutines, and its deferred calls tell raft of its end
+	}
+	return err
+}
+
+// verifySnapshots reads the saved snapshot whenever another node has found damage in it. Otherwise
+// this leader would send the same damage for ever. But the damage may be on the other node's disk.
+func (g *Group) verifySnapshots() {
+	for {
+		select {
+		case <-g.ctx.Done():
+			return
+		case <-g.suspect:
+		}
+		for _, saved := range g.store.Checkpoints() {
+			if checkpoint, err := g.store.OpenCheckpoint(saved.Name); err == nil {
+				if err := checkpoint.Verify(g.ctx); errors.Is(err, bitcask.ErrCorrupt) {
+					g.noteDamage(err)
+				}
+				checkpoint.Release()
+			}
+		}
+	}
+}
+
 // impaired returns why other nodes must not rely on this node's disk, or "".
 func (g *Group) impaired() string {
+	if err := g.takesPart(); err != nil {
+		return err.Error()
+	}
 	if err := g.foundDamage(); err != nil {
-		return "it has damaged data: " + err.Error()
+		return faultText(datadir.Damaged, err.Error())
 	}
 	if g.diverged.Load() != nil {
 		return "its log differs from that of another node"
@@ -80,8 +133,8 @@ func (g *Group) impaired() string {
 	return ""
 }
 
-// stopIfDamaged stops this node if its data is damaged and a majority of the voters is intact
-// without it. Before that, it lets an intact node take over the leadership.
+// stopIfDamaged heals or stops this node if its data is damaged and a majority of the voters is
+// intact without it. Before that, it lets an intact node take over the leadership.
 func (n *Node) stopIfDamaged(ctx context.Context) {
 	damage := n.group.foundDamage()
 	s := n.group.instance()
@@ -97,14 +150,22 @@ func (n *Node) stopIfDamaged(ctx context.Context) {
 	// still lacks some of these entries may never get them: this node cannot send damaged entries,
 	// and the other node's disk may be full.
 	needed := n.looked.Swap(s.raft.AppliedIndex())
-	if needed == 0 {
-		return
-	}
 	intact := c.intact(needed)
+	n.group.stranded.Store(len(intact) == 0)
 	if n.group.IsLeader() && len(intact) > 0 {
 		if err := n.group.Transfer(ctx, intact[0]); err != nil {
 			n.log.Warn("leadership was not handed to a node without damage", "to", intact[0], "error", err)
 		}
+	}
+	if needed == 0 || n.group.diverged.Load() != nil {
+		return
+	}
+	index := min(needed, n.group.AppliedIndex())
+	if why := n.askToHeal(ctx, datadir.Damaged, damage.Error(), index, n.group.logs.Point(index)); why != nil {
+		n.hinder(*why)
+	}
+	if n.CanHeal(datadir.Damaged) == nil || n.group.takesPart() != nil {
+		return
 	}
 	if self.Suffrage != raft.Voter || len(intact) >= quorumOf(len(c.voters(""))) {
 		n.stop(damage)

@@ -39,7 +39,9 @@ func spoil(t *testing.T, n *testNode, value string) {
 // TestNodeWithDamageStopsUnlessItIsNeeded: while one of three nodes is away, a damaged leader goes
 // on with what is intact. When the missing node is back, the leader hands over and stops.
 func TestNodeWithDamageStopsUnlessItIsNeeded(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeWithDamageStopsUnlessItIsNeeded) {
+		return
+	}
 	c, leader, away, _ := threeNodes(t, nil)
 	c.write("whole", "1")
 	c.write("broken", "a value that the disk spoils")
@@ -84,7 +86,9 @@ func mustGoOn(t *testing.T, n *testNode) {
 // TestOneDamagedValueOnEachOfTwoNodesStopsNeither: when the third node comes back, each of the
 // damaged nodes sees that both others answer. If both stopped, nobody would lead.
 func TestOneDamagedValueOnEachOfTwoNodesStopsNeither(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOneDamagedValueOnEachOfTwoNodesStopsNeither) {
+		return
+	}
 	c, leader, away, follower := threeNodes(t, nil)
 	c.kill(away)
 	c.write("a", "the first disk spoils this")
@@ -106,7 +110,9 @@ func TestOneDamagedValueOnEachOfTwoNodesStopsNeither(t *testing.T) {
 // TestDamagedEntryThatAReturningNodeLacksStopsNobody: two nodes cannot read an entry of their logs
 // that the third one needs.
 func TestDamagedEntryThatAReturningNodeLacksStopsNobody(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestDamagedEntryThatAReturningNodeLacksStopsNobody) {
+		return
+	}
 	c, _, away, _ := threeNodes(t, nil)
 	c.kill(away)
 	c.write("broken", "a value that both disks spoil")
@@ -147,7 +153,9 @@ func TestDamagedEntryThatAReturningNodeLacksStopsNobody(t *testing.T) {
 // reading the entries. So before this was fixed, raft was the first to read the damaged entry, and
 // its panic ended the process with a stack trace.
 func TestDamagedLogEntryIsRefusedAtTheStart(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestDamagedLogEntryIsRefusedAtTheStart) {
+		return
+	}
 	c, n := oneNode(t, func(cfg *Config) { cfg.Engine.SegmentBytes = 16 << 10 })
 	c.write("broken", "a value that the disk spoils")
 	fill(t, n, "fill", 20, 4<<10)

@@ -25,6 +25,9 @@ func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+	if clustertest.RanInVirtualTime(t, TestDeposedLeaderStopsNoHealthyNode) {
+		return
+	}
 	var disks faultyDisks
 	c, old, deposed, full := threeNodes(t, disks.install)
 	standby := c.mustStart("n4", "", 0, old.GossipAddr())

@@ -15,6 +15,9 @@ import (
 // voters. Before this was fixed, the node needed two votes of five. The other three voters could
 // have acknowledged a write meanwhile, and the new leader made them drop it.
 func TestNewVotersCountInAnElection(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestNewVotersCountInAnElection) {
+		return
+	}
 	n := newTestCluster(t, nil).mustStart("n1", "", 9)
 	others, setVoters := n.playVoters(t)
 	setVoters(n.ID(), "leader", "b")
@@ -30,6 +33,9 @@ func TestNewVotersCountInAnElection(t *testing.T) {
 func TestNewVotersInASnapshotCountInAnElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
+	}
+	if clustertest.RanInVirtualTime(t, TestNewVotersInASnapshotCountInAnElection) {
+		return
 	}
 	c := newTestCluster(t, nil)
 	source := c.mustStart("n1", "", 1)
@@ -108,6 +114,9 @@ func (n *testNode) playVoters(t *testing.T) (others *raft.NetworkTransport, setV
 // leader, by voters that had replaced others meanwhile. Both led in one term, and the other one
 // showed old values.
 func TestDeposedLeadersSnapshotMakesNoSecondLeader(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestDeposedLeadersSnapshotMakesNoSecondLeader) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	leader := c.mustStart("n1", "", 1)
 	c.write("k", "1")
@@ -133,7 +142,9 @@ func TestDeposedLeadersSnapshotMakesNoSecondLeader(t *testing.T) {
 // the node to be removed had the longest log, so it refused its vote to the others, and it did not
 // stand itself.
 func TestLeaderThatDiesDuringARemovalIsReplaced(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLeaderThatDiesDuringARemovalIsReplaced) {
+		return
+	}
 	c, leader, removed, b := threeNodes(t, nil)
 	fourth := c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Voter", "n4:Nonvoter")
@@ -157,7 +168,9 @@ func TestLeaderThatDiesDuringARemovalIsReplaced(t *testing.T) {
 // Before this was fixed, the node refused its vote to the only other one, which had everything,
 // because it still named the dead leader as its own.
 func TestCandidateForgetsItsDeadLeader(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestCandidateForgetsItsDeadLeader) {
+		return
+	}
 	c, leader, candidate, _ := threeNodes(t, nil)
 	first := candidate.group.instance()
 	r := first.raft

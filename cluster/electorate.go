@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // changeTimeout is how long raft may take to accept a change of the configuration. Committing the
@@ -31,10 +32,11 @@ type membership struct {
 	levels *levels
 	log    *slog.Logger
 
-	changing   sync.Mutex           // held while the membership changes, also during network calls
+	changing   wait.Mutex           // held while the membership changes, also during network calls
 	conditions map[string]condition // states of the members; guarded by changing
 	problems   map[string]string    // the last logged problem of each node that should be a member; guarded by changing
 	promoting  atomic.Value         // id of the standby that is getting a vote, "" if there is none
+	succession
 
 	mu    sync.Mutex
 	freed map[string]time.Time // names of the nodes that this leader has removed, and when
@@ -44,6 +46,7 @@ func newMembership(g *Group, l *levels) *membership {
 	return &membership{
 		self: g.nodeID, cfg: g.cfg, group: g, levels: l, log: g.cfg.Logger,
 		conditions: map[string]condition{}, problems: map[string]string{}, freed: map[string]time.Time{},
+		succession: succession{claims: map[string]time.Time{}},
 	}
 }
 
@@ -57,6 +60,7 @@ func (m *membership) reconcile(ctx context.Context) {
 	defer m.changing.Unlock()
 	if _, ok := s.leading(); !ok {
 		clear(m.conditions)
+		clear(m.claims)
 		return
 	}
 	note := func(member string, err error) {
@@ -69,6 +73,9 @@ func (m *membership) reconcile(ctx context.Context) {
 	maps.DeleteFunc(m.problems, func(id string, _ string) bool {
 		return id != m.self && !slices.ContainsFunc(alive, func(node gossip.Member) bool { return node.ID == id })
 	})
+	maps.DeleteFunc(m.claims, func(id string, _ time.Time) bool {
+		return !slices.ContainsFunc(alive, func(node gossip.Member) bool { return node.ID == id })
+	})
 	for _, node := range alive {
 		if node.Removed {
 			continue
@@ -80,6 +87,7 @@ func (m *membership) reconcile(ctx context.Context) {
 			note(node.ID, m.questionAmnesia(ctx, node))
 		}
 	}
+	note(m.self, m.dropNamesake(ctx, s))
 	note(m.self, m.arrangeVotes(ctx, s))
 }
 
@@ -101,15 +109,18 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 			return m.tellRemoved(ctx, s, node.ID, a.Applied)
 		}
 	}
+	var healing *datadir.Healing
 	if other, taken := serverNamed(servers, datadir.NameOf(node.ID)); taken {
-		return m.refuse(ctx, node, fmt.Sprintf("cluster %s has a member %s already, with a data directory of its own; if that one is lost for good, "+
-			"run \"raftcask cluster remove %s\", and this node takes its place; otherwise start this node with another id", m.group.clusterID(), datadir.NameOf(string(other.ID)), datadir.NameOf(node.ID)))
+		var waits string
+		if healing, waits = m.succeeds(ctx, s, node, &a, string(other.ID)); healing == nil {
+			return m.refuseName(ctx, node, waits)
+		}
 	}
 	if reason := m.levels.refusal(a.MaxLevel); reason != "" {
 		return m.refuse(ctx, node, reason)
 	}
 	level := m.group.identity.Get().Format
-	if a, err = m.group.ask(ctx, node.ID, controlRequest{Op: opWelcome, ClusterID: m.group.clusterID(), Level: level}); err != nil {
+	if a, err = m.group.ask(ctx, node.ID, controlRequest{Op: opWelcome, ClusterID: m.group.clusterID(), Level: level, Healing: healing}); err != nil {
 		return err
 	}
 	if a.OK && a.MaxLevel < level { // an older version, which ignores the level, has been started meanwhile
@@ -118,10 +129,30 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 	if !a.OK {
 		return fmt.Errorf("it does not want to join: %s", a.Reason)
 	}
+	if m.granted == datadir.NameOf(node.ID) {
+		m.granted = "" // from now on the node itself says that it heals
+	}
 	m.log.Info("adding a node", "member", node.ID, "peer_addr", node.PeerAddr)
 	return s.change(ctx, func() raft.IndexFuture {
 		return s.raft.AddNonvoter(raft.ServerID(node.ID), raft.ServerAddress(node.ID), 0, changeTimeout)
 	})
+}
+
+// refuseName tells a node that a member has its name. If the node will take that member's place by
+// itself, waits says what it waits for.
+func (m *membership) refuseName(ctx context.Context, node gossip.Member, waits string) error {
+	name := datadir.NameOf(node.ID)
+	taken := fmt.Sprintf("cluster %s has a member %s already, with a data directory of its own", m.group.clusterID(), name)
+	if waits == "" {
+		return m.refuse(ctx, node, fmt.Sprintf("%s; if that one is lost for good, run \"raftcask cluster remove %s\", and this node takes its place; "+
+			"otherwise start this node with another id", taken, name))
+	}
+	disk := &DiskState{
+		Fault: datadir.Empty, Stage: StageWaiting, Waits: waits, Since: m.claims[node.ID],
+		Detail: fmt.Sprintf("%s, which does not answer (\"raftcask cluster remove %s\" ends the wait)", taken, name),
+	}
+	_, err := m.group.ask(ctx, node.ID, controlRequest{Op: opRefuse, Reason: disk.String(), Disk: disk})
+	return errors.Join(errors.New(disk.String()), err)
 }
 
 // wasMember reports whether a committed configuration in the log contains a node. The node itself
@@ -155,16 +186,24 @@ func (m *membership) tellRemoved(ctx context.Context, s *raftInstance, id string
 		m.group.stopAsCopy(id)
 		return nil
 	}
-	_, err := m.group.ask(ctx, id, controlRequest{Op: opRemoved, ClusterID: m.group.clusterID()})
+	req := controlRequest{Op: opRemoved, ClusterID: m.group.clusterID()}
+	if m.superseded(ctx, s, id) {
+		req.Op, req.Reason = opOutdated, "another data directory has been in its place since"
+	}
+	_, err := m.group.ask(ctx, id, req)
 	return err
 }
 
 // questionAmnesia checks a member that says it is in no cluster. Either it is about to learn that
-// its cluster was founded, or its directory is a copy from before it joined. Such a copy is
-// refused, because it has forgotten the node's votes.
+// its cluster was founded, or its directory is a copy from before it joined. Such a copy must
+// heal, because it has forgotten the node's votes.
 func (m *membership) questionAmnesia(ctx context.Context, node gossip.Member) error {
 	a, err := m.group.ask(ctx, node.ID, controlRequest{Op: opState})
 	if err != nil || a.ClusterID != "" || (a.Prepared != nil && a.Prepared.ClusterID == m.group.clusterID()) {
+		return err
+	}
+	if m.heals() {
+		_, err := m.group.ask(ctx, node.ID, controlRequest{Op: opOutdated, ClusterID: m.group.clusterID(), Reason: "it is a copy from before the node joined its cluster"})
 		return err
 	}
 	return m.refuse(ctx, node, fmt.Sprintf("this node is a member of cluster %s, and its data directory is a copy from before it joined: "+
@@ -311,6 +350,7 @@ func (m *membership) forgettable(c *census) string {
 type electorate struct {
 	voters, most int      // the current number of voters, and the highest allowed
 	unwell       int      // number of voters that could not take part in a write now
+	damaged      int      // number of unwell voters that have damage, but still take part
 	lost         []string // unwell voters that should lose their votes; never the leader
 	standbys     []string // standbys that are ready to vote
 }
@@ -329,6 +369,9 @@ func (m *membership) electorate(c *census) *electorate {
 		switch {
 		case server.Suffrage == raft.Voter && !is.well:
 			e.unwell++
+			if a := c.answers[id]; a.Disk.Troubled() && a.Disk.Fault == datadir.Damaged && !a.Sidelined {
+				e.damaged++
+			}
 			if id != c.self && lasted >= patience {
 				e.lost = append(e.lost, id)
 			}
@@ -344,6 +387,8 @@ func (m *membership) electorate(c *census) *electorate {
 func (e *electorate) revise() (lose, get []string) {
 	lost, ready := len(e.lost), len(e.standbys)
 	switch {
+	case e.voters%2 == 0 && e.damaged > 0 && e.damaged == e.unwell && ready > 0 && e.voters < e.most:
+		return nil, e.standbys[:1] // the quorum stays the same, and the damaged voter needs a healthy majority
 	case e.voters-e.unwell < quorumOf(e.voters):
 		// No majority could commit a change now.
 	case e.voters%2 == 0 && lost > 0:

@@ -29,7 +29,9 @@ func (n *testNode) checkNoVote(t *testing.T, newcomer, why string) {
 // TestNewcomerWithoutTheLogGetsNoVote: if the new node were a voter, the cluster could not commit
 // entries without it, and it lacks the log.
 func TestNewcomerWithoutTheLogGetsNoVote(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNewcomerWithoutTheLogGetsNoVote) {
+		return
+	}
 	c, leader := oneNode(t, func(cfg *Config) { cfg.Limits.CatchUpEntries, cfg.Timing.Stable = 1, time.Nanosecond })
 	fill(t, leader, "k", 5, 10)
 	free := clustertest.NewTCPLayer(t, c.host+":0")
@@ -46,7 +48,9 @@ func TestNewcomerWithoutTheLogGetsNoVote(t *testing.T) {
 
 // TestNewcomerGetsNoVoteAtOnce: it must have kept up for a while first.
 func TestNewcomerGetsNoVoteAtOnce(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNewcomerGetsNoVoteAtOnce) {
+		return
+	}
 	c, leader := oneNode(t, func(cfg *Config) { cfg.Timing.Stable = time.Hour })
 	c.mustStart("n2", "", 0, leader.GossipAddr())
 	c.mustStart("n3", "", 0, leader.GossipAddr())
@@ -59,7 +63,9 @@ func TestNewcomerGetsNoVoteAtOnce(t *testing.T) {
 // once for both, and accepted both. Then "cluster remove NAME" took out the first one, even if only
 // the second one was dead.
 func TestOneOfTwoNewNodesOfOneNameJoins(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOneOfTwoNewNodesOfOneNameJoins) {
+		return
+	}
 	c, leader := oneNode(t, nil)
 	leader.members.changing.Lock() // the leader finds both in the same turn
 	c.mustStart("n2", "", 0, leader.GossipAddr())
@@ -123,7 +129,9 @@ func TestNoStepOfItsOwnCostsTheClusterAnything(t *testing.T) {
 // TestHalfAPairIsCompletedOrTakenBack: a leader wanted to make two standbys voters, and died after
 // the first one.
 func TestHalfAPairIsCompletedOrTakenBack(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestHalfAPairIsCompletedOrTakenBack) {
+		return
+	}
 	c, leader, _, _ := threeNodes(t, nil)
 	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 	c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Voter", "n4:Nonvoter")
@@ -145,7 +153,9 @@ func TestHalfAPairIsCompletedOrTakenBack(t *testing.T) {
 
 // TestLostVoterIsReplacedByAStandby: the lost voter is removed later if it does not come back.
 func TestLostVoterIsReplacedByAStandby(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLostVoterIsReplacedByAStandby) {
+		return
+	}
 	c, leader, lost, stays := threeNodes(t, func(cfg *Config) { cfg.Timing.Replace, cfg.Timing.Forget = time.Second, 2*time.Second })
 	stays.members.changing.Lock()
 	stays.members.conditions[lost.ID()] = condition{since: time.Now().Add(-time.Hour)} // as if this node had led an hour ago

@@ -123,7 +123,9 @@ func TestCrashedLeaderIsReplacedWithoutATimeout(t *testing.T) {
 
 // TestLongestLogTakesOver: the voter that would come first by its id lacks the last entry.
 func TestLongestLogTakesOver(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLongestLogTakesOver) {
+		return
+	}
 	c := newFailoverCluster(t, 3, noTimeout, nil)
 	whole := c.node("n3")
 	index, term := whole.group.logEnd()
@@ -140,7 +142,9 @@ func TestLongestLogTakesOver(t *testing.T) {
 }
 
 func TestNodeThatAloneCannotReachTheLeaderDeposesNobody(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeThatAloneCannotReachTheLeaderDeposesNobody) {
+		return
+	}
 	c := newFailoverCluster(t, 3, noTimeout, nil)
 	lone := c.node("n2") // it would come first
 	c.refuse(lone)
@@ -156,7 +160,9 @@ func TestNodeThatAloneCannotReachTheLeaderDeposesNobody(t *testing.T) {
 // TestMessageFromTheLeaderCancelsTheEvidence: otherwise two followers that have missed the leader
 // at different times would depose it.
 func TestMessageFromTheLeaderCancelsTheEvidence(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestMessageFromTheLeaderCancelsTheEvidence) {
+		return
+	}
 	c := newFailoverCluster(t, 3, noTimeout, nil)
 	n := c.node("n2")
 	s := n.group.instance()
@@ -171,7 +177,9 @@ func TestMessageFromTheLeaderCancelsTheEvidence(t *testing.T) {
 
 // TestFailoverWaitsForReadLeases: the leader lives, but looks dead to both followers.
 func TestFailoverWaitsForReadLeases(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestFailoverWaitsForReadLeases) {
+		return
+	}
 	c := newFailoverCluster(t, 3, time.Second, func(cfg *Config) { cfg.ReadLease = true })
 	followers := c.others(c.old)
 	for _, n := range followers {
@@ -191,7 +199,9 @@ func TestFailoverWaitsForReadLeases(t *testing.T) {
 // TestSilentLeaderIsReplacedByAgreement: no connection is refused. On a slow machine raft's own
 // time-out may come first, so the test tries until the voters have agreed once.
 func TestSilentLeaderIsReplacedByAgreement(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestSilentLeaderIsReplacedByAgreement) {
+		return
+	}
 	c := newFailoverCluster(t, 3, 500*time.Millisecond, nil)
 	for range 10 {
 		c.isolate(c.old, true)
@@ -215,7 +225,9 @@ func TestSilentLeaderIsReplacedByAgreement(t *testing.T) {
 // TestNoSecondCandidateInATerm: a voter that stands no longer agrees, but among five voters the
 // next one would find a majority without it, and split the votes.
 func TestNoSecondCandidateInATerm(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNoSecondCandidateInATerm) {
+		return
+	}
 	c := newFailoverCluster(t, 5, noTimeout, nil)
 	first := &c.node("n2").group.instance().failover
 	setStood := func(term uint64) {
@@ -236,7 +248,9 @@ func TestNoSecondCandidateInATerm(t *testing.T) {
 
 // TestLowerLevelFailsOverByTimeout: a member of release 0.3 would not understand the question.
 func TestLowerLevelFailsOverByTimeout(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLowerLevelFailsOverByTimeout) {
+		return
+	}
 	c := newFailoverCluster(t, 3, 500*time.Millisecond, func(cfg *Config) { cfg.MaxLevel = failoverLevel - 1 })
 	c.kill(c.old)
 	c.write("k", "2")

@@ -25,7 +25,9 @@ func putAndWait(n *testNode, key string) <-chan error {
 }
 
 func TestDeposedLeaderLearnsThatItsWriteWasDropped(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestDeposedLeaderLearnsThatItsWriteWasDropped) {
+		return
+	}
 	c, old, _, _ := threeNodes(t, func(cfg *Config) { cfg.Timing.Write = time.Minute })
 	c.isolate(old, true)
 	outcome := putAndWait(old, "k")
@@ -42,7 +44,9 @@ func TestDeposedLeaderLearnsThatItsWriteWasDropped(t *testing.T) {
 
 // The followers store the entry while the leader's own disk hangs, so its successor commits it.
 func TestDeposedLeaderLearnsThatItsWriteWasApplied(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestDeposedLeaderLearnsThatItsWriteWasApplied) {
+		return
+	}
 	var disks faultyDisks
 	c, old, a, b := threeNodes(t, func(cfg *Config) {
 		disks.install(cfg)
@@ -68,7 +72,9 @@ func TestDeposedLeaderLearnsThatItsWriteWasApplied(t *testing.T) {
 // Of the last entry of a snapshot, the log knows only the index and the term. If that entry counted
 // as dropped, its writes would go to the next leader and run again.
 func TestWriteAtTheEndOfASnapshotIsNotReportedAsDropped(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestWriteAtTheEndOfASnapshotIsNotReportedAsDropped) {
+		return
+	}
 	c, _, behind, _ := threeNodes(t, smallSnapshots)
 	c.kill(behind)
 	c.fill("k", 120, 4<<10)

@@ -71,7 +71,9 @@ func (d *faultyDisks) installOn(disk vfs.FS, cfg *Config) {
 // TestLeaderWithAHangingDiskGivesWay: raft alone would let such a leader go on, because heartbeats
 // need no disk (hashicorp/raft#503, #614).
 func TestLeaderWithAHangingDiskGivesWay(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLeaderWithAHangingDiskGivesWay) {
+		return
+	}
 	var disks faultyDisks
 	c, old, _, _ := threeNodes(t, func(cfg *Config) {
 		disks.install(cfg)
@@ -98,7 +100,9 @@ func TestLeaderWithAHangingDiskGivesWay(t *testing.T) {
 }
 
 func TestDiskThatNeverComesBackIsFatal(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestDiskThatNeverComesBackIsFatal) {
+		return
+	}
 	var disks faultyDisks
 	_, n := oneNode(t, func(cfg *Config) {
 		disks.install(cfg)
@@ -116,7 +120,9 @@ func TestDiskThatNeverComesBackIsFatal(t *testing.T) {
 // stays the leader, and stores the write after all. A client that has read the old value meanwhile
 // would write again.
 func TestReadAfterAnUnknownWriteSettlesIt(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestReadAfterAnUnknownWriteSettlesIt) {
+		return
+	}
 	var disks faultyDisks
 	c, n := oneNode(t, func(cfg *Config) {
 		disks.install(cfg)
@@ -170,6 +176,9 @@ func TestClusterIsFoundedAfterAFullDisk(t *testing.T) {
 func TestNodeThatMissedAPromotionVotesForTheNewVoter(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
+	}
+	if clustertest.RanInVirtualTime(t, TestNodeThatMissedAPromotionVotesForTheNewVoter) {
+		return
 	}
 	var disks faultyDisks
 	c := newTestCluster(t, func(cfg *Config) {

@@ -110,7 +110,7 @@ func (s *raftInstance) compareDisks(others []string) (fullest bitcask.Fullness, 
 		if !known {
 			return bitcask.HasRoom, ""
 		}
-		if a.err != nil {
+		if a.err != nil || a.Sidelined {
 			continue
 		}
 		all = append(all, a.Fullness)

@@ -48,12 +48,17 @@ type Group struct {
 	voter    *confirm.Voter
 	damage   atomic.Pointer[error] // the first damage that was found
 	diverged atomic.Pointer[fsm.DivergedError]
+	stranded atomic.Bool // this node has damage, and no intact voter could take over at the last check
+	suspect  wait.Signal // another node has found damage in this node's snapshot
+
+	sidelined   atomic.Pointer[sideline]      // why this node takes no part (setback.go)
+	lastServers atomic.Pointer[[]raft.Server] // the configuration when raft was paused
 
 	ctx     context.Context // ends at close
 	cancel  context.CancelFunc
 	workers sync.WaitGroup
 
-	lifecycle sync.Mutex // serializes restart, retire and close
+	lifecycle wait.Mutex // serializes restart, retire and close
 	closed    bool
 	retired   bool // the node is no member any more
 	current   atomic.Pointer[raftInstance]
@@ -65,16 +70,18 @@ type groupParts struct {
 	nodeID   string
 	identity *datadir.IdentityStore
 	addrs    *gossip.Book
+	witness  *witness
 	fatal    func(error)
 	ask      asker
-	elected  wait.Signal // notified when this node begins to lead; may be nil
+	elected  wait.Signal // wakes the membership loop, for example when this node begins to lead; may be nil
 }
 
 // openGroup opens the stores, checks that they belong together, and starts raft. After an error, it
 // closes everything that it has opened.
 func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g := &Group{
-		id: defaultGroup, groupParts: parts, cfg: cfg, log: cfg.Logger.With("group", defaultGroup), steady: clock.NewSteady(),
+		id: defaultGroup, groupParts: parts, cfg: cfg, log: cfg.Logger.With("group", defaultGroup),
+		steady: clock.NewSteadyOn(cfg.Host.SinceBoot), suspect: wait.NewSignal(),
 	}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
@@ -93,6 +100,10 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	if err := g.openLog(); err != nil {
 		return nil, err
 	}
+	if evidence := g.identity.Get().SetBack; evidence != "" {
+		g.sidelined.Store(&sideline{datadir.SetBack, evidence, time.Now()})
+	}
+	g.witness.open(g)
 	s, err := g.newInstance()
 	if err != nil {
 		return nil, err
@@ -104,6 +115,8 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.workers.Go(g.snapshotByBytes)
 	g.workers.Go(g.keepTime)
 	g.workers.Go(g.watchdog)
+	g.workers.Go(g.verifySnapshots)
+	g.workers.Go(func() { every(g.ctx, marksPause, g.witness.save) })
 	return g, nil
 }
 
@@ -111,19 +124,20 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 // to this node.
 func (g *Group) openStores() (err error) {
 	dir, cask := g.dir, filepath.Join(g.dir, "cask")
-	if err := vfs.MakeDir(vfs.OS(), cask); err != nil {
+	if err := vfs.MakeDir(g.cfg.Host.Disk(), cask); err != nil {
 		return fmt.Errorf("create the group's directory: %w", err)
 	}
 	engine := g.cfg.Engine
 	g.clock = clock.New(engine.Now, g.steady.Now, g.log)
-	g.clock.Resume(vfs.OS(), dir)
+	g.clock.SinceBoot = g.cfg.Host.SinceBoot
+	g.clock.Resume(g.cfg.Host.Disk(), dir)
 	engine.Now = g.clock.Now
 	if g.store, err = bitcask.Open(cask, &engine); err != nil {
 		return fmt.Errorf("open the engine: %w", err)
 	}
 	g.clock.Reach(time.UnixMilli(g.store.Now()))
-	g.watched = &watchedStore{g.store, g.noteDamage}
-	if g.stable, err = votes.Open(filepath.Join(dir, "raft.db"), g.watch, g.fatal); err != nil {
+	g.watched = &watchedStore{g.store, g}
+	if g.stable, err = votes.OpenOn(&g.cfg.Host, filepath.Join(dir, "raft.db"), g.watch, g.fatal); err != nil {
 		return fmt.Errorf("open raft's term and vote: %w", err)
 	}
 	if err := datadir.ClaimVotes(g.stable, dir, g.nodeID); err != nil {
@@ -132,7 +146,7 @@ func (g *Group) openStores() (err error) {
 	if err := datadir.ClaimLog(g.stable, dir, g.store); err != nil {
 		return err
 	}
-	if err := vfs.OS().SyncDir(dir); err != nil { // raft.db may be new
+	if err := g.cfg.Host.Disk().SyncDir(dir); err != nil { // raft.db may be new
 		return fmt.Errorf("sync the group's directory: %w", err)
 	}
 	return nil

@@ -32,8 +32,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// testCluster is several nodes in this process. raft and gossip use loopback, and the disks are
-// real. All other messages between nodes are function calls.
+// testCluster is several nodes in this process. raft and gossip use the test's network, and the
+// disks are real. All other messages between nodes are function calls.
 type testCluster struct {
 	t      testing.TB
 	dir    string
@@ -64,6 +64,9 @@ func newTestCluster(t testing.TB, change func(cfg *Config)) *testCluster {
 	c := &testCluster{
 		t: t, dir: t.TempDir(), host: fmt.Sprintf("127.1.%d.%d", uint8(number>>8), uint8(number)), change: change,
 		nodes: map[string]*testNode{}, cut: map[[2]string]bool{}, log: clustertest.Log(t),
+	}
+	if clustertest.Host(t).Network != nil {
+		c.host = clustertest.VirtualAddr
 	}
 	t.Cleanup(func() {
 		for _, n := range c.running() {
@@ -129,12 +132,15 @@ func (c *testCluster) start(id, peerAddr string, expect int, join ...string) (*t
 	cfg := Config{
 		NodeID: name, Dir: filepath.Join(c.dir, id), PeerAddr: n.peerAddr, RespAddr: id + ":7379", HTTPAddr: id + ":8379",
 		GossipBind: c.host + ":0", Join: join, BootstrapExpect: expect, Version: "test",
-		Peers: peersOf{c, id}, StreamLayer: n.conns.open, Logger: c.log,
+		Peers: peersOf{c, id}, StreamLayer: n.conns.open, Logger: c.log, Host: clustertest.Host(c.t),
 		OnFatal: func(err error) { n.fatal.Store(&err); c.log.Error("fatal", "node", id, "error", err) },
 	}
 	cfg.Engine.SegmentBytes = 1 << 20
 	cfg.Timing.Reconcile, cfg.Timing.Stable = 100*time.Millisecond, 200*time.Millisecond
 	cfg.Timing.Write = 3 * time.Second
+	if cfg.Host.Network != nil { // these two pause while they hold locks, which stops a virtual clock
+		cfg.Engine.Merge.BytesPerSecond, cfg.Engine.Scrub.Disabled = 1<<45, true
+	}
 	if c.change != nil {
 		c.change(&cfg)
 	}
@@ -440,7 +446,7 @@ func (l *cuttableLayer) Dial(address raft.ServerAddress, timeout time.Duration) 
 	detour := l.detoured[place]
 	l.mu.Unlock()
 	if detour != "" {
-		return net.DialTimeout("tcp", detour, timeout)
+		return l.TCPLayer.Dial(raft.ServerAddress("@"+detour), timeout)
 	}
 	conn, err := l.TCPLayer.Dial(address, timeout)
 	if err != nil {

@@ -46,6 +46,9 @@ func censusOf(others ...string) *census {
 // TestHealthCountsOnlyWhoHasTheLog: one of three voters lacked thousands of entries. Before this
 // was fixed, the status allowed an operator to stop another one, because all three answered.
 func TestHealthCountsOnlyWhoHasTheLog(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestHealthCountsOnlyWhoHasTheLog) {
+		return
+	}
 	for _, c := range []struct {
 		name    string
 		others  []string
@@ -77,7 +80,9 @@ func TestHealthCountsOnlyWhoHasTheLog(t *testing.T) {
 }
 
 func TestEveryNodeTellsTheHealth(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestEveryNodeTellsTheHealth) {
+		return
+	}
 	var change atomic.Pointer[func(op string, a *controlAnswer)]
 	c, leader, dead, _ := threeNodes(t, func(cfg *Config) { cfg.Peers = answers{cfg.Peers, &change} })
 	c.kill(dead)
@@ -105,7 +110,9 @@ func TestEveryNodeTellsTheHealth(t *testing.T) {
 // stopped, and writes hung: if raft has not reached a node for a while, it waits for seconds before
 // it tries again.
 func TestHealthNoticesAFollowerWithoutReplication(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestHealthNoticesAFollowerWithoutReplication) {
+		return
+	}
 	c, leader, deaf, other := threeNodes(t, nil)
 	canLose := func(want int, says string) {
 		t.Helper()
@@ -136,7 +143,9 @@ func TestHealthNoticesAFollowerWithoutReplication(t *testing.T) {
 // fixed, the status already counted that vote while no other node had the change, and allowed an
 // operator to stop the leader. The other voter alone could then not go on.
 func TestVoteCountsWhenItIsCommitted(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestVoteCountsWhenItIsCommitted) {
+		return
+	}
 	_, leader, a, b := threeNodes(t, func(cfg *Config) { cfg.Timing.Stable = time.Hour }) // so that no standby gets a vote by itself
 	s := leader.group.instance()
 	must(t, s.raft.DemoteVoter(raft.ServerID(b.ID()), 0, changeTimeout).Error())

@@ -14,6 +14,9 @@ import (
 // twice the leader timeout for a write. Before this was fixed, the leader stepped down, the write
 // ended with an unknown outcome, and nobody could read.
 func TestBusyFollowerKeepsItsLeader(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestBusyFollowerKeepsItsLeader) {
+		return
+	}
 	var disks faultyDisks
 	c, leader, down, slow := threeNodes(t, disks.install)
 	c.write("k", "1")
@@ -40,7 +43,9 @@ func TestBusyFollowerKeepsItsLeader(t *testing.T) {
 // confirms reads for its old leader. While raft is busy, the transport answers the leader's
 // heartbeats itself. It must stop doing this for the old leader too.
 func TestVoteEndsTheFollowersWordForItsLeader(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestVoteEndsTheFollowersWordForItsLeader) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	voter := c.mustStart("n1", "", 3)
 	voter.hearFrom(t, "old", 6)
@@ -65,7 +70,9 @@ func TestVoteEndsTheFollowersWordForItsLeader(t *testing.T) {
 // leader's heartbeats. Before this was fixed, the leader went on leading, and never sent entries to
 // the voter again.
 func TestLeaderNoticesAVoteForADeadNode(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLeaderNoticesAVoteForADeadNode) {
+		return
+	}
 	c, leader, dead, voter := threeNodes(t, nil)
 	c.write("k", "1")
 	c.kill(dead)
@@ -81,7 +88,9 @@ func TestLeaderNoticesAVoteForADeadNode(t *testing.T) {
 // that the voter lacks. Before this was fixed, the leader sent its snapshot again and again, and
 // never read the voter's term.
 func TestLeaderNoticesAVoteOfANodeThatNeedsASnapshot(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLeaderNoticesAVoteOfANodeThatNeedsASnapshot) {
+		return
+	}
 	c, _, voter, _ := threeNodes(t, nil)
 	c.isolate(voter, true)
 	c.write("k", "2")

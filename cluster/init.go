@@ -71,7 +71,7 @@ func (n *Node) proposeOnRequest(ctx context.Context, nodes int) error {
 	}
 	n.serving.RLock()
 	defer n.serving.RUnlock()
-	if n.closed {
+	if n.closed.Load() {
 		return ErrClosed
 	}
 	return n.boot.proposeAll(ctx, nodes)

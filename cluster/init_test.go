@@ -118,7 +118,9 @@ func awaitInit(t *testing.T, n *testNode, nodes int, done bool, message string) 
 }
 
 func TestInitsAtAllNodesAtOnceFoundOneCluster(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestInitsAtAllNodesAtOnceFoundOneCluster) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	n1 := c.mustStart("n1", "", 0)
 	awaitInit(t, n1, 0, false, "add --nodes 1")
@@ -140,7 +142,9 @@ func TestInitsAtAllNodesAtOnceFoundOneCluster(t *testing.T) {
 
 // TestInitAtEmptyNodesWaitsForTheNodeThatIsDown: two nodes of three have lost their disks.
 func TestInitAtEmptyNodesWaitsForTheNodeThatIsDown(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestInitAtEmptyNodesWaitsForTheNodeThatIsDown) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	n1 := c.mustStart("n1", "", 0, c.host+":1")
 	n2 := c.mustStart("n2", "", 0, n1.GossipAddr()) // it misses nobody, but n1 does
@@ -153,7 +157,9 @@ func TestInitAtEmptyNodesWaitsForTheNodeThatIsDown(t *testing.T) {
 }
 
 func TestInitAtAnEmptyNodeFindsTheCluster(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestInitAtAnEmptyNodeFindsTheCluster) {
+		return
+	}
 	c, n1 := oneNode(t, nil)
 	again := c.mustStart("n1+new", "", 0, n1.GossipAddr()) // its name is taken, so it stays outside
 	awaitInit(t, again, 1, true, n1.ClusterID()+" exists")

@@ -34,8 +34,11 @@ type raftInstance struct {
 	proposer  *propose.Proposer
 	rounds    *confirm.Rounds
 	failover  failover
+	callers   callers
+	tally     tally
 
 	readyTerm atomic.Uint64 // the term in which this node leads and has applied everything older; 0 if there is none
+	serving   atomic.Bool   // the field raft is set
 	stuck     atomic.Pointer[error]
 	fullness  atomic.Int32 // a bitcask.Fullness: the disks of a majority are at most this full (fulldisks.go)
 	disks     disks
@@ -85,9 +88,10 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.snapshots = fsm.NewSnapshotStore(g.logs.LogStore)
 	notify := make(chan bool, notifyBuffer)
 	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.patience, log, &g.counters.Sent, replicas{g}, g.logs)
+	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.mayVoteFor, g.suspect.Notify
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
-		r, err = raft.NewRaft(g.raftConfig(notify, saferaft.NewLeaseLogger(log, g.patience)), machine, g.logs, g.stable, s.snapshots, s.transport)
+		r, err = raft.NewRaft(g.raftConfig(notify, saferaft.NewLeaseLogger(log, g.patience)), machine, raftLog{g.logs, s}, g.stable, s.snapshots, s.transport)
 		return err
 	})
 	if err != nil {
@@ -96,6 +100,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	s.raft = r
+	s.serving.Store(true)
 	s.transport.Serve(r, raft.ServerID(g.nodeID), s.awaitRestart)
 	s.proposer = propose.New(r, awakeStore{g.watched, s}, g.proposerOptions())
 	s.rounds = confirm.New(confirm.Options{
@@ -113,6 +118,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.worker.Go(func() { s.transport.WatchCrash(s.ctx, r, s.failover.possible) })
 	s.worker.Go(s.failover.run)
 	s.worker.Go(s.watchDisks)
+	s.worker.Go(s.watchCallers)
 	s.worker.Go(s.watchProposer)
 	return s, nil
 }
@@ -132,6 +138,7 @@ func (g *Group) proposerOptions() propose.Options {
 	return propose.Options{
 		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, QueueBytes: maxQueueBytes,
 		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Fate: g.fate, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
+		Compute: g.cfg.Host.Compute,
 	}
 }
 

@@ -59,6 +59,9 @@ func (s *raftInstance) establish(ctx context.Context) {
 	if err == nil {
 		err = s.meetOthers(ctx)
 	}
+	if err == nil {
+		err = s.group.takesPart() // an only voter needs nobody's vote
+	}
 	if err != nil {
 		if ctx.Err() == nil {
 			s.group.log.Info("leadership was not established", "term", term, "error", err)

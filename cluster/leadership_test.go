@@ -13,6 +13,9 @@ import (
 
 // TestTransferWaitsForWritesInFlight: otherwise their outcome would be unknown.
 func TestTransferWaitsForWritesInFlight(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestTransferWaitsForWritesInFlight) {
+		return
+	}
 	_, n := oneNode(t, nil)
 	started, finish, written := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -37,7 +40,9 @@ func TestTransferWaitsForWritesInFlight(t *testing.T) {
 // TestCloseHandsLeadershipOver: otherwise writes fail until the other nodes notice that their
 // leader has gone.
 func TestCloseHandsLeadershipOver(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestCloseHandsLeadershipOver) {
+		return
+	}
 	c, old, a, b := threeNodes(t, func(cfg *Config) { cfg.Timing.Heartbeat = 3 * time.Second })
 	term := old.group.term()
 	c.forget(old)
@@ -50,6 +55,9 @@ func TestCloseHandsLeadershipOver(t *testing.T) {
 // TestTransferEndsWithItsContext, even if the leader can commit nothing after the transfer has
 // failed: one follower is gone, and the disk of the other one is full.
 func TestTransferEndsWithItsContext(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestTransferEndsWithItsContext) {
+		return
+	}
 	var disks faultyDisks
 	c, leader, gone, full := threeNodes(t, disks.install)
 	c.write("k", "1")
@@ -74,6 +82,9 @@ func TestTransferEndsWithItsContext(t *testing.T) {
 // TestEstablishmentEndsWithItsLeadership: otherwise a node could serve before it has applied
 // everything from earlier terms.
 func TestEstablishmentEndsWithItsLeadership(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestEstablishmentEndsWithItsLeadership) {
+		return
+	}
 	var disks faultyDisks
 	_, n := oneNode(t, disks.install)
 	s, release := n.group.instance(), disks.hang(t, n.id, nil)
@@ -91,6 +102,9 @@ func TestEstablishmentEndsWithItsLeadership(t *testing.T) {
 }
 
 func TestNonVotersAreNotAsked(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestNonVotersAreNotAsked) {
+		return
+	}
 	servers := []raft.Server{
 		{Suffrage: raft.Voter, ID: "a", Address: "a"}, {Suffrage: raft.Nonvoter, ID: "n", Address: "n"},
 		{Suffrage: raft.Voter, ID: "b", Address: "old"}, {Suffrage: raft.Staging, ID: "s", Address: "s"},

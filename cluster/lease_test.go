@@ -65,6 +65,9 @@ func awaitNoPromise(t *testing.T, g *Group) {
 // a node starts an election because of an order that a former leader sent long ago. In such an
 // election, raft's voters give their votes although they have a leader.
 func TestLeaseEndsBeforeAnotherLeaderWrites(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestLeaseEndsBeforeAnotherLeaderWrites) {
+		return
+	}
 	c, old, next, _ := withLeases(t, nil)
 	held := awaitLease(t, old)
 	c.isolate(old, true)
@@ -78,6 +81,9 @@ func TestLeaseEndsBeforeAnotherLeaderWrites(t *testing.T) {
 // TestTransferDoesNotWaitForPromises: the leader first releases the voters from their promises.
 // Otherwise the next leader would get no votes.
 func TestTransferDoesNotWaitForPromises(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestTransferDoesNotWaitForPromises) {
+		return
+	}
 	c, leader, next, _ := withLeases(t, nil)
 	held := awaitLease(t, leader)
 	term := leader.group.term()
@@ -115,6 +121,9 @@ func TestTransferDoesNotWaitForPromises(t *testing.T) {
 // The new leader reads by the voters' promises. If the old one released the voters now, the new one
 // would not know, and could read old data.
 func TestReplacedLeaderReleasesNobody(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestReplacedLeaderReleasesNobody) {
+		return
+	}
 	var change atomic.Pointer[func(op string, a *controlAnswer)]
 	c, old, next, now := withLeases(t, func(cfg *Config) { cfg.Peers = answers{cfg.Peers, &change} })
 	c.awaitValue(next, "k", "1") // the successor must have the whole log when it is first asked
@@ -176,6 +185,9 @@ func TestTransferWhileClientsRead(t *testing.T) {
 // TestTransferToANodeThatHasJustStarted: such a node keeps the promises of its last process, but
 // the leader can release the node from them.
 func TestTransferToANodeThatHasJustStarted(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestTransferToANodeThatHasJustStarted) {
+		return
+	}
 	c, leader, next, _ := withLeases(t, nil)
 	term := leader.group.term()
 	c.kill(next)
@@ -197,6 +209,9 @@ func TestTransferToANodeThatHasJustStarted(t *testing.T) {
 // TestVoterPromisesBeforeItKnowsTheTerm: a voter may learn the leader's term just before it
 // answers. Then the leader counts the promise, so the voter must have given one.
 func TestVoterPromisesBeforeItKnowsTheTerm(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestVoterPromisesBeforeItKnowsTheTerm) {
+		return
+	}
 	_, _, voter, _ := withLeases(t, nil)
 	g := voter.group
 	awaitNoPromise(t, g)
@@ -245,6 +260,9 @@ func TestPromiseDoesNotOutliveTheVotersRaft(t *testing.T) {
 // and reads the key. Meanwhile the leader loses its leadership and gets it back. Before this was
 // fixed, the client got the old value, although the write was applied after all.
 func TestReadByLeaseKnowsHowAWriteEnded(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestReadByLeaseKnowsHowAWriteEnded) {
+		return
+	}
 	disks := newCuttableDisks()
 	c, _, _, _ := withLeases(t, disks.install)
 	clustertest.Until(t, time.Minute, func() error {
@@ -316,7 +334,9 @@ func (slowChange) Index() uint64  { return 0 }
 // TestLeaseOutlastsNoTwoChanges: somebody gives up a change of the voters while raft still stores
 // it. The next change must wait, or it would end the lease while the old voters can still renew it.
 func TestLeaseOutlastsNoTwoChanges(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLeaseOutlastsNoTwoChanges) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	n := c.mustStart("n1", "", 1)
 	c.awaitReady(n)
@@ -340,7 +360,9 @@ func TestLeaseOutlastsNoTwoChanges(t *testing.T) {
 // lost its vote. Before this was fixed, the standby could lead. The only voter needs no vote to
 // replace it, so nothing made that voter keep its promise.
 func TestStandbyReadsNoOldValueAfterALateTransfer(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestStandbyReadsNoOldValueAfterALateTransfer) {
+		return
+	}
 	c, voter := oneNode(t, func(cfg *Config) { cfg.ReadLease = true })
 	standby := c.mustStart("n2", "", 0, voter.GossipAddr())
 	c.awaitReady(standby)

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +33,7 @@ import (
 type levels struct {
 	group    *Group
 	log      *slog.Logger
-	changing *sync.Mutex // membership.changing: no node joins while the level rises
+	changing *wait.Mutex // membership.changing: no node joins while the level rises
 	wake     wait.Signal // wakes the membership loop, which calls raise
 
 	stray    []byte                        // the stray that noStray found last; owned by the membership loop

@@ -79,7 +79,9 @@ func (c *testCluster) awaitWaiting(reason string) {
 }
 
 func TestNewClusterHasTheHighestLevel(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNewClusterHasTheHighestLevel) {
+		return
+	}
 	c, _, follower, _ := threeNodes(t, holding("").install)
 	must(t, follower.NeedLevel(t.Context(), keyspace.KnownLevel))
 	c.awaitLevel()
@@ -91,7 +93,9 @@ func TestNewClusterHasTheHighestLevel(t *testing.T) {
 // TestLevelWaitsForEveryMember: whether it leads, follows or has no vote, one member holds the
 // level back. Meanwhile no directory is closed to older versions.
 func TestLevelWaitsForEveryMember(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLevelWaitsForEveryMember) {
+		return
+	}
 	l := holding("n3")
 	c, _, _, _ := threeNodes(t, l.install)
 	for _, leader := range []string{"n1", "n3"} {
@@ -121,11 +125,13 @@ func TestLevelWaitsForEveryMember(t *testing.T) {
 }
 
 func TestNodeBelowTheLevelCannotJoin(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeBelowTheLevelCannotJoin) {
+		return
+	}
 	c, leader, _, _ := threeNodes(t, holding("n4").install)
 	c.awaitLevel()
 	old := c.mustStart("n4", "", 0, leader.GossipAddr())
-	old.awaitReason(t, "has agreed to feature level 2, and this node supports only level 0")
+	old.awaitReason(t, "has agreed to feature level 3, and this node supports only level 0")
 	if id := old.identity.Get(); id.ClusterID != "" || len(leader.group.instance().servers()) != 3 {
 		t.Errorf("the node has joined: %+v", id)
 	}
@@ -135,7 +141,9 @@ func TestNodeBelowTheLevelCannotJoin(t *testing.T) {
 }
 
 func TestLevelNeverFalls(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLevelNeverFalls) {
+		return
+	}
 	l := holding("")
 	c, _, follower, _ := threeNodes(t, l.install)
 	c.awaitLevel()
@@ -146,7 +154,9 @@ func TestLevelNeverFalls(t *testing.T) {
 }
 
 func TestLevelWaitsForAStray(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLevelWaitsForAStray) {
+		return
+	}
 	l := holding("n3")
 	c, _, _, _ := threeNodes(t, l.install)
 	const stray = keyspace.Prefix + "level"
@@ -164,7 +174,9 @@ func TestLevelWaitsForAStray(t *testing.T) {
 
 // TestStrayThatArrivesWithThePromisesIsNotHidden: the leader has already looked for strays.
 func TestStrayThatArrivesWithThePromisesIsNotHidden(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestStrayThatArrivesWithThePromisesIsNotHidden) {
+		return
+	}
 	l := holding("n3")
 	c, _, _, _ := threeNodes(t, l.install)
 	l.answers.Store(new(func(op string, _ *controlAnswer) {
@@ -228,7 +240,9 @@ func TestCrashAtEachStepOfRaisingTheLevel(t *testing.T) {
 }
 
 func TestRestoredDirectoryHasTheLevelOfItsBackup(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRestoredDirectoryHasTheLevelOfItsBackup) {
+		return
+	}
 	c, n := oneNode(t, holding("").install)
 	c.awaitLevel()
 	backup := filepath.Join(t.TempDir(), "backup")

@@ -40,10 +40,7 @@ func (n *Node) Members(ctx context.Context) Members {
 
 // MembersOf adds the votes to a status. It asks no other node.
 func (n *Node) MembersOf(status *ClusterStatus) Members {
-	var servers []raft.Server
-	if s := n.group.instance(); s != nil {
-		servers = s.servers()
-	}
+	servers := n.group.servers()
 	out := Members{ClusterID: status.ClusterID, Leader: status.Leader, Verdict: status.Verdict, Members: slices.Clone(status.Nodes)}
 	for i := range out.Members {
 		m := &out.Members[i]

@@ -11,11 +11,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -36,6 +34,7 @@ type Node struct {
 	gossip   *gossip.Gossip
 	boot     *bootstrapper
 	addrs    *gossip.Book
+	witness  witness
 	fatal    atomic.Pointer[error] // the first error after which the node must stop
 
 	wake    wait.Signal // there is work for the membership loop
@@ -46,9 +45,13 @@ type Node struct {
 	// The membership loop owns these fields.
 	told         gossip.Member // what this node has said about itself
 	waitingSaid  time.Time     // when the log last said what the node is waiting for
+	healing      bool          // OnHeal was called
 	outgrownSaid bool          // the log has said that the cluster has outgrown BootstrapExpect
 
 	looked atomic.Uint64 // this node's applied index at the last check by stopIfDamaged; 0 before the first one
+
+	hindrance atomic.Pointer[hindrance] // why this node's healing has not begun
+	claim     atomic.Pointer[DiskState] // set while this node waits for the place of the member with its name
 
 	mu      sync.Mutex
 	refusal string // why the leader does not accept this node
@@ -56,7 +59,7 @@ type Node struct {
 	// serving is read-locked while this node reads its stores for another node or an operator.
 	// Close locks it, so that no request meets a closed engine.
 	serving sync.RWMutex
-	closed  bool
+	closed  atomic.Bool
 
 	gone  atomic.Bool // a copy of identity.Removed that needs no lock, because every command reads it
 	left  chan struct{}
@@ -77,15 +80,16 @@ func Open(_ context.Context, cfg Config) (*Node, error) {
 		return nil, errors.Join(err, n.group.close(n.ctx, false))
 	}
 	n.workers.Go(n.membershipLoop)
+	n.workers.Go(n.askForTime)
 	return n, nil
 }
 
-// openNode is like Open, but starts neither gossip nor the membership loop.
-func openNode(cfg Config) (_ *Node, err error) {
+// newNode returns a node that has its identity and its address book, and nothing that runs.
+func newNode(cfg Config) (_ *Node, err error) {
 	cfg = cfg.withDefaults()
 	n := &Node{cfg: cfg, wake: wait.NewSignal(), left: make(chan struct{})}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	if n.identity, err = datadir.OpenIdentity(vfs.OS(), cfg.Dir, cfg.NodeID); err != nil {
+	if n.identity, err = datadir.OpenIdentity(cfg.Host.Disk(), cfg.Dir, cfg.NodeID); err != nil {
 		n.cancel()
 		return nil, err
 	}
@@ -98,12 +102,25 @@ func openNode(cfg Config) (_ *Node, err error) {
 	n.cfg.Logger = n.log
 	n.run, n.opened = uuid.Must(uuid.NewV7()).String(), time.Now()
 	n.addrs = gossip.NewBook(n.ID())
-	if err := n.addrs.Load(cfg.Dir); err != nil {
+	if err := n.addrs.Load(cfg.Host.Disk(), cfg.Dir); err != nil {
 		n.log.Warn("the addresses of known nodes cannot be read; going on with --join", "error", err)
 	}
 	n.gossip = gossip.New(n.log, n.addrs)
+	return n, nil
+}
+
+// openNode is like Open, but starts neither gossip nor the membership loop.
+func openNode(cfg Config) (*Node, error) {
+	n, err := newNode(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.identity.SetAside(); err != nil {
+		n.cancel()
+		return nil, err
+	}
 	n.group, err = openGroup(n.cfg, groupParts{
-		dir: datadir.Group(cfg.Dir), nodeID: n.ID(),
+		dir: datadir.Group(cfg.Dir), nodeID: n.ID(), witness: &n.witness,
 		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask, elected: n.wake,
 	})
 	if err != nil {
@@ -151,6 +168,9 @@ func (n *Node) HandleConfirm(_ context.Context, _ string, req []byte) ([]byte, e
 	if s == nil {
 		return nil, errRestart
 	}
+	if err := n.group.takesPart(); err != nil {
+		return nil, err
+	}
 	return n.group.voter.Answer(req, s.raft.CurrentTerm(), n.group.stable.Term)
 }
 
@@ -159,12 +179,12 @@ func (n *Node) HandleConfirm(_ context.Context, _ string, req []byte) ([]byte, e
 func (n *Node) Close(ctx context.Context) error { return n.close(ctx, true) }
 
 func (n *Node) close(ctx context.Context, orderly bool) error {
-	n.serving.Lock()
-	if n.closed {
-		n.serving.Unlock()
+	if n.closed.Swap(true) {
 		return ErrClosed
 	}
-	n.closed = true
+	for !n.serving.TryLock() { // Lock would stop the clock of a test in virtual time
+		time.Sleep(time.Millisecond)
+	}
 	n.serving.Unlock()
 	// Leave gossip last: the others must still see this node while it transfers the leadership.
 	n.cancel()
@@ -204,8 +224,7 @@ func (n *Node) membershipLoop() {
 			n.sayOutgrown()
 			n.members.reconcile(n.ctx)
 			n.levels.raise(n.ctx)
-			n.settleDivergence(n.ctx)
-			n.stopIfDamaged(n.ctx)
+			n.tend(n.ctx)
 		}
 		pause := n.cfg.Timing.Reconcile
 		if !member || !n.identity.Get().Joined {
@@ -216,14 +235,11 @@ func (n *Node) membershipLoop() {
 }
 
 func (n *Node) saveAddresses() {
-	var members []raft.Server
-	if s := n.group.instance(); s != nil {
-		members = s.servers()
-	}
+	members := n.group.servers()
 	if len(members) > 0 { // a node that is in no cluster yet needs every address that it knows
 		n.addrs.Forget(members)
 	}
-	if err := n.addrs.Save(n.cfg.Dir, members); err != nil {
+	if err := n.addrs.Save(n.cfg.Host.Disk(), n.cfg.Dir, members); err != nil {
 		n.log.Warn("the addresses of known nodes cannot be saved", "error", err)
 	}
 }
@@ -235,6 +251,9 @@ const seedPatience = 30 * time.Second
 // found (as in "to found a cluster") takes the next step towards membership in a cluster. It
 // returns true when no further step is needed.
 func (n *Node) found() bool {
+	if n.group.takesPart() != nil {
+		return n.ClusterID() != "" // a node that was set back founds nothing
+	}
 	if n.cfg.BootstrapExpect > 0 && len(n.cfg.Join) > 0 && !n.gossip.Tried() {
 		return false // first ask the seeds: one of them may be in a cluster
 	}
@@ -251,7 +270,7 @@ func (n *Node) found() bool {
 func (n *Node) gossipOptions() *gossip.Options {
 	return &gossip.Options{
 		Bind: n.cfg.GossipBind, Advertise: n.cfg.GossipAdvertise, PeerAddr: n.cfg.PeerAddr,
-		Keys: n.cfg.GossipKeys, AlsoPlain: n.cfg.GossipAlsoPlain, Logger: n.cfg.Logger,
+		Keys: n.cfg.GossipKeys, AlsoPlain: n.cfg.GossipAlsoPlain, Logger: n.cfg.Logger, Network: n.cfg.Host.Network,
 	}
 }
 

@@ -9,10 +9,13 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
 func TestThreeNodes(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestThreeNodes) {
+		return
+	}
 	c, leader, follower, dead := threeNodes(t, nil)
 	c.spread("a")
 	if err := tryPut(follower, "b", "1"); !errors.Is(err, ErrNotLeader) {
@@ -40,7 +43,9 @@ func TestThreeNodes(t *testing.T) {
 // TestPeersOfAnOlderVersionAreFound: an older version stored only the gossip addresses of its
 // peers. They must be enough for a member that starts without --join.
 func TestPeersOfAnOlderVersionAreFound(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestPeersOfAnOlderVersionAreFound) {
+		return
+	}
 	c, a, b, old := threeNodes(t, nil)
 	c.kill(old)
 	peers := fmt.Sprintf("[%q,%q]", a.GossipAddr(), b.GossipAddr())
@@ -53,7 +58,9 @@ func TestPeersOfAnOlderVersionAreFound(t *testing.T) {
 // TestWipedNodeTakesItsPlaceOnceTheOldOneIsRemoved: an emptied machine starts under its old name,
 // because its unit file contains that name.
 func TestWipedNodeTakesItsPlaceOnceTheOldOneIsRemoved(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestWipedNodeTakesItsPlaceOnceTheOldOneIsRemoved) {
+		return
+	}
 	c, leader, victim, _ := threeNodes(t, nil)
 	c.write("a", "1")
 	c.kill(victim)
@@ -72,7 +79,9 @@ func TestWipedNodeTakesItsPlaceOnceTheOldOneIsRemoved(t *testing.T) {
 }
 
 func TestStrangersAreRejected(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestStrangersAreRejected) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	a := c.mustStart("a", "", 1)
 	b := c.mustStart("b", "", 1)
@@ -98,7 +107,9 @@ func TestStrangersAreRejected(t *testing.T) {
 // TestSwappedDataIsRefused: an operator who copies files by hand may swap the data of two nodes, or
 // only their logs. The other node's log may lack writes that this node has acknowledged.
 func TestSwappedDataIsRefused(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestSwappedDataIsRefused) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	nodes := c.three()
 	a, b := nodes[0], nodes[1]

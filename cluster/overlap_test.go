@@ -125,7 +125,9 @@ func (c *testCluster) restart(n *testNode) *testNode {
 // TestPowerCutBetweenWriteAndSync: the leader and one follower have an entry. The leader loses it
 // in a power cut, and the follower stops. So neither of the two nodes that go on has the entry.
 func TestPowerCutBetweenWriteAndSync(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestPowerCutBetweenWriteAndSync) {
+		return
+	}
 	disks := newCuttableDisks()
 	c := newTestCluster(t, disks.install)
 	nodes := c.three()
@@ -156,7 +158,9 @@ func TestPowerCutBetweenWriteAndSync(t *testing.T) {
 // TestDeposedLeaderClaimsOnlyWhatItHasSynced: if the old leader says that it has an entry, the next
 // leader counts the old one towards the majority.
 func TestDeposedLeaderClaimsOnlyWhatItHasSynced(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestDeposedLeaderClaimsOnlyWhatItHasSynced) {
+		return
+	}
 	disks := newCuttableDisks()
 	c := newTestCluster(t, disks.install)
 	c.three()
@@ -233,7 +237,9 @@ func TestOnlyVoterSyncsFirst(t *testing.T) {
 }
 
 func TestSyncThatFailsAfterAFollowerHasAnsweredIsFatal(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestSyncThatFailsAfterAFollowerHasAnsweredIsFatal) {
+		return
+	}
 	disks := newCuttableDisks()
 	c := newTestCluster(t, disks.install)
 	c.three()
@@ -258,7 +264,9 @@ func TestSyncThatFailsAfterAFollowerHasAnsweredIsFatal(t *testing.T) {
 // before it steps down, and the process ends later still. The entry may be in the file, and then
 // the next process applies it. So no read may miss the write in between.
 func TestReadAfterAFailedSyncShowsNoValueThatChangesLater(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestReadAfterAFailedSyncShowsNoValueThatChangesLater) {
+		return
+	}
 	d := newCuttableDisks()
 	c, n := oneNode(t, d.install)
 	c.write("k", "1")

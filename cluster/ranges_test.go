@@ -34,7 +34,9 @@ func walkAll(tx command.Walker, prefix string) (pairs []string, err error) {
 // applied, in flight, and in its own entry. Only the proposer's goroutine uses the model. At last
 // the same steps run in long commands.
 func TestWalkInTheProposerSeesPendingWrites(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestWalkInTheProposerSeesPendingWrites) {
+		return
+	}
 	_, n := oneNode(t, nil)
 	seed := rand.Uint64()
 	t.Log("seed", seed)
@@ -91,7 +93,9 @@ func TestWalkInTheProposerSeesPendingWrites(t *testing.T) {
 
 // TestWalkShowsOneMoment: each entry moves all keys, and gives them the same value.
 func TestWalkShowsOneMoment(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestWalkShowsOneMoment) {
+		return
+	}
 	_, n := oneNode(t, nil)
 	const keys = 50
 	done := make(chan error, 1)
@@ -123,7 +127,9 @@ func TestWalkShowsOneMoment(t *testing.T) {
 }
 
 func TestNodeHasItsKeysInOrderAfterASnapshot(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestNodeHasItsKeysInOrderAfterASnapshot) {
+		return
+	}
 	c, leader := oneNode(t, func(cfg *Config) { cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes = 4<<10, 1 })
 	c.write("s/2", "b")
 	c.write("s/1", "a")

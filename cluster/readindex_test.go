@@ -26,6 +26,9 @@ func (p unheard) Call(ctx context.Context, addr string, ch Channel, req []byte) 
 }
 
 func TestReadOnAFollowerNeedsAMajorityButNoRound(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestReadOnAFollowerNeedsAMajorityButNoRound) {
+		return
+	}
 	var lost atomic.Pointer[func(id string) bool]
 	c := newTestCluster(t, func(cfg *Config) { cfg.Peers = unheard{cfg.Peers, cfg.NodeID, &lost} })
 	first := c.mustStart("n1", "", 5)

@@ -108,7 +108,7 @@ func (n *Node) answerReadIndex(ctx context.Context, claim *confirm.Claim) (contr
 	}
 	n.serving.RLock()
 	defer n.serving.RUnlock()
-	if n.closed {
+	if n.closed.Load() {
 		return a, ErrClosed
 	}
 	a.LastIndex, a.Now = n.group.AppliedIndex(), n.group.store.Now()

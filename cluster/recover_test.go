@@ -75,7 +75,9 @@ func TestRecoveryKilledAtAnyStepIsFinishedByTheNext(t *testing.T) {
 // the old one. Before this was fixed, the node did not start any more when this segment was full,
 // although it had the only copy of the data.
 func TestRecoveredNodeStartsAgain(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRecoveredNodeStartsAgain) {
+		return
+	}
 	c, n := oneNode(t, func(cfg *Config) { cfg.Engine.SegmentBytes = 16 << 10 })
 	c.write("old", "1")
 	c.kill(n)
@@ -129,7 +131,9 @@ func TestNewClusterReplacesNoBackupOfTheOldOne(t *testing.T) {
 }
 
 func TestRecoverRefusesWhatItCannotKnow(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRecoverRefusesWhatItCannotKnow) {
+		return
+	}
 	if _, err := datadir.Inspect(t.TempDir()); !errors.Is(err, ErrIdentity) {
 		t.Errorf("an empty directory: %v", err)
 	}
@@ -175,7 +179,9 @@ func TestSalvagedStoreBecomesACluster(t *testing.T) {
 // TestSalvagedStoreIsNotTakenForTheNodesOwn: a salvaged store has a new log or none. With it, the
 // node would vote as if its old log had never existed.
 func TestSalvagedStoreIsNotTakenForTheNodesOwn(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestSalvagedStoreIsNotTakenForTheNodesOwn) {
+		return
+	}
 	c, n := oneNode(t, nil)
 	c.write("k", "1")
 	c.kill(n)

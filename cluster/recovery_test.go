@@ -45,7 +45,9 @@ func letters(i, size int) string { return strings.Repeat(string(rune('a'+i%26)),
 // snapshot. But the node does not know yet what is committed, so it has nothing to put into a
 // snapshot.
 func TestRestartedNodeWithoutLeaderDoesNotWarnOfSnapshots(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRestartedNodeWithoutLeaderDoesNotWarnOfSnapshots) {
+		return
+	}
 	c, leader, _, _ := threeNodes(t, nil)
 	c.fill("fill", 300, 1<<10)
 	c.stopAll()
@@ -108,7 +110,9 @@ func (c *testCluster) restartAll() *testNode {
 
 // TestRestartRightAfterAnInstall: after a node has installed a snapshot, its log is empty.
 func TestRestartRightAfterAnInstall(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestRestartRightAfterAnInstall) {
+		return
+	}
 	c, leader, behind, _ := threeNodes(t, smallSnapshots)
 	c.kill(behind)
 	c.fill("k", 200, 4<<10)
@@ -138,6 +142,9 @@ func TestRestartRightAfterAnInstall(t *testing.T) {
 func TestLogThatRaftBelievesInIsNotThere(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
+	}
+	if clustertest.RanInVirtualTime(t, TestLogThatRaftBelievesInIsNotThere) {
+		return
 	}
 	c, old, _, _ := threeNodes(t, smallSnapshots)
 	s := old.group.instance()
@@ -180,7 +187,9 @@ func TestLogThatRaftBelievesInIsNotThere(t *testing.T) {
 // TestLeadershipTransferThatHangs: the successor gets the message and never answers. Meanwhile the
 // old leader must take a write, long before the transfer times out.
 func TestLeadershipTransferThatHangs(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestLeadershipTransferThatHangs) {
+		return
+	}
 	c, leader, successor, _ := threeNodes(t, func(cfg *Config) { cfg.Timing.Transfer = 10 * time.Second })
 	c.spread("k")
 	hole := clustertest.NewTCPLayer(t, "127.0.0.1:0") // accepts, and never answers
@@ -202,7 +211,9 @@ func TestLeadershipTransferThatHangs(t *testing.T) {
 }
 
 func TestExpiredKeysAreSwept(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestExpiredKeysAreSwept) {
+		return
+	}
 	_, n := oneNode(t, func(cfg *Config) { cfg.Timing.Sweep = 20 * time.Millisecond })
 	errs := n.group.Propose(t.Context(), 3000, 3000*256, func(tx *Tx, i int) {
 		expireAt := int64(0)

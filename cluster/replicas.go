@@ -34,6 +34,9 @@ func (r replicas) CheckTerm(term uint64) error {
 // CheckRequest checks a request from another node. It removes entries that a snapshot has already
 // brought.
 func (r replicas) CheckRequest(command any) error {
+	if err := r.takesPart(); err != nil {
+		return err
+	}
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
 		if err := r.CheckTerm(req.Term); err != nil {
@@ -112,7 +115,7 @@ func (r replicas) Holds(id string, index, term uint64) (held bool, now uint64) {
 // MayElect implements saferaft.Replicas. It checks last whether this node has promised to elect
 // nobody, because the node may give that promise while it waits for the answers of the others.
 func (r replicas) MayElect(lastIndex, lastTerm uint64) bool {
-	return !r.othersHaveMore(lastIndex, lastTerm) && !r.voter.Promised()
+	return !r.othersHaveMore(lastIndex, lastTerm) && r.mayElect(datadir.Mark{Term: lastTerm, Index: lastIndex}) && !r.voter.Promised()
 }
 
 // MayLose implements saferaft.Replicas.

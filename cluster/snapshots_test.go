@@ -53,12 +53,15 @@ func TestClusterGoesOnAfterFullDisksWithoutOneNode(t *testing.T) {
 	room := disk.Used() + 2<<20
 	disk.SetLimit(room)
 	clustertest.Until(t, time.Minute, func() error {
-		for i := range 20 {
+		emptied := func() bool {
+			saved := full.group.store.Checkpoints()
+			return len(saved) == 1 && saved[0].Emptied && full.group.store.FirstIndex() > last+1
+		}
+		for i := 0; i < 20 && !emptied(); i++ { // the next snapshot follows soon
 			c.write("k"+strconv.Itoa(i%7), strings.Repeat("x", 8<<10))
 		}
 		disk.SetLimit(1) // no other snapshot finds room
-		saved := full.group.store.Checkpoints()
-		if len(saved) == 1 && saved[0].Emptied && full.group.store.FirstIndex() > last+1 {
+		if emptied() {
 			return nil
 		}
 		disk.SetLimit(room)
@@ -79,7 +82,9 @@ func TestClusterGoesOnAfterFullDisksWithoutOneNode(t *testing.T) {
 // connection that the leader gave up later. The entries arrive only while the node receives a
 // snapshot.
 func TestEntriesThatArriveDuringASnapshotEndNobody(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestEntriesThatArriveDuringASnapshotEndNobody) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	leader := c.mustStart("n1", "", 1)
 	for range 9 {

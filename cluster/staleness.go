@@ -47,7 +47,7 @@ func (n *Node) CheckStale() error {
 	if n.Removed() || n.ClusterID() == "" || n.group.AppliedIndex() == 0 {
 		return errNothingToRead
 	}
-	return nil
+	return n.group.takesPart()
 }
 
 // Age implements feed.Marks.

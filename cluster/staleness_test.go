@@ -5,11 +5,16 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
 // TestAgeIsNeverLessThanItIs writes at the leader and reads at a follower. The follower says how
 // old its data is at most. It must show every write that was acknowledged longer ago than that.
 func TestAgeIsNeverLessThanItIs(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestAgeIsNeverLessThanItIs) {
+		return
+	}
 	var change atomic.Pointer[func(op string, a *controlAnswer)]
 	c, leader, follower, _ := threeNodes(t, func(cfg *Config) { cfg.Peers = answers{cfg.Peers, &change} })
 	if _, known := follower.Age(); known {
@@ -73,6 +78,9 @@ func TestAgeIsNeverLessThanItIs(t *testing.T) {
 // TestLeaderThatIsCutOffKnowsNoAge: such a leader may still hold a lease, but no majority confirms
 // that it leads.
 func TestLeaderThatIsCutOffKnowsNoAge(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestLeaderThatIsCutOffKnowsNoAge) {
+		return
+	}
 	c, lone, _, _ := threeNodes(t, nil)
 	c.isolate(lone, true)
 	if a, err := lone.answerReadIndex(t.Context(), nil); err != nil || a.OK {

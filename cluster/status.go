@@ -54,6 +54,8 @@ type Status struct {
 	// Problem is why the node is not ready, or what is wrong with its disk.
 	Problem  string `json:"problem,omitempty"`
 	Restarts uint64 `json:"raft_restarts"`
+	// Disk is nil unless the data directory has a fault, or was healed within the last day.
+	Disk *DiskState `json:"disk,omitempty"`
 	// Insecure: the node accepts nodes without the secret.
 	Insecure bool `json:"insecure,omitempty"`
 	// Level is the feature level in the node's data, and MaxLevel the highest one that it supports.
@@ -104,7 +106,7 @@ func verdict(h *Health, err error) Verdict {
 func (n *Node) Status(context.Context) Status {
 	n.serving.RLock()
 	defer n.serving.RUnlock()
-	if n.closed {
+	if n.closed.Load() {
 		return Status{ID: datadir.NameOf(n.ID()), RaftID: n.ID(), Role: RoleUnreachable, Problem: ErrClosed.Error()}
 	}
 	return n.status()
@@ -128,6 +130,9 @@ func (n *Node) status() Status {
 	}
 	if st.Ready = st.Problem == ""; st.Ready {
 		st.Problem = n.group.impaired()
+	}
+	if st.Disk = n.diskState(); st.Disk.Troubled() {
+		st.Problem = st.Disk.String()
 	}
 	leader, _, _, _ := n.group.Leader()
 	st.Leader = datadir.NameOf(leader)
@@ -170,10 +175,8 @@ func (n *Node) recoveredCluster(s *raftInstance) string {
 // don't answer are listed as unreachable, with what is known about them.
 func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 	nodes := map[string]bool{}
-	if s := n.group.instance(); s != nil {
-		for _, server := range s.servers() {
-			nodes[string(server.ID)] = true
-		}
+	for _, server := range n.group.servers() {
+		nodes[string(server.ID)] = true
 	}
 	for _, m := range n.addrs.Alive() {
 		nodes[m.ID] = true
@@ -266,6 +269,10 @@ func (n *Node) Ready() error {
 		return errors.New(refusal)
 	case id.ClusterID == "":
 		return errors.New("the node is in no cluster yet")
+	case n.group.takesPart() != nil:
+		if disk := n.diskState(); disk != nil {
+			return errors.New(disk.String())
+		}
 	}
 	s := n.group.instance()
 	if s == nil {

@@ -69,7 +69,9 @@ func TestLeaderWhoseProposerIsStuckIsReplaced(t *testing.T) {
 }
 
 func TestOnlyNodeServesAgainWhenItsProposerDoes(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestOnlyNodeServesAgainWhenItsProposerDoes) {
+		return
+	}
 	c, n := oneNode(t, stuckSoon)
 	term := n.group.LeaderTerm()
 	release := stick(t, n)
@@ -90,7 +92,9 @@ func TestOnlyNodeServesAgainWhenItsProposerDoes(t *testing.T) {
 
 // One operation takes longer than the limit, because each of its reads is slow.
 func TestSlowReadsAreNotTakenForAStuckProposer(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestSlowReadsAreNotTakenForAStuckProposer) {
+		return
+	}
 	c, n := oneNode(t, stuckSoon)
 	c.write("k", "v")
 	n.group.Propose(t.Context(), 1, 16, func(tx *Tx, _ int) {
@@ -106,7 +110,9 @@ func TestSlowReadsAreNotTakenForAStuckProposer(t *testing.T) {
 }
 
 func TestManyQuickOperationsDoNotHoldUpTheFirst(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestManyQuickOperationsDoNotHoldUpTheFirst) {
+		return
+	}
 	_, n := oneNode(t, func(cfg *Config) { cfg.Timing.Write = time.Minute })
 	before := n.group.Counters().Entries.Load()
 	errs := n.group.Propose(t.Context(), 200, 200, func(tx *Tx, i int) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -24,7 +23,7 @@ func (g *Group) keepTime() {
 			}
 		}
 		g.clock.Warn(g.ClockCorrection())
-		if err := g.clock.Mark(vfs.OS(), g.dir); err != nil {
+		if err := g.clock.Mark(g.cfg.Host.Disk(), g.dir); err != nil {
 			g.log.Debug("cannot save the cluster's time: after a restart, this node asks the others for it", "error", err)
 		}
 	})
@@ -98,6 +97,14 @@ func (s *raftInstance) learnTime(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// askForTime asks the leader for the time until this node knows it. The leader tells it only once
+// in clock.Pause. If it fell silent before that, this node as its successor would wait for its clock.
+func (n *Node) askForTime() {
+	for wait.For(n.ctx, n.cfg.Timing.Heartbeat/10) && n.group.clock.Read().Cluster == 0 {
+		n.followClock(n.ctx)
+	}
 }
 
 // askClocks tells the time to all members. It returns the readings of the voters' clocks, and the

@@ -37,6 +37,21 @@ func putFor(n *testNode, key string, life time.Duration) error {
 	})...)
 }
 
+// TestSuccessorOfTheFirstLeaderServesAtOnce: a new leader that does not know the time waits for the
+// clocks of all voters, also for that of a silent one.
+func TestSuccessorOfTheFirstLeaderServesAtOnce(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestSuccessorOfTheFirstLeaderServesAtOnce) {
+		return
+	}
+	c, leader, _, _ := threeNodes(t, nil)
+	time.Sleep(clock.Pause / 10) // virtual, so all messages have arrived
+	for _, n := range c.others(leader) {
+		if n.group.clock.Read().Cluster == 0 {
+			t.Errorf("%s does not know the time", n.id)
+		}
+	}
+}
+
 // TestKeyWrittenJustAfterASleepLivesOn: a node checks only once a second whether its machine was
 // suspended. When it notices, its clock jumps. A key that was written just before the jump must not
 // expire immediately.
@@ -110,7 +125,9 @@ func TestKeyOfALeaderThatWasPausedLivesOn(t *testing.T) {
 // TestKeyWrittenByAPausedLeaderLivesOn: one node is down, and the leader's virtual machine is
 // paused. The third node cannot elect anybody, so the leader goes on afterwards, with its old time.
 func TestKeyWrittenByAPausedLeaderLivesOn(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestKeyWrittenByAPausedLeaderLivesOn) {
+		return
+	}
 	c, leader, ran, down := threeNodes(t, nil)
 	c.kill(down)
 	ran.group.clock.Follow(time.Now().Add(5 * time.Minute).UnixNano()) // five minutes have passed only here
@@ -272,7 +289,9 @@ func TestKeyThatKEYSLeftOutStaysGone(t *testing.T) {
 // was fixed, KEYS left out a key that had just expired, and the GET after it returned the key. PTTL
 // could be longer than a key's whole life.
 func TestKeyThatExpiresDuringAPipelineStaysGone(t *testing.T) {
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestKeyThatExpiresDuringAPipelineStaysGone) {
+		return
+	}
 	_, n := oneNode(t, nil)
 	must(t, putFor(n, "lock", time.Minute))
 	get, ttl := n.group.ReadTx(), n.group.ReadTx()

@@ -26,6 +26,15 @@ func levelOf(tx Tx) int {
 	return level
 }
 
+// Early returns the reply that a command has while the cluster is below its level, or nil if it is
+// refused then. That reply needs no data.
+func (s *Spec) Early(args [][]byte) *Reply {
+	if s.early == nil {
+		return nil
+	}
+	return s.early(args)
+}
+
 // LevelTooLow is the reply to a command whose feature level the cluster has not reached. The reason
 // says what holds the level back.
 func LevelTooLow(spec *Spec, reason string) *Reply {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
 )
@@ -167,6 +168,9 @@ func (n *nodes) Delete(key []byte) { must(n.tx.Delete(key)) }
 func (n *nodes) Fail(err error) {
 	if errors.Is(err, tree.ErrTooMuch) {
 		panic(*refuse("the command would write more than %d bytes of one collection", tree.MaxWriteBytes))
+	}
+	if errors.Is(err, members.ErrLastHash) {
+		panic(*refuse("%v", err))
 	}
 	if b := Whole(n.tx).Bounds(); b != nil {
 		b.noteError(err)

@@ -32,6 +32,10 @@ const (
 // saveAs saves a collection that a command has changed, and reports the event.
 func saveAs(tx Tx, c *collection, class eventClass, event string) {
 	c.save()
+	notifySaved(tx, c, class, event)
+}
+
+func notifySaved(tx Tx, c *collection, class eventClass, event string) {
 	notify(tx, class, event, c.key)
 	if c.Len() == 0 {
 		notify(tx, eventGeneric, "del", c.key)
@@ -217,12 +221,24 @@ type memberScan struct {
 
 // beginScan opens the key of a scan, and reads the other arguments.
 func beginScan(tx Tx, args [][]byte, kind keyspace.Kind) (*collection, *memberScan) {
-	cursor, err := strconv.ParseUint(string(args[2]), 10, 64)
+	s := newMemberScan(args[2])
+	c := openCollection(tx, args[1], kind)
+	s.parse(args[3:], kind, lengthOf(c, kind))
+	return c, s
+}
+
+func newMemberScan(cursor []byte) *memberScan {
+	from, err := strconv.ParseUint(string(cursor), 10, 64)
 	if err != nil {
 		panic(Err("ERR invalid cursor"))
 	}
-	c, s := openCollection(tx, args[1], kind), &memberScan{cursor: cursor, left: defaultScanCount}
-	for rest := args[3:]; len(rest) > 0 && c.exists; rest = rest[1:] {
+	return &memberScan{cursor: from, left: defaultScanCount}
+}
+
+// parse reads the options for a collection of n members. As in Redis, those for a missing key are
+// not checked.
+func (s *memberScan) parse(options [][]byte, kind keyspace.Kind, n int) {
+	for rest := options; len(rest) > 0 && n > 0; rest = rest[1:] {
 		switch {
 		case IsWord(rest[0], "NOVALUES") && kind == keyspace.Hash:
 			s.noValues = true
@@ -240,13 +256,12 @@ func beginScan(tx Tx, args [][]byte, kind keyspace.Kind) (*collection, *memberSc
 		}
 		rest = rest[1:]
 	}
-	if lengthOf(c, kind) <= smallScan {
+	if n <= smallScan {
 		s.left = smallScan
 	}
-	return c, s
 }
 
-// lengthOf counts the members of a collection.
+// lengthOf counts the members of a collection that is no hash.
 func lengthOf(c *collection, kind keyspace.Kind) int {
 	if kind == keyspace.SortedSet {
 		return sortedOf(c).Len()

@@ -25,7 +25,7 @@
 //	key*.go        commands on keys of any type: DEL, EXPIRE, SCAN, RANGE, DUMP, SORT, CHANGES
 //	string*.go     GET and SET, counters, bitmaps, LCS
 //	collection*.go what the five types below share: opening and saving, unions, blocking
-//	list.go, hash.go, set.go, zset*.go, stream*.go
+//	list.go, hash*.go, set.go, zset*.go, stream*.go
 //	lease*.go      LEASE, and the attributes that tie a key to its lease
 //	consul.go      the commands behind Consul's API
 //	pubsub.go      PUBLISH
@@ -34,6 +34,7 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -75,6 +76,8 @@ type Spec struct {
 	blocks     *blocks // nil if the command never waits
 
 	secretAfter []string // see Secret
+	// early, if set, answers below Level. If it returns nil, the command is refused as others are.
+	early func(args [][]byte) *Reply
 
 	Syntax  string // the arguments, as a manual writes them: "key value [NX|XX]"
 	Summary string
@@ -200,7 +203,7 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	case c.Spec == transaction:
 		return runTransaction(tx, scripts, c.Args)
 	case c.Spec.Level > 0 && levelOf(tx) < c.Spec.Level:
-		return *LevelTooLow(c.Spec, `"raftcask cluster status" says why`)
+		return *cmp.Or(c.Spec.Early(c.Args), LevelTooLow(c.Spec, `"raftcask cluster status" says why`))
 	case c.namesHidden(tx):
 		return *errReserved()
 	case c.DB != 0 && !c.Spec.Script:

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
 
@@ -23,6 +22,8 @@ var etcdRows = []*Spec{
 		etcdRow("prune", 3, Write, grow, "request", "Run any request of etcd's API on keys and leases.", NeedsCaller, Walks),
 		etcdRow("compact", 3, Write, write, "revision", "Drop the history of etcd's keys before a revision.", Audited),
 		etcdRow("import", 3, Write, grow, "id", "Begin an import from etcd; \"raftcask import\" sends it.", Audited, Walks),
+		row("etcd|auth", -4, Server, admin, noKeys, "generic", "7.4.0", "ALL|ETCD change [argument ...]", "Change the users and roles of etcd's API; etcdctl sends it.", nil,
+			Explicit, Audited, Passwords, Administration, NotInTransaction, level(3), differs("Redis lacks this command.")),
 		etcdRow("info", 2, Read, read, "", "Tell the revision of etcd's keys, and count them."),
 		etcdRow("get", 3, Read, read, "key", "Read one of etcd's keys, with its revisions."),
 		etcdRow("keys", -3, ReadAll, read, "prefix [AFTER key] [COUNT count]", "List etcd's keys that begin with a prefix, in order.", Walks))),
@@ -96,7 +97,12 @@ func etcdListing(args [][]byte) *mvcc.Request {
 // DeniedRange returns the first of etcd's keys or prefixes that a command may use although may
 // forbids it, or nil. A range counts as the longest prefix that all its keys share.
 func (s *Spec) DeniedRange(args [][]byte, may func(key []byte, a Access) bool) (denied []byte) {
-	if !s.Is(Explicit) {
+	return s.DeniedSpan(args, func(_, _ []byte, _, _ bool) bool { return false }, may)
+}
+
+// DeniedSpan is DeniedRange, but first asks granted, which gets each key or range as it is.
+func (s *Spec) DeniedSpan(args [][]byte, granted func(key, end []byte, read, write bool) bool, may func(key []byte, a Access) bool) (denied []byte) {
+	if !s.Is(Explicit) || !s.Class.Data() {
 		return nil
 	}
 	var malformed error // the command fails for the same reason
@@ -112,7 +118,7 @@ func (s *Spec) DeniedRange(args [][]byte, may func(key []byte, a Access) bool) (
 		if len(span.End) > 0 {
 			key, access = span.Prefix(), access|prefixed
 		}
-		if !may(key, access) {
+		if !granted(span.Key, span.End, read, write) && !may(key, access) {
 			denied = notNil(key)
 		}
 		return denied == nil
@@ -122,7 +128,7 @@ func (s *Spec) DeniedRange(args [][]byte, may func(key []byte, a Access) bool) (
 
 func runEtcd(tx Tx, s *Spec, args [][]byte) Reply {
 	r, user := etcdRequest(s, args), ""
-	if r.Verb >= mvcc.Grant {
+	if r.Verb.Is(mvcc.NeedsUser) {
 		user = callerOf(args).User
 	}
 	result, err := mvcc.Run(etcdRecords{tx}, r, user)
@@ -188,7 +194,9 @@ func (r etcdRecords) Walk(prefix, from []byte, visit func(key []byte, index uint
 func (r etcdRecords) Applied() uint64             { return r.tx.Index() }
 func (r etcdRecords) Put(key, value []byte) error { return r.tx.Put(key, value, 0) }
 func (r etcdRecords) Delete(key []byte) error     { return r.tx.Delete(key) }
-func (r etcdRecords) StopTimer(id []byte) error   { return r.tx.Delete(keyspace.Timer(id)) }
+func (r etcdRecords) StopTimer(id []byte) error   { return stopTimer(r.tx, id) }
 func (r etcdRecords) Now() int64                  { return leaseNow(r.tx) }
 
 func (r etcdRecords) StartTimer(id []byte, millis int64) int64 { return startTimer(r.tx, id, millis) }
+func (r etcdRecords) Renew(id []byte, millis int64) bool       { return renewApart(r.tx, id, millis) }
+func (r etcdRecords) RenewedUntil(id []byte) int64             { return renewedUntil(r.tx, id) }

@@ -3,6 +3,7 @@ package command
 // This file has the commands on hashes.
 
 import (
+	"iter"
 	"math/rand/v2"
 	"strconv"
 
@@ -18,23 +19,21 @@ var hashRows = typed("hash",
 	row("hsetnx", 4, Write, growFast, oneKey(appends), "", "2.0.0", "key field value", "Set a field that does not exist.", runHSetNX),
 	row("hincrby", 4, Write, growFast, oneKey(changes|creates), "", "2.0.0", "key field increment", "Add to the integer in a field.", runHIncrBy),
 	row("hincrbyfloat", 4, Write, growFast, oneKey(changes|creates), "", "2.6.0", "key field increment", "Add to the floating point number in a field.", runHIncrByFloat),
-	row("hdel", -3, Write, writeFast, oneKey(removes), "", "2.0.0", "key field [field ...]", "Remove fields of a hash.", removing(keyspace.Hash, eventHash, "hdel")),
+	row("hdel", -3, Write, writeFast, oneKey(removes), "", "2.0.0", "key field [field ...]", "Remove fields of a hash.", runHDel),
 	row("hget", 3, Read, readFast, oneKey(reads), "", "2.0.0", "key field", "Return the value of a field.", runHGet),
 	row("hmget", -3, Read, readFast, oneKey(reads), "", "2.0.0", "key field [field ...]", "Return the values of several fields.", runHMGet),
-	row("hexists", 3, Read, readFast, oneKey(looks), "", "2.0.0", "key field", "Tell whether a field exists.", having(keyspace.Hash)),
+	row("hexists", 3, Read, readFast, oneKey(looks), "", "2.0.0", "key field", "Tell whether a field exists.", runHExists),
 	row("hstrlen", 3, Read, readFast, oneKey(looks), "", "3.2.0", "key field", "Return the length of a field's value.", runHStrlen),
-	row("hlen", 2, Read, readFast, oneKey(looks), "", "2.0.0", "key", "Count the fields of a hash.", counting(keyspace.Hash)),
+	row("hlen", 2, Read, readFast, oneKey(looks), "", "2.0.0", "key", "Count the fields of a hash.", runHLen),
 	row("hgetall", 2, Read, read, oneKey(reads), "", "2.0.0", "key", "Return all fields with their values.", runHGetAll, unordered),
 	row("hkeys", 2, Read, read, oneKey(reads), "", "2.0.0", "key", "Return all fields.", runHKeys, unordered),
 	row("hvals", 2, Read, read, oneKey(reads), "", "2.0.0", "key", "Return all values, in the order of HKEYS.", runHVals, unordered),
 	row("hrandfield", -2, Read, read, oneKey(reads), "", "6.2.0", "key [count [WITHVALUES]]", "Return random fields.", runHRandField, picksLimited),
-	row("hscan", -3, Read, read, oneKey(reads), "", "2.8.0", "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Go through the fields, some at a time.", scanning(keyspace.Hash), scanDiffers),
+	row("hscan", -3, Read, read, oneKey(reads), "", "2.8.0", "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Go through the fields, some at a time.", runHScan, scanDiffers),
 )
 
-// hashOf returns the members of a hash or a set.
+// hashOf returns the members of a set.
 func hashOf(c *collection) members.Hash { return members.Hash{Tree: c.Tree} }
-
-func openHash(tx Tx, key []byte) members.Hash { return hashOf(openCollection(tx, key, keyspace.Hash)) }
 
 func runHSet(tx Tx, args [][]byte) Reply { return Int(setFields(tx, args, "hset")) }
 
@@ -47,31 +46,31 @@ func setFields(tx Tx, args [][]byte, name string) (added int64) {
 	if len(args)%2 != 0 {
 		panic(WrongArgs(name))
 	}
-	c := openCollection(tx, args[1], keyspace.Hash)
+	h := openHash(tx, args[1])
 	for i := 2; i < len(args); i += 2 {
-		if hashOf(c).Put(args[i], args[i+1]) {
+		if h.Put(args[i], args[i+1]) {
 			added++
 		}
 	}
-	saveAs(tx, c, eventHash, "hset")
+	h.saveAs("hset")
 	return added
 }
 
 func runHSetNX(tx Tx, args [][]byte) Reply {
-	c := openCollection(tx, args[1], keyspace.Hash)
-	if hashOf(c).Has(args[2]) {
+	h := openHash(tx, args[1])
+	if h.Has(args[2]) {
 		return Int(0)
 	}
-	hashOf(c).Put(args[2], args[3])
-	saveAs(tx, c, eventHash, "hset")
+	h.Put(args[2], args[3])
+	h.saveAs("hset")
 	return Int(1)
 }
 
 func runHIncrBy(tx Tx, args [][]byte) Reply {
 	n := integer(args[3])
-	c := openCollection(tx, args[1], keyspace.Hash)
+	h := openHash(tx, args[1])
 	var old int64
-	if value, found := hashOf(c).Get(args[2]); found {
+	if value, found := h.Get(args[2]); found {
 		if old, found = ParseInt(value); !found {
 			return Err("ERR hash value is not an integer")
 		}
@@ -80,8 +79,8 @@ func runHIncrBy(tx Tx, args [][]byte) Reply {
 	if sum < old != (n < 0) {
 		return errOverflow
 	}
-	hashOf(c).Put(args[2], strconv.AppendInt(nil, sum, 10))
-	saveAs(tx, c, eventHash, "hincrby")
+	h.Change(args[2], strconv.AppendInt(nil, sum, 10))
+	h.saveAs("hincrby")
 	return Int(sum)
 }
 
@@ -93,8 +92,8 @@ func runHIncrByFloat(tx Tx, args [][]byte) Reply {
 	case sum.IsInf():
 		return Err("ERR value is NaN or Infinity")
 	}
-	c := openCollection(tx, args[1], keyspace.Hash)
-	if value, found := hashOf(c).Get(args[2]); found {
+	h := openHash(tx, args[1])
+	if value, found := h.Get(args[2]); found {
 		old, ok := parseFloat(value)
 		if !ok {
 			return Err("ERR hash value is not a float")
@@ -104,12 +103,26 @@ func runHIncrByFloat(tx Tx, args [][]byte) Reply {
 		}
 	}
 	text := formatFloat(sum)
-	hashOf(c).Put(args[2], text)
-	saveAs(tx, c, eventHash, "hincrbyfloat")
+	h.Change(args[2], text)
+	h.saveAs("hincrbyfloat")
 	return Bulk(text)
 }
 
-// removing returns the function of HDEL, SREM or ZREM.
+func runHDel(tx Tx, args [][]byte) Reply {
+	h := openHash(tx, args[1])
+	var n int64
+	for _, name := range args[2:] {
+		if h.Remove(name) {
+			n++
+		}
+	}
+	if n > 0 {
+		h.saveAs("hdel")
+	}
+	return Int(n)
+}
+
+// removing returns the function of SREM or ZREM.
 func removing(kind keyspace.Kind, class eventClass, event string) func(Tx, [][]byte) Reply {
 	return func(tx Tx, args [][]byte) Reply {
 		c := openCollection(tx, args[1], kind)
@@ -130,17 +143,25 @@ func removing(kind keyspace.Kind, class eventClass, event string) func(Tx, [][]b
 	}
 }
 
-// having returns the function of HEXISTS or SISMEMBER.
-func having(kind keyspace.Kind) func(Tx, [][]byte) Reply {
-	return func(tx Tx, args [][]byte) Reply {
-		return flag01(hashOf(openCollection(tx, args[1], kind)).Has(args[2]))
-	}
+func runHExists(tx Tx, args [][]byte) Reply {
+	h := openHash(tx, args[1], args[2:]...)
+	return flag01(h.Has(args[2]))
 }
 
-func runHGet(tx Tx, args [][]byte) Reply { return bulkOrNil(openHash(tx, args[1]).Get(args[2])) }
+func runHLen(tx Tx, args [][]byte) Reply {
+	h := openHash(tx, args[1])
+	return Int(int64(h.Len()))
+}
+
+func runHGet(tx Tx, args [][]byte) Reply { return bulkOrNil(getField(tx, args[1], args[2])) }
+
+func getField(tx Tx, key, name []byte) (value []byte, found bool) {
+	h := openHash(tx, key, name)
+	return h.Get(name)
+}
 
 func runHMGet(tx Tx, args [][]byte) Reply {
-	h := openHash(tx, args[1])
+	h := openHash(tx, args[1], args[2:]...)
 	var found values
 	for _, name := range args[2:] {
 		found.add(bulkOrNil(h.Get(name)))
@@ -149,19 +170,26 @@ func runHMGet(tx Tx, args [][]byte) Reply {
 }
 
 func runHStrlen(tx Tx, args [][]byte) Reply {
-	value, _ := openHash(tx, args[1]).Get(args[2])
+	value, _ := getField(tx, args[1], args[2])
 	return Int(int64(len(value)))
 }
 
 func runHGetAll(tx Tx, args [][]byte) Reply {
-	return listFields(openHash(tx, args[1]), true, true).as(formMap)
+	return listFields(new(openHash(tx, args[1])), true, true).as(formMap)
 }
 
-func runHKeys(tx Tx, args [][]byte) Reply { return listFields(openHash(tx, args[1]), true, false) }
+func runHKeys(tx Tx, args [][]byte) Reply { return listFields(new(openHash(tx, args[1])), true, false) }
 
-func runHVals(tx Tx, args [][]byte) Reply { return listFields(openHash(tx, args[1]), false, true) }
+func runHVals(tx Tx, args [][]byte) Reply { return listFields(new(openHash(tx, args[1])), false, true) }
 
-func listFields(h members.Hash, withNames, withValues bool) Reply {
+// named is a hash or a set.
+type named interface {
+	Len() int
+	At(rank int) (name, value []byte)
+	All() iter.Seq2[[]byte, []byte]
+}
+
+func listFields(h named, withNames, withValues bool) Reply {
 	var l listing
 	for name, value := range h.All() {
 		if withNames {
@@ -176,17 +204,17 @@ func listFields(h members.Hash, withNames, withValues bool) Reply {
 
 func runHRandField(tx Tx, args [][]byte) Reply {
 	if len(args) == 2 {
-		return randomName(openHash(tx, args[1]))
+		return randomName(new(openHash(tx, args[1])))
 	}
 	count, withValues := parsePicks(args[2:], "WITHVALUES")
-	reply := randomFields(openHash(tx, args[1]), count, withValues)
+	reply := randomFields(new(openHash(tx, args[1])), count, withValues)
 	if withValues {
 		return reply.as(formPairs)
 	}
 	return reply
 }
 
-func randomName(h members.Hash) Reply {
+func randomName(h named) Reply {
 	if h.Len() == 0 {
 		return Nil()
 	}
@@ -194,7 +222,7 @@ func randomName(h members.Hash) Reply {
 	return Bulk(name)
 }
 
-func randomFields(h members.Hash, count int64, withValues bool) Reply {
+func randomFields(h named, count int64, withValues bool) Reply {
 	if count >= int64(h.Len()) {
 		return listFields(h, true, withValues)
 	}
@@ -208,15 +236,19 @@ func randomFields(h members.Hash, count int64, withValues bool) Reply {
 	return l.Reply()
 }
 
-// scanning returns the function of HSCAN or SSCAN.
-func scanning(kind keyspace.Kind) func(Tx, [][]byte) Reply {
-	return func(tx Tx, args [][]byte) Reply {
-		c, s := beginScan(tx, args, kind)
-		return s.reply(hashOf(c).Scan(s.cursor, func(name, value []byte) bool {
-			if s.examine(name) && kind == keyspace.Hash && !s.noValues {
-				s.found.add(value)
-			}
-			return s.more()
-		}))
+func runHScan(tx Tx, args [][]byte) Reply {
+	s := newMemberScan(args[2])
+	h := openHash(tx, args[1])
+	s.parse(args[3:], keyspace.Hash, h.Len())
+	if h.Len() <= smallScan {
+		s.left += int64(min(h.Dead(), smallScan))
 	}
+	return s.reply(h.Scan(s.cursor, func(name, value []byte, dead bool) bool {
+		if dead {
+			s.left--
+		} else if s.examine(name) && !s.noValues {
+			s.found.add(value)
+		}
+		return s.more()
+	}))
 }

@@ -141,6 +141,9 @@ func moveValue(from Tx, source []byte, to Tx, destination []byte) {
 	}
 	rewrite(to, destination, value, meta.ExpireAt, meta.Kind)
 	deleteHead(from, source, meta.Kind)
+	if meta.Kind.Type() == keyspace.Hash {
+		adoptHash(to, destination)
+	}
 }
 
 var errSameObject = Err("ERR source and destination objects are the same")
@@ -175,7 +178,9 @@ func runCopy(tx Tx, args [][]byte) Reply {
 			source.Ascend(0, source.Len())(func(_ int, item tree.Item) bool { return yield(item) })
 		})
 		copied.Extra, copied.expireAt = source.Extra, meta.ExpireAt
-		copied.save()
+		if copied.save(); meta.Kind.Type() == keyspace.Hash {
+			adoptHash(to, args[2])
+		}
 	}
 	notify(to, eventGeneric, "copy_to", args[2])
 	return Int(1)
@@ -201,6 +206,10 @@ func runFlushAll(tx Tx, args [][]byte) Reply {
 	if _, found := tx.Lookup(keyspace.EtcdState); found && levelOf(tx) >= 2 {
 		return flushEachScope(tx)
 	}
+	code, codeValues, few := fewCodeRecords(tx)
+	if !few {
+		return flushEachScope(tx)
+	}
 	kept := map[int][]byte{}
 	for i, key := range Reserved {
 		if value, _, found := fetch(tx, key); found {
@@ -211,7 +220,27 @@ func runFlushAll(tx Tx, args [][]byte) Reply {
 	for i, value := range kept {
 		must(tx.Put(Reserved[i], value, 0))
 	}
+	for i, key := range code {
+		writeKind(tx, key, codeValues[i], 0, keyspace.String)
+	}
 	return OK()
+}
+
+// fewCodeRecords returns the records of scripts and libraries, if they are so few that FLUSHALL can
+// write them again.
+func fewCodeRecords(tx Tx) (keys, values [][]byte, few bool) {
+	const mostRecords, mostBytes = 1000, 4 << 20
+	_, scripts := tx.Lookup(keyspace.ScriptQueue)
+	if _, libraries := tx.Lookup(keyspace.Libraries); !scripts && !libraries || !ruleOf(tx).Whole {
+		return nil, nil, true
+	}
+	prefix, size := []byte(keyspace.CodePrefix), 0
+	_, values, err := Whole(inDatabase(tx, 0)).Walk(prefix, prefix, func(key []byte, m Meta) Step {
+		keys, size = append(keys, bytes.Clone(key)), size+m.ValueLen
+		few = len(keys) <= mostRecords && size <= mostBytes
+		return Step{Take: few, Stop: !few}
+	})
+	return keys, values, few && err == nil
 }
 
 // OBJECT and MEMORY USAGE describe how a value is stored.
@@ -235,6 +264,8 @@ func runObjectEncoding(tx Tx, args [][]byte) Reply {
 	switch {
 	case !found:
 		return Nil()
+	case meta.Kind == keyspace.Hash && len(openCollection(tx, args[2], keyspace.Hash).Extra) > 0:
+		return BulkString("listpackex") // a field has had a time
 	case meta.Kind.Collection():
 		return BulkString(encodings[meta.Kind])
 	case isInt:

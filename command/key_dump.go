@@ -5,15 +5,17 @@ package command
 import (
 	"errors"
 	"math"
+	"sync"
 
+	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/command/internal/rdb"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var dumpRows = []*Spec{
-	row("dump", 2, Read, read, oneKey(reads), "generic", "2.6.0", "key", "Return a value in Redis's own format.", runDump, differs("The payload is never compressed, and has at most 64 MiB. That of a stream needs Redis 7.0 or later, and lacks the consumers' active-time.")),
+	row("dump", 2, Read, read, oneKey(reads), "generic", "2.6.0", "key", "Return a value in Redis's own format.", runDump, differs("The payload is never compressed, and has at most 64 MiB. That of a hash with fields that expire needs Redis 7.4 or later. That of a stream needs Redis 7.0 or later, and lacks the consumers' active-time.")),
 	row("restore", -4, Write, grow, oneKey(overwrites), "generic", "2.6.0", "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Write a value that DUMP returned, here or on a Redis server.", runRestore, in("dangerous"), reach{restoreReach, errTooLong},
-		differs("It takes any format version, but no hashes with fields that expire, no values of modules, and no streams of Redis 8.6 or later. The unpacked value, with 8 more bytes for each string of a collection, must fit the limit for values. It ignores IDLETIME and FREQ.")),
+		differs("It takes any format version, but no values of modules, no hashes of Valkey with fields that expire, and no streams of Redis 8.6 or later. The unpacked value, with 8 more bytes for each string of a collection, must fit the limit for values. It ignores IDLETIME and FREQ.")),
 }
 
 var errBadPayload = Err("ERR Bad data format")
@@ -28,6 +30,8 @@ func runDump(tx Tx, args [][]byte) Reply {
 		return Bulk(rdb.Dump(value))
 	case kind == keyspace.Stream:
 		return Bulk(dumpStream(openStream(tx, args[1])))
+	case kind == keyspace.Hash:
+		return dumpHash(tx, openHash(tx, args[1]))
 	default:
 		return Bulk(dumpMembers(openCollection(tx, args[1], kind), kind))
 	}
@@ -66,6 +70,27 @@ func dumpMembers(c *collection, kind keyspace.Kind) []byte {
 		}
 	}
 	return w.Payload()
+}
+
+func dumpHash(tx Tx, h hash) Reply {
+	if h.Len() == 0 { // all fields have expired
+		return Nil()
+	}
+	w, shift := rdb.NewWriter(rdb.TypeHash, uint64(h.Len())), int64(0)
+	if h.Due() != 0 {
+		shift = toUnix(tx, h.Now()) - h.Now()
+		w = rdb.NewTimedWriter(uint64(h.Len()), h.Due()+shift)
+	}
+	for name, value := range h.All() {
+		at := h.Time(name)
+		if at != 0 {
+			at += shift
+		}
+		if w.Field(name, value, at); w.Len() > maxReplyBytes {
+			panic(errReplyTooLong)
+		}
+	}
+	return Bulk(w.Payload())
 }
 
 func dumpStream(s *stream) []byte {
@@ -150,7 +175,7 @@ func runRestore(tx Tx, args [][]byte) Reply {
 	}
 	expired := expireAt != 0 && expireAt <= tx.Now()
 	save := unpack(tx, args[1], args[3], expired)
-	if expired {
+	if expired || save == nil {
 		return deleteFound(tx, args[1], found, OK())
 	}
 	save(expireAt)
@@ -176,7 +201,8 @@ func parseRestoreOptions(args [][]byte) (replace, absolute bool) {
 }
 
 // unpack reads a payload whole, and returns the function that writes its value. The caller
-// must call that function, unless it only wants the payload checked.
+// must call that function, unless it only wants the payload checked. There is none if nothing is
+// left to write.
 func unpack(tx Tx, key, payload []byte, onlyCheck bool) (save func(expireAt int64)) {
 	of, err := rdb.TypeOf(payload)
 	mustUnpack(err)
@@ -196,6 +222,9 @@ func unpack(tx Tx, key, payload []byte, onlyCheck bool) (save func(expireAt int6
 	if onlyCheck { // unpackMembers may write nodes
 		readPayload(payload, rdb.Visitor{Member: func(_, _ []byte, _ float64) {}})
 		return nil
+	}
+	if of == rdb.TypeHash {
+		return unpackHash(c, payload)
 	}
 	unpackMembers(c, dumpedKinds[of], payload)
 	return func(expireAt int64) { c.expireAt = expireAt; c.save() }
@@ -226,6 +255,35 @@ func unpackString(payload []byte) []byte {
 	value, err := d.Unpack()
 	mustUnpack(err)
 	return value
+}
+
+// unpackHash is unpack for a hash. It leaves out the fields that have expired.
+func unpackHash(c *collection, payload []byte) (save func(expireAt int64)) {
+	h, live := hashIn(c), 0
+	shift := sync.OnceValue(func() int64 {
+		if levelOf(c.tx) < fieldsLevel {
+			panic(*LevelTooLow(&Spec{Name: "restore of fields that expire", Level: fieldsLevel}, `"raftcask cluster status" says why`))
+		}
+		return h.Now() - toUnix(c.tx, h.Now())
+	})
+	h.Fill(func(add func(name, value []byte, at int64)) {
+		readPayload(payload, rdb.Visitor{Field: func(name, value []byte, at int64) {
+			if at != 0 {
+				if at = min(at+shift(), members.MaxTime); at <= h.Now() {
+					return
+				}
+			}
+			live++
+			add(name, value, at)
+		}})
+	})
+	switch {
+	case h.Len() != live: // a name has come twice
+		panic(errBadPayload)
+	case live == 0:
+		return nil
+	}
+	return func(expireAt int64) { c.expireAt = expireAt; h.save() }
 }
 
 func unpackMembers(c *collection, kind keyspace.Kind, payload []byte) {

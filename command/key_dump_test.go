@@ -26,7 +26,7 @@ func TestRefusedPayloadLeavesTheKeyAlone(t *testing.T) {
 	bomb := "\xc3\x80\x00\x01\xd4\xc2\x80\x00\xa1\x22\x01\x00a" + strings.Repeat("\xe0\xff\x00", 40_000)
 	for value, want := range map[string]string{
 		"\x07module":                   "a value of a module is not supported",
-		"\x18hash":                     "a hash with fields that expire is not supported",
+		"\x16hash":                     "a hash with fields that expire, in the form of Valkey",
 		"\x63what":                     "unknown type 99",
 		"\x01\x02\x01a":                "Bad data format",
 		"\x02\x02\x01a\x01a":           "Bad data format",

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -216,9 +215,7 @@ const tooManyKeys = " of keys, have this prefix"
 func (c *Call) MayTakeSteps() bool { return c.Spec == delPrefix && len(c.Args) == 2 && c.ticket == nil }
 
 // NeedsSteps reports whether a reply says that a prefix has too many keys to delete in one step.
-func NeedsSteps(r *Reply) bool {
-	return r.Outcome() == OutcomeRefused && strings.Contains(r.text, tooManyKeys)
-}
+func NeedsSteps(r *Reply) bool { return r.Cause() == CauseTooManyKeys }
 
 // StoppedBetweenSteps is the reply to a DELPREFIX that has deleted some keys before a step failed.
 // It must not say that nothing was applied.

@@ -253,7 +253,7 @@ func lookUpPattern(tx Tx, pattern, member []byte) (value []byte, found bool) {
 	case !found || meta.Kind.Type() != kind:
 		return nil, false
 	case kind == keyspace.Hash:
-		return openHash(tx, key).Get(field)
+		return getField(tx, key, field)
 	}
 	value, _, found = fetch(tx, key)
 	return value, found

@@ -7,6 +7,8 @@ package command
 //     all its keys. Nobody ever sees some of its keys without the others.
 //   - A timer, which expires no later than the deadline. Only the leader's sweep looks at it; see
 //     ExpireLease.
+//   - From feature level 3 on, the deadline that its last renewal has set. So a renewal only reads
+//     the lease itself, and need not wait for a long command that has given the lease a key.
 //   - One member for each key, numbered without gaps, so that the keys can be found without an
 //     ordered index. The key's attributes point back to its member (lease_attributes.go).
 //
@@ -77,7 +79,7 @@ func parseLeaseID(text []byte) (id leaseID, ok bool) {
 type lease struct {
 	id        leaseID
 	ttl       int64 // in ms; 0: the lease never ends by itself
-	deadline  int64 // by the lease clock
+	deadline  int64 // by the lease clock; see also renewedUntil
 	owner     string
 	keys      int
 	release   bool   // the keys outlive the lease
@@ -126,7 +128,7 @@ func grantLease(tx Tx, l *lease) {
 	countLeases(tx, 1)
 	_, _ = rand.Read(l.id[:]) // never fails
 	l.id[0] &= 0x3f           // there are 16,384 slots
-	l.renew(tx)
+	l.start(tx)
 }
 
 func countLeases(tx Tx, change int64) {
@@ -142,22 +144,28 @@ func countLeases(tx Tx, change int64) {
 	}
 }
 
-func (l *lease) renew(tx Tx) {
+func (l *lease) start(tx Tx) {
 	if l.ttl > 0 {
 		l.deadline = startTimer(tx, l.id[:], l.ttl)
 	}
 	l.save(tx)
 }
 
+func (l *lease) renew(tx Tx) {
+	if l.ttl == 0 || !renewApart(tx, l.id[:], l.ttl) {
+		l.start(tx)
+	}
+}
+
 // end removes the lease, and deletes or releases its keys. It returns their number.
 func (l *lease) end(tx Tx) (keys int) {
 	must(tx.Delete(keyspace.Lease(l.id[:]))) // first, so that its keys need not leave it one by one
-	must(tx.Delete(keyspace.Timer(l.id[:])))
 	countLeases(tx, -1)
 	room, class, event := maxReleasedBytes, eventGeneric, "del"
-	if l.ttl > 0 && l.deadline <= leaseNow(tx) {
+	if l.remaining(tx) == 0 {
 		class, event = note.Expired, "expired"
 	}
+	must(stopTimer(tx, l.id[:]))
 	for i := range l.keys {
 		member := keyspace.Member(l.id[:], i)
 		key, _, _ := fetch(tx, member)
@@ -303,7 +311,7 @@ func (l *lease) remaining(tx Tx) int64 {
 	if l.ttl == 0 {
 		return -1
 	}
-	return min(max(l.deadline-leaseNow(tx), 0), l.ttl)
+	return min(max(max(l.deadline, renewedUntil(tx, l.id[:]))-leaseNow(tx), 0), l.ttl)
 }
 
 // members returns the keys that the lease has at one moment, which may be later than that of l.

@@ -16,6 +16,7 @@ package command
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -98,10 +99,39 @@ func startTimer(tx Tx, id []byte, ttl int64) (deadline int64) {
 	return leaseNow(tx) + tx.Latest() - tx.Now() + ttl
 }
 
+// renewApart is startTimer for a renewal, and keeps the deadline in a record of its own. Below
+// feature level 3, it does nothing and returns false.
+func renewApart(tx Tx, id []byte, ttl int64) bool {
+	if levelOf(tx) < 3 {
+		return false
+	}
+	// On full disks the clock stands still, so one write serves for all renewals until there is room.
+	if c, _ := readLeaseClock(tx); tx.Now()-c.ticked > outageMillis && renewedUntil(tx, id) >= c.at(tx.Now())+tx.Latest()-tx.Now()+ttl {
+		return true
+	}
+	must(tx.Put(keyspace.Deadline(id), binary.AppendVarint(nil, startTimer(tx, id, ttl)), 0))
+	return true
+}
+
+// renewedUntil returns the deadline that renewApart has set, or 0. It uses GetAll, so that a long
+// command which only reports the time of a lease holds no renewal up.
+func renewedUntil(tx Tx, id []byte) int64 {
+	values, err := tx.GetAll([][]byte{keyspace.Deadline(id)}, maxReplyBytes)
+	must(err)
+	deadline, _ := binary.Varint(values[0])
+	return deadline
+}
+
+// stopTimer removes what startTimer and renewApart have written.
+func stopTimer(tx Tx, id []byte) error {
+	return errors.Join(tx.Delete(keyspace.Timer(id)), tx.Delete(keyspace.Deadline(id)))
+}
+
 // timerDue reports whether a lease whose timer has expired must end: whether the lease clock is
 // past the deadline by grace. If not, timerDue sets the timer again.
 func timerDue(tx Tx, id []byte, deadline int64, grace time.Duration) bool {
 	c, ticks := readLeaseClock(tx)
+	deadline = max(deadline, renewedUntil(tx, id))
 	if grace >= time.Second { // as after an election: the last leader may have spared this lease
 		deadline = max(deadline, c.spared)
 	}

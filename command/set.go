@@ -17,11 +17,11 @@ var setRows = typed("set",
 	row("smove", 4, Write, writeFast, twoKeys(takes, appends), "", "1.0.0", "source destination member", "Move a member from one set to another.", runSMove),
 	row("spop", -2, Write, writeFast, oneKey(takes), "", "1.0.0", "key [count]", "Take random members from a set.", runSPop, picksLimited),
 	row("scard", 2, Read, readFast, oneKey(looks), "", "1.0.0", "key", "Count the members of a set.", counting(keyspace.Set)),
-	row("sismember", 3, Read, readFast, oneKey(looks), "", "1.0.0", "key member", "Tell whether a set has a member.", having(keyspace.Set)),
+	row("sismember", 3, Read, readFast, oneKey(looks), "", "1.0.0", "key member", "Tell whether a set has a member.", runSIsMember),
 	row("smismember", -3, Read, readFast, oneKey(reads), "", "6.2.0", "key member [member ...]", "Tell for several members whether a set has them.", runSMIsMember),
 	row("smembers", 2, Read, read, oneKey(reads), "", "1.0.0", "key", "Return all members of a set.", runSMembers, unordered),
 	row("srandmember", -2, Read, read, oneKey(reads), "", "1.0.0", "key [count]", "Return random members of a set.", runSRandMember, picksLimited),
-	row("sscan", -3, Read, read, oneKey(reads), "", "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Go through the members of a set, some at a time.", scanning(keyspace.Set), scanDiffers),
+	row("sscan", -3, Read, read, oneKey(reads), "", "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Go through the members of a set, some at a time.", runSScan, scanDiffers),
 )
 
 func openSet(tx Tx, key []byte) members.Hash { return hashOf(openCollection(tx, key, keyspace.Set)) }
@@ -116,4 +116,14 @@ func runSRandMember(tx Tx, args [][]byte) Reply {
 		return randomFields(openSet(tx, args[1]), count, false)
 	}
 	return errSyntax
+}
+
+func runSIsMember(tx Tx, args [][]byte) Reply { return flag01(openSet(tx, args[1]).Has(args[2])) }
+
+func runSScan(tx Tx, args [][]byte) Reply {
+	c, s := beginScan(tx, args, keyspace.Set)
+	return s.reply(hashOf(c).Scan(s.cursor, func(name, _ []byte) bool {
+		s.examine(name)
+		return s.more()
+	}))
 }

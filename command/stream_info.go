@@ -53,7 +53,6 @@ func (g *group) lag(first streamID) Reply {
 	switch {
 	case s.added == 0 || s.length == 0:
 		return Int(0)
-	case read > s.added && !s.deletedFrom(g.last): // as in Redis 7.2, a wrong ENTRIESREAD shows as a negative lag
 	case g.last.less(first) && !s.deletedFrom(first):
 		return Int(s.length)
 	case read == unknownCount || s.deletedFrom(g.last):

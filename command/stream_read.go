@@ -12,7 +12,7 @@ import (
 )
 
 var streamReadRows = []*Spec{
-	row("xread", -4, Read, "readonly blocking", halfAfter("STREAMS", map[string]int{"COUNT": 1, "BLOCK": 1}, reads), "stream", "5.0.0", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Return the entries after an id from each stream, or wait for one.", runXRead, level(1),
+	row("xread", -4, Read, "readonly blocking", halfAfter("STREAMS", map[string]int{"COUNT": 1, "BLOCK": 1}, reads), "stream", "5.0.0", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Return the entries after an id from each stream, or wait for one. The id + returns the last entry.", runXRead, level(1),
 		blocks{timeout: xreadTimeout, pin: pinLastIDs, only: keyspace.Stream, ignore: ignoreStream}),
 	row("xreadgroup", -7, Write, "write blocking", halfAfter("STREAMS", map[string]int{"GROUP": 2, "COUNT": 1, "BLOCK": 1}, changes), "stream", "5.0.0", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Deliver new entries to a consumer of a group, or wait for one; or return its pending entries.", runXReadGroup, level(1),
 		blocks{timeout: xreadTimeout, ready: groupReady, queue: func(args [][]byte) []byte { return parseStreamRead(args).group }},
@@ -107,7 +107,7 @@ func pinLastIDs(tx Tx, args [][]byte) [][]byte {
 	for i, key := range r.keys {
 		if IsWord(r.ids[i], "$") {
 			r.ids[i] = openStream(tx, key).last.text()
-		} else if _, ok := parseStreamID(r.ids[i], 0); !ok {
+		} else if _, ok := parseStreamID(r.ids[i], 0); !ok && !IsWord(r.ids[i], "+") {
 			break // Run reports this before the type of a later key
 		}
 	}
@@ -137,6 +137,11 @@ func runXRead(tx Tx, args [][]byte) Reply {
 		s := openStream(tx, key)
 		switch {
 		case IsWord(r.ids[i], "$"):
+			continue
+		case IsWord(r.ids[i], "+"):
+			if e, ok := s.lastEntry(); ok {
+				found = append(found, Array(Bulk(key), Array(size.entry(e))))
+			}
 			continue
 		case IsWord(r.ids[i], ">"):
 			return Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
@@ -192,8 +197,8 @@ func runXReadGroup(tx Tx, args [][]byte) Reply {
 			groups[string(key)] = g
 		}
 		switch {
-		case IsWord(r.ids[i], "$"):
-			return Err("ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.")
+		case hasWord(r.ids[i:i+1], "$", "+"):
+			return Err(fmt.Sprintf("ERR The %[1]s ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The %[1]s ID would just return an empty result set.", r.ids[i]))
 		case !asksForNew(r.ids[i]):
 			found = append(found, Array(Bulk(key), Array(g.deliverAgain(&r, idArg(r.ids[i], 0), &size)...)))
 		default:

@@ -38,7 +38,16 @@ var stringRows = []*Spec{
 // into one message between nodes.
 const maxReplyBytes = 64 << 20
 
-func runGet(tx Tx, args [][]byte) Reply { return get(tx, args[1]) }
+func runGet(tx Tx, args [][]byte) Reply {
+	// GetAll shows nothing but values. So a lock can be renewed beside a long script that has checked
+	// it.
+	if Whole(tx).Timing() == Long {
+		if values, err := tx.GetAll(args[1:], maxReplyBytes); err == nil && values[0] != nil {
+			return Bulk(values[0])
+		}
+	}
+	return get(tx, args[1])
+}
 
 func get(tx Tx, key []byte) Reply {
 	value, _, found := fetch(tx, key)

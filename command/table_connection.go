@@ -1,5 +1,7 @@
 package command
 
+const ownClients = differs("Without ID or --single-redis, it covers the connections of one node.")
+
 // connectionRows are the commands that the client connection answers. Their code needs the state of
 // the connection, so it is not in this package.
 var connectionRows = []*Spec{
@@ -17,8 +19,8 @@ var connectionRows = []*Spec{
 		row("client|getredir", 2, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "", "Return the connection that gets the invalidations of this one: 0 for itself, -1 without tracking.", nil),
 		row("client|id", 2, Connection, "loading stale", noKeys, "connection", "5.0.0", "", "Return the number of this connection, which no other node uses.", nil),
 		row("client|info", 2, Connection, "loading stale", noKeys, "connection", "6.2.0", "", "Describe this connection.", nil),
-		row("client|kill", -3, Connection, admin, noKeys, "connection", "2.4.0", "address | filter value [filter value ...]", "Close connections of this node, by ID, ADDR, LADDR, USER, TYPE or MAXAGE; SKIPME NO includes this one.", nil),
-		row("client|list", -2, Connection, admin, noKeys, "connection", "2.4.0", "[TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID id [id ...]]", "Describe all connections of this node, or some.", nil),
+		row("client|kill", -3, Connection, admin, noKeys, "connection", "2.4.0", "address | filter value [filter value ...]", "Close connections, by ID, ADDR, LADDR, USER, TYPE or MAXAGE; SKIPME NO includes this one.", nil, ownClients),
+		row("client|list", -2, Connection, admin, noKeys, "connection", "2.4.0", "[TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID id [id ...]]", "Describe all connections, or some.", nil, ownClients),
 		row("client|no-evict", 3, Connection, admin, noKeys, "connection", "7.0.0", "(ON|OFF)", "When the clients' memory is full, close this connection after all others.", nil),
 		row("client|no-touch", 3, Connection, "loading stale", noKeys, "connection", "7.2.0", "(ON|OFF)", "Accepted; reading does not change a key.", nil, differs("It has no effect.")),
 		row("client|pause", -3, Connection, admin, noKeys, "connection", "3.0.0", "milliseconds [WRITE|ALL]", "Let the clients of this node wait before they read or write. After 1.5 s their commands are refused.", nil, differs("It pauses one node, and a command waits at most 1.5 s.")),
@@ -27,7 +29,7 @@ var connectionRows = []*Spec{
 		row("client|setname", 3, Connection, "loading stale", noKeys, "connection", "2.6.9", "name", "Give this connection a name.", nil),
 		row("client|tracking", -3, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "(ON|OFF) [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Tell this client when keys that it has read change, or with BCAST, keys with a prefix.", nil, level(1), differs("REDIRECT must name a connection to the same node. For BCAST, the user must be allowed to read all keys with each prefix.")),
 		row("client|trackinginfo", 2, Connection, "noscript loading stale", noKeys, "connection", "6.2.0", "", "Describe the tracking of this connection.", nil),
-		row("client|unblock", -3, Connection, admin, noKeys, "connection", "5.0.0", "client-id [TIMEOUT|ERROR]", "End the wait of a connection to this node in BLPOP, XREAD or a similar command.", nil, differs("It answers 0 for a command that is just trying to take something.")),
+		row("client|unblock", -3, Connection, admin, noKeys, "connection", "5.0.0", "client-id [TIMEOUT|ERROR]", "End the wait of a connection in BLPOP, XREAD or a similar command.", nil, differs("It answers 0 for a command that is just trying to take something.")),
 		row("client|unpause", 2, Connection, admin, noKeys, "connection", "6.2.0", "", "End a pause.", nil))),
 	explained(container(row("command", -1, Connection, "loading stale", noKeys, "server", "2.8.13", "[subcommand [argument ...]]", "Describe the commands.", nil, in("connection")),
 		row("command|count", 2, Connection, "loading stale", noKeys, "server", "2.8.13", "", "Count the commands.", nil, in("connection")),

@@ -1,81 +1,110 @@
 package command
 
-// There are no functions here. Tools send FUNCTION FLUSH to reset a server, and FUNCTION LIST or
-// DUMP to copy one, so these commands answer as Redis does while it has no functions. The client's
-// own node answers them, because a leader of an earlier version does not know them.
+// This file has the rows of functions, which package eval runs. Until the cluster has reached their
+// feature level, no library can be loaded, and the leader may not know these commands. The client's
+// own node then answers them as a Redis without functions does.
 
 import (
+	"cmp"
+
 	"github.com/raftcask/raftcask/command/internal/rdb"
 )
 
-const noFunctions = differs("There are no functions; use EVAL.")
+// functionsLevel is the feature level from which libraries can be loaded.
+const functionsLevel = 3
+
+const callSyntax = "function numkeys [key ...] [arg ...]"
 
 var functionRows = []*Spec{
-	row("fcall", -3, Connection, scripting, counted(2, changes), "scripting", "7.0.0", "function numkeys [key ...] [arg ...]", "Answer that there is no such function.", answer(errNoFunction), noFunctions),
-	row("fcall_ro", -3, Connection, "readonly "+scripting, counted(2, reads), "scripting", "7.0.0", "function numkeys [key ...] [arg ...]", "Answer that there is no such function.", answer(errNoFunction), noFunctions),
-	explained(container(row("function", -2, Connection, "", noKeys, "scripting", "7.0.0", "subcommand [argument ...]", "Answer as a server without functions does.", nil, noFunctions),
-		row("function|delete", 3, Connection, "write noscript", noKeys, "scripting", "7.0.0", "library-name", "Answer that there is no such library.", answer(Err("ERR Library not found")), in("write")),
-		row("function|dump", 2, Connection, "noscript", noKeys, "scripting", "7.0.0", "", "Return a payload without any library.", answer(Bulk(rdb.Empty()))),
-		row("function|flush", -2, Connection, "write noscript", noKeys, "scripting", "7.0.0", "[ASYNC|SYNC]", "Accepted; there is nothing to delete.", runFunctionFlush, in("write")),
-		row("function|kill", 2, Connection, "noscript allow_busy", noKeys, "scripting", "7.0.0", "", "Answer that no function is running.", answer(Err("NOTBUSY No scripts in execution right now."))),
-		row("function|list", -2, Connection, "noscript", noKeys, "scripting", "7.0.0", "[LIBRARYNAME library-name-pattern] [WITHCODE]", "Return an empty list.", runFunctionList),
-		row("function|load", -3, Connection, "write denyoom noscript", noKeys, "scripting", "7.0.0", "[REPLACE] function-code", "Refused; use SCRIPT LOAD.", answer(errNoLibraries), in("write"), noFunctions),
-		row("function|restore", -3, Connection, "write denyoom noscript", noKeys, "scripting", "7.0.0", "serialized-value [FLUSH|APPEND|REPLACE]", "Accept a payload without any library.", runFunctionRestore, in("write"), noFunctions),
-		row("function|stats", 2, Connection, "noscript allow_busy", noKeys, "scripting", "7.0.0", "", "Count no libraries and no functions.", answer(noFunctionStats)))),
+	functionRow("fcall", -3, Write, scripting, counted(2, changes), callSyntax, "Call a function of a loaded library.", answer(errNoFunction), NeedsCaller,
+		differs("A function that raises an error has no effect, its time and memory are limited, and the local variables of a library begin anew in each call.")),
+	functionRow("fcall_ro", -3, Write, "readonly "+scripting, counted(2, reads), callSyntax, "Call a function that has the flag no-writes.", answer(errNoFunction), NeedsCaller,
+		differs("Its time and memory are limited, and the local variables of a library begin anew in each call.")),
+	explained(container(row("function", -2, Connection, "", noKeys, "scripting", "7.0.0", "subcommand [argument ...]", "Load libraries of functions, list them, and delete them.", nil),
+		functionRow("function|delete", 3, Write, "write noscript", noKeys, "library-name", "Delete a library with its functions.", answer(Err("ERR Library not found")), in("write")),
+		functionRow("function|dump", 2, ReadAll, "noscript", noKeys, "", "Return all libraries in Redis's own format.", answer(Bulk(rdb.DumpLibraries(nil)))),
+		functionRow("function|flush", -2, Write, "write noscript", noKeys, "[ASYNC|SYNC]", "Delete all libraries.", flushNoFunctions, in("write")),
+		functionRow("function|kill", 2, ReadAll, "noscript allow_busy", noKeys, "", "Stop the function that is running. Nothing of it is applied.", answer(Err("NOTBUSY No scripts in execution right now.")),
+			differs("It also stops a function that has written.")),
+		functionRow("function|list", -2, ReadAll, "noscript", noKeys, "[LIBRARYNAME library-name-pattern] [WITHCODE]", "List the libraries with their functions.", listNoFunctions),
+		functionRow("function|load", -3, Write, "write denyoom noscript", noKeys, "[REPLACE] function-code", "Load a library on all nodes.", nil, in("write")),
+		functionRow("function|restore", -3, Write, "write denyoom noscript", noKeys, "serialized-value [FLUSH|APPEND|REPLACE]", "Load the libraries that FUNCTION DUMP returned, here or on a Redis server.", restoreNoFunctions, in("write")),
+		functionRow("function|stats", 2, ReadAll, "noscript allow_busy", noKeys, "", "Name the function that is running, and count the libraries and functions.", answer(FunctionStats(Nil(), 0, 0))))),
 }
 
-var (
-	errNoFunction   = Err("ERR Function not found")
-	errNoLibraries  = Err("ERR functions are not supported: use SCRIPT LOAD and EVALSHA")
-	noFunctionStats = Map(
-		BulkString("running_script"), Nil(),
-		BulkString("engines"), Map(BulkString("LUA"), Map(BulkString("libraries_count"), Int(0), BulkString("functions_count"), Int(0))),
-	)
-)
-
-// answer returns a Run function that always gives the same reply.
-func answer(r Reply) func(Tx, [][]byte) Reply {
-	return func(Tx, [][]byte) Reply { return r }
+func functionRow(name string, arity int, class Class, flags string, keys []keyRange, syntax, summary string, early func([][]byte) *Reply, options ...option) *Spec {
+	s := row(name, arity, class, flags, keys, "scripting", "7.0.0", syntax, summary, nil, append(options, level(functionsLevel))...)
+	s.early = early
+	return script(s)
 }
 
-func runFunctionFlush(_ Tx, args [][]byte) Reply {
+var errNoFunction = Err("ERR Function not found")
+
+// answer returns a Spec.early that always gives the same reply.
+func answer(r Reply) func([][]byte) *Reply {
+	return func([][]byte) *Reply { return new(r) }
+}
+
+// FunctionStats is the reply to FUNCTION STATS.
+func FunctionStats(running Reply, libraries, functions int) Reply {
+	counts := Map(BulkString("libraries_count"), Int(int64(libraries)), BulkString("functions_count"), Int(int64(functions)))
+	return Map(BulkString("running_script"), running, BulkString("engines"), Map(BulkString("LUA"), counts))
+}
+
+// CheckFunctionFlush returns the reply to a FUNCTION FLUSH with wrong arguments, or nil.
+func CheckFunctionFlush(args [][]byte) *Reply {
 	switch {
 	case len(args) > 3:
-		return WrongSubcommand("function", args[1])
+		return new(WrongSubcommand("function", args[1]))
 	case len(args) == 3 && !hasWord(args[2:], "SYNC", "ASYNC"):
-		return Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
+		return new(Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"))
 	}
-	return OK()
+	return nil
 }
 
-func runFunctionList(_ Tx, args [][]byte) Reply {
-	code, named := false, false // each option may come once
+func flushNoFunctions(args [][]byte) *Reply { return cmp.Or(CheckFunctionFlush(args), new(OK())) }
+
+// ParseFunctionList reads the arguments of FUNCTION LIST. Without LIBRARYNAME, the pattern is "*".
+func ParseFunctionList(args [][]byte) (pattern []byte, withCode bool, bad *Reply) {
+	pattern = []byte("*")
+	named := false // each option may come once
 	for i := 2; i < len(args); i++ {
 		switch {
-		case !code && IsWord(args[i], "WITHCODE"):
-			code = true
+		case !withCode && IsWord(args[i], "WITHCODE"):
+			withCode = true
 		case named || !IsWord(args[i], "LIBRARYNAME"):
-			return Err("ERR Unknown argument " + string(quote(args[i], maxOption)))
+			return nil, false, new(Err("ERR Unknown argument " + string(quote(args[i], maxOption))))
 		case i+1 == len(args):
-			return Err("ERR library name argument was not given")
+			return nil, false, new(Err("ERR library name argument was not given"))
 		default:
-			named = true
 			i++
+			named, pattern = true, args[i]
 		}
 	}
-	return Array()
+	return pattern, withCode, nil
 }
 
-func runFunctionRestore(_ Tx, args [][]byte) Reply {
-	switch payload := args[2]; {
+func listNoFunctions(args [][]byte) *Reply {
+	_, _, bad := ParseFunctionList(args)
+	return cmp.Or(bad, new(Array()))
+}
+
+// CheckFunctionRestore returns the reply to a FUNCTION RESTORE with wrong arguments, or nil.
+func CheckFunctionRestore(args [][]byte) *Reply {
+	switch {
 	case len(args) > 4:
-		return WrongSubcommand("function", args[1])
+		return new(WrongSubcommand("function", args[1]))
 	case len(args) == 4 && !hasWord(args[3:], "FLUSH", "APPEND", "REPLACE"):
-		return Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
-	case !rdb.Valid(payload):
-		return Err("ERR DUMP payload version or checksum are wrong")
-	case len(payload) > len(rdb.Empty()):
-		return errNoLibraries
+		return new(Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."))
+	case !rdb.Valid(args[2]):
+		return new(Err("ERR DUMP payload version or checksum are wrong"))
 	}
-	return OK()
+	return nil
+}
+
+func restoreNoFunctions(args [][]byte) *Reply {
+	if bad := CheckFunctionRestore(args); bad != nil || len(args[2]) > len(rdb.DumpLibraries(nil)) {
+		return bad
+	}
+	return new(OK())
 }

@@ -68,4 +68,5 @@ var nodeRows = []*Spec{
 		row("acl|whoami", 2, Server, "loading stale", noKeys, "server", "6.0.0", "", "Return the user of this connection.", nil))),
 	row("time", 1, Server, session, noKeys, "server", "2.6.0", "", "Tell the time of the node.", nil, differs("It is the time of the cluster, by which keys expire.")),
 	row("wait", 3, Server, "blocking", noKeys, "connection", "3.0.0", "numreplicas timeout", "Wait until numreplicas nodes, not counting the leader, have what this connection wrote.", nil, differs("A write is on a majority of the disks before its reply, even without WAIT; WAIT ends after a minute at the latest.")),
+	row("waitaof", 4, Server, "blocking", noKeys, "connection", "7.2.0", "numlocal numreplicas timeout", "Like WAIT, but also tell that the leader has on its disk what this connection wrote.", nil, differs("Every node syncs each write, so the first number is always 1. It ends after a minute at the latest.")),
 }

@@ -137,7 +137,7 @@ func runFlushDB(tx Tx, args [][]byte) Reply {
 	return OK()
 }
 
-// flushEachScope is FLUSHALL beside etcd's keys, which Clear would delete too.
+// flushEachScope is FLUSHALL beside etcd's keys or many scripts, which Clear would delete too.
 func flushEachScope(tx Tx) Reply {
 	for scope := range keyspace.Scopes { // leases last, because deleting a key changes its lease
 		must(Whole(tx).Flush(scope))

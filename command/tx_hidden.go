@@ -8,7 +8,7 @@ import (
 )
 
 var (
-	// ScriptsKey has the loaded scripts, in the interpreter's format.
+	// ScriptsKey has the scripts that were loaded below feature level 3, in the interpreter's format.
 	ScriptsKey = keyspace.Scripts
 	// UsersKey has the users (package acl).
 	UsersKey = keyspace.Users

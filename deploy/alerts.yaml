@@ -64,6 +64,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has damaged data. Its log says what to do."
           runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskdamageddata
+      - alert: RaftcaskDiskFault
+        expr: max by (job, member, fault) (raftcask_disk_fault{fault!="last-copy"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The data directory of {{ $labels.member }} is {{ $labels.fault }}, and not healed yet.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskdiskfault
+      - alert: RaftcaskLastCopy
+        expr: max by (job, member) (raftcask_disk_fault{fault="last-copy"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster lacks acknowledged writes that only {{ $labels.member }} has. Keep its data directory.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcasklastcopy
       - alert: RaftcaskLeaderChanges
         expr: sum by (job) (increase(raftcask_elections_won_total[15m])) > 3
         labels: {severity: warning}

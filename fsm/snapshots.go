@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +21,8 @@ import (
 type SnapshotStore struct {
 	store *bitcask.Store
 	logs  *LogStore
+
+	arriving atomic.Int64 // see ArrivingBytes
 
 	mu      sync.Mutex
 	arrived *received // a verified snapshot that waits for Restore; at most one
@@ -125,22 +127,10 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 			return nil, nil, fmt.Errorf("open snapshot %q: %w", id, err)
 		}
 		meta.Size = size
-		return meta, &outgoing{stream, checkpoint, s.logs.holds.take(meta.Index-1, meta.Size)}, nil
+		applied, _ := s.store.Applied()
+		return meta, &outgoing{stream: stream, store: s.store, checkpoint: checkpoint, hold: s.logs.holds.take(meta.Index-1, meta.Size), applied: applied}, nil
 	}
 	return nil, nil, fmt.Errorf("open snapshot %q: there is none of that name", id)
-}
-
-// outgoing is a snapshot that is being sent to a follower.
-type outgoing struct {
-	io.Reader
-	checkpoint *bitcask.Checkpoint
-	hold       *hold
-}
-
-func (o *outgoing) Close() error {
-	o.hold.release()
-	o.checkpoint.Release()
-	return nil
 }
 
 // Close deletes a snapshot that was received but not adopted. Such a snapshot takes as much space
@@ -179,14 +169,26 @@ func (k *sink) ReadFrom(r io.Reader) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	counted := &io.LimitedReader{R: r, N: math.MaxInt64}
+	defer k.snapshots.arriving.Store(0)
+	counted := io.TeeReader(r, counter{&k.snapshots.arriving})
 	k.staging, err = k.snapshots.store.Receive(counted, logs.checkSnapshot)
 	if errors.Is(err, bitcask.ErrPoisoned) { // but a damaged stream must not stop the node
 		logs.OnFatal(err)
 	}
-	k.meta.Size = math.MaxInt64 - counted.N
+	k.meta.Size = k.snapshots.arriving.Load()
 	return k.meta.Size, err
 }
+
+// counter is a writer that only counts.
+type counter struct{ bytes *atomic.Int64 }
+
+func (c counter) Write(p []byte) (int, error) {
+	c.bytes.Add(int64(len(p)))
+	return len(p), nil
+}
+
+// ArrivingBytes returns how much has arrived of a snapshot that is being received, or 0.
+func (s *SnapshotStore) ArrivingBytes() int64 { return s.arriving.Load() }
 
 // Close keeps the snapshot for Restore.
 func (k *sink) Close() error {

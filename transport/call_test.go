@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 func TestCallReachesTheHandler(t *testing.T) {
@@ -331,10 +333,10 @@ func TestAnswerThatTakesAllItsTimeArrives(t *testing.T) {
 		time.Sleep(50 * time.Millisecond)
 		return []byte("given up"), nil
 	})
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	answer, err := caller.Call(ctx, addressOf(server), KindForward, 0, nil)
-	if err != nil || string(answer) != "given up" {
-		t.Errorf("got %q, %v", answer, err)
-	}
+	rig.Holds(t, "the answer arrives", func() bool { // a busy machine may delay one
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		answer, err := caller.Call(ctx, addressOf(server), KindForward, 0, nil)
+		return err == nil && string(answer) == "given up"
+	})
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
 const (
@@ -36,6 +38,11 @@ func (p *Peer) dial(ctx context.Context, addr string, kind Kind, group uint32) (
 	if err != nil && p.tls != nil && p.cfg.AlsoPlain && ctx.Err() == nil {
 		owned, conn, err = p.connect(ctx, addr, hello, nil)
 	}
+	if err == nil && p.cfg.Meet != nil && (kind == KindRaft || kind == KindConfirm) {
+		if err = p.cfg.Meet(ctx, to); err != nil {
+			closeQuietly(owned)
+		}
+	}
 	if err != nil {
 		return nil, nil, notSent(err)
 	}
@@ -44,8 +51,7 @@ func (p *Peer) dial(ctx context.Context, addr string, kind Kind, group uint32) (
 
 // connect dials and introduces this node. If secure is nil, it uses no TLS.
 func (p *Peer) connect(ctx context.Context, addr string, hello Hello, secure *tls.Config) (*ownedConn, net.Conn, error) {
-	dialer := net.Dialer{KeepAliveConfig: keepAlive}
-	raw, err := dialer.DialContext(ctx, "tcp", addr)
+	raw, err := network.OrMachine(p.cfg.Network, keepAlive).Dial(ctx, addr)
 	if err != nil {
 		return nil, nil, err
 	}

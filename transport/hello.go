@@ -23,11 +23,12 @@ const (
 	KindSecret  Kind = 'S' // calls: the change of the cluster's secret
 
 	KindSubscribers Kind = 'P' // calls: the counts of Pub/Sub's subscribers; needs feature level 2
+	KindClients     Kind = 'L' // calls: CLIENT LIST, KILL and UNBLOCK for another node's clients; needs feature level 3
 )
 
 var kinds = map[Kind]string{
 	KindRaft: "raft", KindConfirm: "confirm", KindForward: "forward", KindControl: "control", KindSecret: "secret",
-	KindSubscribers: "subscribers",
+	KindSubscribers: "subscribers", KindClients: "clients",
 }
 
 func (k Kind) valid() bool { return kinds[k] != "" }

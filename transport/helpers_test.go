@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 const testCluster = "cluster-1"
@@ -70,16 +72,7 @@ func echo(_ context.Context, from Hello, req []byte) ([]byte, error) {
 }
 
 // waitFor polls until the condition holds.
-func waitFor(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for !holds() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited 20 s for: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
+var waitFor = rig.Holds
 
 func short(t testing.TB) context.Context {
 	t.Helper()

@@ -70,6 +70,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -87,10 +88,12 @@ const (
 // waits for an answer, raft's own deadlines and the probes of calls detect the failure earlier.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}
 
-// PeerConfig configures a Peer. Only Credentials and AlsoPlain may be left out.
+// PeerConfig configures a Peer. Only Network, Credentials, AlsoPlain and Meet may be left out.
 type PeerConfig struct {
 	// Addr is where to listen, host:port; port 0 picks a free one.
 	Addr string
+	// Network has the port and the connections. Nil: the network of the machine.
+	Network network.Network
 	// NodeID names this node in every hello.
 	NodeID string
 	// ClusterID returns the id of the cluster to which this node belongs, "" if there is none yet.
@@ -101,6 +104,10 @@ type PeerConfig struct {
 	// AlsoPlain also allows connections without TLS, in both directions. Set it while a running
 	// cluster gets its first credentials.
 	AlsoPlain bool
+	// Meet, if it is set, is called when this node has opened a connection for Raft or for
+	// confirmation rounds, with the id of the other node. After an error, the connection is closed
+	// unused.
+	Meet func(ctx context.Context, id string) error
 	// Logger receives refusals and accept errors.
 	Logger *slog.Logger
 	// MaxMessageBytes limits one request or reply. It must be the same on every node. Each request
@@ -153,8 +160,7 @@ func ListenPeer(cfg PeerConfig) (*Peer, error) {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 
-	listen := net.ListenConfig{KeepAliveConfig: keepAlive}
-	listener, err := listen.Listen(p.ctx, "tcp", cfg.Addr)
+	listener, err := network.OrMachine(cfg.Network, keepAlive).Listen(p.ctx, cfg.Addr)
 	if err != nil {
 		p.cancel()
 		return nil, fmt.Errorf("listen for peers: %w", err)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 const (
@@ -31,30 +31,30 @@ const (
 
 // cluster is a running "raftcask dev".
 type cluster struct {
-	bin string
-	dev *exec.Cmd
-	sdk *client.Client
+	bin, dir string
+	dev      *rig.Process
+	addrs    []string
+	sdk      *client.Client
 
 	followerAddr, followerDir, followerPID string
 }
 
 func startCluster(ctx context.Context, o options, dir string) (*cluster, error) {
-	c := &cluster{bin: o.bin, dev: exec.Command(o.bin, "dev", "--dir", filepath.Join(dir, "nodes"), "--resp-port", strconv.Itoa(o.port))}
-	c.dev.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
-	out, err := c.dev.StdoutPipe()
-	if err == nil {
-		err = c.dev.Start()
-	}
+	dev, err := rig.StartLogged(exec.Command(o.bin, "dev", "--dir", filepath.Join(dir, "nodes"), "--resp-port", strconv.Itoa(o.port)), filepath.Join(dir, "dev.log"))
 	if err != nil {
 		return nil, err
 	}
-	for lines := bufio.NewScanner(out); !strings.HasPrefix(lines.Text(), "ready"); {
-		if !lines.Scan() {
-			return nil, errors.Join(errors.New("raftcask dev has ended: are its ports free?"), c.dev.Wait())
+	c := &cluster{bin: o.bin, dir: dir, dev: dev}
+	err = dev.Await(ctx, time.Minute, func() error {
+		if !strings.Contains("\n"+dev.Output(), "\nready") {
+			return errors.New("raftcask dev is not ready: are its ports free?")
 		}
+		return nil
+	})
+	if err == nil {
+		err = c.connect(ctx, o.port, dir)
 	}
-	go func() { _, _ = io.Copy(io.Discard, out) }() // ends with the process
-	if err := c.connect(ctx, o.port, dir); err != nil {
+	if err != nil {
 		return nil, errors.Join(err, c.stop())
 	}
 	return c, nil
@@ -66,6 +66,7 @@ func (c *cluster) connect(ctx context.Context, port int, dir string) (err error)
 	for i := range addrs {
 		addrs[i] = fmt.Sprint("127.0.0.1:", port+i)
 	}
+	c.addrs = addrs
 	if c.sdk, err = client.New(client.Options{Addrs: addrs, Timeout: time.Minute}); err != nil {
 		return err
 	}
@@ -87,7 +88,7 @@ func (c *cluster) stop() (err error) {
 	if c.sdk != nil {
 		err = c.sdk.Close()
 	}
-	return errors.Join(err, c.dev.Process.Signal(syscall.SIGTERM), c.dev.Wait())
+	return errors.Join(err, c.dev.Stop(time.Minute))
 }
 
 func (c *cluster) fill(ctx context.Context, mib int) error {
@@ -121,31 +122,40 @@ func (c *cluster) measure(ctx context.Context, r *run, dest string) error {
 	}
 	var stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = io.Discard, &stderr
-	start := time.Now()
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+	running, stop := context.WithCancel(ctx)
+	var sampler sync.WaitGroup
+	defer sampler.Wait()
+	defer stop()
+	sampler.Go(func() {
+		for ; running.Err() == nil; time.Sleep(sampleEvery) {
+			r.clientKiB, r.nodeKiB = max(r.clientKiB, memoryKiB(strconv.Itoa(cmd.Process.Pid))), max(r.nodeKiB, memoryKiB(c.followerPID))
+		}
+	})
+	if err := c.timeBesideWriters(ctx, r, cmd.Wait); err != nil {
+		return fmt.Errorf("%w: %s", err, &stderr)
+	}
+	return nil
+}
+
+// timeBesideWriters adds the time of some work to r, and the times of the writes beside it.
+func (c *cluster) timeBesideWriters(ctx context.Context, r *run, work func() error) error {
+	start := time.Now()
 	running, stop := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	times, errs := make([][]time.Duration, writers), make([]error, writers)
 	for w := 0; w < writers && !r.alone; w++ {
 		all.Go(func() { times[w], errs[w] = c.write(ctx, running, fmt.Sprint("writer:", w)) })
 	}
-	all.Go(func() {
-		for ; running.Err() == nil; time.Sleep(sampleEvery) {
-			r.clientKiB, r.nodeKiB = max(r.clientKiB, memoryKiB(strconv.Itoa(cmd.Process.Pid))), max(r.nodeKiB, memoryKiB(c.followerPID))
-		}
-	})
-	err := cmd.Wait()
+	err := work()
 	r.took += time.Since(start)
 	stop()
 	all.Wait()
-	if err != nil {
-		return fmt.Errorf("%w: %s", err, &stderr)
-	}
 	r.writes = append(r.writes, slices.Concat(times...)...)
 	slices.Sort(r.writes)
-	return errors.Join(errs...)
+	return errors.Join(err, errors.Join(errs...))
 }
 
 // write returns the time of each write. It makes at least one, and goes on until running ends.

@@ -2,6 +2,9 @@
 // and what it costs writers. It runs three nodes on this machine, and backs up through a follower.
 //
 //	go run ./backup -raftcask ../bin/raftcask -mib 2048
+//
+// With -heal it measures the other two ways to copy all data: a damaged node heals, and a new node
+// joins.
 package main
 
 import (
@@ -23,6 +26,7 @@ import (
 type options struct {
 	bin, dir, out     string
 	mib, port, rounds int
+	heal              bool
 }
 
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
@@ -36,6 +40,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	f.IntVar(&o.mib, "mib", 2048, "size of the data")
 	f.IntVar(&o.port, "port", 18379, "RESP port of the first node")
 	f.IntVar(&o.rounds, "rounds", 2, "how often each backup runs")
+	f.BoolVar(&o.heal, "heal", false, "measure a node that heals, beside a new node that joins")
 	if err = f.Parse(args); err == nil && (o.mib < 1 || o.rounds < 1 || f.NArg() > 0) {
 		err = errors.New("-mib and -rounds must be positive, and there are no other arguments")
 		fmt.Fprintln(stderr, err)
@@ -58,7 +63,25 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	if err := c.fill(ctx, o.mib); err != nil {
 		return err
 	}
-	dest := filepath.Join(dir, "backup")
+	compare, target := compareBackups, "bench-backup"
+	if o.heal {
+		compare, target = compareHealing, "bench-heal"
+	}
+	text, err := compare(ctx, c, o, fmt.Sprintf("`make %s` (`-mib %d`), commit %s; %s; %s; disk %s; load before the run %s.",
+		target, o.mib, host.Commit, host.CPU, host.Kernel, host.Disk, host.Load))
+	if err != nil {
+		return err
+	}
+	_, err = io.WriteString(stdout, text)
+	return errors.Join(err, os.WriteFile(o.out, []byte(text), 0o644))
+}
+
+var verdict = map[bool]string{true: "met", false: "missed"}
+
+// compareBackups returns the page of results. conditions is its line about the command and the
+// machine.
+func compareBackups(ctx context.Context, c *cluster, o options, conditions string) (string, error) {
+	dest := filepath.Join(c.dir, "backup")
 	idle := &run{name: "no backup"}
 	local := &run{name: "local `cask backup`", args: []string{"cask", "backup", c.followerDir, dest}}
 	remote := &run{name: "`backup DIR`", args: []string{"backup", dest, "--addr", c.followerAddr}}
@@ -70,7 +93,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	for range o.rounds {
 		for _, r := range runs {
 			if err := c.measure(ctx, r, dest); err != nil {
-				return fmt.Errorf("%s: %w", r.name, err)
+				return "", fmt.Errorf("%s: %w", r.name, err)
 			}
 		}
 	}
@@ -79,7 +102,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	fmt.Fprintf(&b, "# Backups\n\n%d MiB in values of %d KiB. Three nodes, the backup and %d writers share one machine and one disk; every write is synced. "+
 		"The backup goes through a follower, over loopback without TLS, and the page cache is not dropped. Each writer sets 100 bytes through the Go SDK, and pauses for %v. Means of %d rounds.\n\n",
 		o.mib, valueBytes>>10, writers, writerPause, o.rounds)
-	fmt.Fprintf(&b, "`make bench-backup` (`-mib %d`), commit %s; %s; %s; disk %s; load before the run %s.\n\n", o.mib, host.Commit, host.CPU, host.Kernel, host.Disk, host.Load)
+	b.WriteString(conditions + "\n\n")
 	b.WriteString("| | seconds | MiB/s | writes | p50, ms | p99, ms | client's peak, MiB | node's peak, MiB |\n|---|--:|--:|--:|--:|--:|--:|--:|\n")
 	for _, r := range runs {
 		seconds := r.took.Seconds() / float64(o.rounds)
@@ -94,12 +117,10 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		fmt.Fprintf(&b, "| %s | %.2f | %s | %d | %s | %s | %d |\n", r.name, seconds, speed, len(r.writes), latencies, memory, r.nodeKiB>>10)
 	}
 	speed, delay := local.took.Seconds()/full.took.Seconds(), remote.quantile(0.99)/idle.quantile(0.99)
-	verdict := map[bool]string{true: "met", false: "missed"}
 	fmt.Fprintf(&b, "\nMemory is resident and anonymous, read every %v. The second run into a directory verifies all data, and copies only what is new.\n\n", sampleEvery)
 	fmt.Fprintf(&b, "- `backup DIR --full-speed` has **%.2f** times the speed of the local backup (target 0.5 or more: %s).\n", speed, verdict[speed >= 0.5])
 	fmt.Fprintf(&b, "- `backup DIR` makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, verdict[delay <= 2])
-	_, err = io.WriteString(stdout, b.String())
-	return errors.Join(err, os.WriteFile(o.out, []byte(b.String()), 0o644))
+	return b.String(), nil
 }
 
 // run is one row of the result.

@@ -156,7 +156,7 @@ func backlog(ctx context.Context, o options, ours *raftcaskServer, leader string
 	for _, s := range []struct {
 		addr string
 		pid  int
-	}{{leader, pid}, {redis.addr, redis.cmd.Process.Pid}} {
+	}{{leader, pid}, {redis.addr, redis.PID()}} {
 		if err := collections[0].grow(ctx, s.addr, 0, o.large); err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ func testRedis(t *testing.T) *server {
 
 func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
 	ctx, redis, o := t.Context(), testRedis(t), options{round: 20 * time.Millisecond}
-	all := []contender{{name: "Redis", addr: redis.addr, pid: redis.cmd.Process.Pid}}
+	all := []contender{{name: "Redis", addr: redis.addr, pid: redis.PID()}}
 	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o), loopTrials(ctx)) {
 		figures, err := trial.takeTurns(all, 1)
 		if err != nil {

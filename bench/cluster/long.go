@@ -108,7 +108,7 @@ func (c longCommand) measureRedis(ctx context.Context, o options, n int) (r long
 		if err != nil {
 			return err
 		}
-		r, err = c.measure(ctx, redis.addr, redis.cmd.Process.Pid, n, aftermath)
+		r, err = c.measure(ctx, redis.addr, redis.PID(), n, aftermath)
 		return errors.Join(err, redis.stop())
 	})
 	return r, err

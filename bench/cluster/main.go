@@ -72,6 +72,7 @@ var benchmarks = []benchmark{
 	{"sdk", "the Go SDK beside go-redis", compareLibraries},
 	{"coordination", "watches, ranges and leases beside etcd", measureCoordination},
 	{"collections", "collections beside Redis", measureCollections},
+	{"fields", "fields that expire, and functions,", measureFields},
 	{"jobs", "job queues beside Redis", measureJobs},
 	{"containers", "growth with nodes and with clusters, and data larger than the memory,", measureContainers},
 	{"http", "the HTTP API beside the Redis port", measureHTTP},
@@ -144,6 +145,10 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	}
 	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.syncDelay < 0 || o.large < 1 || o.large%100_000 != 0 {
 		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds and -seconds must be positive, -sync-delay not negative, -large a multiple of 100,000")
+		return o, errors.New("bad arguments")
+	}
+	if o.chosen == nil && len(parts(o)) == 0 {
+		fmt.Fprintln(stderr, `bench: -only matches no row; their names are like "SET, 16 clients"`)
 		return o, errors.New("bad arguments")
 	}
 	o.round = time.Duration(*seconds * float64(time.Second))

@@ -62,7 +62,7 @@ func TestKeysHave16Bytes(t *testing.T) {
 }
 
 func TestMistakesOnTheCommandLineExitWith2(t *testing.T) {
-	for _, args := range [][]string{{"-rounds", "0"}, {"-seconds", "-1"}, {"more"}, {"-no-such-flag"}} {
+	for _, args := range [][]string{{"-rounds", "0"}, {"-seconds", "-1"}, {"more"}, {"-only", "no such row"}, {"-no-such-flag"}} {
 		if code := run(args, io.Discard, io.Discard); code != 2 {
 			t.Errorf("run(%q) = %d, want 2", args, code)
 		}

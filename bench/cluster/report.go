@@ -159,6 +159,9 @@ func (r *report) plot() error {
 			plots = append(plots, one)
 		}
 	}
+	if len(plots) == 0 { // -only has left no two points of a line
+		return nil
+	}
 	return chart.Save(r.plotFile(), plots...)
 }
 

@@ -106,6 +106,11 @@ func (c *conn) leaves() (all []string, err error) {
 // fill sends the items from … to-1, a thousand in each command. The command is followed by the
 // arguments that item returns for each.
 func fill(ctx context.Context, addr string, from, to int, command []string, item func(i int) []string) error {
+	return fillBy(ctx, addr, from, to, 1000, command, item)
+}
+
+// fillBy is fill with step items in each command.
+func fillBy(ctx context.Context, addr string, from, to, step int, command []string, item func(i int) []string) error {
 	c, err := dial(ctx, addr)
 	if err != nil {
 		return err
@@ -113,7 +118,7 @@ func fill(ctx context.Context, addr string, from, to int, command []string, item
 	defer c.close()
 	for from < to && err == nil {
 		args := slices.Clone(command)
-		for end := min(from+1000, to); from < end; from++ {
+		for end := min(from+step, to); from < end; from++ {
 			args = append(args, item(from)...)
 		}
 		_, err = c.ask(args...)

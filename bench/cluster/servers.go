@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 const (
@@ -27,85 +29,38 @@ const (
 
 // server is a process that this program started and has to end.
 type server struct {
-	addr   string
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when Wait has returned
-	log    string        // path of its output
+	*rig.Process
+	addr string
 }
 
-// start runs a program in dir, and writes its output to a file there. If the benchmark dies, the
-// kernel ends the program.
+// start runs a program in dir, and writes its output to a file there.
 func start(dir string, cmd *exec.Cmd) (*server, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
-	s := &server{cmd: cmd, log: filepath.Join(dir, "output.log"), exited: make(chan struct{})}
-	out, err := os.Create(s.log)
-	if err != nil {
-		return nil, err
-	}
-	s.cmd.Dir = dir
-	s.cmd.Stdout, s.cmd.Stderr = out, out
-	// The server gets its own process group. So Ctrl-C at the terminal reaches only this program,
-	// which then stops the servers in order.
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
-	err = s.cmd.Start()
-	if closeErr := out.Close(); err == nil {
-		err = closeErr
-	}
-	if err != nil {
-		return nil, fmt.Errorf("start %s: %w", cmd.Path, err)
-	}
-	go func() {
-		_ = s.cmd.Wait() // the log shows how the process ended
-		close(s.exited)
-	}()
-	return s, nil
+	cmd.Dir = dir
+	p, err := rig.StartLogged(cmd, filepath.Join(dir, "output.log"))
+	return &server{Process: p}, err
 }
 
 // await waits until ready() is true. It fails if the process ends first, or if readyTimeout passes.
 func (s *server) await(ctx context.Context, what string, ready func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !ready() {
-		select {
-		case <-tick.C:
-		case <-s.exited:
-			return fmt.Errorf("%s ended before it was ready:\n%s", what, s.tail())
-		case <-ctx.Done():
-			return fmt.Errorf("%s: not ready: %w\n%s", what, ctx.Err(), s.tail())
+	return s.Await(ctx, readyTimeout, func() error {
+		if !ready() {
+			return errors.New(what + " is not ready")
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
-func (s *server) stop() error {
-	select {
-	case <-s.exited:
-		return fmt.Errorf("%s ended before it was told to:\n%s", s.cmd.Path, s.tail())
-	default:
-	}
-	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	select {
-	case <-s.exited:
-		return nil
-	case <-time.After(stopTimeout):
-		_ = s.cmd.Process.Kill() // it may have ended just now
-		<-s.exited
-		return fmt.Errorf("%s did not stop within %v:\n%s", s.cmd.Path, stopTimeout, s.tail())
-	}
-}
+func (s *server) stop() error { return s.Stop(stopTimeout) }
 
 // leader returns the address of the server, which is the only node.
 func (s *server) leader(context.Context) (string, error) { return s.addr, nil }
 
 func (s *server) addresses() []string { return []string{s.addr} }
 
-func (s *server) pid(string) (int, error) { return s.cmd.Process.Pid, nil }
+func (s *server) pid(string) (int, error) { return s.PID(), nil }
 
 // stopAll stops servers at the same time, so that none waits for a successor.
 func stopAll(servers []*server) error {
@@ -123,15 +78,6 @@ func processorTime(pid int) (time.Duration, error) {
 	var t unix.Timespec
 	err := unix.ClockGettime(int32(^pid<<3|2), &t) // the id that clock_getcpuclockid(3) makes
 	return time.Duration(t.Nano()), err
-}
-
-// tail returns the end of the process's output.
-func (s *server) tail() string {
-	text, err := os.ReadFile(s.log)
-	if err != nil {
-		return err.Error()
-	}
-	return string(text[max(0, len(text)-4000):])
 }
 
 // raftcaskServer is `raftcask dev`: one process that runs the three nodes.
@@ -158,10 +104,7 @@ func startRaftcask(ctx context.Context, bin, dir string, port int, env ...string
 	for i := range 3 {
 		r.addrs = append(r.addrs, loopback(port+i))
 	}
-	err = s.await(ctx, "raftcask dev", func() bool {
-		text, err := os.ReadFile(s.log)
-		return err == nil && (bytes.HasPrefix(text, []byte("ready")) || bytes.Contains(text, []byte("\nready")))
-	})
+	err = s.await(ctx, "raftcask dev", func() bool { return strings.Contains("\n"+s.Output(), "\nready") })
 	for _, addr := range r.addrs {
 		if pid, _ := r.pid(addr); err == nil && !answersAt(ctx, addr, pid) { // no process has the pid 0
 			err = fmt.Errorf("the server at %s is not a node of this raftcask dev", addr)
@@ -239,7 +182,7 @@ func startRedis(ctx context.Context, dir string, port int, settings ...string) (
 	}
 	s.addr = loopback(port)
 	err = s.await(ctx, "redis-server", func() bool {
-		return answersAt(ctx, s.addr, s.cmd.Process.Pid) && reports(ctx, s.addr, "\nloading:0")
+		return answersAt(ctx, s.addr, s.PID()) && reports(ctx, s.addr, "\nloading:0")
 	})
 	if err != nil {
 		return nil, errors.Join(err, s.stop())

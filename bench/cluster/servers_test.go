@@ -60,6 +60,19 @@ func TestLoadedKeysAreChecked(t *testing.T) {
 	}
 }
 
+func TestRestartedServerIsNotReadyByItsEarlierOutput(t *testing.T) {
+	dir := t.TempDir()
+	for _, word := range []string{"ready", "starting"} {
+		s, err := start(dir, exec.Command("echo", word))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Wait(time.Minute); err != nil || s.Output() != word+"\n" {
+			t.Errorf("it has said %q, and its output is %q: %v", word, s.Output(), err)
+		}
+	}
+}
+
 func TestServerThatHasThePortAlreadyIsLeftAlone(t *testing.T) {
 	ctx, other := t.Context(), testRedis(t)
 	_, text, _ := net.SplitHostPort(other.addr)
@@ -72,7 +85,7 @@ func TestServerThatHasThePortAlreadyIsLeftAlone(t *testing.T) {
 			t.Errorf("a start on a port that is taken: %v", err)
 		}
 	}
-	if pid := other.cmd.Process.Pid; !answersAt(ctx, other.addr, pid) || answersAt(ctx, other.addr, pid/10) {
+	if pid := other.PID(); !answersAt(ctx, other.addr, pid) || answersAt(ctx, other.addr, pid/10) {
 		t.Error("the server is not recognized by its process id")
 	}
 }

@@ -25,6 +25,8 @@ const (
 	phaseRead  = "read"  // opens the store that phaseLoad left, and reads random keys
 	phaseSync1 = "sync1" // synced puts of one writer, in turn with appends to a plain file
 	phaseSync  = "sync"  // synced puts of many writers
+	phaseMap   = "map"   // only our engine: phaseLoad with Options.MapWrites
+	phaseFloor = "floor" // no store at all
 	phaseScale = "scale" // only our engine: many keys, garbage collection, mass delete
 )
 
@@ -35,7 +37,8 @@ const (
 
 // figures are the results of one phase. Those that the phase does not measure are 0.
 type figures struct {
-	PutPerSecond float64 `json:"put_per_second,omitempty"`
+	PutPerSecond       float64 `json:"put_per_second,omitempty"`
+	MappedPutPerSecond float64 `json:"mapped_put_per_second,omitempty"`
 
 	OpenSeconds   float64 `json:"open_seconds,omitempty"`
 	MemoryPerKey  float64 `json:"memory_per_key,omitempty"` // bytes that opening the store adds to the RSS, per key
@@ -53,7 +56,8 @@ type figures struct {
 	// Synced64PerSecond is the rate of synced puts of 64 writers together.
 	Synced64PerSecond float64 `json:"synced64_per_second,omitempty"`
 
-	Scale *scaleFigures `json:"scale,omitempty"`
+	Floors floors        `json:"floors,omitzero"`
+	Scale  *scaleFigures `json:"scale,omitempty"`
 }
 
 // keyOf returns the 16-byte key of a number. The keys of consecutive numbers are in random order.
@@ -80,6 +84,12 @@ func runPhase(e engine, phase, dir string, keys int, length time.Duration) (figu
 	switch phase {
 	case phaseLoad:
 		return load(e, dir, keys)
+	case phaseMap:
+		f, err := load(engine{open: openMapped}, dir, keys)
+		return figures{MappedPutPerSecond: f.PutPerSecond}, err
+	case phaseFloor:
+		f, err := measureFloors(dir, keys, length/3)
+		return figures{Floors: f}, err
 	case phaseRead:
 		return read(e, dir, keys, length)
 	case phaseSync1:
@@ -155,7 +165,7 @@ func read(e engine, dir string, keys int, length time.Duration) (f figures, err 
 
 // reads lets goroutines get random keys for the given time. It returns the gets per second, and the
 // allocations per get. If into is true, it measures gets into a buffer from the caller.
-func reads(s store, keys, goroutines int, length time.Duration, into bool) (perSecond, allocs float64, err error) {
+func reads(s getter, keys, goroutines int, length time.Duration, into bool) (perSecond, allocs float64, err error) {
 	var done atomic.Int64
 	var failed atomic.Pointer[error]
 	var group sync.WaitGroup
@@ -180,7 +190,7 @@ func reads(s store, keys, goroutines int, length time.Duration, into bool) (perS
 	return float64(done.Load()) / took.Seconds(), float64(m1.Mallocs-m0.Mallocs) / float64(done.Load()), nil
 }
 
-func readUntil(s store, keys int, end time.Time, seed uint64, into bool) (n int, err error) {
+func readUntil(s getter, keys int, end time.Time, seed uint64, into bool) (n int, err error) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	key, buf := make([]byte, 0, 16), []byte(nil)
 	if into {
@@ -262,7 +272,7 @@ func syncMany(e engine, dir string, length time.Duration) (f figures, err error)
 		})
 	}
 	group.Wait()
-	f.SyncedPerSecond = rate(int(done.Load()), began)
+	f.Synced64PerSecond = rate(int(done.Load()), began)
 	if e := failed.Load(); e != nil {
 		err = *e
 	}

@@ -3,6 +3,7 @@
 //
 //	make bench-embedded                              # from the root of the repository
 //	cd bench && go run ./embedded -rounds 1          # quicker
+//	cd bench && go run ./embedded -only rates        # each rate beside its fastest rival alone
 //	cd bench && go run ./embedded -only scale        # ours alone, 1 and 10 million keys
 //
 // Every phase of every store runs in a process of its own, so that its memory can be measured. The
@@ -11,7 +12,8 @@
 // are only two rounds, it has the higher figure. Keys have 16 bytes, and values have 256 random
 // bytes. All stores run with their defaults, except where bench/embedded/stores.go says otherwise.
 //
-// The result is printed and written to bench/results/embedded.md, with two plots.
+// The result is printed and written to bench/results/embedded.md, with two plots. With -only rates,
+// it is written to embedded-rates.md.
 package main
 
 import (
@@ -25,6 +27,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -40,7 +43,7 @@ type options struct {
 	keys   int    // in each store, when stores are compared
 	rounds int
 	length time.Duration // of a timed phase
-	only   string        // "", "compare" or "scale"
+	only   string        // "", "compare", "rates" or "scale"
 	scale  []int         // numbers of keys for the scale phase
 }
 
@@ -63,7 +66,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.out, "out", "", "result file (default results/embedded.md)")
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in each store")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds; the median counts, or the higher figure of two rounds")
-	fs.StringVar(&o.only, "only", "", `run only this half: "compare" or "scale"`)
+	fs.StringVar(&o.only, "only", "", `run only this half: "compare" or "scale"; or "rates", a short form of "compare"`)
 	seconds := fs.Float64("seconds", 3, "length of a timed phase")
 	scale := fs.String("scale", "1000000,10000000", "numbers of keys to measure the engine alone with")
 	if err := fs.Parse(args); err != nil {
@@ -77,11 +80,14 @@ func parse(args []string, stderr io.Writer) (options, error) {
 		}
 		o.scale = append(o.scale, n)
 	}
-	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.keys < 100 || (o.only != "" && o.only != "compare" && o.only != "scale") {
-		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds, -seconds and -keys (at least 100) must be positive, -only compare or scale")
+	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.keys < 100 || !slices.Contains([]string{"", "compare", "rates", "scale"}, o.only) {
+		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds, -seconds and -keys (at least 100) must be positive, -only compare, rates or scale")
 		return o, errors.New("bad arguments")
 	}
 	o.length = time.Duration(*seconds * float64(time.Second))
+	if o.out == "" && o.only == "rates" {
+		o.out = filepath.Join("results", "embedded-rates.md")
+	}
 	if o.out == "" {
 		o.out = filepath.Join("results", "embedded.md")
 	}
@@ -100,7 +106,11 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		for n := range o.rounds {
 			for i := range engines {
 				e := engines[(i+n)%len(engines)] // each round begins with another store
-				f, err := round(ctx, e, work, o.keys, o.length, true)
+				phases := o.phases(e)
+				if len(phases) == 0 {
+					continue
+				}
+				f, err := round(ctx, e, phases, work, o.keys, o.length)
 				if err != nil {
 					return err
 				}
@@ -109,9 +119,11 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 					n+1, e.name, f.PutPerSecond, f.GetPerSecond, f.Get2PerSecond, f.SyncedPerSecond, f.RawPerSecond, f.Synced64PerSecond, f.MemoryPerKey, f.OpenSeconds)
 			}
 		}
+	}
+	if o.only == "" || o.only == "compare" {
 		for _, keys := range []int{o.keys / 100, o.keys / 10} {
 			for _, e := range engines {
-				f, err := round(ctx, e, work, keys, o.length/3, false)
+				f, err := round(ctx, e, []string{phaseLoad, phaseRead}, work, keys, o.length/3)
 				if err != nil {
 					return err
 				}
@@ -122,7 +134,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 			r.growth[e.name] = append(r.growth[e.name], point{o.keys, r.median(e.name)})
 		}
 	}
-	if o.only != "compare" {
+	if o.only == "" || o.only == "scale" {
 		for _, keys := range o.scale {
 			f, err := scaled(ctx, work, keys)
 			if err != nil {
@@ -139,15 +151,26 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	return nil
 }
 
-// round runs all phases of one store on fresh directories.
-func round(ctx context.Context, e engine, work string, keys int, length time.Duration, synced bool) (all figures, err error) {
-	phases := []string{phaseLoad, phaseRead}
-	if synced {
-		phases = append(phases, phaseSync1, phaseSync)
+// phases returns what a store does in each round.
+func (o options) phases(e engine) []string {
+	switch {
+	case e.name == engines[0].name:
+		return []string{phaseMap, phaseLoad, phaseRead, phaseSync1, phaseSync, phaseFloor}
+	case o.only != "rates":
+		return []string{phaseLoad, phaseRead, phaseSync1, phaseSync}
+	case e.fastestAt == phaseRead:
+		return []string{phaseLoad, phaseRead}
+	case e.fastestAt != "":
+		return []string{e.fastestAt}
 	}
+	return nil
+}
+
+// round runs phases of one store. Each but phaseRead begins with an empty directory.
+func round(ctx context.Context, e engine, phases []string, work string, keys int, length time.Duration) (all figures, err error) {
 	dir := filepath.Join(work, e.name)
 	for _, phase := range phases {
-		if phase == phaseSync1 || phase == phaseSync {
+		if phase != phaseRead {
 			if err := os.RemoveAll(dir); err != nil {
 				return all, err
 			}
@@ -155,10 +178,6 @@ func round(ctx context.Context, e engine, work string, keys int, length time.Dur
 		f, err := inChild(ctx, e.name, phase, dir, keys, length)
 		if err != nil {
 			return all, fmt.Errorf("%s, %s: %w", e.name, phase, err)
-		}
-		if phase == phaseSync {
-			all.Synced64PerSecond = f.SyncedPerSecond
-			continue
 		}
 		all.merge(f)
 	}
@@ -221,7 +240,7 @@ func child(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, err)
 		return 1
 	}
-	if args[1] == phaseLoad || f.Scale != nil {
+	if args[1] == phaseLoad || args[1] == phaseMap || f.Scale != nil {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // an unclean stop
 	}
 	return 0

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -39,6 +40,18 @@ func TestEveryEngineIsMeasured(t *testing.T) {
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "tmp-*")); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
+	}
+}
+
+func TestShortRunHasEachRateBesideARivalAndAFloor(t *testing.T) {
+	dir := t.TempDir()
+	var stdout, stderr bytes.Buffer
+	if code := run([]string{"-only", "rates", "-keys", "2000", "-rounds", "2", "-seconds", "0.02", "-dir", dir, "-out", filepath.Join(dir, "result.md")}, &stdout, &stderr); code != 0 {
+		t.Fatalf("exit code %d\n%s%s", code, stdout.String(), stderr.String())
+	}
+	row := regexp.MustCompile(`\| [1-9]\d* \| (pebble|rosedb|pogreb), [1-9]\d* \| \*\*[\d.]+\*\* \| [1-9]\d* \| [\d.]+ \|`)
+	if n := len(row.FindAllString(stdout.String(), -1)); n != 5 {
+		t.Errorf("%d of 5 rows are complete\n%s", n, stdout.String())
 	}
 }
 

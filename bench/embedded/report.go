@@ -28,15 +28,20 @@ type point struct {
 	figures
 }
 
+// each returns the figures that are compared, except for Lost.
+func (f *figures) each() []*float64 {
+	return []*float64{
+		&f.PutPerSecond, &f.MappedPutPerSecond, &f.OpenSeconds, &f.MemoryPerKey,
+		&f.GetPerSecond, &f.Get2PerSecond, &f.GetAllocs, &f.GetIntoPerSecond, &f.GetIntoAllocs,
+		&f.SyncedPerSecond, &f.RawPerSecond, &f.Synced64PerSecond,
+		&f.Floors.Append, &f.Floors.Synced, &f.Floors.Read, &f.Floors.Read2,
+	}
+}
+
 // merge adds what another phase measured.
 func (f *figures) merge(g figures) {
-	for _, p := range [][2]*float64{
-		{&f.PutPerSecond, &g.PutPerSecond}, {&f.OpenSeconds, &g.OpenSeconds}, {&f.MemoryPerKey, &g.MemoryPerKey},
-		{&f.GetPerSecond, &g.GetPerSecond}, {&f.Get2PerSecond, &g.Get2PerSecond}, {&f.GetAllocs, &g.GetAllocs},
-		{&f.GetIntoPerSecond, &g.GetIntoPerSecond}, {&f.GetIntoAllocs, &g.GetIntoAllocs},
-		{&f.SyncedPerSecond, &g.SyncedPerSecond}, {&f.RawPerSecond, &g.RawPerSecond},
-	} {
-		*p[0] += *p[1]
+	for i, figure := range f.each() {
+		*figure += *g.each()[i]
 	}
 	f.Lost += g.Lost
 }
@@ -55,6 +60,9 @@ func whatCounts(rounds int) string {
 // median returns the median of each figure by itself. If the number of rounds is even, that is the
 // higher of the two figures in the middle.
 func (r *report) median(engine string) (m figures) {
+	if len(r.rounds[engine]) == 0 {
+		return m
+	}
 	middle := func(of func(*figures) float64) float64 {
 		var all []float64
 		for i := range r.rounds[engine] {
@@ -63,17 +71,9 @@ func (r *report) median(engine string) (m figures) {
 		slices.SortFunc(all, cmp.Compare)
 		return all[len(all)/2]
 	}
-	m.PutPerSecond = middle(func(f *figures) float64 { return f.PutPerSecond })
-	m.OpenSeconds = middle(func(f *figures) float64 { return f.OpenSeconds })
-	m.MemoryPerKey = middle(func(f *figures) float64 { return f.MemoryPerKey })
-	m.GetPerSecond = middle(func(f *figures) float64 { return f.GetPerSecond })
-	m.Get2PerSecond = middle(func(f *figures) float64 { return f.Get2PerSecond })
-	m.GetAllocs = middle(func(f *figures) float64 { return f.GetAllocs })
-	m.GetIntoPerSecond = middle(func(f *figures) float64 { return f.GetIntoPerSecond })
-	m.GetIntoAllocs = middle(func(f *figures) float64 { return f.GetIntoAllocs })
-	m.SyncedPerSecond = middle(func(f *figures) float64 { return f.SyncedPerSecond })
-	m.RawPerSecond = middle(func(f *figures) float64 { return f.RawPerSecond })
-	m.Synced64PerSecond = middle(func(f *figures) float64 { return f.Synced64PerSecond })
+	for i, figure := range m.each() {
+		*figure = middle(func(f *figures) float64 { return *f.each()[i] })
+	}
 	m.Lost = int(middle(func(f *figures) float64 { return float64(f.Lost) }))
 	return m
 }
@@ -94,17 +94,53 @@ func (r *report) write() error {
 func (r *report) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Embedded engines side by side\n\n")
-	fmt.Fprintf(&b, "- Command: `make bench-embedded` (`embedded -keys %d -rounds %d -seconds %v`).\n", r.options.keys, r.options.rounds, r.options.length.Seconds())
+	target, flag := "make bench-embedded", ""
+	if only := r.options.only; only != "" {
+		target, flag = target+" ONLY="+only, " -only "+only
+	}
+	fmt.Fprintf(&b, "- Command: `%s` (`embedded -keys %d -rounds %d -seconds %v%s`).\n", target, r.options.keys, r.options.rounds, r.options.length.Seconds(), flag)
 	fmt.Fprintf(&b, "- Keys of 16 bytes, values of %d random bytes. Each phase of each store runs in a process of its own, after a sync of everything that earlier phases wrote; the stores take turns; %s.\n", valueBytes, whatCounts(r.options.rounds))
 	fmt.Fprintf(&b, "- pogreb v0.10.2, pebble v2.1.7, nutsdb v1.0.4, rosedb v2.4.0, mills: go.mills.io/bitcask/v2 v2.1.3; their defaults. raftcask: commit %s.\n", r.machine.Commit)
 	fmt.Fprintf(&b, "- Machine: %d cores (%s), %s; %s; load average before the run: %s; %s.\n", runtime.NumCPU(), r.machine.CPU, r.machine.Kernel, r.machine.Disk, r.machine.Load, runtime.Version())
 	if len(r.rounds) > 0 {
+		r.ratios(&b)
+	}
+	if len(r.growth) > 0 {
 		r.table(&b)
 	}
 	if len(r.scale) > 0 {
 		r.scaleTable(&b)
 	}
 	return b.String()
+}
+
+// ratios writes each of our rates beside that of the fastest other store, and beside its floor.
+func (r *report) ratios(b *strings.Builder) {
+	ours := r.median(engines[0].name)
+	put := func(f figures) float64 { return f.PutPerSecond }
+	b.WriteString("\nA floor is the same work without a store: a write call that appends a key and a value to a file; one write and one fdatasync for the keys and values of all writers; a copy of a random value from an array in memory.\n\n")
+	b.WriteString("| rate | raftcask, per second | the fastest other | raftcask, × that | floor | raftcask, × the floor |\n|---|---:|---|---:|---:|---:|\n")
+	for _, row := range []struct {
+		what        string
+		ours, floor float64
+		of          func(figures) float64
+	}{
+		{fmt.Sprintf("synced puts, %d writers", syncWriters), ours.Synced64PerSecond, ours.Floors.Synced, func(f figures) float64 { return f.Synced64PerSecond }},
+		{"unsynced puts", ours.PutPerSecond, ours.Floors.Append, put},
+		{"unsynced puts, `MapWrites`", ours.MappedPutPerSecond, ours.Floors.Append, put},
+		{"gets, 1 goroutine", ours.GetPerSecond, ours.Floors.Read, func(f figures) float64 { return f.GetPerSecond }},
+		{"gets, 2 goroutines", ours.Get2PerSecond, ours.Floors.Read2, func(f figures) float64 { return f.Get2PerSecond }},
+	} {
+		name, best := "", 0.0
+		for _, e := range engines[1:] {
+			if v := row.of(r.median(e.name)); v > best {
+				name, best = e.name, v
+			}
+		}
+		fmt.Fprintf(b, "| %s | %.0f | %s, %.0f | **%.2f** | %.0f | %.2f |\n", row.what, row.ours, name, best, row.ours/best, row.floor, row.ours/row.floor)
+	}
+	fmt.Fprintf(b, "| synced puts, 1 writer | %.0f | | | %.0f | %.2f |\n", ours.SyncedPerSecond, ours.RawPerSecond, ours.SyncedPerSecond/ours.RawPerSecond)
+	fmt.Fprintf(b, "\nAfter a SIGKILL, raftcask opens in %.2f s, takes %.0f bytes of memory for a key, and has lost %d keys.\n", ours.OpenSeconds, ours.MemoryPerKey, ours.Lost)
 }
 
 func (r *report) table(b *strings.Builder) {
@@ -123,30 +159,6 @@ func (r *report) table(b *strings.Builder) {
 		m := r.median(e.name)
 		fmt.Fprintf(b, "| %s | %s | %.0f | %.2f | %.0f |\n", e.name, e.syncs, m.SyncedPerSecond, m.SyncedPerSecond/m.RawPerSecond, m.Synced64PerSecond)
 	}
-	ours := r.median(engines[0].name)
-	best := func(of func(figures) float64) (name string, value float64) {
-		for _, e := range engines[1:] {
-			if v := of(r.median(e.name)); v > value {
-				name, value = e.name, v
-			}
-		}
-		return name, value
-	}
-	b.WriteString("\n| measure | raftcask, × the fastest other | target |\n|---|---|---:|\n")
-	for _, row := range []struct {
-		what   string
-		of     func(figures) float64
-		target float64
-	}{
-		{"put without sync", func(f figures) float64 { return f.PutPerSecond }, 2},
-		{"get, 1 goroutine", func(f figures) float64 { return f.GetPerSecond }, 1},
-		{"get, 2 goroutines", func(f figures) float64 { return f.Get2PerSecond }, 1},
-		{fmt.Sprintf("synced put, %d writers", syncWriters), func(f figures) float64 { return f.Synced64PerSecond }, 1},
-	} {
-		name, value := best(row.of)
-		fmt.Fprintf(b, "| %s | **%.2f** (%s) | %.1f |\n", row.what, row.of(ours)/value, name, row.target)
-	}
-	fmt.Fprintf(b, "| synced put, 1 writer : raw | **%.2f** | 0.9 |\n", ours.SyncedPerSecond/ours.RawPerSecond)
 	base := strings.TrimSuffix(filepath.Base(r.options.out), ".md")
 	fmt.Fprintf(b, "\n![gets per second against keys](%s-get.svg) ![memory against keys](%s-memory.svg)\n", base, base)
 }

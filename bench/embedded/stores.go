@@ -17,10 +17,14 @@ import (
 
 // store has the operations that are measured.
 type store interface {
+	getter
 	put(key, value []byte) error
+	close() error
+}
+
+type getter interface {
 	// get returns a value that stays valid. It may use buf for the value.
 	get(key, buf []byte) ([]byte, error)
-	close() error
 }
 
 // engine is one of the stores that are compared.
@@ -33,16 +37,18 @@ type engine struct {
 	open func(dir string, synced bool) (store, error)
 	// takesBuffer: get can fill a caller's buffer.
 	takesBuffer bool
+	// fastestAt is the phase in which no other rival beats this store, if there is one.
+	fastestAt string
 }
 
 // engines are in the order of the table. The first one is ours.
 var engines = []engine{
-	{"raftcask", "fdatasync, one for all who wait", openRaftcask, true},
-	{"pogreb", "fsync of the log, under a lock", openPogreb, false},
-	{"pebble", "fdatasync of the WAL, one for all who wait", openPebble, false},
-	{"nutsdb", "fsync in each transaction", openNuts, false},
-	{"rosedb", "DB.Sync (fsync) after each put", openRose, false},
-	{"mills", "fsync in each put", openMills, false},
+	{"raftcask", "fdatasync, one for all who wait", openRaftcask, true, ""},
+	{"pogreb", "fsync of the log, under a lock", openPogreb, false, phaseRead},
+	{"pebble", "fdatasync of the WAL, one for all who wait", openPebble, false, phaseSync},
+	{"nutsdb", "fsync in each transaction", openNuts, false, ""},
+	{"rosedb", "DB.Sync (fsync) after each put", openRose, false, phaseLoad},
+	{"mills", "fsync in each put", openMills, false, ""},
 }
 
 func engineOf(name string) (engine, error) {
@@ -70,6 +76,12 @@ func openRaftcask(dir string, synced bool) (store, error) {
 func (s raftcaskStore) put(key, value []byte) error         { return s.Put(key, value) }
 func (s raftcaskStore) get(key, buf []byte) ([]byte, error) { return s.GetInto(key, buf) }
 func (s raftcaskStore) close() error                        { return s.Close() }
+
+// openMapped opens our engine for unsynced puts with Options.MapWrites, which is not the default.
+func openMapped(dir string, _ bool) (store, error) {
+	s, err := bitcask.Open(dir, &bitcask.Options{Durability: bitcask.Never, MapWrites: true, Logger: slog.New(slog.DiscardHandler)})
+	return raftcaskStore{s}, err
+}
 
 type pogrebStore struct{ *pogreb.DB }
 

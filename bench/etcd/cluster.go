@@ -12,6 +12,8 @@ import (
 
 	etcd "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // cluster is the nodes of one system.
@@ -20,7 +22,7 @@ type cluster struct {
 	commands [][]string
 	addrs    []string
 
-	running []*exec.Cmd
+	running []*rig.Process
 	leader  string
 	client  *etcd.Client // connected to the leader
 }
@@ -61,11 +63,11 @@ func newRaftcask(o options, nodes int) *cluster {
 
 func (c *cluster) start(ctx context.Context) error {
 	for _, args := range c.commands {
-		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		if err := cmd.Start(); err != nil {
+		node, err := rig.Start(exec.Command(args[0], args[1:]...))
+		if err != nil {
 			return err
 		}
-		c.running = append(c.running, cmd)
+		c.running = append(c.running, node)
 	}
 	return c.await(ctx, func() error { return c.findLeader(ctx) })
 }
@@ -90,21 +92,18 @@ func (c *cluster) findLeader(ctx context.Context) error {
 }
 
 func (c *cluster) await(ctx context.Context, try func() error) error {
-	for end := time.Now().Add(5 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		if err := try(); err == nil {
-			return nil
-		} else if ctx.Err() != nil || time.Now().After(end) {
-			return fmt.Errorf("%s: %w", c.name, err)
-		}
+	if err := rig.Until(ctx, 5*time.Minute, try); err != nil {
+		return fmt.Errorf("%s: %w", c.name, err)
 	}
+	return nil
 }
 
 func (c *cluster) stop() {
 	if c.client != nil {
 		_ = c.client.Close() // all requests were answered
 	}
-	for _, cmd := range c.running {
-		_, _ = cmd.Process.Kill(), cmd.Wait() // Wait reports the kill
+	for _, node := range c.running {
+		_ = node.Kill() // it is a child of this process
 	}
 	c.running, c.client = nil, nil
 }

@@ -13,7 +13,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +25,7 @@ import (
 
 type options struct {
 	raftcask, etcd, dir, out string
+	only                     string
 	port                     int
 	each                     time.Duration
 	historyMiB, loadMiB      int
@@ -37,6 +40,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	fs.StringVar(&o.etcd, "etcd", "etcd", "the program etcd")
 	fs.StringVar(&o.dir, "dir", ".", "where the data is")
 	fs.StringVar(&o.out, "out", "", "also write the result to this file")
+	fs.StringVar(&o.only, "only", "", "run only the workloads whose names match this regular expression")
 	fs.IntVar(&o.port, "port", 17500, "the first of the ports, which go up to 4,002 above it")
 	fs.DurationVar(&o.each, "each", 5*time.Second, "how long each workload runs")
 	fs.IntVar(&o.historyMiB, "history", 1024, "MiB of history whose space is given back")
@@ -52,7 +56,7 @@ func run(ctx context.Context, o options, stdout io.Writer) (err error) {
 	var text strings.Builder
 	host := machine.Describe(ctx, o.dir)
 	fmt.Fprintf(&text, "# etcd's API\n\nCommit %s; %d cores of %s; disk %s; load %s. Each write is synced.\n\n", host.Commit, runtime.NumCPU(), host.CPU, host.Disk, host.Load)
-	fmt.Fprintf(&text, "Command: `go run ./etcd -each %v -history %d -load %d`\n\n", o.each, o.historyMiB, o.loadMiB)
+	fmt.Fprintf(&text, "Command: `go run ./etcd -each %v -history %d -load %d -only '%s'`\n\n", o.each, o.historyMiB, o.loadMiB, o.only)
 	if o.loadMiB > 0 {
 		err = measureLoad(ctx, o, &text)
 	} else {
@@ -66,6 +70,11 @@ func run(ctx context.Context, o options, stdout io.Writer) (err error) {
 }
 
 func compare(ctx context.Context, o options, text *strings.Builder) error {
+	only, err := regexp.Compile(o.only)
+	if err != nil {
+		return err
+	}
+	workloads := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !only.MatchString(w.name) })
 	var results [2][]float64
 	for i, c := range []*cluster{newEtcd(o), newRaftcask(o, 3)} {
 		err := c.start(ctx)
@@ -96,7 +105,7 @@ func measureLoad(ctx context.Context, o options, text *strings.Builder) error {
 	const valueBytes = 4 << 10
 	keys := o.loadMiB * (1 << 20 / valueBytes)
 	memory := func() string {
-		field, _ := machine.Field(fmt.Sprintf("/proc/%d/status", c.running[0].Process.Pid), "RssAnon") // mapped files are the system's cache
+		field, _ := machine.Field(fmt.Sprintf("/proc/%d/status", c.running[0].PID()), "RssAnon") // mapped files are the system's cache
 		return field
 	}
 	began := time.Now()

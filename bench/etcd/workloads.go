@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	etcd "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 )
@@ -19,15 +21,20 @@ const (
 	watchers = 1000
 )
 
-var workloads = []struct {
+type workload struct {
 	name string
 	run  func(context.Context, *cluster, options) (float64, error)
-}{
+}
+
+var workloads = []workload{
 	{"updates a second (compare and put, 1 KiB), 64 callers on one connection", updates(1)},
 	{"the same, a connection each", updates(callers)},
 	{"linearizable gets a second, 64 callers on one connection", gets},
 	{"keys a second in lists of 10,000, in pages of 500", lists},
 	{"events a second to 1,000 watchers on 10 connections", events},
+	{"µs from the start of a put to its event at a single watcher, median", eventDelay},
+	{"puts a second beside 3,000 clients with an idle watch, 64 callers", idle(3000, 1)},
+	{"the same beside 50,000 idle prefixes on one stream", idle(1, 50_000)},
 	{"longest pause of writes while history is given back, in ms", pause},
 }
 
@@ -152,6 +159,34 @@ func lists(ctx context.Context, c *cluster, o options) (float64, error) {
 	return perSecond * listKeys, err
 }
 
+// eventDelay has one put in flight at a time.
+func eventDelay(ctx context.Context, c *cluster, o options) (float64, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	responses := c.client.Watch(ctx, "/single", etcd.WithCreatedNotify())
+	<-responses
+	var delays []time.Duration
+	_, err := rate(ctx, 1, o.each, func(int) error {
+		began, put := time.Now(), make(chan error, 1)
+		go func() {
+			_, err := c.client.Put(ctx, "/single", "value")
+			if put <- err; err != nil {
+				cancel() // no event will come
+			}
+		}()
+		if r := <-responses; len(r.Events) != 1 {
+			return errors.Join(errors.New("an event is missing"), r.Err(), <-put)
+		}
+		delays = append(delays, time.Since(began))
+		return <-put
+	})
+	if err != nil {
+		return 0, err
+	}
+	slices.Sort(delays)
+	return float64(delays[len(delays)/2].Microseconds()), nil
+}
+
 // events counts until every watcher has had every put of eight writers.
 func events(ctx context.Context, c *cluster, o options) (float64, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -189,6 +224,51 @@ func events(ctx context.Context, c *cluster, o options) (float64, error) {
 		return nil
 	})
 	return float64(received.Load()) / time.Since(began).Seconds(), err
+}
+
+// idle measures puts beside clients that watch prefixes which nobody writes.
+func idle(clients, prefixes int) func(context.Context, *cluster, options) (float64, error) {
+	return func(ctx context.Context, c *cluster, o options) (float64, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		var all errgroup.Group
+		all.SetLimit(callers)
+		for i := range clients {
+			all.Go(func() error { return watchQuietly(ctx, c, fmt.Sprint("/quiet/", i, "/"), prefixes) })
+		}
+		if err := all.Wait(); err != nil {
+			return 0, err
+		}
+		object := value(256)
+		return rate(ctx, callers, o.each, func(i int) error {
+			_, err := c.client.Put(ctx, fmt.Sprint("/busy/", i), object)
+			return err
+		})
+	}
+}
+
+// watchQuietly opens a connection with so many watches, which ends with ctx.
+func watchQuietly(ctx context.Context, c *cluster, prefix string, watches int) error {
+	clients, err := connect(ctx, c, 1)
+	if err != nil {
+		return err
+	}
+	stream, err := pb.NewWatchClient(clients[0].ActiveConnection()).Watch(ctx)
+	if err != nil {
+		return err
+	}
+	go func() {
+		for i := range watches {
+			create := &pb.WatchCreateRequest{Key: fmt.Append(nil, prefix, i, "/"), RangeEnd: fmt.Append(nil, prefix, i, "0")}
+			_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv gets the error
+		}
+	}()
+	for range watches {
+		if r, err := stream.Recv(); err != nil || r.Canceled {
+			return errors.Join(err, fmt.Errorf("a watch is refused: %s", r.GetCancelReason()))
+		}
+	}
+	return nil
 }
 
 // pause writes while the history is compacted and each node is defragmented, until the leader's

@@ -32,6 +32,7 @@ type gap struct {
 	longest time.Duration // between two acknowledged writes
 	slowest time.Duration // the duration of the slowest acknowledged write
 	errors  int
+	lost    int // locks of the SDK
 }
 
 // startLoad spreads the writers over some nodes.

@@ -12,6 +12,7 @@
 //	raftcask/freeze  etcd/freeze                SIGSTOP
 //	raftcask/cut     etcd/cut                   nothing passes between the leader and the others
 //	raftcask/stop                               SIGTERM: the leader hands over
+//	sdk/kill  sdk/freeze  sdk/cut  sdk/stop     the same with the Go SDK, beside eight locks of 3 s
 //	steady                                      no fault, but a busy disk: are there elections?
 //
 // The result is printed and written to bench/results/failover.md.
@@ -33,6 +34,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 const (
@@ -76,6 +78,10 @@ var parts = []part{
 	{"raftcask", cut, 700 * time.Millisecond, 900 * time.Millisecond},
 	{system: "etcd", fault: cut},
 	{system: "raftcask", fault: stop, median: 150 * time.Millisecond},
+	{system: sdk, fault: kill},
+	{system: sdk, fault: freeze},
+	{system: sdk, fault: cut},
+	{system: sdk, fault: stop},
 }
 
 type options struct {
@@ -104,7 +110,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
 	fs.StringVar(&o.out, "out", filepath.Join("results", "failover.md"), "result file")
 	fs.IntVar(&o.port, "port", 18379, "the first of 18 ports")
-	chosen := fs.String("parts", "raftcask,etcd,redis,steady", "what to measure: systems, parts such as etcd/kill, and steady")
+	chosen := fs.String("parts", "raftcask,sdk,etcd,redis,steady", "what to measure: systems, parts such as etcd/kill, and steady")
 	fs.IntVar(&o.runs, "runs", 20, "runs of each part")
 	fs.IntVar(&o.redisRuns, "redis-runs", 3, "runs of Redis")
 	fs.DurationVar(&o.steady, "steady", 10*time.Minute, "length of the part steady")
@@ -202,9 +208,19 @@ func measurePart(ctx context.Context, o *options, p part, stdout io.Writer) (gap
 var errNewLeader = errors.New("the leader has changed without a fault")
 
 // strike lets the leader meet a fault, and measures the gap.
-func strike(ctx context.Context, c *cluster, f fault) (_ gap, leader *node, err error) {
+func strike(ctx context.Context, c *cluster, f fault) (g gap, leader *node, err error) {
 	if err = await(ctx, func() (err error) { leader, err = c.leader(ctx); return err }); err != nil {
 		return gap{}, nil, err
+	}
+	var held holders
+	defer func() {
+		lost, closed := held.close()
+		g.lost, err = lost, errors.Join(err, closed)
+	}()
+	if s, ok := c.system.(*sdkSystem); ok {
+		if err := held.take(ctx, s); err != nil {
+			return gap{}, nil, err
+		}
 	}
 	load, err := startLoad(ctx, c, c.others(leader))
 	if err != nil {
@@ -221,9 +237,14 @@ func strike(ctx context.Context, c *cluster, f fault) (_ gap, leader *node, err 
 	if err := c.inject(f, leader); err != nil {
 		return gap{}, nil, err
 	}
+	struck := time.Now()
 	// A signal takes a moment, in which the old leader may still acknowledge writes.
 	err = errors.Join(sleep(ctx, aftermath), load.awaitWrite(ctx), sleep(ctx, aftermath))
-	return load.sinceMark(), leader, err
+	if g = load.sinceMark(); len(held.locks) > 0 && err == nil {
+		load.cancel()
+		err = sleep(ctx, time.Until(struck.Add(lockTTL))) // by then each lock is renewed or lost
+	}
+	return g, leader, err
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -237,16 +258,5 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // await calls a function until it returns nil, for a minute at most.
 func await(ctx context.Context, ok func() error) error {
-	for deadline := time.Now().Add(time.Minute); ; {
-		err := ok()
-		if err == nil {
-			return nil
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("not within a minute: %w", err)
-		}
-		if err := sleep(ctx, 50*time.Millisecond); err != nil {
-			return err
-		}
-	}
+	return rig.Until(ctx, time.Minute, ok)
 }

@@ -32,7 +32,10 @@ func TestReportTellsWhetherTheTargetsAreMet(t *testing.T) {
 		return all
 	}
 	r := &report{
-		rows:   []row{{parts[0], gaps(2 * time.Millisecond)}, {parts[1], gaps(time.Second)}, {parts[3], gaps(50 * time.Millisecond)}},
+		rows: []row{
+			{parts[0], gaps(2 * time.Millisecond)}, {parts[1], gaps(time.Second)}, {parts[3], gaps(50 * time.Millisecond)},
+			{part{system: sdk, fault: freeze}, []gap{{longest: 1050 * time.Millisecond, lost: 1}}},
+		},
 		steady: steadyRun{length: time.Minute, elections: 1},
 	}
 	text := r.markdown()
@@ -40,6 +43,7 @@ func TestReportTellsWhetherTheTargetsAreMet(t *testing.T) {
 		"| kill -9 | raftcask | 20 | **21 ms** | 38 ms | 40 ms | 10 | 60 ms / 200 ms: met |",
 		"| kill -9 | etcd | 20 | **10500 ms** | 19000 ms | 20000 ms | 10 |  |",
 		"| frozen | raftcask | 20 | **525 ms** | 950 ms | 1000 ms | 10 | 700 ms / 900 ms: missed |",
+		"| 1 of 8 locks lost: missed; 2.00 × plain, at most 1.2: missed |",
 		"**1 elections** (target 0: missed)",
 	} {
 		if !strings.Contains(text, want) {

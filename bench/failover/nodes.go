@@ -12,7 +12,9 @@ import (
 	"strconv"
 	"sync/atomic"
 	"syscall"
+	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/netfault"
 )
 
@@ -40,20 +42,15 @@ type node struct {
 	id, addr string // addr is for clients
 	command  []string
 	log      string
-	proc     atomic.Pointer[proc]
-}
-
-// proc is one run of a node.
-type proc struct {
-	*os.Process
-	exited chan struct{}
+	proc     atomic.Pointer[rig.Process]
 }
 
 // withCluster calls a function while a new cluster runs. If proxied is true, the nodes reach each
 // other through a network that can be cut.
 func withCluster(ctx context.Context, o *options, name string, proxied bool, use func(*cluster) error) (err error) {
 	c := &cluster{port: o.port, system: map[string]system{
-		"raftcask": &raftcaskSystem{bin: o.raftcask}, "etcd": &etcdSystem{bin: o.etcd}, "redis": &redisSystem{bin: o.redis},
+		"raftcask": &raftcaskSystem{bin: o.raftcask}, sdk: &sdkSystem{raftcaskSystem{bin: o.raftcask}},
+		"etcd": &etcdSystem{bin: o.etcd}, "redis": &redisSystem{bin: o.redis},
 	}[name]}
 	if c.dir, err = os.MkdirTemp(o.dir, name); err != nil {
 		return err
@@ -97,18 +94,18 @@ func (c *cluster) advertise(node, i int) (string, error) {
 	return c.addr(node, i+2), c.network.Add(c.nodes[node].id, c.addr(node, i), c.addr(node, i+2))
 }
 
-// callerOf names the node that has opened a connection from an address.
-func (c *cluster) callerOf(remote net.Addr) (string, error) {
-	socket, err := netfault.SocketAt(remote)
+// callerOf names the node that has opened an accepted connection.
+func (c *cluster) callerOf(conn net.Conn) (string, error) {
+	socket, err := netfault.OtherEnd(conn)
 	if err != nil {
 		return "", err
 	}
 	for _, n := range c.nodes {
-		if p := n.proc.Load(); p != nil && socket.OpenIn(fmt.Sprint("/proc/", p.Pid)) {
+		if p := n.proc.Load(); p != nil && socket.OpenIn(fmt.Sprint("/proc/", p.PID())) {
 			return n.id, nil
 		}
 	}
-	return "", fmt.Errorf("no node has a socket at %s", remote)
+	return "", fmt.Errorf("no node has a socket at %s", conn.RemoteAddr())
 }
 
 func (c *cluster) others(n *node) []*node {
@@ -127,7 +124,7 @@ func (c *cluster) inject(f fault, n *node) error {
 	p := n.proc.Load()
 	err := p.Signal(f.signal)
 	if err == nil && f == stop {
-		<-p.exited
+		_, _ = p.Wait(time.Minute) // the next start fails if it still runs
 	}
 	return err
 }
@@ -150,28 +147,15 @@ func (c *cluster) restart(ctx context.Context, n *node) error {
 
 // start runs the node. If this program dies, the kernel kills the node.
 func (n *node) start() error {
-	out, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
 	cmd := exec.Command(n.command[0], n.command[1:]...)
-	cmd.Stdout, cmd.Stderr = out, out
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := errors.Join(cmd.Start(), out.Close()); err != nil {
-		return fmt.Errorf("start %s: %w", n.id, err)
-	}
-	p := &proc{Process: cmd.Process, exited: make(chan struct{})}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // it may be frozen
+	p, err := rig.StartLogged(cmd, n.log)
 	n.proc.Store(p)
-	go func() {
-		_ = cmd.Wait() // the log shows how the process ended
-		close(p.exited)
-	}()
-	return nil
+	return err
 }
 
 func (n *node) kill() {
 	if p := n.proc.Load(); p != nil {
 		_ = p.Kill() // it may have ended already
-		<-p.exited
 	}
 }

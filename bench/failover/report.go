@@ -33,6 +33,9 @@ func (r *report) markdown() string {
 	fmt.Fprintf(&b, "  %d plain clients write %d-byte values without a pause, each through one of the nodes that do not lead. A gap is the longest\n", writers, valueBytes)
 	fmt.Fprintf(&b, "  time between two acknowledged writes of any client. To be cut off, the nodes reach each other through a proxy.\n")
 	fmt.Fprintf(&b, "- raftcask: commit %s, `%s`, with go-redis.\n", r.machine.Commit, r.versions["raftcask"])
+	if slices.ContainsFunc(r.rows, func(r row) bool { return r.system == sdk }) {
+		fmt.Fprintf(&b, "- sdk: the same nodes. Each writer has a Go SDK, which writes to the leader, and %d further clients hold a lock of %v each.\n", lockCount, lockTTL)
+	}
 	if v, ok := r.versions["etcd"]; ok {
 		fmt.Fprintf(&b, "- etcd: `%s`, with its own client, which gives up a write after %v and sends the next. These are its errors.\n", v, etcdPatience)
 	}
@@ -43,7 +46,7 @@ func (r *report) markdown() string {
 	b.WriteString("| the leader | system | runs | gap, median | 19 of 20 | longest | errors | target |\n")
 	b.WriteString("|---|---|---:|---:|---:|---:|---:|---|\n")
 	for _, row := range r.rows {
-		b.WriteString(row.markdown())
+		b.WriteString(row.markdown(r.plainMedian(row.fault)))
 	}
 	b.WriteString("\nEvery gap, ms:\n\n")
 	for _, row := range r.rows {
@@ -56,14 +59,29 @@ func (r *report) markdown() string {
 	return b.String()
 }
 
-func (r *row) markdown() string {
-	sorted, failed := sortedGaps(r.gaps), 0
+// plainMedian returns the median gap of raftcask's plain clients, or 0 if it was not measured.
+func (r *report) plainMedian(f fault) time.Duration {
+	for _, row := range r.rows {
+		if row.system == "raftcask" && row.fault == f {
+			return median(sortedGaps(row.gaps))
+		}
+	}
+	return 0
+}
+
+func (r *row) markdown(plain time.Duration) string {
+	sorted, failed, lost := sortedGaps(r.gaps), 0, 0
 	for _, g := range r.gaps {
-		failed += g.errors
+		failed, lost = failed+g.errors, lost+g.lost
 	}
 	middle, nineteenth := median(sorted), sorted[(19*len(sorted)+19)/20-1]
 	target := ""
 	switch {
+	case r.system == sdk:
+		target = fmt.Sprintf("%d of %d locks lost: %s", lost, lockCount*len(sorted), verdict(lost == 0))
+		if factor := float64(middle) / float64(plain); plain > 0 && (r.fault == freeze || r.fault == cut) {
+			target += fmt.Sprintf("; %.2f × plain, at most %v: %s", factor, sdkFactor, verdict(factor <= sdkFactor))
+		}
 	case r.nineteenth > 0:
 		target = fmt.Sprintf("%d ms / %d ms: %s", r.median.Milliseconds(), r.nineteenth.Milliseconds(), verdict(middle <= r.median && nineteenth <= r.nineteenth))
 	case r.median > 0:

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -16,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 const (
-	pollPause    = 20 * time.Millisecond
 	startTimeout = 30 * time.Minute
 )
 
@@ -28,8 +27,7 @@ type node struct {
 	bin, dir string
 	port     int
 
-	process *os.Process   // nil before the first start
-	exited  chan struct{} // closed when the process has ended
+	process *rig.Process
 }
 
 // restart describes one restart. The times until an answer begin at the start of the process.
@@ -64,32 +62,21 @@ func (n *node) restart(ctx context.Context, signal syscall.Signal) (restart, err
 // end sends a signal, and waits for the end of the process.
 func (n *node) end(signal syscall.Signal) {
 	if n.process != nil {
-		_ = n.process.Signal(signal) // fails if the process has ended
-		<-n.exited
+		_ = n.process.Signal(signal)        // fails if the process has ended
+		_, _ = n.process.Wait(startTimeout) // the next start fails if it still runs
 	}
 }
 
 // start returns when the node has sorted its keys.
 func (n *node) start(ctx context.Context) (r restart, err error) {
-	log, err := os.Create(filepath.Join(n.dir, "log"))
-	if err != nil {
-		return r, err
-	}
 	// Without --leader-wait, the node refuses what it cannot answer yet, so await can look at its
 	// memory meanwhile.
 	cmd := exec.Command(n.bin, "serve", "--id", "n1", "--data", filepath.Join(n.dir, "data"), "--leader-wait", "0",
 		"--resp-addr", n.addr(), "--http-addr", n.addrAt(1), "--peer-addr", n.addrAt(2), "--gossip-addr", n.addrAt(3))
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	began := time.Now()
-	if err := errors.Join(cmd.Start(), log.Close()); err != nil {
+	if n.process, err = rig.StartLogged(cmd, filepath.Join(n.dir, "log")); err != nil {
 		return r, err
 	}
-	n.process, n.exited = cmd.Process, make(chan struct{})
-	go func() {
-		_ = cmd.Wait() // the log shows how it ended
-		close(n.exited)
-	}()
 	if err := n.await(ctx, &r, "GET", key(0)); err != nil {
 		return r, err
 	}
@@ -101,28 +88,18 @@ func (n *node) start(ctx context.Context) (r restart, err error) {
 
 // await repeats a command until it succeeds, and notes the node's memory.
 func (n *node) await(ctx context.Context, r *restart, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	for began := time.Now(); ; {
+	return n.process.Await(ctx, startTimeout, func() error {
+		ctx, cancel := context.WithTimeout(ctx, startTimeout)
+		defer cancel()
 		_, err := do(ctx, n.addr(), args...)
 		r.peakBytes = max(r.peakBytes, n.memoryBytes())
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-time.After(max(pollPause, time.Since(began)/100)):
-		case <-ctx.Done():
-			return fmt.Errorf("%s: %w", args[0], errors.Join(ctx.Err(), err))
-		case <-n.exited:
-			text, err := os.ReadFile(filepath.Join(n.dir, "log"))
-			return errors.Join(fmt.Errorf("the node has ended:\n%s", text), err)
-		}
-	}
+		return err
+	})
 }
 
 // memoryBytes returns 0 if the process has ended.
 func (n *node) memoryBytes() int64 {
-	text, _ := machine.Field(fmt.Sprintf("/proc/%d/status", n.process.Pid), "RssAnon")
+	text, _ := machine.Field(fmt.Sprintf("/proc/%d/status", n.process.PID()), "RssAnon")
 	kib, _ := strconv.ParseInt(strings.TrimSuffix(text, " kB"), 10, 64)
 	return kib << 10
 }
@@ -130,7 +107,7 @@ func (n *node) memoryBytes() int64 {
 // processorTime returns 0 if the process has ended.
 func (n *node) processorTime() time.Duration {
 	var t unix.Timespec
-	_ = unix.ClockGettime(int32(^n.process.Pid<<3|2), &t) // the id that clock_getcpuclockid(3) makes
+	_ = unix.ClockGettime(int32(^n.process.PID()<<3|2), &t) // the id that clock_getcpuclockid(3) makes
 	return time.Duration(t.Nano())
 }
 

@@ -64,9 +64,9 @@ if holder then return tonumber(last) end
 return redis.call('INCR', KEYS[2])`)
 
 // Acquire waits until the lock is free and takes it. If this process dies, the lock is free again
-// after ttl. ttl must be at least a second, so that the lock survives an election in the cluster.
-// Acquire continues through failures of the cluster until ctx ends. If ctx ends while a request is
-// under way, the lock may stay taken for ttl.
+// after ttl. ttl must be at least a second. With two or more, the lock survives a leader that falls
+// silent. Acquire continues through failures of the cluster until ctx ends. If ctx ends while a
+// request is under way, the lock may stay taken for ttl.
 func Acquire(ctx context.Context, c *client.Client, name string, ttl time.Duration) (*Lock, error) {
 	return acquire(ctx, c, name, ttl, true)
 }

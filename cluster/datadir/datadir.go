@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -26,8 +27,10 @@ func Group(dir string) string { return filepath.Join(dir, groupsDir, "0000") }
 // anything else is written there: otherwise two processes that start for the first time would
 // create two identities. If another process has the directory, the error is bitcask.ErrLocked. If
 // the directory belongs to an engine, the error is ErrRefused.
-func Lock(dir string) (io.Closer, error) {
-	fs := vfs.OS()
+func Lock(dir string) (io.Closer, error) { return LockOn(vfs.OS(), dir) }
+
+// LockOn is Lock on the given file system.
+func LockOn(fs vfs.FS, dir string) (io.Closer, error) {
 	if err := refuseStore(fs, dir); err != nil {
 		return nil, err
 	}
@@ -35,7 +38,9 @@ func Lock(dir string) (io.Closer, error) {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
 	host, _ := os.Hostname() // used only in the message
-	lock, err := fs.Lock(filepath.Join(dir, dirLock), fmt.Sprintf("process %d on host %q", os.Getpid(), host))
+	// The time makes the line unique, also in a container, where the rest never changes (Guard).
+	holder := fmt.Sprintf("process %d on host %q since %s", os.Getpid(), host, time.Now().UTC().Format(time.RFC3339Nano))
+	lock, err := fs.Lock(filepath.Join(dir, dirLock), holder)
 	var locked *vfs.LockedError
 	if errors.As(err, &locked) {
 		return nil, fmt.Errorf("%w: %s is held by %s; stop it, or use another directory", bitcask.ErrLocked, dir, locked.Holder)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -81,6 +82,17 @@ type Identity struct {
 	Joined bool `json:"joined,omitempty"`
 	// Recovering: a recovery has begun and is not finished.
 	Recovering bool `json:"recovering,omitempty"`
+
+	// SetBack is the evidence that the directory is older than its own past. While it is set, the
+	// node takes no part in its cluster.
+	SetBack string `json:"set_back,omitempty"`
+	// Pardon is set if the node has gone on under its id although it was set back.
+	Pardon *Pardon `json:"pardon,omitempty"`
+	// LastCopy: the directory had committed entries that the cluster lacked, so it is never healed.
+	LastCopy bool `json:"last_copy,omitempty"`
+	// Healing is the last healing, and Damages has the times of the recent ones for damage.
+	Healing *Healing    `json:"healing,omitempty"`
+	Damages []time.Time `json:"damages,omitempty"`
 }
 
 // Founders is the membership of a new cluster, sorted by id.
@@ -112,11 +124,14 @@ type IdentityStore struct {
 // name. If the given name is empty, NodeID generates one. NodeID writes nothing, so a start that
 // fails early leaves nothing behind. OpenIdentity saves the id. If dir belongs to a node with
 // another name, the error is ErrRefused.
-func NodeID(dir, name string) (string, error) {
+func NodeID(dir, name string) (string, error) { return NodeIDOn(vfs.OS(), dir, name) }
+
+// NodeIDOn is NodeID on the given file system.
+func NodeIDOn(fs vfs.FS, dir, name string) (string, error) {
 	if NameOf(name) != name {
 		return "", fmt.Errorf("%w: node id: %q has a character '~'", ErrConfig, name)
 	}
-	s, err := readIdentity(vfs.OS(), dir, name)
+	s, err := readIdentity(fs, dir, name)
 	if err != nil {
 		return "", err
 	}
@@ -209,7 +224,7 @@ func readIdentity(fs vfs.FS, dir, want string) (*IdentityStore, error) {
 	return s, nil
 }
 
-// Get returns a copy. The copy shares Prepared and Never with the store, so nobody may modify them.
+// Get returns a copy. It shares its pointers and slices with the store, so nobody may modify them.
 func (s *IdentityStore) Get() Identity {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -122,6 +122,9 @@ func openOfflineWith(fs vfs.FS, dir string, lock func(dir string) (io.Closer, er
 	if o.identity, err = OpenIdentity(fs, dir, ""); err != nil {
 		return nil, err
 	}
+	if err := o.identity.SetAside(); err != nil {
+		return nil, err
+	}
 	id := o.identity.Get()
 	if id.ClusterID == "" {
 		return nil, fmt.Errorf("%w: node %s was in no cluster yet: there is nothing to recover in %s", ErrRefused, id.Name, dir)
@@ -171,6 +174,10 @@ func (o *offline) inspect() (*Recovery, error) {
 	if id.Recovering && !id.Started {
 		return nil, id.refuseUnfinished(o.dir) // an interrupted restore of a backup
 	}
+	if h := id.Healing; h != nil && h.Old != "" && h.Ended.IsZero() {
+		return nil, fmt.Errorf("%w: %s was being healed, so its store may have only a part of the data, and its old store is in %s; recover from another node, "+
+			"or copy both stores with \"raftcask cask salvage\", and give the one with the later entry to \"raftcask recover --backup\"", ErrRefused, o.dir, AsideDir(o.dir, h.Old))
+	}
 	st, err := readStartState(o.store, o.stable, o.logs)
 	if err != nil {
 		return nil, err
@@ -219,6 +226,7 @@ func (o *offline) foundCluster(r *Recovery) error {
 		}
 		id.ClusterID, id.Prepared, id.Recovering, id.Started = r.ClusterID, nil, true, true
 		id.Removed, id.Joined = false, false
+		id.SetBack, id.Pardon, id.LastCopy, id.Healing = "", nil, false, nil // files that were set aside stay
 		return nil
 	})
 	if err != nil {

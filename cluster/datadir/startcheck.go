@@ -28,7 +28,7 @@ func (st *startState) hasData() bool { return st.applied > 0 || st.last > 0 || s
 // under its old id: it could vote twice, or help to elect a leader that lacks acknowledged entries.
 func (st *startState) check() error {
 	refuse := func(format string, a ...any) error {
-		return fmt.Errorf("%w: %s; %s", ErrRefused, fmt.Sprintf(format, a...), Rejoin)
+		return faultError{fmt.Errorf("%w: %s; %s", ErrRefused, fmt.Sprintf(format, a...), Rejoin), st.fault()}
 	}
 	switch {
 	case st.started && !st.hasData():
@@ -49,6 +49,18 @@ func (st *startState) check() error {
 		return refuse("the engine has applied entry %d of term %d, but the log holds one of term %d", st.applied, st.appliedTerm, st.atApplied)
 	}
 	return nil
+}
+
+// fault returns what is wrong with a directory that check refuses. It returns "" for a store that a
+// person has put there.
+func (st *startState) fault() Fault {
+	switch {
+	case !st.hasData():
+		return Empty
+	case st.applied > 0 && st.appliedTerm == 0:
+		return ""
+	}
+	return Damaged
 }
 
 // CheckStart checks a group's files before raft starts, and reports whether they have any data.
@@ -99,6 +111,9 @@ func ClaimVotes(s *votes.Store, dir, nodeID string) error {
 	if err == nil && owner != nodeID {
 		err = fmt.Errorf("%w: %s belongs to node %s, but it is in the data directory of node %s; put it back where it came from",
 			ErrRefused, dir, owner, nodeID)
+		if NameOf(owner) == NameOf(nodeID) || nearly(owner, nodeID) { // the volume was late, and the node has healed meanwhile
+			err = faultError{err, Damaged}
+		}
 	}
 	return err
 }
@@ -113,6 +128,26 @@ func ClaimLog(s *votes.Store, dir string, store *bitcask.Store) error {
 	if err == nil && own != store.ID() {
 		err = fmt.Errorf("%w: the log in %s is not this node's own, and writes that only this node has acknowledged would be lost; "+
 			"put this node's log back; if you cannot, %s", ErrRefused, dir, Rejoin)
+		if applied, _ := store.Applied(); applied == 0 && store.LastIndex() == 0 {
+			err = faultError{err, Empty}
+		} else if nearly(own, store.ID()) {
+			err = faultError{err, Damaged}
+		}
 	}
 	return err
+}
+
+// nearly reports whether two random ids are so much alike that one must be a damaged copy of the
+// other. The notes in raft.db have no checksums.
+func nearly(a, b string) bool {
+	if len(a) != len(b) || len(a) < 12 {
+		return false
+	}
+	different := 0
+	for i := range len(a) {
+		if a[i] != b[i] {
+			different++
+		}
+	}
+	return different <= 2
 }

@@ -4,6 +4,7 @@ package propose
 // long that takes. So a command gets an attempt, in which the Tx counts its work.
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -37,6 +38,8 @@ type AttemptResult struct {
 	// HeldBy is the id of a long command whose key the command would write. The command must be
 	// proposed again after AwaitLong.
 	HeldBy uint64
+	// Damaged: the command has met damage, and must be sent to the next leader.
+	Damaged bool
 }
 
 // attempt is the state of Tx.Attempt.
@@ -60,6 +63,8 @@ func (tx *Tx) Attempt(fn func()) (v AttemptResult) {
 	switch {
 	case tx.own != nil:
 		return v
+	case errors.Is(tx.refusal, errDamaged):
+		v.Damaged = true
 	case a.stopped:
 		v.Slow, tx.entry.closed = true, true
 	case !tx.admit():
@@ -109,11 +114,17 @@ func (tx *Tx) Spend(steps int) (stop bool) {
 }
 
 func (tx *Tx) mustStop() bool {
+	if tx.compute != nil {
+		tx.compute()
+	}
 	if tx.own != nil {
 		if tx.entry.bytes() > tree.MaxWriteBytes {
 			tx.own.long.abort(fmt.Errorf("%w: the command changes more than %d bytes", ErrLimit, tree.MaxWriteBytes))
 		}
 		return tx.own.long.failed() != nil
+	}
+	if tx.renews {
+		return false
 	}
 	a, now := &tx.attempt, time.Now()
 	if a.stopAt.IsZero() {

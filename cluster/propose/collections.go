@@ -63,6 +63,7 @@ func (tx *Tx) noteNew(key []byte) {
 // a head with nodes, discard hands them to the trash in the same entry. If the head is damaged,
 // its nodes stay until FLUSHALL: it must be possible to delete a damaged key.
 func (tx *Tx) discard(key []byte, kind keyspace.Kind) {
+	tx.dropFieldTimer(key, kind)
 	if kind&keyspace.HasNodes == 0 {
 		return
 	}

@@ -19,6 +19,7 @@ func mustEncode(b *bitcask.Batch, e *entry, term uint64, now int64) []byte {
 // encode returns the entry's payload. raft keeps the payload, so b must not reuse its memory.
 func encode(b *bitcask.Batch, e *entry, term uint64, now int64) ([]byte, error) {
 	b.Reset(term, now)
+	b.Grow(e.size) // growing step by step would leave four times the entry's size as garbage
 	if e.clears {
 		b.Clear()
 	}

@@ -42,6 +42,10 @@ func HeldBy(err error) (id uint64) {
 
 var errQueuedTooLong = fmt.Errorf("%w: the operation was queued until its time was over", ErrNotApplied)
 
+// errDamaged refuses an operation that has met damage. Like the others, it may be sent to the next
+// leader.
+var errDamaged = fmt.Errorf("%w: its data is damaged, and another node takes over", ErrNotLeader)
+
 // errFull refuses a write that raft could not store.
 var errFull = fmt.Errorf("%w: the disks are full; delete keys or make room: %w", ErrNotApplied, bitcask.ErrNoSpace)
 

@@ -19,7 +19,6 @@ const sweepStep = 1_000
 // SweepExpired deletes expired and flushed keys, and ends leases, until ctx ends. Only the leader
 // does this. Each key is checked again when its deletion is evaluated.
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
-	defer p.large.ends.Wait()
 	var others sync.WaitGroup
 	defer others.Wait()
 	_, err := p.store.ExpiredTimers(0, 1)
@@ -35,7 +34,8 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 			if timersApart { // sweepLeases has the timers
 				found = slices.DeleteFunc(found, keyspace.IsTimer)
 			}
-			more = len(found) > 0 && p.deleteExpired(ctx, found, tickDelays{due: time.Now()}) && len(found) >= sweepStep/10
+			busy := len(found) >= sweepStep/10 || slices.ContainsFunc(found, keyspace.IsFieldTimer) // one timer may stand for many fields
+			more = len(found) > 0 && p.deleteExpired(ctx, found, tickDelays{due: time.Now()}) && busy
 		}
 	}
 }
@@ -67,15 +67,24 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 	for _, key := range keys {
 		size += int64(len(key))
 	}
-	attempts := make([]AttemptResult, len(keys))
+	deleted, room := len(keys), fieldsStep
+	var stopAt time.Time
 	errs := p.Offer(ctx, Proposal{N: len(keys), Bytes: size, Eval: func(tx *Tx, i int) {
-		if keyspace.IsTimer(keys[i]) {
-			attempts[i] = tx.attemptExpiry(keys[i], p.graceOf(keys[i], ticks))
-			return
+		if i == 0 {
+			stopAt = time.Now().Add(entryTime)
 		}
-		tx.Lookup(keys[i]) // looking up an expired key deletes it
+		switch {
+		case keyspace.IsFieldTimer(keys[i]):
+			tx.sweepFields(keys[i], &room)
+			deleted--
+		case !keyspace.IsTimer(keys[i]):
+			tx.Lookup(keys[i]) // looking up an expired key deletes it
+		case time.Now().Before(stopAt):
+			tx.expireLease(keys[i], p.graceOf(keys[i], ticks))
+		default: // leases with many keys take turns with other writes
+			deleted--
+		}
 	}})
-	deleted := len(keys)
 	for i, err := range errs {
 		if id := HeldBy(err); id != 0 {
 			p.noteHeld(id, keys[i])
@@ -84,16 +93,6 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 			return false
 		}
 	}
-	for i, attempt := range attempts {
-		switch {
-		case attempt.Slow:
-			p.endLargeLease(ctx, keys[i], ticks)
-			deleted--
-		case attempt.HeldBy != 0:
-			p.noteHeld(attempt.HeldBy, keys[i])
-			deleted--
-		}
-	}
-	p.opts.Counters.ExpiredKeys.Add(uint64(deleted))
+	p.opts.Counters.ExpiredKeys.Add(uint64(max(deleted, 0)))
 	return true
 }

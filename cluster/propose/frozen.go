@@ -4,6 +4,10 @@ package propose
 // the engine has all writes to it that were evaluated before. An operation that writes a frozen key
 // is taken back. Others may read frozen keys, because the long command takes effect at its end.
 //
+// A renewal changes only when something ends. So it passes if the command has seen no more than the
+// value of its key, or that the key exists. If the command looks closer later, it freezes the key
+// again, and then sees the renewal.
+//
 // Nodes of collections are not frozen. Whoever changes one also writes its head.
 
 import (
@@ -14,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -23,7 +28,7 @@ import (
 // command guards it. Only the command changes keys, prefixes and scope, so it reads them without.
 type frozen struct {
 	seed     maphash.Seed
-	keys     map[uint64]struct{} // hashes, so that the garbage collector need not read them
+	keys     map[uint64]depth // hashes, so that the garbage collector need not read them
 	prefixes []string
 	scope    scope
 	held     bool            // an operation was taken back
@@ -36,6 +41,14 @@ type frozen struct {
 	advanced  wait.Signal       // notified when purged grows
 }
 
+// depth says how much of a record a long command has seen.
+type depth uint8
+
+const (
+	depthValue depth = iota + 1 // its value, and that it exists
+	depthWhole                  // also its revision and its expiry, or the command writes it
+)
+
 // scope says what is frozen besides keys and prefixes.
 type scope uint8
 
@@ -45,22 +58,55 @@ const (
 	scopeAll                  // every operation that changes or publishes anything waits
 )
 
-// maxPrefixes limits the prefixes with which each write is compared. More of them freeze all keys.
+// maxPrefixes limits the prefixes with which each write is compared. More of them become the empty
+// one.
 const maxPrefixes = 64
 
 func newFrozen() frozen {
-	return frozen{seed: maphash.MakeSeed(), keys: map[uint64]struct{}{}, pending: map[uint64]uint64{}, unswept: map[string]bool{}, advanced: wait.NewSignal()}
+	return frozen{seed: maphash.MakeSeed(), keys: map[uint64]depth{}, pending: map[uint64]uint64{}, unswept: map[string]bool{}, advanced: wait.NewSignal()}
 }
 
-// has reports whether a key is frozen.
-func (f *frozen) has(key string) bool {
-	if _, named := f.keys[maphash.String(f.seed, key)]; named || f.scope == scopeAll {
+// has reports whether a key is frozen against what the operation of tx has written to it.
+func (f *frozen) has(key string, tx *Tx) bool {
+	seen, hidden := f.keys[maphash.String(f.seed, key)], strings.HasPrefix(key, keyspace.Prefix)
+	switch {
+	case seen == depthWhole || f.scope == scopeAll:
+		return true
+	case hidden && keyspace.IsRenewed([]byte(key)): // no command walks over these
+		return false
+	case f.covers(key):
 		return true
 	}
-	if f.scope == scopeClients && (!strings.HasPrefix(key, keyspace.Prefix) || strings.HasPrefix(key, keyspace.DatabasePrefix)) {
-		return true
+	inScope := f.scope == scopeClients && (!hidden || strings.HasPrefix(key, keyspace.DatabasePrefix))
+	return (seen == depthValue || inScope) && !tx.onlyProlongs(key)
+}
+
+// original is a small string with an expiry, as it was before the present operation.
+type original struct {
+	key, value []byte
+	expireAt   int64
+}
+
+// maxLockBytes limits the values that a put reads again, to find out whether it renews a lock.
+const maxLockBytes = 1 << 10
+
+// noteOriginal is called before a put replaces a record.
+func (tx *Tx) noteOriginal(key []byte, old command.Meta) {
+	if tx.beside == nil || old.ExpireAt == 0 || old.Kind != keyspace.String || old.ValueLen > maxLockBytes || tx.overlay.mark() > 0 {
+		return
 	}
-	return f.covers(key)
+	if value, _, found, err := tx.Get(key); found && err == nil {
+		tx.before = original{key, value, old.ExpireAt}
+	}
+}
+
+// onlyProlongs reports whether the operation leaves a key as it was, but for a later expiry.
+func (tx *Tx) onlyProlongs(key string) bool {
+	if key != string(tx.before.key) {
+		return false
+	}
+	e, _, _ := tx.overlay.find(tx.before.key)
+	return e != nil && !e.deleted && e.kind == keyspace.String && e.expireAt >= tx.before.expireAt && bytes.Equal(e.value, tx.before.value)
 }
 
 func (f *frozen) covers(key string) bool {
@@ -87,7 +133,7 @@ func (l *long) admits(tx *Tx) bool {
 	f := &l.frozen
 	held := tx.cleared || f.scope == scopeAll
 	if !held {
-		tx.overlay.eachWritten(tx.entry, func(key string) { held = held || f.has(key) })
+		tx.overlay.eachWritten(tx.entry, func(key string) { held = held || f.has(key, tx) })
 	}
 	if held {
 		f.held = true
@@ -145,17 +191,19 @@ func (l *long) awaitPurged(seq uint64) {
 }
 
 // freeze returns when the engine has the last write to a key, and no other can follow.
-func (l *long) freeze(key []byte) {
+func (l *long) freeze(key []byte) { l.freezeTo(key, depthWhole) }
+
+func (l *long) freezeTo(key []byte, d depth) {
 	f := &l.frozen
 	if keyspace.IsNode(key) {
 		return
 	}
 	hash := maphash.Bytes(f.seed, key)
-	if _, had := f.keys[hash]; had {
+	if f.keys[hash] >= d {
 		return
 	}
 	l.mu.Lock()
-	f.keys[hash] = struct{}{}
+	f.keys[hash] = d
 	seq := f.pending[hash]
 	l.mu.Unlock()
 	l.awaitPurged(seq)
@@ -166,7 +214,7 @@ func (l *long) freezePrefix(prefix []byte) {
 	switch f := &l.frozen; {
 	case f.scope == scopeAll || f.covers(string(prefix)):
 	case len(f.prefixes) == maxPrefixes:
-		l.freezeScope(scopeAll)
+		l.widen(func() { f.prefixes = []string{""} })
 	default:
 		l.widen(func() { f.prefixes = append(f.prefixes, string(prefix)) })
 	}
@@ -194,6 +242,16 @@ type freezer struct {
 	proposer *Proposer
 	long     *long
 	oldTrees map[tree.ID]bool // the trees whose heads the command has read from the engine
+	shallow  bool             // see onlyValues
+}
+
+// onlyValues says that the command learns only values, until done is called. f may be nil.
+func (f *freezer) onlyValues() (done func()) {
+	if f == nil {
+		return func() {}
+	}
+	f.shallow = true
+	return func() { f.shallow = false }
 }
 
 // freeze leaves out the lease clock, which must tick meanwhile. Any of its times since the command's
@@ -203,6 +261,10 @@ func (f *freezer) freeze(key []byte) {
 		if _, ticks := f.engine.Lookup(key); ticks && f.leveled() {
 			return
 		}
+	}
+	if f.shallow {
+		f.long.freezeTo(key, depthValue)
+		return
 	}
 	f.long.freeze(key)
 }

@@ -21,7 +21,7 @@ func TestEndOfALeaseWithManyKeysStopsNoOtherWrites(t *testing.T) {
 			must(t, err)
 			return result
 		}
-		const large, small, keys = 1, 2, 3 * mvcc.MaxOperations // too many for an attempt beside a long command
+		const large, small, keys = 1, 2, mvcc.MaxOperations // more than end in one step
 		put := func(key any, lease int64) mvcc.Request {
 			return mvcc.Request{Verb: mvcc.Put, Span: mvcc.Span{Key: fmt.Append(nil, key)}, Lease: lease}
 		}
@@ -41,17 +41,19 @@ func TestEndOfALeaseWithManyKeysStopsNoOtherWrites(t *testing.T) {
 		defer stop()
 		go p.SweepExpired(ctx, 100*time.Millisecond)
 		script := beginPaused(p, lines("INCR n"), nil)
-		time.Sleep(20 * time.Second)
-		if state := run(mvcc.Request{Verb: mvcc.Status}).State; state.Keys != keys || state.Leases != 1 {
-			t.Errorf("beside a long command, only the small lease can end without stopping all writes: %+v", state)
+		for run(mvcc.Request{Verb: mvcc.TimeToLive, Lease: large}).TTL >= 0 {
+			time.Sleep(50 * time.Millisecond)
+		}
+		// The lease has ended for its holder, and others write between the steps.
+		renewal := mvcc.Request{Verb: mvcc.Renew, Then: []mvcc.Request{{Lease: large}}}
+		if state := run(mvcc.Request{Verb: mvcc.Status}).State; state.Keys < keys/2 || run(renewal).Results[0].TTL != 0 {
+			t.Errorf("after the first step, want most keys and no renewal: %+v", state)
+		}
+		run(put(9999, 0)) // this key leaves the lease in time
+		time.Sleep(7 * time.Second)
+		if state := run(mvcc.Request{Verb: mvcc.Status}).State; state.Keys != 1 || state.Leases != 0 || state.Revision < revision+4 {
+			t.Errorf("both leases must end beside the long command, after revision %d: %+v", revision, state)
 		}
 		must(t, script.end())
-		time.Sleep(5 * time.Second)
-		if state := run(mvcc.Request{Verb: mvcc.Status}).State; state.Keys != 0 || state.Leases != 0 || state.Revision != revision+2 {
-			t.Errorf("each lease must end in one revision after %d: %+v", revision, state)
-		}
-		if n := p.opts.Counters.LongCommands.Load(); n != 2 {
-			t.Errorf("%d long commands, want the script and one end", n)
-		}
 	})
 }

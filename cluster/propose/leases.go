@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
@@ -31,7 +29,7 @@ func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
 				break
 			}
 			timers, _ := p.store.ExpiredTimers(p.store.Now(), sweepStep+p.countHeld()) // after an error there are none
-			timers = slices.DeleteFunc(p.withoutHeld(timers), p.large.isEnding)
+			timers = p.withoutHeld(timers)
 			// A renewal may be held up by a fault that began after the last tick. So a lease ends
 			// only after a tick that was proposed after its deadline.
 			if now := time.Now(); len(timers) > 0 && now.Before(ticks.due) {
@@ -114,44 +112,6 @@ func (tx *Tx) expireLease(timer []byte, grace time.Duration) {
 	tx.expiring = true
 	tx.tidy(func() error { return command.ExpireLease(tx, timer, grace) })
 	tx.expiring = false
-}
-
-// attemptExpiry is expireLease, but takes the end of one of etcd's leases back if it is slow. Those
-// may have many more keys than the leases of LEASE GRANT.
-func (tx *Tx) attemptExpiry(timer []byte, grace time.Duration) AttemptResult {
-	if !isEtcdTimer(timer) {
-		tx.expireLease(timer, grace)
-		return AttemptResult{}
-	}
-	return tx.Attempt(func() { tx.expireLease(timer, grace) })
-}
-
-// largeLeases are the leases that end by long commands, so that other writes go on meanwhile.
-type largeLeases struct {
-	timers sync.Map
-	ends   sync.WaitGroup
-}
-
-// largeLeaseTime limits the evaluation of such an end, which takes seconds at most.
-const largeLeaseTime = 10 * time.Minute
-
-func (l *largeLeases) isEnding(timer []byte) bool {
-	_, ending := l.timers.Load(string(timer))
-	return ending
-}
-
-// endLargeLease does not wait, because the lease clock must tick while another long command has the
-// turn. After a failure the timer is still there, so the sweep tries again.
-func (p *Proposer) endLargeLease(ctx context.Context, timer []byte, ticks tickDelays) {
-	if _, ending := p.large.timers.LoadOrStore(string(timer), nil); ending {
-		return
-	}
-	p.large.ends.Go(func() {
-		defer p.large.timers.Delete(string(timer))
-		if p.ProposeLong(ctx, Long{Limit: largeLeaseTime, Eval: func(tx *Tx, _ int) { tx.attemptExpiry(timer, p.graceOf(timer, ticks)) }}) == nil {
-			p.opts.Counters.ExpiredKeys.Add(1)
-		}
-	})
 }
 
 // dropAttributes follows the deletion of a key.

@@ -212,8 +212,8 @@ func (p *Proposer) evaluateLong(l *long) (*Tx, *freezer) {
 	store := &freezer{engine: p.store, proposer: p, long: l}
 	l.entry = &entry{alone: true, term: l.term, epoch: l.epoch}
 	tx := &Tx{
-		store: store, own: store, overlay: newOverlay(0), entry: l.entry,
-		now: l.now, latest: l.latest, maxValue: p.opts.MaxValueBytes, full: p.store.Fullness(),
+		store: store, own: store, overlay: newOverlay(0), entry: l.entry, counters: p.opts.Counters,
+		now: l.now, latest: l.latest, maxValue: p.opts.MaxValueBytes, full: p.store.Fullness(), compute: p.opts.Compute,
 	}
 	// Counting the receipts would freeze them all.
 	tx.overlay.ledger = ledger{slots: l.ledger.slots, bytes: l.ledger.bytes, triedAt: time.Now().Add(wait.Forever)}

@@ -3,6 +3,7 @@ package propose
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -89,8 +90,12 @@ func TestCollectionsShowNothingOfUndoneCommands(t *testing.T) {
 				sent = append(sent, compare(tx, db, args...))
 			}
 		}))
-		for _, call := range sent { // a connection uses its buffer again
-			for _, arg := range call.Args[min(2, len(call.Args)):] {
+		for _, call := range sent { // no cached node may point into an argument
+			args := slices.Clone(call.Args)
+			for i := range call.Spec.KeysOf(call.Args) {
+				args[i] = nil // the overlay may still have it: see Tx.Put
+			}
+			for _, arg := range args[1:] {
 				clear(arg)
 			}
 		}

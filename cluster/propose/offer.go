@@ -22,6 +22,10 @@ type Proposal struct {
 	// Patience is how long the caller waits for operations that are proposed, if that is longer.
 	// A deposed leader learns their outcome from the next one.
 	Patience time.Duration
+	// Renews says that the operations only renew leases or locks, which are worthless when late. They
+	// go before all that waits, also in a full queue. No Attempt takes them back as slow, and they
+	// may use the room that full disks keep for deletes.
+	Renews bool
 }
 
 // Propose evaluates n operations in order, and replicates their effects. The argument size is
@@ -58,7 +62,7 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 		deadline = o.Deadline
 	}
 	r := newRequest(o.N, o.Bytes+int64(o.N)*effectOverhead, deadline, o.Eval)
-	r.awaitUntil = now.Add(o.Patience)
+	r.awaitUntil, r.renews = now.Add(o.Patience), o.Renews
 	if err := p.queue.add(r); err != nil {
 		if errors.Is(err, ErrOverloaded) {
 			p.opts.Counters.Overloaded.Add(1)

@@ -95,6 +95,7 @@ type overlay struct {
 	flushedBy  *entry
 	peak       int // the largest number of keys since the map was made
 	undo       []undo
+	marked     bool   // a rollback may return to the end of undo, so its last step must not grow
 	write      uint32 // counts the writes
 	writer     uint64 // of the next effects
 	lastWrites lastWrites
@@ -114,11 +115,13 @@ type dropped struct {
 // written.
 const maxDropped = 16
 
-// undo is what rollback needs to take back one step of an operation. It is small, because a DEL of
-// a million keys has a million of them.
+// undo is what rollback needs to take back one step of an operation.
 type undo struct {
 	kind  undoKind
 	notes int32 // undoNote: the length of the notes before
+	// more is, for undoAdd, how many further effects were added right after the first. The overlay
+	// had none of their keys. So a DEL of a million keys is one step.
+	more int32
 	// at is, for undoChange, the effect that was replaced. For undoAdd, it is the overlay's earlier
 	// effect on the key, or zero.
 	at  place
@@ -196,7 +199,11 @@ func (o *overlay) set(in *entry, e effect) {
 		*old = e
 		return
 	}
-	o.undo = append(roomy(o.undo), undo{kind: undoAdd, at: p})
+	if last := len(o.undo) - 1; !had && !o.marked && last >= 0 && o.undo[last].kind == undoAdd {
+		o.undo[last].more++
+	} else {
+		o.undo, o.marked = append(roomy(o.undo), undo{kind: undoAdd, at: p}), false
+	}
 	in.effects = append(roomy(in.effects), e)
 	in.size += e.bytes()
 	o.keys[e.key] = place{in, int32(len(in.effects) - 1)}
@@ -230,7 +237,10 @@ func (o *overlay) begin() {
 }
 
 // mark returns the current position in the list of steps, for a later rollback.
-func (o *overlay) mark() int { return len(o.undo) }
+func (o *overlay) mark() int {
+	o.marked = true
+	return len(o.undo)
+}
 
 // rollback takes back the operation's steps after the given position. Position 0 is the beginning
 // of the operation.
@@ -243,16 +253,17 @@ func (o *overlay) rollback(in *entry, mark int) {
 			in.size += u.old.bytes() - now.bytes()
 			*now = *u.old
 		case undoAdd:
-			last := len(in.effects) - 1
-			e := in.effects[last]
-			in.size -= e.bytes()
-			delete(o.keys, e.key)
+			first := len(in.effects) - 1 - int(u.more)
+			for _, e := range in.effects[first:] {
+				in.size -= e.bytes()
+				delete(o.keys, e.key)
+			}
 			if u.at.entry != nil {
-				// Not e.key, which aliases memory of the operation that is taken back.
+				// Not the key of the added effect, which aliases memory of the operation that is taken back.
 				o.keys[u.at.entry.effects[u.at.i].key] = u.at
 			}
-			in.effects[last] = effect{}
-			in.effects = in.effects[:last]
+			clear(in.effects[first:])
+			in.effects = in.effects[:first]
 		case undoNote:
 			in.notes = in.notes[:u.notes]
 		case undoClear:
@@ -262,7 +273,7 @@ func (o *overlay) rollback(in *entry, mark int) {
 		}
 	}
 	clear(o.undo[mark:])
-	o.undo = o.undo[:mark]
+	o.undo, o.marked = o.undo[:mark], true
 }
 
 // compact drops those steps after mark that only the Try that began there could need. The Try
@@ -270,7 +281,7 @@ func (o *overlay) rollback(in *entry, mark int) {
 // script keeps each version of each node that it has written.
 func (o *overlay) compact(mark, floor int) {
 	kept := slices.DeleteFunc(o.undo[mark:], func(u undo) bool { return u.kind == undoChange && int(u.at.i) >= floor })
-	o.undo = o.undo[:mark+len(kept)]
+	o.undo, o.marked = o.undo[:mark+len(kept)], true
 }
 
 // eachWritten calls fn for the keys that the operation has written. It must not have cleared.
@@ -280,8 +291,10 @@ func (o *overlay) eachWritten(in *entry, fn func(key string)) {
 		if u := &o.undo[i]; u.kind == undoChange {
 			fn(in.effects[u.at.i].key)
 		} else if u.kind == undoAdd {
-			added--
-			fn(in.effects[added].key)
+			for range 1 + u.more {
+				added--
+				fn(in.effects[added].key)
+			}
 		}
 	}
 }

@@ -205,3 +205,35 @@ func (s busyStore) ScanKeys(cursor uint64, count int, fn func(key []byte, it bit
 	s.change()
 	return s.Store.ScanKeys(cursor, count, fn)
 }
+
+// TestLargeDelKeepsNoStepForEachKey also takes back a part that follows the keys at once.
+func TestLargeDelKeepsNoStepForEachKey(t *testing.T) {
+	o, e := newOverlay(0), new(entry)
+	add := func(from, to int) {
+		for i := from; i < to; i++ {
+			o.set(e, effect{key: fmt.Sprint(i), deleted: true})
+		}
+	}
+	add(0, 1000)
+	mark, size := o.mark(), e.size
+	add(1000, 2000)
+	written := 0
+	o.eachWritten(e, func(string) { written++ })
+	if len(o.undo) != 2 || written != 2000 {
+		t.Errorf("%d steps stand for %d keys", len(o.undo), written)
+	}
+	if o.rollback(e, mark); len(e.effects) != 1000 || len(o.keys) != 1000 || e.size != size {
+		t.Errorf("%d effects on %d keys are left, with %d bytes instead of %d", len(e.effects), len(o.keys), e.size, size)
+	}
+}
+
+func TestLargeEntryIsEncodedIntoOneBuffer(t *testing.T) {
+	e := &entry{largeSince: time.Now()}
+	for i := range 5000 {
+		e.effects = append(e.effects, effect{key: fmt.Sprint(i), deleted: true})
+		e.size += e.effects[i].bytes()
+	}
+	if n := testing.AllocsPerRun(5, func() { mustEncode(new(bitcask.Batch), e, 1, 0) }); n > 3 {
+		t.Errorf("%v allocations", n)
+	}
+}

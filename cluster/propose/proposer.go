@@ -60,7 +60,6 @@ type Proposer struct {
 	fill     filler
 	progress progress
 	long     longCommands
-	large    largeLeases
 
 	wake wait.Signal // something that run waits for may have changed
 	// idle: run waits for operations, so callers have to wake it. At other times run looks at the
@@ -110,12 +109,15 @@ type Options struct {
 	Fate     func(index, term uint64, data []byte) (applied, known bool)
 	Counters *Counters
 	Logger   *slog.Logger
+	// Compute lets a simulation's time pass while a command is evaluated; optional.
+	Compute func()
 }
 
 // Counters count what proposers do. Several proposers may share them.
 type Counters struct {
 	Operations, Entries, EntryBytes, Overloaded atomic.Uint64
 	ExpiredKeys                                 atomic.Uint64 // found by the sweep
+	ExpiredFields                               atomic.Uint64 // of hashes
 	LongCommands                                atomic.Uint64 // begun beside the proposer
 }
 
@@ -289,6 +291,8 @@ func (p *Proposer) sort(b *builder, r *request) {
 		switch {
 		case r.ended():
 			p.queue.left(r)
+		case r.renews:
+			b.small.push(r)
 		case r.hint > p.opts.EntryBytes:
 			b.large.add(r)
 		default:
@@ -303,8 +307,8 @@ func (p *Proposer) sort(b *builder, r *request) {
 // one large write at most. If only large writes wait, and none is due yet, build evaluates nothing.
 func (p *Proposer) build(b *builder) {
 	p.sort(b, p.queue.take())
-	tx := &Tx{store: p.store, overlay: b.overlay, entry: b.entry, maxValue: p.opts.MaxValueBytes, full: p.store.Fullness()}
-	tx.progress, tx.closeAt = &p.progress, time.Now().Add(entryTime)
+	tx := &Tx{store: p.store, overlay: b.overlay, entry: b.entry, maxValue: p.opts.MaxValueBytes, full: p.store.Fullness(), counters: p.opts.Counters}
+	tx.progress, tx.closeAt, tx.compute = &p.progress, time.Now().Add(entryTime), p.opts.Compute
 	tx.beside, tx.queuedLong = p.long.running.Load(), &p.long.queued
 	p.progress.advance()
 	p.progress.evaluating.Store(true)

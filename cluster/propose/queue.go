@@ -34,7 +34,7 @@ func (q *requestQueue) add(r *request) error {
 	if r.hint > q.large {
 		limit /= 2
 	}
-	if waiting := q.bytes.Load(); waiting > 0 && waiting+r.bytes > limit {
+	if waiting := q.bytes.Load(); waiting > 0 && waiting+r.bytes > limit && !r.renews {
 		return fmt.Errorf("%w: %d KiB of writes are waiting already", ErrOverloaded, waiting>>10)
 	}
 	q.bytes.Add(r.bytes)
@@ -169,6 +169,15 @@ func (w *waiting) add(r *request) {
 		w.tail.queued = r
 	}
 	w.tail = r
+}
+
+// push is add at the front.
+func (w *waiting) push(r *request) {
+	rest := *w
+	*w = waiting{requests: rest.requests, ops: rest.ops, bytes: rest.bytes}
+	if w.add(r); rest.head != nil {
+		r.queued, w.tail = rest.head, rest.tail
+	}
 }
 
 // drop removes the first request.

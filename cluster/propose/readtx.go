@@ -19,6 +19,7 @@ type ReadTx struct {
 	store       WholeEngine
 	now         int64
 	expired     bool
+	damaged     bool
 	expiredKeys *[][]byte    // a pointer, because released programs may compare a ReadTx
 	pin         *bitcask.Pin // see HoldMoment
 }
@@ -45,6 +46,16 @@ func (tx *ReadTx) Latest() int64 { return tx.now }
 // back on a leader whose clock is behind.
 func (tx *ReadTx) SawExpired() bool { return tx.expired }
 
+// SawDamage reports whether a read has failed because this node's data is damaged, and an intact
+// node can answer instead.
+func (tx *ReadTx) SawDamage() bool { return tx.damaged }
+
+// failed notes the error of a read, and returns it.
+func (tx *ReadTx) failed(err error) error {
+	tx.damaged = leftToOthers(tx.store, err) || tx.damaged
+	return err
+}
+
 // Lookup returns what is known of a live key without reading its value.
 func (tx *ReadTx) Lookup(key []byte) (command.Meta, bool) {
 	it, ok := tx.lookup(key)
@@ -67,7 +78,7 @@ func (tx *ReadTx) GetUpTo(key []byte, maxBytes int) (value []byte, m command.Met
 	case errors.Is(err, bitcask.ErrNotFound):
 		return nil, command.Meta{}, false, nil
 	case err != nil && !tooLarge:
-		return nil, command.Meta{}, false, fmt.Errorf("read the value: %w", err)
+		return nil, command.Meta{}, false, fmt.Errorf("read the value: %w", tx.failed(err))
 	case tx.judgeNow(key, it):
 		return nil, command.Meta{}, false, nil
 	case tooLarge:
@@ -102,7 +113,7 @@ func (tx *ReadTx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 			continue
 		}
 		if values[i], err = at.Read(i); err != nil {
-			return nil, fmt.Errorf("read the values: %w", err)
+			return nil, fmt.Errorf("read the values: %w", tx.failed(err))
 		}
 	}
 	return values, nil

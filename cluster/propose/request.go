@@ -21,6 +21,7 @@ type request struct {
 	deadline time.Time
 	// awaitUntil is how long the caller waits for operations in flight, if that is after deadline.
 	awaitUntil time.Time
+	renews     bool // see Proposal.Renews
 	eval       func(tx *Tx, i int)
 	done       chan struct{} // closed when every operation has its outcome
 
@@ -48,6 +49,7 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 	}
 	e := tx.entry
 	from := r.evaluated
+	tx.renews = r.renews
 	for r.evaluated < r.end && !e.full(r.hint, entryBytes) {
 		tx.overlay.begin()
 		tx.beginOp()

@@ -1,8 +1,9 @@
 package propose
 
 // The lease clock runs on beside a long command, so the leases of dead holders end on time. But a
-// renewal may have to wait for that command, or be a part of it. Such a lease is spared: it counts
-// as renewed at the command's end.
+// renewal may be a part of that command, or have to wait for it: below feature level 3, or if the
+// command renews or ends the same lease. Such a lease is spared: it counts as renewed at the
+// command's end.
 //
 // Only this leader knows these leases. Its ticks record that there are some, so the next leader
 // gives all holders time to come again (command.TickLeaseClock).

@@ -36,6 +36,21 @@ type WholeEngine interface {
 
 var _ WholeEngine = (*bitcask.Store)(nil)
 
+// DamageWatcher is an Engine that wants to know of the damage that transactions meet.
+type DamageWatcher interface {
+	// Damaged reports whether an intact node will take over. The command is then left to that node.
+	Damaged(err error) (elsewhere bool)
+}
+
+// leftToOthers reports whether an error of a read is damage that another node will not have.
+func leftToOthers(store WholeEngine, err error) bool {
+	if err == nil || !errors.Is(err, bitcask.ErrCorrupt) {
+		return false
+	}
+	watcher, ok := store.(DamageWatcher)
+	return ok && watcher.Damaged(err)
+}
+
 // ordered is an Engine that can have its keys in order.
 type ordered interface {
 	InOrder() bool

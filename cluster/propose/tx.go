@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -51,11 +52,17 @@ type Tx struct {
 	queuedLong *atomic.Int32 // long commands that wait; set if beside is
 	admitted   bool          // beside has accepted the effects of this operation
 	renewals   []renewal     // of this operation, if own or beside is set
+	renews     bool          // see Proposal.Renews
+	before     original      // of the first key that this operation has put, if beside is set
 	attempt    attempt
+	compute    func() // Options.Compute
+	counters   *Counters
+	fieldRoom  *int // see sweepFields; nil in a command
 }
 
 // beginOp forgets the last operation.
 func (tx *Tx) beginOp() {
+	tx.before = original{}
 	tx.err, tx.refusal, tx.scanned, tx.renewals, tx.floor = nil, nil, nil, nil, 0
 	tx.grows, tx.cleared, tx.wrote, tx.admitted, tx.expiring = false, false, false, false, false
 }
@@ -94,11 +101,23 @@ func (tx *Tx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error)
 	case errors.Is(err, bitcask.ErrNotFound):
 		return nil, command.Meta{}, false, nil
 	case err != nil:
+		tx.noteDamage(err)
 		return nil, command.Meta{}, false, fmt.Errorf("read the present value: %w", err)
 	case tx.expire(key, tx.expiryOf(key, it), it.Kind):
 		return nil, command.Meta{}, false, nil
 	}
 	return value, meta(it), true, nil
+}
+
+// noteDamage refuses the operation if a read has met damage, and an intact node will take over.
+func (tx *Tx) noteDamage(err error) {
+	store := tx.store
+	if tx.own != nil {
+		store = tx.own.engine
+	}
+	if leftToOthers(store, err) {
+		tx.refusal = errDamaged
+	}
 }
 
 // pending returns what the overlay has for a key. If known is false, the engine must be asked.
@@ -112,11 +131,17 @@ func (tx *Tx) pending(key []byte) (value []byte, m command.Meta, ok, known bool)
 
 // GetAll returns the values of several keys; see command.Tx.
 func (tx *Tx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
+	done := tx.own.onlyValues()
+	defer done()
 	return command.GetEach(tx, keys, maxBytes)
 }
 
 // Count tells how many of the keys exist.
-func (tx *Tx) Count(keys [][]byte) (int, error) { return command.CountEach(tx, keys) }
+func (tx *Tx) Count(keys [][]byte) (int, error) {
+	done := tx.own.onlyValues()
+	defer done()
+	return command.CountEach(tx, keys)
+}
 
 // expire reports whether a key has expired, and adds its deletion to the entry then. A client that
 // saw the key absent must never see it again, not even from a leader whose clock is behind.
@@ -130,6 +155,7 @@ func (tx *Tx) expire(key []byte, expireAt int64, kind keyspace.Kind) bool {
 	if expireAt != bitcask.Flushed {
 		tx.notify(note.Expired, "expired", key)
 	}
+	tx.expireFields(key)
 	return true
 }
 
@@ -146,6 +172,7 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 	// The lookup deletes an expired key, so that the new one does not inherit its attributes.
 	old, found := tx.Lookup(key)
 	if found {
+		tx.noteOriginal(key, old)
 		tx.discard(key, old.Kind)
 	} else {
 		tx.noteNew(key)
@@ -154,8 +181,9 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 		tx.noteRenewal(key, expireAt)
 	}
 	// Values that are put after a Clear do not count: FLUSHALL writes the users and scripts again,
-	// but frees more space than they need.
-	tx.grows, tx.wrote = tx.grows || !tx.entry.clears && mvcc.TakesRoom(key, value, !found), true
+	// but frees more space than they need. Nor do renewals, or full disks would cost every lock.
+	exempt := tx.entry.clears || tx.renews || keyspace.IsRenewed(key)
+	tx.grows, tx.wrote = tx.grows || !exempt && mvcc.TakesRoom(key, value, !found), true
 	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt})
 	return nil
 }
@@ -210,7 +238,17 @@ func (tx *Tx) freesAll() bool {
 		return false
 	}
 	receipts, added := tx.receiptsIn()
-	return len(e.effects)-receipts <= len(keyspace.Settings) && tx.store.Len() > len(e.effects)-added
+	return len(e.effects)-receipts-codeIn(e) <= len(keyspace.Settings) && tx.store.Len() > len(e.effects)-added
+}
+
+// codeIn counts the records of scripts and functions in an entry.
+func codeIn(e *entry) (n int) {
+	for i := range e.effects {
+		if strings.HasPrefix(e.effects[i].key, keyspace.CodePrefix) {
+			n++
+		}
+	}
+	return n
 }
 
 // Scan calls fn for some live keys, starting at cursor. count is their approximate number. Scan

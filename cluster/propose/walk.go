@@ -72,7 +72,7 @@ func (tx *ReadTx) Walk(prefix, from []byte, visit func(key []byte, m command.Met
 	values = make([][]byte, taken)
 	for i := range values {
 		if values[i], err = m.Read(i); err != nil {
-			return 0, nil, fmt.Errorf("read the values: %w", err)
+			return 0, nil, fmt.Errorf("read the values: %w", tx.failed(err))
 		}
 	}
 	return m.Index, values, nil

@@ -13,14 +13,17 @@ import (
 	iofs "io/fs"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/sys/host"
 )
 
 // raft v1.8.0 uses the first three keys for its term and vote. Store stores both as one value
@@ -74,12 +77,17 @@ type KeyValues interface {
 // Open opens or creates the file. If the term or the vote is damaged, the error is
 // bitcask.ErrCorrupt.
 func Open(path string, watch *saferaft.DiskWatch, onFatal func(error)) (*Store, error) {
-	s := &Store{path: path, watch: watch, onFatal: onFatal}
+	return OpenOn(&host.Host{}, path, watch, onFatal)
+}
+
+// OpenOn is Open on the given computer.
+func OpenOn(on *host.Host, path string, watch *saferaft.DiskWatch, onFatal func(error)) (*Store, error) {
+	s, open := &Store{path: path, watch: watch, onFatal: onFatal}, on.OpenVotes
+	if open == nil {
+		open = openBolt
+	}
 	err := saferaft.WithoutPanic(func() error {
-		if err := readBolt(path); err != nil {
-			return err
-		}
-		db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false), MsgpackUseNewTimeFormat: true})
+		db, err := open(path)
 		if err != nil {
 			return err
 		}
@@ -93,6 +101,13 @@ func Open(path string, watch *saferaft.DiskWatch, onFatal func(error)) (*Store, 
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	return s, nil
+}
+
+func openBolt(path string) (host.Votes, error) {
+	if err := readBolt(path); err != nil {
+		return nil, err
+	}
+	return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false), MsgpackUseNewTimeFormat: true})
 }
 
 func boltOptions(readOnly bool) *bbolt.Options {
@@ -115,6 +130,9 @@ func readBolt(path string) error {
 		return err
 	}
 	db, err := bbolt.Open(path, 0o600, boltOptions(true))
+	if _, ofSystem := errors.AsType[syscall.Errno](err); err != nil && !ofSystem && !errors.Is(err, bolterrors.ErrTimeout) {
+		return fmt.Errorf("%w: %w", bitcask.ErrCorrupt, err) // no root page is valid, or the file is too short
+	}
 	if err != nil {
 		return err
 	}

@@ -35,6 +35,7 @@ const Default = "default"
 // Users has all users as they were at one time. It never changes.
 type Users struct {
 	byName map[string]*User
+	etcd   etcdState
 	text   []byte
 }
 
@@ -51,27 +52,37 @@ func New(password string) *Users {
 			panic("BUG: " + err.Error())
 		}
 	}
-	return newUsers(map[string]*User{Default: u})
+	return newUsers(map[string]*User{Default: u}, etcdState{})
 }
 
-func newUsers(byName map[string]*User) *Users {
-	u := &Users{byName: byName}
+func newUsers(byName map[string]*User, etcd etcdState) *Users {
+	u := &Users{byName: byName, etcd: etcd}
 	for _, name := range u.Names() {
 		user := byName[name]
 		if user.allowed == nil { // the user or its rules are new
 			user.compile()
 		}
+		if len(user.etcd.roles) > 0 {
+			byName[name] = u.withGrants(user)
+		}
 		u.text = append(append(u.text, user.stored()...), '\n')
 	}
+	u.text = u.appendEtcdText(u.text)
 	return u
 }
 
 // Parse reads the result of Text. A later version may have stored rules that this one does not
 // know. Then Parse returns both the users and an error. Users with such rules are switched off.
 func Parse(text []byte) (users *Users, unknown error) {
-	byName := map[string]*User{}
+	byName, etcd := map[string]*User{}, etcdState{roles: map[string][]Permission{}}
 	for line := range bytes.Lines(text) {
 		fields := strings.Split(strings.TrimSuffix(string(line), "\n"), " ")
+		if fields[0] == etcdWord {
+			if err := etcd.parseLine(fields[1:], byName); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if len(fields) < 2 || fields[0] != "user" {
 			return nil, errors.New("the users cannot be read: a line does not begin with a user")
 		}
@@ -96,7 +107,7 @@ func Parse(text []byte) (users *Users, unknown error) {
 	if byName[Default] == nil {
 		return nil, errors.New("the users cannot be read: there is no " + Default)
 	}
-	return newUsers(byName), unknown
+	return newUsers(byName, etcd), unknown
 }
 
 // Text returns the users in the form that Parse reads.
@@ -153,7 +164,7 @@ func (u *Users) Set(name string, rules []string) (*Users, error) {
 func (u *Users) With(user *User) *Users {
 	byName := maps.Clone(u.byName)
 	byName[user.Name] = user
-	return newUsers(byName)
+	return newUsers(byName, u.etcd)
 }
 
 // Delete removes users, and returns how many of them existed.
@@ -165,7 +176,7 @@ func (u *Users) Delete(names []string) (*Users, int, error) {
 		}
 		delete(byName, name)
 	}
-	next, err := u.checked(newUsers(byName))
+	next, err := u.checked(newUsers(byName, u.etcd))
 	return next, len(u.byName) - len(byName), err
 }
 

@@ -3,6 +3,7 @@ package acl
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/raftcask/raftcask/command"
 )
@@ -53,13 +54,18 @@ func (u *User) Denies(spec *command.Spec, args [][]byte) (what string, key []byt
 	if sub, refused := spec.Sub(args); refused == nil {
 		spec = sub
 	}
-	if (u.allowed == nil || !u.allowed()[spec]) && !u.decide(spec, args) { // the first argument may be allowed
+	allowed := u.allowed != nil && u.allowed()[spec] || u.decide(spec, args) // the first argument may be allowed
+	if spec.Is(command.Explicit) {
+		return u.deniesEtcd(spec, args, allowed)
+	}
+	if !allowed {
 		return spec.Name, nil
 	}
 	if inner, ok := spec.Inner(args); ok {
 		return u.Denies(inner.Spec, inner.Args)
 	}
-	if spec.Script || len(u.keys) == 1 && u.keys[0].all() { // a script's keys are checked when it uses them
+	// A script's keys are checked when it uses them. Those of a function are checked here too.
+	if len(u.keys) == 1 && u.keys[0].all() || spec.Script && !strings.HasPrefix(spec.Name, "fcall") {
 		return "", nil
 	}
 	if spec.ReadsAnyKey(args) && !u.ReadsAll() {
@@ -69,9 +75,6 @@ func (u *User) Denies(spec *command.Spec, args [][]byte) (what string, key []byt
 		if !u.reaches(args[i], access) {
 			return "", notNil(args[i])
 		}
-	}
-	if spec.Is(command.Explicit) {
-		return "", spec.DeniedRange(args, u.reaches)
 	}
 	return "", nil
 }

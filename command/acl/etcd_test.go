@@ -1,11 +1,41 @@
 package acl
 
 import (
+	"bytes"
+	"errors"
 	"strings"
 	"testing"
 
 	"github.com/raftcask/raftcask/command"
 )
+
+func TestRolesAreStoredAndReachOnlyTheirRanges(t *testing.T) {
+	users, err := New("").Set("ops", []string{"on", "+@all", "-acl|setuser", "~*"})
+	for _, change := range []string{"ADDUSER,app,", "ADDROLE,a b", "PERMIT,a b,b\n,d,READ", "PERMIT,a b,d,f,READWRITE", "PERMIT,a b,x,,READ", "GRANT,app,a b", "ADDUSER,root,", "GRANT,root,root", "ENABLE"} {
+		if err != nil {
+			t.Fatalf("before %s: %v", change, err)
+		}
+		users, err = users.ChangeEtcd(strings.Split(ScopeEtcd+","+change, ","))
+	}
+	stored, parseErr := Parse(users.Text())
+	if err != nil || parseErr != nil || string(stored.Text()) != string(users.Text()) || !stored.Etcd().Required() {
+		t.Fatalf("%v, %v: %s", err, parseErr, users.Text())
+	}
+	for line, allowed := range map[string]bool{
+		"app ETCD GET c": true, "app ETCD KEYS d": true, "app ETCD GET x": true, "app ETCD KEYS x": false, "app ETCD GET f": false, "app ETCD KEYS b": false,
+		"app GET c": false, "app ETCD COMPACT 1": false, "app ETCD AUTH ETCD DISABLE": false, "ops ETCD AUTH ETCD DISABLE": false,
+		"root ETCD COMPACT 1": true, "root ETCD AUTH ETCD DISABLE": true, "root ETCD AUTH ALL DISABLE": false, "root GET c": false, "default ETCD AUTH ALL DISABLE": true,
+	} {
+		words := bytes.Fields([]byte(line))
+		spec, _ := command.Find(words[1])
+		if got := stored.Find(string(words[0])).Check(spec, words[1:]) == nil; got != allowed {
+			t.Errorf("%s: %t", line, got)
+		}
+	}
+	if _, err := stored.ChangeEtcd([]string{ScopeEtcd, "PASSWORD", "ops", ">mine"}); !errors.Is(err, errNotYours) {
+		t.Errorf("root takes over a user of Redis: %v", err)
+	}
+}
 
 func TestRightsOnRedisGiveNoneOnEtcd(t *testing.T) {
 	for _, c := range []struct {

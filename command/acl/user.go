@@ -27,6 +27,7 @@ type User struct {
 	keys      []pattern
 	channels  []pattern
 	commands  []rule // the first one is +@all or -@all; the last one that matches a command decides
+	etcd      etcdUser
 
 	// These maps find a pattern that the user has already, so that adding n of them takes linear
 	// time.

@@ -28,8 +28,11 @@ func (m *Memory) Write(key, value []byte, expireAt int64, kind keyspace.Kind) er
 // NodeCache is part of command.WholeTx.
 func (m *Memory) NodeCache() *tree.Cache { return &m.nodes }
 
-// discard hands the nodes of the head under a key to the trash, if there are any.
+// discard hands the nodes of the head under a key to the trash, and deletes its timer.
 func (m *Memory) discard(key []byte) {
+	if timer := keyspace.FieldTimerOf(key, m.items[string(key)].kind); timer != nil {
+		delete(m.items, string(timer))
+	}
 	if it := m.items[string(key)]; it.kind&keyspace.HasNodes != 0 {
 		if key, value, ok := tree.Discard(it.value); ok {
 			m.items[string(key)] = item{value: value, kind: keyspace.Trash}

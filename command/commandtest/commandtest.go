@@ -96,7 +96,10 @@ func (m *Memory) Latest() int64 { return m.now }
 func (m *Memory) live(key []byte) (item, bool) {
 	it, ok := m.items[string(key)]
 	if ok && it.expireAt != 0 && it.expireAt <= m.now {
-		m.discard(key)
+		if m.discard(key); keyspace.IsFieldTimer(key) {
+			delete(m.items, string(key))
+			command.ExpireFields(m, key, 2) // few, so that tests meet fields that are not removed yet
+		}
 		return item{}, false
 	}
 	return it, ok

@@ -124,7 +124,7 @@ func raise(l *lua.LState) int {
 	if message, ok := text(v); ok && level > 0 {
 		runOf(l).allocate(len(message))
 		if level > 1 { // the interpreter counts levels differently
-			if place := l.Where(level); strings.HasPrefix(place, chunkName) {
+			if place := l.Where(level); strings.HasPrefix(place, chunkPrefix) {
 				message = place + " " + message
 			}
 			level = 0

@@ -39,7 +39,7 @@ var greedy = map[string]string{
 }
 
 // fixed names the functions whose results have a fixed size.
-const fixed = `string.len table.getn table.maxn table.remove struct.size
+const fixed = `string.len table.getn table.maxn table.remove struct.size os.clock
 	collectgarbage gcinfo getmetatable ipairs next pairs rawequal rawget setmetatable type
 	bit.arshift bit.band bit.bnot bit.bor bit.bswap bit.bxor bit.lshift bit.rol bit.ror bit.rshift bit.tobit bit.tohex
 	cjson.decode_invalid_numbers cjson.decode_max_depth cjson.encode_invalid_numbers cjson.encode_keep_buffer
@@ -229,7 +229,7 @@ func TestLongScriptIsCompiledBeforeItIsEvaluated(t *testing.T) {
 
 func TestNumberOfLoadedScriptsIsLimited(t *testing.T) {
 	_, mem := newTest(Limits{})
-	if err := mem.Put(command.ScriptsKey, []byte(lines(maxStored+10_000, "\x07--@")[len(lines(10_000, "\x07--@")):]), 0); err != nil {
+	if err := mem.Put(command.ScriptsKey, []byte(lines(maxPacked+10_000, "\x07--@")[len(lines(10_000, "\x07--@")):]), 0); err != nil {
 		t.Fatal(err)
 	}
 	if got := do(mem, "SCRIPT", "LOAD", "return 1").Text(); !strings.Contains(got, "10000 scripts are loaded") {

@@ -29,7 +29,10 @@ const (
 )
 
 // chunkName is what Redis calls a script in its errors.
-const chunkName = "user_script"
+const chunkName = chunkPrefix + "script"
+
+// chunkPrefix begins chunkName and libraryChunk.
+const chunkPrefix = "user_"
 
 var (
 	errSyntaxDepth = errors.New("chunk has too many syntax levels")

@@ -1,4 +1,5 @@
-// Package eval runs the Lua scripts of EVAL on a transaction of package command.
+// Package eval runs the Lua scripts of EVAL, and the functions of FCALL, on a transaction of
+// package command.
 //
 //	engine := eval.New(eval.Limits{})
 //	reply := call.Run(tx, engine) // a call of EVAL, EVALSHA, SCRIPT …
@@ -13,9 +14,9 @@
 // (tables.go). Its compiler cannot be stopped either. So scripts are measured first (compile.go),
 // and compiled before they are evaluated (prepare.go).
 //
-// Scripts from SCRIPT LOAD are replicated, as the value of a special key (command.ScriptsKey).
-// Scripts from EVAL are not replicated. The leader keeps them in memory, and forgets them after it
-// has seen many others.
+// Scripts from SCRIPT LOAD (stored.go) and libraries of functions (catalog.go) are replicated, as
+// hidden keys. Scripts from EVAL are not. The leader keeps them in memory, and forgets them after
+// it has seen many others.
 package eval
 
 import (
@@ -73,10 +74,13 @@ type Engine struct {
 
 	compilers [2]chan struct{} // a place for each short, and for each long script that Compile works on
 
+	packed  parsed[map[string]string]
+	catalog parsed[catalog]
+
 	mu         sync.Mutex // guards what follows
 	known      map[string]*compiled
 	knownBytes int
-	stored     storedScripts
+	libraries  map[string]*compiled
 }
 
 // runner runs one script at a time.
@@ -105,7 +109,7 @@ func New(limits Limits) *Engine {
 	if limits.Logger == nil {
 		limits.Logger = slog.Default()
 	}
-	return &Engine{limits: limits, known: map[string]*compiled{}, compilers: [2]chan struct{}{make(chan struct{}, 2), make(chan struct{}, 1)}}
+	return &Engine{limits: limits, known: map[string]*compiled{}, libraries: map[string]*compiled{}, compilers: [2]chan struct{}{make(chan struct{}, 2), make(chan struct{}, 1)}}
 }
 
 // Time returns how long a script may take, or 0 if e is nil.
@@ -119,17 +123,23 @@ func (e *Engine) Time() time.Duration {
 // Run implements command.Interpreter. It compiles the scripts that it does not know yet. A caller
 // for whom others wait uses Compile instead.
 func (e *Engine) Run(tx command.Tx, call *command.Call) command.Reply {
-	return e.answer(tx, call, e.compile)
+	return e.answer(tx, call, func(_ command.Tx, c code) (*compiled, error) { return e.compile(c) })
 }
 
-// compileFunc returns the compiled form of a script.
-type compileFunc func(source string) (*compiled, error)
+// code is the source of a script or of a library.
+type code struct {
+	source  string
+	library bool
+}
+
+// compileFunc returns the compiled form of code that a command on tx needs.
+type compileFunc func(tx command.Tx, c code) (*compiled, error)
 
 func (e *Engine) answer(tx command.Tx, call *command.Call, compile compileFunc) command.Reply {
 	args := call.Args
 	switch name := call.Spec.Name; name {
 	case "eval", "eval_ro":
-		s, err := compile(string(args[1]))
+		s, err := compile(tx, code{source: string(args[1])})
 		if err != nil {
 			return notCompiled(err)
 		}
@@ -147,12 +157,30 @@ func (e *Engine) answer(tx command.Tx, call *command.Call, compile compileFunc) 
 		return e.exists(tx, args[2:])
 	case "script|flush":
 		return e.flush(tx, args[2:])
+	case "script|kill":
+		return e.kill(chunkName)
+	case "function|kill":
+		return e.kill(libraryChunk)
 	}
-	if r := cmp.Or(e.long.running.Load(), e.short.running.Load()); r != nil { // SCRIPT KILL
+	return e.answerFunctions(tx, call, compile)
+}
+
+// running returns the script or function that is running, or nil.
+func (e *Engine) running() *run { return cmp.Or(e.long.running.Load(), e.short.running.Load()) }
+
+// killers has the command that stops each kind of code.
+var killers = map[string]string{chunkName: "SCRIPT KILL", libraryChunk: "FUNCTION KILL"}
+
+func (e *Engine) kill(chunk string) command.Reply {
+	switch r := e.running(); {
+	case r == nil:
+		return command.Err("NOTBUSY No scripts in execution right now.")
+	case r.chunk != chunk:
+		return command.Err("BUSY Redis is busy running a script. You can only call " + killers[r.chunk] + " or SHUTDOWN NOSAVE.")
+	default:
 		r.killed.Store(true)
 		return command.OK()
 	}
-	return command.Err("NOTBUSY No scripts in execution right now.")
 }
 
 func notCompiled(err error) command.Reply {
@@ -165,14 +193,22 @@ func notCompiled(err error) command.Reply {
 	return command.Err("ERR Error compiling script (new function): " + err.Error())
 }
 
-// compile returns a compiled script, from the cache if it is there.
-func (e *Engine) compile(source string) (*compiled, error) {
+// compile returns compiled code, from the cache if it is there.
+func (e *Engine) compile(c code) (*compiled, error) {
+	source := c.source
 	if len(source) > maxScriptBytes {
 		return nil, tooLong(len(source))
 	}
 	sha := sha1hex(source)
-	if s := e.lookup(sha); s != nil {
+	if s := e.cached(sha, c.library); s != nil {
 		return s, nil
+	}
+	if c.library {
+		s, err := compileLibrary(source, sha)
+		if err == nil {
+			e.rememberLibrary(s)
+		}
+		return s, err
 	}
 	body, readOnly, err := flags(source)
 	if err != nil {
@@ -208,13 +244,16 @@ func (e *Engine) remember(s *compiled, loaded bool) {
 	e.known[s.sha] = &again
 }
 
-func (e *Engine) lookup(sha string) *compiled {
+func (e *Engine) lookup(sha string) *compiled { return e.cached(sha, false) }
+
+func (e *Engine) cached(sha string, library bool) *compiled {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if library {
+		return e.libraries[sha]
+	}
 	return e.known[sha]
 }
-
-var knownFlags = []string{"", "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 
 // flags parses a first line like "#!lua flags=no-writes". It replaces the line by an empty one, so
 // that line numbers stay the same.
@@ -233,10 +272,10 @@ func flags(source string) (body string, readOnly bool, err error) {
 			return "", false, shebangError("Unknown lua shebang option: " + command.Quote([]byte(option)))
 		}
 		for flag := range strings.SplitSeq(list, ",") {
-			if !slices.Contains(knownFlags, flag) {
+			if flag != "" && !slices.Contains(functionFlags, flag) {
 				return "", false, shebangError("Unexpected flag in script shebang: " + command.Quote([]byte(flag)))
 			}
-			readOnly = readOnly || flag == "no-writes"
+			readOnly = readOnly || flag == noWrites
 		}
 	}
 	return "\n" + rest, readOnly, nil
@@ -247,19 +286,42 @@ type shebangError string
 
 func (e shebangError) Error() string { return string(e) }
 
-// eval runs a script with the arguments of EVAL. If the script fails, it has no effect.
+// eval runs a script with the arguments of EVAL.
 func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly bool) command.Reply {
-	args := call.Args
+	keys, argv, bad := splitKeys(call.Args, "ERR value is not an integer or out of range")
+	if bad != nil {
+		return *bad
+	}
+	j := job{call: call, name: s.sha, chunk: chunkName, readOnly: readOnly || s.readOnly, time: e.limits.Time}
+	return e.execute(tx, j, func(box *sandbox) error { return box.callScript(s, keys, argv) })
+}
+
+// splitKeys reads "numkeys [key ...] [arg ...]", which begins at args[2].
+func splitKeys(args [][]byte, noNumber string) (keys, argv [][]byte, bad *command.Reply) {
 	n, ok := command.ParseInt(args[2])
 	switch {
 	case !ok:
-		return command.Err("ERR value is not an integer or out of range")
+		return nil, nil, new(command.Err(noNumber))
 	case n > int64(len(args)-3):
-		return command.Err("ERR Number of keys can't be greater than number of args")
+		return nil, nil, new(command.Err("ERR Number of keys can't be greater than number of args"))
 	case n < 0:
-		return command.Err("ERR Number of keys can't be negative")
+		return nil, nil, new(command.Err("ERR Number of keys can't be negative"))
 	}
-	keys, argv := args[3:3+n], args[3+n:]
+	return args[3 : 3+n], args[3+n:], nil
+}
+
+// job says what runs. Only time is set while a library is loaded.
+type job struct {
+	call     *command.Call
+	name     string // the SHA1 of a script, or the name of a function
+	chunk    string // chunkName or libraryChunk
+	readOnly bool
+	time     time.Duration
+}
+
+// execute runs code within the limits. The function start leaves the result on the sandbox's stack.
+// If it fails, the code has no effect.
+func (e *Engine) execute(tx command.Tx, j job, start func(*sandbox) error) command.Reply {
 	in := &e.short
 	if command.Whole(tx).Timing() == command.Long {
 		in = &e.long
@@ -269,23 +331,28 @@ func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly b
 	if in.box == nil {
 		in.box = newSandbox()
 	}
-	bounded := command.Bound(tx, "script", e.limits.Time)
+	bounded := command.Bound(tx, "script", j.time)
 	now := time.Now()
 	r := &run{
-		Context: context.Background(), limits: &e.limits, box: in.box, tx: bounded, readOnly: readOnly || s.readOnly,
-		deadline: now.Add(e.limits.Time), nextHeap: now.Add(heapEvery), looked: now,
+		Context: context.Background(), job: j, limits: &e.limits, box: in.box, tx: bounded,
+		began: now, deadline: now.Add(j.time), nextHeap: now.Add(heapEvery), looked: now,
 	}
-	r.caller, r.db = call.Caller(), call.DB
-	defer time.AfterFunc(e.limits.Time, func() { r.overdue.Store(true) }).Stop()
-	in.running.Store(r)
-	defer in.running.Store(nil)
+	if j.call != nil {
+		r.caller, r.db = j.call.Caller(), j.call.DB
+		in.running.Store(r)
+		defer in.running.Store(nil)
+	}
+	defer time.AfterFunc(j.time, func() { r.overdue.Store(true) }).Stop()
 	var reply command.Reply
 	tx.Try(func() (keep bool) {
-		reply, keep = in.box.eval(r, s, keys, argv)
+		reply, keep = in.box.eval(r, start)
 		return keep && r.stopped == nil && bounded.Refusal() == nil
 	})
 	if r.stopped != nil {
 		in.box = nil // the interpreter is in an unknown state
+		if j.call == nil && time.Now().After(r.deadline) {
+			return command.Err("ERR FUNCTION LOAD timeout")
+		}
 		return command.Err("ERR not applied: " + r.stopped.Error())
 	}
 	if refusal := bounded.Refusal(); refusal != nil {
@@ -294,10 +361,10 @@ func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly b
 	return reply
 }
 
-// eval runs a script in this sandbox, which no other script uses meanwhile. ok is true if the
-// script ended without an error.
-func (s *sandbox) eval(r *run, script *compiled, keys, argv [][]byte) (reply command.Reply, ok bool) {
-	s.run, s.json = r, defaultJSON
+// eval runs code in this sandbox, which nobody else uses meanwhile. ok is true if the code ended
+// without an error.
+func (s *sandbox) eval(r *run, start func(*sandbox) error) (reply command.Reply, ok bool) {
+	s.run, s.json, s.missing = r, defaultJSON, ""
 	s.random.reseed()
 	s.l.SetContext(r)
 	defer func() {
@@ -308,20 +375,25 @@ func (s *sandbox) eval(r *run, script *compiled, keys, argv [][]byte) (reply com
 	}()
 	defer func() { // for panics of this package's functions outside the interpreter
 		if reason := recover(); reason != nil {
-			reply, ok = raised(fmt.Errorf("%v", reason), script.sha), false
+			reply, ok = r.raised(fmt.Errorf("%v", reason)), false
 		}
 	}()
+	if err := start(s); err != nil {
+		return r.raised(err), false
+	}
+	return s.toReply(s.l.Get(-1), 0), true
+}
+
+// callScript runs a script, and leaves its result on the stack.
+func (s *sandbox) callScript(script *compiled, keys, argv [][]byte) error {
 	s.globals.RawSetString("KEYS", s.list(keys))
 	s.globals.RawSetString("ARGV", s.list(argv))
 	f, err := s.load(script.proto)
 	if err != nil {
-		return raised(err, script.sha), false
+		return err
 	}
 	s.l.Push(f)
-	if err := s.try(s.l, 1); err != nil {
-		return raised(err, script.sha), false
-	}
-	return s.toReply(s.l.Get(-1), 0), true
+	return s.try(s.l, 1)
 }
 
 func (s *sandbox) list(args [][]byte) *lua.LTable {
@@ -335,10 +407,10 @@ func (s *sandbox) list(args [][]byte) *lua.LTable {
 // maxErrorBytes limits the text of an error that a script raises.
 const maxErrorBytes = 64 << 10
 
-var lineOf = regexp.MustCompile(chunkName + `:(\d+)`)
+var lineOf = regexp.MustCompile(`(?:` + chunkName + `|` + libraryChunk + `):(\d+)`)
 
-// raised returns the reply for a script that ended with an error.
-func raised(err error, sha string) command.Reply {
+// raised returns the reply for code that ended with an error.
+func (j *job) raised(err error) command.Reply {
 	v := errorValue(err)
 	message, isText := text(errorText(v))
 	if !isText {
@@ -348,6 +420,9 @@ func raised(err error, sha string) command.Reply {
 		message = "ERR " + message
 	}
 	message = message[:min(len(message), maxErrorBytes)]
+	if j.call == nil {
+		return command.Err(message)
+	}
 	line := "1"
 	places := message
 	if api, ok := errors.AsType[*lua.ApiError](err); ok {
@@ -356,5 +431,5 @@ func raised(err error, sha string) command.Reply {
 	if found := lineOf.FindStringSubmatch(places); found != nil {
 		line = found[1]
 	}
-	return command.RaisedErr(fmt.Sprintf("%s script: %s, on @%s:%s.", message, sha, chunkName, line))
+	return command.RaisedErr(fmt.Sprintf("%s script: %s, on @%s:%s.", message, j.name, j.chunk, line))
 }

@@ -3,10 +3,12 @@ package eval
 import (
 	"context"
 	"errors"
+	"math"
 	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/internal/rdb"
 )
 
 const (
@@ -45,8 +47,8 @@ func (e *Engine) Compile(ctx context.Context, view func() command.Tx, calls []co
 			if p == nil {
 				p = &prepared{engine: e, deadline: time.Now().Add(compileWait)}
 			}
-			if source, ok := e.sourceOf(view, &calls[i]); ok {
-				p.add(ctx, source)
+			for _, c := range e.codeOf(view, &calls[i]) {
+				p.add(ctx, c)
 			}
 		}
 	}
@@ -59,21 +61,46 @@ func (e *Engine) Compile(ctx context.Context, view func() command.Tx, calls []co
 	return p
 }
 
-// sourceOf returns the script that a call may need compiled.
-func (e *Engine) sourceOf(view func() command.Tx, call *command.Call) (source string, ok bool) {
-	switch call.Spec.Name {
+// codeOf returns the code that a call may need compiled. It ignores errors, because the evaluation
+// finds them again.
+func (e *Engine) codeOf(view func() command.Tx, call *command.Call) (all []code) {
+	switch args := call.Args; call.Spec.Name {
 	case "eval", "eval_ro":
-		return string(call.Args[1]), true
+		return []code{{source: string(args[1])}}
 	case "script|load":
-		return string(call.Args[2]), true
+		return []code{{source: string(args[2])}}
 	case "evalsha", "evalsha_ro":
-		sha := strings.ToLower(string(call.Args[1]))
-		if view != nil && e.lookup(sha) == nil {
-			sources, _ := e.loaded(view()) // the evaluation finds the error again
-			source, ok = sources[sha]
+		if sha := strings.ToLower(string(args[1])); view != nil && e.lookup(sha) == nil {
+			if source, found, _ := e.loadedSource(view(), sha); found {
+				return []code{{source: source}}
+			}
+		}
+	case "function|load":
+		return []code{{source: string(args[len(args)-1]), library: true}}
+	case "function|restore":
+		if command.CheckFunctionRestore(args) == nil {
+			sources, _ := rdb.ReadLibraries(args[2], maxLibrariesBytes)
+			for _, source := range sources {
+				all = append(all, code{source: string(source), library: true})
+			}
+		}
+	case "fcall", "fcall_ro":
+		if view != nil {
+			return e.libraryOf(view(), args[1])
 		}
 	}
-	return source, ok
+	return all
+}
+
+// libraryOf returns the library of a function, unless it is compiled.
+func (e *Engine) libraryOf(tx command.Tx, name []byte) []code {
+	loaded, _ := e.readCatalog(tx)
+	if f, found := loaded.function(name); found && e.cached(f.library.SHA, true) == nil {
+		if source, err := f.library.code(tx); err == nil {
+			return []code{{source: string(source), library: true}}
+		}
+	}
+	return nil
 }
 
 // prepared is an engine with the scripts of some calls. It holds them, because the cache may drop
@@ -81,7 +108,7 @@ func (e *Engine) sourceOf(view func() command.Tx, call *command.Call) (source st
 type prepared struct {
 	engine   *Engine
 	deadline time.Time
-	results  map[string]compileResult // by source
+	results  map[code]compileResult
 }
 
 type compileResult struct {
@@ -89,24 +116,24 @@ type compileResult struct {
 	err    error
 }
 
-func (p *prepared) add(ctx context.Context, source string) {
-	if _, done := p.results[source]; done {
+func (p *prepared) add(ctx context.Context, c code) {
+	if _, done := p.results[c]; done {
 		return
 	}
 	if p.results == nil {
-		p.results = map[string]compileResult{}
+		p.results = map[code]compileResult{}
 	}
-	script, err := p.inTurn(ctx, source)
-	p.results[source] = compileResult{script, err}
+	script, err := p.inTurn(ctx, c)
+	p.results[c] = compileResult{script, err}
 }
 
 // inTurn compiles a script when a compiler is free.
-func (p *prepared) inTurn(ctx context.Context, source string) (*compiled, error) {
-	e := p.engine
+func (p *prepared) inTurn(ctx context.Context, c code) (*compiled, error) {
+	e, source := p.engine, c.source
 	if len(source) > maxScriptBytes {
 		return nil, tooLong(len(source))
 	}
-	if s := e.lookup(sha1hex(source)); s != nil {
+	if s := e.cached(sha1hex(source), c.library); s != nil {
 		return s, nil
 	}
 	ctx, cancel := context.WithDeadline(ctx, p.deadline)
@@ -121,7 +148,7 @@ func (p *prepared) inTurn(ctx context.Context, source string) (*compiled, error)
 	select {
 	case places <- struct{}{}:
 		defer func() { <-places }()
-		return e.compile(source)
+		return e.compile(c)
 	case <-ctx.Done():
 		return nil, errCompilerBusy
 	}
@@ -132,14 +159,15 @@ func (p *prepared) Run(tx command.Tx, call *command.Call) command.Reply {
 	return p.engine.answer(tx, call, p.compiled)
 }
 
-// compiled returns the result for a script. There is none for EVALSHA if the script has left the
-// cache since Compile, or was being loaded then.
-func (p *prepared) compiled(source string) (*compiled, error) {
-	if r, ok := p.results[source]; ok {
+// compiled returns the result for code. There is none for EVALSHA or FCALL if the code has left the
+// cache since Compile, or was being loaded then. Only a long command may compile much itself.
+func (p *prepared) compiled(tx command.Tx, c code) (*compiled, error) {
+	if r, ok := p.results[c]; ok {
 		return r.script, r.err
 	}
-	if len(source) > shortScriptBytes {
+	if whole := command.Whole(tx); len(c.source) > shortScriptBytes && whole.Timing() != command.Long {
+		whole.Spend(math.MaxInt32 / 2) // a node takes the command back, and runs it as a long one
 		return nil, errCompilerBusy
 	}
-	return p.engine.compile(source)
+	return p.engine.compile(c)
 }

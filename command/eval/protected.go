@@ -107,7 +107,7 @@ func untraced(l *lua.LState) int {
 			err = &lua.ApiError{Type: lua.ApiErrorPanic, Object: lua.LString(fmt.Sprint(reason))}
 		}
 		err.StackTrace = " "
-		for level := 0; level < 3 && !strings.Contains(err.StackTrace, chunkName); level++ {
+		for level := 0; level < 3 && !strings.Contains(err.StackTrace, chunkPrefix); level++ {
 			err.StackTrace += l.Where(level)
 		}
 		panic(err)

@@ -60,6 +60,8 @@ func (s *sandbox) addRedis() {
 	}
 	t.RawSetString("REDIS_VERSION", lua.LString("7.4.0"))
 	t.RawSetString("REDIS_VERSION_NUM", lua.LNumber(0x070400))
+	s.noteMissing(t)
+	s.addLibraryGlobals(t)
 }
 
 func sha1hex(text string) string {

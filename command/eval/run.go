@@ -17,12 +17,13 @@ import (
 type run struct {
 	db int // SELECT changes it until the script ends
 	context.Context
+	job
 	limits   *Limits
 	box      *sandbox
 	tx       command.WholeTx
-	readOnly bool
 	caller   command.Caller
 	resp3    bool // the script has called redis.setresp(3)
+	began    time.Time
 	deadline time.Time
 	overdue  atomic.Bool // set by a timer at the deadline
 	killed   atomic.Bool
@@ -149,9 +150,9 @@ func (r *run) look() {
 	switch r.looked = now; {
 	case r.stopped != nil:
 	case r.killed.Load():
-		r.stopped = errors.New("the script was killed by user with SCRIPT KILL")
+		r.stopped = errors.New("the script was killed by user with " + killers[r.chunk])
 	case now.After(r.deadline):
-		r.stopped = fmt.Errorf("the script took longer than the limit of %v", r.limits.Time)
+		r.stopped = fmt.Errorf("the script took longer than the limit of %v", r.time)
 	case r.tx.Spend(int(steps)):
 		r.stopped = errors.New("the script was interrupted")
 	case r.allocated > allocatedPerLook || now.After(r.nextHeap):

@@ -2,6 +2,7 @@ package eval
 
 import (
 	"errors"
+	"time"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -25,6 +26,10 @@ type sandbox struct {
 	env     *lua.LTable // what a script sees as _G: an empty, protected table
 	globals *lua.LTable // the table behind env
 	behind  map[*lua.LTable]*lua.LTable
+
+	libraryGlobals *lua.LTable   // behind env while the code of a library runs
+	registration   *registration // of that code
+	missing        string        // the last name that was not found in "redis" or "os"
 
 	operators []*lua.LFunction // in the order of operatorNames
 	untraced  *lua.LFunction
@@ -59,6 +64,7 @@ func newSandbox() *sandbox {
 	s.addLibrary("cjson", s.jsonFunctions()).RawSetString("null", jsonNull)
 	s.addLibrary("cmsgpack", s.msgpackFunctions())
 	s.addLibrary("struct", s.structFunctions())
+	s.noteMissing(s.addLibrary("os", map[string]lua.LGFunction{"clock": s.clock}))
 	s.addRedis()
 	strings, _ := s.globals.RawGetString("string").(*lua.LTable)
 	meta := l.NewTable()
@@ -66,7 +72,7 @@ func newSandbox() *sandbox {
 	s.addArithmetic(meta)
 	meta.RawSetString("__metatable", s.protect(meta))
 	l.SetMetatable(lua.LString(""), meta)
-	uncallable := s.table(map[string]lua.LGFunction{"__call": refuseCall})
+	uncallable := s.table(map[string]lua.LGFunction{"__call": s.refuseCall})
 	for _, v := range []lua.LValue{lua.LNil, lua.LFalse, lua.LNumber(0)} {
 		l.SetMetatable(v, uncallable)
 	}
@@ -125,8 +131,27 @@ func (s *sandbox) protect(t *lua.LTable) *lua.LTable {
 	return front
 }
 
+// clock is os.clock. It counts the seconds since the script began.
+func (s *sandbox) clock(l *lua.LState) int {
+	l.Push(lua.LNumber(time.Since(s.run.began).Seconds()))
+	return 1
+}
+
+// noteMissing lets refuseCall name a function that a library lacks.
+func (s *sandbox) noteMissing(library *lua.LTable) {
+	library.Metatable = s.table(map[string]lua.LGFunction{"__index": func(l *lua.LState) int {
+		s.missing = lua.LVAsString(l.Get(2))
+		return 0
+	}})
+}
+
 // refuseCall names the type of the value, which the interpreter's own error does not.
-func refuseCall(l *lua.LState) int {
+func (s *sandbox) refuseCall(l *lua.LState) int {
+	if frame, ok := l.GetStack(0); ok && s.missing != "" && l.Get(1) == lua.LNil {
+		if _, err := l.GetInfo("n", frame, nil); err == nil && frame.Name == s.missing {
+			l.RaiseError("attempt to call field '%s' (a nil value)", s.missing)
+		}
+	}
 	l.RaiseError("attempt to call a %s value", l.Get(1).Type())
 	return 0
 }

@@ -117,7 +117,7 @@ func TestNothingSurvivesAScript(t *testing.T) {
 	if reply := do(mem, "EVAL", check, "0"); reply.String() != do(mem, "EVAL", "return {1,1,1,1,1,1,1}", "0").String() {
 		t.Errorf("something has survived: %v", reply)
 	}
-	for _, name := range []string{"os", "io", "debug", "require", "dofile", "loadfile", "print", "module", "newproxy", "setfenv", "getfenv", "package", "coroutine"} {
+	for _, name := range []string{"io", "debug", "require", "dofile", "loadfile", "print", "module", "newproxy", "setfenv", "getfenv", "package", "coroutine"} {
 		if reply := do(mem, "EVAL", "return "+name, "0"); !strings.Contains(reply.Text(), "nonexistent global variable") {
 			t.Errorf("%s: %v", name, reply)
 		}
@@ -244,7 +244,7 @@ func TestLoadedScriptsAreData(t *testing.T) {
 	}
 	var last command.Reply
 	for i := range 5 {
-		last = do(mem, "SCRIPT", "LOAD", fmt.Sprint("--", i, strings.Repeat("x", maxStoredBytes/5)))
+		last = do(mem, "SCRIPT", "LOAD", fmt.Sprint("--", i, strings.Repeat("x", maxPackedBytes/5)))
 	}
 	if !strings.Contains(last.Text(), "SCRIPT FLUSH removes them") {
 		t.Errorf("the loaded scripts have no limit: %v", last)
@@ -349,6 +349,19 @@ func TestScriptHasTheRightsOfItsUser(t *testing.T) {
 	} {
 		call := command.Call{Spec: spec, Args: [][]byte{[]byte("EVAL"), []byte(source), []byte("0")}}.By(command.Caller{User: "alice", Limited: true})
 		if got := mem.Exec([]command.Call{call})[0].String(); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: %s", source, got)
+		}
+	}
+}
+
+func TestOSHasOnlyAClock(t *testing.T) {
+	_, mem := newTest(Limits{})
+	for source, want := range map[string]string{
+		"local start = os.clock() while os.clock() == start do end return os.clock() > start": "(integer) 1",
+		"local names = '' for name in pairs(os) do names = names .. name end return names":    `"clock"`,
+		"os.execute()": "attempt to call field 'execute' (a nil value)",
+	} {
+		if got := do(mem, "EVAL", source, "0").String(); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", source, got)
 		}
 	}

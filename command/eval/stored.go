@@ -1,139 +1,181 @@
 package eval
 
+// This file keeps the scripts of SCRIPT LOAD. They form a queue, whose oldest scripts make room for
+// new ones. Numbers are big-endian, and have 8 bytes.
+//
+//	keyspace.ScriptQueue   → number of the oldest script, number of the next one, bytes of all
+//	CodePrefix @ number    → SHA1, as text
+//	CodePrefix : SHA1      → source
+//
+// Below feature level 3, all scripts are in one value instead (packed.go). Those stay there.
+
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"math"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// maxStoredBytes limits the total source of loaded scripts, because each SCRIPT LOAD of a new
-// script writes all of them again.
-const maxStoredBytes = 4 << 20
-
-// maxStored limits their number, because the leader hashes all of them after each change.
-const maxStored = 10_000
+const (
+	// maxQueued and maxQueuedBytes limit the queue. SCRIPT FLUSH deletes it in one log entry.
+	maxQueued      = 100_000
+	maxQueuedBytes = 256 << 20
+	// queueLevel is the feature level from which a script has records of its own.
+	queueLevel = 3
+	shaBytes   = 40
+)
 
 var errNoScript = plainError("NOSCRIPT No matching script. Please use EVAL.")
 
-// storedScripts caches the replicated scripts.
-type storedScripts struct {
-	version uint64
-	value   string            // of command.ScriptsKey
-	sources map[string]string // by SHA1
+func sourceKey(sha string) []byte { return []byte(keyspace.CodePrefix + ":" + sha) }
+
+func placeKey(number uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte(keyspace.CodePrefix+"@"), number)
 }
 
-// loaded returns the loaded scripts by SHA1. The value of command.ScriptsKey contains for each
-// script its length, as a uvarint, and its source.
-func (e *Engine) loaded(tx command.Tx) (sources map[string]string, err error) {
-	meta, found := tx.Lookup(command.ScriptsKey)
-	if !found {
-		return nil, nil
+// queue is the value of keyspace.ScriptQueue.
+type queue struct{ Oldest, Next, Bytes uint64 }
+
+func hasQueue(tx command.Tx) (bool, error) {
+	level, _, _, err := tx.Get(keyspace.Level)
+	return keyspace.ParseLevel(level) >= queueLevel, err
+}
+
+func readQueue(tx command.Tx) (q queue, err error) {
+	if has, err := hasQueue(tx); !has {
+		return q, err
 	}
-	e.mu.Lock()
-	known := e.stored
-	e.mu.Unlock()
-	if known.sources != nil && known.version == meta.Version && meta.Version != math.MaxUint64 { // all writes that are not applied yet have the version MaxUint64
-		return known.sources, nil
+	value, _, found, err := tx.Get(keyspace.ScriptQueue)
+	if found {
+		_, err = binary.Decode(value, binary.BigEndian, &q)
 	}
-	value, _, _, err := tx.Get(command.ScriptsKey)
+	return q, err
+}
+
+// add appends a script, and drops as many old ones as it must.
+func (q queue) add(tx command.Tx, sha, source string) error {
+	for q.Oldest < q.Next && (q.Next-q.Oldest >= maxQueued || q.Bytes+uint64(len(source)) > maxQueuedBytes) {
+		if err := q.dropOldest(tx); err != nil {
+			return err
+		}
+	}
+	place := placeKey(q.Next)
+	q.Next, q.Bytes = q.Next+1, q.Bytes+uint64(len(source))
+	state, err := binary.Append(nil, binary.BigEndian, q)
+	return errors.Join(err, tx.Put(sourceKey(sha), []byte(source), 0), tx.Put(place, []byte(sha), 0), tx.Put(keyspace.ScriptQueue, state, 0))
+}
+
+func (q *queue) dropOldest(tx command.Tx) error {
+	place := placeKey(q.Oldest)
+	sha, _, _, err := tx.Get(place)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if known.sources == nil || known.value != string(value) {
-		known.value = string(value)
-		if known.sources, err = parseStored(known.value); err != nil {
-			return nil, err
-		}
-	}
-	known.version = meta.Version
-	e.mu.Lock()
-	e.stored = known
-	e.mu.Unlock()
-	return known.sources, nil
+	key := sourceKey(string(sha))
+	meta, _ := tx.Lookup(key)
+	q.Oldest, q.Bytes = q.Oldest+1, q.Bytes-min(q.Bytes, uint64(meta.ValueLen))
+	return errors.Join(tx.Delete(key), tx.Delete(place))
 }
 
-func parseStored(rest string) (sources map[string]string, err error) {
-	sources = map[string]string{}
-	for rest != "" {
-		n, w := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen64)]))
-		if w <= 0 || n > uint64(len(rest)-w) {
-			return nil, errors.New("the loaded scripts cannot be read")
-		}
-		source := rest[w : w+int(n)]
-		sources[sha1hex(source)] = source
-		rest = rest[w+int(n):]
+// isLoaded reports whether SCRIPT LOAD has stored a script.
+func (e *Engine) isLoaded(tx command.Tx, sha string) (bool, error) {
+	if len(sha) != shaBytes {
+		return false, nil
 	}
-	return sources, nil
+	if _, queued := tx.Lookup(sourceKey(sha)); queued {
+		return true, nil
+	}
+	sources, err := e.packedScripts(tx)
+	_, packed := sources[sha]
+	return packed, err
+}
+
+// loadedSource returns a script that SCRIPT LOAD has stored.
+func (e *Engine) loadedSource(tx command.Tx, sha string) (source string, found bool, err error) {
+	if len(sha) != shaBytes {
+		return "", false, nil
+	}
+	if value, _, found, err := tx.Get(sourceKey(sha)); found || err != nil {
+		return string(value), found, err
+	}
+	sources, err := e.packedScripts(tx)
+	source, found = sources[sha]
+	return source, found, err
 }
 
 // find returns the script with this SHA1.
 func (e *Engine) find(tx command.Tx, sha string, compile compileFunc) (*compiled, error) {
-	s := e.lookup(sha)
-	if s != nil && !s.loaded {
-		return s, nil
+	if s := e.lookup(sha); s != nil {
+		if !s.loaded {
+			return s, nil
+		}
+		if loaded, _ := e.isLoaded(tx, sha); loaded { // loadedSource finds the error again
+			return s, nil
+		}
 	}
-	sources, err := e.loaded(tx)
-	if err != nil {
-		return nil, fmt.Errorf("ERR %w", err)
-	}
-	source, ok := sources[sha]
+	source, found, err := e.loadedSource(tx, sha)
 	switch {
-	case !ok:
+	case err != nil:
+		return nil, plainError("ERR " + err.Error())
+	case !found:
 		return nil, errNoScript
-	case s != nil:
-		return s, nil
 	}
-	if s, err = compile(source); err != nil {
+	s, err := compile(tx, code{source: source})
+	if err != nil {
 		return nil, plainError(notCompiled(err).Text())
 	}
 	return s, nil
 }
 
 func (e *Engine) load(tx command.Tx, source string, compile compileFunc) command.Reply {
-	s, err := compile(source)
+	s, err := compile(tx, code{source: source})
 	if err != nil {
 		return notCompiled(err)
 	}
 	e.remember(s, true)
-	sources, err := e.loaded(tx)
-	if err != nil {
-		return command.Err("ERR " + err.Error())
-	}
-	if _, ok := sources[s.sha]; !ok {
-		if len(sources) >= maxStored {
-			return command.Err(fmt.Sprintf("ERR not applied: %d scripts are loaded, which is the limit; SCRIPT FLUSH removes them", len(sources)))
+	return applied(tx, command.BulkString(s.sha), func() error {
+		if loaded, err := e.isLoaded(tx, s.sha); loaded || err != nil {
+			return err
 		}
-		old, _, _, err := tx.Get(command.ScriptsKey)
+		switch has, err := hasQueue(tx); {
+		case err != nil:
+			return err
+		case !has:
+			return e.pack(tx, source)
+		}
+		q, err := readQueue(tx)
 		if err != nil {
-			return command.Err("ERR " + err.Error())
+			return err
 		}
-		if len(old)+len(source) > maxStoredBytes {
-			return command.Err(fmt.Sprintf("ERR not applied: the loaded scripts would take more than %d bytes together; SCRIPT FLUSH removes them", maxStoredBytes))
-		}
-		value := binary.AppendUvarint(append(make([]byte, 0, len(old)+len(source)+binary.MaxVarintLen64), old...), uint64(len(source)))
-		if err := tx.Put(command.ScriptsKey, append(value, source...), 0); err != nil {
-			return command.Err("ERR not applied: " + err.Error())
-		}
-	}
-	return command.BulkString(s.sha)
+		return q.add(tx, s.sha, source)
+	})
 }
 
-// exists reads the loaded scripts only once, because another client may change them meanwhile.
+// applied returns the reply if change succeeds. Otherwise it takes the writes of change back.
+func applied(tx command.Tx, reply command.Reply, change func() error) command.Reply {
+	var err error
+	if tx.Try(func() bool { err = change(); return err == nil }); err != nil {
+		return command.Err("ERR not applied: " + err.Error())
+	}
+	return reply
+}
+
+// exists answers for one moment, because another client may change the scripts meanwhile.
 func (e *Engine) exists(tx command.Tx, shas [][]byte) command.Reply {
-	sources, err := e.loaded(tx)
+	command.Whole(tx).HoldMoment()
+	packed, err := e.packedScripts(tx)
 	if err != nil {
 		return command.Err("ERR " + err.Error())
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
 	out := make([]command.Reply, len(shas))
 	for i, sha := range shas {
+		_, loaded := packed[string(sha)]
+		if !loaded && len(sha) == shaBytes {
+			_, loaded = tx.Lookup(sourceKey(string(sha)))
+		}
 		out[i] = command.Int(0)
-		_, stored := sources[string(sha)]
-		if s := e.known[string(sha)]; stored || s != nil && !s.loaded {
+		if s := e.lookup(string(sha)); loaded || s != nil && !s.loaded {
 			out[i] = command.Int(1)
 		}
 	}
@@ -144,18 +186,28 @@ func (e *Engine) flush(tx command.Tx, args [][]byte) command.Reply {
 	if len(args) > 1 || len(args) == 1 && !command.IsWord(args[0], "ASYNC") && !command.IsWord(args[0], "SYNC") {
 		return command.Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 	}
-	if err := tx.Put(command.ScriptsKey, []byte{}, 0); err != nil { // a reserved key is never deleted
-		return command.Err("ERR not applied: " + err.Error())
-	}
 	e.mu.Lock()
-	defer e.mu.Unlock()
 	clear(e.known)
-	e.knownBytes, e.stored = 0, storedScripts{}
-	return command.OK()
+	e.knownBytes = 0
+	e.mu.Unlock()
+	return applied(tx, command.OK(), func() error {
+		q, err := readQueue(tx)
+		for err == nil && q.Oldest < q.Next {
+			err = q.dropOldest(tx)
+		}
+		if err == nil && q.Next > 0 {
+			err = tx.Delete(keyspace.ScriptQueue)
+		}
+		if packed, _ := tx.Lookup(command.ScriptsKey); err == nil && packed.ValueLen > 0 {
+			err = tx.Put(command.ScriptsKey, []byte{}, 0) // a reserved key is never deleted
+		}
+		return err
+	})
 }
 
-// Loaded counts the scripts that SCRIPT LOAD has stored. It returns 0 if they cannot be read.
+// Loaded counts the scripts that SCRIPT LOAD has stored. It leaves out what cannot be read.
 func (e *Engine) Loaded(tx command.Tx) int {
-	sources, _ := e.loaded(tx)
-	return len(sources)
+	sources, _ := e.packedScripts(tx)
+	q, _ := readQueue(tx)
+	return len(sources) + int(q.Next-q.Oldest)
 }

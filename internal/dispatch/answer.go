@@ -13,6 +13,7 @@ import (
 // dispatcher those about its own state. The client's earlier commands must have run.
 func (c *Client) Answer(r Request) (reply command.Reply) {
 	c.owns(&r)
+	defer c.endHeldBack()
 	c.interrupted = false
 	spec := r.call.Spec
 	switch {
@@ -30,7 +31,8 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 	}
 	var replies []command.Reply
 	if held(spec) {
-		replies = c.holdCalls(begin, &r.checked, attempt)
+		c.arrive(begin, Mode{})
+		replies = c.holdCalls(calls, &r.checked, attempt)
 	} else {
 		replies = attempt()
 	}

@@ -8,11 +8,16 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Backend is all that the dispatcher needs of a node. Many clients call it at the same time.
 type Backend interface {
 	Basic
+	// Try is Exec that does not wait for a leader. If no leader has taken the first command, taken is
+	// false, and all commands get the refusal. If the leader is lost later, Try returns the replies
+	// so far. It renews the budget after it has waited for a long command.
+	Try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool)
 	// Peek evaluates a read on this node's store, however old that is. It asks no other node.
 	Peek(call command.Call) command.Reply
 	// Feed returns the feed of the node's log. Only a backend from Adapt has none.
@@ -67,6 +72,10 @@ type Accounts interface {
 func Adapt(b Basic) Backend { return adapted{b} }
 
 type adapted struct{ Basic }
+
+func (a adapted) Try(ctx context.Context, calls []command.Call, _ *wait.Budget) ([]command.Reply, bool) {
+	return a.Exec(ctx, calls), true
+}
 
 func (a adapted) Peek(call command.Call) command.Reply {
 	replies, _, _ := a.ExecStale(context.Background(), []command.Call{call}, -1)

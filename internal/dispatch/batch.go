@@ -70,10 +70,11 @@ func (c *Client) needLevel(level int) error {
 	defer cancel()
 	begin := time.Now()
 	err := c.d.backend.NeedLevel(ctx, level)
-	if q.silent = err != nil && ctx.Err() != nil; q.silent {
+	silent := err != nil && ctx.Err() != nil
+	if silent {
 		c.hold(begin, func(ctx context.Context) bool {
 			err = c.d.backend.NeedLevel(ctx, level)
-			q.silent = err != nil && ctx.Err() != nil
+			silent = err != nil && ctx.Err() != nil
 			return true
 		})
 	}
@@ -81,11 +82,20 @@ func (c *Client) needLevel(level int) error {
 		q.took += time.Since(begin)
 	}
 	if err != nil {
-		q.level, q.refusal = level, err
+		q.level, q.refusal, q.silent = level, err, silent
 		return err
 	}
 	c.reached = level
 	return nil
+}
+
+// lacksLevel returns the reply for an error of needLevel. A client that can try another node must
+// not take an outage for a cluster that lacks the command.
+func (c *Client) lacksLevel(spec *command.Spec, err error) *command.Reply {
+	if c.Quick && c.levels.silent {
+		return new(command.NoLeader())
+	}
+	return command.LevelTooLow(spec, err.Error())
 }
 
 // Check returns the reply to a command on data whose keys or values are not allowed, or whose
@@ -93,13 +103,25 @@ func (c *Client) needLevel(level int) error {
 func (c *Client) Check(r Request) *command.Reply {
 	if level := r.call.Spec.Level; level > 0 {
 		if err := c.needLevel(level); err != nil {
-			return command.LevelTooLow(r.call.Spec, err.Error())
+			if early := c.Early(r); early != nil {
+				return early
+			}
+			return c.lacksLevel(r.call.Spec, err)
 		}
 	}
 	if refused := c.checkDatabase(r); refused != nil {
 		return refused
 	}
 	return command.Check(r.call.Spec, r.call.Args, c.d.cfg.MaxValueBytes)
+}
+
+// Early returns command.Spec.Early if the cluster is known to be below the command's feature level,
+// and otherwise nil. Unlike the other replies of Check, this one is no refusal.
+func (c *Client) Early(r Request) *command.Reply {
+	if c.needLevel(r.call.Spec.Level) == nil || c.levels.silent {
+		return nil
+	}
+	return r.call.Spec.Early(r.call.Args)
 }
 
 // Add adds a command on data to a batch, or returns the reply that refuses it.
@@ -109,6 +131,9 @@ func (c *Client) Add(b *Batch, r Request) *command.Reply {
 		panic("BUG: " + r.call.Spec.Name + " is no command on data")
 	}
 	if refused := c.Check(r); refused != nil {
+		return refused
+	}
+	if refused := c.d.judgeLeases(&r.call, c.who.user); refused != nil {
 		return refused
 	}
 	c.audit(r.call.Spec, r.call.Args)
@@ -158,6 +183,10 @@ type Mode struct {
 	// Redirect sends the client to the leader, if another node leads. With ReadHere, a batch that
 	// only reads is not redirected.
 	Redirect, ReadHere bool
+	// Within, if it is not 0, shortens Config.LeaderWait for commands that are worthless when late.
+	Within time.Duration
+	// Renewal says that the commands answer a renewal. Like that, they pass a CLIENT PAUSE.
+	Renewal bool
 }
 
 // Run runs a batch that is not empty, and removes what has run. If the replies are long, or if
@@ -169,8 +198,10 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	}
 	ctx, calls := c.ctx, untilSteps(b.calls)
 	c.lastBatch = len(calls)
-	paused := c.d.paused.Load() != nil
-	if waited := c.levels.took; paused || waited > levelWait/10 {
+	c.heldBack.batch = b.calls
+	defer c.endHeldBack()
+	paused := c.d.paused.Load() != nil && !mode.Renewal && !command.OnlyRenew(calls)
+	if waited := c.levels.took; paused && c.LeaderWait() == 0 || waited > levelWait/10 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, pausedTime-waited)
 		defer cancel()
@@ -182,10 +213,9 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 		c.Look() // the users may have changed during the pause
 	}
 	begin, slept, receivers := time.Now(), c.slept, c.beforePublishing(calls)
-	replies := c.holdCalls(begin, &b.checked, func() []command.Reply {
-		limited := ctx
-		ctx = c.ctx // for further attempts, during which the client is watched
-		return c.submit(calls, func() []command.Reply { return c.runCalls(limited, calls[:len(calls):len(calls)], b.checked, mode) })
+	c.arrive(begin, mode)
+	replies := c.holdCalls(calls, &b.checked, func() []command.Reply {
+		return c.submit(calls, func() []command.Reply { return c.runCalls(ctx, calls[:len(calls):len(calls)], b.checked, mode) })
 	})
 	c.finishInSteps(calls, replies, &b.checked, mode)
 	took := time.Since(begin)
@@ -205,7 +235,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 
 // runCalls passes calls to the backend in the given mode.
 func (c *Client) runCalls(ctx context.Context, calls []command.Call, checked *acl.Users, mode Mode) []command.Reply {
-	if mode.Stale && onlyReads(calls) {
+	if c.untaken = false; mode.Stale && onlyReads(calls) {
 		if c.stillChecked(checked) {
 			var replies []command.Reply
 			replies, c.age, c.ageKnown = c.d.backend.ExecStale(ctx, calls, mode.MaxAge)
@@ -223,8 +253,8 @@ func (c *Client) runCalls(ctx context.Context, calls []command.Call, checked *ac
 	if refused := c.knowUsers(checked); refused != nil {
 		return slices.Repeat([]command.Reply{*refused}, len(calls))
 	}
-	replies := c.d.backend.Exec(ctx, calls)
-	if c.d.backend.Users() != checked && onlyReads(calls) && !c.mayStill(calls) {
+	replies, taken := c.d.backend.Try(ctx, calls, &c.budget)
+	if c.untaken = !taken; taken && c.d.backend.Users() != checked && onlyReads(calls) && !c.mayStill(calls) {
 		return slices.Repeat([]command.Reply{errNewUsers}, len(calls))
 	}
 	return replies

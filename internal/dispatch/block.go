@@ -49,6 +49,7 @@ func (r *Request) Blocks() bool { return r.call.Wait() != nil }
 
 // Await runs a request for which Blocks is true. The client's earlier commands must have run.
 func (c *Client) Await(r Request, mode Mode) command.Reply {
+	defer c.endHeldBack()
 	c.interrupted = false
 	var batch Batch
 	if refused := c.Add(&batch, r); refused != nil {
@@ -82,6 +83,7 @@ type blocked struct {
 	outage   feed.Outage
 	pushed   bool      // the feed has ended the last sleep
 	listened time.Time // when the client was last known to be there
+	uncount  func()    // from its first sleep to its end, the command counts as blocked
 }
 
 // state says how far a blocked command has come. It never goes back.
@@ -94,7 +96,7 @@ const (
 )
 
 func (c *Client) await(r Request, mode Mode) command.Reply {
-	b := &blocked{c: c, r: r, mode: mode, wait: r.call.Wait(), waiter: waiter{client: c, leaderWait: c.LeaderWait()}, listened: time.Now()}
+	b := &blocked{c: c, r: r, mode: mode, wait: r.call.Wait(), waiter: waiter{client: c, quick: c.Quick}, listened: time.Now()}
 	if b.wait.Timeout > 0 {
 		b.deadline = b.listened.Add(b.wait.Timeout)
 	}
@@ -110,7 +112,7 @@ func (c *Client) await(r Request, mode Mode) command.Reply {
 	c.Memory.Take(bytes)
 	defer c.Memory.Take(-bytes)
 	c.d.waiting.join(&b.waiter)
-	defer c.d.waiting.leave(&b.waiter)
+	defer b.end()
 	round := b.round
 	var hasFeed bool
 	if b.feed, hasFeed = c.d.backend.Feed(); !hasFeed {
@@ -121,6 +123,13 @@ func (c *Client) await(r Request, mode Mode) command.Reply {
 		reply = round()
 	}
 	return *reply
+}
+
+func (b *blocked) end() {
+	b.c.d.waiting.leave(&b.waiter)
+	if b.uncount != nil {
+		b.uncount()
+	}
 }
 
 func (b *blocked) takes() bool { return b.wait.Line != "" }
@@ -320,7 +329,15 @@ func (b *blocked) run(call command.Call) command.Reply {
 		}
 		c.Look()
 	}
-	return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, b.r.checked, b.mode) })[0]
+	attempt := func() []command.Reply {
+		return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, b.r.checked, b.mode) })
+	}
+	c.arrive(time.Now(), b.mode)
+	replies := attempt()
+	if c.untaken { // a longer outage is for retryAfter, which knows the command's timeout
+		replies = c.repeat(calls, &b.r.checked, replies, c.electionTime, attempt)
+	}
+	return replies[0]
 }
 
 func isNil(r *command.Reply) bool {
@@ -374,6 +391,9 @@ func (b *blocked) late() bool { return !b.deadline.IsZero() && !time.Now().Befor
 
 // listen sleeps once, and notices if the client has left or has lost its rights.
 func (b *blocked) listen(until time.Time) *command.Reply {
+	if b.uncount == nil {
+		b.uncount = b.c.countBlocked()
+	}
 	refused := b.c.Sleep(&b.r, until)
 	b.listened = time.Now()
 	return refused
@@ -399,7 +419,7 @@ func (b *blocked) retryAfter(refusal *command.Reply) *command.Reply {
 	switch {
 	case b.late() && !b.c.Quick:
 		return new(command.NilArray())
-	case b.late() || b.outage.TooLong(b.waiter.leaderWait):
+	case b.late() || b.outage.TooLong(b.c.LeaderWait()):
 		return refusal
 	}
 	return b.pause(retryPause)

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -138,5 +139,31 @@ func TestWaiterPollsABackendWithoutALog(t *testing.T) {
 		p.takes("a")
 		p.begin("BLPOP q 1").gets("(nil)", 2*time.Second)
 		p.ask("CHANGES KEY q", "(error) ERR this server has no log")
+	})
+}
+
+func TestBlockedClientsDoesNotDipWhileAWaiterLooksInVain(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		reader := connect(t, d).begin("XREAD BLOCK 0 STREAMS x 5")
+		var during []int
+		f.set(func() {
+			f.refuse = func(call command.Call) *command.Reply {
+				if call.Spec.Name == "xread" {
+					during = append(during, d.Blocked())
+				}
+				return nil
+			}
+		})
+		connect(t, d).ask("XADD x 1 job old", `"1-0"`)
+		reader.waitsFor(time.Second)
+		f.set(func() {
+			if !slices.Equal(during, []int{1}) {
+				t.Errorf("blocked_clients during its looks: %v, want [1]", during)
+			}
+		})
+		connect(t, d).ask("XADD x 6 job new", `"6-0"`)
+		if reader.takes("new"); d.Blocked() != 0 {
+			t.Errorf("%d clients are blocked after the reply", d.Blocked())
+		}
 	})
 }

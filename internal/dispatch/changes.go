@@ -95,10 +95,15 @@ func (c *Client) awaitEvents(r *Request, w *watch) (events []feed.Event, refused
 		end := f.Applied()
 		events, w.after, err = f.Read(filter, w.after, w.limits)
 		if old := (*feed.TooOldError)(nil); errors.As(err, &old) {
+			// In an outage, the nodes that have the history may only be down.
+			if err := c.holdCutOff(f, f.Current(c.ctx)); err != nil {
+				return nil, c.feedFailed(err)
+			}
 			return nil, new(command.Err("TOOOLD " + feed.Cursor(old.Oldest) + " is the oldest cursor that this node's log has: list the keys again, or ask another node"))
 		}
 		switch {
-		case err != nil:
+		case err != nil: // this node cannot read its log, which is no reason for the program to end
+			c.interrupted = !c.Quick
 			return nil, c.feedFailed(err)
 		case len(events) > 0:
 			return events, nil

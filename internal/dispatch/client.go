@@ -8,7 +8,6 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/data/receipt"
-	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -31,6 +30,11 @@ type Origin struct {
 	// Watch is called while a command is held. Until stop is called, the front end counts the
 	// command's memory, and calls Client.CutOff if the client leaves.
 	Watch func() (stop func())
+	// ReadAhead is Watch for a command that goes on if the client leaves.
+	ReadAhead func() (stop func())
+	// FindRenewals is called when a command begins to wait. The front end must pass each LEASE RENEW
+	// in the input that it has not parsed to Client.HeldBack, also in what it reads during the wait.
+	FindRenewals func()
 	// Interrupt is called after each signal for Sleep. It must not block.
 	Interrupt func()
 	// Refuses returns the reply to a command that the state of the connection forbids, or nil.
@@ -62,8 +66,13 @@ type Client struct {
 	ctx  context.Context // also ends when the client is cut off
 	cut  context.CancelCauseFunc
 
+	budget   wait.Budget // of the commands that run
+	untaken  bool        // no leader has taken their last try
+	heldBack heldBack
+
 	woken wait.Signal   // see Wake
 	slept time.Duration // in Sleep and in hold, all together
+	waits int           // calls of countBlocked that have not ended
 
 	age         time.Duration // of the data of the last stale read, if ageKnown
 	ageKnown    bool
@@ -80,8 +89,6 @@ type Client struct {
 // caller must call Look before Admit, and Close at the end.
 func (d *Dispatcher) NewClient(ctx context.Context, from Origin) *Client {
 	c := &Client{d: d, from: from, woken: wait.NewSignal(), Memory: Account{budget: &d.memory}}
-	ctx = wait.WithClientWatch(wait.WithLeaderWait(ctx, d.cfg.LeaderWait), c.watchClient)
-	ctx = logging.WithClient(ctx, from.Addr)
 	c.port = context.WithValue(context.WithValue(ctx, plainAddrKey{}, from.PlainAddr), clientKey{}, c)
 	c.ctx, c.cut = context.WithCancelCause(c.port)
 	d.mu.Lock()

@@ -23,6 +23,8 @@ type fakeCluster struct {
 	*fake
 	feed  *feed.Feed
 	empty bool // the node is new, and must ask the leader for the feature level
+	// knowsUsers: the node has compared its users with the leader's a moment ago.
+	knowsUsers bool
 
 	mu      sync.Mutex
 	term    uint64
@@ -54,7 +56,7 @@ func (f *fakeCluster) set(change func()) {
 func (f *fakeCluster) loseLeader() { f.set(func() { f.down = true }) }
 func (f *fakeCluster) elect()      { f.set(func() { f.down, f.term = false, f.term+1 }) }
 
-// awaitLeader waits for a leader as long as the executor does.
+// awaitLeader waits for a leader as long as package accounts does.
 func (f *fakeCluster) awaitLeader(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 1200*time.Millisecond)
 	defer cancel()
@@ -64,10 +66,14 @@ func (f *fakeCluster) awaitLeader(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-func (f *fakeCluster) Exec(ctx context.Context, calls []command.Call) (replies []command.Reply) {
-	if !f.awaitLeader(ctx) {
-		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls))
+func (f *fakeCluster) Try(ctx context.Context, calls []command.Call, _ *wait.Budget) ([]command.Reply, bool) {
+	if ctx.Err() != nil || f.Freshen(ctx) != nil {
+		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls)), false
 	}
+	return f.Exec(ctx, calls), true
+}
+
+func (f *fakeCluster) Exec(_ context.Context, calls []command.Call) (replies []command.Reply) {
 	defer f.feed.Notify()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -90,7 +96,7 @@ func (f *fakeCluster) Peek(call command.Call) command.Reply {
 }
 
 func (f *fakeCluster) Feed() (*feed.Feed, bool)            { return f.feed, true }
-func (f *fakeCluster) UsersKnown(ctx context.Context) bool { return f.awaitLeader(ctx) }
+func (f *fakeCluster) UsersKnown(ctx context.Context) bool { return f.knowsUsers || f.awaitLeader(ctx) }
 
 func (f *fakeCluster) NeedLevel(ctx context.Context, _ int) error {
 	for f.empty && !f.awaitLeader(ctx) {

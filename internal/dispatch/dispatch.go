@@ -29,11 +29,11 @@
 //
 // # Without a leader
 //
-// The commands of a client are held, for Config.LeaderWait at most, unless the client is Quick
-// (hold.go). A front end needs no loop of its own for that.
+// The commands of a client are held, for Config.LeaderWait at most. Those of a Quick client wait
+// only for an election (hold.go). Neither a front end nor the backend needs a loop of its own.
 //
-// The package starts one goroutine for its Hub, and one for each command that is held. A Client
-// belongs to one goroutine, except where a method says otherwise.
+// The package starts one goroutine for its Hub, and up to two for each command that is held. A
+// Client belongs to one goroutine, except where a method says otherwise.
 package dispatch
 
 import (
@@ -60,7 +60,10 @@ type Config struct {
 	ClientMemory int64
 	// LeaderWait is how long commands are held while the cluster has no leader; 0 holds none.
 	LeaderWait time.Duration
-	// HoldTime is how long a pause can delay a command; default 1.5 s. Only tests change it.
+	// OutOfTouch reports whether no leader has answered the node for longer than an election takes.
+	// Commands with Mode.Within then get the least time. It may be nil.
+	OutOfTouch func() bool
+	// HoldTime replaces holdTime in tests.
 	HoldTime time.Duration
 
 	Logger *slog.Logger // required
@@ -83,7 +86,8 @@ type Dispatcher struct {
 	monitors monitors
 	hub      *pubsub.Hub
 	waiting  waitQueues
-	blocked  atomic.Int64 // clients that sleep or are held
+	keepers  keepers
+	blocked  atomic.Int64 // clients that wait in a command or are held
 
 	lastRequest atomic.Pointer[string] // the latest command about the cluster's nodes, for Client.repeats
 
@@ -117,7 +121,7 @@ func (d *Dispatcher) HasLeader(ctx context.Context) bool { return d.backend.Lead
 type Counters struct {
 	Evicted uint64 // clients closed because of ClientMemory
 	Memory  int64  // bytes of ClientMemory that are taken now
-	Blocked int    // clients that sleep or are held
+	Blocked int    // clients that wait in a command or are held
 	Errors  uint64 // error replies; ResetStats clears Errors, Hits and Misses
 	Hits    uint64 // keys that the commands with command.ReturnsValues have found
 	Misses  uint64 // keys that these commands have not found

@@ -6,7 +6,6 @@ package dispatch
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
@@ -15,49 +14,111 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// holdPause comes before each further attempt. Meanwhile the front end can notice that the client
-// has left.
-const holdPause = 5 * time.Millisecond
+// unwatchedTime is how long a write waits for a leader even if its client has left. A client such
+// as netcat closes its side at once, and must not lose its writes to each transfer of the
+// leadership.
+const unwatchedTime = 100 * time.Millisecond
 
 // LeaderWait returns how long the client's commands are held while the cluster has no leader.
-func (c *Client) LeaderWait() time.Duration {
-	if c.Quick || c.d.cfg.LeaderWait == 0 || c.d.backend.Removed() {
+func (c *Client) LeaderWait() time.Duration { return c.d.leaderWait(c.Quick) }
+
+// leaderWait is 0 on a removed node, which will never have a leader.
+func (d *Dispatcher) leaderWait(quick bool) time.Duration {
+	if quick || d.cfg.LeaderWait == 0 || d.backend.Removed() {
 		return 0
 	}
-	return c.d.cfg.LeaderWait
+	return d.cfg.LeaderWait
 }
 
-// hold calls try again and again, until it returns true. It gives up, and returns false, when
+// Removed reports whether the client's node was removed from its cluster.
+func (c *Client) Removed() bool { return c.d.backend.Removed() }
+
+// arrive gives the commands that have arrived at a time their budget.
+func (c *Client) arrive(at time.Time, mode Mode) {
+	length := c.d.cfg.LeaderWait
+	if mode.Within > 0 {
+		length = min(length, mode.Within)
+		if outOfTouch := c.d.cfg.OutOfTouch; outOfTouch != nil && outOfTouch() { // the client may have several such nodes to pass
+			length = wait.Election
+		}
+	}
+	c.budget, c.untaken = wait.NewBudget(at, length, waitingClient{c}), false
+}
+
+// patience returns how much of their budget the client's commands may spend in hold.
+func (c *Client) patience() time.Duration {
+	if c.LeaderWait() > 0 && !c.closing() {
+		return c.budget.Length
+	}
+	return c.electionTime()
+}
+
+// electionTime is the patience of a client that is not held: it only waits for an election.
+func (c *Client) electionTime() time.Duration {
+	if c.untaken {
+		return wait.Election
+	}
+	return 0
+}
+
+// hold asks a question again and again, until it returns true. It gives up, and returns false, when
 // LeaderWait has passed since the command arrived, when the client leaves, and when the front end
-// stops. The context of try ends then too, so it is only for questions, never for a write.
-func (c *Client) hold(arrived time.Time, try func(ctx context.Context) bool) bool {
-	began, until := time.Now(), arrived.Add(c.LeaderWait())
-	if !began.Before(until) || c.closing() {
+// stops. The context of the question ends then too.
+func (c *Client) hold(arrived time.Time, question func(ctx context.Context) bool) bool {
+	if c.arrive(arrived, Mode{}); !c.heldBack.open { // a login, for example, has no other end
+		defer c.endHeldBack()
+	}
+	return c.awaitLeader(c.patience, 0, question)
+}
+
+// awaitLeader is the only place where a client's command waits for a leader. It calls try until
+// that returns true, or until patience is spent. When unwatched is spent, the wait also ends if the
+// client leaves. The context of try is only for questions, never for a write.
+func (c *Client) awaitLeader(patience func() time.Duration, unwatched time.Duration, try func(ctx context.Context) bool) bool {
+	if c.budget.Spent() >= patience() {
 		return false
 	}
-	ctx, cancel := context.WithDeadline(c.ctx, until)
+	open, cancel := context.WithCancel(c.ctx)
 	defer cancel()
-	go func() { // ends with ctx
+	go func() { // ends with open
 		select {
 		case <-c.from.Closing:
 			cancel()
-		case <-ctx.Done():
+		case <-open.Done():
 		}
 	}()
-	stopWatching := c.watchClient()
-	defer stopWatching()
-	c.d.blocked.Add(1)
+	var stopWatching func()
+	beginWatch := func() (begun bool) {
+		if begun = stopWatching == nil && c.budget.Spent() >= unwatched; begun {
+			stopWatching = c.watchClient()
+		}
+		return begun
+	}
+	beginWatch()
+	began := time.Now()
+	defer c.countBlocked()()
 	defer func() {
-		c.d.blocked.Add(-1)
+		if stopWatching != nil {
+			stopWatching()
+		}
 		c.slept += time.Since(began)
 	}()
-	for wait.For(ctx, holdPause) && c.LeaderWait() > 0 {
-		if try(ctx) {
-			return true
+	return c.budget.Retry(c.ctx, patience, func() bool {
+		if beginWatch() {
+			return false // during the next pause, the front end can notice that the client has left
 		}
-	}
-	return false
+		ctx, cancel := context.WithDeadline(open, c.budget.Deadline)
+		defer cancel()
+		return try(ctx)
+	})
 }
+
+// waitingClient implements wait.Client.
+type waitingClient struct{ c *Client }
+
+func (w waitingClient) Addr() string             { return w.c.from.Addr.String() }
+func (w waitingClient) Watch() (stop func())     { return w.c.watchClient() }
+func (w waitingClient) ReadAhead() (stop func()) { return w.c.readAhead() }
 
 // watchClient makes the front end cut the client off if it leaves, until stop is called.
 func (c *Client) watchClient() (stop func()) {
@@ -65,6 +126,7 @@ func (c *Client) watchClient() (stop func()) {
 		return func() {}
 	}
 	c.watched = true
+	c.beginWait()
 	end := c.from.Watch()
 	return func() {
 		end()
@@ -83,28 +145,45 @@ func (c *Client) closing() bool {
 
 // holdCalls returns the replies of attempt, which runs calls that were judged by the users in
 // checked. While the cluster's trouble refuses the calls, holdCalls repeats them. If only the later
-// calls are refused, it returns just the replies before those.
-//
-// A refusal does not say whether it will pass: a full disk has the same code as an election. So a
-// refusal is final if one leader had a majority both before the attempt and after it.
-func (c *Client) holdCalls(arrived time.Time, checked **acl.Users, attempt func() []command.Reply) []command.Reply {
+// calls are refused, it returns just the replies before those. The caller must have called arrive.
+func (c *Client) holdCalls(calls []command.Call, checked **acl.Users, attempt func() []command.Reply) []command.Reply {
 	replies := attempt()
+	if mayPass(&replies[0]) {
+		replies = c.repeat(calls, checked, replies, c.patience, attempt)
+	}
 	if !mayPass(&replies[len(replies)-1]) || c.LeaderWait() == 0 {
 		return replies
 	}
-	var before uint64 // the leader's term before the last attempt; 0 if there was none
-	if mayPass(&replies[0]) {
-		c.hold(arrived, func(ctx context.Context) bool {
+	return beforeRefused(replies)
+}
+
+// repeat makes further attempts after one that was refused, and returns the last replies.
+//
+// A refusal does not say whether it will pass: a full disk has the same code as an election. So a
+// refusal is final if one leader had a majority both before the attempt and after it. If that
+// leader has not taken the calls at all, this node gets the time of an election to reach it.
+func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []command.Reply, patience func() time.Duration, attempt func() []command.Reply) []command.Reply {
+	unwatched := c.electionTime()
+	if c.d.cfg.LeaderWait > 0 && !onlyReads(calls) {
+		unwatched = min(unwatched, unwatchedTime)
+	}
+	var before uint64   // the leader's term before the last attempt; 0 if there was none
+	var since time.Time // when that term was first seen
+	c.awaitLeader(patience, unwatched, func(ctx context.Context) bool {
+		if c.budget.Spent() >= c.electionTime() { // in an election, the question would only delay the attempt
 			term := c.d.backend.LeaderTerm(ctx)
-			if ctx.Err() != nil || term != 0 && term == before && !passes(&replies[0]) {
+			if ctx.Err() != nil || term != 0 && term == before && !passes(&replies[0]) && time.Since(since) >= c.electionTime() {
 				return true
 			}
-			same := c.keepsUser(checked)
-			before, replies = term, attempt()
-			return !same || !mayPass(&replies[0])
-		})
-	}
-	return beforeRefused(replies)
+			if term != before {
+				before, since = term, time.Now()
+			}
+		}
+		same := c.keepsUser(checked)
+		replies = attempt()
+		return !same || !mayPass(&replies[0])
+	})
+	return replies
 }
 
 // beforeRefused returns the replies before the refusals at the end, or all if there are no others.
@@ -119,18 +198,13 @@ func beforeRefused(replies []command.Reply) []command.Reply {
 
 // mayPass reports whether a command was certainly not applied, and may succeed at this node later.
 func mayPass(r *command.Reply) bool {
-	return r.IsErr() && command.IsNotApplied(r) && !strings.HasPrefix(r.Text(), redirect)
+	return r.IsErr() && command.IsNotApplied(r) && r.Cause() != command.CauseRedirect
 }
-
-var (
-	redirect     = command.Redirect("").Text()
-	errUnordered = command.NotApplied(command.ErrUnordered.Error())
-)
 
 // passes reports whether a refusal ends by itself although the cluster has a leader. A node that has
 // just started must find that leader, and sort its keys.
 func passes(r *command.Reply) bool {
-	return r.Outcome() == command.OutcomeNoLeader || r.Text() == errUnordered.Text()
+	return r.Outcome() == command.OutcomeNoLeader || r.Cause() == command.CauseUnordered
 }
 
 // keepsUser is stillChecked for a client that has waited. If it returns true, it updates checked.
@@ -151,9 +225,9 @@ func (c *Client) holdCutOff(f *feed.Feed, err error) error {
 	return err
 }
 
-// Interrupted reports whether the last command was a wait of a client that is not Quick, and was
-// ended by the trouble of the node or its cluster. A front end with connections then closes the
-// connection in place of the reply, because workers connect again, but exit after an error.
+// Interrupted reports whether the last command was a wait or a watch of a client that is not Quick,
+// and was ended by the trouble of the node or its cluster. A front end with connections then closes
+// the connection in place of the reply, because workers connect again, but exit after an error.
 func (c *Client) Interrupted() bool { return c.interrupted }
 
 // endWait notes the reply to a command that waits, for Interrupted.

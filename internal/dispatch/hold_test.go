@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (
@@ -73,6 +74,53 @@ func TestHeldWriteOfAClientThatHasLeftIsDropped(t *testing.T) {
 	})
 }
 
+// The client has sent its write again elsewhere. But netcat closes its side at once, and a transfer
+// of the leadership must not cost it its write.
+func TestWriteOfAClientThatLeftDuringAnElectionIsDropped(t *testing.T) {
+	for election, want := range map[time.Duration]string{20 * time.Millisecond: `"1"`, 700 * time.Millisecond: "(nil)"} {
+		withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+			var c *tester
+			c = connectFrom(t, d, Origin{Addr: somewhere, Watch: func() func() { c.CutOff(); return func() {} }})
+			f.knowsUsers = true
+			f.loseLeader()
+			time.AfterFunc(election, f.elect)
+			c.begin("INCR n").gets("", time.Second)
+			connect(t, d).ask("GET n", want)
+		})
+	}
+}
+
+func TestEachClientWaitsForALeaderAsLongAsItsBudgetSays(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.knowsUsers = true
+		f.loseLeader()
+		hurried := connect(t, d)
+		hurried.mode.Within = 3 * time.Second
+		for c, want := range map[*tester]time.Duration{quick(connect(t, d)): wait.Election, hurried: 3 * time.Second, connect(t, d): testWait} {
+			began := time.Now()
+			if c.ask("INCR n", noLeader); time.Since(began) != want {
+				t.Errorf("refused after %v, want %v", time.Since(began), want)
+			}
+		}
+		time.AfterFunc(600*time.Millisecond, f.elect)
+		quick(connect(t, d)).begin("INCR n").gets("(integer) 1", 610*time.Millisecond)
+	})
+}
+
+// As in Redis, because workers exit after an error reply.
+func TestPauseHoldsAPlainClientUntilItEndsOrTheClientLeaves(t *testing.T) {
+	withCluster(t, func(t *testing.T, _ *fakeCluster, d *Dispatcher) {
+		var leaves *tester
+		leaves = connectFrom(t, d, Origin{Addr: somewhere, Watch: func() func() { leaves.CutOff(); return func() {} }})
+		connect(t, d).ask("CLIENT PAUSE 60000 WRITE", "OK")
+		plain := connect(t, d).begin("INCR n")
+		leaves.begin("INCR n").gets(tryAgain, 2*time.Second)
+		quick(connect(t, d)).begin("INCR n").gets(tryAgain, 2*time.Second)
+		plain.waitsFor(50 * time.Second)
+		plain.gets("(integer) 1", 10*time.Second)
+	})
+}
+
 func TestStoppingNodeHoldsNothing(t *testing.T) {
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 		closing := make(chan struct{})
@@ -123,7 +171,7 @@ func TestOnlyRefusalsThatPassAreHeld(t *testing.T) {
 		"a redirection is followed at once":    {command.Redirect("there:1"), false, 1, "(error) REDIRECT"},
 		"a full disk is told":                  {command.NotApplied("the disks are full"), false, 2, tryAgain},
 		"elections follow each other":          {command.NotApplied("leadership changed"), true, 6, "OK"},
-		"the keys are being sorted":            {errUnordered, false, 6, "OK"},
+		"the keys are being sorted":            {command.NotApplied(command.ErrUnordered.Error()), false, 6, "OK"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {

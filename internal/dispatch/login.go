@@ -184,7 +184,7 @@ func (c *Client) stillChecked(checked *acl.Users) bool {
 		return false
 	}
 	was := checked.Find(now.Name)
-	return was != nil && was.ID == now.ID && was.String() == now.String()
+	return was != nil && was.ID == now.ID && was.HasSameGrants(now) && was.String() == now.String()
 }
 
 // Login checks a password. It returns nil, or the reply that says why the login failed. ACL LOG

@@ -6,7 +6,8 @@ import (
 	"github.com/raftcask/raftcask/command"
 )
 
-// pause delays the data commands of this node's clients.
+// pause delays the data commands of this node's clients. Renewals pass, because the time of their
+// leases goes on.
 type pause struct {
 	until  time.Time
 	writes bool          // delays only writes
@@ -42,20 +43,23 @@ func (d *Dispatcher) replacePause(next *pause) {
 	}
 }
 
-// holdTime is how long a pause can delay a command. Then the command is refused. Clients give up
-// after 2 s or more, and their command must not be applied after that.
+// holdTime is how long a pause delays a command before the node looks whether its client still
+// waits. Clients give up after 2 s or more, and their command must not be applied after that. A
+// client that is not held for a leader is refused instead.
 const holdTime = 1500 * time.Millisecond
 
-// pausedTime limits a command that a pause, or a wait for the feature level, delays. It includes
-// the delay.
+// pausedTime limits the command of such a client that a pause, or a wait for the feature level,
+// delays. It includes the delay.
 const pausedTime = 1800 * time.Millisecond
 
 var errPaused = command.NotApplied("the clients of this node are paused (CLIENT PAUSE)")
 
 // waitWhilePaused waits while a pause delays the given calls. It returns false if the wait takes
-// too long, or if the front end stops. The caller must then refuse the calls.
+// too long, if the client leaves, or if the front end stops. The caller must then refuse the calls.
 func (c *Client) waitWhilePaused(calls []command.Call) bool {
 	var tooLong <-chan time.Time
+	stop := func() {}
+	defer func() { stop() }()
 	for p := c.d.paused.Load(); p != nil && (!p.writes || !onlyReads(calls)); p = c.d.paused.Load() {
 		left := time.Until(p.until)
 		if left <= 0 {
@@ -64,11 +68,18 @@ func (c *Client) waitWhilePaused(calls []command.Call) bool {
 		}
 		if tooLong == nil {
 			tooLong = time.After(c.d.cfg.HoldTime)
+			stop = c.readAhead()
 		}
 		select {
 		case <-time.After(left):
 		case <-p.over:
 		case <-tooLong:
+			if c.LeaderWait() == 0 {
+				return false
+			}
+			stop()
+			stop = c.watchClient()
+		case <-c.ctx.Done():
 			return false
 		case <-c.from.Closing:
 			return false

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"math"
 	"slices"
+	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
@@ -22,7 +23,7 @@ func (d *Dispatcher) newHub() *pubsub.Hub {
 		},
 		// A full table invalidates keys. With a larger share, it would get clients closed instead.
 		TableBytes: func() int64 { return d.memory.limit.Load() / 4 },
-		LeaderWait: d.cfg.LeaderWait,
+		LeaderWait: func() time.Duration { return d.leaderWait(false) },
 		Logger:     logging.Limit(d.cfg.Logger),
 	})
 }

@@ -69,7 +69,8 @@ func (c *Client) runStep(call command.Call, checked **acl.Users, mode Mode) comm
 	case !c.keepsUser(checked):
 		return errNewUsers
 	}
-	return c.holdCalls(time.Now(), checked, func() []command.Reply {
+	c.arrive(time.Now(), mode)
+	return c.holdCalls(calls, checked, func() []command.Reply {
 		return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, *checked, mode) })
 	})[0]
 }

@@ -23,8 +23,20 @@ func (d *Dispatcher) Feed() *feed.Feed {
 	return f
 }
 
-// Blocked returns how many clients sleep or are held.
+// Blocked returns how many clients wait in a command or are held.
 func (d *Dispatcher) Blocked() int { return int(d.blocked.Load()) }
+
+// countBlocked makes the client count as blocked until end is called. Calls may be nested.
+func (c *Client) countBlocked() (end func()) {
+	if c.waits++; c.waits == 1 {
+		c.d.blocked.Add(1)
+	}
+	return func() {
+		if c.waits--; c.waits == 0 {
+			c.d.blocked.Add(-1)
+		}
+	}
+}
 
 // Wait waits for an entry after a position that changes a key of the filter, at most until a
 // deadline; the zero time sets none. No entry up to quiet has changed such a key. If hit is true,
@@ -38,6 +50,7 @@ func (c *Client) Wait(r *Request, filter *feed.Filter, after uint64, deadline ti
 	c.Memory.Take(bytes)
 	defer c.Memory.Take(-bytes)
 	w := f.Watch(filter, after, c.Wake)
+	defer c.countBlocked()()
 	for refused == nil && !w.Done() && (deadline.IsZero() || time.Now().Before(deadline)) {
 		refused = c.Sleep(r, deadline)
 	}
@@ -69,11 +82,10 @@ func (c *Client) feedFailed(err error) *command.Reply {
 // the client has left or has lost its rights, or the node stops.
 func (c *Client) Sleep(r *Request, deadline time.Time) *command.Reply {
 	began := time.Now()
-	c.d.blocked.Add(1)
+	c.beginWait()
 	if c.from.Sleep == nil || !c.from.Sleep(c.woken, deadline) {
 		c.sleepUnchecked(deadline)
 	}
-	c.d.blocked.Add(-1)
 	c.slept += time.Since(began)
 	select {
 	case <-c.from.Closing:

@@ -30,11 +30,11 @@ type queueName struct{ key, queue string }
 
 // waiter is a command in its queues. A command that only reads stands in none.
 type waiter struct {
-	client     *Client
-	leaderWait time.Duration // of the client
-	keys       [][]byte      // as they are stored
-	names      []queueName
-	positions  []*list.Element // one for each name
+	client    *Client
+	quick     bool     // the client is Quick
+	keys      [][]byte // as they are stored
+	names     []queueName
+	positions []*list.Element // one for each name
 
 	notified bool           // it should look at its keys again
 	behind   bool           // the waiter before it has just taken something
@@ -210,7 +210,7 @@ func (qs *waitQueues) endBehind(w *waiter, outage *feed.Outage) {
 			continue
 		}
 		for next := position.Next(); next != nil; next = next.Next() {
-			if other := waiterAt(next); outage.TooLong(other.leaderWait) {
+			if other := waiterAt(next); outage.TooLong(other.client.d.leaderWait(other.quick)) {
 				other.endLocked(CutOff)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 )
 
 // conn is the connection of a client. Its calls run at the same time, each with a session.
@@ -29,22 +30,25 @@ type conn struct {
 	certified bool
 	name      string // the common name of the client's certificate
 
+	// Only a connection of gRPC's own server has these.
+	frames *frames
 	unread atomic.Int64 // about how much of incomplete messages has arrived
-	lists  lists
+	calls  atomic.Int64
+
+	counts counts
 
 	mu     sync.Mutex
 	idle   []*session // guarded by mu
 	closed bool       // guarded by mu
 }
 
-// withProtocols adds ALPN. A client that offers both protocols wants the gateway, because clients of
-// gRPC offer only HTTP/2.
+// withProtocols adds ALPN. A client that offers both protocols may want gRPC, which needs HTTP/2.
 func withProtocols(c *tls.Config) *tls.Config {
 	if c == nil {
 		return nil
 	}
 	c = c.Clone()
-	c.NextProtos = []string{"http/1.1", "h2"}
+	c.NextProtos = []string{"h2", "http/1.1"}
 	if latest := c.GetConfigForClient; latest != nil {
 		c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			current, err := latest(hello)
@@ -57,7 +61,7 @@ func withProtocols(c *tls.Config) *tls.Config {
 // admit returns nil, and closes the socket, if there is no room for it. The oldest connection that
 // has never logged in makes room.
 func (s *Server) admit(socket net.Conn) *conn {
-	c := &conn{server: s, socket: socket, accepted: time.Now()}
+	c := &conn{server: s, socket: rawtcp.Wrap(socket), accepted: time.Now()}
 	c.owner = s.cfg.Dispatcher.NewClient(s.ctx, dispatch.Origin{Addr: socket.RemoteAddr(), Port: port, Disconnect: c.disconnect})
 	s.mu.Lock()
 	var surplus *conn
@@ -87,8 +91,8 @@ const (
 	port = "etcd"
 	// openTime is how long a client may take for TLS and its first bytes.
 	openTime = 10 * time.Second
-	// http2Start begins the preface of HTTP/2.
-	http2Start = "PRI "
+	// maxSettingsBytes is more than any library of gRPC sends.
+	maxSettingsBytes = 256
 )
 
 // open passes the connection to the server of its protocol.
@@ -108,35 +112,65 @@ func (c *conn) open() {
 		}
 		c.Conn = secure
 	}
-	c.first = make([]byte, len(http2Start))
-	_, err := io.ReadFull(c.Conn, c.first)
+	native, err := c.wantsGRPC()
 	to := s.toHTTP
-	if string(c.first) == http2Start {
-		to = s.toGRPC
+	if native {
+		to, c.frames = s.toGRPC, &frames{left: len(preface)}
 	}
 	if err != nil || c.socket.SetDeadline(time.Time{}) != nil || !to.give(c) {
 		_ = c.Close()
 	}
 }
 
-// The libraries collect a message before a call sees it, so Read counts its bytes. Short reads are
-// left out, because no message accounts for pings. A message that arrives gives back its size, and
-// framingBytes for its headers.
+// wantsGRPC reads the first bytes, and reports whether gRPC's own server can take the connection.
+// As in etcd, HTTP/2 without TLS is always gRPC.
+func (c *conn) wantsGRPC() (bool, error) {
+	more := func(n int) error {
+		c.first = append(c.first, make([]byte, n)...)
+		_, err := io.ReadFull(c.Conn, c.first[len(c.first)-n:])
+		return err
+	}
+	const start, beforeSettings = len("PRI "), len(preface) + frameHeaderBytes
+	if err := more(start); err != nil || string(c.first) != preface[:start] {
+		return false, err
+	}
+	if c.server.cfg.TLS == nil {
+		return true, nil
+	}
+	if err := more(beforeSettings - start); err != nil || frameBytes(c.first[len(preface):]) > maxSettingsBytes {
+		return false, err
+	}
+	err := more(frameBytes(c.first[len(preface):]))
+	return onlyGRPC(c.first[beforeSettings:]), err
+}
+
+// gRPC collects a message before a call sees it, so Read counts the data. Small frames are left
+// out, because the window of a stream bounds them. A message that arrives gives back its size, and
+// framingBytes more, which wears away what is left of canceled ones.
 const (
-	shortRead    = 1 << 10
-	framingBytes = 512
+	smallFrameBytes = 1 << 10
+	framingBytes    = 512
 )
 
 func (c *conn) Read(b []byte) (n int, err error) {
 	if len(c.first) > 0 {
 		n = copy(b, c.first)
 		c.first = c.first[n:]
-		return n, nil
+	} else {
+		n, err = c.Conn.Read(b)
 	}
-	if n, err = c.Conn.Read(b); n >= shortRead {
-		c.unread.Add(int64(n))
-		c.owner.Memory.Take(int64(n))
+	if c.server.metrics.receivedBytes.Add(float64(n)); c.frames != nil {
+		if data := int64(c.frames.countData(b[:n])); data > 0 {
+			c.owner.Memory.Take(data)
+			c.unread.Add(data)
+		}
 	}
+	return n, err
+}
+
+func (c *conn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.server.metrics.sentBytes.Add(float64(n))
 	return n, err
 }
 
@@ -144,7 +178,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 func (c *conn) received(n int) {
 	for {
 		unread := c.unread.Load()
-		less := min(unread, int64(n+framingBytes))
+		less := min(unread, int64(n)+framingBytes)
 		if less == 0 {
 			return
 		}

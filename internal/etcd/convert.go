@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
@@ -101,6 +102,41 @@ func keyValues(kvs []mvcc.KeyValue) []*mvccpb.KeyValue {
 		out[i] = keyValue(&kvs[i])
 	}
 	return out
+}
+
+// keyValueSize returns how many bytes appendKeyValue appends.
+func keyValueSize(kv *mvcc.KeyValue) (size int) {
+	for _, n := range [...]int{len(kv.Key), len(kv.Value)} {
+		if n > 0 {
+			size += elementBytes(n)
+		}
+	}
+	for _, n := range [...]int64{kv.Create, kv.Mod, kv.Version, kv.Lease} {
+		if n != 0 {
+			size += 1 + protowire.SizeVarint(uint64(n))
+		}
+	}
+	return size
+}
+
+// appendKeyValue appends the encoding of keyValue(kv).
+func appendKeyValue(b []byte, kv *mvcc.KeyValue) []byte {
+	b = appendNumber(appendNumber(appendNumber(appendBytes(b, 1, kv.Key), 2, kv.Create), 3, kv.Mod), 4, kv.Version)
+	return appendNumber(appendBytes(b, 5, kv.Value), 6, kv.Lease)
+}
+
+func appendBytes(b []byte, field protowire.Number, value []byte) []byte {
+	if len(value) == 0 {
+		return b
+	}
+	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), value)
+}
+
+func appendNumber(b []byte, field protowire.Number, n int64) []byte {
+	if n == 0 {
+		return b
+	}
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(n))
 }
 
 func rangeResponse(header *pb.ResponseHeader, r *mvcc.Result) *pb.RangeResponse {

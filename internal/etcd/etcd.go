@@ -1,13 +1,12 @@
-// Package etcd is the port for etcd's API: gRPC, and the same calls as JSON over HTTP/1.
+// Package etcd is the port for etcd's API: gRPC, and the same calls as JSON.
 //
 //	port, err := etcd.Listen(cfg)
 //	go port.Serve()
 //	defer port.Close()
 //
 // It is a front end like the others. A call becomes the command ETCD, which the dispatcher judges
-// and runs; package mvcc has the keys. Only events come another way, as those of CHANGES do: one
-// goroutine reads them from this node's data for all watches, and each stream has the dispatcher
-// judge its watches again before it sends any.
+// and runs; package mvcc has the keys. Only events and snapshots are read from this node's data
+// directly, as the events of CHANGES are. The dispatcher judges the user again before any is sent.
 //
 // # Users
 //
@@ -20,10 +19,17 @@
 // Clients compare the codes and texts of errors, so those are etcd's. An unknown outcome is etcd's
 // "request timed out". "No leader" means that nothing was applied.
 //
-// Files: conn.go accepts connections and counts their memory, grpc.go and gateway.go are the two
-// protocols, methods.go lists the calls, call.go logs in and runs commands, kv.go and convert.go
-// have the calls on keys, lists.go the counts of paged lists, lease.go and cluster.go the other
-// calls, watch.go a stream of watches, and tail.go the newest events.
+// # Files
+//
+//	methods.go                     the table of calls, with their traits
+//	conn.go                        connections, and which protocol they speak
+//	grpc.go, http2.go, gateway.go  the protocols: gRPC alone, gRPC beside JSON, and JSON
+//	call.go, login.go, memory.go   what all calls share: commands, users, --client-memory
+//	contact.go                     what becomes of calls while the node is cut off
+//	kv.go, range.go, convert.go    keys
+//	watch.go, deliver.go, tail.go  watches, their responses, and the newest events
+//	lease.go, lock.go, auth.go, snapshot.go, cluster.go   the other services
+//	probes.go, metrics.go          monitoring
 package etcd
 
 import (
@@ -37,13 +43,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
 // Version is that of the etcd whose API the port offers. Clients choose features by it.
@@ -58,6 +64,8 @@ const (
 
 // Config says how to serve. The fields after MaxTxnOps are required.
 type Config struct {
+	// Network has the port. Nil: the network of the machine.
+	Network network.Network
 	// TLS is nil for a port without it.
 	TLS *tls.Config
 	// ProgressInterval is how often a quiet watch that has asked for it learns the revision.
@@ -72,15 +80,20 @@ type Config struct {
 	Cluster    Cluster
 	// Local reports whether a client at the address remote, which has connected to the address own,
 	// runs on this machine.
-	Local  func(remote, own string) bool
-	Logger *slog.Logger
+	Local func(remote, own string) bool
+	// MayWatch reports whether a request without a certificate may see the metrics.
+	MayWatch func(*http.Request) bool
+	Logger   *slog.Logger
 }
 
 // History reads this node's data, for whichever user.
 type History interface {
 	State() (state mvcc.State, used bool)
-	Events(from int64) (mvcc.Events, error)
-	Previous(*mvcc.Event) (mvcc.KeyValue, error)
+	Events(from mvcc.Place) (mvcc.Events, error)
+	Versions(revision int64, from mvcc.Place) (list []mvcc.Placed, next mvcc.Place, err error)
+	Leases() ([]mvcc.Granted, error)
+	// Hold keeps the versions of a revision for a minute, or until release is called.
+	Hold(revision int64) (release func())
 }
 
 // Server is an open port.
@@ -91,7 +104,10 @@ type Server struct {
 	grpc     *grpc.Server
 	http     *http.Server
 	tail     *tail
-	metrics  metrics
+	contact  *contact
+	metrics  *metrics
+	pool     mem.BufferPool
+	turn     chan struct{} // has a token unless a call has the turn; see call.grow
 
 	toGRPC, toHTTP *handover
 
@@ -110,15 +126,17 @@ func Listen(cfg Config) (*Server, error) {
 	cfg.ProgressInterval = cmp.Or(cfg.ProgressInterval, DefaultProgressInterval)
 	cfg.MaxRequestBytes, cfg.MaxTxnOps = cmp.Or(cfg.MaxRequestBytes, DefaultMaxRequestBytes), cmp.Or(cfg.MaxTxnOps, DefaultMaxTxnOps)
 	cfg.TLS = withProtocols(cfg.TLS)
-	listener, err := net.Listen("tcp", cfg.Addr)
+	listener, err := network.OrMachine(cfg.Network, net.KeepAliveConfig{}).Listen(context.Background(), cfg.Addr)
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, log: logging.Limit(cfg.Logger), listener: listener, metrics: newMetrics(),
+		cfg: cfg, log: logging.Limit(cfg.Logger), listener: listener, pool: newPool(), turn: make(chan struct{}, 1),
 		toGRPC: newHandover(listener.Addr()), toHTTP: newHandover(listener.Addr()),
 		closing: make(chan struct{}), conns: map[*conn]struct{}{},
 	}
+	s.turn <- struct{}{}
+	s.metrics, s.contact = newMetrics(s), newContact(s)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.grpc, s.http, s.tail = s.newGRPC(), s.newGateway(), newTail(cfg.History, s.log)
 	return s, nil
@@ -131,6 +149,7 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 func (s *Server) Serve() error {
 	started := s.start(func() { _ = s.grpc.Serve(s.toGRPC) }) && // both end when their listener is closed
 		s.start(func() { _ = s.http.Serve(s.toHTTP) }) &&
+		s.start(func() { s.contact.start(s.ctx) }) && s.start(func() { s.contact.run(s.ctx) }) &&
 		s.start(func() { s.tail.follow(s.ctx, s.cfg.Dispatcher.Feed()) })
 	for started {
 		socket, err := s.listener.Accept()
@@ -210,27 +229,4 @@ func (s *Server) disconnectAll() {
 	for _, c := range all {
 		_ = c.Close() // the client learns nothing more
 	}
-}
-
-type metrics struct {
-	calls          *prometheus.CounterVec
-	conns, watches prometheus.Gauge
-	events         prometheus.Counter
-}
-
-func newMetrics() metrics {
-	return metrics{
-		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "raftcask_etcd_calls_total", Help: "Calls of etcd's API that have ended, by method and gRPC code.",
-		}, []string{"method", "code"}),
-		conns:   prometheus.NewGauge(prometheus.GaugeOpts{Name: "raftcask_etcd_connections", Help: "Connections to the port for etcd's API."}),
-		watches: prometheus.NewGauge(prometheus.GaugeOpts{Name: "raftcask_etcd_watches", Help: "Watches of etcd's API on this node."}),
-		events:  prometheus.NewCounter(prometheus.CounterOpts{Name: "raftcask_etcd_events_total", Help: "Events that watches of etcd's API have sent."}),
-	}
-}
-
-// Metrics returns the port's metrics.
-func (s *Server) Metrics() []prometheus.Collector {
-	s.metrics.calls.WithLabelValues(methods[0].name, codes.OK.String()) // so that the metric exists before the first call
-	return []prometheus.Collector{s.metrics.calls, s.metrics.conns, s.metrics.watches, s.metrics.events}
 }

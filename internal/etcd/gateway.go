@@ -2,21 +2,26 @@ package etcd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
-	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
 
 const (
@@ -30,8 +35,13 @@ const (
 type connKey struct{}
 
 func (s *Server) newGateway() *http.Server {
+	var protocols http.Protocols
+	protocols.SetHTTP1(true)
+	protocols.SetUnencryptedHTTP2(true) // net/http does not see the TLS of a conn
 	return &http.Server{
 		Handler: http.HandlerFunc(s.serveHTTP), ReadHeaderTimeout: openTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeaderBytes,
+		Protocols:   &protocols,
+		HTTP2:       &http.HTTP2Config{MaxConcurrentStreams: math.MaxInt32, MaxReadFrameSize: 16 << 10, SendPingTimeout: pingTime, PingTimeout: pingTime / 3},
 		ErrorLog:    slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return s.ctx },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
@@ -40,7 +50,7 @@ func (s *Server) newGateway() *http.Server {
 
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	from, ok := r.Context().Value(connKey{}).(*conn)
-	wire := &jsonWire{w: w, conn: from, control: http.NewResponseController(w), limit: 2 * (s.cfg.MaxRequestBytes + slackBytes)}
+	wire := &jsonWire{w: w, conn: from, control: http.NewResponseController(w)}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if !ok || !s.enter() {
@@ -48,25 +58,27 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.workers.Done()
-	defer from.received(maxHeaderBytes + wire.limit) // a connection has one request at a time
-	_ = wire.control.SetWriteDeadline(time.Now().Add(sendTime))
-	if s.serveProbe(w, r) {
-		return
-	}
 	switch m := methodAt(r.URL.Path); {
+	case isGRPC(r) && r.Header["Origin"] == nil:
+		from.serveFramed(w, r)
 	case m == nil:
-		wire.fail(status.Error(codes.NotFound, "raftcask: no such path: this port offers version 3 of etcd's API, below /v3/"), 0)
+		if _ = wire.control.SetWriteDeadline(time.Now().Add(sendTime)); !from.serveProbe(w, r) {
+			wire.fail(status.Error(codes.NotFound, "raftcask: no such path: this port offers version 3 of etcd's API, below /v3/, and gRPC over HTTP/2"), 0)
+		}
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", http.MethodPost)
 		wire.fail(status.Error(codes.Unimplemented, "raftcask: the calls of etcd's API need POST"), http.StatusMethodNotAllowed)
 	case r.Header["Origin"] != nil: // browsers add it to every POST, and certificates by themselves
 		wire.fail(status.Error(codes.PermissionDenied, "raftcask: web pages may not use etcd's API"), 0)
 	default:
-		wire.serve(r, m, &call{
-			server: s, conn: from, ctx: r.Context(), wire: wire,
-			login:       login{token: r.Header.Get("Authorization"), local: from.local && !proxied(r.Header)},
-			needsLeader: r.Header.Get("Grpc-Metadata-Hasleader") == rpctypes.MetadataHasLeader,
+		c := from.newCall(r.Context(), m, wire, func(name string) string {
+			if value := r.Header.Get("Grpc-Metadata-" + name); value != "" || name != rpctypes.TokenFieldNameSwagger {
+				return value
+			}
+			return r.Header.Get("Authorization")
 		})
+		c.local = c.local && !proxied(r.Header)
+		wire.serve(r, c)
 	}
 }
 
@@ -75,114 +87,177 @@ func proxied(h http.Header) bool {
 	return h["Forwarded"] != nil || h["X-Forwarded-For"] != nil || h["X-Real-Ip"] != nil || h["Via"] != nil
 }
 
-// serveProbe answers the paths that need no login, and reports whether the request has one.
-func (s *Server) serveProbe(w http.ResponseWriter, r *http.Request) bool {
-	var body string
-	switch path := r.URL.Path; path {
-	case "/version":
-		body = `{"etcdserver":"` + Version + `","etcdcluster":"` + Version + `","storage":"` + Version + `"}`
-	case "/health", "/readyz", "/livez":
-		healthy := path == "/livez" || r.URL.Query().Get("serializable") == "true" || s.cfg.Cluster.Serves(r.Context())
-		if body = `{"health":"true","reason":""}`; path != "/health" {
-			w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-			body = "ok\n"
-		}
-		if !healthy {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			body = `{"health":"false","reason":"RAFT NO LEADER"}`
-		}
-	default:
-		return false
-	}
-	_, _ = io.WriteString(w, body) // if the client has gone, nobody needs the answer
-	return true
-}
-
 // jsonWire carries the messages of one call. Those of a stream are objects one after the other.
 type jsonWire struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	conn    *conn
-	limit   int // of one message's JSON
-	streams bool
+	w                   http.ResponseWriter
+	control             *http.ResponseController
+	conn                *conn
+	manyCome, manyLeave bool
 
 	// Only receive uses these.
-	body     io.LimitedReader
+	body     countedBody
 	decoder  *json.Decoder
 	received bool
 
 	sent bool
 }
 
-func (j *jsonWire) serve(r *http.Request, m *method, c *call) {
-	j.body.R, j.streams = r.Body, m.streams
+// countedBody counts what is read of one message as memory of a connection, and limits it.
+type countedBody struct {
+	io.LimitedReader
+	conn  *conn
+	bytes int64
+}
+
+func (b *countedBody) Read(p []byte) (int, error) {
+	n, err := b.LimitedReader.Read(p)
+	b.bytes += int64(n)
+	b.conn.owner.Memory.Take(int64(n))
+	return n, err
+}
+
+func (b *countedBody) release() {
+	b.conn.owner.Memory.Take(-b.bytes)
+	b.bytes = 0
+}
+
+func (j *jsonWire) serve(r *http.Request, c *call) {
+	j.body.R, j.body.conn, j.manyCome, j.manyLeave = r.Body, j.conn, c.method.is(receivesMany), c.method.is(sendsMany)
 	j.decoder = json.NewDecoder(&j.body)
-	if m.streams {
+	switch {
+	case !j.manyCome:
+		_ = j.control.SetReadDeadline(time.Now().Add(bodyTime))
+	case r.ProtoMajor == 1:
 		_ = j.control.EnableFullDuplex() // HTTP/1 supports it
 		j.w.Header().Set("Connection", "close")
 		defer func() { _ = j.control.SetReadDeadline(time.Now()) }() // ends the goroutine that receives
-	} else {
-		_ = j.control.SetReadDeadline(time.Now().Add(bodyTime))
 	}
-	if err := c.serve(m); err != nil {
+	if err := c.serve(); err != nil {
 		j.fail(err, 0)
 	}
 }
 
 func (j *jsonWire) receive(m proto.Message) (size int, err error) {
 	var raw json.RawMessage
-	first := !j.received
-	j.body.N, j.received = int64(j.limit), true
+	first, limit := !j.received, j.conn.server.cfg.MaxRequestBytes
+	j.body.N, j.received = 2*int64(limit+slackBytes), true
+	defer j.body.release()
 	switch err := j.decoder.Decode(&raw); {
 	case err != nil && j.body.N == 0:
 		return 0, rpctypes.ErrGRPCRequestTooLarge
-	case errors.Is(err, io.EOF) && (j.streams || !first):
+	case errors.Is(err, io.EOF) && (j.manyCome || !first):
 		return 0, io.EOF
 	case errors.Is(err, io.EOF):
 		raw = []byte("{}")
 	case err != nil:
 		return 0, malformed(err)
 	}
-	if !j.streams { // net/http notices that a client leaves only after the end of the body
-		_, _ = io.Copy(io.Discard, &j.body)
+	if !j.manyCome { // net/http notices that a client leaves only after the end of the body
+		_, _ = io.Copy(io.Discard, &j.body.LimitedReader)
 		_ = j.control.SetReadDeadline(time.Time{})
 	}
-	j.conn.received(len(raw))
+	// An operation has two objects, and keys and values have no braces in Base64.
+	if _, txn := m.(*pb.TxnRequest); txn && bytes.Count(raw, []byte("{")) > 2*mvcc.MaxOperations+1 {
+		return 0, rpctypes.ErrGRPCTooManyOps
+	}
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxNesting}).Unmarshal(raw, m); err != nil {
 		return 0, malformed(err)
 	}
-	return proto.Size(m), nil
+	if size = proto.Size(m); size > limit {
+		return 0, rpctypes.ErrGRPCRequestTooLarge
+	}
+	return size, nil
 }
 
-func (j *jsonWire) send(m proto.Message) error {
+func (j *jsonWire) send(m proto.Message) (err error) {
+	var b bytes.Buffer
+	if j.manyLeave {
+		b.WriteString(`{"result":`)
+	}
+	s, ok := m.(*spliced)
+	if ok {
+		m = s.Message
+	}
 	room := 3 * int64(proto.Size(m)) // Base64 twice, and the names of the fields
 	j.conn.owner.Memory.Take(room)
 	defer j.conn.owner.Memory.Take(-room)
-	if j.conn.owner.Memory.Closed() {
+	switch {
+	case j.conn.owner.Memory.Closed():
 		return errMemory
+	case ok && len(s.chunks) > 0:
+		err = j.writeSpliced(&b, s)
+	default:
+		err = appendJSON(&b, m)
 	}
-	loose, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
 	if err != nil {
-		return status.Errorf(codes.Internal, "raftcask: encode the answer: %v", err)
+		return err
 	}
-	var b bytes.Buffer
-	if j.streams {
-		b.WriteString(`{"result":`)
-	}
-	_ = json.Compact(&b, loose) // protojson adds spaces at random, and scripts search the text
-	if j.streams {
+	if j.manyLeave {
 		b.WriteString("}\n")
 	}
 	return j.write(b.Bytes())
 }
 
+func appendJSON(b *bytes.Buffer, m proto.Message) error {
+	loose, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
+	if err != nil {
+		return status.Errorf(codes.Internal, "raftcask: encode the answer: %v", err)
+	}
+	return json.Compact(b, loose) // protojson adds spaces at random, and scripts search the text
+}
+
+// writeSpliced writes a message in pieces, and leaves the last one in b. The fields keep their
+// order.
+func (j *jsonWire) writeSpliced(b *bytes.Buffer, s *spliced) (err error) {
+	whole := s.ProtoReflect()
+	field, before, after := whole.Descriptor().Fields().ByNumber(s.field), whole.New(), whole.New()
+	for f, value := range whole.Range {
+		if f.Number() < s.field {
+			before.Set(f, value)
+		} else {
+			after.Set(f, value)
+		}
+	}
+	element, separator := whole.NewField(field).List().NewElement().Message().Interface(), `,"`+string(field.Name())+`":[`
+	if err := appendJSON(b, before.Interface()); err != nil { // it has a header
+		return err
+	}
+	b.Truncate(b.Len() - len("}"))
+	for _, chunk := range s.chunks {
+		eachMessage(chunk.ReadOnlyData(), func(_ protowire.Number, encoded []byte) {
+			if err == nil && b.Len() >= smallBytes {
+				err = j.write(b.Bytes())
+				b.Reset()
+			}
+			if err == nil {
+				b.WriteString(separator)
+				separator, err = ",", errors.Join(proto.Unmarshal(encoded, element), appendJSON(b, element))
+			}
+		})
+	}
+	var rest bytes.Buffer
+	if err = cmp.Or(err, appendJSON(&rest, after.Interface())); err != nil {
+		return err
+	}
+	if b.WriteString("]"); rest.Len() > len("{}") {
+		b.WriteString(",")
+	}
+	b.Write(rest.Bytes()[len("{"):])
+	return nil
+}
+
 func (j *jsonWire) write(b []byte) error {
 	j.sent = true
 	_ = j.control.SetWriteDeadline(time.Now().Add(sendTime))
-	if _, err := j.w.Write(b); err != nil || !j.streams {
-		return err
+	_, err := j.w.Write(b)
+	if err == nil && j.manyLeave {
+		err = j.control.Flush()
+		_ = j.control.SetWriteDeadline(time.Time{}) // in HTTP/2 it would end a quiet stream
 	}
-	return j.control.Flush()
+	if err != nil {
+		return status.Error(codes.Canceled, err.Error())
+	}
+	return nil
 }
 
 // fail sends an error, with the fields of all versions of etcd's gateway. If httpStatus is 0, it
@@ -193,8 +268,10 @@ func (j *jsonWire) fail(err error, httpStatus int) {
 		httpStatus = httpStatusOf(s.Code())
 	}
 	body := map[string]any{"error": s.Message(), "code": s.Code(), "message": s.Message()}
-	if j.streams {
-		body = map[string]any{"error": map[string]any{"code": s.Code(), "grpc_code": s.Code(), "http_code": httpStatus, "message": s.Message()}}
+	if j.manyLeave {
+		body = map[string]any{"error": map[string]any{
+			"code": s.Code(), "grpc_code": s.Code(), "http_code": httpStatus, "http_status": http.StatusText(httpStatus), "message": s.Message(),
+		}}
 	}
 	if !j.sent {
 		j.w.WriteHeader(httpStatus)
@@ -224,14 +301,4 @@ func httpStatusOf(code codes.Code) int {
 	default:
 		return http.StatusInternalServerError
 	}
-}
-
-// methodAt returns the method with a path of the gateway, or nil.
-func methodAt(path string) *method {
-	for _, version := range [...]string{"/v3/", "/v3beta/", "/v3alpha/"} {
-		if rest, ok := strings.CutPrefix(path, version); ok {
-			return methodByPath(rest)
-		}
-	}
-	return nil
 }

@@ -1,14 +1,19 @@
 package etcd
 
 import (
+	"errors"
 	"math"
 	"math/rand/v2"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 func (c *call) grant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
@@ -24,17 +29,23 @@ func (c *call) grant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 }
 
 // onLeases runs a request on the user's own leases, or on all if the user may use all keys.
-func (c *call) onLeases(r mvcc.Request) (*mvcc.Result, error) {
+func (c *call) onLeases(mode dispatch.Mode, r mvcc.Request) (*mvcc.Result, error) {
 	if err := c.logIn(); err != nil {
 		return nil, err
 	}
 	r.AnyOwner = true
 	r.AnyOwner = c.may(&r)
-	return c.do(linearizable, &r)
+	return c.do(mode, &r)
 }
 
 func (c *call) revoke(r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	result, err := c.onLeases(mvcc.Request{Verb: mvcc.Revoke, Lease: r.ID})
+	revoke := mvcc.Request{Verb: mvcc.Revoke, Lease: r.ID, Left: 1}
+	result, err := c.onLeases(linearizable, revoke)
+	for err == nil && result.More {
+		if result, err = c.onLeases(linearizable, revoke); errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) { // the leader has taken the last step
+			result, err = c.do(linearizable, &mvcc.Request{Verb: mvcc.Status})
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -42,19 +53,23 @@ func (c *call) revoke(r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error)
 }
 
 func (c *call) timeToLive(r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	result, err := c.onLeases(mvcc.Request{Verb: mvcc.TimeToLive, Lease: r.ID, WithKeys: r.Keys})
+	result, err := c.onLeases(linearizable, mvcc.Request{Verb: mvcc.TimeToLive, Lease: r.ID, WithKeys: r.Keys})
 	if err != nil {
 		return nil, err
 	}
 	out := &pb.LeaseTimeToLiveResponse{Header: c.header(result.Revision), ID: r.ID, TTL: result.TTL, GrantedTTL: result.GrantedTTL}
+	readsAll := len(result.KVs) > 0 && c.may(&mvcc.Request{Span: mvcc.All()})
 	for i := range result.KVs {
+		if !readsAll && !c.may(&mvcc.Request{Span: mvcc.Span{Key: result.KVs[i].Key}}) {
+			return nil, rpctypes.ErrGRPCPermissionDenied
+		}
 		out.Keys = append(out.Keys, result.KVs[i].Key)
 	}
 	return out, nil
 }
 
 func (c *call) leases(*pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	result, err := c.onLeases(mvcc.Request{Verb: mvcc.Leases})
+	result, err := c.onLeases(linearizable, mvcc.Request{Verb: mvcc.Leases})
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +86,9 @@ const maxRenewals = 1024
 // keepAlive renews together all leases that wait. A client sends those of all its leases on one
 // stream, and one sync for each would let them end.
 func (c *call) keepAlive() error {
+	c.session.client.Quick = false // the time of the leases says how long a renewal waits
 	requests := requestsOf[pb.LeaseKeepAliveRequest](c, maxRenewals)
+	var shortest time.Duration
 	for {
 		var r received[*pb.LeaseKeepAliveRequest]
 		select {
@@ -87,7 +104,7 @@ func (c *call) keepAlive() error {
 				break
 			}
 		}
-		if err := c.renew(renewals); err != nil || ended(r.err) {
+		if err := c.renew(renewals, &shortest); err != nil || ended(r.err) {
 			return err
 		} else if r.err != nil {
 			return r.err
@@ -95,13 +112,30 @@ func (c *call) keepAlive() error {
 	}
 }
 
-func (c *call) renew(renewals []mvcc.Request) error {
+// errRenewElsewhere makes a client open its stream again, at its next endpoint. "No leader" would
+// also make etcd's Go client give up the leases for which it was told to require a leader.
+var errRenewElsewhere = status.Error(codes.Unavailable, "raftcask: this node reaches no leader in time; renew the lease at another node")
+
+// renew answers renewals. It keeps the shortest time to live on the stream, which is 0 at first.
+func (c *call) renew(renewals []mvcc.Request, shortest *time.Duration) error {
 	if len(renewals) == 0 {
 		return nil
 	}
 	defer c.release()
-	result, err := c.onLeases(mvcc.Request{Verb: mvcc.Renew, Then: renewals})
+	note := func(ttl time.Duration) {
+		if ttl > 0 && (*shortest == 0 || ttl < *shortest) {
+			*shortest = ttl
+		}
+	}
+	if *shortest == 0 {
+		note(c.session.client.LeaseTime(command.EtcdArgs(&mvcc.Request{Verb: mvcc.Renew, Then: renewals[:1]})))
+	}
+	result, err := c.onLeases(dispatch.RenewalMode(*shortest), mvcc.Request{Verb: mvcc.Renew, Then: renewals})
+	if errors.Is(err, rpctypes.ErrGRPCNoLeader) || errors.Is(err, rpctypes.ErrGRPCTimeout) {
+		return errRenewElsewhere
+	}
 	for i := 0; err == nil && i < len(renewals); i++ {
+		note(time.Duration(result.Results[i].TTL) * time.Second)
 		err = c.wire.send(&pb.LeaseKeepAliveResponse{Header: c.header(result.Revision), ID: renewals[i].Lease, TTL: result.Results[i].TTL})
 	}
 	return err

@@ -11,60 +11,123 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// method is one call of the API, or a family of calls that are refused.
+// method is one call of the API, or a family of calls that are refused. Logins, limits, outages,
+// the gateway and the metrics all follow from its row.
 type method struct {
-	name    string   // without its package; a family's ends where the names of its calls differ
-	paths   []string // of the gateway, without /v3/; a family's are prefixes
-	serve   func(*call) error
-	streams bool
-	public  bool // it needs no login
+	name   string // as gRPC has it; a family's ends where the names of its calls differ
+	paths  string // of the gateway, without /v3/, and with spaces between them; a family's is a prefix
+	traits trait
+	serve  func(*call) error
 }
 
+// trait is a fact about a method that call.serve and the protocols act on.
+type trait uint8
+
+const (
+	// public calls need no login.
+	public trait = 1 << iota
+	// aboutNode calls run no command, but need the right to use etcd's API.
+	aboutNode
+	// receivesMany calls have a stream of requests, and sendsMany calls one of responses.
+	receivesMany
+	sendsMany
+	// follows means that the call waits for events in this node's data.
+	follows
+	// cleansUp means that the commands of the call go on after its client has left.
+	cleansUp
+	// anyTime calls are answered without a leader, even if the client has asked for one.
+	anyTime
+)
+
+func (m *method) is(t trait) bool { return m.traits&t != 0 }
+
+// The services.
+const (
+	kvService          = "/etcdserverpb.KV/"
+	leaseService       = "/etcdserverpb.Lease/"
+	clusterService     = "/etcdserverpb.Cluster/"
+	maintenanceService = "/etcdserverpb.Maintenance/"
+	authService        = "/etcdserverpb.Auth/"
+	lockService        = "/v3lockpb.Lock/"
+	electionService    = "/v3electionpb.Election/"
+	healthService      = "/grpc.health.v1.Health/"
+)
+
 var methods = []*method{
-	{name: "KV/Range", paths: []string{"kv/range"}, serve: unary((*call).rangeOf)},
-	{name: "KV/Txn", paths: []string{"kv/txn"}, serve: unary((*call).txn)},
-	{name: "KV/Put", paths: []string{"kv/put"}, serve: unary((*call).put)},
-	{name: "KV/DeleteRange", paths: []string{"kv/deleterange"}, serve: unary((*call).deleteRange)},
-	{name: "KV/Compact", paths: []string{"kv/compaction"}, serve: unary((*call).compact)},
-	{name: "KV/RangeStream", serve: (*call).rangeStream, streams: true},
-	{name: "Watch/Watch", paths: []string{"watch"}, serve: (*call).watch, streams: true},
-	{name: "Lease/LeaseGrant", paths: []string{"lease/grant"}, serve: unary((*call).grant)},
-	{name: "Lease/LeaseRevoke", paths: []string{"lease/revoke", "kv/lease/revoke"}, serve: unary((*call).revoke)},
-	{name: "Lease/LeaseKeepAlive", paths: []string{"lease/keepalive"}, serve: (*call).keepAlive, streams: true},
-	{name: "Lease/LeaseTimeToLive", paths: []string{"lease/timetolive", "kv/lease/timetolive"}, serve: unary((*call).timeToLive)},
-	{name: "Lease/LeaseLeases", paths: []string{"lease/leases", "kv/lease/leases"}, serve: unary((*call).leases)},
-	{name: "Cluster/MemberList", paths: []string{"cluster/member/list"}, serve: unary((*call).memberList), public: true},
-	{name: "Maintenance/Status", paths: []string{"maintenance/status"}, serve: unary((*call).status)},
-	{name: "Maintenance/Alarm", paths: []string{"maintenance/alarm"}, serve: unary((*call).alarm)},
-	{name: "Maintenance/Defragment", paths: []string{"maintenance/defragment"}, serve: unary((*call).defragment)},
-	{name: "Auth/Authenticate", paths: []string{"auth/authenticate"}, serve: unary((*call).authenticate), public: true},
-	{name: "Auth/AuthStatus", paths: []string{"auth/status"}, serve: unary((*call).authStatus), public: true},
+	{kvService + "Range", "kv/range", 0, (*call).rangeOf},
+	{kvService + "Txn", "kv/txn", 0, unary((*call).txn)},
+	{kvService + "Put", "kv/put", 0, unary((*call).put)},
+	{kvService + "DeleteRange", "kv/deleterange", 0, unary((*call).deleteRange)},
+	{kvService + "Compact", "kv/compaction", 0, unary((*call).compact)},
+	{kvService + "RangeStream", "", sendsMany, (*call).rangeStream},
+	{"/etcdserverpb.Watch/Watch", "watch", receivesMany | sendsMany | follows, (*call).watch},
+
+	{leaseService + "LeaseGrant", "lease/grant", 0, unary((*call).grant)},
+	{leaseService + "LeaseRevoke", "lease/revoke kv/lease/revoke", 0, unary((*call).revoke)},
+	{leaseService + "LeaseKeepAlive", "lease/keepalive", receivesMany | sendsMany, (*call).keepAlive},
+	{leaseService + "LeaseTimeToLive", "lease/timetolive kv/lease/timetolive", 0, unary((*call).timeToLive)},
+	{leaseService + "LeaseLeases", "lease/leases kv/lease/leases", 0, unary((*call).leases)},
+
+	{lockService + "Lock", "lock/lock", follows | cleansUp, described("LockRequest", (*call).lock)},
+	{lockService + "Unlock", "lock/unlock", 0, described("UnlockRequest", (*call).unlock)},
+	{electionService + "Campaign", "election/campaign", follows | cleansUp, described("CampaignRequest", (*call).campaign)},
+	{electionService + "Proclaim", "election/proclaim", 0, described("ProclaimRequest", (*call).proclaim)},
+	{electionService + "Leader", "election/leader", 0, described("LeaderRequest", (*call).leader)},
+	{electionService + "Observe", "election/observe", sendsMany | follows, (*call).observe},
+	{electionService + "Resign", "election/resign", 0, described("ResignRequest", (*call).resign)},
+
+	{clusterService + "MemberList", "cluster/member/list", public, unary((*call).memberList)},
+	{maintenanceService + "Status", "maintenance/status", aboutNode, unary((*call).status)},
+	{maintenanceService + "Alarm", "maintenance/alarm", aboutNode, unary((*call).alarm)},
+	{maintenanceService + "Defragment", "maintenance/defragment", aboutNode, unary((*call).defragment)},
+	{maintenanceService + "Hash", "maintenance/hash", 0, unary((*call).hash)},
+	{maintenanceService + "HashKV", "maintenance/hashkv", 0, unary((*call).hashKV)},
+	{maintenanceService + "MoveLeader", "maintenance/transfer-leadership", 0, unary((*call).moveLeader)},
+	{maintenanceService + "Snapshot", "maintenance/snapshot", sendsMany, (*call).snapshot},
+
+	{authService + "Authenticate", "auth/authenticate", public, unary((*call).authenticate)},
+	{authService + "AuthStatus", "auth/status", public, unary((*call).authStatus)},
+	{authService + "AuthEnable", "auth/enable", 0, unary((*call).authEnable)},
+	{authService + "AuthDisable", "auth/disable", 0, unary((*call).authDisable)},
+	{authService + "UserAdd", "auth/user/add", 0, unary((*call).userAdd)},
+	{authService + "UserGet", "auth/user/get", 0, unary((*call).userGet)},
+	{authService + "UserList", "auth/user/list", 0, unary((*call).userList)},
+	{authService + "UserDelete", "auth/user/delete", 0, unary((*call).userDelete)},
+	{authService + "UserChangePassword", "auth/user/changepw", 0, unary((*call).userChangePassword)},
+	{authService + "UserGrantRole", "auth/user/grant", 0, unary((*call).userGrantRole)},
+	{authService + "UserRevokeRole", "auth/user/revoke", 0, unary((*call).userRevokeRole)},
+	{authService + "RoleAdd", "auth/role/add", 0, unary((*call).roleAdd)},
+	{authService + "RoleGet", "auth/role/get", 0, unary((*call).roleGet)},
+	{authService + "RoleList", "auth/role/list", 0, unary((*call).roleList)},
+	{authService + "RoleDelete", "auth/role/delete", 0, unary((*call).roleDelete)},
+	{authService + "RoleGrantPermission", "auth/role/grant", 0, unary((*call).roleGrantPermission)},
+	{authService + "RoleRevokePermission", "auth/role/revoke", 0, unary((*call).roleRevokePermission)},
+
+	{healthService + "Check", "", public | anyTime, unary((*call).checkHealth)},
+	{healthService + "List", "", public | anyTime, unary((*call).listHealth)},
+	{healthService + "Watch", "", public | anyTime | sendsMany, (*call).watchHealth},
 }
 
 var families = []*method{
-	refused("Cluster/MemberRemove", "cluster/member/remove", `use "raftcask cluster remove"`),
-	refused("Cluster/", "cluster/", `start a node with "raftcask serve --join", and it becomes a member by itself`),
-	refused("Maintenance/Snapshot", "maintenance/snapshot", `use "raftcask backup"`),
-	refused("Maintenance/Hash", "maintenance/hash", `use "raftcask do RAFTCASK DIGEST"`),
-	refused("Maintenance/MoveLeader", "maintenance/transfer-leadership", `use "raftcask cluster transfer"`),
-	refused("Maintenance/Downgrade", "maintenance/downgrade", `use "raftcask serve --max-level" to keep the way back open`),
-	refused("Auth/", "auth/", `use ACL SETUSER, for example with "raftcask do ACL SETUSER app on '>password' +etcd '~/app/*'"`),
-	refused("Lock/", "lock/", `use the locks of etcd's client libraries, "etcdctl lock" or "raftcask lock"`),
-	refused("Election/", "election/", `use the elections of etcd's client libraries, or "etcdctl elect"`),
+	refused(clusterService+"MemberRemove", "cluster/member/remove", `use "raftcask cluster remove"`),
+	refused(clusterService, "cluster/", `start a node with "raftcask serve --join", and it becomes a member by itself`),
+	refused(maintenanceService+"Downgrade", "maintenance/downgrade", `use "raftcask serve --max-level" to keep the way back open`),
 }
 
-var unknown = refused("unknown", "", "this port has the services KV, Watch and Lease")
+var unknown = refused("unknown", "", "this port has the services of etcd 3.7")
 
 func refused(name, path, advice string) *method {
-	err := status.Error(codes.Unimplemented, "raftcask does not offer this call: "+advice)
-	return &method{name: name, paths: []string{path}, serve: func(*call) error { return err }, public: true}
+	return &method{name, path, public | anyTime, func(*call) error { return notOffered(advice) }}
+}
+
+func notOffered(advice string) error {
+	return status.Error(codes.Unimplemented, "raftcask does not offer this call: "+advice)
 }
 
 // methodNamed returns the method with a name of gRPC, such as /etcdserverpb.KV/Range.
-func methodNamed(full string) *method {
-	pkg, name, _ := strings.Cut(full, ".")
+func methodNamed(name string) *method {
 	for _, m := range methods {
-		if m.name == name && pkg == "/etcdserverpb" {
+		if m.name == name {
 			return m
 		}
 	}
@@ -76,14 +139,21 @@ func methodNamed(full string) *method {
 	return unknown
 }
 
-func methodByPath(path string) *method {
+// methodAt returns the method with a path of the gateway, or nil.
+func methodAt(path string) *method {
+	version, path, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	if !slices.Contains([]string{"v3", "v3beta", "v3alpha"}, version) {
+		return nil
+	}
 	for _, m := range methods {
-		if slices.Contains(m.paths, path) {
-			return m
+		for own := range strings.FieldsSeq(m.paths) {
+			if own == path {
+				return m
+			}
 		}
 	}
 	for _, m := range families {
-		if strings.HasPrefix(path, m.paths[0]) {
+		if strings.HasPrefix(path, m.paths) {
 			return m
 		}
 	}
@@ -98,18 +168,20 @@ type message[T any] interface {
 
 // unary makes a method with one request and one response.
 func unary[T any, Request message[T], Response proto.Message](answer func(*call, Request) (Response, error)) func(*call) error {
-	return func(c *call) error {
-		request := Request(new(T))
-		if err := c.receiveOnly(request); err != nil {
-			return err
-		}
-		response, err := answer(c, request)
-		if err != nil {
-			return err
-		}
-		c.release() // the wire counts the response from here on
-		return c.wire.send(response)
+	return func(c *call) error { return exchange(c, Request(new(T)), answer) }
+}
+
+// exchange receives the only request of a call, and sends the answer.
+func exchange[Request, Response proto.Message](c *call, request Request, answer func(*call, Request) (Response, error)) error {
+	if err := c.receiveOnly(request); err != nil {
+		return err
 	}
+	response, err := answer(c, request)
+	if err != nil {
+		return err
+	}
+	c.release() // the wire counts the response from here on
+	return c.wire.send(response)
 }
 
 // received is a request of a stream, or the reason why no more come.
@@ -121,11 +193,18 @@ type received[Request any] struct {
 // requestsOf passes the requests of a stream to a channel, so that the call can wait for other
 // things too. So many may wait in it as room says. The goroutine ends with the call.
 func requestsOf[T any, Request message[T]](c *call, room int) <-chan received[Request] {
+	return preparedRequestsOf(c, room, func(Request) {})
+}
+
+// preparedRequestsOf is requestsOf, but its goroutine first calls prepare for each request.
+func preparedRequestsOf[T any, Request message[T]](c *call, room int, prepare func(Request)) <-chan received[Request] {
 	requests := make(chan received[Request], room)
 	go func() {
 		for {
 			r := received[Request]{request: new(T)}
-			_, r.err = c.receive(r.request)
+			if _, r.err = c.receive(r.request); r.err == nil {
+				prepare(r.request)
+			}
 			select {
 			case requests <- r:
 			case <-c.ctx.Done():

@@ -3,36 +3,35 @@ package etcd
 import (
 	"bytes"
 	"errors"
-	"maps"
-	"math"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/etcd/spans"
 )
 
 // stream has the watches of one call. One goroutine sends for all of them, so a notice of progress
 // never overtakes an event. Kubernetes would take a stale list for a consistent one.
 type stream struct {
 	*call
+	sub     *subscription
 	watches map[int64]*watch
 	lastID  int64 // the ids below it have been given out
 	logins  int   // session.logins when the watches were judged
+	began   time.Time
 
-	// The watches that have had all events before the revision next, by their keys, and the others.
-	next    int64
-	byKey   map[string][]*watch
-	byRange []*watch
-	behind  []*watch
+	// The watches that have had all events before the revision sub.next, and the others.
+	current, behind spans.Index[*watch]
 
-	asked bool  // for a notice of progress
-	least int64 // the highest revision that a response has named; no notice may go back before it
+	progressing int       // watches that want notices of progress
+	asked       bool      // for a notice of progress
+	least       int64     // no notice may go back before this revision
+	sent        int       // responses with events since the last rest
+	stayUntil   time.Time // see leave
 }
 
 type watch struct {
@@ -44,43 +43,47 @@ type watch struct {
 	noPut, noDelete              bool
 	previous, progress, fragment bool
 
-	quiet   bool // it has sent no event since the last tick
-	pending []*event
+	// resume is the revision at which etcd's library for Go would open the watch again. Without a
+	// start, that is the revision of the creation, so the watch would repeat an event of it.
+	resume  int64
+	repeats bool
+
+	quiet    bool                 // it has sent no event since the last tick
+	in       *spans.Index[*watch] // nil after its end
+	entry    *spans.Entry[*watch]
+	inTail   *spans.Entry[*subscription]
+	delivery *delivery // while a batch is sent
 }
 
 const (
 	// noWatch is the id in a response that concerns no watch, or all.
 	noWatch = -1
 	// watchBytes is what a watch takes besides its keys.
-	watchBytes = 256
-	maxWatches = 100_000
+	watchBytes = 512
+	// After a batch for many watches, a stream rests so long for each. A response costs both sides far
+	// more than an event in it, and the next batch then has more events.
+	restPerWatch, leastRest, mostRest = 100 * time.Microsecond, 2 * time.Millisecond, 10 * time.Millisecond
 )
 
 func (c *call) watch() error {
-	s := &stream{call: c, watches: map[int64]*watch{}, byKey: map[string][]*watch{}, logins: c.session.logins}
-	c.server.tail.join(1)
-	defer c.server.tail.join(-1)
-	defer func() { c.server.metrics.watches.Sub(float64(len(s.watches))) }()
-	requests := requestsOf[pb.WatchRequest](c, 0)
+	s := &stream{call: c, sub: c.server.tail.subscribe(), watches: map[int64]*watch{}, logins: c.session.logins, began: time.Now()}
+	c.server.metrics.streams.Inc()
+	defer s.close()
+	requests := preparedRequestsOf(c, 0, c.watchPreparer())
 	tick := time.NewTicker(c.server.cfg.ProgressInterval)
 	defer tick.Stop()
-	now := make(chan struct{})
-	close(now)
-	for {
-		last, cutOff, changed := c.server.tail.state()
-		if cutOff && c.needsLeader {
-			return rpctypes.ErrGRPCNoLeader
-		}
-		more, err := s.advance(last)
-		if err != nil {
+	for requests != nil || len(s.watches) > 0 {
+		again, err := s.advance()
+		if err != nil || requests == nil && len(s.watches) == 0 {
 			return err
-		} else if more {
-			changed = now
 		}
 		select {
-		case <-changed:
+		case <-s.sub.woken:
+		case <-again:
 		case <-tick.C:
-			err = s.tick(last)
+			err = s.tick()
+		case <-c.troubled:
+			err = s.leave()
 		case r := <-requests:
 			if err = r.err; ended(err) { // the client has said all, and still listens
 				err, requests = nil, nil
@@ -88,13 +91,40 @@ func (c *call) watch() error {
 				err = s.answer(r.request)
 			}
 		case <-c.ctx.Done():
-			return status.FromContextError(c.ctx.Err()).Err()
+			return c.whyEnded()
 		case <-c.server.closing:
 			return rpctypes.ErrGRPCStopped
 		}
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+func (s *stream) close() {
+	for _, w := range s.watches {
+		s.remove(w)
+	}
+	s.sub.close()
+	s.server.metrics.streams.Dec()
+}
+
+// watchPreparer returns what runs beside the stream for each request. A watch without a start
+// begins after all acknowledged writes. If no leader tells which those are, it begins after the
+// revisions that this node has told anybody. Watches that follow each other within freshTime share
+// a question.
+func (c *call) watchPreparer() func(*pb.WatchRequest) {
+	const freshTime = 2 * time.Millisecond
+	var answered time.Time
+	return func(r *pb.WatchRequest) {
+		if create := r.GetCreateRequest(); create == nil || create.StartRevision != 0 || time.Since(answered) < freshTime {
+			return
+		}
+		if !c.freshen() {
+			_ = await(c, c.server.contact.started) // after an error, the stream ends too
+		}
+		answered = time.Now()
 	}
 }
 
@@ -107,14 +137,14 @@ func (s *stream) answer(r *pb.WatchRequest) error {
 			return s.cancel(w, &pb.WatchResponse{})
 		}
 	case r.GetProgressRequest() != nil:
-		s.asked = true
+		s.asked, s.least = true, max(s.least, s.server.contact.told.Load())
 	}
 	return nil
 }
 
 func (s *stream) create(r *pb.WatchCreateRequest) error {
 	w := &watch{
-		id: r.WatchId, Span: mvcc.Span{Key: r.Key, End: r.RangeEnd}, start: r.StartRevision, next: r.StartRevision,
+		id: r.WatchId, Span: mvcc.Span{Key: r.Key, End: r.RangeEnd}, start: r.StartRevision, next: r.StartRevision, resume: r.StartRevision,
 		noPut: slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
 		previous: r.PrevKv, progress: r.ProgressNotify, fragment: r.Fragment, quiet: true,
 	}
@@ -122,7 +152,7 @@ func (s *stream) create(r *pb.WatchCreateRequest) error {
 		w.Key = []byte{0}
 	}
 	held := s.held
-	result, err := s.do(linearizable, w.request())
+	result, err := s.do(serializable, w.request())
 	_ = s.hold(int(held - s.held))
 	reason := s.refusal(w)
 	if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
@@ -139,16 +169,23 @@ func (s *stream) create(r *pb.WatchCreateRequest) error {
 		}
 		s.lastID = w.id + 1
 	}
-	if err := s.add(w, result.State); err != nil {
+	revision := max(result.Revision, s.server.contact.told.Load())
+	if w.compacted = result.State.Compacted; w.start == 0 {
+		w.next, w.resume, w.repeats = revision+1, revision, true
+	}
+	s.least = max(s.least, revision)
+	if err := s.add(w); err != nil {
 		return err
 	}
-	if err := s.wire.send(&pb.WatchResponse{Header: s.header(result.Revision), WatchId: w.id, Created: true}); err != nil || w.next >= w.compacted {
+	if err := s.wire.send(&pb.WatchResponse{Header: s.header(revision), WatchId: w.id, Created: true}); err != nil || w.next >= w.compacted {
 		return err
 	}
 	return s.cancel(w, &pb.WatchResponse{CompactRevision: w.compacted})
 }
 
 func (w *watch) request() *mvcc.Request { return &mvcc.Request{Verb: mvcc.Watch, Span: w.Span} }
+
+func (w *watch) bytes() int { return watchBytes + 3*len(w.Key) + len(w.End) }
 
 // refusal returns why a watch cannot begin, in etcd's words, or "".
 func (s *stream) refusal(w *watch) string {
@@ -159,49 +196,61 @@ func (s *stream) refusal(w *watch) string {
 		return "mvcc: watcher range is empty"
 	case w.id == noWatch || w.id != 0 && s.watches[w.id] != nil:
 		return "mvcc: duplicate watch ID provided on the WatchStream"
-	case len(s.watches) >= maxWatches:
-		return "raftcask: a stream has at most 100000 watches"
+	case !s.conn.owner.Memory.HasRoom(int64(w.bytes())):
+		return status.Convert(errStreams).Message()
 	}
 	return ""
 }
 
-func (s *stream) add(w *watch, state *mvcc.State) error {
-	if len(s.watches) == 0 {
-		s.next = state.Revision + 1
-	}
-	if w.start == 0 {
-		w.next = state.Revision + 1
-	}
-	w.compacted, s.least, s.watches[w.id] = state.Compacted, max(s.least, state.Revision), w
+func (s *stream) add(w *watch) error {
+	s.watches[w.id], w.inTail = w, s.sub.add(w.Span)
 	s.place(w)
-	s.server.metrics.watches.Inc()
+	if s.server.metrics.watches.Add(1); w.progress {
+		s.progressing++
+	}
 	return s.hold(w.bytes())
 }
 
-func (w *watch) bytes() int { return watchBytes + 2*len(w.Key) + len(w.End) }
-
-// place puts a watch into the list that fits it.
+// place puts a watch into the index that fits it.
 func (s *stream) place(w *watch) {
-	switch {
-	case w.next < s.next:
-		s.behind = append(s.behind, w)
-	case len(w.End) == 0:
-		s.byKey[string(w.Key)] = append(s.byKey[string(w.Key)], w)
-	default:
-		s.byRange = append(s.byRange, w)
+	in := &s.current
+	if w.next < s.sub.next {
+		in = &s.behind
 	}
+	s.move(w, in)
+}
+
+func (s *stream) move(w *watch, to *spans.Index[*watch]) {
+	if w.in == to {
+		return
+	}
+	if w.in == &s.behind {
+		s.server.metrics.slow.Dec()
+	}
+	if w.in != nil {
+		w.in.Remove(w.entry)
+	}
+	if w.in = to; to != nil {
+		w.entry = to.Add(w.Span, w)
+	}
+	if to == &s.behind {
+		s.server.metrics.slow.Inc()
+	}
+}
+
+func (s *stream) remove(w *watch) {
+	s.move(w, nil)
+	s.sub.remove(w.inTail)
+	delete(s.watches, w.id)
+	if s.server.metrics.watches.Add(-1); w.progress {
+		s.progressing--
+	}
+	_ = s.hold(-w.bytes())
 }
 
 // cancel ends a watch, and tells the client with the given response.
 func (s *stream) cancel(w *watch, why *pb.WatchResponse) error {
-	same := func(other *watch) bool { return other == w }
-	s.behind, s.byRange = slices.DeleteFunc(s.behind, same), slices.DeleteFunc(s.byRange, same)
-	if s.byKey[string(w.Key)] = slices.DeleteFunc(s.byKey[string(w.Key)], same); len(s.byKey[string(w.Key)]) == 0 {
-		delete(s.byKey, string(w.Key))
-	}
-	delete(s.watches, w.id)
-	s.server.metrics.watches.Dec()
-	_ = s.hold(-w.bytes())
+	s.remove(w)
 	why.Header, why.WatchId, why.Canceled = s.localHeader(), w.id, true
 	return s.wire.send(why)
 }
@@ -225,176 +274,40 @@ func (s *stream) judge() error {
 	return nil
 }
 
-// advance sends one batch of events up to the revision last, and one to the watches that are behind.
-// It reports whether more are waiting.
-func (s *stream) advance(last int64) (more bool, err error) {
-	if len(s.watches) == 0 {
-		s.asked = false
-		return false, nil
+// advance sends one batch of events to the current watches, and one to those that are behind.
+// Unless again is nil, it says when to call advance again.
+func (s *stream) advance() (again <-chan time.Time, err error) {
+	wanted := int64(0)
+	if s.asked = s.asked && len(s.watches) > 0; s.asked {
+		wanted = s.least
 	}
-	if s.next <= last {
+	s.sub.look(wanted)
+	moved := true
+	if from := s.sub.next; from <= s.sub.seen {
 		err = s.forward()
+		moved = s.sub.next > from
 	}
-	if err == nil && len(s.behind) > 0 {
-		more, err = s.catchUp()
+	if err == nil && !s.behind.Empty() {
+		moved, err = s.catchUp()
 	}
-	if err == nil && s.asked && len(s.behind) == 0 && s.current(last) {
+	if err == nil && s.asked && s.behind.Empty() && s.upToDate() {
 		err = s.reportProgress()
 	}
-	return more || s.next <= last && len(s.watches) > 0, err
+	rest := time.Duration(s.sent) * restPerWatch
+	switch s.sent = 0; {
+	case err != nil:
+	case !moved: // the events are not stored yet
+		again = time.After(retryPause)
+	case s.sub.next <= s.sub.seen || !s.behind.Empty():
+		s.sub.woken.Notify()
+	case rest >= leastRest:
+		err = s.pause(min(rest, mostRest))
+	}
+	return again, err
 }
 
-// forward sends the next batch to the watches that are not behind.
-func (s *stream) forward() error {
-	b, err := s.read(s.next)
-	defer s.drop(&b)
-	if err != nil {
-		return err
-	}
-	if b.compacted != 0 {
-		s.next = b.compacted
-		return s.cancelBefore(b.compacted, slices.Collect(maps.Values(s.watches)))
-	}
-	var hit []*watch
-	for _, e := range b.events {
-		hit = offer(e, s.byRange, offer(e, s.byKey[string(e.Key)], hit))
-	}
-	s.next = max(s.next, b.through+1)
-	return s.flush(hit, b.through)
-}
-
-// catchUp sends the next batch to the watches that are behind. It returns false if this node does
-// not have their events yet.
-func (s *stream) catchUp() (more bool, err error) {
-	from := int64(math.MaxInt64)
-	for _, w := range s.behind {
-		from = min(from, w.next)
-	}
-	b, err := s.read(from)
-	defer s.drop(&b)
-	if err != nil {
-		return false, err
-	}
-	if b.compacted != 0 {
-		return true, s.cancelBefore(b.compacted, slices.Clone(s.behind))
-	}
-	through := min(b.through, s.next-1)
-	var hit []*watch
-	for _, e := range b.events {
-		if e.Mod <= through {
-			hit = offer(e, s.behind, hit)
-		}
-	}
-	behind := s.behind
-	s.behind = nil
-	for _, w := range behind {
-		w.next = max(w.next, through+1)
-		s.place(w)
-	}
-	return through >= from, s.flush(hit, through)
-}
-
-func (s *stream) read(from int64) (batch, error) {
-	b, err := s.server.tail.read(from)
-	if err != nil {
-		return b, status.Errorf(codes.Unavailable, "raftcask: read the events: %v", err)
-	}
-	if err := s.hold(b.bytes); err != nil {
-		return b, err
-	}
-	return b, s.judge()
-}
-
-func (s *stream) drop(b *batch) {
-	if b.bytes > 0 {
-		_ = s.hold(-b.bytes)
-	}
-}
-
-// cancelBefore ends those of some watches that need events from before a revision.
-func (s *stream) cancelBefore(compacted int64, watches []*watch) error {
-	for _, w := range watches {
-		if w.next >= compacted {
-			continue
-		}
-		if err := s.cancel(w, &pb.WatchResponse{CompactRevision: compacted}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// offer gives an event to the watches that want it, and adds to hit those that had none before.
-func offer(e *event, watches, hit []*watch) []*watch {
-	for _, w := range watches {
-		if e.Mod < w.next || e.Version == 0 && w.noDelete || e.Version != 0 && w.noPut || !w.Has(e.Key) {
-			continue
-		}
-		if w.pending = append(w.pending, e); len(w.pending) == 1 {
-			hit = append(hit, w)
-		}
-	}
-	return hit
-}
-
-// flush sends the pending events of some watches.
-func (s *stream) flush(hit []*watch, through int64) error {
-	if len(hit) == 0 {
-		return nil
-	}
-	header := s.header(through)
-	for _, w := range hit {
-		if err := s.send(w, header); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// send sends the pending events of a watch in one response, or in fragments if the client wants that.
-func (s *stream) send(w *watch, header *pb.ResponseHeader) error {
-	pending, held, size := w.pending, s.held, 0
-	w.pending, w.quiet = nil, false
-	s.server.metrics.events.Add(float64(len(pending)))
-	out := &pb.WatchResponse{Header: header, WatchId: w.id, Events: make([]*mvccpb.Event, 0, len(pending))}
-	for i, e := range pending {
-		shown, bytes, err := s.show(w, e)
-		if err != nil {
-			return err
-		}
-		if size += bytes; w.fragment && size > s.server.cfg.MaxRequestBytes && len(out.Events) > 0 {
-			out.Fragment = true
-			if err := s.wire.send(out); err != nil {
-				return err
-			}
-			_ = s.hold(int(held - s.held))
-			out, size = &pb.WatchResponse{Header: header, WatchId: w.id, Events: make([]*mvccpb.Event, 0, len(pending)-i)}, bytes
-		}
-		out.Events = append(out.Events, shown)
-	}
-	if s.held != held {
-		_ = s.hold(int(held - s.held))
-	}
-	return s.wire.send(out)
-}
-
-// show returns an event as a watch wants it, and its size.
-func (s *stream) show(w *watch, e *event) (_ *mvccpb.Event, size int, err error) {
-	switch {
-	case !w.previous || e.Mod <= w.compacted:
-		return e.plain, e.Size(), nil
-	case !e.Deferred:
-		return e.withPrevious, e.Size() + e.Previous.Size(), nil
-	}
-	previous, err := s.server.cfg.History.Previous(&e.Event)
-	if err != nil {
-		return nil, 0, status.Errorf(codes.Unavailable, "raftcask: read the events: %v", err)
-	}
-	return e.with(&previous), e.Size() + previous.Size(), s.hold(previous.Size())
-}
-
-// current reports whether the watches that are not behind have had all events that this node has.
-func (s *stream) current(last int64) bool { return s.next > last && s.next > s.least }
+// upToDate reports whether the current watches have had all events that this node has.
+func (s *stream) upToDate() bool { return s.sub.next > s.sub.seen && s.sub.next > s.least }
 
 // reportProgress answers a request for progress. As in etcd, there is no answer while a watch begins
 // at a later revision: the client would resume it too early.
@@ -404,25 +317,80 @@ func (s *stream) reportProgress() error {
 		return err
 	}
 	for _, w := range s.watches {
-		if w.start >= s.next {
+		if w.start >= s.sub.next {
 			return nil
 		}
 	}
-	return s.wire.send(&pb.WatchResponse{Header: s.header(s.next - 1), WatchId: noWatch})
+	for _, w := range s.watches {
+		w.resume, w.repeats = s.sub.next, false
+	}
+	return s.wire.send(&pb.WatchResponse{Header: s.header(s.sub.next - 1), WatchId: noWatch})
 }
 
 // tick tells the quiet watches that have asked for it how far they are.
-func (s *stream) tick(last int64) error {
-	if err := s.judge(); err != nil {
+func (s *stream) tick() error {
+	if err := s.judge(); err != nil || s.progressing == 0 {
 		return err
 	}
+	s.sub.look(0)
 	for _, w := range s.watches {
-		if w.progress && w.quiet && s.current(last) && w.start < s.next && !slices.Contains(s.behind, w) {
-			if err := s.wire.send(&pb.WatchResponse{Header: s.header(s.next - 1), WatchId: w.id}); err != nil {
+		if w.progress && w.quiet && s.upToDate() {
+			if err := s.notify(w); err != nil {
 				return err
 			}
 		}
 		w.quiet = true
 	}
 	return nil
+}
+
+// notify sends a notice of progress for one watch, if that has begun and is not behind.
+func (s *stream) notify(w *watch) error {
+	if w.in != &s.current || w.start >= s.sub.next || w.next > s.sub.next {
+		return nil
+	}
+	w.resume, w.repeats = s.sub.next, false
+	return s.wire.send(&pb.WatchResponse{Header: s.header(s.sub.next - 1), WatchId: w.id})
+}
+
+const (
+	// leastStay keeps clients from opening their streams in a loop while no node has a leader.
+	leastStay = 2 * time.Second
+	// longestStay is how long a stream stays whose watches cannot be resumed exactly.
+	longestStay = time.Minute
+)
+
+// leave ends the stream while this node is cut off, so that a client which resumes its watches
+// tries another node. This node cannot tell whether there is a better one, so leaving must do no
+// harm. A quiet watch may resume at a revision that is compacted, or repeat an event. A notice of
+// progress prevents both, but the program has not asked for one, so that is the last resort.
+func (s *stream) leave() error {
+	now := time.Now()
+	if now.Sub(s.began) < leastStay || now.Before(s.stayUntil) {
+		return nil
+	}
+	lastResort := now.Sub(s.stayUntil) < leastStay
+	s.sub.look(0)
+	state, _ := s.server.cfg.History.State()
+	var of batch // the events from the revision of a creation on
+	for _, w := range s.watches {
+		exact := w.resume >= state.Compacted
+		if exact && w.repeats {
+			if len(of.events) == 0 || of.events[0].revision != w.resume {
+				of, _ = s.server.tail.read(mvcc.Place{Revision: w.resume}) // without them, leaving is better than staying
+			}
+			exact = of.next.Number == 0 && !slices.ContainsFunc(of.events, func(e *event) bool { return e.revision == w.resume && w.Has(e.key) })
+		}
+		if exact {
+			continue
+		}
+		if !lastResort {
+			s.stayUntil = now.Add(longestStay)
+			return nil
+		}
+		if err := s.notify(w); err != nil {
+			return err
+		}
+	}
+	return errMoveOn
 }

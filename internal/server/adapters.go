@@ -41,7 +41,7 @@ type clusterGroup struct{ *cluster.Group }
 
 func (g clusterGroup) Propose(ctx context.Context, p executor.Proposal) []error {
 	eval := p.Eval
-	return g.Offer(ctx, cluster.Proposal{N: p.N, Eval: func(tx *cluster.Tx, i int) { eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, Patience: p.Patience})
+	return g.Offer(ctx, cluster.Proposal{N: p.N, Eval: func(tx *cluster.Tx, i int) { eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, Patience: p.Patience, Renews: p.Renews})
 }
 
 func (g clusterGroup) ProposeLong(ctx context.Context, op executor.Long) error {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/server/secrets"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -61,7 +62,7 @@ func TestRenewedCertificateIsNoticedHoweverItArrives(t *testing.T) {
 	current := ca.Issue(t, "n1", -time.Hour, certtest.Year)
 	err1 := errors.Join(overwrite(current.Cert, cert), overwrite(current.Key, key))
 	clients, err2 := ClientTLS{Cert: cert, Key: key}.open(quiet)
-	peers, err3 := secrets.Open(Access{Secret: transport.NewSecret().Text(), PKI: &transport.PKI{Cert: cert, Key: key, CA: ca.Cert}}, dir, quiet)
+	peers, err3 := secrets.Open(Access{Secret: transport.NewSecret().Text(), PKI: &transport.PKI{Cert: cert, Key: key, CA: ca.Cert}}, vfs.OS(), dir, quiet)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}

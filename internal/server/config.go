@@ -51,6 +51,9 @@ type Config struct {
 	// ResetDefaultUser gives "default" all rights and this Password, even in an existing cluster.
 	ResetDefaultUser bool
 
+	// Dev marks a node of "raftcask dev", which doctor spares its advice for production.
+	Dev bool
+
 	// PrivateFiles contain secrets. Start logs a warning if every user can read one. "" is ignored.
 	PrivateFiles []string
 
@@ -66,6 +69,8 @@ type Config struct {
 	// LeaderWait is how long the commands of plain clients are held while the cluster has no leader.
 	// Zero holds none.
 	LeaderWait time.Duration
+	// ManualRepair leaves a data directory that is damaged, set back or empty to the operator.
+	ManualRepair bool
 	// SingleRedis makes the node answer as one Redis without replicas and cluster support does.
 	SingleRedis bool
 

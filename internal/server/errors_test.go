@@ -14,6 +14,8 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func TestStartErrorsSayWhatToDo(t *testing.T) {
@@ -48,8 +50,10 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 
 func TestFirstFatalErrorIsTheCause(t *testing.T) {
 	s := &Server{cfg: Config{DataDir: "/data/n1"}, fatal: make(chan error, 1)}
+	s.guard = datadir.NewGuard(simdisk.NewMem(), "/")
 	s.onFatal(fmt.Errorf("sync segment 3: %w", bitcask.ErrPoisoned))
 	s.onFatal(errors.New("a consequence"))
+	s.supervisor = supervise(s, s.cfg)
 	err := s.Wait(t.Context())
 	if err == nil {
 		t.Fatal("Wait returned nil")

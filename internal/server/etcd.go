@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -11,6 +10,8 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/etcd"
 	"github.com/raftcask/raftcask/internal/server/history"
+	"github.com/raftcask/raftcask/internal/server/metrics"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 
@@ -52,9 +53,9 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 		cfg.MaxRequestBytes = etcd.DefaultMaxRequestBytes
 	}
 	s.etcd.port, err = etcd.Listen(etcd.Config{
-		Addr: cfg.Bind, TLS: s.clientTLS.config(), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
+		Network: s.cfg.Host.Network, Addr: cfg.Bind, TLS: s.clientTLS.config(), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
 		MaxRequestBytes: min(cfg.MaxRequestBytes, s.cfg.Engine.MaxValueBytes-recordRoom), MaxTxnOps: cfg.MaxTxnOps,
-		Dispatcher: s.dispatcher, History: s.etcd.history, Cluster: &etcdCluster{server: s}, Local: resp.Local, Logger: s.log,
+		Dispatcher: s.dispatcher, History: s.etcd.history, Cluster: &etcdCluster{server: s}, Local: resp.Local, MayWatch: s.mayWatch, Logger: s.log,
 	})
 	if err != nil {
 		return &portError{"etcd", "--etcd-addr", cfg.Bind, err}
@@ -86,7 +87,7 @@ func (s *Server) serveEtcd(ctx context.Context) {
 type etcdCluster struct {
 	server *Server
 
-	mu      sync.Mutex // guards what follows, and is held while the nodes are asked
+	mu      wait.Mutex // guards what follows, and is held while the nodes are asked
 	members []etcd.Member
 	asked   time.Time
 }
@@ -97,14 +98,43 @@ func (c *etcdCluster) Identity() (clusterID, nodeID string, term uint64) {
 	return node.ClusterID(), c.server.nodeID, term
 }
 
+func (c *etcdCluster) Leader() string {
+	if id, _, _, ok := c.server.node.Load().Group().Leader(); ok {
+		return id
+	}
+	return ""
+}
+
+func (c *etcdCluster) Removed() bool { return c.server.node.Load().Removed() }
+
 func (c *etcdCluster) Status(ctx context.Context) etcd.Status {
 	node := c.server.node.Load()
 	own, store := node.Status(ctx), node.Group().Store()
-	leader, _, _, _ := node.Group().Leader()
-	return etcd.Status{
-		Leader: leader, Commit: max(own.Commit, own.Applied), Applied: own.Applied, Learner: own.Role == cluster.RoleNonVoter,
-		DiskBytes: own.DiskBytes, LiveBytes: store.Stats().LiveBytes, Full: store.Fullness() != bitcask.HasRoom,
+	engine := store.Stats()
+	status := etcd.Status{
+		Leader: c.Leader(), Commit: max(own.Commit, own.Applied), Applied: own.Applied, Learner: own.Role == cluster.RoleNonVoter,
+		DiskBytes: own.DiskBytes, Full: store.Fullness() != bitcask.HasRoom, Damaged: len(engine.Damage) > 0,
+		Syncs: etcd.Histogram{Count: engine.Syncs.Count, Seconds: engine.Syncs.Seconds, Buckets: map[float64]uint64{}},
 	}
+	if v := c.server.vitals.Load(); v != nil && v.Disk.Limit > 0 {
+		status.QuotaBytes = own.DiskBytes + v.Disk.Limit - v.Disk.Used
+	}
+	sum := uint64(0)
+	for i, bound := range bitcask.SyncBuckets {
+		sum += engine.Syncs.Buckets[i]
+		status.Syncs.Buckets[bound] = sum
+	}
+	return status
+}
+
+func (c *etcdCluster) Peers() (peers []etcd.Peer) {
+	known, heartbeats := c.server.view.Peers(), metrics.Heartbeats()
+	for _, n := range c.server.view.Latest().Nodes {
+		if peer, other := known[n.ID]; other && n.RaftID != c.server.nodeID {
+			peers = append(peers, etcd.Peer{ID: n.RaftID, Unanswered: peer.Missed, RoundTrips: heartbeats[n.RaftID]})
+		}
+	}
+	return peers
 }
 
 func (c *etcdCluster) Serves(ctx context.Context) bool {

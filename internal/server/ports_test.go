@@ -40,7 +40,7 @@ import (
 	"github.com/raftcask/raftcask/transport"
 )
 
-var update = flag.Bool("update", false, "write the outcome of TestPorts into docs/testing.md")
+var update = flag.Bool("update", false, "write the outcome of TestPorts into docs/reference/access.md")
 
 // TestPorts sends each kind of message to each port, with and without the right to do so. The
 // tables in docs/testing.md show the results.
@@ -532,6 +532,8 @@ func clientPorts(t *testing.T, page io.Writer, home, certified *Server, password
 		{"/v3/kv/txn", `{"compare":[{"key":"aw=="}]}`}, {"/v3/kv/deleterange", `{"key":"aw=="}`}, {"/v3/kv/compaction", `{"revision":2}`},
 		{"/v3/watch", `{"create_request":{"key":"aw=="}}`}, {"/v3/lease/grant", `{"ID":1,"TTL":1000}`}, {"/v3/lease/timetolive", `{"ID":1}`},
 		{"/v3/lease/keepalive", `{"ID":1}`}, {"/v3/lease/leases", `{}`}, {"/v3/lease/revoke", `{"ID":1}`},
+		{"/metrics"}, {"/v3/lock/lock", `{"name":"aw=="}`}, {"/v3/election/campaign", `{"name":"ZQ=="}`}, {"/v3/maintenance/snapshot", `{}`},
+		{"/v3/maintenance/hashkv", `{}`}, {"/v3/auth/role/add", `{"name":"r"}`}, {"/v3/auth/user/list", `{}`},
 	} {
 		send := func(conn net.Conn, user, password string) string {
 			return answered(etcdAnswers(conn, call[0], call[1], user, password))
@@ -548,7 +550,9 @@ func etcdAnswers(conn net.Conn, path, body, user, password string) bool {
 		request = "GET " + path
 	}
 	request += fmt.Sprintf(" HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n", len(body))
-	if encode := base64.RawURLEncoding.EncodeToString; user != "" {
+	if encode := base64.RawURLEncoding.EncodeToString; user != "" && path == "/metrics" {
+		request += "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password)) + "\r\n"
+	} else if user != "" {
 		request += "Authorization: " + encode([]byte(user)) + "." + encode([]byte(password)) + "\r\n"
 	}
 	if _, err := io.WriteString(conn, request+"\r\n"+body); err != nil {
@@ -588,10 +592,10 @@ func otherAddress(t *testing.T) net.IP {
 	return nil
 }
 
-// comparePage checks that docs/testing.md has these tables.
+// comparePage checks that docs/reference/access.md has these tables.
 func comparePage(t *testing.T, tables string) {
 	t.Helper()
-	const path, begin, end = "../../docs/testing.md", "<!-- made by TestPorts -->\n", "<!-- end -->"
+	const path, begin, end = "../../docs/reference/access.md", "<!-- made by TestPorts -->\n", "<!-- end -->"
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

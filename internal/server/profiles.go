@@ -69,13 +69,13 @@ func mayBeRebound(r *nethttp.Request) bool {
 
 func refuseProfile(w nethttp.ResponseWriter, reply *command.Reply) {
 	status := nethttp.StatusServiceUnavailable
-	switch code, _, _ := strings.Cut(reply.Text(), " "); code {
-	case "NOAUTH", "WRONGPASS":
+	switch {
+	case reply.Cause() == command.CauseNoLogin:
 		w.Header().Set("WWW-Authenticate", `Basic realm="raftcask"`)
 		status = nethttp.StatusUnauthorized
-	case "NOPERM":
+	case reply.Cause() == command.CauseNoRight:
 		status = nethttp.StatusForbidden
-	case "ERR":
+	case reply.Outcome() == command.OutcomeFailed, reply.Outcome() == command.OutcomeRefused:
 		status = nethttp.StatusBadRequest
 	}
 	w.Header().Set("X-Go-Pprof", "1") // makes "go tool pprof" show the text

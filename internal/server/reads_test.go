@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // TestValueThatWasReadDoesNotGoBack: a pipeline of reads waits on the leader, after its
@@ -113,11 +114,4 @@ func pauseInScan(s *Server) (resume func()) {
 	return func() { close(resumed) }
 }
 
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
-		}
-	}
-}
+var until = rig.Holds

@@ -16,10 +16,11 @@
 // # Goroutines
 //
 // Server owns the three goroutines that accept connections, one that tells subscribers about a new
-// leader, one that counts the subscribers of other nodes, one that measures the vitals, and two
-// that watch the secrets and the certificates. If a
-// password is configured, one more goroutine stores it in a new cluster. The ports and package view
-// own the goroutines that they start. Stop ends them all, and waits for them.
+// leader, one that counts the subscribers of other nodes, one that measures the vitals, three that
+// watch the secrets, the certificates and the data directory, and one that starts all parts anew
+// when the node heals (heal.go). If a password is configured, one more goroutine stores it in a new
+// cluster. The ports and package view own the goroutines that they start. Stop ends them all, and
+// waits for them.
 //
 // # Errors
 //
@@ -35,7 +36,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,10 +59,10 @@ import (
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/metrics"
 	"github.com/raftcask/raftcask/internal/server/secrets"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/turns"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
-	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 	"github.com/raftcask/raftcask/transport/http"
 	"github.com/raftcask/raftcask/transport/resp"
@@ -98,36 +98,48 @@ type Server struct {
 
 	clientTLS  *clientTLS // nil without TLS
 	lock       io.Closer  // the lock on the data directory
+	guard      *datadir.Guard
 	advertised struct{ resp, http, peer string }
 
 	stopping atomic.Bool
 	serving  sync.WaitGroup  // the goroutines that accept connections
 	fatal    chan error      // capacity 1, because only the first error matters
 	left     <-chan struct{} // closed when the node has left its cluster
+
+	heal       chan datadir.Healing // gets the leader's permission; capacity 1
+	supervisor *supervisor          // only in the value that Start has returned (heal.go)
 }
 
 // Start runs a node. It returns when the node listens on all its ports. The node may join a cluster
-// later, in the background. If Start returns an error, it has closed everything that it had opened.
+// later, in the background. A member whose data is damaged waits in Start until it may heal. If
+// Start returns an error, it has closed everything that it had opened.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
-	s := &Server{cfg: cfg, log: cfg.Logger, started: time.Now(), turns: turns.New(runtime.GOMAXPROCS(0)), fatal: make(chan error, 1)}
-	if err := s.start(ctx); err != nil {
-		return nil, explain(cfg, errors.Join(err, s.release(ctx)))
+	s, err := open(ctx, cfg, nil, restart{})
+	if err != nil {
+		return nil, err
 	}
-	s.log.Info("node is up", "version", cfg.Version, "data", cfg.DataDir, "resp", s.advertised.resp, "http", s.advertised.http,
-		"peer", s.advertised.peer, "gossip", s.node.Load().GossipAddr(), "cluster_id", s.node.Load().ClusterID())
+	s.supervisor = supervise(s, cfg)
 	return s, nil
 }
 
-func (s *Server) start(ctx context.Context) error {
+// start starts the parts. If healing is not nil, the node gives up its id and its data first.
+func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	s.registry = metrics.NewRegistry()
 	// The directory comes first. It has the node's id, by which the peer port introduces this node.
 	// A new id is written only when the data is opened, so the operator can choose another name
 	// after a failed start.
 	var err error
-	if s.lock, err = datadir.Lock(s.cfg.DataDir); err != nil {
+	if s.lock, err = datadir.LockOn(s.cfg.Host.Disk(), s.cfg.DataDir); err != nil {
 		return err
 	}
-	id, err := datadir.NodeID(s.cfg.DataDir, s.cfg.ID)
+	s.guard = datadir.NewGuard(s.cfg.Host.Disk(), s.cfg.DataDir)
+	s.cfg.Host.FS = s.guard
+	if healing != nil {
+		if err := datadir.BeginHealing(s.guard, s.cfg.DataDir, *healing); err != nil {
+			return err
+		}
+	}
+	id, err := datadir.NodeIDOn(s.cfg.Host.Disk(), s.cfg.DataDir, s.cfg.ID)
 	if errors.Is(err, cluster.ErrConfig) {
 		return fmt.Errorf("--id: %w", err)
 	}
@@ -141,6 +153,7 @@ func (s *Server) start(ctx context.Context) error {
 	}
 	clientsWanted := s.cfg.MaxClients
 	s.limitClients()
+	s.fitVolume()
 	// Then come the ports, so that a taken port is noticed before the node appears in a cluster.
 	// Connections wait in the backlog until they are served.
 	if err := s.listen(ctx); err != nil {
@@ -171,6 +184,7 @@ func (s *Server) start(ctx context.Context) error {
 	counting, s.stopCount = context.WithCancel(context.Background())
 	s.serving.Go(func() { s.countSubscribers(counting) })
 	s.serving.Go(func() { s.secrets.Watch(watching, s.log) })
+	s.serving.Go(func() { s.watchDirectory(watching) })
 	inUse := certificates{s.clientTLS, s.secrets.Credentials(), s.advertised.resp, s.cfg.HTTP.Advertise}
 	s.registry.MustRegister(inUse)
 	s.serving.Go(func() { inUse.watch(watching, s.log) })
@@ -194,23 +208,20 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	if err := awaitNames(ctx, s.log, s.cfg.ownNames()); err != nil {
 		return err
 	}
-	s.peer, err = transport.ListenPeer(transport.PeerConfig{
-		Addr: s.cfg.Peer.Bind, NodeID: s.nodeID, ClusterID: s.clusterID,
-		Credentials: s.secrets.Credentials(), AlsoPlain: s.cfg.Access.AlsoOpen,
-		Logger: s.log, MaxMessageBytes: executor.MaxMessageBytes,
-	})
+	s.peer, err = transport.ListenPeer(s.peerConfig(s.clusterID, s.meet))
 	if err != nil {
 		return &portError{"peer", "--peer-addr", s.cfg.Peer.Bind, err}
 	}
 	secure := s.clientTLS.config()
 	s.dispatcher = dispatch.New(dispatch.Config{
-		LeaderWait: s.cfg.LeaderWait,
-		LocalOnly:  !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
+		LeaderWait: s.cfg.LeaderWait, OutOfTouch: func() bool { return s.view.OutOfTouch(time.Now()) },
+		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
 	}, &s.backend)
 	s.resp, err = resp.ListenWith(resp.Config{
-		Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, Logger: s.log,
+		Network: s.cfg.Host.Network, Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, Logger: s.log,
 		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Turns: s.turns,
 		Certified: s.cfg.ClientTLS.CA != "", PlainAddr: s.cfg.ClientTLS.PlainAddr, SingleRedis: s.cfg.SingleRedis,
+		Others: otherPorts{s},
 	}, s.dispatcher)
 	if errors.Is(err, resp.ErrPlainAddr) {
 		return &portError{"RESP", "--plain-addr", s.cfg.ClientTLS.PlainAddr, err}
@@ -219,6 +230,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 		return &portError{"RESP", "--resp-addr", s.cfg.Resp.Bind, err}
 	}
 	s.http, err = http.New(http.Config{
+		Network:  s.cfg.Host.Network,
 		Addr:     s.cfg.HTTP.Bind,
 		TLS:      certificateOptional(secure),
 		Trusted:  s.mayWatch,
@@ -233,15 +245,23 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	}
 	// Gossip opens its port only after the data is open, and its error does not give the cause. So
 	// the port is tested here.
-	if err := tryGossip(s.cfg.Gossip.Bind); err != nil {
+	if err := tryGossip(ctx, network.OrMachine(s.cfg.Host.Network, net.KeepAliveConfig{}), s.cfg.Gossip.Bind); err != nil {
 		return &portError{"gossip", "--gossip-addr", s.cfg.Gossip.Bind, err}
 	}
 	return s.advertise(ctx)
 }
 
+func (s *Server) peerConfig(clusterID func() string, meet func(context.Context, string) error) transport.PeerConfig {
+	return transport.PeerConfig{
+		Network: s.cfg.Host.Network, Addr: s.cfg.Peer.Bind, NodeID: s.nodeID, ClusterID: clusterID, Meet: meet,
+		Credentials: s.secrets.Credentials(), AlsoPlain: s.cfg.Access.AlsoOpen,
+		Logger: s.log, MaxMessageBytes: executor.MaxMessageBytes,
+	}
+}
+
 // openFiles reads the secret and the certificates, and opens the audit log.
 func (s *Server) openFiles() (audit *slog.Logger, err error) {
-	if s.secrets, err = secrets.Open(s.cfg.Access, s.cfg.DataDir, s.log); err != nil {
+	if s.secrets, err = secrets.Open(s.cfg.Access, s.cfg.Host.Disk(), s.cfg.DataDir, s.log); err != nil {
 		return nil, err
 	}
 	if s.clientTLS, err = s.cfg.ClientTLS.open(s.log); err != nil {
@@ -254,12 +274,12 @@ func (s *Server) openFiles() (audit *slog.Logger, err error) {
 }
 
 // tryGossip listens on the port as gossip will, with TCP and UDP, and closes it again.
-func tryGossip(addr string) error {
-	tcp, err := net.Listen("tcp", addr)
+func tryGossip(ctx context.Context, n network.Network, addr string) error {
+	tcp, err := n.Listen(ctx, addr)
 	if err != nil {
 		return err
 	}
-	udp, err := net.ListenPacket("udp", addr)
+	udp, err := n.ListenPacket(ctx, addr)
 	if err != nil {
 		return errors.Join(err, tcp.Close())
 	}
@@ -289,16 +309,24 @@ func (s *Server) advertise(ctx context.Context) error {
 	return nil
 }
 
-// openNode opens the data directory, Raft and gossip.
-func (s *Server) openNode(ctx context.Context) error {
+// clusterConfig returns the configuration for package cluster.
+func (s *Server) clusterConfig(peer *transport.Peer) cluster.Config {
 	cfg := s.cfg.Config
 	cfg.NodeID, cfg.Dir, cfg.OnFatal = s.nodeID, s.cfg.DataDir, s.onFatal
 	cfg.PeerAddr, cfg.RespAddr, cfg.HTTPAddr = s.advertised.peer, s.advertised.resp, s.advertised.http
 	cfg.GossipBind, cfg.GossipAdvertise = s.cfg.Gossip.Bind, s.cfg.Gossip.Advertise
 	cfg.GossipKeys, cfg.GossipAlsoPlain = s.secrets.GossipKeys(), s.cfg.Access.AlsoOpen
-	cfg.Peers, cfg.StreamLayer = peers{s.peer}, func() raft.StreamLayer { return s.peer.StreamLayer(groupID) }
+	cfg.Peers, cfg.StreamLayer = peers{peer}, func() raft.StreamLayer { return peer.StreamLayer(groupID) }
 	cfg.Vitals, cfg.EtcdURL = s.latestVitals, s.etcd.url
-	node, err := cluster.Open(ctx, cfg)
+	if !s.cfg.ManualRepair {
+		cfg.OnHeal = func(h datadir.Healing) { s.heal <- h }
+	}
+	return cfg
+}
+
+// openNode opens the data directory, Raft and gossip.
+func (s *Server) openNode(ctx context.Context) error {
+	node, err := cluster.Open(ctx, s.clusterConfig(s.peer))
 	if err != nil {
 		return err
 	}
@@ -321,7 +349,7 @@ func (s *Server) openData() {
 	s.backend.Accounts = accounts.New(s.cfg.Password, exec, node, s.registry, s.log)
 	s.backend.Executor = executor.New(executor.Config{
 		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: s.peer,
-		Scripts: s.scripts, Turns: s.turns, Accounts: s.backend.Accounts,
+		Scripts: s.scripts, Turns: s.turns, Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
 	})
 }
 
@@ -334,15 +362,16 @@ func (s *Server) openAdmin() {
 		Node: node, View: s.view, Timeline: past, Accounts: s.backend.Accounts, Executor: s.backend.Executor,
 		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Stopping: s.stopping.Load,
 		Topology: &topology.Finder{Node: node, GroupID: groupID, PeerAddr: s.advertised.peer},
-		Backups:  &backups.Keeper{Store: node.Group().Store(), CatchUp: node.CatchUp, Dir: s.cfg.DataDir, Log: s.log},
+		Backups:  &backups.Keeper{Store: node.Group().Store(), CatchUp: node.CatchUp, FS: s.cfg.Host.FS, Dir: s.cfg.DataDir, Log: s.log},
 		Secrets:  &secrets.Rotator{Keeper: s.secrets, Node: node, Peer: s.peer, GroupID: groupID, Log: s.log},
 		Info: &info.Reporter{
 			Node: node, View: s.view, Port: s.resp, Hub: s.dispatcher.Hub(), GroupID: groupID,
 			Name: s.cfg.ID, Version: s.cfg.Version, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
 			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started, FirstIndex: node.Group().AppliedIndex(),
 			SingleRedis: s.cfg.SingleRedis, AwaitedKeys: s.dispatcher.AwaitedKeys,
-			Long:    s.backend.LongCommand,
-			Scripts: func() int { return s.scripts.Loaded(node.Group().ReadTx()) },
+			Long:      s.backend.LongCommand,
+			Scripts:   func() int { return s.scripts.Loaded(node.Group().ReadTx()) },
+			Libraries: func() (int, int) { return s.scripts.Libraries(node.Group().ReadTx()) },
 		},
 	}
 }
@@ -359,7 +388,11 @@ func (s *Server) handlePeers() {
 	s.peer.Handle(transport.KindForward, s.backend.ServeForward)
 	s.peer.Handle(transport.KindSecret, s.backend.Secrets.Serve)
 	s.peer.Handle(transport.KindSubscribers, s.tellSubscribers)
+	s.peer.Handle(transport.KindClients, s.tellClients)
 }
+
+// Node returns the node's part in its cluster. A healing closes it, and opens another one.
+func (s *Server) Node() *cluster.Node { return s.supervisor.current.Load().node.Load() }
 
 // serve accepts connections on one port until the port is closed.
 func (s *Server) serve(port string, accept func() error) {
@@ -377,6 +410,9 @@ func (s *Server) clusterID() string {
 	}
 	return ""
 }
+
+// meet is called by the peer port, which opens such connections only when clusterID has a result.
+func (s *Server) meet(ctx context.Context, id string) error { return s.node.Load().Meet(ctx, id) }
 
 // ready is the check behind /readyz. It returns nil if this node serves clients and the other nodes
 // may rely on it.
@@ -409,18 +445,22 @@ func (s *Server) Wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
-	case <-s.left:
-		s.log.Info("the node has left its cluster")
-		wait.For(ctx, leftLinger)
-		return nil
-	case err := <-s.fatal:
-		return errors.New(fatalText(s.cfg.DataDir, err))
+	case err := <-s.supervisor.end:
+		return err
 	}
 }
 
 // Stop ends the node in the reverse order of Start, and waits until everything has ended. ctx
 // limits the transfer of the leadership.
 func (s *Server) Stop(ctx context.Context) error {
+	s.supervisor.cancel()
+	if <-s.supervisor.done; s.supervisor.stopped {
+		return nil
+	}
+	return s.supervisor.current.Load().stop(ctx)
+}
+
+func (s *Server) stop(ctx context.Context) error {
 	// /readyz fails from now on, so that load balancers send no new clients.
 	s.stopping.Store(true)
 	// This node hands over the leadership while it still serves clients. So it can forward their

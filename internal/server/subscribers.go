@@ -13,18 +13,7 @@ const subscribersLevel = 2
 
 // countSubscribers keeps the counts of the other nodes' subscribers until ctx ends.
 func (s *Server) countSubscribers(ctx context.Context) {
-	node := s.node.Load()
-	others := func() (addrs []string) {
-		if node.Group().Level() < subscribersLevel || node.Removed() {
-			return nil
-		}
-		for _, place := range node.Places() {
-			if place.RaftID != s.nodeID {
-				addrs = append(addrs, place.RaftID+"@"+place.PeerAddr)
-			}
-		}
-		return addrs
-	}
+	others := func() []string { return s.otherNodes(subscribersLevel) }
 	s.dispatcher.Hub().CountOthers(ctx, others, func(ctx context.Context, addr string, question []byte) ([]byte, error) {
 		return s.peer.Call(ctx, addr, transport.KindSubscribers, groupID, question)
 	})

@@ -34,22 +34,20 @@ func (s *Server) watchVitals(ctx context.Context, inUse certificates, clientsWan
 	activity := activityMeter{started: s.started}
 	settings := s.sharedSettings()
 	for {
-		group, clients, disk := s.node.Load().Group(), s.resp.Stats(), machine.SpaceOf(s.cfg.DataDir)
-		resident, _ := machine.ResidentBytes()
+		group, clients := s.node.Load().Group(), s.resp.Stats()
+		disk, memory, files := s.usage()
 		engine := group.Store().Stats()
 		syncs := engine.Syncs
 		v := &vitals.Vitals{
 			ClockOffsetMS: group.ClockOffset().Milliseconds(),
-			Disk:          vitals.Use{Used: int64(disk.Size - disk.Free), Limit: int64(disk.Size)}, SegmentBytes: s.cfg.Engine.SegmentBytes,
-			Memory:  vitals.Use{Used: resident, Limit: memoryLimit("/")},
-			Files:   vitals.Use{Used: int64(fdlimit.Open()), Limit: int64(fdlimit.Max())},
+			Disk:          disk, SegmentBytes: s.cfg.Engine.SegmentBytes, Memory: memory, Files: files,
 			Clients: vitals.Use{Used: int64(clients.Clients), Limit: int64(clients.MaxClients)},
 			Recent: window.Recent(time.Now(), vitals.Events{
 				Syncs: syncs.Count, SlowSyncs: slowSyncs(&syncs), SyncSeconds: syncs.Seconds, ElectionsWon: group.Counters().Elected.Load(),
 				RejectedClients: clients.Rejected, EvictedClients: clients.Evicted,
 			}),
 			Activity: activity.measure(s.dispatcher.Totals(), &engine),
-			Settings: settings, Founds: s.cfg.BootstrapExpect > 0,
+			Settings: settings, Founds: s.cfg.BootstrapExpect > 0, Dev: s.cfg.Dev,
 			OnNetwork: !Loopback(s.cfg.Resp.Bind), TLS: s.cfg.ClientTLS.Cert != "", NoPassword: s.cfg.ClientTLS.CA == "" && noPassword(),
 		}
 		for _, d := range inUse.dates() {
@@ -68,6 +66,17 @@ func (s *Server) watchVitals(ctx context.Context, inUse certificates, clientsWan
 	}
 }
 
+// usage measures what the node uses of its computer.
+func (s *Server) usage() (disk, memory, files vitals.Use) {
+	if s.cfg.Host.Usage != nil {
+		return s.cfg.Host.Usage()
+	}
+	resident, _ := machine.ResidentBytes()
+	return s.cfg.Host.Space(s.cfg.DataDir),
+		vitals.Use{Used: resident, Limit: memoryLimit("/")},
+		vitals.Use{Used: int64(fdlimit.Open()), Limit: int64(fdlimit.Max())}
+}
+
 // sharedSettings returns the settings that must be the same on all nodes. Otherwise the cluster
 // behaves differently after an election, or clients cannot fail over.
 func (s *Server) sharedSettings() map[string]string {
@@ -75,6 +84,7 @@ func (s *Server) sharedSettings() map[string]string {
 	return map[string]string{
 		"max-value-bytes": fmt.Sprint(s.cfg.Engine.MaxValueBytes),
 		"read-lease":      given[s.cfg.ReadLease],
+		"manual-repair":   given[s.cfg.ManualRepair],
 		"voters":          fmt.Sprint(s.cfg.Voters),
 		"replace-after":   s.cfg.Timing.Replace.String(),
 		"script-time":     s.cfg.ScriptTime.String(),

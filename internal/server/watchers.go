@@ -15,8 +15,7 @@ import (
 // node is not ready. Both reveal much about a cluster. So clients on other machines need a
 // certificate, or a user who may run INFO.
 func (s *Server) mayWatch(r *nethttp.Request) bool {
-	own, _ := r.Context().Value(nethttp.LocalAddrContextKey).(net.Addr)
-	if resp.Local(r.RemoteAddr, fmt.Sprint(own)) || r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+	if localOrCertified(r) {
 		return true
 	}
 	from, err := net.ResolveTCPAddr("tcp", r.RemoteAddr)
@@ -35,4 +34,9 @@ func (s *Server) mayWatch(r *nethttp.Request) bool {
 		return false
 	}
 	return client.May([][]byte{[]byte("info")})
+}
+
+func localOrCertified(r *nethttp.Request) bool {
+	own, _ := r.Context().Value(nethttp.LocalAddrContextKey).(net.Addr)
+	return resp.Local(r.RemoteAddr, fmt.Sprint(own)) || r.TLS != nil && len(r.TLS.VerifiedChains) > 0
 }

@@ -243,7 +243,7 @@ func Status(r *command.Reply) int {
 		return http.StatusGatewayTimeout
 	case command.OutcomeFailed, command.OutcomeRefused:
 	}
-	if strings.HasPrefix(r.Text(), "WRONGTYPE ") {
+	if r.Cause() == command.CauseWrongType {
 		return http.StatusConflict
 	}
 	return http.StatusBadRequest

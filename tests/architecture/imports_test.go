@@ -38,7 +38,7 @@ func TestProductHasNoFaults(t *testing.T) {
 	}
 	const diskfault = module + "/internal/sys/vfs/diskfault"
 	for _, path := range deps() {
-		if path == diskfault || path == module+"/internal/sys/vfs/simdisk" {
+		if path == diskfault || path == module+"/internal/rig" || path == module+"/internal/sys/vfs/simdisk" || path == module+"/internal/sys/network/simnet" {
 			t.Errorf("the product contains %s", path)
 		}
 	}

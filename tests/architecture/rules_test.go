@@ -78,9 +78,15 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/etcd",
-		own:      []string{"command", "command/acl", "internal/data/...", "internal/dispatch", "internal/sys/..."},
+		own:      []string{"command", "command/acl", "internal/data/...", "internal/dispatch", "internal/etcd/...", "internal/sys/..."},
 		others:   []string{etcdAPI, grpc, protobuf, prometheus},
 		reason:   "the port for etcd's API runs commands through the dispatcher, and knows nothing behind it",
+	},
+	{
+		packages: "internal/etcd/...",
+		own:      []string{"internal/data/mvcc"},
+		others:   []string{etcdAPI, protobuf},
+		reason:   "these are etcd's formats, and an index of its spans: they know nothing of a node",
 	},
 	{
 		packages: "internal/data/note",
@@ -96,6 +102,16 @@ var rules = []rule{
 		packages: "internal/dispatch/pubsub",
 		own:      []string{"command", "command/glob", "internal/data/feed", "internal/data/keyspace", "internal/data/note", "internal/sys/wait"},
 		reason:   "the hub turns entries of the feed into messages, and knows neither sockets nor users",
+	},
+	{
+		packages: "internal/sys/host",
+		own:      []string{"internal/sys/machine", "internal/sys/network", "internal/sys/vfs", "internal/sys/vitals"},
+		reason:   "it only lists what a node needs from its computer",
+	},
+	{
+		packages: "internal/sys/network/simnet",
+		own:      []string{"internal/sys/network"},
+		reason:   "a network for tests; no product package imports it (TestProductHasNoFaults)",
 	},
 	{
 		packages: "internal/sys/lastbackup",
@@ -204,7 +220,7 @@ var rules = []rule{
 	},
 	{
 		packages: "command/eval",
-		own:      []string{"command"},
+		own:      []string{"command", "command/glob", "command/internal/rdb", "internal/data/keyspace"},
 		others:   []string{gopherLua},
 		reason:   "Lua calls commands and nothing else: what a script may do is what they do",
 	},
@@ -216,7 +232,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/internal/clustertest",
-		own:      []string{"bitcask", "internal/sys/vfs", "internal/sys/vfs/simdisk"},
+		own:      []string{"bitcask", "internal/rig", "internal/sys/..."},
 		others:   []string{raft},
 		reason:   "what the tests of the cluster's packages share: no product package needs it",
 	},
@@ -239,7 +255,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/internal/gossip",
-		own:      []string{"cluster/datadir", "cluster/internal/saferaft", "internal/sys/logging", "internal/sys/vfs", "internal/sys/wait"},
+		own:      []string{"cluster/datadir", "cluster/internal/saferaft", "internal/sys/logging", "internal/sys/network", "internal/sys/vfs", "internal/sys/wait"},
 		others:   []string{raft, memberlist},
 		reason:   "gossip says who is there; what follows from that, the cluster decides",
 	},
@@ -255,7 +271,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/votes",
-		own:      []string{"cluster/internal/saferaft", "bitcask"},
+		own:      []string{"cluster/internal/saferaft", "bitcask", "internal/sys/host"},
 		others:   []string{raft, raftBoltdb, boltdb},
 		reason:   "a vote is stored without knowing who asks for it",
 	},
@@ -381,9 +397,9 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/frometcd",
-		own:      []string{"client", "command", "cmd/internal/cli", "internal/data/mvcc", "internal/sys/input"},
+		own:      []string{"client", "command", "cmd/internal/cli", "internal/data/mvcc", "internal/etcd/snapshot", "internal/sys/input"},
 		others:   []string{cobra, pflag, etcdAPI, grpc},
-		reason:   "it reads an etcd by gRPC, and writes to a cluster by the SDK",
+		reason:   "it reads an etcd by gRPC or from its snapshot, and writes to a cluster by the SDK",
 	},
 	{
 		packages: "cmd/internal/fromredis",
@@ -416,7 +432,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/server/admin/doctor",
-		own:      []string{"cluster", "internal/sys/bytesize", "internal/sys/vitals"},
+		own:      []string{"cluster", "cluster/datadir", "internal/sys/bytesize", "internal/sys/vitals"},
 		reason:   "it judges what the nodes have reported, and asks nobody itself",
 	},
 	{
@@ -426,8 +442,12 @@ var rules = []rule{
 		reason:   "here the parts are joined, and nowhere else",
 	},
 	{
+		packages: "internal/rig",
+		reason:   "tests and benchmarks start processes and wait with it, so it knows nothing of the product",
+	},
+	{
 		packages: "tests/...",
-		own:      []string{"client", "tests/...", "internal/sys/vfs/diskfault"},
+		own:      []string{"client", "internal/rig", "tests/...", "internal/sys/vfs/diskfault"},
 		others:   []string{goRedis, rueidis, porcupine, xSync, xSys},
 		reason:   "the integration tests come in by the front door, as a user does: processes, ports, files; and break the disk below. No product package may import their harness: no row allows it",
 	},

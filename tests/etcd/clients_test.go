@@ -93,14 +93,23 @@ func TestEtcdctlAndCurl(t *testing.T) {
 		{"etcdctl endpoint status --cluster", "true, false"}, // one leads
 		{"etcdctl endpoint health --cluster", addrs[1] + " is healthy"},
 		{"etcdctl defrag && etcdctl alarm list && etcdctl alarm disarm && echo done", "done"},
-		{"etcdctl user list", "ACL SETUSER"},
 		{"etcdctl member remove 1", "raftcask cluster remove"},
-		{"etcdctl snapshot save " + t.TempDir() + "/snapshot", "raftcask backup"},
+		{"etcdctl snapshot save " + t.TempDir() + "/snapshot", "Snapshot saved"},
+		{"etcdctl endpoint hashkv --cluster | cut -d, -f2 | uniq -c", " 3 "},
+		{post + `lock/lock -d '{"name":"YQ=="}'`, `"key":"YS8`},
+		{post + `election/leader -d '{"name":"Yg=="}'`, "election: no leader"},
+		{post + `kv/range -d '{"key":"Lw==","range_end":"MA==","limit":1}'`, `"kvs":[{"key":"L2E=","create_revision":"2","mod_revision":"3","version":"2","value":"Mg=="}],"more":true,"count":"2"}`},
+		{post + `kv/range -d '{"key":"L2I="}' -H 'Authorization: Basic cHJveHk='`, `"count":"1"`},
+		{"curl -s 'http://" + addrs[0] + "/readyz?verbose' http://" + addrs[0] + "/livez/serializable_read", "[+]linearizable_read ok\nok\nok"},
 		{post + `kv/range -d '{"key":"L2I="}'`, `"kvs":[{"key":"L2I=","create_revision":"4","mod_revision":"4","version":"1","value":"Mw=="}],"count":"1"`},
 		{post + `kv/range -d '{"key":'`, `"code":3`},
 		{post + `kv/put -d '{"key":"L2I="}' -H 'Origin: http://127.0.0.1:1'`, "web pages may not"},
 		{post + `lease/keepalive -d '{"ID":"7"}'`, `{"result":{"header":`},
 		{"curl -s http://" + addrs[0] + "/version http://" + addrs[0] + "/health", `"etcdcluster":"3.7.0","storage":"3.7.0"}{"health":"true"`},
+		{"etcdctl user add root:pw && etcdctl user grant-role root root && etcdctl auth enable", "Authentication Enabled"},
+		{"etcdctl get /a", "user name is empty"},
+		{post + `kv/range -d '{"key":"L2I="}' -H 'Grpc-Metadata-Token: cm9vdA.cHc'`, `"count":"1"`},
+		{"etcdctl --user root:pw auth disable && etcdctl user list", "Disabled\nroot"},
 	} {
 		cmd := exec.CommandContext(testContext(t), "sh", "-c", strings.ReplaceAll(step.command, "etcdctl", "etcdctl --dial-timeout 1m --command-timeout 1m --endpoints "+addrs[0]))
 		cmd.Env = append(os.Environ(), "ETCDCTL_API=3", "no_proxy=*")

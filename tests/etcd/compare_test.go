@@ -1,6 +1,8 @@
 package etcd
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,9 +12,12 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -46,6 +51,7 @@ func TestRandomRequestsGetEtcdsAnswers(t *testing.T) {
 			failed++
 			continue
 		}
+		g.note(want)
 		g.revision = max(g.revision, headerOf(want).GetRevision())
 		if compaction, ok := request.(*pb.CompactionRequest); ok {
 			g.compacted = compaction.Revision
@@ -65,10 +71,13 @@ func headerOf(m proto.Message) *pb.ResponseHeader {
 func invoke(ctx context.Context, c *clientv3.Client, method string, request, empty proto.Message) (proto.Message, error) {
 	response := proto.Clone(empty)
 	var err error
-	if method == "KV/RangeStream" {
+	if !strings.Contains(method, ".") {
+		method = "etcdserverpb." + method
+	}
+	if method == "etcdserverpb.KV/RangeStream" {
 		err = mergeStream(ctx, c.ActiveConnection(), request.(*pb.RangeRequest), response)
 	} else {
-		err = c.ActiveConnection().Invoke(ctx, "/etcdserverpb."+method, request, response, grpc.MaxCallRecvMsgSize(64<<20))
+		err = c.ActiveConnection().Invoke(ctx, "/"+method, request, response, grpc.MaxCallRecvMsgSize(64<<20))
 	}
 	if h := headerOf(response); h != nil {
 		h.ClusterId, h.MemberId, h.RaftTerm = 0, 0, 0
@@ -77,6 +86,12 @@ func invoke(ctx context.Context, c *clientv3.Client, method string, request, emp
 	case *pb.LeaseTimeToLiveResponse:
 		r.TTL = min(r.TTL, 1)
 		slices.SortFunc(r.Keys, slices.Compare)
+	case *pb.AuthRoleGetResponse:
+		slices.SortFunc(r.Perm, func(a, b *authpb.Permission) int {
+			return cmp.Or(bytes.Compare(a.Key, b.Key), bytes.Compare(a.RangeEnd, b.RangeEnd))
+		})
+	case *pb.HashKVResponse:
+		r.Hash, r.CompactRevision = 0, 0 // etcd may repeat what it has noted at a compaction
 	case *pb.LeaseLeasesResponse:
 		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return int(a.ID - b.ID) })
 	}
@@ -100,14 +115,15 @@ func mergeStream(ctx context.Context, conn *grpc.ClientConn, r *pb.RangeRequest,
 // compareEvents reads each pair of watches up to a deletion that it makes on both sides.
 func compareEvents(t *testing.T, ctx context.Context, theirs, ours *clientv3.Client, watches [][2]clientv3.WatchChan) { //nolint:revive // t comes first
 	t.Helper()
-	for _, c := range []*clientv3.Client{theirs, ours} {
+	var ends [2]int64 // a watch that begins in the past sees earlier such deletions too
+	for side, c := range []*clientv3.Client{theirs, ours} {
 		must(c.Put(ctx, "~end", ""))(t)
-		must(c.Delete(ctx, "~end"))(t)
+		ends[side] = must(c.Delete(ctx, "~end"))(t).Header.Revision
 	}
 	for i, pair := range watches {
 		var events [2][]*mvccpb.Event
 		for side, responses := range pair {
-			for n := 0; n == 0 || string(events[side][n-1].Kv.Key) != "~end" || events[side][n-1].Type != mvccpb.Event_DELETE; n = len(events[side]) {
+			for n := 0; n == 0 || events[side][n-1].Kv.ModRevision < ends[side]; n = len(events[side]) {
 				r, ok := <-responses
 				if !ok || r.Err() != nil {
 					t.Fatalf("watch %d of side %d has ended: %v", i, side, r.Err())
@@ -126,12 +142,20 @@ func compareEvents(t *testing.T, ctx context.Context, theirs, ours *clientv3.Cli
 type generator struct {
 	*rand.Rand
 	revision, compacted int64
+	lock                []byte // the key of the lock that it holds
+	leader              *v3electionpb.LeaderKey
 }
 
 func (g *generator) one(n int) bool { return g.IntN(n) == 0 }
 
 func (g *generator) request() (method string, request, response proto.Message) {
-	switch n := g.IntN(100); {
+	switch n := g.IntN(135); {
+	case n >= 115:
+		return g.auth()
+	case n >= 102:
+		return g.queue()
+	case n >= 100:
+		return "Maintenance/HashKV", &pb.HashKVRequest{Revision: max(g.past(1), g.compacted)}, &pb.HashKVResponse{} // etcd remembers some compacted ones
 	case n < 27:
 		return "KV/Put", g.put(), &pb.PutResponse{}
 	case n < 50:
@@ -153,6 +177,82 @@ func (g *generator) request() (method string, request, response proto.Message) {
 		return "Lease/LeaseTimeToLive", &pb.LeaseTimeToLiveRequest{ID: g.lease(), Keys: g.one(2)}, &pb.LeaseTimeToLiveResponse{}
 	}
 	return "Lease/LeaseLeases", &pb.LeaseLeasesRequest{}, &pb.LeaseLeasesResponse{}
+}
+
+// note keeps the generator from asking for a lock that it holds, which would wait.
+func (g *generator) note(response proto.Message) {
+	switch r := response.(type) {
+	case *v3lockpb.LockResponse:
+		g.lock = r.Key
+	case *v3lockpb.UnlockResponse:
+		g.lock = nil
+	case *v3electionpb.CampaignResponse:
+		g.leader = r.Leader
+	case *v3electionpb.ResignResponse:
+		g.leader = nil
+	}
+}
+
+// queue uses names below all other keys.
+func (g *generator) queue() (method string, request, response proto.Message) {
+	const lock, election = "v3lockpb.Lock/", "v3electionpb.Election/"
+	switch n := g.IntN(6); {
+	case n < 2 && g.lock == nil:
+		return lock + "Lock", &v3lockpb.LockRequest{Name: []byte("L"), Lease: g.lease()}, &v3lockpb.LockResponse{}
+	case n < 2:
+		return lock + "Unlock", &v3lockpb.UnlockRequest{Key: g.lock}, &v3lockpb.UnlockResponse{}
+	case n == 2:
+		return election + "Leader", &v3electionpb.LeaderRequest{Name: []byte("E")}, &v3electionpb.LeaderResponse{}
+	case n == 3:
+		return election + "Proclaim", &v3electionpb.ProclaimRequest{Leader: g.leader, Value: g.value()}, &v3electionpb.ProclaimResponse{}
+	case g.leader == nil:
+		return election + "Campaign", &v3electionpb.CampaignRequest{Name: []byte("E"), Lease: g.lease(), Value: g.value()}, &v3electionpb.CampaignResponse{}
+	}
+	return election + "Resign", &v3electionpb.ResignRequest{Leader: g.leader}, &v3electionpb.ResignResponse{}
+}
+
+// auth never makes the user root, so logins cannot be enabled.
+func (g *generator) auth() (method string, request, response proto.Message) {
+	user, role := []string{"ann", "ann", "bob", ""}[g.IntN(4)], []string{"a role", "a role", "root", ""}[g.IntN(4)]
+	key, end := []byte([]string{"a", "b", ""}[g.IntN(3)]), []byte([]string{"", "b", "\x00"}[g.IntN(3)])
+	if string(key) == "a" { // etcd grants a range twice if another one begins with the same key
+		end = []byte("b")
+	} else if string(end) == "" {
+		end = []byte{0}
+	}
+	switch g.IntN(17) {
+	case 0, 1:
+		return "Auth/UserAdd", &pb.AuthUserAddRequest{Name: user, Password: "pw", Options: &authpb.UserAddOptions{NoPassword: g.one(2)}}, &pb.AuthUserAddResponse{}
+	case 2:
+		return "Auth/UserGet", &pb.AuthUserGetRequest{Name: user}, &pb.AuthUserGetResponse{}
+	case 3:
+		return "Auth/UserList", &pb.AuthUserListRequest{}, &pb.AuthUserListResponse{}
+	case 4:
+		return "Auth/UserDelete", &pb.AuthUserDeleteRequest{Name: user}, &pb.AuthUserDeleteResponse{}
+	case 5:
+		return "Auth/UserChangePassword", &pb.AuthUserChangePasswordRequest{Name: user, Password: "new"}, &pb.AuthUserChangePasswordResponse{}
+	case 6:
+		return "Auth/UserGrantRole", &pb.AuthUserGrantRoleRequest{User: user, Role: role}, &pb.AuthUserGrantRoleResponse{}
+	case 7:
+		return "Auth/UserRevokeRole", &pb.AuthUserRevokeRoleRequest{Name: user, Role: role}, &pb.AuthUserRevokeRoleResponse{}
+	case 8, 9:
+		return "Auth/RoleAdd", &pb.AuthRoleAddRequest{Name: role}, &pb.AuthRoleAddResponse{}
+	case 10:
+		return "Auth/RoleGet", &pb.AuthRoleGetRequest{Role: role}, &pb.AuthRoleGetResponse{}
+	case 11:
+		return "Auth/RoleList", &pb.AuthRoleListRequest{}, &pb.AuthRoleListResponse{}
+	case 12:
+		return "Auth/RoleDelete", &pb.AuthRoleDeleteRequest{Role: role}, &pb.AuthRoleDeleteResponse{}
+	case 13, 14:
+		permission := &authpb.Permission{PermType: authpb.Permission_Type(g.IntN(3)), Key: key, RangeEnd: end}
+		return "Auth/RoleGrantPermission", &pb.AuthRoleGrantPermissionRequest{Name: role, Perm: permission}, &pb.AuthRoleGrantPermissionResponse{}
+	case 15:
+		return "Auth/RoleRevokePermission", &pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}, &pb.AuthRoleRevokePermissionResponse{}
+	}
+	if g.one(2) {
+		return "Auth/AuthStatus", &pb.AuthStatusRequest{}, &pb.AuthStatusResponse{}
+	}
+	return "Auth/AuthEnable", &pb.AuthEnableRequest{}, &pb.AuthEnableResponse{}
 }
 
 func (g *generator) lease() int64 { return []int64{1, 2, -3}[g.IntN(3)] }

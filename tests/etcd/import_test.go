@@ -2,6 +2,10 @@ package etcd
 
 import (
 	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -32,8 +36,8 @@ func TestImportKeepsRevisionsVersionsAndLeases(t *testing.T) {
 	if _, err := c.Put(ctx, "early", ""); err == nil || !strings.Contains(err.Error(), "import") {
 		t.Errorf("a put during an import: %v", err)
 	}
-	run("import", 0, "imported 207 keys and 1 leases")
-	run("verify", 0, "207 keys and 1 leases")
+	run("import", 0, "imported 207 keys and 1 lease at")
+	run("verify", 0, "207 keys and 1 lease at")
 	want, got := must(source.Get(ctx, "", clientv3.WithPrefix()))(t).Kvs, must(c.Get(ctx, "", clientv3.WithPrefix()))(t).Kvs
 	for i := range want {
 		if len(got) != len(want) || !proto.Equal(got[i], want[i]) {
@@ -47,4 +51,67 @@ func TestImportKeepsRevisionsVersionsAndLeases(t *testing.T) {
 	}
 	run("verify", 1, `missing: "leased"`)
 	run("import", 1, "already has 206")
+}
+
+// sameKeys compares all keys, and the leases that they have.
+func sameKeys(t *testing.T, what string, ours, theirs *clientv3.Client) {
+	t.Helper()
+	ctx := testContext(t)
+	got, want := must(ours.Get(ctx, "", clientv3.WithPrefix()))(t).Kvs, must(theirs.Get(ctx, "", clientv3.WithPrefix()))(t).Kvs
+	for i, kv := range want {
+		if len(got) != len(want) || !proto.Equal(got[i], kv) {
+			t.Fatalf("%s: %d keys, want %d; or %.100q differs", what, len(got), len(want), kv.Key)
+		}
+		if id := clientv3.LeaseID(kv.Lease); id != 0 {
+			if a, b := must(ours.TimeToLive(ctx, id))(t), must(theirs.TimeToLive(ctx, id))(t); a.GrantedTTL != b.GrantedTTL || a.TTL <= 0 {
+				t.Errorf("%s: lease %+v, want %+v", what, a, b)
+			}
+		}
+	}
+}
+
+func saveSnapshot(t *testing.T, c *clientv3.Client) string {
+	t.Helper()
+	stream, path := must(c.SnapshotWithVersion(testContext(t)))(t).Snapshot, filepath.Join(t.TempDir(), "snapshot.db")
+	defer stream.Close()
+	if err := os.WriteFile(path, must(io.ReadAll(stream))(t), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestSnapshotGoesToARealEtcdAndBack(t *testing.T) {
+	t.Parallel()
+	etcdutl := tool(t, "go.etcd.io/etcd/etcdutl/v3")
+	ctx, ours := testContext(t), connect(t, start(t, 3).Follower())
+	must(ours.Put(ctx, "leased", "", clientv3.WithLease(must(ours.Grant(ctx, 1000))(t).ID)))(t)
+	for i := range 30 {
+		var ops []clientv3.Op
+		for j := range 100 {
+			ops = append(ops, clientv3.OpPut(fmt.Sprint("key", (i*100+j)%2000), strings.Repeat("v", j*j/2)))
+		}
+		must(ours.Txn(ctx).Then(ops...).Commit())(t)
+	}
+	revision := must(ours.Delete(ctx, "key19", clientv3.WithPrefix()))(t).Header.Revision
+
+	file, data, peer := saveSnapshot(t, ours), filepath.Join(t.TempDir(), "data"), "http://"+harness.FreeAddr(t)
+	for _, args := range [][]string{{"status", file}, {"restore", file, "--data-dir", data, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer}} {
+		if out, err := exec.Command(etcdutl, append([]string{"snapshot"}, args...)...).CombinedOutput(); err != nil {
+			t.Fatalf("etcdutl snapshot %s: %v\n%s", args[0], err, out)
+		}
+	}
+	theirs := startEtcdIn(t, data, peer)
+	sameKeys(t, "in etcd", theirs, ours)
+	if next := must(theirs.Delete(ctx, "key1", clientv3.WithPrefix()))(t).Header.Revision; next != revision+1 {
+		t.Errorf("etcd goes on at revision %d, after %d", next, revision)
+	}
+	must(theirs.Compact(ctx, must(theirs.Put(ctx, "key2", "new"))(t).Header.Revision, clientv3.WithCompactPhysical()))(t)
+	must(theirs.Delete(ctx, "key3"))(t)
+
+	for file, source := range map[string]*clientv3.Client{file: ours, saveSnapshot(t, theirs): theirs} {
+		n := start(t, 1).Nodes[0]
+		harness.MustCLI(t, patience, "import", file, "--addr", n.Resp)
+		harness.MustCLI(t, patience, "verify", file, "--addr", n.Resp, "--exact")
+		sameKeys(t, "after the import", connect(t, n), source)
+	}
 }

@@ -44,8 +44,8 @@ func launch(c *harness.Cluster) {
 	c.StartAll()
 	c.WaitReady()
 	for _, n := range c.Nodes {
-		harness.Eventually(c.T, patience, "feature level 2", func() error {
-			if level, _ := n.Metric("raftcask_feature_level"); level < 2 {
+		harness.Eventually(c.T, patience, "feature level 3", func() error {
+			if level, _ := n.Metric("raftcask_feature_level"); level < 3 {
 				return os.ErrNotExist
 			}
 			return nil
@@ -87,18 +87,29 @@ func must[T any](value T, err error) func(*testing.T) T {
 	}
 }
 
+// tool builds one of the tools in go.mod.
+func tool(t *testing.T, pkg string) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "program")
+	if out, err := exec.Command("go", "build", "-o", program, pkg).CombinedOutput(); err != nil {
+		t.Fatalf("build %s: %v\n%s", pkg, err, out)
+	}
+	return program
+}
+
 // startEtcd runs a real etcd until the test ends.
 func startEtcd(t *testing.T) *clientv3.Client {
 	t.Helper()
-	program, dir := os.Getenv("RAFTCASK_ETCD"), t.TempDir()
+	return startEtcdIn(t, filepath.Join(t.TempDir(), "data"), "http://"+harness.FreeAddr(t))
+}
+
+func startEtcdIn(t *testing.T, data, peer string) *clientv3.Client {
+	t.Helper()
+	program, addr := os.Getenv("RAFTCASK_ETCD"), harness.FreeAddr(t)
 	if program == "" {
-		program = filepath.Join(dir, "etcd")
-		if out, err := exec.Command("go", "build", "-o", program, "go.etcd.io/etcd/server/v3").CombinedOutput(); err != nil {
-			t.Fatalf("build etcd: %v\n%s", err, out)
-		}
+		program = tool(t, "go.etcd.io/etcd/server/v3")
 	}
-	addr, peer := harness.FreeAddr(t), "http://"+harness.FreeAddr(t)
-	process := must(harness.StartProcess(exec.Command(program, "--data-dir", filepath.Join(dir, "data"), "--unsafe-no-fsync",
+	process := must(harness.StartProcess(exec.Command(program, "--data-dir", data, "--unsafe-no-fsync", "--bcrypt-cost", "4",
 		"--listen-client-urls", "http://"+addr, "--advertise-client-urls", "http://"+addr,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)))(t)
 	t.Cleanup(func() { _ = process.Kill() })

@@ -84,6 +84,9 @@ func TestQueriesDoNotWaitForWhatALogOrABackupHasLost(t *testing.T) {
 	n, backup := c.Nodes[0], filepath.Join(c.Dir, "backup")
 	mustAll(t, harness.DialRedis(t, n.Resp), "SET p/gone 1", "SET p/a old", "SET q/k 1")
 	list, quiet := getIndexed(t, n, "kv/p/?keys"), getIndexed(t, n, "kv/q/?keys")
+	if got := getIndexed(t, n, "kv/?keys&seperator=/"); !strings.Contains(fmt.Sprint(got), `["p/","q/"]`) { //nolint:misspell // Consul takes it
+		t.Errorf("with the older spelling of separator: %v", got)
+	}
 	n.Ask("DEL", "p/gone")
 	outrun(t, n, fmt.Sprint(quiet.index+10))
 	if got := getIndexed(t, n, fmt.Sprintf("kv/q/?keys&wait=10ms&index=%d", quiet.index)); got != quiet {

@@ -4,17 +4,19 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/sys/vfs/diskfault"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-// TestCorruptSegmentStopsItsNodeOnly flips one byte of a synced entry. The node refuses to start,
-// because the byte may belong to a write that it has acknowledged. Its error names the file and the
-// offset. The other nodes continue to serve all data.
+// TestCorruptSegmentStopsItsNodeOnly flips one byte of a synced entry. With --manual-repair the
+// node refuses to start, because the byte may belong to a write that it has acknowledged. Its error
+// names the file and the offset. The other nodes continue to serve all data.
 func TestCorruptSegmentStopsItsNodeOnly(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
@@ -27,6 +29,7 @@ func TestCorruptSegmentStopsItsNodeOnly(t *testing.T) {
 	victim := c.Follower()
 	c.WaitCaughtUp(victim, time.Minute)
 	victim.Kill()
+	victim.Flags = append(victim.Flags, "--manual-repair")
 	file, offset := findInFiles(t, victim.Data, ".seg", []byte(value))
 	flipByte(t, file, offset)
 	o, err := harness.StartCommand(t, victim.Command()).Finish(harness.ReadyTimeout)
@@ -48,6 +51,30 @@ func TestCorruptSegmentStopsItsNodeOnly(t *testing.T) {
 	victim.Start()
 	victim.WaitReady()
 	c.WaitCaughtUp(victim, time.Minute)
+}
+
+// TestDamagedVotesHealWithoutACommand damages the real file of BoltDB, which simulations replace.
+func TestDamagedVotesHealWithoutACommand(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	c.MustWrite("k", 20, c.Nodes...)
+	victim := c.Follower()
+	harness.Eventually(t, harness.ReadyTimeout, "the node remembers its cluster", func() error {
+		_, err := os.Stat(filepath.Join(victim.Data, datadir.MarksFile))
+		return err
+	})
+	victim.Kill()
+	for _, page := range []int64{0, 1} { // the two root pages
+		flipByte(t, filepath.Join(datadir.Group(victim.Data), "raft.db"), page*int64(os.Getpagesize())+40)
+	}
+	victim.Start()
+	victim.AwaitLog("healed: this node has all data again")
+	c.WaitReady()
+	c.AwaitVoters("n1", "n2", "n3")
+	c.MustHave("k", 20, victim)
+	if o := harness.RunCLI(t, time.Minute, "doctor", "--addr", victim.Resp); !strings.Contains(strings.Join(strings.Fields(o.Stdout), " "), "its data directory was damaged") {
+		t.Errorf("doctor does not tell of it: %v", o)
+	}
 }
 
 // findInFiles returns the first file below dir that has the extension and contains the text, and

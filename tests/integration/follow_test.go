@@ -177,5 +177,6 @@ func TestFollowingBackupMakesAWholeCopyEachDay(t *testing.T) {
 func TestManualUndoesAFlush(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1)
-	wantInOrder(t, harness.RunPage(t, "backup.md#Restore to a moment", c.Nodes...), "deleted all keys", "brought back 1 keys", "paid", "holds 1 keys")
+	wantInOrder(t, harness.RunPage(t, "backup.md#Point-in-time recovery", c.Nodes...), "deleted all keys",
+		"would bring back 1 key, and would merge 1", "brought back 1 key, and merged 1", "new\nold-1\n", "reports\nold-2\n", "holds 2 keys")
 }

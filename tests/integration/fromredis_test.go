@@ -111,8 +111,8 @@ func TestImportCopiesARunningRedis(t *testing.T) {
 	source.Do("DEL", "")
 	run(0, []string{": 13 keys", " 0 problems"}, "verify", "redis://hosted:p%40ss@"+addr+"/0", "--exact")
 
-	run(0, []string{"imported 1 keys"}, "import", url+"/3", "--prefix", "old/")
-	run(0, []string{": 1 keys"}, "verify", url+"/3", "--prefix", "old/", "--exact")
+	run(0, []string{"imported 1 key"}, "import", url+"/3", "--prefix", "old/")
+	run(0, []string{": 1 key"}, "verify", url+"/3", "--prefix", "old/", "--exact")
 	if ours.Do("SELECT", "3"); ours.Do("SCARD", "old/numbers") != int64(3) {
 		t.Error("the key does not have the prefix")
 	}
@@ -145,7 +145,7 @@ func TestImportReadsRedisOverTLS(t *testing.T) {
 		t.Errorf("with an unknown authority: %v", r)
 	}
 	r := harness.RunCLI(t, time.Minute, append(args, "--redis-tls-ca", cert)...)
-	if r.Code != 1 || !strings.Contains(r.Stderr, "the 1 keys of database 20") || c.Nodes[0].Ask("GET", "k") != "v" {
+	if r.Code != 1 || !strings.Contains(r.Stderr, "the 1 key of database 20") || c.Nodes[0].Ask("GET", "k") != "v" {
 		t.Errorf("%v", r)
 	}
 	harness.Eventually(t, time.Minute, "the feature level", func() error {

@@ -224,7 +224,7 @@ func TestNodeThatReturnsFirstElsewhereLosesNothing(t *testing.T) {
 // the cluster a second time, without the writes that n1 and n3 had acknowledged.
 func TestEmptiedFounderDoesNotFoundTheClusterAgain(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3)
+	c := harness.StartCluster(t, 3, "--max-level", "2") // from level 3 on, n1 would notice that the test sets n2 back
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	n2.Kill()
 	forgetThatItWasFounded(n2)

@@ -79,7 +79,7 @@ func TestImportTrustsAReplicaOnlyWhileItFollowsItsMaster(t *testing.T) {
 
 	mustAll(t, replica.Redis, "CONFIG SET masterauth secret")
 	replica.await(t, "INFO replication", "master_link_status:up")
-	wantExit(t, to, 0, "imported 1 keys", "import", replica.url())
+	wantExit(t, to, 0, "imported 1 key", "import", replica.url())
 
 	// The import has read the key, and cannot write it before the link has broken.
 	mustAll(t, replica.Redis, "CONFIG RESETSTAT")
@@ -152,6 +152,20 @@ func TestImportTakesAFollowerOfRaftcaskForTheWhole(t *testing.T) {
 	if r := harness.MustCLI(t, time.Minute, "import", "redis://"+from.Resp, "--addr", to.Resp); !strings.Contains(r.Stdout, "imported 2 keys") || strings.Contains(r.Stderr, "shard") {
 		t.Error(r)
 	}
+}
+
+func TestImportIntoDatabaseZeroOverwritesNoOtherDatabase(t *testing.T) {
+	t.Parallel()
+	to, from := startWithAPI(t, 1).Nodes[0], startWithAPI(t, 1).Nodes[0]
+	live, source := harness.DialRedis(t, to.Resp), "redis://"+from.Resp+"/2"
+	mustAll(t, harness.DialRedis(t, from.Resp), "SELECT 2", "SET k imported")
+	mustAll(t, live, "SELECT 2", "SET k live")
+	mustSay(t, 0, "imported 1 key", "import", source, "--db", "0", "--addr", to.Resp)
+	mustSay(t, 0, "1 key", "verify", source, "--db", "0", "--exact", "--addr", to.Resp)
+	if inZero, inTwo := harness.DialRedis(t, to.Resp).Do("GET", "k"), live.Do("GET", "k"); inZero != "imported" || inTwo != "live" {
+		t.Errorf("database 0 has %v, and database 2 has %v", inZero, inTwo)
+	}
+	mustSay(t, 1, "database 2 keeps its number", "verify", source, "--addr", "redis://"+to.Resp+"/0")
 }
 
 // TestEtcdDumpWithOnlyEmptyValuesImports: the same file may come from --keys-only, so it must not

@@ -240,7 +240,7 @@ func TestDashboardAndAlertsWorkWithPrometheus(t *testing.T) {
 		return err
 	})
 	p.awaitAlerts(t, "CertificateExpiresSoon BackupTooOld",
-		"TakesNoWrites AllNodesDown CanLoseNoNode NodeDown NodeNotReady NodeBehind DiskFull DamagedData ClockWrong CertificateNotValid LogLinesDropped")
+		"TakesNoWrites AllNodesDown CanLoseNoNode NodeDown NodeNotReady NodeBehind DiskFull DamagedData DiskFault LastCopy ClockWrong CertificateNotValid LogLinesDropped")
 
 	c.Nodes[2].Kill()
 	p.awaitAlerts(t, "NodeDown CanLoseNoNode", "TakesNoWrites AllNodesDown")

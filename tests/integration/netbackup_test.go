@@ -263,13 +263,13 @@ aws() {
 	elif [ "$3" = - ]; then cat > "bucket-${4##*/}"
 	else cat "bucket-${3##*/}"; fi
 }
-` + strings.Replace(harness.PageCommands(t, "backup.md"), harness.PageCommands(t, "backup.md#Restore to a moment"), "", 1)
+` + strings.Replace(harness.PageCommands(t, "backup.md"), harness.PageCommands(t, "backup.md#Point-in-time recovery"), "", 1)
 	places := []string{"host1:7379", c.Nodes[0].Resp, "host2:7379", c.Nodes[1].Resp, "host3:7379", c.Nodes[2].Resp}
 	for _, port := range []string{"7400", "8400", "9400", "10400"} {
 		places = append(places, "127.0.0.1:"+port, harness.FreeAddr(t))
 	}
 	o := bash(t, c, strings.NewReplacer(places...).Replace(script))
-	if o.Code != 0 || !strings.Contains(o.Stdout, "hello from the backup") || strings.Count(o.Stdout, "holds 1 keys") != 4 {
+	if o.Code != 0 || !strings.Contains(o.Stdout, "hello from the backup") || strings.Count(o.Stdout, "holds 1 key") != 4 {
 		t.Errorf("%v", o)
 	}
 }
@@ -289,6 +289,21 @@ func TestBackupGoesOnThroughTheNextNode(t *testing.T) {
 		}
 	}
 
+	killed := c.Others(leader, follower)[0]
+	addr, stalled, release := stallAfter(t, killed, 1<<19)
+	run := harness.StartCLI(t, "backup", filepath.Join(c.Dir, "killed"), "--addr", addr+","+leader.Resp)
+	<-stalled
+	killed.Kill()
+	release()
+	o, err := run.Finish(time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantNextNode(o)
+	killed.Start()
+	killed.WaitReady()
+
+	// The damage comes last, because the node then closes its ports to heal.
 	segments, _ := filepath.Glob(filepath.Join(follower.Data, "groups", "*", "cask", "*.seg"))
 	damaged := false
 	for _, name := range segments {
@@ -305,15 +320,4 @@ func TestBackupGoesOnThroughTheNextNode(t *testing.T) {
 		t.Fatalf("no value in %v", segments)
 	}
 	wantNextNode(harness.RunCLI(t, time.Minute, "backup", filepath.Join(c.Dir, "damaged"), "--addr", follower.Resp+","+leader.Resp))
-
-	addr, stalled, release := stallAfter(t, follower, 1<<19)
-	run := harness.StartCLI(t, "backup", filepath.Join(c.Dir, "killed"), "--addr", addr+","+leader.Resp)
-	<-stalled
-	follower.Kill()
-	release()
-	o, err := run.Finish(time.Minute)
-	if err != nil {
-		t.Fatal(err)
-	}
-	wantNextNode(o)
 }

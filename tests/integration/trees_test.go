@@ -146,5 +146,5 @@ func TestCollectionsPageWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "redis-cli", "--version")
 	c := harness.StartCluster(t, 1)
-	wantInOrder(t, harness.RunPage(t, "collections.md", c.Nodes...), "2\nresize:17\n2\n1\nhash\n", "OK\n1\n", "db2:keys=1")
+	wantInOrder(t, harness.RunPage(t, "collections.md", c.Nodes...), "2\nresize:17\n2\n1\nhash\n", "\n-1\n1\n", "OK\n1\n", "db2:keys=1")
 }

@@ -2,7 +2,9 @@ package integration
 
 import (
 	"fmt"
+	"io"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -90,7 +92,7 @@ func TestRollingUpgradeLosesNoCall(t *testing.T) {
 		}
 	}
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 2")
+	awaitStatus(t, last, "feature level 3")
 	if reply := last.Ask("DELPREFIX", "nothing"); reply != int64(0) {
 		t.Errorf("a new command: %v", reply)
 	}
@@ -122,7 +124,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	c.MustWrite("k", 20, c.Nodes...)
 	n := c.Follower()
-	awaitStatus(t, n, "feature level 2")
+	awaitStatus(t, n, "feature level 3")
 	n.Stop()
 	before := filesOf(t, n.Data)
 	n.Program = old
@@ -146,7 +148,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	stranger.Program = old
 	c.Nodes = append(c.Nodes, stranger) // so that it ends with the test
 	stranger.Start()
-	stranger.AwaitLog("has agreed to feature level 2, and this node supports only level 0")
+	stranger.AwaitLog("has agreed to feature level 3, and this node supports only level 0")
 	if id := stranger.ClusterIDOnDisk(); id != "" {
 		t.Errorf("the old version has joined cluster %s", id)
 	}
@@ -194,7 +196,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 	expect(fmt.Sprintf("[1 [%s] %[1]s [0 [%[1]s]]]", key), all...)
 	expect("[1 OK]", []string{"GET", key}, []string{"RENAME", key, "mine"})
 
-	awaitStatus(t, n, "feature level 2")
+	awaitStatus(t, n, "feature level 3")
 	expect("[1 [mine] mine [0 [mine]]]", all...)
 	for _, args := range [][]string{{"GET", key}, {"SET", key, "2"}, {"RENAME", "mine", key}, {"EVAL", "return redis.call('set', ARGV[1], 2)", "0", key}} {
 		if reply := fmt.Sprint(n.Ask(args...)); !strings.Contains(reply, "this key is reserved") {
@@ -202,7 +204,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 		}
 	}
 	expect("[OK 0 [] <nil> [0 []]]", append([][]string{{"FLUSHALL"}}, all...)...)
-	awaitStatus(t, n, "feature level 2")
+	awaitStatus(t, n, "feature level 3")
 	if digest := fmt.Sprint(c.Leader().Ask("RAFTCASK", "DIGEST")); !strings.Contains(digest, `"keys":0`) {
 		t.Errorf("the digest counts hidden keys: %s", digest)
 	}
@@ -251,9 +253,83 @@ func TestRollingUpgradeFromCollections(t *testing.T) {
 		awaitStatus(t, first, "the next level waits: n3 supports only level 1")
 	}
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 2")
+	awaitStatus(t, last, "feature level 3")
 	useLevelOne()
 	last.Ask("LEASE", "REVOKE", lease)
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
+}
+
+// TestRollingUpgradeFromEtcdsAPIAndBack: release 0.4 has feature level 2. Its features work through
+// every node while the versions are mixed, and --max-level 2 lets a node go back to it.
+func TestRollingUpgradeFromEtcdsAPIAndBack(t *testing.T) {
+	t.Parallel()
+	old, c, etcd := harness.Release(t, "0.4"), harness.NewCluster(t, 3), map[*harness.Node]string{}
+	for _, n := range c.Nodes {
+		etcd[n] = harness.FreeAddr(t)
+		n.Program, n.Flags = old, append(slices.Clip(n.Flags), "--etcd-addr", etcd[n])
+	}
+	c.StartAll()
+	c.WaitReady()
+	first, last := c.Nodes[0], c.Nodes[2]
+	awaitStatus(t, first, "feature level 2")
+	load := harness.StartWriters(t, c, harness.WriterCount)
+	wantOfEtcd(t, etcd[first], "lease/grant", `{"ID":7,"TTL":600}`, `"ID":"7"`)
+	rounds := 0
+	useLevelTwo := func() {
+		t.Helper()
+		useOldFeatures(t, c)
+		for _, n := range c.Nodes {
+			rounds++
+			r := harness.DialRedis(t, n.Resp)
+			lease := fmt.Sprint(r.Do("LEASE", "GRANT", "600000"))
+			got := fmt.Sprint([]any{
+				r.Do("SET", "leased", "v", "LEASE", lease), r.Do("LEASE", "RENEW", lease), r.Do("DEL", "leased"), r.Do("PUBLISH", "nobody", "m"),
+				r.Do("SELECT", "2"), r.Do("PFADD", "seen", fmt.Sprint(rounds)), r.Do("PFCOUNT", "seen"), r.Do("GEOADD", "places", "13", "52", fmt.Sprint(rounds)),
+			})
+			if want := fmt.Sprintf("[OK 600000 1 0 OK 1 %d 1]", rounds); got != want {
+				t.Errorf("%s answers %s, want %s", n.ID, got, want)
+			}
+			wantOfEtcd(t, etcd[n], "kv/put", `{"key":"aw==","value":"dg==","lease":7}`, `"revision"`)
+			wantOfEtcd(t, etcd[n], "lease/keepalive", `{"ID":7}`, `"TTL":"600"`)
+			wantOfEtcd(t, etcd[n], "kv/range", `{"key":"aw=="}`, fmt.Sprintf(`"version":"%d"`, rounds))
+		}
+	}
+	for _, n := range c.Nodes[:2] {
+		load.WaitForProgress(t, 200)
+		changeProgram(t, c, n, "", "--max-level=2")
+	}
+	for _, leader := range []*harness.Node{last, first} {
+		c.MustChange("transfer", leader.ID, "--addr", first.Resp)
+		useLevelTwo()
+	}
+	changeProgram(t, c, first, old)
+	useLevelTwo()
+	for _, n := range c.Nodes[:2] {
+		changeProgram(t, c, n, "")
+	}
+	awaitStatus(t, first, "the next level waits: n3 supports only level 2")
+	changeProgram(t, c, last, "")
+	awaitStatus(t, last, "feature level 3")
+	useLevelTwo()
+	load.WaitForProgress(t, 200)
+	load.StopAndCheckAll(t, c.Nodes...)
+}
+
+// wantOfEtcd sends a call of etcd's API as JSON, and looks for a text in the answer.
+func wantOfEtcd(t *testing.T, addr, path, body, want string) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+addr+"/v3/"+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Close = true // the node may restart before the next call
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if answer, err := io.ReadAll(response.Body); err != nil || !strings.Contains(string(answer), want) {
+		t.Errorf("%s answers %s with %s, %v; want %s", addr, path, answer, err, want)
+	}
 }

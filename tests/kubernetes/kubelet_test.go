@@ -18,6 +18,8 @@ import (
 	"time"
 
 	core "k8s.io/api/core/v1"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // patience limits each wait.
@@ -342,11 +344,7 @@ func servicePort(services []*core.Service, addr string) string {
 
 func eventually(t testing.TB, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %v", patience, err)
-		}
-		time.Sleep(100 * time.Millisecond)
+	if err := rig.Until(context.Background(), patience, check); err != nil {
+		t.Fatal(err)
 	}
 }

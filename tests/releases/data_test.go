@@ -23,7 +23,7 @@ import (
 
 // An archive holds:
 //
-//	n1, n2, n3      a cluster; n1 was stopped, the others were killed
+//	n1, n2, n3      a cluster; n1 was stopped, the others were killed, from 0.4 on during a flush
 //	secret          its secret, made for this test, if the release has secrets
 //	backup          a backup of n1, from before the last writes
 //	backup.tar      from release 0.3 on: the same moment as an archive
@@ -39,6 +39,7 @@ type stored struct {
 	Password                  string    // of the user "reader", who may read "counter" only; "" if there is none
 	Addresses                 []string  // peer and gossip address of each node
 	LevelOne                  *levelOne // nil before release 0.3
+	LevelTwo                  *levelTwo // nil before release 0.4
 }
 
 // contents has a line for each key: the key, and a summary of the value and the expiry time.
@@ -83,6 +84,9 @@ func TestClustersOpenWholeAndTheirBackupsContinue(t *testing.T) {
 		p.serve(t, nodes, secretFlags(home)...)
 		for _, n := range nodes {
 			wantWhole(t, n, want, want.Cluster)
+			if want.LevelTwo != nil {
+				want.LevelTwo.wantHistory(t, n)
+			}
 		}
 		backup := filepath.Join(home, "backup")
 		p.run(t, "cask", "backup", nodes[0].dir, backup)
@@ -149,6 +153,9 @@ func wantWhole(t *testing.T, n *node, want *stored, keys contents) {
 	wantKeys(t, n, keys)
 	if want.LevelOne != nil {
 		want.LevelOne.want(t, n)
+	}
+	if want.LevelTwo != nil {
+		want.LevelTwo.want(t, n)
 	}
 	if want.Password != "" {
 		must(t, c.Do(ctx, "AUTH", "reader", want.Password).Err())

@@ -136,11 +136,15 @@ func (p program) followBackup(t *testing.T, n *node, dir string) (stop func()) {
 	return func() { must(t, errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())) }
 }
 
-// writeArchive makes a backup as a tar archive, and notes the moment.
+// writeArchive makes a backup as a tar archive.
 func (one *levelOne) writeArchive(t *testing.T, p program, n *node, home string) {
 	path := filepath.Join(home, "backup.tar")
 	must(t, os.WriteFile(path, []byte(p.run(t, "backup", "-", "--addr", n.resp)), 0o600))
 	one.Digest = p.digestOfArchive(t, path)
+}
+
+// noteMoment notes the revision of lastKey.
+func (one *levelOne) noteMoment(t *testing.T, n *node) {
 	reply, err := n.client(t).Do(t.Context(), "GETREV", lastKey).Slice()
 	must(t, err)
 	one.Until = reply[1].(int64)

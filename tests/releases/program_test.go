@@ -18,6 +18,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -101,16 +102,16 @@ func (p program) run(t *testing.T, args ...string) string {
 // node is a process that serves on loopback. The harness of the integration tests cannot start the
 // programs of other releases.
 type node struct {
-	dir                      string
-	resp, http, peer, gossip string
-	process                  *exec.Cmd
+	dir                            string
+	resp, http, peer, gossip, etcd string
+	process                        *exec.Cmd
 }
 
 // newNodes returns nodes with the directories home/n1, home/n2 and so on, and with free addresses.
 func newNodes(t *testing.T, home string, count int) (nodes []*node) {
 	for i := range count {
 		n := &node{dir: filepath.Join(home, fmt.Sprint("n", i+1))}
-		for _, addr := range []*string{&n.resp, &n.http, &n.peer, &n.gossip} {
+		for _, addr := range []*string{&n.resp, &n.http, &n.peer, &n.gossip, &n.etcd} {
 			*addr = harness.FreeAddr(t)
 		}
 		nodes = append(nodes, n)
@@ -126,12 +127,16 @@ func (p program) serve(t *testing.T, nodes []*node, flags ...string) {
 			flags = append(flags, "--join", n.gossip)
 		}
 	}
+	hasEtcd := p.accepts(t, "flag\tserve --etcd-addr")
 	for _, n := range nodes {
 		var log bytes.Buffer
 		n.process = p.command(t.Context(), slices.Concat([]string{
 			"serve", "--id", filepath.Base(n.dir), "--data", n.dir,
 			"--resp-addr", n.resp, "--http-addr", n.http, "--peer-addr", n.peer, "--gossip-addr", n.gossip,
 		}, flags)...)
+		if hasEtcd {
+			n.process.Args = append(n.process.Args, "--etcd-addr", n.etcd)
+		}
 		n.process.Stderr = &log
 		must(t, n.process.Start())
 		t.Cleanup(func() {
@@ -171,16 +176,7 @@ func patientDial(ctx context.Context, network, addr string) (net.Conn, error) {
 	}
 }
 
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-}
+var eventually = rig.Eventually
 
 func must(t *testing.T, err error) {
 	t.Helper()

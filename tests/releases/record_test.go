@@ -123,6 +123,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	send(randomWrites(rng, 400))
 	s.storeExtras(t, c)
 	s.storeLevelOne(t, nodes[0])
+	s.storeLevelTwo(t, nodes[0])
 	eventually(t, func() error {
 		send(randomWrites(rng, 20))
 		return wantMergeAndSnapshot(nodes)
@@ -131,6 +132,10 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	if s.LevelOne != nil {
 		stopBackup = p.followBackup(t, nodes[1], filepath.Join(home, "continuous"))
 		send([]write{{Key: []byte(lastKey), Value: []byte("v")}})
+		s.LevelOne.noteMoment(t, nodes[0])
+		if s.LevelTwo != nil {
+			s.LevelOne.Until = beginFlush(t, nodes[0])
+		}
 		s.LevelOne.writeArchive(t, p, nodes[0], home)
 	}
 	wantKeys(t, nodes[0], s.Cluster)
@@ -142,6 +147,10 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	eventually(t, func() error { return c.DBSize(ctx).Err() })
 	send(randomWrites(rng, 30)) // n1 lacks these
 	stopBackup()
+	if s.LevelTwo != nil {
+		beginFlush(t, nodes[1])
+		defer p.wantUnfinishedFlush(t, nodes[1].dir)
+	}
 	for _, n := range nodes {
 		n.stop(syscall.SIGKILL)
 		s.Addresses = append(s.Addresses, n.peer, n.gossip)

@@ -84,6 +84,16 @@ func (p program) surveyAnswers(t *testing.T, found, want offers) {
 		ask("backup", addr, filepath.Join(home, "network"))
 		ask("restore", filepath.Join(home, "network"), filepath.Join(home, "from-network"), "--id", "n1")
 	}
+	if p.accepts(t, "command\tinspect") {
+		file := filepath.Join(home, "keys.csv")
+		ask("inspect", filepath.Join(home, "network"))
+		ask("restore", addr, filepath.Join(home, "network"), "--key", "brief")
+		ask("get", addr, "brief")
+		ask("list", addr, "--values")
+		ask("export", addr, file, "--prefix", "file")
+		ask("import", addr, file)
+		ask("verify", addr, file)
+	}
 	for deadline := time.Now().Add(patience / 4); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
 		for _, n := range nodes { // a leader and a follower differ
 			surveyNode(t, n, found, want)

@@ -13,9 +13,8 @@ import (
 	"testing"
 )
 
-// startCluster builds raftcask, runs a cluster until the test ends, and returns the addresses of
-// its nodes.
-func startCluster(t *testing.T) []string {
+// buildProgram builds raftcask, and returns its path.
+func buildProgram(t *testing.T) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), "raftcask")
 	build := exec.Command("go", "build", "-buildvcs=false", "-o", binary, "./cmd/node")
@@ -23,6 +22,14 @@ func startCluster(t *testing.T) []string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build raftcask: %v\n%s", err, out)
 	}
+	return binary
+}
+
+// startCluster builds raftcask, runs a cluster until the test ends, and returns the addresses of
+// its nodes.
+func startCluster(t *testing.T) []string {
+	t.Helper()
+	binary := buildProgram(t)
 	var errs []error
 	for range 10 {
 		port := 11000 + rand.IntN(5000) // the nodes use ports up to port+3002, and some of them may be taken

@@ -96,6 +96,7 @@ type queueRun struct {
 
 // process is a program that is killed, with all its children, when the test ends.
 type process struct {
+	pid  int
 	done chan struct{}
 	err  error // set before done is closed
 }
@@ -132,7 +133,7 @@ func (r *queueRun) start(cmd *exec.Cmd) *process {
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)
 	}
-	p := &process{done: make(chan struct{})}
+	p := &process{pid: cmd.Process.Pid, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
 		p.err = cmd.Wait()

@@ -1,5 +1,5 @@
 // Package software runs programs and libraries that were written for Redis or Consul against a
-// cluster, and lists them in docs/clients.md.
+// cluster, and lists them in docs/reference/software.md.
 package software
 
 import (
@@ -18,9 +18,9 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-var write = flag.Bool("write", false, "write the table in docs/clients.md; everything must be installed")
+var write = flag.Bool("write", false, "write the table in docs/reference/software.md; everything must be installed")
 
-// software is one row of the table in docs/clients.md.
+// software is one row of the table in docs/reference/software.md.
 type software struct {
 	name  string // for a Go library, the path of its module
 	does  string // what the test does with it
@@ -69,7 +69,7 @@ func TestSoftware(t *testing.T) {
 			t.Error(err)
 		}
 	case text != string(old):
-		t.Errorf("docs/clients.md is out of date. In tests/software, run: go test -write")
+		t.Errorf("docs/reference/software.md is out of date. In tests/software, run: go test -write")
 	}
 }
 
@@ -123,7 +123,7 @@ func (s *software) try(ctx context.Context, addrs []string) (version string, err
 }
 
 const (
-	page       = "../../docs/clients.md"
+	page       = "../../docs/reference/software.md"
 	tableBegin = "<!-- made by TestSoftware -->\n"
 	tableHead  = "| software | version | what the test does | settings that it needs |\n|---|---|---|---|\n"
 	tableEnd   = "<!-- end -->"

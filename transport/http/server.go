@@ -28,6 +28,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/web"
 )
 
@@ -47,10 +48,13 @@ const (
 	closeGrace = 5 * time.Second
 )
 
-// Config configures a Server. All fields except TLS, Profiles and Door are required.
+// Config configures a Server. All fields except Network, TLS, Profiles, Door and Unavailable are
+// required.
 type Config struct {
 	// Addr is where to listen, host:port; port 0 picks a free one.
 	Addr string
+	// Network has the port. Nil: the network of the machine.
+	Network network.Network
 	// TLS of the port. Nil: none.
 	TLS *tls.Config
 	// Live and Ready are the checks behind /livez and /readyz.
@@ -63,6 +67,9 @@ type Config struct {
 	Profiles nethttp.HandlerFunc
 	// Door answers the paths that it has routes for. It limits its own connections.
 	Door *web.Door
+	// Unavailable answers all other paths with 503 instead of 404, which a client of Consul's API
+	// takes for a key that does not exist.
+	Unavailable bool
 	// Logger receives errors from net/http and the metrics handler.
 	Logger *slog.Logger
 }
@@ -78,7 +85,7 @@ type Server struct {
 // New opens cfg.Addr and registers the routes of the package comment. The caller must call Close
 // even if it never calls Serve.
 func New(cfg Config) (*Server, error) {
-	listener, err := net.Listen("tcp", cfg.Addr)
+	listener, err := network.OrMachine(cfg.Network, net.KeepAliveConfig{}).Listen(context.Background(), cfg.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for HTTP: %w", err)
 	}
@@ -111,6 +118,12 @@ func New(cfg Config) (*Server, error) {
 	mux.HandleFunc("GET /livez", probe(cfg.Live, cfg.Trusted))
 	mux.HandleFunc("GET /readyz", probe(cfg.Ready, cfg.Trusted))
 	mux.Handle("GET /metrics", trustedOnly(cfg.Trusted, metricsHandler(cfg.Gatherer, cfg.Logger)))
+	if cfg.Unavailable {
+		mux.HandleFunc("/", func(w nethttp.ResponseWriter, _ *nethttp.Request) {
+			w.Header().Set("Connection", "close")
+			writeText(w, nethttp.StatusServiceUnavailable, "not applied: this node cannot use its data; ask another node\n")
+		})
+	}
 	if cfg.Profiles != nil {
 		mux.Handle("GET /debug/pprof/{kind}", cfg.Profiles)
 	}

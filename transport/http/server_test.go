@@ -227,7 +227,7 @@ func TestProbeIsAnsweredBesideHalfSentRequests(t *testing.T) {
 	for range 20 {
 		dial(t, addr, "GET / HTTP/1.1\r\n")
 	}
-	probe := &nethttp.Client{Timeout: 20 * time.Second}
+	probe := &nethttp.Client{Timeout: 20 * time.Second, Transport: &nethttp.Transport{}}
 	defer probe.CloseIdleConnections()
 	for range 3 {
 		answer, err := probe.Get("http://" + addr.String() + "/livez")

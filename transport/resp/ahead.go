@@ -20,6 +20,8 @@ type backlog struct {
 	chunks [][]byte // none is empty
 	bytes  int
 	first  [1]byte // for the first byte of a chunk, because mostly none comes
+
+	renewals renewalFinder
 }
 
 // readMore reads once, and keeps the input for Read.
@@ -29,6 +31,7 @@ func (s *socket) readMore() error {
 		chunk := a.chunks[last]
 		n, err := s.Conn.Read(chunk[len(chunk):cap(chunk)])
 		a.chunks[last], a.bytes = chunk[:len(chunk)+n], a.bytes+n
+		a.renewals.search(a.chunks[last][len(chunk):], s.client.HeldBack)
 		return err
 	}
 	n, err := s.Conn.Read(a.first[:])
@@ -36,6 +39,7 @@ func (s *socket) readMore() error {
 		chunk := append(make([]byte, 0, min(max(a.bytes, minChunkBytes), maxChunkBytes)), a.first[0])
 		a.chunks, a.bytes = append(a.chunks, chunk), a.bytes+1
 		s.client.Memory.Take(int64(cap(chunk)))
+		a.renewals.search(chunk, s.client.HeldBack)
 	}
 	return err
 }

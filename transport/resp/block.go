@@ -37,7 +37,7 @@ func (c *session) await(r dispatch.Request) {
 }
 
 // clientUnblock answers CLIENT UNBLOCK id [TIMEOUT|ERROR].
-func (s *Server) clientUnblock(args [][]byte) command.Reply {
+func (s *Server) clientUnblock(c *session, spec *command.Spec, args [][]byte) command.Reply {
 	reply := command.NilArray()
 	switch {
 	case len(args) > 4:
@@ -52,10 +52,11 @@ func (s *Server) clientUnblock(args [][]byte) command.Reply {
 	if !ok {
 		return command.Err("ERR value is not an integer or out of range")
 	}
-	for _, other := range s.list() {
-		if other.id == id && other.client.Unblock(reply) {
-			return command.Int(1)
-		}
+	switch other := s.session(id); {
+	case other == nil && c != nil:
+		return command.Int(sum(c.askOthers(spec, args)))
+	case other != nil && other.client.Unblock(reply):
+		return command.Int(1)
 	}
 	return command.Int(0)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/raftcask/raftcask/command"
 )
 
-// This file has the commands with which a client sees and controls connections to this node: CLIENT
-// LIST, KILL and REPLY.
+// This file has the commands with which a client sees and controls connections: CLIENT LIST, KILL
+// and REPLY. The methods of Server get a nil session if another node has passed the command on.
 
 // clientFilter reports whether a connection matches.
 type clientFilter func(*session) bool
@@ -30,9 +30,9 @@ func clientsOfType(t []byte) (clientFilter, *command.Reply) {
 }
 
 // clientList answers CLIENT LIST [TYPE type | ID id …].
-func (s *Server) clientList(c *session, args [][]byte) command.Reply {
-	keep := clientFilter(func(*session) bool { return true })
-	switch {
+func (s *Server) clientList(c *session, spec *command.Spec, line [][]byte) command.Reply {
+	keep, elsewhere := clientFilter(func(*session) bool { return true }), s.cfg.SingleRedis
+	switch args := line[2:]; {
 	case len(args) == 0:
 	case len(args) == 2 && command.IsWord(args[0], "TYPE"):
 		ofType, bad := clientsOfType(args[1])
@@ -42,51 +42,86 @@ func (s *Server) clientList(c *session, args [][]byte) command.Reply {
 		keep = ofType
 	case len(args) >= 2 && command.IsWord(args[0], "ID"):
 		ids := map[int64]bool{}
+		elsewhere = false
 		for _, arg := range args[1:] {
 			id, ok := command.ParseInt(arg)
 			if !ok {
 				return command.Err("ERR Invalid client ID")
 			}
-			ids[id] = true
+			ids[id], elsewhere = true, elsewhere || s.session(id) == nil
 		}
 		keep = func(other *session) bool { return ids[other.id] }
 	default:
 		return errSyntax
 	}
 	var list strings.Builder
-	now := time.Now()
-	for _, other := range s.list() {
-		if !keep(other) {
-			continue
+	add := func(lines string) (fits bool) {
+		if list.WriteString(lines); c == nil {
+			return list.Len() <= maxPassedList
 		}
-		list.WriteString(other.describe(now, math.MaxInt))
-		if c.weigh(list.Cap()); c.quit {
-			return command.Err("ERR the list takes more memory than --client-memory allows")
+		c.weigh(list.Cap())
+		return !c.quit
+	}
+	now, nameBytes := time.Now(), math.MaxInt
+	if c == nil {
+		nameBytes = maxPassedName
+	}
+	for _, other := range s.list() {
+		if keep(other) && !add(other.describe(now, nameBytes)) {
+			return errLongList
+		}
+	}
+	if c != nil && elsewhere {
+		for _, reply := range c.askOthers(spec, line) {
+			if !add(reply.Text()) {
+				return errLongList
+			}
 		}
 	}
 	return command.Verbatim(list.String())
 }
 
+// The list for another node must fit into one message. 10,000 clients with the longest names do.
+const (
+	maxPassedName = 1 << 10
+	maxPassedList = 48 << 20
+)
+
+var errLongList = command.Err("ERR the list takes more memory than --client-memory allows")
+
 // clientKill answers CLIENT KILL address, and CLIENT KILL filter value [filter value ...].
-func (s *Server) clientKill(c *session, args [][]byte) command.Reply {
-	if len(args) == 1 {
-		if s.kill(c, []clientFilter{byAddress(args[0])}) == 0 {
-			return command.Err("ERR No such client")
+func (s *Server) clientKill(c *session, spec *command.Spec, line [][]byte) command.Reply {
+	args, elsewhere := line[2:], s.cfg.SingleRedis
+	filters := []clientFilter{byAddress(args[0])}
+	if len(args) > 1 {
+		var id int64
+		var bad *command.Reply
+		if filters, id, bad = killFilters(c, args); bad != nil {
+			return *bad
 		}
-		return command.OK()
+		if id != 0 {
+			elsewhere = s.session(id) == nil
+		}
 	}
-	filters, bad := killFilters(c, args)
-	if bad != nil {
-		return *bad
+	n := s.kill(c, filters)
+	if c != nil && elsewhere {
+		n += sum(c.askOthers(spec, line))
 	}
-	return command.Int(s.kill(c, filters))
+	switch {
+	case len(args) > 1:
+		return command.Int(n)
+	case n == 0:
+		return command.Err("ERR No such client")
+	}
+	return command.OK()
 }
 
 func byAddress(addr []byte) clientFilter {
 	return func(other *session) bool { return other.conn.RemoteAddr().String() == string(addr) }
 }
 
-func killFilters(c *session, args [][]byte) (filters []clientFilter, bad *command.Reply) {
+// killFilters also returns the id that the filters name, or 0.
+func killFilters(c *session, args [][]byte) (filters []clientFilter, id int64, bad *command.Reply) {
 	skipMe := true
 	for ; len(args) >= 2; args = args[2:] {
 		value := args[1]
@@ -95,16 +130,16 @@ func killFilters(c *session, args [][]byte) (filters []clientFilter, bad *comman
 		switch option := args[0]; {
 		case command.IsWord(option, "ID"):
 			if !isNumber || number < 1 {
-				return nil, new(command.Err("ERR client-id should be greater than 0"))
+				return nil, 0, new(command.Err("ERR client-id should be greater than 0"))
 			}
-			filter = func(other *session) bool { return other.id == number }
+			id, filter = number, func(other *session) bool { return other.id == number }
 		case command.IsWord(option, "TYPE"):
 			if filter, bad = clientsOfType(value); bad != nil {
-				return nil, bad
+				return nil, 0, bad
 			}
 		case command.IsWord(option, "USER"):
-			if exists, _ := c.client.HasUser(string(value)); !exists {
-				return nil, new(command.Err("ERR No such user '" + string(value[:min(len(value), 128)]) + "'"))
+			if c != nil && !c.knowsUser(string(value)) {
+				return nil, 0, new(command.Err("ERR No such user '" + string(value[:min(len(value), 128)]) + "'"))
 			}
 			filter = func(other *session) bool { return other.profile.get().user == string(value) }
 		case command.IsWord(option, "ADDR"):
@@ -113,20 +148,25 @@ func killFilters(c *session, args [][]byte) (filters []clientFilter, bad *comman
 			filter = func(other *session) bool { return other.conn.LocalAddr().String() == string(value) }
 		case command.IsWord(option, "MAXAGE"):
 			if !isNumber || number < 1 {
-				return nil, new(command.Err("ERR maxage is not an integer or out of range"))
+				return nil, 0, new(command.Err("ERR maxage is not an integer or out of range"))
 			}
 			filter = func(other *session) bool { return int64(time.Since(other.created)/time.Second) >= number }
 		case command.IsWord(option, "SKIPME") && (command.IsWord(value, "YES") || command.IsWord(value, "NO")):
 			skipMe = command.IsWord(value, "YES")
 		default:
-			return nil, &errSyntax
+			return nil, 0, &errSyntax
 		}
 		filters = append(filters, filter)
 	}
 	if len(args) > 0 {
-		return nil, &errSyntax
+		return nil, 0, &errSyntax
 	}
-	return append(filters, func(other *session) bool { return other != c || !skipMe }), nil
+	return append(filters, func(other *session) bool { return other != c || !skipMe }), id, nil
+}
+
+func (c *session) knowsUser(name string) bool {
+	exists, _ := c.client.HasUser(name)
+	return exists
 }
 
 // kill closes the connections that match all filters, and counts them. If the client that sent

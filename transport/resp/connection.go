@@ -264,15 +264,15 @@ func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply
 	case "client|info":
 		return command.Verbatim(c.describe(time.Now(), math.MaxInt))
 	case "client|list":
-		return c.srv.clientList(c, args[2:])
+		return c.srv.clientList(c, spec, args)
 	case "client|capa":
 		c.capabilities(args[2:])
 		return command.OK()
 	case "client|kill":
-		return c.srv.clientKill(c, args[2:])
+		return c.srv.clientKill(c, spec, args)
 	case "client|unblock":
 		c.settle() // the client's earlier commands come first
-		return c.srv.clientUnblock(args)
+		return c.srv.clientUnblock(c, spec, args)
 	case "client|reply":
 		return c.clientReply(args[2])
 	case "client|no-evict", "client|no-touch": // no-touch has no effect, because reads never change a key

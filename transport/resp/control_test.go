@@ -254,6 +254,9 @@ func TestEachCommandIsCounted(t *testing.T) {
 	if got := info(); got != "# Commandstats\r\n\r\n# Errorstats\r\n" {
 		t.Errorf("after a reset: %q", got)
 	}
+	if shown, all := srv.StatsSinceReset(), srv.Stats(); shown.Accepted != 0 || all.Accepted != 1 || shown.Commands >= all.Commands {
+		t.Errorf("after a reset, INFO has %+v, and the metrics have %+v", shown, all)
+	}
 }
 
 // TestMetricsCallNoFailedLoginOK: AUTH was counted as ok, whatever the reply was.

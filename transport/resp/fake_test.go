@@ -19,6 +19,7 @@ import (
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // patience is how long a test waits for something that must happen. Only a test that fails waits
@@ -143,15 +144,7 @@ func startWith(t testing.TB, cfg Config, b Backend, change func(*dispatch.Config
 	return srv
 }
 
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			buf := make([]byte, 1<<20)
-			t.Fatalf("did not happen: %s\n%s", what, buf[:runtime.Stack(buf, true)])
-		}
-	}
-}
+var eventually = rig.Holds
 
 // client is a connection whose bytes the test sees.
 type client struct {

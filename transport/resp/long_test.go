@@ -31,6 +31,7 @@ func TestLongCommandsAnswerAsInRedis(t *testing.T) {
 	t.Setenv(allLong, "1")
 	t.Run("keys and transactions", TestSameRepliesAsRedis)
 	t.Run("scripts", TestSameScriptsAsRedis)
+	t.Run("functions", TestSameFunctionsAsRedis)
 	t.Run("sets", TestSetsAnswerAsInRedis)
 	t.Run("lists", TestListsAnswerAsInRedis)
 	t.Run("sorted sets", TestSortedSetsAnswerAsInRedis)

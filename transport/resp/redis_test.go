@@ -238,7 +238,10 @@ func (f fixedAddr) Addr() net.Addr {
 
 // newCommands and newSubcommands are unknown to the Redis 7.0 of Debian.
 var (
-	newCommands    = []string{"changes", "consul", "delex", "delifeq", "delprefix", "etcd", "getrev", "lease", "once", "range"}
+	newCommands = []string{
+		"changes", "consul", "delex", "delifeq", "delprefix", "etcd", "getrev", "lease", "once", "range", "waitaof",
+		"hexpire", "hexpireat", "hexpiretime", "hpersist", "hpexpire", "hpexpireat", "hpexpiretime", "hpttl", "httl",
+	}
 	newSubcommands = []string{
 		"client|capa", "client|no-touch", "client|setinfo", "cluster|myshardid",
 		"lease|grant", "lease|help", "lease|info", "lease|list", "lease|renew", "lease|revoke",

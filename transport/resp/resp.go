@@ -39,6 +39,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
@@ -57,6 +58,8 @@ const Version = "7.4.0"
 // Config says how to serve. Zero fields mean the defaults.
 type Config struct {
 	Addr string // host:port; default 127.0.0.1:7379
+	// Network has the port. Nil: the network of the machine.
+	Network network.Network
 
 	// TLS of the port. Nil: none.
 	TLS *tls.Config
@@ -70,8 +73,10 @@ type Config struct {
 	Certified bool
 
 	// SingleRedis makes the port answer as a Redis without replicas and cluster support does: CLUSTER
-	// and SENTINEL are refused, and HELLO says "master".
+	// and SENTINEL are refused, HELLO says "master", and CLIENT LIST and KILL cover all nodes.
 	SingleRedis bool
+	// Others reaches the clients of the other nodes. Nil: there are none.
+	Others Others
 
 	// MaxClients bounds the connections. Default 10,000, as in Redis. An idle connection takes
 	// about 30 KiB.

@@ -20,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
 	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -58,6 +59,8 @@ type Server struct {
 
 	accepted, rejected, commands, bytesIn, bytesOut atomic.Uint64
 	perSecond                                       atomic.Int64 // of commands
+
+	reset atomic.Pointer[Stats] // at the last ResetStats, or nil
 }
 
 // keepAlive detects peers that have vanished, after about two minutes.
@@ -76,8 +79,8 @@ func Listen(cfg Config, b Backend) (*Server, error) {
 func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
 	ownTimeout := cfg.WriteTimeout != 0
 	cfg = cfg.withDefaults()
-	lc := net.ListenConfig{KeepAliveConfig: keepAlive} // TCP_NODELAY is Go's default
-	ln, err := lc.Listen(context.Background(), "tcp", cfg.Addr)
+	lc := network.OrMachine(cfg.Network, keepAlive) // TCP_NODELAY is Go's default
+	ln, err := lc.Listen(context.Background(), cfg.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for Redis clients: %w", err)
 	}
@@ -90,7 +93,7 @@ func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
 		s.sparedBytes = sparedBytes
 	}
 	if cfg.PlainAddr != "" {
-		if s.plain, err = lc.Listen(context.Background(), "tcp", cfg.PlainAddr); err != nil {
+		if s.plain, err = lc.Listen(context.Background(), cfg.PlainAddr); err != nil {
 			return nil, errors.Join(fmt.Errorf("%w: %w", ErrPlainAddr, err), ln.Close())
 		}
 		s.plain = rawtcp.Listener{Listener: s.plain}

@@ -151,7 +151,7 @@ func TestTooLargeIsRefusedAndTheConnectionGoesOn(t *testing.T) {
 	c.send("\r\n" + encode("GET", "k"))
 	c.expect(fmt.Sprintf("-ERR not applied: an argument of %d bytes is too long, the limit is %d\r\n$-1\r\n", size, command.DefaultMaxValueBytes))
 	runtime.ReadMemStats(&after)
-	if got := after.TotalAlloc - before.TotalAlloc; got > 8<<20 {
+	if got := after.TotalAlloc - before.TotalAlloc; got > 1<<20 {
 		t.Errorf("%d bytes were allocated to refuse %d", got, size)
 	}
 	c.send(encode("SET", strings.Repeat("k", 70_000), "v"))

@@ -122,7 +122,7 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 	from := dispatch.Origin{
 		Addr: conn.RemoteAddr(), Local: Local(conn.RemoteAddr().String(), conn.LocalAddr().String()), Certified: secure && srv.cfg.Certified,
 		Closing: srv.open.Done(), Disconnect: c.conn.disconnect, Refuses: c.refuses, Changed: c.userChanged,
-		Sleep: c.sleep, Interrupt: c.conn.interrupt, Watch: c.watchHeld,
+		Sleep: c.sleep, Interrupt: c.conn.interrupt, Watch: c.watchHeld, ReadAhead: c.readBeside, FindRenewals: c.findRenewals,
 		Describe: func() (string, bool) {
 			return strings.TrimSuffix(c.describe(time.Now(), maxLoggedName), "\n"), c.tx.open
 		},

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/raftcask/raftcask/command/describe"
@@ -17,7 +18,20 @@ func (s *Server) Settings() []describe.Param {
 }
 
 // ResetStats answers CONFIG RESETSTAT.
-func (s *Server) ResetStats() { s.dispatcher.ResetStats() }
+func (s *Server) ResetStats() {
+	s.dispatcher.ResetStats()
+	s.reset.Store(new(s.Stats()))
+}
+
+// StatsSinceReset is Stats for INFO, whose totals begin anew at ResetStats. Those of the metrics
+// must not.
+func (s *Server) StatsSinceReset() Stats {
+	from := cmp.Or(s.reset.Load(), new(Stats))
+	now := s.Stats()
+	now.Accepted, now.Rejected, now.Evicted = now.Accepted-from.Accepted, now.Rejected-from.Rejected, now.Evicted-from.Evicted
+	now.Commands, now.BytesIn, now.BytesOut = now.Commands-from.Commands, now.BytesIn-from.BytesIn, now.BytesOut-from.BytesOut
+	return now
+}
 
 // Sections returns the parts of INFO about commands and errors.
 func (s *Server) Sections() []describe.Section { return s.dispatcher.Sections() }

@@ -73,9 +73,11 @@ func streamFamily(templates []string, ignored ...string) family {
 			"idle":     func(d *draw) string { return d.often(d.pick("0", "0", "1000000"), "-5", "x") },
 			"ago":      func(d *draw) string { return d.often("5000000", "0", "-1", "9000000000000000", "x") },
 		},
-		fill:   fillStream,
-		dump:   func(key string) []string { return []string{"XINFO", "STREAM", key, "FULL", "COUNT", "0"} },
-		skip:   unsteady,
+		fill: fillStream,
+		dump: func(key string) []string { return []string{"XINFO", "STREAM", key, "FULL", "COUNT", "0"} },
+		skip: func(args []string) bool {
+			return unsteady(args) || oneOf(args, "XREAD XREADGROUP") && slices.Contains(args, "+") // an id since Redis 7.4
+		},
 		allows: func(args []string, got, want string) bool { return sameIn72(args, got, want, ignored) },
 		mend:   createConsumers,
 	}

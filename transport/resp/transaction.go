@@ -20,6 +20,8 @@ type transaction struct {
 	broken  bool               // a command was refused, so EXEC discards the others
 	queued  []dispatch.Request // including those about the connection or the node
 	watched map[string]command.Watched
+	// early has, by their places in queued, the replies that need no leader; see command.Spec.Early.
+	early map[int]*command.Reply
 	// db is the database at MULTI. A queued SELECT applies at once to the commands that are queued
 	// after it, but to the connection only when the transaction has run.
 	db     int
@@ -76,9 +78,15 @@ func (c *session) queue(r dispatch.Request) {
 		return
 	}
 	if spec.Class.Data() {
-		if refused := c.client.Check(r); refused != nil {
+		switch refused := c.client.Check(r); {
+		case refused == nil:
+		case c.client.Early(r) == nil:
 			c.refuse(*refused)
 			return
+		case c.tx.early == nil:
+			c.tx.early = map[int]*command.Reply{len(c.tx.queued): refused}
+		default:
+			c.tx.early[len(c.tx.queued)] = refused
 		}
 	}
 	if spec.Name == "select" { // checked now, because the next commands depend on it
@@ -187,8 +195,13 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 		return
 	}
 	data := tx.queued
-	if other := func(r dispatch.Request) bool { return !r.Spec().Class.Data() }; slices.ContainsFunc(data, other) {
-		data = slices.DeleteFunc(slices.Clone(data), other)
+	if tx.early != nil || slices.ContainsFunc(data, func(r dispatch.Request) bool { return !r.Spec().Class.Data() }) {
+		data = nil
+		for i, r := range tx.queued {
+			if r.Spec().Class.Data() && tx.early[i] == nil {
+				data = append(data, r)
+			}
+		}
 	}
 	if len(tx.watched) == 0 && len(data) == len(tx.queued) && len(data) > 0 { // in one batch with the commands around it
 		if refused := c.client.AddTransaction(&c.batch.calls, nil, data); refused != nil {
@@ -218,7 +231,7 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 		c.reply(final(reply, tx))
 		return
 	}
-	c.complete(tx.queued, reply.Elems())
+	c.complete(tx, reply.Elems())
 }
 
 // final changes the reply to a refused EXEC that had watched keys. Otherwise client libraries could
@@ -233,10 +246,15 @@ func final(reply command.Reply, tx *transaction) command.Reply {
 
 // complete runs those commands of an applied transaction that concern the connection or the node,
 // and answers EXEC with all replies.
-func (c *session) complete(queued []dispatch.Request, data []command.Reply) {
+func (c *session) complete(tx *transaction, data []command.Reply) {
+	queued := tx.queued
 	replies, proto := make([]command.Reply, 0, len(queued)), 0
 	c.collected = size(data)
-	for _, r := range queued {
+	for i, r := range queued {
+		if early := tx.early[i]; early != nil {
+			replies = append(replies, *early)
+			continue
+		}
 		if r.Spec().Class.Data() {
 			replies, data = append(replies, data[0]), data[1:]
 			continue

@@ -2,10 +2,13 @@ package resp
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // TestTransactionIsOneCall: what is sent between MULTI and EXEC reaches the backend whole or not at
@@ -86,4 +89,37 @@ func (r refusingSome) Exec(ctx context.Context, calls []command.Call) []command.
 		return []command.Reply{command.NotApplied("no")}
 	}
 	return r.fakeBackend.Exec(ctx, calls)
+}
+
+// levelUnknown is a node whose own data is at feature level 2, and whose leader is silent.
+type levelUnknown struct{ dispatch.Backend }
+
+func (levelUnknown) NeedLevel(ctx context.Context, level int) error {
+	if level <= 2 {
+		return nil
+	}
+	<-ctx.Done()
+	return errors.New("no leader has answered")
+}
+
+// TestTransactionIsNotAppliedWithoutItsFunction: the cluster may have functions, although this node
+// cannot learn that. So the node must not answer for them, nor run the other commands alone.
+func TestTransactionIsNotAppliedWithoutItsFunction(t *testing.T) {
+	cfg := Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}
+	srv, err := ListenWith(cfg, dispatch.New(cfg.forDispatcher(), levelUnknown{dispatch.Adapt(newFake())}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- srv.Serve() }()
+	c := dial(t, srv)
+	c.send("MULTI\r\nFCALL debit 1 a\r\nSET b 1\r\nHLEN h\r\nFUNCTION FLUSH\r\nEXEC\r\nEXISTS b\r\n")
+	for i, want := range []string{"+OK", "no leader", "+QUEUED", "+QUEUED", "no leader", "-EXECABORT", ":0"} {
+		if got := c.next(); !strings.Contains(got, want) {
+			t.Errorf("reply %d is %q, want %q", i, got, want)
+		}
+	}
+	if err := errors.Join(srv.Close(), <-ended); err != nil {
+		t.Error(err)
+	}
 }

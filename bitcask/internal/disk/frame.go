@@ -72,9 +72,8 @@ func shortCRC(b []byte) uint32 {
 func AppendFrame(dst []byte, h *FrameHeader, seed uint32, offset int64, prev uint32, data, ext []byte) []byte {
 	h.Length, h.extLen = uint32(len(data)+len(ext)), uint32(len(ext))
 	start := len(dst)
-	var b [FrameHeaderBytes]byte
-	h.put(b[:], seed, offset)
-	dst = append(dst, b[:]...)
+	dst = append(dst, make([]byte, FrameHeaderBytes)...)
+	h.put(dst[start:], seed, offset)
 	dst = append(dst, data...)
 	dst = append(dst, ext...)
 	for (len(dst)-start)%FrameAlign != 0 {

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/bitcask/internal/prefetch"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
@@ -104,6 +105,18 @@ func (s *Segment) Mapped() []byte {
 	}
 	s.mapping.open(s.File, max(s.Size.Load(), s.MapBytes))
 	return s.mapping.bytes()
+}
+
+// prefetchBytes is how much of a record Prefetch asks for, because its size is not known yet. The
+// processor finds the rest of a longer record by itself.
+const prefetchBytes = 320
+
+// Prefetch asks the processor for the beginning of a record, if that is mapped and in memory.
+func (s *Segment) Prefetch(offset uint32) {
+	if mem := s.mapping.bytes(); int64(offset) < int64(len(mem)) {
+		record := mem[offset:]
+		prefetch.Slice(record[:min(len(record), prefetchBytes)])
+	}
 }
 
 // ErrFault replaces a SIGBUS: the disk could not read the page.

@@ -84,11 +84,22 @@ func New(seed uint64) *Keydir {
 func (d *Keydir) shard(h uint64) *shard { return &d.shards[h>>(64-shardBits)] }
 
 // Get returns the item of a key.
-func (d *Keydir) Get(key []byte) (it Item, ok bool) {
+func (d *Keydir) Get(key []byte) (it Item, ok bool) { return d.GetAhead(key, nil) }
+
+// GetAhead is Get for a caller that will read the record from disk. Before it compares the key, it
+// tells ahead where the record probably is, so that the caller can prefetch it. ahead may be nil,
+// and must not call the Keydir.
+func (d *Keydir) GetAhead(key []byte, ahead func(segment, offset uint32)) (it Item, ok bool) {
 	h := d.hash(key)
 	s := d.shard(h)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+	if ahead != nil {
+		s.prefetchSlots(h)
+		if at := s.candidate(h); at != nil {
+			ahead(at.segment, at.offset)
+		}
+	}
 	i, ok := s.find(h, key)
 	if !ok {
 		return it, false
@@ -269,6 +280,7 @@ func (d *Keydir) census() (c keyspace.Census) {
 			for db, n := range h.Databases {
 				c.Databases[db].Keys += n.Keys
 				c.Databases[db].Expiring += n.Expiring
+				c.FieldTimers[db] += h.FieldTimers[db]
 			}
 			c.Nodes, c.Trash = c.Nodes+h.Nodes, c.Trash+h.Trash
 		}

@@ -169,6 +169,8 @@ func (s *shard) countHidden(r record, delta int) {
 	if db, _, ok := keyspace.SplitDatabase(r.key()); ok {
 		c.Databases[db].Keys += delta
 		c.Databases[db].Expiring += expiring
+	} else if db, _, ok := keyspace.HashOfTimer(r.key()); ok {
+		c.FieldTimers[db] += delta
 	}
 	switch keyspace.Kind(r.flags() >> kindShift) {
 	case keyspace.Node:

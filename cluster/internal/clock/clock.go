@@ -66,6 +66,9 @@ const (
 
 // Clock is this node's copy of the cluster's clock. Times are in nanoseconds since 1970.
 type Clock struct {
+	// SinceBoot is the uptime for Resume and Mark. Set it before the first call.
+	SinceBoot Uptime
+
 	wall   func() time.Time     // wall clock of this machine; it may jump
 	steady func() time.Duration // time since this process began; it does not jump
 	log    *slog.Logger

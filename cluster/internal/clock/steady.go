@@ -13,18 +13,32 @@ import (
 // so that tests can simulate time.
 var SinceBoot = machineUptime
 
+// Uptime is SinceBoot for one node. Nil means SinceBoot itself.
+type Uptime func() (boot string, uptime time.Duration)
+
+func (u Uptime) read() (boot string, uptime time.Duration) {
+	if u == nil {
+		return SinceBoot()
+	}
+	return u()
+}
+
 // Steady counts the time since the process started. Nobody can change it. On Linux, it includes the
 // time during which the machine was suspended (uptime_linux.go).
 type Steady struct {
+	sinceBoot Uptime
 	start     time.Time
 	uptime    time.Duration // the machine's uptime when the process started
 	suspended atomic.Int64  // ns for which the machine was suspended since then
 }
 
 // NewSteady returns a clock that begins now.
-func NewSteady() *Steady {
-	s := &Steady{start: time.Now()}
-	_, s.uptime = SinceBoot() // read after s.start: otherwise, a pause between the two would look like a suspended machine
+func NewSteady() *Steady { return NewSteadyOn(nil) }
+
+// NewSteadyOn is NewSteady on a machine with the given uptime.
+func NewSteadyOn(sinceBoot Uptime) *Steady {
+	s := &Steady{sinceBoot: sinceBoot, start: time.Now()}
+	_, s.uptime = sinceBoot.read() // read after s.start: otherwise, a pause between the two would look like a suspended machine
 	return s
 }
 
@@ -43,7 +57,7 @@ const suspendedLeast = 50 * time.Millisecond
 // Otherwise the Clock counts a suspension twice: it moves forward now, and again at the next Look.
 func (s *Steady) Look() {
 	known := s.suspended.Load()
-	boot, uptime := SinceBoot()
+	boot, uptime := s.sinceBoot.read()
 	if asleep := uptime - s.uptime - time.Since(s.start); boot != "" && asleep > time.Duration(known)+suspendedLeast {
 		s.suspended.CompareAndSwap(known, int64(asleep)) // if this fails, another goroutine has just looked
 	}
@@ -69,7 +83,7 @@ const (
 func (c *Clock) Resume(fs vfs.FS, dir string) {
 	var mark mark
 	data, err := vfs.ReadFile(fs, filepath.Join(dir, File))
-	boot, uptime := SinceBoot()
+	boot, uptime := c.SinceBoot.read()
 	if err != nil || json.Unmarshal(data, &mark) != nil || boot == "" || mark.Boot != boot || uptime < mark.Uptime {
 		return
 	}
@@ -81,12 +95,12 @@ func (c *Clock) Resume(fs vfs.FS, dir string) {
 // Mark saves the time for the next process. It writes nothing if the time is unknown, or if the
 // last mark is young and still right.
 func (c *Clock) Mark(fs vfs.FS, dir string) error {
-	_, before := SinceBoot()
+	_, before := c.SinceBoot.read()
 	now := c.Read().Cluster
 	c.mu.Lock()
 	silence := c.steady() - c.told
 	c.mu.Unlock()
-	boot, uptime := SinceBoot()
+	boot, uptime := c.SinceBoot.read()
 	if uptime-before > suspendedLeast {
 		return nil // this process was paused, so now and uptime are from different moments
 	}

@@ -22,6 +22,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -60,17 +62,8 @@ func (w *testWriter) Write(p []byte) (int, error) {
 // the test fails. A limit below a minute counts as a minute, because the machine may be busy.
 func Until(t testing.TB, limit time.Duration, ok func() error) {
 	t.Helper()
-	limit = max(limit, time.Minute)
-	deadline := time.Now().Add(limit)
-	for {
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %s: %v", limit, err)
-		}
-		time.Sleep(10 * time.Millisecond)
+	if err := rig.Until(context.Background(), max(limit, rig.Patience), ok); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -126,7 +119,10 @@ func leaked(id string) string {
 }
 
 // TCPLayer is a raft.StreamLayer over plain TCP.
-type TCPLayer struct{ net.Listener }
+type TCPLayer struct {
+	net.Listener
+	network network.Network
+}
 
 // NewTCPLayer listens at addr. It tries for a while, because the address may still be in use for a
 // moment.
@@ -134,10 +130,10 @@ func NewTCPLayer(t testing.TB, addr string) *TCPLayer {
 	t.Helper()
 	var l net.Listener
 	Until(t, 5*time.Second, func() (err error) {
-		l, err = net.Listen("tcp", addr)
+		l, err = Network(t).Listen(context.Background(), addr)
 		return err
 	})
-	return &TCPLayer{l}
+	return &TCPLayer{l, Network(t)}
 }
 
 // Dial implements raft.StreamLayer. The address is id@host:port.
@@ -146,7 +142,9 @@ func (l *TCPLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.
 	if !ok {
 		return nil, fmt.Errorf("%s names no node", address)
 	}
-	return net.DialTimeout("tcp", addr, timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return l.network.Dial(ctx, addr)
 }
 
 // Backup makes a backup of a store with ten keys. The second argument says whether it is the store

@@ -144,6 +144,9 @@ func (b *Book) InCluster() []Member {
 	return out
 }
 
+// IDs returns the ids of all other nodes that are known, sorted.
+func (b *Book) IDs() []string { return slices.Sorted(maps.Keys(b.everSeen())) }
+
 // everSeen returns all other nodes that are known.
 func (b *Book) everSeen() map[string]Member {
 	b.mu.Lock()
@@ -164,8 +167,8 @@ func (b *Book) DialAddr(id string) (string, error) {
 // Load reads the address book of an earlier process. Older versions saved only a list of gossip
 // addresses. Load accepts such a list too: a member that is started without --join has no other way
 // to find the other nodes.
-func (b *Book) Load(dir string) error {
-	data, err := vfs.ReadFile(vfs.OS(), filepath.Join(dir, datadir.PeersFile))
+func (b *Book) Load(fs vfs.FS, dir string) error {
+	data, err := vfs.ReadFile(fs, filepath.Join(dir, datadir.PeersFile))
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil
 	}
@@ -191,7 +194,7 @@ func (b *Book) Load(dir string) error {
 
 // Save writes the last known addresses of the members and of all nodes that are alive. If nothing
 // has changed, it writes nothing.
-func (b *Book) Save(dir string, members []raft.Server) error {
+func (b *Book) Save(fs vfs.FS, dir string, members []raft.Server) error {
 	now := b.Alive()
 	for _, s := range members {
 		known := b.Get(string(s.ID))
@@ -204,7 +207,7 @@ func (b *Book) Save(dir string, members []raft.Server) error {
 		return nil
 	}
 	data, _ := json.Marshal(now) // never fails (SetSelf)
-	if err := vfs.WriteFileAtomic(vfs.OS(), dir, datadir.PeersFile, data); err != nil {
+	if err := vfs.WriteFileAtomic(fs, dir, datadir.PeersFile, data); err != nil {
 		return err
 	}
 	b.saved = now

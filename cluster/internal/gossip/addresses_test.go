@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // TestNodesThatAreGoneForGoodAreNotLookedFor: otherwise gossip would dial every node that was ever
@@ -36,7 +37,7 @@ func TestMemberThatWasAwayIsFoundAgain(t *testing.T) {
 	}
 	book.See(Member{ID: "away"}, false)
 	again := NewBook("n1")
-	if err := errors.Join(book.Save(dir, members), again.Load(dir)); err != nil {
+	if err := errors.Join(book.Save(vfs.OS(), dir, members), again.Load(vfs.OS(), dir)); err != nil {
 		t.Fatal(err)
 	}
 	if addr, err := again.DialAddr("away"); err != nil || addr != "away@away:1" {

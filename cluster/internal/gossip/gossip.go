@@ -28,6 +28,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -76,6 +77,7 @@ type Options struct {
 	Keys                      [][]byte
 	AlsoPlain                 bool
 	Logger                    *slog.Logger
+	Network                   network.Network // nil: that of the machine
 }
 
 const (
@@ -114,7 +116,7 @@ func (g *Gossip) Start(cfg *Options, self Member, seeds []string) error {
 	g.ring = conf.Keyring
 	d := delegate{g}
 	conf.Delegate, conf.Events, conf.Alive, conf.Merge, conf.Conflict = d, d, d, d, d
-	if g.port, err = listen(conf.BindAddr, conf.BindPort, conf.Logger); err != nil {
+	if g.port, err = listen(cfg.Network, conf.BindAddr, conf.BindPort, conf.Logger); err != nil {
 		return fmt.Errorf("start gossip on %s: %w", cfg.Bind, err)
 	}
 	if conf.Transport = g.port; conf.BindPort == 0 {

@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"strconv"
 	"sync"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
 const (
@@ -26,7 +29,7 @@ const (
 // secret. So without limits, strangers could use up the memory of a healthy node, and the file
 // descriptors that its engine needs.
 type port struct {
-	*memberlist.NetTransport
+	transport
 	admitted chan net.Conn // never full for long: memberlist takes each one immediately
 	stop     chan struct{}
 	stopped  chan struct{}
@@ -36,12 +39,17 @@ type port struct {
 	open map[*stream]struct{} // guarded by mu
 }
 
-// listen opens the gossip port. If the port number is 0, listen chooses a free port.
-func listen(addr string, number int, logger *log.Logger) (*port, error) {
-	var inner *memberlist.NetTransport
+// listen opens the gossip port. If the port number is 0, listen chooses a free port. If n is nil,
+// it uses the network of the machine.
+func listen(n network.Network, addr string, number int, logger *log.Logger) (*port, error) {
+	var inner transport
 	var err error
 	for range portTries {
-		inner, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{addr}, BindPort: number, Logger: logger})
+		if n != nil {
+			inner, err = listenOn(n, net.JoinHostPort(addr, strconv.Itoa(number)))
+		} else {
+			inner, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{addr}, BindPort: number, Logger: logger})
+		}
 		if err == nil || number != 0 {
 			break
 		}
@@ -50,7 +58,7 @@ func listen(addr string, number int, logger *log.Logger) (*port, error) {
 		return nil, err
 	}
 	p := &port{
-		NetTransport: inner, admitted: make(chan net.Conn, maxStreams), stop: make(chan struct{}), stopped: make(chan struct{}),
+		transport: inner, admitted: make(chan net.Conn, maxStreams), stop: make(chan struct{}), stopped: make(chan struct{}),
 		open: map[*stream]struct{}{},
 	}
 	go p.run()
@@ -62,7 +70,7 @@ func (p *port) run() {
 	defer close(p.stopped)
 	for {
 		select {
-		case conn := <-p.NetTransport.StreamCh():
+		case conn := <-p.transport.StreamCh():
 			s := p.admit(conn)
 			select {
 			case p.admitted <- s:
@@ -100,7 +108,7 @@ func (p *port) StreamCh() <-chan net.Conn { return p.admitted }
 func (p *port) Shutdown() error {
 	// This call waits until p.run has taken all accepted connections. So p.run must still be
 	// running.
-	err := p.NetTransport.Shutdown()
+	err := p.transport.Shutdown()
 	p.stopOnce.Do(func() { close(p.stop) })
 	<-p.stopped
 	for {

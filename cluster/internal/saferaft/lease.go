@@ -30,8 +30,9 @@ const (
 	// notHeard is what raft v1.8.0 logs, as a warning or for debugging, when a node has not
 	// answered lately.
 	notHeard = "failed to contact"
-	// answerTime is enough for a heartbeat to an idle node and its answer.
-	answerTime = 10 * time.Millisecond
+	// answerTime is enough for a heartbeat and its answer, even if the other node has just woken up
+	// too, and all its timers are due. Afterwards this node no longer counts as just woken.
+	answerTime = asleep
 )
 
 func (l leaseLogger) Warn(msg string, args ...any) {

@@ -61,11 +61,11 @@ func (t *Transport) admit(rpc raft.RPC) {
 		boundCommit(req)
 	case *raft.RequestPreVoteRequest:
 		t.Asked.SetNow()
+		t.holdVote(&rpc, string(req.ID), req.LastLogIndex, req.LastLogTerm)
 		req.ID = t.logs.KnownVoter(req.ID)
-		t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
 	case *raft.RequestVoteRequest:
+		t.holdVote(&rpc, string(req.ID), req.LastLogIndex, req.LastLogTerm)
 		req.ID = t.logs.KnownVoter(req.ID)
-		t.holdVote(&rpc, req.LastLogIndex, req.LastLogTerm)
 	}
 	t.pass(rpc)
 	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok { // heartbeats don't come this way
@@ -79,7 +79,8 @@ func (t *Transport) admit(rpc raft.RPC) {
 //
 // Pre-votes follow the same rule. Otherwise candidates that may not win would raise the term again
 // and again, and a voter that they do not know yet could never catch up with it.
-func (t *Transport) holdVote(rpc *raft.RPC, lastIndex, lastTerm uint64) {
+func (t *Transport) holdVote(rpc *raft.RPC, candidate string, lastIndex, lastTerm uint64) {
+	allowed := func() bool { return t.GiveVote == nil || t.GiveVote(candidate, lastIndex, lastTerm) }
 	to, from := rpc.RespChan, make(chan raft.RPCResponse, 1)
 	rpc.RespChan = from
 	go func() { // ends with raft's answer, or with the transport
@@ -87,9 +88,9 @@ func (t *Transport) holdVote(rpc *raft.RPC, lastIndex, lastTerm uint64) {
 		case answer := <-from:
 			switch vote := answer.Response.(type) {
 			case *raft.RequestVoteResponse:
-				vote.Granted = vote.Granted && t.logs.MayElect(lastIndex, lastTerm)
+				vote.Granted = vote.Granted && allowed() && t.logs.MayElect(lastIndex, lastTerm)
 			case *raft.RequestPreVoteResponse:
-				vote.Granted = vote.Granted && t.logs.MayElect(lastIndex, lastTerm)
+				vote.Granted = vote.Granted && allowed() && t.logs.MayElect(lastIndex, lastTerm)
 			}
 			to <- answer
 		case <-t.closing: // raft's transport answers the request

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/trace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -55,6 +57,13 @@ type Transport struct {
 	// Lost is notified when there is new evidence that the leader is lost (Loss).
 	Lost wait.Signal
 	loss atomic.Pointer[Loss]
+
+	// CountVote, if it is set, decides whether a vote for this node counts, and GiveVote whether a
+	// candidate may get this node's. DamagedSnapshot is called when a node has found damage in a
+	// snapshot from this one. Set them before raft starts.
+	CountVote       func(voter string, term uint64) bool
+	GiveVote        func(candidate string, lastIndex, lastTerm uint64) bool
+	DamagedSnapshot func()
 
 	patience *Patience
 	pulses   pulses
@@ -180,5 +189,8 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 		return net.ErrClosed
 	}
 	err := t.NetworkTransport.InstallSnapshot(id, target, compress(req), resp, newCompressor(data, t.sent))
+	if err != nil && t.DamagedSnapshot != nil && strings.Contains(err.Error(), bitcask.ErrCorrupt.Error()) { // raft sends errors as text
+		t.DamagedSnapshot()
+	}
 	return errors.Join(err, t.logs.CheckTerm(resp.Term))
 }

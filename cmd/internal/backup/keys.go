@@ -17,28 +17,100 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// keysFlags say which keys "raftcask restore" brings back into a running cluster.
+// keysFlags say which keys "raftcask restore" brings back into a running cluster, and how.
 type keysFlags struct {
-	keys, prefixes []string
-	replace        bool
+	keys, prefixes              []string
+	from, to                    []int // databases
+	toPrefix                    string
+	all, replace, merge, dryRun bool
 }
 
+// The first flags select keys, and the others are of use only with one of them.
+var (
+	selectingFlags = []string{"all", "db", "key", "prefix"}
+	placingFlags   = []string{"to-db", "to-prefix", "replace", "merge", "dry-run", "addr"}
+)
+
 func (k *keysFlags) register(f *pflag.FlagSet) {
+	f.BoolVar(&k.all, "all", false, "bring back all databases of the backup")
+	f.Var(cli.Databases(&k.from), "db", "bring back the database with this `number`; may be repeated (default: that in --addr, or 0)")
 	f.StringArrayVar(&k.keys, "key", nil, "bring this `key` back into the running cluster; may be repeated")
 	f.StringArrayVar(&k.prefixes, "prefix", nil, "bring back the keys that begin with this `text`; may be repeated")
+	f.Var(cli.Databases(&k.to), "to-db", "write into the database with this `number`; one for each --db (default: the same database)")
+	f.StringVar(&k.toPrefix, "to-prefix", "", "put this `text` before each key")
 	f.BoolVar(&k.replace, "replace", false, "overwrite the keys that exist in the running cluster")
+	f.BoolVar(&k.merge, "merge", false, "add the backup's members, such as lost jobs, to the collections that exist in the running cluster")
+	f.BoolVar(&k.dryRun, "dry-run", false, "list what would happen to each key, and write nothing")
+}
+
+// check refuses flags that contradict each other.
+func (k *keysFlags) check(f *pflag.FlagSet) error {
+	switch {
+	case !k.all && len(k.from)+len(k.keys)+len(k.prefixes) == 0: // --all=false
+		return cli.Usagef("restore: no keys are selected: give --all, --db, --prefix or --key")
+	case slices.Contains(k.prefixes, ""): // probably a variable that is not set
+		return cli.Usagef("restore: --prefix is empty: --db alone brings back a whole database")
+	case k.toPrefix == "" && f.Changed("to-prefix"): // the same, and the keys would land on the live ones
+		return cli.Usagef("restore: --to-prefix is empty")
+	case k.replace && k.merge:
+		return cli.Usagef("restore: --replace and --merge exclude each other")
+	case k.all && len(k.from)+len(k.to) > 0:
+		return cli.Usagef("restore: --all takes each database to its own number, so it excludes --db and --to-db")
+	case len(k.to) > 0 && len(k.to) != max(len(k.from), 1):
+		return cli.Usagef("restore: give one --to-db for each --db, in the same order")
+	}
+	return nil
+}
+
+// routes returns the source and the target of each database. A database in the address must be the
+// only target: the user may mean it as the source or as the target, and a guess could overwrite
+// keys.
+func (k *keysFlags) routes(c *cli.Connection) (routes []fromredis.Route, _ error) {
+	inAddr, named := c.DatabaseInAddr()
+	from := k.from
+	for db := 0; k.all && db < keyspace.Databases; db++ {
+		from = append(from, db)
+	}
+	if len(from) == 0 {
+		if named && inAddr != 0 && len(k.to) > 0 {
+			return nil, cli.Usagef("restore: the address names database %d: with --to-db, name the backup's database with --db", inAddr)
+		}
+		from = []int{inAddr}
+	}
+	for i, db := range from {
+		route := fromredis.Route{From: db, To: db}
+		if len(k.to) > 0 {
+			route.To = k.to[i]
+		}
+		switch {
+		case named && route.To != inAddr:
+			return nil, cli.Usagef("restore: the address names database %d, but keys would go into database %d, so nothing was written: "+
+				"leave the number out of the address, and name the source with --db and the target with --to-db", inAddr, route.To)
+		case slices.Contains(routes, route):
+		case slices.ContainsFunc(routes, func(r fromredis.Route) bool { return r.To == route.To }):
+			return nil, cli.Usagef("restore: two databases would go into database %d", route.To)
+		default:
+			routes = append(routes, route)
+		}
+	}
+	return routes, nil
 }
 
 // bringBack restores the backup into a temporary directory, and copies the keys from there as an
 // import from Redis would.
 func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string, until target) error {
+	if err := k.check(cmd.Flags()); err != nil {
+		return err
+	}
 	if err := checkSource(src, cmd.InOrStdin()); err != nil {
 		return err
 	}
-	if slices.Contains(k.prefixes, "") { // probably a variable that is not set
-		return cli.Usagef("restore: --prefix is empty: --db alone brings back a whole database")
+	routes, err := k.routes(c)
+	if err != nil {
+		return err
 	}
 	dir, err := os.MkdirTemp("", "raftcask-restore-")
 	if err != nil {
@@ -53,17 +125,18 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string,
 		return err
 	}
 	defer func() { _ = store.Close() }() // it was only read
-	from := fromredis.Selection{Keys: k.keys, Prefixes: k.prefixes, Ask: func(args []any) client.Result {
-		reply := evaluate(store, c.Database, args)
+	from := fromredis.Selection{Keys: k.keys, Prefixes: k.prefixes, Routes: routes, All: k.all, Merge: k.merge, DryRun: k.dryRun}
+	from.Ask = func(db int, args []any) client.Result {
+		reply := evaluate(store, db, args)
 		if reply.IsErr() {
 			return client.Result{Err: errors.New(reply.Text())}
 		}
 		return client.Result{Value: valueOf(reply)}
-	}}
+	}
 	if len(k.keys)+len(k.prefixes) == 0 {
 		from.Prefixes = []string{""}
 	}
-	return fromredis.FromBackup(cmd, from, fromredis.Target{Connection: c, Keep: !k.replace})
+	return fromredis.FromBackup(cmd, from, fromredis.Target{Connection: c, Prefix: k.toPrefix, Keep: !k.replace})
 }
 
 // evaluate runs a read on a store.

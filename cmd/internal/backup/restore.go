@@ -20,7 +20,7 @@ func NewRestore() *cobra.Command {
 	var id, until string
 	var keys keysFlags
 	var load func(*cobra.Command, []string) error
-	c := &cli.Connection{OnKeys: true}
+	c := new(cli.Connection)
 	cmd := &cobra.Command{
 		Use:   "restore SRC [DIR]",
 		Short: "Make a new cluster from a backup, or bring keys back",
@@ -30,9 +30,11 @@ an archive, or - for an archive on standard input. An archive may be compressed
 with gzip, zstd or bzip2. DIR must be empty or not exist. Every checksum is
 verified. If the restore fails, it leaves nothing behind.
 
-Without DIR, the keys that --key, --prefix or --db name are brought back into the
-running cluster at --addr. Keys that exist there stay, unless you give --replace.
-The backup is unpacked in TMPDIR meanwhile.
+Without DIR, the keys that --all, --db, --prefix or --key select are brought back
+into the running cluster at --addr; with --to-db or --to-prefix, beside the live
+ones. A key that exists there stays as it is, and is listed. --merge adds the lost
+members to it, as a queue needs that has got new jobs, and --replace overwrites it.
+--dry-run shows what would happen. The backup is unpacked in TMPDIR meanwhile.
 
 If SRC was made with --follow, --until chooses the moment: a revision, which is
 included, or a time, which is not. A time may be a date, "2026-03-14 10:26", a
@@ -50,15 +52,15 @@ the restored node runs.`,
 					return err
 				}
 			}
-			selects := slices.ContainsFunc([]string{"key", "prefix", "db"}, cmd.Flags().Changed)
+			selects := slices.ContainsFunc(selectingFlags, cmd.Flags().Changed)
 			switch {
 			case len(args) == 1 && selects && id == "":
 				if err := load(cmd, args); err != nil {
 					return err
 				}
 				return keys.bringBack(cmd, c, args[0], moment)
-			case len(args) == 1 || selects || keys.replace || cmd.Flags().Changed("addr"):
-				return cli.Usagef("restore: give DIR to make a new cluster, or --key, --prefix or --db to bring keys back into a running one")
+			case len(args) == 1 || selects || slices.ContainsFunc(placingFlags, cmd.Flags().Changed):
+				return cli.Usagef("restore: give DIR to make a new cluster, or --all, --db, --prefix or --key to bring keys back into a running one")
 			}
 			return restoreUntil(cmd, args[0], args[1], id, moment, c.Output)
 		},
@@ -125,8 +127,8 @@ func restoreFrom(cmd *cobra.Command, src, dir, id string, until target) (r *data
 type restoredNode struct{ *datadir.Recovery }
 
 func (r restoredNode) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s holds %d keys, and is node %s, the only member of the new cluster %s.\n%s\n",
-		r.Dir, r.Keys, r.NodeID, r.ClusterID, StartAdvice(r.Recovery))
+	_, err := fmt.Fprintf(w, "%s holds %s, and is node %s, the only member of the new cluster %s.\n%s\n",
+		r.Dir, cli.Counted(r.Keys, "key"), r.NodeID, r.ClusterID, StartAdvice(r.Recovery))
 	if err == nil && os.Geteuid() == 0 {
 		_, err = fmt.Fprintf(w, "The files belong to root: if the node runs as another user, give them to it first: chown -R USER %s\n", paths.ShellWord(r.Dir))
 	}
@@ -135,11 +137,7 @@ func (r restoredNode) WriteText(w io.Writer) error {
 
 // StartAdvice says how to start the first node of a new cluster, and what comes after that.
 func StartAdvice(r *datadir.Recovery) string {
-	return fmt.Sprintf(`Next: start the node with the secret and the addresses that it is to use, or with a --config that has them:
-  raftcask serve --id %[1]s --data %[2]s --secret-file SECRET --resp-addr HOST:7379 --http-addr HOST:8379 --peer-addr HOST:9379 --gossip-addr HOST:10379 --join HOST:10379
-For clients and nodes on this machine only, this is enough:
-  raftcask serve --id %[1]s --data %[2]s --join localhost:10379
-Keep --join: without it, this node would found another cluster if it ever lost its disk.
-Then start new nodes with empty directories, the same secret, and --join to this one.
-Restart the programs that use the SDK.`, r.NodeID, paths.ShellWord(r.Dir))
+	return fmt.Sprintf(`Next: start all nodes with the settings that they had, including --join, and the others with empty directories.
+Then restart the programs that use the SDK. To try this node alone, on this machine:
+  raftcask serve --id %s --data %s --join localhost:10379`, r.NodeID, paths.ShellWord(r.Dir))
 }

@@ -27,6 +27,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/frometcd"
 	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 )
 
@@ -38,6 +39,7 @@ const maxValueBytes = 64 << 20
 type options struct {
 	cli.Connection
 	prefix  string
+	format  string // "": by the contents
 	follow  bool
 	workers int
 	redis   fromredis.Flags
@@ -49,6 +51,8 @@ func (o *options) register(cmd *cobra.Command) {
 	o.Register(cmd, true)
 	f := cmd.Flags()
 	f.StringVar(&o.prefix, "prefix", "", "text in front of each key")
+	f.Var(cli.Choice(&o.format, formatConsul, formatLines, formatCSV, formatTSV, formatMap, formatRawTSV, formatList, formatEtcd),
+		"format", "`form` of the file: consul, jsonl, csv, tsv, map, raw-tsv, list or etcd (default: by its contents)")
 	f.BoolVar(&o.follow, "follow-links", false, "follow symbolic links that stay inside the directory")
 	f.Var(cli.Count(&o.workers, 1, 1024), "workers", "files, or batches of keys, that are processed at the same time")
 	o.redis.Register(f)
@@ -60,6 +64,9 @@ func (o *options) register(cmd *cobra.Command) {
 	f.Lookup("patience").Hidden = true
 	connect := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if info, err := os.Stat(args[0]); o.format != "" && (err == nil && info.IsDir() || fromredis.IsURL(args[0]) || frometcd.Is(args[0])) {
+			return cli.Usagef("%s: --format is for a file of keys, not for a directory, a server or a snapshot", cmd.Name())
+		}
 		err := connect(cmd, args)
 		o.Timeout = cmp.Or(patience, o.Timeout)
 		return err
@@ -74,6 +81,7 @@ func (o *options) target(only string) fromredis.Target {
 // summary is the result of import, or of verify through one node.
 type summary struct {
 	did      string
+	format   string  // of a dump
 	Addr     string  `json:"addr,omitempty"` // the node that verify has read from
 	Files    int64   `json:"files"`          // imported, or identical
 	Bytes    int64   `json:"bytes"`
@@ -85,8 +93,9 @@ type summary struct {
 }
 
 func (s summary) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s %d files, %d bytes, in %.1f seconds (%.0f files/s, %s/s); %d problems, %d skipped, %d retries\n", s.did,
-		s.Files, s.Bytes, s.Seconds, float64(s.Files)/s.Seconds, cli.HumanSize(int64(float64(s.Bytes)/s.Seconds)), s.Problems, s.Skipped, s.Retries)
+	_, err := fmt.Fprintf(w, "%s %s, %s, in %.1f seconds (%.0f files/s, %s/s); %s, %d skipped, %s\n", s.did,
+		cli.Counted(s.Files, "file"), cli.Counted(s.Bytes, "byte"), s.Seconds, float64(s.Files)/s.Seconds, cli.HumanSize(int64(float64(s.Bytes)/s.Seconds)),
+		cli.Counted(s.Problems, "problem"), s.Skipped, cli.Counted(s.Retries, "retry"))
 	return err
 }
 

@@ -226,7 +226,8 @@ func TestInterruptedImportSaysSo(t *testing.T) {
 	dir, _ := testTree(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	c := newCluster(t)
-	c.spoil = func(int, string, string) (*command.Reply, bool) { cancel(); return nil, true }
+	refusal := command.NotApplied("nobody leads") // an answer could overtake the interruption
+	c.spoil = func(int, string, string) (*command.Reply, bool) { cancel(); return &refusal, false }
 	if code, sum, stderr := c.run(ctx, t, "import", dir); code != cli.ExitFailed || sum.Complete || !strings.Contains(stderr, "canceled") {
 		t.Errorf("exit code %d, %+v, %s", code, sum, stderr)
 	}

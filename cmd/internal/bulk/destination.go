@@ -32,7 +32,7 @@ type destination interface {
 }
 
 var (
-	formatOfExtension = map[string]string{".json": "consul", ".jsonl": "jsonl", ".ndjson": "jsonl", ".csv": "csv", ".tsv": "tsv"}
+	formatOfExtension = map[string]string{".json": formatConsul, ".jsonl": formatLines, ".ndjson": formatLines, ".csv": formatCSV, ".tsv": formatTSV}
 	// otherExtensions are those with which nobody means a directory.
 	otherExtensions = strings.Fields(".txt .yaml .yml .toml .xml .env .ini .properties .xls .xlsx .ods .rdb .aof .sql .db .snap .tar .tgz")
 	otherPackings   = strings.Fields(".bz2 .xz .lz4 .zip .7z")
@@ -48,7 +48,7 @@ func chooseFormat(dest, format string) (_, packing string, err error) {
 	ext := filepath.Ext(name)
 	switch format = cmp.Or(format, formatOfExtension[ext]); {
 	case dest == "-":
-		return cmp.Or(format, "consul"), "", nil
+		return cmp.Or(format, formatConsul), "", nil
 	case slices.Contains(otherPackings, ext):
 		return "", "", cli.Usagef("export: %s: only .gz and .zst are written", printable(dest))
 	case format == "" && (packing != "" || slices.Contains(otherExtensions, ext)):
@@ -89,13 +89,13 @@ type form struct {
 
 func formOf(format string) form {
 	switch format {
-	case "consul":
+	case formatConsul:
 		return form{"[\n\t", ",\n\t", "\n]\n", "[]\n", encodeConsul}
-	case "map":
+	case formatMap:
 		return form{"{\n\t", ",\n\t", "\n}\n", "{}\n", encodeMapEntry}
-	case "jsonl":
+	case formatLines:
 		return form{encode: encodeLine}
-	case "tsv":
+	case formatTSV:
 		return tableForm('\t')
 	}
 	return tableForm(',')
@@ -199,8 +199,9 @@ const base64Mark = "base64:"
 
 var (
 	// formula matches text in which a spreadsheet may find a formula. One that expects another
-	// separator ignores the quotes, so a cell may begin after any separator or line end.
-	formula        = regexp.MustCompile(`(^|[,;\t\n])[\s\p{Z}"]*[-=+@＝＋－＠]`)
+	// separator ignores the quotes, so a cell may begin after any separator or line end. If the
+	// separator is a space, the sign in "a - b" is a cell by itself, and no formula.
+	formula        = regexp.MustCompile(`(^|[,;|\t\n])[\s\p{Z}"]*[-=+@＝＋－＠]| "*[-=+@＝＋－＠]([^ ]|$)`)
 	negativeNumber = regexp.MustCompile(`^-\d+(\.\d+)?$`)
 )
 
@@ -214,7 +215,7 @@ func tableForm(separator rune) form {
 		return b.String()
 	}
 	cells := func(text string) (plain, encoded string) {
-		if !isText(text) || strings.Contains(text, "\r") || formula.MatchString(text) && !negativeNumber.MatchString(text) {
+		if !isText(text) || strings.Contains(text, "\r") || formula.MatchString(text) {
 			return "", base64Mark + base64.StdEncoding.EncodeToString([]byte(text))
 		}
 		return text, ""
@@ -226,6 +227,11 @@ func tableForm(separator rune) form {
 			key, encodedKey = "", base64Mark+base64.StdEncoding.EncodeToString([]byte(p.key))
 		}
 		value, encodedValue := cells(string(p.value))
+		// With another separator, a negative number would begin a longer cell, unless the key stands
+		// before it.
+		if negativeNumber.Match(p.value) && !formula.MatchString(key+"-") {
+			value, encodedValue = string(p.value), ""
+		}
 		return line(key, value, strconv.FormatUint(p.flags, 10), encodedKey, encodedValue), nil
 	}}
 }
@@ -237,6 +243,9 @@ type treeExport struct {
 }
 
 func openTree(dir, prefix string) (destination, error) {
+	if info, err := os.Stat(filepath.Clean(dir)); err == nil && !info.IsDir() {
+		return nil, fmt.Errorf("%s is a file: export overwrites nothing", printable(dir))
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -266,6 +275,9 @@ func (e *treeExport) add(p pair) error {
 	}
 	if slices.ContainsFunc(strings.Split(rest, "/"), unusable) || !filepath.IsLocal(path) {
 		return problem(fmt.Sprintf("%q is no path below the directory; %s", rest, anyKey))
+	}
+	if slices.ContainsFunc(strings.Split(rest, "/"), isClutter) {
+		return problem("import would take its file for one of version control or a file manager; " + anyKey)
 	}
 	err := e.root.MkdirAll(filepath.Dir(path), 0o700)
 	var file *os.File

@@ -1,7 +1,7 @@
 package bulk
 
-// This file reads dumps, which are files of keys. It knows their form by their contents, not by their
-// names. json.go and table.go have the forms.
+// This file reads dumps, which are files of keys. Unless --format names their form, it knows that
+// by their contents, not by their names. json.go and table.go have the forms.
 
 import (
 	"encoding/json"
@@ -18,8 +18,38 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
-// maxKeyBytes is the longest key of the store, less the room that its flags need.
-const maxKeyBytes = 65535 - len(keyspace.Prefix) - 1
+const (
+	// maxKeyBytes is the longest key of the store. A key with flags needs room for their record.
+	maxKeyBytes        = 65535
+	maxFlaggedKeyBytes = maxKeyBytes - len(keyspace.Prefix) - 1
+	// maxDumpKeys bounds the memory for a file of very short rows.
+	maxDumpKeys = 10_000_000
+	maxWarnings = 100
+)
+
+// These are the values of --format. export writes the first five.
+const (
+	formatConsul = "consul"
+	formatLines  = "jsonl"
+	formatCSV    = "csv"
+	formatTSV    = "tsv"
+	formatMap    = "map"
+	formatRawTSV = "raw-tsv"
+	formatList   = "list"
+	formatEtcd   = "etcd"
+)
+
+// formatNames describes each form to the user.
+var formatNames = map[string]string{
+	formatConsul: "Consul's JSON, whose values are base64",
+	formatLines:  "JSON objects with a key and a value as text",
+	formatCSV:    "CSV with a header",
+	formatTSV:    "tab-separated values with a header, in which quotes enclose a cell",
+	formatMap:    "a JSON map from keys to values",
+	formatRawTSV: "tab-separated values with a header, in which quotes are plain characters",
+	formatList:   `the output of "raftcask list --values", without a header`,
+	formatEtcd:   "the JSON of etcdctl",
+}
 
 // pair is a key of a dump.
 type pair struct {
@@ -32,7 +62,8 @@ type pair struct {
 
 // dump is a whole file, of which every key can be stored.
 type dump struct {
-	consul  bool // the file has flags
+	format  string // in which it was read
+	consul  bool   // the file has flags
 	pairs   []pair
 	skipped []string // a key and the reason
 	// problems has a key and the reason, for each key whose value the file lacks.
@@ -46,6 +77,7 @@ type dump struct {
 // dumpParser reads one file.
 type dumpParser struct {
 	dump
+	asked    string // the value of --format
 	prefix   string
 	maxValue int
 
@@ -57,20 +89,37 @@ type dumpParser struct {
 	valued bool           // some key of etcd has a value
 
 	lacking map[string]string // why the file lacks the value of a key
-	events  map[string]*pair  // of a watch: the last state of each key; nil if it was deleted
+	events  map[string]pair   // of a watch: the last state of each key that exists
+	deleted map[string]bool   // of a watch: the other keys
+	unknown []string          // fields of rows that mean nothing
+	unsaid  int               // warnings beyond maxWarnings
+	plain   bool              // no value is base64, although the rows stand in a list
 	encoded base64Values
 }
 
 var errNoDump = errors.New("it is not a directory, and no file of keys")
 
-// parseDump checks all of a file. It puts prefix before each key. Its error names the place.
-func parseDump(data []byte, prefix string, maxValue int) (dump, error) {
-	p := &dumpParser{prefix: prefix, maxValue: maxValue, text: input.Decode(data), seen: map[string]int{}}
-	p.lacking, p.events = map[string]string{}, map[string]*pair{}
-	p.d = json.NewDecoder(strings.NewReader(p.text))
-	err := p.parse()
+// parseDump checks all of a file, in the given format or else in the one that it seems to have. It
+// puts prefix before each key. Its error names the place.
+func parseDump(data []byte, format, prefix string, maxValue int) (dump, error) {
+	text := input.DecodeExactly(data)
+	read := func(plain bool) (*dumpParser, error) {
+		p := &dumpParser{asked: format, prefix: prefix, maxValue: maxValue, text: text, plain: plain, seen: map[string]int{}}
+		p.lacking, p.events, p.deleted = map[string]string{}, map[string]pair{}, map[string]bool{}
+		return p, p.parse()
+	}
+	p, err := read(format == formatLines)
+	if format == "" && errors.Is(err, errNotBase64) && !p.encoded.flags {
+		// People write such lists by hand. But Consul's form with one damaged value stays refused.
+		if again, failed := read(true); !again.encoded.flags && 2*again.encoded.likeEncoded < max(again.encoded.plain, 1) {
+			p, err = again, failed
+		}
+	}
 	for _, key := range slices.Sorted(maps.Keys(p.lacking)) {
 		p.problems = append(p.problems, printable(prefix+key)+": "+p.lacking[key])
+	}
+	if p.unsaid > 0 {
+		p.warnings = append(p.warnings, fmt.Sprintf("and %d more", p.unsaid))
 	}
 	if err == nil || errors.Is(err, errNoDump) {
 		return p.dump, err
@@ -87,7 +136,7 @@ func parseDump(data []byte, prefix string, maxValue int) (dump, error) {
 }
 
 func (p *dumpParser) place(offset int) string {
-	before := p.text[:offset]
+	before := input.UnixLines(p.text[:offset])
 	line := before[strings.LastIndexByte(before, '\n')+1:]
 	return fmt.Sprintf("line %d, column %d", strings.Count(before, "\n")+1, utf8.RuneCountInString(line)+1)
 }
@@ -96,8 +145,12 @@ func (p *dumpParser) place(offset int) string {
 var jsonBeginning = regexp.MustCompile(`^(\[\s*[\[\]{]|\{\s*["}])`)
 
 func (p *dumpParser) parse() error {
-	rest := strings.TrimLeft(p.text, " \t\n")
+	rest := strings.TrimLeft(p.text, jsonSpace)
 	switch {
+	case rest == "" && (p.asked == formatLines || p.asked == formatList): // as export and list write no keys
+		p.format = p.asked
+		p.warnf("the file is empty")
+		return nil
 	case rest == "":
 		return fmt.Errorf("%w: it is empty", errNoDump)
 	case strings.Contains(rest, "\x00"):
@@ -110,18 +163,30 @@ func (p *dumpParser) parse() error {
 			}
 			p.at += size
 		}
+	case p.asked != "":
+		return p.parseAsAsked()
 	case jsonBeginning.MatchString(rest):
 		return p.json()
 	}
-	switch h, found := findHeader(p.text); {
-	case isListing(p.text, h, found):
-		if found {
-			p.warnf("%s looks like a header, but is read as a key and its value, as the lines above it are", p.place(h.offset))
-		}
+	exact := p.text
+	p.text = input.UnixLines(exact)
+	h, found := findHeader(p.text, csvSeparators)
+	listing := isListing(p.text, h, found)
+	switch {
+	case listing && !found:
 		return p.listing()
-	case found:
+	case listing && !blank(p.text[:h.offset]):
+		p.warnf("%s looks like a header, but is read as a key and its value, as the lines above it are", p.place(h.offset))
+		return p.listing()
+	case listing:
+		p.warnf(`%s is read as a header; if it is a key and its value, as "raftcask list" prints them, give --format list`, p.place(h.offset))
+	}
+	if found {
+		p.text = exact // a value keeps its line ends
+		h, _ = findHeader(exact, csvSeparators)
 		return p.table(h)
 	}
+	rest = strings.TrimLeft(p.text, jsonSpace)
 	if what := foreignText(rest); what != "" {
 		return fmt.Errorf("%w: %s", errNoDump, what)
 	}
@@ -132,20 +197,53 @@ func (p *dumpParser) parse() error {
 		errNoDump, p.place(len(p.text)-len(rest)), rest)
 }
 
+// csvSeparators are tried in this order.
+const csvSeparators = ",;\t|"
+
+func (p *dumpParser) parseAsAsked() error {
+	separators := "\t"
+	switch p.asked {
+	case formatList:
+		p.text = input.UnixLines(p.text)
+		return p.listing()
+	case formatCSV:
+		separators = csvSeparators
+	case formatTSV, formatRawTSV:
+	default:
+		return p.json()
+	}
+	h, found := findHeader(p.text, separators)
+	if !found {
+		return fmt.Errorf("--format %s needs a header with the columns key and value", p.asked)
+	}
+	return p.table(h)
+}
+
+// count refuses a file of too many keys.
+func (p *dumpParser) count() error {
+	if len(p.pairs)+len(p.skipped)+len(p.problems)+len(p.lacking)+len(p.events)+len(p.deleted) >= maxDumpKeys {
+		return fmt.Errorf("the file has more than %d keys; export one prefix at a time", maxDumpKeys)
+	}
+	return nil
+}
+
 // check returns the key as it will be stored, or why it cannot be stored.
 func (p *dumpParser) check(key string, value []byte, flags uint64) (pair, error) {
-	whole := p.prefix + key
+	whole, limit := p.prefix+key, maxKeyBytes
+	if flags != 0 {
+		limit = maxFlaggedKeyBytes
+	}
 	switch {
 	case key == "":
 		return pair{}, errors.New("the key is missing or empty")
-	case len(whole) > maxKeyBytes:
-		return pair{}, fmt.Errorf("the key %.40q… has %d bytes, the limit is %d", key, len(whole), maxKeyBytes)
+	case len(whole) > limit:
+		return pair{}, fmt.Errorf("the key %.40q… has %d bytes, the limit is %d", key, len(whole), limit)
 	case len(value) > p.maxValue:
 		return pair{}, fmt.Errorf("the value of %.100q has %d bytes, the cluster's limit is %d", key, len(value), p.maxValue)
 	case keyspace.Reserved([]byte(whole)):
 		return pair{}, fmt.Errorf("the key %.100q is reserved", whole)
 	}
-	return pair{key: whole, value: value, flags: flags}, nil
+	return pair{key: whole, value: value, flags: flags}, p.count()
 }
 
 func (p *dumpParser) add(key string, value []byte, flags uint64) error {
@@ -164,10 +262,15 @@ func (p *dumpParser) add(key string, value []byte, flags uint64) error {
 // collectionTypes are the answers of TYPE for keys that are no strings.
 var collectionTypes = []string{"hash", "list", "set", "zset", "stream"}
 
-func (p *dumpParser) addCollection(key, kind string) {
+func (p *dumpParser) addCollection(key, kind string) error {
 	p.lacking[key] = fmt.Sprintf(`it is a %s, and files carry only strings; "raftcask import redis://HOST" copies all types`, kind)
+	return p.count()
 }
 
 func (p *dumpParser) warnf(format string, args ...any) {
+	if len(p.warnings) == maxWarnings {
+		p.unsaid++
+		return
+	}
 	p.warnings = append(p.warnings, fmt.Sprintf(format, args...))
 }

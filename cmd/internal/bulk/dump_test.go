@@ -27,20 +27,21 @@ func inUTF16(text string, order binary.AppendByteOrder) (data []byte) {
 
 func TestDumpsAreReadHoweverTheyWereSaved(t *testing.T) {
 	for text, want := range map[string]dump{
-		consulDump: {consul: true, pairs: []pair{{"p/app/größe", []byte("\x00\xff\n"), 1<<64 - 1, false}, {"p/app/", []byte{}, 0, false}}},
+		consulDump: {format: formatConsul, consul: true, pairs: []pair{{"p/app/größe", []byte("\x00\xff\n"), 1<<64 - 1, false}, {"p/app/", []byte{}, 0, false}}},
 		etcdDump: {
+			format:  formatEtcd,
 			pairs:   []pair{{"p//a\n\xff", []byte("v"), 0, false}, {"p/empty", []byte{}, 0, false}},
 			skipped: []string{"lock: it has a lease, so its owner must write it again"},
 		},
-		"[]\n":                      {},
-		`{"header":{"revision":1}}`: {},
+		"[]\n":                      {format: formatLines},
+		`{"header":{"revision":1}}`: {format: formatEtcd},
 	} {
 		crlf := strings.ReplaceAll(text, "\n", "\r\n")
 		for form, data := range map[string][]byte{
 			"plain": []byte(text), "BOM": []byte("\ufeff" + text), "CRLF": []byte(crlf), "blank lines": []byte("\n\n" + text + "\n "),
 			"PowerShell": inUTF16("\ufeff"+crlf, binary.LittleEndian), "UTF-16 without BOM": inUTF16(text, binary.BigEndian),
 		} {
-			got, err := parseDump(data, "p/", 10)
+			got, err := parseDump(data, "", "p/", 10)
 			if got.warnings = nil; err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%.20q, %s: %+v, %v", text, form, got, err)
 			}
@@ -51,24 +52,24 @@ func TestDumpsAreReadHoweverTheyWereSaved(t *testing.T) {
 func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 	second := func(element string) string { return "[\n{\"key\":\"a\",\"value\":\"\"},\n  " + element + "\n]" }
 	for text, want := range map[string]string{
-		"":                                  "it is empty",
-		"key=value":                         "name=value",
-		consulDump[:len(consulDump)-3]:      "line 11, column 3: the file ends too early",
-		consulDump + consulDump:             "line 13, column 1: text follows",
-		etcdDump + etcdDump:                 "line 2, column 1: text follows",
-		second(`{"key":"b" "value":""}`):    "line 3, column 14: invalid character",
-		second(`{"key":"b","value":""},`):   "line 4, column 1: invalid character",
-		second(`{"key":"b","value":"x y"}`): `line 3, column 3: the value of "b" is not base64`,
-		second(`{"key":"b"}`):               `line 3, column 3: the key "b" has no value`,
-		second(`{"value":""}`):              "line 3, column 3: the key is missing",
-		second(`"b"`):                       "line 3, column 3: each key must be an object",
-		second(`{"key":"a","value":""}`):    `line 3, column 3: the key "a" is at line 2, column 1 too`,
-		second("{\"key\":\"\xf6\"}"):        "line 3, column 11: this is not UTF-8",
+		"":                                "it is empty",
+		"key=value":                       "name=value",
+		consulDump[:len(consulDump)-3]:    "line 11, column 3: the file ends too early",
+		consulDump + consulDump:           "line 13, column 1: text follows",
+		etcdDump + etcdDump:               "line 2, column 1: text follows",
+		second(`{"key":"b" "value":""}`):  "line 3, column 14: invalid character",
+		second(`{"key":"b","value":""},`): "line 4, column 1: invalid character",
+		second(`{"key":"b","flags":0,"value":"x y"}`): `line 3, column 3: the value of "b" is not base64`,
+		second(`{"key":"b"}`):                         `line 3, column 3: the key "b" has no value`,
+		second(`{"value":""}`):                        "line 3, column 3: the key is missing",
+		second(`"b"`):                                 "line 3, column 3: each key must be an object",
+		second(`{"key":"a","value":""}`):              `line 3, column 3: the key "a" is at line 2, column 1 too`,
+		second("{\"key\":\"\xf6\"}"):                  "line 3, column 11: this is not UTF-8",
 
 		second(`{"key":"\ud800","value":""}`):                                           "U+FFFD",
 		second(`{"key":"b","value":"","flags":-1}`):                                     "the field flags must be a whole number",
 		second(`{"key":"b","value":"","key":"c","value":""}`):                           `line 3, column 3: an object has the field "key" twice`,
-		second(`{"key":"b","value":"","ttl":5}`):                                        `unknown field "ttl"`,
+		second(`{"key":true,"value":""}`):                                               "a key must be text or a number",
 		second(`{"key":"b","value":"","namespace":"x"}`):                                "namespace",
 		second(`{"key":"b","value":"MDEyMzQ1Njc4OTA="}`):                                "has 11 bytes, the cluster's limit is 10",
 		second(`{"key":"\u0000raftcask:users","value":""}`):                             "reserved",
@@ -77,7 +78,7 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 		`{"header":{},"count":9}`:                                                       "without --count-only",
 		`{"header":{},"kvs":[{"key":"YQ==","value":"YQ=="},{"key":"a/b!","value":""}]}`: `line 1, column 51: the key "a/b!" is not base64`,
 	} {
-		if _, err := parseDump([]byte(text), "", 10); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parseDump([]byte(text), "", "", 10); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.80q: %v, want %s", text, err, want)
 		}
 	}
@@ -90,12 +91,17 @@ func FuzzDump(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		d, err := parseDump(data, "", 10)
+		d, err := parseDump(data, "", "", 10)
 		if err != nil && !strings.Contains(err.Error(), "line ") && !strings.Contains(err.Error(), "not a directory") {
 			t.Errorf("no place: %v", err)
 		}
 		if err == nil && d.longestValue() > 10 {
 			t.Error("a value is too long")
+		}
+		for format := range formatNames {
+			if d, err := parseDump(data, format, "", 10); err == nil && formatNames[d.format] == "" {
+				t.Errorf("--format %s gives the form %q", format, d.format)
+			}
 		}
 	})
 }

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +20,7 @@ import (
 func NewExport() *cobra.Command {
 	var o options
 	var format string
+	var prefixes []string
 	cmd := &cobra.Command{
 		Use:   "export DEST",
 		Short: "Write keys as JSON, JSON lines or CSV, or to a directory tree",
@@ -29,14 +33,18 @@ overwritten. The end of the name chooses the form, unless --format does:
   only by --format                  map: one JSON object of keys and values, without flags
 
 A further .gz or .zst compresses the file. Any other DEST is a new or empty directory. Each
-key becomes a file there, whose path is the key without --prefix.
+key becomes a file there, whose path is the key; without the prefix, if one --prefix is given.
 
-A key that cannot be written in that form, such as a list, is named, and the exit code is 1.
+A key that cannot be written in that form, such as a list, is skipped with a warning, and
+the exit code is 1.
 Times to live and leases are left out, and a warning counts the keys that have one. Keys are
 read a page at a time, so the export is not of one moment: "raftcask backup" makes a copy
 that is exact and complete.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "exported"}, began: time.Now()}
+			if len(prefixes) == 1 { // only then can the paths in a directory do without it
+				o.prefix = prefixes[0]
+			}
 			to, err := j.openDestination(args[0], format, o.prefix)
 			if err != nil {
 				return err
@@ -50,16 +58,42 @@ that is exact and complete.`,
 			} else if others := cli.OtherDatabases(cmd.Context(), sdk, 0); others != "" && !cmd.Flags().Changed("db") {
 				j.shown.Say("exporting only the keys%s", others)
 			}
-			err = to.end(j.export(cmd.Context(), o.prefix, read, to))
+			err = to.end(j.export(cmd.Context(), outermost(prefixes), read, to))
 			return j.end(err, func() cli.Result { return movedKeys(j.sum) })
 		}),
 	}
 	o.Timeout = time.Minute // the cluster may have to elect a leader
 	o.OnKeys = true
 	o.Register(cmd, true)
-	cmd.Flags().Var(cli.Choice(&format, "consul", "jsonl", "csv", "tsv", "map"), "format", "form of the file (default: by its name)")
-	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only the keys that begin with this text")
+	cmd.Flags().Var(cli.Choice(&format, formatConsul, formatLines, formatCSV, formatTSV, formatMap), "format", "form of the file (default: by its name)")
+	cmd.Flags().StringArrayVar(&prefixes, "prefix", nil, "only the keys that begin with this `text`; may be repeated")
 	return cmd
+}
+
+// outermost returns, in order, the prefixes that no other one covers. No prefix means all keys.
+func outermost(prefixes []string) (outer []string) {
+	for _, prefix := range slices.Sorted(slices.Values(prefixes)) {
+		if outer == nil || !strings.HasPrefix(prefix, outer[len(outer)-1]) {
+			outer = append(outer, prefix)
+		}
+	}
+	if outer == nil {
+		return []string{""}
+	}
+	return outer
+}
+
+// pagesOf yields the pages of one prefix after the other.
+func (j *job) pagesOf(ctx context.Context, prefixes []string) iter.Seq2[client.Page, error] {
+	return func(yield func(client.Page, error) bool) {
+		for _, prefix := range prefixes {
+			for page, err := range j.sdk.Pages(ctx, prefix, client.RangeOptions{}) {
+				if (err != nil || len(page.Entries) > 0) && !yield(page, err) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // stored is a key of any type, which is "none" if the key was deleted meanwhile.
@@ -70,15 +104,15 @@ type stored struct {
 
 // export passes the keys to their destination. RANGE finds as many as fit into one reply, and the
 // function read adds their types and attributes.
-func (j *job) export(ctx context.Context, prefix string, read func(context.Context, []client.Entry) ([]stored, error), to destination) error {
+func (j *job) export(ctx context.Context, prefixes []string, read func(context.Context, []client.Entry) ([]stored, error), to destination) error {
 	temporary := 0
 	defer func() {
 		if temporary > 0 {
-			j.shown.Say("warning: %d keys have a time to live or a lease, which is not exported: after an import they stay for ever", temporary)
+			j.shown.Say("warning: the time to live or the lease of %s is not exported: after an import, such a key stays for ever", cli.Counted(temporary, "key"))
 		}
 	}()
-	for page, err := range j.sdk.Pages(ctx, prefix, client.RangeOptions{}) {
-		if err != nil || len(page.Entries) == 0 {
+	for page, err := range j.pagesOf(ctx, prefixes) {
+		if err != nil {
 			return err
 		}
 		keys, err := read(ctx, page.Entries)

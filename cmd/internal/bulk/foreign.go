@@ -14,7 +14,7 @@ import (
 const (
 	useRestore = `this is a backup: use "raftcask restore"; with --prefix or --key, it brings keys back into a running cluster`
 	useRedis   = `start redis-server on it, and run "raftcask import redis://HOST:PORT"`
-	useEtcd    = `start etcd on it, and run "raftcask import etcd://HOST:PORT"`
+	useEtcd    = `stop etcd, and import its file member/snap/db`
 	useConsul  = `start Consul on it, and import the output of "consul kv export"`
 )
 
@@ -41,7 +41,7 @@ func foreignFile(head string) string {
 	case aofHead.MatchString(head):
 		return "this is an append-only file of Redis: " + useRedis
 	case at(16, "\xed\xda\x0c\xed"):
-		return `this is a snapshot of etcd, or another file of bbolt: run "etcdutl snapshot restore", ` + useEtcd
+		return `this is a snapshot of etcd, or another file of bbolt: import it as a file of its own, without compression`
 	case at(0, "\xd0\xcf\x11\xe0"):
 		return "this is a workbook: save the sheet as CSV"
 	case at(0, "SQLite format 3\x00"):

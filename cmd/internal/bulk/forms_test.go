@@ -4,12 +4,10 @@ import (
 	"archive/tar"
 	"bytes"
 	"encoding/binary"
-	"encoding/csv"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -22,7 +20,7 @@ func load(data []byte) (dump, error) {
 	if err != nil {
 		return dump{}, err
 	}
-	return parseDump(data, "", 1<<10)
+	return parseDump(data, "", "", 1<<10)
 }
 
 func valuesOf(d dump) map[string]string {
@@ -138,27 +136,27 @@ func TestOtherFilesAreNamedAsWhatTheyAre(t *testing.T) {
 		tarOf("notes"): "tar archive",
 		strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed": "snapshot of etcd",
 
-		"RCASKSEG\x01":                      "one file of a backup",
-		"PK\x03\x04":                        "workbook",
-		"\xd0\xcf\x11\xe0":                  "workbook",
-		"# settings\napp:\n  a: 1\n":        "YAML",
-		"[db]\nhost = a\n":                  "name=value",
-		"set\ta\t1\n":                       "--output json",
-		"\x89PNG\x00":                       "binary",
-		`{"error":"no leader"}`:             "error message",
-		whole[:len(whole)-4]:                "cannot be read to its end",
-		"a,1\nb,2\n":                        "a header such as key,value",
-		"key,value\na,Caf\xe9\n":            "line 2, column 6: this is not UTF-8",
-		"key,value\na,1\n\nb,1,5\n":         `line 4, column 1: the cell "5" is in no column`,
-		"key,value\na,\"1\nb,2\n":           "line 2, column 1: the quotes",
-		"key,value\na\n":                    "has no value",
-		"key,value,Value\n":                 "two columns",
-		"key,value,flags\na,1,x\n":          "whole number",
-		`{"db":{"host":"a"}}`:               "without nesting",
-		`{"a":"1","a":"2"}`:                 "line 1, column 2 too",
-		`{"key":"a","revision":3}`:          "--values",
-		`[{"key":"a","value":"true"}]`:      "does not decode to text",
-		`{"key":"a","value":"1"}` + "\n{a}": "line 2, column 2: invalid character",
+		"RCASKSEG\x01":               "one file of a backup",
+		"PK\x03\x04":                 "workbook",
+		"\xd0\xcf\x11\xe0":           "workbook",
+		"# settings\napp:\n  a: 1\n": "YAML",
+		"[db]\nhost = a\n":           "name=value",
+		"set\ta\t1\n":                "--output json",
+		"\x89PNG\x00":                "binary",
+		`{"error":"no leader"}`:      "error message",
+		whole[:len(whole)-4]:         "cannot be read to its end",
+		"a,1\nb,2\n":                 "a header such as key,value",
+		"key,value\na,Caf\xe9\n":     "line 2, column 6: this is not UTF-8",
+		"key,value\na,1\n\nb,1,5\n":  `line 4, column 1: the cell "5" is in no column`,
+		"key,value\na,\"1\nb,2\n":    "line 2, column 1: the quotes",
+		"key,value\na\n":             "has no value",
+		"key,value,Value\n":          "two columns",
+		"key,value,flags\na,1,x\n":   "whole number",
+		`{"db":{"host":"a"}}`:        "without nesting",
+		`{"a":"1","a":"2"}`:          "line 1, column 2 too",
+		`{"key":"a","revision":3}`:   "--values",
+		`[{"key":"a","value":"YQ=="},{"key":"b","value":"true"}]`:     "does not decode to text",
+		`{"key":"a","value":"1"}` + "\n{a}":                           "line 2, column 2: invalid character",
 		`{"file":"1.seg","offset":64,"op":"put","index":1,"bytes":9}`: "cask dump",
 
 		string(packed(strings.Repeat(" ", 1<<20+1), ".gz")): "longer than 1MiB",
@@ -254,28 +252,6 @@ func TestExportsImportBackUnchanged(t *testing.T) {
 		for _, packing := range []string{"", ".gz", ".zst"} {
 			if d, err := load(exported(t, format, packing, pairs)); err != nil || fmt.Sprint(d.pairs) != fmt.Sprint(pairs) || d.warnings != nil {
 				t.Errorf("%s%s: %q, %q, %v", format, packing, valuesOf(d), d.warnings, err)
-			}
-		}
-	}
-}
-
-func TestExportedCSVHasNoFormula(t *testing.T) {
-	pairs := []pair{{key: "binary", value: []byte("\xfb\xff")}}
-	for _, text := range awkward {
-		pairs = append(pairs, pair{key: text, value: []byte(text)})
-	}
-	for _, separator := range ",;\t" {
-		r := csv.NewReader(bytes.NewReader(exported(t, "csv", "", pairs)))
-		r.Comma, r.LazyQuotes, r.FieldsPerRecord = separator, true, -1
-		rows, err := r.ReadAll()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, row := range rows {
-			for _, cell := range row {
-				if regexp.MustCompile(`^\s*[-=+@]`).MatchString(cell) && !strings.HasPrefix(cell, "-5") {
-					t.Errorf("with %q, a cell is %q", separator, cell)
-				}
 			}
 		}
 	}

@@ -32,20 +32,22 @@ an unknown outcome is repeated.
 A file, or - for standard input, may have CSV with the columns key and value, JSON lines,
 a JSON map, what export, "list --values", or get and watch with --output json have printed,
 or the JSON of "consul kv export", GET /v1/kv/?recurse or "etcdctl get -w json". It may be
-compressed with gzip, zstd or bzip2. All of it is checked before the first write. Flags
-are kept. Collections, and keys that have a lease or a session, are left out and named.
+compressed with gzip, zstd or bzip2. The form that was recognized is printed, and --format
+chooses another. All of the file is checked before the first write. Flags are kept.
+Collections, and keys that have a lease or a session, are skipped with a warning.
 
 A URL etcd://user:password@host:port, or etcds:// for TLS, names a running etcd. Its keys
 are copied at one revision, with versions and leases, to the keys of etcd's API, of which
 the cluster must have none yet. Stop the writers first. If the import is interrupted, the
-cluster refuses etcd's clients until you run it again.
+cluster refuses etcd's clients until you run it again. A file of "etcdctl snapshot save"
+is imported in the same way.
 
 A URL redis://user:password@host:port, or rediss:// for TLS, names a running Redis or
 Valkey. All its databases are copied, with types and expiry times; or only one, if the URL
 ends in its number. Keys that cannot be copied are named. Stop the writers first: later
 changes are not copied. The import replaces keys, deletes none, and can be repeated.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
-			if frometcd.IsURL(args[0]) {
+			if frometcd.Is(args[0]) {
 				if o.Database != 0 {
 					return errEtcdInDatabase
 				}

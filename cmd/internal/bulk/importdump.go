@@ -36,7 +36,7 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 	if err != nil {
 		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
 	}
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "imported", Skipped: len(d.skipped)}, began: began}
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "imported", format: d.format, Skipped: len(d.skipped)}, began: began}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("imported %d of %d keys", j.done.Load(), len(d.pairs)) })
 	j.sayRemarks(d, "not imported")
 	store := func(ctx context.Context, p pair) error { return j.storePair(ctx, p, d.consul) }
@@ -96,10 +96,16 @@ func (o *options) loadDump(cmd *cobra.Command, source string, longest func() (in
 	if err != nil {
 		return dump{}, err
 	}
-	d, err := parseDump(data, o.prefix, maxValueBytes)
+	format := o.format
+	// An empty file is usually what a failed command has left. But export writes no keys so.
+	if named, _, _ := chooseFormat(source, ""); len(data) == 0 && named == formatLines {
+		format = cmp.Or(format, named)
+	}
+	d, err := parseDump(data, format, o.prefix, maxValueBytes)
 	if err != nil {
 		return dump{}, err
 	}
+	cli.Say(cmd.ErrOrStderr(), "%s is read as %s (--format %s)", sourceName(source), formatNames[d.format], d.format)
 	if o.Database != 0 {
 		if i := slices.IndexFunc(d.pairs, func(p pair) bool { return p.flags != 0 }); i >= 0 {
 			return dump{}, fmt.Errorf("the key %.100q has flags, which exist only in database 0", d.pairs[i].key)
@@ -108,7 +114,7 @@ func (o *options) loadDump(cmd *cobra.Command, source string, longest func() (in
 	}
 	limit, err := longest()
 	if err == nil && d.longestValue() > limit {
-		return parseDump(data, o.prefix, limit) // names the place
+		return parseDump(data, o.format, o.prefix, limit) // names the place
 	}
 	return d, err
 }
@@ -162,7 +168,7 @@ func valueLimit(ctx context.Context, sdk *client.Client) (int, error) {
 // storePair writes a key, with its flags if the dump has flags.
 func (j *job) storePair(ctx context.Context, p pair, flags bool) error {
 	args := []any{"SET", p.key, p.value}
-	if flags {
+	if flags && len(p.key) <= maxFlaggedKeyBytes {
 		args = []any{"CONSUL", "WRITE", "set", p.key, p.value, p.flags, 0, ""}
 	}
 	_, err := j.sdk.Do(ctx, args...)
@@ -205,6 +211,7 @@ func (j *job) count(err error, failed, key string, bytes int) error {
 // moved is the result of export, and of the import of a dump.
 type moved struct {
 	did      string
+	Format   string  `json:"format,omitempty"` // of the file that was read
 	Keys     int64   `json:"keys"`
 	Bytes    int64   `json:"bytes"`
 	Seconds  float64 `json:"seconds"`
@@ -214,10 +221,11 @@ type moved struct {
 }
 
 func movedKeys(s summary) moved {
-	return moved{s.did, s.Files, s.Bytes, s.Seconds, s.Problems, s.Skipped, s.Complete}
+	return moved{s.did, s.format, s.Files, s.Bytes, s.Seconds, s.Problems, s.Skipped, s.Complete}
 }
 
 func (m moved) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s %d keys, %d bytes, in %.1f seconds; %d problems, %d skipped\n", m.did, m.Keys, m.Bytes, m.Seconds, m.Problems, m.Skipped)
+	_, err := fmt.Fprintf(w, "%s %s, %s, in %.1f seconds; %s, %d skipped\n",
+		m.did, cli.Counted(m.Keys, "key"), cli.Counted(m.Bytes, "byte"), m.Seconds, cli.Counted(m.Problems, "problem"), m.Skipped)
 	return err
 }

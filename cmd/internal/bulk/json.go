@@ -5,6 +5,7 @@ package bulk
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -22,50 +23,70 @@ import (
 
 // mark notes that the next element begins here.
 func (p *dumpParser) mark() {
-	p.at = len(p.text) - len(strings.TrimLeft(p.text[p.d.InputOffset():], " \t\n,:"))
+	p.at = len(p.text) - len(strings.TrimLeft(p.text[p.d.InputOffset():], jsonSpace+",:"))
 }
 
 func (p *dumpParser) json() (err error) {
+	p.d = json.NewDecoder(strings.NewReader(p.text))
 	p.mark()
-	if strings.HasPrefix(p.text[p.at:], "[") {
+	switch listed := strings.HasPrefix(p.text[p.at:], "["); {
+	case (p.asked == formatMap || p.asked == formatEtcd) && !strings.HasPrefix(p.text[p.at:], "{"):
+		return fmt.Errorf("--format %s needs one JSON object", p.asked)
+	case p.asked == formatMap:
+		err = p.plainMap()
+	case p.asked == formatEtcd:
+		err = p.etcd()
+	case listed:
 		err = p.list(func(element []byte) error { return p.row(element, true) })
-	} else {
+	case p.asked != "":
+		err = p.lines()
+	default:
 		err = p.objects()
 	}
 	if err != nil {
 		return err
 	}
-	if p.at = len(p.text) - len(strings.TrimLeft(p.text[p.d.InputOffset():], " \t\n")); p.at < len(p.text) {
+	if p.at = len(p.text) - len(strings.TrimLeft(p.text[p.d.InputOffset():], jsonSpace)); p.at < len(p.text) {
 		return errors.New("text follows the end of the JSON: import one dump at a time")
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.events)) {
-		if last := p.events[key]; last != nil {
-			p.pairs = append(p.pairs, *last)
-		} else {
-			p.skipped = append(p.skipped, printable(p.prefix+key)+": the watch saw it deleted, and import deletes nothing")
-		}
+		p.pairs = append(p.pairs, p.events[key])
 	}
+	for _, key := range slices.Sorted(maps.Keys(p.deleted)) {
+		p.skipped = append(p.skipped, printable(p.prefix+key)+": the watch saw it deleted, and import deletes nothing")
+	}
+	if p.unknown != nil {
+		p.warnf("these fields are left out: %.40q", p.unknown)
+	}
+	p.format = cmp.Or(p.format, p.asked, formatLines)
 	return p.judgeBase64()
 }
 
+// exportedMap matches the beginning of a map that export has written, whatever its keys are called.
+var exportedMap = regexp.MustCompile(`^\{\r?\n\t"`)
+
 // objects tells the form by the fields of the first object.
 func (p *dumpParser) objects() error {
-	var first map[string]json.RawMessage
-	ahead := json.NewDecoder(strings.NewReader(p.text))
-	if err := ahead.Decode(&first); err != nil {
-		return err
+	text, first, onlyText := p.text[p.at:], map[string]string{}, true
+	fields := 0
+	for name, value := range fieldsOf(text) {
+		if first[name], onlyText, fields = value, onlyText && value[0] == '"', fields+1; fields > maxFields {
+			return p.plainMap()
+		}
 	}
 	count := func(names ...string) (n int) {
-		for field := range first {
-			if slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, field) }) {
+		for _, name := range names {
+			if first[name] != "" {
 				n++
 			}
 		}
 		return n
 	}
-	several, kind := ahead.More(), string(first["kind"])
+	several, kind := strings.HasPrefix(strings.TrimLeft(text[valueLength(text):], jsonSpace), "{"), first["kind"]
 	switch {
-	case bytes.HasPrefix(first["header"], []byte("{")), bytes.HasPrefix(first["kvs"], []byte("[")):
+	case onlyText && !several && exportedMap.MatchString(text):
+		return p.plainMap()
+	case strings.HasPrefix(first["header"], "{"), strings.HasPrefix(first["kvs"], "["):
 		return p.etcd()
 	case count("file", "offset", "op", "index", "bytes") == 5:
 		return fmt.Errorf(`%w: it has the records of "raftcask cask dump", also the old ones: give that --live`, errNoDump)
@@ -73,6 +94,9 @@ func (p *dumpParser) objects() error {
 		return fmt.Errorf("%w: it is a server's error message: %.200q", errNoDump, first["error"])
 	case count("key", "key_base64") > 0 && (several || count("value", "value_base64", "revision", "type", "cursor") > 0),
 		kind == `"reset"`, kind == `"flush"`:
+		if !several && count("revision", "cursor", "flags", "kind") == 0 && first["type"] != `"string"` {
+			p.warnf("the object is read as one key; if each of its fields is a key, give --format map")
+		}
 		return p.lines()
 	case several:
 		return errors.New(`the file has several objects, so each needs the fields "key" and "value"`)
@@ -96,6 +120,7 @@ func (p *dumpParser) lines() error {
 }
 
 func (p *dumpParser) plainMap() error {
+	p.format = formatMap
 	if _, err := p.d.Token(); err != nil {
 		return err
 	}
@@ -137,7 +162,8 @@ func plainValue(value json.RawMessage) []byte {
 
 // row is a key as list, get, watch and export print it, or as Consul and GET /v1/kv do.
 type row struct {
-	Key         string
+	Name        keyText `json:"key"`
+	Key         string  `json:"-"` // from Name or KeyBase64
 	KeyBase64   *string `json:"key_base64"`
 	Value       json.RawMessage
 	ValueBase64 *string `json:"value_base64"`
@@ -168,14 +194,21 @@ func (r *row) fromAPI() bool {
 // in a list. Only raftcask's own rows, whose values are text, have a revision, a kind or a type.
 func (p *dumpParser) row(element []byte, listed bool) error {
 	var r row
-	if err := decodeFields(element, &r); err != nil {
+	if err := json.Unmarshal(element, &r); err != nil {
+		return explained(err)
+	}
+	if err := p.checkFields(element); err != nil {
 		return err
 	}
+	r.Key, p.encoded.flags = string(r.Name), p.encoded.flags || r.Flags != nil || r.fromAPI()
 	if r.Encoding == "base64" {
 		r.KeyBase64, r.ValueBase64 = new(r.Key), new(string(plainValue(r.Value)))
 		r.Key, r.Value = "", nil
 	}
-	consul := (listed || r.Flags != nil || r.fromAPI()) && r.Revision == nil && r.Kind == "" && r.Type == ""
+	consul := (listed || r.Flags != nil || r.fromAPI() || p.asked == formatConsul) && !p.plain && r.Revision == nil && r.Kind == "" && r.Type == ""
+	if consul {
+		p.format = formatConsul
+	}
 	key, err := eitherForm("key", r.Key, r.KeyBase64)
 	r.Key = string(key)
 	switch {
@@ -185,19 +218,18 @@ func (p *dumpParser) row(element []byte, listed bool) error {
 		return fmt.Errorf("the encoding of %.100q must be base64, or be left out", key)
 	case r.DB != 0: // the same name may be in several databases
 		p.problems = append(p.problems, fmt.Sprintf("%s: it is in database %d; import the lines of that database by themselves, without \"db\", and with --db", printable(r.Key), r.DB))
-		return nil
+		return p.count()
 	case r.Namespace != "" && r.Namespace != "default" || r.Partition != "" && r.Partition != "default":
 		return fmt.Errorf("the key %.100q is in a namespace or partition, and raftcask has none", key)
 	case consul && r.KeyBase64 == nil && strings.ContainsRune(r.Key, utf8.RuneError):
 		return fmt.Errorf("the key %.100q has U+FFFD, which stands for bytes that were lost when the file was written", key)
 	case slices.Contains(collectionTypes, r.Type):
-		p.addCollection(r.Key, r.Type)
-		return nil
+		return p.addCollection(r.Key, r.Type)
 	case r.Type != "" && r.Type != "string", r.Field != nil, r.FieldBase64 != nil:
 		return fmt.Errorf(`the key %.100q is no string: it has a "field", or another "type"`, key)
 	case r.Session != "": // without its session, a lock would be held for ever
 		p.skipped = append(p.skipped, printable(r.Key)+": a session holds it, so its owner must write it again")
-		return nil
+		return p.count()
 	}
 	value, err := p.valueOf(&r, consul)
 	var flags uint64
@@ -236,9 +268,9 @@ func (p *dumpParser) valueOf(r *row, encoded bool) ([]byte, error) {
 	text := string(plainValue(r.Value))
 	value, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || r.Value[0] != '"' {
-		return nil, fmt.Errorf("the value of %.100q is not base64: %s", r.Key, plainForms)
+		return nil, fmt.Errorf("the value of %.100q is %w: %s", r.Key, errNotBase64, plainForms)
 	}
-	p.encoded.note(text, value, r.Flags != nil)
+	p.encoded.note(text, value)
 	return value, nil
 }
 
@@ -263,27 +295,31 @@ func (p *dumpParser) event(kind, key string, value []byte) error {
 	switch kind {
 	case "reset", "flush":
 		for key := range p.events {
-			p.events[key] = nil
+			p.deleted[key] = true
 		}
-		clear(p.lacking)
+		p.events, p.lacking = map[string]pair{}, map[string]string{} // clear takes as long as a map was large
 	case "del", "expired":
-		p.events[key] = nil
+		delete(p.events, key)
+		p.deleted[key] = true
 	case "set":
+		delete(p.deleted, key)
 		if value == nil {
 			delete(p.events, key)
 			p.lacking[key] = "its event has no value: it is a collection, or the watch had --no-values"
-			return nil
+			return p.count()
 		}
 		checked, err := p.check(key, value, 0)
-		p.events[key] = &checked
+		p.events[key] = checked
 		return err
 	default:
 		return fmt.Errorf("%.40q is no kind of event", kind)
 	}
-	return nil
+	return p.count()
 }
 
-const plainForms = `a list, and rows with "flags", are Consul's form, whose values are base64; for plain text, write a map such as {"a": "b"}, or CSV, or JSON lines without flags`
+const plainForms = `a list, and rows with "flags", are Consul's form, whose values are base64; for plain text, give --format jsonl`
+
+var errNotBase64 = errors.New("not base64")
 
 // base64Values collects the signs that values in Consul's form were meant as plain text. Words such
 // as true and 8080 are valid base64.
@@ -298,8 +334,8 @@ type base64Values struct {
 
 var wordOrNumber = regexp.MustCompile(`^([A-Z]?[a-z/]+[0-9]*|[0-9]+|TRUE|INFO|WARN|PROD)$`)
 
-func (b *base64Values) note(encoded string, value []byte, flags bool) {
-	switch b.flags = b.flags || flags; {
+func (b *base64Values) note(encoded string, value []byte) {
+	switch {
 	case len(value) == 0:
 	case isText(string(value)):
 		b.text++
@@ -322,9 +358,10 @@ func (b *base64Values) notePlain(value []byte) {
 
 func (p *dumpParser) judgeBase64() error {
 	switch b := p.encoded; {
+	case p.asked != "":
 	case b.word != "" && !b.flags:
 		p.at = 0
-		return fmt.Errorf(`the value %.40q does not decode to text, and would be stored as binary bytes: %s; if it is base64, add "flags": 0`, b.word, plainForms)
+		return fmt.Errorf(`the value %.40q does not decode to text, so it seems to be %w: %s; if it is base64, give --format consul`, b.word, errNotBase64, plainForms)
 	case b.binary > 0 && b.text == 0:
 		p.warnf("none of the values decodes to text: %s", plainForms)
 	case b.plain > 0 && b.likeEncoded == b.plain:
@@ -366,10 +403,17 @@ func (p *dumpParser) list(read func(element []byte) error) error {
 func decodeFields(element []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(element))
 	d.DisallowUnknownFields()
-	err := d.Decode(v)
+	if err := explained(d.Decode(v)); err != nil {
+		return err
+	}
+	return input.CheckJSON(element)
+}
+
+// explained returns an error of package json in the user's terms.
+func explained(err error) error {
 	switch wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); {
 	case err == nil:
-		return input.CheckJSON(element)
+		return nil
 	case !ok:
 		return fmt.Errorf("%.200s", strings.TrimPrefix(err.Error(), "json: "))
 	case wrong.Field == "":
@@ -377,11 +421,12 @@ func decodeFields(element []byte, v any) error {
 	case wrong.Type.Kind() == reflect.Uint64:
 		return fmt.Errorf("the field %s must be a whole number, not this %.60s", strings.ToLower(wrong.Field), wrong.Value)
 	default:
-		return fmt.Errorf("the field %s cannot be this %.60s", wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:], wrong.Value)
+		return fmt.Errorf("the field %s cannot be this %.60s", strings.ToLower(wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:]), wrong.Value)
 	}
 }
 
 func (p *dumpParser) etcd() error {
+	p.format = formatEtcd
 	if _, err := p.d.Token(); err != nil {
 		return err
 	}
@@ -440,7 +485,7 @@ func (p *dumpParser) etcdPair(element []byte) error {
 	p.valued = p.valued || e.Value != ""
 	if e.Lease != "" && e.Lease != "0" { // without its lease, a lock would be held for ever
 		p.skipped = append(p.skipped, printable(string(key))+": it has a lease, so its owner must write it again")
-		return nil
+		return p.count()
 	}
 	value, err := base64.StdEncoding.DecodeString(e.Value)
 	if err != nil {

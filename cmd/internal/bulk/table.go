@@ -3,15 +3,15 @@ package bulk
 // This file reads CSV, with any usual separator, and the text of "raftcask list --values".
 
 import (
-	"encoding/csv"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // maxTitleLines is how many lines may stand above the header of a table.
@@ -19,10 +19,10 @@ const maxTitleLines = 50
 
 // header is the row that names the columns of a table.
 type header struct {
-	offset    int // in the text
-	separator rune
-	cells     []string       // as they were written
-	columns   map[string]int // the position of each column that has a meaning
+	offset int // in the text
+	dialect
+	cells   []string       // as they were written
+	columns map[string]int // the position of each column that has a meaning
 }
 
 // columnNames has the names of each column, the best one first.
@@ -31,31 +31,29 @@ var columnNames = map[string][]string{
 	"key_base64": {"key_base64"}, "value_base64": {"value_base64"}, "flags": {"flags"}, "type": {"type"},
 }
 
-func newReader(text string, separator rune) *csv.Reader {
-	r := csv.NewReader(strings.NewReader(text))
-	r.Comma, r.FieldsPerRecord = separator, -1
-	return r
-}
-
 // findHeader returns the first line that names a column of keys and one of values.
-func findHeader(text string) (header, bool) {
-	separators, offset, number := ",;\t|", 0, 0
-	for line := range strings.Lines(text) {
-		if named, ok := strings.CutPrefix(strings.TrimPrefix(line, `"`), "sep="); ok && named != "" {
+func findHeader(text, separators string) (header, bool) {
+	rest := text
+	for range maxTitleLines + 1 {
+		offset := len(text) - len(rest)
+		var line string
+		line, rest = cutLine(rest)
+		if named, ok := strings.CutPrefix(strings.TrimPrefix(line, `"`), "sep="); ok && named != "" && named[0] < utf8.RuneSelf && !strings.Contains(separators, named[:1]) {
 			separators = named[:1] + separators
 		}
-		for _, separator := range separators {
-			r := newReader(line, separator)
-			r.TrimLeadingSpace = separator != '\t' && strings.Contains(line, ` "`)
-			cells, _ := r.Read() // a title need not be valid CSV
-			h := header{offset, separator, cells, findColumns(cells)}
-			listed := slices.ContainsFunc(cells, func(cell string) bool { return strings.Contains(strings.TrimSpace(cell), "\t") })
+		for _, separator := range []byte(separators) {
+			r := rowReader{dialect: dialect{separator: separator, padded: strings.Contains(line, ` "`)}, rest: line}
+			if r.next() != nil { // a title need not be valid CSV
+				continue
+			}
+			h := header{offset, r.dialect, r.cells, findColumns(r.cells)}
+			listed := slices.ContainsFunc(h.cells, func(cell string) bool { return strings.Contains(strings.TrimSpace(cell), "\t") })
 			if !listed && (h.has("key") || h.has("key_base64")) && (h.has("value") || h.has("value_base64")) {
+				// Spaces are padding only if the header has them too.
+				h.padded = h.padded || slices.ContainsFunc(h.cells, func(cell string) bool { return !blank(cell) && cell != strings.TrimSpace(cell) })
+				h.oldMac = text[offset+len(line):len(text)-len(rest)] == "\r"
 				return h, true
 			}
-		}
-		if offset, number = offset+len(line), number+1; number > maxTitleLines {
-			break
 		}
 	}
 	return header{}, false
@@ -102,36 +100,69 @@ func (h header) encoded(cells []string, column string) *string {
 
 func blank(cell string) bool { return strings.TrimSpace(cell) == "" }
 
-func allBlank(cells []string) bool { return blank(strings.Join(cells, "")) }
+func allBlank(cells []string) bool {
+	return !slices.ContainsFunc(cells, func(cell string) bool { return !blank(cell) })
+}
 
+// table reads the rows below a header. The text must have its own line ends.
 func (p *dumpParser) table(h header) error {
 	if err := p.checkHeader(h); err != nil {
 		return err
 	}
-	// Spaces are padding only if the header has them too.
-	padded := slices.ContainsFunc(h.cells, func(cell string) bool { return !blank(cell) && cell != strings.TrimSpace(cell) })
-	first, _, _ := strings.Cut(p.text[h.offset:], "\n")
-	r := newReader(p.text[h.offset:], h.separator)
-	r.TrimLeadingSpace = h.separator != '\t' && h.separator != ' ' && strings.Contains(first, string(h.separator)+" ")
+	first, rows := cutLine(p.text[h.offset:])
+	mayLackQuoting := p.asked == "" && (h.separator == '\t' || h.separator == '|') && !strings.Contains(first, `"`)
+	h.unquoted = p.asked == formatRawTSV || mayLackQuoting && h.lacksQuoting(rows)
+	switch {
+	case h.separator != '\t':
+		p.format = formatCSV
+	case h.unquoted:
+		p.format = formatRawTSV
+	default:
+		p.format = formatTSV
+	}
 	p.consul = h.has("flags")
-	for {
-		p.at = len(p.text) - len(strings.TrimLeft(p.text[h.offset+int(r.InputOffset()):], "\n"))
-		cells, err := r.Read()
-		if errors.Is(err, io.EOF) {
+	for r := (rowReader{dialect: h.dialect, rest: rows}); ; {
+		if r.rest = strings.TrimLeft(r.rest, "\r\n"); r.rest == "" {
 			return nil
-		} else if err != nil {
-			return errors.New(`the quotes of this row do not match: put a cell with " between quotes, and double each " in it`)
 		}
-		for i := 0; padded && i < len(cells); i++ {
-			cells[i] = strings.TrimSpace(cells[i])
-		}
-		if allBlank(cells) || slices.EqualFunc(cells, h.cells, sameName) { // joined files repeat the header
+		p.at = len(p.text) - len(r.rest)
+		if line, rest := h.comment(r.rest); line != "" {
+			if r.rest = rest; strings.IndexByte(line, h.separator) >= 0 {
+				p.warnf("this line is taken for a comment, and left out; if it is a key, put that between quotes: %.60q", line)
+			}
 			continue
 		}
-		if err := p.tableRow(h, cells); err != nil {
+		marked := r.rest[0] == '#' && h.mayHaveComments()
+		switch err := r.next(); {
+		case err != nil:
 			return err
+		case allBlank(r.cells):
+		case slices.EqualFunc(r.cells, h.cells, sameName): // joined files repeat the header
+			p.warnf("a row that repeats the header is left out")
+		default:
+			if err := p.tableRow(h, r.cells); err != nil {
+				return err
+			} else if marked {
+				p.warnf("%.60q is read as a key; a comment needs a space after the #", r.cells[0])
+			}
 		}
 	}
+}
+
+// mayHaveComments is false if a row begins with a value, or if export has written the table.
+func (h header) mayHaveComments() bool {
+	return h.has("key") && h.columns["key"] == 0 && !h.has("key_base64")
+}
+
+// comment returns the comment with which text begins, or "".
+func (h header) comment(text string) (line, rest string) {
+	if text[0] != '#' {
+		return "", text
+	}
+	if line, rest = cutLine(text); strings.IndexByte(line, h.separator) < 0 || strings.HasPrefix(line, "# ") && h.mayHaveComments() {
+		return line, rest
+	}
+	return "", text
 }
 
 // checkHeader names what the import leaves out: other columns, and the lines above the header.
@@ -153,8 +184,8 @@ func (p *dumpParser) checkHeader(h header) error {
 	if others != nil {
 		p.warnf("these columns are left out: %.40q", others[:min(len(others), 20)])
 	}
-	for line := range strings.Lines(p.text[:h.offset]) {
-		if title := strings.Trim(line, "\" \t\n"+string(h.separator)); title != "" && !strings.HasPrefix(title, "sep=") {
+	for line := range strings.Lines(input.UnixLines(p.text[:h.offset])) {
+		if title := strings.Trim(line, "\" \t\n"+string(rune(h.separator))); title != "" && !strings.HasPrefix(title, "sep=") {
 			p.warnf("this line above the header is left out: %.60q", title)
 		}
 	}
@@ -165,9 +196,6 @@ func (p *dumpParser) checkHeader(h header) error {
 var spoiled = regexp.MustCompile(`^(\d[.,]\d+E\+\d\d|#(NAME\?|REF!|VALUE!|DIV/0!|N/A)|=".*")$`)
 
 func (p *dumpParser) tableRow(h header, cells []string) error {
-	if len(cells) == 1 && strings.HasPrefix(cells[0], "#") { // a comment
-		return nil
-	}
 	for i, cell := range cells {
 		// A first column without a name has the numbers of the rows.
 		if !blank(cell) && (i >= len(h.cells) || i > 0 && blank(h.cells[i])) {
@@ -188,8 +216,7 @@ func (p *dumpParser) tableRow(h header, cells []string) error {
 	case flagsErr != nil:
 		return fmt.Errorf("the flags of %.100q must be a whole number", key)
 	case slices.Contains(collectionTypes, kind):
-		p.addCollection(string(key), kind)
-		return nil
+		return p.addCollection(string(key), kind)
 	case len(cells) <= h.columns["value"]:
 		return fmt.Errorf("the row of %.100q has no value: end it in %q if the value is empty", key, h.separator)
 	case spoiled.Match(value):
@@ -201,13 +228,10 @@ func (p *dumpParser) tableRow(h header, cells []string) error {
 	return p.add(string(key), value, flags)
 }
 
-// isListing reports whether text is the output of "raftcask list --values": each line has one tab.
-// A key or a value in it may look like a header, but that is not in the first line, and the lines
-// above it have values, which titles do not.
+// isListing reports whether text may be the output of "raftcask list --values": each line has one
+// tab. A key or a value in it may look like a header. Then the keys must be in order, and the lines
+// above it must have values, which titles do not.
 func isListing(text string, h header, found bool) bool {
-	if found && blank(text[:h.offset]) {
-		return false
-	}
 	offset, last := 0, ""
 	for line := range strings.Lines(text) {
 		key, value, _ := strings.Cut(line, "\t")
@@ -231,20 +255,29 @@ var (
 )
 
 func (p *dumpParser) listing() error {
-	if first := likeHeader.FindString(p.text); first != "" {
+	p.format = formatList
+	if first := likeHeader.FindString(p.text); first != "" && p.asked == "" {
 		p.warnf("%.60q is read as a key and its value; a header must name the columns key and value", strings.TrimSpace(first))
 	}
 	for line := range strings.Lines(p.text) {
-		key, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
+		if line == "\n" {
+			p.at++
+			continue
+		}
+		key, value, tabbed := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
 		collection := listedCollection.FindStringSubmatch(value)
 		key, keyErr := unquote(key)
 		value, valueErr := unquote(value)
 		switch {
 		case strings.Trim(line, "\t\n") == "" || blank(line) && !strings.Contains(line, "\t"):
+		case !tabbed || strings.Count(line, "\t") > 1:
+			return errors.New(`a line of "raftcask list --values" has a key, one tab, and a value`)
 		case keyErr != nil || valueErr != nil:
-			return errors.New(`the quotes are not those of "raftcask list"; a table from a spreadsheet needs a header with the columns key and value`)
+			return errors.New(`the quotes are not those of "raftcask list"; any other table needs a header with the columns key and value`)
 		case collection != nil:
-			p.addCollection(key, collection[1])
+			if err := p.addCollection(key, collection[1]); err != nil {
+				return err
+			}
 		default:
 			if err := p.add(key, []byte(value), 0); err != nil {
 				return err

@@ -31,14 +31,14 @@ func NewVerify() *cobra.Command {
 byte, and report what is missing or different. If SOURCE is a file that import reads, or -,
 compare its keys, values and flags. If SOURCE is a URL as for import, compare the keys of
 that Redis server: types, contents, consumer groups, and expiry times to within 30 seconds.
-Of a running etcd, compare values, revisions, versions and leases.
+Of a running etcd or its snapshot, compare values, revisions, versions and leases.
 
 The values are read through the node that --addr names, and no other. With several
 addresses, they are read through each running node in turn. A node that is down is passed
 over, unless --all-nodes is given.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			through := func(addr string) error { return verifyThrough(cmd, addr, args[0], o, exact) }
-			if frometcd.IsURL(args[0]) {
+			if frometcd.Is(args[0]) {
 				if o.Database != 0 {
 					return errEtcdInDatabase
 				}
@@ -126,12 +126,12 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d dump, exact bool
 		return err
 	}
 	defer func() { _ = sdk.Close() }() // everything was answered
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "identical through " + addr + ":", Addr: addr, Skipped: len(d.skipped)}, began: time.Now()}
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "identical through " + addr + ":", Addr: addr, format: d.format, Skipped: len(d.skipped)}, began: time.Now()}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", j.sum.did, j.done.Load(), len(d.pairs)) })
 	j.sayRemarks(d, "not compared")
 	err = j.eachPair(d.pairs, o.workers, func(ctx context.Context, p pair) error {
 		err := j.compare(ctx, file{key: p.key}, p.value)
-		if err == nil && d.consul {
+		if err == nil && d.consul && len(p.key) <= maxFlaggedKeyBytes {
 			err = j.compareFlags(ctx, p)
 		}
 		if isProblem(err) {
@@ -147,7 +147,7 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d dump, exact bool
 		}
 		err = j.findExtra(o.prefix, known)
 	}
-	return j.end(err, func() cli.Result { return verifiedKeys{j.verified(), j.sum.Files} })
+	return j.end(err, func() cli.Result { return verifiedKeys{j.verified(), j.sum.Files, d.format} })
 }
 
 func (j *job) compareFlags(ctx context.Context, want pair) error {
@@ -171,7 +171,8 @@ func (j *job) verified() verified {
 // verifiedKeys is the result of verify with a dump.
 type verifiedKeys struct {
 	verified
-	Keys int64 `json:"keys"` // the same as Identical
+	Keys   int64  `json:"keys"` // the same as Identical
+	Format string `json:"format"`
 }
 
 func (v verifiedKeys) WriteText(w io.Writer) error { return movedKeys(v.summary).WriteText(w) }

@@ -54,7 +54,7 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 		fmt.Fprintf(stderr, "warning: the node in %s is not running, so the backup lacks all that its cluster has written since the node stopped; the last write in the backup: %s\n",
 			node, cmp.Or(c.LastWrite, "none"))
 	}
-	if err := lastbackup.Record(node); err != nil {
+	if err := lastbackup.Record(vfs.OS(), node); err != nil {
 		cli.Say(stderr, "the backup is complete, but the node's metrics won't show its age: %v", err)
 	}
 	return c, nil
@@ -93,8 +93,8 @@ func (c copied) WriteText(w io.Writer) error {
 	if c.LastWrite != "" {
 		age = "; last write " + c.LastWrite
 	}
-	_, err := fmt.Fprintf(w, "%s %s to %s up to entry %d: %d segments, %s; %d of them copied, %s%s\n",
-		c.verb, c.Src, c.Dst, c.Index, c.Segments, cli.HumanSize(c.Bytes), c.CopiedSegments, cli.HumanSize(c.CopiedBytes), age)
+	_, err := fmt.Fprintf(w, "%s %s to %s up to entry %d: %s, %s; %d of them copied, %s%s\n",
+		c.verb, c.Src, c.Dst, c.Index, cli.Counted(c.Segments, "segment"), cli.HumanSize(c.Bytes), c.CopiedSegments, cli.HumanSize(c.CopiedBytes), age)
 	return err
 }
 
@@ -141,7 +141,7 @@ func (s salvaged) WriteText(w io.Writer) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(w, "saved %d keys, %s, of %s in %s, up to entry %d of term %d: %s, %d keys known to be lost\n",
-		s.Keys, cli.HumanSize(s.Bytes), s.Src, s.Dst, s.Last, s.LastTerm, places(len(s.Damage)), len(s.Lost))
+	_, err := fmt.Fprintf(w, "saved %s, %s, of %s in %s, up to entry %d of term %d: %s, %s known to be lost\n",
+		cli.Counted(s.Keys, "key"), cli.HumanSize(s.Bytes), s.Src, s.Dst, s.Last, s.LastTerm, places(len(s.Damage)), cli.Counted(len(s.Lost), "key"))
 	return err
 }

@@ -166,7 +166,7 @@ func TestRecoverCountsTheKeysThatClientsSee(t *testing.T) {
 	must(t, s.Close())
 	r, err := datadir.Restore(t.Context(), store, filepath.Join(t.TempDir(), "my node"), "n1")
 	must(t, err)
-	if advice := backup.StartAdvice(r); r.Keys != 49 || !strings.Contains(advice, "my node' --secret-file") {
+	if advice := backup.StartAdvice(r); r.Keys != 49 || !strings.Contains(advice, "my node' --join") {
 		t.Errorf("%d keys, and the advice %q", r.Keys, advice)
 	}
 }

@@ -61,8 +61,9 @@ func (v verified) WriteText(w io.Writer) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(w, "verified %s: %d segments, %s, %d entries, %d records, %d hints (%d missing): %s\n",
-		v.Dir, v.Segments, cli.HumanSize(v.Bytes), v.Frames, v.Records, v.Hints, v.MissingHints, places(len(v.Damage)+len(v.Collections)))
+	_, err := fmt.Fprintf(w, "verified %s: %s, %s, %s, %s, %s (%d missing): %s\n",
+		v.Dir, cli.Counted(v.Segments, "segment"), cli.HumanSize(v.Bytes), cli.Counted(v.Frames, "entry"), cli.Counted(v.Records, "record"),
+		cli.Counted(v.Hints, "hint"), v.MissingHints, places(len(v.Damage)+len(v.Collections)))
 	return err
 }
 
@@ -270,6 +271,6 @@ type digest struct {
 }
 
 func (d digest) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s  %d keys at entry %d of term %d\n", d.Sum, d.Keys, d.AppliedIndex, d.AppliedTerm)
+	_, err := fmt.Fprintf(w, "%s  %s at entry %d of term %d\n", d.Sum, cli.Counted(d.Keys, "key"), d.AppliedIndex, d.AppliedTerm)
 	return err
 }

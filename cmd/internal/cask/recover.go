@@ -187,7 +187,7 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 	say("")
 	say("node %s of cluster %s, voters %s", c.NodeID, c.ClusterID, strings.Join(c.Voters, ", "))
 	say("log       entries %d to %d (term %d), snapshot at %d, Raft's term %d", c.First, c.Last, c.LastTerm, c.Snapshot, c.Term)
-	say("applied   entry %d (term %d), %d keys", c.Applied, c.AppliedTerm, c.Keys)
+	say("applied   entry %d (term %d), %s", c.Applied, c.AppliedTerm, cli.Counted(c.Keys, "key"))
 	for _, o := range r.Others {
 		say("not used  %s: node %s, log to entry %d (term %d)", o.Dir, o.NodeID, o.Last, o.LastTerm)
 	}

@@ -39,6 +39,9 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stdin io.Reade
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
+	if cmd, rest, err := root.Find(args); err == nil && !cmd.DisableFlagParsing {
+		WarnOfRepeats(cmd, rest)
+	}
 	err := root.ExecuteContext(ctx)
 	if err == nil {
 		return ExitDone

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
+	"regexp"
 	"strings"
 	"time"
 
@@ -33,6 +35,7 @@ type Connection struct {
 	password PasswordFile
 	fallback string       // see client.Options.FallbackPassword
 	target   input.Target // all that --addr says
+	namesDB  bool         // a URL in --addr ends in a number, which may be 0
 }
 
 // Register adds the flags, with --output if tables is true.
@@ -60,11 +63,16 @@ func (c *Connection) Register(cmd *cobra.Command, tables bool) {
 func (c *Connection) addresses() pflag.Value {
 	var given []string
 	return value[[]string]{&c.Addrs, listKind, func(text string) (_ []string, err error) {
-		given = append(given, text)
+		given, c.namesDB = append(given, text), c.namesDB || databaseInURL.MatchString(text)
 		c.target, err = input.ParseTarget(strings.Join(given, ","))
 		return c.target.Addrs, err
 	}, func(list []string) string { return strings.Join(list, ",") }}
 }
+
+var databaseInURL = regexp.MustCompile(`://[^/,]*/\d`)
+
+// DatabaseInAddr returns the database that a URL in --addr or RAFTCASK_ADDR names, if one does.
+func (c *Connection) DatabaseInAddr() (db int, named bool) { return c.target.Database, c.namesDB }
 
 // load completes the flags from the environment and the client's file. The login in a URL overrides
 // the variables, and --user and --password-file override the URL.
@@ -84,6 +92,8 @@ func (c *Connection) load(cmd *cobra.Command) error {
 	}
 	if !f.Changed("db") {
 		c.Database = url.Database
+	} else if c.OnKeys && c.addrsGiven && c.namesDB && c.Database != url.Database {
+		Say(cmd.ErrOrStderr(), "warning: --db %d overrides database %d in --addr", c.Database, url.Database)
 	}
 	password, err := env.Password(c.password.Path)
 	if err != nil {
@@ -152,13 +162,26 @@ func (c *Connection) Run(run func(cmd *cobra.Command, sdk *client.Client, args [
 			return err
 		}
 		defer func() { _ = sdk.Close() }() // everything was answered
-		hint := time.AfterFunc(hintAfter, func() {
-			if stats := sdk.Stats(); stats.Dials == 0 && stats.FailedDials > 0 { // the SDK itself prints nothing
-				Say(cmd.ErrOrStderr(), "%s cannot be reached: is the node running? \"raftcask dev\" starts a cluster; still trying", strings.Join(c.Addrs, ","))
-			}
-		})
-		defer hint.Stop()
+		stopHint := c.hintIfUnreachable(cmd.ErrOrStderr(), sdk)
+		defer stopHint()
 		return run(cmd, sdk, args)
+	}
+}
+
+// hintIfUnreachable tells the user if no node has been reached after hintAfter, because the SDK
+// itself prints nothing. No hint is written after stop has returned.
+func (c *Connection) hintIfUnreachable(to io.Writer, sdk *client.Client) (stop func()) {
+	done := make(chan struct{})
+	hint := time.AfterFunc(hintAfter, func() {
+		defer close(done)
+		if stats := sdk.Stats(); stats.Dials == 0 && stats.FailedDials > 0 {
+			Say(to, "%s cannot be reached: is the node running? \"raftcask dev\" starts a cluster; still trying", strings.Join(c.Addrs, ","))
+		}
+	})
+	return func() {
+		if !hint.Stop() {
+			<-done
+		}
 	}
 }
 

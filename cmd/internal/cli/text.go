@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -12,4 +13,14 @@ func PlainOrQuoted(text string) string {
 		return strconv.Quote(text)
 	}
 	return text
+}
+
+// Counted returns a number with its noun: "1 key", "2 keys", "2 entries".
+func Counted[N int | int64 | uint64](n N, noun string) string {
+	if stem, ok := strings.CutSuffix(noun, "ry"); ok && n != 1 {
+		noun = stem + "ries"
+	} else if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
 }

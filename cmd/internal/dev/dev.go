@@ -191,7 +191,7 @@ func serveArgs(n *node, all []*node, o options) []string {
 	args := []string{
 		"serve", "--id", n.id, "--data", n.dir,
 		"--resp-addr", o.listen(n.resp), "--http-addr", o.listen(n.http), "--resp-advertise", n.resp, "--http-advertise", n.http, "--peer-addr", n.peer, "--gossip-addr", n.gossip,
-		"--bootstrap-expect", fmt.Sprint(len(all)),
+		"--bootstrap-expect", fmt.Sprint(len(all)), "--started-by-dev",
 	}
 	if !net.ParseIP(o.bind).IsLoopback() {
 		args = append(args, "--insecure", "--http-api", "open") // this concerns only clients, because the nodes use loopback
@@ -249,6 +249,8 @@ func readyTable(w io.Writer, nodes []*node) {
 	_, _ = fmt.Fprintf(t, "\nConsole: http://%s/ui/\n\n", nodes[0].http)
 	if nodes[0].etcd != "" {
 		_, _ = fmt.Fprintf(t, "etcd's API: etcdctl --endpoints %s member list\n\n", nodes[0].etcd)
+	} else {
+		_, _ = fmt.Fprint(t, "etcd's API is off; --etcd turns it on\n\n")
 	}
 	_ = t.Flush()           // there is no other place to report an error
 	_, _ = table.WriteTo(w) // the writer never fails

@@ -44,7 +44,10 @@ func (s *supervisor) run(ctx context.Context) error {
 	// When the thread that started a node ends, the kernel kills the node (Pdeathsig).
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	cli.Say(s.stderr, "starting %d node(s) in %s", len(s.nodes), s.dir)
+	cli.Say(s.stderr, "starting %s in %s", cli.Counted(len(s.nodes), "node"), s.dir)
+	if s.options.dir == "" {
+		cli.Say(s.stderr, "the data is deleted when the cluster stops; --dir DIR keeps it")
+	}
 	if os.Getenv(cli.SecretVariable) == "" && os.Getenv(cli.PasswordVariable) == "" {
 		cli.Say(s.stderr, "there is no secret and no password, and whoever reaches the ports gets in: this is for development")
 	}

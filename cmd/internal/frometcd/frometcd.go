@@ -1,4 +1,5 @@
-// Package frometcd is "raftcask import" and "raftcask verify" with a running etcd as the source.
+// Package frometcd is "raftcask import" and "raftcask verify" with a running etcd as the source, or
+// with one of its snapshots.
 //
 // Both only read the source, in pages at one revision. import gives the keys to etcd's key space of
 // the cluster, with their revisions, versions and leases. The cluster refuses etcd's clients until
@@ -14,6 +15,8 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -39,14 +42,15 @@ type Summary struct {
 
 // WriteText is part of cli.Result.
 func (s Summary) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s %d keys and %d leases at revision %d, in %.1f seconds; %d problems, %d keys went away meanwhile\n",
-		s.did, s.Keys, s.Leases, s.Revision, s.Seconds, s.Problems, s.Gone)
+	_, err := fmt.Fprintf(w, "%s %s and %s at revision %d, in %.1f seconds; %s, %s went away meanwhile\n",
+		s.did, cli.Counted(s.Keys, "key"), cli.Counted(s.Leases, "lease"), s.Revision, s.Seconds,
+		cli.Counted(s.Problems, "problem"), cli.Counted(s.Gone, "key"))
 	return err
 }
 
 // job is an import, or a verify through one node.
 type job struct {
-	source *source
+	source source
 	sdk    *client.Client
 	sum    Summary
 	shown  *cli.Progress
@@ -58,11 +62,11 @@ type job struct {
 func run(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, sum Summary, work func(*job, context.Context) error) error {
 	for _, name := range []string{"prefix", "follow-links"} {
 		if cmd.Flags().Changed(name) {
-			return cli.Usagef("--%s does not apply to a running etcd, whose keys are taken whole", name)
+			return cli.Usagef("--%s does not apply to etcd, whose keys are taken whole", name)
 		}
 	}
 	began := time.Now()
-	source, err := flags.connect(cmd.Context(), url, to.Timeout)
+	source, err := flags.open(cmd.Context(), url, to.Timeout)
 	if err != nil {
 		return err
 	}
@@ -73,12 +77,18 @@ func run(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, sum S
 	}
 	defer func() { _ = sdk.Close() }() // everything was answered
 	j := &job{source: source, sdk: sdk, sum: sum, leases: map[int64]bool{0: true}}
-	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", sum.did, j.done.Load(), source.keys) })
+	revision, keys := source.state()
+	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
+		if keys == 0 {
+			return sum.did + " " + cli.Counted(j.done.Load(), "key")
+		}
+		return fmt.Sprintf("%s %d of %d keys", sum.did, j.done.Load(), keys)
+	})
 	err = work(j, cmd.Context())
 	if j.shown.Stop(); err != nil {
 		return err
 	}
-	j.sum.Keys, j.sum.Revision, j.sum.Seconds = j.done.Load(), source.revision, time.Since(began).Seconds()
+	j.sum.Keys, j.sum.Revision, j.sum.Seconds = j.done.Load(), revision, time.Since(began).Seconds()
 	if err := to.Print(cmd.OutOrStdout(), j.sum); err != nil || j.sum.Problems == 0 {
 		return err
 	}
@@ -104,7 +114,7 @@ func (j *job) problem(format string, args ...any) {
 	j.shown.Say(format, args...)
 }
 
-// Import copies all keys and leases of the etcd at a URL.
+// Import copies all keys and leases of the etcd at a URL, or of a snapshot.
 func Import(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection) error {
 	return run(cmd, flags, url, to, Summary{did: "imported"}, (*job).importAll)
 }
@@ -119,15 +129,19 @@ func (j *job) importAll(ctx context.Context) error {
 		more = result.More
 	}
 	b := &batch{job: j, request: mvcc.Request{Verb: mvcc.Import, Import: id}}
+	revision, _ := j.source.state()
 	err := b.copyAll(ctx)
 	if err == nil {
-		_, err = j.ask(ctx, &mvcc.Request{Verb: mvcc.EndImport, Import: id, Revision: j.source.revision})
+		err = b.restartLeases(ctx)
+	}
+	if err == nil {
+		_, err = j.ask(ctx, &mvcc.Request{Verb: mvcc.EndImport, Import: id, Revision: revision})
 	}
 	if err != nil {
 		return fmt.Errorf("the import stopped before the end, and the cluster refuses etcd's clients until you run it again: %w", err)
 	}
-	if now, err := j.source.count(ctx); err == nil && now.Header.GetRevision() != j.source.revision {
-		j.shown.Say("the source has gone on to revision %d meanwhile: those changes are not copied", now.Header.GetRevision())
+	if now, err := j.source.present(ctx); err == nil && now != revision {
+		j.shown.Say("the source has gone on to revision %d meanwhile: those changes are not copied", now)
 	}
 	return nil
 }
@@ -137,10 +151,12 @@ type batch struct {
 	*job
 	request mvcc.Request
 	bytes   int
+	granted [][2]int64 // each lease, with the seconds that it has left
 }
 
 const (
 	batchBytes = 512 << 10
+	leaseBytes = 128
 	// leastLeft is how many seconds the holder of a lease gets to find the cluster, unless its lease
 	// is shorter. The other leases keep the time that they have left.
 	leastLeft = 60
@@ -184,11 +200,29 @@ func (b *batch) addLease(ctx context.Context, id int64) error {
 	if b.leases[id] = lease != nil; lease == nil {
 		return err
 	}
-	const leaseBytes = 128
-	err = b.makeRoom(ctx, leaseBytes)
-	b.request.Then = append(b.request.Then, mvcc.Request{Verb: mvcc.Grant, Lease: id, TTL: lease.GrantedTTL, Left: max(lease.TTL+1, leastLeft)})
+	left := max(lease.TTL+1, leastLeft)
+	err, b.granted = b.makeRoom(ctx, leaseBytes), append(b.granted, [2]int64{id, left})
+	b.request.Then = append(b.request.Then, mvcc.Request{Verb: mvcc.Grant, Lease: id, TTL: lease.GrantedTTL, Left: left})
 	b.sum.Leases++
 	return err
+}
+
+// restartLeases gives the leases their time again, because nobody could renew them during the
+// import.
+func (b *batch) restartLeases(ctx context.Context) error {
+	for some := range slices.Chunk(b.granted, batchBytes/leaseBytes) {
+		r := &mvcc.Request{Verb: mvcc.Import, Import: b.request.Import}
+		for _, lease := range some {
+			r.Then = append(r.Then, mvcc.Request{Verb: mvcc.Renew, Lease: lease[0], Left: lease[1]})
+		}
+		_, err := b.ask(ctx, r)
+		if refusal, ok := errors.AsType[*client.ServerError](err); ok && strings.HasSuffix(refusal.Error(), string(mvcc.ErrMalformed)) { // release 0.4 leads
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // makeRoom sends the batch if n more bytes do not fit.
@@ -202,8 +236,8 @@ func (b *batch) makeRoom(ctx context.Context, n int) error {
 	return err
 }
 
-// Verify compares the etcd at a URL with what the node at addr answers. With exact, keys that only
-// the cluster has are problems too.
+// Verify compares the source of Import with what the node at addr answers. With exact, keys that
+// only the cluster has are problems too.
 func Verify(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, addr string, exact bool) error {
 	sum := Summary{did: "identical through " + addr + ":", Addr: addr}
 	return run(cmd, flags, url, to, sum, func(j *job, ctx context.Context) error { return j.verifyAll(ctx, exact) })

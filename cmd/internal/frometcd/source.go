@@ -26,8 +26,17 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
-// IsURL reports whether a source is a running etcd.
-func IsURL(source string) bool {
+// Is reports whether a source is a running etcd, or the file of a snapshot.
+func Is(source string) bool { return isURL(source) || isSnapshot(source) }
+
+func (f *Flags) open(ctx context.Context, name string, timeout time.Duration) (source, error) {
+	if isURL(name) {
+		return f.connect(ctx, name, timeout)
+	}
+	return openSnapshot(name)
+}
+
+func isURL(source string) bool {
 	scheme, _, found := strings.Cut(strings.ToLower(source), "://")
 	return found && (scheme == "etcd" || scheme == "etcds")
 }
@@ -43,8 +52,21 @@ func (f *Flags) Register(set *pflag.FlagSet) {
 	set.Var(cli.Path(&f.key), "etcd-tls-key", "`file` with its key")
 }
 
-// source is an etcd at one revision.
-type source struct {
+// source is the keys of an etcd at one revision, and its leases.
+type source interface {
+	// state returns that revision, and the number of keys; 0 if that is not known.
+	state() (revision, keys int64)
+	// present returns the revision that the source has now.
+	present(ctx context.Context) (int64, error)
+	all() *cursor
+	leases(ctx context.Context) ([]int64, error)
+	// lease returns nil if the lease has ended, or after an error.
+	lease(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error)
+	close()
+}
+
+// running is an etcd that runs.
+type running struct {
 	conn           *grpc.ClientConn
 	addr           string
 	timeout        time.Duration // of one call
@@ -61,12 +83,12 @@ const (
 )
 
 // connect reads etcd://user:password@host:port. No error repeats the URL, which may have a password.
-func (f *Flags) connect(ctx context.Context, text string, timeout time.Duration) (*source, error) {
+func (f *Flags) connect(ctx context.Context, text string, timeout time.Duration) (*running, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || strings.Contains(u.Host, ",") || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
 		return nil, cli.Usagef("the source must be etcd://user:password@host:port, with one host, and with special characters of the password as %%2F, %%23 and so on")
 	}
-	s := &source{addr: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")), timeout: timeout, user: u.User.Username()}
+	s := &running{addr: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")), timeout: timeout, user: u.User.Username()}
 	if s.password, _ = u.User.Password(); f.password != "" {
 		password, err := input.ReadPassword(f.password, "")
 		if err != nil {
@@ -96,9 +118,16 @@ func (f *Flags) connect(ctx context.Context, text string, timeout time.Duration)
 	return s, nil
 }
 
-func (s *source) close() { _ = s.conn.Close() } // everything was answered
+func (s *running) state() (revision, keys int64) { return s.revision, s.keys }
 
-func (s *source) wrap(err error) error {
+func (s *running) present(ctx context.Context) (int64, error) {
+	now, err := s.count(ctx)
+	return now.GetHeader().GetRevision(), err
+}
+
+func (s *running) close() { _ = s.conn.Close() } // everything was answered
+
+func (s *running) wrap(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -111,7 +140,7 @@ func (s *source) wrap(err error) error {
 }
 
 // call runs one call. It logs in first, and again if the token has expired.
-func (s *source) call(ctx context.Context, method string, request, response any) (err error) {
+func (s *running) call(ctx context.Context, method string, request, response any) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	for range 2 {
@@ -137,13 +166,13 @@ func (s *source) call(ctx context.Context, method string, request, response any)
 }
 
 // count returns the present revision, and the number of keys.
-func (s *source) count(ctx context.Context) (*pb.RangeResponse, error) {
+func (s *running) count(ctx context.Context) (*pb.RangeResponse, error) {
 	all, out := mvcc.All(), &pb.RangeResponse{}
 	return out, s.wrap(s.call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: all.Key, RangeEnd: all.End, CountOnly: true}, out))
 }
 
 // all reads the keys. The first pages are short, because the values may be long.
-func (s *source) all() *cursor {
+func (s *running) all() *cursor {
 	all, limit := mvcc.All(), int64(16)
 	return &cursor{from: all.Key, read: func(ctx context.Context, from []byte) (page []mvcc.KeyValue, next []byte, err error) {
 		var out pb.RangeResponse
@@ -168,7 +197,7 @@ func (s *source) all() *cursor {
 	}}
 }
 
-func (s *source) leases(ctx context.Context) (ids []int64, err error) {
+func (s *running) leases(ctx context.Context) (ids []int64, err error) {
 	var out pb.LeaseLeasesResponse
 	err = s.call(ctx, pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{}, &out)
 	for _, lease := range out.Leases {
@@ -177,8 +206,7 @@ func (s *source) leases(ctx context.Context) (ids []int64, err error) {
 	return ids, s.wrap(err)
 }
 
-// lease returns nil if the lease has ended, or after an error.
-func (s *source) lease(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
+func (s *running) lease(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
 	out := &pb.LeaseTimeToLiveResponse{}
 	err := s.call(ctx, pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{ID: id}, out)
 	switch {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,72 +14,52 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
-// This file copies keys from a backup, which answers Redis's commands as a server would.
+// This file copies keys from a backup, which answers Redis's commands as a server would. merge.go
+// adds to keys that the cluster has, and backup_result.go says what became of each key.
 
-// Selection names keys of a backup.
+// Selection names keys of a backup, and says how they come back.
 type Selection struct {
-	// Ask evaluates a read on the backup's database.
-	Ask func(args []any) client.Result
-	// Keys and Prefixes select the keys.
+	// Ask evaluates a read on one database of the backup.
+	Ask func(db int, args []any) client.Result
+	// Keys and Prefixes select the keys in each database of Routes.
 	Keys, Prefixes []string
+	Routes         []Route
+	// All means that the user has not named the databases, so those without keys need no warning.
+	All bool
+	// Merge adds the members of a collection to the key that the cluster has. It needs Target.Keep.
+	Merge  bool
+	DryRun bool // nothing is written
 }
 
-// Returned is the result of FromBackup.
-type Returned struct {
-	Keys     int64 `json:"keys"`     // brought back
-	Kept     int64 `json:"kept"`     // exist in the cluster, and were left as they are
-	Problems int64 `json:"problems"` // stderr has a line for each
-}
-
-// WriteText is part of cli.Result.
-func (r Returned) WriteText(w io.Writer) error {
-	kept := ""
-	if r.Kept > 0 {
-		kept = fmt.Sprintf("; %d keys exist in the cluster and were not changed (--replace overwrites them)", r.Kept)
-	}
-	_, err := fmt.Fprintf(w, "brought back %d keys; %d problems%s\n", r.Keys, r.Problems, kept)
-	return err
-}
+// Route says into which database of the cluster a database of the backup goes.
+type Route struct{ From, To int }
 
 // errExists means that a key is in the cluster, and Target.Keep protects it.
 var errExists = errors.New("the key exists")
 
-const errNotInBackup = problem("the backup does not have it at that moment, or it has expired since")
-
-// FromBackup copies the selected keys into the target's database.
+// FromBackup copies the selected keys into the cluster. It ignores the target's own database.
 func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
-	sdk, err := target.dial(0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = sdk.Close() }() // everything was answered
+	connection := *target.Connection
+	connection.Database, target.Connection = 0, &connection
 	j := &job{cmd: cmd, target: target, began: time.Now()}
-	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("brought back %d keys", j.done.Load()) })
-	p := &pair{job: j, database: database{number: target.Database}, from: from.server, to: clusterServer(sdk)}
-	seen := map[string]bool{}
-	work := func(names []string) error {
-		var fresh []string
-		for _, name := range names {
-			if !seen[name] {
-				seen[name], fresh = true, append(fresh, name)
-			}
-		}
-		return p.bringBack(cmd.Context(), fresh)
+	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return "finished " + cli.Counted(j.done.Load(), "key") })
+	result := &Returned{DryRun: from.DryRun, Databases: []ReturnedDatabase{}, Listed: []ReturnedKey{}}
+	var err error
+	found, matched := map[string]bool{}, map[string]bool{}
+	for i := 0; i < len(from.Routes) && err == nil; i++ {
+		err = (&restorer{Selection: from, route: from.Routes[i], result: result}).run(cmd.Context(), j, found, matched)
 	}
 	for _, name := range from.Keys {
-		if number(from.Ask([]any{"EXISTS", name}).Value) == 0 {
-			_ = p.conclude(&key{name: name}, errNotInBackup) // a problem ends nothing
-		} else if err == nil {
-			err = work([]string{name})
+		if err == nil && !found[name] {
+			j.problems.Add(1)
+			j.shown.Say("key %q: the backup does not have it in %s at that moment, or it has expired since", name, from.sources())
 		}
 	}
-	for _, prefix := range from.Prefixes {
-		if err == nil {
-			err = p.from.scan(cmd.Context(), globSpecials.Replace(prefix)+"*", work)
-		}
+	if err == nil && len(result.Databases) > 0 {
+		from.warnOfUnmatched(j, result, matched)
 	}
 	j.shown.Stop()
-	result := Returned{j.done.Load(), j.kept.Load(), j.problems.Load()}
+	result.Problems = j.problems.Load()
 	if printErr := target.Print(cmd.OutOrStdout(), result); printErr != nil {
 		return printErr
 	}
@@ -88,18 +68,108 @@ func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 		return fmt.Errorf("restore stopped before the end; run it again: %w", err)
 	case result.Problems > 0:
 		return cli.ErrReported
-	case len(seen) == 0:
-		return fmt.Errorf("the backup has no such keys in database %d at that moment", target.Database)
+	case len(result.Databases) == 0:
+		return fmt.Errorf("the backup has no such keys in %s at that moment; \"raftcask inspect\" shows its databases", from.sources())
 	}
 	return nil
 }
 
+// warnOfUnmatched names the prefixes and databases that have selected nothing, while others have.
+func (s *Selection) warnOfUnmatched(j *job, result *Returned, matched map[string]bool) {
+	for _, prefix := range s.Prefixes {
+		if prefix != "" && !matched[prefix] {
+			j.shown.Say("warning: the backup has no key with the prefix %q in %s at that moment", prefix, s.sources())
+		}
+	}
+	for _, route := range s.Routes {
+		if !s.All && !slices.ContainsFunc(result.Databases, func(db ReturnedDatabase) bool { return db.From == route.From }) {
+			j.shown.Say("warning: the backup has no such keys in database %d at that moment", route.From)
+		}
+	}
+}
+
+func (s *Selection) sources() string {
+	if len(s.Routes) == 1 {
+		return fmt.Sprint("database ", s.Routes[0].From)
+	}
+	return "these databases"
+}
+
 var globSpecials = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-func (s Selection) server(_ context.Context, commands ...command) ([]client.Result, error) {
+// restorer brings the keys of one database back. It works on one key or batch at a time.
+type restorer struct {
+	Selection
+	*pair
+	route  Route
+	result *Returned
+}
+
+// run notes in found which of the keys that were named the database has, and in matched which
+// prefixes.
+func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bool) error {
+	sdk, err := j.target.dial(r.route.To)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = sdk.Close() }() // everything was answered
+	r.pair = &pair{job: j, database: database{number: r.route.From}, from: r.backup, to: clusterServer(sdk)}
+	seen, before := map[string]bool{}, r.result.Keys
+	defer func() {
+		if len(seen) > 0 {
+			r.result.Databases = append(r.result.Databases, ReturnedDatabase{r.route.From, r.route.To, r.result.Keys - before})
+		}
+	}()
+	// Queues come last. A running worker takes a job at once, and RQ and BullMQ drop a job whose
+	// hash is missing.
+	var queues []*key
+	work := func(names []string) error {
+		var fresh []string
+		for _, name := range names {
+			if !seen[name] {
+				seen[name], fresh = true, append(fresh, name)
+			}
+		}
+		keys, err := r.describe(ctx, fresh)
+		if err != nil {
+			return err
+		}
+		var others []*key
+		for _, k := range keys {
+			if k.kind == "list" || k.kind == "zset" || k.kind == "stream" {
+				queues = append(queues, k)
+			} else {
+				others = append(others, k)
+			}
+		}
+		return r.bringBack(ctx, others)
+	}
+	for _, name := range r.Keys {
+		if err == nil && number(r.Ask(r.route.From, []any{"EXISTS", name}).Value) > 0 {
+			found[name], err = true, work([]string{name})
+		}
+	}
+	for _, prefix := range r.Prefixes {
+		if err == nil {
+			err = r.from.scan(ctx, globSpecials.Replace(prefix)+"*", func(names []string) error {
+				matched[prefix] = matched[prefix] || len(names) > 0
+				return work(names)
+			})
+		}
+	}
+	for page := range slices.Chunk(queues, scanCount) {
+		if err == nil {
+			err = r.bringBack(ctx, page)
+		}
+	}
+	return err
+}
+
+// backup is the server that answers from the backup.
+func (r *restorer) backup(_ context.Context, commands ...command) ([]client.Result, error) {
 	answers := make([]client.Result, len(commands))
 	for i, args := range commands {
-		if answers[i] = s.Ask(args); answers[i].Err != nil {
+		if answers[i] = r.Ask(r.route.From, args); answers[i].Err != nil {
 			answers[i].Err = problem("the backup refuses " + text(args[0]) + ": " + answers[i].Err.Error())
 		}
 	}
@@ -107,34 +177,66 @@ func (s Selection) server(_ context.Context, commands ...command) ([]client.Resu
 }
 
 // bringBack copies a page of keys.
-func (p *pair) bringBack(ctx context.Context, names []string) error {
-	keys, err := p.describe(ctx, names)
-	if err != nil {
-		return err
-	}
+func (r *restorer) bringBack(ctx context.Context, keys []*key) error {
 	var asked []command
 	for _, k := range keys {
 		asked = append(asked, command{"EXISTS", k.stored})
 	}
-	exists, err := p.to(ctx, asked...)
+	exists, err := r.to(ctx, asked...)
 	var plain []*key
 	for i := 0; i < len(keys) && err == nil; i++ {
-		k := keys[i]
-		switch flags, leased := p.attributes(ctx, k); {
+		k, live := keys[i], number(exists[i].Value) > 0
+		switch flags, leased := r.attributes(ctx, k); {
 		case leased:
-			p.shown.Say("left out: key %q belongs to a lease, whose holder must set it again", k.name)
-		case p.target.Keep && number(exists[i].Value) > 0:
-			p.kept.Add(1)
+			r.note(k, actionLeased, "it belongs to a lease, whose holder must set it again")
+		case exists[i].Err != nil && (r.DryRun || r.Merge):
+			err = r.conclude(k, exists[i].Err)
+		case live && r.target.Keep:
+			err = r.settle(ctx, k, errExists)
+		case flags != "0" && r.route.To != 0:
+			err = r.conclude(k, problem("it has flags of Consul's API, which exist only in database 0: use --to-prefix instead"))
+		case r.DryRun && live:
+			r.note(k, actionReplaced, "")
+		case r.DryRun:
+			r.note(k, actionRestored, "")
 		case flags != "0":
-			err = p.conclude(k, p.copyWithFlags(ctx, k, flags))
+			err = r.settle(ctx, k, r.copyWithFlags(ctx, k, flags))
 		default:
 			plain = append(plain, k)
 		}
 	}
 	for ; len(plain) > 0 && err == nil; plain = plain[fitting(plain):] {
-		err = importBatch(ctx, p, plain[:fitting(plain)])
+		err = r.copyBatch(ctx, plain[:fitting(plain)])
 	}
 	return err
+}
+
+func (r *restorer) copyBatch(ctx context.Context, keys []*key) error {
+	var rest []*key
+	err := repeated(ctx, func() (err error) { rest, err = r.restore(ctx, keys); return err })
+	for i := 0; i < len(keys) && err == nil; i++ {
+		var failed error
+		if k := keys[i]; slices.Contains(rest, k) {
+			failed = repeated(ctx, func() error { return r.copyPages(ctx, k) })
+		}
+		err = r.settle(ctx, keys[i], failed)
+	}
+	return err
+}
+
+// settle notes how the copy of a key has ended. A client may create the key at any time, so each
+// way to copy can end in errExists.
+func (r *restorer) settle(ctx context.Context, k *key, err error) error {
+	switch {
+	case err == nil:
+		r.note(k, actionRestored, "")
+	case errors.Is(err, errExists) && r.Merge:
+		err = r.merge(ctx, k)
+	case errors.Is(err, errExists):
+		r.note(k, actionKept, "it exists in the cluster")
+		err = nil
+	}
+	return r.conclude(k, err)
 }
 
 // attributes returns the flags that Consul's API has given a key, and whether a lease holds it.

@@ -49,6 +49,8 @@ type Target struct {
 	Workers int
 	Only    string // if not empty, the one node to talk to
 	Keep    bool   // keys that the cluster has are left as they are
+
+	intoZero bool // --db 0 was given: otherwise a Database of 0 lets each database keep its number
 }
 
 // Summary is the result of import, or of verify through one node.
@@ -64,7 +66,8 @@ type Summary struct {
 
 // WriteText is part of cli.Result.
 func (s Summary) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s %d keys, in %.1f seconds; %d problems, %d keys went away meanwhile\n", s.did, s.Keys, s.Seconds, s.Problems, s.Gone)
+	_, err := fmt.Fprintf(w, "%s %s, in %.1f seconds; %s, %s went away meanwhile\n",
+		s.did, cli.Counted(s.Keys, "key"), s.Seconds, cli.Counted(s.Problems, "problem"), cli.Counted(s.Gone, "key"))
 	return err
 }
 
@@ -86,7 +89,6 @@ type job struct {
 	shown  *cli.Progress
 
 	done, problems, gone atomic.Int64
-	kept                 atomic.Int64 // see Target.Keep
 	members              atomic.Int64 // of the keys that take several steps
 }
 
@@ -95,6 +97,12 @@ func begin(cmd *cobra.Command, flags *Flags, url string, target Target, sum Summ
 	source, err := flags.connect(cmd.Context(), url, target)
 	if err != nil {
 		return nil, err
+	}
+	if from := source.options.DB; from != 0 && target.Database == 0 {
+		target.intoZero = cmd.Flags().Changed("db")
+		if _, named := target.DatabaseInAddr(); named && !target.intoZero {
+			cli.Say(cmd.ErrOrStderr(), "warning: database %d keeps its number, although the cluster's address ends in /0; --db 0 chooses database 0", from)
+		}
 	}
 	j := &job{cmd: cmd, source: source, target: target, sum: sum, began: time.Now()}
 	var total int64
@@ -169,9 +177,9 @@ func (j *job) eachBatch(work func(context.Context, *pair, []*key) error) error {
 }
 
 func (j *job) scanDatabase(ctx context.Context, n *node, db *database, work func(context.Context, *pair, []*key) error) error {
-	if db.number >= input.Databases && j.target.Database == 0 {
+	if db.number >= input.Databases && j.target.Database == 0 && !j.target.intoZero {
 		j.problems.Add(1)
-		j.shown.Say("left out: the %d keys of database %d: a cluster has the databases 0 to %d", db.keys, db.number, input.Databases-1)
+		j.shown.Say("left out: the %s of database %d: a cluster has the databases 0 to %d", cli.Counted(db.keys, "key"), db.number, input.Databases-1)
 		db.listed = db.keys // they are named already
 		return nil
 	}
@@ -299,8 +307,6 @@ func (p *pair) conclude(k *key, err error) error {
 		p.done.Add(1)
 	case errors.Is(err, errGone):
 		p.gone.Add(1)
-	case errors.Is(err, errExists):
-		p.kept.Add(1)
 	case !isProblem(err):
 		return err
 	default:

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -110,13 +111,13 @@ func wantOnlyTheOldValue(t *testing.T, to *side) {
 
 func TestWhatCannotBeTakenIsNamed(t *testing.T) {
 	for want, answers := range map[string]map[string]any{
-		`the type "ReJSON-RL"`: {"TYPE": "ReJSON-RL"},
-		"fields that expire":   {"DUMP": "a form of Redis 7.4", "HPTTL": []any{int64(5000)}},
-		"NOPERM":               {"DUMP": "a form of Redis 7.4", "HPTTL": problem("NOPERM")},
-		"whether its fields":   {"DUMP": "\x18 of a server that has renamed HPTTL"},
-		"members that expire":  {"TYPE": "set", "DUMP": "\x18 a set of Valkey 10"},
-		"PTTL is no number":    {"PTTL": "soon"},
-		"has changed":          {"DUMP": problem("NOPERM"), "HSCAN": []any{"0", []any{}}},
+		`the type "ReJSON-RL"`:  {"TYPE": "ReJSON-RL"},
+		"needs feature level 3": {"DUMP": "a form of Redis 7.4", "HPTTL": []any{int64(5000)}},
+		"NOPERM":                {"DUMP": "a form of Redis 7.4", "HPTTL": problem("NOPERM")},
+		"whether its fields":    {"DUMP": "\x18 of a server that has renamed HPTTL"},
+		"members that expire":   {"TYPE": "set", "DUMP": "\x18 a set of Valkey 10"},
+		"PTTL is no number":     {"PTTL": "soon"},
+		"has changed":           {"DUMP": problem("NOPERM"), "HSCAN": []any{"0", []any{}}},
 	} {
 		from, to := newSide(), newSide()
 		from.do("HSET", "k", "f", "v")
@@ -126,6 +127,46 @@ func TestWhatCannotBeTakenIsNamed(t *testing.T) {
 			t.Errorf("said %q, want %q", said, want)
 		}
 		wantOnlyTheOldValue(t, to)
+	}
+}
+
+func TestFieldsKeepTheirTimes(t *testing.T) {
+	for way, answers := range map[string]map[string]any{"DUMP": nil, "pages": {"DUMP": problem("NOPERM")}} {
+		from, to := newSide(), newSide()
+		for _, s := range []*side{from, to} {
+			_ = s.Put(keyspace.Level, []byte("3"), 0) // it fails only for a long value
+		}
+		from.do("HSET", "k", "soon", 1, "late", 2, "never", 3)
+		from.do("HEXPIRE", "k", 1000, "FIELDS", 1, "soon")
+		from.do("HEXPIRE", "k", 9000, "FIELDS", 1, "late")
+		from.play = answering(answers)
+		if said, j := importKey(t, from, to); j.done.Load() != 1 {
+			t.Fatalf("by %s: %s", way, said)
+		}
+		for _, step := range []struct {
+			change command
+			want   string
+		}{{command{"HLEN", "k"}, ""}, {command{"HPERSIST", "k", "FIELDS", 1, "late"}, `the field "late" expires at `}} {
+			to.do(step.change...)
+			var said strings.Builder
+			p := &pair{job: &job{shown: cli.ShowProgress(&said, func() string { return "" })}, from: from.serve, to: to.serve}
+			err := new(verifier).compareBatch(t.Context(), p, []*key{{name: "k", stored: "k", kind: "hash"}})
+			if p.shown.Stop(); err != nil || !strings.Contains(said.String(), step.want) || (step.want == "") != (p.done.Load() == 1) {
+				t.Errorf("by %s, after %v: verify says %q, %v", way, step.change, said.String(), err)
+			}
+		}
+	}
+}
+
+func TestPayloadWithTimesNeedsClocksThatAgree(t *testing.T) {
+	for seconds, want := range map[string]bool{"1000": true, "1060": false, "": false} {
+		from, to := newSide(), newSide()
+		from.play, to.play = answering(map[string]any{"TIME": []any{seconds, "0"}}), answering(map[string]any{"TIME": []any{"1000", "0"}})
+		synctest.Test(t, func(t *testing.T) {
+			if p := (&pair{job: &job{source: &source{}}, from: from.serve, to: to.serve}); p.clocksAgree(t.Context()) != want {
+				t.Errorf("the source says %q: want %v", seconds, want)
+			}
+		})
 	}
 }
 

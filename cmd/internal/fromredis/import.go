@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,7 +30,11 @@ func Import(cmd *cobra.Command, flags *Flags, url string, target Target) error {
 	if err != nil {
 		return err
 	}
-	return j.end(j.eachBatch(importBatch), func() cli.Result { return j.sum })
+	err = j.eachLibrary(j.importLibrary)
+	if err == nil {
+		err = j.eachBatch(importBatch)
+	}
+	return j.end(err, func() cli.Result { return j.sum })
 }
 
 func importBatch(ctx context.Context, p *pair, keys []*key) error {
@@ -71,9 +76,10 @@ func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error
 	if err != nil {
 		return nil, err
 	}
+	sameTime := sync.OnceValue(func() bool { return p.clocksAgree(ctx) })
 	for i, k := range small {
 		payload := text(payloads[i].Value) // after a refusal, the key is copied in pages
-		if k.form = formOf(payload); payload == "" || k.expired() || len(payload) > batchBytes {
+		if k.form = formOf(payload); payload == "" || k.expired() || len(payload) > batchBytes || k.kind == "hash" && k.isNewForm() && !sameTime() {
 			rest = append(rest, k)
 		} else {
 			restore := command{"RESTORE", k.stored, k.ttl(), payload}
@@ -114,7 +120,13 @@ func (p *pair) copyPages(ctx context.Context, k *key) (err error) {
 	if k.kind == "stream" {
 		err = p.copyStream(ctx, k, d)
 	} else {
-		err = p.eachPage(ctx, k, func(page []member) error { return d.write(ctx, addCommand(k.kind, d.name, page)) })
+		err = p.eachPage(ctx, k, func(page []member) error {
+			times, err := p.fieldTimes(ctx, k, page)
+			if err != nil {
+				return err
+			}
+			return d.write(ctx, append([]command{addCommand(k.kind, d.name, page)}, expireCommands(d.name, page, times)...)...)
+		})
 	}
 	if err == nil {
 		err = d.publish(ctx, k, p.target.Keep)
@@ -162,9 +174,6 @@ func (p *pair) eachPage(ctx context.Context, k *key, visit func([]member) error)
 			for ; n < min(len(rest), maxPageMembers) && bytes+rest[n].bytes() <= pageBytes; n++ {
 				bytes += rest[n].bytes()
 			}
-			if err := p.checkFields(ctx, k, rest[:n]); err != nil {
-				return err
-			}
 			if err := visit(rest[:n]); err != nil {
 				return err
 			}
@@ -196,7 +205,7 @@ func (k *key) isNewForm() bool {
 }
 
 // checkForm refuses a collection that may have more than its pages show, as a set of Valkey has
-// whose members expire. checkFields looks at hashes.
+// whose members expire. fieldTimes looks at hashes.
 func (p *pair) checkForm(ctx context.Context, k *key) error {
 	if k.kind == "hash" || k.kind == "stream" {
 		return nil
@@ -210,24 +219,6 @@ func (p *pair) checkForm(ctx context.Context, k *key) error {
 	}
 	if k.isNewForm() {
 		return problem("it has a form that raftcask does not know, perhaps with members that expire")
-	}
-	return nil
-}
-
-// checkFields refuses a hash with fields that expire: here they would stay for ever. A source that
-// does not know HPTTL has no such fields, unless INFO or DUMP shows that it has only renamed it.
-func (p *pair) checkFields(ctx context.Context, k *key, page []member) error {
-	if k.kind != "hash" {
-		return nil
-	}
-	answers, err := p.from(ctx, withNames(command{"HPTTL", k.name, "FIELDS", len(page)}, page))
-	switch suspect := k.isNewForm() || p.volatileHashes+p.volatileKeys > 0; {
-	case err != nil:
-		return err
-	case answers[0].Err != nil && (suspect || !strings.Contains(strings.ToLower(answers[0].Err.Error()), "unknown command")):
-		return fmt.Errorf("find out whether its fields expire: %w", answers[0].Err)
-	case slices.ContainsFunc(list(answers[0].Value), func(ttl any) bool { return number(ttl) >= 0 }):
-		return problem("the hash has fields that expire, which raftcask does not have")
 	}
 	return nil
 }

@@ -101,7 +101,9 @@ func (silence) Printf(context.Context, string, ...any) {}
 // dial connects to the database that gets the keys of the source's database.
 func (t Target) dial(database int) (*client.Client, error) {
 	connection := *t.Connection
-	connection.Database = cmp.Or(t.Database, database)
+	if !t.intoZero {
+		connection.Database = cmp.Or(t.Database, database)
+	}
 	return connection.Dial(t.Only)
 }
 

@@ -41,7 +41,9 @@ func Verify(cmd *cobra.Command, flags *Flags, url string, target Target, exact b
 		return err
 	}
 	var v verifier
-	err = j.eachBatch(v.compareBatch)
+	if err = j.eachLibrary(v.compareLibrary); err == nil {
+		err = j.eachBatch(v.compareBatch)
+	}
 	first, last := 0, input.Databases-1
 	if j.source.named {
 		first, last = j.source.options.DB, j.source.options.DB
@@ -162,10 +164,17 @@ func (v *verifier) comparePages(ctx context.Context, p *pair, keys []*pager) (op
 	if err != nil {
 		return nil, err
 	}
+	times, err := p.askTimes(ctx, keys, pages)
+	if err != nil {
+		return nil, err
+	}
 	for i, k := range keys {
 		err := errors.Join(answers[i].Err, ours[i].Err)
 		if err == nil {
 			err = comparePage(k, pages[i], ours[i].Value)
+		}
+		if err == nil && k.kind == "hash" {
+			err = p.compareTimes(k.key, pages[i], times[i])
 		}
 		if err == nil && !k.done {
 			open = append(open, k)

@@ -21,6 +21,14 @@ func raftcask(t testing.TB, stdin string, args ...string) (code int, stdout, std
 	return code, out.String(), errs.String()
 }
 
+func TestUserIsToldThatNoNodeRunsWhileTheCommandTries(t *testing.T) {
+	t.Parallel()
+	code, _, stderr := raftcask(t, "", "get", "a", "--addr", loopback(freePorts(t, 1)), "--timeout", "3s")
+	if hint, _, _ := strings.Cut(stderr, "\n"); code == cli.ExitDone || !strings.HasSuffix(hint, "still trying") {
+		t.Errorf("exit code %d: %s", code, stderr)
+	}
+}
+
 func TestMistakesInTheCommandLine(t *testing.T) {
 	for _, tc := range []struct {
 		args string

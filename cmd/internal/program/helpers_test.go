@@ -5,22 +5,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // patience is how long a test waits for something that takes well under a second.
 const patience = 30 * time.Second
 
 // eventually waits until the function ok returns true.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not after %s: %s", patience, what)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-}
+var eventually = rig.Holds
 
 // lineWaiter keeps the text that is written to it. Its method wait returns when this text contains
 // the expected word.

@@ -104,12 +104,12 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 			MaxClients: 10000, ClientMemory: server.DefaultClientMemory(), ScriptTime: executor.LongTime, ScriptBytes: server.DefaultScriptMemory(),
 			LeaderWait: 15 * time.Second,
 			Config: cluster.Config{
-				Voters: 5, Timing: cluster.Timing{Replace: 10 * time.Minute}, Limits: cluster.Limits{SnapshotBytes: 256 * mib, TrailingBytes: 128 * mib},
+				Voters: 5, Timing: cluster.Timing{Replace: 10 * time.Minute}, Limits: cluster.Limits{SnapshotBytes: server.DefaultSnapshotBytes, TrailingBytes: server.DefaultSnapshotBytes / 2},
 			},
 		},
 		stopTimeout: 10 * time.Second, logLevel: "info", logFormat: "text",
 	}
-	o.Engine.MaxValueBytes, o.Engine.SegmentBytes = 8*mib, 256*mib
+	o.Engine.MaxValueBytes, o.Engine.SegmentBytes = 8*mib, server.DefaultSegmentBytes
 	f.SortFlags = false
 	f.Var(cli.Path(&o.config), cli.ConfigFlag, "YAML `file` with settings")
 	f.Var(cli.Name(&o.ID), "id", "permanent `name` of the node (default: the one in the data directory, or a new one)")
@@ -125,7 +125,8 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.HostPorts(&o.Join, &o.joinGiven), "join", "gossip addresses of other nodes")
 	f.BoolVar(&o.NonVoter, "non-voter", false, "be a read replica: join, and never vote (needs --join)")
 	f.Var(cli.Count(&o.Voters, 1, 99), "voters", "largest number of nodes that vote, an odd number; further nodes are standbys")
-	f.Var(cli.Duration(&o.Timing.Replace), "replace-after", "how long a voter may be lost before a standby gets its vote")
+	f.Var(cli.Duration(&o.Timing.Replace), "replace-after", "how long a voter may be lost before a standby gets its vote, and how long a member with an empty data directory waits for its volume")
+	f.BoolVar(&o.ManualRepair, "manual-repair", false, "leave a data directory that is damaged, set back or empty to the operator, instead of getting the data from the other nodes again; should be the same on all nodes")
 	o.MaxLevel = keyspace.KnownLevel
 	f.Var(cli.Count(&o.MaxLevel, 0, keyspace.KnownLevel), "max-level", "highest feature level to which this node agrees; during an upgrade, a lower one keeps the way back open (docs/upgrade.md)")
 	f.BoolVar(&o.ReadLease, "read-lease", false, "answer reads without asking the other nodes, relying on the nodes' clocks instead (docs/guarantees.md); must be the same on all nodes")
@@ -151,12 +152,14 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.SingleRedis, "single-redis", false, "appear as one Redis server, for programs that behave differently with a cluster or a replica; clients of Redis Cluster and Sentinel then do not work")
 	f.Var(cli.Duration(&o.ScriptTime), "script-time", "how long one Lua script may run; writes to its keys wait meanwhile. Above 30s, it holds for all commands")
 	f.Var(cli.Size(&o.ScriptBytes, 1*mib, 1*gib), "script-memory", "approximate memory that one Lua script may take")
-	f.Var(cli.Size(&o.Engine.SegmentBytes, 1*mib, 1*gib), "segment-bytes", "size of the store's files")
-	f.Var(cli.Size(&o.Limits.SnapshotBytes, 1*mib, 1024*gib), "snapshot-bytes", "size of the log after which a snapshot is taken")
+	f.Var(cli.Size(&o.Engine.SegmentBytes, 1*mib, 1*gib), "segment-bytes", "size of the store's files; the default is lowered to a sixteenth of a small volume")
+	f.Var(cli.Size(&o.Limits.SnapshotBytes, 1*mib, 1024*gib), "snapshot-bytes", "size of the log after which a snapshot is taken; the default is lowered to a sixteenth of a small volume")
 	f.Var(cli.Size(&o.Limits.TrailingBytes, 1*kib, 512*gib), "trailing-bytes", "size of the log that stays after a snapshot, for nodes that were away; at most half of --snapshot-bytes")
 	f.Var(cli.Duration(&o.stopTimeout), "stop-timeout", "how long a stop may take")
 	f.Var(cli.LogLevel(&o.logLevel), "log-level", "lowest level of messages that are written")
 	f.Var(cli.Choice(&o.logFormat, "text", "json"), "log-format", "form of the messages, on stderr")
+	f.BoolVar(&o.Dev, "started-by-dev", false, "doctor gives no advice for production")
+	f.Lookup("started-by-dev").Hidden = true
 	f.Var(cli.Path(&o.AuditLog), "audit-log", "`file` that records, in JSON lines, who changed the cluster, its users or settings, deleted all keys, or failed to log in (default: the log)")
 }
 

@@ -22,7 +22,7 @@ func (o *serveOptions) registerEtcd(f *pflag.FlagSet) {
 	f.Var(cli.Advertised(&e.Advertise), "etcd-advertise", "address of that port as clients reach it (default: --etcd-addr, or the host of the RESP port)")
 	f.Var(cli.Duration(&e.ProgressInterval), "etcd-progress-interval", "how often a quiet watch of etcd's API learns the revision, if it has asked for that")
 	f.Var(cli.WaitTime(&e.History), "etcd-history", "how long old revisions of etcd's keys stay; 0 or forever: until a client compacts them; should be the same on all nodes")
-	f.Var(cli.Size(&e.MaxRequestBytes, 1*kib, 32*mib), "etcd-max-request-bytes", "largest request of etcd's API; --max-value-bytes limits it too")
+	f.Var(cli.Size(&e.MaxRequestBytes, 1, 32*mib), "etcd-max-request-bytes", "largest request of etcd's API; --max-value-bytes limits it too")
 	f.Var(cli.Count(&e.MaxTxnOps, 1, mvcc.MaxOperations/4), "etcd-max-txn-ops", "most comparisons, and operations in a branch, of one of etcd's transactions")
 }
 

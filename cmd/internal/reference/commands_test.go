@@ -2,12 +2,15 @@ package reference
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
+	"testing"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // groups has the page's sections, and the values of Spec.Group in each.
@@ -75,40 +78,72 @@ func describe(s *command.Spec, separator string) string {
 // spelled turns client|list into CLIENT LIST.
 func spelled(name string) string { return strings.ToUpper(strings.ReplaceAll(name, "|", " ")) }
 
-// families sorts the commands that raftcask lacks. A command belongs to the first family that has
-// its name, its container or one of its ACL categories.
-var families = []struct{ title, words string }{
-	{"Sorting", "sort sort_ro"}, {"Hashes", "@hash"}, {"Lists", "@list"}, {"Sets", "@set"}, {"Sorted sets", "@sortedset"},
-	{"Streams", "@stream xgroup xinfo"}, {"Geo", "@geo"}, {"HyperLogLog", "@hyperloglog"}, {"Pub/Sub", "@pubsub pubsub"},
-	{"Swapping databases", "swapdb"}, {"Client-side caching", "client|caching client|getredir client|tracking client|trackinginfo"},
-	{"Persistence", "bgrewriteaof bgsave lastsave save acl|load acl|save config|rewrite"},
-	{"Replication", "failover psync replconf replicaof slaveof sync"}, {"Sharding", "cluster migrate restore-asking"},
-	{"Modules", "module"}, {"Inspection", "debug latency memory object script|debug"}, {"Others", "@fast @slow"},
+// sinceRecorded has the commands that Redis 7.2 and 7.4 have added to the recorded table of 7.0.
+const sinceRecorded = "client|no-touch client|setinfo cluster|myshardid waitaof " +
+	"hexpire hexpireat hexpiretime hpersist hpexpire hpexpireat hpexpiretime hpttl httl"
+
+// absent has the commands of Redis 7.4 that raftcask lacks, with the reason.
+var absent = []struct{ names, reason string }{
+	{"bgrewriteaof bgsave lastsave save", "Every write is on disk before its reply. For a copy, use [`raftcask backup`](../backup.md)."},
+	{"acl|load acl|save config|rewrite", "[Users](../users.md) are replicated, and a node never writes its [settings](settings.md)."},
+	{"failover psync replconf replicaof slaveof sync", "Raft replicates; see [Membership](../membership.md)."},
+	{"cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover " +
+		"cluster|flushslots cluster|forget cluster|links cluster|meet cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch " +
+		"cluster|setslot migrate restore-asking", "There is one shard, so no slot moves."},
+	{"swapdb", "Leases, watches and the HTTP API are bound to database 0."},
+	{"module", "There are no modules."},
+	{"object|freq object|idletime", "Nothing is evicted, so reads leave no trace."},
+	{"debug latency|doctor latency|graph lolwut memory|doctor memory|malloc-stats memory|purge memory|stats pfdebug pfselftest script|debug",
+		"They show or test the insides of Redis. See [Monitoring](../monitoring.md)."},
+	{"shutdown", "A node stops at SIGTERM."},
 }
 
-// absentCommands compares the table with the recorded one of Redis.
+// exists reports whether the table has a command or a subcommand.
+func exists(name string) bool {
+	container, _, isSub := strings.Cut(name, "|")
+	s, found := command.Find([]byte(container))
+	return found && (!isSub || slices.ContainsFunc(s.Subs, func(sub *command.Spec) bool { return sub.Name == name }))
+}
+
+// absentCommands returns the list of absent commands. It fails unless each command of Redis 7.4
+// either exists or is in that list.
 func absentCommands() (string, error) {
 	golden, err := os.ReadFile(root + "/command/testdata/redis.golden")
-	absent := make([][]string, len(families))
+	redis := strings.Fields(sinceRecorded)
 	for line := range strings.Lines(string(golden)) {
-		fields := strings.Split(line, "\t")
-		name, words := fields[0], strings.Fields(fields[4])
-		container, _, isSub := strings.Cut(name, "|")
-		s, found := command.Find([]byte(container))
-		if found != isSub || found && slices.ContainsFunc(s.Subs, func(sub *command.Spec) bool { return sub.Name == name }) {
-			continue // it exists, or its whole container is listed
-		}
-		words = append(words, name, container)
-		i := slices.IndexFunc(families, func(f struct{ title, words string }) bool {
-			return slices.ContainsFunc(strings.Fields(f.words), func(word string) bool { return slices.Contains(words, word) })
-		})
-		absent[i] = append(absent[i], spelled(name))
+		redis = append(redis, strings.Fields(line)[0])
 	}
-	table := head("Family", "Commands")
-	for i, names := range absent {
-		if names != nil {
-			table += row(families[i].title, strings.Join(names, ", "))
+	table, listed := head("Commands", "Why"), map[string]bool{}
+	for _, group := range absent {
+		var names []string
+		for name := range strings.FieldsSeq(group.names) {
+			if exists(name) || !slices.Contains(redis, name) {
+				err = errors.Join(err, fmt.Errorf("%s is listed as absent, but it exists, or Redis lacks it too", name))
+			}
+			listed[name], names = true, append(names, spelled(name))
+		}
+		table += row(strings.Join(names, ", "), group.reason)
+	}
+	for _, name := range redis {
+		if container, _, _ := strings.Cut(name, "|"); !exists(name) && !listed[name] && !listed[container] {
+			err = errors.Join(err, fmt.Errorf("%s of Redis 7.4 is missing, and the variable absent gives no reason", name))
 		}
 	}
 	return table, err
+}
+
+func TestEveryCommandOfRedisExistsOrHasAReason(t *testing.T) {
+	if _, err := absentCommands(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestReadmeNamesTheVersionThatInfoNames(t *testing.T) {
+	readme, err := os.ReadFile(root + "/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "commands of Redis " + strings.TrimSuffix(resp.Version, ".0"); !strings.Contains(string(readme), want) {
+		t.Errorf("README.md does not say %q", want)
+	}
 }

@@ -18,7 +18,7 @@ import (
 var topics = []struct{ title, pattern string }{
 	{"Node", `^(config|id|data|stop-timeout)$`},
 	{"Addresses", `-(addr|advertise)$`},
-	{"Cluster", `^(bootstrap-|join|non-voter|voters|replace-|max-level|read-lease)`},
+	{"Cluster", `^(bootstrap-|join|non-voter|voters|replace-|manual-repair|max-level|read-lease)`},
 	{"Security", `^(secret|password|reset-|insecure|tls-|peer-)`},
 	{"Clients and scripts", `^(max-|client-|script-)`},
 	{"Storage", `-bytes$`},

@@ -17,6 +17,7 @@ var (
 	link    = regexp.MustCompile(`(?m)(?:\]\(<?|^\[[^\]^]+\]: +|(?:href|src)=")([^\s)>"]+)`)
 	heading = regexp.MustCompile(`(?m)^#+ +(.*?) *$`)
 	target  = regexp.MustCompile(`\]\([^)]*\)`)
+	former  = regexp.MustCompile(`<a id="([\w-]+)"></a>`)
 	pointer = regexp.MustCompile(`\b((?:docs|deploy)/[\w/-]+\.md(?:#[\w-]+)?)`)
 )
 
@@ -44,6 +45,20 @@ func TestNamedPagesExist(t *testing.T) {
 		for _, at := range pointer.FindAllStringIndex(text, -1) {
 			if err := follow(t, ".", "", text[at[0]:at[1]]); err != nil {
 				t.Errorf("%s:%d: %v", name, 1+strings.Count(text[:at[0]], "\n"), err)
+			}
+		}
+	}
+}
+
+// Other sites, runbooks and the messages of earlier releases have these links. A heading that gets
+// another name keeps its old anchor, as <a id="old"></a> on the line above it.
+func TestLinksOfReleasesKeepWorking(t *testing.T) {
+	for line := range strings.Lines(read(t, "testdata/released-anchors.txt")) {
+		words := strings.Fields(line)
+		have := anchors(t, words[0])
+		for _, anchor := range words[1:] {
+			if !slices.Contains(have, anchor) {
+				t.Errorf("%s#%s leads nowhere any more", words[0], anchor)
 			}
 		}
 	}
@@ -77,6 +92,9 @@ func anchors(t *testing.T, name string) (list []string) {
 			a = fmt.Sprintf("%s-%d", a, seen[a]-1)
 		}
 		list = append(list, a)
+	}
+	for _, match := range former.FindAllStringSubmatch(withoutBlocks(t, name), -1) {
+		list = append(list, match[1])
 	}
 	return list
 }

@@ -2,7 +2,6 @@ package reference
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/program"
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 )
 
@@ -101,17 +101,7 @@ func answers(addr string) bool {
 	return err == nil && response.Body.Close() == nil
 }
 
-func await(t *testing.T, try func() error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for err := try(); err != nil; err = try() {
-		if ctx.Err() != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-}
+var await = rig.Eventually
 
 // effective says what the settings of CONFIG SET do that have an effect.
 var effective = map[string]string{

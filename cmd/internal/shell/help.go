@@ -80,9 +80,23 @@ func nextWords(words []string, begun string) (found []string) {
 	return slices.Compact(found)
 }
 
-// completeLine is nextWords for the line editor, which counts the cursor in runes.
-func completeLine(line string, cursor int) (head string, choices []string, tail string) {
+// completeLine offers words or keys to the line editor, which counts the cursor in runes. The
+// function keys returns the names that begin with a text.
+func completeLine(line string, cursor int, keys func(begun string) []string) (head string, choices []string, tail string) {
 	before := string([]rune(line)[:cursor])
 	head = before[:strings.LastIndex(before, " ")+1]
-	return head, nextWords(strings.Fields(head), before[len(head):]), line[len(before):]
+	words, begun := strings.Fields(head), before[len(head):]
+	if keyFollows(words) {
+		return head, keys(begun), line[len(before):]
+	}
+	return head, nextWords(words, begun), line[len(before):]
+}
+
+// keyFollows reports whether the next argument of a command is a key.
+func keyFollows(words []string) bool {
+	if len(words) == 0 {
+		return false
+	}
+	spec, at := specOf(words), len(words)
+	return spec != nil && spec.FirstKey > 0 && at >= spec.FirstKey && (spec.LastKey < 0 || at <= spec.LastKey) && (at-spec.FirstKey)%max(spec.Step, 1) == 0
 }

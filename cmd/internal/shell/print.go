@@ -2,6 +2,7 @@ package shell
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -36,6 +37,15 @@ func (p printer) print(reply any) error {
 		writeForPeople(out, reply, "")
 	}
 	return out.Flush()
+}
+
+// indented spreads a reply that is JSON over several lines. It returns other replies as they are.
+func indented(reply any) any {
+	var page bytes.Buffer
+	if text, _ := reply.([]byte); json.Indent(&page, text, "", "  ") == nil {
+		return page.Bytes()
+	}
+	return reply
 }
 
 // isPage reports whether text is several lines that a terminal shows as they are, like those of INFO.

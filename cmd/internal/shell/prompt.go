@@ -11,9 +11,11 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/peterh/liner"
 
+	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
@@ -32,9 +34,11 @@ func prompt(ctx context.Context, s *session, stderr io.Writer) error {
 	defer func() { _ = editor.Close() }() // only restores the terminal
 	editor.SetCtrlCAborts(true)
 	editor.SetTabCompletionStyle(liner.TabPrints)
-	editor.SetWordCompleter(completeLine)
+	editor.SetWordCompleter(func(line string, cursor int) (string, []string, string) {
+		return completeLine(line, cursor, func(begun string) []string { return s.keysLike(ctx, begun) })
+	})
 	save := openHistory(editor, stderr)
-	fmt.Fprintln(s.out.to, `Tab completes commands, "help" lists them, and Ctrl-D ends the shell.`)
+	fmt.Fprintln(s.out.to, `Tab completes commands and keys, "help" lists the commands, and Ctrl-D ends the shell.`)
 	for {
 		line, err := editor.Prompt(s.label())
 		switch {
@@ -65,6 +69,25 @@ func prompt(ctx context.Context, s *session, stderr io.Writer) error {
 			fmt.Fprintln(stderr, "(error)", harmless(err.Error()))
 		}
 	}
+}
+
+// keysLike returns some keys that begin with a text, and need no quotes. It asks on a connection of
+// its own, because the session may be in a transaction. After an error, nothing is offered.
+func (s *session) keysLike(ctx context.Context, begun string) (names []string) {
+	sdk, err := client.New(s.options)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = sdk.Close() }() // it has only read
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	page, _ := sdk.Range(ctx, begun, client.RangeOptions{Count: 200, NoValues: true, Separator: "/"})
+	for _, e := range page.Entries {
+		if cli.PlainOrQuoted(e.Key) == e.Key && !strings.ContainsAny(e.Key, ` "'`) {
+			names = append(names, e.Key)
+		}
+	}
+	return names
 }
 
 // label is the text before the cursor.

@@ -79,6 +79,9 @@ func (s *session) do(ctx context.Context, words []string) error {
 		return s.out.print(reply)
 	}
 	s.note(name, words[1:])
+	if name == "RAFTCASK" && s.out.terminal && !s.out.json {
+		reply = indented(reply)
+	}
 	if err := s.out.print(reply); err != nil {
 		return err
 	}

@@ -51,6 +51,7 @@ pipe gets each value as it is, on a line of its own.`,
 	cmd.PreRunE = nil
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		flags, words := splitFlags(cmd.Flags(), args)
+		cli.WarnOfRepeats(cmd, flags)
 		if err := cmd.Flags().Parse(flags); err != nil {
 			return cmd.FlagErrorFunc()(cmd, err)
 		}

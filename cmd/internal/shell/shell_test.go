@@ -22,6 +22,7 @@ func TestRepliesCannotControlTheTerminal(t *testing.T) {
 		{[]any{[]byte("a"), []any{int64(1), nil}, []any{}}, "1) a\n2) 1) 1\n   2) (nil)\n3) (empty)\n"},
 		{map[any]any{"b\x1b": 1798300000000.0, "a": []any{[]byte(""), []byte("(nil)")}}, "a: 1) \"\"\n   2) \"(nil)\"\n\"b\\x1b\": 1798300000000\n"},
 		{[]byte("# Server\r\nport:1\r\n"), "# Server\nport:1\n"},
+		{indented([]byte(`{"a":[1]}`)), "{\n  \"a\": [\n    1\n  ]\n}\n"},
 		{[]byte("one\n\x1b[2Jtwo"), "\"one\\n\\x1b[2Jtwo\"\n"},
 		{[]any{errors.New("ERR \x1b[2J"), "\a"}, "1) (error) ERR \ufffd[2J\n2) \ufffd\n"},
 	} {
@@ -35,8 +36,9 @@ func TestRepliesCannotControlTheTerminal(t *testing.T) {
 func TestCompletionAndHelpComeFromTheTable(t *testing.T) {
 	for line, want := range map[string]string{
 		"xrea": "[xread xreadgroup]", "help XAU": "[XAUTOCLAIM]", "ACL SETU": "[SETUSER]", "SET é v KEE": "[KEEPTTL]", "nothing k": "[]",
+		"GET us": "[user]", "MSET a 1 us": "[user]", "MSET a us": "[]", "XINFO GROUPS us": "[user]",
 	} {
-		if _, got, _ := completeLine(line, len([]rune(line))); fmt.Sprint(got) != want {
+		if _, got, _ := completeLine(line, len([]rune(line)), func(begun string) []string { return []string{begun + "er"} }); fmt.Sprint(got) != want {
 			t.Errorf("%q is completed to %s, want %s", line, got, want)
 		}
 	}

@@ -7,7 +7,8 @@
 //
 // The hash is the first 48 bits of the name's XXH64. It is also the cursor of a scan, so a scan can
 // go on at any node, and misses nothing while others write. A score is stored so that its bytes
-// sort as its number does. This layout is on disk: it must never change.
+// sort as its number does. fields.go adds the times at which the fields of a hash expire. This
+// layout is on disk: it must never change.
 package members
 
 import (

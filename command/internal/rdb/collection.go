@@ -12,6 +12,9 @@ package rdb
 //	12, 17      sorted set   packed: member, score, member, score …
 //	14          list         length, and as many ziplists
 //	18          list         length, and as many nodes: 1 and an element, or 2 and a listpack
+//	24          hash         earliest time(8), length, and as many times, each with a field and a value;
+//	                         such a time is a length: 0 for none, or 1 + how much later than the earliest
+//	25          hash         earliest time(8), and a listpack: field, value, time or 0 …
 //	15, 19, 21  stream       see stream.go
 
 import (
@@ -74,8 +77,12 @@ func formOf(first byte) (form, error) {
 		return form{TypeStream, func(d *decoder) { d.stream(version) }}, nil
 	case 6, 7:
 		return form{}, UnsupportedError("a value of a module")
-	case 22, 23, 24, 25:
-		return form{}, UnsupportedError("a hash with fields that expire")
+	case timedHash:
+		return form{TypeHash, (*decoder).timedFields}, nil
+	case 25:
+		return form{TypeHash, (*decoder).timedListpack}, nil
+	case 22, 23:
+		return form{}, UnsupportedError("a hash with fields that expire, in the form of Valkey or of a prerelease of Redis,")
 	case 26, 27:
 		return form{}, UnsupportedError("a stream in the form of Redis 8.6 or later")
 	}
@@ -105,6 +112,8 @@ type Visitor struct {
 	// Member gets each element of a list in order, or each member of a set, a hash or a sorted set.
 	// Only a hash has values, and only a sorted set has scores. Read does not look for duplicates.
 	Member func(name, value []byte, score float64)
+	// Field gets each field of a hash, with the Unix time in milliseconds at which it expires, or 0.
+	Field func(name, value []byte, expireAt int64)
 	// Entry gets the entries of a stream in order. Fields and values alternate. The slice that
 	// holds them is valid only during the call.
 	Entry func(id ID, fields [][]byte)
@@ -237,16 +246,46 @@ func decimal(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
 // member takes one member from next, with its value or score if the type has one.
 func (d *decoder) member(next func() []byte) {
-	var value []byte
-	var score float64
-	name := next()
-	switch d.of {
+	switch name := next(); d.of {
 	case TypeHash:
-		value = d.count(next())
+		d.field(name, next(), 0)
 	case TypeSortedSet:
-		score = parseScore(next())
+		d.visit(name, nil, parseScore(next()))
+	default:
+		d.visit(name, nil, 0)
 	}
-	d.visit(name, value, score)
+}
+
+// timedHash is the plain form of a hash with fields that expire.
+const timedHash = 24
+
+// maxFieldTime is the latest time that Redis reads.
+const maxFieldTime = 1<<48 - 1
+
+func (d *decoder) field(name, value []byte, expireAt uint64) {
+	check(expireAt <= maxFieldTime)
+	if d.visit(name, d.count(value), 0); d.Field != nil {
+		d.Field(name, value, int64(expireAt))
+	}
+}
+
+func (d *decoder) timedFields() {
+	earliest := d.unsigned(8)
+	for range d.length() {
+		at := d.length()
+		if at != 0 {
+			check(max(at, earliest) <= maxFieldTime)
+			at += earliest - 1
+		}
+		d.field(d.string(), d.string(), at)
+	}
+}
+
+func (d *decoder) timedListpack() {
+	d.take(8)
+	for p := openListpack(d.string()); p.more(); {
+		d.field(p.string(), p.string(), uint64(p.number()))
+	}
 }
 
 func (d *decoder) visit(name, value []byte, score float64) {
@@ -333,13 +372,28 @@ const plainVersion = 9
 
 // Writer builds the payload of a list, a set, a hash or a sorted set, in its plain form.
 type Writer struct {
-	of Type
-	b  []byte
+	of       Type
+	b        []byte
+	earliest int64 // of the times of a hash; 0 if it has none
 }
 
 // NewWriter begins a payload. The caller must add exactly that many members.
 func NewWriter(of Type, members uint64) *Writer {
 	return &Writer{of: of, b: appendLength([]byte{byte(of)}, members)}
+}
+
+// NewTimedWriter is NewWriter for a hash with fields that expire, the first of them at earliest.
+func NewTimedWriter(fields uint64, earliest int64) *Writer {
+	b := binary.LittleEndian.AppendUint64([]byte{timedHash}, uint64(earliest))
+	return &Writer{of: TypeHash, b: appendLength(b, fields), earliest: earliest}
+}
+
+// Field adds a field to a hash. The arguments are those of Visitor.Field.
+func (w *Writer) Field(name, value []byte, expireAt int64) {
+	if w.earliest != 0 {
+		w.b = appendLength(w.b, uint64(max(expireAt-w.earliest+1, 0)))
+	}
+	w.Member(name, value, 0)
 }
 
 // Member adds a member. The arguments are those of Visitor.Member.
@@ -358,7 +412,11 @@ func (w *Writer) Len() int { return len(w.b) }
 
 // Payload ends the payload.
 func (w *Writer) Payload() []byte {
-	b := binary.LittleEndian.AppendUint16(w.b, plainVersion)
+	version := uint16(plainVersion)
+	if w.earliest != 0 {
+		version = maxDumpVersion
+	}
+	b := binary.LittleEndian.AppendUint16(w.b, version)
 	return binary.LittleEndian.AppendUint64(b, dumpSum(b))
 }
 

@@ -71,9 +71,6 @@ func Valid(payload []byte) bool {
 	return n >= 0 && binary.LittleEndian.Uint64(payload[n+2:]) == dumpSum(payload[:n+2])
 }
 
-// Empty returns a payload without any content, as FUNCTION DUMP does if there are no functions.
-func Empty() []byte { return withFooter(nil) }
-
 // Parse returns the string of a payload. It checks neither the footer nor compressed bytes.
 func Parse(payload []byte) (d String, err error) {
 	n := len(payload) - dumpFooter

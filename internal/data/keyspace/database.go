@@ -46,4 +46,6 @@ type Census struct {
 	Nodes     int
 	Trash     int
 	Stale     int // keys that a flush has deleted, and that are not removed yet
+
+	FieldTimers [Databases]int // one for each hash with fields that expire
 }

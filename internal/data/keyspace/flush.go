@@ -62,7 +62,7 @@ func ScopeOf(stored []byte) (s Scope, ok bool) {
 	return 0, false
 }
 
-var leasePrefixes = [...][]byte{Leases, LeaseCount, members, attributes, lockDelays}
+var leasePrefixes = [...][]byte{Leases, LeaseCount, deadlines, members, attributes, lockDelays}
 
 // Span is the keys from From up to, but not including, To. If To is nil, the span has no end.
 type Span struct{ From, To []byte }

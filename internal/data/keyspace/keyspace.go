@@ -48,8 +48,9 @@ var (
 //
 //	0  strings, transactions, scripts and users
 //	1  every key with Prefix is hidden
-//	2  the records and messages that came after release 0.3
-const KnownLevel = 2
+//	2  the records and messages of release 0.4
+//	3  the records and messages that came after release 0.4
+const KnownLevel = 3
 
 // FormatLevel returns the value of the key Level.
 func FormatLevel(level int) []byte { return strconv.AppendInt(nil, int64(level), 10) }

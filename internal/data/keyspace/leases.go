@@ -17,9 +17,12 @@ var (
 	LeaseClock = []byte(Prefix + "L=")
 
 	timers     = []byte(Prefix + "L@")
+	deadlines  = []byte(Prefix + "L~")
 	members    = []byte(Prefix + "M")
 	attributes = []byte(Prefix + "A")
 	lockDelays = []byte(Prefix + "W")
+	// etcdDeadlines are apart from deadlines, because no flush deletes etcd's leases.
+	etcdDeadlines = []byte(Prefix + "L^")
 )
 
 // Lease returns the key of a lease's record.
@@ -33,6 +36,19 @@ func LeaseOfTimer(key []byte) (id []byte, ok bool) { return bytes.CutPrefix(key,
 
 // IsTimer reports whether a key is that of a timer.
 func IsTimer(key []byte) bool { return bytes.HasPrefix(key, timers) }
+
+// Deadline returns the key of the record that a renewal writes, from level 3 on.
+func Deadline(id []byte) []byte {
+	if len(id) != leaseIDBytes {
+		return slices.Concat(etcdDeadlines, id)
+	}
+	return slices.Concat(deadlines, id)
+}
+
+// IsRenewed reports whether a key is one that a renewal writes: a Deadline or a Timer.
+func IsRenewed(key []byte) bool {
+	return IsTimer(key) || bytes.HasPrefix(key, deadlines) || bytes.HasPrefix(key, etcdDeadlines)
+}
 
 // Member returns the key of the record that names the i-th key of a lease.
 func Member(id []byte, i int) []byte {

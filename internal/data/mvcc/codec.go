@@ -40,6 +40,14 @@ func (r *Request) size() (n int) {
 	return n
 }
 
+// VerbOf returns the verb of an encoded request without decoding the rest, or Range if it has none.
+func VerbOf(b []byte) (v Verb) {
+	c := reading(b)
+	c.version()
+	c.byte((*byte)(&v))
+	return v
+}
+
 // DecodeRequest is the inverse of Request.Encode. The request refers to parts of b.
 func DecodeRequest(b []byte) (*Request, error) {
 	r, c := new(Request), reading(b)
@@ -80,29 +88,29 @@ func DecodeResult(b []byte) (*Result, error) {
 func (r *Request) code(c *coder) {
 	c.byte((*byte)(&r.Verb))
 	c.bytes(&r.Key, &r.End)
-	switch r.Verb {
-	case Range:
+	switch form := r.Verb.row().form; form {
+	case rangeForm:
 		c.ints(&r.Revision, &r.Limit, &r.MinMod, &r.MaxMod, &r.MinCreate, &r.MaxCreate, &r.PageBytes)
 		c.byte((*byte)(&r.SortBy))
 		c.byte((*byte)(&r.Order))
-		c.flags(&r.KeysOnly, &r.CountOnly, &r.Uncounted)
-	case Put, Delete:
+		c.flags(&r.KeysOnly, &r.CountOnly, &r.Uncounted, &r.Continued)
+	case writeForm:
 		c.bytes(&r.Value)
 		c.ints(&r.Lease)
 		c.flags(&r.WithPrevious, &r.KeepValue, &r.KeepLease)
-	case Txn:
+	case txnForm:
 		for i := range grow(c, &r.If, true) {
 			r.If[i].code(c)
 		}
 		c.requests(&r.Then)
 		c.requests(&r.Else)
-	case Import:
+	case importForm:
 		c.ints(&r.Import)
 		c.keyValues(&r.KVs)
 		c.requests(&r.Then)
-	default:
+	case numbersForm, renewForm:
 		c.ints(&r.Revision, &r.Lease, &r.TTL, &r.Left, &r.Import)
-		if c.flags(&r.WithKeys, &r.AnyOwner); r.Verb == Renew {
+		if c.flags(&r.WithKeys, &r.AnyOwner); form == renewForm {
 			c.requests(&r.Then)
 		}
 	}

@@ -8,33 +8,30 @@ type Event struct {
 	// Previous is the version that the event has replaced. Its Version is 0 if there was none, or if
 	// it is compacted.
 	Previous KeyValue
-	// Deferred says that Previous is left out, because one revision has replaced too many bytes.
-	// ReadPrevious returns it.
-	Deferred bool
-
-	previous position
 }
 
-// Events has all events of some revisions.
+// Place is where an event stands: in a revision, after so many others.
+type Place struct{ Revision, Number int64 }
+
+// Events has all events from one place up to another.
 type Events struct {
-	List    []Event
-	Through int64 // the last of these revisions
-	Bytes   int
-	// State is that of the store. If the events are gone, Through is 0.
-	State State
+	List []Event
+	// Next is the place after them. Its Number is 0 unless a large revision goes on there.
+	Next Place
+	// Compacted is the oldest revision that can be watched if the events are gone, and otherwise 0.
+	Compacted int64
 }
 
 const (
-	// eventBytes ends Events after the revision that reaches it.
+	// eventBytes ends Events after the revision that reaches it, and splitBytes within a revision.
 	eventBytes = 1 << 20
-	// deferBytes is the size of Events from which on they are Deferred.
-	deferBytes = 8 << 20
+	splitBytes = 4 << 20
 )
 
-// ReadEvents returns the events from a revision on. It also returns those below State.Compacted
-// while the sweep has not reached them, so that a compaction does not end a watch that is only a
-// moment behind.
-func ReadEvents(records Records, from int64) (events Events, err error) {
+// ReadEvents returns some events from a place on. It also returns those below State.Compacted while
+// the sweep has not reached them, so that a compaction does not end a watch that is only a moment
+// behind.
+func ReadEvents(records Records, from Place) (events Events, err error) {
 	for {
 		s := &store{records: records}
 		err = s.try(func() { events = s.events(from) })
@@ -44,43 +41,43 @@ func ReadEvents(records Records, from int64) (events Events, err error) {
 	}
 }
 
-func (s *store) events(from int64) Events {
-	events := Events{State: s.State}
-	if from <= s.horizon && from < s.Compacted {
+func (s *store) events(from Place) Events {
+	events := Events{Next: from}
+	if from.Revision <= s.horizon && from.Revision < s.Compacted {
+		events.Compacted = s.Compacted
 		return events
 	}
-	if events.Through = from - 1; s.Import != 0 {
+	if s.Import != 0 {
 		return events
 	}
-	for events.Through < s.Revision && events.Bytes < eventBytes {
-		events.Through++
-		for at := (position{revision: events.Through}); ; at.number++ {
-			v, found := s.version(at)
-			if !found {
+	for at, size := &events.Next, 0; at.Revision <= s.Revision && at.Revision != s.Deleting(); {
+		v, found := s.version(position{at.Revision, at.Number})
+		if !found {
+			if *at = (Place{Revision: at.Revision + 1}); size >= eventBytes || from.Number > 0 {
 				break
 			}
-			e := Event{KeyValue: v.KeyValue, previous: v.links[0]}
-			if v.Version != 1 && at.revision > s.horizon {
-				if e.Deferred = events.Bytes >= deferBytes; !e.Deferred {
-					previous, _ := s.version(e.previous)
-					e.Previous = previous.KeyValue
-				}
-			}
-			events.List, events.Bytes = append(events.List, e), events.Bytes+e.Size()+e.Previous.Size()
+			continue
 		}
+		if size >= splitBytes {
+			break
+		}
+		e := Event{KeyValue: v.KeyValue}
+		if v.Version != 1 && at.Revision > s.horizon {
+			previous, _ := s.version(v.links[0])
+			e.Previous = previous.KeyValue
+		}
+		events.List, size = append(events.List, e), size+e.Size()+e.Previous.Size()
+		at.Number++
 	}
-	if now, _ := s.loadState(); now.Import != 0 || from <= now.horizon && (now.horizon != s.horizon || now.Compacted != s.Compacted) {
+	if now, _ := s.loadState(); now.Import != 0 || from.Revision <= now.horizon && (now.horizon != s.horizon || now.Compacted != s.Compacted) {
 		must(errOvertaken)
 	}
 	return events
 }
 
-// ReadPrevious returns what a Deferred event lacks.
-func ReadPrevious(records Records, e *Event) (KeyValue, error) {
-	var previous version
-	s := &store{records: records}
-	err := s.try(func() { previous, _ = s.version(e.previous) })
-	return previous.KeyValue, err
+func (s *store) runCompact(r *Request, _ string) Result {
+	s.compact(r.Revision)
+	return Result{}
 }
 
 func (s *store) compact(revision int64) {
@@ -104,40 +101,60 @@ const (
 	sweepBytes    = 1 << 20
 )
 
+func (s *store) runSweep(*Request, string) Result { return Result{More: s.sweep()} }
+
 // sweep takes one step through the versions up to the compaction revision, and deletes what each
-// has replaced. It reports whether there is more to do.
+// has replaced. Doomed keys come first. It reports whether there is more to do now.
 func (s *store) sweep() (more bool) {
-	if !s.NeedsSweep() {
+	switch {
+	case !s.NeedsSweep():
+		return false
+	case s.deletion != nil:
+		return s.buryNext()
+	}
+	held := s.held()
+	if held <= s.swept.revision {
 		return false
 	}
-	var places []position
-	from, size := s.swept, 0
-	s.swept, s.changed = position{}, true
-	records, err := s.records.Walk([]byte(versionPrefix), from.key(), func(name []byte, _ uint64, n int) (take, stop bool) {
-		at := positionOf(name)
-		if at.revision > s.Compacted {
-			return false, true
-		}
-		if len(places) == sweepVersions || size >= sweepBytes {
-			s.swept = at
-			return false, true
-		}
-		places, size = append(places, at), size+n
-		return true, false
-	})
-	must(err)
-	for i, at := range places {
-		v := decodeVersion(at, records[i])
-		if s.horizon = max(s.horizon, at.revision); v.links[0].revision < s.Compacted {
+	versions, next := s.walkVersions(s.swept, min(s.Compacted, held-1))
+	if s.swept, s.changed = next, true; next == (position{}) && held <= s.Compacted {
+		s.swept = position{revision: held}
+	}
+	for i := range versions {
+		v := &versions[i]
+		if s.horizon = max(s.horizon, v.Mod); v.links[0].revision < s.Compacted {
 			s.dropVersion(v.links[0])
 		}
-		if v.deleted() && at.revision < s.Compacted {
-			if s.dropVersion(at); s.head(v.Key).at == at {
+		if v.deleted() && v.Mod < s.Compacted {
+			if s.dropVersion(v.at); s.head(v.Key).at == v.at {
 				s.delete(headKey(v.Key))
 			}
 		}
 	}
-	return s.NeedsSweep()
+	return next != position{}
+}
+
+// walkVersions reads the first versions from a position up to a revision. It returns where to go
+// on, or zero if these are all.
+func (s *store) walkVersions(from position, through int64) (versions []version, next position) {
+	size := 0
+	records, err := s.records.Walk([]byte(versionPrefix), from.key(), func(name []byte, _ uint64, n int) (take, stop bool) {
+		at := positionOf(name)
+		if at.revision > through {
+			return false, true
+		}
+		if len(versions) == sweepVersions || size >= sweepBytes {
+			next = at
+			return false, true
+		}
+		versions, size = append(versions, version{at: at}), size+n
+		return true, false
+	})
+	must(err)
+	for i := range versions {
+		versions[i] = decodeVersion(versions[i].at, records[i])
+	}
+	return versions, next
 }
 
 func (s *store) dropVersion(at position) {

@@ -13,7 +13,7 @@ import (
 // maxImportedRevision leaves room for all later revisions.
 const maxImportedRevision = 1 << 62
 
-func (s *store) runImport(r *Request) Result {
+func (s *store) runImport(r *Request, _ string) Result {
 	s.changed = true
 	switch {
 	case r.Import == 0:
@@ -65,10 +65,14 @@ func (s *store) beginImport(id int64) (more bool) {
 
 func (s *store) importKeys(r *Request) {
 	for i := range r.Then {
-		if r.Then[i].Verb != Grant {
+		switch op := &r.Then[i]; op.Verb {
+		case Grant:
+			s.grant(op, "")
+		case Renew:
+			s.start(s.needLease(op.Lease), op.Left)
+		default:
 			must(ErrMalformed)
 		}
-		s.grant(&r.Then[i], "")
 	}
 	for _, kv := range r.KVs {
 		head := s.head(kv.Key)

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 )
 
 const (
@@ -13,13 +14,17 @@ const (
 	// These two keep the end of a lease within the limits of a request, so that it is never refused.
 	maxLeaseKeys     = 100_000
 	maxLeaseKeyBytes = 8 << 20
+	// A lease with more than wholeKeys ends in steps of stepKeys, each with a revision of its own.
+	// All writes of etcd's API wait for a step, and 100,000 keys would take seconds.
+	wholeKeys = 10_000
+	stepKeys  = 2_500
 )
 
 // lease is the record of a lease. Its keys are records of their own.
 type lease struct {
 	id             int64
-	ttl            int64 // in seconds
-	deadline       int64 // by Records.Now
+	ttl            int64 // in seconds; 0: the lease has ended, and some of its keys are still there
+	deadline       int64 // by Records.Now; Records.RenewedUntil may know a later one
 	keys, keyBytes int64
 	owner          []byte // the user who has granted it; empty if it was imported
 }
@@ -40,7 +45,14 @@ func decodeLease(id int64, record []byte) *lease {
 	return l
 }
 
-// findLease returns nil if the lease has ended. Its deadline may have passed.
+// live reports whether a lease exists and has not ended. Its deadline may have passed.
+func (l *lease) live() bool { return l != nil && l.ttl > 0 }
+
+// shared reports whether other users than the owner may renew a lease. Its holder has another name
+// after an import, and after logins have been enabled.
+func (l *lease) shared() bool { return len(l.owner) == 0 || string(l.owner) == "default" }
+
+// findLease returns nil if nothing is left of the lease.
 func (s *store) findLease(id int64) *lease {
 	if record, found := s.get(leaseKey(id)); found {
 		return decodeLease(id, record)
@@ -50,7 +62,7 @@ func (s *store) findLease(id int64) *lease {
 
 func (s *store) needLease(id int64) *lease {
 	l := s.findLease(id)
-	if l == nil {
+	if !l.live() {
 		must(ErrNoLease)
 	}
 	return l
@@ -72,7 +84,7 @@ func (s *store) runLease(r *Request, user string) Result {
 	case Renew: // a lease that the user may not renew counts as missing, so it does not fail the others
 		results := make([]Result, len(r.Then))
 		for i := range r.Then {
-			if l := s.findLease(r.Then[i].Lease); l != nil && (usable(l) || len(l.owner) == 0) {
+			if l := s.findLease(r.Then[i].Lease); l.live() && (usable(l) || l.shared()) {
 				s.renew(l)
 				results[i].TTL = l.ttl
 			}
@@ -84,17 +96,16 @@ func (s *store) runLease(r *Request, user string) Result {
 	switch {
 	case l == nil && r.Verb == Revoke:
 		must(ErrNoLease)
-	case l == nil:
+	case !l.live() && r.Verb != Revoke:
 		return Result{TTL: -1}
 	case !usable(l) && (r.Verb == Revoke || r.WithKeys):
 		must(ErrDenied)
 	case r.Verb == Revoke:
-		s.revoke(l)
-		return Result{}
+		return Result{More: s.revoke(l, r.Left != 0)}
 	}
-	result := Result{GrantedTTL: l.ttl, TTL: min(max(l.deadline-s.records.Now(), 0)/1000, l.ttl)}
+	result := Result{GrantedTTL: l.ttl, TTL: min(max(s.deadlineOf(l)-s.records.Now(), 0)/1000, l.ttl)}
 	if r.WithKeys {
-		for _, key := range s.members(l) {
+		for _, key := range s.withoutDoomed(s.members(l, maxLeaseKeys)) {
 			result.KVs = append(result.KVs, KeyValue{Key: key})
 		}
 	}
@@ -113,20 +124,30 @@ func (s *store) grant(r *Request, owner string) *lease {
 		must(refusal("the cluster has %d of etcd's leases, which is the limit", maxLeases))
 	}
 	l := &lease{id: r.Lease, ttl: max(r.TTL, minTTL), owner: []byte(owner)}
-	left := l.ttl
-	if r.Left > 0 {
-		left = min(r.Left, left)
-	}
-	l.deadline = s.records.StartTimer(idBytes(l.id), left*1000)
-	s.saveLease(l)
+	s.start(l, r.Left)
 	s.Leases++
 	s.changed = true
 	return l
 }
 
-func (s *store) renew(l *lease) {
-	l.deadline = s.records.StartTimer(idBytes(l.id), l.ttl*1000)
+// start saves a lease with so many seconds left, or with all if left is 0.
+func (s *store) start(l *lease, left int64) {
+	if left <= 0 || left > l.ttl {
+		left = l.ttl
+	}
+	l.deadline = s.records.StartTimer(idBytes(l.id), left*1000)
 	s.saveLease(l)
+}
+
+func (s *store) renew(l *lease) {
+	if !s.records.Renew(idBytes(l.id), l.ttl*1000) {
+		l.deadline = s.records.StartTimer(idBytes(l.id), l.ttl*1000)
+		s.saveLease(l)
+	}
+}
+
+func (s *store) deadlineOf(l *lease) int64 {
+	return max(l.deadline, s.records.RenewedUntil(idBytes(l.id)))
 }
 
 // attach adds a key to a lease if change is 1, and takes it away if change is -1.
@@ -139,7 +160,10 @@ func (s *store) attach(id int64, key []byte, change int64) {
 	} else {
 		s.delete(member)
 	}
-	l := s.needLease(id)
+	l := s.findLease(id)
+	if l == nil || change > 0 && !l.live() {
+		must(ErrNoLease)
+	}
 	l.keys, l.keyBytes = l.keys+change, l.keyBytes+change*int64(len(key))
 	if l.keys > maxLeaseKeys || l.keyBytes > maxLeaseKeyBytes {
 		must(refusal("a lease holds at most %d keys, whose names have %d bytes together", maxLeaseKeys, maxLeaseKeyBytes))
@@ -147,11 +171,26 @@ func (s *store) attach(id int64, key []byte, change int64) {
 	s.saveLease(l)
 }
 
-// revoke deletes a lease, and its keys in one revision.
-func (s *store) revoke(l *lease) {
-	keys := s.members(l)
-	s.delete(leaseKey(l.id))
+// revoke ends a lease, and deletes its keys in one revision. With inSteps it may leave keys of a
+// large lease, and reports that. The timer then fires again at once, so the leader goes on.
+func (s *store) revoke(l *lease, inSteps bool) (more bool) {
+	most := maxLeaseKeys
+	if inSteps && (l.keys > wholeKeys || !l.live()) {
+		most = stepKeys
+	}
+	keys := s.members(l, most+1)
 	must(s.records.StopTimer(idBytes(l.id)))
+	if more, keys = len(keys) > most, keys[:min(len(keys), most)]; s.deletion != nil {
+		keys = s.withoutDoomed(keys)
+		l = s.findLease(l.id)
+	}
+	if more {
+		l.ttl, l.keys, l.deadline = 0, l.keys-int64(len(keys)), s.records.StartTimer(idBytes(l.id), 1)
+		s.saveLease(l)
+	} else {
+		s.delete(leaseKey(l.id))
+		s.Leases--
+	}
 	for _, key := range keys { // apart from the versions, which the engine then sorts in as one run
 		s.delete(name(memberPrefix, idBytes(l.id), key))
 	}
@@ -160,8 +199,8 @@ func (s *store) revoke(l *lease) {
 		head.Lease = 0
 		s.add(KeyValue{Key: key}, &head)
 	}
-	s.Leases--
 	s.changed = true
+	return more
 }
 
 // Expire ends the lease with the id of a timer, if due agrees for its deadline. After an error, the
@@ -174,30 +213,41 @@ func Expire(records Records, id []byte, due func(deadline int64) bool) error {
 			must(records.StopTimer(id))
 		case s.Import != 0: // its holder cannot renew it yet
 			s.renew(l)
-		case due(l.deadline):
-			s.revoke(l)
+		case !l.live() || due(l.deadline):
+			s.revoke(l, true)
 		}
 	})
 }
 
-func (s *store) members(l *lease) (keys [][]byte) {
+// members returns the first keys of a lease.
+func (s *store) members(l *lease, most int) (keys [][]byte) {
 	if l.keys > 0 {
-		s.walk(name(memberPrefix, idBytes(l.id), nil), false, func(key, _ []byte) { keys = append(keys, key) })
+		s.walk(name(memberPrefix, idBytes(l.id), nil), false, func(key, _ []byte) bool {
+			keys = append(keys, key)
+			return len(keys) < most
+		})
 	}
 	return keys
 }
 
+// listLeases returns the leases in the order in which they end, as etcd does.
 func (s *store) listLeases(wanted func(*lease) bool) (ids []int64) {
-	s.walk([]byte(leasePrefix), true, func(id, record []byte) {
-		if l := decodeLease(int64(binary.BigEndian.Uint64(id)), record); wanted(l) {
-			ids = append(ids, l.id)
+	var found [][2]int64
+	s.walk([]byte(leasePrefix), true, func(id, record []byte) bool {
+		if l := decodeLease(int64(binary.BigEndian.Uint64(id)), record); l.live() && wanted(l) {
+			found = append(found, [2]int64{s.deadlineOf(l), l.id})
 		}
+		return true
 	})
+	slices.SortFunc(found, func(a, b [2]int64) int { return slices.Compare(a[:], b[:]) })
+	for _, l := range found {
+		ids = append(ids, l[1])
+	}
 	return ids
 }
 
-// walk passes all records with a prefix, each with the rest of its name.
-func (s *store) walk(prefix []byte, values bool, visit func(rest, record []byte)) {
+// walk passes all records with a prefix, each with the rest of its name, until visit returns false.
+func (s *store) walk(prefix []byte, values bool, visit func(rest, record []byte) (more bool)) {
 	for from := prefix; from != nil; {
 		var names [][]byte
 		start := from
@@ -216,7 +266,9 @@ func (s *store) walk(prefix []byte, values bool, visit func(rest, record []byte)
 			if values {
 				record = records[i]
 			}
-			visit(rest, record)
+			if !visit(rest, record) {
+				return
+			}
 		}
 	}
 }

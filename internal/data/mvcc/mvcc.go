@@ -3,7 +3,7 @@
 //
 //	request := mvcc.Request{Verb: mvcc.Put, Span: mvcc.Span{Key: key}, Value: value}
 //	result, err := mvcc.Run(records, &request, user)   // on the leader
-//	events, err := mvcc.ReadEvents(records, revision)  // on any node
+//	events, err := mvcc.ReadEvents(records, place)     // on any node
 //
 // # Records
 //
@@ -13,6 +13,7 @@
 //	K key       a head: where the newest version of a key is, and all about it but its value
 //	V position  a version, which never changes; a position is a revision and a number from 0
 //	L id        a lease
+//	H           the revisions that long reads hold against the sweep
 //	M id key    a key that ends with a lease
 //
 // A request that writes adds 1 to the revision. Raft's index cannot be the revision: many requests
@@ -24,9 +25,10 @@
 // on any node, however short the log is. A compaction writes one number, and the sweep then deletes
 // in small steps what no read can reach. Merges give the space back.
 //
-// Files: request.go has requests and results, codec.go their binary form, records.go the records,
-// range.go reads, txn.go writes, lease.go leases, history.go events and compaction, import.go
-// copies of another store.
+// Files: verbs.go has the table of verbs, request.go requests and results, codec.go their binary
+// form, records.go the records, range.go reads, txn.go writes, lease.go leases, history.go events
+// and compaction, deletion.go large deletions, hold.go holds, import.go copies of another store,
+// export.go what a snapshot needs.
 package mvcc
 
 import (
@@ -52,6 +54,11 @@ type Records interface {
 	// StartTimer makes the leader end a lease after so many milliseconds, and returns that deadline.
 	StartTimer(id []byte, millis int64) (deadline int64)
 	StopTimer(id []byte) error
+	// Renew is StartTimer that keeps the deadline itself, for RenewedUntil. If it cannot, it does
+	// nothing and returns false. StopTimer makes it forget the deadline.
+	Renew(id []byte, millis int64) bool
+	// RenewedUntil returns the deadline of the last Renew, or 0.
+	RenewedUntil(id []byte) int64
 	// Now returns the time by which deadlines count, in milliseconds.
 	Now() int64
 }
@@ -93,7 +100,7 @@ type store struct {
 	State
 	stateIndex uint64
 
-	writing  bool   // the request may write, so all other writes wait for it
+	writing  bool   // the request may write, so nothing changes beside it
 	changed  bool   // State must be saved
 	versions uint32 // how many the request has added; they share one revision
 
@@ -151,27 +158,15 @@ func (s *store) try(fn func()) (err error) {
 }
 
 func (s *store) run(r *Request, user string) Result {
-	if s.Import != 0 && r.Verb != Status && r.Verb < BeginImport {
+	if s.Import != 0 && !r.Verb.Is(duringImport) {
 		must(ErrImporting)
 	}
-	var result Result
-	switch r.Verb {
-	case Range, Put, Delete, Txn:
-		return s.transact(r)
-	case Watch, Status:
-		result.State = new(s.State)
-	case Compact:
-		s.compact(r.Revision)
-	case Sweep:
-		result.More = s.sweep()
-	case Grant, Renew, Revoke, TimeToLive, Leases:
-		result = s.runLease(r, user)
-	case BeginImport, Import, EndImport:
-		result = s.runImport(r)
-	}
+	result := r.Verb.row().run(s, r, user)
 	result.Revision = s.Revision
 	return result
 }
+
+func (s *store) status(*Request, string) Result { return Result{State: new(s.State)} }
 
 // Limits of one request.
 const (
@@ -181,21 +176,16 @@ const (
 	// effects within one log entry.
 	maxReadBytes    = 48 << 20
 	maxWrittenBytes = 48 << 20
-	// maxExaminedByWrite limits for how long other writes wait: about a second.
-	maxExaminedByWrite = 250_000
-	maxExaminedByRead  = 20_000_000
+	// maxExamined limits the keys that one request looks at. Deleted ones do not count.
+	maxExamined = 20_000_000
 	// bytesPerKey of a value take as long to read as one key takes to examine.
 	bytesPerKey = 4 << 10
 )
 
 // examine counts keys and versions that the request has looked at.
 func (s *store) examine(n int) {
-	most := maxExaminedByRead
-	if s.writing {
-		most = maxExaminedByWrite
-	}
-	if s.examined += n; s.examined > most {
-		must(refusal("the request covers more than %d keys, or too many bytes: use smaller ranges", most))
+	if s.examined += n; s.examined > maxExamined {
+		must(refusal("the request covers more than %d keys, or too many bytes: use smaller ranges", maxExamined))
 	}
 }
 

@@ -66,6 +66,8 @@ func (m *memory) Walk(prefix, from []byte, visit func([]byte, uint64, int) (bool
 
 func (m *memory) StartTimer(_ []byte, millis int64) int64 { return millis }
 func (m *memory) StopTimer([]byte) error                  { return nil }
+func (m *memory) Renew([]byte, int64) bool                { return false }
+func (m *memory) RenewedUntil([]byte) int64               { return 0 }
 func (m *memory) Now() int64                              { return 0 }
 func (m *memory) Applied() uint64                         { return m.index }
 
@@ -114,10 +116,10 @@ func TestCompactionAtADeletionFreesItsValuesAndKeepsItsEvents(t *testing.T) {
 	if m.compact(t, deleted); slices.ContainsFunc(slices.Collect(maps.Values(m.values)), func(v []byte) bool { return bytes.Contains(v, []byte("value")) }) {
 		t.Error("a value is left")
 	}
-	if events, err := ReadEvents(m, deleted); err != nil || len(events.List) != 600 {
+	if events, err := ReadEvents(m, Place{Revision: deleted}); err != nil || len(events.List) != 600 {
 		t.Errorf("%d events at the compaction revision, want 600: %v", len(events.List), err)
 	}
-	if events, _ := ReadEvents(m, deleted-1); events.Through != 0 {
+	if events, _ := ReadEvents(m, Place{Revision: deleted - 1}); events.Compacted != deleted {
 		t.Errorf("events that were swept: %+v", events)
 	}
 	m.compact(t, m.run(t, put("last", "")).Revision)
@@ -160,7 +162,7 @@ func FuzzPrefix(f *testing.F) {
 
 // FuzzRequest runs any bytes, because the Redis port takes them from clients.
 func FuzzRequest(f *testing.F) {
-	for verb := Range; verb <= EndImport; verb++ {
+	for verb := Range; int(verb) < len(verbs); verb++ {
 		r := Request{Verb: verb, Span: All(), Lease: 1, Revision: 1, Import: 1, Then: []Request{put("a", "b")}, If: []Compare{{Span: All(), Field: ByMod}}}
 		f.Add(r.Encode())
 	}

@@ -13,6 +13,8 @@ const (
 	walkReads = 512
 	// pageKeys ends a page that has few bytes, because it only counts or filters.
 	pageKeys = 100_000
+	// allKeys is a scan.want.
+	allKeys = math.MaxInt64
 )
 
 // scan passes the keys that a span had at a revision.
@@ -26,8 +28,9 @@ type scan struct {
 	// ends after that key.
 	visit func(v *version) bool
 
-	count int64
-	next  []byte // where to go on, if the scan has ended early
+	count  int64
+	walked int    // heads, including those of deleted keys
+	next   []byte // where to go on, if the scan has ended early
 }
 
 func (s *store) scan(sc *scan) {
@@ -36,9 +39,9 @@ func (s *store) scan(sc *scan) {
 		s.pass(sc, s.head(sc.Key))
 		return
 	}
-	settled, examined := s.settled(sc.revision), s.examined
+	settled := s.settled(sc.revision)
 	for from := sc.Key; from != nil && sc.next == nil && !sc.enough(sc.count); {
-		if from = s.walkHeads(sc, from, settled); sc.paged && sc.next == nil && s.examined-examined >= pageKeys {
+		if from = s.walkHeads(sc, from, settled); sc.paged && sc.next == nil && sc.walked >= pageKeys {
 			sc.next = from
 		}
 	}
@@ -63,7 +66,7 @@ func (s *store) settled(revision int64) uint64 {
 // walkHeads takes one step of a scan. It returns the key at which the next step begins, or nil.
 func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
 	var keys [][]byte
-	seen, known, counted := 0, sc.count, int64(0) // known keys certainly precede the present one
+	seen, live, known, counted := 0, 0, sc.count, int64(0) // known keys certainly precede the present one
 	records, err := s.records.Walk([]byte(headPrefix), headKey(from), func(name []byte, index uint64, size int) (take, stop bool) {
 		key := name[len(headPrefix):]
 		if !sc.endless() && bytes.Compare(key, sc.End) >= 0 {
@@ -73,11 +76,14 @@ func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
 			next = bytes.Clone(key)
 			return false, true
 		}
-		seen++
+		if seen++; !deletedHead(size) {
+			live++
+		}
 		switch {
 		case index > settled:
 		case deletedHead(size):
 			return false, false
+		case s.deletion != nil && s.deletion.Has(key): // only its head tells whether it is doomed
 		case known >= sc.want:
 			counted++
 			return false, false
@@ -88,10 +94,11 @@ func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
 		return true, false
 	})
 	must(err)
-	s.examine(seen)
+	sc.walked += seen
+	s.examine(live)
 	for i, key := range keys {
 		if !s.pass(sc, decodeHead(key, records[i])) {
-			sc.next = append(key[:len(key):len(key)], 0)
+			sc.next = after(key)
 			return nil
 		}
 	}
@@ -101,15 +108,20 @@ func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
 
 // pass follows a head back to the revision of a scan. It returns false if the scan must end.
 func (s *store) pass(sc *scan, v version) bool {
-	for v.Mod > sc.revision {
-		v, _ = s.version(v.links.towards(sc.revision)) // the sweep removes only deletions from under a read
-		s.examine(1 + len(v.Value)/bytesPerKey)
-	}
-	if v.deleted() {
+	if v = s.asOf(v, sc.revision); v.deleted() || s.doomed(&v, sc.revision) {
 		return true
 	}
 	sc.count++
 	return sc.count > sc.want || sc.visit(&v)
+}
+
+// asOf follows a head back to the version of a revision.
+func (s *store) asOf(v version, revision int64) version {
+	for v.Mod > revision {
+		v, _ = s.version(v.links.towards(revision)) // the sweep removes only deletions from under a read
+		s.examine(1 + len(v.Value)/bytesPerKey)
+	}
+	return v
 }
 
 // load returns a version with its value.
@@ -146,11 +158,11 @@ func (s *store) checkHorizon(revision int64) {
 }
 
 // checkRevision refuses a range whose revision the store does not have.
-func (s *store) checkRevision(revision int64) {
+func (s *store) checkRevision(r *Request) {
 	switch {
-	case revision > s.Revision:
+	case r.Revision > s.Revision:
 		must(ErrFuture)
-	case revision > 0 && revision < s.Compacted:
+	case r.Revision > 0 && r.Revision < s.Compacted && (!r.Continued || r.Revision < s.horizon):
 		must(ErrCompacted)
 	}
 }
@@ -264,6 +276,17 @@ func (q *Query) Page(have, pageBytes int64) Query {
 		page.Limit, page.CountOnly = max(window-have, 0), have >= window
 	}
 	return page
+}
+
+// Best drops keys that cannot be in the result of a sorted query with a limit. The others no longer
+// refer to the pages in which they came.
+func (q *Query) Best(kvs []KeyValue) []KeyValue {
+	slices.SortFunc(kvs, func(a, b KeyValue) int { return q.compare(&a, &b) })
+	kvs = slices.Clone(kvs[:min(int64(len(kvs))-1, q.Limit)+1])
+	for i := range kvs {
+		kvs[i].Key, kvs[i].Value = bytes.Clone(kvs[i].Key), bytes.Clone(kvs[i].Value)
+	}
+	return kvs
 }
 
 // Arrange makes the result of the query from the keys of all its pages.

@@ -37,13 +37,17 @@ type State struct {
 	// horizon is the highest revision that the sweep has reached. Whatever a read at this revision
 	// or a later one needs is still there.
 	horizon int64
+	// deletion is nil unless keys are doomed. Only the record has it, not a Result.
+	deletion *deletion
 }
 
 // unwritten is the State of a store that has no record of it.
 var unwritten = State{Revision: 1}
 
-// NeedsSweep reports whether a compaction has left versions to delete.
-func (s *State) NeedsSweep() bool { return s.swept != position{} && s.Import == 0 }
+// NeedsSweep reports whether a compaction has left versions to delete, or a deletion keys to bury.
+func (s *State) NeedsSweep() bool {
+	return (s.swept != position{} || s.deletion != nil) && s.Import == 0
+}
 
 func (s *State) code(c *coder) {
 	c.ints(&s.Revision, &s.Compacted, &s.Keys, &s.Versions, &s.Leases, &s.Import, &s.swept.revision, &s.swept.number, &s.horizon)
@@ -51,13 +55,18 @@ func (s *State) code(c *coder) {
 
 func (s *State) encode() []byte {
 	c := coder{b: make([]byte, 0, 48)}
-	s.code(&c)
+	if s.code(&c); s.deletion != nil {
+		s.deletion.code(&c)
+	}
 	return c.b
 }
 
 func decodeState(record []byte) (s State, err error) {
 	c := reading(record)
-	s.code(&c)
+	if s.code(&c); len(c.b) > 0 {
+		s.deletion = new(deletion)
+		s.deletion.code(&c)
+	}
 	return s, c.end(errDamaged)
 }
 
@@ -220,11 +229,15 @@ func decodeHead(key, record []byte) (v version) {
 }
 
 // head returns the newest version of a key, without its value. For a key without history, it
-// returns a deletion at no position.
+// returns a deletion at no position. A request that writes buries a doomed key.
 func (s *store) head(key []byte) version {
 	if len(key) <= MaxKeyBytes {
 		if record, found := s.get(headKey(key)); found {
-			return decodeHead(key, record)
+			head := decodeHead(key, record)
+			if s.writing && s.doomed(&head, s.Revision) {
+				return s.bury(&head)
+			}
+			return head
 		}
 	}
 	return version{KeyValue: KeyValue{Key: key}}
@@ -237,7 +250,7 @@ func TakesRoom(key, value []byte, isNew bool) bool {
 	case bytes.HasPrefix(key, []byte(versionPrefix)):
 		return len(value) > 0 && value[0] != 0
 	case bytes.HasPrefix(key, []byte(keyspace.EtcdPrefix)):
-		return isNew
+		return isNew && !bytes.Equal(key, holdsKey)
 	}
 	return true
 }

@@ -6,32 +6,6 @@ import (
 	"sort"
 )
 
-// Verb says what a Request does. The numbers travel between nodes.
-type Verb uint8
-
-// The verbs, each with the fields of Request that it uses.
-const (
-	Range  Verb = iota // Span, Revision, Query
-	Put                // Key, Value, Lease, WithPrevious, KeepValue, KeepLease
-	Delete             // Span, WithPrevious
-	Txn                // If, Then, Else
-
-	Watch   // Span; returns the State to a user who may read the span
-	Status  // returns the State
-	Compact // Revision
-	Sweep   // deletes some of what Compact has made unreachable; More says whether any is left
-
-	Grant      // Lease, TTL, Left
-	Renew      // AnyOwner, and the Lease of each request in Then; Results has their TTL
-	Revoke     // Lease, AnyOwner
-	TimeToLive // Lease, AnyOwner, WithKeys
-	Leases     // AnyOwner
-
-	BeginImport // Import; must be repeated while More is true
-	Import      // Import, KVs, and grants in Then
-	EndImport   // Import, Revision
-)
-
 // Request is a request of etcd's API, or an operation in a transaction.
 type Request struct {
 	Verb Verb
@@ -118,6 +92,9 @@ type Query struct {
 	PageBytes int64
 	// Uncounted ends a range after the keys that decide its result, so its Count may be too low.
 	Uncounted bool
+	// Continued says that an earlier page was read at this revision. A compaction then refuses the
+	// range only when the sweep has passed the revision.
+	Continued bool
 }
 
 // Field is a field of KeyValue.
@@ -190,26 +167,21 @@ type Result struct {
 }
 
 // Writes reports whether the request may change anything.
-func (r *Request) Writes() bool {
-	return r.any(func(r *Request) bool {
-		return r.Verb != Range && r.Verb != Txn && r.Verb != Watch && r.Verb != Status && r.Verb != TimeToLive && r.Verb != Leases
-	})
-}
+func (r *Request) Writes() bool { return r.any(func(r *Request) bool { return r.Verb.Is(Changes) }) }
 
 // Walks reports whether the request needs the records in order.
-func (r *Request) Walks() bool {
-	return r.any(func(r *Request) bool {
-		switch r.Verb {
-		case Range, Delete:
-			return len(r.End) > 0
-		case Txn:
-			return slices.ContainsFunc(r.If, func(c Compare) bool { return len(c.End) > 0 })
-		case TimeToLive:
-			return r.WithKeys
-		default:
-			return r.Verb == Sweep || r.Verb == Revoke || r.Verb == Leases || r.Verb == BeginImport
+func (r *Request) Walks() bool { return r.any(func(r *Request) bool { return r.Verb.row().walks(r) }) }
+
+// Attaches returns the leases to which the request could add a key, in any branch.
+func (r *Request) Attaches() (leases []int64) {
+	r.any(func(r *Request) bool {
+		if r.Verb == Put && r.Lease != 0 {
+			leases = append(leases, r.Lease)
 		}
+		return false
 	})
+	slices.Sort(leases)
+	return slices.Compact(leases)
 }
 
 // any reports whether test holds for the request, or for one of its operations.
@@ -230,29 +202,12 @@ func (r *Request) any(test func(*Request) bool) bool {
 // Allowed reports whether may holds for each span that the request could read or write, in any
 // branch.
 func (r *Request) Allowed(may func(span Span, read, write bool) bool) bool {
-	return !r.any(func(r *Request) bool {
-		switch r.Verb {
-		case Range, Watch:
-			return !may(r.Span, true, false)
-		case Put:
-			return !may(Span{Key: r.Key}, r.WithPrevious, true)
-		case Delete:
-			return !may(r.Span, r.WithPrevious, true)
-		case Txn:
-			return slices.ContainsFunc(r.If, func(c Compare) bool { return !may(c.Span, true, false) })
-		case Status, Grant:
-			return false
-		case Renew, Revoke, TimeToLive, Leases:
-			return r.AnyOwner && !may(All(), true, r.Writes())
-		default:
-			return !may(All(), false, true)
-		}
-	})
+	return !r.any(func(r *Request) bool { return !r.Verb.row().allowed(r, may) })
 }
 
 // Check returns what is wrong with the request, whatever the data is.
 func (r *Request) Check() error {
-	if r.Verb > EndImport {
+	if r.Verb.row().run == nil {
 		return refusal("unknown request %d", r.Verb)
 	}
 	if err := r.checkFields(); err != nil || r.Verb != Txn {
@@ -275,7 +230,7 @@ func (r *Request) Check() error {
 
 func (r *Request) checkFields() error {
 	switch {
-	case r.Verb < Txn && len(r.Key) == 0:
+	case r.Verb.Is(needsKey) && len(r.Key) == 0:
 		return ErrEmptyKey
 	case r.Verb == Put && len(r.Key) > MaxKeyBytes:
 		return refusal("the key of %d bytes is too long, the limit is %d", len(r.Key), MaxKeyBytes)
@@ -297,7 +252,7 @@ func (r *Request) checkFields() error {
 	}
 	for _, branch := range [...][]Request{r.Then, r.Else} {
 		for i := range branch {
-			if branch[i].Verb > Txn {
+			if !branch[i].Verb.Is(inTxn) {
 				return refusal("a transaction holds only ranges, puts, deletions and transactions")
 			}
 			if err := branch[i].checkFields(); err != nil {

@@ -72,3 +72,15 @@ func TestKeyThatIsWrittenTwiceIsFound(t *testing.T) {
 		t.Error("all transactions have the same outcome")
 	}
 }
+
+func TestEveryVerbHasAWholeRow(t *testing.T) {
+	for verb, row := range verbs {
+		if row.walks == nil || row.allowed == nil || row.run == nil {
+			t.Errorf("the row of verb %d lacks a function", verb)
+		}
+	}
+	unknown := Request{Verb: Verb(len(verbs))}
+	if unknown.Check() == nil || unknown.Allowed(func(Span, bool, bool) bool { return false }) {
+		t.Error("a verb without a row is accepted")
+	}
+}

@@ -3,12 +3,11 @@ package mvcc
 import (
 	"bytes"
 	"cmp"
-	"math"
 )
 
 // transact runs a range, a put, a deletion or a transaction. As in etcd, all conditions and checks
 // see the data as it was before the request, also those of nested transactions.
-func (s *store) transact(r *Request) (result Result) {
+func (s *store) transact(r *Request, _ string) (result Result) {
 	oldest := s.Revision
 	s.decide(r, &result, &oldest)
 	s.apply(r, &result)
@@ -21,7 +20,7 @@ func (s *store) transact(r *Request) (result Result) {
 func (s *store) decide(r *Request, result *Result, oldest *int64) {
 	switch r.Verb {
 	case Range:
-		if s.checkRevision(r.Revision); r.Revision > 0 {
+		if s.checkRevision(r); r.Revision > 0 {
 			*oldest = min(*oldest, r.Revision)
 		}
 	case Put:
@@ -36,7 +35,7 @@ func (s *store) decide(r *Request, result *Result, oldest *int64) {
 	case Txn:
 		result.Succeeded = true
 		for i := 0; i < len(r.If) && result.Succeeded; i++ {
-			result.Succeeded = s.holds(&r.If[i])
+			result.Succeeded = s.meets(&r.If[i])
 		}
 		ops := r.Branch(result)
 		result.Results = make([]Result, len(ops))
@@ -55,10 +54,10 @@ func (r *Request) Branch(result *Result) []Request {
 	return r.Else
 }
 
-// holds evaluates a condition. Without keys, all numbers count as 0, and no value compares.
-func (s *store) holds(c *Compare) bool {
+// meets evaluates a condition. Without keys, all numbers count as 0, and no value compares.
+func (s *store) meets(c *Compare) bool {
 	all := true
-	sc := scan{Span: c.Span, revision: s.Revision, want: math.MaxInt64, visit: func(v *version) bool {
+	sc := scan{Span: c.Span, revision: s.Revision, want: allKeys, visit: func(v *version) bool {
 		if c.Field == ByValue {
 			all = c.Relation.holds(bytes.Compare(s.load(v).Value, c.Value))
 		} else {
@@ -111,20 +110,6 @@ func (s *store) putKey(r *Request, result *Result) {
 	s.add(kv, &head)
 }
 
-func (s *store) deleteRange(r *Request, result *Result) {
-	var heads []version
-	s.scan(&scan{Span: r.Span, revision: s.Revision, want: math.MaxInt64, visit: func(v *version) bool {
-		if heads = append(heads, *v); r.WithPrevious {
-			result.KVs = append(result.KVs, s.keep(s.load(v)))
-		}
-		return true
-	}})
-	for i := range heads {
-		s.add(KeyValue{Key: heads[i].Key}, &heads[i])
-	}
-	result.Count = int64(len(heads))
-}
-
 // add stores the version that follows a head. The first one of a request begins a new revision.
 func (s *store) add(kv KeyValue, head *version) {
 	if s.versions == 0 {
@@ -134,7 +119,9 @@ func (s *store) add(kv KeyValue, head *version) {
 		kv.Create = s.Revision
 	}
 	s.insert(&version{KeyValue: kv, at: position{s.Revision, int64(s.versions)}}, head)
-	s.versions++
+	if s.versions++; s.ownsDeletion() {
+		s.deletion.number++
+	}
 }
 
 // insert stores a version that has its position.

@@ -56,9 +56,9 @@ type Config struct {
 	Feed func() Feed
 	// TableBytes returns how much memory the tracked keys of all clients may take.
 	TableBytes func() int64
-	// LeaderWait is how long subscribers stay connected while the node is cut off; see feed.Outage.
-	// They lose nothing by waiting, but would by a reconnection. It may be 0.
-	LeaderWait time.Duration
+	// LeaderWait returns how long subscribers stay connected while the node is cut off; see
+	// feed.Outage. They lose nothing by waiting, but would by a reconnection. It may return 0.
+	LeaderWait func() time.Duration
 	Logger     *slog.Logger
 }
 
@@ -215,7 +215,7 @@ const askTime = 250 * time.Millisecond
 // tracking client does not wait for a leader, because nobody tells it what to drop from its cache.
 func (h *Hub) outlast(ctx context.Context, f Feed) {
 	var outage feed.Outage
-	for outage.Begin(); !outage.TooLong(h.cfg.LeaderWait); {
+	for outage.Begin(); !outage.TooLong(h.cfg.LeaderWait()); {
 		limited, cancel := context.WithTimeout(ctx, askTime)
 		err := f.Freshen(limited)
 		cancel()

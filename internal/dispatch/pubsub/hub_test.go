@@ -128,7 +128,7 @@ func (c *conn) want(t *testing.T, want ...string) {
 func withHub(t *testing.T, test func(t *testing.T, f *fakeFeed, connect func() *conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(fakeFeed)
-		h := New(Config{Feed: func() Feed { return f }, TableBytes: func() int64 { return 1 << 20 }, Logger: slog.New(slog.DiscardHandler)})
+		h := New(Config{Feed: func() Feed { return f }, TableBytes: func() int64 { return 1 << 20 }, LeaderWait: func() time.Duration { return 0 }, Logger: slog.New(slog.DiscardHandler)})
 		var conns []*conn
 		defer func() {
 			for _, c := range conns {
@@ -260,7 +260,7 @@ func TestNobodyIsLeftWithAGap(t *testing.T) {
 func TestSubscriberWaitsForALeaderButACacheDoesNot(t *testing.T) {
 	withHub(t, func(t *testing.T, f *fakeFeed, connect func() *conn) {
 		subscriber, sdk, cache := connect(), connect(), connect()
-		subscriber.hub.cfg.LeaderWait = time.Minute
+		subscriber.hub.cfg.LeaderWait = func() time.Duration { return time.Minute }
 		subscriber.Subscribe(Channel, "c")
 		sdk.Quick.Store(true)
 		sdk.Subscribe(Channel, "c")

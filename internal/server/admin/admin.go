@@ -59,8 +59,12 @@ func (s *Commands) Server(ctx context.Context, call command.Call) command.Reply 
 		return command.Time(s.Node.Group().Now())
 	case "wait":
 		return s.wait(ctx, call.Args)
+	case "waitaof":
+		return s.waitAOF(ctx, call.Args)
 	case "acl":
 		return s.Accounts.Answer(ctx, call.Args)
+	case "etcd":
+		return s.Accounts.AnswerEtcd(ctx, call)
 	case "raftcask":
 		return s.raftcask(ctx, call)
 	}

@@ -26,7 +26,32 @@ func (s *Commands) wait(ctx context.Context, args [][]byte) command.Reply {
 	if !ok {
 		return command.Err("ERR value is not an integer or out of range")
 	}
-	ms, ok := command.ParseInt(args[2])
+	return s.awaitCopies(ctx, want, args[2])
+}
+
+// waitAOF answers WAITAOF. The leader has synced every acknowledged write, and so has each node
+// that WAIT counts.
+func (s *Commands) waitAOF(ctx context.Context, args [][]byte) command.Reply {
+	switch local, ok := command.ParseInt(args[1]); {
+	case !ok:
+		return command.Err("ERR value is not an integer or out of range")
+	case local != 0 && local != 1:
+		return command.Err("ERR value is out of range, value must between 0 and 1")
+	}
+	want, ok := command.ParseInt(args[2])
+	if !ok || want < 0 {
+		return command.Err("ERR value is out of range, must be positive")
+	}
+	copies := s.awaitCopies(ctx, want, args[3])
+	if copies.IsErr() {
+		return copies
+	}
+	return command.Array(command.Int(1), copies)
+}
+
+// awaitCopies is copies with a client's timeout.
+func (s *Commands) awaitCopies(ctx context.Context, want int64, timeout []byte) command.Reply {
+	ms, ok := command.ParseInt(timeout)
 	switch {
 	case !ok:
 		return command.Err("ERR timeout is not an integer or out of range")

@@ -6,15 +6,18 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// timeLimit is the time that a batch has. No write of it is begun after the deadline, so a client
-// that gets UNKNOWN can read whether the write was applied.
+// timeLimit is the time that one try of a batch has. No write of it is begun after the deadline, so
+// a client that gets UNKNOWN can read whether the write was applied.
 type timeLimit struct {
 	deadline time.Time
 	// length is the time that the batch gets again after it has waited for a long command. It is 0
 	// if the deadline is the caller's.
 	length time.Duration
+	// budget is the time of all tries together.
+	budget *wait.Budget
 	// strict: reads must keep the deadline too. The first run needs no context for that, because
 	// the group limits the time of each operation.
 	strict bool
@@ -23,26 +26,34 @@ type timeLimit struct {
 	held func(id uint64)
 }
 
-// newTimeLimit returns the time for a batch that arrives now. The proposer allows less for the
-// writes in the batch.
-func newTimeLimit(calls []command.Call) timeLimit {
+// newTimeLimit returns the time for a try that begins now. The proposer allows less for the writes
+// in the batch. All tries during one election share a deadline, because a client that is not held
+// must have its answer by then.
+func newTimeLimit(calls []command.Call, budget *wait.Budget) timeLimit {
 	bytes := 0
 	for i := range calls {
 		bytes += callBytes(calls[i])
 	}
 	length := RequestBudget + time.Duration(bytes>>20)*cluster.TimePerMiB
-	return timeLimit{deadline: time.Now().Add(length), length: length}
+	began := budget.Deadline.Add(-budget.Length)
+	if now := time.Now(); now.Sub(began) >= wait.Election {
+		began = now
+	}
+	return timeLimit{deadline: began.Add(length), length: length, budget: budget}
+}
+
+// fixedLimit returns the time for a batch that gets one try, with the deadline of its caller.
+func fixedLimit(deadline time.Time) *timeLimit {
+	return &timeLimit{deadline: deadline, budget: &wait.Budget{Client: wait.Nobody{}}}
 }
 
 // renew starts the time again. No write of the batch may be under way.
 func (t *timeLimit) renew() {
 	if t.length > 0 {
 		t.deadline = time.Now().Add(t.length)
+		t.budget.Renew()
 	}
 }
-
-// spent returns the time since the batch has arrived, or since renew.
-func (t *timeLimit) spent() time.Duration { return t.length - time.Until(t.deadline) }
 
 // forReads returns the context for a run of reads.
 func (t *timeLimit) forReads(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -67,14 +78,4 @@ func requestDeadline(ctx context.Context) time.Time {
 		return deadline
 	}
 	return time.Now().Add(RequestBudget)
-}
-
-// retryPause returns the pause before another try to reach a leader, given the last pause, or 0,
-// and the time since the first try. A crashed leader is replaced within tens of milliseconds.
-func retryPause(last, spent time.Duration) time.Duration {
-	most := 5 * time.Millisecond
-	if spent > time.Second {
-		most = 30 * time.Millisecond
-	}
-	return min(max(2*last, 2*time.Millisecond), most)
 }

@@ -1,6 +1,6 @@
 // Package executor answers the data commands of clients, whichever node leads.
 //
-//	Exec → is this node the leader?
+//	Try  → is this node the leader?
 //	       yes → local.go:  the proposer (cluster/propose) evaluates writes,
 //	                        the store answers reads after a confirmation round
 //	       no  → forward.go: writes go to the leader together, with a receipt (received.go)
@@ -16,7 +16,6 @@ package executor
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -54,6 +53,7 @@ type Proposal struct {
 	Bytes    int64
 	Deadline time.Time
 	Patience time.Duration
+	Renews   bool
 }
 
 // Long is a cluster.Long whose operation gets a Tx.
@@ -84,13 +84,12 @@ type ReadTx interface {
 }
 
 const (
-	// RequestBudget is how long after its arrival a write of a batch may be begun. It starts again
-	// after a wait for a long command. If the outcome of a write is not known by then, the client
-	// gets UNKNOWN, unless it waits longer for a leader (wait.LeaderWait).
+	// RequestBudget is how long one try may begin writes. It starts again after a wait for a long
+	// command. A write whose outcome is not known by then, nor by the deadline of its wait.Budget,
+	// gets UNKNOWN.
 	RequestBudget = 1800 * time.Millisecond
-	// LeaderWait is how long a batch may wait for a leader. Noticing a dead leader and electing
-	// another one takes 0.5 to 1 s.
-	LeaderWait = 1200 * time.Millisecond
+	// LeaderWait is how long Exec waits for a leader.
+	LeaderWait = wait.Election
 )
 
 // Executor answers the data commands of clients.
@@ -110,9 +109,11 @@ type Executor struct {
 	level     atomic.Int32 // the feature level that this node's data had at the last look
 	node      Node         // nil in tests that don't need it
 	accounts  Accounts     // nil in tests that don't need it
+	ownBudget time.Duration
 
 	// ServeForward holds a read lock while it answers. Close takes the write lock for ever.
 	forwarded sync.RWMutex
+	closing   atomic.Bool // ServeForward takes no more read locks
 }
 
 // Config has the parts of the node that the Executor uses.
@@ -125,6 +126,8 @@ type Config struct {
 	Scripts  *eval.Engine
 	Turns    *turns.Turns
 	Accounts Accounts
+	// OwnBudget is the length of the wait.Budget that Exec gives the node's own commands.
+	OwnBudget time.Duration
 }
 
 // Accounts tells whether this node knows the rights of the users.
@@ -141,7 +144,7 @@ func New(c Config) *Executor {
 	e := &Executor{
 		local:  local{c.Group, c.Scripts, c.Turns, newLongCommands(c.Scripts.Time())},
 		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers},
-		node:   c.Node, accounts: c.Accounts,
+		node:   c.Node, accounts: c.Accounts, ownBudget: c.OwnBudget,
 	}
 	e.forwarder = newForwarder(e.remote, e.local, &e.counters)
 	return e
@@ -161,7 +164,10 @@ func (e *Executor) Counters() *Counters { return &e.counters }
 // once, before the store is closed. A closed store shows no keys, so a KEYS that is running would
 // miss some.
 func (e *Executor) Close() {
-	e.forwarded.Lock()
+	e.closing.Store(true)
+	for !e.forwarded.TryLock() { // Lock would stop the clock of a test in virtual time
+		time.Sleep(time.Millisecond)
+	}
 	if e.forwarder != nil {
 		e.forwarder.close()
 		e.local.long.close()
@@ -172,16 +178,38 @@ func (e *Executor) Close() {
 // these replies have been written.
 const batchBytes = 4 << 20
 
-// Exec implements resp.Backend.
-func (e *Executor) Exec(ctx context.Context, calls []command.Call) []command.Reply {
+// Try implements dispatch.Backend.
+func (e *Executor) Try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
 	if e.node != nil && e.node.Removed() {
-		return slices.Repeat([]command.Reply{RemovedReply()}, len(calls))
+		return fill(nil, len(calls), RemovedReply()), true
 	}
-	replies, full := e.route(ctx, calls)
-	if len(replies) < len(calls) && !full {
+	limit := newTimeLimit(calls, budget)
+	replies = e.attempt(ctx, calls, batchBytes, &limit)
+	taken = len(replies) > 0
+	if !taken || len(replies) < len(calls) && time.Now().After(within(ctx, limit.deadline)) && repliesBytes(replies) < batchBytes {
 		replies = fill(replies, len(calls), e.notTakenReply())
 	}
-	return replies
+	return replies, taken
+}
+
+// Exec runs the node's own commands, which no dispatcher holds. It tries for LeaderWait, and then
+// refuses the commands that no leader has taken. It implements resp.Backend.
+func (e *Executor) Exec(ctx context.Context, calls []command.Call) []command.Reply {
+	if e.node != nil && e.node.Removed() {
+		return fill(nil, len(calls), RemovedReply())
+	}
+	var replies []command.Reply
+	budget := wait.NewBudget(time.Now(), e.ownBudget, wait.Nobody{})
+	limit := newTimeLimit(calls, &budget)
+	try := func() (done bool) {
+		replies = append(replies, e.attempt(ctx, calls[len(replies):], batchBytes-repliesBytes(replies), &limit)...)
+		limit.strict = true
+		return len(replies) == len(calls) || repliesBytes(replies) >= batchBytes
+	}
+	if try() || budget.Retry(ctx, func() time.Duration { return LeaderWait }, try) {
+		return replies
+	}
+	return fill(replies, len(calls), e.notTakenReply())
 }
 
 func callBytes(call command.Call) int {
@@ -192,51 +220,12 @@ func callBytes(call command.Call) int {
 	return bytes
 }
 
-// unwatchedTime is how long writes wait for a leader even if their client has left. A client such as
-// netcat closes its side at once, and must not lose its writes to each transfer of the leadership.
-const unwatchedTime = 100 * time.Millisecond
-
-// route passes the batch to the leader. If that node stops leading, route passes the rest to the
-// next leader. It makes no new attempt when the batch has spent LeaderWait. The result has the
-// replies to a prefix; the rest was not executed. full is true if the replies have reached their
-// size limit.
-func (e *Executor) route(ctx context.Context, calls []command.Call) (replies []command.Reply, full bool) {
-	limit := newTimeLimit(calls)
-	replies = e.attempt(ctx, calls, batchBytes, &limit)
-	limit.strict = true
-	var stopWatching func()
-	defer func() {
-		if stopWatching != nil {
-			stopWatching()
-		}
-	}()
-	for pause := time.Duration(0); len(replies) < len(calls); {
-		room := batchBytes - repliesBytes(replies)
-		if room <= 0 {
-			return replies, true
-		}
-		if left := calls[len(replies):]; stopWatching == nil && limit.spent() > unwatchedTime &&
-			wait.LeaderWait(ctx) > 0 && first(left, command.Write) < len(left) {
-			stopWatching, pause = wait.WatchClient(ctx), LeaderWait // the longest pause lets the watch begin
-		}
-		if pause = retryPause(pause, limit.spent()); limit.spent()+pause > LeaderWait || !wait.For(ctx, pause) {
-			break
-		}
-		got := e.attempt(ctx, calls[len(replies):], room, &limit)
-		replies = append(replies, got...)
-		if len(got) > 0 {
-			pause = 0
-		}
-	}
-	return replies, false
-}
-
 // Attempt passes the batch to the node that this one believes to be the leader, until there are
 // maxBytes of replies. It begins no write after the deadline.
 func (e *Executor) Attempt(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	return e.attempt(ctx, calls, maxBytes, &timeLimit{deadline: deadline})
+	return e.attempt(ctx, calls, maxBytes, fixedLimit(deadline))
 }
 
 func (e *Executor) attempt(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {

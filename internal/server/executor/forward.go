@@ -24,9 +24,9 @@ import (
 // with whichever node leads then. That tells which commands have run, and with which replies. The
 // other ones will never run under that ticket, so the executor passes them on like new ones.
 //
-// No client waits long for another one's commands. A batch that is large or may be slow travels
-// alone, and a message that takes long lets the next one leave. If the leader ends a shared message
-// early, the batches that it has left out travel again, each alone.
+// No client waits long for another one's commands. A batch travels alone if it is large, may be
+// slow or only renews, and a message that takes long lets the next one leave. If the leader ends a
+// shared message early, the batches that it has left out travel again, each alone.
 type forwarder struct {
 	remote   remote
 	local    local // settles tickets when this node has become the leader
@@ -68,10 +68,13 @@ type batch struct {
 	ctx      context.Context
 	calls    []command.Call
 	bytes    int
-	deadline time.Time
+	deadline time.Time // of this try
+	budget   wait.Budget
 	level2   bool // the leader knows askRenewable
 
-	done    chan struct{} // closed when the following fields are set
+	// done is closed when the following fields are set. Before that, it gets one value if the batch
+	// turns out to be a long command.
+	done    chan struct{}
 	replies []command.Reply
 	plain   bool   // nothing has run, and the calls must go without a receipt
 	leftOut bool   // nothing has run, perhaps because of other clients in the message
@@ -109,19 +112,13 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 		size += callBytes(calls[i])
 	}
 	alone := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || time.Until(within(ctx, limit.deadline)) < sharedTime ||
-		slices.ContainsFunc(calls, mayBeSlow)
+		slices.ContainsFunc(calls, mayBeSlow) || command.OnlyRenew(calls)
 	for {
-		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: within(ctx, limit.deadline), level2: level2, done: make(chan struct{})}
-		f.post(p, alone)
-		select {
-		case <-p.done:
-		case <-ctx.Done():
-			if errors.Is(context.Cause(ctx), command.ErrGone) {
-				return brokenReplies(calls, ctx.Err()), false
-			}
-			<-p.done // the client must not get UNKNOWN while the write can still be applied
+		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: within(ctx, limit.deadline), budget: *limit.budget, level2: level2, done: make(chan struct{}, 1)}
+		if f.post(p, alone); !p.await(limit.budget.Client) {
+			return brokenReplies(calls, ctx.Err()), false
 		}
-		if p.held && !f.awaitLong(ctx, p.heldBy, calls[0]) {
+		if p.held && !f.awaitLong(ctx, p.heldBy, limit.budget.Client, calls[0]) {
 			return nil, false
 		}
 		if p.held || p.renewed {
@@ -131,6 +128,28 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 			return p.replies, p.plain
 		}
 		alone = alone || p.leftOut
+	}
+}
+
+// await returns true when the batch is done, and false if its client has left. If the context ends
+// for another reason, await goes on: the client must not get UNKNOWN while the write can still be
+// applied.
+func (p *batch) await(client wait.Client) bool {
+	stop := func() {}
+	defer func() { stop() }()
+	for ended := p.ctx.Done(); ; {
+		select {
+		case _, long := <-p.done:
+			if !long {
+				return true
+			}
+			stop = client.ReadAhead()
+		case <-ended:
+			if errors.Is(context.Cause(p.ctx), command.ErrGone) {
+				return false
+			}
+			ended = nil
+		}
 	}
 }
 
@@ -260,9 +279,9 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	}
 }
 
-// settle asks the leader what has become of a message, until the time of its clients is over. A
-// client that waits longer for a leader (wait.LeaderWait) gets that time, as long as a receipt can
-// tell. cause is why the message has no answer, or nil if the leader did not know the outcome.
+// settle asks the leader what has become of a message, until the time of the try is over. As long
+// as a receipt can tell, each client gets the rest of its budget too. cause is why the message has
+// no answer, or nil if the leader did not know the outcome.
 func (f *forwarder) settle(t *message, cause error) {
 	if cause == nil {
 		cause = context.DeadlineExceeded
@@ -279,8 +298,8 @@ func (f *forwarder) settle(t *message, cause error) {
 		now, until := time.Now(), time.Time{} // when the next client's time is over
 		t.finish(func(_ int, p *batch) bool {
 			end := p.deadline
-			if longer := t.departed.Add(wait.LeaderWait(p.ctx)); patient && p.ctx.Err() == nil && longer.After(end) {
-				end = longer
+			if patient && p.ctx.Err() == nil && p.budget.Deadline.After(end) {
+				end = p.budget.Deadline
 			}
 			if now.Before(end) && f.ctx.Err() == nil {
 				if until.IsZero() || end.Before(until) {
@@ -300,7 +319,7 @@ func (f *forwarder) settle(t *message, cause error) {
 			f.counters.Settled.Add(1)
 		} else {
 			patient = patient && (err != nil || answer[0] != statusNoReceipt)
-			pause = retryPause(pause, now.Sub(t.departed))
+			pause = wait.RetryPause(pause, now.Sub(t.departed))
 			wait.For(ctx, pause)
 		}
 		cancel()

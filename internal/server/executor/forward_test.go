@@ -141,7 +141,7 @@ func (g rigGroup) AwaitLong(ctx context.Context, id uint64) bool {
 }
 
 func (g rigGroup) Propose(ctx context.Context, p Proposal) []error {
-	return g.proposer.Offer(ctx, propose.Proposal{N: p.N, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, Patience: p.Patience})
+	return g.proposer.Offer(ctx, propose.Proposal{N: p.N, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, Patience: p.Patience, Renews: p.Renews})
 }
 
 func (g rigGroup) ProposeLong(ctx context.Context, op Long) error {

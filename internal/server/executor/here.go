@@ -60,7 +60,7 @@ func (e *Executor) readThere(ctx context.Context, calls []command.Call, maxBytes
 		if err != nil || len(replies) > len(calls) {
 			return nil
 		}
-		if len(replies) > 0 || !held || !e.forwarder.awaitLong(ctx, id, calls[0]) {
+		if len(replies) > 0 || !held || !e.forwarder.awaitLong(ctx, id, limit.budget.Client, calls[0]) {
 			return replies
 		}
 		limit.renew()

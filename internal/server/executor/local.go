@@ -12,7 +12,6 @@ import (
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/turns"
-	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // local executes batches on this node while it leads.
@@ -54,7 +53,7 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, limi
 		switch {
 		case why == runSlow:
 			n, why = 1, runDone
-			got, refused = l.runLong(ctx, left[0], maxBytes)
+			got, refused = l.runLong(ctx, left[0], maxBytes, limit.budget)
 			limit.renew()
 		case why == runHeavy:
 			n, why = 1, runDone
@@ -105,11 +104,11 @@ func first(calls []command.Call, class command.Class) int {
 type runEnd uint8
 
 const (
-	runDone  runEnd = iota // if it has commands left, the batch ends
-	runHeavy               // the next command reads too much for the proposer
-	runLong                // the rest must wait for the writes of other clients
-	runSlow                // the next command must run beside the proposer
-	runHeld                // the next command must wait for a long command
+	runDone   runEnd = iota // if it has commands left, the batch ends
+	runHeavy                // the next command reads too much for the proposer
+	runYields               // the rest must wait for the writes of other clients
+	runSlow                 // the next command must run beside the proposer
+	runHeld                 // the next command must wait for a long command
 )
 
 // maxRunTime is how long the proposer begins commands of one run.
@@ -121,9 +120,9 @@ const maxRunTime = 50 * time.Millisecond
 // of these commands was certainly not applied. After runHeld, the long command has ended.
 func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int, limit *timeLimit) (replies []command.Reply, refused bool, why runEnd) {
 	r := l.newRun(ctx, calls, maxBytes)
-	p := Proposal{N: len(calls), Eval: r.evaluate, Bytes: bytes, Deadline: limit.deadline, Patience: wait.LeaderWait(ctx)}
+	p := Proposal{N: len(calls), Eval: r.evaluate, Bytes: bytes, Deadline: limit.deadline, Patience: time.Until(limit.budget.Deadline), Renews: command.OnlyRenew(calls)}
 	replies, refused, why = r.outcome(l.group.Propose(ctx, p))
-	if why == runHeld && !l.awaitLong(ctx, r.heldBy, 1, newWaiter(ctx, calls[r.end])) {
+	if why == runHeld && !l.holdClient(ctx, r.heldBy, limit.budget.Client, calls[r.end]) {
 		return replies, false, runDone
 	}
 	if why == runHeld || why == runSlow {
@@ -166,7 +165,7 @@ func (r *run) evaluate(tx Tx, i int) {
 	if i == 0 && len(r.calls) > 1 {
 		r.began = time.Now()
 	} else if i > 0 && time.Since(r.began) > maxRunTime {
-		r.why = runLong
+		r.why = runYields
 	}
 	if r.why != runDone || r.room <= 0 {
 		r.end = i
@@ -176,6 +175,8 @@ func (r *run) evaluate(tx Tx, i int) {
 		r.attempt = r.execute
 	}
 	switch v := tx.Attempt(r.attempt); {
+	case v.Damaged:
+		r.why, r.end = runDone, i // the rest goes to the next leader
 	case v.HeldBy != 0:
 		r.hold(i, v.HeldBy)
 	case v.Slow && r.calls[i].Spec.Class == command.Write:

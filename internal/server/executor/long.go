@@ -18,7 +18,6 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -93,10 +92,12 @@ func newLongCall(call command.Call, client string) *longCall {
 }
 
 // runLong runs one command beside the proposer. Its results are those of local.propose.
-func (l local) runLong(ctx context.Context, call command.Call, maxBytes int) (replies []command.Reply, refused bool) {
+func (l local) runLong(ctx context.Context, call command.Call, maxBytes int, budget *wait.Budget) (replies []command.Reply, refused bool) {
+	stop := budget.Client.ReadAhead()
+	defer stop()
 	r := l.newRun(ctx, []command.Call{call}, maxBytes)
-	op := Long{Eval: r.evaluate, Deadline: deadlineOf(ctx), Patience: wait.LeaderWait(ctx)}
-	replies, refused, _ = r.outcome(l.proposeLong(ctx, newLongCall(call, logging.Client(ctx)), &r, op))
+	op := Long{Eval: r.evaluate, Deadline: deadlineOf(ctx), Patience: budget.Length}
+	replies, refused, _ = r.outcome(l.proposeLong(ctx, newLongCall(call, budget.Client.Addr()), &r, op))
 	return replies, refused
 }
 
@@ -132,13 +133,18 @@ func (l local) proposeLong(ctx context.Context, c *longCall, r *run, op Long) []
 	return []error{err}
 }
 
+// holdClient is awaitLong for a client of this node.
+func (l local) holdClient(ctx context.Context, id uint64, client wait.Client, call command.Call) bool {
+	stopWatching := client.Watch()
+	defer stopWatching()
+	return l.awaitLong(ctx, id, 1, newWaiter(client.Addr(), call))
+}
+
 // awaitLong returns true when the long command with an id has ended, and false if ctx ends first.
 // The caller waits for that many clients, and names some of them.
 func (l local) awaitLong(ctx context.Context, id uint64, clients int64, who ...Waiter) bool {
 	remove := l.long.waiters.add(who...)
 	defer remove()
-	stopWatching := wait.WatchClient(ctx)
-	defer stopWatching()
 	l.long.waiting.Add(clients)
 	defer l.long.waiting.Add(-clients)
 	return l.group.AwaitLong(ctx, id) && ctx.Err() == nil

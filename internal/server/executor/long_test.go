@@ -3,7 +3,6 @@ package executor
 import (
 	"context"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,7 +14,6 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
-	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -41,7 +39,7 @@ func TestLongCommandRunsOnceAndFailsNobody(t *testing.T) {
 			var clients sync.WaitGroup
 			clients.Go(func() {
 				batch := append(append(calls(t, "RPUSH hot first"), slowPush(t, "hot")), calls(t, "LINDEX hot 1; SET last v")...)
-				got := script(e.Exec(logging.WithClient(t.Context(), &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 5}), batch))
+				got := script(tryFor(t, e, 0, batch))
 				if want := "(integer) 1; 1) (integer) 2\n2) (integer) 0; \"long\"; OK"; got != want {
 					t.Errorf("%s: got %s", through, got)
 				}
@@ -210,7 +208,7 @@ func TestForwardedWriteGetsItsOutcomeAfterALongElection(t *testing.T) {
 				}
 				return nil, errBroken
 			}
-			if got := script(r.follower.Exec(wait.WithLeaderWait(t.Context(), leaderWait), calls(t, "INCR n"))); got != want {
+			if got := script(tryFor(t, r.follower, leaderWait, calls(t, "INCR n"))); got != want {
 				t.Errorf("a client that waits %v got %s", leaderWait, got)
 			}
 			r.want(r.leader, "GET n", `"1"`)
@@ -259,4 +257,14 @@ func TestReadOfAKeyThatExpiresDuringALongCommandGetsNoError(t *testing.T) {
 			clients.Wait()
 		})
 	}
+}
+
+type namedClient struct{ wait.Nobody }
+
+func (namedClient) Addr() string { return "10.0.0.1:5" }
+
+// tryFor makes one try for a client with a budget.
+func tryFor(t *testing.T, e *Executor, length time.Duration, batch []command.Call) []command.Reply {
+	replies, _ := e.Try(t.Context(), batch, new(wait.NewBudget(time.Now(), length, namedClient{})))
+	return replies
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
@@ -53,9 +54,15 @@ func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes
 	for len(replies) < len(calls) && maxBytes > 0 {
 		call := &calls[len(replies)]
 		reply := l.evaluate(tx, call)
+		if tx.sawDamage() {
+			break // the rest goes to the next leader
+		}
 		if tx.SawExpired() {
 			seen := tx.ReadTx
 			tx.ReadTx = l.group.ReadTx() // resets SawExpired
+			if tx.fieldsAt == 0 && slices.ContainsFunc(seen.ExpiredKeys(), keyspace.IsFieldTimer) {
+				tx.fieldsAt = seen.Now()
+			}
 			if call.Spec.Class == command.Read {
 				if !l.removeExpired(ctx, calls[len(replies):], seen, limit) {
 					break
@@ -69,7 +76,7 @@ func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes
 				}
 			}
 		}
-		replies = append(replies, reply)
+		replies, tx.fieldsAt = append(replies, reply), 0
 		maxBytes -= reply.Size()
 	}
 	return replies
@@ -107,7 +114,7 @@ func (l local) removeExpired(ctx context.Context, calls []command.Call, seen Rea
 	case !errors.Is(err, cluster.ErrHeld):
 	case limit.held != nil:
 		limit.held(cluster.HeldBy(err))
-	case l.awaitLong(ctx, cluster.HeldBy(err), 1, newWaiter(ctx, calls[0])):
+	case l.holdClient(ctx, cluster.HeldBy(err), limit.budget.Client, calls[0]):
 		limit.renew()
 		return true
 	}
@@ -124,7 +131,8 @@ func (l local) serveReads(ctx context.Context, req []byte) ([]byte, error) {
 		return nil, errMalformed
 	}
 	status := []byte{statusDone}
-	limit := timeLimit{deadline: requestDeadline(ctx), held: func(id uint64) { status = binary.AppendUvarint([]byte{statusHeld}, id) }}
-	replies := l.run(ctx, calls, batchBytes, &limit)
+	limit := fixedLimit(requestDeadline(ctx))
+	limit.held = func(id uint64) { status = binary.AppendUvarint([]byte{statusHeld}, id) }
+	replies := l.run(ctx, calls, batchBytes, limit)
 	return appendReplies(status, replies), nil
 }

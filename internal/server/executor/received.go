@@ -64,7 +64,8 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool) ([]b
 	}
 	for {
 		c, bytes := l.receive(ctx, ticket, batches, renewable)
-		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes})
+		renews := len(batches) == 1 && command.OnlyRenew(batches[0])
+		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, Renews: renews})
 		answer, r := c.answer(errs), &c.runs[0]
 		// In a shared message, a batch that cannot begin is left out, and comes again alone.
 		if len(batches) > 1 || r.end > 0 || answer[0] != statusDone {
@@ -73,7 +74,7 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool) ([]b
 		if r.why == runSlow {
 			return l.serveLong(ctx, ticket, r.calls[0], renewable), nil
 		}
-		if r.why != runHeld || !l.awaitLong(ctx, r.heldBy, 1, newWaiter(ctx, r.calls[0])) {
+		if r.why != runHeld || !l.awaitLong(ctx, r.heldBy, 1, newWaiter("", r.calls[0])) {
 			return answer, nil
 		}
 	}

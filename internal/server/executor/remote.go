@@ -145,7 +145,7 @@ func brokenText(err error) string {
 
 // ServeForward answers the batches that other nodes forward. It is a transport.Handler.
 func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []byte) ([]byte, error) {
-	if !e.forwarded.TryRLock() { // only Close keeps it locked
+	if e.closing.Load() || !e.forwarded.TryRLock() { // only Close keeps it locked
 		return notLeading(req), nil
 	}
 	defer e.forwarded.RUnlock()
@@ -169,7 +169,7 @@ func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []by
 	if err != nil {
 		return nil, err
 	}
-	return encodeReplies(e.local.run(ctx, calls, batchBytes, &timeLimit{deadline: requestDeadline(ctx)})), nil
+	return encodeReplies(e.local.run(ctx, calls, batchBytes, fixedLimit(requestDeadline(ctx)))), nil
 }
 
 // kindOf returns the first byte of a request.

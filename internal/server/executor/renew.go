@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -19,12 +18,14 @@ import (
 func (f *forwarder) renew(t *message) (answer []byte, err error) {
 	f.freeSlot(t)
 	p := t.members[0]
-	req := append(appendTicket([]byte{askRenew}, t.ticket), logging.Client(p.ctx)...)
+	req := append(appendTicket([]byte{askRenew}, t.ticket), p.budget.Client.Addr()...)
+	p.done <- struct{}{}
 	for {
 		if !p.renewable() {
 			return nil, p.ctx.Err()
 		}
 		t.departed = time.Now()
+		p.budget.Renew()
 		p.deadline, p.renewed = within(p.ctx, t.departed.Add(RequestBudget)), true
 		ctx, cancel := context.WithDeadline(f.ctx, p.deadline)
 		answer, err = f.remote.ask(ctx, req, nil)
@@ -47,8 +48,8 @@ type question struct {
 
 // awaitLong returns true when the leader's long command with an id may have ended, and false if ctx
 // ends first. An id of 0 stands for none.
-func (f *forwarder) awaitLong(ctx context.Context, id uint64, call command.Call) bool {
-	who := newWaiter(ctx, call)
+func (f *forwarder) awaitLong(ctx context.Context, id uint64, client wait.Client, call command.Call) bool {
+	who := newWaiter(client.Addr(), call)
 	f.mu.Lock()
 	if id == 0 || f.closed {
 		defer f.mu.Unlock()
@@ -64,7 +65,7 @@ func (f *forwarder) awaitLong(ctx context.Context, id uint64, call command.Call)
 	remove := q.waiters.add(who)
 	defer remove()
 	f.mu.Unlock()
-	stop := wait.WatchClient(ctx)
+	stop := client.Watch()
 	defer stop()
 	select {
 	case <-q.answered:

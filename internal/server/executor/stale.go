@@ -42,7 +42,7 @@ func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge t
 		room -= replies[i].Size()
 	}
 	age = (age + time.Since(begin) + time.Millisecond - 1).Truncate(time.Millisecond)
-	if maxAge >= 0 && age > maxAge { // the data became too old while it was read
+	if tx.sawDamage() || maxAge >= 0 && age > maxAge { // the data may have become too old while it was read
 		return e.askLeader(ctx, calls), 0, true
 	}
 	return replies, age, known

@@ -1,9 +1,11 @@
 package executor
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/turns"
@@ -16,7 +18,13 @@ type reader struct {
 	turn  turns.Turn
 	began time.Time // when the command first called Scan
 	bytes int       // that the command has read from collections since it last took a turn
+	// fieldsAt, unless it is 0, is the time of a command that runs again because fields have expired.
+	// With a later time, it might never end on a hash in which one expires every millisecond.
+	fieldsAt int64
 }
+
+// Now implements command.Tx.
+func (r *reader) Now() int64 { return cmp.Or(r.fieldsAt, r.ReadTx.Now()) }
 
 func (l local) reader(tx ReadTx) *reader { return &reader{ReadTx: tx, turn: l.turns.Turn()} }
 
@@ -27,7 +35,17 @@ func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	if call.Spec.Is(command.Computes) {
 		r.turn.Take()
 	}
-	return call.Run(r, l.scripts)
+	reply := call.Run(r, l.scripts)
+	if r.sawDamage() { // a script may have caught the error
+		return command.NotApplied("this node's data is damaged; ask another node")
+	}
+	return reply
+}
+
+// sawDamage reports whether a read has met damage, and must be left to another node.
+func (r *reader) sawDamage() bool {
+	tx, ok := r.ReadTx.(*cluster.ReadTx)
+	return ok && tx.SawDamage()
 }
 
 // A command that reads a value of more than largeValue bytes takes a turn.

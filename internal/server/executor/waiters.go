@@ -4,13 +4,11 @@ package executor
 
 import (
 	"container/list"
-	"context"
 	"encoding/binary"
 	"strings"
 	"sync"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
 const (
@@ -27,8 +25,8 @@ type Waiter struct {
 	Key    string // the first that the command names; empty if it names none
 }
 
-func newWaiter(ctx context.Context, call command.Call) Waiter {
-	w := Waiter{Client: logging.Client(ctx), Name: strings.ToUpper(call.Spec.Name)}
+func newWaiter(client string, call command.Call) Waiter {
+	w := Waiter{Client: client, Name: strings.ToUpper(call.Spec.Name)}
 	if keys := shownKeys(call, 1); len(keys) > 0 {
 		w.Key = keys[0]
 	}

@@ -3,7 +3,7 @@
 //
 //	k := history.New(cfg)
 //	go k.Run(ctx)
-//	events, err := k.Events(revision)
+//	events, err := k.Events(place)
 //
 // Every node runs a Keeper, also one without a port for etcd's API, because only the leader writes.
 // Each node notes the revisions that it sees, so a new leader knows how old they are.
@@ -11,8 +11,10 @@ package history
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -41,6 +43,7 @@ type Config struct {
 type Keeper struct {
 	cfg     Config
 	samples []sample // oldest first; only Run uses them
+	holds   holds
 }
 
 // sample says that a revision existed at a time.
@@ -58,16 +61,35 @@ const (
 )
 
 // New returns a Keeper.
-func New(cfg Config) *Keeper { return &Keeper{cfg: cfg} }
+func New(cfg Config) *Keeper {
+	return &Keeper{cfg: cfg, holds: holds{begun: wait.NewSignal(), all: map[*hold]struct{}{}}}
+}
 
 // Events returns events from this node's data; see mvcc.ReadEvents.
-func (k *Keeper) Events(from int64) (mvcc.Events, error) {
+func (k *Keeper) Events(from mvcc.Place) (mvcc.Events, error) {
 	return mvcc.ReadEvents(command.EtcdRecords(k.cfg.ReadTx()), from)
 }
 
-// Previous completes an event; see mvcc.ReadPrevious.
-func (k *Keeper) Previous(e *mvcc.Event) (mvcc.KeyValue, error) {
-	return mvcc.ReadPrevious(command.EtcdRecords(k.cfg.ReadTx()), e)
+// Versions returns versions from this node's data; see mvcc.ReadVersions.
+func (k *Keeper) Versions(revision int64, from mvcc.Place) (list []mvcc.Placed, next mvcc.Place, err error) {
+	defer recoverReply(&err)
+	return mvcc.ReadVersions(command.EtcdRecords(k.cfg.ReadTx()), revision, from)
+}
+
+// Leases returns the leases in this node's data.
+func (k *Keeper) Leases() (leases []mvcc.Granted, err error) {
+	defer recoverReply(&err)
+	return mvcc.ReadLeases(command.EtcdRecords(k.cfg.ReadTx()))
+}
+
+// recoverReply catches the reply with which a walk ends while the node is still sorting its keys.
+func recoverReply(err *error) {
+	reason := recover() //nolint:revive // this function is deferred
+	if reply, ok := reason.(command.Reply); ok {
+		*err = errors.New(reply.Message())
+	} else if reason != nil {
+		panic(reason)
+	}
 }
 
 // State returns the state in this node's data, and false if etcd's API has never written.
@@ -83,6 +105,9 @@ func (k *Keeper) State() (mvcc.State, bool) {
 
 // Run compacts and sweeps until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
+	var publisher sync.WaitGroup
+	defer publisher.Wait()
+	publisher.Go(func() { k.publishHolds(ctx) })
 	unswept := false // at the last tick
 	for wait.Tick(ctx, tick) {
 		state, used := k.State()
@@ -93,7 +118,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			continue
 		}
 		old := k.tooOld(time.Now(), state.Revision)
-		due := unswept && state.NeedsSweep()
+		due := unswept && state.NeedsSweep() || state.Deleting() != 0
 		if unswept = state.NeedsSweep() && !due; !k.cfg.Leads() {
 			continue
 		}

@@ -47,6 +47,7 @@ func Register(registry prometheus.Registerer, s Sources) error {
 	return errors.Join(
 		registry.Register(nodeCollector{s}),
 		registry.Register(feedCollector{s}),
+		registry.Register(diskCollector{func() []cluster.Status { return s.View.Latest().Nodes }}),
 		registry.Register(hubCollector{s.Dispatcher.Hub()}),
 	)
 }

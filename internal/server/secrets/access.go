@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"reflect"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/sys/certs"
 	"github.com/raftcask/raftcask/internal/sys/input"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -80,6 +80,7 @@ const accessCheck = 2 * time.Second
 // Keeper is the current state of an Access.
 type Keeper struct {
 	from        Access
+	fs          vfs.FS
 	dir         string                 // the data directory, which has the secret after a rotation
 	credentials *transport.Credentials // nil: no certificates are required
 
@@ -92,8 +93,8 @@ type Keeper struct {
 }
 
 // Open reads the files for the first time.
-func Open(a Access, dir string, log *slog.Logger) (*Keeper, error) {
-	current := &Keeper{from: a, dir: dir}
+func Open(a Access, fs vfs.FS, dir string, log *slog.Logger) (*Keeper, error) {
+	current := &Keeper{from: a, fs: fs, dir: dir}
 	if !a.given() {
 		return current, nil
 	}
@@ -122,7 +123,7 @@ func (a *Keeper) readLocked() (changed bool, err error) {
 			return false, err
 		}
 	}
-	rotated, secrets, err := readRing(a.dir)
+	rotated, secrets, err := readRing(a.fs, a.dir)
 	if err != nil {
 		return false, err
 	}
@@ -131,7 +132,7 @@ func (a *Keeper) readLocked() (changed bool, err error) {
 		secrets = []transport.Secret{given}
 	} else if len(secrets) == 1 && secrets[0] == given { // the configuration has the new secret now, so delete the copy
 		rotated = nil
-		if err := os.Remove(filepath.Join(a.dir, SecretFile)); err != nil {
+		if err := a.fs.Remove(filepath.Join(a.dir, SecretFile)); err != nil {
 			return false, err
 		}
 	}
@@ -195,7 +196,7 @@ func (a *Keeper) turn(next *secretRing) error {
 	if reflect.DeepEqual(next, &now) {
 		return nil
 	}
-	if err := next.write(a.dir); err != nil {
+	if err := next.write(a.fs, a.dir); err != nil {
 		return fmt.Errorf("keep the new secret: %w", err)
 	}
 	_, err := a.readLocked()

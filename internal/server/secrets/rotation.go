@@ -9,7 +9,6 @@ import (
 	"fmt"
 	iofs "io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -132,9 +131,9 @@ func (r *secretRing) checkShape() error {
 
 // readRing returns the ring in a data directory, and its secrets. The ring is nil if there is no
 // file.
-func readRing(dir string) (r *secretRing, secrets []transport.Secret, err error) {
+func readRing(fs vfs.FS, dir string) (r *secretRing, secrets []transport.Secret, err error) {
 	path := filepath.Join(dir, SecretFile)
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(fs, path)
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, nil, nil
 	}
@@ -154,7 +153,7 @@ func readRing(dir string) (r *secretRing, secrets []transport.Secret, err error)
 // RotatedSecret returns the secret that the node of a data directory has used since the last
 // rotation.
 func RotatedSecret(dir string) (string, error) {
-	r, secrets, err := readRing(dir)
+	r, secrets, err := readRing(vfs.OS(), dir)
 	if err != nil {
 		return "", err
 	}
@@ -165,23 +164,12 @@ func RotatedSecret(dir string) (string, error) {
 }
 
 // write replaces the file. A crash leaves the old ring or the new one.
-func (r *secretRing) write(dir string) error {
+func (r *secretRing) write(fs vfs.FS, dir string) error {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	file, err := os.CreateTemp(dir, SecretFile+".*") // other users cannot read it
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(append(text, '\n'))
-	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
-		err = os.Rename(file.Name(), filepath.Join(dir, SecretFile))
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(file.Name()))
-	}
-	return vfs.OS().SyncDir(dir)
+	return vfs.WriteFileAtomic(fs, dir, SecretFile, append(text, '\n')) // other users cannot read it
 }
 
 // Rotation describes the progress of a change of the secret.

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -29,7 +30,7 @@ func TestRotationGoesStepByStep(t *testing.T) {
 	}
 	configure(old)
 	start := func() *Keeper {
-		a, err := Open(Access{SecretFile: file}, dir, slog.New(slog.DiscardHandler))
+		a, err := Open(Access{SecretFile: file}, vfs.OS(), dir, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,7 +130,7 @@ func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 		configure(old)
 		var said bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&said, nil))
-		a, err := Open(Access{SecretFile: file}, dir, log)
+		a, err := Open(Access{SecretFile: file}, vfs.OS(), dir, log)
 		if err != nil {
 			t.Fatal(err)
 		}

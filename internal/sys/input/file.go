@@ -95,7 +95,15 @@ const bom = "\ufeff"
 
 // Decode returns the text that an editor shows for data: it converts UTF-16, drops a byte order
 // mark, and ends each line with \n.
-func Decode(data []byte) string {
+func Decode(data []byte) string { return UnixLines(DecodeExactly(data)) }
+
+// UnixLines ends each line of a text with \n.
+func UnixLines(text string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
+}
+
+// DecodeExactly is like Decode, but leaves the line ends as they are.
+func DecodeExactly(data []byte) string {
 	text := string(data)
 	if order := utf16Order(data); order != nil {
 		units := make([]uint16, len(data)/2)
@@ -104,7 +112,7 @@ func Decode(data []byte) string {
 		}
 		text = string(utf16.Decode(units))
 	}
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, bom))
+	return strings.TrimPrefix(text, bom)
 }
 
 // utf16Order returns nil unless data begins with a byte order mark of UTF-16, or with two ASCII

@@ -14,8 +14,8 @@ import (
 const File = "last-backup"
 
 // Record notes that a backup of the node in dir is complete and verified.
-func Record(dir string) error {
-	return vfs.WriteFileAtomic(vfs.OS(), dir, File, []byte(time.Now().Format(time.RFC3339)+"\n"))
+func Record(fs vfs.FS, dir string) error {
+	return vfs.WriteFileAtomic(fs, dir, File, []byte(time.Now().Format(time.RFC3339)+"\n"))
 }
 
 // Time returns the zero time if the node in dir was never backed up.

@@ -18,3 +18,25 @@ type Mapper interface {
 type WriteBacker interface {
 	WriteBack(from, to int64) error
 }
+
+// Windower is a File of which a part can be written as memory, without system calls. Only files of
+// OS on Linux and the simulated disks support that. Others are not Windowers, or their Window
+// returns errors.ErrUnsupported.
+type Windower interface {
+	// Window maps the bytes between two offsets, which must be inside the file. Write them once with
+	// WriteAt first. The file system then finds room for them in a call that can report an error.
+	Window(from, to int64) (Window, error)
+}
+
+// Window is a part of a file that is written as memory. It is for one goroutine at a time.
+type Window interface {
+	// Store has the effect of WriteAt: readers see the bytes, they outlive the process, and Sync
+	// makes them durable. They must lie inside the window. After an error, any of them may have
+	// been written, and the cause is unknown.
+	//
+	// Store can wait for the disk in a page fault. Go cannot preempt a goroutine there, so the next
+	// garbage collection stops all goroutines until the disk answers.
+	Store(p []byte, off int64) error
+	// Close ends the map. Call it before you close the file.
+	Close()
+}

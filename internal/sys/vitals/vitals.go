@@ -33,6 +33,8 @@ type Vitals struct {
 	Settings map[string]string `json:"settings"`
 	// Founds reports that the node could found a new cluster if its directory were empty.
 	Founds bool `json:"founds,omitempty"`
+	// Dev reports that "raftcask dev" has started the node, and has chosen its settings.
+	Dev bool `json:"dev,omitempty"`
 
 	OnNetwork bool `json:"on_network,omitempty"` // other machines can reach the port for clients
 	TLS       bool `json:"tls,omitempty"`

@@ -6,7 +6,7 @@
 //		}
 //	}
 //
-// It also has a Signal, which wakes another goroutine.
+// It also has a Signal, which wakes another goroutine, and the Budget of a command.
 package wait
 
 import (

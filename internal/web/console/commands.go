@@ -30,7 +30,7 @@ import (
 var allowed = []string{
 	"raftcask|overview", "raftcask|trace", "raftcask|transfer", "raftcask|remove", "raftcask|replace", "slowlog|get",
 	"select", "dbsize", "range", "scan", "raftcask|queues", "type", "pttl", "strlen", "getrev", "getrange",
-	"hlen", "hscan", "hmget", "llen", "lrange", "scard", "sscan", "zcard", "zrange",
+	"hlen", "hscan", "hmget", "hpttl", "llen", "lrange", "scard", "sscan", "zcard", "zrange",
 	"xlen", "xrange", "xrevrange", "xinfo|groups", "xinfo|consumers", "xpending",
 	"consul|get", "consul|session", "lease|info", "lease|list", "acl|list", "etcd|info", "etcd|keys", "etcd|get",
 	"set", "delex", "del", "delprefix",

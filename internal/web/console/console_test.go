@@ -70,6 +70,30 @@ func TestBadRequestsAreRefusedWhole(t *testing.T) {
 	}
 }
 
+// TestPageIsNotRefusedItsOwnCommands finds the arrays in the scripts that begin with a command.
+func TestPageIsNotRefusedItsOwnCommands(t *testing.T) {
+	onlyAsked := []string{"client|list"} // the page asks whether the user may, and never runs it
+	arrays := regexp.MustCompile(`\['([A-Z]+)'(?:, '([A-Z]+)')?`)
+	names, _ := fs.Glob(static, "static/*.js")
+	found := 0
+	for _, file := range names {
+		for _, words := range arrays.FindAllStringSubmatch(get("/ui/"+strings.TrimPrefix(file, "static/")).Body.String(), -1) {
+			if _, known := command.Find([]byte(words[1])); !known {
+				continue
+			}
+			found++
+			name, sub := strings.ToLower(words[1]), strings.ToLower(words[1]+"|"+words[2])
+			matches := func(a string) bool { return a == name || a == sub || words[2] == "" && strings.HasPrefix(a, sub) }
+			if !slices.ContainsFunc(slices.Concat(allowed, onlyAsked), matches) {
+				t.Errorf("%s sends %s %s, which the route refuses", file, words[1], words[2])
+			}
+		}
+	}
+	if found < len(allowed)/2 {
+		t.Errorf("only %d commands were found", found)
+	}
+}
+
 func TestRepliesAreCutAndLimited(t *testing.T) {
 	out := renderer{cut: 4, bytes: 12, elements: 8}
 	for _, c := range []struct {

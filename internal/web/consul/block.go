@@ -72,7 +72,7 @@ func (r *request) await(permit [][]byte, v *view, deadline time.Time) (again, ok
 		if left := time.Until(deadline); left <= 0 || !r.sleep(min(left, cutOffPause)) {
 			return false, true
 		}
-		if !r.mode.Stale { // this node must not look quiet: the next read needs a leader
+		if !r.mode.Stale || r.Client.Removed() { // this node must not look quiet: the next read needs a leader
 			return true, true
 		}
 		refused = nil

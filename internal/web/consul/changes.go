@@ -75,8 +75,10 @@ func (r *request) changes() {
 		reply = r.askFeed(cursor, 0)
 	}
 	switch {
-	case strings.HasPrefix(reply.Text(), "TOOOLD "):
+	case reply.Cause() == command.CauseTooOld:
 		r.Text(http.StatusGone, reply.Text())
+	case stream && command.IsNotApplied(&reply): // a browser connects again after a stream, but never after a failure
+		r.stream(reply)
 	case reply.IsErr():
 		r.refuse(&reply)
 	case stream:

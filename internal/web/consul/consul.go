@@ -78,7 +78,10 @@ var otherMethods = map[string]string{
 const switches = "consistent keys pretty raw stale"
 
 // aliases are other names that Consul has for a parameter.
-var aliases = map[string]string{"datacenter": "dc", "namespace": "ns", "ap": "partition"}
+var aliases = map[string]string{
+	"datacenter": "dc", "namespace": "ns", "ap": "partition",
+	"seperator": "separator", //nolint:misspell // Consul still takes its first spelling
+}
 
 var routes = []route{
 	{http.MethodGet, "/v1/kv/", "keys raw recurse separator", (*request).getKeys},
@@ -294,7 +297,7 @@ func (r *request) refuse(reply *command.Reply) (ok bool) {
 		r.Text(http.StatusInternalServerError, "No cluster leader: "+text)
 	case command.IsNotApplied(reply):
 		r.Text(http.StatusInternalServerError, text)
-	case reply.Outcome() == command.OutcomeRefused && strings.Contains(text, " is too large: "):
+	case reply.Cause() == command.CauseTooLarge:
 		r.Text(http.StatusRequestEntityTooLarge, text)
 	default:
 		r.Refuse(reply)

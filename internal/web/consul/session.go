@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/web"
 )
 
@@ -114,7 +115,7 @@ func (r *request) changeLease(verb string) (ok bool) {
 		return false
 	}
 	switch reply := r.Do(r.mode, web.Args("LEASE", verb, r.rest)...); {
-	case !reply.IsErr(), strings.HasPrefix(reply.Text(), "NOLEASE "):
+	case !reply.IsErr(), reply.Cause() == command.CauseNoLease:
 		return true
 	case reply.Outcome() == command.OutcomeUnknown:
 		return r.fail(http.StatusInternalServerError, "%s", reply.Text())
@@ -130,7 +131,9 @@ func (r *request) destroySession() {
 }
 
 func (r *request) renewSession() {
-	r.mode.Stale = false // a lagging node could deny the session
+	// The mode is never stale, because a lagging node could deny the session.
+	r.mode = dispatch.RenewalMode(r.Client.LeaseTime(web.Args("LEASE", "RENEW", r.rest)) / graceFactor)
+	r.mode.Renewal = true // also for the read that follows
 	if !r.changeLease("RENEW") {
 		return
 	}

@@ -13,7 +13,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -27,24 +26,7 @@ import (
 // TestAPIServerOutlivesTheLeader runs kube-apiserver with TLS, as the user that its certificate
 // names, and kills the leader between its writes.
 func TestAPIServerOutlivesTheLeader(t *testing.T) {
-	authority := certtest.Authority(t)
-	own := authority.Issue(t, "localhost", -time.Hour, certtest.Year)
-	c := harness.StartCluster(t, 3)
-	if reply := c.Leader().Ask("ACL", "SETUSER", "apiserver", "on", "+etcd", "~*"); fmt.Sprint(reply) != "OK" {
-		t.Fatal(reply)
-	}
-	if reply := c.Leader().Ask("ACL", "SETUSER", "default", "-etcd"); fmt.Sprint(reply) != "OK" {
-		t.Fatal(reply)
-	}
-	var urls []string
-	for _, n := range c.Nodes {
-		n.Stop()
-		addr := harness.FreeAddr(t)
-		urls = append(urls, strings.Replace(addr, "127.0.0.1", "https://localhost", 1))
-		n.Flags = append(n.Flags, "--etcd-addr", addr, "--leader-wait", "15s", "--tls-cert", own.Cert, "--tls-key", own.Key, "--tls-client-ca", authority.Cert)
-	}
-	c.StartAll()
-	api := startAPIServer(t, authority, own, urls)
+	c, api := startWithAPIServer(t)
 
 	const maps, count = "/api/v1/namespaces/default/configmaps", 60
 	events, err := api.send(http.MethodGet, maps+"?watch=1&labelSelector=test", "")
@@ -75,6 +57,28 @@ func TestAPIServerOutlivesTheLeader(t *testing.T) {
 	api.expect(http.MethodGet, maps+"/map-00", "", http.StatusNotFound)
 }
 
+// startWithAPIServer starts three nodes with TLS, and an API server on them.
+func startWithAPIServer(t *testing.T) (*harness.Cluster, *apiServer) {
+	authority := certtest.Authority(t)
+	own := authority.Issue(t, "localhost", -time.Hour, certtest.Year)
+	c := harness.StartCluster(t, 3)
+	if reply := c.Leader().Ask("ACL", "SETUSER", "apiserver", "on", "+etcd", "~*"); fmt.Sprint(reply) != "OK" {
+		t.Fatal(reply)
+	}
+	if reply := c.Leader().Ask("ACL", "SETUSER", "default", "-etcd"); fmt.Sprint(reply) != "OK" {
+		t.Fatal(reply)
+	}
+	var urls []string
+	for _, n := range c.Nodes {
+		n.Stop()
+		addr := harness.FreeAddr(t)
+		urls = append(urls, strings.Replace(addr, "127.0.0.1", "https://localhost", 1))
+		n.Flags = append(n.Flags, "--etcd-addr", addr, "--leader-wait", "15s", "--tls-cert", own.Cert, "--tls-key", own.Key, "--tls-client-ca", authority.Cert)
+	}
+	c.StartAll()
+	return c, startAPIServer(t, authority, own, urls)
+}
+
 // leaderOf reads the metrics, because the harness has no TLS.
 func leaderOf(t *testing.T, c *harness.Cluster, client *http.Client) (leader *harness.Node) {
 	harness.Eventually(t, patience, "a node leads", func() error {
@@ -93,42 +97,34 @@ func leaderOf(t *testing.T, c *harness.Cluster, client *http.Client) (leader *ha
 }
 
 type apiServer struct {
-	t      *testing.T
-	addr   string
-	client *http.Client
+	t          *testing.T
+	addr       string
+	client     *http.Client
+	kubeconfig string // the path of a file for its clients
 }
 
-// quickly leaves Kubernetes unoptimized. The Makefile has the same flag, so that the test and the
-// server share their packages.
-const quickly = "-gcflags=k8s.io/...=-N -l -dwarf=false"
+const kubeconfig = `
+apiVersion: v1
+kind: Config
+current-context: test
+contexts: [{name: test, context: {cluster: test, user: admin}}]
+clusters: [{name: test, cluster: {server: "https://127.0.0.1:%s", tls-server-name: localhost, certificate-authority: %q}}]
+users: [{name: admin, user: {token: token}}]
+`
 
 func startAPIServer(t *testing.T, authority, own certtest.Pair, etcd []string) *apiServer {
-	program, dir := os.Getenv("RAFTCASK_APISERVER"), t.TempDir()
-	if program == "" {
-		program = filepath.Join(dir, "kube-apiserver")
-		if out, err := exec.Command("go", "build", quickly, "-ldflags=-s -w", "-o", program, "k8s.io/kubernetes/cmd/kube-apiserver").CombinedOutput(); err != nil {
-			t.Fatalf("build kube-apiserver: %v\n%s", err, out)
-		}
-	}
+	dir := t.TempDir()
 	tokens, user := filepath.Join(dir, "tokens"), authority.Issue(t, "apiserver", -time.Hour, certtest.Year)
 	check(t, os.WriteFile(tokens, []byte("token,admin,1,system:masters\n"), 0o600))
 	api, signing := &apiServer{t: t, addr: harness.FreeAddr(t)}, signingKey(t)
 	_, port, _ := net.SplitHostPort(api.addr)
-	cmd := exec.Command(program, "--bind-address", "127.0.0.1", "--advertise-address", "127.0.0.1", "--secure-port", port, "--endpoint-reconciler-type", "none",
+	start(t, "kube-apiserver", "--bind-address", "127.0.0.1", "--advertise-address", "127.0.0.1", "--secure-port", port, "--endpoint-reconciler-type", "none",
 		"--tls-cert-file", own.Cert, "--tls-private-key-file", own.Key, "--token-auth-file", tokens, "--service-cluster-ip-range", "10.0.0.0/24",
 		"--service-account-issuer", "https://localhost", "--service-account-key-file", signing, "--service-account-signing-key-file", signing,
 		"--etcd-servers", strings.Join(etcd, ","), "--etcd-cafile", authority.Cert, "--etcd-certfile", user.Cert, "--etcd-keyfile", user.Key,
 		"--etcd-compaction-interval", "10s")
-	log, err := os.Create(filepath.Join(dir, "log"))
-	check(t, err)
-	cmd.Stderr = log
-	process, err := harness.StartProcess(cmd)
-	check(t, err)
-	t.Cleanup(func() {
-		_, _ = process.Kill(), log.Close()
-		text, _ := os.ReadFile(log.Name())
-		harness.CheckLogText(t, "kube-apiserver", string(text))
-	})
+	api.kubeconfig = filepath.Join(dir, "kubeconfig")
+	check(t, os.WriteFile(api.kubeconfig, fmt.Appendf(nil, kubeconfig, port, authority.Cert), 0o600))
 	roots := x509.NewCertPool()
 	roots.AddCert(authority.Parsed)
 	cert, err := tls.LoadX509KeyPair(user.Cert, user.Key)

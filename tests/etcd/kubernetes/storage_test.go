@@ -1,5 +1,6 @@
-// Package kubernetes runs Kubernetes's storage tests, and a real API server, on raftcask. "make
-// test-etcd" runs it. RAFTCASK_APISERVER names a program kube-apiserver; otherwise it is built.
+// Package kubernetes runs Kubernetes's storage tests, and its real control plane, on raftcask.
+// "make test-etcd" runs it. RAFTCASK_APISERVER names a program kube-apiserver; otherwise it is
+// built.
 package kubernetes
 
 import (

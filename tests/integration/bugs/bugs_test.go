@@ -27,6 +27,9 @@ func TestChangesFitTheCode(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
+	if n := len(simulatedChanges()); n != len(alsoSimulated) {
+		t.Errorf("only %d names of alsoSimulated are those of changes", n)
+	}
 	for _, c := range changes {
 		regexp.MustCompile(c.expect)
 		pkg, test := c.where()

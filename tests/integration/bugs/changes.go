@@ -17,6 +17,7 @@ var changes = slices.Concat(
 	logChanges,
 	identityChanges,
 	memberChanges,
+	healChanges,
 	clientChanges,
 	pubsubChanges,
 	streamChanges,

@@ -6,6 +6,14 @@ var diskChanges = []change{
 	{"reads-after-a-failed-sync", "cluster TestReadAfterAFailedSyncShowsNoValueThatChangesLater", `later the key became`, edits{
 		{"cluster/group.go", `s.readyTerm.Store(0)`, ``},
 	}},
+	// The members of a group are told that their writes are durable although the sync has failed.
+	{"group-ignores-its-sync", "bitcask TestFailedSyncFailsItsWholeGroup", `put \d: <nil>`, edits{
+		{"bitcask/group.go", `if w.err == nil {`, `if w == members[0] {`},
+	}},
+	// A put whose copy into the mapped window has failed counts as written.
+	{"window-ignores-a-fault", "bitcask TestPutsGoOnWhenTheWindowFails", `frame header checksum`, edits{
+		{"bitcask/window.go", `return err == nil`, `return true`},
+	}},
 	// Without a free inode, Open takes the manifest for durable.
 	{"manifest-without-inodes", "bitcask TestWriteOnADiskWithoutInodesSurvivesAPowerLoss", `should be "the restart"`, edits{
 		{"bitcask/internal/disk/manifest.go", `err := changeName(fs, dir, spares); err != nil`, `err := changeName(fs, dir, nil); err != nil && false`},

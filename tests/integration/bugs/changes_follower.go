@@ -6,6 +6,14 @@ var followerChanges = []change{
 	{"settled-message-runs", "internal/server/executor TestWriteLeavesALeaderThatHangs", `want "1"`, edits{
 		{"internal/server/executor/received.go", `case last.Number > c.ticket.Number, last.Number == c.ticket.Number && last.Closed:`, `case last.Closed && false:`},
 	}},
+	// A forwarded write leaves no receipt, so it runs again under the next leader.
+	{"write-without-a-receipt", "internal/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
+		{"internal/server/executor/received.go", `if !c.unsealed {`, `if true {`},
+	}},
+	// The leader remembers a slot's first number, and takes later receipts for missing.
+	{"ledger-hides-a-receipt", "internal/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
+		{"cluster/propose/receipts.go", `*highest = max(*highest, number)`, `_ = number`},
+	}},
 	// Only a message's last entry has the receipt, although its first one may be committed alone.
 	{"receipt-in-last-entry", "internal/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
 		{"cluster/propose/request.go", `tx.seal()`, `if r.evaluated == r.end { tx.seal() }; tx.witness = nil`},

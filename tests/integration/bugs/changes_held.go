@@ -4,7 +4,7 @@ package main
 var heldChanges = []change{
 	// An election reaches programs as an error reply.
 	{"refused-without-a-leader", "internal/dispatch TestCommandsWaitForALeader", `must wait, and got`, edits{
-		{"internal/dispatch/hold.go", `if c.Quick || c.d.cfg.LeaderWait == 0 ||`, `if true ||`},
+		{"internal/dispatch/hold.go", `if quick || d.cfg.LeaderWait == 0 ||`, `if true ||`},
 	}},
 	// A write that may have been applied is sent again.
 	{"unknown-is-held", "internal/dispatch TestOnlyRefusalsThatPassAreHeld", `want \(error\) UNKNOWN|attempts, want 1`, edits{
@@ -16,7 +16,7 @@ var heldChanges = []change{
 	}},
 	// A client gives up and sends its write again, and the held one is applied too.
 	{"held-write-outlives-its-client", "internal/dispatch TestHeldWriteOfAClientThatHasLeftIsDropped", `want \(integer\) 1`, edits{
-		{"internal/dispatch/hold.go", `stopWatching := c.watchClient()`, `stopWatching := func() {}`},
+		{"internal/dispatch/hold.go", `stopWatching = c.watchClient()`, `stopWatching = func() {}`},
 	}},
 	// A held command runs although its user has lost the right meanwhile.
 	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsJudgedByTheUsersAfterTheElection", `got OK`, edits{

@@ -8,7 +8,7 @@ var longChanges = []change{
 	}},
 	// Others write a key that the long command has read.
 	{"keys-are-not-frozen", "cluster/propose TestLongCommandLosesNoUpdate", `early is "1"`, edits{
-		{"cluster/propose/frozen.go", `held = held || f.has(key)`, `held = false`},
+		{"cluster/propose/frozen.go", `held = held || f.has(key, tx)`, `held = false`},
 	}},
 	// The long command reads a key whose last write is still in flight.
 	{"long-command-reads-past-a-write", "cluster/propose TestLongCommandLosesNoUpdate", `late is "1"`, edits{
@@ -72,7 +72,15 @@ var longChanges = []change{
 	}},
 	// The SDK's renewal of a lock waits behind a long command on their connection.
 	{"renewal-waits-behind-a-long-command", "client TestLongCommandHoldsUpNoOtherWriteOfItsClient", `another write took`, edits{
-		{"client/conn.go", `(!call.movable || call == front)`, `true`},
+		{"client/conn.go", `(!call.movable || call == front)`, `front != nil`},
+	}},
+	// A renewal stays unread behind a command that waits on the same connection.
+	{"renewal-stays-unread", "internal/server TestRenewalBehindAWaitingCommandKeepsItsLease", `the renewal got "-NOLEASE`, edits{
+		{"transport/resp/renewals.go", `found(piece[len(renewalHead):whole])`, ``},
+	}},
+	// Renewals wait like other writes: for slow scripts, and for CLIENT PAUSE.
+	{"renewal-is-an-ordinary-write", "internal/server TestOtherCommandsCostTheSDKNoLock", `job: lock: `, edits{
+		{"command/lease_renewal.go", `return len(calls) > 0`, `return false`},
 	}},
 	// The receipt of a forwarded write ends before a long election does.
 	{"receipts-end-before-the-election", "internal/server/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got TRYAGAIN`, edits{

@@ -35,7 +35,7 @@ var readChanges = []change{
 		{"transport/resp/session.go", `mode.Stale && !c.tx.watches()`, `c.mode.Stale`},
 	}},
 	// MGET reads one key after the other, and may show half of an MSET.
-	{"half-an-mset", "cluster TestSimulation", `left .*, and then .* was found`, edits{
+	{"half-an-mset", simulation, `explains every answer`, edits{
 		{"cluster/propose/readtx.go", `total := 0`, `if true {
 		return command.GetEach(tx, keys, maxBytes)
 	}

@@ -4,6 +4,7 @@
 // fails for the right reason.
 //
 //	make bugs                                    all of them
+//	make bugs BUGS=sim/                          those that the simulation must notice too
 //	go run ./tests/integration/bugs clock log    those whose name contains one of the words
 //
 // The working copy is not touched: the changed files are in a temporary directory, and the go
@@ -47,7 +48,7 @@ func run(ctx context.Context, words []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	chosen := slices.DeleteFunc(slices.Clone(changes), func(c change) bool {
+	chosen := slices.DeleteFunc(slices.Concat(changes, simulatedChanges()), func(c change) bool {
 		return len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool { return strings.Contains(c.name, w) })
 	})
 	if err := build(ctx, dir, chosen); err != nil {
@@ -89,8 +90,17 @@ func build(ctx context.Context, dir string, chosen []change) error {
 	if err != nil {
 		return err
 	}
+	tested := slices.DeleteFunc(slices.Clone(chosen), func(c change) bool { return c.test == simulation })
+	if len(tested) < len(chosen) { // compiles once, for all searches
+		if out, err := simulate(ctx, dir, "", "-runs", "1"); err != nil {
+			return fmt.Errorf("the simulation without a change: %w\n%s", err, out)
+		}
+	}
+	if len(tested) == 0 {
+		return nil
+	}
 	tests := []string{"test", "-c", "-overlay=" + overlay, "-o", dir + "/"}
-	for _, c := range chosen {
+	for _, c := range tested {
 		if pkg, _ := c.where(); !slices.Contains(tests, pkg) {
 			tests = append(tests, pkg)
 		}
@@ -110,6 +120,9 @@ func build(ctx context.Context, dir string, chosen []change) error {
 
 // try runs the test of one change until it fails as expected.
 func (c change) try(ctx context.Context, dir string) (caught bool, verdict string) {
+	if c.test == simulation {
+		return c.search(ctx, dir)
+	}
 	pkg, test := c.where()
 	expect := regexp.MustCompile(c.expect)
 	verdict = "the test passes"

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -10,11 +11,12 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
 // chaosFlags make nodes merge, take snapshots and truncate their logs within a short run. A spare
 // node replaces a voter that is away for 2 s. The debug log shows the elections, which
-// leaderPerTerm needs.
+// workload.LeaderPerTerm needs.
 var chaosFlags = slices.Concat(harness.SmallFiles, strings.Fields(os.Getenv("RAFTCASK_CHAOS_FLAGS")),
 	[]string{"--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug"})
 
@@ -31,10 +33,6 @@ func TestChaos(t *testing.T) {
 const (
 	// segmentLength is the time between two comparisons of the replicas.
 	segmentLength = time.Minute
-	// healBound limits the time from the end of a fault until clients of every kind are served.
-	// Restarted nodes have to open their stores and elect a leader; a client may have to wait for
-	// its operation to end first (OpTimeout).
-	healBound = 30 * time.Second
 	// progressPerPhase is how many operations of each kind must be acknowledged before a recovery
 	// is over.
 	progressPerPhase = 5
@@ -51,11 +49,10 @@ const (
 
 // chaos is one run.
 type chaos struct {
-	*traffic
+	*workload.Traffic
+	t        *testing.T
 	fleet    *fleet
 	rng      *rand.Rand
-	checker  *checker
-	settled  map[string]any // the final values of keys of earlier segments
 	report   *report
 	sequence []fault // to be injected first, one at a time, each at the leader
 }
@@ -64,12 +61,8 @@ type chaos struct {
 // least once at the leader. Every violation fails the test.
 func runChaos(t *testing.T, f *fleet, rng *rand.Rand, duration time.Duration, title string) {
 	t.Helper()
-	x := &chaos{
-		traffic: startTraffic(t, f.addrs(), rng, kinds, &extras{f.httpAddrs}), fleet: f, rng: rng,
-		settled: map[string]any{}, report: newReport(title, f), sequence: f.faults,
-	}
-	x.slack += f.slack // before the first history is checked
-	x.checker = &checker{semantics: x.semantics}
+	traffic := workload.Start(t, workload.Options{Addrs: f.addrs(), HTTPAddrs: f.httpAddrs, Kinds: workload.Kinds(), Slack: f.slack}, rng)
+	x := &chaos{Traffic: traffic, t: t, fleet: f, rng: rng, report: newReport(title, f), sequence: f.faults}
 	x.enter(quiet)
 	defer x.finish(t)
 	for deadline := time.Now().Add(duration); time.Now().Before(deadline) || len(x.sequence) > 0; {
@@ -79,10 +72,9 @@ func runChaos(t *testing.T, f *fleet, rng *rand.Rand, duration time.Duration, ti
 		}
 		x.checkpoint()
 	}
-	x.stop()
 }
 
-func (x *chaos) enter(next phase) { x.report.enter(next, x.done()) }
+func (x *chaos) enter(next phase) { x.report.enter(next, x.Done()) }
 
 // step injects one fault, or several that overlap. After a while it heals them, and waits until
 // clients of every kind are served again.
@@ -93,9 +85,9 @@ func (x *chaos) step() {
 		chosen, x.sequence = x.sequence[:1], x.sequence[1:]
 	}
 	x.enter(faulty)
-	before := x.total()
+	before := x.Total()
 	b := x.fleet.inject(x.rng, chosen, first)
-	x.t.Logf("%6.1fs %s", time.Since(x.begin).Seconds(), strings.Join(b.names, " + "))
+	x.t.Logf("%6.1fs %s", time.Since(x.report.begin).Seconds(), strings.Join(b.names, " + "))
 	length := time.Duration(0)
 	if b.lasting {
 		length = faultLength/4 + harness.RandomDuration(x.rng, 2*faultLength)
@@ -107,7 +99,7 @@ func (x *chaos) step() {
 		}
 	}
 	time.Sleep(length) // the faults last this long
-	during := x.total() - before
+	during := x.Total() - before
 	b.heal()
 	x.report.noteFault(chosen, during)
 	if during == 0 && b.majority && length >= longFault {
@@ -120,15 +112,15 @@ func (x *chaos) step() {
 func (x *chaos) recover(after string) {
 	x.t.Helper()
 	x.enter(recovery)
-	healed, since, first := time.Now(), x.done(), x.total()
-	harness.Eventually(x.t, healBound, "anybody is served after "+after, func() error {
-		if x.total() == first {
+	healed, since, first := time.Now(), x.Done(), x.Total()
+	harness.Eventually(x.t, workload.HealBound, "anybody is served after "+after, func() error {
+		if x.Total() == first {
 			return fmt.Errorf("nothing was done")
 		}
 		return nil
 	})
 	gap := time.Since(healed)
-	x.awaitEach(since, progressPerPhase, healBound)
+	x.AwaitEach(since, progressPerPhase, workload.HealBound)
 	x.enter(quiet)
 	x.report.noteRecovery(after, gap, time.Since(healed))
 	longest := time.Second
@@ -138,47 +130,48 @@ func (x *chaos) recover(after string) {
 	time.Sleep(harness.RandomDuration(x.rng, longest)) // a quiet phase of random length
 }
 
-// checkpoint pauses the clients, compares the replicas, and checks the values of earlier segments
-// and the leader of each term. It also starts the check of the new histories.
+// checkpoint lets the traffic check the cluster at rest, and checks the leader of each term.
 func (x *chaos) checkpoint() {
 	x.t.Helper()
 	x.fleet.waitReady()
 	x.enter(unmeasured)
-	resume := x.quiesce()
 	defer x.enter(quiet)
-	defer resume()
-	for _, s := range x.stories {
-		s.settle(x)
-	}
-	if err := x.fleet.compareReplicas(); err != nil {
-		x.report.violate(err)
-	}
+	x.Checkpoint(x.checkTrees)
 	x.report.comparisons++
-	x.checkTrees()
-	x.readAll()
-	x.segment.Add(1)
-	x.checker.begin(x.history.take())
-	x.report.violate(x.checkSettled()...)
-	terms, err := leaderPerTerm(x.fleet.logs())
+	terms, err := workload.LeaderPerTerm(x.fleet.logs())
 	if err != nil {
 		x.report.violate(err)
 	}
 	x.report.terms = terms
 }
 
+// checkTrees lets "cask verify" check that exactly one head reaches each node of a collection. The
+// replicas are equal, so one is enough. That command passes over a store with flipped bits.
+func (x *chaos) checkTrees() {
+	for _, m := range x.fleet.hosts {
+		node, isProcess := m.(*harness.Node)
+		if !isProcess {
+			return
+		}
+		var verified struct {
+			Damage      []any
+			Collections []string
+		}
+		o := harness.RunCLI(x.t, time.Minute, "cask", "verify", node.Data, "--output", "json")
+		if json.Unmarshal([]byte(o.Stdout), &verified) != nil || len(verified.Damage) > 0 {
+			continue
+		}
+		if x.report.trees++; len(verified.Collections) > 0 {
+			x.report.violate(fmt.Errorf("the collections of %s: %.500q", node.ID, verified.Collections))
+		}
+		return
+	}
+}
+
 // finish ends the run, however it went, and writes the report.
 func (x *chaos) finish(t *testing.T) {
 	t.Helper()
-	x.stop()
-	x.checker.begin(x.history.take()) // what is left if the run was cut short
-	operations, violations := x.checker.result()
-	x.report.violate(violations...)
-	for _, s := range x.stories {
-		violations, summary := s.verdict()
-		x.report.violate(violations...)
-		x.report.stories = append(x.report.stories, summary)
-	}
-	x.report.end(x.traffic, operations)
+	x.report.end(x.Finish())
 	for _, name := range x.fleet.exited {
 		x.report.violate(fmt.Errorf("%s ended by itself", name))
 	}

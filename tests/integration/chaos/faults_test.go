@@ -1,13 +1,14 @@
 package chaos
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
 // fault is one way to break some nodes. inject begins the fault, and fleet.heal ends it. inject
@@ -77,12 +78,8 @@ func (f *fleet) restart(hosts []host) {
 // gone, which is no error.
 func askForTransfer(f *fleet, to string) {
 	for _, m := range f.hosts {
-		c := rawCaller{addr: m.RespAddr()}
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		answers := c.call(ctx, []string{"RAFTCASK", "TRANSFER", to})
-		cancel()
-		c.close()
-		if _, isError := answers[0].reply.(harness.RedisError); answers[0].outcome == harness.Acknowledged && !isError {
+		reply, answered := workload.Ask(new(net.Dialer).DialContext, m.RespAddr(), 2*time.Second, "RAFTCASK", "TRANSFER", to)
+		if _, isError := reply.(harness.RedisError); answered && !isError {
 			return
 		}
 	}

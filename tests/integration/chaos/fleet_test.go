@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/integration/netfault"
+	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
 // host is one node, which runs as a process or in a container.
@@ -40,13 +41,17 @@ type fleet struct {
 	afterwards []func()
 	gone       []host   // further nodes, which were members for a while
 	exited     []string // nodes that ended by themselves
+
+	// These are only for processes.
+	cluster *harness.Cluster
+	damages map[*harness.Node]int // how often a fault may have made a node heal damage
 }
 
 // processFleet starts n nodes as processes on a simulated network.
 func processFleet(t testing.TB, n int, flags ...string) *fleet {
 	t.Helper()
 	c, network := harness.NewOnNetwork(t, n, flags...)
-	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}}
+	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}, cluster: c, damages: map[*harness.Node]int{}}
 	f.faults = append(commonFaults(), networkFaults(c, network)...)
 	f.faults = append(f.faults, refusalFaults(c, network)...)
 	f.faults = append(f.faults, spareFault(c, network))
@@ -56,8 +61,9 @@ func processFleet(t testing.TB, n int, flags ...string) *fleet {
 	for _, node := range c.Nodes {
 		harness.PutOnMachine(node)
 	}
-	f.slack = clockSlack
+	f.slack = workload.ClockSlack
 	f.faults = append(f.faults, machineFaults()...)
+	f.faults = append(f.faults, directoryFault(c))
 	c.StartAll()
 	c.WaitReady()
 	for _, node := range c.Nodes {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/sys/vfs/vfstest"
 	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
 // TestChaosFullDisks is TestChaos on small disks, which other programs fill up again and again.
@@ -24,7 +25,7 @@ func TestChaosFullDisks(t *testing.T) {
 		disks = append(disks, vfstest.SmallDisk(t, 256<<20))
 	}
 	c, network := harness.NewOnNetwork(t, len(disks), chaosFlags...)
-	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}, slack: clockSlack}
+	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}, slack: workload.ClockSlack}
 	for i, n := range c.Nodes {
 		// The network recognizes a node by the path of its directory (callerOf in package harness).
 		// So the node keeps this path, which becomes a link to its disk.

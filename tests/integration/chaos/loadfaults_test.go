@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
 // The faults in this file are greedy clients, and busy processes on the same machine.
@@ -95,13 +97,9 @@ func deleteGreedyKeys(f *fleet) {
 	for i := range greedyKeys {
 		args = append(args, greedyKey(i))
 	}
-	c := &rawCaller{addr: f.hosts[0].RespAddr()}
-	defer c.close()
-	harness.Eventually(f.t, healBound, "the keys of greedy clients are deleted", func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), harness.OpTimeout)
-		defer cancel()
-		if a := c.call(ctx, args)[0]; a.outcome != harness.Acknowledged {
-			return fmt.Errorf("DEL: %v", a)
+	harness.Eventually(f.t, workload.HealBound, "the keys of greedy clients are deleted", func() error {
+		if _, answered := workload.Ask(new(net.Dialer).DialContext, f.hosts[0].RespAddr(), harness.OpTimeout, args...); !answered {
+			return errors.New("DEL has no answer")
 		}
 		return nil
 	})

@@ -11,9 +11,6 @@ import (
 const (
 	// maxClockJump bounds how far a clock of the chaos run is ahead or behind.
 	maxClockJump = time.Hour
-	// clockSlack is how much earlier or later a key may expire (docs/guarantees.md): because a clock
-	// jumped, or because the next leader got the time in a message that was late.
-	clockSlack = time.Second
 )
 
 // machineFaults returns the faults of disks, power and clocks.
@@ -100,14 +97,18 @@ func failSyncs(f *fleet, victims []host, rng *rand.Rand) func() {
 	}
 }
 
-// flipBits lets the victims read wrong bytes now and then. Such a node may end, so all victims are
-// restarted at the end of the fault.
+// flipBits lets the victims read wrong bytes now and then. Such a node may heal or end, so all
+// victims are restarted at the end of the fault.
 func flipBits(f *fleet, victims []host, _ *rand.Rand) func() {
 	rule := diskfault.Rule{Name: "flip", Ops: []string{"read"}, Path: "*.seg", Flip: true, Skip: 5, Count: 5}
 	f.tell(victims, diskfault.Request{Add: []diskfault.Rule{rule}})
 	for _, m := range victims {
 		f.killed[m] = true // the node may end
 	}
+	for _, n := range nodesOf(victims) {
+		f.damages[n]++
+	}
+	f.afterwards = append(f.afterwards, func() { awaitWhole(f, f.cluster) })
 	return func() { f.restart(victims) }
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/integration/netfault"
+	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
 // TestPartitionedLeaderServesNoStaleRead cuts the leader off, both ways and then each way alone,
@@ -16,20 +17,19 @@ func TestPartitionedLeaderServesNoStaleRead(t *testing.T) {
 	rng := harness.NewRand(t)
 	c, network := harness.StartOnNetwork(t, 3)
 	h := startRegisters(t, c, rng)
-	h.waitForProgress(t, 100)
+	h.WaitForProgress(100)
 	cut, whole := netfault.Rule{Cut: true}, netfault.Rule{}
 	for _, rules := range [][2]netfault.Rule{{cut, cut}, {cut, whole}, {whole, cut}} {
 		leader := c.Leader()
 		t.Logf("%s is cut off: to the others %v, from them %v", leader.ID, rules[0].Cut, rules[1].Cut)
 		harness.Partition(c, network, []*harness.Node{leader}, rules[0], rules[1])
 		c.AwaitNextLeader(leader, harness.ReadyTimeout)
-		h.waitForProgress(t, 200)
+		h.WaitForProgress(200)
 		network.Heal()
 		c.WaitReady()
-		h.waitForProgress(t, 100)
+		h.WaitForProgress(100)
 	}
-	h.stop()
-	h.check(t)
+	check(t, h)
 }
 
 // TestHistoryWithPausedLeadersIsLinearizable pauses leader after leader while clients of every node
@@ -41,21 +41,30 @@ func TestHistoryWithPausedLeadersIsLinearizable(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	h := startRegisters(t, c, rng)
 	for range 4 {
-		h.waitForProgress(t, 100)
+		h.WaitForProgress(100)
 		old := c.Leader()
 		old.Pause()
 		c.AwaitNextLeader(old, harness.ReadyTimeout)
-		h.waitForProgress(t, 300) // so that most registers have a newer value
+		h.WaitForProgress(300) // so that most registers have a newer value
 		old.Resume()
 	}
-	h.waitForProgress(t, 100)
-	h.stop()
-	h.check(t)
+	h.WaitForProgress(100)
+	check(t, h)
 }
 
 // startRegisters starts traffic that only reads and writes registers, for tests that need no other
 // commands.
-func startRegisters(t testing.TB, c *harness.Cluster, rng *rand.Rand) *traffic {
+func startRegisters(t testing.TB, c *harness.Cluster, rng *rand.Rand) *workload.Traffic {
 	t.Helper()
-	return startTraffic(t, c.Addrs(), rng, kinds[:1], nil)
+	return workload.Start(t, workload.Options{Addrs: c.Addrs(), Kinds: []string{workload.Kinds()[0], workload.ShortReads}}, rng)
+}
+
+// check ends the traffic, and fails the test unless its history is linearizable.
+func check(t testing.TB, traffic *workload.Traffic) {
+	t.Helper()
+	result := traffic.Finish()
+	for _, err := range result.Violations {
+		t.Error(err)
+	}
+	t.Logf("%d operations checked: %+v", result.Operations, result.Counts)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
 // report is what a run of the chaos test tells at its end. Each time the faults are healed, the
@@ -23,9 +24,9 @@ type report struct {
 	gap, gapOfAll        time.Duration // longest waits: until one client is served, until all are
 	gapAfter             string
 	comparisons, terms   int
-	trees                int                // how often the collections were checked
-	counts               map[string]*counts // by kind
-	operations           int                // how many were checked
+	trees                int                        // how often the collections were checked
+	counts               map[string]workload.Counts // by kind
+	operations           int                        // how many were checked
 	violations           []error
 	stories              []string // a line for each
 	elapsed              time.Duration
@@ -60,13 +61,14 @@ func (r *report) noteRecovery(after string, gap, gapOfAll time.Duration) {
 
 func (r *report) violate(errs ...error) { r.violations = append(r.violations, errs...) }
 
-// end adds the counts of the traffic to the report.
-func (r *report) end(f *traffic, operations int) {
-	r.elapsed, r.operations, r.counts = time.Since(r.begin), operations, f.counts
-	for _, n := range f.counts {
-		r.ok += n.done.Load()
-		r.unknown += n.unknown.Load()
-		r.refused += n.refused.Load()
+// end adds the result of the traffic to the report.
+func (r *report) end(result workload.Result) {
+	r.elapsed, r.operations, r.counts, r.stories = time.Since(r.begin), result.Operations, result.Counts, result.Stories
+	r.violate(result.Violations...)
+	for _, n := range r.counts {
+		r.ok += n.Done
+		r.unknown += n.Unknown
+		r.refused += n.Refused
 	}
 }
 
@@ -88,7 +90,7 @@ func (r *report) publish(t testing.TB) {
 	t.Helper()
 	text := r.String() + fmt.Sprintf("seed           RAFTCASK_SEED=%d\n", harness.Seed(t))
 	where := "not written"
-	if dir, err := artifactsDir(); err == nil {
+	if dir, err := workload.ArtifactsDir(); err == nil {
 		path := filepath.Join(dir, fmt.Sprintf("report-%s-%s.txt", r.title, r.begin.Format("20060102-150405")))
 		if err = os.WriteFile(path, []byte(text), 0o644); err == nil {
 			where = path
@@ -107,7 +109,7 @@ func (r *report) String() string {
 	for _, kind := range slices.Sorted(maps.Keys(r.counts)) {
 		n := r.counts[kind]
 		fmt.Fprintf(&b, "  %-14s %8d answered, %5d unknown, %6d refused; a second: %.0f quiet, %.0f during faults, %.0f in recovery\n",
-			kind, n.done.Load(), n.unknown.Load(), n.refused.Load(), r.rate(quiet, kind), r.rate(faulty, kind), r.rate(recovery, kind))
+			kind, n.Done, n.Unknown, n.Refused, r.rate(quiet, kind), r.rate(faulty, kind), r.rate(recovery, kind))
 	}
 	injected := 0
 	for _, n := range r.faults {
@@ -193,4 +195,30 @@ func (p *phases) check() (violations []error) {
 		}
 	}
 	return violations
+}
+
+func TestReportFailsARunWithoutTraffic(t *testing.T) {
+	busy := func() *report {
+		r := &report{elapsed: time.Second, ok: 1000, faults: map[string]int{"kill": 1}}
+		for of := range r.phases.length {
+			r.phases.length[of] = time.Second
+			r.phases.done[of] = map[string]uint64{"register": 900, "counter": 100}
+		}
+		return r
+	}
+	for name, idle := range map[string]func(r *report){
+		"much of all":                    func(*report) {},
+		"one kind is not served":         func(r *report) { r.phases.done[quiet]["counter"] = 0 },
+		"nobody is served during faults": func(r *report) { clear(r.phases.done[faulty]); r.phases.done[faulty]["register"] = 0 },
+		"nothing was ever quiet":         func(r *report) { r.phases.length[quiet] = 0 },
+		"little in all":                  func(r *report) { r.ok = 10 },
+		"a fault that never came":        func(r *report) { r.faults["pause"] = 0 },
+	} {
+		r := busy()
+		idle(r)
+		r.checkRates()
+		if want := name != "much of all"; (len(r.violations) > 0) != want {
+			t.Errorf("%s: %v", name, r.violations)
+		}
+	}
 }

@@ -173,6 +173,7 @@ func StatusAt(t testing.TB, addr string) (s Status, err error) {
 type Membership struct {
 	Leader  string
 	Voters  int
+	CanLose int `json:"can_lose"`
 	Members []Member
 }
 

@@ -49,6 +49,8 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // Main sets these variables, and the tests only read them.
@@ -181,16 +183,8 @@ func Seed(t testing.TB) uint64 {
 // the test with the last error.
 func Eventually(t testing.TB, timeout time.Duration, what string, cond func() error) {
 	t.Helper()
-	deadline := time.Now().Add(timeout)
-	for {
-		err := cond()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s: %v", timeout, what, err)
-		}
-		time.Sleep(20 * time.Millisecond)
+	if err := rig.Until(context.Background(), timeout, cond); err != nil {
+		t.Fatalf("%s: %v", what, err)
 	}
 }
 

@@ -26,7 +26,7 @@ func StartOnNetwork(t testing.TB, n int, flags ...string) (*Cluster, *netfault.N
 func NewOnNetwork(t testing.TB, n int, flags ...string) (*Cluster, *netfault.Network) {
 	t.Helper()
 	c := newNodes(t, n)
-	network := netfault.New(func(remote net.Addr) (string, error) { return callerOf(c, remote) })
+	network := netfault.New(func(conn net.Conn) (string, error) { return callerOf(c, conn) })
 	t.Cleanup(network.Close)
 	var gossips []string
 	for _, node := range c.Nodes {
@@ -55,10 +55,10 @@ func AdvertisedGossip(n *Node) string {
 	return n.Flags[slices.Index(n.Flags, "--gossip-advertise")+1]
 }
 
-// callerOf returns the id of the node that has opened a connection from addr. The data of the
+// callerOf returns the id of the node that has opened an accepted connection. The data of the
 // connection does not tell that, but the kernel knows.
-func callerOf(c *Cluster, addr net.Addr) (string, error) {
-	socket, err := netfault.SocketAt(addr)
+func callerOf(c *Cluster, conn net.Conn) (string, error) {
+	socket, err := netfault.OtherEnd(conn)
 	if err != nil {
 		return "", err
 	}
@@ -77,7 +77,7 @@ func callerOf(c *Cluster, addr net.Addr) (string, error) {
 			return id, nil
 		}
 	}
-	return "", fmt.Errorf("no node has a socket at %s", addr)
+	return "", fmt.Errorf("no node has a socket at %s", conn.RemoteAddr())
 }
 
 // Partition sets the rules for the traffic between the given nodes and all other nodes. The first

@@ -92,7 +92,8 @@ func (n *Node) Running() bool { return n.proc != nil && n.proc.Running() }
 // Ready asks the node whether it serves.
 func (n *Node) Ready() error {
 	if !n.Running() {
-		return fmt.Errorf("%s has ended with exit code %d", n.ID, n.proc.cmd.ProcessState.ExitCode())
+		code, _ := n.proc.Wait(StopTimeout) // it has ended
+		return fmt.Errorf("%s has ended with exit code %d", n.ID, code)
 	}
 	if err := ReadyAt(n.HTTP); err != nil {
 		return fmt.Errorf("%s: %w", n.ID, err)
@@ -100,10 +101,13 @@ func (n *Node) Ready() error {
 	return nil
 }
 
+// oneUse keeps no connection. Closing the idle ones of Go's default transport instead would break
+// the requests of other tests.
+var oneUse = &http.Transport{DisableKeepAlives: true}
+
 // ReadyAt asks /readyz at an HTTP address.
 func ReadyAt(addr string) error {
-	client := http.Client{Timeout: 2 * time.Second}
-	defer client.CloseIdleConnections()
+	client := http.Client{Timeout: 2 * time.Second, Transport: oneUse}
 	res, err := client.Get("http://" + addr + "/readyz")
 	if err != nil {
 		return err
@@ -133,10 +137,10 @@ func (n *Node) Kill() {
 // Stop asks the node to end, and fails the test unless it ends well and in time.
 func (n *Node) Stop() {
 	n.T.Helper()
-	if err := n.proc.signal(syscall.SIGTERM); err != nil {
+	if err := n.proc.Signal(syscall.SIGTERM); err != nil {
 		n.T.Fatalf("stop %s: %v", n.ID, err)
 	}
-	code, err := n.proc.wait(StopTimeout)
+	code, err := n.proc.Wait(StopTimeout)
 	if err != nil {
 		n.T.Fatalf("stop %s: %v", n.ID, err)
 	}
@@ -147,7 +151,7 @@ func (n *Node) Stop() {
 
 // Wait waits until the node ends by itself, and returns its exit code. The code of a killed node is
 // -1.
-func (n *Node) Wait(timeout time.Duration) (int, error) { return n.proc.wait(timeout) }
+func (n *Node) Wait(timeout time.Duration) (int, error) { return n.proc.Wait(timeout) }
 
 // PID returns the id of the node's process.
 func (n *Node) PID() int { return n.proc.PID() }
@@ -155,7 +159,7 @@ func (n *Node) PID() int { return n.proc.PID() }
 // Pause freezes the node until Resume.
 func (n *Node) Pause() {
 	n.T.Helper()
-	if err := n.proc.signal(syscall.SIGSTOP); err != nil {
+	if err := n.proc.Signal(syscall.SIGSTOP); err != nil {
 		n.T.Fatalf("pause %s: %v", n.ID, err)
 	}
 }
@@ -163,7 +167,7 @@ func (n *Node) Pause() {
 // Resume lets a paused node go on.
 func (n *Node) Resume() {
 	n.T.Helper()
-	if err := n.proc.signal(syscall.SIGCONT); err != nil {
+	if err := n.proc.Signal(syscall.SIGCONT); err != nil {
 		n.T.Fatalf("resume %s: %v", n.ID, err)
 	}
 }
@@ -197,8 +201,7 @@ func (n *Node) Ask(args ...string) any { return Ask(n.Resp, args...) }
 // Metric returns the sum of all series of a metric, and whether there are any.
 func (n *Node) Metric(name string) (float64, bool) {
 	n.T.Helper()
-	client := http.Client{Timeout: 5 * time.Second}
-	defer client.CloseIdleConnections()
+	client := http.Client{Timeout: 5 * time.Second, Transport: oneUse}
 	res, err := client.Get("http://" + n.HTTP + "/metrics")
 	if err != nil {
 		n.T.Fatalf("metrics of %s: %v", n.ID, err)
@@ -233,9 +236,9 @@ func (n *Node) RespAddr() string { return n.Resp }
 // over in time.
 func (n *Node) Terminate() {
 	n.T.Helper()
-	err := n.proc.signal(syscall.SIGTERM)
+	err := n.proc.Signal(syscall.SIGTERM)
 	if err == nil {
-		_, err = n.proc.wait(StopTimeout)
+		_, err = n.proc.Wait(StopTimeout)
 	}
 	if err != nil {
 		n.T.Errorf("stop %s: %v", n.ID, err)

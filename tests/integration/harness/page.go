@@ -72,7 +72,7 @@ func RunShell(t testing.TB, dir, script string) Result {
 	if err != nil {
 		t.Fatal(err)
 	}
-	code, err := shell.wait(5 * time.Minute)
+	code, err := shell.Wait(5 * time.Minute)
 	_ = syscall.Kill(-shell.PID(), syscall.SIGKILL) // fails if nothing is left
 	read := func(path string) string {
 		text, err := os.ReadFile(path)

@@ -2,88 +2,19 @@ package harness
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"runtime"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // Process is a child process of the test.
-type Process struct {
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when the child is gone and has been waited for
-}
+type Process = rig.Process
 
 // StartProcess starts a command. The child dies with the test, however the test ends.
-func StartProcess(cmd *exec.Cmd) (*Process, error) {
-	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{}
-	}
-	cmd.SysProcAttr.Setpgid = true              // Ctrl-C reaches only the test
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL // kills the child when the test has died
-
-	p := &Process{cmd: cmd, exited: make(chan struct{})}
-	started := make(chan error, 1)
-	go func() {
-		// Linux sends Pdeathsig when the *thread* that started the child ends. This goroutine keeps
-		// its thread for as long as the child lives.
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := cmd.Start()
-		started <- err
-		if err == nil {
-			_ = cmd.Wait() // how it ended is in cmd.ProcessState
-			close(p.exited)
-		}
-	}()
-	if err := <-started; err != nil {
-		return nil, err
-	}
-	return p, nil
-}
-
-// Running reports whether the process runs.
-func (p *Process) Running() bool {
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
-}
-
-// PID returns the id of the process.
-func (p *Process) PID() int { return p.cmd.Process.Pid }
-
-// signal sends sig; a process that is gone already is not an error.
-func (p *Process) signal(sig os.Signal) error {
-	if err := p.cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	return nil
-}
-
-// Kill ends the process with SIGKILL and waits for it.
-func (p *Process) Kill() error {
-	err := p.signal(syscall.SIGKILL)
-	<-p.exited
-	return err
-}
-
-// wait returns the exit code, or an error when the process is still there after the timeout. The
-// exit code of a process that a signal ended is -1.
-func (p *Process) wait(timeout time.Duration) (int, error) {
-	select {
-	case <-p.exited:
-		return p.cmd.ProcessState.ExitCode(), nil
-	case <-time.After(timeout):
-		return 0, fmt.Errorf("pid %d still runs after %v", p.PID(), timeout)
-	}
-}
+func StartProcess(cmd *exec.Cmd) (*Process, error) { return rig.Start(cmd) }
 
 // Result is how a command ended and what it printed.
 type Result struct {
@@ -126,9 +57,9 @@ func StartCommand(t testing.TB, cmd *exec.Cmd) *CLI {
 
 // Finish waits for the end of the command.
 func (c *CLI) Finish(timeout time.Duration) (Result, error) {
-	code, err := c.wait(timeout)
+	code, err := c.Wait(timeout)
 	if err != nil {
-		return Result{}, fmt.Errorf("%v: %w", c.cmd.Args, err)
+		return Result{}, err
 	}
 	return Result{code, c.stdout.String(), c.stderr.String()}, nil
 }

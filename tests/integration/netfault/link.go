@@ -48,7 +48,7 @@ func (n *Network) accept(listener *net.TCPListener, to string, target *net.TCPAd
 // connect joins an accepted connection with a new one to the node. If the node does not listen, or
 // the caller is gone, connect closes the accepted connection.
 func (n *Network) connect(client *net.TCPConn, to string, target *net.TCPAddr) {
-	from, err := n.source(client.RemoteAddr())
+	from, err := n.source(client)
 	if err != nil {
 		_ = client.Close() // the caller is gone
 		return

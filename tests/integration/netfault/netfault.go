@@ -36,8 +36,8 @@ type Rule struct {
 	BytesPerSecond int
 }
 
-// Source names the node that opened a TCP connection from an address, or fails when none did.
-type Source func(remote net.Addr) (node string, err error)
+// Source names the node that opened an accepted TCP connection, or fails when none did.
+type Source func(accepted net.Conn) (node string, err error)
 
 // Network is a set of nodes and the rules between them.
 type Network struct {

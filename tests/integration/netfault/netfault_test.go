@@ -29,7 +29,7 @@ type pair struct {
 
 func newPair(t *testing.T) *pair {
 	t.Helper()
-	p := &pair{t: t, network: New(func(net.Addr) (string, error) { return "a", nil })}
+	p := &pair{t: t, network: New(func(net.Conn) (string, error) { return "a", nil })}
 	t.Cleanup(p.network.Close)
 	local := net.IPv4(127, 0, 0, 1)
 	listener, err1 := net.ListenTCP("tcp", &net.TCPAddr{IP: local})

@@ -1,7 +1,6 @@
 package netfault
 
 import (
-	"bufio"
 	"fmt"
 	"net"
 	"os"
@@ -13,26 +12,34 @@ import (
 // Socket is the inode of a TCP socket on this machine. A Source can find its process.
 type Socket string
 
-// SocketAt looks a local IPv4 address up in /proc/net/tcp, which writes it as little-endian hex.
-func SocketAt(addr net.Addr) (Socket, error) {
-	tcp, ok := addr.(*net.TCPAddr)
-	if !ok || tcp.IP.To4() == nil {
-		return "", fmt.Errorf("%s is not an IPv4 address of TCP", addr)
-	}
-	ip := tcp.IP.To4()
-	want := fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], tcp.Port)
-	file, err := os.Open("/proc/net/tcp")
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = file.Close() }() // the file was only read
-	const localField, inodeField = 1, 9
-	for scan := bufio.NewScanner(file); scan.Scan(); {
-		if f := strings.Fields(scan.Text()); len(f) > inodeField && f[localField] == want {
-			return Socket(f[inodeField]), nil
+// OtherEnd returns the socket at the other end of an IPv4 connection within this machine. One address
+// does not name a socket: Linux gives one port to several connections with different destinations.
+func OtherEnd(conn net.Conn) (Socket, error) {
+	local, remote := tableForm(conn.RemoteAddr()), tableForm(conn.LocalAddr())
+	for range 3 { // a table that changes while it is read can lack a line
+		table, err := os.ReadFile("/proc/net/tcp")
+		if err != nil {
+			return "", err
+		}
+		const inodeField = 7 // after the two addresses
+		for line := range strings.Lines(string(table)) {
+			_, rest, found := strings.Cut(line, ": "+local+" "+remote+" ")
+			if fields := strings.Fields(rest); found && len(fields) >= inodeField {
+				return Socket(fields[inodeField-1]), nil
+			}
 		}
 	}
-	return "", fmt.Errorf("no socket at %s", addr)
+	return "", fmt.Errorf("no socket from %s to %s", conn.RemoteAddr(), conn.LocalAddr())
+}
+
+// tableForm writes an address as /proc/net/tcp does, in little-endian hex.
+func tableForm(addr net.Addr) string {
+	tcp, ok := addr.(*net.TCPAddr)
+	if !ok || tcp.IP.To4() == nil {
+		return addr.String() // matches no line
+	}
+	ip := tcp.IP.To4()
+	return fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], tcp.Port)
 }
 
 // OpenIn reports whether a process, given as /proc/PID, has the socket.

@@ -124,6 +124,18 @@ func TestNodeStartedWithoutMajorityShowsKeysOfUnknownAge(t *testing.T) {
 	b.sees("#age", "its age is not known")
 }
 
+func TestNodeWithAnEmptyDiskIsNotCalledDown(t *testing.T) {
+	c := harness.StartCluster(t, 3)
+	own, emptied := c.Leader(), c.Follower()
+	awaitLevel(t, own)
+	emptied.Kill()
+	emptied.RemoveData()
+	emptied.Start()
+	b := openBrowser(t)
+	b.open(own, "/")
+	b.sees(".verdict", emptied.ID+" waits to heal its data directory")
+}
+
 func TestChangesOfTheMembershipShowTheirResultFirst(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	own, next := c.Leader(), c.Follower()

@@ -227,6 +227,10 @@ func collectionsInPages(t *testing.T, b *tab, n *harness.Node) {
 	b.lacks("#more")
 	run(t, n, "ZADD", "c/zset", "inf", "m599")
 	b.sees("#value tr:last-child", "inf")
+	run(t, n, "HSET", "c/timed", "brief", "1", "lasting", "2")
+	run(t, n, "HEXPIRE", "c/timed", "216000", "FIELDS", "1", "brief")
+	b.follow("/keys?key=c/timed")
+	b.sees("#value tbody", "brief", "in 2 d", "never")
 }
 
 func fitsPhone(t *testing.T, b *tab, n *harness.Node) {

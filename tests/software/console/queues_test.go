@@ -70,6 +70,11 @@ func realJobs(t *testing.T, b *tab, n *harness.Node) {
 	b.sees(queue(2, "reports"), "14", "reports.monthly('shop-0', {'month': '2031-05'})", "over ")
 	b.sees(queue(4, "rq:queue:exports"), "3", "shop.export('orders-0.csv')", " ago")
 
+	runIn(t, n, 1, "LPUSH", "queue:rails", `{"class":"JobWrapper","wrapped":"WelcomeJob","args":[{"job_class":"WelcomeJob","arguments":[[7],"a]"]}],"jid":"1"}`)
+	runIn(t, n, 2, "LPUSH", "urgent\x06\x166", "job")
+	b.sees(queue(1, "queue:rails"), `WelcomeJob([7],"a]")`)
+	b.sees(queue(2, "urgent"), "urgent priority 6")
+
 	runIn(t, n, 1, "LTRIM", "queue:default", "0", "99")
 	runIn(t, n, 1, "DEL", "queue:payments")
 	runIn(t, n, 2, "LPUSH", "celery", "one more")

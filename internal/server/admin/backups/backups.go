@@ -25,6 +25,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -53,6 +54,7 @@ type Connection = <-chan struct{}
 type Keeper struct {
 	Store   *bitcask.Store
 	CatchUp func(context.Context) error // see cluster.Node.CatchUp
+	FS      vfs.FS                      // has Dir; nil: that of the machine
 	Dir     string                      // the data directory
 	Log     *slog.Logger
 
@@ -121,7 +123,7 @@ func (k *Keeper) Done(conn Connection) error {
 		k.releaseLocked(b, errNone)
 		k.marking.Lock()
 		defer k.marking.Unlock()
-		return lastbackup.Record(k.Dir)
+		return lastbackup.Record(vfs.OrOS(k.FS), k.Dir)
 	})
 }
 

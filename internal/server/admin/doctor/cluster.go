@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cluster/datadir"
 )
 
 const (
@@ -35,7 +36,11 @@ func (e *exam) majority() string {
 
 func (e *exam) members() string {
 	for _, n := range e.nodes {
+		heals := func(other *cluster.Status) bool {
+			return other.ID == n.ID && other.Role != n.Role && other.Disk.Troubled()
+		}
 		switch {
+		case n.Role == cluster.RoleUnreachable && slices.ContainsFunc(e.nodes, heals): // its successor has the finding
 		case n.Role == cluster.RoleUnreachable:
 			e.add(Action, n.ID, cmp.Or(n.Problem, "does not answer")+"; not checked further",
 				`Start the node, or mend the network to its peer port. If it is lost for good, start a new one with --join, and run "raftcask cluster replace OLD NEW".`)
@@ -46,6 +51,8 @@ func (e *exam) members() string {
 			e.add(Action, n.ID, strings.TrimPrefix(n.Problem, "cluster: "), remedyFor(n))
 		case n.Vote == cluster.NotMember:
 			e.add(Note, n.ID, "not a member", "A new node becomes a member within seconds. If it does not, its log says why.")
+		case n.Disk != nil:
+			e.add(Note, n.ID, strings.TrimSuffix(n.Disk.String()+": "+n.Disk.Detail, ": "), "Unless you know the cause, check the disk.")
 		}
 		if n.Vitals == nil && n.Role != cluster.RoleUnreachable {
 			e.add(Unknown, n.ID, "reports nothing about its machine and its settings, so the checks below leave it out",
@@ -55,13 +62,18 @@ func (e *exam) members() string {
 	return "all are ready and up to date"
 }
 
-// remedyFor returns what to do about a node's problem. Nodes of every release report their problems
-// only as text.
+// remedyFor returns what to do about a node's problem. Nodes report most problems only as text.
 func remedyFor(n *cluster.Status) string {
 	switch has := func(words string) bool { return strings.Contains(n.Problem, words) }; {
+	case n.Disk.Troubled() && n.Disk.Fault == datadir.LastCopy:
+		return `Copy this node's directory before anything else, and write what the cluster lacks again (docs/healing.md, "The last copy").`
+	case n.Disk.Troubled() && n.Disk.Stage == cluster.StageWaiting:
+		return "The node heals by itself when the wait is over. Start the nodes that are down, stop no other, and delete nothing."
+	case n.Disk.Troubled() && n.Disk.Stage == cluster.StageCopying:
+		return "It ends by itself. Stop no other node until then."
 	case has("disk is full"):
 		return "Enlarge the disk, or delete other files or keys. The node then continues by itself."
-	case has("damaged"), has("log differs"):
+	case has("damaged"), has("log differs"), n.Disk.Troubled():
 		return `Check the disk. While the other nodes are well, start this one with --join and an empty directory, and run "raftcask cluster remove ID": it takes its old place.`
 	case has("disk stalled"):
 		return "The disk does not answer. Look at the kernel's log and at the volume."
@@ -129,7 +141,7 @@ func (e *exam) settings() string {
 		}
 	}
 	for _, n := range e.measured {
-		if n.Vitals.Founds && e.Voters > 1 {
+		if n.Vitals.Founds && !n.Vitals.Dev && e.Voters > 1 {
 			e.add(Note, n.ID, "could found a second cluster after a start with an empty directory",
 				"From now on, start with --join and without --bootstrap-expect.")
 		}
@@ -188,6 +200,9 @@ func (e *exam) backup() string {
 	text := fmt.Sprintf("the last one was made %s ago, from %s", span(age), from)
 	if age <= maxBackupAge {
 		return text
+	}
+	if len(e.measured) > 0 && !slices.ContainsFunc(e.measured, func(n *cluster.Status) bool { return !n.Vitals.Dev }) {
+		return `a cluster of "raftcask dev" needs none`
 	}
 	if last.IsZero() {
 		text = "no backup is known"

@@ -72,6 +72,11 @@ func TestFindings(t *testing.T) {
 			v.ClockOffsetMS, v.Time, v.Disk.Used, v.Memory.Used, v.Files.Used, v.Clients.Used = 1000, now.Add(5*time.Second), 90*gib-1, 8*gib-1, 799, 79
 			v.Recent.SlowSyncs, v.Recent.ElectionsWon, v.Certificates[0].Until = 10, 3, now.Add(14*day)
 		}), nil},
+		{"a node with an empty disk waits for its place", and(func(v *Answer) {
+			next := v.Members.Members[1]
+			next.Vote, next.Problem, next.Disk = cluster.NotMember, "its data directory was empty", &cluster.DiskState{Stage: cluster.StageWaiting}
+			v.Members.Members = append(v.Members.Members, next)
+		}, down), []string{"action nodes [n2] its data directory was empty"}},
 		{"no cluster", func(v *Answer) { v.Voters, v.Writes = 0, false }, []string{"action majority [] the node that answered is in no cluster"}},
 		{"no leader", func(v *Answer) { v.Verdict = cluster.Verdict{Summary: "no leader"} }, []string{"action majority [] no leader"}},
 		{"one voter", func(v *Answer) { v.Voters, v.CanLose = 1, 0 }, []string{"note majority [] with 1 voter,"}},
@@ -119,6 +124,7 @@ func TestFindings(t *testing.T) {
 		{"one node has a backup", and(noBackup, n2(func(n *node) { n.LastBackup = now })), nil},
 		{"an old backup", all(func(n *node) { n.LastBackup = now.Add(-3 * day) }), []string{"action backup [] the last one was made 3 days ago"}},
 		{"no backup", noBackup, []string{"action backup [] no backup is known"}},
+		{"raftcask dev", and(noBackup, all(func(n *node) { n.Vitals.Dev, n.Vitals.Founds = true, true })), nil},
 		{"no backup and no keys", and(noBackup, all(func(n *node) { n.Keys = 0 })), []string{"note backup [] no backup is known"}},
 		{"no backup on the nodes that run", and(noBackup, down), []string{"action nodes [n2]", "unknown backup [] no backup is known"}},
 	} {

@@ -46,7 +46,9 @@ type Reporter struct {
 	AwaitedKeys func() int
 	// Scripts counts the scripts that SCRIPT LOAD has stored.
 	Scripts func() int
-	Long    func() executor.LongCommand
+	// Libraries counts what FUNCTION LOAD has stored.
+	Libraries func() (libraries, functions int)
+	Long      func() executor.LongCommand
 
 	inert sync.Map // what CONFIG SET has given the inert settings: int64 by name
 }
@@ -105,7 +107,8 @@ func keyspaceSection(census keyspace.Census) describe.Section {
 	var fields []string
 	for db, n := range census.Databases {
 		if n.Keys > 0 {
-			fields = append(fields, fmt.Sprint("db", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n.Keys, n.Expiring))
+			timed := min(census.FieldTimers[db], n.Keys) // a flushed hash has its timer until the sweep comes
+			fields = append(fields, fmt.Sprint("db", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0,subexpiry=%d", n.Keys, n.Expiring, timed))
 		}
 	}
 	return section("Keyspace", fields...)
@@ -140,12 +143,13 @@ func (s *Reporter) memorySection(keydirBytes, orderBytes int64, trash int) descr
 	heap := machine.HeapBytes()
 	used := heap + keydirBytes + orderBytes
 	resident, peak := machine.ResidentBytes()
+	libraries, functions := s.Libraries()
 	return section("Memory",
 		"used_memory", strconv.FormatInt(used, 10), "used_memory_human", human(used),
 		"used_memory_rss", strconv.FormatInt(resident, 10), "used_memory_rss_human", human(resident),
 		"used_memory_peak", strconv.FormatInt(max(peak, used), 10), "used_memory_peak_human", human(max(peak, used)),
 		"used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(used)/float64(max(peak, used, 1))),
-		"number_of_cached_scripts", strconv.Itoa(s.Scripts()),
+		"number_of_cached_scripts", strconv.Itoa(s.Scripts()), "number_of_functions", strconv.Itoa(functions), "number_of_libraries", strconv.Itoa(libraries),
 		"mem_fragmentation_ratio", strconv.FormatFloat(float64(resident)/float64(max(used, 1)), 'f', 2, 64),
 		"used_memory_heap", strconv.FormatInt(heap, 10), "used_memory_keydir", strconv.FormatInt(keydirBytes, 10),
 		"used_memory_order", strconv.FormatInt(orderBytes, 10),
@@ -173,13 +177,13 @@ func cpuSection() describe.Section {
 }
 
 func (s *Reporter) statsSection(g *cluster.Group) describe.Section {
-	clients, c := s.Port.Stats(), g.Counters()
+	clients, c := s.Port.StatsSinceReset(), g.Counters()
 	return section("Stats",
 		"total_connections_received", fmt.Sprint(clients.Accepted), "rejected_connections", fmt.Sprint(clients.Rejected), "evicted_clients", fmt.Sprint(clients.Evicted),
 		"total_commands_processed", fmt.Sprint(clients.Commands), "instantaneous_ops_per_sec", fmt.Sprint(clients.PerSecond),
 		"total_net_input_bytes", fmt.Sprint(clients.BytesIn), "total_net_output_bytes", fmt.Sprint(clients.BytesOut),
 		"total_error_replies", fmt.Sprint(clients.Errors), "keyspace_hits", fmt.Sprint(clients.Hits), "keyspace_misses", fmt.Sprint(clients.Misses),
-		"expired_keys", fmt.Sprint(c.ExpiredKeys.Load()), "evicted_keys", "0",
+		"expired_subkeys", fmt.Sprint(c.ExpiredFields.Load()), "expired_keys", fmt.Sprint(c.ExpiredKeys.Load()), "evicted_keys", "0",
 		"raft_operations", fmt.Sprint(c.Operations.Load()), "raft_entries", fmt.Sprint(c.Entries.Load()), "raft_entry_bytes", fmt.Sprint(c.EntryBytes.Load()),
 		"raft_restarts", fmt.Sprint(c.Restarts.Load()), "raft_snapshots", fmt.Sprint(c.Snapshots.Load()),
 		"linearizable_reads", fmt.Sprint(c.Reads.Load()), "confirmation_rounds", fmt.Sprint(c.Rounds.Load()), "confirmation_rounds_failed", fmt.Sprint(c.RoundsFailed.Load()),

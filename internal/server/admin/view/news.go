@@ -51,6 +51,10 @@ func (n *news) look(now time.Time, status *cluster.ClusterStatus) {
 		}
 		seen[st.RaftID] = true
 		n.tell(now, st.RaftID, st.Role == cluster.RoleUnreachable, "a node does not answer", "a node answers again", "member", st.ID)
+		seen["disk "+st.RaftID] = true
+		if st.Role != cluster.RoleUnreachable {
+			n.tell(now, "disk "+st.RaftID, st.Disk.Troubled(), "the data directory of a node has a fault", "the data directory of a node is in order again", "member", st.ID, "problem", st.Problem)
+		}
 	}
 	for about := range n.troubles {
 		if !seen[about] { // that node has left the cluster

@@ -31,6 +31,7 @@ type View struct {
 
 	mu       sync.Mutex
 	answered map[string]time.Time // when each other node last answered, by its name; guarded by mu
+	missed   map[string]uint64    // how often each has not answered; guarded by mu
 	cancel   context.CancelFunc
 	worker   sync.WaitGroup
 }
@@ -77,16 +78,18 @@ func (v *View) Observe(fn func(now time.Time, status *cluster.ClusterStatus)) { 
 func (v *View) note(now time.Time, status *cluster.ClusterStatus) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	before := v.answered
+	before, missed := v.answered, v.missed
+	v.missed = make(map[string]uint64, len(status.Nodes))
 	v.answered = make(map[string]time.Time, len(status.Nodes))
 	for i := range status.Nodes {
 		st := &status.Nodes[i]
 		if st.RaftID == v.fitness.self {
 			continue
 		}
-		v.answered[st.ID] = now
+		v.answered[st.ID], v.missed[st.ID] = now, missed[st.ID]
 		if last, seen := before[st.ID]; seen && st.Role == cluster.RoleUnreachable {
 			v.answered[st.ID] = last
+			v.missed[st.ID]++
 		}
 	}
 }
@@ -95,7 +98,8 @@ func (v *View) note(now time.Time, status *cluster.ClusterStatus) {
 type Peer struct {
 	Answered time.Time // when the node last answered; if it never did, when this node first asked it
 	Behind   uint64
-	Known    bool // whether Behind is known
+	Known    bool   // whether Behind is known
+	Missed   uint64 // how often the node has not answered
 }
 
 // Peers returns the other nodes by name.
@@ -105,7 +109,7 @@ func (v *View) Peers() map[string]Peer {
 	peers := make(map[string]Peer, len(v.answered))
 	for _, st := range v.Latest().Nodes {
 		if at, ok := v.answered[st.ID]; ok {
-			peers[st.ID] = Peer{at, st.Behind, st.Role != cluster.RoleUnreachable && len(v.Latest().Health.Nodes) > 0}
+			peers[st.ID] = Peer{at, st.Behind, st.Role != cluster.RoleUnreachable && len(v.Latest().Health.Nodes) > 0, v.missed[st.ID]}
 		}
 	}
 	return peers
@@ -116,6 +120,12 @@ func (v *View) Latest() *cluster.ClusterStatus { return v.latest.Load() }
 
 // Fit returns nil if the other nodes may rely on this one, otherwise an error with the reason.
 func (v *View) Fit(now time.Time) error { return v.fitness.check(now) }
+
+// OutOfTouch reports whether no leader has answered this node for some seconds.
+func (v *View) OutOfTouch(now time.Time) bool {
+	latest := v.fitness.latest.Load()
+	return latest == nil || now.Sub(latest.at) > heardLimit
+}
 
 // Close stops the view, and waits until it has stopped.
 func (v *View) Close() {

@@ -31,12 +31,13 @@ const (
 	OpLock
 	OpSize
 	OpWriteBack
-	OpMap // any Fault makes it fail without effect; the hook does not see reads through the map
+	OpMap   // any Fault makes it fail without effect; the hook does not see reads through the map
+	OpStore // a write through a vfs.Window, which is no system call
 )
 
 var opNames = [...]string{
 	"none", "create", "open", "read", "write", "sync", "truncate", "preallocate", "rename",
-	"remove", "syncdir", "list", "mkdir", "close", "lock", "size", "write back", "map",
+	"remove", "syncdir", "list", "mkdir", "close", "lock", "size", "write back", "map", "store",
 }
 
 func (k OpKind) String() string {
@@ -288,7 +289,7 @@ func (f *faultyFile) transfer(kind OpKind, p []byte, off int64, move func([]byte
 }
 
 func mangled(kind OpKind, p []byte, off int64, move func([]byte, int64) (int, error), mangle func([]byte)) (int, error) {
-	if kind == OpWrite {
+	if kind != OpRead {
 		p = slices.Clone(p) // the caller's bytes stay as they are
 		mangle(p)
 		return move(p, off)

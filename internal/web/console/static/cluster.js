@@ -30,6 +30,7 @@ import { call, json, openSession, outcomeOf, request, rest, session } from './ap
  * @property {boolean} ready
  * @property {boolean} may_stop
  * @property {string} [problem]
+ * @property {{fault: string, stage: 'waiting' | 'copying' | 'manual' | 'healed'}} [disk]
  * @property {string} [last_backup]
  * @property {Vitals} [vitals]
  *

@@ -3,13 +3,13 @@
 import { encode, indent, show, showJSON } from './bytes.js';
 import { now } from './cluster.js';
 import { h } from './dom.js';
-import { count, moment, relative, size } from './format.js';
+import { count, duration, moment, relative, size } from './format.js';
 import { jobOf, showJob, timeOf } from './jobs.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {Bytes | {head: Bytes, length: number}} Cell a long string comes without its end */
 /** @typedef {(c: Cell) => import('./dom.js').Leaf} Member shows a cell that can be opened */
-/** @typedef {{headings: string[], rows: (member: Member) => import('./dom.js').Child[][], next: string | undefined}} Sheet */
+/** @typedef {{headings: string[], rows: (member: Member) => import('./dom.js').Child[][], next: string | undefined, timed?: boolean}} Sheet */
 /** @typedef {{from: string | undefined, reversed: boolean}} Start where a page begins, and in which direction it goes */
 
 /**
@@ -21,7 +21,8 @@ import { jobOf, showJob, timeOf } from './jobs.js';
  * @property {[string, string]} [ends] the names of the usual order and of the reversed one
  * @property {number} cut how much of a member is read
  * @property {(key: Bytes, start: Start) => import('./api.js').Command} read
- * @property {(reply: any, start: Start, length: number) => Sheet} sheet
+ * @property {(key: Bytes, reply: any) => import('./api.js').Command | undefined} [times] asks when the members of a page expire
+ * @property {(reply: any, start: Start, length: number, times?: number[]) => Sheet} sheet
  */
 
 export const pageRows = 50;
@@ -100,14 +101,22 @@ const position = (start, length, row) => count(start.reversed ? length - 1 - ran
 /** @param {string} cursor */
 const nextCursor = (cursor) => (cursor === '0' ? undefined : cursor);
 
+/** @param {number} ms an answer of HPTTL; -2 for a field whose name was cut off, or that has just gone */
+const fieldExpiry = (ms) => h('span', ms >= 0 ? 'whole' : 'faint', ms >= 0 ? `in ${duration(ms)}` : ms === -1 && 'never');
+
 /** @type {Record<string, Kind | undefined>} by the reply to TYPE */
 export const collections = {
   hash: {
     name: 'hash', one: 'field', length: 'HLEN', cut: memberBytes,
     read: (key, { from }) => ['HSCAN', key, from || 0, 'COUNT', pageRows],
-    sheet: (/** @type {[string, Cell[]]} */ [cursor, flat]) => ({
-      headings: ['Field', '*Value'], rows: (member) => pairs(flat).map(([field, value]) => [cell(field), member(value)]), next: nextCursor(cursor),
-    }),
+    times: (key, /** @type {[string, Cell[]]} */ [, flat]) => (flat.length > 0 ? ['HPTTL', key, 'FIELDS', flat.length / 2, ...pairs(flat).map(([field]) => headOf(field))] : undefined),
+    sheet: (/** @type {[string, Cell[]]} */ [cursor, flat], _start, _length, times = []) => {
+      const timed = times.some((ms) => ms >= 0);
+      return {
+        headings: ['Field', '*Value', ...(timed ? ['#Expires'] : [])], next: nextCursor(cursor), timed,
+        rows: (member) => pairs(flat).map(([field, value], i) => [cell(field), member(value), ...(timed ? [fieldExpiry(times[i])] : [])]),
+      };
+    },
   },
   set: {
     name: 'set', one: 'member', length: 'SCARD', cut: memberBytes,

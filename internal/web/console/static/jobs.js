@@ -31,6 +31,34 @@ export function timeOf(value) {
 const text = (value) => (typeof value === 'string' ? value : undefined);
 
 /**
+ * Returns the inside of the first list with this name. It is copied from the text, because JSON.parse
+ * rounds long ids.
+ * @param {string} json
+ * @param {string} name
+ */
+function listIn(json, name) {
+  const before = `"${name}":[`;
+  if (!json.includes(before)) return undefined;
+  const rest = json.slice(json.indexOf(before) + before.length);
+  let depth = 0;
+  for (const token of rest.matchAll(/"(?:[^"\\]|\\.)*"|[[\]]/g)) {
+    if (token[0] === '[') depth++;
+    if (token[0] === ']' && depth-- === 0) return rest.slice(0, token.index);
+  }
+  return undefined;
+}
+
+/**
+ * Returns the name of a queue. Celery keeps each priority in a list of its own, whose key ends in two
+ * control characters and the number.
+ * @param {Bytes} key
+ */
+export function showQueueName(key) {
+  const [name, priority, more] = key.split('\x06\x16');
+  return /^\d$/.test(priority || '') && more === undefined ? [show(name), h('span', 'faint', ` priority ${priority}`)] : show(key);
+}
+
+/**
  * Returns what a member of a collection says about itself.
  * @param {import('./collections.js').Cell | undefined} member
  * @returns {Job}
@@ -45,10 +73,9 @@ export function jobOf(member) {
   }
   if (!o) return {};
   if (text(o.jid) && text(o.class)) {
-    // The arguments are copied from the text, because JSON.parse rounds long ids.
-    const args = /"args":\[((?:"(?:[^"\\]|\\.)*"|[^"[\]])*)\]/.exec(decode(String(member)) || '');
+    const args = listIn(decode(String(member)) || '', o.wrapped ? 'arguments' : 'args'); // ActiveJob wraps its job in the first argument
     const error = text(o.error_class) && `${o.error_class}: ${text(o.error_message) || ''}`;
-    return { system: 'Sidekiq', name: text(o.wrapped) || o.class, args: args && !o.wrapped ? args[1] : undefined, error, at: timeOf(o.enqueued_at) };
+    return { system: 'Sidekiq', name: text(o.wrapped) || o.class, args, error, at: timeOf(o.enqueued_at) };
   }
   if (o.headers && text(o.headers.task)) {
     const args = [text(o.headers.argsrepr) || '', text(o.headers.kwargsrepr) || ''].map((s) => s.replace(/^[([](.*?),?[)\]]$|^\{\}$/s, '$1'));

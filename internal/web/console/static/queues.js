@@ -8,7 +8,7 @@ import { allDatabases, countKeys, databaseOf, inDatabase } from './databases.js'
 import { h, patch, svg } from './dom.js';
 import { count, duration, list, moment, plural, relative, sentence, short } from './format.js';
 import { lagOf } from './groups.js';
-import { showJob } from './jobs.js';
+import { showJob, showQueueName } from './jobs.js';
 import { prefixOf } from './keys.js';
 import { commonPrefix } from './listing.js';
 import { keepCurrent, successive } from './live.js';
@@ -147,7 +147,7 @@ function queueRow(db, q) {
   const trend = trends.get(idOf(db, q.key));
   const reversed = q.type === 'list' && q.oldest && q.oldest.reversed;
   return h('li', {}, h('a', { href: link('keys', { db: inDatabase(db), key: q.key, order: reversed ? 'reversed' : undefined }) },
-    h('span', 'what', typeTag(q.type), h('span', 'data clip', show(q.key.slice(0, shownBytes)))),
+    h('span', 'what', typeTag(q.type), h('span', 'data clip', showQueueName(q.key.slice(0, shownBytes)))),
     h('strong', 'length', q.length >= 0 ? count(q.length) : '–'), growth(trend), oldestJob(q, trend)));
 }
 

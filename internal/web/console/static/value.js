@@ -14,7 +14,7 @@ import { linkWith, pager } from './route.js';
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./route.js').Params} Params */
 /** @typedef {import('./live.js').Read} Read */
-/** @typedef {Record<'edit' | 'delex' | 'del' | 'ttl' | 'range' | 'leaseOfKey' | 'lease' | 'groups', boolean>} Rights */
+/** @typedef {Record<'edit' | 'delex' | 'del' | 'ttl' | 'range' | 'leaseOfKey' | 'lease' | 'groups' | 'times', boolean>} Rights */
 
 /**
  * @typedef {object} Item
@@ -156,10 +156,10 @@ const textOf = (bytes) => decode(bytes) || toTyped(bytes);
  * @returns {Promise<Rights>}
  */
 async function askRights(key, signal) {
-  const { may: [edit, delex, del, ttl, range, leaseOfKey, lease, groups] } = await send({
-    may: [['SET', key, '', 'IFREV', 1], ['DELEX', key, 'IFREV', 1], ['DEL', key], ['PTTL', key], ['RANGE', key], ['CONSUL', 'GET', key], ['LEASE', 'INFO', 'id'], ['XINFO', 'GROUPS', key]],
+  const { may: [edit, delex, del, ttl, range, leaseOfKey, lease, groups, times] } = await send({
+    may: [['SET', key, '', 'IFREV', 1], ['DELEX', key, 'IFREV', 1], ['DEL', key], ['PTTL', key], ['RANGE', key], ['CONSUL', 'GET', key], ['LEASE', 'INFO', 'id'], ['XINFO', 'GROUPS', key], ['HPTTL', key, 'FIELDS', 1, '']],
   }, { signal });
-  return { edit, delex, del, ttl, range, leaseOfKey, lease, groups };
+  return { edit, delex, del, ttl, range, leaseOfKey, lease, groups, times };
 }
 
 /**
@@ -179,7 +179,7 @@ async function readItem(read, params, may, before) {
   const revision = first && first[0] === key ? first[2] : 0;
   if (type === 'none') return { type, ttlMS, revision, length: 0 };
 
-  const unchanged = before && revision > 0 && before.revision === revision && before.type === type && type !== 'stream'; // idle times grow without a write
+  const unchanged = before && revision > 0 && before.revision === revision && before.type === type && type !== 'stream' && !(before.sheet && before.sheet.timed); // times change without a write
   /** @type {Item} */
   const item = unchanged ? { ...before, ttlMS } : { type, ttlMS, revision, ...await (type === 'string' ? readString(read, db, key) : readCollection(read, params, type, may)) };
   if (db !== 0) item.leaseID = ''; // only database 0 has leases
@@ -220,7 +220,9 @@ async function readCollection(read, params, type, may) {
   }
   const start = { from: params.from, reversed: params.order === 'reversed' };
   const [length, page] = (await read(db, [[kind.length, key], kind.read(key, start)], kind.cut)).map(must);
-  return { length, groups, sheet: kind.sheet(page, start, length) };
+  const asked = may.times && kind.times && kind.times(key, page);
+  const [times] = asked ? await read(db, [asked]) : [];
+  return { length, groups, sheet: kind.sheet(page, start, length, Array.isArray(times) ? times : undefined) }; // refused during an upgrade
 }
 
 /** @param {Item} item */

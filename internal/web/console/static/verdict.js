@@ -47,7 +47,7 @@ function withWrites({ cluster, findings = [] }) {
   const unwell = cluster.members.filter((m) => m.vote !== 'not-a-member' && !isFit(m));
   if (unwell.length > 0) {
     const first = unwell.find((m) => m.vote === 'voter') || unwell[0];
-    return { tone: 'warn', brief: `${names(unwell)} ${unwell.length > 1 ? 'need' : 'needs'} attention`, says: `Writes go on, ${cluster.can_lose === 0 ? 'but' : 'and'} ${spare}.`, ...remedy(first) };
+    return { tone: 'warn', brief: `${names(unwell)} ${unwell.length > 1 ? 'need' : 'needs'} attention`, says: `Writes go on, ${cluster.can_lose === 0 ? 'but' : 'and'} ${spare}.`, ...remedy(first, cluster.members) };
   }
   if (cluster.can_lose === 0) {
     return {
@@ -63,8 +63,13 @@ function withWrites({ cluster, findings = [] }) {
 /**
  * Says what to do about a member that cannot take part in writes.
  * @param {Member} m
+ * @param {Member[]} members A node that heals is among them twice: with its old data directory, and with the new one.
  */
-function remedy(m) {
+function remedy(m, members) {
+  const stage = members.find((other) => other.id === m.id && other.disk)?.disk?.stage;
+  if (stage === 'waiting' || stage === 'copying') {
+    return { next: `${m.id} ${stage === 'waiting' ? 'waits to heal' : 'is healing'} its data directory. Stop no node, and delete nothing.` };
+  }
   if (!answers(m)) {
     return { next: `${m.id} does not answer. Start it again. If it is lost for good, start a new node and run:`, command: `raftcask cluster replace ${m.id} NEW` };
   }

@@ -96,6 +96,9 @@ func NewParser(argBytes, commandBytes int) Parser {
 	}
 }
 
+// Unread returns the input that the parser has got and not parsed yet.
+func (p *Parser) Unread() []byte { return p.buf[p.r:p.w] }
+
 // Space returns where the next read goes. It is never empty.
 func (p *Parser) Space() []byte {
 	if p.direct != nil {
@@ -140,7 +143,9 @@ func (p *Parser) Filled(n int) {
 		p.direct = p.direct[:len(p.direct)+n]
 		return
 	}
-	p.w += n
+	if p.w += n; p.skip > n { // the bytes are dropped, so they are not worth another buffer
+		return
+	}
 	p.full = p.w == len(p.buf)
 	if n > len(p.buf)/8 || len(p.buf) == minBuffer {
 		p.quiet = 0

@@ -227,6 +227,30 @@ func TestReadBufferGrowsAndShrinks(t *testing.T) {
 
 // FuzzParser: the parser finds the same in pieces of any size as in the whole input, and does not
 // panic.
+// TestSkippingAnArgumentTakesNoMemory: a socket returns now a full buffer, and now a packet at a
+// time. The buffer must not follow that, because each change of its size allocates.
+func TestSkippingAnArgumentTakesNoMemory(t *testing.T) {
+	const size = 60 << 20
+	p := NewParser(1<<20, 2<<20)
+	p.Filled(copy(p.Space(), fmt.Sprintf("*1\r\n$%d\r\n", size)))
+	event, err := p.Next()
+	buffer, allocated := &p.buf[0], 0
+	for left, reads := size+2, 0; left > 0; reads++ {
+		n := min(left, len(p.Space()))
+		if reads%(quietReads+8) >= 8 {
+			n = min(n, 64<<10)
+		}
+		p.Filled(n)
+		if left -= n; buffer != &p.buf[0] {
+			buffer, allocated = &p.buf[0], allocated+len(p.buf)
+		}
+		event, err = p.Next()
+	}
+	if event != Refused || err != nil || allocated > 0 {
+		t.Errorf("event %v, error %v, after %d bytes of new buffers", event, err, allocated)
+	}
+}
+
 func FuzzParser(f *testing.F) {
 	f.Add([]byte(encode("SET", "k", "v")+"PING\r\n"), uint64(1))
 	f.Add([]byte(encode("SET", "k", strings.Repeat("x", 8_000))+encode("GET", "k")), uint64(2))

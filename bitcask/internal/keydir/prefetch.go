@@ -1,0 +1,74 @@
+package keydir
+
+import "github.com/raftcask/raftcask/bitcask/internal/prefetch"
+
+// In a large Keydir, a lookup waits for memory twice: for the slot, and then for the record with
+// the key. The functions here let these waits overlap with others. They change nothing.
+
+const (
+	// PrefetchKeys is the largest number of keys for Prefetch. A processor can wait for about that
+	// many cache lines at once.
+	PrefetchKeys = 16
+	// prefetchSlots covers most searches in a table that is 7/8 full.
+	prefetchSlots = 12
+	// prefetchChunks covers the arena of a shard, up to about ten million keys in all.
+	prefetchChunks = 5
+	// prefetchBytes covers the record of a key of usual length.
+	prefetchBytes = 48
+)
+
+// Prefetch prepares for lookups or changes of n keys, which key(0) to key(n-1) return.
+func (d *Keydir) Prefetch(n int, key func(i int) []byte) {
+	var hashes [PrefetchKeys]uint64
+	for i := range n {
+		hashes[i] = d.hash(key(i))
+		d.prefetchHome(hashes[i])
+	}
+	for _, h := range hashes[:n] {
+		s := d.shard(h)
+		s.mu.RLock()
+		if at := s.candidate(h); at != nil {
+			r := s.holding.record(at)
+			prefetch.Slice(r[:min(len(r), prefetchBytes)])
+		}
+		s.mu.RUnlock()
+	}
+}
+
+// PrefetchSlots prepares for a change of one key that follows after other work. It does not wait
+// for the slots.
+func (d *Keydir) PrefetchSlots(key []byte) { d.prefetchHome(d.hash(key)) }
+
+func (d *Keydir) prefetchHome(h uint64) {
+	s := d.shard(h)
+	s.mu.RLock()
+	s.prefetchSlots(h)
+	s.mu.RUnlock()
+}
+
+// prefetchSlots asks for the slots where the search for a hash begins, and for the list of chunks,
+// which leads from a slot to its record.
+func (s *shard) prefetchSlots(h uint64) {
+	if s.holding == nil {
+		return
+	}
+	home := s.slots.home(slotHash(h))
+	prefetch.Slice(s.slots[home:min(home+prefetchSlots, len(s.slots))])
+	chunks := s.holding.arena.chunks
+	prefetch.Slice(chunks[:min(len(chunks), prefetchChunks)])
+}
+
+// candidate returns the first slot with the hash, which is nearly always that of the key. If there
+// is no such slot, it returns nil.
+func (s *shard) candidate(h uint64) *slot {
+	if len(s.slots) == 0 {
+		return nil
+	}
+	hash := slotHash(h)
+	for i := s.slots.home(hash); s.slots[i].addr != 0; i = s.slots.next(i) {
+		if at := &s.slots[i]; at.hash == hash {
+			return at
+		}
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package datadir
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	iofs "io/fs"
+	"path/filepath"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+)
+
+// MarksFile has a Marks as one line of JSON, and then the CRC-32 of that line in hexadecimal.
+const MarksFile = "marks"
+
+// Mark names an entry of the log.
+type Mark struct {
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
+}
+
+// Compare orders marks as Raft orders the ends of logs.
+func (m Mark) Compare(other Mark) int {
+	return cmp.Or(cmp.Compare(m.Term, other.Term), cmp.Compare(m.Index, other.Index))
+}
+
+// Max returns the later of two marks.
+func (m Mark) Max(other Mark) Mark {
+	if m.Compare(other) < 0 {
+		return other
+	}
+	return m
+}
+
+func (m Mark) String() string { return fmt.Sprintf("entry %d of term %d", m.Index, m.Term) }
+
+// Marks is what a node remembers of how far the committed log of each node has come.
+type Marks struct {
+	ClusterID string          `json:"cluster_id"`
+	Of        map[string]Mark `json:"of"` // by node id
+	// Voters is only in the file. A node whose log is damaged knows the voters from nothing else.
+	Voters []string `json:"voters,omitempty"`
+	// Start is only in the file too. It is the fsm.Point.Start of the node's own mark, and tells that
+	// entry from another one with the same term and index.
+	Start uint32 `json:"start,omitempty"`
+}
+
+// Pardon lets a node that was set back go on under its id.
+type Pardon struct {
+	// Floor is the end of the most advanced log among the voters. The node helps to elect no
+	// candidate whose log ends earlier.
+	Floor Mark `json:"floor"`
+	// Term is higher than any term that a voter had reached. Marks of earlier terms count no more.
+	Term uint64 `json:"term"`
+}
+
+// ReadMarks returns the zero value if there is no file.
+func ReadMarks(fs vfs.FS, dir string) (m Marks, err error) {
+	name := filepath.Join(dir, MarksFile)
+	data, err := vfs.ReadFile(fs, name)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return m, nil
+	}
+	if err != nil {
+		return m, err
+	}
+	line, _, _ := bytes.Cut(data, []byte("\n"))
+	if !bytes.Equal(data, withChecksum(line)) {
+		return m, fmt.Errorf("%s does not match its checksum", name)
+	}
+	if err := json.Unmarshal(line, &m); err != nil {
+		return Marks{}, fmt.Errorf("%s: %w", name, err)
+	}
+	return m, nil
+}
+
+// WriteMarks replaces the file.
+func WriteMarks(fs vfs.FS, dir string, m *Marks) error {
+	line, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFileAtomic(fs, dir, MarksFile, withChecksum(line))
+}
+
+func withChecksum(line []byte) []byte {
+	return fmt.Appendf(nil, "%s\n%08x\n", line, crc32.ChecksumIEEE(line))
+}

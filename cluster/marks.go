@@ -1,0 +1,252 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// Raft assumes that a node keeps what it has stored. A node that is set back to a copy of its
+// directory has forgotten entries that it acknowledged, terms that it reached, and votes that it
+// gave. Nothing in the directory shows that, so the other nodes remember for it.
+//
+// A mark is an entry that a node has applied. Nodes tell each other their own mark, and all that
+// they remember, whenever they ask for each other's state, which is every second. Each node saves
+// the marks every second in which they have changed. So an idle cluster writes nothing.
+//
+// A node that hears a mark of its own beyond its log was set back. That verdict is never wrong. An
+// applied entry is on the node's disk, and no leader replaces it. So each mark from an earlier
+// process is within the log that this process has found, and each mark from this process is within
+// what it has applied. The node then takes no part in any majority (setback.go).
+//
+// The verdict comes in time, because two nodes exchange their marks before they use a new
+// connection for raft or for confirmation rounds (Node.Meet). A connection that is in use does not
+// outlive a step back, not even that of a virtual machine with its memory: the other end has gone
+// on. But one for votes may have been idle since the copy was made, so a candidate meets each voter
+// again (raftInstance.countVote). So no node that remembers counts a vote, an acknowledgement or a
+// confirmation of a node that was set back, and none gives it a vote that counts. In a majority of
+// three or more, the node that remembers and the one that was set back may both be mere voters. The
+// candidate then carries the marks from one to the other.
+//
+// A machine may also be set back to a release that knows no marks. Such a node cannot judge itself,
+// so those that remember it do (witness.judgeRelease, Group.mayVoteFor).
+//
+// What is left. No other node of a majority may have saved a mark from after the copy. Then their
+// directories are those of a history in which the node has merely stopped when the copy was made,
+// and nothing can tell the two apart. A node that has the lost entries notices the difference when
+// it returns (copies.go), and is never healed.
+
+const (
+	// healingLevel is the feature level from which nodes exchange marks, and heal.
+	healingLevel = 3
+	// marksPause is the time between two checks whether the marks must be saved.
+	marksPause = time.Second
+	// freshMarks is how long after a leader's last request a node has all marks that matter.
+	freshMarks = 3 * time.Second
+)
+
+// witness has the marks that this node remembers.
+type witness struct {
+	// group is nil until the log is open. Until then the witness says and hears nothing.
+	group atomic.Pointer[Group]
+	found datadir.Mark // the end of the log when this process started; set before group
+	saved datadir.Marks
+
+	mu    sync.Mutex
+	marks map[string]datadir.Mark // of the other nodes
+}
+
+// open reads the saved marks. It is called before raft starts.
+func (w *witness) open(g *Group) {
+	index, term := g.logEnd()
+	w.found, w.marks = g.mark().Max(datadir.Mark{Term: term, Index: index}), map[string]datadir.Mark{}
+	saved, err := datadir.ReadMarks(g.cfg.Host.Disk(), g.cfg.Dir)
+	if err != nil {
+		g.log.Warn("what this node remembered of the others' logs is lost; they will tell it again", "error", err)
+	}
+	if saved.ClusterID != "" && saved.ClusterID == g.clusterID() {
+		w.saved = saved
+		maps.Copy(w.marks, saved.Of)
+		delete(w.marks, g.nodeID)
+		w.judge(g, saved.Of[g.nodeID], "its file "+datadir.MarksFile) // only a part of the directory may be old
+	}
+	w.group.Store(g)
+}
+
+// mark returns the last entry that this node has applied.
+func (g *Group) mark() datadir.Mark {
+	index, term := g.store.Applied()
+	return datadir.Mark{Term: term, Index: index}
+}
+
+// tell returns all marks, or nil if the cluster uses none.
+func (w *witness) tell() *datadir.Marks {
+	g := w.group.Load()
+	if g == nil {
+		return nil
+	}
+	id := g.identity.Get()
+	if id.Format < healingLevel || id.ClusterID == "" {
+		return nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	all := maps.Clone(w.marks)
+	all[g.nodeID] = g.mark()
+	return &datadir.Marks{ClusterID: id.ClusterID, Of: all}
+}
+
+// hear takes in the marks of another node. It does so at any feature level, because this node's
+// directory may be from before the level rose.
+func (w *witness) hear(from string, theirs *datadir.Marks) {
+	g := w.group.Load()
+	if g == nil || theirs == nil || theirs.ClusterID != g.clusterID() {
+		return
+	}
+	w.judge(g, theirs.Of[g.nodeID], datadir.NameOf(from))
+	servers := g.servers()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, mark := range theirs.Of {
+		if id != g.nodeID && g.knows(servers, id) {
+			w.marks[id] = w.marks[id].Max(mark)
+		}
+	}
+}
+
+// knows reports whether a node is a member, or has been seen lately.
+func (g *Group) knows(servers []raft.Server, id string) bool {
+	_, isMember := findServer(servers, id)
+	return isMember || g.addrs.Get(id).ID != ""
+}
+
+// judge compares this node's log with a mark that somebody remembers of it.
+func (w *witness) judge(g *Group, remembered datadir.Mark, by string) {
+	own := w.found.Max(g.mark())
+	if remembered.Compare(own) <= 0 {
+		return
+	}
+	g.noteSetBack(remembered.Term, fmt.Sprintf("%s remembers that it had committed %s, but its log ends with %s", by, remembered, own))
+}
+
+// of returns the zero Mark if this node remembers none of the other one.
+func (w *witness) of(id string) datadir.Mark {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.marks[id]
+}
+
+// judgeRelease corrects the answer of a node whose directory is from before healingLevel. A node
+// tells marks only after it has promised that level, and from then on it supports the level.
+func (w *witness) judgeRelease(id string, a *controlAnswer) {
+	if a.MaxLevel >= healingLevel || a.Disk != nil || w.of(id) == (datadir.Mark{}) {
+		return
+	}
+	a.Disk = &DiskState{
+		Fault: datadir.SetBack, Detail: fmt.Sprintf("it is from before feature level %d", healingLevel),
+		Stage: StageManual, Waits: "start it with a version as new as that of the other nodes, and without --max-level",
+	}
+	a.Sidelined, a.Impaired = true, faultText(a.Disk.Fault, a.Disk.Detail)
+	if st := a.Status; st != nil {
+		st.Ready, st.Disk, st.Problem = false, a.Disk, a.Disk.String()
+	}
+}
+
+// save writes the marks if they have changed. Only one goroutine at a time may call it.
+func (w *witness) save() {
+	g := w.group.Load()
+	servers := g.servers()
+	if len(servers) == 0 || len(servers) == 1 && w.saved.ClusterID == "" {
+		return // a cluster of one has nobody to remember
+	}
+	w.mu.Lock()
+	maps.DeleteFunc(w.marks, func(id string, _ datadir.Mark) bool { return !g.knows(servers, id) })
+	w.mu.Unlock()
+	now := w.tell()
+	if now == nil {
+		return
+	}
+	now.Voters, _ = votersOf(servers, "")
+	now.Of[g.nodeID] = now.Of[g.nodeID].Max(w.saved.Of[g.nodeID]) // after a restart, entries are applied again
+	now.Start = w.saved.Start
+	if own, before := now.Of[g.nodeID], w.saved.Of[g.nodeID]; own.Term != before.Term || now.Start == 0 && own != before {
+		now.Start = g.logs.Point(own.Index).Start // this reads the log
+	}
+	if reflect.DeepEqual(now, &w.saved) {
+		return
+	}
+	if err := datadir.WriteMarks(g.cfg.Host.Disk(), g.cfg.Dir, now); err != nil {
+		g.log.Debug("cannot save how far the other nodes' logs have come", "error", err)
+		return
+	}
+	w.saved = *now
+}
+
+// Meet exchanges marks with another node, and returns an error if one of the two may take no part
+// in a majority. The caller must call it after it has opened a connection for raft or for
+// confirmation rounds, and must not use the connection after an error.
+func (n *Node) Meet(ctx context.Context, id string) error {
+	if n.levels.supported() < healingLevel {
+		return nil
+	}
+	return n.group.meet(ctx, id)
+}
+
+func (g *Group) meet(ctx context.Context, id string) error {
+	a, err := g.ask(ctx, id, controlRequest{Op: opState})
+	if err == nil && a.Sidelined {
+		err = fmt.Errorf("%s takes no part in the cluster: %s", datadir.NameOf(id), a.Impaired)
+	}
+	return cmp.Or(err, g.takesPart())
+}
+
+// mayVoteFor reports whether a candidate with this last entry may get this node's vote, as far as
+// the marks are concerned. The candidate has opened the connection, and an earlier release does
+// that without Meet. A log that ends before its mark may still be that of a node with a pardon.
+func (g *Group) mayVoteFor(candidate string, lastIndex, lastTerm uint64) bool {
+	last := datadir.Mark{Term: lastTerm, Index: lastIndex}
+	return last.Compare(g.witness.of(candidate)) >= 0 || g.meet(g.ctx, candidate) == nil
+}
+
+// tally has the voters whose votes this node has counted in its last election.
+type tally struct {
+	mu     wait.Mutex // held during network calls, because each vote is checked against the earlier ones
+	term   uint64
+	voters []string
+}
+
+// countVote reports whether a vote for this node counts. The candidate meets each voter, and the
+// new voter and the earlier ones must have heard each other's marks. A candidate that had a leader
+// until a moment ago has those marks itself, so an ordinary failover asks each voter once.
+func (s *raftInstance) countVote(voter string, term uint64) bool {
+	g, b := s.group, &s.tally
+	if g.cfg.MaxLevel < healingLevel && g.identity.Get().Format < healingLevel {
+		return true
+	}
+	if time.Since(s.transport.Replicated.Get()) < freshMarks {
+		return g.meet(s.ctx, voter) == nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.term != term {
+		b.term, b.voters = term, nil
+	}
+	for _, id := range slices.Concat([]string{voter}, b.voters) {
+		if g.meet(s.ctx, id) != nil {
+			return false
+		}
+	}
+	b.voters = append(b.voters, voter)
+	return true
+}

@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"context"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+)
+
+// The first voter learns that it was set back only from the marks of the second one.
+func TestVoteOfANodeThatALaterVoterExposesWinsNoElection(t *testing.T) {
+	carried := false
+	g := &Group{cfg: Config{MaxLevel: healingLevel}}
+	g.ask = func(_ context.Context, id string, _ controlRequest) (controlAnswer, error) {
+		carried = carried || id == "witness"
+		return controlAnswer{Sidelined: id == "restored" && carried}, nil
+	}
+	var servers []raft.Server
+	for _, id := range []string{"candidate", "restored", "witness", "down", "away"} {
+		servers = append(servers, saferaft.Voter(id))
+	}
+	g.lastServers.Store(&servers)
+	s := &raftInstance{group: g, ctx: t.Context(), transport: &saferaft.Transport{}}
+	if !s.countVote("restored", 7) {
+		t.Fatal("the first vote does not count")
+	}
+	if s.countVote("witness", 7) {
+		t.Error("it is elected with the vote of a node that was set back")
+	}
+	if !s.countVote("witness", 8) {
+		t.Error("the witness's vote does not count in the next election")
+	}
+}
+
+// A virtual machine that was set back with its memory may vote over a connection that was idle.
+func TestVoteOverAnOldConnectionDoesNotCountUnchecked(t *testing.T) {
+	g := &Group{cfg: Config{MaxLevel: healingLevel}}
+	g.ask = func(_ context.Context, id string, _ controlRequest) (controlAnswer, error) {
+		return controlAnswer{Sidelined: id == "restored"}, nil
+	}
+	s := &raftInstance{group: g, ctx: t.Context(), transport: &saferaft.Transport{}}
+	s.transport.Replicated.SetNow()
+	if s.countVote("restored", 7) || !s.countVote("sound", 7) {
+		t.Error("a failover counts the vote of a node that was set back, or not that of a sound one")
+	}
+}

@@ -1,0 +1,102 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// Raft needs only the leader's connections to its followers. But these call the leader to forward
+// writes and to get a read index. A firewall that works one way, or a wrong --peer-advertise, would
+// leave a leader in office that serves nobody else. So a leader that no majority has called for a
+// while asks the voters whom they reach, and hands over to one that reaches a majority.
+//
+// The old leader does not come back: it hears nothing, so its log falls behind.
+
+const (
+	// uncalledTime is the silence after which the leader asks. Each node calls it once a second.
+	uncalledTime = 1500 * time.Millisecond
+	// reachLook is the time between two looks, and also the time that a voter has for its calls.
+	reachLook = 500 * time.Millisecond
+)
+
+// callers knows when other nodes last sent this one a control message.
+type callers struct {
+	mu   sync.Mutex
+	last map[string]time.Time // has the voters of the last look
+}
+
+func (c *callers) note(id string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, votes := c.last[id]; votes {
+		c.last[id] = time.Now()
+	}
+}
+
+// count returns how many of the voters have called lately. A new voter counts as if it had.
+func (c *callers) count(voters []string) (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last := make(map[string]time.Time, len(voters))
+	for _, id := range voters {
+		at, known := c.last[id]
+		if !known {
+			at = time.Now()
+		}
+		if last[id] = at; time.Since(at) < uncalledTime {
+			n++
+		}
+	}
+	c.last = last
+	return n
+}
+
+// watchCallers hands the leadership over while no majority can call this node.
+func (s *raftInstance) watchCallers() {
+	g := s.group
+	for wait.Tick(s.ctx, reachLook) {
+		var others []string
+		if _, leads := s.leading(); leads {
+			others, _ = s.voters()
+		}
+		quorum := quorumOf(len(others) + 1)
+		if 1+s.callers.count(others) >= quorum {
+			continue
+		}
+		successor := ""
+		for a := range askAll(s.ctx, g.ask, others, controlRequest{Op: opReach}) {
+			if a.err == nil && a.Impaired == "" && 1+len(a.Reached) >= quorum && !slices.Contains(a.Reached, g.nodeID) {
+				successor = a.id
+			}
+		}
+		if successor != "" && 1+s.callers.count(others) < quorum { // the question has made them call
+			g.log.Warn("most voters cannot connect to this leader, so it hands over; check --peer-advertise and the firewalls", "to", datadir.NameOf(successor))
+			if err := g.Transfer(s.ctx, successor); err != nil {
+				g.log.Debug("nobody else leads yet", "error", err)
+			}
+		}
+	}
+}
+
+// answerReach answers opReach.
+func (n *Node) answerReach(ctx context.Context) (controlAnswer, error) {
+	s := n.group.instance()
+	if s == nil {
+		return controlAnswer{}, errRestart
+	}
+	ctx, cancel := context.WithTimeout(ctx, reachLook)
+	defer cancel()
+	answer := controlAnswer{ClusterID: n.ClusterID(), OK: true, Impaired: s.failover.cannotLead()}
+	others, _ := s.voters()
+	for a := range askAll(ctx, n.group.ask, others, controlRequest{Op: opState}) {
+		if a.err == nil {
+			answer.Reached = append(answer.Reached, a.id)
+		}
+	}
+	return answer, nil
+}

@@ -1,0 +1,116 @@
+//go:build simulation
+
+package cluster
+
+// The methods in this file let tests/sim look into a node, and provoke states that no operator can.
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Voters returns the ids of the voters in this node's latest configuration.
+func (g *Group) Voters() []string {
+	s := g.instance()
+	if s == nil {
+		return nil
+	}
+	voters, _ := votersOf(s.servers(), "")
+	return voters
+}
+
+// Durable returns the last applied entry, and the voters of which a majority must have it on disk.
+// It returns no voters while they change, because others may have committed the entry.
+func (g *Group) Durable() (index, term uint64, voters []string) {
+	index, term = g.store.Applied()
+	var entry raft.Log
+	for i := index; i <= g.store.LastIndex(); i++ {
+		if g.logs.GetLog(i, &entry) == nil && entry.Type == raft.LogConfiguration {
+			return index, term, nil
+		}
+	}
+	return index, term, g.Voters()
+}
+
+// CheckLog looks for a gap in the log from an entry on, or between the snapshot and the log. The
+// clients might not notice a missing entry, because later writes may replace all that it changed.
+// CheckLog also looks for entries of a term that the node has not reached: the node could lead in
+// that term, beside another one.
+func (g *Group) CheckLog(from uint64) (last uint64, err error) {
+	first, last := g.store.FirstIndex(), g.store.LastIndex()
+	if index, term := g.store.Applied(); term > g.stable.Term() {
+		return last, fmt.Errorf("it has entry %d of term %d, and is in an earlier term", index, term)
+	}
+	s := g.instance()
+	if first == 0 || s == nil {
+		return last, nil
+	}
+	saved, err := s.snapshots.List()
+	if err != nil {
+		return last, nil //nolint:nilerr // the store is closed
+	}
+	end := uint64(0)
+	if len(saved) > 0 {
+		end = saved[0].Index
+	}
+	if first > end+1 {
+		return last, fmt.Errorf("its log begins at entry %d, and its snapshot ends at %d", first, end)
+	}
+	for i := max(first, min(from, last)); i <= last; i++ {
+		if _, err := g.store.Entry(i); err != nil && i >= g.store.FirstIndex() && i <= g.store.LastIndex() {
+			return last, fmt.Errorf("its log goes from %d to %d, but entry %d: %w", first, last, i, err)
+		}
+	}
+	return last, nil
+}
+
+// RestartRaft makes the watchdog restart raft.
+func (g *Group) RestartRaft() {
+	if s := g.instance(); s != nil {
+		s.setStuck(errors.New("the simulation wants it"))
+	}
+}
+
+// Snapshot takes a snapshot, and keeps only the given number of log entries before it.
+func (g *Group) Snapshot(trailing uint64) {
+	s := g.instance()
+	if s == nil {
+		return
+	}
+	first, last := g.store.FirstIndex(), min(g.AppliedIndex(), s.raft.AppliedIndex())
+	if _, err := s.snapshots.Take(false); err == nil && first > 0 && last >= first+trailing {
+		g.store.ForgetBefore(last - trailing + 1)
+	}
+}
+
+// TellToLead sends a voter the last message of a transfer.
+func (g *Group) TellToLead(id string) {
+	if s := g.instance(); s != nil && id != g.nodeID && slices.Contains(g.Voters(), id) {
+		self := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.nodeID), Addr: []byte(g.nodeID)}
+		req := raft.TimeoutNowRequest{RPCHeader: self}
+		_ = s.transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), &req, &raft.TimeoutNowResponse{}) // it may be cut off
+	}
+}
+
+// ChangeVote gives a member a vote, or takes its vote away if there are more than three. It has an
+// effect only on the leader.
+func (g *Group) ChangeVote(id string) {
+	conf, at, err := g.logs.LastConfiguration(g.store.LastIndex())
+	voters, _ := votersOf(conf.Servers, "")
+	server, found := findServer(conf.Servers, id)
+	s := g.instance()
+	if err != nil || !found || s == nil {
+		return
+	}
+	s.rounds.EndLease()
+	switch {
+	case server.Suffrage != raft.Voter:
+		go s.raft.AddVoter(server.ID, server.Address, at, time.Second)
+	case len(voters) > 3:
+		go s.raft.DemoteVoter(server.ID, at, time.Second)
+	}
+}

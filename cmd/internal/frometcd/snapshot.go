@@ -1,0 +1,93 @@
+package frometcd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/etcd/snapshot"
+)
+
+// isSnapshot does not open a pipe, whose first bytes would then be missing.
+func isSnapshot(name string) bool {
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	head := make([]byte, snapshot.HeadBytes)
+	_, err = io.ReadFull(file, head)
+	return err == nil && snapshot.Is(head)
+}
+
+// saved is a snapshot as a source.
+type saved struct {
+	file     *os.File
+	contents *snapshot.File
+	byID     map[int64]snapshot.Lease
+}
+
+func openSnapshot(name string) (source, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	s := &saved{file: file, byID: map[int64]snapshot.Lease{}}
+	info, err := file.Stat()
+	if err == nil {
+		s.contents, err = snapshot.Open(file, info.Size())
+	}
+	if err != nil {
+		s.close()
+		return nil, fmt.Errorf("no key is taken from the snapshot %s: %w", name, err)
+	}
+	for _, l := range s.contents.Leases {
+		s.byID[l.ID] = l
+	}
+	return s, nil
+}
+
+func (s *saved) close() { _ = s.file.Close() } // it was only read
+
+func (s *saved) state() (revision, keys int64) { return s.contents.Revision, 0 }
+
+func (s *saved) present(context.Context) (int64, error) { return s.contents.Revision, nil }
+
+func (s *saved) all() *cursor {
+	return &cursor{from: []byte{0}, read: func(_ context.Context, from []byte) ([]mvcc.KeyValue, []byte, error) {
+		kv, err := s.contents.Next()
+		switch {
+		case err != nil:
+			return nil, nil, fmt.Errorf("read %s: %w", s.file.Name(), err)
+		case kv == nil:
+			return nil, nil, nil
+		}
+		return []mvcc.KeyValue{*kv}, from, nil
+	}}
+}
+
+func (s *saved) leases(context.Context) (ids []int64, _ error) {
+	for _, l := range s.contents.Leases {
+		ids = append(ids, l.ID)
+	}
+	return ids, nil
+}
+
+// lease gives a lease its whole time, as etcd does, unless the file knows what was left.
+func (s *saved) lease(_ context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
+	l, exists := s.byID[id]
+	if !exists {
+		return nil, nil
+	}
+	if l.Left <= 0 {
+		l.Left = l.TTL
+	}
+	return &pb.LeaseTimeToLiveResponse{ID: id, GrantedTTL: l.TTL, TTL: l.Left}, nil
+}

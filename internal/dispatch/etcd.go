@@ -1,0 +1,17 @@
+package dispatch
+
+import "github.com/raftcask/raftcask/command/acl"
+
+// Etcd returns what etcd's API knows of the users that Look has seen last.
+func (c *Client) Etcd() acl.Etcd { return c.who.users.Etcd() }
+
+// Audit logs a call that copies all keys, and that a front end answers without a command.
+func (c *Client) Audit(call string) {
+	c.note(c.d.cfg.Audit, "administration", c.User(), "command", call)
+}
+
+// Limit returns how many bytes all clients may hold together.
+func (a *Account) Limit() int64 { return a.budget.limit.Load() }
+
+// Left returns how many bytes clients can still take before one of them is closed.
+func (a *Account) Left() int64 { return a.Limit() - a.budget.taken.Load() }

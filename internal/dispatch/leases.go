@@ -1,0 +1,115 @@
+package dispatch
+
+// This file has what a node does about renewals before it passes them on: it judges the right to a
+// lease's keys, and says how long a renewal may wait.
+
+import (
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+)
+
+// longestRenewalWait is how long etcd lets any request wait.
+const longestRenewalWait = 7 * time.Second
+
+// RenewalMode is for a renewal whose client may know other nodes. Libraries renew after a third or
+// a half of the time to live. A node that gives up after another quarter leaves them time to move.
+// ttl is 0 if it is not known.
+func RenewalMode(ttl time.Duration) Mode { return Mode{Within: min(max(ttl/4, 1), longestRenewalWait)} }
+
+// LeaseTime returns the time to live of the first lease that a command would renew, or 0 if this
+// node does not know the lease. It judges no rights, so the client must not learn the result.
+func (c *Client) LeaseTime(args [][]byte) (ttl time.Duration) {
+	call := callOf(args)
+	if leases, _ := call.Leases(); len(leases) > 0 {
+		c.d.backend.Peek(call.LeaseTime(leases[0], func(found time.Duration) { ttl = found }))
+	}
+	return ttl
+}
+
+// callOf returns the call for a well-formed command with a subcommand.
+func callOf(args [][]byte) command.Call {
+	spec, _ := command.Find(args[0])
+	spec, _ = spec.Sub(args)
+	return command.Call{Spec: spec, Args: args}
+}
+
+var errLeaseKeys = command.Err("NOPERM No permissions to access the keys of the lease")
+
+// judgeLeases refuses a call that renews or revokes a lease, if the user has lost the right to its
+// keys. Otherwise taking a right away would not take a lock away. From a renewal of many leases, it
+// only removes such ones. A put with one of etcd's leases needs the same right.
+//
+// This node's data may be old. But it comes from the same log as the users, so it has the keys that
+// a lease had when the right was lost.
+func (d *Dispatcher) judgeLeases(call *command.Call, user *acl.User) *command.Reply {
+	if !call.Spec.Is(command.NeedsCaller) || user == nil || user.Unlimited() {
+		return nil
+	}
+	judged := *call // JudgeLease keeps its receiver; without the copy, every command would be allocated
+	leases, revokes := call.Leases()
+	var denied []command.LeaseRef
+	for _, lease := range leases {
+		if !revokes && d.keepers.has(keeper{user, lease}) {
+			continue
+		}
+		switch lost := d.backend.Peek(judged.JudgeLease(lease, user)); {
+		case revokes && lost.Cause() == command.CauseUnordered:
+			return &lost
+		case lost.IsErr(): // this node's trouble must not cost a lease
+		case lost.Int() != 0:
+			denied = append(denied, lease)
+		default:
+			d.keepers.add(keeper{user, lease})
+		}
+	}
+	if len(denied) == 0 {
+		return nil
+	}
+	rest, ok := call.WithoutLeases(denied)
+	if !ok {
+		return &errLeaseKeys
+	}
+	*call = rest
+	return nil
+}
+
+// keeper is a user who may renew a lease. Each change of the users makes a new acl.User.
+type keeper struct {
+	user  *acl.User
+	lease command.LeaseRef
+}
+
+// keepers remembers what judgeLeases has allowed, because a lease may have 100,000 keys.
+type keepers struct {
+	mu    sync.Mutex
+	known map[keeper]struct{}
+	since time.Time
+}
+
+// All keepers are forgotten after keepersTime, or when there are maxKeepers.
+const (
+	keepersTime = time.Minute
+	maxKeepers  = 100_000
+)
+
+func (k *keepers) has(who keeper) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if time.Since(k.since) > keepersTime {
+		k.known = nil
+	}
+	_, known := k.known[who]
+	return known
+}
+
+func (k *keepers) add(who keeper) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.known == nil || len(k.known) >= maxKeepers {
+		k.known, k.since = map[keeper]struct{}{}, time.Now()
+	}
+	k.known[who] = struct{}{}
+}

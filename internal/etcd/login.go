@@ -1,0 +1,149 @@
+package etcd
+
+import (
+	"encoding/base64"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/dispatch"
+)
+
+// login is all that a session was made from, apart from its connection.
+type login struct {
+	token string
+	local bool
+}
+
+// session is a client of the dispatcher. A connection keeps it for later calls with the same login.
+type session struct {
+	login
+	client *dispatch.Client
+	stale  bool // it has not logged in since the users changed
+	logins int  // how often it has
+}
+
+// maxIdle limits the sessions that a connection keeps.
+const maxIdle = 256
+
+var errRemote = status.Error(codes.PermissionDenied, "raftcask: the cluster has no password yet, so it accepts only clients on the nodes' own machines; "+
+	"start the nodes with --password-file, or with --tls-client-ca")
+
+// takeSession returns a session that no other call uses.
+func (c *conn) takeSession(who login) *session {
+	c.mu.Lock()
+	for i, s := range slices.Backward(c.idle) {
+		if s.login == who {
+			c.idle = slices.Delete(c.idle, i, i+1)
+			c.mu.Unlock()
+			return s
+		}
+	}
+	c.mu.Unlock()
+	s := &session{login: who, stale: true}
+	s.client = c.server.cfg.Dispatcher.NewClient(c.server.ctx, dispatch.Origin{
+		Addr: c.socket.RemoteAddr(), Port: port, Local: who.local, Certified: c.certified,
+		Closing: c.server.closing, Changed: func() { s.stale = true },
+	})
+	return s
+}
+
+// keepSession takes a session back, and closes it unless it is usable.
+func (c *conn) keepSession(s *session, usable bool) {
+	c.mu.Lock()
+	if usable && !c.closed && !s.stale && !s.client.Broken() && s.client.Context().Err() == nil {
+		if c.idle, s = append(c.idle, s), nil; len(c.idle) > maxIdle {
+			s, c.idle = c.idle[0], c.idle[1:]
+		}
+	}
+	c.mu.Unlock()
+	if s != nil {
+		s.client.Close()
+	}
+}
+
+// logIn checks the credentials if the session has not done so since the users last changed.
+func (c *call) logIn() error {
+	s := c.session
+	if s.client.Look(); !s.stale {
+		return nil
+	}
+	auth := s.client.Etcd()
+	switch user, password, ok := parseToken(s.token); {
+	case s.token == "" && !auth.Ignores(c.conn.name):
+		s.client.LoginCertified(c.conn.name)
+	case !auth.Required() && (!ok || auth.Ignores(user)): // like etcd, which a proxy may send any header
+		s.client.LoginCertified("")
+	case !ok:
+		return rpctypes.ErrGRPCInvalidAuthToken
+	default:
+		if refused := s.client.Login("AUTH", user, password); refused != nil {
+			if s.stale = true; refused.Outcome() == command.OutcomeDenied {
+				return rpctypes.ErrGRPCInvalidAuthToken
+			}
+			return errorOf(refused)
+		}
+	}
+	if err := c.refuseStranger(); err != nil {
+		return err
+	}
+	s.stale = false
+	s.logins++
+	c.conn.loggedIn.Store(true)
+	return nil
+}
+
+// refuseStranger returns an error unless the session acts for a user.
+func (c *call) refuseStranger() error {
+	client := c.session.client
+	_, stranger := client.Stranger()
+	named, _ := client.HasUser(c.conn.name)
+	switch auth := client.Etcd(); {
+	case !stranger && !auth.ShutsOut(client.User()):
+		return nil
+	case named && c.conn.name != acl.Default && !auth.Ignores(c.conn.name):
+		return rpctypes.ErrGRPCPermissionDenied
+	case !auth.Required():
+		return errRemote
+	}
+	return rpctypes.ErrGRPCUserEmpty
+}
+
+// authenticate returns a token. Like an etcd without users, a cluster without a password tells a
+// client with an unknown name so, and that client goes on without a token.
+func (c *call) authenticate(r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	s := c.session
+	needless := func() bool {
+		s.client.Look()
+		exists, _ := s.client.HasUser(r.Name)
+		return !s.client.Etcd().Required() && (!exists || s.client.Etcd().Ignores(r.Name))
+	}
+	if needless() {
+		if c.freshen(); needless() { // another node may just have enabled logins
+			return nil, rpctypes.ErrGRPCAuthNotEnabled
+		}
+	}
+	refused := s.client.Login("AUTH", r.Name, r.Password)
+	switch s.stale = true; { // the session now acts for a user that its token does not name
+	case refused != nil && refused.Outcome() == command.OutcomeDenied, s.client.Etcd().ShutsOut(r.Name):
+		return nil, rpctypes.ErrGRPCAuthFailed
+	case refused != nil:
+		return nil, errorOf(refused)
+	}
+	c.conn.loggedIn.Store(true)
+	encode := base64.RawURLEncoding.EncodeToString
+	return &pb.AuthenticateResponse{Header: c.localHeader(), Token: encode([]byte(r.Name)) + "." + encode([]byte(r.Password))}, nil
+}
+
+func parseToken(token string) (user, password string, ok bool) {
+	first, second, ok := strings.Cut(strings.TrimPrefix(token, "Bearer "), ".")
+	name, nameErr := base64.RawURLEncoding.DecodeString(first)
+	secret, secretErr := base64.RawURLEncoding.DecodeString(second)
+	return string(name), string(secret), ok && nameErr == nil && secretErr == nil
+}

@@ -1,0 +1,23 @@
+package accounts
+
+import (
+	"context"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+)
+
+// AnswerEtcd runs ETCD AUTH. Earlier versions cannot read users with roles.
+func (a *Accounts) AnswerEtcd(ctx context.Context, call command.Call) command.Reply {
+	if err := a.node.NeedLevel(ctx, call.Spec.Level); err != nil {
+		return *command.LevelTooLow(call.Spec, err.Error())
+	}
+	args := make([]string, len(call.Args)-2)
+	for i, arg := range call.Args[2:] {
+		args[i] = string(arg)
+	}
+	if err := a.change(ctx, func(users *acl.Users) (*acl.Users, error) { return users.ChangeEtcd(args) }); err != nil {
+		return command.Err(err.Error())
+	}
+	return command.OK()
+}

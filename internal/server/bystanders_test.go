@@ -1,0 +1,86 @@
+package server
+
+// What other clients and operators do must cost no holder its lease, and no watcher its watch.
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+func TestConsulSessionIsRenewedDuringAPause(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		m := h.roles()[1]
+		var session struct{ ID string }
+		_, created := h.http(m, http.MethodPut, "/v1/session/create", `{"TTL": "10s"}`, "")
+		h.must(json.Unmarshal([]byte(created), &session))
+		m.do("CLIENT PAUSE 25000")
+		began := time.Now()
+		code, text := h.http(m, http.MethodPut, "/v1/session/renew/"+session.ID, "", "")
+		if code != http.StatusOK || time.Since(began) > time.Second {
+			h.t.Errorf("the renewal got %d %s after %v", code, text, time.Since(began))
+		}
+	})
+}
+
+func TestLeaseOfAKilledHolderEndsBeforeItsScript(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		for _, m := range h.roles()[:2] {
+			id := m.do("LEASE GRANT 1000")
+			m.do("SET up 1 LEASE " + id)
+			conn, err := h.client.Dial(h.ctx, m.ip.String()+":7379")
+			h.must(err)
+			fmt.Fprintf(conn, "%s\r\n", script(""))
+			time.Sleep(300 * time.Millisecond)
+			fmt.Fprintf(conn, "*3\r\n$5\r\nLEASE\r\n$5\r\nRENEW\r\n$36\r\n%s\r\n", id)
+			time.Sleep(100 * time.Millisecond)
+			_ = conn.Close()
+			time.Sleep(2 * time.Second)
+			if reply := m.do("EXISTS up"); !strings.HasSuffix(reply, "0") {
+				h.t.Errorf("at %s, the key outlives its holder by twice the lease's time: %s", m.name, reply)
+			}
+			m.do("SET hot 1")       // waits for the script
+			time.Sleep(time.Second) // a node that stops beside a forwarded write would hold virtual time
+		}
+	})
+}
+
+// etcd's library for Go closes its watches for good after any code but Unavailable and Internal.
+func TestWatcherMovesOnFromANodeThatOthersHaveFilled(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		m, ctx := h.leader(), metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6")
+		key := make([]byte, 60_000) // a few hundred such watches fill the node
+		open := func(api pb.WatchClient) error {
+			stream, err := api.Watch(ctx)
+			h.must(err)
+			_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key, StartRevision: 1}}})
+			_, err = stream.Recv()
+			return err
+		}
+		greedy := pb.NewWatchClient(h.etcd(m))
+		err := open(greedy)
+		for i := 0; err == nil && i < 1000; i++ {
+			err = open(greedy)
+		}
+		if status.Code(err) != codes.ResourceExhausted {
+			h.t.Errorf("the client that has filled the node: %v", err)
+		}
+		other := pb.NewWatchClient(h.etcd(m))
+		err = open(other)
+		for i := 0; err == nil && i < 50; i++ { // the last requests of the greedy one may have given room back
+			err = open(other)
+		}
+		if status.Code(err) != codes.Unavailable {
+			h.t.Errorf("another client: %v", err)
+		}
+	})
+}

@@ -1,0 +1,111 @@
+package server
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"os"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+)
+
+// costs are what a node spends on one request of a client, which may be a pipeline.
+type costs struct {
+	allocations float64
+	disk        float64 // system calls on the files of the store
+	writes      float64 // write calls of the node, on files and sockets
+}
+
+// TestCostsOfSetAndGet holds the speed of a node as counts, which do not depend on the machine. If
+// a limit here has to rise, run make bench-compare first.
+func TestCostsOfSetAndGet(t *testing.T) {
+	var diskCalls atomic.Int64
+	cfg := Config{Config: cluster.Config{MaxLevel: keyspace.KnownLevel}}
+	cfg.Engine.FS = simdisk.NewFaulty(vfs.OS(), func(simdisk.Op) *simdisk.Fault {
+		diskCalls.Add(1)
+		return nil
+	})
+	conn, err := net.Dial("tcp", startPorts(t, cfg).resp.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	const set, get = "*3\r\n$3\r\nSET\r\n$3\r\nk%02d\r\n$5\r\nvalue\r\n", "*2\r\n$3\r\nGET\r\n$3\r\nk%02d\r\n"
+	for _, c := range []struct {
+		name, command, reply string
+		pipeline             int
+		most                 costs
+	}{
+		{"16 SETs", set, "+OK\r\n", 16, costs{72, 2, 2.5}},
+		{"SET", set, "+OK\r\n", 1, costs{52, 2, 2.5}},
+		{"16 GETs", get, "$5\r\nvalue\r\n", 16, costs{52, 0, 1.5}},
+		{"GET", get, "$5\r\nvalue\r\n", 1, costs{18, 0, 1.5}},
+	} {
+		var request []byte
+		for i := range c.pipeline {
+			request = fmt.Appendf(request, c.command, i)
+		}
+		want := []byte(strings.Repeat(c.reply, c.pipeline))
+		reply := make([]byte, len(want))
+		got := leastCosts(t, &diskCalls, func() {
+			if _, err := conn.Write(request); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.ReadFull(conn, reply); err != nil || !bytes.Equal(reply, want) {
+				t.Fatalf("%s: %q, %v", c.name, reply, err)
+			}
+		})
+		if hasRaceDetector() { // with the race detector, a sync.Pool drops items at random
+			got.allocations = 0
+		}
+		t.Logf("%s: %+v", c.name, got)
+		if got.allocations > c.most.allocations || got.disk > c.most.disk || got.writes > c.most.writes {
+			t.Errorf("%s may cost at most %+v", c.name, c.most)
+		}
+	}
+}
+
+// leastCosts returns the costs of a request in the cheapest of many short rounds. So it leaves out
+// most of what the node and the runtime do in the background, which is more on a slow machine.
+func leastCosts(t *testing.T, diskCalls *atomic.Int64, request func()) costs {
+	const rounds, each = 25, 4
+	least := costs{math.MaxInt32, math.MaxInt32, math.MaxInt32}
+	for range rounds {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for range each {
+			request()
+		}
+		runtime.ReadMemStats(&after)
+		least.allocations = min(least.allocations, float64(after.Mallocs-before.Mallocs)/each)
+
+		disk, writes := diskCalls.Load(), writeCalls(t) // apart, because writeCalls allocates
+		for range each {
+			request()
+		}
+		least.disk = min(least.disk, float64(diskCalls.Load()-disk)/each)
+		least.writes = min(least.writes, (writeCalls(t)-writes)/each-1) // one is the client's
+	}
+	return least
+}
+
+// writeCalls returns how many write calls this process has made, or 0 if the kernel does not count.
+func writeCalls(t *testing.T) (n float64) {
+	text, _ := os.ReadFile("/proc/self/io")
+	if _, rest, found := strings.Cut(string(text), "syscw:"); found {
+		if _, err := fmt.Sscan(rest, &n); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return n
+}

@@ -1,0 +1,36 @@
+package executor
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+)
+
+// TestCauseOfAnErrorSurvivesTheWayFromTheLeader also shows that a client's own text is no cause.
+func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
+	full := fmt.Errorf("%w: store entry 7: %w", cluster.ErrNotApplied, bitcask.ErrNoSpace)
+	for _, c := range []struct {
+		reply command.Reply
+		want  command.Cause
+	}{
+		{errorReply(full), command.CauseNoSpace},
+		{command.NotAppliedOutOfOrder(Reason(full)), command.CauseNoSpace},
+		{command.NotApplied(command.ErrUnordered.Error()), command.CauseUnordered},
+		{command.Redirect("there:1"), command.CauseRedirect},
+		{command.Err("ERR " + string(mvcc.ErrCompacted)), command.CauseEtcd},
+		{command.NoLeader(), command.CauseOther},
+		{command.Simple("NOLEASE here"), command.CauseOther},
+		{command.UnknownCommand([][]byte{[]byte("x is too large: the disks are full")}), command.CauseOther},
+		{command.ScriptErr("ERR not applied: the disks are full"), command.CauseOther},
+		{command.ScriptErr("MINE not applied: the disks are full"), command.CauseOther},
+	} {
+		got, err := command.ParseReplies(encodeReplies([]command.Reply{c.reply}))
+		if err != nil || got[0].Cause() != c.want {
+			t.Errorf("%v has the cause %d, want %d (%v)", c.reply, got[0].Cause(), c.want, err)
+		}
+	}
+}

@@ -1,0 +1,207 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/server/metrics"
+	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+	"github.com/raftcask/raftcask/transport"
+	"github.com/raftcask/raftcask/transport/http"
+)
+
+// A node that heals gets another id and another store (cluster/heal.go), and nearly every part of
+// it depends on one of the two. So it stops all its parts, and starts them anew in the same
+// process, as another Server value. The value that Start has returned stands for all of them.
+
+const (
+	// guardPause is the time between two checks whether the data directory was replaced.
+	guardPause = time.Second
+	// handOverTime limits the transfer of the leadership before a node starts anew.
+	handOverTime = 5 * time.Second
+)
+
+// supervisor starts a node's parts anew when that is needed. It has one goroutine.
+type supervisor struct {
+	cfg     Config                 // as the caller of Start gave it
+	current atomic.Pointer[Server] // the parts that run, or that ran last
+	stopped bool                   // current is stopped; valid when done is closed
+	cancel  context.CancelFunc
+	done    chan struct{} // closed when the goroutine has ended
+	end     chan error    // gets what Wait returns; capacity 1
+}
+
+// restart says why a node starts anew. Both fields are empty at the first start, and when the data
+// directory was replaced.
+type restart struct {
+	healing *datadir.Healing // the leader has allowed this
+	damage  error            // the node must ask for that first
+}
+
+func supervise(first *Server, cfg Config) *supervisor {
+	ctx, cancel := context.WithCancel(context.Background())
+	v := &supervisor{cfg: cfg, cancel: cancel, done: make(chan struct{}), end: make(chan error, 1)}
+	v.current.Store(first)
+	go func() {
+		defer close(v.done)
+		if err := v.run(ctx); ctx.Err() == nil {
+			v.end <- err
+		}
+	}()
+	return v
+}
+
+// run returns when the node must end, has left its cluster, or ctx ends.
+func (v *supervisor) run(ctx context.Context) error {
+	for {
+		s := v.current.Load()
+		why, err := s.await(ctx)
+		if why == nil {
+			return err
+		}
+		if s.clusterID() != "" {
+			v.cfg.BootstrapExpect = 0 // whatever the directory has now, the node founds no second cluster
+		}
+		limit, cancel := context.WithTimeout(ctx, handOverTime)
+		err, v.stopped = s.stop(limit), true
+		cancel()
+		if err != nil {
+			s.log.Info("not all parts of the node were closed in good order", "error", err)
+		}
+		if s, err = open(ctx, v.cfg, s, *why); err != nil {
+			return err
+		}
+		v.current.Store(s)
+		v.stopped = false
+	}
+}
+
+// await returns why the node must start anew, or else what supervisor.run returns.
+func (s *Server) await(ctx context.Context) (*restart, error) {
+	var err error
+	select {
+	case <-ctx.Done():
+		return nil, nil
+	case <-s.left:
+		s.log.Info("the node has left its cluster")
+		wait.For(ctx, leftLinger)
+		return nil, nil
+	case healing := <-s.heal:
+		return &restart{healing: &healing}, nil
+	case err = <-s.fatal:
+	}
+	switch fault := datadir.FaultOf(err); {
+	case s.guard.Replaced() && !s.cfg.ManualRepair && len(s.cfg.Join) > 0:
+		s.log.Warn("another directory is in the place of the data directory; the node starts anew from that one", "dir", s.cfg.DataDir)
+		return &restart{}, nil
+	case fault != "" && s.node.Load().CanHeal(fault) == nil:
+		return &restart{damage: err}, nil
+	}
+	return nil, errors.New(fatalText(s.cfg.DataDir, err))
+}
+
+// watchDirectory ends the node's parts when the data directory is replaced.
+func (s *Server) watchDirectory(ctx context.Context) {
+	for wait.Tick(ctx, guardPause) {
+		if err := s.guard.Check(); err != nil {
+			s.onFatal(err)
+			return
+		}
+	}
+}
+
+// open starts the parts of a node. If its directory is damaged, open waits until the node may heal.
+// The parameter last has the stopped parts, if why has damage.
+func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, error) {
+	for {
+		if why.damage != nil {
+			healing, err := last.awaitHealing(ctx, why.damage)
+			if ctx.Err() != nil {
+				return nil, context.Cause(ctx)
+			}
+			if err != nil {
+				last.log.Error("this node does not heal by itself", "reason", err)
+				return nil, explain(cfg, why.damage)
+			}
+			why = restart{healing: &healing}
+		}
+		s := &Server{
+			cfg: cfg, log: cfg.Logger, started: time.Now(), turns: turns.New(runtime.GOMAXPROCS(0)),
+			fatal: make(chan error, 1), heal: make(chan datadir.Healing, 1),
+		}
+		err := s.start(ctx, why.healing)
+		if err == nil {
+			s.log.Info("node is up", "version", cfg.Version, "data", cfg.DataDir, "resp", s.advertised.resp, "http", s.advertised.http,
+				"peer", s.advertised.peer, "gossip", s.node.Load().GossipAddr(), "cluster_id", s.node.Load().ClusterID())
+			return s, nil
+		}
+		released := s.release(ctx)
+		if cfg.ManualRepair || datadir.FaultOf(err) == "" || s.advertised.http == "" {
+			return nil, explain(cfg, errors.Join(err, released))
+		}
+		last, why = s, restart{damage: err}
+	}
+}
+
+// awaitHealing runs a cluster.Patient with the settings of s, whose parts are stopped. Only the
+// peer port, gossip and the probes are open meanwhile, so clients go to other nodes.
+func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Healing, err error) {
+	var closers []func() error
+	defer func() {
+		for i := len(closers) - 1; i >= 0; i-- {
+			_ = closers[i]() // nothing was written, and the next start reports a port that is still taken
+		}
+		s.serving.Wait()
+	}()
+	fs := s.guard.FS
+	lock, err := datadir.LockOn(fs, s.cfg.DataDir)
+	if err != nil {
+		return datadir.Healing{}, err
+	}
+	closers = append(closers, lock.Close)
+
+	var patient atomic.Pointer[cluster.Patient]
+	peer, err := transport.ListenPeer(s.peerConfig(func() string { return patient.Load().ClusterID() }, nil))
+	if err != nil {
+		return datadir.Healing{}, fmt.Errorf("open the peer port: %w", err)
+	}
+	closers = append(closers, peer.Close)
+	cfg := s.clusterConfig(peer)
+	cfg.Host.FS = fs
+	cfg.PeerAddr, _ = s.cfg.Peer.advertised(peer.Addr(), func() (string, error) { // the system may have chosen another port
+		host, _, err := net.SplitHostPort(s.advertised.peer)
+		return host, err
+	})
+	p, err := cluster.OpenPatient(cfg, damage)
+	if err != nil {
+		return datadir.Healing{}, err
+	}
+	patient.Store(p)
+	closers = append(closers, p.Close)
+	peer.Handle(transport.KindControl, func(ctx context.Context, from transport.Hello, req []byte) ([]byte, error) {
+		return p.HandleControl(ctx, from.NodeID, req)
+	})
+	s.serve("peer", peer.Serve)
+
+	probes, err := http.New(http.Config{
+		Network: s.cfg.Host.Network, Addr: s.cfg.HTTP.Bind, TLS: certificateOptional(s.clientTLS.config()),
+		Trusted:  localOrCertified, // the users cannot be read
+		Live:     func(context.Context) error { return nil },
+		Ready:    func(context.Context) error { return errors.New(p.State().String()) },
+		Gatherer: metrics.OfPatient(s.cfg.ID, p), Unavailable: true, Logger: s.log,
+	})
+	if err != nil {
+		return datadir.Healing{}, fmt.Errorf("open the HTTP port: %w", err)
+	}
+	closers = append(closers, probes.Close)
+	s.serve("HTTP", probes.Serve)
+	return p.Wait(ctx)
+}

@@ -1,0 +1,388 @@
+package server
+
+import (
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
+)
+
+// fill writes "precious" into a segment that is sealed and has a hint.
+func (r *rack) fill() {
+	r.t.Helper()
+	r.set("precious", "a-precious-value")
+	for i := range 10 {
+		r.set(fmt.Sprint("filler", i), strings.Repeat("x", 10<<10))
+	}
+	time.Sleep(3 * time.Second)
+}
+
+// restartDamaged damages the manifests of stopped nodes.
+func (r *rack) restartDamaged(machines ...*rackMachine) {
+	r.kill(machines...)
+	for _, m := range machines {
+		m.flipAt(rackStore+"/MANIFEST", 40)
+	}
+	r.start(machines...)
+}
+
+func TestNodeHealsWhicheverFileIsDamaged(t *testing.T) {
+	remove := func(path string) func(m *rackMachine) {
+		return func(m *rackMachine) {
+			if err := vfs.RemoveAll(m.disk, path); err != nil {
+				m.rack.t.Fatal(err)
+			}
+		}
+	}
+	for name, damage := range map[string]func(m *rackMachine){
+		"segment":    func(m *rackMachine) { m.flip("a-precious-value") },
+		"hint":       func(m *rackMachine) { m.flipAt(rackStore+"/00000001.hint", 70) },
+		"manifest":   func(m *rackMachine) { m.flipAt(rackStore+"/MANIFEST", 40) },
+		"votes":      func(m *rackMachine) { m.flipAt(rackVotes, 0) },
+		"marks":      func(m *rackMachine) { m.flipAt(rackDir+"/"+datadir.MarksFile, 70) },
+		"no segment": remove(rackStore + "/00000001.seg"),
+		"no votes":   remove(rackVotes),
+		"no store":   remove(rackStore),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, nil, func(r *rack) {
+				r.fill()
+				m := r.roles()[1]
+				r.kill(m)
+				damage(m)
+				r.start(m)
+				r.awaitWhole()
+				r.mustHave("precious", "a-precious-value")
+			})
+		})
+	}
+}
+
+func TestDamageReachesNoClient(t *testing.T) {
+	for _, c := range []struct {
+		damaged, asked int // by role
+		line, want     string
+	}{
+		{0, 0, "GET precious", "a-precious-value"},
+		{0, 0, "MGET first precious", "a-precious-value"},
+		{0, 0, "APPEND precious !", ":17"},
+		{0, 1, "APPEND precious !", ":17"},
+		{0, 1, `EVAL "return redis.pcall('GET', KEYS[1])" 1 precious`, "a-precious-value"},
+		{0, 0, "RAFTCASK READ ANY GET precious", "a-precious-value"},
+		{1, 1, "MGET first precious", "a-precious-value"},
+		{1, 1, "RAFTCASK READ ANY GET precious", "a-precious-value"},
+	} {
+		t.Run(fmt.Sprint(c.damaged, c.asked, c.line), func(t *testing.T) {
+			withRack(t, 3, nil, func(r *rack) {
+				r.fill()
+				roles := r.roles()
+				roles[c.asked].do("GET first") // a follower leaves its first read to the leader
+				id := roles[c.damaged].node().ID()
+				roles[c.damaged].flip("a-precious-value")
+				if got := roles[c.asked].do(c.line); got != c.want {
+					r.t.Errorf("the client gets %q", got)
+				}
+				r.await("the damaged node heals", func() bool { return roles[c.damaged].node().ID() != id })
+				r.awaitWhole()
+			})
+		})
+	}
+}
+
+func TestHealingWaitsForAHealthyMajority(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		r.fill()
+		roles := r.roles()
+		leader, damaged, away := roles[0], roles[1], roles[2]
+		r.kill(away)
+		r.set("order", "paid")
+		damaged.flip("a-precious-value")
+		damaged.do("RAFTCASK READ ANY GET precious")
+		r.awaitDisk(leader, damaged, "a healthy majority, which needs "+away.name)
+		time.Sleep(10 * time.Second)
+		if r.set("order", "shipped"); damaged.hasSetAside() {
+			r.t.Error("it has given up its data without a healthy majority")
+		}
+		r.start(away)
+		r.awaitWhole()
+		r.mustHave("order", "shipped")
+	})
+}
+
+func TestTwoDamagedNodesOfFiveHealOneAfterTheOther(t *testing.T) {
+	withRack(t, 5, nil, func(r *rack) {
+		damaged := r.roles()[1:3]
+		r.restartDamaged(damaged...)
+		r.awaitWhole()
+		log := r.log.String()
+		if first, second := strings.Index(log, "healed: this node"), strings.LastIndex(log, "healing: the other nodes"); second < first {
+			r.t.Error("both healed at the same time")
+		}
+	})
+}
+
+// The leader's damage shows only when it sends its snapshot to the node that heals.
+func TestDamageThatOnlyTheHealingFindsIsHealedToo(t *testing.T) {
+	small := func(cfg *Config) {
+		cfg.Limits = cluster.Limits{SnapshotBytes: 32 << 10, TrailingBytes: 1 << 10}
+		cfg.Engine.Merge.Disabled = true // a merge would find the damage too
+	}
+	withRack(t, 3, small, func(r *rack) {
+		r.fill()
+		for range 100 { // so that the log no longer has the entry
+			r.set("filler", strings.Repeat("x", 1<<10))
+			time.Sleep(50 * time.Millisecond)
+		}
+		r.kill(r.machines...) // nor does its cache
+		r.start(r.machines...)
+		r.awaitWhole()
+		roles := r.roles()
+		roles[0].flip("a-precious-value")
+		r.restartDamaged(roles[1])
+		r.awaitWhole()
+		if !strings.Contains(r.log.String(), "receive a checkpoint: bitcask: corrupt") {
+			r.t.Error("the damage was found in another way")
+		}
+		r.mustHave("precious", "a-precious-value")
+	})
+}
+
+func TestDamageOnAMajorityEndsWithAdvice(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		withRack(t, nodes, nil, func(r *rack) {
+			damaged := r.machines[:nodes/2+1]
+			r.restartDamaged(damaged...)
+			for _, m := range damaged {
+				m.awaitEnd("MANIFEST", "was left as it is", "raftcask cask salvage")
+			}
+			r.restartDamaged(damaged...) // flips the bytes back
+			r.awaitWhole()
+			r.mustHave("first", "1")
+		})
+	}
+}
+
+func TestDiskThatIsDamagedAgainAndAgainIsLeftToItsOperator(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		m := r.roles()[1]
+		for range datadir.MostDamages {
+			r.restartDamaged(m)
+			r.awaitWhole()
+		}
+		r.restartDamaged(m)
+		m.awaitEnd("is damaged")
+	})
+}
+
+func TestHealingWaitsForRoom(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		r.fill()
+		roles := r.roles()
+		roles[1].free.Store(50 << 10)
+		r.restartDamaged(roles[1])
+		r.awaitDisk(roles[0], roles[1], "no room for a second copy")
+		roles[1].free.Store(1 << 30)
+		r.awaitWhole()
+	})
+}
+
+// To a client of Consul's API, 404 means that the key does not exist.
+func TestNodeThatWaitsToHealDeniesNoKey(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		r.kill(roles[2])
+		r.restartDamaged(roles[1])
+		r.awaitDisk(roles[0], roles[1], "the healing waits")
+		web := http.Client{Transport: &http.Transport{DialContext: r.client.DialContext, DisableKeepAlives: true}}
+		for path, want := range map[string]int{"/v1/kv/first": 503, "/readyz": 503, "/livez": 200} {
+			answer, err := web.Get("http://" + roles[1].ip.String() + ":8379" + path)
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			if _ = answer.Body.Close(); answer.StatusCode != want {
+				r.t.Errorf("%s answers %d", path, answer.StatusCode)
+			}
+		}
+	})
+}
+
+func TestRemovedNodeStaysRemoved(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		m := roles[1]
+		snapshot := m.disk.KillClone()
+		r.work()
+		r.kill(m)
+		if _, err := roles[0].node().Administer(r.t.Context(), cluster.AdminRequest{Op: cluster.AdminRemove, Node: m.name}); err != nil {
+			r.t.Fatal(err)
+		}
+		r.restartDamaged(m)
+		m.awaitEnd("is damaged")
+		r.kill(m)
+		m.disk = snapshot
+		r.start(m)
+		r.await("the old copy learns of its removal", func() bool { return m.node() != nil && m.node().Removed() })
+	})
+}
+
+func TestManualRepairLeavesAllToTheOperator(t *testing.T) {
+	withRack(t, 3, func(cfg *Config) { cfg.ManualRepair = true }, func(r *rack) {
+		roles := r.roles()
+		m := roles[1]
+		snapshot := m.disk.KillClone()
+		r.work()
+		r.restartDamaged(m)
+		m.awaitEnd("is damaged")
+		r.kill(m)
+		m.disk = snapshot
+		r.start(m)
+		r.awaitDisk(roles[0], m, "--manual-repair")
+		r.kill(m)
+		m.disk = simdisk.NewMem()
+		r.start(m)
+		if time.Sleep(40 * time.Second); m.node().ClusterID() != "" {
+			r.t.Error("the empty node has joined")
+		}
+	})
+}
+
+func TestEmptyNodeTakesItsOldPlaceAfterTheWait(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		m := roles[1]
+		r.kill(m)
+		time.Sleep(30 * time.Second) // this does not count
+		m.disk = simdisk.NewMem()
+		began := time.Now()
+		r.start(m)
+		r.awaitDisk(roles[0], m, "--replace-after")
+		if r.awaitWhole(); time.Since(began) < 20*time.Second {
+			r.t.Errorf("its volume got only %s to appear", time.Since(began))
+		}
+		r.mustHave("first", "1")
+	})
+}
+
+func TestLateVolumeDoesNoHarm(t *testing.T) {
+	for _, late := range []time.Duration{5 * time.Second, 40 * time.Second} {
+		for _, running := range []bool{false, true} {
+			t.Run(fmt.Sprint(late, running), func(t *testing.T) {
+				withRack(t, 3, nil, func(r *rack) {
+					m := r.roles()[1]
+					id := m.node().ID()
+					r.kill(m)
+					volume := m.disk
+					m.disk = simdisk.NewMem()
+					r.start(m)
+					time.Sleep(late)
+					r.set("meanwhile", "1")
+					if running {
+						m.disk = volume
+						m.mount.use(volume)
+						r.work()
+					} else {
+						r.kill(m)
+						m.disk = volume
+						r.start(m)
+					}
+					r.awaitWhole()
+					r.mustHave("meanwhile", "1")
+					if kept := m.node().ID() == id; kept != (late < 20*time.Second) {
+						r.t.Errorf("it has kept its id: %v", kept)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestVolumeThatIsMountedUnderARunningNodeIsNotWritten(t *testing.T) {
+	volume, below := simdisk.NewMem(), simdisk.NewMem()
+	mount := &mountPoint{}
+	for _, disk := range []*simdisk.Mem{volume, below} {
+		mount.use(disk)
+		if _, err := datadir.LockOn(mount, rackDir); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Microsecond)
+	}
+	guard := datadir.NewGuard(mount, rackDir)
+	mount.use(volume)
+	if err := vfs.WriteFileAtomic(guard, rackDir, datadir.IdentityFile, nil); err == nil {
+		t.Error("the volume's identity was overwritten")
+	}
+}
+
+// Each round cuts the power a few operations later than the last, until the healing is over first.
+func TestHealingSurvivesAPowerCutAtEachStep(t *testing.T) {
+	stride := int32(1)
+	if hasRaceDetector() { // it makes a round twenty times as long; make test has all rounds
+		stride = 9
+	}
+	for step, over := int32(1), false; !over && !t.Failed(); step += stride {
+		withRack(t, 3, nil, func(r *rack) {
+			m := r.roles()[1]
+			r.kill(m)
+			m.flipAt(rackStore+"/MANIFEST", 40)
+			var steps atomic.Int32
+			var cut atomic.Pointer[simdisk.Mem]
+			disk := m.disk
+			m.hook = func(op simdisk.Op) *simdisk.Fault {
+				changes := op.Kind == simdisk.OpRename || op.Kind == simdisk.OpRemove || op.Kind == simdisk.OpSyncDir
+				if changes && steps.Add(1) == step {
+					cut.Store(disk.CrashClone(rand.New(rand.NewPCG(uint64(step), 0))))
+				}
+				if cut.Load() != nil && op.Name != rackVotes { // raft panics if it cannot store its term
+					return &simdisk.Fault{}
+				}
+				return nil
+			}
+			r.start(m)
+			r.await("the power is cut, or the node is whole", func() bool { return cut.Load() != nil || m.ready() && !m.hasSetAside() })
+			if over = cut.Load() == nil; over {
+				return
+			}
+			r.kill(m)
+			m.disk = cut.Load()
+			r.start(m)
+			r.awaitWhole()
+			r.mustHave("first", "1")
+		})
+	}
+}
+
+func TestSizesFollowASmallVolume(t *testing.T) {
+	for _, c := range []struct {
+		volume, given, want int64 // MiB
+		warns               bool
+	}{{96, 256, 6, false}, {1024, 256, 64, false}, {8192, 256, 256, false}, {96, 64, 64, true}, {24, 256, 1, true}} {
+		s, log := serverOnVolume(c.volume<<20, c.given<<20)
+		s.fitVolume()
+		limits := s.cfg.Limits
+		if s.cfg.Engine.SegmentBytes != c.want<<20 || limits.SnapshotBytes > c.volume<<20/16 || limits.TrailingBytes > limits.SnapshotBytes/2 {
+			t.Errorf("%+v: segments of %d bytes, %+v", c, s.cfg.Engine.SegmentBytes, limits)
+		}
+		if warns := strings.Contains(log.String(), "too small"); warns != c.warns {
+			t.Errorf("%+v: the log has %q", c, log.String())
+		}
+	}
+}
+
+func serverOnVolume(volume, segment int64) (*Server, *syncBuffer) {
+	log := new(syncBuffer)
+	s := &Server{log: slog.New(slog.NewTextHandler(log, nil))}
+	s.cfg.Engine.SegmentBytes, s.cfg.Engine.MaxValueBytes = segment, 8<<20
+	s.cfg.Limits = cluster.Limits{SnapshotBytes: DefaultSnapshotBytes, TrailingBytes: DefaultSnapshotBytes / 2}
+	s.cfg.Host.Usage = func() (disk, memory, files vitals.Use) { return vitals.Use{Limit: volume}, memory, files }
+	return s, log
+}

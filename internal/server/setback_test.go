@@ -1,0 +1,222 @@
+package server
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+)
+
+// mustNotLead fails if one of the machines leads within ten seconds.
+func (r *rack) mustNotLead(machines ...*rackMachine) {
+	r.t.Helper()
+	for range 100 {
+		time.Sleep(100 * time.Millisecond)
+		for _, m := range machines {
+			if n := m.node(); n != nil && n.Group().IsLeader() {
+				r.t.Fatalf("%s leads without an acknowledged write", m.name)
+			}
+		}
+	}
+}
+
+func TestNodeThatWasSetBackLosesNoWrite(t *testing.T) {
+	for name, restoredRole := range map[string]int{"follower": 1, "leader": 0} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, nil, func(r *rack) {
+				roles := r.roles()
+				restored, whole, away := roles[restoredRole], roles[1-restoredRole], roles[2]
+				snapshot := restored.disk.KillClone()
+				r.work()
+				r.kill(away)
+				r.set("order", "paid")
+				r.kill(restored, whole)
+				restored.disk = snapshot
+				r.start(restored, away)
+				r.mustNotLead(restored, away)
+				r.awaitDisk(away, restored, "waits for "+whole.name)
+
+				r.kill(restored) // the verdict outlasts a restart
+				r.start(restored, whole)
+				r.awaitWhole()
+				r.mustHave("order", "paid")
+			})
+		})
+	}
+}
+
+// The node has forgotten its votes too, so it is not enough that the leader sends the entries
+// again.
+func TestNodeThatWasSetBackBesideALeaderComesBackAsANewOne(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		restored := r.roles()[1]
+		snapshot, id := restored.disk.KillClone(), restored.node().ID()
+		r.work()
+		r.kill(restored)
+		restored.disk = snapshot
+		r.start(restored)
+		r.awaitWhole()
+		st := restored.node().Status(r.t.Context())
+		if st.RaftID == id || st.Disk == nil || st.Disk.Fault != datadir.SetBack {
+			r.t.Errorf("it goes on as %s, with %+v", st.RaftID, st.Disk)
+		}
+		r.mustHave("tick", "4")
+	})
+}
+
+// Only the candidate reaches both the node that remembers and the one that was set back. The node
+// that remembers has a short log, and the candidate was away before the copy was made.
+func TestCandidateCarriesTheMarksBetweenItsVoters(t *testing.T) {
+	withRack(t, 5, nil, func(r *rack) {
+		roles := r.roles()
+		restored, witness, candidate := roles[2], roles[3], roles[4]
+		snapshot := restored.disk.KillClone()
+		r.kill(candidate)
+		r.net.Cut(roles[0].ip, witness.ip) // it gets no entries, but still hears the followers
+		r.work()
+		r.kill(witness)
+		r.set("order", "paid")
+		r.kill(r.machines...)
+		restored.disk = snapshot
+		r.net.Cut(restored.ip, witness.ip)
+		r.net.Cut(witness.ip, restored.ip)
+		r.start(restored, witness, candidate)
+		r.mustNotLead(restored, witness, candidate)
+	})
+}
+
+func TestSnapshotsOfAllVolumesComeBackWithTheNewest(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		var snapshots []*simdisk.Mem
+		for _, m := range r.machines {
+			r.set("newest", m.name)
+			r.work()
+			snapshots = append(snapshots, m.disk.KillClone())
+		}
+		r.set("newest", "in-no-snapshot")
+		r.kill(r.machines...)
+		for i, m := range r.machines {
+			m.disk = snapshots[i]
+		}
+		r.start(r.machines[:2]...)
+		r.mustNotLead(r.machines...)
+		r.start(r.machines[2])
+		r.awaitWhole()
+		r.mustHave("newest", "n3")
+	})
+}
+
+func TestPardonedNodeElectsNoOlderLog(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		newest, restored := roles[0], roles[1:]
+		snapshots := []*simdisk.Mem{restored[0].disk.KillClone(), restored[1].disk.KillClone()}
+		r.set("order", "paid")
+		r.work()
+		r.kill(r.machines...)
+		restored[0].disk, restored[1].disk = snapshots[0], snapshots[1]
+		newest.change = func(cfg *Config) { cfg.Timing.Heartbeat = time.Minute } // it answers, but begins no election
+		r.start(newest)
+		time.Sleep(time.Second)
+		r.start(restored...)
+		r.await("both are pardoned", func() bool { return strings.Count(r.log.String(), "but all of them answer") == 2 })
+		r.kill(newest)
+		r.mustNotLead(restored...)
+		newest.change = nil
+		r.start(newest)
+		r.awaitWhole()
+		r.mustHave("order", "paid")
+	})
+}
+
+// Nobody of the new majority has seen the node commit anything after the copy.
+func TestLastCopyIsKeptAndRaisesTheAlarm(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		whole, restored, away := roles[0], roles[1], roles[2]
+		snapshot := restored.disk.KillClone()
+		r.kill(away)
+		r.set("earlier", "written-and-kept")
+		r.set("order", "paid")
+		time.Sleep(3 * time.Second)
+		r.kill(whole, restored)
+		restored.disk = snapshot
+		r.start(restored, away)
+		r.set("later", "1")
+		r.start(whole)
+		r.awaitDisk(away, whole, "last copy")
+		r.set("later", "2")
+		if got := whole.do("RAFTCASK READ ANY GET later"); got == "$-1" {
+			r.t.Error("it serves its own history")
+		}
+		if got, _, _, _ := whole.node().Group().ReadTx().Get([]byte("order")); string(got) != "paid" {
+			r.t.Errorf("its last write is %q", got)
+		}
+
+		r.kill(whole) // the alarm outlasts a restart, also of a node that was set back too
+		identity, err := datadir.OpenIdentity(whole.disk, rackDir, "")
+		if err == nil {
+			err = identity.Update(func(id *datadir.Identity) error { id.SetBack = "a peer remembers more"; return nil })
+		}
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		r.start(whole)
+		r.awaitDisk(away, whole, "acknowledged writes may be lost")
+
+		r.kill(whole) // damage does not make it give the writes up either
+		whole.flip("written-and-kept")
+		r.start(whole)
+		whole.awaitEnd("damaged")
+		if whole.hasSetAside() {
+			r.t.Error("the last copy was set aside")
+		}
+	})
+}
+
+func TestIdleClusterSavesNoMarks(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		m := r.roles()[1]
+		r.kill(m)
+		var saved atomic.Int32
+		m.hook = func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpCreate && strings.Contains(op.Name, datadir.MarksFile) {
+				saved.Add(1)
+			}
+			return nil
+		}
+		r.start(m)
+		r.work()
+		time.Sleep(3 * time.Second)
+		busy := saved.Load()
+		if time.Sleep(30 * time.Second); busy == 0 || saved.Load() != busy {
+			r.t.Errorf("the marks were saved %d times under load, and %d times without", busy, saved.Load()-busy)
+		}
+	})
+}
+
+// The others have held an election of the same term as the one that they have forgotten, and have
+// written past the end of its log. So terms and indexes do not show what they lack.
+func TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		away, whole, restored := roles[0], roles[1], roles[2]
+		snapshot := restored.disk.KillClone()
+		r.kill(away)
+		r.set("order", "paid")
+		time.Sleep(3 * time.Second)
+		r.kill(whole, restored)
+		restored.disk = snapshot
+		r.start(restored, away)
+		r.work()
+		whole.flipAt(rackStore+"/MANIFEST", 40)
+		r.start(whole)
+		r.await("it ends or heals", func() bool { return whole.end.Load() != nil || whole.ready() })
+		if whole.ready() || whole.hasSetAside() {
+			r.t.Error("the last copy of an acknowledged write was given up")
+		}
+	})
+}

@@ -1,0 +1,312 @@
+package simnet
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// windowBytes is how much a connection takes that its other end has not read.
+const windowBytes = 1 << 20
+
+var (
+	errRefused  = os.NewSyscallError("connect", syscall.ECONNREFUSED)
+	errReset    = os.NewSyscallError("read", syscall.ECONNRESET)
+	errTimedOut = os.NewSyscallError("read", syscall.ETIMEDOUT)
+	errPipe     = os.NewSyscallError("write", syscall.EPIPE)
+)
+
+// conn is one end of a TCP connection. Net.mu guards its fields.
+type conn struct {
+	process       *Process
+	peer          *conn
+	local, remote netip.AddrPort
+	dialed        bool
+
+	link      *link     // from the peer to this end
+	arriving  []segment // in the order of their times
+	unread    int       // bytes in arriving
+	lastDue   time.Time // of the last segment
+	notBefore time.Time // nothing arrives earlier, after a cut
+	ending    bool      // the last segment has an error
+	failed    error     // why the connection has ended, unless this end has closed it
+	closed    bool
+
+	readBy, writeBy time.Time // the deadlines
+	// Read and Write wait for these timers. Whoever changes the state calls armLocked.
+	readable, writable *time.Timer
+	reading, writing   bool
+	// These channels hold a value during a call. Unlike a mutex, they let the bubble's time pass.
+	reader, writer chan struct{}
+}
+
+// segment is data or the end of the connection.
+type segment struct {
+	due  time.Time
+	data []byte
+	end  error
+}
+
+func newConn(p *Process, local, remote netip.AddrPort, in *link) *conn {
+	c := &conn{
+		process: p, local: local, remote: remote, link: in, reader: make(chan struct{}, 1), writer: make(chan struct{}, 1),
+		readable: time.NewTimer(time.Hour), writable: time.NewTimer(time.Hour),
+	}
+	c.readable.Stop()
+	c.writable.Stop()
+	return c
+}
+
+func (c *conn) mu() *sync.Mutex      { return &c.process.net.mu }
+func (c *conn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.local) }
+func (c *conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
+
+func (c *conn) opError(op string, err error) error {
+	if err == io.EOF { //nolint:errorlint // it is never wrapped
+		return err
+	}
+	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
+}
+
+// reached reports whether t is a time, and not in the future.
+func reached(t time.Time) bool { return !t.IsZero() && !t.After(time.Now()) }
+
+// earlier returns the earlier of two times. Zero means never.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// arrivalLocked returns when the next segment can be read, or zero if that is not known.
+func (c *conn) arrivalLocked() time.Time {
+	if len(c.arriving) == 0 || c.link.cuts > 0 {
+		return time.Time{}
+	}
+	if due := c.arriving[0].due; due.After(c.notBefore) {
+		return due
+	}
+	return c.notBefore
+}
+
+// timeoutLocked returns when TCP's keep-alive ends the connection, or zero. TCP does not probe a
+// connection while it has something to send.
+func (c *conn) timeoutLocked() time.Time {
+	silent := c.peer.process.computer.offSince
+	for _, l := range [...]*link{c.link, c.peer.link} {
+		if l.cuts > 0 {
+			silent = earlier(silent, l.cutSince)
+		}
+	}
+	if silent.IsZero() || c.peer.unread > 0 {
+		return time.Time{}
+	}
+	return silent.Add(c.process.KeepAlive)
+}
+
+// brokenLocked returns when writes begin to fail, or zero. The first write to a closed peer
+// succeeds, and is answered by a reset.
+func (c *conn) brokenLocked() time.Time {
+	if c.peer.closed && c.peer.unread > 0 && c.ending && c.link.cuts == 0 {
+		return c.lastDue
+	}
+	return time.Time{}
+}
+
+// armLocked sets the timers of a Read and a Write that wait.
+func (c *conn) armLocked() {
+	set := func(t *time.Timer, at time.Time, now bool) {
+		switch {
+		case now || c.closed || c.failed != nil:
+			t.Reset(0)
+		case at.IsZero():
+			t.Stop()
+		default:
+			t.Reset(time.Until(at))
+		}
+	}
+	if c.reading {
+		set(c.readable, earlier(c.readBy, earlier(c.arrivalLocked(), c.timeoutLocked())), false)
+	}
+	if c.writing {
+		set(c.writable, earlier(c.writeBy, c.brokenLocked()), c.peer.unread < windowBytes)
+	}
+}
+
+// waitLocked waits for one of the two timers.
+func (c *conn) waitLocked(waiting *bool, timer *time.Timer) {
+	*waiting = true
+	c.armLocked()
+	c.mu().Unlock()
+	<-timer.C
+	c.mu().Lock()
+	*waiting = false
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	c.reader <- struct{}{}
+	defer func() { <-c.reader }()
+	c.mu().Lock()
+	defer c.mu().Unlock()
+	for {
+		switch {
+		case c.closed:
+			return 0, c.opError("read", net.ErrClosed)
+		case reached(c.readBy):
+			return 0, c.opError("read", os.ErrDeadlineExceeded)
+		case c.failed != nil:
+			return 0, c.opError("read", c.failed)
+		case len(b) == 0:
+			return 0, nil
+		case reached(c.arrivalLocked()):
+			return c.takeLocked(b)
+		case reached(c.timeoutLocked()):
+			c.failLocked(errTimedOut)
+		default:
+			c.waitLocked(&c.reading, c.readable)
+		}
+	}
+}
+
+// takeLocked reads from the segments that have arrived. There must be one.
+func (c *conn) takeLocked(b []byte) (n int, err error) {
+	if end := c.arriving[0].end; end != nil {
+		return 0, c.opError("read", end)
+	}
+	for n < len(b) && reached(c.arrivalLocked()) && c.arriving[0].end == nil {
+		s := &c.arriving[0]
+		copied := copy(b[n:], s.data)
+		if n, s.data = n+copied, s.data[copied:]; len(s.data) == 0 {
+			c.arriving[0], c.arriving = segment{}, c.arriving[1:]
+		}
+	}
+	if c.unread -= n; c.peer.writing {
+		c.peer.armLocked()
+	}
+	return n, nil
+}
+
+func (c *conn) Write(b []byte) (n int, err error) {
+	c.writer <- struct{}{}
+	defer func() { <-c.writer }()
+	c.mu().Lock()
+	defer c.mu().Unlock()
+	for {
+		switch peer := c.peer; {
+		case c.closed:
+			return n, c.opError("write", net.ErrClosed)
+		case reached(c.writeBy):
+			return n, c.opError("write", os.ErrDeadlineExceeded)
+		case c.failed != nil:
+			return n, c.opError("write", errPipe)
+		case n == len(b):
+			return n, nil
+		case reached(c.brokenLocked()):
+			return n, c.opError("write", errPipe)
+		case peer.unread >= windowBytes:
+			c.waitLocked(&c.writing, c.writable)
+		default:
+			part := b[n:min(len(b), n+windowBytes-peer.unread)]
+			c.sendLocked(part)
+			n += len(part)
+		}
+	}
+}
+
+func (c *conn) sendLocked(data []byte) {
+	n, peer := c.process.net, c.peer
+	if n.Sent != nil {
+		n.Sent(c.local, c.remote, data)
+	}
+	if peer.unread += len(data); peer.closed || peer.ending || peer.failed != nil {
+		if peer.process.computer.offSince.IsZero() {
+			c.endLocked(errReset, n.latencyLocked(c.link))
+		}
+		return
+	}
+	peer.queueLocked(segment{data: bytes.Clone(data)}, n.latencyLocked(peer.link))
+}
+
+// queueLocked lets a segment arrive after a delay, and after all earlier ones.
+func (c *conn) queueLocked(s segment, delay time.Duration) {
+	if s.due = time.Now().Add(delay); s.due.Before(c.lastDue) {
+		s.due = c.lastDue
+	}
+	s.due = s.due.Add(time.Duration(len(s.data)) * byteTime)
+	c.arriving, c.lastDue = append(c.arriving, s), s.due
+	if len(c.arriving) == 1 || s.end != nil {
+		c.armLocked()
+	}
+}
+
+// endLocked lets the end of the connection arrive after a delay, unless one arrives before that.
+func (c *conn) endLocked(end error, delay time.Duration) {
+	switch due := time.Now().Add(delay); {
+	case c.closed:
+	case !c.ending:
+		c.ending = true
+		c.queueLocked(segment{end: end}, delay)
+	case len(c.arriving) == 1 && due.Before(c.lastDue): // a write need not wait for the next probe
+		c.arriving[0].due, c.lastDue = due, due
+		c.armLocked()
+	}
+}
+
+// failLocked ends the connection for this end now.
+func (c *conn) failLocked(err error) {
+	if c.failed == nil {
+		c.failed = err
+		c.armLocked()
+	}
+}
+
+func (c *conn) Close() error {
+	c.mu().Lock()
+	defer c.mu().Unlock()
+	if c.closed {
+		return c.opError("close", net.ErrClosed)
+	}
+	c.closeLocked(false)
+	return nil
+}
+
+func (c *conn) closeLocked(silently bool) {
+	if c.closed {
+		return
+	}
+	n, end := c.process.net, io.EOF
+	if c.unread > 0 || c.failed != nil {
+		end = errReset
+	}
+	c.closed, c.arriving, c.unread = true, nil, 0
+	n.conns = slices.DeleteFunc(n.conns, func(other *conn) bool { return other == c })
+	if !silently {
+		c.peer.endLocked(end, n.latencyLocked(c.peer.link))
+	}
+	c.armLocked()
+	c.peer.armLocked()
+}
+
+func (c *conn) SetDeadline(t time.Time) error      { return c.setDeadlines(t, &c.readBy, &c.writeBy) }
+func (c *conn) SetReadDeadline(t time.Time) error  { return c.setDeadlines(t, &c.readBy) }
+func (c *conn) SetWriteDeadline(t time.Time) error { return c.setDeadlines(t, &c.writeBy) }
+
+func (c *conn) setDeadlines(t time.Time, which ...*time.Time) error {
+	c.mu().Lock()
+	defer c.mu().Unlock()
+	if c.closed {
+		return c.opError("set", net.ErrClosed)
+	}
+	for _, deadline := range which {
+		*deadline = t
+	}
+	c.armLocked()
+	return nil
+}

@@ -1,0 +1,140 @@
+// Package simnet is a network in memory, for tests in a testing/synctest bubble.
+//
+//	n := simnet.New(seed)
+//	a, b := n.Start(ipA), n.Start(ipB) // each one is a network.Network
+//	heal := n.Cut(ipA, ipB)            // one direction
+//	b.Kill()                           // its connections end, and new ones are refused
+//
+// As with TCP, a connection loses nothing: what a cut holds up arrives later, when nobody may
+// expect it any more. UDP packets get lost. All methods are safe for concurrent use, and no
+// goroutines are started here.
+package simnet
+
+import (
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Net connects processes.
+type Net struct {
+	// Sent is told of all bytes that a process sends. Set it before the first Start, or leave it nil.
+	// It must not use the network.
+	Sent func(from, to netip.AddrPort, data []byte)
+	// Hiccups is how many of a million messages take up to a second. Set it before the first Start.
+	Hiccups int
+
+	mu        sync.Mutex // guards the fields below, and all state of processes and connections
+	rng       *rand.Rand
+	computers map[netip.Addr]*computer
+	links     map[[2]netip.Addr]*link
+	conns     []*conn // those that are not closed
+}
+
+// computer has one address, and runs one process at a time.
+type computer struct {
+	process  *Process  // nil while none runs
+	offSince time.Time // zero while it has power
+	lastPort uint16
+}
+
+// link carries what one address sends to another.
+type link struct {
+	cuts, refusals int // how many faults do that
+	cutSince       time.Time
+	delay          time.Duration
+}
+
+const (
+	minLatency, latencySpread = 50 * time.Microsecond, 500 * time.Microsecond
+	// byteTime is the time for one byte at a gigabit a second.
+	byteTime = 8 * time.Nanosecond
+	// resendTime is the longest time after the end of a cut until a connection sends again.
+	resendTime = 200 * time.Millisecond
+)
+
+// New returns a network whose delays and losses follow from the seed.
+func New(seed uint64) *Net {
+	return &Net{rng: rand.New(rand.NewPCG(seed, 0)), computers: map[netip.Addr]*computer{}, links: map[[2]netip.Addr]*link{}}
+}
+
+// Cut holds up all that goes from one address to another.
+func (n *Net) Cut(from, to netip.Addr) (heal func()) {
+	return n.change(from, to, func(l *link, by int) {
+		if l.cuts += by; by > 0 && l.cuts == 1 {
+			l.cutSince = time.Now()
+		}
+	})
+}
+
+// Refuse does what a firewall does that rejects: it resets the connections that one address has
+// opened to another, and refuses new ones.
+func (n *Net) Refuse(from, to netip.Addr) (heal func()) {
+	defer n.Reset(from, to)
+	return n.change(from, to, func(l *link, by int) { l.refusals += by })
+}
+
+// Delay adds to the latency from one address to another.
+func (n *Net) Delay(from, to netip.Addr, delay time.Duration) (heal func()) {
+	return n.change(from, to, func(l *link, by int) { l.delay += time.Duration(by) * delay })
+}
+
+// Reset breaks the connections that one address has opened to another.
+func (n *Net) Reset(from, to netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, c := range n.conns {
+		if c.dialed && c.local.Addr() == from && c.remote.Addr() == to {
+			c.failLocked(errReset)
+			c.peer.failLocked(errReset)
+		}
+	}
+}
+
+// change calls apply with 1 now, and with -1 when the result is called.
+func (n *Net) change(from, to netip.Addr, apply func(l *link, by int)) (undo func()) {
+	step := func(by int) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		l := n.linkLocked(from, to)
+		wasCut := l.cuts > 0
+		apply(l, by)
+		for _, c := range n.conns {
+			if wasCut && l.cuts == 0 && c.link == l {
+				c.notBefore = time.Now().Add(n.upToLocked(resendTime))
+			}
+			if c.link == l || c.peer.link == l {
+				c.armLocked()
+			}
+		}
+	}
+	step(1)
+	return sync.OnceFunc(func() { step(-1) })
+}
+
+func (n *Net) linkLocked(from, to netip.Addr) *link {
+	l := n.links[[2]netip.Addr{from, to}]
+	if l == nil {
+		l = &link{}
+		n.links[[2]netip.Addr{from, to}] = l
+	}
+	return l
+}
+
+func (n *Net) latencyLocked(l *link) time.Duration {
+	if n.rng.IntN(1_000_000) < n.Hiccups {
+		return l.delay + n.upToLocked(time.Second)
+	}
+	return l.delay + minLatency + n.upToLocked(latencySpread)
+}
+
+func (n *Net) upToLocked(most time.Duration) time.Duration {
+	return time.Duration(n.rng.Int64N(int64(most)))
+}
+
+// connsLocked returns the connections of a process.
+func (n *Net) connsLocked(p *Process) []*conn {
+	return slices.DeleteFunc(slices.Clone(n.conns), func(c *conn) bool { return c.process != p })
+}

@@ -1,0 +1,133 @@
+package simnet
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var here, there = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
+
+const port = "192.0.2.2:7"
+
+// pair is a connection from here to there.
+type pair struct {
+	*Net
+	client, server *Process
+	near, far      net.Conn
+}
+
+func withPair(t *testing.T, test func(t *testing.T, p *pair)) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pair{Net: New(1)}
+		p.client, p.server = p.Start(here), p.Start(there)
+		l, err := p.server.Listen(t.Context(), port)
+		if err == nil {
+			p.near, err = p.client.Dial(t.Context(), port)
+		}
+		if err == nil {
+			p.far, err = l.Accept()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		test(t, p)
+	})
+}
+
+func read(c net.Conn, within time.Duration) error {
+	_ = c.SetReadDeadline(time.Now().Add(within)) // Read reports a closed connection
+	_, err := c.Read(make([]byte, 1))
+	return err
+}
+
+func dial(p *Process) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	_, err := p.Dial(ctx, port)
+	return err
+}
+
+func want(t *testing.T, what string, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Errorf("%s: %v, want %v", what, got, want)
+	}
+}
+
+func TestCutDelaysAndLosesNothing(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		sent := make([]byte, 3*windowBytes)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(sent)
+		heal := p.Cut(here, there)
+		go func() {
+			_, err := p.near.Write(sent)
+			want(t, "write", errors.Join(err, p.near.Close()), nil)
+		}()
+		want(t, "read through the cut", read(p.far, time.Second), os.ErrDeadlineExceeded)
+		want(t, "dial through the cut", dial(p.client), context.DeadlineExceeded)
+		heal()
+		_ = p.far.SetReadDeadline(time.Time{})
+		if got, err := io.ReadAll(p.far); err != nil || !bytes.Equal(got, sent) {
+			t.Errorf("%d of %d bytes arrived: %v", len(got), len(sent), err)
+		}
+	})
+}
+
+func TestKilledProcessClosesAndRefuses(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.server.Kill()
+		want(t, "read", read(p.near, time.Second), io.EOF)
+		want(t, "dial", dial(p.client), syscall.ECONNREFUSED)
+		_, err := p.near.Write([]byte("a"))
+		want(t, "first write", err, nil)
+		_, err = p.near.Write([]byte("b"))
+		want(t, "second write", err, syscall.EPIPE)
+	})
+}
+
+func TestComputerWithoutPowerIsSilentUntilItStarts(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.server.PowerOff()
+		want(t, "read", read(p.near, time.Minute), os.ErrDeadlineExceeded)
+		want(t, "dial", dial(p.client), context.DeadlineExceeded)
+		p.Start(there)
+		want(t, "read after the start", read(p.near, time.Minute), syscall.ECONNRESET)
+	})
+}
+
+func TestRebootedComputerResetsAnOldConnectionAtItsFirstWrite(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.server.PowerOff()
+		p.Start(there)
+		_, err := p.near.Write([]byte("a"))
+		want(t, "write", err, nil)
+		want(t, "read", read(p.near, 10*time.Millisecond), syscall.ECONNRESET)
+	})
+}
+
+func TestKeepAliveEndsAnIdleConnection(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.Cut(here, there)
+		want(t, "read", read(p.near, time.Hour), syscall.ETIMEDOUT)
+	})
+}
+
+func TestFirewallResetsAndRefuses(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		heal := p.Refuse(here, there)
+		want(t, "read", read(p.far, time.Second), syscall.ECONNRESET)
+		want(t, "dial", dial(p.client), syscall.ECONNREFUSED)
+		heal()
+		want(t, "dial afterwards", dial(p.client), nil)
+	})
+}

@@ -1,0 +1,77 @@
+package main
+
+// Directories that are set back, damaged or empty.
+var healChanges = []change{
+	// No node believes that it was set back.
+	{"rollback-goes-unnoticed", "internal/server TestNodeThatWasSetBackLosesNoWrite", `leads without an acknowledged write`, edits{
+		{"cluster/marks.go", `if remembered.Compare(own) <= 0 {`, `if true {`},
+	}},
+	// Marks are not saved, so a restart forgets them.
+	{"marks-in-memory-only", "internal/server TestNodeThatWasSetBackLosesNoWrite", `leads without an acknowledged write`, edits{
+		{"cluster/marks.go", `if reflect.DeepEqual(now, &w.saved) {`, `if reflect.DeepEqual(now, now) {`},
+	}},
+	// A connection is used before the two nodes have compared their marks.
+	{"connection-before-marks", "transport TestConnectionIsNotUsedBeforeTheNodesHaveMet", `was used`, edits{
+		{"transport/dial.go", `if err == nil && p.cfg.Meet != nil && (`, `if false && p.cfg.Meet != nil && (`},
+	}},
+	// A pardoned node votes for any log.
+	{"pardon-without-floor", "internal/server TestPardonedNodeElectsNoOlderLog", `leads without an acknowledged write`, edits{
+		{"cluster/setback.go", `return pardon == nil || last.Compare(pardon.Floor) >= 0`, `return pardon == nil || true`},
+	}},
+	// A node is pardoned although a voter that may have newer data is down.
+	{"pardon-without-all-voters", "internal/server TestNodeThatWasSetBackLosesNoWrite", `leads without an acknowledged write`, edits{
+		{"cluster/setback.go", `case len(s.silent) > 0:`, `case false:`},
+	}},
+	// A node gives up its data although the others are no healthy majority.
+	{"heals-without-majority", "internal/server TestHealingWaitsForAHealthyMajority", `never: |has given up its data`, edits{
+		{"cluster/succession.go", `if waits := m.healingWaits(c, old, req.Index); waits != "" {`, `if waits := ""; waits != "" {`},
+	}},
+	// Several nodes heal at the same time.
+	{"all-heal-at-once", "internal/server TestTwoDamagedNodesOfFiveHealOneAfterTheOther", `both healed at the same time`, edits{
+		{"cluster/succession.go", `if busy != "" && busy != datadir.NameOf(id) {`, `if false {`},
+	}},
+	// A node writes into a volume that was mounted on its directory.
+	{"late-volume-is-overwritten", "internal/server TestVolumeThatIsMountedUnderARunningNodeIsNotWritten", `was overwritten`, edits{
+		{"cluster/datadir/guard.go", `g.replaced.Store(true)`, ``},
+	}},
+	// The leader answers with the error of its own damaged disk.
+	{"damage-reaches-clients", "internal/server TestDamageReachesNoClient", `the client gets`, edits{
+		{"cluster/damage.go", `return len(others) > 0 && !w.group.stranded.Load()`, `return len(others) < 0`},
+	}},
+	// A watcher gets an error reply from a node whose log is damaged.
+	{"damage-reaches-watchers", "internal/server TestDamageReachesNoClientOfAnyPort", `the client gets`, edits{
+		{"internal/dispatch/changes.go", `c.interrupted = !c.Quick`, ``},
+	}},
+	// A leader sends a damaged snapshot for ever.
+	{"damaged-snapshot-for-ever", "internal/server TestDamageThatOnlyTheHealingFindsIsHealedToo", `never: all nodes are whole`, edits{
+		{"cluster/internal/saferaft/transport.go", `		t.DamagedSnapshot()`, ``},
+	}},
+	// A candidate counts votes of nodes that have not heard each other's marks.
+	{"votes-without-marks", "cluster TestVoteOfANodeThatALaterVoterExposesWinsNoElection", `it is elected with the vote`, edits{
+		{"cluster/marks.go", `if time.Since(s.transport.Replicated.Get()) < freshMarks {`, `if true {`},
+	}},
+	// A virtual machine that was set back with its memory votes over a connection that was idle.
+	{"vote-over-an-idle-connection", "cluster TestVoteOverAnOldConnectionDoesNotCountUnchecked", `counts the vote of a node that was set back`, edits{
+		{"cluster/marks.go", `return g.meet(s.ctx, voter) == nil`, `return true`},
+	}},
+	// A machine that was set back to a release without marks is used like any other.
+	{"earlier-release-is-believed", "cluster TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite", `a connection to it would be used`, edits{
+		{"cluster/marks.go", `if a.MaxLevel >= healingLevel || a.Disk != nil ||`, `if true || a.Disk != nil ||`},
+	}},
+	// Such a machine is elected.
+	{"earlier-release-gets-votes", "cluster TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite", `it gets a vote`, edits{
+		{"cluster/marks.go", `>= 0 || g.meet(g.ctx, candidate) == nil`, `>= 0 || true`},
+	}},
+	// A damaged node describes its log by term and index alone, and gives up the last copy of a write.
+	{"last-copy-without-digest", "internal/server TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain", `was given up`, edits{
+		{"cluster/patient.go", `Start: p.marks.Start, `, ``},
+	}},
+	// A cluster is recovered from the part of the data that a healing node has fetched.
+	{"recovery-from-half-a-healing", "cluster TestRecoveryRefusesAHalfHealedDirectory", `the recovery ends with`, edits{
+		{"cluster/datadir/recover.go", `h != nil && h.Old != "" && h.Ended.IsZero() {`, `h != nil && false {`},
+	}},
+	// A node that cannot open its data tells Consul's clients that their keys do not exist.
+	{"waiting-node-denies-keys", "internal/server TestNodeThatWaitsToHealDeniesNoKey", `answers 404`, edits{
+		{"internal/server/heal.go", `Unavailable: true, `, ``},
+	}},
+}

@@ -1,0 +1,179 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+// answer is what a client was told of one command.
+type answer struct {
+	outcome harness.Outcome
+	// reply of an acknowledged command: nil, string, int64, []any or RedisError. Simple strings are
+	// of type string, too.
+	reply any
+}
+
+// caller is a client. It sends commands together and returns an answer for each. It is not safe for
+// concurrent use.
+type caller interface {
+	call(ctx context.Context, commands ...[]string) []answer
+	close()
+}
+
+// judgeError decides what an error reply says of its command. A read that was not answered counts
+// as not applied.
+func judgeError(text string) answer {
+	switch harness.FirstWord(text) {
+	case "UNKNOWN":
+		return answer{outcome: harness.Unknown}
+	case "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MOVED", "EXECABORT":
+		return answer{outcome: harness.NotApplied}
+	}
+	for _, refusal := range []string{
+		"ERR not applied", "ERR not answered", // in a pipeline, other commands may have been applied
+		"ERR read the value: ", "ERR read the values: ", "ERR read the present value: ", // the value is damaged on the disk of that node
+	} {
+		if strings.HasPrefix(text, refusal) {
+			return answer{outcome: harness.NotApplied}
+		}
+	}
+	return answer{harness.Acknowledged, harness.RedisError(text)}
+}
+
+// sdkCaller follows the leader and repeats commands that were not applied.
+type sdkCaller struct{ *client.Client }
+
+func (f *Traffic) newSDKCaller() caller { return sdkCaller{f.newSDK()} }
+
+func (f *Traffic) newSDK() *client.Client {
+	c, err := client.New(client.Options{Addrs: f.addrs, Dialer: f.dial})
+	if err != nil {
+		panic(err) // the test made the addresses
+	}
+	return c
+}
+
+func (s sdkCaller) call(ctx context.Context, commands ...[]string) []answer {
+	var batch client.Batch
+	for _, c := range commands {
+		batch.Do(anys(c)...)
+	}
+	results, err := s.Run(ctx, &batch)
+	if len(results) != len(commands) {
+		panic(fmt.Sprintf("the SDK refused %q: %v", commands, err)) // a mistake of this test
+	}
+	answers := make([]answer, len(results))
+	for i, r := range results {
+		answers[i] = judgeSDK(r)
+	}
+	return answers
+}
+
+func judgeSDK(r client.Result) answer {
+	var refused *client.ServerError
+	switch {
+	case r.Err == nil:
+		return answer{harness.Acknowledged, r.Value}
+	case errors.As(r.Err, &refused):
+		return judgeError(refused.Text)
+	case errors.Is(r.Err, client.ErrNotApplied), errors.Is(r.Err, client.ErrUnavailable):
+		return answer{outcome: harness.NotApplied}
+	default:
+		return answer{outcome: harness.Unknown}
+	}
+}
+
+func (s sdkCaller) close() { _ = s.Close() } // no command is under way
+
+// rawCaller speaks RESP2 to one node, leader or not, and never retries.
+type rawCaller struct {
+	addr string
+	open Dial
+	conn *harness.Redis // nil until it is dialed
+}
+
+func (f *Traffic) raw(addr string) *rawCaller { return &rawCaller{addr: addr, open: f.dial} }
+
+// Ask sends one command on a connection of its own. It returns the reply, which may be a
+// harness.RedisError, and whether there was one that says more than "try again".
+func Ask(dial Dial, addr string, timeout time.Duration, args ...string) (reply any, answered bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	c := &rawCaller{addr: addr, open: dial}
+	defer c.close()
+	got := c.call(ctx, args)[0]
+	return got.reply, got.outcome == harness.Acknowledged
+}
+
+func (r *rawCaller) call(ctx context.Context, commands ...[]string) []answer {
+	answers := make([]answer, len(commands))
+	if err := r.dial(ctx); err != nil {
+		for i := range answers {
+			answers[i].outcome = harness.NotApplied
+		}
+		return answers
+	}
+	var request []byte
+	for _, c := range commands {
+		request = append(request, harness.Encode(c...)...)
+	}
+	_, err := r.conn.Write(request)
+	for i := 0; i < len(commands) && err == nil; i++ {
+		var reply any
+		if reply, err = r.conn.Receive(); err == nil {
+			answers[i] = judgeRaw(reply)
+		}
+	}
+	if err != nil { // the answers that are missing stay unknown
+		r.close()
+	}
+	return answers
+}
+
+// dial connects if there is no connection, and gives the connection the deadline of the context.
+func (r *rawCaller) dial(ctx context.Context) error {
+	deadline, _ := ctx.Deadline() // the context always has one
+	if r.conn != nil {
+		return r.conn.SetDeadline(deadline)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	conn, err := r.open(ctx, "tcp", r.addr)
+	if err != nil {
+		return err
+	}
+	r.conn = harness.NewRedis(conn)
+	return r.conn.SetDeadline(deadline)
+}
+
+func judgeRaw(reply any) answer {
+	switch v := reply.(type) {
+	case harness.RedisError:
+		return judgeError(string(v))
+	case harness.SimpleString:
+		return answer{harness.Acknowledged, string(v)}
+	default:
+		return answer{harness.Acknowledged, reply}
+	}
+}
+
+func (r *rawCaller) close() {
+	if r.conn != nil {
+		_ = r.conn.Close() // the error does not matter: the connection is given up
+		r.conn = nil
+	}
+}
+
+func anys(args []string) []any {
+	list := make([]any, len(args))
+	for i, arg := range args {
+		list[i] = arg
+	}
+	return list
+}

@@ -1,0 +1,90 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+// At each checkpoint the histories end, and the clients go on with new keys. Nobody writes the old
+// keys any more, so they must keep their values. readAll notes these values, and checkSettled
+// compares the keys with them at every checkpoint.
+
+// readAll reads the keys of every group through every node. These reads are the last operations in
+// the histories.
+func (f *Traffic) readAll() {
+	f.t.Helper()
+	var groups []string
+	f.history.mu.Lock()
+	for group := range f.history.groups {
+		groups = append(groups, group)
+	}
+	f.history.mu.Unlock()
+	slices.Sort(groups)
+	for i, addr := range f.addrs {
+		c := f.raw(addr)
+		for _, group := range groups {
+			args := []string{"MGET"}
+			for slot := range slots {
+				args = append(args, fmt.Sprintf("%s-%d", group, slot))
+			}
+			call := f.now()
+			values := mustRead(f.t, c, args)
+			f.history.add(group, 1000+i, opInput{args: args, call: call, ret: f.now()}, values)
+			if strings.HasPrefix(group, "expiry") {
+				continue // these keys expire
+			}
+			for slot, value := range values {
+				f.settled[args[1+slot]] = value
+			}
+		}
+		c.close()
+	}
+}
+
+// checkSettled reads all keys whose values readAll has noted, and compares them with these values.
+func (f *Traffic) checkSettled() (violations []error) {
+	f.t.Helper()
+	c := f.raw(f.addrs[f.rng.IntN(len(f.addrs))])
+	defer c.close()
+	const together = 500
+	for keys := range slices.Chunk(slices.Sorted(maps.Keys(f.settled)), together) {
+		values := mustRead(f.t, c, append([]string{"MGET"}, keys...))
+		violations = append(violations, compareSettled(c.addr, keys, values, f.settled)...)
+	}
+	return violations[:min(len(violations), 10)]
+}
+
+func compareSettled(node string, keys []string, values []any, settled map[string]any) (violations []error) {
+	for i, key := range keys {
+		if want := settled[key]; values[i] != want {
+			violations = append(violations, fmt.Errorf("%s: %s held %.60q, now %.60q, and nobody wrote it", node, key, want, values[i]))
+		}
+	}
+	return violations
+}
+
+// mustRead reads from a cluster that nobody disturbs.
+func mustRead(t testing.TB, c *rawCaller, args []string) []any {
+	t.Helper()
+	for deadline := time.Now().Add(HealBound); ; {
+		ctx, cancel := context.WithTimeout(context.Background(), harness.OpTimeout)
+		a := c.call(ctx, args)[0]
+		cancel()
+		values, ok := a.reply.([]any)
+		if a.outcome == harness.Acknowledged && ok {
+			return values
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%.60q through %s: %v", args, c.addr, a)
+			return nil
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}

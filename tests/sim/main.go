@@ -1,0 +1,183 @@
+// Command sim runs whole clusters in virtual time, each from a seed. Package world says what
+// happens in a run.
+//
+//	make sim SIM=2m            random seeds for two minutes, on all processors
+//	RAFTCASK_SEED=7 make sim   one run, the same every time; keeps the nodes' log
+//
+// RAFTCASK_SKIP_JUDGES lists judges that are off, with commas. They still run, so the trace stays
+// the same.
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/sim/report"
+)
+
+// search is a series of runs.
+type search struct {
+	length   time.Duration
+	first    uint64
+	runs     int
+	workers  int
+	failFast bool
+}
+
+func main() {
+	var s search
+	flag.DurationVar(&s.length, "time", 10*time.Minute, "begin no run after this time")
+	flag.Uint64Var(&s.first, "first", rand.Uint64N(1e12), "the first seed; the others follow it")
+	flag.IntVar(&s.runs, "runs", 0, "the highest number of runs; 0 for any")
+	flag.IntVar(&s.workers, "workers", runtime.GOMAXPROCS(0), "how many runs at a time")
+	flag.BoolVar(&s.failFast, "failfast", false, "begin no run after a failure")
+	changes := flag.String("overlay", "", "changes of the product, as for go build -overlay")
+	flag.Parse()
+	if err := simulate(s, *changes); err != nil {
+		fmt.Fprintln(os.Stderr, "sim:", err)
+		os.Exit(1)
+	}
+}
+
+func simulate(s search, changes string) (err error) {
+	replay := os.Getenv(report.SeedVariable)
+	if replay != "" {
+		if s.first, err = strconv.ParseUint(replay, 10, 64); err != nil {
+			return fmt.Errorf("%s: %w", report.SeedVariable, err)
+		}
+		s.runs, s.length = 1, runLimit
+	}
+	dir, err := os.MkdirTemp("", "raftcask-sim-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	p, err := build(dir, changes)
+	if err != nil {
+		return err
+	}
+	all := newTotals()
+	err = s.each(p, replay != "", func(o outcome) {
+		if all.add(o); len(o.Violations) > 0 {
+			fmt.Print(o.failure())
+		} else if replay != "" {
+			fmt.Printf("plan: %s\nlog:  %s\n", o.Plan, o.log)
+		}
+		if replay != "" {
+			fmt.Println("trace", o.Trace)
+		}
+	})
+	if replay == "" {
+		fmt.Printf("%sseeds from %d; %d operations checked for linearizability\n", all.table(), s.first, all.operations)
+	}
+	fmt.Println(all.summary())
+	return errors.Join(err, all.verdict())
+}
+
+// each calls done after each run, one call at a time.
+func (s search) each(p program, keepLog bool, done func(outcome)) (failure error) {
+	var mu sync.Mutex // guards done, failure and the next two variables
+	begun, stop, end := 0, false, time.Now().Add(s.length)
+	var workers sync.WaitGroup
+	for range s.workers {
+		workers.Go(func() {
+			mu.Lock()
+			defer mu.Unlock()
+			for !stop && time.Now().Before(end) && (s.runs == 0 || begun < s.runs) {
+				seed := s.first + uint64(begun)
+				begun++
+				mu.Unlock()
+				o, err := p.run(seed, keepLog)
+				mu.Lock()
+				if err != nil {
+					failure, stop = err, true
+					return
+				}
+				done(o)
+				stop = stop || s.failFast && len(o.Violations) > 0
+			}
+		})
+	}
+	workers.Wait()
+	return failure
+}
+
+// totals adds up runs.
+type totals struct {
+	runs, failures, operations     int
+	time                           time.Duration
+	faults, commands, rare, judges map[string]int
+}
+
+func newTotals() *totals {
+	return &totals{faults: map[string]int{}, commands: map[string]int{}, rare: map[string]int{}, judges: map[string]int{}}
+}
+
+func (t *totals) add(o outcome) {
+	t.runs, t.time, t.operations = t.runs+1, t.time+o.Time, t.operations+o.Operations
+	for to, from := range map[*map[string]int]map[string]int{&t.faults: o.Faults, &t.commands: o.Commands, &t.rare: o.Rare} {
+		for name, n := range from {
+			(*to)[name] += n
+		}
+	}
+	for _, v := range o.Violations {
+		t.judges[v.Judge]++
+	}
+	if len(o.Violations) > 0 {
+		t.failures++
+	}
+}
+
+func (t *totals) table() string {
+	var b strings.Builder
+	for _, part := range []struct {
+		title  string
+		counts map[string]int
+	}{{"faults", t.faults}, {"the operator", t.commands}, {"rare states", t.rare}, {"violations", t.judges}} {
+		if len(part.counts) > 0 {
+			fmt.Fprintln(&b, part.title)
+		}
+		for _, name := range slices.Sorted(maps.Keys(part.counts)) {
+			fmt.Fprintf(&b, "%8d %s\n", part.counts[name], name)
+		}
+	}
+	return b.String()
+}
+
+func (t *totals) summary() string {
+	faults := 0
+	for _, n := range t.faults {
+		faults += n
+	}
+	return fmt.Sprintf("%d runs, %.2f hours of cluster time, %d faults, %d failures", t.runs, t.time.Hours(), faults, t.failures)
+}
+
+// enoughTime is the cluster time in which every rare state must have been reached, and every
+// command of the operator must have succeeded.
+const enoughTime = 4 * time.Hour
+
+func (t *totals) verdict() error {
+	var never []string
+	for _, counts := range []map[string]int{t.rare, t.commands} {
+		never = append(never, slices.DeleteFunc(slices.Sorted(maps.Keys(counts)), func(name string) bool { return counts[name] > 0 })...)
+	}
+	switch {
+	case t.failures > 0:
+		return fmt.Errorf("%d runs have failed", t.failures)
+	case t.time == 0:
+		return errors.New("no run has ended")
+	case t.time >= enoughTime && len(never) > 0:
+		return fmt.Errorf("the simulation proves too little, because it has never reached: %s", strings.Join(never, "; "))
+	}
+	return nil
+}

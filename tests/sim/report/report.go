@@ -1,0 +1,33 @@
+// Package report has what the process of one simulated run and its parent tell each other.
+package report
+
+import "time"
+
+const (
+	// SeedVariable names the environment variable with the seed of a run.
+	SeedVariable = "RAFTCASK_SEED"
+	// SkipVariable names the environment variable that lists the judges that are off, with commas.
+	SkipVariable = "RAFTCASK_SKIP_JUDGES"
+	// Marker stands in the standard output of a run, before a Run in JSON.
+	Marker = "\nreport: "
+)
+
+// Run is the result of one seed.
+type Run struct {
+	Plan       string         // what the seed has switched on
+	Time       time.Duration  // of the cluster
+	Faults     map[string]int // how often each one has struck
+	Commands   map[string]int // how often the operator did each thing of the plan
+	Rare       map[string]int // how often each rare state was reached; has all names
+	Operations int            // how many were checked for linearizability
+	Violations []Violation
+	Trace      string // a digest of every message and every operation on a disk, with their times
+}
+
+// Violation is a promise that was broken.
+type Violation struct {
+	Judge    string
+	Promise  string // a sentence of docs/guarantees.md
+	Text     string
+	Timeline []string // faults, leaders and the victim's requests, shortly before
+}

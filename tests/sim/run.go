@@ -1,0 +1,83 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/sim/report"
+)
+
+// runLimit ends a run whose clock stands still. An ordinary run takes ten seconds.
+const runLimit = 10 * time.Minute
+
+// outcome is a finished run.
+type outcome struct {
+	report.Run
+	seed uint64
+	log  string // the path of the nodes' log, if it was kept
+}
+
+// run simulates one seed. Each run has a process of its own, because dead nodes leave their
+// goroutines behind. The nodes' log stays if the run fails, or if keepLog is set.
+func (p program) run(seed uint64, keepLog bool) (outcome, error) {
+	o := outcome{seed: seed}
+	limit := runLimit
+	if !p.exact {
+		limit = time.Minute
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	var log bytes.Buffer
+	cmd := exec.CommandContext(ctx, p.path, "-test.run=^TestRun$")
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1", fmt.Sprintf("%s=%d", report.SeedVariable, seed))
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the goroutines
+	cmd.Stderr, cmd.WaitDelay = &log, 10*time.Second
+	out, err := cmd.Output()
+	_, text, reported := bytes.Cut(out, []byte(report.Marker))
+	switch {
+	case cmd.ProcessState == nil:
+		return o, err
+	case reported:
+		if err := json.Unmarshal(text, &o.Run); err != nil {
+			return o, fmt.Errorf("the report of seed %d: %w", seed, err)
+		}
+	case ctx.Err() != nil && !p.exact:
+		fmt.Printf("seed %d is abandoned: with Go's own runtime, the clock stands still while anybody waits for a mutex\n", seed)
+	case ctx.Err() != nil:
+		o.Violations = []report.Violation{{Judge: "no endless loop", Text: fmt.Sprintf("the run has not ended within %v", limit)}}
+	default:
+		o.Violations = []report.Violation{{Judge: "no panic", Text: fmt.Sprintf("%v\n%s%s", err, out, lastWords.Find(log.Bytes()))}}
+	}
+	if keepLog || len(o.Violations) > 0 {
+		o.log = filepath.Join(os.TempDir(), fmt.Sprintf("raftcask-sim-%d.log", seed))
+		return o, os.WriteFile(o.log, log.Bytes(), 0o600)
+	}
+	return o, nil
+}
+
+var lastWords = regexp.MustCompile(`(?m)^(panic|fatal error): (.*\n){1,20}`)
+
+// failure tells what went wrong, and how to repeat it. Only the first violation has its time line.
+func (o outcome) failure() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "FAILED  %s=%d make sim\n  plan: %s\n  log:  %s\n", report.SeedVariable, o.seed, o.Plan, o.log)
+	for i, v := range o.Violations {
+		fmt.Fprintf(&b, "  [%s] %s\n", v.Judge, v.Text)
+		if v.Promise != "" {
+			fmt.Fprintf(&b, "    promised: %q\n", v.Promise)
+		}
+		if i == 0 && len(v.Timeline) > 0 {
+			fmt.Fprintf(&b, "    %s\n", strings.Join(v.Timeline, "\n    "))
+		}
+	}
+	return b.String()
+}

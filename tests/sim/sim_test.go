@@ -1,0 +1,116 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+var (
+	replays = flag.Int("replays", 2, "how many seeds TestSeedGivesTheSameTrace runs twice")
+	built   program
+)
+
+func TestMain(m *testing.M) {
+	dir, err := os.MkdirTemp("", "raftcask-sim-")
+	if err == nil {
+		built, err = build(dir, "")
+	}
+	code := 1
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	} else {
+		code = m.Run()
+	}
+	_ = os.RemoveAll(dir)
+	os.Exit(code)
+}
+
+func mustPass(t *testing.T, p program, seed uint64) outcome {
+	t.Helper()
+	o, err := p.run(seed, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(o.Violations) > 0 {
+		t.Error(o.failure())
+	}
+	return o
+}
+
+// A change of the product gives a seed another trace. But the seed keeps its plan, and the order
+// and the times of its faults.
+func TestSeedsThatOnceFailed(t *testing.T) {
+	for name, seed := range keptSeeds {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			mustPass(t, built, seed)
+		})
+	}
+}
+
+var keptSeeds = map[string]uint64{
+	"a serializable read misses the client's own write": 1,
+	"an outage closes a watch for good":                 4,
+	"followers cannot connect to their leader":          10,
+	"a rebooted leader does not reset a write":          614595686763,
+	"a holder that is cut off from the leader gives up": 847155236379,
+}
+
+func TestSeedGivesTheSameTrace(t *testing.T) {
+	if !built.exact {
+		t.Fatal("the changes of the runtime do not fit this Go: adapt package goruntime")
+	}
+	traces := make([]string, 2**replays)
+	t.Run("runs", func(t *testing.T) {
+		for i := range traces {
+			t.Run(strconv.Itoa(i), func(t *testing.T) {
+				t.Parallel()
+				o, err := built.run(uint64(101+i/2), false)
+				if traces[i] = o.Trace; err != nil || o.Trace == "" {
+					t.Errorf("%v\n%s", err, o.failure())
+				}
+			})
+		}
+	})
+	for i := 0; i < len(traces); i += 2 {
+		if traces[i] != traces[i+1] || i > 0 && traces[i] == traces[i-2] {
+			t.Errorf("seed %d: the traces are %s and %s, of %q", 101+i/2, traces[i], traces[i+1], traces)
+		}
+	}
+}
+
+func TestEachJudgeQuotesTheGuarantees(t *testing.T) {
+	page, err := os.ReadFile("../../docs/guarantees.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Join(strings.Fields(string(page)), " ")
+	file, err := parser.ParseFile(token.NewFileSet(), "world/judges.go", nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	names, promises := map[ast.Expr]bool{}, 0
+	ast.Inspect(file, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.CompositeLit:
+			names[n.Elts[0]] = true
+		case *ast.BasicLit:
+			if promise, _ := strconv.Unquote(n.Value); !names[n] {
+				if promises++; !strings.Contains(text, promise) {
+					t.Errorf("docs/guarantees.md does not say %q", promise)
+				}
+			}
+		}
+		return true
+	})
+	if promises < 10 {
+		t.Errorf("found only %d promises", promises)
+	}
+}

@@ -1,0 +1,273 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	consul "github.com/hashicorp/consul/api"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/client/lock"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+// holder describes a program that renews a lock or a lease.
+type holder struct {
+	judge judge
+	ttl   time.Duration
+	uses  nodes
+	// blind is for how long a silent node can keep the library from using the others. It is 0 for
+	// a library that moves on in time.
+	blind time.Duration
+}
+
+// lost judges a holder that has given up. One failure that the cluster gets over as quickly as
+// usual is no excuse.
+func (p *program) lost(h holder, cause error) {
+	c := p.conditionsOf(h.ttl+time.Second, h.uses, false)
+	if h.blind > 0 {
+		earlier := p.conditionsOf(h.ttl+h.blind, h.uses, false)
+		c.outage, c.silent = earlier.outage, earlier.silent
+	}
+	if c.faults && c.outage > h.ttl/6 || c.began > 1 && (c.outage > 0 || c.silent) || h.blind > 0 && c.silent {
+		p.say("gives up, with reason: %v", cause)
+		p.reach(holderExcused)
+		return
+	}
+	p.object(h.judge, "has lost what it renewed for %v at a time, in an outage of about %v: %v", h.ttl, c.outage, cause)
+}
+
+// keep holds something for a while, and judges its loss. The context ends when it is lost.
+func (p *program) keep(ctx context.Context, h holder) {
+	p.say("holds it, for %v at a time", h.ttl)
+	select {
+	case <-ctx.Done():
+		p.lost(h, context.Cause(ctx))
+	case <-time.After(upTo(2 * time.Minute)):
+	}
+}
+
+func someTTL() time.Duration {
+	return []time.Duration{3 * time.Second, 3 * time.Second, 10 * time.Second}[rand.IntN(3)]
+}
+
+// shareSDK returns a client. In some runs, many other goroutines use it for the key of the slow
+// scripts.
+func (p *program) shareSDK() *client.Client {
+	db := p.newSDK()
+	for range 24 * rand.IntN(2) {
+		p.repeat(4*time.Second, func() {
+			_, _ = db.Incr(context.Background(), hotKey) // only its waiting matters
+		})
+	}
+	return db
+}
+
+func holdLock(p *program) {
+	db := p.shareSDK()
+	p.repeat(time.Second, func() {
+		ttl := someTTL()
+		l, err := lock.Acquire(context.Background(), db, "lock", ttl)
+		if err != nil {
+			p.say("Acquire: %v", err)
+			return
+		}
+		p.keep(l.Context(), holder{judge: sdkHolder, ttl: ttl, uses: allNodes})
+		p.say("Release: %v", l.Release())
+	})
+}
+
+func holdLease(p *program) {
+	db := p.shareSDK()
+	p.repeat(time.Second, func() {
+		ctx, ttl := context.Background(), someTTL()
+		lease, err := db.Lease(ctx, ttl)
+		if err != nil {
+			p.say("Lease: %v", err)
+			return
+		}
+		if db.Set(ctx, "service/sdk", nil, client.WithLease(lease)) == nil {
+			p.keep(lease.Context(), holder{judge: sdkHolder, ttl: ttl, uses: allNodes})
+		}
+		p.say("Revoke: %v", lease.Revoke(ctx))
+	})
+}
+
+// holdEtcdLeases runs a few clients with one lease each, or one client with many.
+func holdEtcdLeases(p *program) {
+	clients, leases := 4, 1
+	if rand.IntN(2) == 0 {
+		clients, leases = 1, 60
+	}
+	for range clients {
+		c := newEtcd(p.net, p.addrs(etcdPort)...)
+		p.repeat(time.Second, func() {
+			h := holder{judge: etcdHolder, ttl: 10 * time.Second, uses: allNodes, blind: etcdKeepAlive}
+			ctx, end := context.WithCancelCause(context.Background())
+			defer end(nil)
+			for range leases {
+				if err := keepAlive(ctx, c, h.ttl, end); err != nil {
+					p.say("%v", err)
+					return
+				}
+			}
+			p.keep(ctx, h)
+		})
+	}
+}
+
+// keepAlive gets a lease, and renews it as package concurrency does. It returns after the first
+// renewal, for which the library waits only 5 s.
+func keepAlive(ctx context.Context, c *clientv3.Client, ttl time.Duration, lost func(error)) error {
+	var id clientv3.LeaseID
+	err := within(time.Second, func(ctx context.Context) error {
+		lease, err := c.Grant(ctx, int64(ttl.Seconds()))
+		if err == nil {
+			id = lease.ID
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("grant: %w", err)
+	}
+	renewals, err := c.KeepAlive(ctx, id)
+	if err != nil {
+		return fmt.Errorf("keep alive: %w", err)
+	}
+	if <-renewals == nil {
+		return errors.New("the first renewal has failed")
+	}
+	go func() {
+		n := 1
+		for range renewals {
+			n++
+		}
+		lost(fmt.Errorf("the channel of lease %x was closed after %d renewals", id, n))
+	}()
+	return nil
+}
+
+// holdSession uses one node, as Consul's clients use their agent.
+func holdSession(p *program) {
+	p.repeat(time.Second, func() {
+		m := p.anyMachine()
+		sessions := p.newConsul(m, 30*time.Second).Session()
+		id, _, err := sessions.Create(&consul.SessionEntry{TTL: "10s"}, nil)
+		if err != nil {
+			p.say("create a session at %s: %v", m.name, err)
+			return
+		}
+		ctx, end := context.WithCancelCause(context.Background())
+		defer end(nil)
+		go func() {
+			if err := sessions.RenewPeriodic("10s", id, nil, ctx.Done()); !m.leaving.Load() {
+				end(fmt.Errorf("RenewPeriodic at %s: %w", m.name, err))
+			}
+		}()
+		p.keep(ctx, holder{judge: consulHolder, ttl: 10 * time.Second, uses: m.only(), blind: 30 * time.Second})
+	})
+}
+
+// renewOnSharedConnection sends renewals between other writes without waiting for replies, as
+// libraries do that have one connection for all threads.
+func renewOnSharedConnection(p *program) {
+	p.repeat(time.Second, func() {
+		m := p.anyMachine()
+		h := holder{judge: plainHolder, ttl: 3 * time.Second, uses: m.only(), blind: 10 * time.Second}
+		c := plain{net: p.net, addr: m.at(respPort)}
+		defer c.close()
+		reply, _ := c.do(time.Second, "LEASE", "GRANT", strconv.FormatInt(h.ttl.Milliseconds(), 10))
+		id, granted := reply.(string)
+		if !granted || c.open(time.Minute) != nil {
+			return
+		}
+		p.say("holds lease %s at %s", id, m.name)
+		conn := c.conn
+		go func() {
+			for request := append(harness.Encode("INCR", hotKey), harness.Encode("LEASE", "RENEW", id)...); ; time.Sleep(h.ttl / 4) {
+				if _, err := conn.Write(request); err != nil {
+					return
+				}
+			}
+		}()
+		for reply, err := conn.Receive(); err == nil; reply, err = conn.Receive() {
+			if text, refused := reply.(harness.RedisError); refused {
+				if strings.HasPrefix(string(text), "NOLEASE") && !m.leaving.Load() {
+					p.lost(h, errors.New(string(text)))
+				}
+				return
+			}
+		}
+	})
+}
+
+// abandonLeases gets leases with a key, never renews them, and waits for the key's end.
+func abandonLeases(p *program) {
+	const ttl, slack = 2 * time.Second, 3 * time.Second // an election extends a lease by 2 s
+	db, etcd := p.newSDK(), newEtcd(p.net, p.addrs(etcdPort)...)
+	abandon := func(api string, grant func(ctx context.Context, key string) error, exists func(ctx context.Context, key string) bool) {
+		n := 0
+		var mu sync.Mutex
+		var late []string // faults may have delayed their end
+		remains := func(key string) bool {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			return exists(ctx, key)
+		}
+		p.repeat(2*time.Second, func() {
+			n++
+			key := "abandoned/" + strconv.Itoa(n)
+			if within(time.Second, func(ctx context.Context) error { return grant(ctx, key) }) != nil {
+				return
+			}
+			time.Sleep(ttl + slack)
+			if p.plan.timeMayBeLost() {
+				return
+			}
+			if p.lookBack(ttl+slack+2*time.Second, allNodes).faults {
+				mu.Lock()
+				defer mu.Unlock()
+				late = append(late, key)
+			} else if remains(key) {
+				p.object(deadHolder, "%s of %s, whose lease of %v was never renewed, is there after %v", key, api, ttl, ttl+slack)
+			}
+		})
+		p.finals = append(p.finals, func() {
+			mu.Lock()
+			keys := late
+			mu.Unlock()
+			time.Sleep(ttl + slack)
+			if i := slices.IndexFunc(keys, remains); i >= 0 {
+				p.object(deadHolder, "%s of %s, whose lease of %v was never renewed, is there after all faults", keys[i], api, ttl)
+			}
+		})
+	}
+	abandon("Redis", func(ctx context.Context, key string) error {
+		id, err := db.Do(ctx, "LEASE", "GRANT", ttl.Milliseconds())
+		if err == nil {
+			_, err = db.Do(ctx, "SET", key, "", "LEASE", id)
+		}
+		return err
+	}, func(ctx context.Context, key string) bool {
+		n, err := db.Exists(ctx, key)
+		return err == nil && n > 0
+	})
+	abandon("etcd", func(ctx context.Context, key string) error {
+		lease, err := etcd.Grant(ctx, int64(ttl.Seconds()))
+		if err == nil {
+			_, err = etcd.Put(ctx, key, "", clientv3.WithLease(lease.ID))
+		}
+		return err
+	}, func(ctx context.Context, key string) bool {
+		got, err := etcd.Get(ctx, key)
+		return err == nil && got.Count > 0
+	})
+}

@@ -1,0 +1,184 @@
+package world
+
+import (
+	"log/slog"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+)
+
+// groupHooks and serverHooks are the methods that the product has with the build tag "simulation".
+type groupHooks interface {
+	Voters() []string
+	Durable() (index, term uint64, voters []string)
+	CheckLog(from uint64) (last uint64, err error)
+	RestartRaft()
+	Snapshot(trailing uint64)
+	TellToLead(id string)
+	ChangeVote(id string)
+}
+
+type serverHooks interface {
+	Receipts() uint64
+	Long() (runs, holdsOthers bool)
+}
+
+func hooksOf[T any](part any) T {
+	hooks, ok := part.(T)
+	if !ok {
+		panic(`the product was built without the tag "simulation"`)
+	}
+	return hooks
+}
+
+// inside calls do on a goroutine of the machine's node, if that runs.
+func (m *machine) inside(do func(groupHooks)) {
+	if p := m.process.Load(); p != nil {
+		p.owner.Go(func() {
+			if node := p.node(); node != nil {
+				do(hooksOf[groupHooks](node.Group()))
+			}
+		})
+	}
+}
+
+// node returns nil while the process starts or stops.
+func (p *process) node() *cluster.Node {
+	if s := p.server.Load(); s != nil && !p.dead.Load() {
+		return s.Node()
+	}
+	return nil
+}
+
+// inspection is what the last look at a node has found.
+type inspection struct {
+	node    *cluster.Node
+	logged  uint64            // the last entry that was checked
+	counted map[string]uint64 // by rare state
+	level   int
+}
+
+// inspect looks at the node until it stops. It freezes and dies with the node, so it may wait for
+// the node's locks.
+func (p *process) inspect() {
+	var last inspection
+	ticker := time.NewTicker(tickTime)
+	defer ticker.Stop()
+	for ticks := 0; p.ctx.Err() == nil; {
+		select {
+		case <-p.acked:
+			p.checkDisks()
+		case <-ticker.C:
+			node := p.node()
+			if node == nil {
+				continue
+			}
+			p.leads.Store(node.Group().LeaderTerm())
+			if node != last.node {
+				last = inspection{node: node, counted: map[string]uint64{}}
+			}
+			if ticks++; ticks%3 == 1 {
+				p.look(&last)
+			}
+		}
+	}
+	p.leads.Store(0)
+}
+
+func (p *process) look(last *inspection) {
+	s, g := p.server.Load(), last.node.Group()
+	hooks := hooksOf[groupHooks](g)
+	var err error
+	if last.logged, err = hooks.CheckLog(last.logged); err != nil && !p.hurt() && !p.drive.spoiled.Load() && p.ctx.Err() == nil && p.node() == last.node {
+		p.w.violate(wholeLog, "", "%s: %v", p.name, err)
+	}
+	voters := slices.Sorted(slices.Values(hooks.Voters()))
+	if s == nil || p.dead.Load() {
+		return
+	}
+	p.locked(func() {
+		if p.id = last.node.ID(); len(voters) == 0 || slices.Equal(voters, p.voters) {
+			return
+		}
+		if p.voters != nil && p.leads.Load() > 0 {
+			p.w.note("", "the voters are %q", voters)
+			p.w.reach(votersChanged)
+		}
+		p.voters = voters
+	})
+	long, holds := hooksOf[serverHooks](s).Long()
+	if p.inLong.Swap(long) && p.leads.Load() == 0 {
+		p.w.reach(longAcrossTerms)
+	}
+	if holds {
+		p.w.reach(longHoldsOthers)
+	}
+	if g.Store().Fullness() != bitcask.HasRoom {
+		p.w.reach(diskWasFull)
+	}
+	if level := g.Level(); level > last.level {
+		if last.level > 1 && p.leads.Load() > 0 {
+			p.w.reach(levelRaised)
+		}
+		last.level = level
+	}
+	count := func(rareState string, n uint64) {
+		if n > last.counted[rareState] {
+			p.w.reach(rareState)
+		}
+		last.counted[rareState] = n
+	}
+	count(snapshotInstalled, g.Counters().Adopted.Load())
+	count(receiptUsed, hooksOf[serverHooks](s).Receipts())
+	count(merged, g.Store().Stats().Merges)
+}
+
+// checkDisks checks that a majority of the voters would still have what the node has applied if
+// all machines lost power at this moment.
+func (p *process) checkDisks() {
+	node := p.node()
+	if node == nil {
+		return
+	}
+	index, term, voters := hooksOf[groupHooks](node.Group()).Durable()
+	var disks []*simdisk.Mem
+	for _, m := range p.w.machines {
+		m.locked(func() {
+			if slices.Contains(voters, m.id) && !m.drive.spoiled.Load() {
+				disks = append(disks, m.disk.CrashClone(rand.New(rand.NewPCG(rand.Uint64(), 0))))
+			}
+		})
+	}
+	if len(voters) == 0 || len(disks) < len(voters) {
+		return // a disk is lost
+	}
+	have := 0
+	for _, disk := range disks {
+		if mayHold(disk, index, term) {
+			if have++; have > len(voters)/2 {
+				return
+			}
+		}
+	}
+	p.w.violate(onDisks, "", "%s has acknowledged entry %d, which %d of %d voters would have after a power cut", p.name, index, have, len(voters))
+}
+
+// mayHold reports whether a disk has an entry, or cannot be read.
+func mayHold(disk *simdisk.Mem, index, term uint64) bool {
+	store, err := bitcask.Open(filepath.Join(datadir.Group(dataDir), "cask"), &bitcask.Options{
+		FS: disk, Replicated: true, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 128 << 10, MaxValueBytes: 1 << 20,
+		Merge: bitcask.MergePolicy{Disabled: true}, Scrub: bitcask.ScrubPolicy{Disabled: true},
+	})
+	if err != nil {
+		return true
+	}
+	holds := fsm.NewLogStore(store).Holds(index, term)
+	return store.Close() != nil || holds
+}

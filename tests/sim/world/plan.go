@@ -1,0 +1,120 @@
+package world
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/internal/workload"
+	"github.com/raftcask/raftcask/tests/sim/goruntime"
+)
+
+// plan is what a seed switches on. Rare pairs meet more often in subsets than if all were always
+// on.
+type plan struct {
+	seed                       uint64
+	voters, standbys, replicas int
+	byInit                     bool // the operator creates the cluster, not --bootstrap-expect
+	upgrade                    bool // the nodes begin one feature level below the highest
+	secret, readLease          bool
+	loseLeaders, slowReads     bool
+	leaderWait, replaceAfter   time.Duration
+	snapshotBytes              int64
+	syncTime                   time.Duration // of a healthy disk, at most
+	hiccups                    int           // see simnet.Net
+	faultGap                   time.Duration // the mean time between two faults of the storm
+	pace                       time.Duration // see workload.Options
+
+	faults   []fault
+	commands []command
+	programs []kind
+	traffic  []string
+}
+
+func newPlan(seed uint64) plan {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	chance := func(n int) bool { return rng.IntN(n) == 0 }
+	p := plan{
+		seed: seed, voters: oneOf(rng, 1, 3, 3, 3, 3, 3, 5, 5), standbys: oneOf(rng, 0, 0, 0, 1, 2), replicas: oneOf(rng, 0, 0, 0, 1),
+		byInit: chance(2), upgrade: chance(6), secret: chance(5), readLease: chance(3), loseLeaders: chance(3),
+		leaderWait:    oneOf(rng, 3*time.Second, 6*time.Second, 15*time.Second),
+		replaceAfter:  oneOf(rng, 5*time.Second, 20*time.Second, 10*time.Minute),
+		snapshotBytes: oneOf[int64](rng, 32<<10, 128<<10, 1<<20),
+		syncTime:      oneOf(rng, 200*time.Microsecond, 2*time.Millisecond, 20*time.Millisecond),
+		hiccups:       oneOf(rng, 0, 0, 0, 50),
+		faultGap:      oneOf(rng, 700*time.Millisecond, 1500*time.Millisecond, 4*time.Second),
+		pace:          oneOf(rng, 200*time.Millisecond, 600*time.Millisecond),
+	}
+	p.slowReads = chance(4) && goruntime.Exact()
+	if p.voters == 5 {
+		p.standbys = min(p.standbys, 1-p.replicas)
+	}
+	p.faults = subset(seed, faults, oneOf(rng, 15, 30, 60), func(f fault) string { return f.name })
+	p.commands = subset(seed, commands, oneOf(rng, 0, 30, 60), func(c command) string { return c.name })
+	p.programs = subset(seed, kinds, 40, func(k kind) string { return k.name })
+	p.traffic = subset(seed, workload.Kinds(), 15, func(name string) string { return name })
+	p.complete()
+	return p
+}
+
+// subset takes about the given percentage of the items. An item's fate depends only on the seed and
+// its name, so a new item leaves the plans of kept seeds as they are otherwise.
+func subset[T any](seed uint64, items []T, percent int, name func(T) string) []T {
+	return slices.DeleteFunc(slices.Clone(items), func(item T) bool {
+		return rand.New(rand.NewPCG(seed, hashOf(name(item)))).IntN(100) >= percent
+	})
+}
+
+// complete makes the choices fit together.
+func (p *plan) complete() {
+	p.faults = slices.DeleteFunc(p.faults, func(f fault) bool {
+		return p.voters < f.voters || f.needsExact && !goruntime.Exact()
+	})
+	if !goruntime.Exact() { // etcd's client selects a global channel while it watches, which stops the clock
+		p.programs = slices.DeleteFunc(p.programs, func(k kind) bool { return strings.HasPrefix(k.name, "etcd watch") })
+	}
+	if len(p.faults) == 0 {
+		p.faults = faults[:1]
+	}
+	if p.upgrade && !slices.ContainsFunc(p.commands, func(c command) bool { return c.name == rollingRestart }) {
+		p.commands = append(p.commands, commands[0])
+	}
+	// Other kinds read what these two write.
+	for _, name := range []string{"register", "several keys"} {
+		if !slices.Contains(p.traffic, name) && (name == "register" || slices.Contains(p.traffic, "stale read")) {
+			p.traffic = append(p.traffic, name)
+		}
+	}
+	if p.timeMayBeLost() {
+		p.traffic = slices.DeleteFunc(p.traffic, func(name string) bool { return name == "expiry" || name == "lease" })
+	}
+}
+
+// timeMayBeLost reports whether keys may expire late, as the guarantees say: machines restart while
+// a wall clock is wrong.
+func (p *plan) timeMayBeLost() bool {
+	return slices.ContainsFunc(p.faults, func(f fault) bool { return f.name == wrongClock }) &&
+		slices.ContainsFunc(p.faults, func(f fault) bool { return f.reboots })
+}
+
+func (p *plan) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "voters %d, standbys %d, read replicas %d, leader-wait %v, replace-after %v, syncs %v, snapshots %d KiB",
+		p.voters, p.standbys, p.replicas, p.leaderWait, p.replaceAfter, p.syncTime, p.snapshotBytes>>10)
+	for _, option := range []struct {
+		on   bool
+		name string
+	}{{p.upgrade, "upgrade"}, {p.secret, "secret"}, {p.readLease, "read leases"}, {p.slowReads, "slow reads"}, {p.hiccups > 0, "late packets"}} {
+		if option.on {
+			b.WriteString(", " + option.name)
+		}
+	}
+	b.WriteString("; programs:")
+	for _, k := range p.programs {
+		fmt.Fprintf(&b, " %q", k.name)
+	}
+	fmt.Fprintf(&b, "; traffic: %q", p.traffic)
+	return b.String()
+}

@@ -1,0 +1,226 @@
+// Package world is one simulated run: whole nodes, their clients, their operator and their faults,
+// in one process, on a clock that moves on whenever everybody waits (testing/synctest).
+//
+// The nodes are internal/server as it is released, on machines (machine.go) with a simulated disk
+// (disk.go) and network. The seed chooses a plan (plan.go): the size of the cluster, its settings,
+// and a subset of the faults (faults.go), of the operator's commands (operator.go), of the programs
+// (program.go) and of package workload's traffic. A run has these phases:
+//
+//  1. The cluster is created.
+//  2. Calm: the programs and the operator work, and faults come one at a time.
+//  3. Storm: faults overlap, and each one ends by itself.
+//  4. Lasting faults: a majority becomes healthy, and the other nodes' faults stay (lasting.go).
+//  5. All faults end. Some runs then lose leader after leader.
+//  6. The cluster comes to rest, and package workload checks it.
+//
+// Safety is judged by package workload, and by looks into the nodes (inspect.go). Progress is
+// judged by programs on the real client libraries. A program may fail only if the conditions excuse
+// it (conditions.go). Each judge names its sentence in docs/guarantees.md (judges.go).
+//
+// Everything random comes from the seed. The plan and the order of the faults have generators of
+// their own, so that they survive changes of the product. All else uses math/rand, which package
+// goruntime seeds.
+package world
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"testing/cryptotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/network/simnet"
+	"github.com/raftcask/raftcask/tests/internal/workload"
+	"github.com/raftcask/raftcask/tests/sim/goruntime"
+	"github.com/raftcask/raftcask/tests/sim/report"
+)
+
+const (
+	calmTime    = 60 * time.Second
+	stormTime   = 80 * time.Second
+	lastingTime = 65 * time.Second
+	// healTime limits the wait for anything that a cluster without faults must do.
+	healTime = 90 * time.Second
+)
+
+// world is one run.
+type world struct {
+	*record
+	plan     plan
+	net      *simnet.Net
+	machines []*machine
+	desk     *simnet.Process // the operator's computer, which no fault hits
+	programs []*program
+	ending   atomic.Bool // the programs shall stop
+	samples  samples
+	faults   activeFaults
+	// membership is full while somebody changes the members, restarts nodes or rotates the secret.
+	membership  chan struct{}
+	pausedUntil atomic.Int64 // the end of the last CLIENT PAUSE, ns since 1970
+	compacted   atomic.Bool  // the operator or a full disk may have compacted etcd's history
+	owners      atomic.Uint32
+	finals      []func() // checks of the programs, for when the cluster is at rest
+}
+
+// Run simulates a seed, prints a report.Run, and ends the process.
+func Run(t *testing.T, seed uint64) {
+	cryptotest.SetGlobalRandom(t, seed)
+	goruntime.Seed(seed)
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))) // a node distrusts a clock from before its release
+		w := newWorld(seed)
+		go w.tick()
+		done := make(chan struct{})
+		go func() {
+			defer close(done) // also after a Fatal
+			w.play(checkers{t, w.record})
+		}()
+		<-done
+		result := w.result()
+		result.Plan = w.plan.String()
+		text, err := json.Marshal(result)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Print(report.Marker, string(text))
+		os.Exit(0) // the bubble would wait for the goroutines of dead nodes
+	})
+}
+
+func newWorld(seed uint64) *world {
+	w := &world{record: newRecord(), plan: newPlan(seed), net: simnet.New(seed), membership: make(chan struct{}, 1)}
+	w.net.Hiccups = w.plan.hiccups
+	w.net.Sent = func(from, to netip.AddrPort, data []byte) { w.trace(int(from.Port())<<16|int(to.Port()), data) }
+	w.desk = w.net.Start(netip.AddrFrom4([4]byte{127, 0, 2, 1}))
+	for _, c := range w.plan.commands {
+		w.run.Commands[c.name] = 0
+	}
+	for i := range w.plan.voters + w.plan.standbys + w.plan.replicas {
+		w.machines = append(w.machines, newMachine(w, i))
+	}
+	return w
+}
+
+func (w *world) play(t testing.TB) {
+	if !w.create() {
+		return
+	}
+	w.startWitnesses()
+	w.startPrograms()
+	traffic := workload.Start(t, workload.Options{
+		Addrs: w.addrs(respPort), HTTPAddrs: w.addrs(httpPort), Dial: w.desk.DialContext,
+		Kinds: w.plan.traffic, Pace: w.plan.pace, Slack: workload.ClockSlack,
+	}, rand.New(rand.NewPCG(w.plan.seed, 2)))
+	go w.operate()
+
+	schedule := rand.New(rand.NewPCG(w.plan.seed, 1))
+	w.note("", "PHASE calm")
+	w.disturbGently(schedule, calmTime)
+	w.note("", "PHASE storm")
+	w.disturb(schedule, stormTime, w.plan.faultGap)
+	if !w.leaveFaults(schedule) || !w.await(comesBack, "all nodes are ready after the faults", w.allReady) {
+		return
+	}
+	if w.plan.loseLeaders && !w.loseLeaders(3) {
+		return
+	}
+	w.note("", "PHASE rest")
+	for _, check := range w.finals {
+		check()
+	}
+	w.ending.Store(true)
+	traffic.Checkpoint(nil)
+	result := traffic.Finish()
+	w.checked(result.Operations)
+	for _, err := range result.Violations {
+		w.violate(rightAnswers, "", "%v", err)
+	}
+}
+
+// tick does the regular work of the simulation.
+func (w *world) tick() {
+	for i := 1; ; i++ {
+		time.Sleep(tickTime)
+		for _, m := range w.machines {
+			m.supervise()
+		}
+		w.sample()
+		if i%50 == 0 {
+			synctest.Wait() // a collection empties sync.Pools, so it must come at the same point in each replay
+			runtime.GC()
+		}
+	}
+}
+
+// await waits until ok returns nil. If that takes longer than healTime, the judge objects.
+func (w *world) await(j judge, what string, ok func() error) bool {
+	err := poll(healTime, ok)
+	if err != nil {
+		w.violate(j, "", "not within %v: %s: %v", healTime, what, err)
+	}
+	return err == nil
+}
+
+// poll calls ok until it returns nil, and returns its last error after the limit.
+func poll(limit time.Duration, ok func() error) error {
+	for end := time.Now().Add(limit); ; time.Sleep(250 * time.Millisecond) {
+		if err := ok(); err == nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+func (w *world) addrs(port uint16) (addrs []string) {
+	for _, m := range w.machines {
+		addrs = append(addrs, m.at(port))
+	}
+	return addrs
+}
+
+func (w *world) anyMachine() *machine { return w.machines[rand.IntN(len(w.machines))] }
+
+// leader returns the machine whose node leads in the highest term, or nil.
+func (w *world) leader() (leader *machine) {
+	highest := uint64(0)
+	for _, m := range w.machines {
+		if p := m.process.Load(); p != nil && p.leads.Load() > highest {
+			leader, highest = m, p.leads.Load()
+		}
+	}
+	return leader
+}
+
+// upTo returns a random time below most.
+func upTo(most time.Duration) time.Duration { return rand.N(most) }
+
+func oneOf[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+// try takes the place in a channel of capacity 1, unless it is taken.
+func try(place chan struct{}) bool {
+	select {
+	case place <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// checkers is the testing.TB of package workload. Its failures are violations.
+type checkers struct {
+	testing.TB
+	*record
+}
+
+func (checkers) Helper()        {}
+func (checkers) Cleanup(func()) {}
+
+func (c checkers) Fatalf(format string, args ...any) {
+	c.violate(comesBack, "", format, args...)
+	runtime.Goexit()
+}

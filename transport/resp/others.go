@@ -1,0 +1,72 @@
+package resp
+
+// This file passes CLIENT LIST, KILL and UNBLOCK on to the other nodes: always with
+// Config.SingleRedis, and otherwise for an id that no client of this node has.
+
+import (
+	"context"
+	"errors"
+
+	"github.com/raftcask/raftcask/command"
+)
+
+// Others are the other nodes of a cluster.
+type Others interface {
+	// Ask passes a question to Server.AnswerOther on each node, and returns the answers that come in
+	// time.
+	Ask(ctx context.Context, question []byte) (answers [][]byte)
+}
+
+// askOthers returns the replies of the other nodes to the command that the client has sent. The
+// client's rights and the arguments must be checked.
+func (c *session) askOthers(spec *command.Spec, args [][]byte) (replies []command.Reply) {
+	others := c.srv.cfg.Others
+	if others == nil {
+		return nil
+	}
+	c.settle() // the client's earlier commands must not wait for a node that is silent
+	c.inlet.Taken()
+	for _, answer := range others.Ask(c.client.Context(), command.AppendCalls(nil, []command.Call{{Spec: spec, Args: args}})) {
+		if parsed, err := command.ParseReplies(answer); err == nil && len(parsed) == 1 && !parsed[0].IsErr() {
+			replies = append(replies, parsed[0])
+		}
+	}
+	return replies
+}
+
+// sum adds up the replies of nodes that count something. OK counts as 1.
+func sum(replies []command.Reply) (n int64) {
+	for _, r := range replies {
+		if n += r.Int(); r.Kind() == command.KindSimple {
+			n++
+		}
+	}
+	return n
+}
+
+// AnswerOther answers a question that Config.Others of another node has sent.
+func (s *Server) AnswerOther(_ context.Context, question []byte) ([]byte, error) {
+	calls, err := command.ParseCalls(question, len(question))
+	if err != nil || len(calls) != 1 {
+		return nil, errors.Join(errors.New("not a question about clients"), err)
+	}
+	var reply command.Reply
+	switch spec, args := calls[0].Spec, calls[0].Args; spec.Name {
+	case "client|list":
+		reply = s.clientList(nil, spec, args)
+	case "client|kill":
+		reply = s.clientKill(nil, spec, args)
+	case "client|unblock":
+		reply = s.clientUnblock(nil, spec, args)
+	default:
+		return nil, errors.New("not a question about clients: " + spec.Name)
+	}
+	return command.AppendReplies(nil, []command.Reply{reply}), nil
+}
+
+// session returns the connection to this node that has an id, or nil.
+func (s *Server) session(id int64) *session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sessions[id]
+}
