@@ -96,7 +96,8 @@ func (c *Client) awaitLeader(patience func() time.Duration, unwatched time.Durat
 	}
 	beginWatch()
 	began := time.Now()
-	defer c.countBlocked()()
+	uncount := c.countBlocked()
+	defer uncount()
 	defer func() {
 		if stopWatching != nil {
 			stopWatching()

@@ -50,7 +50,8 @@ func (c *Client) Wait(r *Request, filter *feed.Filter, after uint64, deadline ti
 	c.Memory.Take(bytes)
 	defer c.Memory.Take(-bytes)
 	w := f.Watch(filter, after, c.Wake)
-	defer c.countBlocked()()
+	uncount := c.countBlocked()
+	defer uncount()
 	for refused == nil && !w.Done() && (deadline.IsZero() || time.Now().Before(deadline)) {
 		refused = c.Sleep(r, deadline)
 	}
