@@ -31,18 +31,19 @@ func awaitReceipts(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-// awaitSuccessor waits until another node leads. Unlike Cluster.AwaitNextLeader, it does not wait
-// for a status of the old leader.
+// awaitSuccessor waits until each other node has acknowledged a write. A node that has won its
+// election settles no write before it has committed an entry. Unlike Cluster.AwaitNextLeader, this
+// does not wait for a status of the old leader.
 func awaitSuccessor(t *testing.T, c *harness.Cluster, old *harness.Node) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, "another node leads", func() error {
-		for _, n := range c.Others(old) {
-			if strings.Contains(fmt.Sprint(n.Ask("INFO", "raft")), "raft_role:leader") {
-				return nil
+	for _, n := range c.Others(old) {
+		harness.Eventually(t, 30*time.Second, "a write through "+n.ID, func() error {
+			if reply := fmt.Sprint(n.Ask("SET", "led", "again")); reply != "OK" {
+				return errors.New(reply)
 			}
-		}
-		return errors.New("none does")
-	})
+			return nil
+		})
+	}
 }
 
 // awaitGrowth waits until a counter has grown by 20.
