@@ -71,11 +71,13 @@ quick: ## the tests without sockets; repeats only those that a change concerns
 test: ## the short tests, with real clusters; they need only Go (a few minutes on 2 cores)
 	go test -short -vet=off -count=1 -p 4 ./tests/integration ./cluster ./...
 
-# The scenarios begin first, because tests/integration/chaos waits for their end. The longest packages follow,
-# so that none of them runs alone at the end. Without GORACE, each process sleeps for a second before it exits.
+# The scenarios run alone: beside the compiler and other packages, their nodes stall for longer than a write may take.
+# The longest packages begin next, so that none of them runs alone at the end. Without GORACE, each process sleeps for
+# a second before it exits.
 test-all: export GORACE = atexit_sleep_ms=0
 test-all: ## all tests, with the race detector; they need root and the tools of make deps (about half an hour on 2 cores)
-	go test -race -vet=off -count=1 -timeout 20m ./tests/integration ./cluster ./transport/resp ./bitcask ./...
+	go test -race -vet=off -count=1 -timeout 20m ./tests/integration
+	go test -race -vet=off -count=1 -timeout 20m ./cluster ./transport/resp ./internal/server ./bitcask $$(go list ./... | grep -v '/tests/integration$$')
 	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-others # the first one mostly waits
 
 test-kubernetes:
