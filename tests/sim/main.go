@@ -12,13 +12,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"runtime"
-	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -110,74 +107,4 @@ func (s search) each(p program, keepLog bool, done func(outcome)) (failure error
 	}
 	workers.Wait()
 	return failure
-}
-
-// totals adds up runs.
-type totals struct {
-	runs, failures, operations     int
-	time                           time.Duration
-	faults, commands, rare, judges map[string]int
-}
-
-func newTotals() *totals {
-	return &totals{faults: map[string]int{}, commands: map[string]int{}, rare: map[string]int{}, judges: map[string]int{}}
-}
-
-func (t *totals) add(o outcome) {
-	t.runs, t.time, t.operations = t.runs+1, t.time+o.Time, t.operations+o.Operations
-	for to, from := range map[*map[string]int]map[string]int{&t.faults: o.Faults, &t.commands: o.Commands, &t.rare: o.Rare} {
-		for name, n := range from {
-			(*to)[name] += n
-		}
-	}
-	for _, v := range o.Violations {
-		t.judges[v.Judge]++
-	}
-	if len(o.Violations) > 0 {
-		t.failures++
-	}
-}
-
-func (t *totals) table() string {
-	var b strings.Builder
-	for _, part := range []struct {
-		title  string
-		counts map[string]int
-	}{{"faults", t.faults}, {"the operator", t.commands}, {"rare states", t.rare}, {"violations", t.judges}} {
-		if len(part.counts) > 0 {
-			fmt.Fprintln(&b, part.title)
-		}
-		for _, name := range slices.Sorted(maps.Keys(part.counts)) {
-			fmt.Fprintf(&b, "%8d %s\n", part.counts[name], name)
-		}
-	}
-	return b.String()
-}
-
-func (t *totals) summary() string {
-	faults := 0
-	for _, n := range t.faults {
-		faults += n
-	}
-	return fmt.Sprintf("%d runs, %.2f hours of cluster time, %d faults, %d failures", t.runs, t.time.Hours(), faults, t.failures)
-}
-
-// enoughTime is the cluster time in which every rare state must have been reached, and every
-// command of the operator must have succeeded.
-const enoughTime = 4 * time.Hour
-
-func (t *totals) verdict() error {
-	var never []string
-	for _, counts := range []map[string]int{t.rare, t.commands} {
-		never = append(never, slices.DeleteFunc(slices.Sorted(maps.Keys(counts)), func(name string) bool { return counts[name] > 0 })...)
-	}
-	switch {
-	case t.failures > 0:
-		return fmt.Errorf("%d runs have failed", t.failures)
-	case t.time == 0:
-		return errors.New("no run has ended")
-	case t.time >= enoughTime && len(never) > 0:
-		return fmt.Errorf("the simulation proves too little, because it has never reached: %s", strings.Join(never, "; "))
-	}
-	return nil
 }

@@ -99,8 +99,8 @@ func TestEachJudgeQuotesTheGuarantees(t *testing.T) {
 	names, promises := map[ast.Expr]bool{}, 0
 	ast.Inspect(file, func(n ast.Node) bool {
 		switch n := n.(type) {
-		case *ast.CompositeLit:
-			names[n.Elts[0]] = true
+		case *ast.CallExpr:
+			names[n.Args[0]] = true
 		case *ast.BasicLit:
 			if promise, _ := strconv.Unquote(n.Value); !names[n] {
 				if promises++; !strings.Contains(text, promise) {

@@ -19,6 +19,8 @@ type Run struct {
 	Faults     map[string]int // how often each one has struck
 	Commands   map[string]int // how often the operator did each thing of the plan
 	Rare       map[string]int // how often each rare state was reached; has all names
+	Judged     map[string]int // how often each judge could have objected; has all names
+	Excused    map[string]int // how often each judge has let a case pass because of the conditions
 	Operations int            // how many were checked for linearizability
 	Violations []Violation
 	Trace      string // a digest of every message and every operation on a disk, with their times

@@ -1,7 +1,19 @@
 package world
 
 // judge looks for one kind of failure. promise is its sentence in docs/guarantees.md.
+//
+// Whoever acts for a judge calls record.judged each time that the judge could have objected, and
+// record.excused each time that the conditions keep it from judging. A search fails if a judge has
+// hardly judged.
 type judge struct{ name, promise string }
+
+// judges has all judges, so that the report also shows those that were never asked.
+var judges []judge
+
+func newJudge(name, promise string) judge {
+	judges = append(judges, judge{name, promise})
+	return judge{name, promise}
+}
 
 const (
 	durable      = "An OK means that a majority of the voters has the write on disk."
@@ -10,31 +22,31 @@ const (
 
 // The judges of safety.
 var (
-	rightAnswers  = judge{"answers", linearizable}
-	oneLeader     = judge{"one leader", linearizable}
-	oneVote       = judge{"one vote", linearizable}
-	wholeLog      = judge{"whole log", durable}
-	onDisks       = judge{"on the disks", durable}
-	unknownIsOver = judge{"unknown is final", "may have been applied, but will not be applied later"}
-	timelyExpiry  = judge{"expiry", "A key ends within a second of its time to live, even if wall clocks are set."}
+	rightAnswers  = newJudge("answers", linearizable)
+	oneLeader     = newJudge("one leader", linearizable)
+	oneVote       = newJudge("one vote", linearizable)
+	wholeLog      = newJudge("whole log", durable)
+	onDisks       = newJudge("on the disks", durable)
+	unknownIsOver = newJudge("unknown is final", "may have been applied, but will not be applied later")
+	timelyExpiry  = newJudge("expiry", "A key ends within a second of its time to live, even if wall clocks are set.")
 )
 
 // The judges of progress.
 var (
-	comesBack      = judge{"comes back", "When all faults have ended, every node serves again."}
-	staysUp        = judge{"stays up", "A node stops by itself only if its disk fails."}
-	majorityServes = judge{"majority serves", "A healthy majority serves, whatever the other nodes do."}
-	sdkHolder      = judge{"SDK holder", livingHolder}
-	etcdHolder     = judge{"etcd holder", livingHolder}
-	consulHolder   = judge{"Consul holder", livingHolder}
-	plainHolder    = judge{"plain holder", livingHolder}
-	deadHolder     = judge{"dead holder", "A dead holder's lease ends on time."}
-	watchGoesOn    = judge{"watch goes on", "A watch outlives any outage, and then misses nothing and repeats nothing."}
-	watcherHears   = judge{"watcher hears", "A node that cannot serve lets its clients move on."}
-	requireLeader  = judge{"require leader", "An ordinary election ends no stream."}
-	workerGoesOn   = judge{"worker goes on", "a node holds commands while it has no leader"}
-	ownWrites      = judge{"own writes", "A client never goes back in time at one node."}
-	sdkFailsOver   = judge{"SDK fails over", "The SDK fails over as fast as a plain client."}
+	comesBack      = newJudge("comes back", "When all faults have ended, every node serves again.")
+	staysUp        = newJudge("stays up", "A node stops by itself only if its disk fails.")
+	majorityServes = newJudge("majority serves", "A healthy majority serves, whatever the other nodes do.")
+	sdkHolder      = newJudge("SDK holder", livingHolder)
+	etcdHolder     = newJudge("etcd holder", livingHolder)
+	consulHolder   = newJudge("Consul holder", livingHolder)
+	plainHolder    = newJudge("plain holder", livingHolder)
+	deadHolder     = newJudge("dead holder", "A dead holder's lease ends on time.")
+	watchGoesOn    = newJudge("watch goes on", "A watch outlives any outage, and then misses nothing and repeats nothing.")
+	watcherHears   = newJudge("watcher hears", "A node that cannot serve lets its clients move on.")
+	requireLeader  = newJudge("require leader", "An ordinary election ends no stream.")
+	workerGoesOn   = newJudge("worker goes on", "a node holds commands while it has no leader")
+	ownWrites      = newJudge("own writes", "A client never goes back in time at one node.")
+	sdkFailsOver   = newJudge("SDK fails over", "The SDK fails over as fast as a plain client.")
 )
 
 const livingHolder = "A living holder keeps its lock or lease while it can reach a node of the majority."

@@ -66,11 +66,16 @@ type event struct {
 func newRecord() *record {
 	r := &record{
 		begin: time.Now(), skipped: strings.Split(os.Getenv(report.SkipVariable), ","), digest: xxhash.New(),
-		run:       report.Run{Faults: map[string]int{}, Commands: map[string]int{}, Rare: map[string]int{}},
+		run: report.Run{
+			Faults: map[string]int{}, Commands: map[string]int{}, Rare: map[string]int{}, Judged: map[string]int{}, Excused: map[string]int{},
+		},
 		elections: map[string]string{}, decided: map[string]string{},
 	}
 	for _, name := range rareStates {
 		r.run.Rare[name] = 0
+	}
+	for _, j := range judges {
+		r.run.Judged[j.name] = 0
 	}
 	return r
 }
@@ -142,6 +147,12 @@ func (r *record) count(in map[string]int, name string, n int) {
 
 func (r *record) reach(rareState string) { r.count(r.run.Rare, rareState, 1) }
 
+// judged counts a case in which the judge could have objected.
+func (r *record) judged(j judge) { r.count(r.run.Judged, j.name, 1) }
+
+// excused counts a case that the judge lets pass because of the conditions.
+func (r *record) excused(j judge) { r.count(r.run.Excused, j.name, 1) }
+
 func (r *record) checked(operations int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -188,6 +199,7 @@ func (r *record) result() report.Run {
 	defer r.mu.Unlock()
 	run := r.run
 	run.Faults, run.Commands, run.Rare = maps.Clone(run.Faults), maps.Clone(run.Commands), maps.Clone(run.Rare)
+	run.Judged, run.Excused = maps.Clone(run.Judged), maps.Clone(run.Excused)
 	run.Time, run.Trace = time.Since(r.begin), fmt.Sprintf("%016x", r.digest.Sum64())
 	return run
 }
