@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,17 +15,26 @@ import (
 
 // program is package world, compiled. It is a test, because only tests may use testing/synctest.
 type program struct {
-	path  string
-	exact bool // it has the changed runtime, so a seed always gives the same run
+	path     string
+	exact    bool   // it has the changed runtime, so a seed always gives the same run
+	counters string // the directory for the counters of statements; empty if it counts none
 }
 
 // overlay is the file that go build -overlay reads.
 type overlay struct{ Replace map[string]string }
 
 // build compiles the program into dir. If changes is not empty, it names an overlay with changes of
-// the product. The working directory must be that of this package.
-func build(dir, changes string) (program, error) {
+// the product. With cover, the program counts statements (cover.go). The working directory must be
+// that of this package.
+func build(dir, changes string, cover bool) (program, error) {
 	p, product := program{path: filepath.Join(dir, "world.test")}, overlay{map[string]string{}}
+	flags := []string{"-c", "-vet=off", "-tags=simulation", "-o", p.path}
+	if cover {
+		p.counters, flags = filepath.Join(dir, "counters"), append(flags, coverFlags()...)
+	}
+	if cover && changes != "" {
+		return p, errors.New("-cover and -overlay exclude each other: Go's cover tool would ignore the changes")
+	}
 	if changes != "" {
 		text, err := os.ReadFile(changes)
 		if err == nil {
@@ -42,7 +52,7 @@ func build(dir, changes string) (program, error) {
 		fmt.Printf("The changes of the runtime do not fit this Go, so no run can be replayed exactly, and nodes do not freeze: %v\n", unfit)
 		whole = product
 	}
-	return p, goTool(dir, whole, "test", "-c", "-vet=off", "-tags=simulation", "-o", p.path, "./world")
+	return p, goTool(dir, whole, "test", append(flags, "./world")...)
 }
 
 // withRuntime writes the changed files of Go's runtime into dir, and adds them to an overlay.

@@ -29,6 +29,7 @@ type search struct {
 	runs     int
 	workers  int
 	failFast bool
+	cover    bool
 }
 
 func main() {
@@ -38,6 +39,7 @@ func main() {
 	flag.IntVar(&s.runs, "runs", 0, "the highest number of runs; 0 for any")
 	flag.IntVar(&s.workers, "workers", runtime.GOMAXPROCS(0), "how many runs at a time")
 	flag.BoolVar(&s.failFast, "failfast", false, "begin no run after a failure")
+	flag.BoolVar(&s.cover, "cover", false, "print the statements that the runs have reached, and keep their profile")
 	changes := flag.String("overlay", "", "changes of the product, as for go build -overlay")
 	flag.Parse()
 	if err := simulate(s, *changes); err != nil {
@@ -59,7 +61,7 @@ func simulate(s search, changes string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	p, err := build(dir, changes)
+	p, err := build(dir, changes, s.cover)
 	if err != nil {
 		return err
 	}
@@ -74,6 +76,7 @@ func simulate(s search, changes string) (err error) {
 			fmt.Println("trace", o.Trace)
 		}
 	})
+	err = errors.Join(err, p.printCoverage())
 	if replay == "" {
 		fmt.Printf("%sseeds from %d; %d operations checked for linearizability\n", all.table(), s.first, all.operations)
 	}

@@ -41,6 +41,9 @@ func (p program) run(seed uint64, keepLog bool) (outcome, error) {
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1", fmt.Sprintf("%s=%d", report.SeedVariable, seed))
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the goroutines
 	cmd.Stderr, cmd.WaitDelay = &log, 10*time.Second
+	if err := p.countInto(cmd, seed); err != nil {
+		return o, err
+	}
 	out, err := cmd.Output()
 	_, text, reported := bytes.Cut(out, []byte(report.Marker))
 	switch {

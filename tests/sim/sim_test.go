@@ -20,7 +20,7 @@ var (
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "raftcask-sim-")
 	if err == nil {
-		built, err = build(dir, "")
+		built, err = build(dir, "", false)
 	}
 	code := 1
 	if err != nil {
