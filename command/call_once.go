@@ -6,6 +6,7 @@ package command
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/raftcask/raftcask/internal/data/receipt"
 )
@@ -50,11 +51,8 @@ func (c *Call) runOnce(tx WholeTx, scripts Interpreter) Reply {
 	inner.ticket = nil
 	var reply Reply
 	tx.Try(func() bool { reply = inner.Run(tx, scripts); return true }) // a failure gets a receipt too
-	if c.Spec.has("blocking") && (reply.kind == KindNil || reply.kind == KindNilArray) {
-		return reply // the command waits, and its next attempt has the same ticket
-	}
-	if reply.Outcome() == OutcomeRefused {
-		return reply
+	if c.foundNothing(&reply) || reply.Outcome() == OutcomeRefused {
+		return reply // another attempt may follow with the same ticket; see Settlement
 	}
 	kept := reply
 	if reply.Size() > replyBytes {
@@ -64,13 +62,20 @@ func (c *Call) runOnce(tx WholeTx, scripts Interpreter) Reply {
 	return reply
 }
 
+// foundNothing reports whether r is the nil of a command that can wait.
+func (c *Call) foundNothing(r *Reply) bool {
+	return c.Spec.blocks != nil && (r.kind == KindNil || r.kind == KindNilArray)
+}
+
+var errSettled = *refuse("this number was settled; send the command with a higher one")
+
 // repeat answers a ticket that has a receipt.
 func (c *Call) repeat(r receipt.Receipt) Reply {
 	switch {
 	case r.Closed && c.Spec == once:
 		return Nil()
 	case r.Closed:
-		return *refuse("this number was settled; send the command with a higher one")
+		return errSettled
 	}
 	d := decoder{rest: r.Replies}
 	reply := d.reply(maxReplyDepth)
@@ -81,4 +86,29 @@ func (c *Call) repeat(r receipt.Receipt) Reply {
 		return Array(reply)
 	}
 	return reply
+}
+
+// Settlement returns the call that settles the ticket of c, if the client must not get r before
+// that call has run. These are the final replies for which the leader keeps no receipt: a blocking
+// command has found nothing or was unblocked, or a command is beyond a limit. A refusal after which
+// the client may send the same again needs no settlement, and leaves the number open.
+func (c *Call) Settlement(r *Reply) (settle Call, needed bool) {
+	if c.ticket == nil || c.Spec == once {
+		return Call{}, false
+	}
+	unblocked := c.Spec.blocks != nil && r.IsErr() && strings.HasPrefix(r.text, "UNBLOCKED ")
+	refused := r.IsErr() && strings.HasPrefix(r.text, "ERR not applied: ") &&
+		!strings.HasSuffix(r.text, outOfOrder) && r.text != errSettled.text
+	if !c.foundNothing(r) && !unblocked && !refused {
+		return Call{}, false
+	}
+	// The leader reads the ticket, and not the slot and the number among the arguments.
+	return Call{Spec: once, Args: [][]byte{[]byte(once.Name), nil, nil}, ticket: c.ticket}, true
+}
+
+// EndedEmpty reports whether r says that the number of a blocking command is settled. An earlier
+// copy may have answered nil, so this one must answer nil too. The leader cannot do that, because
+// its nil means that the command goes on waiting.
+func (c *Call) EndedEmpty(r *Reply) bool {
+	return c.Spec.blocks != nil && r.IsErr() && r.text == errSettled.text
 }

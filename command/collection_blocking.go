@@ -296,6 +296,20 @@ func (b *blocks) replace(args [][]byte, positions []int, key []byte) [][]byte {
 // IsWrongType reports whether a command has met a key of another type than it needs.
 func IsWrongType(r *Reply) bool { return r.kind == KindError && r.text == errWrongType.text }
 
+// Spent returns a read for this node's own store, which the caller may evaluate again and again. It
+// answers 1 if another copy of the call has used its ticket, or the slot has gone on.
+func (w *Wait) Spent() Call {
+	var unspent uint64 // the version of the receipt that was read last; it may have a long reply
+	return w.reading(func(tx Tx, _ [][]byte) Reply {
+		meta, found := tx.Lookup(w.call.ticket.Key)
+		if found && meta.Version != unspent && spent(tx, w.call.ticket) {
+			return Int(1)
+		}
+		unspent = meta.Version
+		return Int(0)
+	})
+}
+
 // spent reports whether a ticket has its receipt already.
 func spent(tx Tx, t *receipt.Ticket) bool {
 	if t == nil {

@@ -133,8 +133,10 @@ func IsNotApplied(r *Reply) bool {
 // reply must not look like an error after which a library sends the whole pipeline again. Package
 // client recognizes the beginning and the end of the text.
 func NotAppliedOutOfOrder(reason string) Reply {
-	return Err("ERR not applied: " + reason + "; later commands of the pipeline may have been applied")
+	return Err("ERR not applied: " + reason + outOfOrder)
 }
+
+const outOfOrder = "; later commands of the pipeline may have been applied"
 
 // NotAnswered is the reply to a read that was lost together with later writes on its connection.
 // The reply must not look like an error after which a library sends the whole pipeline again.

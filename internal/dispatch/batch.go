@@ -218,6 +218,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 		return c.submit(calls, func() []command.Reply { return c.runCalls(ctx, calls[:len(calls):len(calls)], b.checked, mode) })
 	})
 	c.finishInSteps(calls, replies, &b.checked, mode)
+	c.settleNumbers(calls, replies, mode)
 	took := time.Since(begin)
 	c.spent += took
 	took -= c.slept - slept

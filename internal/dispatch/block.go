@@ -19,6 +19,9 @@ package dispatch
 //
 // An attempt is an ordinary command, which the leader evaluates. So this node's data, which may be
 // old, decides only when to try, and never what a client gets.
+//
+// A command with a ticket of ONCE that ends with nothing settles its number first (settleNumbers).
+// That is the only log entry of a wait on an empty queue.
 
 import (
 	"errors"
@@ -41,6 +44,8 @@ const (
 	// listenTime. The client may have left.
 	maxUncheckedTime = 50 * time.Millisecond
 	listenTime       = time.Millisecond
+	// receiptLook is the time between two looks of a waiter at this node's copy of its receipt.
+	receiptLook = time.Second
 )
 
 // Blocks reports whether a request is a command on data that may wait. Such a request goes to
@@ -59,6 +64,7 @@ func (c *Client) Await(r Request, mode Mode) command.Reply {
 	calls, begin, spent, slept := batch.calls, time.Now(), c.spent, c.slept
 	r.call = calls[0] // with what Add has noted about the client
 	replies := c.submit(calls, func() []command.Reply { return []command.Reply{c.await(r, mode)} })
+	c.settleNumbers(calls, replies, mode)
 	took := time.Since(begin)
 	c.spent = spent + took
 	took -= c.slept - slept
@@ -78,6 +84,7 @@ type blocked struct {
 	feed     *feed.Feed
 	filter   *feed.Filter
 	waiter   waiter
+	receipt  *command.Call // command.Wait.Spent; nil if the call has no ticket
 
 	state    state
 	outage   feed.Outage
@@ -107,6 +114,9 @@ func (c *Client) await(r Request, mode Mode) command.Reply {
 		if addr, elsewhere := c.d.backend.LeaderElsewhere(c.port); elsewhere {
 			return command.Redirect(addr)
 		}
+	}
+	if r.Once() && b.takes() {
+		b.receipt = new(b.wait.Spent())
 	}
 	bytes := b.nameKeys(r.call.DB)
 	c.Memory.Take(bytes)
@@ -272,10 +282,7 @@ func (b *blocked) attempt() *command.Reply {
 		if end := queues.setTrying(&b.waiter, true); end != nil {
 			return end
 		}
-		reply := b.run(b.r.call)
-		if b.state == waiting && command.IsWrongType(&reply) {
-			reply = b.runWithoutOtherTypes(reply)
-		}
+		reply := b.try()
 		if !isNil(&reply) && !b.outlasts(&reply) {
 			return &reply
 		}
@@ -290,24 +297,43 @@ func (b *blocked) attempt() *command.Reply {
 	}
 }
 
-// runWithoutOtherTypes repeats an attempt that has met a key of another type. As in Redis, a key that
-// gets another type during the wait counts as missing.
-func (b *blocked) runWithoutOtherTypes(reply command.Reply) command.Reply {
+// try runs the command. As in Redis, a key that gets another type during the wait counts as missing.
+func (b *blocked) try() command.Reply {
+	if b.state != waiting {
+		return b.run(b.r.call)
+	}
+	if b.receipt != nil { // WRONGTYPE gets a receipt, so no second try can follow it
+		call, _ := b.withoutOtherTypes()
+		return b.runIfAny(call)
+	}
+	reply := b.run(b.r.call)
 	for command.IsWrongType(&reply) {
 		if err := b.feed.Freshen(b.c.ctx); err != nil {
 			return *b.c.feedFailed(err)
 		}
-		call, narrowed := b.r.call, false
-		b.c.d.backend.Peek(b.wait.Narrow(call.Args, func(args [][]byte) { call.Args, narrowed = args, true }))
-		switch {
-		case !narrowed:
-			return reply
-		case call.Args == nil:
-			return command.NilArray()
+		call, narrowed := b.withoutOtherTypes()
+		if !narrowed {
+			break
 		}
-		reply = b.run(call)
+		reply = b.runIfAny(call)
 	}
 	return reply
+}
+
+// withoutOtherTypes returns the call without the keys that have another type on this node; see
+// command.Wait.Narrow. The call has no arguments if no key is left.
+func (b *blocked) withoutOtherTypes() (call command.Call, narrowed bool) {
+	call = b.r.call
+	b.c.d.backend.Peek(b.wait.Narrow(call.Args, func(args [][]byte) { call.Args, narrowed = args, true }))
+	return call, narrowed
+}
+
+// runIfAny is run for a call of withoutOtherTypes.
+func (b *blocked) runIfAny(call command.Call) command.Reply {
+	if call.Args == nil {
+		return command.NilArray()
+	}
+	return b.run(call)
 }
 
 // outlasts reports whether the command goes on after a reply. A Quick client gets a refusal at once,
@@ -380,11 +406,28 @@ func (b *blocked) sleepUntil(done func() bool) *command.Reply {
 			return new(command.NilArray())
 		case notified || done():
 			return nil
+		case b.spent():
+			return new(command.NilArray()) // settleNumbers finds the reply
 		}
-		if refused := b.listen(b.deadline); refused != nil {
+		if refused := b.listen(b.wakeAt()); refused != nil {
 			return refused
 		}
 	}
+}
+
+// spent reports whether another copy of the request has ended. This one must end too: its client
+// may be waiting for the job that the other one has taken. Or its client has gone on, and this copy
+// would take a job once the cluster has forgotten the slot.
+func (b *blocked) spent() bool {
+	return b.receipt != nil && b.c.d.backend.Peek(*b.receipt).Int() == 1
+}
+
+// wakeAt returns when a sleep must end at the latest, or the zero time.
+func (b *blocked) wakeAt() time.Time {
+	if b.receipt != nil && (b.deadline.IsZero() || time.Until(b.deadline) > receiptLook) {
+		return time.Now().Add(receiptLook)
+	}
+	return b.deadline
 }
 
 func (b *blocked) late() bool { return !b.deadline.IsZero() && !time.Now().Before(b.deadline) }

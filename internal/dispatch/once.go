@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -90,4 +91,50 @@ func (r Request) Once() bool { return r.ticket != nil }
 func (b *Batch) Ticket(exec Request) {
 	last := &b.calls[len(b.calls)-1]
 	*last = last.Once(exec.ticket)
+}
+
+// settleNumbers makes the replies to calls final before the client gets them (I15). Where a reply
+// has left no receipt, a copy of its request could still take effect, such as one in the socket of
+// a frozen node. So this node settles the number as a client would, which leaders of all releases
+// understand. That changes no data, and so passes a CLIENT PAUSE.
+func (c *Client) settleNumbers(calls []command.Call, replies []command.Reply, mode Mode) {
+	var settles []command.Call
+	var places []int
+	for i := range replies {
+		if settle, needed := calls[i].Settlement(&replies[i]); needed {
+			settles, places = append(settles, settle), append(places, i)
+		} else if calls[i].EndedEmpty(&replies[i]) {
+			replies[i] = command.NilArray()
+		}
+	}
+	for len(settles) > 0 {
+		checked := c.who.users // a settlement needs no right beyond that of its command
+		c.arrive(time.Now(), mode)
+		answers := c.holdCalls(settles, &checked, func() []command.Reply {
+			return c.submit(settles, func() []command.Reply { return c.runCalls(c.ctx, settles, checked, mode) })
+		})
+		for j, answer := range answers {
+			i := places[j]
+			replies[i] = settled(replies[i], answer, i == len(replies)-1)
+		}
+		settles, places = settles[len(answers):], places[len(answers):]
+	}
+}
+
+// settled returns what a client gets in place of a reply, given the answer to its settlement. last
+// says that no later command of the client has run.
+func settled(reply, answer command.Reply, last bool) command.Reply {
+	const open = "the number of ONCE could not be settled; send the same again"
+	unknown := answer.Outcome() == command.OutcomeUnknown
+	switch {
+	case isNil(&answer):
+		return reply
+	case len(answer.Elems()) == 1: // another copy has run
+		return answer.Elems()[0]
+	case !last && (unknown || command.IsNotApplied(&answer)):
+		return command.NotAppliedOutOfOrder(open)
+	case unknown: // only of the settlement; this copy of the command has done nothing
+		return command.NotApplied(open)
+	}
+	return answer
 }

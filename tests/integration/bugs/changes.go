@@ -21,7 +21,7 @@ var changes = slices.Concat(
 	clientChanges,
 	pubsubChanges,
 	streamChanges,
-	followerChanges,
+	followerChanges, onceChanges,
 	feedChanges,
 	etcdChanges,
 	heldChanges,
