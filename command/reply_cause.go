@@ -1,6 +1,7 @@
 package command
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
@@ -24,7 +25,13 @@ const (
 	CauseRedirect                 // the client has asked to be sent to the leader
 	CauseUnordered                // the node is still sorting its keys
 	CauseEtcd                     // package mvcc has refused the request; see EtcdError
+	CauseSlow                     // the time of one try was over before the leader came to the command
 )
+
+// slowReasons begin the refusals with CauseSlow: by the proposer, by the executor, and by raft.
+var slowReasons = []string{
+	"the operation was queued until its time was over", "the deadline passed ", "the command waited too long", "timed out enqueuing",
+}
 
 // Cause returns why the command has failed. Replies travel between nodes of different versions as
 // text, so the cause is derived from the text. This file is the only place that does so.
@@ -57,6 +64,8 @@ func (r Reply) Cause() Cause {
 		return CauseNoSpace
 	case reason == ErrUnordered.Error():
 		return CauseUnordered
+	case slices.ContainsFunc(slowReasons, func(begin string) bool { return strings.HasPrefix(reason, begin) }):
+		return CauseSlow
 	case r.Outcome() != OutcomeRefused:
 	case strings.Contains(reason, tooManyKeys):
 		return CauseTooManyKeys

@@ -203,9 +203,9 @@ func mayPass(r *command.Reply) bool {
 }
 
 // passes reports whether a refusal ends by itself although the cluster has a leader. A node that has
-// just started must find that leader, and sort its keys.
+// just started must find that leader, and sort its keys. A slow leader gets to a later try.
 func passes(r *command.Reply) bool {
-	return r.Outcome() == command.OutcomeNoLeader || r.Cause() == command.CauseUnordered
+	return r.Outcome() == command.OutcomeNoLeader || r.Cause() == command.CauseUnordered || r.Cause() == command.CauseSlow
 }
 
 // keepsUser is stillChecked for a client that has waited. If it returns true, it updates checked.

@@ -37,6 +37,20 @@ func TestCommandsWaitForALeader(t *testing.T) {
 	}
 }
 
+func TestWorkerGetsNoErrorFromASlowLeaderBeforeTheWaitIsOver(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.refuse = func(command.Call) *command.Reply {
+			return new(command.NotApplied("the operation was queued until its time was over"))
+		}
+		quick(connect(t, d)).begin("INCR n").gets(tryAgain, 1300*time.Millisecond)
+		connect(t, d).begin("INCR n").gets(tryAgain, testWait+time.Millisecond)
+		p := connect(t, d).begin("INCR n")
+		p.waitsFor(testWait - time.Second)
+		f.set(func() { f.refuse = nil })
+		p.gets("(integer) 1", 100*time.Millisecond)
+	})
+}
+
 func TestRefusalComesWhenTheWaitIsOver(t *testing.T) {
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 		f.loseLeader()

@@ -3,6 +3,9 @@ package executor
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
@@ -20,6 +23,7 @@ func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
 		{errorReply(full), command.CauseNoSpace},
 		{command.NotAppliedOutOfOrder(Reason(full)), command.CauseNoSpace},
 		{command.NotApplied(command.ErrUnordered.Error()), command.CauseUnordered},
+		{errorReply(fmt.Errorf("%w: %w", cluster.ErrNotApplied, raft.ErrEnqueueTimeout)), command.CauseSlow},
 		{command.Redirect("there:1"), command.CauseRedirect},
 		{command.Err("ERR " + string(mvcc.ErrCompacted)), command.CauseEtcd},
 		{command.NoLeader(), command.CauseOther},
@@ -33,4 +37,19 @@ func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
 			t.Errorf("%v has the cause %d, want %d (%v)", c.reply, got[0].Cause(), c.want, err)
 		}
 	}
+}
+
+// The dispatcher holds a command with this cause, although the cluster has a leader.
+func TestWriteThatASlowLeaderLeavesInItsQueueMayBeTriedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 1<<20)
+		if err := r.proposer.Pause(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for name, e := range map[string]*Executor{"leader": r.leader, "follower": r.follower} {
+			if got := e.Exec(t.Context(), calls(t, "INCR n"))[0]; got.Cause() != command.CauseSlow {
+				t.Errorf("at the %s, %v has the cause %d", name, got, got.Cause())
+			}
+		}
+	})
 }
