@@ -417,9 +417,7 @@ func (c *conn) watch() {
 	if suspect {
 		c.suspected = now
 	}
-	if elsewhere {
-		c.leaveForLeaderLocked(now, deposed, suspect || c.node.silent.Load())
-	}
+	c.leaveForLeaderLocked(now, deposed, elsewhere && (suspect || c.node.silent.Load()))
 	next := min(limit-silence, c.leaveLateLocked(now))
 	// The other nodes tell whether a late write waits for a leader that is gone.
 	looks := late && !front.reads && !front.waits && !front.left
@@ -448,8 +446,8 @@ func (c *conn) quiet(call *call, now time.Time) time.Duration {
 	return min(now.Sub(call.sent), now.Sub(c.opened)-time.Duration(c.active.Load()))
 }
 
-// leaveForLeaderLocked ends the calls that the leader, another node, can finish: the writes that
-// were sent before this node was deposed, and all that a silent node has left unanswered.
+// leaveForLeaderLocked ends the calls that the next leader can finish: the writes that were sent
+// before this node was deposed, and all that a silent node has left unanswered.
 func (c *conn) leaveForLeaderLocked(now, deposed time.Time, silent bool) {
 	for _, call := range c.flying {
 		outdated := !call.reads && !call.waits && !call.sent.After(deposed)

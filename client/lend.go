@@ -76,7 +76,7 @@ func (t *topology) takeIdle(n *node) *conn {
 	return nil
 }
 
-var errReplaced = errors.New("it does not answer, and another node leads")
+var errReplaced = errors.New("it does not answer, and there was an election")
 
 // dialFor makes another idle connection. If the operation ends first, or the node hangs and another
 // one leads, a later operation can use the connection.
@@ -98,7 +98,7 @@ func (t *topology) dialFor(o *operation, n *node) error {
 		case err := <-made:
 			return err
 		case <-look:
-			if elsewhere, deposed := t.leadsElsewhere(n); elsewhere && (n.silent.Load() || deposed.After(began)) {
+			if elsewhere, deposed := t.leadsElsewhere(n); elsewhere && n.silent.Load() || deposed.After(began) {
 				return errReplaced
 			}
 			t.look()

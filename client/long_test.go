@@ -56,3 +56,33 @@ func TestReadThatTakesLongerThanOneTryGetsItsAnswer(t *testing.T) {
 		}
 	})
 }
+
+// The machine has lost the connection with its power, and the client's system has not found out.
+func TestWriteGoesOnWhenARebootedLeaderIsElectedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const election = 700 * time.Millisecond
+		nodes, lost := newBubble(t, 3), false
+		script := func(args []string) string {
+			switch {
+			case args[0] != "ONCE":
+				return serve
+			case len(args) == 3:
+				return "$-1\r\n"
+			case !lost:
+				lost = true
+				time.AfterFunc(election, nodes[0].lead)
+				return hang
+			}
+			return ":1\r\n"
+		}
+		for _, n := range nodes {
+			n.answer(script)
+		}
+		c := newClient(t, nodes)
+		c.receipts.offered.Store(true)
+		began := time.Now()
+		if n, err := c.Incr(t.Context(), "n"); n != 1 || time.Since(began) > election+suspicion { // by the clock of synctest
+			t.Errorf("INCR gave %d after %v: %v", n, time.Since(began), err)
+		}
+	})
+}

@@ -398,13 +398,17 @@ func (t *topology) look() {
 	}
 }
 
-// leadsElsewhere reports whether another node leads and answers this client. It also returns when n
-// was last known to have lost its leadership.
+// leadsElsewhere reports whether another node leads and answers this client. If so, or if n leads
+// again, it also returns when n was last known to have lost its leadership. A machine that has
+// rebooted may win the election, and leave its old connections without an answer.
 func (t *topology) leadsElsewhere(n *node) (elsewhere bool, deposed time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	leader := t.nodes[t.leader]
-	return leader != nil && leader != n && leader.reached && !leader.silent.Load(), n.deposed
+	if elsewhere = leader != nil && leader != n && leader.reached && !leader.silent.Load(); elsewhere || leader == n {
+		deposed = n.deposed
+	}
+	return elsewhere, deposed
 }
 
 // hasMet reports whether a node has ever answered.
@@ -533,6 +537,8 @@ func (t *topology) learnLocked(n *node, v view) {
 			t.deposeLocked(old)
 		}
 		t.led, t.ledSince = v.leader, v.term
+	} else if v.term > t.term { // it has lost its leadership, and won it again
+		t.deposeLocked(t.nodes[v.leader])
 	}
 	t.leader, t.term, t.lost = v.leader, v.term, ""
 	if v.leads && len(v.nodes) > 0 {
