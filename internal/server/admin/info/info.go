@@ -59,6 +59,9 @@ const freshenTime = 100 * time.Millisecond
 // Info answers INFO. It counts keys and scripts after the writes that came before it, unless the
 // leader is slow to answer. Clients that look for the leader ask for neither, and do not wait.
 func (s *Reporter) Info(ctx context.Context, args [][]byte) command.Reply {
+	if len(args) == 2 && command.IsWord(args[1], "RAFT") { // each SDK asks this 20 times a second in an election
+		return describe.Info(args, []describe.Section{s.raftSection(s.Node.Status(ctx))})
+	}
 	counts := describe.Info(args, []describe.Section{{Title: "Memory"}, {Title: "Keyspace"}}).Text() != ""
 	if _, _, _, led := s.Node.Group().Leader(); counts && led && !s.Node.Group().IsLeader() {
 		limited, cancel := context.WithTimeout(ctx, freshenTime)
