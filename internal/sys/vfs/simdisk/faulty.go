@@ -71,6 +71,10 @@ type Fault struct {
 	Mangle func(p []byte)
 	// The function Then is called after all changes to the disk, just before the error is returned.
 	Then func()
+	// Linger makes an operation that moves no bytes succeed. It is called after the operation's
+	// effect, so a sync that lingers does not cover what is written meanwhile. If Linger is set, the
+	// other fields have no effect.
+	Linger func()
 }
 
 func (f *Fault) err() error {
@@ -137,6 +141,10 @@ func (f *Faulty) fault(op Op) *Fault {
 func (f *Faulty) do(op Op, perform func() error) error {
 	fault := f.fault(op)
 	if fault == nil {
+		return perform()
+	}
+	if fault.Linger != nil {
+		defer fault.Linger()
 		return perform()
 	}
 	if fault.AfterPersisting {

@@ -99,12 +99,12 @@ func splitRenames(ops []dirOp, dir *inode) []dirOp {
 //   - each unsynced directory operation, such as a rename, is kept or lost as a whole. If one is
 //     lost, the later ones on the same names are lost too.
 //
-// Locks are free, and everything in the clone counts as synced.
+// If rng is nil, all of that is lost. Locks are free, and everything in the clone counts as synced.
 func (m *Mem) CrashClone(rng *rand.Rand) *Mem {
 	c := m.KillClone()
 	lost := make(map[nameKey]bool)
 	for _, op := range c.pending {
-		survives := rng.IntN(2) == 0 && !slices.ContainsFunc(op, func(change nameChange) bool { return lost[change.key()] })
+		survives := rng != nil && rng.IntN(2) == 0 && !slices.ContainsFunc(op, func(change nameChange) bool { return lost[change.key()] })
 		for _, change := range op {
 			if survives {
 				setName(change.dir.durable, change.name, change.node)

@@ -280,7 +280,7 @@ func (c *content) clone() content {
 // crash changes the contents as a power loss might: see Mem.CrashClone.
 func (c *content) crash(rng *rand.Rand) {
 	before, size := c.size, c.size
-	if rng.IntN(2) == 0 {
+	if rng == nil || rng.IntN(2) == 0 {
 		size = c.synced
 	}
 	c.dirty(0, math.MaxInt64)
@@ -288,7 +288,7 @@ func (c *content) crash(rng *rand.Rand) {
 		at := s * sectorBytes
 		// Sectors beyond the current size were cut off. If the file gets its old size back, their
 		// old content comes back too.
-		if at < before && rng.IntN(2) == 0 {
+		if at < before && rng != nil && rng.IntN(2) == 0 {
 			continue
 		}
 		old := c.old[s]
