@@ -68,6 +68,17 @@ func (g *Group) CheckLog(from uint64) (last uint64, err error) {
 	return last, nil
 }
 
+// Alarm returns what the node believes to be wrong with its data directory, or "".
+func (g *Group) Alarm() string {
+	if side := g.sidelined.Load(); side != nil {
+		return faultText(side.fault, side.detail)
+	}
+	if damage := g.damage.Load(); damage != nil {
+		return (*damage).Error()
+	}
+	return ""
+}
+
 // RestartRaft makes the watchdog restart raft.
 func (g *Group) RestartRaft() {
 	if s := g.instance(); s != nil {

@@ -70,20 +70,34 @@ func (t *totals) summary() string {
 	return fmt.Sprintf("%d runs, %.2f hours of cluster time, %d faults, %d failures", t.runs, t.time.Hours(), faults, t.failures)
 }
 
-// enoughTime is the cluster time in which every rare state must have been reached, and every
-// command of the operator must have succeeded.
-const enoughTime = 4 * time.Hour
+// A search must prove something. Short ones may miss a program or a fault by chance.
+const (
+	// enoughTime is the cluster time in which every rare state must have been reached, and every
+	// command of the operator must have succeeded.
+	enoughTime = 4 * time.Hour
+	// In judgesTime of cluster time, each judge must have judged leastJudged cases.
+	judgesTime, leastJudged = 2 * time.Hour, 10
+	// A judge that has excused manyExcused cases must have judged more, however short the search is.
+	manyExcused = 100
+)
 
 func (t *totals) verdict() error {
-	var never []string
+	var never, idle []string
 	for _, counts := range []map[string]int{t.rare, t.commands} {
 		never = append(never, slices.DeleteFunc(slices.Sorted(maps.Keys(counts)), func(name string) bool { return counts[name] > 0 })...)
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.judged)) {
+		if judged, excused := t.judged[name], t.excused[name]; t.time >= judgesTime && judged < leastJudged || excused >= manyExcused && excused > judged {
+			idle = append(idle, name)
+		}
 	}
 	switch {
 	case t.failures > 0:
 		return fmt.Errorf("%d runs have failed", t.failures)
 	case t.time == 0:
 		return errors.New("no run has ended")
+	case len(idle) > 0:
+		return fmt.Errorf("the simulation proves too little, because these judges have hardly judged: %s", strings.Join(idle, "; "))
 	case t.time >= enoughTime && len(never) > 0:
 		return fmt.Errorf("the simulation proves too little, because it has never reached: %s", strings.Join(never, "; "))
 	}

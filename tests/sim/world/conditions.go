@@ -43,6 +43,9 @@ type witness struct {
 	acked   atomic.Int64 // writes so far
 	failed  atomic.Bool  // the last write was not acknowledged
 	waiting atomic.Pointer[time.Time]
+	// rebooted: the machine has lost its uptime, and no write was acknowledged since. So its node may
+	// know the time only from the wall clocks.
+	rebooted atomic.Bool
 }
 
 func (w *world) startWitnesses() {
@@ -57,8 +60,9 @@ func (w *world) startWitnesses() {
 				m.witness.waiting.Store(nil)
 				if m.witness.failed.Store(!ok); ok {
 					m.witness.acked.Add(1)
+					m.witness.rebooted.Store(false)
 				}
-				if p := m.process.Load(); ok && p != nil && p.leads.Load() > 0 && rand.IntN(16) == 0 {
+				if p := m.process.Load(); ok && p != nil && p.leads.Load() > 0 && rand.IntN(32) == 0 {
 					try(p.acked)
 				}
 				time.Sleep(witnessPause*4/5 + upTo(witnessPause*2/5))
@@ -78,6 +82,10 @@ type sample struct {
 	serving, faulty, silent nodes
 	began, ended            int  // faults, since the last tick
 	paused                  bool // a node holds writes for CLIENT PAUSE
+	// timeInDoubt: keys may live too long, as the guarantees say. The machines of a majority have
+	// restarted while a wall clock was wrong, and it is still wrong.
+	timeInDoubt   bool
+	applied, term uint64 // of the highest entry that any node has applied
 }
 
 // samples has one sample for each tick.
@@ -92,7 +100,11 @@ type samples struct {
 func (w *world) sample() {
 	s := sample{at: time.Now(), began: int(w.samples.began.Swap(0)), ended: int(w.samples.ended.Swap(0))}
 	s.paused = s.at.UnixNano() < w.pausedUntil.Load()
+	rebooted := 0
 	for _, m := range w.machines {
+		if m.noteProgress(); m.witness.rebooted.Load() {
+			rebooted++
+		}
 		if m.witness.serves() {
 			s.serving |= m.only()
 		}
@@ -103,8 +115,11 @@ func (w *world) sample() {
 			s.silent |= m.only()
 		}
 	}
+	s.applied, s.term = w.progress.applied.Load(), w.progress.term.Load()
+	wrongClock := w.clockIsWrong()
 	w.samples.mu.Lock()
 	defer w.samples.mu.Unlock()
+	s.timeInDoubt = wrongClock && (rebooted > w.plan.voters/2 || len(w.samples.all) > 0 && w.samples.all[len(w.samples.all)-1].timeInDoubt)
 	w.samples.all = append(w.samples.all, s)
 	if s.serving != 0 {
 		if last := w.samples.lastServed; !last.IsZero() && time.Since(last) > 2*w.plan.leaderWait {
@@ -112,6 +127,19 @@ func (w *world) sample() {
 		}
 		w.samples.lastServed = s.at
 	}
+}
+
+// samplesSince returns the samples from a time on. The caller must not change them.
+func (w *world) samplesSince(t time.Time) []sample {
+	w.samples.mu.Lock()
+	defer w.samples.mu.Unlock()
+	i, _ := slices.BinarySearchFunc(w.samples.all, t, func(s sample, t time.Time) int { return s.at.Compare(t) })
+	return w.samples.all[i:]
+}
+
+// timeWasInDoubt reports whether a time to live that began at t may last too long.
+func (w *world) timeWasInDoubt(t time.Time) bool {
+	return slices.ContainsFunc(w.samplesSince(t.Add(-aftermath)), func(s sample) bool { return s.timeInDoubt })
 }
 
 // conditions describe a stretch of time, as one program has met it.

@@ -57,14 +57,7 @@ func (p *process) onDisk(op simdisk.Op) *simdisk.Fault {
 	}
 	switch op.Kind {
 	case simdisk.OpSync, simdisk.OpSyncDir:
-		if goruntime.Exact() { // otherwise the clock would stand still, because the node holds mutexes
-			p.waitForSync()
-		}
-		if op.Kind == simdisk.OpSync && d.failSync.Swap(false) {
-			p.failed.Store(true)
-			p.files.FailSync(op.Name)
-			return &simdisk.Fault{Err: syscall.EIO}
-		}
+		return p.onSync(op)
 	case simdisk.OpMap:
 		if p.w.plan.slowReads {
 			return &simdisk.Fault{Err: syscall.ENOMEM}
@@ -73,7 +66,12 @@ func (p *process) onDisk(op simdisk.Op) *simdisk.Fault {
 		if p.w.plan.slowReads { // others get a turn between two reads of one command
 			time.Sleep(upTo(time.Millisecond))
 		}
+	case simdisk.OpRemove:
+		p.unsynced.note(op.Name, false)
 	case simdisk.OpCreate, simdisk.OpPreallocate, simdisk.OpWrite:
+		if op.Kind == simdisk.OpWrite {
+			p.unsynced.note(op.Name, true)
+		}
 		if n := int(d.noSpace.Load()); n > 0 && rand.IntN(1000) < n && !isVotes(op) {
 			return &simdisk.Fault{Err: syscall.ENOSPC, PartialBytes: rand.IntN(op.Len + 1)}
 		}
@@ -81,7 +79,28 @@ func (p *process) onDisk(op simdisk.Op) *simdisk.Fault {
 	return nil
 }
 
+// onSync lets a sync take its time, before its effect or after it. So it may or may not cover what
+// is written while it runs.
+func (p *process) onSync(op simdisk.Op) *simdisk.Fault {
+	early := rand.IntN(2) == 0 && !p.drive.failSync.Load()
+	if !early {
+		p.waitForSync()
+	}
+	if op.Kind == simdisk.OpSync && p.drive.failSync.Swap(false) {
+		p.failed.Store(true)
+		p.files.FailSync(op.Name)
+		return &simdisk.Fault{Err: syscall.EIO}
+	}
+	if p.unsynced.note(op.Name, false); early {
+		return &simdisk.Fault{Linger: p.waitForSync}
+	}
+	return nil
+}
+
 func (p *process) waitForSync() {
+	if !goruntime.Exact() {
+		return // the clock would stand still, because the node holds mutexes
+	}
 	began := time.Now()
 	time.Sleep(upTo(p.w.plan.syncTime))
 	for time.Since(began) < time.Duration(p.drive.slow.Load()) {
@@ -165,7 +184,8 @@ func (v *votes) Set(key, value []byte) error {
 	v.page = next
 	// A ballot is a checksum, the term, the term of the vote, and the candidate.
 	if id := v.p.nodeID(); string(key) == "Ballot" && len(value) > 20 && id != "" && !v.p.dead.Load() {
-		v.p.w.decide(oneVote, fmt.Sprintf("the vote of %s in term %d", id, binary.BigEndian.Uint64(value[12:])), string(value[20:]))
+		v.p.w.judged(oneVote)
+		v.p.w.decide(oneVote, fmt.Sprintf("the vote of %s in term %d", id, binary.BigEndian.Uint64(value[12:])), string(value[20:]), v.p.name)
 	}
 	return nil
 }

@@ -328,6 +328,12 @@ func setClock(m *machine) func() {
 	}
 }
 
+func (w *world) clockIsWrong() bool {
+	w.faults.mu.Lock()
+	defer w.faults.mu.Unlock()
+	return w.faults.wrongClock
+}
+
 // loseAnswersAfterSnapshot makes the node need a snapshot, and cuts it off while it installs that.
 func loseAnswersAfterSnapshot(m *machine) func() {
 	reconnect := m.isolate(true, true)

@@ -36,6 +36,7 @@ func spoil(do func(*machine), possible func(*machine) bool) func(m *machine) fun
 		}
 		unmark := m.mark(fault{})
 		m.drive.spoiled.Store(true)
+		m.locked(func() { m.spoiled = m.id })
 		go func() {
 			do(m)
 			for sure := 0; sure < 3; time.Sleep(time.Second) {

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	consul "github.com/hashicorp/consul/api"
@@ -27,31 +25,54 @@ type holder struct {
 	// blind is for how long a silent node can keep the library from using the others. It is 0 for
 	// a library that moves on in time.
 	blind time.Duration
+	// exists asks the cluster for the lease, if the holder gives up no later than ttl after it has
+	// sent its last renewal that succeeded.
+	exists question
 }
 
-// lost judges a holder that has given up. One failure that the cluster gets over as quickly as
-// usual is no excuse.
-func (p *program) lost(h holder, cause error) {
+// mayLose reports whether the conditions would excuse a holder that gives up now. One failure that
+// the cluster gets over as quickly as usual is no excuse.
+func (p *program) mayLose(h holder) (excuse bool, outage time.Duration) {
 	c := p.conditionsOf(h.ttl+time.Second, h.uses, false)
 	if h.blind > 0 {
 		earlier := p.conditionsOf(h.ttl+h.blind, h.uses, false)
 		c.outage, c.silent = earlier.outage, earlier.silent
 	}
-	if c.faults && c.outage > h.ttl/6 || c.began > 1 && (c.outage > 0 || c.silent) || h.blind > 0 && c.silent {
-		p.say("gives up, with reason: %v", cause)
-		p.reach(holderExcused)
-		return
-	}
-	p.object(h.judge, "has lost what it renewed for %v at a time, in an outage of about %v: %v", h.ttl, c.outage, cause)
+	return c.faults && c.outage > h.ttl/6 || c.began > 1 && (c.outage > 0 || c.silent) || h.blind > 0 && c.silent, c.outage
 }
 
-// keep holds something for a while, and judges its loss. The context ends when it is lost.
+// lost judges a holder that has given up. An outage excuses the holder, but not the cluster, which
+// must still have the lease afterwards.
+func (p *program) lost(h holder, cause error) {
+	if excuse, outage := p.mayLose(h); p.judges(h.judge, excuse) {
+		p.object(h.judge, "has lost what it renewed for %v at a time, in an outage of about %v: %v", h.ttl, outage, cause)
+		return
+	}
+	p.say("gives up, with reason: %v", cause)
+	p.reach(holderExcused)
+	for renewed := time.Now().Add(-h.ttl); h.exists != nil && !p.ending.Load(); time.Sleep(tickTime) {
+		if there, err := ask(h.exists); err == nil {
+			p.judgeSurvival("its lease", h.ttl, renewed, there)
+			return
+		}
+	}
+}
+
+// keep holds something for a while, and judges its loss. The context ends when it is lost. Each time
+// to live counts as one case.
 func (p *program) keep(ctx context.Context, h holder) {
 	p.say("holds it, for %v at a time", h.ttl)
-	select {
-	case <-ctx.Done():
-		p.lost(h, context.Cause(ctx))
-	case <-time.After(upTo(2 * time.Minute)):
+	for enough := time.After(upTo(2 * time.Minute)); ; {
+		select {
+		case <-ctx.Done():
+			p.lost(h, context.Cause(ctx))
+			return
+		case <-time.After(h.ttl):
+			excuse, _ := p.mayLose(h)
+			p.objects(h.judge, false, excuse)
+		case <-enough:
+			return
+		}
 	}
 }
 
@@ -95,7 +116,10 @@ func holdLease(p *program) {
 			return
 		}
 		if db.Set(ctx, "service/sdk", nil, client.WithLease(lease)) == nil {
-			p.keep(lease.Context(), holder{judge: sdkHolder, ttl: ttl, uses: allNodes})
+			p.keep(lease.Context(), holder{judge: sdkHolder, ttl: ttl, uses: allNodes, exists: func(ctx context.Context) (bool, error) {
+				n, err := db.Exists(ctx, "service/sdk")
+				return n > 0, err
+			}})
 		}
 		p.say("Revoke: %v", lease.Revoke(ctx))
 	})
@@ -205,69 +229,10 @@ func renewOnSharedConnection(p *program) {
 				}
 				return
 			}
-		}
-	})
-}
-
-// abandonLeases gets leases with a key, never renews them, and waits for the key's end.
-func abandonLeases(p *program) {
-	const ttl, slack = 2 * time.Second, 3 * time.Second // an election extends a lease by 2 s
-	db, etcd := p.newSDK(), newEtcd(p.net, p.addrs(etcdPort)...)
-	abandon := func(api string, grant func(ctx context.Context, key string) error, exists func(ctx context.Context, key string) bool) {
-		n := 0
-		var mu sync.Mutex
-		var late []string // faults may have delayed their end
-		remains := func(key string) bool {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			defer cancel()
-			return exists(ctx, key)
-		}
-		p.repeat(2*time.Second, func() {
-			n++
-			key := "abandoned/" + strconv.Itoa(n)
-			if within(time.Second, func(ctx context.Context) error { return grant(ctx, key) }) != nil {
-				return
+			if reply == h.ttl.Milliseconds() {
+				excuse, _ := p.mayLose(h)
+				p.objects(h.judge, false, excuse)
 			}
-			time.Sleep(ttl + slack)
-			if p.plan.timeMayBeLost() {
-				return
-			}
-			if p.lookBack(ttl+slack+2*time.Second, allNodes).faults {
-				mu.Lock()
-				defer mu.Unlock()
-				late = append(late, key)
-			} else if remains(key) {
-				p.object(deadHolder, "%s of %s, whose lease of %v was never renewed, is there after %v", key, api, ttl, ttl+slack)
-			}
-		})
-		p.finals = append(p.finals, func() {
-			mu.Lock()
-			keys := late
-			mu.Unlock()
-			time.Sleep(ttl + slack)
-			if i := slices.IndexFunc(keys, remains); i >= 0 {
-				p.object(deadHolder, "%s of %s, whose lease of %v was never renewed, is there after all faults", keys[i], api, ttl)
-			}
-		})
-	}
-	abandon("Redis", func(ctx context.Context, key string) error {
-		id, err := db.Do(ctx, "LEASE", "GRANT", ttl.Milliseconds())
-		if err == nil {
-			_, err = db.Do(ctx, "SET", key, "", "LEASE", id)
 		}
-		return err
-	}, func(ctx context.Context, key string) bool {
-		n, err := db.Exists(ctx, key)
-		return err == nil && n > 0
-	})
-	abandon("etcd", func(ctx context.Context, key string) error {
-		lease, err := etcd.Grant(ctx, int64(ttl.Seconds()))
-		if err == nil {
-			_, err = etcd.Put(ctx, key, "", clientv3.WithLease(lease.ID))
-		}
-		return err
-	}, func(ctx context.Context, key string) bool {
-		got, err := etcd.Get(ctx, key)
-		return err == nil && got.Count > 0
 	})
 }

@@ -1,17 +1,11 @@
 package world
 
 import (
-	"log/slog"
-	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // groupHooks and serverHooks are the methods that the product has with the build tag "simulation".
@@ -19,6 +13,7 @@ type groupHooks interface {
 	Voters() []string
 	Durable() (index, term uint64, voters []string)
 	CheckLog(from uint64) (last uint64, err error)
+	Alarm() string
 	RestartRaft()
 	Snapshot(trailing uint64)
 	TellToLead(id string)
@@ -96,13 +91,15 @@ func (p *process) look(last *inspection) {
 	s, g := p.server.Load(), last.node.Group()
 	hooks := hooksOf[groupHooks](g)
 	var err error
-	if last.logged, err = hooks.CheckLog(last.logged); err != nil && !p.hurt() && !p.drive.spoiled.Load() && p.ctx.Err() == nil && p.node() == last.node {
+	last.logged, err = hooks.CheckLog(last.logged)
+	if p.w.objects(wholeLog, err != nil, p.hurt() || !p.isSound() || p.ctx.Err() != nil || p.node() != last.node) {
 		p.w.violate(wholeLog, "", "%s: %v", p.name, err)
 	}
 	voters := slices.Sorted(slices.Values(hooks.Voters()))
 	if s == nil || p.dead.Load() {
 		return
 	}
+	p.checkIdentity(last.node.ID(), hooks.Alarm())
 	p.locked(func() {
 		if p.id = last.node.ID(); len(voters) == 0 || slices.Equal(voters, p.voters) {
 			return
@@ -140,45 +137,24 @@ func (p *process) look(last *inspection) {
 	count(merged, g.Store().Stats().Merges)
 }
 
-// checkDisks checks that a majority of the voters would still have what the node has applied if
-// all machines lost power at this moment.
-func (p *process) checkDisks() {
-	node := p.node()
-	if node == nil {
+// checkIdentity objects if a node distrusts or heals a disk that the run has not spoiled. Healing
+// would hide the fault that has led to that.
+func (p *process) checkIdentity(id, alarm string) {
+	before := p.nodeID()
+	if before == "" || p.w.ending.Load() || !p.w.judges(keepsItsID, !p.isSound() || p.leaving.Load()) {
 		return
 	}
-	index, term, voters := hooksOf[groupHooks](node.Group()).Durable()
-	var disks []*simdisk.Mem
-	for _, m := range p.w.machines {
-		m.locked(func() {
-			if slices.Contains(voters, m.id) && !m.drive.spoiled.Load() {
-				disks = append(disks, m.disk.CrashClone(rand.New(rand.NewPCG(rand.Uint64(), 0))))
-			}
-		})
+	if id != before {
+		p.w.violate(keepsItsID, "", "%s has given up its data, and is %s now", before, id)
+	} else if alarm != "" {
+		p.w.violate(keepsItsID, "", "%s distrusts its disk: %s", id, alarm)
 	}
-	if len(voters) == 0 || len(disks) < len(voters) {
-		return // a disk is lost
-	}
-	have := 0
-	for _, disk := range disks {
-		if mayHold(disk, index, term) {
-			if have++; have > len(voters)/2 {
-				return
-			}
-		}
-	}
-	p.w.violate(onDisks, "", "%s has acknowledged entry %d, which %d of %d voters would have after a power cut", p.name, index, have, len(voters))
 }
 
-// mayHold reports whether a disk has an entry, or cannot be read.
-func mayHold(disk *simdisk.Mem, index, term uint64) bool {
-	store, err := bitcask.Open(filepath.Join(datadir.Group(dataDir), "cask"), &bitcask.Options{
-		FS: disk, Replicated: true, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 128 << 10, MaxValueBytes: 1 << 20,
-		Merge: bitcask.MergePolicy{Disabled: true}, Scrub: bitcask.ScrubPolicy{Disabled: true},
-	})
-	if err != nil {
-		return true
+// store returns nil while the process starts or stops.
+func (p *process) store() *bitcask.Store {
+	if node := p.node(); node != nil {
+		return node.Group().Store()
 	}
-	holds := fsm.NewLogStore(store).Holds(index, term)
-	return store.Close() != nil || holds
+	return nil
 }

@@ -7,28 +7,35 @@ package world
 // hardly judged.
 type judge struct{ name, promise string }
 
-// judges has all judges, so that the report also shows those that were never asked.
-var judges []judge
+// allJudges lets the report also show the judges that were never asked.
+var allJudges []judge
 
 func newJudge(name, promise string) judge {
-	judges = append(judges, judge{name, promise})
+	allJudges = append(allJudges, judge{name, promise})
 	return judge{name, promise}
 }
 
 const (
 	durable      = "An OK means that a majority of the voters has the write on disk."
+	sameData     = "All nodes that have applied the same entry have the same data, also after a restart."
 	linearizable = "Reads and writes are linearizable through any node."
 )
 
 // The judges of safety.
 var (
-	rightAnswers  = newJudge("answers", linearizable)
-	oneLeader     = newJudge("one leader", linearizable)
-	oneVote       = newJudge("one vote", linearizable)
-	wholeLog      = newJudge("whole log", durable)
-	onDisks       = newJudge("on the disks", durable)
-	unknownIsOver = newJudge("unknown is final", "may have been applied, but will not be applied later")
-	timelyExpiry  = newJudge("expiry", "A key ends within a second of its time to live, even if wall clocks are set.")
+	rightAnswers   = newJudge("answers", linearizable)
+	oneLeader      = newJudge("one leader", linearizable)
+	oneVote        = newJudge("one vote", linearizable)
+	wholeLog       = newJudge("whole log", durable)
+	onDisks        = newJudge("on the disks", durable)
+	keepsItsID     = newJudge("keeps its id", "A node distrusts or heals its directory only if that is damaged, set back or empty.")
+	sameReplicas   = newJudge("same replicas", sameData)
+	sameAfterCrash = newJudge("same after a crash", sameData)
+	wholeOrder     = newJudge("whole order", linearizable)
+	onlyOnce       = newJudge("only once", "Once a client has an answer for a number, no copy of that request takes effect any more.")
+	staysExpired   = newJudge("stays expired", "A key or field that a read has found expired never comes back.")
+	unknownIsOver  = newJudge("unknown is final", "may have been applied, but will not be applied later")
+	timelyExpiry   = newJudge("expiry", "A key ends within a second of its time to live, even if wall clocks are set.")
 )
 
 // The judges of progress.
@@ -41,6 +48,7 @@ var (
 	consulHolder   = newJudge("Consul holder", livingHolder)
 	plainHolder    = newJudge("plain holder", livingHolder)
 	deadHolder     = newJudge("dead holder", "A dead holder's lease ends on time.")
+	hiddenLease    = newJudge("hidden lease", "A lease that an outage has hidden from its holder still exists afterwards.")
 	watchGoesOn    = newJudge("watch goes on", "A watch outlives any outage, and then misses nothing and repeats nothing.")
 	watcherHears   = newJudge("watcher hears", "A node that cannot serve lets its clients move on.")
 	requireLeader  = newJudge("require leader", "An ordinary election ends no stream.")

@@ -49,6 +49,7 @@ type machine struct {
 	disk     *simdisk.Mem
 	settings settings
 	id       string   // of the node on the disk, if it is known
+	spoiled  string   // the id of the last node whose directory the run has spoiled
 	voters   []string // as the node saw them last
 	boots    int
 	bootedAt time.Time
@@ -91,6 +92,13 @@ func (m *machine) nodeID() (id string) {
 	return id
 }
 
+// isSound reports whether the run has left the node's directory alone. Damage may go unnoticed for
+// long, so a spoiled directory is sound again only under a new id.
+func (m *machine) isSound() (sound bool) {
+	m.locked(func() { sound = m.spoiled == "" || m.spoiled != m.id })
+	return sound && !m.drive.spoiled.Load()
+}
+
 // process is one run of a node, from its start to its end.
 type process struct {
 	*machine
@@ -106,6 +114,8 @@ type process struct {
 	leads  atomic.Uint64 // the term in which it leads, or 0
 	inLong atomic.Bool   // a long command runs
 	acked  chan struct{} // asks for a look at the disks
+
+	unsynced unsynced
 }
 
 // hurt reports whether the process may stop because of its disk.
@@ -172,6 +182,7 @@ func (p *process) main(cfg server.Config) {
 	s, err := server.Start(p.ctx, cfg)
 	if err == nil {
 		p.server.Store(s)
+		p.w.judged(staysUp)
 		go p.inspect()
 		if err = s.Wait(p.ctx); err == nil {
 			p.server.Store(nil)
@@ -182,8 +193,11 @@ func (p *process) main(cfg server.Config) {
 	}
 	switch {
 	case err == nil || p.dead.Load() || p.leaving.Load() || errors.Is(err, context.Canceled):
-	case p.hurt() || p.drive.sick.Load() > 0 || p.drive.slow.Load() > 0 || errors.Is(err, syscall.ENOSPC):
+	case errors.Is(err, bitcask.ErrCorrupt) && p.isSound():
+		p.w.violate(staysUp, "", "%s finds damage on a sound disk: %v", p.name, err)
+	case p.hurt() || p.drive.sick.Load() > 0 || p.drive.slow.Load() > int64(time.Second) || errors.Is(err, syscall.ENOSPC):
 		p.w.note("", "%s exits: %v", p.name, err)
+		p.w.excused(staysUp)
 		p.w.reach(stoppedByItself)
 	default:
 		p.w.violate(staysUp, "", "%s exits: %v", p.name, err)
@@ -217,6 +231,7 @@ func (p *process) end(power bool) {
 func (m *machine) rebootLocked() {
 	m.replaceDiskLocked(m.disk.CrashClone(rand.New(rand.NewPCG(rand.Uint64(), 0))))
 	m.boots, m.bootedAt = m.boots+1, time.Now()
+	m.witness.rebooted.Store(true)
 }
 
 func (m *machine) replaceDiskLocked(disk *simdisk.Mem) {

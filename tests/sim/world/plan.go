@@ -92,8 +92,8 @@ func (p *plan) complete() {
 	}
 }
 
-// timeMayBeLost reports whether keys may expire late, as the guarantees say: machines restart while
-// a wall clock is wrong.
+// timeMayBeLost reports whether the time may come into doubt (see sample). Package workload cannot
+// excuse that.
 func (p *plan) timeMayBeLost() bool {
 	return slices.ContainsFunc(p.faults, func(f fault) bool { return f.name == wrongClock }) &&
 		slices.ContainsFunc(p.faults, func(f fault) bool { return f.reboots })

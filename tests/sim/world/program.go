@@ -35,6 +35,7 @@ var kinds = []kind{
 	{"Consul session", holdSession},
 	{"shared connection", renewOnSharedConnection},
 	{"dead holder", abandonLeases},
+	{"late holder", renewLate},
 
 	{"etcd watch", watchEtcd},
 	{"etcd watch with a leader", watchEtcdWithLeader},
@@ -43,6 +44,8 @@ var kinds = []kind{
 	{"subscriber", subscribe},
 
 	{"worker", work},
+	{"ONCE worker", workOnce},
+	{"ONCE counter", countOnce},
 	{"own writes", readOwnWrites},
 	{"SDK writer", writeWithSDK},
 	{"unknown writes", trackUnknownWrites},
@@ -135,6 +138,13 @@ func within(limit time.Duration, call func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	return call(ctx)
+}
+
+// ask asks a question, and waits a second for the answer.
+func ask(q question) (bool, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	return q(ctx)
 }
 
 // must is for constructors that fail only for wrong options.

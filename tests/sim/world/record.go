@@ -53,7 +53,7 @@ type record struct {
 	digest    *xxhash.Digest
 	events    []event
 	elections map[string]string // the lines about won elections, by node
-	decided   map[string]string
+	decided   map[string]decision
 }
 
 // event is a line of the time line.
@@ -69,12 +69,12 @@ func newRecord() *record {
 		run: report.Run{
 			Faults: map[string]int{}, Commands: map[string]int{}, Rare: map[string]int{}, Judged: map[string]int{}, Excused: map[string]int{},
 		},
-		elections: map[string]string{}, decided: map[string]string{},
+		elections: map[string]string{}, decided: map[string]decision{},
 	}
 	for _, name := range rareStates {
 		r.run.Rare[name] = 0
 	}
-	for _, j := range judges {
+	for _, j := range allJudges {
 		r.run.Judged[j.name] = 0
 	}
 	return r
@@ -128,15 +128,20 @@ func (r *record) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// decide records a choice, and checks that it never changes.
-func (r *record) decide(j judge, what, choice string) {
+// decision is a choice, and who has made it.
+type decision struct{ choice, by string }
+
+// decide records a choice, and checks that it never changes. It reports whether there was an earlier
+// one.
+func (r *record) decide(j judge, what, choice, by string) (known bool) {
 	r.mu.Lock()
 	before, known := r.decided[what]
-	r.decided[what] = choice
+	r.decided[what] = decision{choice, by}
 	r.mu.Unlock()
-	if known && before != choice {
-		r.violate(j, "", "%s: first %s, and then %s", what, before, choice)
+	if known && before.choice != choice {
+		r.violate(j, "", "%s: first %s at %s, and then %s at %s", what, before.choice, before.by, choice, by)
 	}
+	return known
 }
 
 func (r *record) count(in map[string]int, name string, n int) {
@@ -153,7 +158,24 @@ func (r *record) judged(j judge) { r.count(r.run.Judged, j.name, 1) }
 // excused counts a case that the judge lets pass because of the conditions.
 func (r *record) excused(j judge) { r.count(r.run.Excused, j.name, 1) }
 
+// judges counts a case as judged or as excused, and reports whether the judge must look at it.
+func (r *record) judges(j judge, excuse bool) bool {
+	if excuse {
+		r.excused(j)
+	} else {
+		r.judged(j)
+	}
+	return !excuse
+}
+
+// objects is judges for a case whose outcome is known, and reports whether the judge must object. A
+// good outcome needs no excuse, so it does not count as excused.
+func (r *record) objects(j judge, failed, excuse bool) bool {
+	return (failed || !excuse) && r.judges(j, excuse) && failed
+}
+
 func (r *record) checked(operations int) {
+	r.count(r.run.Judged, rightAnswers.name, operations)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.run.Operations += operations
@@ -192,7 +214,8 @@ func (r *record) result() report.Run {
 	r.mu.Lock()
 	elections := maps.Clone(r.elections)
 	r.mu.Unlock()
-	if _, err := workload.LeaderPerTerm(elections); err != nil {
+	terms, err := workload.LeaderPerTerm(elections)
+	if r.count(r.run.Judged, oneLeader.name, terms); err != nil {
 		r.violate(oneLeader, "", "%v", err)
 	}
 	r.mu.Lock()

@@ -38,9 +38,10 @@ func (p *program) listen(bound time.Duration, raise func(ctx context.Context) (i
 	var since time.Time
 	p.repeat(time.Second, func() {
 		if l.heard.Load() >= goal {
+			p.judged(watcherHears)
 			goal, since = l.written.Load(), time.Now()
 		} else if time.Since(since) > bound {
-			if c := p.lookBack(bound, allNodes); c.began+c.ended == 0 && c.outage < 2*time.Second && l.written.Load() > goal+5 {
+			if c := p.lookBack(bound, allNodes); p.judges(watcherHears, c.began+c.ended > 0 || c.outage >= 2*time.Second || l.written.Load() <= goal+5) {
 				l.deaf(goal, since)
 			}
 		}
@@ -87,7 +88,7 @@ func (l *listener) rangeOver(watch clientv3.WatchChan) (err error) {
 	for answer := range watch {
 		err = answer.Err()
 		for _, event := range answer.Events {
-			if last > 0 && event.Kv.Version != last+1 {
+			if l.judged(watchGoesOn); last > 0 && event.Kv.Version != last+1 {
 				l.object(watchGoesOn, "got version %d after version %d", event.Kv.Version, last)
 			}
 			last = event.Kv.Version
@@ -137,10 +138,20 @@ func watchEtcdWithLeader(p *program) {
 		}()
 		p.say("watches at %s", m.name)
 		began := time.Now()
-		err := l.rangeOver(c.Watch(ctx, p.name))
-		if c := p.lookBack(10*time.Second, m.only()); errors.Is(err, rpctypes.ErrNoLeader) && c.outage < time.Second &&
-			c.began <= 1 && !c.struck && time.Since(began) > 10*time.Second && !m.leaving.Load() {
-			p.object(requireLeader, "%s has ended the watch after an outage of about %v", m.name, c.outage)
+		objects := func(ended bool) bool {
+			c := p.lookBack(10*time.Second, m.only())
+			return p.objects(requireLeader, ended, c.outage >= time.Second || c.began > 1 || c.struck || time.Since(began) <= 10*time.Second || m.leaving.Load())
+		}
+		go func() { // each election that the watch outlives is a case too
+			for term := p.progress.term.Load(); ctx.Err() == nil; time.Sleep(time.Second) {
+				if now := p.progress.term.Load(); now != term {
+					term = now
+					objects(false)
+				}
+			}
+		}()
+		if err := l.rangeOver(c.Watch(ctx, p.name)); errors.Is(err, rpctypes.ErrNoLeader) && objects(true) {
+			p.object(requireLeader, "%s has ended the watch after an outage of about %v", m.name, p.lookBack(10*time.Second, m.only()).outage)
 		}
 	})
 }
@@ -165,6 +176,7 @@ func (p *program) listenToRedis(key string) *listener {
 }
 
 func (l *listener) hear(value string) (n int64) {
+	l.judged(watchGoesOn)
 	n, _ = strconv.ParseInt(value, 10, 64) // anything else is 0, which follows no number
 	l.heard.Store(n)
 	return n

@@ -29,6 +29,7 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
@@ -59,6 +60,7 @@ type world struct {
 	programs []*program
 	ending   atomic.Bool // the programs shall stop
 	samples  samples
+	progress progress
 	faults   activeFaults
 	// membership is full while somebody changes the members, restarts nodes or rotates the secret.
 	membership  chan struct{}
@@ -96,7 +98,12 @@ func Run(t *testing.T, seed uint64) {
 func newWorld(seed uint64) *world {
 	w := &world{record: newRecord(), plan: newPlan(seed), net: simnet.New(seed), membership: make(chan struct{}, 1)}
 	w.net.Hiccups = w.plan.hiccups
-	w.net.Sent = func(from, to netip.AddrPort, data []byte) { w.trace(int(from.Port())<<16|int(to.Port()), data) }
+	w.net.Sent = func(from, to netip.AddrPort, data []byte) {
+		w.trace(int(from.Port())<<16|int(to.Port()), data)
+		if i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.addr == from.Addr() }); i >= 0 {
+			w.machines[i].noteProgress()
+		}
+	}
 	w.desk = w.net.Start(netip.AddrFrom4([4]byte{127, 0, 2, 1}))
 	for _, c := range w.plan.commands {
 		w.run.Commands[c.name] = 0
@@ -118,6 +125,7 @@ func (w *world) play(t testing.TB) {
 		Kinds: w.plan.traffic, Pace: w.plan.pace, Slack: workload.ClockSlack,
 	}, rand.New(rand.NewPCG(w.plan.seed, 2)))
 	go w.operate()
+	go w.compareReplicas()
 
 	schedule := rand.New(rand.NewPCG(w.plan.seed, 1))
 	w.note("", "PHASE calm")
@@ -136,6 +144,11 @@ func (w *world) play(t testing.TB) {
 	}
 	w.ending.Store(true)
 	traffic.Checkpoint(nil)
+	powerCutEverywhere(w.anyMachine())()
+	if !w.await(comesBack, "all nodes are ready after the last power cut", w.allReady) {
+		return
+	}
+	traffic.Checkpoint(nil) // what the first one has read must still be there
 	result := traffic.Finish()
 	w.checked(result.Operations)
 	for _, err := range result.Violations {
@@ -161,7 +174,7 @@ func (w *world) tick() {
 // await waits until ok returns nil. If that takes longer than healTime, the judge objects.
 func (w *world) await(j judge, what string, ok func() error) bool {
 	err := poll(healTime, ok)
-	if err != nil {
+	if w.judged(j); err != nil {
 		w.violate(j, "", "not within %v: %s: %v", healTime, what, err)
 	}
 	return err == nil

@@ -33,11 +33,14 @@ func work(p *program) {
 					sent = c.BRPop(ctx, 2*time.Second, "queue")
 				}
 				err := sent.Err()
-				if _, isReply := errors.AsType[redis.Error](err); !isReply || errors.Is(err, redis.Nil) {
+				_, isReply := errors.AsType[redis.Error](err)
+				refused := isReply && !errors.Is(err, redis.Nil)
+				tooEarly := p.objects(workerGoesOn, refused && time.Since(began) < p.plan.leaderWait, m.leaving.Load() || p.diskIsSick())
+				if !refused {
 					continue
 				}
 				p.say("%s at %s, after %v: %v", sent.Name(), m.name, time.Since(began).Round(time.Millisecond), err)
-				if time.Since(began) < p.plan.leaderWait && !m.leaving.Load() && !p.diskIsSick() {
+				if tooEarly {
 					p.object(workerGoesOn, "%s has refused %s after only %v: %v", m.name, sent.Name(), time.Since(began).Round(time.Millisecond), err)
 				}
 				return
@@ -70,10 +73,13 @@ func readOwnWrites(p *program) {
 				}
 				p.say("put at %s: revision %d", m.name, put.Header.Revision)
 				got, err := c.Get(ctx, "own", clientv3.WithSerializable())
-				if err == nil && (len(got.Kvs) == 0 || got.Kvs[0].ModRevision < put.Header.Revision) {
+				if err != nil {
+					return err
+				}
+				if p.judged(ownWrites); len(got.Kvs) == 0 || got.Kvs[0].ModRevision < put.Header.Revision {
 					p.object(ownWrites, "%s has acknowledged revision %d, and then shown revision %d", m.name, put.Header.Revision, got.Header.Revision)
 				}
-				return err
+				return nil
 			}) != nil {
 				return
 			}
@@ -90,13 +96,13 @@ func writeWithSDK(p *program) {
 		began := time.Now()
 		_, err := db.Incr(context.Background(), "written")
 		took := time.Since(began)
-		if took < allowed {
+		if took < witnessPatience {
 			return
 		}
 		p.say("INCR took %v: %v", took.Round(time.Millisecond), err)
 		c, before := p.lookBack(took, allNodes), p.lookBack(took+3*time.Second, allNodes)
-		if took > c.outage+allowed && c.outage < 2*time.Second && before.began <= 1 && !c.cutOff && p.plan.hiccups == 0 &&
-			p.pausedUntil.Load() < began.UnixNano() {
+		excuse := c.outage >= 2*time.Second || before.began > 1 || c.cutOff || p.plan.hiccups > 0 || p.pausedUntil.Load() >= began.UnixNano()
+		if p.objects(sdkFailsOver, took > c.outage+allowed, excuse) {
 			p.object(sdkFailsOver, "a write took %v, and plain clients waited for about %v", took.Round(time.Millisecond), c.outage)
 		}
 	})
@@ -134,30 +140,11 @@ func trackUnknownWrites(p *program) {
 		keys := absent
 		mu.Unlock()
 		for _, key := range keys {
-			if found, err := db.Exists(context.Background(), key); err == nil && found > 0 {
+			if found, err := db.Exists(context.Background(), key); p.judges(unknownIsOver, err != nil) && found > 0 {
 				p.object(unknownIsOver, "%s was written after UNKNOWN, and after a read that did not find it", key)
 			}
 		}
 	})
-}
-
-// watchExpiry writes a key that lives for several seconds. It must not end early, or come back.
-func watchExpiry(p *program) {
-	db := p.newSDK()
-	p.watchLife("the key", func(ctx context.Context, key string, life time.Duration) error {
-		_, err := db.Do(ctx, "SET", key, "", "PX", life.Milliseconds())
-		return err
-	}, func(ctx context.Context, key string) (any, error) { return db.Do(ctx, "EXISTS", key) })
-}
-
-// watchFieldExpiry is watchExpiry for a field of a hash that has other fields too.
-func watchFieldExpiry(p *program) {
-	const script = `redis.call('HSET', KEYS[1], 'stays', '', ARGV[1], '') return redis.call('HPEXPIRE', KEYS[1], ARGV[2], 'FIELDS', 1, ARGV[1])`
-	db := p.newSDK()
-	p.watchLife("the field", func(ctx context.Context, field string, life time.Duration) error {
-		_, err := db.Do(ctx, "EVAL", script, 1, "fields", field, life.Milliseconds()) // refused until the feature level has risen
-		return err
-	}, func(ctx context.Context, field string) (any, error) { return db.Do(ctx, "HEXISTS", "fields", field) })
 }
 
 // callFunction counts with a function, and replaces its library now and then. Each call must run
@@ -186,39 +173,9 @@ func callFunction(p *program) {
 		}
 		version, _ := pair[0].(int64) // anything else is 0, which is wrong
 		n, _ := pair[1].(int64)
-		if version < loaded || n <= count || n > count+1+unknown {
+		if p.judged(rightAnswers); version < loaded || n <= count || n > count+1+unknown {
 			p.object(rightAnswers, "version %d has counted to %d, after version %d was loaded and the count was %d", version, n, loaded, count)
 		}
 		count, unknown = n, max(0, unknown-(n-count-1))
-	})
-}
-
-// watchLife gives something a time to live with write, and then asks whether it exists.
-func (p *program) watchLife(what string, write func(context.Context, string, time.Duration) error, exists func(context.Context, string) (any, error)) {
-	const tolerance = 3 * time.Second // a restart of all machines adds the errors of their wall clocks
-	n := 0
-	p.repeat(time.Second, func() {
-		n++
-		ctx, key := context.Background(), p.name+"/"+strconv.Itoa(n)
-		began, life := time.Now(), 4*time.Second+upTo(8*time.Second)
-		if write(ctx, key, life) != nil {
-			return
-		}
-		written := time.Now()
-		for gone := false; time.Since(written) < life+2*tolerance; time.Sleep(upTo(time.Second)) {
-			asked := time.Now()
-			reply, err := exists(ctx, key)
-			switch there := reply == int64(1); {
-			case err != nil:
-			case there && gone:
-				p.object(timelyExpiry, "%s %s has expired, and is back", what, key)
-			case there && asked.Sub(written) > life+tolerance && !p.plan.timeMayBeLost():
-				p.object(timelyExpiry, "%s %s was to live for %v, and is there after %v", what, key, life, asked.Sub(written))
-			case !there && time.Since(began) < life-tolerance:
-				p.object(timelyExpiry, "%s %s was to live for %v, and is gone after %v", what, key, life, time.Since(began))
-			default:
-				gone = !there
-			}
-		}
 	})
 }
