@@ -18,7 +18,10 @@ type RemoteCheckpoint = backup.Remote
 type BackupOrigin = backup.Origin
 
 // OriginOfBackup returns the zero value unless dir holds the backup of a RemoteCheckpoint.
-func OriginOfBackup(dir string) BackupOrigin { return backup.OriginIn(vfs.OS(), dir) }
+func OriginOfBackup(dir string) BackupOrigin { return OriginOfBackupOn(vfs.OS(), dir) }
+
+// OriginOfBackupOn is OriginOfBackup on any file system.
+func OriginOfBackupOn(fs vfs.FS, dir string) BackupOrigin { return backup.OriginIn(fs, dir) }
 
 // Describe makes the checkpoint durable, and returns its description for a RemoteCheckpoint.
 func (c *Checkpoint) Describe() ([]byte, error) {

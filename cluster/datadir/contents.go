@@ -32,9 +32,13 @@ func firstContent(fs vfs.FS, dir, below string) (string, error) {
 
 // missingDirs returns the store's directory and those above it, as far as they do not exist, the
 // deepest first.
-func missingDirs(dir string) (missing []string) {
+func (c Computer) missingDirs(dir string) (missing []string) {
+	look := func(name string) error { _, err := os.Lstat(name); return err } // a link exists, wherever it leads
+	if c.Host.FS != nil {
+		look = func(name string) error { _, err := c.Host.FS.List(name); return err }
+	}
 	for d := storeDir(dir); d != filepath.Dir(d); d = filepath.Dir(d) {
-		if _, err := os.Lstat(d); !os.IsNotExist(err) {
+		if !os.IsNotExist(look(d)) {
 			break
 		}
 		missing = append(missing, d)

@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
@@ -58,8 +59,15 @@ func (r *Recovery) NewerThan(other *Recovery) bool {
 
 // Inspect reads the directory of a stopped node. It changes only what every start changes; for
 // example, it cuts off a torn tail.
-func Inspect(dir string) (*Recovery, error) {
-	o, err := openOffline(vfs.OS(), dir)
+func Inspect(dir string) (*Recovery, error) { return Computer{}.Inspect(dir) }
+
+// Computer has the directories that are inspected, recovered or restored. The zero value is this
+// machine. The simulation has others.
+type Computer struct{ Host host.Host }
+
+// Inspect is the function Inspect on this computer.
+func (c Computer) Inspect(dir string) (*Recovery, error) {
+	o, err := c.openOffline(dir, LockOn)
 	if err != nil {
 		return nil, err
 	}
@@ -74,11 +82,16 @@ func Inspect(dir string) (*Recovery, error) {
 //
 // The new cluster begins with a snapshot of this data. Its log begins at a much higher index (see
 // the constant skipped), so no new write gets the revision of a lost one.
-func Recover(dir string) (*Recovery, error) { return RecoverOn(vfs.OS(), dir) }
+func Recover(dir string) (*Recovery, error) { return Computer{}.Recover(dir) }
 
 // RecoverOn is Recover on any file system.
 func RecoverOn(fs vfs.FS, dir string) (*Recovery, error) {
-	o, err := openOffline(fs, dir)
+	return Computer{host.Host{FS: fs}}.Recover(dir)
+}
+
+// Recover is the function Recover on this computer.
+func (c Computer) Recover(dir string) (*Recovery, error) {
+	o, err := c.openOffline(dir, LockOn)
 	if err != nil {
 		return nil, err
 	}
@@ -92,6 +105,7 @@ func RecoverOn(fs vfs.FS, dir string) (*Recovery, error) {
 // offline holds the open files of a group while raft does not run.
 type offline struct {
 	fs       vfs.FS
+	real     bool // fs is that of this machine, where files have owners
 	dir      string
 	identity *IdentityStore
 	lock     io.Closer
@@ -101,10 +115,9 @@ type offline struct {
 	fatal    error
 }
 
-func openOffline(fs vfs.FS, dir string) (*offline, error) { return openOfflineWith(fs, dir, Lock) }
-
-func openOfflineWith(fs vfs.FS, dir string, lock func(dir string) (io.Closer, error)) (_ *offline, err error) {
-	o := &offline{fs: fs, dir: dir}
+func (c Computer) openOffline(dir string, lock func(fs vfs.FS, dir string) (io.Closer, error)) (_ *offline, err error) {
+	fs := c.Host.Disk()
+	o := &offline{fs: fs, real: c.Host.FS == nil, dir: dir}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, o.close())
@@ -116,7 +129,7 @@ func openOfflineWith(fs vfs.FS, dir string, lock func(dir string) (io.Closer, er
 	if _, err := vfs.ReadFile(fs, filepath.Join(dir, IdentityFile)); errors.Is(err, iofs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %s has no %s: it is not the data directory of a node", ErrRefused, dir, IdentityFile)
 	}
-	if o.lock, err = lock(dir); err != nil {
+	if o.lock, err = lock(fs, dir); err != nil {
 		return nil, err
 	}
 	if o.identity, err = OpenIdentity(fs, dir, ""); err != nil {
@@ -141,7 +154,7 @@ func openOfflineWith(fs vfs.FS, dir string, lock func(dir string) (io.Closer, er
 	if o.store, err = bitcask.Open(storeDir(dir), &bitcask.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		return nil, fmt.Errorf("open the data: %w", err)
 	}
-	if o.stable, err = votes.Open(filepath.Join(group, "raft.db"), saferaft.NewDiskWatch(time.Minute, time.Minute, stop), stop); err != nil {
+	if o.stable, err = votes.OpenOn(&c.Host, filepath.Join(group, "raft.db"), saferaft.NewDiskWatch(time.Minute, time.Minute, stop), stop); err != nil {
 		return nil, fmt.Errorf("open raft's term and vote: %w", err)
 	}
 	if !id.Recovering { // an unfinished recovery may have left the old store's id in raft.db (see renewStore)
@@ -162,8 +175,10 @@ func (o *offline) close() error {
 	if o.store != nil {
 		errs = append(errs, o.store.Close())
 	}
-	if o.lock != nil {
+	if o.lock != nil && o.real {
 		_ = giveBack(o.dir) // if this is not allowed, the node says which file it cannot read
+	}
+	if o.lock != nil {
 		errs = append(errs, o.lock.Close())
 	}
 	return errors.Join(errs...)

@@ -27,42 +27,64 @@ import (
 // dir is empty or missing again. If the process is killed, no node starts from the unfinished
 // directory.
 func Restore(ctx context.Context, backup, dir, nodeID string) (*Recovery, error) {
-	return restore(dir, nodeID, func(fs vfs.FS, to string) error { return copyStore(ctx, fs, backup, to) })
+	return Computer{}.Restore(ctx, backup, dir, nodeID)
+}
+
+// Restore is the function Restore on this computer.
+func (c Computer) Restore(ctx context.Context, backup, dir, nodeID string) (*Recovery, error) {
+	return c.restore(dir, nodeID, func(fs vfs.FS, to string) error { return copyStore(ctx, fs, backup, to) })
 }
 
 // RestoreArchive is Restore for the archive of a backup. It reads the archive to its end.
 func RestoreArchive(ctx context.Context, archive io.Reader, dir, nodeID string) (*Recovery, error) {
-	return restore(dir, nodeID, func(fs vfs.FS, to string) error {
+	return Computer{}.RestoreArchive(ctx, archive, dir, nodeID)
+}
+
+// RestoreArchive is the function RestoreArchive on this computer.
+func (c Computer) RestoreArchive(ctx context.Context, archive io.Reader, dir, nodeID string) (*Recovery, error) {
+	return c.restore(dir, nodeID, func(fs vfs.FS, to string) error {
 		_, err := bitcask.RestoreArchive(ctx, archive, to, &bitcask.Options{FS: fs})
 		return err
 	})
 }
 
 // restore calls fill to make the node's store.
-func restore(dir, nodeID string, fill func(fs vfs.FS, to string) error) (r *Recovery, err error) {
-	fs := vfs.OS()
+func (c Computer) restore(dir, nodeID string, fill func(fs vfs.FS, to string) error) (r *Recovery, err error) {
+	fs := c.Host.Disk()
 	if err := refuseContent(fs, dir); err != nil { // check first, because a directory in use must not get a lock file
 		return nil, err
 	}
-	made := missingDirs(dir)
-	lock, err := Lock(dir)
+	made := c.missingDirs(dir)
+	lock, err := LockOn(fs, dir)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = lock.Close() }() // it holds no data
-	held, err := os.Stat(filepath.Join(dir, dirLock))
+	stillHeld, err := c.watchLock(dir)
 	if err = errors.Join(err, refuseContent(fs, dir)); err != nil {
 		return nil, err
 	}
-	if r, err = restoreInto(fs, dir, nodeID, fill); err == nil {
+	if r, err = c.restoreInto(dir, nodeID, fill); err == nil {
 		return r, nil
 	}
 	// If somebody has emptied or replaced the directory meanwhile, its files belong to another
 	// process.
-	if now, statErr := os.Stat(filepath.Join(dir, dirLock)); statErr != nil || !os.SameFile(held, now) {
+	if !stillHeld() {
 		return nil, err
 	}
 	return nil, errors.Join(err, undoRestore(fs, dir, made))
+}
+
+// watchLock returns a function that reports whether dir still has its present lock file.
+func (c Computer) watchLock(dir string) (same func() bool, err error) {
+	if c.Host.FS != nil {
+		return func() bool { return true }, nil // only real files have an identity
+	}
+	held, err := os.Stat(filepath.Join(dir, dirLock))
+	return func() bool {
+		now, err := os.Stat(filepath.Join(dir, dirLock))
+		return err == nil && os.SameFile(held, now)
+	}, err
 }
 
 func refuseContent(fs vfs.FS, dir string) error {
@@ -95,7 +117,8 @@ func undoRestore(fs vfs.FS, dir string, made []string) error {
 }
 
 // restoreInto does the work of restore. The caller holds the lock of dir.
-func restoreInto(fs vfs.FS, dir, nodeID string, fill func(fs vfs.FS, to string) error) (*Recovery, error) {
+func (c Computer) restoreInto(dir, nodeID string, fill func(fs vfs.FS, to string) error) (*Recovery, error) {
+	fs := c.Host.Disk()
 	ids, err := readIdentity(fs, dir, nodeID)
 	if err != nil {
 		return nil, err
@@ -116,7 +139,7 @@ func restoreInto(fs vfs.FS, dir, nodeID string, fill func(fs vfs.FS, to string) 
 	if err := fill(fs, storeDir(dir)); err != nil {
 		return nil, err
 	}
-	o, err := openOfflineWith(fs, dir, func(string) (io.Closer, error) { return io.NopCloser(nil), nil })
+	o, err := c.openOffline(dir, func(vfs.FS, string) (io.Closer, error) { return io.NopCloser(nil), nil })
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/vfstest"
 )
@@ -129,7 +130,7 @@ func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 	backup, dir := clustertest.Backup(t, true), t.TempDir()
 	whole := 0
 	for i, dir := range clustertest.KilledAtEachStep(t, dir, func(fs vfs.FS) error {
-		_, err := restoreInto(fs, dir, "r1", func(fs vfs.FS, to string) error { return copyStore(t.Context(), fs, backup, to) })
+		_, err := Computer{host.Host{FS: fs}}.restoreInto(dir, "r1", func(fs vfs.FS, to string) error { return copyStore(t.Context(), fs, backup, to) })
 		return err
 	}) {
 		if _, err := os.Stat(filepath.Join(dir, IdentityFile)); errors.Is(err, os.ErrNotExist) {

@@ -57,6 +57,7 @@ type Remote struct {
 	// Progress, if not nil, is told how many bytes are copied or found in place. It is called
 	// after about each MiB that is copied or verified, so it can slow the backup down.
 	Progress func(done, total int64)
+	FS       vfs.FS // has the directory of Backup; nil: that of the machine
 }
 
 // Backup does for the checkpoint what Store.Backup does for a store. dst may also hold an older
@@ -66,7 +67,7 @@ func (r *Remote) Backup(ctx context.Context, dst string) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	return Make(ctx, vfs.OS(), dst, source)
+	return Make(ctx, vfs.OrOS(r.FS), dst, source)
 }
 
 // Archive writes a backup of the checkpoint to w, as a tar archive. It checks every frame on the

@@ -76,7 +76,7 @@ be a directory of its own; the next run with --follow goes on in it.`,
 				return runFollow(cmd, c, args[0], keep, fullSpeed)
 			case cmd.Flags().Changed("keep"):
 				return cli.Usagef("backup: --keep needs --follow")
-			case IsContinuous(args[0]):
+			case IsContinuous(cli.ComputerOf(cmd.Context()), args[0]):
 				return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", args[0])
 			}
 			return run(cmd, c, args[0], fullSpeed)
@@ -93,14 +93,15 @@ func runFollow(cmd *cobra.Command, c *cli.Connection, dest string, keep time.Dur
 	if dest == stream {
 		return cli.Usagef("backup: --follow needs a directory")
 	}
-	if err := checkDest(dest, nil); err != nil {
+	on := cli.ComputerOf(cmd.Context())
+	if err := checkDest(on, dest, nil); err != nil {
 		return err
 	}
 	options, err := c.Options()
 	if err != nil {
 		return err
 	}
-	f := &follower{dir: dest, keep: keep, fullSpeed: fullSpeed, options: options, output: c.Output, stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
+	f := &follower{on: on, dir: dest, keep: keep, fullSpeed: fullSpeed, options: options, output: c.Output, stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
 	if err := f.run(cmd.Context()); err != nil {
 		return fmt.Errorf("back up into %s: %w", dest, err)
 	}
@@ -109,7 +110,8 @@ func runFollow(cmd *cobra.Command, c *cli.Connection, dest string, keep time.Dur
 
 func run(cmd *cobra.Command, c *cli.Connection, dest string, fullSpeed bool) error {
 	ctx, stdout, stderr := cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr()
-	if err := checkDest(dest, stdout); err != nil {
+	on := cli.ComputerOf(ctx)
+	if err := checkDest(on, dest, stdout); err != nil {
 		return err
 	}
 	options, err := c.Options()
@@ -117,7 +119,7 @@ func run(cmd *cobra.Command, c *cli.Connection, dest string, fullSpeed bool) err
 		return err
 	}
 	if dest != stream {
-		options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackup(dest).Addr)
+		options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackupOn(on.Disk(), dest).Addr)
 	}
 	var s *source
 	var report bitcask.BackupReport
@@ -155,14 +157,16 @@ func run(cmd *cobra.Command, c *cli.Connection, dest string, fullSpeed bool) err
 	}
 	if dest == stream {
 		stdout = stderr
-	} else if file := vfs.Exposed(dest, ".seg"); file != "" {
-		cli.Say(stderr, "other users of this machine can read %s: run chmod -R go= %s", file, paths.ShellWord(dest))
+	} else if on.IsReal() {
+		if file := vfs.Exposed(dest, ".seg"); file != "" {
+			cli.Say(stderr, "other users of this machine can read %s: run chmod -R go= %s", file, paths.ShellWord(dest))
+		}
 	}
 	return c.Print(stdout, result{Dest: dest, Node: s.Node, ClusterID: s.ClusterID, BackupReport: report})
 }
 
 // checkDest refuses a DEST whose author cannot have meant what would happen.
-func checkDest(dest string, stdout io.Writer) error {
+func checkDest(on *cli.Computer, dest string, stdout io.Writer) error {
 	if dest == stream {
 		if cli.IsTerminal(stdout) {
 			return cli.Usagef("backup: standard output is a terminal: redirect the archive to a file or a pipe, and leave out -t with docker and kubectl")
@@ -172,9 +176,9 @@ func checkDest(dest string, stdout io.Writer) error {
 	if err := paths.CheckLocal("DEST", dest); err != nil {
 		return cli.Usagef(`%v; "raftcask backup -" writes an archive that you can pipe anywhere`, err)
 	}
-	info, err := os.Stat(dest)
+	isDir, err := on.IsDir(dest)
 	switch {
-	case err == nil && info.IsDir():
+	case isDir:
 	case paths.IsAddress(dest):
 		return cli.Usagef("backup: DEST is a directory, and %s looks like the address of a node: give that with --addr", dest)
 	case err == nil, strings.HasSuffix(dest, ".tar"), strings.HasSuffix(dest, ".tgz"), strings.Contains(dest[strings.LastIndex(dest, "/")+1:], ".tar."):
@@ -269,7 +273,7 @@ func (s *source) copyTo(ctx context.Context, dest string, fullSpeed bool, stdout
 	s.withIndex = s.TellsIndex && !fullSpeed
 	var done, total atomic.Int64
 	remote := &bitcask.RemoteCheckpoint{
-		Origin: bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr}, Description: s.Checkpoint,
+		Origin: bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr}, Description: s.Checkpoint, FS: cli.ComputerOf(ctx).FS,
 		Read: func(segment uint32, p []byte, offset int64) error {
 			err := s.read(segment, p, offset)
 			s.failed = err != nil
@@ -288,10 +292,11 @@ func (s *source) copyTo(ctx context.Context, dest string, fullSpeed bool, stdout
 	if dest != stream {
 		return remote.Backup(ctx, dest)
 	}
-	// Without this, a closed pipe would end the process without a word.
-	broken := make(chan os.Signal, 1)
-	signal.Notify(broken, syscall.SIGPIPE)
-	defer signal.Stop(broken)
+	if _, isFile := stdout.(*os.File); isFile { // a closed pipe would end the process without a word
+		broken := make(chan os.Signal, 1)
+		signal.Notify(broken, syscall.SIGPIPE)
+		defer signal.Stop(broken)
+	}
 	report, err := remote.Archive(ctx, interruptible{ctx, stdout.Write})
 	if err == nil {
 		err = syncIfFile(stdout)

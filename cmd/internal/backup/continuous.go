@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
@@ -37,6 +37,7 @@ const (
 
 // continuous is what such a directory has at one moment. The lists are in the order of the log.
 type continuous struct {
+	fs      vfs.FS
 	dir     string
 	cluster string // "" if the directory is no continuous backup
 	bases   []base
@@ -55,17 +56,17 @@ type logFile struct{ start, first uint64 }
 func (l logFile) name() string { return fmt.Sprintf(logName, l.start, l.first) }
 
 // IsContinuous reports whether a directory was made by "backup --follow".
-func IsContinuous(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, markerFile))
+func IsContinuous(on *cli.Computer, dir string) bool {
+	_, err := on.IsDir(filepath.Join(dir, markerFile))
 	return err == nil
 }
 
-func readContinuous(dir string) (*continuous, error) {
-	h := &continuous{dir: dir}
-	if !IsContinuous(dir) {
+func readContinuous(on *cli.Computer, dir string) (*continuous, error) {
+	h := &continuous{fs: on.Disk(), dir: dir}
+	if !IsContinuous(on, dir) {
 		return h, nil
 	}
-	text, err := vfs.ReadFile(vfs.OS(), h.path(markerFile))
+	text, err := vfs.ReadFile(h.fs, h.path(markerFile))
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +74,7 @@ func readContinuous(dir string) (*continuous, error) {
 	if h.cluster = strings.TrimSpace(id); !known || h.cluster == "" {
 		return nil, fmt.Errorf("%s is damaged, or from a later version", h.path(markerFile))
 	}
-	names, err := vfs.Contents(vfs.OS(), dir)
+	names, err := vfs.Contents(h.fs, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +101,7 @@ func (h *continuous) restorable() bool {
 // scan calls fn for the records of a log file until fn fails. It returns the size of the records
 // that fn has accepted. A record that is cut off at the end does not count.
 func (h *continuous) scan(l logFile, fn func(entrylog.Record) error) (size int64, err error) {
-	f, err := vfs.OS().OpenRead(h.path(l.name()))
+	f, err := h.fs.OpenRead(h.path(l.name()))
 	if err != nil {
 		return 0, err
 	}
@@ -126,7 +127,7 @@ func (h *continuous) scan(l logFile, fn func(entrylog.Record) error) (size int64
 
 // prune removes what is needed only for moments before a time.
 func (h *continuous) prune(before time.Time) error {
-	fs := vfs.OS()
+	fs := h.fs
 	if err := vfs.RemoveAll(fs, h.path(oldBase)); err != nil {
 		return err
 	}
@@ -175,7 +176,7 @@ func (w *logWriter) resume() (damage, err error) {
 	if damage != nil && !errors.Is(damage, entrylog.ErrDamaged) {
 		return nil, damage
 	}
-	if w.file, err = vfs.OS().Open(h.path(w.name.name())); err != nil {
+	if w.file, err = h.fs.Open(h.path(w.name.name())); err != nil {
 		return nil, err
 	}
 	return damage, errors.Join(w.file.Truncate(w.size), w.file.Sync())
@@ -191,11 +192,11 @@ func (w *logWriter) create(name logFile) (err error) {
 	if err := w.close(); err != nil {
 		return err
 	}
-	if w.file, err = vfs.OS().Create(w.continuous.path(name.name())); err != nil {
+	if w.file, err = w.continuous.fs.Create(w.continuous.path(name.name())); err != nil {
 		return err
 	}
 	w.name, w.size = name, 0
-	return vfs.OS().SyncDir(w.continuous.dir)
+	return w.continuous.fs.SyncDir(w.continuous.dir)
 }
 
 // write makes records durable. The last of them is given.

@@ -6,7 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
@@ -16,7 +18,7 @@ func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	h := &continuous{dir: t.TempDir()}
+	h := &continuous{fs: vfs.OS(), dir: t.TempDir()}
 	must(os.WriteFile(h.path(markerFile), []byte(markerHead+"id\n"), 0o600))
 	w := logWriter{continuous: h}
 	must(w.begin(10))
@@ -41,10 +43,10 @@ func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 		{2000, 15, []uint64{14, 15, 16, 17, 18, 19}},
 		{9000, 16, []uint64{17, 18, 19}},
 	} {
-		h, err := readContinuous(h.dir)
+		h, err := readContinuous(&cli.Computer{}, h.dir)
 		must(err)
 		must(h.prune(time.UnixMilli(c.before)))
-		h, err = readContinuous(h.dir)
+		h, err = readContinuous(&cli.Computer{}, h.dir)
 		must(err)
 		var entries []uint64
 		for _, l := range h.logs {

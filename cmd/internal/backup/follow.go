@@ -35,6 +35,7 @@ const (
 // follower is one run of "backup --follow". One goroutine copies the log, and another one makes
 // the bases.
 type follower struct {
+	on             *cli.Computer
 	dir            string
 	keep           time.Duration
 	fullSpeed      bool // for the bases; the copy of the log never yields, so that it keeps up
@@ -83,7 +84,7 @@ func (f *follower) run(ctx context.Context) (err error) {
 	if err = errors.Join(err, baseErr); err != nil {
 		return err
 	}
-	h, err := readContinuous(f.dir)
+	h, err := readContinuous(f.on, f.dir)
 	if err == nil && !h.restorable() {
 		err = fmt.Errorf("%w before the first whole copy was complete; the next run goes on with it", errInterrupted)
 	}
@@ -95,7 +96,7 @@ func (f *follower) run(ctx context.Context) (err error) {
 
 // open locks the directory, and finds the end of its log.
 func (f *follower) open() (io.Closer, error) {
-	fs := vfs.OS()
+	fs := f.on.Disk()
 	if err := vfs.MakeDir(fs, f.dir); err != nil {
 		return nil, err
 	}
@@ -103,7 +104,7 @@ func (f *follower) open() (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != markerFile+".tmp" }); i >= 0 && !IsContinuous(f.dir) {
+	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != markerFile+".tmp" }); i >= 0 && !IsContinuous(f.on, f.dir) {
 		return nil, fmt.Errorf("it is not empty (there is %s), and --follow needs a directory of its own", names[i])
 	}
 	lock, err := fs.Lock((&continuous{dir: f.dir}).path(lockFile), "raftcask backup --follow")
@@ -111,7 +112,7 @@ func (f *follower) open() (io.Closer, error) {
 		return nil, err
 	}
 	var damage error
-	if f.log.continuous, err = readContinuous(f.dir); err == nil {
+	if f.log.continuous, err = readContinuous(f.on, f.dir); err == nil {
 		f.cluster, f.begun = f.log.continuous.cluster, wait.NewSignal()
 		damage, err = f.log.resume()
 	}
@@ -233,7 +234,7 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 
 func (f *follower) beginLog(g greeting) error {
 	if f.cluster == "" {
-		if err := vfs.WriteFileAtomic(vfs.OS(), f.dir, markerFile, []byte(markerHead+g.ClusterID+"\n")); err != nil {
+		if err := vfs.WriteFileAtomic(f.on.Disk(), f.dir, markerFile, []byte(markerHead+g.ClusterID+"\n")); err != nil {
 			return err
 		}
 		f.cluster = g.ClusterID
@@ -293,7 +294,7 @@ func (f *follower) makeBases(ctx context.Context) error {
 }
 
 func (f *follower) tend(ctx context.Context) error {
-	h, err := readContinuous(f.dir)
+	h, err := readContinuous(f.on, f.dir)
 	if err == nil {
 		err = h.prune(time.Now().Add(-f.keep))
 	}
@@ -337,7 +338,7 @@ func (f *follower) makeBase(ctx context.Context, h *continuous, addr string) err
 	}
 	made := h.path(base{report.Index, g.Millis}.name())
 	if err == nil {
-		err = errors.Join(vfs.OS().Rename(h.path(newBase), made), vfs.OS().SyncDir(h.dir))
+		err = errors.Join(h.fs.Rename(h.path(newBase), made), h.fs.SyncDir(h.dir))
 	}
 	if err != nil {
 		return local(err)

@@ -72,8 +72,9 @@ func (p point) String() string { return fmt.Sprintf("revision %d at %s", p.Revis
 
 func inspect(cmd *cobra.Command, src string) (c contents, err error) {
 	ctx := cmd.Context()
-	if IsContinuous(src) {
-		h, err := readContinuous(src)
+	on := cli.ComputerOf(ctx)
+	if IsContinuous(on, src) {
+		h, err := readContinuous(on, src)
 		if err == nil {
 			c, err = h.survey(ctx)
 		}
@@ -82,21 +83,21 @@ func inspect(cmd *cobra.Command, src string) (c contents, err error) {
 		}
 		return c, err
 	}
-	if info, err := os.Stat(src); src == stream || err != nil || !info.IsDir() {
+	if isDir, _ := on.IsDir(src); src == stream || !isDir { // withArchive reports an error
 		dir, err := os.MkdirTemp("", "raftcask-inspect-")
 		if err != nil {
 			return c, err
 		}
 		defer func() { _ = os.RemoveAll(dir) }() // it is a copy
 		if err := withArchive(cmd, src, func(archive io.Reader) error {
-			_, err := bitcask.RestoreArchive(ctx, archive, dir, quiet())
+			_, err := bitcask.RestoreArchive(ctx, archive, dir, quiet(ctx))
 			return err
 		}); err != nil {
 			return c, err
 		}
 		src = dir
 	}
-	c = contents{ClusterID: bitcask.OriginOfBackup(src).Cluster, Flushes: []flush{}, Damage: []string{}}
+	c = contents{ClusterID: bitcask.OriginOfBackupOn(on.Disk(), src).Cluster, Flushes: []flush{}, Damage: []string{}}
 	at, err := c.addCopy(ctx, src)
 	if c.Spans = []span{}; len(c.Damage) == 0 {
 		c.Spans = []span{{at, at}}
@@ -104,7 +105,9 @@ func inspect(cmd *cobra.Command, src string) (c contents, err error) {
 	return c, err
 }
 
-func quiet() *bitcask.Options { return &bitcask.Options{Logger: slog.New(slog.DiscardHandler)} }
+func quiet(ctx context.Context) *bitcask.Options {
+	return &bitcask.Options{FS: cli.ComputerOf(ctx).FS, Logger: slog.New(slog.DiscardHandler)}
+}
 
 // withArchive calls read with the unpacked archive in a file or on standard input.
 func withArchive(cmd *cobra.Command, src string, read func(io.Reader) error) error {
@@ -126,7 +129,7 @@ func withArchive(cmd *cobra.Command, src string, read func(io.Reader) error) err
 
 // addCopy verifies a whole copy, counts its keys, and returns its moment.
 func (c *contents) addCopy(ctx context.Context, dir string) (point, error) {
-	report, err := bitcask.Verify(ctx, dir, quiet())
+	report, err := bitcask.Verify(ctx, dir, quiet(ctx))
 	if err != nil {
 		return point{}, err
 	}
@@ -136,7 +139,7 @@ func (c *contents) addCopy(ctx context.Context, dir string) (point, error) {
 	if c.Copies++; len(report.Damage) > 0 {
 		return point{}, nil
 	}
-	store, err := bitcask.OpenReadOnly(dir, quiet())
+	store, err := bitcask.OpenReadOnly(dir, quiet(ctx))
 	if err != nil {
 		return point{}, err
 	}

@@ -120,7 +120,7 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string,
 	if _, err := restoreFrom(cmd, src, dir, "", until); err != nil {
 		return fmt.Errorf("nothing was brought back from %s: %w", src, err)
 	}
-	store, err := bitcask.OpenReadOnly(filepath.Join(datadir.Group(dir), "cask"), quiet())
+	store, err := bitcask.OpenReadOnly(filepath.Join(datadir.Group(dir), "cask"), quiet(cmd.Context()))
 	if err != nil {
 		return err
 	}

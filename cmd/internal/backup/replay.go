@@ -16,7 +16,8 @@ import (
 
 // restoreContinuous restores the last base before a moment, and replays the log up to that moment.
 func restoreContinuous(ctx context.Context, src, dir, id string, until target, stderr io.Writer) (*datadir.Recovery, error) {
-	h, err := readContinuous(src)
+	on := cli.ComputerOf(ctx)
+	h, err := readContinuous(on, src)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +35,7 @@ func restoreContinuous(ctx context.Context, src, dir, id string, until target, s
 		return nil, fmt.Errorf("the backup begins later, with revision %d at %s", h.bases[0].index, moment(h.bases[0].millis))
 	}
 	r := &replay{ctx: ctx, backup: h, until: until, index: h.bases[i].index, millis: h.bases[i].millis}
-	recovery, err := datadir.RestoreAndReplay(ctx, h.path(h.bases[i].name()), dir, id, func(store *bitcask.Store) error {
+	recovery, err := datadir.Computer{Host: on.Host}.RestoreAndReplay(ctx, h.path(h.bases[i].name()), dir, id, func(store *bitcask.Store) error {
 		r.store = store
 		return r.run(h)
 	})

@@ -107,17 +107,19 @@ func checkSource(src string, stdin io.Reader) error {
 
 func restoreFrom(cmd *cobra.Command, src, dir, id string, until target) (r *datadir.Recovery, err error) {
 	ctx := cmd.Context()
+	on := cli.ComputerOf(ctx)
 	switch {
-	case src != stream && IsContinuous(src):
+	case src != stream && IsContinuous(on, src):
 		return restoreContinuous(ctx, src, dir, id, until, cmd.ErrOrStderr())
 	case until != latest:
 		return nil, errors.New(`--until needs the directory of "raftcask backup --follow"; any other backup has only one moment`)
 	}
-	if info, err := os.Stat(src); src != stream && err == nil && info.IsDir() {
-		return datadir.Restore(ctx, src, dir, id)
+	dirs := datadir.Computer{Host: on.Host}
+	if isDir, _ := on.IsDir(src); src != stream && isDir { // withArchive reports an error
+		return dirs.Restore(ctx, src, dir, id)
 	}
 	err = withArchive(cmd, src, func(archive io.Reader) error {
-		r, err = datadir.RestoreArchive(ctx, archive, dir, id)
+		r, err = dirs.RestoreArchive(ctx, archive, dir, id)
 		return err
 	})
 	return r, err

@@ -48,7 +48,7 @@ type options struct {
 func (o *options) engine(cmd *cobra.Command) *bitcask.Options {
 	handler := slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})
 	now := func() time.Time { return time.Now().Add(-time.Duration(o.correction.Load()) * time.Millisecond) }
-	return &bitcask.Options{Logger: slog.New(handler), Now: now}
+	return &bitcask.Options{FS: cli.ComputerOf(cmd.Context()).FS, Logger: slog.New(handler), Now: now}
 }
 
 // nodeNotes is how long open waits for a node to record that its newest entries are committed.
@@ -118,7 +118,7 @@ func newCommand(use, short, long string, run runner) *cobra.Command {
 // names the store's directory.
 func onStore(run func(cmd *cobra.Command, dir string, s *bitcask.Store, args []string) (cli.Result, error)) runner {
 	return func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
-		dir, err := find(args[0])
+		dir, err := find(cmd.Context(), args[0])
 		if err != nil {
 			return nil, false, err
 		}

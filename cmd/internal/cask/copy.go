@@ -108,7 +108,7 @@ If anything was lost, or is in doubt, the exit code is 1. SRC is not changed.
 		if err := paths.CheckLocal("DST", args[1]); err != nil {
 			return nil, false, err
 		}
-		src, err := find(args[0])
+		src, err := find(cmd.Context(), args[0])
 		if err != nil {
 			return nil, false, err
 		}

@@ -1,6 +1,7 @@
 package cask
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,8 +16,9 @@ import (
 )
 
 // find returns the store in a directory, which may also be the data directory of a node.
-func find(dir string) (string, error) {
-	info, err := os.Stat(dir)
+func find(ctx context.Context, dir string) (string, error) {
+	on := cli.ComputerOf(ctx)
+	isDir, err := on.IsDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		if paths.IsAddress(dir) {
 			return "", cli.Usagef("%s looks like the address of a node, but this command reads a local directory", dir)
@@ -28,33 +30,33 @@ func find(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if !info.IsDir() {
+	if !isDir {
 		return "", fmt.Errorf("%s is not a directory", dir)
 	}
 	below := filepath.Join(datadir.Group(dir), "cask")
 	// A manifest can be found without the permission to list a directory. Salvage also works on a
 	// store that has lost it.
-	for _, holds := range []func(string) (bool, error){holdsManifest, holdsSegment} {
+	for _, holds := range []func(*cli.Computer, string) (bool, error){holdsManifest, holdsSegment} {
 		for _, place := range []string{dir, below} {
-			if held, err := holds(place); held || err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if held, err := holds(on, place); held || err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return place, err
 			}
 		}
 	}
-	if backup.IsContinuous(dir) {
+	if backup.IsContinuous(on, dir) {
 		return "", fmt.Errorf(`%s is a continuous backup, not a store: "raftcask inspect %s" checks it, and shows what it holds`, dir, paths.ShellWord(dir))
 	}
 	return "", fmt.Errorf("%s holds no store: there is neither a MANIFEST nor a segment in it, nor in %s", dir, below)
 }
 
-func holdsManifest(dir string) (bool, error) {
-	_, err := os.Stat(filepath.Join(dir, "MANIFEST"))
+func holdsManifest(on *cli.Computer, dir string) (bool, error) {
+	_, err := on.IsDir(filepath.Join(dir, "MANIFEST"))
 	return err == nil, err
 }
 
-func holdsSegment(dir string) (bool, error) {
-	files, err := os.ReadDir(dir)
-	return slices.ContainsFunc(files, func(f fs.DirEntry) bool { return filepath.Ext(f.Name()) == ".seg" }), err
+func holdsSegment(on *cli.Computer, dir string) (bool, error) {
+	names, err := on.Disk().List(dir)
+	return slices.ContainsFunc(names, func(name string) bool { return filepath.Ext(name) == ".seg" }), err
 }
 
 // nodeOf returns the data directory of the node that a store belongs to, or "" if there is none.

@@ -24,7 +24,7 @@ func newVerify() *cobra.Command {
 its last entry, and every hint, which is compared with its segment. In collections,
 check that each part fits, and belongs to exactly one key or to the trash. Damage is printed
 with file and offset, or with its key, and makes the exit code 1. Nothing is changed.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
-		dir, err := find(args[0])
+		dir, err := find(cmd.Context(), args[0])
 		if err != nil {
 			return nil, false, err
 		}
@@ -122,7 +122,7 @@ value that a reader would get; of a collection, only its type is printed. Text h
 line per record, with long values cut. JSON has one object per line, with keys and values
 in base64. Damage is printed as a line too, and makes the exit code 1.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			dir, err := find(args[0])
+			dir, err := find(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}

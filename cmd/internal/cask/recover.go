@@ -63,7 +63,7 @@ go on beside this one.`,
 				return err
 			}
 			if yes {
-				done, err := datadir.Recover(r.Chosen.Dir)
+				done, err := directories(cmd.Context()).Recover(r.Chosen.Dir)
 				if err != nil {
 					return fmt.Errorf("recover %s: %w", r.Chosen.Dir, err)
 				}
@@ -77,6 +77,10 @@ go on beside this one.`,
 	cmd.Flags().StringVar(&id, "id", "", "with --backup: id of the node (default: a generated one)")
 	output.Register(cmd)
 	return cmd
+}
+
+func directories(ctx context.Context) datadir.Computer {
+	return datadir.Computer{Host: cli.ComputerOf(ctx).Host}
 }
 
 // recoveryResult is what was done, or what would be done.
@@ -93,7 +97,7 @@ func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 	r := &recoveryResult{Others: []*datadir.Recovery{}, Lost: []string{}}
 	here, removed := make(map[string]string), make(map[string]bool)
 	for _, dir := range dirs {
-		found, err := datadir.Inspect(dir)
+		found, err := directories(ctx).Inspect(dir)
 		if errors.Is(err, bitcask.ErrCorrupt) {
 			return nil, fmt.Errorf("recover %s: %w. %s", dir, err, damageAdvice(dir))
 		}
@@ -152,11 +156,11 @@ func differentClusters(a, b *datadir.Recovery) error {
 // damaged. A node that starts does not read everything. So the new cluster would notice the damage
 // later, when no node has the missing data any more.
 func refuseDamage(ctx context.Context, dir string) error {
-	cask, err := find(dir)
+	cask, err := find(ctx, dir)
 	if err != nil {
 		return err
 	}
-	report, err := bitcask.Verify(ctx, cask, nil)
+	report, err := bitcask.Verify(ctx, cask, &bitcask.Options{FS: cli.ComputerOf(ctx).FS})
 	if err != nil {
 		return err
 	}

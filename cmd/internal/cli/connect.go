@@ -36,6 +36,8 @@ type Connection struct {
 	fallback string       // see client.Options.FallbackPassword
 	target   input.Target // all that --addr says
 	namesDB  bool         // a URL in --addr ends in a number, which may be 0
+	// dialer is nil on this machine; see Computer.
+	dialer func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 // Register adds the flags, with --output if tables is true.
@@ -80,6 +82,10 @@ func (c *Connection) load(cmd *cobra.Command) error {
 	f, url := cmd.Flags(), &c.target
 	c.addrsGiven = f.Changed("addr")
 	userGiven, passwordGiven := f.Changed("user"), f.Changed("password-file")
+	if on := ComputerOf(cmd.Context()); !on.IsReal() { // it lacks the variables and the files of this machine
+		c.dialer = func(ctx context.Context, _, addr string) (net.Conn, error) { return on.Network.Dial(ctx, addr) }
+		return nil
+	}
 	env, err := input.ClientEnv()
 	if err != nil {
 		return Usagef("%v", err)
@@ -213,7 +219,7 @@ func (c *Connection) Options() (client.Options, error) {
 	}
 	options := client.Options{
 		Addrs: c.Addrs, Database: c.Database, Timeout: c.Timeout, ClientName: "raftcask-cli", TLS: secure,
-		Username: c.user, Password: c.password.Text, FallbackPassword: c.fallback,
+		Username: c.user, Password: c.password.Text, FallbackPassword: c.fallback, Dialer: c.dialer,
 	}
 	return options, nil
 }
