@@ -38,6 +38,16 @@ var (
 	timelyExpiry   = newJudge("expiry", "A key ends within a second of its time to live, even if wall clocks are set.")
 )
 
+// The judges of etcd's API and of client-side caches.
+var (
+	etcdAnswers = newJudge("etcd answers", "etcd's ranges, puts, deletions, transactions and leases are linearizable, in the order of their revisions.")
+	etcdEvents  = newJudge("etcd events", "A watch or an observer gets exactly the committed events that it has asked for, in order, unless a compaction has taken them.")
+	oneHolder   = newJudge("one holder", "A lock or an election has one holder, which keeps it until it lets go or its lease ends.")
+	lockPasses  = newJudge("lock passes", "The next waiter then gets it, with a higher revision as its fencing token.")
+	rightsHold  = newJudge("rights", "A node obeys the users and roles that it shows, also on open connections and watches.")
+	freshCaches = newJudge("fresh caches", "A node that answers invalidates a changed key within 4 s, in the order of the writes, or closes the connection.")
+)
+
 // The judges of progress.
 var (
 	comesBack      = newJudge("comes back", "When all faults have ended, every node serves again.")

@@ -53,6 +53,11 @@ var kinds = []kind{
 	{"expiring field", watchFieldExpiry},
 	{"function", callFunction},
 
+	{"etcd keys", useEtcdKeys},
+	{"etcd lock", contendForEtcdLock},
+	{"etcd rights", tryEtcdRights},
+	{"caches", cacheWithTracking},
+
 	{"slow scripts", runSlowScripts},
 	{"greedy client", beGreedy},
 }

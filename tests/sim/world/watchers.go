@@ -96,7 +96,7 @@ func (l *listener) rangeOver(watch clientv3.WatchChan) (err error) {
 		}
 	}
 	if errors.Is(err, rpctypes.ErrCompacted) {
-		if l.reach(historyGone); !l.compacted.Load() {
+		if l.reach(historyGone); !l.mayBeCompacted() {
 			l.object(watchGoesOn, "its history is gone, although nobody has compacted it")
 		}
 	}

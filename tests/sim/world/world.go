@@ -66,8 +66,10 @@ type world struct {
 	membership  chan struct{}
 	pausedUntil atomic.Int64 // the end of the last CLIENT PAUSE, ns since 1970
 	compacted   atomic.Bool  // the operator or a full disk may have compacted etcd's history
-	owners      atomic.Uint32
-	finals      []func() // checks of the programs, for when the cluster is at rest
+	// compactedBelow is the highest revision at which a program has tried to compact it.
+	compactedBelow atomic.Int64
+	owners         atomic.Uint32
+	finals         []func() // checks of the programs, for when the cluster is at rest
 }
 
 // Run simulates a seed, prints a report.Run, and ends the process.
@@ -195,6 +197,8 @@ func (w *world) addrs(port uint16) (addrs []string) {
 	}
 	return addrs
 }
+
+func (w *world) mayBeCompacted() bool { return w.compacted.Load() || w.compactedBelow.Load() > 0 }
 
 func (w *world) anyMachine() *machine { return w.machines[rand.IntN(len(w.machines))] }
 
