@@ -126,6 +126,12 @@ func damageFile(m *machine) {
 		m.flip(path, offsets, was)
 	}
 	m.down(false)() // the node reads its votes only when it starts
+	// The node may have been unready for another reason. The scrub must not find the damage later.
+	for ; filepath.Ext(path) != ".db" && was != nil && m.stillHas(path, was); time.Sleep(time.Second) {
+		if m.whole() == nil && m.flip(path, offsets, was) != nil {
+			m.down(false)()
+		}
+	}
 }
 
 func (m *machine) chooseBytes() (path string, offsets []int64) {

@@ -68,3 +68,12 @@ var (
 )
 
 const livingHolder = "A living holder keeps its lock or lease while it can reach a node of the majority."
+
+// The judges of the scrub, of backups and of disaster recovery.
+var (
+	scrubFinds       = newJudge("scrub finds", "The scrub finds damage in a sealed segment that nobody reads.")
+	soundDisk        = newJudge("sound disk", "A node reports no damage on a sound disk.")
+	wholeBackup      = newJudge("whole backup", "A complete backup is on disk, has every write that was acknowledged before it began, and restores exactly the data at its last entry. A backup that fails leaves the earlier one whole.")
+	continuousBackup = newJudge("continuous backup", "A continuous backup outlives any outage, and restores exactly each moment that it lists.")
+	newCluster       = newJudge("new cluster", "After a restore or a disaster recovery, the new cluster serves exactly the data of the backup, or of the newest directory that survived.")
+)

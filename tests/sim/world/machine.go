@@ -45,6 +45,8 @@ type machine struct {
 	marks   marks
 	witness witness
 
+	scrubbing scrubbing
+
 	mu       sync.Mutex // guards the fields below; nobody waits while holding it
 	disk     *simdisk.Mem
 	settings settings
@@ -152,7 +154,7 @@ func (p *process) configLocked() server.Config {
 	cfg.ScriptBytes = 4 << 30 // with little, Go's real heap would decide when a script's memory is counted
 	cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes = plan.snapshotBytes, plan.snapshotBytes/int64(2+rand.IntN(10))
 	cfg.Engine = bitcask.Options{
-		MaxValueBytes: 1 << 20, SegmentBytes: 128 << 10, Scrub: bitcask.ScrubPolicy{Disabled: true},
+		MaxValueBytes: 1 << 20, SegmentBytes: 128 << 10, Scrub: bitcask.ScrubPolicy{Disabled: plan.care.scrub == 0, Interval: plan.care.scrub},
 		Now: func() time.Time { return time.Now().Add(time.Duration(p.ahead.Load())) },
 	}
 	disk := simdisk.NewFaulty(p.files, p.onDisk)
@@ -184,6 +186,8 @@ func (p *process) main(cfg server.Config) {
 		p.server.Store(s)
 		p.w.judged(staysUp)
 		go p.inspect()
+		go p.recordHistory()
+		go p.watchScrub()
 		if err = s.Wait(p.ctx); err == nil {
 			p.server.Store(nil)
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)

@@ -298,33 +298,6 @@ func (w *world) presentSecret() (secret string) {
 	return secret
 }
 
-// backUp reads a backup slowly, so that the node must keep its files meanwhile.
-func (w *world) backUp() bool {
-	c := plain{net: w.desk, addr: w.anyMachine().at(respPort)}
-	defer c.close()
-	reply, err := c.do(10*time.Second, "RAFTCASK", "BACKUP")
-	var backup struct {
-		Checkpoint struct {
-			Checkpoint struct{ Segments []struct{ ID, Size int64 } }
-		}
-	}
-	if err != nil || json.Unmarshal(fmt.Append(nil, reply), &backup) != nil {
-		return false
-	}
-	segments := backup.Checkpoint.Checkpoint.Segments
-	for _, s := range segments {
-		time.Sleep(upTo(10 * time.Second / time.Duration(len(segments))))
-		size := min(s.Size, 1<<20)
-		reply, _ = c.do(10*time.Second, "RAFTCASK", "BACKUP-READ", fmt.Sprint(s.ID), "0", fmt.Sprint(size))
-		if data, _ := reply.(string); int64(len(data)) != size {
-			w.note("operator", "the backup ends at segment %d: %.200v", s.ID, reply)
-			return false
-		}
-	}
-	reply, _ = c.do(10*time.Second, "RAFTCASK", "BACKUP-DONE")
-	return reply == "{}" && len(segments) > 0
-}
-
 func (w *world) flushOther() bool {
 	c := plain{net: w.desk, addr: w.anyMachine().at(respPort)}
 	defer c.close()

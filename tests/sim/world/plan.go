@@ -31,6 +31,7 @@ type plan struct {
 	commands []command
 	programs []kind
 	traffic  []string
+	care     care
 }
 
 func newPlan(seed uint64) plan {
@@ -55,6 +56,7 @@ func newPlan(seed uint64) plan {
 	p.commands = subset(seed, commands, oneOf(rng, 0, 30, 60), func(c command) string { return c.name })
 	p.programs = subset(seed, kinds, 40, func(k kind) string { return k.name })
 	p.traffic = subset(seed, workload.Kinds(), 15, func(name string) string { return name })
+	p.care = newCare(seed)
 	p.complete()
 	return p
 }
@@ -111,7 +113,7 @@ func (p *plan) String() string {
 			b.WriteString(", " + option.name)
 		}
 	}
-	b.WriteString("; programs:")
+	b.WriteString(", " + p.care.String() + "; programs:")
 	for _, k := range p.programs {
 		fmt.Fprintf(&b, " %q", k.name)
 	}

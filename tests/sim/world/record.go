@@ -36,11 +36,15 @@ const (
 	wasSetBack        = "a directory was set back"
 	holderExcused     = "a holder gave up in an outage"
 	historyGone       = "a watcher's history was gone"
+	rotHealed         = "damage that nobody read was healed"
+	foundingCut       = "a restore or recovery was cut short"
+	oldNodeBack       = "a node of a lost cluster came back"
 )
 
 var rareStates = []string{
 	snapshotInstalled, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
+	rotHealed, foundingCut, oldNodeBack,
 }
 
 // record is what has happened in a run. It is also the writer of the nodes' log.

@@ -12,6 +12,7 @@
 //  4. Lasting faults: a majority becomes healthy, and the other nodes' faults stay (lasting.go).
 //  5. All faults end. Some runs then lose leader after leader.
 //  6. The cluster comes to rest, and package workload checks it.
+//  7. Some runs lose the cluster for good, and the operator makes a new one (disaster.go).
 //
 // Safety is judged by package workload, and by looks into the nodes (inspect.go). Progress is
 // judged by programs on the real client libraries. A program may fail only if the conditions excuse
@@ -70,6 +71,8 @@ type world struct {
 	compactedBelow atomic.Int64
 	owners         atomic.Uint32
 	finals         []func() // checks of the programs, for when the cluster is at rest
+	history        history
+	backups        backups
 }
 
 // Run simulates a seed, prints a report.Run, and ends the process.
@@ -126,8 +129,10 @@ func (w *world) play(t testing.TB) {
 		Addrs: w.addrs(respPort), HTTPAddrs: w.addrs(httpPort), Dial: w.desk.DialContext,
 		Kinds: w.plan.traffic, Pace: w.plan.pace, Slack: workload.ClockSlack,
 	}, rand.New(rand.NewPCG(w.plan.seed, 2)))
+	w.startBackups()
 	go w.operate()
 	go w.compareReplicas()
+	go w.rot()
 
 	schedule := rand.New(rand.NewPCG(w.plan.seed, 1))
 	w.note("", "PHASE calm")
@@ -156,6 +161,7 @@ func (w *world) play(t testing.TB) {
 	for _, err := range result.Violations {
 		w.violate(rightAnswers, "", "%v", err)
 	}
+	w.endWithDisaster()
 }
 
 // tick does the regular work of the simulation.

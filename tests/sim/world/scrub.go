@@ -1,0 +1,146 @@
+package world
+
+import (
+	"bytes"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+)
+
+// scrubSlack is how much longer than its interval a pass of the scrub may take. A pass over the
+// largest stores of a run takes a few seconds.
+const scrubSlack = 20 * time.Second
+
+// scrubbing is what a machine's node and the fault of unread damage tell each other.
+type scrubbing struct {
+	sealed  atomic.Pointer[sealedFiles]
+	damaged atomic.Pointer[string] // the path of a segment with a flipped bit
+}
+
+type sealedFiles struct {
+	at    time.Time
+	sizes map[string]int64
+}
+
+// scrubWatch is the state of the judge for one open store.
+type scrubWatch struct {
+	store   *bitcask.Store
+	passes  uint64
+	idle    time.Duration // since the last pass, while the node ran on a healthy disk
+	damaged *string
+	due     uint64 // the number of passes after which the damage must be known
+}
+
+// watchScrub judges the scrub until the process ends. It freezes with the node.
+func (p *process) watchScrub() {
+	var watch scrubWatch
+	for ; p.w.plan.care.scrub > 0 && p.ctx.Err() == nil; time.Sleep(time.Second) {
+		store := p.store()
+		if store == nil {
+			continue
+		}
+		if store != watch.store {
+			watch = scrubWatch{store: store}
+		}
+		p.judgeScrub(&watch)
+	}
+}
+
+func (p *process) judgeScrub(watch *scrubWatch) {
+	damaged, sound := p.scrubbing.damaged.Load(), p.isSound()
+	passes := watch.store.Stats().ScrubPasses
+	known := watch.store.Stats().Damage // has all that these passes have found
+	sealed, err := hooksOf[storeHooks](watch.store).Sealed()
+	if err != nil || p.dead.Load() {
+		return // the store is closed
+	}
+	p.scrubbing.sealed.Store(&sealedFiles{time.Now(), sealed})
+	if sound && p.isSound() {
+		if len(known) > 0 {
+			p.w.violate(soundDisk, "", "%s reports damage: %v", p.name, known)
+		}
+		if passes > watch.passes && len(sealed) > 0 {
+			p.w.judged(soundDisk)
+		}
+	}
+	if passes > watch.passes {
+		p.w.judged(scrubFinds)
+	}
+	if watch.idle += time.Second; passes > watch.passes || p.drive.slow.Load() > 0 {
+		watch.passes, watch.idle = passes, 0
+	}
+	if watch.idle > p.w.plan.care.scrub+scrubSlack {
+		p.w.violate(scrubFinds, "", "the scrub of %s has ended no pass for %v", p.name, watch.idle)
+	}
+	if damaged != watch.damaged {
+		watch.damaged, watch.due = damaged, passes+2 // the first pass may have begun too early
+	}
+	if damaged != nil && sealed[*damaged] > 0 && passes >= watch.due && len(known) == 0 {
+		p.w.violate(scrubFinds, "", "a whole pass of the scrub of %s has missed the damage in %s", p.name, *damaged)
+	}
+}
+
+// rot lets one sealed segment rot, before the storm ends.
+func (w *world) rot() {
+	if w.plan.care.scrub == 0 || w.plan.voters < 3 {
+		return
+	}
+	end := time.Now().Add(calmTime + stormTime/2)
+	var struck atomic.Bool
+	f := fault{name: "unread damage", spreads: true, strike: spoil(func(m *machine) {
+		struck.Store(true)
+		m.damageSealed()
+	}, func(m *machine) bool { return m.mayBeDamaged() && len(m.sealedNow()) > 0 })}
+	for time.Sleep(upTo(calmTime)); time.Now().Before(end) && !struck.Load(); time.Sleep(2 * time.Second) {
+		w.inject(f, w.anyMachine(), time.Millisecond)
+	}
+}
+
+// sealedNow returns the sizes of the node's sealed segments, if it has just told them.
+func (m *machine) sealedNow() map[string]int64 {
+	if told := m.scrubbing.sealed.Load(); told != nil && time.Since(told.at) <= time.Second {
+		return told.sizes
+	}
+	return nil
+}
+
+// damageSealed flips a bit in a sealed segment, and returns when the node has got rid of the file.
+func (m *machine) damageSealed() {
+	sizes := m.sealedNow()
+	if len(sizes) == 0 {
+		return
+	}
+	path, id := slices.Sorted(maps.Keys(sizes))[rand.IntN(len(sizes))], m.nodeID()
+	at := rand.Int64N(min(sizes[path], 64<<rand.IntN(40))) // sometimes in the header
+	m.drive.damages.Add(1)
+	flipped := m.flip(path, []int64{at}, nil)
+	if flipped == nil {
+		return
+	}
+	m.w.note("", "%s has unread damage in %s at %d", m.name, path, at)
+	m.w.samples.began.Add(1)
+	m.scrubbing.damaged.Store(&path)
+	defer m.scrubbing.damaged.Store(nil)
+	for m.stillHas(path, flipped) {
+		time.Sleep(time.Second)
+	}
+	m.w.samples.began.Add(1)
+	if time.Sleep(2 * time.Second); m.nodeID() != id { // otherwise a merge has dropped the damage
+		m.w.reach(rotHealed)
+	}
+}
+
+// stillHas reports whether a file begins with the given bytes. A new store has files of the same
+// names as the old one.
+func (m *machine) stillHas(path string, beginning []byte) (has bool) {
+	m.locked(func() {
+		data, err := vfs.ReadFile(m.disk, path)
+		has = err == nil && bytes.HasPrefix(data, beginning)
+	})
+	return has
+}
