@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -34,12 +35,13 @@ import (
 // stored is stored.json.
 type stored struct {
 	Cluster, Backup, Embedded contents
-	Revision                  int64     // of the key "counter"; 0 if the release has no revisions
-	Script                    string    // SHA1 of a stored script that returns "kept"; "" if there is none
-	Password                  string    // of the user "reader", who may read "counter" only; "" if there is none
-	Addresses                 []string  // peer and gossip address of each node
-	LevelOne                  *levelOne // nil before release 0.3
-	LevelTwo                  *levelTwo // nil before release 0.4
+	Revision                  int64       // of the key "counter"; 0 if the release has no revisions
+	Script                    string      // SHA1 of a stored script that returns "kept"; "" if there is none
+	Password                  string      // of the user "reader", who may read "counter" only; "" if there is none
+	Addresses                 []string    // peer and gossip address of each node
+	LevelOne                  *levelOne   // nil before release 0.3
+	LevelTwo                  *levelTwo   // nil before release 0.4
+	LevelThree                *levelThree // nil before release 0.5
 }
 
 // contents has a line for each key: the key, and a summary of the value and the expiry time.
@@ -81,6 +83,9 @@ func TestClustersOpenWholeAndTheirBackupsContinue(t *testing.T) {
 	eachArchive(t, func(t *testing.T, home string, want *stored) {
 		nodes := newNodes(t, home, 3)
 		moveAddresses(t, nodes, want.Addresses)
+		if want.LevelThree != nil {
+			want.LevelThree.wantMarks(t, nodes)
+		}
 		p.serve(t, nodes, secretFlags(home)...)
 		for _, n := range nodes {
 			wantWhole(t, n, want, want.Cluster)
@@ -92,6 +97,9 @@ func TestClustersOpenWholeAndTheirBackupsContinue(t *testing.T) {
 		p.run(t, "cask", "backup", nodes[0].dir, backup)
 		for _, n := range nodes {
 			n.stop(syscall.SIGKILL)
+		}
+		if want.LevelThree != nil {
+			want.LevelThree.wantSameIDs(t, nodes)
 		}
 		wantWhole(t, p.recoverFrom(t, backup), want, want.Cluster)
 	})
@@ -156,6 +164,12 @@ func wantWhole(t *testing.T, n *node, want *stored, keys contents) {
 	}
 	if want.LevelTwo != nil {
 		want.LevelTwo.want(t, n)
+	}
+	if want.LevelThree != nil {
+		want.LevelThree.want(t, n)
+		if time.Now().UnixMilli() < want.LevelOne.Ends { // after that, the leases may have ended
+			want.LevelThree.wantRenewals(t, n)
+		}
 	}
 	if want.Password != "" {
 		must(t, c.Do(ctx, "AUTH", "reader", want.Password).Err())

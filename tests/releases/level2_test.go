@@ -113,6 +113,9 @@ type etcdAnswer struct {
 	Header  struct{ Revision string }
 	Kvs     []map[string]string
 	Keys    []string
+	TTL     string
+	Perm    []map[string]string
+	Roles   []string
 	Message string // of an error
 }
 

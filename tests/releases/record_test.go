@@ -124,6 +124,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	s.storeExtras(t, c)
 	s.storeLevelOne(t, nodes[0])
 	s.storeLevelTwo(t, nodes[0])
+	s.storeLevelThree(t, nodes[0])
 	eventually(t, func() error {
 		send(randomWrites(rng, 20))
 		return wantMergeAndSnapshot(nodes)
@@ -154,6 +155,9 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	for _, n := range nodes {
 		n.stop(syscall.SIGKILL)
 		s.Addresses = append(s.Addresses, n.peer, n.gossip)
+	}
+	if s.LevelThree != nil {
+		s.LevelThree.noteMarks(t, nodes)
 	}
 }
 

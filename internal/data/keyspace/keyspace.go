@@ -49,7 +49,7 @@ var (
 //	0  strings, transactions, scripts and users
 //	1  every key with Prefix is hidden
 //	2  the records and messages of release 0.4
-//	3  the records and messages that came after release 0.4
+//	3  the records and messages of release 0.5
 const KnownLevel = 3
 
 // FormatLevel returns the value of the key Level.
