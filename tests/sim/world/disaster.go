@@ -4,38 +4,33 @@ package world
 // makes a new cluster from the directories that have survived, or from a backup.
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
-// care is the part of a plan that concerns the scrub, backups and disasters. It has a generator of
-// its own.
+// care is the part of a plan that concerns a cluster's beginning and end, its scrub and its backups.
+// It has a generator of its own.
 type care struct {
-	scrub    time.Duration // the interval; 0 for no scrub
-	follow   bool          // a continuous backup runs
-	disaster string        // what the operator does in the last phase; empty if there is none
+	roughStart bool          // founders are late, die, or lose their disks
+	scrub      time.Duration // the interval; 0 for no scrub
+	follow     bool          // a continuous backup runs
+	chores     bool          // see chores.go
+	disaster   string        // what the operator does in the last phase; empty if there is none
 }
 
 // The ways out of a disaster.
@@ -43,18 +38,20 @@ const (
 	byRecover = "recover a cluster"
 	bySalvage = "salvage a cluster"
 	byRestore = "restore a cluster"
+	byVolumes = "put snapshots of all volumes back"
 )
 
 func newCare(seed uint64) care {
 	rng := rand.New(rand.NewPCG(seed, hashOf("care")))
 	return care{
 		scrub: oneOf(rng, 0, 8*time.Second, 15*time.Second), follow: rng.IntN(2) == 0,
-		disaster: oneOf(rng, "", "", byRecover, byRecover, byRecover, bySalvage, byRestore, byRestore),
+		disaster:   oneOf(rng, "", "", byRecover, byRecover, byRecover, bySalvage, byRestore, byRestore, byVolumes, byVolumes),
+		roughStart: rng.IntN(2) == 0, chores: rng.IntN(4) == 0,
 	}
 }
 
 func (c care) String() string {
-	return fmt.Sprintf("scrub %v, continuous backup %t, disaster %q", c.scrub, c.follow, c.disaster)
+	return fmt.Sprintf("rough start %t, scrub %v, continuous backup %t, chores %t, disaster %q", c.roughStart, c.scrub, c.follow, c.chores, c.disaster)
 }
 
 // disaster is the state of the last phase.
@@ -80,12 +77,22 @@ type founding struct {
 
 // endWithDisaster is the last phase. All nodes must be ready, and the programs told to stop.
 func (w *world) endWithDisaster() {
+	if w.plan.care.chores && !w.doChores() {
+		return
+	}
 	w.endBackups()
+	w.compareWithHistory()
 	if w.plan.care.disaster == "" || w.hasFailed() {
 		return
 	}
 	w.note("", "PHASE disaster")
 	d := &disaster{world: w, on: w.backups.full, minority: !slices.ContainsFunc(w.machines, func(m *machine) bool { return m.votersSeen() < 3 })}
+	if w.plan.care.disaster == byVolumes && d.mayPutVolumesBack() {
+		if w.verdict(newCluster, "after the snapshots of all volumes were put back", d.putVolumesBack()) {
+			w.count(w.run.Commands, byVolumes, 1)
+		}
+		return
+	}
 	d.etcdRevision, _ = d.askEtcdRevision() // below feature level 2 there is none
 	var f founding
 	var err error
@@ -114,34 +121,6 @@ func (r *record) hasFailed() bool {
 func (m *machine) votersSeen() (n int) {
 	m.locked(func() { n = len(m.voters) })
 	return n
-}
-
-// chooseSurvivors returns less than half of the voters, and some of the other nodes. Their disks
-// have no damage.
-func (d *disaster) chooseSurvivors() (survivors []*machine) {
-	var voters []string
-	first := cmp.Or(d.leader(), d.machines[0])
-	first.locked(func() { voters = first.voters })
-	room := (len(voters) - 1) / 2
-	for _, i := range rand.Perm(len(d.machines)) {
-		switch m := d.machines[i]; {
-		case !m.isSound() && !m.isIntact():
-		case !slices.Contains(voters, m.nodeID()):
-			if len(survivors) == 0 || rand.IntN(2) == 0 {
-				survivors = append(survivors, m)
-			}
-		case room > 0:
-			survivors, room = append(survivors, m), room-1
-		}
-	}
-	return survivors
-}
-
-func (m *machine) isIntact() bool {
-	var disk *simdisk.Mem
-	m.locked(func() { disk = m.disk.KillClone() })
-	report, err := bitcask.Verify(context.Background(), storeIn(dataDir), &bitcask.Options{FS: disk})
-	return err == nil && len(report.Damage) == 0
 }
 
 // scribbled are the keys that clients write until the disaster.
@@ -175,6 +154,11 @@ func (d *disaster) strike(stopWriters func()) {
 	d.note("", "FAULT %s: cut off", lagging.name)
 	reconnect := lagging.isolate(true, true)
 	time.Sleep(upTo(3 * time.Second))
+	d.stopAll(stopWriters)
+	reconnect()
+}
+
+func (d *disaster) stopAll(stopWriters func()) {
 	d.note("", "FAULT the cluster is lost")
 	secret := d.presentSecret()
 	for _, m := range d.machines {
@@ -186,7 +170,6 @@ func (d *disaster) strike(stopWriters func()) {
 		m.insert(simdisk.NewMem())
 	}
 	stopWriters()
-	reconnect()
 	d.index = d.history.end()
 	time.Sleep(2 * time.Second) // the writers give up
 }
@@ -240,159 +223,6 @@ func (d *disaster) intoEmptyDir(way string, j job) founding {
 		d.on.disks[d.founder.name] = simdisk.NewMem()
 		return d.on.run(context.Background(), j).err()
 	}}
-}
-
-// loseMajority loses all disks but those of the survivors, and brings these to the terminal.
-func (d *disaster) loseMajority(survivors []*machine) (f founding, err error) {
-	stopWriters, mark := d.scribble(), ""
-	if d.plan.care.disaster == bySalvage {
-		mark = fmt.Sprintf("to be damaged %x", rand.Uint64())
-		d.send(d.anyMachine(), "SET", markKey, mark)
-		time.Sleep(3 * time.Second) // damage at the very end of the log looks like a torn write
-	}
-	d.strike(stopWriters)
-	var newest survivor
-	args := []string{"recover"}
-	for _, m := range survivors {
-		s, err := d.examine(m)
-		if err != nil {
-			return f, fmt.Errorf("the disk of %s: %w", m.name, err)
-		}
-		if d.founder == nil || cmp.Or(cmp.Compare(s.term, newest.term), cmp.Compare(s.index, newest.index)) > 0 {
-			d.founder, newest = m, s
-		}
-		d.on.disks[m.name] = d.old[m.index].KillClone()
-		args = append(args, m.mountedDir())
-	}
-	d.want = newest.contents
-	if mark != "" && d.damageMark(mark, newest) {
-		return d.salvage(newest)
-	}
-	var plan struct{ Chosen struct{ Dir string } }
-	e := d.on.do(append(args, "--output", "json")...)
-	if err := cmp.Or(e.err(), json.Unmarshal([]byte(e.stdout), &plan)); err != nil {
-		return f, fmt.Errorf("%s: %w", args, err)
-	}
-	if plan.Chosen.Dir != d.founder.mountedDir() {
-		return f, fmt.Errorf("recover chooses %s, but %s has entry %d of term %d", plan.Chosen.Dir, d.founder.name, newest.index, newest.term)
-	}
-	args = append(args, "--yes")
-	return founding{byRecover, job{args: args}, func() error { return d.recoverAgain(args) }}, nil
-}
-
-// recoverAgain repeats an interrupted recovery, and follows the command's advice.
-func (d *disaster) recoverAgain(args []string) error {
-	switch e := d.on.do(args...); {
-	case strings.Contains(e.stderr, `finish that with "raftcask recover --yes `+d.founder.mountedDir()):
-		return d.on.do("recover", "--yes", d.founder.mountedDir()).err()
-	case strings.Contains(e.stderr, "start it: nothing else is needed"), strings.Contains(e.stderr, "1 of the 1 voters are here"):
-		return nil
-	default:
-		return e.err()
-	}
-}
-
-// survivor is what a disk has: its data, with all entries of its log.
-type survivor struct {
-	contents
-	term    uint64          // of the last entry
-	first   uint64          // the first entry of the log
-	applied uint64          // the last entry that is known to be committed
-	touched map[string]bool // the keys that later entries change
-}
-
-func (d *disaster) examine(m *machine) (s survivor, err error) {
-	store, err := bitcask.Open(storeIn(dataDir), &bitcask.Options{
-		FS: d.old[m.index].KillClone(), Replicated: true, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 128 << 10,
-		Merge: bitcask.MergePolicy{Disabled: true}, Scrub: bitcask.ScrubPolicy{Disabled: true},
-	})
-	if err != nil {
-		return s, err
-	}
-	defer func() { err = errors.Join(err, store.Close()) }()
-	s.applied, s.term = store.Applied()
-	s.first, s.touched = store.FirstIndex(), map[string]bool{}
-	d.history.read(store, s.applied)
-	if s.contents, err = d.history.at(s.applied); err != nil {
-		return s, err
-	}
-	for s.index < store.LastIndex() {
-		e, err := readEntry(store, s.index+1)
-		if err != nil {
-			return s, err
-		}
-		s.apply(e)
-		for _, change := range e.changes {
-			s.touched[change.key] = true
-		}
-		s.term = must(store.Entry(s.index)).Term
-	}
-	return s, nil
-}
-
-// markKey is the key whose entry is damaged before a salvage.
-const markKey = "mark"
-
-// damageMark flips a bit of the mark in the founder's log, and adds the keys of its entry to those
-// that a salvage may get wrong. It does nothing if the entry has more than plain keys.
-func (d *disaster) damageMark(mark string, s survivor) bool {
-	version := s.keys[markKey].Version
-	if s.first == 0 || version < s.first || version >= s.applied {
-		return false
-	}
-	var keys []string
-	for _, change := range d.history.entry(version).changes {
-		if keys = append(keys, change.key); change.key != markKey && !strings.HasPrefix(change.key, "scribble/") && !keyspace.IsReceipt(change.key) {
-			return false
-		}
-	}
-	disk := d.on.disks[d.founder.name]
-	names, _ := disk.List(storeIn(dataDir)) // the store has been opened
-	for _, name := range names {
-		path := filepath.Join(storeIn(dataDir), name)
-		if filepath.Ext(name) != ".seg" {
-			continue
-		}
-		if at := bytes.Index(must(vfs.ReadFile(disk, path)), []byte(mark)); at >= 0 {
-			d.note("", "%s has damage in %s at %d", d.founder.name, path, at)
-			for _, key := range keys {
-				s.touched[key] = true
-			}
-			return (&machine{disk: disk}).flip(path, []int64{int64(at)}, nil) != nil
-		}
-	}
-	return false
-}
-
-// salvage rescues the founder's damaged directory.
-func (d *disaster) salvage(s survivor) (f founding, err error) {
-	const saved = "/desk/saved"
-	dir := d.founder.mountedDir()
-	if e := d.on.do("recover", "--yes", dir); e.code != 1 || !strings.Contains(e.stderr, "raftcask cask salvage") {
-		return f, fmt.Errorf("recover does not refuse a damaged directory: exit code %d: %s", e.code, e.stderr)
-	}
-	if e := d.on.do("cask", "salvage", dir, saved); e.code != 1 || !strings.Contains(e.stdout, "damage: ") {
-		return f, fmt.Errorf("salvage does not report the damage: exit code %d: %s%s", e.code, e.stdout, e.stderr)
-	}
-	d.on = d.on.afterPowerCut()
-	if d.want, err = contentsIn(d.on.disks, saved); err != nil {
-		return f, fmt.Errorf("the salvaged store: %w", err)
-	}
-	// The copy has versions of its own and no markers of flushes, and may lack what has expired.
-	sure := func(c contents) contents {
-		keys := map[string]stored{}
-		for key, record := range c.keys {
-			if _, marks := keyspace.ScopeOfMarker([]byte(key)); !marks && !s.touched[key] && record.ExpireAt == 0 {
-				keys[key] = stored{Hash: record.Hash, Kind: record.Kind}
-			}
-		}
-		return contents{index: c.index, keys: keys}
-	}
-	want := sure(s.contents)
-	if err := want.compare(sure(d.want)); err != nil {
-		return f, fmt.Errorf("the salvaged store: %w", err)
-	}
-	return d.intoEmptyDir(bySalvage, job{args: []string{"recover", "--backup", saved, dir, "--id", d.founder.name, "--output", "json"}}), nil
 }
 
 // found runs the job that makes the first directory, and often cuts it short. It returns when the
@@ -490,7 +320,7 @@ func (d *disaster) grow() error {
 	if err := poll(healTime, d.isGrown); err != nil {
 		return fmt.Errorf("the cluster does not grow: %w", err)
 	}
-	return d.checkNewCluster()
+	return cmp.Or(d.checkNodes(), d.checkEtcdRevision(), d.checkOldBackup())
 }
 
 // dismiss checks that a node of the old cluster serves nobody, and then empties its directory.
@@ -521,8 +351,8 @@ func (d *disaster) isGrown() error {
 	return nil
 }
 
-// checkNewCluster reads and writes through each node, and compares its store with the history.
-func (d *disaster) checkNewCluster() error {
+// checkNodes reads and writes through each node, and compares its store with the history.
+func (d *disaster) checkNodes() error {
 	for _, m := range d.machines {
 		for _, key := range append([]string{"witness/" + m.name}, scribbled...) {
 			var reply any
@@ -537,35 +367,23 @@ func (d *disaster) checkNewCluster() error {
 		if err := poll(healTime, func() error { _, err := d.ask(m, "SET", "new/"+m.name, "1"); return err }); err != nil {
 			return err
 		}
-		if err := d.compareStore(m); err != nil {
+		if err := m.checkStore(d.index); err != nil {
 			return fmt.Errorf("the store of %s: %w", m.name, err)
 		}
 	}
-	if d.etcdRevision > 0 {
-		var revision int64
-		if err := poll(healTime, func() (err error) { revision, err = d.askEtcdRevision(); return err }); err != nil {
-			return err
-		}
-		if revision <= d.etcdRevision {
-			return fmt.Errorf("etcd's revision is %d, and the old cluster has given out %d", revision, d.etcdRevision)
-		}
-	}
-	return d.checkOldBackup()
+	return nil
 }
 
-func (d *disaster) compareStore(m *machine) error {
-	var got contents
-	if err := poll(healTime, func() (err error) {
-		if p := m.process.Load(); p == nil || p.node() == nil {
-			return errors.New("the node does not run")
-		} else if got, err = contentsOf(p.node().Group().Store()); err == nil && got.index <= d.index {
-			return errors.New("the node has no data")
-		}
-		return err
-	}); err != nil {
-		return err
+func (d *disaster) checkEtcdRevision() error {
+	if d.etcdRevision == 0 {
+		return nil
 	}
-	return d.history.check(got.index, got)
+	var revision int64
+	err := poll(healTime, func() (err error) { revision, err = d.askEtcdRevision(); return err })
+	if err == nil && revision <= d.etcdRevision {
+		return fmt.Errorf("etcd's revision is %d, and the old cluster has given out %d", revision, d.etcdRevision)
+	}
+	return err
 }
 
 // askEtcdRevision returns the revision of a write to etcd's keys.

@@ -150,7 +150,10 @@ type history struct {
 }
 
 // errNoHistory means that an entry has left all logs before the simulation could read it.
-var errNoHistory = errors.New("the simulation has missed an entry")
+var errNoHistory = fmt.Errorf("%w: the simulation has missed an entry", errExcused)
+
+// errExcused means that a case cannot be judged.
+var errExcused = errors.New("not judged")
 
 // recordHistory reads each entry as soon as the node has applied it, until the process ends.
 func (p *process) recordHistory() {
@@ -243,8 +246,8 @@ func (h *history) check(index uint64, got contents) error {
 // verdict lets a judge decide about the result of a comparison. It reports whether all is well.
 func (w *world) verdict(j judge, what string, err error) bool {
 	switch {
-	case errors.Is(err, errNoHistory):
-		w.note("", "%s is not judged: %v after %d", what, err, w.history.end())
+	case errors.Is(err, errExcused):
+		w.note("", "%s: %v", what, err)
 		w.excused(j)
 		return false
 	case err != nil:

@@ -47,9 +47,11 @@ var commands = []command{
 		return w.plan.secret && w.untilDone(10*time.Minute, w.anyMachine(), "RAFTCASK", "ROTATE-SECRET")
 	}},
 	{name: "transfer the leadership", do: (*world).transfer},
+	{name: "ask for the impossible", exclusive: true, do: (*world).askImpossible},
+	{name: "trace a write", do: (*world).traceWrite},
 	{name: "back up", do: (*world).backUp},
 	{name: "look at the cluster", do: func(w *world) bool {
-		return w.send(w.anyMachine(), "RAFTCASK", []string{"STATUS", "MEMBERS", "DIGEST"}[rand.IntN(3)])
+		return w.send(w.anyMachine(), "RAFTCASK", []string{"STATUS", "MEMBERS", "DIGEST", "OVERVIEW"}[rand.IntN(4)])
 	}},
 	{name: "change a user", do: func(w *world) bool {
 		return w.send(w.anyMachine(), "ACL", "SETUSER", "guest", "on", "nopass", "+get", "resetkeys", "~"+strconv.Itoa(rand.IntN(9)))
@@ -85,13 +87,7 @@ func (w *world) create() bool {
 		})
 	}
 	founders := w.machines[:w.plan.voters]
-	for _, m := range founders {
-		time.Sleep(upTo(300 * time.Millisecond))
-		m.holds.Add(-1)
-	}
-	if w.plan.byInit {
-		w.untilDone(healTime, founders[0], "RAFTCASK", "INIT", strconv.Itoa(w.plan.voters))
-	}
+	w.startFounders(founders)
 	if !w.await(comesBack, "the cluster is created", func() error { return w.ready(founders) }) {
 		return false
 	}
@@ -206,7 +202,28 @@ func (w *world) canLoseOne() error {
 	return nil
 }
 
-func (w *world) transfer() bool { return w.send(w.anyMachine(), "RAFTCASK", "TRANSFER") }
+// transfer lets the leader choose its successor, or names any node.
+func (w *world) transfer() bool {
+	return w.send(w.anyMachine(), []string{"RAFTCASK", "TRANSFER", w.anyMachine().name}[:2+rand.IntN(2)]...)
+}
+
+// askImpossible sends a change of the cluster that must have no effect, as after a typing error.
+func (w *world) askImpossible() bool {
+	name := w.anyMachine().name
+	requests := [][]string{{"REMOVE", "nobody"}, {"TRANSFER", "nobody"}, {"REPLACE", "nobody", name}, {"REPLACE", name, "nobody"}, {"REPLACE", name, name}}
+	args := append([]string{"RAFTCASK"}, requests[rand.IntN(len(requests))]...)
+	var result cluster.AdminResult
+	if w.askJSON(w.anyMachine(), &result, args...) == nil && result.Done {
+		w.violate(rightAnswers, "", "%q is done: %s", args, result.Message)
+	}
+	return w.send(w.anyMachine(), "RAFTCASK", "INIT") // if a cluster exists, it changes nothing
+}
+
+// traceWrite does what the console does to show the way of a write.
+func (w *world) traceWrite() bool {
+	m := w.anyMachine()
+	return w.send(m, "RAFTCASK", "TRACE", "START", "traced") && w.send(m, "SET", "traced", "1") && w.send(m, "RAFTCASK", "TRACE", "END", "traced")
+}
 
 // restartAll restarts one node at a time, with the highest feature level.
 func (w *world) restartAll() bool {

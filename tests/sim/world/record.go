@@ -37,6 +37,7 @@ const (
 	holderExcused     = "a holder gave up in an outage"
 	historyGone       = "a watcher's history was gone"
 	rotHealed         = "damage that nobody read was healed"
+	diedFounding      = "the power failed while a node founded the cluster"
 	foundingCut       = "a restore or recovery was cut short"
 	oldNodeBack       = "a node of a lost cluster came back"
 )
@@ -44,7 +45,7 @@ const (
 var rareStates = []string{
 	snapshotInstalled, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
-	rotHealed, foundingCut, oldNodeBack,
+	rotHealed, diedFounding, foundingCut, oldNodeBack,
 }
 
 // record is what has happened in a run. It is also the writer of the nodes' log.

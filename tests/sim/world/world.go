@@ -12,7 +12,8 @@
 //  4. Lasting faults: a majority becomes healthy, and the other nodes' faults stay (lasting.go).
 //  5. All faults end. Some runs then lose leader after leader.
 //  6. The cluster comes to rest, and package workload checks it.
-//  7. Some runs lose the cluster for good, and the operator makes a new one (disaster.go).
+//  7. Some runs do chores with large data (chores.go). Most lose the cluster for good, and the
+//     operator makes a new one (disaster.go).
 //
 // Safety is judged by package workload, and by looks into the nodes (inspect.go). Progress is
 // judged by programs on the real client libraries. A program may fail only if the conditions excuse
