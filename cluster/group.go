@@ -131,7 +131,7 @@ func (g *Group) openStores() (err error) {
 	g.clock = clock.New(engine.Now, g.steady.Now, g.log)
 	g.clock.SinceBoot = g.cfg.Host.SinceBoot
 	g.clock.Resume(g.cfg.Host.Disk(), dir)
-	engine.Now = g.clock.Now
+	engine.Now, engine.FS = g.clock.Now, g.watch.Listen(vfs.OrOS(engine.FS))
 	if g.store, err = bitcask.Open(cask, &engine); err != nil {
 		return fmt.Errorf("open the engine: %w", err)
 	}

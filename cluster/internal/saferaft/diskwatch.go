@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -19,6 +20,9 @@ var ErrStalled = errors.New("cluster: disk stalled")
 // messages stop after a first limit (transport.go), and another node takes over. After a second
 // limit the process ends, because a hanging write cannot be canceled.
 //
+// An append that begins several segments needs dozens of syncs. On a slow disk that may take longer
+// than the second limit, so this one counts from the disk's last answer.
+//
 // Time during which this process was paused or the machine was suspended does not count, because
 // that is not the disk's fault.
 type DiskWatch struct {
@@ -26,10 +30,11 @@ type DiskWatch struct {
 	onFatal            func(error)
 	stuck              atomic.Pointer[error]
 
-	mu      sync.Mutex
-	now     time.Duration // the time that Run has counted, without pauses
-	running map[uint64]diskOp
-	next    uint64
+	mu       sync.Mutex
+	now      time.Duration // the time that Run has counted, without pauses
+	answered time.Duration // when a sync of a directory has last returned
+	running  map[uint64]diskOp
+	next     uint64
 }
 
 type diskOp struct {
@@ -54,6 +59,30 @@ func (w *DiskWatch) Begin(what string) (done func()) {
 		delete(w.running, id)
 		w.mu.Unlock()
 	}
+}
+
+// Listen returns fs, and takes each of its syncs of a directory for an answer of the disk. Every
+// operation that needs more than a few syncs has such ones between them.
+func (w *DiskWatch) Listen(fs vfs.FS) vfs.FS { return listenedFS{fs, w} }
+
+type listenedFS struct {
+	vfs.FS
+	watch *DiskWatch
+}
+
+func (l listenedFS) SyncDir(dir string) error {
+	err := l.FS.SyncDir(dir)
+	l.watch.mu.Lock()
+	defer l.watch.mu.Unlock()
+	l.watch.answered = l.watch.now
+	return err
+}
+
+// silence returns the time since the disk's last answer.
+func (w *DiskWatch) silence() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.now - w.answered
 }
 
 // oldest returns the operation that has been running for the longest time.
@@ -99,7 +128,7 @@ func (w *DiskWatch) Run(ctx context.Context) {
 		now := time.Now()
 		w.pass(now.Sub(looked))
 		looked = now
-		if what, age := w.oldest(); age > w.limit {
+		if what, age := w.oldest(); min(age, w.silence()) > w.limit {
 			w.onFatal(fmt.Errorf("%w: %s has been running for %s, the limit is %s; the disk does not answer", ErrStalled, what, age.Round(time.Millisecond), w.limit))
 			return
 		}

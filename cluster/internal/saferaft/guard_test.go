@@ -76,6 +76,25 @@ func TestPausedNodeDoesNotBlameItsDisk(t *testing.T) {
 	}
 }
 
+func TestNodeWithASlowDiskOutlivesAnAppendOfManySyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ended atomic.Bool
+		watch := NewDiskWatch(2*time.Second, 10*time.Second, func(error) { ended.Store(true) })
+		go watch.Run(t.Context())
+		defer watch.Begin("append to the log")()
+		disk := watch.Listen(simdisk.NewMem())
+		for range 5 {
+			time.Sleep(9 * time.Second)
+			if err := disk.SyncDir("/"); err != nil || ended.Load() || watch.Stalled() == nil {
+				t.Fatalf("the node has ended: %v; it may lead: %v; the sync: %v", ended.Load(), watch.Stalled() == nil, err)
+			}
+		}
+		if time.Sleep(11 * time.Second); !ended.Load() {
+			t.Error("the disk hangs, and the node still runs")
+		}
+	})
+}
+
 func TestStalledDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fatal atomic.Pointer[error]
