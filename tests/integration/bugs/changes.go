@@ -21,9 +21,11 @@ var changes = slices.Concat(
 	clientChanges,
 	pubsubChanges,
 	streamChanges,
-	followerChanges, onceChanges,
+	followerChanges,
+	onceChanges,
 	feedChanges,
 	etcdChanges,
 	heldChanges,
 	longChanges,
+	judgedChanges,
 )

@@ -1,0 +1,51 @@
+package main
+
+// judgedChanges measure the judges of the simulation. Healing, a later write or a lucky moment hides
+// most of these bugs from clients.
+var judgedChanges = []change{
+	// The leader takes a sync to cover what was written while it ran.
+	{"sync-covers-later-writes", simulation, `on the disks|same after a crash`, edits{
+		{"cluster/internal/saferaft/overlap.go", `l.synced = covers`, `l.synced = max(covers, l.written)`},
+	}},
+	// A node forgets its vote when it restarts.
+	{"vote-forgotten", simulation, `one vote|one leader`, edits{
+		{"cluster/votes/votes.go", `s.stored, err = decodeBallot(value)`, `if s.stored, err = decodeBallot(value); s.stored.voteTerm == s.stored.term {
+			s.stored.voteTerm, s.stored.candidate = 0, nil
+		}`},
+	}},
+	// A node that has not applied its log again takes that for a rollback, and gives up its data.
+	{"restart-is-set-back", simulation, `keeps its id`, edits{
+		{"cluster/marks.go", `g.mark().Max(datadir.Mark{Term: term, Index: index})`, `g.mark().Max(datadir.Mark{Term: 0 * term, Index: 0 * index})`},
+	}},
+	// A node that leads again trusts what it knew of the receipts, and runs a write twice.
+	{"ledger-survives", simulation, `only once|answers`, edits{
+		{"cluster/propose/proposer.go", `b.overlay, b.epoch = p.newOverlay(), p.epoch`, `old := b.overlay.ledger
+			b.overlay, b.epoch = p.newOverlay(), p.epoch
+			b.overlay.ledger = old`},
+	}},
+	// An outage counts against a lease that was renewed.
+	{"renewal-deadline-ignored", simulation, `hidden lease`, edits{
+		{"command/lease_clock.go", `deadline = max(deadline, renewedUntil(tx, id))`, ``},
+	}},
+	// A watch that goes on misses its first revision.
+	{"watch-skips-first", simulation, `watch`, edits{
+		{"internal/etcd/deliver.go", `e.revision < w.next`, `e.revision <= w.next`},
+	}},
+	// Ranges and the sweep of expired keys use the keys from before a snapshot.
+	{"stale-order-after-snapshot", simulation, `whole order`, edits{
+		{"bitcask/adopt.go", `s.beginOrdersLocked()`, ``},
+	}},
+	// A power cut after a merge loses what the merge has copied.
+	{"merge-not-synced", simulation, `on the disks`, edits{
+		{"bitcask/merger.go", `m.out.File.Sync()`, `error(nil)`},
+	}},
+	// A key that was merged lives for ever after a restart.
+	{"merge-drops-expiry", simulation, `same after a crash|same replicas|expiry`, edits{
+		{"bitcask/merger.go", `flags := disk.FlagVersion | `, `r.ExpireAt = 0
+	flags := disk.FlagVersion | `},
+	}},
+	// A field expires by the clock of the node that reads it, and can come back under another leader.
+	{"field-expiry-not-logged", simulation, `stays expired`, edits{
+		{"command/hash_expire.go", `if h.Died() > 0 && (only == nil`, `if false && (only == nil`},
+	}},
+}
