@@ -61,6 +61,7 @@ var keptSeeds = map[string]uint64{
 	"followers cannot connect to their leader":          10,
 	"a rebooted leader does not reset a write":          614595686763,
 	"a holder that is cut off from the leader gives up": 847155236379,
+	"a slow disk ends its node":                         1011,
 	"a slow leader refuses a worker":                    730551207,
 	"a rebooted leader is elected again":                673643466675,
 }

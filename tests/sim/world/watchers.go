@@ -120,40 +120,52 @@ func watchEtcd(p *program) {
 	})
 }
 
-// watchEtcdWithLeader uses one node at a time, and takes the next one when the watch ends.
+// watchEtcdWithLeader uses one node at a time, and takes the next one when the watch ends. Further
+// watches stay with one node each, so that each election meets some.
 func watchEtcdWithLeader(p *program) {
 	l, next := p.listenToEtcd(p.deafTime()), 0
 	p.repeat(200*time.Millisecond, func() {
 		next++
-		m := p.machines[next%len(p.machines)]
-		c := newEtcd(p.net, m.at(etcdPort))
-		defer func() { _ = c.Close() }() // the watch has ended
-		ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(context.Background()))
-		defer cancel()
-		go func() { // the library would wait for ever for a node that is down
-			for ctx.Err() == nil && within(3*time.Second, func(ctx context.Context) error { return answers(ctx, c) }) == nil {
-				time.Sleep(2 * time.Second)
-			}
-			cancel()
-		}()
-		p.say("watches at %s", m.name)
-		began := time.Now()
-		objects := func(ended bool) bool {
-			c := p.lookBack(10*time.Second, m.only())
-			return p.objects(requireLeader, ended, c.outage >= time.Second || c.began > 1 || c.struck || time.Since(began) <= 10*time.Second || m.leaving.Load())
-		}
-		go func() { // each election that the watch outlives is a case too
-			for term := p.progress.term.Load(); ctx.Err() == nil; time.Sleep(time.Second) {
-				if now := p.progress.term.Load(); now != term {
-					term = now
-					objects(false)
-				}
-			}
-		}()
-		if err := l.rangeOver(c.Watch(ctx, p.name)); errors.Is(err, rpctypes.ErrNoLeader) && objects(true) {
-			p.object(requireLeader, "%s has ended the watch after an outage of about %v", m.name, p.lookBack(10*time.Second, m.only()).outage)
-		}
+		p.watchWithLeader(p.machines[next%len(p.machines)], p.name, l.rangeOver)
 	})
+	for _, m := range p.machines {
+		p.repeat(time.Second, func() {
+			p.watchWithLeader(m, "nobody writes this", func(watch clientv3.WatchChan) (err error) {
+				for answer := range watch {
+					err = answer.Err()
+				}
+				return err
+			})
+		})
+	}
+}
+
+// watchWithLeader passes a watch that requires a leader to read, and judges its end.
+func (p *program) watchWithLeader(m *machine, key string, read func(clientv3.WatchChan) error) {
+	c := newEtcd(p.net, m.at(etcdPort))
+	defer func() { _ = c.Close() }() // the watch has ended
+	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(context.Background()))
+	defer cancel()
+	p.say("watches %q at %s", key, m.name)
+	began := time.Now()
+	objects := func(ended bool) bool {
+		c := p.lookBack(10*time.Second, m.only())
+		return p.objects(requireLeader, ended, c.outage >= time.Second || c.began > 1 || c.struck || m.leaving.Load())
+	}
+	go func() { // the library would wait for ever for a node that is down
+		defer cancel()
+		for term := p.progress.term.Load(); ctx.Err() == nil && within(3*time.Second, func(ctx context.Context) error { return answers(ctx, c) }) == nil; {
+			time.Sleep(2 * time.Second)
+			if now := p.progress.term.Load(); now != term && ctx.Err() == nil { // the watch has outlived an election
+				term = now
+				objects(false)
+			}
+		}
+	}()
+	// A node without a leader refuses each new watch at once, which is no case.
+	if err := read(c.Watch(ctx, key)); errors.Is(err, rpctypes.ErrNoLeader) && time.Since(began) > 10*time.Second && objects(true) {
+		p.object(requireLeader, "%s has ended the watch after an outage of about %v", m.name, p.lookBack(10*time.Second, m.only()).outage)
+	}
 }
 
 // answers returns an error if the node gives no answer at all.
