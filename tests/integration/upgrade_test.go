@@ -316,6 +316,54 @@ func TestRollingUpgradeFromEtcdsAPIAndBack(t *testing.T) {
 	load.StopAndCheckAll(t, c.Nodes...)
 }
 
+// TestRollingUpgradeFromFunctionsAndBack: release 0.5 has feature level 3. Its features work through
+// every node while the versions are mixed, and a node that is upgraded keeps the promise of ONCE
+// under an old leader too.
+func TestRollingUpgradeFromFunctionsAndBack(t *testing.T) {
+	t.Parallel()
+	old, c := harness.Release(t, "0.5"), harness.NewCluster(t, 3)
+	for _, n := range c.Nodes {
+		n.Program = old
+	}
+	c.StartAll()
+	c.WaitReady()
+	first, second, last := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	awaitStatus(t, first, "feature level 3")
+	load := harness.StartWriters(t, c, harness.WriterCount)
+	first.Ask("FUNCTION", "LOAD", "#!lua name=kept\nredis.register_function('count', function(keys) return redis.call('incr', keys[1]) end)")
+	rounds := 0
+	useLevelThree := func() {
+		t.Helper()
+		useOldFeatures(t, c)
+		for _, n := range c.Nodes {
+			rounds++
+			r, field := harness.DialRedis(t, n.Resp), fmt.Sprint(rounds)
+			got := fmt.Sprint([]any{
+				r.Do("SELECT", "2"), r.Do("FCALL", "count", "1", "calls"), r.Do("HSET", "fields", field, "v"),
+				r.Do("HEXPIRE", "fields", "600", "FIELDS", "1", field), r.Do("ONCE", "worker", field, "BLPOP", "nothing", "0.01"),
+			})
+			if want := fmt.Sprintf("[OK %d 1 [1] <nil>]", rounds); got != want {
+				t.Errorf("%s answers %s, want %s", n.ID, got, want)
+			}
+		}
+	}
+	load.WaitForProgress(t, 200)
+	changeProgram(t, c, first, "", "--max-level=3")
+	for _, leader := range []*harness.Node{last, first} {
+		c.MustChange("transfer", leader.ID, "--addr", first.Resp)
+		useLevelThree()
+		loseNoJobToALateCopy(t, second, first, "jobs-under-"+leader.ID)
+	}
+	changeProgram(t, c, first, old)
+	useLevelThree()
+	for _, n := range c.Nodes {
+		changeProgram(t, c, n, "")
+	}
+	useLevelThree()
+	load.WaitForProgress(t, 200)
+	load.StopAndCheckAll(t, c.Nodes...)
+}
+
 // wantOfEtcd sends a call of etcd's API as JSON, and looks for a text in the answer.
 func wantOfEtcd(t *testing.T, addr, path, body, want string) {
 	t.Helper()
