@@ -108,8 +108,8 @@ func (s *jsonStream) SendMsg(m any) error {
 		request.Header.Set("Grpc-Metadata-"+name, values[0])
 	}
 	response, err := s.web.Do(request)
-	if err != nil {
-		return err
+	if err != nil { // it may be io.EOF, which would mean the regular end of a stream
+		return status.Error(codes.Unavailable, err.Error())
 	}
 	context.AfterFunc(s.ctx, func() { _ = response.Body.Close() }) // the call is over
 	s.answers = json.NewDecoder(response.Body)

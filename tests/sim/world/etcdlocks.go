@@ -123,6 +123,7 @@ func (c *candidate) askNodes(ctx context.Context) error {
 		response = func() lockpb.Message { return lockpb.New("CampaignResponse") }
 	}
 	request.With("name", []byte(lockName)).With("lease", int64(c.session.Lease()))
+	writesLast := true
 	if oneIn(2) {
 		go func() {
 			other := dialEtcd(c.net, c.anyMachine())
@@ -130,10 +131,17 @@ func (c *candidate) askNodes(ctx context.Context) error {
 			_ = within(upTo(3*time.Second), func(ctx context.Context) error { return other.Invoke(ctx, method, request, response()) }) // nobody listens
 		}()
 		time.Sleep(upTo(time.Second))
+		own, _ := timed(ctx, pb.NewKVClient(c.conn).Range, &pb.RangeRequest{Key: c.key}) // nil after an error
+		writesLast = own.GetCount() > 0
 	}
-	go c.watchHandover(ctx)
+	if !c.conn.isJSON { // otherwise the call has a connection of its own, which may be dead unnoticed
+		go c.watchHandover(ctx)
+	}
 	granted := response()
 	if err := c.conn.Invoke(ctx, method, request, granted); err != nil {
+		if writesLast && isOneOf(err, concurrency.ErrSessionExpired, concurrency.ErrElectionNotLeader) {
+			c.lose(ctx, lockPasses, "its place in the queue")
+		}
 		return err
 	}
 	c.judged(lockPasses)
@@ -154,6 +162,11 @@ func (c *candidate) askNodes(ctx context.Context) error {
 		return call(ctx, electionService+"Resign", lockpb.New("ResignRequest").With("leader", leader))
 	}
 	return nil
+}
+
+// isOneOf compares the text of a service's error with those of package concurrency.
+func isOneOf(err error, others ...error) bool {
+	return slices.ContainsFunc(others, func(other error) bool { return status.Convert(err).Message() == other.Error() })
 }
 
 func queueRequest() *pb.RangeRequest {
@@ -228,18 +241,19 @@ func (c *candidate) isFirst(ctx context.Context, queue []*mvccpb.KeyValue) bool 
 	if place >= 0 {
 		c.judged(oneHolder)
 	} else {
-		c.lose(ctx, "its key")
+		c.lose(ctx, oneHolder, "the lock")
 	}
 	return place == 0
 }
 
-func (c *candidate) lose(ctx context.Context, what string) {
+// lose objects to a loss, unless the lease may have ended.
+func (c *candidate) lose(ctx context.Context, j judge, what string) {
 	lease, err := timed(ctx, pb.NewLeaseClient(c.conn).LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: int64(c.session.Lease())})
 	if err != nil || lease.TTL < 0 {
-		c.excused(oneHolder)
+		c.excused(j)
 		return
 	}
-	c.object(oneHolder, "%s has got the lock and still has its lease, but has lost %s", c.key, what)
+	c.object(j, "%s still has its lease, but has lost %s", c.key, what)
 }
 
 // announce proclaims a value, and asks who leads.
@@ -255,12 +269,12 @@ func (c *candidate) announce(ctx context.Context) {
 		c.proclaim = nil // this value may overwrite the next one
 	}
 	// The abandoned call of askNodes may put the key once more, without a value.
-	switch leader, text := leaderIn(answer), status.Convert(err).Message(); {
-	case text == concurrency.ErrElectionNotLeader.Error() || text == concurrency.ErrElectionNoLeader.Error():
-		c.lose(ctx, "the election")
+	switch leader := leaderIn(answer); {
+	case isOneOf(err, concurrency.ErrElectionNotLeader, concurrency.ErrElectionNoLeader):
+		c.lose(ctx, oneHolder, "the election")
 	case err != nil:
 	case string(leader.Key) != string(c.key) || string(leader.Value) != value && len(leader.Value) > 0:
-		c.lose(ctx, fmt.Sprintf("the election to {%v}", leader))
+		c.lose(ctx, oneHolder, fmt.Sprintf("the election to {%v}", leader))
 	default:
 		c.judged(oneHolder)
 	}
