@@ -4,9 +4,11 @@ package world
 // would take the keys of other programs. So they come when the traffic has been checked.
 
 import (
+	"crypto/sha1"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -60,18 +62,34 @@ func chores() []chore {
 	}
 }
 
+// firstSteps returns what somebody tries in a new cluster. Without etcd's keys, FLUSHALL clears the
+// whole store, and must write again what it keeps.
+func firstSteps() []chore {
+	script := []string{"EVAL", "return redis.call('GET', KEYS[1])", "1", "tried"}
+	sha := fmt.Sprintf("%x", sha1.Sum([]byte(script[1])))
+	return []chore{
+		newChore("1", "ONCE first-steps 1 INCR tried"),
+		{[][]string{script}, "1"},
+		newChore("[0 [tried]]", "SCAN 0 COUNT 100000"),
+		newChore("[OK [0 [pending]]]", "MULTI", "SET pending v", "SCAN 0 MATCH p* COUNT 100000", "EXEC"),
+		newChore("[OK OK 1 after]", "MULTI", "FLUSHALL", "SET after v", "DBSIZE", "RANDOMKEY", "EXEC"),
+		newChore("1", "ONCE first-steps 1 INCR tried"),
+		newChore("<nil>", "EVALSHA "+sha+" 1 tried"),
+		newChore("0", "FLUSHDB", "DBSIZE"),
+	}
+}
+
+// tryOut takes the first steps, before any program runs.
+func (w *world) tryOut() bool {
+	return !w.plan.care.firstSteps || !slices.ContainsFunc(firstSteps(), func(c chore) bool { return !w.doChore(c) })
+}
+
 // doChores kills leaders between the chores, so that their successors must finish what goes on in
 // the background.
 func (w *world) doChores() bool {
 	w.note("", "PHASE chores")
 	for _, c := range chores() {
-		var got string
-		what := fmt.Sprintf("%.60s", fmt.Sprint(c.commands))
-		if !w.await(comesBack, what, func() (err error) { got, err = w.tryChore(c); return err }) {
-			return false
-		}
-		if w.judged(rightAnswers); got != c.want {
-			w.violate(rightAnswers, "", "%s: the reply is %.200s, not %s", what, got, c.want)
+		if !w.doChore(c) {
 			return false
 		}
 		if leader := w.leader(); leader != nil && rand.IntN(5) == 0 {
@@ -80,6 +98,19 @@ func (w *world) doChores() bool {
 		}
 	}
 	return w.await(comesBack, "all nodes are ready after the chores", w.allReady)
+}
+
+func (w *world) doChore(c chore) bool {
+	var got string
+	what := fmt.Sprintf("%.60s", fmt.Sprint(c.commands))
+	if !w.await(comesBack, what, func() (err error) { got, err = w.tryChore(c); return err }) {
+		return false
+	}
+	if w.judged(rightAnswers); got != c.want {
+		w.violate(rightAnswers, "", "%s: the reply is %.200s, not %s", what, got, c.want)
+		return false
+	}
+	return true
 }
 
 func (w *world) tryChore(c chore) (last string, err error) {

@@ -29,6 +29,8 @@ type care struct {
 	roughStart bool          // founders are late, die, or lose their disks
 	scrub      time.Duration // the interval; 0 for no scrub
 	follow     bool          // a continuous backup runs
+	firstSteps bool          // see chores.go
+	brokenFile bool          // a node finds a file damaged or missing when it starts
 	chores     bool          // see chores.go
 	disaster   string        // what the operator does in the last phase; empty if there is none
 }
@@ -46,12 +48,13 @@ func newCare(seed uint64) care {
 	return care{
 		scrub: oneOf(rng, 0, 8*time.Second, 15*time.Second), follow: rng.IntN(2) == 0,
 		disaster:   oneOf(rng, "", "", byRecover, byRecover, byRecover, bySalvage, byRestore, byRestore, byVolumes, byVolumes),
-		roughStart: rng.IntN(2) == 0, chores: rng.IntN(4) == 0,
+		roughStart: rng.IntN(2) == 0, chores: rng.IntN(4) == 0, firstSteps: rng.IntN(2) == 0, brokenFile: rng.IntN(3) == 0,
 	}
 }
 
 func (c care) String() string {
-	return fmt.Sprintf("rough start %t, scrub %v, continuous backup %t, chores %t, disaster %q", c.roughStart, c.scrub, c.follow, c.chores, c.disaster)
+	return fmt.Sprintf("rough start %t, first steps %t, scrub %v, broken file %t, continuous backup %t, chores %t, disaster %q",
+		c.roughStart, c.firstSteps, c.scrub, c.brokenFile, c.follow, c.chores, c.disaster)
 }
 
 // disaster is the state of the last phase.

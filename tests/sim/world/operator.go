@@ -42,6 +42,7 @@ var commands = []command{
 		m := w.anyMachine()
 		return w.takeOut(m, func() { w.send(m, "RAFTCASK", "LEAVE") })
 	}},
+	{name: "remove a node that is down", exclusive: true, do: (*world).removeStopped},
 	{name: "replace a machine", exclusive: true, do: (*world).replaceMachine},
 	{name: "rotate the secret", exclusive: true, do: func(w *world) bool {
 		return w.plan.secret && w.untilDone(10*time.Minute, w.anyMachine(), "RAFTCASK", "ROTATE-SECRET")
@@ -255,6 +256,17 @@ func (w *world) takeOut(m *machine, remove func()) bool {
 	return w.readmit(m)
 }
 
+// removeStopped removes a node that is down. It learns of that when it comes back.
+func (w *world) removeStopped() bool {
+	m := w.anyMachine()
+	return w.canLoseOne() == nil && w.takeOut(m, func() {
+		w.samples.began.Add(1)
+		defer all(m.down(false), m.mark(fault{}))()
+		time.Sleep(upTo(3 * time.Second))
+		w.send(m.other(), "RAFTCASK", "REMOVE", m.name)
+	})
+}
+
 func (w *world) replaceMachine() bool {
 	var members cluster.Members
 	if w.askJSON(w.anyMachine(), &members, "RAFTCASK", "MEMBERS") != nil {
@@ -289,7 +301,7 @@ func (w *world) readmit(m *machine) (needed bool) {
 		case i < 0 || id == "":
 		case members.Members[i].RaftID != id:
 			w.note("", "OPERATOR remove the old %s", m.name)
-			w.send(leader, "RAFTCASK", "REMOVE", m.name)
+			w.send(leader, [][]string{{"RAFTCASK", "REMOVE", m.name}, {"RAFTCASK", "REPLACE", m.name, m.name}}[rand.IntN(2)]...)
 		case w.ready([]*machine{m}) == nil:
 			sure++
 			continue

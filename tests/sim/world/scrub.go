@@ -1,14 +1,19 @@
 package world
 
+// Damage that no client meets: the scrub finds it, or the next start.
+
 import (
 	"bytes"
+	"errors"
 	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -85,19 +90,58 @@ func (p *process) judgeScrub(watch *scrubWatch) {
 	}
 }
 
-// rot lets one sealed segment rot, before the storm ends.
+// rot lets one sealed segment rot.
 func (w *world) rot() {
-	if w.plan.care.scrub == 0 || w.plan.voters < 3 {
-		return
+	if w.plan.care.scrub > 0 {
+		w.spoilOnce("unread damage", (*machine).damageSealed, func(m *machine) bool { return len(m.sealedNow()) > 0 })
 	}
+}
+
+// spoilOnce damages one disk before the storm ends, if the cluster is ever ready for that. The
+// fault is not among those of the plan, which strike at random, and may never find it ready.
+func (w *world) spoilOnce(name string, do func(*machine), possible func(*machine) bool) {
 	end := time.Now().Add(calmTime + stormTime/2)
 	var struck atomic.Bool
-	f := fault{name: "unread damage", spreads: true, strike: spoil(func(m *machine) {
+	f := fault{name: name, spreads: true, strike: spoil(func(m *machine) {
 		struck.Store(true)
-		m.damageSealed()
-	}, func(m *machine) bool { return m.mayBeDamaged() && len(m.sealedNow()) > 0 })}
-	for time.Sleep(upTo(calmTime)); time.Now().Before(end) && !struck.Load(); time.Sleep(2 * time.Second) {
+		do(m)
+	}, func(m *machine) bool { return m.mayBeDamaged() && possible(m) })}
+	for time.Sleep(upTo(calmTime)); w.plan.voters >= 3 && time.Now().Before(end) && !struck.Load(); time.Sleep(2 * time.Second) {
 		w.inject(f, w.anyMachine(), time.Millisecond)
+	}
+}
+
+// breakFiles lets one node find a file damaged or missing when it starts.
+func (w *world) breakFiles() {
+	if w.plan.care.brokenFile {
+		w.spoilOnce("broken file", (*machine).breakFile, func(*machine) bool { return true })
+	}
+}
+
+// breakFile destroys the votes or the manifest while the node is down. The node is cut off at
+// first, so it must wait for its healing. It must not go on under its old id: it could vote twice.
+func (m *machine) breakFile() {
+	m.drive.damages.Add(1)
+	m.w.samples.began.Add(1)
+	id, up := m.nodeID(), m.down(false)
+	path, offsets := filepath.Join(datadir.Group(dataDir), "raft.db"), []int64{10, pageBytes + 10}
+	if rand.IntN(3) == 0 {
+		path, offsets = filepath.Join(storeIn(dataDir), "MANIFEST"), []int64{rand.Int64N(100)}
+	}
+	if rand.IntN(2) == 0 {
+		m.w.note("", "%s has damage in %s", m.name, path)
+		m.locked(func() { must(0, m.disk.SyncDir(filepath.Dir(path))) }) // no power cut brings an earlier file back
+		m.flip(path, offsets, nil)
+	} else {
+		m.w.note("", "%s has lost %s", m.name, path)
+		m.locked(func() { must(0, errors.Join(m.disk.Remove(path), m.disk.SyncDir(filepath.Dir(path)))) })
+	}
+	time.AfterFunc(upTo(3*time.Second), m.isolate(false, true))
+	for up(); m.whole() != nil; {
+		time.Sleep(time.Second)
+	}
+	if m.w.judged(oneVote); m.nodeID() == id {
+		m.w.violate(oneVote, "", "%s goes on although %s was destroyed", id, path)
 	}
 }
 

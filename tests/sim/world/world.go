@@ -121,7 +121,7 @@ func newWorld(seed uint64) *world {
 }
 
 func (w *world) play(t testing.TB) {
-	if !w.create() {
+	if !w.create() || !w.tryOut() {
 		return
 	}
 	w.startWitnesses()
@@ -134,6 +134,7 @@ func (w *world) play(t testing.TB) {
 	go w.operate()
 	go w.compareReplicas()
 	go w.rot()
+	go w.breakFiles()
 
 	schedule := rand.New(rand.NewPCG(w.plan.seed, 1))
 	w.note("", "PHASE calm")
