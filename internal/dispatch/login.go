@@ -195,8 +195,11 @@ func (c *Client) Login(by, user, password string) *command.Reply {
 	sure := c.d.backend.UsersKnown(ctx)
 	cancel()
 	accepted := c.d.backend.Login(c.ctx, c.from.Addr, user, password)
+	tried := c.d.backend.Users()
+	if accepted == nil && sure {
+		sure = c.d.backend.UsersKnown(ctx) // without a wait: the failed login may have raised a doubt
+	}
 	if accepted == nil && !sure { // the user or the password may be new
-		tried := c.d.backend.Users()
 		if sure = c.hold(arrived, c.d.backend.UsersKnown); sure && (c.d.backend.Users() != tried || tried != c.who.users) {
 			accepted = c.d.backend.Login(c.ctx, c.from.Addr, user, password)
 		}

@@ -43,6 +43,9 @@ type rack struct {
 	running  sync.WaitGroup
 }
 
+// defaultLeaderWait is the default of --leader-wait.
+const defaultLeaderWait = 15 * time.Second
+
 const (
 	rackDir   = "/raftcask-test/data"
 	rackStore = rackDir + "/groups/0000/cask"
@@ -61,11 +64,12 @@ type rackMachine struct {
 }
 
 type rackProcess struct {
-	socket *simnet.Process
-	mount  *mountPoint
-	cancel context.CancelFunc
-	server atomic.Pointer[Server] // nil while Start has not returned
-	end    atomic.Pointer[error]  // the error of Start or Wait
+	stopping atomic.Bool // the test stops the server
+	socket   *simnet.Process
+	mount    *mountPoint
+	cancel   context.CancelFunc
+	server   atomic.Pointer[Server] // nil while Start has not returned
+	end      atomic.Pointer[error]  // the error of Start or Wait
 }
 
 // withRack runs a test on a cluster that has its feature level, and a key "first".
@@ -122,7 +126,7 @@ func (m *rackMachine) start() {
 	at := func(port int) Address { return Address{Bind: fmt.Sprintf("%s:%d", m.ip, port)} }
 	cfg := Config{
 		ID: m.name, DataDir: rackDir, Resp: at(7379), HTTP: at(8379), Peer: at(9379), Gossip: at(10379), HTTPAPI: "off",
-		Access: Access{AlsoOpen: true}, MaxClients: 100, ClientMemory: 64 << 20, LeaderWait: 15 * time.Second,
+		Access: Access{AlsoOpen: true}, MaxClients: 100, ClientMemory: 64 << 20, LeaderWait: defaultLeaderWait,
 		Config: cluster.Config{
 			BootstrapExpect: len(r.machines), MaxLevel: keyspace.KnownLevel, Timing: cluster.Timing{Replace: 20 * time.Second},
 			Engine: bitcask.Options{MaxValueBytes: 1 << 20, SegmentBytes: 64 << 10}, Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
@@ -148,7 +152,9 @@ func (m *rackMachine) start() {
 			if err = s.Wait(ctx); err != nil {
 				p.socket.Kill() // the process exits
 			}
-			defer func() { _ = s.Stop(ctx) }() // only to end its goroutines
+			if !p.stopping.Load() {
+				defer func() { _ = s.Stop(ctx) }() // only to end its goroutines
+			}
 		}
 		if err != nil {
 			p.end.Store(&err)
@@ -166,6 +172,16 @@ func (r *rack) kill(machines ...*rackMachine) {
 			m.rackProcess = nil
 		}
 	}
+}
+
+// stop ends the process as SIGTERM does.
+func (m *rackMachine) stop() {
+	m.rack.t.Helper()
+	m.stopping.Store(true)
+	if err := m.server.Load().Stop(m.rack.t.Context()); err != nil {
+		m.rack.t.Errorf("stop %s: %v", m.name, err)
+	}
+	m.rack.kill(m)
 }
 
 // node returns nil if no node runs.

@@ -48,11 +48,12 @@ func TestValueThatWasReadDoesNotGoBack(t *testing.T) {
 	}
 }
 
-// startThree runs a cluster of three nodes, and returns the leader and another node.
+// startThree runs a cluster of three nodes, and returns the leader and another node. It is for
+// tests that hold up a goroutine with a lock, which would stop the virtual clock of withRack.
 func startThree(t *testing.T, changes ...func(*Config)) (leader, other *Server) {
 	t.Helper()
 	local := Address{Bind: "127.0.0.1:0"}
-	cfg := Config{Resp: local, HTTP: local, Peer: local, Gossip: local, MaxClients: 10, ClientMemory: DefaultClientMemory()}
+	cfg := Config{Resp: local, HTTP: local, Peer: local, Gossip: local, MaxClients: 10, ClientMemory: DefaultClientMemory(), LeaderWait: defaultLeaderWait}
 	cfg.BootstrapExpect, cfg.Engine.MaxValueBytes, cfg.Logger = 3, command.DefaultMaxValueBytes, slog.New(slog.DiscardHandler)
 	for _, change := range changes {
 		change(&cfg)

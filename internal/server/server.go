@@ -347,6 +347,7 @@ func (s *Server) openData() {
 	s.scripts = eval.New(limits)
 	exec := func(ctx context.Context, calls []command.Call) []command.Reply { return s.backend.Exec(ctx, calls) }
 	s.backend.Accounts = accounts.New(s.cfg.Password, exec, node, s.registry, s.log)
+	s.backend.Accounts.Patience = s.cfg.LeaderWait
 	s.backend.Executor = executor.New(executor.Config{
 		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: s.peer,
 		Scripts: s.scripts, Turns: s.turns, Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,

@@ -30,6 +30,10 @@ import (
 // value, under a key that clients cannot reach. So they are in each snapshot and backup, and each
 // node reads its own copy.
 type Accounts struct {
+	// Patience is how long a change of the users waits until this node has it; at least the time of
+	// an election. Set it before the first call.
+	Patience time.Duration
+
 	exec     func(ctx context.Context, calls []command.Call) []command.Reply
 	node     *cluster.Node
 	initial  *acl.Users // used until the cluster has users
@@ -275,11 +279,16 @@ func (a *Accounts) rewrite(ctx context.Context, edit func(stored) (stored, error
 	return errors.New("TRYAGAIN not applied: others change the users at the same time")
 }
 
-// catchUp waits until this node has the users that the leader has.
+// catchUp waits until this node has the users that the leader has. The change is committed, so it
+// is no error if the wait ends first: a node whose disk is full may never catch up.
 func (a *Accounts) catchUp(ctx context.Context, changed bool) {
-	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait)
+	ctx, cancel := context.WithTimeout(ctx, max(a.Patience, executor.LeaderWait))
 	defer cancel()
-	if err := a.node.Freshen(ctx); err != nil && changed {
+	err := a.node.Freshen(ctx)
+	for err != nil && !a.node.Removed() && wait.For(ctx, learnPause) {
+		err = a.node.Freshen(ctx)
+	}
+	if err != nil && changed {
 		a.log.Warn("the users were changed, and this node does not know of it yet", "error", err)
 	}
 }
@@ -354,7 +363,8 @@ func (a *Accounts) Answer(ctx context.Context, args [][]byte) command.Reply {
 }
 
 // Login returns the user with this name, or nil if the password is wrong. If the password seems
-// wrong, this node's data may be too old, so Login brings the data up to date and checks again.
+// wrong, this node's data may be too old, so Login brings the data up to date and checks again. If
+// that takes too long, UsersKnown has to compare the users with the leader's again.
 func (a *Accounts) Login(ctx context.Context, from net.Addr, name, password string) *acl.User {
 	if !a.logins.wait(ctx, from) {
 		return nil
@@ -367,7 +377,9 @@ func (a *Accounts) Login(ctx context.Context, from net.Addr, name, password stri
 	if !ok {
 		fresh, cancel := context.WithTimeout(ctx, executor.FreshenBudget)
 		defer cancel()
-		if before := users; a.node.Freshen(fresh) == nil && a.Users() != before {
+		if err := a.node.Freshen(fresh); err != nil && ctx.Err() == nil && a.Known() {
+			a.known.Store(new(time.Time))
+		} else if err == nil && a.Users() != users {
 			users = a.Users()
 			ok = a.logins.check(ctx, from, users.Find(name), password)
 		}
