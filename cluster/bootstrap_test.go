@@ -643,12 +643,14 @@ func TestAddedNodesDoNotStandInForMissingSeeds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	t.Parallel()
+	if clustertest.RanInVirtualTime(t, TestAddedNodesDoNotStandInForMissingSeeds) {
+		return
+	}
 	c := newTestCluster(t, nil)
 	log := c.keepLog()
 	seeds := []string{"127.0.0.1:1", "127.0.0.1:2"}
 	n1 := c.mustStart("n1", "", 3, seeds...)
-	seeds = append(seeds, strings.Replace(n1.GossipAddr(), "127.0.0.1", "localhost", 1))
+	seeds = append(seeds, strings.Replace(n1.GossipAddr(), ":", ":0", 1)) // like a host name, it is not what gossip says
 	c.mustStart("n4", "", 3, seeds...)
 	c.mustStart("n5", "", 3, seeds...)
 	clustertest.While(t, "they do not say for whom they wait", func() bool {

@@ -13,6 +13,7 @@ import (
 // TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows holds up the leader's engine, so that a
 // follower applies a write first.
 func TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows(t *testing.T) {
+	onRealClock(t) // commits wait for the lock of the walk
 	c, leader, follower, _ := threeNodes(t, func(cfg *Config) { cfg.ReadLease, cfg.Timing.Write = true, time.Minute })
 	c.write("k", "old")
 	g := leader.Group()

@@ -57,6 +57,13 @@ type testNode struct {
 // testClusters counts the clusters of this process.
 var testClusters atomic.Uint32
 
+// realClocks has the tests that have called onRealClock.
+var realClocks sync.Map
+
+// onRealClock lets a test have a cluster outside virtual time. That is only for tests in which the
+// virtual clock would stick.
+func onRealClock(t *testing.T) { realClocks.Store(t, true) }
+
 func newTestCluster(t testing.TB, change func(cfg *Config)) *testCluster {
 	t.Helper()
 	clustertest.NoLeaks(t)
@@ -67,6 +74,10 @@ func newTestCluster(t testing.TB, change func(cfg *Config)) *testCluster {
 	}
 	if clustertest.Host(t).Network != nil {
 		c.host = clustertest.VirtualAddr
+	} else if _, isTest := t.(*testing.T); isTest {
+		if _, allowed := realClocks.Load(t); !allowed {
+			t.Fatal("a test with a cluster begins with clustertest.RanInVirtualTime")
+		}
 	}
 	t.Cleanup(func() {
 		for _, n := range c.running() {
@@ -78,7 +89,7 @@ func newTestCluster(t testing.TB, change func(cfg *Config)) *testCluster {
 
 // stranger returns a transport that sends raft's messages to id@host:port without any of our
 // checks.
-func stranger(t *testing.T) *raft.NetworkTransport {
+func stranger(t testing.TB) *raft.NetworkTransport {
 	t.Helper()
 	trans := raft.NewNetworkTransport(clustertest.NewTCPLayer(t, "127.0.0.1:0"), 3, 10*time.Second, io.Discard)
 	t.Cleanup(func() {
@@ -112,7 +123,7 @@ func (n *testNode) voteFor(t *testing.T, candidate string, term uint64) (granted
 }
 
 // stand makes a node start an election.
-func (n *testNode) stand(t *testing.T) {
+func (n *testNode) stand(t testing.TB) {
 	t.Helper()
 	req := raft.TimeoutNowRequest{RPCHeader: headerOf("x")}
 	_ = stranger(t).TimeoutNow("r", n.raftAddr(), &req, &raft.TimeoutNowResponse{}) // a node without a vote does not answer

@@ -200,6 +200,7 @@ func resolveAllNamesTo(t *testing.T, ips *[]string) {
 // TestInitWaitsForAllAddressesOfAName: one name in --join lists all machines. Those with the data
 // are down, and two empty nodes run.
 func TestInitWaitsForAllAddressesOfAName(t *testing.T) {
+	onRealClock(t) // it looks up a name
 	var ips []string
 	resolveAllNamesTo(t, &ips)
 	c := newTestCluster(t, nil)

@@ -40,7 +40,7 @@ func TestReadOnAFollowerNeedsAMajorityButNoRound(t *testing.T) {
 	read := func(value string, wantRound bool) {
 		t.Helper()
 		c.write("k", value)
-		clustertest.Until(t, time.Minute, func() error { // the follower may lag, and the machine may be slow
+		clustertest.Until(t, time.Minute, func() error { // the follower may lag
 			rounds := &c.leader().group.Counters().Rounds
 			before := rounds.Load()
 			tx, err := follower.ReadHere(t.Context())

@@ -30,8 +30,7 @@ func fill(t *testing.T, n *testNode, prefix string, count, size int) {
 	}
 }
 
-// fill writes a number of values of the given size, whichever node leads. On a busy machine, the
-// leader may change.
+// fill writes a number of values of the given size, whichever node leads.
 func (c *testCluster) fill(prefix string, count, size int) {
 	c.t.Helper()
 	for i := range count {

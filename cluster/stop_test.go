@@ -26,15 +26,14 @@ import (
 func TestStopDuringASnapshotLosesNoWrite(t *testing.T) {
 	slowAfterRequests(t)
 	for again := true; again && !t.Failed(); {
-		t.Run("", func(t *testing.T) { again = stopDuringSnapshot(t) })
+		clustertest.InVirtualTime(t, func(t *testing.T) { again = stopDuringSnapshot(t) })
 	}
 }
 
 func stopDuringSnapshot(t *testing.T) (again bool) {
-	var adoption slowAdoption
+	adoption := slowAdoption{held: make(chan struct{})}
 	c, old, next, follower := threeNodes(t, func(cfg *Config) { cfg.Engine.FS = simdisk.NewFaulty(vfs.OS(), adoption.hook) })
-	adoption.held.Lock()
-	adopt := sync.OnceFunc(adoption.held.Unlock)
+	adopt := sync.OnceFunc(func() { close(adoption.held) })
 	defer adopt()
 
 	c.isolate(follower, true)
@@ -93,7 +92,7 @@ func stopDuringSnapshot(t *testing.T) (again bool) {
 
 // slowAdoption makes a disk wait between the arrival of a snapshot and its adoption.
 type slowAdoption struct {
-	held           sync.Mutex // the disk waits while the test holds this lock
+	held           chan struct{} // the disk waits until it is closed
 	arrived, begun atomic.Bool
 }
 
@@ -104,8 +103,7 @@ func (a *slowAdoption) hook(op simdisk.Op) *simdisk.Fault {
 		a.arrived.Store(true)
 	case op.Kind == simdisk.OpRead && a.arrived.Load():
 		a.begun.Store(true)
-		a.held.Lock()
-		defer a.held.Unlock()
+		<-a.held
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func stuckSoon(cfg *Config) { cfg.Timing.StallLimit = 3 * time.Second }
@@ -35,9 +36,12 @@ func stick(t *testing.T, n *testNode) (release func() error) {
 }
 
 func TestLeaderWhoseProposerIsStuckIsReplaced(t *testing.T) {
-	t.Parallel()
-	c, old, a, b := threeNodes(t, stuckSoon)
+	onRealClock(t) // the stuck write has the lock of its request
+	c := newTestCluster(t, func(cfg *Config) { stuckSoon(cfg); cfg.Engine.FS = simdisk.NewMem() })
+	c.three()
 	c.spread("k")
+	old := c.leader()
+	a, b := c.others(old)[0], c.others(old)[1]
 	release := stick(t, old)
 	if err := tryPut(old, "queued", "1"); !Definite(err) {
 		t.Errorf("a write behind the stuck one: %v", err)

@@ -319,7 +319,7 @@ func TestLossOfLeadershipRefusesWhatIsQueued(t *testing.T) {
 
 func TestDeadline(t *testing.T) {
 	hasty := func(o *Options) { o.Timeout = 100 * time.Millisecond }
-	t.Run("while queued is definite", func(t *testing.T) {
+	clustertest.Run(t, "while queued is definite", func(t *testing.T) {
 		p, r := testProposer(t, hasty)
 		p.SetTerm(0)
 		if err := <-do(p, put("k", "late")); !errors.Is(err, ErrNotApplied) {
@@ -336,13 +336,13 @@ func TestDeadline(t *testing.T) {
 	})
 	// After a pause of the process, the proposer may reach an operation after its deadline, but
 	// before the timer that should end the operation.
-	t.Run("is heeded by the evaluation", func(t *testing.T) {
+	clustertest.Run(t, "is heeded by the evaluation", func(t *testing.T) {
 		p, r := testProposer(t, hasty)
 		if err := p.Propose(overdue{t.Context()}, 1, 1, put("k", "1")); !errors.Is(errors.Join(err...), ErrNotApplied) || r.count() != 0 {
 			t.Errorf("got %v and %d entries, want ErrNotApplied", err, r.count())
 		}
 	})
-	t.Run("while in flight is unknown", func(t *testing.T) {
+	clustertest.Run(t, "while in flight is unknown", func(t *testing.T) {
 		p, r := testProposer(t, hasty)
 		r.setHold(true)
 		if err := <-do(p, put("k", "1")); !errors.Is(err, ErrUnknown) {

@@ -59,7 +59,7 @@ func (w *testWriter) Write(p []byte) (int, error) {
 }
 
 // Until calls a function again and again until it returns nil. If that takes longer than the limit,
-// the test fails. A limit below a minute counts as a minute, because the machine may be busy.
+// the test fails. A limit below a minute counts as a minute.
 func Until(t testing.TB, limit time.Duration, ok func() error) {
 	t.Helper()
 	if err := rig.Until(context.Background(), max(limit, rig.Patience), ok); err != nil {

@@ -102,7 +102,7 @@ func TestRoundNeedsAMajorityOfVotersAtItsTerm(t *testing.T) {
 		"a single voter":                   {alone, nil, nil},
 		"a leader without a vote, and one": {voteless, map[string]reply{"b": yes, "c": refused}, ErrNotConfirmed},
 	} {
-		t.Run(name, func(t *testing.T) {
+		clustertest.Run(t, name, func(t *testing.T) {
 			r := testRounds(t, c.leader, c.voters)
 			if err := r.Confirm(t.Context()); !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
@@ -112,6 +112,9 @@ func TestRoundNeedsAMajorityOfVotersAtItsTerm(t *testing.T) {
 }
 
 func TestRoundFailsWhenTheTermChangesMeanwhile(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestRoundFailsWhenTheTermChangesMeanwhile) {
+		return
+	}
 	q := &fakeQuorum{term: 7, leads: true, self: true, others: []string{"b", "c"}}
 	answer := func(_ context.Context, round, term uint64) (confirmAnswer, error) {
 		q.set(8, true) // the leadership was lost and regained
@@ -130,6 +133,9 @@ func TestRoundFailsWhenTheTermChangesMeanwhile(t *testing.T) {
 // TestReadIsServedByARoundThatBeganAfterIt: a read that arrives during a round waits for the next
 // round. All waiting reads share that round.
 func TestReadIsServedByARoundThatBeganAfterIt(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestReadIsServedByARoundThatBeganAfterIt) {
+		return
+	}
 	clustertest.NoLeaks(t)
 	var began atomic.Int64
 	gate := make(chan struct{})

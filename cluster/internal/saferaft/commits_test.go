@@ -4,10 +4,15 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
 // TestFollowerHearsOfACommitAsSoonAsItHasTheEntry: no raft runs here, so the transport must tell.
 func TestFollowerHearsOfACommitAsSoonAsItHasTheEntry(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestFollowerHearsOfACommitAsSoonAsItHasTheEntry) {
+		return
+	}
 	sender, receiver := pair(t)
 	accept := func() *raft.AppendEntriesRequest {
 		rpc := <-receiver.Consumer()

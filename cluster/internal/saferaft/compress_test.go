@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
 // snapshotLike returns data that consists of text, which can be compressed, and of random bytes,
@@ -154,6 +156,9 @@ func installLikeRaft(rpc raft.RPC, to io.Writer) (int64, error) {
 }
 
 func TestSnapshotTravelsCompressed(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestSnapshotTravelsCompressed) {
+		return
+	}
 	sender, receiver := pair(t)
 	data := snapshotLike(rand.New(rand.NewPCG(6, 6)), 3*blockBytes+1, 1)
 	sent := aside(func() error { return sender.send("r", bytes.NewReader(data), int64(len(data))) })
@@ -173,6 +178,9 @@ func TestSnapshotTravelsCompressed(t *testing.T) {
 // TestLeaderThatFallsSilentInASnapshot: raft's main thread reads the snapshot, and also votes. The
 // thread must not wait for ever.
 func TestLeaderThatFallsSilentInASnapshot(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestLeaderThatFallsSilentInASnapshot) {
+		return
+	}
 	sender, receiver := pair(t)
 	receiver.snapshotIdle = 50 * time.Millisecond
 	silence, end := io.Pipe()
@@ -190,6 +198,9 @@ func TestLeaderThatFallsSilentInASnapshot(t *testing.T) {
 // TestRefusedSnapshotIsNotReadToItsEnd: the receiver's disk may be full while gigabytes are still
 // to come.
 func TestRefusedSnapshotIsNotReadToItsEnd(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestRefusedSnapshotIsNotReadToItsEnd) {
+		return
+	}
 	sender, receiver := pair(t)
 	var taken atomic.Int64
 	random := snapshotLike(rand.New(rand.NewPCG(8, 8)), blockBytes, 0)

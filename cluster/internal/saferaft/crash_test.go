@@ -11,6 +11,9 @@ import (
 // TestTransportIsNotIdleDuringARequest: the sender may be dead by then, and its entries still make
 // this node's log longer.
 func TestTransportIsNotIdleDuringARequest(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestTransportIsNotIdleDuringARequest) {
+		return
+	}
 	sender, receiver := pair(t)
 	sent := sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm, PrevLogEntry: 1, PrevLogTerm: 1})
 	rpc := <-receiver.Consumer()
@@ -26,6 +29,9 @@ func TestTransportIsNotIdleDuringARequest(t *testing.T) {
 
 // TestBusyRaftGetsNoLateOrderToTakeOver: such an order would depose the next leader.
 func TestBusyRaftGetsNoLateOrderToTakeOver(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestBusyRaftGetsNoLateOrderToTakeOver) {
+		return
+	}
 	trans := testTransport(t)
 	if trans.TakeOver() {
 		t.Error("raft takes no request, and has got the order")

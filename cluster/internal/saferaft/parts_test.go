@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -42,6 +43,9 @@ func TestLargeValueCostsFollowersNoMoreThanItsSize(t *testing.T) {
 
 // TestLargeEntriesArriveAsTheyWere, also at a node of an earlier version, which joins no parts.
 func TestLargeEntriesArriveAsTheyWere(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestLargeEntriesArriveAsTheyWere) {
+		return
+	}
 	sender, receiver := pair(t)
 	for _, joins := range []bool{true, false} {
 		sender.knows("r", receiver, joins)

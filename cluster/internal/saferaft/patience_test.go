@@ -39,6 +39,9 @@ func TestPatienceFollowsTheDelays(t *testing.T) {
 // TestLateAnswersKeepAPatientLeader: while a busy follower is late, the transport tells raft that
 // the follower has answered, but not for longer than the leader's patience.
 func TestLateAnswersKeepAPatientLeader(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestLateAnswersKeepAPatientLeader) {
+		return
+	}
 	sender, receiver := pair(t)
 	beat := func() <-chan error { return sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: 1}) }
 	yes := true
@@ -60,7 +63,6 @@ func TestLateAnswersKeepAPatientLeader(t *testing.T) {
 		}
 	}
 	mustWait("though the follower was never heard")
-	sender.patience = NewPatience(sender.patience.usual) // forget earlier delays, because this machine may be busy
 	mustWait("on an idle machine")
 	sender.patience.Note(time.Second)
 	if err := <-beat(); err != nil { // nobody has answered yet

@@ -14,6 +14,9 @@ import (
 // TestHeartbeatsWaitForRaftOnDoubt: the transport answers no heartbeat in place of raft if raft
 // follows another leader, or hangs.
 func TestHeartbeatsWaitForRaftOnDoubt(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestHeartbeatsWaitForRaftOnDoubt) {
+		return
+	}
 	sender, receiver := pair(t)
 	send := func(leader string, term uint64) <-chan error {
 		return aside(func() error {
@@ -65,6 +68,9 @@ var errRefused = errors.New("refused")
 // TestSnapshotsAreSignsOfLife: raft may read a snapshot for hours. Meanwhile the transport must
 // answer the leader's heartbeats.
 func TestSnapshotsAreSignsOfLife(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestSnapshotsAreSignsOfLife) {
+		return
+	}
 	trans := testTransport(t)
 	rpc := raft.RPC{Command: &raft.InstallSnapshotRequest{Size: 2}, Reader: strings.NewReader("ab")}
 	trans.wrapSnapshot(&rpc)
@@ -80,6 +86,9 @@ func TestSnapshotsAreSignsOfLife(t *testing.T) {
 // and longer pauses, of up to ten seconds. So the transport reports the first failure to raft only
 // when the node is back.
 func TestNodeThatReturnsGetsEntriesAtOnce(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestNodeThatReturnsGetsEntriesAtOnce) {
+		return
+	}
 	clustertest.NoLeaks(t)
 	sender, receiver := testTransport(t), testTransport(t)
 	send := func(term uint64, prev uint64) <-chan error {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
 // electorate is a leader with these other voters.
@@ -26,6 +28,9 @@ func entriesUpTo(last uint64) *raft.AppendEntriesRequest {
 // TestNoWriteWaitsForARestingFollower: each answer is a follower and the last entry that it has
 // accepted. A "z" marks the answers after which the follower rests.
 func TestNoWriteWaitsForARestingFollower(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestNoWriteWaitsForARestingFollower) {
+		return
+	}
 	for _, c := range []struct{ name, voters, answers string }{
 		{"only voter", "", "s1z r1z"},
 		{"two voters", "a", "s1z a1 a2 s2z"},
@@ -47,6 +52,9 @@ func TestNoWriteWaitsForARestingFollower(t *testing.T) {
 }
 
 func TestAnswerOfAnEarlierTermLetsNobodyRest(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestAnswerOfAnEarlierTermLetsNobodyRest) {
+		return
+	}
 	leader := testTransport(t)
 	leader.logs = electorate{voters: []string{"a", "b"}}
 	old := entriesUpTo(9)
@@ -58,6 +66,9 @@ func TestAnswerOfAnEarlierTermLetsNobodyRest(t *testing.T) {
 }
 
 func TestFollowerThatIsBehindDoesNotRest(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestFollowerThatIsBehindDoesNotRest) {
+		return
+	}
 	leader, many, large := testTransport(t), entriesUpTo(1), entriesUpTo(1)
 	many.Entries = slices.Repeat(many.Entries, MaxAppendEntries)
 	large.Entries[0].Data = make([]byte, restBytes)
@@ -69,6 +80,9 @@ func TestFollowerThatIsBehindDoesNotRest(t *testing.T) {
 }
 
 func TestFollowerWithWaitersDoesNotRest(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestFollowerWithWaitersDoesNotRest) {
+		return
+	}
 	leader := testTransport(t)
 	resting := leader.noteAccepted("standby", "", entriesUpTo(1))
 	leader.TellCommits("standby")
@@ -88,6 +102,9 @@ func TestFollowerWithWaitersDoesNotRest(t *testing.T) {
 // TestRestDelaysTheAnswer: raft sends the next request when it has the answer, so that request has
 // all entries since.
 func TestRestDelaysTheAnswer(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestRestDelaysTheAnswer) {
+		return
+	}
 	sender, receiver := pair(t)
 	sender.logs, sender.restTime = electorate{}, 50*time.Millisecond
 	began, sent := time.Now(), sender.sendAside(entriesUpTo(1))

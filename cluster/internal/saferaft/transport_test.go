@@ -129,6 +129,9 @@ func (t *Transport) knows(id string, at *Transport, joinsParts bool) {
 // has matched. Before this was fixed, the follower applied the old entry, and stopped when the
 // leader replaced this entry.
 func TestEntriesOfADeposedLeaderAreNotCommitted(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestEntriesOfADeposedLeaderAreNotCommitted) {
+		return
+	}
 	sender, receiver := pair(t)
 	entries := []*raft.Log{{Index: 6, Term: 2}, {Index: 7, Term: 2}}
 	for _, c := range []struct {
@@ -148,6 +151,9 @@ func TestEntriesOfADeposedLeaderAreNotCommitted(t *testing.T) {
 }
 
 func TestDeposedLeaderSendsNoEntries(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestDeposedLeaderSendsNoEntries) {
+		return
+	}
 	sender, receiver := pair(t)
 	select {
 	case <-receiver.Consumer():
@@ -157,6 +163,9 @@ func TestDeposedLeaderSendsNoEntries(t *testing.T) {
 }
 
 func TestRefusedEntriesDoNotReachRaft(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestRefusedEntriesDoNotReachRaft) {
+		return
+	}
 	sender, _ := pair(t)
 	err := sender.NetworkTransport.AppendEntries("r", "r", &raft.AppendEntriesRequest{ // the receiver refuses entry 666
 		RPCHeader: header, Term: 2, PrevLogEntry: 665, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 666, Term: 1}},
@@ -170,6 +179,9 @@ func TestRefusedEntriesDoNotReachRaft(t *testing.T) {
 // (hashicorp/raft#695), so our transport does not use it. The second case checks that raft's own
 // transport still has the fast path.
 func TestHeartbeatsTakeTheMainPath(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestHeartbeatsTakeTheMainPath) {
+		return
+	}
 	sender, receiver := pair(t)
 	handler := func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{}, errors.New("beside the main thread")) }
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1}
@@ -199,6 +211,9 @@ func TestHeartbeatsTakeTheMainPath(t *testing.T) {
 }
 
 func TestTransportKeepsPreVoteAndDropsPipelining(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestTransportKeepsPreVoteAndDropsPipelining) {
+		return
+	}
 	trans := testTransport(t)
 	var asRaftSeesIt raft.Transport = trans
 	if _, ok := asRaftSeesIt.(raft.WithPreVote); !ok {
@@ -215,6 +230,9 @@ func TestTransportKeepsPreVoteAndDropsPipelining(t *testing.T) {
 // TestRaftDialsANodeWhereverItLives: the address in raft's configuration may be that of another
 // node by now.
 func TestRaftDialsANodeWhereverItLives(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestRaftDialsANodeWhereverItLives) {
+		return
+	}
 	clustertest.NoLeaks(t)
 	receiver := testTransport(t)
 	sender := testTransport(t)
@@ -235,6 +253,9 @@ func TestRaftDialsANodeWhereverItLives(t *testing.T) {
 // TestConnectionsEndWithTheirStream: raft's transport does not close the connections that it has
 // accepted.
 func TestConnectionsEndWithTheirStream(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestConnectionsEndWithTheirStream) {
+		return
+	}
 	clustertest.NoLeaks(t)
 	layer := clustertest.NewTCPLayer(t, "127.0.0.1:0")
 	s := NewStream(layer, "self", &book{nodes: map[string]string{"r": layer.Addr().String()}})
@@ -271,6 +292,9 @@ func (l *lateLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net
 // TestConnectionMadeDuringTheShutdownIsClosed: otherwise raft would wait ten seconds for an answer
 // on that connection.
 func TestConnectionMadeDuringTheShutdownIsClosed(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestConnectionMadeDuringTheShutdownIsClosed) {
+		return
+	}
 	clustertest.NoLeaks(t)
 	layer := &lateLayer{TCPLayer: clustertest.NewTCPLayer(t, "127.0.0.1:0")}
 	s := NewStream(layer, "self", &book{nodes: map[string]string{"r": layer.Addr().String()}})
@@ -292,6 +316,9 @@ func (bound) MayElect(uint64, uint64) bool { return false }
 // TestCandidateKeepsItsPromise: the candidate has promised its leader to elect nobody else, not
 // even itself.
 func TestCandidateKeepsItsPromise(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestCandidateKeepsItsPromise) {
+		return
+	}
 	sender, receiver := pair(t)
 	sender.logs = bound{}
 	go func() {
@@ -308,6 +335,9 @@ func TestCandidateKeepsItsPromise(t *testing.T) {
 // TestSnapshotsAreSentOneAfterTheOther: a second node that needs a snapshot has to wait, and then
 // gets one.
 func TestSnapshotsAreSentOneAfterTheOther(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestSnapshotsAreSentOneAfterTheOther) {
+		return
+	}
 	sender, first := pair(t)
 	second := testTransport(t)
 	sender.knows("s", second, false)
@@ -372,6 +402,9 @@ func TestFirstElectionAfterARestartIsNotLost(t *testing.T) {
 // TestNoAnswerTakesTheTerms: raft adopts the term of any answer. After the highest possible term,
 // there could be no further election.
 func TestNoAnswerTakesTheTerms(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestNoAnswerTakesTheTerms) {
+		return
+	}
 	sender, receiver := pair(t)
 	go func() {
 		for range 4 {

@@ -176,6 +176,9 @@ func TestBinaryRequestsPassTheSameGuards(t *testing.T) {
 // TestNodeOfAnEarlierReleaseGetsEntries: below the level, the other node may have only raft's own
 // transport, whatever it said when it was last seen.
 func TestNodeOfAnEarlierReleaseGetsEntries(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestNodeOfAnEarlierReleaseGetsEntries) {
+		return
+	}
 	clustertest.NoLeaks(t)
 	sender, layer := testTransport(t), clustertest.NewTCPLayer(t, "127.0.0.1:0")
 	old := raft.NewNetworkTransportWithLogger(layer, 1, rpcTimeout, NewLogger(clustertest.Quiet(), "raft"))
