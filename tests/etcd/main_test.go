@@ -39,7 +39,7 @@ func start(t *testing.T, nodes int, flags ...string) *harness.Cluster {
 func launch(c *harness.Cluster) {
 	c.T.Helper()
 	for _, n := range c.Nodes {
-		n.Flags = append(n.Flags, "--etcd-addr", harness.FreeAddr(c.T), "--etcd-progress-interval", "200ms", "--leader-wait", "1m")
+		n.Flags = append(n.Flags, "--etcd-addr", harness.FreeAddr(c.T), "--etcd-progress-interval", "200ms")
 	}
 	c.StartAll()
 	c.WaitReady()

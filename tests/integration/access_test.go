@@ -98,7 +98,7 @@ func TestClientsUseTLS(t *testing.T) {
 	n.Start()
 	with := []string{"--addr", n.Resp, "--tls-ca", file("server.pem"), "--tls-cert", file("client.pem"), "--tls-key", file("client.key")}
 	set := func(flags ...string) harness.Result {
-		return harness.RunCLI(t, 30*time.Second, append([]string{"set", "k", "v", "--timeout", "2s"}, flags...)...)
+		return harness.RunCLI(t, time.Minute, append([]string{"set", "k", "v", "--timeout", "2s"}, flags...)...)
 	}
 	harness.Eventually(t, harness.ReadyTimeout, "a client with a certificate writes", func() error {
 		if o := set(with...); o.Code != 0 {

@@ -17,7 +17,7 @@ func TestBackupBecomesAClusterAgain(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	c.MustWrite("k", 50, c.Nodes...)
 	backup, salvaged := filepath.Join(c.Dir, "backup"), filepath.Join(c.Dir, "salvaged")
-	harness.MustCLI(t, 30*time.Second, "cask", "backup", c.Follower().Data, backup)
+	harness.MustCLI(t, time.Minute, "cask", "backup", c.Follower().Data, backup)
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
@@ -69,14 +69,14 @@ func TestRevisionOfALostWriteIsNotGivenAgain(t *testing.T) {
 	}
 	write(before, "in the backup")
 	backup := filepath.Join(c.Dir, "backup")
-	harness.MustCLI(t, 30*time.Second, "cask", "backup", c.Nodes[0].Data, backup)
+	harness.MustCLI(t, time.Minute, "cask", "backup", c.Nodes[0].Data, backup)
 	lost := map[int64]bool{}
 	for range 50 {
 		lost[write(before, "lost")] = true
 	}
 	c.Nodes[0].Kill()
 	restored := harness.NewNode(t, c.Dir, "r1")
-	harness.MustCLI(t, 30*time.Second, "recover", "--backup", backup, restored.Data, "--id", "r1")
+	harness.MustCLI(t, time.Minute, "recover", "--backup", backup, restored.Data, "--id", "r1")
 	restored.Start()
 	c.Nodes = append(c.Nodes, restored)
 	restored.WaitReady()

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/tests/integration/harness"
@@ -27,12 +26,7 @@ func TestRedisClients(t *testing.T) {
 		})
 		t.Run("largest key and value/"+n.ID, func(t *testing.T) {
 			key, value := strings.Repeat("k", command.MaxKeyBytes), strings.Repeat("v", command.DefaultMaxValueBytes)
-			harness.Eventually(t, time.Minute, "they are stored", func() error {
-				if got := n.Ask("SET", key, value); got != harness.OK {
-					return fmt.Errorf("%v", got) // on a busy machine the client may give up too early
-				}
-				return nil
-			})
+			wantReply(t, n.Ask("SET", key, value), harness.OK)
 			if got := n.Ask("APPEND", key, "v"); got == nil || got == int64(len(value)+1) {
 				t.Errorf("APPEND beyond the limit: %v", got)
 			}

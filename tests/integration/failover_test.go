@@ -174,7 +174,7 @@ func TestClientsFindTheNextLeader(t *testing.T) {
 		}
 		// The killed node may have lost its leadership just before. Then its death did not change
 		// the leader.
-		moved := harness.RunCLI(t, 30*time.Second, "cluster", "transfer", "--addr", c.Others(leader)[0].Resp)
+		moved := harness.RunCLI(t, time.Minute, "cluster", "transfer", "--addr", c.Others(leader)[0].Resp)
 		return fmt.Errorf("heard %v, %w; now the leadership was moved: %v", heard, err, moved)
 	})
 	stop()

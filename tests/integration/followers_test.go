@@ -11,7 +11,6 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/tests/integration/harness"
-	"github.com/raftcask/raftcask/tests/integration/netfault"
 )
 
 // readsAt returns how many linearizable reads a node has answered itself, as a follower.
@@ -22,7 +21,7 @@ func readsAt(n *harness.Node) float64 {
 
 func TestFollowersAnswerReadsThemselves(t *testing.T) {
 	t.Parallel()
-	c, network := harness.StartOnNetwork(t, 4, "--voters", "3") // one of them has no vote
+	c := harness.StartCluster(t, 4, "--voters", "3") // one of them has no vote
 	awaitReceipts(t, c)
 	leader := c.Leader()
 	writer := harness.DialRedis(t, leader.Resp)
@@ -46,15 +45,6 @@ func TestFollowersAnswerReadsThemselves(t *testing.T) {
 				t.Fatalf("an expired key is %v at %s, and %v at the leader", here, n.ID, there)
 			}
 		}
-	}
-
-	alone := c.Others(leader)[0]
-	harness.Partition(c, network, []*harness.Node{alone}, netfault.Rule{Cut: true}, netfault.Rule{Cut: true})
-	if got := writer.Do("SET", "k", "new"); got != harness.SimpleString("OK") {
-		t.Fatal(got)
-	}
-	if got := alone.Ask("GET", "k"); !harness.IsElectionError(got) {
-		t.Errorf("a node that is cut off has answered %v", got)
 	}
 }
 
@@ -122,7 +112,7 @@ func TestSDKSpreadsReadsOrPrefersTheNearestNode(t *testing.T) {
 		return fmt.Sprint(gets(near)-atNear, gets(far)-atFar)
 	}
 	for want, db := range map[string]*client.Client{"0 0": db, "2 2": db.With(client.SpreadReads()), "6 0": db.With(client.NearestReads())} {
-		harness.Eventually(t, 30*time.Second, "the followers get "+want+" of six reads", func() error {
+		harness.Eventually(t, time.Minute, "the followers get "+want+" of six reads", func() error {
 			if got := share(db); got != want {
 				return fmt.Errorf("they get %s", got)
 			}

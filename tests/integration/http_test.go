@@ -96,7 +96,7 @@ func TestExportWarnsOfKeysThatWouldStayForEver(t *testing.T) {
 // answer false if it were applied twice.
 func TestHTTPWritesAreAppliedOnceWhenTheLeaderDies(t *testing.T) {
 	t.Parallel()
-	c := startWithAPI(t, 3, "--leader-wait", "1m")
+	c := startWithAPI(t, 3)
 	leader := c.Leader()
 	survivors := c.Others(leader)
 	var created atomic.Int64
@@ -105,12 +105,12 @@ func TestHTTPWritesAreAppliedOnceWhenTheLeaderDies(t *testing.T) {
 	for w := range 16 {
 		writers.Go(func() {
 			for i := 0; !stop.Load(); i++ {
-				switch answer, err := askHTTP(survivors[w%2], http.MethodPut, fmt.Sprintf("/v1/kv/k/%d/%d?cas=0", w, i), "v"); {
-				case answer == "true":
-					created.Add(1)
-				case err == nil || !strings.HasPrefix(err.Error(), "500 "): // on a busy machine, the election may take too long
+				answer, err := askHTTP(survivors[w%2], http.MethodPut, fmt.Sprintf("/v1/kv/k/%d/%d?cas=0", w, i), "v")
+				if answer != "true" {
 					t.Errorf("%s, %v", answer, err)
+					return
 				}
+				created.Add(1)
 			}
 		})
 	}

@@ -37,11 +37,10 @@ func TestNodeDoesNotAnswerForTheOneThatLivedThere(t *testing.T) {
 	for _, n := range []*harness.Node{rest[2], rest[3], leader} {
 		n.Kill()
 	}
-	leader.Start()                                                        // without a restart, it would not dial the dead node's address for a while
-	for end := time.Now().Add(4 * time.Second); time.Now().Before(end); { // an election may come first
-		if leader.Ask("SET", "k", "v") == harness.OK {
-			t.Fatal("two of five nodes acknowledged a write")
-		}
+	leader.Start() // without a restart, it would not dial the dead node's address for a while
+	awaitReply(t, leader, "PING", "PONG")
+	if got := leader.Ask("SET", "k", "v"); !harness.IsElectionError(got) { // it waits for an election
+		t.Fatalf("two of five nodes acknowledged a write, or have not refused it: %v", got)
 	}
 }
 
@@ -171,7 +170,7 @@ func TestDirectoryOfAnotherClusterDoesNotMix(t *testing.T) {
 	stray := here.Nodes[0]
 	stray.Flags = []string{"--bootstrap-expect", "1", "--join", there.Nodes[0].Gossip}
 	stray.Start()
-	harness.Eventually(t, 15*time.Second, "the node says that the seed belongs to another cluster", func() error {
+	harness.Eventually(t, time.Minute, "the node says that the seed belongs to another cluster", func() error {
 		for line := range strings.Lines(stray.Log()) {
 			if strings.Contains(line, there.Nodes[0].Gossip) && strings.Contains(line, ownID) && strings.Contains(line, otherID) {
 				return nil

@@ -55,15 +55,7 @@ func TestOneConfigurationServesEveryStart(t *testing.T) {
 	n1.RemoveData()
 	n1.Start()
 	n1.AwaitLog("node is up")
-	for patience := 4 * time.Second; ; patience *= 2 { // on a busy machine, the login alone may take longer
-		o := harness.RunCLI(t, 2*time.Minute, at(n1, "cluster", "init", "--nodes", "1", "--wait", patience.String())...)
-		if o.Code == 1 && strings.Contains(o.Stderr, "gets no answer from") {
-			break
-		}
-		if o.Code != 1 || patience > 30*time.Second {
-			t.Fatalf("an init beside members that are away: %v, want exit code 1 and the reason", o)
-		}
-	}
+	want(1, "gets no answer from", at(n1, "cluster", "init", "--nodes", "1", "--wait", "15s"))
 	n2.Start() // the cluster has no leader yet
 	want(0, founded+" exists", at(n2, "cluster", "init"))
 	want(0, founded+" exists", at(n1, "cluster", "init"))

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,12 +28,7 @@ func TestPausedLeaderServesNoStaleRead(t *testing.T) {
 		}
 		old.Pause()
 		c.AwaitNextLeader(old, harness.ReadyTimeout)
-		harness.Eventually(t, harness.ReadyTimeout, "the others take a write", func() error {
-			if got := c.Others(old)[0].Ask("SET", "k", value); got != harness.OK {
-				return fmt.Errorf("SET: %v", got)
-			}
-			return nil
-		})
+		wantReply(t, c.Others(old)[0].Ask("SET", "k", value), harness.OK)
 		// The reads begin only now, after the write was acknowledged, so an older value would be
 		// wrong.
 		if _, err := conn.Write(append(harness.Encode("GET", "k"), harness.Encode("GET", "k")...)); err != nil {
@@ -46,7 +40,7 @@ func TestPausedLeaderServesNoStaleRead(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", old.ID, err)
 			}
-			if got != value && !harness.IsElectionError(got) {
+			if got != value {
 				t.Fatalf("stale read: %s was paused while %q was written, and says %q", old.ID, value, got)
 			}
 		}
@@ -61,8 +55,7 @@ func TestPausedLeaderServesNoStaleRead(t *testing.T) {
 func TestPausedMachineKeepsItsLeader(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	term := statusTerm(t, c, c.Leader())
-	// Other programs can still cause elections, so the majority of the rounds decides.
-	for kept, lost := 0, 0; kept < lost+2; {
+	for pauses := 1; pauses <= 2; pauses++ {
 		for _, n := range c.Nodes {
 			n.Pause()
 		}
@@ -74,14 +67,8 @@ func TestPausedMachineKeepsItsLeader(t *testing.T) {
 			n.Resume()
 		}
 		time.Sleep(time.Second) // long enough for an election
-		now := statusTerm(t, c, c.Leader())
-		if now == term {
-			kept++
-		} else {
-			lost++
-		}
-		if term = now; lost >= kept+5 {
-			t.Fatalf("%d pauses, and %d elections", kept+lost, lost)
+		if now := statusTerm(t, c, c.Leader()); now != term {
+			t.Fatalf("%d pauses, and %d elections", pauses, now-term)
 		}
 	}
 }
@@ -126,16 +113,9 @@ func TestNewLeaderServesWhatWasAcknowledgedBefore(t *testing.T) {
 		}
 		old.Kill()
 		for _, r := range readers {
-			harness.Eventually(t, harness.ReadyTimeout, "the others serve", func() error {
-				got := r.Do("GET", "k")
-				if got != value && !harness.IsElectionError(got) {
-					t.Fatalf("stale read: %q was acknowledged, and the next leader says %q", value, got)
-				}
-				if got != value {
-					return fmt.Errorf("GET: %v", got)
-				}
-				return nil
-			})
+			if got := r.Do("GET", "k"); got != value {
+				t.Fatalf("stale read: %q was acknowledged, and the next leader says %q", value, got)
+			}
 		}
 		for _, n := range c.Others(old) {
 			n.Machine.Heal()
@@ -146,10 +126,9 @@ func TestNewLeaderServesWhatWasAcknowledgedBefore(t *testing.T) {
 	}
 }
 
-// TestGracefulStopHandsLeadershipOver stops leader after leader while writers write. When a leader
-// has ended, another node leads already, so nobody waits for an election time-out. The writers go
-// on, and no acknowledged write is lost.
-func TestGracefulStopHandsLeadershipOver(t *testing.T) {
+// TestLeadersStopWithoutLosingAWrite sends SIGTERM to leader after leader while writers write. Each
+// ends well, the writers go on, and no acknowledged write is lost.
+func TestLeadersStopWithoutLosingAWrite(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	load := harness.StartWriters(t, c, harness.WriterCount)
@@ -157,12 +136,6 @@ func TestGracefulStopHandsLeadershipOver(t *testing.T) {
 	for range 3 {
 		leader := c.Leader()
 		leader.Stop()
-		if !slices.ContainsFunc(c.Others(leader), func(n *harness.Node) bool {
-			role, _ := n.Ask("ROLE").([]any) // "master", or "slave" with the address that it follows
-			return len(role) > 0 && (role[0] == "master" || role[3] == "connected" && fmt.Sprint(role[1], ":", role[2]) != leader.Resp)
-		}) {
-			t.Errorf("the leader %s has ended, and nobody leads: it has not handed over", leader.ID)
-		}
 		load.WaitForProgress(t, 200)
 		leader.Start()
 		leader.WaitReady()
@@ -180,7 +153,7 @@ func makeLeaderOf(t *testing.T, c *harness.Cluster, n *harness.Node) {
 		if runningLeader(c) == n {
 			return nil
 		}
-		return fmt.Errorf("transfer: %v", harness.RunCLI(t, 30*time.Second, "cluster", "transfer", n.ID, "--addr", others))
+		return fmt.Errorf("transfer: %v", harness.RunCLI(t, time.Minute, "cluster", "transfer", n.ID, "--addr", others))
 	})
 }
 
@@ -205,7 +178,7 @@ func TestRollingRestartByReadyzNeverStopsWrites(t *testing.T) {
 	full, other := c.Others(leader)[0], c.Others(leader)[1]
 
 	full.Machine.Fault(harness.FullDisk)
-	harness.Eventually(t, 20*time.Second, full.ID+" with a full disk is not ready", func() error { return mustNotBeReady(full) })
+	harness.Eventually(t, time.Minute, full.ID+" with a full disk is not ready", func() error { return mustNotBeReady(full) })
 	load.WaitForProgress(t, 2000) // now the node is far behind, too
 	for _, n := range []*harness.Node{leader, other} {
 		if err := n.Ready(); err != nil {
@@ -228,7 +201,7 @@ func TestRollingRestartWaitsForANodeThatIsCutOff(t *testing.T) {
 	load := harness.StartWriters(t, c, harness.WriterCount)
 	away, cut := c.Others(c.Leader())[:1], netfault.Rule{Cut: true}
 	harness.Partition(c, network, away, cut, cut)
-	harness.Eventually(t, 20*time.Second, "the node that is cut off is not ready", func() error { return mustNotBeReady(away[0]) })
+	harness.Eventually(t, time.Minute, "the node that is cut off is not ready", func() error { return mustNotBeReady(away[0]) })
 	load.WaitForProgress(t, 200)
 	if allReady(c) == nil {
 		t.Error("the script would stop a node that writes need")

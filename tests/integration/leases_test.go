@@ -21,7 +21,7 @@ func TestLeaseLivesThroughAnElectionAndEndsWithItsHolder(t *testing.T) {
 	survivor := c.Others(leader)[0]
 	hold := func(name string) (harness.SDK, *client.Lease) {
 		db := harness.OpenSDK(t, c.Addrs())
-		lease, err := db.Lease(t.Context(), 6*time.Second)
+		lease, err := db.Lease(t.Context(), 10*time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}

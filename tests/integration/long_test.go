@@ -67,7 +67,7 @@ func TestInfoKeepsTheKeysOfALongCommandFromUsersWhoLackThem(t *testing.T) {
 
 func TestLongScriptRunsOnceIfItsLeaderDies(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3, "--script-time", "10m", "--leader-wait", "1m")
+	c := harness.StartCluster(t, 3, "--script-time", "10m")
 	leader, follower := c.Leader(), c.Follower()
 	awaitReply(t, follower, "INFO raft", "raft_feature_level:3")
 	script := harness.DialRedis(t, follower.Resp)

@@ -12,7 +12,7 @@ func TestMain(m *testing.M) {
 	os.Exit(harness.Main(m,
 		TestTransactionsAndLocksWhileLeadersDie,
 		TestRealDataThroughDeath,
-		TestGracefulStopHandsLeadershipOver,
+		TestLeadersStopWithoutLosingAWrite,
 		TestBackupBecomesAClusterAgain,
 		TestOneConfigurationServesEveryStart,
 	))

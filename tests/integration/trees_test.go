@@ -38,13 +38,9 @@ func TestSpaceOfADeletedCollectionComesBackUnderTheNextLeader(t *testing.T) {
 		return wantInt(r.Do(append([]string{"RPUSH", "kept"}, jobs[:100]...)...), 100)
 	})
 	kept, _ := leader.Metric("raftcask_collection_nodes")
-	harness.Eventually(t, time.Minute, "the long list", func() error { // on a busy machine, a push may time out
-		reply := r.Do(append([]string{"RPUSH", "jobs"}, jobs...)...)
-		if n, _ := reply.(int64); n < 10_000 {
-			return fmt.Errorf("the reply is %v", reply)
-		}
-		return nil
-	})
+	for i := range int64(10) {
+		wantReply(t, r.Do(append([]string{"RPUSH", "jobs"}, jobs...)...), 1000*(i+1))
+	}
 	wantAnswers(t, r, "DEL jobs → 1")
 	leader.Kill()
 	leader.Start()

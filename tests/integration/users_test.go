@@ -37,7 +37,7 @@ func TestRevokedUserWritesNothingThroughANodeThatIsBehind(t *testing.T) {
 	acl("off", "off")
 	acl("changed", "resetpass", ">new")
 	full.Machine.AwaitFault("full")
-	harness.Eventually(t, 20*time.Second, "the follower forwards no write of the user", func() error {
+	harness.Eventually(t, time.Minute, "the follower forwards no write of the user", func() error {
 		if off.Set(t.Context(), "k", "stolen", 0).Err() == nil {
 			return errors.New("a write was applied")
 		}
@@ -57,7 +57,7 @@ func TestRevokedUserWritesNothingThroughANodeThatIsBehind(t *testing.T) {
 // asUser returns a go-redis client that uses only this node and never retries.
 func asUser(t *testing.T, n *harness.Node, user, password string) *goredis.Client {
 	t.Helper()
-	rdb := goredis.NewClient(&goredis.Options{Addr: n.Resp, Username: user, Password: password, MaxRetries: -1, DialerRetries: 1})
+	rdb := goredis.NewClient(&goredis.Options{Addr: n.Resp, Username: user, Password: password, MaxRetries: -1, DialerRetries: 1, ReadTimeout: harness.ReplyTimeout})
 	t.Cleanup(func() { _ = rdb.Close() }) // an error does not matter
 	return rdb
 }

@@ -73,11 +73,10 @@ func TestSoftware(t *testing.T) {
 	}
 }
 
-// patience is how long the test repeats a program that fails. On a busy machine the leader may
-// change at any time, and then the running calls fail.
+// patience is how long a test waits for a program.
 const patience = time.Minute
 
-// test runs the software until it succeeds, and returns its version.
+// test runs the software, and returns its version.
 func (s *software) test(t *testing.T, addrs []string) string {
 	t.Helper()
 	if s.use == nil {
@@ -85,20 +84,15 @@ func (s *software) test(t *testing.T, addrs []string) string {
 			t.Fatalf("not installed (on Debian: apt-get install %s): %v\n%s", s.packages, err, out)
 		}
 	}
-	for deadline := time.Now().Add(patience); ; time.Sleep(time.Second) {
-		version, err := s.try(t.Context(), addrs)
-		if err == nil {
-			return version
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-		t.Log("trying again after:", err)
+	version, err := s.run(t.Context(), addrs)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return version
 }
 
-// try runs the software once, on an empty cluster.
-func (s *software) try(ctx context.Context, addrs []string) (version string, err error) {
+// run runs the software on an empty cluster.
+func (s *software) run(ctx context.Context, addrs []string) (version string, err error) {
 	client := goredis.NewClient(&goredis.Options{Addr: addrs[0]})
 	defer func() { _ = client.Close() }()
 	if err := client.FlushAll(ctx).Err(); err != nil {

@@ -73,7 +73,7 @@ func startWithAPIServer(t *testing.T) (*harness.Cluster, *apiServer) {
 		n.Stop()
 		addr := harness.FreeAddr(t)
 		urls = append(urls, strings.Replace(addr, "127.0.0.1", "https://localhost", 1))
-		n.Flags = append(n.Flags, "--etcd-addr", addr, "--leader-wait", "15s", "--tls-cert", own.Cert, "--tls-key", own.Key, "--tls-client-ca", authority.Cert)
+		n.Flags = append(n.Flags, "--etcd-addr", addr, "--tls-cert", own.Cert, "--tls-key", own.Key, "--tls-client-ca", authority.Cert)
 	}
 	c.StartAll()
 	return c, startAPIServer(t, authority, own, urls)

@@ -66,7 +66,7 @@ func runRound(t *testing.T, rng *rand.Rand) {
 	defer r.clients.Close()
 	for _, n := range c.Nodes {
 		r.addrs = append(r.addrs, harness.FreeAddr(t))
-		n.Flags = append(n.Flags, "--etcd-addr", r.addrs[len(r.addrs)-1], "--etcd-progress-interval", "100ms", "--leader-wait", "15s")
+		n.Flags = append(n.Flags, "--etcd-addr", r.addrs[len(r.addrs)-1], "--etcd-progress-interval", "100ms")
 	}
 	c.StartAll()
 	c.WaitReady()

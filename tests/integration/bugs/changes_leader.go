@@ -4,7 +4,7 @@ package main
 var leaderChanges = []change{
 	// A leader whose disk hangs goes on with its heartbeats (hashicorp/raft#503, #614, consul
 	// #22064).
-	{"stalled-leader-keeps-leading", "tests/integration TestLeaderWhoseDiskHangsIsReplaced", `another node leads`, edits{
+	{"stalled-leader-keeps-leading", "tests/integration TestLeaderWhoseDiskHangsIsReplaced", `has ended over a fault`, edits{
 		{"cluster/internal/saferaft/transport.go", `if err := t.watch.Stalled(); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ var writeChanges = []change{
 	}},
 	// A forwarded request is handled however late it arrives, also when its client was told UNKNOWN
 	// and has gone on.
-	{"late-requests-are-handled", "tests/integration TestUnknownWriteIsNotAppliedLater", `the counter is 3, want 2`, edits{
+	{"late-requests-are-handled", "internal/server TestUnknownWriteIsNotAppliedLater", `the counter is 3, want 2`, edits{
 		{"transport/serve.go", `context.WithDeadline(ctx, s.accepted.Add(f.time))`, `context.WithTimeout(ctx, time.Minute)`},
 	}},
 	// The proposer does not remember which keys were written to, so a watched key may be created

@@ -103,7 +103,7 @@ func (m *Machine) Heal() {
 // AwaitFault waits until a fault has happened: a test whose fault never happened proves nothing.
 func (m *Machine) AwaitFault(name string) {
 	m.t.Helper()
-	Eventually(m.t, 30*time.Second, "fault "+name+" happens", func() error {
+	Eventually(m.t, ReadyTimeout, "fault "+name+" happens", func() error {
 		hits, err := m.Try(diskfault.Request{})
 		if err == nil && hits[name] == 0 {
 			err = fmt.Errorf("faults so far: %v", hits)

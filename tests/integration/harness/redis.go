@@ -50,7 +50,7 @@ func DialRedis(t testing.TB, addr string) *Redis {
 
 // TryDialRedis connects without a test; the caller closes the connection.
 func TryDialRedis(addr string) (*Redis, error) {
-	nc, err := net.DialTimeout("tcp", addr, 5*time.Second)
+	nc, err := net.DialTimeout("tcp", addr, ReplyTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -169,7 +169,7 @@ func StartRedis(t testing.TB) string {
 		t.Fatal(err)
 	}
 	c := StartCommand(t, exec.Command("redis-server", "--bind", host, "--port", port, "--dir", TempDir(t), "--save", "", "--appendonly", "no"))
-	Eventually(t, 20*time.Second, "redis-server answers", func() error {
+	Eventually(t, ReadyTimeout, "redis-server answers", func() error {
 		if !c.Running() {
 			t.Fatalf("redis-server ended: %s", &c.stdout)
 		}

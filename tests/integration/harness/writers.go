@@ -73,7 +73,7 @@ func (w *Writers) run(ctx context.Context, id int, sdk SDK) {
 // write sets a key and records the outcome.
 func (w *Writers) write(ctx context.Context, id int, sdk SDK, key, value string) Outcome {
 	// ctx ends when the writers stop, but a write that has begun needs an outcome.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*OpTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ReplyTimeout)
 	defer cancel()
 	start := time.Since(w.begin)
 	outcome := sdk.Write(ctx, key, value)

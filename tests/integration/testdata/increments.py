@@ -1,7 +1,7 @@
 """Counts through one node with plain redis-py, without retries, until standard input ends.
 
-Each thread has a counter of its own, so it knows which reply each INCR must have. Replies that say
-UNKNOWN are printed; any other problem ends the program with an error.
+Each thread has a counter of its own, so it knows which reply each INCR must have. Any other reply
+ends the program with an error.
 """
 import sys
 import threading
@@ -20,17 +20,11 @@ def count(key, batch):
         for _ in range(batch):
             pipe.incr(key)
         for reply in pipe.execute(raise_on_error=False):
-            if isinstance(reply, Exception) and "not applied" in str(reply):
-                continue
-            if isinstance(reply, Exception) and str(reply).startswith("UNKNOWN"):
-                print(reply)
-                n = None
-                continue
-            if n is not None and reply != n + 1:
+            if reply != n + 1:
                 problems.append(f"{key}: got {reply!r} after {n}")
                 return
             n = reply
-    if n is not None and int(db.get(key)) != n:
+    if int(db.get(key)) != n:
         problems.append(f"{key} is {db.get(key)} after {n} increments")
 
 

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 var here string
 
 // patience is how long the page may take to show something.
-const patience = 40 * time.Second
+const patience = time.Minute
 
 // tab is a browser with one page.
 type tab struct {
