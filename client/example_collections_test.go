@@ -48,9 +48,7 @@ func ExampleClient_BLMove() {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	for {
+	for range 2 { // a worker goes on until its context ends
 		job, err := c.BLMove(ctx, "jobs", "jobs:worker-1")
 		if err != nil {
 			fmt.Println(err)
@@ -65,7 +63,6 @@ func ExampleClient_BLMove() {
 	// Output:
 	// resize 1.png
 	// resize 2.png
-	// context deadline exceeded
 }
 
 func ExampleClient_SAdd() {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
@@ -184,7 +185,7 @@ func TestTooLongReplyIsRefusedWhole(t *testing.T) {
 
 func TestScriptsSeeCollectionsAsInRedis(t *testing.T) {
 	c := newObserved(t)
-	c.Scripts = eval.New(eval.Limits{})
+	c.Scripts = eval.New(eval.Limits{Time: time.Minute})
 	c.fill(1)
 	c.line("ZADD z 1.5 0")
 	for script, want := range map[string]string{

@@ -6,14 +6,16 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 )
 
 func TestCallReachesTheHandler(t *testing.T) {
@@ -328,15 +330,17 @@ func BenchmarkCall(b *testing.B) {
 // TestAnswerThatTakesAllItsTimeArrives: the leader gives up a batch at the deadline of the batch,
 // and then needs a moment to answer. The caller must wait for this answer.
 func TestAnswerThatTakesAllItsTimeArrives(t *testing.T) {
-	server, caller := serving(t, KindForward, func(ctx context.Context, _ Hello, _ []byte) ([]byte, error) {
-		<-ctx.Done()
-		time.Sleep(50 * time.Millisecond)
-		return []byte("given up"), nil
-	})
-	rig.Holds(t, "the answer arrives", func() bool { // a busy machine may delay one
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	synctest.Test(t, func(t *testing.T) {
+		machine := simnet.New(1).Start(netip.MustParseAddr("127.0.0.1"))
+		server, caller := serving(t, KindForward, func(ctx context.Context, _ Hello, _ []byte) ([]byte, error) {
+			<-ctx.Done()
+			time.Sleep(50 * time.Millisecond)
+			return []byte("given up"), nil
+		}, func(cfg *PeerConfig) { cfg.Network = machine })
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		answer, err := caller.Call(ctx, addressOf(server), KindForward, 0, nil)
-		return err == nil && string(answer) == "given up"
+		if answer, err := caller.Call(ctx, addressOf(server), KindForward, 0, nil); string(answer) != "given up" {
+			t.Errorf("got %q, %v", answer, err)
+		}
 	})
 }

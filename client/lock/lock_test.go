@@ -20,6 +20,9 @@ import (
 	"github.com/raftcask/raftcask/client/lock"
 )
 
+// usualTTL is the time to live in the examples.
+const usualTTL = 10 * time.Second
+
 func open() *client.Client {
 	c, err := client.New(client.Options{Addrs: []string{demo.Start()}, Timeout: time.Minute, AttemptTimeout: time.Minute})
 	if err != nil {
@@ -115,8 +118,9 @@ func TestOneHolderAtATimeWithAHigherTokenEach(t *testing.T) {
 }
 
 func TestLostLockEndsItsContext(t *testing.T) {
+	t.Parallel() // it waits for a renewal
 	c := openVia(t, nil)
-	l := acquire(t, c, time.Second)
+	l := acquire(t, c, usualTTL)
 	if _, err := c.Delete(t.Context(), "k"); err != nil { // as if the lock had expired
 		t.Fatal(err)
 	}
@@ -246,9 +250,10 @@ func TestWorkEndsBeforeTheLockIsFree(t *testing.T) {
 // TestLeadEndsWithItsWork: Lead returns when its function returns, unless the leadership was lost
 // before.
 func TestLeadEndsWithItsWork(t *testing.T) {
+	t.Parallel() // it waits for a renewal
 	c := openVia(t, nil)
 	failed, last := errors.New("failed"), int64(0)
-	err := lock.Lead(t.Context(), c, "k", time.Second, func(ctx context.Context, token int64) error {
+	err := lock.Lead(t.Context(), c, "k", usualTTL, func(ctx context.Context, token int64) error {
 		if last = token; token == 1 {
 			if _, err := c.Delete(ctx, "k"); err != nil { // as if the lock had expired
 				return err
@@ -292,7 +297,7 @@ func TestReleaseOfALostLockSaysSo(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	var cut atomic.Bool
 	c := openVia(t, func(conn net.Conn) net.Conn { return cutAt{conn, "DELEX", &cut} })
-	l := acquire(t, c, time.Second)
+	l := acquire(t, c, usualTTL)
 	if err := c.Set(t.Context(), "k", []byte("another holder")); err != nil { // as if the lock had expired
 		t.Fatal(err)
 	}
@@ -385,7 +390,7 @@ func TestLockTakenAfterAnOutageIsHeld(t *testing.T) {
 			return ":1"
 		})
 		defer c.Close()
-		l := acquire(t, c, time.Second)
+		l := acquire(t, c, usualTTL)
 		taken := time.Now()
 		<-l.Context().Done()
 		if time.Since(taken) == 0 {

@@ -10,7 +10,7 @@ import (
 
 func TestScriptsGetRedissAnswers(t *testing.T) {
 	mem := commandtest.New()
-	mem.Scripts = New(Limits{})
+	mem.Scripts = New(shipped)
 	if err := mem.Put(keyspace.Level, keyspace.FormatLevel(1), 0); err != nil {
 		t.Fatal(err)
 	}

@@ -171,7 +171,7 @@ func TestScriptWithManyConstantsRuns(t *testing.T) {
 }
 
 func TestScriptThatWouldTakeLongToCompileIsRefused(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	for source, want := range map[string]string{
 		lines(60_000, "g@() "):                                           errEffort.Error(),
 		lines(60_000, "s:m@() "):                                         errEffort.Error(),
@@ -203,7 +203,7 @@ func callOf(args ...string) command.Call {
 // script was compiled before.
 func TestLongScriptIsCompiledBeforeItIsEvaluated(t *testing.T) {
 	padding := strings.Repeat(" ", shortScriptBytes)
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	sha := string(do(mem, "SCRIPT", "LOAD", "return 1"+padding).Bytes())
 	for want, call := range map[string]command.Call{
 		"(integer) 1":                 callOf("EVALSHA", sha, "0"),
@@ -212,7 +212,7 @@ func TestLongScriptIsCompiledBeforeItIsEvaluated(t *testing.T) {
 		sha1hex("return 4" + padding): callOf("SCRIPT", "LOAD", "return 4"+padding),
 		"syntax error":                callOf("EVAL", "return +"+padding, "0"),
 	} {
-		e := New(Limits{}) // as on a new leader
+		e := New(shipped) // as on a new leader
 		scripts := e.Compile(t.Context(), func() command.Tx { return mem }, []command.Call{call})
 		clear(e.known)
 		if got := call.Run(mem, scripts).String(); !strings.Contains(got, want) {
@@ -222,13 +222,13 @@ func TestLongScriptIsCompiledBeforeItIsEvaluated(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	call := callOf("EVAL", "return 5"+padding, "0")
-	if got := call.Run(mem, New(Limits{}).Compile(ended, nil, []command.Call{call})).Text(); !strings.HasPrefix(got, "ERR not applied: too many scripts") {
+	if got := call.Run(mem, New(shipped).Compile(ended, nil, []command.Call{call})).Text(); !strings.HasPrefix(got, "ERR not applied: too many scripts") {
 		t.Errorf("a script that was not compiled in time: %s", got)
 	}
 }
 
 func TestNumberOfLoadedScriptsIsLimited(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	if err := mem.Put(command.ScriptsKey, []byte(lines(maxPacked+10_000, "\x07--@")[len(lines(10_000, "\x07--@")):]), 0); err != nil {
 		t.Fatal(err)
 	}

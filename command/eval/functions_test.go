@@ -38,12 +38,12 @@ func wantReply(t *testing.T, mem *commandtest.Memory, want string, args ...strin
 }
 
 func TestFunctionAnswersAlikeOnEveryLeader(t *testing.T) {
-	_, mem := newWithFunctions(t, Limits{})
+	_, mem := newWithFunctions(t, shipped)
 	do(mem, "FUNCTION", "LOAD", libraryOf("count", "local n, seen = 0, {}", "n = n + 1 seen[#seen + 1] = 1 return n + #seen"))
 	for i := range 4 {
 		if i == 2 {
 			do(mem, "FLUSHALL")
-			mem.Scripts = New(Limits{})
+			mem.Scripts = New(shipped)
 		}
 		wantReply(t, mem, "(integer) 2", "FCALL", "count", "0")
 	}
@@ -63,7 +63,7 @@ func TestFunctionsKeepToTheLimitsOfScripts(t *testing.T) {
 	wantReply(t, mem, "names and descriptions", "FUNCTION", "LOAD", libraryOf("f", "redis.register_function(('f'):rep(2^20), function() end)", ""))
 	wantReply(t, mem, "(empty)", "FUNCTION", "LIST")
 	for body, want := range map[string]string{"while true do end": "took longer", "local s = ('x'):rep(2^30)": "more memory", "error('no')": "user_function:3: no"} {
-		mem.Scripts = New(Limits{})
+		mem.Scripts = New(shipped)
 		do(mem, "FUNCTION", "LOAD", "REPLACE", libraryOf("f", "", "redis.call('set', 'k', 1) "+body))
 		mem.Scripts = New(Limits{Time: map[bool]time.Duration{true: 50 * time.Millisecond, false: time.Minute}[want == "took longer"]})
 		wantReply(t, mem, want, "FCALL", "f", "0")
@@ -92,17 +92,17 @@ func TestOnlyFunctionKillStopsAFunction(t *testing.T) {
 }
 
 func TestNewLeaderCompilesALongLibraryBeforeItEvaluates(t *testing.T) {
-	_, mem := newWithFunctions(t, Limits{})
+	_, mem := newWithFunctions(t, shipped)
 	do(mem, "FUNCTION", "LOAD", libraryOf("f", "--"+strings.Repeat("x", shortScriptBytes), "return 7"))
 	call := callOf("FCALL", "f", "0")
-	scripts := New(Limits{}).Compile(t.Context(), func() command.Tx { return mem }, []command.Call{call})
+	scripts := New(shipped).Compile(t.Context(), func() command.Tx { return mem }, []command.Call{call})
 	if reply := call.Run(mem, scripts); reply.Int() != 7 {
 		t.Error(reply)
 	}
 }
 
 func TestLoadedScriptsNeverFillUp(t *testing.T) {
-	e, mem := newTest(Limits{})
+	e, mem := newTest(shipped)
 	setLevel(t, mem, 2)
 	do(mem, "SCRIPT", "LOAD", "return 0") // as 0.4 stores it
 	setLevel(t, mem, 3)
@@ -118,7 +118,7 @@ func TestLoadedScriptsNeverFillUp(t *testing.T) {
 	}
 	do(mem, "SCRIPT", "LOAD", "return 5")
 	do(mem, "FLUSHALL")
-	for _, leader := range []*Engine{e, New(Limits{})} {
+	for _, leader := range []*Engine{e, New(shipped)} {
 		mem.Scripts = leader
 		for i, want := range []string{"0", "NOSCRIPT", "2", "3", "4", "5"} {
 			wantReply(t, mem, want, "EVALSHA", sha1hex(fmt.Sprint("return ", i)), "0")
@@ -140,7 +140,7 @@ func FuzzFunctionLoad(f *testing.F) {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		_, mem := newWithFunctions(t, Limits{})
+		_, mem := newWithFunctions(t, shipped)
 		if do(mem, "FUNCTION", "LOAD", line+"\nredis.register_function('f', function() end)").IsErr() {
 			return
 		}

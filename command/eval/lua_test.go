@@ -10,7 +10,7 @@ import (
 // expectResults runs scripts that return a list. The expected lists come from Redis 7.0.
 func expectResults(t *testing.T, results map[string]string) {
 	t.Helper()
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	for source, want := range results {
 		reply := do(mem, "EVAL", source, "0")
 		var got []string

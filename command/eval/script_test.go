@@ -5,12 +5,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/commandtest"
 )
+
+// shipped has the default of --script-time.
+var shipped = Limits{Time: 30 * time.Second}
 
 func newTest(limits Limits) (*Engine, *commandtest.Memory) {
 	e, mem := New(limits), commandtest.New()
@@ -63,7 +67,7 @@ func TestScriptIsStoppedWhereverItIs(t *testing.T) {
 		case time_:
 			limits.MemoryBytes = 1 << 30
 		}
-		_, mem := newTest(limits)
+		e, mem := newTest(limits)
 		do(mem, "SET", "large", strings.Repeat("v", 1<<20))
 		reply := do(mem, "EVAL", "redis.call('set', 'written', 1) "+source, "0")
 		if text := reply.Text(); !strings.HasPrefix(text, "ERR not applied: the script ") || !strings.Contains(text, want) {
@@ -72,11 +76,8 @@ func TestScriptIsStoppedWhereverItIs(t *testing.T) {
 		if mem.Len() != 1 {
 			t.Errorf("%s: what it wrote is there", source)
 		}
-		next := do(mem, "EVAL", "return 1", "0")
-		for tries := 0; tries < 100 && strings.Contains(next.Text(), time_); tries++ { // the machine may be busy
-			next = do(mem, "EVAL", "return 1", "0")
-		}
-		if next.Int() != 1 {
+		e.limits.Time = shipped.Time
+		if next := do(mem, "EVAL", "return 1", "0"); next.Int() != 1 {
 			t.Errorf("%s: the next script answers %v", source, next)
 		}
 	}
@@ -100,7 +101,7 @@ func TestScriptThatDeletesLongKeysStopsNoLeader(t *testing.T) {
 // TestNothingSurvivesAScript: interpreters are reused, so a script must not leave anything behind.
 // Cached scripts must not pile up either.
 func TestNothingSurvivesAScript(t *testing.T) {
-	e, mem := newTest(Limits{})
+	e, mem := newTest(shipped)
 	for _, source := range []string{
 		"x = 1", "_G.x = 1", "rawset(_G, 'x', 1)", "string.x = 1", "rawset(string, 'x', 1)", "string.format = nil", "math.pi = 3",
 		"redis.call = nil", "table.insert(string, 1)", "table.insert(_G, 1)", "table.sort(_G)", "setmetatable(_G, {})", "setmetatable(string, nil)",
@@ -133,7 +134,7 @@ func TestNothingSurvivesAScript(t *testing.T) {
 // TestScriptFindsThePartsOfAMapByName: this works if the script asks for RESP3. Otherwise the
 // script gets names and values in turn.
 func TestScriptFindsThePartsOfAMapByName(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	do(mem, "MSET", "a", "ohmytext", "b", "mynewtext")
 	for source, want := range map[string]string{
 		"redis.setresp(3) return redis.call('lcs', 'a', 'b', 'idx').map.len": "(integer) 6",
@@ -148,7 +149,7 @@ func TestScriptFindsThePartsOfAMapByName(t *testing.T) {
 // TestErrorTakesBackWhatAScriptDid: if a script raises an error, nothing of it is applied. If it
 // returns an error, its writes are applied, as with any other reply.
 func TestErrorTakesBackWhatAScriptDid(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	do(mem, "SET", "text", "x")
 	for source, left := range map[string]int{
 		"redis.call('set', 'a', 1) error('no')":                                 1,
@@ -175,7 +176,7 @@ func TestErrorTakesBackWhatAScriptDid(t *testing.T) {
 
 // TestScriptWithAWrongFlagDoesNotRun: a script that must not write could write otherwise.
 func TestScriptWithAWrongFlagDoesNotRun(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	for line, refused := range map[string]bool{
 		"#!lua": false, "#!lua  flags=no-writes,allow-stale": false, "#!lua flags=no-write": true, "#!lua flag=no-writes": true, "#!js": true,
 	} {
@@ -189,7 +190,7 @@ func TestScriptWithAWrongFlagDoesNotRun(t *testing.T) {
 // begins with a word like TRYAGAIN. If a script's error could begin so, the other commands would
 // be applied twice.
 func TestRaisedErrorDoesNotRepeatAPipeline(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	for text, want := range map[string]string{"TRYAGAIN later": "ERR the script says: TRYAGAIN later script: ", "LIMIT too often": "LIMIT too often script: "} {
 		if reply := do(mem, "EVAL", "error({err = ARGV[1]})", "0", text); !strings.HasPrefix(reply.Text(), want) {
 			t.Errorf("%s: %v, want %s", text, reply, want)
@@ -201,24 +202,33 @@ func TestRaisedErrorDoesNotRepeatAPipeline(t *testing.T) {
 // interpreter must look at the clock sooner.
 func TestScriptIsStoppedInALongSet(t *testing.T) {
 	_, mem := newTest(Limits{})
-	began := time.Now()
+	began := processorTime(t)
 	reply := do(mem, "EVAL", "return ('x'):rep(1000000):find('[' .. ('a'):rep(8000000) .. ']')", "0")
-	if took := time.Since(began); took > 3*time.Second || !strings.Contains(reply.Text(), "took longer") {
+	if took := processorTime(t) - began; took > 3*time.Second || !strings.Contains(reply.Text(), "took longer") {
 		t.Errorf("after %v: %.100v", took, reply)
 	}
+}
+
+// processorTime returns for how long this process has computed. Other programs do not add to that.
+func processorTime(t *testing.T) time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(usage.Utime.Nano())
 }
 
 // TestLoadedScriptsAreData: loaded scripts are part of the data set. So another node has them too,
 // and the same node still has them after a restart. Clients cannot see them.
 func TestLoadedScriptsAreData(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	do(mem, "SET", "k", "v")
 	sha := string(do(mem, "SCRIPT", "LOAD", "return {KEYS[1], ARGV[1]}").Bytes())
 	do(mem, "SCRIPT", "LOAD", "return 2")
 	do(mem, "EVAL", "return 3", "0")
 	run := func() string { return do(mem, "EVALSHA", strings.ToUpper(sha), "1", "a", "b").String() }
 	for range 2 {
-		mem.Scripts = New(Limits{})
+		mem.Scripts = New(shipped)
 		if got := run(); got != "1) \"a\"\n2) \"b\"" {
 			t.Fatalf("EVALSHA: %s", got)
 		}
@@ -236,7 +246,7 @@ func TestLoadedScriptsAreData(t *testing.T) {
 		do(mem, "SET", "k", "v")
 	}
 	before := mem.Scripts
-	mem.Scripts = New(Limits{}) // as on another leader
+	mem.Scripts = New(shipped) // as on another leader
 	do(mem, "SCRIPT", "LOAD", "return 4")
 	mem.Scripts = before
 	if got := do(mem, "EVALSHA", sha1hex("return 4"), "0").String(); got != "(integer) 4" {
@@ -280,7 +290,7 @@ func TestKillStopsAScript(t *testing.T) {
 }
 
 func TestDeepScriptIsRefused(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	for _, source := range []string{
 		"return " + strings.Repeat("- ", 1<<15) + "1",
 		"return " + strings.Repeat("{", 1<<15) + strings.Repeat("}", 1<<15), strings.Repeat("do ", 1<<15) + strings.Repeat("end ", 1<<15),
@@ -294,7 +304,7 @@ func TestDeepScriptIsRefused(t *testing.T) {
 }
 
 func BenchmarkEval(b *testing.B) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	source := "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('pexpire', KEYS[1], ARGV[1]) end return n"
 	b.ReportAllocs()
 	for b.Loop() {
@@ -306,9 +316,9 @@ func BenchmarkEval(b *testing.B) {
 // led. Before this was fixed, the node on which the script had been loaded still had it when it led
 // again.
 func TestFlushedScriptDoesNotComeBackWithItsLeader(t *testing.T) {
-	first, mem := newTest(Limits{})
+	first, mem := newTest(shipped)
 	do(mem, "SCRIPT", "LOAD", "return 4")
-	mem.Scripts = New(Limits{})
+	mem.Scripts = New(shipped)
 	do(mem, "SCRIPT", "FLUSH")
 	mem.Scripts = first
 	if got := do(mem, "EVALSHA", sha1hex("return 4"), "0").Text(); !strings.HasPrefix(got, "NOSCRIPT ") {
@@ -319,7 +329,7 @@ func TestFlushedScriptDoesNotComeBackWithItsLeader(t *testing.T) {
 // TestScriptThatDeletesAllKeysIsTold: a FLUSHALL in a script must reach the audit log.
 func TestScriptThatDeletesAllKeysIsTold(t *testing.T) {
 	var told []string
-	_, mem := newTest(Limits{Administers: func(who command.Caller, args [][]byte) {
+	_, mem := newTest(Limits{Time: shipped.Time, Administers: func(who command.Caller, args [][]byte) {
 		told = append(told, fmt.Sprintf("%+v %s", who, args[0]))
 	}})
 	spec, _ := command.Find([]byte("eval"))
@@ -333,7 +343,7 @@ func TestScriptThatDeletesAllKeysIsTold(t *testing.T) {
 // TestScriptHasTheRightsOfItsUser: each command of the script is checked, whatever keys the script
 // was given.
 func TestScriptHasTheRightsOfItsUser(t *testing.T) {
-	_, mem := newTest(Limits{Refuses: func(who command.Caller, spec *command.Spec, args [][]byte) string {
+	_, mem := newTest(Limits{Time: shipped.Time, Refuses: func(who command.Caller, spec *command.Spec, args [][]byte) string {
 		if who.User == "alice" && spec.Name == "get" && string(args[1]) == "a" {
 			return ""
 		}
@@ -355,7 +365,7 @@ func TestScriptHasTheRightsOfItsUser(t *testing.T) {
 }
 
 func TestOSHasOnlyAClock(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	for source, want := range map[string]string{
 		"local start = os.clock() while os.clock() == start do end return os.clock() > start": "(integer) 1",
 		"local names = '' for name in pairs(os) do names = names .. name end return names":    `"clock"`,
@@ -376,9 +386,9 @@ func (f flushing) Get(key []byte) ([]byte, command.Meta, bool, error) {
 }
 
 func TestScriptExistsSeesNoHalfOfAFlush(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	a, b := do(mem, "SCRIPT", "LOAD", "return 1").Bytes(), do(mem, "SCRIPT", "LOAD", "return 2").Bytes()
-	if got := New(Limits{}).exists(flushing{mem}, [][]byte{a, b}); got.Elems()[0].Int() != got.Elems()[1].Int() {
+	if got := New(shipped).exists(flushing{mem}, [][]byte{a, b}); got.Elems()[0].Int() != got.Elems()[1].Int() {
 		t.Errorf("got %v", got)
 	}
 }
@@ -394,7 +404,7 @@ func (f flickering) Len() int {
 }
 
 func TestScriptThatComesAndGoesIsNotCountedAsAKey(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	args := [][]byte{[]byte("DBSIZE")}
 	spec, _ := command.Find(args[0])
 	call := command.Call{Spec: spec, Args: args}
@@ -404,7 +414,7 @@ func TestScriptThatComesAndGoesIsNotCountedAsAKey(t *testing.T) {
 }
 
 func TestScriptCannotCallWhatIsFlaggedNoscript(t *testing.T) {
-	_, mem := newTest(Limits{})
+	_, mem := newTest(shipped)
 	for _, call := range []string{"'consul', 'get', 'k'", "'consul', 'write', 'set', 'k', 'v', '0', '0', ''", "'lease', 'grant', '1000'"} {
 		if reply := do(mem, "EVAL", "return redis.pcall("+call+")", "0"); !strings.Contains(reply.Text(), "not allowed from script") {
 			t.Errorf("%s: %v", call, reply)

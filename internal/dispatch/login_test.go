@@ -3,6 +3,7 @@ package dispatch
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
@@ -37,7 +38,7 @@ func TestStrangerRunsNoCommand(t *testing.T) {
 func TestUserDoesOnlyWhatTheRulesAllow(t *testing.T) {
 	b := newFake("")
 	d := newDispatcher(Config{}, b)
-	b.mem.Scripts = eval.New(eval.Limits{Refuses: d.ScriptRefuses})
+	b.mem.Scripts = eval.New(eval.Limits{Time: time.Minute, Refuses: d.ScriptRefuses})
 	admin, c := connect(t, d), connect(t, d)
 	admin.ask("ACL SETUSER bob on >pw ~a* +@all -@admin", "OK")
 	c.ask("AUTH bob pw", "OK")

@@ -121,7 +121,7 @@ func TestRueidis(t *testing.T) {
 // after some of its errors, and its writes were applied twice or more often.
 func TestLibrariesSendNoScriptAgain(t *testing.T) {
 	fake := newFake()
-	fake.mem.Scripts = eval.New(eval.Limits{})
+	fake.mem.Scripts = eval.New(eval.Limits{Time: time.Minute})
 	srv := start(t, Config{}, fake)
 	first := redis.NewClient(&redis.Options{Addr: srv.Addr().String()})
 	defer first.Close()

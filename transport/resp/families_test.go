@@ -153,7 +153,7 @@ func compareFamily(t *testing.T, f family) {
 // newFakeAtLevel is newFake for a cluster with scripts that has reached a feature level.
 func newFakeAtLevel(t testing.TB, level int) *fakeBackend {
 	f := newFake()
-	f.mem.Scripts = eval.New(eval.Limits{})
+	f.mem.Scripts = eval.New(eval.Limits{Time: time.Minute})
 	if err := f.mem.Put(keyspace.Level, []byte(strconv.Itoa(level)), 0); err != nil {
 		t.Fatal(err)
 	}

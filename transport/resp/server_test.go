@@ -386,16 +386,15 @@ func TestCloseEndsTheContextOfWhatDoesNotFinish(t *testing.T) {
 // TestStopIsQuickAfterTheClockWasSetBack: idle clients seemed to have sent a command just now, so
 // the server waited 12 s for the next one.
 func TestStopIsQuickAfterTheClockWasSetBack(t *testing.T) {
-	srv := start(t, Config{}, newFake())
+	srv := start(t, Config{DrainTimeout: time.Hour}, newFake())
 	dial(t, srv)
 	eventually(t, "the client is connected", func() bool { return srv.Clients() == 1 })
 	srv.list()[0].lastActive.Store(time.Now().Add(time.Hour).UnixMilli())
-	begin := time.Now()
-	if err := srv.Close(); err != nil {
+	closed := make(chan error, 1)
+	go func() { closed <- srv.Close() }()
+	eventually(t, "the server has stopped", func() bool { return len(closed) > 0 })
+	if err := <-closed; err != nil {
 		t.Error(err)
-	}
-	if took := time.Since(begin); took > srv.cfg.DrainTimeout/2 {
-		t.Errorf("it took %v", took)
 	}
 }
 

@@ -120,6 +120,9 @@ func TestNobodyAnswersIsAFailure(t *testing.T) {
 	addr := closedPort(t)
 	for _, args := range []string{"get a", "set a b", "del a", "cluster status"} {
 		code, stdout, stderr := raftcask(t, "", append(strings.Fields(args), "--addr", addr, "--timeout", "200ms")...)
+		if _, last, hinted := strings.Cut(stderr, "still trying\n"); hinted { // the hint comes after some time
+			stderr = last
+		}
 		if code != cli.ExitFailed || stdout != "" || strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, addr) {
 			t.Errorf("%s: exit code %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}

@@ -17,7 +17,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -177,7 +176,7 @@ func TestDevRestartsANode(t *testing.T) {
 		return err == nil && strings.TrimSpace(string(pid)) != strconv.Itoa(victim)
 	})
 	eventually(t, "n3 serves", func() bool {
-		s, err := (&cli.Connection{Timeout: time.Second}).Dial(loopback(ports[2]))
+		s, err := (&cli.Connection{Timeout: patience}).Dial(loopback(ports[2]))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,13 +4,12 @@ import (
 	"bytes"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // patience is how long a test waits for something that takes well under a second.
-const patience = 30 * time.Second
+const patience = rig.Patience
 
 // eventually waits until the function ok returns true.
 var eventually = rig.Holds

@@ -28,6 +28,10 @@ var program string
 
 func TestMain(m *testing.M) {
 	os.Exit(func() int {
+		if dir := os.Getenv("RAFTCASK_BUILT"); dir != "" {
+			program = filepath.Join(dir, "raftcask")
+			return m.Run()
+		}
 		dir, err := os.MkdirTemp("", "raftcask-test-")
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
