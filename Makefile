@@ -22,6 +22,12 @@ GOBUILD       := CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -
 # vet compiles every library for the other system. That code never runs, so it need not be optimized.
 CROSSVET      := go vet -gcflags='all=-N -l -dwarf=false'
 
+# The programs that the tests start are built first, so that compiling does not count towards a test's time limit.
+BUILT         := $(CURDIR)/$(BIN)/tests
+
+# Only the race detector needs cgo. Whatever such a test builds shares its compiled packages with all other builds.
+RACE          := CGO_ENABLED=1 go test -race -exec 'env CGO_ENABLED=0' -vet=off -count=1 -timeout 30m
+
 # How long each fuzz target runs, how many crash clones the engine soak takes, how long the chaos soak and
 # the simulation go on.
 FUZZTIME      ?= 30s
@@ -38,7 +44,10 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick test test-all test-kubernetes test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick programs compile test test-all test-kubernetes test-software test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+
+# Without cgo, as in a release: otherwise every package that imports net would be compiled twice.
+quick programs compile test test-all test-kubernetes test-software test-others docs lint sim: export CGO_ENABLED = 0
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -66,30 +75,43 @@ QUICK := ./bitcask/... ./fsm ./command/... ./cluster/propose ./cluster/votes ./c
 quick: ## the tests without sockets; repeats only those that a change concerns
 	go test -short -vet=off $(QUICK)
 
+programs:
+	go build -buildvcs=false -o $(BUILT)/raftcask ./cmd/raftcask
+
+# Downloads and compiles the packages of make test-all, in the order in which it needs them. It links and runs nothing.
+compile:
+	CGO_ENABLED=1 go list -race -export -test ./... > /dev/null
+	for module in tests/kubernetes tests/software tests/software/console; do go list -C $$module -export -test . > /dev/null || exit; done
+	go list -C tests/etcd -export -test . tool > /dev/null
+	go list -C bench -export -test ./embedded > /dev/null
+
 # -count=1: some tests run a binary that the cache of results knows nothing of. -vet=off: make lint vets all
 # packages. -p 4: many tests wait for elections, and the processors would be idle meanwhile.
-test: ## the short tests, with real clusters; they need only Go (a few minutes on 2 cores)
-	go test -short -vet=off -count=1 -p 4 ./tests/integration ./cluster ./...
+test: programs ## the short tests, with real clusters; they need only Go (a few minutes on 2 cores)
+	RAFTCASK_BUILT=$(BUILT) go test -short -vet=off -count=1 -p 4 -timeout 20m ./tests/integration ./cluster ./...
 
-# The scenarios run alone: beside the compiler and other packages, their nodes stall for longer than a write may take.
-# The longest packages begin next, so that none of them runs alone at the end. Without GORACE, each process sleeps for
-# a second before it exits.
+# The scenarios, and the tests of Kubernetes and of other software, mostly wait, so several run at a time. The longest
+# packages begin first, so that none of them runs alone at the end. Without GORACE, each process sleeps for a second
+# before it exits.
 test-all: export GORACE = atexit_sleep_ms=0
-test-all: ## all tests, with the race detector; they need root and the tools of make deps (about half an hour on 2 cores)
-	go test -race -vet=off -count=1 -timeout 20m ./tests/integration
-	go test -race -vet=off -count=1 -timeout 20m ./cluster ./transport/resp ./internal/server ./bitcask $$(go list ./... | grep -v '/tests/integration$$')
-	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-others # the first one mostly waits
+test-all: programs ## all tests, with the race detector; they need root and the tools of make deps (about half an hour on 2 cores)
+	go build -buildvcs=false -tags faults -o $(BUILT)/raftcask-faults ./cmd/raftcask
+	RAFTCASK_BUILT=$(BUILT) $(RACE) -parallel 4 ./tests/integration
+	RAFTCASK_BUILT=$(BUILT) $(RACE) -p 3 ./cluster ./transport/resp ./internal/server ./bitcask $$(go list ./... | grep -v '/tests/integration$$')
+	@$(MAKE) --no-print-directory -j 3 test-kubernetes test-software test-others
 
 test-kubernetes:
-	cd tests/kubernetes && go test -vet=off -count=1 .
+	cd tests/kubernetes && go test -vet=off -count=1 -timeout 20m .
 
-test-others:
-	RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test(TransactionsAndLocksWhileLeadersDie|OneConfigurationServesEveryStart)$$' ./tests/integration
-	cd bench && go test -race -vet=off $$(go list ./... | grep -v /embedded) && go test -vet=off ./embedded # has many rivals to compile
-	cd tests/software && go test -vet=off -count=1 .
-	cd tests/software/console && go test -vet=off -count=1 .
-	cd tests/etcd && go test -vet=off -count=1 -parallel 4 .
-	cd tests/sim && go test -vet=off -count=1 .
+test-software: programs
+	cd tests/software && go test -vet=off -count=1 -timeout 20m .
+	cd tests/software/console && RAFTCASK_BUILT=$(BUILT) go test -vet=off -count=1 -timeout 20m .
+
+test-others: programs
+	CGO_ENABLED=1 RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test(TransactionsAndLocksWhileLeadersDie|OneConfigurationServesEveryStart)$$' ./tests/integration
+	cd tests/etcd && RAFTCASK_BUILT=$(BUILT) go test -vet=off -count=1 -timeout 20m -parallel 4 .
+	cd bench && $(RACE) $$(go list ./... | grep -v /embedded) && go test -vet=off ./embedded # has many rivals to compile
+	cd tests/sim && go test -vet=off -count=1 -timeout 20m .
 
 test-etcd: ## RabbitMQ (needs rabbitmq-server), Kubernetes's storage tests, its real control plane and Helm, on the port for etcd's API (the first build takes about 15 minutes)
 	cd tests/etcd && go test -vet=off -count=1 ./rabbitmq
