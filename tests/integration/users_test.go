@@ -49,7 +49,7 @@ func TestRevokedUserWritesNothingThroughANodeThatIsBehind(t *testing.T) {
 	}
 	full.Machine.Heal()
 	c.WaitCaughtUp(full, time.Minute)
-	if got := thief.Do("SET", "k", "stolen"); got == harness.OK {
+	if got, _ := thief.Try("SET", "k", "stolen"); got == harness.OK { // the node may close the connection
 		t.Error("a login with the old password is good for a write")
 	}
 }
