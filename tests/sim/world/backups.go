@@ -78,7 +78,8 @@ func (w *world) shuffledAddrs(most int) string {
 	return strings.Join(addrs[:min(most, len(addrs))], ",")
 }
 
-// backUp takes a full backup. It is slow, so that the node must keep its files meanwhile.
+// backUp takes a full backup, if possible through a node that lags. The backup is slow, so that the
+// node must keep its files meanwhile.
 func (w *world) backUp() bool {
 	if !try(w.backups.busy) {
 		return false
@@ -88,16 +89,33 @@ func (w *world) backUp() bool {
 	if rand.IntN(4) == 0 {
 		j.cutAt = 1 + rand.IntN(30)
 	}
-	_, err := w.takeBackup(j, rand.IntN(4) == 0)
+	addrs := w.shuffledAddrs(1 + rand.IntN(4))
+	if m := w.awaitLagging(upTo(10 * time.Second)); m != nil {
+		addrs = m.at(respPort) + "," + addrs
+	}
+	_, err := w.takeBackup(j, addrs, rand.IntN(4) == 0)
 	return err == nil
+}
+
+// awaitLagging returns a running node that lacks some writes, or nil if none does within the limit.
+func (w *world) awaitLagging(limit time.Duration) *machine {
+	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(tickTime) {
+		m := w.anyMachine()
+		if p := m.process.Load(); p != nil {
+			if store := p.store(); store != nil && appliedBy(store)+10 < w.history.seen() {
+				return m
+			}
+		}
+	}
+	return nil
 }
 
 var upToEntry = regexp.MustCompile(`\nup to entry (\d+):`)
 
 // takeBackup makes an archive, or updates backupDir, and judges the result.
-func (w *world) takeBackup(j job, archive bool) (backup, error) {
+func (w *world) takeBackup(j job, addrs string, archive bool) (backup, error) {
 	b, seen := backup{on: w.backups.full}, w.history.seen()
-	if j.args = []string{"backup", backupDir, "--addr", w.shuffledAddrs(1 + rand.IntN(4))}; archive {
+	if j.args = []string{"backup", backupDir, "--addr", addrs}; archive {
 		j.args[1] = "-"
 	}
 	e := b.on.run(context.Background(), j)

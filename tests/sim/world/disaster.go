@@ -191,6 +191,9 @@ func (r *record) forgetElections() {
 	elections := r.elections
 	r.elections = map[string]string{}
 	r.mu.Unlock()
+	if len(elections) == 0 {
+		return
+	}
 	terms, err := workload.LeaderPerTerm(elections)
 	if r.count(r.run.Judged, oneLeader.name, terms); err != nil {
 		r.violate(oneLeader, "", "%v", err)
@@ -207,7 +210,7 @@ func (d *disaster) loseAll() (f founding, err error) {
 	if len(d.backups.spans) > 0 && rand.IntN(3) > 0 {
 		b = d.anyMoment()
 	} else if err = poll(healTime, func() (err error) {
-		b, err = d.takeBackup(job{}, rand.IntN(3) == 0)
+		b, err = d.takeBackup(job{}, d.shuffledAddrs(1), rand.IntN(3) == 0)
 		return err
 	}); err != nil {
 		return f, fmt.Errorf("no backup of a healthy cluster succeeds: %w", err)
@@ -231,7 +234,6 @@ func (d *disaster) intoEmptyDir(way string, j job) founding {
 // found runs the job that makes the first directory, and often cuts it short. It returns when the
 // founder runs.
 func (d *disaster) found(f founding) error {
-	d.forgetElections()
 	if rand.IntN(3) > 0 {
 		rehearsal := d.on.afterPowerCut().run(context.Background(), f.job)
 		f.cutAt = max(rehearsal.changes-rand.IntN(1+rehearsal.changes>>rand.IntN(2)), 1) // more often near the end
@@ -252,9 +254,14 @@ func (d *disaster) found(f founding) error {
 	if err := d.checkFounder(); err != nil {
 		return err
 	}
-	d.founder.insert(d.on.disks[d.founder.name])
-	d.founder.holds.Add(-1)
+	d.startFounder(d.on.disks[d.founder.name])
 	return nil
+}
+
+func (d *disaster) startFounder(disk *simdisk.Mem) {
+	d.forgetElections()
+	d.founder.insert(disk)
+	d.founder.holds.Add(-1)
 }
 
 // servesUnfinished tries a node on a copy of the unfinished directory. If the node serves, the
@@ -263,8 +270,7 @@ func (d *disaster) servesUnfinished() bool {
 	m := d.founder
 	m.leaving.Store(true) // it may refuse to start
 	defer m.leaving.Store(false)
-	m.insert(d.on.disks[m.name].KillClone())
-	m.holds.Add(-1)
+	d.startFounder(d.on.disks[m.name].KillClone())
 	began, ended := time.Now(), false
 	if poll(10*time.Second, func() error {
 		if m.locked(func() { ended = m.endedAt.After(began) }); ended {
