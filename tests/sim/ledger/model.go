@@ -128,10 +128,11 @@ func (e *evaluation) fails(c *pb.Compare) bool {
 }
 
 func (e *evaluation) read(r *pb.RangeRequest) *pb.RangeResponse {
-	keys, known := e.keys, true
+	keys := e.keys
 	if r.Revision > e.base {
 		e.refusals = append(e.refusals, rpctypes.ErrGRPCFutureRev)
 	} else if r.Revision > 0 {
+		var known bool
 		keys, known = e.ledger.keysAt(r.Revision)
 		e.past, e.blind = append(e.past, r.Revision), e.blind || !known
 	}

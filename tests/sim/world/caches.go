@@ -51,7 +51,7 @@ type cacheEntry struct {
 }
 
 func cacheWithTracking(p *program) {
-	t := &caches{program: p, database: []string{"0", "2"}[rand.IntN(2)], entries: map[*cacheEntry]bool{}}
+	t := &caches{program: p, database: []string{"0", "2", "2"}[rand.IntN(3)], entries: map[*cacheEntry]bool{}}
 	p.repeat(200*time.Millisecond, t.writeAndAudit)
 	for range 3 {
 		p.repeat(time.Second, t.cache)
@@ -96,7 +96,7 @@ func (t *caches) writeAndAudit() {
 	}
 	defer c.close()
 	_, err = c.do("SELECT", t.database)
-	for n := 0; n < 20 && err == nil; n++ {
+	for n := 0; n < 20 && err == nil && !t.ending.Load(); n++ {
 		time.Sleep(upTo(2 * time.Second))
 		if _, err = c.do(t.someChange()...); err == nil || strings.HasPrefix(err.Error(), "ERR no such key") {
 			err = t.audit(c)
@@ -153,7 +153,7 @@ func (t *caches) cache() {
 	// A client that only reads stays with a node that is cut off, because no command of it waits.
 	writes := oneIn(2)
 	err = c.track()
-	for end := time.Now().Add(upTo(2 * time.Minute)); err == nil && time.Now().Before(end); time.Sleep(upTo(time.Second)) {
+	for end := time.Now().Add(upTo(2 * time.Minute)); err == nil && time.Now().Before(end) && !t.ending.Load(); time.Sleep(upTo(time.Second)) {
 		if err = c.fill(); err == nil && writes && oneIn(4) {
 			err = c.write()
 		}
@@ -247,8 +247,8 @@ func (c *cache) staleBefore(t time.Time) (stale []*cacheEntry) {
 // when the leader deletes the key.
 func (e *cacheEntry) mayHaveExpired() bool { return strings.HasPrefix(fmt.Sprint(e.value), fleeting) }
 
-// write changes a key. Its invalidation, and those of all earlier writes, leave with the reply, so
-// they come before the next one.
+// write changes a key. Its invalidation, and those of all earlier writes, leave with the reply. The
+// simulated network delivers them together too.
 func (c *cache) write() error {
 	key, began := someString(), time.Now()
 	own := c.values[key]
@@ -261,8 +261,10 @@ func (c *cache) write() error {
 	if c.has("NOLOOP") || c.has("REDIRECT") {
 		return nil
 	}
-	if _, err := c.data.do("PING"); err != nil {
-		return err
+	for c.data.in.Buffered() > 0 {
+		if _, _, err := c.data.next(); err != nil {
+			return err
+		}
 	}
 	if c.judged(freshCaches); own != nil && c.values[key] == own {
 		c.object(freshCaches, "%s has acknowledged the client's own write of %s, and has not invalidated it; options %q", c.node.name, key, c.options)
@@ -326,24 +328,30 @@ func (c *pushConn) do(args ...string) (any, error) {
 	if err == nil {
 		_, err = c.conn.Write(harness.Encode(args...))
 	}
-	for err == nil {
-		var reply any
-		reply, err = c.read()
-		if time.Since(began) > 250*time.Millisecond {
-			c.delayed = time.Now()
-		}
-		switch list, _ := reply.([]any); {
-		case err != nil:
-		case len(list) == 2 && list[0] == "invalidate", len(list) == 3 && list[0] == "message":
-			keys, _ := list[len(list)-1].([]any) // nil stands for all
-			c.invalidate(keys)
-		case len(list) == 2 && list[0] == "tracking-redir-broken":
-			err = errors.New("the connection for the invalidations is closed")
-		default:
-			return reply, nil
-		}
+	var reply any
+	for isReply := false; err == nil && !isReply; {
+		reply, isReply, err = c.next()
 	}
-	return nil, err
+	if time.Since(began) > 250*time.Millisecond {
+		c.delayed = time.Now()
+	}
+	return reply, err
+}
+
+// next reads a reply, or passes an invalidation on.
+func (c *pushConn) next() (reply any, isReply bool, err error) {
+	reply, err = c.read()
+	switch list, _ := reply.([]any); {
+	case err != nil:
+		return nil, false, err
+	case len(list) == 2 && list[0] == "invalidate", len(list) == 3 && list[0] == "message":
+		keys, _ := list[len(list)-1].([]any) // nil stands for all
+		c.invalidate(keys)
+		return nil, false, nil
+	case len(list) == 2 && list[0] == "tracking-redir-broken":
+		return nil, false, errors.New("the connection for the invalidations is closed")
+	}
+	return reply, true, nil
 }
 
 // read returns a list, nil, or a string, which may be the text of a number.

@@ -58,14 +58,15 @@ func (u *keyUsers) visit() {
 	const beat = time.Second
 	c := dialEtcd(u.net, u.anyMachine())
 	defer c.close()
-	for range 5 + rand.IntN(20) {
+	for beats := 5 + rand.IntN(20); beats > 0 && !u.ending.Load(); beats-- {
 		time.Sleep(time.Until(time.Now().Truncate(beat).Add(beat)) + upTo(2*u.plan.syncTime))
 		for range rand.IntN(5) {
-			patience := []time.Duration{upTo(4 * u.plan.syncTime), 2 * time.Second, 2 * time.Second, u.plan.leaderWait + 5*time.Second}[rand.IntN(4)]
-			if patience < time.Second && rand.IntN(4) > 0 {
-				patience = time.Second
+			began, patience := time.Now(), 2*time.Second
+			if oneIn(4) { // the node gives up first
+				patience = u.plan.leaderWait + 5*time.Second
+			} else if oneIn(12) { // the client leaves while its call runs
+				patience = upTo(4 * u.plan.syncTime)
 			}
-			began := time.Now()
 			if within(patience, func(ctx context.Context) error { return u.act(ctx, c) }) != nil && time.Since(began) >= time.Second {
 				return
 			}

@@ -85,7 +85,7 @@ func (t *contest) compete(library *clientv3.Client) {
 	} else {
 		err = c.askNodes(ctx)
 	}
-	if c.say("%s asks for the lock: %v", c.key, err); err == nil {
+	if c.say("%s asks for the lock: %v", c.key, err); err == nil && !t.ending.Load() {
 		c.hold(ctx)
 		if oneIn(10) { // it dies, and its lease runs out
 			return

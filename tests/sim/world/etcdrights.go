@@ -53,8 +53,7 @@ func tryEtcdRights(p *program) {
 		defer cancel()
 		var err error
 		for _, step := range []func(context.Context) error{t.create, t.logIn, t.grant, t.revoke, t.remove} {
-			if err == nil {
-				time.Sleep(upTo(time.Second))
+			if time.Sleep(upTo(time.Second)); err == nil && !p.ending.Load() {
 				err = step(ctx)
 			}
 		}
