@@ -201,21 +201,22 @@ func (w *world) follow(ctx context.Context) {
 	defer cancel()
 	running, terminate := context.WithCancel(context.Background())
 	defer terminate()
-	signalled := make(chan uint64, 1)
-	defer context.AfterFunc(ctx, func() {
-		signalled <- w.history.seen()
+	signaled := make(chan uint64, 1)
+	stop := context.AfterFunc(ctx, func() {
+		signaled <- w.history.seen()
 		terminate()
-	})()
+	})
+	defer stop()
 	e := w.backups.continuous.run(running, j)
 	switch {
 	case e.cut || !strings.Contains(e.stderr, "following node"): // a backup that reaches no node does not begin
-	case e.code != 0 && len(signalled) > 0 && strings.Contains(e.stderr, "interrupted before the first whole copy"):
-	case e.code != 0 || len(signalled) == 0:
+	case e.code != 0 && len(signaled) > 0 && strings.Contains(e.stderr, "interrupted before the first whole copy"):
+	case e.code != 0 || len(signaled) == 0:
 		w.verdict(continuousBackup, "the continuous backup has ended", fmt.Errorf("exit code %d: %s", e.code, e.stderr))
 	case strings.Contains(e.stderr, "the last writes may be missing"):
 		w.verdict(continuousBackup, "the continuous backup", w.checkContinuous(0))
 	default:
-		w.verdict(continuousBackup, "the continuous backup", w.checkContinuous(<-signalled))
+		w.verdict(continuousBackup, "the continuous backup", w.checkContinuous(<-signaled))
 	}
 }
 

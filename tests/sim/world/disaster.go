@@ -4,7 +4,6 @@ package world
 // makes a new cluster from the directories that have survived, or from a backup.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -329,7 +328,7 @@ func (d *disaster) grow() error {
 	if err := poll(healTime, d.isGrown); err != nil {
 		return fmt.Errorf("the cluster does not grow: %w", err)
 	}
-	return cmp.Or(d.checkNodes(), d.checkEtcdRevision(), d.checkOldBackup())
+	return errors.Join(d.checkNodes(), d.checkEtcdRevision(), d.checkOldBackup())
 }
 
 // dismiss checks that a node of the old cluster serves nobody, and then empties its directory.
@@ -351,7 +350,7 @@ func (d *disaster) dismiss(ghost *machine) error {
 
 func (d *disaster) isGrown() error {
 	var members cluster.Members
-	if err := cmp.Or(d.allReady(), d.askJSON(d.founder, &members, "RAFTCASK", "MEMBERS")); err != nil {
+	if err := errors.Join(d.allReady(), d.askJSON(d.founder, &members, "RAFTCASK", "MEMBERS")); err != nil {
 		return err
 	}
 	if members.Voters != d.plan.voters || len(members.Members) != len(d.machines) {

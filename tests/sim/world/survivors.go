@@ -79,7 +79,7 @@ func (d *disaster) loseMajority(survivors []*machine) (f founding, err error) {
 	}
 	var plan struct{ Chosen struct{ Dir string } }
 	e := d.on.do(append(args, "--output", "json")...)
-	if err := cmp.Or(e.err(), json.Unmarshal([]byte(e.stdout), &plan)); err != nil {
+	if err := errors.Join(e.err(), json.Unmarshal([]byte(e.stdout), &plan)); err != nil {
 		return f, fmt.Errorf("%s: %w", args, err)
 	}
 	if plan.Chosen.Dir != d.founder.mountedDir() {
