@@ -79,6 +79,12 @@ func (g *Group) Alarm() string {
 	return ""
 }
 
+// Terms returns the term that raft takes to be stored, and the term of the stored vote.
+func (g *Group) Terms() (term, voteTerm uint64) {
+	voteTerm, _ = g.stable.GetUint64([]byte("LastVoteTerm")) // 0 without a vote
+	return g.stable.Term(), voteTerm
+}
+
 // RestartRaft makes the watchdog restart raft.
 func (g *Group) RestartRaft() {
 	if s := g.instance(); s != nil {

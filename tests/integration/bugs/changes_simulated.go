@@ -8,7 +8,7 @@ var judgedChanges = []change{
 		{"cluster/internal/saferaft/overlap.go", `l.synced = covers`, `l.synced = max(covers, l.written)`},
 	}},
 	// A node forgets its vote when it restarts.
-	{"vote-forgotten", simulation, `one vote|one leader`, edits{
+	{"vote-forgotten", simulation, `vote|one leader`, edits{
 		{"cluster/votes/votes.go", `s.stored, err = decodeBallot(value)`, `if s.stored, err = decodeBallot(value); s.stored.voteTerm == s.stored.term {
 			s.stored.voteTerm, s.stored.candidate = 0, nil
 		}`},

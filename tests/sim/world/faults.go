@@ -1,6 +1,7 @@
 package world
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -32,6 +33,7 @@ var faults = []fault{
 	{name: "power cut everywhere", silent: true, reboots: true, spreads: true, strike: powerCutEverywhere},
 	{name: "power cut while it votes", silent: true, reboots: true, spreads: true, strike: powerCutWhileVoting},
 	{name: "dies while it changes files", silent: true, reboots: true, strike: dieAtFiles},
+	{name: "dies after it speaks", silent: true, reboots: true, strike: dieAfterSpeaking},
 	{name: "frozen", silent: true, needsExact: true, strike: (*machine).freeze},
 	{name: "two nodes down", voters: 3, spreads: true, strike: func(m *machine) func() {
 		other := m.other()
@@ -268,6 +270,25 @@ func dieAtFiles(m *machine) func() {
 		p.end(rand.IntN(2) == 0)
 		select {} // the operation never happens
 	})
+}
+
+// dieAfterSpeaking ends the node when it has just sent something, which it may not have stored.
+// Most often that is what it says about itself, which is in JSON, unless TLS hides that.
+func dieAfterSpeaking(m *machine) func() {
+	trap := func(data []byte) bool {
+		p := m.process.Load()
+		if p == nil || rand.IntN(200) > 0 && (!bytes.Contains(data, []byte(`{"`)) || rand.IntN(2) > 0) {
+			return false
+		}
+		m.w.samples.began.Add(1)
+		goruntime.Simulation.Go(func() {
+			m.w.note("", "%s dies after it has sent %d bytes", m.name, len(data))
+			p.end(rand.IntN(2) == 0)
+		})
+		return true
+	}
+	m.lastWords.Store(&trap)
+	return func() { m.lastWords.CompareAndSwap(&trap, nil) }
 }
 
 func resetConnections(m *machine) func() {

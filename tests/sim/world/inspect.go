@@ -14,6 +14,7 @@ type groupHooks interface {
 	Durable() (index, term uint64, voters []string)
 	CheckLog(from uint64) (last uint64, err error)
 	Alarm() string
+	Terms() (term, voteTerm uint64)
 	RestartRaft()
 	Snapshot(trailing uint64)
 	TellToLead(id string)
@@ -95,6 +96,7 @@ func (p *process) look(last *inspection) {
 	if p.w.objects(wholeLog, err != nil, p.hurt() || !p.isSound() || p.ctx.Err() != nil || p.node() != last.node) {
 		p.w.violate(wholeLog, "", "%s: %v", p.name, err)
 	}
+	p.checkBallot(last.node.ID(), hooks)
 	voters := slices.Sorted(slices.Values(hooks.Voters()))
 	if s == nil || p.dead.Load() {
 		return
@@ -141,13 +143,33 @@ func (p *process) look(last *inspection) {
 // would hide the fault that has led to that.
 func (p *process) checkIdentity(id, alarm string) {
 	before := p.nodeID()
-	if before == "" || p.w.ending.Load() || !p.w.judges(keepsItsID, !p.isSound() || p.leaving.Load()) {
+	if before == "" || p.w.over.Load() || !p.w.judges(keepsItsID, !p.isSound() || p.leaving.Load()) {
 		return
 	}
 	if id != before {
 		p.w.violate(keepsItsID, "", "%s has given up its data, and is %s now", before, id)
 	} else if alarm != "" {
 		p.w.violate(keepsItsID, "", "%s distrusts its disk: %s", id, alarm)
+	}
+}
+
+// ballot is what a node has stored about elections.
+type ballot struct {
+	id             string
+	term, voteTerm uint64
+}
+
+// checkBallot objects if a node has forgotten its term, or its vote in that term. It would vote
+// twice only if a second candidate asked in time, which few runs bring about.
+func (p *process) checkBallot(id string, hooks groupHooks) {
+	stored := p.ballot.Load()
+	term, voteTerm := hooks.Terms()
+	if stored == nil || stored.id != id || p.w.over.Load() {
+		return
+	}
+	forgotten := term < stored.term || term == stored.voteTerm && voteTerm < term
+	if p.w.objects(keepsItsVote, forgotten, !p.isSound()) {
+		p.w.violate(keepsItsVote, "", "%s has stored term %d and a vote in term %d, and now has %d and %d", id, stored.term, stored.voteTerm, term, voteTerm)
 	}
 }
 

@@ -26,6 +26,7 @@ var (
 	rightAnswers   = newJudge("answers", linearizable)
 	oneLeader      = newJudge("one leader", linearizable)
 	oneVote        = newJudge("one vote", linearizable)
+	keepsItsVote   = newJudge("keeps its vote", linearizable)
 	wholeLog       = newJudge("whole log", durable)
 	onDisks        = newJudge("on the disks", durable)
 	keepsItsID     = newJudge("keeps its id", "A node distrusts or heals its directory only if that is damaged, set back or empty.")

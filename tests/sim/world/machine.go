@@ -39,11 +39,14 @@ type machine struct {
 	process atomic.Pointer[process] // nil while none runs
 	holds   atomic.Int32            // no process starts while there are any
 	freezes atomic.Int32
-	ahead   atomic.Int64 // how far the wall clock is ahead, ns
-	leaving atomic.Bool  // the node is no member, or will soon be none
-	drive   drive
-	marks   marks
-	witness witness
+	ahead   atomic.Int64           // how far the wall clock is ahead, ns
+	leaving atomic.Bool            // the node is no member, or will soon be none
+	ballot  atomic.Pointer[ballot] // the last one that was synced
+	// lastWords is told what the node sends, until it returns true.
+	lastWords atomic.Pointer[func(data []byte) bool]
+	drive     drive
+	marks     marks
+	witness   witness
 
 	scrubbing scrubbing
 
@@ -92,6 +95,14 @@ func (m *machine) locked(do func()) {
 func (m *machine) nodeID() (id string) {
 	m.locked(func() { id = m.id })
 	return id
+}
+
+// sends is called before the machine sends anything, so it must not wait.
+func (m *machine) sends(data []byte) {
+	m.noteProgress()
+	if trap := m.lastWords.Load(); trap != nil && (*trap)(data) {
+		m.lastWords.CompareAndSwap(trap, nil)
+	}
 }
 
 // isSound reports whether the run has left the node's directory alone. Damage may go unnoticed for

@@ -84,9 +84,9 @@ func (p *program) listenToEtcd(bound time.Duration) *listener {
 
 // rangeOver reads a watch until its channel is closed, and returns the last error.
 func (l *listener) rangeOver(watch clientv3.WatchChan) (err error) {
-	last := int64(0)
+	var last, compacted int64
 	for answer := range watch {
-		err = answer.Err()
+		err, compacted = answer.Err(), answer.CompactRevision
 		for _, event := range answer.Events {
 			if l.judged(watchGoesOn); last > 0 && event.Kv.Version != last+1 {
 				l.object(watchGoesOn, "got version %d after version %d", event.Kv.Version, last)
@@ -96,7 +96,7 @@ func (l *listener) rangeOver(watch clientv3.WatchChan) (err error) {
 		}
 	}
 	if errors.Is(err, rpctypes.ErrCompacted) {
-		if l.reach(historyGone); !l.mayBeCompacted() {
+		if l.reach(historyGone); !l.compacted.Load() && compacted > l.compactedBelow.Load() {
 			l.object(watchGoesOn, "its history is gone, although nobody has compacted it")
 		}
 	}

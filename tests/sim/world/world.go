@@ -61,6 +61,7 @@ type world struct {
 	desk     *simnet.Process // the operator's computer, which no fault hits
 	programs []*program
 	ending   atomic.Bool // the programs shall stop
+	over     atomic.Bool // the traffic is checked, and the operator may do to the disks what it likes
 	samples  samples
 	progress progress
 	faults   activeFaults
@@ -107,7 +108,7 @@ func newWorld(seed uint64) *world {
 	w.net.Sent = func(from, to netip.AddrPort, data []byte) {
 		w.trace(int(from.Port())<<16|int(to.Port()), data)
 		if i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.addr == from.Addr() }); i >= 0 {
-			w.machines[i].noteProgress()
+			w.machines[i].sends(data)
 		}
 	}
 	w.desk = w.net.Start(netip.AddrFrom4([4]byte{127, 0, 2, 1}))
@@ -163,6 +164,7 @@ func (w *world) play(t testing.TB) {
 	for _, err := range result.Violations {
 		w.violate(rightAnswers, "", "%v", err)
 	}
+	w.over.Store(true)
 	w.endWithDisaster()
 }
 
