@@ -50,7 +50,7 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 	n5, replica := addNode(c, "n5"), addNode(c, "r1", "--non-voter")
 	c.AwaitVoters("n1", "n2", "n3", "n4", "n5")
 	load.WaitForProgress(t, 100)
-	mustSay(t, 0, "n5", "cluster", "transfer", "n5", "--addr", c.Nodes[1].Resp)
+	wantInOrder(t, c.MustChange("transfer", "n5", "--addr", c.Nodes[1].Resp), "n5")
 	c.MustChange("remove", "n1", "--addr", c.Nodes[2].Resp)
 	load.WaitForProgress(t, 100)
 	c.MustChange("leave", "--addr", n5.Resp) // n5 is the leader

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -216,10 +217,22 @@ func (c *Cluster) AwaitVoters(ids ...string) {
 	})
 }
 
-// MustChange runs a subcommand of "raftcask cluster" that must succeed.
+// MustChange runs a subcommand of "raftcask cluster" that must succeed. Writes wait while the
+// leadership is handed over, so a leader gives that up soon, and refuses the change. Then MustChange
+// repeats the command, as an operator does.
 func (c *Cluster) MustChange(args ...string) string {
 	c.T.Helper()
-	return MustCLI(c.T, 60*time.Second, append([]string{"cluster"}, args...)...).Stdout
+	var o Result
+	Eventually(c.T, ReadyTimeout, "the leadership is handed over", func() error {
+		if o = RunCLI(c.T, time.Minute, append([]string{"cluster"}, args...)...); strings.Contains(o.Stderr, "leadership was not handed") {
+			return errors.New(o.Stderr)
+		}
+		return nil
+	})
+	if o.Code != 0 {
+		c.T.Fatalf("raftcask cluster %v: %v", args, o)
+	}
+	return o.Stdout
 }
 
 // MustStatus is Status, and fails the test if nobody answers.
