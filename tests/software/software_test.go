@@ -84,11 +84,31 @@ func (s *software) test(t *testing.T, addrs []string) string {
 			t.Fatalf("not installed (on Debian: apt-get install %s): %v\n%s", s.packages, err, out)
 		}
 	}
+	for _, addr := range addrs {
+		awaitNode(t, addr)
+	}
 	version, err := s.run(t.Context(), addrs)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return version
+}
+
+// awaitNode waits until a node serves, with the feature level of a new cluster. The software before
+// may have killed it.
+func awaitNode(t *testing.T, addr string) {
+	t.Helper()
+	client := goredis.NewClient(&goredis.Options{Addr: addr})
+	defer func() { _ = client.Close() }()
+	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+		err := client.HTTL(t.Context(), "none", "field").Err()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s does not serve: %v", addr, err)
+		}
+	}
 }
 
 // run runs the software on an empty cluster.
