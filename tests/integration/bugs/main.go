@@ -4,7 +4,7 @@
 // fails for the right reason.
 //
 //	make bugs                                    all of them
-//	make bugs BUGS=sim/                          those that the simulation must notice too
+//	make bugs BUGS=sim/                          those that the simulation must notice
 //	go run ./tests/integration/bugs clock log    those whose name contains one of the words
 //
 // The working copy is not touched: the changed files are in a temporary directory, and the go
@@ -49,7 +49,7 @@ func run(ctx context.Context, words []string) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	chosen := slices.DeleteFunc(slices.Concat(changes, simulatedChanges()), func(c change) bool {
-		return len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool { return strings.Contains(c.name, w) })
+		return len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool { return strings.Contains(c.name, w) || w == simulatedPrefix && c.test == simulation })
 	})
 	if err := build(ctx, dir, chosen); err != nil {
 		return err
