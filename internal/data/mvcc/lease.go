@@ -97,6 +97,7 @@ func (s *store) runLease(r *Request, user string) Result {
 	case l == nil && r.Verb == Revoke:
 		must(ErrNoLease)
 	case !l.live() && r.Verb != Revoke:
+		s.checkLease(r.Lease)
 		return Result{TTL: -1}
 	case !usable(l) && (r.Verb == Revoke || r.WithKeys):
 		must(ErrDenied)
@@ -109,7 +110,24 @@ func (s *store) runLease(r *Request, user string) Result {
 			result.KVs = append(result.KVs, KeyValue{Key: key})
 		}
 	}
+	s.checkLease(r.Lease)
 	return result
+}
+
+// leaseAttempts ends the attempts to read a lease whose keys change all the time. Its list then has
+// every key that stayed throughout the read.
+const leaseAttempts = 8
+
+// checkLease is the last step of a read of a lease. Leases have no history, so the read begins again
+// if the lease may have changed since the revision of the answer.
+func (s *store) checkLease(id int64) {
+	if s.writing || s.attempt >= leaseAttempts {
+		return
+	}
+	index, found := s.records.Index(leaseKey(id))
+	if _, now := s.loadState(); now != s.stateIndex && (!found || index > s.stateIndex) {
+		must(errOvertaken)
+	}
 }
 
 func (s *store) grant(r *Request, owner string) *lease {

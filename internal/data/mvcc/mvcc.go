@@ -102,6 +102,7 @@ type store struct {
 
 	writing  bool   // the request may write, so nothing changes beside it
 	changed  bool   // State must be saved
+	attempt  int    // how often the request was overtaken
 	versions uint32 // how many the request has added; they share one revision
 
 	examined, readBytes, writtenBytes int
@@ -113,8 +114,8 @@ func Run(records Records, r *Request, user string) (result Result, err error) {
 	if err := r.Check(); err != nil {
 		return Result{}, err
 	}
-	for {
-		s := &store{records: records, writing: r.Writes()}
+	for attempt := 0; ; attempt++ {
+		s := &store{records: records, writing: r.Writes(), attempt: attempt}
 		err = s.try(func() { result = s.run(r, user) })
 		if !errors.Is(err, errOvertaken) { // otherwise the next attempt finds out whether that matters
 			return result, err
@@ -122,8 +123,8 @@ func Run(records Records, r *Request, user string) (result Result, err error) {
 	}
 }
 
-// errOvertaken ends a read if the sweep may have removed what it needed.
-var errOvertaken = errors.New("the sweep has overtaken the read")
+// errOvertaken ends a read if the sweep or a write may have removed what it needed.
+var errOvertaken = errors.New("the read was overtaken")
 
 // failure is the panic with which the methods of store end a request.
 type failure struct{ error }

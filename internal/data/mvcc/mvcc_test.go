@@ -141,6 +141,22 @@ func TestReadBesideTheSweepMissesNoKey(t *testing.T) {
 }
 
 // FuzzPrefix checks what ACLs rely on: every key of a span has the span's prefix.
+func TestLeaseThatEndsDuringItsReadIsNotShownWithHalfOfItsKeys(t *testing.T) {
+	m := newMemory()
+	m.run(t, Request{Verb: Grant, Lease: 7, TTL: 10})
+	for i := range walkKeys + 1 {
+		r := put(fmt.Sprint(i), "")
+		r.Lease = 7
+		m.run(t, r)
+	}
+	var ended Result
+	m.onWalk = func() { ended = m.run(t, Request{Verb: Revoke, Lease: 7}) }
+	got := m.run(t, Request{Verb: TimeToLive, Lease: 7, WithKeys: true})
+	if got.TTL != -1 || len(got.KVs) > 0 || got.Revision != ended.Revision {
+		t.Errorf("%d s and %d keys at revision %d; the lease has ended at %d", got.TTL, len(got.KVs), got.Revision, ended.Revision)
+	}
+}
+
 func FuzzPrefix(f *testing.F) {
 	words := []string{"", "\x00", "a", "a/", "a0", "a00", "a/x", "a\xff", "a\xff\xff", "b", "b\x00", "\xff", "\xff\x01"}
 	for _, from := range words {
