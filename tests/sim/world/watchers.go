@@ -20,12 +20,13 @@ import (
 type listener struct {
 	*program
 	written, heard atomic.Int64
+	mayStay        bool // its stream may stay with a node for a minute after a compaction; set before the first write
 }
 
 // listen raises a counter about once a second, from a computer that no fault hits. raise returns
-// the new value. The listener must hear of each value within bound, unless something fails
+// the new value. The listener must hear of each value within deafTime, unless something fails
 // meanwhile.
-func (p *program) listen(bound time.Duration, raise func(ctx context.Context) (int64, error)) *listener {
+func (p *program) listen(raise func(ctx context.Context) (int64, error)) *listener {
 	l := &listener{program: p}
 	p.repeat(time.Second, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
@@ -40,7 +41,7 @@ func (p *program) listen(bound time.Duration, raise func(ctx context.Context) (i
 		if l.heard.Load() >= goal {
 			p.judged(watcherHears)
 			goal, since = l.written.Load(), time.Now()
-		} else if time.Since(since) > bound {
+		} else if bound := l.deafTime(); time.Since(since) > bound {
 			if c := p.lookBack(bound, allNodes); p.judges(watcherHears, c.began+c.ended > 0 || c.outage >= 2*time.Second || l.written.Load() <= goal+5) {
 				l.deaf(goal, since)
 			}
@@ -48,7 +49,7 @@ func (p *program) listen(bound time.Duration, raise func(ctx context.Context) (i
 	})
 	p.finals = append(p.finals, func() {
 		last, began := l.written.Load(), time.Now()
-		if poll(bound, func() error {
+		if poll(l.deafTime(), func() error {
 			if l.heard.Load() < last {
 				return errors.New("deaf")
 			}
@@ -66,14 +67,17 @@ func (l *listener) deaf(goal int64, since time.Time) {
 
 // deafTime is how long a watcher may hear nothing: its node waits for a leader, or its library for
 // a silent node. Afterwards, it may try each of the others.
-func (p *program) deafTime() time.Duration {
-	return max(p.plan.leaderWait, etcdKeepAlive) + 30*time.Second
+func (l *listener) deafTime() time.Duration {
+	if l.mayStay && l.mayBeCompacted() {
+		return time.Minute + 30*time.Second
+	}
+	return max(l.plan.leaderWait, etcdKeepAlive) + 30*time.Second
 }
 
 // listenToEtcd counts by the versions of a key.
-func (p *program) listenToEtcd(bound time.Duration) *listener {
+func (p *program) listenToEtcd() *listener {
 	writer := newEtcd(p.desk, p.addrs(etcdPort)...)
-	return p.listen(bound, func(ctx context.Context) (int64, error) {
+	return p.listen(func(ctx context.Context) (int64, error) {
 		put, err := writer.Put(ctx, p.name, "", clientv3.WithPrevKV())
 		if err != nil {
 			return 0, err
@@ -106,7 +110,8 @@ func (l *listener) rangeOver(watch clientv3.WatchChan) (err error) {
 
 // watchEtcd knows all nodes. Now and then it opens a second watch on the same stream.
 func watchEtcd(p *program) {
-	l, c := p.listenToEtcd(p.deafTime()), newEtcd(p.net, p.addrs(etcdPort)...)
+	l, c := p.listenToEtcd(), newEtcd(p.net, p.addrs(etcdPort)...)
+	l.mayStay = true
 	p.repeat(time.Second, func() {
 		p.say("begins to watch")
 		if err := l.rangeOver(c.Watch(context.Background(), p.name)); !errors.Is(err, rpctypes.ErrCompacted) {
@@ -123,7 +128,7 @@ func watchEtcd(p *program) {
 // watchEtcdWithLeader uses one node at a time, and takes the next one when the watch ends. Further
 // watches stay with one node each, so that each election meets some.
 func watchEtcdWithLeader(p *program) {
-	l, next := p.listenToEtcd(p.deafTime()), 0
+	l, next := p.listenToEtcd(), 0
 	p.repeat(200*time.Millisecond, func() {
 		next++
 		p.watchWithLeader(p.machines[next%len(p.machines)], p.name, l.rangeOver)
@@ -180,7 +185,7 @@ func answers(ctx context.Context, c *clientv3.Client) error {
 // listenToRedis counts in the value of a key, and publishes each value.
 func (p *program) listenToRedis(key string) *listener {
 	writer := must(client.New(client.Options{Addrs: p.addrs(respPort), Dialer: p.desk.DialContext}))
-	return p.listen(p.deafTime(), func(ctx context.Context) (int64, error) {
+	return p.listen(func(ctx context.Context) (int64, error) {
 		reply, err := writer.Do(ctx, "EVAL", `local n = redis.call('INCR', KEYS[1]) redis.call('PUBLISH', KEYS[1], n) return n`, 1, key)
 		n, _ := reply.(int64) // 0 after an error
 		return n, err
