@@ -124,6 +124,19 @@ func (rs *receipts) noteRefusal(r *request, o *outcome) {
 	}
 }
 
+// foundNothing is what a blocking command gets in place of nil if full disks cannot settle its number.
+const foundNothing errorReply = "TRYAGAIN not applied: the disks are full; this copy has found nothing, and its number stays open"
+
+// noteEmptyWaits takes foundNothing for nil. The client sends each number once, so no copy is left.
+// Only waitOnce is concerned: in a pipeline, later commands may get the same refusal.
+func noteEmptyWaits(requests []request, outcomes []outcome) {
+	for i := range outcomes {
+		if requests[i].waits && errors.Is(outcomes[i].err, foundNothing) {
+			outcomes[i] = outcome{fate: answered}
+		}
+	}
+}
+
 // probeReceipts asks a node whether the cluster has ONCE. It is for users who may not use INFO.
 func (c *conn) probeReceipts() (offered bool, err error) {
 	if _, err := c.net.Write(appendCommand(nil, &request{name: "HELLO", slot: &slot{"probe", 1}})); err != nil {

@@ -207,6 +207,7 @@ func (o *operation) try(requests []request, outcomes []outcome, e *effort) bool 
 		e.node = c.node.addr
 		o.core.receipts.stamp(requests) // only now, because the first connection tells the feature level
 		err = o.exchange(c, requests, fresh, patience)
+		noteEmptyWaits(requests, fresh)
 		o.core.nodes.giveBack(c, way, err == nil)
 		o.core.nodes.report(c.node, fresh)
 	}

@@ -44,6 +44,9 @@ func (c *Call) runOnce(tx WholeTx, scripts Interpreter) Reply {
 	case last.Number == t.Number:
 		return c.repeat(last)
 	case c.Spec == once:
+		if string(c.Args[len(c.Args)-1]) == afterWait {
+			tx.NoteGrowth()
+		}
 		tx.PutReceipt(t.Key, receipt.Receipt{Number: t.Number, Closed: true})
 		return Nil()
 	}
@@ -88,6 +91,10 @@ func (c *Call) repeat(r receipt.Receipt) Reply {
 	return reply
 }
 
+// afterWait stands in place of the number in the settlement of a wait that has found nothing. Full
+// disks refuse it, or idle workers would use up the room that is kept for deletes and renewals.
+const afterWait = "waited"
+
 // Settlement returns the call that settles the ticket of c, if the client must not get r before
 // that call has run. These are the final replies for which the leader keeps no receipt: a blocking
 // command has found nothing or was unblocked, or a command is beyond a limit. A refusal after which
@@ -103,7 +110,11 @@ func (c *Call) Settlement(r *Reply) (settle Call, needed bool) {
 		return Call{}, false
 	}
 	// The leader reads the ticket, and not the slot and the number among the arguments.
-	return Call{Spec: once, Args: [][]byte{[]byte(once.Name), nil, nil}, ticket: c.ticket}, true
+	settle = Call{Spec: once, Args: [][]byte{[]byte(once.Name), nil, nil}, ticket: c.ticket}
+	if c.foundNothing(r) && c.Wait() != nil {
+		settle.Args[2] = []byte(afterWait)
+	}
+	return settle, true
 }
 
 // EndedEmpty reports whether r says that the number of a blocking command is settled. An earlier

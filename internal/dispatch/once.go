@@ -133,6 +133,8 @@ func settled(reply, answer command.Reply, last bool) command.Reply {
 		return answer.Elems()[0]
 	case !last && (unknown || command.IsNotApplied(&answer)):
 		return command.NotAppliedOutOfOrder(open)
+	case isNil(&reply) && answer.Cause() == command.CauseNoSpace: // package client recognizes the text
+		return command.NotApplied("the disks are full; this copy has found nothing, and its number stays open")
 	case unknown: // only of the settlement; this copy of the command has done nothing
 		return command.NotApplied(open)
 	}
