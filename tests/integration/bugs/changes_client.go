@@ -20,4 +20,12 @@ var clientChanges = []change{
 			kept[i] = value
 		}`},
 	}},
+	// A node that lags says OK to a change of the users, and goes on with the old ones.
+	{"users-change-without-the-node", "internal/server TestNodeThatLagsHasAUserWhenItHasChangedIt", `goes by the old password`, edits{
+		{"internal/server/accounts/accounts.go", `max(a.Patience, executor.LeaderWait)`, `executor.LeaderWait`},
+	}},
+	// A node that lags refuses the password of a new user.
+	{"new-users-are-strangers", "internal/server TestNewUserLogsInAtANodeThatLags", `WRONGPASS.*want ".OK"`, edits{
+		{"internal/dispatch/login.go", `if accepted == nil && sure {`, `if false {`},
+	}},
 }
