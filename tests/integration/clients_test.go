@@ -24,16 +24,19 @@ func TestRedisClients(t *testing.T) {
 			// A leader learns within a second what its followers say of themselves.
 			harness.Eventually(t, harness.ReadyTimeout, "ROLE and INFO agree with who leads", func() error { return checkRole(c, n) })
 		})
-		t.Run("largest key and value/"+n.ID, func(t *testing.T) {
-			key, value := strings.Repeat("k", command.MaxKeyBytes), strings.Repeat("v", command.DefaultMaxValueBytes)
-			wantReply(t, n.Ask("SET", key, value), harness.OK)
-			if got := n.Ask("APPEND", key, "v"); got == nil || got == int64(len(value)+1) {
-				t.Errorf("APPEND beyond the limit: %v", got)
-			}
-			if got := n.Ask("GET", key); got != value {
-				t.Errorf("GET returns another value: %.100v", got)
-			}
-		})
+	}
+}
+
+func TestLargestKeyAndValuePassEveryNode(t *testing.T) {
+	key, value := strings.Repeat("k", command.MaxKeyBytes), strings.Repeat("v", command.DefaultMaxValueBytes)
+	for _, n := range harness.StartCluster(t, 3).Nodes {
+		wantReply(t, n.Ask("SET", key, value), harness.OK)
+		if got := n.Ask("APPEND", key, "v"); got == nil || got == int64(len(value)+1) {
+			t.Errorf("APPEND beyond the limit: %v", got)
+		}
+		if got := n.Ask("GET", key); got != value {
+			t.Errorf("GET returns another value: %.100v", got)
+		}
 	}
 }
 
