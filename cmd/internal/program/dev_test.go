@@ -77,15 +77,13 @@ func TestDevRunsAClusterAndStopsIt(t *testing.T) {
 			t.Errorf("get through %d: %q, %s", port, stdout, stderr)
 		}
 	}
-	status := clusterStatus(t, ports[0])
-	roles := map[cluster.Role]int{}
-	for _, n := range status.Nodes {
-		roles[n.Role]++
-	}
-	if status.ClusterID == "" || roles[cluster.RoleLeader] != 1 || roles[cluster.RoleFollower] != 2 {
-		t.Errorf("status %+v", status)
-	}
-
+	eventually(t, "the status has a leader and two followers", func() bool {
+		status, roles := clusterStatus(t, ports[0]), map[cluster.Role]int{}
+		for _, n := range status.Nodes {
+			roles[n.Role]++
+		}
+		return status.ClusterID != "" && roles[cluster.RoleLeader] == 1 && roles[cluster.RoleFollower] == 2
+	})
 	pids := dev.pids(t)
 	if code := dev.stop(t); code != cli.ExitDone {
 		t.Errorf("exit code %d", code)

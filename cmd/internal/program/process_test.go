@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // program is the built binary: the tests below run real processes.
@@ -177,17 +178,18 @@ func alive(pid int) bool {
 	return !bytes.HasPrefix(rest, []byte("Z"))
 }
 
-// clusterStatus returns what "raftcask cluster status" prints.
-func clusterStatus(t *testing.T, port int) cluster.ClusterStatus {
+// clusterStatus returns what "raftcask cluster status" prints, once it names a leader and says that
+// writes are possible. The command itself waits for neither.
+func clusterStatus(t *testing.T, port int) (status cluster.ClusterStatus) {
 	t.Helper()
-	var status cluster.ClusterStatus
-	code, stdout, stderr := raftcask(t, "", "cluster", "status", "--output", "json", "--addr", loopback(port))
-	if code != cli.ExitDone {
-		t.Fatalf("cluster status: %s", stderr)
-	}
-	if err := json.Unmarshal([]byte(stdout), &status); err != nil {
-		t.Fatalf("%v in %q", err, stdout)
-	}
+	rig.Eventually(t, func() error {
+		code, stdout, stderr := raftcask(t, "", "cluster", "status", "--output", "json", "--addr", loopback(port))
+		status = cluster.ClusterStatus{}
+		if err := json.Unmarshal([]byte(stdout), &status); err != nil || code != cli.ExitDone || status.Leader == "" {
+			return fmt.Errorf("cluster status: exit code %d, %s%s", code, stdout, stderr)
+		}
+		return nil
+	})
 	return status
 }
 
