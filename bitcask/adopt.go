@@ -267,6 +267,8 @@ var errAdopting = errors.New("other contents are being adopted")
 func (s *Store) takeMerging() {
 	s.adopting.Add(1)
 	defer s.adopting.Add(-1)
+	s.adoptsNext.Lock()
+	defer s.adoptsNext.Unlock()
 	if end := s.giveWay.Load(); end != nil {
 		(*end)(errAdopting)
 	}
@@ -276,6 +278,8 @@ func (s *Store) takeMerging() {
 // holdMerging locks the mutex merges.merging for long work. The caller must call release. When
 // Adopt needs the mutex, the returned context ends with errAdopting.
 func (s *Store) holdMerging(ctx context.Context) (_ context.Context, release func()) {
+	s.adoptsNext.Lock()
+	s.adoptsNext.Unlock() //nolint:staticcheck // only the wait matters
 	s.merging.Lock()
 	ctx, end := context.WithCancelCause(ctx)
 	s.giveWay.Store(&end)

@@ -3,6 +3,7 @@ package bitcask
 import (
 	"errors"
 	"maps"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -187,4 +188,27 @@ func FuzzStream(f *testing.F) {
 			in.Abort()
 		}
 	})
+}
+
+// The merge begins again at once, because its segments are still there.
+func TestAdoptionIsNotPassedByAMergeThatHasGivenWay(t *testing.T) {
+	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
+	for range 100 {
+		ctx, release := s.holdMerging(t.Context())
+		adopted := false // guarded by merging
+		go func() {
+			s.takeMerging()
+			adopted = true
+			s.merging.Unlock()
+		}()
+		for <-ctx.Done(); s.adoptsNext.TryLock(); runtime.Gosched() {
+			s.adoptsNext.Unlock()
+		}
+		release()
+		_, release = s.holdMerging(t.Context())
+		passed := !adopted
+		if release(); passed {
+			t.Fatal("the merge has begun again before the adoption")
+		}
+	}
 }

@@ -23,6 +23,9 @@ type merges struct {
 	// (holdMerging).
 	giveWay  atomic.Pointer[context.CancelCauseFunc]
 	adopting atomic.Int32 // number of Adopt calls that wait for the mutex merging
+	// adoptsNext is locked while Adopt waits for the mutex merging. Otherwise work that has given way
+	// could take that mutex again and again, before Adopt gets to run.
+	adoptsNext sync.Mutex
 }
 
 // maintain makes hints and runs merges, one job at a time.
