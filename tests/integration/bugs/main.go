@@ -49,7 +49,9 @@ func run(ctx context.Context, words []string) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	chosen := slices.DeleteFunc(slices.Concat(changes, simulatedChanges()), func(c change) bool {
-		return len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool { return strings.Contains(c.name, w) || w == simulatedPrefix && c.test == simulation })
+		return len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool {
+			return strings.Contains(c.name, w) || w == simulatedPrefix && c.test == simulation
+		})
 	})
 	if err := build(ctx, dir, chosen); err != nil {
 		return err
