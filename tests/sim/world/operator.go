@@ -30,7 +30,7 @@ type command struct {
 	exclusive bool
 }
 
-const rollingRestart = "rolling restart or upgrade"
+const rollingRestart, rotation = "rolling restart or upgrade", "rotate the secret"
 
 var commands = []command{
 	{name: rollingRestart, exclusive: true, do: (*world).restartAll},
@@ -44,7 +44,7 @@ var commands = []command{
 	}},
 	{name: "remove a node that is down", exclusive: true, do: (*world).removeStopped},
 	{name: "replace a machine", exclusive: true, do: (*world).replaceMachine},
-	{name: "rotate the secret", exclusive: true, do: func(w *world) bool {
+	{name: rotation, exclusive: true, do: func(w *world) bool {
 		return w.plan.secret && w.untilDone(10*time.Minute, w.anyMachine(), "RAFTCASK", "ROTATE-SECRET")
 	}},
 	{name: "transfer the leadership", do: (*world).transfer},

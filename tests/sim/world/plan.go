@@ -80,8 +80,11 @@ func (p *plan) complete() {
 	if len(p.faults) == 0 {
 		p.faults = faults[:1]
 	}
-	if p.upgrade && !slices.ContainsFunc(p.commands, func(c command) bool { return c.name == rollingRestart }) {
-		p.commands = append(p.commands, commands[0])
+	for _, c := range commands { // few plans allow for these two, so all of those get them
+		needed := p.upgrade && c.name == rollingRestart || p.secret && c.name == rotation
+		if needed && !slices.ContainsFunc(p.commands, func(other command) bool { return other.name == c.name }) {
+			p.commands = append(p.commands, c)
+		}
 	}
 	// Other kinds read what these two write.
 	for _, name := range []string{"register", "several keys"} {

@@ -116,7 +116,9 @@ func trackUnknownWrites(p *program) {
 	for _, m := range p.machines {
 		c, n := plain{net: p.net, addr: m.at(respPort)}, 0
 		p.repeat(500*time.Millisecond, func() {
-			n++
+			if n++; c.conn == nil && rand.IntN(4) > 0 { // such a client is told UNKNOWN in short outages too
+				_, _ = c.do(time.Second, "CLIENT", "CAPA", "FAREWELL") // after an error, the write connects again
+			}
 			key := "unknown/" + m.name + "/" + strconv.Itoa(n)
 			reply, _ := c.do(time.Minute, "SET", key, "")
 			if text, _ := reply.(harness.RedisError); !strings.HasPrefix(string(text), "UNKNOWN") {
