@@ -63,7 +63,7 @@ func (s *stored) storeLevelThree(t *testing.T, n *node) {
 		for i := range size {
 			do("HSET timed:%d field-%d value-%020d", size, i, i)
 			if times += fmt.Sprint(" field-", i); i%3 != 0 {
-				do("HPEXPIREAT timed:%d %d FIELDS 1 field-%d", size, int64(farFuture+i), i)
+				do("HPEXPIREAT timed:%d %d FIELDS 1 field-%d", size, farFuture+int64(i), i)
 			}
 		}
 		reads = append(reads, times, fmt.Sprint("HGETALL timed:", size))
