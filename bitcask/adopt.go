@@ -182,26 +182,25 @@ func (st *Staging) closeHints() {
 //
 // Afterwards the log is empty. It continues after the index of the staging, or after
 // CheckpointInfo.Index if that is higher.
+//
+// The old keydir is freed before the new one is loaded, so that memory need not hold both. Readers
+// wait meanwhile. If the files that it has just read cannot be read then, the store is poisoned
+// with ErrCorrupt, and reads fail as in a closed store.
 func (s *Store) Adopt(st *Staging, as CheckpointInfo) error {
 	if st.segments == nil {
 		return errors.New("bitcask: adopt: the received checkpoint was deleted")
 	}
-	keys, c := keydir.New(s.opts.HashSeed), &st.checkpoint
-	l := &loader{store: s, keys: keys, segments: st.segments, hints: st.hints, point: commitPoint{index: c.AppliedIndex, cleared: c.Cleared}}
-	if err := l.loadKeys(); err != nil {
-		keys.Close()
+	if err := st.checkReadable(); err != nil {
 		return fmt.Errorf("bitcask: adopt: %w", err)
 	}
 	s.foreground.RLock() // Close waits until the old contents are gone
 	defer s.foreground.RUnlock()
-	old, err := s.replaceContents(st, keys, as)
+	unused, err := s.replaceContents(st, as)
+	s.readers.wait() // gets may still be reading the old contents
+	s.releaseEach(unused)
 	if err != nil {
-		keys.Close()
 		return fmt.Errorf("bitcask: adopt: %w", err)
 	}
-	s.readers.wait() // gets may still be reading the old contents
-	s.releaseEach(old.segments)
-	old.keys.Close()
 	st.closeHints()
 	st.segments = nil
 	_ = disk.RemoveStaging(s.fs, st.dir) // it is empty by now; if this fails, the next Open removes it
@@ -209,13 +208,22 @@ func (s *Store) Adopt(st *Staging, as CheckpointInfo) error {
 	return nil
 }
 
-// oldContents are what a store held before Adopt.
-type oldContents struct {
-	keys     *keydir.Keydir
-	segments []*segment
+// checkReadable reads what the loader will need, while a failure still leaves the store as it is.
+// That also brings the hints into the page cache before readers have to wait for them.
+func (st *Staging) checkReadable() error {
+	for _, seg := range disk.ByID(st.segments) {
+		if st.hints[seg.ID].Each(nil, nil) == nil {
+			continue
+		}
+		if err := seg.Scan(nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func (s *Store) replaceContents(st *Staging, keys *keydir.Keydir, as CheckpointInfo) (old oldContents, err error) {
+// replaceContents returns the segments that the caller must release, also after an error.
+func (s *Store) replaceContents(st *Staging, as CheckpointInfo) (unused []*segment, err error) {
 	s.takeMerging()
 	defer s.merging.Unlock()
 	s.appender.mu.Lock()
@@ -228,17 +236,17 @@ func (s *Store) replaceContents(st *Staging, keys *keydir.Keydir, as CheckpointI
 		meta.AppliedIndex, meta.AppliedTerm = as.Index, as.Term
 	}
 	if err := s.writable(); err != nil {
-		return old, err
+		return nil, err
 	}
 	if applied, _ := s.Applied(); meta.AppliedIndex < applied {
-		return old, fmt.Errorf("the checkpoint ends at index %d, the store is at %d already", meta.AppliedIndex, applied)
+		return nil, fmt.Errorf("the checkpoint ends at index %d, the store is at %d already", meta.AppliedIndex, applied)
 	}
 	if err := st.moveFiles(); err != nil {
-		return old, s.failWrite(err)
+		return nil, s.failWrite(err)
 	}
 	active, err := s.beginSegment(disk.LogSegment)
 	if err != nil {
-		return old, s.failWrite(err)
+		return nil, s.failWrite(err)
 	}
 	point := commitPoint{index: meta.AppliedIndex, term: meta.AppliedTerm, cleared: meta.Cleared, time: meta.Time}
 	s.files.mu.Lock()
@@ -253,9 +261,9 @@ func (s *Store) replaceContents(st *Staging, keys *keydir.Keydir, as CheckpointI
 	if err != nil {
 		active.retired.Store(s.poison.Load() == nil)
 		active.release(s.fs, s.path)
-		return old, err
+		return nil, err
 	}
-	return s.switchTo(st, keys, active, point), nil
+	return s.switchTo(st, active, point)
 }
 
 // errAdopting cancels work on contents that are about to be replaced. It is not a failure.
@@ -312,7 +320,7 @@ func (st *Staging) moveFiles() error {
 
 // switchTo makes the adopted contents visible and returns the old ones. The manifest already names
 // the new ones.
-func (s *Store) switchTo(st *Staging, keys *keydir.Keydir, active *segment, point commitPoint) (old oldContents) {
+func (s *Store) switchTo(st *Staging, active *segment, point commitPoint) (unused []*segment, err error) {
 	s.log.mu.Lock()
 	s.log.first, s.log.last, s.log.places = 0, point.index, nil
 	s.log.forgotten.Store(point.index)
@@ -323,19 +331,26 @@ func (s *Store) switchTo(st *Staging, keys *keydir.Keydir, active *segment, poin
 	s.committer.queue.Unlock()
 
 	s.visible.Lock()
-	s.detachPinsLocked()
-	old.keys = s.visible.keys
+	s.batches.Add(1) // gets wait for the lock
 	for _, seg := range s.visible.segments {
 		seg.retired.Store(true)
-		old.segments = append(old.segments, seg)
+		unused = append(unused, seg)
 	}
-	s.visible.keys = keys
-	s.beginOrdersLocked()
-	s.visible.segments = maps.Clone(st.segments)
-	s.visible.segments[active.ID] = active
-	s.publishLocked()
-	s.committer.point.Store(point) // last, because a reader that sees the new applied index must also find the new contents
+	if err = s.reloadKeysLocked(st); err == nil {
+		s.visible.segments = maps.Clone(st.segments)
+		s.visible.segments[active.ID] = active
+		s.publishLocked()
+		s.committer.point.Store(point) // last, because a reader that sees the new applied index must also find the new contents
+	} else {
+		s.poison.Store(&err)
+		s.visible.segments = nil
+		s.publishLocked()
+	}
+	s.batches.Add(1)
 	s.visible.Unlock()
+	if err != nil {
+		return append(unused, active), err
+	}
 	s.appender.begin(active)
 	s.appender.active.MapBytes = s.opts.SegmentBytes
 	pins := make(map[uint32]*segment, len(st.segments))
@@ -343,6 +358,24 @@ func (s *Store) switchTo(st *Staging, keys *keydir.Keydir, active *segment, poin
 		seg.acquire()
 		pins[id] = seg
 	}
-	old.segments = append(old.segments, s.replacePinsLocked(pins)...)
-	return old
+	return append(unused, s.replacePinsLocked(pins)...), nil
+}
+
+// reloadKeysLocked replaces the keydir with one of the staging's keys. The caller holds visible.
+func (s *Store) reloadKeysLocked(st *Staging) error {
+	s.detachPinsLocked()
+	s.visible.keys.Close()
+	s.visible.orders.clear()
+	keys, c := keydir.New(s.opts.HashSeed), &st.checkpoint
+	l := &loader{store: s, keys: keys, segments: st.segments, hints: st.hints, point: commitPoint{index: c.AppliedIndex, cleared: c.Cleared}}
+	if err := l.loadKeys(); err != nil {
+		keys.Close()
+		if !errors.Is(err, ErrCorrupt) {
+			err = fmt.Errorf("%w: %w", ErrPoisoned, err)
+		}
+		return err
+	}
+	s.visible.keys = keys
+	s.beginOrdersLocked()
+	return nil
 }

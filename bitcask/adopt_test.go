@@ -5,11 +5,15 @@ import (
 	"maps"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -211,4 +215,75 @@ func TestAdoptionIsNotPassedByAMergeThatHasGivenWay(t *testing.T) {
 			t.Fatal("the merge has begun again before the adoption")
 		}
 	}
+}
+
+// adoptWhileWatching calls onLoad for each read that Adopt makes while gets wait.
+func adoptWhileWatching(t *testing.T, onLoad func(s *Store, old *keydir.Keydir) *simdisk.Fault) (*Store, vfs.FS, error) {
+	var s *Store
+	var old *keydir.Keydir
+	mem := simdisk.NewMem()
+	s = mustOpen(t, replicatedOptions(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+		if old != nil && s.batches.Load()&1 == 1 && op.Kind == simdisk.OpRead && strings.Contains(op.Name, disk.StagingPrefix) {
+			return onLoad(s, old)
+		}
+		return nil
+	})))
+	fillReplicated(t, s, 3, 0)
+	in, err := receive(t, s, snapshot(t, 100))
+	must(t, err)
+	defer in.Abort()
+	old = s.visible.keys
+	err = s.Adopt(in, CheckpointInfo{Name: "snapshot"})
+	old = nil
+	return s, mem, err
+}
+
+func TestAdoptionNeedsNoMemoryForASecondKeydir(t *testing.T) {
+	var once sync.Once
+	got := make(chan error, 1)
+	_, _, err := adoptWhileWatching(t, func(s *Store, old *keydir.Keydir) *simdisk.Fault {
+		once.Do(func() {
+			if old.Len() > 0 {
+				t.Error("the old keys are in memory while the new ones are loaded")
+			}
+			go func() { _, err := s.Get([]byte("key3")); got <- err }()
+			time.Sleep(10 * time.Millisecond) // the get probably begins meanwhile
+		})
+		return nil
+	})
+	must(t, err)
+	if err := <-got; err != nil {
+		t.Errorf("a get while the keys are loaded: %v", err)
+	}
+}
+
+func TestAdoptionThatCannotLoadItsKeysDeniesNoKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, mem, err := adoptWhileWatching(t, func(*Store, *keydir.Keydir) *simdisk.Fault { return &simdisk.Fault{Err: syscall.EIO} })
+		if !errors.Is(err, ErrCorrupt) || !errors.Is(s.Poisoned(), ErrCorrupt) {
+			t.Errorf("Adopt returns %v, and Poisoned %v", err, s.Poisoned())
+		}
+		if _, err := s.Get([]byte("key3")); err == nil || errors.Is(err, ErrNotFound) {
+			t.Errorf("a get returns %v", err)
+		}
+		must(t, s.Close())
+		wantValue(t, mustOpen(t, replicatedOptions(mem)), "key3", "value 88")
+	})
+}
+
+func TestUnreadableSnapshotLeavesTheStoreAsItIs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, bad := breakable(simdisk.NewMem(), simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpRead })
+		s := mustOpen(t, replicatedOptions(fs))
+		fillReplicated(t, s, 3, 0)
+		in, err := receive(t, s, snapshot(t, 100))
+		must(t, err)
+		defer in.Abort()
+		bad.Store(true)
+		if err := s.Adopt(in, CheckpointInfo{Name: "snapshot"}); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("Adopt returns %v", err)
+		}
+		bad.Store(false)
+		wantValue(t, s, "key3", "value 3")
+	})
 }

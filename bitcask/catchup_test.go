@@ -66,8 +66,8 @@ func TestStoreThatIsOpenOnlyBrieflyStaysSmall(t *testing.T) {
 					}
 					s := mustOpen(t, briefOptions(mem))
 					wantContents(t, s, want)
-					if must(t, s.Close()); mem.Used() > 200_000 {
-						t.Errorf("all files together, with the reserve, take %d bytes", mem.Used())
+					if must(t, s.Close()); mem.Used() > 340_000 {
+						t.Errorf("all files together, with the reserves, take %d bytes", mem.Used())
 					}
 				})
 			})

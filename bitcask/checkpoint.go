@@ -170,8 +170,14 @@ func (s *Store) replacePinsLocked(pins map[uint32]*segment) (before []*segment) 
 		}
 		before = append(before, seg)
 	}
-	s.files.pinned = pins
+	s.files.setPinnedLocked(pins)
 	return before
+}
+
+func (f *fileState) setPinnedLocked(pins map[uint32]*segment) {
+	f.pins.Lock()
+	defer f.pins.Unlock()
+	f.pinned = pins
 }
 
 // Checkpoints returns the saved checkpoints.
@@ -300,7 +306,7 @@ func (c *Checkpoint) Stream() (stream io.Reader, size int64, err error) {
 	parts := []io.Reader{bytes.NewReader(head)}
 	for i, seg := range c.segments {
 		n := c.meta.Segments[i].Size
-		parts = append(parts, sumReader(io.NewSectionReader(seg.File, 0, n)))
+		parts = append(parts, sumReader(io.NewSectionReader(seg, 0, n)))
 		size += n + 4
 	}
 	return io.MultiReader(parts...), size, nil

@@ -44,7 +44,7 @@ import (
 //   - TestMergeKeepsADamagedSegment: a merge that drops everything after a damaged record (basho,
 //     nutsdb).
 //   - TestDamagedOldSegmentIsNeverCut: any segment cut at its first bad record (pogreb).
-//   - TestReadErrorIsNeverNotFound: a short read that is "not found" (basho); a fold that goes on
+//   - TestReadErrorThatStaysIsDamage: a short read that is "not found" (basho); a fold that goes on
 //     after a read error (basho 7501a34).
 //   - TestOpenAndCloseLeakNoFile: files that leak at a failed or repeated open (basho c174af6,
 //     52bce9c, #249), and so block the next open for ever (basho 4862bf6).

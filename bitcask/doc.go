@@ -44,7 +44,7 @@
 //	00000007.seg   a segment: log entries, or merged records
 //	00000007.hint  the keys of a sealed segment, for a faster Open; can be made again
 //	RESERVE        zeros: room for a merge on a full disk; may be missing
-//	RESERVE-LOG    zeros: room for the log of a replica on a full disk; may be missing
+//	RESERVE-LOG    zeros: room for deletes and elections on a full disk; may be missing
 //	incoming-*     a checkpoint being received, or a backup being made
 //
 // Segment ids are never used twice. The package comment of internal/disk describes the formats.

@@ -12,14 +12,15 @@ import (
 var (
 	// ErrNotFound: the key has no value, or it has expired.
 	ErrNotFound = errors.New("bitcask: not found")
-	// ErrCorrupt: the disk holds bytes that no crash could have left there. Nothing was deleted.
-	// The error names the file and the offset (see CorruptError).
+	// ErrCorrupt: the disk holds bytes that no crash could have left there, or has failed to read
+	// them for a second. Nothing was deleted. The error names the file and the offset (see
+	// CorruptError).
 	ErrCorrupt = disk.ErrCorrupt
 	// ErrPoisoned: an fsync failed, so nobody knows what is on disk. The store takes no more writes
 	// until it is opened again.
 	ErrPoisoned = errors.New("bitcask: poisoned by a failed sync")
-	// ErrNoSpace: the disk is full. The write was not applied. Reads still work, and writes work
-	// again as soon as there is room.
+	// ErrNoSpace: the disk is full. The write was not applied. Reads still work, and so do
+	// deletes if the store has filled the disk itself. Writes work again as soon as there is room.
 	ErrNoSpace = errors.New("bitcask: no space left on the device")
 	// ErrIncomplete: Append failed, but some of its entries are in the log already.
 	ErrIncomplete = errors.New("bitcask: appended in part")
@@ -61,8 +62,8 @@ type health struct {
 	closing, closed atomic.Bool
 }
 
-// Poisoned returns the error of a failed sync, or nil. The sync may have been one in the
-// background, so that no caller has got this error yet.
+// Poisoned returns the error of a failed sync, or of an Adopt that has lost the keydir, or nil. The
+// sync may have been one in the background, so that no caller has got this error yet.
 func (s *Store) Poisoned() error {
 	if cause := s.poison.Load(); cause != nil {
 		return *cause

@@ -63,9 +63,14 @@ func (r *faultRun) get(key string) {
 		r.t.Fatalf("%s: %s is said to be missing, acknowledged was %.10q", r.what, key, want)
 	case err == nil && string(value) != want && !r.unknown[key][string(value)]:
 		r.t.Fatalf("%s: %s reads as %.10q, acknowledged was %.10q", r.what, key, value, want)
-	case errors.Is(err, ErrCorrupt):
+	case r.isFalseAlarm(err):
 		r.t.Fatalf("%s: a fault is called damage: %v", r.what, err)
 	}
+}
+
+// isFalseAlarm reports whether an error speaks of damage, although no read has failed for good.
+func (r *faultRun) isFalseAlarm(err error) bool {
+	return errors.Is(err, ErrCorrupt) && (!errors.Is(err, vfs.ErrUnreadable) || !strings.Contains(r.what, "for ever"))
 }
 
 // run writes, reads, merges, saves checkpoints, adopts and reopens. It goes on whatever fails.
@@ -73,7 +78,7 @@ func (r *faultRun) run(fs vfs.FS) {
 	for life := range 2 {
 		s, err := Open("db", r.options(fs))
 		if err != nil {
-			if errors.Is(err, ErrCorrupt) {
+			if r.isFalseAlarm(err) {
 				r.t.Fatalf("%s: open calls a fault damage: %v", r.what, err)
 			}
 			continue

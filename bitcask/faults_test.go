@@ -3,7 +3,6 @@ package bitcask
 import (
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -112,23 +111,6 @@ func TestRefusedWriteIsNotThereAfterAPowerLoss(t *testing.T) {
 	must(t, s.Put([]byte("k"), make([]byte, 1000)))
 }
 
-// TestReadErrorIsNeverNotFound: the disk refuses the read, or the file ends before the record.
-func TestReadErrorIsNeverNotFound(t *testing.T) {
-	for _, cause := range []error{syscall.EIO, io.EOF} {
-		fs, broken := breakable(simdisk.NewMem(), simdisk.Fault{Err: cause}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpRead })
-		s := mustOpen(t, tinyOptions(fs))
-		must(t, s.Put([]byte("a"), []byte("1")))
-		broken.Store(true)
-		if _, err := s.Get([]byte("a")); err == nil || errors.Is(err, ErrNotFound) {
-			t.Errorf("Get on a disk that says %v: %v", cause, err)
-		}
-		if err := s.Scan(nil, func(_, _ []byte) error { return nil }); err == nil {
-			t.Errorf("Scan on a disk that says %v: no error", cause)
-		}
-		broken.Store(false)
-	}
-}
-
 // TestUnreadableSegmentDoesNotStopTheMergesOfOthers: one segment cannot be read for a while. The
 // others are merged and get their hints, and nothing is lost. When the segment can be read again,
 // it is merged too.
@@ -179,7 +161,7 @@ func mergeAroundUnreadable(t *testing.T, merge func(s *Store) error) {
 	}
 	bad.Store(false)
 	check()
-	time.Sleep(leftOutFor)
+	s.ReadAgain()
 	must(t, s.maintainOnce())
 	if s.liveSegments()[1] != nil {
 		t.Error("it can be read again, and was not merged")

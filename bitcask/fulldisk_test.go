@@ -57,9 +57,9 @@ func TestMergeRunsOnAFullDisk(t *testing.T) {
 				if err := s.Put([]byte("k0"), make([]byte, 400)); !errors.Is(err, ErrNoSpace) || len(s.wake) == 0 || !s.Stats().DiskFull {
 					t.Errorf("a write on the full disk: %v; background merges were told of it: %v, Stats: %v", err, len(s.wake) > 0, s.Stats().DiskFull)
 				}
-				used := fs.Used()
+				used := fs.Used() - s.spare.log
 				must(t, merge(s))
-				if left := fs.Used() - s.spare.bytes; left > used/4 {
+				if left := fs.Used() - s.spare.bytes - s.spare.log; left > used/4 {
 					t.Errorf("round %d: the merge left %d of %d bytes", round, left, used)
 				}
 				must(t, s.Put([]byte("k0"), []byte("there is room")))

@@ -78,7 +78,7 @@ func (g *writers) release(w *writer, err error) error {
 // writeInGroup returns when the batch is durable and visible, or has failed.
 func (s *Store) writeInGroup(w *writer, data []byte) error {
 	g := &s.writers
-	w.data = data
+	w.data, w.err = data, nil
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w.done, g.waiting = false, append(g.waiting, w)

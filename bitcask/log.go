@@ -69,6 +69,7 @@ type appender struct {
 	// The size of the active segment when syncSoon last asked for a sync, and when watchSpace last
 	// checked the occupancy.
 	asked, watched int64
+	reservedTo     int64 // the size of the active segment at which reserveAhead looks again
 
 	unconfirmed bool // the disk was too full for confirmManifest during Open
 	abandoned   bool // Open found entries that were written after the last Close
@@ -167,7 +168,7 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 		}
 		need := disk.FrameBytes(len(e.Data) + len(e.Ext))
 		at := a.active.Size.Load() + int64(len(a.buf))
-		rotate := at+need > a.sealAt && at > disk.SegmentHeaderBytes
+		rotate := at+need > a.sealAt && !s.sealsLater(at+need) && at > disk.SegmentHeaderBytes
 		if rotate || (len(run) > 0 && int64(len(a.buf))+need > maxWriteBytes) {
 			if err := s.flush(run, crc, sync); err != nil {
 				return err
@@ -257,7 +258,7 @@ func (s *Store) reserve(end int64) error {
 	if end <= a.allocated {
 		return nil
 	}
-	want := max(end, min(a.allocated+preallocateBytes, s.opts.SegmentBytes))
+	want := max(end, min(a.allocated+preallocateBytes, s.volume.segmentBytes.Load()))
 	err := a.active.File.Preallocate(want)
 	if disk.IsNoSpace(err) && want > end {
 		want = end // there is no room for more, but perhaps for this write
@@ -345,6 +346,16 @@ func (s *Store) addPlaceLocked(seg *segment, index uint64, at disk.Place) {
 	sp.places = append(sp.places, at)
 }
 
+// slowSync is the time from which on a sync is slow.
+const slowSync = 100 * time.Millisecond
+
+// sealsLater reports whether the active segment should grow to a size although it is full. A rotation
+// needs five syncs, and on a throttled disk these would hold up the renewals of a cluster's locks.
+// So the segment may grow by half of SegmentBytes, in the hope that the disk recovers meanwhile.
+func (s *Store) sealsLater(size int64) bool {
+	return s.opts.Replicated && time.Duration(s.syncs.last.Load()) >= slowSync && size <= min(s.appender.sealAt+s.opts.SegmentBytes/2, maxSegmentBytes)
+}
+
 // rotate seals the active segment and begins the next. The old segment and its name are durable
 // before the new one receives a byte, so what survives a crash is a prefix of the log (I2).
 func (s *Store) rotate() error {
@@ -405,7 +416,7 @@ func (a *appender) begin(seg *segment) {
 	a.window.failed = false
 	seg.active.Store(true)
 	a.active, a.crc, a.allocated = seg, seg.Seed, disk.SegmentHeaderBytes
-	a.asked, a.watched = 0, 0
+	a.asked, a.watched, a.reservedTo = 0, 0, 0
 }
 
 // describe returns what the manifest says about a sealed segment.
@@ -496,7 +507,7 @@ func (s *Store) Entry(index uint64) (Entry, error) {
 	}
 	defer seg.release(s.fs, s.path)
 	offset := int64(at.Offset) * disk.FrameAlign
-	r := disk.NewFrameReader(seg.File, seg.Name, seg.Seed, end)
+	r := disk.NewFrameReader(seg, seg.Name, seg.Seed, end)
 	r.Offset, r.CRC = offset, at.Prev
 	r.Buf = make([]byte, 0, end-offset)
 	f, err := r.Next()

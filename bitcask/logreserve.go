@@ -11,7 +11,7 @@ import (
 // has stored the first entry of its term. And until a leader knows that the disk of a replica is
 // full, it keeps sending entries. So a replica keeps room for its log in a second preallocated
 // file. As soon as the log uses this room, the store counts as full, and the leader proposes only
-// deletes (Fullness).
+// deletes (Fullness). An embedded store has the file for its deletes.
 const logReserveName = "RESERVE-LOG"
 
 // electionBytes is the part of the log's reserve that is kept for elections. When no more than this
@@ -25,6 +25,8 @@ func (s *Store) refillLogReserve() (err error) {
 	r, want := &s.spare, int64(0)
 	if s.opts.Replicated {
 		want = 2*max(int64(s.opts.MaxValueBytes), 4*mib) + 2*mib // two of the largest writes may be in flight
+	} else if r.bytes > 0 { // without a merge, deletes free nothing
+		want = r.bytes/16 + 2*s.slack()
 	}
 	if r.log == want {
 		return nil
@@ -35,7 +37,7 @@ func (s *Store) refillLogReserve() (err error) {
 		if failed == nil {
 			r.log = bytes
 		}
-		if bytes/2 <= max(r.log, reserveSlack) {
+		if bytes/2 <= max(r.log, s.slack()) {
 			return err
 		}
 	}
@@ -49,13 +51,13 @@ func (s *Store) spendLogReserve(bytes int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	manifest, _ := fileSize(s.fs, filepath.Join(s.path, disk.ManifestName))
-	left := r.log - bytes - manifest - reserveSlack
+	left := r.log - bytes - manifest - s.slack()
 	if left < 0 || s.sizeReserve(logReserveName, left) != nil {
 		return false
 	}
 	r.log = left
 	s.full.Store(true)
-	more := a.allocated + bytes + reserveSlack/2
+	more := a.allocated + bytes + s.slack()/2
 	if a.active.File.Preallocate(more) == nil { // now, before another program takes the room
 		a.allocated = more
 	}

@@ -26,7 +26,7 @@ func TestUnreadablePageUnderMapIsAnError(t *testing.T) {
 	}
 	// Reading past the end of a truncated file raises the same signal as a bad sector.
 	must(t, os.Truncate(seg.Name, 4096))
-	if _, err := db.Get([]byte("far")); !errors.Is(err, disk.ErrFault) || errors.Is(err, ErrNotFound) {
+	if _, err := db.Get([]byte("far")); !errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) {
 		t.Fatalf("read of a lost page: %v", err)
 	}
 }

@@ -38,8 +38,9 @@ func (s *Store) maintain() {
 			return
 		case <-s.wake:
 		case <-retry.C:
+			s.ReadAgain()
 		}
-		if err := s.maintainOnce(); err != nil && s.ctx.Err() == nil {
+		if err := s.maintainOnce(); err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrNoSpace) { // failWrite has logged that
 			s.logger.Error("background maintenance failed", "dir", s.path, "error", err)
 		}
 		retry.Reset(time.Minute) // some work arises without a signal, such as a second try after an error
@@ -218,7 +219,7 @@ func (s *Store) pickMerge() []*segment { return s.pickMergeOf(false) }
 func (s *Store) pickMergeOf(overdue bool) []*segment {
 	policy, o := &s.opts.Merge, s.occupancy()
 	target := s.segmentTarget(o)
-	smallBytes := min(s.opts.SegmentBytes/16, target/4) // so that four small segments fit one output, and a full segment never counts as small
+	smallBytes := min(s.volume.segmentBytes.Load()/16, target/4) // so that four small segments fit one output, and a full segment never counts as small
 	triggered, threshold := false, policy.FragmentationThreshold
 	if overdue {
 		triggered, threshold = true, min(threshold, overduePercent)
@@ -278,9 +279,7 @@ func (c *mergeCandidate) percent() int       { return int(c.dead * 100 / max(1, 
 // is, continues with the other segments, and returns an error that names it.
 func (s *Store) Merge(ctx context.Context) error {
 	return s.inForeground(ctx, func(ctx context.Context) error {
-		for _, seg := range s.liveSegments() {
-			seg.tryAgain.Store(nil) // also try segments that could not be read before
-		}
+		s.ReadAgain()
 		if err := s.deleteExpired(ctx, 0); err != nil && !errors.Is(err, ErrNoSpace) {
 			return err
 		}
@@ -298,6 +297,9 @@ func (s *Store) Merge(ctx context.Context) error {
 			}
 			leftOut = errors.Join(leftOut, err)
 		}
+		// A background merge may still have the reserve, and the caller's next write would be refused.
+		s.spare.making.Lock()
+		defer s.spare.making.Unlock()
 		// Make the missing hints only after all merges. On a full disk makeRoom drops hints to free
 		// room. If the hints were made again immediately, they would fill that room, and Merge
 		// would never end.
@@ -424,7 +426,7 @@ func (l *tombstoneLimits) blockerDue(mergeables []*segment, o occupancy) *segmen
 		}
 	}
 	s := l.store
-	if kept < max(o.live/tombstonesOfLive, s.opts.SegmentBytes/tombstonesOfSegment) || kept < int64(s.Len())*tombstoneBytesPerKey {
+	if kept < max(o.live/tombstonesOfLive, s.volume.segmentBytes.Load()/tombstonesOfSegment) || kept < int64(s.Len())*tombstoneBytesPerKey {
 		return nil
 	}
 	return l.blocker

@@ -47,6 +47,7 @@ type Options struct {
 	// MiB, at most 1 GiB. Smaller segments are merged sooner, larger ones need fewer files. A merge
 	// needs extra disk space for one segment. While the dead bytes exceed a quarter of the live
 	// ones, segments are smaller: an eighth of the live bytes, but at least 1/16 of SegmentBytes.
+	// Unless the store is replicated, a segment also takes at most 1/16 of the room on its volume.
 	SegmentBytes int64
 	// MaxValueBytes is the size of the largest value that is allowed; default 8 MiB, at most 64
 	// MiB. Larger values are refused with ErrTooLarge.

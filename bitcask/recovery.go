@@ -56,7 +56,8 @@ func (s *Store) create() error {
 		if !strings.HasSuffix(name, ".seg") {
 			continue
 		}
-		if size, err := fileSize(s.fs, filepath.Join(s.path, name)); err != nil || size > disk.SegmentHeaderBytes {
+		size, err := vfs.Look(func() (int64, error) { return fileSize(s.fs, filepath.Join(s.path, name)) })
+		if err != nil || size > disk.SegmentHeaderBytes {
 			return &CorruptError{File: filepath.Join(s.path, disk.ManifestName), Reason: fmt.Sprintf("it is missing, but %s holds data", name)}
 		}
 	}
@@ -170,8 +171,8 @@ func (s *Store) rewrite(seg *segment, from, to int64) error {
 	buf := make([]byte, min(mib, max(0, to-from)))
 	for at := from; at < to; at += int64(len(buf)) {
 		b := buf[:min(int64(len(buf)), to-at)]
-		if _, err := seg.File.ReadAt(b, at); err != nil {
-			return fmt.Errorf("read %s at offset %d: %w", seg.Name, at, err)
+		if _, err := seg.ReadAt(b, at); err != nil {
+			return err
 		}
 		if _, err := seg.File.WriteAt(b, at); err != nil {
 			return fmt.Errorf("write %s at offset %d: %w", seg.Name, at, err)

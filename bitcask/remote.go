@@ -48,8 +48,8 @@ func (c *Checkpoint) ReadSegment(id uint32, p []byte, offset int64) (int, error)
 		return 0, fmt.Errorf("%w: the checkpoint has no offset %d in a segment %d", ErrNotFound, offset, id)
 	}
 	p = p[:max(0, min(int64(len(p)), c.meta.Segments[i].Size-offset))]
-	if n, err := c.segments[i].File.ReadAt(p, offset); n < len(p) {
-		return 0, fmt.Errorf("bitcask: read %s at offset %d: %w", c.segments[i].Name, offset, err)
+	if n, err := c.segments[i].ReadAt(p, offset); n < len(p) {
+		return 0, err
 	}
 	return len(p), nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
+	"math"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // A merge needs room before it frees any, so it would fail on a full disk. Therefore the store
@@ -26,6 +28,8 @@ const reserveSlack = 64 << 10
 
 // spareRoom is the disk space that is kept aside: the reserve for merges and the one for the log.
 type spareRoom struct {
+	making wait.Mutex // held during makeRoom, so that one merge has all of the reserve
+
 	mu    sync.Mutex
 	log   int64 // size of the log's reserve (logreserve.go)
 	bytes int64 // size of the merge reserve; while merges use it, the size to restore
@@ -39,8 +43,9 @@ type spareRoom struct {
 func (s *Store) findReserve() {
 	_, s.spare.log, _ = s.reserveSize(logReserveName) // 0 if it is missing
 	size, reserved, err := s.reserveSize(reserveName)
-	want, wantErr := s.reserveWanted()
 	s.spare.bytes = reserved // 0 if the file is missing; keepReserve then makes it
+	s.fitVolume()
+	want, wantErr := s.reserveWanted()
 	if err == nil && wantErr == nil && size == 0 && want > 0 {
 		s.spare.bytes = want
 		s.spare.lent.Store(true)
@@ -88,19 +93,28 @@ func (s *Store) keepReserve() error {
 	}
 	if err == nil {
 		r.bytes = want
+		_ = s.refillLogReserve() // in an embedded store it follows this one; a write finds out if it is short
 	}
 	return err
 }
 
 // reserveWanted returns how much room a merge of one segment can need, including the hint and the
 // manifest.
-func (s *Store) reserveWanted() (int64, error) {
+func (s *Store) reserveWanted() (int64, error) { return s.reserveUpTo(math.MaxInt64) }
+
+// reserveUpTo is reserveWanted with a limit on the room for records.
+func (s *Store) reserveUpTo(limit int64) (int64, error) {
 	var sealed, largest int64
 	for _, seg := range s.liveSegments() {
-		if !seg.active.Load() {
-			sealed += seg.Size.Load()
+		size := seg.Size.Load()
+		switch {
+		case !seg.active.Load():
+			sealed += size
+		case s.volume.tight.Load(): // it may fill the volume, so count it as after its next step
+			size = max(size, min(size+s.stepBytes(), s.volume.segmentBytes.Load()))
+			sealed += size
 		}
-		largest = max(largest, seg.Size.Load()) // on a full disk the active segment is sealed and merged too
+		largest = max(largest, size) // on a full disk the active segment is sealed and merged too
 	}
 	if sealed == 0 || s.opts.Merge.ReserveBytes < 0 {
 		return 0, nil
@@ -109,8 +123,9 @@ func (s *Store) reserveWanted() (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("bitcask: look at the manifest: %w", err)
 	}
-	manifest += reserveSlack - manifest%reserveSlack // rounded up, so that the reserve need not grow with each new segment
-	return min(sealed, 2*largest, s.opts.Merge.ReserveBytes) + manifest + reserveSlack, nil
+	slack := s.slack()
+	manifest += slack - manifest%slack // rounded up, so that the reserve need not grow with each new segment
+	return min(sealed, 2*largest, s.opts.Merge.ReserveBytes, limit) + manifest + slack, nil
 }
 
 // sizeReserve sets the size of a reserve file. The file need not be durable: if it is missing after
@@ -227,6 +242,13 @@ func (s *Store) inReserve(step func() error) error {
 // with the fewest live bytes. It returns false if it could do neither. It does only one of these,
 // so that writes continue as soon as there is room.
 func (s *Store) makeRoom(ctx context.Context, minDeadPercent int64) (made bool, err error) {
+	s.spare.making.Lock()
+	defer s.spare.making.Unlock()
+	return s.makeRoomLocked(ctx, minDeadPercent)
+}
+
+// makeRoomLocked is makeRoom for a caller that holds spare.making.
+func (s *Store) makeRoomLocked(ctx context.Context, minDeadPercent int64) (made bool, err error) {
 	seg := s.emptiest(minDeadPercent)
 	switch {
 	case s.checkpointKeeps(seg):
@@ -261,15 +283,21 @@ func (s *Store) dropHints() (dropped bool) {
 
 // emptiest returns the segment with the fewest live bytes among those that are at least
 // minDeadPercent dead, or nil if there are none. One of them can be the active segment, which
-// mergeAlone seals.
+// mergeAlone seals. Segments that free next to nothing come last: each delete makes a new one, and its
+// merge may take more room than it frees.
 func (s *Store) emptiest(minDeadPercent int64) (found *segment) {
 	limits := s.tombstoneLimits()
 	s.log.mu.RLock()
 	segments := slices.DeleteFunc(disk.ByID(s.liveSegments()), func(seg *segment) bool { return !s.mergeableLocked(seg) })
 	s.log.mu.RUnlock()
-	for _, seg := range segments {
-		dead := seg.deadBytes() + limits.droppable(seg)
-		if dead == 0 || dead*100 < minDeadPercent*(seg.Size.Load()-disk.SegmentHeaderBytes) {
+	gains, most := make([]int64, len(segments)), int64(0)
+	for i, seg := range segments {
+		if dead := seg.deadBytes() + limits.droppable(seg); dead*100 >= minDeadPercent*(seg.Size.Load()-disk.SegmentHeaderBytes) {
+			gains[i], most = dead, max(most, dead)
+		}
+	}
+	for i, seg := range segments {
+		if gains[i] == 0 || gains[i] < min(most/4, reserveSlack) {
 			continue
 		}
 		if found == nil || seg.liveBytes.Load() < found.liveBytes.Load() {

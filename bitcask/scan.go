@@ -131,9 +131,9 @@ func (sc *scan) read(places []scanPlace, fn func(r *disk.Record) error) error {
 	first, last := &places[0], &places[len(places)-1]
 	seg := sc.segments[first.Segment]
 	b := growTo(&sc.buf, int(last.end()-int64(first.Offset)))
-	if _, err := seg.File.ReadAt(b, int64(first.Offset)); err != nil {
+	if _, err := seg.ReadAt(b, int64(first.Offset)); err != nil {
 		if len(places) == 1 {
-			return fmt.Errorf("bitcask: read %s at offset %d: %w", seg.Name, first.Offset, err)
+			return err
 		}
 		for i := range places {
 			if err := sc.read(places[i:i+1], fn); err != nil {

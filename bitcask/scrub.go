@@ -1,7 +1,9 @@
 package bitcask
 
 import (
+	"errors"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -62,7 +64,7 @@ func (s *Store) scrubPass(spend func(int64) error) (report ScrubReport, err erro
 		for _, d := range damage {
 			s.logger.Error("damage on disk: the file is kept", "file", d.File, "offset", d.Offset, "bytes", d.Bytes, "reason", d.Reason)
 		}
-		seg.damage.Store(&damage)
+		seg.noteDamage(damage)
 		report.Segments++
 		report.Bytes += seg.Size.Load()
 		report.Damage = append(report.Damage, damage...)
@@ -71,6 +73,25 @@ func (s *Store) scrubPass(spend func(int64) error) (report ScrubReport, err erro
 	s.syncs.lastScrub.Store(new(time.Now()))
 	s.syncs.scrubPasses.Add(1)
 	return report, nil
+}
+
+// ReadAgain repeats the reads that the disk has failed, and reports whether all of them succeed now.
+// Such places no longer count as damage. Merges call it too.
+func (s *Store) ReadAgain() (recovered bool) {
+	s.files.mu.Lock()
+	s.visible.RLock()
+	segments := slices.Concat(disk.ByID(s.visible.segments), disk.ByID(s.files.pinned))
+	for _, seg := range segments {
+		seg.acquire()
+	}
+	s.visible.RUnlock()
+	s.files.mu.Unlock()
+	defer s.releaseEach(segments)
+	recovered = true
+	for _, seg := range segments {
+		recovered = seg.ReadAgain() && recovered
+	}
+	return recovered
 }
 
 // holdSealed takes a reference on every sealed and committed segment. The other segments may still
@@ -98,10 +119,11 @@ func (s *Store) holdSealed() []*segment {
 	return list
 }
 
-// scrubSegment reads a whole segment, including its header. It returns an error only if spend
-// returns one.
+// scrubSegment reads a whole segment, including its header. Damage is no error.
 func scrubSegment(seg *segment, spend func(int64) error) (damage []Damage, err error) {
-	if err := seg.CheckHeader(); err != nil {
+	if err := seg.CheckHeader(); err != nil && !errors.Is(err, ErrCorrupt) {
+		return nil, err
+	} else if err != nil {
 		d := disk.DamageOf(seg.Name, err)
 		d.Bytes = disk.SegmentHeaderBytes
 		damage = append(damage, d)

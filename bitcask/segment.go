@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -44,8 +44,7 @@ type segment struct {
 	installing  atomic.Bool // a merge is moving keys from or to this segment
 	retired     atomic.Bool // the manifest no longer names the file: the last owner removes it
 
-	damage   atomic.Pointer[[]Damage]  // found by a merge, a hint or the last scrub
-	tryAgain atomic.Pointer[time.Time] // a read failed: merges and hints leave the segment out until this time
+	damage atomic.Pointer[[]Damage] // found by a merge, a hint or the last scrub
 }
 
 func newSegment(file *disk.Segment, first, last uint64) *segment {
@@ -101,38 +100,34 @@ func (s *segment) cleanUpTo(committed uint64) uint64 {
 	return max(s.first, s.mergedAt)
 }
 
-// leftOutFor is how long merges and hints leave out a segment that could not be read. The error may
-// be temporary, so they try again later.
-const leftOutFor = 5 * time.Minute
-
 // leftOut reports whether merges and hints currently leave out the segment.
-func (s *segment) leftOut() bool {
-	again := s.tryAgain.Load()
-	return len(s.foundDamage()) > 0 || (again != nil && time.Now().Before(*again))
-}
+func (s *segment) leftOut() bool { return len(s.foundDamage()) > 0 }
 
+// foundDamage includes a place that any reader has found unreadable.
 func (s *segment) foundDamage() []Damage {
-	if found := s.damage.Load(); found != nil {
+	if found := s.damage.Load(); found != nil && len(*found) > 0 {
 		return *found
+	}
+	if d, found := s.Unreadable(); found {
+		return []Damage{d}
 	}
 	return nil
 }
 
-// leaveOut handles an error from reading the segment. If the segment is damaged or could not be
-// read, merges and hints leave it out from now on, and the file stays as it is (I7). Other errors
-// are returned unchanged.
+// leaveOut handles an error from reading the segment. If the segment is damaged, merges and hints
+// leave it out, and the file stays as it is (I7). Other errors are returned unchanged.
 func (s *segment) leaveOut(err error) error {
-	var unread *disk.ReadError
-	switch {
-	case errors.Is(err, ErrCorrupt):
-		s.damage.Store(&[]Damage{disk.DamageOf(s.Name, err)})
-		return &leftOutError{err}
-	case errors.As(err, &unread) && !disk.IsNoSpace(err):
-		again := time.Now().Add(leftOutFor)
-		s.tryAgain.Store(&again)
-		return &leftOutError{fmt.Errorf("%w; merges and hints leave out that segment for the next %s", err, leftOutFor)}
+	if !errors.Is(err, ErrCorrupt) {
+		return err
 	}
-	return err
+	s.noteDamage([]Damage{disk.DamageOf(s.Name, err)})
+	return &leftOutError{err}
+}
+
+// noteDamage replaces the known damage. It leaves out unreadable places: the file remembers one
+// itself, and only until the disk has recovered.
+func (s *segment) noteDamage(found []Damage) {
+	s.damage.Store(new(slices.DeleteFunc(slices.Clone(found), func(d Damage) bool { return errors.Is(d.Err(), vfs.ErrUnreadable) })))
 }
 
 // leftOutError says that a merge or a hint failed because of one segment, which is left out from
@@ -168,8 +163,10 @@ func (s *segment) release(fs vfs.FS, dir string) {
 type fileState struct {
 	mu       sync.Mutex
 	manifest disk.Manifest
-	// pinned holds the segments of saved checkpoints, by id.
+	// pinned holds the segments of saved checkpoints, by id. Whoever changes it holds mu and pins.
 	pinned map[uint32]*segment
+	// pins lets Stats read pinned while another goroutine holds mu across the syncs of the manifest.
+	pins sync.Mutex
 }
 
 // edit changes the manifest and writes it. Each edit also records the present state of the log: the

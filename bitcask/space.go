@@ -67,7 +67,7 @@ const (
 
 // segmentTarget returns the best size for new segments while much is dead.
 func (s *Store) segmentTarget(o occupancy) int64 {
-	limit := s.opts.SegmentBytes
+	limit := s.volume.segmentBytes.Load()
 	if s.opts.Merge.Disabled {
 		return limit
 	}
@@ -80,7 +80,7 @@ const spaceTrigger = 50
 
 // debt returns how much merges could remove, as a multiple of spaceTrigger.
 func (s *Store) debt(o occupancy) float64 {
-	whole := max(o.live, s.opts.SegmentBytes) // one segment of garbage is not much, however little is alive
+	whole := max(o.live, s.volume.segmentBytes.Load()) // one segment of garbage is not much, however little is alive
 	return 100 * float64(o.due) / float64(whole) / spaceTrigger
 }
 
@@ -127,7 +127,7 @@ func (s *Store) watchSpace() {
 	a := &s.appender
 	size := a.active.Size.Load()
 	written := size - a.watched
-	if written < s.opts.SegmentBytes/looksPerSegment {
+	if written < s.volume.segmentBytes.Load()/looksPerSegment {
 		return
 	}
 	a.watched = size
@@ -138,7 +138,7 @@ func (s *Store) watchSpace() {
 // holds appender.mu, or has the store to itself.
 func (s *Store) chooseSealSize() {
 	a, o := &s.appender, s.occupancy()
-	a.sealAt = s.opts.SegmentBytes
+	a.sealAt = s.volume.segmentBytes.Load()
 	if 4*o.dead >= o.live {
 		a.sealAt = s.segmentTarget(o)
 	}

@@ -29,7 +29,7 @@ type Stats struct {
 	Syncs          SyncHistogram
 	DiskFull       bool
 	ScrubPasses    uint64   // since Open
-	Damage         []Damage // damage that is known now, found by merges or the scrub; damaged segments are kept and not merged
+	Damage         []Damage // damage that is known now, found by merges, the scrub or a failed read; damaged segments are kept and not merged
 	Scrub          ScrubStats
 
 	// Deprecated: Use Store.Applied.
@@ -53,6 +53,7 @@ type SyncHistogram struct {
 type syncStats struct {
 	count   atomic.Uint64
 	nanos   atomic.Int64
+	last    atomic.Int64 // ns
 	buckets [len(SyncBuckets)]atomic.Uint64
 
 	merges      atomic.Uint64
@@ -66,6 +67,7 @@ type syncStats struct {
 
 func (h *syncStats) observe(d time.Duration) {
 	h.count.Add(1)
+	h.last.Store(int64(d))
 	h.nanos.Add(int64(d))
 	for i, bound := range SyncBuckets {
 		if d.Seconds() <= bound {
@@ -83,7 +85,7 @@ func (h *syncStats) snapshot() SyncHistogram {
 	return out
 }
 
-// Stats returns figures about the store. It does not read from disk.
+// Stats returns figures about the store. It does not wait for the disk.
 func (s *Store) Stats() Stats {
 	st := Stats{
 		Syncs: s.syncs.snapshot(), Merges: s.syncs.merges.Load(), MergedBytes: s.syncs.mergedBytes.Load(),
@@ -92,14 +94,15 @@ func (s *Store) Stats() Stats {
 	s.committer.queue.Lock()
 	st.Pending = len(s.committer.pending)
 	s.committer.queue.Unlock()
-	s.files.mu.Lock()
-	for id, seg := range s.files.pinned {
+	s.files.pins.Lock()
+	pinned := s.files.pinned
+	s.files.pins.Unlock()
+	for id, seg := range pinned {
 		if s.liveSegments()[id] == nil {
 			st.PinnedBytes += seg.Size.Load()
 			st.Damage = append(st.Damage, seg.foundDamage()...)
 		}
 	}
-	s.files.mu.Unlock()
 	s.visible.RLock()
 	for _, seg := range disk.ByID(s.visible.segments) {
 		st.Segments++

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
@@ -20,8 +21,9 @@ import (
 // Backup and Close, and perhaps Len and Stats. The methods on entries, indexes, checkpoints and
 // moments are for replicated stores.
 type Store struct {
-	// Lock order: merging, appender.mu, committer.mu, spare.mu, files.mu, log.mu, visible. Never take
-	// an earlier lock while holding a later one. No other lock is taken while writers.mu is held.
+	// Lock order: spare.making, merging, appender.mu, committer.mu, spare.mu, files.mu, log.mu,
+	// visible. Never take an earlier lock while holding a later one. No other lock is taken while
+	// writers.mu is held.
 
 	path   string
 	opts   Options
@@ -35,6 +37,7 @@ type Store struct {
 	log        logIndex  // where each entry is (log.go)
 	files      fileState // what the manifest names (segment.go)
 	spare      spareRoom // disk space kept aside (reserve.go)
+	volume     volume    // how much room there is (volume.go)
 	liveData             // what readers see (read.go)
 	merges               // work on whole segments, one job at a time (merge.go)
 	health               // whether the store takes writes (errors.go)
@@ -109,7 +112,8 @@ func (s *Store) Get(key []byte) ([]byte, error) {
 	return value, nil
 }
 
-// Delete removes key. A missing key is no error.
+// Delete removes key. A missing key is no error. It works on a volume that the store has filled,
+// where it may have to wait for a merge.
 func (s *Store) Delete(key []byte) error {
 	w := s.writers.take()
 	if err := w.own.Delete(key); err != nil {
@@ -154,6 +158,7 @@ func (s *Store) Close() error {
 func newStore(dir string, opts Options) *Store {
 	s := &Store{path: dir, opts: opts, fs: opts.FS, logger: opts.Logger, background: newBackground()}
 	s.appender.sealAt = opts.SegmentBytes
+	s.volume.segmentBytes.Store(opts.SegmentBytes)
 	s.visible.keys = keydir.New(opts.HashSeed)
 	s.visible.segments = map[uint32]*segment{}
 	return s
@@ -161,7 +166,7 @@ func newStore(dir string, opts Options) *Store {
 
 func (s *Store) takeLock() error {
 	host, _ := os.Hostname() // only for the message
-	lock, err := s.fs.Lock(filepath.Join(s.path, disk.LockName), fmt.Sprintf("process %d on host %q", os.Getpid(), host))
+	lock, err := s.fs.Lock(filepath.Join(s.path, disk.LockName), fmt.Sprintf("process %d on host %q since %s", os.Getpid(), host, time.Now().UTC().Format(time.RFC3339Nano)))
 	if locked, ok := errors.AsType[*vfs.LockedError](err); ok {
 		return fmt.Errorf("%w: %s is held by %s; stop it, or use another directory", ErrLocked, s.path, locked.Holder)
 	}
@@ -207,7 +212,7 @@ func (s *Store) releaseAll() {
 	s.readers.wait()
 	s.files.mu.Lock()
 	pinned := s.files.pinned
-	s.files.pinned = nil
+	s.files.setPinnedLocked(nil)
 	s.files.mu.Unlock()
 	for _, set := range []map[uint32]*segment{live, pinned} {
 		for _, seg := range set {

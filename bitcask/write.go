@@ -2,6 +2,7 @@ package bitcask
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -69,6 +70,14 @@ func (s *Store) write(w *writer, b *Batch) error {
 	if b.Size() > disk.MaxFrameBytes { // checked before it can fail a whole group
 		return fmt.Errorf("%w: batch of %d bytes, the limit is %d", ErrTooLarge, b.Size(), disk.MaxFrameBytes)
 	}
+	err := s.writeChecked(w, b)
+	if err != nil && errors.Is(err, ErrNoSpace) && !s.opts.Merge.Disabled && onlyDeletes(Entry{Data: b.Bytes()}) {
+		return s.mergeFor(func() error { return s.writeChecked(w, b) })
+	}
+	return err
+}
+
+func (s *Store) writeChecked(w *writer, b *Batch) error {
 	if s.opts.Durability == Always {
 		return s.writeInGroup(w, b.Bytes())
 	}
@@ -89,11 +98,20 @@ func (s *Store) appendOwn(data []byte) (index uint64, err error) {
 }
 
 func (s *Store) appendOwnEntries(entries []Entry) error {
+	before := s.lastLocked()
 	err := s.roomForWrites()
 	if err == nil {
-		err = s.appendLocked(entries, false)
+		if err = s.reserveAhead(); err == nil || onlyDeletes(entries...) {
+			err = s.appendLocked(entries, false)
+		}
+	}
+	if err == nil {
+		return nil
 	}
 	s.makeRoomAfter(err)
+	if rest := entries[s.lastLocked()-before:]; errors.Is(err, ErrNoSpace) && onlyDeletes(rest...) {
+		return s.appendInReserve(rest, false, err)
+	}
 	return err
 }
 

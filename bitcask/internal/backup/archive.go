@@ -96,7 +96,7 @@ func addSegment(out *tar.Writer, seg *disk.Segment, step func(n int64) error) er
 			window, start = window[:copy(window, window[keep-start:])], keep
 			window = slices.Grow(window, int(n))[:len(window)+int(n)]
 			fresh := window[end-start:]
-			if _, failed = seg.File.ReadAt(fresh, end); failed == nil {
+			if _, failed = seg.ReadAt(fresh, end); failed == nil {
 				_, failed = out.Write(fresh)
 			}
 			if end += n; failed == nil {

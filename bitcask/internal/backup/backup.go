@@ -434,7 +434,7 @@ func (b *backup) isCopy(dir string, meta disk.SegmentMeta, seg *disk.Segment) bo
 		return true // there are no frames
 	}
 	var header [disk.FrameHeaderBytes]byte
-	if _, err := seg.File.ReadAt(header[:], last.Offset); err != nil {
+	if _, err := seg.ReadAt(header[:], last.Offset); err != nil {
 		return false
 	}
 	h, err := disk.ParseFrameHeader(header[:], seg.Seed, last.Offset)
@@ -541,7 +541,7 @@ func (b *backup) copySegment(name string, seg *disk.Segment, size int64, have *d
 		}
 		from = have.Size
 	}
-	if err := b.copyRange(out, seg.File, from, size); err != nil {
+	if err := b.copyRange(out, seg, from, size); err != nil {
 		return 0, err
 	}
 	if err := file.Sync(); err != nil {
@@ -558,7 +558,7 @@ func (b *backup) copyRange(out *disk.WriteOut, src io.ReaderAt, from, to int64) 
 		}
 		p := buf[:min(int64(len(buf)), to-at)]
 		if n, err := src.ReadAt(p, at); n < len(p) {
-			return fmt.Errorf("read at offset %d: %w", at, err)
+			return fmt.Errorf("copy from offset %d: %w", at, err)
 		}
 		if _, err := out.File.WriteAt(p, at); err != nil {
 			return err

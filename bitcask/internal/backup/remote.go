@@ -150,3 +150,6 @@ func (f sourceFile) ReadAt(p []byte, offset int64) (int, error) {
 	}
 	return len(p), nil
 }
+
+// Remote implements disk.RemoteFile.
+func (sourceFile) Remote() {}

@@ -21,6 +21,8 @@ type CorruptError struct {
 	File   string // path
 	Offset int64  // bytes from the start of File
 	Reason string
+
+	cause error // of a read that has failed
 }
 
 func (e *CorruptError) Error() string {
@@ -30,12 +32,22 @@ func (e *CorruptError) Error() string {
 // Is makes errors.Is(err, ErrCorrupt) true.
 func (e *CorruptError) Is(target error) bool { return target == ErrCorrupt }
 
+// Unwrap returns the error of the disk, if the bytes could not be read.
+func (e *CorruptError) Unwrap() error { return e.cause }
+
 // Damage describes a part of a file that is damaged or cannot be read.
 type Damage struct {
 	File   string `json:"file"`            // path
 	Offset int64  `json:"offset"`          // bytes from the start of File
 	Bytes  int64  `json:"bytes,omitempty"` // length of the damaged part; 0 if unknown
 	Reason string `json:"reason"`
+
+	cause error // of a read that has failed
+}
+
+// Err returns the damage as a CorruptError.
+func (d Damage) Err() error {
+	return &CorruptError{File: d.File, Offset: d.Offset, Reason: d.Reason, cause: d.cause}
 }
 
 func (d Damage) String() string {
@@ -45,25 +57,10 @@ func (d Damage) String() string {
 // DamageOf converts an error from opening or reading a file into a Damage.
 func DamageOf(name string, err error) Damage {
 	if corrupt, ok := errors.AsType[*CorruptError](err); ok {
-		return Damage{File: corrupt.File, Offset: corrupt.Offset, Reason: corrupt.Reason}
-	}
-	if unread, ok := errors.AsType[*ReadError](err); ok {
-		return Damage{File: unread.File, Offset: unread.offset, Reason: fmt.Sprintf("it cannot be read: %v", unread.err)}
+		return Damage{File: corrupt.File, Offset: corrupt.Offset, Reason: corrupt.Reason, cause: corrupt.cause}
 	}
 	return Damage{File: name, Reason: err.Error()}
 }
-
-// ReadError says that the disk failed to read a part of a segment. The data itself may be intact.
-type ReadError struct {
-	File   string
-	offset int64
-	err    error
-}
-
-func (e *ReadError) Error() string {
-	return fmt.Sprintf("read %s at offset %d: %v", e.File, e.offset, e.err)
-}
-func (e *ReadError) Unwrap() error { return e.err }
 
 // SyncError marks a failed sync, which poisons the store.
 type SyncError struct{ Err error }

@@ -24,7 +24,7 @@ func UntilSettled(look func() error) error {
 	for try := 1; ; try++ {
 		err := look()
 		var damage *CorruptError
-		if !errors.As(err, &damage) || try == SettleTries || (before != nil && *before == *damage) {
+		if !errors.As(err, &damage) || try == SettleTries || (before != nil && before.Error() == damage.Error()) {
 			return err
 		}
 		before = damage

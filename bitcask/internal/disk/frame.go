@@ -183,7 +183,7 @@ func NewFrameReader(src io.ReaderAt, name string, seed uint32, limit int64) *Fra
 }
 
 // Next returns the next frame, io.EOF at the limit, a *CorruptError if the bytes are not a frame,
-// or another error if they could not be read. The frame is valid until the next call.
+// or the error of the source. The frame is valid until the next call.
 func (r *FrameReader) Next() (Frame, error) {
 	if r.Offset >= r.Limit {
 		return Frame{}, io.EOF
@@ -238,10 +238,7 @@ func (r *FrameReader) peek(n int64) ([]byte, error) {
 	r.Buf = r.Buf[:want]
 	if _, err := r.src.ReadAt(r.Buf, r.Offset); err != nil {
 		r.Buf = r.Buf[:0]
-		if err == io.EOF {
-			return nil, r.corrupt("the file ends before its recorded size")
-		}
-		return nil, &ReadError{r.name, r.Offset, err}
+		return nil, err
 	}
 	r.bufAt = r.Offset
 	return r.Buf[:n], nil

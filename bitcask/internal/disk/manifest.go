@@ -181,7 +181,7 @@ func ReadManifest(fs vfs.FS, dir string) (*Manifest, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+		return nil, readError(name, 0, err)
 	}
 	m, err := DecodeManifest(data)
 	if err != nil {

@@ -26,9 +26,9 @@ import (
 // as with system calls, and timers were late by up to 0.4 s. So while the reads of a segment often
 // wait for the disk, they use system calls.
 //
-// When a map is read, a disk error arrives as the signal SIGBUS, not as EIO. mappedValue turns the
-// signal into an error. Code that needs exact errors (Open, merges, verification, Store.Entry) uses
-// pread. So does everything on systems that cannot map files.
+// When a map is read, a disk error arrives as the signal SIGBUS, not as EIO. mappedValue catches
+// the signal, and the record is read again with pread. Open, merges, verification and Store.Entry
+// always use pread. So does everything on systems that cannot map files.
 
 // mapping is a segment's memory map. The zero value is not mapped yet.
 type mapping struct {
@@ -119,16 +119,16 @@ func (s *Segment) Prefetch(offset uint32) {
 	}
 }
 
-// ErrFault replaces a SIGBUS: the disk could not read the page.
-var ErrFault = errors.New("input/output error (a page of the memory map could not be read)")
+// errFault replaces a SIGBUS: the disk could not read the page.
+var errFault = errors.New("a page of the memory map could not be read")
 
-// faultError converts the panic from a memory fault into ErrFault. It repeats any other panic.
+// faultError converts the panic from a memory fault into errFault. It repeats any other panic.
 func faultError(r any) error {
 	if fault, ok := r.(interface {
 		runtime.Error
 		Addr() uintptr
 	}); ok && fault.Addr() != 0 {
-		return ErrFault
+		return errFault
 	}
 	panic(r)
 }
@@ -146,12 +146,12 @@ func (s *Segment) Value(offset, size uint32, expireAt int64, key, buf []byte) ([
 	}
 	head := make([]byte, at)
 	value := buffer.Grow(buf, n)[:len(buf)+n]
-	_, err := s.File.ReadAt(head, int64(offset))
+	_, err := s.ReadAt(head, int64(offset))
 	if err == nil {
-		_, err = s.File.ReadAt(value[len(buf):], int64(offset)+int64(at))
+		_, err = s.ReadAt(value[len(buf):], int64(offset)+int64(at))
 	}
 	if err != nil {
-		return buf, fmt.Errorf("bitcask: read %s at offset %d: %w", s.Name, offset, err)
+		return buf, err
 	}
 	if err := s.checkValue(head, value[len(buf):], offset, key); err != nil {
 		return buf, err
@@ -167,14 +167,17 @@ func (s *Segment) smallValue(offset, size uint32, at int, key, buf []byte) ([]by
 			if rand.Uint32()%judgedReads == 0 {
 				defer s.mapping.judge(time.Now())
 			}
-			return s.mappedValue(mem[offset:int64(offset)+int64(size)], at, offset, key, buf)
+			value, err := s.mappedValue(mem[offset:int64(offset)+int64(size)], at, offset, key, buf)
+			if err == nil || !errors.Is(err, errFault) {
+				return value, err
+			}
 		}
 	}
 	defer s.mapping.judge(time.Now())
 	b, _ := smallRecords.Get().(*[mappedBytes]byte)
 	defer smallRecords.Put(b)
-	if _, err := s.File.ReadAt(b[:size], int64(offset)); err != nil {
-		return buf, fmt.Errorf("bitcask: read %s at offset %d: %w", s.Name, offset, err)
+	if _, err := s.ReadAt(b[:size], int64(offset)); err != nil {
+		return buf, err
 	}
 	return s.appendValue(b[:size], at, offset, key, buf)
 }
@@ -184,7 +187,7 @@ func (s *Segment) mappedValue(b []byte, at int, offset uint32, key, buf []byte) 
 	defer func() {
 		debug.SetPanicOnFault(before)
 		if r := recover(); r != nil {
-			value, err = buf, fmt.Errorf("bitcask: read %s at offset %d: %w", s.Name, offset, faultError(r))
+			value, err = buf, faultError(r)
 		}
 	}()
 	return s.appendValue(b, at, offset, key, buf)

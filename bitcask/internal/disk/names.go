@@ -52,7 +52,7 @@ func RemoveUnnamed(fs vfs.FS, dir string, m *Manifest, keep string) (removed []s
 			known[SegmentName("", sm.ID)], known[HintName("", sm.ID)] = true, true
 		}
 	}
-	names, err := fs.List(dir)
+	names, err := vfs.Look(func() ([]string, error) { return fs.List(dir) })
 	if err != nil {
 		return nil, err
 	}

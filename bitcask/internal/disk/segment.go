@@ -65,6 +65,7 @@ type Segment struct {
 	File vfs.File
 	Size atomic.Int64 // end of the last frame
 
+	failed   atomic.Pointer[failedRead]
 	mapping  mapping
 	MapBytes int64 // how much of a growing file to map; set before other goroutines see the segment
 }
@@ -129,12 +130,15 @@ func OpenSegment(fs vfs.FS, dir string, m SegmentMeta) (*Segment, error) {
 // openNamed opens a file that the manifest names.
 func openNamed(fs vfs.FS, dir string, id uint32) (vfs.File, error) {
 	name := SegmentName(dir, id)
-	file, err := fs.Open(name)
+	file, err := vfs.Look(func() (vfs.File, error) { return fs.Open(name) })
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, &CorruptError{File: name, Reason: "the manifest names it, but it cannot be opened: " + err.Error()}
 	}
+	if errors.Is(err, vfs.ErrUnreadable) {
+		return nil, readError(name, 0, err)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", name, err) // errors such as EMFILE and EIO are not damage
+		return nil, fmt.Errorf("open %s: %w", name, err) // errors such as EMFILE are not damage
 	}
 	return file, nil
 }
@@ -143,16 +147,16 @@ func openNamed(fs vfs.FS, dir string, id uint32) (vfs.File, error) {
 // least as long as the manifest says.
 func CheckSegment(file vfs.File, dir string, m SegmentMeta) (*Segment, error) {
 	s := &Segment{ID: m.ID, Kind: m.Kind, UID: m.UID, Name: SegmentName(dir, m.ID), File: file}
-	fileSize, err := file.Size()
+	fileSize, err := s.FileSize()
 	if err != nil {
-		return nil, fmt.Errorf("size of %s: %w", s.Name, err)
+		return nil, err
 	}
 	if fileSize < max(m.Size, m.Synced, SegmentHeaderBytes) {
 		return nil, &CorruptError{File: s.Name, Offset: fileSize, Reason: fmt.Sprintf("the file has %d bytes, the manifest promises %d", fileSize, max(m.Size, m.Synced, SegmentHeaderBytes))}
 	}
 	var header [SegmentHeaderBytes]byte
-	if _, err := file.ReadAt(header[:], 0); err != nil {
-		return nil, fmt.Errorf("read the header of %s: %w", s.Name, err)
+	if _, err := s.ReadAt(header[:], 0); err != nil {
+		return nil, err
 	}
 	kind, id, seed, err := DecodeSegmentHeader(header[:])
 	if err != nil {

@@ -3,8 +3,6 @@ package disk
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
 )
 
 // endsAt distinguishes a torn tail from damage. Walker calls it when the bytes at offset are not a
@@ -18,15 +16,15 @@ import (
 // If another process shortens the file meanwhile, endsAt searches again, up to the new end.
 func (w *Walker) endsAt(offset int64) (bool, error) {
 	for {
-		size, err := w.Seg.File.Size()
+		size, err := w.Seg.FileSize()
 		if err != nil {
-			return false, fmt.Errorf("size of %s: %w", w.Seg.Name, err)
+			return false, err
 		}
 		if w.Limit = min(w.Limit, size); offset < w.Synced {
 			return false, nil
 		}
 		promised, err := w.Seg.promiseBeyond(offset, w.Limit)
-		if !errors.Is(err, io.EOF) {
+		if !errors.Is(err, errTooShort) {
 			return !promised, err
 		}
 	}
@@ -38,8 +36,8 @@ func (s *Segment) promiseBeyond(offset, limit int64) (bool, error) {
 	buf := make([]byte, readBytes+FrameHeaderBytes)
 	for at := offset; at < limit; at += readBytes {
 		n := min(int64(len(buf)), limit-at)
-		if _, err := s.File.ReadAt(buf[:n], at); err != nil {
-			return false, fmt.Errorf("read %s at offset %d: %w", s.Name, at, err)
+		if _, err := s.ReadAt(buf[:n], at); err != nil {
+			return false, err
 		}
 		for i := int64(0); i < min(readBytes, n-FrameHeaderBytes+1); i += FrameAlign {
 			b := buf[i:]

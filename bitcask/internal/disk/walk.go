@@ -2,8 +2,9 @@ package disk
 
 import (
 	"errors"
-	"fmt"
 	"slices"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // Walker reads all undamaged frames of a segment. After a damaged place, it searches for the next
@@ -50,14 +51,14 @@ func (w *Walker) damaged(cause error, bytes int64, readable *Entry) error {
 // Walk returns the offset after the last frame.
 func (w *Walker) Walk() (end int64, err error) {
 	if w.Tail {
-		if w.Limit, err = w.Seg.File.Size(); err != nil {
-			return 0, fmt.Errorf("size of %s: %w", w.Seg.Name, err)
+		if w.Limit, err = w.Seg.FileSize(); err != nil {
+			return 0, err
 		}
 	}
 	if w.Frame == nil {
 		w.Frame = func(*Frame, *Entry) error { return nil }
 	}
-	w.r = NewFrameReader(w.Seg.File, w.Seg.Name, w.Seg.Seed, w.Limit)
+	w.r = NewFrameReader(w.Seg, w.Seg.Name, w.Seg.Seed, w.Limit)
 	w.prevs = []uint32{w.Seg.Seed}
 	for w.r.Offset < w.Limit {
 		from := w.r.Offset
@@ -103,7 +104,7 @@ func (w *Walker) step() (more bool, err error) {
 		}
 		cause = w.r.corrupt("frame checksum is wrong")
 	}
-	if w.Tail && errors.Is(cause, ErrCorrupt) { // a read error does not mean that the log ends here
+	if w.Tail && errors.Is(cause, ErrCorrupt) && !errors.Is(cause, vfs.ErrUnreadable) { // a read error does not mean that the log ends here
 		if over, err := w.endsAt(offset); err != nil || over {
 			return false, err
 		}
@@ -122,7 +123,7 @@ func (w *Walker) goOn(offset int64, prevs ...uint32) {
 
 // skip reports a damaged place and continues after it.
 func (w *Walker) skip(offset int64, f *Frame, raw []byte, cause error) error {
-	if w.Damage == nil {
+	if w.Damage == nil || !errors.Is(cause, ErrCorrupt) {
 		return cause
 	}
 	if f.Offset == 0 || f.End() > w.Limit { // the header is damaged
@@ -172,10 +173,10 @@ func (w *Walker) findFrame(from int64) (int64, error) {
 	buf := make([]byte, readBytes+FrameHeaderBytes)
 	for at := from; at <= w.Limit-FrameHeaderBytes; {
 		b, step := buf[:min(int64(len(buf)), w.Limit-at)], int64(readBytes)
-		if _, err := w.Seg.File.ReadAt(b, at); err != nil {
+		if _, err := w.Seg.ReadAt(b, at); err != nil {
 			// Read page by page, to skip only what cannot be read.
 			b, step = b[:min(len(b), unreadableBytes+FrameHeaderBytes)], unreadableBytes
-			if _, err := w.Seg.File.ReadAt(b, at); err != nil {
+			if _, err := w.Seg.ReadAt(b, at); err != nil {
 				at += step
 				continue
 			}

@@ -219,7 +219,7 @@ func (sv *Salvager) findDropped() {
 			sv.dropped[seg.ID] = next
 		}
 		var b [disk.FrameHeaderBytes]byte
-		if n, _ := seg.File.ReadAt(b[:], disk.SegmentHeaderBytes); n < len(b) {
+		if n, _ := seg.ReadAt(b[:], disk.SegmentHeaderBytes); n < len(b) {
 			continue // it has no entries
 		}
 		if h, err := disk.ParseFrameHeader(b[:], seg.Seed, disk.SegmentHeaderBytes); err == nil && (next == 0 || h.Index < next) {
@@ -248,14 +248,14 @@ func asItShouldBe(dir string, id uint32, content disk.UID, kind disk.SegmentKind
 func openUnnamed(fs vfs.FS, dir string, id uint32) (*disk.Segment, *disk.Damage) {
 	name := disk.SegmentName(dir, id)
 	fail := func(err error) (*disk.Segment, *disk.Damage) { d := disk.DamageOf(name, err); return nil, &d }
-	file, err := fs.OpenRead(name)
+	file, err := vfs.Look(func() (vfs.File, error) { return fs.OpenRead(name) })
 	if err != nil {
 		return fail(err)
 	}
-	size, err := file.Size()
+	size, err := vfs.Look(file.Size)
 	var header [disk.SegmentHeaderBytes]byte
 	if err == nil {
-		_, err = file.ReadAt(header[:], 0)
+		_, err = vfs.ReadAt(file, header[:], 0, vfs.ReadPatience)
 	}
 	seg := &disk.Segment{ID: id, Name: name, File: file}
 	if err == nil {
@@ -299,7 +299,7 @@ func openToSalvage(fs vfs.FS, dir string, m disk.SegmentMeta) (*disk.Segment, *d
 // matches the first frame.
 func seedInSpite(file vfs.File, m disk.SegmentMeta, size int64) (uint32, bool) {
 	var b [disk.SegmentHeaderBytes + disk.FrameHeaderBytes]byte
-	if n, _ := file.ReadAt(b[:], 0); n < len(b) {
+	if n, _ := vfs.ReadAt(file, b[:], 0, 0); n < len(b) {
 		return 0, false // there are no frames, so there is nothing to save
 	}
 	rebuilt := slices.Clone(b[:disk.SegmentHeaderBytes])

@@ -33,7 +33,7 @@ func IsFixture(name string) bool {
 // Contents lists dir without its fixtures. A directory counts as empty if it has no contents. A
 // missing directory has none.
 func Contents(fsys FS, dir string) ([]string, error) {
-	names, err := fsys.List(dir)
+	names, err := Look(func() ([]string, error) { return fsys.List(dir) })
 	if isNotExist(err) {
 		return nil, nil
 	}

@@ -23,3 +23,16 @@ func Reserved(f File) (int64, error) {
 	}
 	return f.Size()
 }
+
+// Spacer is an FS that knows how much room it has left.
+type Spacer interface {
+	Free(dir string) (bytes int64, known bool)
+}
+
+// Free returns how many more bytes fit the volume that has dir.
+func Free(fsys FS, dir string) (bytes int64, known bool) {
+	if s, ok := fsys.(Spacer); ok {
+		return s.Free(dir)
+	}
+	return 0, false
+}

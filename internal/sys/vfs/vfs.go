@@ -21,7 +21,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"path/filepath"
 )
 
@@ -106,16 +105,6 @@ func RemoveAll(fsys FS, dir string) error {
 		return err // it is no directory, or cannot be removed
 	}
 	return RemoveAll(fsys, dir)
-}
-
-// ReadFile returns the whole contents of a file.
-func ReadFile(fsys FS, name string) (data []byte, err error) {
-	f, err := fsys.OpenRead(name)
-	if err != nil {
-		return nil, err
-	}
-	data, err = io.ReadAll(io.NewSectionReader(f, 0, math.MaxInt64))
-	return data, errors.Join(err, f.Close())
 }
 
 // WriteFileSync creates a file with the given contents and syncs it. Its name is durable only after

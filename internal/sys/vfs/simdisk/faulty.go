@@ -214,6 +214,9 @@ func (f *Faulty) List(dir string) (names []string, err error) {
 	return names, nil
 }
 
+// Free implements vfs.Spacer. The hook does not see it.
+func (f *Faulty) Free(dir string) (bytes int64, known bool) { return vfs.Free(f.inner, dir) }
+
 // MkdirAll implements FS.
 func (f *Faulty) MkdirAll(dir string) error {
 	return f.do(Op{Kind: OpMkdir, Name: dir}, func() error { return f.inner.MkdirAll(dir) })

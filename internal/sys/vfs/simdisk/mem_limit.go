@@ -19,6 +19,13 @@ func (m *Mem) Used() int64 {
 	return m.usedLocked()
 }
 
+// Free implements vfs.Spacer. It is known only for a disk with a limit.
+func (m *Mem) Free(string) (bytes int64, known bool) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return max(m.limit-m.usedLocked(), 0), m.limit > 0
+}
+
 func (m *Mem) usedLocked() int64 { return m.root.used() }
 
 func (n *inode) used() int64 {
