@@ -116,14 +116,18 @@ type Options struct {
 	TLS *tls.Config
 	// ClientName is shown by CLIENT LIST on the nodes. It must not contain spaces.
 	ClientName string
+	// Zone is where this program runs, by the names of "raftcask serve --zone". Watches, and reads
+	// with SpreadReads, NearestReads or Stale, then use only nodes of that zone while one answers.
+	Zone string
 
 	// Timeout limits a call whose context has no deadline, including all tries and pauses. Default
 	// 10 s.
 	Timeout time.Duration
 	// AttemptTimeout limits one try: how long a node may take to answer. Default 3 s. Each MiB that
-	// is sent adds 100 ms. A node gives up a write after about 2 s, and answers UNKNOWN. If
-	// AttemptTimeout is shorter than 2 s, the client gives up first, and a slow write may still be
-	// applied afterwards. A longer AttemptTimeout delays the next try if a node hangs.
+	// is sent adds 100 ms, and a write whose answer was late gets twice the time with its next try. A
+	// node gives up a write after about 2 s, or later if its disks are slow, and answers UNKNOWN. If
+	// the client gives up first, a slow write may still be applied afterwards. A longer
+	// AttemptTimeout delays the next try if a node hangs.
 	//
 	// A long command may take longer, up to Timeout. A write goes on at the leader, and the client
 	// asks for its reply. A read that may be long gets twice the time with each further try.

@@ -62,7 +62,7 @@ type call struct {
 	movable  bool          // each request is a read or has a receipt, so it need not wait behind another call
 	renews   bool          // it is a renewal, which may be repeated
 	waits    bool          // it is a blocking command, whose silence means nothing
-	overdue  int           // how often its reads have had no answer in time; each time doubles the next
+	overdue  int           // how often it has had no answer in time; each time doubles the next
 	expected int           // number of answers
 	done     chan struct{} // closed when all answers are there, or none will come
 

@@ -46,6 +46,7 @@ type store struct {
 // fakeNode is a node whose answers come from a script. If the script returns serve, the store
 // answers the command.
 type fakeNode struct {
+	zone  string // set before the first client connects
 	store *store
 	addr  string
 	tls   *tls.Config // nil: plain TCP; read by start
@@ -302,7 +303,7 @@ func (f *fakeNode) info() string {
 	if f.store.id != "" {
 		id = "raft_cluster_id:" + f.store.id + "\r\nraft_recovered_cluster_id:" + f.store.heir + "\r\n"
 	}
-	return bulk(fmt.Sprintf("# Raft\r\n"+id+"raft_role:%s\r\nraft_term:%d\r\nraft_leader_addr:%s\r\nraft_nodes:%s\r\n",
+	return bulk(fmt.Sprintf("# Raft\r\n"+id+"raft_zone:"+f.zone+"\r\nraft_role:%s\r\nraft_term:%d\r\nraft_leader_addr:%s\r\nraft_nodes:%s\r\n",
 		role, f.store.term, leader, strings.Join(addrs, ",")))
 }
 

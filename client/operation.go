@@ -107,8 +107,11 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, pa
 	last := &requests[len(requests)-1]
 	call.renews, call.waits = last.renewal != renewal.None, last.waits
 	call.movable = !slices.ContainsFunc(requests, request.needsAnswer) || last.name == "EXEC" && last.slot != nil
-	if call.reads && patience == 0 {
-		call.overdue = o.overdue // a read starts anew with each try, so a long one needs more time
+	switch {
+	case call.renews:
+		call.overdue = 2 // its spares deal with a silent node, and on slow disks a new try only comes later
+	case !call.reads || patience == 0:
+		call.overdue = o.overdue // a long read starts anew with each try, and so does the wait for slow disks
 	}
 	if err := c.send(call); err != nil {
 		err = c.node.because(err)

@@ -159,6 +159,7 @@ func TestKilledLeaderLeavesNoLaterWriteUnknown(t *testing.T) {
 			})
 		}
 		nodes[0].stop()
+		synctest.Wait() // a write is later only if the end of the connection has reached the client
 		defer time.AfterFunc(500*time.Millisecond, nodes[1].lead).Stop()
 		if _, err := c.Incr(t.Context(), "n"); err != nil {
 			t.Errorf("the write after it: %v", err)

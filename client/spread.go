@@ -38,13 +38,36 @@ func (n *node) noteRoundTrip(took time.Duration) {
 }
 
 // nearestLocked returns a connection for reads to the quickest node that has one, or nil. The
-// search for the leader keeps such a connection to every node.
-func (t *topology) nearestLocked() (best *conn) {
+// search for the leader keeps such a connection to every node. An empty zone means any.
+func (t *topology) nearestLocked(zone string) (best *conn) {
 	for _, addr := range t.order {
 		n := t.nodes[addr]
-		if c := n.ready(readLane); c != nil && time.Since(n.failedAt) > discoverEvery && (best == nil || n.roundTrip.Load() < best.node.roundTrip.Load()) {
+		if c := n.reader(zone); c != nil && (best == nil || n.roundTrip.Load() < best.node.roundTrip.Load()) {
 			best = c
 		}
 	}
 	return best
+}
+
+// inZoneLocked returns a connection for reads to a node of a zone, or nil: to the quickest one if
+// near is set, and otherwise to each in turn.
+func (t *topology) inZoneLocked(zone string, near bool) *conn {
+	if near {
+		return t.nearestLocked(zone)
+	}
+	for range t.order {
+		if c := t.turnLocked().reader(zone); c != nil {
+			return c
+		}
+	}
+	return nil
+}
+
+// reader returns the node's connection for reads, unless the node has failed lately, or is outside
+// a zone that is not empty.
+func (n *node) reader(zone string) *conn {
+	if zone != "" && n.zone != zone || time.Since(n.failedAt) <= discoverEvery {
+		return nil
+	}
+	return n.ready(readLane)
 }

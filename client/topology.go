@@ -61,6 +61,7 @@ type node struct {
 	dialed    time.Time // when the last dial began
 	idle      []*conn   // unused connections, each for one call at a time
 	asked     bool      // the node was asked who leads, and has not answered yet
+	zone      string    // as the node has said last
 	reached   bool      // the last dial worked
 	retired   bool      // no longer part of the cluster
 	failures  int       // failed dials in a row
@@ -164,8 +165,13 @@ func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
 	if age := now.Sub(t.discovered); age > discoverEvery || t.leader == "" && age >= t.soonLocked(now) {
 		t.discoverLocked(now)
 	}
+	if zone := t.core.opts.Zone; anyone && zone != "" {
+		if c := t.inZoneLocked(zone, w.near); c != nil {
+			return c, nil
+		}
+	}
 	if w.near {
-		if c := t.nearestLocked(); c != nil {
+		if c := t.nearestLocked(""); c != nil {
 			return c, nil
 		}
 	}
@@ -519,6 +525,7 @@ func (t *topology) ask(n *node, c *conn) {
 // earlier term. After this client has lost a leader, it ignores other nodes that still name that
 // leader, because they may not have noticed the loss yet.
 func (t *topology) learnLocked(n *node, v view) {
+	n.zone = v.zone
 	for _, addr := range v.nodes {
 		t.addLocked(addr)
 	}
@@ -600,6 +607,7 @@ type view struct {
 	receipts  bool   // the cluster has the feature level of ONCE
 	leads     bool   // the node says that it leads
 	leader    string // address of the leader that the node names; if the node itself leads, the address that this client uses for it
+	zone      string
 	term      uint64
 	nodes     []string
 }
@@ -613,7 +621,7 @@ func readView(self string, info any) view {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
 		fields[name] = value
 	}
-	v := view{informs: informs, cluster: fields["raft_cluster_id"], recovered: fields["raft_recovered_cluster_id"]}
+	v := view{informs: informs, cluster: fields["raft_cluster_id"], recovered: fields["raft_recovered_cluster_id"], zone: fields["raft_zone"]}
 	v.term, _ = strconv.ParseUint(fields["raft_term"], 10, 64) // 0 if it is not a number
 	level, _ := strconv.Atoi(fields["raft_feature_level"])     // 0 for a release without levels
 	v.receipts = level >= 1

@@ -4,6 +4,7 @@ package renewal
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 )
@@ -47,64 +48,91 @@ func End(sent time.Time, ttl time.Duration) time.Time { return sent.Add(ttl - tt
 
 // Keep calls renew three times in each ttl, until ctx ends or the holder must give up. It begins
 // with the end that End has returned, and returns the last one. The function passes reports whether
-// another try can help after an error. The error is nil if ctx has ended. Calls of renew may
-// overlap.
+// another try can help after an error. The error is nil if ctx has ended.
+//
+// After each patience without an answer, Keep sends a spare, so calls of renew overlap. The disks may
+// only be slow, so it gives a try up only when a later one has succeeded.
 func Keep(ctx context.Context, until time.Time, ttl time.Duration, renew func(context.Context) error, passes func(error) bool) (time.Time, error) {
+	t := tries{renew: renew, results: make(chan *try)}
+	defer t.running.Wait()
+	all, cancel := context.WithCancel(ctx)
+	defer cancel()
+	patience := max(ttl/6, leastPatience)
 	for next := until.Add(-2 * ttl / 3); ; {
 		select {
-		case <-time.After(min(time.Until(next), time.Until(until))):
 		case <-ctx.Done():
 			return until, nil
-		}
-		sent, err := renewBy(ctx, until, max(ttl/6, leastPatience), renew, passes)
-		switch {
-		case err == nil:
-			until, next = End(sent, ttl), sent.Add(ttl/3)
-		case errors.Is(err, errLate) && ctx.Err() != nil:
-			return until, nil //nolint:nilerr // the holder has ended the renewals
-		default:
-			return until, err
+		case <-time.After(min(time.Until(next), time.Until(until))):
+			if !time.Now().Before(until) && ctx.Err() == nil {
+				return until, errLate
+			}
+			t.begin(all)
+			next = time.Now().Add(patience)
+		case r := <-t.results:
+			switch wanted := t.end(r); {
+			case !wanted || r.err != nil && ctx.Err() != nil:
+			case !time.Now().Before(until):
+				return until, errLate
+			case r.err == nil:
+				if until = End(r.sent, ttl); len(t.open) == 0 {
+					next = r.sent.Add(ttl / 3)
+				}
+			case !passes(r.err):
+				return until, r.err
+			case len(t.open) == 0:
+				next = time.Now().Add(retryPause)
+			}
 		}
 	}
 }
 
-// renewBy tries until one renewal succeeds, and returns when that one was sent. After each patience
-// without an answer it sends a spare, but gives no try up: the disks may only be slow.
-func renewBy(ctx context.Context, until time.Time, patience time.Duration, renew func(context.Context) error, passes func(error) bool) (time.Time, error) {
-	type result struct {
-		sent time.Time
-		err  error
+// try is one call of renew.
+type try struct {
+	sent   time.Time
+	cancel context.CancelFunc
+	err    error
+}
+
+// tries has the calls that are under way.
+type tries struct {
+	renew   func(context.Context) error
+	open    []*try // the oldest first
+	results chan *try
+	running sync.WaitGroup
+}
+
+func (t *tries) begin(ctx context.Context) {
+	kind := First
+	if len(t.open) > 0 {
+		kind = Spare
 	}
-	var tries sync.WaitGroup
-	defer tries.Wait()
-	ctx, cancel := context.WithDeadline(ctx, until)
-	defer cancel()
-	results, next := make(chan result), time.After(0)
-	for open := 0; ctx.Err() == nil; {
+	ctx, cancel := context.WithCancel(context.WithValue(ctx, kindKey{}, kind))
+	r := &try{sent: time.Now(), cancel: cancel}
+	t.open = append(t.open, r)
+	t.running.Go(func() {
+		defer cancel()
+		r.err = t.renew(ctx)
 		select {
-		case <-next:
-			try := context.WithValue(ctx, kindKey{}, First)
-			if open > 0 {
-				try = context.WithValue(ctx, kindKey{}, Spare)
-			}
-			open, next = open+1, time.After(patience)
-			tries.Go(func() {
-				r := result{sent: time.Now()}
-				r.err = renew(try)
-				select {
-				case results <- r:
-				case <-ctx.Done():
-				}
-			})
-		case r := <-results:
-			if r.err == nil || !passes(r.err) {
-				return r.sent, r.err
-			}
-			if open--; open == 0 {
-				next = time.After(retryPause)
-			}
+		case t.results <- r:
 		case <-ctx.Done():
 		}
+	})
+}
+
+// end forgets a try that has returned, and after a success all earlier ones. It returns false if the
+// try was given up before.
+func (t *tries) end(r *try) (wanted bool) {
+	i := slices.Index(t.open, r)
+	if i < 0 {
+		return false
 	}
-	return time.Time{}, errLate
+	from := i
+	if r.err == nil {
+		from = 0
+	}
+	for _, earlier := range t.open[from:i] {
+		earlier.cancel()
+	}
+	t.open = slices.Delete(t.open, from, i+1)
+	return true
 }
