@@ -44,7 +44,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick programs compile test test-all test-kubernetes test-software test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick programs compile test test-all test-kubernetes test-software test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 # Without cgo, as in a release: otherwise every package that imports net would be compiled twice.
 quick programs compile test test-all test-kubernetes test-software test-others docs lint sim: export CGO_ENABLED = 0
@@ -176,7 +176,10 @@ bench-containers: build $(ETCD) ## more nodes and more clusters with equal share
 bench-http: build ## the HTTP API beside the Redis port; writes bench/results/http.md
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -http
 
-bench-greedy: build ## small writes beside ten clients that take all they can get, and beside long commands; writes bench/results/greedy.md (about five minutes)
+bench-distance: build $(ETCD) ## latencies with 40 ms and 2 ms between the nodes, beside etcd; writes bench/results/distance.md (about 3 minutes)
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -distance -seconds 2 -etcd $(abspath $(ETCD))
+
+bench-greedy: build ## small writes beside ten clients that take all they can get, beside long commands, and 10,000 woken clients; writes bench/results/greedy.md (about five minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -greedy -seconds 5 -rounds 1
 
 bench-sdk: build ## the Go SDK beside go-redis, at the leader; writes bench/results/sdk.md (about a minute)
@@ -200,8 +203,8 @@ bench-sizes: build ## one node with 1, 10 and 100 million keys; writes bench/res
 bench-failover: build $(ETCD) ## for how long nobody can write when the leader fails, beside etcd and Redis (FAILOVER: its flags); writes bench/results/failover.md (about 20 minutes)
 	cd bench && go run ./failover -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) $(FAILOVER)
 
-chaos: deps ## break a live cluster for CHAOS (default 10m), then one of containers for a fifth of it (CHAOS_FLAGS: flags of the nodes); report in bin/chaos/
-	RAFTCASK_CHAOS_DURATION=$(CHAOS) RAFTCASK_CHAOS_FLAGS='$(CHAOS_FLAGS)' RAFTCASK_ARTIFACTS=$(CURDIR)/$(BIN)/chaos \
+chaos: deps ## break a live cluster for CHAOS (default 10m), then one of containers for a fifth of it (CHAOS_FLAGS: flags of the nodes; CHAOS_TRIP=40ms: a lasting round trip between the processes); report in bin/chaos/
+	RAFTCASK_CHAOS_DURATION=$(CHAOS) RAFTCASK_CHAOS_FLAGS='$(CHAOS_FLAGS)' RAFTCASK_CHAOS_TRIP=$(CHAOS_TRIP) RAFTCASK_ARTIFACTS=$(CURDIR)/$(BIN)/chaos \
 	  go test -count=1 -v -timeout 0 -p 1 -run '^TestChaos' ./tests/integration/chaos ./tests/integration
 	cd tests/etcd && RAFTCASK_CHAOS_DURATION=$(CHAOS) go test -count=1 -v -timeout 0 ./robustness # as long again, with etcd's clients
 

@@ -23,6 +23,7 @@ const (
 	AdminRemove   AdminOp = "remove"   // remove Node
 	AdminTransfer AdminOp = "transfer" // make Node the leader; if Node is empty, the leader chooses one
 	AdminReplace  AdminOp = "replace"  // remove Node, and let New vote in its place
+	AdminPrefer   AdminOp = "prefer"   // keep the leader in Zone; if Zone is empty, anywhere
 )
 
 // AdminRequest asks for a change of the membership. Any node accepts it and forwards it to the
@@ -31,6 +32,7 @@ type AdminRequest struct {
 	Op   AdminOp `json:"op"`
 	Node string  `json:"node,omitempty"`
 	New  string  `json:"new,omitempty"`
+	Zone string  `json:"zone,omitempty"`
 	// Exact says that the field Node is an id. Otherwise it can also be a name. The leader cannot
 	// tell the two apart, because ids from old directories look like names.
 	Exact bool `json:"exact,omitempty"`
@@ -56,6 +58,10 @@ const (
 	// adminPause is the pause between two attempts.
 	adminPause = 50 * time.Millisecond
 )
+
+// AdminTime returns how long the leader may take for an operator's request: a few commits, or a
+// transfer of the leadership.
+func (g *Group) AdminTime() time.Duration { return adminTimeout + 3*g.Slack() }
 
 // errNotMember: the node that the operator named is not in the configuration.
 var errNotMember = fmt.Errorf("%w: there is no such member", ErrNotApplied)
@@ -84,7 +90,7 @@ func (n *Node) administerOnce(ctx context.Context, req AdminRequest) (AdminResul
 	if !ok {
 		return AdminResult{}, ErrNoLeader
 	}
-	a, err := n.askWithin(ctx, adminTimeout, id, controlRequest{Op: opAdmin, Admin: &req})
+	a, err := n.askWithin(ctx, n.group.AdminTime(), id, controlRequest{Op: opAdmin, Admin: &req})
 	switch {
 	case err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) && req.Op == AdminTransfer:
 		return AdminResult{}, fmt.Errorf("%w: %w", ErrNoLeader, err) // try again: a second transfer does no harm
@@ -99,12 +105,15 @@ func (n *Node) administerOnce(ctx context.Context, req AdminRequest) (AdminResul
 // administer carries out a request on the leader, and says how many nodes the cluster can lose
 // afterwards.
 func (m *membership) administer(ctx context.Context, req AdminRequest) (AdminResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.group.AdminTime())
 	defer cancel()
 	result, err := m.carryOut(ctx, req)
-	if err == nil && result.Done && req.Op != AdminTransfer {
+	if err == nil && result.Done && req.Op != AdminTransfer && req.Op != AdminPrefer {
 		if h := m.health(ctx); h != nil {
 			result.Message += "; " + h.String()
+			if zones := criticalZones(h, m.group.zoneOf); zones != nil {
+				result.Message += "; " + ZoneWarning(zones)
+			}
 		}
 	}
 	return result, err
@@ -120,6 +129,9 @@ func (m *membership) carryOut(ctx context.Context, req AdminRequest) (AdminResul
 	}
 	if req.Op == AdminReplace {
 		return m.replace(ctx, s, &req)
+	}
+	if req.Op == AdminPrefer {
+		return m.prefer(ctx, s, req.Zone)
 	}
 	id := ""
 	if req.Node != "" || req.Op == AdminRemove {
@@ -220,6 +232,9 @@ func (m *membership) transferTo(ctx context.Context, s *raftInstance, id string)
 	if id == m.self {
 		return AdminResult{Done: true, Message: datadir.NameOf(id) + " leads already"}, nil
 	}
+	if id == "" {
+		id = s.preferredHeir(ctx)
+	}
 	c := s.examine(ctx)
 	var err error
 	if id == "" {
@@ -233,14 +248,16 @@ func (m *membership) transferTo(ctx context.Context, s *raftInstance, id string)
 	if err := m.handTo(ctx, s, id); err != nil {
 		return AdminResult{}, err
 	}
-	return AdminResult{Done: true, Message: fmt.Sprintf("%s handed leadership to %s", datadir.NameOf(m.self), datadir.NameOf(id))}, nil
+	return AdminResult{Done: true, Message: fmt.Sprintf("%s handed leadership to %s", datadir.NameOf(m.self), datadir.NameOf(id)) + m.group.returnNotice(id)}, nil
 }
 
 // handTo transfers the leadership, and returns when this node follows another one.
 func (m *membership) handTo(ctx context.Context, s *raftInstance, id string) error {
-	limit, cancel := context.WithTimeout(ctx, m.cfg.Timing.Transfer)
+	limit, cancel := context.WithTimeout(ctx, m.group.transferTime())
 	defer cancel()
-	if err := s.transfer(limit, id); err != nil {
+	if err := s.transfer(limit, id); errors.Is(err, ErrUnknown) {
+		return fmt.Errorf("%w; look at \"raftcask cluster status\" before you try again", err)
+	} else if err != nil {
 		return fmt.Errorf("%w: leadership was not handed to %s: %w; %s is still the leader", ErrNotApplied, datadir.NameOf(id), err, datadir.NameOf(m.self))
 	}
 	for limit.Err() == nil {
@@ -318,7 +335,7 @@ func (m *membership) removeReplaced(ctx context.Context, s *raftInstance, old st
 	m.changing.Lock()
 	defer m.changing.Unlock()
 	voters := (&census{servers: s.servers()}).voters("")
-	if slices.Contains(voters, old) && len(voters)%2 == 1 {
+	if slices.Contains(voters, old) && len(voters)%2 == 1 && !m.hasStandbyBeside(s, old) {
 		// The operator has probably named an old voter by mistake. If the new node had got its vote
 		// for this replacement, the number of voters would be even.
 		return AdminResult{}, fmt.Errorf("%w: %s has a vote already, so it cannot replace %s: start a new node with --join and name that one; "+
@@ -339,9 +356,9 @@ func (m *membership) isNew(ctx context.Context, id string) bool {
 }
 
 // swap makes a standby (next) a voter, and removes the node that it replaces (old). If that node is
-// gone already, old is empty. If it is healthy, the standby gets its vote first, so that the
-// cluster never has fewer healthy voters. If it is lost, it is removed first: otherwise writes
-// could depend on the new voter immediately (electorate.go).
+// gone already, old is empty. If it stores entries, the standby gets its vote first, so that the
+// cluster never has fewer such voters. If it is lost, it is removed first: otherwise writes
+// could depend on the new voter immediately (package placement).
 func (m *membership) swap(ctx context.Context, s *raftInstance, c *census, old, next string) (AdminResult, error) {
 	m.changing.Lock()
 	defer m.changing.Unlock()
@@ -351,7 +368,7 @@ func (m *membership) swap(ctx context.Context, s *raftInstance, c *census, old, 
 	case server.Suffrage == raft.Voter: // it may have replaced another node
 		return AdminResult{Message: datadir.NameOf(next) + " has just got its vote"}, nil
 	}
-	if old == "" || c.unfit(old) == "" {
+	if old == "" || c.stores(old) {
 		if err := m.promote(ctx, s, next); err != nil || old == "" {
 			return AdminResult{Done: err == nil}, changeOutcome(err)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/cluster/internal/placement"
 )
 
 // bootstrapper founds a new cluster together with the other new nodes.
@@ -44,6 +45,7 @@ import (
 // to a set of any size, but only while every node of their --join answers.
 type bootstrapper struct {
 	self     string // node id
+	zone     string
 	expect   int
 	unseen   func() int             // how many addresses of --join do not answer
 	met      func() []gossip.Member // the nodes that were seen in a cluster, and may still have its data
@@ -138,7 +140,7 @@ func compareFounders(x, y datadir.Founder) int { return strings.Compare(x.ID, y.
 // agreeFirst makes a set of the given members, and agrees to it. It returns nil if this node is no
 // longer free to do so.
 func (b *bootstrapper) agreeFirst(fresh []datadir.Founder) (*datadir.Founders, error) {
-	set := &datadir.Founders{ClusterID: uuid.NewString(), Members: fresh}
+	set := &datadir.Founders{ClusterID: uuid.NewString(), Members: fresh, Standbys: b.standbysAmong(fresh)}
 	err := b.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID != "" || id.Prepared != nil {
 			set = nil // another node's proposal has arrived meanwhile
@@ -151,6 +153,22 @@ func (b *bootstrapper) agreeFirst(fresh []datadir.Founder) (*datadir.Founders, e
 		b.log.Info("proposing a new cluster", "cluster_id", set.ClusterID, "members", len(set.Members))
 	}
 	return set, err
+}
+
+// standbysAmong returns the founders whose votes would let one zone stop the cluster.
+func (b *bootstrapper) standbysAmong(fresh []datadir.Founder) (ids []string) {
+	zones := map[string]string{b.self: b.zone}
+	for _, m := range b.members() {
+		zones[m.ID] = m.Zone
+	}
+	var founders []placement.Member
+	for _, f := range fresh {
+		founders = append(founders, placement.Member{ID: f.ID, Zone: zones[f.ID], Voter: true, State: placement.Well})
+	}
+	for _, step := range placement.Found(founders) {
+		ids = append(ids, step.ID)
+	}
+	return ids
 }
 
 // pursue asks the other members of a set to agree, as this node has done. When all have agreed, it
@@ -188,7 +206,7 @@ func (b *bootstrapper) pursue(ctx context.Context, set *datadir.Founders) (done 
 	if agreed+len(silent) < len(others) || !b.succeeded(silent) {
 		return false, err
 	}
-	if 2*len(silent) >= len(set.Members) {
+	if !hasMajorityWithout(set, silent) {
 		return false, fmt.Errorf("too many founders of cluster %s have lost their data directories; empty this node's directory too: it holds no data yet", set.ClusterID)
 	}
 	if b.rivaled(set, silent) {
@@ -197,6 +215,13 @@ func (b *bootstrapper) pursue(ctx context.Context, set *datadir.Founders) (done 
 	}
 	b.log.Info("founding a cluster without the members that have lost their data", "cluster_id", set.ClusterID, "lost", silent)
 	return true, b.decide(ctx, set)
+}
+
+// hasMajorityWithout reports whether the founders that are not lost are most of the set, and most
+// of its voters.
+func hasMajorityWithout(set *datadir.Founders, lost []string) bool {
+	lostVoters := slices.DeleteFunc(slices.Clone(lost), func(id string) bool { return slices.Contains(set.Standbys, id) })
+	return 2*len(lost) < len(set.Members) && 2*len(lostVoters) < len(set.Members)-len(set.Standbys)
 }
 
 // decide makes this node a member of the cluster to which all have agreed.

@@ -70,10 +70,13 @@ type Config struct {
 	// delays no write, and cannot replace a lost voter. A voter that is restarted with this option
 	// keeps its vote. A read replica that is restarted without it becomes a standby.
 	NonVoter bool
-	// Voters is the highest number of voters, which must be odd; default 5. Founders vote even if
-	// there are more of them. Further nodes are standbys, which replace lost voters. More voters
+	// Voters is the highest number of voters, which must be odd; default 5. Founders may vote even
+	// if there are more of them. Further nodes are standbys, which replace lost voters. More voters
 	// survive more failures, but each write waits for more disks.
 	Voters int
+	// Zone names what this node may fail together with, such as an availability zone or a rack; see
+	// CheckZone. Votes spread over the zones. A node without a zone shares its fate with no other.
+	Zone string
 	// ReadLease lets a leader answer linearizable reads without asking the other nodes, as long as
 	// a majority has promised to elect no other leader. It relies on clocks (package confirm), so
 	// it is off by default.
@@ -119,10 +122,12 @@ type Timing struct {
 	// From level 2 on, nobody waits for a leader that has crashed (failover.go).
 	Heartbeat time.Duration
 	// Write is the time-out of an operation whose context has no earlier deadline; default 1.5 s.
+	// Group.Slack is added to it, and to most other times here.
 	Write time.Duration
 	// StallLeader is how long a disk operation may take before a leader stops its heartbeats, so
-	// that another node takes over; default 2 s. After StallLimit the process ends; default 10 s.
-	// A leader also stops its heartbeats when evaluating one write takes half of StallLimit.
+	// that another node takes over; default 2 s, and more if the others are slow too. After
+	// StallLimit the process ends; default 10 s. A leader also stops its heartbeats when evaluating
+	// one write takes half of StallLimit.
 	StallLeader, StallLimit time.Duration
 	// Reconcile is the time between two checks of the membership by the leader; default 1 s.
 	Reconcile time.Duration

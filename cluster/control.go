@@ -15,6 +15,8 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -95,24 +97,25 @@ type controlAnswer struct {
 	Point     fsm.Point         `json:"point,omitzero"`     // opCompare
 	Term      uint64            `json:"term,omitempty"`     // opState, opTwin, opHolds, opLeaderLost
 	Impaired  string            `json:"impaired,omitempty"` // opState: why the node cannot take part in a write; opLeaderLost: why it cannot lead
-	Fullness  bitcask.Fullness  `json:"fullness,omitempty"` // opState
+	Fullness  bitcask.Fullness  `json:"fullness,omitempty"` // opState, opStatus
 	Clocks    clock.Reading     `json:"clocks,omitzero"`    // opState
 	Status    *Status           `json:"status,omitempty"`   // opStatus
 	Admin     *adminAnswer      `json:"admin,omitempty"`    // opAdmin
 	Health    *Health           `json:"health,omitempty"`   // opHealth
 	Trace     *traceAnswer      `json:"trace,omitempty"`    // opTrace
 
-	Reached []string `json:"reached,omitempty"` // opReach
+	Reached []string           `json:"reached,omitempty"` // opReach
+	Syncs   saferaft.SyncTimes `json:"syncs,omitzero"`    // opState, opStatus
 
 	Unconfirmed bool `json:"unconfirmed,omitempty"` // opReadIndex: the claim holds, and the leader has asked nobody
 	Electing    bool `json:"electing,omitempty"`    // opLeaderLost: an election that ends the sender's term has begun
 
 	Marks     *datadir.Marks `json:"marks,omitempty"`     // opState, opStatus
-	Sidelined bool           `json:"sidelined,omitempty"` // opState: the node takes no part in any majority
+	Sidelined bool           `json:"sidelined,omitempty"` // opState, opStatus: the node takes no part in any majority
 	Disk      *DiskState     `json:"disk,omitempty"`      // opState, opLog
 	Replaces  string         `json:"replaces,omitempty"`  // opState: the id whose place a leader has promised to this node
 	Heal      *healAnswer    `json:"heal,omitempty"`      // opHeal; only a leader sends it
-	Log       *logReport     `json:"log,omitempty"`       // opLog
+	Log       *logReport     `json:"log,omitempty"`       // opLog; nil if the log cannot be read
 
 	// These fields are as in Status. Releases without levels send none of them.
 	MaxLevel   int    `json:"max_level,omitempty"`
@@ -180,7 +183,8 @@ func (n *Node) answer(ctx context.Context, req *controlRequest) (controlAnswer, 
 		return controlAnswer{}, err
 	}
 	if carriesMarks(req.Op) {
-		a.Marks = n.witness.tell()
+		a.Marks, a.Syncs, a.Sidelined = n.witness.tell(), n.group.watch.Syncs(), n.group.takesPart() != nil
+		a.Fullness = n.group.store.Fullness()
 	}
 	id := n.identity.Get()
 	if !reflect.DeepEqual(id, before) {
@@ -199,20 +203,16 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 		a.Impaired, a.Applied = n.group.impaired(), n.group.AppliedIndex()
 		if s := n.group.instance(); s != nil {
 			a.LastIndex, a.Term = s.raft.AppliedIndex(), s.raft.CurrentTerm()
-			a.Impaired = cmp.Or(a.Impaired, s.transport.OutOfTouch(s.raft.State()))
+			a.Impaired = cmp.Or(a.Impaired, s.transport.OutOfTouch(s.raft.State(), n.group.Slack()))
 		}
-		a.Fullness = n.group.store.Fullness()
 		a.Clocks = n.group.clock.Read()
 		a.Level, a.LevelWaits = n.group.Level(), n.levels.waitsFor()
-		a.Sidelined, a.Disk = n.group.takesPart() != nil, n.diskState()
+		a.Disk = n.diskState()
 		if h := n.identity.Get().Healing; h != nil {
 			a.Replaces = h.Replaces
 		}
 	case opLog:
-		var err error
-		a.Impaired, a.Disk = n.group.impaired(), n.diskState()
-		a.Log, err = n.group.reportLog()
-		return err
+		a.Impaired, a.Disk, a.Log = n.group.impaired(), n.diskState(), n.group.reportLog()
 	case opOutdated:
 		return n.outdated(req, a)
 	case opPromise:
@@ -250,7 +250,7 @@ func (n *Node) control(req *controlRequest, a *controlAnswer) error {
 		if s == nil || n.Removed() {
 			return errRestart // this node does not know who is a member
 		}
-		if !n.group.includes(req.Index, req.Point) {
+		if n.group.includes(req.Index, req.Point) == triage.More {
 			return errors.New("the other node has committed entries that this one lacks")
 		}
 		if _, isMember := findServer(s.servers(), req.Node); !isMember {
@@ -421,6 +421,7 @@ func (n *Node) askAt(ctx context.Context, timeout time.Duration, addr string, re
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	sent := time.Now()
 	data, err = n.cfg.Peers.Call(ctx, addr, Control, data)
 	if err != nil {
 		return controlAnswer{}, fmt.Errorf("%s: %w", req.Op, err) // the error contains addr
@@ -433,6 +434,9 @@ func (n *Node) askAt(ctx context.Context, timeout time.Duration, addr string, re
 	n.witness.hear(from, a.Marks)
 	if carriesMarks(req.Op) {
 		n.witness.judgeRelease(from, &a)
+	}
+	if carriesMarks(req.Op) && req.Time == 0 { // these are answered at once
+		n.peers.note(from, time.Since(sent), a.Syncs, a.Sidelined || a.Fullness != bitcask.HasRoom)
 	}
 	return a, nil
 }

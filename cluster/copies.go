@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -98,7 +99,7 @@ func (g *Group) othersHaveMore(lastIndex, lastTerm uint64) bool {
 			others = append(others, m.ID)
 		}
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, g.cfg.Timing.Heartbeat/4)
+	ctx, cancel := context.WithTimeout(s.ctx, g.cfg.Timing.Heartbeat/4+g.farthest())
 	defer cancel()
 	more := false
 	for a := range askAll(ctx, g.ask, others, controlRequest{Op: opExceeds, Index: lastIndex, Term: lastTerm}) {
@@ -198,12 +199,24 @@ func (g *Group) comparePoint(req *controlRequest) fsm.Point {
 	return own
 }
 
-// includes reports whether this node has committed everything that another node has. The arguments
+// includes says whether this node has committed everything that another node has. The arguments
 // describe the last entry that the other node has committed.
-func (g *Group) includes(index uint64, theirs fsm.Point) bool {
-	own := g.logs.Point(index)
-	same, known := own.Compare(theirs)
-	return own.Committed && (same || !known)
+func (g *Group) includes(index uint64, theirs fsm.Point) triage.Comparison {
+	if own := g.logs.Point(index); own.Committed {
+		return contains(own, index, theirs)
+	}
+	return triage.More
+}
+
+// contains compares two logs at an entry that the second one has committed.
+func contains(first fsm.Point, index uint64, second fsm.Point) triage.Comparison {
+	switch same, known := first.Compare(second); {
+	case index == 0 || known && same:
+		return triage.Contained
+	case known:
+		return triage.More
+	}
+	return triage.Unknown
 }
 
 // settleDivergence stops this node if its log differs from that of a majority of the voters.
@@ -243,9 +256,8 @@ func (n *Node) settleDivergence(ctx context.Context) {
 	case different > voters/2:
 		n.stop(fmt.Errorf("%w: the log of this node differs from that of most others, up to entry %d of term %d: "+
 			"some data directory is an old copy, or a disk has lost what it had. "+
-			"Keep this directory: it may hold acknowledged writes that the others lack (\"raftcask cask dump\" shows them). "+
-			"Start this node with --join and another, empty one, and run \"raftcask cluster remove %s\" to let it take its old place",
-			ErrIdentity, d.Index, d.Term, datadir.NameOf(n.ID())))
+			"It may hold acknowledged writes that the others lack. %s and --join, and run \"raftcask cluster remove %s\" to let it take its old place",
+			ErrIdentity, d.Index, d.Term, triage.LastCopyAdvice, datadir.NameOf(n.ID())))
 	case alike > voters/2:
 		n.group.diverged.CompareAndSwap(d, nil) // this node agrees with the majority, so its log is right
 	}
@@ -287,6 +299,6 @@ func (g *Group) outdatedBy(ctx context.Context, id string, index uint64) bool {
 // directory was copied.
 func (g *Group) stopAsCopy(id string) {
 	g.fatal(fmt.Errorf("%w: %s is an old copy: %s, of the same cluster, has committed entries that are not in it. "+
-		"Keep this directory: it may hold writes that were acknowledged since it was put back (\"raftcask cask dump\" shows them). "+
-		"Start this node with --join and another, empty one; if the other nodes have no leader, see \"raftcask recover --help\"", ErrIdentity, g.cfg.Dir, datadir.NameOf(id)))
+		"It may hold writes that were acknowledged since it was put back. %s and --join; if the other nodes have no leader, see \"raftcask recover --help\"",
+		ErrIdentity, g.cfg.Dir, datadir.NameOf(id), triage.LastCopyAdvice))
 }

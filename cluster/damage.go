@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime"
 
 	"github.com/hashicorp/raft"
@@ -11,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // A node whose data is damaged must heal (heal.go) or stop, because the cluster counts on the
@@ -54,13 +54,22 @@ func (g *Group) noteDamage(err error) {
 // foundDamage returns the first damage, or nil.
 func (g *Group) foundDamage() error {
 	if found := g.store.Stats().Damage; len(found) > 0 {
-		d := found[0]
-		g.noteDamage(fmt.Errorf("%w: %s is damaged at offset %d: %s", bitcask.ErrCorrupt, d.File, d.Offset, d.Reason))
+		g.noteDamage(found[0].Err())
 	}
 	if err := g.damage.Load(); err != nil {
 		return *err
 	}
 	return nil
+}
+
+// forgetPassedDamage takes back the report of a place that can be read again. Storage that all nodes
+// share may fail for all at once, and then no intact node would be left to heal them.
+func (g *Group) forgetPassedDamage() {
+	if err := g.damage.Load(); err != nil && errors.Is(*err, vfs.ErrUnreadable) && g.store.ReadAgain() {
+		g.damage.Store(nil)
+		g.stranded.Store(false)
+		g.log.Warn("the disk can be read again, so its data no longer counts as damaged")
+	}
 }
 
 // canLack reports whether the node can continue without a damaged log entry. It can if it has
@@ -136,6 +145,7 @@ func (g *Group) impaired() string {
 // stopIfDamaged heals or stops this node if its data is damaged and a majority of the voters is
 // intact without it. Before that, it lets an intact node take over the leadership.
 func (n *Node) stopIfDamaged(ctx context.Context) {
+	n.group.forgetPassedDamage()
 	damage := n.group.foundDamage()
 	s := n.group.instance()
 	if damage == nil || s == nil {
@@ -155,15 +165,16 @@ func (n *Node) stopIfDamaged(ctx context.Context) {
 	if n.group.IsLeader() && len(intact) > 0 {
 		if err := n.group.Transfer(ctx, intact[0]); err != nil {
 			n.log.Warn("leadership was not handed to a node without damage", "to", intact[0], "error", err)
+		} else {
+			// Healing closes the connections, so first let the new leader answer the commands that wait.
+			n.looked.Store(0)
+			return
 		}
 	}
 	if needed == 0 || n.group.diverged.Load() != nil {
 		return
 	}
-	index := min(needed, n.group.AppliedIndex())
-	if why := n.askToHeal(ctx, datadir.Damaged, damage.Error(), index, n.group.logs.Point(index)); why != nil {
-		n.hinder(*why)
-	}
+	n.askToHeal(ctx, datadir.Damaged, damage.Error(), min(needed, n.group.AppliedIndex()))
 	if n.CanHeal(datadir.Damaged) == nil || n.group.takesPart() != nil {
 		return
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/cluster/internal/placement"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -38,14 +39,16 @@ type membership struct {
 	promoting  atomic.Value         // id of the standby that is getting a vote, "" if there is none
 	succession
 
-	mu    sync.Mutex
-	freed map[string]time.Time // names of the nodes that this leader has removed, and when
+	mu       sync.Mutex
+	freed    map[string]time.Time // names of the nodes that this leader has removed, and when
+	attempts map[string]attempt   // the hand-overs to the preferred zone, by the id of the voter
 }
 
 func newMembership(g *Group, l *levels) *membership {
 	return &membership{
 		self: g.nodeID, cfg: g.cfg, group: g, levels: l, log: g.cfg.Logger,
 		conditions: map[string]condition{}, problems: map[string]string{}, freed: map[string]time.Time{},
+		attempts:   map[string]attempt{},
 		succession: succession{claims: map[string]time.Time{}},
 	}
 }
@@ -89,6 +92,7 @@ func (m *membership) reconcile(ctx context.Context) {
 	}
 	note(m.self, m.dropNamesake(ctx, s))
 	note(m.self, m.arrangeVotes(ctx, s))
+	note(m.self, m.followPreference(ctx, s))
 }
 
 // welcome adds a new node as a standby, because a voter without the data would weaken the quorum.
@@ -111,8 +115,8 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 	}
 	var healing *datadir.Healing
 	if other, taken := serverNamed(servers, datadir.NameOf(node.ID)); taken {
-		var waits string
-		if healing, waits = m.succeeds(ctx, s, node, &a, string(other.ID)); healing == nil {
+		var waits *DiskState
+		if healing, waits = m.succeeds(ctx, node, &a, string(other.ID)); healing == nil {
 			return m.refuseName(ctx, node, waits)
 		}
 	}
@@ -139,18 +143,15 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 }
 
 // refuseName tells a node that a member has its name. If the node will take that member's place by
-// itself, waits says what it waits for.
-func (m *membership) refuseName(ctx context.Context, node gossip.Member, waits string) error {
+// itself, disk describes the wait.
+func (m *membership) refuseName(ctx context.Context, node gossip.Member, disk *DiskState) error {
 	name := datadir.NameOf(node.ID)
 	taken := fmt.Sprintf("cluster %s has a member %s already, with a data directory of its own", m.group.clusterID(), name)
-	if waits == "" {
+	if disk == nil {
 		return m.refuse(ctx, node, fmt.Sprintf("%s; if that one is lost for good, run \"raftcask cluster remove %s\", and this node takes its place; "+
 			"otherwise start this node with another id", taken, name))
 	}
-	disk := &DiskState{
-		Fault: datadir.Empty, Stage: StageWaiting, Waits: waits, Since: m.claims[node.ID],
-		Detail: fmt.Sprintf("%s, which does not answer (\"raftcask cluster remove %s\" ends the wait)", taken, name),
-	}
+	disk.Detail = taken + ", which does not answer"
 	_, err := m.group.ask(ctx, node.ID, controlRequest{Op: opRefuse, Reason: disk.String(), Disk: disk})
 	return errors.Join(errors.New(disk.String()), err)
 }
@@ -174,7 +175,7 @@ func (s *raftInstance) wasMember(id string) (bool, error) {
 // copy was made. Then this leader stops instead. The parameter applied is the last entry that the
 // node has applied.
 func (m *membership) tellRemoved(ctx context.Context, s *raftInstance, id string, applied uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout+m.group.Slack())
 	defer cancel()
 	if err := s.barrier(ctx); err != nil {
 		return fmt.Errorf("cannot find out whether its removal is committed: %w", err)
@@ -222,7 +223,7 @@ func (m *membership) refuse(ctx context.Context, node gossip.Member, reason stri
 // earlier change gave up, change first waits for the end of that one. Otherwise a read lease could
 // outlast two changes, and the voters that gave it could be outvoted.
 func (s *raftInstance) change(ctx context.Context, start func() raft.IndexFuture) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout+s.group.Slack())
 	defer cancel()
 	if err := s.changing.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("wait for the last change of the configuration: %w", err)
@@ -244,25 +245,6 @@ type futureFunc func() error
 
 func (f futureFunc) Error() error { return f() }
 
-// This file decides who votes. The leader keeps the number of voters odd and at most Config.Voters.
-// All other nodes are standbys. No automatic step may leave the cluster less able to survive a
-// failure:
-//
-//   - Standbys become voters in pairs, when all voters are healthy. An even number of voters
-//     survives no more failures than the odd number below it.
-//   - A lost voter is replaced by a standby. The lost voter loses its vote first. In the other
-//     order, the next write could depend on the new voter, and a new node may not live long.
-//   - Two lost voters lose their votes even without a standby, because then fewer nodes make a
-//     majority.
-//
-// The number of voters can still become even: raft changes one vote at a time, so a crash can leave
-// half a pair, and an operator can remove a voter. Then a standby makes the number odd again.
-// Without a standby, the next voter that is lost soon loses its vote. While all voters are healthy,
-// an even number stays, because with one voter less an acknowledged write would be on fewer disks.
-//
-// There is one dangerous moment: when a single voter gets its first pair, the cluster has two
-// voters for a few milliseconds, and needs both.
-
 // condition is the state of a member, and the time at which this state began.
 type condition struct {
 	well  bool
@@ -274,7 +256,7 @@ type condition struct {
 // add a member each time.
 const maxSilent = 8
 
-// arrangeVotes takes the next step towards the right set of voters.
+// arrangeVotes takes the next steps towards the right set of voters (package placement).
 func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
 	c := s.examine(ctx)
 	m.noteConditions(c)
@@ -282,19 +264,28 @@ func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
 		m.log.Warn("removing a standby that was silent for too long; if it comes back, it needs --join and an empty directory", "member", id)
 		return s.change(ctx, func() raft.IndexFuture { return s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) })
 	}
-	lose, get := m.electorate(c).revise()
-	for _, id := range lose {
-		m.log.Warn("a voter is lost: it becomes a standby", "member", id, "problem", c.unfit(id))
-		if err := s.change(ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(raft.ServerID(id), 0, changeTimeout) }); err != nil {
-			return err
+	for _, step := range placement.Next(m.electorate(c), m.cfg.Voters) {
+		if !step.Votes {
+			if err := m.demote(ctx, s, step.ID, c.unfit(step.ID)); err != nil {
+				return err
+			}
+			continue
 		}
-	}
-	for _, id := range get {
-		if err := m.promote(ctx, s, id); err != nil {
+		m.conditions[step.ID] = condition{true, time.Now()} // it is not a steady voter yet
+		if err := m.promote(ctx, s, step.ID); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (m *membership) demote(ctx context.Context, s *raftInstance, id, problem string) error {
+	if problem != "" {
+		m.log.Warn("a voter is lost: it becomes a standby", "member", id, "problem", problem)
+	} else {
+		m.log.Info("a zone has too many votes: a voter becomes a standby", "member", id, "zone", m.group.zoneOf(id))
+	}
+	return s.change(ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(raft.ServerID(id), 0, changeTimeout) })
 }
 
 func (m *membership) promote(ctx context.Context, s *raftInstance, id string) error {
@@ -346,62 +337,34 @@ func (m *membership) forgettable(c *census) string {
 	return last
 }
 
-// electorate is the input for the decision who votes.
-type electorate struct {
-	voters, most int      // the current number of voters, and the highest allowed
-	unwell       int      // number of voters that could not take part in a write now
-	damaged      int      // number of unwell voters that have damage, but still take part
-	lost         []string // unwell voters that should lose their votes; never the leader
-	standbys     []string // standbys that are ready to vote
-}
+// steadyTime is how long a voter must have been well before the cluster relies on it for more than
+// a repair: to move a vote, or to move the leadership.
+func (m *membership) steadyTime() time.Duration { return 5 * m.cfg.Timing.Stable }
 
-func (m *membership) electorate(c *census) *electorate {
-	voters := c.voters("")
-	e := &electorate{voters: len(voters), most: m.cfg.Voters}
+// electorate describes the members for the decision who votes.
+func (m *membership) electorate(c *census) (members []placement.Member) {
 	patience := m.cfg.Timing.Replace
-	if e.voters%2 == 0 {
+	if len(c.voters(""))%2 == 0 {
 		patience = m.cfg.Timing.Stable
 	}
 	for _, server := range c.servers {
 		id := string(server.ID)
+		member := placement.Member{ID: id, Zone: m.group.zoneOf(id), Voter: server.Suffrage == raft.Voter, Leads: id == c.self}
 		is := m.conditions[id]
-		lasted := time.Since(is.since)
-		switch {
-		case server.Suffrage == raft.Voter && !is.well:
-			e.unwell++
-			if a := c.answers[id]; a.Disk.Troubled() && a.Disk.Fault == datadir.Damaged && !a.Sidelined {
-				e.damaged++
-			}
-			if id != c.self && lasted >= patience {
-				e.lost = append(e.lost, id)
-			}
-		case server.Suffrage != raft.Voter && is.well && lasted >= m.cfg.Timing.Stable && !m.group.neverVotes(id):
-			e.standbys = append(e.standbys, id)
+		switch lasted := time.Since(is.since); {
+		case !member.Voter && m.group.neverVotes(id):
+			continue
+		case is.well && lasted >= m.steadyTime():
+			member.State = placement.Steady
+		case is.well && (member.Voter || lasted >= m.cfg.Timing.Stable):
+			member.State = placement.Well
+		case !is.well && !member.Leads && lasted >= patience && (!c.stores(id) || c.commits(c.voters(id))):
+			member.State = placement.Lost
+		default:
+			member.State = placement.Unwell
 		}
+		member.Damaged = !is.well && c.stores(id)
+		members = append(members, member)
 	}
-	return e
-}
-
-// revise returns the voters that should lose their votes, and the standbys that should become
-// voters.
-func (e *electorate) revise() (lose, get []string) {
-	lost, ready := len(e.lost), len(e.standbys)
-	switch {
-	case e.voters%2 == 0 && e.damaged > 0 && e.damaged == e.unwell && ready > 0 && e.voters < e.most:
-		return nil, e.standbys[:1] // the quorum stays the same, and the damaged voter needs a healthy majority
-	case e.voters-e.unwell < quorumOf(e.voters):
-		// No majority could commit a change now.
-	case e.voters%2 == 0 && lost > 0:
-		return e.lost[:1], nil
-	case e.voters%2 == 0 && e.unwell == 0 && ready > 0 && e.voters < e.most:
-		return nil, e.standbys[:1]
-	case e.voters%2 == 0:
-	case lost > 0 && ready > 0:
-		return e.lost[:1], e.standbys[:1]
-	case lost > 1:
-		return e.lost[:2], nil
-	case e.unwell == 0 && ready > 1 && e.voters+2 <= e.most:
-		return nil, e.standbys[:2]
-	}
-	return nil, nil
+	return members
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/cluster/internal/placement"
 )
 
 // checkNoVote fails the test if a leader makes newcomer a voter within two turns of the membership
@@ -79,53 +81,6 @@ func TestOneOfTwoNewNodesOfOneNameJoins(t *testing.T) {
 	}
 }
 
-// TestNoStepOfItsOwnCostsTheClusterAnything tries every cluster of up to seven voters and three
-// standbys. A crash can come after any single change, so after each one the cluster must survive at
-// least as many failures as before. After all changes it must survive more. Writes must go on even
-// if all new voters die right after the changes, with one exception: a single node needs one of its
-// first two new voters for writes.
-func TestNoStepOfItsOwnCostsTheClusterAnything(t *testing.T) {
-	names := []string{"a", "b", "c", "d", "e", "f", "g"}
-	for voters := 1; voters <= 7; voters++ {
-		for unwell := 0; unwell < voters; unwell++ {
-			for lost := 0; lost <= unwell; lost++ {
-				for standbys := range 4 {
-					e := &electorate{voters: voters, most: 7, unwell: unwell, lost: names[:lost], standbys: names[:standbys]}
-					lose, get := e.revise()
-					total, well := voters, voters-unwell
-					before := well - quorumOf(total)
-					state := fmt.Sprintf("%d voters, %d unwell, %d lost, %d standbys: %d lose their votes and %d get one",
-						voters, unwell, lost, standbys, len(lose), len(get))
-					if len(lose)+len(get) == 0 {
-						if before >= 0 && unwell == 0 && standbys > 1 && voters < 6 {
-							t.Errorf("%s: it could survive more", state)
-						}
-						continue
-					}
-					for range lose {
-						total--
-						if well-quorumOf(total) < before {
-							t.Errorf("%s: worse off after a vote is taken away", state)
-						}
-					}
-					for range get {
-						total, well = total+1, well+1
-						if well-quorumOf(total) < before {
-							t.Errorf("%s: worse off after a vote is given", state)
-						}
-					}
-					if well-quorumOf(total) <= before || total%2 == 0 {
-						t.Errorf("%s: nothing gained", state)
-					}
-					if voters > 1 && well-len(get) < quorumOf(total) {
-						t.Errorf("%s: writes depend on new voters", state)
-					}
-				}
-			}
-		}
-	}
-}
-
 // TestHalfAPairIsCompletedOrTakenBack: a leader wanted to make two standbys voters, and died after
 // the first one.
 func TestHalfAPairIsCompletedOrTakenBack(t *testing.T) {
@@ -174,9 +129,10 @@ func TestLostVoterIsReplacedByAStandby(t *testing.T) {
 
 // TestLeaderKeepsItsVote: a leader never takes its own vote away, whatever is wrong with it.
 func TestLeaderKeepsItsVote(t *testing.T) {
-	n := &membership{conditions: map[string]condition{"n1": {}, "n2": {}, "n3": {well: true}}}
-	if got := n.electorate(censusOf("", "")).lost; !slices.Equal(got, []string{"n2"}) {
-		t.Errorf("n1 leads, and gives up %v", got)
+	n := &membership{conditions: map[string]condition{"n1": {}, "n2": {}, "n3": {well: true}}, group: new(Group)}
+	n.group.addrs = gossip.NewBook("n1")
+	if got := n.electorate(censusOf("", "")); got[0].State == placement.Lost || got[1].State != placement.Lost {
+		t.Errorf("n1 leads, and only n2 is lost, but it finds %+v", got)
 	}
 }
 

@@ -232,6 +232,9 @@ func (f *failover) cannotLead() string {
 	if s.raft.State() != raft.Follower {
 		return "it is no follower" // a candidate ignores the order to take over until its time-out
 	}
+	if s.group.speeds().muchSlower(s.group.nodeID) {
+		return "its disk is much slower than those of a majority"
+	}
 	return s.group.impaired()
 }
 

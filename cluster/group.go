@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,12 +46,13 @@ type Group struct {
 	feed     *feed.Feed
 	reads    *reads
 
-	counters Counters
-	voter    *confirm.Voter
-	damage   atomic.Pointer[error] // the first damage that was found
-	diverged atomic.Pointer[fsm.DivergedError]
-	stranded atomic.Bool // this node has damage, and no intact voter could take over at the last check
-	suspect  wait.Signal // another node has found damage in this node's snapshot
+	counters  Counters
+	voter     *confirm.Voter
+	damage    atomic.Pointer[error] // the first damage that was found
+	diverged  atomic.Pointer[fsm.DivergedError]
+	stranded  atomic.Bool  // this node has damage, and no intact voter could take over at the last check
+	lastLevel atomic.Int32 // see Level
+	suspect   wait.Signal  // another node has found damage in this node's snapshot
 
 	sidelined   atomic.Pointer[sideline]      // why this node takes no part (setback.go)
 	lastServers atomic.Pointer[[]raft.Server] // the configuration when raft was paused
@@ -57,6 +60,9 @@ type Group struct {
 	ctx     context.Context // ends at close
 	cancel  context.CancelFunc
 	workers sync.WaitGroup
+
+	slack, trip atomic.Int64 // see Slack and farthest
+	gaps        gaps
 
 	lifecycle wait.Mutex // serializes restart, retire and close
 	closed    bool
@@ -71,6 +77,7 @@ type groupParts struct {
 	identity *datadir.IdentityStore
 	addrs    *gossip.Book
 	witness  *witness
+	peers    *peerTimes
 	fatal    func(error)
 	ask      asker
 	elected  wait.Signal // wakes the membership loop, for example when this node begins to lead; may be nil
@@ -89,6 +96,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.patience = saferaft.NewPatience(cfg.Timing.Heartbeat)
 	g.reads = newReads(g)
 	g.feed = feed.New(feedLog{g}, g.reads)
+	g.feed.Slack = g.Slack
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, g.release())
@@ -101,7 +109,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		return nil, err
 	}
 	if evidence := g.identity.Get().SetBack; evidence != "" {
-		g.sidelined.Store(&sideline{datadir.SetBack, evidence, time.Now()})
+		g.sidelined.Store(&sideline{fault: datadir.SetBack, detail: evidence, since: time.Now()})
 	}
 	g.witness.open(g)
 	s, err := g.newInstance()
@@ -112,6 +120,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.workers.Go(func() { g.watch.Run(g.ctx) })
 	g.workers.Go(func() { g.feed.Run(g.ctx) })
 	g.reads.start()
+	g.workers.Go(g.followPace)
 	g.workers.Go(g.snapshotByBytes)
 	g.workers.Go(g.keepTime)
 	g.workers.Go(g.watchdog)
@@ -144,7 +153,7 @@ func (g *Group) openStores() (err error) {
 		return err
 	}
 	if err := datadir.ClaimLog(g.stable, dir, g.store); err != nil {
-		return err
+		return g.identity.OrLateStore(err)
 	}
 	if err := g.cfg.Host.Disk().SyncDir(dir); err != nil { // raft.db may be new
 		return fmt.Errorf("sync the group's directory: %w", err)
@@ -224,6 +233,9 @@ func (g *Group) HandOver(ctx context.Context) {
 	if others, _ := s.voters(); len(others) == 0 {
 		return
 	}
+	if heir := s.preferredHeir(ctx); heir != "" && g.Transfer(ctx, heir) == nil {
+		return
+	}
 	if err := g.Transfer(ctx, ""); err != nil && !errors.Is(err, ErrNotLeader) { // another transfer may have come first
 		g.log.Warn("leadership was not handed over; the others will elect a leader", "error", err)
 	}
@@ -283,7 +295,7 @@ func (g *Group) instance() *raftInstance { return g.current.Load() }
 // an operation fails, don't use what eval has computed for it. Don't modify bytes that eval has
 // passed to Tx.Put. An operation that calls Tx.Clear may be evaluated twice; the second time counts.
 // Each operation is atomic, but the n operations together are not: they can be in several entries.
-// Propose takes at most Timing.Write, and TimePerMiB more for each MiB, or less if ctx ends earlier.
+// Propose takes at most Timing.Write, the Slack, and TimePerMiB for each MiB, or less if ctx ends.
 func (g *Group) Propose(ctx context.Context, n int, bytes int64, eval func(tx *Tx, i int)) []error {
 	if n == 0 {
 		return nil
@@ -406,10 +418,9 @@ func (g *Group) Leader() (id, dialAddr, respAddr string, ok bool) {
 		return "", "", "", false
 	}
 	_, leader := s.raft.LeaderWithID()
-	if leader == "" {
+	if id = cmp.Or(string(leader), s.transport.Calling()); id == "" {
 		return "", "", "", false
 	}
-	id = string(leader)
 	if id == g.nodeID {
 		return id, "", g.cfg.RespAddr, g.watch.Stalled() == nil
 	}
@@ -445,7 +456,7 @@ func (g *Group) Transfer(ctx context.Context, id string) error {
 	if s == nil {
 		return g.notLeader()
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.cfg.Timing.Transfer)
+	ctx, cancel := context.WithTimeout(ctx, g.transferTime())
 	defer cancel()
 	return s.transfer(ctx, id)
 }
@@ -458,7 +469,14 @@ func (g *Group) bootstrap(ctx context.Context, members []datadir.Founder) error 
 	}
 	var conf raft.Configuration
 	for _, m := range members {
-		conf.Servers = append(conf.Servers, saferaft.Voter(m.ID))
+		server := saferaft.Voter(m.ID)
+		if set := g.identity.Get().Prepared; set != nil && slices.Contains(set.Standbys, m.ID) {
+			server.Suffrage = raft.Nonvoter
+		}
+		conf.Servers = append(conf.Servers, server)
+	}
+	if _, votes := votersOf(conf.Servers, g.nodeID); !votes {
+		return nil // raft lets only voters bootstrap; the leader sends this node the configuration
 	}
 	err := errorOf(ctx, s.raft.BootstrapCluster(conf))
 	if errors.Is(err, raft.ErrCantBootstrap) {

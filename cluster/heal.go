@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -15,13 +17,13 @@ import (
 // new node under its old name, and gets the data as a standby does. This file has the node's part,
 // and succession.go the leader's.
 //
-//  1. The node asks the leader (opHeal). The leader agrees only if the other voters are a healthy
-//     majority that has all entries which the node has committed. Until then no file changes.
+//  1. The node asks the leader (opHeal). The leader agrees only if it is intact, has all that the
+//     node has committed, and can commit without it (package triage). Until then no file changes.
 //  2. The node's owner stops it (Config.OnHeal), and starts it again with a new id and an empty
 //     store (datadir.BeginHealing). The old files are set aside.
 //  3. The leader adds the new id as a standby, removes the old one, and gives the standby a vote
 //     when it has caught up.
-//  4. The node deletes the old files when it has everything.
+//  4. The node deletes the old files when it has everything, unless they could not be compared.
 //
 // An empty directory has a new id already, and begins at step 3.
 //
@@ -50,6 +52,9 @@ type DiskState struct {
 	Since  time.Time     `json:"since,omitzero"` // when the stage began
 	// Waits is what the healing waits for, or why a person must act.
 	Waits string `json:"waits,omitempty"`
+	// Advice tells a person how to end the wait, and Command is the first command in it.
+	Advice  string `json:"advice,omitempty"`
+	Command string `json:"command,omitempty"`
 	// CopiedBytes and TotalBytes are estimates, for StageCopying.
 	CopiedBytes int64 `json:"copied_bytes,omitempty"`
 	TotalBytes  int64 `json:"total_bytes,omitempty"`
@@ -59,15 +64,25 @@ type DiskState struct {
 func (d *DiskState) Troubled() bool { return d != nil && d.Stage != StageHealed }
 
 func (d *DiskState) String() string {
+	text := faultText(d.Fault, d.Detail) + "; it does not heal by itself: " + d.Waits
 	switch d.Stage {
 	case StageCopying:
-		return fmt.Sprintf("it is healing, because its data directory was %s: it has copied about %d of %d MiB", faultWord(d.Fault), d.CopiedBytes/mib, d.TotalBytes/mib)
+		text = fmt.Sprintf("it is healing, because its data directory was %s: it has copied about %d of %d MiB", faultWord(d.Fault), d.CopiedBytes/mib, d.TotalBytes/mib)
 	case StageHealed:
-		return fmt.Sprintf("it was healed at %s, because its data directory was %s", d.Since.Format(time.RFC3339), faultWord(d.Fault))
+		text = fmt.Sprintf("it was healed at %s, because its data directory was %s", d.Since.Format(time.RFC3339), faultWord(d.Fault))
 	case StageWaiting:
-		return faultText(d.Fault, d.Detail) + "; the healing waits for " + d.Waits
+		text = faultText(d.Fault, d.Detail) + "; the healing waits for " + d.Waits
 	}
-	return faultText(d.Fault, d.Detail) + "; it does not heal by itself: " + d.Waits
+	return strings.TrimSuffix(text+". "+d.Advice, ". ")
+}
+
+// waiting describes a fault whose healing has not begun. The step may be nil.
+func waiting(side *sideline, step *triage.Step) *DiskState {
+	if step == nil || side.fault == datadir.LastCopy {
+		step = new(triage.Decide(triage.Case{Node: triage.Member{Fault: side.fault}}))
+	}
+	stage := [...]Stage{triage.Wait: StageWaiting, triage.Ask: StageManual, triage.Keep: StageManual, triage.Heal: StageCopying}[step.Action]
+	return &DiskState{Fault: side.fault, Detail: side.detail, Since: side.since, Stage: stage, Waits: step.Reason, Advice: step.Advice, Command: step.Command}
 }
 
 func faultWord(fault datadir.Fault) string {
@@ -92,21 +107,17 @@ const healedShown = datadir.DamageMemory
 
 // diskState returns nil if nothing has happened to the directory.
 func (n *Node) diskState() *DiskState {
-	g, id := n.group, n.identity.Get()
-	d := &DiskState{Stage: StageWaiting, Waits: "a leader"}
-	if why := n.hindrance.Load(); why != nil {
-		d.Stage, d.Waits = why.stage, why.text
-	}
+	g, id, step := n.group, n.identity.Get(), n.step.Load()
 	side, damage, h := g.sidelined.Load(), g.damage.Load(), id.Healing
 	switch {
 	case id.Removed:
 		return nil
-	case side != nil && side.fault == datadir.LastCopy:
-		return &DiskState{Fault: side.fault, Detail: side.detail, Since: side.since, Stage: StageManual, Waits: lastCopyAdvice}
 	case side != nil:
-		d.Fault, d.Detail, d.Since = side.fault, side.detail, side.since
+		return waiting(side, step)
 	case damage != nil:
-		d.Fault, d.Detail = datadir.Damaged, (*damage).Error()
+		return waiting(&sideline{fault: datadir.Damaged, detail: (*damage).Error()}, step)
+	case step != nil && g.onProbation():
+		return waiting(&sideline{fault: datadir.SetBack, detail: "no leader was elected since"}, step)
 	case h == nil:
 		return n.claim.Load()
 	case h.Ended.IsZero():
@@ -115,40 +126,35 @@ func (n *Node) diskState() *DiskState {
 			copied += s.snapshots.ArrivingBytes()
 		}
 		return &DiskState{Fault: h.Fault, Detail: h.Detail, Since: h.Began, Stage: StageCopying, CopiedBytes: copied, TotalBytes: max(h.Bytes, copied)}
-	case time.Since(h.Ended) < healedShown:
-		return &DiskState{Fault: h.Fault, Detail: h.Detail, Since: h.Ended, Stage: StageHealed}
-	default:
+	case time.Since(h.Ended) >= healedShown:
 		return nil
+	}
+	d := &DiskState{Fault: h.Fault, Detail: h.Detail, Since: h.Ended, Stage: StageHealed}
+	if h.Keep {
+		d.Advice = "Its old store may have writes that the cluster's log lacks, so it stays in " + h.OldStore(n.cfg.Dir) + ". Delete it if no write is missing"
 	}
 	return d
 }
 
-// hindrance is why a healing does not begin.
-type hindrance struct {
-	stage Stage // StageWaiting or StageManual
-	text  string
-}
-
-// hinder records why the healing does not begin, and logs it if that is news.
-func (n *Node) hinder(why hindrance) {
-	if before := n.hindrance.Swap(&why); (before == nil || *before != why) && n.ctx.Err() == nil {
-		if why.stage == StageManual {
-			n.log.Error("this node does not heal by itself", "reason", why.text)
-		} else {
-			n.log.Warn("the healing of this node waits", "for", why.text)
-		}
+// noteStep records the last decision about this node, and logs it if it is news.
+func (n *Node) noteStep(step triage.Step) {
+	switch before := n.step.Swap(&step); {
+	case before != nil && *before == step || n.ctx.Err() != nil:
+	case step.Action == triage.Wait:
+		n.log.Warn("the healing of this node waits", "for", step.Reason)
+	case step.Action != triage.Heal:
+		n.log.Error("this node does not heal by itself", "reason", step.Reason, "advice", step.Advice)
 	}
 }
 
-// CanHeal returns nil if this node may try to heal a fault, and otherwise why not.
+// CanHeal returns nil if this node asks the leader what to do about a fault, and otherwise why not.
 func (n *Node) CanHeal(fault datadir.Fault) error {
 	switch id := n.identity.Get(); {
 	case n.cfg.OnHeal == nil:
 		return errors.New("it runs with --manual-repair")
 	case id.ClusterID == "" || id.Removed:
 		return errors.New("it is in no cluster")
-	case id.LastCopy:
-		return errors.New("it may have the last copy of acknowledged writes")
+	case id.LastCopy: // it never heals, but it stays to raise the alarm
 	case fault == datadir.SetBack: // only a cluster with healingLevel notices that
 	case id.Format < healingLevel:
 		return fmt.Errorf("the cluster has not reached feature level %d", healingLevel)
@@ -180,28 +186,12 @@ func (n *Node) tend(ctx context.Context) {
 	if side == nil {
 		n.settleDivergence(ctx)
 		n.stopIfDamaged(ctx)
-		n.lowerFloor(ctx)
+		n.reviewPardon(ctx)
 		n.endHealing(ctx)
 		return
 	}
-	g.pause()
-	if side.fault == datadir.LastCopy {
-		return
-	}
-	if n.identity.Get().LastCopy { // without raft, the node would not find the difference again
-		g.noteLastCopy("it had committed entries that the cluster lacked, and " + side.detail)
-		return
-	}
-	index := g.AppliedIndex()
-	why := n.askToHeal(ctx, side.fault, side.detail, index, g.logs.Point(index))
-	if why == nil || g.sidelined.Load() != side {
-		return
-	}
-	if waits := n.seekPardon(ctx); waits != "" {
-		why = &hindrance{StageWaiting, waits}
-	}
-	if g.takesPart() != nil {
-		n.hinder(*why)
+	if g.pause(); side.fault != datadir.LastCopy {
+		n.askToHeal(ctx, side.fault, side.detail, g.AppliedIndex())
 	}
 }
 
@@ -218,54 +208,95 @@ type healRequest struct {
 type healAnswer struct {
 	Replaces string `json:"replaces,omitempty"`
 	Bytes    int64  `json:"bytes,omitempty"`
+	Keep     bool   `json:"keep,omitempty"` // the old files
 
 	Waits    string `json:"waits,omitempty"`
 	Refusal  string `json:"refusal,omitempty"` // a person must act
+	Advice   string `json:"advice,omitempty"`
+	Command  string `json:"command,omitempty"`
 	Removed  bool   `json:"removed,omitempty"`
 	LastCopy bool   `json:"last_copy,omitempty"`
 }
 
-// askToHeal takes step 1. If the leader agrees, it calls OnHeal and returns nil.
-func (n *Node) askToHeal(ctx context.Context, fault datadir.Fault, detail string, index uint64, point fsm.Point) *hindrance {
-	if n.healing {
-		return nil
-	}
-	if err := n.CanHeal(fault); err != nil {
-		return &hindrance{StageManual, err.Error()}
-	}
-	a := n.askLeaderToHeal(ctx, index, point)
-	if a.LastCopy {
-		n.group.noteLastCopy(fmt.Sprintf("the leader's log lacks its entry %d of term %d", index, point.Term))
-	}
-	if why := a.hindrance(); why != nil {
-		return why
-	}
-	n.healing = true
-	n.cfg.OnHeal(n.healingOf(fault, detail, a))
-	return nil
-}
-
-func (a *healAnswer) hindrance() *hindrance {
+func (a *healAnswer) step() triage.Step {
+	step := triage.Step{Action: triage.Ask, Reason: a.Waits + a.Refusal, Advice: a.Advice, Command: a.Command, KeepFiles: a.Keep}
 	switch {
 	case a.Replaces != "":
-		return nil
+		step.Action = triage.Heal
+	case a.LastCopy:
+		step.Action = triage.Keep
 	case a.Waits != "":
-		return &hindrance{StageWaiting, a.Waits}
+		step.Action = triage.Wait
 	}
-	return &hindrance{StageManual, a.Refusal}
+	return step
 }
 
-func (n *Node) healingOf(fault datadir.Fault, detail string, a *healAnswer) datadir.Healing {
-	n.log.Warn("healing: the other nodes are a healthy majority, so this node starts anew and gets the data from them; its old files stay until then",
-		"fault", fault, "old_store", datadir.AsideDir(n.cfg.Dir, n.ID()))
-	return datadir.Healing{Fault: fault, Detail: detail, Old: n.ID(), Replaces: a.Replaces, Bytes: a.Bytes}
+// askToHeal carries out the next step for a node whose store is open. The node has committed the
+// entry with the given index.
+func (n *Node) askToHeal(ctx context.Context, fault datadir.Fault, detail string, index uint64) {
+	if last := n.step.Load(); last != nil && last.Action == triage.Heal {
+		return
+	}
+	point := n.group.logs.Point(index)
+	d := n.decide(ctx, triage.Case{Node: triage.Member{Fault: fault}}, index, point)
+	switch d.Action {
+	case triage.Keep:
+		n.group.noteLastCopy(fmt.Sprintf("the cluster's log may lack its entry %d of term %d, and %s", index, point.Term, faultText(fault, detail)))
+	case triage.Resume:
+		n.resume(d.pardon)
+	case triage.Heal:
+		n.noteStep(d.Step)
+		n.cfg.OnHeal(n.healingOf(fault, detail, d))
+	default:
+		n.noteStep(d.Step)
+	}
 }
 
-// askLeaderToHeal asks all nodes, because a node without raft does not know which one leads.
+// decision is a step, and what the node needs to take it.
+type decision struct {
+	triage.Step
+	leader healAnswer
+	had    datadir.Committed // what the leader has compared
+	pardon datadir.Pardon
+}
+
+// decide takes step 1: it asks the leader. If none answers, or this node cannot heal, it asks all
+// nodes about their logs, and decides itself.
+func (n *Node) decide(ctx context.Context, c triage.Case, index uint64, point fsm.Point) decision {
+	c.Node.ID = n.ID()
+	if err := n.CanHeal(c.Node.Fault); err != nil {
+		c.Obstacle = err.Error()
+	}
+	id := n.identity.Get()
+	if id.LastCopy {
+		c.Node.Fault = datadir.LastCopy
+	} else if c.Obstacle == "" && c.Late == "" {
+		if a := n.askLeaderToHeal(ctx, index, point); a != nil {
+			return decision{Step: a.step(), leader: *a, had: datadir.Committed{Index: index, Point: point}}
+		}
+	}
+	if id.LastCopy || id.Format < healingLevel && c.Node.Fault != datadir.SetBack { // the others may not know opLog
+		return decision{Step: triage.Decide(c)}
+	}
+	return n.survey(ctx, c)
+}
+
+func (n *Node) healingOf(fault datadir.Fault, detail string, d decision) datadir.Healing {
+	h := datadir.Healing{Fault: fault, Detail: detail, Old: n.ID(), Replaces: d.leader.Replaces, Bytes: d.leader.Bytes, Had: d.had, Keep: d.KeepFiles && fault != datadir.Empty}
+	n.log.Warn("healing: the other nodes can go on without this one, so it starts anew and gets the data from them; its old files stay until then",
+		"fault", fault, "old_store", h.OldStore(n.cfg.Dir))
+	return h
+}
+
+// askLeaderToHeal asks all nodes, because a node without raft does not know which one leads. It
+// returns nil if no leader answers.
 func (n *Node) askLeaderToHeal(ctx context.Context, index uint64, point fsm.Point) *healAnswer {
 	req := &healRequest{Index: index, Point: point, PeerAddr: n.cfg.PeerAddr, FreeBytes: -1}
 	if disk := n.cfg.Host.Space(n.cfg.Dir); disk.Limit > 0 {
 		req.FreeBytes = max(disk.Limit-disk.Used, 0)
+	}
+	if n.group != nil && n.group.IsLeader() {
+		return n.members.answerHeal(ctx, n.ID(), req)
 	}
 	patient := func(ctx context.Context, id string, req controlRequest) (controlAnswer, error) {
 		return n.askWithin(ctx, adminTimeout, id, req)
@@ -277,7 +308,7 @@ func (n *Node) askLeaderToHeal(ctx context.Context, index uint64, point fsm.Poin
 			return a.Heal
 		}
 	}
-	return &healAnswer{Waits: "a leader among the other voters"}
+	return nil
 }
 
 // endHealing takes step 4, once this node is a member that has all committed entries. Such a node
@@ -294,6 +325,9 @@ func (n *Node) endHealing(ctx context.Context) {
 		return
 	}
 	err := n.identity.Update(func(id *datadir.Identity) error { id.LastCopy = false; return nil })
+	if h := id.Healing; copying && err == nil && n.group.includes(h.Had.Index, h.Had.Point) == triage.More {
+		err = n.identity.KeepOldFiles() // the other nodes were set back after the leader had agreed
+	}
 	if copying && err == nil {
 		if err = n.identity.EndHealing(); err == nil {
 			n.log.Info("healed: this node has all data again", "fault", id.Healing.Fault, "took", time.Since(id.Healing.Began).Round(time.Millisecond))

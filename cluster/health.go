@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 )
 
@@ -16,7 +17,7 @@ import (
 //
 // A voter counts only if it could take part in the next write: it answers, it has the log, and its
 // disk is reliable. An answer alone is not enough: a voter that lacks entries cannot store new ones
-// yet.
+// yet. A voter with damage that still stores entries counts for Writes, but not for CanLose.
 type Health struct {
 	Leader string `json:"leader"`
 	// Voters is the number of voters, and Quorum how many of them a write needs.
@@ -202,8 +203,26 @@ func (c *census) tolerance(voters []string) int {
 
 func quorumOf(voters int) int { return voters/2 + 1 }
 
-// unfit returns why a node could not take part in a write now, or "".
+// unfit returns why the cluster cannot rely on a node now, or "".
 func (c *census) unfit(id string) string { return c.problem(id, readyLag) }
+
+// stores reports whether a node would store and acknowledge the next entry. A node with damage
+// does, although it is no good copy.
+func (c *census) stores(id string) bool {
+	a := c.answers[id]
+	damaged := a.Disk.Troubled() && a.Disk.Fault == datadir.Damaged && a.Disk.Stage != StageCopying
+	return c.unfit(id) == "" || damaged && !a.Sidelined && a.Fullness == bitcask.HasRoom && !c.lags(id, readyLag)
+}
+
+// commits reports whether a cluster with these voters could commit now.
+func (c *census) commits(voters []string) bool {
+	storing := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return !c.stores(id) })
+	return len(storing) >= quorumOf(len(voters))
+}
+
+func (c *census) lags(id string, lag uint64) bool {
+	return c.answers[id].LastIndex+lag < c.applied || c.lacks[id] > readyLagBytes
+}
 
 // problem returns why a node could not take part in a write, or "". A node is too far behind if it
 // lacks more than readyLagBytes, or more entries than the second argument allows.
@@ -216,7 +235,7 @@ func (c *census) problem(id string, lag uint64) string {
 		return "is impaired: " + a.Impaired
 	case a.Removed:
 		return "was removed"
-	case a.LastIndex+lag < c.applied || c.lacks[id] > readyLagBytes:
+	case c.lags(id, lag):
 		return fmt.Sprintf("has applied entry %d of %d", a.LastIndex, c.applied)
 	}
 	return ""
@@ -227,7 +246,7 @@ func (c *census) health() Health {
 	tolerance := c.tolerance(voters)
 	h := Health{
 		Leader: datadir.NameOf(c.self), Voters: len(voters), Quorum: quorumOf(len(voters)),
-		Writes: tolerance >= 0, CanLose: max(tolerance, 0),
+		Writes: c.commits(voters), CanLose: max(tolerance, 0),
 	}
 	for _, server := range c.servers {
 		id := string(server.ID)
@@ -257,8 +276,7 @@ func (c *census) checkRemoval(id string) error {
 	if len(voters) == 0 {
 		return fmt.Errorf("%w: %s is the last voter: without it there is no cluster; add a node first, or stop %s if the cluster is to end", ErrNotApplied, datadir.NameOf(id), datadir.NameOf(id))
 	}
-	tolerance := c.tolerance(voters)
-	if tolerance >= 0 {
+	if c.commits(voters) && (c.unfit(id) != "" || c.tolerance(voters) >= 0) { // a good copy never makes way for damaged ones
 		return nil
 	}
 	var unfit []string
@@ -268,7 +286,7 @@ func (c *census) checkRemoval(id string) error {
 		}
 	}
 	return fmt.Errorf("%w: without %s only %d of the %d voters could take writes (%s); bring back or replace the others first",
-		ErrNotApplied, datadir.NameOf(id), quorumOf(len(voters))+tolerance, len(voters), strings.Join(unfit, "; "))
+		ErrNotApplied, datadir.NameOf(id), len(voters)-len(unfit), len(voters), strings.Join(unfit, "; "))
 }
 
 // checkSuccessor refuses a node that could not lead immediately.

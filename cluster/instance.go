@@ -105,7 +105,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.proposer = propose.New(r, awakeStore{g.watched, s}, g.proposerOptions())
 	s.rounds = confirm.New(confirm.Options{
 		Group: g.id, Leading: s.leading, Voters: s.voters, Call: g.callConfirm, Heartbeat: g.cfg.Timing.Heartbeat,
-		Leases: g.cfg.ReadLease, Clock: g.steady, Stalled: g.watch.Stalled, Stats: &g.counters.Stats,
+		Leases: g.cfg.ReadLease, Clock: g.steady, Stalled: g.watch.Stalled, Stats: &g.counters.Stats, Gap: g.readGap,
 	})
 	stored := s.proposer.NoteStored
 	g.logs.OnStored.Store(&stored)
@@ -119,6 +119,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.worker.Go(s.failover.run)
 	s.worker.Go(s.watchDisks)
 	s.worker.Go(s.watchCallers)
+	s.worker.Go(s.watchPace)
 	s.worker.Go(s.watchProposer)
 	return s, nil
 }
@@ -136,9 +137,9 @@ func (g *Group) resumeBootstrap() error {
 
 func (g *Group) proposerOptions() propose.Options {
 	return propose.Options{
-		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, QueueBytes: maxQueueBytes,
+		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, Gap: g.Gap, QueueBytes: maxQueueBytes,
 		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Fate: g.fate, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
-		Compute: g.cfg.Host.Compute,
+		Compute: g.cfg.Host.Compute, Slack: g.Slack, UsualCommit: g.usualCommit,
 	}
 }
 

@@ -119,7 +119,7 @@ func (s *raftInstance) watchProposer() {
 func (s *raftInstance) barrier(ctx context.Context) error { return errorOf(ctx, s.raft.Barrier(0)) }
 
 // transfer makes the named node the leader, or any other one if id is empty. If that fails, this
-// node continues to lead.
+// node continues to lead. After ErrUnknown, the other node may yet take over.
 //
 // It does not use raft's own transfer. During such a transfer raft refuses all entries, perhaps for
 // ever if the other node does not answer (hashicorp/raft#696). Instead, this node waits until the
@@ -147,19 +147,22 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 	if err := s.proposer.Pause(ctx); err != nil { // so that no write ends with an unknown outcome
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.group.cfg.Timing.Heartbeat) // not longer, because writes wait meanwhile
-	defer cancel()
+	g := s.group
+	search, stop := context.WithTimeout(ctx, g.cfg.Timing.Heartbeat+max(g.Slack(), 2*g.farthest())) // not longer, because writes wait meanwhile
+	defer stop()
 	replaced := func() bool {
 		now, leads := s.leading()
 		return !leads || now != term
 	}
-	to, err := s.successor(ctx, candidates)
+	to, err := s.successor(search, candidates)
 	if err != nil {
 		return err
 	}
 	if replaced() { // another election would only cost the new leader its place
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, g.takeOverTime(to))
+	defer cancel()
 	s.rounds.ReleaseVoters(ctx, term)
 	answer := make(chan error, 1)
 	go func() { // ends with the request
@@ -173,11 +176,11 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 		select {
 		case err := <-answer:
 			if err != nil {
-				return fmt.Errorf("transfer leadership to %s: %w", datadir.NameOf(to), err)
+				return fmt.Errorf("%w: %s may still take over: %w", ErrUnknown, datadir.NameOf(to), err)
 			}
 		case <-time.After(transferLook):
 		case <-ctx.Done():
-			return fmt.Errorf("transfer leadership to %s: %w", datadir.NameOf(to), ctx.Err())
+			return fmt.Errorf("%w: %s was told to take over, and has not done so yet: %w", ErrUnknown, datadir.NameOf(to), ctx.Err())
 		}
 	}
 }

@@ -41,8 +41,18 @@ type levels struct {
 	reached  atomic.Int32                  // a level that the cluster is known to have
 }
 
-// Level returns the feature level in this node's data.
-func (g *Group) Level() int { return datadir.LevelOf(g.store) }
+// Level returns the feature level in this node's data. If the record is damaged, it returns the
+// level that it has read last, so that no client is told of a lower one.
+func (g *Group) Level() int {
+	value, err := g.store.Get(keyspace.Level)
+	if errors.Is(err, bitcask.ErrCorrupt) {
+		g.noteDamage(err)
+		return int(g.lastLevel.Load())
+	}
+	level := keyspace.ParseLevel(value)
+	g.lastLevel.Store(int32(level))
+	return level
+}
 
 // supported returns the highest level that this node supports. A promise outweighs Config.MaxLevel,
 // because the cluster may use that level already.

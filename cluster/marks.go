@@ -79,7 +79,7 @@ func (w *witness) open(g *Group) {
 		w.saved = saved
 		maps.Copy(w.marks, saved.Of)
 		delete(w.marks, g.nodeID)
-		w.judge(g, saved.Of[g.nodeID], "its file "+datadir.MarksFile) // only a part of the directory may be old
+		w.judge(g, &saved, "its file "+datadir.MarksFile) // only a part of the directory may be old
 	}
 	w.group.Store(g)
 }
@@ -114,7 +114,7 @@ func (w *witness) hear(from string, theirs *datadir.Marks) {
 	if g == nil || theirs == nil || theirs.ClusterID != g.clusterID() {
 		return
 	}
-	w.judge(g, theirs.Of[g.nodeID], datadir.NameOf(from))
+	w.judge(g, theirs, datadir.NameOf(from))
 	servers := g.servers()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -131,13 +131,14 @@ func (g *Group) knows(servers []raft.Server, id string) bool {
 	return isMember || g.addrs.Get(id).ID != ""
 }
 
-// judge compares this node's log with a mark that somebody remembers of it.
-func (w *witness) judge(g *Group, remembered datadir.Mark, by string) {
-	own := w.found.Max(g.mark())
+// judge compares this node's log with the mark that somebody remembers of it.
+func (w *witness) judge(g *Group, theirs *datadir.Marks, by string) {
+	own, remembered := w.found.Max(g.mark()), theirs.Of[g.nodeID]
 	if remembered.Compare(own) <= 0 {
 		return
 	}
-	g.noteSetBack(remembered.Term, fmt.Sprintf("%s remembers that it had committed %s, but its log ends with %s", by, remembered, own))
+	g.noteSetBack(remembered.Term, fmt.Sprintf("%s remembers that it had committed %s, but its log ends with %s", by, remembered, own),
+		slices.Sorted(maps.Keys(theirs.Of)))
 }
 
 // of returns the zero Mark if this node remembers none of the other one.

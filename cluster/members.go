@@ -16,7 +16,7 @@ type Vote string
 // The roles.
 const (
 	Voter     Vote = "voter"
-	Standby   Vote = "standby"      // becomes a voter when the cluster needs one (electorate.go)
+	Standby   Vote = "standby"      // becomes a voter when the cluster needs one (package placement)
 	NonVoter  Vote = "non-voter"    // a read replica, which never votes
 	NotMember Vote = "not-a-member" // known by gossip only: about to join, or refused
 )
@@ -29,6 +29,7 @@ type Members struct {
 	Voters int `json:"voters"`
 	Quorum int `json:"quorum"`
 	Verdict
+	Zones
 	Members []Status `json:"members"` // with their votes
 }
 
@@ -41,7 +42,7 @@ func (n *Node) Members(ctx context.Context) Members {
 // MembersOf adds the votes to a status. It asks no other node.
 func (n *Node) MembersOf(status *ClusterStatus) Members {
 	servers := n.group.servers()
-	out := Members{ClusterID: status.ClusterID, Leader: status.Leader, Verdict: status.Verdict, Members: slices.Clone(status.Nodes)}
+	out := Members{ClusterID: status.ClusterID, Leader: status.Leader, Verdict: status.Verdict, Zones: status.Zones, Members: slices.Clone(status.Nodes)}
 	for i := range out.Members {
 		m := &out.Members[i]
 		server, ok := findServer(servers, m.RaftID)

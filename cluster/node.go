@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"slices"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -35,6 +37,7 @@ type Node struct {
 	boot     *bootstrapper
 	addrs    *gossip.Book
 	witness  witness
+	peers    peerTimes
 	fatal    atomic.Pointer[error] // the first error after which the node must stop
 
 	wake    wait.Signal // there is work for the membership loop
@@ -45,13 +48,12 @@ type Node struct {
 	// The membership loop owns these fields.
 	told         gossip.Member // what this node has said about itself
 	waitingSaid  time.Time     // when the log last said what the node is waiting for
-	healing      bool          // OnHeal was called
 	outgrownSaid bool          // the log has said that the cluster has outgrown BootstrapExpect
 
 	looked atomic.Uint64 // this node's applied index at the last check by stopIfDamaged; 0 before the first one
 
-	hindrance atomic.Pointer[hindrance] // why this node's healing has not begun
-	claim     atomic.Pointer[DiskState] // set while this node waits for the place of the member with its name
+	step  atomic.Pointer[triage.Step] // the last decision about this node's fault
+	claim atomic.Pointer[DiskState]   // set while this node waits for the place of the member with its name
 
 	mu      sync.Mutex
 	refusal string // why the leader does not accept this node
@@ -86,6 +88,9 @@ func Open(_ context.Context, cfg Config) (*Node, error) {
 
 // newNode returns a node that has its identity and its address book, and nothing that runs.
 func newNode(cfg Config) (_ *Node, err error) {
+	if err := CheckZone(cfg.Zone); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
 	cfg = cfg.withDefaults()
 	n := &Node{cfg: cfg, wake: wait.NewSignal(), left: make(chan struct{})}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -120,7 +125,7 @@ func openNode(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.group, err = openGroup(n.cfg, groupParts{
-		dir: datadir.Group(cfg.Dir), nodeID: n.ID(), witness: &n.witness,
+		dir: datadir.Group(cfg.Dir), nodeID: n.ID(), witness: &n.witness, peers: &n.peers,
 		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask, elected: n.wake,
 	})
 	if err != nil {
@@ -141,7 +146,7 @@ func openNode(cfg Config) (*Node, error) {
 // newBootstrapper returns a bootstrapper that creates a cluster with this node's group.
 func (n *Node) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
-		self: n.ID(), expect: n.cfg.BootstrapExpect, identity: n.identity,
+		self: n.ID(), zone: n.cfg.Zone, expect: n.cfg.BootstrapExpect, identity: n.identity,
 		unseen:  func() int { return len(n.gossip.Silent(n.cfg.Join)) },
 		members: n.addrs.Alive, met: n.addrs.InCluster, ask: n.ask, found: n.group.bootstrap, log: n.log,
 	}
@@ -292,7 +297,7 @@ func (n *Node) describeSelf() gossip.Member {
 	id := n.identity.Get()
 	return gossip.Member{
 		ID: id.ID, PeerAddr: n.cfg.PeerAddr, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr,
-		Version: n.cfg.Version, ClusterID: id.ClusterID, Expect: n.cfg.BootstrapExpect, Removed: id.Removed, NonVoter: n.cfg.NonVoter, Decompresses: true, JoinsParts: true,
+		Version: n.cfg.Version, Zone: n.cfg.Zone, ClusterID: id.ClusterID, Expect: n.cfg.BootstrapExpect, Removed: id.Removed, NonVoter: n.cfg.NonVoter, Decompresses: true, JoinsParts: true,
 	}
 }
 

@@ -10,22 +10,25 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// hopelessTime is how long a Patient goes on when too many voters are damaged. Meanwhile the others
-// learn of its damage too, and a leader may still agree.
-const hopelessTime = 5 * time.Second
-
-// Patient is a member whose store or votes cannot be opened. It runs no raft, and changes no file.
+// Patient is a member whose store or votes cannot be opened. It runs no raft, and changes no data.
 // It tells the other nodes what has happened, and asks the leader whether it may heal (heal.go).
 type Patient struct {
 	node   *Node // without a group
 	fault  datadir.Fault
 	detail string
 	marks  datadir.Marks
+	files  string // datadir.Outline at the beginning
+	unread bool   // the disk has failed a read, and may recover
 }
+
+// rereadAfter is how long a Patient waits before it tries its unreadable files again.
+const rereadAfter = 30 * time.Second
 
 // OpenPatient starts a Patient in place of a node that Open has refused with the given cause. It
 // returns an error if the node cannot heal that. cfg.OnHeal must be set, but is not called.
@@ -34,7 +37,8 @@ func OpenPatient(cfg Config, cause error) (*Patient, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Patient{node: n, fault: datadir.FaultOf(cause)}
+	p := &Patient{node: n, fault: datadir.FaultOf(cause), files: datadir.Outline(n.cfg.Host.Disk(), n.cfg.Dir)}
+	p.unread = errors.Is(cause, vfs.ErrUnreadable)
 	p.detail, _, _ = strings.Cut(cause.Error(), "; "+datadir.Rejoin)
 	if marks, err := datadir.ReadMarks(n.cfg.Host.Disk(), n.cfg.Dir); err == nil && marks.ClusterID == n.ClusterID() {
 		p.marks = marks
@@ -46,7 +50,7 @@ func OpenPatient(cfg Config, cause error) (*Patient, error) {
 		n.cancel()
 		return nil, err
 	}
-	n.log.Error("this node cannot use its data, and has changed nothing; it heals as soon as the other nodes are a healthy majority", "error", p.detail)
+	n.log.Error("this node cannot use its data, and has changed nothing; it asks the other nodes whether it may heal", "error", p.detail)
 	return p, nil
 }
 
@@ -55,56 +59,45 @@ func (p *Patient) ClusterID() string { return p.node.ClusterID() }
 
 // State says what has happened, and what the healing waits for.
 func (p *Patient) State() *DiskState {
-	d := &DiskState{Fault: p.fault, Detail: p.detail, Since: p.node.opened, Stage: StageWaiting, Waits: "a leader"}
-	if why := p.node.hindrance.Load(); why != nil {
-		d.Stage, d.Waits = why.stage, why.text
+	side := &sideline{fault: p.fault, detail: p.detail, since: p.node.opened}
+	if p.node.identity.Get().LastCopy {
+		side.fault, side.detail = datadir.LastCopy, "it had committed entries that the cluster lacks, and "+faultText(p.fault, p.detail)
 	}
-	return d
+	return waiting(side, p.node.step.Load())
 }
 
 // Wait returns when the leader has agreed. The caller then passes the result to
-// datadir.BeginHealing. An error says why the node will not heal.
+// datadir.BeginHealing. After datadir.ErrReplaced, the files may have changed, and the caller should
+// open them again. Any other error says why the node will not heal.
 func (p *Patient) Wait(ctx context.Context) (datadir.Healing, error) {
 	n := p.node
 	own := p.marks.Of[n.ID()]
-	for hopeful := time.Now(); ; {
-		a := &healAnswer{Waits: fmt.Sprintf("--replace-after (%s), because its volume may only be late", n.cfg.Timing.Replace)}
-		if p.fault != datadir.Empty || time.Since(n.opened) >= n.cfg.Timing.Replace {
-			a = n.askLeaderToHeal(ctx, own.Index, fsm.Point{Term: own.Term, Start: p.marks.Start, Committed: true})
+	for {
+		c := triage.Case{Node: triage.Member{Fault: p.fault}}
+		if p.fault == datadir.Empty && time.Since(n.opened) < n.cfg.Timing.Replace {
+			c.Late = fmt.Sprintf("--replace-after (%s)", n.cfg.Timing.Replace)
 		}
-		why := a.hindrance()
-		if why == nil {
-			return n.healingOf(p.fault, p.detail, a), nil
+		d := n.decide(ctx, c, own.Index, fsm.Point{Term: own.Term, Start: p.marks.Start, Committed: true})
+		switch {
+		case datadir.Outline(n.cfg.Host.Disk(), n.cfg.Dir) != p.files:
+			return datadir.Healing{}, datadir.ErrReplaced
+		case d.leader.Removed:
+			return datadir.Healing{}, errors.New(d.Reason)
+		case d.Action == triage.Heal:
+			d.KeepFiles = d.KeepFiles || own.Index == 0 // without marks, nobody knows what the node has committed
+			return n.healingOf(p.fault, p.detail, d), nil
+		case p.unread && time.Since(n.opened) > rereadAfter:
+			return datadir.Healing{}, datadir.ErrReplaced
+		case d.Action == triage.Keep:
+			if err := n.identity.Update(func(id *datadir.Identity) error { id.LastCopy = true; return nil }); err != nil {
+				return datadir.Healing{}, fmt.Errorf("%s, and that cannot be saved: %w", d.Reason, err)
+			}
 		}
-		if a.Removed || a.LastCopy {
-			return datadir.Healing{}, errors.New(a.Refusal)
-		}
-		if !p.hopeless(ctx) {
-			hopeful = time.Now()
-		} else if time.Since(hopeful) >= hopelessTime {
-			return datadir.Healing{}, errors.New("the voters without damage are no majority")
-		}
-		n.hinder(*why)
+		n.noteStep(d.Step)
 		if !wait.For(ctx, n.cfg.Timing.Reconcile) {
 			return datadir.Healing{}, context.Cause(ctx)
 		}
 	}
-}
-
-// hopeless reports whether so many voters are damaged that the others could never be a majority.
-func (p *Patient) hopeless(ctx context.Context) bool {
-	n, voters := p.node, p.marks.Voters
-	if len(voters) == 0 {
-		voters = append(n.others(), n.ID())
-	}
-	others := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return id == n.ID() })
-	left := len(others)
-	for a := range askAll(ctx, n.ask, others, controlRequest{Op: opState}) {
-		if a.err == nil && a.Disk.Troubled() && a.Disk.Fault == datadir.Damaged && a.Disk.Stage != StageCopying {
-			left--
-		}
-	}
-	return left < quorumOf(len(voters))
 }
 
 // HandleControl answers the questions for the node's state.
@@ -115,10 +108,10 @@ func (p *Patient) HandleControl(_ context.Context, from string, data []byte) ([]
 	}
 	n, disk := p.node, p.State()
 	id := n.identity.Get()
-	a := controlAnswer{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, MaxLevel: max(n.cfg.MaxLevel, id.Format)}
+	a := controlAnswer{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, Sidelined: true, MaxLevel: max(n.cfg.MaxLevel, id.Format)}
 	switch req.Op {
-	case opState:
-		a.Impaired, a.Sidelined, a.Disk = faultText(p.fault, p.detail), true, disk
+	case opState, opLog:
+		a.Impaired, a.Disk = faultText(disk.Fault, disk.Detail), disk
 	case opStatus:
 		a.Status = &Status{
 			ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,

@@ -16,8 +16,8 @@ import (
 // some entry, and that entry was committed before the read ended. It remains to show that the read
 // misses nothing that anybody had seen before it began.
 //
-//   - The question leaves after the read has begun (confirm.Coalescer). The answer to a later
-//     question is as good.
+//   - The question leaves after the read has begun (confirm.Coalescer). Questions may overlap, but
+//     a read gets only the answer to its own.
 //   - A follower that has applied more than the leader. Another node may have shown an entry that
 //     the leader has committed and not applied yet. So the leader applies all that it has committed
 //     before it names the index, as it does before its own reads (ConfirmLeader).
@@ -43,7 +43,7 @@ const (
 	// indexTimeout is the time for one question. A read may wait for two.
 	indexTimeout = 300 * time.Millisecond
 	// A node lags, and leaves a read to the leader, if it lacks more than lagEntries, or needs more
-	// than lagTime to apply them. Asking the leader is quicker then.
+	// than lagTime and a round trip to apply them. Asking the leader is quicker then.
 	lagEntries = 256
 	lagTime    = 5 * time.Millisecond
 	// When the leader has answered, the other voters get as much time again, and quorumTime. If
@@ -76,20 +76,17 @@ func (r *reads) here(ctx context.Context) (*ReadTx, error) {
 	if g.damage.Load() != nil || g.diverged.Load() != nil {
 		return nil, errLags
 	}
-	if r.last.Load() == nil { // no read waits for a leader that has not answered the last question
+	if !r.answers.Load() { // no read waits for a leader that has not answered the last question
 		r.forReads.Ask()
 		return nil, errLags
 	}
-	if err := r.forReads.Wait(ctx); err != nil {
+	point, err := r.forReads.Wait(ctx)
+	if err != nil {
 		return nil, err
-	}
-	point := r.last.Load()
-	if point == nil {
-		return nil, errLags
 	}
 	if applied := g.AppliedIndex(); applied < point.index {
 		r.lagged.Store(int64(g.steady.Now()))
-		ctx, cancel := context.WithTimeout(ctx, lagTime)
+		ctx, cancel := context.WithTimeout(ctx, lagTime+r.tripToLeader())
 		defer cancel()
 		if !point.prompt || point.index-applied > lagEntries || g.awaitApplied(ctx, point.index) != nil {
 			return nil, errLags
@@ -102,20 +99,22 @@ func (r *reads) here(ctx context.Context) (*ReadTx, error) {
 	return tx, nil
 }
 
+func (r *reads) tripToLeader() time.Duration {
+	leader, _, _, _ := r.group.Leader()
+	p, _ := r.group.peers.get(leader)
+	return p.roundTrip
+}
+
 // askForReads asks the leader for everybody who waits in ReadHere.
-func (r *reads) askForReads() error {
-	ctx, cancel := context.WithTimeout(r.group.ctx, indexTimeout)
+func (r *reads) askForReads() (readIndex, error) {
+	ctx, cancel := context.WithTimeout(r.group.ctx, indexTimeout+2*r.group.farthest())
 	defer cancel()
 	// To hear of each commit at once costs the leader a message, so only a node whose reads would
 	// wait for commits asks for that.
 	prompt := r.group.steady.Now()-time.Duration(r.lagged.Load()) < promptTime
 	a, err := r.askAndCheckQuorum(ctx, controlRequest{Op: opReadIndex, Waiting: prompt})
-	if err != nil {
-		r.last.Store(nil)
-		return err
-	}
-	r.last.Store(&readIndex{a.LastIndex, a.Now, prompt})
-	return nil
+	r.answers.Store(err == nil)
+	return readIndex{a.LastIndex, a.Now, prompt}, err
 }
 
 // askAndCheckQuorum asks for a read index, and saves the leader its round if it can. A leader with
@@ -124,7 +123,7 @@ func (r *reads) askAndCheckQuorum(ctx context.Context, req controlRequest) (cont
 	g := r.group
 	leader, _, _, _ := g.Leader()
 	s, began := g.instance(), time.Now()
-	if s == nil || leader == "" || g.cfg.ReadLease || began.Before(r.restUntil) {
+	if s == nil || leader == "" || g.cfg.ReadLease || g.steady.Now() < time.Duration(r.restUntil.Load()) {
 		return r.ask(ctx, leader, req)
 	}
 	voters, _ := votersOf(s.servers(), "")
@@ -144,6 +143,7 @@ func (r *reads) askAndCheckQuorum(ctx context.Context, req controlRequest) (cont
 	if missed := <-found; err != nil || !a.Unconfirmed || missed == nil {
 		return a, err
 	}
-	r.restUntil, req.Claim = time.Now().Add(quorumRest), nil
+	r.restUntil.Store(int64(g.steady.Now() + quorumRest))
+	req.Claim = nil
 	return r.ask(ctx, leader, req)
 }

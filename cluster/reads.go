@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -20,25 +19,28 @@ import (
 type reads struct {
 	group *Group
 
-	forReads  confirm.Coalescer
-	last      atomic.Pointer[readIndex] // the answer to the last question of forReads; nil if there was none
-	lagged    atomic.Int64              // when a read last lacked an entry, by the group's monotonic clock
-	quorum    *confirm.Quorum           // used by the goroutine of forReads
-	restUntil time.Time                 // until then that goroutine leaves the majority to the leader
+	forReads  confirm.Coalescer[readIndex]
+	answers   atomic.Bool // the leader has answered the question of forReads that has ended last
+	quorum    *confirm.Quorum
+	lagged    atomic.Int64 // when a read last lacked an entry, by the group's monotonic clock
+	restUntil atomic.Int64 // until then, by that clock, this node leaves the majority to the leader
 
-	forAge  confirm.Coalescer
+	forAge  confirm.Coalescer[struct{}]
 	freshAt atomic.Int64 // the data is no older than this, by the group's monotonic clock; 0 if that is unknown
 }
 
 func newReads(g *Group) *reads {
-	return &reads{group: g, forReads: confirm.NewCoalescer(), forAge: confirm.NewCoalescer(), quorum: confirm.NewQuorum(g.id, g.callConfirm)}
+	return &reads{
+		group: g, forReads: confirm.NewCoalescer[readIndex](), forAge: confirm.NewCoalescer[struct{}](),
+		quorum: confirm.NewQuorum(g.id, g.callConfirm),
+	}
 }
 
 // start starts the goroutines that ask. They end with the group.
 func (r *reads) start() {
 	g := r.group
-	g.workers.Go(func() { r.forReads.Run(g.ctx, r.askForReads) })
-	g.workers.Go(func() { r.forAge.Run(g.ctx, r.refresh) })
+	g.workers.Go(func() { r.forReads.Run(g.ctx, g.readGap, r.askForReads) })
+	g.workers.Go(func() { r.forAge.Run(g.ctx, nil, func() (struct{}, error) { return struct{}{}, r.refresh() }) })
 }
 
 // ReadIndex asks the leader for the index of the last acknowledged write, or of a later entry. The

@@ -28,7 +28,7 @@ const freshTimeout = time.Second
 func (n *Node) Age() (age time.Duration, known bool) { return n.group.reads.Age() }
 
 // Freshen returns nil when this node shows every write that was acknowledged before the call. All
-// who wait share one question to the leader, and it gets a second at most.
+// who wait share one question to the leader, and it gets a second and the slack at most.
 func (n *Node) Freshen(ctx context.Context) error { return n.group.reads.Freshen(ctx) }
 
 // NoteStaleRead makes this node catch up if its data may be old, and does not wait for that.
@@ -66,12 +66,15 @@ func (r *reads) lastAge() (age time.Duration, known bool) {
 }
 
 // Freshen implements feed.Marks.
-func (r *reads) Freshen(ctx context.Context) error { return r.forAge.Wait(ctx) }
+func (r *reads) Freshen(ctx context.Context) error {
+	_, err := r.forAge.Wait(ctx)
+	return err
+}
 
 // refresh catches up for everybody who waits in Freshen.
 func (r *reads) refresh() error {
 	began := r.group.steady.Now()
-	ctx, cancel := context.WithTimeout(r.group.ctx, freshTimeout)
+	ctx, cancel := context.WithTimeout(r.group.ctx, freshTimeout+r.group.Slack())
 	defer cancel()
 	err := r.catchUp(ctx)
 	if err == nil {

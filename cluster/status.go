@@ -36,6 +36,7 @@ type Status struct {
 	RaftID        string `json:"raft_id"` // the id of its data directory (package datadir)
 	Role          Role   `json:"role"`
 	Vote          Vote   `json:"vote,omitempty"` // set by Node.Members
+	Zone          string `json:"zone,omitempty"`
 	RespAddr      string `json:"resp_addr"`
 	HTTPAddr      string `json:"http_addr"`
 	PeerAddr      string `json:"peer_addr"`
@@ -44,13 +45,15 @@ type Status struct {
 	Applied       uint64 `json:"applied"` // last entry that the engine shows
 	Commit        uint64 `json:"commit"`  // last entry known to be committed
 	LastContactMS int64  `json:"last_contact_ms"`
-	Keys          int    `json:"keys"`
-	DiskBytes     int64  `json:"disk_bytes"`
-	Version       string `json:"version"`
-	ClusterID     string `json:"cluster_id"`
-	Recovered     string `json:"recovered_cluster_id,omitempty"` // the cluster that "raftcask recover" has made from this one
-	Leader        string `json:"leader"`
-	Ready         bool   `json:"ready"`
+	// RoundTripMS is this node's round trip to the leader; 0 on the leader, and if it is not known.
+	RoundTripMS float64 `json:"round_trip_ms,omitempty"`
+	Keys        int     `json:"keys"`
+	DiskBytes   int64   `json:"disk_bytes"`
+	Version     string  `json:"version"`
+	ClusterID   string  `json:"cluster_id"`
+	Recovered   string  `json:"recovered_cluster_id,omitempty"` // the cluster that "raftcask recover" has made from this one
+	Leader      string  `json:"leader"`
+	Ready       bool    `json:"ready"`
 	// Problem is why the node is not ready, or what is wrong with its disk.
 	Problem  string `json:"problem,omitempty"`
 	Restarts uint64 `json:"raft_restarts"`
@@ -79,6 +82,7 @@ type ClusterStatus struct {
 	ClusterID string `json:"cluster_id"`
 	Leader    string `json:"leader"`
 	Verdict
+	Zones
 	// Level is the cluster's feature level. LevelWaits says which nodes or keys keep it from
 	// rising.
 	Level      int      `json:"level"`
@@ -93,6 +97,13 @@ type Verdict struct {
 	Writes  bool   `json:"writes"`
 	CanLose int    `json:"can_lose"`
 	Summary string `json:"summary"` // in words
+}
+
+// Zones is what the zones of the nodes mean for the cluster.
+type Zones struct {
+	PreferredZone string `json:"preferred_zone,omitempty"` // where the leader should be
+	// CriticalZones are those whose loss would stop all writes now.
+	CriticalZones []string `json:"critical_zones,omitempty"`
 }
 
 func verdict(h *Health, err error) Verdict {
@@ -117,7 +128,7 @@ func (n *Node) status() Status {
 	id := n.identity.Get()
 	stats := n.group.store.Stats()
 	st := Status{
-		ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
+		ID: id.Name, RaftID: id.ID, Role: RoleCandidate, Zone: n.cfg.Zone, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
 		Applied: n.group.AppliedIndex(), Keys: n.group.store.CountKeys().Visible, DiskBytes: stats.DiskBytes, LastContactMS: -1,
 		EtcdURL: n.cfg.EtcdURL, Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
 		Level: n.group.Level(), MaxLevel: n.levels.supported(), LevelWaits: n.levels.waitsFor(), LastBackup: lastbackup.Time(n.cfg.Dir),
@@ -136,6 +147,8 @@ func (n *Node) status() Status {
 	}
 	leader, _, _, _ := n.group.Leader()
 	st.Leader = datadir.NameOf(leader)
+	trip, _ := n.RoundTrip(leader)
+	st.RoundTripMS = float64(trip.Microseconds()) / 1000
 	s := n.group.instance()
 	if s == nil {
 		return st
@@ -190,7 +203,7 @@ func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 	for a := range askAll(ctx, n.ask, slices.Collect(maps.Keys(nodes)), controlRequest{Op: opStatus}) {
 		m := n.addrs.Get(a.id)
 		st := Status{
-			ID: datadir.NameOf(a.id), RaftID: a.id, Role: RoleUnreachable, LastContactMS: -1,
+			ID: datadir.NameOf(a.id), RaftID: a.id, Role: RoleUnreachable, Zone: m.Zone, LastContactMS: -1,
 			RespAddr: m.RespAddr, HTTPAddr: m.HTTPAddr, PeerAddr: m.PeerAddr, Version: m.Version, ClusterID: m.ClusterID,
 		}
 		if a.Status != nil {
@@ -202,12 +215,23 @@ func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 	}
 	wg.Wait()
 	out.Verdict = verdict(&out.Health, noHealth)
+	out.Zones = Zones{n.preferredZone(), criticalZones(&out.Health, n.group.zoneOf)}
 	for i := range out.Nodes {
 		out.Nodes[i].judge(&out.Health)
 	}
 	slices.SortFunc(out.Nodes, func(a, b Status) int { return strings.Compare(a.ID, b.ID) })
 	out.noteLevel()
 	return out
+}
+
+// preferredZone is Group.PreferredZone for a node that may be closed.
+func (n *Node) preferredZone() string {
+	n.serving.RLock()
+	defer n.serving.RUnlock()
+	if n.closed.Load() {
+		return ""
+	}
+	return n.group.PreferredZone()
 }
 
 // shortReason returns why a node could not be reached, without the text of the errors around the

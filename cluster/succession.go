@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/cluster/internal/triage"
 )
 
 // This file has the leader's part in healing (heal.go): it lets a node give up its id, and lets a
@@ -43,17 +43,11 @@ func (m *membership) answerHeal(ctx context.Context, id string, req *healRequest
 	if req == nil || s == nil || !m.group.IsLeader() {
 		return nil
 	}
-	if !m.heals() {
-		return &healAnswer{Refusal: "the leader runs with --manual-repair"}
-	}
 	m.changing.Lock()
 	defer m.changing.Unlock()
 	// From here on this node has applied whatever the other one has committed in this cluster.
 	if m.group.ConfirmLeader(ctx) != nil {
 		return nil
-	}
-	if !m.group.includes(req.Index, req.Point) {
-		return &healAnswer{LastCopy: true, Refusal: "it may have the last copy of acknowledged writes"}
 	}
 	c := s.examine(ctx)
 	member, found := findServer(c.servers, id)
@@ -62,52 +56,51 @@ func (m *membership) answerHeal(ctx context.Context, id string, req *healRequest
 	}
 	old, bytes := string(member.ID), m.group.store.Stats().DiskBytes
 	state, answers := c.answers[old]
+	t := triage.Case{Node: triage.Member{ID: old, Writes: m.group.includes(req.Index, req.Point)}, Members: m.describe(c, req.Index), Leader: m.self}
 	switch {
+	case t.Node.Writes == triage.More:
 	case !found:
 		return &healAnswer{Removed: true, Refusal: "it was removed from its cluster"}
 	case answers && (old != id || !state.Disk.Troubled()):
-		return &healAnswer{Refusal: "another process runs as " + datadir.NameOf(id)}
+		return &healAnswer{Refusal: "another process runs as " + datadir.NameOf(id), Advice: "Stop one of the two"}
+	case !m.heals():
+		t.Obstacle = "the leader runs with --manual-repair"
 	case old != id && m.group.addrs.Get(old).PeerAddr != req.PeerAddr && !m.waited(id):
-		return &healAnswer{Waits: fmt.Sprintf("--replace-after (%s): the present %s has another address, and may return", m.cfg.Timing.Replace, datadir.NameOf(id))}
+		t.Late = m.replaceAfter()
 	case req.FreeBytes >= 0 && req.FreeBytes < bytes+bytes/8:
-		return &healAnswer{Refusal: fmt.Sprintf("its disk has no room for a second copy of the data, about %d MiB: enlarge the disk, or empty the data directory", (bytes+bytes/8)/(16*mib)*16+16)}
+		t.Obstacle = fmt.Sprintf("its disk has no room for a second copy of the data, about %d MiB; it goes on if the disk is enlarged", (bytes+bytes/8)/(16*mib)*16+16)
 	}
-	if waits := m.healingWaits(c, old, req.Index); waits != "" {
-		return &healAnswer{Waits: waits}
+	step := triage.Decide(t)
+	switch step.Action {
+	case triage.Heal:
+		m.granted, m.grantedAt = datadir.NameOf(id), time.Now()
+		m.log.Warn("a node cannot rely on its data directory, and gets the data again", "member", id)
+		return &healAnswer{Replaces: old, Bytes: bytes, Keep: step.KeepFiles}
+	case triage.Wait:
+		return &healAnswer{Waits: step.Reason, Advice: step.Advice, Command: step.Command}
 	}
-	m.granted, m.grantedAt = datadir.NameOf(id), time.Now()
-	m.log.Warn("a node cannot rely on its data directory, and gets the data again", "member", id)
-	return &healAnswer{Replaces: old, Bytes: bytes}
+	return &healAnswer{Refusal: step.Reason, Advice: step.Advice, Command: step.Command, LastCopy: step.Action == triage.Keep}
 }
 
-// healingWaits returns what the healing of a member must wait for, or "". The healthy voters must
-// have applied the entry with the given index.
-func (m *membership) healingWaits(c *census, id string, index uint64) string {
-	var unfit []string
-	for _, voter := range c.voters(id) {
-		if c.unfit(voter) != "" || c.answers[voter].LastIndex < index {
-			unfit = append(unfit, datadir.NameOf(voter))
-		}
-	}
-	if len(c.voters(id))-len(unfit) < quorumOf(len(c.voters(""))) || c.unfit(m.self) != "" {
-		if len(unfit) == 0 {
-			return "more voters: the others are no majority"
-		}
-		return "a healthy majority, which needs " + strings.Join(unfit, " or ")
-	}
-	busy := ""
-	if time.Since(m.grantedAt) < grantTime {
-		busy = m.granted
-	}
+// describe returns what the leader knows about each member. A member counts only if it has applied
+// the entry with the given index.
+func (m *membership) describe(c *census, index uint64) (members []triage.Member) {
 	for _, server := range c.servers {
-		if disk := c.answers[string(server.ID)].Disk; disk != nil && disk.Stage == StageCopying {
-			busy = datadir.NameOf(string(server.ID))
+		id := string(server.ID)
+		member := describe(m.group.addrs, id, nil)
+		a, answers := c.answers[id]
+		if answers {
+			member = describe(m.group.addrs, id, &a)
 		}
+		member.Voter, member.Replica, member.Votes = server.Suffrage == raft.Voter, m.group.neverVotes(id), c.stores(id) && a.LastIndex >= index
+		member.Healing = member.Healing || datadir.NameOf(id) == m.granted && time.Since(m.grantedAt) < grantTime
+		members = append(members, member)
 	}
-	if busy != "" && busy != datadir.NameOf(id) {
-		return busy + " to be healed first"
-	}
-	return ""
+	return members
+}
+
+func (m *membership) replaceAfter() string {
+	return fmt.Sprintf("--replace-after (%s)", m.cfg.Timing.Replace)
 }
 
 // waited reports whether a node has wanted the name of a silent member for Timing.Replace.
@@ -119,24 +112,20 @@ func (m *membership) waited(id string) bool {
 }
 
 // succeeds decides whether a new node, whose state is a, takes the place of the member with its
-// name. If so, the result is the Healing for that node. If it will after a wait, the result is what
-// it waits for. If the member runs, both results are empty.
-func (m *membership) succeeds(ctx context.Context, s *raftInstance, node gossip.Member, a *controlAnswer, old string) (_ *datadir.Healing, waits string) {
+// name. If so, the first result is the Healing for that node. If it will after a wait, the second
+// one describes the wait. If the member runs, both are nil.
+//
+// The new node has nothing to give up, so it need not wait for the other members.
+func (m *membership) succeeds(ctx context.Context, node gossip.Member, a *controlAnswer, old string) (*datadir.Healing, *DiskState) {
 	if !m.heals() || !m.silent(ctx, old) {
 		delete(m.claims, node.ID)
-		return nil, ""
+		return nil, nil
 	}
-	h := &datadir.Healing{Fault: datadir.Empty, Replaces: old, Bytes: m.group.store.Stats().DiskBytes}
-	if a.Replaces == old {
-		return h, "" // a leader has agreed before, and the old id is gone for good
+	if a.Replaces == old || m.waited(node.ID) { // in the first case a leader has agreed before, and the old id is gone for good
+		return &datadir.Healing{Fault: datadir.Empty, Replaces: old, Bytes: m.group.store.Stats().DiskBytes}, nil
 	}
-	if !m.waited(node.ID) {
-		return nil, fmt.Sprintf("--replace-after (%s), because its volume may only be late", m.cfg.Timing.Replace)
-	}
-	if waits := m.healingWaits(s.examine(ctx), old, 0); waits != "" {
-		return nil, waits
-	}
-	return h, ""
+	step := triage.Decide(triage.Case{Node: triage.Member{ID: old, Replaced: true}, Late: m.replaceAfter()})
+	return nil, waiting(&sideline{fault: datadir.Empty, since: m.claims[node.ID]}, &step)
 }
 
 func (m *membership) silent(ctx context.Context, id string) bool {

@@ -15,6 +15,8 @@ const (
 	// hardMaxValueBytes is Redis's proto-max-bulk-len, 512 MiB. No command builds a longer value,
 	// so SETRANGE with a huge offset cannot exhaust the memory.
 	hardMaxValueBytes = 512 << 20
+	// MaxFunctionDumpBytes has room for all libraries of functions that a cluster may have.
+	MaxFunctionDumpBytes = 33 << 20
 	// leafBytes is about what a change of a collection logs besides its members.
 	leafBytes = 1 << 10
 )
@@ -27,6 +29,9 @@ func Check(spec *Spec, args [][]byte, maxValueBytes int) *Reply {
 }
 
 func checkArgs(spec *Spec, args [][]byte, maxValueBytes int) *Reply {
+	if spec.Script && spec.Name == "function|restore" {
+		maxValueBytes = max(maxValueBytes, MaxFunctionDumpBytes)
+	}
 	next := 1 // the first argument that is not checked yet
 	for i, access := range spec.KeysOf(args) {
 		if spec.Script {

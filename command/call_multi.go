@@ -191,9 +191,8 @@ const (
 	// untimedTransactionTime limits a transaction on a Tx of another program, which may hold up
 	// other writes.
 	untimedTransactionTime = 500 * time.Millisecond
-	// maxTransactionBytes limits the size of all changes, and also that of all replies. Both are
-	// kept in memory. If the changes did not fit into one log entry, the leader would stop. A
-	// single change or reply may be larger.
+	// maxTransactionBytes limits the size of all changes. If they did not fit into one log entry,
+	// the leader would stop. A single change may be larger.
 	maxTransactionBytes = 64 << 20
 	// changeOverhead is the most that a change takes in the log besides its key and value.
 	changeOverhead = 20
@@ -213,6 +212,7 @@ type Bounded struct {
 	// longest has the longest value that Write has got for each key. It is a pointer, because
 	// released programs may compare a Bounded.
 	longest *map[string]int
+	grown   *grownCollections // nil until a long command has added to a collection
 }
 
 // Bound limits a transaction or a script. The second argument is "transaction" or "script", for the
@@ -320,8 +320,8 @@ func (b *Bounded) Scan(cursor uint64, count int, fn func(key []byte, m Meta)) (n
 
 func (b *Bounded) addReply(r *Reply) {
 	n := r.Size()
-	if b.replied > 0 && b.replied+n > maxTransactionBytes {
-		b.refuse("answers more than %d bytes", maxTransactionBytes)
+	if limit := (room{tx: b.Tx}); b.replied > 0 && !limit.fits(b.replied+n) {
+		b.refuse("answers more than %d bytes", limit.limit)
 	}
 	b.replied += n
 	b.checkTime()

@@ -73,6 +73,7 @@ func (c *collection) save() {
 	if !empty && !c.drains && (c.Grew() || !c.exists) {
 		noteGrowth(c.tx)
 	}
+	c.noteAdded()
 	head, kind := c.Save(), c.kind
 	if c.HasNodes() {
 		kind |= keyspace.HasNodes
@@ -178,19 +179,20 @@ func (n *nodes) Fail(err error) {
 	panic(Err(fmt.Sprintf("ERR key '%s': %v; DEL removes it", Quote(n.key), err)))
 }
 
-// replySize adds up the elements of a reply, or of another result that is kept in memory.
-type replySize int
-
-// add counts an element of n bytes. It ends the command if the reply becomes too long.
-func (s *replySize) add(n int) {
-	const overhead = 16
-	if *s > 0 && n+overhead > maxReplyBytes-int(*s) {
-		panic(Err(fmt.Sprintf("ERR the reply would be longer than %d bytes: ask for a part at a time", maxReplyBytes)))
+// replySize returns a function that counts an element of n bytes, of a reply or of another result
+// that is kept in memory. It ends the command if the result becomes too long.
+func replySize(tx Tx) (add func(n int)) {
+	r, size := room{tx: tx}, 0
+	return func(n int) {
+		const overhead = 16
+		if size > 0 {
+			r.need(size + n + overhead)
+		}
+		size += n + overhead
 	}
-	*s += replySize(n + overhead)
 }
 
-// stored returns replySize.add for a result that may be stored, and so may be larger than a reply.
+// stored is replySize for a result that may be stored, and so may be larger than a reply.
 func stored(tx Tx) func(n int) {
 	whole, size := Whole(tx), 0
 	return func(n int) {

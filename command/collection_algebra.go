@@ -276,7 +276,7 @@ func countResult(limit int64, result iter.Seq2[[]byte, float64]) Reply {
 }
 
 func (op operation) listSets(tx Tx, args [][]byte) Reply {
-	var l listing
+	l := newListing(tx)
 	for member := range op.of(openOperands(tx, args[1:])) {
 		l.add(member)
 	}
@@ -355,8 +355,8 @@ func (in *combination) parseOptions(op operation, args [][]byte, lists bool) (wi
 
 func (op operation) listSorted(tx Tx, args [][]byte) Reply {
 	in, rest := openCounted(tx, "z"+string(op), args[1:])
-	l := scoreListing{withScores: in.parseOptions(op, rest, true)}
-	all := collect(op.of(in), new(replySize).add)
+	l := scoreListing{newListing(tx), in.parseOptions(op, rest, true)}
+	all := collect(op.of(in), replySize(tx))
 	slices.SortFunc(all, func(a, b members.Scored) int {
 		return cmp.Or(cmp.Compare(a.Score, b.Score), bytes.Compare(a.Member, b.Member))
 	})

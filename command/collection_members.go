@@ -289,14 +289,17 @@ func (s *memberScan) reply(next uint64) Reply {
 type values struct {
 	elems []Reply
 	bytes int
+	room  room
 }
+
+func newValues(tx Tx) values { return values{room: room{tx: tx}} }
 
 // replyBytes is the memory that one Reply takes.
 const replyBytes = 80
 
 func (v *values) add(r Reply) {
-	if v.bytes += r.Size() + r.Len()*replyBytes; v.bytes > maxReplyBytes && len(v.elems) > 0 {
-		panic(errReplyTooLong)
+	if v.bytes += r.Size() + r.Len()*replyBytes; len(v.elems) > 0 {
+		v.room.need(v.bytes)
 	}
 	v.elems = append(v.elems, r)
 }

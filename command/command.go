@@ -207,13 +207,15 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	case c.namesHidden(tx):
 		return *errReserved()
 	case c.DB != 0 && !c.Spec.Script:
-		return c.Spec.Run(c.enterDatabase(tx), c.Args)
+		tx = c.enterDatabase(tx)
 	case c.Spec.Script && scripts != nil:
 		return scripts.Run(tx, c)
 	case c.Spec.Script:
 		return Err("ERR scripts are not offered here")
 	}
-	return c.Spec.Run(tx, c.Args)
+	reply = c.Spec.Run(tx, c.Args)
+	moveGrown(whole)
+	return reply
 }
 
 // Interpreter runs the commands with Spec.Script; package eval implements it.

@@ -162,7 +162,7 @@ func getField(tx Tx, key, name []byte) (value []byte, found bool) {
 
 func runHMGet(tx Tx, args [][]byte) Reply {
 	h := openHash(tx, args[1], args[2:]...)
-	var found values
+	found := newValues(tx)
 	for _, name := range args[2:] {
 		found.add(bulkOrNil(h.Get(name)))
 	}
@@ -175,12 +175,16 @@ func runHStrlen(tx Tx, args [][]byte) Reply {
 }
 
 func runHGetAll(tx Tx, args [][]byte) Reply {
-	return listFields(new(openHash(tx, args[1])), true, true).as(formMap)
+	return listFields(tx, new(openHash(tx, args[1])), true, true).as(formMap)
 }
 
-func runHKeys(tx Tx, args [][]byte) Reply { return listFields(new(openHash(tx, args[1])), true, false) }
+func runHKeys(tx Tx, args [][]byte) Reply {
+	return listFields(tx, new(openHash(tx, args[1])), true, false)
+}
 
-func runHVals(tx Tx, args [][]byte) Reply { return listFields(new(openHash(tx, args[1])), false, true) }
+func runHVals(tx Tx, args [][]byte) Reply {
+	return listFields(tx, new(openHash(tx, args[1])), false, true)
+}
 
 // named is a hash or a set.
 type named interface {
@@ -189,8 +193,8 @@ type named interface {
 	All() iter.Seq2[[]byte, []byte]
 }
 
-func listFields(h named, withNames, withValues bool) Reply {
-	var l listing
+func listFields(tx Tx, h named, withNames, withValues bool) Reply {
+	l := newListing(tx)
 	for name, value := range h.All() {
 		if withNames {
 			l.add(name)
@@ -207,7 +211,7 @@ func runHRandField(tx Tx, args [][]byte) Reply {
 		return randomName(new(openHash(tx, args[1])))
 	}
 	count, withValues := parsePicks(args[2:], "WITHVALUES")
-	reply := randomFields(new(openHash(tx, args[1])), count, withValues)
+	reply := randomFields(tx, new(openHash(tx, args[1])), count, withValues)
 	if withValues {
 		return reply.as(formPairs)
 	}
@@ -222,11 +226,11 @@ func randomName(h named) Reply {
 	return Bulk(name)
 }
 
-func randomFields(h named, count int64, withValues bool) Reply {
+func randomFields(tx Tx, h named, count int64, withValues bool) Reply {
 	if count >= int64(h.Len()) {
-		return listFields(h, true, withValues)
+		return listFields(tx, h, true, withValues)
 	}
-	var l listing
+	l := newListing(tx)
 	for _, rank := range pick(count, h.Len()) {
 		name, value := h.At(rank)
 		if l.add(name); withValues {

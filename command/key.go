@@ -6,7 +6,6 @@ import (
 	"bytes"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 var keyRows = []*Spec{
@@ -173,14 +172,7 @@ func runCopy(tx Tx, args [][]byte) Reply {
 		value, _, _ := fetch(tx, args[1])
 		must(to.Put(args[2], value, meta.ExpireAt))
 	} else {
-		source, copied := openCollection(tx, args[1], meta.Kind.Type()), replaceCollection(to, args[2], meta.Kind.Type())
-		copied.Fill(func(yield func(tree.Item) bool) {
-			source.Ascend(0, source.Len())(func(_ int, item tree.Item) bool { return yield(item) })
-		})
-		copied.Extra, copied.expireAt = source.Extra, meta.ExpireAt
-		if copied.save(); meta.Kind.Type() == keyspace.Hash {
-			adoptHash(to, args[2])
-		}
+		copyCollection(tx, args[1], to, args[2], meta)
 	}
 	notify(to, eventGeneric, "copy_to", args[2])
 	return Int(1)

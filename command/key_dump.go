@@ -50,10 +50,10 @@ func dumpMembers(c *collection, kind keyspace.Kind) []byte {
 			w = rdb.NewWriter(of, uint64(lengthOf(c, kind)))
 		}
 	}
+	r := room{tx: c.tx}
 	add := func(name, value []byte, score float64) {
-		if w.Member(name, value, score); w.Len() > maxReplyBytes {
-			panic(errReplyTooLong)
-		}
+		w.Member(name, value, score)
+		r.need(w.Len())
 	}
 	switch kind {
 	case keyspace.List:
@@ -81,14 +81,14 @@ func dumpHash(tx Tx, h hash) Reply {
 		shift = toUnix(tx, h.Now()) - h.Now()
 		w = rdb.NewTimedWriter(uint64(h.Len()), h.Due()+shift)
 	}
+	r := room{tx: tx}
 	for name, value := range h.All() {
 		at := h.Time(name)
 		if at != 0 {
 			at += shift
 		}
-		if w.Field(name, value, at); w.Len() > maxReplyBytes {
-			panic(errReplyTooLong)
-		}
+		w.Field(name, value, at)
+		r.need(w.Len())
 	}
 	return Bulk(w.Payload())
 }
@@ -96,16 +96,16 @@ func dumpHash(tx Tx, h hash) Reply {
 func dumpStream(s *stream) []byte {
 	var w rdb.StreamWriter
 	var fields [][]byte
+	r := room{tx: s.tx}
 	for e := range s.entriesAfter(streamID{}) {
 		fields = fields[:0]
 		for v := varints(e.fields); len(v) > 0; {
 			fields = append(fields, v.string())
 		}
-		if w.Entry(rdb.ID(e.id), fields); w.Len() > maxReplyBytes {
-			panic(errReplyTooLong)
-		}
+		w.Entry(rdb.ID(e.id), fields)
+		r.need(w.Len())
 	}
-	size := streamReplySize(w.Len())
+	size := streamReplySize{w.Len(), r}
 	state := rdb.Stream{Last: rdb.ID(s.last), MaxDeleted: rdb.ID(s.maxDeleted), Added: s.added}
 	for g := range s.groups() {
 		state.Groups = append(state.Groups, dumpGroup(g, &size))

@@ -91,9 +91,10 @@ func runKeys(tx Tx, args [][]byte) Reply {
 	if prefix := glob.Prefix(args[1]); (len(prefix) > 0 || fewAmongMany(tx, math.MaxInt)) && w.withPrefix(prefix, math.MaxInt, maxReplyBytes) {
 		return w.found.Reply()
 	}
+	r := room{tx: tx}
 	for w.next(keysStep); w.cursor != 0; w.next(keysStep) {
-		if len(w.found.packed) > maxReplyBytes {
-			return Err(fmt.Sprintf("ERR the keys are longer than %d bytes together: use SCAN", maxReplyBytes))
+		if !r.fits(len(w.found.packed)) {
+			return Err(fmt.Sprintf("ERR the keys are longer than %d bytes together: use SCAN", r.limit))
 		}
 	}
 	return w.found.Reply()

@@ -117,7 +117,7 @@ func runSort(tx Tx, args [][]byte) Reply { return parseSortOptions(args, true).r
 
 func (o sortOptions) run(tx Tx, key []byte) Reply {
 	if !o.stores {
-		var result values
+		result := newValues(tx)
 		for value, found := range o.results(tx, key) {
 			result.add(bulkOrNil(bytes.Clone(value), found))
 		}

@@ -12,6 +12,9 @@ package command
 // The lease clock never gains on the cluster's clock. So a holder that counts from the moment at
 // which it sent its last renewal gives up before its lease ends.
 //
+// Where every commit is slow, ticks are far apart. The record then has the time of a commit, and the
+// lease clock runs at half speed. That needs feature level 4, because all leaders must count alike.
+//
 // Below feature level 2 there is no record, and the lease clock is the cluster's clock.
 
 import (
@@ -28,7 +31,7 @@ const LeaseTick = 250 * time.Millisecond
 
 const (
 	// maxTickMillis is the most that the lease clock advances from one tick to the next. It leaves
-	// room for a tick that is a little late. A cluster whose writes are all slow still ends leases.
+	// room for a tick that is a little late.
 	maxTickMillis = 400
 	// outageMillis: if two ticks are further apart, writes have failed meanwhile. Nobody knows when
 	// that began, so none of the time counts.
@@ -42,6 +45,7 @@ type leaseClock struct {
 	ticked int64 // the last tick, by the cluster's clock
 	behind int64 // how far the lease clock was behind the cluster's clock then
 	spared int64 // the last tick at which the leader spared leases, by the lease clock
+	commit int64 // how long commits usually took then, if they were slow; otherwise 0
 }
 
 // readLeaseClock returns false if the clock has never ticked.
@@ -51,7 +55,10 @@ func readLeaseClock(tx Tx) (c leaseClock, found bool) {
 		return leaseClock{ticked: tx.Now()}, false
 	}
 	d := decoder{rest: value}
-	if c = (leaseClock{ticked: d.varint(), behind: d.varint(), spared: d.varint()}); d.err != nil {
+	if c = (leaseClock{ticked: d.varint(), behind: d.varint(), spared: d.varint()}); len(d.rest) > 0 {
+		c.commit = d.varint()
+	}
+	if d.err != nil {
 		must(fmt.Errorf("the record of the lease clock: %w", d.err))
 	}
 	return c, true
@@ -60,11 +67,15 @@ func readLeaseClock(tx Tx) (c leaseClock, found bool) {
 // at returns what the lease clock shows at a time of the cluster's clock.
 func (c leaseClock) at(now int64) int64 {
 	passed := now - c.ticked
-	if passed < 0 || passed > outageMillis {
+	if passed < 0 || c.outage(now) {
 		passed = 0
 	}
-	return c.ticked - c.behind + min(passed, maxTickMillis)
+	return c.ticked - c.behind + max(min(passed, maxTickMillis), min(passed/2, 2*c.commit))
 }
+
+// outage reports whether a tick is overdue. A tick may wait for two commits, and so may the ends of
+// leases before it.
+func (c leaseClock) outage(now int64) bool { return now-c.ticked > outageMillis+4*c.commit }
 
 // leaseNow returns the time of the lease clock, in ms.
 func leaseNow(tx Tx) int64 {
@@ -75,7 +86,10 @@ func leaseNow(tx Tx) int64 {
 // TickLeaseClock records that the cluster can take renewals now. The leader calls it once in each
 // LeaseTick while a lease has a timer. spares says that the leader keeps some leases beyond their
 // deadlines, because their renewals wait for a long command.
-func TickLeaseClock(tx Tx, spares bool) (err error) {
+func TickLeaseClock(tx Tx, spares bool) error { return TickSlowLeaseClock(tx, spares, 0) }
+
+// TickSlowLeaseClock is TickLeaseClock for a cluster whose commits usually take the given time.
+func TickSlowLeaseClock(tx Tx, spares bool, commit time.Duration) (err error) {
 	defer recoverReply(&err)
 	if levelOf(tx) < 2 {
 		return nil
@@ -86,7 +100,10 @@ func TickLeaseClock(tx Tx, spares bool) (err error) {
 		c.spared = c.at(now)
 	}
 	record := binary.AppendVarint(binary.AppendVarint(nil, now), now-c.at(now))
-	return tx.Put(keyspace.LeaseClock, binary.AppendVarint(record, c.spared), 0)
+	if record = binary.AppendVarint(record, c.spared); 2*commit.Milliseconds() > maxTickMillis && levelOf(tx) >= 4 {
+		record = binary.AppendVarint(record, commit.Milliseconds())
+	}
+	return tx.Put(keyspace.LeaseClock, record, 0)
 }
 
 // startTimer starts the time of a lease, which is given in ms. It returns the deadline by the lease
@@ -106,7 +123,7 @@ func renewApart(tx Tx, id []byte, ttl int64) bool {
 		return false
 	}
 	// On full disks the clock stands still, so one write serves for all renewals until there is room.
-	if c, _ := readLeaseClock(tx); tx.Now()-c.ticked > outageMillis && renewedUntil(tx, id) >= c.at(tx.Now())+tx.Latest()-tx.Now()+ttl {
+	if c, _ := readLeaseClock(tx); c.outage(tx.Now()) && renewedUntil(tx, id) >= c.at(tx.Now())+tx.Latest()-tx.Now()+ttl {
 		return true
 	}
 	must(tx.Put(keyspace.Deadline(id), binary.AppendVarint(nil, startTimer(tx, id, ttl)), 0))

@@ -50,22 +50,24 @@ type LeaseRef struct {
 }
 
 // Leases returns the leases that the call renews or revokes, and those of etcd to which it may add
-// a key. Such a key would keep the lease's owner from renewing it; see JudgeLease.
+// a key. Such a key would keep the lease's owner from renewing it; see JudgeLease. Listing the keys
+// of one of etcd's leases counts as revoking it: both depend on exactly which keys it has.
 func (c *Call) Leases() (leases []LeaseRef, revokes bool) {
 	switch name := c.Spec.Name; name {
 	case "lease|renew", "lease|revoke":
 		if id, ok := parseLeaseID(c.Args[2]); ok {
 			return []LeaseRef{{id: id}}, name == "lease|revoke"
 		}
-	case "etcd|write", "etcd|prune":
-		if verb := mvcc.VerbOf(c.Args[2]); verb != mvcc.Renew && verb != mvcc.Revoke && verb != mvcc.Put && verb != mvcc.Txn {
+	case "etcd|write", "etcd|prune", "etcd|scan":
+		verb := mvcc.VerbOf(c.Args[2])
+		if verb != mvcc.TimeToLive && (c.Spec.Class != Write || verb != mvcc.Renew && verb != mvcc.Revoke && verb != mvcc.Put && verb != mvcc.Txn) {
 			break
 		}
 		r, err := mvcc.DecodeRequest(c.Args[2])
 		if err != nil { // the command reports that
 			break
 		}
-		if r.Verb == mvcc.Revoke {
+		if r.Verb == mvcc.Revoke || r.Verb == mvcc.TimeToLive && r.WithKeys {
 			return []LeaseRef{{etcd: r.Lease}}, true
 		}
 		if r.Verb != mvcc.Renew {
@@ -82,10 +84,10 @@ func (c *Call) Leases() (leases []LeaseRef, revokes bool) {
 }
 
 // WithoutLeases returns a renewal of etcd's leases that takes some of them for missing. It returns
-// false for any other call, which must be refused whole.
+// false if none is left, and for any other call. Such a call must be refused whole.
 func (c Call) WithoutLeases(denied []LeaseRef) (_ Call, ok bool) {
 	r, err := mvcc.DecodeRequest(c.Args[2])
-	if !c.Spec.Is(Explicit) || err != nil || r.Verb != mvcc.Renew {
+	if !c.Spec.Is(Explicit) || err != nil || r.Verb != mvcc.Renew || len(denied) == len(r.Then) {
 		return c, false
 	}
 	for i := range r.Then {
@@ -97,25 +99,35 @@ func (c Call) WithoutLeases(denied []LeaseRef) (_ Call, ok bool) {
 	return c, true
 }
 
+// Judged returns a call that revokes a lease, with the reply of JudgeLease that has allowed it. The
+// leader lets other users than the owner end one of etcd's leases only if it still has those keys.
+func (c Call) Judged(verdict *Reply) Call {
+	r, err := mvcc.DecodeRequest(c.Args[2])
+	if !c.Spec.Is(Explicit) || err != nil {
+		return c
+	}
+	if r.Key = nil; !verdict.IsErr() {
+		r.Key = verdict.Bytes()
+	}
+	c.Args = [][]byte{c.Args[0], c.Args[1], r.Encode()}
+	return c
+}
+
 // Rights is what JudgeLease needs of a user.
 type Rights interface {
 	MayWrite(key []byte) bool
 	Denies(spec *Spec, args [][]byte) (what string, key []byte)
 }
 
-// JudgeLease returns a read for this node's own store, about one of the call's leases. Its reply is
-// 1 if the user has lost the right to the lease's keys, and otherwise 0.
+// JudgeLease returns a read for this node's own store, about one of the call's leases. The Int of
+// its reply is 1 if the user has lost the right to the lease's keys, and otherwise 0.
 //
 // As in etcd, one of its leases needs the right to each key. Other leases need that to one key,
 // because their owners let other users add keys, who must not end a lease in this way.
 func (c *Call) JudgeLease(ref LeaseRef, user Rights) Call {
 	return c.aboutLease(func(tx Tx) Reply {
 		if c.Spec.Is(Explicit) {
-			return Bool(slices.ContainsFunc(ref.describeEtcd(tx, true).KVs, func(kv mvcc.KeyValue) bool {
-				put := mvcc.Request{Verb: mvcc.Put, Span: mvcc.Span{Key: kv.Key}}
-				_, denied := user.Denies(c.Spec, [][]byte{c.Args[0], c.Args[1], put.Encode()})
-				return denied != nil
-			}))
+			return c.judgeEtcdKeys(ref.describeEtcd(tx, true).KVs, user)
 		}
 		for i := 0; ; i++ {
 			key, _, found := fetch(tx, keyspace.Member(ref.id[:], i))
@@ -124,6 +136,20 @@ func (c *Call) JudgeLease(ref LeaseRef, user Rights) Call {
 			}
 		}
 	})
+}
+
+func (c *Call) judgeEtcdKeys(keys []mvcc.KeyValue, user Rights) Reply {
+	use := mvcc.Request{Verb: mvcc.Put}
+	if mvcc.VerbOf(c.Args[2]) == mvcc.TimeToLive {
+		use.Verb = mvcc.Range
+	}
+	for i := range keys {
+		use.Key = keys[i].Key
+		if _, denied := user.Denies(c.Spec, [][]byte{c.Args[0], c.Args[1], use.Encode()}); denied != nil {
+			return Int(1)
+		}
+	}
+	return Bulk(mvcc.Fingerprint(keys))
 }
 
 // LeaseTime returns a read for this node's own store, about one of the call's leases. It passes the

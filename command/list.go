@@ -78,7 +78,7 @@ func (e listEnd) walk(c *collection, from, to int) iter.Seq2[int, tree.Item] {
 
 // read returns the elements that walk yields.
 func (e listEnd) read(c *collection, from, to int) Reply {
-	var l listing
+	l := newListing(c.tx)
 	for _, item := range e.walk(c, from, to) {
 		l.add(item.Value)
 	}

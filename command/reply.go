@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
 // Kind is the type of a Reply.
@@ -151,10 +153,15 @@ type Strings struct {
 
 // Add appends a copy of b.
 func (s *Strings) Add(b []byte) {
-	s.n++
+	if s.n++; len(s.packed) > largeStrings {
+		s.packed = buffer.Grow(s.packed, binary.MaxVarintLen32+len(b))
+	}
 	s.packed = binary.AppendUvarint(s.packed, uint64(len(b)))
 	s.packed = append(s.packed, b...)
 }
+
+// largeStrings is the size from which copying an array to fresh memory would hold the process up.
+const largeStrings = 1 << 20
 
 // Reply returns the array. Do not call Add afterwards.
 func (s *Strings) Reply() Reply { return Reply{kind: KindStrings, num: s.n, data: s.packed} }

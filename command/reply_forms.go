@@ -99,15 +99,17 @@ func (r Reply) formed() (kind Kind, n int, elems iter.Seq[Reply]) {
 	}
 }
 
-// errReplyTooLong ends a command on a collection before it has changed anything.
-var errReplyTooLong = *refuse("the reply would be longer than %d bytes: ask for a part at a time", maxReplyBytes)
-
 // listing builds an array of strings. It ends the command if the array becomes too long.
-type listing struct{ Strings }
+type listing struct {
+	Strings
+	room room
+}
+
+func newListing(tx Tx) listing { return listing{room: room{tx: tx}} }
 
 func (l *listing) add(b []byte) {
-	if l.n > 0 && len(l.packed)+len(b) > maxReplyBytes {
-		panic(errReplyTooLong)
+	if l.n > 0 {
+		l.room.need(len(l.packed) + len(b))
 	}
 	l.Add(b)
 }

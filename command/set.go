@@ -78,10 +78,10 @@ func runSPop(tx Tx, args [][]byte) Reply {
 
 func popMembers(tx Tx, c *collection, count int64) (taken Reply) {
 	if count >= int64(c.Len()) {
-		taken = listFields(hashOf(c), true, false)
+		taken = listFields(tx, hashOf(c), true, false)
 		c.Delete(0, c.Len())
 	} else {
-		var l listing
+		l := newListing(tx)
 		for _, rank := range slices.Backward(pick(count, c.Len())) {
 			member, _ := hashOf(c).At(rank)
 			l.add(member)
@@ -104,7 +104,7 @@ func runSMIsMember(tx Tx, args [][]byte) Reply {
 }
 
 func runSMembers(tx Tx, args [][]byte) Reply {
-	return listFields(openSet(tx, args[1]), true, false).as(formSet)
+	return listFields(tx, openSet(tx, args[1]), true, false).as(formSet)
 }
 
 func runSRandMember(tx Tx, args [][]byte) Reply {
@@ -113,7 +113,7 @@ func runSRandMember(tx Tx, args [][]byte) Reply {
 		return randomName(openSet(tx, args[1]))
 	case 3:
 		count := negatable(args[2])
-		return randomFields(openSet(tx, args[1]), count, false)
+		return randomFields(tx, openSet(tx, args[1]), count, false)
 	}
 	return errSyntax
 }

@@ -254,6 +254,6 @@ func streamRange(tx Tx, args [][]byte, start, end []byte, backward bool) Reply {
 	if s.exists() && count <= 0 {
 		return NilArray()
 	}
-	var size streamReplySize
+	size := streamReplySize{room: room{tx: tx}}
 	return Array(size.entries(s.entries(from, to, backward), count)...)
 }

@@ -201,12 +201,14 @@ func describeEach[T any](items iter.Seq[T], count int64, describe func(T) Reply)
 }
 
 // streamReplySize adds up the parts of a reply, and ends the command if they become too long.
-type streamReplySize int
+type streamReplySize struct {
+	bytes int
+	room  room
+}
 
 func (n *streamReplySize) add(bytes int) {
-	if *n += streamReplySize(bytes); *n > maxReplyBytes {
-		panic(errReplyTooLong)
-	}
+	n.bytes += bytes
+	n.room.need(n.bytes)
 }
 
 func (n *streamReplySize) counted(r Reply) Reply {

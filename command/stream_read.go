@@ -131,7 +131,7 @@ func (c *Call) AsksToBlock() (blocks bool) {
 
 func runXRead(tx Tx, args [][]byte) Reply {
 	r := parseStreamRead(args)
-	var size streamReplySize
+	size := streamReplySize{room: room{tx: tx}}
 	var found []Reply
 	for i, key := range r.keys {
 		s := openStream(tx, key)
@@ -188,7 +188,7 @@ func (r *streamRead) openGroup(s *stream) *group {
 func runXReadGroup(tx Tx, args [][]byte) Reply {
 	r := parseStreamRead(args)
 	groups := make(map[string]*group, 1) // a key may be named twice
-	var size streamReplySize
+	size := streamReplySize{room: room{tx: tx}}
 	var found []Reply
 	for i, key := range r.keys {
 		g := groups[string(key)]
@@ -223,7 +223,7 @@ func (g *group) deliverNew(r *streamRead, size *streamReplySize) (entries []Repl
 	var ids []streamID
 	for e := range g.stream.entriesAfter(g.last) {
 		ids, entries = append(ids, e.id), append(entries, size.entry(e))
-		if size.add(len(c.name)); int64(len(ids)) == r.count || *size >= maxDeliveryBytes {
+		if size.add(len(c.name)); int64(len(ids)) == r.count || size.bytes >= maxDeliveryBytes {
 			break
 		}
 	}

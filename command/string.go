@@ -34,10 +34,6 @@ var stringRows = []*Spec{
 	row("msetnx", -3, Write, grow, pairs(inserts), "string", "1.0.1", "key value [key value ...]", "Write several keys at once if none of them exists.", runMSetNX),
 }
 
-// maxReplyBytes limits the values or keys in one reply. A reply is built in memory, and must fit
-// into one message between nodes.
-const maxReplyBytes = 64 << 20
-
 func runGet(tx Tx, args [][]byte) Reply {
 	// GetAll shows nothing but values. So a lock can be renewed beside a long script that has checked
 	// it.
@@ -59,8 +55,12 @@ func get(tx Tx, key []byte) Reply {
 
 func runMGet(tx Tx, args [][]byte) Reply {
 	values, err := tx.GetAll(args[1:], maxReplyBytes)
+	r := room{tx: tx}
+	if errors.Is(err, ErrTooMuch) && r.fits(maxReplyBytes+1) {
+		values, err = tx.GetAll(args[1:], r.limit)
+	}
 	if errors.Is(err, ErrTooMuch) {
-		return Err(fmt.Sprintf("ERR the values are longer than %d bytes together: ask for fewer keys at a time", maxReplyBytes))
+		return Err(fmt.Sprintf("ERR the values are longer than %d bytes together: ask for fewer keys at a time", r.limit))
 	}
 	must(err)
 	replies := make([]Reply, len(values))

@@ -23,7 +23,7 @@ var connectionRows = []*Spec{
 		row("client|list", -2, Connection, admin, noKeys, "connection", "2.4.0", "[TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID id [id ...]]", "Describe all connections, or some.", nil, ownClients),
 		row("client|no-evict", 3, Connection, admin, noKeys, "connection", "7.0.0", "(ON|OFF)", "When the clients' memory is full, close this connection after all others.", nil),
 		row("client|no-touch", 3, Connection, "loading stale", noKeys, "connection", "7.2.0", "(ON|OFF)", "Accepted; reading does not change a key.", nil, differs("It has no effect.")),
-		row("client|pause", -3, Connection, admin, noKeys, "connection", "3.0.0", "milliseconds [WRITE|ALL]", "Let the clients of this node wait before they read or write. After 1.5 s their commands are refused.", nil, differs("It pauses one node, and a command waits at most 1.5 s.")),
+		row("client|pause", -3, Connection, admin, noKeys, "connection", "3.0.0", "milliseconds [WRITE|ALL]", "Let the clients of this node wait before they read or write.", nil, differs("It pauses one node. Commands of the SDK are refused after 1.5 s, so that it tries another node.")),
 		row("client|reply", 3, Connection, "loading stale", noKeys, "connection", "3.2.0", "(ON|OFF|SKIP)", "Switch the replies to this connection on or off. SKIP: no reply to the next command.", nil),
 		row("client|setinfo", 4, Connection, "loading stale", noKeys, "connection", "7.2.0", "(LIB-NAME|LIB-VER) value", "Tell the name or version of the client library.", nil),
 		row("client|setname", 3, Connection, "loading stale", noKeys, "connection", "2.6.9", "name", "Give this connection a name.", nil),

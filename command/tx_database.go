@@ -52,6 +52,8 @@ func checkKeyFits(tx Tx, key []byte) {
 // databaseOf returns the number of the database that tx shows.
 func databaseOf(tx Tx) int { return Whole(tx).Database() }
 
+func (d *database) ReplyRoom() int { return replyRoom(d.WholeTx) }
+
 func (d *database) stored(key []byte) []byte {
 	if keyspace.Reserved(key) {
 		return key

@@ -1,7 +1,7 @@
 package command
 
 // Releases have promised the method set of Tx, so it cannot grow. WholeTx has all that commands
-// need. Whole is the only place that looks for methods at run time.
+// need. This file is the only place that looks for methods at run time.
 
 import (
 	"errors"
@@ -115,6 +115,14 @@ func as[T any](tx Tx) (found T, ok bool) {
 		}
 		tx = wrapper.Unwrap()
 	}
+}
+
+// replyRoom returns 0 unless tx is Roomy, or wraps such a Tx.
+func replyRoom(tx Tx) int {
+	if t, ok := as[Roomy](tx); ok {
+		return t.ReplyRoom()
+	}
+	return 0
 }
 
 func (p partialTx) Unwrap() Tx { return p.Tx }

@@ -236,8 +236,8 @@ func (l *scoreListing) reply() Reply {
 	return l.Reply()
 }
 
-func listScores(z members.Sorted, from, to int, reverse, withScores bool) Reply {
-	l := scoreListing{withScores: withScores}
+func listScores(tx Tx, z members.Sorted, from, to int, reverse, withScores bool) Reply {
+	l := scoreListing{newListing(tx), withScores}
 	for member, score := range z.Range(from, to, reverse) {
 		l.addMember(member, score)
 	}
@@ -274,7 +274,7 @@ func poppingScores(highest bool) func(Tx, [][]byte) Reply {
 		case 2:
 			return takeScore(tx, openCollection(tx, args[1], keyspace.SortedSet), highest)
 		case 3:
-			count, l := popCount(args[2]), scoreListing{withScores: true}
+			count, l := popCount(args[2]), scoreListing{newListing(tx), true}
 			takeScores(tx, openCollection(tx, args[1], keyspace.SortedSet), highest, count, l.addMember)
 			return l.reply()
 		}
@@ -291,7 +291,7 @@ func popSorted(tx Tx, p multiPop) Reply {
 	if c == nil {
 		return NilArray()
 	}
-	var taken values
+	taken := newValues(tx)
 	takeScores(tx, c, p.last, p.count, func(member []byte, score float64) { taken.add(Array(Bulk(member), Double(score))) })
 	return Array(Bulk(c.key), Array(taken.elems...))
 }
@@ -306,9 +306,9 @@ func runZRandMember(tx Tx, args [][]byte) Reply {
 		return Bulk(member)
 	}
 	count, withScores := parsePicks(args[2:], "WITHSCORES")
-	z, l := openSorted(tx, args[1]), scoreListing{withScores: withScores}
+	z, l := openSorted(tx, args[1]), scoreListing{newListing(tx), withScores}
 	if count >= int64(z.Len()) {
-		return listScores(z, 0, z.Len(), false, withScores)
+		return listScores(tx, z, 0, z.Len(), false, withScores)
 	}
 	for _, rank := range pick(count, z.Len()) {
 		l.addMember(z.At(rank))

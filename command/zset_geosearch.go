@@ -232,7 +232,7 @@ func (q *geoQuery) find(tx Tx) (found []place) {
 		if q.stores {
 			return stored(tx)
 		}
-		return new(replySize).add
+		return replySize(tx)
 	}
 	limit := newLimit()
 	for p := range q.inArea(tx) {

@@ -176,7 +176,7 @@ func (q *rangeQuery) find(tx Tx, args [][]byte) (z members.Sorted, from, to int)
 
 func (q rangeQuery) run(tx Tx, args [][]byte) Reply {
 	z, from, to := q.find(tx, args[1:])
-	return listScores(z, from, to, q.reverse, q.withScores)
+	return listScores(tx, z, from, to, q.reverse, q.withScores)
 }
 
 func runZRangeStore(tx Tx, args [][]byte) Reply {

@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: The next failure stops all writes. Bring back the node that is down or behind, and stop no other.
           runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskcanlosenonode
+      - alert: RaftcaskCanLoseNoZone
+        expr: max by (job) (raftcask_critical_zones) > 0
+        for: 15m # longer than a standby needs to replace a lost voter
+        labels: {severity: warning}
+        annotations:
+          summary: The loss of one zone would stop all writes. Bring back the nodes that are down, or add one in another zone.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskcanlosenozone
       - alert: RaftcaskNodeDown
         expr: up{job="raftcask"} == 0
         for: 1m

@@ -100,7 +100,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 // Restore adopts a received snapshot completely, or not at all: after an error the store is
-// unchanged.
+// unchanged, or the node stops.
 func (f *FSM) Restore(source io.ReadCloser) error {
 	if w, ok := source.(raft.ReadCloserWrapper); ok {
 		source = w.WrappedReadCloser()

@@ -46,6 +46,7 @@ func (p *Peer) dial(ctx context.Context, addr string, kind Kind, group uint32) (
 	if err != nil {
 		return nil, nil, notSent(err)
 	}
+	owned.countFor(to)
 	return owned, conn, nil
 }
 

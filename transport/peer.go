@@ -140,6 +140,7 @@ type Peer struct {
 	handlers      map[Kind]Handler
 	streams       map[uint32]*StreamLayer
 	links         map[linkKey]*link
+	traffic       map[string]*traffic // by the id of the other node
 }
 
 // ListenPeer opens the port. The Peer can call other nodes immediately, but accepts connections
@@ -154,6 +155,7 @@ func ListenPeer(cfg PeerConfig) (*Peer, error) {
 		handlers:      make(map[Kind]Handler),
 		streams:       make(map[uint32]*StreamLayer),
 		links:         make(map[linkKey]*link),
+		traffic:       make(map[string]*traffic),
 	}
 	if cfg.Credentials != nil {
 		p.tls = cfg.Credentials.config()
@@ -255,6 +257,7 @@ func (p *Peer) receive(owned *ownedConn) {
 		closeQuietly(owned) // without the closing message of TLS, which could block on a stranger who does not read
 		return
 	}
+	owned.countFor(hello.NodeID)
 	if route.stream != nil {
 		route.stream.deliver(conn)
 		return
@@ -298,6 +301,9 @@ type ownedConn struct {
 	net.Conn
 	peer  *Peer
 	shown []*x509.Certificate // guarded by peer.mu; the certificates of the other side
+
+	node    string // see countFor
+	traffic *traffic
 }
 
 // own adds a connection to those that Peer.Close closes. If the Peer is closed, it closes the

@@ -246,7 +246,10 @@ func measureGreed(ctx context.Context, o options, stdout io.Writer) error {
 	if err := measureGreeds(ctx, o, stdout); err != nil {
 		return err
 	}
-	return measureLong(ctx, o, stdout)
+	if err := measureLong(ctx, o, stdout); err != nil {
+		return err
+	}
+	return measureCrowds(ctx, o, stdout)
 }
 
 func measureGreeds(ctx context.Context, o options, stdout io.Writer) error {

@@ -12,6 +12,7 @@
 //	make bench-collections                         # the five types beside Redis
 //	make bench-containers                          # more nodes, more clusters, little memory
 //	make bench-http                                # the HTTP API beside the Redis port
+//	make bench-distance                            # nodes that are far apart, beside etcd
 //
 // All systems run on loopback at the same time, with the same keys. They are measured in turn,
 // round by round, so that a change in the machine's speed affects all of them. The report has the
@@ -69,6 +70,7 @@ type benchmark struct {
 var benchmarks = []benchmark{
 	{"greedy", "small writes beside ten greedy clients", measureGreed},
 	{"long", "only the second part of -greedy, a SET beside one long command,", measureLong},
+	{"crowds", "only the third part of -greedy, one write that wakes 10,000 clients,", measureCrowds},
 	{"sdk", "the Go SDK beside go-redis", compareLibraries},
 	{"coordination", "watches, ranges and leases beside etcd", measureCoordination},
 	{"collections", "collections beside Redis", measureCollections},
@@ -76,6 +78,7 @@ var benchmarks = []benchmark{
 	{"jobs", "job queues beside Redis", measureJobs},
 	{"containers", "growth with nodes and with clusters, and data larger than the memory,", measureContainers},
 	{"http", "the HTTP API beside the Redis port", measureHTTP},
+	{"distance", "nodes that are far apart, beside etcd,", measureDistance},
 }
 
 func main() {
@@ -132,7 +135,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
 	fs.IntVar(&o.large, "large", 10_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
-	fs.Func("only", "measure only the rows of the comparison, of -jobs or of -long, or the parts of -containers, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
+	fs.Func("only", "measure only the rows of the comparison, of -jobs, -long or -distance, or the parts of -containers, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
 		o.only, err = regexp.Compile(s)
 		return err
 	})

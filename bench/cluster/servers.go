@@ -90,11 +90,16 @@ type raftcaskServer struct {
 
 // startRaftcask runs the three nodes. env has environment variables with their settings.
 func startRaftcask(ctx context.Context, bin, dir string, port int, env ...string) (*raftcaskServer, error) {
+	return startDev(ctx, bin, dir, port, env)
+}
+
+// startDev is startRaftcask with further flags.
+func startDev(ctx context.Context, bin, dir string, port int, env []string, flags ...string) (*raftcaskServer, error) {
 	if err := wantFree(port, 3); err != nil {
 		return nil, err
 	}
 	data := filepath.Join(dir, "data")
-	cmd := exec.Command(bin, "dev", "--dir", data, "--resp-port", strconv.Itoa(port))
+	cmd := exec.Command(bin, append([]string{"dev", "--dir", data, "--resp-port", strconv.Itoa(port)}, flags...)...)
 	cmd.Env = append(os.Environ(), env...)
 	s, err := start(dir, cmd)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -21,7 +22,7 @@ import (
 //  2. The old files are set aside. They stay on their volumes, because groups and cask may be
 //     volumes of their own. Then Moving is cleared.
 //  3. The node gets the data as a new node does.
-//  4. The old files are deleted, and then Healing.Ended is set.
+//  4. The old files are deleted, unless Healing.Keep is set, and then Healing.Ended is set.
 
 // Fault says why the cluster cannot rely on a data directory.
 type Fault string
@@ -48,7 +49,28 @@ type Healing struct {
 	Moving bool      `json:"moving,omitempty"`
 	Began  time.Time `json:"began"`
 	Ended  time.Time `json:"ended,omitzero"`
+	// Keep: the old log may have more than the cluster's, so only a person deletes it.
+	Keep bool `json:"keep,omitempty"`
+	// Had is the last entry that the old log was known to have committed.
+	Had Committed `json:"had,omitzero"`
 }
+
+// Committed describes an entry of a log, so that another log can be compared with it.
+type Committed struct {
+	Index uint64    `json:"index"`
+	Point fsm.Point `json:"point"`
+}
+
+// aside returns the name of the subdirectories for the old files.
+func (h *Healing) aside() string {
+	if h.Keep {
+		return keptPrefix + h.Old
+	}
+	return asidePrefix + h.Old
+}
+
+// OldStore returns where the old store is in a data directory.
+func (h *Healing) OldStore(dir string) string { return filepath.Join(storeDir(dir), h.aside()) }
 
 const (
 	// MostDamages is how often damage is healed within DamageMemory. After that, the disk is left to
@@ -59,6 +81,7 @@ const (
 
 	// asidePrefix begins the name of a directory with old files. The old id follows.
 	asidePrefix = "set-aside-"
+	keptPrefix  = "kept-" // in its place, for files that are never deleted
 	votesFile   = "raft.db"
 )
 
@@ -112,11 +135,11 @@ func (s *IdentityStore) SetAside() error {
 	if h == nil || !h.Moving {
 		return nil
 	}
-	err := s.moveAside(storeDir(s.dir), h.Old, func(name string) bool {
+	err := s.moveAside(storeDir(s.dir), h.aside(), func(name string) bool {
 		return name == "MANIFEST" || filepath.Ext(name) == ".seg" || filepath.Ext(name) == ".hint"
 	})
 	if err == nil {
-		err = s.moveAside(Group(s.dir), h.Old, func(name string) bool { return name == votesFile })
+		err = s.moveAside(Group(s.dir), h.aside(), func(name string) bool { return name == votesFile })
 	}
 	if err != nil {
 		return fmt.Errorf("set the old files aside: %w", err)
@@ -125,8 +148,8 @@ func (s *IdentityStore) SetAside() error {
 }
 
 // moveAside moves some of the files in dir into a subdirectory.
-func (s *IdentityStore) moveAside(dir, oldID string, wanted func(name string) bool) error {
-	aside := filepath.Join(dir, asidePrefix+oldID)
+func (s *IdentityStore) moveAside(dir, subdir string, wanted func(name string) bool) error {
+	aside := filepath.Join(dir, subdir)
 	if err := vfs.MakeDir(s.fs, aside); err != nil {
 		return err
 	}
@@ -137,7 +160,9 @@ func (s *IdentityStore) moveAside(dir, oldID string, wanted func(name string) bo
 	if err != nil {
 		return err
 	}
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !wanted(name) || strings.HasPrefix(name, asidePrefix) }) {
+	for _, name := range slices.DeleteFunc(names, func(name string) bool {
+		return !wanted(name) || strings.HasPrefix(name, asidePrefix) || strings.HasPrefix(name, keptPrefix)
+	}) {
 		from := filepath.Join(dir, name)
 		if err := s.fs.Rename(from, filepath.Join(aside, name)); err != nil {
 			return err
@@ -151,6 +176,17 @@ func (s *IdentityStore) moveAside(dir, oldID string, wanted func(name string) bo
 		return err
 	}
 	return s.fs.SyncDir(dir)
+}
+
+// KeepOldFiles sets Healing.Keep after step 2.
+func (s *IdentityStore) KeepOldFiles() error {
+	old := s.Get().Healing.Old
+	for _, dir := range []string{storeDir(s.dir), Group(s.dir)} {
+		if err := s.fs.Rename(filepath.Join(dir, asidePrefix+old), filepath.Join(dir, keptPrefix+old)); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+			return fmt.Errorf("keep the old files: %w", err)
+		}
+	}
+	return s.updateHealing(func(h *Healing) { h.Keep = true }) // EndHealing syncs the new names
 }
 
 // EndHealing takes step 4. It also deletes what an earlier healing that never ended has set aside.
@@ -180,5 +216,6 @@ func (s *IdentityStore) updateHealing(change func(h *Healing)) error {
 	})
 }
 
-// AsideDir returns the directory that has the old store while a node heals.
+// AsideDir returns the directory that has the old store while a node heals, unless Healing.Keep is
+// set.
 func AsideDir(dir, oldID string) string { return filepath.Join(storeDir(dir), asidePrefix+oldID) }

@@ -36,7 +36,7 @@ var ErrConfig = errors.New("cluster: configuration")
 // Rejoin tells operators what to do with a data directory from which no node may start. Several
 // nodes may print it at the same time, so it must never lead to the deletion of the last copy.
 const Rejoin = `delete nothing yet: this directory may hold the only copy of acknowledged writes. ` +
-	`If "raftcask cluster status --addr OTHER-NODE" shows a leader, no damage on the other nodes, and the cluster id that this node had, then they have everything: ` +
+	`If "raftcask cluster status --addr OTHER-NODE" shows a leader, no damage on the other nodes, and the cluster id that this node had, then keep this directory, ` +
 	`start this node with --join and another, empty directory, and run "raftcask cluster remove ID" if its log then asks for that. ` +
 	`Otherwise copy the data of every node that is left, damaged or not, with "raftcask cask salvage", and use the copy with the highest term; ` +
 	`if several copies have that term, use the one with the latest entry. "raftcask recover --backup" makes a new cluster of that copy`
@@ -86,6 +86,8 @@ type Identity struct {
 	// SetBack is the evidence that the directory is older than its own past. While it is set, the
 	// node takes no part in its cluster.
 	SetBack string `json:"set_back,omitempty"`
+	// Witnesses are the members that others have named since that verdict.
+	Witnesses []string `json:"witnesses,omitempty"`
 	// Pardon is set if the node has gone on under its id although it was set back.
 	Pardon *Pardon `json:"pardon,omitempty"`
 	// LastCopy: the directory had committed entries that the cluster lacked, so it is never healed.
@@ -99,6 +101,9 @@ type Identity struct {
 type Founders struct {
 	ClusterID string    `json:"cluster_id"`
 	Members   []Founder `json:"members"`
+	// Standbys has the ids of the members that begin without a vote. Only sets in which every node
+	// has a zone have any, so no release that would overlook the field takes part.
+	Standbys []string `json:"standbys,omitempty"`
 }
 
 // Founder is one member of a new cluster.
@@ -287,5 +292,5 @@ func (id *Identity) refuseUnfinished(dir string) error {
 	case id.Started:
 		return fmt.Errorf("%w: the recovery of %s was interrupted; run \"raftcask recover --yes %s\" again", ErrRefused, dir, dir)
 	}
-	return fmt.Errorf("%w: %s was being made out of a backup, which was interrupted; empty it and repeat \"raftcask restore\"", ErrRefused, dir)
+	return fmt.Errorf("%w: %s was being made out of a backup, which was interrupted; repeat \"raftcask restore\"", ErrRefused, dir)
 }

@@ -44,6 +44,8 @@ type Recovery struct {
 	RaftID   string   `json:"raft_id"`
 	VoterIDs []string `json:"voter_ids"`
 	Removed  bool     `json:"removed"` // an operator removed the node, so its data lacks all later writes
+	// Sidelined: the node was set back, or has a last copy, so a majority cannot count on its vote.
+	Sidelined bool `json:"sidelined"`
 	// Interrupted: a recovery of this directory was started and not finished.
 	Interrupted bool `json:"interrupted"`
 }
@@ -191,7 +193,7 @@ func (o *offline) inspect() (*Recovery, error) {
 	}
 	if h := id.Healing; h != nil && h.Old != "" && h.Ended.IsZero() {
 		return nil, fmt.Errorf("%w: %s was being healed, so its store may have only a part of the data, and its old store is in %s; recover from another node, "+
-			"or copy both stores with \"raftcask cask salvage\", and give the one with the later entry to \"raftcask recover --backup\"", ErrRefused, o.dir, AsideDir(o.dir, h.Old))
+			"or copy both stores with \"raftcask cask salvage\", and give the one with the later entry to \"raftcask recover --backup\"", ErrRefused, o.dir, h.OldStore(o.dir))
 	}
 	st, err := readStartState(o.store, o.stable, o.logs)
 	if err != nil {
@@ -208,6 +210,7 @@ func (o *offline) inspect() (*Recovery, error) {
 		Dir: o.dir, NodeID: id.Name, RaftID: id.ID, ClusterID: id.ClusterID, Applied: st.applied, AppliedTerm: st.appliedTerm,
 		First: st.first, Last: st.last, LastTerm: st.lastTerm, Snapshot: st.snapshot, Term: st.term,
 		Keys: o.store.CountKeys().Visible, Removed: id.Removed, Interrupted: id.Recovering,
+		Sidelined: id.SetBack != "" || id.LastCopy || id.Pardon != nil && st.appliedTerm < id.Pardon.Term,
 	}
 	if r.Last < r.Snapshot {
 		r.Last = r.Snapshot
@@ -241,7 +244,7 @@ func (o *offline) foundCluster(r *Recovery) error {
 		}
 		id.ClusterID, id.Prepared, id.Recovering, id.Started = r.ClusterID, nil, true, true
 		id.Removed, id.Joined = false, false
-		id.SetBack, id.Pardon, id.LastCopy, id.Healing = "", nil, false, nil // files that were set aside stay
+		id.SetBack, id.Witnesses, id.Pardon, id.LastCopy, id.Healing = "", nil, nil, false, nil // files that were set aside stay
 		return nil
 	})
 	if err != nil {

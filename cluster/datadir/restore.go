@@ -25,7 +25,7 @@ import (
 // checksum. The parameter backup is the result of bitcask.Store.Backup, or a store, for example
 // from bitcask.Salvage. nodeID is the node's id; if it is empty, one is generated. After an error,
 // dir is empty or missing again. If the process is killed, no node starts from the unfinished
-// directory.
+// directory, and the next Restore begins anew there.
 func Restore(ctx context.Context, backup, dir, nodeID string) (*Recovery, error) {
 	return Computer{}.Restore(ctx, backup, dir, nodeID)
 }
@@ -51,7 +51,7 @@ func (c Computer) RestoreArchive(ctx context.Context, archive io.Reader, dir, no
 // restore calls fill to make the node's store.
 func (c Computer) restore(dir, nodeID string, fill func(fs vfs.FS, to string) error) (r *Recovery, err error) {
 	fs := c.Host.Disk()
-	if err := refuseContent(fs, dir); err != nil { // check first, because a directory in use must not get a lock file
+	if err := refuseContent(fs, dir); err != nil && !isHalfRestored(fs, dir) { // check first, because a directory in use must not get a lock file
 		return nil, err
 	}
 	made := c.missingDirs(dir)
@@ -61,6 +61,9 @@ func (c Computer) restore(dir, nodeID string, fill func(fs vfs.FS, to string) er
 	}
 	defer func() { _ = lock.Close() }() // it holds no data
 	stillHeld, err := c.watchLock(dir)
+	if err == nil && isHalfRestored(fs, dir) {
+		err = removeRestored(fs, dir)
+	}
 	if err = errors.Join(err, refuseContent(fs, dir)); err != nil {
 		return nil, err
 	}
@@ -95,9 +98,33 @@ func refuseContent(fs vfs.FS, dir string) error {
 	return err
 }
 
+// isHalfRestored reports whether a restore has begun in dir, and has not ended. No node has run there.
+func isHalfRestored(fs vfs.FS, dir string) bool {
+	if found, _ := firstContent(fs, dir, ""); found == IdentityFile+".tmp" {
+		return true
+	}
+	s, err := readIdentity(fs, dir, "")
+	return err == nil && s.cur.Recovering && !s.cur.Started
+}
+
 // undoRestore removes the files of a failed restore, and then those of the directories in made that
-// are empty. The identity goes after the data, because it marks the directory as unfinished.
+// are empty.
 func undoRestore(fs vfs.FS, dir string, made []string) error {
+	if err := removeRestored(fs, dir); err != nil {
+		return err
+	}
+	if err := vfs.RemoveAll(fs, filepath.Join(dir, dirLock)); err != nil {
+		return err
+	}
+	for _, d := range made {
+		_ = fs.Remove(d) // it stays if somebody has put a file into it
+	}
+	return nil
+}
+
+// removeRestored removes what a restore writes. The identity goes after the data, because it marks
+// the directory as unfinished.
+func removeRestored(fs vfs.FS, dir string) error {
 	files, err := vfs.Contents(fs, storeDir(dir)) // it had none before
 	if err != nil {
 		return err
@@ -105,15 +132,15 @@ func undoRestore(fs vfs.FS, dir string, made []string) error {
 	for i, name := range files {
 		files[i] = filepath.Join(storeDir(""), name)
 	}
-	for _, name := range append(files, filepath.Join(Group(""), "raft.db"), IdentityFile+".tmp", IdentityFile, dirLock) {
+	for _, name := range append(files, filepath.Join(Group(""), votesFile), IdentityFile+".tmp") {
 		if err := vfs.RemoveAll(fs, filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
-	for _, d := range made {
-		_ = fs.Remove(d) // it stays if somebody has put a file into it
+	for _, d := range []string{storeDir(dir), Group(dir)} {
+		_ = fs.SyncDir(d) // it may not exist; at worst, a power cut leaves files that the next restore refuses
 	}
-	return nil
+	return vfs.RemoveAll(fs, filepath.Join(dir, IdentityFile))
 }
 
 // restoreInto does the work of restore. The caller holds the lock of dir.

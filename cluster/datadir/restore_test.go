@@ -125,16 +125,23 @@ func TestRestoreLeavesNoAcknowledgedWriteOut(t *testing.T) {
 	}
 }
 
-// TestRestoreKilledAtAnyStepFoundsNoEmptyCluster: no node starts from half a backup.
+// TestRestoreKilledAtAnyStepFoundsNoEmptyCluster: no node starts from half a backup, and the
+// restore can be repeated.
 func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 	backup, dir := clustertest.Backup(t, true), t.TempDir()
 	whole := 0
+	again := func(step int, dir string) {
+		if r, err := Restore(t.Context(), backup, dir, "r2"); err != nil || r.Keys != 10 {
+			t.Errorf("killed at step %d: the next restore gives %+v, %v", step, r, err)
+		}
+	}
 	for i, dir := range clustertest.KilledAtEachStep(t, dir, func(fs vfs.FS) error {
 		_, err := Computer{host.Host{FS: fs}}.restoreInto(dir, "r1", func(fs vfs.FS, to string) error { return copyStore(t.Context(), fs, backup, to) })
 		return err
 	}) {
 		if _, err := os.Stat(filepath.Join(dir, IdentityFile)); errors.Is(err, os.ErrNotExist) {
-			continue // as empty as it was
+			again(i, dir)
+			continue
 		}
 		if _, err := NodeID(dir, "r1"); err != nil {
 			if _, taken := Recover(dir); taken == nil {
@@ -143,6 +150,7 @@ func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 			if _, err := NodeID(dir, "r1"); err == nil || !strings.Contains(err.Error(), "repeat \"raftcask restore\"") {
 				t.Errorf("killed at step %d: a start says %v", i, err)
 			}
+			again(i, dir)
 			continue
 		}
 		whole++
@@ -198,13 +206,16 @@ func stalledRestore(t *testing.T, dir string) (breakPipe func()) {
 	}
 }
 
-// TestRunningRestoreIsNotCalledInterrupted: that message tells the operator to empty the directory.
+// TestRunningRestoreIsNotCalledInterrupted: that message tells the operator to begin anew.
 func TestRunningRestoreIsNotCalledInterrupted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "r1")
 	breakPipe := stalledRestore(t, dir)
 	defer breakPipe()
 	if _, err := Lock(dir); !errors.Is(err, bitcask.ErrLocked) {
 		t.Errorf("a node that starts gets %v", err)
+	}
+	if _, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "r1"); !errors.Is(err, bitcask.ErrLocked) {
+		t.Errorf("a second restore gets %v", err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -150,4 +151,13 @@ func nearly(a, b string) bool {
 		}
 	}
 	return different <= 2
+}
+
+// OrLateStore takes an error of ClaimLog. If the node has healed because its store was missing, the
+// foreign store is that one, whose volume has come late. Then the node heals once more.
+func (s *IdentityStore) OrLateStore(err error) error {
+	if h := s.Get().Healing; h != nil && h.Fault == Empty && h.Old != "" && errors.Is(err, ErrRefused) && FaultOf(err) == "" {
+		return faultError{err, Damaged}
+	}
+	return err
 }

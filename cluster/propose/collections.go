@@ -4,6 +4,7 @@ package propose
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,22 +97,28 @@ func (tx *Tx) readRecord(key []byte) ([]byte, error) {
 // that, about 2 ms.
 const collectStep = 1_000
 
+// damageWait is how long the collector leaves damaged trash to an intact leader. Afterwards it does
+// without the damaged records, and the nodes that only these reach stay until FLUSHALL.
+const damageWait = time.Minute
+
 // CollectTrash deletes the nodes that no collection needs any more, until ctx ends. Only the leader
 // does this. Its progress is in the log, so the next leader goes on from there.
 func (p *Proposer) CollectTrash(ctx context.Context, pause time.Duration) {
+	var failedAt time.Time // when a read first failed
 	for wait.Tick(ctx, pause) {
+		patient := failedAt.IsZero() || time.Since(failedAt) < damageWait
 		for from := []byte(keyspace.TrashPrefix); p.leads() && ctx.Err() == nil; {
 			keys := p.findTrash(from)
 			if len(keys) == 0 {
 				break
 			}
 			var unread []byte
-			errs := p.Propose(ctx, 1, collectStep*64, func(tx *Tx, _ int) { unread = tx.collect(keys) })
+			errs := p.Propose(ctx, 1, collectStep*64, func(tx *Tx, _ int) { unread = tx.collect(keys, patient) })
 			if errs != nil {
 				break
 			}
 			if unread != nil { // pass over it until the next round
-				from = append(unread, 0)
+				from, failedAt = append(unread, 0), cmp.Or(failedAt, time.Now())
 			}
 		}
 	}
@@ -133,10 +140,10 @@ func (p *Proposer) findTrash(from []byte) (keys [][]byte) {
 
 // collect works on records of trash until it has done a step. If the disk fails to read for one of
 // them, collect returns a copy of its key.
-func (tx *Tx) collect(keys [][]byte) (unread []byte) {
+func (tx *Tx) collect(keys [][]byte, patient bool) (unread []byte) {
 	for left := collectStep; left > 0 && len(keys) > 0 && unread == nil; keys = keys[1:] {
 		tx.Try(func() bool {
-			store := &trash{tx: tx}
+			store := &trash{tx: tx, patient: patient}
 			if left -= tree.Collect(store, keys[0], left); store.failed {
 				unread = bytes.Clone(keys[0])
 			}
@@ -146,16 +153,16 @@ func (tx *Tx) collect(keys [][]byte) (unread []byte) {
 	return unread
 }
 
-// trash is the tree.Store of the collector. A damaged record counts as missing. The keys come from
-// package tree, so writing cannot fail.
+// trash is the tree.Store of the collector. The keys come from package tree, so writing cannot fail.
 type trash struct {
-	tx     *Tx
-	failed bool
+	tx      *Tx
+	patient bool // otherwise a damaged record counts as missing
+	failed  bool
 }
 
 func (t *trash) Read(key []byte) []byte {
 	value, err := t.tx.readRecord(key)
-	t.failed = t.failed || err != nil && !errors.Is(err, bitcask.ErrCorrupt)
+	t.failed = t.failed || err != nil && (t.patient || !errors.Is(err, bitcask.ErrCorrupt))
 	return value
 }
 

@@ -57,13 +57,20 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 		return true
 	}
 	spares := p.long.spared.prune()
-	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickLeaseClock(tx, spares)) }) != nil {
+	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickSlowLeaseClock(tx, spares, p.usualCommit())) }) != nil {
 		return false
 	}
 	now := time.Now()
 	ticks.longest, ticks.longestAt = ticks.worst(now)
 	ticks.due = now.Add(command.LeaseTick - ticks.slack)
 	return true
+}
+
+func (p *Proposer) usualCommit() time.Duration {
+	if p.opts.UsualCommit == nil {
+		return 0
+	}
+	return p.opts.UsualCommit()
 }
 
 // tickDelays knows how late the ticks of the lease clock have been. A renewal may have been as late.

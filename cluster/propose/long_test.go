@@ -277,7 +277,7 @@ func TestCollectorLeavesStagedLeavesAlone(t *testing.T) {
 		collected := errors.New("the collector has found nothing")
 		for len(l.result) == 0 {
 			if keys := p.findTrash([]byte(keyspace.TrashPrefix)); len(keys) > 0 {
-				p.Offer(t.Context(), Proposal{N: 1, Eval: func(tx *Tx, _ int) { tx.collect(keys) }})
+				p.Offer(t.Context(), Proposal{N: 1, Eval: func(tx *Tx, _ int) { tx.collect(keys, false) }})
 				collected = nil
 			} else if collected == nil {
 				break

@@ -17,7 +17,7 @@ type Proposal struct {
 	Eval func(tx *Tx, i int)
 	// Bytes is roughly what the operations add to the log.
 	Bytes int64
-	// No operation is evaluated after Deadline, nor after Options.Timeout. It may be zero.
+	// No operation is evaluated after Deadline, nor after Options.Timeout and the slack. It may be zero.
 	Deadline time.Time
 	// Patience is how long the caller waits for operations that are proposed, if that is longer.
 	// A deposed leader learns their outcome from the next one.
@@ -54,7 +54,7 @@ func (p *Proposer) Propose(ctx context.Context, n int, size int64, eval func(tx 
 // holds up ends with ErrHeld.
 func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 	now := time.Now()
-	deadline := now.Add(p.opts.Timeout + time.Duration(o.Bytes>>20)*TimePerMiB)
+	deadline := now.Add(p.opts.Timeout + p.slack() + time.Duration(o.Bytes>>20)*TimePerMiB)
 	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
 		deadline = callers
 	}
@@ -95,4 +95,11 @@ func (p *Proposer) noteAbandoned(r *request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r.last.abandoned = true // earlier entries are answered before this one
+}
+
+func (p *Proposer) slack() time.Duration {
+	if p.opts.Slack == nil {
+		return 0
+	}
+	return p.opts.Slack()
 }

@@ -55,6 +55,8 @@ type entry struct {
 	// data is the beginning of the encoded entry, by which NoteCommitted recognizes it; guarded by
 	// the proposer's mu.
 	data *byte
+	// sentBytes is the size of the encoded entry; guarded by the proposer's mu.
+	sentBytes int
 	// index in the log; 0 until the entry is known to be committed.
 	index  atomic.Uint64
 	closed bool // no more operations are added

@@ -18,12 +18,12 @@
 //     transfer (session.transfer).
 //
 // Files: offer.go takes operations, queue.go and request.go hold what waits, proposer.go builds
-// entries, fill.go and pace.go say when the next one is due, overlay.go has the effects that are
-// not applied yet, tx.go is what an operation sees, readtx.go what a read sees, lastwrites.go
-// serves WATCH, expiry.go deletes expired keys, errors.go has the outcomes, progress.go shows
-// whether evaluation advances, notes.go adds messages and events, writes.go keeps each write for
-// watchers. attempt.go takes a slow command back, and long.go runs it beside the others, with
-// frozen.go and staging.go.
+// entries, fill.go, pace.go and overlap.go say when the next one is due, overlay.go has the effects
+// that are not applied yet, tx.go is what an operation sees, readtx.go what a read sees,
+// lastwrites.go serves WATCH, expiry.go deletes expired keys, errors.go has the outcomes,
+// progress.go shows whether evaluation advances, notes.go adds messages and events, writes.go keeps
+// each write for watchers. attempt.go takes a slow command back, and long.go runs it beside the
+// others, with frozen.go and staging.go.
 package propose
 
 import (
@@ -66,7 +66,7 @@ type Proposer struct {
 	// queue by itself, when the previous entry is stored or answered.
 	idle     atomic.Bool
 	pruning  atomic.Bool    // some queued requests may have ended
-	proposed chan *proposal // from the method run to the method complete; capacity Options.InFlight
+	proposed chan *proposal // from the method run to the method complete; holds all entries in flight
 	stop     chan struct{}
 	workers  sync.WaitGroup // the goroutines of run and expire
 	finished chan struct{}  // closed when complete has returned
@@ -82,6 +82,7 @@ type Proposer struct {
 	applied  []*entry      // to be purged from the overlay
 
 	leadsSince time.Time // the last SetTerm; guarded by mu
+	departures departures
 }
 
 // Raft is the part of raft.Raft that the proposer uses. Entries with notes need ApplyLog too.
@@ -93,12 +94,19 @@ type Raft interface {
 type Options struct {
 	// Timeout ends an operation whose context has no earlier deadline.
 	Timeout time.Duration
+	// Slack returns how much longer than Timeout slow disks and distances take now; optional.
+	Slack func() time.Duration
+	// UsualCommit returns how long most of the recent commits have taken; optional.
+	UsualCommit func() time.Duration
 	// EntryBytes is the size at which an entry gets no more operations. A write that is larger than
 	// this gets an entry of its own.
 	EntryBytes int
 	// InFlight is how many entries may be proposed and not yet answered. While one is in flight,
 	// the next one must be full.
 	InFlight int
+	// Gap returns the time after which an entry may follow those in flight in spite of InFlight, or
+	// 0 if none may (overlap.go); optional.
+	Gap func() time.Duration
 	// QueueBytes limits the operations that wait. Further ones get ErrOverloaded.
 	QueueBytes    int64
 	MaxValueBytes int
@@ -150,7 +158,7 @@ func New(r Raft, store Engine, opts Options) *Proposer {
 		raft: r, store: whole(store), opts: opts, queue: requestQueue{limit: opts.QueueBytes, large: opts.EntryBytes, open: map[*request]struct{}{}},
 		long:     longCommands{turn: make(chan struct{}, 1)},
 		wake:     wait.NewSignal(),
-		proposed: make(chan *proposal, opts.InFlight),
+		proposed: make(chan *proposal, max(opts.InFlight, maxOverlapping)),
 		stop:     make(chan struct{}),
 		finished: make(chan struct{}),
 	}
@@ -205,8 +213,7 @@ func (p *Proposer) run() {
 
 // await waits until an entry may be built. It returns false if the proposer is closed. An entry may
 // be built if there are operations to evaluate, and if this node leads and has applied everything
-// older. The previous entry must be answered. If the next entry will be full, it is enough that the
-// previous one is stored.
+// older. The previous entry must be stored, and there must be room for the next one.
 func (p *Proposer) await(b *builder) bool {
 	for {
 		p.mu.Lock()
@@ -262,7 +269,7 @@ func (p *Proposer) newOverlay() *overlay {
 
 // roomLocked reports whether another entry may be proposed. While one is in flight, the next one
 // must be full. A smaller entry waits and takes more operations, because three nodes sync once for
-// each entry.
+// each entry. That does not hold for nodes that are far apart.
 func (p *Proposer) roomLocked(b *builder) bool {
 	if len(p.inFlight) == 0 {
 		return true
@@ -271,7 +278,8 @@ func (p *Proposer) roomLocked(b *builder) bool {
 	if !b.pace.due(&b.large) {
 		waiting -= b.large.bytes
 	}
-	return len(p.inFlight) < p.opts.InFlight && waiting >= int64(p.opts.EntryBytes)
+	full := waiting >= int64(p.opts.EntryBytes)
+	return full && len(p.inFlight) < p.opts.InFlight || p.overlapsLocked(full)
 }
 
 // prune drops requests that have ended, so that they don't count as waiting.
@@ -401,6 +409,7 @@ func (p *Proposer) send(e *entry, data []byte) {
 	p.opts.Counters.EntryBytes.Add(uint64(len(data) + len(e.notes)))
 	p.mu.Lock()
 	p.storing, e.data = true, &data[0]
+	p.departLocked(e, len(data)+len(e.notes))
 	p.mu.Unlock()
 	p.proposed <- &proposal{entry: e, data: data, sent: time.Now(), future: p.apply(data, e.notes)}
 }
@@ -426,7 +435,9 @@ func (p *Proposer) complete() {
 		if f.future != nil {
 			if outcome = p.outcomeOf(f); outcome == nil {
 				f.entry.index.Store(f.future.Index()) // before the answers, because a client may then immediately WATCH the key that it has written
-				p.fill.begin(f.entry, p.queue.len(), time.Since(f.sent))
+				if p.gap() == 0 {                     // otherwise nobody waits for a whole entry, so there is nothing to gain
+					p.fill.begin(f.entry, p.queue.len(), time.Since(f.sent))
+				}
 			}
 		}
 		for _, s := range f.entry.spans {
@@ -510,7 +521,7 @@ func (p *Proposer) Settle(ctx context.Context) error {
 	if settled {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout+p.slack())
 	defer cancel()
 	return p.awaitAnswers(ctx, overdue)
 }

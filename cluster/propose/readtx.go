@@ -48,7 +48,11 @@ func (tx *ReadTx) SawExpired() bool { return tx.expired }
 
 // SawDamage reports whether a read has failed because this node's data is damaged, and an intact
 // node can answer instead.
-func (tx *ReadTx) SawDamage() bool { return tx.damaged }
+func (tx *ReadTx) SawDamage() bool {
+	// In a store that has lost its keydir, a lookup finds nothing, and cannot say why.
+	store, ok := tx.store.(interface{ Poisoned() error })
+	return tx.damaged || ok && leftToOthers(tx.store, store.Poisoned())
+}
 
 // failed notes the error of a read, and returns it.
 func (tx *ReadTx) failed(err error) error {

@@ -119,6 +119,16 @@ func TestPassingReadErrorLeavesNoNodesBehind(t *testing.T) {
 	wantSoundTrees(t, engine.Store)
 }
 
+func TestDamagedLeaderLeavesNoNodesOfADeletedListBehind(t *testing.T) {
+	l := newLeaseLeader(t, clockAt(1000).now)
+	pushJobs(t, l.Proposer, "jobs", 300)
+	mustSend(t, l.Proposer, "DEL", "jobs")
+	p, engine := withFailingReads(l)
+	engine.left.Store(1)
+	collectAll(t, p, engine.Store)
+	wantSoundTrees(t, engine.Store)
+}
+
 // withFailingReads returns a second proposer for the store of l.
 func withFailingReads(l leaseLeader) (*Proposer, *failingEngine) {
 	engine := &failingEngine{Store: l.raft.store}

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	iofs "io/fs"
-	"os"
 	"sync"
 	"syscall"
 	"time"
@@ -24,6 +23,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/internal/sys/host"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // raft v1.8.0 uses the first three keys for its term and vote. Store stores both as one value
@@ -98,16 +98,39 @@ func OpenOn(on *host.Host, path string, watch *saferaft.DiskWatch, onFatal func(
 		if s.db != nil {
 			err = errors.Join(err, s.db.Close())
 		}
-		return nil, fmt.Errorf("open %s: %w", path, err)
+		return nil, fmt.Errorf("open %s: %w", path, asDamage(err))
 	}
 	return s, nil
+}
+
+// asDamage marks the error for a file that stays unreadable.
+func asDamage(err error) error {
+	if errors.Is(err, vfs.ErrUnreadable) {
+		return fmt.Errorf("%w: %w", bitcask.ErrCorrupt, err)
+	}
+	return err
+}
+
+// boltFile reads its few pages before BoltDB uses them. BoltDB reads through a memory map, where a
+// single failed read is a fault, and would count as damage.
+type boltFile struct {
+	*raftboltdb.BoltStore
+	path string
+}
+
+func (f boltFile) Set(key, value []byte) error {
+	if _, err := vfs.ReadFile(vfs.OS(), f.path); errors.Is(err, vfs.ErrUnreadable) {
+		return asDamage(err)
+	}
+	return f.BoltStore.Set(key, value)
 }
 
 func openBolt(path string) (host.Votes, error) {
 	if err := readBolt(path); err != nil {
 		return nil, err
 	}
-	return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false), MsgpackUseNewTimeFormat: true})
+	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false), MsgpackUseNewTimeFormat: true})
+	return boltFile{db, path}, err
 }
 
 func boltOptions(readOnly bool) *bbolt.Options {
@@ -122,8 +145,8 @@ func boltOptions(readOnly bool) *bbolt.Options {
 // readBolt reads the ballot, so that BoltDB panics here if a page is damaged. When BoltDB opens the
 // file for writing, it reads pages on a goroutine of its own, where nobody can catch the panic.
 func readBolt(path string) error {
-	info, err := os.Stat(path)
-	if errors.Is(err, iofs.ErrNotExist) || (err == nil && info.Size() == 0) {
+	data, err := vfs.ReadFile(vfs.OS(), path) // see boltFile
+	if errors.Is(err, iofs.ErrNotExist) || (err == nil && len(data) == 0) {
 		return nil // the file will be created
 	}
 	if err != nil {
@@ -218,7 +241,7 @@ func (s *Store) Set(key, value []byte) error {
 	default:
 		return fmt.Errorf("raft.db has no place for %d bytes of %q", len(value), key)
 	}
-	done := s.watch.Begin("write to raft.db")
+	done := s.watch.BeginSyncs("write to raft.db", 2) // BoltDB syncs the pages, and then their root
 	err := saferaft.WithoutPanic(func() error { return s.db.Set(keyBallot, next.encode()) })
 	done()
 	if err != nil {

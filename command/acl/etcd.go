@@ -1,8 +1,8 @@
 package acl
 
 // etcd's API has roles, which give rights on etcd's keys and on nothing else. They count besides
-// the rules of a user. From feature level 3 on, their lines follow those of the users. Names of
-// roles and keys are escaped as in a URL:
+// the rules of a user, unless a rule such as -etcd forbids the command by name. From feature level
+// 3 on, their lines follow those of the users. Names of roles and keys are escaped as in a URL:
 //
 //	etcd auth on 7                       whether logins are enabled, and the number of changes
 //	etcd role app READ,%2Fa%2F,%2Fa0     a role with its permissions: access, key, end
@@ -134,6 +134,8 @@ func (u *User) HasSameGrants(other *User) bool {
 // deniesEtcd is Denies for a subcommand of ETCD. byRule says whether the user's rules allow that.
 func (u *User) deniesEtcd(spec *command.Spec, args [][]byte, byRule bool) (what string, key []byte) {
 	switch {
+	case u.bans(spec):
+		return spec.Name, nil
 	case spec.Name == "etcd|auth":
 		if u.managesUsers() || slices.Contains(u.etcd.roles, root) && command.IsWord(args[2], ScopeEtcd) {
 			return "", nil
@@ -147,16 +149,18 @@ func (u *User) deniesEtcd(spec *command.Spec, args [][]byte, byRule bool) (what 
 	return "", spec.DeniedSpan(args, u.etcd.grants, func(key []byte, a command.Access) bool { return byRule && u.reaches(key, a) })
 }
 
-// managesUsers reports whether the user may change all users, and no rule keeps it from ETCD AUTH.
-func (u *User) managesUsers() bool {
+// bans reports whether the last rule that names a subcommand of ETCD, or all of them, forbids it.
+func (u *User) bans(spec *command.Spec) bool {
 	for _, r := range slices.Backward(u.commands) {
-		if r.what == "etcd" || r.what == "etcd|auth" {
-			if !r.allow {
-				return false
-			}
-			break
+		if r.what == "etcd" || r.what == spec.Name {
+			return !r.allow
 		}
 	}
+	return false
+}
+
+// managesUsers reports whether the user may change all users.
+func (u *User) managesUsers() bool {
 	container, _ := command.Find([]byte("acl"))
 	return !slices.ContainsFunc(container.Subs, func(sub *command.Spec) bool {
 		return (sub.Name == "acl|setuser" || sub.Name == "acl|deluser") && !u.decide(sub, nil)

@@ -70,3 +70,35 @@ func TestRightsOnRedisGiveNoneOnEtcd(t *testing.T) {
 		}
 	}
 }
+
+func TestRuleAgainstEtcdOverridesRoles(t *testing.T) {
+	users, err := New("").ChangeEtcd([]string{ScopeEtcd, "ADDUSER", "ada", ""})
+	if err == nil {
+		users, err = users.ChangeEtcd([]string{ScopeEtcd, "GRANT", "ada", "root"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for rules, want := range map[string]string{
+		"-@all": "GET COMPACT AUTH", "-etcd": "", "-etcd|compact": "GET AUTH", "-etcd|auth": "GET COMPACT", "-etcd +etcd|get": "GET", "-etcd +etcd": "GET COMPACT AUTH",
+	} {
+		changed, err := users.Set("ada", strings.Fields(rules))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var allowed []string
+		for _, line := range []string{"ETCD GET key", "ETCD COMPACT 1", "ETCD AUTH ETCD DISABLE"} {
+			words := bytes.Fields([]byte(line))
+			if spec, _ := command.Find(words[0]); changed.Find("ada").Check(spec, words) == nil {
+				allowed = append(allowed, string(words[1]))
+			}
+		}
+		if got := strings.Join(allowed, " "); got != want {
+			t.Errorf("the role root with %s allows %q, want %q", rules, got, want)
+		}
+	}
+	shown := users.Find("ada").describe().Elems()
+	if last := shown[len(shown)-2:]; string(last[0].Bytes()) != "roles" || string(last[1].Elems()[0].Bytes()) != "root" {
+		t.Errorf("ACL GETUSER ends with %v", last)
+	}
+}

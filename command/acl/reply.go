@@ -42,14 +42,18 @@ func (u *User) describe() command.Reply {
 	if u == nil {
 		return command.Nil()
 	}
-	return command.Map(
+	fields := []command.Reply{
 		command.BulkString("flags"), command.Set(texts(u.flags()).Elems()...),
 		command.BulkString("passwords"), texts(u.passwords),
 		command.BulkString("commands"), command.BulkString(u.commandText()),
 		command.BulkString("keys"), command.BulkString(u.keyText()),
 		command.BulkString("channels"), command.BulkString(u.channelText()),
 		command.BulkString("selectors"), command.Array(),
-	)
+	}
+	if len(u.etcd.roles) > 0 { // other users look exactly as in Redis
+		fields = append(fields, command.BulkString("roles"), texts(u.etcd.roles))
+	}
+	return command.Map(fields...)
 }
 
 func listCategory(args [][]byte) command.Reply {

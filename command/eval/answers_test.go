@@ -16,9 +16,10 @@ func TestScriptsGetRedissAnswers(t *testing.T) {
 	}
 	do(mem, "SADD", "set", "c", "a", "b", "z", "q")
 	for script, want := range map[string]string{
-		"return table.concat(redis.call('sort','set','by','_'))":  `"abcqz"`,
-		"return redis.pcall('xread','BLOCK',0,'STREAMS','s','$')": "ERR xread command is not allowed with BLOCK option from scripts",
-		"return redis.pcall('xread','STREAMS','BLOCK','$')":       "(nil)",
+		"return table.concat(redis.call('sort','set','by','_'))":       `"abcqz"`,
+		"return redis.pcall('xread','BLOCK',0,'STREAMS','s','$')":      "ERR xread command is not allowed with BLOCK option from scripts",
+		"return redis.pcall('xread','STREAMS','BLOCK','$')":            "(nil)",
+		"return redis.call('wait',0,0) + #redis.call('waitaof',0,0,0)": "(integer) 2",
 		"#!foo\nreturn 1":                             "ERR Unexpected engine in script shebang: #!foo",
 		"#!lua badger=data\nreturn 1":                 "ERR Unknown lua shebang option: badger=data",
 		"#!lua flags=allow-oom flags=what?\nreturn 1": "ERR Unexpected flag in script shebang: what?",

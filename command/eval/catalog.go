@@ -22,6 +22,7 @@ const (
 	// maxCatalogBytes limits the list, which each change of a library writes again.
 	maxCatalogBytes = 1 << 20
 	// maxLibrariesBytes limits the code of all libraries. The leader keeps it compiled.
+	// Their dump must fit into command.MaxFunctionDumpBytes.
 	maxLibrariesBytes = 32 << 20
 )
 

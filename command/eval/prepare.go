@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/internal/rdb"
 )
 
 const (
@@ -34,7 +33,8 @@ func (e *Engine) Prepare(calls []command.Call) {
 // for it. view returns the data in which Compile looks for loaded scripts; it may be nil.
 //
 // Only a few scripts are compiled at a time. A script that has waited too long, or until ctx has
-// ended, gets an error from the interpreter.
+// ended, gets an error from the interpreter. If the calls have used the time up themselves, their
+// further scripts are compiled when they run. So are the libraries of FUNCTION RESTORE.
 func (e *Engine) Compile(ctx context.Context, view func() command.Tx, calls []command.Call) command.Interpreter {
 	var p *prepared
 	var visit func(calls []command.Call)
@@ -77,13 +77,6 @@ func (e *Engine) codeOf(view func() command.Tx, call *command.Call) (all []code)
 		}
 	case "function|load":
 		return []code{{source: string(args[len(args)-1]), library: true}}
-	case "function|restore":
-		if command.CheckFunctionRestore(args) == nil {
-			sources, _ := rdb.ReadLibraries(args[2], maxLibrariesBytes)
-			for _, source := range sources {
-				all = append(all, code{source: string(source), library: true})
-			}
-		}
 	case "fcall", "fcall_ro":
 		if view != nil {
 			return e.libraryOf(view(), args[1])
@@ -109,6 +102,7 @@ type prepared struct {
 	engine   *Engine
 	deadline time.Time
 	results  map[code]compileResult
+	worked   bool // it has had a compiler
 }
 
 type compileResult struct {
@@ -124,7 +118,9 @@ func (p *prepared) add(ctx context.Context, c code) {
 		p.results = map[code]compileResult{}
 	}
 	script, err := p.inTurn(ctx, c)
-	p.results[c] = compileResult{script, err}
+	if !p.worked || !errors.Is(err, errCompilerBusy) {
+		p.results[c] = compileResult{script, err}
+	}
 }
 
 // inTurn compiles a script when a compiler is free.
@@ -148,6 +144,7 @@ func (p *prepared) inTurn(ctx context.Context, c code) (*compiled, error) {
 	select {
 	case places <- struct{}{}:
 		defer func() { <-places }()
+		p.worked = true
 		return e.compile(c)
 	case <-ctx.Done():
 		return nil, errCompilerBusy
@@ -159,14 +156,18 @@ func (p *prepared) Run(tx command.Tx, call *command.Call) command.Reply {
 	return p.engine.answer(tx, call, p.compiled)
 }
 
-// compiled returns the result for code. There is none for EVALSHA or FCALL if the code has left the
-// cache since Compile, or was being loaded then. Only a long command may compile much itself.
+// compiled returns the result for code. There is none if Compile has left it out, nor for EVALSHA or
+// FCALL if the code has left the cache since, or was being loaded then. Only a long command may
+// compile much itself.
 func (p *prepared) compiled(tx command.Tx, c code) (*compiled, error) {
 	if r, ok := p.results[c]; ok {
 		return r.script, r.err
 	}
-	if whole := command.Whole(tx); len(c.source) > shortScriptBytes && whole.Timing() != command.Long {
-		whole.Spend(math.MaxInt32 / 2) // a node takes the command back, and runs it as a long one
+	steps := 1
+	if len(c.source) > shortScriptBytes && command.Whole(tx).Timing() == command.Short {
+		steps = math.MaxInt32 / 2 // a node takes the command back, and runs it as a long one
+	}
+	if command.Whole(tx).Spend(steps) {
 		return nil, errCompilerBusy
 	}
 	return p.engine.compile(c)

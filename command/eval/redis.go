@@ -141,6 +141,10 @@ func (r *run) command(args [][]byte) command.Reply {
 			return command.Err("ERR " + err.Error())
 		}
 		return command.Time(time.UnixMilli(r.tx.Now() + correction))
+	case spec.Name == "wait": // as in Redis it does not wait, and no node has the script's writes yet
+		return command.Int(0)
+	case spec.Name == "waitaof":
+		return command.Array(command.Int(0), command.Int(0))
 	case spec.Name == "select":
 		if bad := command.CheckDBIndex(args[1]); bad != nil {
 			return *bad

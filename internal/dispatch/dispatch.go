@@ -46,6 +46,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/turns"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -63,6 +64,8 @@ type Config struct {
 	// OutOfTouch reports whether no leader has answered the node for longer than an election takes.
 	// Commands with Mode.Within then get the least time. It may be nil.
 	OutOfTouch func() bool
+	// Turns paces clients that are woken together. It may be nil.
+	Turns *turns.Turns
 	// HoldTime replaces holdTime in tests.
 	HoldTime time.Duration
 
@@ -109,6 +112,10 @@ func New(cfg Config, b Backend) *Dispatcher {
 	d.hub = d.newHub()
 	return d
 }
+
+// Pace must be called for a client that something has woken besides its own request, unless that
+// was in Client.Wait; see turns.Turns.Pace.
+func (d *Dispatcher) Pace() { d.cfg.Turns.Pace() }
 
 // Role returns the node's role for HELLO: "master" or "replica".
 func (d *Dispatcher) Role() string { return d.backend.Role() }

@@ -5,6 +5,13 @@ import "github.com/raftcask/raftcask/command/acl"
 // Etcd returns what etcd's API knows of the users that Look has seen last.
 func (c *Client) Etcd() acl.Etcd { return c.who.users.Etcd() }
 
+// MayRenew reports whether the user has the right to the keys of the lease that a command renews.
+// In a renewal of many leases, those without that right look as if they had ended.
+func (c *Client) MayRenew(args [][]byte) bool {
+	call := callOf(args)
+	return c.d.judgeLeases(&call, c.who.user) == nil
+}
+
 // Audit logs a call that copies all keys, and that a front end answers without a command.
 func (c *Client) Audit(call string) {
 	c.note(c.d.cfg.Audit, "administration", c.User(), "command", call)

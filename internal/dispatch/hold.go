@@ -43,6 +43,9 @@ func (c *Client) arrive(at time.Time, mode Mode) {
 		}
 	}
 	c.budget, c.untaken = wait.NewBudget(at, length, waitingClient{c}), false
+	if mode.Within > 0 {
+		c.budget.Longest = c.d.cfg.LeaderWait
+	}
 }
 
 // patience returns how much of their budget the client's commands may spend in hold.
@@ -171,7 +174,8 @@ func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []com
 	var before uint64   // the leader's term before the last attempt; 0 if there was none
 	var since time.Time // when that term was first seen
 	c.awaitLeader(patience, unwatched, func(ctx context.Context) bool {
-		if c.budget.Spent() >= c.electionTime() { // in an election, the question would only delay the attempt
+		// In an election and at a slow leader, the question would only delay the attempt.
+		if c.budget.Spent() >= c.electionTime() && replies[0].Cause() != command.CauseSlow {
 			term := c.d.backend.LeaderTerm(ctx)
 			if ctx.Err() != nil || term != 0 && term == before && !passes(&replies[0]) && time.Since(since) >= c.electionTime() {
 				return true

@@ -16,7 +16,7 @@ const longestRenewalWait = 7 * time.Second
 
 // RenewalMode is for a renewal whose client may know other nodes. Libraries renew after a third or
 // a half of the time to live. A node that gives up after another quarter leaves them time to move.
-// ttl is 0 if it is not known.
+// It waits longer while the cluster is slow (wait.Budget.Stretch). ttl is 0 if it is not known.
 func RenewalMode(ttl time.Duration) Mode { return Mode{Within: min(max(ttl/4, 1), longestRenewalWait)} }
 
 // LeaseTime returns the time to live of the first lease that a command would renew, or 0 if this
@@ -58,6 +58,8 @@ func (d *Dispatcher) judgeLeases(call *command.Call, user *acl.User) *command.Re
 		switch lost := d.backend.Peek(judged.JudgeLease(lease, user)); {
 		case revokes && lost.Cause() == command.CauseUnordered:
 			return &lost
+		case revokes && lost.Int() == 0:
+			*call = call.Judged(&lost)
 		case lost.IsErr(): // this node's trouble must not cost a lease
 		case lost.Int() != 0:
 			denied = append(denied, lease)

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
@@ -60,7 +61,7 @@ func (c *Client) waitWhilePaused(calls []command.Call) bool {
 	var tooLong <-chan time.Time
 	stop := func() {}
 	defer func() { stop() }()
-	for p := c.d.paused.Load(); p != nil && (!p.writes || !onlyReads(calls)); p = c.d.paused.Load() {
+	for p := c.d.paused.Load(); p != nil && (!p.writes || slices.ContainsFunc(calls, mayWrite)); p = c.d.paused.Load() {
 		left := time.Until(p.until)
 		if left <= 0 {
 			c.d.paused.CompareAndSwap(p, nil)
@@ -86,4 +87,9 @@ func (c *Client) waitWhilePaused(calls []command.Call) bool {
 		}
 	}
 	return true
+}
+
+// mayWrite is false for scripts that may only read, although the leader runs them as writes.
+func mayWrite(call command.Call) bool {
+	return call.Spec.Class == command.Write && (!call.Spec.Script || !slices.Contains(call.Spec.Flags, "readonly"))
 }

@@ -55,6 +55,7 @@ func (c *Client) Wait(r *Request, filter *feed.Filter, after uint64, deadline ti
 	for refused == nil && !w.Done() && (deadline.IsZero() || time.Now().Before(deadline)) {
 		refused = c.Sleep(r, deadline)
 	}
+	c.d.Pace() // not in Sleep: a pop must not wait between listening to its client and taking a job
 	quiet, hit, err := w.Stop()
 	switch {
 	case refused != nil:

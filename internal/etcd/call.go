@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -72,6 +73,9 @@ func (c *call) serve() (err error) {
 	defer func() { c.server.metrics.end(m, began, err) }()
 	if err := c.admit(); err != nil {
 		return err
+	}
+	if m.is(follows) { // clients open all their watches again when a node has died
+		c.server.cfg.Dispatcher.Pace()
 	}
 	if !m.is(sendsMany|follows) || m.is(anyTime) {
 		return c.run()
@@ -150,6 +154,7 @@ func (c *call) whyEnded() error {
 func await[T any](c *call, signal <-chan T) error {
 	select {
 	case <-signal:
+		c.server.cfg.Dispatcher.Pace()
 		return nil
 	case <-c.ctx.Done():
 		return c.whyEnded()
@@ -188,6 +193,9 @@ func (c *call) modeOf(stale bool) dispatch.Mode {
 	return linearizable
 }
 
+// passing are the refusals that end by themselves.
+var passing = []mvcc.Error{mvcc.ErrBusy, mvcc.ErrKeysChanged}
+
 // do runs a request.
 func (c *call) do(mode dispatch.Mode, r *mvcc.Request) (*mvcc.Result, error) {
 	args, writes := command.EtcdArgs(r), r.Writes()
@@ -196,7 +204,7 @@ func (c *call) do(mode dispatch.Mode, r *mvcc.Request) (*mvcc.Result, error) {
 		defer c.server.metrics.pending.Dec()
 	}
 	reply, err := c.command(mode, args)
-	for err == nil && reply.Cause() == command.CauseEtcd && command.EtcdError(&reply) == mvcc.ErrBusy {
+	for err == nil && reply.Cause() == command.CauseEtcd && slices.Contains(passing, command.EtcdError(&reply)) {
 		if err = c.pause(retryPause); err == nil {
 			reply, err = c.command(mode, args)
 		}
@@ -215,6 +223,9 @@ func (c *call) do(mode dispatch.Mode, r *mvcc.Request) (*mvcc.Result, error) {
 	result, err := mvcc.DecodeResult(reply.Bytes())
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "raftcask: read the result: %v", err)
+	}
+	if err := c.awaitOwn(mode, result.Revision); err != nil {
+		return nil, err
 	}
 	size := len(reply.Bytes()) + len(result.KVs)*keyValueBytes
 	if !writes && r.PageBytes == 0 && size > pageBytes && !c.conn.owner.Memory.HasRoom(int64(size)) {

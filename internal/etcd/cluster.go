@@ -49,9 +49,10 @@ type Histogram struct {
 
 // Peer is how this node reaches another one.
 type Peer struct {
-	ID         string
-	Unanswered uint64
-	RoundTrips Histogram
+	ID                       string
+	Unanswered               uint64
+	SentBytes, ReceivedBytes uint64
+	RoundTrips               Histogram
 }
 
 // Member is a node of the cluster.

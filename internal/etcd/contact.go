@@ -10,6 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -28,6 +31,7 @@ type contact struct {
 	started chan struct{} // closed when the node has caught up once, and so has all that it told before a restart
 	told    atomic.Int64  // the highest revision in any header
 	have    atomic.Int64  // this node's data has at least this revision
+	late    atomic.Int64  // the last revision for which call.awaitOwn has waited in vain
 
 	// For how many ticks the node has known no leader, and has lacked the leader's changes. Ticks do
 	// not pass while the process is frozen.
@@ -66,21 +70,63 @@ func (t *contact) tell(revision int64) {
 	}
 }
 
-// hasTold reports whether this node's data has every revision that the node has told anybody. A
-// follower passes the leader's answers on before it has applied them.
+// hasTold reports whether this node's data has every revision that the node has told anybody. Only
+// a follower that lags tells revisions before it has applied them; see awaitOwn.
 func (t *contact) hasTold() bool {
 	select {
 	case <-t.started:
+		return t.has(t.told.Load())
 	default:
 		return false
 	}
-	told := t.told.Load()
-	if told <= t.have.Load() {
+}
+
+// has reports whether this node's data has a revision.
+func (t *contact) has(revision int64) bool {
+	if revision <= t.have.Load() {
 		return true
 	}
 	state, _ := t.server.cfg.History.State()
 	t.have.Store(state.Revision)
-	return told <= state.Revision
+	return revision <= state.Revision
+}
+
+// ownTime is how long an answer of the leader waits for this node to apply its revision.
+const ownTime = 250 * time.Millisecond
+
+// awaitOwn holds an answer of the leader until this node's data has its revision, as etcd does.
+// Otherwise a node that then loses its leader could answer no serializable read without going back
+// in time. If the node only lags, and the leader still answers, its clients need not wait for it.
+func (c *call) awaitOwn(mode dispatch.Mode, revision int64) error {
+	t := c.server.contact
+	if t.has(revision) || !t.has(t.late.Load()) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.session.client.Context(), ownTime)
+	defer cancel()
+	log := c.server.cfg.Dispatcher.Feed()
+	// The leader tells a follower of each commit at once only while its feed has a waiter.
+	for applied, err := log.Applied(), error(nil); err == nil; applied = log.Applied() {
+		if t.has(revision) {
+			return nil
+		}
+		_, err = log.Next(ctx, applied)
+	}
+	reply, err := c.command(mode, command.EtcdArgs(&mvcc.Request{Verb: mvcc.Status}))
+	switch {
+	case t.has(revision):
+	case err != nil || reply.IsErr():
+		return rpctypes.ErrGRPCTimeout
+	default:
+		t.late.Store(revision)
+	}
+	return nil
+}
+
+// survives reports whether the node knows no leader, and may answer from its own data what etcd
+// answers then too.
+func (c *call) survives() bool {
+	return !c.needsLeader && c.server.cfg.Cluster.Leader() == "" && c.server.contact.hasTold()
 }
 
 // freshen reports whether this node shows every write that was acknowledged before the call. It

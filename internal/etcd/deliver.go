@@ -46,6 +46,9 @@ func (s *stream) catchUp() (moved bool, err error) {
 	for _, w := range watches {
 		from = min(from, w.next)
 	}
+	if s.pinned == 0 { // only once, so that a slow client cannot hold the sweep back for good
+		s.pin(from)
+	}
 	next, err := s.deliver(&s.behind, from, s.sub.next-1)
 	for _, w := range watches {
 		if w.in != nil {
@@ -105,7 +108,7 @@ func (r *round) run() (next int64, err error) {
 
 // offer gives an event to a watch, if that wants it.
 func (r *round) offer(e *event, w *watch) {
-	if e.revision < w.next || e.deleted && w.noDelete || !e.deleted && w.noPut {
+	if e.revision < w.next || !w.wants(e.deleted) {
 		return
 	}
 	if w.delivery == nil {
@@ -183,10 +186,10 @@ func (r *round) encodeAll(revision int64) (ended bool, err error) {
 // cancelBefore ends those of some watches that need events from before a revision.
 func (r *round) cancelBefore(compacted int64, watches []*watch, reason string) error {
 	for _, w := range watches {
-		if w.next >= compacted {
+		if w.next >= compacted || w.in == nil {
 			continue
 		}
-		if err := r.cancel(w, &pb.WatchResponse{CompactRevision: compacted, CancelReason: reason}); err != nil {
+		if err := r.passCompaction(w, max(w.next, r.from), compacted, reason); err != nil {
 			return err
 		}
 	}

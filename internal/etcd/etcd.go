@@ -28,6 +28,7 @@
 //	contact.go                     what becomes of calls while the node is cut off
 //	kv.go, range.go, convert.go    keys
 //	watch.go, deliver.go, tail.go  watches, their responses, and the newest events
+//	resume.go                      what lets a client open its watches again
 //	lease.go, lock.go, auth.go, snapshot.go, cluster.go   the other services
 //	probes.go, metrics.go          monitoring
 package etcd
@@ -94,6 +95,14 @@ type History interface {
 	Leases() ([]mvcc.Granted, error)
 	// Hold keeps the versions of a revision for a minute, or until release is called.
 	Hold(revision int64) (release func())
+
+	// Revision returns the events of one revision in a span, unless it is compacted or large.
+	Revision(revision int64, span mvcc.Span) (events []mvcc.KeyValue, known bool)
+	// Quiet returns what a node has passed to NoteQuiet, from a revision up to the present history.
+	Quiet(name mvcc.QuietName, from int64) (mvcc.Quiet, bool)
+	// NoteQuiet must be called for each quiet watch in each QuietInterval, unless that is 0.
+	NoteQuiet(name mvcc.QuietName, quiet ...mvcc.Quiet)
+	QuietInterval() time.Duration
 }
 
 // Server is an open port.

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"math/rand/v2"
@@ -28,7 +29,7 @@ func (c *call) grant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	return &pb.LeaseGrantResponse{Header: c.header(result.Revision), ID: id, TTL: result.TTL}, nil
 }
 
-// onLeases runs a request on the user's own leases, or on all if the user may use all keys.
+// onLeases runs a request on leases. All count as the user's own if the user may use all keys.
 func (c *call) onLeases(mode dispatch.Mode, r mvcc.Request) (*mvcc.Result, error) {
 	if err := c.logIn(); err != nil {
 		return nil, err
@@ -69,7 +70,7 @@ func (c *call) timeToLive(r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResp
 }
 
 func (c *call) leases(*pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	result, err := c.onLeases(linearizable, mvcc.Request{Verb: mvcc.Leases})
+	result, err := c.onLeases(c.modeOf(!c.freshen() && c.survives()), mvcc.Request{Verb: mvcc.Leases})
 	if err != nil {
 		return nil, err
 	}
@@ -85,14 +86,20 @@ const maxRenewals = 1024
 
 // keepAlive renews together all leases that wait. A client sends those of all its leases on one
 // stream, and one sync for each would let them end.
+//
+// As in etcd, a lease that the user may not renew ends the stream. That happens only after a pause,
+// so that the client's other leases do not end with it.
 func (c *call) keepAlive() error {
 	c.session.client.Quick = false // the time of the leases says how long a renewal waits
 	requests := requestsOf[pb.LeaseKeepAliveRequest](c, maxRenewals)
 	var shortest time.Duration
+	var denied <-chan time.Time
 	for {
 		var r received[*pb.LeaseKeepAliveRequest]
 		select {
 		case r = <-requests:
+		case <-denied:
+			return rpctypes.ErrGRPCPermissionDenied
 		case <-c.ctx.Done():
 			return status.FromContextError(c.ctx.Err()).Err()
 		case <-c.server.closing:
@@ -104,9 +111,21 @@ func (c *call) keepAlive() error {
 				break
 			}
 		}
-		if err := c.renew(renewals, &shortest); err != nil || ended(r.err) {
+		switch err := c.renew(renewals, &shortest); {
+		case errors.Is(err, rpctypes.ErrGRPCPermissionDenied):
+			if denied == nil {
+				denied = time.After(retryPause)
+			}
+		case err != nil:
 			return err
-		} else if r.err != nil {
+		}
+		switch {
+		case r.err == nil:
+		case denied != nil:
+			return rpctypes.ErrGRPCPermissionDenied
+		case ended(r.err):
+			return nil
+		default:
 			return r.err
 		}
 	}
@@ -127,16 +146,25 @@ func (c *call) renew(renewals []mvcc.Request, shortest *time.Duration) error {
 			*shortest = ttl
 		}
 	}
+	alone := func(i int) [][]byte {
+		return command.EtcdArgs(&mvcc.Request{Verb: mvcc.Renew, Then: renewals[i : i+1]})
+	}
 	if *shortest == 0 {
-		note(c.session.client.LeaseTime(command.EtcdArgs(&mvcc.Request{Verb: mvcc.Renew, Then: renewals[:1]})))
+		note(c.session.client.LeaseTime(alone(0)))
 	}
 	result, err := c.onLeases(dispatch.RenewalMode(*shortest), mvcc.Request{Verb: mvcc.Renew, Then: renewals})
 	if errors.Is(err, rpctypes.ErrGRPCNoLeader) || errors.Is(err, rpctypes.ErrGRPCTimeout) {
 		return errRenewElsewhere
 	}
+	var denied error
 	for i := 0; err == nil && i < len(renewals); i++ {
-		note(time.Duration(result.Results[i].TTL) * time.Second)
-		err = c.wire.send(&pb.LeaseKeepAliveResponse{Header: c.header(result.Revision), ID: renewals[i].Lease, TTL: result.Results[i].TTL})
+		ttl := result.Results[i].TTL
+		if ttl == 0 && !c.session.client.MayRenew(alone(i)) {
+			denied = rpctypes.ErrGRPCPermissionDenied
+			continue
+		}
+		note(time.Duration(ttl) * time.Second)
+		err = c.wire.send(&pb.LeaseKeepAliveResponse{Header: c.header(result.Revision), ID: renewals[i].Lease, TTL: ttl})
 	}
-	return err
+	return cmp.Or(err, denied)
 }

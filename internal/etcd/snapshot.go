@@ -30,7 +30,8 @@ func (c *call) mayBackUp() error {
 	if err := c.logIn(); err != nil {
 		return err
 	}
-	if client := c.session.client; !client.Etcd().IsRoot(client.User()) && !c.mayAdminister("BACKUP") {
+	auth, user := c.session.client.Etcd(), c.session.client.User()
+	if auth.Bans(user) || !auth.IsRoot(user) && !c.mayAdminister("BACKUP") {
 		return rpctypes.ErrGRPCPermissionDenied
 	}
 	return nil
@@ -45,7 +46,7 @@ func (c *call) snapshot() error {
 	if err := c.mayBackUp(); err != nil {
 		return err
 	}
-	if !c.freshen() {
+	if !c.freshen() && !c.survives() {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	c.session.client.Audit("Snapshot")

@@ -32,6 +32,7 @@ type stream struct {
 	least       int64     // no notice may go back before this revision
 	sent        int       // responses with events since the last rest
 	stayUntil   time.Time // see leave
+	lastNote    int64     // sub.next at the last call of noteQuiet
 }
 
 type watch struct {
@@ -47,6 +48,7 @@ type watch struct {
 	// start, that is the revision of the creation, so the watch would repeat an event of it.
 	resume  int64
 	repeats bool
+	noted   int64 // the last revision that noteQuiet has passed on
 
 	quiet    bool                 // it has sent no event since the last tick
 	in       *spans.Index[*watch] // nil after its end
@@ -72,16 +74,20 @@ func (c *call) watch() error {
 	requests := preparedRequestsOf(c, 0, c.watchPreparer())
 	tick := time.NewTicker(c.server.cfg.ProgressInterval)
 	defer tick.Stop()
-	for requests != nil || len(s.watches) > 0 {
+	notes := time.Tick(c.server.cfg.History.QuietInterval())
+	for s.lastNote = s.sub.next; requests != nil || len(s.watches) > 0; {
 		again, err := s.advance()
 		if err != nil || requests == nil && len(s.watches) == 0 {
 			return err
 		}
 		select {
 		case <-s.sub.woken:
+			c.server.cfg.Dispatcher.Pace()
 		case <-again:
 		case <-tick.C:
 			err = s.tick()
+		case <-notes:
+			s.noteQuiet()
 		case <-c.troubled:
 			err = s.leave()
 		case r := <-requests:
@@ -180,7 +186,7 @@ func (s *stream) create(r *pb.WatchCreateRequest) error {
 	if err := s.wire.send(&pb.WatchResponse{Header: s.header(revision), WatchId: w.id, Created: true}); err != nil || w.next >= w.compacted {
 		return err
 	}
-	return s.cancel(w, &pb.WatchResponse{CompactRevision: w.compacted})
+	return s.passCompaction(w, w.next, w.compacted, "")
 }
 
 func (w *watch) request() *mvcc.Request { return &mvcc.Request{Verb: mvcc.Watch, Span: w.Span} }
@@ -290,6 +296,9 @@ func (s *stream) advance() (again <-chan time.Time, err error) {
 	if err == nil && !s.behind.Empty() {
 		moved, err = s.catchUp()
 	}
+	if s.behind.Empty() {
+		s.pin(0)
+	}
 	if err == nil && s.asked && s.behind.Empty() && s.upToDate() {
 		err = s.reportProgress()
 	}
@@ -351,46 +360,4 @@ func (s *stream) notify(w *watch) error {
 	}
 	w.resume, w.repeats = s.sub.next, false
 	return s.wire.send(&pb.WatchResponse{Header: s.header(s.sub.next - 1), WatchId: w.id})
-}
-
-const (
-	// leastStay keeps clients from opening their streams in a loop while no node has a leader.
-	leastStay = 2 * time.Second
-	// longestStay is how long a stream stays whose watches cannot be resumed exactly.
-	longestStay = time.Minute
-)
-
-// leave ends the stream while this node is cut off, so that a client which resumes its watches
-// tries another node. This node cannot tell whether there is a better one, so leaving must do no
-// harm. A quiet watch may resume at a revision that is compacted, or repeat an event. A notice of
-// progress prevents both, but the program has not asked for one, so that is the last resort.
-func (s *stream) leave() error {
-	now := time.Now()
-	if now.Sub(s.began) < leastStay || now.Before(s.stayUntil) {
-		return nil
-	}
-	lastResort := now.Sub(s.stayUntil) < leastStay
-	s.sub.look(0)
-	state, _ := s.server.cfg.History.State()
-	var of batch // the events from the revision of a creation on
-	for _, w := range s.watches {
-		exact := w.resume >= state.Compacted
-		if exact && w.repeats {
-			if len(of.events) == 0 || of.events[0].revision != w.resume {
-				of, _ = s.server.tail.read(mvcc.Place{Revision: w.resume}) // without them, leaving is better than staying
-			}
-			exact = of.next.Number == 0 && !slices.ContainsFunc(of.events, func(e *event) bool { return e.revision == w.resume && w.Has(e.key) })
-		}
-		if exact {
-			continue
-		}
-		if !lastResort {
-			s.stayUntil = now.Add(longestStay)
-			return nil
-		}
-		if err := s.notify(w); err != nil {
-			return err
-		}
-	}
-	return errMoveOn
 }

@@ -68,7 +68,7 @@ func TestRenewedCertificateIsNoticedHoweverItArrives(t *testing.T) {
 	}
 	expect := func(when string, err error) {
 		t.Helper()
-		served, _ := clients.config().GetConfigForClient(new(tls.ClientHelloInfo))
+		served, _ := clients.config(func() {}).GetConfigForClient(new(tls.ClientHelloInfo))
 		_, _ = peers.Read() // fails while the files are of no use
 		chain, _ := peers.Credentials().Certificates()
 		if err != nil || !served.Certificates[0].Leaf.Equal(current.Parsed) || !chain[0].Equal(current.Parsed) {

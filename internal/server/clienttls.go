@@ -41,12 +41,14 @@ func (c ClientTLS) open(log *slog.Logger) (*clientTLS, error) {
 }
 
 // config returns the configuration for listeners, nil without TLS. At each connection, it looks for
-// changed files, which takes far less time than the handshake.
-func (t *clientTLS) config() *tls.Config {
+// changed files, which takes far less time than the handshake. It calls pace before the costly part,
+// because all clients of a node that has died come at once.
+func (t *clientTLS) config(pace func()) *tls.Config {
 	if t == nil {
 		return nil
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		pace()
 		return t.latest(), nil
 	}}
 }

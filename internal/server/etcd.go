@@ -53,7 +53,7 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 		cfg.MaxRequestBytes = etcd.DefaultMaxRequestBytes
 	}
 	s.etcd.port, err = etcd.Listen(etcd.Config{
-		Network: s.cfg.Host.Network, Addr: cfg.Bind, TLS: s.clientTLS.config(), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
+		Network: s.cfg.Host.Network, Addr: cfg.Bind, TLS: s.clientTLS.config(s.turns.Pace), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
 		MaxRequestBytes: min(cfg.MaxRequestBytes, s.cfg.Engine.MaxValueBytes-recordRoom), MaxTxnOps: cfg.MaxTxnOps,
 		Dispatcher: s.dispatcher, History: s.etcd.history, Cluster: &etcdCluster{server: s}, Local: resp.Local, MayWatch: s.mayWatch, Logger: s.log,
 	})
@@ -131,7 +131,8 @@ func (c *etcdCluster) Peers() (peers []etcd.Peer) {
 	known, heartbeats := c.server.view.Peers(), metrics.Heartbeats()
 	for _, n := range c.server.view.Latest().Nodes {
 		if peer, other := known[n.ID]; other && n.RaftID != c.server.nodeID {
-			peers = append(peers, etcd.Peer{ID: n.RaftID, Unanswered: peer.Missed, RoundTrips: heartbeats[n.RaftID]})
+			sent, received := c.server.peer.Traffic(n.RaftID)
+			peers = append(peers, etcd.Peer{ID: n.RaftID, Unanswered: peer.Missed, SentBytes: sent, ReceivedBytes: received, RoundTrips: heartbeats[n.RaftID]})
 		}
 	}
 	return peers

@@ -127,11 +127,16 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 			if ctx.Err() != nil {
 				return nil, context.Cause(ctx)
 			}
-			if err != nil {
+			switch {
+			case errors.Is(err, datadir.ErrReplaced):
+				last.log.Warn("the files in the data directory may have changed; the node opens them again", "dir", cfg.DataDir)
+				why, cfg.BootstrapExpect = restart{}, 0
+			case err != nil:
 				last.log.Error("this node does not heal by itself", "reason", err)
 				return nil, explain(cfg, why.damage)
+			default:
+				why = restart{healing: &healing}
 			}
-			why = restart{healing: &healing}
 		}
 		s := &Server{
 			cfg: cfg, log: cfg.Logger, started: time.Now(), turns: turns.New(runtime.GOMAXPROCS(0)),
@@ -192,7 +197,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 	s.serve("peer", peer.Serve)
 
 	probes, err := http.New(http.Config{
-		Network: s.cfg.Host.Network, Addr: s.cfg.HTTP.Bind, TLS: certificateOptional(s.clientTLS.config()),
+		Network: s.cfg.Host.Network, Addr: s.cfg.HTTP.Bind, TLS: certificateOptional(s.clientTLS.config(s.turns.Pace)),
 		Trusted:  localOrCertified, // the users cannot be read
 		Live:     func(context.Context) error { return nil },
 		Ready:    func(context.Context) error { return errors.New(p.State().String()) },

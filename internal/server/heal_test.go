@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -157,18 +158,136 @@ func TestDamageThatOnlyTheHealingFindsIsHealedToo(t *testing.T) {
 	})
 }
 
-func TestDamageOnAMajorityEndsWithAdvice(t *testing.T) {
-	for _, nodes := range []int{1, 3} {
-		withRack(t, nodes, nil, func(r *rack) {
-			damaged := r.machines[:nodes/2+1]
-			r.restartDamaged(damaged...)
-			for _, m := range damaged {
-				m.awaitEnd("MANIFEST", "was left as it is", "raftcask cask salvage")
-			}
-			r.restartDamaged(damaged...) // flips the bytes back
-			r.awaitWhole()
-			r.mustHave("first", "1")
+func TestDamageOnAMajorityNamesTheWayOut(t *testing.T) {
+	withRack(t, 1, nil, func(r *rack) {
+		r.restartDamaged(r.machines...)
+		r.machines[0].awaitEnd("MANIFEST", "was left as it is", "raftcask cask salvage")
+	})
+	withRack(t, 3, nil, func(r *rack) {
+		damaged := r.machines[:2]
+		r.restartDamaged(damaged...)
+		for _, m := range damaged {
+			r.awaitPerson(r.machines[2], m, "raftcask recover")
+		}
+		for _, m := range damaged {
+			m.flipAt(rackStore+"/MANIFEST", 40) // a person puts the file right
+		}
+		r.awaitWhole()
+		r.mustHave("first", "1")
+	})
+}
+
+// awaitPerson waits until a machine's status, as another one shows it, asks for a command.
+func (r *rack) awaitPerson(asked, of *rackMachine, command string) {
+	r.t.Helper()
+	r.await(fmt.Sprintf("the status of %s asks for %q", of.name, command), func() bool {
+		return asked.node() != nil && slices.ContainsFunc(asked.node().ClusterStatus(r.t.Context()).Nodes, func(st cluster.Status) bool {
+			return st.ID == of.name && st.Disk.Troubled() && st.Disk.Stage == cluster.StageManual &&
+				strings.HasPrefix(st.Disk.Command, command) && strings.Contains(st.Problem, command)
 		})
+	})
+}
+
+// findDamage lets a running node meet a bad bit.
+func (m *rackMachine) findDamage() {
+	m.flip("a-precious-value")
+	m.do("RAFTCASK READ ANY GET precious")
+}
+
+func TestTwoBadDisksOfThreeHealBesideAnIntactLeader(t *testing.T) {
+	for name, spoil := range map[string]func(m *rackMachine){
+		"damaged": (*rackMachine).findDamage,
+		"closed":  func(m *rackMachine) { m.rack.restartDamaged(m) },
+		"empty":   func(m *rackMachine) { m.disk = simdisk.NewMem(); m.start() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, nil, func(r *rack) {
+				r.fill()
+				roles := r.roles()
+				if name != "damaged" {
+					r.kill(roles[2])
+				}
+				roles[1].findDamage()
+				spoil(roles[2])
+				r.set("order", "paid")
+				if name != "damaged" && !roles[0].node().ClusterStatus(r.t.Context()).Writes {
+					r.t.Error("the status says that the cluster takes no writes")
+				}
+				r.awaitWhole()
+				r.mustHave("precious", "a-precious-value")
+				r.mustHave("order", "paid")
+			})
+		})
+	}
+}
+
+func TestLostVoterCanBeRemovedBesideADamagedOne(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		r.fill()
+		roles := r.roles()
+		r.kill(roles[2])
+		roles[1].findDamage()
+		remove := func(m *rackMachine) error {
+			_, err := roles[0].node().Administer(r.t.Context(), cluster.AdminRequest{Op: cluster.AdminRemove, Node: m.name})
+			return err
+		}
+		if remove(roles[1]) == nil {
+			r.t.Fatal("the damaged voter is removed, although the majority needs it")
+		}
+		if err := remove(roles[2]); err != nil {
+			r.t.Fatal(err)
+		}
+		r.awaitPerson(roles[0], roles[1], "raftcask cluster remove "+roles[1].name)
+		if err := remove(roles[1]); err != nil {
+			r.t.Fatal(err)
+		}
+		r.set("order", "paid")
+	})
+}
+
+func TestNoNodeGivesUpItsDataWhenAllAreDamaged(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		r.fill()
+		for _, m := range r.machines {
+			m.flip("a-precious-value")
+		}
+		for _, m := range r.machines {
+			_, _, _, _ = m.node().Group().ReadTx().Get([]byte("precious"))
+		}
+		for _, m := range r.machines {
+			r.awaitPerson(r.machines[0], m, "raftcask cask salvage")
+		}
+		if r.set("order", "paid"); slices.ContainsFunc(r.machines, (*rackMachine).hasSetAside) {
+			r.t.Error("a node has given up its data")
+		}
+	})
+}
+
+func TestVolumeThatComesLateBelowTheDataDirectoryEndsTheWait(t *testing.T) {
+	for _, dir := range []string{rackDir + "/groups", rackDir + "/groups/0000", rackStore} {
+		for _, late := range []time.Duration{5 * time.Second, 40 * time.Second} {
+			t.Run(fmt.Sprint(dir, late), func(t *testing.T) {
+				withRack(t, 3, nil, func(r *rack) {
+					m := r.roles()[1]
+					id := m.node().ID()
+					r.kill(m)
+					volume := m.disk.KillClone()
+					if err := vfs.RemoveAll(m.disk, dir); err != nil {
+						r.t.Fatal(err)
+					}
+					r.start(m)
+					time.Sleep(late)
+					r.set("meanwhile", "1")
+					m.mount.useBelow(dir, volume)
+					r.work()
+					r.awaitWhole()
+					r.mustHave("meanwhile", "1")
+					if kept := m.node().ID() == id; kept != (late < 20*time.Second) {
+						r.t.Errorf("it has kept its id: %v", kept)
+					}
+				})
+			})
+		}
 	}
 }
 

@@ -397,8 +397,10 @@ func TestUserWhoLosesTheRightToItsKeysLosesItsLeases(t *testing.T) {
 		before := renew(1)
 		m.do("ACL SETUSER app resetkeys %R~app/* ~mine/*")
 		time.Sleep(time.Second)
-		if lost, kept := renew(1), renew(2); before != 60 || lost != 0 || kept != 60 {
-			h.t.Errorf("the times to live are %d with the right, %d without it, and %d for another lease", before, lost, kept)
+		h.must(stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+		kept := renew(2)
+		if lost, err := stream.Recv(); before != 60 || kept != 60 || status.Code(err) != codes.PermissionDenied {
+			h.t.Errorf("the times to live are %d with the right, and %d for another lease; without the right: %v, %v", before, kept, lost, err)
 		}
 		if _, err := api.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 1}); status.Code(err) != codes.PermissionDenied {
 			h.t.Errorf("etcd's revocation: %v", err)

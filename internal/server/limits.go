@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path"
@@ -20,7 +21,11 @@ const (
 	smallClientMemory = 64 << 20
 
 	scriptShare     = 8
-	maxScriptMemory = 64 << 20
+	maxScriptMemory = 1 << 30
+	// unknownMemory is assumed for scripts where the system does not tell its memory.
+	unknownMemory = 2 << 30
+
+	maxReplyBytes = 1 << 30
 )
 
 // DefaultClientMemory is a sixteenth of the memory that this process may use, from 128 to 512 MiB.
@@ -30,8 +35,7 @@ func DefaultClientMemory() int64 {
 	return clients
 }
 
-// DefaultScriptMemory is 64 MiB, or an eighth of the memory that this process may use if that is
-// less.
+// DefaultScriptMemory is an eighth of the memory that this process may use, up to 1 GiB.
 func DefaultScriptMemory() int {
 	_, script := budgets(memoryLimit("/"))
 	return int(script)
@@ -39,11 +43,15 @@ func DefaultScriptMemory() int {
 
 // budgets returns the defaults for a limit of the memory, which is 0 if it is not known.
 func budgets(limit int64) (clients, script int64) {
+	script = min(max(cmp.Or(limit, unknownMemory)/scriptShare, 1<<20), maxScriptMemory)
 	if limit > 0 && limit < smallMemory {
-		return smallClientMemory, max(limit/scriptShare, 1<<20)
+		return smallClientMemory, script
 	}
-	return min(max(limit/clientShare, minClientMemory), maxClientMemory), maxScriptMemory
+	return min(max(limit/clientShare, minClientMemory), maxClientMemory), script
 }
+
+// replyBytes returns the longest reply that leaves the other clients some of their memory.
+func replyBytes(clientMemory int64) int { return int(min(clientMemory/4*3, maxReplyBytes)) }
 
 // LimitHeap makes Go collect garbage before the process reaches the limit of its container, which
 // Go does not know. A quarter is left for the index, which is outside the heap. GOMEMLIMIT

@@ -348,19 +348,38 @@ func (m *rackMachine) flipAt(path string, at int64) {
 }
 
 // mountPoint is a file system on which another one can be mounted. Open files stay where they are.
-type mountPoint struct{ on atomic.Pointer[simdisk.Mem] }
+type mountPoint struct {
+	on    atomic.Pointer[simdisk.Mem]
+	below atomic.Pointer[volumeAt]
+}
 
-func (p *mountPoint) use(disk *simdisk.Mem)                  { p.on.Store(disk) }
-func (p *mountPoint) Create(name string) (vfs.File, error)   { return p.on.Load().Create(name) }
-func (p *mountPoint) Open(name string) (vfs.File, error)     { return p.on.Load().Open(name) }
-func (p *mountPoint) OpenRead(name string) (vfs.File, error) { return p.on.Load().OpenRead(name) }
-func (p *mountPoint) Remove(name string) error               { return p.on.Load().Remove(name) }
-func (p *mountPoint) Rename(from, to string) error           { return p.on.Load().Rename(from, to) }
-func (p *mountPoint) List(dir string) ([]string, error)      { return p.on.Load().List(dir) }
-func (p *mountPoint) MkdirAll(dir string) error              { return p.on.Load().MkdirAll(dir) }
-func (p *mountPoint) SyncDir(dir string) error               { return p.on.Load().SyncDir(dir) }
+type volumeAt struct {
+	dir  string
+	disk *simdisk.Mem
+}
+
+func (p *mountPoint) use(disk *simdisk.Mem) { p.on.Store(disk) }
+
+// useBelow mounts the same directory of another disk on dir.
+func (p *mountPoint) useBelow(dir string, disk *simdisk.Mem) { p.below.Store(&volumeAt{dir, disk}) }
+
+func (p *mountPoint) of(name string) *simdisk.Mem {
+	if v := p.below.Load(); v != nil && strings.HasPrefix(name, v.dir) {
+		return v.disk
+	}
+	return p.on.Load()
+}
+
+func (p *mountPoint) Create(name string) (vfs.File, error)   { return p.of(name).Create(name) }
+func (p *mountPoint) Open(name string) (vfs.File, error)     { return p.of(name).Open(name) }
+func (p *mountPoint) OpenRead(name string) (vfs.File, error) { return p.of(name).OpenRead(name) }
+func (p *mountPoint) Remove(name string) error               { return p.of(name).Remove(name) }
+func (p *mountPoint) Rename(from, to string) error           { return p.of(from).Rename(from, to) }
+func (p *mountPoint) List(dir string) ([]string, error)      { return p.of(dir).List(dir) }
+func (p *mountPoint) MkdirAll(dir string) error              { return p.of(dir).MkdirAll(dir) }
+func (p *mountPoint) SyncDir(dir string) error               { return p.of(dir).SyncDir(dir) }
 func (p *mountPoint) Lock(name, holder string) (io.Closer, error) {
-	return p.on.Load().Lock(name, holder)
+	return p.of(name).Lock(name, holder)
 }
 
 // fileVotes stands in for BoltDB, which needs a real file. Each change is a line at the file's end.

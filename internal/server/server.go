@@ -166,6 +166,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	if err := s.openNode(ctx); err != nil {
 		return err
 	}
+	s.guard.WatchStore()
 	s.openData()
 	s.openAdmin()
 	s.handlePeers()
@@ -212,16 +213,16 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	if err != nil {
 		return &portError{"peer", "--peer-addr", s.cfg.Peer.Bind, err}
 	}
-	secure := s.clientTLS.config()
+	secure := s.clientTLS.config(s.turns.Pace)
 	s.dispatcher = dispatch.New(dispatch.Config{
 		LeaderWait: s.cfg.LeaderWait, OutOfTouch: func() bool { return s.view.OutOfTouch(time.Now()) },
-		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit,
+		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit, Turns: s.turns,
 	}, &s.backend)
 	s.resp, err = resp.ListenWith(resp.Config{
 		Network: s.cfg.Host.Network, Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, Logger: s.log,
 		MaxValueBytes: s.cfg.Engine.MaxValueBytes, Turns: s.turns,
 		Certified: s.cfg.ClientTLS.CA != "", PlainAddr: s.cfg.ClientTLS.PlainAddr, SingleRedis: s.cfg.SingleRedis,
-		Others: otherPorts{s},
+		Zone: s.cfg.Zone, Others: otherPorts{s},
 	}, s.dispatcher)
 	if errors.Is(err, resp.ErrPlainAddr) {
 		return &portError{"RESP", "--plain-addr", s.cfg.ClientTLS.PlainAddr, err}
@@ -349,8 +350,9 @@ func (s *Server) openData() {
 	s.backend.Accounts = accounts.New(s.cfg.Password, exec, node, s.registry, s.log)
 	s.backend.Accounts.Patience = s.cfg.LeaderWait
 	s.backend.Executor = executor.New(executor.Config{
-		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: s.peer,
-		Scripts: s.scripts, Turns: s.turns, Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
+		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: s.peer, Slack: node.Group().Slack,
+		Scripts: s.scripts, Turns: s.turns, ReplyBytes: replyBytes(s.cfg.ClientMemory), Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
+		Gap: node.Group().Gap,
 	})
 }
 
@@ -367,7 +369,7 @@ func (s *Server) openAdmin() {
 		Secrets:  &secrets.Rotator{Keeper: s.secrets, Node: node, Peer: s.peer, GroupID: groupID, Log: s.log},
 		Info: &info.Reporter{
 			Node: node, View: s.view, Port: s.resp, Hub: s.dispatcher.Hub(), GroupID: groupID,
-			Name: s.cfg.ID, Version: s.cfg.Version, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
+			Name: s.cfg.ID, Version: s.cfg.Version, Zone: s.cfg.Zone, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
 			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started, FirstIndex: node.Group().AppliedIndex(),
 			SingleRedis: s.cfg.SingleRedis, AwaitedKeys: s.dispatcher.AwaitedKeys,
 			Long:      s.backend.LongCommand,

@@ -1,6 +1,9 @@
 package server
 
 import (
+	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -122,7 +125,7 @@ func TestPardonedNodeElectsNoOlderLog(t *testing.T) {
 		r.start(newest)
 		time.Sleep(time.Second)
 		r.start(restored...)
-		r.await("both are pardoned", func() bool { return strings.Count(r.log.String(), "but all of them answer") == 2 })
+		r.await("both are pardoned", func() bool { return strings.Count(r.log.String(), "but all members answer") == 2 })
 		r.kill(newest)
 		r.mustNotLead(restored...)
 		newest.change = nil
@@ -170,7 +173,7 @@ func TestLastCopyIsKeptAndRaisesTheAlarm(t *testing.T) {
 		r.kill(whole) // damage does not make it give the writes up either
 		whole.flip("written-and-kept")
 		r.start(whole)
-		whole.awaitEnd("damaged")
+		r.awaitPerson(away, whole, "raftcask cask salvage")
 		if whole.hasSetAside() {
 			r.t.Error("the last copy was set aside")
 		}
@@ -214,9 +217,128 @@ func TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain(t *testing.T) {
 		r.work()
 		whole.flipAt(rackStore+"/MANIFEST", 40)
 		r.start(whole)
-		r.await("it ends or heals", func() bool { return whole.end.Load() != nil || whole.ready() })
-		if whole.ready() || whole.hasSetAside() {
+		r.awaitDisk(away, whole, "acknowledged writes may be lost")
+
+		r.kill(whole) // the verdict is saved
+		whole.flipAt(rackDir+"/"+datadir.MarksFile, 40)
+		r.start(whole)
+		r.awaitDisk(away, whole, "acknowledged writes may be lost")
+		if time.Sleep(10 * time.Second); whole.ready() || whole.hasSetAside() {
 			r.t.Error("the last copy of an acknowledged write was given up")
 		}
+	})
+}
+
+func TestStoreThatCannotBeComparedIsKept(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		m := r.roles()[1]
+		id := m.node().ID()
+		r.kill(m)
+		m.flipAt(rackDir+"/"+datadir.MarksFile, 40)
+		r.restartDamaged(m)
+		r.awaitWhole()
+		kept := rackStore + "/kept-" + id
+		if disk := m.node().Status(r.t.Context()).Disk; !strings.Contains(disk.String(), kept) {
+			r.t.Errorf("the status says: %s", disk)
+		}
+		r.work()
+		r.restartDamaged(m) // a later healing leaves it too
+		r.awaitWhole()
+		if names, _ := m.disk.List(kept); !slices.Contains(names, "MANIFEST") {
+			r.t.Error("the old store was deleted on doubt")
+		}
+	})
+}
+
+// add starts another machine, which joins.
+func (r *rack) add() *rackMachine {
+	n := len(r.machines) + 1
+	m := &rackMachine{rack: r, name: fmt.Sprint("n", n), ip: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), disk: simdisk.NewMem()}
+	m.free.Store(1 << 40)
+	r.machines = append(r.machines, m)
+	for _, each := range r.machines {
+		each.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Voters = 0, 3 }
+	}
+	m.start()
+	r.await(m.name+" has joined", func() bool { return m.node() != nil && m.node().CatchUp(r.t.Context()) == nil })
+	return m
+}
+
+func TestNodeThatKnowsItWasSetBackDoesNotLeadAlone(t *testing.T) {
+	withRack(t, 1, nil, func(r *rack) {
+		first := r.machines[0]
+		snapshot := first.disk.KillClone()
+		witness, away := r.add(), r.add()
+		r.awaitWhole()
+		r.set("order", "paid")
+		r.work()
+		r.kill(first, away)
+		first.disk = snapshot
+		r.start(first)
+		r.awaitDisk(first, first, "waits for "+away.name)
+		r.kill(witness)
+		r.mustNotLead(first)
+		r.kill(first)
+		r.start(first)
+		time.Sleep(time.Second)
+		r.mustNotLead(first)
+		r.start(witness, away)
+		r.awaitWhole()
+		r.mustHave("order", "paid")
+	})
+}
+
+// putAllBack restores every machine from a snapshot. Those of later machines are newer.
+func (r *rack) putAllBack() {
+	var snapshots []*simdisk.Mem
+	for _, m := range r.machines {
+		r.set("newest", m.name)
+		r.work()
+		snapshots = append(snapshots, m.disk.KillClone())
+	}
+	r.kill(r.machines...)
+	for i, m := range r.machines {
+		m.disk = snapshots[i]
+	}
+}
+
+func TestRestoreThatMayLoseAWriteAsksForAPerson(t *testing.T) {
+	for name, restore := range map[string]func(r *rack){
+		"a standby has more": func(r *rack) { r.add(); r.putAllBack() },
+		"a store is damaged": func(r *rack) { r.putAllBack(); r.machines[0].flipAt(rackStore+"/MANIFEST", 40) },
+		"a disk is empty":    func(r *rack) { r.putAllBack(); r.machines[0].disk = simdisk.NewMem() },
+		"manual repair": func(r *rack) {
+			r.putAllBack()
+			r.machines[2].change = func(cfg *Config) { cfg.ManualRepair = true }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, nil, func(r *rack) {
+				restore(r)
+				for _, m := range slices.Backward(r.machines) {
+					r.start(m)
+					time.Sleep(time.Second)
+				}
+				r.mustNotLead(r.machines...)
+				r.awaitPerson(r.machines[2], r.machines[1], "raftcask recover")
+			})
+		})
+	}
+}
+
+func TestRestoreWaitsForAStandbyThatMayHaveMore(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		standby := r.add()
+		r.work()
+		r.kill(standby)
+		r.machines = r.machines[:3]
+		r.putAllBack()
+		r.start(r.machines...)
+		r.mustNotLead(r.machines...)
+		r.awaitDisk(r.machines[2], r.machines[0], "waits for "+standby.name)
+		r.machines = append(r.machines, standby)
+		r.start(standby)
+		r.await("all serve", func() bool { return !slices.ContainsFunc(r.machines, func(m *rackMachine) bool { return !m.ready() }) })
+		r.mustHave("newest", "n3")
 	})
 }

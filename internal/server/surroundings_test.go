@@ -74,7 +74,7 @@ func TestUnreadableKeyIsNotBlamedOnTheDataDirectory(t *testing.T) {
 }
 
 func TestBudgetsFollowTheLimitOfTheMemory(t *testing.T) {
-	for limit, want := range map[int64][2]int64{0: {128, 64}, 256: {64, 32}, 512: {128, 64}, 4096: {256, 64}, 65536: {512, 64}} {
+	for limit, want := range map[int64][2]int64{0: {128, 256}, 256: {64, 32}, 512: {128, 64}, 4096: {256, 512}, 65536: {512, 1024}} {
 		if clients, script := budgets(limit << 20); [2]int64{clients >> 20, script >> 20} != want {
 			t.Errorf("%d MiB: clients get %d, a script %d", limit, clients>>20, script>>20)
 		}

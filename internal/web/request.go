@@ -180,11 +180,15 @@ func (v *Request) discardBody() {
 
 // Send sends a whole answer.
 func (v *Request) Send(status int, contentType string, body []byte) {
+	v.writeHeader(status, contentType, len(body))
+	_ = v.write(body) // if the client has gone, nobody needs the answer
+}
+
+func (v *Request) writeHeader(status int, contentType string, length int) {
 	header := v.W.Header()
 	header.Set("Content-Type", contentType)
-	header.Set("Content-Length", strconv.Itoa(len(body)))
+	header.Set("Content-Length", strconv.Itoa(length))
 	v.W.WriteHeader(status)
-	_ = v.write(body) // if the client has gone, nobody needs the answer
 }
 
 // Text sends a sentence.
@@ -211,13 +215,24 @@ func (v *Request) Stream(chunk []byte) error {
 }
 
 func (v *Request) write(b []byte) error {
-	// The request may have waited. Only the recorders of tests have no deadline.
-	_ = http.NewResponseController(v.W).SetWriteDeadline(time.Now().Add(sendTimeout))
 	defer v.Hold(-len(b))
 	v.Hold(len(b))
+	return v.writeHeld(b)
+}
+
+// writeHeld writes bytes that are counted already.
+func (v *Request) writeHeld(b []byte) error {
+	// The request may have waited. Only the recorders of tests have no deadline.
+	_ = http.NewResponseController(v.W).SetWriteDeadline(time.Now().Add(sendTimeout))
 	_, err := v.W.Write(b)
 	return err
 }
+
+// Abort closes the connection, so that the client cannot take a part of an answer for all of it.
+func (v *Request) Abort() { v.conn.disconnect() }
+
+// Pace must be called after the request has waited with others; see dispatch.Dispatcher.Pace.
+func (v *Request) Pace() { v.conn.router.cfg.Dispatcher.Pace() }
 
 // Refuse sends an error reply as text, with its Status.
 func (v *Request) Refuse(r *command.Reply) {

@@ -68,7 +68,7 @@ var rules = []rule{
 	},
 	{
 		packages: "internal/dispatch",
-		own:      []string{"command", "command/acl", "command/describe", "internal/data/feed", "internal/data/keyspace", "internal/sys/wait", "internal/sys/logging", "internal/data/note", "internal/data/receipt", "internal/dispatch/setting", "internal/dispatch/pubsub"},
+		own:      []string{"command", "command/acl", "command/describe", "internal/data/feed", "internal/data/keyspace", "internal/sys/turns", "internal/sys/wait", "internal/sys/logging", "internal/data/note", "internal/data/receipt", "internal/dispatch/setting", "internal/dispatch/pubsub"},
 		reason:   "the dispatcher stands between the front ends and its backend, and knows neither sockets nor the cluster",
 	},
 	{
@@ -260,10 +260,19 @@ var rules = []rule{
 		reason:   "gossip says who is there; what follows from that, the cluster decides",
 	},
 	{
+		packages: "cluster/internal/placement",
+		reason:   "who votes is a pure function of the members",
+	},
+	{
 		packages: "cluster/internal/saferaft",
 		own:      []string{"cluster/internal/trace", "fsm", "bitcask", "internal/data/...", "internal/sys/..."},
 		others:   []string{raft, hclog, kcompress},
 		reason:   "the guards around raft know raft and the log; what they need of the cluster, they ask through interfaces",
+	},
+	{
+		packages: "cluster/internal/triage",
+		own:      []string{"cluster/datadir"},
+		reason:   "the next step of a healing follows from facts alone, so a test can try all of them",
 	},
 	{
 		packages: "cluster/internal/trace",
@@ -271,7 +280,7 @@ var rules = []rule{
 	},
 	{
 		packages: "cluster/votes",
-		own:      []string{"cluster/internal/saferaft", "bitcask", "internal/sys/host"},
+		own:      []string{"cluster/internal/saferaft", "bitcask", "internal/sys/host", "internal/sys/vfs"},
 		others:   []string{raft, raftBoltdb, boltdb},
 		reason:   "a vote is stored without knowing who asks for it",
 	},
@@ -397,13 +406,13 @@ var rules = []rule{
 	},
 	{
 		packages: "cmd/internal/frometcd",
-		own:      []string{"client", "command", "cmd/internal/cli", "internal/data/mvcc", "internal/etcd/snapshot", "internal/sys/input"},
+		own:      []string{"client", "command", "cmd/internal/cli", "internal/data/mvcc", "internal/etcd/snapshot", "internal/sys/input", "internal/sys/wait"},
 		others:   []string{cobra, pflag, etcdAPI, grpc},
 		reason:   "it reads an etcd by gRPC or from its snapshot, and writes to a cluster by the SDK",
 	},
 	{
 		packages: "cmd/internal/fromredis",
-		own:      []string{"client", "cmd/internal/cli", "internal/sys/input"},
+		own:      []string{"client", "cmd/internal/cli", "command", "internal/sys/input", "internal/sys/wait"},
 		others:   []string{cobra, goRedis, pflag, xSync},
 		reason:   "it reads a Redis server with the client of Redis, and writes to a cluster by the SDK",
 	},

@@ -4,10 +4,12 @@ package etcd
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,8 +46,8 @@ func launch(c *harness.Cluster) {
 	c.StartAll()
 	c.WaitReady()
 	for _, n := range c.Nodes {
-		harness.Eventually(c.T, patience, "feature level 3", func() error {
-			if level, _ := n.Metric("raftcask_feature_level"); level < 3 {
+		harness.Eventually(c.T, patience, "feature level 4", func() error {
+			if level, _ := n.Metric("raftcask_feature_level"); level < 4 {
 				return os.ErrNotExist
 			}
 			return nil
@@ -105,14 +107,49 @@ func startEtcd(t *testing.T) *clientv3.Client {
 
 func startEtcdIn(t *testing.T, data, peer string) *clientv3.Client {
 	t.Helper()
-	program, addr := os.Getenv("RAFTCASK_ETCD"), harness.FreeAddr(t)
-	if program == "" {
-		program = tool(t, "go.etcd.io/etcd/server/v3")
+	addr, _ := startMember(t, etcdProgram(t), "default", data, peer, "default="+peer)
+	return awaitEtcd(t, addr)
+}
+
+// startEtcdCluster runs a real etcd with several members.
+func startEtcdCluster(t *testing.T, size int) (addrs []string, members []*harness.Process) {
+	t.Helper()
+	var peers []string
+	for i := range size {
+		peers = append(peers, fmt.Sprintf("e%d=http://%s", i, harness.FreeAddr(t)))
 	}
-	process := must(harness.StartProcess(exec.Command(program, "--data-dir", data, "--unsafe-no-fsync", "--bcrypt-cost", "4",
+	program := etcdProgram(t)
+	for _, member := range peers {
+		name, peer, _ := strings.Cut(member, "=")
+		addr, process := startMember(t, program, name, filepath.Join(t.TempDir(), "data"), peer, strings.Join(peers, ","))
+		addrs, members = append(addrs, addr), append(members, process)
+	}
+	for _, addr := range addrs {
+		awaitEtcd(t, addr)
+	}
+	return addrs, members
+}
+
+func etcdProgram(t *testing.T) string {
+	t.Helper()
+	if program := os.Getenv("RAFTCASK_ETCD"); program != "" {
+		return program
+	}
+	return tool(t, "go.etcd.io/etcd/server/v3")
+}
+
+func startMember(t *testing.T, program, name, data, peer, cluster string) (string, *harness.Process) {
+	t.Helper()
+	addr := harness.FreeAddr(t)
+	process := must(harness.StartProcess(exec.Command(program, "--name", name, "--data-dir", data, "--unsafe-no-fsync", "--bcrypt-cost", "4",
 		"--listen-client-urls", "http://"+addr, "--advertise-client-urls", "http://"+addr,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)))(t)
+		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", cluster)))(t)
 	t.Cleanup(func() { _ = process.Kill() })
+	return addr, process
+}
+
+func awaitEtcd(t *testing.T, addr string) *clientv3.Client {
+	t.Helper()
 	client := dial(t, clientv3.Config{Endpoints: []string{addr}})
 	harness.Eventually(t, patience, "etcd serves", func() error {
 		_, err := client.Get(testContext(t), "key")

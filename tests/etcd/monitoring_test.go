@@ -51,6 +51,7 @@ func TestAlertsForEtcdWork(t *testing.T) {
 	await(`sum(etcd_server_has_leader) == 3 and sum(etcd_server_is_leader) == 1 and absent(ALERTS{alertname=~"NoLeader|MemberDown|Fragmented"})`)
 	await(`sum(grpc_server_handled_total{grpc_method="Put", grpc_code="OK"}) == 1 and min(etcd_server_quota_backend_bytes - etcd_mvcc_db_total_size_in_bytes) > 0`)
 	await(`sum(etcd_disk_wal_fsync_duration_seconds_count) > 0 and sum(etcd_network_peer_round_trip_time_seconds_count) > 0`)
+	await(`count(etcd_network_peer_sent_bytes_total > 0) == 6 and count(etcd_network_peer_received_bytes_total > 0) == 6`)
 
 	cluster.Leader().Kill()
 	await(`sum(etcd_server_has_leader) == 2 and count(ALERTS{alertname="MemberDown"}) and on () absent(ALERTS{alertname="NoLeader"})`)

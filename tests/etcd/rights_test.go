@@ -8,6 +8,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
 // enableLogins adds root, and some users who each have the keys that begin with their name. It
@@ -62,8 +64,42 @@ func TestLockSurvivesAuthEnable(t *testing.T) {
 	must(anybody.Put(ctx, "alice/lock", "", clientv3.WithLease(lease)))(t)
 	as := enableLogins(t, anybody, "alice", "bob")
 	must(as("alice").KeepAliveOnce(ctx, lease))(t)
-	if _, err := as("bob").KeepAliveOnce(ctx, lease); err == nil {
-		t.Error("a user without the right to its key renews the lease")
+	r, err := as("bob").KeepAliveOnce(ctx, lease)
+	wantError(t, "a renewal without the right to its key", rpctypes.ErrPermissionDenied, r, err)
+}
+
+func TestWhoeverMayWriteItsKeysMayUseALease(t *testing.T) {
+	t.Parallel()
+	ctx, as := testContext(t), enableLogins(t, connect(t, start(t, 3).Nodes...), "alice", "bob")
+	root, alice, bob := as("root"), as("alice"), as("bob")
+	for range 10 { // through all nodes, which may lack the last put
+		lease := must(root.Grant(ctx, 1000))(t).ID
+		must(alice.Put(ctx, "alice/alive", "", clientv3.WithLease(lease)))(t)
+		revoked, err := bob.Revoke(ctx, lease)
+		wantError(t, "a stranger's revocation", rpctypes.ErrPermissionDenied, revoked, err)
+		if r := must(alice.KeepAliveOnce(ctx, lease))(t); r.TTL != 1000 {
+			t.Errorf("the renewal: %v", r)
+		}
+		if r := must(alice.TimeToLive(ctx, lease, clientv3.WithAttachedKeys()))(t); len(r.Keys) != 1 {
+			t.Errorf("the keys: %v", r)
+		}
+		must(alice.Revoke(ctx, lease))(t)
+		if r := must(alice.Get(ctx, "alice/alive"))(t); r.Count != 0 {
+			t.Errorf("after the revocation: %v", r)
+		}
+	}
+}
+
+func TestRuleAgainstEtcdShutsRootOut(t *testing.T) {
+	t.Parallel()
+	ctx, n := testContext(t), start(t, 1).Nodes[0]
+	root := enableLogins(t, connect(t, n))("root")
+	ok(t, harness.DialRedis(t, n.Resp), "ACL SETUSER root -etcd")
+	put, err := root.Put(ctx, "key", "")
+	wantError(t, "a put", rpctypes.ErrPermissionDenied, put, err)
+	blob, err := must(pb.NewMaintenanceClient(root.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{}))(t).Recv()
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("a snapshot: %d bytes, %v", len(blob.GetBlob()), err)
 	}
 }
 

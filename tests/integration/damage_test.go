@@ -77,6 +77,36 @@ func TestDamagedVotesHealWithoutACommand(t *testing.T) {
 	}
 }
 
+// TestAdviceForALastCopyBringsEveryKindOfDataBack follows the steps that a last copy prints, with a
+// directory that no node can open any more.
+func TestAdviceForALastCopyBringsEveryKindOfDataBack(t *testing.T) {
+	t.Parallel()
+	etcd := harness.FreeAddr(t)
+	last, live := harness.StartCluster(t, 1, "--etcd-addr", etcd), harness.StartCluster(t, 1).Nodes[0]
+	n := last.Nodes[0]
+	awaitReply(t, n, "INFO raft", "raft_feature_level:4")
+	awaitReply(t, live, "INFO raft", "raft_feature_level:4")
+	talk(t, harness.DialRedis(t, live.Resp), "RPUSH list new", "1")
+	wantOfEtcd(t, etcd, "kv/put", `{"key":"aw==","value":"dg=="}`, `"revision"`)
+	talk(t, harness.DialRedis(t, n.Resp), "ACL SETUSER ada on", "OK", "SET string v", "OK", "HSET hash f v", "1", "RPUSH list job", "1",
+		"ZADD sorted 1 m", "1", "XADD stream 1-1 f v", "1-1", "SELECT 2", "OK", "SADD set m", "1")
+	n.Kill()
+	flipByte(t, filepath.Join(datadir.Group(n.Data), "cask", "MANIFEST"), 40)
+
+	saved := filepath.Join(t.TempDir(), "copy")
+	harness.RunCLI(t, time.Minute, "cask", "salvage", n.Data, saved) // its exit code tells of the damage
+	harness.MustCLI(t, time.Minute, "restore", saved, "--all", "--merge", "--addr", live.Resp)
+	talk(t, harness.DialRedis(t, live.Resp), "GET string", "v", "HGET hash f", "v", "LRANGE list 0 -1", "[new job]",
+		"ZRANGE sorted 0 -1", "[m]", "XLEN stream", "1", "SELECT 2", "OK", "SMEMBERS set", "[m]")
+
+	n.RemoveData()
+	harness.MustCLI(t, time.Minute, "recover", "--backup", saved, n.Data, "--id", n.ID)
+	n.Start()
+	n.WaitReady()
+	wantOfEtcd(t, etcd, "kv/range", `{"key":"aw=="}`, `"value":"dg=="`)
+	talk(t, harness.DialRedis(t, n.Resp), "ACL USERS", "[ada default]")
+}
+
 // findInFiles returns the first file below dir that has the extension and contains the text, and
 // the offset of the text.
 func findInFiles(t *testing.T, dir, extension string, text []byte) (file string, offset int64) {

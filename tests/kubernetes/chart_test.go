@@ -151,6 +151,7 @@ secretName: "007"
 tls: {secretName: certificate}
 storage: {size: 1Ti, className: fast}
 settings: {max-clients: 1000000, read-lease: true, audit-log: "/data/a: b"}
+zone: {fromLabel: topology.kubernetes.io/zone}
 antiAffinity: preferred
 nodeSelector: {disk: nvme}
 tolerations: [{key: database, operator: Exists}]
@@ -167,6 +168,11 @@ func TestValuesReachThePods(t *testing.T) {
 		if !slices.Contains(pod.Containers[0].Args, want) {
 			t.Errorf("%q is not in %q", want, pod.Containers[0].Args)
 		}
+	}
+	if !slices.ContainsFunc(pod.Containers[0].Env, func(v core.EnvVar) bool {
+		return v.Name == "RAFTCASK_ZONE" && v.ValueFrom.FieldRef.FieldPath == "metadata.labels['topology.kubernetes.io/zone']"
+	}) {
+		t.Errorf("the zone is not in %v", pod.Containers[0].Env)
 	}
 	if len(pod.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution) != 1 {
 		t.Errorf("affinity: %v", pod.Affinity)

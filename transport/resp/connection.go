@@ -192,7 +192,7 @@ func (c *session) hello(args [][]byte) {
 		}
 	})
 	c.client.Name = c.profile.name
-	c.replyIn(command.Map(
+	fields := []command.Reply{
 		command.BulkString("server"), command.BulkString("redis"),
 		command.BulkString("version"), command.BulkString(Version),
 		command.BulkString("proto"), command.Int(int64(proto)),
@@ -200,7 +200,11 @@ func (c *session) hello(args [][]byte) {
 		command.BulkString("mode"), command.BulkString("standalone"),
 		command.BulkString("role"), command.BulkString(c.srv.role()),
 		command.BulkString("modules"), command.Array(),
-	), proto)
+	}
+	if zone := c.srv.cfg.Zone; zone != "" {
+		fields = append(fields, command.BulkString("availability_zone"), command.BulkString(zone))
+	}
+	c.replyIn(command.Map(fields...), proto)
 }
 
 // helloOptions reads the arguments of HELLO after the version. Without AUTH, the result user is

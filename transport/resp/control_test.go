@@ -47,6 +47,8 @@ func TestPausedClientsWait(t *testing.T) {
 	id := other.id()
 	c.ask("CLIENT PAUSE 1000000 WRITE", "+OK\r\n")
 	other.ask("GET k", "$-1\r\n")
+	other.send(encode("EVAL_RO", "return 1", "0"))
+	other.next()
 	other.send(encode("SET", "k", "v"))
 	eventually(t, "the write has arrived", func() bool {
 		c.send(encode("CLIENT", "LIST", "ID", id))

@@ -166,8 +166,10 @@ func dial(t testing.TB, srv *Server) *client {
 	return &client{t: t, conn: conn.(*net.TCPConn), in: bufio.NewReader(conn)}
 }
 
+// send gives the request and its reply their own patience.
 func (c *client) send(s string) {
 	c.t.Helper()
+	_ = c.conn.SetDeadline(time.Now().Add(patience)) // if it fails, so does the write
 	if _, err := io.WriteString(c.conn, s); err != nil {
 		c.t.Fatalf("send: %v", err)
 	}
@@ -232,14 +234,14 @@ func readRaw(in *bufio.Reader) (string, error) {
 	default:
 		return line, nil
 	}
+	whole := []byte(line)
 	for range n {
 		elem, err := readRaw(in)
-		line += elem
-		if err != nil {
-			return line, err
+		if whole = append(whole, elem...); err != nil {
+			return string(whole), err
 		}
 	}
-	return line, nil
+	return string(whole), nil
 }
 
 // bulk is a bulk string of RESP.

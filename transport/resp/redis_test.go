@@ -119,9 +119,6 @@ func (p *pair) again() {
 
 func (p *pair) both(args ...string) (want, got string) {
 	for _, c := range []*client{p.theirs, p.ours} {
-		if err := c.conn.SetDeadline(time.Now().Add(patience)); err != nil {
-			c.t.Fatal(err)
-		}
 		c.send(encode(args...))
 	}
 	return p.theirs.next(), p.ours.next()

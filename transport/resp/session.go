@@ -251,6 +251,7 @@ func (c *session) read() (int, error) {
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
+		c.srv.dispatcher.Pace()
 		if told, err := c.tell(); told || err != nil {
 			if err != nil {
 				return 0, err

@@ -25,7 +25,8 @@ import (
 const VirtualAddr = "127.0.0.1"
 
 // virtualHosts has the host.Host of each test that runs in virtual time, by its testing.TB.
-var virtualHosts sync.Map
+// virtualNets has its *simnet.Net.
+var virtualHosts, virtualNets sync.Map
 
 // RanInVirtualTime runs a test in a synctest bubble, beside other tests, so that it waits for no
 // real clock. Its network is in memory, and its disk is real. Inside the bubble the result is
@@ -85,11 +86,13 @@ func startBubble(t *testing.T, test func(*testing.T)) *bubble {
 func (b *bubble) run(t *testing.T, test func(*testing.T)) {
 	b.mark.Store(new(regexp.MustCompile(`synctest bubble \d+\b.`).FindString(string(debug.Stack()))))
 	boot := time.Now()
+	virtualNet := simnet.New(1)
+	virtualNets.Store(t, virtualNet)
 	virtualHosts.Store(t, host.Host{
-		Network:   simnet.New(1).Start(netip.MustParseAddr(VirtualAddr)),
+		Network:   virtualNet.Start(netip.MustParseAddr(VirtualAddr)),
 		SinceBoot: func() (string, time.Duration) { return "virtual", time.Since(boot) },
 	})
-	t.Cleanup(func() { virtualHosts.Delete(t) })
+	t.Cleanup(func() { virtualHosts.Delete(t); virtualNets.Delete(t) })
 	go func() {
 		for wait.For(t.Context(), 20*time.Millisecond) {
 			b.moved.Store(true)
@@ -149,6 +152,17 @@ func Host(t testing.TB) host.Host {
 	found, _ := virtualHosts.Load(t)
 	h, _ := found.(host.Host) // the zero value is the real computer
 	return h
+}
+
+// Delay makes all that a test in virtual time sends arrive later.
+func Delay(t testing.TB, delay time.Duration) {
+	found, _ := virtualNets.Load(t)
+	n, ok := found.(*simnet.Net)
+	if !ok {
+		t.Fatal("only a test in virtual time can have a delay")
+	}
+	addr := netip.MustParseAddr(VirtualAddr)
+	n.Delay(addr, addr, delay)
 }
 
 // Network returns the network of a test.

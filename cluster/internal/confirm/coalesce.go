@@ -4,83 +4,114 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Coalescer lets many callers share the answer to one question. It never asks twice at the same
-// time. An answer serves everybody who was waiting when the question was asked, and nobody who came
-// later.
-type Coalescer struct {
+// maxQuestions limits the questions that are under way. Only nodes that do not answer reach it.
+const maxQuestions = 32
+
+// Coalescer lets many callers share the answer to one question. An answer serves everybody who was
+// waiting when the question was asked, and nobody who came later.
+//
+// Questions may overlap, and then their answers arrive in any order. So each caller gets the answer
+// to its own question from Wait. A variable with the last answer could hold that to an earlier one.
+type Coalescer[T any] struct {
 	wake wait.Signal
 
 	mu   sync.Mutex
-	next *waiting // callers who wait for the next answer; nil if there are none
+	next *waiting[T] // callers who wait for the next answer; nil if there are none
 	over bool
 }
 
 // waiting is a set of callers who get the same answer.
-type waiting struct {
-	done chan struct{}
-	err  error // set before done is closed
+type waiting[T any] struct {
+	done   chan struct{}
+	answer T // set before done is closed, as is err
+	err    error
 }
 
 // NewCoalescer returns a Coalescer that asks nothing until Run is called.
-func NewCoalescer() Coalescer { return Coalescer{wake: wait.NewSignal()} }
+func NewCoalescer[T any]() Coalescer[T] { return Coalescer[T]{wake: wait.NewSignal()} }
 
 // join adds the caller to those who get the next answer, and returns them. It returns nil if there
 // will be no more answers. The question is asked even if the caller does not wait.
-func (c *Coalescer) join() *waiting {
+func (c *Coalescer[T]) join() *waiting[T] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.over {
 		return nil
 	}
 	if c.next == nil {
-		c.next = &waiting{done: make(chan struct{})}
+		c.next = &waiting[T]{done: make(chan struct{})}
 	}
 	c.wake.Notify()
 	return c.next
 }
 
 // Ask makes sure that the question will be asked after this call. It does not wait for the answer.
-func (c *Coalescer) Ask() { c.join() }
+func (c *Coalescer[T]) Ask() { c.join() }
 
 // Wait waits for the answer to a question that is asked after this call has begun.
-func (c *Coalescer) Wait(ctx context.Context) error {
+func (c *Coalescer[T]) Wait(ctx context.Context) (answer T, err error) {
 	mine := c.join()
 	if mine == nil {
-		return ErrClosed
+		return answer, ErrClosed
 	}
 	select {
 	case <-mine.done:
-		return mine.err
+		return mine.answer, mine.err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %s", ErrNotConfirmed, propose.CauseText(ctx.Err()))
+		return answer, fmt.Errorf("%w: %s", ErrNotConfirmed, propose.CauseText(ctx.Err()))
 	}
 }
 
-// Run asks whenever somebody has joined. When ctx ends, those who still wait get ErrClosed.
-func (c *Coalescer) Run(ctx context.Context, ask func() error) {
+// Run asks whenever somebody has joined. The next question leaves when the last one is answered, or
+// after the time that gap returns, unless that is 0. gap may be nil. When ctx ends, those who still
+// wait get ErrClosed.
+func (c *Coalescer[T]) Run(ctx context.Context, gap func() time.Duration, ask func() (T, error)) {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	slots := make(chan struct{}, maxQuestions)
 	for {
 		select {
 		case <-ctx.Done():
-			c.answer(true, func() error { return ErrClosed })
+			c.answer(true, func() (none T, _ error) { return none, ErrClosed })
 			return
 		case <-c.wake:
-			c.answer(false, ask)
 		}
+		var pause time.Duration
+		if gap != nil {
+			pause = gap()
+		}
+		if pause == 0 {
+			c.answer(false, ask)
+			continue
+		}
+		slots <- struct{}{}
+		answered, late := make(chan struct{}), time.NewTimer(pause)
+		asking.Go(func() {
+			c.answer(false, ask)
+			close(answered)
+			<-slots
+		})
+		select {
+		case <-answered:
+		case <-late.C:
+		}
+		late.Stop()
 	}
 }
 
-func (c *Coalescer) answer(last bool, ask func() error) {
+func (c *Coalescer[T]) answer(last bool, ask func() (T, error)) {
 	c.mu.Lock()
 	now := c.next
-	c.next, c.over = nil, last
+	c.next, c.over = nil, c.over || last
 	c.mu.Unlock()
 	if now != nil {
-		now.err = ask()
+		now.answer, now.err = ask()
 		close(now.done)
 	}
 }

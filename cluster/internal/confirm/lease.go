@@ -80,8 +80,9 @@ func (l *lease) begin() leaseRequest {
 func (l *lease) extend(term uint64, r leaseRequest) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.length > 0 && r.ended == l.ended && l.over != term {
-		l.term, l.until = term, r.since+l.length*9/10
+	until := r.since + l.length*9/10
+	if l.length > 0 && r.ended == l.ended && l.over != term && until > l.until { // a later round may have ended first
+		l.term, l.until = term, until
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/propose"
@@ -21,15 +22,17 @@ const (
 
 // poll asks voters for their term. Each question beyond a majority would only cost two nodes some
 // processor time. So it asks the voters that agreed first last time, and the rest when one of these
-// fails or is late. Only one goroutine at a time uses a poll.
+// fails or is late. Runs may overlap: each counts only the answers to its own questions.
 type poll struct {
 	group uint32
 	call  func(ctx context.Context, node string, req []byte) ([]byte, error)
 
-	id       uint64
+	id   atomic.Uint64  // of the last run
+	asks sync.WaitGroup // calls that may go on until the context of their run ends
+
+	mu       sync.Mutex
 	quickest []string
 	askedAll time.Time
-	asks     sync.WaitGroup // calls that may go on until the context of their run ends
 }
 
 // answer is what a voter has said.
@@ -45,8 +48,7 @@ func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64
 	if needed <= 0 {
 		return true, nil
 	}
-	p.id++
-	id, answers := p.id, make(chan answer, len(voters))
+	id, answers := p.id.Add(1), make(chan answer, len(voters))
 	ask := func(some []string) {
 		for _, v := range some {
 			p.asks.Go(func() { answers <- p.question(ctx, v, id, term, promise) })
@@ -67,7 +69,9 @@ func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64
 				if agreed = append(agreed, a.voter); len(agreed) < needed {
 					continue
 				}
+				p.mu.Lock()
 				p.quickest = agreed
+				p.mu.Unlock()
 				return promised, nil
 			}
 			if err = a.err; errors.Is(err, propose.ErrNotLeader) {
@@ -82,6 +86,8 @@ func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64
 
 // split divides the voters into those who are asked at once, and the rest.
 func (p *poll) split(voters []string, needed int) (first, rest []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for _, v := range voters {
 		if slices.Contains(p.quickest, v) {
 			first = append(first, v)

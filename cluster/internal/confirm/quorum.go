@@ -28,7 +28,7 @@ func (r *Rounds) Holds(c Claim, self string) bool {
 	return leads && votes && term == c.Term && slices.Equal(sorted(append(voters, self)), sorted(c.Voters))
 }
 
-// Quorum finds the majority for the claims of a follower. Only one goroutine may use it.
+// Quorum finds the majority for the claims of a follower.
 type Quorum struct{ poll poll }
 
 // NewQuorum returns a Quorum. The arguments are as in Options.

@@ -28,7 +28,7 @@ var (
 	ErrClosed       = errors.New("cluster: closed")                                     // the node or the group is closed
 )
 
-// Options of Rounds. All are needed.
+// Options of Rounds. All but Gap are needed.
 type Options struct {
 	Group uint32
 	// Leading returns the term in which this node leads and is ready to serve; ok is false if it is
@@ -44,6 +44,8 @@ type Options struct {
 	Clock     *clock.Steady
 	Stalled   func() error // returns an error while this node's disk hangs: then the voters must be free to elect another leader
 	Stats     *Stats
+	// Gap returns the time after which a round may follow one that has not ended, or 0 if none may.
+	Gap func() time.Duration
 }
 
 // Stats counts reads, and the rounds that confirm them. Several Rounds may share one Stats.
@@ -58,13 +60,15 @@ type Stats struct{ Reads, Rounds, RoundsFailed atomic.Uint64 }
 // began. raft.VerifyLeader cannot be used: it counts answers to messages that were sent before the
 // read, and answers from non-voters.
 //
-// Only one round runs at a time. A round serves every read that arrived before its start.
+// A round serves the reads that arrived before its start. Between nodes that are far apart, rounds
+// overlap. The argument is about one round, so it holds in whichever order they end. So does that
+// for a lease, which counts from the start of the round that has got the promises.
 type Rounds struct {
 	opts  Options
 	lease lease
 	poll  poll
 
-	reads  Coalescer
+	reads  Coalescer[struct{}]
 	ctx    context.Context
 	cancel context.CancelFunc
 	worker sync.WaitGroup
@@ -72,13 +76,13 @@ type Rounds struct {
 
 // New starts a goroutine. Stop ends it.
 func New(opts Options) *Rounds {
-	r := &Rounds{opts: opts, reads: NewCoalescer(), lease: lease{now: opts.Clock.Now, stalled: opts.Stalled}}
+	r := &Rounds{opts: opts, reads: NewCoalescer[struct{}](), lease: lease{now: opts.Clock.Now, stalled: opts.Stalled}}
 	r.poll.group, r.poll.call = opts.Group, opts.Call
 	if opts.Leases {
 		r.lease.length = time.Duration(leaseShare * float64(opts.Heartbeat))
 	}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.worker.Go(func() { r.reads.Run(r.ctx, r.ask) })
+	r.worker.Go(func() { r.reads.Run(r.ctx, opts.Gap, func() (struct{}, error) { return struct{}{}, r.ask() }) })
 	return r
 }
 
@@ -93,7 +97,8 @@ func (r *Rounds) Stop() {
 // confirms that this node leads.
 func (r *Rounds) Confirm(ctx context.Context) error {
 	r.opts.Stats.Reads.Add(1)
-	return r.reads.Wait(ctx)
+	_, err := r.reads.Wait(ctx)
+	return err
 }
 
 // ask runs one round.

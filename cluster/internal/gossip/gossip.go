@@ -40,6 +40,7 @@ type Member struct {
 	HTTPAddr     string `json:"h,omitempty"`
 	Version      string `json:"v,omitempty"`
 	ClusterID    string `json:"c,omitempty"`
+	Zone         string `json:"a,omitempty"`
 	Expect       int    `json:"e,omitempty"`
 	Removed      bool   `json:"x,omitempty"`
 	NonVoter     bool   `json:"n,omitempty"`
@@ -249,7 +250,7 @@ func (g *Gossip) SetSelf(m Member) error {
 		most -= clusterIDBytes // leave room for the id of the cluster that this node will join
 	}
 	if len(data) > most {
-		return fmt.Errorf("%w: the addresses and the version take %d bytes of gossip metadata, %d are allowed", datadir.ErrConfig, len(data), most)
+		return fmt.Errorf("%w: the addresses, the zone and the version take %d bytes of gossip metadata, %d are allowed", datadir.ErrConfig, len(data), most)
 	}
 	g.meta.Store(&data)
 	g.clusterID.Store(&m.ClusterID)

@@ -117,6 +117,11 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 			if t.commits.dropIfOver(id, l) {
 				return
 			}
+			// raft's requests to a far follower do not keep this connection in use, and a new one
+			// would delay the news of a commit by several round trips.
+			if req, target, _ := t.commits.next(l, 0); t.far(id) {
+				t.sendCommit(id, target, &req)
+			}
 		case <-l.wake:
 			index, patient := t.commits.untold(l)
 			if index == 0 {
@@ -129,11 +134,17 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 				case <-time.After(tellAfter):
 				}
 			}
-			// The commit index is read first. If this node leads afterwards, it is of that term.
-			if req, target, news := t.commits.next(l, index); news && t.logs.Leads(req.Term) && t.watch.Stalled() == nil {
-				_ = t.call(id, target, &req, new(raft.AppendEntriesResponse)) // raft tells it later
+			if req, target, news := t.commits.next(l, index); news {
+				t.sendCommit(id, target, &req)
 			}
 		}
+	}
+}
+
+func (t *Transport) sendCommit(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest) {
+	// The commit index was read before. If this node leads now, it is of that term.
+	if t.logs.Leads(req.Term) && t.watch.Stalled() == nil {
+		_ = t.call(id, target, req, new(raft.AppendEntriesResponse)) // raft tells it later
 	}
 }
 

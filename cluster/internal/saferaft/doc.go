@@ -7,7 +7,8 @@
 //	             (#612), a silent or crashed leader is noticed in time, a candidate is a voter
 //	             that has no leader, a node that loses its vote keeps nobody else from leading,
 //	             snapshots are compressed and sent one at a time, entries are sent in a binary
-//	             form or in parts, and a follower whose answer is not needed rests
+//	             form or in parts, a follower whose answer is not needed rests, and requests to one
+//	             that is far away overlap
 //	Stream       raft's connections, which end with the transport
 //	Log          a leader's sync runs while the followers store the entry; a failed sync ends the
 //	             process

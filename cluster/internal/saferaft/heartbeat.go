@@ -18,8 +18,8 @@ import (
 // confirm). If this node votes for another node at the same moment, the old leader steps down one
 // time-out later, as if the answer had been delayed.
 //
-// If raft is busy with one request for longer than Timing.StallLimit, the transport stops answering
-// for it, so that the leader notices.
+// If raft is busy with one request for longer than Timing.StallLimit and the syncs of an append, the
+// transport stops answering for it, so that the leader notices.
 
 // heartbeatWait is how long a heartbeat waits for raft. An idle raft takes it immediately, and
 // learns that its leader is alive.
@@ -48,12 +48,35 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 		return
 	}
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if ok && time.Since(t.taken.Get()) < t.watch.limit && t.logs.Follows(string(req.ID), req.Term) {
+	if ok && time.Since(t.taken.Get()) < t.watch.longestRequest() && t.logs.Follows(string(req.ID), req.Term) {
 		t.Heard.SetNow()
 		rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
 		return
 	}
+	if !ok {
+		t.pass(rpc)
+		return
+	}
+	leader, to, from := string(req.ID), rpc.RespChan, make(chan raft.RPCResponse, 1)
+	t.calling.Store(&leader)
+	defer t.calling.CompareAndSwap(&leader, nil)
+	rpc.RespChan = from
 	t.pass(rpc)
+	select {
+	case answer := <-from:
+		to <- answer
+	case <-t.closing:
+	}
+}
+
+// Calling returns the sender of a heartbeat for which raft has had no time yet, or "". On a slow
+// disk, raft needs seconds to store the term of a new leader. Meanwhile this node can pass commands
+// on to that node, which refuses them if it does not lead.
+func (t *Transport) Calling() string {
+	if id := t.calling.Load(); id != nil {
+		return *id
+	}
+	return ""
 }
 
 // moment is a point in time that any goroutine may read and set.

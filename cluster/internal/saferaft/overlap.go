@@ -23,8 +23,8 @@ import (
 //   - The leader counts itself when StoreLogs returns. If it is the only voter, it needs nobody
 //     else to commit the entry, so StoreLogs syncs first (mayOverlap).
 //   - The leader counts a follower that says yes to a request with entries. The transport holds
-//     that answer back until the leader has synced these entries, too (Transport.AppendEntries). So
-//     a leader commits, applies and shows nothing that it can still lose.
+//     that answer back until the leader has synced these entries, too (Transport.AppendEntries,
+//     pipeline.receive). So a leader commits, applies and shows nothing that it can still lose.
 //   - When the voters change, the leader counts anew, and may be the only voter left. So StoreLogs
 //     syncs the entry that changes the voters, and all earlier ones.
 //   - When a follower has received a snapshot, the leader counts it for the snapshot's last entry.
@@ -98,9 +98,7 @@ func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{e
 
 // StoreLogs implements raft.LogStore.
 func (l *Log) StoreLogs(entries []*raft.Log) error {
-	done := l.watch.Begin("append to the log")
 	err := l.store(entries)
-	done()
 	if err == nil {
 		err = l.NoteFirst()
 	}
@@ -132,9 +130,13 @@ func (l *Log) store(entries []*raft.Log) error {
 	took := l.stopwatch()
 	if !l.mayOverlap(entries) {
 		defer took.note(trace.Store, "", entries)
+		done := l.watch.BeginSyncs("append to the log", 1)
+		defer done()
 		return l.LogStore.StoreLogs(entries)
 	}
+	done := l.watch.Begin("append to the log")
 	err := l.WriteLogs(entries)
+	done()
 	took.note(trace.Append, "", entries)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -171,7 +173,7 @@ func (l *Log) run() {
 	for l.failed == nil && l.synced < l.written {
 		covers, last, syncLog := l.written, l.last, l.syncLog
 		l.mu.Unlock()
-		done := l.watch.Begin("sync the log")
+		done := l.watch.BeginSyncs("sync the log", 1)
 		took := l.stopwatch()
 		err := syncLog() // LogStore ends the process if this fails
 		took.noteSync(last)

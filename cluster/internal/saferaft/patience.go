@@ -19,6 +19,8 @@ type Patience struct {
 	began   time.Time        // start of the current period
 	due     time.Time        // when the next tick should come
 	woke    time.Time        // when a tick last came late
+	sync    time.Duration    // see SetPace
+	trip    time.Duration
 }
 
 const (
@@ -51,6 +53,29 @@ func (p *Patience) Now() time.Duration {
 	defer p.mu.Unlock()
 	p.turnLocked()
 	return min(max(patienceFactor*max(p.longest[0], p.longest[1]), p.usual), patienceLimit*p.usual)
+}
+
+// SetPace tells how long a sync and a round trip usually take among the nodes that an election needs.
+func (p *Patience) SetPace(sync, trip time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sync, p.trip = sync, trip
+}
+
+// election returns how much longer than usual an election may take. The candidate stores its term
+// and its vote, with two syncs each, and then a voter does the same. A new connection, the pre-vote
+// and the vote need five round trips. A candidate that gave up earlier could never win.
+func (p *Patience) election() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(9*p.sync+5*p.trip-p.usual/2, 0).Truncate(p.usual / 5) // each change restarts raft's timers
+}
+
+// roundTrip returns the round trip of SetPace.
+func (p *Patience) roundTrip() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.trip
 }
 
 // Tick records how late this call is. The next call should come after the time next.

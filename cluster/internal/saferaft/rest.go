@@ -50,11 +50,14 @@ func (c *commits) restsLocked(id raft.ServerID, entries []*raft.Log, voters []st
 }
 
 func isLarge(entries []*raft.Log) bool {
-	size := 0
+	return sizeOf(entries) >= restBytes || len(entries) >= MaxAppendEntries
+}
+
+func sizeOf(entries []*raft.Log) (size int) {
 	for _, e := range entries {
 		size += len(e.Data) + len(e.Extensions)
 	}
-	return size >= restBytes || len(entries) >= MaxAppendEntries
+	return size
 }
 
 // rest waits for restTime, or until the given channel is closed.

@@ -23,16 +23,12 @@ const leadsLook = 500 * time.Millisecond
 // sendEntries returns an error only when the node answers again, when this node no longer leads, or
 // when the transport is closed.
 func (t *Transport) sendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	// A deposed leader may build one more request in its old term, from the next leader's log and
-	// commit index. The receiver would commit entries that a late request of that term can replace.
-	if !t.logs.Leads(req.Term) {
-		return raft.ErrNotLeader
-	}
-	if err := t.awaitRemoval(id, req); err != nil {
+	if err := t.prepare(id, req); err != nil {
 		return err
 	}
 	err := t.call(id, target, req, resp)
 	if err == nil {
+		t.stepBack(id, req, resp)
 		return nil
 	}
 	answered := t.pulses.get(id).next()
@@ -50,6 +46,17 @@ func (t *Transport) sendEntries(id raft.ServerID, target raft.ServerAddress, req
 	return err
 }
 
+// prepare completes a request that raft has built, and returns nil when it may be sent.
+func (t *Transport) prepare(id raft.ServerID, req *raft.AppendEntriesRequest) error {
+	t.extend(id, req)
+	// A deposed leader may build one more request in its old term, from the next leader's log and
+	// commit index. The receiver would commit entries that a late request of that term can replace.
+	if !t.logs.Leads(req.Term) {
+		return raft.ErrNotLeader
+	}
+	return t.awaitRemoval(id, req)
+}
+
 // next returns a channel that is closed when the node answers its next heartbeat.
 func (p *pulse) next() <-chan struct{} {
 	p.mu.Lock()
@@ -63,7 +70,7 @@ func (p *pulse) next() <-chan struct{} {
 // askVote calls the function ask, which requests a vote, and sets *term to the term in the answer.
 // If that fails, raft may have used an old connection (connPool) that broke when the other node or
 // a firewall restarted. So askVote immediately tries again. Otherwise the election would lack that
-// vote.
+// vote. It also asks again if a slow disk needs longer for the vote than a request may take.
 //
 // A node whose disk hangs asks for no votes, because it could not commit anything.
 func (t *Transport) askVote(term *uint64, ask func() error) error {
@@ -72,7 +79,7 @@ func (t *Transport) askVote(term *uint64, ask func() error) error {
 	}
 	began := time.Now()
 	err := ask()
-	for tries := 0; err != nil && tries < connPool && time.Since(began) < t.patience.usual; tries++ {
+	for tries := 0; err != nil && tries < connPool && time.Since(began) < t.patience.usual+t.patience.election(); tries++ {
 		err = ask()
 	}
 	if err != nil {

@@ -20,7 +20,8 @@ import (
 // the silence has lasted long enough.
 //
 // If the voters can agree on a candidate among themselves, the silence is first reported as a Loss.
-// raft then waits half a time-out longer, because TakeOver works only on a follower.
+// raft then waits half a time-out and the time of an election longer, because TakeOver works only on
+// a follower.
 
 // silence decides when the leader has been silent for long enough. Only one goroutine uses it.
 type silence struct {
@@ -75,12 +76,20 @@ func (s *silence) lost() bool {
 	return !s.contact.IsZero() && s.lasted >= time.Duration(float64(s.heartbeat)*leastSilence)
 }
 
+// mayBeElection reports whether the candidate that has this node's vote may still be winning. A
+// node that knows no leader had its last contact when it gave that vote, and the election may take
+// slow more than usual. Without this time, two far voters could end each other's elections for ever.
+func (s *silence) mayBeElection(leader raft.ServerID, slow time.Duration) bool {
+	return leader == "" && s.lasted < s.heartbeat+slow
+}
+
 // WatchSilence lets raft notice a silent leader in time, until ctx ends. The function votersAgree
 // reports whether the owner acts on a Loss.
 func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Logger, votersAgree func() bool) {
+	var election time.Duration
 	set := func(timeout time.Duration) {
 		conf := r.ReloadableConfig()
-		conf.HeartbeatTimeout, conf.ElectionTimeout = timeout, timeout
+		conf.HeartbeatTimeout, conf.ElectionTimeout = timeout, timeout+election
 		if err := r.ReloadConfig(conf); err != nil {
 			log.Warn("raft refused a change of its configuration", "error", err)
 		}
@@ -97,12 +106,16 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 			t.patience.Note(watch.looked.Sub(last)) // the leader was silent for at least this long
 		}
 		last, lastTerm = contact, term
-		var delay time.Duration
+		delay, slow := time.Duration(0), t.patience.election()
 		if state == raft.Follower && votersAgree() {
-			delay = t.patience.usual / 2
+			delay = t.patience.usual/2 + slow
 		}
-		if timeout := t.heartbeatTimeout(state, contact); timeout != watch.heartbeat || delay != watch.delay {
-			watch.heartbeat, watch.delay = timeout, delay
+		if timeout := t.heartbeatTimeout(state, contact); timeout != watch.heartbeat || delay != watch.delay || slow != election {
+			if slow != election && state == raft.Candidate {
+				election = slow
+				set(timeout + 1) // a candidate reads the time-outs again when this one becomes shorter
+			}
+			watch.heartbeat, watch.delay, election = timeout, delay, slow
 			set(timeout + delay)
 		}
 		if state != raft.Follower {
@@ -114,21 +127,21 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 			set(watch.heartbeat + delay)
 		}
 		// A node that has just woken up listens first, as it does before a pre-vote (lease.go).
-		if delay > 0 && watch.lost() && !t.patience.justWoke() && t.Loss(r) == nil {
-			_, leader := r.LeaderWithID()
+		_, leader := r.LeaderWithID()
+		if delay > 0 && watch.lost() && !watch.mayBeElection(leader, slow) && !t.patience.justWoke() && t.Loss(r) == nil {
 			t.noteLoss(&Loss{Leader: string(leader), Evidence: "it is silent", contact: contact})
 		}
 	}
 }
 
 // OutOfTouch returns why raft gets no entries from a leader, or "". A leader sends entries, or at
-// least its commit index, several times a second. Heartbeats do not count, because the transport
-// also answers them while raft is busy (heartbeat.go).
-func (t *Transport) OutOfTouch(state raft.RaftState) string {
+// least its commit index, several times a second, or after slack on slow disks. Heartbeats do not
+// count, because the transport also answers them while raft is busy (heartbeat.go).
+func (t *Transport) OutOfTouch(state raft.RaftState, slack time.Duration) string {
 	last := t.Replicated.Get()
 	silence := time.Since(last)
 	switch {
-	case state == raft.Leader || silence < 2*t.patience.usual:
+	case state == raft.Leader || silence < 2*t.patience.usual+slack:
 		return ""
 	case last.IsZero():
 		return "it has got no entries from a leader yet"

@@ -72,3 +72,18 @@ func TestPatientFollowerListensToTheOthers(t *testing.T) {
 		t.Errorf("the leader is back, and it waits for %s", got)
 	}
 }
+
+func TestFarVoterLeavesItsCandidateTheTimeToWin(t *testing.T) {
+	patience := NewPatience(500 * time.Millisecond)
+	second := silence{heartbeat: patience.usual, lasted: time.Second}
+	if second.mayBeElection("", patience.election()) {
+		t.Error("a voter waits for a candidate that is near")
+	}
+	patience.SetPace(time.Millisecond, 300*time.Millisecond)
+	if !second.mayBeElection("", patience.election()) {
+		t.Error("a voter gives up its candidate before that has counted the vote")
+	}
+	if second.mayBeElection("leader", patience.election()) {
+		t.Error("a follower waits longer for a leader that is silent")
+	}
+}

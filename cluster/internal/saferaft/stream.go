@@ -20,7 +20,7 @@ type Stream struct {
 	addrs Addresses
 
 	hungUp  wait.Signal  // a connection that another node has opened has ended
-	serving atomic.Int32 // how many such connections have a request that is not answered yet
+	serving atomic.Int32 // is above 0 while such a connection has a request that is not answered yet
 
 	mu    sync.Mutex
 	over  bool

@@ -46,10 +46,11 @@ type Transport struct {
 	receiving    sync.WaitGroup
 	closeOnce    sync.Once
 
-	taken      moment // when raft's main thread last accepted a request, or read from a snapshot
-	Heard      moment // when the transport last answered a heartbeat from the leader in place of raft
-	Replicated moment // when raft last accepted entries or a new commit index
-	Asked      moment // when another node last asked whether it would get this node's vote
+	taken      moment                 // when raft's main thread last accepted a request, or read from a snapshot
+	calling    atomic.Pointer[string] // see Calling
+	Heard      moment                 // when the transport last answered a heartbeat from the leader in place of raft
+	Replicated moment                 // when raft last accepted entries or a new commit index
+	Asked      moment                 // when another node last asked whether it would get this node's vote
 
 	// Committed is the highest commit index that a leader has told this node.
 	Committed atomic.Uint64
@@ -97,6 +98,8 @@ type Replicas interface {
 	OtherVoters() []string
 	// Level returns the feature level in this node's data.
 	Level() int
+	// Far reports whether the round trip to a node is so long that requests should overlap.
+	Far(id string) bool
 }
 
 // Addresses knows where the other nodes are.
@@ -118,15 +121,11 @@ func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *P
 		restTime: restTime, turn: make(chan struct{}, 1), wires: wires{idle: map[raft.ServerID][]*wire{}},
 	}
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: idAddresses{},
-		Logger:                log,
-		Stream:                wireListener{stream, t.serveWire},
-		MaxPool:               connPool,
-		// Only one request at a time: with pipelining, a single refusal from a follower can end
-		// replication to it for the rest of the term, although its heartbeats look healthy
-		// (hashicorp/raft#612). Pipelined requests would also bypass Transport.AppendEntries, which
-		// waits for this node's disk (overlap.go).
-		MaxRPCsInFlight:         1,
+		ServerAddressProvider:   idAddresses{},
+		Logger:                  log,
+		Stream:                  wireListener{stream, t.serveWire},
+		MaxPool:                 connPool,
+		MaxRPCsInFlight:         1, // raft's own pipeline has none of the guards of ours (pipeline.go)
 		Timeout:                 rpcTimeout,
 		MsgpackUseNewTimeFormat: true,
 	})

@@ -73,6 +73,8 @@ func (noReplicas) OtherVoters() []string { return []string{"r"} }
 
 func (noReplicas) Level() int { return 0 }
 
+func (noReplicas) Far(string) bool { return false }
+
 func (noReplicas) KnownVoter(candidate []byte) []byte { return candidate }
 
 func (noReplicas) CheckTerm(term uint64) error {
@@ -210,8 +212,8 @@ func TestHeartbeatsTakeTheMainPath(t *testing.T) {
 	}
 }
 
-func TestTransportKeepsPreVoteAndDropsPipelining(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestTransportKeepsPreVoteAndDropsPipelining) {
+func TestTransportKeepsPreVote(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestTransportKeepsPreVote) {
 		return
 	}
 	trans := testTransport(t)
@@ -221,9 +223,6 @@ func TestTransportKeepsPreVoteAndDropsPipelining(t *testing.T) {
 	}
 	if _, ok := asRaftSeesIt.(raft.WithClose); !ok {
 		t.Error("raft does not close the transport")
-	}
-	if _, err := asRaftSeesIt.AppendEntriesPipeline("x", "x"); err != raft.ErrPipelineReplicationNotSupported { //nolint:errorlint // raft compares it so
-		t.Errorf("pipelining is on: %v (hashicorp/raft#612)", err)
 	}
 }
 

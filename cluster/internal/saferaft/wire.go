@@ -42,7 +42,7 @@ type wires struct {
 	idle map[raft.ServerID][]*wire
 }
 
-// wire is one such connection. It carries one request at a time.
+// wire is one such connection. It carries one request at a time, unless a pipeline has it.
 type wire struct {
 	net.Conn
 	in   *bufio.Reader
@@ -175,14 +175,27 @@ func (t *Transport) serveWire(in *bufio.Reader, out *bufio.Writer) error {
 		if err != nil {
 			return err
 		}
-		t.admit(raft.RPC{Command: req, RespChan: answers})
-		select {
-		case answer := <-answers:
+		if t.logs.Far(string(req.ID)) {
+			return t.serveAhead(req, in, out)
+		}
+		if err := t.answer(req, 1, answers, out); err != nil {
+			return err
+		}
+	}
+}
+
+// answer gives raft a request that stands for n requests, and sends the answer for each of them.
+func (t *Transport) answer(req *raft.AppendEntriesRequest, n int, answers chan raft.RPCResponse, out *bufio.Writer) error {
+	t.admit(raft.RPC{Command: req, RespChan: answers})
+	select {
+	case answer := <-answers:
+		for range n {
 			if err := writeAnswer(out, answer); err != nil {
 				return err
 			}
-		case <-t.closing:
-			return raft.ErrTransportShutdown
 		}
+		return nil
+	case <-t.closing:
+		return raft.ErrTransportShutdown
 	}
 }

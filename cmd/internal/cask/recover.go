@@ -95,7 +95,7 @@ type recoveryResult struct {
 // planRecovery examines all directories and chooses the one with the newest log.
 func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 	r := &recoveryResult{Others: []*datadir.Recovery{}, Lost: []string{}}
-	here, removed := make(map[string]string), make(map[string]bool)
+	here, idle := make(map[string]string), make(map[string]bool)
 	for _, dir := range dirs {
 		found, err := directories(ctx).Inspect(dir)
 		if errors.Is(err, bitcask.ErrCorrupt) {
@@ -107,7 +107,7 @@ func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 		if twin, twice := here[found.RaftID]; twice {
 			return nil, cli.Usagef("recover: %s and %s are both of node %s", twin, dir, found.NodeID)
 		}
-		here[found.RaftID], removed[found.RaftID] = dir, found.Removed
+		here[found.RaftID], idle[found.RaftID] = dir, found.Removed || found.Sidelined
 		switch {
 		case r.Chosen == nil:
 			r.Chosen = found
@@ -121,8 +121,8 @@ func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 	}
 	survivors := 0
 	for _, v := range r.Chosen.VoterIDs {
-		if _, ok := here[v]; removed[v] {
-			continue // a removed node would not start
+		if _, ok := here[v]; idle[v] {
+			continue // it would not vote
 		} else if ok {
 			survivors++
 		} else {
@@ -196,6 +196,9 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 		say("not used  %s: node %s, log to entry %d (term %d)", o.Dir, o.NodeID, o.Last, o.LastTerm)
 	}
 	say("")
+	if c.Sidelined || slices.ContainsFunc(r.Others, func(o *datadir.Recovery) bool { return o.Sidelined }) {
+		say("Directories were set back. Lost: every write after entry %d, and writes that an unused directory has in another history. Keep those directories.", c.Last)
+	}
 	if len(r.Lost) > 0 {
 		say("Lost: every write after entry %d that only %s had, acknowledged ones among them.", c.Last, strings.Join(r.Lost, ", "))
 	}

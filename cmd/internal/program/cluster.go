@@ -16,7 +16,7 @@ func newCluster() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "cluster",
 		Short: "Look at a cluster, and change who is in it",
-	}, newClusterInit(), newClusterStatus(), newClusterMembers(), newClusterRemove(), newClusterTransfer(), newClusterLeave(), newClusterReplace(), newClusterRotate())
+	}, newClusterInit(), newClusterStatus(), newClusterMembers(), newClusterRemove(), newClusterTransfer(), newClusterPrefer(), newClusterLeave(), newClusterReplace(), newClusterRotate())
 }
 
 // askJSON sends a subcommand of RAFTCASK and reads its answer into v.

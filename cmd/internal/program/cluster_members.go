@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -22,14 +23,14 @@ The exit code is 1 when the cluster takes no writes.`, &members, &members.Verdic
 type membersResult struct{ cluster.Members }
 
 func (m membersResult) WriteText(w io.Writer) error {
-	summary := m.Summary
+	summary := withZones(m.Summary, m.Zones)
 	if m.Voters == 0 {
 		summary = "the node that answered is in no cluster: ask another one with --addr"
 	}
 	if err := printHead(w, m.ClusterID, m.Leader, summary); err != nil {
 		return err
 	}
-	t := table(2, "NODE", "VOTE", "ROLE", "APPLIED", "MAY STOP", "PEER", "RESP")
+	t := table(3, "NODE", "VOTE", "ROLE", "APPLIED", "MAY STOP", "PEER", "RESP", "ZONE")
 	var notes []string
 	for _, n := range m.Members.Members {
 		notes = note(notes, n.ID, n.Problem)
@@ -40,7 +41,10 @@ func (m membersResult) WriteText(w io.Writer) error {
 		case n.MayStop:
 			mayStop = "yes"
 		}
-		t.row(n.ID, n.Vote, n.Role, applied, mayStop, cmp.Or(n.PeerAddr, "-"), cmp.Or(n.RespAddr, "-"))
+		t.row(n.ID, n.Vote, n.Role, applied, mayStop, cmp.Or(n.PeerAddr, "-"), cmp.Or(n.RespAddr, "-"), zoneOf(&n, m.Zones))
+	}
+	if !slices.ContainsFunc(m.Members.Members, func(n cluster.Status) bool { return n.Zone != "" }) {
+		t.dropLastAddress()
 	}
 	return t.print(w, notes)
 }

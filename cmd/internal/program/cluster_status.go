@@ -28,7 +28,7 @@ cluster takes no writes.`, &status, &status.Verdict)
 type statusResult struct{ cluster.ClusterStatus }
 
 func (s statusResult) WriteText(w io.Writer) error {
-	if err := printHead(w, s.ClusterID, s.Leader, s.Summary+"\n"+s.versions()); err != nil {
+	if err := printHead(w, s.ClusterID, s.Leader, withZones(s.Summary, s.Zones)+"\n"+s.versions()); err != nil {
 		return err
 	}
 	t := table(1, "NODE", "ROLE", "TERM", "APPLIED", "BEHIND", "LAST CONTACT", "KEYS", "DISK", "RESP")
@@ -44,7 +44,45 @@ func (s statusResult) WriteText(w io.Writer) error {
 		}
 		t.row(n.ID, n.Role, n.Term, n.Applied, n.Behind, contact(n.LastContactMS), n.Keys, cli.HumanSize(n.DiskBytes), cmp.Or(n.RespAddr, "-"))
 	}
-	return t.print(w, notes)
+	if !slices.ContainsFunc(s.Nodes, func(n cluster.Status) bool { return n.Zone != "" || n.RoundTripMS >= farMS }) {
+		return t.print(w, notes)
+	}
+	if err := t.print(w, nil); err != nil {
+		return err
+	}
+	fmt.Fprintln(w)
+	return s.places().print(w, notes)
+}
+
+// farMS is the round trip from which the status shows where the nodes stand, even without zones.
+const farMS = 2
+
+// places lists the zone of each node, and its round trip to the leader.
+func (s statusResult) places() *clusterTable {
+	t := table(1, "NODE", "ROUND TRIP", "ZONE")
+	for _, n := range s.Nodes {
+		trip := "-"
+		if n.RoundTripMS > 0 {
+			trip = fmt.Sprintf("%.1fms", n.RoundTripMS)
+		}
+		t.row(n.ID, trip, zoneOf(&n, s.Zones))
+	}
+	return t
+}
+
+func zoneOf(n *cluster.Status, zones cluster.Zones) string {
+	if n.Zone != "" && n.Zone == zones.PreferredZone {
+		return n.Zone + " (preferred)"
+	}
+	return cmp.Or(n.Zone, "-")
+}
+
+// withZones adds a line to a summary if the cluster cannot lose every zone.
+func withZones(summary string, zones cluster.Zones) string {
+	if len(zones.CriticalZones) == 0 {
+		return summary
+	}
+	return summary + "\n" + cluster.ZoneWarning(zones.CriticalZones)
 }
 
 // versions says which feature level the cluster has, and which versions its nodes run.

@@ -14,7 +14,7 @@ const terminalColumns = 80
 // clusterTable is a table of nodes. Their problems follow below it, because a last column for them
 // would be too wide.
 type clusterTable struct {
-	addresses int // how many columns at the end hold addresses
+	addresses int // how many columns at the end hold addresses, or other long names
 	rows      [][]string
 }
 
@@ -30,6 +30,14 @@ func (t *clusterTable) row(cells ...any) {
 		row[i] = fmt.Sprint(cell)
 	}
 	t.rows = append(t.rows, row)
+}
+
+// dropLastAddress removes the last column.
+func (t *clusterTable) dropLastAddress() {
+	t.addresses--
+	for i, row := range t.rows {
+		t.rows[i] = row[:len(row)-1]
+	}
 }
 
 // print writes the table and the notes. If the table is too wide, each column of addresses becomes

@@ -125,6 +125,7 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.HostPorts(&o.Join, &o.joinGiven), "join", "gossip addresses of other nodes")
 	f.BoolVar(&o.NonVoter, "non-voter", false, "be a read replica: join, and never vote (needs --join)")
 	f.Var(cli.Count(&o.Voters, 1, 99), "voters", "largest number of nodes that vote, an odd number; further nodes are standbys")
+	f.Var(cli.Name(&o.Zone), "zone", "`name` of this node's availability zone, region or rack; votes spread over the zones (docs/zones.md)")
 	f.Var(cli.Duration(&o.Timing.Replace), "replace-after", "how long a voter may be lost before a standby gets its vote, and how long a member with an empty data directory waits for its volume")
 	f.BoolVar(&o.ManualRepair, "manual-repair", false, "leave a data directory that is damaged, set back or empty to the operator, instead of getting the data from the other nodes again; should be the same on all nodes")
 	o.MaxLevel = keyspace.KnownLevel
@@ -173,6 +174,9 @@ func (o *serveOptions) complete(flags *pflag.FlagSet) error {
 	}
 	if o.Voters%2 == 0 {
 		return cli.Usagef("--voters %d: must be odd: %d voters survive no more failures than %d", o.Voters, o.Voters, o.Voters-1)
+	}
+	if err := cluster.CheckZone(o.Zone); err != nil {
+		return cli.Usagef("--zone: %v", err)
 	}
 	if o.ScriptTime <= 0 || o.ScriptTime > maxScriptTime {
 		return cli.Usagef("--script-time %v: must be at most %v", o.ScriptTime, maxScriptTime)

@@ -38,6 +38,11 @@ resources:
 # Further flags of "raftcask serve", without the dashes in front: {max-value-bytes: 16MiB}
 settings: {}
 
+zone:
+  # The label of a pod that names its zone. From 1.35 on, Kubernetes copies topology.kubernetes.io/zone and
+  # topology.kubernetes.io/region from the pod's machine. Before that, an admission webhook must set the label.
+  fromLabel: ""
+
 # required: no two nodes on one machine. preferred: they may share one, and fail together.
 antiAffinity: required
 nodeSelector: {}

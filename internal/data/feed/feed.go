@@ -74,6 +74,10 @@ type Marks interface {
 
 // Feed is the feed of one log. Its methods are safe for concurrent use.
 type Feed struct {
+	// Slack returns how much longer than usual commits take, because the cluster is slow. It may be
+	// set before Run.
+	Slack func() time.Duration
+
 	log    Log
 	marks  Marks
 	cache  cache
@@ -90,6 +94,7 @@ type Feed struct {
 // New returns a feed. Waiters are served only while Run runs.
 func New(log Log, marks Marks) *Feed {
 	f := &Feed{log: log, marks: marks, closed: make(chan struct{}), toMatch: wait.NewSignal(), toFreshen: wait.NewSignal()}
+	f.Slack = func() time.Duration { return 0 }
 	f.waiters.init()
 	return f
 }

@@ -9,7 +9,7 @@ import (
 
 const (
 	// MaxAge is how long a node may go without knowing that it has all acknowledged writes, and
-	// still say that nothing has changed. Most elections take less.
+	// still say that nothing has changed. Most elections take less. Feed.Slack is added to it.
 	MaxAge = 2 * time.Second
 	// freshEvery is the pause between two questions to the leader, and the time for one.
 	freshEvery = 500 * time.Millisecond
@@ -22,7 +22,7 @@ const (
 // Freshen returns nil when this node shows every write that was acknowledged before the call. It
 // tries for MaxAge.
 func (f *Feed) Freshen(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, MaxAge)
+	limited, cancel := context.WithTimeout(ctx, MaxAge+f.Slack())
 	defer cancel()
 	for f.marks.Freshen(limited) != nil {
 		if !wait.For(limited, retryPause) {
@@ -49,7 +49,7 @@ func (f *Feed) Current(ctx context.Context) error {
 
 func (f *Feed) young() bool {
 	age, known := f.marks.Age()
-	return known && age < MaxAge
+	return known && age < MaxAge+f.Slack()
 }
 
 // InUse reports whether anybody waits, or did so a moment ago.
@@ -69,12 +69,12 @@ func (f *Feed) keepFresh(ctx context.Context) {
 		case <-f.toFreshen:
 		}
 		for began := time.Now(); f.InUse(); {
-			limited, cancel := context.WithTimeout(ctx, freshEvery)
+			limited, cancel := context.WithTimeout(ctx, freshEvery+f.Slack())
 			err, pause := f.marks.Freshen(limited), freshEvery
 			cancel()
 			f.unanswered.Store(err != nil)
 			if err != nil && ctx.Err() == nil {
-				if pause = retryPause; time.Since(began) >= MaxAge && !f.young() {
+				if pause = retryPause; time.Since(began) >= MaxAge+f.Slack() && !f.young() {
 					f.cutOff.Add(uint64(f.waiters.endAll(ErrCutOff)))
 				}
 			}

@@ -39,9 +39,11 @@ var (
 	Level = []byte(Prefix + "level.6f1c9a52e07b")
 	// Events has the value of notify-keyspace-events. It counts only from level 1 on.
 	Events = []byte(Prefix + "events.b83d07e5c21f")
+	// PreferredZone has the zone in which the leader should be. It needs feature level 4.
+	PreferredZone = []byte(Prefix + "zone.4e7a90c3d15b")
 
 	// Settings are these keys. They are hidden at every level, and never deleted.
-	Settings = [][]byte{Scripts, Users, Clock, Level, Events}
+	Settings = [][]byte{Scripts, Users, Clock, Level, Events, PreferredZone}
 )
 
 // KnownLevel is the highest feature level that this version knows:
@@ -50,7 +52,8 @@ var (
 //	1  every key with Prefix is hidden
 //	2  the records and messages of release 0.4
 //	3  the records and messages of release 0.5
-const KnownLevel = 3
+//	4  the records and messages of the release after 0.5
+const KnownLevel = 4
 
 // FormatLevel returns the value of the key Level.
 func FormatLevel(level int) []byte { return strconv.AppendInt(nil, int64(level), 10) }

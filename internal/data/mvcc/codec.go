@@ -108,6 +108,9 @@ func (r *Request) code(c *coder) {
 		c.ints(&r.Import)
 		c.keyValues(&r.KVs)
 		c.requests(&r.Then)
+	case baseForm:
+		c.ints(&r.Import, &r.Revision)
+		c.keyValues(&r.KVs)
 	case numbersForm, renewForm:
 		c.ints(&r.Revision, &r.Lease, &r.TTL, &r.Left, &r.Import)
 		if c.flags(&r.WithKeys, &r.AnyOwner); form == renewForm {

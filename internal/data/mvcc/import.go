@@ -14,23 +14,32 @@ import (
 const maxImportedRevision = 1 << 62
 
 func (s *store) runImport(r *Request, _ string) Result {
-	s.changed = true
-	switch {
-	case r.Import == 0:
-		must(ErrMalformed)
-	case r.Verb == BeginImport:
+	if s.changed = true; r.Verb == BeginImport && r.Import != 0 {
 		return Result{More: s.beginImport(r.Import)}
-	case r.Import != s.Import || s.needsWipe():
-		must(refusal("this import has not begun, or another one has replaced it"))
+	}
+	s.checkImport(r)
+	switch p, follows := s.progress(); {
 	case r.Verb == Import:
 		s.importKeys(r)
 	case r.Revision < 1 || r.Revision > maxImportedRevision:
 		must(ErrFuture)
+	case follows:
+		s.endFollowing(&p, r.Revision)
 	default:
 		s.jump(max(s.Revision, r.Revision) + 1)
 		s.Import, s.swept = 0, position{}
 	}
 	return Result{}
+}
+
+// checkImport refuses a request that does not belong to the import in progress.
+func (s *store) checkImport(r *Request) {
+	switch {
+	case r.Import == 0:
+		must(ErrMalformed)
+	case r.Import != s.Import || s.needsWipe():
+		must(refusal("this import has not begun, or another one has replaced it"))
+	}
 }
 
 // needsWipe reports whether an import has yet to remove earlier records.
@@ -75,18 +84,27 @@ func (s *store) importKeys(r *Request) {
 		}
 	}
 	for _, kv := range r.KVs {
-		head := s.head(kv.Key)
-		switch {
-		case len(kv.Key) == 0 || len(kv.Key) > MaxKeyBytes:
-			must(refusal("a key of %d bytes cannot be imported: a key has 1 to %d", len(kv.Key), MaxKeyBytes))
-		case kv.Version < 1 || kv.Create < 1 || kv.Mod < kv.Create || kv.Mod > maxImportedRevision:
-			must(ErrMalformed)
-		case !head.deleted():
-			must(ErrDuplicateKey)
-		case kv.Lease != 0:
-			s.needLease(kv.Lease)
-		}
-		s.insert(&version{KeyValue: kv, at: position{kv.Mod, s.Versions}}, &head)
+		s.importKey(kv)
 		s.Revision = max(s.Revision, kv.Mod)
+	}
+}
+
+func (s *store) importKey(kv KeyValue) {
+	checkImportedKey(kv.Key)
+	head := s.head(kv.Key)
+	switch {
+	case kv.Version < 1 || kv.Create < 1 || kv.Mod < kv.Create || kv.Mod > maxImportedRevision:
+		must(ErrMalformed)
+	case !head.deleted():
+		must(ErrDuplicateKey)
+	case kv.Lease != 0:
+		s.needLease(kv.Lease)
+	}
+	s.insert(&version{KeyValue: kv, at: position{kv.Mod, s.Versions}}, &head)
+}
+
+func checkImportedKey(key []byte) {
+	if len(key) == 0 || len(key) > MaxKeyBytes {
+		must(refusal("a key of %d bytes cannot be imported: a key has 1 to %d", len(key), MaxKeyBytes))
 	}
 }

@@ -2,13 +2,14 @@ package mvcc
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
 	"slices"
 )
 
 const (
-	// minTTL and maxTTL are those of etcd with its default timeouts, in seconds.
-	minTTL    = 2
+	// MinTTL and maxTTL are those of etcd with its default timeouts, in seconds.
+	MinTTL    = 2
 	maxTTL    = 9_000_000_000
 	maxLeases = 1_000_000
 	// These two keep the end of a lease within the limits of a request, so that it is never refused.
@@ -24,7 +25,7 @@ const (
 type lease struct {
 	id             int64
 	ttl            int64 // in seconds; 0: the lease has ended, and some of its keys are still there
-	deadline       int64 // by Records.Now; Records.RenewedUntil may know a later one
+	deadline       int64 // by Records.Now; Records.RenewedUntil may know a later one; 0: a placeholder
 	keys, keyBytes int64
 	owner          []byte // the user who has granted it; empty if it was imported
 }
@@ -48,10 +49,6 @@ func decodeLease(id int64, record []byte) *lease {
 // live reports whether a lease exists and has not ended. Its deadline may have passed.
 func (l *lease) live() bool { return l != nil && l.ttl > 0 }
 
-// shared reports whether other users than the owner may renew a lease. Its holder has another name
-// after an import, and after logins have been enabled.
-func (l *lease) shared() bool { return len(l.owner) == 0 || string(l.owner) == "default" }
-
 // findLease returns nil if nothing is left of the lease.
 func (s *store) findLease(id int64) *lease {
 	if record, found := s.get(leaseKey(id)); found {
@@ -74,17 +71,33 @@ func (s *store) saveLease(l *lease) {
 	must(s.records.Put(leaseKey(l.id), c.b)) // it replaces itself, so it does not count as written
 }
 
+// ErrKeysChanged refuses a request whose node has judged other keys than the lease has now.
+const ErrKeysChanged Error = "raftcask: the keys of the lease have just changed; try again"
+
+// Fingerprint stands for the keys in the Result of TimeToLive.
+func Fingerprint(keys []KeyValue) []byte {
+	sum := sha256.New()
+	for i := range keys {
+		_, _ = sum.Write(binary.AppendUvarint(nil, uint64(len(keys[i].Key)))) // never fails
+		_, _ = sum.Write(keys[i].Key)
+	}
+	return sum.Sum(nil)
+}
+
+// runLease leaves it to the client's node to judge the right to a lease's keys. That node may lag.
+// So a request that would delete or show the keys of another user's lease must have the Fingerprint
+// of the judged ones.
 func (s *store) runLease(r *Request, user string) Result {
-	usable := func(l *lease) bool { return r.AnyOwner || user != "" && string(l.owner) == user }
+	own := func(l *lease) bool { return r.AnyOwner || user != "" && string(l.owner) == user }
 	switch r.Verb {
 	case Grant:
 		return Result{TTL: s.grant(r, user).ttl}
 	case Leases:
-		return Result{Leases: s.listLeases(usable)}
-	case Renew: // a lease that the user may not renew counts as missing, so it does not fail the others
+		return Result{Leases: s.listLeases(own)}
+	case Renew:
 		results := make([]Result, len(r.Then))
 		for i := range r.Then {
-			if l := s.findLease(r.Then[i].Lease); l.live() && (usable(l) || l.shared()) {
+			if l := s.findLease(r.Then[i].Lease); l.live() {
 				s.renew(l)
 				results[i].TTL = l.ttl
 			}
@@ -99,19 +112,37 @@ func (s *store) runLease(r *Request, user string) Result {
 	case !l.live() && r.Verb != Revoke:
 		s.checkLease(r.Lease)
 		return Result{TTL: -1}
-	case !usable(l) && (r.Verb == Revoke || r.WithKeys):
-		must(ErrDenied)
 	case r.Verb == Revoke:
+		if !own(l) && l.live() {
+			checkJudged(r, s.keysOf(l))
+			l = s.findLease(r.Lease) // keysOf may have buried keys
+		}
 		return Result{More: s.revoke(l, r.Left != 0)}
 	}
 	result := Result{GrantedTTL: l.ttl, TTL: min(max(s.deadlineOf(l)-s.records.Now(), 0)/1000, l.ttl)}
 	if r.WithKeys {
-		for _, key := range s.withoutDoomed(s.members(l, maxLeaseKeys)) {
-			result.KVs = append(result.KVs, KeyValue{Key: key})
+		if result.KVs = s.keysOf(l); !own(l) {
+			checkJudged(r, result.KVs)
 		}
 	}
 	s.checkLease(r.Lease)
 	return result
+}
+
+func (s *store) keysOf(l *lease) (keys []KeyValue) {
+	for _, key := range s.withoutDoomed(s.members(l, maxLeaseKeys)) {
+		keys = append(keys, KeyValue{Key: key})
+	}
+	return keys
+}
+
+func checkJudged(r *Request, keys []KeyValue) {
+	switch {
+	case len(r.Key) == 0:
+		must(ErrDenied)
+	case !bytes.Equal(r.Key, Fingerprint(keys)):
+		must(ErrKeysChanged)
+	}
 }
 
 // leaseAttempts ends the attempts to read a lease whose keys change all the time. Its list then has
@@ -138,19 +169,25 @@ func (s *store) grant(r *Request, owner string) *lease {
 		must(ErrLeaseTTL)
 	case s.findLease(r.Lease) != nil:
 		must(ErrLeaseExists)
-	case s.Leases >= maxLeases:
-		must(refusal("the cluster has %d of etcd's leases, which is the limit", maxLeases))
 	}
-	l := &lease{id: r.Lease, ttl: max(r.TTL, minTTL), owner: []byte(owner)}
+	s.countLease()
+	l := &lease{id: r.Lease, ttl: max(r.TTL, MinTTL), owner: []byte(owner)}
 	s.start(l, r.Left)
-	s.Leases++
-	s.changed = true
 	return l
 }
 
-// start saves a lease with so many seconds left, or with all if left is 0.
+func (s *store) countLease() {
+	if s.Leases >= maxLeases {
+		must(refusal("the cluster has %d of etcd's leases, which is the limit", maxLeases))
+	}
+	s.Leases++
+	s.changed = true
+}
+
+// start saves a lease with so many seconds left, or with all if left is 0. Only an import may give
+// it more than all, because its holder has yet to find this cluster.
 func (s *store) start(l *lease, left int64) {
-	if left <= 0 || left > l.ttl {
+	if left <= 0 || left > maxTTL || left > l.ttl && s.Import == 0 {
 		left = l.ttl
 	}
 	l.deadline = s.records.StartTimer(idBytes(l.id), left*1000)

@@ -14,7 +14,9 @@
 //	V position  a version, which never changes; a position is a revision and a number from 0
 //	L id        a lease
 //	H           the revisions that long reads hold against the sweep
+//	I           the Progress of an import that follows another store
 //	M id key    a key that ends with a lease
+//	Q hash      the revisions in which the watches of one span have had no event
 //
 // A request that writes adds 1 to the revision. Raft's index cannot be the revision: many requests
 // share an entry, and etcd's locks let all waiters with equal revisions in.
@@ -27,8 +29,9 @@
 //
 // Files: verbs.go has the table of verbs, request.go requests and results, codec.go their binary
 // form, records.go the records, range.go reads, txn.go writes, lease.go leases, history.go events
-// and compaction, deletion.go large deletions, hold.go holds, import.go copies of another store,
-// export.go what a snapshot needs.
+// and compaction, deletion.go large deletions, hold.go holds, quiet.go watches without events,
+// import.go copies of another store, follow.go those of one that is in use, export.go what a
+// snapshot needs.
 package mvcc
 
 import (

@@ -212,3 +212,11 @@ func TestFirstWriteAfterARestoreGivesNoRevisionAgain(t *testing.T) {
 		t.Errorf("revision %d follows %d", second, first)
 	}
 }
+
+func TestQuietRevisionsJoinOnlyWithoutAnEventBetweenThem(t *testing.T) {
+	event := []KeyValue{{Key: []byte("k"), Mod: 21}}
+	got := Quiets{{From: 5, Through: 9}}.With(Quiet{From: 10, Through: 20}, Quiet{From: 21, Through: 25, First: event}, Quiet{From: 22, Through: 30}, Quiet{From: 32, Through: 40})
+	if want := (Quiets{{From: 5, Through: 20}, {From: 21, Through: 30, First: event}, {From: 32, Through: 40}}); string(got.encode()) != string(want.encode()) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

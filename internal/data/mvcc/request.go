@@ -21,9 +21,9 @@ type Request struct {
 	Then, Else []Request
 
 	TTL      int64 // in seconds
-	Left     int64 // how much of TTL an imported lease has left; 0: all
+	Left     int64 // the seconds that an imported lease has left; 0: its TTL
 	WithKeys bool
-	// AnyOwner asks for the leases of other users too, and needs the rights to all keys.
+	// AnyOwner treats all leases as the user's own, and needs the rights to all keys.
 	AnyOwner bool
 
 	Import int64 // a random number that names one import

@@ -19,8 +19,8 @@ const (
 
 	Grant      // Lease, TTL, Left
 	Renew      // AnyOwner, and the Lease of each request in Then; Results has their TTL
-	Revoke     // Lease, AnyOwner; if Left is not 0, a large lease ends in steps, and More asks for the next
-	TimeToLive // Lease, AnyOwner, WithKeys
+	Revoke     // Lease, AnyOwner, Key (see runLease); if Left is not 0, a large lease ends in steps, and More asks for the next
+	TimeToLive // Lease, AnyOwner, WithKeys, Key
 	Leases     // AnyOwner
 
 	BeginImport // Import; must be repeated while More is true
@@ -28,6 +28,17 @@ const (
 	EndImport   // Import, Revision
 
 	Hold // Revision, or 0 to let go; Lease names the holder. Does nothing below feature level 3
+
+	NoteQuiet // KVs from Quiets.Item. Only for a cluster that has QuietLevel
+	DropQuiet // Key, which is empty or the Next of the last step; deletes useless records. The same
+
+	// The verbs of an import that follows. All use Import, and are refused below feature level 4.
+
+	ResumeImport // takes the import over; if Succeeded, there is one, and Next has its Progress
+	ImportBase   // Revision, KVs that are older, and the Key at which the next request goes on, if any
+	ImportEvents // KVs
+	ImportLeases // in Then grants with Lease, TTL and Left, or revocations with Lease
+	Inspect      // with WithKeys, a page of the imported keys from Key on; otherwise their Count and the Leases
 )
 
 // Trait is something that holds for all requests with a verb.
@@ -55,6 +66,7 @@ const (
 	txnForm
 	renewForm
 	importForm
+	baseForm
 )
 
 // row is all that the package knows about a verb. A new verb needs a number, a row and a function.
@@ -92,6 +104,15 @@ var verbs = [...]row{
 	EndImport:   {Changes | duringImport, numbersForm, never, writesAll, (*store).runImport},
 
 	Hold: {Changes, numbersForm, never, writesAll, (*store).runHold},
+
+	NoteQuiet: {Changes, importForm, never, writesAll, (*store).runNoteQuiet},
+	DropQuiet: {Changes, numbersForm, always, writesAll, (*store).runDropQuiet},
+
+	ResumeImport: {Changes | duringImport, numbersForm, never, writesAll, (*store).resumeImport},
+	ImportBase:   {Changes | duringImport, baseForm, never, writesAll, (*store).importBase},
+	ImportEvents: {Changes | duringImport, importForm, never, writesAll, (*store).importEvents},
+	ImportLeases: {Changes | duringImport, importForm, never, writesAll, (*store).importLeases},
+	Inspect:      {duringImport, numbersForm, always, readsAll, (*store).inspect},
 }
 
 // unknownVerb has no function, so Check refuses it.
@@ -120,6 +141,7 @@ func anyUser(*Request, rights) bool             { return true }
 func readsSpan(r *Request, may rights) bool     { return may(r.Span, true, false) }
 func writesKey(r *Request, may rights) bool     { return may(Span{Key: r.Key}, r.WithPrevious, true) }
 func writesSpan(r *Request, may rights) bool    { return may(r.Span, r.WithPrevious, true) }
+func readsAll(_ *Request, may rights) bool      { return may(All(), true, false) }
 func writesAll(_ *Request, may rights) bool     { return may(All(), false, true) }
 func readsLeases(r *Request, may rights) bool   { return !r.AnyOwner || may(All(), true, false) }
 func changesLeases(r *Request, may rights) bool { return !r.AnyOwner || may(All(), true, true) }

@@ -120,6 +120,9 @@ func (t *Tree) HasNodes() bool { return t.root.level > 0 }
 // Grew reports whether the changes since the last Save may have added more bytes than they removed.
 func (t *Tree) Grew() bool { return t.growth > 0 }
 
+// Growth returns by how many bytes.
+func (t *Tree) Growth() int { return t.growth }
+
 // At returns the item with a rank from 0 to Len()-1.
 func (t *Tree) At(rank int) Item {
 	leaf, i := t.seekRank(rank)

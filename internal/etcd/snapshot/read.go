@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -27,18 +28,26 @@ func Is(head []byte) bool { return len(head) >= HeadBytes && order.Uint32(head[h
 type File struct {
 	Revision int64
 	Leases   []Lease
+	Users    int
 
 	in        io.ReaderAt
 	size      int64
 	pageBytes int64
 	buckets   map[string][]byte
 
-	// The file has all versions in the order of their revisions. Each pass over it finds the newest
-	// ones of the next keys, as many as fit into windowBytes.
+	// The file has all versions in the order of their revisions. One pass sorts them in runs, each
+	// with as many keys as fit into windowBytes, and keeps only where they are. Next merges the runs.
 	windowBytes int
-	window      []stored
-	from        string // the first key of the next pass
-	done        bool
+	sorted      bool
+	runs        []*run // by their next keys; of equal ones, the newest comes first
+}
+
+// run has the newest version of each key in a part of the file, in the order of the keys.
+type run struct {
+	number  int
+	next    *mvccpb.KeyValue
+	deleted bool // next is a deletion
+	rest    []stored
 }
 
 // Lease has its times in seconds. Left is 0 if the file does not know it.
@@ -46,8 +55,9 @@ type Lease struct{ ID, TTL, Left int64 }
 
 // stored is where the file has an mvccpb.KeyValue.
 type stored struct {
-	offset int64
-	bytes  int
+	offset  int64
+	bytes   int32
+	deleted bool
 }
 
 const (
@@ -77,7 +87,8 @@ func Open(in io.ReaderAt, size int64) (*File, error) {
 	if f.buckets[keyBucket] == nil || f.buckets[metaBucket] == nil {
 		return nil, errors.New("this is a file of bbolt, but not one of etcd")
 	}
-	return f, errors.Join(f.walk(f.buckets[keyBucket], f.checkVersion), f.walk(f.buckets[metaBucket], f.readCompaction), f.walk(f.buckets[leaseBucket], f.readLease))
+	return f, errors.Join(f.walk(f.buckets[keyBucket], f.checkVersion), f.walk(f.buckets[metaBucket], f.readCompaction), f.walk(f.buckets[leaseBucket], f.readLease),
+		f.walk(f.buckets[usersBucket], func([]byte, []byte, int64) error { f.Users++; return nil }))
 }
 
 // verify checks the checksum, if the file has one.
@@ -255,38 +266,39 @@ func (f *File) readLease(_, value []byte, _ int64) error {
 
 // Next returns the keys that exist at File.Revision, in order, and then nil.
 func (f *File) Next() (*mvcc.KeyValue, error) {
-	for len(f.window) == 0 {
-		if f.done {
-			return nil, nil
-		}
-		if err := f.pass(); err != nil {
+	if !f.sorted {
+		if err := f.sort(); err != nil {
 			return nil, err
 		}
 	}
-	at := f.window[0]
-	f.window = f.window[1:]
-	var value []byte
-	var err error
-	if at.offset < 0 {
-		value = f.buckets[keyBucket][bucketBytes+at.offset-inline:][:at.bytes]
-	} else if value, err = f.read(at.offset, int64(at.bytes)); err != nil {
-		return nil, err
+	for len(f.runs) > 0 {
+		kv, deleted := f.runs[0].next, f.runs[0].deleted
+		for len(f.runs) > 0 && bytes.Equal(f.runs[0].next.Key, kv.Key) {
+			first := f.runs[0]
+			f.runs = slices.Delete(f.runs, 0, 1)
+			if err := f.advance(first); err != nil {
+				return nil, err
+			}
+		}
+		if !deleted {
+			return &mvcc.KeyValue{Key: kv.Key, Value: kv.Value, Create: kv.CreateRevision, Mod: kv.ModRevision, Version: kv.Version, Lease: kv.Lease}, nil
+		}
 	}
-	var kv mvccpb.KeyValue
-	if err := proto.Unmarshal(value, &kv); err != nil {
-		return nil, errDamaged
-	}
-	return &mvcc.KeyValue{Key: kv.Key, Value: kv.Value, Create: kv.CreateRevision, Mod: kv.ModRevision, Version: kv.Version, Lease: kv.Lease}, nil
+	return nil, nil
 }
 
-// pass fills the window. Whenever that is too large, its upper quarter is left to a later pass.
-func (f *File) pass() error {
-	newest, size, end := map[string]stored{}, 0, ""
-	forget := func(key string) {
-		if _, known := newest[key]; known {
-			delete(newest, key)
-			size -= bytesPerKey + len(key)
+// sort makes the runs.
+func (f *File) sort() error {
+	f.sorted = true
+	newest, size, runs := map[string]stored{}, 0, 0
+	endRun := func() error {
+		r := &run{number: runs, rest: make([]stored, 0, len(newest))}
+		for _, key := range slices.Sorted(maps.Keys(newest)) {
+			r.rest = append(r.rest, newest[key])
 		}
+		clear(newest)
+		size, runs = 0, runs+1
+		return f.advance(r)
 	}
 	err := f.walk(f.buckets[keyBucket], func(place, value []byte, offset int64) error {
 		field, _, n := protowire.ConsumeTag(value)
@@ -294,25 +306,40 @@ func (f *File) pass() error {
 			return nil
 		}
 		name, _ := protowire.ConsumeBytes(value[n:])
-		if string(name) < f.from || end != "" && string(name) >= end {
-			return nil
+		before := len(newest)
+		if newest[string(name)] = (stored{offset, int32(len(value)), len(place) != placeBytes}); len(newest) > before {
+			size += bytesPerKey + len(name)
 		}
-		key := string(name)
-		if forget(key); len(place) == placeBytes {
-			newest[key], size = stored{offset, len(value)}, size+bytesPerKey+len(key)
-		}
-		if size > f.windowBytes && len(newest) > 1 {
-			upper := slices.Sorted(maps.Keys(newest))[len(newest)*3/4:]
-			end = upper[0]
-			for _, key := range upper {
-				forget(key)
-			}
+		if size > f.windowBytes {
+			return endRun()
 		}
 		return nil
 	})
-	for _, key := range slices.Sorted(maps.Keys(newest)) {
-		f.window = append(f.window, newest[key])
+	if err != nil {
+		return err
 	}
-	f.from, f.done = end, end == ""
-	return err
+	return endRun()
+}
+
+// advance reads the next version of a run, and puts the run in its place, unless it has ended.
+func (f *File) advance(r *run) (err error) {
+	if len(r.rest) == 0 {
+		return nil
+	}
+	at := r.rest[0]
+	var value []byte
+	if at.offset < 0 {
+		value = f.buckets[keyBucket][bucketBytes+at.offset-inline:][:at.bytes]
+	} else if value, err = f.read(at.offset, int64(at.bytes)); err != nil {
+		return err
+	}
+	r.next, r.deleted, r.rest = new(mvccpb.KeyValue), at.deleted, r.rest[1:]
+	if proto.Unmarshal(value, r.next) != nil {
+		return errDamaged
+	}
+	place, _ := slices.BinarySearchFunc(f.runs, r, func(a, b *run) int {
+		return cmp.Or(bytes.Compare(a.next.Key, b.next.Key), cmp.Compare(b.number, a.number))
+	})
+	f.runs = slices.Insert(f.runs, place, r)
+	return nil
 }

@@ -92,12 +92,13 @@ func TestBboltAcceptsTheFileAndWhatItWritesIsRead(t *testing.T) {
 				check(t, keys.Delete(place))
 				check(t, keys.Delete(append(place, tombstone)))
 			}
+			check(t, tx.Bucket([]byte(usersBucket)).Put([]byte("root"), nil))
 			return keys.Put(placeKey(mvcc.Place{Revision: 9999}), []byte("\x0a\x01k\x10\x02\x18\x8f\x4e\x20\x01\x2a\x01v"))
 		}))
 		check(t, db.Close())
 		file, err = os.ReadFile(path)
 		check(t, err)
-		if f, got, err = readAll(file, 5000); err != nil || !maps.Equal(got, map[string]string{"k": "v"}) || f.Revision != 9999 {
+		if f, got, err = readAll(file, 5000); err != nil || !maps.Equal(got, map[string]string{"k": "v"}) || f.Revision != 9999 || f.Users != 1 {
 			t.Fatalf("%d versions, after bbolt: %d keys, %v", versions, len(got), err)
 		}
 	}
@@ -140,4 +141,30 @@ func FuzzOpen(f *testing.F) {
 		copy(changed[at%uint(len(file)):], change)
 		_, _, _ = readAll(changed, 300)
 	})
+}
+
+// counted counts the bytes that are read from a file.
+type counted struct {
+	*bytes.Reader
+	read int
+}
+
+func (c *counted) ReadAt(b []byte, offset int64) (int, error) {
+	c.read += len(b)
+	return c.Reader.ReadAt(b, offset)
+}
+
+func TestManyKeysDoNotMakeTheFileBeReadAgainAndAgain(t *testing.T) {
+	file, want := history(t, 1500)
+	in := &counted{Reader: bytes.NewReader(file)}
+	f, err := Open(in, int64(len(file)))
+	check(t, err)
+	f.windowBytes, in.read = 1000, 0
+	for range want {
+		_, err := f.Next()
+		check(t, err)
+	}
+	if in.read > 3*len(file) {
+		t.Errorf("%d keys in a file of %d bytes took %d bytes of reading", len(want), len(file), in.read)
+	}
 }

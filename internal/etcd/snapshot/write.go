@@ -61,8 +61,8 @@ const (
 
 // The buckets that have contents, and the keys of the bucket meta.
 const (
-	keyBucket, leaseBucket, metaBucket = "key", "lease", "meta"
-	finishedKey, scheduledKey          = "finishedCompactRev", "scheduledCompactRev"
+	keyBucket, leaseBucket, metaBucket, usersBucket = "key", "lease", "meta", "authUsers"
+	finishedKey, scheduledKey                       = "finishedCompactRev", "scheduledCompactRev"
 )
 
 var order = binary.LittleEndian
@@ -147,7 +147,7 @@ func (w *Writer) Finish(revision int64, leases iter.Seq2[int64, int64]) (size in
 	}
 	roots[metaBucket] = w.endBucket()
 	var buckets []element
-	for _, name := range []string{"alarm", "auth", "authRoles", "authUsers", "cluster", keyBucket, leaseBucket, "members", "members_removed", metaBucket} {
+	for _, name := range []string{"alarm", "auth", "authRoles", usersBucket, "cluster", keyBucket, leaseBucket, "members", "members_removed", metaBucket} {
 		root, written := roots[name]
 		if !written {
 			root = w.endBucket()

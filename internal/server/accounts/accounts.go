@@ -157,7 +157,7 @@ func (a *Accounts) Known() bool { return a.known.Load() != nil }
 // knownFor. UsersKnown returns false if the wait takes too long. On a removed node it returns true,
 // because such a node refuses all commands on data anyway.
 func (a *Accounts) UsersKnown(ctx context.Context) bool {
-	if at := a.known.Load(); at != nil && time.Since(*at) <= knownFor || a.node.Removed() {
+	if at := a.known.Load(); at != nil && a.stillKnown(time.Since(*at)) || a.node.Removed() {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait)
@@ -172,6 +172,12 @@ func (a *Accounts) UsersKnown(ctx context.Context) bool {
 			return false
 		}
 	}
+}
+
+// stillKnown allows up to twice the time in a slow cluster. There a comparison may wait for a sync,
+// and a renewal has no time for that.
+func (a *Accounts) stillKnown(age time.Duration) bool {
+	return age <= knownFor || age <= knownFor+min(a.node.Group().Slack(), knownFor)
 }
 
 // sameAsLeader compares this node's users with the result of an ordinary linearizable read. It must

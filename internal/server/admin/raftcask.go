@@ -37,6 +37,7 @@ var subcommands = map[string]subcommand{
 	"leave":         {changeBudget, (*Commands).leave},
 	"remove":        {changeBudget, (*Commands).remove},
 	"transfer":      {changeBudget, (*Commands).transfer},
+	"prefer":        {changeBudget, (*Commands).prefer},
 	"replace":       {changeBudget, (*Commands).replace},
 	"rotate-secret": {changeBudget, (*Commands).rotateSecret},
 }
@@ -74,6 +75,9 @@ func (s *Commands) raftcask(ctx context.Context, call command.Call) command.Repl
 	sub, known := subcommands[name]
 	if !known {
 		return command.WrongArgs(call.Spec.Name)
+	}
+	if sub.budget == changeBudget {
+		sub.budget += 3 * s.Node.Group().Slack()
 	}
 	ctx, cancel := context.WithTimeout(ctx, sub.budget)
 	defer cancel()
@@ -164,6 +168,14 @@ func (s *Commands) transfer(ctx context.Context, args [][]byte) (any, error) {
 		return nil, errArgs
 	}
 	return s.administer(ctx, cluster.AdminRequest{Op: cluster.AdminTransfer, Node: string(bytes.Join(args, nil))})
+}
+
+func (s *Commands) prefer(ctx context.Context, args [][]byte) (any, error) {
+	zone := string(args[0])
+	if err := cluster.CheckZone(zone); err != nil {
+		return nil, err
+	}
+	return s.administer(ctx, cluster.AdminRequest{Op: cluster.AdminPrefer, Zone: zone})
 }
 
 func (s *Commands) replace(ctx context.Context, args [][]byte) (any, error) {

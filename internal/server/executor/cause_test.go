@@ -32,7 +32,7 @@ func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
 		{command.ScriptErr("ERR not applied: the disks are full"), command.CauseOther},
 		{command.ScriptErr("MINE not applied: the disks are full"), command.CauseOther},
 	} {
-		got, err := command.ParseReplies(encodeReplies([]command.Reply{c.reply}))
+		got, err := command.ParseReplies(appendReplies(nil, []command.Reply{c.reply}, nil))
 		if err != nil || got[0].Cause() != c.want {
 			t.Errorf("%v has the cause %d, want %d (%v)", c.reply, got[0].Cause(), c.want, err)
 		}

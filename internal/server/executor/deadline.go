@@ -24,12 +24,14 @@ type timeLimit struct {
 	// held, if it is not nil, is called where a read would wait for the long command with an id. The
 	// batch ends there.
 	held func(id uint64)
+	// stay, if it is not nil, keeps followSlack from ending the try.
+	stay func()
 }
 
 // newTimeLimit returns the time for a try that begins now. The proposer allows less for the writes
 // in the batch. All tries during one election share a deadline, because a client that is not held
-// must have its answer by then.
-func newTimeLimit(calls []command.Call, budget *wait.Budget) timeLimit {
+// must have its answer by then. The slack counts only as far as the budget goes.
+func newTimeLimit(calls []command.Call, budget *wait.Budget, slack time.Duration) timeLimit {
 	bytes := 0
 	for i := range calls {
 		bytes += callBytes(calls[i])
@@ -39,7 +41,55 @@ func newTimeLimit(calls []command.Call, budget *wait.Budget) timeLimit {
 	if now := time.Now(); now.Sub(began) >= wait.Election {
 		began = now
 	}
+	if budget.Longest > 0 {
+		budget.Stretch(slack)
+	}
+	length += max(min(slack, budget.Deadline.Sub(began)-length), 0)
 	return timeLimit{deadline: began.Add(length), length: length, budget: budget}
+}
+
+const (
+	// renewalTry is how much longer than other tries that of a renewal may last.
+	renewalTry = 7 * time.Second
+	// slackLook is the time between two looks at the slack, once a renewal is late.
+	slackLook = 50 * time.Millisecond
+)
+
+// followSlack is for renewals with a short budget. If the disks become slow during the try, there
+// is no time for another one. So the try gets a long deadline, and the returned context ends when
+// the budget and the slack of that moment are spent. The renewal may be applied after that, which
+// harms nobody.
+func (t *timeLimit) followSlack(ctx context.Context, slack func() time.Duration) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	budget, least := *t.budget, time.Now().Add(RequestBudget)
+	if t.deadline.Before(least) {
+		least = t.deadline
+	}
+	t.deadline = t.deadline.Add(renewalTry)
+	watched, stay := context.WithCancel(ctx)
+	late := time.AfterFunc(time.Until(least), func() { // its goroutine ends with watched
+		for budget.Stretch(slack()); time.Now().Before(budget.Deadline); budget.Stretch(slack()) {
+			if !wait.For(watched, min(slackLook, time.Until(budget.Deadline))) {
+				return
+			}
+		}
+		if watched.Err() == nil {
+			cancel(command.ErrGone)
+		}
+	})
+	t.stay = stay
+	return ctx, func() {
+		late.Stop()
+		cancel(nil)
+		t.budget.Stretch(slack())
+	}
+}
+
+// beforeHold is called before the batch waits for a long command. That time does not count.
+func (t *timeLimit) beforeHold() {
+	if t.stay != nil {
+		t.stay()
+	}
 }
 
 // fixedLimit returns the time for a batch that gets one try, with the deadline of its caller.
@@ -78,4 +128,10 @@ func requestDeadline(ctx context.Context) time.Time {
 		return deadline
 	}
 	return time.Now().Add(RequestBudget)
+}
+
+// patienceOf returns how long another node's request waits for its entry. The sender gets the answer
+// before it gives up, even if the outcome is unknown.
+func patienceOf(ctx context.Context) time.Duration {
+	return time.Until(requestDeadline(ctx)) - RequestBudget/6
 }

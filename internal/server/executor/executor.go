@@ -84,9 +84,9 @@ type ReadTx interface {
 }
 
 const (
-	// RequestBudget is how long one try may begin writes. It starts again after a wait for a long
-	// command. A write whose outcome is not known by then, nor by the deadline of its wait.Budget,
-	// gets UNKNOWN.
+	// RequestBudget is how long one try may begin writes, without the slack. It starts again after a
+	// wait for a long command. A write whose outcome is not known by then, nor by the deadline of its
+	// wait.Budget, gets UNKNOWN.
 	RequestBudget = 1800 * time.Millisecond
 	// LeaderWait is how long Exec waits for a leader.
 	LeaderWait = wait.Election
@@ -126,8 +126,14 @@ type Config struct {
 	Scripts  *eval.Engine
 	Turns    *turns.Turns
 	Accounts Accounts
+	// Gap is cluster.Group.Gap; optional.
+	Gap func() time.Duration
+	// ReplyBytes limits a reply, if it is more than 64 MiB.
+	ReplyBytes int
 	// OwnBudget is the length of the wait.Budget that Exec gives the node's own commands.
 	OwnBudget time.Duration
+	// Slack is cluster.Group.Slack; optional.
+	Slack func() time.Duration
 }
 
 // Accounts tells whether this node knows the rights of the users.
@@ -141,12 +147,14 @@ type Accounts interface {
 
 // New returns an Executor.
 func New(c Config) *Executor {
+	large := &largeReplies{bytes: c.ReplyBytes, building: make(chan struct{}, 1), parked: map[uint64]*parkedAnswer{}}
 	e := &Executor{
-		local:  local{c.Group, c.Scripts, c.Turns, newLongCommands(c.Scripts.Time())},
-		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers},
+		local:  local{c.Group, c.Scripts, c.Turns, newLongCommands(c.Scripts.Time()), large},
+		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers, extra: &c.Slack},
 		node:   c.Node, accounts: c.Accounts, ownBudget: c.OwnBudget,
 	}
-	e.forwarder = newForwarder(e.remote, e.local, &e.counters)
+	large.inParts = func() bool { return e.hasLevel(4) }
+	e.forwarder = newForwarder(e.remote, e.local, &e.counters, c.Gap)
 	return e
 }
 
@@ -183,7 +191,12 @@ func (e *Executor) Try(ctx context.Context, calls []command.Call, budget *wait.B
 	if e.node != nil && e.node.Removed() {
 		return fill(nil, len(calls), RemovedReply()), true
 	}
-	limit := newTimeLimit(calls, budget)
+	limit := newTimeLimit(calls, budget, e.remote.slack())
+	if budget.Longest > 0 && command.OnlyRenew(calls) {
+		var stop func()
+		ctx, stop = limit.followSlack(ctx, e.remote.slack)
+		defer stop()
+	}
 	replies = e.attempt(ctx, calls, batchBytes, &limit)
 	taken = len(replies) > 0
 	if !taken || len(replies) < len(calls) && time.Now().After(within(ctx, limit.deadline)) && repliesBytes(replies) < batchBytes {
@@ -200,7 +213,7 @@ func (e *Executor) Exec(ctx context.Context, calls []command.Call) []command.Rep
 	}
 	var replies []command.Reply
 	budget := wait.NewBudget(time.Now(), e.ownBudget, wait.Nobody{})
-	limit := newTimeLimit(calls, &budget)
+	limit := newTimeLimit(calls, &budget, e.remote.slack())
 	try := func() (done bool) {
 		replies = append(replies, e.attempt(ctx, calls[len(replies):], batchBytes-repliesBytes(replies), &limit)...)
 		limit.strict = true

@@ -625,7 +625,7 @@ func TestNothingFollowsARefusedPart(t *testing.T) {
 
 func TestTooLongAnswerIsReplaced(t *testing.T) {
 	big := command.Bulk(make([]byte, MaxMessageBytes-1<<20))
-	encoded := encodeReplies([]command.Reply{command.OK(), big, command.Int(3)})
+	encoded := appendReplies(nil, []command.Reply{command.OK(), big, command.Int(3)}, nil)
 	if len(encoded) > MaxMessageBytes {
 		t.Fatalf("the answer has %d bytes", len(encoded))
 	}
@@ -672,9 +672,9 @@ func TestSlowPipelineIsAnsweredInTime(t *testing.T) {
 }
 
 func TestBudgetGrowsWithTheBatch(t *testing.T) {
-	small := newTimeLimit(calls(t, "SET a 1"), new(wait.Budget)).length
+	small := newTimeLimit(calls(t, "SET a 1"), new(wait.Budget), 0).length
 	spec, _ := command.Find([]byte("set"))
-	large := newTimeLimit([]command.Call{{Spec: spec, Args: [][]byte{nil, nil, make([]byte, 8<<20)}}}, new(wait.Budget)).length
+	large := newTimeLimit([]command.Call{{Spec: spec, Args: [][]byte{nil, nil, make([]byte, 8<<20)}}}, new(wait.Budget), 0).length
 	if small != RequestBudget || small >= 2*time.Second || large <= small {
 		t.Errorf("small %s, large %s", small, large)
 	}

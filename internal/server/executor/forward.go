@@ -31,6 +31,7 @@ type forwarder struct {
 	remote   remote
 	local    local // settles tickets when this node has become the leader
 	counters *Counters
+	gap      func() time.Duration // Config.Gap
 
 	ctx     context.Context // ends with close
 	cancel  context.CancelFunc
@@ -48,7 +49,8 @@ type forwarder struct {
 const (
 	// One shared message is on its way at a time, as the leader has one small entry in flight. More
 	// would be smaller, and make more entries. slowMessage is the time after which the next one may
-	// leave all the same, and the time between two checks whether the leader still leads.
+	// leave all the same, and the time between two checks whether the leader still leads. Between
+	// nodes that are far apart, it may leave after the gap, like the next entry.
 	slowMessage = 10 * time.Millisecond
 	// A batch travels alone if it has more commands or bytes than these.
 	sharedCalls = 256
@@ -88,8 +90,8 @@ func (p *batch) renewable() bool {
 	return p.ctx.Err() == nil || errors.Is(context.Cause(p.ctx), command.ErrGone)
 }
 
-func newForwarder(r remote, l local, counters *Counters) *forwarder {
-	f := &forwarder{remote: r, local: l, counters: counters, slots: make(chan struct{}, maxSlots), questions: map[uint64]*question{}}
+func newForwarder(r remote, l local, counters *Counters, gap func() time.Duration) *forwarder {
+	f := &forwarder{remote: r, local: l, counters: counters, gap: gap, slots: make(chan struct{}, maxSlots), questions: map[uint64]*question{}}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
 }
@@ -117,6 +119,9 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: within(ctx, limit.deadline), budget: *limit.budget, level2: level2, done: make(chan struct{}, 1)}
 		if f.post(p, alone); !p.await(limit.budget.Client) {
 			return brokenReplies(calls, ctx.Err()), false
+		}
+		if p.held {
+			limit.beforeHold()
 		}
 		if p.held && !f.awaitLong(ctx, p.heldBy, limit.budget.Client, calls[0]) {
 			return nil, false
@@ -176,8 +181,9 @@ func mayBeSlow(call command.Call) bool {
 		len(call.Args) > heavyKeys || slices.ContainsFunc(call.Queued(), mayBeSlow)
 }
 
-// drain sends shared messages, one after another, until no batch waits. If a message is slow,
-// another goroutine takes its place.
+// drain sends shared messages, one after another, until no batch waits. If a message is slow, or
+// has far to go, another goroutine takes its place. Messages may overtake each other: each has a
+// ticket of its own, and no client is in two of them.
 func (f *forwarder) drain() {
 	for {
 		runtime.Gosched() // clients that have just got their replies can add their next writes
@@ -186,17 +192,29 @@ func (f *forwarder) drain() {
 			return
 		}
 		var replaced atomic.Bool
-		f.carry(members, func() {
+		replace := func() {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			if !f.closed && !replaced.Swap(true) {
 				f.running.Go(f.drain)
 			}
-		})
-		if replaced.Swap(true) {
+		}
+		stop := f.afterGap(replace)
+		f.carry(members, replace)
+		if stop(); replaced.Swap(true) {
 			return
 		}
 	}
+}
+
+// afterGap calls fn when the next message may leave, if the nodes are far apart.
+func (f *forwarder) afterGap(fn func()) (stop func() bool) {
+	if f.gap != nil {
+		if gap := f.gap(); gap > 0 {
+			return time.AfterFunc(gap, fn).Stop
+		}
+	}
+	return func() bool { return false }
 }
 
 // take returns the batches of the next message. After nil, the caller must take no more.
@@ -313,7 +331,7 @@ func (f *forwarder) settle(t *message, cause error) {
 		if until.IsZero() {
 			return
 		}
-		ctx, cancel := context.WithTimeout(f.ctx, min(until.Sub(now), RequestBudget))
+		ctx, cancel := context.WithTimeout(f.ctx, min(until.Sub(now), RequestBudget+f.remote.slack()))
 		answer, err := f.askSettle(ctx, req)
 		if err == nil && answer[0] == statusDone && t.deliver(answer[1:], false) {
 			f.counters.Settled.Add(1)
@@ -440,7 +458,7 @@ func (r remote) ask(ctx context.Context, req []byte, slow func()) ([]byte, error
 		}
 	})
 	defer watch.Stop()
-	answer, err := r.peers.Call(ctx, addr, transport.KindForward, r.groupID, req)
+	answer, err := r.call(ctx, addr, req)
 	if err == nil && len(answer) == 0 {
 		err = errMalformed
 	}

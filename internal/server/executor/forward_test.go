@@ -435,7 +435,7 @@ func TestReceiptsOfClientsHaveABudget(t *testing.T) {
 func FuzzMessages(f *testing.F) {
 	batches := [][]command.Call{calls(f, "SET k v; GET k"), calls(f, "INCR n")}
 	f.Add(encodeWrites(askWrites, receipt.Ticket{Key: keyspace.NewNodeReceipt(), Number: 7}, batches, 0)[1:])
-	f.Add(appendResults(nil, [][]command.Reply{{command.OK()}, {command.Int(1)}}))
+	f.Add(appendResults(nil, [][]command.Reply{{command.OK()}, {command.Int(1)}}, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if ticket, got, err := parseWrites(b); err == nil {
 			again := encodeWrites(askWrites, ticket, got, 0)

@@ -33,6 +33,7 @@ type local struct {
 	scripts *eval.Engine
 	turns   *turns.Turns
 	long    *longCommands
+	large   *largeReplies // nil in tests that don't need it
 }
 
 // run executes calls and returns the replies to a prefix. It stops early if this node does not
@@ -120,8 +121,13 @@ const maxRunTime = 50 * time.Millisecond
 // of these commands was certainly not applied. After runHeld, the long command has ended.
 func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int, limit *timeLimit) (replies []command.Reply, refused bool, why runEnd) {
 	r := l.newRun(ctx, calls, maxBytes)
-	p := Proposal{N: len(calls), Eval: r.evaluate, Bytes: bytes, Deadline: limit.deadline, Patience: time.Until(limit.budget.Deadline), Renews: command.OnlyRenew(calls)}
-	replies, refused, why = r.outcome(l.group.Propose(ctx, p))
+	p := Proposal{N: len(calls), Eval: r.evaluate, Bytes: bytes, Deadline: limit.deadline, Renews: command.OnlyRenew(calls)}
+	if p.Patience = time.Until(limit.budget.Deadline); limit.stay != nil {
+		p.Patience = max(p.Patience, time.Until(limit.deadline))
+	}
+	if replies, refused, why = r.outcome(l.group.Propose(ctx, p)); why == runHeld {
+		limit.beforeHold()
+	}
 	if why == runHeld && !l.holdClient(ctx, r.heldBy, limit.budget.Client, calls[r.end]) {
 		return replies, false, runDone
 	}
@@ -138,6 +144,7 @@ type run struct {
 	replies []command.Reply
 	scripts command.Interpreter
 	long    *longCommands
+	large   *largeReplies
 
 	end, room int // the number of commands to evaluate, and the bytes left for replies
 	began     time.Time
@@ -152,7 +159,7 @@ type run struct {
 
 // newRun does the work that need not hold the proposer up.
 func (l local) newRun(ctx context.Context, calls []command.Call, maxBytes int) run {
-	r := run{calls: calls, replies: make([]command.Reply, len(calls)), end: len(calls), room: maxBytes, long: l.long}
+	r := run{calls: calls, replies: make([]command.Reply, len(calls)), end: len(calls), room: maxBytes, long: l.long, large: l.large}
 	r.scripts = l.scripts.Compile(ctx, func() command.Tx { return l.group.ReadTx() }, calls)
 	return r
 }
@@ -200,6 +207,8 @@ func (r *run) execute() {
 		if *reply = call.Run(ration, r.scripts); ration.exceeded {
 			r.why = runHeavy
 		}
+	case r.large != nil && tx.Timing() == command.Long:
+		*reply = call.Run(roomy{tx, r.large.bytes}, r.scripts)
 	default:
 		*reply = call.Run(tx, r.scripts)
 	}

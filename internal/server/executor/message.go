@@ -27,6 +27,10 @@ import (
 //	askReads      calls                      replies; after statusHeld, the id comes first
 //	askSettle     ticket time 1              as above, for the lasting receipt of askRenewable
 //
+// From feature level 4 on, statusParked may stand for any answer, also that to a plain request:
+//
+//	askPart  id offset                       the next bytes of that answer, without a status
+//
 // The calls of all batches, and their replies, are in the format of package command. As in a plain
 // request, a batch gets the replies to a prefix, and the rest of it was certainly not executed.
 const (
@@ -36,6 +40,7 @@ const (
 	askRenew
 	askAwait
 	askReads
+	askPart
 )
 
 // An answer begins with its status.
@@ -49,6 +54,8 @@ const (
 	// is 1 if nothing of the batch has run, and it must wait for the long command. An answer to
 	// askReads has no such byte: the first read without a reply must wait.
 	statusHeld
+	// statusParked is followed by the id and the length of an answer that is too long for a message.
+	statusParked byte = 0xff
 )
 
 var errMalformed = errors.New("the message is malformed")
@@ -155,9 +162,9 @@ func parseWrites(req []byte) (receipt.Ticket, [][]command.Call, error) {
 }
 
 // appendResults appends the replies of several batches, for an answer or a receipt.
-func appendResults(dst []byte, results [][]command.Reply) []byte {
+func appendResults(dst []byte, results [][]command.Reply, large *largeReplies) []byte {
 	dst, replies := join(dst, results)
-	return appendReplies(dst, replies)
+	return appendReplies(dst, replies, large)
 }
 
 // parseResults is the inverse of appendResults. It checks that the replies suit the batches.

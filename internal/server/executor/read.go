@@ -48,6 +48,7 @@ func (l local) confirm(ctx context.Context, limit *timeLimit) error {
 }
 
 func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+	l.turns.Pace() // one confirmation round may have answered thousands
 	tx := l.reader(l.group.ReadTx())
 	replies := make([]command.Reply, 0, len(calls))
 	timed := false // whether an empty entry has brought the time in the log up to date
@@ -134,5 +135,5 @@ func (l local) serveReads(ctx context.Context, req []byte) ([]byte, error) {
 	limit := fixedLimit(requestDeadline(ctx))
 	limit.held = func(id uint64) { status = binary.AppendUvarint([]byte{statusHeld}, id) }
 	replies := l.run(ctx, calls, batchBytes, limit)
-	return appendReplies(status, replies), nil
+	return appendReplies(status, replies, l.large), nil
 }

@@ -65,7 +65,7 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool) ([]b
 	for {
 		c, bytes := l.receive(ctx, ticket, batches, renewable)
 		renews := len(batches) == 1 && command.OnlyRenew(batches[0])
-		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, Renews: renews})
+		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, Patience: patienceOf(ctx), Renews: renews})
 		answer, r := c.answer(errs), &c.runs[0]
 		// In a shared message, a batch that cannot begin is left out, and comes again alone.
 		if len(batches) > 1 || r.end > 0 || answer[0] != statusDone {
@@ -184,7 +184,7 @@ func (c *receivedMessage) Seal(book receipt.Book) {
 	for i := range results {
 		results[i] = c.kept[i][:c.needed[i]]
 	}
-	book.PutReceipt(c.ticket.Key, receipt.Receipt{Number: c.ticket.Number, Replies: appendResults(nil, results), Lasting: c.renewable})
+	book.PutReceipt(c.ticket.Key, receipt.Receipt{Number: c.ticket.Number, Replies: appendResults(nil, results, nil), Lasting: c.renewable})
 }
 
 // answer returns the answer for the outcomes of the operations.
@@ -206,7 +206,7 @@ func (c *receivedMessage) answer(errs []error) []byte {
 			results[i], _, _ = r.outcome(errs[c.starts[i]:])
 		}
 	}
-	return appendResults(c.status(), results)
+	return appendResults(c.status(), results, c.runs[0].large)
 }
 
 // status returns what precedes the results in the answer.
@@ -239,7 +239,7 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 		life = receipt.ClientLife
 	}
 	answer := []byte{statusNoReceipt}
-	errs := l.group.Propose(ctx, Proposal{N: 1, Eval: func(tx Tx, _ int) {
+	errs := l.group.Propose(ctx, Proposal{N: 1, Patience: patienceOf(ctx), Eval: func(tx Tx, _ int) {
 		// The sender's machine may have been suspended for so long that the receipt has expired.
 		if tx.Now()-sentAt >= life.Milliseconds() {
 			return

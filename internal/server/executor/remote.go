@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -39,6 +40,15 @@ type remote struct {
 	group   Group
 	groupID uint32
 	peers   Peers
+	// extra is Config.Slack. A function itself would break the programs that compare an Executor.
+	extra *func() time.Duration
+}
+
+func (r remote) slack() time.Duration {
+	if r.extra == nil || *r.extra == nil {
+		return 0
+	}
+	return (*r.extra)()
 }
 
 // run sends calls to the leader, until there are maxBytes of replies. Like local.run, it may return
@@ -83,7 +93,7 @@ func (r remote) send(ctx context.Context, addr string, calls []command.Call) []c
 	if req := command.AppendCalls(nil, calls); first(calls, command.Write) == len(calls) {
 		answer, err = r.ask(ctx, req, nil) // the next leader can answer reads as well
 	} else {
-		answer, err = r.peers.Call(ctx, addr, transport.KindForward, r.groupID, req)
+		answer, err = r.call(ctx, addr, req)
 	}
 	if errors.Is(err, transport.ErrNotSent) {
 		return nil
@@ -145,6 +155,14 @@ func brokenText(err error) string {
 
 // ServeForward answers the batches that other nodes forward. It is a transport.Handler.
 func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []byte) ([]byte, error) {
+	if kindOf(req) == askPart && e.local.large != nil {
+		return e.local.large.servePart(req[1:])
+	}
+	answer, err := e.serveForward(ctx, req)
+	return e.local.large.park(answer), err
+}
+
+func (e *Executor) serveForward(ctx context.Context, req []byte) ([]byte, error) {
 	if e.closing.Load() || !e.forwarded.TryRLock() { // only Close keeps it locked
 		return notLeading(req), nil
 	}
@@ -169,7 +187,7 @@ func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []by
 	if err != nil {
 		return nil, err
 	}
-	return encodeReplies(e.local.run(ctx, calls, batchBytes, fixedLimit(requestDeadline(ctx)))), nil
+	return appendReplies(nil, e.local.run(ctx, calls, batchBytes, fixedLimit(requestDeadline(ctx))), e.local.large), nil
 }
 
 // kindOf returns the first byte of a request.
@@ -201,19 +219,17 @@ func parseCalls(b []byte) ([]command.Call, error) {
 	return calls, nil
 }
 
-// encodeReplies encodes the answer to a forwarded batch. An error replaces each reply that does not
-// fit: without any reply, the command would count as not executed.
-func encodeReplies(replies []command.Reply) []byte { return appendReplies(nil, replies) }
-
-func appendReplies(dst []byte, replies []command.Reply) []byte {
-	size := 0
+// appendReplies encodes the answer to a forwarded batch. An error replaces each reply that does not
+// fit: without any reply, the command would count as not executed. large may be nil.
+func appendReplies(dst []byte, replies []command.Reply, large *largeReplies) []byte {
+	size, room := 0, large.answerRoom(replies)
 	for i := range replies {
 		n := replies[i].Size()
-		if size+n > MaxMessageBytes-roomForErrors {
+		if size+n > room {
 			replies[i] = command.Err("ERR executed, but the reply is too long for this node to pass on: connect to the leader, or ask for fewer keys at a time")
 			n = replies[i].Size()
 		}
 		size += n
 	}
-	return command.AppendReplies(slices.Grow(dst, size), replies)
+	return command.AppendReplies(buffer.Grow(dst, size), replies)
 }

@@ -26,7 +26,7 @@ func (f *forwarder) renew(t *message) (answer []byte, err error) {
 		}
 		t.departed = time.Now()
 		p.budget.Renew()
-		p.deadline, p.renewed = within(p.ctx, t.departed.Add(RequestBudget)), true
+		p.deadline, p.renewed = within(p.ctx, t.departed.Add(RequestBudget+f.remote.slack())), true
 		ctx, cancel := context.WithDeadline(f.ctx, p.deadline)
 		answer, err = f.remote.ask(ctx, req, nil)
 		cancel()

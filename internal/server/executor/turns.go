@@ -21,16 +21,22 @@ type reader struct {
 	// fieldsAt, unless it is 0, is the time of a command that runs again because fields have expired.
 	// With a later time, it might never end on a hash in which one expires every millisecond.
 	fieldsAt int64
+
+	large    *largeReplies
+	building bool // the command has the place of large
 }
 
 // Now implements command.Tx.
 func (r *reader) Now() int64 { return cmp.Or(r.fieldsAt, r.ReadTx.Now()) }
 
-func (l local) reader(tx ReadTx) *reader { return &reader{ReadTx: tx, turn: l.turns.Turn()} }
+func (l local) reader(tx ReadTx) *reader {
+	return &reader{ReadTx: tx, turn: l.turns.Turn(), large: l.large}
+}
 
 // evaluate runs a command that reads.
 func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	defer r.turn.End()
+	defer r.endBuilding()
 	r.began, r.bytes = time.Time{}, 0
 	if call.Spec.Is(command.Computes) {
 		r.turn.Take()

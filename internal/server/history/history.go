@@ -44,6 +44,7 @@ type Keeper struct {
 	cfg     Config
 	samples []sample // oldest first; only Run uses them
 	holds   holds
+	quiets  quiets
 }
 
 // sample says that a revision existed at a time.
@@ -108,6 +109,11 @@ func (k *Keeper) Run(ctx context.Context) {
 	var publisher sync.WaitGroup
 	defer publisher.Wait()
 	publisher.Go(func() { k.publishHolds(ctx) })
+	publisher.Go(func() {
+		for wait.Tick(ctx, tick) {
+			k.publishQuiets(ctx)
+		}
+	})
 	unswept := false // at the last tick
 	for wait.Tick(ctx, tick) {
 		state, used := k.State()
@@ -126,17 +132,22 @@ func (k *Keeper) Run(ctx context.Context) {
 			k.sweep(ctx)
 		}
 		k.compact(ctx, &state, old)
+		k.dropQuiets(ctx, &state)
 	}
 }
 
 // raise makes the first write after a restore of data without etcd's keys, so that watchers need not
 // wait for that of a client; see mvcc.NeedsRaise.
 func (k *Keeper) raise(ctx context.Context) {
-	tx := k.cfg.ReadTx()
-	level, _, _, _ := tx.Get(keyspace.Level) // after an error, Run tries again
-	if keyspace.ParseLevel(level) >= 2 && mvcc.NeedsRaise(command.EtcdRecords(tx)) {
+	if k.level() >= 2 && mvcc.NeedsRaise(command.EtcdRecords(k.cfg.ReadTx())) {
 		k.write(ctx, &mvcc.Request{Verb: mvcc.Sweep}, 1)
 	}
+}
+
+// level returns the feature level in this node's data.
+func (k *Keeper) level() int {
+	level, _, _, _ := k.cfg.ReadTx().Get(keyspace.Level) // a lower level is always safe
+	return keyspace.ParseLevel(level)
 }
 
 // tooOld notes the present revision, and returns the last one that is older than Config.Keep, or 0.

@@ -39,6 +39,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "last_backup_timestamp_seconds", "When the last verified backup of this node ended; 0: never. For a cluster, take the maximum.", nil, float64(max(status.LastBackup.Unix(), 0)))
 	add(gauge, "writes_possible", "1 if this node reaches a leader that has a majority for writes.", group, Truth(latest.Writes))
 	add(gauge, "failure_tolerance", "How many more nodes may fail before writes stop.", group, float64(latest.CanLose))
+	add(gauge, "critical_zones", "Zones whose loss would stop all writes now (--zone).", group, float64(len(latest.CriticalZones)))
 	add(gauge, "is_leader", "1 on the node that leads and serves.", group, Truth(node.Group().IsLeader()))
 	add(counter, "elections_won_total", "How often this node has become the leader.", group, float64(counters.Elected.Load()))
 	add(gauge, "leader_silence_seconds", "Time since this node last heard from the leader; -1: never.", group, max(float64(status.LastContactMS)/1000, -1))

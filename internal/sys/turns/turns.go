@@ -1,5 +1,5 @@
 // Package turns limits how many long computations run at the same time, so that short requests do
-// not wait for a processor.
+// not wait for a processor. It does the same for a crowd of short ones, so that Raft does not.
 package turns
 
 import (
@@ -18,6 +18,7 @@ import (
 type Turns struct {
 	places  chan struct{}
 	waiting atomic.Int32 // how many turns wait for a place
+	crowd   crowd
 }
 
 // New returns Turns for a process that has the given number of processors.

@@ -22,6 +22,11 @@ type Budget struct {
 	Length time.Duration
 	// Client is never nil.
 	Client Client
+	// Longest is not 0 if the budget is short only to let the client try another node. Slow disks
+	// are the same there, so Stretch makes the budget longer, up to this length.
+	Longest time.Duration
+
+	stretch time.Duration // the part of Length that Stretch has added
 }
 
 // Client is the one who waits for a command. Only its own goroutine may call Watch and ReadAhead.
@@ -56,6 +61,12 @@ func NewBudget(arrived time.Time, length time.Duration, c Client) Budget {
 
 // Renew starts the time again, because the wait for a long command does not count.
 func (b *Budget) Renew() { b.Deadline = time.Now().Add(b.Length) }
+
+// Stretch makes the budget slack longer than it was at first, as far as Longest allows.
+func (b *Budget) Stretch(slack time.Duration) {
+	more := max(min(slack, b.Longest-b.Length+b.stretch), 0) - b.stretch
+	b.Deadline, b.Length, b.stretch = b.Deadline.Add(more), b.Length+more, b.stretch+more
+}
 
 // Spent returns the time since the arrival, or since Renew.
 func (b *Budget) Spent() time.Duration { return b.Length - time.Until(b.Deadline) }

@@ -17,19 +17,18 @@ import (
 const cutOffPause = 200 * time.Millisecond
 
 // ask answers a query that may block. It calls read until the client does not have the answer yet,
-// or the time is over. Then it sets the index, and returns what read has found last. If read
-// returns no view, it has sent an error.
+// or the time is over. Then it sends what read has found last. If read returns nil, it has sent an
+// error.
 //
 // The user must be allowed to run the command permit for as long as the query waits.
-func ask[T any](r *request, permit [][]byte, read func() (T, *view)) (none T, ok bool) {
+func (r *request) ask(permit [][]byte, read func() *answer) {
 	deadline := time.Now().Add(cmp.Or(r.wait, defaultWait))
 	for waits, asked := r.index != 0, false; ; {
-		r.W.Header().Del(leftOutHeader)
-		answer, v := read()
-		if v == nil {
-			return none, false
+		a := r.share(read)
+		if a == nil {
+			return
 		}
-		index := r.indexOf(v, r.index)
+		v, index := a.view, r.indexOfAnswer(a)
 		// An index above this node's revision is from another cluster, or the node lags. Only the
 		// leader can tell which. Without one, the client is better off with the answer that it has.
 		lags := r.mode.Stale && r.index > max(v.revision, index)
@@ -42,13 +41,35 @@ func ask[T any](r *request, permit [][]byte, read func() (T, *view)) (none T, ok
 		}
 		if lags = lags && r.age >= staleAge; !waits || index != r.index && !lags {
 			r.setIndex(index)
-			return answer, true
+			r.sendAnswer(a)
+			return
 		}
 		r.Release()
+		var ok bool
 		if waits, ok = r.await(permit, v, deadline); !ok {
-			return none, false
+			return
 		}
 	}
+}
+
+func (r *request) sendAnswer(a *answer) {
+	if r.leaveOut(a.leftOut); a.stream != nil {
+		a.stream(r)
+		return
+	}
+	r.SendShared(a.encoded())
+}
+
+// indexOfAnswer is indexOf, once for all clients that have the same index.
+func (r *request) indexOfAnswer(a *answer) uint64 {
+	known, _ := a.indexes.Load(r.index)
+	index, ok := known.(uint64)
+	if !ok {
+		if index = r.indexOf(a.view, r.index); r.Client.Context().Err() == nil {
+			a.indexes.Store(r.index, index)
+		}
+	}
+	return index
 }
 
 func (r *request) indexOf(v *view, seen uint64) uint64 {

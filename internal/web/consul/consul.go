@@ -106,9 +106,9 @@ var openAPI []byte
 
 // Mount adds the API to a router.
 func Mount(rt *web.Router, cfg Config) {
-	known := new(indexes)
+	known, reads := new(indexes), new(sharedReads)
 	handle := func(v *web.Request) {
-		r := &request{Request: v, cfg: &cfg, known: known}
+		r := &request{Request: v, cfg: &cfg, known: known, reads: reads}
 		if route := r.route(); route != nil && r.parse(route) {
 			route.answer(r)
 		}
@@ -123,6 +123,7 @@ type request struct {
 	*web.Request
 	cfg   *Config
 	known *indexes
+	reads *sharedReads
 	rest  string // of the path, after that of the route
 	query url.Values
 
@@ -132,6 +133,9 @@ type request struct {
 
 	maxAge time.Duration // of the data of a stale read; 0: any
 	age    time.Duration // of the data of the last read
+
+	ran     [][]byte       // the last command of run
+	refusal *command.Reply // that the client has got
 }
 
 // route finds the route of the request. If there is none, it sends the answer.
@@ -284,14 +288,27 @@ func (r *request) sleep(d time.Duration) bool {
 // run runs a command, and sends an error to the client. The dispatcher holds the command while the
 // cluster has no leader. Consul does the same, so its clients expect to notice nothing of an election.
 func (r *request) run(args ...[]byte) (reply command.Reply, ok bool) {
-	if reply = r.Do(r.mode, args...); reply.IsErr() {
-		return reply, r.refuse(&reply)
+	reply, ok = r.try(args...)
+	return reply, r.settle(&reply, ok)
+}
+
+// try is run, but leaves an error to the caller.
+func (r *request) try(args ...[]byte) (reply command.Reply, ok bool) {
+	r.ran, reply = args, r.Do(r.mode, args...)
+	return reply, !reply.IsErr() && r.Hold(dispatch.Footprint(&reply))
+}
+
+// settle sends a reply if it is an error, and returns ok.
+func (r *request) settle(reply *command.Reply, ok bool) bool {
+	if reply.IsErr() {
+		r.refuse(reply)
 	}
-	return reply, r.Hold(dispatch.Footprint(&reply))
+	return ok
 }
 
 // refuse sends an error reply, and returns false.
 func (r *request) refuse(reply *command.Reply) (ok bool) {
+	r.refusal = reply
 	switch text := reply.Text(); {
 	case reply.Outcome() == command.OutcomeNoLeader:
 		r.Text(http.StatusInternalServerError, "No cluster leader: "+text)
@@ -316,9 +333,15 @@ const (
 
 // read is run for a command that reads. It tells the client how old the data may be.
 func (r *request) read(args ...[]byte) (reply command.Reply, ok bool) {
+	reply, ok = r.tryRead(args...)
+	return reply, r.settle(&reply, ok)
+}
+
+// tryRead is read, but leaves an error to the caller.
+func (r *request) tryRead(args ...[]byte) (reply command.Reply, ok bool) {
 	var age time.Duration
 	for attempt := range 2 {
-		if reply, ok = r.run(args...); !ok || !r.mode.Stale {
+		if reply, ok = r.try(args...); !ok || !r.mode.Stale {
 			break
 		}
 		var known bool
@@ -331,13 +354,18 @@ func (r *request) read(args ...[]byte) (reply command.Reply, ok bool) {
 	}
 	if ok && r.maxAge > 0 && age > r.maxAge {
 		r.mode, age = dispatch.Mode{}, 0
-		reply, ok = r.run(args...)
+		reply, ok = r.try(args...)
 	}
-	if r.age = age; ok {
-		r.setHeader("X-Consul-KnownLeader", strconv.FormatBool(age < staleAge))
-		r.setHeader("X-Consul-LastContact", strconv.FormatInt(age.Milliseconds(), 10))
+	if ok {
+		r.setAge(age)
 	}
 	return reply, ok
+}
+
+func (r *request) setAge(age time.Duration) {
+	r.age = age
+	r.setHeader("X-Consul-KnownLeader", strconv.FormatBool(age < staleAge))
+	r.setHeader("X-Consul-LastContact", strconv.FormatInt(age.Milliseconds(), 10))
 }
 
 // setIndex never sends 0, with which the client's next query would not block.
@@ -349,11 +377,34 @@ func (r *request) setHeader(name, value string) { r.W.Header().Set(name, value) 
 
 // send answers with JSON.
 func (r *request) send(status int, value any) {
-	if r.query.Has("pretty") {
-		if text, err := json.MarshalIndent(value, "", "    "); err == nil {
-			r.Send(status, "application/json", append(text, '\n'))
-			return
-		}
+	r.Send(status, jsonType, encodeJSON(value, r.query.Has("pretty")))
+}
+
+const jsonType = "application/json"
+
+// encodeJSON is for values of strings and numbers, which never fail.
+func encodeJSON(value any, pretty bool) []byte {
+	if pretty {
+		text, _ := json.MarshalIndent(value, "", indent)
+		return append(text, '\n')
 	}
-	r.JSON(status, value)
+	text, _ := json.Marshal(value)
+	return text
+}
+
+const indent = "    "
+
+// jsonAnswer returns an answer that shows a value.
+func (r *request) jsonAnswer(v *view, leftOut int, value any) *answer {
+	pretty := r.query.Has("pretty")
+	return newAnswer(v, leftOut, func() *web.Shared {
+		return &web.Shared{Status: http.StatusOK, ContentType: jsonType, Body: encodeJSON(value, pretty)}
+	})
+}
+
+// textAnswer returns an answer that is a sentence, or has no body.
+func textAnswer(v *view, leftOut, status int, text string) *answer {
+	return newAnswer(v, leftOut, func() *web.Shared {
+		return &web.Shared{Status: status, ContentType: "text/plain; charset=utf-8", Body: []byte(text)}
+	})
 }

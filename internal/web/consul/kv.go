@@ -1,7 +1,6 @@
 package consul
 
 import (
-	"bytes"
 	"net/http"
 	"strconv"
 	"strings"
@@ -51,14 +50,13 @@ func (e *entry) setIndex(index uint64) { e.CreateIndex, e.ModifyIndex = index, i
 
 // listed returns the keys that JSON can show. A client must not take a collection for an empty
 // string, or get another key than the stored one. A header counts the keys that are left out.
-func (r *request) listed(keys []command.ConsulEntry) (entries []*entry) {
+func listed(keys []command.ConsulEntry) (entries []*entry, leftOut int) {
 	for i := range keys {
 		if e := newEntry(&keys[i]); e.kind == "string" && utf8.ValidString(e.Key) {
 			entries = append(entries, e)
 		}
 	}
-	r.leaveOut(len(keys) - len(entries))
-	return entries
+	return entries, len(keys) - len(entries)
 }
 
 const leftOutHeader = "X-Raftcask-Left-Out"
@@ -87,102 +85,25 @@ func (r *request) needKey() (ok bool) {
 
 func (r *request) getKey() {
 	s := scope{name: r.rest}
-	e, ok := ask(r, watchCommand(s), func() (*entry, *view) {
+	r.ask(watchCommand(s), func() *answer {
 		reply, ok := r.read(web.Args("CONSUL", "GET", r.rest)...)
 		if !ok {
-			return nil, nil
+			return nil
 		}
 		revision, keys := command.ParseConsulGet(&reply)
-		return newEntry(&keys[0]), viewOf(s, revision, keys)
+		switch e, v := newEntry(&keys[0]), viewOf(s, revision, keys); {
+		case e.kind == "none":
+			return textAnswer(v, 0, http.StatusNotFound, "")
+		case e.kind != "string":
+			return textAnswer(v, 0, http.StatusConflict, "WRONGTYPE the key holds a "+e.kind+", which only the Redis port can read")
+		case r.query.Has("raw"):
+			return newAnswer(v, 0, func() *web.Shared {
+				return &web.Shared{Status: http.StatusOK, ContentType: "text/plain", Body: e.Value}
+			})
+		default:
+			return r.jsonAnswer(v, 0, []*entry{e})
+		}
 	})
-	switch {
-	case !ok:
-	case e.kind == "none":
-		r.Text(http.StatusNotFound, "")
-	case e.kind != "string":
-		r.fail(http.StatusConflict, "WRONGTYPE the key holds a %s, which only the Redis port can read", e.kind)
-	case r.query.Has("raw"):
-		r.Send(http.StatusOK, "text/plain", e.Value)
-	default:
-		r.send(http.StatusOK, []*entry{e})
-	}
-}
-
-func (r *request) listEntries() {
-	s := scope{name: r.rest, prefix: true}
-	entries, ok := ask(r, watchCommand(s), func() ([]*entry, *view) {
-		reply, ok := r.read(txnArgs([]op{{Verb: "get-tree", Key: r.rest}})...)
-		if !ok {
-			return nil, nil
-		}
-		outcome := command.ParseConsulOutcome(&reply)
-		return r.listed(outcome.Results[0]), viewOf(s, outcome.Revision, outcome.Results[0])
-	})
-	switch {
-	case !ok:
-	case entries == nil:
-		r.Text(http.StatusNotFound, "")
-	default:
-		r.send(http.StatusOK, entries)
-	}
-}
-
-const (
-	namesPerPage = 10_000
-	maxNames     = 1_000_000
-	maxNameBytes = 32 << 20 // of all names together
-)
-
-func (r *request) listNames() {
-	s := scope{name: r.rest, prefix: true, form: "keys " + r.query.Get("separator")}
-	names, ok := ask(r, watchCommand(s), func() ([]string, *view) { return r.readNames(s) })
-	switch {
-	case !ok:
-	case len(names) == 0 && r.rest != "": // in Consul, an empty store is an empty list
-		r.Text(http.StatusNotFound, "")
-	default:
-		r.send(http.StatusOK, names)
-	}
-}
-
-// readNames joins pages of RANGE. The revision is that of the first page, so that the next blocking
-// query notices what has changed between the pages.
-func (r *request) readNames(s scope) ([]string, *view) {
-	args := web.Args("RANGE", r.rest, "NOVALUES", "COUNT", strconv.Itoa(namesPerPage))
-	if separator := r.query.Get("separator"); separator != "" {
-		args = append(args, web.Args("SEPARATOR", separator)...)
-	}
-	names, v, seen, size := []string{}, &view{scope: s}, 0, 0
-	for next := args; ; {
-		page, ok := r.read(next...)
-		if !ok {
-			return nil, nil
-		}
-		if seen == 0 {
-			v.revision = uint64(page.Elems()[0].Int())
-		}
-		var last []byte
-		for _, e := range page.Elems()[2].Elems() {
-			last = e.Elems()[0].Bytes()
-			name := string(last)
-			v.add(name, uint64(max(e.Elems()[2].Int(), 0)))
-			if seen, size = seen+1, size+len(last); utf8.Valid(last) {
-				names = append(names, name)
-			}
-		}
-		if seen > maxNames || size > maxNameBytes {
-			r.fail(http.StatusRequestEntityTooLarge, "the answer is too large: the limit is %d keys and %d bytes; give a longer prefix, or a separator", maxNames, maxNameBytes)
-			return nil, nil
-		}
-		if page.Elems()[1].Int() == 0 {
-			break
-		}
-		next = append(args[:len(args):len(args)], []byte("AFTER"), bytes.Clone(last))
-		r.Release()
-		r.Hold(size)
-	}
-	r.leaveOut(seen - len(names))
-	return names, v
 }
 
 func (r *request) putKey() {

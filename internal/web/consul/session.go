@@ -165,9 +165,13 @@ func (r *request) listNodeSessions() {
 // querySessions answers a query that may block until any session begins or ends.
 func (r *request) querySessions(leaveOut func(session) bool, words ...string) {
 	args := append(web.Args("CONSUL"), web.Args(words...)...)
-	if sessions, ok := ask(r, args, func() ([]session, *view) { return r.readSessions(args) }); ok {
-		r.send(http.StatusOK, slices.DeleteFunc(sessions, leaveOut))
-	}
+	r.ask(args, func() *answer {
+		sessions, v := r.readSessions(args)
+		if v == nil {
+			return nil
+		}
+		return r.jsonAnswer(v, 0, slices.DeleteFunc(sessions, leaveOut))
+	})
 }
 
 // readSessions runs CONSUL SESSION or SESSIONS. If it returns no view, it has sent an error.

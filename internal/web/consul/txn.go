@@ -99,7 +99,9 @@ func (r *request) transact() {
 	for i, keys := range outcome.Results {
 		switch o := &ops[i]; {
 		case o.Verb == "get-tree":
-			entries = append(entries, r.listed(keys)...)
+			shown, leftOut := listed(keys)
+			entries = append(entries, shown...)
+			r.leaveOut(leftOut)
 		case len(keys) > 0:
 			e := newEntry(&keys[0])
 			if entries = append(entries, e); !o.reads() {

@@ -44,8 +44,8 @@ var followerChanges = []change{
 	}},
 	// A read takes the answer to a question that had left before the read began.
 	{"answer-to-an-earlier-question", "cluster/internal/confirm TestReadIsServedByARoundThatBeganAfterIt", `a round that had begun before it`, edits{
-		{"cluster/internal/confirm/coalesce.go", `now.err = ask()`, `c.mu.Lock(); c.next = now; c.mu.Unlock()
-		now.err = ask()
+		{"cluster/internal/confirm/coalesce.go", `now.answer, now.err = ask()`, `c.mu.Lock(); c.next = now; c.mu.Unlock()
+		now.answer, now.err = ask()
 		c.mu.Lock(); c.next = nil; c.mu.Unlock()`},
 	}},
 	// A leader that is cut off names a read index without asking the majority.

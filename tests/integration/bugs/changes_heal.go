@@ -19,16 +19,36 @@ var healChanges = []change{
 		{"cluster/setback.go", `return pardon == nil || last.Compare(pardon.Floor) >= 0`, `return pardon == nil || true`},
 	}},
 	// A node is pardoned although a voter that may have newer data is down.
-	{"pardon-without-all-voters", "internal/server TestNodeThatWasSetBackLosesNoWrite", `leads without an acknowledged write`, edits{
-		{"cluster/setback.go", `case len(s.silent) > 0:`, `case false:`},
+	{"pardon-without-all-voters", "internal/server TestRestoreWaitsForAStandbyThatMayHaveMore", `leads without an acknowledged write`, edits{
+		{"cluster/survey.go", `if !answered && !slices.Contains(best.Members, id) && slices.ContainsFunc(best.Members, heir) {`, `if !answered && !heir("") {`},
 	}},
 	// A node gives up its data although the others are no healthy majority.
 	{"heals-without-majority", "internal/server TestHealingWaitsForAHealthyMajority", `never: |has given up its data`, edits{
-		{"cluster/succession.go", `if waits := m.healingWaits(c, old, req.Index); waits != "" {`, `if waits := ""; waits != "" {`},
+		{"cluster/internal/triage/triage.go", `return m.ID != c.Node.ID && m.Votes`, `return m.Votes`},
+	}},
+	// A directory that was set back chooses its own quorum.
+	{"verdict-without-witnesses", "internal/server TestNodeThatKnowsItWasSetBackDoesNotLeadAlone", `leads without an acknowledged write`, edits{
+		{"cluster/survey.go", `, a.Log.Members, a.Log.Witnesses)`, `, a.Log.Members)`},
+	}},
+	// The cluster goes on although a member has more than the chosen log.
+	{"pardon-despite-a-longer-log", "cluster/internal/triage TestEveryCombination", `a write may be lost`, edits{
+		{"cluster/internal/triage/triage.go", `return m.Writes != Contained`, `return false`},
+	}},
+	// A store that could not be compared is deleted.
+	{"deletion-on-doubt", "internal/server TestStoreThatCannotBeComparedIsKept", `deleted on doubt`, edits{
+		{"cluster/patient.go", `d.KeepFiles || own.Index == 0`, `false`},
+	}},
+	// A node whose snapshot is from when it was the only voter goes on, and elects itself.
+	{"pardon-for-an-only-voter", "internal/server TestSnapshotFromBeforeTheClusterGrewLeadsNowhere", `never: all nodes are whole`, edits{
+		{"cluster/internal/triage/triage.go", ` && !m.Alone }`, ` }`},
+	}},
+	// The old files are deleted, although the others were set back during the healing.
+	{"old-files-compared-only-once", "internal/server TestLastCopyThatIsSetAsideIsKept", `was deleted`, edits{
+		{"cluster/heal.go", `err = n.identity.KeepOldFiles()`, ``},
 	}},
 	// Several nodes heal at the same time.
 	{"all-heal-at-once", "internal/server TestTwoDamagedNodesOfFiveHealOneAfterTheOther", `both healed at the same time`, edits{
-		{"cluster/succession.go", `if busy != "" && busy != datadir.NameOf(id) {`, `if false {`},
+		{"cluster/internal/triage/triage.go", `return other(m) && m.Healing`, `return false`},
 	}},
 	// A node writes into a volume that was mounted on its directory.
 	{"late-volume-is-overwritten", "internal/server TestVolumeThatIsMountedUnderARunningNodeIsNotWritten", `was overwritten`, edits{
@@ -37,6 +57,14 @@ var healChanges = []change{
 	// The leader answers with the error of its own damaged disk.
 	{"damage-reaches-clients", "internal/server TestDamageReachesNoClient", `the client gets`, edits{
 		{"cluster/damage.go", `return len(others) > 0 && !w.group.stranded.Load()`, `return len(others) < 0`},
+	}},
+	// One failed read counts as damage.
+	{"read-is-not-repeated", "bitcask TestReadErrorThatPassesHarmsNobody", `the error is`, edits{
+		{"internal/sys/vfs/read.go", `if waited >= patience {`, `if waited >= 0 {`},
+	}},
+	// A file that stays unreadable is no damage.
+	{"unreadable-is-no-damage", "internal/server TestReadErrorReachesNoClient", `the client gets`, edits{
+		{"internal/sys/vfs/read.go", `return result, lasting(err)`, `return result, err`},
 	}},
 	// A watcher gets an error reply from a node whose log is damaged.
 	{"damage-reaches-watchers", "internal/server TestDamageReachesNoClientOfAnyPort", `the client gets`, edits{
@@ -63,7 +91,7 @@ var healChanges = []change{
 		{"cluster/marks.go", `>= 0 || g.meet(g.ctx, candidate) == nil`, `>= 0 || true`},
 	}},
 	// A damaged node describes its log by term and index alone, and gives up the last copy of a write.
-	{"last-copy-without-digest", "internal/server TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain", `was given up`, edits{
+	{"last-copy-without-digest", "internal/server TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain", `never: the status|was given up`, edits{
 		{"cluster/patient.go", `Start: p.marks.Start, `, ``},
 	}},
 	// A cluster is recovered from the part of the data that a healing node has fetched.

@@ -22,9 +22,9 @@ var memberChanges = []change{
 	}},
 	// Every standby immediately becomes a voter (consul #5922).
 	{"votes-for-everybody", "tests/integration TestShortLivedNodesDoNotStopTheCluster", `write \d+ of k\d-`, edits{
-		{"cluster/electorate.go", `lost, ready := len(e.lost), len(e.standbys)`, `lost, ready := len(e.lost), len(e.standbys)
-			if ready > 0 {
-				return nil, e.standbys[:1]
+		{"cluster/internal/placement/placement.go", `now := plan{members: members}`, `now := plan{members: members}
+			if len(now.standbys()) > 0 {
+				return now.promote().steps
 			}`},
 	}},
 	// A node counts as healthy whenever it answers, even while it gets no entries.

@@ -7,10 +7,6 @@ var raftChanges = []change{
 	{"heartbeat-fast-path", "cluster/internal/saferaft TestHeartbeatsTakeTheMainPath", `a heartbeat was handled beside raft's main thread`, edits{
 		{"cluster/internal/saferaft/heartbeat.go", `(ignored func(rpc raft.RPC)) {}`, `(ignored func(rpc raft.RPC)) { t.NetworkTransport.SetHeartbeatHandler(ignored) }`},
 	}},
-	// AppendEntries are pipelined, as raft does by default (hashicorp/raft#612).
-	{"pipelining", "cluster/internal/saferaft TestTransportKeepsPreVoteAndDropsPipelining", `pipelining is on`, edits{
-		{"cluster/internal/saferaft/transport.go", `MaxRPCsInFlight:         1`, `MaxRPCsInFlight: 2`},
-	}},
 	// The term and the candidate of a vote are two writes (hashicorp/raft#661).
 	{"vote-in-two-writes", "cluster/votes TestCrashBetweenTheTwoWritesOfAVote", `voted for .* in term`, edits{
 		{"cluster/votes/votes.go", `s.heldTerm, s.held = value, true`, `s.heldTerm, s.held = value, true

@@ -4,6 +4,7 @@
 //	go test ./tests/integration/chaos   # 25 seconds, and each fault once
 //	make chaos CHAOS=10m                # longer, with more faults, and in containers
 //	make chaos CHAOS_FLAGS=--read-lease # the same with read leases
+//	make chaos CHAOS_TRIP=40ms          # the same with nodes that are far apart
 //
 // TestChaos (processes that talk through package netfault), TestChaosFullDisks and
 // TestChaosContainers (containers whose networks are disconnected) share one procedure
@@ -17,8 +18,9 @@
 // clients were not served soon after a fault had ended. To add a fault, append to the fleet's list.
 //
 // A report (report_test.go) is printed and written to a file. The tests use the environment
-// variables of package harness, and two more:
+// variables of package harness, and three more:
 //
 //	RAFTCASK_CHAOS_FLAGS  further flags for every node
+//	RAFTCASK_CHAOS_TRIP   a round trip between the nodes that are processes, beside all faults
 //	RAFTCASK_ARTIFACTS    where reports and evidence go (default: $TMPDIR/raftcask-chaos)
 package chaos

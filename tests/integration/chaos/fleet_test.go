@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -51,6 +52,7 @@ type fleet struct {
 func processFleet(t testing.TB, n int, flags ...string) *fleet {
 	t.Helper()
 	c, network := harness.NewOnNetwork(t, n, flags...)
+	keepApart(t, network)
 	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}, cluster: c, damages: map[*harness.Node]int{}}
 	f.faults = append(commonFaults(), networkFaults(c, network)...)
 	f.faults = append(f.faults, refusalFaults(c, network)...)
@@ -70,6 +72,16 @@ func processFleet(t testing.TB, n int, flags ...string) *fleet {
 		f.hosts, f.httpAddrs = append(f.hosts, node), append(f.httpAddrs, node.HTTP)
 	}
 	return f
+}
+
+// keepApart gives the network the round trip that the environment asks for.
+func keepApart(t testing.TB, network *netfault.Network) {
+	t.Helper()
+	trip, err := time.ParseDuration(cmp.Or(os.Getenv("RAFTCASK_CHAOS_TRIP"), "0"))
+	if err != nil || trip < 0 {
+		t.Fatalf("RAFTCASK_CHAOS_TRIP is %q, and must be a time such as 40ms", os.Getenv("RAFTCASK_CHAOS_TRIP"))
+	}
+	network.SetDistance(trip / 2)
 }
 
 func (f *fleet) addrs() []string {

@@ -25,6 +25,7 @@ func TestChaosFullDisks(t *testing.T) {
 		disks = append(disks, vfstest.SmallDisk(t, 256<<20))
 	}
 	c, network := harness.NewOnNetwork(t, len(disks), chaosFlags...)
+	keepApart(t, network)
 	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}, slack: workload.ClockSlack}
 	for i, n := range c.Nodes {
 		// The network recognizes a node by the path of its directory (callerOf in package harness).

@@ -48,6 +48,7 @@ type Network struct {
 	mu sync.Mutex
 	// mu guards what follows; nothing blocks while it is held.
 	rules     map[direction]Rule
+	distance  time.Duration
 	changed   chan struct{} // closed and replaced when rules change
 	datagrams map[string]string
 	links     map[*link]struct{}
@@ -111,6 +112,14 @@ func (n *Network) Set(from, to string, r Rule) {
 	}
 }
 
+// SetDistance adds a delay to every direction, whatever its rule. Heal does not remove it.
+func (n *Network) SetDistance(delay time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.distance = delay
+	n.announceLocked()
+}
+
 // Heal removes all rules.
 func (n *Network) Heal() {
 	n.mu.Lock()
@@ -167,7 +176,9 @@ func (n *Network) Close() {
 func (n *Network) rule(from, to string) (Rule, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.rules[direction{from, to}], n.changed
+	rule := n.rules[direction{from, to}]
+	rule.Delay += n.distance
+	return rule, n.changed
 }
 
 // receive forwards datagrams until the socket is closed. Nodes answer to the sender's advertised

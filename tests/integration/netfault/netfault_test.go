@@ -119,6 +119,17 @@ func TestDelayAndThrottleTakeTheirTime(t *testing.T) {
 	}
 }
 
+func TestDistanceOutlastsHeal(t *testing.T) {
+	p := newPair(t)
+	p.network.SetDistance(near)
+	p.network.Heal()
+	begin := time.Now()
+	p.send(p.a, p.b, "hello", "hello")
+	if took := time.Since(begin); took < near {
+		t.Errorf("arrived after %v", took)
+	}
+}
+
 func TestResetBreaksTheConnection(t *testing.T) {
 	p := newPair(t)
 	p.send(p.a, p.b, "hello", "hello")

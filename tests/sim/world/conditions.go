@@ -21,6 +21,7 @@ const (
 	tickTime = 100 * time.Millisecond
 	// witnessPause is the mean time between two writes of a witness. A write that takes longer than
 	// witnessPatience shows an outage. So an outage seems up to half a second shorter than it is.
+	// A distance adds to both (plan.patience).
 	witnessPause    = 250 * time.Millisecond
 	witnessPatience = 200 * time.Millisecond
 )
@@ -71,9 +72,9 @@ func (w *world) startWitnesses() {
 	}
 }
 
-func (x *witness) serves() bool {
+func (x *witness) serves(patience time.Duration) bool {
 	since := x.waiting.Load()
-	return !x.failed.Load() && (since == nil || time.Since(*since) < witnessPatience)
+	return !x.failed.Load() && (since == nil || time.Since(*since) < patience)
 }
 
 // sample is the state of the cluster at one tick.
@@ -105,7 +106,7 @@ func (w *world) sample() {
 		if m.noteProgress(); m.witness.rebooted.Load() {
 			rebooted++
 		}
-		if m.witness.serves() {
+		if m.witness.serves(w.plan.patience()) {
 			s.serving |= m.only()
 		}
 		if p := m.process.Load(); m.marks.faults.Load() > 0 || p != nil && p.hurt() {
@@ -119,7 +120,7 @@ func (w *world) sample() {
 	wrongClock := w.clockIsWrong()
 	w.samples.mu.Lock()
 	defer w.samples.mu.Unlock()
-	s.timeInDoubt = wrongClock && (rebooted > w.plan.voters/2 || len(w.samples.all) > 0 && w.samples.all[len(w.samples.all)-1].timeInDoubt)
+	s.timeInDoubt = wrongClock && (rebooted > w.plan.fewestVoters()/2 || len(w.samples.all) > 0 && w.samples.all[len(w.samples.all)-1].timeInDoubt)
 	w.samples.all = append(w.samples.all, s)
 	if s.serving != 0 {
 		if last := w.samples.lastServed; !last.IsZero() && time.Since(last) > 2*w.plan.leaderWait {

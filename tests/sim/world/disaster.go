@@ -353,7 +353,7 @@ func (d *disaster) isGrown() error {
 	if err := errors.Join(d.allReady(), d.askJSON(d.founder, &members, "RAFTCASK", "MEMBERS")); err != nil {
 		return err
 	}
-	if members.Voters != d.plan.voters || len(members.Members) != len(d.machines) {
+	if members.Voters != d.plan.voters && members.Voters != d.plan.fewestVoters() || len(members.Members) != len(d.machines) {
 		return errors.New(members.Summary)
 	}
 	return nil

@@ -28,11 +28,13 @@ type drive struct {
 	sick      atomic.Int32 // the number of faults for which a node may stop, or refuse to start
 	sickUntil atomic.Int64 // when the last of them began or ended, ns since 1970
 	slow      atomic.Int64 // ns that each sync takes more
+	rotated   atomic.Int64 // when a segment was last created, ns since 1970
 	limit     atomic.Int64 // the size of the disk in bytes; 0 for any
 	noSpace   atomic.Int32 // how many of a thousand operations that need space fail
 	failSync  atomic.Bool  // the next sync fails
 	spoiled   atomic.Bool  // the disk may lack what the node has stored (healing.go)
 	damages   atomic.Int32 // how often a file was damaged
+	reads     badReads
 	// trap is called before each operation, until it returns true.
 	trap atomic.Pointer[func(*process, simdisk.Op) bool]
 }
@@ -66,11 +68,17 @@ func (p *process) onDisk(op simdisk.Op) *simdisk.Fault {
 		if p.w.plan.slowReads { // others get a turn between two reads of one command
 			time.Sleep(upTo(time.Millisecond))
 		}
+		return p.onRead(op)
+	case simdisk.OpRename:
+		d.reads.forget(op.Name)
 	case simdisk.OpRemove:
 		p.unsynced.note(op.Name, false)
+		d.reads.forget(op.Name)
 	case simdisk.OpCreate, simdisk.OpPreallocate, simdisk.OpWrite:
 		if op.Kind == simdisk.OpWrite {
 			p.unsynced.note(op.Name, true)
+		} else if op.Kind == simdisk.OpCreate && filepath.Ext(op.Name) == ".seg" {
+			d.rotated.Store(time.Now().UnixNano())
 		}
 		if n := int(d.noSpace.Load()); n > 0 && rand.IntN(1000) < n && !isVotes(op) {
 			return &simdisk.Fault{Err: syscall.ENOSPC, PartialBytes: rand.IntN(op.Len + 1)}

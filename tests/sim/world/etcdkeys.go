@@ -149,7 +149,7 @@ func (c etcdConn) rangeStream(ctx context.Context, r *pb.RangeRequest, _ ...grpc
 // readSnapshot answers a range from a snapshot. A file that cannot be read gives revision 0, to
 // which the ledger objects.
 func (c etcdConn) readSnapshot(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
-	stream, err := pb.NewMaintenanceClient(c).Snapshot(ctx, &pb.SnapshotRequest{})
+	stream, err := pb.NewMaintenanceClient(c).Snapshot(clientv3.WithRequireLeader(ctx), &pb.SnapshotRequest{})
 	var data []byte
 	for err == nil {
 		var part *pb.SnapshotResponse
@@ -208,7 +208,7 @@ func (u *keyUsers) useLease(ctx context.Context, c etcdConn, id int64) (err erro
 	case n < 15:
 		_, err = recorded(ctx, u, c, leases.LeaseRevoke, &pb.LeaseRevokeRequest{ID: id})
 	default:
-		_, err = recorded(ctx, u, c, leases.LeaseLeases, &pb.LeaseLeasesRequest{})
+		_, err = recorded(clientv3.WithRequireLeader(ctx), u, c, leases.LeaseLeases, &pb.LeaseLeasesRequest{})
 	}
 	return err
 }

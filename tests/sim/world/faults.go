@@ -76,9 +76,12 @@ var faults = []fault{
 		m.drive.failSync.Store(true)
 		return func() { m.drive.failSync.Store(false) }
 	}},
+	{name: "reads fail now and then", needsExact: true, strike: failReadsNowAndThen},
+	{name: "unreadable file", voters: 3, spreads: true, needsExact: true, strike: spoil(makeUnreadable, (*machine).mayBeDamaged)},
 	{name: "lost disk", voters: 3, spreads: true, strike: loseDisk},
 	{name: "directory set back", voters: 3, spreads: true, strike: spoil(setBack, nil)},
 	{name: "damaged file", voters: 3, spreads: true, strike: spoil(damageFile, (*machine).mayBeDamaged)},
+	{name: "two bad disks", voters: 3, spreads: true, strike: spoil(twoBadDisks, (*machine).mayShareDamage)},
 	{name: "empty disk", voters: 3, spreads: true, strike: spoil(emptyDisk, (*machine).isSoonReplaced)},
 
 	{name: wrongClock, voters: 3, strike: setClock},
@@ -89,6 +92,9 @@ var faults = []fault{
 	}},
 	{name: "answers lost after a snapshot", voters: 3, spreads: true, strike: loseAnswersAfterSnapshot},
 	{name: "voters exchanged", voters: 3, spreads: true, strike: exchangeVoters},
+
+	{name: lostZone, silent: true, reboots: true, spreads: true, strike: cutPowerOfZone},
+	{name: isolatedZone, spreads: true, strike: isolateZone},
 }
 
 // activeFaults are the faults that have begun and not ended.

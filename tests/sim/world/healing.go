@@ -1,7 +1,7 @@
 package world
 
-// These faults need no operator: the cluster must heal the node by itself. One disk has such a
-// fault at a time, but all other faults go on meanwhile.
+// These faults need no operator: the cluster must heal the node by itself. Only twoBadDisks
+// spoils a second disk, but all other faults go on meanwhile.
 
 import (
 	"bytes"
@@ -34,31 +34,42 @@ func spoil(do func(*machine), possible func(*machine) bool) func(m *machine) fun
 			<-w.membership
 			return nil
 		}
-		unmark := m.mark(fault{})
-		m.drive.spoiled.Store(true)
-		m.locked(func() { m.spoiled = m.id })
+		awaitWhole := m.beginSpoiling()
 		go func() {
 			do(m)
-			for sure := 0; sure < 3; time.Sleep(time.Second) {
-				if sure++; m.whole() != nil {
-					sure = 0
-				}
-			}
-			m.drive.spoiled.Store(false)
-			unmark()
+			awaitWhole()
 			<-w.membership
 		}()
 		return func() {}
 	}
 }
 
+// beginSpoiling tells the judges that the disk is not sound, until the result has returned.
+func (m *machine) beginSpoiling() (awaitWhole func()) {
+	unmark := m.mark(fault{})
+	m.drive.spoiled.Store(true)
+	m.locked(func() { m.spoiled = m.id })
+	return func() {
+		for sure := 0; sure < 3; time.Sleep(time.Second) {
+			if sure++; m.whole() != nil {
+				sure = 0
+			}
+		}
+		m.drive.spoiled.Store(false)
+		unmark()
+	}
+}
+
 // whole returns nil if the node is a ready member, and has deleted its old files.
 func (m *machine) whole() error {
 	var members cluster.Members
-	if err := errors.Join(m.w.ready([]*machine{m}), m.w.askJSON(m, &members, "RAFTCASK", "MEMBERS")); err != nil {
+	if err := m.w.askJSON(m, &members, "RAFTCASK", "MEMBERS"); err != nil {
 		return err
 	}
 	for _, st := range members.Members {
+		if d := st.Disk; d.Troubled() && m.w.objects(namesACommand, d.Stage == cluster.StageManual && d.Advice == "", false) {
+			m.w.violate(namesACommand, "", "%s needs a person, and does not say what for: %s", st.ID, st.Problem)
+		}
 		if st.ID == m.name && (st.Disk.Troubled() || st.RaftID != m.nodeID()) {
 			return fmt.Errorf("%s: %s", st.RaftID, st.Problem)
 		}
@@ -69,7 +80,7 @@ func (m *machine) whole() error {
 	if members.Voters < 3 || members.Voters%2 == 0 {
 		return fmt.Errorf("%d voters", members.Voters)
 	}
-	return nil
+	return m.w.ready([]*machine{m})
 }
 
 // setBack copies the disk of a running node, and puts the copy back later. It keeps to the

@@ -76,8 +76,8 @@ func (p *program) keep(ctx context.Context, h holder) {
 	}
 }
 
-func someTTL() time.Duration {
-	return []time.Duration{3 * time.Second, 3 * time.Second, 10 * time.Second}[rand.IntN(3)]
+func (p *program) someTTL() time.Duration {
+	return []time.Duration{p.plan.shortTTL(), p.plan.shortTTL(), 10 * time.Second}[rand.IntN(3)]
 }
 
 // shareSDK returns a client. In some runs, many other goroutines use it for the key of the slow
@@ -95,7 +95,7 @@ func (p *program) shareSDK() *client.Client {
 func holdLock(p *program) {
 	db := p.shareSDK()
 	p.repeat(time.Second, func() {
-		ttl := someTTL()
+		ttl := p.someTTL()
 		l, err := lock.Acquire(context.Background(), db, "lock", ttl)
 		if err != nil {
 			p.say("Acquire: %v", err)
@@ -109,7 +109,7 @@ func holdLock(p *program) {
 func holdLease(p *program) {
 	db := p.shareSDK()
 	p.repeat(time.Second, func() {
-		ctx, ttl := context.Background(), someTTL()
+		ctx, ttl := context.Background(), p.someTTL()
 		lease, err := db.Lease(ctx, ttl)
 		if err != nil {
 			p.say("Lease: %v", err)
@@ -205,7 +205,7 @@ func holdSession(p *program) {
 func renewOnSharedConnection(p *program) {
 	p.repeat(time.Second, func() {
 		m := p.anyMachine()
-		h := holder{judge: plainHolder, ttl: 3 * time.Second, uses: m.only(), blind: 10 * time.Second}
+		h := holder{judge: plainHolder, ttl: p.plan.shortTTL(), uses: m.only(), blind: 10 * time.Second}
 		c := plain{net: p.net, addr: m.at(respPort)}
 		defer c.close()
 		reply, _ := c.do(time.Second, "LEASE", "GRANT", strconv.FormatInt(h.ttl.Milliseconds(), 10))

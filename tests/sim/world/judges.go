@@ -78,3 +78,11 @@ var (
 	continuousBackup = newJudge("continuous backup", "A continuous backup outlives any outage, and restores exactly each moment that it lists.")
 	newCluster       = newJudge("new cluster", "After a restore or a disaster recovery, the new cluster serves exactly the data of the backup, or of the newest directory that survived.")
 )
+
+// The judges of zones.
+var (
+	votesSpread  = newJudge("votes spread", zonePromise)
+	outlivesZone = newJudge("outlives a zone", zonePromise)
+)
+
+const zonePromise = "No zone keeps half of the votes if members elsewhere can take them, and the cluster then outlives the loss of any zone."

@@ -113,7 +113,8 @@ func (w *world) loseLeaders(times int) bool {
 	}
 	w.note("", "PHASE lost leaders")
 	for range times {
-		if !w.await(comesBack, "the cluster can lose a node", w.canLoseOne) {
+		// The last leader must be back. Otherwise unsettle could leave it one vote of three.
+		if !w.await(comesBack, "the cluster can lose a node", func() error { return errors.Join(w.allReady(), w.canLoseOne()) }) {
 			return false
 		}
 		calm := w.unsettle()

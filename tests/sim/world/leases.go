@@ -46,7 +46,7 @@ func (w *world) mostLeaseTime(since time.Time) (passed time.Duration) {
 // leastLeaseTime returns how much of a lease's time has passed since a moment, at least: the time in
 // which a node has served its witness. It also returns the grace that the lease may get now.
 func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
-	const unnoticed = witnessPause*6/5 + witnessPatience + tickTime // of an outage
+	unnoticed := witnessPause*6/5 + w.plan.patience() + tickTime // of an outage
 	serving, recent := time.Duration(0), w.samplesSince(since.Add(-leaseGrace))
 	for _, s := range w.samplesSince(since) {
 		if serving += tickTime; s.serving == 0 {
@@ -202,7 +202,7 @@ func abandonLeases(p *program) {
 		if rand.IntN(3) == 0 {
 			time.Sleep(upTo(l.ttl / 2))
 			sent := time.Now()
-			if alive, err := ask(l.renew); err != nil || !alive || time.Since(sent) > witnessPatience {
+			if alive, err := ask(l.renew); err != nil || !alive || time.Since(sent) > p.plan.patience() {
 				p.excused(deadHolder) // a late copy of the renewal may still come
 				return
 			}

@@ -161,7 +161,7 @@ func (p *process) configLocked() server.Config {
 	cfg.Join, cfg.BootstrapExpect, cfg.MaxLevel = p.settings.join, p.settings.founders, p.settings.maxLevel
 	cfg.Voters, cfg.NonVoter, cfg.ReadLease, cfg.Version = plan.voters, p.isReplica(), plan.readLease, "simulated"
 	cfg.Logger = slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	cfg.Timing.Replace = plan.replaceAfter
+	cfg.Zone, cfg.Timing.Replace = p.zone(), plan.replaceAfter
 	cfg.ScriptBytes = 4 << 30 // with little, Go's real heap would decide when a script's memory is counted
 	cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes = plan.snapshotBytes, plan.snapshotBytes/int64(2+rand.IntN(10))
 	cfg.Engine = bitcask.Options{

@@ -48,6 +48,7 @@ var commands = []command{
 		return w.plan.secret && w.untilDone(10*time.Minute, w.anyMachine(), "RAFTCASK", "ROTATE-SECRET")
 	}},
 	{name: "transfer the leadership", do: (*world).transfer},
+	{name: preferZone, do: (*world).prefer},
 	{name: "ask for the impossible", exclusive: true, do: (*world).askImpossible},
 	{name: "trace a write", do: (*world).traceWrite},
 	{name: "back up", do: (*world).backUp},

@@ -32,6 +32,7 @@ type plan struct {
 	programs []kind
 	traffic  []string
 	care     care
+	layout
 }
 
 func newPlan(seed uint64) plan {
@@ -56,7 +57,7 @@ func newPlan(seed uint64) plan {
 	p.commands = subset(seed, commands, oneOf(rng, 0, 30, 60), func(c command) string { return c.name })
 	p.programs = subset(seed, kinds, 40, func(k kind) string { return k.name })
 	p.traffic = subset(seed, workload.Kinds(), 15, func(name string) string { return name })
-	p.care = newCare(seed)
+	p.care, p.layout = newCare(seed), newLayout(seed, p.voters+p.standbys+p.replicas)
 	p.complete()
 	return p
 }
@@ -77,11 +78,17 @@ func (p *plan) complete() {
 	if !goruntime.Exact() { // etcd's client selects a global channel while it watches, which stops the clock
 		p.programs = slices.DeleteFunc(p.programs, func(k kind) bool { return strings.HasPrefix(k.name, "etcd watch") })
 	}
+	ofZones := func(f fault) bool { return f.name == lostZone || f.name == isolatedZone }
+	p.faults = slices.DeleteFunc(p.faults, ofZones)
+	p.commands = slices.DeleteFunc(p.commands, func(c command) bool { return c.name == preferZone })
+	if p.zones != "" {
+		p.faults = append(p.faults, slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !ofZones(f) })...)
+	}
 	if len(p.faults) == 0 {
 		p.faults = faults[:1]
 	}
-	for _, c := range commands { // few plans allow for these two, so all of those get them
-		needed := p.upgrade && c.name == rollingRestart || p.secret && c.name == rotation
+	for _, c := range commands { // few plans allow for these, so all of those get them
+		needed := p.upgrade && c.name == rollingRestart || p.secret && c.name == rotation || p.zones != "" && c.name == preferZone
 		if needed && !slices.ContainsFunc(p.commands, func(other command) bool { return other.name == c.name }) {
 			p.commands = append(p.commands, c)
 		}
@@ -116,7 +123,7 @@ func (p *plan) String() string {
 			b.WriteString(", " + option.name)
 		}
 	}
-	b.WriteString(", " + p.care.String() + "; programs:")
+	b.WriteString(", " + p.layout.String() + ", " + p.care.String() + "; programs:")
 	for _, k := range p.programs {
 		fmt.Fprintf(&b, " %q", k.name)
 	}

@@ -225,9 +225,11 @@ func (d *disaster) putVolumesBack() error {
 	stopWriters := d.scribble()
 	var snapshots []*simdisk.Mem
 	var voters []string
+	ids := map[*machine]string{}
 	d.founder = cmp.Or(d.leader(), d.machines[0])
 	d.founder.locked(func() { voters = d.founder.voters })
 	for _, m := range d.machines {
+		ids[m] = m.nodeID()
 		time.Sleep(upTo(500 * time.Millisecond))
 		snapshots = append(snapshots, m.crash().disk)
 		if slices.Contains(voters, m.nodeID()) && rand.IntN(3) == 0 {
@@ -252,11 +254,20 @@ func (d *disaster) putVolumesBack() error {
 	d.history.beginAnew(must(d.history.at(newest.applied)))
 	for _, m := range d.machines {
 		m.insert(snapshots[m.index])
+	}
+	var damaged *machine
+	if rand.IntN(2) == 0 {
+		damaged = d.damageOlderSnapshot(voters, ids)
+	}
+	for _, m := range d.machines {
 		if m == d.founder {
 			m.holds.Add(-1)
 		} else {
 			time.AfterFunc(time.Second+upTo(2*time.Second), func() { m.holds.Add(-1) })
 		}
+	}
+	if damaged != nil {
+		return d.followAdvice(damaged)
 	}
 	if err := poll(healTime, d.allReady); err != nil {
 		return fmt.Errorf("not all nodes serve: %w", err)

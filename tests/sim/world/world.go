@@ -6,11 +6,11 @@
 // and a subset of the faults (faults.go), of the operator's commands (operator.go), of the programs
 // (program.go) and of package workload's traffic. A run has these phases:
 //
-//  1. The cluster is created.
+//  1. The cluster is created. In some runs, disks then stay slow for a while (slowdisks.go).
 //  2. Calm: the programs and the operator work, and faults come one at a time.
 //  3. Storm: faults overlap, and each one ends by itself.
 //  4. Lasting faults: a majority becomes healthy, and the other nodes' faults stay (lasting.go).
-//  5. All faults end. Some runs then lose leader after leader.
+//  5. All faults end. Some runs then lose leader after leader, or a whole zone (zones.go).
 //  6. The cluster comes to rest, and package workload checks it.
 //  7. Some runs do chores with large data (chores.go). Most lose the cluster for good, and the
 //     operator makes a new one (disaster.go).
@@ -118,11 +118,12 @@ func newWorld(seed uint64) *world {
 	for i := range w.plan.voters + w.plan.standbys + w.plan.replicas {
 		w.machines = append(w.machines, newMachine(w, i))
 	}
+	w.placeMachines()
 	return w
 }
 
 func (w *world) play(t testing.TB) {
-	if !w.create() || !w.tryOut() {
+	if !w.create() || !w.slowDisks() || !w.tryOut() {
 		return
 	}
 	w.startWitnesses()
@@ -145,7 +146,7 @@ func (w *world) play(t testing.TB) {
 	if !w.leaveFaults(schedule) || !w.await(comesBack, "all nodes are ready after the faults", w.allReady) {
 		return
 	}
-	if w.plan.loseLeaders && !w.loseLeaders(3) {
+	if w.plan.loseLeaders && !w.loseLeaders(3) || !w.loseZone() {
 		return
 	}
 	w.note("", "PHASE rest")

@@ -90,13 +90,13 @@ func readOwnWrites(p *program) {
 
 // writeWithSDK compares the time of each write with the outage that plain clients have seen.
 func writeWithSDK(p *program) {
-	const allowed = 1500 * time.Millisecond // of which half a second is the witnesses' error
+	allowed := 1500*time.Millisecond + 6*p.plan.trip // of which half a second and three trips are the witnesses' error
 	db := p.newSDK()
 	p.repeat(200*time.Millisecond, func() {
 		began := time.Now()
 		_, err := db.Incr(context.Background(), "written")
 		took := time.Since(began)
-		if took < witnessPatience {
+		if took < p.plan.patience() {
 			return
 		}
 		p.say("INCR took %v: %v", took.Round(time.Millisecond), err)

@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp/kb"
@@ -133,7 +134,11 @@ func TestNodeWithAnEmptyDiskIsNotCalledDown(t *testing.T) {
 	emptied.Start()
 	b := openBrowser(t)
 	b.open(own, "/")
-	b.sees(".verdict", emptied.ID+" waits to heal its data directory")
+	b.sees(".verdict", emptied.ID+" waits to heal its data directory", "Stop no node")
+	b.sees(".nodes", "Do not stop now")
+	if text := b.text("main"); strings.Contains(text, "Safe to stop") {
+		t.Errorf("the page contradicts itself: %s", text)
+	}
 }
 
 func TestChangesOfTheMembershipShowTheirResultFirst(t *testing.T) {

@@ -61,6 +61,12 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            {{- with (.Values.zone).fromLabel }}
+            - name: RAFTCASK_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['{{ . }}']
+            {{- end }}
             - name: RAFTCASK_ADDR # for kubectl exec
               value: $(POD_NAME).{{ $domain }}:7379
           args:

@@ -48,11 +48,12 @@ func (e *exam) members() string {
 			e.add(Action, n.ID, `"raftcask recover" has made cluster `+n.Recovered+" from this one",
 				"Only one of the two may go on. Stop the nodes of the other, and let them join with empty directories.")
 		case n.Problem != "":
-			e.add(Action, n.ID, strings.TrimPrefix(n.Problem, "cluster: "), remedyFor(n))
+			e.add(Action, n.ID, withoutAdvice(strings.TrimPrefix(n.Problem, "cluster: "), n.Disk), remedyFor(n))
 		case n.Vote == cluster.NotMember:
 			e.add(Note, n.ID, "not a member", "A new node becomes a member within seconds. If it does not, its log says why.")
 		case n.Disk != nil:
-			e.add(Note, n.ID, strings.TrimSuffix(n.Disk.String()+": "+n.Disk.Detail, ": "), "Unless you know the cause, check the disk.")
+			e.add(Note, n.ID, strings.TrimSuffix(withoutAdvice(n.Disk.String(), n.Disk)+": "+n.Disk.Detail, ": "),
+				strings.TrimPrefix(n.Disk.Advice+". Unless you know the cause, check the disk.", ". "))
 		}
 		if n.Vitals == nil && n.Role != cluster.RoleUnreachable {
 			e.add(Unknown, n.ID, "reports nothing about its machine and its settings, so the checks below leave it out",
@@ -62,10 +63,21 @@ func (e *exam) members() string {
 	return "all are ready and up to date"
 }
 
+// withoutAdvice cuts the advice of a healing out of a problem, because a finding has its own place
+// for it. disk may be nil.
+func withoutAdvice(problem string, disk *cluster.DiskState) string {
+	if disk == nil || disk.Advice == "" {
+		return problem
+	}
+	return strings.Replace(problem, ". "+disk.Advice, "", 1)
+}
+
 // remedyFor returns what to do about a node's problem. Nodes report most problems only as text.
 func remedyFor(n *cluster.Status) string {
 	switch has := func(words string) bool { return strings.Contains(n.Problem, words) }; {
-	case n.Disk.Troubled() && n.Disk.Fault == datadir.LastCopy:
+	case n.Disk.Troubled() && n.Disk.Advice != "":
+		return n.Disk.Advice + "."
+	case n.Disk.Troubled() && n.Disk.Fault == datadir.LastCopy: // of release 0.5
 		return `Copy this node's directory before anything else, and write what the cluster lacks again (docs/healing.md, "The last copy").`
 	case n.Disk.Troubled() && n.Disk.Stage == cluster.StageWaiting:
 		return "The node heals by itself when the wait is over. Start the nodes that are down, stop no other, and delete nothing."

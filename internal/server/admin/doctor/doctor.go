@@ -62,6 +62,7 @@ var checks = []struct {
 }{
 	{"majority", false, (*exam).majority},
 	{"nodes", false, (*exam).members},
+	{"zones", false, (*exam).zones},
 	{"elections", true, (*exam).elections},
 	{"versions", false, (*exam).versions},
 	{"settings", true, (*exam).settings},

@@ -60,6 +60,7 @@ func TestFindings(t *testing.T) {
 	type node = cluster.Status
 	down := n2(func(n *node) { *n = node{ID: n.ID, Role: cluster.RoleUnreachable, Vote: cluster.Voter} })
 	old := func(n *node) { n.Version, n.MaxLevel, n.Vitals = "v1", 0, nil }
+	needsA := func(v *Answer) { v.CriticalZones = []string{"a"} }
 	noBackup := all(func(n *node) { n.LastBackup = time.Time{} })
 	for _, c := range []struct {
 		name   string
@@ -81,6 +82,14 @@ func TestFindings(t *testing.T) {
 		{"no leader", func(v *Answer) { v.Verdict = cluster.Verdict{Summary: "no leader"} }, []string{"action majority [] no leader"}},
 		{"one voter", func(v *Answer) { v.Voters, v.CanLose = 1, 0 }, []string{"note majority [] with 1 voter,"}},
 		{"a node is down", and(down, func(v *Answer) { v.CanLose = 0 }), []string{"action majority [] n1 leads, but the next failure", "action nodes [n2] does not answer"}},
+		{"three zones", all(func(n *node) { n.Zone = n.ID }), nil},
+		{"one zone", and(all(func(n *node) { n.Zone = "a" }), needsA), []string{"note zones [] the loss of zone a would stop all writes"}},
+		{"two zones", and(all(func(n *node) { n.Zone = "a" }), n2(func(n *node) { n.Zone = "b" }), needsA), []string{
+			"action zones [] the loss of zone a would stop all writes -> Start a node in a third zone",
+		}},
+		{"some zones", and(n2(func(n *node) { n.Zone = "b" }), func(v *Answer) { v.PreferredZone = "b" }), []string{
+			"note zones [n1 n3] has no zone", "note zones [] n1 leads outside the preferred zone b",
+		}},
 		{"a full disk", n2(func(n *node) { n.Problem = "its disk is full" }), []string{"action nodes [n2] its disk is full -> Enlarge"}},
 		{"damage", n2(func(n *node) { n.Problem = "it has damaged data" }), []string{"action nodes [n2] it has damaged data -> Check the disk"}},
 		{"behind", n2(func(n *node) { n.Problem = "9999 entries behind" }), []string{"action nodes [n2] 9999 entries behind -> A node that was away"}},

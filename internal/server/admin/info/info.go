@@ -35,6 +35,7 @@ type Reporter struct {
 	GroupID uint32
 
 	Name, Version string
+	Zone          string
 	RespAddr      string // as advertised
 	DataDir       string
 	MaxValueBytes int
@@ -139,7 +140,8 @@ func (s *Reporter) serverSection() describe.Section {
 		"os", runtime.GOOS+" "+runtime.GOARCH, "arch_bits", strconv.Itoa(strconv.IntSize),
 		"go_version", runtime.Version(), "process_id", strconv.Itoa(os.Getpid()), "run_id", s.Name, "tcp_port", strconv.Itoa(port),
 		"server_time_usec", strconv.FormatInt(time.Now().UnixMicro(), 10),
-		"uptime_in_seconds", strconv.Itoa(int(up.Seconds())), "uptime_in_days", strconv.Itoa(int(up.Hours()/24)))
+		"uptime_in_seconds", strconv.Itoa(int(up.Seconds())), "uptime_in_days", strconv.Itoa(int(up.Hours()/24)),
+		"availability_zone", s.Zone)
 }
 
 func (s *Reporter) memorySection(keydirBytes, orderBytes int64, trash int) describe.Section {
@@ -219,7 +221,7 @@ func (s *Reporter) replicationSection(status cluster.Status) describe.Section {
 func (s *Reporter) raftSection(status cluster.Status) describe.Section {
 	id, addr := s.leader()
 	return section("Raft",
-		"raft_cluster_id", status.ClusterID, "raft_recovered_cluster_id", status.Recovered, "raft_node_id", status.ID, "raft_group", fmt.Sprint(s.GroupID),
+		"raft_cluster_id", status.ClusterID, "raft_recovered_cluster_id", status.Recovered, "raft_node_id", status.ID, "raft_zone", s.Zone, "raft_group", fmt.Sprint(s.GroupID),
 		"raft_role", string(status.Role), "raft_term", fmt.Sprint(status.Term), "raft_feature_level", strconv.Itoa(s.Node.Group().Level()),
 		"raft_applied", fmt.Sprint(status.Applied), "raft_commit", fmt.Sprint(status.Commit),
 		"raft_leader_id", id, "raft_leader_addr", addr, "raft_nodes", strings.Join(s.View.RespAddrs(), ","))

@@ -16,7 +16,7 @@ import (
 func (s *Reporter) Settings() []describe.Param {
 	host, port := topology.SplitAddr(s.Port.Addr().String())
 	immutable := section("",
-		"bind", host, "cluster-enabled", "no", "databases", strconv.Itoa(keyspace.Databases), "dir", s.DataDir, "io-threads", "1", "port", strconv.Itoa(port))
+		"availability-zone", s.Zone, "bind", host, "cluster-enabled", "no", "databases", strconv.Itoa(keyspace.Databases), "dir", s.DataDir, "io-threads", "1", "port", strconv.Itoa(port))
 	const durable, noEviction = "every write is in the log on disk before its reply", "values are on disk, and no key is ever evicted"
 	// Any other value would promise something untrue.
 	fixed := []describe.Param{

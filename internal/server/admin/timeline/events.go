@@ -100,22 +100,33 @@ func (tl *Timeline) noteMembers(state *cluster.Members) {
 		switch {
 		case m == nil:
 			m = &member{name: st.ID}
-			if tl.members[st.RaftID] = m; founded {
+			if tl.members[st.RaftID] = m; founded && st.Disk != nil {
+				m.heals = true
+				tl.note(Info, st.ID, "%s is healing: it gets the data again", st.ID)
+			} else if founded {
 				tl.note(Info, st.ID, "%s joined as a %s", st.ID, st.Vote)
 			}
 		case m.vote != st.Vote:
 			tl.note(Info, st.ID, "%s became a %s", st.ID, st.Vote)
 		}
-		m.vote = st.Vote
+		if m.vote = st.Vote; m.heals && !m.healed && st.Disk != nil && st.Disk.Stage == cluster.StageHealed {
+			m.healed = true
+			tl.note(Relief, st.ID, "%s was healed", st.ID)
+		}
 		tl.noteMember(m, st, state.Writes)
 	}
 	if len(present) == 0 {
 		return // raft is restarting, and the configuration is not known
 	}
 	for id, m := range tl.members {
-		if !present[id] {
+		if present[id] {
+			continue
+		}
+		delete(tl.members, id)
+		if !slices.ContainsFunc(state.Members, func(st cluster.Status) bool {
+			return st.ID == m.name && present[st.RaftID] && tl.members[st.RaftID].heals
+		}) {
 			tl.note(Info, m.name, "%s left the cluster", m.name)
-			delete(tl.members, id)
 		}
 	}
 }
@@ -147,8 +158,8 @@ func (tl *Timeline) noteMember(m *member, st *cluster.Status, writes bool) {
 }
 
 func (tl *Timeline) noteProblem(m *member, st *cluster.Status, writes bool) {
-	if !writes && strings.HasPrefix(st.Problem, cluster.ErrNoLeader.Error()) {
-		return // the outage is an event of its own
+	if !writes && strings.HasPrefix(st.Problem, cluster.ErrNoLeader.Error()) || m.heals && st.Disk.Troubled() && st.Disk.Stage == cluster.StageCopying {
+		return // the outage and the healing are events of their own
 	}
 	wasFull := m.full
 	m.full = strings.Contains(st.Problem, "disk is full")

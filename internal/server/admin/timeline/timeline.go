@@ -85,14 +85,15 @@ type Timeline struct {
 
 // member is what the timeline keeps of one node.
 type member struct {
-	last   Report // the last answer; At is 0 if there was none
-	meter  meter
-	vote   cluster.Vote
-	name   string
-	silent bool
-	lasts  lasting // its problem
-	full   bool    // its disk
-	merged int64   // when its last merge was noted
+	heals, healed bool   // it has come back under a new id, and it has all data again
+	last          Report // the last answer; At is 0 if there was none
+	meter         meter
+	vote          cluster.Vote
+	name          string
+	silent        bool
+	lasts         lasting // its problem
+	full          bool    // its disk
+	merged        int64   // when its last merge was noted
 }
 
 // New returns an empty timeline for the node of this name.

@@ -118,6 +118,26 @@ func TestEventsTellWhatHappenedOnce(t *testing.T) {
 	}
 }
 
+func TestEventsCallAHealingAHealing(t *testing.T) {
+	s := newScene()
+	s.pass(2)
+	s.state.Members[2].Role = cluster.RoleUnreachable
+	s.pass(1)
+	heir := cluster.Status{ID: "n3", RaftID: "n3~b", Role: cluster.RoleNonVoter, Vote: cluster.Standby, Problem: "it is healing", Disk: &cluster.DiskState{Stage: cluster.StageCopying}}
+	s.state.Members[2] = heir
+	s.pass(5)
+	heir.Problem, heir.Disk, heir.Vote = "", &cluster.DiskState{Stage: cluster.StageHealed}, cluster.Voter
+	s.state.Members[2] = heir
+	s.pass(5)
+	var got []string
+	for _, e := range s.Overview(s.now, 0).Events[2:] {
+		got = append(got, e.Text)
+	}
+	if want := []string{"n3 stopped answering", "n3 is healing: it gets the data again", "n3 became a voter", "n3 was healed"}; !slices.Equal(got, want) {
+		t.Errorf("the events are\n%q, want\n%q", got, want)
+	}
+}
+
 func TestTimelineKeepsAnHourAndReadersMissNothing(t *testing.T) {
 	s := newScene()
 	after, points, events := int64(0), 0, 0

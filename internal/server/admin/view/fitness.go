@@ -28,7 +28,8 @@ type fitness struct {
 	latest atomic.Pointer[opinion]
 
 	// Only the goroutine that calls look uses the following fields.
-	started   bool // whether this node was ever fit
+	started   bool          // whether this node was ever fit
+	slack     time.Duration // see cluster.Group.Slack
 	committed uint64
 	moved     time.Time // the last time that the commit index changed, or that no entry waited
 }
@@ -70,7 +71,7 @@ func (f *fitness) problem(now time.Time, status *cluster.ClusterStatus, self *cl
 		return ""
 	case !status.Writes:
 		return status.Summary
-	case now.Sub(f.moved) > commitLimit:
+	case now.Sub(f.moved) > commitLimit+f.slack:
 		return fmt.Sprintf("writes are not committed: entry %d waits for a majority", self.Commit+1)
 	}
 	return ""

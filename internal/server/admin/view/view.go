@@ -58,6 +58,7 @@ func Watch(node *cluster.Node, log *slog.Logger, name string) *View {
 			if observe := v.observer.Load(); observe != nil {
 				(*observe)(now, &status)
 			}
+			v.fitness.slack = node.Group().Slack()
 			v.fitness.look(now, &status, node.Group().Store().Stats().Pending)
 			pause := every
 			if v.fitness.check(now) != nil {

@@ -17,6 +17,7 @@ import { call, json, openSession, outcomeOf, request, rest, session } from './ap
  * @property {string} raft_id
  * @property {'leader' | 'follower' | 'candidate' | 'non-voter' | 'unreachable'} role
  * @property {'voter' | 'standby' | 'non-voter' | 'not-a-member'} vote
+ * @property {string} [zone]
  * @property {string} resp_addr
  * @property {string} http_addr
  * @property {string} peer_addr
@@ -24,13 +25,14 @@ import { call, json, openSession, outcomeOf, request, rest, session } from './ap
  * @property {number} term
  * @property {number} applied
  * @property {number} behind
+ * @property {number} [round_trip_ms] to the leader
  * @property {number} keys
  * @property {number} disk_bytes
  * @property {number} level
  * @property {boolean} ready
  * @property {boolean} may_stop
  * @property {string} [problem]
- * @property {{fault: string, stage: 'waiting' | 'copying' | 'manual' | 'healed'}} [disk]
+ * @property {{fault: string, stage: 'waiting' | 'copying' | 'manual' | 'healed', waits?: string, advice?: string, command?: string}} [disk]
  * @property {string} [last_backup]
  * @property {Vitals} [vitals]
  *
@@ -41,6 +43,8 @@ import { call, json, openSession, outcomeOf, request, rest, session } from './ap
  * @property {number} quorum
  * @property {boolean} writes
  * @property {number} can_lose
+ * @property {string} [preferred_zone]
+ * @property {string[]} [critical_zones] those whose loss would stop all writes
  * @property {Member[]} members
  *
  * @typedef {object} Point

@@ -4,8 +4,8 @@ import { call, explain, json, rest, session, uncertain } from './api.js';
 import { decode, encode } from './bytes.js';
 import { answers, isFit, isOld, state, votersOf } from './cluster.js';
 import { facts, fill, h, notice, openDialog, patch, sign } from './dom.js';
-import { clock, count, duration, list, plural, sentence, size } from './format.js';
-import { reportOf, roleOf, stopAdvice, syncTime, toneOf } from './overview.js';
+import { clock, count, duration, latency, list, plural, sentence, size } from './format.js';
+import { reportOf, roleOf, stopAdvice, syncTime, toneOf, zoneOf } from './overview.js';
 import { link } from './route.js';
 
 /** @typedef {import('./cluster.js').Member} Member */
@@ -79,6 +79,7 @@ function describe(o, m) {
     answers(r) && panel('Log and data', [
       ['Term', count(r.term)], ['Applied entry', count(r.applied)],
       answers(m) && o.cluster.writes && ['Behind the leader', plural(m.behind, 'entry', 'entries')],
+      m.round_trip_ms !== undefined && ['Round trip to the leader', latency(m.round_trip_ms * 1000)],
       ['Keys', count(r.keys)], ['Data', size(r.disk_bytes)], ['Feature level', r.level],
       ['Last backup', r.last_backup ? new Date(r.last_backup).toLocaleString() : 'none through this node'],
     ]),
@@ -88,7 +89,8 @@ function describe(o, m) {
       ['Clock ahead by', `${count(v.clock_offset_ms)} ms`], v.activity !== undefined && ['Running for', duration(v.activity.uptime_ms)],
     ]),
     panel('Identity', [
-      ['Id', m.raft_id], ['Version', r.version || 'not known'], ['Redis port', r.resp_addr], ['Peer port', r.peer_addr],
+      ['Id', m.raft_id], m.zone !== undefined && ['Zone', zoneOf(o, m)],
+      ['Version', r.version || 'not known'], ['Redis port', r.resp_addr], ['Peer port', r.peer_addr],
       ['Console', r.http_addr && h('a', { href: consoleOf(r, '') }, r.http_addr)], ['Cluster', o.cluster.cluster_id],
     ]),
   ];
@@ -115,6 +117,8 @@ function foresee(change, cluster, m, successor) {
     if (!successor) return { voters: m.vote === 'voter' ? [...voters, { id: 'NEW', fit: true }] : all };
     if (next && next.vote === 'non-voter') return { voters: all, refusal: `${successor} is a read replica, and never votes.` };
     if (next && next.vote === 'voter') {
+      const heir = m.vote === 'voter' && m.zone && cluster.members.some((n) => n.vote === 'standby' && n.zone === m.zone && isFit(n));
+      if (heir) return { voters, remark: 'A standby of its zone then gets the free vote.' };
       return m.vote === 'voter' && all.length % 2 === 1 ? { voters: all, refusal: `${successor} votes already. Start a new node with --join, and name that one.` } : { voters };
     }
     return { voters: m.vote === 'voter' ? [...voters, { id: successor, fit: true }] : all, remark: next ? undefined : `No new node ${successor} is seen yet. Start it with --join: the change waits for it.` };

@@ -11,6 +11,9 @@ import { isFull, judge } from './verdict.js';
 /** @typedef {import('./cluster.js').Member} Member */
 /** @typedef {import('./cluster.js').Overview} Overview */
 
+// From this round trip on, a node's card shows it even without zones.
+const farMS = 2;
+
 /** @returns {import('./route.js').Page} */
 export function overviewPage() {
   const verdict = h('section', 'verdict');
@@ -90,6 +93,7 @@ export function toneOf(m) {
 export function stopAdvice(o, m) {
   if (isOld()) return 'Not known whether it is safe to stop';
   if (!answers(m)) return sentence((m.problem || 'no answer').replace('does not answer: ', '').replace('time is over', 'no answer in time')).slice(0, -1);
+  if (judge(o).stopNone) return 'Do not stop now';
   if (m.vote === 'not-a-member') return 'Safe to stop: it is no member';
   if (m.may_stop) return m.vote === 'voter' ? `Safe to stop, ${o.cluster.can_lose > 1 ? `up to ${o.cluster.can_lose} nodes` : 'one node'} at a time` : 'Safe to stop';
   return o.cluster.writes ? 'Do not stop: writes need it' : 'Do not stop';
@@ -103,6 +107,15 @@ export function stopAdvice(o, m) {
 export function reportOf(o, m) {
   const seen = answers(m) ? undefined : o.last_seen[m.raft_id];
   return seen ? { report: seen.status, from: seen.at } : { report: m, from: 0 };
+}
+
+/**
+ * Returns a member's zone, and what is special about it.
+ * @param {Overview} o
+ * @param {Member} m
+ */
+export function zoneOf({ cluster }, { zone = '' }) {
+  return [zone, zone === cluster.preferred_zone && 'preferred', cluster.critical_zones?.includes(zone) && 'writes need it'].filter(Boolean).join(', ');
 }
 
 /** @param {import('./cluster.js').Vitals} v */
@@ -121,7 +134,9 @@ function card(o, m) {
   return h('a', { class: `panel node ${toneOf(m)}`, href: link('node', { id: encode(m.raft_id) }), 'data-node': m.id },
     h('div', 'title', sign(toneOf(m)), h('h2', {}, m.id), h('span', `tag ${m.role}`, roleOf(m)), h('span', 'address', m.resp_addr)),
     h('div', from ? 'past' : '', answers(report) ? facts([
+      m.zone !== undefined && ['Zone', zoneOf(o, m)],
       ['Log', known ? lag : `at entry ${count(report.applied)}`],
+      m.round_trip_ms !== undefined && (m.zone !== undefined || m.round_trip_ms >= farMS) && ['To the leader', latency(m.round_trip_ms * 1000)],
       ['Sync time', v ? syncTime(v) : 'not reported'],
       ['Disk', v && v.disk_bytes.limit > 0 ? [meter(v.disk_bytes.used / v.disk_bytes.limit, isFull(m)), `${size(v.disk_bytes.limit - v.disk_bytes.used)} free`] : 'not reported'],
     ]) : h('p', 'muted', `${o.node} has had no report from it since its own start.`)),

@@ -12,6 +12,7 @@ import { duration, list, plural, sentence } from './format.js';
  * @property {string} says
  * @property {string} next
  * @property {string} [command]
+ * @property {boolean} [stopNone] next says that no node may be stopped
  */
 
 // An election takes a second or two. A cluster that has no leader for longer has another problem.
@@ -66,16 +67,27 @@ function withWrites({ cluster, findings = [] }) {
  * @param {Member[]} members A node that heals is among them twice: with its old data directory, and with the new one.
  */
 function remedy(m, members) {
-  const stage = members.find((other) => other.id === m.id && other.disk)?.disk?.stage;
-  if (stage === 'waiting' || stage === 'copying') {
-    return { next: `${m.id} ${stage === 'waiting' ? 'waits to heal' : 'is healing'} its data directory. Stop no node, and delete nothing.` };
+  const disk = members.find((other) => other.id === m.id && other.disk && other.disk.stage !== 'healed')?.disk;
+  if (disk?.stage === 'manual' && disk.advice) return byHand(m, disk);
+  if (disk?.stage === 'waiting' || disk?.stage === 'copying') {
+    const says = disk.stage === 'waiting' ? `waits to heal its data directory${disk.waits ? `, for ${disk.waits}` : ''}` : 'is healing its data directory';
+    return { next: `${m.id} ${says}. Stop no node, and delete nothing.`, stopNone: true };
   }
   if (!answers(m)) {
     return { next: `${m.id} does not answer. Start it again. If it is lost for good, start a new node and run:`, command: `raftcask cluster replace ${m.id} NEW` };
   }
   if (isFull(m)) return { next: `The disk of ${m.id} is full. Make room there, and it catches up by itself.` };
-  if (/behind|has applied/.test(m.problem || '')) return { next: `${m.id} is ${plural(m.behind, 'entry', 'entries')} behind. Stop no node until it has caught up.` };
+  if (/behind|has applied/.test(m.problem || '')) return { next: `${m.id} is ${plural(m.behind, 'entry', 'entries')} behind. Stop no node until it has caught up.`, stopNone: true };
   return { next: `${m.id} is not ready. ${m.problem ? sentence(m.problem) : ''} If this lasts, run:`, command: 'raftcask doctor' };
+}
+
+/**
+ * Passes on what a node advises when its healing needs a person.
+ * @param {Member} m
+ * @param {NonNullable<Member['disk']>} disk
+ */
+function byHand(m, disk) {
+  return { next: `${m.id} does not heal by itself: ${disk.waits}. ${disk.advice}.`, command: disk.command };
 }
 
 /**
@@ -84,6 +96,8 @@ function remedy(m, members) {
  */
 function withoutWrites(o) {
   const { cluster } = o;
+  const stuck = cluster.members.find((m) => m.disk?.stage === 'manual' && m.disk.command?.startsWith('raftcask recover'));
+  if (stuck?.disk) return { tone: 'bad', brief: 'Needs a person', says: 'The cluster takes no writes until a person decides.', ...byHand(stuck, stuck.disk) };
   const voters = votersOf(cluster);
   const silent = voters.filter((m) => !answers(m));
   const full = voters.filter(isFull);

@@ -313,14 +313,20 @@ func (p *Parser) charge(n int) {
 	switch {
 	case p.Refusal != nil:
 		return
+	case n <= p.argBytes && p.cost <= p.commandBytes, p.restoresFunctions() && p.cost <= command.MaxFunctionDumpBytes:
+		return
 	case n > p.argBytes:
 		p.Refusal = command.TooLong(n, p.argBytes)
-	case p.cost > p.commandBytes:
-		p.Refusal = new(command.Err(fmt.Sprintf("ERR not applied: the command is larger than %d bytes, split it", p.commandBytes)))
 	default:
-		return
+		p.Refusal = new(command.Err(fmt.Sprintf("ERR not applied: the command is larger than %d bytes, split it", p.commandBytes)))
 	}
 	p.Args, p.bytes = nil, 0
+}
+
+// restoresFunctions reports whether the command in progress is FUNCTION RESTORE, which must take
+// all that FUNCTION DUMP returns.
+func (p *Parser) restoresFunctions() bool {
+	return len(p.Args) >= 2 && command.IsWord(p.Args[0], "FUNCTION") && command.IsWord(p.Args[1], "RESTORE")
 }
 
 // length reads a line such as "*3\r\n", and returns the number after the first character. The

@@ -1,0 +1,235 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	etcd "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/raftcask/raftcask/bench/internal/machine"
+)
+
+const (
+	independentRate = 300 // requests a second
+	distanceKeys    = 1000
+	// targetTrip is the round trip for which the rows have targets. At nearTrip, the target of each
+	// row is etcd's figure.
+	targetTrip, nearTrip = 40 * time.Millisecond, 2 * time.Millisecond
+)
+
+// distanceRow is one kind of request.
+type distanceRow struct {
+	name       string
+	callers    int // each sends one request after another; 0: requests arrive independently
+	bytes      int // of a value; 0 for reads
+	atFollower bool
+	target     float64 // round trips; 0 if there is none
+}
+
+var distanceRows = []distanceRow{
+	{"one writer", 1, valueBytes, false, 0},
+	{"independent writes at the leader", 0, valueBytes, false, 1.15},
+	{"64 writers", 64, valueBytes, false, 1.2},
+	{"independent writes through a follower", 0, valueBytes, true, 2.2},
+	{"independent reads at the leader", 0, 0, false, 1.15},
+	{"independent reads at a follower", 0, 0, true, 1.15},
+	{"64 writers of 64 KiB", 64, 64 << 10, false, 1.6}, // last, because it leaves both systems work to do
+}
+
+// measureDistance measures latencies with a delay between the nodes, beside etcd.
+func measureDistance(ctx context.Context, o options, w io.Writer) error {
+	heading(ctx, o, w, "Nodes that are far apart", "distance")
+	fmt.Fprintf(w, "- %s. Both systems have three nodes, and get their requests from etcd's client, beside a node.\n", machine.Output(ctx, o.etcd, "--version"))
+	fmt.Fprintf(w, "- A relay delays what the nodes send each other, and its timers add up to a millisecond each way. Independent requests arrive at %d a second.\n", independentRate)
+	fmt.Fprintln(w, "- Reads are linearizable. The floor is one round trip, and two for a write through a follower.")
+	for _, trip := range []time.Duration{targetTrip, nearTrip} {
+		if err := inDirectory(o, func(dir string) error { return measureAtTrip(ctx, o, dir, trip, w) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func measureAtTrip(ctx context.Context, o options, dir string, trip time.Duration, w io.Writer) (err error) {
+	network := newRelays(trip / 2)
+	defer network.close()
+	ours, err := startFarRaftcask(o, filepath.Join(dir, "raftcask"), network)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, ours.stop()) }()
+	theirs, err := startFarEtcd(ctx, o, filepath.Join(dir, "etcd"), network)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, theirs.stop()) }()
+	var systems [2]farCluster
+	defer func() { systems[0].close(); systems[1].close() }()
+	for i, nodes := range []*etcdServer{ours, theirs} {
+		if systems[i], err = dialFar(ctx, nodes); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(w, "\n| median, in round trips of %v | raftcask | etcd | target | met |\n|---|---:|---:|---:|---|\n", trip)
+	for _, row := range distanceRows {
+		if !o.selects(fmt.Sprintf("%s, %v", row.name, trip)) {
+			continue
+		}
+		on := func(c farCluster) func() (float64, error) {
+			return func() (float64, error) {
+				took, err := row.median(ctx, c, o.round)
+				return float64(took) / float64(trip), err
+			}
+		}
+		trips, err := inTurn(o.rounds, on(systems[0]), on(systems[1]))
+		if err != nil {
+			return fmt.Errorf("%s: %w", row.name, err)
+		}
+		fmt.Fprintln(w, row.line(trip, trips[0], trips[1]))
+	}
+	return nil
+}
+
+func (r distanceRow) line(trip time.Duration, ours, theirs float64) string {
+	target, met := r.target, "yes"
+	if trip != targetTrip {
+		target = theirs
+	}
+	if target == 0 {
+		return fmt.Sprintf("| %s | %.2f | %.2f | | |", r.name, ours, theirs)
+	}
+	if ours > target {
+		met = "**no**"
+	}
+	return fmt.Sprintf("| %s | %.2f | %.2f | %.2f | %s |", r.name, ours, theirs, target, met)
+}
+
+// median sends the row's requests for a while, and returns the median of their times.
+func (r distanceRow) median(ctx context.Context, c farCluster, length time.Duration) (time.Duration, error) {
+	client, value := c.leader, strings.Repeat("x", r.bytes)
+	if r.atFollower {
+		client = c.follower
+	}
+	ctx, cancel := context.WithTimeout(ctx, length+time.Minute)
+	defer cancel()
+	var mu sync.Mutex
+	var times []time.Duration
+	request := func() (err error) {
+		began := time.Now()
+		if r.bytes == 0 {
+			_, err = client.Get(ctx, key(distanceKeys))
+		} else {
+			_, err = client.Put(ctx, key(rand.IntN(distanceKeys)), value)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		times = append(times, time.Since(began))
+		return err
+	}
+	var running errgroup.Group
+	for range r.callers {
+		running.Go(func() error { _, err := during(length, request); return err })
+	}
+	for due, end := time.Now(), time.Now().Add(length); r.callers == 0 && due.Before(end); running.Go(request) {
+		due = due.Add(time.Duration(rand.ExpFloat64() / independentRate * float64(time.Second)))
+		time.Sleep(time.Until(due))
+	}
+	err := running.Wait()
+	slices.Sort(times)
+	return times[len(times)/2], err
+}
+
+// farCluster has a client at the leader, and one at a follower.
+type farCluster struct{ leader, follower *etcd.Client }
+
+// dialFar waits until each node takes writes, and writes the key that the reads ask for. The
+// caller must close the result, also after an error.
+func dialFar(ctx context.Context, nodes *etcdServer) (c farCluster, err error) {
+	err = nodes.nodes[0].Await(ctx, readyTimeout, func() error {
+		c.close()
+		leader, err := nodes.leader(ctx)
+		if err != nil {
+			return err
+		}
+		var errs [4]error
+		c.leader, errs[0] = dialEtcd(leader)
+		c.follower, errs[1] = dialEtcd(follower(nodes.addresses(), leader))
+		for i, client := range []*etcd.Client{c.leader, c.follower} {
+			if client != nil {
+				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+				_, errs[2+i] = client.Put(ctx, key(distanceKeys), strings.Repeat("x", valueBytes))
+				cancel()
+			}
+		}
+		return errors.Join(errs[:]...)
+	})
+	if err != nil {
+		return c, err
+	}
+	time.Sleep(2 * time.Second) // raftcask's nodes measure their round trips once a second
+	return c, nil
+}
+
+func (c farCluster) close() {
+	for _, client := range []*etcd.Client{c.leader, c.follower} {
+		if client != nil {
+			_ = client.Close() // all requests were answered
+		}
+	}
+}
+
+// startFarRaftcask runs three nodes that reach each other through relays. The result has the
+// addresses of their ports for etcd's API.
+func startFarRaftcask(o options, dir string, network *relays) (*etcdServer, error) {
+	const resp, web, peer, relayed, gossip, api, ports = 0, 3, 6, 9, 12, 15, 18
+	if err := wantFree(o.port, ports); err != nil {
+		return nil, err
+	}
+	at := func(kind, i int) string { return loopback(o.port + kind + i) }
+	nodes := &etcdServer{}
+	for i := range 3 {
+		if err := network.add(at(relayed, i), at(peer, i)); err != nil {
+			return nil, errors.Join(err, nodes.stop())
+		}
+		name := fmt.Sprint("n", i+1)
+		s, err := start(filepath.Join(dir, name), exec.Command(o.raftcask, "serve", "--id", name, "--data", filepath.Join(dir, name, "data"),
+			"--resp-addr", at(resp, i), "--http-addr", at(web, i), "--etcd-addr", at(api, i),
+			"--peer-addr", at(peer, i), "--peer-advertise", at(relayed, i), "--gossip-addr", at(gossip, i),
+			"--bootstrap-expect", "3", "--join", at(gossip, 0)+","+at(gossip, 1)+","+at(gossip, 2)))
+		if err != nil {
+			return nil, errors.Join(err, nodes.stop())
+		}
+		s.addr, nodes.nodes = at(api, i), append(nodes.nodes, s)
+	}
+	return nodes, nil
+}
+
+// startFarEtcd is startEtcd with relays, which its nodes advertise in place of their own ports.
+func startFarEtcd(ctx context.Context, o options, dir string, network *relays) (*etcdServer, error) {
+	port := o.port + 100
+	var pairs []string
+	for i := range 3 {
+		own, relayed := loopback(port+10+i), loopback(port+20+i)
+		if err := network.add(relayed, own); err != nil {
+			return nil, err
+		}
+		pairs = append(pairs, own, relayed)
+	}
+	return startEtcdNodes(ctx, dir, 3, port, func(args ...string) *exec.Cmd {
+		for _, flag := range []string{"--initial-advertise-peer-urls", "--initial-cluster"} {
+			value := &args[slices.Index(args, flag)+1]
+			*value = strings.NewReplacer(pairs...).Replace(*value)
+		}
+		return exec.Command(o.etcd, args...)
+	})
+}

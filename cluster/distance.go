@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+)
+
+// One rule says when the next entry, confirmation round or message with forwarded writes leaves.
+// Between nodes that are close together, it waits for the answer to the last one, and takes more
+// requests meanwhile: a sync and the processors cost more than the wait. Where the round trip
+// dominates, it leaves after a fraction of the round trip, the gap. No guarantee depends on the gap,
+// so nodes need not agree on it.
+
+const (
+	// farTrip is the shortest round trip at which requests overlap. Go's timers are no finer.
+	farTrip = time.Millisecond
+	// gapsPerTrip: a request waits a twenty-fourth of a round trip on average, and the entries of one
+	// round trip and one sync fit into one request of raft (saferaft.MaxAppendEntries).
+	gapsPerTrip = 12
+)
+
+// gapFor returns the gap for the times of a round trip and of a sync, or 0 if requests do not
+// overlap. It is never shorter than a sync, because a follower of an earlier release syncs once for
+// each request.
+func gapFor(trip, sync time.Duration) time.Duration {
+	if trip < max(farTrip, sync) {
+		return 0
+	}
+	return max(trip/gapsPerTrip, sync)
+}
+
+// gaps has the present gaps. Reads need no sync.
+type gaps struct{ writes, reads atomic.Int64 }
+
+// Gap returns the time after which the next writes may follow those that are not answered yet. It is
+// 0 if the leader and a majority are so close that they should wait for the answer.
+func (g *Group) Gap() time.Duration { return time.Duration(g.gaps.writes.Load()) }
+
+// readGap is Gap for the questions of reads.
+func (g *Group) readGap() time.Duration { return time.Duration(g.gaps.reads.Load()) }
+
+// followDistance sets the gaps by the round trip to the leader, or to the nearest majority.
+func (g *Group) followDistance(v speeds, leader string) {
+	trip, _ := v.slowestOf(v.quorum(), "", roundTrip)
+	sync, _ := v.slowestOf(v.quorum(), "", usualSync)
+	trip = max(trip, v.of[leader].roundTrip)
+	g.gaps.reads.Store(int64(gapFor(trip, 0)))
+	gap := gapFor(trip, sync)
+	if gap > 0 && g.Level() < saferaft.WireLevel { // the transport has no pipeline
+		gap = 0
+	}
+	g.gaps.writes.Store(int64(gap))
+}
+
+// Far implements saferaft.Replicas. It leaves the syncs out, because their times change often, and
+// entries may have to wait when a pipeline ends.
+func (r replicas) Far(id string) bool {
+	p, _ := r.peers.get(id)
+	return p.roundTrip >= farTrip
+}

@@ -1,0 +1,19 @@
+package saferaft
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+
+	"github.com/raftcask/raftcask/bitcask"
+)
+
+func TestPanicOverALackOfMemoryWipesNoNode(t *testing.T) {
+	if err := WithoutPanic(func() error { panic(fmt.Errorf("read: %w", syscall.ENOMEM)) }); !errors.Is(err, syscall.ENOMEM) || errors.Is(err, bitcask.ErrCorrupt) {
+		t.Errorf("a lack of memory gives %v", err)
+	}
+	if err := WithoutPanic(func() error { panic("invalid page type") }); !errors.Is(err, bitcask.ErrCorrupt) {
+		t.Errorf("an invalid page gives %v", err)
+	}
+}

@@ -1,0 +1,212 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// Slow is not broken. The fixed time limits fit a disk that syncs within milliseconds, and nodes that
+// are close together. Each node measures its syncs, and learns those of the others, and the round
+// trips, from their answers (roundtrips.go). Three things follow from these values:
+//
+//   - Whoever waits for a commit waits longer, by the slack.
+//   - Elections get the time that their syncs and round trips need (saferaft.Patience).
+//   - A leader is judged against the others. It hands over if a majority without it is much faster,
+//     and it stops its heartbeats only if its disk hangs while theirs do not (saferaft.DiskWatch).
+//
+// No guarantee of safety depends on any of this.
+
+const (
+	// paceLook is the time between two calculations.
+	paceLook = 100 * time.Millisecond
+	// heardLately is how long the values of another node count. Nodes ask each other every second.
+	heardLately = 3 * time.Second
+	// A write waits for the entry in flight, and then for its own. It gets twice that time, because
+	// the next sync may be slower.
+	commitsPerWrite = 4
+	// A node is much slower if its syncs take slowerFactor times as long as a commit without it
+	// would, and slowerBy more. A smaller gain is not worth the pause of a transfer.
+	slowerFactor = 4
+	slowerBy     = 25 * time.Millisecond
+	// A leader hands over when it has been much slower for slowerTime, and for slowerSyncs syncs.
+	slowerTime  = 3 * time.Second
+	slowerSyncs = 2
+)
+
+// Slack returns how much longer than usual to wait for a commit, because the disks of the leader or
+// of a majority are slow, or because the nodes are far apart. It is 0 if a commit takes less than a
+// quarter of Timing.Heartbeat, and while no leader answers. It grows while a sync is running.
+func (g *Group) Slack() time.Duration { return time.Duration(g.slack.Load()) }
+
+func (g *Group) slackFor(commit time.Duration) time.Duration {
+	return max(commitsPerWrite*commit-g.cfg.Timing.Heartbeat, 0)
+}
+
+// speeds has the voters that take part and have answered lately, and this node even if it has no vote.
+type speeds struct {
+	self   string
+	voters []string // all of them
+	of     map[string]peerTime
+}
+
+func (g *Group) speeds() speeds {
+	v := speeds{self: g.nodeID, of: map[string]peerTime{g.nodeID: {syncs: g.watch.Syncs()}}}
+	if s := g.instance(); s != nil {
+		v.voters, _ = votersOf(s.servers(), "")
+	}
+	leader, _, _, _ := g.Leader()
+	for _, id := range v.voters {
+		p, known := g.peers.get(id)
+		if !known || id == v.self || p.sidelined && id != leader || time.Since(p.heard) >= heardLately {
+			continue
+		}
+		if p.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk
+			p.syncs.Usual = v.of[v.self].syncs.Usual
+		}
+		v.of[id] = p
+	}
+	return v
+}
+
+func longestSync(p peerTime) time.Duration   { return p.syncs.Longest }
+func usualSync(p peerTime) time.Duration     { return p.syncs.Usual }
+func roundTrip(p peerTime) time.Duration     { return p.roundTrip }
+func longestAnswer(p peerTime) time.Duration { return p.syncs.Longest + p.roundTrip }
+func usualAnswer(p peerTime) time.Duration   { return p.syncs.Usual + p.roundTrip }
+
+// slowestOf returns the highest time among the n fastest voters, not counting one. enough is false
+// if fewer have answered.
+func (v speeds) slowestOf(n int, without string, of func(peerTime) time.Duration) (_ time.Duration, enough bool) {
+	times := []time.Duration{0}
+	for _, id := range v.voters {
+		if p, heard := v.of[id]; heard && id != without {
+			times = append(times, of(p))
+		}
+	}
+	slices.Sort(times)
+	return times[min(n, len(times)-1)], n < len(times)
+}
+
+func (v speeds) quorum() int { return quorumOf(len(v.voters)) }
+
+// commit returns how long an entry of this leader may take, until this node knows the outcome.
+func (v speeds) commit(leader string) time.Duration {
+	p, heard := v.of[leader]
+	if !heard {
+		return 0
+	}
+	followers, _ := v.slowestOf(v.quorum()-1, leader, longestAnswer)
+	return max(p.syncs.Longest, followers) + p.roundTrip
+}
+
+// usualCommit returns how long most of this leader's recent entries have taken.
+func (g *Group) usualCommit() time.Duration {
+	v := g.speeds()
+	followers, _ := v.slowestOf(v.quorum()-1, v.self, usualAnswer)
+	return max(v.of[v.self].syncs.Usual, followers)
+}
+
+// muchSlower reports whether a majority would commit much faster without a node as its leader.
+func (v speeds) muchSlower(id string) bool {
+	others, enough := v.slowestOf(v.quorum(), id, usualAnswer)
+	return enough && v.of[id].syncs.Usual > slowerFactor*others+slowerBy
+}
+
+// fastest returns the other voter with the fastest disk.
+func (v speeds) fastest() (best string) {
+	for _, id := range v.voters {
+		if p, heard := v.of[id]; heard && id != v.self && (best == "" || usualAnswer(p) < usualAnswer(v.of[best])) {
+			best = id
+		}
+	}
+	return best
+}
+
+// farthest returns the longest round trip to a voter.
+func (g *Group) farthest() time.Duration { return time.Duration(g.trip.Load()) }
+
+// followPace passes the measured values on to all who wait, until the group ends.
+func (g *Group) followPace() {
+	var set time.Time // when the slack was last set
+	every(g.ctx, paceLook, func() {
+		v := g.speeds()
+		leader, _, _, _ := g.Leader()
+		// The slack falls late: whoever has waited for a slow leader needs time to reach the next one.
+		if slack := g.slackFor(v.commit(leader)); slack >= g.Slack() || time.Since(set) >= wait.Election {
+			g.slack.Store(int64(slack))
+			set = time.Now()
+		}
+		g.paceElections(v)
+		g.followDistance(v, leader)
+	})
+}
+
+func (g *Group) paceElections(v speeds) {
+	others, enough := v.slowestOf(v.quorum(), v.self, longestSync)
+	if !enough {
+		others = wait.Forever
+	}
+	g.watch.SetOthers(others)
+	voters, _ := v.slowestOf(v.quorum()-1, v.self, usualSync)
+	trip, _ := v.slowestOf(len(v.voters), v.self, roundTrip)
+	g.trip.Store(int64(trip))
+	g.patience.SetPace(max(voters, v.of[v.self].syncs.Usual), trip)
+}
+
+// transferTime limits a whole transfer of the leadership. Writes wait only for a part of that time.
+func (g *Group) transferTime() time.Duration {
+	v := g.speeds()
+	slowest, _ := v.slowestOf(len(v.voters), "", longestAnswer)
+	return g.cfg.Timing.Transfer + 3*g.slackFor(slowest)
+}
+
+// takeOverTime is how long a voter may need from the order to take over until it asks for votes. It
+// stores its term and its vote before that, with two syncs each.
+func (g *Group) takeOverTime(id string) time.Duration {
+	return g.cfg.Timing.Heartbeat + g.slackFor(longestAnswer(g.speeds().of[id])*3/2)
+}
+
+// watchPace hands the leadership over while this node's disk is much slower than those of a majority.
+func (s *raftInstance) watchPace() {
+	g := s.group
+	var since time.Time // when this leader was first seen to be much slower
+	var then saferaft.SyncTimes
+	for wait.Tick(s.ctx, reachLook) {
+		if _, leads := s.leading(); !leads {
+			since = time.Time{}
+			continue
+		}
+		v := g.speeds()
+		switch own := v.of[v.self].syncs; {
+		case !v.muchSlower(v.self):
+			since = time.Time{}
+		case since.IsZero():
+			since, then = time.Now(), own
+		case time.Since(since) >= slowerTime && own.Count >= then.Count+slowerSyncs:
+			since = time.Time{}
+			s.yieldToFaster(v)
+		}
+	}
+}
+
+func (s *raftInstance) yieldToFaster(v speeds) {
+	g, c := s.group, s.examine(s.ctx)
+	own := v.of[v.self].syncs.Usual
+	for _, id := range c.voters(v.self) {
+		if c.unfit(id) != "" {
+			delete(v.of, id)
+		}
+	}
+	if !v.muchSlower(v.self) {
+		return
+	}
+	heir := v.fastest()
+	g.log.Warn("this leader's disk is much slower than those of a majority, so it hands over", "sync", own.Round(time.Millisecond), "to", datadir.NameOf(heir))
+	if err := g.Transfer(s.ctx, heir); err != nil {
+		g.log.Debug("nobody else leads yet", "error", err)
+	}
+}

@@ -1,0 +1,90 @@
+package cluster
+
+import (
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+)
+
+func TestLeaderIsJudgedAgainstAMajority(t *testing.T) {
+	const ms, silent = time.Millisecond, -1
+	for _, c := range []struct {
+		name       string
+		syncs      []time.Duration // the leader's first
+		trip       time.Duration
+		commit     time.Duration
+		muchSlower bool
+	}{
+		{"fast disks", []time.Duration{ms, ms, ms}, 0, ms, false},
+		{"a slow leader", []time.Duration{1500 * ms, ms, ms}, 0, 1500 * ms, true},
+		{"a small gain", []time.Duration{20 * ms, ms, ms}, 0, 20 * ms, false},
+		{"all are slow", []time.Duration{1500 * ms, 1400 * ms, 1600 * ms}, 0, 1500 * ms, false},
+		{"only a minority is fast", []time.Duration{1500 * ms, ms, 1500 * ms}, 0, 1500 * ms, false},
+		{"the other fast node is down", []time.Duration{1500 * ms, ms, silent}, 0, 1500 * ms, false},
+		{"one slow follower", []time.Duration{ms, ms, 1500 * ms}, 0, ms, false},
+		{"slow followers", []time.Duration{ms, 900 * ms, 1500 * ms}, 0, 900 * ms, false},
+		{"three of five are fast", []time.Duration{1500 * ms, ms, 1500 * ms, ms, ms}, 0, 1500 * ms, true},
+		{"the distance costs more", []time.Duration{200 * ms, ms, ms}, 300 * ms, 301 * ms, false},
+		{"an only voter", []time.Duration{1500 * ms}, 0, 1500 * ms, false},
+	} {
+		v := speeds{self: "0", of: map[string]peerTime{}}
+		for i, sync := range c.syncs {
+			id := strconv.Itoa(i)
+			if v.voters = append(v.voters, id); sync != silent {
+				v.of[id] = peerTime{roundTrip: c.trip * time.Duration(min(i, 1)), syncs: saferaft.SyncTimes{Longest: sync, Usual: sync}}
+			}
+		}
+		if commit, slower := v.commit("0"), v.muchSlower("0"); commit != c.commit || slower != c.muchSlower {
+			t.Errorf("%s: a commit takes %v, want %v; the leader is much slower: %t", c.name, commit, c.commit, slower)
+		}
+	}
+}
+
+// slowDown makes each sync of the log take the given time on some nodes.
+func (d *faultyDisks) slowDown(sync time.Duration, nodes ...*testNode) {
+	for _, n := range nodes {
+		d.set(n.id, func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpSync {
+				time.Sleep(sync)
+			}
+			return nil
+		})
+	}
+}
+
+func TestLeaderStaysBesideOlderNodesThatAreAsSlow(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestLeaderStaysBesideOlderNodesThatAreAsSlow) {
+		return
+	}
+	var disks faultyDisks
+	var change atomic.Pointer[func(string, *controlAnswer)]
+	change.Store(new(func(_ string, a *controlAnswer) { a.Syncs = saferaft.SyncTimes{} }))
+	c, leader, _, _ := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Peers = answers{cfg.Peers, &change} })
+	disks.slowDown(100*time.Millisecond, c.running()...)
+	for began := time.Now(); time.Since(began) < 2*slowerTime; {
+		if err := tryPut(leader, "k", "v"); err != nil {
+			t.Fatalf("the leader has handed over after %s: %v", time.Since(began), err)
+		}
+	}
+}
+
+func TestWritesWaitForASlowVoterWhileTheFastOneIsSidelined(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestWritesWaitForASlowVoterWhileTheFastOneIsSidelined) {
+		return
+	}
+	var disks faultyDisks
+	_, leader, slow, fast := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Timing.Write = 500 * time.Millisecond })
+	fast.group.sidelined.Store(&sideline{fault: datadir.LastCopy, since: time.Now()})
+	disks.slowDown(time.Second, slow)
+	_ = tryPut(leader, "k", "1") // nobody has measured a slow sync yet
+	time.Sleep(heardLately)
+	if err := tryPut(leader, "k", "2"); err != nil {
+		t.Errorf("with a slack of %s, the write fails: %v", leader.group.Slack(), err)
+	}
+}

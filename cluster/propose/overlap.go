@@ -1,0 +1,62 @@
+package propose
+
+import "time"
+
+// Where the voters are far apart, an entry spends most of its time on the way. A write that waited
+// for the entry in flight would take one and a half round trips. So the next entry leaves after a
+// fraction of the round trip (Options.Gap), however small it is.
+//
+// The rules of the package hold for any number of entries in flight. Each one is evaluated on the
+// overlay of all earlier ones, and is answered after them. If raft loses one, it loses all later
+// ones of that term too.
+
+const (
+	// maxOverlapping is the most entries in flight. One request of raft holds as many.
+	maxOverlapping = 16
+	// overlapBytes: with so much in flight, Options.InFlight is the limit again. On a slow network,
+	// more entries would only wait there, where their outcome is unknown if their time ends. They
+	// must also fit into the reserve of a follower whose disk turns out to be full.
+	overlapBytes = 8 << 20
+)
+
+func (p *Proposer) gap() time.Duration {
+	if p.opts.Gap == nil {
+		return 0
+	}
+	return p.opts.Gap()
+}
+
+// departures says when the next entry may follow those in flight. Proposer.mu guards it.
+type departures struct {
+	next  time.Time   // zero if entries do not overlap
+	timer *time.Timer // wakes the proposer then; nil before the first use
+}
+
+// departLocked notes that an entry leaves.
+func (p *Proposer) departLocked(e *entry, bytes int) {
+	d, gap := &p.departures, p.gap()
+	e.sentBytes, d.next = bytes, time.Time{}
+	if gap == 0 {
+		return
+	}
+	d.next = time.Now().Add(gap)
+	if d.timer == nil {
+		d.timer = time.AfterFunc(gap, p.wake.Notify)
+	} else {
+		d.timer.Reset(gap)
+	}
+}
+
+// overlapsLocked reports whether the next entry may leave although others are in flight. A full one
+// need not wait for the gap.
+func (p *Proposer) overlapsLocked(full bool) bool {
+	next := p.departures.next
+	if next.IsZero() || len(p.inFlight) >= maxOverlapping || !full && time.Now().Before(next) {
+		return false
+	}
+	bytes := 0
+	for _, e := range p.inFlight {
+		bytes += e.sentBytes
+	}
+	return bytes < overlapBytes
+}

@@ -1,0 +1,96 @@
+package propose
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const testGap = 5 * time.Millisecond
+
+// farProposer returns a proposer whose entries overlap, and stay in flight until release.
+func farProposer(t *testing.T) (*Proposer, *fakeRaft) {
+	p, r := testProposer(t, func(o *Options) { o.Gap = func() time.Duration { return testGap } })
+	r.setHold(true)
+	return p, r
+}
+
+// proposeApart proposes n operations, each one gap after the last one.
+func proposeApart(p *Proposer, n int, size int64, eval func(tx *Tx, i int)) (results []chan error) {
+	for i := range n {
+		results = append(results, doSized(p, 1, size, func(tx *Tx, _ int) { eval(tx, i) }))
+		time.Sleep(testGap)
+		p.NoteStored()
+		synctest.Wait()
+	}
+	return results
+}
+
+func TestFarWritesWaitForTheGapAndNotForTheAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, r := farProposer(t)
+		results := []chan error{r.fly(p, put("a", "x"))}
+		p.NoteStored()
+		results = append(results, do(p, put("b", "x")), do(p, put("c", "x")))
+		for _, step := range []struct {
+			pause   time.Duration
+			entries int
+		}{{testGap - 1, 1}, {1, 2}} {
+			time.Sleep(step.pause)
+			if synctest.Wait(); r.count() != step.entries {
+				t.Errorf("%d entries have left, want %d", r.count(), step.entries)
+			}
+		}
+		r.release(nil)
+		mustAll(t, results...)
+	})
+}
+
+func TestOverlappingEntriesAreLimitedAndSeeEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, r := farProposer(t)
+		results := proposeApart(p, 30, 1, func(tx *Tx, i int) {
+			old, _, _, _ := tx.Get([]byte("k"))
+			put("k", string(old)+"x")(tx, i)
+		})
+		if r.count() != maxOverlapping {
+			t.Errorf("%d entries are in flight, want %d", r.count(), maxOverlapping)
+		}
+		r.release(nil)
+		mustAll(t, results...)
+		if got, _ := r.get("k"); len(got) != 30 {
+			t.Errorf("30 appends have left %q", got)
+		}
+	})
+}
+
+func TestFewLargeEntriesOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, r := farProposer(t)
+		large := strings.Repeat("x", overlapBytes/3+1)
+		results := proposeApart(p, 5, int64(len(large)), func(tx *Tx, i int) { put(fmt.Sprint(i), large)(tx, i) })
+		if r.count() != 3 {
+			t.Errorf("%d large entries are in flight, want 3", r.count())
+		}
+		r.release(nil)
+		mustAll(t, results...)
+	})
+}
+
+func TestLostLeadershipLeavesAllOverlappingWritesUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, r := farProposer(t)
+		results := proposeApart(p, 5, 1, put("k", "v"))
+		r.release(raft.ErrLeadershipLost)
+		for i, result := range results {
+			if err := <-result; !errors.Is(err, ErrUnknown) {
+				t.Errorf("write %d ends with %v", i, err)
+			}
+		}
+	})
+}

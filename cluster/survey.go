@@ -1,0 +1,157 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/cluster/internal/triage"
+	"github.com/raftcask/raftcask/fsm"
+)
+
+// Without a leader, a node with a fault collects the facts for package triage itself. No single
+// directory says who the members are, because each one may be old.
+
+// logReport is the answer to opLog.
+type logReport struct {
+	End datadir.Mark `json:"end"`
+	// Term is the highest term that the node has reached, or remembers of others.
+	Term   uint64   `json:"term"`
+	Voters []string `json:"voters"`
+	// Earlier has the voters of the last committed configuration, if there is a later one.
+	Earlier  []string `json:"earlier,omitempty"`
+	Pardoned bool     `json:"pardoned,omitempty"` // see Group.onProbation
+
+	// Release 0.5 sends none of these.
+	Members   []string  `json:"members,omitempty"`   // of the latest configuration
+	Witnesses []string  `json:"witnesses,omitempty"` // see Group.noteSetBack
+	Applied   uint64    `json:"applied,omitempty"`
+	Point     fsm.Point `json:"point,omitzero"` // of the entry Applied
+	Manual    bool      `json:"manual,omitempty"`
+}
+
+// reportLog returns nil if the log cannot be read.
+func (g *Group) reportLog() *logReport {
+	applied, servers := g.mark(), g.servers()
+	r := &logReport{End: applied, Term: g.stable.Term(), Pardoned: g.onProbation(), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
+	r.Voters, _ = votersOf(servers, "")
+	for _, server := range servers {
+		r.Members = append(r.Members, string(server.ID))
+	}
+	if side := g.sidelined.Load(); side != nil {
+		r.Witnesses = slices.Concat(side.witnesses, g.identity.Get().Witnesses) // they may not be saved yet
+	} else if r.Pardoned {
+		r.Witnesses = g.identity.Get().Witnesses
+	}
+	for index := g.store.LastIndex(); index > applied.Index; index-- {
+		var entry raft.Log
+		if g.logs.GetLog(index, &entry) != nil {
+			return nil
+		}
+		if r.End = r.End.Max(datadir.Mark{Term: entry.Term, Index: index}); entry.Type == raft.LogConfiguration {
+			committed, _, err := g.logs.LastConfiguration(applied.Index)
+			if err != nil {
+				return nil
+			}
+			r.Earlier, _ = votersOf(committed.Servers, "")
+		}
+	}
+	if marks := g.witness.tell(); marks != nil {
+		for _, mark := range marks.Of {
+			r.Term = max(r.Term, mark.Term)
+		}
+	}
+	return r
+}
+
+// survey asks all nodes that this one knows about their logs, and decides.
+func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
+	answers, ids := map[string]*controlAnswer{}, n.others()
+	if n.group != nil {
+		ids = append(ids, n.ID())
+	} else {
+		answers[n.ID()] = &controlAnswer{Disk: &DiskState{Fault: c.Node.Fault}}
+	}
+	for a := range askAll(ctx, n.ask, ids, controlRequest{Op: opLog}) {
+		if a.err == nil && a.ClusterID == n.ClusterID() {
+			answers[a.id] = &a.controlAnswer
+		}
+	}
+	chosen, best, remembered := "", &logReport{}, slices.Sorted(maps.Keys(answers))
+	for _, id := range slices.Clone(remembered) {
+		a := answers[id]
+		if a.Log == nil {
+			continue
+		}
+		d.pardon.Term = max(d.pardon.Term, a.Log.Term+1)
+		remembered = slices.Concat(remembered, a.Log.Voters, a.Log.Earlier, a.Log.Members, a.Log.Witnesses)
+		outvoted := a.Disk != nil && a.Disk.Fault == datadir.LastCopy // it will never be a candidate
+		if slices.Contains(slices.Concat(a.Log.Voters, a.Log.Earlier), id) && !outvoted && a.Log.End.Compare(best.End) > 0 {
+			chosen, best = id, a.Log
+		}
+	}
+	if chosen == "" {
+		remembered = append(remembered, ids...)
+	}
+	remembered = slices.Compact(slices.Sorted(slices.Values(remembered)))
+	if own := answers[n.ID()]; own != nil && own.Log != nil && n.identity.Get().SetBack != "" { // whoever has named them may not answer next time
+		_ = n.identity.Update(func(id *datadir.Identity) error { id.Witnesses = remembered; return nil }) // the next round tries again
+	}
+	for _, id := range remembered {
+		a, answered := answers[id]
+		heir := func(other string) bool { return answers[other] != nil && datadir.NameOf(other) == datadir.NameOf(id) }
+		if !answered && !slices.Contains(best.Members, id) && slices.ContainsFunc(best.Members, heir) {
+			continue // it has healed, and answers under its new id
+		}
+		m := describe(n.addrs, id, a)
+		if m.Voter = slices.Contains(best.Voters, id); answered && a.Log != nil {
+			m.Manual, m.Votes = a.Log.Manual, !a.Log.Pardoned && (m.Fault == "" || m.Fault == datadir.Damaged)
+			m.Writes = n.compareLogs(ctx, chosen, best, a.Log)
+			m.Alone = slices.Equal(a.Log.Voters, []string{id}) && a.Log.End != best.End
+			if a.Log.Pardoned && m.Fault != datadir.LastCopy {
+				m.Fault = datadir.SetBack
+			}
+		}
+		if c.Members = append(c.Members, m); id == n.ID() {
+			c.Node.Voter, c.Node.Alone = m.Voter, m.Alone
+		}
+	}
+	d.Step, d.pardon.Floor = triage.Decide(c), best.End
+	return d
+}
+
+// compareLogs says whether the log of the chosen node contains another one.
+func (n *Node) compareLogs(ctx context.Context, chosen string, best, other *logReport) triage.Comparison {
+	switch {
+	case other.End.Compare(best.End) > 0:
+		return triage.More
+	case other == best || other.Applied == 0:
+		return triage.Contained
+	}
+	a, err := n.ask(ctx, chosen, controlRequest{Op: opCompare, Index: other.Applied})
+	if err != nil {
+		return triage.Unknown
+	}
+	return contains(a.Point, other.Applied, other.Point)
+}
+
+// describe returns what a member has said about its directory. Its answer is nil if it was silent.
+func describe(addrs *gossip.Book, id string, a *controlAnswer) triage.Member {
+	m := triage.Member{ID: id, Answers: a != nil}
+	switch {
+	case a == nil:
+		m.Replaced = slices.ContainsFunc(addrs.Alive(), func(node gossip.Member) bool {
+			return node.ID != id && datadir.NameOf(node.ID) == datadir.NameOf(id)
+		})
+	case !a.Disk.Troubled():
+	case a.Disk.Stage == StageCopying:
+		m.Healing = true
+	default:
+		m.Fault, m.Stuck = a.Disk.Fault, a.Disk.Stage == StageManual
+	}
+	return m
+}

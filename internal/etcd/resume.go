@@ -1,0 +1,120 @@
+package etcd
+
+// This file lets a client open its watches again, at this node or at another one.
+
+import (
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/raftcask/raftcask/internal/data/mvcc"
+)
+
+func (w *watch) name() mvcc.QuietName { return mvcc.NameWatch(w.Span, w.noPut, w.noDelete) }
+
+// noteQuiet records the watches that have had no event since its last call; see mvcc.Quiet.
+func (s *stream) noteQuiet() {
+	s.sub.look(0)
+	for _, w := range s.watches {
+		quiet := mvcc.Quiet{From: w.resume, Through: s.sub.next - 1}
+		if w.in != &s.current || w.resume > s.lastNote || quiet.From > quiet.Through || w.noted == quiet.Through {
+			continue
+		}
+		known := !w.repeats
+		if w.repeats && w.noted == 0 { // later notes continue the first one
+			quiet.First, known = s.repeated(w)
+		}
+		if !known || keyValuesBytes(quiet.First) > mvcc.MaxQuietBytes {
+			quiet.From, quiet.First = quiet.From+1, nil
+		}
+		w.noted = quiet.Through
+		s.server.cfg.History.NoteQuiet(w.name(), quiet)
+	}
+	s.lastNote = s.sub.next
+}
+
+// repeated returns the events from the revision of a watch's creation. If there are none, the
+// watch no longer counts as one that repeats.
+func (s *stream) repeated(w *watch) (events []mvcc.KeyValue, known bool) {
+	events, known = s.server.cfg.History.Revision(w.resume, w.Span)
+	events = slices.DeleteFunc(events, func(kv mvcc.KeyValue) bool { return !w.wants(kv.Version == 0) })
+	w.repeats = !known || len(events) > 0
+	return events, known
+}
+
+func (w *watch) wants(deletion bool) bool { return deletion && !w.noDelete || !deletion && !w.noPut }
+
+// passCompaction moves a watch that needs the events from one revision on to a later one, before
+// which they are gone. If the watch may have had any of them, it ends.
+func (s *stream) passCompaction(w *watch, from, compacted int64, reason string) error {
+	quiet, found := s.server.cfg.History.Quiet(w.name(), from)
+	if !found || quiet.Through+1 < compacted {
+		return s.cancel(w, &pb.WatchResponse{CompactRevision: compacted, CancelReason: reason})
+	}
+	if w.next = quiet.Through + 1; w.in == &s.behind {
+		s.place(w)
+	}
+	if len(quiet.First) == 0 {
+		return nil
+	}
+	if err := s.judge(); err != nil || w.in == nil {
+		return err
+	}
+	out := &pb.WatchResponse{Header: s.header(from), WatchId: w.id}
+	for i := range quiet.First {
+		e := &mvccpb.Event{Kv: keyValue(&quiet.First[i])}
+		if e.Kv.Version == 0 {
+			e.Type = mvccpb.Event_DELETE
+		}
+		out.Events = append(out.Events, e)
+	}
+	w.resume, w.repeats = from+1, false
+	return s.wire.send(out)
+}
+
+const (
+	// leastStay keeps clients from opening their streams in a loop while no node has a leader.
+	leastStay = 2 * time.Second
+	// longestStay is how long a stream stays whose watches cannot be resumed exactly.
+	longestStay = time.Minute
+)
+
+// leave ends the stream while this node is cut off, so that a client which resumes its watches
+// tries another node. This node cannot tell whether there is a better one, so leaving must do no
+// harm. A quiet watch may resume at a revision that is compacted, or repeat an event. A notice of
+// progress prevents both, but the program has not asked for one, so that is the last resort.
+func (s *stream) leave() error {
+	now := time.Now()
+	if now.Sub(s.began) < leastStay || now.Before(s.stayUntil) {
+		return nil
+	}
+	lastResort := now.Sub(s.stayUntil) < leastStay
+	s.sub.look(0)
+	state, _ := s.server.cfg.History.State()
+	for _, w := range s.watches {
+		if s.resumesExactly(w, state.Compacted) {
+			continue
+		}
+		if !lastResort {
+			s.stayUntil = now.Add(longestStay)
+			return nil
+		}
+		if err := s.notify(w); err != nil {
+			return err
+		}
+	}
+	return errMoveOn
+}
+
+func (s *stream) resumesExactly(w *watch, compacted int64) bool {
+	if w.resume < compacted {
+		quiet, found := s.server.cfg.History.Quiet(w.name(), w.resume)
+		return found && len(quiet.First) == 0
+	}
+	if w.repeats {
+		s.repeated(w)
+	}
+	return !w.repeats
+}

@@ -1,0 +1,139 @@
+package executor
+
+// This file has what replies need that are longer than 64 MiB.
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
+	"github.com/raftcask/raftcask/transport"
+)
+
+// largeReplies lets one read at a time build such a reply. Nobody counts its memory until then.
+type largeReplies struct {
+	bytes    int // see Config.ReplyBytes
+	building chan struct{}
+	// inParts reports whether followers can fetch an answer that does not fit into one message.
+	inParts func() bool
+
+	mu     sync.Mutex
+	parked map[uint64]*parkedAnswer // guarded by mu
+}
+
+// ReplyRoom implements command.Roomy.
+func (r *reader) ReplyRoom() int {
+	if r.large == nil {
+		return 0
+	}
+	if !r.building {
+		r.turn.End()
+		r.large.building <- struct{}{}
+		r.building = true
+	}
+	return r.large.bytes
+}
+
+func (r *reader) endBuilding() {
+	if r.building {
+		r.building = false
+		<-r.large.building
+	}
+}
+
+// roomy is the transaction of a long command, of which one runs at a time anyway.
+type roomy struct {
+	command.WholeTx
+	bytes int
+}
+
+// ReplyRoom implements command.Roomy.
+func (r roomy) ReplyRoom() int { return r.bytes }
+
+// answerRoom returns how many bytes of replies an answer to another node may have.
+func (l *largeReplies) answerRoom(replies []command.Reply) int {
+	const room = MaxMessageBytes - roomForErrors
+	if size := repliesBytes(replies); size > room && l != nil && l.inParts() {
+		return size
+	}
+	return room
+}
+
+// parkedAnswer waits until its follower has fetched it.
+type parkedAnswer struct {
+	bytes []byte
+	timer *time.Timer
+}
+
+const (
+	partBytes = 4 << 20
+	// parkTime is how long an answer waits for the request for its next part.
+	parkTime = 2 * RequestBudget
+)
+
+// park returns an answer, or if that is too long for one message, what stands for it.
+func (l *largeReplies) park(answer []byte) []byte {
+	if len(answer) <= MaxMessageBytes-roomForErrors/2 || l == nil || !l.inParts() {
+		return answer
+	}
+	id := rand.Uint64()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.parked[id] = &parkedAnswer{answer, time.AfterFunc(parkTime, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.parked, id)
+	})}
+	return binary.AppendUvarint(binary.AppendUvarint([]byte{statusParked}, id), uint64(len(answer)))
+}
+
+var errNotParked = errors.New("the rest of the answer is gone")
+
+// servePart answers askPart.
+func (l *largeReplies) servePart(req []byte) ([]byte, error) {
+	f := fields{rest: req}
+	id, from := f.number(), f.number()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.parked[id]
+	if f.err != nil || p == nil || from >= uint64(len(p.bytes)) {
+		return nil, errNotParked
+	}
+	rest := p.bytes[from:]
+	if p.timer.Reset(parkTime); len(rest) <= partBytes {
+		p.timer.Stop()
+		delete(l.parked, id)
+	}
+	return rest[:min(len(rest), partBytes)], nil
+}
+
+// call sends a request to a node, and returns its whole answer. The deadline of ctx is for running
+// the commands, so each further part has a time of its own.
+func (r remote) call(ctx context.Context, addr string, req []byte) ([]byte, error) {
+	answer, err := r.peers.Call(ctx, addr, transport.KindForward, r.groupID, req)
+	if err != nil || kindOf(answer) != statusParked {
+		return answer, err
+	}
+	f := fields{rest: answer[1:]}
+	id, size := f.number(), f.number()
+	if f.err != nil || size >= maxParkedBytes {
+		return nil, errMalformed
+	}
+	for answer = buffer.Grow(nil, int(size)); uint64(len(answer)) < size; {
+		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), RequestBudget)
+		part, err := r.peers.Call(limited, addr, transport.KindForward, r.groupID, binary.AppendUvarint(binary.AppendUvarint([]byte{askPart}, id), uint64(len(answer))))
+		if cancel(); err != nil || len(part) == 0 || errors.Is(ctx.Err(), context.Canceled) {
+			return nil, errNotParked // not err, which might say that the commands have not run
+		}
+		answer = append(answer, part...)
+	}
+	return answer, nil
+}
+
+// maxParkedBytes fits into an int of 32 bits, and is more than any setting lets a reply have.
+const maxParkedBytes = 1<<31 - 1

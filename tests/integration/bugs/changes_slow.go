@@ -1,0 +1,21 @@
+package main
+
+// Slow disks.
+var slowChanges = []change{
+	// Time limits are those of a fast disk, so renewals are refused.
+	{"limits-ignore-slow-disks", simulation, `slow disks keep locks|slow disks answer`, edits{
+		{"cluster/pace.go", `max(commitsPerWrite*commit-g.cfg.Timing.Heartbeat, 0)`, `0 * commit`},
+	}},
+	// A slow leader stays, and everybody waits for its disk.
+	{"slow-leader-stays", simulation, `slow leader hands over`, edits{
+		{"cluster/pace.go", `return enough && v.of[id]`, `return false && enough && v.of[id]`},
+	}},
+	// A slow leader is replaced by one that is as slow.
+	{"leader-judged-alone", "cluster/internal/saferaft TestLeaderStaysIfTheOthersAreAsSlow", `may not lead`, edits{
+		{"cluster/internal/saferaft/diskwatch.go", ` + syncsPerAppend*time.Duration(w.others.Load())`, ``},
+	}},
+	// A segment is sealed on a throttled disk, and all writes wait for five more syncs.
+	{"slow-disk-rotates", "bitcask TestThrottledDiskPutsOffTheNextSegment", `took`, edits{
+		{"bitcask/log.go", ` && !s.sealsLater(at+need)`, ``},
+	}},
+}

@@ -1,0 +1,232 @@
+package world
+
+// Elsewhere a slow disk excuses the programs, because the witnesses take it for an outage. In this
+// phase nothing else goes wrong, so there is no excuse: the disk of the leader, or all disks, become
+// slow at once and stay so.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net/netip"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	consul "github.com/hashicorp/consul/api"
+
+	"github.com/raftcask/raftcask/client/lock"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/sim/goruntime"
+)
+
+var (
+	slowKeepsLocks = newJudge("slow disks keep locks", "A lock outlives syncs of up to a quarter of its time to live.")
+	slowAnswers    = newJudge("slow disks answer", "If all nodes are slow, the leader stays, and commands wait.")
+	slowHandsOver  = newJudge("slow leader hands over", "A leader that is much slower than a majority hands over.")
+	slowElects     = newJudge("slow disks elect", "A healthy majority serves, whatever the other nodes do.")
+)
+
+const fastestSlow, slowestSlow = 10 * time.Millisecond, 4 * time.Second
+
+// slowness is the plan of the phase.
+type slowness struct {
+	sync time.Duration // 0 if the run has no such phase
+	all  bool
+}
+
+func newSlowness(p *plan) slowness {
+	rng := rand.New(rand.NewPCG(p.seed, hashOf("slow disks")))
+	if rng.IntN(2) == 0 || !goruntime.Exact() {
+		return slowness{}
+	}
+	part := math.Pow(rng.Float64(), 0.25)                     // most limits are near the upper end
+	slowest := min(slowestSlow, (p.leaderWait-time.Second)/2) // a renewal must have time for two syncs
+	sync := float64(fastestSlow) * math.Pow(float64(slowest/fastestSlow), part)
+	return slowness{time.Duration(sync).Round(10 * time.Millisecond), rng.IntN(2) == 0}
+}
+
+// slowPhase is the state of the phase.
+type slowPhase struct {
+	*program
+	slowness
+	ttl     time.Duration
+	over    context.Context
+	running sync.WaitGroup
+	began   atomic.Int64 // when the disks became slow, ns since 1970; 0 before
+	unlucky atomic.Bool  // see excused
+}
+
+// slowDisks reports whether the run can go on.
+func (w *world) slowDisks() bool {
+	plan := newSlowness(&w.plan)
+	if plan.sync == 0 {
+		return true
+	}
+	addr := netip.AddrFrom4([4]byte{127, 0, 3, 1})
+	over, end := context.WithCancel(context.Background())
+	defer end()
+	s := &slowPhase{program: &program{world: w, name: "slow disks", addr: addr, net: w.net.Start(addr)}, slowness: plan, over: over}
+	s.ttl = max(4*s.sync+time.Second-1, 10*time.Second).Truncate(time.Second)
+	if !w.await(comesBack, "all nodes are ready before their disks become slow", w.allReady) {
+		return false
+	}
+	for _, m := range w.machines {
+		s.running.Go(func() { s.write(m) })
+		s.hold("Consul's client at "+m.name, func() (<-chan error, error) { return s.holdSession(m) })
+	}
+	s.hold("the SDK", s.holdLock)
+	s.hold("etcd's client", s.holdLease)
+	time.Sleep(s.ttl + upTo(s.ttl))
+
+	leader, term := w.leader(), w.progress.term.Load()
+	w.note("", "PHASE slow disks: %v for each sync, on all nodes: %t", s.sync, s.all)
+	s.began.Store(time.Now().UnixNano())
+	heal := leader.slowDisk(s.sync)
+	if s.all {
+		heal = all(heal, leader.toOthers(func(m *machine) func() { return m.slowDisk(s.sync) }))
+	}
+	if time.Sleep(s.ttl); s.all {
+		s.die()
+	} else {
+		time.Sleep(2 * s.ttl)
+	}
+	s.judgeLeader(leader, term)
+	end()
+	s.running.Wait()
+	if s.all && w.plan.voters >= 3 {
+		s.elect()
+	}
+	heal()
+	return w.await(comesBack, "all nodes are ready after the slow disks", w.allReady)
+}
+
+// excused reports whether packets are late, or whether the disks became slow just when a node began
+// a segment. A node puts that off once it has had a slow sync.
+func (s *slowPhase) excused() bool {
+	for _, m := range s.machines {
+		if after := time.Duration(m.drive.rotated.Load() - s.began.Load()); s.began.Load() != 0 && after > -5*s.plan.syncTime && after < 4*s.sync {
+			s.unlucky.Store(true)
+		}
+	}
+	return s.plan.hiccups > 0 || s.unlucky.Load()
+}
+
+// die leaves a lease without a holder. Slow syncs are no outage, so the lease must end, at half
+// speed and with its grace. Below feature level 4 it takes longer.
+func (s *slowPhase) die() {
+	c := plain{net: s.net, addr: s.machines[0].at(respPort)}
+	defer c.close()
+	reply, _ := c.do(time.Minute, "LEASE", "GRANT", strconv.FormatInt(s.ttl.Milliseconds(), 10))
+	id, granted := reply.(string)
+	if time.Sleep(2*(s.ttl+2*time.Second) + 12*s.sync); !granted {
+		return
+	}
+	reply, _ = c.do(time.Minute, "LEASE", "RENEW", id)
+	if s.objects(deadHolder, reply == s.ttl.Milliseconds(), s.excused() || s.plan.upgrade) {
+		s.object(deadHolder, "a lease of %v has not ended at syncs of %v", s.ttl, s.sync)
+	}
+}
+
+func (s *slowPhase) judgeLeader(leader *machine, term uint64) {
+	stays := s.leader() == leader && s.progress.term.Load() == term
+	switch {
+	case s.all || s.plan.voters < 3:
+		if s.objects(slowAnswers, !stays, s.excused()) {
+			s.object(slowAnswers, "%s has lost its leadership, although no node was faster", leader.name)
+		}
+	case s.sync > 100*time.Millisecond+10*s.plan.syncTime:
+		if s.objects(slowHandsOver, s.leader() == leader, false) {
+			s.object(slowHandsOver, "%s still leads, with syncs of %v", leader.name, s.sync)
+		}
+	}
+}
+
+// elect kills the leader. An election needs eight syncs, and a few may fail.
+func (s *slowPhase) elect() {
+	old := s.leader()
+	if old == nil {
+		return
+	}
+	s.inject(faults[0], old, 0)
+	defer s.healAll()
+	err := poll(serveTime+60*s.sync, func() error {
+		if m := s.leader(); m == nil || m == old {
+			return errors.New("nobody leads")
+		}
+		return nil
+	})
+	if s.objects(slowElects, err != nil, false) {
+		s.object(slowElects, "with syncs of %v, and %s down: %v", s.sync, old.name, err)
+	}
+}
+
+// write is a plain client. It may get an error only when --leader-wait is over.
+func (s *slowPhase) write(m *machine) {
+	c := plain{net: s.net, addr: m.at(respPort)}
+	defer c.close()
+	for i := 0; s.over.Err() == nil; i++ {
+		began := time.Now()
+		reply, err := c.do(time.Minute, "SET", "slow/"+m.name, strconv.Itoa(i))
+		took := time.Since(began)
+		enough := s.plan.leaderWait >= 6*s.sync+2*time.Second
+		if s.objects(slowAnswers, reply != harness.SimpleString("OK") && (took < s.plan.leaderWait-tickTime || enough && s.all), s.excused()) {
+			s.object(slowAnswers, "SET at %s got %v (%v) after %v", m.name, reply, err, took)
+		}
+		time.Sleep(upTo(time.Second))
+	}
+}
+
+// hold starts a holder. Its channel says why it has given up.
+func (s *slowPhase) hold(who string, begin func() (<-chan error, error)) {
+	lost, err := begin()
+	if err != nil {
+		s.say("%s gets no lock: %v", who, err)
+		return
+	}
+	s.running.Go(func() {
+		var cause error
+		select {
+		case cause = <-lost:
+		case <-s.over.Done():
+		}
+		if s.objects(slowKeepsLocks, cause != nil && s.over.Err() == nil, s.excused()) {
+			s.object(slowKeepsLocks, "%s has lost its lock of %v at syncs of %v: %v", who, s.ttl, s.sync, cause)
+		}
+	})
+}
+
+func (s *slowPhase) holdLock() (<-chan error, error) {
+	db := s.newSDK()
+	context.AfterFunc(s.over, func() { _ = db.Close() })
+	l, err := lock.Acquire(context.Background(), db, "slow/lock", s.ttl)
+	if err != nil {
+		return nil, err
+	}
+	lost := make(chan error, 1)
+	context.AfterFunc(l.Context(), func() { lost <- context.Cause(l.Context()) })
+	return lost, nil
+}
+
+func (s *slowPhase) holdLease() (<-chan error, error) {
+	c := newEtcd(s.net, s.addrs(etcdPort)...)
+	context.AfterFunc(s.over, func() { _ = c.Close() })
+	lost := make(chan error, 1)
+	return lost, keepAlive(s.over, c, s.ttl, func(err error) { lost <- err })
+}
+
+func (s *slowPhase) holdSession(m *machine) (<-chan error, error) {
+	sessions := s.newConsul(m, time.Minute).Session()
+	id, _, err := sessions.Create(&consul.SessionEntry{TTL: s.ttl.String()}, nil)
+	if err != nil {
+		return nil, err
+	}
+	lost := make(chan error, 1)
+	go func() {
+		lost <- fmt.Errorf("RenewPeriodic: %w", sessions.RenewPeriodic(s.ttl.String(), id, nil, s.over.Done()))
+	}()
+	return lost, nil
+}
