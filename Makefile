@@ -44,7 +44,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick programs compile test test-all test-kubernetes test-software test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick programs compile test test-all test-kubernetes test-software test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 # Without cgo, as in a release: otherwise every package that imports net would be compiled twice.
 quick programs compile test test-all test-kubernetes test-software test-others docs lint sim: export CGO_ENABLED = 0
@@ -196,6 +196,9 @@ bench-backup: build ## a backup of 2 GiB over the network beside a local one; wr
 
 bench-heal: build ## a damaged node with 2 GiB heals, beside a new node that joins; writes bench/results/heal.md (about 3 minutes, 10 GiB of disk)
 	cd bench && go run ./backup -heal -out results/heal.md -raftcask ../$(BIN)/raftcask
+
+bench-move: build deps ## a Redis with a million keys moves in while it is written to, and a smaller one back out (MOVE: its flags); writes bench/results/move.md (about 5 minutes)
+	cd bench && go run ./move -raftcask ../$(BIN)/raftcask $(MOVE)
 
 bench-sizes: build ## one node with 1, 10 and 100 million keys; writes bench/results/sizes.md (about 10 minutes, 7 GiB of memory, 10 GiB of disk)
 	cd bench && go run ./sizes -raftcask ../$(BIN)/raftcask

@@ -4,6 +4,7 @@
 //
 // It runs three nodes of each system on loopback, one system after the other, and talks to the
 // leader. With -load, it instead fills one node of raftcask, and reports its memory and restart.
+// With -move, it measures the pause of a move from etcd to raftcask.
 package main
 
 import (
@@ -29,6 +30,7 @@ type options struct {
 	port                     int
 	each                     time.Duration
 	historyMiB, loadMiB      int
+	moveKeys                 int
 }
 
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, run)) }
@@ -41,10 +43,11 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	fs.StringVar(&o.dir, "dir", ".", "where the data is")
 	fs.StringVar(&o.out, "out", "", "also write the result to this file")
 	fs.StringVar(&o.only, "only", "", "run only the workloads whose names match this regular expression")
-	fs.IntVar(&o.port, "port", 17500, "the first of the ports, which go up to 4,002 above it")
+	fs.IntVar(&o.port, "port", 17500, "the first of the ports, which go up to 4,005 above it")
 	fs.DurationVar(&o.each, "each", 5*time.Second, "how long each workload runs")
 	fs.IntVar(&o.historyMiB, "history", 1024, "MiB of history whose space is given back")
 	fs.IntVar(&o.loadMiB, "load", 0, "load so many MiB into one node of raftcask, and measure nothing else")
+	fs.IntVar(&o.moveKeys, "move", 0, "move an etcd with so many keys into raftcask, and measure nothing else")
 	return o, fs.Parse(args)
 }
 
@@ -56,10 +59,13 @@ func run(ctx context.Context, o options, stdout io.Writer) (err error) {
 	var text strings.Builder
 	host := machine.Describe(ctx, o.dir)
 	fmt.Fprintf(&text, "# etcd's API\n\nCommit %s; %d cores of %s; disk %s; load %s. Each write is synced.\n\n", host.Commit, runtime.NumCPU(), host.CPU, host.Disk, host.Load)
-	fmt.Fprintf(&text, "Command: `go run ./etcd -each %v -history %d -load %d -only '%s'`\n\n", o.each, o.historyMiB, o.loadMiB, o.only)
-	if o.loadMiB > 0 {
+	fmt.Fprintf(&text, "Command: `go run ./etcd -each %v -history %d -load %d -move %d -only '%s'`\n\n", o.each, o.historyMiB, o.loadMiB, o.moveKeys, o.only)
+	switch {
+	case o.loadMiB > 0:
 		err = measureLoad(ctx, o, &text)
-	} else {
+	case o.moveKeys > 0:
+		err = measureMove(ctx, o, &text)
+	default:
 		err = compare(ctx, o, &text)
 	}
 	if err == nil && o.out != "" {

@@ -25,7 +25,12 @@ func (s redisSource) url() string { return "redis://app:pw@" + s.addr }
 
 func startSource(t *testing.T, flags ...string) redisSource {
 	t.Helper()
-	s := redisSource{addr: harness.FreeAddr(t)}
+	return startSourceAt(t, harness.FreeAddr(t), flags...)
+}
+
+func startSourceAt(t *testing.T, addr string, flags ...string) redisSource {
+	t.Helper()
+	s := redisSource{addr: addr}
 	s.host, s.port, _ = net.SplitHostPort(s.addr)
 	harness.StartCommand(t, exec.Command("redis-server", append([]string{
 		"--bind", s.host, "--port", s.port, "--dir", harness.TempDir(t), "--save", "",
@@ -96,9 +101,9 @@ func TestImportTrustsAReplicaOnlyWhileItFollowsItsMaster(t *testing.T) {
 	wantExit(t, to, 1, "link to its master is down", "verify", replica.url())
 }
 
-func TestImportCopiesEveryShardOfARedisCluster(t *testing.T) {
-	t.Parallel()
-	to := startWithAPI(t, 1).Nodes[0]
+// startShards starts a Redis Cluster with two masters, and a replica of the one with the low slots.
+func startShards(t *testing.T) (low, high, replica redisSource) {
+	t.Helper()
 	var nodes []redisSource
 	for range 3 {
 		_, bus, _ := net.SplitHostPort(harness.FreeAddr(t))
@@ -109,13 +114,20 @@ func TestImportCopiesEveryShardOfARedisCluster(t *testing.T) {
 		}
 		nodes = append(nodes, n)
 	}
-	low, high, replica := nodes[0], nodes[1], nodes[2]
+	low, high, replica = nodes[0], nodes[1], nodes[2]
 	mustAll(t, low.Redis, "CLUSTER ADDSLOTSRANGE 0 8000")
 	mustAll(t, high.Redis, "CLUSTER ADDSLOTSRANGE 8001 16383")
 	replica.await(t, fmt.Sprint("CLUSTER REPLICATE ", low.Do("CLUSTER", "MYID")), "OK")
 	for _, n := range nodes {
 		n.await(t, "CLUSTER INFO", "cluster_state:ok")
 	}
+	return low, high, replica
+}
+
+func TestImportCopiesEveryShardOfARedisCluster(t *testing.T) {
+	t.Parallel()
+	to := startWithAPI(t, 1).Nodes[0]
+	low, high, replica := startShards(t)
 	mustAll(t, low.Redis, "SET b low")
 	mustAll(t, high.Redis, "SET a high")
 	replica.await(t, "DBSIZE", "1")

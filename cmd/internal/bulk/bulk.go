@@ -40,7 +40,10 @@ type options struct {
 	cli.Connection
 	prefix  string
 	format  string // "": by the contents
-	follow  bool
+	links   bool   // symbolic links are followed
+	follow  bool   // the changes of a server are followed; see cli.Move
+	replace bool
+	pause   time.Duration
 	workers int
 	redis   fromredis.Flags
 }
@@ -53,7 +56,7 @@ func (o *options) register(cmd *cobra.Command) {
 	f.StringVar(&o.prefix, "prefix", "", "text in front of each key")
 	f.Var(cli.Choice(&o.format, formatConsul, formatLines, formatCSV, formatTSV, formatMap, formatRawTSV, formatList, formatEtcd),
 		"format", "`form` of the file: consul, jsonl, csv, tsv, map, raw-tsv, list or etcd (default: by its contents)")
-	f.BoolVar(&o.follow, "follow-links", false, "follow symbolic links that stay inside the directory")
+	f.BoolVar(&o.links, "follow-links", false, "follow symbolic links that stay inside the directory")
 	f.Var(cli.Count(&o.workers, 1, 1024), "workers", "files, or batches of keys, that are processed at the same time")
 	o.redis.Register(f)
 
@@ -67,6 +70,11 @@ func (o *options) register(cmd *cobra.Command) {
 		if info, err := os.Stat(args[0]); o.format != "" && (err == nil && info.IsDir() || fromredis.IsURL(args[0]) || frometcd.Is(args[0])) {
 			return cli.Usagef("%s: --format is for a file of keys, not for a directory, a server or a snapshot", cmd.Name())
 		}
+		if !fromredis.IsURL(args[0]) && !frometcd.Is(args[0]) {
+			if err := refuseAddress(cmd.Name(), args[0], "redis://, rediss://, etcd:// or etcds://"); err != nil {
+				return err
+			}
+		}
 		err := connect(cmd, args)
 		o.Timeout = cmp.Or(patience, o.Timeout)
 		return err
@@ -76,6 +84,10 @@ func (o *options) register(cmd *cobra.Command) {
 // target is the cluster for a source that is a Redis server. only may name one node.
 func (o *options) target(only string) fromredis.Target {
 	return fromredis.Target{Connection: &o.Connection, Prefix: o.prefix, Workers: o.workers, Only: only}
+}
+
+func (o *options) moving() fromredis.Moving {
+	return fromredis.Moving{Follow: o.follow, Replace: o.replace, Pause: o.pause}
 }
 
 // summary is the result of import, or of verify through one node.
@@ -130,7 +142,7 @@ type job struct {
 
 // begin reads the tree. The caller must call j.end after the work.
 func (o *options) begin(cmd *cobra.Command, sdk *client.Client, dir string, sum summary) (*job, error) {
-	t, err := readTree(dir, o.prefix, o.follow)
+	t, err := readTree(dir, o.prefix, o.links)
 	if err != nil {
 		return nil, err
 	}

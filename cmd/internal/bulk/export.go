@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 )
 
 // NewExport is the subcommand export.
@@ -23,7 +24,7 @@ func NewExport() *cobra.Command {
 	var prefixes []string
 	cmd := &cobra.Command{
 		Use:   "export DEST",
-		Short: "Write keys as JSON, JSON lines or CSV, or to a directory tree",
+		Short: "Write keys as JSON, JSON lines or CSV, to a directory tree, or to Redis",
 		Long: `Write the strings of one database to DEST, in a form that import reads. Nothing is
 overwritten. The end of the name chooses the form, unless --format does:
 
@@ -39,8 +40,25 @@ A key that cannot be written in that form, such as a list, is skipped with a war
 the exit code is 1.
 Times to live and leases are left out, and a warning counts the keys that have one. Keys are
 read a page at a time, so the export is not of one moment: "raftcask backup" makes a copy
-that is exact and complete.`,
+that is exact and complete.
+
+A URL redis://user:password@host:port, or rediss:// for TLS, names an empty Redis or Valkey.
+It gets all databases, with all types, expiry times and libraries; or only one database, if
+the URL ends in its number. Stop the writers first, or use --follow as for import. Exit code
+0 means that the server is equal to the cluster.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
+			if fromredis.IsURL(args[0]) {
+				if format != "" || prefixes != nil {
+					return cli.Usagef("export: --format and --prefix are not for a Redis server")
+				}
+				return fromredis.Export(cmd, &o.redis, args[0], o.target(""), o.moving())
+			}
+			if o.follow || o.replace {
+				return cli.Usagef("export: --follow and --replace are for a Redis server")
+			}
+			if err := refuseAddress("export", args[0], "redis:// or rediss://"); err != nil {
+				return err
+			}
 			j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "exported"}, began: time.Now()}
 			if len(prefixes) == 1 { // only then can the paths in a directory do without it
 				o.prefix = prefixes[0]
@@ -63,8 +81,12 @@ that is exact and complete.`,
 		}),
 	}
 	o.Timeout = time.Minute // the cluster may have to elect a leader
-	o.OnKeys = true
+	o.workers, o.OnKeys = 16, true
 	o.Register(cmd, true)
+	o.redis.Register(cmd.Flags())
+	cmd.Flags().BoolVar(&o.follow, "follow", false, "go on copying the changes to a Redis server, until Enter begins the cut-over")
+	cmd.Flags().BoolVar(&o.replace, "replace", false, "accept a Redis server that has other keys, and delete those that the cluster lacks")
+	cmd.Flags().Var(cli.Count(&o.workers, 1, 1024), "workers", "batches of keys that are copied to a Redis server at the same time")
 	cmd.Flags().Var(cli.Choice(&format, formatConsul, formatLines, formatCSV, formatTSV, formatMap), "format", "form of the file (default: by its name)")
 	cmd.Flags().StringArrayVar(&prefixes, "prefix", nil, "only the keys that begin with this `text`; may be repeated")
 	return cmd

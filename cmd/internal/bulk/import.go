@@ -38,18 +38,35 @@ Collections, and keys that have a lease or a session, are skipped with a warning
 
 A URL etcd://user:password@host:port, or etcds:// for TLS, names a running etcd. Its keys
 are copied at one revision, with versions and leases, to the keys of etcd's API, of which
-the cluster must have none yet. Stop the writers first. If the import is interrupted, the
-cluster refuses etcd's clients until you run it again. A file of "etcdctl snapshot save"
-is imported in the same way.
+the cluster must have none yet. Stop the writers first, or use --follow, which also copies
+the history. Commas separate several members. If the import is interrupted, the cluster
+refuses etcd's clients until you run it again. A file of "etcdctl snapshot save" is
+imported in the same way.
 
 A URL redis://user:password@host:port, or rediss:// for TLS, names a running Redis or
 Valkey. All its databases are copied, with types and expiry times; or only one, if the URL
 ends in its number. Keys that cannot be copied are named. Stop the writers first: later
-changes are not copied. The import replaces keys, deletes none, and can be repeated.`,
+changes are not copied. The import replaces keys, deletes none, and can be repeated.
+
+With --follow, the writers of Redis go on until the command says "ready". Stop them then,
+and press Enter. Exit code 0 means that the cluster is equal, and that nobody has written
+during the cut-over.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
+			if o.follow && fromredis.IsURL(args[0]) {
+				return fromredis.Follow(cmd, &o.redis, args[0], o.target(""), o.moving())
+			}
+			if o.replace || o.pause != 0 {
+				return cli.Usagef("import: --replace and --pause-source are for a Redis server, with --follow")
+			}
+			if o.follow && !frometcd.Is(args[0]) {
+				return cli.Usagef("import: this source has no changes to follow")
+			}
 			if frometcd.Is(args[0]) {
 				if o.Database != 0 {
 					return errEtcdInDatabase
+				}
+				if o.follow {
+					return frometcd.Follow(cmd, &etcd, args[0], &o.Connection)
 				}
 				return frometcd.Import(cmd, &etcd, args[0], &o.Connection)
 			}
@@ -67,7 +84,10 @@ changes are not copied. The import replaces keys, deletes none, and can be repea
 		}),
 	}
 	o.register(cmd)
-	etcd.Register(cmd.Flags())
+	etcd.RegisterImport(cmd.Flags())
+	cmd.Flags().BoolVar(&o.follow, "follow", false, "go on copying the changes of a running server, until Enter begins the cut-over")
+	cmd.Flags().BoolVar(&o.replace, "replace", false, "with --follow, accept a cluster that has other keys, and delete those that Redis lacks")
+	cmd.Flags().Var(cli.Duration(&o.pause), "pause-source", "with --follow, make Redis hold all writes for this long from the cut-over on")
 	return cmd
 }
 

@@ -5,10 +5,12 @@
 // the cluster, with their revisions, versions and leases. The cluster refuses etcd's clients until
 // all keys are there, so an import can be interrupted and repeated (package mvcc). verify reads both
 // sides in order, and compares.
+//
+// With --follow, import also copies the history and all further changes, until the user begins the
+// cut-over: follow.go has the steps, watch.go the changes, and cutover.go the end.
 package frometcd
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +40,8 @@ type Summary struct {
 	Seconds  float64 `json:"seconds"`
 	Problems int64   `json:"problems"` // stderr has a line for each
 	Gone     int64   `json:"gone"`     // keys whose leases ended in the source meanwhile
+	// PauseSeconds is how long the cut-over of --follow took.
+	PauseSeconds float64 `json:"pause_seconds,omitempty"`
 }
 
 // WriteText is part of cli.Result.
@@ -56,6 +60,8 @@ type job struct {
 	shown  *cli.Progress
 	done   atomic.Int64
 	leases map[int64]bool // those that the job has met, and whether they are alive
+	// doing replaces the count of keys in the reports of progress, unless it is nil.
+	doing atomic.Pointer[string]
 }
 
 // run connects both sides, does the work, and prints the summary.
@@ -71,14 +77,17 @@ func run(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, sum S
 		return err
 	}
 	defer source.close()
-	sdk, err := to.Dial(sum.Addr)
-	if err != nil {
+	j := &job{source: source, sum: sum, leases: map[int64]bool{0: true}}
+	if j.sdk, err = to.Dial(sum.Addr); err != nil {
 		return err
 	}
-	defer func() { _ = sdk.Close() }() // everything was answered
-	j := &job{source: source, sdk: sdk, sum: sum, leases: map[int64]bool{0: true}}
+	defer func() { _ = j.sdk.Close() }() // everything was answered
 	revision, keys := source.state()
+	j.sum.Revision = revision
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
+		if doing := j.doing.Load(); doing != nil {
+			return *doing
+		}
 		if keys == 0 {
 			return sum.did + " " + cli.Counted(j.done.Load(), "key")
 		}
@@ -88,7 +97,7 @@ func run(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, sum S
 	if j.shown.Stop(); err != nil {
 		return err
 	}
-	j.sum.Keys, j.sum.Revision, j.sum.Seconds = j.done.Load(), revision, time.Since(began).Seconds()
+	j.sum.Keys, j.sum.Seconds = j.done.Load(), time.Since(began).Seconds()
 	if err := to.Print(cmd.OutOrStdout(), j.sum); err != nil || j.sum.Problems == 0 {
 		return err
 	}
@@ -109,6 +118,12 @@ func (j *job) ask(ctx context.Context, r *mvcc.Request) (*mvcc.Result, error) {
 	return mvcc.DecodeResult([]byte(text))
 }
 
+// refused reports whether the cluster has answered with a certain refusal.
+func refused(err error, why mvcc.Error) bool {
+	refusal, ok := errors.AsType[*client.ServerError](err)
+	return ok && strings.HasSuffix(refusal.Error(), string(why))
+}
+
 func (j *job) problem(format string, args ...any) {
 	j.sum.Problems++
 	j.shown.Say(format, args...)
@@ -116,23 +131,41 @@ func (j *job) problem(format string, args ...any) {
 
 // Import copies all keys and leases of the etcd at a URL, or of a snapshot.
 func Import(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection) error {
-	return run(cmd, flags, url, to, Summary{did: "imported"}, (*job).importAll)
+	return run(cmd, flags, url, to, Summary{did: "imported"}, func(j *job, ctx context.Context) error { return j.importAll(ctx, flags.grace) })
 }
 
-func (j *job) importAll(ctx context.Context) error {
-	id := 1 + rand.Int64N(math.MaxInt64)
-	for more := true; more; {
+func (j *job) warnOfUsers() {
+	if hasUsers(j.source) {
+		j.shown.Say("etcd's users and roles are not copied: add them with etcdctl, and run \"auth enable\" again")
+	}
+}
+
+func newImportID() int64 { return 1 + rand.Int64N(math.MaxInt64) }
+
+// begin removes what an earlier import has left, and returns the cluster's own revision.
+func (j *job) begin(ctx context.Context, id int64) (revision int64, _ error) {
+	for {
 		result, err := j.ask(ctx, &mvcc.Request{Verb: mvcc.BeginImport, Import: id})
 		if err != nil {
-			return fmt.Errorf("begin the import: %w", err)
+			return 0, fmt.Errorf("begin the import: %w", err)
 		}
-		more = result.More
+		if !result.More {
+			return result.Revision, nil
+		}
+	}
+}
+
+func (j *job) importAll(ctx context.Context, grace time.Duration) error {
+	j.warnOfUsers()
+	id, began := newImportID(), time.Now()
+	if _, err := j.begin(ctx, id); err != nil {
+		return err
 	}
 	b := &batch{job: j, request: mvcc.Request{Verb: mvcc.Import, Import: id}}
 	revision, _ := j.source.state()
 	err := b.copyAll(ctx)
 	if err == nil {
-		err = b.restartLeases(ctx)
+		err = b.restartLeases(ctx, grace+time.Since(began)) // a verify may follow, and takes about as long
 	}
 	if err == nil {
 		_, err = j.ask(ctx, &mvcc.Request{Verb: mvcc.EndImport, Import: id, Revision: revision})
@@ -157,10 +190,13 @@ type batch struct {
 const (
 	batchBytes = 512 << 10
 	leaseBytes = 128
-	// leastLeft is how many seconds the holder of a lease gets to find the cluster, unless its lease
-	// is shorter. The other leases keep the time that they have left.
-	leastLeft = 60
 )
+
+// secondsLeft returns the time that a lease gets in the cluster: what it has left in the source,
+// which rounds down, but at least the grace in which its holder can find the cluster.
+func secondsLeft(inSource int64, grace time.Duration) int64 {
+	return max(inSource+1, int64(math.Ceil(grace.Seconds())))
+}
 
 func (b *batch) copyAll(ctx context.Context) error {
 	ids, err := b.source.leases(ctx)
@@ -200,23 +236,22 @@ func (b *batch) addLease(ctx context.Context, id int64) error {
 	if b.leases[id] = lease != nil; lease == nil {
 		return err
 	}
-	left := max(lease.TTL+1, leastLeft)
-	err, b.granted = b.makeRoom(ctx, leaseBytes), append(b.granted, [2]int64{id, left})
-	b.request.Then = append(b.request.Then, mvcc.Request{Verb: mvcc.Grant, Lease: id, TTL: lease.GrantedTTL, Left: left})
+	err, b.granted = b.makeRoom(ctx, leaseBytes), append(b.granted, [2]int64{id, lease.TTL})
+	b.request.Then = append(b.request.Then, mvcc.Request{Verb: mvcc.Grant, Lease: id, TTL: lease.GrantedTTL, Left: secondsLeft(lease.TTL, time.Minute)})
 	b.sum.Leases++
 	return err
 }
 
 // restartLeases gives the leases their time again, because nobody could renew them during the
 // import.
-func (b *batch) restartLeases(ctx context.Context) error {
+func (b *batch) restartLeases(ctx context.Context, grace time.Duration) error {
 	for some := range slices.Chunk(b.granted, batchBytes/leaseBytes) {
 		r := &mvcc.Request{Verb: mvcc.Import, Import: b.request.Import}
 		for _, lease := range some {
-			r.Then = append(r.Then, mvcc.Request{Verb: mvcc.Renew, Lease: lease[0], Left: lease[1]})
+			r.Then = append(r.Then, mvcc.Request{Verb: mvcc.Renew, Lease: lease[0], Left: secondsLeft(lease[1], grace)})
 		}
 		_, err := b.ask(ctx, r)
-		if refusal, ok := errors.AsType[*client.ServerError](err); ok && strings.HasSuffix(refusal.Error(), string(mvcc.ErrMalformed)) { // release 0.4 leads
+		if refused(err, mvcc.ErrMalformed) { // release 0.4 leads
 			return nil
 		} else if err != nil {
 			return err
@@ -234,83 +269,6 @@ func (b *batch) makeRoom(ctx context.Context, n int) error {
 	b.done.Add(int64(len(b.request.KVs)))
 	b.request.KVs, b.request.Then, b.bytes = nil, nil, n
 	return err
-}
-
-// Verify compares the source of Import with what the node at addr answers. With exact, keys that
-// only the cluster has are problems too.
-func Verify(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, addr string, exact bool) error {
-	sum := Summary{did: "identical through " + addr + ":", Addr: addr}
-	return run(cmd, flags, url, to, sum, func(j *job, ctx context.Context) error { return j.verifyAll(ctx, exact) })
-}
-
-func (j *job) verifyAll(ctx context.Context, exact bool) error {
-	source, target := j.source.all(), j.stored()
-	want, sourceErr := source.next(ctx)
-	got, targetErr := target.next(ctx)
-	for (want != nil || got != nil && exact) && sourceErr == nil && targetErr == nil {
-		switch {
-		case got == nil || want != nil && bytes.Compare(want.Key, got.Key) < 0:
-			j.problem("missing: %.200q", want.Key)
-			want, sourceErr = source.next(ctx)
-		case want == nil || !bytes.Equal(want.Key, got.Key):
-			if exact {
-				j.problem("only in the cluster: %.200q", got.Key)
-			}
-			got, targetErr = target.next(ctx)
-		default:
-			if err := j.compare(ctx, want, got); err != nil {
-				return err
-			}
-			want, sourceErr = source.next(ctx)
-			got, targetErr = target.next(ctx)
-		}
-	}
-	return errors.Join(sourceErr, targetErr)
-}
-
-func (j *job) compare(ctx context.Context, want, got *mvcc.KeyValue) error {
-	switch {
-	case !bytes.Equal(want.Value, got.Value):
-		j.problem("different: %.200q has another value", want.Key)
-	case want.Create != got.Create || want.Mod != got.Mod || want.Version != got.Version || want.Lease != got.Lease:
-		j.problem("different: %.200q has other revisions, another version or another lease", want.Key)
-	default:
-		j.done.Add(1)
-	}
-	if j.leases[want.Lease] || want.Lease != got.Lease {
-		return nil
-	}
-	j.leases[want.Lease] = true
-	theirs, err := j.source.lease(ctx, want.Lease)
-	if theirs == nil {
-		return err
-	}
-	ours, err := j.ask(ctx, &mvcc.Request{Verb: mvcc.TimeToLive, Lease: want.Lease})
-	if err != nil {
-		return err
-	}
-	if ours.GrantedTTL == theirs.GrantedTTL {
-		j.sum.Leases++
-	} else {
-		j.problem("different: lease %x was granted for %d seconds, not %d", want.Lease, ours.GrantedTTL, theirs.GrantedTTL)
-	}
-	return nil
-}
-
-// stored reads the cluster's keys at one revision.
-func (j *job) stored() *cursor {
-	r := &mvcc.Request{Span: mvcc.All(), Query: mvcc.Query{PageBytes: 2 * batchBytes}}
-	return &cursor{from: r.Key, read: func(ctx context.Context, from []byte) ([]mvcc.KeyValue, []byte, error) {
-		r.Key = from
-		page, err := j.ask(ctx, r)
-		if err != nil {
-			return nil, nil, fmt.Errorf("read the cluster's keys: %w", err)
-		}
-		if r.Revision == 0 {
-			r.Revision = page.Revision
-		}
-		return page.KVs, page.Next, nil
-	}}
 }
 
 // cursor passes the keys of one side in order.

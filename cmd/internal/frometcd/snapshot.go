@@ -91,3 +91,14 @@ func (s *saved) lease(_ context.Context, id int64) (*pb.LeaseTimeToLiveResponse,
 	}
 	return &pb.LeaseTimeToLiveResponse{ID: id, GrantedTTL: l.TTL, TTL: l.Left}, nil
 }
+
+// hasUsers reports whether a source is known to have users.
+func hasUsers(from source) bool {
+	switch s := from.(type) {
+	case *saved:
+		return s.contents.Users > 0
+	case *running:
+		return s.user != ""
+	}
+	return false
+}

@@ -7,11 +7,15 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -42,7 +46,17 @@ func isURL(source string) bool {
 }
 
 // Flags say how to reach the source.
-type Flags struct{ password, ca, cert, key string }
+type Flags struct {
+	password, ca, cert, key string
+	grace                   time.Duration
+}
+
+// RegisterImport adds the flags of Register, and those that only import has.
+func (f *Flags) RegisterImport(set *pflag.FlagSet) {
+	f.Register(set)
+	f.grace = time.Minute
+	set.Var(cli.Duration(&f.grace), "etcd-lease-grace", "`time` after the import in which no lease of etcd ends, so that its holder can find the cluster")
+}
 
 // Register adds the flags.
 func (f *Flags) Register(set *pflag.FlagSet) {
@@ -68,12 +82,14 @@ type source interface {
 // running is an etcd that runs.
 type running struct {
 	conn           *grpc.ClientConn
-	addr           string
+	addr           string   // of the member that conn leads to
+	addrs          []string // of all members that the user has named
+	security       credentials.TransportCredentials
 	timeout        time.Duration // of one call
-	user, password string
-	token          string
+	revision, keys int64         // at the time of the connection
 
-	revision, keys int64
+	mu                    sync.Mutex // guards what follows while calls run side by side
+	user, password, token string
 }
 
 // A page has at most pageKeys keys. One of more than pageBytes is asked for again with fewer.
@@ -82,13 +98,29 @@ const (
 	pageBytes = 64 << 20
 )
 
-// connect reads etcd://user:password@host:port. No error repeats the URL, which may have a password.
-func (f *Flags) connect(ctx context.Context, text string, timeout time.Duration) (*running, error) {
-	u, err := url.Parse(text)
-	if err != nil || u.Hostname() == "" || strings.Contains(u.Host, ",") || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
-		return nil, cli.Usagef("the source must be etcd://user:password@host:port, with one host, and with special characters of the password as %%2F, %%23 and so on")
+// quickTimeout limits a call that takes etcd no work. A member that needs longer counts as lost.
+const quickTimeout = 10 * time.Second
+
+// parseURL reads etcd://user:password@host:port,host:port. It returns the URL with the last host, and
+// all addresses. No error repeats the URL, which may have a password.
+func parseURL(text string) (u *url.URL, addrs []string, err error) {
+	hosts := max(strings.LastIndex(text, "@")+1, strings.Index(text, "://")+len("://"))
+	for host := range strings.SplitSeq(text[hosts:], ",") {
+		u, err = url.Parse(text[:hosts] + host)
+		if err != nil || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
+			return nil, nil, cli.Usagef("the source must be etcd://user:password@host:port, with commas between several hosts, and with special characters of the password as %%2F, %%23 and so on")
+		}
+		addrs = append(addrs, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")))
 	}
-	s := &running{addr: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")), timeout: timeout, user: u.User.Username()}
+	return u, addrs, nil
+}
+
+func (f *Flags) connect(ctx context.Context, text string, timeout time.Duration) (*running, error) {
+	u, addrs, err := parseURL(text)
+	if err != nil {
+		return nil, err
+	}
+	s := &running{addrs: addrs, security: insecure.NewCredentials(), timeout: timeout, user: u.User.Username()}
 	if s.password, _ = u.User.Password(); f.password != "" {
 		password, err := input.ReadPassword(f.password, "")
 		if err != nil {
@@ -96,94 +128,162 @@ func (f *Flags) connect(ctx context.Context, text string, timeout time.Duration)
 		}
 		s.user, s.password = cmp.Or(s.user, "root"), password.Text
 	}
-	security := insecure.NewCredentials()
 	if u.Scheme == "etcds" || f.ca != "" || f.cert != "" || f.key != "" {
 		config, err := client.LoadTLS(f.ca, f.cert, f.key)
 		if err != nil {
 			return nil, cli.Usagef("--etcd-tls-ca, --etcd-tls-cert, --etcd-tls-key: %v", err)
 		}
-		security = credentials.NewTLS(config)
+		s.security = credentials.NewTLS(config)
 	}
-	s.conn, err = grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(security), grpc.WithNoProxy(),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pageBytes)))
-	if err != nil {
-		return nil, s.wrap(err)
+	if err := s.dial(ctx); err != nil {
+		return nil, err
 	}
-	now, err := s.count(ctx)
-	if err != nil {
+	if s.keys, err = s.count(ctx, s.revision); err != nil {
 		s.close()
 		return nil, err
 	}
-	s.revision, s.keys = now.Header.GetRevision(), now.Count
 	return s, nil
+}
+
+// dial connects to the first member that answers, and notes its revision. The member that was used
+// last comes last.
+func (s *running) dial(ctx context.Context) (err error) {
+	first := slices.Index(s.addrs, s.addr) + 1
+	for i := range s.addrs {
+		s.close()
+		s.addr, s.token = s.addrs[(first+i)%len(s.addrs)], ""
+		s.conn, err = grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.security), grpc.WithNoProxy(),
+			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pageBytes)))
+		if err != nil {
+			return s.wrap(err)
+		}
+		if s.revision, err = s.present(ctx); err == nil {
+			return nil
+		}
+	}
+	s.close()
+	return err
 }
 
 func (s *running) state() (revision, keys int64) { return s.revision, s.keys }
 
 func (s *running) present(ctx context.Context) (int64, error) {
-	now, err := s.count(ctx)
-	return now.GetHeader().GetRevision(), err
+	ctx, cancel := context.WithTimeout(ctx, quickTimeout)
+	defer cancel()
+	out, err := s.get(ctx, mvcc.All().Key, 0)
+	return out.GetHeader().GetRevision(), err
 }
 
-func (s *running) close() { _ = s.conn.Close() } // everything was answered
+// get reads one key at a revision.
+func (s *running) get(ctx context.Context, key []byte, revision int64) (*pb.RangeResponse, error) {
+	out := &pb.RangeResponse{}
+	return out, s.wrap(s.call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: key, Revision: revision}, out))
+}
+
+// oldest returns the first revision that is not compacted. No call of etcd tells it.
+func (s *running) oldest(ctx context.Context) (int64, error) {
+	high, err := s.present(ctx)
+	for low := int64(1); low < high && err == nil; {
+		middle := low + (high-low)/2
+		if _, err = s.get(ctx, mvcc.All().Key, middle); errors.Is(err, rpctypes.ErrGRPCCompacted) {
+			low, err = middle+1, nil
+		} else {
+			high = middle
+		}
+	}
+	return high, err
+}
+
+func (s *running) close() {
+	if s.conn != nil {
+		_ = s.conn.Close() // everything was answered
+	}
+}
+
+// sourceError is a failed call to etcd.
+type sourceError struct {
+	text  string
+	cause error
+}
+
+func (e *sourceError) Error() string { return e.text }
+func (e *sourceError) Unwrap() error { return e.cause }
+
+// lasting reports whether a later call would fail in the same way.
+func (e *sourceError) lasting() bool {
+	return slices.Contains([]codes.Code{codes.InvalidArgument, codes.PermissionDenied, codes.Unimplemented, codes.ResourceExhausted}, status.Code(e.cause)) &&
+		!errors.Is(e.cause, rpctypes.ErrGRPCRequestTooManyRequests)
+}
 
 func (s *running) wrap(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, rpctypes.ErrGRPCCompacted):
-		return fmt.Errorf("etcd at %s has compacted revision %d meanwhile: stop its writers first", s.addr, s.revision)
+		return &sourceError{fmt.Sprintf("etcd at %s has compacted the revision that was being read", s.addr), err}
 	case errors.Is(err, rpctypes.ErrGRPCUserEmpty):
-		return fmt.Errorf("etcd at %s needs a login: use etcd://user:password@host:port, or --etcd-tls-cert", s.addr)
+		return &sourceError{fmt.Sprintf("etcd at %s needs a login: use etcd://user:password@host:port, or --etcd-tls-cert", s.addr), err}
 	}
-	return fmt.Errorf("etcd at %s: %s", s.addr, status.Convert(err).Message())
+	return &sourceError{fmt.Sprintf("etcd at %s: %s", s.addr, status.Convert(err).Message()), err}
 }
 
 // call runs one call. It logs in first, and again if the token has expired.
-func (s *running) call(ctx context.Context, method string, request, response any) (err error) {
+func (s *running) call(ctx context.Context, method string, request, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	for range 2 {
-		if s.user != "" && s.token == "" {
-			login, err := pb.NewAuthClient(s.conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: s.user, Password: s.password})
-			if errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled) {
-				s.user = ""
-			} else if err != nil {
-				return err
-			}
-			s.token = login.GetToken()
+	for again := false; ; again = true {
+		as, err := s.logIn(ctx, again)
+		if err != nil {
+			return err
 		}
-		as := ctx
-		if s.token != "" {
-			as = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, s.token)
+		if err = s.conn.Invoke(as, method, request, response); again || status.Code(err) != codes.Unauthenticated {
+			return err
 		}
-		if err = s.conn.Invoke(as, method, request, response); status.Code(err) != codes.Unauthenticated {
-			break
-		}
-		s.token = ""
 	}
-	return err
 }
 
-// count returns the present revision, and the number of keys.
-func (s *running) count(ctx context.Context) (*pb.RangeResponse, error) {
+// logIn returns a context with the user's token, which is a new one if anew is set.
+func (s *running) logIn(ctx context.Context, anew bool) (context.Context, error) {
+	s.mu.Lock() // held during the call, so that the others wait for its token
+	defer s.mu.Unlock()
+	if s.user != "" && (s.token == "" || anew) {
+		login, err := pb.NewAuthClient(s.conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: s.user, Password: s.password})
+		if errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled) {
+			s.user = ""
+		} else if err != nil {
+			return nil, err
+		}
+		s.token = login.GetToken()
+	}
+	if s.token == "" {
+		return ctx, nil
+	}
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, s.token), nil
+}
+
+// count returns the number of keys at a revision.
+func (s *running) count(ctx context.Context, revision int64) (int64, error) {
 	all, out := mvcc.All(), &pb.RangeResponse{}
-	return out, s.wrap(s.call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: all.Key, RangeEnd: all.End, CountOnly: true}, out))
+	err := s.call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: all.Key, RangeEnd: all.End, Revision: revision, CountOnly: true}, out)
+	return out.Count, s.wrap(err)
 }
 
-// all reads the keys. The first pages are short, because the values may be long.
-func (s *running) all() *cursor {
-	all, limit := mvcc.All(), int64(16)
-	return &cursor{from: all.Key, read: func(ctx context.Context, from []byte) (page []mvcc.KeyValue, next []byte, err error) {
+func (s *running) all() *cursor { return s.keysAt(s.revision, mvcc.All().Key) }
+
+// keysAt reads the keys of a revision, from one on. The first pages are short, because the values
+// may be long.
+func (s *running) keysAt(revision int64, first []byte) *cursor {
+	limit := int64(16)
+	return &cursor{from: first, read: func(ctx context.Context, from []byte) (page []mvcc.KeyValue, next []byte, err error) {
 		var out pb.RangeResponse
-		err = s.call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: from, RangeEnd: all.End, Revision: s.revision, Limit: limit}, &out)
+		err = s.call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: from, RangeEnd: mvcc.All().End, Revision: revision, Limit: limit}, &out)
 		if status.Code(err) == codes.ResourceExhausted && limit > 1 {
 			limit = (limit + 7) / 8
 			return nil, from, nil
 		}
 		size := 0
 		for _, kv := range out.Kvs {
-			page = append(page, mvcc.KeyValue{Key: kv.Key, Value: kv.Value, Create: kv.CreateRevision, Mod: kv.ModRevision, Version: kv.Version, Lease: kv.Lease})
+			page = append(page, keyValue(kv))
 			size += len(kv.Key) + len(kv.Value)
 		}
 		if size < pageBytes/8 {
@@ -216,4 +316,30 @@ func (s *running) lease(ctx context.Context, id int64) (*pb.LeaseTimeToLiveRespo
 		return nil, s.wrap(err)
 	}
 	return out, nil
+}
+
+func keyValue(kv *mvccpb.KeyValue) mvcc.KeyValue {
+	return mvcc.KeyValue{Key: kv.GetKey(), Value: kv.GetValue(), Create: kv.GetCreateRevision(), Mod: kv.GetModRevision(), Version: kv.GetVersion(), Lease: kv.GetLease()}
+}
+
+// leaseCalls are in flight at a time, because etcd describes only one lease in each.
+const leaseCalls = 32
+
+// eachLease calls fn for the ids, side by side, until one fails.
+func eachLease(ids []int64, fn func(i int, id int64) error) error {
+	var all sync.WaitGroup
+	var failure atomic.Pointer[error]
+	for first := range min(leaseCalls, len(ids)) {
+		all.Go(func() {
+			for i := first; i < len(ids) && failure.Load() == nil; i += leaseCalls {
+				if err := fn(i, ids[i]); err != nil {
+					failure.CompareAndSwap(nil, &err)
+				}
+			}
+		})
+	}
+	if all.Wait(); failure.Load() != nil {
+		return *failure.Load()
+	}
+	return nil
 }

@@ -103,6 +103,8 @@ type restorer struct {
 	*pair
 	route  Route
 	result *Returned
+	// drafted has the names in the cluster of the collections that are copied through a draft, if at all.
+	drafted map[string]bool
 }
 
 // run notes in found which of the keys that were named the database has, and in matched which
@@ -113,7 +115,8 @@ func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bo
 		return err
 	}
 	defer func() { _ = sdk.Close() }() // everything was answered
-	r.pair = &pair{job: j, database: database{number: r.route.From}, from: r.backup, to: clusterServer(sdk)}
+	r.pair = &pair{job: j, database: database{number: r.route.From}, from: r.backup, to: clusterServer(sdk), sdk: sdk}
+	r.drafted = map[string]bool{}
 	seen, before := map[string]bool{}, r.result.Keys
 	defer func() {
 		if len(seen) > 0 {
@@ -136,6 +139,9 @@ func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bo
 		}
 		var others []*key
 		for _, k := range keys {
+			if k.kind != "string" && k.bytes > maxDumpBytes {
+				r.drafted[k.stored] = true
+			}
 			if k.kind == "list" || k.kind == "zset" || k.kind == "stream" {
 				queues = append(queues, k)
 			} else {
@@ -162,7 +168,10 @@ func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bo
 			err = r.bringBack(ctx, page)
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.removeDrafts(ctx)
 }
 
 // backup is the server that answers from the backup.
@@ -217,7 +226,9 @@ func (r *restorer) copyBatch(ctx context.Context, keys []*key) error {
 	for i := 0; i < len(keys) && err == nil; i++ {
 		var failed error
 		if k := keys[i]; slices.Contains(rest, k) {
-			failed = repeated(ctx, func() error { return r.copyPages(ctx, k) })
+			if failed = r.copyPages(ctx, k); k.kind != "string" {
+				r.drafted[k.stored] = true
+			}
 		}
 		err = r.settle(ctx, keys[i], failed)
 	}
@@ -252,23 +263,55 @@ func (p *pair) attributes(ctx context.Context, k *key) (flags string, leased boo
 	return fmt.Sprint(at(entry, 4)), text(at(entry, 6)) != ""
 }
 
+// copyWithFlags writes a value, its flags and its expiry in one step, because the next restore skips
+// a key that exists.
 func (p *pair) copyWithFlags(ctx context.Context, k *key, flags string) error {
 	value, err := p.from.one(ctx, "GET", k.name)
-	if err != nil {
-		return err
-	}
-	verb := "set"
-	if p.target.Keep {
-		verb = "cas" // with index 0: only if the key does not exist
-	}
-	answer, err := p.to.one(ctx, "CONSUL", "WRITE", verb, k.stored, value, flags, 0, "")
 	switch {
 	case err != nil:
 		return err
-	case len(list(at(answer, 1))) > 0:
-		return errExists
-	case !k.expires.IsZero():
-		_, err = p.to.one(ctx, "PEXPIRE", k.stored, k.ttl())
+	case value == nil || k.expired():
+		return errGone
+	case k.expires.IsZero():
+		verb := "set"
+		if p.target.Keep {
+			verb = "cas" // with index 0: only if the key does not exist
+		}
+		answer, err := p.to.one(ctx, "CONSUL", "WRITE", verb, k.stored, value, flags, 0, "")
+		if err == nil && len(list(at(answer, 1))) > 0 {
+			return errExists
+		}
+		return err
 	}
+	_, err = p.sdk.Transact(ctx, func(s *client.Snapshot, batch *client.Batch) error {
+		if p.target.Keep {
+			if _, err := s.Get(k.stored); err == nil || refusedWith(err, "WRONGTYPE") {
+				return errExists
+			} else if !errors.Is(err, client.ErrNotFound) {
+				return err
+			}
+		}
+		batch.Do("CONSUL", "WRITE", "set", k.stored, value, flags, 0, "")
+		batch.Do("PEXPIRE", k.stored, k.ttl())
+		return nil
+	})
 	return err
+}
+
+// removeDrafts deletes the temporary keys that an interrupted restore has left of this run's keys.
+// Their names are random, so that two runs never write to the same one.
+func (r *restorer) removeDrafts(ctx context.Context) error {
+	if len(r.drafted) == 0 || r.DryRun {
+		return nil
+	}
+	return unlessProblem(r.to.scan(ctx, "*"+draftInfix+"*", func(names []string) error { // the user may not be allowed to
+		var commands []command
+		for _, name := range names {
+			if r.drafted[name[:strings.LastIndex(name, draftInfix)]] {
+				commands = append(commands, command{"DEL", name})
+			}
+		}
+		_, err := r.to(ctx, commands...)
+		return err
+	}))
 }

@@ -15,6 +15,9 @@ import (
 // The answers of HPTTL that are no time.
 const fieldLasts, fieldGone = -1, -2
 
+// maxClockDifference is by how much a payload of DUMP may shift the times of fields.
+const maxClockDifference = time.Second
+
 // clocksAgree reports whether a payload of DUMP, which has the times of fields as Unix times, means
 // the same on both sides. A backup has the cluster's own clock.
 func (p *pair) clocksAgree(ctx context.Context) bool {
@@ -31,7 +34,7 @@ func (p *pair) clocksAgree(ctx context.Context) bool {
 		micros, _ := strconv.ParseInt(text(at(answer, 1)), 10, 64) // at worst it is a second off
 		ahead[i] = time.Until(time.UnixMicro(seconds*1e6 + micros))
 	}
-	return (ahead[0] - ahead[1]).Abs() < time.Second
+	return (ahead[0] - ahead[1]).Abs() < maxClockDifference
 }
 
 func timesCommand(name string, page []member) command {
@@ -87,7 +90,10 @@ func expireCommands(name string, page []member, times []any) (commands []command
 }
 
 // bothTimes has the answers of the two sides to timesCommand.
-type bothTimes struct{ there, here client.Result }
+type bothTimes struct {
+	there, here client.Result
+	took        time.Duration // to ask both
+}
 
 // askTimes asks both sides for the times of each page that has fields.
 func (p *pair) askTimes(ctx context.Context, keys []*pager, pages [][]member) ([]bothTimes, error) {
@@ -102,13 +108,14 @@ func (p *pair) askTimes(ctx context.Context, keys []*pager, pages [][]member) ([
 	if asked == nil {
 		return times, nil
 	}
+	began := time.Now()
 	theirs, err := p.from(ctx, there...)
 	if err != nil {
 		return nil, err
 	}
 	ours, err := p.to(ctx, here...)
 	for n, answer := range ours {
-		times[asked[n]] = bothTimes{theirs[n], answer}
+		times[asked[n]] = bothTimes{theirs[n], answer, time.Since(began)}
 	}
 	return times, err
 }
@@ -121,17 +128,24 @@ func (p *pair) compareTimes(k *key, page []member, answers bothTimes) error {
 	if err := answers.here.Err; err != nil && !lacksCommand(err) {
 		return err
 	}
-	left := func(times []any, i int) any {
-		if i >= len(times) {
-			return int64(fieldLasts)
-		}
-		return times[i]
-	}
 	for i, m := range page {
-		want, got := left(theirs, i), left(list(answers.here.Value), i)
-		if number(want) != fieldGone && expiry(got).Sub(expiry(want)).Abs() > expiryTolerance {
+		want, got := timeAt(theirs, i), timeAt(list(answers.here.Value), i)
+		if number(want) != fieldGone && !p.sameTime(want, got, answers.took) {
 			return differs("the field %.100q expires %s in Redis, and %s here", m[0], when(expiry(want)), when(expiry(got)))
 		}
 	}
 	return nil
+}
+
+// timeAt returns one answer of HPTTL, which a server may have given for no field.
+func timeAt(times []any, i int) any {
+	if i >= len(times) {
+		return int64(fieldLasts)
+	}
+	return times[i]
+}
+
+// sameTime compares two answers of HPTTL, which were given within the time apart.
+func (j *job) sameTime(theirs, ours any, apart time.Duration) bool {
+	return j.sameExpiry(expiry(theirs), expiry(ours), apart+maxClockDifference)
 }

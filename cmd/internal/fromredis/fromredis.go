@@ -1,4 +1,5 @@
 // Package fromredis is "raftcask import" and "raftcask verify" with a running Redis as the source.
+// move.go builds "import --follow" and the way back, "export", from their parts.
 //
 // Both scan each database of the source, and work on several batches of keys at a time. They only
 // read the source, and see no single moment of it: a key that changes meanwhile may be copied in
@@ -27,6 +28,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
@@ -51,6 +53,8 @@ type Target struct {
 	Keep    bool   // keys that the cluster has are left as they are
 
 	intoZero bool // --db 0 was given: otherwise a Database of 0 lets each database keep its number
+
+	redis *redis.Options // in an export, the server that takes the place of the cluster
 }
 
 // Summary is the result of import, or of verify through one node.
@@ -87,6 +91,7 @@ type job struct {
 	sum    Summary
 	began  time.Time
 	shown  *cli.Progress
+	moves  bool // it is part of a move, in which nothing may expire earlier than in the source
 
 	done, problems, gone atomic.Int64
 	members              atomic.Int64 // of the keys that take several steps
@@ -98,12 +103,7 @@ func begin(cmd *cobra.Command, flags *Flags, url string, target Target, sum Summ
 	if err != nil {
 		return nil, err
 	}
-	if from := source.options.DB; from != 0 && target.Database == 0 {
-		target.intoZero = cmd.Flags().Changed("db")
-		if _, named := target.DatabaseInAddr(); named && !target.intoZero {
-			cli.Say(cmd.ErrOrStderr(), "warning: database %d keeps its number, although the cluster's address ends in /0; --db 0 chooses database 0", from)
-		}
-	}
+	target.chooseDatabase(cmd, source.options.DB)
 	j := &job{cmd: cmd, source: source, target: target, sum: sum, began: time.Now()}
 	var total int64
 	for _, n := range source.nodes {
@@ -152,6 +152,9 @@ type pair struct {
 	*job
 	database
 	from, to server
+	sdk      *client.Client // behind to, if that is the cluster
+	// outcome, if it is set, gets the keys that are gone or have a problem, and nothing is printed.
+	outcome func(*key, error)
 }
 
 // eachBatch passes all keys of the source to work, in batches of about batchBytes.
@@ -183,14 +186,14 @@ func (j *job) scanDatabase(ctx context.Context, n *node, db *database, work func
 		db.listed = db.keys // they are named already
 		return nil
 	}
-	sdk, err := j.target.dial(db.number)
+	from := n.open(db.number)
+	defer func() { _ = from.Close() }() // everything was answered
+	p := &pair{job: j, database: *db, from: redisServer(from)}
+	closeTarget, err := p.openTarget(db.number)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = sdk.Close() }() // everything was answered
-	redis := n.open(db.number)
-	defer func() { _ = redis.Close() }()
-	p := &pair{job: j, database: *db, from: redisServer(redis), to: clusterServer(sdk)}
+	defer func() { _ = closeTarget() }()
 	db.listed, err = p.scanSource(ctx, work)
 	return err
 }
@@ -228,8 +231,9 @@ type key struct {
 	stored  string // its name in the cluster
 	kind    string // as TYPE says
 	expires time.Time
-	bytes   int64  // an estimate; batchBytes if the source gives none
-	form    string // the first byte of its payload of DUMP, if that was read
+	doubt   time.Duration // by how much earlier the key may expire: the time that the question took
+	bytes   int64         // an estimate; batchBytes if the source gives none
+	form    string        // the first byte of its payload of DUMP, if that was read
 }
 
 // describe returns the keys that exist and have one of our types.
@@ -238,6 +242,7 @@ func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 	for _, name := range names {
 		commands = append(commands, command{"TYPE", name}, command{"PTTL", name}, command{"MEMORY", "USAGE", name})
 	}
+	asked := time.Now()
 	answers, err := p.from(ctx, commands...)
 	if err != nil {
 		return nil, err
@@ -246,6 +251,7 @@ func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 	for i, name := range names {
 		kind, ttl, usage := answers[3*i], answers[3*i+1], answers[3*i+2]
 		k := &key{name: name, stored: p.target.Prefix + name, kind: text(kind.Value), expires: expiry(ttl.Value), bytes: number(usage.Value)}
+		k.doubt = time.Since(asked)
 		_, hasTTL := ttl.Value.(int64)
 		switch _, known := types[k.kind]; {
 		case kind.Err != nil || ttl.Err != nil:
@@ -305,6 +311,8 @@ func (p *pair) conclude(k *key, err error) error {
 	switch {
 	case err == nil:
 		p.done.Add(1)
+	case p.outcome != nil && (errors.Is(err, errGone) || isProblem(err)):
+		p.outcome(k, err)
 	case errors.Is(err, errGone):
 		p.gone.Add(1)
 	case !isProblem(err):

@@ -53,6 +53,8 @@ func valueOf(r redis.Reply) any {
 		return nil
 	case redis.KindInt:
 		return r.Int()
+	case redis.KindDouble:
+		return string(r.AppendFloat(nil))
 	case redis.KindSimple, redis.KindBulk:
 		return r.Text() + string(r.Bytes())
 	}

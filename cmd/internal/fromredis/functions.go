@@ -50,19 +50,19 @@ func (j *job) sourceLibraries(ctx context.Context) (map[string]string, error) {
 }
 
 // eachLibrary passes the libraries of the source to work, and names those that have a problem.
-func (j *job) eachLibrary(work func(ctx context.Context, to server, name, code string) error) error {
-	ctx := j.cmd.Context()
+func (j *job) eachLibrary(ctx context.Context, work func(ctx context.Context, to server, name, code string) error) error {
 	codes, err := j.sourceLibraries(ctx)
 	if len(codes) == 0 {
 		return err
 	}
-	sdk, err := j.target.dial(0)
+	p := &pair{job: j}
+	closeTarget, err := p.openTarget(0)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = sdk.Close() }() // everything was answered
+	defer func() { _ = closeTarget() }() // everything was answered
 	for _, name := range slices.Sorted(maps.Keys(codes)) {
-		switch err := work(ctx, clusterServer(sdk), name, codes[name]); {
+		switch err := work(ctx, p.to, name, codes[name]); {
 		case isProblem(err):
 			j.problems.Add(1)
 			j.shown.Say("library %q: %v", name, err)
@@ -88,7 +88,7 @@ func (j *job) importLibrary(ctx context.Context, to server, name, code string) e
 		return err
 	})
 	if err == nil {
-		j.shown.Say("imported the library %q", name)
+		j.shown.Say("%s the library %q", j.sum.did, name)
 	}
 	return err
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
@@ -22,6 +21,8 @@ const (
 	maxDumpBytes = 1 << 20
 	// abandonedAfter is how long a temporary key outlives an import that was interrupted.
 	abandonedAfter = time.Hour
+	// draftInfix stands between the name of a key and a random text in the name of that temporary key.
+	draftInfix = ":raftcask-import:"
 )
 
 // Import copies the keys of the Redis server at url into the cluster.
@@ -30,7 +31,7 @@ func Import(cmd *cobra.Command, flags *Flags, url string, target Target) error {
 	if err != nil {
 		return err
 	}
-	err = j.eachLibrary(j.importLibrary)
+	err = j.eachLibrary(cmd.Context(), j.importLibrary)
 	if err == nil {
 		err = j.eachBatch(importBatch)
 	}
@@ -44,21 +45,11 @@ func importBatch(ctx context.Context, p *pair, keys []*key) error {
 	}
 	p.done.Add(int64(len(keys) - len(rest)))
 	for _, k := range rest {
-		if err := p.conclude(k, repeated(ctx, func() error { return p.copyPages(ctx, k) })); err != nil {
+		if err := p.conclude(k, p.copyPages(ctx, k)); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// repeated runs a step again if the outcome of one of its writes is unknown. Replacing a key twice
-// does no harm.
-func repeated(ctx context.Context, step func() error) error {
-	for tries := 1; ; tries++ {
-		if err := step(); !errors.Is(err, client.ErrOutcomeUnknown) || ctx.Err() != nil || tries == 3 {
-			return err
-		}
-	}
 }
 
 // restore copies the keys that DUMP and RESTORE can move, and returns the others.
@@ -89,7 +80,7 @@ func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error
 			sent, restores = append(sent, k), append(restores, restore)
 		}
 	}
-	answers, err := p.to(ctx, restores...)
+	answers, err := p.apart(ctx, restores...)
 	for i, a := range answers {
 		if a.Err != nil {
 			rest = append(rest, sent[i])
@@ -109,14 +100,25 @@ func (k *key) ttl() int64 {
 func (k *key) expired() bool { return !k.expires.IsZero() && time.Now().After(k.expires) }
 
 // copyPages copies a key with the ordinary commands of its type.
-func (p *pair) copyPages(ctx context.Context, k *key) (err error) {
+func (p *pair) copyPages(ctx context.Context, k *key) error {
+	d := &draft{to: p.together, name: k.stored + draftInfix + rand.Text()}
+	return repeated(ctx, func() error { return p.copyThrough(ctx, k, d) })
+}
+
+// copyThrough makes one try. It first deletes what an earlier one has left in the draft.
+func (p *pair) copyThrough(ctx context.Context, k *key, d *draft) (err error) {
 	if k.kind == "string" {
 		return p.copyString(ctx, k)
 	}
 	if err := p.checkForm(ctx, k); err != nil {
 		return err
 	}
-	d := &draft{to: p.to, name: k.stored + ":raftcask-import:" + rand.Text()}
+	if d.begun {
+		if _, err := p.to.one(ctx, "DEL", d.name); err != nil {
+			return err
+		}
+		d.begun = false
+	}
 	if k.kind == "stream" {
 		err = p.copyStream(ctx, k, d)
 	} else {
@@ -164,7 +166,13 @@ func (p *pair) copyString(ctx context.Context, k *key) error {
 
 // eachPage passes the members of a key to visit, in pages that are not empty.
 func (p *pair) eachPage(ctx context.Context, k *key, visit func([]member) error) error {
-	for pages := newPager(k); !pages.done; {
+	return p.eachPageOf(ctx, newPager(k), visit)
+}
+
+// eachPageOf is eachPage from a position on.
+func (p *pair) eachPageOf(ctx context.Context, pages *pager, visit func([]member) error) error {
+	k := pages.key
+	for !pages.done {
 		answer, err := p.from.one(ctx, pages.next(k.name)...)
 		if err != nil {
 			return err

@@ -103,6 +103,8 @@ func (m *merger) add(ctx context.Context, page []member) error {
 			}
 			commands = append(commands, add)
 		}
+		_, err = server(m.together).all(ctx, commands...) // an entry that was refused alone would come too late
+		return err
 	default:
 		commands = append(commands, add)
 	}
@@ -110,27 +112,50 @@ func (m *merger) add(ctx context.Context, page []member) error {
 	return err
 }
 
-// addFields adds fields with their expiry times. A field that a client has just set gets neither.
+// addFieldsScript gets a name, a value and a time to live for each field; -1 means none.
+const addFieldsScript = `for i = 1, #ARGV, 3 do
+  if redis.call('HSETNX', KEYS[1], ARGV[i], ARGV[i+1]) == 1 and ARGV[i+2] ~= '-1' then
+    redis.call('HPEXPIRE', KEYS[1], ARGV[i+2], 'FIELDS', 1, ARGV[i])
+  end
+end`
+
+// addFields adds fields together with their expiry times, because the next merge skips a field that
+// exists. A field that a client has just set gets neither.
 func (m *merger) addFields(ctx context.Context, page []member) error {
 	times, err := m.fieldTimes(ctx, m.key, page)
 	if err != nil {
 		return err
 	}
-	var commands []command
-	for _, field := range page {
-		commands = append(commands, command{"HSETNX", m.key.stored, field[0], field[1]})
+	script := command{"EVAL", addFieldsScript, 1, m.key.stored}
+	var adds, expires []command
+	for i, field := range page {
+		left := int64(fieldLasts)
+		if i < len(times) {
+			left = number(times[i])
+		}
+		if left == fieldGone {
+			continue
+		}
+		if left != fieldLasts {
+			left = max(left, 1)
+			expires = append(expires, command{"HPEXPIRE", m.key.stored, left, "NX", "FIELDS", 1, field[0]})
+		}
+		script, adds = append(script, field[0], field[1], left), append(adds, command{"HSETNX", m.key.stored, field[0], field[1]})
 	}
-	added, err := m.to.all(ctx, commands...)
-	if err != nil {
+	if len(expires) == 0 {
+		_, err = m.to.all(ctx, adds...)
 		return err
 	}
-	for i := range times {
-		if number(added[i]) == 0 {
-			times[i] = int64(fieldLasts)
-		}
+	if _, err = m.to.one(ctx, script...); refusedWith(err, "NOPERM") {
+		// The user may run no scripts. A transaction gives a time even to a field that a client has just set.
+		_, err = server(m.together).all(ctx, append(adds, expires...)...)
 	}
-	_, err = m.to.all(ctx, expireCommands(m.key.stored, page, times)...)
 	return err
+}
+
+func refusedWith(err error, code string) bool {
+	refusal, ok := errors.AsType[*client.ServerError](err)
+	return ok && refusal.Code() == code
 }
 
 // lacking returns the members of a page that are to be added, and counts those that are present.
@@ -172,7 +197,7 @@ func (m *merger) acknowledged(id string) bool {
 func (m *merger) addGroups(ctx context.Context) error {
 	for _, g := range m.stream.groups {
 		_, err := m.to.one(ctx, "XGROUP", "CREATE", m.key.stored, g.name, "0", "MKSTREAM")
-		if refusal, ok := errors.AsType[*client.ServerError](err); err != nil && (!ok || refusal.Code() != "BUSYGROUP") {
+		if err != nil && !refusedWith(err, "BUSYGROUP") {
 			return err
 		}
 	}

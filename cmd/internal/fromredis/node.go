@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	commands "github.com/raftcask/raftcask/command"
 )
 
 // node is one server of the source.
@@ -22,6 +24,8 @@ type node struct {
 	link      string      // see linkID
 	databases []*database // those with keys, or the named one
 	layout    layout      // of its Redis Cluster, if it is a shard and tells it
+
+	control *redis.Client // in a move, for questions about the server
 }
 
 func (n *node) open(database int) *redis.Client {
@@ -33,9 +37,7 @@ func (n *node) open(database int) *redis.Client {
 	return redis.NewClient(&options)
 }
 
-func (n *node) wrap(err error) error {
-	return fmt.Errorf("the Redis server at %s: %w", n.options.Addr, err)
-}
+func (n *node) wrap(err error) error { return failureAt(n.options.Addr, err) }
 
 func (n *node) database(number int) *database { return findDatabase(n.databases, number) }
 
@@ -53,14 +55,7 @@ func (s *source) findNodes(ctx context.Context) error {
 		return err
 	}
 	for _, addr := range given.layout.others {
-		options := s.options
-		options.Addr = addr
-		if host, _, _ := net.SplitHostPort(addr); options.TLSConfig != nil && // parseLayout has joined them
-			(net.ParseIP(host) == nil || net.ParseIP(options.TLSConfig.ServerName) != nil) {
-			options.TLSConfig = options.TLSConfig.Clone()
-			options.TLSConfig.ServerName = host
-		}
-		other, err := s.addNode(ctx, options)
+		other, err := s.addNode(ctx, s.optionsFor(addr))
 		if err != nil {
 			return fmt.Errorf("%s is one shard of a Redis Cluster, and another one cannot be read: %w", s.options.Addr, err)
 		}
@@ -69,6 +64,53 @@ func (s *source) findNodes(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// optionsFor returns the options for another server of the source.
+func (s *source) optionsFor(addr string) redis.Options {
+	options := s.options
+	options.Addr = addr
+	if host, _, _ := net.SplitHostPort(addr); options.TLSConfig != nil && // JoinHostPort has made addr
+		(net.ParseIP(host) == nil || net.ParseIP(options.TLSConfig.ServerName) != nil) {
+		options.TLSConfig = options.TLSConfig.Clone()
+		options.TLSConfig.ServerName = host
+	}
+	return options
+}
+
+// findMaster changes the address of a replica into that of its master. A replica cannot tell whether
+// it has all writes.
+func (s *source) findMaster(ctx context.Context) error {
+	const maxChain = 4
+	for range maxChain {
+		n := &node{options: s.options}
+		c := n.open(0)
+		now, err := readState(ctx, c)
+		_ = c.Close() // everything was answered
+		switch {
+		case err != nil:
+			return n.wrap(err)
+		case !now.isReplica():
+			return nil
+		case now.check() != nil || now["master_host"] == "":
+			return n.wrap(cmp.Or(now.check(), errors.New("it is a replica: "+useTheMaster)))
+		}
+		s.options = s.optionsFor(net.JoinHostPort(now["master_host"], now["master_port"]))
+	}
+	return errors.New("the source is a replica of replicas: name their master")
+}
+
+// owner returns the server that has a key, if any has it.
+func (s *source) owner(name string) *node {
+	if len(s.nodes) > 1 {
+		slot := commands.KeySlot([]byte(name))
+		for _, n := range s.nodes {
+			if slices.ContainsFunc(n.layout.own, func(slots [2]int) bool { return slots[0] <= slot && slot <= slots[1] }) {
+				return n
+			}
+		}
+	}
+	return s.nodes[0]
 }
 
 func (s *source) doubt(n *node, format string, a ...any) {
@@ -144,10 +186,8 @@ func (n *node) confirm(ctx context.Context, named bool) error {
 			return cmp.Or(err, errors.New("it is a replica whose link to its master was down meanwhile"))
 		}
 	}
-	if n.layout.slots != "" {
-		if layout, err := readLayout(ctx, c); err != nil && !isProblem(err) || layout.slots != n.layout.slots {
-			return cmp.Or(err, errors.New("the shards of its Redis Cluster have changed meanwhile"))
-		}
+	if err := n.checkLayout(ctx, c); unlessProblem(err) != nil {
+		return err
 	}
 	databases, err := now.databases()
 	if err != nil && !named {
@@ -162,6 +202,18 @@ func (n *node) confirm(ctx context.Context, named bool) error {
 		}
 	}
 	return nil
+}
+
+// checkLayout returns an error if a shard has got other slots, and a problem if slots are moving.
+func (n *node) checkLayout(ctx context.Context, c *redis.Client) error {
+	if n.layout.slots == "" {
+		return nil
+	}
+	now, err := readLayout(ctx, c)
+	if unlessProblem(err) == nil && now.slots != n.layout.slots {
+		return errors.New("the shards of its Redis Cluster have changed meanwhile")
+	}
+	return err
 }
 
 // has sets found[i] if the server has the key names[i].
@@ -188,6 +240,7 @@ func (n *node) has(ctx context.Context, c *redis.Client, names []string, found [
 type layout struct {
 	slots  string   // which master has which; the same on all servers that agree
 	others []string // the addresses of the masters of the other shards
+	own    [][2]int // the first and the last slot of each range of this shard
 }
 
 // readLayout returns a problem if the shards that it finds may not have all keys.
@@ -227,6 +280,9 @@ func parseLayout(lines string) (l layout, err error) {
 				continue
 			}
 			covered, l.slots = covered+to-from+1, l.slots+f[0]+" "+slots+"\n"
+			if f[0] == own {
+				l.own = append(l.own, [2]int{from, to})
+			}
 		}
 		addr, rest, _ := strings.Cut(f[1], "@")
 		if colon := strings.LastIndexByte(addr, ':'); f[0] != own {

@@ -9,14 +9,14 @@ import (
 
 // types has the commands that differ between the types.
 var types = map[string]struct {
-	length, read, add, lookUp string
-	width                     int // of a member in the answer to read
+	length, read, add, lookUp, remove string
+	width                             int // of a member in the answer to read
 }{
 	"string": {length: "STRLEN", read: "GET"},
 	"list":   {length: "LLEN", read: "LRANGE", add: "RPUSH", width: 1},
-	"hash":   {length: "HLEN", read: "HSCAN", add: "HSET", lookUp: "HMGET", width: 2},
-	"set":    {length: "SCARD", read: "SSCAN", add: "SADD", lookUp: "SMISMEMBER", width: 1},
-	"zset":   {length: "ZCARD", read: "ZSCAN", add: "ZADD", lookUp: "ZMSCORE", width: 2},
+	"hash":   {length: "HLEN", read: "HSCAN", add: "HSET", lookUp: "HMGET", remove: "HDEL", width: 2},
+	"set":    {length: "SCARD", read: "SSCAN", add: "SADD", lookUp: "SMISMEMBER", remove: "SREM", width: 1},
+	"zset":   {length: "ZCARD", read: "ZSCAN", add: "ZADD", lookUp: "ZMSCORE", remove: "ZREM", width: 2},
 	"stream": {length: "XLEN", read: "XRANGE"},
 }
 

@@ -51,13 +51,13 @@ type source struct {
 func (f *Flags) parse(text string) (*source, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" {
-		return nil, cli.Usagef("the source must be redis://user:password@host:port/database, with special characters of the password as %%2F, %%23 and so on")
+		return nil, cli.Usagef("the URL must be redis://user:password@host:port/database, with special characters of the password as %%2F, %%23 and so on")
 	}
 	s := &source{options: redis.Options{Addr: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")), Protocol: 2, DisableIdentity: true}}
 	if path := strings.TrimPrefix(u.Path, "/"); path != "" {
 		number, err := strconv.ParseUint(path, 10, 31)
 		if err != nil {
-			return nil, cli.Usagef("only the number of a database may follow the host of the source")
+			return nil, cli.Usagef("only the number of a database may follow the host in the URL")
 		}
 		s.named, s.options.DB = true, int(number)
 	}
@@ -81,31 +81,49 @@ func (f *Flags) parse(text string) (*source, error) {
 
 // connect finds out which servers and databases the source has.
 func (f *Flags) connect(ctx context.Context, url string, target Target) (*source, error) {
+	s, err := f.prepare(url, target)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.findNodes(ctx)
+}
+
+var errUnnamed = cli.Usagef("--db or --addr names a database, so the URL of Redis must name one too")
+
+// prepare returns a source that has no nodes yet.
+func (f *Flags) prepare(url string, target Target) (*source, error) {
 	s, err := f.parse(url)
 	if err != nil {
 		return nil, err
 	}
 	if target.Database != 0 && !s.named {
-		return nil, cli.Usagef("--db or --addr names a database, so the source must name one too")
+		return nil, errUnnamed
 	}
-	s.options.ReadTimeout, s.options.PoolSize, s.options.ContextTimeoutEnabled = target.Timeout, target.Workers+1, true
+	s.options.ReadTimeout, s.options.PoolSize, s.options.ContextTimeoutEnabled = target.Timeout, 3*target.Workers+1, true
 	redis.SetLogger(silence{})
-	return s, s.findNodes(ctx)
+	return s, nil
+}
+
+// pinned returns the options for a connection of the SDK to a Redis server.
+func pinned(o redis.Options) client.Options {
+	return client.Options{Addrs: []string{o.Addr}, Username: o.Username, Password: o.Password, TLS: o.TLSConfig, Timeout: o.ReadTimeout}
+}
+
+// repeatsArguments is where Redis's error for an unknown command begins to repeat the arguments.
+const repeatsArguments = ", with args beginning with"
+
+// failureAt names the server in an error. It leaves out the arguments, which may be a login's.
+func failureAt(addr string, err error) error {
+	if text, _, repeats := strings.Cut(err.Error(), repeatsArguments); repeats {
+		err = errors.New(text)
+	}
+	return fmt.Errorf("the server at %s: %w", addr, err)
 }
 
 // silence replaces the log of go-redis, which would repeat the errors that it returns.
 type silence struct{}
 
 func (silence) Printf(context.Context, string, ...any) {}
-
-// dial connects to the database that gets the keys of the source's database.
-func (t Target) dial(database int) (*client.Client, error) {
-	connection := *t.Connection
-	if !t.intoZero {
-		connection.Database = cmp.Or(t.Database, database)
-	}
-	return connection.Dial(t.Only)
-}
 
 // command is a name and its arguments.
 type command = []any
@@ -124,7 +142,7 @@ func redisServer(c *redis.Client) server {
 		// If the server refuses a new connection, no command has the error, and each looks like nil.
 		_, err := pipeline.Exec(ctx)
 		if err != nil && (!aboutOneKey(err) || !slices.ContainsFunc(sent, func(cmd *redis.Cmd) bool { return cmd.Err() != nil })) {
-			return nil, fmt.Errorf("the Redis server at %s: %w", c.Options().Addr, err)
+			return nil, failureAt(c.Options().Addr, err)
 		}
 		answers := make([]client.Result, len(commands))
 		for i, cmd := range sent {
@@ -134,7 +152,7 @@ func redisServer(c *redis.Client) server {
 			case aboutOneKey(err):
 				answers[i].Err = problem("Redis refuses " + text(commands[i][0]) + ": " + err.Error())
 			default:
-				return nil, fmt.Errorf("the Redis server at %s: %w", c.Options().Addr, err)
+				return nil, failureAt(c.Options().Addr, err)
 			}
 		}
 		return answers, nil
@@ -148,27 +166,11 @@ func isRefusal(err error) bool {
 }
 
 func aboutOneKey(err error) bool {
+	if strings.HasPrefix(err.Error(), "ERR not answered") { // by a node of raftcask without a leader
+		return false
+	}
 	code, _, _ := strings.Cut(err.Error(), " ")
 	return errors.Is(err, redis.Nil) || slices.Contains([]string{"ERR", "WRONGTYPE", "NOPERM", "NOGROUP"}, code)
-}
-
-func clusterServer(sdk *client.Client) server {
-	return func(ctx context.Context, commands ...command) ([]client.Result, error) {
-		var batch client.Batch
-		for _, args := range commands {
-			batch.Do(args...)
-		}
-		answers, err := sdk.Run(ctx, &batch)
-		if answers == nil {
-			return nil, err
-		}
-		for _, a := range answers {
-			if a.Err != nil && !isProblem(a.Err) {
-				return nil, a.Err
-			}
-		}
-		return answers, nil
-	}
 }
 
 // all is for commands that must all succeed.

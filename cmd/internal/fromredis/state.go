@@ -31,19 +31,24 @@ type state map[string]string
 // refusedInfo is the field of a state that says why INFO has failed.
 const refusedInfo = "# refused"
 
+func parseState(info string) state {
+	s := state{}
+	for line := range strings.Lines(info) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
+		s[name] = value
+	}
+	return s
+}
+
 // readState returns an error only if the server does not work.
 func readState(ctx context.Context, c *redis.Client) (state, error) {
 	info, err := c.Info(ctx).Result()
 	if err != nil && !isRefusal(err) {
 		return nil, err
 	}
-	s := state{}
-	for line := range strings.Lines(info) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
-		s[name] = value
-	}
+	s := parseState(info)
 	if err != nil {
-		s[refusedInfo] = err.Error()
+		s[refusedInfo], _, _ = strings.Cut(err.Error(), repeatsArguments)
 	}
 	if s["role"] != "" {
 		return s, nil

@@ -15,6 +15,7 @@ import (
 
 // streamState is all of a stream but its entries.
 type streamState struct {
+	first            string // "" if it has no entries
 	last, maxDeleted string
 	added            int64
 	groups           []group
@@ -41,6 +42,7 @@ func readStream(ctx context.Context, s server, name string) (state streamState, 
 	}
 	info := fields(answers[0])
 	state.last, state.maxDeleted = text(info["last-generated-id"]), cmp.Or(text(info["max-deleted-entry-id"]), "0-0")
+	state.first = text(at(info["first-entry"], 0))
 	state.added = max(number(info["entries-added"]), number(info["length"]))
 	for _, item := range list(answers[1]) {
 		info := fields(item)
@@ -158,9 +160,13 @@ func (g *group) commands(stream string) []command {
 		commands = append(commands, command{"XGROUP", "CREATECONSUMER", stream, g.name, name})
 	}
 	for _, p := range g.pending {
-		commands = append(commands, command{"XCLAIM", stream, g.name, p.owner, 0, p.id, "FORCE", "JUSTID", "IDLE", time.Since(p.delivered).Milliseconds(), "RETRYCOUNT", p.deliveries})
+		commands = append(commands, p.claim(stream, g.name))
 	}
 	return commands
+}
+
+func (p pending) claim(stream, group string) command {
+	return command{"XCLAIM", stream, group, p.owner, 0, p.id, "FORCE", "JUSTID", "IDLE", time.Since(p.delivered).Milliseconds(), "RETRYCOUNT", p.deliveries}
 }
 
 // differences returns how the state in the cluster differs from that in the source, or "". Times,

@@ -17,10 +17,6 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
-// expiryTolerance is by how much the expiry times of a key may differ. Each of them is measured
-// over the network, and import may have waited for an election.
-const expiryTolerance = 30 * time.Second
-
 // Verified is the result of verify through one node.
 type Verified struct {
 	Summary
@@ -31,7 +27,10 @@ type Verified struct {
 }
 
 // verifier counts the problems by their kind.
-type verifier struct{ missing, different, extra atomic.Int64 }
+type verifier struct {
+	missing, different, extra atomic.Int64
+	strict                    bool // what is about to expire counts as a difference too
+}
 
 // Verify compares the keys of the Redis server at url with those of the cluster. If exact is set,
 // it also reports the keys that only the cluster has.
@@ -41,7 +40,7 @@ func Verify(cmd *cobra.Command, flags *Flags, url string, target Target, exact b
 		return err
 	}
 	var v verifier
-	if err = j.eachLibrary(v.compareLibrary); err == nil {
+	if err = j.eachLibrary(cmd.Context(), v.compareLibrary); err == nil {
 		err = j.eachBatch(v.compareBatch)
 	}
 	first, last := 0, input.Databases-1
@@ -65,17 +64,28 @@ func (d difference) Error() string { return string(d) }
 
 func differs(format string, args ...any) error { return difference(fmt.Sprintf(format, args...)) }
 
-// conclude is pair.conclude for a comparison. A key that has left the source is no difference.
-func (v *verifier) conclude(ctx context.Context, p *pair, k *key, err error) error {
-	d, found := errors.AsType[difference](err)
-	if !found {
-		return p.conclude(k, err)
+// conclude is pair.conclude for a comparison. What has left the source, or is about to expire
+// there, is no difference.
+func (v *verifier) conclude(ctx context.Context, p *pair, k *key, found error) error {
+	d, isDifference := errors.AsType[difference](found)
+	if !isDifference && !isProblem(found) {
+		return p.conclude(k, found)
+	}
+	if v.strict {
+		return p.conclude(k, problem(found.Error()))
+	}
+	if isDifference && k.kind == "hash" {
+		if same, err := p.sameButForFields(ctx, k); same || err != nil {
+			return p.conclude(k, err)
+		}
 	}
 	switch kind, err := p.from.one(ctx, "TYPE", k.name); {
 	case err != nil:
 		return p.conclude(k, err)
-	case kind == "none" || k.expired():
+	case kind == "none" || k.endsSoon():
 		return p.conclude(k, errGone)
+	case !isDifference:
+		return p.conclude(k, found)
 	case d == "":
 		v.missing.Add(1)
 		return p.conclude(k, problem("missing"))
@@ -109,7 +119,7 @@ func (v *verifier) compareHeads(ctx context.Context, p *pair, keys []*key) (open
 		return nil, err
 	}
 	for i, k := range keys {
-		if err := compareHead(k, lengths[i], ours[3*i], ours[3*i+1], ours[3*i+2]); err == nil {
+		if err := p.compareHead(k, lengths[i], ours[3*i], ours[3*i+1], ours[3*i+2]); err == nil {
 			open = append(open, newPager(k))
 		} else if err := v.conclude(ctx, p, k, err); err != nil {
 			return nil, err
@@ -118,8 +128,8 @@ func (v *verifier) compareHeads(ctx context.Context, p *pair, keys []*key) (open
 	return open, nil
 }
 
-func compareHead(k *key, want, kind, ttl, length client.Result) error {
-	switch expires := expiry(ttl.Value); {
+func (p *pair) compareHead(k *key, want, kind, ttl, length client.Result) error {
+	switch {
 	case kind.Err != nil:
 		return kind.Err
 	case kind.Value == "none":
@@ -130,7 +140,12 @@ func compareHead(k *key, want, kind, ttl, length client.Result) error {
 		return errors.Join(want.Err, ttl.Err, length.Err)
 	case number(want.Value) != number(length.Value):
 		return differs("the length is %d in Redis, and %d here", want.Value, length.Value)
-	case expires.Sub(k.expires).Abs() > expiryTolerance:
+	}
+	return p.compareExpiry(k, ttl.Value)
+}
+
+func (p *pair) compareExpiry(k *key, ttl any) error {
+	if expires := expiry(ttl); !p.sameExpiry(k.expires, expires, k.doubt) {
 		return differs("it expires %s in Redis, and %s here", when(k.expires), when(expires))
 	}
 	return nil
@@ -205,9 +220,10 @@ func comparePage(k *pager, page []member, answer any) error {
 			return differs("the element at index %d", k.offset-len(page)+i)
 		case k.kind == "stream" && !same:
 			return differs("the entry %s", m[0])
-		case k.kind == "hash" && got != m[1]:
+		case types[k.kind].lookUp == "" || sameMember(k.kind, m, got):
+		case k.kind == "hash":
 			return differs("the field %.100q", m[0])
-		case k.kind == "set" && number(got) != 1, k.kind == "zset" && !sameScore(got, m[1]):
+		default:
 			return differs("the member %.100q", m[0])
 		}
 	}
@@ -215,6 +231,17 @@ func comparePage(k *pager, page []member, answer any) error {
 		return differs("it has changed during the comparison")
 	}
 	return nil
+}
+
+// sameMember compares a member of a hash, a set or a sorted set with the answer to its look-up.
+func sameMember(kind string, m member, got any) bool {
+	switch kind {
+	case "hash":
+		return got == m[1]
+	case "set":
+		return number(got) == 1
+	}
+	return sameScore(got, m[1])
 }
 
 func sameScore(a, b any) bool {
@@ -259,8 +286,8 @@ func (v *verifier) findExtra(j *job, number int) error {
 			_ = c.Close() // everything was answered
 		}
 	}()
-	ctx, p := j.cmd.Context(), &pair{job: j, database: database{number: number}}
-	return clusterServer(sdk).scan(ctx, literal.Replace(j.target.Prefix)+"*", func(stored []string) error {
+	ctx, p := j.cmd.Context(), &pair{job: j, database: database{number: number}, to: clusterServer(sdk)}
+	return p.to.scan(ctx, literal.Replace(j.target.Prefix)+"*", func(stored []string) error {
 		names, found := make([]string, len(stored)), make([]bool, len(stored))
 		for i, name := range stored {
 			names[i] = strings.TrimPrefix(name, j.target.Prefix)
@@ -270,12 +297,17 @@ func (v *verifier) findExtra(j *job, number int) error {
 				return err
 			}
 		}
+		var extra []string
 		for i, name := range stored {
 			if !found[i] {
-				v.extra.Add(1)
-				_ = p.conclude(&key{name: name}, problem("extra")) // a problem ends nothing
+				extra = append(extra, name)
 			}
 		}
-		return nil
+		extra, err := p.lingering(ctx, extra)
+		for _, name := range extra {
+			v.extra.Add(1)
+			_ = p.conclude(&key{name: name}, problem("extra")) // a problem ends nothing
+		}
+		return err
 	})
 }
