@@ -103,7 +103,16 @@ type process struct {
 
 func startQueue(t *testing.T, p queueProgram, addr string) *queueRun {
 	t.Helper()
-	r := &queueRun{queueProgram: p, t: t, dir: t.TempDir(), addr: addr}
+	r := &queueRun{queueProgram: p, t: t, dir: t.TempDir()}
+	r.startAt(addr)
+	return r
+}
+
+// startAt starts the worker and the producer, with the address of a server.
+func (r *queueRun) startAt(addr string) {
+	t, p := r.t, r.queueProgram
+	t.Helper()
+	r.addr = addr
 	log, err := os.Create(filepath.Join(r.dir, "log"))
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +126,6 @@ func startQueue(t *testing.T, p queueProgram, addr string) *queueRun {
 		t.Fatal(err)
 	}
 	r.worker, r.producer, r.in, r.answers = r.start(worker), r.start(producer), in, bufio.NewScanner(out)
-	return r
 }
 
 func (r *queueRun) command(line string, log *os.File) *exec.Cmd {

@@ -1,6 +1,7 @@
 """The jobs of a Celery worker and, when run as a program, their producer. See queues_test.go."""
 import gc
 import os
+import runpy
 import sys
 from pathlib import Path
 
@@ -10,7 +11,10 @@ from celery import Celery
 # also beside Redis: https://github.com/celery/kombu/pull/2007
 gc.disable()
 
-app = Celery("celery_jobs", broker=os.environ["NODE"] + "/2", backend=os.environ["NODE"] + "/3")
+if "SETTINGS" in os.environ:
+    app = runpy.run_path(os.environ["SETTINGS"])["app"]
+else:
+    app = Celery("celery_jobs", broker=os.environ["NODE"] + "/2", backend=os.environ["NODE"] + "/3")
 
 
 @app.task(bind=True, name="job")

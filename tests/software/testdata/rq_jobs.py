@@ -1,5 +1,6 @@
 """The jobs of an RQ worker and, when run as a program, their producer. See queues_test.go."""
 import os
+import runpy
 import subprocess
 import sys
 import time
@@ -22,7 +23,8 @@ def job(name):
 
 if __name__ == "__main__":
     url = os.environ["NODE"] + "/4"
-    queue, jobs = Queue(connection=Redis.from_url(url)), {}
+    connection = runpy.run_path(os.environ["SETTINGS"])["connection"] if "SETTINGS" in os.environ else Redis.from_url(url)
+    queue, jobs = Queue(connection=connection), {}
     for line in sys.stdin:
         name = line.strip()
         try:

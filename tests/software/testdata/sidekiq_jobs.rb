@@ -2,11 +2,13 @@
 require "sidekiq"
 require "sidekiq/api"
 
-Sidekiq.configure_client { |config| config.redis = { url: "#{ENV['NODE']}/1" } }
-Sidekiq.configure_server do |config|
-  config.redis = { url: "#{ENV['NODE']}/1" }
-  config.options[:poll_interval_average] = 0.2 # for scheduled jobs and retries
+if ENV["SETTINGS"]
+  load ENV["SETTINGS"]
+else
+  Sidekiq.configure_client { |config| config.redis = { url: "#{ENV['NODE']}/1" } }
+  Sidekiq.configure_server { |config| config.redis = { url: "#{ENV['NODE']}/1" } }
 end
+Sidekiq.configure_server { |config| config.options[:poll_interval_average] = 0.2 } # for scheduled jobs and retries
 
 class Job
   include Sidekiq::Worker

@@ -1,0 +1,96 @@
+package software
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestWorkersWithThePrintedSettingsOutliveTheirMachine loses the leader, which is also the first
+// of the Sentinels.
+func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
+	t.Parallel()
+	addrs := startCluster(t)
+	leader, follower := findRoles(t, addrs)
+	first := slices.Index(addrs, leader.Options().Addr)
+	addrs[0], addrs[first] = addrs[first], addrs[0]
+	f := &fleet{t: t, own: leader}
+	for _, p := range queuePrograms {
+		settings := "env SETTINGS=" + printedSettings(t, p.name, addrs) + " "
+		if p.name == "RQ" { // its settings are the worker
+			p.worker = `PYTHONPATH=. sh -c 'exec /usr/bin/python3 "$SETTINGS"'`
+		}
+		p.worker, p.producer = settings+p.worker, settings+p.producer
+		f.queues = append(f.queues, startQueue(t, p, follower.Options().Addr))
+	}
+	f.each("the start", f.queues, func(q *queueRun) error { return errors.Join(q.produce(3, plainKind), q.await(q.enqueued)) })
+
+	f.idle("the loss of their machine", func() {
+		f.loseMachine(f.pid(leader))
+		f.own = follower
+	})
+	f.each("retries and scheduled jobs", f.queues, func(q *queueRun) error {
+		return errors.Join(f.poll(func(context.Context) error { return q.produce(len(allKinds), allKinds) }), q.await(q.enqueued))
+	})
+}
+
+// loseMachine freezes a node until the test ends, and makes its sockets drop all packets. Otherwise
+// the kernel would go on answering keep-alives.
+func (f *fleet) loseMachine(pid int) {
+	f.signal(pid, syscall.SIGSTOP)
+	f.t.Cleanup(func() { f.signal(pid, syscall.SIGCONT) }) // so that the cluster can stop
+	process, err1 := unix.PidfdOpen(pid, 0)
+	files, err2 := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+	if err := errors.Join(err1, err2); err != nil {
+		f.t.Fatal(err)
+	}
+	defer func() { _ = unix.Close(process) }()
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	for _, file := range files {
+		number, _ := strconv.Atoi(file.Name()) // never fails
+		fd, err := unix.PidfdGetfd(process, number, 0)
+		if errors.Is(err, unix.EBADF) { // closed just before the signal arrived
+			continue
+		} else if err != nil {
+			f.t.Fatalf("take a file of the node: %v", err)
+		}
+		f.t.Cleanup(func() { _, _ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0), unix.Close(fd) })
+		err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
+		if err != nil && !errors.Is(err, unix.ENOTSOCK) && !errors.Is(err, unix.EOPNOTSUPP) { // a listener for Multipath TCP takes no filter
+			f.t.Fatalf("silence a socket of the node: %v", err)
+		}
+	}
+}
+
+// printedSettings writes the code that docs/queues.md has for a program to a file, with the
+// addresses of a cluster, and returns its path.
+func printedSettings(t *testing.T, program string, addrs []string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/queues.md")
+	block := regexp.MustCompile("(?s)\n### " + program + " .*?```\\w+\n(.*?)```").FindSubmatch(page)
+	if err != nil || block == nil {
+		t.Fatalf("no settings for %s: %v", program, err)
+	}
+	code := string(block[1])
+	for i, addr := range addrs {
+		host, port, _ := net.SplitHostPort(addr) // never fails
+		printed := regexp.MustCompile(fmt.Sprintf(`10\.0\.0\.%d(\D+)7379`, i+1))
+		code = printed.ReplaceAllString(code, host+"${1}"+port)
+	}
+	path := filepath.Join(t.TempDir(), "settings")
+	if err := os.WriteFile(path, []byte(code), 0o600); err != nil || strings.Contains(code, "10.0.0.") {
+		t.Fatalf("the settings for %s: %v\n%s", program, err, code)
+	}
+	return path
+}
