@@ -87,7 +87,7 @@ func Next(members []Member, most int) []Step {
 			return nil
 		}
 		if now.lopsided() {
-			return now.promote().demote().steps
+			return now.placeable().promote().demote().steps
 		}
 	}
 	resized := now.resize(most)
@@ -184,11 +184,13 @@ func (p plan) hasSurplus() bool { return !p.odd() && p.voters() > 2 && p.allWell
 
 // lopsided reports whether moving a vote would spread the votes more evenly.
 func (p plan) lopsided() bool {
-	if len(p.standbys()) == 0 {
-		return false
-	}
-	to := p.lonely().Zone
-	return to != "" && p.crowd(p.crowded().Zone) >= p.crowd(to)+2
+	p = p.placeable()
+	return len(p.standbys()) > 0 && p.crowd(p.crowded().Zone) >= p.crowd(p.lonely().Zone)+2
+}
+
+// placeable leaves out the standbys without a zone, to which no vote moves.
+func (p plan) placeable() plan {
+	return plan{p.where(func(m Member) bool { return m.Voter || m.Zone != "" }), p.steps}
 }
 
 func (p plan) promote() plan { return p.with(Step{ID: p.lonely().ID, Votes: true}) }

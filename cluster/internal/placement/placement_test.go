@@ -158,15 +158,17 @@ func TestNoStepOfItsOwnCostsTheClusterAnything(t *testing.T) {
 func TestVotesEndUpAsWellPlacedAsTheyCanBe(t *testing.T) {
 	for text := range everyCluster {
 		hasZones := text[0] != '-'
-		if strings.Contains(text, "?") || hasZones && strings.Contains(text, "+") {
-			continue // the cluster waits for an unwell voter, and no vote moves to an unknown zone
+		if strings.Contains(text, "?") {
+			continue // the cluster waits for an unwell voter
 		}
 		end := settle(t, parse(text), 5)
 		if slices.ContainsFunc(end, func(m Member) bool { return m.Voter && m.State < Well }) {
 			continue
 		}
 		voters, room, perZone := len(votingZones(end)), 0, map[string]int{}
-		healthy := slices.DeleteFunc(slices.Clone(end), func(m Member) bool { return m.State < Well })
+		healthy := slices.DeleteFunc(slices.Clone(end), func(m Member) bool {
+			return m.State < Well || hasZones && m.Zone == "" && !m.Voter // no vote moves to an unknown zone
+		})
 		for _, m := range healthy {
 			if perZone[m.Zone]++; m.Zone == "" || perZone[m.Zone] <= (voters-1)/2 {
 				room++
@@ -206,6 +208,7 @@ func TestWhoVotesInTheEnd(t *testing.T) {
 		{"no vote moves while a voter is unwell", "a a b? C", 5, "aab"},
 		{"no vote moves to an unwell standby", "a a b C?", 5, "aab"},
 		{"no vote moves to an unknown zone", "a a b +", 5, "aab"},
+		{"nor does an unknown zone keep it from moving", "a a a b c B +", 5, "aabbc"},
 		{"without zones, new voters delay nothing", "-* -* -* + +", 5, "-----"},
 		{"a damaged voter gets a healthy majority", "- -# +", 5, "---"},
 		{"it does so in any zone", "-# -# A", 5, "--a"},

@@ -14,7 +14,7 @@ var zoneChanges = []change{
 	}},
 	// A vote that moves is taken away before it is given.
 	{"vote-moves-backwards", "cluster/internal/placement TestNoStepOfItsOwnCostsTheClusterAnything", `can lose fewer nodes`, edits{
-		{placement, `now.promote().demote().steps`, `now.demote().promote().steps`},
+		{placement, `now.placeable().promote().demote().steps`, `now.placeable().demote().promote().steps`},
 	}},
 	// Vote after vote moves to nodes that have only just started.
 	{"votes-move-to-newcomers", "cluster TestShortLivedZonesDoNotStopTheCluster", `nobody leads|zones_test.go:\d+: `, edits{
