@@ -30,7 +30,8 @@ func NewVerify() *cobra.Command {
 		Long: `Compare every regular file under the directory SOURCE with the value of its key, byte by
 byte, and report what is missing or different. If SOURCE is a file that import reads, or -,
 compare its keys, values and flags. If SOURCE is a URL as for import, compare the keys of
-that Redis server: types, contents, consumer groups, and expiry times to within 30 seconds.
+that Redis server: types, contents, consumer groups, and expiry times, which may be 2 seconds
+earlier or 30 seconds later in the cluster.
 Of a running etcd or its snapshot, compare values, revisions, versions and leases.
 
 The values are read through the node that --addr names, and no other. With several

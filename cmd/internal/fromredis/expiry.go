@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// expiryTolerance is by how much the expiry times of a key may differ. Each of them is measured
-	// over the network, and import may have waited for an election.
+	// expiryTolerance is how much later a key may expire in the target. Each time is measured over
+	// the network, and import may have waited for an election.
 	expiryTolerance = 30 * time.Second
 	// expiryGrace is how long the source may still have a key that the target lacks. It is short,
 	// because such a key may be a lock.
@@ -23,7 +23,11 @@ const (
 // sameExpiry compares two times, of which the source's may be up to doubt too late. A move lets
 // nothing end earlier in the target, because it may be a lock.
 func (j *job) sameExpiry(theirs, ours time.Time, doubt time.Duration) bool {
-	return ours.Sub(theirs).Abs() <= expiryTolerance && (!j.moves || theirs.Sub(ours) <= doubt+clockNoise)
+	early := expiryGrace
+	if j.moves {
+		early = clockNoise
+	}
+	return ours.Sub(theirs) <= expiryTolerance && theirs.Sub(ours) <= doubt+early
 }
 
 func (k *key) endsSoon() bool { return !k.expires.IsZero() && time.Until(k.expires) <= expiryGrace }
@@ -86,7 +90,7 @@ type hashAt struct {
 	name string
 }
 
-// isIn reports whether other has each field of h, except for those that end within grace.
+// isIn reports whether other has each field of h, and lacks none for longer than grace.
 func (h hashAt) isIn(ctx context.Context, other hashAt, grace time.Duration) (bool, error) {
 	for pages := newPager(&key{kind: "hash"}); !pages.done; {
 		answer, err := h.one(ctx, pages.next(h.name)...)
@@ -103,7 +107,7 @@ func (h hashAt) isIn(ctx context.Context, other hashAt, grace time.Duration) (bo
 			lacks := at(values, i) == nil || otherTimes[i] == int64(fieldGone)
 			switch {
 			case times[i] == int64(fieldGone), lacks && endsWithin(times[i], grace):
-			case lacks, at(values, i) != m[1], expiry(times[i]).Sub(expiry(otherTimes[i])).Abs() > expiryTolerance:
+			case lacks, at(values, i) != m[1], expiry(times[i]).Sub(expiry(otherTimes[i])) > grace:
 				return false, nil
 			}
 		}
