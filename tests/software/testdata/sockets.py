@@ -22,10 +22,9 @@ for addr in addrs:
     sent.append(packets)
 
 deadline = time.time() + 10
-for addr in addrs:
-    while redis.Redis.from_url("redis://" + addr).pubsub_numsub("socketio")[0][1] == 0:
-        assert time.time() < deadline, "the server has not subscribed"
-        time.sleep(0.01)
+while redis.Redis.from_url("redis://" + addrs[0]).pubsub_numsub("socketio")[0][1] < len(addrs):  # of all nodes
+    assert time.time() < deadline, "a server has not subscribed"
+    time.sleep(0.01)
 
 for i in range(30):
     servers[i % len(servers)].emit("count", i)
