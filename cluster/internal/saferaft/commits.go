@@ -109,6 +109,8 @@ func (t *Transport) noteAccepted(id raft.ServerID, target raft.ServerAddress, re
 func (t *Transport) tell(id raft.ServerID, l *listener) {
 	look := time.NewTicker(tellTime)
 	defer look.Stop()
+	to := teller{transport: t, id: id}
+	defer to.hangUp()
 	for {
 		select {
 		case <-t.closing:
@@ -120,7 +122,7 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 			// raft's requests to a far follower do not keep this connection in use, and a new one
 			// would delay the news of a commit by several round trips.
 			if req, target, _ := t.commits.next(l, 0); t.far(id) {
-				t.sendCommit(id, target, &req)
+				to.send(target, &req)
 			}
 		case <-l.wake:
 			index, patient := t.commits.untold(l)
@@ -135,16 +137,42 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 				}
 			}
 			if req, target, news := t.commits.next(l, index); news {
-				t.sendCommit(id, target, &req)
+				to.send(target, &req)
 			}
 		}
 	}
 }
 
-func (t *Transport) sendCommit(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest) {
+// teller sends one follower the news of commits. If that fails, raft tells them later.
+type teller struct {
+	transport *Transport
+	id        raft.ServerID
+	// wire is nil unless the follower is far away. Then the next news leaves before the last is answered.
+	wire *wire
+}
+
+func (to *teller) send(target raft.ServerAddress, req *raft.AppendEntriesRequest) {
+	t := to.transport
 	// The commit index was read before. If this node leads now, it is of that term.
-	if t.logs.Leads(req.Term) && t.watch.Stalled() == nil {
-		_ = t.call(id, target, req, new(raft.AppendEntriesResponse)) // raft tells it later
+	if !t.logs.Leads(req.Term) || t.watch.Stalled() != nil {
+		return
+	}
+	if to.wire != nil && t.far(to.id) && writeRequest(to.wire.out, req) == nil {
+		return
+	}
+	to.hangUp()
+	if t.call(to.id, target, req, new(raft.AppendEntriesResponse)) != nil || !t.far(to.id) {
+		return
+	}
+	if to.wire = t.wires.take(to.id); to.wire != nil {
+		go to.wire.ignoreAnswers() // ends with the connection
+	}
+}
+
+func (to *teller) hangUp() {
+	if to.wire != nil {
+		_ = to.wire.Close() // no answer is needed
+		to.wire = nil
 	}
 }
 

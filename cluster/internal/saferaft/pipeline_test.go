@@ -107,6 +107,16 @@ func (p *farPair) wantYes(last uint64) {
 	}
 }
 
+// commit replicates and commits an entry, for a follower that has a watcher.
+func (p *farPair) commit(index uint64) {
+	p.t.Helper()
+	p.leader.TellCommits("r")
+	must(p.t, p.send(entriesUpTo(index)))
+	p.accept()
+	p.wantYes(index)
+	p.leader.NoteCommitted(index)
+}
+
 func (p *farPair) store(first, last uint64, size int) {
 	p.t.Helper()
 	for i := first; i <= last; i++ {
@@ -286,8 +296,28 @@ func TestFarWatcherWaitsForNoNewConnection(t *testing.T) {
 			yes(rpc)
 		}
 	}
-	if time.Sleep(tellTime / 4); p.leader.wires.take("r") == nil {
-		t.Error("no connection is ready for the next commit")
+	time.Sleep(tellTime / 4)
+	p.leader.stream.addrs = &book{} // so that it can open no connection
+	p.commit(2)
+	if req := p.accept(); req.LeaderCommitIndex != 2 {
+		t.Errorf("the follower hears of commit %d, want 2", req.LeaderCommitIndex)
+	}
+}
+
+func TestFarWatcherDoesNotWaitForTheNewsOfAnEarlierCommit(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestFarWatcherDoesNotWaitForTheNewsOfAnEarlierCommit) {
+		return
+	}
+	p := newFarPair(t)
+	p.commit(2)
+	p.accept()
+	p.commit(3)
+	unanswered, _, _ := p.arrival()
+	defer yes(unanswered)
+	p.commit(4)
+	time.Sleep(time.Millisecond)
+	if n := p.follower.stream.serving.Load(); n != 2 {
+		t.Errorf("the news of %d commits has reached the follower, want 2", n)
 	}
 }
 

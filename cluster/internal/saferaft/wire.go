@@ -42,7 +42,7 @@ type wires struct {
 	idle map[raft.ServerID][]*wire
 }
 
-// wire is one such connection. It carries one request at a time, unless a pipeline has it.
+// wire is one such connection. It carries one request at a time, unless a pipeline or a teller has it.
 type wire struct {
 	net.Conn
 	in   *bufio.Reader
@@ -100,6 +100,16 @@ func (w *wire) exchange(req *raft.AppendEntriesRequest, resp *raft.AppendEntries
 		return nil, err
 	}
 	return readAnswer(w.in, resp)
+}
+
+// ignoreAnswers reads answers, and closes the connection when they stop.
+func (w *wire) ignoreAnswers() {
+	for w.SetReadDeadline(time.Now().Add(rpcTimeout)) == nil {
+		if _, err := readAnswer(w.in, new(raft.AppendEntriesResponse)); err != nil {
+			break
+		}
+	}
+	_ = w.Close() // it has failed already
 }
 
 // take returns the connection to a node that was used last, or nil.
