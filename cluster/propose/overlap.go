@@ -11,8 +11,9 @@ import "time"
 // ones of that term too.
 
 const (
-	// maxOverlapping is the most entries in flight. One request of raft holds as many.
-	maxOverlapping = 16
+	// maxOverlapping is the most entries in flight: those that leave after the gap, and as many full
+	// ones as overlapBytes allows.
+	maxOverlapping = 32
 	// overlapBytes: with so much in flight, Options.InFlight is the limit again. On a slow network,
 	// more entries would only wait there, where their outcome is unknown if their time ends. They
 	// must also fit into the reserve of a follower whose disk turns out to be full.

@@ -54,7 +54,7 @@ func TestFarWritesWaitForTheGapAndNotForTheAnswer(t *testing.T) {
 func TestOverlappingEntriesAreLimitedAndSeeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, r := farProposer(t)
-		results := proposeApart(p, 30, 1, func(tx *Tx, i int) {
+		results := proposeApart(p, 50, 1, func(tx *Tx, i int) {
 			old, _, _, _ := tx.Get([]byte("k"))
 			put("k", string(old)+"x")(tx, i)
 		})
@@ -63,8 +63,8 @@ func TestOverlappingEntriesAreLimitedAndSeeEachOther(t *testing.T) {
 		}
 		r.release(nil)
 		mustAll(t, results...)
-		if got, _ := r.get("k"); len(got) != 30 {
-			t.Errorf("30 appends have left %q", got)
+		if got, _ := r.get("k"); len(got) != 50 {
+			t.Errorf("50 appends have left %q", got)
 		}
 	})
 }
