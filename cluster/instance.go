@@ -171,7 +171,7 @@ func (g *Group) checkCluster(index, term uint64, clusterID string) {
 		return
 	}
 	g.fatal(fmt.Errorf("%w: entry %d of the log is of cluster %s, but this node belongs to cluster %s: it was given the data or the peers of another cluster; %s",
-		ErrIdentity, index, clusterID, own, datadir.Rejoin))
+		ErrIdentity, index, clusterID, own, datadir.RejoinAdvice))
 }
 
 // stop ends the instance. Every waiting caller gets an answer.

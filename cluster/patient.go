@@ -39,7 +39,7 @@ func OpenPatient(cfg Config, cause error) (*Patient, error) {
 	}
 	p := &Patient{node: n, fault: datadir.FaultOf(cause), files: datadir.Outline(n.cfg.Host.Disk(), n.cfg.Dir)}
 	p.unread = errors.Is(cause, vfs.ErrUnreadable)
-	p.detail, _, _ = strings.Cut(cause.Error(), "; "+datadir.Rejoin)
+	p.detail, _, _ = strings.Cut(cause.Error(), "; "+datadir.RejoinAdvice)
 	if marks, err := datadir.ReadMarks(n.cfg.Host.Disk(), n.cfg.Dir); err == nil && marks.ClusterID == n.ClusterID() {
 		p.marks = marks
 	}

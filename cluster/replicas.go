@@ -26,7 +26,7 @@ type replicas struct{ *Group }
 func (r replicas) CheckTerm(term uint64) error {
 	own := r.term()
 	if term > own && term-own > maxTermLead {
-		return fmt.Errorf("term %d is too far ahead of term %d, which this node has reached: one of the two nodes has a wrong term on its disk; %s", term, own, datadir.Rejoin)
+		return fmt.Errorf("term %d is too far ahead of term %d, which this node has reached: one of the two nodes has a wrong term on its disk; %s", term, own, datadir.RejoinAdvice)
 	}
 	return nil
 }

@@ -86,7 +86,7 @@ func leaseNow(tx Tx) int64 {
 // TickLeaseClock records that the cluster can take renewals now. The leader calls it once in each
 // LeaseTick while a lease has a timer. spares says that the leader keeps some leases beyond their
 // deadlines, because their renewals wait for a long command.
-func TickLeaseClock(tx Tx, spares bool) error { return TickSlowLeaseClock(tx, spares, 0) }
+func TickLeaseClock(tx Tx, spares bool) (err error) { return TickSlowLeaseClock(tx, spares, 0) }
 
 // TickSlowLeaseClock is TickLeaseClock for a cluster whose commits usually take the given time.
 func TickSlowLeaseClock(tx Tx, spares bool, commit time.Duration) (err error) {

@@ -33,11 +33,19 @@ var ErrRefused = errors.New("cluster: data directory refused")
 // ErrConfig is a mistake in the configuration, such as a name that no node can have.
 var ErrConfig = errors.New("cluster: configuration")
 
-// Rejoin tells operators what to do with a data directory from which no node may start. Several
+// RejoinAdvice tells operators what to do with a data directory from which no node may start. Several
 // nodes may print it at the same time, so it must never lead to the deletion of the last copy.
-const Rejoin = `delete nothing yet: this directory may hold the only copy of acknowledged writes. ` +
-	`If "raftcask cluster status --addr OTHER-NODE" shows a leader, no damage on the other nodes, and the cluster id that this node had, then keep this directory, ` +
-	`start this node with --join and another, empty directory, and run "raftcask cluster remove ID" if its log then asks for that. ` +
+const RejoinAdvice = rejoinIf + `then keep this directory, ` + rejoinHow
+
+// Rejoin is the advice of earlier releases.
+//
+// Deprecated: Use RejoinAdvice. The other nodes may lack writes that this directory has.
+const Rejoin = rejoinIf + `then they have everything: ` + rejoinHow
+
+const rejoinIf = `delete nothing yet: this directory may hold the only copy of acknowledged writes. ` +
+	`If "raftcask cluster status --addr OTHER-NODE" shows a leader, no damage on the other nodes, and the cluster id that this node had, `
+
+const rejoinHow = `start this node with --join and another, empty directory, and run "raftcask cluster remove ID" if its log then asks for that. ` +
 	`Otherwise copy the data of every node that is left, damaged or not, with "raftcask cask salvage", and use the copy with the highest term; ` +
 	`if several copies have that term, use the one with the latest entry. "raftcask recover --backup" makes a new cluster of that copy`
 
@@ -204,7 +212,7 @@ func readIdentity(fs vfs.FS, dir, want string) (*IdentityStore, error) {
 	data, err := vfs.ReadFile(fs, filepath.Join(dir, IdentityFile))
 	if errors.Is(err, iofs.ErrNotExist) {
 		if found, _ := firstContent(fs, dir, groupsDir); found != "" {
-			return nil, fmt.Errorf("%w: %s has data but no %s; restore the file if you can; if not, %s", ErrRefused, dir, IdentityFile, Rejoin)
+			return nil, fmt.Errorf("%w: %s has data but no %s; restore the file if you can; if not, %s", ErrRefused, dir, IdentityFile, RejoinAdvice)
 		}
 		return s, nil
 	}
@@ -281,7 +289,7 @@ func (id *Identity) Refuse(dir string) error {
 		return err
 	}
 	return fmt.Errorf("%w: node %s was removed from cluster %s, and %s is its old data directory; %s",
-		ErrRefused, id.Name, id.ClusterID, dir, Rejoin)
+		ErrRefused, id.Name, id.ClusterID, dir, RejoinAdvice)
 }
 
 // refuseUnfinished returns an error if a recovery or a restore of the directory was interrupted.

@@ -29,7 +29,7 @@ func (st *startState) hasData() bool { return st.applied > 0 || st.last > 0 || s
 // under its old id: it could vote twice, or help to elect a leader that lacks acknowledged entries.
 func (st *startState) check() error {
 	refuse := func(format string, a ...any) error {
-		return faultError{fmt.Errorf("%w: %s; %s", ErrRefused, fmt.Sprintf(format, a...), Rejoin), st.fault()}
+		return faultError{fmt.Errorf("%w: %s; %s", ErrRefused, fmt.Sprintf(format, a...), RejoinAdvice), st.fault()}
 	}
 	switch {
 	case st.started && !st.hasData():
@@ -128,7 +128,7 @@ func ClaimLog(s *votes.Store, dir string, store *bitcask.Store) error {
 	own, err := s.NoteOnce(noteStore, store.ID())
 	if err == nil && own != store.ID() {
 		err = fmt.Errorf("%w: the log in %s is not this node's own, and writes that only this node has acknowledged would be lost; "+
-			"put this node's log back; if you cannot, %s", ErrRefused, dir, Rejoin)
+			"put this node's log back; if you cannot, %s", ErrRefused, dir, RejoinAdvice)
 		if applied, _ := store.Applied(); applied == 0 && store.LastIndex() == 0 {
 			err = faultError{err, Empty}
 		} else if nearly(own, store.ID()) {

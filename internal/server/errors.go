@@ -46,7 +46,7 @@ func explain(cfg Config, err error) error {
 	case errors.Is(err, bitcask.ErrLocked):
 		return fmt.Errorf("--data %s: %w", cfg.DataDir, err) // the engine names the holder of the lock and says what to do
 	case errors.Is(err, bitcask.ErrCorrupt):
-		return fmt.Errorf("the data in %s is damaged and was left as it is, and this node does not serve; %s. The damage: %w", cfg.DataDir, datadir.Rejoin, err)
+		return fmt.Errorf("the data in %s is damaged and was left as it is, and this node does not serve; %s. The damage: %w", cfg.DataDir, datadir.RejoinAdvice, err)
 	case errors.Is(err, cluster.ErrIdentity):
 		return err // says what to do
 	case errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrPermission):
@@ -68,7 +68,7 @@ func fatalText(dir string, err error) string {
 	case errors.Is(err, bitcask.ErrPoisoned):
 		advice = "the disk may have lost writes that were reported as done; check it, then start the node again: it reads what is really there"
 	case errors.Is(err, bitcask.ErrCorrupt):
-		advice = "the damaged file was left as it is; " + datadir.Rejoin
+		advice = "the damaged file was left as it is; " + datadir.RejoinAdvice
 	}
 	return fmt.Sprintf("the node stops at once: %v (data directory %s): %s", err, dir, advice)
 }
