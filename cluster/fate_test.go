@@ -42,6 +42,23 @@ func TestDeposedLeaderLearnsThatItsWriteWasDropped(t *testing.T) {
 	}
 }
 
+func TestWriteInDoubtOutlivesARestartOfRaft(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestWriteInDoubtOutlivesARestartOfRaft) {
+		return
+	}
+	c, old, _, _ := threeNodes(t, func(cfg *Config) { cfg.Timing.Write = time.Minute })
+	c.isolate(old, true)
+	outcome := putAndWait(old, "k")
+	c.writeWithout(old, "other", "v")
+	if err := old.group.restart(errors.New("stuck")); err != nil {
+		t.Fatal(err)
+	}
+	c.isolate(old, false)
+	if err := <-outcome; !errors.Is(err, ErrNotLeader) {
+		t.Errorf("the write ended with %v", err)
+	}
+}
+
 // The followers store the entry while the leader's own disk hangs, so its successor commits it.
 func TestDeposedLeaderLearnsThatItsWriteWasApplied(t *testing.T) {
 	if clustertest.RanInVirtualTime(t, TestDeposedLeaderLearnsThatItsWriteWasApplied) {

@@ -270,7 +270,7 @@ func (g *Group) restart(reason error) error {
 	g.log.Warn("restarting raft in the process", "reason", reason)
 	g.counters.Restarts.Add(1)
 	if old := g.current.Swap(nil); old != nil {
-		old.stop()
+		old.makeWay()
 	}
 	s, err := g.newInstance()
 	if err != nil {

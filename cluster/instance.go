@@ -176,6 +176,20 @@ func (g *Group) checkCluster(index, term uint64, clusterID string) {
 
 // stop ends the instance. Every waiting caller gets an answer.
 func (s *raftInstance) stop() {
+	s.stopRaft()
+	s.proposer.Shutdown(shutdownGrace)
+}
+
+// makeWay is stop for an instance that gets a successor. Writes in flight go on waiting for their outcome.
+func (s *raftInstance) makeWay() {
+	s.stopRaft()
+	s.group.workers.Go(func() {
+		s.proposer.AwaitFates(s.group.ctx)
+		s.proposer.Shutdown(shutdownGrace)
+	})
+}
+
+func (s *raftInstance) stopRaft() {
 	s.cancel()
 	s.readyTerm.Store(0)
 	s.group.logs.OnStored.Store(nil)
@@ -189,7 +203,6 @@ func (s *raftInstance) stop() {
 	_ = done.Error() // never fails: it only waits
 	s.snapshots.Close()
 	s.rounds.Stop()
-	s.proposer.Shutdown(shutdownGrace)
 	s.worker.Wait()
 }
 

@@ -1,12 +1,15 @@
 package propose
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // A leader that is deposed does not know what becomes of its entries in flight. But it follows the
@@ -43,6 +46,13 @@ func (p *Proposer) outcomeOf(f *proposal) error {
 		}
 	}
 	return entryOutcome(err, nil)
+}
+
+// AwaitFates returns when nobody waits for an entry of a closed proposer any more, or when ctx ends.
+// If raft is only restarted, the next instance fills the same log, which still tells their outcome.
+func (p *Proposer) AwaitFates(ctx context.Context) {
+	for len(p.queue.outstanding(time.Time{})) > 0 && wait.For(ctx, doubtLook) {
+	}
 }
 
 // waits reports whether somebody waits for the outcome of the operations.

@@ -68,6 +68,7 @@ type Proposer struct {
 	pruning  atomic.Bool    // some queued requests may have ended
 	proposed chan *proposal // from the method run to the method complete; holds all entries in flight
 	stop     chan struct{}
+	stopOnce sync.Once
 	workers  sync.WaitGroup // the goroutines of run and expire
 	finished chan struct{}  // closed when complete has returned
 
@@ -592,7 +593,6 @@ func (p *Proposer) Close() {
 	p.mu.Unlock()
 	p.queue.close()
 	p.abortLong(errDeposed)
-	close(p.stop)
 	p.wake.Notify()
 	p.queue.refuseAll(fmt.Errorf("%w: the node is closing", ErrNotLeader))
 }
@@ -601,6 +601,7 @@ func (p *Proposer) Close() {
 // the wait for raft's last answers. The outcome of an entry without an answer stays unknown.
 func (p *Proposer) Shutdown(grace time.Duration) {
 	p.Close()
+	p.stopOnce.Do(func() { close(p.stop) })
 	select {
 	case <-p.finished:
 	case <-time.After(grace):
