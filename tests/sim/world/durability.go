@@ -5,6 +5,7 @@ package world
 // an entry while a segment of its own is not synced.
 
 import (
+	"cmp"
 	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
@@ -36,7 +37,7 @@ func (m *machine) noteProgress() {
 	if p == nil {
 		return
 	}
-	store := p.store()
+	store := cmp.Or(p.store(), p.stopping.Load())
 	if store == nil {
 		return
 	}

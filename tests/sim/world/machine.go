@@ -129,6 +129,7 @@ type process struct {
 	acked  chan struct{} // asks for a look at the disks
 
 	unsynced unsynced
+	stopping atomic.Pointer[bitcask.Store] // of a node that stops in order, and may still commit
 }
 
 // hurt reports whether the process may stop because of its disk.
@@ -200,6 +201,7 @@ func (p *process) main(cfg server.Config) {
 		go p.recordHistory()
 		go p.watchScrub()
 		if err = s.Wait(p.ctx); err == nil {
+			p.stopping.Store(p.store())
 			p.server.Store(nil)
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()

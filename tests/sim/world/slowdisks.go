@@ -138,7 +138,7 @@ func (s *slowPhase) judgeLeader(leader *machine, term uint64) {
 		if s.objects(slowAnswers, !stays, s.excused()) {
 			s.object(slowAnswers, "%s has lost its leadership, although no node was faster", leader.name)
 		}
-	case s.sync > 100*time.Millisecond+10*s.plan.syncTime:
+	case s.sync > 100*time.Millisecond+10*s.plan.syncTime+5*s.plan.trip: // without it, a commit still takes a round trip
 		if s.objects(slowHandsOver, s.leader() == leader, false) {
 			s.object(slowHandsOver, "%s still leads, with syncs of %v", leader.name, s.sync)
 		}
