@@ -34,6 +34,7 @@ type fakeRaft struct {
 }
 
 type fakeFuture struct {
+	sent     time.Time
 	data     []byte
 	done     chan struct{}
 	err      error
@@ -56,7 +57,7 @@ func newFakeRaft(t testing.TB, now func() time.Time) *fakeRaft {
 func (r *fakeRaft) Apply(data []byte, _ time.Duration) raft.ApplyFuture {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	f := &fakeFuture{data: data, done: make(chan struct{})}
+	f := &fakeFuture{data: data, sent: time.Now(), done: make(chan struct{})}
 	r.entries = append(r.entries, data)
 	switch {
 	case r.refuse != nil:
@@ -132,6 +133,15 @@ func (r *fakeRaft) release(err error) {
 		}
 	}
 	r.held, r.hold = nil, false
+}
+
+// releaseOlder applies the entries that have been held for some time.
+func (r *fakeRaft) releaseOlder(age time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for ; len(r.held) > 0 && time.Since(r.held[0].sent) >= age; r.held = r.held[1:] {
+		r.applyLocked(r.held[0])
+	}
 }
 
 func (r *fakeRaft) setRefuse(err error) {

@@ -19,8 +19,13 @@ const sweepPause = 50 * time.Millisecond
 
 // sweepingLeader returns a leader at feature level 2 that is past its first grace. The test must
 // run in a bubble of synctest.
-func sweepingLeader(t *testing.T) leaseLeader {
-	p, r := testProposerAt(t, time.Now, func(o *Options) { o.Timeout = 1800 * time.Millisecond })
+func sweepingLeader(t *testing.T, more ...func(*Options)) leaseLeader {
+	p, r := testProposerAt(t, time.Now, func(o *Options) {
+		o.Timeout = 1800 * time.Millisecond
+		for _, change := range more {
+			change(o)
+		}
+	})
 	must(t, <-do(p, put(string(keyspace.Level), "2")))
 	go p.SweepExpired(t.Context(), sweepPause)
 	time.Sleep(leaseGrace)
@@ -297,6 +302,27 @@ func TestLongTransactionThatListsLeasesEndsNone(t *testing.T) {
 		time.Sleep(2 * sweepPause) // the renewal comes again from a follower
 		if got := l.ask("LEASE RENEW %s", id); got.Int() != 2000 {
 			t.Errorf("a renewal that was sent in time got %v", got)
+		}
+	})
+}
+
+func TestDeadHoldersLockEndsOnTimeBetweenFarNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const trip, ttl = 320 * time.Millisecond, 10 * time.Second
+		l := sweepingLeader(t, func(o *Options) { o.Gap = func() time.Duration { return testGap } })
+		for ms := 1000; ms < 10_000; ms += 500 { // their ends take a round trip each
+			l.grant(ms)
+		}
+		l.holdLock(int(ttl.Milliseconds()))
+		began := time.Now()
+		l.raft.setHold(true)
+		for ; l.locked(); time.Sleep(testGap) {
+			l.NoteStored()
+			l.raft.releaseOlder(trip)
+		}
+		l.raft.release(nil)
+		if took := time.Since(began); took < ttl || took > ttl+4*trip {
+			t.Errorf("a lock of %v has ended after %v", ttl, took)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
@@ -35,9 +36,21 @@ func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
 			if now := time.Now(); len(timers) > 0 && now.Before(ticks.due) {
 				ticks.due = now
 			}
-			more = p.tickLeaseClock(ctx, &ticks) && len(timers) > 0 && p.deleteExpired(ctx, timers, ticks) && len(timers) >= sweepStep
+			more = p.tickLeaseClock(ctx, &ticks) && len(timers) > 0 && p.endLeases(ctx, timers, &ticks) && len(timers) >= sweepStep
 		}
 	}
+}
+
+// endLeases reports whether the sweep may continue. Where entries overlap, the next tick need not
+// wait for it. The lease clock would lose a part of each long round trip.
+func (p *Proposer) endLeases(ctx context.Context, timers [][]byte, ticks *tickDelays) bool {
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	before := *ticks
+	if p.gap() > 0 {
+		beside.Go(func() { p.tickLeaseClock(ctx, ticks) })
+	}
+	return p.deleteExpired(ctx, timers, before)
 }
 
 // mayHaveTimers reports whether the lease clock must run. With an engine that does not keep timers
@@ -56,13 +69,17 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 	if time.Now().Before(ticks.due) {
 		return true
 	}
-	spares := p.long.spared.prune()
+	began, spares := time.Now(), p.long.spared.prune()
 	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickSlowLeaseClock(tx, spares, p.usualCommit())) }) != nil {
 		return false
 	}
 	now := time.Now()
 	ticks.longest, ticks.longestAt = ticks.worst(now)
-	ticks.due = now.Add(command.LeaseTick - ticks.slack)
+	pause := command.LeaseTick - ticks.slack
+	if p.gap() > 0 { // a tick in flight holds up no write
+		pause = max(pause-now.Sub(began), 0)
+	}
+	ticks.due = now.Add(pause)
 	return true
 }
 
