@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -114,6 +115,10 @@ func (r *faultRun) run(fs vfs.FS) {
 // are there. To save time, only "make crash" tries all operations; other runs of the test try one
 // in sixty.
 func TestEveryOperationFailsOnceAndForEver(t *testing.T) {
+	synctest.Test(t, failEveryOperation) // a read that fails is repeated for a second
+}
+
+func failEveryOperation(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		hook  func(int64, simdisk.Fault) func(simdisk.Op) *simdisk.Fault
