@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -109,16 +110,23 @@ func (b *tab) follow(link string) {
 	b.eval("location.hash = " + quote(link))
 }
 
-// eval returns the value of an expression as text.
+// pageChanged matches the errors of an expression whose page was left meanwhile.
+var pageChanged = regexp.MustCompile(`target navigated|context was destroyed|Cannot find (default execution )?context`)
+
+// eval returns the value of an expression as text. If a click has just led to another page, that one answers.
 func (b *tab) eval(expression string) string {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, patience)
 	defer cancel()
-	text, err := chromedp.Run(ctx, chromedp.Evaluate[string]("(async () => String(await ("+expression+")))()", chromedp.EvalAwaitPromise))
-	if err != nil {
-		b.t.Fatalf("%s: %v", expression, err)
+	for {
+		text, err := chromedp.Run(ctx, chromedp.Evaluate[string]("(async () => String(await ("+expression+")))()", chromedp.EvalAwaitPromise))
+		if err == nil {
+			return text
+		}
+		if ctx.Err() != nil || !pageChanged.MatchString(err.Error()) {
+			b.t.Fatalf("%s: %v", expression, err)
+		}
 	}
-	return text
 }
 
 func quote(s string) string {
