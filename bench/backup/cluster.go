@@ -40,11 +40,11 @@ type cluster struct {
 }
 
 func startCluster(ctx context.Context, o options, dir string) (*cluster, error) {
-	dev, err := rig.StartLogged(exec.Command(o.bin, "dev", "--dir", filepath.Join(dir, "nodes"), "--resp-port", strconv.Itoa(o.port)), filepath.Join(dir, "dev.log"))
+	dev, err := rig.StartLogged(exec.Command(o.Bin, "dev", "--dir", filepath.Join(dir, "nodes"), "--resp-port", strconv.Itoa(o.port)), filepath.Join(dir, "dev.log"))
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{bin: o.bin, dir: dir, dev: dev}
+	c := &cluster{bin: o.Bin, dir: dir, dev: dev}
 	err = dev.Await(ctx, time.Minute, func() error {
 		if !strings.Contains("\n"+dev.Output(), "\nready") {
 			return errors.New("raftcask dev is not ready: are its ports free?")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/program"
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/rig"
 )
@@ -69,8 +70,8 @@ func compareHealing(ctx context.Context, c *cluster, o options, conditions strin
 		fmt.Fprintf(&b, "| %s | %.2f | %d | %.1f | %.1f | %.0f |\n", r.name, r.took.Seconds()/float64(o.rounds), len(r.writes), r.quantile(0.5), r.quantile(0.99), r.writes[len(r.writes)-1].Seconds()*1000)
 	}
 	took, delay := heal.took.Seconds()/join.took.Seconds(), heal.quantile(0.99)/idle.quantile(0.99)
-	fmt.Fprintf(&b, "\n- A healing takes **%.2f** times as long as a join (target 1.5 or less: %s).\n", took, verdict[took <= 1.5])
-	fmt.Fprintf(&b, "- It makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, verdict[delay <= 2])
+	fmt.Fprintf(&b, "\n- A healing takes **%.2f** times as long as a join (target 1.5 or less: %s).\n", took, program.Verdict(took <= 1.5))
+	fmt.Fprintf(&b, "- It makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, program.Verdict(delay <= 2))
 	fmt.Fprintf(&b, "- Three idle nodes wrote **%d** bytes to the disk in %v.\n", written, quietTime)
 	return b.String(), nil
 }

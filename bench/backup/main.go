@@ -10,7 +10,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -24,7 +23,7 @@ import (
 )
 
 type options struct {
-	bin, dir, out     string
+	program.Subject
 	mib, port, rounds int
 	heal              bool
 }
@@ -32,11 +31,7 @@ type options struct {
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
 
 func parse(args []string, stderr io.Writer) (o options, err error) {
-	f := flag.NewFlagSet("backup", flag.ContinueOnError)
-	f.SetOutput(stderr)
-	f.StringVar(&o.bin, "raftcask", "../bin/raftcask", "the program")
-	f.StringVar(&o.dir, "dir", os.TempDir(), "directory on the disk to measure; it needs room for five times the data")
-	f.StringVar(&o.out, "out", "results/backup.md", "file for the result")
+	f := o.Flags("backup", "room for five times the data", stderr)
 	f.IntVar(&o.mib, "mib", 2048, "size of the data")
 	f.IntVar(&o.port, "port", 18379, "RESP port of the first node")
 	f.IntVar(&o.rounds, "rounds", 2, "how often each backup runs")
@@ -49,7 +44,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 }
 
 func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
-	dir, err := os.MkdirTemp(o.dir, "raftcask-bench-")
+	dir, err := os.MkdirTemp(o.Dir, "raftcask-bench-")
 	if err != nil {
 		return err
 	}
@@ -72,11 +67,8 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	_, err = io.WriteString(stdout, text)
-	return errors.Join(err, os.WriteFile(o.out, []byte(text), 0o644))
+	return o.Report(stdout, text)
 }
-
-var verdict = map[bool]string{true: "met", false: "missed"}
 
 // compareBackups returns the page of results. conditions is its line about the command and the
 // machine.
@@ -118,8 +110,8 @@ func compareBackups(ctx context.Context, c *cluster, o options, conditions strin
 	}
 	speed, delay := local.took.Seconds()/full.took.Seconds(), remote.quantile(0.99)/idle.quantile(0.99)
 	fmt.Fprintf(&b, "\nMemory is resident and anonymous, read every %v. The second run into a directory verifies all data, and copies only what is new.\n\n", sampleEvery)
-	fmt.Fprintf(&b, "- `backup DIR --full-speed` has **%.2f** times the speed of the local backup (target 0.5 or more: %s).\n", speed, verdict[speed >= 0.5])
-	fmt.Fprintf(&b, "- `backup DIR` makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, verdict[delay <= 2])
+	fmt.Fprintf(&b, "- `backup DIR --full-speed` has **%.2f** times the speed of the local backup (target 0.5 or more: %s).\n", speed, program.Verdict(speed >= 0.5))
+	fmt.Fprintf(&b, "- `backup DIR` makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, program.Verdict(delay <= 2))
 	return b.String(), nil
 }
 

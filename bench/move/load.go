@@ -20,7 +20,8 @@ const (
 	writesPerBatch     = 20
 )
 
-// fillKeys makes the keys ARGV[1] to ARGV[2]. The last two digits of its number give a key its type.
+// fillKeys makes the keys ARGV[1] to ARGV[2]. The last two digits of its number give a key its
+// type.
 const fillKeys = `for i = tonumber(ARGV[1]), tonumber(ARGV[2]) do
 	local key, kind, text = 'key:' .. i, i % 100, redis.sha1hex(i)
 	if kind == 0 then

@@ -9,7 +9,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -23,7 +22,7 @@ import (
 const targetLag, targetPause = 500 * time.Millisecond, 2 * time.Second
 
 type options struct {
-	bin, dir, out     string
+	program.Subject
 	keys, queue, port int
 	follow            time.Duration
 }
@@ -31,11 +30,7 @@ type options struct {
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
 
 func parse(args []string, stderr io.Writer) (o options, err error) {
-	f := flag.NewFlagSet("move", flag.ContinueOnError)
-	f.SetOutput(stderr)
-	f.StringVar(&o.bin, "raftcask", "../bin/raftcask", "the program")
-	f.StringVar(&o.dir, "dir", os.TempDir(), "directory on the disk to measure")
-	f.StringVar(&o.out, "out", "results/move.md", "file for the result")
+	f := o.Flags("move", "room for three nodes and two Redis servers", stderr)
 	f.IntVar(&o.keys, "keys", 1_000_000, "keys of all types")
 	f.IntVar(&o.queue, "queue", 100_000, "jobs in the queue")
 	f.IntVar(&o.port, "port", 18379, "RESP port of the first node; Redis gets those 50 and 51 higher")
@@ -54,7 +49,7 @@ type size struct {
 }
 
 func measure(ctx context.Context, o options, stdout io.Writer) error {
-	host := machine.Describe(ctx, o.dir)
+	host := machine.Describe(ctx, o.Dir)
 	var rows []row
 	for _, s := range []size{{o.keys / 10, o.queue, true}, {o.keys / 10, 10 * o.queue, false}, {o.keys, o.queue, false}} {
 		some, err := run(ctx, o, s)
@@ -67,8 +62,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) error {
 		rows = append(rows, some...)
 	}
 	text := page(o, host, rows)
-	_, err := io.WriteString(stdout, text)
-	return errors.Join(err, os.WriteFile(o.out, []byte(text), 0o644))
+	return o.Report(stdout, text)
 }
 
 // row is one move.
@@ -86,8 +80,6 @@ func (r row) String() string {
 		r.verb, r.keys, r.queue, r.rate, r.ready.Seconds(), r.lag.Seconds(), r.queueLag.Seconds(), r.pause.Seconds(), r.peakKiB>>10, r.load)
 }
 
-var verdict = map[bool]string{true: "met", false: "missed"}
-
 func page(o options, host machine.Machine, rows []row) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# A move from Redis, and back\n\nHalf of the keys are strings, one in a hundred is a stream with a group, and the others are small hashes, "+
@@ -102,8 +94,8 @@ func page(o options, host machine.Machine, rows []row) string {
 	}
 	small, long, full := rows[0], rows[2], rows[3]
 	fmt.Fprintf(&b, "\n- With %d keys, a key lags by **%.2f** s (target %v or less: %s), and the queue by **%.2f** s (%s).\n",
-		full.keys, full.lag.Seconds(), targetLag, verdict[full.lag <= targetLag], full.queueLag.Seconds(), verdict[full.queueLag <= targetLag])
-	fmt.Fprintf(&b, "- The pause is **%.2f** s (target %v or less: %s).\n", full.pause.Seconds(), targetPause, verdict[full.pause <= targetPause])
+		full.keys, full.lag.Seconds(), targetLag, program.Verdict(full.lag <= targetLag), full.queueLag.Seconds(), program.Verdict(full.queueLag <= targetLag))
+	fmt.Fprintf(&b, "- The pause is **%.2f** s (target %v or less: %s).\n", full.pause.Seconds(), targetPause, program.Verdict(full.pause <= targetPause))
 	fmt.Fprintf(&b, "- Ten times the queue makes the pause **%.1f** times as long.\n", long.pause.Seconds()/small.pause.Seconds())
 	fmt.Fprintf(&b, "- The command takes **%.1f** times the memory for ten times the keys, and **%.1f** times for ten times the queue.\n",
 		float64(full.peakKiB)/float64(small.peakKiB), float64(long.peakKiB)/float64(small.peakKiB))

@@ -32,11 +32,11 @@ type servers struct {
 // run fills a Redis, and moves its data into a new cluster.
 func run(ctx context.Context, o options, s size) (rows []row, err error) {
 	all := &servers{options: o}
-	if all.dir, err = os.MkdirTemp(o.dir, "raftcask-bench-"); err != nil {
+	if all.dir, err = os.MkdirTemp(o.Dir, "raftcask-bench-"); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, all.stop()) }()
-	cluster, err := all.start(ctx, o.port, o.bin, "dev", "--dir", filepath.Join(all.dir, "nodes"), "--resp-port", strconv.Itoa(o.port))
+	cluster, err := all.start(ctx, o.port, o.Bin, "dev", "--dir", filepath.Join(all.dir, "nodes"), "--resp-port", strconv.Itoa(o.port))
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -23,10 +22,10 @@ import (
 )
 
 type options struct {
-	bin, dir, out string
-	sizes         []int // numbers of keys, ascending
-	port          int
-	writeTime     time.Duration // of each load of writes
+	program.Subject
+	sizes     []int // numbers of keys, ascending
+	port      int
+	writeTime time.Duration // of each load of writes
 }
 
 // result describes the node at one size.
@@ -41,11 +40,7 @@ type result struct {
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
 
 func parse(args []string, stderr io.Writer) (o options, err error) {
-	f := flag.NewFlagSet("sizes", flag.ContinueOnError)
-	f.SetOutput(stderr)
-	f.StringVar(&o.bin, "raftcask", "../bin/raftcask", "the program")
-	f.StringVar(&o.dir, "dir", os.TempDir(), "directory on the disk to measure; it needs about 100 bytes for each key")
-	f.StringVar(&o.out, "out", "results/sizes.md", "file for the result")
+	f := o.Flags("sizes", "about 100 bytes for each key", stderr)
 	f.IntVar(&o.port, "port", 18379, "RESP port of the node, which also takes the three ports after it")
 	f.DurationVar(&o.writeTime, "time", 3*time.Second, "length of each load of writes")
 	sizes := f.String("keys", "1000000,10000000,100000000", "numbers of keys, ascending")
@@ -66,13 +61,13 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 }
 
 func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
-	dir, err := os.MkdirTemp(o.dir, "raftcask-bench-")
+	dir, err := os.MkdirTemp(o.Dir, "raftcask-bench-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	host := machine.Describe(ctx, dir)
-	n := &node{bin: o.bin, dir: dir, port: o.port}
+	n := &node{bin: o.Bin, dir: dir, port: o.port}
 	defer n.end(syscall.SIGKILL)
 	if _, err := n.start(ctx); err != nil {
 		return err
@@ -94,7 +89,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		}
 		results = append(results, r)
 		// The next size may be too large for this machine.
-		if err := os.WriteFile(o.out, []byte(report(o, host, results)), 0o644); err != nil {
+		if err := os.WriteFile(o.Out, []byte(report(o, host, results)), 0o644); err != nil {
 			return err
 		}
 	}
