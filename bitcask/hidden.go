@@ -20,19 +20,19 @@ func (s *Store) CountKeys() (c KeyCount) {
 	if s.visible.segments == nil {
 		return c
 	}
-	keys := s.visible.keys
-	c.Hidden, c.Strays = keyspace.Split(keys.Reserved(), s.hasLocked)
+	all := s.visible.keys.Counts()
+	c.Hidden, c.Strays = keyspace.Split(all.Reserved, s.hasLocked)
 	census := s.censusLocked()
 	for _, db := range census.Databases[1:] {
 		c.Hidden -= db.Keys
 	}
-	c.Visible = keys.Len() - c.Hidden
+	c.Visible = all.Keys - c.Hidden
 	if census.Stale > 0 { // the stale keys of database 0 do not look hidden
 		c.Visible = 0
 		for _, db := range census.Databases {
 			c.Visible += db.Keys
 		}
-		c.Hidden = keys.Len() - c.Visible
+		c.Hidden = all.Keys - c.Visible
 	}
 	return c
 }
@@ -47,9 +47,10 @@ func (s *Store) Census() keyspace.Census {
 func (s *Store) censusLocked() keyspace.Census {
 	c := s.visible.keys.Census()
 	if !keyspace.RuleOf(s.hasLocked).Whole { // then what looks like a key of a database is a stray
-		_, strays := keyspace.Split(s.visible.keys.Reserved(), s.hasLocked)
+		all := s.visible.keys.Counts()
+		_, strays := keyspace.Split(all.Reserved, s.hasLocked)
 		c.Databases[0].Keys += strays
-		c.Databases[0].Expiring = s.visible.keys.Expiring()
+		c.Databases[0].Expiring = all.Expiring
 		clear(c.Databases[1:])
 	}
 	return c

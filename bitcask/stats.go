@@ -113,7 +113,8 @@ func (s *Store) Stats() Stats {
 		st.DeadBytes += seg.deadBytes()
 	}
 	if keys := s.visible.keys; s.visible.segments != nil {
-		st.Keys, st.Expiring, st.KeydirBytes = keys.Len(), keys.Expiring(), keys.Bytes()
+		all := keys.Counts()
+		st.Keys, st.Expiring, st.KeydirBytes = all.Keys, all.Expiring, keys.Bytes()
 	}
 	if o := s.visible.orders; o.isComplete() {
 		st.OrderBytes = o.keys.Bytes() + o.queues.Bytes() + o.expiries.Bytes() + o.timers.Bytes()

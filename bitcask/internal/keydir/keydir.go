@@ -246,20 +246,26 @@ func (d *Keydir) Compact() {
 	}
 }
 
-// Len is the number of keys, without tombstones. Concurrent changes may be counted or not.
-func (d *Keydir) Len() int {
-	return d.sum(func(s *shard) int { return s.keys })
+// Counts are numbers of keys, without tombstones.
+type Counts struct {
+	Keys     int
+	Expiring int // those that have an expiry
+	Reserved int // those that begin with keyspace.Prefix
 }
 
-// Expiring is the number of keys that have an expiry, without tombstones.
-func (d *Keydir) Expiring() int {
-	return d.sum(func(s *shard) int { return s.expiring })
+// Counts visits every shard. Concurrent changes may be counted or not.
+func (d *Keydir) Counts() (c Counts) {
+	for i := range d.shards {
+		s := &d.shards[i]
+		s.mu.RLock()
+		c = Counts{c.Keys + s.keys, c.Expiring + s.expiring, c.Reserved + s.reserved}
+		s.mu.RUnlock()
+	}
+	return c
 }
 
-// Reserved is the number of keys that begin with keyspace.Prefix, without tombstones.
-func (d *Keydir) Reserved() int {
-	return d.sum(func(s *shard) int { return s.reserved })
-}
+// Len is the number of keys.
+func (d *Keydir) Len() int { return d.Counts().Keys }
 
 // Census counts the records, without tombstones. Database 0 gets the keys that do not begin with
 // keyspace.Prefix. Stale keys count for no database.
@@ -287,16 +293,6 @@ func (d *Keydir) census() (c keyspace.Census) {
 		s.mu.RUnlock()
 	}
 	return c
-}
-
-func (d *Keydir) sum(count func(s *shard) int) (n int) {
-	for i := range d.shards {
-		s := &d.shards[i]
-		s.mu.RLock()
-		n += count(s)
-		s.mu.RUnlock()
-	}
-	return n
 }
 
 // Bytes is the memory held outside the Go heap, copies for open views included.

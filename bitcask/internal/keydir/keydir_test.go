@@ -87,8 +87,8 @@ func compare(t *testing.T, d *Keydir, model map[string]Item) {
 			}
 		}
 	}
-	if d.Len() != keys || d.Expiring() != expiring {
-		t.Fatalf("Len %d and Expiring %d, want %d and %d", d.Len(), d.Expiring(), keys, expiring)
+	if d.Len() != keys || d.Counts().Expiring != expiring {
+		t.Fatalf("Len %d and Expiring %d, want %d and %d", d.Len(), d.Counts().Expiring, keys, expiring)
 	}
 	view := d.View()
 	defer view.Close()
