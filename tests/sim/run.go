@@ -16,7 +16,7 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
-// runLimit ends a run whose clock stands still. An ordinary run takes ten seconds.
+// runLimit ends a run whose clock stands still. An ordinary run takes half a minute.
 const runLimit = 10 * time.Minute
 
 // outcome is a finished run.
@@ -38,7 +38,7 @@ func (p program) run(seed uint64, keepLog bool) (outcome, error) {
 	defer cancel()
 	var log bytes.Buffer
 	cmd := exec.CommandContext(ctx, p.path, "-test.run=^TestRun$")
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1", fmt.Sprintf("%s=%d", report.SeedVariable, seed))
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1,gcshrinkstackoff=1", fmt.Sprintf("%s=%d", report.SeedVariable, seed))
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the goroutines
 	cmd.Stderr, cmd.WaitDelay = &log, 10*time.Second
 	if err := p.countInto(cmd, seed); err != nil {

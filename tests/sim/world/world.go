@@ -177,7 +177,7 @@ func (w *world) tick() {
 			m.supervise()
 		}
 		w.sample()
-		if i%50 == 0 {
+		if i%100 == 0 {
 			synctest.Wait() // a collection empties sync.Pools, so it must come at the same point in each replay
 			runtime.GC()
 		}

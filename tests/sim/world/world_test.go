@@ -15,8 +15,8 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Skip("make sim runs it")
 	}
-	// An endless loop meets no garbage collector. This ends it, with its stack, before it has used up
-	// the machine. An ordinary run needs about 1 GiB.
+	// An endless loop meets no garbage collector. This ends it, with its stack, before it has used
+	// up the machine. An ordinary run needs up to 2 GiB.
 	const memoryBytes = 6 << 30
 	_ = syscall.Setrlimit(syscall.RLIMIT_DATA, &syscall.Rlimit{Cur: memoryBytes, Max: memoryBytes}) // the limit may be lower already
 	Run(t, seed)
