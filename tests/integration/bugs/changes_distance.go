@@ -56,6 +56,14 @@ var distanceChanges = []change{
 	{"far-voters-end-each-others-elections", "cluster/internal/saferaft TestFarVoterLeavesItsCandidateTheTimeToWin", `gives up its candidate`, edits{
 		{"cluster/internal/saferaft/silence.go", `s.heartbeat+slow`, `s.heartbeat`},
 	}},
+	// The news of a commit waits for the answer to the last one.
+	{"far-news-takes-turns", "cluster/internal/saferaft TestFarWatcherDoesNotWaitForTheNewsOfAnEarlierCommit", `the news of 1 commits`, edits{
+		{"cluster/internal/saferaft/commits.go", `to.wire != nil && t.far(to.id)`, `false`},
+	}},
+	// The lease clock stands still for a part of each round trip, so a dead holder's lock ends late.
+	{"far-ticks-wait-for-ends", "cluster/propose TestDeadHoldersLockEndsOnTimeBetweenFarNodes", `has ended after`, edits{
+		{"cluster/propose/leases.go", `beside.Go(func() { p.tickLeaseClock(ctx, ticks) })`, ``},
+	}},
 	// Large entries pile up on a slow network.
 	{"far-entries-of-any-size", "cluster/propose TestFewLargeEntriesOverlap", `large entries are in flight`, edits{
 		{overlap, `bytes < overlapBytes`, `bytes >= 0`},

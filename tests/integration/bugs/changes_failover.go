@@ -38,6 +38,10 @@ var failoverChanges = []change{
 	{"silence-without-agreement", "cluster TestSilentLeaderIsReplacedByAgreement", `never agreed`, edits{
 		{"cluster/internal/saferaft/silence.go", `delay > 0 && watch.lost()`, `false`},
 	}},
+	// A node that restarts raft tells its clients at once that the outcome of their writes is unknown.
+	{"restart-gives-up-on-writes", "cluster TestWriteInDoubtOutlivesARestartOfRaft", `the write ended with`, edits{
+		{"cluster/group.go", `old.makeWay()`, `old.stop()`},
+	}},
 	// Nodes of release 0.3 get a question that they do not know.
 	{"failover-below-its-level", "cluster TestLowerLevelFailsOverByTimeout", `asked each other`, edits{
 		{"cluster/failover.go", `s.group.Level() < failoverLevel`, `s.group.Level() < 0`},

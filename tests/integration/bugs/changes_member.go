@@ -32,7 +32,7 @@ var memberChanges = []change{
 		{"cluster/internal/saferaft/silence.go", `last := t.Replicated.Get()`, `last := time.Now()`},
 	}},
 	// A node answers for another one that had its address before.
-	{"anybody-answers", "tests/integration TestNodeDoesNotAnswerForTheOneThatLivedThere", `two of five nodes acknowledged a write`, edits{
+	{"anybody-answers", "transport TestMessageForAnotherNodeIsRefused", `call: `, edits{
 		{"transport/hello.go", `if h.To != p.cfg.NodeID {`, `if false {`},
 	}},
 	// A node judges by itself whether it is ready, and does not ask the leader.

@@ -1,7 +1,7 @@
 package main
 
-// judgedChanges measure the judges of the simulation. Healing, a later write or a lucky moment hides
-// most of these bugs from clients.
+// judgedChanges measure the judges of the simulation. Healing, a later write or a lucky moment
+// hides most of these bugs from clients.
 var judgedChanges = []change{
 	// The leader takes a sync to cover what was written while it ran.
 	{"sync-covers-later-writes", simulation, `on the disks|same after a crash`, edits{
@@ -44,7 +44,8 @@ var judgedChanges = []change{
 		{"bitcask/merger.go", `flags := disk.FlagVersion | `, `r.ExpireAt = 0
 	flags := disk.FlagVersion | `},
 	}},
-	// A field expires by the clock of the node that reads it, and can come back under another leader.
+	// A field expires by the clock of the node that reads it, and can come back under another
+	// leader.
 	{"field-expiry-not-logged", simulation, `stays expired`, edits{
 		{"command/hash_expire.go", `if h.Died() > 0 && (only == nil`, `if false && (only == nil`},
 	}},

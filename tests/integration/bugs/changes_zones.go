@@ -16,6 +16,10 @@ var zoneChanges = []change{
 	{"vote-moves-backwards", "cluster/internal/placement TestNoStepOfItsOwnCostsTheClusterAnything", `can lose fewer nodes`, edits{
 		{placement, `now.placeable().promote().demote().steps`, `now.placeable().demote().promote().steps`},
 	}},
+	// A standby without a zone keeps every vote where it is.
+	{"unknown-zone-blocks-moves", "cluster/internal/placement TestWhoVotesInTheEnd", `nor does an unknown zone`, edits{
+		{placement, `m.Voter || m.Zone != ""`, `true`},
+	}},
 	// Vote after vote moves to nodes that have only just started.
 	{"votes-move-to-newcomers", "cluster TestShortLivedZonesDoNotStopTheCluster", `nobody leads|zones_test.go:\d+: `, edits{
 		{placement, `if now.count(Steady) < now.voters() {`, `if false {`},
