@@ -349,9 +349,10 @@ func (s *Store) addPlaceLocked(seg *segment, index uint64, at disk.Place) {
 // slowSync is the time from which on a sync is slow.
 const slowSync = 100 * time.Millisecond
 
-// sealsLater reports whether the active segment should grow to a size although it is full. A rotation
-// needs five syncs, and on a throttled disk these would hold up the renewals of a cluster's locks.
-// So the segment may grow by half of SegmentBytes, in the hope that the disk recovers meanwhile.
+// sealsLater reports whether the active segment should grow to a size although it is full. A
+// rotation needs five syncs, and on a throttled disk these would hold up the renewals of a
+// cluster's locks. So the segment may grow by half of SegmentBytes, in the hope that the disk
+// recovers meanwhile.
 func (s *Store) sealsLater(size int64) bool {
 	return s.opts.Replicated && time.Duration(s.syncs.last.Load()) >= slowSync && size <= min(s.appender.sealAt+s.opts.SegmentBytes/2, maxSegmentBytes)
 }

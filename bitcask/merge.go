@@ -23,8 +23,8 @@ type merges struct {
 	// (holdMerging).
 	giveWay  atomic.Pointer[context.CancelCauseFunc]
 	adopting atomic.Int32 // number of Adopt calls that wait for the mutex merging
-	// adoptsNext is locked while Adopt waits for the mutex merging. Otherwise work that has given way
-	// could take that mutex again and again, before Adopt gets to run.
+	// adoptsNext is locked while Adopt waits for the mutex merging. Otherwise work that has given
+	// way could take that mutex again and again, before Adopt gets to run.
 	adoptsNext sync.Mutex
 }
 
@@ -297,7 +297,8 @@ func (s *Store) Merge(ctx context.Context) error {
 			}
 			leftOut = errors.Join(leftOut, err)
 		}
-		// A background merge may still have the reserve, and the caller's next write would be refused.
+		// A background merge may still have the reserve, and the caller's next write would be
+		// refused.
 		s.spare.making.Lock()
 		defer s.spare.making.Unlock()
 		// Make the missing hints only after all merges. On a full disk makeRoom drops hints to free

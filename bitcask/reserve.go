@@ -283,8 +283,8 @@ func (s *Store) dropHints() (dropped bool) {
 
 // emptiest returns the segment with the fewest live bytes among those that are at least
 // minDeadPercent dead, or nil if there are none. One of them can be the active segment, which
-// mergeAlone seals. Segments that free next to nothing come last: each delete makes a new one, and its
-// merge may take more room than it frees.
+// mergeAlone seals. Segments that free next to nothing come last: each delete makes a new one, and
+// its merge may take more room than it frees.
 func (s *Store) emptiest(minDeadPercent int64) (found *segment) {
 	limits := s.tombstoneLimits()
 	s.log.mu.RLock()

@@ -75,8 +75,8 @@ func (s *Store) scrubPass(spend func(int64) error) (report ScrubReport, err erro
 	return report, nil
 }
 
-// ReadAgain repeats the reads that the disk has failed, and reports whether all of them succeed now.
-// Such places no longer count as damage. Merges call it too.
+// ReadAgain repeats the reads that the disk has failed, and reports whether all of them succeed
+// now. Such places no longer count as damage. Merges call it too.
 func (s *Store) ReadAgain() (recovered bool) {
 	s.files.mu.Lock()
 	s.visible.RLock()

@@ -165,7 +165,8 @@ type fileState struct {
 	manifest disk.Manifest
 	// pinned holds the segments of saved checkpoints, by id. Whoever changes it holds mu and pins.
 	pinned map[uint32]*segment
-	// pins lets Stats read pinned while another goroutine holds mu across the syncs of the manifest.
+	// pins lets Stats read pinned while another goroutine holds mu across the syncs of the
+	// manifest.
 	pins sync.Mutex
 }
 

@@ -11,9 +11,9 @@ import (
 
 // An embedded store that has filled its volume must be able to free itself. That takes room for the
 // deletes (logreserve.go), and for the merge of one segment (reserve.go). So segments are small
-// compared with the room that the store can get, and on a volume that is nearly full, puts go on only
-// when both reserves are there. A node fits its sizes to its volume itself, and its leader decides
-// which writes there is room for.
+// compared with the room that the store can get, and on a volume that is nearly full, puts go on
+// only when both reserves are there. A node fits its sizes to its volume itself, and its leader
+// decides which writes there is room for.
 
 const (
 	// segmentsOfRoom: a segment takes at most this share of the store's size and the free space

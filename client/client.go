@@ -124,9 +124,9 @@ type Options struct {
 	// 10 s.
 	Timeout time.Duration
 	// AttemptTimeout limits one try: how long a node may take to answer. Default 3 s. Each MiB that
-	// is sent adds 100 ms, and a write whose answer was late gets twice the time with its next try. A
-	// node gives up a write after about 2 s, or later if its disks are slow, and answers UNKNOWN. If
-	// the client gives up first, a slow write may still be applied afterwards. A longer
+	// is sent adds 100 ms, and a write whose answer was late gets twice the time with its next try.
+	// A node gives up a write after about 2 s, or later if its disks are slow, and answers UNKNOWN.
+	// If the client gives up first, a slow write may still be applied afterwards. A longer
 	// AttemptTimeout delays the next try if a node hangs.
 	//
 	// A long command may take longer, up to Timeout. A write goes on at the leader, and the client

@@ -124,7 +124,8 @@ func (rs *receipts) noteRefusal(r *request, o *outcome) {
 	}
 }
 
-// foundNothing is what a blocking command gets in place of nil if full disks cannot settle its number.
+// foundNothing is what a blocking command gets in place of nil if full disks cannot settle its
+// number.
 const foundNothing errorReply = "TRYAGAIN not applied: the disks are full; this copy has found nothing, and its number stays open"
 
 // noteEmptyWaits takes foundNothing for nil. The client sends each number once, so no copy is left.

@@ -62,8 +62,8 @@ func (g *Group) foundDamage() error {
 	return nil
 }
 
-// forgetPassedDamage takes back the report of a place that can be read again. Storage that all nodes
-// share may fail for all at once, and then no intact node would be left to heal them.
+// forgetPassedDamage takes back the report of a place that can be read again. Storage that all
+// nodes share may fail for all at once, and then no intact node would be left to heal them.
 func (g *Group) forgetPassedDamage() {
 	if err := g.damage.Load(); err != nil && errors.Is(*err, vfs.ErrUnreadable) && g.store.ReadAgain() {
 		g.damage.Store(nil)
@@ -166,7 +166,8 @@ func (n *Node) stopIfDamaged(ctx context.Context) {
 		if err := n.group.Transfer(ctx, intact[0]); err != nil {
 			n.log.Warn("leadership was not handed to a node without damage", "to", intact[0], "error", err)
 		} else {
-			// Healing closes the connections, so first let the new leader answer the commands that wait.
+			// Healing closes the connections, so first let the new leader answer the commands that
+			// wait.
 			n.looked.Store(0)
 			return
 		}

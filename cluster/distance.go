@@ -10,14 +10,14 @@ import (
 // One rule says when the next entry, confirmation round or message with forwarded writes leaves.
 // Between nodes that are close together, it waits for the answer to the last one, and takes more
 // requests meanwhile: a sync and the processors cost more than the wait. Where the round trip
-// dominates, it leaves after a fraction of the round trip, the gap. No guarantee depends on the gap,
-// so nodes need not agree on it.
+// dominates, it leaves after a fraction of the round trip, the gap. No guarantee depends on the
+// gap, so nodes need not agree on it.
 
 const (
 	// farTrip is the shortest round trip at which requests overlap. Go's timers are no finer.
 	farTrip = time.Millisecond
-	// gapsPerTrip: a request waits a twenty-fourth of a round trip on average, and the entries of one
-	// round trip and one sync fit into one request of raft (saferaft.MaxAppendEntries).
+	// gapsPerTrip: a request waits a twenty-fourth of a round trip on average, and the entries of
+	// one round trip and one sync fit into one request of raft (saferaft.MaxAppendEntries).
 	gapsPerTrip = 12
 )
 
@@ -34,8 +34,8 @@ func gapFor(trip, sync time.Duration) time.Duration {
 // gaps has the present gaps. Reads need no sync.
 type gaps struct{ writes, reads atomic.Int64 }
 
-// Gap returns the time after which the next writes may follow those that are not answered yet. It is
-// 0 if the leader and a majority are so close that they should wait for the answer.
+// Gap returns the time after which the next writes may follow those that are not answered yet. It
+// is 0 if the leader and a majority are so close that they should wait for the answer.
 func (g *Group) Gap() time.Duration { return time.Duration(g.gaps.writes.Load()) }
 
 // readGap is Gap for the questions of reads.

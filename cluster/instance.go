@@ -180,7 +180,8 @@ func (s *raftInstance) stop() {
 	s.proposer.Shutdown(shutdownGrace)
 }
 
-// makeWay is stop for an instance that gets a successor. Writes in flight go on waiting for their outcome.
+// makeWay is stop for an instance that gets a successor. Writes in flight go on waiting for their
+// outcome.
 func (s *raftInstance) makeWay() {
 	s.stopRaft()
 	s.group.workers.Go(func() {

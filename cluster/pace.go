@@ -9,9 +9,9 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Slow is not broken. The fixed time limits fit a disk that syncs within milliseconds, and nodes that
-// are close together. Each node measures its syncs, and learns those of the others, and the round
-// trips, from their answers (roundtrips.go). Three things follow from these values:
+// Slow is not broken. The fixed time limits fit a disk that syncs within milliseconds, and nodes
+// that are close together. Each node measures its syncs, and learns those of the others, and the
+// round trips, from their answers (roundtrips.go). Three things follow from these values:
 //
 //   - Whoever waits for a commit waits longer, by the slack.
 //   - Elections get the time that their syncs and round trips need (saferaft.Patience).
@@ -46,7 +46,8 @@ func (g *Group) slackFor(commit time.Duration) time.Duration {
 	return max(commitsPerWrite*commit-g.cfg.Timing.Heartbeat, 0)
 }
 
-// speeds has the voters that take part and have answered lately, and this node even if it has no vote.
+// speeds has the voters that take part and have answered lately, and this node even if it has no
+// vote.
 type speeds struct {
 	self   string
 	voters []string // all of them
@@ -135,7 +136,8 @@ func (g *Group) followPace() {
 	every(g.ctx, paceLook, func() {
 		v := g.speeds()
 		leader, _, _, _ := g.Leader()
-		// The slack falls late: whoever has waited for a slow leader needs time to reach the next one.
+		// The slack falls late: whoever has waited for a slow leader needs time to reach the next
+		// one.
 		if slack := g.slackFor(v.commit(leader)); slack >= g.Slack() || time.Since(set) >= wait.Election {
 			g.slack.Store(int64(slack))
 			set = time.Now()
@@ -170,7 +172,8 @@ func (g *Group) takeOverTime(id string) time.Duration {
 	return g.cfg.Timing.Heartbeat + g.slackFor(longestAnswer(g.speeds().of[id])*3/2)
 }
 
-// watchPace hands the leadership over while this node's disk is much slower than those of a majority.
+// watchPace hands the leadership over while this node's disk is much slower than those of a
+// majority.
 func (s *raftInstance) watchPace() {
 	g := s.group
 	var since time.Time // when this leader was first seen to be much slower

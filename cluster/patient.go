@@ -67,8 +67,8 @@ func (p *Patient) State() *DiskState {
 }
 
 // Wait returns when the leader has agreed. The caller then passes the result to
-// datadir.BeginHealing. After datadir.ErrReplaced, the files may have changed, and the caller should
-// open them again. Any other error says why the node will not heal.
+// datadir.BeginHealing. After datadir.ErrReplaced, the files may have changed, and the caller
+// should open them again. Any other error says why the node will not heal.
 func (p *Patient) Wait(ctx context.Context) (datadir.Healing, error) {
 	n := p.node
 	own := p.marks.Of[n.ID()]

@@ -16,8 +16,8 @@ import (
 // A node that was set back (marks.go) is sidelined: its raft stops, and it only answers questions.
 // Usually the others have a healthy majority, and it comes back under a new id (heal.go).
 //
-// If too few voters are left for that, the cluster waits. There is one way out without a person, the
-// pardon, by which a cluster comes back from snapshots of all its volumes. The node asks every
+// If too few voters are left for that, the cluster waits. There is one way out without a person,
+// the pardon, by which a cluster comes back from snapshots of all its volumes. The node asks every
 // member that anybody remembers (survey.go). If all of them answer, and the most advanced log of a
 // voter contains all other logs, the node goes on under its old id, on two conditions:
 //
@@ -148,7 +148,8 @@ func (n *Node) resume(pardon datadir.Pardon) {
 		"writes that only the lost states of the directories had are gone", "log_ends_with", pardon.Floor.String())
 }
 
-// onProbation reports whether this node has a pardon, and no leader has brought it up to date since.
+// onProbation reports whether this node has a pardon, and no leader has brought it up to date
+// since.
 func (g *Group) onProbation() bool {
 	pardon := g.identity.Get().Pardon
 	return pardon != nil && g.mark().Term < pardon.Term

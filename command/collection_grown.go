@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// A collection moves when a transaction or script has added moveAfterBytes to it, unless it then
-	// seems to have more than mostMovedBytes.
+	// A collection moves when a transaction or script has added moveAfterBytes to it, unless it
+	// then seems to have more than mostMovedBytes.
 	moveAfterBytes = 32 << 20
 	mostMovedBytes = 192 << 20
 )

@@ -12,8 +12,9 @@ package command
 // The lease clock never gains on the cluster's clock. So a holder that counts from the moment at
 // which it sent its last renewal gives up before its lease ends.
 //
-// Where every commit is slow, ticks are far apart. The record then has the time of a commit, and the
-// lease clock runs at half speed. That needs feature level 4, because all leaders must count alike.
+// Where every commit is slow, ticks are far apart. The record then has the time of a commit, and
+// the lease clock runs at half speed. That needs feature level 4, because all leaders must count
+// alike.
 //
 // Below feature level 2 there is no record, and the lease clock is the cluster's clock.
 

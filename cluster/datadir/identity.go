@@ -33,8 +33,9 @@ var ErrRefused = errors.New("cluster: data directory refused")
 // ErrConfig is a mistake in the configuration, such as a name that no node can have.
 var ErrConfig = errors.New("cluster: configuration")
 
-// RejoinAdvice tells operators what to do with a data directory from which no node may start. Several
-// nodes may print it at the same time, so it must never lead to the deletion of the last copy.
+// RejoinAdvice tells operators what to do with a data directory from which no node may start.
+// Several nodes may print it at the same time, so it must never lead to the deletion of the last
+// copy.
 const RejoinAdvice = rejoinIf + `then keep this directory, ` + rejoinHow
 
 // Rejoin is the advice of earlier releases.

@@ -98,7 +98,8 @@ func refuseContent(fs vfs.FS, dir string) error {
 	return err
 }
 
-// isHalfRestored reports whether a restore has begun in dir, and has not ended. No node has run there.
+// isHalfRestored reports whether a restore has begun in dir, and has not ended. No node has run
+// there.
 func isHalfRestored(fs vfs.FS, dir string) bool {
 	if found, _ := firstContent(fs, dir, ""); found == IdentityFile+".tmp" {
 		return true

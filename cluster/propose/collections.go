@@ -153,7 +153,8 @@ func (tx *Tx) collect(keys [][]byte, patient bool) (unread []byte) {
 	return unread
 }
 
-// trash is the tree.Store of the collector. The keys come from package tree, so writing cannot fail.
+// trash is the tree.Store of the collector. The keys come from package tree, so writing cannot
+// fail.
 type trash struct {
 	tx      *Tx
 	patient bool // otherwise a damaged record counts as missing

@@ -48,8 +48,9 @@ func (p *Proposer) outcomeOf(f *proposal) error {
 	return entryOutcome(err, nil)
 }
 
-// AwaitFates returns when nobody waits for an entry of a closed proposer any more, or when ctx ends.
-// If raft is only restarted, the next instance fills the same log, which still tells their outcome.
+// AwaitFates returns when nobody waits for an entry of a closed proposer any more, or when ctx
+// ends. If raft is only restarted, the next instance fills the same log, which still tells their
+// outcome.
 func (p *Proposer) AwaitFates(ctx context.Context) {
 	for ctx.Err() == nil && len(p.queue.outstanding(time.Time{})) > 0 {
 		wait.For(ctx, doubtLook)

@@ -17,7 +17,8 @@ type Proposal struct {
 	Eval func(tx *Tx, i int)
 	// Bytes is roughly what the operations add to the log.
 	Bytes int64
-	// No operation is evaluated after Deadline, nor after Options.Timeout and the slack. It may be zero.
+	// No operation is evaluated after Deadline, nor after Options.Timeout and the slack. It may be
+	// zero.
 	Deadline time.Time
 	// Patience is how long the caller waits for operations that are proposed, if that is longer.
 	// A deposed leader learns their outcome from the next one.

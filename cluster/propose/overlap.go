@@ -11,8 +11,8 @@ import "time"
 // ones of that term too.
 
 const (
-	// maxOverlapping is the most entries in flight: those that leave after the gap, and as many full
-	// ones as overlapBytes allows.
+	// maxOverlapping is the most entries in flight: those that leave after the gap, and as many
+	// full ones as overlapBytes allows.
 	maxOverlapping = 32
 	// overlapBytes: with so much in flight, Options.InFlight is the limit again. On a slow network,
 	// more entries would only wait there, where their outcome is unknown if their time ends. They

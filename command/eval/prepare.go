@@ -156,8 +156,8 @@ func (p *prepared) Run(tx command.Tx, call *command.Call) command.Reply {
 	return p.engine.answer(tx, call, p.compiled)
 }
 
-// compiled returns the result for code. There is none if Compile has left it out, nor for EVALSHA or
-// FCALL if the code has left the cache since, or was being loaded then. Only a long command may
+// compiled returns the result for code. There is none if Compile has left it out, nor for EVALSHA
+// or FCALL if the code has left the cache since, or was being loaded then. Only a long command may
 // compile much itself.
 func (p *prepared) compiled(tx command.Tx, c code) (*compiled, error) {
 	if r, ok := p.results[c]; ok {

@@ -297,7 +297,8 @@ func (b *blocked) attempt() *command.Reply {
 	}
 }
 
-// try runs the command. As in Redis, a key that gets another type during the wait counts as missing.
+// try runs the command. As in Redis, a key that gets another type during the wait counts as
+// missing.
 func (b *blocked) try() command.Reply {
 	if b.state != waiting {
 		return b.run(b.r.call)

@@ -41,8 +41,8 @@ func (c ClientTLS) open(log *slog.Logger) (*clientTLS, error) {
 }
 
 // config returns the configuration for listeners, nil without TLS. At each connection, it looks for
-// changed files, which takes far less time than the handshake. It calls pace before the costly part,
-// because all clients of a node that has died come at once.
+// changed files, which takes far less time than the handshake. It calls pace before the costly
+// part, because all clients of a node that has died come at once.
 func (t *clientTLS) config(pace func()) *tls.Config {
 	if t == nil {
 		return nil

@@ -20,7 +20,8 @@ func TestIdleWorkersLeaveTheRoomThatFullDisksKeepForDeletes(t *testing.T) {
 		for _, m := range h.machines {
 			m.disk.SetLimit(m.disk.Used() + 200<<10)
 		}
-		// A full leader gives way to a node with room, and merges make some, so the filling goes on.
+		// A full leader gives way to a node with room, and merges make some, so the filling goes
+		// on.
 		for i, refusals := 0, 0; refusals < 20; i++ {
 			if reply := h.leader().do(fmt.Sprintf("SETRANGE filler%d 30000 x", i)); strings.Contains(reply, "full") {
 				refusals++

@@ -98,7 +98,8 @@ func TestWaitersOfANodeThatIsCutOffAreTold(t *testing.T) {
 	})
 }
 
-// TestNodeThatIsCutOffDisconnectsItsListeners, except for those of Sentinel, who wait for just that.
+// TestNodeThatIsCutOffDisconnectsItsListeners, except for those of Sentinel, who wait for just
+// that.
 func TestNodeThatIsCutOffDisconnectsItsListeners(t *testing.T) {
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
@@ -196,7 +197,8 @@ func TestGracefulStopHandsLeadershipOver(t *testing.T) {
 	})
 }
 
-// lag keeps the leader's entries from a follower for a while. The follower still reaches the leader.
+// lag keeps the leader's entries from a follower for a while. The follower still reaches the
+// leader.
 func (r *rack) lag(follower *rackMachine, length time.Duration) {
 	time.AfterFunc(length, r.net.Refuse(r.leader().ip, follower.ip))
 }

@@ -80,7 +80,8 @@ func revisionOf(t *testing.T, c *clientv3.Client) int64 {
 	return must(c.Get(testContext(t), "key"))(t).Header.Revision
 }
 
-// sameHistory compares what a watcher gets from one revision up to another, and the keys of the first.
+// sameHistory compares what a watcher gets from one revision up to another, and the keys of the
+// first.
 func sameHistory(t *testing.T, ours, theirs *clientv3.Client, from, through int64) {
 	t.Helper()
 	var events [2][]*clientv3.Event

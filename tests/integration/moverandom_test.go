@@ -14,8 +14,9 @@ import (
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-// moveCommands are the random commands. S is "small" or "large", as in fillRedis; # is a number below
-// 3,000, and % one below 3. A time to live ends before the cut-over does, or long after the test.
+// moveCommands are the random commands. S is "small" or "large", as in fillRedis; # is a number
+// below 3,000, and % one below 3. A time to live ends before the cut-over does, or long after the
+// test.
 var moveCommands = strings.Split(`SET key:# #; SET key:% # PX 1%; SET key:# # EX 10000#; DEL key:#; INCR key:%; PERSIST key:#; SETRANGE text #00 x
 SELECT %; SELECT 0; SELECT 0; SELECT 0; MOVE key:% %; RENAME key:# key:#; COPY S:list copy REPLACE; COPY S:stream copy REPLACE
 LPUSH S:list # #; RPUSH S:list # %; LPOP S:list; RPOP S:list %; LSET S:list # x; LREM S:list 1 %; LINSERT S:list AFTER x #; LMOVE S:list key:# LEFT RIGHT
@@ -25,7 +26,8 @@ XACK S:stream g #-18446744073709551615; XCLAIM S:stream g c% 0 #-184467440737095
 XGROUP DELCONSUMER S:stream g c%; XGROUP CREATECONSUMER empty g c#; XGROUP SETID empty g #; XSETID empty #; XGROUP CREATE key:# g 0 MKSTREAM
 EVAL redis.call('SADD',KEYS[1],redis.call('INCR',KEYS[2])) 2 scripted count`, "\n")
 
-// randomCommands returns a source of commands, and a function that waits until some more were taken.
+// randomCommands returns a source of commands, and a function that waits until some more were
+// taken.
 func randomCommands(t *testing.T, rng *rand.Rand) (next func() string, await func(n int64)) {
 	lines, holes := strings.Split(strings.Join(moveCommands, ";"), ";"), regexp.MustCompile(`S:|#|%`)
 	var taken atomic.Int64

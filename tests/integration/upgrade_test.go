@@ -316,9 +316,9 @@ func TestRollingUpgradeFromEtcdsAPIAndBack(t *testing.T) {
 	load.StopAndCheckAll(t, c.Nodes...)
 }
 
-// TestRollingUpgradeFromFunctionsAndBack: release 0.5 has feature level 3. Its features work through
-// every node while the versions are mixed, and a node that is upgraded keeps the promise of ONCE
-// under an old leader too.
+// TestRollingUpgradeFromFunctionsAndBack: release 0.5 has feature level 3. Its features work
+// through every node while the versions are mixed, and a node that is upgraded keeps the promise of
+// ONCE under an old leader too.
 func TestRollingUpgradeFromFunctionsAndBack(t *testing.T) {
 	t.Parallel()
 	old, c := harness.Release(t, "0.5"), harness.NewCluster(t, 3)

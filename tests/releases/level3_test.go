@@ -19,12 +19,13 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
-// levelThree is what a release with feature level 3 stores beside that of level 2: the times of hash
-// fields, functions, scripts in records of their own, renewals, etcd's roles, and marks.
+// levelThree is what a release with feature level 3 stores beside that of level 2: the times of
+// hash fields, functions, scripts in records of their own, renewals, etcd's roles, and marks.
 type levelThree struct {
 	Replies   map[string]string // of reads in collectionsDB
 	BriefEnds int64             // the only field of briefHash expires at this time, in ms since 1970
-	// The lease Renewed was granted before the lease Younger, and renewed after it. So it ends later.
+	// The lease Renewed was granted before the lease Younger, and renewed after it. So it ends
+	// later.
 	Renewed, Younger string
 	Rights           string // of etcd's role and its user
 	// Marks has, for each directory, the marks that it remembers by the ids of the nodes.

@@ -77,7 +77,8 @@ const (
 	enoughTime = 4 * time.Hour
 	// In judgesTime of cluster time, each judge must have judged leastJudged cases.
 	judgesTime, leastJudged = 2 * time.Hour, 10
-	// A judge that has excused manyExcused cases must have judged more, however short the search is.
+	// A judge that has excused manyExcused cases must have judged more, however short the search
+	// is.
 	manyExcused = 100
 )
 

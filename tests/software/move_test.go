@@ -13,8 +13,9 @@ import (
 	"testing"
 )
 
-// TestQueuesMoveInAndOutWhileTheyWork follows from-redis.md with real workers: from a Redis into the
-// cluster, and on to another Redis. Each cut-over finds jobs that wait, are scheduled or have failed.
+// TestQueuesMoveInAndOutWhileTheyWork follows from-redis.md with real workers: from a Redis into
+// the cluster, and on to another Redis. Each cut-over finds jobs that wait, are scheduled or have
+// failed.
 func TestQueuesMoveInAndOutWhileTheyWork(t *testing.T) {
 	t.Parallel()
 	binary, addrs := buildProgram(t), startCluster(t)

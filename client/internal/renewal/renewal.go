@@ -50,8 +50,8 @@ func End(sent time.Time, ttl time.Duration) time.Time { return sent.Add(ttl - tt
 // with the end that End has returned, and returns the last one. The function passes reports whether
 // another try can help after an error. The error is nil if ctx has ended.
 //
-// After each patience without an answer, Keep sends a spare, so calls of renew overlap. The disks may
-// only be slow, so it gives a try up only when a later one has succeeded.
+// After each patience without an answer, Keep sends a spare, so calls of renew overlap. The disks
+// may only be slow, so it gives a try up only when a later one has succeeded.
 func Keep(ctx context.Context, until time.Time, ttl time.Duration, renew func(context.Context) error, passes func(error) bool) (time.Time, error) {
 	t := tries{renew: renew, results: make(chan *try)}
 	defer t.running.Wait()
@@ -119,8 +119,8 @@ func (t *tries) begin(ctx context.Context) {
 	})
 }
 
-// end forgets a try that has returned, and after a success all earlier ones. It returns false if the
-// try was given up before.
+// end forgets a try that has returned, and after a success all earlier ones. It returns false if
+// the try was given up before.
 func (t *tries) end(r *try) (wanted bool) {
 	i := slices.Index(t.open, r)
 	if i < 0 {

@@ -73,7 +73,8 @@ func startBubble(t *testing.T, test func(*testing.T)) *bubble {
 	go func() {
 		defer close(b.done)
 		defer func() {
-			// raft never answers some futures when it shuts down. NoLeaks looks for other goroutines.
+			// raft never answers some futures when it shuts down. NoLeaks looks for other
+			// goroutines.
 			if reason := recover(); reason != nil && !strings.Contains(fmt.Sprint(reason), "blocked goroutines remain") {
 				panic(reason)
 			}

@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Between nodes that are far apart, a dozen small entries leave in each round trip. raft's steps are
-// too short for so many: it sends MaxAppendEntries in one request, goes back by one entry after a
-// refusal, and syncs once for each request. This file makes the three steps longer. Each result is a
-// request that raft could have sent with other settings.
+// Between nodes that are far apart, a dozen small entries leave in each round trip. raft's steps
+// are too short for so many: it sends MaxAppendEntries in one request, goes back by one entry after
+// a refusal, and syncs once for each request. This file makes the three steps longer. Each result
+// is a request that raft could have sent with other settings.
 
 const (
 	// With these limits, a follower catches up 40 times as fast as small entries are written.

@@ -147,7 +147,8 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 type teller struct {
 	transport *Transport
 	id        raft.ServerID
-	// wire is nil unless the follower is far away. Then the next news leaves before the last is answered.
+	// wire is nil unless the follower is far away. Then the next news leaves before the last is
+	// answered.
 	wire *wire
 }
 

@@ -19,8 +19,8 @@ var ErrStalled = errors.New("cluster: disk stalled")
 // DiskWatch notices disk operations that hang. In raft, a leader whose disk hangs still sends
 // heartbeats, and so keeps a leadership that it cannot use (hashicorp/raft#503, #614). Here its
 // messages stop after a first limit (transport.go), and another node takes over. That limit grows
-// with the syncs of the others, because it helps nobody to replace a slow leader by a slow one. After
-// a second limit the process ends, because a hanging write cannot be canceled.
+// with the syncs of the others, because it helps nobody to replace a slow leader by a slow one.
+// After a second limit the process ends, because a hanging write cannot be canceled.
 //
 // An append that begins several segments needs dozens of syncs. On a slow disk that may take longer
 // than the second limit, so this one counts from the disk's last answer.
@@ -56,8 +56,8 @@ type SyncTimes struct {
 	// Longest is the longest of the recent syncs, and of the operations that are running. After
 	// syncMemory, a sync counts only through Usual.
 	Longest time.Duration `json:"longest,omitempty"`
-	// Usual is the median of the recent syncs, or the last one if that was shorter. So one sync that
-	// hangs does not change it, and one that is fast again does.
+	// Usual is the median of the recent syncs, or the last one if that was shorter. So one sync
+	// that hangs does not change it, and one that is fast again does.
 	Usual time.Duration `json:"usual,omitempty"`
 	// Count is the number of all syncs so far. It is 0 from a node that has measured none.
 	Count uint64 `json:"count,omitempty"`
@@ -201,8 +201,8 @@ func (w *DiskWatch) Stalled() error {
 	}
 	limit := w.leaderLimit + syncsPerAppend*time.Duration(w.others.Load())
 	if w.lastSync() > limit {
-		// Otherwise each sync would end just before the others elect a leader, and the next one would
-		// stop the heartbeats again.
+		// Otherwise each sync would end just before the others elect a leader, and the next one
+		// would stop the heartbeats again.
 		limit = w.leaderLimit / 8
 	}
 	if what, age := w.oldest(); age > limit {

@@ -18,8 +18,8 @@ import (
 // confirm). If this node votes for another node at the same moment, the old leader steps down one
 // time-out later, as if the answer had been delayed.
 //
-// If raft is busy with one request for longer than Timing.StallLimit and the syncs of an append, the
-// transport stops answering for it, so that the leader notices.
+// If raft is busy with one request for longer than Timing.StallLimit and the syncs of an append,
+// the transport stops answering for it, so that the leader notices.
 
 // heartbeatWait is how long a heartbeat waits for raft. An idle raft takes it immediately, and
 // learns that its leader is alive.

@@ -55,7 +55,8 @@ func (p *Patience) Now() time.Duration {
 	return min(max(patienceFactor*max(p.longest[0], p.longest[1]), p.usual), patienceLimit*p.usual)
 }
 
-// SetPace tells how long a sync and a round trip usually take among the nodes that an election needs.
+// SetPace tells how long a sync and a round trip usually take among the nodes that an election
+// needs.
 func (p *Patience) SetPace(sync, trip time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 )
 
 // A follower that is far away gets the next request before it has answered the last one. Otherwise
-// an entry would wait for the rest of a round trip, and then for its own. The requests travel on one
-// connection in the binary form, and any release that knows this form answers them in order.
+// an entry would wait for the rest of a round trip, and then for its own. The requests travel on
+// one connection in the binary form, and any release that knows this form answers them in order.
 //
 // Raft's safety does not depend on how many requests are under way. Each one names the entry before
 // its own, and the follower accepts it only if it has that entry. So a yes proves that the follower
@@ -23,17 +23,19 @@ import (
 // leader's guards for single requests hold like this:
 //
 //   - A leader whose disk hangs sends nothing (DiskWatch), a deposed one sends no more entries
-//     (resume.go), and a node hears that it loses its vote only when this is committed (removal.go).
-//     Each request passes these checks after raft has built it, and before it is written.
-//   - raft gets a yes only when the leader has synced the entries too (overlap.go). Each request has
-//     its own mark. One goroutine gives raft the answers, in order.
+//     (resume.go), and a node hears that it loses its vote only when this is committed
+//     (removal.go). Each request passes these checks after raft has built it, and before it is
+//     written.
+//   - raft gets a yes only when the leader has synced the entries too (overlap.go). Each request
+//     has its own mark. One goroutine gives raft the answers, in order.
 //   - The term in each answer is checked before raft sees it.
 //   - A follower whose last answer was not needed rests (rest.go). Here the sender pauses after a
 //     request, and raft's next one has all entries since.
 //   - A refusal does not end replication (hashicorp/raft#612). After a no, raft takes no more
 //     answers, and a sender that waited for room would wait for ever. So anything but a yes first
-//     makes all sends fail, and then reaches raft as a no. raft returns to single requests, from the
-//     last entry that it has counted. These find the cause, and wait for a heartbeat (resume.go).
+//     makes all sends fail, and then reaches raft as a no. raft returns to single requests, from
+//     the last entry that it has counted. These find the cause, and wait for a heartbeat
+//     (resume.go).
 //
 // Requests of an abandoned pipeline may arrive after the single ones that repeat them. They are of
 // the same leader and term, so the follower has their entries already, and changes nothing.
@@ -49,8 +51,8 @@ const (
 
 var errNotAccepted = errors.New("the follower has not accepted a request")
 
-// pipeline implements raft.AppendPipeline. One goroutine of raft calls AppendEntries, and in the end
-// Close. The pipeline's own goroutine reads the answers.
+// pipeline implements raft.AppendPipeline. One goroutine of raft calls AppendEntries, and in the
+// end Close. The pipeline's own goroutine reads the answers.
 type pipeline struct {
 	transport *Transport
 	id        raft.ServerID
@@ -159,8 +161,8 @@ func (p *pipeline) Close() error {
 	return nil
 }
 
-// run gives raft the answers. It ends the pipeline with a no if a request is not accepted, or if the
-// follower is no longer far away.
+// run gives raft the answers. It ends the pipeline with a no if a request is not accepted, or if
+// the follower is no longer far away.
 func (p *pipeline) run() {
 	defer func() { _ = p.wire.Close() }() // all is answered, or has failed
 	for f := range p.sent {

@@ -192,8 +192,8 @@ func TestPipelineCountsNoFollowerBeforeTheLeadersSync(t *testing.T) {
 	p.wantYes(2)
 }
 
-// TestAnythingButAYesEndsThePipeline: raft takes no answer after a no. A sender that waited for room
-// then would never send to that follower again (hashicorp/raft#612).
+// TestAnythingButAYesEndsThePipeline: raft takes no answer after a no. A sender that waited for
+// room then would never send to that follower again (hashicorp/raft#612).
 func TestAnythingButAYesEndsThePipeline(t *testing.T) {
 	respond := func(resp raft.AppendEntriesResponse, err error) func(*farPair, raft.RPC) {
 		return func(_ *farPair, rpc raft.RPC) { rpc.Respond(&resp, err) }

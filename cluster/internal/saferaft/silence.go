@@ -20,8 +20,8 @@ import (
 // the silence has lasted long enough.
 //
 // If the voters can agree on a candidate among themselves, the silence is first reported as a Loss.
-// raft then waits half a time-out and the time of an election longer, because TakeOver works only on
-// a follower.
+// raft then waits half a time-out and the time of an election longer, because TakeOver works only
+// on a follower.
 
 // silence decides when the leader has been silent for long enough. Only one goroutine uses it.
 type silence struct {
@@ -78,7 +78,8 @@ func (s *silence) lost() bool {
 
 // mayBeElection reports whether the candidate that has this node's vote may still be winning. A
 // node that knows no leader had its last contact when it gave that vote, and the election may take
-// slow more than usual. Without this time, two far voters could end each other's elections for ever.
+// slow more than usual. Without this time, two far voters could end each other's elections for
+// ever.
 func (s *silence) mayBeElection(leader raft.ServerID, slow time.Duration) bool {
 	return leader == "" && s.lasted < s.heartbeat+slow
 }

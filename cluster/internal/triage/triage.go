@@ -22,8 +22,8 @@ type Case struct {
 	Node     Member
 	Obstacle string // why only a person can repair the node, if that is so
 	Late     string // for how long the node's empty volume may still be only late; "" afterwards
-	// Members has every member that any node which answers remembers, the node itself too. It is nil
-	// if the cluster cannot be asked.
+	// Members has every member that any node which answers remembers, the node itself too. It is
+	// nil if the cluster cannot be asked.
 	Members []Member
 	Leader  string // the id of the leader, if it has just confirmed that it leads
 }
@@ -39,8 +39,8 @@ type Member struct {
 	Fault          datadir.Fault // "" for a good copy
 	Healing        bool          // it has given up its id, or may do so now, and lacks data
 	Stuck          bool          // it waits for a person
-	// Alone is true if its own log makes it the only voter, and is not the chosen log. If it went on,
-	// it would elect itself.
+	// Alone is true if its own log makes it the only voter, and is not the chosen log. If it went
+	// on, it would elect itself.
 	Alone bool
 	// Votes is true if it takes part in elections, and in commits if there is a leader. A node with
 	// damage may do so.

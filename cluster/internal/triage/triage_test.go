@@ -142,7 +142,8 @@ func (w *model) advance() (waits map[int]Step, moved bool) {
 	return waits, leader >= 0 && w.promote()
 }
 
-// promote gives a standby the vote of a voter that takes no part, or makes the number of voters odd.
+// promote gives a standby the vote of a voter that takes no part, or makes the number of voters
+// odd.
 func (w *model) promote() bool {
 	spare := slices.IndexFunc(w.machines, func(m machine) bool { return !m.voter && m.state == sound })
 	lost := slices.IndexFunc(w.machines, func(m machine) bool { return m.voter && !m.votes() })

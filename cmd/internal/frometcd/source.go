@@ -101,8 +101,8 @@ const (
 // quickTimeout limits a call that takes etcd no work. A member that needs longer counts as lost.
 const quickTimeout = 10 * time.Second
 
-// parseURL reads etcd://user:password@host:port,host:port. It returns the URL with the last host, and
-// all addresses. No error repeats the URL, which may have a password.
+// parseURL reads etcd://user:password@host:port,host:port. It returns the URL with the last host,
+// and all addresses. No error repeats the URL, which may have a password.
 func parseURL(text string) (u *url.URL, addrs []string, err error) {
 	hosts := max(strings.LastIndex(text, "@")+1, strings.Index(text, "://")+len("://"))
 	for host := range strings.SplitSeq(text[hosts:], ",") {

@@ -88,7 +88,8 @@ func difference(want, got *mvcc.KeyValue) string {
 	return ""
 }
 
-// hasEnded reports whether the source no longer has a lease. It asks again about one that was alive.
+// hasEnded reports whether the source no longer has a lease. It asks again about one that was
+// alive.
 func (j *job) hasEnded(ctx context.Context, id int64) (bool, error) {
 	if alive, met := j.leases[id]; id == 0 || met && !alive {
 		return !alive, nil

@@ -103,7 +103,8 @@ type restorer struct {
 	*pair
 	route  Route
 	result *Returned
-	// drafted has the names in the cluster of the collections that are copied through a draft, if at all.
+	// drafted has the names in the cluster of the collections that are copied through a draft, if
+	// at all.
 	drafted map[string]bool
 }
 
@@ -263,8 +264,8 @@ func (p *pair) attributes(ctx context.Context, k *key) (flags string, leased boo
 	return fmt.Sprint(at(entry, 4)), text(at(entry, 6)) != ""
 }
 
-// copyWithFlags writes a value, its flags and its expiry in one step, because the next restore skips
-// a key that exists.
+// copyWithFlags writes a value, its flags and its expiry in one step, because the next restore
+// skips a key that exists.
 func (p *pair) copyWithFlags(ctx context.Context, k *key, flags string) error {
 	value, err := p.from.one(ctx, "GET", k.name)
 	switch {

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// maxChangedBytes limits the names that wait for a round. Beyond it, all keys are compared again.
+	// maxChangedBytes limits the names that wait for a round. Beyond it, all keys are compared
+	// again.
 	maxChangedBytes = 64 << 20
 	// nameOverhead is about what a name takes in a map besides its bytes.
 	nameOverhead = 64
@@ -204,7 +205,8 @@ func (s *streams) all() []place {
 	return slices.Collect(maps.Keys(s.prints))
 }
 
-// usage is a text that changes when a server runs certain commands whose effects it does not report.
+// usage is a text that changes when a server runs certain commands whose effects it does not
+// report.
 type usage struct {
 	swaps  string
 	groups string // "" if the server does not count commands

@@ -162,7 +162,8 @@ func (s *session) renewMark(ctx context.Context) error {
 	return answers[0].Err
 }
 
-// release deletes the mark. From then on, a move refuses the target unless it is told to replace it.
+// release deletes the mark. From then on, a move refuses the target unless it is told to replace
+// it.
 func (s *session) release(ctx context.Context) error {
 	return s.home.applyAll(ctx, command{"DEL", s.target.Prefix + markName})
 }

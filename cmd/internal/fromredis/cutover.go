@@ -133,7 +133,8 @@ func (s *session) checkQuiet(ctx context.Context, expired int64) error {
 	if err := s.checkExpired(ctx, sorted, false); err != nil {
 		return err
 	}
-	// Other databases may stay in use. Of the nodes of raftcask, only the leader counts what expires.
+	// Other databases may stay in use. Of the nodes of raftcask, only the leader counts what
+	// expires.
 	if int64(len(names)) > s.expired-expired && !s.source.named && !s.source.nodes[0].first.isRaftcask() {
 		return fmt.Errorf("%w: more keys have changed than have expired, such as %.100q", errWriter, sorted[:min(len(sorted), 3)])
 	}
@@ -180,9 +181,9 @@ func (s *session) checkExpired(ctx context.Context, names []string, inTarget boo
 	})
 }
 
-// written returns those of some keys whose change is no expiry. sure means that the keys have changed
-// in this database, and not in another one. quick compares only the type, the length and the expiry
-// of a large key, because a second reading of all of it would double the pause.
+// written returns those of some keys whose change is no expiry. sure means that the keys have
+// changed in this database, and not in another one. quick compares only the type, the length and
+// the expiry of a large key, because a second reading of all of it would double the pause.
 func (p *pair) written(ctx context.Context, places []place, sure, quick bool) (written []string, err error) {
 	var names, gone []string
 	for _, at := range places {
@@ -224,8 +225,8 @@ func (p *pair) written(ctx context.Context, places []place, sure, quick bool) (w
 	return append(written, lingering...), err
 }
 
-// conclude counts and names what the target lacks. If it seems to lack nothing, conclude compares the
-// numbers of keys, which depend on no report of a change.
+// conclude counts and names what the target lacks. If it seems to lack nothing, conclude compares
+// the numbers of keys, which depend on no report of a change.
 func (s *session) conclude(ctx context.Context) error {
 	if err := s.job.eachLibrary(ctx, new(verifier).compareLibrary); err != nil {
 		return err

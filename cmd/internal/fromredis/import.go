@@ -21,7 +21,8 @@ const (
 	maxDumpBytes = 1 << 20
 	// abandonedAfter is how long a temporary key outlives an import that was interrupted.
 	abandonedAfter = time.Hour
-	// draftInfix stands between the name of a key and a random text in the name of that temporary key.
+	// draftInfix stands between the name of a key and a random text in the name of that temporary
+	// key.
 	draftInfix = ":raftcask-import:"
 )
 

@@ -1,8 +1,8 @@
 package fromredis
 
-// This file follows the large keys that change. Each has a goroutine, which patches the key in turns.
-// A whole turn reads all of the key, so the next one must wait. Meanwhile, short turns keep the ends
-// of a queue up to date. A key leaves only after a whole turn that no change has followed.
+// This file follows the large keys that change. Each has a goroutine, which patches the key in
+// turns. A whole turn reads all of the key, so the next one must wait. Meanwhile, short turns keep
+// the ends of a queue up to date. A key leaves only after a whole turn that no change has followed.
 
 import (
 	"cmp"

@@ -147,7 +147,8 @@ func (m *merger) addFields(ctx context.Context, page []member) error {
 		return err
 	}
 	if _, err = m.to.one(ctx, script...); refusedWith(err, "NOPERM") {
-		// The user may run no scripts. A transaction gives a time even to a field that a client has just set.
+		// The user may run no scripts. A transaction gives a time even to a field that a client has
+		// just set.
 		_, err = server(m.together).all(ctx, append(adds, expires...)...)
 	}
 	return err

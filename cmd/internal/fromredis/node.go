@@ -78,8 +78,8 @@ func (s *source) optionsFor(addr string) redis.Options {
 	return options
 }
 
-// findMaster changes the address of a replica into that of its master. A replica cannot tell whether
-// it has all writes.
+// findMaster changes the address of a replica into that of its master. A replica cannot tell
+// whether it has all writes.
 func (s *source) findMaster(ctx context.Context) error {
 	const maxChain = 4
 	for range maxChain {

@@ -126,8 +126,8 @@ func (p *pair) together(ctx context.Context, commands ...command) ([]client.Resu
 	return answers, nil
 }
 
-// repeated runs a step again if one of its writes was not applied, or may not have been. Replacing a
-// key twice does no harm.
+// repeated runs a step again if one of its writes was not applied, or may not have been. Replacing
+// a key twice does no harm.
 func repeated(ctx context.Context, step func() error) error {
 	for tries := 1; ; tries++ {
 		err := step()

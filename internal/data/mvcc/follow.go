@@ -5,8 +5,8 @@ package mvcc
 // the Progress, so that another importer can go on where one has stopped.
 //
 // State.Revision changes only at EndImport, and never goes back: nodes remember the revisions that
-// they have told clients. Leases have no history. Until ImportLeases, each is a placeholder that has
-// no timer and lasts as long as it has keys.
+// they have told clients. Leases have no history. Until ImportLeases, each is a placeholder that
+// has no timer and lasts as long as it has keys.
 
 import "github.com/raftcask/raftcask/internal/data/keyspace"
 

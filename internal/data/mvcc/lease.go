@@ -149,8 +149,8 @@ func checkJudged(r *Request, keys []KeyValue) {
 // every key that stayed throughout the read.
 const leaseAttempts = 8
 
-// checkLease is the last step of a read of a lease. Leases have no history, so the read begins again
-// if the lease may have changed since the revision of the answer.
+// checkLease is the last step of a read of a lease. Leases have no history, so the read begins
+// again if the lease may have changed since the revision of the answer.
 func (s *store) checkLease(id int64) {
 	if s.writing || s.attempt >= leaseAttempts {
 		return

@@ -36,7 +36,8 @@ type File struct {
 	buckets   map[string][]byte
 
 	// The file has all versions in the order of their revisions. One pass sorts them in runs, each
-	// with as many keys as fit into windowBytes, and keeps only where they are. Next merges the runs.
+	// with as many keys as fit into windowBytes, and keeps only where they are. Next merges the
+	// runs.
 	windowBytes int
 	sorted      bool
 	runs        []*run // by their next keys; of equal ones, the newest comes first

@@ -130,8 +130,8 @@ func requestDeadline(ctx context.Context) time.Time {
 	return time.Now().Add(RequestBudget)
 }
 
-// patienceOf returns how long another node's request waits for its entry. The sender gets the answer
-// before it gives up, even if the outcome is unknown.
+// patienceOf returns how long another node's request waits for its entry. The sender gets the
+// answer before it gives up, even if the outcome is unknown.
 func patienceOf(ctx context.Context) time.Duration {
 	return time.Until(requestDeadline(ctx)) - RequestBudget/6
 }

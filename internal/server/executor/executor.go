@@ -84,9 +84,9 @@ type ReadTx interface {
 }
 
 const (
-	// RequestBudget is how long one try may begin writes, without the slack. It starts again after a
-	// wait for a long command. A write whose outcome is not known by then, nor by the deadline of its
-	// wait.Budget, gets UNKNOWN.
+	// RequestBudget is how long one try may begin writes, without the slack. It starts again after
+	// a wait for a long command. A write whose outcome is not known by then, nor by the deadline of
+	// its wait.Budget, gets UNKNOWN.
 	RequestBudget = 1800 * time.Millisecond
 	// LeaderWait is how long Exec waits for a leader.
 	LeaderWait = wait.Election

@@ -54,7 +54,8 @@ const (
 	// is 1 if nothing of the batch has run, and it must wait for the long command. An answer to
 	// askReads has no such byte: the first read without a reply must wait.
 	statusHeld
-	// statusParked is followed by the id and the length of an answer that is too long for a message.
+	// statusParked is followed by the id and the length of an answer that is too long for a
+	// message.
 	statusParked byte = 0xff
 )
 

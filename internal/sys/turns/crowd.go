@@ -28,8 +28,8 @@ const (
 	longQueue = 10 * time.Millisecond
 	// together is how many of them go on at once.
 	together = 16
-	// Go polls sockets only 100 times a second while any goroutine is ready, and takes 128 each time.
-	// After each longQueue, the clients leave it pollTime for the sockets of the other nodes.
+	// Go polls sockets only 100 times a second while any goroutine is ready, and takes 128 each
+	// time. After each longQueue, the clients leave it pollTime for the sockets of the other nodes.
 	pollTime = time.Millisecond
 )
 

@@ -16,8 +16,8 @@ import (
 var ErrUnreadable = errors.New("it cannot be read")
 
 const (
-	// ReadPatience is how long a read is repeated. It is short enough that a command which waits for
-	// the read can still be answered by another node.
+	// ReadPatience is how long a read is repeated. It is short enough that a command which waits
+	// for the read can still be answered by another node.
 	ReadPatience = time.Second
 	// quickTries are made without a pause, however long they take.
 	quickTries = 4

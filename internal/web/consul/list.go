@@ -2,7 +2,8 @@ package consul
 
 // This file lists the keys of a prefix. Consul's API has no pages, so a list that is too large for
 // one reply is read twice: once for its index, and once while it is sent. Its keys are then not of
-// one moment. The index is that of the beginning, so a blocking query notices what has changed since.
+// one moment. The index is that of the beginning, so a blocking query notices what has changed
+// since.
 
 import (
 	"bytes"

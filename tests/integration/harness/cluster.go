@@ -218,8 +218,8 @@ func (c *Cluster) AwaitVoters(ids ...string) {
 }
 
 // MustChange runs a subcommand of "raftcask cluster" that must succeed. Writes wait while the
-// leadership is handed over, so a leader gives that up soon, and refuses the change. Then MustChange
-// repeats the command, as an operator does.
+// leadership is handed over, so a leader gives that up soon, and refuses the change. Then
+// MustChange repeats the command, as an operator does.
 func (c *Cluster) MustChange(args ...string) string {
 	c.T.Helper()
 	var o Result

@@ -43,7 +43,8 @@ func StartMove(t testing.TB, args ...string) *Move {
 	return m
 }
 
-// Expect waits until the command has said the texts in this order, after all that was expected before.
+// Expect waits until the command has said the texts in this order, after all that was expected
+// before.
 func (m *Move) Expect(texts ...string) {
 	m.t.Helper()
 	for _, text := range texts {

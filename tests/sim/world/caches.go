@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// staleTime is how long a node that answers may keep an invalidation back. It takes 2 s to notice
-	// that it is cut off, and looks twice a second.
+	// staleTime is how long a node that answers may keep an invalidation back. It takes 2 s to
+	// notice that it is cut off, and looks twice a second.
 	staleTime = 4 * time.Second
 	// cachedHash is the only one of cachedKeys that is no string.
 	cachedHash = "cached/hash"

@@ -44,8 +44,8 @@ type witness struct {
 	acked   atomic.Int64 // writes so far
 	failed  atomic.Bool  // the last write was not acknowledged
 	waiting atomic.Pointer[time.Time]
-	// rebooted: the machine has lost its uptime, and no write was acknowledged since. So its node may
-	// know the time only from the wall clocks.
+	// rebooted: the machine has lost its uptime, and no write was acknowledged since. So its node
+	// may know the time only from the wall clocks.
 	rebooted atomic.Bool
 }
 

@@ -22,8 +22,8 @@ import (
 	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
-// care is the part of a plan that concerns a cluster's beginning and end, its scrub and its backups.
-// It has a generator of its own.
+// care is the part of a plan that concerns a cluster's beginning and end, its scrub and its
+// backups. It has a generator of its own.
 type care struct {
 	roughStart bool          // founders are late, die, or lose their disks
 	scrub      time.Duration // the interval; 0 for no scrub

@@ -58,8 +58,8 @@ func (p *program) lost(h holder, cause error) {
 	}
 }
 
-// keep holds something for a while, and judges its loss. The context ends when it is lost. Each time
-// to live counts as one case.
+// keep holds something for a while, and judges its loss. The context ends when it is lost. Each
+// time to live counts as one case.
 func (p *program) keep(ctx context.Context, h holder) {
 	p.say("holds it, for %v at a time", h.ttl)
 	for enough := time.After(upTo(2 * time.Minute)); ; {

@@ -1,7 +1,8 @@
 package world
 
-// A lease has a clock of its own, which stands still in outages. The programs in this file judge its
-// end from both sides. They know how much of its time has passed at least, and how much at most.
+// A lease has a clock of its own, which stands still in outages. The programs in this file judge
+// its end from both sides. They know how much of its time has passed at least, and how much at
+// most.
 
 import (
 	"context"
@@ -23,8 +24,8 @@ const (
 	leaseGrace   = 2 * time.Second        // a lease that is due after a stall or an election gets this much more
 )
 
-// mostLeaseTime returns how much of a lease's time has passed since a moment, at most: all time that
-// is near an entry that was applied.
+// mostLeaseTime returns how much of a lease's time has passed since a moment, at most: all time
+// that is near an entry that was applied.
 func (w *world) mostLeaseTime(since time.Time) (passed time.Duration) {
 	const near = countedStall + tickTime
 	counted, samples := since, w.samplesSince(since.Add(-near-tickTime))
@@ -43,8 +44,8 @@ func (w *world) mostLeaseTime(since time.Time) (passed time.Duration) {
 	return passed
 }
 
-// leastLeaseTime returns how much of a lease's time has passed since a moment, at least: the time in
-// which a node has served its witness. It also returns the grace that the lease may get now.
+// leastLeaseTime returns how much of a lease's time has passed since a moment, at least: the time
+// in which a node has served its witness. It also returns the grace that the lease may get now.
 func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
 	unnoticed := witnessPause*6/5 + w.plan.patience() + tickTime // of an outage
 	serving, recent := time.Duration(0), w.samplesSince(since.Add(-leaseGrace))
@@ -183,8 +184,8 @@ func renewLate(p *program) {
 	})
 }
 
-// judgeSurvival judges a lease that the cluster has just said to exist, or not. Its last renewal was
-// no earlier than renewed. One that exists is a case only if an outage has saved it.
+// judgeSurvival judges a lease that the cluster has just said to exist, or not. Its last renewal
+// was no earlier than renewed. One that exists is a case only if an outage has saved it.
 func (p *program) judgeSurvival(name string, ttl time.Duration, renewed time.Time, exists bool) {
 	passed := p.mostLeaseTime(renewed)
 	switch {

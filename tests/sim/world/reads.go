@@ -1,7 +1,7 @@
 package world
 
-// Reads fail. If that passes, the node must keep its id, and report no damage. If it stays, the node
-// must heal.
+// Reads fail. If that passes, the node must keep its id, and report no damage. If it stays, the
+// node must heal.
 
 import (
 	"math/rand/v2"

@@ -140,8 +140,8 @@ func (r *record) Write(line []byte) (int, error) {
 // decision is a choice, and who has made it.
 type decision struct{ choice, by string }
 
-// decide records a choice, and checks that it never changes. It reports whether there was an earlier
-// one.
+// decide records a choice, and checks that it never changes. It reports whether there was an
+// earlier one.
 func (r *record) decide(j judge, what, choice, by string) (known bool) {
 	r.mu.Lock()
 	before, known := r.decided[what]

@@ -80,8 +80,8 @@ func appliedBy(store *bitcask.Store) uint64 {
 	return index
 }
 
-// checkOrder compares the keydir with the orders, which ranges and the sweep of expired keys use. It
-// returns nil if the store has changed meanwhile, or has no orders.
+// checkOrder compares the keydir with the orders, which ranges and the sweep of expired keys use.
+// It returns nil if the store has changed meanwhile, or has no orders.
 func checkOrder(store *bitcask.Store) error {
 	before := appliedBy(store)
 	var keys, expiring, walked, swept []string

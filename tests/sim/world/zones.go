@@ -1,8 +1,8 @@
 package world
 
-// In half of the runs the nodes have zones, and in half of them they are far apart from the start to
-// the end. A distance is no fault, so it excuses no program: the witnesses allow for it. Clients are
-// always beside their nodes.
+// In half of the runs the nodes have zones, and in half of them they are far apart from the start
+// to the end. A distance is no fault, so it excuses no program: the witnesses allow for it. Clients
+// are always beside their nodes.
 
 import (
 	"errors"

@@ -113,7 +113,8 @@ func (b *tab) follow(link string) {
 // pageChanged matches the errors of an expression whose page was left meanwhile.
 var pageChanged = regexp.MustCompile(`target navigated|context was destroyed|Cannot find (default execution )?context`)
 
-// eval returns the value of an expression as text. If a click has just led to another page, that one answers.
+// eval returns the value of an expression as text. If a click has just led to another page, that
+// one answers.
 func (b *tab) eval(expression string) string {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, patience)

@@ -72,8 +72,8 @@ type Fault struct {
 	// The function Then is called after all changes to the disk, just before the error is returned.
 	Then func()
 	// Linger makes an operation that moves no bytes succeed. It is called after the operation's
-	// effect, so a sync that lingers does not cover what is written meanwhile. If Linger is set, the
-	// other fields have no effect.
+	// effect, so a sync that lingers does not cover what is written meanwhile. If Linger is set,
+	// the other fields have no effect.
 	Linger func()
 }
 
