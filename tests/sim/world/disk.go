@@ -11,6 +11,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -28,15 +29,33 @@ type drive struct {
 	sick      atomic.Int32 // the number of faults for which a node may stop, or refuse to start
 	sickUntil atomic.Int64 // when the last of them began or ended, ns since 1970
 	slow      atomic.Int64 // ns that each sync takes more
-	rotated   atomic.Int64 // when a segment was last created, ns since 1970
 	limit     atomic.Int64 // the size of the disk in bytes; 0 for any
 	noSpace   atomic.Int32 // how many of a thousand operations that need space fail
 	failSync  atomic.Bool  // the next sync fails
 	spoiled   atomic.Bool  // the disk may lack what the node has stored (healing.go)
 	damages   atomic.Int32 // how often a file was damaged
 	reads     badReads
+	segments  moments // when each segment was created
 	// trap is called before each operation, until it returns true.
 	trap atomic.Pointer[func(*process, simdisk.Op) bool]
+}
+
+// moments says when something has happened.
+type moments struct {
+	mu  sync.Mutex
+	all []time.Time
+}
+
+func (m *moments) add() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.all = append(m.all, time.Now())
+}
+
+func (m *moments) anyBetween(from, to time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.ContainsFunc(m.all, func(t time.Time) bool { return t.After(from) && t.Before(to) })
 }
 
 // restartPause is the time between the end of a process and the start of the next one.
@@ -78,7 +97,7 @@ func (p *process) onDisk(op simdisk.Op) *simdisk.Fault {
 		if op.Kind == simdisk.OpWrite {
 			p.unsynced.note(op.Name, true)
 		} else if op.Kind == simdisk.OpCreate && filepath.Ext(op.Name) == ".seg" {
-			d.rotated.Store(time.Now().UnixNano())
+			d.segments.add()
 		}
 		if n := int(d.noSpace.Load()); n > 0 && rand.IntN(1000) < n && !isVotes(op) {
 			return &simdisk.Fault{Err: syscall.ENOSPC, PartialBytes: rand.IntN(op.Len + 1)}

@@ -18,7 +18,7 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
-// The rare states. Ten minutes of runs must reach each one.
+// The rare states. A long search must reach each one.
 const (
 	snapshotInstalled = "a snapshot was installed"
 	receiptUsed       = "a receipt told the outcome of a write"
@@ -49,7 +49,7 @@ const (
 var rareStates = []string{
 	snapshotInstalled, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
-	rotHealed, diedFounding, foundingCut, oldNodeBack,
+	rotHealed, diedFounding, foundingCut, oldNodeBack, twoHealed, adviceFollowed, readFailed, unreadableHealed,
 }
 
 // record is what has happened in a run. It is also the writer of the nodes' log.

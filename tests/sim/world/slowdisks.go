@@ -11,6 +11,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -57,7 +58,6 @@ type slowPhase struct {
 	over    context.Context
 	running sync.WaitGroup
 	began   atomic.Int64 // when the disks became slow, ns since 1970; 0 before
-	unlucky atomic.Bool  // see excused
 }
 
 // slowDisks reports whether the run can go on.
@@ -107,12 +107,10 @@ func (w *world) slowDisks() bool {
 // excused reports whether packets are late, or whether the disks became slow just when a node began
 // a segment. A node puts that off once it has had a slow sync.
 func (s *slowPhase) excused() bool {
-	for _, m := range s.machines {
-		if after := time.Duration(m.drive.rotated.Load() - s.began.Load()); s.began.Load() != 0 && after > -5*s.plan.syncTime && after < 4*s.sync {
-			s.unlucky.Store(true)
-		}
-	}
-	return s.plan.hiccups > 0 || s.unlucky.Load()
+	began := time.Unix(0, s.began.Load())
+	return s.plan.hiccups > 0 || slices.ContainsFunc(s.machines, func(m *machine) bool {
+		return m.drive.segments.anyBetween(began.Add(-5*s.plan.syncTime), began.Add(4*s.sync))
+	})
 }
 
 // die leaves a lease without a holder. Slow syncs are no outage, so the lease must end, at half
