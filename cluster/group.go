@@ -96,7 +96,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.patience = saferaft.NewPatience(cfg.Timing.Heartbeat)
 	g.reads = newReads(g)
 	g.feed = feed.New(feedLog{g}, g.reads)
-	g.feed.Slack = g.Slack
+	g.feed.Slack = g.readersSlack
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, g.release())

@@ -42,6 +42,15 @@ const (
 // quarter of Timing.Heartbeat, and while no leader answers. It grows while a sync is running.
 func (g *Group) Slack() time.Duration { return time.Duration(g.slack.Load()) }
 
+// readersSlack is Slack for those who wait for changes. At a leader whose disk hangs, the slack
+// grows faster than time passes. But another node takes over, and the readers should go there.
+func (g *Group) readersSlack() time.Duration {
+	if slack := g.Slack(); slack > 0 && g.watch.Stalled() == nil {
+		return slack
+	}
+	return 0
+}
+
 func (g *Group) slackFor(commit time.Duration) time.Duration {
 	return max(commitsPerWrite*commit-g.cfg.Timing.Heartbeat, 0)
 }

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"context"
+	"errors"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -9,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -86,5 +89,30 @@ func TestWritesWaitForASlowVoterWhileTheFastOneIsSidelined(t *testing.T) {
 	time.Sleep(heardLately)
 	if err := tryPut(leader, "k", "2"); err != nil {
 		t.Errorf("with a slack of %s, the write fails: %v", leader.group.Slack(), err)
+	}
+}
+
+// The write hangs, so raft does not even learn of the next leader.
+func TestWatcherLeavesALeaderWhoseDiskHangs(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestWatcherLeavesALeaderWhoseDiskHangs) {
+		return
+	}
+	var disks faultyDisks
+	c, old, _, _ := threeNodes(t, func(cfg *Config) {
+		disks.install(cfg)
+		cfg.Timing.StallLeader, cfg.Timing.StallLimit = time.Second, time.Hour
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 4*feed.MaxAge)
+	defer cancel()
+	disks.set(old.id, func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpWrite {
+			<-ctx.Done()
+		}
+		return nil
+	})
+	putAndWait(old, "k")
+	c.writeWithout(old, "other", "v")
+	if _, err := old.group.Feed().Next(ctx, old.group.AppliedIndex()); !errors.Is(err, feed.ErrCutOff) {
+		t.Errorf("the watcher still waits: %v", err)
 	}
 }

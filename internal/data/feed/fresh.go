@@ -47,6 +47,9 @@ func (f *Feed) Current(ctx context.Context) error {
 	return f.Freshen(ctx)
 }
 
+// Age returns the highest possible age of this node's data. While anybody waits, it stays low.
+func (f *Feed) Age() (age time.Duration, known bool) { return f.marks.Age() }
+
 func (f *Feed) young() bool {
 	age, known := f.marks.Age()
 	return known && age < MaxAge+f.Slack()

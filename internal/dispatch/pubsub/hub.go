@@ -22,7 +22,7 @@
 // Watchers pull from the feed, and need no queue. But then each of them reads every entry. The hub
 // reads an entry once, and looks its channels and keys up, so idle listeners cost nothing.
 //
-// The hub has one goroutine while anybody listens, and none otherwise. Files: hub.go follows the
+// The hub has two goroutines while anybody listens, and none otherwise. Files: hub.go follows the
 // feed, listener.go has the queues, channels.go the subscriptions, arriving.go those that are about
 // to begin, census.go those of other nodes, and tracking.go the tracked keys.
 package pubsub
@@ -46,6 +46,7 @@ import (
 // Feed is what the hub needs of a *feed.Feed.
 type Feed interface {
 	Applied() uint64
+	Age() (age time.Duration, known bool)
 	Freshen(ctx context.Context) error
 	Next(ctx context.Context, after uint64) (*feed.Entry, error)
 }
@@ -72,7 +73,7 @@ type Hub struct {
 
 	mu        sync.Mutex             // guards what follows; it comes before the lock of any listener
 	followers map[*Listener]struct{} // the listeners that need the feed
-	stop      context.CancelFunc     // ends the goroutine; nil if there are no followers
+	stop      context.CancelFunc     // ends the goroutines; nil if there are no followers
 	at        uint64                 // the last entry that was delivered
 	advanced  chan struct{}          // closed when at grows; nil if nobody waits for that
 	toWake    []*Listener
@@ -164,6 +165,7 @@ func (h *Hub) enlistLocked(l *Listener) {
 		at := f.Applied()
 		h.at = at
 		h.goroutines.Go(func() { h.follow(ctx, f, at) })
+		h.goroutines.Go(func() { h.limitStaleness(ctx, f) })
 	case len(h.followers) == 0 && h.stop != nil:
 		h.stop()
 		h.stop = nil
@@ -229,6 +231,28 @@ func (h *Hub) outlast(ctx context.Context, f Feed) {
 		}
 	}
 	h.during(ctx, func() { h.dropLocked(&h.stats.CutOff, feed.ErrCutOff, func(*Listener) bool { return true }) })
+}
+
+const (
+	// maxCacheAge is for how long a cache may go without a proof that this node is up to date.
+	maxCacheAge = 3 * time.Second
+	// cacheLook is the time between two looks at that age.
+	cacheLook = 250 * time.Millisecond
+)
+
+// limitStaleness invalidates all caches whenever this node's data may be too old. The feed's
+// patience grows while disks are slow or hang. That delays a subscriber's messages, but a cache
+// would serve wrong values meanwhile.
+func (h *Hub) limitStaleness(ctx context.Context, f Feed) {
+	for emptied, wasOld := time.Now(), false; wait.Tick(ctx, cacheLook); {
+		age, known := f.Age()
+		isOld := (!known || age >= maxCacheAge) && time.Since(emptied) >= maxCacheAge
+		if isOld && wasOld { // after a pause of the process, the feed needs a moment to ask
+			h.during(ctx, h.invalidateAllLocked)
+			emptied = time.Now()
+		}
+		wasOld = isOld
+	}
 }
 
 // during calls fn with the lock held, and then wakes the listeners that got something. It does

@@ -25,6 +25,7 @@ type fakeFeed struct {
 	entries []*feed.Entry
 	shown   uint64
 	err     error // of Next and Freshen
+	age     atomic.Int64
 }
 
 func (f *fakeFeed) Applied() uint64 {
@@ -32,6 +33,8 @@ func (f *fakeFeed) Applied() uint64 {
 	defer f.mu.Unlock()
 	return uint64(len(f.entries))
 }
+
+func (f *fakeFeed) Age() (time.Duration, bool) { return time.Duration(f.age.Load()), true }
 
 func (f *fakeFeed) Freshen(context.Context) error {
 	f.mu.Lock()
@@ -216,6 +219,25 @@ func TestSlowSubscriberIsDisconnectedAndOthersAreNot(t *testing.T) {
 		fast.want(t, "1", "2")
 		if slow.want(t); !slow.cut.Load() || fast.cut.Load() {
 			t.Errorf("disconnected: the slow one %v, the fast one %v", slow.cut.Load(), fast.cut.Load())
+		}
+	})
+}
+
+func TestCacheIsEmptiedWhileSlowDisksKeepTheNodeBehind(t *testing.T) {
+	withHub(t, func(t *testing.T, f *fakeFeed, connect func() *conn) {
+		subscriber, cache := connect(), connect()
+		subscriber.Subscribe(Channel, "c")
+		cache.StartTracking(Tracking{})
+		f.age.Store(int64(feed.MaxAge))
+		time.Sleep(2 * maxCacheAge)
+		cache.want(t)
+		f.age.Store(int64(maxCacheAge))
+		for range 2 {
+			time.Sleep(maxCacheAge)
+			cache.want(t, "all")
+		}
+		if subscriber.want(t); subscriber.cut.Load() || cache.cut.Load() {
+			t.Error("a listener is disconnected")
 		}
 	})
 }

@@ -14,6 +14,10 @@ var pubsubChanges = []change{
 	{"silent-gap", "internal/dispatch/pubsub TestNobodyIsLeftWithAGap", `wrong listeners are disconnected`, edits{
 		{"internal/dispatch/pubsub/hub.go", `h.dropLocked(&h.stats.Gap, err, func(*Listener) bool { return true })`, ``},
 	}},
+	// While disks are slow, a cache gets no invalidations, and does not know it.
+	{"slow-disks-keep-caches", "internal/dispatch/pubsub TestCacheIsEmptiedWhileSlowDisksKeepTheNodeBehind", `want \["all"\]`, edits{
+		{"internal/dispatch/pubsub/hub.go", `isOld && wasOld`, `isOld && wasOld && false`},
+	}},
 	// The subscribers of a node that has died are counted for ever.
 	{"dead-subscribers-count", "internal/dispatch/pubsub TestOtherNodesCountASubscriptionOnceItHasSpread", `without a connection`, edits{
 		{"internal/dispatch/pubsub/census.go", "h.forget(counts)\n\t\tclear(token)", `clear(token)`},

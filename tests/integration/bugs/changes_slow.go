@@ -14,6 +14,10 @@ var slowChanges = []change{
 	{"leader-judged-alone", "cluster/internal/saferaft TestLeaderStaysIfTheOthersAreAsSlow", `may not lead`, edits{
 		{"cluster/internal/saferaft/diskwatch.go", ` + syncsPerAppend*time.Duration(w.others.Load())`, ``},
 	}},
+	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
+	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{
+		{"cluster/pace.go", ` && g.watch.Stalled() == nil`, ``},
+	}},
 	// A segment is sealed on a throttled disk, and all writes wait for five more syncs.
 	{"slow-disk-rotates", "bitcask TestThrottledDiskPutsOffTheNextSegment", `took`, edits{
 		{"bitcask/log.go", ` && !s.sealsLater(at+need)`, ``},
