@@ -109,6 +109,7 @@ func TestNodeThatIsCutOffDisconnectsItsListeners(t *testing.T) {
 		within := h.stopwatch()
 		cache.gets("invalidate _")
 		within("the cache is emptied", 0, 8*time.Second)
+		cache.gets("invalidate _") // stale reads may have filled it again
 		subscriber.gets("EOF")
 		within("the subscriber is disconnected", defaultLeaderWait, defaultLeaderWait+8*time.Second)
 		cache.gets("EOF")
