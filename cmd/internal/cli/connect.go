@@ -8,6 +8,7 @@ import (
 	"net"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/sys/input"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Connection has the flags of the commands that are clients of a cluster.
@@ -175,19 +177,22 @@ func (c *Connection) Run(run func(cmd *cobra.Command, sdk *client.Client, args [
 }
 
 // hintIfUnreachable tells the user if no node has been reached after hintAfter, because the SDK
-// itself prints nothing. No hint is written after stop has returned.
+// itself prints nothing. One failure for each address says little: this machine may have stalled.
+// No hint is written after stop has returned.
 func (c *Connection) hintIfUnreachable(to io.Writer, sdk *client.Client) (stop func()) {
-	done := make(chan struct{})
-	hint := time.AfterFunc(hintAfter, func() {
-		defer close(done)
-		if stats := sdk.Stats(); stats.Dials == 0 && stats.FailedDials > 0 {
-			Say(to, "%s cannot be reached: is the node running? \"raftcask dev\" starts a cluster; still trying", strings.Join(c.Addrs, ","))
+	ctx, cancel := context.WithCancel(context.Background())
+	var hint sync.WaitGroup
+	hint.Go(func() {
+		for wait.For(ctx, hintAfter) && sdk.Stats().Dials == 0 {
+			if sdk.Stats().FailedDials > uint64(len(c.Addrs)) {
+				Say(to, "%s cannot be reached: is the node running? \"raftcask dev\" starts a cluster; still trying", strings.Join(c.Addrs, ","))
+				return
+			}
 		}
 	})
 	return func() {
-		if !hint.Stop() {
-			<-done
-		}
+		cancel()
+		hint.Wait()
 	}
 }
 

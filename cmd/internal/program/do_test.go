@@ -73,7 +73,7 @@ func TestOneProgramSendsAndShowsEverything(t *testing.T) {
 			different[line] = true
 		}
 		if len(lines) != 2500 || len(different) != 2500 {
-			t.Errorf("a %s of 2500 members has %d lines, %d of them different", kind, len(lines), len(different))
+			t.Errorf("a %s of 2500 members has %d lines, %d of them different; the last is %q", kind, len(lines), len(different), lines[len(lines)-1])
 		}
 	}
 }
