@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"testing"
@@ -53,6 +54,35 @@ func TestReadThatTakesLongerThanOneTryGetsItsAnswer(t *testing.T) {
 		nodes[0].replies("EVAL_RO", slow, slow, slow, slow)
 		if got, err := newClient(t, nodes).Do(t.Context(), "EVAL_RO", "long", 0); got != int64(7) {
 			t.Errorf("got %v, %v", got, err)
+		}
+	})
+}
+
+// The next leader was down for a moment, and a dial of that time has failed after a later one.
+func TestWriteGoesOnAtALeaderWhoseLastDialHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const election = 700 * time.Millisecond
+		nodes := newBubble(t, 3)
+		c := newClient(t, nodes)
+		findAll(t, c, nodes)
+		c.nodes.mu.Lock()
+		c.nodes.dialFailedLocked(c.nodes.nodes[nodes[1].addr], context.DeadlineExceeded)
+		c.nodes.mu.Unlock()
+		hangAll(nodes[0])
+		nodes[1].answer(func(args []string) string {
+			switch {
+			case args[0] != "ONCE":
+				return serve
+			case len(args) == 3:
+				return "$-1\r\n"
+			}
+			return ":2\r\n"
+		})
+		c.receipts.offered.Store(true)
+		time.AfterFunc(election, nodes[1].lead)
+		began := time.Now()
+		if n, err := c.Incr(t.Context(), "n"); n != 2 || time.Since(began) > election+suspicion { // by the clock of synctest
+			t.Errorf("INCR gave %d after %v: %v", n, time.Since(began), err)
 		}
 	})
 }

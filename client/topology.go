@@ -62,7 +62,7 @@ type node struct {
 	idle      []*conn   // unused connections, each for one call at a time
 	asked     bool      // the node was asked who leads, and has not answered yet
 	zone      string    // as the node has said last
-	reached   bool      // the last dial worked
+	reached   bool      // it has answered since a dial last failed
 	retired   bool      // no longer part of the cluster
 	failures  int       // failed dials in a row
 	downUntil time.Time // until then, other nodes are dialed first
@@ -518,6 +518,7 @@ func (t *topology) ask(n *node, c *conn) {
 		t.dialFailedLocked(n, err)
 		return
 	}
+	n.reached = true // a dial from before a reboot may have failed after this connection was made
 	t.learnLocked(n, v)
 }
 

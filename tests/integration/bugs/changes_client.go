@@ -6,6 +6,10 @@ var clientChanges = []change{
 	{"client-mixes-clusters", "client TestKeyIsNotReportedMissingByAnotherCluster", `client: the key does not exist`, edits{
 		{"client/topology.go", `if t.cluster != v.cluster {`, `if false {`},
 	}},
+	// One late failure of a dial makes the SDK distrust a leader that answers.
+	{"failed-dial-counts-for-ever", "client TestWriteGoesOnAtALeaderWhoseLastDialHasFailed", `INCR gave`, edits{
+		{"client/topology.go", `n.reached = true`, ``},
+	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
 		{"internal/dispatch/login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},
