@@ -231,7 +231,7 @@ func (c *callConn) watch() error {
 	defer ticker.Stop()
 	dontWait := make(chan struct{}) // push must not wait if the outbox is full: no probe is needed then
 	close(dontWait)
-	for {
+	for looked := time.Now(); ; looked = time.Now() {
 		select {
 		case <-c.done:
 			return nil
@@ -241,14 +241,20 @@ func (c *callConn) watch() error {
 		if c.finished() {
 			return nil
 		}
-		since := c.silentSince.Load()
-		if since != nil && time.Since(*since) > deadAfter {
+		if c.silent(looked) {
 			return errSilent
 		}
 		if err := c.out.push(dontWait, frame{id: probeID}); errors.Is(err, errConnDead) {
 			return err
 		}
 	}
+}
+
+// silent reports whether the peer is to be given up. If the last look was long ago, this process
+// was paused, and has had no chance to read what the peer has sent.
+func (c *callConn) silent(looked time.Time) bool {
+	since := c.silentSince.Load()
+	return since != nil && time.Since(*since) > deadAfter && time.Since(looked) <= 2*probeEvery
 }
 
 // fail closes the connection and ends its calls. A call whose request was still in the outbox

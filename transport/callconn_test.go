@@ -172,6 +172,21 @@ func TestSilentPeerIsGivenUp(t *testing.T) {
 	})
 }
 
+func TestOwnPauseMakesNoOutcomeUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c callConn
+		sent := time.Now()
+		c.silentSince.Store(&sent)
+		time.Sleep(deadAfter + probeEvery)
+		if c.silent(sent) {
+			t.Error("the peer is given up at the first look after a pause")
+		}
+		if !c.silent(time.Now().Add(-probeEvery)) {
+			t.Error("the peer is not given up at the next look")
+		}
+	})
+}
+
 // TestPeerThatReadsNothingIsGivenUp: otherwise the answers to its requests would wait for ever.
 func TestPeerThatReadsNothingIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
