@@ -39,7 +39,7 @@ const (
 
 // Slack returns how much longer than usual to wait for a commit, because the disks of the leader or
 // of a majority are slow, or because the nodes are far apart. It is 0 if a commit takes less than a
-// quarter of Timing.Heartbeat, and while no leader answers. It grows while a sync is running.
+// quarter of Timing.Heartbeat, and on a node that is cut off. It grows while a sync is running.
 func (g *Group) Slack() time.Duration { return time.Duration(g.slack.Load()) }
 
 // readersSlack is Slack for those who wait for changes. At a leader whose disk hangs, the slack
@@ -141,19 +141,33 @@ func (g *Group) farthest() time.Duration { return time.Duration(g.trip.Load()) }
 
 // followPace passes the measured values on to all who wait, until the group ends.
 func (g *Group) followPace() {
-	var set time.Time // when the slack was last set
+	var slack heldSlack
 	every(g.ctx, paceLook, func() {
 		v := g.speeds()
 		leader, _, _, _ := g.Leader()
-		// The slack falls late: whoever has waited for a slow leader needs time to reach the next
-		// one.
-		if slack := g.slackFor(v.commit(leader)); slack >= g.Slack() || time.Since(set) >= wait.Election {
-			g.slack.Store(int64(slack))
-			set = time.Now()
-		}
+		_, inTouch := v.slowestOf(v.quorum(), "", roundTrip)
+		g.slack.Store(int64(slack.follow(g.slackFor(v.commit(leader)), leader == "" && inTouch)))
 		g.paceElections(v)
 		g.followDistance(v, leader)
 	})
+}
+
+// heldSlack lets the slack fall late. Whoever has waited for a slow leader needs time to reach the
+// next one, also if the votes split.
+type heldSlack struct {
+	slack       time.Duration
+	set, needed time.Time
+}
+
+// follow returns the slack. electing says that a majority answers, and no leader is known.
+func (h *heldSlack) follow(measured time.Duration, electing bool) time.Duration {
+	switch {
+	case electing && time.Since(h.set) < h.slack: // afterwards, it lengthens no earlier wait
+		h.needed = time.Now()
+	case measured >= h.slack || time.Since(h.needed) >= wait.Election:
+		h.slack, h.set, h.needed = measured, time.Now(), time.Now()
+	}
+	return h.slack
 }
 
 func (g *Group) paceElections(v speeds) {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
@@ -13,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 func TestLeaderIsJudgedAgainstAMajority(t *testing.T) {
@@ -115,4 +117,26 @@ func TestWatcherLeavesALeaderWhoseDiskHangs(t *testing.T) {
 	if _, err := old.group.Feed().Next(ctx, old.group.AppliedIndex()); !errors.Is(err, feed.ErrCutOff) {
 		t.Errorf("the watcher still waits: %v", err)
 	}
+}
+
+func TestRenewalThatWaitedForASlowLeaderOutlastsASplitVote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var held heldSlack
+		held.follow(time.Minute, false)
+		for range 5 {
+			if time.Sleep(wait.Election); held.follow(0, true) != time.Minute {
+				t.Fatal("the slack is gone during the election")
+			}
+		}
+		if time.Sleep(wait.Election / 2); held.follow(0, false) != time.Minute {
+			t.Error("the slack is gone before the next leader can have answered")
+		}
+		if time.Sleep(wait.Election / 2); held.follow(0, false) != 0 {
+			t.Error("the slack stays")
+		}
+		held.follow(time.Minute, false)
+		if time.Sleep(time.Minute); held.follow(0, true) != 0 {
+			t.Error("the slack stays on a node that reaches everybody but the leader")
+		}
+	})
 }

@@ -18,6 +18,10 @@ var slowChanges = []change{
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{
 		{"cluster/pace.go", ` && g.watch.Stalled() == nil`, ``},
 	}},
+	// Renewals that have waited for a slow leader are refused just before the next one leads.
+	{"slack-falls-early", "cluster TestRenewalThatWaitedForASlowLeaderOutlastsASplitVote", `slack is gone`, edits{
+		{"cluster/pace.go", `case electing &&`, `case electing && false &&`},
+	}},
 	// A segment is sealed on a throttled disk, and all writes wait for five more syncs.
 	{"slow-disk-rotates", "bitcask TestThrottledDiskPutsOffTheNextSegment", `took`, edits{
 		{"bitcask/log.go", ` && !s.sealsLater(at+need)`, ``},
