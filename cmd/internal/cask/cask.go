@@ -58,7 +58,8 @@ const nodeNotes = 2 * time.Second
 // newest entries are committed. open waits until they do. If they never do, because the node was
 // killed or has no majority, open omits these entries.
 func (o *options) open(cmd *cobra.Command, dir string) (*bitcask.Store, error) {
-	var deadline time.Time
+	var looked time.Time
+	var waited time.Duration
 	for last := uint64(0); ; {
 		s, err := bitcask.OpenReadOnly(dir, o.engine(cmd))
 		if err != nil {
@@ -66,17 +67,18 @@ func (o *options) open(cmd *cobra.Command, dir string) (*bitcask.Store, error) {
 		}
 		committed, _ := s.Applied()
 		beyond := s.Uncommitted()
-		first := deadline.IsZero()
+		first := looked.IsZero()
 		if first || committed+beyond < last { // the log was truncated
 			last = committed + beyond
 		}
 		if committed >= last {
 			return s, nil
 		}
-		if first { // not earlier, because the first opening may take long
-			deadline = time.Now().Add(nodeNotes)
+		if !first { // a pause of the whole machine gives the node no time
+			waited += min(time.Since(looked), nodeNotes/4)
 		}
-		if stopped := isStopped(dir); stopped || time.Now().After(deadline) {
+		looked = time.Now()
+		if stopped := isStopped(dir); stopped || waited >= nodeNotes {
 			reason := "the node has not learned that they are committed, as happens without a majority"
 			if stopped {
 				reason = "the node stopped before it recorded that they are committed"
