@@ -54,12 +54,25 @@ func (o *options) engine(cmd *cobra.Command) *bitcask.Options {
 // nodeNotes is how long open waits for a node to record that its newest entries are committed.
 const nodeNotes = 2 * time.Second
 
+// noteWait counts that time from the first look on, because the first opening may take long.
+type noteWait struct {
+	looked time.Time
+	waited time.Duration
+}
+
+func (w *noteWait) over() bool {
+	if !w.looked.IsZero() {
+		w.waited += min(time.Since(w.looked), nodeNotes/4) // a pause of the whole machine gives the node no time
+	}
+	w.looked = time.Now()
+	return w.waited >= nodeNotes
+}
+
 // open opens a store for reading. If a node uses the store, the files may not show yet that the
 // newest entries are committed. open waits until they do. If they never do, because the node was
 // killed or has no majority, open omits these entries.
 func (o *options) open(cmd *cobra.Command, dir string) (*bitcask.Store, error) {
-	var looked time.Time
-	var waited time.Duration
+	var wait noteWait
 	for last := uint64(0); ; {
 		s, err := bitcask.OpenReadOnly(dir, o.engine(cmd))
 		if err != nil {
@@ -67,18 +80,13 @@ func (o *options) open(cmd *cobra.Command, dir string) (*bitcask.Store, error) {
 		}
 		committed, _ := s.Applied()
 		beyond := s.Uncommitted()
-		first := looked.IsZero()
-		if first || committed+beyond < last { // the log was truncated
+		if wait.looked.IsZero() || committed+beyond < last { // the log was truncated
 			last = committed + beyond
 		}
 		if committed >= last {
 			return s, nil
 		}
-		if !first { // a pause of the whole machine gives the node no time
-			waited += min(time.Since(looked), nodeNotes/4)
-		}
-		looked = time.Now()
-		if stopped := isStopped(dir); stopped || waited >= nodeNotes {
+		if stopped := isStopped(dir); stopped || wait.over() {
 			reason := "the node has not learned that they are committed, as happens without a majority"
 			if stopped {
 				reason = "the node stopped before it recorded that they are committed"

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -177,6 +178,18 @@ func TestCaskBackupOfAnIdleNodeHasWhatItAcknowledgedLast(t *testing.T) {
 			t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
 		}
 	}
+}
+
+func TestPauseOfTheMachineCostsABackupNoWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var wait noteWait
+		for look, want := range []bool{false, false, false, false, true} {
+			if wait.over() != want {
+				t.Errorf("the wait is over at look %d: %t", look, !want)
+			}
+			time.Sleep(2 * nodeNotes)
+		}
+	})
 }
 
 func must(t *testing.T, err error) {
