@@ -60,7 +60,7 @@ var distanceChanges = []change{
 	{"far-news-takes-turns", "cluster/internal/saferaft TestFarWatcherDoesNotWaitForTheNewsOfAnEarlierCommit", `the news of 1 commits`, edits{
 		{"cluster/internal/saferaft/commits.go", `to.wire != nil && t.far(to.id)`, `false`},
 	}},
-	// The lease clock stands still for a part of each round trip, so a dead holder's lock ends late.
+	// The lease clock loses a part of each round trip, so a dead holder's lock ends late.
 	{"far-ticks-wait-for-ends", "cluster/propose TestDeadHoldersLockEndsOnTimeBetweenFarNodes", `has ended after`, edits{
 		{"cluster/propose/leases.go", `beside.Go(func() { p.tickLeaseClock(ctx, ticks) })`, ``},
 	}},

@@ -38,7 +38,7 @@ var failoverChanges = []change{
 	{"silence-without-agreement", "cluster TestSilentLeaderIsReplacedByAgreement", `never agreed`, edits{
 		{"cluster/internal/saferaft/silence.go", `delay > 0 && watch.lost()`, `false`},
 	}},
-	// A node that restarts raft tells its clients at once that the outcome of their writes is unknown.
+	// A node that restarts raft tells its clients at once that their outcome is unknown.
 	{"restart-gives-up-on-writes", "cluster TestWriteInDoubtOutlivesARestartOfRaft", `the write ended with`, edits{
 		{"cluster/group.go", `old.makeWay()`, `old.stop()`},
 	}},
