@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -272,17 +273,19 @@ func TestCollectorLeavesStagedLeavesAlone(t *testing.T) {
 		l := beginPaused(p, lines("COPY jobs copy"), nil)
 		r.setHold(true)
 		close(l.resume)
-		synctest.Wait()
-		r.release(nil) // the first leaves
+		var collectors sync.WaitGroup
 		collected := errors.New("the collector has found nothing")
-		for len(l.result) == 0 {
+		for ; len(l.result) == 0; time.Sleep(time.Millisecond) {
+			r.releaseOlder(time.Millisecond) // the command's next entry stays in flight meanwhile
 			if keys := p.findTrash([]byte(keyspace.TrashPrefix)); len(keys) > 0 {
-				p.Offer(t.Context(), Proposal{N: 1, Eval: func(tx *Tx, _ int) { tx.collect(keys, false) }})
+				collectors.Go(func() {
+					p.Offer(t.Context(), Proposal{N: 1, Eval: func(tx *Tx, _ int) { tx.collect(keys, false) }})
+				})
 				collected = nil
-			} else if collected == nil {
-				break
 			}
 		}
+		r.release(nil)
+		collectors.Wait()
 		mustAll(t, l.result)
 		must(t, collected)
 		wantSoundTrees(t, r.store)
