@@ -90,7 +90,7 @@ func (s *servers) stop() (err error) {
 func (s *servers) move(ctx context.Context, r row, other, from, to *redis.Client) (_ row, err error) {
 	w := startWriter(ctx, from, r.keys)
 	defer func() { err = errors.Join(err, w.stop()) }()
-	cmd := exec.Command(s.bin, r.verb, "redis://"+other.Options().Addr, "--follow", "--addr", fmt.Sprint("127.0.0.1:", s.port))
+	cmd := exec.Command(s.Bin, r.verb, "redis://"+other.Options().Addr, "--follow", "--addr", fmt.Sprint("127.0.0.1:", s.port))
 	input, err := cmd.StdinPipe()
 	if err != nil {
 		return r, err
