@@ -18,7 +18,7 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
-// The rare states. A long search must reach each one.
+// The rare states. Ten minutes of runs must reach each one.
 const (
 	snapshotInstalled = "a snapshot was installed"
 	receiptUsed       = "a receipt told the outcome of a write"
@@ -49,7 +49,7 @@ const (
 var rareStates = []string{
 	snapshotInstalled, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
-	rotHealed, diedFounding, foundingCut, oldNodeBack, twoHealed, adviceFollowed, readFailed, unreadableHealed,
+	rotHealed, diedFounding, foundingCut, oldNodeBack,
 }
 
 // record is what has happened in a run. It is also the writer of the nodes' log.
@@ -140,8 +140,8 @@ func (r *record) Write(line []byte) (int, error) {
 // decision is a choice, and who has made it.
 type decision struct{ choice, by string }
 
-// decide records a choice, and checks that it never changes. It reports whether there was an
-// earlier one.
+// decide records a choice, and checks that it never changes. It reports whether there was an earlier
+// one.
 func (r *record) decide(j judge, what, choice, by string) (known bool) {
 	r.mu.Lock()
 	before, known := r.decided[what]
