@@ -4,16 +4,18 @@
 //	make sim SIM=2m            random seeds for two minutes, on all processors
 //	RAFTCASK_SEED=7 make sim   one run, the same every time; keeps the nodes' log
 //
-// RAFTCASK_SKIP_JUDGES lists judges that are off, with commas. They still run, so the trace stays
-// the same.
+// Ctrl-C ends a search with its totals. RAFTCASK_SKIP_JUDGES lists judges that are off, with commas.
+// They still run, so the trace stays the same.
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/signal"
 	"runtime"
 	"strconv"
 	"sync"
@@ -65,8 +67,10 @@ func simulate(s search, changes string) (err error) {
 	if err != nil {
 		return err
 	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
 	all := newTotals()
-	err = s.each(p, replay != "", func(o outcome) {
+	err = s.each(ctx, p, replay != "", func(o outcome) {
 		if all.add(o); len(o.Violations) > 0 {
 			fmt.Print(o.failure())
 		} else if replay != "" {
@@ -84,8 +88,8 @@ func simulate(s search, changes string) (err error) {
 	return errors.Join(err, all.verdict())
 }
 
-// each calls done after each run, one call at a time.
-func (s search) each(p program, keepLog bool, done func(outcome)) (failure error) {
+// each calls done after each run, one call at a time. When ctx ends, the runs under way are dropped.
+func (s search) each(ctx context.Context, p program, keepLog bool, done func(outcome)) (failure error) {
 	var mu sync.Mutex // guards done, failure and the next two variables
 	begun, stop, end := 0, false, time.Now().Add(s.length)
 	var workers sync.WaitGroup
@@ -97,8 +101,12 @@ func (s search) each(p program, keepLog bool, done func(outcome)) (failure error
 				seed := s.first + uint64(begun)
 				begun++
 				mu.Unlock()
-				o, err := p.run(seed, keepLog)
+				o, err := p.run(ctx, seed, keepLog)
 				mu.Lock()
+				if errors.Is(err, errInterrupted) {
+					stop = true
+					return
+				}
 				if err != nil {
 					failure, stop = err, true
 					return

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -28,13 +29,13 @@ type outcome struct {
 
 // run simulates one seed. Each run has a process of its own, because dead nodes leave their
 // goroutines behind. The nodes' log stays if the run fails, or if keepLog is set.
-func (p program) run(seed uint64, keepLog bool) (outcome, error) {
+func (p program) run(search context.Context, seed uint64, keepLog bool) (outcome, error) {
 	o := outcome{seed: seed}
 	limit := runLimit
 	if !p.exact {
 		limit = time.Minute
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	ctx, cancel := context.WithTimeout(search, limit)
 	defer cancel()
 	var log bytes.Buffer
 	cmd := exec.CommandContext(ctx, p.path, "-test.run=^TestRun$")
@@ -47,6 +48,8 @@ func (p program) run(seed uint64, keepLog bool) (outcome, error) {
 	out, err := cmd.Output()
 	_, text, reported := bytes.Cut(out, []byte(report.Marker))
 	switch {
+	case search.Err() != nil || interrupted(cmd.ProcessState):
+		return o, errInterrupted
 	case cmd.ProcessState == nil:
 		return o, err
 	case reported:
@@ -65,6 +68,17 @@ func (p program) run(seed uint64, keepLog bool) (outcome, error) {
 		return o, os.WriteFile(o.log, log.Bytes(), 0o600)
 	}
 	return o, nil
+}
+
+var errInterrupted = errors.New("interrupted")
+
+// interrupted reports whether Ctrl-C has ended a process. The search may hear of it a moment later.
+func interrupted(state *os.ProcessState) bool {
+	if state == nil {
+		return false
+	}
+	status, ok := state.Sys().(syscall.WaitStatus)
+	return ok && status.Signaled() && status.Signal() == syscall.SIGINT
 }
 
 var lastWords = regexp.MustCompile(`(?m)^(panic|fatal error): (.*\n){1,20}`)

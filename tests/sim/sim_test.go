@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 
 func mustPass(t *testing.T, p program, seed uint64) outcome {
 	t.Helper()
-	o, err := p.run(seed, false)
+	o, err := p.run(t.Context(), seed, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestSeedGivesTheSameTrace(t *testing.T) {
 		for i := range traces {
 			t.Run(strconv.Itoa(i), func(t *testing.T) {
 				t.Parallel()
-				o, err := built.run(uint64(101+i/2), false)
+				o, err := built.run(t.Context(), uint64(101+i/2), false)
 				if traces[i] = o.Trace; err != nil || o.Trace == "" {
 					t.Errorf("%v\n%s", err, o.failure())
 				}

@@ -45,6 +45,9 @@ var edits = []edit{
 		" waitReasonSyncMutexLock: true, waitReasonSyncRWMutexRLock: true, waitReasonSyncRWMutexLock: true, waitReasonSelect: true,"),
 	after("runtime/sema.go", "func internal_sync_nanotime() int64 {", " if b := getg().bubble; b != nil { return b.now };"),
 
+	// A run touches gigabytes of new memory. Huge pages save most of its page faults.
+	{"runtime/mem_linux.go", "if debug.disablethp != 0 {\n\t\tsysNoHugePageOS(v, n)", "if debug.disablethp == 0 {\n\t\tsysHugePageOS(v, n)"},
+
 	// Owners.
 	after("runtime/runtime2.go", "bubble  *synctestBubble", "; simOwner uint16"),
 	after("runtime/proc.go", "newg.bubble = callergp.bubble", "; newg.simOwner = callergp.simOwner"),
