@@ -217,6 +217,9 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	replies := c.holdCalls(calls, &b.checked, func() []command.Reply {
 		return c.submit(calls, func() []command.Reply { return c.runCalls(ctx, calls[:len(calls):len(calls)], b.checked, mode) })
 	})
+	if mode.Within > 0 {
+		c.noteRenewal(&replies[0])
+	}
 	c.finishInSteps(calls, replies, &b.checked, mode)
 	c.settleNumbers(calls, replies, mode)
 	took := time.Since(begin)
@@ -250,6 +253,9 @@ func (c *Client) runCalls(ctx context.Context, calls []command.Call, checked *ac
 		if addr, elsewhere := c.d.backend.LeaderElsewhere(c.port); elsewhere {
 			return slices.Repeat([]command.Reply{command.Redirect(addr)}, len(calls))
 		}
+	}
+	if c.untaken = c.hurried && !c.usersKnownSoon(); c.untaken {
+		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls))
 	}
 	if refused := c.knowUsers(checked); refused != nil {
 		return slices.Repeat([]command.Reply{*refused}, len(calls))

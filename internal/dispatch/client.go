@@ -68,6 +68,7 @@ type Client struct {
 
 	budget   wait.Budget // of the commands that run
 	untaken  bool        // no leader has taken their last try
+	hurried  bool        // they have Mode.Within, and the node lacks a leader
 	heldBack heldBack
 
 	woken wait.Signal   // see Wake

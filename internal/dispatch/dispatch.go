@@ -62,7 +62,7 @@ type Config struct {
 	// LeaderWait is how long commands are held while the cluster has no leader; 0 holds none.
 	LeaderWait time.Duration
 	// OutOfTouch reports whether no leader has answered the node for longer than an election takes.
-	// Commands with Mode.Within then get the least time. It may be nil.
+	// Commands with Mode.Within are then refused quickly. It may be nil.
 	OutOfTouch func() bool
 	// Turns paces clients that are woken together. It may be nil.
 	Turns *turns.Turns
@@ -93,6 +93,8 @@ type Dispatcher struct {
 	blocked  atomic.Int64 // clients that wait in a command or are held
 
 	lastRequest atomic.Pointer[string] // the latest command about the cluster's nodes, for Client.repeats
+
+	renewalFailed atomic.Pointer[time.Time] // when the last renewal found no leader; nil if it found one
 
 	mu      sync.Mutex
 	clients map[*Client]struct{} // guarded by mu

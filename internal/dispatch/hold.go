@@ -38,11 +38,9 @@ func (c *Client) arrive(at time.Time, mode Mode) {
 	length := c.d.cfg.LeaderWait
 	if mode.Within > 0 {
 		length = min(length, mode.Within)
-		if outOfTouch := c.d.cfg.OutOfTouch; outOfTouch != nil && outOfTouch() { // the client may have several such nodes to pass
-			length = wait.Election
-		}
 	}
 	c.budget, c.untaken = wait.NewBudget(at, length, waitingClient{c}), false
+	c.hurried = mode.Within > 0 && c.d.lacksLeader()
 	if mode.Within > 0 {
 		c.budget.Longest = c.d.cfg.LeaderWait
 	}
@@ -50,6 +48,9 @@ func (c *Client) arrive(at time.Time, mode Mode) {
 
 // patience returns how much of their budget the client's commands may spend in hold.
 func (c *Client) patience() time.Duration {
+	if c.hurried && c.untaken {
+		return 0
+	}
 	if c.LeaderWait() > 0 && !c.closing() {
 		return c.budget.Length
 	}

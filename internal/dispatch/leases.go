@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // longestRenewalWait is how long etcd lets any request wait.
@@ -18,6 +19,44 @@ const longestRenewalWait = 7 * time.Second
 // a half of the time to live. A node that gives up after another quarter leaves them time to move.
 // It waits longer while the cluster is slow (wait.Budget.Stretch). ttl is 0 if it is not known.
 func RenewalMode(ttl time.Duration) Mode { return Mode{Within: min(max(ttl/4, 1), longestRenewalWait)} }
+
+// A node that lacks a leader gives a renewal one try, and does not hold it. The client may have
+// several such nodes to pass, and may pick the same one again.
+const (
+	// lackTime is how long a renewal that has found no leader counts as a sign of that. By then
+	// Config.OutOfTouch knows it too.
+	lackTime = 5 * time.Second
+	// hurriedWait is how long the one try waits for the users.
+	hurriedWait = 100 * time.Millisecond
+)
+
+func (d *Dispatcher) lacksLeader() bool {
+	at := d.renewalFailed.Load()
+	return at != nil && time.Since(*at) < lackTime || d.cfg.OutOfTouch != nil && d.cfg.OutOfTouch()
+}
+
+// noteRenewal remembers whether a leader has answered a renewal.
+func (c *Client) noteRenewal(r *command.Reply) {
+	switch {
+	case !mayPass(r) && r.Outcome() != command.OutcomeUnknown:
+		c.d.renewalFailed.Store(nil)
+	case !c.hurried && c.budget.Spent() >= wait.Election: // not if the client has only left
+		c.d.renewalFailed.Store(new(time.Now()))
+	}
+}
+
+// usersKnownSoon is Backend.UsersKnown with hurriedWait. The question goes on afterwards, so the
+// answer of a distant leader serves the client's next try.
+func (c *Client) usersKnownSoon() bool {
+	known := make(chan bool, 1)
+	go func() { known <- c.d.backend.UsersKnown(c.port) }() // ends within an election's time
+	select {
+	case ok := <-known:
+		return ok
+	case <-time.After(hurriedWait):
+		return false
+	}
+}
 
 // LeaseTime returns the time to live of the first lease that a command would renew, or 0 if this
 // node does not know the lease. It judges no rights, so the client must not learn the result.

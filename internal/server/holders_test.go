@@ -355,8 +355,52 @@ func TestCutOffNodeSendsHoldersAwayInTime(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		later := time.Now()
-		if code, _ := h.http(m, http.MethodPut, "/v1/session/renew/"+session.ID, "", ""); code != http.StatusInternalServerError || time.Since(later) > 1500*time.Millisecond {
+		if code, _ := h.http(m, http.MethodPut, "/v1/session/renew/"+session.ID, "", ""); code != http.StatusInternalServerError || time.Since(later) > 200*time.Millisecond {
 			h.t.Errorf("a node that has long been cut off answers %d after %v", code, time.Since(later))
+		}
+		later = time.Now()
+		stream, err := api.LeaseKeepAlive(h.ctx)
+		h.must(err)
+		h.must(stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+		if _, err := stream.Recv(); status.Code(err) != codes.Unavailable || time.Since(later) > 200*time.Millisecond {
+			h.t.Errorf("a node that has long been cut off answers a renewal with %v after %v", err, time.Since(later))
+		}
+	})
+}
+
+// etcd's Go client may pick the same node again, and has no time for a second wait there.
+func TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		roles := h.roles()
+		api := pb.NewLeaseClient(h.etcd(roles[1]))
+		_, err := api.LeaseGrant(h.ctx, &pb.LeaseGrantRequest{ID: 1, TTL: 8})
+		h.must(err)
+		renew := func() (codes.Code, time.Duration) {
+			began := time.Now()
+			stream, err := api.LeaseKeepAlive(h.ctx)
+			h.must(err)
+			h.must(stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+			_, err = stream.Recv()
+			return status.Code(err), time.Since(began)
+		}
+		time.Sleep(100 * time.Millisecond)
+		heal := h.net.Refuse(roles[1].ip, roles[0].ip)
+		time.Sleep(100 * time.Millisecond)
+		if code, took := renew(); code != codes.Unavailable || took < 2*time.Second {
+			h.t.Errorf("the first renewal got %v after %v", code, took)
+		}
+		if code, took := renew(); code != codes.Unavailable || took > 200*time.Millisecond {
+			h.t.Errorf("the second renewal got %v after %v", code, took)
+		}
+		heal()
+		time.Sleep(500 * time.Millisecond)
+		if code, _ := renew(); code != codes.OK {
+			h.t.Errorf("with a leader, a renewal got %v", code)
+		}
+		time.AfterFunc(time.Second, h.net.Refuse(roles[1].ip, roles[0].ip))
+		time.Sleep(100 * time.Millisecond)
+		if code, took := renew(); code != codes.OK {
+			h.t.Errorf("in the next short outage, a renewal got %v after %v", code, took)
 		}
 	})
 }

@@ -10,6 +10,10 @@ var clientChanges = []change{
 	{"failed-dial-counts-for-ever", "client TestWriteGoesOnAtALeaderWhoseLastDialHasFailed", `INCR gave`, edits{
 		{"client/topology.go", `n.reached = true`, ``},
 	}},
+	// A node that lacks a leader keeps each renewal for long, and the holder runs out of time.
+	{"lost-node-keeps-holders", "internal/server TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce", `the second renewal`, edits{
+		{"internal/dispatch/hold.go", `mode.Within > 0 && c.d.lacksLeader()`, `false`},
+	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
 		{"internal/dispatch/login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},
