@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,7 @@ const changeTimeout = 2 * time.Second
 
 // membership is the leader's part in who is a member: it adds nodes and arranges their votes (this
 // file), carries out an operator's requests (administer.go), and counts how many nodes the cluster
-// can lose (health.go). It does nothing while this node does not lead.
+// can lose (health.go). While this node does not lead, it only times who is absent.
 type membership struct {
 	self   string // node id
 	cfg    Config
@@ -62,8 +63,7 @@ func (m *membership) reconcile(ctx context.Context) {
 	m.changing.Lock()
 	defer m.changing.Unlock()
 	if _, ok := s.leading(); !ok {
-		clear(m.conditions)
-		clear(m.claims)
+		m.timeAbsences(s.servers())
 		return
 	}
 	note := func(member string, err error) {
@@ -314,6 +314,35 @@ func (m *membership) noteConditions(c *census) {
 			m.conditions[id] = condition{well, time.Now()}
 		}
 	}
+}
+
+// timeAbsences keeps the clocks of Timing.Replace at a follower, by gossip. If each leader began
+// them anew, a cluster whose leaders change often would never replace a node. A follower that sees
+// no majority may be the absent one itself, and forgets all.
+func (m *membership) timeAbsences(servers []raft.Server) {
+	alive := m.group.addrs.Alive()
+	absent := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool {
+		return string(s.ID) == m.self || slices.ContainsFunc(alive, func(node gossip.Member) bool { return node.ID == string(s.ID) })
+	})
+	voters, _ := votersOf(servers, "")
+	if silent, _ := votersOf(absent, ""); len(voters)-len(silent) < quorumOf(len(voters)) {
+		absent = nil
+	}
+	conditions, claims := map[string]condition{}, map[string]time.Time{}
+	for _, s := range absent {
+		id := string(s.ID)
+		if was, known := m.conditions[id]; known && !was.well {
+			conditions[id] = was
+		} else {
+			conditions[id] = condition{false, time.Now()}
+		}
+	}
+	for _, node := range alive {
+		if _, claimed := serverNamed(absent, datadir.NameOf(node.ID)); claimed {
+			claims[node.ID] = cmp.Or(m.claims[node.ID], time.Now())
+		}
+	}
+	m.conditions, m.claims = conditions, claims
 }
 
 // forgettable returns a standby that may be removed, or "".

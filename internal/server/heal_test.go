@@ -392,6 +392,52 @@ func TestEmptyNodeTakesItsOldPlaceAfterTheWait(t *testing.T) {
 	})
 }
 
+// passLeadership moves the leadership every five seconds, among the given machines, until done holds.
+func (r *rack) passLeadership(among []*rackMachine, done func() bool) (took time.Duration) {
+	r.t.Helper()
+	began := time.Now()
+	for !done() {
+		if time.Since(began) > 2*time.Minute {
+			r.t.Fatal("the wait begins again with each leader")
+		}
+		leader := r.leader()
+		next := among[(slices.Index(among, leader)+1)%len(among)]
+		leader.do("RAFTCASK TRANSFER " + datadir.NameOf(next.node().ID()))
+		time.Sleep(5 * time.Second)
+	}
+	return time.Since(began)
+}
+
+func TestEmptyNodeTakesItsOldPlaceWhileLeadersChange(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		m := roles[2]
+		r.kill(m)
+		m.disk = simdisk.NewMem()
+		r.start(m)
+		if took := r.passLeadership(roles[:2], m.ready); took < 20*time.Second {
+			r.t.Errorf("its volume got only %s to appear", took)
+		}
+		r.awaitWhole()
+	})
+}
+
+func TestStandbyReplacesALostVoterWhileLeadersChange(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles, standby := r.roles(), r.add()
+		r.await("the standby is ready", standby.ready)
+		r.kill(roles[2])
+		took := r.passLeadership(roles[:2], func() bool {
+			return slices.ContainsFunc(r.leader().node().Members(r.t.Context()).Members, func(s cluster.Status) bool {
+				return s.RaftID == standby.node().ID() && s.Vote == cluster.Voter
+			})
+		})
+		if took < 20*time.Second {
+			r.t.Errorf("the voter got only %s to come back", took)
+		}
+	})
+}
+
 func TestLateVolumeDoesNoHarm(t *testing.T) {
 	for _, late := range []time.Duration{5 * time.Second, 40 * time.Second} {
 		for _, running := range []bool{false, true} {

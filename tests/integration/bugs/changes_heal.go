@@ -98,6 +98,10 @@ var healChanges = []change{
 	{"recovery-from-half-a-healing", "cluster TestRecoveryRefusesAHalfHealedDirectory", `the recovery ends with`, edits{
 		{"cluster/datadir/recover.go", `h != nil && h.Old != "" && h.Ended.IsZero() {`, `h != nil && false {`},
 	}},
+	// Each leader begins the wait for an empty node's volume again, so the node never heals.
+	{"each-leader-waits-anew", "internal/server TestEmptyNodeTakesItsOldPlaceWhileLeadersChange", `begins again with each leader`, edits{
+		{"cluster/electorate.go", `m.timeAbsences(s.servers())`, `m.timeAbsences(nil)`},
+	}},
 	// A node that cannot open its data tells Consul's clients that their keys do not exist.
 	{"waiting-node-denies-keys", "internal/server TestNodeThatWaitsToHealDeniesNoKey", `answers 404`, edits{
 		{"internal/server/heal.go", `Unavailable: true, `, ``},
