@@ -27,6 +27,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/client/lock"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // shortestTTL is the time to live that docs/leases.md names.
@@ -403,6 +404,34 @@ func TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce(t *testing.T) {
 			h.t.Errorf("in the next short outage, a renewal got %v after %v", code, took)
 		}
 	})
+}
+
+func TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader(t *testing.T) {
+	for _, renewal := range []string{"LEASE RENEW %s", "SET lock %[1]s IFEQ %[1]s PX 10000"} {
+		withRack(t, 3, nil, func(r *rack) {
+			var slow atomic.Pointer[rackMachine]
+			r.kill(r.machines...)
+			for _, m := range r.machines {
+				m.hook = func(op simdisk.Op) *simdisk.Fault {
+					if op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") && slow.Load() == m {
+						time.Sleep(5 * time.Second)
+					}
+					return nil
+				}
+			}
+			r.start(r.machines...)
+			r.awaitWhole()
+			leader := r.leader()
+			id := leader.do("LEASE GRANT 10000")
+			leader.do("SET lock " + id + " PX 10000")
+			slow.Store(leader)
+			defer slow.Store(nil)
+			began := time.Now()
+			if got := leader.do(fmt.Sprintf(renewal, id)); got != ":10000" && got != "+OK" || time.Since(began) > 5*time.Second {
+				r.t.Errorf("the renewal %q got %q after %v", renewal, got, time.Since(began))
+			}
+		})
+	}
 }
 
 func TestUserWhoLosesTheRightToItsKeysLosesItsLeases(t *testing.T) {

@@ -32,6 +32,7 @@ type silence struct {
 	factor    float64       // how many heartbeat time-outs this silence may last
 	looked    time.Time     // time of the last check
 	told      bool          // over has returned true for this silence
+	spared    time.Duration // see spare
 }
 
 const (
@@ -58,7 +59,7 @@ func (s *silence) over(now, contact time.Time, random float64) bool {
 	since := s.looked
 	s.looked = now
 	if !contact.Equal(s.contact) {
-		s.contact, s.told, s.factor, s.lasted = contact, false, leastSilence+0.3*random, 0
+		s.contact, s.told, s.factor, s.lasted, s.spared = contact, false, leastSilence+0.3*random, 0, 0
 		since = contact
 	}
 	// At most a quarter of a time-out counts for each check. If more time has passed, this process
@@ -69,6 +70,17 @@ func (s *silence) over(now, contact time.Time, random float64) bool {
 	}
 	s.told = true
 	return true
+}
+
+// spare returns how much longer raft waits in this silence, given the heartbeat time-out from now on.
+// If that becomes shorter, it may be over already. raft would then begin an election just when the
+// voters agree on another one, and the votes would split.
+func (s *silence) spare(heartbeat time.Duration, contact time.Time) time.Duration {
+	if !contact.Equal(s.contact) {
+		return 0
+	}
+	s.spared += max(min(s.lasted, s.heartbeat)-heartbeat, 0)
+	return s.spared
 }
 
 // lost reports whether the leader was silent for the least time that counts, at the last check.
@@ -107,11 +119,11 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 			t.patience.Note(watch.looked.Sub(last)) // the leader was silent for at least this long
 		}
 		last, lastTerm = contact, term
-		delay, slow := time.Duration(0), t.patience.election()
+		timeout, delay, slow := t.heartbeatTimeout(state, contact), time.Duration(0), t.patience.election()
 		if state == raft.Follower && votersAgree() {
-			delay = t.patience.usual/2 + slow
+			delay = t.patience.usual/2 + slow + watch.spare(timeout, contact)
 		}
-		if timeout := t.heartbeatTimeout(state, contact); timeout != watch.heartbeat || delay != watch.delay || slow != election {
+		if timeout != watch.heartbeat || delay != watch.delay || slow != election {
 			if slow != election && state == raft.Candidate {
 				election = slow
 				set(timeout + 1) // a candidate reads the time-outs again when this one becomes shorter

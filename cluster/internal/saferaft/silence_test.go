@@ -73,6 +73,31 @@ func TestPatientFollowerListensToTheOthers(t *testing.T) {
 	}
 }
 
+func TestPatientFollowerThatIsAskedLeavesTheVotersTimeToAgree(t *testing.T) {
+	const usual, patient, delay = 500 * time.Millisecond, 2 * time.Second, 250 * time.Millisecond
+	contact := time.Now()
+	s, now := silence{heartbeat: patient, delay: delay, looked: contact}, contact
+	for ; now.Sub(contact) < 1500*time.Millisecond; now = now.Add(silenceLook) {
+		s.over(now, contact, 0)
+	}
+	for asked := now; ; now = now.Add(silenceLook) {
+		s.delay = delay + s.spare(usual, contact)
+		s.heartbeat = usual
+		over := s.over(now, contact, 0)
+		if !s.lost() {
+			t.Fatal("it does not agree")
+		}
+		if took := now.Sub(asked); over && took < delay || !over && took > 2*delay {
+			t.Fatalf("%v after the question, raft's time-out is over: %t", took, over)
+		} else if over {
+			break
+		}
+	}
+	if spared := s.spare(usual, now); spared != 0 {
+		t.Errorf("the next silence is %v longer", spared)
+	}
+}
+
 func TestFarVoterLeavesItsCandidateTheTimeToWin(t *testing.T) {
 	patience := NewPatience(500 * time.Millisecond)
 	second := silence{heartbeat: patience.usual, lasted: time.Second}

@@ -191,6 +191,13 @@ func (e *Executor) Try(ctx context.Context, calls []command.Call, budget *wait.B
 	if e.node != nil && e.node.Removed() {
 		return fill(nil, len(calls), RemovedReply()), true
 	}
+	if command.OnlyRenew(calls) && e.local.group.IsLeader() {
+		return e.renewAsLeader(ctx, calls, budget)
+	}
+	return e.try(ctx, calls, budget)
+}
+
+func (e *Executor) try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
 	limit := newTimeLimit(calls, budget, e.remote.slack())
 	if budget.Longest > 0 && command.OnlyRenew(calls) {
 		var stop func()

@@ -14,6 +14,10 @@ var clientChanges = []change{
 	{"lost-node-keeps-holders", "internal/server TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce", `the second renewal`, edits{
 		{"internal/dispatch/hold.go", `mode.Within > 0 && c.d.lacksLeader()`, `false`},
 	}},
+	// A renewal waits for the slow disk of a deposed leader, while its lease ends at the next one.
+	{"renewal-stays-at-a-deposed-leader", "internal/server TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader", `the renewal .* got`, edits{
+		{"internal/server/executor/renewals.go", `end(errDeposed)`, `return`},
+	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
 		{"internal/dispatch/login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,6 +78,7 @@ func (w *world) slowDisks() bool {
 	for _, m := range w.machines {
 		s.running.Go(func() { s.write(m) })
 		s.hold("Consul's client at "+m.name, func() (<-chan error, error) { return s.holdSession(m) })
+		s.hold("a plain client at "+m.name, func() (<-chan error, error) { return s.holdPlainly(m) })
 	}
 	s.hold("the SDK", s.holdLock)
 	s.hold("etcd's client", s.holdLease)
@@ -225,6 +227,29 @@ func (s *slowPhase) holdSession(m *machine) (<-chan error, error) {
 	lost := make(chan error, 1)
 	go func() {
 		lost <- fmt.Errorf("RenewPeriodic: %w", sessions.RenewPeriodic(s.ttl.String(), id, nil, s.over.Done()))
+	}()
+	return lost, nil
+}
+
+// holdPlainly stays at its node, and gives up only when it is told that its lease has ended.
+func (s *slowPhase) holdPlainly(m *machine) (<-chan error, error) {
+	c := plain{net: s.net, addr: m.at(respPort)}
+	reply, err := c.do(time.Minute, "LEASE", "GRANT", strconv.FormatInt(s.ttl.Milliseconds(), 10))
+	id, granted := reply.(string)
+	if !granted {
+		c.close()
+		return nil, errors.Join(err, fmt.Errorf("LEASE GRANT: %v", reply))
+	}
+	lost := make(chan error, 1)
+	go func() {
+		defer c.close()
+		for ; s.over.Err() == nil; time.Sleep(s.ttl / 3) {
+			reply, _ := c.do(time.Minute, "LEASE", "RENEW", id)
+			if text, refused := reply.(harness.RedisError); refused && strings.HasPrefix(string(text), "NOLEASE") {
+				lost <- errors.New(string(text))
+				return
+			}
+		}
 	}()
 	return lost, nil
 }
