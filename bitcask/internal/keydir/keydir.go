@@ -27,6 +27,7 @@ package keydir
 
 import (
 	"fmt"
+	"math/bits"
 	"sync"
 	"sync/atomic"
 
@@ -63,6 +64,9 @@ type Keydir struct {
 	digest xxhash.Digest // seeded; never written to
 	pool   offheap.Pool
 	shards []shard
+	// begun has a bit for each shard that has ever had a key. Nodes count their keys several times
+	// a second, and small stores should not pay for all shards then.
+	begun [shards / 64]atomic.Uint64
 	// These are the numbers of keys and of record bytes that each shard will probably get. Expect
 	// sets them, and DropTombstones sets them back to 0.
 	expectKeys, expectBytes atomic.Int64
@@ -253,10 +257,20 @@ type Counts struct {
 	Reserved int // those that begin with keyspace.Prefix
 }
 
-// Counts visits every shard. Concurrent changes may be counted or not.
+// begunShards yields the shards that may have keys.
+func (d *Keydir) begunShards(yield func(*shard) bool) {
+	for i := range d.begun {
+		for set := d.begun[i].Load(); set != 0; set &= set - 1 {
+			if !yield(&d.shards[64*i+bits.TrailingZeros64(set)]) {
+				return
+			}
+		}
+	}
+}
+
+// Counts adds up the shards. Concurrent changes may be counted or not.
 func (d *Keydir) Counts() (c Counts) {
-	for i := range d.shards {
-		s := &d.shards[i]
+	for s := range d.begunShards {
 		s.mu.RLock()
 		c = Counts{c.Keys + s.keys, c.Expiring + s.expiring, c.Reserved + s.reserved}
 		s.mu.RUnlock()
@@ -277,8 +291,7 @@ func (d *Keydir) Census() keyspace.Census {
 
 // census counts stale keys like others.
 func (d *Keydir) census() (c keyspace.Census) {
-	for i := range d.shards {
-		s := &d.shards[i]
+	for s := range d.begunShards {
 		s.mu.RLock()
 		c.Databases[0].Keys += s.keys - s.reserved
 		c.Databases[0].Expiring += s.expiring

@@ -111,6 +111,8 @@ func (s *shard) replace(d *Keydir, i int, h uint64, key []byte, it *Item) {
 func (s *shard) insert(d *Keydir, h uint64, key []byte, it *Item) {
 	s.own(d)
 	if s.holding == nil {
+		n := h >> (64 - shardBits)
+		d.begun[n/64].Or(1 << (n % 64))
 		s.holding = &holding{refs: 1, arena: arena{expect: int(d.expectBytes.Load())}}
 	}
 	if s.slots.full(s.used + 1) {
