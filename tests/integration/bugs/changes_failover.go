@@ -46,4 +46,8 @@ var failoverChanges = []change{
 	{"failover-below-its-level", "cluster TestLowerLevelFailsOverByTimeout", `asked each other`, edits{
 		{"cluster/failover.go", `s.group.Level() < failoverLevel`, `s.group.Level() < 0`},
 	}},
+	// A patient follower that is asked about the leader begins raft's own election, and the votes split.
+	{"question-splits-the-votes", "cluster/internal/saferaft TestPatientFollowerThatIsAskedLeavesTheVotersTimeToAgree", `time-out is over: true`, edits{
+		{"cluster/internal/saferaft/silence.go", `s.spared += max(min(s.lasted, s.heartbeat)-heartbeat, 0)`, `_ = heartbeat`},
+	}},
 }
