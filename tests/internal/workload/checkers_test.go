@@ -164,6 +164,25 @@ func TestSettledKeysMustStay(t *testing.T) {
 	}
 }
 
+func TestOnlyALongCommandThatWasJustGivenUpUnsettlesItsKeys(t *testing.T) {
+	const now = int64(time.Minute)
+	for _, c := range []struct {
+		script    string
+		call, ret int64
+		want      bool
+	}{
+		{longMoveScript, now - 1, forever, true},
+		{longMoveScript, 0, forever, false},
+		{longMoveScript, now - 1, now, false},
+		{moveScript, now - 1, forever, false},
+	} {
+		ops := []porcupine.Operation{{Input: opInput{args: []string{"EVAL", c.script}, call: c.call, ret: c.ret}}}
+		if got := mayStillRun(ops, now); got != c.want {
+			t.Errorf("%+v: %t", c, got)
+		}
+	}
+}
+
 // TestSemanticsAgreeWithRedis sends the commands of the traffic to a real Redis, one at a time. The
 // type semantics must accept every reply.
 func TestSemanticsAgreeWithRedis(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/anishathalye/porcupine"
+
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -20,10 +22,13 @@ import (
 // the histories.
 func (f *Traffic) readAll() {
 	f.t.Helper()
-	var groups []string
+	var groups, unsettled []string
 	f.history.mu.Lock()
-	for group := range f.history.groups {
+	for group, ops := range f.history.groups {
 		groups = append(groups, group)
+		if strings.HasPrefix(group, "expiry") || mayStillRun(ops, f.now()) {
+			unsettled = append(unsettled, group)
+		}
 	}
 	f.history.mu.Unlock()
 	slices.Sort(groups)
@@ -37,8 +42,8 @@ func (f *Traffic) readAll() {
 			call := f.now()
 			values := mustRead(f.t, c, args)
 			f.history.add(group, 1000+i, opInput{args: args, call: call, ret: f.now()}, values)
-			if strings.HasPrefix(group, "expiry") {
-				continue // these keys expire
+			if slices.Contains(unsettled, group) {
+				continue
 			}
 			for slot, value := range values {
 				f.settled[args[1+slot]] = value
@@ -46,6 +51,15 @@ func (f *Traffic) readAll() {
 		}
 		c.close()
 	}
+}
+
+// mayStillRun reports whether a client has lately given up a long command. "A long command may take
+// 30 s. It goes on if its client leaves" (docs/transactions.md).
+func mayStillRun(ops []porcupine.Operation, now int64) bool {
+	return slices.ContainsFunc(ops, func(op porcupine.Operation) bool {
+		in, _ := op.Input.(opInput)
+		return in.ret == forever && slices.Contains(in.args, longMoveScript) && time.Duration(now-in.call) < harness.OpTimeout+30*time.Second
+	})
 }
 
 // checkSettled reads all keys whose values readAll has noted, and compares them with these values.
