@@ -85,6 +85,9 @@ func simulate(s search, changes string) (err error) {
 		fmt.Printf("%sseeds from %d; %d operations checked for linearizability\n", all.table(), s.first, all.operations)
 	}
 	fmt.Println(all.summary())
+	if replay != "" && all.failures == 0 && all.time > 0 { // one run need not occupy each judge
+		return err
+	}
 	return errors.Join(err, all.verdict())
 }
 
