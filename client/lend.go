@@ -9,10 +9,28 @@ import (
 // caller must return the connection with giveBack.
 func (t *topology) lend(o *operation, w way) (*conn, error) {
 	c, err := t.pick(o, w)
-	if err != nil || w.quick {
-		return c, err
+	if err != nil {
+		return nil, err
 	}
-	n := c.node   // this node has answered, so another connection to it is likely to work
+	n := c.node
+	if n.countRenewal(w, 1); w.quick {
+		return c, nil
+	}
+	if c, err = t.lendOwn(o, n, w); err != nil {
+		n.countRenewal(w, -1)
+	}
+	return c, err
+}
+
+func (n *node) countRenewal(w way, delta int32) {
+	if w.lane == renewalLane {
+		n.renewals.Add(delta)
+	}
+}
+
+// lendOwn returns a connection for one call. The node has answered, so another connection to it is
+// likely to work.
+func (t *topology) lendOwn(o *operation, n *node, w way) (*conn, error) {
 	if !w.waits { // otherwise idle workers could take all places
 		select {
 		case n.own[w.lane] <- struct{}{}:
@@ -40,6 +58,7 @@ func (t *topology) lend(o *operation, w way) (*conn, error) {
 // giveBack takes a connection back from a caller of lend. The parameter clean says that the next
 // call can use the connection like a new one.
 func (t *topology) giveBack(c *conn, w way, clean bool) {
+	c.node.countRenewal(w, -1)
 	if w.quick {
 		return
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/client/internal/renewal"
 )
 
 // The node answers in order, so whatever is behind the script on its connection has no answer.
@@ -85,6 +87,45 @@ func TestWriteGoesOnAtALeaderWhoseLastDialHasFailed(t *testing.T) {
 			t.Errorf("INCR gave %d after %v: %v", n, time.Since(began), err)
 		}
 	})
+}
+
+// The old leader still answers. The client has not heard of the new one, and cannot reach it.
+func TestRenewalLeavesADeposedLeaderForAFollower(t *testing.T) {
+	for turn := range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			const ttl = 3 * time.Second
+			nodes := newBubble(t, 3)
+			c := newClient(t, nodes)
+			findAll(t, c, nodes)
+			for _, n := range nodes {
+				n.answer(func(args []string) string {
+					if args[0] == "SET" {
+						return "+OK\r\n"
+					}
+					return serve
+				})
+			}
+			c.nodes.mu.Lock()
+			c.nodes.next += turn
+			c.nodes.mu.Unlock()
+			time.AfterFunc(ttl/2, func() {
+				hangAll(nodes[1])
+				nodes[0].answer(func(args []string) string {
+					if args[0] == "SET" {
+						return hang
+					}
+					return serve
+				})
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), 2*ttl)
+			defer cancel()
+			holder := []byte("me")
+			renew := func(ctx context.Context) error { return c.Set(ctx, "lock", holder, IfEquals(holder), WithTTL(ttl)) }
+			if _, err := renewal.Keep(ctx, renewal.End(time.Now(), ttl), ttl, renew, func(error) bool { return true }); err != nil {
+				t.Errorf("the lock is lost: %v", err)
+			}
+		})
+	}
 }
 
 // The machine has lost the connection with its power, and the client's system has not found out.

@@ -246,6 +246,7 @@ type way struct {
 	near   bool // the nearest node should
 	quick  bool // the requests can share a connection; otherwise they need one of their own
 	waits  bool // that connection does not count against PoolSize
+	spare  bool // a renewal beside one that has no answer yet
 }
 
 const (
@@ -259,7 +260,7 @@ func route(requests []request) way {
 	for i := range requests {
 		r := &requests[i]
 		if r.renewal != renewal.None {
-			w.lane = renewalLane
+			w.lane, w.spare = renewalLane, r.renewal == renewal.Spare
 		} else if !r.read {
 			w.lane = writeLane
 		}

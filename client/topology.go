@@ -55,6 +55,7 @@ type node struct {
 	silent atomic.Bool // answers are due, and no byte has arrived for a while
 
 	roundTrip atomic.Int64 // in ns; see noteRoundTrip
+	renewals  atomic.Int32 // those that are under way, from lend to giveBack
 
 	lanes     [lanes]*conn // nil or dead: must be dialed
 	dialing   [lanes]bool
@@ -165,6 +166,11 @@ func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
 	if age := now.Sub(t.discovered); age > discoverEvery || t.leader == "" && age >= t.soonLocked(now) {
 		t.discoverLocked(now)
 	}
+	if w.spare {
+		if c := t.forSpareLocked(); c != nil {
+			return c, nil
+		}
+	}
 	if zone := t.core.opts.Zone; anyone && zone != "" {
 		if c := t.inZoneLocked(zone, w.near); c != nil {
 			return c, nil
@@ -208,6 +214,18 @@ func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
 		return doubtful, nil
 	}
 	return nil, t.dialLocked(l, begin, now)
+}
+
+// forSpareLocked returns a connection to the node at which the fewest renewals wait, or nil. A node
+// that answers may still reach no leader, so each spare tries another one.
+func (t *topology) forSpareLocked() (best *conn) {
+	for range t.order {
+		n := t.turnLocked()
+		if c := n.ready(readLane); c != nil && (best == nil || n.renewals.Load() < best.node.renewals.Load()) {
+			best = c
+		}
+	}
+	return best
 }
 
 func (t *topology) turnLocked() *node {

@@ -16,7 +16,7 @@ const (
 	// retryPause is the time between a renewal that has failed and the next one.
 	retryPause = 50 * time.Millisecond
 	// leastPatience is the shortest time before a spare renewal. The Client has noticed a silent node
-	// by then, so the spare goes to another one.
+	// by then, so no spare goes there.
 	leastPatience = 350 * time.Millisecond
 )
 

@@ -18,6 +18,10 @@ var clientChanges = []change{
 	{"renewal-stays-at-a-deposed-leader", "internal/server TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader", `the renewal .* got`, edits{
 		{"internal/server/executor/renewals.go", `end(errDeposed)`, `return`},
 	}},
+	// All spare renewals of the SDK go to a deposed leader that still answers.
+	{"spares-go-to-one-node", "client TestRenewalLeavesADeposedLeaderForAFollower", `the lock is lost`, edits{
+		{"client/topology.go", `if w.spare {`, `if false {`},
+	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
 		{"internal/dispatch/login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},
