@@ -393,6 +393,9 @@ func exchangeVoters(m *machine) func() {
 			time.Sleep(upTo(time.Second))
 		}
 		time.Sleep(3 * time.Second)
+		if leader := w.leader(); leader != nil {
+			leader.locked(func() { w.overVoted.CompareAndSwap(false, len(leader.voters) > w.plan.voters+1) })
+		}
 		<-w.membership
 	}()
 	return func() {}

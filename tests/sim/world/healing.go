@@ -77,7 +77,7 @@ func (m *machine) whole() error {
 			m.w.reach(healed)
 		}
 	}
-	if members.Voters < 3 || members.Voters%2 == 0 {
+	if members.Voters < 3 || members.Voters%2 == 0 && !(m.w.overVoted.Load() && members.Voters > m.w.plan.voters) {
 		return fmt.Errorf("%d voters", members.Voters)
 	}
 	return m.w.ready([]*machine{m})

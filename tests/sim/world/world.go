@@ -69,6 +69,8 @@ type world struct {
 	membership  chan struct{}
 	pausedUntil atomic.Int64 // the end of the last CLIENT PAUSE, ns since 1970
 	compacted   atomic.Bool  // the operator or a full disk may have compacted etcd's history
+	// overVoted says that a fault has given out more votes than --voters. Nobody gets these back.
+	overVoted atomic.Bool
 	// compactedBelow is the highest revision at which a program has tried to compact it.
 	compactedBelow atomic.Int64
 	owners         atomic.Uint32
