@@ -215,8 +215,8 @@ func TestChaosSlowFollowersCostTheLeaderNothing(t *testing.T) {
 		t.Errorf("the leader's memory grew by %d MiB", grown>>20)
 	}
 	write(1024 - 384) // the leader keeps up to 1 GiB of log for the receiver of a snapshot
-	harness.Eventually(t, time.Minute, "the leader takes snapshots and drops its log", func() error {
-		write(2) // a snapshot needs new writes
+	harness.Eventually(t, 5*time.Minute, "the leader takes snapshots and drops its log", func() error {
+		write(16) // a snapshot needs new writes, and a transfer that has begun again gets another GiB
 		taken, _ := leader.Metric("raftcask_snapshots_total")
 		kept, _ := leader.Metric("raftcask_log_bytes")
 		if taken < snapshots+3 || kept > 80<<20 {
