@@ -77,7 +77,8 @@ func (m *machine) whole() error {
 			m.w.reach(healed)
 		}
 	}
-	if members.Voters < 3 || members.Voters%2 == 0 && !(m.w.overVoted.Load() && members.Voters > m.w.plan.voters) {
+	surplus := m.w.overVoted.Load() && members.Voters > m.w.plan.voters
+	if members.Voters < 3 || members.Voters%2 == 0 && !surplus {
 		return fmt.Errorf("%d voters", members.Voters)
 	}
 	return m.w.ready([]*machine{m})
