@@ -44,10 +44,10 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick programs compile test test-all test-kubernetes test-software test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick programs compile test test-all test-kubernetes test-software test-console test-sim test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 # Without cgo, as in a release: otherwise every package that imports net would be compiled twice.
-quick programs compile test test-all test-kubernetes test-software test-others docs lint sim: export CGO_ENABLED = 0
+quick programs compile test test-all test-kubernetes test-software test-console test-sim test-others docs lint sim: export CGO_ENABLED = 0
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -99,19 +99,26 @@ test-all: programs ## all tests, with the race detector; they need root and the 
 	RAFTCASK_BUILT=$(BUILT) $(RACE) -parallel 4 ./tests/integration
 	RAFTCASK_BUILT=$(BUILT) $(RACE) -p 3 ./cluster ./transport/resp ./internal/server ./bitcask $$(go list ./... | grep -v '/tests/integration$$')
 	@$(MAKE) --no-print-directory -j 3 test-kubernetes test-software test-others
+	@$(MAKE) --no-print-directory -j 2 test-console test-sim
 
 test-kubernetes:
 	cd tests/kubernetes && go test -vet=off -count=1 -timeout 20m .
 
 test-software: programs
 	cd tests/software && go test -vet=off -count=1 -timeout 20m .
+
+# Never beside test-kubernetes: Chromium drops its requests, also those on loopback, whenever Docker adds or removes a
+# network interface.
+test-console: programs
 	cd tests/software/console && RAFTCASK_BUILT=$(BUILT) go test -vet=off -count=1 -timeout 20m .
+
+test-sim:
+	cd tests/sim && go test -vet=off -count=1 -timeout 20m .
 
 test-others: programs
 	CGO_ENABLED=1 RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test(TransactionsAndLocksWhileLeadersDie|OneConfigurationServesEveryStart)$$' ./tests/integration
 	cd tests/etcd && RAFTCASK_BUILT=$(BUILT) go test -vet=off -count=1 -timeout 20m -parallel 4 .
 	cd bench && $(RACE) $$(go list ./... | grep -v /embedded) && go test -vet=off ./embedded # has many rivals to compile
-	cd tests/sim && go test -vet=off -count=1 -timeout 20m .
 
 test-etcd: ## RabbitMQ (needs rabbitmq-server), Kubernetes's storage tests, its real control plane and Helm, on the port for etcd's API (the first build takes about 15 minutes)
 	cd tests/etcd && go test -vet=off -count=1 ./rabbitmq
