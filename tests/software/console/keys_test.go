@@ -37,6 +37,7 @@ func TestOneNode(t *testing.T) {
 		{"markup stays text in queues, leases and users", markupInNewPages},
 		{"etcd's keys are shown", func(t *testing.T, b *tab, n *harness.Node) { keysOfEtcd(t, b, n, etcd) }},
 		{"the overview shows what doctor finds", findingsOfDoctor},
+		{"a lost file leaves no blank page", lostFileLeavesNoBlankPage},
 		{"every page fits 360 pixels", fitsPhone},
 		{"users see and do what their ACL allows", loginAndRights}, // last, because it sets a password
 	} {
