@@ -7,7 +7,7 @@
 //	             here.go:    this node answers reads, after it has asked the leader for a read index
 //	             remote.go:  all else goes to the leader as it is (ServeForward)
 //
-// long.go and renew.go serve commands that take long, and those that wait for them.
+// long.go and long_follower.go serve commands that take long, and those that wait for them.
 //
 // ExecStale (stale.go) answers reads from this node's own data instead. Package command executes
 // each command (Call.Run), in a transaction that the proposer or the store provides.

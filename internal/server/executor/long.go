@@ -5,7 +5,7 @@ package executor
 // comes again when the long command has ended. Either way nothing of the batch is under way
 // meanwhile, so the batch gets a new deadline afterwards.
 //
-// This file has what the leader does for that. renew.go has what a follower does.
+// This file has what the leader does for that. long_follower.go has what a follower does.
 
 import (
 	"context"

@@ -68,7 +68,7 @@ var longChanges = []change{
 	}},
 	// Each long command of a follower keeps a slot, until no other write can leave.
 	{"long-commands-take-all-slots", "internal/server/executor TestManyLongCommandsOfAFollowerStopNobody", `got TRYAGAIN`, edits{
-		{"internal/server/executor/renew.go", `f.freeSlot(t)`, ``},
+		{"internal/server/executor/long_follower.go", `f.freeSlot(t)`, ``},
 	}},
 	// The SDK's renewal of a lock waits behind a long command on their connection.
 	{"renewal-waits-behind-a-long-command", "client TestLongCommandHoldsUpNoOtherWriteOfItsClient", `another write took`, edits{
