@@ -89,8 +89,9 @@ func TestWriteGoesOnAtALeaderWhoseLastDialHasFailed(t *testing.T) {
 	})
 }
 
-// The old leader still answers. The client has not heard of the new one, and cannot reach it.
-func TestRenewalLeavesADeposedLeaderForAFollower(t *testing.T) {
+// keepLock renews a lock while the leader, which still answers, lets renewals hang. The trouble of the
+// first follower begins at the same time. Only the second follower is of use.
+func keepLock(t *testing.T, trouble func(follower *fakeNode)) {
 	for turn := range 3 {
 		synctest.Test(t, func(t *testing.T) {
 			const ttl = 3 * time.Second
@@ -98,24 +99,14 @@ func TestRenewalLeavesADeposedLeaderForAFollower(t *testing.T) {
 			c := newClient(t, nodes)
 			findAll(t, c, nodes)
 			for _, n := range nodes {
-				n.answer(func(args []string) string {
-					if args[0] == "SET" {
-						return "+OK\r\n"
-					}
-					return serve
-				})
+				answerSet(n, "+OK\r\n")
 			}
 			c.nodes.mu.Lock()
 			c.nodes.next += turn
 			c.nodes.mu.Unlock()
 			time.AfterFunc(ttl/2, func() {
-				hangAll(nodes[1])
-				nodes[0].answer(func(args []string) string {
-					if args[0] == "SET" {
-						return hang
-					}
-					return serve
-				})
+				trouble(nodes[1])
+				answerSet(nodes[0], hang)
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), 2*ttl)
 			defer cancel()
@@ -126,6 +117,26 @@ func TestRenewalLeavesADeposedLeaderForAFollower(t *testing.T) {
 			}
 		})
 	}
+}
+
+func answerSet(n *fakeNode, with string) {
+	n.answer(func(args []string) string {
+		if args[0] == "SET" {
+			return with
+		}
+		return serve
+	})
+}
+
+// The client has not heard of the new leader, and cannot reach it.
+func TestRenewalLeavesADeposedLeaderForAFollower(t *testing.T) {
+	keepLock(t, hangAll)
+}
+
+func TestRenewalLeavesANodeThatRefusesAtOnce(t *testing.T) {
+	keepLock(t, func(n *fakeNode) {
+		answerSet(n, "-CLUSTERDOWN not applied: this node was removed from its cluster\r\n")
+	})
 }
 
 // The machine has lost the connection with its power, and the client's system has not found out.

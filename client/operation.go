@@ -26,6 +26,7 @@ type operation struct {
 	// overdue counts the tries that had no answer within AttemptTimeout, although no other call was
 	// before them. The command may be a long one, or wait for one.
 	overdue int
+	tried   map[*node]int32 // how often a spare renewal has gone to each node
 }
 
 // operate begins an operation, which gets Options.Timeout if ctx has no deadline. Operations reuse

@@ -135,7 +135,7 @@ func (t *topology) pick(o *operation, w way) (*conn, error) {
 	begin := time.Now()
 	for {
 		t.mu.Lock()
-		c, err := t.pickLocked(w, begin)
+		c, err := t.pickLocked(o, w, begin)
 		changed, pause := t.changed, t.soonLocked(time.Now())
 		t.mu.Unlock()
 		if c != nil || err != nil {
@@ -157,7 +157,7 @@ func (t *topology) soonLocked(now time.Time) time.Duration {
 }
 
 // pickLocked returns neither a connection nor an error if the caller should wait.
-func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
+func (t *topology) pickLocked(o *operation, w way, begin time.Time) (*conn, error) {
 	l, anyone := w.lane, w.anyone
 	if t.core.ctx.Err() != nil {
 		return nil, ErrClosed
@@ -167,7 +167,7 @@ func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
 		t.discoverLocked(now)
 	}
 	if w.spare {
-		if c := t.forSpareLocked(); c != nil {
+		if c := t.forSpareLocked(o); c != nil {
 			return c, nil
 		}
 	}
@@ -217,13 +217,21 @@ func (t *topology) pickLocked(w way, begin time.Time) (*conn, error) {
 }
 
 // forSpareLocked returns a connection to the node at which the fewest renewals wait, or nil. A node
-// that answers may still reach no leader, so each spare tries another one.
-func (t *topology) forSpareLocked() (best *conn) {
+// that answers may still reach no leader, so each spare tries another one. Its own earlier tries
+// count as waiting, because nothing ever waits at a node that refuses at once.
+func (t *topology) forSpareLocked(o *operation) (best *conn) {
+	load := func(n *node) int32 { return n.renewals.Load() + o.tried[n] }
 	for range t.order {
 		n := t.turnLocked()
-		if c := n.ready(readLane); c != nil && (best == nil || n.renewals.Load() < best.node.renewals.Load()) {
+		if c := n.ready(readLane); c != nil && (best == nil || load(n) < load(best.node)) {
 			best = c
 		}
+	}
+	if best != nil {
+		if o.tried == nil {
+			o.tried = map[*node]int32{}
+		}
+		o.tried[best.node]++
 	}
 	return best
 }
