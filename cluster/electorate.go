@@ -36,6 +36,7 @@ type membership struct {
 
 	changing   wait.Mutex           // held while the membership changes, also during network calls
 	conditions map[string]condition // states of the members; guarded by changing
+	looked     time.Time            // when reconcile has last brought them up to date; guarded by changing
 	problems   map[string]string    // the last logged problem of each node that should be a member; guarded by changing
 	promoting  atomic.Value         // id of the standby that is getting a vote, "" if there is none
 	succession
@@ -62,8 +63,9 @@ func (m *membership) reconcile(ctx context.Context) {
 	}
 	m.changing.Lock()
 	defer m.changing.Unlock()
+	defer func() { m.looked = time.Now() }()
 	if _, ok := s.leading(); !ok {
-		m.timeAbsences(s.servers())
+		m.timeAbsences(ctx, s.servers())
 		return
 	}
 	note := func(member string, err error) {
@@ -316,17 +318,25 @@ func (m *membership) noteConditions(c *census) {
 	}
 }
 
-// timeAbsences keeps the clocks of Timing.Replace at a follower, by gossip. If each leader began
-// them anew, a cluster whose leaders change often would never replace a node. A follower that sees
-// no majority may be the absent one itself, and forgets all.
-func (m *membership) timeAbsences(servers []raft.Server) {
+// timeAbsences keeps the clocks of Timing.Replace at a follower, for the members that gossip misses
+// and that do not answer. If each leader began them anew, a cluster whose leaders change often would
+// never replace a node. A follower forgets all if it sees no majority, because it may be the absent
+// one itself, and after a pause, in which a member may have been back.
+func (m *membership) timeAbsences(ctx context.Context, servers []raft.Server) {
 	alive := m.group.addrs.Alive()
 	absent := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool {
 		return string(s.ID) == m.self || slices.ContainsFunc(alive, func(node gossip.Member) bool { return node.ID == string(s.ID) })
 	})
 	voters, _ := votersOf(servers, "")
-	if silent, _ := votersOf(absent, ""); len(voters)-len(silent) < quorumOf(len(voters)) {
+	if silent, _ := votersOf(absent, ""); len(voters)-len(silent) < quorumOf(len(voters)) || time.Since(m.looked) > m.steadyTime() {
 		absent = nil
+	}
+	var missed []string
+	for _, s := range absent {
+		missed = append(missed, string(s.ID))
+	}
+	for a := range askAll(ctx, m.group.ask, missed, controlRequest{Op: opState}) {
+		absent = slices.DeleteFunc(absent, func(s raft.Server) bool { return string(s.ID) == a.id && a.err == nil })
 	}
 	conditions, claims := map[string]condition{}, map[string]time.Time{}
 	for _, s := range absent {

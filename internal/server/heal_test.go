@@ -427,12 +427,7 @@ func TestStandbyReplacesALostVoterWhileLeadersChange(t *testing.T) {
 		roles, standby := r.roles(), r.add()
 		r.await("the standby is ready", standby.ready)
 		r.kill(roles[2])
-		took := r.passLeadership(roles[:2], func() bool {
-			return slices.ContainsFunc(r.leader().node().Members(r.t.Context()).Members, func(s cluster.Status) bool {
-				return s.RaftID == standby.node().ID() && s.Vote == cluster.Voter
-			})
-		})
-		if took < 20*time.Second {
+		if took := r.passLeadership(roles[:2], func() bool { return r.votes(standby) }); took < 20*time.Second {
 			r.t.Errorf("the voter got only %s to come back", took)
 		}
 	})

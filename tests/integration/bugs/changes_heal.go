@@ -100,7 +100,11 @@ var healChanges = []change{
 	}},
 	// Each leader begins the wait for an empty node's volume again, so the node never heals.
 	{"each-leader-waits-anew", "internal/server TestEmptyNodeTakesItsOldPlaceWhileLeadersChange", `begins again with each leader`, edits{
-		{"cluster/electorate.go", `m.timeAbsences(s.servers())`, `m.timeAbsences(nil)`},
+		{"cluster/electorate.go", `m.timeAbsences(ctx, s.servers())`, `m.timeAbsences(ctx, nil)`},
+	}},
+	// A voter that only gossip has missed loses its vote at its next restart.
+	{"gossip-alone-starts-the-wait", "internal/server TestVoterThatOnlyGossipMissesGetsTheWholeWait", `the voter got only`, edits{
+		{"cluster/electorate.go", `string(s.ID) == a.id && a.err == nil`, `string(s.ID) == a.id && false`},
 	}},
 	// A node that cannot open its data tells Consul's clients that their keys do not exist.
 	{"waiting-node-denies-keys", "internal/server TestNodeThatWaitsToHealDeniesNoKey", `answers 404`, edits{
