@@ -406,21 +406,69 @@ func TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce(t *testing.T) {
 	})
 }
 
+// slowSegments restarts the rack. Each sync of a segment then takes that long on the machine that
+// the result points to.
+func (r *rack) slowSegments(each time.Duration) *atomic.Pointer[rackMachine] {
+	var slow atomic.Pointer[rackMachine]
+	r.kill(r.machines...)
+	for _, m := range r.machines {
+		m.hook = func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") && slow.Load() == m {
+				time.Sleep(each)
+			}
+			return nil
+		}
+	}
+	r.start(r.machines...)
+	r.awaitWhole()
+	return &slow
+}
+
+// The deposed leader learns of the next one before it learns the fate of the renewals.
+func TestRenewalWhoseClientHasLeftIsNotPassedOn(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		slow := r.slowSegments(60 * time.Millisecond)
+		roles := r.roles()
+		old, next := roles[0], roles[1]
+		lease := old.do("LEASE GRANT 15000")
+		old.do("SET up 1 LEASE " + lease)
+		old.do("SET lock me PX 5000")
+		var conns []net.Conn
+		for range 2 {
+			conn, err := r.client.Dial(r.t.Context(), old.ip.String()+":7379")
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			conns = append(conns, conn)
+		}
+		heal := (&holding{rack: r}).cut(old, false)
+		slow.Store(old)
+		for i, renewal := range []string{"SET lock me IFEQ me PX 5000", "LEASE RENEW " + lease} {
+			if _, err := io.WriteString(conns[i], renewal+"\r\n"); err != nil {
+				r.t.Fatal(err)
+			}
+			time.AfterFunc(time.Second, func() { _ = conns[i].Close() })
+		}
+		time.Sleep(3 * time.Second)
+		if got := next.do("SET lock me IFEQ me PX 600000"); got != "+OK" {
+			r.t.Fatalf("the extension got %q", got)
+		}
+		time.Sleep(7 * time.Second)
+		heal()
+		time.Sleep(10 * time.Second)
+		if got := next.do("SET lock other NX"); got == "+OK" {
+			r.t.Error("a rival got a lock of ten minutes after 17 seconds")
+		}
+		if got := next.do("EXISTS up"); got != ":0" {
+			r.t.Error("a lease of 15 seconds exists 19 seconds after its holder's death")
+		}
+	})
+}
+
 func TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader(t *testing.T) {
 	for _, renewal := range []string{"LEASE RENEW %s", "SET lock %[1]s IFEQ %[1]s PX 10000"} {
 		withRack(t, 3, nil, func(r *rack) {
-			var slow atomic.Pointer[rackMachine]
-			r.kill(r.machines...)
-			for _, m := range r.machines {
-				m.hook = func(op simdisk.Op) *simdisk.Fault {
-					if op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") && slow.Load() == m {
-						time.Sleep(5 * time.Second)
-					}
-					return nil
-				}
-			}
-			r.start(r.machines...)
-			r.awaitWhole()
+			slow := r.slowSegments(5 * time.Second)
 			leader := r.leader()
 			id := leader.do("LEASE GRANT 10000")
 			leader.do("SET lock " + id + " PX 10000")

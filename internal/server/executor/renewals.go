@@ -14,7 +14,8 @@ var errDeposed = errors.New("another node leads")
 
 // renewAsLeader is Try for renewals at the leader. A deposed leader learns the outcome of its writes
 // from its own log, which on a slow disk takes longer than a lock lasts. So the renewals go to the
-// next leader as soon as there is one. To count twice does them no harm.
+// next leader as soon as there is one, and may count twice. That ends when their client leaves: it
+// may have died, or have set another time to live through another node.
 func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
 	leading, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -30,9 +31,12 @@ func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budg
 	if !errors.Is(context.Cause(leading), errDeposed) || !slices.ContainsFunc(replies, unknown) {
 		return replies, taken
 	}
-	budget.Retry(ctx, func() time.Duration { return budget.Length }, func() bool {
+	defer budget.Client.Watch()()
+	patience := budget.Spent() + wait.Election + e.remote.slack() // the leader is known, so longer refusals are final
+	refused := func(r command.Reply) bool { return command.IsNotApplied(&r) }
+	budget.Retry(ctx, func() time.Duration { return patience }, func() bool {
 		again, _ := e.try(ctx, calls, budget)
-		if len(again) < len(replies) || command.IsNotApplied(&again[len(again)-1]) { // the first try may still be applied
+		if len(again) < len(replies) || slices.ContainsFunc(again, refused) { // the first try may still be applied
 			return false
 		}
 		replies = again

@@ -22,6 +22,14 @@ var clientChanges = []change{
 	{"spares-go-to-one-node", "client TestRenewalLeavesADeposedLeaderForAFollower", `the lock is lost`, edits{
 		{"client/topology.go", `if w.spare {`, `if false {`},
 	}},
+	// They all go to a node that refuses at once.
+	{"spares-stay-with-a-refusal", "client TestRenewalLeavesANodeThatRefusesAtOnce", `the lock is lost`, edits{
+		{"client/topology.go", ` + o.tried[n]`, ``},
+	}},
+	// A deposed leader renews for a client that has long left, and so shortens an acknowledged lock.
+	{"renewal-outlives-its-client", "internal/server TestRenewalWhoseClientHasLeftIsNotPassedOn", `a rival got`, edits{
+		{"internal/server/executor/renewals.go", `defer budget.Client.Watch()()`, ``},
+	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
 		{"internal/dispatch/login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},
