@@ -155,6 +155,9 @@ func (p *program) watchWithLeader(m *machine, key string, read func(clientv3.Wat
 	began := time.Now()
 	objects := func(ended bool) bool {
 		c := p.lookBack(10*time.Second, m.only())
+		if c.outage >= 3*time.Second { // docs/reference/differences.md demands the end then, so this is no case
+			return false
+		}
 		return p.objects(requireLeader, ended, c.outage >= time.Second || c.began > 1 || c.struck || m.leaving.Load())
 	}
 	go func() { // the library would wait for ever for a node that is down
