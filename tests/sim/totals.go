@@ -77,10 +77,27 @@ const (
 	enoughTime = 4 * time.Hour
 	// In judgesTime of cluster time, each judge must have judged leastJudged cases.
 	judgesTime, leastJudged = 2 * time.Hour, 10
+	// One of seldomJudges must have judged a case for each seldomTime instead.
+	seldomTime = 6 * time.Hour
 	// A judge that has excused manyExcused cases must have judged more, however short the search
 	// is.
 	manyExcused = 100
 )
+
+// seldomJudges get about one case in a run, and only in some runs. In judgesTime, they would often
+// have too few by chance.
+var seldomJudges = []string{"SDK fails over", "new cluster", "outlives a zone", "slow disks elect", "slow leader hands over", "unknown is final", "votes spread"}
+
+// demanded returns how many cases a judge must have judged by now.
+func (t *totals) demanded(judge string) int {
+	switch {
+	case slices.Contains(seldomJudges, judge):
+		return int(t.time / seldomTime)
+	case t.time >= judgesTime:
+		return leastJudged
+	}
+	return 0
+}
 
 func (t *totals) verdict() error {
 	var never, idle []string
@@ -88,7 +105,7 @@ func (t *totals) verdict() error {
 		never = append(never, slices.DeleteFunc(slices.Sorted(maps.Keys(counts)), func(name string) bool { return counts[name] > 0 })...)
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.judged)) {
-		if judged, excused := t.judged[name], t.excused[name]; t.time >= judgesTime && judged < leastJudged || excused >= manyExcused && excused > judged {
+		if judged, excused := t.judged[name], t.excused[name]; judged < t.demanded(name) || excused >= manyExcused && excused > judged {
 			idle = append(idle, name)
 		}
 	}

@@ -26,3 +26,15 @@ func TestSearchFailsIfAJudgeHasHardlyJudged(t *testing.T) {
 		}
 	}
 }
+
+func TestSearchDoesNotFailByTheLuckOfASeldomJudge(t *testing.T) {
+	for length, demanded := range map[time.Duration]int{judgesTime: 0, seldomTime: 1, 5 * seldomTime: 5} {
+		for judged := range demanded + 1 {
+			all := newTotals()
+			all.add(outcome{Run: report.Run{Time: length, Judged: map[string]int{"slow leader hands over": judged}}})
+			if err := all.verdict(); (err != nil) != (judged < demanded) {
+				t.Errorf("%d cases in %v: %v", judged, length, err)
+			}
+		}
+	}
+}
