@@ -16,6 +16,7 @@ import (
 type badReads struct {
 	suffix string
 	until  atomic.Int64 // ns since 1970
+	failed atomic.Int64 // each read gets another number of bytes before it fails
 }
 
 func (b *badReads) failFor(length time.Duration) { b.until.Store(time.Now().Add(length).UnixNano()) }
@@ -25,7 +26,7 @@ func (b *badReads) hook(op simdisk.Op) *simdisk.Fault {
 		b.until.Store(0)
 	}
 	if op.Kind == simdisk.OpRead && strings.HasSuffix(op.Name, b.suffix) && time.Now().UnixNano() < b.until.Load() {
-		return &simdisk.Fault{Err: syscall.EIO}
+		return &simdisk.Fault{Err: syscall.EIO, PartialBytes: int(b.failed.Add(1)) % 31}
 	}
 	return nil
 }

@@ -62,14 +62,17 @@ func lasting(err error) error {
 	return fmt.Errorf("%w: %w", ErrUnreadable, err)
 }
 
-// ReadFile returns the whole contents of a file. It repeats reads that fail.
+// ReadFile returns the whole contents of a file, or nothing. It repeats reads that fail.
 func ReadFile(fsys FS, name string) (data []byte, err error) {
 	f, err := Look(func() (File, error) { return fsys.OpenRead(name) })
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }() // nothing was written
-	return io.ReadAll(&patientReader{file: f})
+	if data, err = io.ReadAll(&patientReader{file: f}); err != nil {
+		return nil, err
+	}
+	return data, nil
 }
 
 type patientReader struct {

@@ -62,6 +62,10 @@ var healChanges = []change{
 	{"read-is-not-repeated", "bitcask TestReadErrorThatPassesHarmsNobody", `the error is`, edits{
 		{"internal/sys/vfs/read.go", `if waited >= patience {`, `if waited >= 0 {`},
 	}},
+	// A manifest that fails at another byte each time seems to change, so the node never heals.
+	{"failed-read-gives-a-part", "internal/server TestOnlyALastingReadErrorAtTheStartIsHealed", `MANIFEST1h`, edits{
+		{"internal/sys/vfs/read.go", `&patientReader{file: f}); err != nil {`, `&patientReader{file: f}); err != nil { return data, err } else if false {`},
+	}},
 	// A file that stays unreadable is no damage.
 	{"unreadable-is-no-damage", "internal/server TestReadErrorReachesNoClient", `the client gets`, edits{
 		{"internal/sys/vfs/read.go", `return result, lasting(err)`, `return result, err`},
