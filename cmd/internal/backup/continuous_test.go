@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"errors"
+	"math/rand/v2"
 	"os"
 	"reflect"
 	"testing"
@@ -9,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
@@ -55,6 +58,28 @@ func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 		}
 		if !h.restorable() || h.bases[0].index != c.oldest || !reflect.DeepEqual(entries, c.entries) {
 			t.Errorf("for the moments from %d on, it has the copies %v and the entries %v", c.before, h.bases, entries)
+		}
+	}
+}
+
+func TestBackupThatGoesOnAfterAKillOutlivesAPowerCut(t *testing.T) {
+	disk := simdisk.NewMem()
+	var on cli.Computer
+	on.FS = disk
+	h := &continuous{fs: disk, dir: "/backup"}
+	w := logWriter{continuous: h}
+	if err := errors.Join(disk.MkdirAll(h.dir), vfs.WriteFileAtomic(disk, h.dir, markerFile, []byte(markerHead+"id\n")),
+		w.begin(10), w.close(), disk.MkdirAll(h.path(base{10, 1000}.name()))); err != nil {
+		t.Fatal(err)
+	}
+	f := follower{on: &on, dir: h.dir}
+	if _, err := f.open(); err != nil {
+		t.Fatal(err)
+	}
+	for seed := range uint64(20) {
+		on.FS = disk.CrashClone(rand.New(rand.NewPCG(seed, 0)))
+		if h, err := readContinuous(&on, h.dir); err != nil || !h.restorable() {
+			t.Fatalf("after power cut %d, nothing can be restored: %v", seed, err)
 		}
 	}
 }

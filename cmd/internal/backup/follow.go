@@ -116,6 +116,9 @@ func (f *follower) open() (io.Closer, error) {
 		f.cluster, f.begun = f.log.continuous.cluster, wait.NewSignal()
 		damage, err = f.log.resume()
 	}
+	if err == nil { // a run that was killed may have left names that are not durable yet
+		err = errors.Join(fs.SyncDir(f.dir), vfs.SyncName(fs, f.dir))
+	}
 	if err != nil {
 		return nil, errors.Join(err, f.log.close(), lock.Close())
 	}

@@ -50,6 +50,10 @@ var sizeChanges = []change{
 	{"sorter-undoes-a-flush", "bitcask/internal/order TestBatchBringsNoRemovedKeyBack", `the set has`, edits{
 		{"bitcask/internal/order/order.go", `s.batch.noteRange(from, to)`, ``},
 	}},
+	// A continuous backup relies on a whole copy whose name a killed run has not synced.
+	{"backup-trusts-unsynced-names", "cmd/internal/backup TestBackupThatGoesOnAfterAKillOutlivesAPowerCut", `nothing can be restored`, edits{
+		{"cmd/internal/backup/follow.go", `errors.Join(fs.SyncDir(f.dir), vfs.SyncName(fs, f.dir))`, `vfs.SyncName(fs, f.dir)`},
+	}},
 	// A backup does not notice that the cluster takes writes.
 	{"backup-never-yields", "cmd/internal/backup TestBackupYieldsOnlyWhileClientsWrite", `rests for 0s`, edits{
 		{"cmd/internal/backup/yield.go", `index != y.index`, `false`},
