@@ -77,7 +77,7 @@ func (s *stream) passCompaction(w *watch, from, compacted int64, reason string) 
 const (
 	// leastStay keeps clients from opening their streams in a loop while no node has a leader.
 	leastStay = 2 * time.Second
-	// longestStay is how long a stream stays whose watches cannot be resumed exactly.
+	// longestStay is how long a stream stays while it has a watch that cannot be resumed exactly.
 	longestStay = time.Minute
 )
 
@@ -87,18 +87,19 @@ const (
 // progress prevents both, but the program has not asked for one, so that is the last resort.
 func (s *stream) leave() error {
 	now := time.Now()
-	if now.Sub(s.began) < leastStay || now.Before(s.stayUntil) {
+	if now.Sub(s.began) < leastStay {
 		return nil
 	}
-	lastResort := now.Sub(s.stayUntil) < leastStay
 	s.sub.look(0)
 	state, _ := s.server.cfg.History.State()
 	for _, w := range s.watches {
 		if s.resumesExactly(w, state.Compacted) {
 			continue
 		}
-		if !lastResort {
+		if now.Sub(s.stayUntil) >= leastStay { // that was an earlier outage, if any
 			s.stayUntil = now.Add(longestStay)
+		}
+		if now.Before(s.stayUntil) {
 			return nil
 		}
 		if err := s.notify(w); err != nil {

@@ -84,3 +84,34 @@ func TestWatcherMovesOnFromANodeThatOthersHaveFilled(t *testing.T) {
 		}
 	})
 }
+
+// Watch 1 begins in the revision of a write to its key, which etcd's library would repeat elsewhere.
+func TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat(t *testing.T) {
+	for _, lives := range []time.Duration{10 * time.Second, time.Hour} {
+		withHolding(t, func(h *holding) {
+			m, ctx := h.roles()[1], metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6")
+			conn := h.etcd(m)
+			_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("written")})
+			h.must(err)
+			stream, err := pb.NewWatchClient(conn).Watch(ctx)
+			h.must(err)
+			for _, key := range []string{"other", "written"} {
+				h.must(stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key)}}}))
+				_, err = stream.Recv()
+				h.must(err)
+			}
+			defer h.cut(m, false)()
+			began := time.Now()
+			defer time.AfterFunc(lives, func() {
+				_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 1}}})
+			}).Stop()
+			for err == nil {
+				_, err = stream.Recv()
+			}
+			took, want := time.Since(began), min(lives, time.Minute)
+			if status.Code(err) != codes.Unavailable || took < want || took > want+6*time.Second {
+				h.t.Errorf("beside a watch of %v, the stream has stayed for %v: %v", lives, took, err)
+			}
+		})
+	}
+}

@@ -22,7 +22,11 @@ var clientChanges = []change{
 	{"spares-go-to-one-node", "client TestRenewalLeavesADeposedLeaderForAFollower", `the lock is lost`, edits{
 		{"client/topology.go", `if w.spare {`, `if false {`},
 	}},
-	// They all go to a node that refuses at once.
+	// The watches of a stream stay at a cut-off node for one that was canceled long ago.
+	{"stream-stays-for-a-canceled-watch", "internal/server TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat", `the stream has stayed`, edits{
+		{"internal/etcd/resume.go", `now.Sub(s.began) < leastStay {`, `now.Sub(s.began) < leastStay || now.Before(s.stayUntil) {`},
+	}},
+	// All spare renewals of the SDK go to a node that refuses at once.
 	{"spares-stay-with-a-refusal", "client TestRenewalLeavesANodeThatRefusesAtOnce", `the lock is lost`, edits{
 		{"client/topology.go", ` + o.tried[n]`, ``},
 	}},
