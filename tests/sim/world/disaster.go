@@ -62,6 +62,7 @@ type disaster struct {
 	on           *terminal
 	old          []*simdisk.Mem // the disks of the lost cluster, by machine
 	minority     bool           // one old node is no majority of the lost cluster
+	voters       []string       // the ids that chooseSurvivors saw
 	index        uint64         // the last entry of the lost cluster
 	etcdRevision int64          // that the lost cluster has given out; 0 if it had none
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -29,6 +30,7 @@ func (d *disaster) chooseSurvivors() (survivors []*machine) {
 	var voters []string
 	first := cmp.Or(d.leader(), d.machines[0])
 	first.locked(func() { voters = first.voters })
+	d.voters = voters
 	room := (len(voters) - 1) / 2
 	for _, i := range rand.Perm(len(d.machines)) {
 		switch m := d.machines[i]; {
@@ -77,6 +79,9 @@ func (d *disaster) loseMajority(survivors []*machine) (f founding, err error) {
 	if mark != "" && d.damageMark(mark, newest) {
 		return d.salvage(newest)
 	}
+	if len(survivors) > 1 && d.votersHaveChanged() { // the survivors may be a majority now
+		args = []string{"recover", d.founder.mountedDir()}
+	}
 	var plan struct{ Chosen struct{ Dir string } }
 	e := d.on.do(append(args, "--output", "json")...)
 	if err := errors.Join(e.err(), json.Unmarshal([]byte(e.stdout), &plan)); err != nil {
@@ -87,6 +92,16 @@ func (d *disaster) loseMajority(survivors []*machine) (f founding, err error) {
 	}
 	args = append(args, "--yes")
 	return founding{byRecover, job{args: args}, func() error { return d.recoverAgain(args) }}, nil
+}
+
+// votersHaveChanged reports whether the founder's log has other voters than chooseSurvivors saw.
+func (d *disaster) votersHaveChanged() bool {
+	var plan struct{ Chosen struct{ Voters []string } }
+	if json.Unmarshal([]byte(d.on.do("recover", d.founder.mountedDir(), "--output", "json").stdout), &plan) != nil {
+		return false
+	}
+	return len(plan.Chosen.Voters) != len(d.voters) ||
+		slices.ContainsFunc(d.voters, func(id string) bool { return !slices.Contains(plan.Chosen.Voters, datadir.NameOf(id)) })
 }
 
 // recoverAgain repeats an interrupted recovery, and follows the command's advice.
