@@ -31,7 +31,8 @@ func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budg
 	if !errors.Is(context.Cause(leading), errDeposed) || !slices.ContainsFunc(replies, unknown) {
 		return replies, taken
 	}
-	defer budget.Client.Watch()()
+	stop := budget.Client.Watch()
+	defer stop()
 	patience := budget.Spent() + wait.Election + e.remote.slack() // the leader is known, so longer refusals are final
 	refused := func(r command.Reply) bool { return command.IsNotApplied(&r) }
 	budget.Retry(ctx, func() time.Duration { return patience }, func() bool {

@@ -32,7 +32,7 @@ var clientChanges = []change{
 	}},
 	// A deposed leader renews for a client that has long left, and so shortens an acknowledged lock.
 	{"renewal-outlives-its-client", "internal/server TestRenewalWhoseClientHasLeftIsNotPassedOn", `a rival got`, edits{
-		{"internal/server/executor/renewals.go", `defer budget.Client.Watch()()`, ``},
+		{"internal/server/executor/renewals.go", `budget.Client.Watch()`, `func() {}`},
 	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
