@@ -127,6 +127,38 @@ func TestLostVoterIsReplacedByAStandby(t *testing.T) {
 	c.awaitMembers(leader, sorted(leader.id+":Voter", stays.id+":Voter", "n4:Voter")...)
 }
 
+// TestFollowerThatWasPausedTimesAnAbsenceAnew: the member may have been back during the pause.
+func TestFollowerThatWasPausedTimesAnAbsenceAnew(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestFollowerThatWasPausedTimesAnAbsenceAnew) {
+		return
+	}
+	c, _, lost, stays := threeNodes(t, nil)
+	m := stays.members
+	absentSince := func() (since time.Time) {
+		clustertest.While(t, "the follower does not miss the member", func() bool {
+			m.changing.Lock()
+			defer m.changing.Unlock()
+			since = m.conditions[lost.ID()].since
+			return since.IsZero()
+		})
+		return since
+	}
+	c.kill(lost)
+	first := absentSince()
+	time.Sleep(2 * m.steadyTime())
+	if since := absentSince(); !since.Equal(first) {
+		t.Errorf("without a pause, the absence has begun again after %v", since.Sub(first))
+	}
+	m.changing.Lock()
+	time.Sleep(2 * m.steadyTime())
+	resumed := time.Now()
+	m.changing.Unlock()
+	m.reconcile(t.Context())
+	if since := absentSince(); since.Before(resumed) {
+		t.Errorf("it counts %v that it has not seen", resumed.Sub(since))
+	}
+}
+
 // TestLeaderKeepsItsVote: a leader never takes its own vote away, whatever is wrong with it.
 func TestLeaderKeepsItsVote(t *testing.T) {
 	n := &membership{conditions: map[string]condition{"n1": {}, "n2": {}, "n3": {well: true}}, group: new(Group)}

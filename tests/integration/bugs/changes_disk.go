@@ -64,4 +64,8 @@ var diskChanges = []change{
 	{"shrinks-before-the-sync", "cluster TestOnlyVoterSyncsFirst", `while the cluster shrinks to a voter that can still lose it`, edits{
 		{"cluster/internal/saferaft/overlap.go", `entries[0].Type != raft.LogConfiguration && `, ``},
 	}},
+	// A power cut takes a directory that a killed first start has made, with all that was written since.
+	{"parents-stay-unsynced", "internal/server TestNodeThatWasKilledInItsFirstStartKeepsItsWritesAfterAPowerCut", `the write is lost|never: `, edits{
+		{"bitcask/internal/disk/manifest.go", `_ = fs.SyncDir(up)`, ``},
+	}},
 }

@@ -110,6 +110,10 @@ var healChanges = []change{
 	{"gossip-alone-starts-the-wait", "internal/server TestVoterThatOnlyGossipMissesGetsTheWholeWait", `the voter got only`, edits{
 		{"cluster/electorate.go", `string(s.ID) == a.id && a.err == nil`, `string(s.ID) == a.id && false`},
 	}},
+	// A follower that was frozen takes a member for long absent, which was back meanwhile.
+	{"pause-counts-as-absence", "cluster TestFollowerThatWasPausedTimesAnAbsenceAnew", `that it has not seen`, edits{
+		{"cluster/electorate.go", `time.Since(m.looked) > m.steadyTime()`, `false`},
+	}},
 	// A node that cannot open its data tells Consul's clients that their keys do not exist.
 	{"waiting-node-denies-keys", "internal/server TestNodeThatWaitsToHealDeniesNoKey", `answers 404`, edits{
 		{"internal/server/heal.go", `Unavailable: true, `, ``},
