@@ -37,6 +37,7 @@ type proof struct {
 	// not expire, and a node whose clock is wrong must not be locked out.
 	ageless bool
 	gossip  [][]byte
+	made    time.Time
 
 	chain, authorities []*x509.Certificate // those of a PKI; nil without one
 }
@@ -69,7 +70,7 @@ func proofOf(secrets []Secret) (*proof, error) {
 	if len(secrets) == 0 {
 		return nil, errors.New("no secret")
 	}
-	p := &proof{trusted: x509.NewCertPool(), ageless: true}
+	p := &proof{trusted: x509.NewCertPool(), ageless: true, made: time.Now()}
 	for i, s := range secrets {
 		authority, key, err := s.authority()
 		if err != nil {

@@ -168,6 +168,9 @@ func (l *link) get(ctx context.Context) (*callConn, error) {
 	}
 	dialing := l.dialing
 	l.mu.Unlock()
+	if conn != nil && l.peer.inGrace() { // to a distant node, the dial takes longer than a read may wait
+		return conn, nil
+	}
 
 	select {
 	case <-dialing:

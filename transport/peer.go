@@ -301,6 +301,8 @@ type ownedConn struct {
 	net.Conn
 	peer  *Peer
 	shown []*x509.Certificate // guarded by peer.mu; the certificates of the other side
+	// replace dials a successor, if raft has dialed this connection. Guarded by peer.mu.
+	replace func()
 
 	node    string // see countFor
 	traffic *traffic

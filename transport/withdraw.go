@@ -25,6 +25,7 @@ func (p *Peer) expel() {
 		switch {
 		case now != seen:
 			seen, since = now, time.Now()
+			p.replaceWithdrawn(now)
 		case now != checked && time.Since(since) >= withdrawPause:
 			p.closeWithdrawn(now)
 			checked = now
@@ -32,15 +33,34 @@ func (p *Peer) expel() {
 	}
 }
 
-func (p *Peer) closeWithdrawn(now *proof) {
-	var withdrawn []*ownedConn
+// withdrawn returns the connections that the credentials would not accept.
+func (p *Peer) withdrawn(now *proof) (conns []*ownedConn) {
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	for conn := range p.conns {
 		if len(conn.shown) > 0 && !now.counted(conn.shown) {
-			withdrawn = append(withdrawn, conn)
+			conns = append(conns, conn)
 		}
 	}
-	p.mu.Unlock()
+	return conns
+}
+
+// replaceWithdrawn dials ahead for raft, which dials only when a connection has broken. Between
+// distant nodes, that takes longer than a leader may be silent.
+func (p *Peer) replaceWithdrawn(now *proof) {
+	for _, conn := range p.withdrawn(now) {
+		p.mu.Lock()
+		replace := conn.replace
+		conn.replace = nil
+		p.mu.Unlock()
+		if replace != nil {
+			p.start(replace)
+		}
+	}
+}
+
+func (p *Peer) closeWithdrawn(now *proof) {
+	withdrawn := p.withdrawn(now)
 	for _, conn := range withdrawn {
 		closeQuietly(conn)
 	}
@@ -58,6 +78,12 @@ func (p *proof) counted(shown []*x509.Certificate) bool {
 // outdated reports whether the credentials have changed since a connection was made.
 func (p *Peer) outdated(c *callConn) bool {
 	return p.cfg.Credentials != nil && c.proof != p.cfg.Credentials.now.Load()
+}
+
+// inGrace reports whether the credentials have changed so lately that an outdated connection has
+// time for another call.
+func (p *Peer) inGrace() bool {
+	return time.Since(p.cfg.Credentials.now.Load().made) < withdrawPause/2
 }
 
 // retire lets running calls finish, but accepts no new ones.

@@ -236,7 +236,7 @@ func (s *Rotator) Rotate(ctx context.Context, again bool) (r Rotation, err error
 func (s *Rotator) rotate(ctx context.Context, again bool) (Rotation, error) {
 	s.rotating.Lock() // one change at a time; ctx limits how long it takes
 	defer s.rotating.Unlock()
-	for {
+	for began := time.Now(); ; {
 		members, err := s.confirmedMembers(ctx)
 		if err != nil {
 			return Rotation{}, err
@@ -264,12 +264,21 @@ func (s *Rotator) rotate(ctx context.Context, again bool) (Rotation, error) {
 		}
 		next := ringAt(step, pair)
 		s.askMembers(ctx, behind, secretRequest{Turn: &next})
-		if r, behind, _ := judge(all, known); len(behind) == 0 && !r.Done { // a member has refused the step, or did not answer
-			r.Begun = again
+		r, behind, _ = judge(all, known)
+		r.Begun = again
+		if len(behind) == 0 && !r.Done { // a member has refused the step, or did not answer
+			return r, nil
+		}
+		if time.Since(began) > reportAfter {
+			r.Done, r.Message = false, "the change goes on when you repeat the command"
 			return r, nil
 		}
 	}
 }
+
+// reportAfter is the time after which rotate takes no further step. Between distant nodes, a whole
+// change outlasts a request. A caller that has got no answer begins another change, and so would never end.
+const reportAfter = 2 * time.Second
 
 // confirmedMembers makes sure that this node still leads, and returns the members. The
 // configuration of a deposed leader could still include a node that was removed.

@@ -8,6 +8,18 @@ const (
 
 // Requests that overlap, between nodes that are far apart.
 var distanceChanges = []change{
+	// After each step of a change of the secret, reads wait for a dial to distant nodes, and fail.
+	{"calls-wait-for-the-new-secret", "internal/server TestSecretOfDistantNodesChangesWithoutATrace", `not confirmed|a read took`, edits{
+		{"transport/dial.go", `conn != nil && l.peer.inGrace()`, `false`},
+	}},
+	// The end of the old secret's connections costs a distant leader its office.
+	{"raft-dials-after-the-old-secret", "internal/server TestSecretOfDistantNodesChangesWithoutATrace", `now leads in term`, edits{
+		{"transport/withdraw.go", `p.replaceWithdrawn(now)`, ``},
+	}},
+	// A change of the secret outlasts its request.
+	{"rotation-never-reports", "internal/server TestSecretOfDistantNodesChangesWithoutATrace", `ROTATE-SECRET gets`, edits{
+		{"internal/server/secrets/rotation.go", `time.Since(began) > reportAfter`, `time.Since(began) > time.Hour`},
+	}},
 	// The leader counts a far follower for an entry that it has not synced itself.
 	{"far-answer-before-the-sync", "cluster/internal/saferaft TestPipelineCountsNoFollowerBeforeTheLeadersSync", `can still lose`, edits{
 		{pipeline, `return t.log.Await(f.mark)`, `return nil`},

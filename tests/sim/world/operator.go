@@ -159,7 +159,8 @@ func (w *world) untilDone(limit time.Duration, m *machine, args ...string) bool 
 			Done    bool
 			Message string
 		}
-		if err := w.askJSON(m, &result, args...); err != nil {
+		err := w.askJSON(m, &result, args...)
+		if w.note("operator", "%s %q: %+v %v", m.name, args, result, err); err != nil {
 			return err
 		}
 		if args = append(first, "AGAIN"); !result.Done {
