@@ -79,6 +79,8 @@ const (
 	leastStay = 2 * time.Second
 	// longestStay is how long a stream stays while it has a watch that cannot be resumed exactly.
 	longestStay = time.Minute
+	// Troubles that are less than outageGap apart count as one outage.
+	outageGap = 15 * time.Second
 )
 
 // leave ends the stream while this node is cut off, so that a client which resumes its watches
@@ -90,14 +92,15 @@ func (s *stream) leave() error {
 	if now.Sub(s.began) < leastStay {
 		return nil
 	}
+	if now.Sub(s.troubledAt) >= outageGap {
+		s.stayUntil = now.Add(longestStay)
+	}
+	s.troubledAt = now
 	s.sub.look(0)
 	state, _ := s.server.cfg.History.State()
 	for _, w := range s.watches {
 		if s.resumesExactly(w, state.Compacted) {
 			continue
-		}
-		if now.Sub(s.stayUntil) >= leastStay { // that was an earlier outage, if any
-			s.stayUntil = now.Add(longestStay)
 		}
 		if now.Before(s.stayUntil) {
 			return nil

@@ -32,6 +32,7 @@ type stream struct {
 	least       int64     // no notice may go back before this revision
 	sent        int       // responses with events since the last rest
 	stayUntil   time.Time // see leave
+	troubledAt  time.Time // the last call of leave
 	lastNote    int64     // sub.next at the last call of noteQuiet
 }
 

@@ -86,6 +86,7 @@ func TestWatcherMovesOnFromANodeThatOthersHaveFilled(t *testing.T) {
 }
 
 // Watch 1 begins in the revision of a write to its key, which etcd's library would repeat elsewhere.
+// An earlier outage does not shorten its stay.
 func TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat(t *testing.T) {
 	for _, lives := range []time.Duration{10 * time.Second, time.Hour} {
 		withHolding(t, func(h *holding) {
@@ -100,6 +101,8 @@ func TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat(t *testing.T) {
 				_, err = stream.Recv()
 				h.must(err)
 			}
+			time.AfterFunc(8*time.Second, h.cut(m, false))
+			time.Sleep(40 * time.Second)
 			defer h.cut(m, false)()
 			began := time.Now()
 			defer time.AfterFunc(lives, func() {
