@@ -67,7 +67,7 @@ func Open(dir string, options *Options) (_ *Store, err error) {
 			}
 		}
 	}()
-	if err := s.fs.MkdirAll(dir); err != nil {
+	if err := vfs.MakeDir(s.fs, dir); err != nil {
 		return nil, fmt.Errorf("bitcask: open %s: %w", dir, err)
 	}
 	if err := s.takeLock(); err != nil {

@@ -126,7 +126,7 @@ type backup struct {
 // run keeps the previous backup intact until the new one is complete.
 func (b *backup) run() (err error) {
 	b.progress = b.source.progress()
-	if err := b.fs.MkdirAll(b.dst); err != nil {
+	if err := vfs.MakeDir(b.fs, b.dst); err != nil {
 		return err
 	}
 	if err := b.readOld(); err != nil { // check first, because a directory that is not a backup must not get a lock file
@@ -367,7 +367,7 @@ func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, 
 	}
 	staged := disk.SegmentName(b.staging, meta.ID)
 	if b.isCopy(b.staging, meta, seg) {
-		return gathered{meta: meta, staged: staged}, syncFile(b.fs, staged) // the interrupted backup may not have synced the copy
+		return gathered{meta: meta, staged: staged}, b.confirmCopy(staged, meta)
 	}
 	if err := b.fs.Remove(staged); err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		return gathered{}, err
@@ -572,11 +572,20 @@ func (b *backup) copyRange(out *disk.WriteOut, src io.ReaderAt, from, to int64) 
 	return nil
 }
 
-func syncFile(fs vfs.FS, name string) error {
-	f, err := fs.Open(name)
+// confirmCopy makes the copy of an interrupted backup durable. If its sync has failed, its pages can
+// be read, but no later sync would write them. So it writes them again. They may leave the cache
+// meanwhile, so it then checks them again.
+func (b *backup) confirmCopy(name string, meta disk.SegmentMeta) (err error) {
+	file, err := b.fs.Open(name)
 	if err != nil {
 		return err
 	}
-	err = f.Sync()
-	return errors.Join(err, f.Close())
+	defer func() { err = errors.Join(err, file.Close()) }()
+	if err := b.copyRange(&disk.WriteOut{File: file}, file, 0, meta.Size); err != nil {
+		return err
+	}
+	if err := file.Sync(); err != nil {
+		return &disk.SyncError{Err: fmt.Errorf("sync %s: %w", name, err)}
+	}
+	return b.finishSegment(meta)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -63,10 +64,10 @@ func IsContinuous(on *cli.Computer, dir string) bool {
 
 func readContinuous(on *cli.Computer, dir string) (*continuous, error) {
 	h := &continuous{fs: on.Disk(), dir: dir}
-	if !IsContinuous(on, dir) {
+	text, err := vfs.ReadFile(h.fs, h.path(markerFile))
+	if errors.Is(err, os.ErrNotExist) {
 		return h, nil
 	}
-	text, err := vfs.ReadFile(h.fs, h.path(markerFile))
 	if err != nil {
 		return nil, err
 	}
@@ -89,6 +90,12 @@ func readContinuous(on *cli.Computer, dir string) (*continuous, error) {
 		}
 	}
 	return h, nil
+}
+
+// mark writes the marker, and so makes all names in the directory durable. A sync alone would not,
+// if the last one has failed.
+func (h *continuous) mark(cluster string) error {
+	return vfs.WriteFileAtomic(h.fs, h.dir, markerFile, []byte(markerHead+cluster+"\n"))
 }
 
 func (h *continuous) path(name string) string { return filepath.Join(h.dir, name) }
@@ -169,15 +176,19 @@ func (w *logWriter) resume() (damage, err error) {
 	}
 	w.name = h.logs[len(h.logs)-1]
 	w.index = w.name.first - 1
+	if w.file, err = h.fs.Open(h.path(w.name.name())); err != nil {
+		return nil, err
+	}
+	// What a failed sync has left can be read, but no later sync would write it.
+	if _, err := io.Copy(io.NewOffsetWriter(w.file, 0), io.NewSectionReader(w.file, 0, math.MaxInt64)); err != nil {
+		return nil, err
+	}
 	w.size, damage = h.scan(w.name, func(r entrylog.Record) error {
 		w.index, w.term = r.Index, r.Term
 		return nil
 	})
 	if damage != nil && !errors.Is(damage, entrylog.ErrDamaged) {
 		return nil, damage
-	}
-	if w.file, err = h.fs.Open(h.path(w.name.name())); err != nil {
-		return nil, err
 	}
 	return damage, errors.Join(w.file.Truncate(w.size), w.file.Sync())
 }

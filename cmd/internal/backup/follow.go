@@ -116,8 +116,11 @@ func (f *follower) open() (io.Closer, error) {
 		f.cluster, f.begun = f.log.continuous.cluster, wait.NewSignal()
 		damage, err = f.log.resume()
 	}
-	if err == nil { // a run that was killed may have left names that are not durable yet
-		err = errors.Join(fs.SyncDir(f.dir), vfs.SyncName(fs, f.dir))
+	if err == nil && f.cluster != "" { // the last run may have left names that are not durable yet
+		err = f.log.continuous.mark(f.cluster)
+	}
+	if err == nil {
+		err = vfs.SyncName(fs, f.dir)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.log.close(), lock.Close())
@@ -237,7 +240,7 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 
 func (f *follower) beginLog(g greeting) error {
 	if f.cluster == "" {
-		if err := vfs.WriteFileAtomic(f.on.Disk(), f.dir, markerFile, []byte(markerHead+g.ClusterID+"\n")); err != nil {
+		if err := f.log.continuous.mark(g.ClusterID); err != nil {
 			return err
 		}
 		f.cluster = g.ClusterID

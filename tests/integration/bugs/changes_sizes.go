@@ -52,7 +52,19 @@ var sizeChanges = []change{
 	}},
 	// A continuous backup relies on a whole copy whose name a killed run has not synced.
 	{"backup-trusts-unsynced-names", "cmd/internal/backup TestBackupThatGoesOnAfterAKillOutlivesAPowerCut", `nothing can be restored`, edits{
-		{"cmd/internal/backup/follow.go", `errors.Join(fs.SyncDir(f.dir), vfs.SyncName(fs, f.dir))`, `vfs.SyncName(fs, f.dir)`},
+		{"cmd/internal/backup/follow.go", `err == nil && f.cluster != "" {`, `false {`},
+	}},
+	// A continuous backup appends behind entries that a failed sync has left only in the cache.
+	{"backup-appends-behind-a-hole", "cmd/internal/backup TestBackupThatGoesOnAfterAFailedSyncOutlivesAPowerCut", `a checksum is wrong`, edits{
+		{"cmd/internal/backup/continuous.go", `io.NewSectionReader(w.file, 0, math.MaxInt64)`, `io.NewSectionReader(w.file, 0, 0)`},
+	}},
+	// A backup takes over a copy whose sync has failed, and then removes the good backup.
+	{"backup-trusts-a-failed-sync", "bitcask TestBackupAfterAFailedSyncOutlivesAPowerCut", `a complete backup and a power cut`, edits{
+		{"bitcask/internal/backup/backup.go", `file, 0, meta.Size); err != nil`, `file, 0, 0); err != nil`},
+	}},
+	// A power cut takes a new directory whose name was once synced in vain.
+	{"store-stays-after-a-failed-sync", "bitcask TestNewDirectoryOutlivesAFailedSyncOfItsName", `after a power cut`, edits{
+		{"bitcask/store.go", `vfs.MakeDir(s.fs, dir)`, `s.fs.MkdirAll(dir)`},
 	}},
 	// A backup does not notice that the cluster takes writes.
 	{"backup-never-yields", "cmd/internal/backup TestBackupYieldsOnlyWhileClientsWrite", `rests for 0s`, edits{

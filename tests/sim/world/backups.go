@@ -88,6 +88,8 @@ func (w *world) backUp() bool {
 	j := job{pause: time.Second}
 	if rand.IntN(4) == 0 {
 		j.cutAt = 1 + rand.IntN(30)
+	} else if rand.IntN(4) == 0 {
+		j.failAt = 1 + rand.IntN(30)
 	}
 	addrs := w.shuffledAddrs(1 + rand.IntN(4))
 	if m := w.awaitLagging(upTo(10 * time.Second)); m != nil {
@@ -191,11 +193,13 @@ func (b backup) drill() error {
 	return t.w.history.check(b.index, got)
 }
 
-// follow runs the continuous backup until a signal or a cut ends it.
+// follow runs the continuous backup until a signal, a cut or its disk ends it.
 func (w *world) follow(ctx context.Context) {
 	j := job{args: []string{"backup", backupDir, "--follow", "--addr", w.shuffledAddrs(len(w.machines))}}
 	if rand.IntN(3) == 0 {
 		j.cutAt = 1 + rand.IntN(10<<rand.IntN(7))
+	} else if rand.IntN(3) == 0 {
+		j.failAt = 1 + rand.IntN(10<<rand.IntN(7))
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second+upTo(2*time.Minute))
 	defer cancel()
@@ -210,6 +214,7 @@ func (w *world) follow(ctx context.Context) {
 	e := w.backups.continuous.run(running, j)
 	switch {
 	case e.cut || !strings.Contains(e.stderr, "following node"): // a backup that reaches no node does not begin
+	case e.code != 0 && e.failed:
 	case e.code != 0 && len(signaled) > 0 && strings.Contains(e.stderr, "interrupted before the first whole copy"):
 	case e.code != 0 || len(signaled) == 0:
 		w.verdict(continuousBackup, "the continuous backup has ended", fmt.Errorf("exit code %d: %s", e.code, e.stderr))

@@ -41,7 +41,9 @@ type job struct {
 	// cutAt is the number of the change of a file before which the process is killed or the power
 	// fails; 0 for none.
 	cutAt int
-	pause time.Duration // the longest time that it takes to create a file
+	// failAt is the number of the change from which on the next sync fails; 0 for none.
+	failAt int
+	pause  time.Duration // the longest time that it takes to create a file
 }
 
 // ended is a job that has ended.
@@ -50,6 +52,7 @@ type ended struct {
 	stdout, stderr string
 	changes        int  // of files
 	cut            bool // nobody has seen the exit code and the output
+	failed         bool // a sync has failed
 }
 
 func (e ended) err() error {
@@ -68,7 +71,7 @@ func (t *terminal) run(ctx context.Context, j job) (e ended) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	net := t.w.net.Start(t.addr)
-	var mu sync.Mutex // guards e.changes, e.cut and t.disks
+	var mu sync.Mutex // guards e.changes, e.cut, e.failed and t.disks
 	disk := simdisk.NewFaulty(t.disks, func(op simdisk.Op) *simdisk.Fault {
 		if op.Kind == simdisk.OpCreate && j.pause > 0 {
 			time.Sleep(upTo(j.pause))
@@ -85,6 +88,13 @@ func (t *terminal) run(ctx context.Context, j job) (e ended) {
 			t.disks, e.cut = t.disks.clone(power), true
 			net.Kill()
 			cancel()
+		}
+		if j.failAt > 0 && e.changes >= j.failAt && !e.failed && (op.Kind == simdisk.OpSync || op.Kind == simdisk.OpSyncDir) {
+			t.w.note("", "%q cannot sync %s", j.args[0], op.Name)
+			on, name := t.disks.find(op.Name)
+			on.FailSync(name)
+			e.failed = true
+			return &simdisk.Fault{Err: syscall.EIO}
 		}
 		return nil
 	})

@@ -1,0 +1,108 @@
+package backup
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/data/entrylog"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+)
+
+// followed is a continuous backup on a simulated disk.
+type followed struct {
+	t    *testing.T
+	disk *simdisk.Mem
+	fail func(simdisk.Op) bool // chooses the next operation that fails
+}
+
+func (d *followed) must(err error) {
+	if d.t.Helper(); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+// run is one run of --follow. It returns the error of work.
+func (d *followed) run(work func(f *follower) error) error {
+	on := new(cli.Computer)
+	on.FS = simdisk.NewFaulty(d.disk, func(op simdisk.Op) *simdisk.Fault {
+		if d.fail == nil || !d.fail(op) {
+			return nil
+		}
+		if d.fail = nil; op.Kind == simdisk.OpSync || op.Kind == simdisk.OpSyncDir {
+			d.disk.FailSync(op.Name)
+		}
+		return &simdisk.Fault{Err: syscall.EIO}
+	})
+	f := &follower{on: on, dir: "/backup", stderr: io.Discard}
+	lock, err := f.open()
+	d.must(err)
+	err = work(f)
+	d.must(errors.Join(f.log.close(), lock.Close()))
+	return err
+}
+
+// addBase gives a whole copy its name, as makeBase does.
+func addBase(f *follower) error {
+	h := f.log.continuous
+	return errors.Join(h.fs.MkdirAll(h.path(base{1, 1000}.name())), h.fs.SyncDir(h.dir))
+}
+
+func appendEntries(f *follower, n int) error {
+	var records []byte
+	last := entrylog.Record{Index: f.log.index, Term: 1, Time: 2000}
+	for range n {
+		last.Index++
+		records = entrylog.Append(records, last)
+	}
+	return f.log.write(records, last)
+}
+
+func TestBackupThatGoesOnAfterAFailedSyncOutlivesAPowerCut(t *testing.T) {
+	for _, failing := range []simdisk.OpKind{simdisk.OpSyncDir, simdisk.OpSync} {
+		d := &followed{t: t, disk: simdisk.NewMem()}
+		err := d.run(func(f *follower) error {
+			d.must(f.beginLog(greeting{ClusterID: "id", Index: 1}))
+			d.fail = func(op simdisk.Op) bool { return op.Kind == failing }
+			return errors.Join(addBase(f), appendEntries(f, 300))
+		})
+		if !errors.Is(err, syscall.EIO) {
+			t.Fatalf("the first run ends with %v", err)
+		}
+		d.must(d.run(func(f *follower) error { return appendEntries(f, 1000) }))
+
+		var on cli.Computer
+		on.FS = d.disk.CrashClone(nil)
+		h, err := readContinuous(&on, "/backup")
+		if err != nil || !h.restorable() {
+			t.Fatalf("after a failed %v, nothing can be restored: %v", failing, err)
+		}
+		var last uint64
+		if _, err := h.scan(h.logs[0], func(r entrylog.Record) error { last = r.Index; return nil }); last != 1301 {
+			t.Errorf("after a failed %v, the log ends with entry %d: %v", failing, last, err)
+		}
+	}
+}
+
+func TestBackupGoesOnWhereItWasAfterAFailedLookAtItsMarker(t *testing.T) {
+	d := &followed{t: t, disk: simdisk.NewMem()}
+	d.must(d.run(func(f *follower) error {
+		return errors.Join(f.beginLog(greeting{ClusterID: "id", Index: 1}), addBase(f), appendEntries(f, 10))
+	}))
+	looks := 0
+	d.fail = func(op simdisk.Op) bool {
+		if strings.HasSuffix(op.Name, markerFile) {
+			looks++
+		}
+		return looks == 2
+	}
+	d.must(d.run(func(f *follower) error {
+		if d.fail != nil || f.cluster != "id" || f.log.index != 11 {
+			t.Errorf("after %d looks, the run goes on with cluster %q after entry %d", looks, f.cluster, f.log.index)
+		}
+		return nil
+	}))
+}
