@@ -77,6 +77,28 @@ func TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage(t *testing.T) {
 	must(t, s.Close())
 }
 
+// The timers of flushed leases lie between those of etcd's leases, which stay.
+func TestWalkShowsNoTimerOfAFlushedLease(t *testing.T) {
+	flushed, stays := keyspace.Timer(make([]byte, 16)), keyspace.Timer([]byte("of etcd"))
+	s := flushedStore(t, t.TempDir(), func(s *Store) {
+		must(t, s.Put(flushed, nil))
+		must(t, s.Put(stays, nil))
+	})
+	must(t, s.Put(keyspace.LeaseScope.Marker(), nil))
+	var timers []string
+	m, err := s.Walk(nil, func(key []byte, _ Item) Step {
+		if keyspace.IsTimer(key) {
+			timers = append(timers, string(key))
+		}
+		return Step{}
+	})
+	must(t, err)
+	m.Close()
+	if len(timers) != 1 || timers[0] != string(stays) {
+		t.Errorf("the walk shows the timers %q", timers)
+	}
+}
+
 func TestPinShowsTheKeysOfItsMomentAfterAFlush(t *testing.T) {
 	var before *Pin
 	s := flushedStore(t, t.TempDir(), func(s *Store) { before = s.Pin() })

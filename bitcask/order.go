@@ -183,6 +183,9 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 		more = false
 		s.ascend(setOf(s.visible.orders), from, func(key []byte) bool {
 			it, _ := s.visible.keys.Get(key) // the order has only keys that the keydir has
+			if it.Stale {                    // a timer, which no span of its flush has taken out
+				return true
+			}
 			seg := s.visible.segments[it.Segment]
 			step := visit(key, itemOf(seg, key, it))
 			if step.Take {

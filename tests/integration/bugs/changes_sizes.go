@@ -50,6 +50,10 @@ var sizeChanges = []change{
 	{"sorter-undoes-a-flush", "bitcask/internal/order TestBatchBringsNoRemovedKeyBack", `the set has`, edits{
 		{"bitcask/internal/order/order.go", `s.batch.noteRange(from, to)`, ``},
 	}},
+	// A walk shows the timers of leases that a flush has deleted.
+	{"walk-shows-flushed-timers", "bitcask TestWalkShowsNoTimerOfAFlushedLease", `shows the timers`, edits{
+		{"bitcask/order.go", `if it.Stale {`, `if false {`},
+	}},
 	// A continuous backup relies on a whole copy whose name a killed run has not synced.
 	{"backup-trusts-unsynced-names", "cmd/internal/backup TestBackupThatGoesOnAfterAKillOutlivesAPowerCut", `nothing can be restored`, edits{
 		{"cmd/internal/backup/follow.go", `err == nil && f.cluster != "" {`, `false {`},
