@@ -177,7 +177,7 @@ func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []com
 	c.awaitLeader(patience, unwatched, func(ctx context.Context) bool {
 		// In an election and at a slow leader, the question would only delay the attempt.
 		if c.budget.Spent() >= c.electionTime() && replies[0].Cause() != command.CauseSlow {
-			term := c.d.backend.LeaderTerm(ctx)
+			term := c.leaderTerm(ctx)
 			if ctx.Err() != nil || term != 0 && term == before && !passes(&replies[0]) && time.Since(since) >= c.electionTime() {
 				return true
 			}
@@ -190,6 +190,20 @@ func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []com
 		return !same || !mayPass(&replies[0])
 	})
 	return replies
+}
+
+// untakenQuestion limits the question between two attempts that no leader has taken.
+const untakenQuestion = 500 * time.Millisecond
+
+// leaderTerm is Backend.LeaderTerm for repeat. That also waits until this node has caught up, which
+// on a slow disk takes much longer than to pass a write on to the next leader.
+func (c *Client) leaderTerm(ctx context.Context) uint64 {
+	if !c.untaken {
+		return c.d.backend.LeaderTerm(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, untakenQuestion)
+	defer cancel()
+	return c.d.backend.LeaderTerm(ctx)
 }
 
 // beforeRefused returns the replies before the refusals at the end, or all if there are no others.

@@ -2,6 +2,10 @@ package main
 
 // Slow disks.
 var slowChanges = []change{
+	// A renewal that was held waits for its node's slow disk, although the leader could take it.
+	{"held-write-waits-for-its-disk", "internal/server TestHeldRenewalGoesToTheLeaderBeforeItsSlowNodeHasCaughtUp", `the renewal got`, edits{
+		{"internal/dispatch/hold.go", `context.WithTimeout(ctx, untakenQuestion)`, `context.WithTimeout(ctx, time.Hour)`},
+	}},
 	// Time limits are those of a fast disk, so renewals are refused.
 	{"limits-ignore-slow-disks", simulation, `slow disks keep locks|slow disks answer`, edits{
 		{"cluster/pace.go", `max(commitsPerWrite*commit-g.cfg.Timing.Heartbeat, 0)`, `0 * commit`},
