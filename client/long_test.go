@@ -60,15 +60,16 @@ func TestReadThatTakesLongerThanOneTryGetsItsAnswer(t *testing.T) {
 	})
 }
 
-// The next leader was down for a moment, and a dial of that time has failed after a later one.
-func TestWriteGoesOnAtALeaderWhoseLastDialHasFailed(t *testing.T) {
+// failOver lets a write hang at the leader, and the first follower win the election. Before that,
+// trouble changes what the client knows of this follower.
+func failOver(t *testing.T, trouble func(nodes *topology, next *node)) {
 	synctest.Test(t, func(t *testing.T) {
 		const election = 700 * time.Millisecond
 		nodes := newBubble(t, 3)
 		c := newClient(t, nodes)
 		findAll(t, c, nodes)
 		c.nodes.mu.Lock()
-		c.nodes.dialFailedLocked(c.nodes.nodes[nodes[1].addr], context.DeadlineExceeded)
+		trouble(c.nodes, c.nodes.nodes[nodes[1].addr])
 		c.nodes.mu.Unlock()
 		hangAll(nodes[0])
 		nodes[1].answer(func(args []string) string {
@@ -85,6 +86,21 @@ func TestWriteGoesOnAtALeaderWhoseLastDialHasFailed(t *testing.T) {
 		began := time.Now()
 		if n, err := c.Incr(t.Context(), "n"); n != 2 || time.Since(began) > election+suspicion { // by the clock of synctest
 			t.Errorf("INCR gave %d after %v: %v", n, time.Since(began), err)
+		}
+	})
+}
+
+// The next leader was down for a moment, and a dial of that time has failed after a later one.
+func TestWriteGoesOnAtALeaderWhoseLastDialHasFailed(t *testing.T) {
+	failOver(t, func(nodes *topology, next *node) { nodes.dialFailedLocked(next, context.DeadlineExceeded) })
+}
+
+// The client would dial the next leader only after seconds.
+func TestWriteGoesOnAtALeaderThatWasLongDown(t *testing.T) {
+	failOver(t, func(nodes *topology, next *node) {
+		nodes.retireLocked(next)
+		for range 10 {
+			nodes.dialFailedLocked(next, context.DeadlineExceeded)
 		}
 	})
 }

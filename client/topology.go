@@ -574,6 +574,10 @@ func (t *topology) learnLocked(n *node, v view) {
 	} else if v.term > t.term { // it has lost its leadership, and won it again
 		t.deposeLocked(t.nodes[v.leader])
 	}
+	if next, now := t.nodes[v.leader], time.Now(); v.term > t.term && now.Before(next.downUntil) { // it has won an election, so it is back
+		next.downUntil = time.Time{}
+		t.discoverLocked(now)
+	}
 	t.leader, t.term, t.lost = v.leader, v.term, ""
 	if v.leads && len(v.nodes) > 0 {
 		t.forgetLocked(n, v.nodes)

@@ -18,6 +18,10 @@ var clientChanges = []change{
 	{"renewal-stays-at-a-deposed-leader", "internal/server TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader", `the renewal .* got`, edits{
 		{"internal/server/executor/renewals.go", `end(errDeposed)`, `return`},
 	}},
+	// The SDK waits at a dead leader, because it puts off the dial to the next one.
+	{"next-leader-stays-down", "client TestWriteGoesOnAtALeaderThatWasLongDown", `INCR gave`, edits{
+		{"client/topology.go", `v.term > t.term && now.Before(next.downUntil)`, `false`},
+	}},
 	// All spare renewals of the SDK go to a deposed leader that still answers.
 	{"spares-go-to-one-node", "client TestRenewalLeavesADeposedLeaderForAFollower", `the lock is lost`, edits{
 		{"client/topology.go", `if w.spare {`, `if false {`},
