@@ -3,6 +3,7 @@ package world
 import (
 	"bytes"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -56,6 +57,12 @@ var faults = []fault{
 	}},
 	{name: "seems dead to its peers", peers: true, strike: func(m *machine) func() {
 		return m.toOthers(func(other *machine) func() { return m.w.net.Refuse(other.addr, m.addr) })
+	}},
+	{name: "gossip blocked", peers: true, strike: func(m *machine) func() {
+		block := func(from, to *machine) func() {
+			return m.w.net.Block(from.addr, netip.AddrPortFrom(to.addr, gossipPort))
+		}
+		return m.toOthers(func(other *machine) func() { return all(block(m, other), block(other, m)) })
 	}},
 	{name: "connections reset", strike: resetConnections},
 	{name: "slow network", peers: true, strike: func(m *machine) func() {

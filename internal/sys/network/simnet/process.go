@@ -172,7 +172,7 @@ func (p *Process) connect(to netip.AddrPort) (*conn, error) {
 		return nil, net.ErrClosed
 	case out.refusals > 0:
 		return nil, errRefused
-	case out.cuts > 0 || back.cuts > 0 || other == nil || !other.offSince.IsZero():
+	case out.cuts > 0 || back.cuts > 0 || out.blocked[to.Port()] > 0 || other == nil || !other.offSince.IsZero():
 		return nil, nil
 	case other.process == nil || other.process.listenerLocked(to.Port()) == nil:
 		return nil, errRefused

@@ -45,6 +45,7 @@ type link struct {
 	cuts, refusals int // how many faults do that
 	cutSince       time.Time
 	delay          time.Duration
+	blocked        map[uint16]int // by port
 }
 
 const (
@@ -74,6 +75,12 @@ func (n *Net) Cut(from, to netip.Addr) (heal func()) {
 func (n *Net) Refuse(from, to netip.Addr) (heal func()) {
 	defer n.Reset(from, to)
 	return n.change(from, to, func(l *link, by int) { l.refusals += by })
+}
+
+// Block does what a firewall does that drops: no packet and no new connection from an address
+// reaches one port.
+func (n *Net) Block(from netip.Addr, to netip.AddrPort) (heal func()) {
+	return n.change(from, to.Addr(), func(l *link, by int) { l.blocked[to.Port()] += by })
 }
 
 // Delay adds to the latency from one address to another.
@@ -117,7 +124,7 @@ func (n *Net) change(from, to netip.Addr, apply func(l *link, by int)) (undo fun
 func (n *Net) linkLocked(from, to netip.Addr) *link {
 	l := n.links[[2]netip.Addr{from, to}]
 	if l == nil {
-		l = &link{}
+		l = &link{blocked: map[uint16]int{}}
 		n.links[[2]netip.Addr{from, to}] = l
 	}
 	return l

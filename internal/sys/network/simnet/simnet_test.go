@@ -131,3 +131,22 @@ func TestFirewallResetsAndRefuses(t *testing.T) {
 		want(t, "dial afterwards", dial(p.client), nil)
 	})
 }
+
+func TestBlockedPortTakesNoPacketAndNoConnection(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		from, _ := p.client.ListenPacket(t.Context(), "192.0.2.1:7")
+		to, err := p.server.ListenPacket(t.Context(), port)
+		want(t, "listen", err, nil)
+		heal := p.Block(here, netip.MustParseAddrPort(port))
+		_, _ = from.WriteTo([]byte("dropped"), to.LocalAddr())
+		want(t, "dial", dial(p.client), context.DeadlineExceeded)
+		heal()
+		defer p.Block(here, netip.AddrPortFrom(there, 8))()
+		want(t, "dial beside a blocked port", dial(p.client), nil)
+		_, _ = from.WriteTo([]byte("passed"), to.LocalAddr())
+		text := make([]byte, 10)
+		if n, _, err := to.ReadFrom(text); string(text[:n]) != "passed" {
+			t.Errorf("the first packet is %q: %v", text[:n], err)
+		}
+	})
+}
