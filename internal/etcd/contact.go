@@ -22,7 +22,7 @@ import (
 //	                       no leader        a leader, but its changes do not arrive
 //	WithRequireLeader      "no leader"      "no leader", if the call follows events
 //	Go's watches           stream.leave     stream.leave
-//	Lock, Campaign         after waitTicks  after waitTicks
+//	Lock, Campaign         after waitTicks  after waitTicks; call.awaitGone until then
 //	other watches          stay             after waitTicks
 //
 // Other libraries than Go's give a watch up after any error. They stay while no node may be better.
@@ -197,7 +197,7 @@ func (c *call) inTrouble(removed bool, withoutLeader, behind int64) {
 		c.end(rpctypes.ErrGRPCNoLeader)
 	case behind >= waitTicks, withoutLeader >= waitTicks && !m.is(sendsMany):
 		c.end(errMoveOn)
-	case c.resumes:
+	case c.resumes, m.is(cleansUp):
 		c.troubled.Notify()
 	}
 }

@@ -141,7 +141,8 @@ func (c *call) awaitFirst(queue mvcc.Span, own *mvcc.KeyValue, lost error) (revi
 		if c.release(); err != nil {
 			return 0, err
 		}
-		switch now, ahead := result.Results[0].KVs, result.Results[1].KVs; {
+		now, ahead := result.Results[0].KVs, result.Results[1].KVs
+		switch {
 		case len(now) == 0 || now[0].Create != own.Create:
 			return 0, lost
 		case len(ahead) == 0:
@@ -153,8 +154,34 @@ func (c *call) awaitFirst(queue mvcc.Span, own *mvcc.KeyValue, lost error) (revi
 				continue
 			}
 		}
-		if err := await(c, sub.woken); err != nil {
+		if err := c.awaitGone(sub, &ahead[0]); err != nil {
 			return 0, err
+		}
+	}
+}
+
+// awaitGone returns nil when the key ahead may have gone. A node that lags would have that event
+// late, and the whole queue would wait for it. So it asks the leader meanwhile.
+func (c *call) awaitGone(sub *subscription, ahead *mvcc.KeyValue) error {
+	mode := linearizable
+	mode.Within = leaveTime
+	for {
+		select {
+		case <-sub.woken:
+			c.server.cfg.Dispatcher.Pace()
+			return nil
+		case <-c.troubled:
+		case <-c.ctx.Done():
+			return c.whyEnded()
+		case <-c.server.closing:
+			return rpctypes.ErrGRPCStopped
+		}
+		if c.server.contact.behind.Load() == 0 {
+			continue
+		}
+		result, err := c.do(mode, &mvcc.Request{Span: mvcc.Span{Key: ahead.Key}, Query: mvcc.Query{KeysOnly: true}})
+		if c.release(); err == nil && (len(result.KVs) == 0 || result.KVs[0].Create != ahead.Create) {
+			return nil
 		}
 	}
 }

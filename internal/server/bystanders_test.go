@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/raftcask/raftcask/internal/etcd/lockpb"
 )
 
 func TestConsulSessionIsRenewedDuringAPause(t *testing.T) {
@@ -117,4 +119,30 @@ func TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLockPassesToAWaiterWhoseNodeLags(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		slow := h.slowSegments(30 * time.Second)
+		roles := h.roles()
+		lock := func(m *rackMachine) (key []byte) {
+			granted := lockpb.New("LockResponse")
+			if err := h.etcd(m).Invoke(h.ctx, "/v3lockpb.Lock/Lock", lockpb.New("LockRequest").With("name", []byte("job")), granted); err != nil {
+				h.t.Errorf("the lock at %s: %v", m.name, err)
+			}
+			return granted.Bytes("key")
+		}
+		holder, kv := lock(roles[0]), pb.NewKVClient(h.etcd(roles[0]))
+		time.AfterFunc(time.Second, func() {
+			slow.Store(roles[1])
+			roles[0].do("SET behind 1")
+		})
+		const holds = 8 * time.Second
+		time.AfterFunc(holds, func() { _, _ = kv.DeleteRange(h.ctx, &pb.DeleteRangeRequest{Key: holder}) })
+		began := time.Now()
+		lock(roles[1])
+		if took := time.Since(began); took < holds || took > holds+4*time.Second {
+			h.t.Errorf("a lock that was held for %v has passed after %v", holds, took)
+		}
+	})
 }

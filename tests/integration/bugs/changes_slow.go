@@ -2,6 +2,10 @@ package main
 
 // Slow disks.
 var slowChanges = []change{
+	// Nobody gets a lock while the node of the first waiter catches up.
+	{"queue-waits-for-a-lagging-node", "internal/server TestLockPassesToAWaiterWhoseNodeLags", `has passed after`, edits{
+		{"internal/etcd/contact.go", `case c.resumes, m.is(cleansUp):`, `case c.resumes:`},
+	}},
 	// A renewal that was held waits for its node's slow disk, although the leader could take it.
 	{"held-write-waits-for-its-disk", "internal/server TestHeldRenewalGoesToTheLeaderBeforeItsSlowNodeHasCaughtUp", `the renewal got`, edits{
 		{"internal/dispatch/hold.go", `context.WithTimeout(ctx, untakenQuestion)`, `context.WithTimeout(ctx, time.Hour)`},
