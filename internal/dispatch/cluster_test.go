@@ -25,6 +25,7 @@ type fakeCluster struct {
 	empty bool // the node is new, and must ask the leader for the feature level
 	// knowsUsers: the node has compared its users with the leader's a moment ago.
 	knowsUsers bool
+	catchUp    time.Duration // how long LeaderTerm waits for the node's disk
 
 	mu      sync.Mutex
 	term    uint64
@@ -108,7 +109,7 @@ func (f *fakeCluster) NeedLevel(ctx context.Context, _ int) error {
 }
 
 func (f *fakeCluster) LeaderTerm(ctx context.Context) (term uint64) {
-	if f.feed.Freshen(ctx) == nil {
+	if (f.catchUp == 0 || wait.For(ctx, f.catchUp)) && f.feed.Freshen(ctx) == nil {
 		f.set(func() { term = f.term })
 	}
 	return term

@@ -51,6 +51,17 @@ func TestWorkerGetsNoErrorFromASlowLeaderBeforeTheWaitIsOver(t *testing.T) {
 	})
 }
 
+func TestHeldWriteGoesToTheNextLeaderBeforeItsSlowNodeHasCaughtUp(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.knowsUsers, f.catchUp = true, 6*time.Second
+		f.loseLeader()
+		p := connect(t, d).begin("INCR n")
+		p.waitsFor(2 * time.Second)
+		f.elect()
+		p.gets("(integer) 1", 600*time.Millisecond)
+	})
+}
+
 func TestRefusalComesWhenTheWaitIsOver(t *testing.T) {
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 		f.loseLeader()

@@ -123,7 +123,7 @@ func TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat(t *testing.T) {
 
 func TestLockPassesToAWaiterWhoseNodeLags(t *testing.T) {
 	withHolding(t, func(h *holding) {
-		slow := h.slowSegments(30 * time.Second)
+		slow := h.slowSegments(8 * time.Second)
 		roles := h.roles()
 		lock := func(m *rackMachine) (key []byte) {
 			granted := lockpb.New("LockResponse")
@@ -137,7 +137,7 @@ func TestLockPassesToAWaiterWhoseNodeLags(t *testing.T) {
 			slow.Store(roles[1])
 			roles[0].do("SET behind 1")
 		})
-		const holds = 8 * time.Second
+		const holds = 6 * time.Second
 		time.AfterFunc(holds, func() { _, _ = kv.DeleteRange(h.ctx, &pb.DeleteRangeRequest{Key: holder}) })
 		began := time.Now()
 		lock(roles[1])

@@ -424,25 +424,6 @@ func (r *rack) slowSegments(each time.Duration) *atomic.Pointer[rackMachine] {
 	return &slow
 }
 
-func TestHeldRenewalGoesToTheLeaderBeforeItsSlowNodeHasCaughtUp(t *testing.T) {
-	withRack(t, 3, nil, func(r *rack) {
-		slow := r.slowSegments(5 * time.Second)
-		roles := r.roles()
-		leader, follower := roles[0], roles[1]
-		lease := leader.do("LEASE GRANT 60000")
-		slow.Store(follower)
-		r.work()
-		heal := (&holding{rack: r}).cut(follower, false)
-		r.work()
-		r.work()
-		time.AfterFunc(2*time.Second, heal)
-		began := time.Now()
-		if got := follower.do("LEASE RENEW " + lease); got != ":60000" || time.Since(began) > 5*time.Second {
-			r.t.Errorf("the renewal got %q after %v", got, time.Since(began))
-		}
-	})
-}
-
 // The deposed leader learns of the next one before it learns the fate of the renewals.
 func TestRenewalWhoseClientHasLeftIsNotPassedOn(t *testing.T) {
 	withRack(t, 3, nil, func(r *rack) {

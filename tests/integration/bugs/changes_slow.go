@@ -6,8 +6,8 @@ var slowChanges = []change{
 	{"queue-waits-for-a-lagging-node", "internal/server TestLockPassesToAWaiterWhoseNodeLags", `has passed after`, edits{
 		{"internal/etcd/contact.go", `case c.resumes, m.is(cleansUp):`, `case c.resumes:`},
 	}},
-	// A renewal that was held waits for its node's slow disk, although the leader could take it.
-	{"held-write-waits-for-its-disk", "internal/server TestHeldRenewalGoesToTheLeaderBeforeItsSlowNodeHasCaughtUp", `the renewal got`, edits{
+	// A write that was held waits for its node's slow disk, although the leader could take it.
+	{"held-write-waits-for-its-disk", "internal/dispatch TestHeldWriteGoesToTheNextLeaderBeforeItsSlowNodeHasCaughtUp", `INCR n`, edits{
 		{"internal/dispatch/hold.go", `context.WithTimeout(ctx, untakenQuestion)`, `context.WithTimeout(ctx, time.Hour)`},
 	}},
 	// Time limits are those of a fast disk, so renewals are refused.
