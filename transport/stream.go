@@ -19,7 +19,12 @@ type StreamLayer struct {
 	accepted  chan net.Conn // needs no buffer: raft accepts immediately, and starts a goroutine for each connection
 	done      chan struct{} // closed by Close
 	closeOnce sync.Once
-	spares    map[net.Conn]raft.ServerAddress // see dialSpare; guarded by Peer.mu
+	spares    *spares // a pointer, because earlier releases let programs compare StreamLayers
+}
+
+// spares has the connections of dialSpare.
+type spares struct {
+	to map[net.Conn]raft.ServerAddress // guarded by Peer.mu
 }
 
 var _ raft.StreamLayer = (*StreamLayer)(nil)
@@ -27,7 +32,7 @@ var _ raft.StreamLayer = (*StreamLayer)(nil)
 // StreamLayer returns a new StreamLayer for a group. The previous one of this group must be closed
 // already.
 func (p *Peer) StreamLayer(group uint32) *StreamLayer {
-	s := &StreamLayer{peer: p, group: group, accepted: make(chan net.Conn), done: make(chan struct{}), spares: map[net.Conn]raft.ServerAddress{}}
+	s := &StreamLayer{peer: p, group: group, accepted: make(chan net.Conn), done: make(chan struct{}), spares: &spares{map[net.Conn]raft.ServerAddress{}}}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.streams[group] = s
@@ -84,7 +89,7 @@ func (s *StreamLayer) dialSpare(address raft.ServerAddress) {
 		return // raft dials for itself then
 	}
 	s.peer.mu.Lock()
-	s.spares[spare] = address
+	s.spares.to[spare] = address
 	s.peer.mu.Unlock()
 	wait.For(s.peer.ctx, 2*withdrawPause)
 	if s.takeSpare(func(conn net.Conn, _ raft.ServerAddress) bool { return conn == spare }) != nil {
@@ -95,9 +100,9 @@ func (s *StreamLayer) dialSpare(address raft.ServerAddress) {
 func (s *StreamLayer) takeSpare(fits func(net.Conn, raft.ServerAddress) bool) net.Conn {
 	s.peer.mu.Lock()
 	defer s.peer.mu.Unlock()
-	for conn, to := range s.spares {
+	for conn, to := range s.spares.to {
 		if fits(conn, to) {
-			delete(s.spares, conn)
+			delete(s.spares.to, conn)
 			return conn
 		}
 	}
