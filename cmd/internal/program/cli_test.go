@@ -23,7 +23,7 @@ func raftcask(t testing.TB, stdin string, args ...string) (code int, stdout, std
 
 func TestUserIsToldThatNoNodeRunsWhileTheCommandTries(t *testing.T) {
 	t.Parallel()
-	code, _, stderr := raftcask(t, "", "get", "a", "--addr", loopback(freePorts(t, 1)), "--timeout", "10s")
+	code, _, stderr := raftcask(t, "", "get", "a", "--addr", "127.0.0.1:1", "--timeout", "10s") // another test could take a free port
 	if hint, _, _ := strings.Cut(stderr, "\n"); code == cli.ExitDone || !strings.HasSuffix(hint, "still trying") {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
