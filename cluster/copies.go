@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -81,7 +82,11 @@ func (g *Group) logEnd() (index, term uint64) {
 // a node that has just started asks the others before it helps to elect a leader. If another voter
 // has a later log than the candidate, this node does not vote for the candidate. The node stops
 // asking once it has everything that a leader has reported as committed. It does not wait long for
-// the answers, because some nodes may be down.
+// the answers, because some nodes may be down. A voter that answers, but never calls, counts as down
+// too: it cannot ask for votes, so the others would wait for it for ever.
+
+// callAwaited is how long a voter with a later log has to call this node. It tries once a second.
+const callAwaited = 5 * time.Second
 
 // othersHaveMore reports whether another voter could lead, and has a later log than the candidate.
 // It asks only if this node has just started.
@@ -103,7 +108,9 @@ func (g *Group) othersHaveMore(lastIndex, lastTerm uint64) bool {
 	defer cancel()
 	more := false
 	for a := range askAll(ctx, g.ask, others, controlRequest{Op: opExceeds, Index: lastIndex, Term: lastTerm}) {
-		more = more || a.err == nil && a.OK && a.ClusterID == g.clusterID()
+		if a.err == nil && a.OK && a.ClusterID == g.clusterID() && s.callers.await(a.id) < callAwaited {
+			more = true
+		}
 	}
 	if more {
 		g.log.Info("no vote for a candidate: another node has a later log", "last_entry", lastIndex, "term", lastTerm)

@@ -26,8 +26,9 @@ const (
 
 // callers knows when other nodes last sent this one a control message.
 type callers struct {
-	mu   sync.Mutex
-	last map[string]time.Time // has the voters of the last look
+	mu      sync.Mutex
+	last    map[string]time.Time // has the voters of the last look
+	awaited map[string]time.Time // see await
 }
 
 func (c *callers) note(id string) {
@@ -36,6 +37,21 @@ func (c *callers) note(id string) {
 	if _, votes := c.last[id]; votes {
 		c.last[id] = time.Now()
 	}
+	delete(c.awaited, id)
+}
+
+// await begins to wait for a call from a node, unless it waits already. It returns how long it has
+// waited.
+func (c *callers) await(id string) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.awaited == nil {
+		c.awaited = map[string]time.Time{}
+	}
+	if _, waits := c.awaited[id]; !waits {
+		c.awaited[id] = time.Now()
+	}
+	return time.Since(c.awaited[id])
 }
 
 // count returns how many of the voters have called lately. A new voter counts as if it had.

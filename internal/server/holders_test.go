@@ -573,6 +573,25 @@ func TestWatchesOutliveALongOutage(t *testing.T) {
 	})
 }
 
+func TestMajorityServesAfterARestartBesideALongerLogThatCannotCall(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		roles := h.roles()
+		heal := h.cut(roles[0], false)
+		go roles[0].do("SET alone 1")
+		time.Sleep(200 * time.Millisecond)
+		h.kill(roles...)
+		heal()
+		for _, follower := range roles[1:] {
+			h.net.Refuse(roles[0].ip, follower.ip)
+		}
+		h.start(roles...)
+		time.Sleep(time.Second)
+		if reply := roles[1].do("SET k v"); reply != "+OK" {
+			h.t.Errorf("the majority does not serve: %s", reply)
+		}
+	})
+}
+
 func TestLeaderThatNobodyCanCallHandsOver(t *testing.T) {
 	withHolding(t, func(h *holding) {
 		roles := h.roles()

@@ -6,6 +6,10 @@ var failoverChanges = []change{
 	{"crash-is-not-noticed", "cluster TestCrashedLeaderIsReplacedWithoutATimeout", `nobody else leads`, edits{
 		{"cluster/internal/saferaft/stream.go", `c.owner.hungUp.Notify()`, ``},
 	}},
+	// After a restart, the majority waits for ever for a node that cannot ask for votes.
+	{"longest-log-is-awaited-for-ever", "internal/server TestMajorityServesAfterARestartBesideALongerLogThatCannotCall", `the majority does not serve`, edits{
+		{"cluster/copies.go", ` && s.callers.await(a.id) < callAwaited`, ``},
+	}},
 	// One node behind a firewall deposes a healthy leader.
 	{"failover-without-majority", "cluster TestNodeThatAloneCannotReachTheLeaderDeposesNobody", `although a majority has the leader`, edits{
 		{"cluster/failover.go", `return votes >= quorum`, `return true`},
