@@ -21,7 +21,7 @@ import (
 //
 //	                       no leader        a leader, but its changes do not arrive
 //	WithRequireLeader      "no leader"      "no leader", if the call follows events
-//	Go's watches           stream.leave     stream.leave
+//	Go's watches           stream.leave     stream.leave, before waitTicks
 //	Lock, Campaign         after waitTicks  after waitTicks; call.awaitGone until then
 //	other watches          stay             after waitTicks
 //
@@ -62,6 +62,9 @@ func newContact(s *Server) *contact {
 func (t *contact) leaderless() bool {
 	return t.withoutLeader.Load() >= leaderTicks && t.server.cfg.Cluster.Leader() == ""
 }
+
+// endsCallsSoon reports whether the node has lagged for so long that the next tick ends its watches.
+func (t *contact) endsCallsSoon() bool { return t.behind.Load() >= waitTicks-1 }
 
 // tell notes a revision that a client is about to get.
 func (t *contact) tell(revision int64) {

@@ -96,13 +96,14 @@ func (s *stream) leave() error {
 		s.stayUntil = now.Add(longestStay)
 	}
 	s.troubledAt = now
+	mayStay := now.Before(s.stayUntil) && !s.server.contact.endsCallsSoon()
 	s.sub.look(0)
 	state, _ := s.server.cfg.History.State()
 	for _, w := range s.watches {
 		if s.resumesExactly(w, state.Compacted) {
 			continue
 		}
-		if now.Before(s.stayUntil) {
+		if mayStay {
 			return nil
 		}
 		if err := s.notify(w); err != nil {

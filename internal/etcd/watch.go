@@ -356,9 +356,13 @@ func (s *stream) tick() error {
 
 // notify sends a notice of progress for one watch, if that has begun and is not behind.
 func (s *stream) notify(w *watch) error {
-	if w.in != &s.current || w.start >= s.sub.next || w.next > s.sub.next {
+	next := s.sub.next
+	if w.repeats { // a node that lags may still lack the revision of the creation
+		next = max(next, w.resume+1)
+	}
+	if w.in != &s.current || w.start >= next || w.next > next {
 		return nil
 	}
-	w.resume, w.repeats = s.sub.next, false
-	return s.wire.send(&pb.WatchResponse{Header: s.header(s.sub.next - 1), WatchId: w.id})
+	w.resume, w.repeats = next, false
+	return s.wire.send(&pb.WatchResponse{Header: s.header(next - 1), WatchId: w.id})
 }

@@ -121,6 +121,43 @@ func TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat(t *testing.T) {
 	}
 }
 
+// etcd's library would open the watch again in the revision of its creation, unless a notice of
+// progress comes first.
+func TestWatchThatLeavesALaggingNodeRepeatsNoEvent(t *testing.T) {
+	for _, lacksIt := range []bool{false, true} {
+		withHolding(t, func(h *holding) {
+			slow := h.slowSegments(9 * time.Second)
+			roles, ctx := h.roles(), metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6")
+			if lacksIt {
+				slow.Store(roles[1])
+			}
+			conn := h.etcd(roles[1])
+			put, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("written")})
+			h.must(err)
+			stream, err := pb.NewWatchClient(conn).Watch(ctx)
+			h.must(err)
+			h.must(stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("written")}}}))
+			created, err := stream.Recv()
+			h.must(err)
+			slow.Store(roles[1])
+			go func() {
+				for h.ctx.Err() == nil {
+					roles[0].do("INCR behind")
+					time.Sleep(100 * time.Millisecond)
+				}
+			}()
+			resume := created.Header.Revision
+			for got, err := stream.Recv(); err == nil; got, err = stream.Recv() {
+				resume = got.Header.Revision + 1
+			}
+			if resume != put.Header.Revision+1 {
+				h.t.Errorf("a watch that began after revision %d resumes with %d", put.Header.Revision, resume)
+			}
+			slow.Store(nil)
+		})
+	}
+}
+
 func TestLockPassesToAWaiterWhoseNodeLags(t *testing.T) {
 	withHolding(t, func(h *holding) {
 		slow := h.slowSegments(8 * time.Second)

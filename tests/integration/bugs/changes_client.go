@@ -30,6 +30,14 @@ var clientChanges = []change{
 	{"stream-stays-for-a-canceled-watch", "internal/server TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat", `the stream has stayed`, edits{
 		{"internal/etcd/resume.go", `now.Sub(s.began) < leastStay {`, `now.Sub(s.began) < leastStay || now.Before(s.stayUntil) {`},
 	}},
+	// A watch leaves a lagging node without a notice of progress, and repeats an event elsewhere.
+	{"watch-leaves-a-lagging-node-unwarned", "internal/server TestWatchThatLeavesALaggingNodeRepeatsNoEvent", `resumes with`, edits{
+		{"internal/etcd/resume.go", ` && !s.server.contact.endsCallsSoon()`, ``},
+	}},
+	// The same, if the node lacks the revision in which the watch began.
+	{"watch-ahead-of-its-node-gets-no-notice", "internal/server TestWatchThatLeavesALaggingNodeRepeatsNoEvent", `resumes with`, edits{
+		{"internal/etcd/watch.go", `next = max(next, w.resume+1)`, ``},
+	}},
 	// All spare renewals of the SDK go to a node that refuses at once.
 	{"spares-stay-with-a-refusal", "client TestRenewalLeavesANodeThatRefusesAtOnce", `the lock is lost`, edits{
 		{"client/topology.go", ` + o.tried[n]`, ``},
