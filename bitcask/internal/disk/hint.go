@@ -261,7 +261,7 @@ func (r *HintReader) Each(onKey func(Change), onPlace func(Place)) error {
 // each does the work of Each. It also returns the offset of the first block that cannot be read.
 func (r *HintReader) each(onKey func(Change), onPlace func(Place)) (at int64, err error) {
 	var keys, places uint64
-	buf := make([]byte, 0, hintBlockBytes+hintKeyBytes+MaxKeyBytes)
+	buf := make([]byte, 0, min(hintBlockBytes+hintKeyBytes+MaxKeyBytes, r.fileSize))
 	for at = hintHeaderBytes; at < r.fileSize; {
 		kind, b, err := readHintBlock(io.NewSectionReader(r.file, at, r.fileSize-at), buf)
 		if err != nil {

@@ -33,7 +33,7 @@ func (w *Walker) endsAt(offset int64) (bool, error) {
 // promiseBeyond reports whether a frame header between offset and limit says that the file was
 // synced beyond offset (FrameHeader.Synced).
 func (s *Segment) promiseBeyond(offset, limit int64) (bool, error) {
-	buf := make([]byte, readBytes+FrameHeaderBytes)
+	buf := make([]byte, min(readBytes+FrameHeaderBytes, max(limit-offset, 0)))
 	for at := offset; at < limit; at += readBytes {
 		n := min(int64(len(buf)), limit-at)
 		if _, err := s.ReadAt(buf[:n], at); err != nil {
