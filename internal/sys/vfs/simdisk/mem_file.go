@@ -123,10 +123,12 @@ const (
 	pageBytes   = 4096 // unit of memory
 )
 
-type (
-	sector [sectorBytes]byte
-	page   [pageBytes]byte
-)
+type sector [sectorBytes]byte
+
+type page struct {
+	bytes  [pageBytes]byte
+	shared atomic.Bool // with a clone of the disk, so the bytes never change again
+}
 
 // content is what a file holds now, and what is needed to restore its state at the last sync. In
 // the last page, the bytes after size are zero.
@@ -150,7 +152,7 @@ func (c *content) read(p []byte, off int64) int {
 		at := off + int64(done)
 		part := p[done:min(len(p), done+pageBytes-int(at%pageBytes))]
 		if pg := c.page(at / pageBytes); pg != nil {
-			copy(part, pg[at%pageBytes:])
+			copy(part, pg.bytes[at%pageBytes:])
 		} else {
 			clear(part)
 		}
@@ -164,6 +166,17 @@ func (c *content) page(i int64) *page {
 		return nil
 	}
 	return c.pages[i]
+}
+
+// ownPage returns the bytes of a page for a change.
+func (c *content) ownPage(i int64) *[pageBytes]byte {
+	switch pg := c.pages[i]; {
+	case pg == nil:
+		c.pages[i] = new(page)
+	case pg.shared.Load():
+		c.pages[i] = &page{bytes: pg.bytes}
+	}
+	return &c.pages[i].bytes
 }
 
 // write puts p at an offset of the file, and makes the file longer if needed.
@@ -184,10 +197,7 @@ func (c *content) write(p []byte, off int64) {
 		if missing := i + 1 - int64(len(c.pages)); missing > 0 {
 			c.pages = append(c.pages, make([]*page, missing)...)
 		}
-		if c.pages[i] == nil {
-			c.pages[i] = new(page)
-		}
-		n := copy(c.pages[i][off%pageBytes:], p)
+		n := copy(c.ownPage(i)[off%pageBytes:], p)
 		p, off = p[n:], off+int64(n)
 	}
 }
@@ -206,7 +216,7 @@ func (c *content) save(s int64) {
 		c.old[s] = nil
 		return
 	}
-	old := sector(pg[s%perPage*sectorBytes:])
+	old := sector(pg.bytes[s%perPage*sectorBytes:])
 	c.old[s] = &old
 }
 
@@ -215,13 +225,12 @@ func (c *content) truncate(size int64) {
 	c.dirty(size, c.size)
 	for at := size; at < c.size; {
 		next := min(at-at%sectorBytes+sectorBytes, c.size)
-		pg := c.page(at / pageBytes)
-		if pg == nil { // a hole: nothing to keep in this whole page
+		if c.page(at/pageBytes) == nil { // a hole: nothing to keep in this whole page
 			at = at - at%pageBytes + pageBytes
 			continue
 		}
 		c.save(at / sectorBytes)
-		clear(pg[at%pageBytes : (next-1)%pageBytes+1])
+		clear(c.ownPage(at / pageBytes)[at%pageBytes : (next-1)%pageBytes+1])
 		at = next
 	}
 	if whole := (size + pageBytes - 1) / pageBytes; whole < int64(len(c.pages)) {
@@ -268,10 +277,9 @@ func (c *content) clone() content {
 	n := *c
 	n.old, n.clean = maps.Clone(c.old), maps.Clone(c.clean) // the sectors themselves never change
 	n.pages = slices.Clone(c.pages)
-	for i, pg := range n.pages {
+	for _, pg := range n.pages {
 		if pg != nil {
-			dup := *pg
-			n.pages[i] = &dup
+			pg.shared.Store(true)
 		}
 	}
 	return n
