@@ -85,7 +85,7 @@ func (w *world) advice(onlyManual bool) string {
 // one. It returns that machine, or nil if it has chosen none.
 func (d *disaster) damageOlderSnapshot(voters []string, ids map[*machine]string) *machine {
 	m := d.founder.other()
-	if !slices.Contains(voters, ids[m]) || m.flip(filepath.Join(storeIn(dataDir), "MANIFEST"), []int64{40}, nil) == nil {
+	if !slices.Contains(voters, ids[m]) || !m.mayBeDamaged() || m.flip(filepath.Join(storeIn(dataDir), "MANIFEST"), []int64{40}, nil) == nil {
 		return nil
 	}
 	m.drive.spoiled.Store(true)
