@@ -401,7 +401,7 @@ func exchangeVoters(m *machine) func() {
 		}
 		time.Sleep(3 * time.Second)
 		if leader := w.leader(); leader != nil {
-			leader.locked(func() { w.overVoted.CompareAndSwap(false, len(leader.voters) > w.plan.voters+1) })
+			leader.locked(func() { w.overVoted.CompareAndSwap(false, len(leader.voters) > w.plan.voters) })
 		}
 		<-w.membership
 	}()
