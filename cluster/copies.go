@@ -108,7 +108,7 @@ func (g *Group) othersHaveMore(lastIndex, lastTerm uint64) bool {
 	defer cancel()
 	more := false
 	for a := range askAll(ctx, g.ask, others, controlRequest{Op: opExceeds, Index: lastIndex, Term: lastTerm}) {
-		if a.err == nil && a.OK && a.ClusterID == g.clusterID() && s.callers.await(a.id) < callAwaited {
+		if a.err == nil && a.OK && a.ClusterID == g.clusterID() && s.waitsFor(a.id, datadir.Mark{Term: lastTerm, Index: lastIndex}) {
 			more = true
 		}
 	}
@@ -116,6 +116,12 @@ func (g *Group) othersHaveMore(lastIndex, lastTerm uint64) bool {
 		g.log.Info("no vote for a candidate: another node has a later log", "last_entry", lastIndex, "term", lastTerm)
 	}
 	return more || s.ctx.Err() != nil // if the instance has ended, some answers may be missing
+}
+
+// waitsFor reports whether a voter with a later log still counts against a candidate. It always
+// does if it has applied an entry that the candidate lacks: only a rollback lets that candidate win.
+func (s *raftInstance) waitsFor(voter string, candidate datadir.Mark) bool {
+	return s.callers.await(voter) < callAwaited || s.group.witness.of(voter).Compare(candidate) > 0
 }
 
 // caughtUp reports whether raft has committed everything that a leader has reported as committed.

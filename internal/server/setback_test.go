@@ -342,3 +342,43 @@ func TestRestoreWaitsForAStandbyThatMayHaveMore(t *testing.T) {
 		r.mustHave("newest", "n3")
 	})
 }
+
+// setBackUnnoticed writes "order" without one node, and sets another one back before anybody has
+// its new mark. Only the leader still runs afterwards.
+func (r *rack) setBackUnnoticed() (whole, restored, away *rackMachine) {
+	roles := r.roles()
+	whole, restored, away = roles[0], roles[1], roles[2]
+	r.kill(away)
+	snapshot := restored.disk.KillClone()
+	r.set("order", "paid")
+	r.kill(restored)
+	restored.disk = snapshot
+	return whole, restored, away
+}
+
+// refuseCalls lets one machine open no connection to the others.
+func (r *rack) refuseCalls(from *rackMachine) (heal func()) {
+	var heals []func()
+	for _, to := range r.machines {
+		if to != from {
+			heals = append(heals, r.net.Refuse(from.ip, to.ip))
+		}
+	}
+	return func() {
+		for _, heal := range heals {
+			heal()
+		}
+	}
+}
+
+func TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		whole, restored, away := r.setBackUnnoticed()
+		heal := r.refuseCalls(whole)
+		r.start(restored, away)
+		r.mustNotLead(restored, away)
+		heal()
+		r.awaitWhole()
+		r.mustHave("order", "paid")
+	})
+}

@@ -8,7 +8,11 @@ var failoverChanges = []change{
 	}},
 	// After a restart, the majority waits for ever for a node that cannot ask for votes.
 	{"longest-log-is-awaited-for-ever", "internal/server TestMajorityServesAfterARestartBesideALongerLogThatCannotCall", `the majority does not serve`, edits{
-		{"cluster/copies.go", ` && s.callers.await(a.id) < callAwaited`, ``},
+		{"cluster/copies.go", `s.callers.await(voter) < callAwaited`, `true`},
+	}},
+	// After a rollback, the majority elects a node that is known to lack a committed entry.
+	{"applied-write-is-outvoted", "internal/server TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied", `leads without an acknowledged write`, edits{
+		{"cluster/copies.go", ` || s.group.witness.of(voter).Compare(candidate) > 0`, ``},
 	}},
 	// One node behind a firewall deposes a healthy leader.
 	{"failover-without-majority", "cluster TestNodeThatAloneCannotReachTheLeaderDeposesNobody", `although a majority has the leader`, edits{
