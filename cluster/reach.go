@@ -54,6 +54,13 @@ func (c *callers) await(id string) time.Duration {
 	return time.Since(c.awaited[id])
 }
 
+// endWait lets the next await begin anew. An outage must not use up a node's time to call.
+func (c *callers) endWait(id string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.awaited, id)
+}
+
 // count returns how many of the voters have called lately. A new voter counts as if it had.
 func (c *callers) count(voters []string) (n int) {
 	c.mu.Lock()

@@ -210,6 +210,9 @@ func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 			st = *a.Status
 		} else if a.err != nil {
 			st.Problem = "does not answer: " + shortReason(a.err)
+			if s := n.group.instance(); s != nil {
+				s.callers.endWait(a.id)
+			}
 		}
 		out.Nodes = append(out.Nodes, st)
 	}

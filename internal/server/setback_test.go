@@ -382,3 +382,25 @@ func TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied(t *testing.T) {
 		r.mustHave("order", "paid")
 	})
 }
+
+// The voter with the write never answers for 5 s without calling.
+func TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		whole, restored, away := r.setBackUnnoticed()
+		r.kill(whole) // it forgets that the write is committed
+		heal := r.refuseCalls(whole)
+		r.start(whole, restored, away)
+		time.Sleep(2 * time.Second)
+		healRestored, healAway := r.refuseCalls(restored), r.refuseCalls(away)
+		time.Sleep(6 * time.Second)
+		healRestored()
+		healAway()
+		time.Sleep(2 * time.Second)
+		heal()
+		if leader := r.leader(); leader != whole {
+			r.t.Fatalf("%s leads without an acknowledged write: GET gives %s", leader.name, leader.do("GET order"))
+		}
+		r.awaitWhole()
+		r.mustHave("order", "paid")
+	})
+}

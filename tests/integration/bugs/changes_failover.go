@@ -14,6 +14,10 @@ var failoverChanges = []change{
 	{"applied-write-is-outvoted", "internal/server TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied", `leads without an acknowledged write`, edits{
 		{"cluster/copies.go", ` || s.group.witness.of(voter).Compare(candidate) > 0`, ``},
 	}},
+	// An outage uses up the time in which the voter with the longest log must call.
+	{"outage-counts-against-the-longest-log", "internal/server TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection", `leads without an acknowledged write`, edits{
+		{"cluster/status.go", `s.callers.endWait(a.id)`, ``},
+	}},
 	// One node behind a firewall deposes a healthy leader.
 	{"failover-without-majority", "cluster TestNodeThatAloneCannotReachTheLeaderDeposesNobody", `although a majority has the leader`, edits{
 		{"cluster/failover.go", `return votes >= quorum`, `return true`},
