@@ -45,6 +45,7 @@ type call struct {
 	// Only calls that last have these; see contact.add.
 	end      context.CancelCauseFunc
 	troubled wait.Signal
+	warnings int // ticks in trouble, up to leaveTicks; owned by contact.run
 }
 
 const (

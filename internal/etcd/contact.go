@@ -49,6 +49,8 @@ const (
 	// behindTicks follow the two seconds after which the feed says that the node is cut off.
 	behindTicks = 3
 	waitTicks   = 30
+	// leaveTicks give a new stream the time for stream.leave, however long the node has lagged.
+	leaveTicks = int(leastStay/contactTick) + 2
 )
 
 // errMoveOn is an error after which libraries try again, at another node if they know one.
@@ -198,6 +200,9 @@ func (c *call) inTrouble(removed bool, withoutLeader, behind int64) {
 	case withoutLeader == 0 && !m.is(follows): // the leader serves it
 	case c.needsLeader:
 		c.end(rpctypes.ErrGRPCNoLeader)
+	case c.resumes && m.is(receivesMany) && c.warnings < leaveTicks:
+		c.warnings++
+		c.troubled.Notify()
 	case behind >= waitTicks, withoutLeader >= waitTicks && !m.is(sendsMany):
 		c.end(errMoveOn)
 	case c.resumes, m.is(cleansUp):

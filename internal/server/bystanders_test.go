@@ -158,6 +158,38 @@ func TestWatchThatLeavesALaggingNodeRepeatsNoEvent(t *testing.T) {
 	}
 }
 
+func TestWatchThatBeginsAtANodeThatHasLongLaggedRepeatsNoEvent(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		slow := h.slowSegments(9 * time.Second)
+		defer slow.Store(nil)
+		roles, ctx := h.roles(), metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6")
+		conn := h.etcd(roles[1])
+		put, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("written")})
+		h.must(err)
+		slow.Store(roles[1])
+		go func() {
+			for h.ctx.Err() == nil {
+				roles[0].do("INCR behind")
+				time.Sleep(100 * time.Millisecond)
+			}
+		}()
+		for i := range 3 { // the first watch lasts until the node has lagged for 15 s
+			stream, err := pb.NewWatchClient(conn).Watch(ctx)
+			h.must(err)
+			h.must(stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("written")}}}))
+			created, err := stream.Recv()
+			h.must(err)
+			resume := created.Header.Revision
+			for got, err := stream.Recv(); err == nil; got, err = stream.Recv() {
+				resume = got.Header.Revision + 1
+			}
+			if resume != put.Header.Revision+1 {
+				h.t.Errorf("watch %d began after revision %d, and resumes with %d", i, put.Header.Revision, resume)
+			}
+		}
+	})
+}
+
 func TestLockPassesToAWaiterWhoseNodeLags(t *testing.T) {
 	withHolding(t, func(h *holding) {
 		slow := h.slowSegments(8 * time.Second)

@@ -38,6 +38,10 @@ var clientChanges = []change{
 	{"watch-ahead-of-its-node-gets-no-notice", "internal/server TestWatchThatLeavesALaggingNodeRepeatsNoEvent", `resumes with`, edits{
 		{"internal/etcd/watch.go", `next = max(next, w.resume+1)`, ``},
 	}},
+	// The same, if the node had lagged for long when the watch began.
+	{"new-watch-leaves-unwarned", "internal/server TestWatchThatBeginsAtANodeThatHasLongLaggedRepeatsNoEvent", `resumes with`, edits{
+		{"internal/etcd/contact.go", `c.warnings < leaveTicks`, `false`},
+	}},
 	// All spare renewals of the SDK go to a node that refuses at once.
 	{"spares-stay-with-a-refusal", "client TestRenewalLeavesANodeThatRefusesAtOnce", `the lock is lost`, edits{
 		{"client/topology.go", ` + o.tried[n]`, ``},
