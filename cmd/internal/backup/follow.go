@@ -167,23 +167,31 @@ func (f *follower) copyLog(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })
 	defer stop()
 	said, deadline := "", time.Now().Add(f.options.Timeout)
+	var missed time.Time // since when some node has lacked the next entry
 	for lost := false; ; {
 		var reasons []string
-		before, tooOld, passing, refused := f.log.index, false, false, 0
+		before, tooOld, passing, refused := f.log.index, 0, false, 0
 		for _, addr := range f.options.Addrs {
 			err := f.copyFrom(ctx, late, addr, &lost)
 			if err == nil || isLocal(err) {
 				return err
 			}
 			reasons = append(reasons, fmt.Sprintf("%s: %v%s", addr, err, advice(err)))
-			tooOld, passing = tooOld || isRefusal(err, "TOOOLD"), passing || mayPass(err)
-			if isRefusal(err, "") && !mayPass(err) {
+			if passing = passing || mayPass(err); isRefusal(err, "TOOOLD") {
+				tooOld++
+			} else if isRefusal(err, "") && !mayPass(err) {
 				refused++
 			}
 		}
 		why := strings.Join(reasons, "; ")
-		switch lost = tooOld && f.log.index == before; {
-		case refused == len(reasons), !f.reached && (!passing || time.Now().After(deadline)):
+		if tooOld == 0 || f.log.index != before {
+			missed = time.Time{}
+		} else if missed.IsZero() {
+			missed = time.Now()
+		}
+		// A node that has not answered may still have the entry.
+		switch lost = !missed.IsZero() && (tooOld+refused == len(reasons) || time.Since(missed) >= f.options.Timeout); {
+		case refused == len(reasons), !f.reached && tooOld == 0 && (!passing || time.Now().After(deadline)):
 			return errors.New(why)
 		case ctx.Err() != nil:
 			cli.Say(f.stderr, "the last writes may be missing: %s", why)

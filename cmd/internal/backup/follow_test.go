@@ -1,12 +1,19 @@
 package backup
 
 import (
+	"bufio"
+	"context"
 	"errors"
+	"fmt"
 	"io"
+	"net"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -105,4 +112,60 @@ func TestBackupGoesOnWhereItWasAfterAFailedLookAtItsMarker(t *testing.T) {
 		}
 		return nil
 	}))
+}
+
+// serveLog answers as a node whose log has the entries after oldest, up to entry 20.
+func serveLog(conn net.Conn, oldest uint64) {
+	defer conn.Close()
+	bulk := func(s string) string { return fmt.Sprintf("$%d\r\n%s", len(s), s) }
+	for in := bufio.NewReader(conn); ; {
+		var n int
+		if _, err := fmt.Fscanf(in, "*%d\n", &n); err != nil {
+			return
+		}
+		args := make([]string, n)
+		for i := range args {
+			_, _ = fmt.Fscanf(in, "$%d\n%s\n", &n, &args[i])
+		}
+		var after uint64
+		line, reply := strings.Join(args, " "), "+OK"
+		switch _, err := fmt.Sscanf(line, "RAFTCASK BACKUP-LOG %d", &after); {
+		case line == "RAFTCASK BACKUP-FOLLOW":
+			reply = bulk(`{"cluster_id":"id","index":20}`)
+		case err != nil:
+		case after < oldest:
+			reply = "-TOOOLD"
+		case after < 20:
+			reply = bulk(string(entrylog.Append(nil, entrylog.Record{Index: after + 1, Term: 1, Time: 2000})))
+		}
+		_, _ = io.WriteString(conn, reply+"\r\n")
+	}
+}
+
+func TestBackupHasNoGapIfTheNodeWithItsEntriesIsBrieflyDown(t *testing.T) {
+	for down, wantGap := range map[time.Duration]bool{5 * time.Second: false, time.Hour: true} {
+		synctest.Test(t, func(t *testing.T) {
+			d, began := &followed{t: t, disk: simdisk.NewMem()}, time.Now()
+			dial := func(_ context.Context, _, addr string) (net.Conn, error) {
+				if addr == "long:1" && time.Since(began) < down {
+					return nil, syscall.ECONNREFUSED
+				}
+				near, far := net.Pipe()
+				go serveLog(far, map[string]uint64{"long:1": 1, "short:1": 15}[addr])
+				return near, nil
+			}
+			d.must(d.run(func(f *follower) error {
+				d.must(errors.Join(f.beginLog(greeting{ClusterID: "id", Index: 1}), appendEntries(f, 10)))
+				var said strings.Builder
+				f.stderr, f.options = &said, client.Options{Addrs: []string{"long:1", "short:1"}, Timeout: 10 * time.Second, Dialer: dial}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				err := f.copyLog(ctx)
+				if strings.Contains(said.String(), "GAP") != wantGap || f.log.index != 20 {
+					t.Errorf("with a node down for %s, the backup ends with entry %d, and says:\n%s", down, f.log.index, &said)
+				}
+				return err
+			}))
+		})
+	}
 }

@@ -54,6 +54,10 @@ var sizeChanges = []change{
 	{"walk-shows-flushed-timers", "bitcask TestWalkShowsNoTimerOfAFlushedLease", `shows the timers`, edits{
 		{"bitcask/order.go", `if it.Stale {`, `if false {`},
 	}},
+	// A continuous backup gives up entries that a node has which is down for a moment.
+	{"gap-beside-a-silent-node", "cmd/internal/backup TestBackupHasNoGapIfTheNodeWithItsEntriesIsBrieflyDown", `GAP`, edits{
+		{"cmd/internal/backup/follow.go", `tooOld+refused == len(reasons)`, `true`},
+	}},
 	// A continuous backup relies on a whole copy whose name a killed run has not synced.
 	{"backup-trusts-unsynced-names", "cmd/internal/backup TestBackupThatGoesOnAfterAKillOutlivesAPowerCut", `nothing can be restored`, edits{
 		{"cmd/internal/backup/follow.go", `err == nil && f.cluster != "" {`, `false {`},
