@@ -85,7 +85,8 @@ func (g *Group) logEnd() (index, term uint64) {
 // the answers, because some nodes may be down. A voter that answers, but never calls, counts as down
 // too: it cannot ask for votes, so the others would wait for it for ever.
 
-// callAwaited is how long a voter with a later log has to call this node. It tries once a second.
+// callAwaited is how long a voter with a later log has to call this node. A server asks for the
+// ClusterStatus once a second, which calls all nodes, and notices those that do not answer.
 const callAwaited = 5 * time.Second
 
 // othersHaveMore reports whether another voter could lead, and has a later log than the candidate.
