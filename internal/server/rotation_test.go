@@ -20,13 +20,7 @@ func TestSecretOfDistantNodesChangesWithoutATrace(t *testing.T) {
 		access.AlsoOpen, r.client = false, r.net.Start(netip.MustParseAddr("127.0.0.1"))
 		r.start(r.machines...)
 		r.awaitWhole()
-		for _, from := range r.machines {
-			for _, to := range r.machines {
-				if from != to {
-					r.net.Delay(from.ip, to.ip, roundTrip/2)
-				}
-			}
-		}
+		r.moveApart(roundTrip)
 		for _, m := range r.machines {
 			m.do("GET first") // opens the connections for reads
 			time.Sleep(10 * time.Second)

@@ -160,7 +160,7 @@ func (a *Accounts) UsersKnown(ctx context.Context) bool {
 	if at := a.known.Load(); at != nil && a.stillKnown(time.Since(*at)) || a.node.Removed() {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait)
+	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait+a.slack())
 	defer cancel()
 	for {
 		now := time.Now()
@@ -177,8 +177,11 @@ func (a *Accounts) UsersKnown(ctx context.Context) bool {
 // stillKnown allows up to twice the time in a slow cluster. There a comparison may wait for a sync,
 // and a renewal has no time for that.
 func (a *Accounts) stillKnown(age time.Duration) bool {
-	return age <= knownFor || age <= knownFor+min(a.node.Group().Slack(), knownFor)
+	return age <= knownFor || age <= knownFor+a.slack()
 }
+
+// slack has a limit, because that of the group grows for as long as a disk hangs.
+func (a *Accounts) slack() time.Duration { return min(a.node.Group().Slack(), knownFor) }
 
 // sameAsLeader compares this node's users with the result of an ordinary linearizable read. It must
 // not wait until the node has caught up: a follower whose disk is full, or that is receiving a

@@ -72,4 +72,8 @@ var clientChanges = []change{
 	{"new-users-are-strangers", "internal/server TestNewUserLogsInAtANodeThatLags", `WRONGPASS.*want ".OK"`, edits{
 		{"internal/dispatch/login.go", `if accepted == nil && sure {`, `if false {`},
 	}},
+	// A distant node that lags never learns that its users are up to date, and refuses commands.
+	{"users-are-compared-in-a-fixed-time", "internal/server TestSessionIsRenewedAtADistantNodeThatLags", `the renewal got`, edits{
+		{"internal/server/accounts/accounts.go", `executor.LeaderWait+a.slack()`, `executor.LeaderWait`},
+	}},
 }
