@@ -1,8 +1,12 @@
 package server
 
 import (
+	"bytes"
 	"encoding/json"
+	"errors"
+	"io"
 	"net/http"
+	"os"
 	"testing"
 	"time"
 )
@@ -47,6 +51,40 @@ func TestSessionIsRenewedAtADistantNodeThatLags(t *testing.T) {
 			if status, text := h.http(roles[1], "PUT", "/v1/session/renew/"+session.ID, "", ""); status != http.StatusOK {
 				h.t.Fatalf("the renewal got %d: %s", status, text)
 			}
+		}
+	})
+}
+
+func TestDistantNodesNameTheirLeader(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		r.moveApart(300 * time.Millisecond)
+		time.Sleep(5 * time.Second)
+		for _, m := range r.machines {
+			if port := m.do("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"); port != "7379" {
+				r.t.Errorf("%s names no leader: %s", m.name, port)
+			}
+		}
+	})
+}
+
+func TestSubscriberOfADistantNodeOutlivesAnOutage(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		h.moveApart(300 * time.Millisecond)
+		time.Sleep(5 * time.Second)
+		roles := h.roles()
+		conn, err := h.client.Dial(h.ctx, roles[1].ip.String()+":7379")
+		h.must(err)
+		defer conn.Close()
+		_, err = io.WriteString(conn, "SUBSCRIBE news\r\n")
+		h.must(err)
+		time.Sleep(2 * time.Second)
+		heal := h.cut(roles[1], false)
+		time.Sleep(7 * time.Second)
+		roles[0].do("PUBLISH news meanwhile")
+		heal()
+		h.must(conn.SetDeadline(time.Now().Add(time.Minute)))
+		if heard, err := io.ReadAll(conn); !errors.Is(err, os.ErrDeadlineExceeded) || !bytes.Contains(heard, []byte("meanwhile")) {
+			h.t.Errorf("the subscriber has heard %q, and then: %v", heard, err)
 		}
 	})
 }

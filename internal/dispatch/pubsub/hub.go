@@ -210,18 +210,20 @@ func (h *Hub) follow(ctx context.Context, f Feed, at uint64) {
 // retryPause keeps the hub from spinning while the feed fails at once.
 const retryPause = 50 * time.Millisecond
 
-// askTime limits one question to the cluster during an outage.
+// askTime limits the wait for one question to the cluster during an outage. The question goes on, so
+// the answer of a distant leader shows in the age of the data.
 const askTime = 250 * time.Millisecond
 
 // outlast returns when the node hears from its cluster again, or nobody waits for that any more. A
 // tracking client does not wait for a leader, because nobody tells it what to drop from its cache.
 func (h *Hub) outlast(ctx context.Context, f Feed) {
 	var outage feed.Outage
+	began := time.Now()
 	for outage.Begin(); !outage.TooLong(h.cfg.LeaderWait()); {
 		limited, cancel := context.WithTimeout(ctx, askTime)
 		err := f.Freshen(limited)
 		cancel()
-		if err == nil || !wait.For(ctx, retryPause) {
+		if age, known := f.Age(); err == nil || known && age < time.Since(began) || !wait.For(ctx, retryPause) {
 			return
 		}
 		if outage.TooLong(0) {

@@ -26,6 +26,7 @@ type fakeFeed struct {
 	shown   uint64
 	err     error // of Next and Freshen
 	age     atomic.Int64
+	freshAt time.Time // the data ages while there is an error
 }
 
 func (f *fakeFeed) Applied() uint64 {
@@ -34,7 +35,14 @@ func (f *fakeFeed) Applied() uint64 {
 	return uint64(len(f.entries))
 }
 
-func (f *fakeFeed) Age() (time.Duration, bool) { return time.Duration(f.age.Load()), true }
+func (f *fakeFeed) Age() (time.Duration, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.err == nil || f.freshAt.IsZero() {
+		f.freshAt = time.Now()
+	}
+	return time.Since(f.freshAt) + time.Duration(f.age.Load()), true
+}
 
 func (f *fakeFeed) Freshen(context.Context) error {
 	f.mu.Lock()

@@ -76,4 +76,12 @@ var clientChanges = []change{
 	{"users-are-compared-in-a-fixed-time", "internal/server TestSessionIsRenewedAtADistantNodeThatLags", `the renewal got`, edits{
 		{"internal/server/accounts/accounts.go", `executor.LeaderWait+a.slack()`, `executor.LeaderWait`},
 	}},
+	// Between distant nodes, clients of Sentinel and of Redis Cluster find no leader.
+	{"leader-must-answer-in-a-fixed-time", "internal/server TestDistantNodesNameTheirLeader", `names no leader`, edits{
+		{"internal/server/admin/topology/topology.go", `ctx, cancel := context.WithCancel(ctx)`, `ctx, cancel := context.WithTimeout(ctx, 250*time.Millisecond)`},
+	}},
+	// A distant node never notices the end of an outage, and disconnects its subscribers.
+	{"late-answer-ends-no-outage", "internal/server TestSubscriberOfADistantNodeOutlivesAnOutage", `the subscriber has heard`, edits{
+		{"internal/dispatch/pubsub/hub.go", `known && age < time.Since(began)`, `known && age < time.Since(began) && false`},
+	}},
 }

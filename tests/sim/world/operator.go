@@ -189,6 +189,20 @@ func (w *world) ready(machines []*machine) error {
 	return nil
 }
 
+// allNameTheLeader asks each node as a client of Sentinel does.
+func (w *world) allNameTheLeader() error {
+	for _, m := range w.machines {
+		c := plain{net: w.desk, addr: m.at(respPort)}
+		reply, err := c.do(5*time.Second, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
+		c.close()
+		named, _ := reply.([]any)
+		if leader := w.leader(); leader == nil || len(named) == 0 || named[0] != leader.addr.String() {
+			return errors.Join(fmt.Errorf("%s names %v", m.name, reply), err)
+		}
+	}
+	return nil
+}
+
 // canLoseOne returns why the cluster could not lose another node now, or nil.
 func (w *world) canLoseOne() error {
 	leader := w.leader()

@@ -152,6 +152,7 @@ func (w *world) play(t testing.TB) {
 		return
 	}
 	w.note("", "PHASE rest")
+	w.await(comesBack, "all nodes name the leader", w.allNameTheLeader)
 	for _, check := range w.finals {
 		check()
 	}

@@ -22,8 +22,6 @@ import (
 // leader that answers.
 
 const (
-	// leaderAnswer is how long one node may take to show that it leads.
-	leaderAnswer = 250 * time.Millisecond
 	// findPause is the pause between two attempts to find a leader.
 	findPause = 30 * time.Millisecond
 	// announceEvery is how often a node checks whether subscribers must be told about another
@@ -89,28 +87,43 @@ func hexID(id string) string {
 }
 
 // findLeader returns the id and the client address of a leader that a majority has just
-// confirmed. It waits for the end of an election.
+// confirmed. It waits for the end of an election, and up to twice as long for a distant leader,
+// which may have to dial the voters first.
 func (s *Finder) findLeader(ctx context.Context) (id, addr string, ok bool) {
 	if s.Node.Removed() {
 		return "", "", false
 	}
-	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait)
+	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait+min(s.Node.Group().Slack(), executor.LeaderWait))
 	defer cancel()
 	for {
 		id, _, addr, ok = s.Node.Group().Leader()
-		if ok && addr != "" {
-			attempt, done := context.WithTimeout(ctx, leaderAnswer)
-			_, err := s.Node.ReadIndex(attempt)
-			done()
-			now, _, _, _ := s.Node.Group().Leader()
-			if err == nil && now == id {
-				return id, addr, true
-			}
+		if ok && addr != "" && s.confirms(ctx, id) {
+			return id, addr, true
 		}
 		if !wait.For(ctx, findPause) {
 			return "", "", false
 		}
 	}
+}
+
+// confirms reports whether a majority confirms this leader. A distant leader answers late, and a
+// frozen one never, so the question lasts for as long as this node follows that leader.
+func (s *Finder) confirms(ctx context.Context, leader string) bool {
+	follows := func() bool {
+		id, _, _, _ := s.Node.Group().Leader()
+		return id == leader
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() { // ends with ctx
+		for wait.For(ctx, findPause) {
+			if !follows() {
+				cancel()
+			}
+		}
+	}()
+	_, err := s.Node.ReadIndex(ctx)
+	return err == nil && follows()
 }
 
 // LeaderElsewhere returns the client address of the leader, if another node leads and serves.
