@@ -185,6 +185,22 @@ func (f *failover) ask(self candidate, term uint64, voters []string, needed int)
 	return agreed
 }
 
+// resign tells the voters that this node has stepped down in a term without a successor. Its last
+// heartbeats were probably late, so they would wait up to four time-outs for the next one
+// (saferaft.Patience). The question ends that patience. It names no log, so it outranks nobody.
+func (f *failover) resign(ctx context.Context, term uint64) {
+	s := f.instance
+	if !f.possible() || s.raft.CurrentTerm() != term {
+		return
+	}
+	others, _ := s.voters()
+	for a := range askAll(ctx, s.group.ask, others, controlRequest{Op: opLeaderLost, CurrentTerm: term}) {
+		if a.err != nil {
+			s.group.log.Debug("a voter has not heard that this node leads no more", "error", a.err)
+		}
+	}
+}
+
 // wins reports whether a candidate is the best of the voters that agree and can lead, and would get
 // enough of their votes.
 func wins(self candidate, agreed []answerOf, quorum int) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -112,6 +113,7 @@ func (n *Node) awaitFounding(ctx context.Context, set *datadir.Founders) AdminRe
 		}
 		return AdminResult{Done: true, Message: fmt.Sprintf("founded cluster %s of %s", id.ClusterID, strings.Join(names, ", "))}
 	case id.Prepared != set:
+		wait.For(ctx, rand.N(initPatience/2)) // otherwise the callers would ask again together, for ever
 		return AdminResult{Message: errOtherFounding.Error()}
 	}
 	return AdminResult{Message: "the founding has begun, and waits for " + n.waitingFor()}

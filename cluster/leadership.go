@@ -20,20 +20,22 @@ import (
 // lose the leadership and regain it in a later term.
 func (s *raftInstance) monitor(notify <-chan bool) {
 	cancel := func() {}
-	var establishing sync.WaitGroup
-	defer establishing.Wait()
+	var work sync.WaitGroup
+	defer work.Wait()
 	for {
 		select {
 		case <-s.ctx.Done():
 			return
 		case leads := <-notify:
 			cancel()
-			establishing.Wait()
+			work.Wait()
+			led := s.readyTerm.Load()
 			s.lose()
-			if leads {
-				ctx, stop := context.WithCancel(s.ctx)
-				cancel = stop
-				establishing.Go(func() { s.establish(ctx) }) // raft blocks when nobody reads its notifications
+			ctx, stop := context.WithCancel(s.ctx)
+			if cancel = stop; leads {
+				work.Go(func() { s.establish(ctx) }) // raft blocks when nobody reads its notifications
+			} else {
+				work.Go(func() { s.failover.resign(ctx, led) })
 			}
 		}
 	}

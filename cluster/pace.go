@@ -28,6 +28,9 @@ const (
 	// A write waits for the entry in flight, and then for its own. It gets twice that time, because
 	// the next sync may be slower.
 	commitsPerWrite = 4
+	// An elected leader dials the voters, and commits its first entry. A follower then dials the
+	// leader, and its write is committed. With TLS, that takes so many round trips.
+	tripsToServe = 12
 	// A node is much slower if its syncs take slowerFactor times as long as a commit without it
 	// would, and slowerBy more. A smaller gain is not worth the pause of a transfer.
 	slowerFactor = 4
@@ -146,6 +149,7 @@ func (g *Group) followPace() {
 		v := g.speeds()
 		leader, _, _, _ := g.Leader()
 		_, inTouch := v.slowestOf(v.quorum(), "", roundTrip)
+		slack.trip = g.farthest()
 		g.slack.Store(int64(slack.follow(g.slackFor(v.commit(leader)), leader == "" && inTouch)))
 		g.paceElections(v)
 		g.followDistance(v, leader)
@@ -157,6 +161,7 @@ func (g *Group) followPace() {
 type heldSlack struct {
 	slack       time.Duration
 	set, needed time.Time
+	trip        time.Duration // to the farthest voter
 }
 
 // follow returns the slack. electing says that a majority answers, and no leader is known.
@@ -164,7 +169,7 @@ func (h *heldSlack) follow(measured time.Duration, electing bool) time.Duration 
 	switch {
 	case electing && time.Since(h.set) < h.slack: // afterwards, it lengthens no earlier wait
 		h.needed = time.Now()
-	case measured >= h.slack || time.Since(h.needed) >= wait.Election:
+	case measured >= h.slack || time.Since(h.needed) >= wait.Election+tripsToServe*h.trip:
 		h.slack, h.set, h.needed = measured, time.Now(), time.Now()
 	}
 	return h.slack

@@ -119,6 +119,19 @@ func TestWatcherLeavesALeaderWhoseDiskHangs(t *testing.T) {
 	}
 }
 
+func TestRenewalThatWaitedForASlowLeaderOutlastsTheDialsOfADistantOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		held := heldSlack{trip: 300 * time.Millisecond}
+		held.follow(time.Minute, false)
+		if time.Sleep(3 * time.Second); held.follow(0, false) != time.Minute {
+			t.Error("the slack is gone before the next leader can have answered")
+		}
+		if time.Sleep(2 * time.Second); held.follow(0, false) != 0 {
+			t.Error("the slack stays")
+		}
+	})
+}
+
 func TestRenewalThatWaitedForASlowLeaderOutlastsASplitVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var held heldSlack

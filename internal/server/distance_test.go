@@ -7,8 +7,12 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func (r *rack) moveApart(roundTrip time.Duration) {
@@ -86,5 +90,55 @@ func TestSubscriberOfADistantNodeOutlivesAnOutage(t *testing.T) {
 		if heard, err := io.ReadAll(conn); !errors.Is(err, os.ErrDeadlineExceeded) || !bytes.Contains(heard, []byte("meanwhile")) {
 			h.t.Errorf("the subscriber has heard %q, and then: %v", heard, err)
 		}
+	})
+}
+
+// The first slow sync interrupts the heartbeats, which makes the followers patient. The second one
+// ends the leadership.
+func TestLeaderThatStepsDownOverItsDiskIsReplacedAtOnce(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		slow := h.slowSegments(2400 * time.Millisecond)
+		defer slow.Store(nil)
+		time.Sleep(5 * time.Second)
+		roles := h.roles()
+		slow.Store(roles[0])
+		go func() {
+			for h.ctx.Err() == nil {
+				roles[0].do("INCR busy")
+			}
+		}()
+		h.await("the first slow sync stops the leader", func() bool { return !roles[0].node().Group().IsLeader() })
+		began := time.Now()
+		h.await("another node leads", func() bool { return roles[1].node().Group().IsLeader() || roles[2].node().Group().IsLeader() })
+		if took := time.Since(began); took > 1600*time.Millisecond { // half of it passes before the last heartbeat
+			h.t.Errorf("nobody has led for %v", took)
+		}
+	})
+}
+
+func TestInitsAtDistantNodesAtOnceEnd(t *testing.T) {
+	founders := 3
+	withRack(t, 3, func(cfg *Config) { cfg.BootstrapExpect = founders }, func(r *rack) {
+		r.kill(r.machines...)
+		time.Sleep(time.Minute) // until no message of the first cluster is on its way
+		founders = 0
+		for _, m := range r.machines {
+			m.disk = simdisk.NewMem()
+		}
+		r.moveApart(120 * time.Millisecond)
+		r.start(r.machines...)
+		time.Sleep(10 * time.Second)
+		var inits sync.WaitGroup
+		for _, m := range r.machines {
+			inits.Go(func() {
+				for end := time.Now().Add(time.Minute); !strings.Contains(m.do("RAFTCASK INIT 3"), `"done":true`); time.Sleep(250 * time.Millisecond) {
+					if time.Now().After(end) {
+						r.t.Errorf("%s has no cluster after a minute", m.name)
+						return
+					}
+				}
+			})
+		}
+		inits.Wait()
 	})
 }

@@ -43,11 +43,13 @@ func TestLateAnswersKeepAPatientLeader(t *testing.T) {
 		return
 	}
 	sender, receiver := pair(t)
-	beat := func() <-chan error { return sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: 1}) }
+	beat := func() <-chan error {
+		return sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm})
+	}
 	yes := true
 	answer := func() {
 		rpc := <-receiver.Consumer()
-		rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: yes}, nil)
+		rpc.Respond(&raft.AppendEntriesResponse{Term: followedTerm, Success: yes}, nil)
 	}
 	mustWait := func(why string) {
 		t.Helper()

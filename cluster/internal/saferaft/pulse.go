@@ -52,6 +52,11 @@ func IsHeartbeat(req *raft.AppendEntriesRequest) bool {
 // sendHeartbeat returns the answer to a heartbeat. If the node's last real answer is recent enough,
 // sendHeartbeat reports success without waiting.
 func (t *Transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	// raft's heartbeats go on until the last entries of its term are synced. They would keep the
+	// others from electing a leader.
+	if !t.logs.Leads(req.Term) {
+		return raft.ErrNotLeader
+	}
 	p := t.pulses.get(id)
 	h := p.send(func(h *heartbeat) {
 		h.err = t.NetworkTransport.AppendEntries(id, target, req, &h.resp)

@@ -90,6 +90,7 @@ func (t *Transport) askVote(term *uint64, ask func() error) error {
 
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	t.dialAhead(id)
 	err := t.askVote(&resp.Term, func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) })
 	resp.Granted = resp.Granted && (t.CountVote == nil || t.CountVote(string(id), req.Term))
 	resp.Granted = resp.Granted && t.logs.MayElect(req.LastLogIndex, req.LastLogTerm)

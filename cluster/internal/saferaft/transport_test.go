@@ -186,7 +186,7 @@ func TestHeartbeatsTakeTheMainPath(t *testing.T) {
 	}
 	sender, receiver := pair(t)
 	handler := func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{}, errors.New("beside the main thread")) }
-	heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1}
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm}
 	for _, c := range []struct {
 		transport raft.Transport
 		aside     bool

@@ -38,7 +38,7 @@ type wires struct {
 	allowed atomic.Bool // the cluster has WireLevel
 
 	mu sync.Mutex
-	// idle has at most two for each node: one for raft's requests, and one for telling of commits.
+	// idle has about two for each node: one for raft's requests, and one for telling of commits.
 	idle map[raft.ServerID][]*wire
 }
 
@@ -73,11 +73,14 @@ func (t *Transport) callWire(id raft.ServerID, req *raft.AppendEntriesRequest, r
 		w := t.wires.take(id)
 		reused := w != nil
 		if !reused {
-			conn, err := t.stream.Dial(raft.ServerAddress(id), dialTimeout)
-			if err != nil {
+			var err error
+			if w, err = t.dialWire(id); err != nil {
 				return err
 			}
-			w = &wire{Conn: conn, in: bufio.NewReader(conn), out: bufio.NewWriterSize(conn, wireBufferBytes)}
+			if !t.logs.Leads(req.Term) { // late entries would cost the chosen candidate this node's vote
+				t.wires.put(id, w)
+				return raft.ErrNotLeader
+			}
 		}
 		refusal, err := w.exchange(req, resp)
 		if err == nil {
@@ -89,6 +92,31 @@ func (t *Transport) callWire(id raft.ServerID, req *raft.AppendEntriesRequest, r
 			return err
 		}
 	}
+}
+
+func (t *Transport) dialWire(id raft.ServerID) (*wire, error) {
+	conn, err := t.stream.Dial(raft.ServerAddress(id), dialTimeout)
+	if err != nil {
+		return nil, err
+	}
+	return &wire{Conn: conn, in: bufio.NewReader(conn), out: bufio.NewWriterSize(conn, wireBufferBytes), used: time.Now()}, nil
+}
+
+// dialAhead gives a candidate a connection for its first entries to a far voter. Its dial takes up
+// to four round trips, for which all clients would wait after the election.
+func (t *Transport) dialAhead(id raft.ServerID) {
+	if t.logs.Level() < WireLevel || !t.logs.Far(string(id)) {
+		return
+	}
+	go func() { // ends after dialTimeout at the latest
+		w := t.wires.take(id)
+		if w == nil {
+			w, _ = t.dialWire(id) // the first request dials again
+		}
+		if w != nil {
+			t.wires.put(id, w)
+		}
+	}()
 }
 
 // exchange sends a request and reads the answer. After a refusal, the connection is still usable.

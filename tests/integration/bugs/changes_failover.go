@@ -62,4 +62,28 @@ var failoverChanges = []change{
 	{"question-splits-the-votes", "cluster/internal/saferaft TestPatientFollowerThatIsAskedLeavesTheVotersTimeToAgree", `time-out is over: true`, edits{
 		{"cluster/internal/saferaft/silence.go", `s.spared += max(min(s.lasted, s.heartbeat)-heartbeat, 0)`, `_ = heartbeat`},
 	}},
+	// A leader that has stepped down keeps the others from electing one.
+	{"heartbeats-outlast-the-term", "cluster/internal/saferaft TestDeposedLeaderDelaysNoElection", `a heartbeat has arrived`, edits{
+		{"cluster/internal/saferaft/pulse.go", `!t.logs.Leads(req.Term)`, `false`},
+	}},
+	// Its last entries arrive when the others have compared their logs.
+	{"entries-outlast-the-term", "cluster/internal/saferaft TestDeposedLeaderDelaysNoElection", `after a dial has arrived`, edits{
+		{"cluster/internal/saferaft/wire.go", `!t.logs.Leads(req.Term)`, `false`},
+	}},
+	// A new leader begins to dial distant voters only after its election.
+	{"candidate-dials-late", "cluster/internal/saferaft TestFirstEntriesOfADistantLeaderWaitForNoDial", `must dial first`, edits{
+		{"cluster/internal/saferaft/resume.go", `t.dialAhead(id)`, ``},
+	}},
+	// The voters stay patient with a leader that has stepped down.
+	{"leader-resigns-in-silence", "internal/server TestLeaderThatStepsDownOverItsDiskIsReplacedAtOnce", `nobody has led for`, edits{
+		{"cluster/failover.go", `!f.possible() || s.raft.CurrentTerm() != term`, `true`},
+	}},
+	// A renewal gives up while a distant leader takes over.
+	{"slack-ends-before-the-dials", "cluster TestRenewalThatWaitedForASlowLeaderOutlastsTheDialsOfADistantOne", `the slack is gone`, edits{
+		{"cluster/pace.go", `+tripsToServe*h.trip`, ``},
+	}},
+	// Inits at several distant nodes stay in step, and withdraw for ever.
+	{"inits-stay-in-step", "internal/server TestInitsAtDistantNodesAtOnceEnd", `has no cluster`, edits{
+		{"cluster/init.go", `rand.N(initPatience/2)`, `0*rand.N(initPatience)`},
+	}},
 }
