@@ -140,12 +140,7 @@ func TestWatchThatLeavesALaggingNodeRepeatsNoEvent(t *testing.T) {
 			created, err := stream.Recv()
 			h.must(err)
 			slow.Store(roles[1])
-			go func() {
-				for h.ctx.Err() == nil {
-					roles[0].do("INCR behind")
-					time.Sleep(100 * time.Millisecond)
-				}
-			}()
+			go h.keepWriting(roles[0])
 			resume := created.Header.Revision
 			for got, err := stream.Recv(); err == nil; got, err = stream.Recv() {
 				resume = got.Header.Revision + 1
@@ -167,12 +162,7 @@ func TestWatchThatBeginsAtANodeThatHasLongLaggedRepeatsNoEvent(t *testing.T) {
 		put, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("written")})
 		h.must(err)
 		slow.Store(roles[1])
-		go func() {
-			for h.ctx.Err() == nil {
-				roles[0].do("INCR behind")
-				time.Sleep(100 * time.Millisecond)
-			}
-		}()
+		go h.keepWriting(roles[0])
 		for i := range 3 { // the first watch lasts until the node has lagged for 15 s
 			stream, err := pb.NewWatchClient(conn).Watch(ctx)
 			h.must(err)

@@ -115,6 +115,14 @@ func (h *holding) cut(m *rackMachine, clients bool) (heal func()) {
 	}
 }
 
+// keepWriting returns when the test ends.
+func (h *holding) keepWriting(m *rackMachine) {
+	for h.ctx.Err() == nil {
+		m.do("INCR behind")
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
 // hold takes a lock and a lease. check fails the test if one of them was lost.
 func (h *holding) hold(db *client.Client, name string) (check func()) {
 	l, err := lock.Acquire(h.ctx, db, name, shortestTTL)

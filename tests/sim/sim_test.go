@@ -64,6 +64,8 @@ var keptSeeds = map[string]uint64{
 	"a slow disk ends its node":                         1011,
 	"a slow leader refuses a worker":                    730551207,
 	"a rebooted leader is elected again":                673643466675,
+	"a distant node that lags refuses a renewal":        864413552051,
+	"a slow leader delays its distant successor":        864413552160,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {
