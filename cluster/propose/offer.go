@@ -70,7 +70,7 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 		}
 		return SameError(o.N, err)
 	}
-	if p.fill.arrive() && p.idle.Load() {
+	if p.fill.arrive() && p.idle.Load() || o.Renews && p.slack() > 0 { // see renewalJoinsLocked
 		p.wake.Notify()
 	}
 	select {

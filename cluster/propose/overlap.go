@@ -52,7 +52,7 @@ func (p *Proposer) departLocked(e *entry, bytes int) {
 // need not wait for the gap.
 func (p *Proposer) overlapsLocked(full bool) bool {
 	next := p.departures.next
-	if next.IsZero() || len(p.inFlight) >= maxOverlapping || !full && time.Now().Before(next) {
+	if next.IsZero() && !p.renewalJoinsLocked() || len(p.inFlight) >= maxOverlapping || !full && time.Now().Before(next) {
 		return false
 	}
 	bytes := 0
@@ -60,4 +60,11 @@ func (p *Proposer) overlapsLocked(full bool) bool {
 		bytes += e.sentBytes
 	}
 	return bytes < overlapBytes
+}
+
+// renewalJoinsLocked reports whether a renewal may follow the entries in flight without a gap. When
+// disks become slow, the gap ends, and the entries that have overlapped still need two syncs. A lock
+// has no time for a third one.
+func (p *Proposer) renewalJoinsLocked() bool {
+	return len(p.inFlight) > 1 && p.queue.renewals.Load() > 0 && p.slack() > 0
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,6 +67,30 @@ func TestOverlappingEntriesAreLimitedAndSeeEachOther(t *testing.T) {
 		if got, _ := r.get("k"); len(got) != 50 {
 			t.Errorf("50 appends have left %q", got)
 		}
+	})
+}
+
+func TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var gap atomic.Int64
+		gap.Store(int64(testGap))
+		p, r := testProposer(t, func(o *Options) {
+			o.Gap = func() time.Duration { return time.Duration(gap.Load()) }
+			o.Slack = func() time.Duration { return time.Second }
+		})
+		r.setHold(true)
+		results := proposeApart(p, 1, 1, put("k", "x"))
+		gap.Store(0)
+		results = append(results, proposeApart(p, 2, 1, put("k", "x"))...)
+		before, renewed := r.count(), make(chan error, 1)
+		go func() {
+			renewed <- errors.Join(p.Offer(t.Context(), Proposal{N: 1, Eval: put("lock", "x"), Renews: true})...)
+		}()
+		if synctest.Wait(); before != 2 || r.count() != 3 {
+			t.Errorf("%d entries have left before the renewal, and %d with it; want 2 and 3", before, r.count())
+		}
+		r.release(nil)
+		mustAll(t, append(results, renewed)...)
 	})
 }
 

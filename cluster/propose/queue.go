@@ -15,6 +15,7 @@ type requestQueue struct {
 	large int          // in bytes; requests with larger operations may use only half of limit
 	bytes atomic.Int64 // total size of the requests that are not completely evaluated
 
+	renewals   atomic.Int64            // how many of these requests renew
 	evaluating atomic.Pointer[request] // the request whose operations run now, or nil
 
 	mu      sync.Mutex
@@ -38,6 +39,9 @@ func (q *requestQueue) add(r *request) error {
 		return fmt.Errorf("%w: %d KiB of writes are waiting already", ErrOverloaded, waiting>>10)
 	}
 	q.bytes.Add(r.bytes)
+	if r.renews {
+		q.renewals.Add(1)
+	}
 	q.waiting.add(r)
 	q.open[r] = struct{}{}
 	return nil
@@ -54,7 +58,12 @@ func (q *requestQueue) take() *request {
 }
 
 // left subtracts the bytes of a request that no longer waits.
-func (q *requestQueue) left(r *request) { q.bytes.Add(-r.bytes) }
+func (q *requestQueue) left(r *request) {
+	q.bytes.Add(-r.bytes)
+	if r.renews {
+		q.renewals.Add(-1)
+	}
+}
 
 // empty reports whether nothing waits.
 func (q *requestQueue) empty() bool {

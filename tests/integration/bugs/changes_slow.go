@@ -34,4 +34,8 @@ var slowChanges = []change{
 	{"slow-disk-rotates", "bitcask TestThrottledDiskPutsOffTheNextSegment", `took`, edits{
 		{"bitcask/log.go", ` && !s.sealsLater(at+need)`, ``},
 	}},
+	// When the disks of distant nodes become slow, a renewal waits for three syncs.
+	{"renewal-waits-for-the-overlap", "cluster/propose TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow", `before the renewal`, edits{
+		{"cluster/propose/overlap.go", ` && !p.renewalJoinsLocked()`, ``},
+	}},
 }
