@@ -21,8 +21,10 @@ func (tx *Tx) Receipt(t receipt.Ticket) (r receipt.Receipt, replyBytes int, err 
 	_, found := tx.Lookup(t.Key)
 	kind := keyspace.ReceiptKind(t.Key)
 	usedUp := kind == keyspace.ClientReceipts && tx.budgetUsedUp(!found)
-	if replyBytes = receipt.MaxReplyBytes; usedUp || tx.full != bitcask.HasRoom {
+	if replyBytes = receipt.MaxReplyBytes; usedUp {
 		replyBytes = receipt.SmallReplyBytes
+	} else if tx.full != bitcask.HasRoom {
+		replyBytes = receipt.FullReplyBytes
 	}
 	if found {
 		if highest := tx.overlay.ledger.highest[string(t.Key)]; highest != nil && *highest < t.Number {

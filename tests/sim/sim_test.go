@@ -66,6 +66,7 @@ var keptSeeds = map[string]uint64{
 	"a rebooted leader is elected again":                673643466675,
 	"a distant node that lags refuses a renewal":        864413552051,
 	"a slow leader delays its distant successor":        864413552160,
+	"a job from a full disk is lost with its leader":    864413552442,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

@@ -36,7 +36,10 @@ const (
 	// MaxReplyBytes limits a reply that is kept: 1 MiB of values, and room for their keys and
 	// framing.
 	MaxReplyBytes = 1<<20 + 128<<10
-	// SmallReplyBytes replaces MaxReplyBytes while the disks are full or the budget is used up.
+	// FullReplyBytes replaces MaxReplyBytes while the disks are full. An ordinary job fits. Longer
+	// replies would use up the room for deletes before the pops have freed any.
+	FullReplyBytes = 4 << 10
+	// SmallReplyBytes replaces both while the budget is used up.
 	SmallReplyBytes = 128
 
 	// MaxClientSlots and MaxClientBytes are the budget of all clients together.

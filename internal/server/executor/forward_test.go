@@ -391,6 +391,20 @@ func TestFlushKeepsReceipts(t *testing.T) {
 	})
 }
 
+func TestJobTakenFromFullDisksOutlivesItsAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 512<<10)
+		job := strings.Repeat("j", 3000)
+		r.want(r.leader, "MSET plain "+job+" once "+job, "OK")
+		r.fullness.Store(int32(bitcask.RoomForDeletes))
+		r.loseAnswer(nil)
+		r.want(r.follower, "GETDEL plain", `"`+job+`"`)
+		for range 2 {
+			r.ticket("worker", 1, "GETDEL once", `"`+job+`"`)
+		}
+	})
+}
+
 func TestFullDisksTakeDeletesAndFlushWithReceipts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 512<<10)

@@ -41,6 +41,9 @@ type receivedMessage struct {
 const (
 	// maxReceiptBytes ends a message. Each of its log entries has the whole receipt again.
 	maxReceiptBytes = 1 << 20
+	// On full disks, a message ends when its receipt is as large as so many of the longest replies.
+	// A larger one could take the room that is kept for elections.
+	longestReplies = 64
 	// keptReadBytes limits the reply to a read that is kept because a write follows it. Pipelines
 	// would otherwise copy all that they read into the log.
 	keptReadBytes = 4 << 10
@@ -117,7 +120,7 @@ func (c *receivedMessage) evaluate(tx Tx, i int) {
 	}
 	// One client with slow commands or long replies ends the message, and the others' commands come
 	// again with the next one.
-	c.stopped = c.stopped || c.keptBytes >= maxReceiptBytes || c.allBytes >= batchBytes || i > 0 && time.Since(c.began) > maxRunTime
+	c.stopped = c.stopped || c.keptBytes >= min(maxReceiptBytes, longestReplies*c.replyBytes) || c.allBytes >= batchBytes || i > 0 && time.Since(c.began) > maxRunTime
 	r, j := &c.runs[c.at], i-c.starts[c.at]
 	if c.stopped {
 		r.end = min(r.end, j)

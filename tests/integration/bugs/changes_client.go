@@ -84,4 +84,8 @@ var clientChanges = []change{
 	{"late-answer-ends-no-outage", "internal/server TestSubscriberOfADistantNodeOutlivesAnOutage", `the subscriber has heard`, edits{
 		{"internal/dispatch/pubsub/hub.go", `known && age < time.Since(began)`, `known && age < time.Since(began) && false`},
 	}},
+	// A job that is popped from full disks is lost with its leader.
+	{"full-disks-keep-no-job", "internal/server/executor TestJobTakenFromFullDisksOutlivesItsAnswer", `GETDEL`, edits{
+		{"cluster/propose/receipts.go", `receipt.FullReplyBytes`, `receipt.SmallReplyBytes`},
+	}},
 }
