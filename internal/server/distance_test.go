@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -140,5 +141,77 @@ func TestInitsAtDistantNodesAtOnceEnd(t *testing.T) {
 			})
 		}
 		inits.Wait()
+	})
+}
+
+// far runs a test on nodes with round trips of 300 ms. The leader comes first in roles.
+func far(t *testing.T, test func(h *holding, roles []*rackMachine)) {
+	withHolding(t, func(h *holding) {
+		h.moveApart(300 * time.Millisecond)
+		time.Sleep(5 * time.Second)
+		test(h, h.roles())
+	})
+}
+
+// subscriber returns a function that sends a command, and reads up to the end of a text.
+func (h *holding) subscriber(m *rackMachine) func(command, until string) (heard string) {
+	conn, err := h.client.Dial(h.ctx, m.ip.String()+":7379")
+	h.must(err)
+	h.stops = append(h.stops, func() { _ = conn.Close() })
+	return func(command, until string) string {
+		_, err := io.WriteString(conn, command+"\r\n")
+		h.must(errors.Join(err, conn.SetDeadline(time.Now().Add(time.Minute))))
+		var heard []byte
+		for next := make([]byte, 1); !bytes.HasSuffix(heard, []byte(until)); heard = append(heard, next[0]) {
+			_, err := conn.Read(next)
+			h.must(err)
+		}
+		return string(heard)
+	}
+}
+
+func TestDistantNodesCountASubscriberAtOnce(t *testing.T) {
+	far(t, func(h *holding, roles []*rackMachine) {
+		say := h.subscriber(roles[1])
+		for i := range 5 {
+			say(fmt.Sprintf("SUBSCRIBE news%d", i), fmt.Sprintf(":%d\r\n", i+1))
+			if n := roles[2].do(fmt.Sprintf("PUBSUB NUMSUB news%d", i)); n != ":1" {
+				h.t.Errorf("subscription %d: another node counts %s", i, n)
+			}
+			time.Sleep(time.Duration(i%2) * time.Second)
+		}
+	})
+}
+
+func TestSubscriberOfADistantNodeHearsExactlyItsMessages(t *testing.T) {
+	far(t, func(h *holding, roles []*rackMachine) {
+		say := h.subscriber(roles[1])
+		for i := range 20 {
+			roles[0].do("PUBLISH news early")
+			heard := say("SUBSCRIBE news", ":1\r\n")
+			roles[0].do("PUBLISH news last")
+			heard += say("UNSUBSCRIBE news", ":0\r\n")
+			if strings.Contains(heard, "early") || !strings.Contains(heard, "last") {
+				h.t.Errorf("round %d: the subscriber has heard %q", i, heard)
+			}
+			time.Sleep(time.Duration(i) * 170 * time.Millisecond)
+		}
+	})
+}
+
+func TestDistantNodeShowsWhatAnotherHasAcknowledged(t *testing.T) {
+	far(t, func(h *holding, roles []*rackMachine) {
+		for i := range 10 {
+			events := []string{"$E", "lK"}[i%2]
+			roles[0].do("CONFIG SET notify-keyspace-events " + events)
+			if got := roles[1].do("CONFIG GET notify-keyspace-events"); got != events {
+				h.t.Errorf("round %d: the setting is %s, want %s", i, got, events)
+			}
+			roles[0].do(fmt.Sprintf("ACL SETUSER u on resetpass >p%d +@all", i))
+			if got := roles[1].do(fmt.Sprintf("AUTH u p%d", i)); got != "+OK" {
+				h.t.Errorf("round %d: the login got %s", i, got)
+			}
+			time.Sleep(time.Duration(i) * 370 * time.Millisecond)
+		}
 	})
 }
