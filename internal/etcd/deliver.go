@@ -67,6 +67,7 @@ func (s *stream) deliver(to *spans.Index[*watch], from, upTo int64) (next int64,
 		r := &round{stream: s, to: to, from: from, upTo: upTo}
 		next, err = r.run()
 		if r.free(); !errors.Is(err, errNoTurn) {
+			s.unsent = err != nil
 			return next, err
 		}
 		if err := s.awaitTurn(); err != nil {

@@ -3,11 +3,15 @@ package etcd
 // This file lets a client open its watches again, at this node or at another one.
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
@@ -60,6 +64,7 @@ func (s *stream) passCompaction(w *watch, from, compacted int64, reason string) 
 		return nil
 	}
 	if err := s.judge(); err != nil || w.in == nil {
+		s.unsent = err != nil
 		return err
 	}
 	out := &pb.WatchResponse{Header: s.header(from), WatchId: w.id}
@@ -71,7 +76,9 @@ func (s *stream) passCompaction(w *watch, from, compacted int64, reason string) 
 		out.Events = append(out.Events, e)
 	}
 	w.resume, w.repeats = from+1, false
-	return s.wire.send(out)
+	err := s.wire.send(out)
+	s.unsent = err != nil
+	return err
 }
 
 const (
@@ -96,21 +103,39 @@ func (s *stream) leave() error {
 		s.stayUntil = now.Add(longestStay)
 	}
 	s.troubledAt = now
-	mayStay := now.Before(s.stayUntil) && !s.server.contact.endsCallsSoon()
+	if now.Before(s.stayUntil) && !s.server.contact.endsCallsSoon() && len(s.inexact()) > 0 {
+		return nil
+	}
+	return errMoveOn
+}
+
+// prepareResume comes before a stream ends with an error. If the client will open its watches
+// again, those that it could not resume exactly get a notice of progress. After a failed delivery,
+// such a notice could make the client skip events.
+func (s *stream) prepareResume(why error) {
+	if s.ctx.Err() != nil {
+		why = s.whyEnded()
+	}
+	if !s.resumes || s.unsent || status.Code(why) != codes.Unavailable || s.needsLeader && errors.Is(why, rpctypes.ErrGRPCNoLeader) {
+		return
+	}
+	for _, w := range s.inexact() {
+		if s.notify(w) != nil { // the client is gone
+			return
+		}
+	}
+}
+
+// inexact returns the watches that the client could not resume exactly.
+func (s *stream) inexact() (found []*watch) {
 	s.sub.look(0)
 	state, _ := s.server.cfg.History.State()
 	for _, w := range s.watches {
-		if s.resumesExactly(w, state.Compacted) {
-			continue
-		}
-		if mayStay {
-			return nil
-		}
-		if err := s.notify(w); err != nil {
-			return err
+		if !s.resumesExactly(w, state.Compacted) {
+			found = append(found, w)
 		}
 	}
-	return errMoveOn
+	return found
 }
 
 func (s *stream) resumesExactly(w *watch, compacted int64) bool {

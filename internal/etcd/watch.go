@@ -34,6 +34,7 @@ type stream struct {
 	stayUntil   time.Time // see leave
 	troubledAt  time.Time // the last call of leave
 	lastNote    int64     // sub.next at the last call of noteQuiet
+	unsent      bool      // after an error, the watches may count events that were never sent
 }
 
 type watch struct {
@@ -68,10 +69,11 @@ const (
 	restPerWatch, leastRest, mostRest = 100 * time.Microsecond, 2 * time.Millisecond, 10 * time.Millisecond
 )
 
-func (c *call) watch() error {
+func (c *call) watch() (err error) {
 	s := &stream{call: c, sub: c.server.tail.subscribe(), watches: map[int64]*watch{}, logins: c.session.logins, began: time.Now()}
 	c.server.metrics.streams.Inc()
 	defer s.close()
+	defer func() { s.prepareResume(err) }()
 	requests := preparedRequestsOf(c, 0, c.watchPreparer())
 	tick := time.NewTicker(c.server.cfg.ProgressInterval)
 	defer tick.Stop()

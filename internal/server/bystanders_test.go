@@ -3,6 +3,7 @@ package server
 // What other clients and operators do must cost no holder its lease, and no watcher its watch.
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -134,18 +136,10 @@ func TestWatchThatLeavesALaggingNodeRepeatsNoEvent(t *testing.T) {
 			conn := h.etcd(roles[1])
 			put, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("written")})
 			h.must(err)
-			stream, err := pb.NewWatchClient(conn).Watch(ctx)
-			h.must(err)
-			h.must(stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("written")}}}))
-			created, err := stream.Recv()
-			h.must(err)
+			stream, resume := h.watchWritten(ctx, conn)
 			slow.Store(roles[1])
 			go h.keepWriting(roles[0])
-			resume := created.Header.Revision
-			for got, err := stream.Recv(); err == nil; got, err = stream.Recv() {
-				resume = got.Header.Revision + 1
-			}
-			if resume != put.Header.Revision+1 {
+			if resume, _ := readToEnd(stream, resume); resume != put.Header.Revision+1 {
 				h.t.Errorf("a watch that began after revision %d resumes with %d", put.Header.Revision, resume)
 			}
 			slow.Store(nil)
@@ -164,20 +158,85 @@ func TestWatchThatBeginsAtANodeThatHasLongLaggedRepeatsNoEvent(t *testing.T) {
 		slow.Store(roles[1])
 		go h.keepWriting(roles[0])
 		for i := range 3 { // the first watch lasts until the node has lagged for 15 s
-			stream, err := pb.NewWatchClient(conn).Watch(ctx)
-			h.must(err)
-			h.must(stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("written")}}}))
-			created, err := stream.Recv()
-			h.must(err)
-			resume := created.Header.Revision
-			for got, err := stream.Recv(); err == nil; got, err = stream.Recv() {
-				resume = got.Header.Revision + 1
-			}
-			if resume != put.Header.Revision+1 {
+			stream, resume := h.watchWritten(ctx, conn)
+			if resume, _ := readToEnd(stream, resume); resume != put.Header.Revision+1 {
 				h.t.Errorf("watch %d began after revision %d, and resumes with %d", i, put.Header.Revision, resume)
 			}
 		}
 	})
+}
+
+func TestWatchOfANodeThatLeavesRepeatsNoEvent(t *testing.T) {
+	for _, removed := range []bool{false, true} {
+		withHolding(t, func(h *holding) {
+			roles, ctx := h.roles(), metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6")
+			conn := h.etcd(roles[1])
+			put, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("written")})
+			h.must(err)
+			stream, resume := h.watchWritten(ctx, conn)
+			if removed {
+				h.remove(roles[1])
+			} else {
+				roles[1].stop()
+			}
+			if resume, _ := readToEnd(stream, resume); resume != put.Header.Revision+1 {
+				h.t.Errorf("removed %t: a watch that began after revision %d resumes with %d", removed, put.Header.Revision, resume)
+			}
+		})
+	}
+}
+
+// The stream logs in again before its event, because the users have changed. Failed logins from the
+// same address make that slow, and the node is removed meanwhile.
+func TestWatchWhoseNodeIsRemovedDuringADeliveryMissesNoEvent(t *testing.T) {
+	for offset := 50 * time.Millisecond; offset < 500*time.Millisecond; offset += 125 * time.Millisecond {
+		withHolding(t, func(h *holding) {
+			roles := h.roles()
+			roles[0].do("ACL SETUSER app on >secret +@all +etcd ~*")
+			conn, kv := h.etcd(roles[1]), pb.NewKVClient(h.etcd(roles[0]))
+			login, err := pb.NewAuthClient(conn).Authenticate(h.ctx, &pb.AuthenticateRequest{Name: "app", Password: "secret"})
+			h.must(err)
+			ctx := metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6", rpctypes.TokenFieldNameGRPC, login.Token)
+			_, err = kv.Put(ctx, &pb.PutRequest{Key: []byte("written")})
+			h.must(err)
+			stream, resume := h.watchWritten(ctx, conn)
+			for range 6 {
+				roles[1].do("AUTH app old")
+			}
+			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + offset)))
+			roles[0].do("ACL SETUSER other on")
+			put, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("written")})
+			h.must(err)
+			h.remove(roles[1])
+			if resume, events := readToEnd(stream, resume); events == 0 && resume > put.Header.Revision {
+				h.t.Errorf("the watch never got revision %d, and resumes with %d", put.Header.Revision, resume)
+			}
+		})
+	}
+}
+
+func (h *holding) remove(m *rackMachine) {
+	if reply := h.leader().do("RAFTCASK REMOVE " + m.name); strings.HasPrefix(reply, "-") {
+		h.t.Fatal(reply)
+	}
+}
+
+// watchWritten watches the key "written". etcd's library would resume the watch at that revision.
+func (h *holding) watchWritten(ctx context.Context, conn *grpc.ClientConn) (_ pb.Watch_WatchClient, resume int64) {
+	stream, err := pb.NewWatchClient(conn).Watch(ctx)
+	h.must(err)
+	h.must(stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("written")}}}))
+	created, err := stream.Recv()
+	h.must(err)
+	return stream, created.Header.Revision
+}
+
+// readToEnd returns the revision at which etcd's library would resume a watch after its end.
+func readToEnd(stream pb.Watch_WatchClient, resume int64) (_ int64, events int) {
+	for got, err := stream.Recv(); err == nil; got, err = stream.Recv() {
+		resume, events = got.Header.Revision+1, events+len(got.Events)
+	}
+	return resume, events
 }
 
 func TestLockPassesToAWaiterWhoseNodeLags(t *testing.T) {

@@ -88,4 +88,12 @@ var clientChanges = []change{
 	{"full-disks-keep-no-job", "internal/server/executor TestJobTakenFromFullDisksOutlivesItsAnswer", `GETDEL`, edits{
 		{"cluster/propose/receipts.go", `receipt.FullReplyBytes`, `receipt.SmallReplyBytes`},
 	}},
+	// etcd's Go client gets an event again after the node of its watch has stopped or was removed.
+	{"watch-ends-without-a-notice", "internal/server TestWatchOfANodeThatLeavesRepeatsNoEvent", `resumes with`, edits{
+		{"internal/etcd/watch.go", `s.prepareResume(err)`, `_ = err`},
+	}},
+	// The last notice of progress lets etcd's Go client skip an event that was never sent.
+	{"notice-follows-a-failed-delivery", "internal/server TestWatchWhoseNodeIsRemovedDuringADeliveryMissesNoEvent", `never got`, edits{
+		{"internal/etcd/resume.go", ` || s.unsent`, ``},
+	}},
 }
