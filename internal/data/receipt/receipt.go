@@ -37,7 +37,8 @@ const (
 	// framing.
 	MaxReplyBytes = 1<<20 + 128<<10
 	// FullReplyBytes replaces MaxReplyBytes while the disks are full. An ordinary job fits. Longer
-	// replies would use up the room for deletes before the pops have freed any.
+	// replies would soon use up the room for deletes and renewals, and so cost locks: a script may
+	// free nothing, and a store without a sealed segment has no room for a merge.
 	FullReplyBytes = 4 << 10
 	// SmallReplyBytes replaces both while the budget is used up.
 	SmallReplyBytes = 128

@@ -405,6 +405,27 @@ func TestJobTakenFromFullDisksOutlivesItsAnswer(t *testing.T) {
 	})
 }
 
+func TestFollowersPopsLeaveFullDisksTheirRoomForElections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs, entryBytes = 300, 512 << 10
+		r := newRig(t, entryBytes)
+		job := strings.Repeat("j", 3900)
+		var pops []string
+		for i := range jobs {
+			r.want(r.leader, fmt.Sprintf("SET job%d %s", i, job), "OK")
+			pops = append(pops, fmt.Sprint("GETDEL job", i))
+		}
+		r.fullness.Store(int32(bitcask.RoomForDeletes))
+		before := r.index
+		r.want(r.follower, strings.Join(pops, "; "), strings.Join(slices.Repeat([]string{`"` + job + `"`}, jobs), "; "))
+		for index := before + 1; index <= r.index; index++ {
+			if e, err := r.Entry(index); err != nil || len(e.Data) > entryBytes {
+				t.Errorf("entry %d has %d bytes, %v", index, len(e.Data), err)
+			}
+		}
+	})
+}
+
 func TestFullDisksTakeDeletesAndFlushWithReceipts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 512<<10)

@@ -96,4 +96,8 @@ var clientChanges = []change{
 	{"notice-follows-a-failed-delivery", "internal/server TestWatchWhoseNodeIsRemovedDuringADeliveryMissesNoEvent", `never got`, edits{
 		{"internal/etcd/resume.go", ` || s.unsent`, ``},
 	}},
+	// The receipt of a follower takes the room that full disks keep for elections.
+	{"followers-receipt-grows-on-full-disks", "internal/server/executor TestFollowersPopsLeaveFullDisksTheirRoomForElections", `entry \d+ has`, edits{
+		{"internal/server/executor/received.go", `min(maxReceiptBytes, longestReplies*c.replyBytes)`, `maxReceiptBytes`},
+	}},
 }
