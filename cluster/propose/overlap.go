@@ -18,6 +18,9 @@ const (
 	// more entries would only wait there, where their outcome is unknown if their time ends. They
 	// must also fit into the reserve of a follower whose disk turns out to be full.
 	overlapBytes = 8 << 20
+	// maxJoining is how many entries may leave for renewals without a gap. Each one lets the next
+	// renewal join too, so many renewals would otherwise keep a long queue of entries in flight.
+	maxJoining = 8
 )
 
 func (p *Proposer) gap() time.Duration {
@@ -31,12 +34,20 @@ func (p *Proposer) gap() time.Duration {
 type departures struct {
 	next  time.Time   // zero if entries do not overlap
 	timer *time.Timer // wakes the proposer then; nil before the first use
+	// joined counts the entries that have followed two others without a gap. An entry with a gap, or
+	// one that is alone in flight, sets it back.
+	joined int
 }
 
 // departLocked notes that an entry leaves.
 func (p *Proposer) departLocked(e *entry, bytes int) {
 	d, gap := &p.departures, p.gap()
 	e.sentBytes, d.next = bytes, time.Time{}
+	if gap > 0 || len(p.inFlight) == 1 {
+		d.joined = 0
+	} else if len(p.inFlight) > 2 {
+		d.joined++
+	}
 	if gap == 0 {
 		return
 	}
@@ -66,5 +77,5 @@ func (p *Proposer) overlapsLocked(full bool) bool {
 // disks become slow, the gap ends, and the entries that have overlapped still need two syncs. A lock
 // has no time for a third one.
 func (p *Proposer) renewalJoinsLocked() bool {
-	return len(p.inFlight) > 1 && p.queue.renewals.Load() > 0 && p.slack() > 0
+	return len(p.inFlight) > 1 && p.departures.joined < maxJoining && p.queue.renewals.Load() > 0 && p.slack() > 0
 }

@@ -94,6 +94,42 @@ func TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow(t *testing.T) {
 	})
 }
 
+func TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const syncTime, pause = time.Second, 40 * time.Millisecond
+		var gap atomic.Int64
+		gap.Store(int64(testGap))
+		p, r := testProposer(t, func(o *Options) {
+			o.Gap = func() time.Duration { return time.Duration(gap.Load()) }
+			o.Slack = func() time.Duration { return 4 * syncTime }
+		})
+		r.setHold(true)
+		results := proposeApart(p, 1, 1, put("k", "x"))
+		gap.Store(0)
+		results = append(results, proposeApart(p, 1, 1, put("k", "x"))...)
+		entriesIn := func(d time.Duration) int {
+			before := r.count()
+			for range d / pause {
+				renewed := make(chan error, 1)
+				go func() {
+					renewed <- errors.Join(p.Offer(t.Context(), Proposal{N: 1, Eval: put("lock", "x"), Renews: true})...)
+				}()
+				results = append(results, renewed)
+				time.Sleep(pause)
+				p.NoteStored()
+				r.releaseOlder(syncTime)
+			}
+			return r.count() - before
+		}
+		entriesIn(3 * syncTime)
+		if n := entriesIn(5 * syncTime); n > 5 {
+			t.Errorf("%d entries have left in the time of five syncs", n)
+		}
+		r.release(nil)
+		mustAll(t, results...)
+	})
+}
+
 func TestFewLargeEntriesOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, r := farProposer(t)

@@ -38,4 +38,8 @@ var slowChanges = []change{
 	{"renewal-waits-for-the-overlap", "cluster/propose TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow", `before the renewal`, edits{
 		{"cluster/propose/overlap.go", ` && !p.renewalJoinsLocked()`, ``},
 	}},
+	// On slow disks, many renewals keep a queue of entries in flight, and each takes four syncs.
+	{"renewals-overlap-for-ever", "cluster/propose TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight", `five syncs`, edits{
+		{"cluster/propose/overlap.go", ` && p.departures.joined < maxJoining`, ``},
+	}},
 }
