@@ -5,6 +5,7 @@ package world
 // most.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -45,14 +46,16 @@ func (w *world) mostLeaseTime(since time.Time) (passed time.Duration) {
 }
 
 // leastLeaseTime returns how much of a lease's time has passed since a moment, at least: the time
-// in which a node has served its witness. It also returns the grace that the lease may get now.
+// in which a node has served its witness, and writes have not stalled. It also returns the grace
+// that the lease may get now.
 func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
 	unnoticed := witnessPause*6/5 + w.plan.patience() + tickTime // of an outage
 	serving, recent := time.Duration(0), w.samplesSince(since.Add(-leaseGrace))
-	for _, s := range w.samplesSince(since) {
+	samples := w.samplesSince(since)
+	for i, s := range samples {
 		if serving += tickTime; s.serving == 0 {
 			serving = 0
-		} else if serving > unnoticed {
+		} else if serving > unnoticed && !stalled(samples, i) {
 			passed += tickTime
 		}
 	}
@@ -60,6 +63,15 @@ func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
 		return passed, leaseGrace + countedStall
 	}
 	return passed, countedStall
+}
+
+// stalled reports whether a sample lies in a time longer than countedStall in which no entry was
+// applied. Between distant nodes, a witness is too patient to notice that.
+func stalled(samples []sample, i int) bool {
+	byApplied := func(s sample, applied uint64) int { return cmp.Compare(s.applied, applied) }
+	first, _ := slices.BinarySearchFunc(samples, samples[i].applied, byApplied)
+	next, _ := slices.BinarySearchFunc(samples, samples[i].applied+1, byApplied)
+	return samples[next-1].at.Sub(samples[first].at) >= countedStall
 }
 
 // leaseAPI is one of the ways to get a lease with a key.
