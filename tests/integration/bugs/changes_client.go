@@ -33,6 +33,7 @@ var clientChanges = []change{
 	// A watch leaves a lagging node without a notice of progress, and repeats an event elsewhere.
 	{"watch-leaves-a-lagging-node-unwarned", "internal/server TestWatchThatLeavesALaggingNodeRepeatsNoEvent", `resumes with`, edits{
 		{"internal/etcd/resume.go", ` && !s.server.contact.endsCallsSoon()`, ``},
+		{"internal/etcd/resume.go", `why = s.whyEnded()`, `why = nil`}, // the notice after the node has ended the call
 	}},
 	// The same, if the node lacks the revision in which the watch began.
 	{"watch-ahead-of-its-node-gets-no-notice", "internal/server TestWatchThatLeavesALaggingNodeRepeatsNoEvent", `resumes with`, edits{
@@ -41,6 +42,7 @@ var clientChanges = []change{
 	// The same, if the node had lagged for long when the watch began.
 	{"new-watch-leaves-unwarned", "internal/server TestWatchThatBeginsAtANodeThatHasLongLaggedRepeatsNoEvent", `resumes with`, edits{
 		{"internal/etcd/contact.go", `c.warnings < leaveTicks`, `false`},
+		{"internal/etcd/resume.go", `why = s.whyEnded()`, `why = nil`}, // the notice after the node has ended the call
 	}},
 	// All spare renewals of the SDK go to a node that refuses at once.
 	{"spares-stay-with-a-refusal", "client TestRenewalLeavesANodeThatRefusesAtOnce", `the lock is lost`, edits{
