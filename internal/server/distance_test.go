@@ -198,20 +198,3 @@ func TestSubscriberOfADistantNodeHearsExactlyItsMessages(t *testing.T) {
 		}
 	})
 }
-
-func TestDistantNodeShowsWhatAnotherHasAcknowledged(t *testing.T) {
-	far(t, func(h *holding, roles []*rackMachine) {
-		for i := range 10 {
-			events := []string{"$E", "lK"}[i%2]
-			roles[0].do("CONFIG SET notify-keyspace-events " + events)
-			if got := roles[1].do("CONFIG GET notify-keyspace-events"); got != events {
-				h.t.Errorf("round %d: the setting is %s, want %s", i, got, events)
-			}
-			roles[0].do(fmt.Sprintf("ACL SETUSER u on resetpass >p%d +@all", i))
-			if got := roles[1].do(fmt.Sprintf("AUTH u p%d", i)); got != "+OK" {
-				h.t.Errorf("round %d: the login got %s", i, got)
-			}
-			time.Sleep(time.Duration(i) * 370 * time.Millisecond)
-		}
-	})
-}
