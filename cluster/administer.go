@@ -90,7 +90,7 @@ func (n *Node) administerOnce(ctx context.Context, req AdminRequest) (AdminResul
 	if !ok {
 		return AdminResult{}, ErrNoLeader
 	}
-	a, err := n.askWithin(ctx, n.group.AdminTime(), id, controlRequest{Op: opAdmin, Admin: &req})
+	a, err := ask(ctx, n.sendWithin(n.group.AdminTime()), id, adminRequest{Admin: &req})
 	switch {
 	case err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) && req.Op == AdminTransfer:
 		return AdminResult{}, fmt.Errorf("%w: %w", ErrNoLeader, err) // try again: a second transfer does no harm
@@ -213,7 +213,7 @@ func (m *membership) removeLocked(ctx context.Context, s *raftInstance, id strin
 	m.freed[datadir.NameOf(id)] = time.Now()
 	m.mu.Unlock()
 	message := datadir.NameOf(id) + " was removed"
-	if _, err := m.group.ask(ctx, id, controlRequest{Op: opRemoved, ClusterID: m.group.clusterID()}); err != nil {
+	if _, err := ask(ctx, m.group.send, id, removedRequest{ClusterID: m.group.clusterID()}); err != nil {
 		m.log.Warn("the removed node does not answer; it will be told when it comes back", "member", id, "error", err)
 		emptied := func(node gossip.Member) bool {
 			return node.ID != id && datadir.NameOf(node.ID) == datadir.NameOf(id) && !node.Removed
@@ -351,7 +351,7 @@ func (m *membership) removeReplaced(ctx context.Context, s *raftInstance, old st
 // isNew reports whether a node runs and was never a member. Gossip may still list the node that was
 // removed before, and the member of that name is the new one then.
 func (m *membership) isNew(ctx context.Context, id string) bool {
-	a, err := m.group.ask(ctx, id, controlRequest{Op: opState})
+	a, err := ask(ctx, m.group.send, id, stateRequest{})
 	return err == nil && !a.Joined && !a.Removed
 }
 
@@ -494,8 +494,8 @@ func (m *membership) newcomer(servers []raft.Server, name string) (found gossip.
 	return found, ok
 }
 
-// adminAnswer carries a result, or an error and its kind, between nodes.
-type adminAnswer struct {
+// packedResult carries a result, or an error and its kind, between nodes.
+type packedResult struct {
 	AdminResult
 	Kind string `json:"kind,omitempty"`
 	Text string `json:"text,omitempty"`
@@ -510,8 +510,8 @@ var adminErrors = []struct {
 	{"not-member", errNotMember}, {"not-leader", ErrNotLeader}, {"no-leader", ErrNoLeader}, {"unknown", ErrUnknown}, {"not-applied", ErrNotApplied},
 }
 
-func packAdmin(result AdminResult, err error) *adminAnswer {
-	a := &adminAnswer{AdminResult: result}
+func packAdmin(result AdminResult, err error) *packedResult {
+	a := &packedResult{AdminResult: result}
 	if err == nil {
 		return a
 	}
@@ -525,7 +525,7 @@ func packAdmin(result AdminResult, err error) *adminAnswer {
 	return a
 }
 
-func (a *adminAnswer) open() (AdminResult, error) {
+func (a *packedResult) open() (AdminResult, error) {
 	if a.Kind == "" {
 		return a.AdminResult, nil
 	}
@@ -535,12 +535,4 @@ func (a *adminAnswer) open() (AdminResult, error) {
 		}
 	}
 	return AdminResult{}, fmt.Errorf("%w: %s", ErrUnknown, a.Text)
-}
-
-// answerAdmin answers a request that another node forwarded to this one as the leader.
-func (m *membership) answerAdmin(ctx context.Context, req *controlRequest) (controlAnswer, error) {
-	if req.Admin == nil {
-		return controlAnswer{}, errors.New("an administrative request is empty")
-	}
-	return controlAnswer{ClusterID: m.group.clusterID(), OK: true, Admin: packAdmin(m.administer(ctx, *req.Admin))}, nil
 }

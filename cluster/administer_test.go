@@ -194,7 +194,7 @@ func TestMemberIsNotToldThatItWasRemoved(t *testing.T) {
 	if err := leader.members.notMember(t.Context(), s, &AdminRequest{Node: member.ID()}); errors.Is(err, errNotMember) {
 		t.Errorf("%s is a member, and would leave without being removed: %v", member.id, err)
 	}
-	if a, err := leader.answer(t.Context(), &controlRequest{Op: opMember, Node: "x", Index: math.MaxInt64}); err == nil {
+	if a, err := ask(t.Context(), leader.send, leader.ID(), memberRequest{Node: "x", Index: math.MaxInt64}); err == nil {
 		t.Errorf("%s lacks entries of another node, and says whether that is a member: %+v", leader.id, a)
 	}
 	// A node that reaches nobody cannot know who is a member.
@@ -240,7 +240,7 @@ func TestTransferToNodeThatIsBehindIsRefused(t *testing.T) {
 	if clustertest.RanInVirtualTime(t, TestTransferToNodeThatIsBehindIsRefused) {
 		return
 	}
-	c := &census{self: "n1", applied: 1000, answers: map[string]controlAnswer{
+	c := &census{self: "n1", applied: 1000, answers: map[string]stateAnswer{
 		"n2": {LastIndex: 800}, "n3": {LastIndex: 910}, "n4": {LastIndex: 950}, "n5": {LastIndex: 930},
 	}}
 	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"} {
@@ -538,7 +538,7 @@ func TestRemovalDuringTheFirstSyncIsFinal(t *testing.T) {
 	defer unlock()
 	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 	clustertest.Until(t, time.Minute, func() error {
-		_, err := leader.ask(t.Context(), n4.ID(), controlRequest{Op: opWelcome, ClusterID: leader.ClusterID()})
+		_, err := ask(t.Context(), leader.send, n4.ID(), welcomeRequest{ClusterID: leader.ClusterID()})
 		return err
 	})
 	c.isolate(n4, true)

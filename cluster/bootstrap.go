@@ -51,7 +51,7 @@ type bootstrapper struct {
 	met      func() []gossip.Member // the nodes that were seen in a cluster, and may still have its data
 	identity *datadir.IdentityStore
 	members  func() []gossip.Member // the other nodes that are alive
-	ask      asker
+	send     sender
 	found    func(ctx context.Context, members []datadir.Founder) error // bootstraps raft
 	log      *slog.Logger
 
@@ -120,7 +120,7 @@ func (b *bootstrapper) propose(ctx context.Context) (*datadir.Founders, error) {
 		return nil, nil
 	}
 	for _, m := range fresh[1:] {
-		a, err := b.ask(ctx, m.ID, controlRequest{Op: opState})
+		a, err := ask(ctx, b.send, m.ID, stateRequest{})
 		if err != nil || a.ClusterID != "" || a.Prepared != nil {
 			return nil, err // if that member has agreed to another set, it proposes that set itself
 		}
@@ -182,19 +182,19 @@ func (b *bootstrapper) pursue(ctx context.Context, set *datadir.Founders) (done 
 	}
 	agreed, founded := 0, false
 	var silent []string
-	var against *answerOf
-	for a := range askAll(ctx, b.ask, others, controlRequest{Op: opPrepare, Set: set}) {
+	var against *reply[prepareAnswer]
+	for r := range askAll(ctx, b.send, others, prepareRequest{Set: set}) {
 		switch {
-		case a.err != nil:
-			err, silent = a.err, append(silent, a.id)
-		case a.ClusterID == set.ClusterID:
+		case r.err != nil:
+			err, silent = r.err, append(silent, r.id)
+		case r.answer.ClusterID == set.ClusterID:
 			founded = true // that member has seen that all agreed
-		case a.OK:
+		case r.answer.OK:
 			agreed++
-		case a.ClusterID == "" && a.Prepared == nil && !a.Never:
-			err = fmt.Errorf("%s does not agree to found a cluster: %s", a.id, a.Reason)
+		case r.answer.ClusterID == "" && r.answer.Prepared == nil && !r.answer.Never:
+			err = fmt.Errorf("%s does not agree to found a cluster: %s", r.id, r.answer.Reason)
 		default:
-			against = &a
+			against = &r
 		}
 	}
 	if founded || agreed == len(others) {
@@ -246,7 +246,7 @@ func (b *bootstrapper) decide(ctx context.Context, set *datadir.Founders) error 
 // withdraw cancels this node's agreement to a set, once another member has promised never to agree
 // to that set.
 func (b *bootstrapper) withdraw(ctx context.Context, set *datadir.Founders, from string) error {
-	a, err := b.ask(ctx, from, controlRequest{Op: opReject, ClusterID: set.ClusterID})
+	a, err := ask(ctx, b.send, from, rejectRequest{ClusterID: set.ClusterID})
 	if err != nil {
 		return err
 	}
@@ -292,7 +292,7 @@ func (b *bootstrapper) rivaled(set *datadir.Founders, lost []string) bool {
 }
 
 // prepare answers a proposal.
-func (b *bootstrapper) prepare(set *datadir.Founders, a *controlAnswer) error {
+func (b *bootstrapper) prepare(set *datadir.Founders, a *prepareAnswer) error {
 	if set == nil || set.ClusterID == "" || !set.Has(b.self) {
 		a.refuse("the proposed set does not contain %s", b.self)
 		return nil
@@ -328,7 +328,7 @@ func (b *bootstrapper) prepare(set *datadir.Founders, a *controlAnswer) error {
 }
 
 // reject promises never to agree to a set. If this node has already agreed, it refuses.
-func (b *bootstrapper) reject(clusterID string, a *controlAnswer) error {
+func (b *bootstrapper) reject(clusterID string, a *answerHead) error {
 	return b.identity.Update(func(id *datadir.Identity) error {
 		if clusterID == "" || id.ClusterID == clusterID || id.Prepared != nil && id.Prepared.ClusterID == clusterID {
 			a.refuse("it has agreed to cluster %s", clusterID)

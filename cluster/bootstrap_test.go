@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -80,9 +81,7 @@ func (f *foundry) start(n *founder) {
 		unseen:  func() int { return f.unseen },
 		met:     func() []gossip.Member { return nil },
 		members: func() []gossip.Member { return f.seen(n) },
-		ask: func(_ context.Context, id string, req controlRequest) (controlAnswer, error) {
-			return f.deliver(n, id, req)
-		},
+		send:    func(_ context.Context, id string, x exchange) error { return f.deliver(n, id, x) },
 		found: func(_ context.Context, members []datadir.Founder) error {
 			n.founded = append(n.founded, fmt.Sprint(members))
 			return nil
@@ -103,28 +102,29 @@ func (f *foundry) seen(n *founder) []gossip.Member {
 	return out
 }
 
-func (f *foundry) deliver(from *founder, to string, req controlRequest) (controlAnswer, error) {
+func (f *foundry) deliver(from *founder, to string, x exchange) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before, after := f.lose(from.id, to, req.Op)
+	before, after := f.lose(from.id, to, x.op)
 	m := f.nodes[to]
 	if before || m == nil || m.down {
-		return controlAnswer{}, errors.New("unreachable")
+		return errors.New("unreachable")
 	}
-	a := controlAnswer{OK: true}
+	a := prepareAnswer{answerHead: answerHead{OK: true}}
 	var err error
-	switch req.Op {
-	case opPrepare:
+	switch req := x.request.(type) {
+	case prepareRequest:
 		err = m.boot.prepare(req.Set, &a)
-	case opReject:
-		err = m.boot.reject(req.ClusterID, &a)
+	case rejectRequest:
+		err = m.boot.reject(req.ClusterID, &a.answerHead)
 	}
 	if err != nil || after {
-		return controlAnswer{}, errors.Join(err, errors.New("no answer"))
+		return errors.Join(err, errors.New("no answer"))
 	}
 	id := m.identity.Get()
 	a.ClusterID, a.Prepared, a.Joined = id.ClusterID, id.Prepared, id.Joined
-	return a, nil
+	data, err := json.Marshal(a)
+	return errors.Join(err, json.Unmarshal(data, x.answer))
 }
 
 // wipe replaces a node by one of the same name with an empty disk.
@@ -431,36 +431,37 @@ func TestConflictingSetsAreResolved(t *testing.T) {
 func TestNodeKeepsItsPromises(t *testing.T) {
 	f := newFoundry(t)
 	n := f.add("a", 2)
-	prepare := func(cluster string, members ...string) controlRequest {
-		return controlRequest{Op: opPrepare, Set: setOf(cluster, members...)}
+	prepare := func(cluster string, members ...string) prepareRequest {
+		return prepareRequest{Set: setOf(cluster, members...)}
 	}
-	ask := func(agrees bool, why string, req controlRequest) (a controlAnswer) {
+	ask := func(agrees bool, why string, req interface{ op() string }) (a prepareAnswer) {
 		t.Helper()
-		a, err := f.deliver(&founder{id: "test"}, "a", req)
+		err := f.deliver(&founder{id: "test"}, "a", exchange{op: req.op(), request: req, answer: &a})
 		if err != nil || a.OK != agrees {
 			t.Errorf("%s: %+v, %v", why, a, err)
 		}
 		return a
 	}
-	ask(true, "no promise", controlRequest{Op: opReject, ClusterID: "s"})
+	ask(true, "no promise", rejectRequest{ClusterID: "s"})
 	f.start(n) // the node must keep its promise after a restart
 	if a := ask(false, "it agreed to what it promised not to", prepare("s", "a", "b")); !a.Never {
 		t.Errorf("it does not say that it never will: %+v", a)
 	}
 	ask(true, "it did not agree", prepare("o", "a", "b"))
-	welcome := controlAnswer{OK: true}
+	welcome := answerHead{OK: true}
 	member := &Node{identity: n.identity, log: clustertest.Quiet(), levels: &levels{group: &Group{groupParts: groupParts{identity: n.identity}}}}
-	if err := member.welcomed(&controlRequest{ClusterID: "w"}, &welcome); err != nil || welcome.OK {
+	if err := member.welcomed("", welcomeRequest{ClusterID: "w"}, &welcome); err != nil || welcome.OK {
 		t.Errorf("it joined a cluster, and has agreed to found another one: %v", err)
 	}
-	ask(false, "it promised not to agree to what it has agreed to", controlRequest{Op: opReject, ClusterID: "o"})
+	ask(false, "it promised not to agree to what it has agreed to", rejectRequest{ClusterID: "o"})
 	ask(false, "it agreed to two sets", prepare("p", "a", "b"))
 	ask(false, "it agreed to a set without it", prepare("q", "x", "b"))
 	if err := n.boot.decide(t.Context(), setOf("s", "a", "b")); err == nil {
 		t.Error("it founded a cluster to which it had not agreed")
 	}
 	f.add("c", 2)
-	if a, err := f.deliver(n, "c", prepare("r", "a", "b", "c")); err != nil || a.OK {
+	var a prepareAnswer
+	if err := f.deliver(n, "c", newExchange(prepare("r", "a", "b", "c"), &a)); err != nil || a.OK {
 		t.Errorf("it expects two nodes, and agreed to three: %+v, %v", a, err)
 	}
 }
@@ -537,13 +538,13 @@ func TestLostFounderThatReturnsLeavesOneCluster(t *testing.T) {
 			var nodes sync.WaitGroup
 			for id, n := range f.nodes {
 				n.sees = func(other string) bool { return side[id] == side[other] }
-				ask := n.boot.ask
-				n.boot.ask = func(ctx context.Context, to string, req controlRequest) (controlAnswer, error) {
-					a, err := ask(ctx, to, req)
+				send := n.boot.send
+				n.boot.send = func(ctx context.Context, to string, x exchange) error {
+					err := send(ctx, to, x)
 					if rand.IntN(4) == 0 {
 						time.Sleep(rand.N(controlTimeout))
 					}
-					return a, err
+					return err
 				}
 			}
 			for id := range f.nodes {

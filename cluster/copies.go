@@ -27,11 +27,11 @@ func (n *Node) resolve(ctx context.Context, m gossip.Member) {
 		n.meetTwin(ctx, m.PeerAddr, n.cfg.PeerAddr)
 		return
 	}
-	req := controlRequest{Op: opState}
-	if _, err := n.askAt(ctx, controlTimeout, m.ID+"@"+m.PeerAddr, req); err != nil {
+	req := stateRequest{}
+	if _, err := ask(ctx, n.sendToAddr, m.ID+"@"+m.PeerAddr, req); err != nil {
 		return // the node does not answer there, so this is probably an old address
 	}
-	if _, err := n.ask(ctx, m.ID, req); err != nil {
+	if _, err := ask(ctx, n.send, m.ID, req); err != nil {
 		n.addrs.Move(m)
 	}
 }
@@ -40,7 +40,7 @@ func (n *Node) resolve(ctx context.Context, m gossip.Member) {
 // longer, this node stops (yieldTo). If the parameter own has this node's address, the other
 // process compares the logs too.
 func (n *Node) meetTwin(ctx context.Context, addr, own string) {
-	a, err := n.askAt(ctx, controlTimeout, n.ID()+"@"+addr, controlRequest{Op: opTwin, Addr: own})
+	a, err := ask(ctx, n.sendToAddr, n.ID()+"@"+addr, twinRequest{Addr: own})
 	if err == nil {
 		n.yieldTo(a.Run, a.LastIndex, a.Term, addr)
 	}
@@ -108,8 +108,11 @@ func (g *Group) othersHaveMore(lastIndex, lastTerm uint64) bool {
 	ctx, cancel := context.WithTimeout(s.ctx, g.cfg.Timing.Heartbeat/4+g.farthest())
 	defer cancel()
 	more := false
-	for a := range askAll(ctx, g.ask, others, controlRequest{Op: opExceeds, Index: lastIndex, Term: lastTerm}) {
-		if a.err == nil && a.OK && a.ClusterID == g.clusterID() && s.waitsFor(a.id, datadir.Mark{Term: lastTerm, Index: lastIndex}) {
+	for r := range askAll(ctx, g.send, others, exceedsRequest{Index: lastIndex, Term: lastTerm}) {
+		if r.err != nil || !r.answer.OK || r.answer.ClusterID != g.clusterID() {
+			continue
+		}
+		if s.waitsFor(r.id, datadir.Mark{Term: lastTerm, Index: lastIndex}) {
 			more = true
 		}
 	}
@@ -160,9 +163,12 @@ func (s *raftInstance) meetOthers(ctx context.Context) error {
 	for _, m := range g.addrs.Alive() {
 		ids = append(ids, m.ID)
 	}
-	for a := range askAll(ctx, g.ask, ids, controlRequest{Op: opState}) {
-		if a.err == nil && a.ClusterID == g.clusterID() && !a.Removed && g.outdatedBy(ctx, a.id, min(a.Applied, s.raft.CommitIndex())) {
-			g.stopAsCopy(a.id)
+	for r := range askAll(ctx, g.send, ids, stateRequest{}) {
+		if r.err != nil || r.answer.ClusterID != g.clusterID() || r.answer.Removed {
+			continue
+		}
+		if g.outdatedBy(ctx, r.id, min(r.answer.Applied, s.raft.CommitIndex())) {
+			g.stopAsCopy(r.id)
 			return ErrIdentity
 		}
 	}
@@ -205,7 +211,7 @@ func (g *Group) noteDiverged(d *fsm.DivergedError) {
 
 // comparePoint answers another node that compares its log with this one's. If the two differ, this
 // node asks the voters too (settleDivergence).
-func (g *Group) comparePoint(req *controlRequest) fsm.Point {
+func (g *Group) comparePoint(req compareRequest) fsm.Point {
 	own := g.logs.Point(req.Index)
 	if same, known := own.Compare(req.Point); known && !same {
 		g.noteDiverged(&fsm.DivergedError{Index: req.Index, Term: own.Term})
@@ -254,8 +260,8 @@ func (n *Node) settleDivergence(ctx context.Context) {
 	if voter {
 		alike, voters = 1, voters+1
 	}
-	for a := range askAll(ctx, n.ask, others, controlRequest{Op: opCompare, Index: d.Index, Point: own}) {
-		switch same, known := own.Compare(a.Point); {
+	for r := range askAll(ctx, n.send, others, compareRequest{Index: d.Index, Point: own}) {
+		switch same, known := own.Compare(r.answer.Point); {
 		case !known:
 		case same:
 			alike++
@@ -285,7 +291,7 @@ func (n *Node) settleDivergence(ctx context.Context) {
 func (g *Group) outdatedBy(ctx context.Context, id string, index uint64) bool {
 	compare := func(index uint64) (same, known bool) {
 		own := g.logs.Point(index)
-		a, err := g.ask(ctx, id, controlRequest{Op: opCompare, Index: index, Point: own})
+		a, err := ask(ctx, g.send, id, compareRequest{Index: index, Point: own})
 		if err != nil {
 			return false, false
 		}

@@ -99,7 +99,7 @@ func (m *membership) reconcile(ctx context.Context) {
 
 // welcome adds a new node as a standby, because a voter without the data would weaken the quorum.
 func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raft.Server, node gossip.Member) error {
-	a, err := m.group.ask(ctx, node.ID, controlRequest{Op: opState})
+	a, err := ask(ctx, m.group.send, node.ID, stateRequest{})
 	if err != nil || a.Removed {
 		return err // if there is no error, the node was removed, and gossip does not say so yet
 	}
@@ -126,14 +126,15 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 		return m.refuse(ctx, node, reason)
 	}
 	level := m.group.identity.Get().Format
-	if a, err = m.group.ask(ctx, node.ID, controlRequest{Op: opWelcome, ClusterID: m.group.clusterID(), Level: level, Healing: healing}); err != nil {
+	joins, err := ask(ctx, m.group.send, node.ID, welcomeRequest{ClusterID: m.group.clusterID(), Level: level, Healing: healing})
+	if err != nil {
 		return err
 	}
-	if a.OK && a.MaxLevel < level { // an older version, which ignores the level, has been started meanwhile
-		return m.refuse(ctx, node, m.levels.refusal(a.MaxLevel))
+	if joins.OK && joins.MaxLevel < level { // an older version, which ignores the level, has been started meanwhile
+		return m.refuse(ctx, node, m.levels.refusal(joins.MaxLevel))
 	}
-	if !a.OK {
-		return fmt.Errorf("it does not want to join: %s", a.Reason)
+	if !joins.OK {
+		return fmt.Errorf("it does not want to join: %s", joins.Reason)
 	}
 	if m.granted == datadir.NameOf(node.ID) {
 		m.granted = "" // from now on the node itself says that it heals
@@ -154,7 +155,7 @@ func (m *membership) refuseName(ctx context.Context, node gossip.Member, disk *D
 			"otherwise start this node with another id", taken, name))
 	}
 	disk.Detail = taken + ", which does not answer"
-	_, err := m.group.ask(ctx, node.ID, controlRequest{Op: opRefuse, Reason: disk.String(), Disk: disk})
+	_, err := ask(ctx, m.group.send, node.ID, refuseRequest{Reason: disk.String(), Disk: disk})
 	return errors.Join(errors.New(disk.String()), err)
 }
 
@@ -189,11 +190,11 @@ func (m *membership) tellRemoved(ctx context.Context, s *raftInstance, id string
 		m.group.stopAsCopy(id)
 		return nil
 	}
-	req := controlRequest{Op: opRemoved, ClusterID: m.group.clusterID()}
+	var req request[answerHead] = removedRequest{ClusterID: m.group.clusterID()}
 	if m.superseded(ctx, s, id) {
-		req.Op, req.Reason = opOutdated, "another data directory has been in its place since"
+		req = outdatedRequest{ClusterID: m.group.clusterID(), Reason: "another data directory has been in its place since"}
 	}
-	_, err := m.group.ask(ctx, id, req)
+	_, err := ask(ctx, m.group.send, id, req)
 	return err
 }
 
@@ -201,12 +202,12 @@ func (m *membership) tellRemoved(ctx context.Context, s *raftInstance, id string
 // its cluster was founded, or its directory is a copy from before it joined. Such a copy must
 // heal, because it has forgotten the node's votes.
 func (m *membership) questionAmnesia(ctx context.Context, node gossip.Member) error {
-	a, err := m.group.ask(ctx, node.ID, controlRequest{Op: opState})
+	a, err := ask(ctx, m.group.send, node.ID, stateRequest{})
 	if err != nil || a.ClusterID != "" || (a.Prepared != nil && a.Prepared.ClusterID == m.group.clusterID()) {
 		return err
 	}
 	if m.heals() {
-		_, err := m.group.ask(ctx, node.ID, controlRequest{Op: opOutdated, ClusterID: m.group.clusterID(), Reason: "it is a copy from before the node joined its cluster"})
+		_, err := ask(ctx, m.group.send, node.ID, outdatedRequest{ClusterID: m.group.clusterID(), Reason: "it is a copy from before the node joined its cluster"})
 		return err
 	}
 	return m.refuse(ctx, node, fmt.Sprintf("this node is a member of cluster %s, and its data directory is a copy from before it joined: "+
@@ -215,7 +216,7 @@ func (m *membership) questionAmnesia(ctx context.Context, node gossip.Member) er
 
 // refuse tells a node why it is not accepted, and returns the reason as an error.
 func (m *membership) refuse(ctx context.Context, node gossip.Member, reason string) error {
-	if _, err := m.group.ask(ctx, node.ID, controlRequest{Op: opRefuse, Reason: reason}); err != nil {
+	if _, err := ask(ctx, m.group.send, node.ID, refuseRequest{Reason: reason}); err != nil {
 		return fmt.Errorf("%s; it was not told: %w", reason, err)
 	}
 	return errors.New(reason)
@@ -335,8 +336,8 @@ func (m *membership) timeAbsences(ctx context.Context, servers []raft.Server) {
 	for _, s := range absent {
 		missed = append(missed, string(s.ID))
 	}
-	for a := range askAll(ctx, m.group.ask, missed, controlRequest{Op: opState}) {
-		absent = slices.DeleteFunc(absent, func(s raft.Server) bool { return string(s.ID) == a.id && a.err == nil })
+	for r := range askAll(ctx, m.group.send, missed, stateRequest{}) {
+		absent = slices.DeleteFunc(absent, func(s raft.Server) bool { return string(s.ID) == r.id && r.err == nil })
 	}
 	conditions, claims := map[string]condition{}, map[string]time.Time{}
 	for _, s := range absent {

@@ -162,21 +162,21 @@ func (f *failover) stand(term uint64, loss *saferaft.Loss) {
 
 // ask returns the answers of the voters that agree, or none if an election has begun. After the
 // needed number of answers, it waits only briefly for the rest: another voter may be silent too.
-func (f *failover) ask(self candidate, term uint64, voters []string, needed int) (agreed []answerOf) {
+func (f *failover) ask(self candidate, term uint64, voters []string, needed int) (agreed []reply[leaderLostAnswer]) {
 	g := f.instance.group
 	ctx, cancel := context.WithCancel(f.instance.ctx)
 	defer cancel()
 	late := time.AfterFunc(g.cfg.Timing.Heartbeat, cancel)
 	defer late.Stop()
-	for a := range askAll(ctx, g.ask, voters, controlRequest{Op: opLeaderLost, CurrentTerm: term, Index: self.index, Term: self.term}) {
-		if a.err != nil || a.ClusterID != g.clusterID() {
+	for r := range askAll(ctx, g.send, voters, leaderLostRequest{CurrentTerm: term, Index: self.index, Term: self.term}) {
+		if r.err != nil || r.answer.ClusterID != g.clusterID() {
 			continue
 		}
-		if a.Electing {
+		if r.answer.Electing {
 			return nil
 		}
-		if a.OK {
-			agreed = append(agreed, a)
+		if r.answer.OK {
+			agreed = append(agreed, r)
 		}
 		if needed--; needed == 0 {
 			late.Reset(lastAnswersTime)
@@ -194,20 +194,20 @@ func (f *failover) resign(ctx context.Context, term uint64) {
 		return
 	}
 	others, _ := s.voters()
-	for a := range askAll(ctx, s.group.ask, others, controlRequest{Op: opLeaderLost, CurrentTerm: term}) {
-		if a.err != nil {
-			s.group.log.Debug("a voter has not heard that this node leads no more", "error", a.err)
+	for r := range askAll(ctx, s.group.send, others, leaderLostRequest{CurrentTerm: term}) {
+		if r.err != nil {
+			s.group.log.Debug("a voter has not heard that this node leads no more", "error", r.err)
 		}
 	}
 }
 
 // wins reports whether a candidate is the best of the voters that agree and can lead, and would get
 // enough of their votes.
-func wins(self candidate, agreed []answerOf, quorum int) bool {
+func wins(self candidate, agreed []reply[leaderLostAnswer], quorum int) bool {
 	votes := 1
-	for _, a := range agreed {
-		other := candidate{a.id, a.LastIndex, a.Term}
-		if a.Impaired == "" && other.outranks(self) {
+	for _, r := range agreed {
+		other := candidate{r.id, r.answer.LastIndex, r.answer.Term}
+		if r.answer.Impaired == "" && other.outranks(self) {
 			return false
 		}
 		if self.compareLog(other) >= 0 {
@@ -218,14 +218,14 @@ func wins(self candidate, agreed []answerOf, quorum int) bool {
 }
 
 // answer answers opLeaderLost.
-func (f *failover) answer(req *controlRequest, a *controlAnswer) {
+func (f *failover) answer(from string, req leaderLostRequest, a *leaderLostAnswer) {
 	f.instance.transport.Asked.SetNow()
 	idle := f.instance.transport.Idle() // before the log is read, which a request could make longer
 	self := f.self()
 	a.LastIndex, a.Term, a.Impaired = self.index, self.term, f.cannotLead()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.outranked = f.outranked || candidate{req.From, req.Index, req.Term}.outranks(self)
+	f.outranked = f.outranked || candidate{from, req.Index, req.Term}.outranks(self)
 	a.OK = idle && f.readyLocked(req.CurrentTerm)
 	a.Electing = f.stoodIn == req.CurrentTerm || f.instance.raft.CurrentTerm() > req.CurrentTerm
 }

@@ -31,7 +31,7 @@ type disks struct {
 
 	mu     sync.Mutex
 	asking map[string]bool
-	last   map[string]answerOf // the last answer of each voter, or the error
+	last   map[string]reply[stateAnswer] // the last answer of each voter, or the error
 }
 
 // Fullness implements propose.Engine. It includes the other voters: a majority must have room for
@@ -53,7 +53,7 @@ func (s *raftInstance) watchDisks() {
 		pause = diskCheck
 		if _, ok := s.leading(); !ok {
 			d.mu.Lock()
-			d.last = map[string]answerOf{}
+			d.last = map[string]reply[stateAnswer]{}
 			d.mu.Unlock()
 			s.fullness.Store(int32(bitcask.HasRoom))
 			continue
@@ -88,11 +88,11 @@ func (s *raftInstance) askDisks() {
 		}
 		d.asking[id] = true
 		s.worker.Go(func() { // ends when the node has answered, or after controlTimeout
-			a, err := s.group.ask(s.ctx, id, controlRequest{Op: opState})
+			a, err := ask(s.ctx, s.group.send, id, stateRequest{})
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			delete(d.asking, id)
-			d.last[id] = answerOf{id, a, err}
+			d.last[id] = reply[stateAnswer]{id, a, err}
 			s.compareDisks(others)
 		})
 	}
@@ -106,11 +106,12 @@ func (s *raftInstance) compareDisks(others []string) (fullest bitcask.Fullness, 
 	all := []bitcask.Fullness{s.group.store.Fullness()}
 	var latest uint64
 	for _, id := range others {
-		a, known := s.disks.last[id]
+		r, known := s.disks.last[id]
 		if !known {
 			return bitcask.HasRoom, ""
 		}
-		if a.err != nil || a.Sidelined {
+		a := r.answer
+		if r.err != nil || a.Sidelined {
 			continue
 		}
 		all = append(all, a.Fullness)

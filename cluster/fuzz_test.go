@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,9 +21,7 @@ func FuzzControl(f *testing.F) {
 	c.log = slog.New(slog.DiscardHandler)
 	n := c.mustStart("n1", "", 1)
 	c.awaitReady(n)
-	for _, op := range []string{
-		opState, opStatus, opPrepare, opReject, opWelcome, opRefuse, opRemoved, opReadIndex, opAdmin, opHolds, opExceeds, opCompare, opHealth, opTwin, opLeaderLost, "none",
-	} {
+	for _, op := range append(slices.Sorted(maps.Keys(decoders)), "none") {
 		for _, rest := range []string{
 			`}`, `,"from":"x","cluster_id":"c","release":true,"set":{"cluster_id":"c","members":[{"id":"` + n.ID() + `"}]},"admin":{"op":"remove","node":"n1"}}`,
 			`,"index":18446744073709551615,"term":18446744073709551615,"digest":1,"time":-9223372036854775808,"admin":{"op":"replace"},"set":{}}`,

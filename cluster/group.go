@@ -79,7 +79,7 @@ type groupParts struct {
 	witness  *witness
 	peers    *peerTimes
 	fatal    func(error)
-	ask      asker
+	send     sender
 	elected  wait.Signal // wakes the membership loop, for example when this node begins to lead; may be nil
 }
 

@@ -391,8 +391,11 @@ func (p peersOf) Call(ctx context.Context, addr string, ch Channel, req []byte) 
 // The type answers lets a test change or hold back the answers of other nodes to control messages.
 type answers struct {
 	Peers
-	change *atomic.Pointer[func(op string, a *controlAnswer)]
+	change *atomic.Pointer[func(op string, a answerFields)]
 }
+
+// answerFields is an answer of any type, as JSON.
+type answerFields map[string]json.RawMessage
 
 func (p answers) Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error) {
 	data, err := p.Peers.Call(ctx, addr, ch, req)
@@ -400,12 +403,12 @@ func (p answers) Call(ctx context.Context, addr string, ch Channel, req []byte) 
 	if change == nil || ch != Control || err != nil {
 		return data, err
 	}
-	var asked controlRequest
-	var a controlAnswer
+	var asked envelope
+	var a answerFields
 	if err := errors.Join(json.Unmarshal(req, &asked), json.Unmarshal(data, &a)); err != nil {
 		return nil, err
 	}
-	(*change)(asked.Op, &a)
+	(*change)(asked.Op, a)
 	return json.Marshal(a)
 }
 

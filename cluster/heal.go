@@ -195,17 +195,17 @@ func (n *Node) tend(ctx context.Context) {
 	}
 }
 
-// healRequest is the content of opHeal.
-type healRequest struct {
+// healArgs is the content of opHeal.
+type healArgs struct {
 	Index     uint64    `json:"index"` // an entry that the node has committed, and the healthy majority must have
 	Point     fsm.Point `json:"point"`
 	PeerAddr  string    `json:"peer_addr"`
 	FreeBytes int64     `json:"free_bytes"` // on the node's disk; negative if that is unknown
 }
 
-// healAnswer is the leader's answer to opHeal. If Replaces is empty, one of the other fields says
+// healResult is the leader's answer to opHeal. If Replaces is empty, one of the other fields says
 // why the node may not heal.
-type healAnswer struct {
+type healResult struct {
 	Replaces string `json:"replaces,omitempty"`
 	Bytes    int64  `json:"bytes,omitempty"`
 	Keep     bool   `json:"keep,omitempty"` // the old files
@@ -218,7 +218,7 @@ type healAnswer struct {
 	LastCopy bool   `json:"last_copy,omitempty"`
 }
 
-func (a *healAnswer) step() triage.Step {
+func (a *healResult) step() triage.Step {
 	step := triage.Step{Action: triage.Ask, Reason: a.Waits + a.Refusal, Advice: a.Advice, Command: a.Command, KeepFiles: a.Keep}
 	switch {
 	case a.Replaces != "":
@@ -255,7 +255,7 @@ func (n *Node) askToHeal(ctx context.Context, fault datadir.Fault, detail string
 // decision is a step, and what the node needs to take it.
 type decision struct {
 	triage.Step
-	leader healAnswer
+	leader healResult
 	had    datadir.Committed // what the leader has compared
 	pardon datadir.Pardon
 }
@@ -290,22 +290,19 @@ func (n *Node) healingOf(fault datadir.Fault, detail string, d decision) datadir
 
 // askLeaderToHeal asks all nodes, because a node without raft does not know which one leads. It
 // returns nil if no leader answers.
-func (n *Node) askLeaderToHeal(ctx context.Context, index uint64, point fsm.Point) *healAnswer {
-	req := &healRequest{Index: index, Point: point, PeerAddr: n.cfg.PeerAddr, FreeBytes: -1}
+func (n *Node) askLeaderToHeal(ctx context.Context, index uint64, point fsm.Point) *healResult {
+	req := &healArgs{Index: index, Point: point, PeerAddr: n.cfg.PeerAddr, FreeBytes: -1}
 	if disk := n.cfg.Host.Space(n.cfg.Dir); disk.Limit > 0 {
 		req.FreeBytes = max(disk.Limit-disk.Used, 0)
 	}
 	if n.group != nil && n.group.IsLeader() {
 		return n.members.answerHeal(ctx, n.ID(), req)
 	}
-	patient := func(ctx context.Context, id string, req controlRequest) (controlAnswer, error) {
-		return n.askWithin(ctx, adminTimeout, id, req)
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for a := range askAll(ctx, patient, n.others(), controlRequest{Op: opHeal, Heal: req}) {
-		if a.err == nil && a.Heal != nil && a.ClusterID == n.ClusterID() {
-			return a.Heal
+	for r := range askAll(ctx, n.sendWithin(adminTimeout), n.others(), healRequest{Heal: req}) {
+		if r.err == nil && r.answer.Heal != nil && r.answer.ClusterID == n.ClusterID() {
+			return r.answer.Heal
 		}
 	}
 	return nil

@@ -56,7 +56,7 @@ func (n *Node) Health(ctx context.Context) (Health, error) {
 	if !ok {
 		return Health{}, ErrNoLeader
 	}
-	a, err := n.askWithin(ctx, 2*controlTimeout, id, controlRequest{Op: opHealth})
+	a, err := ask(ctx, n.sendWithin(2*controlTimeout), id, healthRequest{})
 	switch {
 	case err != nil:
 		return Health{}, fmt.Errorf("%w: %s: %w", ErrNoLeader, datadir.NameOf(id), err)
@@ -153,25 +153,25 @@ func (h *Health) String() string {
 type census struct {
 	self    string
 	servers []raft.Server
-	applied uint64                   // the last entry that this node had applied before it asked the others
-	answers map[string]controlAnswer // of the nodes that answered, including this one
-	lacks   map[string]int64         // for each of these nodes, the bytes of log that it has not applied
+	applied uint64                 // the last entry that this node had applied before it asked the others
+	answers map[string]stateAnswer // of the nodes that answered, including this one
+	lacks   map[string]int64       // for each of these nodes, the bytes of log that it has not applied
 }
 
 // examine asks all members for their state.
 func (s *raftInstance) examine(ctx context.Context) *census {
 	c := &census{
 		self: s.group.nodeID, servers: s.servers(),
-		applied: s.raft.AppliedIndex(), answers: map[string]controlAnswer{}, lacks: map[string]int64{},
+		applied: s.raft.AppliedIndex(), answers: map[string]stateAnswer{}, lacks: map[string]int64{},
 	}
 	var ids []string
 	for _, server := range c.servers {
 		ids = append(ids, string(server.ID))
 	}
-	for a := range askAll(ctx, s.group.ask, ids, controlRequest{Op: opState}) {
-		if a.err == nil {
-			c.answers[a.id] = a.controlAnswer
-			c.lacks[a.id] = s.group.store.LogBytes(a.LastIndex+entriesOnTheirWay+1, c.applied)
+	for r := range askAll(ctx, s.group.send, ids, stateRequest{}) {
+		if r.err == nil {
+			c.answers[r.id] = r.answer
+			c.lacks[r.id] = s.group.store.LogBytes(r.answer.LastIndex+entriesOnTheirWay+1, c.applied)
 		}
 	}
 	return c

@@ -19,7 +19,7 @@ import (
 // text describes one node: "" is healthy, "-" does not answer, "behind" lacks many entries, "large"
 // lacks a few large ones, and "full" has a full disk. An "s" in front makes the node a standby.
 func censusOf(others ...string) *census {
-	c := &census{self: "n1", applied: 10000, servers: []raft.Server{saferaft.Voter("n1")}, answers: map[string]controlAnswer{"n1": {LastIndex: 10000}}}
+	c := &census{self: "n1", applied: 10000, servers: []raft.Server{saferaft.Voter("n1")}, answers: map[string]stateAnswer{"n1": {LastIndex: 10000}}}
 	for i, text := range others {
 		server := saferaft.Voter("n" + string(rune('2'+i)))
 		text, standby := strings.CutPrefix(text, "s")
@@ -30,14 +30,14 @@ func censusOf(others ...string) *census {
 		switch text {
 		case "-":
 		case "behind":
-			c.answers[string(server.ID)] = controlAnswer{LastIndex: 2069}
+			c.answers[string(server.ID)] = stateAnswer{LastIndex: 2069}
 		case "large": // it lacks few entries, but they have large values
-			c.answers[string(server.ID)] = controlAnswer{LastIndex: 9950}
+			c.answers[string(server.ID)] = stateAnswer{LastIndex: 9950}
 			c.lacks = map[string]int64{string(server.ID): 200 << 20}
 		case "full":
-			c.answers[string(server.ID)] = controlAnswer{LastIndex: 10000, Impaired: "its disk is full"}
+			c.answers[string(server.ID)] = stateAnswer{LastIndex: 10000, Impaired: "its disk is full"}
 		default:
-			c.answers[string(server.ID)] = controlAnswer{LastIndex: 9990}
+			c.answers[string(server.ID)] = stateAnswer{LastIndex: 9990}
 		}
 	}
 	return c
@@ -83,7 +83,7 @@ func TestEveryNodeTellsTheHealth(t *testing.T) {
 	if clustertest.RanInVirtualTime(t, TestEveryNodeTellsTheHealth) {
 		return
 	}
-	var change atomic.Pointer[func(op string, a *controlAnswer)]
+	var change atomic.Pointer[func(op string, a answerFields)]
 	c, leader, dead, _ := threeNodes(t, func(cfg *Config) { cfg.Peers = answers{cfg.Peers, &change} })
 	c.kill(dead)
 	for _, n := range c.running() {
@@ -92,7 +92,7 @@ func TestEveryNodeTellsTheHealth(t *testing.T) {
 			t.Errorf("%s says %v, %v", n.id, &h, err)
 		}
 	}
-	later := func(_ string, a *controlAnswer) { a.Term++ }
+	later := func(_ string, a answerFields) { a["term"] = []byte("1000") }
 	change.Store(&later)
 	if h, err := leader.Health(t.Context()); err == nil {
 		t.Errorf("the others have elected a new leader, and the old one says %v", &h)

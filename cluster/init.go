@@ -146,7 +146,7 @@ func (b *bootstrapper) proposeAll(ctx context.Context, nodes int) error {
 	// A node that has agreed cannot join a cluster until it has withdrawn. So nobody agrees to a
 	// set that is known to fail.
 	for _, id := range others {
-		a, err := b.ask(ctx, id, controlRequest{Op: opFresh})
+		a, err := ask(ctx, b.send, id, freshRequest{})
 		if err != nil {
 			return fmt.Errorf("ask %s: %w", datadir.NameOf(id), err)
 		}

@@ -69,7 +69,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	s := &raftInstance{
-		group: g, disks: disks{asking: map[string]bool{}, last: map[string]answerOf{}},
+		group: g, disks: disks{asking: map[string]bool{}, last: map[string]reply[stateAnswer]{}},
 		changing: semaphore.NewWeighted(1), transferring: semaphore.NewWeighted(1), shutDown: make(chan struct{}),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())

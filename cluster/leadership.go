@@ -194,9 +194,9 @@ const transferLook = 10 * time.Millisecond
 func (s *raftInstance) successor(ctx context.Context, candidates []string) (string, error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, transferLook) {
 		index, term := s.group.logEnd()
-		for a := range askAll(ctx, s.group.ask, candidates, controlRequest{Op: opHolds, Index: index, Term: term}) {
-			if a.err == nil && a.OK {
-				return a.id, nil
+		for r := range askAll(ctx, s.group.send, candidates, holdsRequest{Index: index, Term: term}) {
+			if r.err == nil && r.answer.OK {
+				return r.id, nil
 			}
 		}
 		if len(candidates) == 0 || !wait.For(ctx, pause) {

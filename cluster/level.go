@@ -72,7 +72,7 @@ func (l *levels) check() error {
 }
 
 // promise answers the leader's request to promise a level.
-func (l *levels) promise(level int, a *controlAnswer) error {
+func (l *levels) promise(level int, a *answerHead) error {
 	if level > l.supported() {
 		a.refuse("it supports only level %d", l.supported())
 		return nil
@@ -126,12 +126,12 @@ func (l *levels) try(ctx context.Context, s *raftInstance, term uint64) error {
 	if err := l.noStray(); err != nil {
 		return err
 	}
-	for a := range askAll(ctx, l.group.ask, members, controlRequest{Op: opPromise, Level: level}) {
-		if a.err != nil {
-			return fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(a.id), shortReason(a.err))
+	for r := range askAll(ctx, l.group.send, members, promiseRequest{Level: level}) {
+		if r.err != nil {
+			return fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(r.id), shortReason(r.err))
 		}
-		if !a.OK {
-			return fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(a.id), a.Reason)
+		if !r.answer.OK {
+			return fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(r.id), r.answer.Reason)
 		}
 	}
 	return l.commit(ctx, s, term, level)
@@ -239,10 +239,10 @@ func (n *Node) NeedLevel(ctx context.Context, level int) error { return n.levels
 
 func (l *levels) await(ctx context.Context, level int) error {
 	for int(l.reached.Load()) < level {
-		a := controlAnswer{Level: l.group.Level()}
+		a := stateAnswer{Level: l.group.Level()}
 		if leader, _, _, ok := l.group.Leader(); ok && a.Level < level {
 			var err error
-			if a, err = l.group.ask(ctx, leader, controlRequest{Op: opState}); err == nil && a.MaxLevel < level && a.LevelWaits == "" {
+			if a, err = ask(ctx, l.group.send, leader, stateRequest{}); err == nil && a.MaxLevel < level && a.LevelWaits == "" {
 				a.LevelWaits = holdsLevel(datadir.NameOf(leader), a.MaxLevel)
 			}
 		}

@@ -148,19 +148,16 @@ func (w *witness) of(id string) datadir.Mark {
 	return w.marks[id]
 }
 
-// judgeRelease corrects the answer of a node whose directory is from before healingLevel. A node
-// tells marks only after it has promised that level, and from then on it supports the level.
-func (w *witness) judgeRelease(id string, a *controlAnswer) {
-	if a.MaxLevel >= healingLevel || a.Disk != nil || w.of(id) == (datadir.Mark{}) {
-		return
+// judgeRelease returns the fault of a node whose directory is from before healingLevel, or nil. The
+// node cannot know that fault itself. A node tells marks only after it has promised that level, and
+// from then on it supports the level.
+func (w *witness) judgeRelease(id string, maxLevel int) *DiskState {
+	if maxLevel >= healingLevel || w.of(id) == (datadir.Mark{}) {
+		return nil
 	}
-	a.Disk = &DiskState{
+	return &DiskState{
 		Fault: datadir.SetBack, Detail: fmt.Sprintf("it is from before feature level %d", healingLevel),
 		Stage: StageManual, Waits: "start it with a version as new as that of the other nodes, and without --max-level",
-	}
-	a.Sidelined, a.Impaired = true, faultText(a.Disk.Fault, a.Disk.Detail)
-	if st := a.Status; st != nil {
-		st.Ready, st.Disk, st.Problem = false, a.Disk, a.Disk.String()
 	}
 }
 
@@ -205,7 +202,7 @@ func (n *Node) Meet(ctx context.Context, id string) error {
 }
 
 func (g *Group) meet(ctx context.Context, id string) error {
-	a, err := g.ask(ctx, id, controlRequest{Op: opState})
+	a, err := ask(ctx, g.send, id, stateRequest{})
 	if err == nil && a.Sidelined {
 		err = fmt.Errorf("%s takes no part in the cluster: %s", datadir.NameOf(id), a.Impaired)
 	}

@@ -13,9 +13,10 @@ import (
 func TestVoteOfANodeThatALaterVoterExposesWinsNoElection(t *testing.T) {
 	carried := false
 	g := &Group{cfg: Config{MaxLevel: healingLevel}}
-	g.ask = func(_ context.Context, id string, _ controlRequest) (controlAnswer, error) {
+	g.send = func(_ context.Context, id string, x exchange) error {
 		carried = carried || id == "witness"
-		return controlAnswer{Sidelined: id == "restored" && carried}, nil
+		x.answer.(*stateAnswer).Sidelined = id == "restored" && carried
+		return nil
 	}
 	var servers []raft.Server
 	for _, id := range []string{"candidate", "restored", "witness", "down", "away"} {
@@ -37,8 +38,9 @@ func TestVoteOfANodeThatALaterVoterExposesWinsNoElection(t *testing.T) {
 // A virtual machine that was set back with its memory may vote over a connection that was idle.
 func TestVoteOverAnOldConnectionDoesNotCountUnchecked(t *testing.T) {
 	g := &Group{cfg: Config{MaxLevel: healingLevel}}
-	g.ask = func(_ context.Context, id string, _ controlRequest) (controlAnswer, error) {
-		return controlAnswer{Sidelined: id == "restored"}, nil
+	g.send = func(_ context.Context, id string, x exchange) error {
+		x.answer.(*stateAnswer).Sidelined = id == "restored"
+		return nil
 	}
 	s := &raftInstance{group: g, ctx: t.Context(), transport: &saferaft.Transport{}}
 	s.transport.Replicated.SetNow()

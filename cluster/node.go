@@ -126,7 +126,7 @@ func openNode(cfg Config) (*Node, error) {
 	}
 	n.group, err = openGroup(n.cfg, groupParts{
 		dir: datadir.Group(cfg.Dir), nodeID: n.ID(), witness: &n.witness, peers: &n.peers,
-		identity: n.identity, addrs: n.addrs, fatal: n.stop, ask: n.ask, elected: n.wake,
+		identity: n.identity, addrs: n.addrs, fatal: n.stop, send: n.send, elected: n.wake,
 	})
 	if err != nil {
 		n.cancel()
@@ -148,7 +148,7 @@ func (n *Node) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
 		self: n.ID(), zone: n.cfg.Zone, expect: n.cfg.BootstrapExpect, identity: n.identity,
 		unseen:  func() int { return len(n.gossip.Silent(n.cfg.Join)) },
-		members: n.addrs.Alive, met: n.addrs.InCluster, ask: n.ask, found: n.group.bootstrap, log: n.log,
+		members: n.addrs.Alive, met: n.addrs.InCluster, send: n.send, found: n.group.bootstrap, log: n.log,
 	}
 }
 

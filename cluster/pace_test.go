@@ -68,8 +68,8 @@ func TestLeaderStaysBesideOlderNodesThatAreAsSlow(t *testing.T) {
 		return
 	}
 	var disks faultyDisks
-	var change atomic.Pointer[func(string, *controlAnswer)]
-	change.Store(new(func(_ string, a *controlAnswer) { a.Syncs = saferaft.SyncTimes{} }))
+	var change atomic.Pointer[func(string, answerFields)]
+	change.Store(new(func(_ string, a answerFields) { delete(a, "syncs") }))
 	c, leader, _, _ := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Peers = answers{cfg.Peers, &change} })
 	disks.slowDown(100*time.Millisecond, c.running()...)
 	for began := time.Now(); time.Since(began) < 2*slowerTime; {

@@ -102,25 +102,26 @@ func (p *Patient) Wait(ctx context.Context) (datadir.Healing, error) {
 
 // HandleControl answers the questions for the node's state.
 func (p *Patient) HandleControl(_ context.Context, from string, data []byte) ([]byte, error) {
-	var req controlRequest
-	if err := json.Unmarshal(data, &req); err != nil {
-		return nil, fmt.Errorf("control message from %q is not understood: %w", from, err)
+	req, err := decodeEnvelope(from, data)
+	if err != nil {
+		return nil, err
 	}
 	n, disk := p.node, p.State()
 	id := n.identity.Get()
-	a := controlAnswer{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, Sidelined: true, MaxLevel: max(n.cfg.MaxLevel, id.Format)}
+	head := answerHead{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, MaxLevel: max(n.cfg.MaxLevel, id.Format)}
+	report, impaired := nodeReport{Sidelined: true}, faultText(disk.Fault, disk.Detail)
 	switch req.Op {
-	case opState, opLog:
-		a.Impaired, a.Disk = faultText(disk.Fault, disk.Detail), disk
+	case opState:
+		return json.Marshal(stateAnswer{answerHead: head, nodeReport: report, Impaired: impaired, Disk: disk})
+	case opLog:
+		return json.Marshal(logAnswer{answerHead: head, Sidelined: true, Impaired: impaired, Disk: disk})
 	case opStatus:
-		a.Status = &Status{
+		return json.Marshal(statusAnswer{answerHead: head, nodeReport: report, Status: &Status{
 			ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
-			Version: n.cfg.Version, ClusterID: id.ClusterID, LastContactMS: -1, MaxLevel: a.MaxLevel, Problem: disk.String(), Disk: disk,
-		}
-	default:
-		return nil, errors.New(faultText(p.fault, p.detail))
+			Version: n.cfg.Version, ClusterID: id.ClusterID, LastContactMS: -1, MaxLevel: head.MaxLevel, Problem: disk.String(), Disk: disk,
+		}})
 	}
-	return json.Marshal(a)
+	return nil, errors.New(faultText(p.fault, p.detail))
 }
 
 // Close leaves gossip.

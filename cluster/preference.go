@@ -105,7 +105,7 @@ func (m *membership) wouldStay(ctx context.Context, s *raftInstance, id string) 
 	if c.problem(id, m.cfg.Limits.CatchUpEntries) != "" || c.answers[id].Disk.Troubled() || m.group.speeds().muchSlower(id) {
 		return false
 	}
-	a, err := m.group.ask(ctx, id, controlRequest{Op: opReach})
+	a, err := ask(ctx, m.group.send, id, reachRequest{})
 	return err == nil && a.Impaired == "" && 1+len(a.Reached) >= quorumOf(len(c.voters("")))
 }
 
@@ -137,9 +137,9 @@ func (s *raftInstance) preferredHeir(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.Timing.Heartbeat)
 	defer cancel()
 	applied := s.raft.AppliedIndex()
-	for a := range askAll(ctx, g.ask, ids, controlRequest{Op: opState}) {
-		if a.err == nil && a.Impaired == "" && a.LastIndex+g.cfg.Limits.CatchUpEntries >= applied {
-			return a.id
+	for r := range askAll(ctx, g.send, ids, stateRequest{}) {
+		if r.err == nil && r.answer.Impaired == "" && r.answer.LastIndex+g.cfg.Limits.CatchUpEntries >= applied {
+			return r.id
 		}
 	}
 	return ""

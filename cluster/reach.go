@@ -92,9 +92,9 @@ func (s *raftInstance) watchCallers() {
 			continue
 		}
 		successor := ""
-		for a := range askAll(s.ctx, g.ask, others, controlRequest{Op: opReach}) {
-			if a.err == nil && a.Impaired == "" && 1+len(a.Reached) >= quorum && !slices.Contains(a.Reached, g.nodeID) {
-				successor = a.id
+		for r := range askAll(s.ctx, g.send, others, reachRequest{}) {
+			if r.err == nil && r.answer.Impaired == "" && 1+len(r.answer.Reached) >= quorum && !slices.Contains(r.answer.Reached, g.nodeID) {
+				successor = r.id
 			}
 		}
 		if successor != "" && 1+s.callers.count(others) < quorum { // the question has made them call
@@ -106,20 +106,15 @@ func (s *raftInstance) watchCallers() {
 	}
 }
 
-// answerReach answers opReach.
-func (n *Node) answerReach(ctx context.Context) (controlAnswer, error) {
-	s := n.group.instance()
-	if s == nil {
-		return controlAnswer{}, errRestart
-	}
+// reachedVoters calls the other voters, and returns those that answer.
+func (s *raftInstance) reachedVoters(ctx context.Context) (reached []string) {
 	ctx, cancel := context.WithTimeout(ctx, reachLook)
 	defer cancel()
-	answer := controlAnswer{ClusterID: n.ClusterID(), OK: true, Impaired: s.failover.cannotLead()}
 	others, _ := s.voters()
-	for a := range askAll(ctx, n.group.ask, others, controlRequest{Op: opState}) {
-		if a.err == nil {
-			answer.Reached = append(answer.Reached, a.id)
+	for r := range askAll(ctx, s.group.send, others, stateRequest{}) {
+		if r.err == nil {
+			reached = append(reached, r.id)
 		}
 	}
-	return answer, nil
+	return reached
 }

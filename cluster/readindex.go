@@ -112,14 +112,14 @@ func (r *reads) askForReads() (readIndex, error) {
 	// To hear of each commit at once costs the leader a message, so only a node whose reads would
 	// wait for commits asks for that.
 	prompt := r.group.steady.Now()-time.Duration(r.lagged.Load()) < promptTime
-	a, err := r.askAndCheckQuorum(ctx, controlRequest{Op: opReadIndex, Waiting: prompt})
+	a, err := r.askAndCheckQuorum(ctx, readIndexRequest{Waiting: prompt})
 	r.answers.Store(err == nil)
 	return readIndex{a.LastIndex, a.Now, prompt}, err
 }
 
 // askAndCheckQuorum asks for a read index, and saves the leader its round if it can. A leader with
 // a lease runs none anyway.
-func (r *reads) askAndCheckQuorum(ctx context.Context, req controlRequest) (controlAnswer, error) {
+func (r *reads) askAndCheckQuorum(ctx context.Context, req readIndexRequest) (readIndexAnswer, error) {
 	g := r.group
 	leader, _, _, _ := g.Leader()
 	s, began := g.instance(), time.Now()

@@ -77,42 +77,41 @@ func (r *reads) catchUp(ctx context.Context) error {
 
 func (r *reads) index(ctx context.Context) (uint64, error) {
 	leader, _, _, _ := r.group.Leader()
-	a, err := r.ask(ctx, leader, controlRequest{Op: opReadIndex, Waiting: r.group.feed.InUse(), Everyone: wait.AllNodes(ctx)})
+	a, err := r.ask(ctx, leader, readIndexRequest{Waiting: r.group.feed.InUse(), Everyone: wait.AllNodes(ctx)})
 	return a.LastIndex, err
 }
 
 // ask asks the node with this id, which is empty if no leader is known.
-func (r *reads) ask(ctx context.Context, id string, req controlRequest) (controlAnswer, error) {
+func (r *reads) ask(ctx context.Context, id string, req readIndexRequest) (readIndexAnswer, error) {
 	if id == "" {
-		return controlAnswer{}, ErrNoLeader
+		return readIndexAnswer{}, ErrNoLeader
 	}
-	a, err := r.group.ask(ctx, id, req)
+	a, err := ask(ctx, r.group.send, id, req)
 	switch {
 	case err != nil:
-		return controlAnswer{}, fmt.Errorf("%w: %w", ErrNotConfirmed, err)
+		return readIndexAnswer{}, fmt.Errorf("%w: %w", ErrNotConfirmed, err)
 	case a.ClusterID != r.group.clusterID():
-		return controlAnswer{}, fmt.Errorf("%w: %s is of cluster %q", ErrNotConfirmed, id, a.ClusterID)
+		return readIndexAnswer{}, fmt.Errorf("%w: %s is of cluster %q", ErrNotConfirmed, id, a.ClusterID)
 	case !a.OK:
-		return controlAnswer{}, fmt.Errorf("%w: %s: %s", ErrNotConfirmed, id, a.Reason)
+		return readIndexAnswer{}, fmt.Errorf("%w: %s: %s", ErrNotConfirmed, id, a.Reason)
 	}
 	return a, nil
 }
 
 // answerReadIndex tells a follower which entry it must apply to be up to date.
-func (n *Node) answerReadIndex(ctx context.Context, claim *confirm.Claim) (controlAnswer, error) {
-	a := controlAnswer{ClusterID: n.ClusterID(), OK: true}
+func (n *Node) answerReadIndex(ctx context.Context, claim *confirm.Claim, a *readIndexAnswer) error {
 	if held := n.group.Lease(ctx); held == nil || !held() {
 		var err error
 		if a.Unconfirmed, err = n.group.confirmUnless(ctx, claim); err != nil {
 			a.refuse("%v", err)
-			return a, nil
+			return nil
 		}
 	}
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	if n.closed.Load() {
-		return a, ErrClosed
+		return ErrClosed
 	}
 	a.LastIndex, a.Now = n.group.AppliedIndex(), n.group.store.Now()
-	return a, nil
+	return nil
 }

@@ -108,7 +108,7 @@ func (r replicas) Follows(leader string, term uint64) bool {
 
 // Holds asks a node whether its log has an entry, and what the node's current term is.
 func (r replicas) Holds(id string, index, term uint64) (held bool, now uint64) {
-	a, err := r.ask(r.ctx, id, controlRequest{Op: opHolds, Index: index, Term: term})
+	a, err := ask(r.ctx, r.send, id, holdsRequest{Index: index, Term: term})
 	return err == nil && a.OK, a.Term
 }
 

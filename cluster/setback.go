@@ -174,13 +174,13 @@ func (n *Node) reviewPardon(ctx context.Context) {
 
 // outdated answers the leader, which has found that this node's directory is from an earlier life
 // of the node: from before it joined, or from before it was healed.
-func (n *Node) outdated(req *controlRequest, a *controlAnswer) error {
+func (n *Node) outdated(from string, req outdatedRequest, a *answerHead) error {
 	id := n.identity.Get()
 	if req.ClusterID == "" || cmp.Or(id.ClusterID, req.ClusterID) != req.ClusterID {
 		a.refuse("it belongs to cluster %q", id.ClusterID)
 		return nil
 	}
-	n.group.noteSetBack(^uint64(0), req.Reason, []string{req.From})
+	n.group.noteSetBack(^uint64(0), req.Reason, []string{from})
 	// With the cluster id, the node would take part. So one write saves both.
 	return n.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID == "" {

@@ -15,7 +15,7 @@ func TestAgeIsNeverLessThanItIs(t *testing.T) {
 	if clustertest.RanInVirtualTime(t, TestAgeIsNeverLessThanItIs) {
 		return
 	}
-	var change atomic.Pointer[func(op string, a *controlAnswer)]
+	var change atomic.Pointer[func(op string, a answerFields)]
 	c, leader, follower, _ := threeNodes(t, func(cfg *Config) { cfg.Peers = answers{cfg.Peers, &change} })
 	if _, known := follower.Age(); known {
 		t.Error("the age is known before anybody has asked")
@@ -50,7 +50,7 @@ func TestAgeIsNeverLessThanItIs(t *testing.T) {
 		t.Error("the age was never known")
 	}
 
-	change.Store(new(func(_ string, a *controlAnswer) { a.ClusterID = "x" }))
+	change.Store(new(func(_ string, a answerFields) { a["cluster_id"] = []byte(`"x"`) }))
 	if err := follower.Freshen(t.Context()); err == nil {
 		t.Error("it is fresh by the word of another cluster")
 	}
@@ -61,7 +61,7 @@ func TestAgeIsNeverLessThanItIs(t *testing.T) {
 	leader.conns.redirect(follower.peerAddr, "127.0.0.1:1")
 	leader.conns.drop()
 	var written time.Time
-	change.Store(new(func(op string, _ *controlAnswer) {
+	change.Store(new(func(op string, _ answerFields) {
 		if op == opReadIndex && written.IsZero() {
 			c.write("k", "late")
 			written = time.Now()
@@ -83,7 +83,7 @@ func TestLeaderThatIsCutOffKnowsNoAge(t *testing.T) {
 	}
 	c, lone, _, _ := threeNodes(t, nil)
 	c.isolate(lone, true)
-	if a, err := lone.answerReadIndex(t.Context(), nil); err != nil || a.OK {
+	if a, err := ask(t.Context(), lone.send, lone.ID(), readIndexRequest{}); err != nil || a.OK {
 		t.Errorf("a follower that it still reaches would be told %+v, %v", a, err)
 	}
 	if err := lone.Freshen(t.Context()); err == nil {

@@ -200,18 +200,18 @@ func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 	var wg sync.WaitGroup
 	var noHealth error
 	wg.Go(func() { out.Health, noHealth = n.Health(ctx) })
-	for a := range askAll(ctx, n.ask, slices.Collect(maps.Keys(nodes)), controlRequest{Op: opStatus}) {
-		m := n.addrs.Get(a.id)
+	for r := range askAll(ctx, n.send, slices.Collect(maps.Keys(nodes)), statusRequest{}) {
+		m := n.addrs.Get(r.id)
 		st := Status{
-			ID: datadir.NameOf(a.id), RaftID: a.id, Role: RoleUnreachable, Zone: m.Zone, LastContactMS: -1,
+			ID: datadir.NameOf(r.id), RaftID: r.id, Role: RoleUnreachable, Zone: m.Zone, LastContactMS: -1,
 			RespAddr: m.RespAddr, HTTPAddr: m.HTTPAddr, PeerAddr: m.PeerAddr, Version: m.Version, ClusterID: m.ClusterID,
 		}
-		if a.Status != nil {
-			st = *a.Status
-		} else if a.err != nil {
-			st.Problem = "does not answer: " + shortReason(a.err)
+		if r.answer.Status != nil {
+			st = *r.answer.Status
+		} else if r.err != nil {
+			st.Problem = "does not answer: " + shortReason(r.err)
 			if s := n.group.instance(); s != nil {
-				s.callers.endWait(a.id)
+				s.callers.endWait(r.id)
 			}
 		}
 		out.Nodes = append(out.Nodes, st)

@@ -38,7 +38,7 @@ func (m *membership) heals() bool {
 }
 
 // answerHeal answers opHeal. It returns nil if this node does not lead.
-func (m *membership) answerHeal(ctx context.Context, id string, req *healRequest) *healAnswer {
+func (m *membership) answerHeal(ctx context.Context, id string, req *healArgs) *healResult {
 	s := m.group.instance()
 	if req == nil || s == nil || !m.group.IsLeader() {
 		return nil
@@ -60,9 +60,9 @@ func (m *membership) answerHeal(ctx context.Context, id string, req *healRequest
 	switch {
 	case t.Node.Writes == triage.More:
 	case !found:
-		return &healAnswer{Removed: true, Refusal: "it was removed from its cluster"}
+		return &healResult{Removed: true, Refusal: "it was removed from its cluster"}
 	case answers && (old != id || !state.Disk.Troubled()):
-		return &healAnswer{Refusal: "another process runs as " + datadir.NameOf(id), Advice: "Stop one of the two"}
+		return &healResult{Refusal: "another process runs as " + datadir.NameOf(id), Advice: "Stop one of the two"}
 	case !m.heals():
 		t.Obstacle = "the leader runs with --manual-repair"
 	case old != id && m.group.addrs.Get(old).PeerAddr != req.PeerAddr && !m.waited(id):
@@ -75,11 +75,11 @@ func (m *membership) answerHeal(ctx context.Context, id string, req *healRequest
 	case triage.Heal:
 		m.granted, m.grantedAt = datadir.NameOf(id), time.Now()
 		m.log.Warn("a node cannot rely on its data directory, and gets the data again", "member", id)
-		return &healAnswer{Replaces: old, Bytes: bytes, Keep: step.KeepFiles}
+		return &healResult{Replaces: old, Bytes: bytes, Keep: step.KeepFiles}
 	case triage.Wait:
-		return &healAnswer{Waits: step.Reason, Advice: step.Advice, Command: step.Command}
+		return &healResult{Waits: step.Reason, Advice: step.Advice, Command: step.Command}
 	}
-	return &healAnswer{Refusal: step.Reason, Advice: step.Advice, Command: step.Command, LastCopy: step.Action == triage.Keep}
+	return &healResult{Refusal: step.Reason, Advice: step.Advice, Command: step.Command, LastCopy: step.Action == triage.Keep}
 }
 
 // describe returns what the leader knows about each member. A member counts only if it has applied
@@ -87,11 +87,8 @@ func (m *membership) answerHeal(ctx context.Context, id string, req *healRequest
 func (m *membership) describe(c *census, index uint64) (members []triage.Member) {
 	for _, server := range c.servers {
 		id := string(server.ID)
-		member := describe(m.group.addrs, id, nil)
 		a, answers := c.answers[id]
-		if answers {
-			member = describe(m.group.addrs, id, &a)
-		}
+		member := describe(m.group.addrs, id, answers, a.Disk)
 		member.Voter, member.Replica, member.Votes = server.Suffrage == raft.Voter, m.group.neverVotes(id), c.stores(id) && a.LastIndex >= index
 		member.Healing = member.Healing || datadir.NameOf(id) == m.granted && time.Since(m.grantedAt) < grantTime
 		members = append(members, member)
@@ -116,7 +113,7 @@ func (m *membership) waited(id string) bool {
 // one describes the wait. If the member runs, both are nil.
 //
 // The new node has nothing to give up, so it need not wait for the other members.
-func (m *membership) succeeds(ctx context.Context, node gossip.Member, a *controlAnswer, old string) (*datadir.Healing, *DiskState) {
+func (m *membership) succeeds(ctx context.Context, node gossip.Member, a *stateAnswer, old string) (*datadir.Healing, *DiskState) {
 	if !m.heals() || !m.silent(ctx, old) {
 		delete(m.claims, node.ID)
 		return nil, nil
@@ -129,7 +126,7 @@ func (m *membership) succeeds(ctx context.Context, node gossip.Member, a *contro
 }
 
 func (m *membership) silent(ctx context.Context, id string) bool {
-	_, err := m.group.ask(ctx, id, controlRequest{Op: opState})
+	_, err := ask(ctx, m.group.send, id, stateRequest{})
 	return err != nil && ctx.Err() == nil
 }
 
@@ -140,7 +137,7 @@ func (m *membership) superseded(ctx context.Context, s *raftInstance, id string)
 	if !taken || !m.heals() {
 		return false
 	}
-	_, err := m.group.ask(ctx, string(heir.ID), controlRequest{Op: opState})
+	_, err := ask(ctx, m.group.send, string(heir.ID), stateRequest{})
 	return err != nil // also if ctx has ended: to be told of a removal is final
 }
 

@@ -70,15 +70,15 @@ func (g *Group) reportLog() *logReport {
 
 // survey asks all nodes that this one knows about their logs, and decides.
 func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
-	answers, ids := map[string]*controlAnswer{}, n.others()
+	answers, ids := map[string]*logAnswer{}, n.others()
 	if n.group != nil {
 		ids = append(ids, n.ID())
 	} else {
-		answers[n.ID()] = &controlAnswer{Disk: &DiskState{Fault: c.Node.Fault}}
+		answers[n.ID()] = &logAnswer{Disk: &DiskState{Fault: c.Node.Fault}}
 	}
-	for a := range askAll(ctx, n.ask, ids, controlRequest{Op: opLog}) {
-		if a.err == nil && a.ClusterID == n.ClusterID() {
-			answers[a.id] = &a.controlAnswer
+	for r := range askAll(ctx, n.send, ids, logRequest{}) {
+		if r.err == nil && r.answer.ClusterID == n.ClusterID() {
+			answers[r.id] = &r.answer
 		}
 	}
 	chosen, best, remembered := "", &logReport{}, slices.Sorted(maps.Keys(answers))
@@ -107,7 +107,11 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 		if !answered && !slices.Contains(best.Members, id) && slices.ContainsFunc(best.Members, heir) {
 			continue // it has healed, and answers under its new id
 		}
-		m := describe(n.addrs, id, a)
+		var disk *DiskState
+		if answered {
+			disk = a.Disk
+		}
+		m := describe(n.addrs, id, answered, disk)
 		if m.Voter = slices.Contains(best.Voters, id); answered && a.Log != nil {
 			m.Manual, m.Votes = a.Log.Manual, !a.Log.Pardoned && (m.Fault == "" || m.Fault == datadir.Damaged)
 			m.Writes = n.compareLogs(ctx, chosen, best, a.Log)
@@ -132,26 +136,26 @@ func (n *Node) compareLogs(ctx context.Context, chosen string, best, other *logR
 	case other == best || other.Applied == 0:
 		return triage.Contained
 	}
-	a, err := n.ask(ctx, chosen, controlRequest{Op: opCompare, Index: other.Applied})
+	a, err := ask(ctx, n.send, chosen, compareRequest{Index: other.Applied})
 	if err != nil {
 		return triage.Unknown
 	}
 	return contains(a.Point, other.Applied, other.Point)
 }
 
-// describe returns what a member has said about its directory. Its answer is nil if it was silent.
-func describe(addrs *gossip.Book, id string, a *controlAnswer) triage.Member {
-	m := triage.Member{ID: id, Answers: a != nil}
+// describe returns what a member has said about its directory, if it has answered.
+func describe(addrs *gossip.Book, id string, answered bool, disk *DiskState) triage.Member {
+	m := triage.Member{ID: id, Answers: answered}
 	switch {
-	case a == nil:
+	case !answered:
 		m.Replaced = slices.ContainsFunc(addrs.Alive(), func(node gossip.Member) bool {
 			return node.ID != id && datadir.NameOf(node.ID) == datadir.NameOf(id)
 		})
-	case !a.Disk.Troubled():
-	case a.Disk.Stage == StageCopying:
+	case !disk.Troubled():
+	case disk.Stage == StageCopying:
 		m.Healing = true
 	default:
-		m.Fault, m.Stuck = a.Disk.Fault, a.Disk.Stage == StageManual
+		m.Fault, m.Stuck = disk.Fault, disk.Stage == StageManual
 	}
 	return m
 }

@@ -131,7 +131,7 @@ func (s *raftInstance) askClocks(ctx context.Context, timeout time.Duration, eno
 				if id == s.group.nodeID {
 					return own.Read(), nil
 				}
-				a, err := s.group.ask(ctx, id, controlRequest{Op: opState, Time: own.Read().Cluster})
+				a, err := ask(ctx, s.group.send, id, stateRequest{Time: own.Read().Cluster})
 				s.group.steady.Look()
 				return a.Clocks, err
 			})

@@ -15,15 +15,15 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// traceRequest is the argument of opTrace. It begins a trace, or ends it and asks for its result.
-type traceRequest struct {
+// traceArgs is the argument of opTrace. It begins a trace, or ends it and asks for its result.
+type traceArgs struct {
 	Key   []byte `json:"key"`
 	End   bool   `json:"end,omitempty"`
 	Index uint64 `json:"index,omitempty"` // End: the entry; 0 asks the leader for the whole report
 }
 
-// traceAnswer has the leader's report, or the time that a follower needed to store the entry.
-type traceAnswer struct {
+// traceResult has the leader's report, or the time that a follower needed to store the entry.
+type traceResult struct {
 	Report   trace.Report `json:"report,omitzero"`
 	StoredUS int64        `json:"stored_us,omitempty"`
 }
@@ -47,9 +47,9 @@ func (n *Node) StartTrace(ctx context.Context, key []byte) error {
 		ids = append(ids, string(server.ID))
 	}
 	var err error
-	for a := range askAll(ctx, n.ask, ids, controlRequest{Op: opTrace, Trace: &traceRequest{Key: key}}) {
-		if a.err != nil && a.id == leader {
-			err = fmt.Errorf("%w: %s: %w", ErrNoLeader, datadir.NameOf(leader), a.err)
+	for r := range askAll(ctx, n.send, ids, traceRequest{Trace: &traceArgs{Key: key}}) {
+		if r.err != nil && r.id == leader {
+			err = fmt.Errorf("%w: %s: %w", ErrNoLeader, datadir.NameOf(leader), r.err)
 		}
 	}
 	return err
@@ -64,7 +64,7 @@ func (n *Node) EndTrace(ctx context.Context, key []byte) (trace.Report, error) {
 	if err := n.NeedLevel(ctx, 1); err != nil {
 		return trace.Report{}, err
 	}
-	a, err := n.askWithin(ctx, stragglerWait+controlTimeout, leader, controlRequest{Op: opTrace, Trace: &traceRequest{Key: key, End: true}})
+	a, err := ask(ctx, n.sendWithin(stragglerWait+controlTimeout), leader, traceRequest{Trace: &traceArgs{Key: key, End: true}})
 	switch {
 	case err != nil:
 		return trace.Report{}, fmt.Errorf("%w: %s: %w", ErrNoLeader, datadir.NameOf(leader), err)
@@ -79,9 +79,9 @@ func (n *Node) EndTrace(ctx context.Context, key []byte) (trace.Report, error) {
 		}
 	}
 	storedUS := map[string]int64{}
-	for a := range askAll(ctx, n.ask, followers, controlRequest{Op: opTrace, Trace: &traceRequest{Key: key, End: true, Index: report.Index}}) {
-		if a.Trace != nil {
-			storedUS[a.id] = a.Trace.StoredUS
+	for r := range askAll(ctx, n.send, followers, traceRequest{Trace: &traceArgs{Key: key, End: true, Index: report.Index}}) {
+		if r.answer.Trace != nil {
+			storedUS[r.id] = r.answer.Trace.StoredUS
 		}
 	}
 	for i := range report.Steps {
@@ -92,30 +92,26 @@ func (n *Node) EndTrace(ctx context.Context, key []byte) (trace.Report, error) {
 }
 
 // answerTrace does this node's part of StartTrace and EndTrace.
-func (n *Node) answerTrace(ctx context.Context, req *traceRequest) (controlAnswer, error) {
-	if req == nil {
-		return controlAnswer{}, errors.New("a request for a trace is empty")
-	}
-	traces, a := &n.group.logs.Traces, controlAnswer{ClusterID: n.ClusterID(), OK: true}
+func (n *Node) answerTrace(ctx context.Context, req *traceArgs) *traceResult {
+	traces := &n.group.logs.Traces
 	if !req.End {
 		traces.Start(req.Key)
-		return a, nil
+		return nil
 	}
 	t, s := traces.Running(), n.group.instance()
 	if t == nil || s == nil || !bytes.Equal(t.Key, req.Key) {
-		return a, nil
+		return nil
 	}
 	defer traces.Stop(t)
 	if req.Index != 0 {
-		a.Trace = &traceAnswer{StoredUS: t.Stored(req.Index).Microseconds()}
-		return a, nil
+		return &traceResult{StoredUS: t.Stored(req.Index).Microseconds()}
 	}
 	ctx, cancel := context.WithTimeout(ctx, stragglerWait)
 	defer cancel()
 	for {
-		a.Trace = &traceAnswer{Report: withMembers(t.Report(), n.ID(), s.servers())}
-		if r := &a.Trace.Report; r.Index == 0 || len(r.Silent) == 0 || !wait.For(ctx, stragglerWait/50) {
-			return a, nil
+		report := withMembers(t.Report(), n.ID(), s.servers())
+		if report.Index == 0 || len(report.Silent) == 0 || !wait.For(ctx, stragglerWait/50) {
+			return &traceResult{Report: report}
 		}
 	}
 }

@@ -40,7 +40,7 @@ var failoverChanges = []change{
 	}},
 	// Two of five voters stand in one term, and split the votes.
 	{"second-candidate-stands", "cluster TestNoSecondCandidateInATerm", `a second voter stands`, edits{
-		{"cluster/failover.go", `if a.Electing {`, `if false {`},
+		{"cluster/failover.go", `if r.answer.Electing {`, `if false {`},
 	}},
 	// A voter tells where its log ends while it is storing the dead leader's last entries.
 	{"agrees-during-a-request", "cluster/internal/saferaft TestTransportIsNotIdleDuringARequest", `is not answered yet`, edits{

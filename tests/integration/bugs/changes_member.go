@@ -47,6 +47,6 @@ var memberChanges = []change{
 	// The leader adds a node that cannot read what the cluster writes.
 	{"old-node-joins", "tests/integration TestOldVersionCannotEnterARaisedCluster", `has agreed to feature level`, edits{
 		{"cluster/level.go", `if supported >= promised {`, `if true {`},
-		{"cluster/electorate.go", `if a.OK && a.MaxLevel < level {`, `if false {`},
+		{"cluster/electorate.go", `if joins.OK && joins.MaxLevel < level {`, `if false {`},
 	}},
 }
