@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Channel is the kind of a message between nodes.
@@ -170,7 +171,7 @@ const (
 
 func (c Config) withDefaults() Config {
 	c.Timing.Heartbeat = cmp.Or(c.Timing.Heartbeat, 500*time.Millisecond)
-	c.Timing.Write = cmp.Or(c.Timing.Write, 1500*time.Millisecond)
+	c.Timing.Write = cmp.Or(c.Timing.Write, wait.QueueTime)
 	c.Timing.StallLeader = cmp.Or(c.Timing.StallLeader, 2*time.Second)
 	c.Timing.StallLimit = cmp.Or(c.Timing.StallLimit, 10*time.Second)
 	c.Timing.Reconcile = cmp.Or(c.Timing.Reconcile, time.Second)

@@ -254,7 +254,7 @@ func (p *Proposer) admitLongLocked(l *long) bool {
 	}
 	// The time is read under mu. So a Settle that has missed the entry began before its deadline.
 	now := time.Now()
-	deadline := now.Add(p.opts.Timeout + p.slack() + time.Duration(len(l.data)>>20)*TimePerMiB)
+	deadline := p.queueDeadline(now, int64(len(l.data)))
 	if l.Deadline != nil {
 		if callers := l.Deadline(); callers.Before(deadline) {
 			deadline = callers

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // TimePerMiB is how much longer a write may take for each MiB.
-const TimePerMiB = 100 * time.Millisecond
+const TimePerMiB = wait.TimePerMiB
 
 // Proposal is the argument of Offer.
 type Proposal struct {
@@ -55,7 +57,7 @@ func (p *Proposer) Propose(ctx context.Context, n int, size int64, eval func(tx 
 // holds up ends with ErrHeld.
 func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 	now := time.Now()
-	deadline := now.Add(p.opts.Timeout + p.slack() + time.Duration(o.Bytes>>20)*TimePerMiB)
+	deadline := p.queueDeadline(now, o.Bytes)
 	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
 		deadline = callers
 	}
@@ -96,6 +98,12 @@ func (p *Proposer) noteAbandoned(r *request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r.last.abandoned = true // earlier entries are answered before this one
+}
+
+// queueDeadline returns when the leader refuses operations of this size that arrive now, if they are
+// still in its queue. wait.Budget has the whole time line.
+func (p *Proposer) queueDeadline(now time.Time, bytes int64) time.Time {
+	return now.Add(p.opts.Timeout + p.slack() + wait.SizeTime(bytes))
 }
 
 func (p *Proposer) slack() time.Duration {

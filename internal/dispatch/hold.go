@@ -35,51 +35,43 @@ func (c *Client) Removed() bool { return c.d.backend.Removed() }
 
 // arrive gives the commands that have arrived at a time their budget.
 func (c *Client) arrive(at time.Time, mode Mode) {
-	length := c.d.cfg.LeaderWait
-	if mode.Within > 0 {
-		length = min(length, mode.Within)
+	c.untaken, c.hurried = false, false
+	if mode.Within <= 0 {
+		c.budget = wait.NewBudget(at, c.d.cfg.LeaderWait, waitingClient{c})
+		return
 	}
-	c.budget, c.untaken = wait.NewBudget(at, length, waitingClient{c}), false
-	c.hurried = mode.Within > 0 && c.d.lacksLeader()
-	if mode.Within > 0 {
-		c.budget.Longest = c.d.cfg.LeaderWait
-	}
+	c.budget = wait.NewShortBudget(at, mode.Within, c.d.cfg.LeaderWait, waitingClient{c})
+	c.hurried = c.d.lacksLeader()
 }
 
-// patience returns how much of their budget the client's commands may spend in hold.
-func (c *Client) patience() time.Duration {
+// holdTime returns how much of their budget the client's commands may spend in hold.
+func (c *Client) holdTime() time.Duration {
 	if c.hurried && c.untaken {
 		return 0
 	}
-	if c.LeaderWait() > 0 && !c.closing() {
-		return c.budget.Length
-	}
-	return c.electionTime()
+	held := c.LeaderWait() > 0 && !c.closing()
+	return c.budget.HoldTime(held, !c.untaken)
 }
 
-// electionTime is the patience of a client that is not held: it only waits for an election.
-func (c *Client) electionTime() time.Duration {
-	if c.untaken {
-		return wait.Election
-	}
-	return 0
-}
+// electionTime is the holdTime of a client that is not held.
+func (c *Client) electionTime() time.Duration { return c.budget.HoldTime(false, !c.untaken) }
 
 // hold asks a question again and again, until it returns true. It gives up, and returns false, when
 // LeaderWait has passed since the command arrived, when the client leaves, and when the front end
 // stops. The context of the question ends then too.
 func (c *Client) hold(arrived time.Time, question func(ctx context.Context) bool) bool {
-	if c.arrive(arrived, Mode{}); !c.heldBack.open { // a login, for example, has no other end
+	c.arrive(arrived, Mode{})
+	if !c.heldBack.open { // a login, for example, has no other end
 		defer c.endHeldBack()
 	}
-	return c.awaitLeader(c.patience, 0, question)
+	return c.awaitLeader(c.holdTime, 0, question)
 }
 
 // awaitLeader is the only place where a client's command waits for a leader. It calls try until
-// that returns true, or until patience is spent. When unwatched is spent, the wait also ends if the
+// that returns true, or until holdTime is spent. When unwatched is spent, the wait also ends if the
 // client leaves. The context of try is only for questions, never for a write.
-func (c *Client) awaitLeader(patience func() time.Duration, unwatched time.Duration, try func(ctx context.Context) bool) bool {
-	if c.budget.Spent() >= patience() {
+func (c *Client) awaitLeader(holdTime func() time.Duration, unwatched time.Duration, try func(ctx context.Context) bool) bool {
+	if c.budget.Spent() >= holdTime() {
 		return false
 	}
 	open, cancel := context.WithCancel(c.ctx)
@@ -108,11 +100,11 @@ func (c *Client) awaitLeader(patience func() time.Duration, unwatched time.Durat
 		}
 		c.slept += time.Since(began)
 	}()
-	return c.budget.Retry(c.ctx, patience, func() bool {
+	return c.budget.Retry(c.ctx, holdTime, func() bool {
 		if beginWatch() {
 			return false // during the next pause, the front end can notice that the client has left
 		}
-		ctx, cancel := context.WithDeadline(open, c.budget.Deadline)
+		ctx, cancel := context.WithDeadline(open, c.budget.Deadline())
 		defer cancel()
 		return try(ctx)
 	})
@@ -154,7 +146,7 @@ func (c *Client) closing() bool {
 func (c *Client) holdCalls(calls []command.Call, checked **acl.Users, attempt func() []command.Reply) []command.Reply {
 	replies := attempt()
 	if mayPass(&replies[0]) {
-		replies = c.repeat(calls, checked, replies, c.patience, attempt)
+		replies = c.repeat(calls, checked, replies, c.holdTime, attempt)
 	}
 	if !mayPass(&replies[len(replies)-1]) || c.LeaderWait() == 0 {
 		return replies
@@ -167,14 +159,14 @@ func (c *Client) holdCalls(calls []command.Call, checked **acl.Users, attempt fu
 // A refusal does not say whether it will pass: a full disk has the same code as an election. So a
 // refusal is final if one leader had a majority both before the attempt and after it. If that
 // leader has not taken the calls at all, this node gets the time of an election to reach it.
-func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []command.Reply, patience func() time.Duration, attempt func() []command.Reply) []command.Reply {
+func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []command.Reply, holdTime func() time.Duration, attempt func() []command.Reply) []command.Reply {
 	unwatched := c.electionTime()
 	if c.d.cfg.LeaderWait > 0 && !onlyReads(calls) {
 		unwatched = min(unwatched, unwatchedTime)
 	}
 	var before uint64   // the leader's term before the last attempt; 0 if there was none
 	var since time.Time // when that term was first seen
-	c.awaitLeader(patience, unwatched, func(ctx context.Context) bool {
+	c.awaitLeader(holdTime, unwatched, func(ctx context.Context) bool {
 		// In an election and at a slow leader, the question would only delay the attempt.
 		if c.budget.Spent() >= c.electionTime() && replies[0].Cause() != command.CauseSlow {
 			term := c.leaderTerm(ctx)

@@ -84,10 +84,8 @@ type ReadTx interface {
 }
 
 const (
-	// RequestBudget is how long one try may begin writes, without the slack. It starts again after
-	// a wait for a long command. A write whose outcome is not known by then, nor by the deadline of
-	// its wait.Budget, gets UNKNOWN.
-	RequestBudget = 1800 * time.Millisecond
+	// RequestBudget is how long one try may begin writes, without the slack.
+	RequestBudget = wait.TryTime
 	// LeaderWait is how long Exec waits for a leader.
 	LeaderWait = wait.Election
 )
@@ -198,15 +196,15 @@ func (e *Executor) Try(ctx context.Context, calls []command.Call, budget *wait.B
 }
 
 func (e *Executor) try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
-	limit := newTimeLimit(calls, budget, e.remote.slack())
-	if budget.Longest > 0 && command.OnlyRenew(calls) {
+	limit := beginTry(calls, budget, e.remote.slack())
+	if budget.IsShort() && command.OnlyRenew(calls) {
 		var stop func()
-		ctx, stop = limit.followSlack(ctx, e.remote.slack)
+		ctx, stop = limit.extend(ctx, e.remote.slack)
 		defer stop()
 	}
 	replies = e.attempt(ctx, calls, batchBytes, &limit)
 	taken = len(replies) > 0
-	if !taken || len(replies) < len(calls) && time.Now().After(within(ctx, limit.deadline)) && repliesBytes(replies) < batchBytes {
+	if !taken || len(replies) < len(calls) && time.Now().After(within(ctx, limit.TryDeadline())) && repliesBytes(replies) < batchBytes {
 		replies = fill(replies, len(calls), e.notTakenReply())
 	}
 	return replies, taken
@@ -220,7 +218,7 @@ func (e *Executor) Exec(ctx context.Context, calls []command.Call) []command.Rep
 	}
 	var replies []command.Reply
 	budget := wait.NewBudget(time.Now(), e.ownBudget, wait.Nobody{})
-	limit := newTimeLimit(calls, &budget, e.remote.slack())
+	limit := beginTry(calls, &budget, e.remote.slack())
 	try := func() (done bool) {
 		replies = append(replies, e.attempt(ctx, calls[len(replies):], batchBytes-repliesBytes(replies), &limit)...)
 		limit.strict = true
@@ -245,17 +243,17 @@ func callBytes(call command.Call) int {
 func (e *Executor) Attempt(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	return e.attempt(ctx, calls, maxBytes, fixedLimit(deadline))
+	return e.attempt(ctx, calls, maxBytes, onlyTry(deadline))
 }
 
-func (e *Executor) attempt(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+func (e *Executor) attempt(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	switch {
 	case e.local.group.IsLeader():
 		return e.local.run(ctx, calls, maxBytes, limit)
 	case e.hasLevel(1):
 		return e.follow(ctx, calls, maxBytes, limit)
 	}
-	return e.sendPlain(ctx, calls, maxBytes, limit.deadline)
+	return e.sendPlain(ctx, calls, maxBytes, limit.TryDeadline())
 }
 
 // hasLevel reports whether the cluster has reached a feature level. Then every leader understands
@@ -280,7 +278,7 @@ func (e *Executor) sendPlain(ctx context.Context, calls []command.Call, maxBytes
 }
 
 // follow is attempt on a node that does not lead. It cuts the batch into the same runs as a leader.
-func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	return inRuns(calls, len(calls), maxBytes, limit, func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool) {
 		n, writes, bytes := e.local.next(left)
 		n = forwardable(left[:n])
@@ -288,7 +286,7 @@ func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes in
 		if writes && reads < n {
 			var plain bool
 			if got, plain = e.forwarder.send(ctx, left[:n], bytes, limit, e.hasLevel(2)); plain {
-				got = e.sendPlain(ctx, left[:n], maxBytes, limit.deadline)
+				got = e.sendPlain(ctx, left[:n], maxBytes, limit.TryDeadline())
 			}
 		}
 		if len(got) == 0 && reads > 0 { // also if the first read was too heavy for the proposer
@@ -301,8 +299,8 @@ func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes in
 // inRuns returns the replies to a prefix of calls. It calls run for the commands that are left,
 // until that does not go on, the replies reach maxBytes, or the time is over. If run has refused
 // its last command, inRuns refuses the following ones too, so that there are all replies.
-func inRuns(calls []command.Call, all, maxBytes int, limit *timeLimit, run func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool)) (replies []command.Reply) {
-	for len(replies) < len(calls) && maxBytes > 0 && (len(replies) == 0 || time.Now().Before(limit.deadline)) {
+func inRuns(calls []command.Call, all, maxBytes int, limit *try, run func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool)) (replies []command.Reply) {
+	for len(replies) < len(calls) && maxBytes > 0 && (len(replies) == 0 || time.Now().Before(limit.TryDeadline())) {
 		got, refused, goOn := run(calls[len(replies):], maxBytes)
 		if replies == nil {
 			replies = got // most batches are one run, and need no copy

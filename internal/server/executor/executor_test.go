@@ -294,7 +294,7 @@ func TestKEYSLeavesExpiredKeysOut(t *testing.T) {
 func TestWatchOfAnExpiredKey(t *testing.T) {
 	g := newFakeGroup()
 	g.data["old"], g.expired["old"] = "v", true
-	got := local{long: newLongCommands(0), group: g}.run(t.Context(), []command.Call{command.WatchCall([][]byte{[]byte("old")})}, batchBytes, fixedLimit(time.Now().Add(time.Minute)))
+	got := local{long: newLongCommands(0), group: g}.run(t.Context(), []command.Call{command.WatchCall([][]byte{[]byte("old")})}, batchBytes, onlyTry(time.Now().Add(time.Minute)))
 	if len(got) != 1 || got[0].String() != "1) (integer) 7\n2) (integer) 0" {
 		t.Errorf("WATCH: %v", got)
 	}
@@ -672,9 +672,12 @@ func TestSlowPipelineIsAnsweredInTime(t *testing.T) {
 }
 
 func TestBudgetGrowsWithTheBatch(t *testing.T) {
-	small := newTimeLimit(calls(t, "SET a 1"), new(wait.Budget), 0).length
 	spec, _ := command.Find([]byte("set"))
-	large := newTimeLimit([]command.Call{{Spec: spec, Args: [][]byte{nil, nil, make([]byte, 8<<20)}}}, new(wait.Budget), 0).length
+	arrived := time.Now().Add(time.Hour)
+	length := func(batch []command.Call) time.Duration {
+		return beginTry(batch, new(wait.NewBudget(arrived, 0, wait.Nobody{})), 0).TryDeadline().Sub(arrived)
+	}
+	small, large := length(calls(t, "SET a 1")), length([]command.Call{{Spec: spec, Args: [][]byte{nil, nil, make([]byte, 8<<20)}}})
 	if small != RequestBudget || small >= 2*time.Second || large <= small {
 		t.Errorf("small %s, large %s", small, large)
 	}

@@ -108,26 +108,26 @@ func (f *forwarder) close() {
 // send passes a run with writes to the leader, and returns the replies to a prefix. bytes is about
 // what the run adds to the log. If plain is true, the leader can keep no receipt, and nothing has
 // run.
-func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, limit *timeLimit, level2 bool) (replies []command.Reply, plain bool) {
+func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, limit *try, level2 bool) (replies []command.Reply, plain bool) {
 	size := 0
 	for i := range calls {
 		size += callBytes(calls[i])
 	}
-	alone := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || time.Until(within(ctx, limit.deadline)) < sharedTime ||
+	alone := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || time.Until(within(ctx, limit.TryDeadline())) < sharedTime ||
 		slices.ContainsFunc(calls, mayBeSlow) || command.OnlyRenew(calls)
 	for {
-		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: within(ctx, limit.deadline), budget: *limit.budget, level2: level2, done: make(chan struct{}, 1)}
-		if f.post(p, alone); !p.await(limit.budget.Client) {
+		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: within(ctx, limit.TryDeadline()), budget: *limit.Budget, level2: level2, done: make(chan struct{}, 1)}
+		if f.post(p, alone); !p.await(limit.Client) {
 			return brokenReplies(calls, ctx.Err()), false
 		}
 		if p.held {
 			limit.beforeHold()
 		}
-		if p.held && !f.awaitLong(ctx, p.heldBy, limit.budget.Client, calls[0]) {
+		if p.held && !f.awaitLong(ctx, p.heldBy, limit.Client, calls[0]) {
 			return nil, false
 		}
 		if p.held || p.renewed {
-			limit.renew()
+			limit.Renew()
 		}
 		if !p.leftOut && !p.held {
 			return p.replies, p.plain
@@ -316,8 +316,8 @@ func (f *forwarder) settle(t *message, cause error) {
 		now, until := time.Now(), time.Time{} // when the next client's time is over
 		t.finish(func(_ int, p *batch) bool {
 			end := p.deadline
-			if patient && p.ctx.Err() == nil && p.budget.Deadline.After(end) {
-				end = p.budget.Deadline
+			if patient && p.ctx.Err() == nil && p.budget.Deadline().After(end) {
+				end = p.budget.Deadline()
 			}
 			if now.Before(end) && f.ctx.Err() == nil {
 				if until.IsZero() || end.Before(until) {

@@ -10,7 +10,7 @@ import (
 
 // readHere executes a run of reads on a node that does not lead. The first read that this node
 // cannot answer goes to the leader, with all that follow it.
-func (e *Executor) readHere(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) (replies []command.Reply) {
+func (e *Executor) readHere(ctx context.Context, calls []command.Call, maxBytes int, limit *try) (replies []command.Reply) {
 	if e.node != nil && anyNodeAnswers(calls[0]) {
 		ctx, cancel := limit.forReads(ctx)
 		defer cancel()
@@ -39,16 +39,16 @@ func (e *Executor) readHere(ctx context.Context, calls []command.Call, maxBytes 
 // readThere passes reads to the leader, and returns the replies to a prefix. A read that finds an
 // expired key of the long command must wait for that, which may outlast any request. So it waits on
 // this node, as a write does.
-func (e *Executor) readThere(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+func (e *Executor) readThere(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	if !e.hasLevel(2) {
-		return e.sendPlain(ctx, calls, maxBytes, limit.deadline)
+		return e.sendPlain(ctx, calls, maxBytes, limit.TryDeadline())
 	}
 	for req := command.AppendCalls([]byte{askReads}, calls); ; {
-		asking, cancel := context.WithDeadline(ctx, limit.deadline)
+		asking, cancel := context.WithDeadline(ctx, limit.TryDeadline())
 		answer, err := e.remote.ask(asking, req, nil)
 		cancel()
 		if _, refused := errors.AsType[*transport.RemoteError](err); refused { // for the reason
-			return e.sendPlain(ctx, calls, maxBytes, limit.deadline)
+			return e.sendPlain(ctx, calls, maxBytes, limit.TryDeadline())
 		}
 		if err != nil || answer[0] == statusNotLeader {
 			return nil
@@ -61,10 +61,10 @@ func (e *Executor) readThere(ctx context.Context, calls []command.Call, maxBytes
 		if err != nil || len(replies) > len(calls) {
 			return nil
 		}
-		if len(replies) > 0 || !held || !e.forwarder.awaitLong(ctx, id, limit.budget.Client, calls[0]) {
+		if len(replies) > 0 || !held || !e.forwarder.awaitLong(ctx, id, limit.Client, calls[0]) {
 			return replies
 		}
-		limit.renew()
+		limit.Renew()
 	}
 }
 

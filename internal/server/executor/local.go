@@ -39,7 +39,7 @@ type local struct {
 // run executes calls and returns the replies to a prefix. It stops early if this node does not
 // lead, if the replies reach maxBytes, or if the next run would begin after the deadline. The rest
 // was certainly not executed.
-func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	all := len(calls) // a refusal holds for all of them
 	switch n := l.beforeUnordered(calls); n {
 	case all:
@@ -54,8 +54,8 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, limi
 		switch {
 		case why == runSlow:
 			n, why = 1, runDone
-			got, refused = l.runLong(ctx, left[0], maxBytes, limit.budget)
-			limit.renew()
+			got, refused = l.runLong(ctx, left[0], maxBytes, limit.Budget)
+			limit.Renew()
 		case why == runHeavy:
 			n, why = 1, runDone
 			got = l.read(ctx, left[:n], maxBytes, limit)
@@ -119,20 +119,21 @@ const maxRunTime = 50 * time.Millisecond
 // propose stops early when there are maxBytes of replies, and for the reasons in runEnd. It returns
 // the replies to the commands that this node accepted as the leader. If refused is true, the last
 // of these commands was certainly not applied. After runHeld, the long command has ended.
-func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int, limit *timeLimit) (replies []command.Reply, refused bool, why runEnd) {
+func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, maxBytes int, limit *try) (replies []command.Reply, refused bool, why runEnd) {
 	r := l.newRun(ctx, calls, maxBytes)
-	p := Proposal{N: len(calls), Eval: r.evaluate, Bytes: bytes, Deadline: limit.deadline, Renews: command.OnlyRenew(calls)}
-	if p.Patience = time.Until(limit.budget.Deadline); limit.stay != nil {
-		p.Patience = max(p.Patience, time.Until(limit.deadline))
-	}
-	if replies, refused, why = r.outcome(l.group.Propose(ctx, p)); why == runHeld {
+	errs := l.group.Propose(ctx, Proposal{
+		N: len(calls), Eval: r.evaluate, Bytes: bytes, Renews: command.OnlyRenew(calls),
+		Deadline: limit.TryDeadline(), Patience: limit.OutcomeTimeout(),
+	})
+	replies, refused, why = r.outcome(errs)
+	if why == runHeld {
 		limit.beforeHold()
 	}
-	if why == runHeld && !l.holdClient(ctx, r.heldBy, limit.budget.Client, calls[r.end]) {
+	if why == runHeld && !l.holdClient(ctx, r.heldBy, limit.Client, calls[r.end]) {
 		return replies, false, runDone
 	}
 	if why == runHeld || why == runSlow {
-		limit.renew()
+		limit.Renew()
 	}
 	return replies, refused, why
 }

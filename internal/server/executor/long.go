@@ -96,7 +96,7 @@ func (l local) runLong(ctx context.Context, call command.Call, maxBytes int, bud
 	stop := budget.Client.ReadAhead()
 	defer stop()
 	r := l.newRun(ctx, []command.Call{call}, maxBytes)
-	op := Long{Eval: r.evaluate, Deadline: deadlineOf(ctx), Patience: budget.Length}
+	op := Long{Eval: r.evaluate, Deadline: deadlineOf(ctx), Patience: budget.Length()}
 	replies, refused, _ = r.outcome(l.proposeLong(ctx, newLongCall(call, budget.Client.Addr()), &r, op))
 	return replies, refused
 }
@@ -170,7 +170,7 @@ type forwardedLong struct {
 
 // startLong runs the only command of a message beside the proposer, and answers for now.
 func (l local) startLong(ctx context.Context, m *receivedMessage) []byte {
-	key, deadline := ticketKey{string(m.ticket.Key), m.ticket.Number}, requestDeadline(ctx)
+	key, deadline := ticketKey{string(m.ticket.Key), m.ticket.Number}, wait.Forwarded(ctx).TryDeadline()
 	f := &forwardedLong{call: newLongCall(m.runs[0].calls[0], ""), done: make(chan struct{})}
 	f.deadline.Store(&deadline)
 	l.long.mu.Lock()
@@ -196,7 +196,7 @@ func (l local) serveRenew(ctx context.Context, req []byte) ([]byte, error) {
 	if fs.err != nil {
 		return nil, fs.err
 	}
-	key, deadline, client := ticketKey{string(ticket.Key), ticket.Number}, requestDeadline(ctx), string(fs.rest)
+	key, deadline, client := ticketKey{string(ticket.Key), ticket.Number}, wait.Forwarded(ctx).TryDeadline(), string(fs.rest)
 	l.long.mu.Lock()
 	f := l.long.forwarded[key]
 	if f != nil {

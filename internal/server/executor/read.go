@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // read evaluates a run of reads on the store, until there are maxBytes of replies. If this node has
@@ -18,7 +19,7 @@ import (
 // confirm that it leads before it reads, and must still lead afterwards. If it does not, read
 // returns no replies, and the caller may try again: at the next leader, or here when a majority
 // answers again.
-func (l local) read(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+func (l local) read(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	if held := l.lease(ctx, limit); held != nil {
 		if replies := l.evaluateReads(ctx, calls, maxBytes, limit); held() {
 			return replies
@@ -35,19 +36,19 @@ func (l local) read(ctx context.Context, calls []command.Call, maxBytes int, lim
 	return replies
 }
 
-func (l local) lease(ctx context.Context, limit *timeLimit) (held func() bool) {
+func (l local) lease(ctx context.Context, limit *try) (held func() bool) {
 	ctx, cancel := limit.forReads(ctx)
 	defer cancel()
 	return l.group.Lease(ctx)
 }
 
-func (l local) confirm(ctx context.Context, limit *timeLimit) error {
+func (l local) confirm(ctx context.Context, limit *try) error {
 	ctx, cancel := limit.forReads(ctx)
 	defer cancel()
 	return l.group.ConfirmLeader(ctx)
 }
 
-func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes int, limit *timeLimit) []command.Reply {
+func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	l.turns.Pace() // one confirmation round may have answered thousands
 	tx := l.reader(l.group.ReadTx())
 	replies := make([]command.Reply, 0, len(calls))
@@ -72,7 +73,7 @@ func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes
 			}
 			if !timed { // KEYS and similar commands use the time in the log, so update it
 				timed = true
-				if l.group.Propose(ctx, Proposal{N: 1, Eval: func(Tx, int) {}, Deadline: limit.deadline}) == nil {
+				if l.group.Propose(ctx, Proposal{N: 1, Eval: func(Tx, int) {}, Deadline: limit.TryDeadline()}) == nil {
 					continue
 				}
 			}
@@ -88,7 +89,7 @@ func (l local) evaluateReads(ctx context.Context, calls []command.Call, maxBytes
 // proposal takes as long as a write. The transaction seen knows the keys that the first command has
 // read without naming them, as SORT_RO does. A long command may still give a key more time, so
 // removeExpired waits for one that has frozen it. The caller reads again if the result is true.
-func (l local) removeExpired(ctx context.Context, calls []command.Call, seen ReadTx, limit *timeLimit) (again bool) {
+func (l local) removeExpired(ctx context.Context, calls []command.Call, seen ReadTx, limit *try) (again bool) {
 	expired := seen.ExpiredKeys()
 	size := int64(0)
 	tx := l.group.ReadTx()
@@ -108,15 +109,15 @@ func (l local) removeExpired(ctx context.Context, calls []command.Call, seen Rea
 	if len(expired) == 0 { // they are deleted already
 		return true
 	}
-	errs := l.group.Propose(ctx, Proposal{N: len(expired), Bytes: size, Deadline: limit.deadline, Eval: func(tx Tx, i int) {
+	errs := l.group.Propose(ctx, Proposal{N: len(expired), Bytes: size, Deadline: limit.TryDeadline(), Eval: func(tx Tx, i int) {
 		tx.Lookup(expired[i]) // the proposer deletes an expired key when it is looked up
 	}})
 	switch err := errors.Join(errs...); {
 	case !errors.Is(err, cluster.ErrHeld):
 	case limit.held != nil:
 		limit.held(cluster.HeldBy(err))
-	case l.holdClient(ctx, cluster.HeldBy(err), limit.budget.Client, calls[0]):
-		limit.renew()
+	case l.holdClient(ctx, cluster.HeldBy(err), limit.Client, calls[0]):
+		limit.Renew()
 		return true
 	}
 	return errs == nil
@@ -132,7 +133,7 @@ func (l local) serveReads(ctx context.Context, req []byte) ([]byte, error) {
 		return nil, errMalformed
 	}
 	status := []byte{statusDone}
-	limit := fixedLimit(requestDeadline(ctx))
+	limit := onlyTry(wait.Forwarded(ctx).TryDeadline())
 	limit.held = func(id uint64) { status = binary.AppendUvarint([]byte{statusHeld}, id) }
 	replies := l.run(ctx, calls, batchBytes, limit)
 	return appendReplies(status, replies, l.large), nil

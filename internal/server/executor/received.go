@@ -10,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // receivedMessage is a message with the writes of many clients, while the leader evaluates it (forward.go
@@ -68,7 +69,7 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool) ([]b
 	for {
 		c, bytes := l.receive(ctx, ticket, batches, renewable)
 		renews := len(batches) == 1 && command.OnlyRenew(batches[0])
-		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, Patience: patienceOf(ctx), Renews: renews})
+		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, Patience: wait.Forwarded(ctx).OutcomeTimeout(), Renews: renews})
 		answer, r := c.answer(errs), &c.runs[0]
 		// In a shared message, a batch that cannot begin is left out, and comes again alone.
 		if len(batches) > 1 || r.end > 0 || answer[0] != statusDone {
@@ -242,7 +243,7 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 		life = receipt.ClientLife
 	}
 	answer := []byte{statusNoReceipt}
-	errs := l.group.Propose(ctx, Proposal{N: 1, Patience: patienceOf(ctx), Eval: func(tx Tx, _ int) {
+	errs := l.group.Propose(ctx, Proposal{N: 1, Patience: wait.Forwarded(ctx).OutcomeTimeout(), Eval: func(tx Tx, _ int) {
 		// The sender's machine may have been suspended for so long that the receipt has expired.
 		if tx.Now()-sentAt >= life.Milliseconds() {
 			return

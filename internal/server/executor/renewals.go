@@ -10,6 +10,9 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
+// successorInterval is the time between two checks whether another node leads.
+const successorInterval = 50 * time.Millisecond
+
 var errDeposed = errors.New("another node leads")
 
 // renewAsLeader is Try for renewals at the leader. A deposed leader learns the outcome of its writes
@@ -19,8 +22,8 @@ var errDeposed = errors.New("another node leads")
 func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
 	leading, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	defer time.AfterFunc(slackLook, func() { // its goroutine ends with leading
-		for wait.For(leading, slackLook) {
+	defer time.AfterFunc(successorInterval, func() { // its goroutine ends with leading
+		for wait.For(leading, successorInterval) {
 			if id, _, _, ok := e.remote.group.Leader(); ok && id != e.remote.self {
 				end(errDeposed)
 			}
@@ -33,9 +36,9 @@ func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budg
 	}
 	stop := budget.Client.Watch()
 	defer stop()
-	patience := budget.Spent() + wait.Election + e.remote.slack() // the leader is known, so longer refusals are final
+	holdTime := budget.Spent() + wait.Election + e.remote.slack() // the leader is known, so longer refusals are final
 	refused := func(r command.Reply) bool { return command.IsNotApplied(&r) }
-	budget.Retry(ctx, func() time.Duration { return patience }, func() bool {
+	budget.Retry(ctx, func() time.Duration { return holdTime }, func() bool {
 		again, _ := e.try(ctx, calls, budget)
 		if len(again) < len(replies) || slices.ContainsFunc(again, refused) { // the first try may still be applied
 			return false

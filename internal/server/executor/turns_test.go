@@ -101,7 +101,7 @@ func TestLongPipelineLetsOtherWritesPass(t *testing.T) {
 		for range 8 {
 			batch = append(batch, calls(t, "INCR n")...)
 		}
-		replies := l.run(t.Context(), batch, 1<<20, fixedLimit(time.Now().Add(time.Minute)))
+		replies := l.run(t.Context(), batch, 1<<20, onlyTry(time.Now().Add(time.Minute)))
 		if len(replies) != len(batch) {
 			t.Fatalf("%d replies", len(replies))
 		}

@@ -12,7 +12,7 @@ var clientChanges = []change{
 	}},
 	// A node that lacks a leader keeps each renewal for long, and the holder runs out of time.
 	{"lost-node-keeps-holders", "internal/server TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce", `the second renewal`, edits{
-		{"internal/dispatch/hold.go", `mode.Within > 0 && c.d.lacksLeader()`, `false`},
+		{"internal/dispatch/hold.go", `c.hurried = c.d.lacksLeader()`, ``},
 	}},
 	// A renewal waits for the slow disk of a deposed leader, while its lease ends at the next one.
 	{"renewal-stays-at-a-deposed-leader", "internal/server TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader", `the renewal .* got`, edits{
