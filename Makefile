@@ -19,14 +19,21 @@ LINT = $(shell golangci-lint version --short 2>/dev/null | grep -qx '$(LINT_VERS
 # CGO_ENABLED=0: a static binary runs on every distribution, and in an image from scratch.
 GOBUILD       := CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w -X main.version=$(VERSION)"
 
-# vet compiles every library for the other system. That code never runs, so it need not be optimized.
-CROSSVET      := go vet -gcflags='all=-N -l -dwarf=false'
-
 # The programs that the tests start are built first, so that compiling does not count towards a test's time limit.
 BUILT         := $(CURDIR)/$(BIN)/tests
 
 # Only the race detector needs cgo. Whatever such a test builds shares its compiled packages with all other builds.
 RACE          := CGO_ENABLED=1 go test -race -exec 'env CGO_ENABLED=0' -vet=off -count=1 -timeout 30m
+PLAIN         := go test -vet=off -count=1 -timeout 30m
+
+# The race detector makes a test several times as slow, so it runs only where goroutines of the product share memory.
+# - DRIVERS start the program, or compare it with Redis. Their long tests run without the detector.
+# - SEQUENTIAL packages start no goroutine, and have no long tests, so make test has run all of them.
+# - RACED_SCENARIOS run once more, with the detector in the nodes and in the SDK.
+DRIVERS       := ./tests/integration/chaos ./transport/resp ./tests/releases ./tests/integration/bugs ./tests/internal/workload
+SEQUENTIAL    := tests/.*|command(/(acl|describe|glob|internal/(geo|hll)))?|internal/data/(mvcc|tree)|cmd/internal/reference|cluster/internal/(placement|triage)
+RACED          = $(shell go list ./... | grep -vE '^github.com/raftcask/raftcask/($(SEQUENTIAL)|transport/resp)$$')
+RACED_SCENARIOS := TransactionsAndLocksWhileLeadersDie|OneConfigurationServesEveryStart|WatchLivesThroughTheDeathOfEachLeader|SDKWorkersLoseNoJobWhenTheLeaderDies
 
 # How long each fuzz target runs, how many crash clones the engine soak takes, how long the chaos soak and
 # the simulation go on.
@@ -44,10 +51,10 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick programs compile test test-all test-kubernetes test-software test-console test-sim test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 # Without cgo, as in a release: otherwise every package that imports net would be compiled twice.
-quick programs compile test test-all test-kubernetes test-software test-console test-sim test-others docs lint sim: export CGO_ENABLED = 0
+quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others docs lint sim: export CGO_ENABLED = 0
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -80,26 +87,37 @@ programs:
 
 # Downloads and compiles the packages of make test-all, in the order in which it needs them. It links and runs nothing.
 compile:
-	CGO_ENABLED=1 go list -race -export -test ./... > /dev/null
+	CGO_ENABLED=1 go list -race -export -test $(RACED) ./tests/integration > /dev/null
 	for module in tests/kubernetes tests/software tests/software/console; do go list -C $$module -export -test . > /dev/null || exit; done
 	go list -C tests/etcd -export -test . tool > /dev/null
-	go list -C bench -export -test ./embedded > /dev/null
+	go list -C bench -export -test ./... > /dev/null
 
 # -count=1: some tests run a binary that the cache of results knows nothing of. -vet=off: make lint vets all
 # packages. -p 4: many tests wait for elections, and the processors would be idle meanwhile.
 test: programs ## the short tests, with real clusters; they need only Go (a few minutes on 2 cores)
 	RAFTCASK_BUILT=$(BUILT) go test -short -vet=off -count=1 -p 4 -timeout 20m ./tests/integration ./cluster ./...
 
-# The scenarios, and the tests of Kubernetes and of other software, mostly wait, so several run at a time. The longest
-# packages begin first, so that none of them runs alone at the end. Without GORACE, each process sleeps for a second
-# before it exits.
-test-all: export GORACE = atexit_sleep_ms=0
-test-all: programs ## all tests, with the race detector; they need root and the tools of make deps (about half an hour on 2 cores)
-	go build -buildvcs=false -tags faults -o $(BUILT)/raftcask-faults ./cmd/raftcask
-	RAFTCASK_BUILT=$(BUILT) $(RACE) -parallel 4 ./tests/integration
-	RAFTCASK_BUILT=$(BUILT) $(RACE) -p 3 ./cluster ./transport/resp ./internal/server ./bitcask $$(go list ./... | grep -v '/tests/integration$$')
+test-all: test ## all tests, also with the race detector; they need root and the tools of make deps (about 25 minutes on 2 cores)
+	@$(MAKE) --no-print-directory test-long
+
+# What make test leaves out. The scenarios, and the tests of Kubernetes and of other software, mostly wait, so several
+# run at a time. Without GORACE, each process sleeps for a second before it exits.
+test-long: export GORACE = atexit_sleep_ms=0
+test-long: programs
+	@$(MAKE) --no-print-directory test-scenarios test-race
 	@$(MAKE) --no-print-directory -j 3 test-kubernetes test-software test-others
 	@$(MAKE) --no-print-directory -j 2 test-console test-sim
+
+test-scenarios: programs
+	go build -buildvcs=false -tags faults -o $(BUILT)/raftcask-faults ./cmd/raftcask
+	RAFTCASK_BUILT=$(BUILT) $(PLAIN) -parallel 4 ./tests/integration
+	RAFTCASK_BUILT=$(BUILT) $(PLAIN) -p 3 $(DRIVERS)
+
+# The longest packages begin first, so that none of them runs alone at the end. RAFTCASK_SAMPLE leaves out most of the
+# whole clusters of internal/server, which make test has run.
+test-race: programs
+	RAFTCASK_BUILT=$(BUILT) RAFTCASK_SAMPLE=1 $(RACE) -p 3 ./cluster ./internal/server ./bitcask $(RACED)
+	RAFTCASK_BUILT=$(BUILT) $(RACE) -short ./transport/resp
 
 test-kubernetes:
 	cd tests/kubernetes && go test -vet=off -count=1 -timeout 20m .
@@ -116,9 +134,9 @@ test-sim:
 	cd tests/sim && go test -vet=off -count=1 -timeout 20m .
 
 test-others: programs
-	CGO_ENABLED=1 RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test(TransactionsAndLocksWhileLeadersDie|OneConfigurationServesEveryStart)$$' ./tests/integration
+	CGO_ENABLED=1 RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test($(RACED_SCENARIOS))$$' ./tests/integration
 	cd tests/etcd && RAFTCASK_BUILT=$(BUILT) go test -vet=off -count=1 -timeout 20m -parallel 4 .
-	cd bench && $(RACE) $$(go list ./... | grep -v /embedded) && go test -vet=off ./embedded # has many rivals to compile
+	cd bench && $(PLAIN) ./...
 
 test-etcd: ## RabbitMQ (needs rabbitmq-server), Kubernetes's storage tests, its real control plane and Helm, on the port for etcd's API (the first build takes about 15 minutes)
 	cd tests/etcd && go test -vet=off -count=1 ./rabbitmq
@@ -138,8 +156,8 @@ lint: lint-console ## golangci-lint, pinned and installed when missing; tsc and 
 	$(LINT) run ./...
 	go vet -tags faults ./cmd/internal/program ./internal/sys/vfs # files that only the integration tests build
 	go vet -tags simulation ./bitcask ./cluster ./cmd/simulation ./internal/server # files that only the simulation builds
-	GOOS=linux GOARCH=386 $(CROSSVET) ./... # an int has 32 bits there
-	GOOS=windows $(CROSSVET) ./bitcask/...
+	go run ./tests/typecheck linux/386 ./... # an int has 32 bits there
+	go run ./tests/typecheck windows/amd64 ./bitcask/...
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
 	cd tests/software && $(LINT) run --config ../../.golangci.yml ./...
 	cd tests/sim && $(LINT) run --config ../../.golangci.yml ./...

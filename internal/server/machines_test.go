@@ -11,6 +11,7 @@ import (
 	iofs "io/fs"
 	"log/slog"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -72,8 +73,35 @@ type rackProcess struct {
 	end      atomic.Pointer[error]  // the error of Start or Wait
 }
 
+// rackSample names the tests with a rack that make test-all repeats with the race detector: one or
+// two for each part of a node. Such a test takes eight times as long there.
+var rackSample = []string{
+	"TestDistantNodesNameTheirLeader",
+	"TestSecretOfDistantNodesChangesWithoutATrace",
+	"TestNodeThatWasKilledInItsFirstStartKeepsItsWritesAfterAPowerCut",
+	"TestDamageReachesNoClient",
+	"TestReadErrorReachesNoClient",
+	"TestTwoDamagedNodesOfFiveHealOneAfterTheOther",
+	"TestHealingWaitsForRoom",
+	"TestRemovedNodeStaysRemoved",
+	"TestEmptyNodeTakesItsOldPlaceWhileLeadersChange",
+	"TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader",
+	"TestRefusedWriteMayBeSentAgainWithItsNumber",
+	"TestStaleReadsTellTheirAge",
+	"TestUnknownWriteIsNotAppliedLater",
+	"TestGracefulStopHandsLeadershipOver",
+	"TestNewUserLogsInAtANodeThatLags",
+	"TestNodeThatWasSetBackLosesNoWrite",
+	"TestSnapshotsOfAllVolumesComeBackWithTheNewest",
+	"TestLastCopyIsKeptAndRaisesTheAlarm",
+}
+
 // withRack runs a test on a cluster that has its feature level, and a key "first".
 func withRack(t *testing.T, nodes int, change func(cfg *Config), test func(r *rack)) {
+	name, _, _ := strings.Cut(t.Name(), "/")
+	if os.Getenv("RAFTCASK_SAMPLE") != "" && !slices.Contains(rackSample, name) {
+		t.Skip("not in rackSample; make test runs it")
+	}
 	// The race detector crashes if two threads run timers of one bubble at the same moment
 	// (golang/go#78156). It finds races with one thread too.
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
