@@ -231,7 +231,7 @@ func (c *conn) sendLocked(data []byte) {
 		}
 		return
 	}
-	peer.queueLocked(segment{data: bytes.Clone(data)}, n.latencyLocked(peer.link))
+	peer.queueLocked(segment{data: bytes.Clone(data)}, peer.link.occupyLocked(len(data))+n.latencyLocked(peer.link))
 }
 
 // queueLocked lets a segment arrive after a delay, and after all earlier ones.

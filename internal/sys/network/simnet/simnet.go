@@ -45,6 +45,8 @@ type link struct {
 	cuts, refusals int // how many faults do that
 	cutSince       time.Time
 	delay          time.Duration
+	bytesPerSecond int            // 0: only each connection is limited, by byteTime
+	busyUntil      time.Time      // when it has sent all that waits
 	blocked        map[uint16]int // by port
 }
 
@@ -86,6 +88,12 @@ func (n *Net) Block(from netip.Addr, to netip.AddrPort) (heal func()) {
 // Delay adds to the latency from one address to another.
 func (n *Net) Delay(from, to netip.Addr, delay time.Duration) (heal func()) {
 	return n.change(from, to, func(l *link, by int) { l.delay += time.Duration(by) * delay })
+}
+
+// Limit gives the link from one address to another a bandwidth. All its connections share one queue
+// without a limit, as in a router with large buffers. Only one limit at a time may be set.
+func (n *Net) Limit(from, to netip.Addr, bytesPerSecond int) (heal func()) {
+	return n.change(from, to, func(l *link, by int) { l.bytesPerSecond += by * bytesPerSecond })
 }
 
 // Reset breaks the connections that one address has opened to another.
@@ -135,6 +143,16 @@ func (n *Net) latencyLocked(l *link) time.Duration {
 		return l.delay + n.upToLocked(time.Second)
 	}
 	return l.delay + minLatency + n.upToLocked(latencySpread)
+}
+
+// occupyLocked puts bytes into the queue of a link, and returns how long it takes to send them.
+func (l *link) occupyLocked(bytes int) time.Duration {
+	if l.bytesPerSecond == 0 {
+		return 0
+	}
+	queued := max(time.Until(l.busyUntil), 0) + time.Duration(bytes)*time.Second/time.Duration(l.bytesPerSecond)
+	l.busyUntil = time.Now().Add(queued)
+	return queued
 }
 
 func (n *Net) upToLocked(most time.Duration) time.Duration {
