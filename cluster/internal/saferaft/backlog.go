@@ -7,27 +7,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Between nodes that are far apart, a dozen small entries leave in each round trip. raft's steps
-// are too short for so many: it sends MaxAppendEntries in one request, goes back by one entry after
-// a refusal, and syncs once for each request. This file makes the three steps longer. Each result
-// is a request that raft could have sent with other settings.
+// Many small entries leave during one round trip to a distant follower, or during one sync of a
+// slow one. raft's steps are too short for so many: it sends MaxAppendEntries in one request, goes
+// back by one entry after a refusal, and syncs once for each request. This file makes the three
+// steps longer. Each result is a request that raft could have sent with other settings.
 
 const (
-	// With these limits, a follower catches up 40 times as fast as small entries are written.
-	extendedEntries = 512
+	// These limit what a follower stores with one sync.
+	extendedEntries = maxWireEntries
 	extendedBytes   = 4 << 20
 	// aheadRequests is how many requests a follower reads ahead. The leader limits their bytes.
 	aheadRequests = 64
 )
 
-// extend adds entries to a full request for a follower that is far away and behind. Otherwise that
-// follower would need nearly as long to catch up as it has been away. raft looks at the request
-// after the call, and continues behind its last entry.
+// extend adds entries to a full request, whose follower is behind. Otherwise a follower with slower
+// syncs than the others would never catch up. raft looks at the request after the call, and
+// continues behind its last entry.
 //
 // Only committed entries are added. They never change, and are on this node's disk. A later entry
 // may be in the log while raft is still storing it.
-func (t *Transport) extend(id raft.ServerID, req *raft.AppendEntriesRequest) {
-	if len(req.Entries) < MaxAppendEntries || !t.far(id) {
+func (t *Transport) extend(req *raft.AppendEntriesRequest) {
+	if len(req.Entries) < MaxAppendEntries {
 		return
 	}
 	for size := sizeOf(req.Entries); size < extendedBytes && len(req.Entries) < extendedEntries; {

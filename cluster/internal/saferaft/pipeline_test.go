@@ -346,14 +346,14 @@ func TestFarFollowerThatIsBehindGetsMoreCommittedEntries(t *testing.T) {
 		return
 	}
 	p := newFarPair(t)
-	p.store(1, 600, 0)
-	p.store(601, 606, 1<<20)
+	p.store(1, 1100, 0)
+	p.store(1101, 1106, 1<<20)
 	for _, c := range []struct{ first, entries, commit, want uint64 }{
 		{1, MaxAppendEntries, 40, 40},
 		{1, MaxAppendEntries, 3, MaxAppendEntries},
 		{1, 2, 40, 2},
-		{1, MaxAppendEntries, 606, extendedEntries},
-		{501, MaxAppendEntries, 606, 604},
+		{1, MaxAppendEntries, 1106, extendedEntries},
+		{1001, MaxAppendEntries, 1106, 1104},
 	} {
 		req := &raft.AppendEntriesRequest{Term: followedTerm, LeaderCommitIndex: c.commit}
 		for i := range c.entries {

@@ -57,12 +57,12 @@ var distanceChanges = []change{
 		{backlog, `unanswered := &t.stream.serving`, `unanswered := &new(Stream).serving`},
 	}},
 	// The transport sends entries that raft may still be storing.
-	{"far-request-beyond-the-commit", "cluster/internal/saferaft TestFarFollowerThatIsBehindGetsMoreCommittedEntries", `the request has 512 entries`, edits{
+	{"far-request-beyond-the-commit", "cluster/internal/saferaft TestFarFollowerThatIsBehindGetsMoreCommittedEntries", `the request has 1024 entries`, edits{
 		{backlog, `next > req.LeaderCommitIndex || `, ``},
 	}},
 	// A far follower needs as long to catch up as it has been away.
 	{"far-follower-crawls", "cluster TestFarFollowerCatchesUpMuchFasterThanItFellBehind", `for the entries of 3 s`, edits{
-		{backlog, `len(req.Entries) < MaxAppendEntries ||`, `true ||`},
+		{backlog, `len(req.Entries) < MaxAppendEntries {`, `true {`},
 	}},
 	// A far voter takes the candidate that has its vote for a lost leader.
 	{"far-voters-end-each-others-elections", "cluster/internal/saferaft TestFarVoterLeavesItsCandidateTheTimeToWin", `gives up its candidate`, edits{
