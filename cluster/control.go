@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 )
 
@@ -160,7 +159,7 @@ func (n *Node) learnFrom(from string, x exchange, took time.Duration) {
 	if req, ok := x.request.(stateRequest); ok && req.Time != 0 {
 		return // the node has asked the leader first, so took is no round trip
 	}
-	n.peers.note(from, took, report.Syncs, report.Sidelined || report.Fullness != bitcask.HasRoom)
+	n.peers.note(from, took, report)
 }
 
 // encodeRequest returns one JSON object with the fields of the envelope and of the request.

@@ -45,6 +45,7 @@ func (n *Node) report() nodeReport {
 		Syncs:     n.group.watch.Syncs(),
 		Sidelined: n.group.takesPart() != nil,
 		Fullness:  n.group.store.Fullness(),
+		Backlog:   n.group.ownBacklog(),
 	}
 }
 

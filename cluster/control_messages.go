@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
@@ -61,6 +62,7 @@ type (
 		Syncs     saferaft.SyncTimes `json:"syncs,omitzero"`
 		Marks     *datadir.Marks     `json:"marks,omitempty"`
 		Sidelined bool               `json:"sidelined,omitempty"` // the node takes no part in any majority
+		Backlog   time.Duration      `json:"backlog,omitempty"`   // of a leader; see Group.Backlog
 	}
 
 	// healthRequest asks the leader how many nodes the cluster can lose.

@@ -62,6 +62,7 @@ type Group struct {
 	workers sync.WaitGroup
 
 	slack, trip atomic.Int64 // see Slack and farthest
+	forwarding  forwarding
 	gaps        gaps
 
 	lifecycle wait.Mutex // serializes restart, retire and close

@@ -153,6 +153,7 @@ func (g *Group) followPace() {
 		g.slack.Store(int64(slack.follow(g.slackFor(v.commit(leader)), leader == "" && inTouch)))
 		g.paceElections(v)
 		g.followDistance(v, leader)
+		g.followLeader(v, leader)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 )
 
@@ -40,6 +41,7 @@ type peerTime struct {
 	roundTrip time.Duration
 	syncs     saferaft.SyncTimes // zero from an earlier release
 	sidelined bool               // it answers, but takes no part in majorities, or has no room for writes
+	backlog   time.Duration      // see Group.Backlog; 0 unless the node leads
 	heard     time.Time
 }
 
@@ -50,14 +52,15 @@ type peerHistory struct {
 }
 
 // note records an answer.
-func (p *peerTimes) note(id string, took time.Duration, syncs saferaft.SyncTimes, sidelined bool) {
+func (p *peerTimes) note(id string, took time.Duration, report *nodeReport) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := p.of[id]
 	if h == nil {
 		h = p.addLocked(id)
 	}
-	h.heard, h.syncs, h.sidelined = time.Now(), syncs, sidelined
+	h.heard, h.syncs, h.backlog = time.Now(), report.Syncs, report.Backlog
+	h.sidelined = report.Sidelined || report.Fullness != bitcask.HasRoom
 	if h.heard.Sub(h.second) >= time.Second {
 		h.second, h.quickest = h.heard, append(lastOf(h.quickest, tripSeconds-1), took)
 	}

@@ -4,8 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 )
 
 func TestRoundTripFollowsTheRouteAndNotTheLoad(t *testing.T) {
@@ -26,7 +24,7 @@ func TestRoundTripFollowsTheRouteAndNotTheLoad(t *testing.T) {
 			{"a minute on that route", 60, 2 * ms, 2 * ms},
 		} {
 			for range step.seconds {
-				peers.note("n2", step.took, saferaft.SyncTimes{}, false)
+				peers.note("n2", step.took, &nodeReport{})
 				time.Sleep(time.Second)
 			}
 			if got, _ := peers.get("n2"); got.roundTrip != step.want {

@@ -12,12 +12,8 @@ import "time"
 
 const (
 	// maxOverlapping is the most entries in flight: those that leave after the gap, and as many
-	// full ones as overlapBytes allows.
+	// full ones as the window allows.
 	maxOverlapping = 32
-	// overlapBytes: with so much in flight, Options.InFlight is the limit again. On a slow network,
-	// more entries would only wait there, where their outcome is unknown if their time ends. They
-	// must also fit into the reserve of a follower whose disk turns out to be full.
-	overlapBytes = 8 << 20
 	// maxJoining is how many entries may leave for renewals without a gap. Each one lets the next
 	// renewal join too, so many renewals would otherwise keep a long queue of entries in flight.
 	maxJoining = 8
@@ -63,14 +59,13 @@ func (p *Proposer) departLocked(e *entry, bytes int) {
 // need not wait for the gap.
 func (p *Proposer) overlapsLocked(full bool) bool {
 	next := p.departures.next
-	if next.IsZero() && !p.renewalJoinsLocked() || len(p.inFlight) >= maxOverlapping || !full && time.Now().Before(next) {
+	switch {
+	case len(p.inFlight) >= maxOverlapping:
 		return false
+	case next.IsZero():
+		return p.renewalJoinsLocked()
 	}
-	bytes := 0
-	for _, e := range p.inFlight {
-		bytes += e.sentBytes
-	}
-	return bytes < overlapBytes
+	return full || !time.Now().Before(next)
 }
 
 // renewalJoinsLocked reports whether a renewal may follow the entries in flight without a gap. When

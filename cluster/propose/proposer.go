@@ -18,8 +18,9 @@
 //     transfer (session.transfer).
 //
 // Files: offer.go takes operations, queue.go and request.go hold what waits, proposer.go builds
-// entries, fill.go, pace.go and overlap.go say when the next one is due, overlay.go has the effects
-// that are not applied yet, tx.go is what an operation sees, readtx.go what a read sees,
+// entries, fill.go, pace.go and overlap.go say when the next one is due, flight.go bounds the bytes
+// in flight and keeps the queue fair, overlay.go has the effects that are not applied yet,
+// tx.go is what an operation sees, readtx.go what a read sees,
 // lastwrites.go serves WATCH, expiry.go deletes expired keys, errors.go has the outcomes,
 // progress.go shows whether evaluation advances, notes.go adds messages and events, writes.go keeps
 // each write for watchers. attempt.go takes a slow command back, and long.go runs it beside the
@@ -38,6 +39,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/sys/flow"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -57,6 +59,8 @@ type Proposer struct {
 	opts  Options
 	queue requestQueue
 
+	window   *flow.Window
+	usualAt  time.Time // see noteFlight; only complete uses it
 	fill     filler
 	progress progress
 	long     longCommands
@@ -132,10 +136,11 @@ type Counters struct {
 
 // proposal is an entry whose operations are not answered yet.
 type proposal struct {
-	entry  *entry
-	data   []byte
-	sent   time.Time
-	future raft.ApplyFuture // nil if all operations were refused, and nothing is proposed
+	entry      *entry
+	data       []byte
+	sent       time.Time
+	aheadBytes int              // in flight when it was sent, including its own
+	future     raft.ApplyFuture // nil if all operations were refused, and nothing is proposed
 }
 
 // builder holds the state that only run uses.
@@ -146,6 +151,7 @@ type builder struct {
 	large   waiting // the same, for requests whose operations fill an entry each
 	turn    bool    // the next entry is for the requests in large, if they are due
 	pace    pace
+	shares  shares // of the requests in small
 	entry   *entry
 	long    *long  // instead of entry: its last entry is to be proposed
 	seq     uint64 // of the last entry
@@ -157,6 +163,7 @@ type builder struct {
 func New(r Raft, store Engine, opts Options) *Proposer {
 	return &Proposer{
 		raft: r, store: whole(store), opts: opts, queue: requestQueue{limit: opts.QueueBytes, large: opts.EntryBytes, open: map[*request]struct{}{}},
+		window:   flow.NewWindow(mostFlightBytes),
 		long:     longCommands{turn: make(chan struct{}, 1)},
 		wake:     wait.NewSignal(),
 		proposed: make(chan *proposal, max(opts.InFlight, maxOverlapping)),
@@ -279,8 +286,12 @@ func (p *Proposer) roomLocked(b *builder) bool {
 	if !b.pace.due(&b.large) {
 		waiting -= b.large.bytes
 	}
-	full := waiting >= int64(p.opts.EntryBytes)
-	return full && len(p.inFlight) < p.opts.InFlight || p.overlapsLocked(full)
+	full := waiting >= int64(p.entryRoom())
+	open := p.flightBytesLocked() < p.window.Bytes()
+	if full && len(p.inFlight) < p.opts.InFlight {
+		return open || p.window.Wide()
+	}
+	return open && p.overlapsLocked(full)
 }
 
 // prune drops requests that have ended, so that they don't count as waiting.
@@ -305,6 +316,7 @@ func (p *Proposer) sort(b *builder, r *request) {
 		case r.hint > p.opts.EntryBytes:
 			b.large.add(r)
 		default:
+			b.shares.place(r)
 			b.small.add(r)
 		}
 		r = next
@@ -316,6 +328,9 @@ func (p *Proposer) sort(b *builder, r *request) {
 // one large write at most. If only large writes wait, and none is due yet, build evaluates nothing.
 func (p *Proposer) build(b *builder) {
 	p.sort(b, p.queue.take())
+	if b.small.bytes > int64(p.entryRoom()) {
+		b.small.sortByPlace()
+	}
 	tx := &Tx{store: p.store, overlay: b.overlay, entry: b.entry, maxValue: p.opts.MaxValueBytes, full: p.store.Fullness(), counters: p.opts.Counters}
 	tx.progress, tx.closeAt, tx.compute = &p.progress, time.Now().Add(entryTime), p.opts.Compute
 	tx.beside, tx.queuedLong = p.long.running.Load(), &p.long.queued
@@ -344,11 +359,17 @@ func (p *Proposer) build(b *builder) {
 			p.tick(b, tx) // take the time again: before this request arrived, its client may have seen a key expire
 		}
 		r := turn.head
+		if !p.takes(b.entry, r) {
+			return
+		}
 		p.queue.evaluating.Store(r)
 		unfinished := p.inTime(r, b.entry) && !r.evaluate(tx, p.opts.EntryBytes)
 		p.queue.evaluating.Store(nil)
 		if unfinished {
 			return
+		}
+		if turn == &b.small {
+			b.shares.serve(turn)
 		}
 		turn.drop()
 		p.queue.left(r)
@@ -411,8 +432,9 @@ func (p *Proposer) send(e *entry, data []byte) {
 	p.mu.Lock()
 	p.storing, e.data = true, &data[0]
 	p.departLocked(e, len(data)+len(e.notes))
+	ahead := p.flightBytesLocked()
 	p.mu.Unlock()
-	p.proposed <- &proposal{entry: e, data: data, sent: time.Now(), future: p.apply(data, e.notes)}
+	p.proposed <- &proposal{entry: e, data: data, aheadBytes: ahead, sent: time.Now(), future: p.apply(data, e.notes)}
 }
 
 // answeredLocked notes that an entry is no longer in flight.
@@ -434,7 +456,9 @@ func (p *Proposer) complete() {
 	for f := range p.proposed {
 		var outcome error
 		if f.future != nil {
-			if outcome = p.outcomeOf(f); outcome == nil {
+			outcome = p.outcomeOf(f)
+			if outcome == nil {
+				p.noteFlight(f)
 				f.entry.index.Store(f.future.Index()) // before the answers, because a client may then immediately WATCH the key that it has written
 				if p.gap() == 0 {                     // otherwise nobody waits for a whole entry, so there is nothing to gain
 					p.fill.begin(f.entry, p.queue.len(), time.Since(f.sent))

@@ -24,6 +24,9 @@ type requestQueue struct {
 	open    map[*request]struct{} // all requests that are not complete
 }
 
+// smallRequestBytes: such a request enters even a full queue. Each client has one at a time.
+const smallRequestBytes = 1 << 10
+
 // add queues a request.
 func (q *requestQueue) add(r *request) error {
 	q.mu.Lock()
@@ -35,7 +38,8 @@ func (q *requestQueue) add(r *request) error {
 	if r.hint > q.large {
 		limit /= 2
 	}
-	if waiting := q.bytes.Load(); waiting > 0 && waiting+r.bytes > limit && !r.renews {
+	exempt := r.renews || r.bytes <= smallRequestBytes
+	if waiting := q.bytes.Load(); waiting > 0 && waiting+r.bytes > limit && !exempt {
 		return fmt.Errorf("%w: %d KiB of writes are waiting already", ErrOverloaded, waiting>>10)
 	}
 	q.bytes.Add(r.bytes)

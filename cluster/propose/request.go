@@ -25,6 +25,7 @@ type request struct {
 	eval       func(tx *Tx, i int)
 	done       chan struct{} // closed when every operation has its outcome
 
+	place  int64    // see shares; belongs to the proposer
 	queued *request // next in the list; belongs to the owner of the list
 
 	mu        sync.Mutex

@@ -132,6 +132,14 @@ type Config struct {
 	OwnBudget time.Duration
 	// Slack is cluster.Group.Slack; optional.
 	Slack func() time.Duration
+	// Load is the cluster.Group; optional.
+	Load Load
+}
+
+// Load tells how long writes take now.
+type Load interface {
+	Backlog() time.Duration
+	ForwardTime() time.Duration
 }
 
 // Accounts tells whether this node knows the rights of the users.
@@ -148,7 +156,7 @@ func New(c Config) *Executor {
 	large := &largeReplies{bytes: c.ReplyBytes, building: make(chan struct{}, 1), parked: map[uint64]*parkedAnswer{}}
 	e := &Executor{
 		local:  local{c.Group, c.Scripts, c.Turns, newLongCommands(c.Scripts.Time()), large},
-		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers, extra: &c.Slack},
+		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers, extra: &c.Slack, load: c.Load},
 		node:   c.Node, accounts: c.Accounts, ownBudget: c.OwnBudget,
 	}
 	large.inParts = func() bool { return e.hasLevel(4) }
@@ -196,7 +204,7 @@ func (e *Executor) Try(ctx context.Context, calls []command.Call, budget *wait.B
 }
 
 func (e *Executor) try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
-	limit := beginTry(calls, budget, e.remote.slack())
+	limit := beginTry(calls, budget, e.remote.slackFor(budget))
 	if budget.IsShort() && command.OnlyRenew(calls) {
 		var stop func()
 		ctx, stop = limit.extend(ctx, e.remote.slack)

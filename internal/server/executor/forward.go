@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/sys/flow"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -37,6 +38,7 @@ type forwarder struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	slots   chan struct{} // one token for each slot in use
+	gate    *flow.Gate    // keeps the bytes on the way to the leader few enough to arrive in time
 
 	mu        sync.Mutex
 	closed    bool
@@ -63,6 +65,8 @@ const (
 	messageBytes = 256 << 10
 	// maxSlots limits the messages that are on their way, and so the receipts of this node.
 	maxSlots = 1024
+	// mostFlightBytes limits the window of the gate. The leader's queue takes no more.
+	mostFlightBytes = 64 << 20
 )
 
 // batch is one run of one client.
@@ -72,7 +76,8 @@ type batch struct {
 	bytes    int
 	deadline time.Time // of this try
 	budget   wait.Budget
-	level2   bool // the leader knows askRenewable
+	level2   bool       // the leader knows askRenewable
+	pass     *flow.Pass // nil for renewals, which wait at no gate
 
 	// done is closed when the following fields are set. Before that, it gets one value if the batch
 	// turns out to be a long command.
@@ -91,7 +96,7 @@ func (p *batch) renewable() bool {
 }
 
 func newForwarder(r remote, l local, counters *Counters, gap func() time.Duration) *forwarder {
-	f := &forwarder{remote: r, local: l, counters: counters, gap: gap, slots: make(chan struct{}, maxSlots), questions: map[uint64]*question{}}
+	f := &forwarder{remote: r, local: l, counters: counters, gap: gap, gate: flow.NewGate(mostFlightBytes), slots: make(chan struct{}, maxSlots), questions: map[uint64]*question{}}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
 }
@@ -113,11 +118,20 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 	for i := range calls {
 		size += callBytes(calls[i])
 	}
-	alone := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || time.Until(within(ctx, limit.TryDeadline())) < sharedTime ||
-		slices.ContainsFunc(calls, mayBeSlow) || command.OnlyRenew(calls)
+	renews := command.OnlyRenew(calls)
+	alone := renews || len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || slices.ContainsFunc(calls, mayBeSlow)
 	for {
-		p := &batch{ctx: ctx, calls: calls, bytes: size, deadline: within(ctx, limit.TryDeadline()), budget: *limit.Budget, level2: level2, done: make(chan struct{}, 1)}
-		if f.post(p, alone); !p.await(limit.Client) {
+		p := &batch{ctx: ctx, calls: calls, bytes: size, level2: level2, done: make(chan struct{}, 1)}
+		if !renews && !f.awaitRoom(p, limit) {
+			return nil, false
+		}
+		p.deadline, p.budget = within(ctx, limit.TryDeadline()), *limit.Budget
+		f.post(p, alone || time.Until(p.deadline) < sharedTime || f.isBulk(p))
+		answered := p.await(limit.Client)
+		if p.pass != nil {
+			p.pass.Cancel()
+		}
+		if !answered {
 			return brokenReplies(calls, ctx.Err()), false
 		}
 		if p.held {
@@ -133,6 +147,47 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 			return p.replies, p.plain
 		}
 		alone = alone || p.leftOut
+	}
+}
+
+// awaitRoom waits at the gate, and reports whether the batch may leave. Its try begins then.
+func (f *forwarder) awaitRoom(p *batch, limit *try) bool {
+	p.pass = f.gate.Enter(p.ctx, limit.LastStart(), p.bytes)
+	if p.pass == nil {
+		return false
+	}
+	if p.pass.Waited() {
+		limit.RestartTry(int64(p.bytes), f.remote.slackFor(limit.Budget))
+	}
+	return true
+}
+
+// isBulk reports whether a batch would delay the others in a message. Under overload, a message
+// waits at the leader by its size.
+func (f *forwarder) isBulk(p *batch) bool {
+	if p.bytes <= flow.SmallBytes {
+		return false
+	}
+	waited := p.pass != nil && p.pass.Waited()
+	return waited || f.remote.backlogTime() > 0
+}
+
+// leaveGate frees the room of a message's batches, when the leader has answered or their time is
+// over. Any other end tells nothing about the link.
+func (f *forwarder) leaveGate(t *message, err error) {
+	var usual time.Duration
+	if load := f.remote.load; load != nil {
+		usual = load.ForwardTime()
+	}
+	queued := f.remote.backlogTime() + flow.Margin // the leader's own window takes that margin too
+	for _, p := range t.members {
+		switch {
+		case p.pass == nil:
+		case err == nil || errors.Is(err, context.DeadlineExceeded):
+			p.pass.Arrive(usual, queued)
+		default:
+			p.pass.Cancel()
+		}
 	}
 }
 
@@ -276,6 +331,7 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	f.counters.Batches.Add(uint64(len(t.batches)))
 	t.sentAt = f.local.group.ReadTx().Now()
 	answer, err := f.remote.ask(ctx, encodeWrites(t.kind, t.ticket, t.batches, bytes), slow)
+	f.leaveGate(&t, err)
 	_, refused := errors.AsType[*transport.RemoteError](err)
 	notSent := errors.Is(err, transport.ErrNotSent)
 	if err == nil && answer[0] == statusRunning && len(t.members) == 1 {

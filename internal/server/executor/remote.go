@@ -43,6 +43,22 @@ type remote struct {
 	peers   Peers
 	// extra is Config.Slack. A function itself would break the programs that compare an Executor.
 	extra *func() time.Duration
+	load  Load // may be nil
+}
+
+// slackFor returns the slack for a try. A short budget is a renewal's, which passes the backlog.
+func (r remote) slackFor(budget *wait.Budget) time.Duration {
+	if budget.IsShort() {
+		return r.slack()
+	}
+	return r.slack() + r.backlogTime()
+}
+
+func (r remote) backlogTime() time.Duration {
+	if r.load == nil {
+		return 0
+	}
+	return wait.BacklogTime(r.load.Backlog())
 }
 
 func (r remote) slack() time.Duration {

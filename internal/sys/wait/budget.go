@@ -44,8 +44,9 @@ const (
 //
 // A try that begins after 1.2 s has 1.5 and 1.8 s of its own, so the last one may outlast the
 // Deadline. Each MiB adds 0.1 s to both. The slack is the time that slow disks and distant nodes
-// need beyond that (cluster.Group.Slack), and is usually 0. All times begin again after a wait for
-// a long command (Renew).
+// need beyond that (cluster.Group.Slack), and is usually 0. Under overload, twice the leader's
+// backlog is added to it (BacklogTime), and a follower begins the try only when its link has room.
+// All times begin again after a wait for a long command (Renew).
 //
 // No write is begun after TryDeadline. So a client that gets UNKNOWN can read whether its write was
 // applied.
@@ -131,6 +132,21 @@ func (b *Budget) BeginTry(bytes int64, slack time.Duration) {
 	b.tryEnd, b.tryLength, b.outlasts = began.Add(length), length, false
 }
 
+// LastStart returns until when a try may wait for room on the link to the leader.
+func (b *Budget) LastStart() time.Time {
+	if b.tryLength == 0 {
+		return b.tryEnd
+	}
+	return b.Deadline()
+}
+
+// RestartTry is BeginTry for a try that has waited for room. Nothing of it may be under way.
+func (b *Budget) RestartTry(bytes int64, slack time.Duration) {
+	if b.tryLength > 0 {
+		b.BeginTry(bytes, slack)
+	}
+}
+
 // TryDeadline returns the time after which no node begins a write of this try.
 func (b *Budget) TryDeadline() time.Time { return b.tryEnd }
 
@@ -194,6 +210,10 @@ func (b *Budget) follow(slack time.Duration) {
 
 // SizeTime returns how much longer a write of this size may take.
 func SizeTime(bytes int64) time.Duration { return time.Duration(bytes>>20) * TimePerMiB }
+
+// BacklogTime returns how much longer a write may wait behind the leader's backlog. It would only
+// come again, and lose its place. The backlog is an estimate, and smaller writes go first.
+func BacklogTime(backlog time.Duration) time.Duration { return 2 * backlog }
 
 // Retry is the loop that waits for a leader. It pauses and calls try, until that returns true. It
 // returns false when ctx ends, or when as much of the budget is spent as holdTime returns.

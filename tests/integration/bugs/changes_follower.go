@@ -114,6 +114,6 @@ var followerChanges = []change{
 	}},
 	// A client whose time is almost over shares a message, and the others are refused with it.
 	{"one-deadline-for-all", "internal/server/executor TestClientWhoseTimeEndsFailsNobodyElse", `got TRYAGAIN`, edits{
-		{"internal/server/executor/forward.go", `time.Until(within(ctx, limit.TryDeadline())) < sharedTime`, `false`},
+		{"internal/server/executor/forward.go", `time.Until(p.deadline) < sharedTime`, `false`},
 	}},
 }

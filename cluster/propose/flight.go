@@ -1,0 +1,82 @@
+package propose
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/flow"
+)
+
+// What is proposed can no longer be overtaken. So only as many bytes are in flight as a majority
+// stores in a short time (flow.Window). All else waits in the queue. There the requests share the
+// bytes equally, so that small ones go first, and large ones still get their turn.
+
+// mostFlightBytes limits the window. So much must fit into the reserve of a follower whose disk
+// turns out to be full.
+const mostFlightBytes = 8 << 20
+
+// Backlog estimates how long a large write that arrives now waits in the queue. It is 0 unless
+// more waits than fits into the window.
+func (p *Proposer) Backlog() time.Duration { return p.window.TimeFor(p.queue.bytes.Load()) }
+
+// entryRoom is the size at which an entry takes no further request. Two entries fit into the
+// window, so that one travels while the other is stored.
+func (p *Proposer) entryRoom() int { return min(p.opts.EntryBytes, p.window.Bytes()/2) }
+
+// takes reports whether the window leaves an entry the room for a request. It never splits one,
+// because a run of commands ends when it has taken long.
+func (p *Proposer) takes(e *entry, r *request) bool {
+	room := p.entryRoom()
+	return room == p.opts.EntryBytes || e.ops == 0 || int64(e.bytes())+r.bytes <= int64(room)
+}
+
+func (p *Proposer) flightBytesLocked() (bytes int) {
+	for _, e := range p.inFlight {
+		bytes += e.sentBytes
+	}
+	return bytes
+}
+
+// noteFlight measures an entry that was applied.
+func (p *Proposer) noteFlight(f *proposal) {
+	took := time.Since(f.sent)
+	if f.aheadBytes < flow.LeastBytes && f.sent.Sub(p.usualAt) < usualInterval {
+		return // it would only repeat the usual time, which costs a lock in Options.UsualCommit
+	}
+	p.usualAt = f.sent
+	alone := f.aheadBytes == f.entry.sentBytes
+	p.window.Note(flow.Flight{Bytes: f.aheadBytes, Alone: alone, Took: took, Usual: p.usualCommit()})
+}
+
+// usualInterval is the time between two measurements of small entries.
+const usualInterval = 100 * time.Millisecond
+
+// shares orders requests by when they would end if all that wait got bytes at the same rate. This
+// is weighted fair queuing. A request is overtaken only until each other one has had as much.
+type shares struct {
+	served int64 // the bytes that a request would have got if it had always waited
+}
+
+// place gives a request its place in the order, unless it has one.
+func (s *shares) place(r *request) {
+	if r.place == 0 {
+		r.place = s.served + r.bytes
+	}
+}
+
+// serve notes that the first of the waiting requests is evaluated.
+func (s *shares) serve(w *waiting) { s.served += w.head.bytes / int64(w.requests) }
+
+// sortByPlace orders the requests. Renewals have no place, and come first.
+func (w *waiting) sortByPlace() {
+	all := make([]*request, 0, w.requests)
+	for r := w.head; r != nil; r = r.queued {
+		all = append(all, r)
+	}
+	slices.SortStableFunc(all, func(a, b *request) int { return cmp.Compare(a.place, b.place) })
+	*w = waiting{}
+	for _, r := range all {
+		w.add(r)
+	}
+}

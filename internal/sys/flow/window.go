@@ -1,0 +1,103 @@
+// Package flow bounds the bytes in flight by the time that they take.
+//
+// Work that waits in a socket or on a disk cannot be overtaken, and has an unknown outcome if its
+// time ends there. So only as much is sent as arrives within a short time, and the rest waits in
+// front. A Window measures how much that is. The leader's proposer has one for its log entries. A
+// Gate is a Window with a queue, for callers that send on their own goroutines:
+//
+//	pass := gate.Enter(ctx, deadline, bytes)
+//	answer := send(message)
+//	pass.Arrive(usual, 0)
+package flow
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A flight may take usualTimes as long as a small one on an idle way, and Margin more. With a
+	// smaller factor, the window would not grow where syncs or round trips take most of the time.
+	usualTimes = 3
+	Margin     = 100 * time.Millisecond
+
+	// LeastBytes is the smallest window. Fewer bytes tell nothing about a bandwidth.
+	LeastBytes = 64 << 10
+	// firstBytes delays no heartbeat for long, even on a slow link. On a fast one, the first answer
+	// opens the window.
+	firstBytes = 128 << 10
+)
+
+// Flight is the measurement of one message.
+type Flight struct {
+	// Bytes were in flight when it left, including itself.
+	Bytes int
+	// Alone says that nothing else was in flight then.
+	Alone bool
+	// Took is the time until its answer.
+	Took time.Duration
+	// Usual is how long a small message takes, by other measurements.
+	Usual time.Duration
+	// Queued is how long the receiver may keep it in a queue of its own, where others can still
+	// overtake it. That time is no sign of a slow way.
+	Queued time.Duration
+}
+
+// Window is how many bytes may be in flight. Only one goroutine at a time may call Note. All other
+// methods are safe at any time.
+type Window struct {
+	mostBytes int
+	bytes     atomic.Int64
+	perSecond atomic.Int64  // bytes, by the last flight that had LeastBytes; 0 before that
+	usual     time.Duration // see follow
+}
+
+// NewWindow returns a window that grows up to mostBytes.
+func NewWindow(mostBytes int) *Window {
+	w := &Window{mostBytes: mostBytes}
+	w.bytes.Store(int64(min(firstBytes, mostBytes)))
+	return w
+}
+
+// Bytes returns the size of the window.
+func (w *Window) Bytes() int { return int(w.bytes.Load()) }
+
+// Wide reports whether the way carries at least as much as the window can grow to.
+func (w *Window) Wide() bool { return w.Bytes() == w.mostBytes }
+
+// TimeFor estimates how long the way needs for so many bytes. It is 0 if they fit into the window.
+func (w *Window) TimeFor(bytes int64) time.Duration {
+	rate := w.perSecond.Load()
+	if rate == 0 || bytes <= int64(w.Bytes()) {
+		return 0
+	}
+	return time.Duration(float64(bytes) / float64(rate) * float64(time.Second))
+}
+
+// Note adjusts the window after an answer. A flight that was in time shows only that at least so
+// much is possible. A late one may have met a pause, so it leaves half of what was in flight.
+func (w *Window) Note(f Flight) {
+	w.follow(f)
+	if f.Bytes < LeastBytes {
+		return
+	}
+	rate := float64(f.Bytes) / max(f.Took, time.Microsecond).Seconds()
+	w.perSecond.Store(max(int64(rate), 1))
+	allowed := usualTimes*w.usual + Margin + f.Queued
+	carried := int(min(rate*allowed.Seconds(), float64(w.mostBytes)))
+	if f.Took <= allowed {
+		w.bytes.Store(int64(max(carried, w.Bytes())))
+		return
+	}
+	w.bytes.Store(int64(max(carried, min(w.Bytes(), f.Bytes)/2, LeastBytes)))
+}
+
+// follow takes over the usual time. Our own bytes in a router's queue lengthen all round trips. If
+// that counted, the window would grow, and the queue with it. So a longer time counts only while
+// the way is nearly empty.
+func (w *Window) follow(f Flight) {
+	empty := f.Alone || f.Bytes <= 2*LeastBytes || w.Bytes() == LeastBytes
+	if empty || f.Usual < w.usual {
+		w.usual = f.Usual
+	}
+}
