@@ -8,8 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
 const (
@@ -52,7 +50,7 @@ func (p *Peer) dial(ctx context.Context, addr string, kind Kind, group uint32) (
 
 // connect dials and introduces this node. If secure is nil, it uses no TLS.
 func (p *Peer) connect(ctx context.Context, addr string, hello Hello, secure *tls.Config) (*ownedConn, net.Conn, error) {
-	raw, err := network.OrMachine(p.cfg.Network, keepAlive).Dial(ctx, addr)
+	raw, err := p.names.Dial(ctx, addr)
 	if err != nil {
 		return nil, nil, err
 	}

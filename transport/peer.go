@@ -125,8 +125,9 @@ type Handler = func(ctx context.Context, from Hello, req []byte) ([]byte, error)
 type Peer struct {
 	cfg      PeerConfig
 	listener net.Listener
-	tls      *tls.Config  // nil: plain TCP
-	refusals *slog.Logger // limited, because strangers cause these lines
+	names    *network.Names // dials
+	tls      *tls.Config    // nil: plain TCP
+	refusals *slog.Logger   // limited, because strangers cause these lines
 
 	ctx     context.Context // Close ends it while holding mu
 	cancel  context.CancelFunc
@@ -161,8 +162,10 @@ func ListenPeer(cfg PeerConfig) (*Peer, error) {
 		p.tls = cfg.Credentials.config()
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	sockets := network.OrMachine(cfg.Network, keepAlive)
+	p.names = network.NewNames(sockets, network.LookupIP, func(fn func(context.Context)) { p.start(func() { fn(p.ctx) }) })
 
-	listener, err := network.OrMachine(cfg.Network, keepAlive).Listen(p.ctx, cfg.Addr)
+	listener, err := sockets.Listen(p.ctx, cfg.Addr)
 	if err != nil {
 		p.cancel()
 		return nil, fmt.Errorf("listen for peers: %w", err)
