@@ -267,7 +267,7 @@ func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
 		m.log.Warn("removing a standby that was silent for too long; if it comes back, it needs --join and an empty directory", "member", id)
 		return s.change(ctx, func() raft.IndexFuture { return s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) })
 	}
-	for _, step := range placement.Next(m.electorate(c), m.cfg.Voters) {
+	for _, step := range m.nextSteps(ctx, s, c) {
 		if !step.Votes {
 			if err := m.demote(ctx, s, step.ID, c.unfit(step.ID)); err != nil {
 				return err
@@ -280,6 +280,30 @@ func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
 		}
 	}
 	return nil
+}
+
+// nextSteps returns the steps of placement.Next. If all votes are given and all voters are fit, a
+// vote moves by choice. A standby is then left out if it would be a worse voter (heir.go).
+func (m *membership) nextSteps(ctx context.Context, s *raftInstance, c *census) []placement.Step {
+	members, voters := m.electorate(c), c.voters("")
+	steps := placement.Next(members, m.cfg.Voters)
+	repair := len(voters) < m.cfg.Voters || slices.ContainsFunc(voters, func(id string) bool { return c.unfit(id) != "" })
+	if repair || !slices.ContainsFunc(steps, func(step placement.Step) bool { return step.Votes }) {
+		return steps
+	}
+	var standbys []string
+	for _, member := range members {
+		if !member.Voter {
+			standbys = append(standbys, member.ID)
+		}
+	}
+	now, reach := s.examineReach(ctx, standbys...)
+	for i, member := range members {
+		if !member.Voter && reach.objection(now, member.ID) != "" {
+			members[i].State = placement.Unwell
+		}
+	}
+	return placement.Next(members, m.cfg.Voters)
 }
 
 func (m *membership) demote(ctx context.Context, s *raftInstance, id, problem string) error {

@@ -226,7 +226,9 @@ func (s *raftInstance) watchPace() {
 }
 
 func (s *raftInstance) yieldToFaster(v speeds) {
-	g, c := s.group, s.examine(s.ctx)
+	g := s.group
+	others, _ := s.voters()
+	c, reach := s.examineReach(s.ctx, others...)
 	own := v.of[v.self].syncs.Usual
 	for _, id := range c.voters(v.self) {
 		if c.unfit(id) != "" {
@@ -236,7 +238,15 @@ func (s *raftInstance) yieldToFaster(v speeds) {
 	if !v.muchSlower(v.self) {
 		return
 	}
+	for _, id := range others {
+		if reach.objection(c, id) != "" {
+			delete(v.of, id)
+		}
+	}
 	heir := v.fastest()
+	if heir == "" || own <= slowerFactor*v.of[heir].syncs.Usual {
+		return
+	}
 	g.log.Warn("this leader's disk is much slower than those of a majority, so it hands over", "sync", own.Round(time.Millisecond), "to", datadir.NameOf(heir))
 	if err := g.Transfer(s.ctx, heir); err != nil {
 		g.log.Debug("nobody else leads yet", "error", err)

@@ -101,12 +101,12 @@ func (m *membership) followPreference(ctx context.Context, s *raftInstance) erro
 // wouldStay reports whether a voter could take over now, and would have no reason to hand over
 // again.
 func (m *membership) wouldStay(ctx context.Context, s *raftInstance, id string) bool {
-	c := s.examine(ctx)
+	c, reach := s.examineReach(ctx, id)
 	if c.problem(id, m.cfg.Limits.CatchUpEntries) != "" || c.answers[id].Disk.Troubled() || m.group.speeds().muchSlower(id) {
 		return false
 	}
-	a, err := ask(ctx, m.group.send, id, reachRequest{})
-	return err == nil && a.Impaired == "" && 1+len(a.Reached) >= quorumOf(len(c.voters("")))
+	a := reach[id].answer
+	return reach.objection(c, id) == "" && a.Impaired == "" && 1+len(a.Reached) >= quorumOf(len(c.voters("")))
 }
 
 // pausing reports whether the last attempt to make a voter the leader is too recent for another.

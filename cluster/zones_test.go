@@ -170,6 +170,46 @@ func TestLeaderReturnsToThePreferredZone(t *testing.T) {
 	}
 }
 
+// cutLink lets no call pass between two nodes.
+func (c *testCluster) cutLink(a, b string, cut bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cut[[2]string{a, b}], c.cut[[2]string{b, a}] = cut, cut
+}
+
+func TestPreferredZoneCutsNoNodeOff(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestPreferredZoneCutsNoNodeOff) {
+		return
+	}
+	c := inZones(t, "a1", "b1", "c1")
+	b1 := c.node("b1")
+	b1.must(t, AdminRequest{Op: AdminTransfer, Node: "b1"})
+	term := c.awaitLeaderIn("b").group.LeaderTerm()
+	c.cutLink("a1", "c1", true)
+	b1.must(t, AdminRequest{Op: AdminPrefer, Zone: "a"})
+	time.Sleep(5 * b1.members.steadyTime())
+	if b1.group.LeaderTerm() != term {
+		t.Fatal("the leadership has moved to a node that c1 cannot reach")
+	}
+	c.cutLink("a1", "c1", false)
+	c.awaitLeaderIn("a")
+}
+
+func TestVoteMovesToNoStandbyThatMissesAVoter(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestVoteMovesToNoStandbyThatMissesAVoter) {
+		return
+	}
+	c := inZones(t, "a1", "a2", "b1")
+	a1 := c.node("a1")
+	a1.must(t, AdminRequest{Op: AdminTransfer, Node: "a1"})
+	c.cutLink("b1", "c1", true)
+	c.awaitReady(c.join("c1"))
+	time.Sleep(5 * a1.members.steadyTime())
+	c.awaitVotesIn("aab")
+	c.cutLink("b1", "c1", false)
+	c.awaitVotesIn("abc")
+}
+
 // TestPreferenceDoesNotFlap: the preferred node gives the leadership back whenever it has it, for a
 // reason that no other node can see.
 func TestPreferenceDoesNotFlap(t *testing.T) {

@@ -1,0 +1,43 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+)
+
+// No move that the cluster makes by choice may make it worse: a hand-over to the preferred zone or
+// to a faster node, or the move of a vote. The leader's own view is not enough for that, because a
+// link between two other nodes may be down. So each such move first asks the node that gains.
+
+// reaches is what some nodes have said about the voters that they can call.
+type reaches map[string]reply[reachAnswer]
+
+// examineReach is examine, and asks some nodes at the same time whom they reach.
+func (s *raftInstance) examineReach(ctx context.Context, ids ...string) (*census, reaches) {
+	examined := make(chan *census, 1)
+	go func() { examined <- s.examine(ctx) }() // is awaited below
+	all := reaches{}
+	for r := range askAll(ctx, s.group.send, ids, reachRequest{}) {
+		all[r.id] = r
+	}
+	return <-examined, all
+}
+
+// objection returns why a node must not get the leadership or a vote by choice, or "". It must reach
+// every voter that the leader can rely on. As the leader it would otherwise cut that voter off, and
+// as a voter it could not elect with it.
+func (all reaches) objection(c *census, id string) string {
+	r, asked := all[id]
+	if !asked || r.err != nil {
+		return "does not say whom it reaches"
+	}
+	for _, voter := range c.voters(id) {
+		if c.unfit(voter) == "" && !slices.Contains(r.answer.Reached, voter) {
+			return fmt.Sprintf("cannot connect to %s", datadir.NameOf(voter))
+		}
+	}
+	return ""
+}
