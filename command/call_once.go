@@ -27,6 +27,9 @@ func (c Call) Once(t *receipt.Ticket) Call {
 	return c
 }
 
+// IsOnce reports whether the call has a ticket.
+func (c Call) IsOnce() bool { return c.ticket != nil }
+
 // runOnce is Run for a call with a ticket.
 func (c *Call) runOnce(tx WholeTx, scripts Interpreter) Reply {
 	t := c.ticket
@@ -59,6 +62,7 @@ func (c *Call) runOnce(tx WholeTx, scripts Interpreter) Reply {
 	}
 	kept := reply
 	if reply.Size() > replyBytes {
+		receipt.NoteUnkept(tx)
 		kept = Err(replyTooLong + "but the reply was too long to be kept")
 	}
 	tx.PutReceipt(t.Key, receipt.Receipt{Number: t.Number, Replies: appendReply(nil, &kept)})

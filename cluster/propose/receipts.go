@@ -74,6 +74,13 @@ func (tx *Tx) PutReceipt(key []byte, r receipt.Receipt) {
 	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt})
 }
 
+// RefuseIfFull serves receipt.NoteUnkept.
+func (tx *Tx) RefuseIfFull() {
+	if tx.full != bitcask.HasRoom && tx.overlay.mark() > 0 {
+		tx.grows = true
+	}
+}
+
 // Witness implements receipt.Book.
 func (tx *Tx) Witness(w receipt.Witness) { tx.witness = w }
 

@@ -405,6 +405,21 @@ func TestJobTakenFromFullDisksOutlivesItsAnswer(t *testing.T) {
 	})
 }
 
+func TestJobThatFullDisksCannotKeepIsNotTaken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 512<<10)
+		job := strings.Repeat("j", 5<<10)
+		r.want(r.leader, "SET job "+job, "OK")
+		r.fullness.Store(int32(bitcask.RoomForDeletes))
+		r.want(r.follower, "GETDEL job", "TRYAGAIN")
+		r.ticket("worker", 1, "GETDEL job", "TRYAGAIN")
+		r.want(r.follower, "GETEX job", `"`+job+`"`) // it changes nothing
+		r.ticket("reader", 1, "GETEX job", `"`+job+`"`)
+		r.fullness.Store(int32(bitcask.HasRoom))
+		r.ticket("worker", 1, "GETDEL job", `"`+job+`"`)
+	})
+}
+
 func TestFollowersPopsLeaveFullDisksTheirRoomForElections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, entryBytes = 300, 512 << 10

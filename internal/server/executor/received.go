@@ -127,6 +127,9 @@ func (c *receivedMessage) evaluate(tx Tx, i int) {
 		r.end = min(r.end, j)
 	}
 	r.evaluate(tx, j)
+	if j < r.end && r.replies[j].Size() > c.replyBytes && !r.calls[j].IsOnce() { // ONCE has judged its own reply
+		receipt.NoteUnkept(tx)
+	}
 }
 
 // open reads the receipt. It is read again for each log entry, because the sender may have settled
