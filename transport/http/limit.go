@@ -9,14 +9,19 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
 // crowd limits the number of open connections. At the limit, a new connection replaces the one on
-// which no request has begun or ended for the longest time. So a health probe always gets a
-// connection. Connections that the router has adopted do not count, and are never replaced.
+// which no request has begun or ended for the longest time, unless the clients are logging in
+// (flow.Logins). So a health probe always gets a connection. Connections that the router has
+// adopted do not count, and are never replaced.
 type crowd struct {
 	net.Listener
-	limit int
+	limit  int
+	logins flow.Logins
+	open   context.Context // ends with Close
+	close  context.CancelFunc
 
 	mu      sync.Mutex // guards what follows
 	conns   map[net.Conn]*place
@@ -31,7 +36,21 @@ type place struct {
 }
 
 func limit(l net.Listener, n int) *crowd {
-	return &crowd{Listener: l, limit: n, conns: map[net.Conn]*place{}, adopted: map[net.Conn]*place{}}
+	c := &crowd{Listener: l, limit: n, conns: map[net.Conn]*place{}, adopted: map[net.Conn]*place{}}
+	c.open, c.close = context.WithCancel(context.Background())
+	return c
+}
+
+// Close ends a wait in Accept too.
+func (c *crowd) Close() error {
+	c.close()
+	return c.Listener.Close()
+}
+
+func (c *crowd) pending() (n, limit int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.conns), c.limit
 }
 
 // Accept makes room for each new connection.
@@ -40,6 +59,7 @@ func (c *crowd) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.logins.AwaitRoom(c.open, c.pending)
 	if oldest := c.enter(conn, fdlimit.Left(conn) < fdlimit.Reserve()/2); oldest != nil {
 		_ = oldest.Close() // net/http notices that the connection is closed
 	}
@@ -78,6 +98,7 @@ func (c *crowd) adopt(conn net.Conn) bool {
 	defer c.mu.Unlock()
 	p := c.conns[conn]
 	if p != nil {
+		c.logins.Note()
 		c.adopted[conn] = p
 		delete(c.conns, conn)
 	}

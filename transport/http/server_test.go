@@ -8,9 +8,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	nethttp "net/http"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -238,6 +241,28 @@ func TestProbeIsAnsweredBesideHalfSentRequests(t *testing.T) {
 	defer l.mu.Unlock()
 	if open := len(l.conns); open > 8 {
 		t.Errorf("%d connections are open, at most 8 are allowed", open)
+	}
+}
+
+func TestCrowdOfUsersWaitsForItsLogins(t *testing.T) {
+	var port atomic.Pointer[crowd]
+	l, addr := serveLimited(t, 4, func(_ nethttp.ResponseWriter, r *nethttp.Request) {
+		l := port.Load()
+		l.mu.Lock()
+		conns := slices.Collect(maps.Keys(l.conns))
+		l.mu.Unlock()
+		l.adopt(conns[slices.IndexFunc(conns, func(c net.Conn) bool { return c.RemoteAddr().String() == r.RemoteAddr })])
+	})
+	port.Store(l)
+	var conns []net.Conn
+	for range 30 {
+		conns = append(conns, dial(t, addr, ""))
+	}
+	for i, conn := range conns {
+		_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n") // the read fails too
+		if _, err := conn.Read(make([]byte, 1)); err != nil {
+			t.Fatalf("client %d was thrown out: %v", i, err)
+		}
 	}
 }
 

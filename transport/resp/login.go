@@ -24,6 +24,9 @@ const (
 func (c *session) userChanged() {
 	_, stranger := c.client.Stranger()
 	c.parser.Stranger = stranger
+	if !stranger && c.stranger.Load() {
+		c.srv.logins.Note()
+	}
 	c.setStranger(stranger)
 	if c.recheck = true; c.listener.Follows() {
 		c.conn.nudge()

@@ -377,6 +377,21 @@ func TestStrangersAreFew(t *testing.T) {
 	user.ask("PING", "+PONG\r\n")
 }
 
+func TestCrowdOfUsersWaitsForItsLogins(t *testing.T) {
+	srv := start(t, Config{}, newWithUsers("secret"))
+	srv.mu.Lock()
+	srv.maxStrangers = 3
+	srv.mu.Unlock()
+	var logins []func()
+	for range 30 {
+		c := dial(t, srv)
+		logins = append(logins, func() { c.ask("AUTH secret", "+OK\r\n") })
+	}
+	for _, login := range logins {
+		login()
+	}
+}
+
 // waiting is a backend whose logins end only with their context.
 type waiting struct {
 	*withUsers

@@ -19,6 +19,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/flow"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/rawtcp"
@@ -56,6 +57,7 @@ type Server struct {
 
 	strangers    atomic.Int64 // clients that have not logged in
 	maxStrangers int64
+	logins       flow.Logins
 
 	accepted, rejected, commands, bytesIn, bytesOut atomic.Uint64
 	perSecond                                       atomic.Int64 // of commands
@@ -189,6 +191,7 @@ func (s *Server) acceptFrom(ln net.Listener) error {
 		conn, err := ln.Accept()
 		if err == nil {
 			backOff = minBackOff
+			s.logins.AwaitRoom(s.open, s.pendingLogins)
 			s.accept(conn)
 			continue
 		}
@@ -204,6 +207,13 @@ func (s *Server) acceptFrom(ln net.Listener) error {
 		}
 		backOff = min(2*backOff, maxBackOff)
 	}
+}
+
+// pendingLogins returns how many clients have not logged in, and how many may be connected.
+func (s *Server) pendingLogins() (n, limit int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return int(s.strangers.Load()), int(s.maxStrangers)
 }
 
 // passing reports whether accepting may succeed later.

@@ -1,0 +1,87 @@
+package flow
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const ms = time.Millisecond
+
+func TestWindowHoldsWhatArrivesInTime(t *testing.T) {
+	w := NewWindow(8 << 20)
+	for _, step := range []struct {
+		what string
+		f    Flight
+		want int
+	}{
+		{"a small entry meets a pause", Flight{Bytes: 100, Took: time.Second}, firstBytes},
+		{"a fast way", Flight{Bytes: 128 << 10, Took: ms}, 8 << 20},
+		{"a flight that is just in time", Flight{Bytes: 128 << 10, Took: 100 * ms}, 8 << 20},
+		{"the way has become slow", Flight{Bytes: 2 << 20, Took: 400 * ms}, 1 << 20},
+		{"it stays slow", Flight{Bytes: 1 << 20, Took: 125 * ms}, 838860},
+		{"our own queue lengthens the round trips", Flight{Bytes: 1 << 20, Took: 125 * ms, Usual: time.Second}, 838860},
+		{"the receiver has a queue", Flight{Bytes: 1 << 20, Took: time.Second, Queued: 1900 * ms}, 2 << 20},
+		{"a long pause", Flight{Bytes: 100 << 10, Took: time.Minute}, LeastBytes},
+		{"syncs have become slow", Flight{Bytes: 1 << 20, Took: time.Second, Usual: 1300 * ms}, 4 << 20},
+	} {
+		w.Note(step.f)
+		if got := w.Bytes(); got != step.want {
+			t.Errorf("%s: %d bytes, want %d", step.what, got, step.want)
+		}
+	}
+	if near, far := w.TimeFor(4<<20), w.TimeFor(8<<20); near != 0 || far != 8*time.Second {
+		t.Errorf("a window takes %v, and two take %v", near, far)
+	}
+}
+
+func TestSmallMessagePassesLargeOnesThatWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, never := NewGate(8<<20), time.Now().Add(time.Hour)
+		first, second := g.Enter(t.Context(), never, 2<<20), g.Enter(t.Context(), never, 2<<20)
+		if g.Enter(t.Context(), time.Now().Add(time.Second), 2<<20) != nil {
+			t.Fatal("a third large message has left")
+		}
+		left := make(chan int, 2)
+		for i := range 2 {
+			go func() {
+				g.Enter(t.Context(), never, 2<<20)
+				left <- i
+			}()
+			synctest.Wait()
+		}
+		if g.Enter(t.Context(), never, 10).Waited() {
+			t.Error("a small message has waited")
+		}
+		for want, pass := range []*Pass{first, second} {
+			pass.Arrive(0, 0)
+			pass.Cancel()
+			synctest.Wait()
+			if len(left) != 1 || <-left != want {
+				t.Fatalf("answer %d has not let just the next message leave", want)
+			}
+		}
+	})
+}
+
+func TestPortWaitsForUsersAndNotForSilentConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Logins
+		awaitRoom := func(pending int) time.Duration {
+			began := time.Now()
+			l.AwaitRoom(context.Background(), func() (int, int) { return pending, 10 })
+			return time.Since(began)
+		}
+		if first, next := awaitRoom(10), awaitRoom(10); first != mostLoginWait || next != 0 {
+			t.Errorf("beside silent connections, it waits %v, and then %v", first, next)
+		}
+		l.Note()
+		if took := awaitRoom(9) + awaitRoom(10); took != waitPerLogin {
+			t.Errorf("one user among them makes it wait %v", took)
+		}
+		if took := awaitRoom(5) + awaitRoom(10); took != mostLoginWait {
+			t.Errorf("the next crowd gets %v", took)
+		}
+	})
+}
