@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
 const testGap = 5 * time.Millisecond
@@ -133,7 +135,8 @@ func TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight(t *testing.T) {
 func TestFewLargeEntriesOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, r := farProposer(t)
-		large := strings.Repeat("x", overlapBytes/3+1)
+		p.window.Note(flow.Flight{Bytes: mostFlightBytes, Took: time.Millisecond})
+		large := strings.Repeat("x", mostFlightBytes/3+1)
 		results := proposeApart(p, 5, int64(len(large)), func(tx *Tx, i int) { put(fmt.Sprint(i), large)(tx, i) })
 		if r.count() != 3 {
 			t.Errorf("%d large entries are in flight, want 3", r.count())

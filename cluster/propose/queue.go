@@ -24,8 +24,9 @@ type requestQueue struct {
 	open    map[*request]struct{} // all requests that are not complete
 }
 
-// smallRequestBytes: such a request enters even a full queue. Each client has one at a time.
-const smallRequestBytes = 1 << 10
+// smallRequests of equal size would fill the queue. One that is so small enters even a full queue:
+// each client has only one at a time.
+const smallRequests = 1 << 16
 
 // add queues a request.
 func (q *requestQueue) add(r *request) error {
@@ -38,7 +39,7 @@ func (q *requestQueue) add(r *request) error {
 	if r.hint > q.large {
 		limit /= 2
 	}
-	exempt := r.renews || r.bytes <= smallRequestBytes
+	exempt := r.renews || r.bytes <= q.limit/smallRequests
 	if waiting := q.bytes.Load(); waiting > 0 && waiting+r.bytes > limit && !exempt {
 		return fmt.Errorf("%w: %d KiB of writes are waiting already", ErrOverloaded, waiting>>10)
 	}

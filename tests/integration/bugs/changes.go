@@ -20,6 +20,7 @@ var changes = slices.Concat(
 	zoneChanges,
 	distanceChanges,
 	slowChanges,
+	overloadChanges,
 	healChanges,
 	clientChanges,
 	pubsubChanges,

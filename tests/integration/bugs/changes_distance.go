@@ -78,6 +78,6 @@ var distanceChanges = []change{
 	}},
 	// Large entries pile up on a slow network.
 	{"far-entries-of-any-size", "cluster/propose TestFewLargeEntriesOverlap", `large entries are in flight`, edits{
-		{overlap, `bytes < overlapBytes`, `bytes >= 0`},
+		{"cluster/propose/proposer.go", `p.flightBytesLocked() < p.window.Bytes()`, `true`},
 	}},
 }

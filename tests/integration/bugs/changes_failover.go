@@ -16,7 +16,7 @@ var failoverChanges = []change{
 	}},
 	// An outage uses up the time in which the voter with the longest log must call.
 	{"outage-counts-against-the-longest-log", "internal/server TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection", `leads without an acknowledged write`, edits{
-		{"cluster/status.go", `s.callers.endWait(a.id)`, ``},
+		{"cluster/status.go", `s.callers.endWait(r.id)`, ``},
 	}},
 	// One node behind a firewall deposes a healthy leader.
 	{"failover-without-majority", "cluster TestNodeThatAloneCannotReachTheLeaderDeposesNobody", `although a majority has the leader`, edits{

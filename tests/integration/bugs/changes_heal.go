@@ -108,7 +108,7 @@ var healChanges = []change{
 	}},
 	// A voter that only gossip has missed loses its vote at its next restart.
 	{"gossip-alone-starts-the-wait", "internal/server TestVoterThatOnlyGossipMissesGetsTheWholeWait", `the voter got only`, edits{
-		{"cluster/electorate.go", `string(s.ID) == a.id && a.err == nil`, `string(s.ID) == a.id && false`},
+		{"cluster/electorate.go", `string(s.ID) == r.id && r.err == nil`, `string(s.ID) == r.id && false`},
 	}},
 	// A follower that was frozen takes a member for long absent, which was back meanwhile.
 	{"pause-counts-as-absence", "cluster TestFollowerThatWasPausedTimesAnAbsenceAnew", `that it has not seen`, edits{

@@ -36,7 +36,7 @@ var slowChanges = []change{
 	}},
 	// When the disks of distant nodes become slow, a renewal waits for three syncs.
 	{"renewal-waits-for-the-overlap", "cluster/propose TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow", `before the renewal`, edits{
-		{"cluster/propose/overlap.go", ` && !p.renewalJoinsLocked()`, ``},
+		{"cluster/propose/overlap.go", `return p.renewalJoinsLocked()`, `return false`},
 	}},
 	// On slow disks, many renewals keep a queue of entries in flight, and each takes four syncs.
 	{"renewals-overlap-for-ever", "cluster/propose TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight", `five syncs`, edits{

@@ -1,0 +1,29 @@
+package main
+
+// overloadChanges concern links, disks and ports that carry less than they are offered.
+var overloadChanges = []change{
+	// A follower with slower syncs than the others falls ever further behind.
+	{"slow-follower-crawls", "internal/server TestFollowerWithSlowerSyncsKeepsUp", `the follower lacks`, edits{
+		{backlog, `len(req.Entries) < MaxAppendEntries {`, `true {`},
+	}},
+	// Small writes wait in the socket, behind all that the bulk writers have sent.
+	{"window-ignores-the-link", "internal/server TestBulkWritersOnASlowLinkSlowOnlyThemselves", `overload_test.go:\d+: (the|\d+ writes)`, edits{
+		{"internal/sys/flow/window.go", `return int(w.bytes.Load())`, `return w.mostBytes`},
+	}},
+	// Small writes wait in the leader's queue.
+	{"queue-is-not-fair", "cluster/propose TestSmallWriteEntersAFullQueueAndGoesFirst", `the order begins with`, edits{
+		{"cluster/propose/proposer.go", `b.small.sortByPlace()`, ``},
+	}},
+	// Users who connect at the same time throw each other out.
+	{"crowd-is-thrown-out", "transport/resp TestCrowdOfUsersWaitsForItsLogins", `login_test.go`, edits{
+		{"transport/resp/server.go", `s.logins.AwaitRoom(s.open, s.pendingLogins)`, ``},
+	}},
+	// A job that full disks cannot keep is taken, and lost with the leader.
+	{"full-disks-give-up-a-job", "internal/server/executor TestJobThatFullDisksCannotKeepIsNotTaken", `GETDEL`, edits{
+		{"cluster/propose/receipts.go", `tx.full != bitcask.HasRoom && tx.overlay.mark() > 0`, `false`},
+	}},
+	// The preferred zone takes over although a voter cannot reach it.
+	{"heir-is-not-asked", "cluster TestPreferredZoneCutsNoNodeOff", `cannot reach`, edits{
+		{"cluster/preference.go", `reach.objection(c, id) == "" && `, ``},
+	}},
+}
