@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/command/internal/members"
-	"github.com/raftcask/raftcask/command/internal/rdb"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/rdb"
 )
 
 var dumpRows = []*Spec{

@@ -7,7 +7,7 @@ package command
 import (
 	"cmp"
 
-	"github.com/raftcask/raftcask/command/internal/rdb"
+	"github.com/raftcask/raftcask/internal/data/rdb"
 )
 
 // functionsLevel is the feature level from which libraries can be loaded.

@@ -12,8 +12,8 @@ var streamChanges = []change{
 		{"command/stream_tree.go", `if p.ownerNumber != 0 {`, `if p.ownerNumber < 0 {`},
 	}},
 	// A small payload makes the leader unpack hundreds of megabytes.
-	{"payload-unpacks-freely", "command/internal/rdb TestSmallPayloadAllocatesLittle", `one long string`, edits{
-		{"command/internal/rdb/collection.go", `if n > uint64(d.maxBytes-d.unpacked) {`, `if false {`},
+	{"payload-unpacks-freely", "internal/data/rdb TestSmallPayloadAllocatesLittle", `one long string`, edits{
+		{"internal/data/rdb/collection.go", `if n > uint64(d.maxBytes-d.unpacked) {`, `if false {`},
 	}},
 	// A collection that leaves Redis while it is copied arrives as its first part.
 	{"import-publishes-a-part", "cmd/internal/fromredis TestPartOfAKeyNeverPassesForTheWhole", `the source has lost the key`, edits{
