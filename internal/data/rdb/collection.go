@@ -140,23 +140,37 @@ func Read(payload []byte, maxBytes int, v Visitor) (size int, err error) {
 	}
 	end := len(payload) - dumpFooter
 	d := decoder{reader: payload[1:end], Visitor: v, of: f.of, maxBytes: maxBytes}
-	defer func() {
-		if reason := recover(); reason != nil {
-			failed, ok := reason.(failure)
-			if !ok {
-				panic(reason)
-			}
-			size, err = d.size, failed.error
-		}
-	}()
-	f.read(&d)
-	check(f.of == TypeStream || d.size > 0)                                                  // only a stream can be empty
-	check(len(d.reader) == 0 || binary.LittleEndian.Uint16(payload[end:]) <= maxDumpVersion) // as in Parse
-	return d.size, nil
+	err = attempt(func() {
+		f.read(&d)
+		check(f.of == TypeStream || d.size > 0)                                                  // only a stream can be empty
+		check(len(d.reader) == 0 || binary.LittleEndian.Uint16(payload[end:]) <= maxDumpVersion) // as in Parse
+	})
+	return d.size, err
 }
 
-// failure is the panic that ends Read.
+// failure is the panic that ends the decoding.
 type failure struct{ error }
+
+// attempt calls decode, and returns the error of its failure, if any.
+func attempt(decode func()) (err error) {
+	defer func() {
+		switch reason := recover().(type) {
+		case nil:
+		case failure:
+			err = reason.error
+		default:
+			panic(reason)
+		}
+	}()
+	decode()
+	return nil
+}
+
+func must(err error) {
+	if err != nil {
+		panic(failure{err})
+	}
+}
 
 func check(ok bool) {
 	if !ok {
@@ -203,11 +217,12 @@ func (r *reader) length() uint64 {
 	}
 }
 
-// decoder reads one payload. A loop over an announced length ends with the payload at the latest,
-// because each turn reads a byte.
+// decoder reads one payload, or a file from some place on. A loop over an announced length ends
+// with the input at the latest, because each turn reads a byte.
 type decoder struct {
 	reader
 	Visitor
+	window                   // of a file; see window.go
 	of                       Type
 	maxBytes, size, unpacked int
 }
@@ -221,8 +236,7 @@ func (d *decoder) count(b []byte) []byte {
 }
 
 func (d *decoder) string() []byte {
-	check(len(d.reader) > 0)
-	switch first := d.reader[0]; first {
+	switch first := d.peek(); first {
 	case encodedInt8, encodedInt16, encodedInt32:
 		d.byte()
 		return decimal(d.signed(1 << (first - encodedInt8)))
@@ -231,6 +245,7 @@ func (d *decoder) string() []byte {
 		packedBytes, n := d.length(), d.length()
 		packed := d.take(packedBytes)
 		check(n <= packedBytes*lzfRatio)
+		d.checkLength(n)
 		if n > uint64(d.maxBytes-d.unpacked) {
 			panic(failure{ErrTooLarge})
 		}

@@ -27,26 +27,23 @@ func DumpLibraries(codes [][]byte) []byte {
 // ErrTooLarge if they have more than maxBytes, counted as in Read.
 func ReadLibraries(payload []byte, maxBytes int) (codes [][]byte, err error) {
 	d := decoder{reader: payload[:len(payload)-dumpFooter], maxBytes: maxBytes}
-	defer func() {
-		switch reason := recover().(type) {
-		case nil:
-		case failure:
-			if codes, err = nil, reason.error; errors.Is(err, ErrFormat) {
-				err = errLibrary
+	err = attempt(func() {
+		for len(d.reader) > 0 {
+			switch d.byte() {
+			case libraryForm:
+				codes = append(codes, d.count(d.string()))
+			case prereleaseLibraryForm:
+				must(errPrerelease)
+			default:
+				must(errNoLibrary)
 			}
-		default:
-			panic(reason)
 		}
-	}()
-	for len(d.reader) > 0 {
-		switch d.byte() {
-		case libraryForm:
-			codes = append(codes, d.count(d.string()))
-		case prereleaseLibraryForm:
-			return nil, errPrerelease
-		default:
-			return nil, errNoLibrary
-		}
+	})
+	if errors.Is(err, ErrFormat) {
+		return nil, errLibrary
+	}
+	if err != nil {
+		return nil, err
 	}
 	return codes, nil
 }

@@ -13,6 +13,8 @@
 //
 // Any client can send a payload, and the leader reads it. So the decoder is ours: it must not trust
 // a length, and must stop at a limit on what a payload unpacks to.
+//
+// An RDB file has its values in the same forms, and the same decoder reads them; see file.go.
 package rdb
 
 import (

@@ -2,12 +2,15 @@ package rdb
 
 // This file reads and writes streams. Numbers have the form of lengths, and an id is two numbers. A
 // raw id has 16 bytes, big-endian; a time has 8, little-endian. [2] and [3] mark what came with
-// versions 2 (Redis 7.0) and 3 (Redis 7.2) of the form.
+// versions 2 (Redis 7.0) and 3 (Redis 7.2) of the form. Versions 4 (Redis 8.6) and 5 (Redis 8.8)
+// are read only in files.
 //
 //	stream    count × (a string with a raw id, a listpack)  entries  last-id
-//	          [2] first-id max-deleted-id entries-added     count × group
+//	          [2] first-id max-deleted-id entries-added     count × group  [4] producers
 //	group     name last-id [2] entries-read  count × (raw id, time, deliveries)  count × consumer
+//	          [5] count × raw id                            the pending entries without an owner
 //	consumer  name seen-time [3] active-time  count × raw id
+//	producers duration size  count × (name, count × (string, id))  added duplicates
 //
 // The id before a listpack is the base for the ids in it. The items of a listpack are
 //
@@ -43,7 +46,7 @@ type Group struct {
 	Last      ID
 	Read      int64 // -1 if unknown
 	Consumers []Consumer
-	Pending   []Pending // in order
+	Pending   []Pending // in order; in a file, they come with the entries instead (Key.Each)
 }
 
 // Consumer is a member of a group. Times are in Unix milliseconds; Active is -1 for never.
@@ -55,9 +58,14 @@ type Consumer struct {
 // Pending is an entry that was delivered and is not acknowledged.
 type Pending struct {
 	ID          ID
-	Consumer    int // index in Group.Consumers
+	Consumer    int // index in Group.Consumers, or Released
 	Time, Count int64
 }
+
+// Released is the Consumer of a pending entry that was given back with XNACK.
+const Released = -1
+
+const rawIDBytes = 16
 
 const flagDeleted, flagUsualFields = 1, 2
 
@@ -75,13 +83,7 @@ func (d *decoder) counter() int64 {
 }
 
 func (d *decoder) stream(version int) {
-	var entries int64
-	var first, top ID
-	for range d.length() {
-		base := reader(d.string())
-		check(len(base) == 16)
-		entries += d.entries(base.rawID(), openListpack(d.string()), &first, &top)
-	}
+	entries, first, top := d.allEntries()
 	check(d.counter() == entries)
 	s := Stream{Last: d.id(), Added: entries}
 	check(top.compare(s.Last) <= 0)
@@ -102,9 +104,38 @@ func (d *decoder) stream(version int) {
 		}
 		s.Groups = append(s.Groups, g)
 	}
+	if version >= 4 {
+		d.skipProducers()
+	}
 	if d.Stream != nil {
 		d.Stream(&s)
 	}
+}
+
+// allEntries returns how many entries a stream has, and the ids of the first and the last.
+func (d *decoder) allEntries() (entries int64, first, top ID) {
+	for range d.length() {
+		base := reader(d.string())
+		check(len(base) == rawIDBytes)
+		entries += d.entries(base.rawID(), openListpack(d.string()), &first, &top)
+	}
+	return entries, first, top
+}
+
+// skipProducers passes over the messages that Redis remembers in order to refuse duplicates.
+func (d *decoder) skipProducers() {
+	d.length() // for how long messages are remembered
+	d.length() // and how many
+	d.producers = d.length()
+	for range d.producers {
+		d.string()
+		for range d.length() {
+			d.string()
+			d.id()
+		}
+	}
+	d.length() // two counters
+	d.length()
 }
 
 // entries reads one listpack, and returns how many entries it has. Their ids must rise from *top.
@@ -150,26 +181,26 @@ func (d *decoder) entries(base ID, p *packed, first, top *ID) int64 {
 }
 
 func (d *decoder) group(version int) Group {
-	const unowned = -1
 	g := Group{Name: d.count(d.string()), Last: d.id(), Read: -1}
 	if version >= 2 {
 		g.Read = int64(d.length())
 		check(g.Read >= -1)
 	}
+	if d.file != nil {
+		d.placePending(&g, version)
+		return g
+	}
 	for i := range d.length() {
-		p := Pending{ID: d.rawID(), Consumer: unowned, Time: d.signed(8), Count: d.counter()}
+		p := d.pending()
 		check(i == 0 || g.Pending[i-1].ID.compare(p.ID) < 0)
 		g.Pending = append(g.Pending, p)
 	}
 	owned := 0
 	for range d.length() {
-		c := Consumer{Name: d.count(d.string()), Seen: d.signed(8)}
-		if c.Active = c.Seen; version >= 3 {
-			c.Active = d.signed(8)
-		}
+		c := d.consumer(version)
 		for range d.length() {
 			i, found := slices.BinarySearchFunc(g.Pending, d.rawID(), func(p Pending, id ID) int { return p.ID.compare(id) })
-			check(found && g.Pending[i].Consumer == unowned)
+			check(found && g.Pending[i].Consumer == Released)
 			g.Pending[i].Consumer = len(g.Consumers)
 			d.count(c.Name)
 			owned++
@@ -178,6 +209,20 @@ func (d *decoder) group(version int) Group {
 	}
 	check(owned == len(g.Pending))
 	return g
+}
+
+// pending reads a pending entry, whose owner stands elsewhere.
+func (d *decoder) pending() Pending {
+	return Pending{ID: d.rawID(), Consumer: Released, Time: d.signed(8), Count: d.counter()}
+}
+
+func (d *decoder) consumer(version int) Consumer {
+	c := Consumer{Name: d.count(d.string()), Seen: d.signed(8)}
+	c.Active = c.Seen
+	if version >= 3 {
+		c.Active = d.signed(8)
+	}
+	return c
 }
 
 // Redis begins a new listpack at these sizes, by default.

@@ -1,0 +1,318 @@
+package rdb
+
+// This file reads RDB files; key.go reads their keys. A file is
+//
+//	"REDIS" version(4), or "VALKEY" version(3)   in decimal digits
+//	records, each of which begins with a form or with one of the codes below
+//	0xff crc64(8)                                the checksum is 0 if the server has made none
+//
+// The record of a key is its form, its name and its value.
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc64"
+	"io"
+	"math"
+	"regexp"
+	"slices"
+)
+
+// The codes of the records that are no keys, with what follows each. libraryForm is one too.
+const (
+	codeTemplate   = 242 // id, count × field
+	codeKeyMeta    = 243 // count × (class(4), data of a module); in Valkey, a slot migration
+	codeSlot       = 244 // slot, keys, keys that expire
+	codeModule     = 247 // id, data of a module
+	codeIdle       = 248 // seconds
+	codeFrequency  = 249 // counter(1)
+	codeProperty   = 250 // name, value
+	codeSizes      = 251 // keys, keys that expire
+	codeExpiry     = 252 // milliseconds(8), of the next key
+	codeOldExpiry  = 253 // seconds(4)
+	codeDatabase   = 254 // number
+	codeEnd        = 255
+	signatureBytes = 9
+)
+
+const (
+	// maxSharedBytes limits the libraries and the templates of a file, which stay in memory.
+	maxSharedBytes = 64 << 20
+	maxWarnings    = 100
+)
+
+var (
+	// signature tells a file from text that begins alike by the byte after it.
+	signature = regexp.MustCompile(`^(REDIS\d{4}|VALKEY\d{3})([^\t -~\r\n]|$)`)
+	// transferMark is what "redis-cli --rdb -" leaves behind the file.
+	transferMark = regexp.MustCompile(`^[0-9a-f]{40}$`)
+)
+
+// IsFile reports whether an RDB file begins with these bytes, of which it needs ten.
+func IsFile(head []byte) bool { return signature.Match(head) }
+
+// File is an RDB file. Several goroutines may use it, and its keys, at the same time.
+type File struct {
+	from io.ReaderAt
+	size int64
+}
+
+// NewFile reads nothing yet.
+func NewFile(from io.ReaderAt, size int64) *File { return &File{from, size} }
+
+func (f *File) at(offset int64) *decoder {
+	return &decoder{window: window{file: f, end: offset}, maxBytes: math.MaxInt}
+}
+
+// Rest is what a file has besides its keys.
+type Rest struct {
+	Libraries [][]byte // the code of each library of functions
+	Warnings  []string // what Scan has passed over, and what the file may lack
+}
+
+// Scan checks all of a file, and passes each key to visit, until that returns an error. Its own
+// errors name the place. Only the end of a file shows whether its checksum is right, so the caller
+// should scan once before it uses any key.
+//
+// The memory grows with the longest string, and with the consumers of one stream.
+func (f *File) Scan(visit func(*Key) error) (Rest, error) {
+	s := &scanner{decoder: f.at(0), templates: map[uint64][][]byte{}}
+	if err := attempt(s.readSignature); err != nil {
+		return Rest{}, s.place(err)
+	}
+	for !s.ended {
+		s.begin, s.key = s.offset(), nil
+		if err := attempt(s.record); err != nil {
+			return Rest{}, s.place(err)
+		}
+		if s.key == nil {
+			continue
+		}
+		if err := visit(s.key); err != nil {
+			return Rest{}, err
+		}
+	}
+	return s.rest, nil
+}
+
+// scanner reads the records of a file in order.
+type scanner struct {
+	*decoder
+	valkey      bool
+	database    int
+	expireAt    int64 // of the next key
+	templates   map[uint64][][]byte
+	sharedBytes int
+	rest        Rest
+	ended       bool
+
+	begin   int64 // of the present record
+	key     *Key  // of the present record, once its name is known
+	lastKey *Key
+}
+
+func (s *scanner) place(err error) error {
+	if errors.Is(err, ErrFormat) {
+		err = fmt.Errorf("it is damaged before byte %d", s.offset())
+	}
+	switch {
+	case s.key != nil:
+		return fmt.Errorf("byte %d of %d, database %d, key %.100q: %w", s.begin, s.file.size, s.key.Database, s.key.Name, err)
+	case s.lastKey != nil:
+		return fmt.Errorf("byte %d of %d, the record after the key %.100q: %w", s.begin, s.file.size, s.lastKey.Name, err)
+	}
+	return fmt.Errorf("byte %d of %d, before the first key: %w", s.begin, s.file.size, err)
+}
+
+func (s *scanner) warn(text string) {
+	if len(s.rest.Warnings) < maxWarnings && !slices.Contains(s.rest.Warnings, text) {
+		s.rest.Warnings = append(s.rest.Warnings, text)
+	}
+}
+
+func (s *scanner) readSignature() {
+	head := s.take(signatureBytes)
+	s.valkey = head[0] == 'V'
+	switch {
+	case !IsFile(head):
+		must(errors.New("it is no RDB file"))
+	case string(head) < "REDIS0005": // the first version with a checksum
+		must(errors.New("it is from a Redis before 2.6: let a later one load and save it"))
+	}
+}
+
+func (s *scanner) record() {
+	switch code := s.byte(); code {
+	case codeTemplate:
+		s.template()
+	case codeKeyMeta:
+		s.keyMeta()
+	case codeSlot:
+		s.warn(oneShard)
+		s.length()
+		fallthrough
+	case codeSizes:
+		s.length()
+		s.length()
+	case libraryForm:
+		s.rest.Libraries = append(s.rest.Libraries, s.shared())
+	case codeModule:
+		s.warn(fmt.Sprintf("what the module %s keeps besides keys is left out", s.skipModule()))
+	case codeIdle:
+		s.length()
+	case codeFrequency:
+		s.byte()
+	case codeProperty:
+		s.property(string(s.string()), string(s.string()))
+	case codeExpiry:
+		s.expireAt = max(s.signed(8), 1)
+	case codeOldExpiry:
+		s.expireAt = max(1000*s.signed(4), 1)
+	case codeDatabase:
+		number := s.length()
+		check(number <= math.MaxInt32)
+		s.database = int(number)
+	case codeEnd:
+		s.readEnd()
+	default:
+		s.readKey(code)
+	}
+}
+
+// shared reads a string that stays in memory.
+func (s *scanner) shared() []byte {
+	const sliceBytes = 24
+	b := s.string()
+	s.sharedBytes += len(b) + sliceBytes
+	if s.sharedBytes > maxSharedBytes {
+		must(fmt.Errorf("the libraries and templates of the file have more than %d bytes", maxSharedBytes))
+	}
+	return bytes.Clone(b)
+}
+
+// template reads the names of the fields that several hashes have in common.
+func (s *scanner) template() {
+	check(!s.valkey && s.lastKey == nil) // keys read the templates without a lock
+	id := s.length()
+	var fields [][]byte
+	for range s.length() {
+		fields = append(fields, s.shared())
+	}
+	check(len(fields) > 0)
+	s.templates[id] = fields
+}
+
+func (s *scanner) keyMeta() {
+	if s.valkey {
+		must(errors.New("the server was taking over slots, and had only some of their keys: save the file again after the migration"))
+	}
+	s.warn("what modules have attached to keys is left out")
+	for range s.length() {
+		s.take(4)
+		s.skipModuleData()
+	}
+}
+
+const oneShard = "the file is from one shard of a cluster: the other shards have files of their own"
+
+func (s *scanner) property(name, value string) {
+	switch {
+	case name == "slot-info":
+		s.warn(oneShard)
+	case name == "lua":
+		s.warn("the cached scripts are left out: clients send them again")
+	case value == "1" && slices.Contains([]string{"aof-base", "aof-preamble"}, name):
+		s.warn("the file is the base of an append-only file, and lacks the writes after it: " + useServer)
+	}
+}
+
+const useServer = `start its server on the whole directory, and import from there, or run SAVE`
+
+// readEnd compares the checksum, and refuses whatever follows it.
+func (s *scanner) readEnd() {
+	covered := s.offset()
+	switch want := s.unsigned(8); {
+	case want == 0:
+		s.warn("the file has no checksum, so damage may go unnoticed")
+	case want != s.file.sum(covered):
+		must(errors.New("the checksum is wrong: the file is damaged somewhere before it"))
+	}
+	const markBytes = 40
+	left := s.file.size - s.offset()
+	if left == markBytes && transferMark.Match(s.take(markBytes)) {
+		left = 0
+	}
+	if left > 0 {
+		must(fmt.Errorf("%d more bytes follow the end; if this is an append-only file, %s", left, useServer))
+	}
+	s.ended = true
+}
+
+// sum is dumpSum for the first n bytes of the file.
+func (f *File) sum(n int64) uint64 {
+	buffer := make([]byte, min(n, maxWindowBytes))
+	sum := uint64(math.MaxUint64)
+	for from := int64(0); from < n; from += int64(len(buffer)) {
+		buffer = buffer[:min(int64(len(buffer)), n-from)]
+		f.read(buffer, from)
+		sum = crc64.Update(sum, dumpTable, buffer)
+	}
+	return ^sum
+}
+
+// skipModule passes over the id and the data of a module's type, and returns the type's name. The
+// id has nine characters of 6 bits, and then a version.
+func (d *decoder) skipModule() string {
+	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+	id := d.length()
+	name := make([]byte, 9)
+	for i := range name {
+		name[i] = alphabet[id>>(58-6*i)&63]
+	}
+	d.skipModuleData()
+	return string(name)
+}
+
+// skipModuleData passes over items, each of which begins with its kind.
+func (d *decoder) skipModuleData() {
+	const end, signed, unsigned, float, double, text = 0, 1, 2, 3, 4, 5
+	for {
+		switch d.length() {
+		case end:
+			return
+		case signed, unsigned:
+			d.length()
+		case float:
+			d.take(4)
+		case double:
+			d.take(8)
+		case text:
+			d.skipString()
+		default:
+			check(false)
+		}
+	}
+}
+
+// skipString passes over a string of any length, and returns that length. It unpacks the string to
+// check it, unless it is longer than MaxStringBytes.
+func (d *decoder) skipString() uint64 {
+	switch d.peek() {
+	case encodedInt8, encodedInt16, encodedInt32:
+		return uint64(len(d.string()))
+	case encodedLZF:
+		d.byte()
+		packedBytes, n := d.length(), d.length()
+		if n > MaxStringBytes {
+			d.skip(packedBytes, 1)
+			return n
+		}
+		_, err := unpackLZF(d.take(packedBytes), int(n))
+		must(err)
+		return n
+	}
+	n := d.length()
+	d.skip(n, 1)
+	return n
+}

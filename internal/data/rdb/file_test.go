@@ -1,0 +1,201 @@
+package rdb
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// recorded returns the files that real servers have written; see testdata/record.sh.
+func recorded(t testing.TB) map[string][]byte {
+	paths, _ := filepath.Glob("testdata/*.rdb") // the pattern is valid
+	if len(paths) == 0 {
+		t.Fatal("no files")
+	}
+	files := map[string][]byte{}
+	for _, path := range paths {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[filepath.Base(path)] = data
+	}
+	return files
+}
+
+func scan(data []byte, visit func(*Key) error) (Rest, error) {
+	return NewFile(bytes.NewReader(data), int64(len(data))).Scan(visit)
+}
+
+func ignore(*Key) error { return nil }
+
+// fileOf ends a file, with its checksum.
+func fileOf(records ...string) []byte {
+	b := []byte(strings.Join(records, "") + "\xff")
+	return binary.LittleEndian.AppendUint64(b, dumpSum(b))
+}
+
+var placeInFile = regexp.MustCompile(`^byte \d+ of \d+, `)
+
+func TestCutOrDamagedFileIsRefusedWithItsPlace(t *testing.T) {
+	for name, whole := range recorded(t) {
+		if _, err := scan(whole, ignore); err != nil {
+			t.Fatal(name, err)
+		}
+		for i := range whole {
+			if _, err := scan(whole[:i], ignore); !placeInFile.MatchString(fmt.Sprint(err)) || !strings.Contains(err.Error(), "cut off") {
+				t.Fatalf("%s, cut at byte %d: %v", name, i, err)
+			}
+			damaged := bytes.Clone(whole)
+			damaged[i] ^= 1 << (i % 8)
+			if _, err := scan(damaged, ignore); !placeInFile.MatchString(fmt.Sprint(err)) {
+				t.Fatalf("%s, damaged at byte %d: %v", name, i, err)
+			}
+		}
+	}
+	_, err := scan([]byte("REDIS0011\xfe\x02\x00\x04jobs\x3fonly a part of it"), ignore)
+	if want := `byte 11 of 35, database 2, key "jobs": `; !strings.HasPrefix(fmt.Sprint(err), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+// describe shows the keys of a file, and its warnings or its error.
+func describe(data []byte) string {
+	var words []string
+	rest, err := scan(data, func(k *Key) error {
+		words = append(words, k.Name+":"+k.Unsupported)
+		if k.Unsupported != "" {
+			return nil
+		}
+		return k.Each(func(m Member) error {
+			if k.Type == TypeStream {
+				words = append(words, fmt.Sprintf("%v%s%v", m.ID, m.Fields, m.Deliveries))
+			} else {
+				words = append(words, string(m.Name)+"="+string(m.Value))
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return err.Error()
+	}
+	return strings.Join(append(words, rest.Warnings...), " ")
+}
+
+// laterForms has what the recorded files lack. Those of Redis 8.8 and later follow descriptions.
+func laterForms() map[string][]byte {
+	const redis, text = "REDIS0015", "\x00\x01k\x01v"
+	const template = "\xf2\x05\x02\x01a\x01b"
+	group := "\x01g\x07\x01\x02" + "\x02" + raw(5, 0) + moment(1) + "\x01" + raw(6, 0) + moment(0) + "\x02" +
+		"\x01\x01c" + moment(1) + moment(1) + "\x01" + raw(5, 0) + "\x01" + raw(6, 0)
+	return map[string][]byte{
+		"k: a=1 b=x l: a=y b=z": fileOf(redis, template, "\x1e\x01k", listpackOf(5, 1, "x"), "\x20\x01l\x05\x01y\x01z"),
+		`type "array" k: v=`:    fileOf(redis, "\x1c\x01a\x02\x01\x07\x00\x00\x01x\x09\x01", moment(3), text),
+		"[{0 {{5 0} 0 1 1}}] {6 0}[][{0 {{6 0} -1 0 2}}] {7 1}": fileOf(redis, "\x1b\x01s", someEntries, "\x05\x00\x06\x00\x03\x01", group, "\x01\x01\x00\x00\x00"),
+		"k: v= what modules have attached":                      fileOf(redis, "\xf3\x01name\x02\x05\x00", text),
+		"k: v= what the module AAAAAAAAA keeps":                 fileOf(redis, "\xf7\x01\x02\x02\x05\x01x\x00", text),
+		"k: v= the file is from one shard":                      fileOf(redis, "\xf4\x01\x01\x00", text),
+		"k: v= the file is the base of an append-only file":     fileOf(redis, "\xfa\x08aof-base\xc0\x01", text),
+		"k: v= the file has no checksum":                        []byte(redis + text + "\xff\x00\x00\x00\x00\x00\x00\x00\x00"),
+		"k: v=":                                                 append(fileOf(redis, text), strings.Repeat("a1", 20)...),
+		"14 more bytes follow the end":                          append(fileOf(redis, text), "*1\r\n$4\r\nPING\r\n"...),
+		"its type 24 is unknown":                                fileOf("VALKEY081\x18\x01k"),
+		"taking over slots":                                     fileOf("VALKEY080\xf3"),
+		"before 2.6":                                            []byte("REDIS0003\xff"),
+	}
+}
+
+func TestFileIsReadWholeOrSaysWhatItLeavesOut(t *testing.T) {
+	for want, data := range laterForms() {
+		if got := describe(data); !strings.Contains(got, want) {
+			t.Errorf("got %s\nwant %s", got, want)
+		}
+	}
+}
+
+func liveBytes() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+func TestHugeCollectionTakesLittleMemory(t *testing.T) {
+	const n = 200_000
+	list, entries, value := NewWriter(TypeList, n), new(StreamWriter), []byte(strings.Repeat("v", 30))
+	group := Group{Consumers: []Consumer{{Name: []byte("a")}, {Name: []byte("b")}}}
+	for i := range uint64(n) {
+		list.Member(value, nil, 0)
+		entries.Entry(ID{i + 1, 0}, [][]byte{value, value})
+		group.Pending = append(group.Pending, Pending{ID: ID{i + 1, 0}, Consumer: int(i % 2)})
+	}
+	for _, payload := range [][]byte{list.Payload(), entries.Payload(&Stream{Last: ID{n, 0}, Added: n, Groups: []Group{group}})} {
+		data := fileOf("REDIS0010", string(payload[:1]), "\x01k", string(payload[1:len(payload)-dumpFooter]))
+		before, seen := liveBytes(), 0
+		_, err := scan(data, func(k *Key) error {
+			return k.Each(func(m Member) error {
+				if k.Type == TypeStream && m.Deliveries[0].Consumer != seen%2 {
+					return fmt.Errorf("entry %v: %v", m.ID, m.Deliveries)
+				}
+				seen++
+				if seen == n-1 && liveBytes()-before > 2<<20 {
+					return fmt.Errorf("%d bytes are in use", liveBytes()-before)
+				}
+				return nil
+			})
+		})
+		if err != nil || seen != n {
+			t.Errorf("form %d: %d members, %v", payload[0], seen, err)
+		}
+		runtime.KeepAlive(payload)
+	}
+}
+
+// FuzzFile reads arbitrary bytes. Each key that Scan passes on must be readable, and its payload
+// must have the same members.
+func FuzzFile(f *testing.F) {
+	for _, files := range []map[string][]byte{recorded(f), laterForms()} {
+		for _, data := range files {
+			f.Add(data)
+		}
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		_, err := scan(data, func(k *Key) error {
+			if k.Unsupported != "" || k.Len == 0 || k.Size > 1<<20 {
+				return nil
+			}
+			var want, got []string
+			err := k.Each(func(m Member) error {
+				if k.Type != TypeStream || m.Fields != nil {
+					want = append(want, fmt.Sprint(m.Name, m.Value, m.Score, m.Fields))
+				}
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			payload, err := k.Payload()
+			if k.Type == TypeString || payload == nil {
+				return err
+			}
+			_, err = Read(payload, 1<<30, Visitor{
+				Member: func(name, value []byte, score float64) { got = append(got, fmt.Sprint(name, value, score, [][]byte{})) },
+				Entry:  func(_ ID, fields [][]byte) { got = append(got, fmt.Sprint([]byte{}, []byte{}, 0, fields)) },
+			})
+			if err != nil || !Valid(payload) || !slices.Equal(got, want) {
+				t.Fatalf("key %q: %q came back as %q, %v", k.Name, want, got, err)
+			}
+			return nil
+		})
+		if err != nil && !placeInFile.MatchString(err.Error()) {
+			t.Errorf("no place: %v", err)
+		}
+	})
+}

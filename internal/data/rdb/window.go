@@ -1,0 +1,122 @@
+package rdb
+
+// This file lets the decoder read a file, of which it holds only a window. The methods of decoder
+// here fill the window before they call those of reader. For a payload, there is nothing to fill.
+
+import (
+	"errors"
+	"fmt"
+	"io"
+)
+
+const (
+	// MaxStringBytes limits each string in a file. It is the longest value of any cluster.
+	MaxStringBytes = 64 << 20
+
+	// A window begins small, because each consumer of a stream has its own, and then doubles.
+	firstWindowBytes, maxWindowBytes = 256, 256 << 10
+)
+
+var errCut = errors.New("it reaches beyond the end of the file, which is cut off or damaged")
+
+// window is a decoder's place in a file. The decoder's reader has the bytes before end.
+type window struct {
+	file     *File // nil in a payload
+	end      int64
+	lastSize int64
+
+	// These are of the stream that was read last.
+	groups    []pendingLists
+	producers uint64
+}
+
+func (d *decoder) offset() int64 { return d.end - int64(len(d.reader)) }
+
+// need makes sure that the window has n bytes.
+func (d *decoder) need(n uint64) {
+	if n > uint64(len(d.reader)) && d.file != nil {
+		d.fill(n)
+	}
+}
+
+// fill never reuses a buffer, because visitors may keep their strings.
+func (d *decoder) fill(n uint64) {
+	from := d.offset()
+	if n > uint64(d.file.size-from) {
+		must(errCut)
+	}
+	d.checkLength(n)
+	d.lastSize = min(max(2*d.lastSize, firstWindowBytes), maxWindowBytes)
+	buffer := make([]byte, min(max(int64(n), d.lastSize), d.file.size-from))
+	d.file.read(buffer, from)
+	d.reader, d.end = buffer, from+int64(len(buffer))
+}
+
+func (f *File) read(buffer []byte, from int64) {
+	n, err := f.from.ReadAt(buffer, from)
+	switch {
+	case n == len(buffer):
+	case errors.Is(err, io.EOF):
+		must(errCut)
+	default:
+		must(err)
+	}
+}
+
+func (d *decoder) checkLength(n uint64) {
+	if n > MaxStringBytes && d.file != nil {
+		must(fmt.Errorf("it has a string of %d bytes, and the limit is %d", n, MaxStringBytes))
+	}
+}
+
+// skip passes over n items of the given size in a file, without reading them.
+func (d *decoder) skip(n, size uint64) {
+	if n > uint64(d.file.size-d.offset())/size {
+		must(errCut)
+	}
+	if n*size <= uint64(len(d.reader)) {
+		d.reader.take(n * size)
+		return
+	}
+	d.end, d.reader = d.offset()+int64(n*size), nil
+}
+
+func (d *decoder) peek() byte {
+	d.need(1)
+	check(len(d.reader) > 0)
+	return d.reader[0]
+}
+
+func (d *decoder) take(n uint64) []byte {
+	d.need(n)
+	return d.reader.take(n)
+}
+
+func (d *decoder) byte() byte { return d.take(1)[0] }
+
+func (d *decoder) unsigned(bytes uint64) uint64 {
+	d.need(bytes)
+	return d.reader.unsigned(bytes)
+}
+
+func (d *decoder) signed(bytes uint64) int64 {
+	d.need(bytes)
+	return d.reader.signed(bytes)
+}
+
+func (d *decoder) length() uint64 {
+	switch first := d.peek(); {
+	case first == 0x81:
+		d.need(9)
+	case first == 0x80:
+		d.need(5)
+	case first >= 0x40:
+		d.need(2)
+	}
+	return d.reader.length()
+}
+
+func (d *decoder) rawID() ID {
+	d.need(rawIDBytes)
+	return d.reader.rawID()
+}
