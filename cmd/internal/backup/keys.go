@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -120,7 +122,15 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string,
 	if _, err := restoreFrom(cmd, src, dir, "", until); err != nil {
 		return fmt.Errorf("nothing was brought back from %s: %w", src, err)
 	}
-	store, err := bitcask.OpenReadOnly(filepath.Join(datadir.Group(dir), "cask"), quiet(cmd.Context()))
+	var then atomic.Bool
+	options := quiet(cmd.Context())
+	options.Now = func() time.Time {
+		if then.Load() {
+			return time.UnixMilli(0) // the store's time is never earlier than that of its last entry
+		}
+		return time.Now()
+	}
+	store, err := bitcask.OpenReadOnly(filepath.Join(datadir.Group(dir), "cask"), options)
 	if err != nil {
 		return err
 	}
@@ -132,6 +142,11 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string,
 			return client.Result{Err: errors.New(reply.Text())}
 		}
 		return client.Result{Value: valueOf(reply)}
+	}
+	from.AskThen = func(db int, args []any) client.Result {
+		then.Store(true)
+		defer then.Store(false)
+		return from.Ask(db, args)
 	}
 	if len(k.keys)+len(k.prefixes) == 0 {
 		from.Prefixes = []string{""}

@@ -21,6 +21,8 @@ import (
 type Selection struct {
 	// Ask evaluates a read on one database of the backup.
 	Ask func(db int, args []any) client.Result
+	// AskThen is Ask at the moment of the backup, before anything in it expired.
+	AskThen func(db int, args []any) client.Result
 	// Keys and Prefixes select the keys in each database of Routes.
 	Keys, Prefixes []string
 	Routes         []Route
@@ -50,13 +52,21 @@ func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 		err = (&restorer{Selection: from, route: from.Routes[i], result: result}).run(cmd.Context(), j, found, matched)
 	}
 	for _, name := range from.Keys {
-		if err == nil && !found[name] {
+		switch {
+		case err != nil || found[name]:
+		case from.hadKey(name):
+			j.shown.Say("warning: key %q has expired since the backup, and is left out", name)
+		default:
 			j.problems.Add(1)
-			j.shown.Say("key %q: the backup does not have it in %s at that moment, or it has expired since", name, from.sources())
+			j.shown.Say("key %q: the backup does not have it in %s at that moment", name, from.sources())
 		}
 	}
 	if err == nil && len(result.Databases) > 0 {
 		from.warnOfUnmatched(j, result, matched)
+	}
+	allExpired := err == nil && len(result.Databases) == 0 && from.hadAny(cmd.Context())
+	if allExpired {
+		j.shown.Say("warning: all selected keys have expired since the backup")
 	}
 	j.shown.Stop()
 	result.Problems = j.problems.Load()
@@ -68,10 +78,30 @@ func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 		return fmt.Errorf("restore stopped before the end; run it again: %w", err)
 	case result.Problems > 0:
 		return cli.ErrReported
-	case len(result.Databases) == 0:
+	case len(result.Databases) == 0 && !allExpired:
 		return fmt.Errorf("the backup has no such keys in %s at that moment; \"raftcask inspect\" shows its databases", from.sources())
 	}
 	return nil
+}
+
+// hadKey reports whether a key existed at the moment of the backup.
+func (s *Selection) hadKey(name string) bool {
+	return slices.ContainsFunc(s.Routes, func(route Route) bool {
+		return number(s.AskThen(route.From, []any{"EXISTS", name}).Value) > 0
+	})
+}
+
+// hadAny reports whether any selected key existed at the moment of the backup.
+func (s *Selection) hadAny(ctx context.Context) bool {
+	for _, route := range s.Routes {
+		for _, prefix := range s.Prefixes {
+			err := backupServer(s.AskThen, route.From).scan(ctx, globSpecials.Replace(prefix)+"*", func([]string) error { return errExists })
+			if errors.Is(err, errExists) {
+				return true
+			}
+		}
+	}
+	return slices.ContainsFunc(s.Keys, s.hadKey)
 }
 
 // warnOfUnmatched names the prefixes and databases that have selected nothing, while others have.
@@ -116,7 +146,7 @@ func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bo
 		return err
 	}
 	defer func() { _ = sdk.Close() }() // everything was answered
-	r.pair = &pair{job: j, database: database{number: r.route.From}, from: r.backup, to: clusterServer(sdk), sdk: sdk}
+	r.pair = &pair{job: j, database: database{number: r.route.From}, from: backupServer(r.Ask, r.route.From), to: clusterServer(sdk), sdk: sdk}
 	r.drafted = map[string]bool{}
 	seen, before := map[string]bool{}, r.result.Keys
 	defer func() {
@@ -130,7 +160,7 @@ func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bo
 	work := func(names []string) error {
 		var fresh []string
 		for _, name := range names {
-			if !seen[name] {
+			if !seen[name] && !r.isGone(name) {
 				seen[name], fresh = true, append(fresh, name)
 			}
 		}
@@ -152,7 +182,7 @@ func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bo
 		return r.bringBack(ctx, others)
 	}
 	for _, name := range r.Keys {
-		if err == nil && number(r.Ask(r.route.From, []any{"EXISTS", name}).Value) > 0 {
+		if err == nil && !r.isGone(name) {
 			found[name], err = true, work([]string{name})
 		}
 	}
@@ -175,15 +205,29 @@ func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bo
 	return r.removeDrafts(ctx)
 }
 
-// backup is the server that answers from the backup.
-func (r *restorer) backup(_ context.Context, commands ...command) ([]client.Result, error) {
-	answers := make([]client.Result, len(commands))
-	for i, args := range commands {
-		if answers[i] = r.Ask(r.route.From, args); answers[i].Err != nil {
-			answers[i].Err = problem("the backup refuses " + text(args[0]) + ": " + answers[i].Err.Error())
+// backupServer answers from one database of the backup.
+func backupServer(ask func(db int, args []any) client.Result, db int) server {
+	return func(_ context.Context, commands ...command) ([]client.Result, error) {
+		answers := make([]client.Result, len(commands))
+		for i, args := range commands {
+			if answers[i] = ask(db, args); answers[i].Err != nil {
+				answers[i].Err = problem("the backup refuses " + text(args[0]) + ": " + answers[i].Err.Error())
+			}
 		}
+		return answers, nil
 	}
-	return answers, nil
+}
+
+// isGone reports whether the backup lacks a key by now. A hash whose fields have all expired still
+// has its name there: only a running cluster removes it.
+func (r *restorer) isGone(name string) bool {
+	switch r.Ask(r.route.From, []any{"TYPE", name}).Value {
+	case "none":
+		return true
+	case "hash":
+		return r.Ask(r.route.From, []any{"HLEN", name}).Value == int64(0)
+	}
+	return false
 }
 
 // bringBack copies a page of keys.
@@ -247,6 +291,9 @@ func (r *restorer) settle(ctx context.Context, k *key, err error) error {
 	case errors.Is(err, errExists):
 		r.note(k, actionKept, "it exists in the cluster")
 		err = nil
+	}
+	if isProblem(err) && r.isGone(k.name) {
+		err = errGone
 	}
 	return r.conclude(k, err)
 }

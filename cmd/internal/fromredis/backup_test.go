@@ -65,7 +65,7 @@ func mergeUpTo(t *testing.T, writes int64, from, to *side, users *acl.Users) (en
 		}
 		return from.do(args...)
 	}
-	err = FromBackup(cmd, Selection{Ask: ask, Prefixes: []string{""}, Routes: []Route{{}}, Merge: true},
+	err = FromBackup(cmd, Selection{Ask: ask, AskThen: ask, Prefixes: []string{""}, Routes: []Route{{}}, Merge: true},
 		Target{Connection: &cli.Connection{Addrs: []string{node.Addr().String()}, Timeout: time.Minute}, Keep: true})
 	if err != nil && ctx.Err() == nil {
 		t.Fatal(err, said.String())
