@@ -76,25 +76,27 @@ func Environment() (lookup func(name string) (string, bool), err error) {
 func clientEnv() (input.Env, error) {
 	env, err := input.ClientEnv()
 	for _, line := range env.Unused {
-		slog.Warn("raftcask: " + line)
+		warn(line)
 	}
 	return env, err
 }
 
+func warn(text string) { slog.Warn("raftcask: " + text) }
+
 // LoadTLS reads PEM files. ca has the authority that signed the certificates of the nodes; "" means
 // the authorities that the system trusts. cert and key are for this client, and may be "". A file
-// may have at most 1 MiB.
+// may have at most 1 MiB. What it holds besides is named in a warning to slog's default logger.
 func LoadTLS(ca, cert, key string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {
-		authorities, err := certs.LoadAuthorities(ca)
+		authorities, err := certs.LoadAuthorities(ca, warn)
 		if err != nil {
 			return nil, err
 		}
 		cfg.RootCAs = certs.Pool(authorities)
 	}
 	if cert != "" {
-		pair, err := certs.LoadPair(cert, key)
+		pair, err := certs.LoadPair(cert, key, warn)
 		if err != nil {
 			return nil, err
 		}

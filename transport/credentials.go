@@ -40,6 +40,7 @@ type proof struct {
 	made    time.Time
 
 	chain, authorities []*x509.Certificate // those of a PKI; nil without one
+	unused             []string
 }
 
 // PKI names the files of a certificate that was signed elsewhere. All three are in PEM format.
@@ -90,10 +91,11 @@ func proofOf(secrets []Secret) (*proof, error) {
 
 // load replaces the certificates that were made from secrets with those of a PKI.
 func (p *proof) load(pki *PKI) (err error) {
-	if p.own, err = certs.LoadPair(pki.Cert, pki.Key); err != nil {
+	note := func(text string) { p.unused = append(p.unused, text) }
+	if p.own, err = certs.LoadPair(pki.Cert, pki.Key, note); err != nil {
 		return err
 	}
-	if p.authorities, err = certs.LoadAuthorities(pki.CA); err != nil {
+	if p.authorities, err = certs.LoadAuthorities(pki.CA, note); err != nil {
 		return err
 	}
 	p.chain, p.trusted, p.ageless = certs.Chain(p.own), certs.Pool(p.authorities), false
@@ -107,6 +109,14 @@ func (c *Credentials) Certificates() (chain, authorities []*x509.Certificate) {
 		return p.chain, p.authorities
 	}
 	return nil, nil
+}
+
+// Unused has a sentence for each part of the PKI's files that has no effect.
+func (c *Credentials) Unused() []string {
+	if p := c.now.Load(); p != nil {
+		return p.unused
+	}
+	return nil
 }
 
 // GossipKeys returns the keys for gossip: the first one encrypts, all of them decrypt.

@@ -31,7 +31,7 @@ func Check(ctx context.Context, cfg Config) error {
 			s.log.Warn("the node would wait until the name in "+name.flag+" stands for this machine", "error", err)
 		}
 	}
-	peers, peersErr := secrets.Check(cfg.Access)
+	peers, peersErr := secrets.Check(cfg.Access, s.log)
 	clients, clientsErr := cfg.ClientTLS.open(s.log)
 	errs := []error{peersErr, clientsErr, checkData(cfg), checkAuditLog(cfg.AuditLog, cfg.DataDir)}
 	if peersErr != nil || clientsErr != nil {

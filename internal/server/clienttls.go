@@ -96,7 +96,9 @@ func (t *clientTLS) readLocked() error {
 	if t.current != nil && fingerprint == t.fingerprint {
 		return nil
 	}
-	pair, err := certs.LoadPair(t.files.Cert, t.files.Key)
+	var unused []string
+	note := func(text string) { unused = append(unused, text) }
+	pair, err := certs.LoadPair(t.files.Cert, t.files.Key, note)
 	if err == nil {
 		err = certs.CheckRenewal(t.chain, certs.Chain(pair), time.Now())
 	}
@@ -106,10 +108,13 @@ func (t *clientTLS) readLocked() error {
 	next := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}
 	var authorities []*x509.Certificate
 	if t.files.CA != "" {
-		if authorities, err = certs.LoadAuthorities(t.files.CA); err != nil {
+		if authorities, err = certs.LoadAuthorities(t.files.CA, note); err != nil {
 			return fmt.Errorf("--tls-client-ca: %w", err)
 		}
 		next.ClientAuth, next.ClientCAs = tls.RequireAndVerifyClientCert, certs.Pool(authorities)
+	}
+	for _, text := range unused { // only now: a wrong file is read again at each connection
+		t.log.Warn("a part of a file is left out", "detail", text)
 	}
 	if t.current != nil {
 		t.log.Info("clients get the changed certificate from now on")

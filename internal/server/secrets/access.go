@@ -52,17 +52,20 @@ func (a *Access) secret() (given transport.Secret, err error) {
 }
 
 // apply gives credentials the secrets and the PKI.
-func (a *Access) apply(to *transport.Credentials, secrets []transport.Secret) error {
+func (a *Access) apply(to *transport.Credentials, secrets []transport.Secret, log *slog.Logger) error {
 	err := to.Use(secrets, a.PKI)
 	if err != nil && a.PKI != nil {
 		return fmt.Errorf("--peer-cert, --peer-key, --peer-ca: %w", err)
+	}
+	for _, text := range to.Unused() {
+		log.Warn("a part of a file is left out", "detail", text)
 	}
 	return err
 }
 
 // Check reads the files as Open does, but leaves the data directory alone. The credentials are nil
 // without a secret.
-func Check(a Access) (*transport.Credentials, error) {
+func Check(a Access, log *slog.Logger) (*transport.Credentials, error) {
 	if !a.given() {
 		return nil, nil
 	}
@@ -71,7 +74,7 @@ func Check(a Access) (*transport.Credentials, error) {
 		return nil, err
 	}
 	credentials := new(transport.Credentials)
-	return credentials, a.apply(credentials, []transport.Secret{given})
+	return credentials, a.apply(credentials, []transport.Secret{given}, log)
 }
 
 // accessCheck is the time between two checks of the files.
@@ -81,6 +84,7 @@ const accessCheck = 2 * time.Second
 type Keeper struct {
 	from        Access
 	fs          vfs.FS
+	log         *slog.Logger
 	dir         string                 // the data directory, which has the secret after a rotation
 	credentials *transport.Credentials // nil: no certificates are required
 
@@ -94,7 +98,7 @@ type Keeper struct {
 
 // Open reads the files for the first time.
 func Open(a Access, fs vfs.FS, dir string, log *slog.Logger) (*Keeper, error) {
-	current := &Keeper{from: a, fs: fs, dir: dir}
+	current := &Keeper{from: a, fs: fs, dir: dir, log: log}
 	if !a.given() {
 		return current, nil
 	}
@@ -143,7 +147,7 @@ func (a *Keeper) readLocked() (changed bool, err error) {
 	if reflect.DeepEqual(secrets, a.secrets) && files == a.pki {
 		return false, nil
 	}
-	if err := a.from.apply(a.credentials, secrets); err != nil {
+	if err := a.from.apply(a.credentials, secrets, a.log); err != nil {
 		return false, err
 	}
 	a.secrets, a.rotated, a.pki = secrets, rotated, files

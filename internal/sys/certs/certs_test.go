@@ -2,6 +2,7 @@ package certs
 
 import (
 	"encoding/base64"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,7 +39,7 @@ func TestFileIsReadOrTheErrorSaysWhatItHolds(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		pair, err := LoadPair(filepath.Join(dir, "cert"), filepath.Join(dir, "key"))
+		pair, err := LoadPair(filepath.Join(dir, "cert"), filepath.Join(dir, "key"), func(string) {})
 		if tc.want == "" && (err != nil || len(pair.Certificate) != 2 || !Chain(pair)[0].Equal(node.Parsed)) {
 			t.Errorf("%s: %d certificates, %v", tc.name, len(pair.Certificate), err)
 		}
@@ -46,7 +47,39 @@ func TestFileIsReadOrTheErrorSaysWhatItHolds(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", tc.name, err, tc.want)
 		}
 	}
-	if _, err := LoadPair(node.Cert, key); err == nil || strings.Contains(err.Error(), strings.Split(key, "\n")[1]) {
+	if _, err := LoadPair(node.Cert, key, func(string) {}); err == nil || strings.Contains(err.Error(), strings.Split(key, "\n")[1]) {
 		t.Errorf("a key in place of its file's name: %v", err)
+	}
+}
+
+func TestNoPartOfAFileIsLeftOutWithoutAWord(t *testing.T) {
+	authority := certtest.Authority(t)
+	ca, key := certtest.Text(t, authority.Cert), certtest.Text(t, authority.Key)
+	_, body, _ := strings.Cut(ca, "\n")
+	second := fmt.Sprint("line ", strings.Count(key+ca, "\n")+1)
+	for name, tc := range map[string]struct{ text, refusal, warning string }{
+		"comments":         {text: "# one\n" + ca + "subject=two\n" + ca},
+		"cut off":          {text: ca + ca[:100], refusal: second},
+		"cut off between":  {text: ca + ca[:100] + "\n" + ca, refusal: second},
+		"no beginning":     {text: ca + body, refusal: "damaged"},
+		"not base64":       {text: ca + strings.Replace(ca, "\nM", "\n?", 1) + ca, refusal: second},
+		"no certificate":   {text: ca + strings.Replace(ca, "\nM", "\nA", 1), warning: second + `: the "CERTIFICATE" is not used: x509`},
+		"revocations":      {text: ca + strings.ReplaceAll(ca, "CERTIFICATE", "X509 CRL"), warning: "revoked certificates are accepted"},
+		"OpenSSL's form":   {text: ca + strings.ReplaceAll(ca, "CERTIFICATE", "TRUSTED CERTIFICATE"), warning: "openssl x509"},
+		"DER beside a PEM": {text: ca + string(authority.Parsed.Raw), warning: "such as DER"},
+		"a second key":     {text: ca + key, warning: `the "PRIVATE KEY" is not used`},
+	} {
+		path := filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(path, []byte(key+tc.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var warnings string
+		_, err := LoadPair(path, path, func(text string) { warnings += text })
+		if (err != nil) != (tc.refusal != "") || !strings.Contains(fmt.Sprint(err), tc.refusal) {
+			t.Errorf("%s: got the error %v, want %q", name, err, tc.refusal)
+		}
+		if (warnings != "") != (tc.warning != "") || !strings.Contains(warnings, tc.warning) {
+			t.Errorf("%s: got the warnings %q, want %q", name, warnings, tc.warning)
+		}
 	}
 }
