@@ -118,7 +118,11 @@ func runLines(ctx context.Context, s *session, in io.Reader) error {
 		if number == 1 {
 			line = strings.TrimPrefix(line, "\ufeff")
 		}
-		if text := strings.TrimSpace(line); text == "" || text[0] == '#' {
+		text := strings.TrimSpace(line)
+		if strings.HasPrefix(text, "#") && strings.Contains(text, "\r") { // the comment would hide all commands
+			return fmt.Errorf(`line %d: a comment ends with \r alone: end each line with \n; no later line was sent`, number)
+		}
+		if text == "" || text[0] == '#' {
 			continue
 		}
 		words, err := split(line)

@@ -160,3 +160,10 @@ func TestFailedTransactionEndsTheInput(t *testing.T) {
 		}
 	}
 }
+
+func TestCommentHidesNoCommands(t *testing.T) {
+	s, _ := answering(t, nil)
+	if err := runLines(t.Context(), s, strings.NewReader("# saved with old line ends\rSET k v\r")); !strings.HasPrefix(fmt.Sprint(err), "line 1: ") {
+		t.Errorf("got %v, want an error", err)
+	}
+}

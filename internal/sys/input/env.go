@@ -30,14 +30,14 @@ var otherWords = map[string]string{
 // Env has the variables of a client: those of the process, and below them those of its file.
 type Env struct {
 	file map[string]assignment
-	// Unused has a sentence for each line of the file that sets something else than a client's
-	// setting.
+	// Unused has a sentence for each part of the file that has no effect.
 	Unused []string
 }
 
 type assignment struct {
 	value    string
 	verbatim string // all that follows the =
+	line     int
 }
 
 // ClientEnv reads the file that RAFTCASK_CLIENT_FILE names. The default is .raftcask in the home
@@ -58,6 +58,9 @@ func ClientEnv() (Env, error) {
 	text, err := ReadText(path)
 	absent := []error{fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.EISDIR}
 	if !named && slices.ContainsFunc(absent, func(target error) bool { return errors.Is(err, target) }) {
+		if info, _ := os.Stat(path); info != nil && !info.IsDir() {
+			return Env{Unused: []string{fmt.Sprintf("%v, so the file has no effect", err)}}, nil
+		}
 		return Env{}, nil
 	}
 	if err != nil {
@@ -99,7 +102,10 @@ func parseEnv(path, text string) (Env, error) {
 		} else if meant != name {
 			env.Unused = append(env.Unused, fmt.Sprintf("%s: unknown name %s has no effect: did you mean %s?", place, name, meant))
 		}
-		env.file[name] = assignment{unquote(name, parts[2]), parts[2]}
+		if earlier, twice := env.file[name]; twice {
+			env.Unused = append(env.Unused, fmt.Sprintf("%s sets %s again, so line %d has no effect", place, name, earlier.line))
+		}
+		env.file[name] = assignment{unquote(name, parts[2]), parts[2], i + 1}
 	}
 	return env, nil
 }

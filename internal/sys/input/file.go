@@ -20,6 +20,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unicode"
 	"unicode/utf16"
 )
 
@@ -113,6 +114,25 @@ func DecodeExactly(data []byte) string {
 		text = string(utf16.Decode(units))
 	}
 	return strings.TrimPrefix(text, bom)
+}
+
+// CheckUTF16 refuses UTF-16 with half of a surrogate pair, which Decode would turn into U+FFFD.
+func CheckUTF16(data []byte) error {
+	order, line := utf16Order(data), 1
+	for i := 0; order != nil && i < len(data); i += 2 {
+		first := rune(order.Uint16(data[i:]))
+		if first == '\n' {
+			line++
+		}
+		if !utf16.IsSurrogate(first) {
+			continue
+		}
+		if i+2 == len(data) || utf16.DecodeRune(first, rune(order.Uint16(data[i+2:]))) == unicode.ReplacementChar {
+			return fmt.Errorf("line %d has half of a character of UTF-16: the file is cut off or damaged", line)
+		}
+		i += 2
+	}
+	return nil
 }
 
 // utf16Order returns nil unless data begins with a byte order mark of UTF-16, or with two ASCII

@@ -167,6 +167,7 @@ func TestClientFileIsReadAsAShellWould(t *testing.T) {
 	for text, want := range map[string]string{
 		"\nRAFTCASK_ADDRS=a": "line 2: unknown name RAFTCASK_ADDRS has no effect: did you mean RAFTCASK_ADDR?", "RAFTCASK_HOST=a": "RAFTCASK_ADDR?",
 		"RAFTCASK_addr=a": "RAFTCASK_ADDR?", "RAFTCASK_PASWORD=a": "RAFTCASK_PASSWORD?",
+		"RAFTCASK_ADDR=a\n\nRAFTCASK_ADDR=b": "line 3 sets RAFTCASK_ADDR again, so line 1 has no effect",
 	} {
 		if env, err := parseEnv("f", text); err != nil || len(env.Unused) != 1 || !strings.Contains(env.Unused[0], want) {
 			t.Errorf("%q: %v, %v; want the warning %s", text, env.Unused, err, want)
