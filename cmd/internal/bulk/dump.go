@@ -102,6 +102,9 @@ var errNoDump = errors.New("it is not a directory, and no file of keys")
 // parseDump checks all of a file, in the given format or else in the one that it seems to have. It
 // puts prefix before each key. Its error names the place.
 func parseDump(data []byte, format, prefix string, maxValue int) (dump, error) {
+	if err := input.CheckUTF16(data); err != nil {
+		return dump{}, err
+	}
 	text := input.DecodeExactly(data)
 	read := func(plain bool) (*dumpParser, error) {
 		p := &dumpParser{asked: format, prefix: prefix, maxValue: maxValue, text: text, plain: plain, seen: map[string]int{}}

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/raftcask/raftcask/internal/data/rdb"
 )
 
 const (
@@ -18,10 +20,7 @@ const (
 	useConsul  = `start Consul on it, and import the output of "consul kv export"`
 )
 
-var (
-	rdbHead = regexp.MustCompile(`^(REDIS\d{4}|VALKEY\d{3})[^\t -~]`)
-	aofHead = regexp.MustCompile(`^(#TS:\d+\r\n)?\*\d+\r?\n\$\d+\r?\n|^file \S+ seq \d+ type [bih]`)
-)
+var aofHead = regexp.MustCompile(`^(#TS:\d+\r\n)?\*\d+\r?\n\$\d+\r?\n|^file \S+ seq \d+ type [bih]`)
 
 // foreignFile says what a file is, by its first unpacked bytes. It returns "" if it does not know.
 func foreignFile(head string) string {
@@ -36,8 +35,8 @@ func foreignFile(head string) string {
 		return `this is a tar archive: if it is a backup, use "raftcask restore"; otherwise unpack it, and import the directory`
 	case at(0, "RCASKSEG"), at(0, "RCASKHNT"), at(0, "RCASKSTM"), at(0, "raftcask history "), at(0, "raftcask manifest "):
 		return `this is one file of a backup or of a node: give the whole backup to "raftcask restore"`
-	case rdbHead.MatchString(head):
-		return "this is an RDB file: " + useRedis
+	case rdb.IsFile([]byte(head)):
+		return "this is an RDB file: leave out --format"
 	case aofHead.MatchString(head):
 		return "this is an append-only file of Redis: " + useRedis
 	case at(16, "\xed\xda\x0c\xed"):
@@ -59,6 +58,8 @@ var foreignTexts = []struct {
 	{regexp.MustCompile("^```"), "it is Markdown: remove the lines with ```"},
 	{regexp.MustCompile(`^((//|/\*|#).*\n\s*)+[\[{]\s*["{]`), "it begins with a comment, and JSON has none: remove it"},
 	{regexp.MustCompile(`^(reset\n|(set|del|expired)\t)`), `it is the text of "raftcask watch": give that --output json`},
+	{regexp.MustCompile(`(?m)^(port \d+|bind [\d.:*-]+.*|(aclfile|requirepass|dbfilename) \S+)$`), `it has the settings of Redis; "grep ^user FILE | raftcask import -" imports the users in it`},
+	{regexp.MustCompile(`^ ?1\) "user `), `it has users as redis-cli shows them: pipe "redis-cli ACL LIST" into "raftcask import -"`},
 	{regexp.MustCompile(`^(#.*\n|\n)*(---|%YAML|(- )?[\w./"'-]+:( |\n))`), `it is YAML: convert it to a JSON map, as "yq -o json" does; a node's settings go to "raftcask serve --config"`},
 	{regexp.MustCompile(`^([#;].*\n|\n|\[[\w. -]+\]\n)*(export )?[\w./-]+ ?=`), "it has lines of the form name=value, whose quoting differs between programs: convert it to a JSON map or to CSV"},
 	{regexp.MustCompile(`^\[\s*"`), `it is a list of names without values; GET /v1/kv/ has the values with ?recurse`},
@@ -86,8 +87,10 @@ func foreignDirectory(dir string) string {
 		return `this is the data directory of a node: run "raftcask serve --data" on it, and "raftcask import redis://HOST:PORT" copies its keys`
 	case strings.HasPrefix(head("MANIFEST"), "raftcask manifest "), strings.HasPrefix(head("HISTORY"), "raftcask history "):
 		return useRestore
-	case rdbHead.MatchString(head("dump.rdb")), has("appendonly.aof"), has("appendonly.aof.manifest"), has("appendonlydir/appendonly.aof.manifest"):
+	case has("appendonly.aof"), has("appendonly.aof.manifest"), has("appendonlydir/appendonly.aof.manifest"):
 		return "this is the data directory of Redis: " + useRedis
+	case rdb.IsFile([]byte(head("dump.rdb"))):
+		return "this is the data directory of Redis: import its file dump.rdb"
 	case has("member/snap/db"):
 		return "this is the data directory of etcd: " + useEtcd
 	case has("node-id") && has("raft"):

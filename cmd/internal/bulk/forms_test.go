@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"archive/tar"
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"fmt"
@@ -16,7 +17,11 @@ import (
 )
 
 func load(data []byte) (dump, error) {
-	data, err := readDump(bytes.NewReader(data), 1<<20)
+	unpacked, err := compressed.Open(bytes.NewReader(data))
+	if err != nil {
+		return dump{}, err
+	}
+	data, err = readDump(bufio.NewReader(unpacked), 1<<20)
 	if err != nil {
 		return dump{}, err
 	}
@@ -105,12 +110,13 @@ func TestCollectionsAreNamedAndNotStored(t *testing.T) {
 
 func TestDoubtfulFilesGetAWarning(t *testing.T) {
 	for text, want := range map[string]string{
-		`[{"key":"a","flags":0,"value":"true"}]`: "none of the values decodes to text",
-		`{"key":"YQ==","value":"YQ=="}`:          "look like base64",
-		"key,value,ttl\na,1,60\n":                `left out: ["ttl"]`,
-		"Title\nkey,value\n":                     `left out: "Title"`,
-		"key,value\na,1.23457E+11\n":             "a spreadsheet may have changed",
-		"Option\tContents\na\t1\n":               "is read as a key",
+		`[{"key":"a","flags":0,"value":"true"}]`:            "none of the values decodes to text",
+		`{"key":"YQ==","value":"YQ=="}`:                     "look like base64",
+		"key,value,ttl\na,1,60\n":                           `left out: ["ttl"]`,
+		"Title\nkey,value\n":                                `left out: "Title"`,
+		"key,value\na,1.23457E+11\n":                        "a spreadsheet may have changed",
+		`{"kvs":[{"key":"YQ==","value":"YQ=="}],"count":2}`: "counted 2 keys, and the file has only 1",
+		"Option\tContents\na\t1\n":                          "is read as a key",
 	} {
 		if d, err := load([]byte(text)); err != nil || !strings.Contains(strings.Join(d.warnings, ""), want) {
 			t.Errorf("%q: %q, %v", text, d.warnings, err)
@@ -136,25 +142,27 @@ func TestOtherFilesAreNamedAsWhatTheyAre(t *testing.T) {
 		tarOf("notes"): "tar archive",
 		strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed": "snapshot of etcd",
 
-		"RCASKSEG\x01":               "one file of a backup",
-		"PK\x03\x04":                 "workbook",
-		"\xd0\xcf\x11\xe0":           "workbook",
-		"# settings\napp:\n  a: 1\n": "YAML",
-		"[db]\nhost = a\n":           "name=value",
-		"set\ta\t1\n":                "--output json",
-		"\x89PNG\x00":                "binary",
-		`{"error":"no leader"}`:      "error message",
-		whole[:len(whole)-4]:         "cannot be read to its end",
-		"a,1\nb,2\n":                 "a header such as key,value",
-		"key,value\na,Caf\xe9\n":     "line 2, column 6: this is not UTF-8",
-		"key,value\na,1\n\nb,1,5\n":  `line 4, column 1: the cell "5" is in no column`,
-		"key,value\na,\"1\nb,2\n":    "line 2, column 1: the quotes",
-		"key,value\na\n":             "has no value",
-		"key,value,Value\n":          "two columns",
-		"key,value,flags\na,1,x\n":   "whole number",
-		`{"db":{"host":"a"}}`:        "without nesting",
-		`{"a":"1","a":"2"}`:          "line 1, column 2 too",
-		`{"key":"a","revision":3}`:   "--values",
+		"RCASKSEG\x01":                "one file of a backup",
+		"PK\x03\x04":                  "workbook",
+		"\xd0\xcf\x11\xe0":            "workbook",
+		"# settings\napp:\n  a: 1\n":  "YAML",
+		"[db]\nhost = a\n":            "name=value",
+		"set\ta\t1\n":                 "--output json",
+		"\x89PNG\x00":                 "binary",
+		`{"error":"no leader"}`:       "error message",
+		whole[:len(whole)-4]:          "cannot be read to its end",
+		"\xff\xfea\x00\n\x00\x3d\xd8": "line 2 has half of a character",
+		"port 6379\nuser a on\n":      "grep ^user",
+		"a,1\nb,2\n":                  "a header such as key,value",
+		"key,value\na,Caf\xe9\n":      "line 2, column 6: this is not UTF-8",
+		"key,value\na,1\n\nb,1,5\n":   `line 4, column 1: the cell "5" is in no column`,
+		"key,value\na,\"1\nb,2\n":     "line 2, column 1: the quotes",
+		"key,value\na\n":              "has no value",
+		"key,value,Value\n":           "two columns",
+		"key,value,flags\na,1,x\n":    "whole number",
+		`{"db":{"host":"a"}}`:         "without nesting",
+		`{"a":"1","a":"2"}`:           "line 1, column 2 too",
+		`{"key":"a","revision":3}`:    "--values",
 		`[{"key":"a","value":"YQ=="},{"key":"b","value":"true"}]`:     "does not decode to text",
 		`{"key":"a","value":"1"}` + "\n{a}":                           "line 2, column 2: invalid character",
 		`{"file":"1.seg","offset":64,"op":"put","index":1,"bytes":9}`: "cask dump",

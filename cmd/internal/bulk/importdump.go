@@ -17,7 +17,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	"github.com/raftcask/raftcask/cmd/internal/compressed"
+	"github.com/raftcask/raftcask/cmd/internal/fromredis"
 )
 
 // maxDumpBytes limits an unpacked dump, because all of it is checked in memory before the first write.
@@ -29,10 +29,21 @@ func isDump(source string) bool {
 	return source == "-" || err == nil && !info.IsDir()
 }
 
-// importDump stores the keys of a dump.
+// importDump stores what a file has: the keys of a dump or of an RDB file, or users.
 func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source string) error {
 	began := time.Now()
-	d, err := o.loadDump(cmd, source, func() (int, error) { return valueLimit(cmd.Context(), sdk) })
+	file, err := o.openSource(cmd, source)
+	if err != nil {
+		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
+	}
+	defer file.close()
+	switch {
+	case file.rdb != nil:
+		return fromredis.ImportFile(cmd, file.rdb, o.target(""))
+	case o.format == "" && isUsers(file.text):
+		return o.importUsers(cmd, sdk, source, file.text)
+	}
+	d, err := o.loadDump(cmd, source, file.text, func() (int, error) { return valueLimit(cmd.Context(), sdk) })
 	if err != nil {
 		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
 	}
@@ -80,22 +91,9 @@ func sourceName(source string) string {
 	return printable(source)
 }
 
-// loadDump reads and checks a dump. It asks for the longest allowed value last, so that a wrong
-// file is refused without a cluster.
-func (o *options) loadDump(cmd *cobra.Command, source string, longest func() (int, error)) (dump, error) {
-	from := cmd.InOrStdin()
-	if source != "-" {
-		file, err := os.Open(source)
-		if err != nil {
-			return dump{}, err
-		}
-		defer func() { _ = file.Close() }() // nothing was written
-		from = file
-	}
-	data, err := readDump(from, maxDumpBytes)
-	if err != nil {
-		return dump{}, err
-	}
+// loadDump checks a dump. It asks for the longest allowed value last, so that a wrong file is
+// refused without a cluster.
+func (o *options) loadDump(cmd *cobra.Command, source string, data []byte, longest func() (int, error)) (dump, error) {
 	format := o.format
 	// An empty file is usually what a failed command has left. But export writes no keys so.
 	if named, _, _ := chooseFormat(source, ""); len(data) == 0 && named == formatLines {
@@ -119,13 +117,9 @@ func (o *options) loadDump(cmd *cobra.Command, source string, longest func() (in
 	return d, err
 }
 
-// readDump unpacks a file, and refuses one that is something else or has more than limit bytes.
-func readDump(from io.Reader, limit int64) ([]byte, error) {
-	unpacked, err := compressed.Open(from)
-	if err != nil {
-		return nil, err
-	}
-	in := bufio.NewReader(unpacked)
+// readDump reads an unpacked file, and refuses one that is something else or has more than limit
+// bytes.
+func readDump(in *bufio.Reader, limit int64) ([]byte, error) {
 	head, err := in.Peek(in.Size())
 	if what := foreignFile(string(head)); what != "" {
 		return nil, errors.New(what)

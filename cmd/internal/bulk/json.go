@@ -464,6 +464,9 @@ func (p *dumpParser) etcd() error {
 	case count != "" && count != "0" && len(p.pairs)+len(p.skipped) == 0:
 		return errors.New("the file only counts the keys: write it without --count-only")
 	}
+	if counted, _ := count.Int64(); counted > int64(len(p.pairs)+len(p.skipped)) { // 0 if it is absent
+		p.warnf("etcd has counted %d keys, and the file has only %d", counted, len(p.pairs)+len(p.skipped))
+	}
 	p.valueless = len(p.pairs) > 0 && !p.valued
 	return nil
 }

@@ -29,8 +29,8 @@ func NewVerify() *cobra.Command {
 		Short: "Compare the store with a file, a directory tree, Redis or etcd",
 		Long: `Compare every regular file under the directory SOURCE with the value of its key, byte by
 byte, and report what is missing or different. If SOURCE is a file that import reads, or -,
-compare its keys, values and flags. If SOURCE is a URL as for import, compare the keys of
-that Redis server: types, contents, consumer groups, and expiry times, which may be 2 seconds
+compare its keys, values and flags. If SOURCE is an RDB file, or a URL as for import, compare
+the keys of Redis: types, contents, consumer groups, and expiry times, which may be 2 seconds
 earlier or 30 seconds later in the cluster.
 Of a running etcd or its snapshot, compare values, revisions, versions and leases.
 
@@ -45,11 +45,14 @@ over, unless --all-nodes is given.`,
 				}
 				through = func(addr string) error { return frometcd.Verify(cmd, &etcd, args[0], &o.Connection, addr, exact) }
 			} else if isDump(args[0]) { // read once, because it may be a pipe
-				d, err := o.loadDump(cmd, args[0], func() (int, error) { return maxValueBytes, nil })
+				file, err := o.openSource(cmd, args[0])
+				if err == nil {
+					defer file.close()
+					through, err = o.fileVerifier(cmd, args[0], file, exact)
+				}
 				if err != nil {
 					return fmt.Errorf("nothing is compared with %s: %w", sourceName(args[0]), err)
 				}
-				through = func(addr string) error { return o.verifyDump(cmd, addr, d, exact) }
 			}
 			var failed error
 			addrs := running(cmd.Context(), o.Addrs, cmd.ErrOrStderr())
@@ -71,6 +74,18 @@ over, unless --all-nodes is given.`,
 	cmd.Flags().BoolVar(&exact, "exact", false, "also report keys that begin with --prefix and are not in SOURCE")
 	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "fail if a node in --addr is down")
 	return cmd
+}
+
+// fileVerifier returns the function that compares a file with what one node returns.
+func (o *options) fileVerifier(cmd *cobra.Command, source string, file *sourceFile, exact bool) (func(addr string) error, error) {
+	switch {
+	case file.rdb != nil:
+		return func(addr string) error { return fromredis.VerifyFile(cmd, file.rdb, o.target(addr), exact) }, nil
+	case o.format == "" && isUsers(file.text):
+		return nil, errors.New(`it has users, and verify compares keys; "raftcask do ACL LIST" shows the users`)
+	}
+	d, err := o.loadDump(cmd, source, file.text, func() (int, error) { return maxValueBytes, nil })
+	return func(addr string) error { return o.verifyDump(cmd, addr, d, exact) }, err
 }
 
 // running returns the addresses of the nodes that can be reached, or all addresses if no node can

@@ -52,8 +52,16 @@ func (j *job) sourceLibraries(ctx context.Context) (map[string]string, error) {
 // eachLibrary passes the libraries of the source to work, and names those that have a problem.
 func (j *job) eachLibrary(ctx context.Context, work func(ctx context.Context, to server, name, code string) error) error {
 	codes, err := j.sourceLibraries(ctx)
-	if len(codes) == 0 {
+	if err != nil {
 		return err
+	}
+	return j.eachLibraryOf(ctx, codes, work)
+}
+
+// eachLibraryOf is eachLibrary for the given code, by name.
+func (j *job) eachLibraryOf(ctx context.Context, codes map[string]string, work func(ctx context.Context, to server, name, code string) error) error {
+	if len(codes) == 0 {
+		return nil
 	}
 	p := &pair{job: j}
 	closeTarget, err := p.openTarget(0)

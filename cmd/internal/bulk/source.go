@@ -1,0 +1,113 @@
+package bulk
+
+// This file opens the one file that import or verify is given, and finds out what it holds.
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/compressed"
+	"github.com/raftcask/raftcask/cmd/internal/fromredis"
+	"github.com/raftcask/raftcask/internal/data/rdb"
+)
+
+// signatureBytes is enough to recognize an RDB file.
+const signatureBytes = 10
+
+// sourceFile is an RDB file, which stays on disk, or else text.
+type sourceFile struct {
+	rdb  *fromredis.File
+	text []byte
+
+	given, copied *os.File // nil if there is none
+}
+
+// openSource reads all of a file, or of standard input. The caller must close the result.
+func (o *options) openSource(cmd *cobra.Command, source string) (_ *sourceFile, err error) {
+	s, from := new(sourceFile), cmd.InOrStdin()
+	if source != "-" {
+		if s.given, err = os.Open(source); err != nil {
+			return nil, err
+		}
+		from = s.given
+	}
+	if err := s.read(cmd.Context(), from, o.format); err != nil {
+		s.close()
+		return nil, err
+	}
+	if s.rdb != nil {
+		cli.Say(cmd.ErrOrStderr(), "%s is read as an RDB file", sourceName(source))
+	}
+	return s, nil
+}
+
+func (s *sourceFile) read(ctx context.Context, from io.Reader, format string) error {
+	unpacked, err := compressed.Open(from)
+	if err != nil {
+		return err
+	}
+	in := bufio.NewReader(unpacked)
+	head, err := in.Peek(signatureBytes)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("it cannot be read to its end: %w", err)
+	}
+	if format != "" || !rdb.IsFile(head) {
+		s.text, err = readDump(in, maxDumpBytes)
+		return err
+	}
+	file := s.given
+	if !isPlainRDB(file) {
+		if err := s.copy(ctx, in); err != nil {
+			return err
+		}
+		file = s.copied
+	}
+	size, err := file.Seek(0, io.SeekEnd)
+	if err == nil {
+		s.rdb, err = fromredis.CheckFile(ctx, file, size)
+	}
+	return err
+}
+
+// isPlainRDB reports whether a file can be read in place: it is no pipe, and not compressed.
+func isPlainRDB(file *os.File) bool {
+	head := make([]byte, signatureBytes)
+	_, err := file.ReadAt(head, 0) // it fails for nil too
+	return err == nil && rdb.IsFile(head)
+}
+
+// copy writes a temporary file, because an RDB file is read more than once.
+func (s *sourceFile) copy(ctx context.Context, from io.Reader) (err error) {
+	if s.copied, err = os.CreateTemp("", "raftcask-import-"); err != nil {
+		return fmt.Errorf("make a temporary copy: %w", err)
+	}
+	_ = os.Remove(s.copied.Name()) // then not even a crash leaves it; where that fails, close removes it
+	for total := int64(0); ctx.Err() == nil; {
+		n, err := io.CopyN(s.copied, from, 1<<20)
+		total += n
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("its temporary copy ends at byte %d: %w", total, err)
+		}
+	}
+	return ctx.Err()
+}
+
+func (s *sourceFile) close() {
+	if s.given != nil {
+		_ = s.given.Close() // nothing was written
+	}
+	if s.copied != nil {
+		_ = s.copied.Close() // nobody needs it any more
+		_ = os.Remove(s.copied.Name())
+	}
+}
