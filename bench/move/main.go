@@ -1,5 +1,6 @@
 // Command move measures "raftcask import --follow" and the way back beside a program that keeps
-// writing: the lag, the pause at the cut-over, and the command's memory. It needs redis-server.
+// writing: the lag, the pause at the cut-over, and the command's memory. It also compares the import
+// of an RDB file with that of a running Redis. It needs redis-server.
 //
 //	go run ./move -raftcask ../bin/raftcask -keys 1000000 -queue 100000
 //
@@ -61,7 +62,11 @@ func measure(ctx context.Context, o options, stdout io.Writer) error {
 		}
 		rows = append(rows, some...)
 	}
-	text := page(o, host, rows)
+	copies, err := compareFile(ctx, o)
+	if err != nil {
+		return fmt.Errorf("the RDB file: %w", err)
+	}
+	text := page(o, host, rows) + fileSection(o, copies)
 	return o.Report(stdout, text)
 }
 
