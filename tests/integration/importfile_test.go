@@ -233,7 +233,7 @@ func TestUsersOfRedisCanLogInAfterTheImport(t *testing.T) {
 	}
 
 	out = harness.MustCLI(t, time.Minute, "import", n.write("users.acl", []byte(users)), "--addr", address)
-	wantInOrder(t, out.Stderr+out.Stdout, "+json.get", "line 1 is left out", "imported 1 user")
+	wantInOrder(t, out.Stderr+out.Stdout, "+json.get", `allchannels gives: "shop"`, "line 1 is left out", "imported 1 user")
 	n.redis = harness.DialRedis(t, n.addr)
 	for _, step := range [][2]string{{"GET shop:a", "NOAUTH"}, {"AUTH shop any", "WRONGPASS"}, {"AUTH shop example", "OK"}, {"GET shop:a", "<nil>"}, {"GET other", "NOPERM"}} {
 		if got := n.do(step[0]); !strings.HasPrefix(got, step[1]) {

@@ -46,8 +46,9 @@ type userLine struct {
 
 // usersFile is a whole file, of which every user can be stored.
 type usersFile struct {
-	users    []userLine
-	warnings []string
+	users       []userLine
+	warnings    []string
+	channelless []string // users who may log in, and have no rule about channels
 }
 
 // parseUsers checks all of a file, as a node would check each user. Its error names every line that
@@ -78,6 +79,9 @@ func parseUsers(data []byte) (f usersFile, _ error) {
 			break
 		}
 	}
+	if f.channelless != nil {
+		f.warnings = append(f.warnings, fmt.Sprintf("these users have no rule about channels, so they get none; in Redis 6 they had all, which allchannels gives: %.1000q", strings.Join(f.channelless, " ")))
+	}
 	if wrong != nil {
 		return f, errors.New(strings.Join(wrong, "; "))
 	}
@@ -106,7 +110,14 @@ func (f *usersFile) add(u userLine, rules []string) error {
 	}
 	u.open = checked.Find(u.name).Open()
 	f.users = append(f.users, u)
+	if checked.Find(u.name).On() && !slices.ContainsFunc(rules, isAboutChannels) {
+		f.channelless = append(f.channelless, u.name)
+	}
 	return nil
+}
+
+func isAboutChannels(rule string) bool {
+	return rule[0] == '&' || strings.EqualFold(rule, "allchannels") || strings.EqualFold(rule, "resetchannels")
 }
 
 func isRule(word string) bool {
