@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/program"
@@ -46,7 +45,7 @@ func importOnce(ctx context.Context, o options, source string) (r row, err error
 		return r, err
 	}
 	defer func() { err = errors.Join(err, all.stop()) }()
-	cluster, err := all.start(ctx, o.port, o.Bin, "dev", "--dir", filepath.Join(all.dir, "nodes"), "--resp-port", strconv.Itoa(o.port))
+	cluster, err := all.startCluster(ctx)
 	if err != nil {
 		return r, err
 	}

@@ -36,7 +36,7 @@ func run(ctx context.Context, o options, s size) (rows []row, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, all.stop()) }()
-	cluster, err := all.start(ctx, o.port, o.Bin, "dev", "--dir", filepath.Join(all.dir, "nodes"), "--resp-port", strconv.Itoa(o.port))
+	cluster, err := all.startCluster(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,6 +57,10 @@ func run(ctx context.Context, o options, s size) (rows []row, err error) {
 	}
 	out, err := all.move(ctx, row{size: s, verb: "export"}, fresh, cluster, fresh)
 	return []row{in, out}, err
+}
+
+func (s *servers) startCluster(ctx context.Context) (*redis.Client, error) {
+	return s.start(ctx, s.port, s.Bin, "dev", "--dir", filepath.Join(s.dir, "nodes"), "--resp-port", strconv.Itoa(s.port))
 }
 
 func (s *servers) startRedis(ctx context.Context, port int) (*redis.Client, error) {
