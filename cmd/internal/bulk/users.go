@@ -142,7 +142,7 @@ func explainRules(rules []string, err error) error {
 		switch {
 		case strings.HasPrefix(rule, "db="), rule == "resetdbs":
 			return errors.New("a user cannot be limited to some databases")
-		case !strings.Contains("+-~%&(<!", rule[:1]) && !isRule(rule):
+		case !strings.ContainsAny(rule[:1], "+-~%&(<!") && !isRule(rule):
 			return fmt.Errorf("the word after %s is no rule of ACL SETUSER, nor a valid hash (quotes have no meaning)", describeRule(rules[i-1], i == 1))
 		}
 	}
@@ -153,7 +153,7 @@ func describeRule(rule string, isReset bool) string {
 	switch {
 	case isReset:
 		return "the name"
-	case strings.Contains("><#!", rule[:1]):
+	case strings.ContainsAny(rule[:1], "><#!"):
 		return "a password"
 	}
 	return fmt.Sprintf("%.100q", rule)

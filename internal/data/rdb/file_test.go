@@ -166,6 +166,7 @@ func FuzzFile(f *testing.F) {
 			f.Add(data)
 		}
 	}
+	show := func(m Member) string { return fmt.Sprintf("%q %q %v %q", m.Name, m.Value, m.Score, m.Fields) }
 	f.Fuzz(func(t *testing.T, data []byte) {
 		_, err := scan(data, func(k *Key) error {
 			if k.Unsupported != "" || k.Len == 0 || k.Size > 1<<20 {
@@ -174,7 +175,7 @@ func FuzzFile(f *testing.F) {
 			var want, got []string
 			err := k.Each(func(m Member) error {
 				if k.Type != TypeStream || m.Fields != nil {
-					want = append(want, fmt.Sprint(m.Name, m.Value, m.Score, m.Fields))
+					want = append(want, show(m))
 				}
 				return nil
 			})
@@ -186,8 +187,10 @@ func FuzzFile(f *testing.F) {
 				return err
 			}
 			_, err = Read(payload, 1<<30, Visitor{
-				Member: func(name, value []byte, score float64) { got = append(got, fmt.Sprint(name, value, score, [][]byte{})) },
-				Entry:  func(_ ID, fields [][]byte) { got = append(got, fmt.Sprint([]byte{}, []byte{}, 0, fields)) },
+				Member: func(name, value []byte, score float64) {
+					got = append(got, show(Member{Name: name, Value: value, Score: score}))
+				},
+				Entry: func(_ ID, fields [][]byte) { got = append(got, show(Member{Fields: fields})) },
 			})
 			if err != nil || !Valid(payload) || !slices.Equal(got, want) {
 				t.Fatalf("key %q: %q came back as %q, %v", k.Name, want, got, err)
