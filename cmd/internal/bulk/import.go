@@ -36,6 +36,9 @@ compressed with gzip, zstd or bzip2. The form that was recognized is printed, an
 chooses another. All of the file is checked before the first write. Flags are kept.
 Collections, and keys that have a lease or a session, are skipped with a warning.
 
+An RDB file of Redis or Valkey is imported with all databases, types, expiry times and
+functions. A file of users, such as users.acl, creates or replaces these users.
+
 A URL etcd://user:password@host:port, or etcds:// for TLS, names a running etcd. Its keys
 are copied at one revision, with versions and leases, to the keys of etcd's API, of which
 the cluster must have none yet. Stop the writers first, or use --follow, which also copies
