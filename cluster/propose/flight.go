@@ -25,10 +25,11 @@ func (p *Proposer) Backlog() time.Duration { return p.window.TimeFor(p.queue.byt
 func (p *Proposer) entryRoom() int { return min(p.opts.EntryBytes, p.window.Bytes()/2) }
 
 // takes reports whether the window leaves an entry the room for a request. It never splits one,
-// because a run of commands ends when it has taken long.
+// because a run of commands ends when it has taken long. A request that has missed the last entry
+// needs no room, or a renewal at the start of each entry would keep it out.
 func (p *Proposer) takes(e *entry, r *request) bool {
 	room := p.entryRoom()
-	return room == p.opts.EntryBytes || e.ops == 0 || int64(e.bytes())+r.bytes <= int64(room)
+	return room == p.opts.EntryBytes || e.ops == 0 || r.missed || int64(e.bytes())+r.bytes <= int64(room)
 }
 
 func (p *Proposer) flightBytesLocked() (bytes int) {
@@ -68,13 +69,25 @@ func (s *shares) place(r *request) {
 // serve notes that the first of the waiting requests is evaluated.
 func (s *shares) serve(w *waiting) { s.served += w.head.bytes / int64(w.requests) }
 
-// sortByPlace orders the requests. Renewals have no place, and come first.
+// rank is the key for sortByPlace. A request that has missed the last entry follows the renewals.
+// Otherwise each new small write would go before it, and leave it too little room again.
+func (r *request) rank() int64 {
+	switch {
+	case r.renews:
+		return -2
+	case r.missed:
+		return -1
+	}
+	return r.place
+}
+
+// sortByPlace orders the requests.
 func (w *waiting) sortByPlace() {
 	all := make([]*request, 0, w.requests)
 	for r := w.head; r != nil; r = r.queued {
 		all = append(all, r)
 	}
-	slices.SortStableFunc(all, func(a, b *request) int { return cmp.Compare(a.place, b.place) })
+	slices.SortStableFunc(all, func(a, b *request) int { return cmp.Compare(a.rank(), b.rank()) })
 	*w = waiting{}
 	for _, r := range all {
 		w.add(r)

@@ -4,8 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/flow"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 func TestSmallWriteEntersAFullQueueAndGoesFirst(t *testing.T) {
@@ -37,4 +42,46 @@ func TestSmallWriteEntersAFullQueueAndGoesFirst(t *testing.T) {
 			t.Errorf("the order begins with %v", order[:3])
 		}
 	})
+}
+
+func TestMediumValueIsNotRefusedBesideATrickleOfSmallWrites(t *testing.T) {
+	const syncTime, pause = 5 * time.Millisecond, time.Millisecond
+	for name, c := range map[string]struct {
+		bytes        int
+		wide, renews bool
+	}{
+		"new leader":     {bytes: 100 << 10},
+		"renewals":       {bytes: 100 << 10, renews: true},
+		"fills an entry": {bytes: 512<<10 - effectOverhead, wide: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p, r := testProposer(t, func(o *Options) { o.Timeout = wait.QueueTime })
+				if c.wide {
+					p.window.Note(flow.Flight{Bytes: mostFlightBytes, Took: time.Millisecond})
+				}
+				results := []chan error{r.fly(p, put("first", "x"))}
+				medium := doSized(p, 1, int64(c.bytes), put("medium", strings.Repeat("x", c.bytes)))
+				began := time.Now()
+				for len(medium) == 0 {
+					for range syncTime / pause {
+						small := make(chan error, 1)
+						go func() {
+							small <- errors.Join(p.Offer(t.Context(), Proposal{N: 1, Eval: put("k", "x"), Renews: c.renews})...)
+						}()
+						results = append(results, small)
+						time.Sleep(pause)
+					}
+					r.releaseOlder(2 * syncTime)
+					p.NoteStored()
+					synctest.Wait()
+				}
+				if err, took := <-medium, time.Since(began); err != nil || took > 10*syncTime {
+					t.Errorf("the write has ended after %v with %v", took, err)
+				}
+				r.release(nil)
+				mustAll(t, results...)
+			})
+		})
+	}
 }

@@ -360,12 +360,15 @@ func (p *Proposer) build(b *builder) {
 		}
 		r := turn.head
 		if !p.takes(b.entry, r) {
+			r.missed = true
 			return
 		}
+		ops := b.entry.ops
 		p.queue.evaluating.Store(r)
 		unfinished := p.inTime(r, b.entry) && !r.evaluate(tx, p.opts.EntryBytes)
 		p.queue.evaluating.Store(nil)
 		if unfinished {
+			r.missed = b.entry.ops == ops
 			return
 		}
 		if turn == &b.small {

@@ -26,6 +26,7 @@ type request struct {
 	done       chan struct{} // closed when every operation has its outcome
 
 	place  int64    // see shares; belongs to the proposer
+	missed bool     // it was next, but did not fit into the last entry; belongs to the proposer
 	queued *request // next in the list; belongs to the owner of the list
 
 	mu        sync.Mutex
