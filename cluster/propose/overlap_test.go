@@ -81,9 +81,10 @@ func TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow(t *testing.T) {
 			o.Slack = func() time.Duration { return time.Second }
 		})
 		r.setHold(true)
-		results := proposeApart(p, 1, 1, put("k", "x"))
+		value := strings.Repeat("x", 70<<10) // two fill the window
+		results := proposeApart(p, 1, int64(len(value)), put("k", value))
 		gap.Store(0)
-		results = append(results, proposeApart(p, 2, 1, put("k", "x"))...)
+		results = append(results, proposeApart(p, 2, int64(len(value)), put("k", value))...)
 		before, renewed := r.count(), make(chan error, 1)
 		go func() {
 			renewed <- errors.Join(p.Offer(t.Context(), Proposal{N: 1, Eval: put("lock", "x"), Renews: true})...)

@@ -287,9 +287,13 @@ func (p *Proposer) roomLocked(b *builder) bool {
 		waiting -= b.large.bytes
 	}
 	full := waiting >= int64(p.entryRoom())
-	open := p.flightBytesLocked() < p.window.Bytes()
+	flying := p.flightBytesLocked()
+	open := flying < p.window.Bytes()
 	if full && len(p.inFlight) < p.opts.InFlight {
 		return open || p.window.Wide()
+	}
+	if p.departures.next.IsZero() { // only a renewal may follow, and slow disks are no slow link
+		open = flying < mostFlightBytes
 	}
 	return open && p.overlapsLocked(full)
 }
