@@ -172,6 +172,26 @@ func (f *forwarder) isBulk(p *batch) bool {
 	return waited || f.remote.backlogTime() > 0
 }
 
+// watchLeader returns the function that ask calls while a message takes long. Besides calling
+// t.slow, it frees the message's room when no leader is known. The batches at the gate then return
+// unsent, and a client that is not held can try another node.
+func (f *forwarder) watchLeader(t *message) func() {
+	slow, members := t.slow, slices.Clone(t.members) // the function may outlast ask
+	return func() {
+		if slow != nil {
+			slow()
+		}
+		if _, _, _, known := f.remote.group.Leader(); known {
+			return
+		}
+		for _, p := range members {
+			if p.pass != nil {
+				p.pass.Cancel()
+			}
+		}
+	}
+}
+
 // leaveGate frees the room of a message's batches, when the leader has answered or their time is
 // over. Any other end tells nothing about the link.
 func (f *forwarder) leaveGate(t *message, err error) {
@@ -330,7 +350,7 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	f.counters.Messages.Add(1)
 	f.counters.Batches.Add(uint64(len(t.batches)))
 	t.sentAt = f.local.group.ReadTx().Now()
-	answer, err := f.remote.ask(ctx, encodeWrites(t.kind, t.ticket, t.batches, bytes), slow)
+	answer, err := f.remote.ask(ctx, encodeWrites(t.kind, t.ticket, t.batches, bytes), f.watchLeader(&t))
 	f.leaveGate(&t, err)
 	_, refused := errors.AsType[*transport.RemoteError](err)
 	notSent := errors.Is(err, transport.ErrNotSent)

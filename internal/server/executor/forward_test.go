@@ -23,6 +23,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -35,6 +36,7 @@ type rig struct {
 	leader, follower *Executor
 	fullness         atomic.Int32
 	leaderID         atomic.Int32 // as the follower knows it
+	leaderLost       atomic.Bool  // the follower knows no leader
 	writes           atomic.Int32 // messages with writes
 	late             sync.WaitGroup
 
@@ -130,7 +132,7 @@ type rigGroup struct {
 
 func (g rigGroup) IsLeader() bool { return g.leads }
 func (g rigGroup) Leader() (id, peer, resp string, ok bool) {
-	return fmt.Sprint(g.leaderID.Load()), "", "", true
+	return fmt.Sprint(g.leaderID.Load()), "", "", !g.leaderLost.Load()
 }
 func (g rigGroup) ConfirmLeader(context.Context) error { return nil }
 func (g rigGroup) LeaderTerm() uint64                  { return 1 }
@@ -495,6 +497,42 @@ func FuzzMessages(f *testing.F) {
 		}
 		if results, err := parseResults(b, batches); err == nil && (len(results) != 2 || len(results[0]) > 2 || len(results[1]) > 1) {
 			t.Errorf("%q has more replies than there are commands", b)
+		}
+	})
+}
+
+// backlogged is the Load of a leader with a backlog.
+type backlogged time.Duration
+
+func (b backlogged) Backlog() time.Duration   { return time.Duration(b) }
+func (backlogged) ForwardTime() time.Duration { return 0 }
+
+// The dispatcher refuses a client that is not held after an Election, but only between two tries.
+func TestWriteWithoutALeaderIsRefusedAtOnceBehindAFullLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 512<<10)
+		follower := New(Config{Self: "follower", Group: rigGroup{r, false}, Peers: r, Load: backlogged(3 * time.Second)})
+		defer follower.Close()
+		r.network = func(ctx context.Context, _ []byte, _ func() ([]byte, error)) ([]byte, error) {
+			<-ctx.Done() // the follower is cut off
+			return nil, ctx.Err()
+		}
+		set := calls(t, "SET k "+strings.Repeat("x", 100<<10))
+		try := func() (taken bool) {
+			budget := wait.NewBudget(time.Now(), 15*time.Second, wait.Nobody{})
+			_, taken = follower.Try(t.Context(), set, &budget)
+			return taken
+		}
+		var lost sync.WaitGroup
+		defer lost.Wait()
+		for range 2 {
+			lost.Go(func() { try() })
+		}
+		time.Sleep(500 * time.Millisecond)
+		r.leaderLost.Store(true)
+		began := time.Now()
+		if taken := try(); taken || time.Since(began) > wait.Election {
+			t.Errorf("the try has taken %v; a leader may have the write: %v", time.Since(began), taken)
 		}
 	})
 }
