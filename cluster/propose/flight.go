@@ -67,7 +67,7 @@ func (s *shares) place(r *request) {
 }
 
 // serve notes that the first of the waiting requests is evaluated.
-func (s *shares) serve(w *waiting) { s.served += w.head.bytes / int64(w.requests) }
+func (s *shares) serve(w *waiting) { s.served += max(w.head.bytes/int64(w.requests), 1) }
 
 // rank is the key for sortByPlace. A request that has missed the last entry follows the renewals.
 // Otherwise each new small write would go before it, and leave it too little room again.

@@ -9,7 +9,9 @@ import (
 
 const ms = time.Millisecond
 
-func TestWindowHoldsWhatArrivesInTime(t *testing.T) {
+func TestWindowHoldsWhatArrivesInTime(t *testing.T) { synctest.Test(t, testWindow) }
+
+func testWindow(t *testing.T) {
 	w := NewWindow(8 << 20)
 	for _, step := range []struct {
 		what string
@@ -24,8 +26,10 @@ func TestWindowHoldsWhatArrivesInTime(t *testing.T) {
 		{"our own queue lengthens the round trips", Flight{Bytes: 1 << 20, Took: 125 * ms, Usual: time.Second}, 838860},
 		{"the receiver has a queue", Flight{Bytes: 1 << 20, Took: time.Second, Queued: 1900 * ms}, 2 << 20},
 		{"a long pause", Flight{Bytes: 100 << 10, Took: time.Minute}, LeastBytes},
+		{"the queue is not forgotten yet", Flight{Bytes: 100 << 10, Took: time.Second, Usual: 1300 * ms}, LeastBytes},
 		{"syncs have become slow", Flight{Bytes: 1 << 20, Took: time.Second, Usual: 1300 * ms}, 4 << 20},
 	} {
+		time.Sleep(quietTime * 2 / 3)
 		w.Note(step.f)
 		if got := w.Bytes(); got != step.want {
 			t.Errorf("%s: %d bytes, want %d", step.what, got, step.want)

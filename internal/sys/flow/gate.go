@@ -109,7 +109,9 @@ func (g *Gate) admitLocked(p *Pass) {
 	p.ahead, p.left = g.bytes, time.Now()
 }
 
-// endLocked frees the room of a pass that is in flight, and admits those that wait.
+// endLocked frees the room of a pass that is in flight, and admits those that wait: twice its
+// bytes at most, as in TCP's slow start. A window that has grown at once would otherwise put a burst
+// on the link, and heartbeats would wait behind it.
 func (g *Gate) endLocked(p *Pass) {
 	if p.left.IsZero() {
 		return
@@ -118,9 +120,11 @@ func (g *Gate) endLocked(p *Pass) {
 	g.bytes -= p.bytes
 	p.lane.bytes -= p.bytes
 	p.lane.messages--
-	for l := p.lane; l.waiting.Len() > 0 && g.hasRoomLocked(l); {
+	l := p.lane
+	for freed := 2 * p.bytes; freed > 0 && l.waiting.Len() > 0 && g.hasRoomLocked(l); {
 		next, _ := l.waiting.Remove(l.waiting.Front()).(*Pass)
 		g.admitLocked(next)
 		close(next.opened)
+		freed -= next.bytes
 	}
 }

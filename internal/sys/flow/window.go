@@ -21,6 +21,9 @@ const (
 	usualTimes = 3
 	Margin     = 100 * time.Millisecond
 
+	// quietTime is a little longer than nodes remember a slow round trip.
+	quietTime = 4 * time.Second
+
 	// LeastBytes is the smallest window. Fewer bytes tell nothing about a bandwidth.
 	LeastBytes = 64 << 10
 	// firstBytes delays no heartbeat for long, even on a slow link. On a fast one, the first answer
@@ -50,6 +53,7 @@ type Window struct {
 	bytes     atomic.Int64
 	perSecond atomic.Int64  // bytes, by the last flight that had LeastBytes; 0 before that
 	usual     time.Duration // see follow
+	busyAt    time.Time     // see follow
 }
 
 // NewWindow returns a window that grows up to mostBytes.
@@ -93,11 +97,15 @@ func (w *Window) Note(f Flight) {
 }
 
 // follow takes over the usual time. Our own bytes in a router's queue lengthen all round trips. If
-// that counted, the window would grow, and the queue with it. So a longer time counts only while
-// the way is nearly empty.
+// that counted, the window would grow, and the queue with it. So a longer time counts only if the
+// way has been nearly empty for a while. It becomes so when the window has shrunk.
 func (w *Window) follow(f Flight) {
-	empty := f.Alone || f.Bytes <= 2*LeastBytes || w.Bytes() == LeastBytes
-	if empty || f.Usual < w.usual {
+	now := time.Now()
+	if !f.Alone && f.Bytes >= LeastBytes && w.Bytes() > LeastBytes {
+		w.busyAt = now
+	}
+	quiet := now.Sub(w.busyAt) > quietTime
+	if quiet || f.Usual < w.usual {
 		w.usual = f.Usual
 	}
 }
