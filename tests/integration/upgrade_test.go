@@ -320,15 +320,24 @@ func TestRollingUpgradeFromEtcdsAPIAndBack(t *testing.T) {
 // through every node while the versions are mixed, and a node that is upgraded keeps the promise of
 // ONCE under an old leader too.
 func TestRollingUpgradeFromFunctionsAndBack(t *testing.T) {
+	upgradeAndGoBack(t, "0.5", 3)
+}
+
+// TestRollingUpgradeFromZonesAndBack is the same for release 0.6, which has feature level 4.
+func TestRollingUpgradeFromZonesAndBack(t *testing.T) {
+	upgradeAndGoBack(t, "0.6", 4)
+}
+
+func upgradeAndGoBack(t *testing.T, release string, level int) {
 	t.Parallel()
-	old, c := harness.Release(t, "0.5"), harness.NewCluster(t, 3)
+	old, c := harness.Release(t, release), harness.NewCluster(t, 3)
 	for _, n := range c.Nodes {
 		n.Program = old
 	}
 	c.StartAll()
 	c.WaitReady()
 	first, second, last := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	awaitStatus(t, first, "feature level 3")
+	awaitStatus(t, first, fmt.Sprint("feature level ", level))
 	load := harness.StartWriters(t, c, harness.WriterCount)
 	first.Ask("FUNCTION", "LOAD", "#!lua name=kept\nredis.register_function('count', function(keys) return redis.call('incr', keys[1]) end)")
 	rounds := 0
@@ -348,7 +357,7 @@ func TestRollingUpgradeFromFunctionsAndBack(t *testing.T) {
 		}
 	}
 	load.WaitForProgress(t, 200)
-	changeProgram(t, c, first, "", "--max-level=3")
+	changeProgram(t, c, first, "", fmt.Sprint("--max-level=", level))
 	for _, leader := range []*harness.Node{last, first} {
 		c.MustChange("transfer", leader.ID, "--addr", first.Resp)
 		useLevelThree()

@@ -29,6 +29,7 @@ import (
 //	backup          a backup of n1, from before the last writes
 //	backup.tar      from release 0.3 on: the same moment as an archive
 //	continuous      from release 0.3 on: a continuous backup that has all writes
+//	zoned           from release 0.6 on: a second cluster, killed during an import
 //	close, crash    embedded stores; the second was not closed
 //	stored.json     what was written to them
 
@@ -42,6 +43,7 @@ type stored struct {
 	LevelOne                  *levelOne   // nil before release 0.3
 	LevelTwo                  *levelTwo   // nil before release 0.4
 	LevelThree                *levelThree // nil before release 0.5
+	LevelFour                 *levelFour  // nil before release 0.6
 }
 
 // contents has a line for each key: the key, and a summary of the value and the expiry time.
@@ -91,6 +93,9 @@ func TestClustersOpenWholeAndTheirBackupsContinue(t *testing.T) {
 			wantWhole(t, n, want, want.Cluster)
 			if want.LevelTwo != nil {
 				want.LevelTwo.wantHistory(t, n)
+			}
+			if want.LevelFour != nil {
+				wantQuietWatch(t, n)
 			}
 		}
 		backup := filepath.Join(home, "backup")

@@ -104,6 +104,7 @@ func (p program) run(t *testing.T, args ...string) string {
 type node struct {
 	dir                            string
 	resp, http, peer, gossip, etcd string
+	flags                          []string // for this node alone
 	process                        *exec.Cmd
 }
 
@@ -133,7 +134,7 @@ func (p program) serve(t *testing.T, nodes []*node, flags ...string) {
 		n.process = p.command(t.Context(), slices.Concat([]string{
 			"serve", "--id", filepath.Base(n.dir), "--data", n.dir,
 			"--resp-addr", n.resp, "--http-addr", n.http, "--peer-addr", n.peer, "--gossip-addr", n.gossip,
-		}, flags)...)
+		}, flags, n.flags)...)
 		if hasEtcd {
 			n.process.Args = append(n.process.Args, "--etcd-addr", n.etcd)
 		}

@@ -124,6 +124,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	s.storeExtras(t, c)
 	s.storeLevelOne(t, nodes[0])
 	s.storeLevelTwo(t, nodes[0])
+	s.storeLevelFour(t, p, nodes[0], home) // before a field of level 3 begins to expire
 	s.storeLevelThree(t, nodes[0])
 	eventually(t, func() error {
 		send(randomWrites(rng, 20))

@@ -52,7 +52,7 @@ var (
 //	1  every key with Prefix is hidden
 //	2  the records and messages of release 0.4
 //	3  the records and messages of release 0.5
-//	4  the records and messages of the release after 0.5
+//	4  the records and messages of release 0.6
 const KnownLevel = 4
 
 // FormatLevel returns the value of the key Level.

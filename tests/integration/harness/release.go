@@ -15,6 +15,7 @@ var releases = map[string]func() (string, error){
 	"0.3": sync.OnceValues(func() (string, error) { return buildRelease("0.3", "7ea8bb9a") }),
 	"0.4": sync.OnceValues(func() (string, error) { return buildRelease("0.4", "a7175927") }),
 	"0.5": sync.OnceValues(func() (string, error) { return buildRelease("0.5", "e0c74a23") }),
+	"0.6": sync.OnceValues(func() (string, error) { return buildRelease("0.6", "d3d3d3e4") }),
 }
 
 // Release returns the path of a release's program, for Node.Program. The first test that needs it
