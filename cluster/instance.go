@@ -86,6 +86,9 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	machine.OnAdopt = func() { g.counters.Adopted.Add(1) }
 	g.logs.OnCut = s.awaitRestart
 	s.snapshots = fsm.NewSnapshotStore(g.logs.LogStore)
+	if err := s.snapshots.SpareReplay(saferaft.MaxAppendEntries); err != nil {
+		g.log.Info("no snapshot before the start", "error", err)
+	}
 	notify := make(chan bool, notifyBuffer)
 	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.patience, log, &g.counters.Sent, replicas{g}, g.logs)
 	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.mayVoteFor, g.suspect.Notify

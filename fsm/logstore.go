@@ -14,10 +14,11 @@ import (
 // LogStore is raft's log in a store. It has a cache of its own. Do not add a raft.LogCache, which
 // would still return the old entries after the engine has replaced its log.
 type LogStore struct {
-	store *bitcask.Store
-	cache logCache
-	holds *holds
-	cut   bool // DeleteRange has cut off the end of the log, and nothing was stored since
+	store   *bitcask.Store
+	cache   logCache
+	holds   *holds
+	configs configurations
+	cut     bool // DeleteRange has cut off the end of the log, and nothing was stored since
 
 	// The following must not change after raft has started.
 
@@ -162,6 +163,7 @@ func (l *LogStore) storeLogs(appendTo func([]bitcask.Entry) error, logs []*raft.
 		}
 	}
 	l.addDigests(logs)
+	l.configs.note(logs, l.store.FirstIndex())
 	entries := make([]bitcask.Entry, len(logs))
 	for i, log := range logs {
 		entries[i] = bitcask.Entry{Index: log.Index, Term: log.Term, Kind: bitcask.Kind(log.Type), Data: log.Data, Ext: log.Extensions}

@@ -62,6 +62,31 @@ func (s *SnapshotStore) Take(again bool) (taken bool, err error) {
 	return true, s.save(checkpoint, configuration, index)
 }
 
+// replayBytes is the most that one batch of raft's replay should hold in memory.
+const replayBytes = 8 << 20
+
+// SpareReplay takes a snapshot if raft would need much memory without one. Call it before raft
+// starts. raft passes all entries after the snapshot to the state machine, which has most of them
+// already, and it reads batchEntries of them at once. These may be large entries that the node has
+// served one at a time.
+func (s *SnapshotStore) SpareReplay(batchEntries uint64) error {
+	if s.store.Fullness() != bitcask.HasRoom {
+		return nil // only a snapshot of the running node shortens the log, which makes room
+	}
+	first := max(s.store.FirstIndex(), 1)
+	if saved := s.logs.saved(); saved != nil {
+		first = max(first, saved.Index+1)
+	}
+	applied, _ := s.store.Applied()
+	for ; first <= applied; first += batchEntries {
+		if s.store.LogBytes(first, min(first+batchEntries-1, applied)) > replayBytes {
+			_, err := s.Take(false)
+			return err
+		}
+	}
+	return nil
+}
+
 // Begin saves the first snapshot of a new cluster.
 func (s *SnapshotStore) Begin(members raft.Configuration) error {
 	checkpoint, err := s.store.Checkpoint()

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"sort"
 
@@ -118,31 +117,6 @@ func (l *LogStore) Point(index uint64) Point {
 		}
 	}
 	return p
-}
-
-// LastConfiguration returns the newest configuration in the log up to the index upTo, even if it is
-// not committed. It also returns the index of the configuration, or 0 if there is none.
-func (l *LogStore) LastConfiguration(upTo uint64) (conf raft.Configuration, index uint64, err error) {
-	var entry raft.Log
-	from := max(l.store.FirstIndex(), 1)
-	if saved := l.saved(); saved != nil && saved.Index <= upTo {
-		from = max(from, saved.Index+1) // for earlier entries, the snapshot has the configuration
-	}
-	for i := min(upTo, l.store.LastIndex()); i >= from; i-- {
-		if err := l.GetLog(i, &entry); errors.Is(err, raft.ErrLogNotFound) {
-			break // the log was compacted meanwhile
-		} else if err != nil {
-			return conf, 0, fmt.Errorf("read entry %d: %w", i, err)
-		}
-		if entry.Type == raft.LogConfiguration {
-			conf, err = DecodeConfiguration(entry.Data)
-			return conf, i, err
-		}
-	}
-	if saved := l.saved(); saved != nil && saved.ConfigurationIndex <= upTo {
-		return saved.Configuration, saved.ConfigurationIndex, nil
-	}
-	return conf, 0, nil
 }
 
 // Compare reports whether two nodes have the same log up to an entry. known is false if the nodes
