@@ -10,9 +10,11 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Staging is a received and verified checkpoint, in a directory beside the live files.
@@ -183,13 +185,15 @@ func (st *Staging) closeHints() {
 // Afterwards the log is empty. It continues after the index of the staging, or after
 // CheckpointInfo.Index if that is higher.
 //
-// The old keydir is freed before the new one is loaded, so that memory need not hold both. Readers
-// wait meanwhile. If the files that it has just read cannot be read then, the store is poisoned
-// with ErrCorrupt, and reads fail as in a closed store.
+// The old keydir is freed before the new one is loaded, so that memory need not hold both. Reads of
+// keys wait meanwhile (see Adopting). If the files that it has just read cannot be read then, the
+// store is poisoned with ErrCorrupt, and reads fail as in a closed store.
 func (s *Store) Adopt(st *Staging, as CheckpointInfo) error {
 	if st.segments == nil {
 		return errors.New("bitcask: adopt: the received checkpoint was deleted")
 	}
+	s.replacing.Store(true) // long before reads have to wait, so that those under way can end
+	defer s.replacing.Store(false)
 	if err := st.checkReadable(); err != nil {
 		return fmt.Errorf("bitcask: adopt: %w", err)
 	}
@@ -330,13 +334,17 @@ func (s *Store) switchTo(st *Staging, active *segment, point commitPoint) (unuse
 	s.committer.pending = nil
 	s.committer.queue.Unlock()
 
+	s.beginInterim()
+	err = s.loadAdopted(st)
+
 	s.visible.Lock()
-	s.batches.Add(1) // gets wait for the lock
+	s.replacing.Store(false) // before anybody can see the new applied index
 	for _, seg := range s.visible.segments {
 		seg.retired.Store(true)
 		unused = append(unused, seg)
 	}
-	if err = s.reloadKeysLocked(st); err == nil {
+	if err == nil {
+		s.beginOrdersLocked()
 		s.visible.segments = maps.Clone(st.segments)
 		s.visible.segments[active.ID] = active
 		s.publishLocked()
@@ -346,6 +354,8 @@ func (s *Store) switchTo(st *Staging, active *segment, point commitPoint) (unuse
 		s.visible.segments = nil
 		s.publishLocked()
 	}
+	close(s.visible.interim.over)
+	s.visible.interim = nil
 	s.batches.Add(1)
 	s.visible.Unlock()
 	if err != nil {
@@ -361,21 +371,40 @@ func (s *Store) switchTo(st *Staging, active *segment, point commitPoint) (unuse
 	return append(unused, s.replacePinsLocked(pins)...), nil
 }
 
-// reloadKeysLocked replaces the keydir with one of the staging's keys. The caller holds visible.
-func (s *Store) reloadKeysLocked(st *Staging) error {
+// viewsTimeout limits how long Adopt waits for the readers of the old keydir.
+const viewsTimeout = 10 * time.Second
+
+// beginInterim replaces the keydir and the orders with empty ones, and frees the old ones.
+func (s *Store) beginInterim() {
+	s.visible.Lock()
+	s.batches.Add(1) // gets take the lock, and so find the interim
 	s.detachPinsLocked()
-	s.visible.keys.Close()
-	s.visible.orders.clear()
-	keys, c := keydir.New(s.opts.HashSeed), &st.checkpoint
-	l := &loader{store: s, keys: keys, segments: st.segments, hints: st.hints, point: commitPoint{index: c.AppliedIndex, cleared: c.Cleared}}
-	if err := l.loadKeys(); err != nil {
-		keys.Close()
-		if !errors.Is(err, ErrCorrupt) {
-			err = fmt.Errorf("%w: %w", ErrPoisoned, err)
-		}
-		return err
+	keys, orders := s.visible.keys, s.visible.orders
+	s.visible.interim = s.newInterimLocked()
+	s.visible.keys, s.visible.orders = keydir.New(s.opts.HashSeed), orders.successor()
+	s.visible.Unlock()
+	keys.Close()
+	orders.clear()
+	// Open pins and scans still hold the old keydir. If another such keydir would not fit, give them
+	// time to end. The wait has a limit, because their readers may be waiting for the new keys.
+	ctx, cancel := context.WithTimeout(s.ctx, viewsTimeout)
+	defer cancel()
+	for ctx.Err() == nil && keys.Bytes() > leastRoomBytes && keys.Bytes() > s.freeMemory()/2 {
+		wait.For(ctx, 10*time.Millisecond)
 	}
-	s.visible.keys = keys
-	s.beginOrdersLocked()
-	return nil
+}
+
+// loadAdopted fills the keydir with the staging's keys, during an interim.
+func (s *Store) loadAdopted(st *Staging) error {
+	keys, c := s.visible.keys, &st.checkpoint
+	l := &loader{store: s, keys: keys, segments: st.segments, hints: st.hints, point: commitPoint{index: c.AppliedIndex, cleared: c.Cleared}}
+	err := l.loadKeys()
+	if err == nil {
+		return nil
+	}
+	keys.Close()
+	if !errors.Is(err, ErrCorrupt) {
+		err = fmt.Errorf("%w: %w", ErrPoisoned, err)
+	}
+	return err
 }

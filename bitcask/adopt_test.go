@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -286,4 +287,75 @@ func TestUnreadableSnapshotLeavesTheStoreAsItIs(t *testing.T) {
 		bad.Store(false)
 		wantValue(t, s, "key3", "value 3")
 	})
+}
+
+// TestSettingsAndCountsDoNotWaitForAnAdoption: a node needs them to pass commands on, and to tell its
+// status. All other reads must wait, and never see a part of the keys.
+func TestSettingsAndCountsDoNotWaitForAnAdoption(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s *Store
+		var loading sync.Once
+		var readers sync.WaitGroup
+		onLoad := func() {
+			if !s.Adopting() || s.InOrder() || s.Len() != 2 || s.Stats().Keys != 2 || s.CountKeys().Visible != 1 || s.Census().Databases[0].Keys != 1 {
+				t.Errorf("during the adoption, the store counts %+v", s.CountKeys())
+			}
+			wantValue(t, s, string(keyspace.Users), "old users")
+			wantNoValue(t, s, string(keyspace.Clock))
+			for name, finds := range readersOf(s, []byte("key3")) {
+				readers.Go(func() {
+					if !finds() {
+						t.Errorf("%s misses a key of the snapshot", name)
+					}
+				})
+			}
+			synctest.Wait()
+		}
+		o := replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if s != nil && s.batches.Load()&1 == 1 && strings.Contains(op.Name, disk.StagingPrefix) {
+				loading.Do(onLoad)
+			}
+			return nil
+		}))
+		o.Ordered, o.Scrub.Disabled = true, true
+		s = mustOpen(t, o)
+		commit(t, s, dataEntry(1, 1, 1, string(keyspace.Users), "old users"), dataEntry(2, 1, 1, "old", "v"))
+		in, err := receive(t, s, snapshot(t, 100))
+		must(t, err)
+		must(t, s.Adopt(in, CheckpointInfo{Name: "snapshot"}))
+		loading.Do(func() { t.Error("the adoption has read no file") })
+		readers.Wait()
+		wantNoValue(t, s, string(keyspace.Users))
+	})
+}
+
+// readersOf returns each way to read a key, by name.
+func readersOf(s *Store, key []byte) map[string]func() (found bool) {
+	return map[string]func() bool{
+		"Lookup": func() bool { _, found := s.Lookup(key); return found },
+		"Pin": func() bool {
+			p := s.Pin()
+			defer p.Close()
+			_, found := p.Lookup(key)
+			return found
+		},
+		"At": func() bool {
+			m, _ := s.At([][]byte{key})
+			defer m.Close()
+			_, found := m.Item(0)
+			return found
+		},
+		"Scan": func() (found bool) {
+			_ = s.Scan(key, func(_, _ []byte) error { found = true; return nil })
+			return found
+		},
+		"Range": func() (found bool) {
+			_ = s.Range(key, func(_, _ []byte) error { found = true; return nil })
+			return found
+		},
+		"ScanKeys": func() (found bool) {
+			s.ScanKeys(0, 1000, func(k []byte, _ Item) { found = found || string(k) == string(key) })
+			return found
+		},
+	}
 }

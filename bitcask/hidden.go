@@ -14,9 +14,16 @@ type KeyCount struct {
 }
 
 // CountKeys counts the keys at one moment.
-func (s *Store) CountKeys() (c KeyCount) {
+func (s *Store) CountKeys() KeyCount {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
+	return s.countKeysLocked()
+}
+
+func (s *Store) countKeysLocked() (c KeyCount) {
+	if in := s.visible.interim; in != nil {
+		return in.visible
+	}
 	if s.visible.segments == nil {
 		return c
 	}
@@ -45,6 +52,9 @@ func (s *Store) Census() keyspace.Census {
 }
 
 func (s *Store) censusLocked() keyspace.Census {
+	if in := s.visible.interim; in != nil {
+		return in.census
+	}
 	c := s.visible.keys.Census()
 	if !keyspace.RuleOf(s.hasLocked).Whole { // then what looks like a key of a database is a stray
 		all := s.visible.keys.Counts()

@@ -24,6 +24,7 @@ type loader struct {
 
 	last, lastTerm uint64   // index and term of the last entry in the log
 	clears         []uint64 // indexes of the entries that clear the store, from the segments in bare
+	mostBytes      int64    // the memory of the keydir if no two records had the same key
 
 	mu    sync.Mutex  // guards the fields below while loadKeys runs; point.index and point.cleared do not change then
 	point commitPoint // the highest entry that is known to be committed
@@ -105,6 +106,7 @@ func (l *loader) found(index, term uint64) {
 // clear the store. Only the active segment may end in a torn write.
 func (l *loader) survey(seg *segment) error {
 	if seg.Kind == disk.MergedSegment {
+		l.mostBytes += 2 * seg.Size.Load() // at worst, its records are tiny
 		return nil
 	}
 	s := l.store
@@ -122,6 +124,9 @@ func (l *loader) survey(seg *segment) error {
 			committed = f.Index // the store will append after this entry, so the entry counts as committed
 		}
 		l.point.index = max(l.point.index, committed)
+		for i := range p.Records {
+			l.mostBytes += keydir.BytesFor(1, len(p.Records[i].Key))
+		}
 		if p.Clears() {
 			l.clears = append(l.clears, p.Index)
 		}
@@ -139,8 +144,7 @@ func (l *loader) survey(seg *segment) error {
 	return nil
 }
 
-// loadKeys reads several segments at a time, on Options.OpenWorkers goroutines. The order does not
-// matter, because the highest version of a key wins.
+// loadKeys fills the keydir. That takes one pass over the segments, or several if memory is short.
 func (l *loader) loadKeys() error {
 	var jobs []func(*keyBatch) error
 	for _, seg := range l.bare { // first, because they take longest
@@ -154,18 +158,37 @@ func (l *loader) loadKeys() error {
 		keyBytes += h.KeyBytes()
 		jobs = append(jobs, func(b *keyBatch) error { return l.readHint(b, l.segments[id], h) })
 	}
-	l.keys.Expect(keys, keyBytes)
+	l.mostBytes += keydir.BytesFor(keys, keyBytes)
 	defer l.keys.LoadFlushes()
-	defer l.keys.DropTombstones()
 	if keys > 1e6 {
 		l.store.logger.Info("loading keys", "dir", l.store.path, "records_in_hints", keys, "segments", len(jobs))
 	}
+	load := l.keys.NewLoad(func(it keydir.Item) { l.segments[it.Segment].addLive(-int64(it.Size)) })
+	for pass := 1; !load.Done(); pass++ {
+		room := l.room()
+		if pass > 1 {
+			l.store.logger.Info("memory is short: reading the keys again, for a further part of the index", "dir", l.store.path, "pass", pass, "room_bytes", room)
+		}
+		l.pending = nil
+		load.BeginPass(room, keys, keyBytes)
+		err := l.run(load, jobs, int(min(int64(l.store.opts.OpenWorkers), 1+room/workerRoomBytes)))
+		load.EndPass()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run reads several segments at a time, on a number of goroutines. The order does not matter,
+// because the highest version of a key wins.
+func (l *loader) run(load *keydir.Load, jobs []func(*keyBatch) error, goroutines int) error {
 	var next atomic.Int64
 	var workers sync.WaitGroup
 	var failed atomic.Pointer[error]
-	for range min(l.store.opts.OpenWorkers, len(jobs)) {
+	for range min(goroutines, len(jobs)) {
 		workers.Go(func() {
-			b := &keyBatch{loader: l, batch: l.keys.NewBatch()}
+			b := &keyBatch{loader: l, batch: load.NewBatch()}
 			for i := next.Add(1); i <= int64(len(jobs)) && failed.Load() == nil; i = next.Add(1) {
 				if err := jobs[i-1](b); err != nil {
 					failed.CompareAndSwap(nil, &err)
@@ -184,6 +207,10 @@ func (l *loader) loadKeys() error {
 // readHint loads a hint. If the hint turns out to be damaged, readHint reads the segment instead.
 // Loading the same key twice is harmless.
 func (l *loader) readHint(b *keyBatch, seg *segment, h *disk.HintReader) error {
+	if !seg.hinted.Load() { // an earlier pass has found the damage
+		return l.readSegment(b, seg)
+	}
+	seg.resetCounts()
 	var places []disk.Place
 	needed := l.neededAsLog(seg)
 	err := h.Each(func(k disk.Change) { b.add(seg, &k) }, func(at disk.Place) {
@@ -200,10 +227,15 @@ func (l *loader) readHint(b *keyBatch, seg *segment, h *disk.HintReader) error {
 	return nil
 }
 
-// readSegment loads the committed records of a segment. The entries after them wait for Commit.
-func (l *loader) readSegment(b *keyBatch, seg *segment) error {
+// resetCounts prepares for keyBatch.add, which counts all records each time that they are read.
+func (seg *segment) resetCounts() {
 	seg.records.Store(0)
 	seg.tombstoneBytes.Store(0)
+}
+
+// readSegment loads the committed records of a segment. The entries after them wait for Commit.
+func (l *loader) readSegment(b *keyBatch, seg *segment) error {
+	seg.resetCounts()
 	var places []disk.Place
 	var last commitPoint
 	needed := l.neededAsLog(seg)
@@ -245,10 +277,12 @@ func (l *loader) wait(seg *segment, f *disk.Frame, changes bool) error {
 		}
 		return nil
 	}
-	f.Data = slices.Clone(f.Data) // the reader reuses its buffer
 	p := &pendingEntry{segment: seg}
 	if err := p.ParseFrame(seg.Kind, f); err != nil {
 		return err
+	}
+	for i := range p.Records { // the reader reuses its buffer, and Commit needs no values
+		p.Records[i].Key = slices.Clone(p.Records[i].Key)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

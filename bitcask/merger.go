@@ -24,7 +24,7 @@ type merger struct {
 
 	out    *segment
 	hint   *disk.HintWriter
-	keys   *disk.HintWriter // the finished hint, from which moveKeys gets the keys
+	moves  [][]move // of the copied values, in pieces of movesInPiece, so that none is copied to grow
 	crc    uint32
 	frame  []byte // the records of the frame that is being filled
 	count  uint32
@@ -33,8 +33,18 @@ type merger struct {
 	budget pace
 }
 
+// move says where a record was copied to. It has no key, because the keys of a segment may take as
+// much memory as the whole keydir.
+type move struct {
+	hash             uint64 // of the key
+	fromSegment      uint32
+	fromOffset       uint32
+	toOffset, toSize uint32
+}
+
 const (
 	mergeFrameBytes = 256 << 10
+	movesInPiece    = 1024
 	// moveCostBytes is the cost of updating one key in the keydir, as the number of bytes that
 	// could be read in the same time.
 	moveCostBytes = 128
@@ -103,8 +113,9 @@ func (m *merger) finishOutput() error {
 	if err := m.out.File.Sync(); err != nil {
 		return &disk.SyncError{Err: fmt.Errorf("sync segment %d: %w", m.out.ID, err)}
 	}
-	m.keys, m.hint = m.hint, nil // Finish closes the hint in any case, and abort must not close it again
-	if err := m.keys.Finish(size); err != nil {
+	hint := m.hint
+	m.hint = nil // Finish closes the hint in any case, and abort must not close it again
+	if err := hint.Finish(size); err != nil {
 		return err
 	}
 	m.out.hinted.Store(true)
@@ -137,18 +148,18 @@ func (m *merger) copyRecord(seg *segment, f *disk.Frame, r *disk.Change) error {
 		if !keys.Holds(r.Key, seg.ID, r.Offset) {
 			return nil
 		}
-		return m.add(r, f.Value(r))
+		return m.add(seg, r, f.Value(r))
 	case r.Version < m.store.committer.point.Load().cleared || r.Version <= m.oldestElse:
 		return nil // there is nothing left that it could hide
 	}
 	if it, exists := keys.Get(r.Key); exists && it.Version > r.Version {
 		return nil // the newer record hides everything that this one would
 	}
-	return m.add(r, nil)
+	return m.add(seg, r, nil)
 }
 
 // add puts a record into the frame that is being filled.
-func (m *merger) add(r *disk.Change, value []byte) error {
+func (m *merger) add(from *segment, r *disk.Change, value []byte) error {
 	if m.out == nil {
 		if err := m.begin(); err != nil {
 			return err
@@ -176,8 +187,18 @@ func (m *merger) add(r *disk.Change, value []byte) error {
 		m.out.tombstoneBytes.Add(int64(k.Size))
 	} else {
 		m.out.records.Add(1)
+		m.note(move{m.store.visible.keys.Hash(r.Key), from.ID, r.Offset, k.Offset, k.Size})
 	}
 	return m.hint.AddKey(&k)
+}
+
+func (m *merger) note(mv move) {
+	last := len(m.moves) - 1
+	if last < 0 || len(m.moves[last]) == movesInPiece {
+		m.moves = append(m.moves, make([]move, 0, movesInPiece))
+		last++
+	}
+	m.moves[last] = append(m.moves[last], mv)
 }
 
 func (m *merger) begin() error {
@@ -189,11 +210,8 @@ func (m *merger) begin() error {
 	out.retired.Store(true) // so that its release removes the file, unless install succeeds
 	out.mergedAt = m.began
 	m.out, m.crc, m.writes = out, out.Seed, disk.WriteOut{File: out.File}
-	if m.hint, err = disk.NewHintWriter(s.fs, s.path, out.Segment); err != nil {
-		return err
-	}
-	m.hint.KeepKeys = true
-	return nil
+	m.hint, err = disk.NewHintWriter(s.fs, s.path, out.Segment)
+	return err
 }
 
 func (m *merger) flushFrame() error {
@@ -279,15 +297,16 @@ func (s *Store) releaseEach(segments []*segment) {
 // moveKeys makes the keydir point to the copies. If a key was written meanwhile, it keeps its newer
 // record, and the copy is dead.
 func (m *merger) moveKeys() {
-	m.keys.EachKey(func(k disk.Change) {
-		if k.Flags&disk.FlagDelete != 0 {
-			return
+	for _, piece := range m.moves {
+		for _, mv := range piece {
+			to := keydir.Position{Segment: m.out.ID, Offset: mv.toOffset, Size: mv.toSize}
+			moved := m.store.visible.keys.Move(mv.hash, mv.fromSegment, mv.fromOffset, to)
+			if moved {
+				m.out.addLive(int64(to.Size))
+			}
+			_ = m.budget.spend(m.ctx, moveCostBytes) // if the context has ended, finish without waiting
 		}
-		if m.store.visible.keys.Move(k.Key, k.Version, keydir.Position{Segment: m.out.ID, Offset: k.Offset, Size: k.Size}) {
-			m.out.addLive(int64(k.Size))
-		}
-		_ = m.budget.spend(m.ctx, moveCostBytes) // if the context has ended, finish without waiting
-	})
+	}
 }
 
 // abort removes an output that the manifest does not name.

@@ -72,6 +72,8 @@ type Options struct {
 	// noCommitNotes turns off noteCommits. Tests that must know every disk operation set it, and
 	// use one worker.
 	noCommitNotes bool
+	// freeMemory, if it is set, answers in the place of the system.
+	freeMemory func() int64
 	// Logger of background work; default slog.Default().
 	Logger *slog.Logger
 	// Now is the clock for expiry; default time.Now.

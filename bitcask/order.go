@@ -122,17 +122,27 @@ func (o *orders) isComplete() bool {
 	}
 }
 
-// beginOrdersLocked starts new orders for a new keydir, if the store keeps any.
+// successor returns empty orders that can take the place of o. Whoever waits for o to be complete
+// then waits for them.
+func (o *orders) successor() *orders {
+	switch {
+	case o == nil:
+		return nil
+	case o.isComplete():
+		return &orders{complete: make(chan struct{})}
+	}
+	return &orders{complete: o.complete}
+}
+
+// beginOrdersLocked begins to fill the empty orders of a new keydir, if the store keeps any.
 func (s *Store) beginOrdersLocked() {
 	if !s.opts.Ordered {
 		return
 	}
-	o := s.visible.orders
-	o.clear()
-	if o == nil || o.isComplete() { // Range may be waiting for incomplete orders
-		o = &orders{complete: make(chan struct{})}
+	if s.visible.orders == nil {
+		s.visible.orders = &orders{complete: make(chan struct{})}
 	}
-	s.visible.orders, o.sorter = o, nil
+	o := s.visible.orders
 	if s.visible.keys.Len() == 0 {
 		close(o.complete)
 		return

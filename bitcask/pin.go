@@ -38,7 +38,7 @@ type pins struct {
 
 // Pin returns the present moment. The caller must close it.
 func (s *Store) Pin() *Pin {
-	s.visible.RLock()
+	s.rlockKeys()
 	defer s.visible.RUnlock()
 	p := &Pin{Now: s.Now(), Index: s.committer.point.Load().index, store: s, flushes: s.visible.keys.Flushes()}
 	s.pins.mu.Lock()

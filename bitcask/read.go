@@ -31,14 +31,16 @@ type liveData struct {
 		keys     *keydir.Keydir
 		orders   *orders             // nil without Options.Ordered
 		segments map[uint32]*segment // the live set; replaced, never changed
+		interim  *interim            // nil unless Adopt is loading keys; see rlockKeys
 	}
 	// published is a copy of visible for gets, which take no lock.
 	published atomic.Pointer[shown]
-	// batches is odd while an entry with several records becomes visible. It changes only while
-	// visible is locked.
-	batches atomic.Uint64
-	readers readers
-	pins    pins
+	// batches is odd while an entry with several records becomes visible, and during an interim. It
+	// changes only while visible is locked.
+	batches   atomic.Uint64
+	replacing atomic.Bool // see Adopting
+	readers   readers
+	pins      pins
 }
 
 // GetInto appends the value of key to buf and returns the extended slice. If buf has room, reading
@@ -123,6 +125,16 @@ func (s *Store) find(key []byte, willRead bool) (keydir.Item, *segment, error) {
 	}
 	s.visible.RLock()
 	defer s.visible.RUnlock()
+	if in := s.visible.interim; in != nil {
+		place, known := in.setting(key)
+		switch {
+		case place.segment != nil:
+			return place.item, place.segment, nil
+		case known:
+			return keydir.Item{}, nil, ErrNotFound
+		}
+		s.awaitKeysLocked()
+	}
 	return s.look(key, willRead)
 }
 
@@ -156,7 +168,7 @@ func (s *Store) Len() int {
 	if s.visible.segments == nil {
 		return 0
 	}
-	return s.visible.keys.Len()
+	return s.countsLocked().Keys
 }
 
 // ScanKeys walks the keys in the order of their hashes. Begin with cursor 0. Each call passes about
@@ -164,7 +176,7 @@ func (s *Store) Len() int {
 // whole walk is passed to fn at least once. The key is valid only during fn, which must not call
 // the store. Expired keys are included.
 func (s *Store) ScanKeys(cursor uint64, count int, fn func(key []byte, it Item)) (next uint64) {
-	s.visible.RLock()
+	s.rlockKeys()
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
 		return 0

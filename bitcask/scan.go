@@ -78,7 +78,7 @@ type scanPlace struct {
 func (p *scanPlace) end() int64 { return int64(p.Offset) + int64(p.Size) }
 
 func (s *Store) beginScan() (*scan, error) {
-	s.visible.RLock() // so no entry is half visible in the view
+	s.rlockKeys() // so no entry is half visible in the view
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
 		return nil, ErrClosed
@@ -253,7 +253,7 @@ func (s *Store) At(keys [][]byte) (*Moment, error) {
 	if len(keys) > maxLockedKeys {
 		return s.viewAt(keys)
 	}
-	s.visible.RLock()
+	s.rlockKeys()
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
 		return nil, ErrClosed

@@ -113,7 +113,7 @@ func (s *Store) Stats() Stats {
 		st.DeadBytes += seg.deadBytes()
 	}
 	if keys := s.visible.keys; s.visible.segments != nil {
-		all := keys.Counts()
+		all := s.countsLocked()
 		st.Keys, st.Expiring, st.KeydirBytes = all.Keys, all.Expiring, keys.Bytes()
 	}
 	if o := s.visible.orders; o.isComplete() {

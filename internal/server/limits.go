@@ -2,13 +2,11 @@ package server
 
 import (
 	"cmp"
-	"fmt"
 	"os"
-	"path"
 	"runtime/debug"
-	"strings"
 
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
+	"github.com/raftcask/raftcask/internal/sys/machine"
 )
 
 const (
@@ -57,7 +55,7 @@ func replyBytes(clientMemory int64) int { return int(min(clientMemory/4*3, maxRe
 // Go does not know. A quarter is left for the index, which is outside the heap. GOMEMLIMIT
 // overrides this. LimitHeap concerns the whole process, so Start does not call it.
 func LimitHeap() {
-	if limit := memoryLimit("/"); limit > 0 && limit < machineMemory("/") && os.Getenv("GOMEMLIMIT") == "" {
+	if limit := memoryLimit("/"); limit > 0 && limit < machine.TotalMemory("/") && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(limit / 4 * 3)
 	}
 }
@@ -70,46 +68,8 @@ func (s *Server) warnAboutMemory() {
 	}
 }
 
-// memoryLimit returns how much memory this process may use: all memory of the machine, or the limit
-// of its control groups or its address space (ulimit -v) if that is smaller. It returns 0 if this
-// is not known. root is the root of the file system.
-func memoryLimit(root string) int64 {
-	limit := machineMemory(root)
-	lower := func(n int64) {
-		if n > 0 && (limit == 0 || n < limit) {
-			limit = n
-		}
-	}
-	lower(numberIn(path.Join(root, "proc/self/limits"), "Max address space"))
-	own, _ := os.ReadFile(path.Join(root, "proc/self/cgroup"))
-	for _, version := range []struct{ label, mount, file string }{
-		{":memory:", "sys/fs/cgroup/memory", "memory.limit_in_bytes"},
-		{"0::", "sys/fs/cgroup", "memory.max"},
-	} {
-		_, group, _ := strings.Cut(string(own), version.label)
-		group, _, _ = strings.Cut(group, "\n")
-		for dir := path.Join("/", group); ; dir = path.Dir(dir) { // the groups above this one may also have limits
-			lower(numberIn(path.Join(root, version.mount, dir, version.file), ""))
-			if dir == "/" {
-				break
-			}
-		}
-	}
-	return limit
-}
-
-func machineMemory(root string) int64 {
-	return numberIn(path.Join(root, "proc/meminfo"), "MemTotal:") << 10 // in kB
-}
-
-// numberIn returns the number that follows label in a file. It returns 0 if the file says "max", or
-// is missing, as on systems other than Linux.
-func numberIn(name, label string) (n int64) {
-	text, _ := os.ReadFile(name)
-	_, rest, _ := strings.Cut(string(text), label)
-	_, _ = fmt.Sscan(rest, &n) // n stays 0 on an error
-	return n
-}
+// memoryLimit returns how much memory this process may use, or 0 if that is not known.
+func memoryLimit(root string) int64 { return machine.MemoryLimit(root) }
 
 // otherFiles is roughly how many files a node with little data has open, besides its client
 // connections.

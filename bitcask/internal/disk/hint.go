@@ -86,9 +86,6 @@ type HintWriter struct {
 	places []byte // the place block that is being filled
 	at     int64
 	writes WriteOut
-
-	KeepKeys bool // keep the keys in memory, for EachKey
-	kept     [][]byte
 }
 
 // NewHintWriter begins the hint of a segment. End it with Finish or Abort.
@@ -147,23 +144,11 @@ func (w *HintWriter) flush(kind uint32, block *[]byte) error {
 		return fmt.Errorf("write the hint of segment %d: %w", w.id, err)
 	}
 	w.at += int64(hintBlockHeader + len(*block))
-	if kind == hintBlockKeys && w.KeepKeys {
-		w.kept = append(w.kept, *block)
-		*block = make([]byte, 0, cap(*block))
-	}
 	*block = (*block)[:0]
 	if err := w.writes.UpTo(w.at); err != nil {
 		return fmt.Errorf("write the hint of segment %d: %w", w.id, err)
 	}
 	return nil
-}
-
-// EachKey calls fn for every record of a finished hint, from memory. Set KeepKeys before the first
-// record is added.
-func (w *HintWriter) EachKey(fn func(k Change)) {
-	for _, block := range w.kept {
-		_, _ = eachHintKey(block, fn) // fails only for damaged blocks
-	}
 }
 
 // Finish completes the hint and syncs the file. The caller must sync the directory.

@@ -84,6 +84,11 @@ func (a *arena) make(pool *offheap.Pool, i, needed int) offheap.Block {
 	return alloc(pool.Alloc(min(max(needed+a.bytes/arenaGrowthDen, a.expect), smallBytes)))
 }
 
+// oversized reports whether much of the arena's memory was made for records that have not come.
+func (a *arena) oversized() bool {
+	return a.expect >= chunkBytes && min(a.expect-a.bytes, chunkBytes)*garbageDen > a.bytes+chunkBytes/2
+}
+
 // alloc panics if the system has no memory left, as the Go runtime does.
 func alloc(block offheap.Block, err error) offheap.Block {
 	if err != nil {

@@ -14,6 +14,7 @@ import "runtime"
 // A Batch is for one goroutine. Several goroutines may put their batches at the same time.
 type Batch struct {
 	d       *Keydir
+	load    *Load // nil if the batch takes all keys
 	entries []batchEntry
 	keys    []byte
 	order   []uint32 // indexes in Batch.entries, ordered by shard
@@ -37,7 +38,11 @@ func (d *Keydir) NewBatch() *Batch { return &Batch{d: d} }
 // caller must call PutIfNewer.
 func (b *Batch) Add(key []byte, it Item) (more bool) {
 	b.d.check(key, &it)
-	b.entries = append(b.entries, batchEntry{b.d.hash(key), len(b.keys), it})
+	hash := b.d.hash(key)
+	if !b.load.wants(int(hash >> (64 - shardBits))) {
+		return true
+	}
+	b.entries = append(b.entries, batchEntry{hash, len(b.keys), it})
 	b.keys = append(b.keys, key...)
 	return len(b.entries) < batchItems && len(b.keys) < batchKeySize
 }
@@ -49,11 +54,12 @@ func (b *Batch) PutIfNewer(fn func(it, old Item, existed, stored bool)) {
 	ends := b.sort()
 	for i, from := 0, uint32(0); i < shards; i++ {
 		if from < ends[i] {
-			b.putShard(&b.d.shards[i], b.order[from:ends[i]], fn)
+			b.putShard(i, b.order[from:ends[i]], fn)
 		}
 		from = ends[i]
 	}
 	b.entries, b.keys = b.entries[:0], b.keys[:0]
+	b.load.keepInRoom()
 }
 
 // sort fills b.order with a counting sort. It returns where the entries of each shard end in
@@ -81,9 +87,13 @@ func (b *Batch) sort() *[shards]uint32 {
 }
 
 // putShard puts items of one shard.
-func (b *Batch) putShard(s *shard, order []uint32, fn func(it, old Item, existed, stored bool)) {
+func (b *Batch) putShard(n int, order []uint32, fn func(it, old Item, existed, stored bool)) {
+	s := &b.d.shards[n]
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !b.load.wants(n) { // the pass has given up the shard since Add
+		return
+	}
 	if len(s.slots) > 0 {
 		var seen uint32
 		for _, i := range order {

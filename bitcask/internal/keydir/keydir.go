@@ -137,7 +137,8 @@ func (d *Keydir) Holds(key []byte, segment, offset uint32) bool {
 	s := d.shard(h)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.holds(h, segment, offset)
+	_, ok := s.findPlace(h, segment, offset)
+	return ok
 }
 
 // Hash returns the hash of a key. It takes no lock, so the function of Scan may call it.
@@ -160,23 +161,22 @@ func (d *Keydir) WithHash(h uint64, fn func(key []byte, it Item)) {
 	}
 }
 
-// Move stores the new position of a key whose record was copied. Version and expiry stay the same.
-// If the key has another version by now, Move changes nothing and returns false.
-func (d *Keydir) Move(key []byte, version uint64, to Position) bool {
-	h := d.hash(key)
+// Move stores the new position of a record that was copied. Its key has the hash h. Version and
+// expiry stay the same. If the key no longer has that record, Move changes nothing and returns
+// false.
+func (d *Keydir) Move(h uint64, segment, offset uint32, to Position) bool {
 	s := d.shard(h)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i, ok := s.find(h, key)
+	i, ok := s.findPlace(h, segment, offset)
 	if !ok {
 		return false
 	}
 	var it Item
-	if s.load(i, &it); it.Version != version {
-		return false
-	}
+	s.load(i, &it)
 	it.Position = to
-	s.replace(d, i, h, key, &it)
+	s.own(d)
+	s.slots[i].setItem(s.holding.record(&s.slots[i]), &it)
 	return true
 }
 

@@ -135,12 +135,10 @@ func modelStep(t *testing.T, rng *rand.Rand, d *Keydir, model map[string]Item, k
 		if got := d.Holds(k, from.Segment, from.Offset); got != hit {
 			t.Fatalf("Holds %x: %v, want %v", key, got, hit)
 		}
-		version := want.Version + uint64(rng.IntN(2))
-		moves := existed && version == want.Version
-		if got := d.Move(k, version, it.Position); got != moves {
-			t.Fatalf("Move %x: %v, want %v", key, got, moves)
+		if got := d.Move(d.Hash(k), from.Segment, from.Offset, it.Position); got != hit {
+			t.Fatalf("Move %x: %v, want %v", key, got, hit)
 		}
-		if moves {
+		if hit {
 			want.Position = it.Position
 			model[key] = want
 		}
@@ -289,7 +287,7 @@ func TestEverythingIsSafeAfterClose(t *testing.T) {
 	if _, _, stored := d.PutIfNewer([]byte("key 1"), Item{}); stored || d.Len() != 0 {
 		t.Fatal("stored after Close")
 	}
-	if _, ok := d.Delete([]byte("key 1")); ok || d.Move([]byte("key 1"), 0, Position{}) {
+	if _, ok := d.Delete([]byte("key 1")); ok || d.Move(d.Hash([]byte("key 1")), 0, 0, Position{}) {
 		t.Fatal("changed after Close")
 	}
 	d.DropTombstones()

@@ -49,7 +49,7 @@ func TestOperationsDoNotAllocate(t *testing.T) {
 		"Put with expiry":  func() { n++; d.Put(benchKey(buf, 6), Item{ExpireAt: int64(n % 2)}) },
 		"Put of a new key": func() { n++; d.Put(benchKey(buf, n), Item{}) },
 		"PutIfNewer":       func() { d.PutIfNewer(benchKey(buf, 5), Item{Version: 1}) },
-		"Move":             func() { d.Move(benchKey(buf, 5), 0, Position{}) },
+		"Move":             func() { d.Move(d.Hash(benchKey(buf, 5)), 0, 0, Position{}) },
 		"Holds":            func() { d.Holds(benchKey(buf, 5), 0, 0) },
 		"Delete":           func() { n--; d.Delete(benchKey(buf, n)) },
 		"Scan":             func() { d.Scan(n, 10, func([]byte, Item) {}) },

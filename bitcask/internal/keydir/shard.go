@@ -74,19 +74,19 @@ func (s *shard) load(i int, it *Item) {
 	at.load(s.holding.record(at), it)
 }
 
-// holds returns true if a slot with the hash h points to the given place on disk.
-func (s *shard) holds(h uint64, segment, offset uint32) bool {
+// findPlace returns the slot with the hash h that points to the given place on disk.
+func (s *shard) findPlace(h uint64, segment, offset uint32) (i int, ok bool) {
 	if len(s.slots) == 0 {
-		return false
+		return 0, false
 	}
 	hash := slotHash(h)
-	for i := s.slots.home(hash); ; i = s.slots.next(i) {
+	for i = s.slots.home(hash); ; i = s.slots.next(i) {
 		at := &s.slots[i]
 		if at.addr == 0 {
-			return false
+			return i, false
 		}
 		if at.hash == hash && at.segment == segment && at.offset == offset {
-			return true
+			return i, true
 		}
 	}
 }
@@ -291,12 +291,21 @@ func (s *shard) unpin(d *Keydir, h *holding) {
 // dropTombstones removes all tombstones in one pass. It also frees memory that was allocated for
 // more keys than there are.
 func (s *shard) dropTombstones(d *Keydir) {
-	if s.used == s.keys {
-		if h := s.holding; h != nil && sizeFor(s.used) < len(s.slots)*3/4 {
-			s.compact(d)
-		}
+	if s.holding == nil {
 		return
 	}
+	if s.used > s.keys {
+		s.sweepTombstones(d)
+	}
+	if h := s.holding; h != nil {
+		if sizeFor(s.used) < len(s.slots)*3/4 || h.arena.oversized() {
+			s.compact(d)
+		}
+		s.holding.arena.expect = 0
+	}
+}
+
+func (s *shard) sweepTombstones(d *Keydir) {
 	s.own(d)
 	h := s.holding
 	for i := range h.slots {

@@ -33,7 +33,7 @@ var judgedChanges = []change{
 	}},
 	// Ranges and the sweep of expired keys use the keys from before a snapshot.
 	{"stale-order-after-snapshot", simulation, `whole order`, edits{
-		{"bitcask/adopt.go", `s.beginOrdersLocked()`, ``},
+		{"bitcask/adopt.go", `s.beginOrdersLocked()`, `close(s.visible.orders.complete)`},
 	}},
 	// A power cut after a merge loses what the merge has copied.
 	{"merge-not-synced", simulation, `on the disks`, edits{
