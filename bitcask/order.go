@@ -143,12 +143,21 @@ func (s *Store) beginOrdersLocked() {
 		s.visible.orders = &orders{complete: make(chan struct{})}
 	}
 	o := s.visible.orders
+	o.keys.Source, o.queues.Source = sourceOf(s.visible.keys), sourceOf(s.visible.keys)
 	if s.visible.keys.Len() == 0 {
 		close(o.complete)
 		return
 	}
 	o.sorter = &sorter{orders: o}
 	s.sortNow.Notify()
+}
+
+// sourceOf lets an order leave the ends of long keys to the keydir.
+func sourceOf(keys *keydir.Keydir) order.Source {
+	return order.Source{Hash: keys.Hash, Key: func(tag order.Tag) []byte {
+		key, _, _ := keys.Find(tag.Hash, tag.Matches, nil)
+		return key
+	}}
 }
 
 // InOrder reports whether Walk and ExpiredKeys work now.
@@ -191,9 +200,8 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index}
 	for more := true; more; {
 		more = false
-		s.ascend(setOf(s.visible.orders), from, func(key []byte) bool {
-			it, _ := s.visible.keys.Get(key) // the order has only keys that the keydir has
-			if it.Stale {                    // a timer, which no span of its flush has taken out
+		s.ascend(setOf(s.visible.orders), from, func(key []byte, it keydir.Item) bool {
+			if it.Stale { // a timer, which no span of its flush has taken out
 				return true
 			}
 			seg := s.visible.segments[it.Segment]
@@ -209,28 +217,53 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 	return m, nil
 }
 
-// ascend is set.Ascend for a function that looks up each key. Once the walk has turned out to be
-// long, it prefetches the keydir's memory for several keys at a time. The caller holds visible.
-func (s *Store) ascend(set *order.Set, from []byte, fn func(key []byte) bool) {
+// cutKeyBytes is how much more of a key ascend prefetches if the order has cut it. The processor
+// finds the rest of a longer key by itself.
+const cutKeyBytes = 192
+
+// ascend is set.Ascend with the item of each key. Once the walk has turned out to be long, it
+// prefetches the keydir's memory for several keys at a time. The caller holds visible.
+func (s *Store) ascend(set *order.Set, from []byte, fn func(key []byte, it keydir.Item) bool) {
 	var (
+		keys    = s.visible.keys
 		names   []byte // the collected keys, one after the other
+		whole   []byte // the last key that was cut
 		ends    [keydir.PrefetchKeys + 1]int
+		tags    [keydir.PrefetchKeys]order.Tag
+		hashes  [keydir.PrefetchKeys]uint64
 		n, seen int
 		more    = true
 	)
+	visit := func(key []byte, tag order.Tag) bool { // the order has only keys that the keydir has
+		if tag.IsZero() {
+			it, _ := keys.Get(key)
+			return fn(key, it)
+		}
+		var it keydir.Item
+		whole, it, _ = keys.Find(tag.Hash, tag.Matches, whole[:0])
+		return fn(whole, it)
+	}
 	key := func(i int) []byte { return names[ends[i]:ends[i+1]:ends[i+1]] }
 	pass := func() {
-		s.visible.keys.Prefetch(n, key)
+		moreBytes := 0
+		for i, tag := range tags[:n] {
+			if tag.IsZero() {
+				hashes[i] = keys.Hash(key(i))
+			} else {
+				hashes[i], moreBytes = tag.Hash, cutKeyBytes
+			}
+		}
+		keys.PrefetchHashes(hashes[:n], moreBytes)
 		for i := 0; i < n && more; i++ {
-			more = fn(key(i))
+			more = visit(key(i), tags[i])
 		}
 		n, names = 0, names[:0]
 	}
-	set.Ascend(from, func(next []byte) bool {
+	set.AscendStored(from, func(next []byte, tag order.Tag) bool {
 		if seen++; seen <= keydir.PrefetchKeys {
-			return fn(next)
+			return visit(next, tag)
 		}
-		names = append(names, next...)
+		names, tags[n] = append(names, next...), tag
 		n++
 		if ends[n] = len(names); n == keydir.PrefetchKeys {
 			pass()

@@ -103,3 +103,36 @@ func TestOrderHasEveryKeyAfterSnapshotsInARow(t *testing.T) {
 		t.Errorf("Range finds %d of %d keys", found, keys)
 	}
 }
+
+// TestLongRandomKeyIsHeldOnce also looks at the keys after deletions, and after a start.
+func TestLongRandomKeyIsHeldOnce(t *testing.T) {
+	const keys = 5000
+	rng, o := seeded(t), tinyOptions(simdisk.NewMem())
+	o.Ordered, o.SegmentBytes, o.Durability = true, mib, Never
+	s := mustOpen(t, o)
+	var want []string
+	for n := range keys {
+		key := fmt.Sprintf("%016x%-200d", rng.Uint64(), n)
+		must(t, s.Put([]byte(key), []byte(key[:16])))
+		if n%3 == 0 {
+			must(t, s.Delete([]byte(key)))
+		} else {
+			want = append(want, key)
+		}
+	}
+	slices.Sort(want)
+	for range 2 {
+		var got []string
+		must(t, s.Range(nil, func(key, value []byte) error {
+			if got = append(got, string(key)); string(value) != string(key[:16]) {
+				t.Fatalf("%q has the value %q", key, value)
+			}
+			return nil
+		}))
+		if bytes := s.Stats().OrderBytes; !slices.Equal(got, want) || bytes > 64*keys {
+			t.Errorf("the order has %d of %d keys, in %d bytes", len(got), len(want), bytes)
+		}
+		must(t, s.Close())
+		s = mustOpen(t, o)
+	}
+}

@@ -161,6 +161,25 @@ func (d *Keydir) WithHash(h uint64, fn func(key []byte, it Item)) {
 	}
 }
 
+// Find looks for a key with the hash h for which match returns true. It appends the key to buf, and
+// returns its item. match must not call the Keydir.
+func (d *Keydir) Find(h uint64, match func(key []byte) bool, buf []byte) (key []byte, it Item, ok bool) {
+	s := d.shard(h)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if len(s.slots) == 0 {
+		return nil, it, false
+	}
+	for i := s.slots.home(slotHash(h)); s.slots[i].addr != 0; i = s.slots.next(i) {
+		if at := &s.slots[i]; at.hash == slotHash(h) {
+			if r := s.holding.record(at); match(r.key()) {
+				return append(buf, r.key()...), at.item(r, d.Flushes()), true
+			}
+		}
+	}
+	return nil, it, false
+}
+
 // Move stores the new position of a record that was copied. Its key has the hash h. Version and
 // expiry stay the same. If the key no longer has that record, Move changes nothing and returns
 // false.

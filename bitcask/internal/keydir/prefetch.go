@@ -22,14 +22,22 @@ func (d *Keydir) Prefetch(n int, key func(i int) []byte) {
 	var hashes [PrefetchKeys]uint64
 	for i := range n {
 		hashes[i] = d.hash(key(i))
-		d.prefetchHome(hashes[i])
 	}
-	for _, h := range hashes[:n] {
+	d.PrefetchHashes(hashes[:n], 0)
+}
+
+// PrefetchHashes is Prefetch for keys whose hashes are known. If the caller knows that the keys are
+// long, it passes about how many more bytes than usual they have.
+func (d *Keydir) PrefetchHashes(hashes []uint64, moreBytes int) {
+	for _, h := range hashes {
+		d.prefetchHome(h)
+	}
+	for _, h := range hashes {
 		s := d.shard(h)
 		s.mu.RLock()
 		if at := s.candidate(h); at != nil {
 			r := s.holding.record(at)
-			prefetch.Slice(r[:min(len(r), prefetchBytes)])
+			prefetch.Slice(r[:min(len(r), prefetchBytes+moreBytes)])
 		}
 		s.mu.RUnlock()
 	}

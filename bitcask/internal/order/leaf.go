@@ -12,28 +12,32 @@ import (
 type leaf struct {
 	block offheap.Block
 	size  int
-	// high is the low of the next branch, or less if that branch was removed. It is empty in a leaf
-	// that has always been the last one.
-	high string
+	// low and high are the lows of this branch and of the next one. high is empty in the last leaf.
+	low, high string
 }
 
-// entry is one key of a leaf.
+// entry is one key of a leaf. Its slices point into the leaf.
 type entry struct {
-	shared int    // how many bytes it shares with the key before
-	rest   []byte // points into the leaf
+	shared int // how many bytes it shares with the key before
+	rest   []byte
+	tag    []byte // empty unless the key is cut
 	end    int    // the offset of the next entry
 }
 
-func appendHeader(b []byte, shared, rest int) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(shared)), uint64(rest))
+// body returns the length of the entry without its header.
+func (e *entry) body() int { return len(e.rest) + len(e.tag) }
+
+func appendHeader(b []byte, shared, rest int, tag []byte) []byte {
+	size := (rest+len(tag))<<1 | len(tag)/tagBytes
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(shared)), uint64(size))
 }
 
-func appendEntry(b []byte, shared int, rest []byte) []byte {
-	return append(appendHeader(b, shared, len(rest)), rest...)
+func appendEntry(b []byte, shared int, rest, tag []byte) []byte {
+	return append(append(appendHeader(b, shared, len(rest), tag), rest...), tag...)
 }
 
 // header returns the two numbers of the entry at an offset, and the offset of its rest.
-func header(b []byte, at int) (shared, length, rest int) {
+func header(b []byte, at int) (shared, size, rest int) {
 	s, n := binary.Uvarint(b[at:])
 	l, m := binary.Uvarint(b[at+n:])
 	return int(s), int(l), at + n + m
@@ -41,22 +45,23 @@ func header(b []byte, at int) (shared, length, rest int) {
 
 // entry returns the entry at an offset.
 func (l *leaf) entry(at int) entry {
-	shared, length, rest := header(l.block.Mem, at)
-	return entry{shared, l.block.Mem[rest : rest+length], rest + length}
+	b := l.block.Mem
+	shared, size, rest := header(b, at)
+	end := rest + size>>1
+	tag := end - (size&1)*tagBytes
+	return entry{shared, b[rest:tag], b[tag:end], end}
 }
 
-// next turns the key before an offset into the key at that offset, and returns the next offset.
-func (l *leaf) next(key []byte, at int) (_ []byte, end int) {
-	e := l.entry(at)
-	return append(key[:e.shared], e.rest...), e.end
-}
+// key turns the key before the entry into the entry's key.
+func (e *entry) key(before []byte) []byte { return append(before[:e.shared], e.rest...) }
 
 // place is where a key is in a leaf, or where it belongs.
 type place struct {
-	at     int // the offset of the first entry that is not below the key
-	found  bool
-	before int // how many bytes the key shares with the entry before that one
-	after  int // and with that one
+	at      int // the offset of the first entry that is not below the key
+	found   bool
+	covered bool // instead, the entry at that offset is cut, and the key begins with its bytes
+	before  int  // how many bytes the key shares with the entry before that one
+	after   int  // and with that one
 }
 
 // search finds the place of a key. It compares each byte of the key about once: an entry that
@@ -68,18 +73,21 @@ func (l *leaf) search(key []byte) place { return l.searchFrom(place{}, key) }
 func (l *leaf) searchFrom(p place, key []byte) place {
 	b := l.block.Mem[:l.size]
 	for p.at < len(b) {
-		shared, length, start := int(b[p.at]), int(b[p.at+1]), p.at+2
-		if shared|length >= 0x80 { // one of the numbers has several bytes
-			shared, length, start = header(b, p.at)
+		shared, size, start := int(b[p.at]), int(b[p.at+1]), p.at+2
+		if shared|size >= 0x80 { // one of the numbers has several bytes
+			shared, size, start = header(b, p.at)
 		}
+		end := start + size>>1
 		if shared < p.before {
 			p.after = shared
 			return p
 		}
 		if shared == p.before {
-			rest, tail, n := b[start:start+length], key[shared:], 0
-			for n < len(rest) && n < len(tail) && rest[n] == tail[n] {
-				n++
+			rest, tail := b[start:end-(size&1)*tagBytes], key[shared:]
+			n := commonBytes(rest, tail)
+			if size&1 == 1 && n == len(rest) {
+				p.covered = true
+				return p
 			}
 			if n == len(tail) || n < len(rest) && rest[n] > tail[n] {
 				p.after, p.found = shared+n, n == len(tail) && n == len(rest)
@@ -87,7 +95,7 @@ func (l *leaf) searchFrom(p place, key []byte) place {
 			}
 			p.before += n
 		}
-		p.at = start + length
+		p.at = end
 	}
 	return p
 }
@@ -98,20 +106,20 @@ type finger struct {
 	leaf *leaf // nil if entries have moved since then
 	key  []byte
 	end  int // of the key's entry
+	cut  bool
 }
 
 // reaches reports whether a key belongs to the finger's leaf, after the finger.
 func (f *finger) reaches(key []byte) bool {
+	if f.cut && bytes.HasPrefix(key, f.key) {
+		return false
+	}
 	return f.leaf != nil && bytes.Compare(key, f.key) > 0 && (f.leaf.high == "" || string(key) < f.leaf.high)
 }
 
 // search finds the place of a key that the finger reaches.
 func (f *finger) search(key []byte) place {
-	p := place{at: f.end}
-	for p.before < len(f.key) && f.key[p.before] == key[p.before] {
-		p.before++
-	}
-	return f.leaf.searchFrom(p, key)
+	return f.leaf.searchFrom(place{at: f.end, before: commonBytes(f.key, key)}, key)
 }
 
 // splice replaces the bytes from … to-1. It moves the leaf to another block if the present one is

@@ -8,7 +8,9 @@
 // A B-tree points to leaves of up to 2 KiB, which are outside the garbage-collected heap. In a
 // leaf, each key leaves out the beginning that it shares with the key before it:
 //
-//	uvarint shared | uvarint len(rest) | rest
+//	uvarint shared | uvarint 2 × len(rest, tag), plus 1 if there is a tag | rest | tag
+//
+// Only a long key that is cut has a tag (cut.go).
 //
 // A leaf's memory follows its contents, so leaves need not be full. BenchmarkAdd gives the bytes
 // for a key. A B-tree of strings would need 73 bytes for a key of 40, all of it on the heap.
@@ -19,6 +21,7 @@ package order
 
 import (
 	"bytes"
+	"hash/maphash"
 	"unsafe"
 
 	"github.com/google/btree"
@@ -38,6 +41,10 @@ const (
 
 // Set is a sorted set. The zero value is empty.
 type Set struct {
+	// Source is optional. It may change only while the set is empty.
+	Source Source
+
+	seed      maphash.Seed          // of the tags
 	tree      *btree.BTreeG[branch] // nil until the first Add
 	pool      offheap.Pool
 	heapBytes int64  // memory of the branches
@@ -62,20 +69,30 @@ func (b branch) bytes() int64 {
 func (s *Set) Add(key []byte) {
 	if s.tree == nil {
 		s.tree = btree.NewG(degree, func(a, b branch) bool { return a.low < b.low })
+		s.seed = maphash.MakeSeed()
 		s.attach("", "", nil)
 	}
 	l, p := s.locate(key)
-	if p.found {
+	if s.standsFor(l, p, key) {
 		return
 	}
-	s.scratch = appendEntry(s.scratch[:0], p.before, key[p.before:])
-	s.finger = finger{l, append(s.finger.key[:0], key...), p.at + len(s.scratch)}
+	if p.covered {
+		s.lengthen(l, p.at, key)
+		l, p = s.locate(key)
+	}
+	s.insertCut(l, p, key, 0)
+}
+
+// insert puts a new entry at its place.
+func (s *Set) insert(l *leaf, p place, key, tag []byte) {
+	s.scratch = appendEntry(s.scratch[:0], p.before, key[p.before:], tag)
+	s.finger = finger{l, append(s.finger.key[:0], key...), p.at + len(s.scratch), len(tag) > 0}
 	end := p.at
 	if p.at < l.size { // the next key may share more with this one than with the one before
 		next := l.entry(p.at)
-		cut := p.after - next.shared
-		s.scratch = appendHeader(s.scratch, p.after, len(next.rest)-cut)
-		end = next.end - len(next.rest) + cut
+		more := p.after - next.shared
+		s.scratch = appendHeader(s.scratch, p.after, len(next.rest)-more, next.tag)
+		end = next.end - next.body() + more
 	}
 	l.splice(&s.pool, p.at, end, s.scratch)
 	if l.size > leafBytes && l.size-l.entry(0).end > leafBytes {
@@ -95,24 +112,29 @@ func (s *Set) Remove(key []byte) {
 	b := s.find(key)
 	l := b.leaf
 	p := l.search(key)
-	if !p.found {
+	if !s.standsFor(l, p, key) {
 		return
 	}
+	s.removeAt(l, p.at)
+	if l.size < leastBytes && b.low != "" {
+		s.dissolve(b)
+	}
+}
+
+// removeAt removes the entry at an offset.
+func (s *Set) removeAt(l *leaf, at int) {
 	s.finger.leaf = nil
-	gone := l.entry(p.at)
+	gone := l.entry(at)
 	end := gone.end
 	s.scratch = s.scratch[:0]
 	if end < l.size {
 		if next := l.entry(end); next.shared > gone.shared { // the next key needs bytes of this one
 			lent := gone.rest[:next.shared-gone.shared]
-			s.scratch = append(appendHeader(s.scratch, gone.shared, len(lent)+len(next.rest)), lent...)
-			end = next.end - len(next.rest)
+			s.scratch = append(appendHeader(s.scratch, gone.shared, len(lent)+len(next.rest), next.tag), lent...)
+			end = next.end - next.body()
 		}
 	}
-	l.splice(&s.pool, p.at, end, s.scratch)
-	if l.size < leastBytes && b.low != "" {
-		s.dissolve(b)
-	}
+	l.splice(&s.pool, at, end, s.scratch)
 }
 
 // RemoveRange removes the keys from the first argument up to, but not including, the second one. If
@@ -135,8 +157,7 @@ func (s *Set) RemoveRange(from, to []byte) {
 	})
 	for _, b := range inside[:max(len(inside)-1, 0)] { // the last one may reach beyond the range
 		if b.low != "" {
-			s.tree.Delete(b)
-			s.heapBytes -= b.bytes()
+			s.detach(b)
 			s.pool.Free(b.leaf.block)
 		}
 	}
@@ -156,6 +177,17 @@ func (s *Set) RemoveRange(from, to []byte) {
 // Ascend calls fn for the keys from the given one on, in order, until fn returns false. The key is
 // valid only during the call. fn must not change the set.
 func (s *Set) Ascend(from []byte, fn func(key []byte) (more bool)) {
+	s.AscendStored(from, func(key []byte, tag Tag) bool {
+		if !tag.IsZero() {
+			key = s.Source.Key(tag)
+		}
+		return fn(key)
+	})
+}
+
+// AscendStored is Ascend for a caller that asks the Source itself. Unless the tag is zero, fn gets
+// only the beginning of the key.
+func (s *Set) AscendStored(from []byte, fn func(key []byte, tag Tag) (more bool)) {
 	if s.tree == nil {
 		return
 	}
@@ -163,8 +195,11 @@ func (s *Set) Ascend(from []byte, fn func(key []byte) (more bool)) {
 	reached := false
 	s.tree.AscendGreaterOrEqual(s.find(from), func(b branch) bool {
 		for at := 0; at < b.leaf.size; {
-			key, at = b.leaf.next(key, at)
-			if reached = reached || bytes.Compare(key, from) >= 0; reached && !fn(key) {
+			e := b.leaf.entry(at)
+			key, at = e.key(key), e.end
+			tag := s.tagOf(&e)
+			reached = reached || s.notBelow(key, tag, from)
+			if reached && !fn(key, tag) {
 				return false
 			}
 		}
@@ -208,35 +243,45 @@ func (s *Set) find(key []byte) (found branch) {
 
 // attach adds a leaf with a copy of the entries.
 func (s *Set) attach(low, high string, entries []byte) {
-	b := branch{low, &leaf{high: high}}
+	b := branch{low, &leaf{low: low, high: high}}
 	b.leaf.splice(&s.pool, 0, 0, entries)
 	s.tree.ReplaceOrInsert(b)
 	s.heapBytes += b.bytes()
 }
 
+// detach removes a branch, so that its keys belong to the one before it. The caller must free the
+// leaf's memory.
+func (s *Set) detach(b branch) {
+	s.tree.Delete(b)
+	s.heapBytes -= b.bytes()
+	s.find([]byte(b.low)).leaf.high = b.leaf.high
+}
+
 // split moves the second half of a leaf into a new one.
 func (s *Set) split(l *leaf) {
-	key, at := l.next(nil, 0)
-	for middle := (at + l.size) / 2; l.entry(at).end <= middle; {
-		key, at = l.next(key, at)
+	e := l.entry(0)
+	key, at, middle := e.key(nil), 0, (e.end+l.size)/2
+	for at == 0 || e.end <= middle {
+		at = e.end
+		e = l.entry(at)
+		key = e.key(key)
 	}
-	shared := l.entry(at).shared
-	key, end := l.next(key, at)
-	s.scratch = append(appendEntry(s.scratch[:0], 0, key), l.block.Mem[end:l.size]...)
-	low := string(key[:shared+1]) // the shortest string that is above the key before
+	s.scratch = append(appendEntry(s.scratch[:0], 0, key, e.tag), l.block.Mem[e.end:l.size]...)
+	low := string(key[:e.shared+1]) // the shortest string that is above the key before
 	s.attach(low, l.high, s.scratch)
 	l.high = low
 	l.splice(&s.pool, at, l.size, nil)
 }
 
-// dissolve removes a branch, and adds its keys again.
+// dissolve removes a branch, and inserts its entries again.
 func (s *Set) dissolve(b branch) {
-	s.tree.Delete(b)
-	s.heapBytes -= b.bytes()
+	s.detach(b)
 	var key []byte
 	for at := 0; at < b.leaf.size; {
-		key, at = b.leaf.next(key, at)
-		s.Add(key)
+		e := b.leaf.entry(at)
+		key, at = e.key(key), e.end
+		l, p := s.locate(key)
+		s.insert(l, p, key, e.tag)
 	}
 	s.pool.Free(b.leaf.block)
 }

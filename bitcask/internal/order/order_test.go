@@ -3,6 +3,7 @@ package order
 import (
 	"encoding/hex"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -13,6 +14,32 @@ import (
 // TestSetIsASortedMap lets a set grow and shrink beside a map. The keys are prefixes of each other,
 // have long common beginnings, or are longer than a leaf.
 func TestSetIsASortedMap(t *testing.T) {
+	t.Run("whole keys", func(t *testing.T) { compareWithMap(t, false) })
+	t.Run("cut keys", func(t *testing.T) { compareWithMap(t, true) })
+}
+
+// sourceOf returns a source whose hashes collide all the time.
+func sourceOf(model map[string]bool) Source {
+	known := map[uint64]map[string]bool{}
+	hash := func(key []byte) uint64 {
+		h := uint64(crc32.ChecksumIEEE(key) % 512)
+		if known[h] == nil {
+			known[h] = map[string]bool{}
+		}
+		known[h][string(key)] = true
+		return h
+	}
+	return Source{Hash: hash, Key: func(tag Tag) []byte {
+		for key := range known[tag.Hash] {
+			if model[key] && tag.Matches([]byte(key)) {
+				return []byte(key)
+			}
+		}
+		return nil
+	}}
+}
+
+func compareWithMap(t *testing.T, cut bool) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -29,7 +56,16 @@ func TestSetIsASortedMap(t *testing.T) {
 	}
 	var s Set
 	model := map[string]bool{}
+	if cut {
+		s.Source = sourceOf(model)
+	}
 	for round := range 12 {
+		if round%3 == 2 {
+			from, to := randomKey(), randomKey()
+			from, to = min(from, to), max(from, to)
+			s.RemoveRange([]byte(from), append([]byte{}, to...))
+			maps.DeleteFunc(model, func(key string, _ bool) bool { return key >= from && key < to })
+		}
 		for range 1500 {
 			key := randomKey()
 			if model[key] = true; rng.IntN(5) > 0 {
