@@ -255,6 +255,8 @@ func (s *Store) replaceContents(st *Staging, as CheckpointInfo) (unused []*segme
 	point := commitPoint{index: meta.AppliedIndex, term: meta.AppliedTerm, cleared: meta.Cleared, time: meta.Time}
 	s.files.mu.Lock()
 	defer s.files.mu.Unlock()
+	s.files.beforeAdopt.Store(new(s.files.manifest.Checkpoints))
+	defer s.files.beforeAdopt.Store(nil)
 	err = s.editLocked(func(m *disk.Manifest) {
 		m.AppliedIndex, m.AppliedTerm, m.Cleared, m.Time = point.index, point.term, point.cleared, point.time
 		m.Forgotten = point.index
@@ -325,6 +327,10 @@ func (st *Staging) moveFiles() error {
 // switchTo makes the adopted contents visible and returns the old ones. The manifest already names
 // the new ones.
 func (s *Store) switchTo(st *Staging, active *segment, point commitPoint) (unused []*segment, err error) {
+	s.beginInterim()
+	err = s.loadAdopted(st)
+
+	s.files.beforeAdopt.Store(nil) // from here on, Checkpoints waits until all is replaced
 	s.log.mu.Lock()
 	s.log.first, s.log.last, s.log.places = 0, point.index, nil
 	s.log.forgotten.Store(point.index)
@@ -333,9 +339,6 @@ func (s *Store) switchTo(st *Staging, active *segment, point commitPoint) (unuse
 	s.committer.queue.Lock()
 	s.committer.pending = nil
 	s.committer.queue.Unlock()
-
-	s.beginInterim()
-	err = s.loadAdopted(st)
 
 	s.visible.Lock()
 	s.replacing.Store(false) // before anybody can see the new applied index

@@ -300,6 +300,9 @@ func TestSettingsAndCountsDoNotWaitForAnAdoption(t *testing.T) {
 			if !s.Adopting() || s.InOrder() || s.Len() != 2 || s.Stats().Keys != 2 || s.CountKeys().Visible != 1 || s.Census().Databases[0].Keys != 1 {
 				t.Errorf("during the adoption, the store counts %+v", s.CountKeys())
 			}
+			if saved := s.Checkpoints(); len(saved) > 0 || s.LastIndex() != 2 {
+				t.Errorf("during the adoption, the log ends at %d, and the checkpoints are %v", s.LastIndex(), saved)
+			}
 			wantValue(t, s, string(keyspace.Users), "old users")
 			wantNoValue(t, s, string(keyspace.Clock))
 			for name, finds := range readersOf(s, []byte("key3")) {

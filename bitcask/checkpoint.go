@@ -182,10 +182,16 @@ func (f *fileState) setPinnedLocked(pins map[uint32]*segment) {
 
 // Checkpoints returns the saved checkpoints.
 func (s *Store) Checkpoints() []CheckpointInfo {
+	if saved := s.files.beforeAdopt.Load(); saved != nil {
+		return infosOf(*saved)
+	}
 	s.files.mu.Lock()
 	defer s.files.mu.Unlock()
-	var list []CheckpointInfo
-	for _, c := range s.files.manifest.Checkpoints {
+	return infosOf(s.files.manifest.Checkpoints)
+}
+
+func infosOf(saved []disk.Checkpoint) (list []CheckpointInfo) {
+	for _, c := range saved {
 		list = append(list, CheckpointInfo{Name: c.Name, Index: c.AppliedIndex, Term: c.AppliedTerm, Info: slices.Clone(c.Info), Emptied: c.Emptied})
 	}
 	return list

@@ -8,35 +8,40 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// interim is what a store still shows of its old contents while Adopt loads the new keys. With the
-// settings, a node can admit commands and pass them on. With the counts, it can tell its status.
-// Readers of other keys wait until the interim is over.
+// interim is what a store still shows of its old contents while Adopt loads the new keys: the
+// counts, and the keys that describe the cluster. The old log and checkpoints stay too. With these,
+// a node can admit commands, pass them on, and tell its status. Readers of other keys wait until
+// the interim is over.
 type interim struct {
-	settings []momentPlace // for each of keyspace.Settings
-	counts   keydir.Counts
-	visible  KeyCount
-	census   keyspace.Census
-	over     chan struct{} // closed when the new keys are visible, or the store has failed
+	described Moment // of describingKeys; the old segments are open until after the interim
+	counts    keydir.Counts
+	visible   KeyCount
+	census    keyspace.Census
+	over      chan struct{} // closed when the new keys are visible, or the store has failed
 }
 
-// Adopting reports whether Adopt is at work. A caller that must not wait should then read no key
-// but those of keyspace.Settings.
+// describingKeys are the hidden keys that a node reads for commands that others answer, and for
+// INFO.
+var describingKeys = slices.Concat(keyspace.Settings, [][]byte{keyspace.EtcdState, keyspace.Libraries, keyspace.ScriptQueue})
+
+// Adopting reports whether Adopt is at work. Reads of keys may have to wait then, except for the
+// settings of a node's cluster. Stats, Len and the other counts do not wait.
 func (s *Store) Adopting() bool { return s.replacing.Load() }
 
 func (s *Store) newInterimLocked() *interim {
-	var m Moment
-	m.keys = keyspace.Settings
-	m.look(s.visible.keys.Get, s.visible.segments)
-	return &interim{settings: m.places, counts: s.countsLocked(), visible: s.countKeysLocked(), census: s.censusLocked(), over: make(chan struct{})}
+	in := &interim{counts: s.countsLocked(), visible: s.countKeysLocked(), census: s.censusLocked(), over: make(chan struct{})}
+	in.described.keys = describingKeys
+	in.described.look(s.visible.keys.Get, s.visible.segments)
+	return in
 }
 
-// setting looks up a key in the interim. known is false if the key is no setting.
-func (in *interim) setting(key []byte) (place momentPlace, known bool) {
-	i := slices.IndexFunc(keyspace.Settings, func(setting []byte) bool { return bytes.Equal(setting, key) })
+// find looks up a key. known is false unless it is one of describingKeys.
+func (in *interim) find(key []byte) (place momentPlace, known bool) {
+	i := slices.IndexFunc(describingKeys, func(k []byte) bool { return bytes.Equal(k, key) })
 	if i < 0 {
 		return place, false
 	}
-	return in.settings[i], true
+	return in.described.places[i], true
 }
 
 // rlockKeys read-locks visible for a caller that needs the keydir, after any interim.

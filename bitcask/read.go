@@ -126,7 +126,7 @@ func (s *Store) find(key []byte, willRead bool) (keydir.Item, *segment, error) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
 	if in := s.visible.interim; in != nil {
-		place, known := in.setting(key)
+		place, known := in.find(key)
 		switch {
 		case place.segment != nil:
 			return place.item, place.segment, nil

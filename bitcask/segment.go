@@ -168,6 +168,9 @@ type fileState struct {
 	// pins lets Stats read pinned while another goroutine holds mu across the syncs of the
 	// manifest.
 	pins sync.Mutex
+	// beforeAdopt has the saved checkpoints while Adopt holds mu and the store still shows its old
+	// contents. Otherwise it is nil.
+	beforeAdopt atomic.Pointer[[]disk.Checkpoint]
 }
 
 // edit changes the manifest and writes it. Each edit also records the present state of the log: the
