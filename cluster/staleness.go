@@ -42,8 +42,14 @@ func (n *Node) NoteStaleRead() {
 // errNothingToRead: the node has no data of a cluster yet.
 var errNothingToRead = errors.New("cluster: this node has no data yet")
 
+// ErrAdopting says that reads of this node's data would wait, because it adopts a snapshot.
+var ErrAdopting = errors.New("cluster: this node is adopting a snapshot")
+
 // CheckStale returns nil if this node has data for stale reads, however old.
 func (n *Node) CheckStale() error {
+	if n.group.store.Adopting() {
+		return ErrAdopting
+	}
 	if n.Removed() || n.ClusterID() == "" || n.group.AppliedIndex() == 0 {
 		return errNothingToRead
 	}

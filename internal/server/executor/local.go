@@ -50,7 +50,7 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, limi
 	}
 	why := runDone // why the last run has ended
 	return inRuns(calls, all, maxBytes, limit, func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool) {
-		n, writes, bytes := l.next(left)
+		n, writes, bytes := nextRun(left, l.present)
 		switch {
 		case why == runSlow:
 			n, why = 1, runDone
@@ -298,10 +298,10 @@ func withOutcomes(replies []command.Reply, errs []error) (_ []command.Reply, ref
 // writes of other clients.
 const maxRunBytes = 4 << 20
 
-// next returns how many commands the first run has, and whether it goes through the proposer. bytes
-// is an estimate of what the run adds to the log. It exceeds maxRunBytes only if the first command
-// alone does.
-func (l local) next(calls []command.Call) (n int, writes bool, bytes int64) {
+// nextRun returns how many commands the first run has, and whether it goes through the proposer.
+// bytes is an estimate of what the run adds to the log. It exceeds maxRunBytes only if the first
+// command alone does.
+func nextRun(calls []command.Call, present func(key []byte) int) (n int, writes bool, bytes int64) {
 	write := first(calls, command.Write)
 	n = first(calls, command.ReadAll)
 	if write == len(calls) || n < write {
@@ -313,7 +313,7 @@ func (l local) next(calls []command.Call) (n int, writes bool, bytes int64) {
 		if calls[i].Spec.Class != command.Write {
 			continue
 		}
-		more := int64(calls[i].EffectBytes(l.present))
+		more := int64(calls[i].EffectBytes(present))
 		if i > 0 && bytes+more > maxRunBytes {
 			return i, true, bytes
 		}

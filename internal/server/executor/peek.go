@@ -1,9 +1,32 @@
 package executor
 
-import "github.com/raftcask/raftcask/command"
+import (
+	"errors"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/command"
+)
 
 // Peek evaluates a read on this node's store, however old that is. It asks no other node. Commands
-// that wait use it to see whether an attempt is worth a log entry.
+// that wait use it to see whether an attempt is worth a log entry. While the node adopts a snapshot,
+// Peek fails as it does while the keys are being sorted, which comes next.
 func (e *Executor) Peek(call command.Call) command.Reply {
+	if e.adopting() {
+		return command.NotApplied(command.ErrUnordered.Error())
+	}
 	return e.local.evaluate(e.local.reader(e.local.group.ReadTx()), &call)
+}
+
+// peekLength is local.present for a node that does not lead. Its result only divides a batch into
+// runs, so it is not worth a wait for a snapshot.
+func (e *Executor) peekLength(key []byte) int {
+	if e.adopting() {
+		return 0
+	}
+	return e.local.present(key)
+}
+
+// adopting reports whether a read of this node's keys would have to wait for a snapshot.
+func (e *Executor) adopting() bool {
+	return e.node != nil && errors.Is(e.node.CheckStale(), cluster.ErrAdopting)
 }
