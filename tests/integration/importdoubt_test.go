@@ -19,6 +19,7 @@ import (
 type redisSource struct {
 	*harness.Redis
 	addr, host, port string
+	process          *harness.CLI
 }
 
 func (s redisSource) url() string { return "redis://app:pw@" + s.addr }
@@ -32,7 +33,7 @@ func startSourceAt(t *testing.T, addr string, flags ...string) redisSource {
 	t.Helper()
 	s := redisSource{addr: addr}
 	s.host, s.port, _ = net.SplitHostPort(s.addr)
-	harness.StartCommand(t, exec.Command("redis-server", append([]string{
+	s.process = harness.StartCommand(t, exec.Command("redis-server", append([]string{
 		"--bind", s.host, "--port", s.port, "--dir", harness.TempDir(t), "--save", "",
 		"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1",
 	}, flags...)...))

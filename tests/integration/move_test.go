@@ -159,6 +159,39 @@ func TestMoveRefusesAServerThatWouldReportNothingAndHidesItsPassword(t *testing.
 	}
 }
 
+func TestMoveSaysWhatWillNotWorkAndLeavesExcludedKeysOut(t *testing.T) {
+	t.Parallel()
+	to, source := startWithAPI(t, 1, "--max-value-bytes", "1KiB").Nodes[0], startSource(t)
+	mustAll(t, source.Redis, "SET job 1", "SET cache:small 1", "SET cache:long "+strings.Repeat("x", 2000), "OBJECT IDLETIME job", "OBJECT ENCODING job", "BGSAVE")
+	args := []string{"import", source.url(), "--addr", to.Resp}
+	move := harness.StartMove(t, args...)
+	move.Expect("will fail there: OBJECT IDLETIME\n", `key "cache:long"`, "--exclude leaves keys out", moveReady)
+	mustAll(t, source.Redis, "SWAPDB 1 2")
+	move.Expect("will fail there: SWAPDB\n")
+	_ = move.Kill()
+
+	// The first command has left a copy of cache:small, which would go stale.
+	stop := keepSending(t, source.addr, inTurn("INCR cache:small"))
+	harness.StartMove(t, append(args, "--exclude", "cache:*")...).CutOver(0, "imported 1 key,")
+	stop()
+	if got := fmt.Sprint(to.Ask("KEYS", "*")); got != "[job]" {
+		t.Errorf("the cluster has %s", got)
+	}
+	mustAll(t, harness.DialRedis(t, to.Resp), "SET cache:own 1")
+	harness.StartMove(t, append(args, "--exclude", "cache:*", "--replace")...).CutOver(0, `such as "cache:own"; they are left as they are`)
+	wantExit(t, to, 0, "imported 1 key,", "import", source.url(), "--exclude", "*:long", "--exclude", "*:small")
+	wantExit(t, to, 0, ": 1 key,", "verify", source.url(), "--exact", "--exclude", "cache:*")
+	wantExit(t, to, 2, "--exclude is for", "import", harness.TempDir(t), "--exclude", "cache:*")
+
+	hosted := startSource(t)
+	mustAll(t, hosted.Redis, "ACL SETUSER default -client|tracking")
+	harness.StartMove(t, "export", "redis://"+hosted.addr, "--addr", to.Resp).End(1, "does not report its changes")
+	wantExit(t, to, 0, "exported 1 key,", "export", "redis://"+hosted.addr, "--exclude", "job")
+	if got := fmt.Sprint(hosted.Do("KEYS", "*")); got != "[cache:own]" {
+		t.Errorf("Redis has %s", got)
+	}
+}
+
 func TestMoveFollowsTheSourceThroughAFailover(t *testing.T) {
 	t.Parallel()
 	to, master, replica := startWithAPI(t, 1).Nodes[0], startSource(t), startSource(t)

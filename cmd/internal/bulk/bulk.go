@@ -45,6 +45,7 @@ type options struct {
 	replace bool
 	pause   time.Duration
 	workers int
+	exclude *cli.Exclusions
 	redis   fromredis.Flags
 }
 
@@ -59,6 +60,7 @@ func (o *options) register(cmd *cobra.Command) {
 	f.BoolVar(&o.links, "follow-links", false, "follow symbolic links that stay inside the directory")
 	f.Var(cli.Count(&o.workers, 1, 1024), "workers", "files, or batches of keys, that are processed at the same time")
 	o.redis.Register(f)
+	o.registerExclude(cmd)
 
 	// --patience limits all attempts together, as --timeout does. It wins, because commands that
 	// have both mean a single attempt by --timeout.
@@ -74,6 +76,9 @@ func (o *options) register(cmd *cobra.Command) {
 			if err := refuseAddress(cmd.Name(), args[0], "redis://, rediss://, etcd:// or etcds://"); err != nil {
 				return err
 			}
+			if o.exclude.Any() {
+				return cli.Usagef("%s: --exclude is for the keys of Redis or etcd", cmd.Name())
+			}
 		}
 		err := connect(cmd, args)
 		o.Timeout = cmp.Or(patience, o.Timeout)
@@ -81,9 +86,14 @@ func (o *options) register(cmd *cobra.Command) {
 	}
 }
 
+func (o *options) registerExclude(cmd *cobra.Command) {
+	o.exclude = new(cli.Exclusions)
+	cmd.Flags().Var(o.exclude, "exclude", "leave out the keys of Redis or etcd that match this `pattern`, such as 'cache:*'; may be repeated")
+}
+
 // target is the cluster for a source that is a Redis server. only may name one node.
 func (o *options) target(only string) fromredis.Target {
-	return fromredis.Target{Connection: &o.Connection, Prefix: o.prefix, Workers: o.workers, Only: only}
+	return fromredis.Target{Connection: &o.Connection, Prefix: o.prefix, Workers: o.workers, Only: only, Exclude: o.exclude}
 }
 
 func (o *options) moving() fromredis.Moving {

@@ -53,8 +53,8 @@ the URL ends in its number. Stop the writers first, or use --follow as for impor
 				}
 				return fromredis.Export(cmd, &o.redis, args[0], o.target(""), o.moving())
 			}
-			if o.follow || o.replace {
-				return cli.Usagef("export: --follow and --replace are for a Redis server")
+			if o.follow || o.replace || o.exclude.Any() {
+				return cli.Usagef("export: --follow, --replace and --exclude are for a Redis server")
 			}
 			if err := refuseAddress("export", args[0], "redis:// or rediss://"); err != nil {
 				return err
@@ -84,6 +84,7 @@ the URL ends in its number. Stop the writers first, or use --follow as for impor
 	o.workers, o.OnKeys = 16, true
 	o.Register(cmd, true)
 	o.redis.Register(cmd.Flags())
+	o.registerExclude(cmd)
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "go on copying the changes to a Redis server, until Enter begins the cut-over")
 	cmd.Flags().BoolVar(&o.replace, "replace", false, "accept a Redis server that has other keys, and delete those that the cluster lacks")
 	cmd.Flags().Var(cli.Count(&o.workers, 1, 1024), "workers", "batches of keys that are copied to a Redis server at the same time")

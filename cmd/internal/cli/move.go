@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 )
 
 // ErrNoInput ends a move whose cut-over nobody can begin any more.
@@ -30,6 +31,21 @@ func BeginMove(ctx context.Context, in io.Reader) (_ *Move, _ context.Context, c
 		}
 	}()
 	return m, ctx, func() { end(nil) }
+}
+
+// CanBeReadAgain reports whether the paths that are not empty name regular files. A move reads its
+// passwords and certificates again when it connects again, unless one has come through a pipe.
+func CanBeReadAgain(paths ...string) bool {
+	for _, path := range paths {
+		if path == "" {
+			continue
+		}
+		info, err := os.Stat(path)
+		if err != nil || !info.Mode().IsRegular() {
+			return false
+		}
+	}
+	return true
 }
 
 // Ready tells the user that the cut-over may begin, unless it has told so already.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
 const (
@@ -31,6 +32,7 @@ const (
 type changes struct {
 	conn     *client.Conn
 	patience time.Duration
+	excluded *cli.Exclusions
 	channel  string        // for the barrier, if the server is raftcask
 	answered chan struct{} // a PING or a message has come back
 	ended    chan struct{} // changes may have been missed, because of err
@@ -44,14 +46,14 @@ type changes struct {
 }
 
 // track reports the changes of keys with a prefix, from now on. The names lack the prefix.
-func track(ctx context.Context, server client.Options, prefix string) (*changes, error) {
+func track(ctx context.Context, server client.Options, prefix string, excluded *cli.Exclusions) (*changes, error) {
 	limited, cancel := context.WithTimeout(ctx, server.Timeout)
 	defer cancel()
 	conn, err := client.Dial(limited, server)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", strings.Join(server.Addrs, ","), err)
 	}
-	c := &changes{conn: conn, patience: server.Timeout, answered: make(chan struct{}, 1), ended: make(chan struct{})}
+	c := &changes{conn: conn, patience: server.Timeout, excluded: excluded, answered: make(chan struct{}, 1), ended: make(chan struct{})}
 	c.mu.names = map[string]bool{}
 	if err := c.begin(limited, prefix); err != nil {
 		_ = conn.Close() // err is the error that matters
@@ -115,7 +117,7 @@ func (c *changes) add(names []any, prefix string) (fits bool) {
 	defer c.mu.Unlock()
 	for _, item := range names {
 		stored, _ := item.([]byte)
-		if name := strings.TrimPrefix(string(stored), prefix); !c.mu.names[name] && name != markName {
+		if name := strings.TrimPrefix(string(stored), prefix); !c.mu.names[name] && name != markName && !c.excluded.Match(name) {
 			c.mu.names[name], c.mu.bytes = true, c.mu.bytes+len(name)+nameOverhead
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -20,13 +21,23 @@ const (
 	markLife = 24 * time.Hour
 )
 
-// origin names the source in the mark.
-func (s *session) origin() string {
-	name := cmp.Or(s.source.nodes[0].first["raft_cluster_id"], s.seeds[0])
+// markShared ends the mark of a move with --exclude: the target may have keys that are not its own.
+const markShared = " shared"
+
+// origin names the source in the mark, if the user has given its address.
+func (s *session) origin(addr string) string {
+	name := cmp.Or(s.source.nodes[0].first["raft_cluster_id"], addr)
 	if s.source.named {
 		name += fmt.Sprint("/", s.source.options.DB)
 	}
 	return name + " "
+}
+
+// hasLeft reports whether a move from this source has left a mark. After a failover, the user may
+// name another server of the same Sentinels.
+func (s *session) hasLeft(mark string) bool {
+	addrs := append([]string{s.seeds[0]}, s.redis.members...)
+	return slices.ContainsFunc(addrs, func(addr string) bool { return strings.HasPrefix(mark, s.origin(addr)) })
 }
 
 // claim marks the target, unless it has data that no move from this source has left there. It
@@ -47,13 +58,16 @@ func (s *session) claim(ctx context.Context) (empty bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if other != "" && !s.Replace && !strings.HasPrefix(text(old), s.origin()) {
+	if other != "" && !s.Replace && !s.hasLeft(text(old)) {
 		return false, fmt.Errorf("the target has other data, such as %s; nothing was written. With --replace, the move deletes all that the source lacks", other)
 	}
 	if err := s.checkLoss(ctx); err != nil {
 		return false, err
 	}
-	mark := s.origin() + rand.Text()
+	mark := s.origin(s.seeds[0]) + rand.Text()
+	if s.target.Exclude.Any() {
+		mark += markShared
+	}
 	if err := s.home.applyAll(ctx, command{"SET", name, mark, "PX", markLife.Milliseconds()}); err != nil {
 		return false, err
 	}
@@ -65,7 +79,36 @@ func (s *session) claim(ctx context.Context) (empty bool, err error) {
 		return false, cmp.Or(s.release(ctx), errors.New("the source and the target are the same"))
 	}
 	s.mark = mark
-	return other == "", nil
+	return other == "", s.checkExcluded(ctx, s.hasLeft(text(old)) && !strings.HasSuffix(text(old), markShared))
+}
+
+// checkExcluded looks for keys of the target that --exclude matches. If they are copies that an
+// earlier move has left, it deletes them, because nothing would keep them up to date.
+func (s *session) checkExcluded(ctx context.Context, areCopies bool) error {
+	if !s.target.Exclude.Any() {
+		return nil
+	}
+	for page, err := range s.targetPages(ctx) {
+		if err != nil {
+			return err
+		}
+		page = slices.DeleteFunc(page, func(at place) bool { return !s.isExcluded(at) })
+		if len(page) == 0 {
+			continue
+		}
+		if !areCopies {
+			s.shown.Say("warning: the target has keys that --exclude matches, such as %.100q; they are left as they are", s.target.Prefix+page[0].name)
+			return nil
+		}
+		p, err := s.pairAt(s.source.nodes[0], page[0].db)
+		if err != nil {
+			return err
+		}
+		if err := s.drop(ctx, p, dropIfGone, namesOf(page)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkUnmarked refuses a source that is the target of a move: it may lack any key. That includes
@@ -120,6 +163,9 @@ func (s *session) checkTarget(ctx context.Context) error {
 	case now.isReplica():
 		return errors.New("the target is a replica; name its master")
 	}
+	if !s.Follow {
+		return nil
+	}
 	c, err := s.trackTarget(ctx)
 	if err == nil {
 		c.close()
@@ -133,6 +179,7 @@ func (s *session) findData(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
+		page = slices.DeleteFunc(page, s.isExcluded)
 		if len(page) > 0 {
 			return fmt.Sprintf("the key %.100q in database %d", s.target.Prefix+page[0].name, s.target.databaseFor(page[0].db)), nil
 		}

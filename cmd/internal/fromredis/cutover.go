@@ -57,6 +57,12 @@ func (s *session) cutOver(ctx context.Context) (err error) {
 	if err := s.conclude(ctx); err != nil {
 		return err
 	}
+	if err := s.awaitReplicas(ctx); err != nil {
+		return err
+	}
+	if err := s.redis.confirm(ctx, s.master); err != nil {
+		return err
+	}
 	if s.Pause > 0 && time.Since(began) >= s.Pause {
 		return errors.New("the pause of the source has ended before the cut-over")
 	}
@@ -74,9 +80,55 @@ func (s *session) pause(ctx context.Context, d time.Duration) error {
 		if n.first.isRaftcask() {
 			return errors.New("--pause-source: a node of raftcask holds only the writes of its own clients")
 		}
+		if err := s.checkPausable(ctx, n); err != nil {
+			return fmt.Errorf("--pause-source: %w", err)
+		}
 		if _, err := redisServer(n.control).one(ctx, "CLIENT", "PAUSE", d.Milliseconds(), "WRITE"); err != nil {
 			return fmt.Errorf("--pause-source: %w", err)
 		}
+	}
+	return nil
+}
+
+// checkPausable refuses a server that has Sentinels. A pause holds their PUBLISH, and the PINGs
+// behind it, so they take the server for lost.
+func (s *session) checkPausable(ctx context.Context, n *node) error {
+	now, err := readState(ctx, n.control)
+	if err != nil {
+		return err
+	}
+	watched, err := isWatched(ctx, n.options, now)
+	if watched || s.redis.sentinels != nil {
+		return errors.New("the Sentinels would take a paused master for lost, and promote a replica that accepts writes; leave the option out, or stop the Sentinels first")
+	}
+	if s.redis.flags.noSentinels {
+		return unlessProblem(err)
+	}
+	return err
+}
+
+// awaitReplicas waits until the replicas of an export's target have all that it has. Otherwise the
+// Sentinels could promote one that lacks a part.
+func (s *session) awaitReplicas(ctx context.Context) error {
+	if !s.exports() || s.redis.sentinels == nil {
+		return nil
+	}
+	var replicas int64
+	for _, following := range s.redis.last.replicas() {
+		if following {
+			replicas++
+		}
+	}
+	// WAIT covers all that precedes the last write of its own connection.
+	write := command{"PEXPIRE", markName, markLife.Milliseconds()}
+	answers, err := s.home.to(ctx, write, command{"WAIT", replicas, verdictTimeout.Milliseconds()})
+	switch {
+	case err != nil:
+		return err
+	case answers[1].Err != nil:
+		s.shown.Say("warning: the replicas of the target may lag: %v", answers[1].Err)
+	case number(answers[1].Value) < replicas:
+		return errors.New("a replica of the target does not catch up")
 	}
 	return nil
 }
@@ -147,6 +199,9 @@ func (s *session) checkQuiet(ctx context.Context, expired int64) error {
 
 // checkUntouched compares the keys that have changed in the target since the cut-over began.
 func (s *session) checkUntouched(ctx context.Context) error {
+	if s.untracked {
+		return nil
+	}
 	names, err := s.ours.take(ctx, true)
 	if err != nil || len(names) == 0 || len(s.setbacks.lasting()) > 0 { // conclude names those
 		return err
@@ -185,10 +240,8 @@ func (s *session) checkExpired(ctx context.Context, names []string, inTarget boo
 // changed in this database, and not in another one. quick compares only the type, the length and
 // the expiry of a large key, because a second reading of all of it would double the pause.
 func (p *pair) written(ctx context.Context, places []place, sure, quick bool) (written []string, err error) {
-	var names, gone []string
-	for _, at := range places {
-		names = append(names, at.name)
-	}
+	var gone []string
+	names := namesOf(places)
 	p.outcome = func(k *key, err error) {
 		if errors.Is(err, errGone) {
 			gone = append(gone, k.stored)
@@ -236,7 +289,7 @@ func (s *session) conclude(ctx context.Context) error {
 		s.problems.Add(1)
 		s.shown.Say("database %d, key %q: %v", at.db, at.name, err)
 	}
-	if s.problems.Load() > 0 || s.target.Prefix != "" {
+	if s.problems.Load() > 0 || s.target.Prefix != "" || s.target.Exclude.Any() {
 		return nil
 	}
 	ours, err := s.targetDatabases(ctx)

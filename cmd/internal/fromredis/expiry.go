@@ -4,6 +4,7 @@ package fromredis
 // at the same instant, so for a moment only one of them has it.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -31,6 +32,24 @@ func (j *job) sameExpiry(theirs, ours time.Time, doubt time.Duration) bool {
 }
 
 func (k *key) endsSoon() bool { return !k.expires.IsZero() && time.Until(k.expires) <= expiryGrace }
+
+// hasEnded reports whether a key has expired in the source. A hash ends with its last field, but
+// Valkey goes on listing it until it has removed the fields in the background.
+func (p *pair) hasEnded(ctx context.Context, k *key) bool {
+	if k.expired() {
+		return true
+	}
+	if !p.fieldsMayExpire(k) {
+		return false
+	}
+	ended, _ := hashAt{p.from, k.name}.isIn(ctx, hashAt{}, clockNoise) // the caller has an error already
+	return ended
+}
+
+func (p *pair) fieldsMayExpire(k *key) bool {
+	counted := p.volatileHashes+p.volatileKeys > 0
+	return k.kind == "hash" && cmp.Or(counted, k.isNewForm())
+}
 
 // endsWithin reports whether an answer to PTTL or HPTTL says that the key or field has ended, or
 // will within d.

@@ -57,12 +57,12 @@ func (p *pair) fieldTimes(ctx context.Context, k *key, page []member) ([]any, er
 // readTimes reads the source's answer to timesCommand. A source that does not know HPTTL has no
 // fields that expire, unless INFO or DUMP shows that it has only renamed the command.
 func (p *pair) readTimes(k *key, page []member, answer client.Result) ([]any, error) {
-	switch suspect := k.isNewForm() || p.volatileHashes+p.volatileKeys > 0; {
+	switch {
 	case answer.Err == nil && len(list(answer.Value)) != len(page):
 		return nil, errChanged
 	case answer.Err == nil:
 		return list(answer.Value), nil
-	case suspect || !lacksCommand(answer.Err):
+	case p.fieldsMayExpire(k) || !lacksCommand(answer.Err):
 		return nil, fmt.Errorf("find out whether its fields expire: %w", answer.Err)
 	}
 	return nil, nil

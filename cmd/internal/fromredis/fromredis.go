@@ -12,7 +12,8 @@
 //
 // Neither reports a success on doubt. They refuse a server that says that its data may be old or
 // incomplete, and look again at the end (state.go). What a server does not tell counts as a
-// problem. Of a Redis Cluster, they read every shard (node.go).
+// problem. Of a Redis Cluster, they read every shard (node.go). If a server has Sentinels, these say
+// who the master is (installation.go).
 //
 // verify reads the same pages from the source, and looks each member up in the cluster. Together
 // with equal lengths, that shows equal contents, whatever order each side has.
@@ -24,6 +25,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -51,6 +53,8 @@ type Target struct {
 	Workers int
 	Only    string // if not empty, the one node to talk to
 	Keep    bool   // keys that the cluster has are left as they are
+	// Exclude has the keys that are neither copied nor compared, by their names in the source.
+	Exclude *cli.Exclusions
 
 	intoZero bool // --db 0 was given: otherwise a Database of 0 lets each database keep its number
 
@@ -132,6 +136,9 @@ func (j *job) end(err error, result func() cli.Result) error {
 			err = n.wrap(doubt)
 		}
 	}
+	if err == nil && j.source.confirm != nil {
+		err = j.source.confirm(j.cmd.Context())
+	}
 	j.shown.Stop()
 	j.sum.Keys, j.sum.Problems, j.sum.Gone = j.done.Load(), j.problems.Load(), j.gone.Load()
 	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil && j.source.doubts == nil
@@ -203,6 +210,7 @@ func (p *pair) scanSource(ctx context.Context, work func(context.Context, *pair,
 	workers.SetLimit(p.target.Workers)
 	err = p.from.scan(ctx, "*", func(names []string) error {
 		listed += int64(len(names))
+		names = slices.DeleteFunc(names, p.target.Exclude.Match)
 		workers.Go(func() error {
 			keys, err := p.describe(ctx, names)
 			for len(keys) > 0 && err == nil {

@@ -32,7 +32,10 @@ func Import(cmd *cobra.Command, flags *Flags, url string, target Target) error {
 	if err != nil {
 		return err
 	}
-	err = j.eachLibrary(cmd.Context(), j.importLibrary)
+	err = j.nameAbsentCommands(cmd.Context())
+	if err == nil {
+		err = j.eachLibrary(cmd.Context(), j.importLibrary)
+	}
 	if err == nil {
 		err = j.eachBatch(importBatch)
 	}
@@ -134,7 +137,7 @@ func (p *pair) copyThrough(ctx context.Context, k *key, d *draft) (err error) {
 	if err == nil {
 		err = d.publish(ctx, k, p.target.Keep)
 	}
-	if k.expired() && isProblem(err) {
+	if isProblem(err) && p.hasEnded(ctx, k) {
 		err = errGone
 	}
 	if err != nil && d.begun && (isProblem(err) || errors.Is(err, errGone) || errors.Is(err, errExists)) {

@@ -43,6 +43,7 @@ func Follow(cmd *cobra.Command, flags *Flags, url string, target Target, how Mov
 	}
 	target.chooseDatabase(cmd, from.options.DB)
 	m := &move{Moving: how, cmd: cmd, did: "imported", template: *from, target: target, seeds: []string{from.options.Addr}}
+	m.url, m.server, m.redis = url, *from, newInstallation(flags)
 	return m.run()
 }
 
@@ -56,13 +57,13 @@ func Export(cmd *cobra.Command, flags *Flags, url string, cluster Target, how Mo
 	if err != nil {
 		return err
 	}
-	to, connection := from.options, *cluster.Connection
-	to.MaxRetries = -1 // a push that is repeated adds its elements twice
+	server, to, connection := *from, from.options, *cluster.Connection
 	cluster.chooseDatabase(cmd, to.DB)
 	from.options.DB, connection.Database = cluster.databaseFor(to.DB), to.DB
 	from.options.Username, from.options.Password, from.options.TLSConfig = login.Username, login.Password, login.TLS
-	target := Target{Connection: &connection, Workers: cluster.Workers, intoZero: from.named && to.DB == 0, redis: &to}
+	target := Target{Connection: &connection, Workers: cluster.Workers, Exclude: cluster.Exclude, intoZero: from.named && to.DB == 0, redis: &to}
 	m := &move{Moving: how, cmd: cmd, did: "exported", template: *from, target: target, seeds: login.Addrs}
+	m.url, m.server, m.redis = url, server, newInstallation(flags)
 	return m.run()
 }
 
@@ -74,6 +75,10 @@ type move struct {
 	template source   // without nodes
 	seeds    []string // addresses at which to look for the source
 	target   Target
+	url      string        // of the Redis server, which is the target of an export
+	server   source        // as url names it
+	redis    *installation // that it belongs to
+	absent   absentees
 	dialog   *cli.Move // nil unless Follow is set
 	shown    *cli.Progress
 	status   atomic.Pointer[func() string]
@@ -84,6 +89,10 @@ type move struct {
 	mark string // the value of markName, once the target is claimed
 	runs string // the run ids of the source's servers, when they were last asked
 	keys int64  // the number of their keys at that time
+	last state  // and the state of the last of them
+
+	excluded int64 // of those keys, about
+	wasReady bool
 }
 
 // fatalError is an error that a new session would not cure.
@@ -110,7 +119,7 @@ func (m *move) run() error {
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	sum := Summary{did: m.did, Keys: max(m.keys-problems, 0), Seconds: time.Since(began).Seconds(), Problems: problems, Complete: true}
+	sum := Summary{did: m.did, Keys: max(m.keys-m.excluded-problems, 0), Seconds: time.Since(began).Seconds(), Problems: problems, Complete: true}
 	if err := m.target.Print(m.cmd.OutOrStdout(), sum); err != nil || problems == 0 {
 		return err
 	}
@@ -145,15 +154,56 @@ func (m *move) sessions(ctx context.Context) (problems int64, err error) {
 		if !wait.For(ctx, sessionPause) {
 			return 0, err
 		}
+		m.renewLogin()
 	}
+}
+
+func (m *move) exports() bool { return m.target.redis != nil }
+
+// renewLogin reads the files with the passwords and the certificate for Redis again. If that fails,
+// the last reading holds.
+func (m *move) renewLogin() {
+	f := m.redis.flags
+	if !cli.CanBeReadAgain(f.password, f.sentinelPassword, f.ca, f.cert, f.key) {
+		return
+	}
+	fresh, err := f.parse(m.url)
+	if err == nil {
+		m.server.options.Password, m.server.options.TLSConfig = fresh.options.Password, fresh.options.TLSConfig
+		m.server.sentinelPassword = fresh.sentinelPassword
+	}
+}
+
+// findTarget finds the master that an export writes to. Without Sentinels, it does not begin with
+// another server than the one that the user has named.
+func (m *move) findTarget(ctx context.Context) (*source, error) {
+	s := m.server
+	if err := m.redis.findMaster(ctx, &s); err != nil {
+		return nil, err
+	}
+	if s.options.Addr != m.server.options.Addr {
+		if m.mark == "" && m.redis.sentinels == nil {
+			return nil, errors.New("the target is a replica; name its master")
+		}
+		m.shown.Say("%s is not the master: following its master %s", m.server.options.Addr, s.options.Addr)
+	}
+	s.options.MaxRetries = -1 // a push that is repeated adds its elements twice
+	m.target.redis = &s.options
+	return &s, nil
 }
 
 // findSource examines the masters of the source. The first seed that answers leads to them.
 func (m *move) findSource(ctx context.Context) (found *source, err error) {
 	for _, addr := range rotated(m.seeds, m.skip) {
-		s := m.template
+		s := m.server
+		if m.exports() {
+			s = m.template
+		}
 		s.options = s.optionsFor(addr)
-		failure := s.findMaster(ctx)
+		var failure error
+		if !m.exports() {
+			failure = m.redis.findMaster(ctx, &s)
+		}
 		if failure == nil {
 			failure = s.findNodes(ctx)
 		}
@@ -165,7 +215,7 @@ func (m *move) findSource(ctx context.Context) (found *source, err error) {
 			continue
 		}
 		if s.options.Addr != addr {
-			m.shown.Say("%s is a replica: following its master %s", addr, s.options.Addr)
+			m.shown.Say("%s is not the master: following its master %s", addr, s.options.Addr)
 		}
 		for _, n := range s.nodes {
 			if n.first.isShard() && !slices.Contains(m.seeds, n.options.Addr) {
@@ -183,15 +233,15 @@ func rotated(addrs []string, n int) []string {
 
 func (m *move) trackTarget(ctx context.Context) (*changes, error) {
 	t := m.target
-	if t.redis != nil {
-		return track(ctx, pinned(*t.redis), t.Prefix)
+	if m.exports() {
+		return track(ctx, pinned(*t.redis), t.Prefix, t.Exclude)
 	}
 	options, err := t.Options()
 	if err != nil {
 		return nil, err
 	}
 	options.Addrs = rotated(options.Addrs, m.skip)
-	return track(ctx, options, t.Prefix)
+	return track(ctx, options, t.Prefix, t.Exclude)
 }
 
 // applyAll is apart for writes that must all succeed.

@@ -78,26 +78,21 @@ func (s *source) optionsFor(addr string) redis.Options {
 	return options
 }
 
-// findMaster changes the address of a replica into that of its master. A replica cannot tell
-// whether it has all writes.
-func (s *source) findMaster(ctx context.Context) error {
+// findMaster changes the address of a replica into that of its master, and returns the master's
+// state. A replica cannot tell whether it has all writes.
+func (s *source) findMaster(ctx context.Context) (state, error) {
 	const maxChain = 4
 	for range maxChain {
-		n := &node{options: s.options}
-		c := n.open(0)
-		now, err := readState(ctx, c)
-		_ = c.Close() // everything was answered
-		switch {
-		case err != nil:
-			return n.wrap(err)
-		case !now.isReplica():
-			return nil
+		switch now, err := probe(ctx, s.options); {
+		case err != nil || !now.isReplica():
+			return now, err
 		case now.check() != nil || now["master_host"] == "":
-			return n.wrap(cmp.Or(now.check(), errors.New("it is a replica: "+useTheMaster)))
+			return nil, failureAt(s.options.Addr, cmp.Or(now.check(), errors.New("it is a replica: "+useTheMaster)))
+		default:
+			s.options = s.optionsFor(net.JoinHostPort(now["master_host"], now["master_port"]))
 		}
-		s.options = s.optionsFor(net.JoinHostPort(now["master_host"], now["master_port"]))
 	}
-	return errors.New("the source is a replica of replicas: name their master")
+	return nil, errors.New("the source is a replica of replicas: name their master")
 }
 
 // owner returns the server that has a key, if any has it.

@@ -100,8 +100,9 @@ func (p *pair) patchString(ctx context.Context, k *key) error {
 	return p.applyAll(ctx, command{"SET", k.stored, theirs})
 }
 
-// patchMembers patches a hash, a set or a sorted set. It reports whether a field expires.
+// patchMembers patches a hash, a set or a sorted set. It reports whether a field may expire.
 func (p *pair) patchMembers(ctx context.Context, k *key) (timed bool, err error) {
+	timed = k.kind == "hash" && p.volatileKeys > 0 // Valkey counts expired fields that it does not show
 	err = p.eachPage(ctx, k, func(page []member) error {
 		asked := time.Now()
 		times, err := p.fieldTimes(ctx, k, page)

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -40,6 +41,14 @@ func (t tasks) add(what task, places ...place) {
 	}
 }
 
+func namesOf(places []place) []string {
+	names := make([]string, len(places))
+	for i, at := range places {
+		names[i] = at.name
+	}
+	return names
+}
+
 func (s *session) round(ctx context.Context, work tasks) error {
 	maps.DeleteFunc(work, func(at place, what task) bool { return s.large.has(at, what > dropIfGone) })
 	if err := s.inBatches(ctx, work, func(batchCtx context.Context, p *pair, what task, places []place) error {
@@ -51,7 +60,7 @@ func (s *session) round(ctx context.Context, work tasks) error {
 	}); err != nil {
 		return err
 	}
-	return cmp.Or(s.large.failure(), s.setbacks.report(s.shown))
+	return cmp.Or(s.large.failure(), s.setbacks.report(s.shown, s.wasReady))
 }
 
 // inBatches passes the keys of one server and database that have the same task to several workers.
@@ -81,10 +90,7 @@ func (s *session) inBatches(ctx context.Context, work tasks, do func(context.Con
 
 // update does a task for some keys, and returns those that are too large for it.
 func (s *session) update(ctx context.Context, p *pair, what task, places []place) (large []place, err error) {
-	names := make([]string, len(places))
-	for i, at := range places {
-		names[i] = at.name
-	}
+	names := namesOf(places)
 	switch {
 	case p.keys == 0: // the server may not even have the database
 		return nil, s.drop(ctx, p, what, names)
@@ -156,8 +162,11 @@ func (s *session) updateSmall(ctx context.Context, p *pair, what task, keys []*k
 	if err == nil {
 		err = importBatch(ctx, p, keys)
 	}
-	if err != nil || !s.cutting { // the target reports these keys, and a later round compares them
+	if err != nil {
 		return err
+	}
+	if !s.cutting && !s.untracked { // the target reports these keys, and a later round compares them
+		return nil
 	}
 	return p.compareWith(ctx, new(verifier), keys, func(k *key, err error) {
 		if !errors.Is(err, errGone) {
@@ -302,19 +311,20 @@ func (b *setbacks) lasting() map[place]error {
 }
 
 // report warns once of each key that cannot be copied, so that the user learns of it before the
-// application is stopped.
-func (b *setbacks) report(shown *cli.Progress) error {
+// application is stopped. Too many end the move. If it has been ready, they end only the session:
+// then something has changed, such as the user's rights, and may be changed back.
+func (b *setbacks) report(shown *cli.Progress, wasReady bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	failing := 0
-	for at, f := range b.failed {
-		if f.tries < maxTries || errors.Is(f.err, errChanged) {
-			continue
-		}
-		if failing++; failing > maxFailing {
-			return fatalf("more than %d keys cannot be copied", maxFailing)
-		}
-		if !f.said {
+	failing := maps.Clone(b.failed)
+	maps.DeleteFunc(failing, func(_ place, f *setback) bool { return f.tries < maxTries || errors.Is(f.err, errChanged) })
+	for at, f := range failing {
+		switch {
+		case len(failing) > maxFailing && wasReady:
+			return fmt.Errorf("more than %d keys cannot be copied: %w", maxFailing, f.err)
+		case len(failing) > maxFailing:
+			return fatalf("more than %d keys cannot be copied, such as %.200q in database %d: %w; --exclude leaves keys out", maxFailing, at.name, at.db, f.err)
+		case !f.said:
 			shown.Say("warning: database %d, key %.200q: %v", at.db, at.name, f.err)
 			f.said = true
 		}

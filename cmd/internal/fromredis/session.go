@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,9 +37,10 @@ type session struct {
 	job      *job
 	home     *pair // its target has the mark and the libraries
 	pairs    map[route]*pair
-	closers  []func() error
+	closers  closers
+	master   *source    // of the Redis installation, which is the target of an export
 	theirs   []*changes // of each server of the source
-	ours     *changes   // of the target; nil during the first copy
+	ours     *changes   // of the target; nil during the first copy, and if untracked
 	streams  streams
 	large    *largeKeys
 	setbacks setbacks
@@ -49,6 +51,7 @@ type session struct {
 	checked, nextLook time.Time
 	caughtUp          atomic.Int64 // the start of the last round that has ended, in Unix ms
 	compared, cutting bool
+	untracked         bool // the first copy is over, and the target reports no changes
 	problems          atomic.Int64
 }
 
@@ -72,24 +75,63 @@ func newSession(m *move) *session {
 	return s
 }
 
+// closers closes the connections of a session. Any goroutine may use it.
+type closers struct {
+	mu  sync.Mutex
+	all []func() error
+}
+
+func (c *closers) add(closer func() error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.all = append(c.all, closer)
+}
+
+func (c *closers) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, closer := range c.all {
+		_ = closer() // no answer is needed any more
+	}
+	c.all = nil
+}
+
 func (s *session) run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
 	defer func() {
-		cancel()
+		cancel(nil)
+		watcher.Wait()
 		s.large.running.Wait()
-		for _, end := range s.closers {
-			_ = end() // no answer is needed any more
-		}
+		s.closers.close()
 	}()
 	empty, err := s.open(ctx)
-	if err == nil {
-		err = s.copyLibraries(ctx)
+	if err != nil {
+		return err
 	}
+	if g, master := s.redis.sentinels, s.redis.last; g != nil {
+		watcher.Go(func() {
+			warn := func(err error) { s.shown.Say("warning: %v; a cut-over would fail now", err) }
+			if err := watchSentinels(ctx, g, s.master, master, warn); err != nil {
+				cancel(err)
+				s.closers.close() // a request to a lost machine would wait for its timeout
+			}
+		})
+	}
+	if err := s.work(ctx, empty); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+// work takes all steps of a session, from the first copy to the cut-over.
+func (s *session) work(ctx context.Context, empty bool) error {
+	err := s.copyLibraries(ctx)
 	if err == nil && empty {
 		err = s.sweep(ctx, "copied", copyKey, s.sourcePages(ctx))
 	}
 	if err == nil {
-		s.ours, err = s.listen(s.trackTarget(ctx))
+		err = s.listenToTarget(ctx)
 	}
 	if err == nil {
 		err = s.sweep(ctx, "compared", compareKey, s.sourcePages(ctx))
@@ -112,14 +154,21 @@ func (s *session) open(ctx context.Context) (empty bool, err error) {
 	if s.source, err = s.findSource(ctx); err != nil {
 		return false, err
 	}
+	s.master = s.source
+	if s.exports() {
+		if s.master, err = s.findTarget(ctx); err != nil {
+			return false, err
+		}
+	}
 	s.job = &job{cmd: s.cmd, source: s.source, target: s.target, shown: s.shown, sum: Summary{did: s.did}, moves: true}
 	for _, n := range s.source.nodes {
-		c, err := s.listen(track(ctx, pinned(n.options), ""))
+		c, err := s.listen(track(ctx, pinned(n.options), "", s.target.Exclude))
 		if err != nil {
 			return false, err
 		}
 		n.control = n.open(0)
-		s.theirs, s.closers = append(s.theirs, c), append(s.closers, n.control.Close)
+		s.theirs = append(s.theirs, c)
+		s.closers.add(n.control.Close)
 	}
 	if s.home, err = s.pairAt(s.source.nodes[0], s.source.options.DB); err != nil {
 		return false, err
@@ -139,10 +188,21 @@ func (s *session) open(ctx context.Context) (empty bool, err error) {
 	return false, s.renewMark(ctx)
 }
 
+// listenToTarget tracks the target. An export that does not follow can do without, as it must on
+// some hosted services: it then compares each key that it has written.
+func (s *session) listenToTarget(ctx context.Context) (err error) {
+	s.ours, err = s.listen(s.trackTarget(ctx))
+	s.untracked = err != nil && !s.Follow
+	if s.untracked {
+		return nil
+	}
+	return err
+}
+
 // listen makes the session close c at its end.
 func (s *session) listen(c *changes, err error) (*changes, error) {
 	if err == nil {
-		s.closers = append(s.closers, func() error { c.close(); return nil })
+		s.closers.add(func() error { c.close(); return nil })
 	}
 	return c, err
 }
@@ -152,13 +212,14 @@ func (s *session) pairAt(n *node, db int) (*pair, error) {
 	kept := s.pairs[route{n, db}]
 	if kept == nil {
 		from := n.open(db)
-		s.closers = append(s.closers, from.Close)
+		s.closers.add(from.Close)
 		kept = &pair{job: s.job, from: redisServer(from)}
 		closeTarget, err := kept.openTarget(db)
 		if err != nil {
 			return nil, err
 		}
-		s.pairs[route{n, db}], s.closers = kept, append(s.closers, closeTarget)
+		s.pairs[route{n, db}] = kept
+		s.closers.add(closeTarget)
 	}
 	p := *kept
 	p.database = *cmp.Or(n.database(db), &database{number: db})
@@ -176,6 +237,7 @@ func (s *session) sweep(ctx context.Context, did string, what task, pages iter.S
 		if err != nil {
 			return err
 		}
+		page = slices.DeleteFunc(page, s.isExcluded)
 		if work.add(what, page...); len(work) < s.target.Workers*scanCount {
 			continue
 		}
@@ -192,6 +254,8 @@ func (s *session) sweep(ctx context.Context, did string, what task, pages iter.S
 	}
 	return s.step(ctx, work)
 }
+
+func (s *session) isExcluded(at place) bool { return s.target.Exclude.Match(at.name) }
 
 // errEnough ends a scan early.
 var errEnough = errors.New("no more keys are needed")
@@ -222,13 +286,22 @@ func (s *session) sourcePages(ctx context.Context) iter.Seq2[[]place, error] {
 			yield(nil, err)
 			return
 		}
+		s.excluded = 0
+		counting := func(page []place, err error) bool {
+			for _, at := range page {
+				if s.isExcluded(at) {
+					s.excluded++
+				}
+			}
+			return yield(page, err)
+		}
 		for _, n := range s.source.nodes {
 			for _, db := range n.databases {
 				p, err := s.pairAt(n, db.number)
 				if err != nil {
 					yield(nil, err)
 				}
-				if err != nil || !scanPages(ctx, p.from, db.number, "", yield) {
+				if err != nil || !scanPages(ctx, p.from, db.number, "", counting) {
 					return
 				}
 			}
@@ -301,7 +374,7 @@ func (s *session) follow(ctx context.Context) error {
 			return nil
 		}
 		if s.large.unvisited(swept)+s.large.unvisited(time.Now().Add(-readyLag)) == 0 && !s.setbacks.undecided() && time.Since(began) <= readyLag {
-			s.dialog.Ready(s.shown)
+			s.sayReady()
 		}
 		select {
 		case <-ctx.Done():
@@ -311,6 +384,14 @@ func (s *session) follow(ctx context.Context) error {
 		case <-time.After(roundPause):
 		}
 	}
+}
+
+func (s *session) sayReady() {
+	if failing := s.setbacks.warned(); failing > 0 && !s.wasReady {
+		s.shown.Say("warning: %s cannot be copied, so the cut-over will exit with 1; --exclude leaves keys out", cli.Counted(failing, "key"))
+	}
+	s.wasReady = true
+	s.dialog.Ready(s.shown)
 }
 
 // lag says for how long the oldest change may have waited. Any goroutine may call it.
@@ -441,27 +522,35 @@ func (s *session) check(ctx context.Context) error {
 	if err := s.checkSource(ctx); err != nil {
 		return err
 	}
+	if err := s.recheckTarget(ctx); err != nil {
+		return err
+	}
 	return s.renewMark(ctx)
 }
 
+// readUsage looks at the commands that the source has run, and names those that the target lacks.
 func (s *session) readUsage(ctx context.Context) (u usage, err error) {
+	var all []state
 	for _, n := range s.source.nodes {
-		info, err := redisServer(n.control).one(ctx, "INFO", "commandstats")
-		if unlessProblem(err) != nil {
+		stats, err := redisServer(n.control).commandStats(ctx)
+		if err != nil {
 			return u, err
 		}
-		u.add(parseState(text(info)))
+		u.add(stats)
+		all = append(all, stats)
 	}
-	return u, nil
+	return u, s.absent.look(ctx, s.home, all)
 }
 
 // checkSource returns an error after a restart, a failover, or a move of slots.
 func (s *session) checkSource(ctx context.Context) error {
 	var runs []string
 	var keys int64
+	var now state
 	s.expired = 0
 	for _, n := range s.source.nodes {
-		now, err := n.recheck(ctx, n.control)
+		var err error
+		now, err = n.recheck(ctx, n.control)
 		if err == nil {
 			err = n.checkLayout(ctx, n.control)
 		}
@@ -480,9 +569,34 @@ func (s *session) checkSource(ctx context.Context) error {
 		}
 	}
 	slices.Sort(runs)
-	if now := strings.Join(runs, ","); now == s.runs || !lostMost(s.keys, keys) {
-		s.runs, s.keys = now, keys
+	servers := strings.Join(runs, ",")
+	if servers != s.runs && !now.succeeds(s.last) && lostMost(s.keys, keys) {
+		return lossError(s.keys, keys)
+	}
+	s.runs, s.keys, s.last = servers, keys, now
+	if !s.exports() {
+		s.redis.note(s.source.options.Addr, now)
+	}
+	return nil
+}
+
+// recheckTarget returns an error if the target of an export may have lost keys without a report.
+func (s *session) recheckTarget(ctx context.Context) error {
+	before := s.redis.last
+	if !s.exports() || before == nil {
 		return nil
 	}
-	return lossError(s.keys, keys)
+	info, err := s.home.to.one(ctx, "INFO")
+	if err != nil {
+		return err
+	}
+	now := parseState(text(info))
+	if err := now.checkSince(before); err != nil {
+		return failureAt(s.master.options.Addr, err)
+	}
+	if s.untracked && now["evicted_keys"] != before["evicted_keys"] {
+		return errTargetWriter
+	}
+	s.redis.note(s.master.options.Addr, now)
+	return nil
 }

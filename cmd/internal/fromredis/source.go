@@ -28,7 +28,13 @@ func IsURL(arg string) bool {
 }
 
 // Flags say what a URL cannot, or should not, say about the source.
-type Flags struct{ password, ca, cert, key string }
+type Flags struct {
+	password, ca, cert, key string
+
+	sentinels                    []string
+	noSentinels                  bool // they are not asked
+	masterName, sentinelPassword string
+}
 
 // Register adds the flags.
 func (f *Flags) Register(set *pflag.FlagSet) {
@@ -36,6 +42,24 @@ func (f *Flags) Register(set *pflag.FlagSet) {
 	set.Var(cli.Path(&f.ca), "redis-tls-ca", "`file` with the authority that signed the certificate of the Redis server (default: those of the system)")
 	set.Var(cli.Path(&f.cert), "redis-tls-cert", "`file` with a client certificate for the Redis server")
 	set.Var(cli.Path(&f.key), "redis-tls-key", "`file` with its key")
+	set.Func("redis-sentinel", "`addresses` of the Redis server's Sentinels, with commas between them; or none, to ask no Sentinel (default: those that announce themselves)", f.addSentinels)
+	set.Var(cli.Path(&f.sentinelPassword), "redis-sentinel-password-file", "`file` with the password of the Sentinels (default: none, or that of the Redis server)")
+	set.Var(cli.Name(&f.masterName), "redis-master-name", "`name` of the master, if the URL names a Sentinel that has several")
+}
+
+func (f *Flags) addSentinels(text string) error {
+	if text == "none" {
+		f.noSentinels = true
+		return nil
+	}
+	for addr := range strings.SplitSeq(text, ",") {
+		u, err := url.Parse("//" + strings.TrimSpace(addr))
+		if err != nil || u.Hostname() == "" || u.Host != strings.TrimSpace(addr) {
+			return errors.New("a Sentinel's address must be host:port")
+		}
+		f.sentinels = append(f.sentinels, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "26379")))
+	}
+	return nil
 }
 
 // source is a Redis server, or a Redis Cluster.
@@ -44,6 +68,10 @@ type source struct {
 	named   bool          // the URL names the one database to work on
 	nodes   []*node
 	doubts  []error // why the nodes may not have all keys, or old ones
+
+	sentinelPassword string
+	// confirm returns an error if Sentinels have replaced the master since connect.
+	confirm func(context.Context) error
 }
 
 // parse reads redis://user:password@host:port/database. No error repeats the URL, which may have a
@@ -70,6 +98,13 @@ func (f *Flags) parse(text string) (*source, error) {
 	}
 	s.options.Username, password = login.Login("", password)
 	s.options.Password = password.Text
+	if f.sentinelPassword != "" {
+		password, err := input.ReadPassword(f.sentinelPassword, "")
+		if err != nil {
+			return nil, cli.Usagef("--redis-sentinel-password-file: %v", err)
+		}
+		s.sentinelPassword = password.Text
+	}
 	if u.Scheme == "rediss" || f.ca != "" || f.cert != "" || f.key != "" {
 		if s.options.TLSConfig, err = client.LoadTLS(f.ca, f.cert, f.key); err != nil {
 			return nil, cli.Usagef("--redis-tls-ca, --redis-tls-cert, --redis-tls-key: %v", err)
@@ -84,6 +119,14 @@ func (f *Flags) connect(ctx context.Context, url string, target Target) (*source
 	s, err := f.prepare(url, target)
 	if err != nil {
 		return nil, err
+	}
+	in := newInstallation(f)
+	master, err := in.findReadable(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	if master != nil {
+		s.confirm = func(ctx context.Context) error { return in.confirm(ctx, master) }
 	}
 	return s, s.findNodes(ctx)
 }
@@ -226,6 +269,12 @@ func text(v any) string {
 
 func number(v any) int64 {
 	n, _ := v.(int64)
+	return n
+}
+
+// numeral reads a number that is sent as text.
+func numeral(v any) int64 {
+	n, _ := strconv.ParseInt(text(v), 10, 64)
 	return n
 }
 

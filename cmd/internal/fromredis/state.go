@@ -40,6 +40,16 @@ func parseState(info string) state {
 	return s
 }
 
+// parseFields reads the value of a field of INFO that is a list, such as keys=1,expires=0.
+func parseFields(line string) state {
+	s := state{}
+	for field := range strings.SplitSeq(line, ",") {
+		name, value, _ := strings.Cut(field, "=")
+		s[name] = value
+	}
+	return s
+}
+
 // readState returns an error only if the server does not work.
 func readState(ctx context.Context, c *redis.Client) (state, error) {
 	info, err := c.Info(ctx).Result()
@@ -71,6 +81,10 @@ func readState(ctx context.Context, c *redis.Client) (state, error) {
 func (s state) isRaftcask() bool { return s["raftcask_version"] != "" }
 
 func (s state) isReplica() bool { return s["role"] != "master" && s["role"] != "" && !s.isRaftcask() }
+
+func (s state) isSentinel() bool {
+	return s["redis_mode"] == "sentinel" || s["server_mode"] == "sentinel"
+}
 
 func (s state) isShard() bool {
 	return !s.isRaftcask() && (s["cluster_enabled"] == "1" || s["redis_mode"] == "cluster" || s["server_mode"] == "cluster")
@@ -205,11 +219,7 @@ func (s state) databases() ([]*database, error) {
 		if !isDB || err != nil {
 			continue // another field
 		}
-		counts := state{}
-		for field := range strings.SplitSeq(line, ",") {
-			name, value, _ := strings.Cut(field, "=")
-			counts[name] = value
-		}
+		counts := parseFields(line)
 		keys, err := strconv.ParseInt(counts["keys"], 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("INFO says %.100q of database %d", line, number)

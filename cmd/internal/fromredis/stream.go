@@ -69,8 +69,7 @@ func (g *group) readMembers(ctx context.Context, s server, stream string) error 
 	for from, done := "-", false; !done; {
 		page, err := s.one(ctx, "XPENDING", stream, g.name, from, "+", maxPageMembers)
 		for _, p := range list(page) {
-			delivered := time.UnixMilli(time.Now().UnixMilli() - number(at(p, 2)))
-			g.pending = append(g.pending, pending{text(at(p, 0)), text(at(p, 1)), delivered, number(at(p, 3))})
+			g.addPending(p)
 		}
 		if len(list(page)) < maxPageMembers {
 			return err
@@ -78,6 +77,26 @@ func (g *group) readMembers(ctx context.Context, s server, stream string) error 
 		from, done = afterID(g.pending[len(g.pending)-1].id)
 	}
 	return nil
+}
+
+// releasedOwner stands in as the consumer of the entries that XNACK has given back. They have no
+// owner in Redis 8.8, and any consumer may claim them at once.
+const releasedOwner = "raftcask:released"
+
+// releasedAt is when such an entry counts as delivered: so long ago that every claim takes it.
+var releasedAt = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// addPending takes one entry of the answer to XPENDING.
+func (g *group) addPending(entry any) {
+	idle := number(at(entry, 2))
+	p := pending{id: text(at(entry, 0)), owner: text(at(entry, 1)), delivered: time.UnixMilli(time.Now().UnixMilli() - idle), deliveries: number(at(entry, 3))}
+	if p.owner == "" && !slices.Contains(g.consumers, "") {
+		p.owner, p.delivered = releasedOwner, releasedAt
+		if i, found := slices.BinarySearch(g.consumers, releasedOwner); !found {
+			g.consumers = slices.Insert(g.consumers, i, releasedOwner)
+		}
+	}
+	g.pending = append(g.pending, p)
 }
 
 // copyStream copies a stream with its groups. An entry may be pending although it has been removed,

@@ -299,7 +299,7 @@ func (v *verifier) findExtra(j *job, number int) error {
 		}
 		var extra []string
 		for i, name := range stored {
-			if !found[i] {
+			if !found[i] && !j.target.Exclude.Match(names[i]) {
 				extra = append(extra, name)
 			}
 		}

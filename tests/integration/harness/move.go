@@ -68,6 +68,17 @@ func (m *Move) CutOver(code int, text string) {
 	m.End(code, text)
 }
 
+// Finish presses Enter, and returns the exit code.
+func (m *Move) Finish() int {
+	m.t.Helper()
+	_, _ = io.WriteString(m.input, "\n") // the command may have ended
+	code, err := m.Wait(moveTimeout)
+	if err != nil {
+		m.t.Fatalf("%v:\n%s", err, m.Output())
+	}
+	return code
+}
+
 // End fails the test unless the command exits with a code, and has said a text.
 func (m *Move) End(code int, text string) {
 	m.t.Helper()
