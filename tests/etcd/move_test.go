@@ -19,6 +19,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -55,8 +56,13 @@ func (m *mover) said() string { return string(must(os.ReadFile(m.log))(m.t)) }
 
 func (m *mover) awaitReady() {
 	m.t.Helper()
-	harness.Eventually(m.t, patience, "the move is ready", func() error {
-		if running := m.Running(); strings.Contains(m.said(), "ready: ") {
+	m.await("ready: ")
+}
+
+func (m *mover) await(text string) {
+	m.t.Helper()
+	harness.Eventually(m.t, patience, "the move says "+text, func() error {
+		if running := m.Running(); strings.Contains(m.said(), text) {
 			return nil
 		} else if !running {
 			m.t.Fatalf("the move has ended:\n%s", m.said())
@@ -353,6 +359,104 @@ func TestMoveTakesAHistoryThatIsTooLargeForOneResponse(t *testing.T) {
 	}
 	startMove(t, "etcd://"+source.Endpoints()[0], c).cutOver(0, "imported 7 keys and 0 leases at revision 51")
 	sameHistory(t, connect(t, c.Nodes[0]), source, 49, 51)
+}
+
+func TestMoveCopiesOlderHistoryOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	ctx, source, recent, whole := testContext(t), startEtcd(t), start(t, 1), start(t, 1)
+	var writers sync.WaitGroup
+	for i := range 21 {
+		writers.Go(func() {
+			for range 100 {
+				if _, err := source.Put(ctx, fmt.Sprint("key", i), ""); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	writers.Wait()
+	url := "etcd://" + source.Endpoints()[0]
+	startMove(t, url, recent).cutOver(0, "watchers before revision 101 will have to list again")
+	ours := connect(t, recent.Nodes[0])
+	sameHistory(t, ours, source, 102, 2101)
+	if _, err := ours.Get(ctx, "key0", clientv3.WithRev(100)); !errors.Is(err, rpctypes.ErrCompacted) {
+		t.Errorf("a read before the copied history: %v", err)
+	}
+	startMove(t, url, whole, "--etcd-whole-history").cutOver(0, "warning: etcd's writers will be slow")
+	sameHistory(t, connect(t, whole.Nodes[0]), source, 2, 2101)
+}
+
+func TestMoveLeavesOutWhatIsExcludedOrWasTooLarge(t *testing.T) {
+	t.Parallel()
+	ctx, source, c := testContext(t), startEtcd(t), start(t, 1, "--max-value-bytes", "1MiB")
+	url, large := "etcd://"+source.Endpoints()[0], strings.Repeat("v", 1100<<10)
+	put := func(key, value string) int64 { return must(source.Put(ctx, key, value))(t).Header.Revision }
+	put("replaced", large)
+	must(source.Compact(ctx, put("kept", "")))(t)
+	put("replaced", "small")
+	put(large[:70_000], "")
+	must(source.Delete(ctx, large[:70_000]))(t)
+	put("events/large", large)
+	startMove(t, url, c).cutOver(1, `the value of "events/large"`, "--exclude")
+
+	m := startMove(t, url, c, "--exclude", "events/*")
+	m.awaitReady()
+	hidden := put("late", large)
+	m.await(`the value of "late"`)
+	cut := put("late", "small")
+	must(source.Txn(ctx).Then(clientv3.OpPut("events/1", ""), clientv3.OpPut("mixed", "")).Commit())(t)
+	m.await(fmt.Sprint("watchers before revision ", cut))
+	var over atomic.Bool
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for !over.Load() {
+			_, _ = source.Put(ctx, "events/busy", "") // a failure only makes the test easier
+			time.Sleep(5 * time.Millisecond)
+		}
+	})
+	defer writer.Wait()
+	defer over.Store(true)
+	if m.cutOver(0, "imported 4 keys"); strings.Contains(m.said(), "begins again") {
+		t.Errorf("the move has emptied the cluster:\n%s", m.said())
+	}
+	harness.MustCLI(t, patience, "verify", url, "--exact", "--exclude", "events/*", "--addr", c.AddrList())
+	ours := connect(t, c.Nodes[0])
+	if _, err := ours.Get(ctx, "late", clientv3.WithRev(hidden)); !errors.Is(err, rpctypes.ErrCompacted) {
+		t.Errorf("a read of the value that was too large: %v", err)
+	}
+	r := <-ours.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(cut))
+	if len(r.Events) != 2 || string(r.Events[0].Kv.Value) != "small" || string(r.Events[1].Kv.Key) != "mixed" {
+		t.Errorf("a watcher gets %.300v, %v", fmt.Sprint(r.Events), r.Err())
+	}
+}
+
+func TestMoveOutlivesChangesOfUsersAndTheOnlyMemberThatWasNamed(t *testing.T) {
+	t.Parallel()
+	ctx, c, file := testContext(t), start(t, 1), filepath.Join(t.TempDir(), "password")
+	addrs, members := startEtcdCluster(t, 3)
+	setPassword := func(password string) {
+		if err := os.WriteFile(file, []byte(password), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	setPassword("first")
+	m := startMove(t, "etcd://"+addrs[0], c, "--etcd-password-file", file)
+	m.awaitReady()
+	source := dial(t, clientv3.Config{Endpoints: addrs[1:]})
+	must(source.UserAdd(ctx, "root", "first"))(t)
+	must(source.UserGrantRole(ctx, "root", "root"))(t)
+	must(source.AuthEnable(ctx))(t)
+	source = dial(t, clientv3.Config{Endpoints: addrs[1:], Username: "root", Password: "first"})
+	must(source.Put(ctx, "key", ""))(t)
+	must(source.UserChangePassword(ctx, "root", "second"))(t)
+	m.await("invalid user ID or password; trying again")
+	if err := members[0].Kill(); err != nil {
+		t.Fatal(err)
+	}
+	setPassword("second")
+	if m.cutOver(0, "imported 1 key"); strings.Contains(m.said(), "begins again") {
+		t.Errorf("the move has emptied the cluster:\n%s", m.said())
+	}
 }
 
 func TestEmptyEtcdMovesAndItsFirstRevisionFollows(t *testing.T) {

@@ -42,7 +42,7 @@ functions. A file of users, such as users.acl, creates or replaces these users.
 A URL etcd://user:password@host:port, or etcds:// for TLS, names a running etcd. Its keys
 are copied at one revision, with versions and leases, to the keys of etcd's API, of which
 the cluster must have none yet. Stop the writers first, or use --follow, which also copies
-the history. Commas separate several members. If the import is interrupted, the cluster
+the recent history. Commas separate several members. If the import is interrupted, the cluster
 refuses etcd's clients until you run it again. A file of "etcdctl snapshot save" is
 imported in the same way.
 
@@ -50,6 +50,8 @@ A URL redis://user:password@host:port, or rediss:// for TLS, names a running Red
 Valkey. All its databases are copied, with types and expiry times; or only one, if the URL
 ends in its number. Keys that cannot be copied are named. Stop the writers first: later
 changes are not copied. The import replaces keys, deletes none, and can be repeated.
+
+The URL may also name a Sentinel. If the server has Sentinels, they are asked for the master.
 
 With --follow, the writers of Redis go on until the command says "ready". Stop them then,
 and press Enter. Exit code 0 means that the cluster is equal, and that nobody has written

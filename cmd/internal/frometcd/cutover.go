@@ -15,7 +15,8 @@ const quietTime = 250 * time.Millisecond
 
 // cutOver copies the last changes and the leases, and opens the cluster to etcd's clients. Each
 // event since the comparison has continued its key's version, and no revision was missing. So it is
-// enough to compare the revision and the number of keys again.
+// enough to compare the revision and the number of keys again. etcd cannot count without the
+// excluded keys.
 func (m *move) cutOver(ctx context.Context) (err error) {
 	began := time.Now()
 	if m.stopped, err = m.poll(ctx); err != nil {
@@ -33,7 +34,7 @@ func (m *move) cutOver(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if ours.Count != keys {
+	if ours.Count != keys && !m.excluded.Any() {
 		return fmt.Errorf("%w, which has %d keys at revision %d, not %d", errDiffers, keys, m.last, ours.Count)
 	}
 	if err := m.storeLeases(ctx, leases, ours.Leases); err != nil {
@@ -42,7 +43,7 @@ func (m *move) cutOver(ctx context.Context) (err error) {
 	if err := m.end(ctx); err != nil {
 		return err
 	}
-	m.done.Store(keys)
+	m.done.Store(ours.Count)
 	m.sum.Revision, m.sum.Leases, m.sum.PauseSeconds = m.last, int64(len(leases)), time.Since(began).Seconds()
 	m.shown.Say("the cut-over took %.2f seconds: point the programs to the cluster", m.sum.PauseSeconds)
 	m.lookBack(ctx)
@@ -61,8 +62,11 @@ func (m *move) settle(ctx context.Context, quiet time.Time) (leases map[int64]mv
 		if err == nil {
 			err = m.reach(ctx, now)
 		}
-		if err != nil || over && m.last == before {
-			return leases, err
+		if err != nil {
+			return nil, err
+		}
+		if over && m.changed <= before {
+			return leases, nil
 		}
 		before = m.last
 		wait.For(ctx, time.Until(quiet))
@@ -139,7 +143,10 @@ func (m *move) lookBack(ctx context.Context) {
 	defer cancel()
 	now, err := m.etcd.present(ctx)
 	if err == nil {
-		err = m.receive(ctx, m.checkStopped, func() bool { return m.through >= now }, nil)
+		check := func(ctx context.Context, events []mvcc.KeyValue) error {
+			return m.checkStopped(ctx, slices.DeleteFunc(events, m.isExcluded))
+		}
+		err = m.receive(ctx, check, func() bool { return m.through >= now }, nil)
 	}
 	if err != nil {
 		m.problem("the cluster is open, but may lack changes after revision %d: %v", m.last, err)

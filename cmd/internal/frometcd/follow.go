@@ -1,6 +1,6 @@
 package frometcd
 
-// A move copies the keys of etcd's oldest revision, replays the events from there on, compares all
+// A move copies the keys of a recent revision of etcd, replays the events from there on, compares all
 // keys, and follows until the cut-over. The import stays open meanwhile, so the cluster refuses
 // etcd's clients and ends no lease.
 //
@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,6 +35,14 @@ const (
 	levelTime = 5 * time.Second
 	// maxCopies ends a move that has begun so often without getting ready.
 	maxCopies = 4
+	// recentRevisions is how much history a move copies unless it is asked for all. For each 1,000
+	// revisions that etcd sends to a watch that is behind, it reads all later ones, and holds its
+	// writers meanwhile. With 400,000 revisions, they kept a fifth of their rate.
+	recentRevisions = 2000
+	// maxBehind is the number of revisions from which a new copy harms etcd less than catching up.
+	maxBehind = 50_000
+	// loginPause is the time between two logins that are refused. Each takes etcd much work.
+	loginPause = 2 * time.Second
 )
 
 // errDiffers is the result of a comparison that has found differences.
@@ -45,17 +54,22 @@ type move struct {
 	etcd   *running
 	dialog *cli.Move
 	grace  time.Duration
+	whole  bool // all of etcd's history is copied
 
-	id      int64 // of the import
-	open    bool  // the cluster has an import that this move has begun or taken over
-	useless bool  // what the cluster has cannot be continued
-	copies  int   // that were begun since the move was last ready
+	id       int64 // of the import
+	open     bool  // the cluster has an import that this move has begun or taken over
+	useless  bool  // what the cluster has cannot be continued
+	copies   int   // that were begun since the move was last ready
+	wasReady bool
 
 	watch     *watch
-	fragments bool  // a response of the watch was too large
-	last      int64 // the revision of the last event that the cluster has, or the base
-	through   int64 // the cluster has all events up to this revision
-	stopped   int64 // etcd's revision when the cut-over began, or 0
+	fragments bool       // a response of the watch was too large
+	first     mvcc.Place // of the watch; the cluster has so many events of that revision already
+	last      int64      // the revision of the last event that was stored or left out, or the base
+	changed   int64      // the same without the events of excluded keys
+	cut       int64      // the cluster's history begins here or later
+	through   int64      // the cluster has all events up to this revision
+	stopped   int64      // etcd's revision when the cut-over began, or 0
 }
 
 // Follow is Import for an etcd that is in use. It ends when the user has asked for the cut-over.
@@ -67,7 +81,7 @@ func Follow(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection) er
 		dialog, ctx, cancel := cli.BeginMove(ctx, cmd.InOrStdin())
 		defer cancel()
 		j.warnOfUsers()
-		m := &move{job: j, dialog: dialog, grace: flags.grace}
+		m := &move{job: j, dialog: dialog, grace: flags.grace, whole: flags.wholeHistory}
 		m.etcd, _ = j.source.(*running)
 		err := m.persist(ctx)
 		if err != nil && ctx.Err() != nil {
@@ -86,6 +100,14 @@ func (m *move) persist(ctx context.Context) error {
 	for err := m.attempt(ctx); err != nil; {
 		source, inSource := errors.AsType[*sourceError](err)
 		compacted := errors.Is(err, rpctypes.ErrGRPCCompacted)
+		tooLarge, isTooLarge := errors.AsType[*tooLargeError](err)
+		waiting := func() {
+			m.report("waiting: %v", err)
+			if said != err.Error() {
+				said = err.Error()
+				m.shown.Say("%v; trying again", err)
+			}
+		}
 		switch {
 		case ctx.Err() != nil:
 			return err
@@ -99,16 +121,21 @@ func (m *move) persist(ctx context.Context) error {
 		case inSource && status.Code(source.cause) == codes.ResourceExhausted && !m.fragments:
 			m.fragments = true
 		case refused(err, mvcc.ErrFollowLevel) && time.Since(began) < levelTime:
+		case refused(err, mvcc.ErrGapLevel) && time.Since(began) < levelTime:
+		case isTooLarge && m.wasReady && m.stopped == 0:
+			waiting()
+			m.awaitReplaced(ctx, tooLarge)
+		case inSource && source.refusesUser() && m.open && m.stopped == 0: // its users are being changed
+			waiting()
+			wait.For(ctx, loginPause)
 		case inSource && !source.lasting(), m.open && isOutage(err):
-			if m.report("waiting: %v", err); said != err.Error() {
-				said = err.Error()
-				m.shown.Say("%v; trying again", err)
-			}
+			waiting()
 		default:
 			return err
 		}
 		m.dialog.Behind()
 		wait.For(ctx, pollTime)
+		m.etcd.renewLogin()
 		if err = m.etcd.dial(ctx); err == nil {
 			err = m.attempt(ctx)
 		}
@@ -125,18 +152,26 @@ func (m *move) report(format string, args ...any) { m.doing.Store(new(fmt.Sprint
 
 // attempt takes all steps of the move that are left.
 func (m *move) attempt(ctx context.Context) error {
+	m.stopped = 0
+	m.etcd.learnMembers(ctx)
 	p, err := m.resume(ctx)
-	if err == nil {
-		err = m.copyBase(ctx, p)
+	if err == nil && m.excluded.Any() {
+		err = m.cutHistory(ctx, 0)
 	}
 	if err == nil {
-		m.watch, err = m.etcd.watch(ctx, p.Next, m.fragments)
+		err = m.readLimit(ctx)
+	}
+	if err == nil {
+		m.watch, err = m.etcd.watch(ctx, p.Next.Revision, m.fragments)
 	}
 	if err != nil {
 		return err
 	}
 	defer m.watch.close()
-	m.last, m.through, m.stopped = p.Next.Revision, p.Next.Revision-1, 0
+	if err := m.copyBase(ctx, p); err != nil {
+		return err
+	}
+	m.first, m.last, m.through, m.changed = p.Next, p.Next.Revision, p.Next.Revision-1, 0
 	for _, step := range []func(context.Context) error{m.closeIn, m.compare, m.closeIn, m.follow} {
 		if err := step(ctx); err != nil {
 			return err
@@ -155,46 +190,77 @@ func (m *move) resume(ctx context.Context) (p mvcc.Progress, _ error) {
 		return p, err
 	}
 	if found.Succeeded && !m.useless {
-		if p, err = mvcc.DecodeProgress(found.Next); err == nil && !m.open {
-			m.shown.Say("going on with the import that has reached revision %d", p.Next.Revision)
+		if p, err = mvcc.DecodeProgress(found.Next); err != nil {
+			return p, err
 		}
-		m.open = true
-		return p, err
+		behind := m.etcd.revision - p.Next.Revision
+		if m.whole || behind <= maxBehind {
+			if !m.open {
+				m.shown.Say("going on with the import that has reached revision %d", p.Next.Revision)
+			}
+			m.open = true
+			return p, nil
+		}
+		m.shown.Say("the import is %d revisions behind, and catching up would slow etcd down; the copy begins again", behind)
 	}
+	return m.beginCopy(ctx)
+}
+
+func (m *move) beginCopy(ctx context.Context) (p mvcc.Progress, _ error) {
 	m.report("removing an earlier copy")
 	own, err := m.begin(ctx, m.id)
 	if m.open = m.open || err == nil || errors.Is(err, client.ErrOutcomeUnknown); err != nil {
 		return p, err
 	}
-	m.useless = false
+	m.useless, m.cut = false, 0
 	m.copies++
-	base, err := m.etcd.oldest(ctx)
+	base, err := m.chooseBase(ctx)
 	if first := mvcc.HistoryBegins(base, own); err == nil && first > base {
 		m.shown.Say("this cluster has had revisions of its own, so watchers before revision %d will have to list again; a new cluster avoids that", first)
 	}
 	return mvcc.Progress{Base: base, Key: mvcc.All().Key, Next: mvcc.Place{Revision: base}}, err
 }
 
+// chooseBase returns the revision at which the history is to begin.
+func (m *move) chooseBase(ctx context.Context) (int64, error) {
+	oldest, err := m.etcd.oldest(ctx)
+	recent := m.etcd.revision - recentRevisions
+	switch {
+	case err != nil || oldest >= recent:
+		return oldest, err
+	case m.whole:
+		m.shown.Say("warning: etcd's writers will be slow while its %d revisions are copied, and the more so the longer that history is", m.etcd.revision-oldest)
+		return oldest, nil
+	}
+	m.shown.Say("watchers before revision %d will have to list again; --etcd-whole-history copies the older revisions too, but slows etcd down", recent)
+	return recent, nil
+}
+
 // copyBase copies the keys that the base revision has and did not change.
 func (m *move) copyBase(ctx context.Context, p mvcc.Progress) error {
-	r, bytes, copied := &mvcc.Request{Verb: mvcc.ImportBase, Import: m.id, Revision: p.Base}, 0, int64(0)
-	for keys, more := m.etcd.keysAt(p.Base, p.Key), len(p.Key) > 0; more; {
+	var page []mvcc.KeyValue
+	var bytes, copied int
+	for keys, more := m.included(m.etcd.keysAt(p.Base, p.Key)), len(p.Key) > 0; more; {
 		kv, err := keys.next(ctx)
 		if err != nil {
 			return err
 		}
-		if more = kv != nil; !more || bytes >= batchBytes {
-			if r.Key = nil; more {
+		if more = kv != nil; !more || bytes+kv.Size() > batchBytes {
+			r := &mvcc.Request{Verb: mvcc.ImportBase, Import: m.id, Revision: p.Base}
+			if more {
 				r.Key = kv.Key
+			}
+			if r.KVs, err = m.fit(ctx, page); err != nil {
+				return err
 			}
 			if _, err := m.ask(ctx, r); err != nil {
 				return err
 			}
-			r.KVs, bytes, copied = nil, 0, copied+int64(len(r.KVs))
+			page, bytes, copied = nil, 0, copied+len(page)
 			m.report("copied %s of revision %d", cli.Counted(copied, "key"), p.Base)
 		}
 		if more && kv.Mod < p.Base {
-			r.KVs, bytes = append(r.KVs, *kv), bytes+kv.Size()
+			page, bytes = append(page, *kv), bytes+kv.Size()
 		}
 	}
 	return nil
@@ -238,23 +304,65 @@ func (m *move) receive(ctx context.Context, take func(context.Context, []mvcc.Ke
 
 // reach stores the events up to a revision, and the rest of any later one that it has begun.
 func (m *move) reach(ctx context.Context, revision int64) error {
-	return m.receive(ctx, m.store, func() bool { return m.through >= max(revision, m.last) }, nil)
+	return m.receive(ctx, m.store, func() bool { return m.through >= max(revision, m.last, m.cut) }, nil)
 }
 
 func (m *move) store(ctx context.Context, events []mvcc.KeyValue) error {
+	last := m.last
+	for i := range events {
+		if events[i].Mod > last+1 { // the cluster cannot tell this from a gap that was meant
+			return fmt.Errorf("%w, whose history lacks revision %d", errDiffers, last+1)
+		}
+		last = events[i].Mod
+	}
+	all := len(events)
+	events = slices.DeleteFunc(events, m.isExcluded)
 	if err := m.checkStopped(ctx, events); err != nil {
 		return err
 	}
+	events, err := m.fit(ctx, events)
+	if err != nil {
+		return err
+	}
+	gaps := len(events) < all
+	for len(events) > 0 && events[0].Mod == m.first.Revision && m.first.Number > 0 {
+		events, m.first.Number = events[1:], m.first.Number-1
+	}
 	for len(events) > 0 {
-		n := 0
-		for bytes := 0; n < len(events) && bytes < batchBytes; n++ {
-			bytes += events[n].Size()
-		}
-		if _, err := m.ask(ctx, &mvcc.Request{Verb: mvcc.ImportEvents, Import: m.id, KVs: events[:n]}); err != nil {
+		some := events[:fitting(events)]
+		if err := m.storeSome(ctx, some, some[len(some)-1].Mod, gaps); err != nil {
 			return err
 		}
-		m.last, events = events[n-1].Mod, events[n:]
+		m.changed, events = m.last, events[len(some):]
 	}
+	if m.last < last {
+		return m.storeSome(ctx, nil, last, gaps)
+	}
+	return nil
+}
+
+// fitting returns how many of the events, at least one, make a request.
+func fitting(events []mvcc.KeyValue) int {
+	bytes := events[0].Size()
+	for n := 1; n < len(events); n++ {
+		bytes += events[n].Size()
+		if bytes > batchBytes {
+			return n
+		}
+	}
+	return len(events)
+}
+
+// storeSome brings the cluster to a revision. gaps means that events were left out.
+func (m *move) storeSome(ctx context.Context, events []mvcc.KeyValue, revision int64, gaps bool) error {
+	r := &mvcc.Request{Verb: mvcc.ImportEvents, Import: m.id, KVs: events}
+	if gaps {
+		r.Verb, r.Revision = mvcc.ImportSome, revision
+	}
+	if _, err := m.ask(ctx, r); err != nil {
+		return err
+	}
+	m.last = revision
 	return nil
 }
 
@@ -275,7 +383,7 @@ func (m *move) closeIn(ctx context.Context) error {
 // compare reads all keys of both sides at the last revision that the cluster has.
 func (m *move) compare(ctx context.Context) error {
 	ours, compared := m.pages(&mvcc.Request{Verb: mvcc.Inspect, Import: m.id, Span: mvcc.All(), WithKeys: true}), int64(0)
-	return pair(ctx, m.etcd.keysAt(m.last, mvcc.All().Key), ours, func(want, got *mvcc.KeyValue) error {
+	return pair(ctx, m.included(m.etcd.keysAt(m.last, mvcc.All().Key)), ours, func(want, got *mvcc.KeyValue) error {
 		if what := difference(want, got); what != "" {
 			return fmt.Errorf("%w at revision %d (%s)", errDiffers, m.last, what)
 		}
@@ -288,7 +396,7 @@ func (m *move) compare(ctx context.Context) error {
 
 // follow stores the changes until the user asks for the cut-over.
 func (m *move) follow(ctx context.Context) error {
-	m.copies = 0
+	m.copies, m.wasReady = 0, true
 	m.dialog.Ready(m.shown)
 	return m.receive(ctx, m.store, func() bool { return false }, m.dialog.CutOver())
 }

@@ -6,8 +6,9 @@
 // all keys are there, so an import can be interrupted and repeated (package mvcc). verify reads both
 // sides in order, and compares.
 //
-// With --follow, import also copies the history and all further changes, until the user begins the
-// cut-over: follow.go has the steps, watch.go the changes, and cutover.go the end.
+// With --follow, import also copies the recent history and all further changes, until the user
+// begins the cut-over: follow.go has the steps, watch.go the changes, leftout.go what is not copied,
+// and cutover.go the end.
 package frometcd
 
 import (
@@ -54,12 +55,14 @@ func (s Summary) WriteText(w io.Writer) error {
 
 // job is an import, or a verify through one node.
 type job struct {
-	source source
-	sdk    *client.Client
-	sum    Summary
-	shown  *cli.Progress
-	done   atomic.Int64
-	leases map[int64]bool // those that the job has met, and whether they are alive
+	source     source
+	sdk        *client.Client
+	sum        Summary
+	shown      *cli.Progress
+	done       atomic.Int64
+	leases     map[int64]bool // those that the job has met, and whether they are alive
+	excluded   *cli.Exclusions
+	limitBytes int // of a value in the cluster
 	// doing replaces the count of keys in the reports of progress, unless it is nil.
 	doing atomic.Pointer[string]
 }
@@ -78,6 +81,7 @@ func run(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, sum S
 	}
 	defer source.close()
 	j := &job{source: source, sum: sum, leases: map[int64]bool{0: true}}
+	j.excluded, _ = cmd.Flags().Lookup("exclude").Value.(*cli.Exclusions)
 	if j.sdk, err = to.Dial(sum.Addr); err != nil {
 		return err
 	}
@@ -158,6 +162,9 @@ func (j *job) begin(ctx context.Context, id int64) (revision int64, _ error) {
 func (j *job) importAll(ctx context.Context, grace time.Duration) error {
 	j.warnOfUsers()
 	id, began := newImportID(), time.Now()
+	if err := j.readLimit(ctx); err != nil {
+		return err
+	}
 	if _, err := j.begin(ctx, id); err != nil {
 		return err
 	}
@@ -203,7 +210,7 @@ func (b *batch) copyAll(ctx context.Context) error {
 	for i := 0; i < len(ids) && err == nil; i++ {
 		err = b.addLease(ctx, ids[i])
 	}
-	for keys := b.source.all(); err == nil; {
+	for keys := b.included(b.source.all()); err == nil; {
 		var kv *mvcc.KeyValue
 		if kv, err = keys.next(ctx); kv == nil {
 			break
@@ -211,11 +218,11 @@ func (b *batch) copyAll(ctx context.Context) error {
 		if err = b.addLease(ctx, kv.Lease); err != nil {
 			break
 		}
-		switch {
+		switch why := b.whyTooLarge(kv); {
 		case !b.leases[kv.Lease]:
 			b.sum.Gone++
-		case len(kv.Key) > mvcc.MaxKeyBytes:
-			b.problem("not imported: the key %.100q… has %d bytes, the limit is %d", kv.Key, len(kv.Key), mvcc.MaxKeyBytes)
+		case why != "":
+			b.problem("not imported: %s", why)
 		default:
 			err = b.makeRoom(ctx, kv.Size())
 			b.request.KVs = append(b.request.KVs, *kv)

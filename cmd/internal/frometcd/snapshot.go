@@ -98,7 +98,7 @@ func hasUsers(from source) bool {
 	case *saved:
 		return s.contents.Users > 0
 	case *running:
-		return s.user != ""
+		return s.user != "" && !s.open
 	}
 	return false
 }

@@ -49,6 +49,7 @@ func isURL(source string) bool {
 type Flags struct {
 	password, ca, cert, key string
 	grace                   time.Duration
+	wholeHistory            bool
 }
 
 // RegisterImport adds the flags of Register, and those that only import has.
@@ -56,6 +57,7 @@ func (f *Flags) RegisterImport(set *pflag.FlagSet) {
 	f.Register(set)
 	f.grace = time.Minute
 	set.Var(cli.Duration(&f.grace), "etcd-lease-grace", "`time` after the import in which no lease of etcd ends, so that its holder can find the cluster")
+	set.BoolVar(&f.wholeHistory, "etcd-whole-history", false, "with --follow, copy all revisions that etcd has, not only the recent ones; that slows etcd's writers down")
 }
 
 // Register adds the flags.
@@ -84,12 +86,17 @@ type running struct {
 	conn           *grpc.ClientConn
 	addr           string   // of the member that conn leads to
 	addrs          []string // of all members that the user has named
+	members        []string // of the members that etcd has named
+	clusterID      uint64
+	flags          *Flags
+	url            *url.URL
 	security       credentials.TransportCredentials
 	timeout        time.Duration // of one call
 	revision, keys int64         // at the time of the connection
 
 	mu                    sync.Mutex // guards what follows while calls run side by side
 	user, password, token string
+	open                  bool // etcd has needed no login when it was last asked
 }
 
 // A page has at most pageKeys keys. One of more than pageBytes is asked for again with fewer.
@@ -120,20 +127,10 @@ func (f *Flags) connect(ctx context.Context, text string, timeout time.Duration)
 	if err != nil {
 		return nil, err
 	}
-	s := &running{addrs: addrs, security: insecure.NewCredentials(), timeout: timeout, user: u.User.Username()}
-	if s.password, _ = u.User.Password(); f.password != "" {
-		password, err := input.ReadPassword(f.password, "")
-		if err != nil {
-			return nil, cli.Usagef("--etcd-password-file: %v", err)
-		}
-		s.user, s.password = cmp.Or(s.user, "root"), password.Text
-	}
-	if u.Scheme == "etcds" || f.ca != "" || f.cert != "" || f.key != "" {
-		config, err := client.LoadTLS(f.ca, f.cert, f.key)
-		if err != nil {
-			return nil, cli.Usagef("--etcd-tls-ca, --etcd-tls-cert, --etcd-tls-key: %v", err)
-		}
-		s.security = credentials.NewTLS(config)
+	s := &running{addrs: addrs, flags: f, url: u, security: insecure.NewCredentials(), timeout: timeout, user: u.User.Username()}
+	s.password, _ = u.User.Password()
+	if err := s.readLogin(); err != nil {
+		return nil, err
 	}
 	if err := s.dial(ctx); err != nil {
 		return nil, err
@@ -145,33 +142,115 @@ func (f *Flags) connect(ctx context.Context, text string, timeout time.Duration)
 	return s, nil
 }
 
-// dial connects to the first member that answers, and notes its revision. The member that was used
-// last comes last.
-func (s *running) dial(ctx context.Context) (err error) {
-	first := slices.Index(s.addrs, s.addr) + 1
-	for i := range s.addrs {
-		s.close()
-		s.addr, s.token = s.addrs[(first+i)%len(s.addrs)], ""
-		s.conn, err = grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.security), grpc.WithNoProxy(),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pageBytes)))
+// readLogin reads the files with the password and the certificates.
+func (s *running) readLogin() error {
+	f := s.flags
+	if f.password != "" {
+		password, err := input.ReadPassword(f.password, "")
 		if err != nil {
-			return s.wrap(err)
+			return cli.Usagef("--etcd-password-file: %v", err)
 		}
-		if s.revision, err = s.present(ctx); err == nil {
+		s.user, s.password = cmp.Or(s.user, "root"), password.Text
+	}
+	if s.url.Scheme == "etcds" || f.ca != "" || f.cert != "" || f.key != "" {
+		config, err := client.LoadTLS(f.ca, f.cert, f.key)
+		if err != nil {
+			return cli.Usagef("--etcd-tls-ca, --etcd-tls-cert, --etcd-tls-key: %v", err)
+		}
+		s.security = credentials.NewTLS(config)
+	}
+	return nil
+}
+
+// renewLogin reads those files again, because they may have been renewed.
+func (s *running) renewLogin() {
+	if f := s.flags; cli.CanBeReadAgain(f.password, f.ca, f.cert, f.key) {
+		_ = s.readLogin() // the last reading holds
+	}
+}
+
+// dial connects to the first member that answers, and notes its revision. Of those that the user
+// has named, the one that was used last comes last. The members that etcd has named follow them.
+func (s *running) dial(ctx context.Context) (failure error) {
+	first := slices.Index(s.addrs, s.addr) + 1
+	for _, addr := range slices.Concat(s.addrs[first:], s.addrs[:first], s.members) {
+		err := s.dialMember(ctx, addr)
+		if err == nil {
 			return nil
+		}
+		if failure == nil || slices.Contains(s.addrs, addr) {
+			failure = err
 		}
 	}
 	s.close()
-	return err
+	return failure
+}
+
+func (s *running) dialMember(ctx context.Context, addr string) (err error) {
+	s.close()
+	s.addr, s.token, s.open = addr, "", false
+	s.conn, err = grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(s.security), grpc.WithNoProxy(),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pageBytes)))
+	if err != nil {
+		return s.wrap(err)
+	}
+	header, err := s.header(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(s.addrs, addr) && header.GetClusterId() != s.clusterID {
+		return s.wrap(errors.New("it belongs to another cluster"))
+	}
+	s.revision, s.clusterID = header.GetRevision(), header.GetClusterId()
+	return nil
+}
+
+// learnMembers notes the addresses of the other members, for the time when this one is lost. A
+// member on another machine may advertise localhost, which means something else here.
+func (s *running) learnMembers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, quickTimeout)
+	defer cancel()
+	var out pb.MemberListResponse
+	if err := s.call(ctx, pb.Cluster_MemberList_FullMethodName, &pb.MemberListRequest{}, &out); err != nil {
+		return // the members that are known will do
+	}
+	s.members = nil
+	for _, member := range out.Members {
+		for _, text := range member.ClientURLs {
+			u, err := url.Parse(text)
+			if err != nil || member.IsLearner || u.Port() == "" || slices.Contains(s.addrs, u.Host) {
+				continue
+			}
+			if !isLocal(u.Hostname()) || isLocal(s.url.Hostname()) {
+				s.members = append(s.members, u.Host)
+			}
+		}
+	}
+}
+
+func isLocal(host string) bool {
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip.IsLoopback() || ip.IsUnspecified()
 }
 
 func (s *running) state() (revision, keys int64) { return s.revision, s.keys }
 
 func (s *running) present(ctx context.Context) (int64, error) {
+	header, err := s.header(ctx)
+	return header.GetRevision(), err
+}
+
+func (s *running) header(ctx context.Context) (*pb.ResponseHeader, error) {
+	out, err := s.head(ctx, mvcc.All().Key)
+	return out.GetHeader(), err
+}
+
+// head reads the present version of a key, without its value.
+func (s *running) head(ctx context.Context, key []byte) (*pb.RangeResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, quickTimeout)
 	defer cancel()
-	out, err := s.get(ctx, mvcc.All().Key, 0)
-	return out.GetHeader().GetRevision(), err
+	out := &pb.RangeResponse{}
+	return out, s.wrap(s.call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: key, KeysOnly: true}, out))
 }
 
 // get reads one key at a revision.
@@ -215,6 +294,18 @@ func (e *sourceError) lasting() bool {
 		!errors.Is(e.cause, rpctypes.ErrGRPCRequestTooManyRequests)
 }
 
+// refusesUser reports whether etcd has refused the login, or the rights of its user.
+func (e *sourceError) refusesUser() bool {
+	return errors.Is(e.cause, rpctypes.ErrGRPCAuthFailed) || status.Code(e.cause) == codes.PermissionDenied || needsNewLogin(e.cause)
+}
+
+// needsNewLogin reports whether a token has expired, is older than a change of any user or role, or
+// has become necessary. Older releases of etcd have another code and text for the second case.
+func needsNewLogin(err error) bool {
+	return status.Code(err) == codes.Unauthenticated || errors.Is(err, rpctypes.ErrGRPCUserEmpty) ||
+		errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) || status.Convert(err).Message() == "auth: revision in header is old"
+}
+
 func (s *running) wrap(err error) error {
 	switch {
 	case err == nil:
@@ -227,7 +318,7 @@ func (s *running) wrap(err error) error {
 	return &sourceError{fmt.Sprintf("etcd at %s: %s", s.addr, status.Convert(err).Message()), err}
 }
 
-// call runs one call. It logs in first, and again if the token has expired.
+// call runs one call. It logs in first, and again if the token is no longer good.
 func (s *running) call(ctx context.Context, method string, request, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
@@ -236,7 +327,7 @@ func (s *running) call(ctx context.Context, method string, request, response any
 		if err != nil {
 			return err
 		}
-		if err = s.conn.Invoke(as, method, request, response); again || status.Code(err) != codes.Unauthenticated {
+		if err = s.conn.Invoke(as, method, request, response); again || !needsNewLogin(err) {
 			return err
 		}
 	}
@@ -246,11 +337,13 @@ func (s *running) call(ctx context.Context, method string, request, response any
 func (s *running) logIn(ctx context.Context, anew bool) (context.Context, error) {
 	s.mu.Lock() // held during the call, so that the others wait for its token
 	defer s.mu.Unlock()
-	if s.user != "" && (s.token == "" || anew) {
+	if anew {
+		s.token, s.open = "", false
+	}
+	if s.user != "" && s.token == "" && !s.open {
 		login, err := pb.NewAuthClient(s.conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: s.user, Password: s.password})
-		if errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled) {
-			s.user = ""
-		} else if err != nil {
+		s.open = errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled)
+		if err != nil && !s.open {
 			return nil, err
 		}
 		s.token = login.GetToken()

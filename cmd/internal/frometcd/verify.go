@@ -21,7 +21,7 @@ func Verify(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, ad
 }
 
 func (j *job) verifyAll(ctx context.Context, exact bool) error {
-	err := pair(ctx, j.source.all(), j.stored(), func(want, got *mvcc.KeyValue) (err error) {
+	err := pair(ctx, j.included(j.source.all()), j.included(j.stored()), func(want, got *mvcc.KeyValue) (err error) {
 		what, gone := difference(want, got), false
 		switch {
 		case what == "":

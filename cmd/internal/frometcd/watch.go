@@ -13,8 +13,12 @@ import (
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
 
-// watch passes on all events of etcd from a place on. One goroutine receives them, and one gathers
-// them while the cluster stores the last ones. With batchBytes gathered, etcd has to wait.
+// maxGatheredBytes lets a watch keep up while all keys are copied or compared. A watch that falls
+// behind slows etcd down; see recentRevisions.
+const maxGatheredBytes = 128 << 20
+
+// watch passes on all events of etcd from a revision on. One goroutine receives them, and one gathers
+// them while the move is busy. With maxGatheredBytes, etcd has to wait.
 type watch struct {
 	stream  pb.Watch_WatchClient
 	changes chan changes
@@ -33,7 +37,7 @@ type changes struct {
 // watch needs a recent call before it, which has renewed the token. The caller must close it.
 // Without fragments, a response beyond pageBytes ends the watch. They are the last resort, because
 // etcd's work for a fragment grows with the square of its events.
-func (s *running) watch(ctx context.Context, from mvcc.Place, fragments bool) (*watch, error) {
+func (s *running) watch(ctx context.Context, from int64, fragments bool) (*watch, error) {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader))
 	w := &watch{changes: make(chan changes), cancel: cancel}
 	as, err := s.logIn(ctx, false)
@@ -41,7 +45,7 @@ func (s *running) watch(ctx context.Context, from mvcc.Place, fragments bool) (*
 		w.stream, err = pb.NewWatchClient(s.conn).Watch(as)
 	}
 	if err == nil {
-		create := &pb.WatchCreateRequest{Key: mvcc.All().Key, RangeEnd: mvcc.All().End, StartRevision: from.Revision, Fragment: fragments}
+		create := &pb.WatchCreateRequest{Key: mvcc.All().Key, RangeEnd: mvcc.All().End, StartRevision: from, Fragment: fragments}
 		err = w.stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
 	}
 	if err != nil {
@@ -51,7 +55,7 @@ func (s *running) watch(ctx context.Context, from mvcc.Place, fragments bool) (*
 	received := make(chan changes)
 	w.running.Go(func() {
 		for c := (changes{}); c.err == nil; {
-			c = w.receive(&from)
+			c = w.receive(from)
 			c.err = s.wrap(c.err)
 			select {
 			case received <- c:
@@ -73,8 +77,8 @@ func (w *watch) askProgress() {
 	_ = w.stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}) // receive gets the error
 }
 
-// receive reads one response. It leaves out the events before a place, and counts its Number down.
-func (w *watch) receive(from *mvcc.Place) (c changes) {
+// receive reads one response of a watch that has begun at the revision from.
+func (w *watch) receive(from int64) (c changes) {
 	r, err := w.stream.Recv()
 	switch {
 	case err != nil:
@@ -83,9 +87,9 @@ func (w *watch) receive(from *mvcc.Place) (c changes) {
 		return changes{err: rpctypes.ErrGRPCCompacted}
 	case r.Canceled:
 		return changes{err: errors.New("the watch has ended: " + r.CancelReason)}
-	case len(r.Events) == 0 && !r.Created && r.Header.GetRevision() == from.Revision:
+	case len(r.Events) == 0 && !r.Created && r.Header.GetRevision() == from:
 		// Only this notice of progress counts. In older releases, one can overtake events.
-		return changes{through: from.Revision}
+		return changes{through: from}
 	}
 	for _, e := range r.Events {
 		kv := keyValue(e.Kv)
@@ -95,11 +99,7 @@ func (w *watch) receive(from *mvcc.Place) (c changes) {
 		if c.through = kv.Mod; r.Fragment {
 			c.through--
 		}
-		if kv.Mod == from.Revision && from.Number > 0 {
-			from.Number--
-		} else {
-			c.events, c.bytes = append(c.events, kv), c.bytes+kv.Size()
-		}
+		c.events, c.bytes = append(c.events, kv), c.bytes+kv.Size()
 	}
 	return c
 }
@@ -108,7 +108,7 @@ func (w *watch) gather(ctx context.Context, received <-chan changes) {
 	var all changes
 	for {
 		in, out := received, w.changes
-		if all.bytes >= batchBytes {
+		if all.bytes >= maxGatheredBytes {
 			in = nil
 		}
 		if all.through == 0 && all.bytes == 0 && all.err == nil {

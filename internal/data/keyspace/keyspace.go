@@ -53,7 +53,8 @@ var (
 //	2  the records and messages of release 0.4
 //	3  the records and messages of release 0.5
 //	4  the records and messages of release 0.6
-const KnownLevel = 4
+//	5  the records and messages of the release after 0.6
+const KnownLevel = 5
 
 // FormatLevel returns the value of the key Level.
 func FormatLevel(level int) []byte { return strconv.AppendInt(nil, int64(level), 10) }

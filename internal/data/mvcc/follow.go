@@ -12,6 +12,7 @@ import "github.com/raftcask/raftcask/internal/data/keyspace"
 
 const (
 	followLevel = 4
+	gapLevel    = 5 // for ImportSome and CutHistory
 	// inspectedBytes ends a page of Inspect.
 	inspectedBytes = 1 << 20
 )
@@ -21,6 +22,7 @@ var progressKey = []byte(keyspace.EtcdPrefix + "I")
 // The refusals of an import that follows.
 const (
 	ErrFollowLevel Error = "raftcask: following an etcd needs feature level 4; finish the upgrade of the cluster first"
+	ErrGapLevel    Error = "raftcask: leaving a part of an etcd out needs feature level 5; finish the upgrade of the cluster first"
 	ErrDiverged    Error = "raftcask: the changes do not continue what was imported"
 )
 
@@ -67,6 +69,9 @@ func (s *store) checkFollower(r *Request) Progress {
 	if !s.hasLevel(followLevel) {
 		must(ErrFollowLevel)
 	}
+	if r.Verb >= ImportSome && !s.hasLevel(gapLevel) {
+		must(ErrGapLevel)
+	}
 	s.checkImport(r)
 	p, _ := s.progress()
 	return p
@@ -105,11 +110,12 @@ func (s *store) importBase(r *Request, _ string) Result {
 
 func (s *store) importEvents(r *Request, _ string) Result {
 	p := s.checkFollower(r)
-	if p.Base == 0 || len(p.Key) > 0 {
+	if p.Base == 0 || len(p.Key) > 0 || r.Revision > maxImportedRevision {
 		must(ErrMalformed)
 	}
 	for _, kv := range r.KVs {
-		if kv.Mod == p.Next.Revision+1 { // each revision has an event, so a gap is a loss
+		// Each revision has an event, so a gap is a loss, unless ImportSome has named its end.
+		if kv.Mod > p.Next.Revision && kv.Mod <= max(p.Next.Revision+1, r.Revision) {
 			p.Next = Place{Revision: kv.Mod}
 		}
 		checkImportedKey(kv.Key)
@@ -132,7 +138,21 @@ func (s *store) importEvents(r *Request, _ string) Result {
 		}
 		p.Next.Number++
 	}
+	if r.Revision > p.Next.Revision {
+		p.Next = Place{Revision: r.Revision}
+	}
 	s.saveProgress(&p)
+	return Result{}
+}
+
+// cutHistory compacts ahead of the import, which cannot end before that revision. So an importer
+// may store a stand-in for a version that is replaced by then.
+func (s *store) cutHistory(r *Request, _ string) Result {
+	s.checkFollower(r)
+	if r.Revision > maxImportedRevision {
+		must(ErrMalformed)
+	}
+	s.Compacted, s.changed = max(s.Compacted, r.Revision), true
 	return Result{}
 }
 
@@ -191,13 +211,14 @@ func (s *store) inspect(r *Request, _ string) Result {
 }
 
 // endFollowing opens the store at the last revision that was imported. If the store has had
-// revisions of its own, the history begins after those.
+// revisions of its own, or if its history was cut, the history begins after those.
 func (s *store) endFollowing(p *Progress, last int64) {
-	if len(p.Key) > 0 || last != p.Next.Revision {
+	if len(p.Key) > 0 || last != p.Next.Revision || s.Compacted > max(last, s.Revision) {
 		must(ErrDiverged)
 	}
 	s.delete(progressKey)
-	if s.jump(HistoryBegins(p.Base, s.Revision)); s.Compacted == p.Base {
+	s.jump(max(HistoryBegins(p.Base, s.Revision), s.Compacted))
+	if s.Compacted == p.Base {
 		s.swept = position{}
 	}
 	s.Revision, s.Import = max(s.Revision, last), 0

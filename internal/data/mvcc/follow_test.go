@@ -42,6 +42,34 @@ func TestImportRefusesEventsThatDoNotContinueIt(t *testing.T) {
 	}
 }
 
+func TestStandInOfAnImportIsNeverRead(t *testing.T) {
+	m := newMemory()
+	m.follow(t)
+	cut := Request{Verb: CutHistory, Import: 1, Revision: 14}
+	if _, err := Run(m, &cut, ""); !errors.Is(err, ErrGapLevel) {
+		t.Errorf("at level 4: %v", err)
+	}
+	m.values[string(keyspace.Level)] = []byte("5")
+	m.run(t, cut)
+	m.run(t, Request{Verb: ImportSome, Import: 1, Revision: 13, KVs: []KeyValue{stored("old", 2, 12, 3, 0)}})
+	if _, err := Run(m, &Request{Verb: EndImport, Import: 1, Revision: 13}, ""); !errors.Is(err, ErrDiverged) {
+		t.Errorf("an end before the cut: %v", err)
+	}
+	m.run(t, Request{Verb: ImportSome, Import: 1, Revision: 20, KVs: []KeyValue{stored("old", 2, 14, 4, 0)}})
+	m.run(t, Request{Verb: EndImport, Import: 1, Revision: 20})
+	if _, err := Run(m, &Request{Span: All(), Revision: 13}, ""); !errors.Is(err, ErrCompacted) {
+		t.Errorf("a read before the cut: %v", err)
+	}
+	events, err := ReadEvents(m, Place{Revision: 14})
+	if err != nil || len(events.List) != 1 || events.List[0].Previous.Version != 0 || events.Next.Revision != 21 {
+		t.Errorf("the events from the cut on are %+v: %v", events, err)
+	}
+	m.run(t, Request{Verb: Sweep})
+	if got := m.run(t, Request{Verb: Status}).State.Versions; got != 1 {
+		t.Errorf("%d versions are left after the sweep", got)
+	}
+}
+
 func TestLeasesOfTheHistoryDoNotPileUp(t *testing.T) {
 	m := newMemory()
 	m.follow(t)

@@ -39,6 +39,11 @@ const (
 	ImportEvents // KVs
 	ImportLeases // in Then grants with Lease, TTL and Left, or revocations with Lease
 	Inspect      // with WithKeys, a page of the imported keys from Key on; otherwise their Count and the Leases
+
+	// The verbs of such an import that leaves something out. They need feature level 5.
+
+	ImportSome // KVs, between which revisions may be missing, and the Revision up to which they are all
+	CutHistory // Revision, before which no client will read or watch
 )
 
 // Trait is something that holds for all requests with a verb.
@@ -113,6 +118,9 @@ var verbs = [...]row{
 	ImportEvents: {Changes | duringImport, importForm, never, writesAll, (*store).importEvents},
 	ImportLeases: {Changes | duringImport, importForm, never, writesAll, (*store).importLeases},
 	Inspect:      {duringImport, numbersForm, always, readsAll, (*store).inspect},
+
+	ImportSome: {Changes | duringImport, baseForm, never, writesAll, (*store).importEvents},
+	CutHistory: {Changes | duringImport, numbersForm, never, writesAll, (*store).cutHistory},
 }
 
 // unknownVerb has no function, so Check refuses it.
