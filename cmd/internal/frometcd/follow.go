@@ -29,6 +29,8 @@ import (
 const (
 	// pollTime is the time between two questions for etcd's revision, which also test the link.
 	pollTime = 250 * time.Millisecond
+	// storePause lets many changes share one write to the cluster, which may use etcd's disks.
+	storePause = 25 * time.Millisecond
 	// readyLag is the lag below which a move is ready.
 	readyLag = time.Second
 	// levelTime is how long a new cluster may take to raise its feature level.
@@ -398,5 +400,10 @@ func (m *move) compare(ctx context.Context) error {
 func (m *move) follow(ctx context.Context) error {
 	m.copies, m.wasReady = 0, true
 	m.dialog.Ready(m.shown)
-	return m.receive(ctx, m.store, func() bool { return false }, m.dialog.CutOver())
+	storeAndRest := func(ctx context.Context, events []mvcc.KeyValue) error {
+		err := m.store(ctx, events)
+		wait.For(ctx, storePause)
+		return err
+	}
+	return m.receive(ctx, storeAndRest, func() bool { return false }, m.dialog.CutOver())
 }
