@@ -11,16 +11,19 @@ import (
 
 // administration has the commands with which servers, their operators and this program talk to a
 // server. No application misses them.
-var administration = strings.Fields(`acl asking bgrewriteaof bgsave cluster commandlog config debug
-	failover lastsave latency lolwut memory module pfdebug pfselftest psync raftcask replconf replicaof
-	restore-asking save sentinel shutdown slaveof slowlog sync`)
+var administration = strings.Fields(`acl asking bgrewriteaof bgsave client|capa cluster commandlog
+	config debug failover lastsave latency lolwut memory module pfdebug pfselftest psync raftcask replconf
+	replicaof restore-asking save sentinel shutdown slaveof slowlog sync`)
 
 // calledCommands returns the names in an answer to INFO commandstats, such as "object|freq".
 func calledCommands(stats state) (names []string) {
 	for field, line := range stats {
 		name, isCommand := strings.CutPrefix(field, "cmdstat_")
 		container, _, _ := strings.Cut(name, "|")
-		if isCommand && parseFields(line).number("calls") > 0 && !slices.Contains(administration, container) {
+		if slices.Contains(administration, container) || slices.Contains(administration, name) {
+			continue
+		}
+		if isCommand && parseFields(line).number("calls") > 0 {
 			names = append(names, strings.ToLower(name))
 		}
 	}

@@ -113,12 +113,7 @@ func (s *session) awaitReplicas(ctx context.Context) error {
 	if !s.exports() || s.redis.sentinels == nil {
 		return nil
 	}
-	var replicas int64
-	for _, following := range s.redis.last.replicas() {
-		if following {
-			replicas++
-		}
-	}
+	replicas := int64(len(s.redis.last.followers()))
 	// WAIT covers all that precedes the last write of its own connection.
 	write := command{"PEXPIRE", markName, markLife.Milliseconds()}
 	answers, err := s.home.to(ctx, write, command{"WAIT", replicas, verdictTimeout.Milliseconds()})

@@ -106,7 +106,12 @@ func (k *key) expired() bool { return !k.expires.IsZero() && time.Now().After(k.
 // copyPages copies a key with the ordinary commands of its type.
 func (p *pair) copyPages(ctx context.Context, k *key) error {
 	d := &draft{to: p.together, name: k.stored + draftInfix + rand.Text()}
-	return repeated(ctx, func() error { return p.copyThrough(ctx, k, d) })
+	try := func() error { return p.copyThrough(ctx, k, d) }
+	err := repeated(ctx, try)
+	if isProblem(err) && p.fieldsMayExpire(k) { // the draft ends if all fields in it expire early
+		err = repeated(ctx, try)
+	}
+	return err
 }
 
 // copyThrough makes one try. It first deletes what an earlier one has left in the draft.

@@ -101,7 +101,7 @@ func (in *installation) findSentinels(ctx context.Context, s *source, g *sentine
 	switch named := len(g.known()) > 0; {
 	case named && g.name == "":
 		if err := g.findName(ctx, s, now); err != nil {
-			return errors.New(err.Error()) // no problem: the work must not go on without them
+			return errors.New(err.Error()) // not a problem, after which the work would go on
 		}
 	case named:
 	case in.flags.noSentinels:
@@ -120,17 +120,20 @@ func (in *installation) findSentinels(ctx context.Context, s *source, g *sentine
 }
 
 // findReadable is findMaster for work that does not follow, and that may therefore read a replica.
-// It returns the master, if Sentinels can confirm it afterwards.
+// It returns the master, if that is to be confirmed afterwards.
 func (in *installation) findReadable(ctx context.Context, s *source) (master *source, _ error) {
 	now, err := in.examine(ctx, s)
 	if isProblem(err) {
 		s.doubts = append(s.doubts, err)
 		return nil, nil
 	}
-	if err != nil || in.sentinels == nil {
+	switch {
+	case err != nil, in.sentinels == nil && now.isReplica():
 		return nil, err
-	}
-	if !now.isReplica() || now.isSentinel() {
+	case in.sentinels == nil:
+		in.note(s.options.Addr, now)
+		return s, nil
+	case !now.isReplica():
 		return s, in.followSentinels(ctx, s)
 	}
 	master = &source{options: s.options, sentinelPassword: s.sentinelPassword}
@@ -236,7 +239,7 @@ func (in *installation) note(addr string, now state) {
 		return
 	}
 	in.addr, in.last, in.peers[addr] = addr, now, peer{seen: time.Now(), master: true}
-	for replica := range now.replicas() {
+	for _, replica := range now.followers() {
 		in.peers[replica] = peer{seen: time.Now()}
 	}
 }
@@ -280,9 +283,9 @@ func (in *installation) checkPeers(ctx context.Context, s *source) error {
 	if err != nil {
 		return err
 	}
-	following := master.replicas()
+	following := master.followers()
 	for _, addr := range slices.Sorted(maps.Keys(in.peers)) {
-		if addr == in.addr || following[addr] {
+		if addr == in.addr || slices.Contains(following, addr) {
 			continue
 		}
 		switch now, err := probe(ctx, hasty(s.optionsFor(addr))); {
@@ -320,17 +323,19 @@ func watchSentinels(ctx context.Context, g *sentinels, s *source, master state, 
 	return nil
 }
 
-// replicas returns the addresses of a master's replicas, and whether each one follows it now.
-func (s state) replicas() map[string]bool {
+// followers returns the addresses of the replicas that keep up with a master.
+func (s state) followers() (addrs []string) {
 	const maxLagSeconds = 2 // a replica answers each second
-	all := map[string]bool{}
 	for name, line := range s {
 		replica := parseFields(line)
-		if strings.HasPrefix(name, "slave") && replica.number("port") > 0 { // a tool that reads the data has no port
-			all[net.JoinHostPort(replica["ip"], replica["port"])] = replica["state"] == "online" && replica.number("lag") <= maxLagSeconds
+		if !strings.HasPrefix(name, "slave") || replica.number("port") == 0 { // a tool that reads the data has no port
+			continue
+		}
+		if replica["state"] == "online" && replica.number("lag") <= maxLagSeconds {
+			addrs = append(addrs, net.JoinHostPort(replica["ip"], replica["port"]))
 		}
 	}
-	return all
+	return addrs
 }
 
 // sharesHistory reports whether a server is the one that last describes, or was its replica.

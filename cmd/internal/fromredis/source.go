@@ -70,7 +70,7 @@ type source struct {
 	doubts  []error // why the nodes may not have all keys, or old ones
 
 	sentinelPassword string
-	// confirm returns an error if Sentinels have replaced the master since connect.
+	// confirm returns an error if the master has been replaced since connect.
 	confirm func(context.Context) error
 }
 
