@@ -1,7 +1,7 @@
 package frometcd
 
-// A move copies the keys of a recent revision of etcd, replays the events from there on, compares all
-// keys, and follows until the cut-over. The import stays open meanwhile, so the cluster refuses
+// A move copies the keys of a recent revision of etcd, replays the events from there on, compares
+// all keys, and follows until the cut-over. The import stays open meanwhile, so the cluster refuses
 // etcd's clients and ends no lease.
 //
 // There is one way to recover, whatever has failed: connect again, ask the cluster how far the

@@ -178,8 +178,10 @@ func (s *running) dial(ctx context.Context) (failure error) {
 		if err == nil {
 			return nil
 		}
-		if failure == nil || slices.Contains(s.addrs, addr) {
+		failure = cmp.Or(failure, err)
+		if refusal, ok := errors.AsType[*sourceError](err); ok && refusal.refusesUser() {
 			failure = err
+			break // all members have the same users
 		}
 	}
 	s.close()

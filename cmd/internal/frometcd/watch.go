@@ -17,8 +17,8 @@ import (
 // behind slows etcd down; see recentRevisions.
 const maxGatheredBytes = 128 << 20
 
-// watch passes on all events of etcd from a revision on. One goroutine receives them, and one gathers
-// them while the move is busy. With maxGatheredBytes, etcd has to wait.
+// watch passes on all events of etcd from a revision on. One goroutine receives them, and one
+// gathers them while the move is busy. With maxGatheredBytes, etcd has to wait.
 type watch struct {
 	stream  pb.Watch_WatchClient
 	changes chan changes

@@ -305,11 +305,8 @@ func (in *installation) checkPeers(ctx context.Context, s *source) error {
 func watchSentinels(ctx context.Context, g *sentinels, s *source, master state, warn func(error)) error {
 	for warned := false; wait.For(ctx, checkPause); {
 		v, err := g.ask(ctx, s)
-		if err != nil && ctx.Err() != nil {
-			return nil
-		}
-		silent := err != nil
-		if !silent {
+		silent := err != nil && ctx.Err() == nil
+		if err == nil {
 			err = v.check(s.options.Addr, master)
 		}
 		if _, deposed := errors.AsType[failoverError](err); deposed {

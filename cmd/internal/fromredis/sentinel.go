@@ -236,7 +236,7 @@ func (g *sentinels) askOne(ctx context.Context, s *source, addr string) (opinion
 	if err != nil {
 		return opinion{}, err
 	}
-	if err := cmp.Or(answers[3].Err, answers[1].Err); err != nil {
+	if err := errors.Join(answers[1].Err, answers[3].Err); err != nil {
 		return opinion{}, failureAt(addr, err)
 	}
 	id := cmp.Or(text(answers[0].Value), addr) // Redis 6.0 lacks MYID
