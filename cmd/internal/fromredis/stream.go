@@ -79,11 +79,8 @@ func (g *group) readMembers(ctx context.Context, s server, stream string) error 
 	return nil
 }
 
-// releasedOwner stands in as the consumer of the entries that XNACK has given back. They have no
-// owner in Redis 8.8, and any consumer may claim them at once.
-const releasedOwner = "raftcask:released"
-
-// releasedAt is when such an entry counts as delivered: so long ago that every claim takes it.
+// releasedAt is when an entry that XNACK has given back counts as delivered: so long ago that every
+// claim takes it. In Redis, such an entry has no owner.
 var releasedAt = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 // addPending takes one entry of the answer to XPENDING.
@@ -91,9 +88,9 @@ func (g *group) addPending(entry any) {
 	idle := number(at(entry, 2))
 	p := pending{id: text(at(entry, 0)), owner: text(at(entry, 1)), delivered: time.UnixMilli(time.Now().UnixMilli() - idle), deliveries: number(at(entry, 3))}
 	if p.owner == "" && !slices.Contains(g.consumers, "") {
-		p.owner, p.delivered = releasedOwner, releasedAt
-		if i, found := slices.BinarySearch(g.consumers, releasedOwner); !found {
-			g.consumers = slices.Insert(g.consumers, i, releasedOwner)
+		p.owner, p.delivered = ownerOfReleased, releasedAt
+		if i, found := slices.BinarySearch(g.consumers, ownerOfReleased); !found {
+			g.consumers = slices.Insert(g.consumers, i, ownerOfReleased)
 		}
 	}
 	g.pending = append(g.pending, p)
