@@ -183,6 +183,11 @@ func TestMoveSaysWhatWillNotWorkAndLeavesExcludedKeysOut(t *testing.T) {
 	wantExit(t, to, 0, ": 1 key,", "verify", source.url(), "--exact", "--exclude", "cache:*")
 	wantExit(t, to, 2, "--exclude is for", "import", harness.TempDir(t), "--exclude", "cache:*")
 
+	source.await(t, "SAVE", "OK")
+	file := fmt.Sprint(source.Do("CONFIG", "GET", "dir").([]any)[1], "/dump.rdb")
+	wantExit(t, to, 0, "imported 1 key,", "import", file, "--exclude", "cache:*")
+	wantExit(t, to, 0, ": 1 key,", "verify", file, "--exact", "--exclude", "cache:*")
+
 	hosted := startSource(t)
 	mustAll(t, hosted.Redis, "ACL SETUSER default -client|tracking")
 	harness.StartMove(t, "export", "redis://"+hosted.addr, "--addr", to.Resp).End(1, "does not report its changes")

@@ -35,6 +35,8 @@ import (
 // memory together have at most twice this size.
 const maxValueBytes = 64 << 20
 
+var errExclude = cli.Usagef("--exclude is for the keys of Redis or etcd")
+
 // options are the flags that import and verify share.
 type options struct {
 	cli.Connection
@@ -76,8 +78,8 @@ func (o *options) register(cmd *cobra.Command) {
 			if err := refuseAddress(cmd.Name(), args[0], "redis://, rediss://, etcd:// or etcds://"); err != nil {
 				return err
 			}
-			if o.exclude.Any() {
-				return cli.Usagef("%s: --exclude is for the keys of Redis or etcd", cmd.Name())
+			if o.exclude.Any() && !isDump(args[0]) { // openSource looks at a file
+				return errExclude
 			}
 		}
 		err := connect(cmd, args)

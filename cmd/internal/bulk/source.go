@@ -42,6 +42,10 @@ func (o *options) openSource(cmd *cobra.Command, source string) (_ *sourceFile, 
 		s.close()
 		return nil, err
 	}
+	if s.rdb == nil && o.exclude.Any() {
+		s.close()
+		return nil, errExclude
+	}
 	if s.rdb != nil {
 		cli.Say(cmd.ErrOrStderr(), "%s is read as an RDB file", sourceName(source))
 	}

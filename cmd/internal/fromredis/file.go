@@ -235,7 +235,7 @@ func (j *fileJob) openPairs() (pairs map[int]*pair, closeAll func(), err error) 
 func (j *fileJob) admit(p *pair, value *rdb.Key) (_ fileKey, wanted bool) {
 	k := &key{name: value.Name, stored: j.target.Prefix + value.Name, kind: kindOfType[value.Type], expires: j.local(value.ExpireAt)}
 	switch {
-	case p == nil:
+	case p == nil, j.target.Exclude.Match(value.Name):
 	case j.goneWithin(value, 0):
 		j.gone.Add(1)
 	case value.Unsupported != "":

@@ -8,6 +8,7 @@ import (
 	"hash/maphash"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -357,7 +358,9 @@ func (v *fileVerifier) findExtraIn(ctx context.Context, number int, known *nameS
 	}
 	defer func() { _ = closeTarget() }() // everything was answered
 	return p.to.scan(ctx, literal.Replace(v.target.Prefix)+"*", func(stored []string) error {
-		unknown := slices.DeleteFunc(stored, func(name string) bool { return !known.lacks(place{number, name}) })
+		unknown := slices.DeleteFunc(stored, func(name string) bool {
+			return !known.lacks(place{number, name}) || v.target.Exclude.Match(strings.TrimPrefix(name, v.target.Prefix))
+		})
 		extra, err := p.lingering(ctx, unknown)
 		for _, name := range extra {
 			v.counts.extra.Add(1)
