@@ -176,11 +176,16 @@ func oneKeyBy(access func(args [][]byte) Access) []keyRange {
 }
 
 // counted is a list of keys that follows its length, which is args[at], as in EVAL.
-func counted(at int, a Access) []keyRange {
-	return []keyRange{{step: 1, access: a, locate: func(args [][]byte) (first, last int) {
+func counted(at int, a Access) []keyRange { return countedBy(at, 1, a) }
+
+// countedPairs is counted for keys that are each followed by a value.
+func countedPairs(at int, a Access) []keyRange { return countedBy(at, 2, a) }
+
+func countedBy(at, step int, a Access) []keyRange {
+	return []keyRange{{step: step, access: a, locate: func(args [][]byte) (first, last int) {
 		if at < len(args) {
-			if n, ok := ParseInt(args[at]); ok && n > 0 && n < int64(len(args)-at) {
-				return at + 1, at + int(n)
+			if n, ok := ParseInt(args[at]); ok && n > 0 && n <= int64((len(args)-at-1)/step) {
+				return at + 1, at + int(n)*step
 			}
 		}
 		return 1, 0

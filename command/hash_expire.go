@@ -56,28 +56,16 @@ const maxFieldTime = 1<<46 - 1
 // arguments.
 func expireFieldsIn(unit int64, fromNow bool) func(Tx, [][]byte) Reply {
 	return func(tx Tx, args [][]byte) Reply {
-		h, base := openHash(tx, args[1]), int64(0)
-		if fromNow {
-			base = tx.Latest()
-		}
-		when := integer(args[2])
-		switch {
-		case when < 0:
-			return Err("ERR invalid expire time, must be >= 0")
-		case when > maxFieldTime/unit || when*unit > maxFieldTime-base:
-			return badExpire(args[0])
-		}
-		if when = when*unit + base; !fromNow {
-			when = min(fromUnix(tx, when), members.MaxTime)
-		}
+		h := openHash(tx, args[1])
+		when := parseFieldTime(tx, args[0], args[2], unit, fromNow)
 		flags, rest := expireFlags{}, args[3:]
 		if hasWord(rest[:1], "NX", "XX", "GT", "LT") {
 			flags, rest = parseExpireFlags(args[:4]), rest[1:]
 		}
 		names := parseFields(rest, "Parameter `numFields` should be greater than 0")
-		if when <= max(base, h.Now()) {
+		if h.hasPassed(when) {
 			return h.change(names, "hdel", func(name []byte) int64 {
-				if !flags.allow(h.Time(name), when) {
+				if !flags.allow(h.Time(name), when.at) {
 					return fieldKept
 				}
 				h.Remove(name)
@@ -85,14 +73,42 @@ func expireFieldsIn(unit int64, fromNow bool) func(Tx, [][]byte) Reply {
 			})
 		}
 		return h.change(names, "hexpire", func(name []byte) int64 {
-			if flags != (expireFlags{}) && !flags.allow(h.Time(name), when) {
+			if flags != (expireFlags{}) && !flags.allow(h.Time(name), when.at) {
 				return fieldKept
 			}
-			h.SetTime(name, when)
+			h.SetTime(name, when.at)
 			return fieldChanged
 		})
 	}
 }
+
+// fieldTime is the time at which a command lets fields expire.
+type fieldTime struct {
+	at   int64
+	base int64 // from which it was counted; 0 for a Unix time
+}
+
+// parseFieldTime reads a number of units, which count from now or are a Unix time.
+func parseFieldTime(tx Tx, command, arg []byte, unit int64, fromNow bool) (t fieldTime) {
+	if fromNow {
+		t.base = tx.Latest()
+	}
+	n := integer(arg)
+	switch {
+	case n < 0:
+		panic(Err("ERR invalid expire time, must be >= 0"))
+	case n > maxFieldTime/unit || n*unit > maxFieldTime-t.base:
+		panic(badExpire(command))
+	}
+	t.at = n*unit + t.base
+	if !fromNow {
+		t.at = min(fromUnix(tx, t.at), members.MaxTime)
+	}
+	return t
+}
+
+// hasPassed reports whether a field that gets this time must be deleted instead.
+func (h *hash) hasPassed(t fieldTime) bool { return t.at <= max(t.base, h.Now()) }
 
 const badFieldCount = "Number of fields must be a positive integer"
 

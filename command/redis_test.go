@@ -70,7 +70,7 @@ func TestRowsAgreeWithRedis(t *testing.T) {
 		for _, s := range append([]*Spec{top}, top.Subs...) {
 			want := redis[s.Name]
 			if want == nil {
-				if s.Class.Data() && s.Difference == "" && !slices.Contains(hashExpireRows, s) { // Redis 7.4 has those
+				if s.Class.Data() && s.Difference == "" && s.Since < "7.4" {
 					t.Errorf("%s: Redis 7.0 lacks it, and the row does not say how it differs", s.Name)
 				}
 				continue

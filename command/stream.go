@@ -12,7 +12,7 @@ import (
 
 const trimsRoughly = differs("With ~, it removes entries in steps of 100, or fewer if they are long; the steps may end elsewhere than those of Redis.")
 
-var streamRows = slices.Concat(streamReadRows, streamGroupRows, streamInfoRows, []*Spec{
+var streamRows = slices.Concat(streamReadRows, streamGroupRows, streamInfoRows, streamDeleteRows, []*Spec{
 	row("xadd", -5, Write, growFast, oneKey(updates|creates), "stream", "5.0.0", "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Append an entry to a stream.", runXAdd, level(1), trimsRoughly),
 	row("xtrim", -4, Write, write, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key MAXLEN|MINID [=|~] threshold [LIMIT count]", "Remove the oldest entries of a stream.", runXTrim, level(1), trimsRoughly),
 	row("xdel", -3, Write, writeFast, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key id [id ...]", "Remove entries from a stream.", runXDel, level(1)),

@@ -213,6 +213,7 @@ func (m *meter) Delete(key []byte) error {
 // TestLongStreamCostsLittleAndDrainsOnAFullDisk uses a stream of about 5,000 nodes.
 func TestLongStreamCostsLittleAndDrainsOnAFullDisk(t *testing.T) {
 	s := newLevelOne(t)
+	_ = s.mem.Put(keyspace.Level, []byte("5"), 0) // it fails only for a long value
 	for i := 1; i <= 20_000; i++ {
 		s.do("XADD", "s", i, "f", strings.Repeat("v", 100))
 	}
@@ -231,6 +232,8 @@ func TestLongStreamCostsLittleAndDrainsOnAFullDisk(t *testing.T) {
 		XAUTOCLAIM s g new 0 8000 COUNT 2
 		XACK s g 7000
 		XDEL s 12000
+		XACKDEL s g DELREF IDS 1 7001
+		XDELEX s ACKED IDS 1 7002
 		XGROUP DELCONSUMER s g old
 		XGROUP DESTROY s h
 		XTRIM s MAXLEN 10`) {

@@ -31,6 +31,7 @@ var stringRows = []*Spec{
 	row("setrange", 4, Write, grow, oneKeyBy(setRangeAccess), "string", "2.2.0", "key offset value", "Overwrite a part of a value.", runSetRange, reach{setRangeReach, errTooLong}, differs("Each change writes the whole value to the log.")),
 	row("mget", -2, Read, readFast, allKeys(reads), "string", "1.0.0", "key [key ...]", "Read the values of several keys.", runMGet, ReturnsValues, differs("The values may have 64 MiB together.")),
 	row("mset", -3, Write, grow, pairs(overwrites), "string", "1.0.1", "key value [key value ...]", "Write several keys at once.", runMSet),
+	row("msetex", -4, Write, grow, countedPairs(1, overwrites), "string", "8.4.0", "numkeys key value [key value ...] [NX|XX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Write several keys at once, with one expiry.", runMSetEx, level(5)),
 	row("msetnx", -3, Write, grow, pairs(inserts), "string", "1.0.1", "key value [key value ...]", "Write several keys at once if none of them exists.", runMSetNX),
 }
 
@@ -290,6 +291,40 @@ func runMSetNX(tx Tx, args [][]byte) Reply {
 		}
 	}
 	return putAll(tx, args, Int(1))
+}
+
+// runMSetEx writes all keys or none. NX and XX must hold for each of them.
+func runMSetEx(tx Tx, args [][]byte) Reply {
+	n, ok := ParseInt(args[1])
+	if !ok || n < 1 || n > math.MaxInt32 {
+		return Err("ERR invalid numkeys value or out of range")
+	}
+	if 2*n > int64(len(args)-2) {
+		return errSyntax
+	}
+	given, o := args[2:2+2*n], parseSetOptions(args[2+2*n:])
+	if o.get || o.lease != nil || o.condition >= ifEqual {
+		return errSyntax
+	}
+	expireAt := o.expiry.deadline(tx, args[0])
+	for pair := range slices.Chunk(given, 2) {
+		if !o.look(tx, pair[0]).holds {
+			return Int(0)
+		}
+	}
+	for pair := range slices.Chunk(given, 2) {
+		key, value := pair[0], pair[1]
+		old, found := tx.Lookup(key)
+		switch {
+		case o.expiry.kind == expiryKeep:
+			putString(tx, "set", key, value, old.ExpireAt, OK())
+		case expireAt != 0 && expireAt <= tx.Now():
+			deleteFound(tx, key, found, OK())
+		default:
+			setString(tx, key, value, expireAt, OK())
+		}
+	}
+	return Int(1)
 }
 
 func putAll(tx Tx, args [][]byte, reply Reply) Reply {

@@ -27,6 +27,26 @@ const (
 	expiryPXAT                      // at a Unix time in milliseconds
 )
 
+// timeOption returns the kind that EX, PX, EXAT or PXAT names, and expiryNone for any other word.
+func timeOption(word []byte) expiryKind {
+	for n, name := range []string{"EX", "PX", "EXAT", "PXAT"} {
+		if IsWord(word, name) {
+			return expiryEX + expiryKind(n)
+		}
+	}
+	return expiryNone
+}
+
+// unit returns the milliseconds for which the number after the option counts one.
+func (k expiryKind) unit() int64 {
+	if k == expiryEX || k == expiryEXAT {
+		return inSeconds
+	}
+	return inMillis
+}
+
+func (k expiryKind) fromNow() bool { return k == expiryEX || k == expiryPX }
+
 type expiry struct {
 	kind expiryKind
 	arg  []byte // the number after EX, PX, EXAT, PXAT
@@ -37,11 +57,8 @@ func (e expiry) deadline(tx Tx, name []byte) int64 {
 	if e.kind < expiryEX {
 		return 0
 	}
-	n, unit, base := integer(e.arg), int64(inMillis), tx.Latest()
-	if e.kind == expiryEX || e.kind == expiryEXAT {
-		unit = inSeconds
-	}
-	if e.kind == expiryEXAT || e.kind == expiryPXAT {
+	n, unit, base := integer(e.arg), e.kind.unit(), tx.Latest()
+	if !e.kind.fromNow() {
 		base = 0
 	}
 	if n <= 0 || n > (math.MaxInt64-base)/unit {
@@ -116,14 +133,12 @@ func parseGetExOptions(args [][]byte) (e expiry) {
 // parseDeadline reads EX, PX, EXAT or PXAT at args[*i] and the number after it, and moves *i to
 // that number.
 func parseDeadline(args [][]byte, i *int, e *expiry) {
-	for n, word := range []string{"EX", "PX", "EXAT", "PXAT"} {
-		if IsWord(args[*i], word) && *i+1 < len(args) {
-			*i++
-			e.set(expiryEX+expiryKind(n), args[*i])
-			return
-		}
+	kind := timeOption(args[*i])
+	if kind == expiryNone || *i+1 == len(args) {
+		panic(errSyntax)
 	}
-	panic(errSyntax)
+	*i++
+	e.set(kind, args[*i])
 }
 
 // expireFlags are the options of EXPIRE and its variants.

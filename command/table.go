@@ -23,7 +23,7 @@ const (
 // table holds every command, sorted by name. Flags, arity and key positions are those of Redis 7.4.
 var table = sorted(slices.Concat(
 	stringRows, counterRows, lcsRows, bitmapRows, bitfieldRows, keyRows, expireRows, scanRows, rangeRows, changesRows,
-	listRows, hashRows, hashExpireRows, setRows, zsetRows, zrangeRows, algebraRows, sortRows, blockingRows,
+	listRows, hashRows, hashExpireRows, hashExRows, setRows, zsetRows, zrangeRows, algebraRows, sortRows, blockingRows,
 	leaseRows, streamRows, dumpRows, hyperLogLogRows, geoRows,
 	consulRows, etcdRows,
 	transactionRows, onceRows, scriptingRows, functionRows, connectionRows, nodeRows, pubsubRows,
