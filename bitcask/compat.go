@@ -129,10 +129,7 @@ func (s *Store) PutFrom(key []byte, r io.Reader, size int64, ttl time.Duration) 
 //
 // Deprecated: Use Get or GetInto. GetReader holds the whole value in memory too.
 func (s *Store) GetReader(key []byte) (*ValueReader, error) {
-	value, it, err := s.Read(key, disk.MaxValueBytes)
-	if err == nil {
-		err = it.liveString(s.Now())
-	}
+	value, it, err := s.readString(key)
 	if err != nil {
 		return nil, err
 	}

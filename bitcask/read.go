@@ -47,8 +47,12 @@ type liveData struct {
 // a small value allocates no memory. After an error it returns buf unchanged.
 func (s *Store) GetInto(key, buf []byte) ([]byte, error) {
 	l := s.readers.enter()
-	defer l.leave()
 	value, it, err := s.read(key, buf, math.MaxInt)
+	l.leave() // readString may wait for somebody who waits for the lanes
+	if it.Kind == keyspace.Pieces {
+		value, it, err = s.readString(key)
+		value = append(buf, value...)
+	}
 	if err == nil && (it.ExpireAt != 0 || it.Kind != keyspace.String) { // reading the clock takes up to a tenth of a get
 		err = it.liveString(s.Now())
 	}
@@ -63,7 +67,7 @@ func (it Item) liveString(now int64) error {
 	switch {
 	case it.Expired(now):
 		return ErrNotFound
-	case it.Kind != keyspace.String:
+	case !it.Kind.IsString():
 		return ErrCollection
 	}
 	return nil

@@ -23,12 +23,12 @@ import (
 // meanwhile. During the first step, a writer copies the part of the keydir that it changes, about a
 // thousandth. Files that a merge replaces stay until the scan ends.
 func (s *Store) Scan(prefix []byte, fn func(key, value []byte) error) error {
-	sc, err := s.beginScan()
+	sc, err := s.beginStringScan()
 	if err != nil {
 		return err
 	}
 	defer sc.end()
-	return sc.each(prefix, isString, func([]byte, keydir.Item) {}, func(r *disk.Record) error { return fn(r.Key, r.Value) })
+	return sc.eachString(prefix, fn)
 }
 
 func isString(kind keyspace.Kind) bool { return kind == keyspace.String }

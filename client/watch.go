@@ -36,7 +36,8 @@ const (
 type Event struct {
 	Kind EventKind
 	Key  string
-	// Value is the new value of a string. It is nil for other types, and with WithoutValues.
+	// Value is the new value of a string. It is nil for other types, and with WithoutValues. It is
+	// also nil for a bitmap of 64 KiB or more that has changed again; a later event has the value.
 	Value []byte
 	// Revision is as in GetRevision. Many writes share a revision, so only a Cursor can resume a
 	// watch. It is 0 if a later event with the same revision changes the key again.
@@ -123,7 +124,8 @@ func (c *Client) watch(ctx context.Context, keys, prefixes []string, opts []Watc
 
 // List returns all keys that begin with prefix, in order, as they were at one moment, however many
 // pages they take. A watch with After(cursor) gets all later changes. The entries must fit into
-// memory; Pages has no such limit. Of the options, WithoutValues and WithPrefixes apply.
+// memory; Pages has no such limit. Of the options, WithoutValues and WithPrefixes apply. A bitmap of
+// 64 KiB or more that changes meanwhile may be newer than that moment, as its revision shows.
 func (c *Client) List(ctx context.Context, prefix string, opts ...WatchOption) (entries []Entry, cursor Cursor, err error) {
 	w := &watch{client: c, prefixes: []string{prefix}}
 	defer w.leave()
@@ -162,7 +164,7 @@ const maxListings = 3
 // list returns the watched keys at one moment, and sets the cursor to that moment.
 func (w *watch) list(ctx context.Context) (entries []Entry, err error) {
 	for range maxListings {
-		l := listing{watch: w, entries: map[string]Entry{}}
+		l := listing{watch: w, entries: map[string]Entry{}, valueless: map[string]bool{}}
 		if err = l.fill(ctx); err == nil {
 			for _, key := range slices.Sorted(maps.Keys(l.entries)) {
 				entries = append(entries, l.entries[key])
@@ -182,6 +184,8 @@ type listing struct {
 	*watch
 	entries map[string]Entry
 	latest  int64 // the revision of the last page; 0 before the first
+
+	valueless map[string]bool // keys that have had an event without a value
 }
 
 func (l *listing) fill(ctx context.Context) error {
@@ -205,7 +209,31 @@ func (l *listing) fill(ctx context.Context) error {
 			l.add(page)
 		}
 	}
-	return l.catchUp(ctx)
+	if err := l.catchUp(ctx); err != nil {
+		return err
+	}
+	return l.readValueless(ctx)
+}
+
+// readValueless reads the keys whose last event had no value, because long bitmaps may be among them.
+func (l *listing) readValueless(ctx context.Context) error {
+	for _, key := range slices.Sorted(maps.Keys(l.valueless)) {
+		e, exists := l.entries[key]
+		if !exists || e.Value != nil {
+			continue
+		}
+		value, revision, err := l.client.GetRevision(ctx, key)
+		rejected, isRejected := errors.AsType[*ServerError](err)
+		switch {
+		case err == nil:
+			l.entries[key] = Entry{key, value, revision}
+		case errors.Is(err, ErrNotFound):
+			delete(l.entries, key)
+		case !isRejected || !slices.Contains([]string{"WRONGTYPE", "NOPERM"}, rejected.Code()):
+			return err
+		}
+	}
+	return nil
 }
 
 // readKey reads one string. The page names an earlier moment, which l.add takes for its first one,
@@ -262,6 +290,9 @@ func (l *listing) catchUp(ctx context.Context) error {
 			switch e.Kind {
 			case EventSet:
 				l.entries[e.Key] = Entry{e.Key, e.Value, e.Revision}
+				if e.Value == nil && !l.noValues {
+					l.valueless[e.Key] = true
+				}
 			case EventFlush:
 				clear(l.entries)
 			default:

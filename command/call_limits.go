@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 const (
@@ -82,8 +83,35 @@ func refuse(format string, a ...any) *Reply {
 	return new(Err("ERR not applied: " + fmt.Sprintf(format, a...)))
 }
 
-// EffectBytes estimates how much a write adds to the log. The function present returns the current
-// length of the value under a stored key.
+// EffectBytesOn estimates how much a write adds to the log. The function view returns the data as it
+// is now.
+func (c *Call) EffectBytesOn(view func() Tx) int {
+	if c.Spec.Is(cutsStrings) && c.logsOnlyPieces(view()) {
+		const opArgs = 4 // BITFIELD's operations have up to this many arguments, and so has SETBIT
+		return max(len(c.Args)/opArgs, 1) * (tree.PieceBytes + leafBytes)
+	}
+	return c.EffectBytes(func(key []byte) int {
+		meta, _ := view().Lookup(key)
+		return meta.ValueLen
+	})
+}
+
+// logsOnlyPieces reports whether a call that writes bits meets a string in pieces, or makes one of a
+// short string.
+func (c *Call) logsOnlyPieces(tx Tx) bool {
+	meta, _ := tx.Lookup(keyspace.InDatabase(c.DB, c.Args[1]))
+	if meta.Kind == keyspace.Pieces {
+		return true
+	}
+	if meta.ValueLen >= cutAtBytes || c.Spec.reach.of(c.Args) < cutAtBytes {
+		return false
+	}
+	level, _, _, _ := tx.Get(keyspace.Level) // after an error, the estimate is only too high
+	return keyspace.ParseLevel(level) >= piecesLevel
+}
+
+// EffectBytes is EffectBytesOn for a store without strings in pieces. The function present returns
+// the current length of the value under a stored key.
 func (c *Call) EffectBytes(present func(key []byte) int) int {
 	n := 0
 	for _, arg := range c.Args {

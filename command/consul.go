@@ -139,17 +139,28 @@ func readConsulKey(tx Tx, key []byte, withValue bool) consulKey {
 		}
 		k.attributes = attributesOf(tx, key)
 		if withValue {
-			var err error
-			k.value, k.meta, _, err = tx.Get(key)
-			must(err)
+			k.value, k.meta, _ = fetchAny(tx, key)
 		} else {
 			k.meta, _ = tx.Lookup(key)
+		}
+		if withValue && k.meta.Kind == keyspace.Pieces {
+			return readConsulPieces(tx, key)
 		}
 		if k.meta.Version == before {
 			return k
 		}
 	}
 	panic(*refuse("the key changes faster than it can be read"))
+}
+
+// readConsulPieces is readConsulKey for a key that has held a string in pieces.
+func readConsulPieces(tx Tx, key []byte) consulKey {
+	holdMoment(tx)
+	k := readConsulKey(tx, key, false)
+	if k.meta.Kind.IsString() {
+		k.value, _, _ = fetch(tx, key)
+	}
+	return k
 }
 
 // consulRoom counts the keys of a reply.
@@ -221,7 +232,7 @@ func (op *consulOp) examine(k consulKey) (keys []consulKey, failure *ConsulFailu
 		return nil, conditionFailed("failed index check for key %s: it does not have the index %d", op.name(), op.index)
 	case op.verb == "check-session" && !strings.EqualFold(k.session(), string(op.session)): // no session: nobody holds it
 		return nil, conditionFailed("failed session check for key %s: it is not held by that session", op.name())
-	case k.meta.Kind.Collection() && strings.HasPrefix(op.verb, "get"):
+	case !k.meta.Kind.IsString() && strings.HasPrefix(op.verb, "get"):
 		return nil, conditionFailed("key %s holds a %s, which only the Redis port can read", op.name(), k.meta.Kind)
 	}
 	return []consulKey{k}, nil
@@ -271,9 +282,30 @@ func (s keySpan) has(key []byte) bool {
 	return bytes.HasPrefix(key, s.from) && (s.prefix || len(key) == len(s.from))
 }
 
-// walkConsulKeys returns the keys that the operations name, in order. One walk jumps over them and
-// over their attributes, so all are of one moment.
+// walkConsulKeys returns the keys that the operations name, in order and of one moment.
 func walkConsulKeys(tx Tx, ops []consulOp) (revision uint64, keys []consulKey) {
+	err := walkUntilWhole(func() (err error) {
+		revision, keys, err = walkConsulRecords(tx, ops)
+		return err
+	})
+	var room consulRoom
+	for i := 0; i < len(keys) && err == nil; i++ {
+		k := &keys[i]
+		k.value, err = stringValue(tx, k.value, k.meta.Kind)
+		fits := room.take(len(k.key) + len(k.value))
+		if !fits {
+			panic(errConsulRoom())
+		}
+	}
+	if err != nil {
+		panic(walkFailed(tx, err))
+	}
+	return revision, keys
+}
+
+// walkConsulRecords is one walk that jumps over the keys and over their attributes. The values that
+// it returns are records.
+func walkConsulRecords(tx Tx, ops []consulOp) (revision uint64, keys []consulKey, err error) {
 	var spans []keySpan
 	for _, op := range ops {
 		spans = append(spans, keySpan{op.key, op.access.Prefix()}, keySpan{keyspace.AttributesOf(op.key), op.access.Prefix()})
@@ -304,7 +336,7 @@ func walkConsulKeys(tx Tx, ops []consulOp) (revision uint64, keys []consulKey) {
 		return Step{Take: fits, Stop: !fits}
 	})
 	if err != nil {
-		panic(walkFailed(tx, err))
+		return 0, nil, err
 	}
 	if !fits {
 		panic(errConsulRoom())
@@ -321,7 +353,7 @@ func walkConsulKeys(tx Tx, ops []consulOp) (revision uint64, keys []consulKey) {
 	for i := range keys {
 		keys[i].attributes = attributed[string(keys[i].key)]
 	}
-	return revision, keys
+	return revision, keys, nil
 }
 
 // runConsulWrite applies all operations or none.

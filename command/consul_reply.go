@@ -26,7 +26,7 @@ func (k *consulKey) reply(withValue bool) Reply {
 	kind, value := "none", Nil()
 	if k.exists() {
 		kind = k.meta.Kind.String()
-		if withValue && !k.meta.Kind.Collection() {
+		if withValue && k.meta.Kind.IsString() {
 			value = Bulk(notNil(k.value))
 		}
 	}

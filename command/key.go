@@ -242,6 +242,8 @@ const maxEmbedded = 44
 
 // encodings has what Redis calls a small and a large collection of each type.
 var encodings = map[keyspace.Kind]string{
+	keyspace.Pieces: "raw",
+
 	keyspace.List: "listpack", keyspace.List | keyspace.HasNodes: "quicklist",
 	keyspace.Hash: "listpack", keyspace.Hash | keyspace.HasNodes: "hashtable",
 	keyspace.Set: "listpack", keyspace.Set | keyspace.HasNodes: "hashtable",

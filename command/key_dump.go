@@ -22,11 +22,12 @@ var errBadPayload = Err("ERR Bad data format")
 
 func runDump(tx Tx, args [][]byte) Reply {
 	holdMoment(tx)
-	value, meta, found := fetchAny(tx, args[1])
+	meta, found := tx.Lookup(args[1])
 	switch kind := meta.Kind.Type(); {
 	case !found:
 		return Nil()
 	case kind == keyspace.String:
+		value, _, _ := fetch(tx, args[1])
 		return Bulk(rdb.Dump(value))
 	case kind == keyspace.Stream:
 		return Bulk(dumpStream(openStream(tx, args[1])))

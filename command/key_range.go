@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 var rangeRows = []*Spec{
@@ -24,7 +25,8 @@ type Walker interface {
 	// Walk passes live keys to visit, in order and at one moment: those that begin with prefix and
 	// are not below from. from must not be below prefix. Walk returns the revision of that moment,
 	// and the values of the keys that visit has taken. Writers wait meanwhile, so visit must be
-	// quick and must end the walk soon. It must not call the Tx, or keep the key.
+	// quick and must end the walk soon. It must not call the Tx, or keep the key. Values are
+	// records, as with Tx.Get; the Tx then shows the pieces of the strings among them.
 	Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error)
 }
 
@@ -100,6 +102,8 @@ type pageEntry struct {
 	key      []byte
 	revision uint64 // 0 for a folder
 	hasValue bool
+	kind     keyspace.Kind
+	value    []byte // nil until readValues
 }
 
 // runRange returns the page's revision, whether more keys follow, and key, value and revision of
@@ -108,22 +112,28 @@ type pageEntry struct {
 // A collection has no value either.
 func runRange(tx Tx, args [][]byte) Reply {
 	p, exhausted := parseRange(args)
-	revision, values, err := walkVisible(tx, p.prefix, p.from, func(key []byte, m Meta) Step {
-		if exhausted {
-			return Step{Stop: true}
-		}
-		return p.add(key, m)
+	var revision uint64
+	var records [][]byte
+	err := walkUntilWhole(func() (err error) {
+		p.entries, p.bytes, p.more = nil, 0, false
+		revision, records, err = walkVisible(tx, p.prefix, p.from, func(key []byte, m Meta) Step {
+			if exhausted {
+				return Step{Stop: true}
+			}
+			return p.add(key, m)
+		})
+		return err
 	})
+	if err == nil {
+		err = p.readValues(tx, records)
+	}
 	if err != nil {
 		return walkFailed(tx, err)
 	}
 	entries, fields := make([]Reply, len(p.entries)), make([]Reply, 3*len(p.entries))
 	for i, e := range p.entries {
 		entry := fields[3*i:][:3:3]
-		entry[0], entry[1], entry[2] = Bulk(e.key), Nil(), Int(int64(e.revision))
-		if e.hasValue {
-			entry[1], values = Bulk(values[0]), values[1:]
-		}
+		entry[0], entry[1], entry[2] = Bulk(e.key), bulkOrNil(e.value, e.hasValue), Int(int64(e.revision))
 		entries[i] = Array(entry...)
 	}
 	more := Int(0)
@@ -183,12 +193,12 @@ func (p *page) folderOf(key []byte) []byte {
 }
 
 func (p *page) add(key []byte, m Meta) (step Step) {
-	e, size := pageEntry{key: key, revision: m.Version}, len(key)
+	e, size := pageEntry{key: key, revision: m.Version, kind: m.Kind}, len(key)
 	if folder := p.folderOf(key); folder != nil {
 		e, size = pageEntry{key: folder}, len(folder)
 		step.Seek = above(folder)
 		step.Stop = step.Seek == nil
-	} else if p.values && m.Kind == keyspace.String {
+	} else if p.values && m.Kind.IsString() {
 		step.Take, e.hasValue, size = true, true, size+m.ValueLen
 	}
 	if p.more = len(p.entries) == p.count || len(p.entries) > 0 && p.bytes+size > maxPageBytes; p.more {
@@ -197,6 +207,34 @@ func (p *page) add(key []byte, m Meta) (step Step) {
 	e.key = bytes.Clone(e.key)
 	p.entries, p.bytes = append(p.entries, e), p.bytes+size
 	return step
+}
+
+// readValues gives the entries the strings of the records that the walk has taken. The walk has seen
+// only the head of a string in pieces, so the page may have to end earlier.
+func (p *page) readValues(tx Tx, records [][]byte) error {
+	for i, size := 0, 0; i < len(p.entries); i++ {
+		e := &p.entries[i]
+		var record []byte
+		length := 0
+		if e.hasValue {
+			record, records = records[0], records[1:]
+			length, _ = tree.StringLen(record, e.kind) // stringValue returns this error too
+		}
+		size += len(e.key) + length
+		if i > 0 && size > maxPageBytes {
+			p.entries, p.more = p.entries[:i], true
+			break
+		}
+		if !e.hasValue {
+			continue
+		}
+		var err error
+		e.value, err = stringValue(tx, record, e.kind)
+		if err != nil {
+			return fmt.Errorf("key '%s': %w", Quote(e.key), err)
+		}
+	}
+	return nil
 }
 
 // One step of DELPREFIX writes a tombstone for each key into one entry. A node that applies the

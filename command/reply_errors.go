@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // ErrTooLarge is wrapped by the error of Tx.Put if the value is longer than the store accepts.
@@ -42,15 +40,8 @@ func must(err error) {
 	}
 }
 
-// fetch is fetchAny for a string. It ends the command if the key holds a collection.
-func fetch(tx Tx, key []byte) (value []byte, meta Meta, found bool) {
-	if value, meta, found = fetchAny(tx, key); meta.Kind != keyspace.String {
-		panic(errWrongType)
-	}
-	return value, meta, found
-}
-
-// fetchAny is Tx.Get, but ends the command if there is an error.
+// fetchAny is Tx.Get, but ends the command if there is an error. It returns the record, which may be
+// the head of a tree; fetch returns the value of a string.
 func fetchAny(tx Tx, key []byte) (value []byte, meta Meta, found bool) {
 	value, meta, found, err := tx.Get(key)
 	must(err)

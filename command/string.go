@@ -11,8 +11,9 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
+
+const logsWholeValue = differs("Each change writes the whole value to the log, unless SETBIT or BITFIELD has cut it into pieces.")
 
 var stringRows = []*Spec{
 	row("get", 2, Read, readFast, oneKey(reads), "string", "1.0.0", "key", "Read the value of a key.", runGet, ReturnsValues),
@@ -24,11 +25,11 @@ var stringRows = []*Spec{
 	row("setex", 4, Write, grow, oneKey(overwrites), "string", "2.0.0", "key seconds value", "Write a value that expires in seconds.", setWithTTL(expiryEX)),
 	row("psetex", 4, Write, grow, oneKey(overwrites), "string", "2.6.0", "key milliseconds value", "Write a value that expires in milliseconds.", setWithTTL(expiryPX)),
 	row("setnx", 3, Write, growFast, oneKey(inserts), "string", "1.0.0", "key value", "Write a value if the key does not exist.", runMSetNX),
-	row("append", 3, Write, growFast, oneKey(appends|logged), "string", "2.0.0", "key value", "Add to the end of a value.", runAppend, differs("Each change writes the whole value to the log.")),
+	row("append", 3, Write, growFast, oneKey(appends|logged), "string", "2.0.0", "key value", "Add to the end of a value.", runAppend, logsWholeValue),
 	row("strlen", 2, Read, readFast, oneKey(looks), "string", "2.2.0", "key", "Tell the length of a value.", runStrlen),
 	row("getrange", 4, Read, read, oneKey(reads), "string", "2.4.0", "key start end", "Read a part of a value.", runGetRange),
 	row("substr", 4, Read, read, oneKey(reads), "string", "1.0.0", "key start end", "Read a part of a value; the old name of GETRANGE.", runGetRange),
-	row("setrange", 4, Write, grow, oneKeyBy(setRangeAccess), "string", "2.2.0", "key offset value", "Overwrite a part of a value.", runSetRange, reach{setRangeReach, errTooLong}, differs("Each change writes the whole value to the log.")),
+	row("setrange", 4, Write, grow, oneKeyBy(setRangeAccess), "string", "2.2.0", "key offset value", "Overwrite a part of a value.", runSetRange, reach{setRangeReach, errTooLong}, logsWholeValue),
 	row("mget", -2, Read, readFast, allKeys(reads), "string", "1.0.0", "key [key ...]", "Read the values of several keys.", runMGet, ReturnsValues, differs("The values may have 64 MiB together.")),
 	row("mset", -3, Write, grow, pairs(overwrites), "string", "1.0.1", "key value [key value ...]", "Write several keys at once.", runMSet),
 	row("msetex", -4, Write, grow, countedPairs(1, overwrites), "string", "8.4.0", "numkeys key value [key value ...] [NX|XX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Write several keys at once, with one expiry.", runMSetEx, level(5)),
@@ -78,7 +79,7 @@ func runMGet(tx Tx, args [][]byte) Reply {
 func runStrlen(tx Tx, args [][]byte) Reply {
 	return aboutKey(tx, args[1], Int(0), func(m Meta) Reply {
 		if m.Kind != keyspace.String {
-			return errWrongType
+			return Int(openString(tx, args[1]).length)
 		}
 		return Int(int64(m.ValueLen))
 	})
@@ -88,19 +89,18 @@ func runStrlen(tx Tx, args [][]byte) Reply {
 func anyCollection(tx Tx, keys [][]byte) bool {
 	return slices.ContainsFunc(keys, func(key []byte) bool {
 		meta, _ := tx.Lookup(key)
-		return meta.Kind != keyspace.String
+		return !meta.Kind.IsString()
 	})
 }
 
 // runGetRange also serves SUBSTR, its old name.
 func runGetRange(tx Tx, args [][]byte) Reply {
 	start, end := integer(args[2]), integer(args[3])
-	value, _, _ := fetch(tx, args[1])
+	s := openString(tx, args[1])
 	if start < 0 && end < 0 && start > end {
 		return Bulk(nil)
 	}
-	from, to := part(start, end, int64(len(value)))
-	return Bulk(value[from:to])
+	return Bulk(s.read(part(start, end, s.length)))
 }
 
 // part converts a client's range to a Go range. The client's range includes its end, the Go range
@@ -210,7 +210,7 @@ func (o *setOptions) look(tx Tx, key []byte) (p present) {
 	case ifOther:
 		p.holds = !p.found || !bytes.Equal(value, o.expected)
 	case ifRevision:
-		if p.meta.Kind != keyspace.String {
+		if !p.meta.Kind.IsString() {
 			panic(errWrongType)
 		}
 		p.holds = p.meta.hasRevision(o.expected)
@@ -268,8 +268,7 @@ func runGetEX(tx Tx, args [][]byte) Reply {
 	case expireAt != 0 && expireAt <= tx.Now():
 		return deleteFound(tx, args[1], true, Bulk(value))
 	}
-	must(tx.Put(args[1], value, expireAt))
-	notifyExpiry(tx, args[1], expireAt)
+	setExpiry(tx, args[1], expireAt)
 	return Bulk(value)
 }
 
@@ -336,13 +335,12 @@ func putAll(tx Tx, args [][]byte, reply Reply) Reply {
 }
 
 func runAppend(tx Tx, args [][]byte) Reply {
-	old, meta, _ := fetch(tx, args[1])
-	n := len(old) + len(args[2])
-	if n > hardMaxValueBytes {
+	s := openString(tx, args[1])
+	if s.length+int64(len(args[2])) > hardMaxValueBytes {
 		return errTooLong
 	}
-	value := append(append(buffer.Grow(nil, n), old...), args[2]...)
-	return putString(tx, "append", args[1], value, meta.ExpireAt, Int(int64(n)))
+	s.write(s.length, args[2])
+	return s.save("append", Int(s.length))
 }
 
 func setRangeAccess(args [][]byte) Access {
@@ -364,17 +362,15 @@ func runSetRange(tx Tx, args [][]byte) Reply {
 	if offset < 0 {
 		return errOffsetRange
 	}
-	old, meta, _ := fetch(tx, args[1])
-	patch := args[3]
+	s, patch := openString(tx, args[1]), args[3]
 	if len(patch) == 0 { // nothing to write, not even the padding
-		return Int(int64(len(old)))
+		return Int(s.length)
 	}
 	if offset > int64(hardMaxValueBytes-len(patch)) {
 		return errTooLong
 	}
-	value := grown(old, offset+int64(len(patch)))
-	copy(value[offset:], patch)
-	return putString(tx, "setrange", args[1], value, meta.ExpireAt, Int(int64(len(value))))
+	s.write(offset, patch)
+	return s.save("setrange", Int(s.length))
 }
 
 // deleteFound deletes the key if found is set, and returns reply.

@@ -6,8 +6,8 @@ import (
 )
 
 var bitfieldRows = []*Spec{
-	row("bitfield", -2, Write, grow, oneKeyBy(bitFieldAccess), "bitmap", "3.2.0", "key [GET encoding offset] [OVERFLOW WRAP|SAT|FAIL] [SET encoding offset value] [INCRBY encoding offset increment]", "Read and write integers of any length inside a value.", runBitField, reach{bitFieldReach, errBitOffset}, differs("An operation that fails with OVERFLOW FAIL does not create or extend the value on its own.")),
-	row("bitfield_ro", -2, Read, readFast, oneKey(reads), "bitmap", "6.0.0", "key [GET encoding offset [GET encoding offset ...]]", "Read integers of any length inside a value.", runBitField, reach{bitFieldReach, errBitOffset}),
+	row("bitfield", -2, Write, grow, oneKeyBy(bitFieldAccess), "bitmap", "3.2.0", "key [GET encoding offset] [OVERFLOW WRAP|SAT|FAIL] [SET encoding offset value] [INCRBY encoding offset increment]", "Read and write integers of any length inside a value.", runBitField, reach{bitFieldReach, errBitOffset}, cutsStrings, differs("An operation that fails with OVERFLOW FAIL does not create or extend the value on its own.")),
+	row("bitfield_ro", -2, Read, readFast, oneKey(reads), "bitmap", "6.0.0", "key [GET encoding offset [GET encoding offset ...]]", "Read integers of any length inside a value.", runBitField),
 }
 
 // BITFIELD reads and writes integers of 1 to 64 bits anywhere in a value.
@@ -97,9 +97,16 @@ func bitFieldAccess(args [][]byte) Access {
 
 func bitFieldReach(args [][]byte) int64 {
 	ops, _ := parseFieldOps(args[2:])
+	return writtenLength(ops)
+}
+
+// writtenLength returns how long a value must be for the operations that write, or 0 if none does.
+func writtenLength(ops []fieldOp) int64 {
 	end := int64(0)
 	for i := range ops {
-		end = max(end, ops[i].end())
+		if ops[i].kind != 'G' {
+			end = max(end, ops[i].end())
+		}
 	}
 	return (end + 7) / 8
 }
@@ -110,30 +117,32 @@ func runBitField(tx Tx, args [][]byte) Reply {
 	if bad != nil {
 		return *bad
 	}
-	end, writes := int64(0), false
-	for i := range ops {
-		if ops[i].kind != 'G' {
-			end, writes = max(end, ops[i].end()), true
-		}
-	}
-	if writes && IsWord(args[0], "BITFIELD_RO") {
+	length := writtenLength(ops)
+	if length > 0 && IsWord(args[0], "BITFIELD_RO") {
 		return Err("ERR BITFIELD_RO only supports the GET subcommand")
 	}
-	old, meta, _ := fetch(tx, args[1])
-	value := old
-	if writes {
-		value = grown(old, (end+7)/8)
+	s := openString(tx, args[1])
+	replies, changed := make([]Reply, len(ops)), false
+	for i, op := range ops {
+		from, to := op.offset/8, (op.end()+7)/8
+		old := s.read(from, to)
+		value, wrote := grown(old, to-from), false
+		op.offset %= 8
+		replies[i], wrote = op.run(value)
+		if !wrote {
+			continue
+		}
+		if s.length < length || !bytes.Equal(value, old) {
+			s.prepareBits(length)
+			s.write(length, nil) // also for the operations that fail
+			s.write(from, value)
+			changed = true
+		}
 	}
-	replies, wrote := make([]Reply, len(ops)), false
-	for i := range ops {
-		var done bool
-		replies[i], done = ops[i].run(value)
-		wrote = wrote || done
-	}
-	if !wrote || bytes.Equal(value, old) {
+	if !changed {
 		return Array(replies...)
 	}
-	return putString(tx, "setbit", args[1], value, meta.ExpireAt, Array(replies...))
+	return s.save("setbit", Array(replies...))
 }
 
 // run applies the operation to value. If the operation writes, value must be long enough.

@@ -1,19 +1,21 @@
 package command
 
 // This file has the commands that treat a value as an array of bits: SETBIT, GETBIT, BITCOUNT,
-// BITPOS and BITOP. Bit 0 is the highest bit of the first byte. As with APPEND, a changed value
-// goes to the log as a whole.
+// BITPOS and BITOP. Bit 0 is the highest bit of the first byte. A short value goes to the log as
+// a whole; string_pieces.go says what becomes of a long one.
 
 import (
 	"encoding/binary"
 	"errors"
 	"math/bits"
 	"slices"
+
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
 var bitmapRows = []*Spec{
-	row("setbit", 4, Write, grow, oneKey(changes|creates|logged), "bitmap", "2.2.0", "key offset value", "Write a bit of a value.", runSetBit, reach{bitReach, errBitOffset}, differs("Each change writes the whole value to the log.")),
-	row("getbit", 3, Read, readFast, oneKey(reads), "bitmap", "2.2.0", "key offset", "Read a bit of a value.", runGetBit, reach{bitReach, errBitOffset}),
+	row("setbit", 4, Write, grow, oneKey(changes|creates|logged), "bitmap", "2.2.0", "key offset value", "Write a bit of a value.", runSetBit, reach{bitReach, errBitOffset}, cutsStrings, differs("Each change writes the whole value to the log, or from 64 KiB on a piece of 2 KiB.")),
+	row("getbit", 3, Read, readFast, oneKey(reads), "bitmap", "2.2.0", "key offset", "Read a bit of a value.", runGetBit),
 	row("bitcount", -2, Read, read, oneKey(reads), "bitmap", "2.6.0", "key [start end [BYTE|BIT]]", "Count the bits that are set.", runBitCount),
 	row("bitpos", -3, Read, read, oneKey(reads), "bitmap", "2.8.7", "key bit [start [end [BYTE|BIT]]]", "Find the first bit that is 0, or the first that is 1.", runBitPos),
 	row("bitop", -4, Write, grow, slices.Concat(keysAt(2, 2, 1, overwrites), keysAt(3, -1, 1, reads|logged)), "bitmap", "2.6.0", "AND|OR|XOR|NOT destkey key [key ...]", "Combine the bits of values, and store the result.", runBitOp, differs("The sources may have 64 MiB together.")),
@@ -49,8 +51,8 @@ func runGetBit(tx Tx, args [][]byte) Reply {
 	if !ok {
 		return errBitOffset
 	}
-	value, _, _ := fetch(tx, args[1])
-	return Int(bitAt(value, offset))
+	s := openString(tx, args[1])
+	return Int(bitAt(s.read(offset/8, offset/8+1), offset%8))
 }
 
 func runSetBit(tx Tx, args [][]byte) Reply {
@@ -62,19 +64,22 @@ func runSetBit(tx Tx, args [][]byte) Reply {
 	if !ok || bit != 0 && bit != 1 {
 		return errBitValue
 	}
-	old, meta, _ := fetch(tx, args[1])
-	was := bitAt(old, offset)
-	if was == bit && offset/8 < int64(len(old)) {
+	s, at := openString(tx, args[1]), offset/8
+	value := grown(s.read(at, at+1), 1)
+	was := bitAt(value, offset%8)
+	if was == bit && at < s.length {
 		return Int(was) // nothing to write
 	}
-	value := grown(old, offset/8+1)
-	value[offset/8] ^= byte(was^bit) << (7 - offset%8)
-	return putString(tx, "setbit", args[1], value, meta.ExpireAt, Int(was))
+	value[0] ^= byte(was^bit) << (7 - offset%8)
+	s.prepareBits(at + 1)
+	s.write(at, value)
+	return s.save("setbit", Int(was))
 }
 
 // grown returns a copy of value that has at least n bytes.
 func grown(value []byte, n int64) []byte {
-	c := make([]byte, max(int64(len(value)), n))
+	size := max(len(value), int(n))
+	c := buffer.Grow(nil, size)[:size]
 	copy(c, value)
 	return c
 }
@@ -84,7 +89,7 @@ func grown(value []byte, n int64) []byte {
 type bitRange struct{ from, to int64 }
 
 // parseBitRange reads [start [end [BYTE|BIT]]]. Negative numbers count from the end of the value.
-func parseBitRange(args [][]byte) (start, end int64, resolve func(valueLen int) bitRange) {
+func parseBitRange(args [][]byte) (start, end int64, resolve func(valueLen int64) bitRange) {
 	unit := int64(8)
 	end = -1
 	if len(args) > 3 { // the order of the checks is Redis's
@@ -101,8 +106,8 @@ func parseBitRange(args [][]byte) (start, end int64, resolve func(valueLen int) 
 	if len(args) > 1 {
 		end = integer(args[1])
 	}
-	return start, end, func(valueLen int) bitRange {
-		from, to := part(start, end, int64(valueLen)*8/unit)
+	return start, end, func(valueLen int64) bitRange {
+		from, to := part(start, end, valueLen*8/unit)
 		return bitRange{from * unit, to * unit}
 	}
 }
@@ -118,9 +123,8 @@ func runBitCount(tx Tx, args [][]byte) Reply {
 	if start < 0 && end < 0 && start > end {
 		return Int(0) // the range is empty, but resolve could move both start and end to 0
 	}
-	value, _, _ := fetch(tx, args[1])
-	n := 0
-	eachWord(value, resolve(len(value)), false, func(_ int64, word uint64) bool {
+	s, n := openString(tx, args[1]), 0
+	s.eachWord(resolve(s.length), false, func(_ int64, word uint64) bool {
 		n += bits.OnesCount64(word)
 		return true
 	})
@@ -133,15 +137,15 @@ func runBitPos(tx Tx, args [][]byte) Reply {
 		return Err("ERR The bit argument must be 1 or 0.")
 	}
 	_, _, resolve := parseBitRange(args[3:])
-	value, _, found := fetch(tx, args[1])
-	if !found {
+	s := openString(tx, args[1])
+	if !s.found {
 		return Int(-bit) // a missing key counts as endless zeros
 	}
-	r, pos := resolve(len(value)), int64(-1)
+	r, pos := resolve(s.length), int64(-1)
 	if bit == 0 && len(args) < 5 && r.from < r.to {
 		pos = r.to // zeros follow the value if no end was given
 	}
-	eachWord(value, r, bit == 0, func(at int64, word uint64) (more bool) {
+	s.eachWord(r, bit == 0, func(at int64, word uint64) (more bool) {
 		if word != 0 {
 			pos = at + int64(bits.LeadingZeros64(word))
 		}
@@ -152,16 +156,18 @@ func runBitPos(tx Tx, args [][]byte) Reply {
 
 // eachWord calls fn with 64 bits at a time, and with the position of the first of them, until fn
 // returns false. If invert is set, the bits are inverted. Bits outside of r are 0.
-func eachWord(value []byte, r bitRange, invert bool, fn func(at int64, word uint64) (more bool)) {
+func (s *openedString) eachWord(r bitRange, invert bool, fn func(at int64, word uint64) (more bool)) {
+	const windowBytes = 16 << 10 // are read at a time, so that BITPOS reads little beyond its answer
+	var rest []byte
 	for at := r.from &^ 63; at < r.to; at += 64 {
-		var word uint64
-		if rest := value[at/8:]; len(rest) >= 8 {
-			word = binary.BigEndian.Uint64(rest)
-		} else {
-			var last [8]byte
-			copy(last[:], rest)
-			word = binary.BigEndian.Uint64(last[:])
+		if len(rest) == 0 {
+			rest = s.read(at/8, min(at/8+windowBytes, (r.to+7)/8))
 		}
+		if len(rest) < 8 {
+			rest = grown(rest, 8)
+		}
+		word := binary.BigEndian.Uint64(rest)
+		rest = rest[8:]
 		if invert {
 			word = ^word
 		}

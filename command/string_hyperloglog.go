@@ -7,7 +7,6 @@ import (
 	"errors"
 
 	"github.com/raftcask/raftcask/command/internal/hll"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const sketchesLimited = differs("The values may have 64 MiB together.")
@@ -38,7 +37,7 @@ func mergeSketches(tx Tx, s *hll.Sketch, keys [][]byte) {
 	for i, value := range stored {
 		if value != nil {
 			mergeSketch(s, value)
-		} else if meta, _ := tx.Lookup(keys[i]); meta.Kind != keyspace.String {
+		} else if meta, _ := tx.Lookup(keys[i]); !meta.Kind.IsString() {
 			panic(errWrongType)
 		}
 	}

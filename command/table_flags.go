@@ -52,6 +52,8 @@ const (
 	fillsPatterns
 	// ownRecords means that a command on data without keys does not read or delete all keys.
 	ownRecords
+	// cutsStrings means that the command keeps a long string in pieces.
+	cutsStrings
 )
 
 func (t Trait) apply(s *Spec) { s.traits |= t }

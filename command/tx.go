@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // Meta is what is known about a key without reading its value.
@@ -26,6 +27,7 @@ type Tx interface {
 	// Lookup does not read the value.
 	Lookup(key []byte) (Meta, bool)
 	// Get returns a value that must not be modified. It may be passed to Put and used in a reply.
+	// Unless meta.Kind is 0, the value is the head of a tree.
 	Get(key []byte) (value []byte, meta Meta, ok bool, err error)
 	// Try runs a part of the command, such as one command of a transaction. If a write in fn fails,
 	// or if fn returns false, Try undoes all writes of fn.
@@ -38,7 +40,7 @@ type Tx interface {
 	// before it, Lookup shows the change.
 	WrittenSince(key []byte, index uint64) bool
 	// GetAll returns the values of several keys at one moment, with nil for a missing key and for
-	// a collection. If the values together are longer than maxBytes, it reads none of them and
+	// another type. If the values together are longer than maxBytes, it reads none of them and
 	// returns ErrTooMuch.
 	GetAll(keys [][]byte, maxBytes int) (values [][]byte, err error)
 	// Count returns how many of the keys exist at one moment. A key that is named twice counts
@@ -66,24 +68,42 @@ var ErrTooMuch = errors.New("the values are too long together")
 func GetEach(tx Tx, keys [][]byte, maxBytes int) ([][]byte, error) {
 	total := 0
 	for _, key := range keys {
-		if meta, _ := tx.Lookup(key); meta.Kind == keyspace.String {
-			total += meta.ValueLen
+		length, err := stringLen(tx, key)
+		if err != nil {
+			return nil, err
 		}
+		total += length
 		if total > maxBytes {
 			return nil, ErrTooMuch
 		}
 	}
 	values := make([][]byte, len(keys))
 	for i, key := range keys {
-		value, meta, ok, err := tx.Get(key)
+		record, meta, ok, err := tx.Get(key)
+		if ok && meta.Kind.IsString() {
+			values[i], err = stringValue(tx, notNil(record), meta.Kind)
+		}
 		if err != nil {
 			return nil, err
 		}
-		if ok && meta.Kind == keyspace.String {
-			values[i] = notNil(value)
-		}
 	}
 	return values, nil
+}
+
+// stringLen returns the length of a key's string, or 0 if it has none. It reads at most a head.
+func stringLen(tx Tx, key []byte) (int, error) {
+	meta, _ := tx.Lookup(key)
+	if !meta.Kind.IsString() {
+		return 0, nil
+	}
+	if meta.Kind == keyspace.String {
+		return meta.ValueLen, nil
+	}
+	head, meta, _, err := tx.Get(key)
+	if err != nil {
+		return 0, err
+	}
+	return tree.StringLen(head, meta.Kind)
 }
 
 // notNil returns an empty slice instead of nil, because nil stands for a missing value.

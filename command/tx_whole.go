@@ -28,6 +28,8 @@ type beyondTx interface {
 	// Write is Put for a record that is not a string. Unlike Put and Delete, it does not hand the
 	// nodes of the head that it replaces to the trash, and it is allowed on a full disk.
 	Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
+	// CheckLength returns the error of Put if no value may be this long.
+	CheckLength(valueBytes int) error
 	// Flush deletes all records of a scope at once. It needs feature level 2.
 	Flush(scope keyspace.Scope) error
 	// NoteGrowth tells that the command needs more space, so that a full disk refuses it.
@@ -161,6 +163,13 @@ func (p partialTx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) 
 		return t.Write(key, value, expireAt, kind)
 	}
 	return errors.New("collections cannot be written here")
+}
+
+func (p partialTx) CheckLength(valueBytes int) error {
+	if t, ok := as[interface{ CheckLength(int) error }](p.Tx); ok {
+		return t.CheckLength(valueBytes)
+	}
+	return nil
 }
 
 func (p partialTx) Flush(scope keyspace.Scope) error {

@@ -105,7 +105,11 @@ func (tx *ReadTx) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 	tx.now = max(tx.now, at.Now)
 	total := 0
 	for i := range keys {
-		if it, ok := at.Item(i); ok && !tx.judge(it) && it.Kind == keyspace.String {
+		it, ok := at.Item(i)
+		if ok && it.Kind == keyspace.Pieces { // the moment has only its head
+			return tx.getAllWithPieces(keys, maxBytes)
+		}
+		if ok && !tx.judge(it) && it.Kind == keyspace.String {
 			if total += it.ValueLen; total > maxBytes {
 				return nil, command.ErrTooMuch
 			}

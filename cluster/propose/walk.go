@@ -46,7 +46,7 @@ func (tx *ReadTx) InOrder() bool { return tx.store.InOrder() }
 
 // Walk implements command.Walker. It treats expired keys as Scan does.
 func (tx *ReadTx) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
-	taken, logged := 0, int64(0)
+	taken, logged, overtaken := 0, int64(0), false
 	live := func(_ []byte, it bitcask.Item) bool {
 		if logged == 0 {
 			logged = tx.store.LoggedTime() // that of the walk's moment, because commits wait
@@ -62,6 +62,8 @@ func (tx *ReadTx) Walk(prefix, from []byte, visit func(key []byte, m command.Met
 		step := visit(key, m)
 		if step.Take {
 			taken++
+			overtaken = tx.lacksPieces(m)
+			step.Stop = step.Stop || overtaken
 		}
 		return step
 	})
@@ -69,6 +71,9 @@ func (tx *ReadTx) Walk(prefix, from []byte, visit func(key []byte, m command.Met
 		return 0, nil, err
 	}
 	defer m.Close()
+	if overtaken {
+		return 0, nil, tx.holdLaterMoment()
+	}
 	values = make([][]byte, taken)
 	for i := range values {
 		if values[i], err = m.Read(i); err != nil {

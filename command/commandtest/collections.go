@@ -1,8 +1,10 @@
 package commandtest
 
 import (
+	"fmt"
 	"strings"
 
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
 )
@@ -21,6 +23,15 @@ func (m *Memory) Write(key, value []byte, expireAt int64, kind keyspace.Kind) er
 		m.effect("write %v %q expires %d", kind, key, expireAt)
 	default:
 		m.effect("write %v %q", kind, key)
+	}
+	return nil
+}
+
+// CheckLength is part of command.WholeTx.
+func (m *Memory) CheckLength(valueBytes int) error {
+	if m.MaxValueBytes > 0 && valueBytes > m.MaxValueBytes {
+		m.failed = true
+		return fmt.Errorf("put %d bytes: %w", valueBytes, command.ErrTooLarge)
 	}
 	return nil
 }

@@ -130,9 +130,8 @@ func (m *Memory) Count(keys [][]byte) (int, error) { return command.CountEach(m,
 
 // Put is part of command.Tx. Like the proposer, it keeps a reference to the value.
 func (m *Memory) Put(key, value []byte, expireAt int64) error {
-	if m.MaxValueBytes > 0 && len(value) > m.MaxValueBytes {
-		m.failed = true
-		return fmt.Errorf("put %d bytes: %w", len(value), command.ErrTooLarge)
+	if err := m.CheckLength(len(value)); err != nil {
+		return err
 	}
 	m.discard(key)
 	m.version++

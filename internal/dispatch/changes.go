@@ -47,6 +47,7 @@ func (c *Client) changes(r Request) (reply command.Reply) {
 	if refused := c.beginWatch(&r, &w); refused != nil {
 		return *refused
 	}
+	w.limits.ValueAt = c.valueAt
 	events, refused := c.awaitEvents(&r, &w)
 	if refused != nil {
 		return *refused
@@ -58,6 +59,15 @@ func (c *Client) changes(r Request) (reply command.Reply) {
 		return *refused
 	}
 	return command.Array(command.BulkString(feed.Cursor(w.after)), eventsReply(events))
+}
+
+// valueAt is feed.Limits.ValueAt. The store has applied the entries that the feed returns.
+func (c *Client) valueAt(key []byte, revision uint64) ([]byte, error) {
+	reply := c.d.backend.Peek(command.ValueAt(key, revision))
+	if reply.IsErr() {
+		return nil, errors.New(reply.Text())
+	}
+	return reply.Bytes(), nil
 }
 
 // beginWatch checks a watch, and finds its first position.

@@ -238,6 +238,7 @@ var (
 	newCommands = []string{
 		"changes", "consul", "delex", "delifeq", "delprefix", "etcd", "getrev", "lease", "once", "range", "waitaof",
 		"hexpire", "hexpireat", "hexpiretime", "hpersist", "hpexpire", "hpexpireat", "hpexpiretime", "hpttl", "httl",
+		"hgetdel", "hgetex", "hsetex", "msetex", "xackdel", "xdelex",
 	}
 	newSubcommands = []string{
 		"client|capa", "client|no-touch", "client|setinfo", "cluster|myshardid",

@@ -215,7 +215,7 @@ func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
 	now := s.Now()
 	for cursor, more := uint64(0), true; more && err == nil; more = cursor != 0 {
 		cursor = s.ScanKeys(cursor, 1000, func(key []byte, it bitcask.Item) {
-			if err == nil && it.Kind.Collection() && !it.Expired(now) {
+			if err == nil && it.Kind.Collection() && !it.Kind.IsString() && !it.Expired(now) {
 				err = d.liveKey(rule, liveRecord{Key: key, Type: it.Kind.String()})
 			}
 		})

@@ -3,28 +3,38 @@ package feed
 import (
 	"errors"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Event is a change as a watcher sees it.
 type Event struct {
 	Op  Op
 	Key []byte // empty for Flush
-	// Value is that of a string that was set. Otherwise it is nil.
+	// Value is that of a string that was set. Otherwise it is nil. A string in pieces has a value only
+	// if the key still has this revision, and a later event follows if it has not.
 	Value []byte
 	// Revision is the index of the entry. It is 0 if the entry changes the key again: a write on
 	// condition of that revision would overwrite the later change unseen.
 	Revision uint64
+
+	inPieces bool // the log has only the head of the value
 }
 
 // Limits bound one Read. It returns whole entries, so its last entry may go beyond them.
 type Limits struct {
 	Events   int
 	NoValues bool
+	// ValueAt, if set, reads a string in pieces. It returns nil unless the key has that revision.
+	ValueAt func(key []byte, revision uint64) ([]byte, error)
 }
 
 const (
 	// maxEventBytes limits the keys and values of one Read.
 	maxEventBytes = 4 << 20
+	// maxJoinedBytes limits the strings in pieces of one entry, where each may take a few bytes. The
+	// events after that have no values.
+	maxJoinedBytes = 64 << 20
 	// maxPinnedBytes limits the entries that the events of one Read keep in memory.
 	maxPinnedBytes = 8 << 20
 	// maxReadTime limits the search for rare keys in a long log.
@@ -36,8 +46,14 @@ const (
 func (f *Feed) Read(filter *Filter, after uint64, limits Limits) (events []Event, position uint64, err error) {
 	bytes, pinned, began := 0, 0, time.Now()
 	for end := f.log.Applied(); after < end && len(events) < limits.Events && bytes < maxEventBytes && pinned < maxPinnedBytes; after++ {
+		before := len(events)
 		e, err := f.Entry(after + 1)
-		if err != nil && len(events) > 0 {
+		if err == nil {
+			events = e.appendEvents(events, filter, !limits.NoValues)
+			err = limits.joinPieces(events[before:])
+		}
+		if err != nil && before > 0 {
+			events = events[:before]
 			break // the next Read meets the error again
 		}
 		if err != nil {
@@ -46,8 +62,6 @@ func (f *Feed) Read(filter *Filter, after uint64, limits Limits) (events []Event
 			}
 			return nil, after, err
 		}
-		before := len(events)
-		events = e.appendEvents(events, filter, !limits.NoValues)
 		for i := before; i < len(events); i++ {
 			bytes += len(events[i].Key) + len(events[i].Value)
 		}
@@ -80,7 +94,27 @@ func (e *Entry) appendEvents(events []Event, filter *Filter, values bool) []Even
 				event.Value = []byte{}
 			}
 		}
+		event.inPieces = values && keyspace.Kind(c.Kind) == keyspace.Pieces
 		events = append(events, event)
 	}
 	return events
+}
+
+// joinPieces gives the events of one entry the values that the log lacks.
+func (l Limits) joinPieces(events []Event) (err error) {
+	if l.ValueAt == nil {
+		return nil
+	}
+	for i, joined := 0, 0; i < len(events) && joined < maxJoinedBytes; i++ {
+		e := &events[i]
+		if !e.inPieces || e.Revision == 0 {
+			continue
+		}
+		e.Value, err = l.ValueAt(e.Key, e.Revision)
+		if err != nil {
+			return err
+		}
+		joined += len(e.Value)
+	}
+	return nil
 }

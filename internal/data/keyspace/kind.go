@@ -18,13 +18,20 @@ const (
 
 	// HasNodes is added to the kind of a head that does not hold the whole collection.
 	HasNodes Kind = 8
+
+	// Pieces is the head of a long string that is stored as a collection of its pieces. It needs
+	// feature level 5.
+	Pieces = String | HasNodes
 )
 
 // Type returns the kind without HasNodes.
 func (k Kind) Type() Kind { return k &^ HasNodes }
 
-// Collection reports whether the record is the head of a collection.
-func (k Kind) Collection() bool { return List <= k.Type() && k.Type() <= Stream }
+// IsString reports whether clients see a string, whichever form it has.
+func (k Kind) IsString() bool { return k.Type() == String }
+
+// Collection reports whether the record is the head of a tree. That includes Pieces.
+func (k Kind) Collection() bool { return k != String && k.Type() <= Stream }
 
 // String returns the word that TYPE answers.
 func (k Kind) String() string {

@@ -288,7 +288,7 @@ func (e *Executor) sendPlain(ctx context.Context, calls []command.Call, maxBytes
 // follow is attempt on a node that does not lead. It cuts the batch into the same runs as a leader.
 func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	return inRuns(calls, len(calls), maxBytes, limit, func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool) {
-		n, writes, bytes := nextRun(left, e.peekLength)
+		n, writes, bytes := nextRun(left, e.peekEffectBytes)
 		n = forwardable(left[:n])
 		reads := first(left[:n], command.Write)
 		if writes && reads < n {

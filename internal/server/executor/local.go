@@ -50,7 +50,7 @@ func (l local) run(ctx context.Context, calls []command.Call, maxBytes int, limi
 	}
 	why := runDone // why the last run has ended
 	return inRuns(calls, all, maxBytes, limit, func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool) {
-		n, writes, bytes := nextRun(left, l.present)
+		n, writes, bytes := nextRun(left, l.effectBytes)
 		switch {
 		case why == runSlow:
 			n, why = 1, runDone
@@ -264,7 +264,7 @@ func readsMuch(tx command.Tx, call command.Call) bool {
 	bytes := 0
 	for i := range call.Spec.KeysOf(call.Args) {
 		meta, _ := tx.Lookup(keyspace.InDatabase(call.DB, call.Args[i]))
-		if bytes += meta.ValueLen; bytes > heavyBytes {
+		if bytes += meta.ValueLen; bytes > heavyBytes || meta.Kind == keyspace.Pieces {
 			return true
 		}
 	}
@@ -301,7 +301,7 @@ const maxRunBytes = 4 << 20
 // nextRun returns how many commands the first run has, and whether it goes through the proposer.
 // bytes is an estimate of what the run adds to the log. It exceeds maxRunBytes only if the first
 // command alone does.
-func nextRun(calls []command.Call, present func(key []byte) int) (n int, writes bool, bytes int64) {
+func nextRun(calls []command.Call, effectBytes func(*command.Call) int) (n int, writes bool, bytes int64) {
 	write := first(calls, command.Write)
 	n = first(calls, command.ReadAll)
 	if write == len(calls) || n < write {
@@ -313,7 +313,7 @@ func nextRun(calls []command.Call, present func(key []byte) int) (n int, writes 
 		if calls[i].Spec.Class != command.Write {
 			continue
 		}
-		more := int64(calls[i].EffectBytes(present))
+		more := int64(effectBytes(&calls[i]))
 		if i > 0 && bytes+more > maxRunBytes {
 			return i, true, bytes
 		}
@@ -322,10 +322,9 @@ func nextRun(calls []command.Call, present func(key []byte) int) (n int, writes 
 	return n, true, bytes
 }
 
-// present(key) returns the length of the key's value, or 0 if the key does not exist.
-func (l local) present(key []byte) int {
-	meta, _ := l.group.ReadTx().Lookup(key)
-	return meta.ValueLen
+// effectBytes estimates how much a write adds to the log, by what is applied on this node.
+func (l local) effectBytes(call *command.Call) int {
+	return call.EffectBytesOn(func() command.Tx { return l.group.ReadTx() })
 }
 
 // notTaken reports whether an operation was refused because this node does not lead. Another node

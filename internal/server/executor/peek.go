@@ -17,13 +17,13 @@ func (e *Executor) Peek(call command.Call) command.Reply {
 	return e.local.evaluate(e.local.reader(e.local.group.ReadTx()), &call)
 }
 
-// peekLength is local.present for a node that does not lead. Its result only divides a batch into
-// runs, so it is not worth a wait for a snapshot.
-func (e *Executor) peekLength(key []byte) int {
+// peekEffectBytes is local.effectBytes for a node that does not lead. Its result only divides a
+// batch into runs, so it is not worth a wait for a snapshot.
+func (e *Executor) peekEffectBytes(call *command.Call) int {
 	if e.adopting() {
-		return 0
+		return call.EffectBytes(func([]byte) int { return 0 })
 	}
-	return e.local.present(key)
+	return e.local.effectBytes(call)
 }
 
 // adopting reports whether a read of this node's keys would have to wait for a snapshot.

@@ -103,7 +103,7 @@ func (l local) receive(ctx context.Context, ticket receipt.Ticket, batches [][]c
 	for i, calls := range batches {
 		for j := range calls {
 			if calls[j].Spec.Class == command.Write {
-				bytes += int64(calls[j].EffectBytes(l.present))
+				bytes += int64(l.effectBytes(&calls[j]))
 			}
 		}
 		c.runs[i], c.starts[i+1] = l.newRun(ctx, calls, batchBytes), c.starts[i]+len(calls)

@@ -1,0 +1,132 @@
+package integration
+
+// This file tests bitmaps that are long enough to be kept in pieces.
+
+import (
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+func consulGet(t *testing.T, n *harness.Node, path string) string {
+	t.Helper()
+	response, err := http.Get("http://" + n.HTTP + "/v1/kv/" + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(body)
+}
+
+func TestLongBitmapIsTheSameThroughEveryDoor(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 1).Nodes[0]
+	awaitReply(t, n, "INFO raft", "raft_feature_level:5")
+	conn, dir := harness.DialRedis(t, n.Resp), t.TempDir()
+	conn.Do("SET", "bits", strings.Repeat("v", 100_000))
+	cursor := strings.Fields(strings.Trim(fmt.Sprint(conn.Do("CHANGES", "KEY", "bits")), "[]"))[0]
+	talk(t, conn, "SETBIT bits 7 1", "0", "SETBIT bits 15 1", "0")
+	value := "ww" + strings.Repeat("v", 99_998)
+
+	cli := func(args ...string) string { return harness.MustCLI(t, time.Minute, args...).Stdout }
+	cli("backup", dir+"/backup", "--full-speed", "--addr", n.Resp)
+	cli("cask", "verify", dir+"/backup")
+	cli("export", dir+"/keys.jsonl", "--addr", n.Resp)
+	exported, _ := os.ReadFile(dir + "/keys.jsonl")
+	encoded := base64.StdEncoding.EncodeToString([]byte(value))
+	for door, shown := range map[string]any{
+		"MGET": conn.Do("MGET", "bits"), "RANGE": conn.Do("RANGE", "b"), "DUMP": conn.Do("DUMP", "bits"),
+		"a script":         conn.Do("EVAL_RO", "return redis.call('GET', KEYS[1])", "1", "bits"),
+		"Consul":           consulGet(t, n, "bits?raw"),
+		"Consul's recurse": consulGet(t, n, "b?recurse"),
+		"get":              cli("get", "bits", "--addr", n.Resp),
+		"export":           string(exported),
+		"cask dump":        cli("cask", "dump", "--live", "--output=json", dir+"/backup"),
+		"the engine":       engineValue(t, dir+"/backup", "bits"),
+		"a watch":          conn.Do("CHANGES", "AFTER", cursor, "KEY", "bits"),
+	} {
+		if text := fmt.Sprint(shown); strings.Count(text, value)+strings.Count(text, encoded) != 1 {
+			t.Errorf("%s: %.200s", door, text)
+		}
+	}
+	events := fmt.Sprint(conn.Do("CHANGES", "AFTER", cursor, "KEY", "bits"))
+	if !strings.Contains(events, "[[set bits <nil> ") {
+		t.Errorf("the event of a bitmap that has changed again: %.100s", events)
+	}
+
+	// Two bitmaps exceed a page together, although their heads are short.
+	talk(t, conn, "SETBIT page/a 24000000 1", "0", "SETBIT page/b 24000000 1", "0")
+	page, _ := conn.Do("RANGE", "page/").([]any)
+	if keys, _ := page[2].([]any); page[1] != int64(1) || len(keys) != 1 {
+		t.Errorf("a page has %d keys, and more is %v", len(keys), page[1])
+	}
+}
+
+func engineValue(t *testing.T, dir, key string) string {
+	t.Helper()
+	s, err := bitcask.OpenReadOnly(dir, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	value, err := s.Get([]byte(key))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(value)
+}
+
+func TestNoReaderSeesHalfOfAChangeToABitmap(t *testing.T) {
+	t.Parallel()
+	const last = 200_000
+	c := harness.StartCluster(t, 1)
+	n := c.Nodes[0]
+	awaitReply(t, n, "INFO raft", "raft_feature_level:5")
+	conn, sdk := harness.DialRedis(t, n.Resp), harness.OpenSDK(t, c.Addrs())
+	conn.Do("SET", "hot", strings.Repeat("v", last+1))
+	talk(t, conn, "SETBIT hot 15 1", "0")
+	var stop atomic.Bool
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer stop.Store(true)
+	for range 2 {
+		writer := harness.DialRedis(t, n.Resp)
+		writers.Go(func() {
+			for !stop.Load() {
+				_, _ = writer.Try("BITFIELD", "hot", "INCRBY", "u8", "0", "1", "INCRBY", "u8", "#"+strconv.Itoa(last), "1")
+			}
+		})
+	}
+	for seen := map[byte]bool{}; len(seen) < 150; {
+		values := map[string]string{"GET": fmt.Sprint(conn.Do("GET", "hot")), "Consul": consulGet(t, n, "hot?raw")}
+		both, _ := conn.Do("MGET", "hot", "hot").([]any)
+		values["MGET"] = fmt.Sprint(both[1])
+		entries, _, err := sdk.List(t.Context(), "h", client.WithPrefixes("ho"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		values["List"] = string(entries[0].Value)
+		for door, value := range values {
+			if len(value) != last+1 || value[0] != value[last] {
+				t.Fatalf("%s shows %d bytes: %.40q", door, len(value), value)
+			}
+			seen[value[0]] = true
+		}
+	}
+}
