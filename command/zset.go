@@ -256,7 +256,7 @@ func takeScores(tx Tx, c *collection, highest bool, count int64, add func(member
 		add(member, score)
 	}
 	if from < to {
-		z.Delete(from, to)
+		removeRanks(c, from, to)
 		saveAs(tx, c, eventZset, event)
 	}
 }

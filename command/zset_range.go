@@ -116,10 +116,16 @@ func (by rangeBy) remove(tx Tx, args [][]byte) Reply {
 	c := openCollection(tx, args[1], keyspace.SortedSet)
 	from, to := find(sortedOf(c))
 	if from < to {
-		sortedOf(c).Delete(from, to)
+		removeRanks(c, from, to)
 		saveAs(tx, c, eventZset, [...]string{"zremrangebyrank", "zremrangebyscore", "zremrangebylex"}[by])
 	}
 	return Int(int64(to - from))
+}
+
+// removeRanks removes the members with the ranks from … to-1. A full disk allows that.
+func removeRanks(c *collection, from, to int) {
+	sortedOf(c).Delete(from, to)
+	c.drains = true
 }
 
 // rangeQuery is ZRANGE, or one of the commands that it stands for.

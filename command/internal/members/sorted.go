@@ -111,10 +111,15 @@ func (z Sorted) Remove(member []byte) bool {
 	return existed
 }
 
-// Delete removes the members with the ranks from … to-1.
+// Delete removes the members with the ranks from … to-1. It takes time for these, or for the others
+// if they are fewer. So it may write more than it knows to have freed; see Tree.Grew.
 func (z Sorted) Delete(from, to int) {
 	if to-from == z.Len() {
 		z.Tree.Delete(0, z.Tree.Len())
+		return
+	}
+	if names, few := z.namesOutside(from, to); few {
+		z.keepOnly(from, to, names)
 		return
 	}
 	const step = 1024 // members that are in memory at a time
@@ -128,6 +133,49 @@ func (z Sorted) Delete(from, to int) {
 		for _, name := range names {
 			z.Tree.Remove(name)
 		}
+	}
+}
+
+// The names that stay are written anew only if they take less than bytesPerRemoved for each member
+// that goes, and less than maxRewrittenBytes in all, which leaves room in one log entry.
+const (
+	bytesPerRemoved   = 256
+	maxRewrittenBytes = 48 << 20
+)
+
+// namesOutside returns the members outside of a range, each with its hash and its score. It returns
+// false if writing them would cost more than looking up the members inside.
+func (z Sorted) namesOutside(from, to int) (names *Pile, few bool) {
+	const overhead = len(byName) + hashBytes + scoreBytes + 2
+	removed := to - from
+	if z.Len()-removed >= removed {
+		return nil, false
+	}
+	names, room := &Pile{}, min(removed*bytesPerRemoved, maxRewrittenBytes)
+	for _, part := range [][2]int{{0, from}, {to, z.Len()}} {
+		for _, item := range z.Tree.Ascend(z.Len()+part[0], z.Len()+part[1]) {
+			score, member := item.Key[len(byScore):][:scoreBytes], item.Key[len(byScore)+scoreBytes:]
+			room -= len(member) + overhead
+			if room < 0 {
+				return nil, false
+			}
+			names.Add(Cursor(member), member, score)
+		}
+	}
+	return names, true
+}
+
+// keepOnly cuts a range out of the order of scores, and replaces the whole order of hashes by the
+// given names. Most old nodes become trash without being read. The names are put from the last to
+// the first, because a tree that grows at its front fills its leaves.
+func (z Sorted) keepOnly(from, to int, names *Pile) {
+	half := z.Len()
+	z.Tree.Delete(half+from, half+to)
+	z.Tree.Delete(0, half)
+	names.Sort()
+	for i := names.Len() - 1; i >= 0; i-- {
+		member, score := names.At(i)
+		z.Tree.Put(hashed(byName, member), score)
 	}
 }
 
