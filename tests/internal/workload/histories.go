@@ -26,7 +26,7 @@ type history struct {
 func newHistory() *history { return &history{groups: make(map[string][]porcupine.Operation)} }
 
 func (h *history) add(group string, client int, in opInput, out any) {
-	op := porcupine.Operation{ClientId: client, Input: in, Output: out, Call: in.call, Return: in.ret}
+	op := porcupine.Operation{ClientId: client, Input: in, Output: shortened(out), Call: in.call, Return: in.ret}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.groups[group] = append(h.groups[group], op)

@@ -194,6 +194,7 @@ var kinds = []kind{
 		}
 		return commands
 	}},
+	{"bitmap", drawBitmap},
 }
 
 // transactionKind needs a client with its own connection. The SDK does not offer that, so only a
@@ -245,7 +246,7 @@ func (d *draw) twoKeys() (a, b string) {
 // answer was lost.
 func readsOnly(args []string) bool {
 	switch args[0] {
-	case "GET", "MGET", "STRLEN", "EXISTS", "PTTL":
+	case "GET", "MGET", "STRLEN", "EXISTS", "PTTL", "GETBIT":
 		return true
 	}
 	return false

@@ -151,7 +151,9 @@ func evaluate(state *groupState, in opInput) any {
 	case "APPEND":
 		k := key(1)
 		k.exists, k.value = true, k.value+args[2]
-		return int64(len(k.value))
+		return int64(len(expand(k.value)))
+	case "SETBIT", "GETBIT", "BITFIELD":
+		return evaluateBits(key(1), args)
 	case "DELEX": // always with IFEQ
 		if k := key(1); !k.exists || k.value != args[3] {
 			return int64(0)
@@ -167,7 +169,7 @@ func evaluate(state *groupState, in opInput) any {
 		}
 		return replies
 	case "STRLEN":
-		return int64(len(key(1).value))
+		return int64(len(expand(key(1).value)))
 	case "INCRBY":
 		return increment(key(1), args[2])
 	case "PEXPIRE":
