@@ -74,3 +74,14 @@ func TestTrimDoesNotRewriteTheLongMembersThatRemain(t *testing.T) {
 		t.Errorf("%v, after reading and writing %d bytes", reply, s.bytes)
 	}
 }
+
+// BenchmarkZAdd gives random members of a large set new scores. Most leaves are not in the cache.
+func BenchmarkZAdd(b *testing.B) {
+	const n = 100_000
+	c := newObserved(b)
+	c.fill(n)
+	b.ReportAllocs()
+	for b.Loop() {
+		callOf("ZADD", "z", strconv.Itoa(rand.IntN(n)), strconv.Itoa(rand.IntN(n))).Run(c.Memory, nil)
+	}
+}

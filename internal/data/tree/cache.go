@@ -10,8 +10,11 @@ import (
 )
 
 const (
-	// cacheSlots limits a Cache. A node takes about 5 KiB, and 50 KiB if all its items are empty.
-	cacheSlots = 256
+	// leafSlots and innerSlots limit a Cache. A leaf takes about 5 KiB, and 50 KiB if all its items
+	// are empty; an inner node takes about 2 KiB. With slots of their own, the inner nodes of a large
+	// tree outlast its leaves, which random commands seldom meet twice.
+	leafSlots  = 256
+	innerSlots = 1024
 	// A node is not worth a slot with fewer than minCachedEntries, and is too large with more than
 	// maxCachedBytes.
 	minCachedEntries = 6
@@ -32,6 +35,8 @@ type Cache struct {
 	seed  maphash.Seed
 	slots []*node // by the hash of node.encoded; nil until a Tree is opened
 	lent  []*Tree // opened since the last Release
+	// These have lost their slots, and are empty. Decoding uses their memory again.
+	spareLeaves, spareInner []*node
 }
 
 // Open is like the function Open. The Tree may be used until Release.
@@ -40,7 +45,7 @@ func (c *Cache) Open(store Store, slot uint16, head []byte) *Tree {
 		return Open(store, slot, head)
 	}
 	if c.slots == nil {
-		c.seed, c.slots = maphash.MakeSeed(), make([]*node, cacheSlots)
+		c.seed, c.slots = maphash.MakeSeed(), make([]*node, leafSlots+innerSlots)
 	}
 	t := open(store, slot, head, c)
 	c.lent = append(c.lent, t)
@@ -74,9 +79,43 @@ func (c *Cache) keep(n *node, room int) int {
 		}
 	}
 	if len(n.items)+len(n.children) >= minCachedEntries && len(n.encoded) <= maxCachedBytes {
-		*c.slot(n.encoded) = n
+		slot := c.slot(n.level, n.encoded)
+		c.recycle(*slot)
+		*slot = n
 	}
 	return room
+}
+
+// recycle keeps the memory of a node that leaves the Cache. n may be nil.
+func (c *Cache) recycle(n *node) {
+	if n == nil {
+		return
+	}
+	if spares := c.spares(n.level); len(*spares) < maxLeftNodes {
+		clear(n.items)
+		clear(n.children)
+		*n = node{items: n.items[:0], children: n.children[:0]}
+		*spares = append(*spares, n)
+	}
+}
+
+// takeSpare returns an empty node that has had entries of this level, or nil.
+func (c *Cache) takeSpare(level uint8) *node {
+	if c == nil || len(*c.spares(level)) == 0 {
+		return nil
+	}
+	spares := c.spares(level)
+	last := len(*spares) - 1
+	n := (*spares)[last]
+	*spares = slices.Delete(*spares, last, last+1)
+	return n
+}
+
+func (c *Cache) spares(level uint8) *[]*node {
+	if level == 0 {
+		return &c.spareLeaves
+	}
+	return &c.spareInner
 }
 
 // take removes and returns the node with this level and these encoded entries, or returns nil.
@@ -84,7 +123,7 @@ func (c *Cache) take(level uint8, encoded []byte) *node {
 	if c == nil || len(encoded) > maxCachedBytes {
 		return nil
 	}
-	slot := c.slot(encoded)
+	slot := c.slot(level, encoded)
 	n := *slot
 	if n == nil || n.level != level || !bytes.Equal(n.encoded, encoded) {
 		return nil
@@ -93,6 +132,10 @@ func (c *Cache) take(level uint8, encoded []byte) *node {
 	return n
 }
 
-func (c *Cache) slot(encoded []byte) **node {
-	return &c.slots[maphash.Bytes(c.seed, encoded)%cacheSlots]
+func (c *Cache) slot(level uint8, encoded []byte) **node {
+	hash := maphash.Bytes(c.seed, encoded)
+	if level == 0 {
+		return &c.slots[hash%leafSlots]
+	}
+	return &c.slots[leafSlots+hash%innerSlots]
 }

@@ -252,7 +252,14 @@ func (d *decoder) take(n uint64) []byte {
 	return b
 }
 
-func (d *decoder) bytes() []byte { return d.take(d.uvarint()) }
+func (d *decoder) bytes() []byte {
+	if rest := d.rest; len(rest) > 0 && rest[0] < 0x80 && int(rest[0]) < len(rest) { // most fields are short
+		end := 1 + int(rest[0])
+		d.rest = rest[end:]
+		return rest[1:end:end]
+	}
+	return d.take(d.uvarint())
+}
 
 func (d *decoder) level() uint8 {
 	if b := d.take(1); b != nil {
@@ -261,30 +268,23 @@ func (d *decoder) level() uint8 {
 	return 0
 }
 
-// entries reads the rest as a node. It leaves room for one more entry.
+// entries reads the rest as a node.
 func (d *decoder) entries(level uint8) *node {
 	if n := d.cache.take(level, d.rest); n != nil {
 		return n
 	}
-	n, entries := &node{level: level, encoded: d.rest}, 1
-	for ahead := *d; len(ahead.rest) > 0; entries++ {
-		if level == 0 {
-			ahead.bytes()
-		} else {
-			ahead.uvarint()
-			ahead.uvarint()
-		}
-		ahead.bytes()
+	n := d.cache.takeSpare(level)
+	if n == nil {
+		n = d.newNode(level)
 	}
+	n.level, n.encoded = level, d.rest
 	if level == 0 {
-		n.items = make([]Item, 0, entries)
+		n.size = len(d.rest)
 		for len(d.rest) > 0 {
 			n.items = append(n.items, Item{d.bytes(), d.bytes()})
 		}
-		n.size = sizeOf(n.items)
 		return n
 	}
-	n.children = make([]child, 0, entries)
 	for room := uint64(math.MaxInt); len(d.rest) > 0; {
 		number, count := d.uvarint(), d.uvarint()
 		if number == 0 || count == 0 || count > room {
@@ -298,4 +298,22 @@ func (d *decoder) entries(level uint8) *node {
 		d.fail()
 	}
 	return n
+}
+
+// newNode returns an empty node with room for the entries in the rest, and for one more.
+func (d *decoder) newNode(level uint8) *node {
+	entries := 1
+	for ahead := *d; len(ahead.rest) > 0; entries++ {
+		if level == 0 {
+			ahead.bytes()
+		} else {
+			ahead.uvarint()
+			ahead.uvarint()
+		}
+		ahead.bytes()
+	}
+	if level == 0 {
+		return &node{items: make([]Item, 0, entries)}
+	}
+	return &node{children: make([]child, 0, entries)}
 }
