@@ -47,6 +47,9 @@ SIM           ?= 10m
 # and nodes share no disk).
 ETCD_VERSION  := v3.7.4
 ETCD          ?= $(BIN)/etcd-$(ETCD_VERSION)
+# VALKEY is the path of a valkey-server 9. With it, bench-collections and bench-jobs also measure beside
+# a Valkey with two replicas whose clients send WAITAOF.
+VALKEY        ?=
 SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
@@ -180,7 +183,7 @@ bench-compare: build deps $(if $(BEFORE),,$(ETCD)) ## beside etcd, one Redis and
 	  $(if $(BEFORE),-before $(abspath $(BEFORE)),-etcd $(abspath $(ETCD)))
 
 bench-jobs: build deps ## job queues beside Redis, and beside BEFORE if it is set (ONLY: a regexp for the rows); writes bench/results/jobs.md (about 2 minutes)
-	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -jobs -sync-delay $(SYNC_DELAY) -dir $(DATA) \
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -jobs -sync-delay $(SYNC_DELAY) -dir $(DATA) $(if $(VALKEY),-valkey $(abspath $(VALKEY))) \
 	  $(if $(BEFORE),-before $(abspath $(BEFORE))) $(if $(ONLY),-only '$(ONLY)')
 
 bench-coordination: build $(ETCD) ## watches, ranges and leases beside etcd, and beside BEFORE if it is set; writes bench/results/coordination.md
@@ -190,7 +193,7 @@ bench-etcd: build $(ETCD) ## etcd's API beside etcd, with the same client; write
 	cd bench && go run ./etcd -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) -out results/etcd.md
 
 bench-collections: build deps ## the five types beside Redis, with up to ten million members; writes bench/results/collections.md
-	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -collections
+	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -collections $(if $(VALKEY),-valkey $(abspath $(VALKEY)))
 
 bench-fields: build ## fields that expire and functions, and hashes beside BEFORE if it is set; writes bench/results/fields.md (about 2 minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -fields $(if $(BEFORE),-before $(abspath $(BEFORE)))

@@ -75,6 +75,9 @@ func growStream(ctx context.Context, addr string, from, to int) error {
 // measureCollections measures the five types beside one Redis that syncs every write.
 func measureCollections(ctx context.Context, o options, w io.Writer) error {
 	heading(ctx, o, w, "Collections beside Redis", "collections")
+	if err := besideValkey(ctx, o, collectionTrials(ctx, o), w); err != nil {
+		return err
+	}
 	fmt.Fprintf(w, "- %s; one node, `appendfsync always`. One load generator drives both.\n\n", machine.Output(ctx, "redis-server", "--version"))
 	return withCluster(ctx, o, func(ours *raftcaskServer, leader string) (err error) {
 		redis, err := startRedis(ctx, filepath.Join(ours.dir, "..", "redis"), o.port+200)

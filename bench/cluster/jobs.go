@@ -14,7 +14,8 @@ import (
 // contender is a system that runs beside the others.
 type contender struct {
 	name, addr string
-	pid        int // of the leader
+	pid        int  // of the leader
+	waits      bool // its clients send WAITAOF after each write
 }
 
 // trial is one measurement of the benchmark of jobs. It has a row in the report for each unit.
@@ -31,6 +32,9 @@ type trial struct {
 // build if there is one.
 func measureJobs(ctx context.Context, o options, w io.Writer) error {
 	heading(ctx, o, w, "Jobs beside Redis", "jobs")
+	if err := besideValkey(ctx, o, scriptTrials(ctx, o, 64), w); err != nil {
+		return err
+	}
 	return inDirectory(o, func(dir string) error {
 		list := []system{raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port)}
 		if o.before != "" {
@@ -55,20 +59,30 @@ func measureJobs(ctx context.Context, o options, w io.Writer) error {
 }
 
 func describeJobs(w io.Writer, list []system) {
-	var names, ratios []string
-	for i, s := range list {
-		fmt.Fprintf(w, "- %s: %s.\n", s.name, s.about)
-		names = append(names, s.name)
-		if i > 0 {
-			ratios = append(ratios, "× "+s.name)
-		}
-	}
+	describeSystems(w, list)
 	fmt.Fprint(w, "- A job is added, taken and finished by three scripts with 13 commands in all. After each round, every job must be finished once, or still wait.\n"+
 		"- Independent requests arrive at random, whether or not earlier ones have been answered, at half the rate that the slowest system reaches with 64 clients. "+
 		"A latency counts from the planned arrival.\n"+
 		"- In a loop of Lua, the fastest of 40 scripts counts, less the time of a script with one step.\n"+
 		"- A ratio is the median of the ratios of the rounds.\n\n")
-	columns := append(names, ratios...)
+	beginTable(w, list)
+}
+
+func describeSystems(w io.Writer, list []system) {
+	for _, s := range list {
+		fmt.Fprintf(w, "- %s: %s.\n", s.name, s.about)
+	}
+}
+
+// beginTable writes the head of the table whose rows runTrials writes.
+func beginTable(w io.Writer, list []system) {
+	var columns []string
+	for _, s := range list {
+		columns = append(columns, s.name)
+	}
+	for _, s := range list[1:] {
+		columns = append(columns, "× "+s.name)
+	}
 	fmt.Fprintf(w, "| | | %s |\n|---|---%s|\n", strings.Join(columns, " | "), strings.Repeat("|---:", len(columns)))
 }
 
@@ -85,7 +99,7 @@ func runTrials(ctx context.Context, o options, list []system, trials []trial, su
 			return failed
 		}
 		defer func() { err = errors.Join(err, server.stop()) }() //nolint:revive // all are needed until the end
-		c := contender{name: s.name}
+		c := contender{name: s.name, waits: s.name == waitingValkey}
 		if c.addr, err = server.leader(ctx); err != nil {
 			return err
 		}
@@ -160,21 +174,12 @@ func scriptTrials(ctx context.Context, o options, clients ...int) (trials []tria
 			name = "scripts, 1 client"
 		}
 		trials = append(trials, trial{name: name, units: []string{"jobs/s", "leader's µs a job"}, run: func(c contender) ([]float64, error) {
-			var rate float64
-			var spent time.Duration
-			err := withQueue(ctx, c.addr, func(request func(*conn) error) error {
-				before, err := processorTime(c.pid)
-				if err != nil {
-					return err
-				}
-				if rate, err = rateOf(ctx, c.addr, n, o.round, request); err != nil {
-					return err
-				}
-				after, err := processorTime(c.pid)
-				spent = after - before
+			var figures []float64
+			err := withQueue(ctx, c.addr, func(request func(*conn) error) (err error) {
+				figures, err = c.rateAndCost(ctx, n, o.round, request)
 				return err
 			})
-			return []float64{rate, spent.Seconds() * 1e6 / (rate * o.round.Seconds())}, err
+			return figures, err
 		}})
 	}
 	return trials

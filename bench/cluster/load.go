@@ -74,6 +74,8 @@ type conn struct {
 	net.Conn
 	r *bufio.Reader
 	w *bufio.Writer
+
+	waitsForDisks bool // do and ask send WAITAOF with each command
 }
 
 func dial(ctx context.Context, addr string) (*conn, error) {
@@ -92,6 +94,9 @@ func (c *conn) close() { _ = c.Close() } // all requests were answered
 func (c *conn) do(args ...string) (string, error) {
 	if err := c.send(args...); err != nil {
 		return "", err
+	}
+	if c.waitsForDisks {
+		return withWaitAOF(c, c.receive)
 	}
 	return c.receive()
 }

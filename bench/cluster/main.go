@@ -10,6 +10,7 @@
 //	make bench-sdk                                 # the Go SDK beside go-redis
 //	make bench-coordination                        # watches, ranges and leases beside etcd
 //	make bench-collections                         # the five types beside Redis
+//	make bench-collections VALKEY=/path/to/server  # also beside a Valkey that waits for two disks
 //	make bench-containers                          # more nodes, more clusters, little memory
 //	make bench-http                                # the HTTP API beside the Redis port
 //	make bench-distance                            # nodes that are far apart, beside etcd
@@ -49,6 +50,7 @@ type options struct {
 	raftcask  string         // path of the binary
 	before    string         // an earlier build to compare with; empty: etcd and Redis
 	etcd      string         // path of etcd
+	valkey    string         // path of Valkey's server; empty: no rows beside it
 	dir       string         // parent of the data directories; decides which disk is measured
 	out       string         // result file; empty: only print
 	port      int            // first port of raftcask; other systems add 100 and 200
@@ -76,6 +78,7 @@ var benchmarks = []benchmark{
 	{"collections", "collections beside Redis", measureCollections},
 	{"fields", "fields that expire, and functions,", measureFields},
 	{"jobs", "job queues beside Redis", measureJobs},
+	{"waitaof", "only the rows of -collections and -jobs beside -valkey,", measureWaitAOF},
 	{"containers", "growth with nodes and with clusters, and data larger than the memory,", measureContainers},
 	{"http", "the HTTP API beside the Redis port", measureHTTP},
 	{"distance", "nodes that are far apart, beside etcd,", measureDistance},
@@ -129,13 +132,14 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.raftcask, "raftcask", "../bin/raftcask", "the binary to measure")
 	fs.StringVar(&o.before, "before", "", "compare with this binary, an earlier build, instead of etcd and Redis")
 	fs.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
+	fs.StringVar(&o.valkey, "valkey", "", "the binary of Valkey 9; with it, -collections and -jobs also measure beside a Valkey with replicas and WAITAOF")
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
 	fs.StringVar(&o.out, "out", "", "result file (default results/compare.md, or the name of the benchmark; no compare.md with -before)")
 	fs.IntVar(&o.port, "port", 17379, "first port of raftcask; the other systems listen above it")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
 	fs.IntVar(&o.large, "large", 10_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
-	fs.Func("only", "measure only the rows of the comparison, of -jobs, -long or -distance, or the parts of -containers, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
+	fs.Func("only", "measure only the rows of the comparison, of -jobs, -waitaof, -long or -distance, or the parts of -containers, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
 		o.only, err = regexp.Compile(s)
 		return err
 	})
@@ -156,7 +160,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	}
 	o.round = time.Duration(*seconds * float64(time.Second))
 	// Make the paths absolute, because the servers run in other directories.
-	for _, path := range []*string{&o.raftcask, &o.before, &o.dir} {
+	for _, path := range []*string{&o.raftcask, &o.before, &o.valkey, &o.dir} {
 		if *path == "" {
 			continue
 		}

@@ -17,14 +17,14 @@ type replicatedRedis struct {
 	all     []*server // the primary and its replicas
 }
 
-func startReplicatedRedis(ctx context.Context, dir string, port int) (*replicatedRedis, error) {
+func startReplicatedRedis(ctx context.Context, bin, dir string, port int) (*replicatedRedis, error) {
 	r := &replicatedRedis{}
 	for i := range 3 {
 		settings := []string{"--repl-diskless-sync-delay", "0"}
 		if i > 0 {
 			settings = []string{"--replicaof", "127.0.0.1", strconv.Itoa(port)}
 		}
-		s, err := startRedis(ctx, filepath.Join(dir, strconv.Itoa(i)), port+i, settings...)
+		s, err := startLikeRedis(ctx, bin, filepath.Join(dir, strconv.Itoa(i)), port+i, settings...)
 		if err != nil {
 			return nil, errors.Join(err, r.stop())
 		}

@@ -76,6 +76,9 @@ func (c *conn) ask(args ...string) ([]string, error) {
 	if err := c.send(args...); err != nil {
 		return nil, err
 	}
+	if c.waitsForDisks {
+		return withWaitAOF(c, c.leaves)
+	}
 	return c.leaves()
 }
 

@@ -177,16 +177,21 @@ func (r *raftcaskServer) pid(addr string) (int, error) {
 
 // startRedis runs a Redis that syncs every write. settings are further arguments.
 func startRedis(ctx context.Context, dir string, port int, settings ...string) (*server, error) {
+	return startLikeRedis(ctx, "redis-server", dir, port, settings...)
+}
+
+// startLikeRedis is startRedis for any program that takes the settings of Redis.
+func startLikeRedis(ctx context.Context, bin, dir string, port int, settings ...string) (*server, error) {
 	if err := wantFree(port, 1); err != nil {
 		return nil, err
 	}
 	args := []string{"--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", ""}
-	s, err := start(dir, exec.Command("redis-server", append(args, settings...)...))
+	s, err := start(dir, exec.Command(bin, append(args, settings...)...))
 	if err != nil {
 		return nil, err
 	}
 	s.addr = loopback(port)
-	err = s.await(ctx, "redis-server", func() bool {
+	err = s.await(ctx, bin, func() bool {
 		return answersAt(ctx, s.addr, s.PID()) && reports(ctx, s.addr, "\nloading:0")
 	})
 	if err != nil {

@@ -56,7 +56,7 @@ func systems(ctx context.Context, o options, dir string) ([]system, error) {
 		name: waitingRedis, about: "the same Redis with two replicas, which have the same settings; `WAIT 1` is sent with each write, transaction or pipeline. " +
 			"It waits until a replica has received the write, and Redis elects no new primary by itself",
 		start: func(ctx context.Context, _ []string) (running, error) {
-			return startReplicatedRedis(ctx, filepath.Join(dir, "replicated"), o.port+50)
+			return startReplicatedRedis(ctx, "redis-server", filepath.Join(dir, "replicated"), o.port+50)
 		},
 		load: load, verify: verify, connect: connectWaiting,
 	}}, nil
