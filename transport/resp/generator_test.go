@@ -100,6 +100,22 @@ func (s *source) command() []string { return s.call(s.names[s.IntN(len(s.names))
 
 // call makes up the arguments of a command.
 func (s *source) call(name string) []string {
+	args := s.anyCall(name)
+	if name != "getbit" && !strings.HasPrefix(name, "bitfield") {
+		return args
+	}
+	// The compared Redis has our limit for values, and refuses to read bits beyond it. We answer 0, as
+	// Redis does with its usual limit.
+	for i, arg := range args {
+		n, _ := strconv.ParseInt(arg, 10, 64)
+		if n >= 8*command.DefaultMaxValueBytes && n < 1<<32 {
+			args[i] = "4294967296"
+		}
+	}
+	return args
+}
+
+func (s *source) anyCall(name string) []string {
 	args := append(strings.Split(name, "|"), s.words(s.syntax[name])...)
 	if s.IntN(8) > 0 {
 		return args
