@@ -126,9 +126,10 @@ func runBitField(tx Tx, args [][]byte) Reply {
 	for i, op := range ops {
 		from, to := op.offset/8, (op.end()+7)/8
 		old := s.read(from, to)
-		value, wrote := grown(old, to-from), false
+		value := grown(old, to-from)
 		op.offset %= 8
-		replies[i], wrote = op.run(value)
+		reply, wrote := op.run(value)
+		replies[i] = reply
 		if !wrote {
 			continue
 		}

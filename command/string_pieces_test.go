@@ -159,7 +159,7 @@ func TestBitCostsAPieceAndNotTheBitmap(t *testing.T) {
 		RENAME b c`) {
 		args := strings.Fields(line)
 		estimate := callOf(args...).EffectBytesOn(func() command.Tx { return s })
-		if strings.Contains("SETBIT BITFIELD", args[0]) && estimate > 8<<10 {
+		if slices.Contains([]string{"SETBIT", "BITFIELD"}, args[0]) && estimate > 8<<10 {
 			t.Errorf("%s is expected to log %d bytes", args, estimate)
 		}
 		if reply := s.weigh(args...); reply.IsErr() || s.bytes > 32<<10 {
