@@ -86,7 +86,7 @@ func (s *openedString) prepareBits(length int64) {
 func (s *openedString) write(offset int64, patch []byte) {
 	length := max(s.length, offset+int64(len(patch)))
 	if length > s.length {
-		must(Whole(s.tx).CheckLength(int(length)))
+		must(checkLength(s.tx, int(length)))
 	}
 	s.length = length
 	if s.pieces != nil {

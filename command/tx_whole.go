@@ -28,8 +28,6 @@ type beyondTx interface {
 	// Write is Put for a record that is not a string. Unlike Put and Delete, it does not hand the
 	// nodes of the head that it replaces to the trash, and it is allowed on a full disk.
 	Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
-	// CheckLength returns the error of Put if no value may be this long.
-	CheckLength(valueBytes int) error
 	// Flush deletes all records of a scope at once. It needs feature level 2.
 	Flush(scope keyspace.Scope) error
 	// NoteGrowth tells that the command needs more space, so that a full disk refuses it.
@@ -127,6 +125,15 @@ func replyRoom(tx Tx) int {
 	return 0
 }
 
+// checkLength returns the error of Put if no value may be this long. It asks the transaction that tx
+// wraps, because releases have promised the methods of WholeTx too.
+func checkLength(tx Tx, valueBytes int) error {
+	if t, ok := as[interface{ CheckLength(int) error }](inDatabase(tx, 0)); ok {
+		return t.CheckLength(valueBytes)
+	}
+	return nil
+}
+
 func (p partialTx) Unwrap() Tx { return p.Tx }
 
 func (p partialTx) Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error) {
@@ -163,13 +170,6 @@ func (p partialTx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) 
 		return t.Write(key, value, expireAt, kind)
 	}
 	return errors.New("collections cannot be written here")
-}
-
-func (p partialTx) CheckLength(valueBytes int) error {
-	if t, ok := as[interface{ CheckLength(int) error }](p.Tx); ok {
-		return t.CheckLength(valueBytes)
-	}
-	return nil
 }
 
 func (p partialTx) Flush(scope keyspace.Scope) error {

@@ -9,16 +9,13 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// CheckLength implements command.WholeTx.
+// CheckLength returns the error of Put if no value may be this long.
 func (tx *Tx) CheckLength(valueBytes int) error {
 	if valueBytes > tx.maxValue {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, valueBytes, tx.maxValue))
 	}
 	return nil
 }
-
-// CheckLength is refused, as the write after it would be.
-func (tx *ReadTx) CheckLength(int) error { return ErrReadOnly }
 
 // getAllWithPieces is GetAll while no moment is held.
 func (tx *ReadTx) getAllWithPieces(keys [][]byte, maxBytes int) ([][]byte, error) {

@@ -27,7 +27,7 @@ func (m *Memory) Write(key, value []byte, expireAt int64, kind keyspace.Kind) er
 	return nil
 }
 
-// CheckLength is part of command.WholeTx.
+// CheckLength returns the error of Put if no value may be this long.
 func (m *Memory) CheckLength(valueBytes int) error {
 	if m.MaxValueBytes > 0 && valueBytes > m.MaxValueBytes {
 		m.failed = true

@@ -78,6 +78,21 @@ func TestLongBitmapIsTheSameThroughEveryDoor(t *testing.T) {
 	}
 }
 
+func TestLongBitmapKeepsToTheLimitForValuesInEveryTransaction(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 1, "--max-value-bytes=1MiB").Nodes[0]
+	awaitReply(t, n, "INFO raft", "raft_feature_level:5")
+	conn := harness.DialRedis(t, n.Resp)
+	for _, db := range []string{"0", "1"} {
+		talk(t, conn, "SELECT "+db, "OK", "SETBIT b 8388607 1", "0")
+		conn.Do("APPEND", "b", "x")
+		for _, loops := range []string{"1", "3e6"} { // the second script is a long command
+			conn.Do("EVAL", "for _ = 1, "+loops+" do end return redis.call('APPEND', KEYS[1], 'x')", "1", "b")
+		}
+		talk(t, conn, "STRLEN b", "1048576")
+	}
+}
+
 func engineValue(t *testing.T, dir, key string) string {
 	t.Helper()
 	s, err := bitcask.OpenReadOnly(dir, nil)

@@ -55,6 +55,9 @@ type roomy struct {
 // ReplyRoom implements command.Roomy.
 func (r roomy) ReplyRoom() int { return r.bytes }
 
+// Unwrap lets commands find the methods that command.WholeTx lacks.
+func (r roomy) Unwrap() command.Tx { return r.WholeTx }
+
 // answerRoom returns how many bytes of replies an answer to another node may have.
 func (l *largeReplies) answerRoom(replies []command.Reply) int {
 	const room = MaxMessageBytes - roomForErrors
