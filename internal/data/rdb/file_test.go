@@ -158,6 +158,31 @@ func TestHugeCollectionTakesLittleMemory(t *testing.T) {
 	}
 }
 
+func TestDamagedStreamTakesLittleMemory(t *testing.T) {
+	const stream, endless, empty = "REDIS0010\x13\x01s", "\x80\xff\xff\xff\xff", "\x00\x00\x00\x00\x00\x00\x00\x00\x00"
+	zeros := strings.Repeat("\x00", 8<<20)
+	var header, names listpack
+	header.number(1)
+	header.number(0)
+	header.number(1 << 32)
+	for range len(zeros) / 2 {
+		names.number(0)
+	}
+	for what, data := range map[string][]byte{
+		"groups":    fileOf(stream, empty, endless, zeros),
+		"consumers": fileOf(stream, empty, "\x01\x01g\x00\x00\x00\x00", endless, zeros),
+		"fields":    fileOf(stream, "\x01\x10", raw(1, 0), string(appendListpack(nil, &header, &names))),
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := scan(data, ignore)
+		runtime.ReadMemStats(&after)
+		if taken := after.TotalAlloc - before.TotalAlloc; err == nil || taken > 2*uint64(len(data)) {
+			t.Errorf("endless %s: %d bytes for a file of %d, and the error %v", what, taken, len(data), err)
+		}
+	}
+}
+
 // FuzzFile reads arbitrary bytes. Each key that Scan passes on must be readable, and its payload
 // must have the same members.
 func FuzzFile(f *testing.F) {

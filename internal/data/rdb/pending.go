@@ -27,7 +27,7 @@ func (d *decoder) placePending(g *Group, version int) {
 		d.pending()
 		d.size += itemBytes
 	}
-	for range d.length() {
+	for range d.partCount() {
 		g.Consumers = append(g.Consumers, d.consumer(version))
 		n := d.length()
 		lists.owned = append(lists.owned, listAt{d.offset(), n})

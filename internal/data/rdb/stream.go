@@ -91,7 +91,8 @@ func (d *decoder) stream(version int) {
 		d.id() // of the first entry
 		s.MaxDeleted, s.Added = d.id(), d.counter()
 	}
-	for range d.length() {
+	d.parts = 0
+	for range d.partCount() {
 		g := d.group(version)
 		switch { // Redis 5 and 6 do not count what a group has read. It is known at the ends of the stream.
 		case version >= 2:
@@ -143,7 +144,7 @@ func (d *decoder) skipProducers() {
 func (d *decoder) entries(base ID, p *packed, first, top *ID) int64 {
 	live, deleted := p.number(), p.number()
 	var usual, fields [][]byte
-	for range p.number() {
+	for range d.fieldCount(p) {
 		usual = append(usual, d.count(p.string()))
 	}
 	check(p.number() == 0)
@@ -158,7 +159,7 @@ func (d *decoder) entries(base ID, p *packed, first, top *ID) int64 {
 				fields = append(fields, d.count(field), d.count(p.string()))
 			}
 		} else {
-			for range p.number() {
+			for range d.fieldCount(p) {
 				fields = append(fields, d.count(p.string()), d.count(p.string()))
 			}
 		}

@@ -13,6 +13,10 @@ const (
 	// MaxStringBytes limits each string in a file. It is the longest value of any cluster.
 	MaxStringBytes = 64 << 20
 
+	// maxStreamParts limits what a stream in a file keeps in memory: the fields of one entry, and
+	// its groups and consumers together.
+	maxStreamParts = 1 << 20
+
 	// A window begins small, because each consumer of a stream has its own, and then doubles.
 	firstWindowBytes, maxWindowBytes = 256, 256 << 10
 )
@@ -27,6 +31,7 @@ type window struct {
 
 	// These are of the stream that was read last.
 	groups    []pendingLists
+	parts     uint64 // groups and consumers
 	producers uint64
 }
 
@@ -67,6 +72,25 @@ func (d *decoder) checkLength(n uint64) {
 	if n > MaxStringBytes && d.file != nil {
 		must(fmt.Errorf("it has a string of %d bytes, and the limit is %d", n, MaxStringBytes))
 	}
+}
+
+// fieldCount reads how many fields an entry of a stream has.
+func (d *decoder) fieldCount(p *packed) int64 {
+	n := p.number()
+	if n > maxStreamParts && d.file != nil {
+		must(fmt.Errorf("it has an entry with %d fields, and the limit is %d", n, maxStreamParts))
+	}
+	return n
+}
+
+// partCount reads how many groups or consumers of a stream follow.
+func (d *decoder) partCount() uint64 {
+	n := d.length()
+	if n > maxStreamParts-d.parts && d.file != nil {
+		must(fmt.Errorf("it has more than %d groups and consumers", maxStreamParts))
+	}
+	d.parts += n
+	return n
 }
 
 // skip passes over n items of the given size in a file, without reading them.
