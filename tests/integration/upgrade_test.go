@@ -328,6 +328,18 @@ func TestRollingUpgradeFromZonesAndBack(t *testing.T) {
 	upgradeAndGoBack(t, "0.6", 4)
 }
 
+func TestMoveThatLeavesKeysOutAsksAnOldClusterToUpgrade(t *testing.T) {
+	t.Parallel()
+	etcd, c := harness.FreeAddr(t), harness.NewCluster(t, 1)
+	startWithAPI(t, 1, "--etcd-addr", etcd)
+	to := c.Nodes[0]
+	to.Program = harness.Release(t, "0.6")
+	c.StartAll()
+	c.WaitReady()
+	awaitStatus(t, to, "feature level 4")
+	harness.StartMove(t, "import", "etcd://"+etcd, "--exclude", "events/*", "--addr", to.Resp).End(1, "finish the upgrade")
+}
+
 func upgradeAndGoBack(t *testing.T, release string, level int) {
 	t.Parallel()
 	old, c := harness.Release(t, release), harness.NewCluster(t, 3)

@@ -126,7 +126,8 @@ func (m *move) awaitReplaced(ctx context.Context, e *tooLargeError) {
 // the cluster can leave something out.
 func (m *move) cutHistory(ctx context.Context, revision int64) error {
 	_, err := m.ask(ctx, &mvcc.Request{Verb: mvcc.CutHistory, Import: m.id, Revision: revision})
-	if refused(err, mvcc.ErrMalformed) { // by a node of an earlier release
+	unknown := mvcc.Error(fmt.Sprintf("unknown request %d", mvcc.CutHistory))
+	if refused(err, unknown) || refused(err, mvcc.ErrMalformed) { // by a node of an earlier release
 		return mvcc.ErrGapLevel
 	}
 	if err == nil {
