@@ -262,3 +262,30 @@ func TestMoveOutlivesANewPasswordAndALossOfRights(t *testing.T) {
 	move.Expect(moveReady)
 	move.CutOver(0, "imported 1101 keys")
 }
+
+// Redis keeps a connection open when its password changes, so only the next connection notices.
+func TestCutOverSucceedsAfterPasswordsHaveChangedUnderOpenConnections(t *testing.T) {
+	t.Parallel()
+	to, w, dir := startWithAPI(t, 1).Nodes[0], startWatched(t, 0, "watcher"), harness.TempDir(t)
+	source, ours, theirs := w.servers[0], filepath.Join(dir, "redis"), filepath.Join(dir, "sentinels")
+	writeText(t, ours, "pw")
+	writeText(t, theirs, w.password)
+	move := harness.StartMove(t, "import", "redis://app@"+source.addr, "--addr", to.Resp,
+		"--redis-password-file", ours, "--redis-sentinel-password-file", theirs)
+	move.Expect(moveReady)
+	writeText(t, ours, "renewed")
+	writeText(t, theirs, "renewed too")
+	mustAll(t, source.Redis, "ACL SETUSER app resetpass >renewed", "SELECT 1", "SET a 1")
+	for _, addr := range w.sentinels {
+		sentinel := harness.DialRedis(t, addr)
+		mustAll(t, sentinel, "AUTH "+w.password)
+		sentinel.Do("ACL", "SETUSER", "default", "resetpass", ">renewed too")
+	}
+	move.CutOver(0, "imported 1 key")
+}
+
+func TestImportSaysThatItReadsAnotherServerThanTheNamedOne(t *testing.T) {
+	t.Parallel()
+	to, w := startWithAPI(t, 1).Nodes[0], startWatched(t, 0, "")
+	wantExit(t, to, 0, "reading its master "+w.servers[0].addr, "import", "redis://app:pw@"+w.sentinels[0])
+}

@@ -118,6 +118,9 @@ func begin(cmd *cobra.Command, flags *Flags, url string, target Target, sum Summ
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
 		return fmt.Sprintf("%s %d of about %d keys; %d members read in pages", sum.did, j.done.Load(), total, j.members.Load())
 	})
+	if source.options.Addr != source.given {
+		j.shown.Say("%s is not the master: reading its master %s", source.given, source.options.Addr)
+	}
 	if len(source.nodes) > 1 {
 		j.shown.Say("%s belongs to a Redis Cluster: reading all of its %d shards", source.options.Addr, len(source.nodes))
 	}

@@ -136,7 +136,7 @@ func (in *installation) findReadable(ctx context.Context, s *source) (master *so
 	case !now.isReplica():
 		return s, in.followSentinels(ctx, s)
 	}
-	master = &source{options: s.options, sentinelPassword: s.sentinelPassword}
+	master = &source{options: s.options, password: s.password, sentinelPassword: s.sentinelPassword}
 	now, err = master.findMaster(ctx)
 	if err != nil {
 		return nil, err

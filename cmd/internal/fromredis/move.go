@@ -61,6 +61,7 @@ func Export(cmd *cobra.Command, flags *Flags, url string, cluster Target, how Mo
 	cluster.chooseDatabase(cmd, to.DB)
 	from.options.DB, connection.Database = cluster.databaseFor(to.DB), to.DB
 	from.options.Username, from.options.Password, from.options.TLSConfig = login.Username, login.Password, login.TLS
+	from.options.CredentialsProvider = nil // it has the login for Redis
 	target := Target{Connection: &connection, Workers: cluster.Workers, Exclude: cluster.Exclude, intoZero: from.named && to.DB == 0, redis: &to}
 	m := &move{Moving: how, cmd: cmd, did: "exported", template: *from, target: target, seeds: login.Addrs}
 	m.url, m.server, m.redis = url, server, newInstallation(flags)
@@ -160,7 +161,7 @@ func (m *move) sessions(ctx context.Context) (problems int64, err error) {
 
 func (m *move) exports() bool { return m.target.redis != nil }
 
-// renewLogin reads the files with the passwords and the certificate for Redis again. If that fails,
+// renewLogin reads the files with the password and the certificate for Redis again. If that fails,
 // the last reading holds.
 func (m *move) renewLogin() {
 	f := m.redis.flags
@@ -170,7 +171,6 @@ func (m *move) renewLogin() {
 	fresh, err := f.parse(m.url)
 	if err == nil {
 		m.server.options.Password, m.server.options.TLSConfig = fresh.options.Password, fresh.options.TLSConfig
-		m.server.sentinelPassword = fresh.sentinelPassword
 	}
 }
 

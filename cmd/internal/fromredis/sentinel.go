@@ -149,9 +149,11 @@ func (g *sentinels) known() []string {
 // password, or that of its servers.
 func (g *sentinels) send(ctx context.Context, s *source, addr string, commands ...command) (answers []client.Result, err error) {
 	options := hasty(s.optionsFor(addr))
-	logins := []login{{}, {"", options.Password}, {options.Username, options.Password}}
-	if s.sentinelPassword != "" {
-		logins = []login{{"", s.sentinelPassword}, {options.Username, s.sentinelPassword}}
+	options.CredentialsProvider = nil
+	password := s.password.latest()
+	logins := []login{{}, {"", password}, {options.Username, password}}
+	if own := s.sentinelPassword.latest(); own != "" {
+		logins = []login{{"", own}, {options.Username, own}}
 	}
 	first := int(g.accepted.Load())
 	for i := range logins {

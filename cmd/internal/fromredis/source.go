@@ -69,9 +69,23 @@ type source struct {
 	nodes   []*node
 	doubts  []error // why the nodes may not have all keys, or old ones
 
-	sentinelPassword string
+	password, sentinelPassword renewable
+	given                      string // the address in the URL, once connect has looked for the master
 	// confirm returns an error if the master has been replaced since connect.
 	confirm func(context.Context) error
+}
+
+// renewable is a password whose file may change. Redis closes no connection when a password
+// changes, so a long import learns of it only at its next connection, which may be in the cut-over.
+type renewable struct{ path, first string }
+
+// latest returns what the file has now, or else what it had at first.
+func (r renewable) latest() string {
+	if r.path == "" || !cli.CanBeReadAgain(r.path) {
+		return r.first
+	}
+	password, _ := input.ReadPassword(r.path, "") // the file may be in the middle of a change
+	return cmp.Or(password.Text, r.first)
 }
 
 // parse reads redis://user:password@host:port/database. No error repeats the URL, which may have a
@@ -97,13 +111,15 @@ func (f *Flags) parse(text string) (*source, error) {
 		return nil, cli.Usagef("--redis-password-file: %v", err)
 	}
 	s.options.Username, password = login.Login("", password)
-	s.options.Password = password.Text
+	s.options.Password, s.password = password.Text, renewable{f.password, password.Text}
+	user, latest := s.options.Username, s.password.latest
+	s.options.CredentialsProvider = func() (string, string) { return user, latest() }
 	if f.sentinelPassword != "" {
 		password, err := input.ReadPassword(f.sentinelPassword, "")
 		if err != nil {
 			return nil, cli.Usagef("--redis-sentinel-password-file: %v", err)
 		}
-		s.sentinelPassword = password.Text
+		s.sentinelPassword = renewable{f.sentinelPassword, password.Text}
 	}
 	if u.Scheme == "rediss" || f.ca != "" || f.cert != "" || f.key != "" {
 		if s.options.TLSConfig, err = client.LoadTLS(f.ca, f.cert, f.key); err != nil {
@@ -120,6 +136,7 @@ func (f *Flags) connect(ctx context.Context, url string, target Target) (*source
 	if err != nil {
 		return nil, err
 	}
+	s.given = s.options.Addr
 	in := newInstallation(f)
 	master, err := in.findReadable(ctx, s)
 	if err != nil {
