@@ -245,6 +245,17 @@ func TestUsersOfRedisCanLogInAfterTheImport(t *testing.T) {
 	mustSay(t, 0, "PONG", "do", "PING", "--addr", "redis://ops:ops@"+n.addr)
 }
 
+func TestImportOfUsersDoesNotGiveEverybodyTheRightsThatWereTakenAway(t *testing.T) {
+	t.Parallel()
+	n := startFileTarget(t)
+	n.do("ACL SETUSER admin on >secret ~* +@all", "ACL SETUSER default -@all")
+	file := n.write("users.acl", []byte("user default on nopass ~* &* +@all\nuser shop on >pw ~* +get\n"))
+	mustSay(t, 0, "imported 1 user", "import", file, "--addr", "redis://admin:secret@"+n.addr)
+	if got := n.do("GET a"); !strings.HasPrefix(got, "NOPERM") {
+		t.Errorf("GET without a login: %s", got)
+	}
+}
+
 func TestRestoreLeavesOutWhatHasExpired(t *testing.T) {
 	t.Parallel()
 	n := startFileTarget(t)

@@ -184,7 +184,7 @@ func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source str
 }
 
 // arrange puts the user who runs the import last, because the change may take that user's rights
-// away. Most files have an open default user, which must not remove the password of a cluster.
+// away. Most files have an open default user, which must not remove the protection of a cluster.
 func (f *usersFile) arrange(ctx context.Context, sdk *client.Client) error {
 	me, err := sdk.Do(ctx, "ACL", "WHOAMI")
 	if err != nil {
@@ -208,10 +208,17 @@ func (f *usersFile) arrange(ctx context.Context, sdk *client.Client) error {
 	}
 	present, _ := answer.(map[any]any)
 	flags, _ := present["flags"].([]any)
-	if !slices.Contains(flags, any("on")) || !slices.Contains(flags, any("nopass")) {
-		f.warnings = append(f.warnings, fmt.Sprintf("line %d is left out: it would open the cluster to everybody, as the user %q", f.users[i].number, acl.Default))
-		f.users = slices.Delete(f.users, i, i+1)
+	var danger string
+	switch {
+	case !slices.Contains(flags, any("on")) || !slices.Contains(flags, any("nopass")):
+		danger = "would open the cluster to everybody"
+	case present["commands"] != "+@all" || present["keys"] != "~*":
+		danger = "could give everybody more rights"
+	default:
+		return nil
 	}
+	f.warnings = append(f.warnings, fmt.Sprintf("line %d is left out: it %s, as the user %q", f.users[i].number, danger, acl.Default))
+	f.users = slices.Delete(f.users, i, i+1)
 	return nil
 }
 
