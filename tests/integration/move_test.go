@@ -197,6 +197,14 @@ func TestMoveSaysWhatWillNotWorkAndLeavesExcludedKeysOut(t *testing.T) {
 	}
 }
 
+func TestMoveAcceptsATargetWithManyExcludedKeys(t *testing.T) {
+	t.Parallel()
+	to, source := startWithAPI(t, 1).Nodes[0], startSource(t)
+	mustAll(t, source.Redis, "SET job 1")
+	mustAll(t, harness.DialRedis(t, to.Resp), "MSET cache:a 1 cache:b 2 cache:c 3")
+	harness.StartMove(t, "import", source.url(), "--addr", to.Resp, "--exclude", "cache:*").CutOver(0, "imported 1 key,")
+}
+
 func TestMoveFollowsTheSourceThroughAFailover(t *testing.T) {
 	t.Parallel()
 	to, master, replica := startWithAPI(t, 1).Nodes[0], startSource(t), startSource(t)

@@ -142,7 +142,25 @@ func (s *session) checkLoss(ctx context.Context) error {
 	if err != nil || s.Replace || s.target.Prefix != "" || !lostMost(ours, s.keys) {
 		return err
 	}
+	if s.target.Exclude.Any() { // the move leaves those keys alone
+		included, err := s.countIncluded(ctx)
+		ours = min(ours, included)
+		if err != nil || !lostMost(ours, s.keys) {
+			return err
+		}
+	}
 	return lossError(ours, s.keys)
+}
+
+// countIncluded counts the keys of the target that --exclude does not match.
+func (s *session) countIncluded(ctx context.Context) (keys int64, _ error) {
+	for page, err := range s.targetPages(ctx) {
+		if err != nil {
+			return 0, err
+		}
+		keys += int64(len(slices.DeleteFunc(page, s.isExcluded)))
+	}
+	return keys, nil
 }
 
 func lostMost(before, now int64) bool { return 2*now < before }
