@@ -1,0 +1,22 @@
+package bitcask
+
+// IndexBytes returns the memory that the keys need for as long as they exist: in the keydir and in
+// their order, without garbage. It takes a look at each shard of the keydir.
+//
+// While the store is still sorting its keys, exact is false. The order is then assumed to take a
+// quarter as much as the keydir, as it does for keys that have most of their bytes in common.
+func (s *Store) IndexBytes() (bytes int64, exact bool) {
+	s.visible.RLock()
+	defer s.visible.RUnlock()
+	if s.visible.segments == nil {
+		return 0, false
+	}
+	bytes, o := s.visible.keys.NeededBytes(), s.visible.orders
+	switch {
+	case !s.opts.Ordered:
+		return bytes, true
+	case !o.isComplete():
+		return bytes + bytes/4, false
+	}
+	return bytes + o.keys.NeededBytes() + o.queues.NeededBytes() + o.expiries.NeededBytes() + o.timers.NeededBytes(), true
+}
