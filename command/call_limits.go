@@ -22,6 +22,9 @@ const (
 	leafBytes = 1 << 10
 )
 
+// limitHint ends each refusal of a long value.
+const limitHint = " (--max-value-bytes)"
+
 // Check returns an error reply if a call must not run: if a key is reserved or too long, if a value
 // is too long, or if the call could create an empty key. Otherwise it returns nil. A maxValueBytes
 // of 0 means the default. The keys of a script are checked when the script uses them.
@@ -60,7 +63,7 @@ func checkArgs(spec *Spec, args [][]byte, maxValueBytes int) *Reply {
 		return refused
 	}
 	if spec.reach.of(args) > int64(maxValueBytes) {
-		return new(spec.reach.tooFar)
+		return new(Err(spec.reach.tooFar.text + limitHint))
 	}
 	return nil
 }
@@ -76,7 +79,7 @@ func checkValues(values [][]byte, maxBytes int) *Reply {
 
 // TooLong is the reply to a command with an argument that is longer than a value may be.
 func TooLong(bytes, limit int) *Reply {
-	return refuse("an argument of %d bytes is too long, the limit is %d", bytes, limit)
+	return refuse("an argument of %d bytes is too long, the limit is %d"+limitHint, bytes, limit)
 }
 
 func refuse(format string, a ...any) *Reply {

@@ -34,7 +34,7 @@ var (
 func must(err error) {
 	switch {
 	case errors.Is(err, ErrTooLarge):
-		panic(errTooLong)
+		panic(Err(errTooLong.text + limitHint))
 	case err != nil:
 		panic(Err("ERR " + err.Error()))
 	}

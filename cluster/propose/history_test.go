@@ -141,7 +141,7 @@ func TestFailedCommandLeavesTheRestOfItsTransaction(t *testing.T) {
 	exec := command.TransactionCall(nil, calls("SET a 1", "MSET a 2 b 2 c long", "GET a", "APPEND a 23", "APPEND a 4", "KEYS *"))
 	var reply command.Reply
 	must(t, <-do(p, func(tx *Tx, _ int) { reply = exec.Run(tx, nil) }))
-	tooLong := "(error) ERR string exceeds maximum allowed size (proto-max-bulk-len)"
+	tooLong := "(error) ERR string exceeds maximum allowed size (proto-max-bulk-len) (--max-value-bytes)"
 	want := "1) OK\n2) " + tooLong + "\n3) \"1\"\n4) (integer) 3\n5) " + tooLong + "\n6) 1) \"a\""
 	if reply.String() != want {
 		t.Errorf("got\n%v\nwant\n%s", reply, want)

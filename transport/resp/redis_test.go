@@ -130,6 +130,7 @@ func (p *pair) compare(t *testing.T, args []string) (same bool) {
 		p.both("SCAN", "0", "COUNT", "1000") // Redis counts expired keys until somebody looks at them
 	}
 	want, got := p.both(args...)
+	got = strings.ReplaceAll(got, " (--max-value-bytes)", "") // Redis has no such setting
 	same = got == want || allowed(args, got, want)
 	switch name := strings.ToUpper(args[0]); {
 	case name == "MULTI" && len(args) == 1:

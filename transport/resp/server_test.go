@@ -149,7 +149,7 @@ func TestTooLargeIsRefusedAndTheConnectionGoesOn(t *testing.T) {
 		}
 	}
 	c.send("\r\n" + encode("GET", "k"))
-	c.expect(fmt.Sprintf("-ERR not applied: an argument of %d bytes is too long, the limit is %d\r\n$-1\r\n", size, command.DefaultMaxValueBytes))
+	c.expect(fmt.Sprintf("-ERR not applied: an argument of %d bytes is too long, the limit is %d (--max-value-bytes)\r\n$-1\r\n", size, command.DefaultMaxValueBytes))
 	runtime.ReadMemStats(&after)
 	if got := after.TotalAlloc - before.TotalAlloc; got > 1<<20 {
 		t.Errorf("%d bytes were allocated to refuse %d", got, size)

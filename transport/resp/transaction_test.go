@@ -57,7 +57,7 @@ func TestTransactionTooLarge(t *testing.T) {
 	c.ask("EXEC", discarded)
 	c.ask("MULTI", "+OK\r\n")
 	c.ask("SET a 1", "+QUEUED\r\n")
-	c.ask("SET b "+long+"x", "-ERR not applied: an argument of 1048577 bytes is too long, the limit is 1048576\r\n")
+	c.ask("SET b "+long+"x", "-ERR not applied: an argument of 1048577 bytes is too long, the limit is 1048576 (--max-value-bytes)\r\n")
 	c.ask("EXEC", discarded)
 	c.ask("GET a", "$-1\r\n")
 }

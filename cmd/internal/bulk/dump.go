@@ -242,7 +242,7 @@ func (p *dumpParser) check(key string, value []byte, flags uint64) (pair, error)
 	case len(whole) > limit:
 		return pair{}, fmt.Errorf("the key %.40q… has %d bytes, the limit is %d", key, len(whole), limit)
 	case len(value) > p.maxValue:
-		return pair{}, fmt.Errorf("the value of %.100q has %d bytes, the cluster's limit is %d", key, len(value), p.maxValue)
+		return pair{}, fmt.Errorf("the value of %.100q has %d bytes, the cluster's limit is %d (--max-value-bytes)", key, len(value), p.maxValue)
 	case keyspace.Reserved([]byte(whole)):
 		return pair{}, fmt.Errorf("the key %.100q is reserved", whole)
 	}

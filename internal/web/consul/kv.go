@@ -128,7 +128,7 @@ func (r *request) putKey() {
 		o.Flags, ok = r.number("flags")
 	}
 	if ok {
-		o.Value, ok = r.Body(r.cfg.MaxValueBytes)
+		o.Value, ok = r.Values(r.cfg.MaxValueBytes)
 	}
 	if ok {
 		r.write(o)

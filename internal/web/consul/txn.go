@@ -174,7 +174,7 @@ func (r *request) learnIndexes(entries []*entry) {
 
 // readOps decodes one operation at a time, so that a long list of empty ones takes no memory.
 func (r *request) readOps() (ops []op, ok bool) {
-	body, ok := r.Body(max(2*r.cfg.MaxValueBytes, minTxnBytes))
+	body, ok := r.Values(max(2*r.cfg.MaxValueBytes, minTxnBytes))
 	if !ok || !r.Hold(len(body)) { // the values are decoded into copies
 		return nil, false
 	}
@@ -203,7 +203,7 @@ func (r *request) readOps() (ops []op, ok bool) {
 		case len(ops) == maxOps:
 			return nil, r.fail(http.StatusRequestEntityTooLarge, "Transaction contains too many operations: it is too large with more than %d", maxOps)
 		case len(item.KV.Value) > r.cfg.MaxValueBytes:
-			return nil, r.fail(http.StatusRequestEntityTooLarge, "Value exceeds %d byte limit: that for key %.100q is too large, with %d bytes", r.cfg.MaxValueBytes, item.KV.Key, len(item.KV.Value))
+			return nil, r.fail(http.StatusRequestEntityTooLarge, "Value exceeds %d byte limit: that for key %.100q is too large, with %d bytes (--max-value-bytes)", r.cfg.MaxValueBytes, item.KV.Key, len(item.KV.Value))
 		case item.KV.Index == 0 && item.KV.ModifyIndex != 0 && hasWord("cas delete-cas check-index", item.KV.Verb):
 			return nil, r.fail(http.StatusBadRequest, "operation %d: ModifyIndex is no condition: give it as Index", len(ops))
 		case !r.checkTenants(item.KV.Namespace, item.KV.Partition):

@@ -125,7 +125,7 @@ func TestParserRefusesWhatIsNotTheProtocol(t *testing.T) {
 
 func TestParserReadsOverWhatIsTooLarge(t *testing.T) {
 	tooLong, half := strings.Repeat("x", 20_001), strings.Repeat("y", 19_000)
-	tooLongText := "refused: ERR not applied: an argument of 20001 bytes is too long, the limit is 20000"
+	tooLongText := "refused: ERR not applied: an argument of 20001 bytes is too long, the limit is 20000 (--max-value-bytes)"
 	tooLargeText := "refused: ERR not applied: the command is larger than 60000 bytes, split it"
 	for _, c := range []struct{ name, input, want string }{
 		{"a long value", encode("SET", "k", tooLong), tooLongText},
