@@ -161,6 +161,8 @@ type Limits struct {
 	// CatchUpEntries is how close a standby's log must be to the leader's before it may vote;
 	// default 128.
 	CatchUpEntries uint64
+	// Memory limits the index; by default nothing does. The lowest limit of a voter counts.
+	Memory MemoryLimit
 }
 
 const (

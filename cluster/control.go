@@ -156,6 +156,9 @@ func (n *Node) learnFrom(from string, x exchange, took time.Duration) {
 	default:
 		return
 	}
+	if from != n.ID() && !report.Sidelined { // a node that waits to be healed tells no limit
+		n.group.memory.note(from, report.Memory)
+	}
 	if req, ok := x.request.(stateRequest); ok && req.Time != 0 {
 		return // the node has asked the leader first, so took is no round trip
 	}

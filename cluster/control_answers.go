@@ -46,6 +46,7 @@ func (n *Node) report() nodeReport {
 		Sidelined: n.group.takesPart() != nil,
 		Fullness:  n.group.store.Fullness(),
 		Backlog:   n.group.ownBacklog(),
+		Memory:    n.group.memory.own(),
 	}
 }
 

@@ -59,6 +59,7 @@ type (
 	// nodeReport is what the sender learns from both of these answers (Node.learnFrom).
 	nodeReport struct {
 		Fullness  bitcask.Fullness   `json:"fullness,omitempty"`
+		Memory    MemoryLimit        `json:"memory,omitzero"`
 		Syncs     saferaft.SyncTimes `json:"syncs,omitzero"`
 		Marks     *datadir.Marks     `json:"marks,omitempty"`
 		Sidelined bool               `json:"sidelined,omitempty"` // the node takes no part in any majority

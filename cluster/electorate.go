@@ -416,7 +416,7 @@ func (m *membership) electorate(c *census) (members []placement.Member) {
 		member := placement.Member{ID: id, Zone: m.group.zoneOf(id), Voter: server.Suffrage == raft.Voter, Leads: id == c.self}
 		is := m.conditions[id]
 		switch lasted := time.Since(is.since); {
-		case !member.Voter && m.group.neverVotes(id):
+		case !member.Voter && m.group.neverVotes(id), !member.Voter && m.group.memory.tooSmall(id):
 			continue
 		case is.well && lasted >= m.steadyTime():
 			member.State = placement.Steady

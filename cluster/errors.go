@@ -18,6 +18,7 @@ var (
 	ErrOverloaded = propose.ErrOverloaded
 	ErrNotApplied = propose.ErrNotApplied
 	ErrUnknown    = propose.ErrUnknown
+	ErrNoMemory   = propose.ErrNoMemory
 
 	ErrNotConfirmed = confirm.ErrNotConfirmed
 	ErrClosed       = confirm.ErrClosed

@@ -41,6 +41,7 @@ func (s awakeStore) Fullness() bitcask.Fullness {
 	if proposed := s.instance.group.counters.EntryBytes.Load(); proposed-d.askedAt >= diskCheckBytes {
 		d.askedAt = proposed
 		s.instance.askDisks()
+		s.instance.group.memory.wake.Notify()
 	}
 	return max(s.watchedStore.Fullness(), bitcask.Fullness(s.instance.fullness.Load()))
 }

@@ -45,6 +45,7 @@ type Group struct {
 	patience *saferaft.Patience
 	feed     *feed.Feed
 	reads    *reads
+	memory   *memoryGuard
 
 	counters  Counters
 	voter     *confirm.Voter
@@ -113,6 +114,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		g.sidelined.Store(&sideline{fault: datadir.SetBack, detail: evidence, since: time.Now()})
 	}
 	g.witness.open(g)
+	g.memory = newMemoryGuard(g)
 	s, err := g.newInstance()
 	if err != nil {
 		return nil, err
@@ -122,6 +124,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.workers.Go(func() { g.feed.Run(g.ctx) })
 	g.reads.start()
 	g.workers.Go(g.followPace)
+	g.workers.Go(g.memory.run)
 	g.workers.Go(g.snapshotByBytes)
 	g.workers.Go(g.keepTime)
 	g.workers.Go(g.watchdog)

@@ -59,6 +59,8 @@ type Status struct {
 	Restarts uint64 `json:"raft_restarts"`
 	// Disk is nil unless the data directory has a fault, or was healed within the last day.
 	Disk *DiskState `json:"disk,omitempty"`
+	// Memory is the zero value if the node is of a release without a limit for it.
+	Memory Memory `json:"memory,omitzero"`
 	// Insecure: the node accepts nodes without the secret.
 	Insecure bool `json:"insecure,omitempty"`
 	// Level is the feature level in the node's data, and MaxLevel the highest one that it supports.
@@ -133,6 +135,7 @@ func (n *Node) status() Status {
 		EtcdURL: n.cfg.EtcdURL, Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
 		Level: n.group.Level(), MaxLevel: n.levels.supported(), LevelWaits: n.levels.waitsFor(), LastBackup: lastbackup.Time(n.cfg.Dir),
 	}
+	st.Memory = n.group.Memory()
 	if n.cfg.Vitals != nil {
 		st.Vitals = n.cfg.Vitals()
 	}

@@ -110,7 +110,7 @@ func (c *Call) Settlement(r *Reply) (settle Call, needed bool) {
 	unblocked := c.Spec.blocks != nil && r.IsErr() && strings.HasPrefix(r.text, "UNBLOCKED ")
 	refused := r.IsErr() && strings.HasPrefix(r.text, "ERR not applied: ") &&
 		!strings.HasSuffix(r.text, outOfOrder) && r.text != errSettled.text
-	if !c.foundNothing(r) && !unblocked && !refused {
+	if !c.foundNothing(r) && !unblocked && !refused && r.Cause() != CauseNoMemory {
 		return Call{}, false
 	}
 	// The leader reads the ticket, and not the slot and the number among the arguments.

@@ -26,6 +26,7 @@ const (
 	CauseUnordered                // the node is still sorting its keys
 	CauseEtcd                     // package mvcc has refused the request; see EtcdError
 	CauseSlow                     // the time of one try was over before the leader came to the command
+	CauseNoMemory                 // the keys fill the memory
 )
 
 // slowReasons begin the refusals with CauseSlow: by the proposer, by the executor, and by raft.
@@ -38,6 +39,9 @@ var slowReasons = []string{
 func (r Reply) Cause() Cause {
 	if r.kind != KindError {
 		return CauseOther
+	}
+	if r.text == outOfMemory {
+		return CauseNoMemory
 	}
 	code, rest, _ := strings.Cut(r.text, " ")
 	switch code {

@@ -41,7 +41,7 @@ func (r Reply) Outcome() Outcome {
 		return OutcomeUnknown
 	case r.kind != KindError, strings.HasPrefix(r.text, replyTooLong):
 		return OutcomeApplied
-	case strings.HasPrefix(r.text, "ERR not applied: "), strings.HasPrefix(r.text, notAnswered):
+	case strings.HasPrefix(r.text, "ERR not applied: "), strings.HasPrefix(r.text, notAnswered), r.text == outOfMemory:
 		return OutcomeRefused
 	}
 	switch code, _, _ := strings.Cut(r.text, " "); code {
@@ -98,7 +98,7 @@ func RaisedErr(text string) Reply {
 	rest := strings.TrimPrefix(text, "ERR ") // go-redis and rueidis do the same before they look for the word
 	word, _, _ := strings.Cut(rest, " ")
 	if slices.Contains(askAgain, word) || strings.HasPrefix(text, notAnswered) || strings.HasPrefix(text, tooManyClients) ||
-		strings.HasPrefix(text, replyTooLong) {
+		strings.HasPrefix(text, replyTooLong) || text == outOfMemory {
 		text = scriptSays + rest
 	}
 	return Err(text)

@@ -217,6 +217,7 @@ func (p *Proposer) evaluateLong(l *long) (*Tx, *freezer) {
 	}
 	// Counting the receipts would freeze them all.
 	tx.overlay.ledger = ledger{slots: l.ledger.slots, bytes: l.ledger.bytes, triedAt: time.Now().Add(wait.Forever)}
+	p.limitMemory(tx)
 	tx.loadEvents()
 	l.request = newRequest(1, 0, time.Time{}, l.Eval)
 	l.request.evaluate(tx, p.opts.EntryBytes)

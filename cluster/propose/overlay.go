@@ -102,6 +102,7 @@ type overlay struct {
 	writer     uint64 // of the next effects
 	lastWrites lastWrites
 	ledger     ledger
+	credit     credit     // see takeMemory
 	dropped    []dropped  // oldest first
 	nodes      tree.Cache // of collections; it is here because it has the same goroutine
 }

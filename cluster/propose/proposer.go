@@ -24,7 +24,7 @@
 // lastwrites.go serves WATCH, expiry.go deletes expired keys, errors.go has the outcomes,
 // progress.go shows whether evaluation advances, notes.go adds messages and events, writes.go keeps
 // each write for watchers. attempt.go takes a slow command back, and long.go runs it beside the
-// others, with frozen.go and staging.go.
+// others, with frozen.go and staging.go. memory.go refuses what the index has no room for.
 package propose
 
 import (
@@ -115,6 +115,8 @@ type Options struct {
 	// QueueBytes limits the operations that wait. Further ones get ErrOverloaded.
 	QueueBytes    int64
 	MaxValueBytes int
+	// Memory limits the index (memory.go); optional.
+	Memory Memory
 	// Doubt returns how far the right time may be ahead of the engine's.
 	Doubt func() time.Duration
 	// Fate tells whether an entry was applied that this node had stored at an index when it lost
@@ -342,6 +344,7 @@ func (p *Proposer) build(b *builder) {
 	p.progress.evaluating.Store(true)
 	defer p.progress.evaluating.Store(false)
 	p.tick(b, tx)
+	p.limitMemory(tx)
 	tx.loadEvents()
 	turn := &b.small
 	if (b.turn || b.small.head == nil) && b.pace.due(&b.large) {

@@ -132,7 +132,10 @@ const recountEvery = 5 * time.Second
 // new slot, in number.
 func (tx *Tx) budgetUsedUp(newSlot bool) bool {
 	l := &tx.overlay.ledger
-	usedUp := func() bool { return l.bytes >= receipt.MaxClientBytes || newSlot && l.slots >= receipt.MaxClientSlots }
+	usedUp := func() bool {
+		noSlot := newSlot && !tx.hasSlot(l.slots)
+		return noSlot || l.bytes >= receipt.MaxClientBytes
+	}
 	if (l.countedAt.IsZero() || usedUp()) && time.Since(l.triedAt) > recountEvery {
 		l.triedAt = time.Now()
 		slots, size := 0, 0

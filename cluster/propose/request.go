@@ -55,7 +55,7 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 	for r.evaluated < r.end && !e.full(r.hint, entryBytes) {
 		tx.overlay.begin()
 		tx.beginOp()
-		used := e.bytes() > 0
+		used, first := e.bytes() > 0, len(e.effects)
 		r.eval(tx, r.evaluated)
 		if tx.cleared && used { // watchers would miss the earlier writes of this entry
 			tx.overlay.rollback(e, 0)
@@ -70,6 +70,9 @@ func (r *request) evaluate(tx *Tx, entryBytes int) (complete bool) {
 			refusal = errFull
 		case tx.err == nil && e.bytes() > mostEntryBytes && !e.alone: // see Proposer.stage
 			refusal = fmt.Errorf("%w: the command's changes, including the expired keys that it removes, are too large for one log entry", ErrNotApplied)
+		}
+		if refusal == nil && tx.err == nil {
+			refusal = tx.takeMemory(first)
 		}
 		if refusal == nil && !tx.admit() {
 			refusal = heldError(tx.beside.id)

@@ -91,7 +91,7 @@ func (p *Proposer) stageLeaves(ctx context.Context, l *long, leaves []effect, si
 			tx.overlay.set(tx.entry, leaf)
 		}
 		tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, kind: keyspace.Trash})
-		tx.grows, tx.admitted = true, true
+		tx.grows, tx.admitted, tx.stages = true, true, true
 	})
 	switch {
 	case errs == nil:

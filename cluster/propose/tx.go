@@ -58,11 +58,14 @@ type Tx struct {
 	compute    func() // Options.Compute
 	counters   *Counters
 	fieldRoom  *int // see sweepFields; nil in a command
+
+	memory memoryCheck
+	stages bool // this operation has leaves of a long command, which has passed takeMemory
 }
 
 // beginOp forgets the last operation.
 func (tx *Tx) beginOp() {
-	tx.before = original{}
+	tx.before, tx.stages = original{}, false
 	tx.err, tx.refusal, tx.scanned, tx.renewals, tx.floor = nil, nil, nil, nil, 0
 	tx.grows, tx.cleared, tx.wrote, tx.admitted, tx.expiring = false, false, false, false, false
 }

@@ -284,7 +284,7 @@ func refusalOf(err mvcc.Error) error {
 // errorOf returns the error of gRPC for an error reply.
 func errorOf(r *command.Reply) error {
 	switch r.Cause() {
-	case command.CauseNoSpace:
+	case command.CauseNoSpace, command.CauseNoMemory:
 		return rpctypes.ErrGRPCNoSpace
 	case command.CauseEtcd:
 		return refusalOf(command.EtcdError(r))

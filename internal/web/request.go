@@ -118,11 +118,18 @@ func (v *Request) CheckLogin() *command.Reply {
 
 // Body reads the body of the request, which may have limit bytes. If it returns false, it has sent
 // the answer.
-func (v *Request) Body(limit int) (body []byte, ok bool) {
+func (v *Request) Body(limit int) (body []byte, ok bool) { return v.body(limit, "") }
+
+// Values is Body for a limit that follows from the longest value. Its refusal names that setting.
+func (v *Request) Values(limit int) (body []byte, ok bool) {
+	return v.body(limit, " (--max-value-bytes)")
+}
+
+func (v *Request) body(limit int, hint string) (body []byte, ok bool) {
 	tooLarge := func() ([]byte, bool) {
 		v.W.Header().Set("Connection", "close")
 		// Vault looks for the first two words.
-		v.Text(http.StatusRequestEntityTooLarge, fmt.Sprintf("Value exceeds %d byte limit: the body is too large", limit))
+		v.Text(http.StatusRequestEntityTooLarge, fmt.Sprintf("Value exceeds %d byte limit: the body is too large%s", limit, hint))
 		return nil, false
 	}
 	most := limit
@@ -258,8 +265,12 @@ func Status(r *command.Reply) int {
 		return http.StatusGatewayTimeout
 	case command.OutcomeFailed, command.OutcomeRefused:
 	}
-	if r.Cause() == command.CauseWrongType {
+	switch r.Cause() {
+	case command.CauseWrongType:
 		return http.StatusConflict
+	case command.CauseNoMemory:
+		return http.StatusInsufficientStorage
+	default:
+		return http.StatusBadRequest
 	}
-	return http.StatusBadRequest
 }

@@ -274,6 +274,11 @@ func readsMuch(tx command.Tx, call command.Call) bool {
 // withOutcomes replaces the replies of failed commands by their errors. It leaves out the commands
 // at the end that this node did not accept, because another leader can take them.
 func withOutcomes(replies []command.Reply, errs []error) (_ []command.Reply, refused bool) {
+	for i, err := range errs {
+		if errors.Is(err, cluster.ErrNoMemory) { // a final reply: the commands after it go on
+			replies[i], errs[i] = command.OutOfMemory(), nil
+		}
+	}
 	taken := len(replies)
 	for taken > 0 && notTaken(errs[taken-1]) {
 		taken--

@@ -160,6 +160,8 @@ func (c *receivedMessage) Evaluated(i int, changed bool, refusal error) {
 	reply, size := r.replies[j], r.replies[j].Size()
 	c.allBytes += size
 	switch {
+	case errors.Is(refusal, cluster.ErrNoMemory):
+		reply = command.OutOfMemory()
 	case refusal != nil:
 		reply = command.NotAppliedOutOfOrder(Reason(refusal))
 	case r.calls[j].Spec.Class != command.Write && size > min(keptReadBytes, c.replyBytes):

@@ -1,5 +1,5 @@
 // Package history looks after the history of etcd's keys on one node. It compacts what is old, or
-// what a full disk cannot keep, lets the sweep remove it, and reads events for watches.
+// what a full disk or memory cannot keep, lets the sweep remove it, and reads events for watches.
 //
 //	k := history.New(cfg)
 //	go k.Run(ctx)
@@ -27,7 +27,7 @@ import (
 
 // Config has the parts of the node that a Keeper uses. All fields are required.
 type Config struct {
-	// Keep is how long history stays; 0 means until a client compacts it, or a disk is full.
+	// Keep is how long history stays; 0 means until a client compacts it, or there is no room.
 	Keep time.Duration
 	// ReadTx reads this node's data.
 	ReadTx func() command.Tx
@@ -176,7 +176,7 @@ func (k *Keeper) compact(ctx context.Context, state *mvcc.State, revision int64)
 		return
 	}
 	if _, ok := k.write(ctx, &mvcc.Request{Verb: mvcc.Compact, Revision: revision}, 1); ok && full {
-		k.cfg.Logger.Warn("the disks are full, so all history of etcd's keys is compacted", "revision", revision)
+		k.cfg.Logger.Warn("the disks or the memory are full, so all history of etcd's keys is compacted", "revision", revision)
 	}
 }
 
