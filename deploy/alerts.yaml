@@ -65,6 +65,19 @@ groups:
         annotations:
           summary: At this rate the disk of {{ $labels.instance }} is full within four hours.
           runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskdiskfullsoon
+      - alert: RaftcaskMemoryFull
+        expr: raftcask_memory_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The keys fill the memory, so {{ $labels.instance }} refuses new ones. Delete keys, or add memory.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskmemoryfull
+      - alert: RaftcaskMemoryFullSoon
+        expr: raftcask_index_bytes >= 0.8 * (raftcask_max_memory_bytes > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The keys take more than 80 % of the memory that {{ $labels.instance }} has for them.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskmemoryfullsoon
       - alert: RaftcaskDamagedData
         expr: raftcask_damaged_places > 0
         labels: {severity: critical}

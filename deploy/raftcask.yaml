@@ -41,7 +41,7 @@ join: [127.0.0.1:10379]
 #voters: 5
 
 # The longest value. It must be the same on all nodes.
-#max-value-bytes: 8MiB
+#max-value-bytes: 16MiB
 
 # The log goes to the journal.
 #log-level: info

@@ -18,8 +18,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Config is the configuration of a node. DataDir, the four addresses, Engine.MaxValueBytes,
-// MaxClients, ClientMemory and Logger are required. For other fields, zero means the default.
+// Config is the configuration of a node. DataDir, the four addresses, MaxClients, ClientMemory and
+// Logger are required. For other fields, zero means the default.
 type Config struct {
 	// Config is for package cluster. Start sets those of its fields that follow from the fields
 	// below, the ports or the secrets.

@@ -44,7 +44,7 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 		Keep: cfg.History, Write: write, Serves: cfg.Bind != "", Logger: s.log,
 		ReadTx: func() command.Tx { return group().ReadTx() },
 		Leads:  func() bool { return group().IsLeader() },
-		Full:   func() bool { return group().Store().Fullness() != bitcask.HasRoom },
+		Full:   func() bool { return group().Store().Fullness() != bitcask.HasRoom || group().Memory().Full },
 	})
 	if cfg.Bind == "" {
 		return nil
@@ -113,7 +113,7 @@ func (c *etcdCluster) Status(ctx context.Context) etcd.Status {
 	engine := store.Stats()
 	status := etcd.Status{
 		Leader: c.Leader(), Commit: max(own.Commit, own.Applied), Applied: own.Applied, Learner: own.Role == cluster.RoleNonVoter,
-		DiskBytes: own.DiskBytes, Full: store.Fullness() != bitcask.HasRoom, Damaged: len(engine.Damage) > 0,
+		DiskBytes: own.DiskBytes, Full: store.Fullness() != bitcask.HasRoom || own.Memory.Full, Damaged: len(engine.Damage) > 0,
 		Syncs: etcd.Histogram{Count: engine.Syncs.Count, Seconds: engine.Syncs.Seconds, Buckets: map[float64]uint64{}},
 	}
 	if v := c.server.vitals.Load(); v != nil && v.Disk.Limit > 0 {

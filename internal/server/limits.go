@@ -2,8 +2,6 @@ package server
 
 import (
 	"cmp"
-	"os"
-	"runtime/debug"
 
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
 	"github.com/raftcask/raftcask/internal/sys/machine"
@@ -51,18 +49,14 @@ func budgets(limit int64) (clients, script int64) {
 // replyBytes returns the longest reply that leaves the other clients some of their memory.
 func replyBytes(clientMemory int64) int { return int(min(clientMemory/4*3, maxReplyBytes)) }
 
-// LimitHeap makes Go collect garbage before the process reaches the limit of its container, which
-// Go does not know. A quarter is left for the index, which is outside the heap. GOMEMLIMIT
-// overrides this. LimitHeap concerns the whole process, so Start does not call it.
-func LimitHeap() {
-	if limit := memoryLimit("/"); limit > 0 && limit < machine.TotalMemory("/") && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit / 4 * 3)
-	}
-}
-
 // warnAboutMemory logs budgets that the process cannot afford.
 func (s *Server) warnAboutMemory() {
-	if limit := memoryLimit("/"); limit > 0 && s.cfg.ClientMemory+int64(s.cfg.ScriptBytes) > limit/4*3 {
+	limit := memoryLimit("/")
+	if index := s.cfg.Limits.Memory.Bytes; limit > 0 && index > limit/4*3 {
+		s.log.Warn("--max-memory takes most of the memory that this process may use, so the node may be killed before it refuses keys: lower it, or raise the limit",
+			"max_memory", index, "limit", limit)
+	}
+	if limit > 0 && s.cfg.ClientMemory+int64(s.cfg.ScriptBytes) > limit/4*3 {
 		s.log.Warn("--client-memory and --script-memory take most of the memory that this process may use, so clients can get it killed: lower them, or raise the limit",
 			"client_memory", s.cfg.ClientMemory, "script_memory", s.cfg.ScriptBytes, "limit", limit)
 	}

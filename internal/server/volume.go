@@ -1,6 +1,8 @@
 package server
 
 import (
+	"cmp"
+
 	"github.com/raftcask/raftcask/internal/sys/bytesize"
 )
 
@@ -14,9 +16,27 @@ const (
 	volumeShare = 16 // a segment, and the log between two snapshots, each take this share at most
 )
 
+// DefaultMaxValueBytes needs roomForLongValues, both of memory and on the volume: a node takes about
+// 150 MiB while such a value passes, and the log's reserve holds two. With less room, the default is
+// smallMaxValueBytes.
+const (
+	DefaultMaxValueBytes = 16 << 20
+	smallMaxValueBytes   = 8 << 20
+	roomForLongValues    = 512 << 20
+)
+
+// valueLimit returns the default for the longest value. A size of 0 is not known.
+func valueLimit(memory, volume int64) int {
+	if min(cmp.Or(memory, roomForLongValues), cmp.Or(volume, roomForLongValues)) < roomForLongValues {
+		return smallMaxValueBytes
+	}
+	return DefaultMaxValueBytes
+}
+
 // fitVolume lowers the sizes that have their defaults to what the volume allows.
 func (s *Server) fitVolume() {
 	size := s.cfg.Host.Space(s.cfg.DataDir).Limit
+	s.cfg.Engine.MaxValueBytes = cmp.Or(s.cfg.Engine.MaxValueBytes, valueLimit(memoryLimit("/"), size))
 	if size <= 0 {
 		return
 	}

@@ -35,6 +35,8 @@ func (s statusResult) WriteText(w io.Writer) error {
 	var notes []string
 	for _, n := range s.Nodes {
 		notes = note(notes, n.ID, n.Problem)
+		aboutMemory, _ := n.Memory.Warning(n.Role)
+		notes = note(notes, n.ID, aboutMemory)
 		if n.Insecure {
 			notes = note(notes, n.ID, "lets in whoever reaches its ports (--insecure)")
 		}

@@ -64,7 +64,7 @@ With --join alone they wait for the nodes that have the data.
 
 Every flag can also be given by an environment variable (--max-value-bytes is
 RAFTCASK_MAX_VALUE_BYTES) or a line in the YAML file that --config names
-(max-value-bytes: 8MiB). Flags override the environment, which overrides the file.
+(max-value-bytes: 32MiB). Flags override the environment, which overrides the file.
 
 Without a secret a node can be reached from this machine only. "raftcask secret" makes
 one. Give the same secret to all nodes, with --secret-file or in the environment variable
@@ -109,7 +109,8 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 		},
 		stopTimeout: 10 * time.Second, logLevel: "info", logFormat: "text",
 	}
-	o.Engine.MaxValueBytes, o.Engine.SegmentBytes = 8*mib, server.DefaultSegmentBytes
+	o.Engine.MaxValueBytes, o.Engine.SegmentBytes = server.DefaultMaxValueBytes, server.DefaultSegmentBytes
+	o.Limits.Memory.Bytes = server.DefaultMaxMemory()
 	f.SortFlags = false
 	f.Var(cli.Path(&o.config), cli.ConfigFlag, "YAML `file` with settings")
 	f.Var(cli.Name(&o.ID), "id", "permanent `name` of the node (default: the one in the data directory, or a new one)")
@@ -135,7 +136,8 @@ func (o *serveOptions) register(f *pflag.FlagSet) {
 	f.Var(cli.Advertised(&o.HTTP.Advertise), "http-advertise", "the same for the HTTP port")
 	f.Var(cli.Advertised(&o.Peer.Advertise), "peer-advertise", "the same for the peer port")
 	f.Var(cli.Advertised(&o.Gossip.Advertise), "gossip-advertise", "the same for the gossip port")
-	f.Var(cli.Size(&o.Engine.MaxValueBytes, 1*kib, 64*mib), "max-value-bytes", "longest value; must be the same on all nodes")
+	f.Var(cli.Size(&o.Engine.MaxValueBytes, 1*kib, 64*mib), "max-value-bytes", "longest value; must be the same on all nodes; the default is lowered to 8MiB with less than 512MiB of memory or volume")
+	f.Var(cli.Size(&o.Limits.Memory.Bytes, 0, 1024*1024*gib), "max-memory", "memory for the index of the keys; at the lowest limit of a voter, writes that add keys are refused; 0 means no limit")
 	f.Var(cli.Path(&o.Access.SecretFile), "secret-file", "`file` with the cluster's secret (raftcask secret)")
 	f.Var(cli.Path(&o.password.Path), "password-file", "`file` with the first password of the user default in a new cluster")
 	f.BoolVar(&o.ResetDefaultUser, "reset-default-user", false, "give the user default the password from --password-file and all rights; use it when nobody can log in any more")
@@ -180,6 +182,10 @@ func (o *serveOptions) complete(flags *pflag.FlagSet) error {
 	}
 	if o.ScriptTime <= 0 || o.ScriptTime > maxScriptTime {
 		return cli.Usagef("--script-time %v: must be at most %v", o.ScriptTime, maxScriptTime)
+	}
+	o.Limits.Memory.Default = !flags.Changed("max-memory")
+	if !flags.Changed("max-value-bytes") {
+		o.Engine.MaxValueBytes = 0 // the node chooses when it knows its volume
 	}
 	if !flags.Changed("trailing-bytes") {
 		o.Limits.TrailingBytes = min(o.Limits.TrailingBytes, o.Limits.SnapshotBytes/2)
@@ -330,7 +336,7 @@ func runCheck(ctx context.Context, o serveOptions, flags *pflag.FlagSet, stdout 
 func runServe(ctx context.Context, o serveOptions) error {
 	logger := o.Logger
 	o.Version, o.Engine.Now = programVersion(), clock
-	server.LimitHeap()
+	go server.KeepHeapLimited(ctx)
 	node, err := server.Start(ctx, o.Config)
 	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) { // told to stop while it waited for its name or network
 		logger.Info("stopped")

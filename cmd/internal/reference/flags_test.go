@@ -27,7 +27,7 @@ var topics = []struct{ title, pattern string }{
 }
 
 // fromMemory has the settings whose defaults depend on the machine.
-var fromMemory = []string{"client-memory", "script-memory"}
+var fromMemory = []string{"client-memory", "script-memory", "max-memory"}
 
 func serveFlags() *pflag.FlagSet {
 	serve, _, _ := program.Commands().Find([]string{"serve"})

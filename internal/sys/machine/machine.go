@@ -25,12 +25,26 @@ func HeapBytes() int64 {
 
 // ResidentBytes returns the resident memory of this process, now and at its peak.
 func ResidentBytes() (now, peak int64) {
+	field := readStatus()
+	return field("VmRSS:"), field("VmHWM:")
+}
+
+// OffHeapBytes returns about how much resident memory Go's runtime does not manage. Mapped files
+// don't count, because the system can take their pages back.
+func OffHeapBytes() int64 {
+	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(samples)
+	managed := int64(samples[0].Value.Uint64() - samples[1].Value.Uint64())
+	return max(readStatus()("RssAnon:")-managed, 0)
+}
+
+// readStatus returns the sizes in the kernel's status of this process, by their names.
+func readStatus() (field func(name string) int64) {
 	status, _ := os.ReadFile("/proc/self/status") // missing on other systems
-	field := func(name string) int64 {
+	return func(name string) int64 {
 		_, rest, _ := strings.Cut(string(status), name)
 		var kib int64
 		_, _ = fmt.Sscan(rest, &kib) // kib stays 0 on an error
 		return kib << 10
 	}
-	return field("VmRSS:"), field("VmHWM:")
 }

@@ -11,6 +11,19 @@ tests:
       - {eval_time: 4m, expr: &critical 'count by (alertname) (ALERTS{severity="critical",alertstate="firing"})', exp_samples: []}
       - {eval_time: 6m, expr: *critical, exp_samples: &down [{labels: '{alertname="RaftcaskAllNodesDown"}', value: 1}]}
       - {eval_time: 20m, expr: *critical, exp_samples: *down}
+  - name: the keys grow to the limit, and a node without a limit stays quiet
+    interval: 1m
+    input_series:
+      - {series: 'up{job="raftcask"}', values: 1x20}
+      - {series: 'raftcask_index_bytes{instance="n1"}', values: 70x4 90x9 100x5}
+      - {series: 'raftcask_max_memory_bytes{instance="n1"}', values: 100x20}
+      - {series: 'raftcask_memory_full{instance="n1"}', values: 0x14 1x5}
+      - {series: 'raftcask_index_bytes{instance="n2"}', values: 100x20}
+      - {series: 'raftcask_max_memory_bytes{instance="n2"}', values: 0x20}
+    promql_expr_test:
+      - {eval_time: 8m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: []}
+      - {eval_time: 12m, expr: 'count by (alertname) (ALERTS)', exp_samples: [{labels: '{alertname="RaftcaskMemoryFullSoon"}', value: 1}]}
+      - {eval_time: 16m, expr: *critical, exp_samples: [{labels: '{alertname="RaftcaskMemoryFull"}', value: 1}]}
   - name: a certificate has 14 days and 5 minutes left, and the clock is set wrong later
     interval: 1m
     input_series:

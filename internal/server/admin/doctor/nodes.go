@@ -102,6 +102,11 @@ func (e *exam) limit(use func(*vitals.Vitals) vitals.Use, describe func(vitals.U
 }
 
 func (e *exam) memory() string {
+	for _, n := range e.measured {
+		if problem, remedy := n.Memory.Warning(n.Role); problem != "" {
+			e.add(Action, n.ID, problem, remedy)
+		}
+	}
 	return e.limit(func(v *vitals.Vitals) vitals.Use { return v.Memory },
 		func(u vitals.Use) string {
 			return bytesize.Human(u.Used) + " of " + bytesize.Human(u.Limit) + " in use"

@@ -5,6 +5,7 @@ package info
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"runtime"
 	"strconv"
@@ -19,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
+	"github.com/raftcask/raftcask/internal/dispatch/setting"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 	"github.com/raftcask/raftcask/internal/server/executor"
@@ -145,7 +147,7 @@ func (s *Reporter) serverSection() describe.Section {
 }
 
 func (s *Reporter) memorySection(keydirBytes, orderBytes int64, trash int) describe.Section {
-	heap := machine.HeapBytes()
+	heap, index := machine.HeapBytes(), s.Node.Group().Memory()
 	used := heap + keydirBytes + orderBytes
 	resident, peak := machine.ResidentBytes()
 	libraries, functions := s.Libraries()
@@ -159,8 +161,16 @@ func (s *Reporter) memorySection(keydirBytes, orderBytes int64, trash int) descr
 		"used_memory_heap", strconv.FormatInt(heap, 10), "used_memory_keydir", strconv.FormatInt(keydirBytes, 10),
 		"used_memory_order", strconv.FormatInt(orderBytes, 10),
 		"mem_clients_normal", strconv.FormatInt(s.Port.Stats().Memory, 10),
-		"maxmemory", "0", "maxmemory_human", human(0), "maxmemory_policy", "noeviction", "mem_allocator", "go",
+		"used_memory_dataset", strconv.FormatInt(index.IndexBytes, 10),
+		"mem_not_counted_for_evict", strconv.FormatInt(max(used-index.IndexBytes, 0), 10),
+		"maxmemory", strconv.FormatInt(index.MaxBytes, 10), "maxmemory_human", human(index.MaxBytes), "maxmemory_policy", "noeviction", "mem_allocator", "go",
 		"lazyfree_pending_objects", strconv.Itoa(trash))
+}
+
+// maxMemory is the setting for --max-memory.
+func (s *Reporter) maxMemory() describe.Param {
+	group := s.Node.Group()
+	return setting.Bytes("maxmemory", group.Memory().MaxBytes, 0, math.MaxInt64, group.SetMaxMemory)
 }
 
 // human writes a number of bytes as Redis does: 200B, 1.50K, 11.70M.

@@ -23,14 +23,13 @@ func (s *Reporter) Settings() []describe.Param {
 		setting.Fixed("appendfsync", "always", durable),
 		setting.Fixed("appendonly", "yes", durable),
 		setting.Fixed("latency-tracking", "yes", "the node always measures its commands"),
-		setting.Fixed("maxmemory", "0", noEviction),
 		setting.Fixed("maxmemory-policy", "noeviction", noEviction),
 		setting.Fixed("proto-max-bulk-len", strconv.Itoa(s.MaxValueBytes), "the limit for values is set when the node starts"),
 		setting.Fixed("save", "", "there are no RDB files, and "+durable),
 		setting.Fixed("tcp-keepalive", "300", "the probes of connections cannot be changed"),
 		setting.Fixed("timeout", "0", "idle clients are not disconnected"),
 	}
-	return slices.Concat(immutable.Lines, fixed, s.Port.Settings(), s.inertSettings())
+	return slices.Concat(immutable.Lines, fixed, s.Port.Settings(), []describe.Param{s.maxMemory()}, s.inertSettings())
 }
 
 // inertSettings are those with which Redis trades memory against speed, or tunes work that a node

@@ -22,6 +22,7 @@ import { call, json, openSession, outcomeOf, request, rest, session } from './ap
  * @property {string} http_addr
  * @property {string} peer_addr
  * @property {string} version
+ * @property {{index_bytes: number, max_bytes: number, full?: boolean}} [memory]
  * @property {number} term
  * @property {number} applied
  * @property {number} behind

@@ -80,7 +80,9 @@ function describe(o, m) {
       ['Term', count(r.term)], ['Applied entry', count(r.applied)],
       answers(m) && o.cluster.writes && ['Behind the leader', plural(m.behind, 'entry', 'entries')],
       m.round_trip_ms !== undefined && ['Round trip to the leader', latency(m.round_trip_ms * 1000)],
-      ['Keys', count(r.keys)], ['Data', size(r.disk_bytes)], ['Feature level', r.level],
+      ['Keys', count(r.keys)], ['Data', size(r.disk_bytes)],
+      r.memory !== undefined && ['Memory for keys', of({ used: r.memory.index_bytes, limit: r.memory.max_bytes }, size)],
+      ['Feature level', r.level],
       ['Last backup', r.last_backup ? new Date(r.last_backup).toLocaleString() : 'none through this node'],
     ]),
     v && panel('Machine', [

@@ -46,6 +46,12 @@ function withWrites({ cluster, findings = [] }) {
   const rests = `Each acknowledged write is on at least ${cluster.quorum} of ${cluster.voters} disks.`;
   const spare = `the cluster can lose ${['no further node', 'one node'][cluster.can_lose] || `${cluster.can_lose} nodes`}`;
   const unwell = cluster.members.filter((m) => m.vote !== 'not-a-member' && !isFit(m));
+  if (cluster.members.some((m) => m.role === 'leader' && m.memory?.full)) {
+    return {
+      tone: 'bad', brief: 'Memory is full', says: 'New keys are refused: the keys fill the memory.',
+      next: 'Reads, overwrites and deletions go on. Delete keys, or give the nodes more memory or a higher --max-memory.',
+    };
+  }
   if (unwell.length > 0) {
     const first = unwell.find((m) => m.vote === 'voter') || unwell[0];
     return { tone: 'warn', brief: `${names(unwell)} ${unwell.length > 1 ? 'need' : 'needs'} attention`, says: `Writes go on, ${cluster.can_lose === 0 ? 'but' : 'and'} ${spare}.`, ...remedy(first, cluster.members) };
