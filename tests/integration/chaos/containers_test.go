@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,7 +23,7 @@ func TestChaosContainers(t *testing.T) {
 	harness.OnlyInChaos(t)
 	harness.Need(t, "docker", "info")
 	rng := harness.NewRand(t)
-	f := containerFleet(t, 3, chaosFlags...)
+	f := containerFleet(t, 3, nil, chaosFlags...)
 	const share = 5 // this run gets a fifth of the time of TestChaos
 	runChaos(t, f, rng, harness.ChaosDuration(t, 0)/share, "containers")
 }
@@ -191,8 +192,9 @@ func (c *container) Log() string {
 	return docker(c.t, "logs", c.docker)
 }
 
-// containerFleet starts n containers that find each other through their own network.
-func containerFleet(t testing.TB, n int, flags ...string) *fleet {
+// containerFleet starts n containers that find each other through their own network. The limits
+// are options of docker create.
+func containerFleet(t testing.TB, n int, limits []string, flags ...string) *fleet {
 	t.Helper()
 	image, clients, peers, clientNet, peerNet := makeContainers(t)
 	f := &fleet{t: t, killed: map[host]bool{}}
@@ -206,14 +208,14 @@ func containerFleet(t testing.TB, n int, flags ...string) *fleet {
 		all, gossips = append(all, c), append(gossips, c.peerIP+":10379")
 	}
 	for _, c := range all {
-		create := []string{"create", "--name", c.docker, "--label", fmt.Sprintf("%s=%d", dockerLabel, os.Getpid()), "--env", secret, "--network", clients, "--ip", c.clientIP, image}
+		create := []string{"create", "--name", c.docker, "--label", fmt.Sprintf("%s=%d", dockerLabel, os.Getpid()), "--env", secret, "--network", clients, "--ip", c.clientIP}
 		serve := []string{
 			"serve", "--insecure", // the clients have no password, and come from another machine
 			"--id", c.id, "--bootstrap-expect", strconv.Itoa(n), "--join", strings.Join(gossips, ","),
 			"--resp-advertise", c.RespAddr(), "--http-advertise", c.clientIP + containerHTTP,
 			"--peer-advertise", c.peerIP + ":9379", "--gossip-advertise", c.peerIP + ":10379",
 		}
-		docker(t, append(append(create, serve...), flags...)...)
+		docker(t, slices.Concat(create, limits, []string{image}, serve, flags)...)
 		t.Cleanup(func() { c.end() })
 		docker(t, "network", "connect", "--ip", c.peerIP, peers, c.docker)
 		c.Start()

@@ -32,7 +32,7 @@ func judgeError(text string) answer {
 	switch harness.FirstWord(text) {
 	case "UNKNOWN":
 		return answer{outcome: harness.Unknown}
-	case "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MOVED", "EXECABORT":
+	case "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MOVED", "EXECABORT", "OOM":
 		return answer{outcome: harness.NotApplied}
 	}
 	for _, refusal := range []string{

@@ -26,6 +26,7 @@ const (
 	longHoldsOthers   = "writes waited for a long command"
 	merged            = "segments were merged"
 	diskWasFull       = "a node had no room"
+	memoryWasFull     = "the keys reached the limit of the memory"
 	stoppedByItself   = "a node stopped because of its disk"
 	unknownOutcome    = "a client was told UNKNOWN"
 	votersChanged     = "the voters changed"
@@ -49,7 +50,7 @@ const (
 var rareStates = []string{
 	snapshotInstalled, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
-	rotHealed, diedFounding, foundingCut, oldNodeBack,
+	rotHealed, diedFounding, foundingCut, oldNodeBack, memoryWasFull,
 }
 
 // record is what has happened in a run. It is also the writer of the nodes' log.

@@ -68,7 +68,9 @@ type world struct {
 	// membership is full while somebody changes the members, restarts nodes or rotates the secret.
 	membership  chan struct{}
 	pausedUntil atomic.Int64 // the end of the last CLIENT PAUSE, ns since 1970
-	compacted   atomic.Bool  // the operator or a full disk may have compacted etcd's history
+	compacted   atomic.Bool  // the operator, a full disk or a full memory may have compacted etcd's history
+
+	memoryLimited atomic.Bool // a node has had a limit for its memory
 	// overVoted says that a fault has given out more votes than --voters. Nobody gets these back.
 	overVoted atomic.Bool
 	// compactedBelow is the highest revision at which a program has tried to compact it.

@@ -35,7 +35,8 @@ func work(p *program) {
 				err := sent.Err()
 				_, isReply := errors.AsType[redis.Error](err)
 				refused := isReply && !errors.Is(err, redis.Nil)
-				tooEarly := p.objects(workerGoesOn, refused && time.Since(began) < p.plan.leaderWait, m.leaving.Load() || p.diskIsSick())
+				noMemory := sent.Name() == "lpush" && redis.HasErrorPrefix(err, "OOM ") && p.memoryLimited.Load()
+				tooEarly := p.objects(workerGoesOn, refused && time.Since(began) < p.plan.leaderWait, m.leaving.Load() || p.diskIsSick() || noMemory)
 				if !refused {
 					continue
 				}
