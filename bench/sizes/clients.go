@@ -23,13 +23,30 @@ const (
 	pipelined   = 8    // MSETs that are on their way
 )
 
-// key returns the i-th key, which has 16 bytes.
-func key(i int) string { return string(appendKey(nil, i)) }
+// keyForm says what the keys look like: counted ones of 16 bytes if it is 0, and otherwise random ones
+// of that length, which have nothing in common.
+type keyForm int
 
-func appendKey(b []byte, i int) []byte {
-	b = strconv.AppendInt(append(b, "key"...), 1e12+int64(i), 10)
-	b[len(b)-13] = ':' // in the place of the leading 1
-	return b
+// minRandomBytes keeps random keys distinct: their first 16 digits are a permutation of the number.
+const minRandomBytes = 16
+
+// key returns the i-th key.
+func (f keyForm) key(i int) string { return string(f.append(nil, i)) }
+
+func (f keyForm) append(b []byte, i int) []byte {
+	if f == 0 {
+		b = strconv.AppendInt(append(b, "key"...), 1e12+int64(i), 10)
+		b[len(b)-13] = ':' // in the place of the leading 1
+		return b
+	}
+	const odd = 0x9e3779b97f4a7c15
+	end := len(b) + int(f)
+	for n := uint64(i); len(b) < end; {
+		n = (n + 1) * odd
+		n ^= n >> 32
+		b = fmt.Appendf(b, "%016x", n)
+	}
+	return b[:end]
 }
 
 func dial(ctx context.Context, addr string) (*client.Conn, error) {
@@ -48,7 +65,7 @@ func do(ctx context.Context, addr string, args ...string) (any, error) {
 
 // load writes the keys from … to-1. It speaks the protocol itself, which leaves the processors to
 // the node.
-func load(ctx context.Context, addr string, from, to int) error {
+func load(ctx context.Context, addr string, form keyForm, from, to int) error {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return err
@@ -56,6 +73,7 @@ func load(ctx context.Context, addr string, from, to int) error {
 	defer func() { _ = c.Close() }() // all replies were read
 	replies := bufio.NewReader(c)
 	var command []byte
+	head := fmt.Sprintf("$%d\r\n", len(form.key(0)))
 	for waiting := 0; err == nil && (from < to || waiting > 0); err = cmp.Or(err, ctx.Err()) {
 		if from == to || waiting == pipelined {
 			var reply string
@@ -68,7 +86,7 @@ func load(ctx context.Context, addr string, from, to int) error {
 		end := min(from+commandKeys, to)
 		command = fmt.Appendf(command[:0], "*%d\r\n$4\r\nMSET\r\n", 1+2*(end-from))
 		for ; from < end; from++ {
-			command = append(appendKey(append(command, "$16\r\n"...), from), "\r\n$16\r\n"+value+"\r\n"...)
+			command = append(form.append(append(command, head...), from), "\r\n$16\r\n"+value+"\r\n"...)
 		}
 		_, err = c.Write(command)
 		waiting++
@@ -97,7 +115,7 @@ func write(ctx context.Context, to *node, n int, suffix string, d time.Duration)
 			}
 			defer func() { _ = c.Close() }() // all replies were read
 			for err == nil && (took[i] == nil || time.Since(began) < d) {
-				k, sent := key(rand.IntN(n))+suffix, time.Now()
+				k, sent := to.form.key(rand.IntN(n))+suffix, time.Now()
 				_, err = c.Do(ctx, "SET", k, value)
 				took[i], keys[i] = append(took[i], time.Since(sent)), append(keys[i], k)
 			}

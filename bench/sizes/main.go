@@ -3,6 +3,8 @@
 //
 //	go run ./sizes -raftcask ../bin/raftcask -keys 1000000,10000000
 //
+// With -random, the keys have nothing in common, as the ids of sessions.
+//
 // It prints a line when it begins to load or to measure a size, and then the result.
 package main
 
@@ -24,6 +26,7 @@ import (
 type options struct {
 	program.Subject
 	sizes     []int // numbers of keys, ascending
+	random    int   // the length of random keys, or 0
 	port      int
 	writeTime time.Duration // of each load of writes
 }
@@ -43,18 +46,20 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	f := o.Flags("sizes", "about 100 bytes for each key", stderr)
 	f.IntVar(&o.port, "port", 18379, "RESP port of the node, which also takes the three ports after it")
 	f.DurationVar(&o.writeTime, "time", 3*time.Second, "length of each load of writes")
+	f.IntVar(&o.random, "random", 0, "use random keys of this many bytes, at least 16, instead of counted ones")
 	sizes := f.String("keys", "1000000,10000000,100000000", "numbers of keys, ascending")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
 	valid, before := f.NArg() == 0 && o.writeTime > 0, 0
+	valid = valid && (o.random == 0 || o.random >= minRandomBytes)
 	for text := range strings.SplitSeq(*sizes, ",") {
 		n, err := strconv.Atoi(text)
 		valid = valid && err == nil && n > before
 		o.sizes, before = append(o.sizes, n), n
 	}
 	if !valid {
-		err = errors.New("-keys must be ascending numbers, -time must be positive, and there are no other arguments")
+		err = errors.New("-keys must be ascending numbers, -time must be positive, -random must be at least 16, and there are no other arguments")
 		fmt.Fprintln(stderr, err)
 	}
 	return o, err
@@ -67,7 +72,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	host := machine.Describe(ctx, dir)
-	n := &node{bin: o.Bin, dir: dir, port: o.port}
+	n := &node{bin: o.Bin, dir: dir, port: o.port, form: keyForm(o.random)}
 	defer n.end(syscall.SIGKILL)
 	if _, err := n.start(ctx); err != nil {
 		return err
@@ -78,7 +83,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		r := result{keys: keys}
 		fmt.Fprintf(stdout, "loading %d keys\n", keys)
 		before := n.processorTime()
-		if err := load(ctx, n.addr(), loaded, keys); err != nil {
+		if err := load(ctx, n.addr(), n.form, loaded, keys); err != nil {
 			return fmt.Errorf("load %d keys: %w", keys, err)
 		}
 		r.loadMicros, loaded = (n.processorTime()-before).Seconds()*1e6/float64(keys-loaded), keys
@@ -120,10 +125,14 @@ func (r *result) measure(ctx context.Context, n *node, writeTime time.Duration) 
 
 func report(o options, host machine.Machine, results []result) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Sizes\n\nOne node grows through these sizes. Its keys are `%s` and the following ones, and its values have %d bytes. "+
+	keys, command := "`"+keyForm(0).key(0)+"` and the following ones", "make bench-sizes"
+	if o.random > 0 {
+		keys, command = fmt.Sprintf("%d random hex digits", o.random), fmt.Sprintf("go run ./sizes -random %d", o.random)
+	}
+	fmt.Fprintf(&b, "# Sizes\n\nOne node grows through these sizes. Its keys are %s, and its values have %d bytes. "+
 		"Then %d clients write to random places for %v, and every write is synced. The clients share the machine with the node. The page cache is not dropped.\n\n",
-		key(0), len(value), writers, o.writeTime)
-	fmt.Fprintf(&b, "`make bench-sizes`, commit %s; %s; %s; disk %s; load before the run %s.\n\n", host.Commit, host.CPU, host.Kernel, host.Disk, host.Load)
+		keys, len(value), writers, o.writeTime)
+	fmt.Fprintf(&b, "`%s`, commit %s; %s; %s; disk %s; load before the run %s.\n\n", command, host.Commit, host.CPU, host.Kernel, host.Disk, host.Load)
 	row := func(name string, cell func(r result) string) {
 		b.WriteString("| " + name)
 		for _, r := range results {

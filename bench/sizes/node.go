@@ -26,6 +26,7 @@ const (
 type node struct {
 	bin, dir string
 	port     int
+	form     keyForm
 
 	process *rig.Process
 }
@@ -71,17 +72,17 @@ func (n *node) end(signal syscall.Signal) {
 func (n *node) start(ctx context.Context) (r restart, err error) {
 	// Without --leader-wait, the node refuses what it cannot answer yet, so await can look at its
 	// memory meanwhile.
-	cmd := exec.Command(n.bin, "serve", "--id", "n1", "--data", filepath.Join(n.dir, "data"), "--leader-wait", "0",
+	cmd := exec.Command(n.bin, "serve", "--id", "n1", "--data", filepath.Join(n.dir, "data"), "--leader-wait", "0", "--max-memory", "0",
 		"--resp-addr", n.addr(), "--http-addr", n.addrAt(1), "--peer-addr", n.addrAt(2), "--gossip-addr", n.addrAt(3))
 	began := time.Now()
 	if n.process, err = rig.StartLogged(cmd, filepath.Join(n.dir, "log")); err != nil {
 		return r, err
 	}
-	if err := n.await(ctx, &r, "GET", key(0)); err != nil {
+	if err := n.await(ctx, &r, "GET", n.form.key(0)); err != nil {
 		return r, err
 	}
 	r.untilGet, r.workForGet = time.Since(began), n.processorTime()
-	err = n.await(ctx, &r, "RANGE", key(0))
+	err = n.await(ctx, &r, "RANGE", n.form.key(0))
 	r.untilRange, r.workForRange = time.Since(began), n.processorTime()
 	return r, err
 }
