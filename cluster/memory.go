@@ -103,7 +103,8 @@ type memoryGuard struct {
 
 	// The lowest limits among the voters: of those that are set, and of all. 0 means none.
 	lowestSet, lowest atomic.Int64
-	// wasBelow: this node has led while the cluster was below the lowest limit.
+	// wasBelow: this node has seen the record, or has led while the cluster was below the lowest
+	// limit. The defaults count then.
 	wasBelow atomic.Bool
 	// unsortedBytes is the first measurement during the present sorting, or 0.
 	unsortedBytes atomic.Int64
@@ -123,6 +124,7 @@ func newMemoryGuard(g *Group) *memoryGuard {
 		started: time.Now(), warned: map[memoryState]time.Time{},
 	}
 	m.note(g.nodeID, g.cfg.Limits.Memory)
+	m.wasBelow.Store(m.recorded())
 	return m
 }
 
@@ -137,7 +139,7 @@ func (g *Group) SetMaxMemory(bytes int64) { g.memory.note(g.nodeID, MemoryLimit{
 
 // Limit returns the lowest limit that counts, or 0.
 func (m *memoryGuard) Limit() int64 {
-	if m.defaultsCount() {
+	if m.wasBelow.Load() {
 		return m.lowest.Load()
 	}
 	return m.lowestSet.Load()
@@ -158,8 +160,6 @@ func (m *memoryGuard) Used() int64 {
 	}
 	return bytes
 }
-
-func (m *memoryGuard) defaultsCount() bool { return m.wasBelow.Load() || m.recorded() }
 
 func (m *memoryGuard) recorded() bool {
 	_, found := m.group.store.Lookup(keyspace.BelowLimit)
@@ -209,7 +209,7 @@ func (m *memoryGuard) tooSmall(id string) bool {
 	if its.Bytes == 0 || m.Used() < its.Bytes {
 		return false
 	}
-	if its.Default && !m.defaultsCount() {
+	if its.Default && !m.wasBelow.Load() {
 		return false
 	}
 	theirs := m.Limit()
@@ -222,7 +222,9 @@ func (m *memoryGuard) run() {
 	defer ticker.Stop()
 	for {
 		role, complete := m.followMembers()
-		if g.IsLeader() {
+		if m.recorded() {
+			m.wasBelow.Store(true)
+		} else if g.IsLeader() {
 			m.noteBelow(complete || time.Since(m.started) > silentVoterTime)
 		}
 		m.warn(role)
@@ -265,7 +267,7 @@ func (m *memoryGuard) followMembers() (role Role, complete bool) {
 // half of the limit on: below that, each leader finds out for itself.
 func (m *memoryGuard) noteBelow(limitsKnown bool) {
 	g, limit := m.group, m.lowest.Load()
-	if limit == m.lowestSet.Load() || m.recorded() {
+	if limit == m.lowestSet.Load() {
 		return
 	}
 	used, exact := g.store.IndexBytes()
