@@ -74,7 +74,6 @@ var faults = []fault{
 	{name: "slow disk", needsExact: true, strike: func(m *machine) func() { return m.slowDisk(upTo(30 * time.Millisecond << rand.IntN(7))) }},
 	{name: "hanging disk", sick: true, needsExact: true, strike: func(m *machine) func() { return m.slowDisk(time.Hour) }},
 	{name: "full disk", sick: true, strike: fillDisk},
-	{name: "full memory", spreads: true, strike: fillMemory},
 	{name: "no space now and then", sick: true, strike: func(m *machine) func() {
 		m.w.compacted.Store(true)
 		m.drive.noSpace.Store([]int32{1000, 500, 100, 20}[rand.IntN(4)])

@@ -122,7 +122,7 @@ func (p *process) look(last *inspection) {
 	if g.Store().Fullness() != bitcask.HasRoom {
 		p.w.reach(diskWasFull)
 	}
-	p.limitMemory(g)
+	p.w.passMemoryLimit(g)
 	if level := g.Level(); level > last.level {
 		if last.level > 1 && p.leads.Load() > 0 {
 			p.w.reach(levelRaised)

@@ -49,7 +49,6 @@ type machine struct {
 	witness   witness
 
 	scrubbing scrubbing
-	maxMemory atomic.Int64 // see fillMemory
 
 	mu       sync.Mutex // guards the fields below; nobody waits while holding it
 	disk     *simdisk.Mem
@@ -128,8 +127,6 @@ type process struct {
 	leads  atomic.Uint64 // the term in which it leads, or 0
 	inLong atomic.Bool   // a long command runs
 	acked  chan struct{} // asks for a look at the disks
-
-	indexBytes atomic.Int64 // at the last inspection
 
 	unsynced unsynced
 	stopping atomic.Pointer[bitcask.Store] // of a node that stops in order, and may still commit

@@ -2,31 +2,52 @@ package world
 
 import (
 	"math/rand/v2"
+	"sync/atomic"
+	"time"
 
 	"github.com/raftcask/raftcask/cluster"
 )
 
-// fillMemory gives a node a limit that is about what its keys take now. Unless the node is a voter,
-// the others go on.
-func fillMemory(m *machine) func() {
-	p := m.process.Load()
-	if p == nil {
-		return nil
-	}
-	m.w.compacted.Store(true)
-	m.w.memoryLimited.Store(true)
-	m.maxMemory.Store(max(p.indexBytes.Load()+rand.Int64N(2<<10)-1<<10, 1))
-	return func() { m.maxMemory.Store(0) }
+// memory is the limit of all nodes' memory.
+type memory struct {
+	limit atomic.Int64 // 0: none
+	used  atomic.Int64 // by the leader, at its last inspection
 }
 
-// limitMemory passes the machine's limit on to its node, as CONFIG SET does.
-func (p *process) limitMemory(g *cluster.Group) {
-	memory := g.Memory()
-	p.indexBytes.Store(memory.IndexBytes)
-	if limit := p.maxMemory.Load(); limit != memory.MaxBytes {
-		g.SetMaxMemory(limit)
+// fillsMemory reports whether the run has a limit that its keys reach. A fifth of the runs do.
+func (p *plan) fillsMemory() bool {
+	return rand.New(rand.NewPCG(p.seed, hashOf("memory limit"))).IntN(5) == 0
+}
+
+// limitMemory holds the keys at about their present size for some seconds, again and again during
+// the storm.
+func (w *world) limitMemory() {
+	if !w.plan.fillsMemory() {
+		return
 	}
-	if memory.Full && p.leads.Load() > 0 {
-		p.w.reach(memoryWasFull)
+	w.compacted.Store(true)
+	for end := time.Now().Add(stormTime); time.Until(end) > 20*time.Second; time.Sleep(upTo(10 * time.Second)) {
+		used := w.memory.used.Load()
+		limit := used - rand.Int64N(used/8+1)
+		w.note("", "the memory is limited to %d bytes", limit)
+		w.memory.limit.Store(limit)
+		time.Sleep(2*time.Second + upTo(8*time.Second))
+		w.memory.limit.Store(0)
+	}
+}
+
+// passMemoryLimit gives the node the present limit, as CONFIG SET does.
+func (w *world) passMemoryLimit(g *cluster.Group) {
+	if !w.plan.fillsMemory() {
+		return
+	}
+	g.SetMaxMemory(w.memory.limit.Load())
+	if g.LeaderTerm() == 0 {
+		return
+	}
+	now := g.Memory()
+	w.memory.used.Store(now.IndexBytes)
+	if now.Full {
+		w.reach(memoryWasFull)
 	}
 }

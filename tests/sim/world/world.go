@@ -69,8 +69,6 @@ type world struct {
 	membership  chan struct{}
 	pausedUntil atomic.Int64 // the end of the last CLIENT PAUSE, ns since 1970
 	compacted   atomic.Bool  // the operator, a full disk or a full memory may have compacted etcd's history
-
-	memoryLimited atomic.Bool // a node has had a limit for its memory
 	// overVoted says that a fault has given out more votes than --voters. Nobody gets these back.
 	overVoted atomic.Bool
 	// compactedBelow is the highest revision at which a program has tried to compact it.
@@ -79,6 +77,7 @@ type world struct {
 	finals         []func() // checks of the programs, for when the cluster is at rest
 	history        history
 	backups        backups
+	memory         memory
 }
 
 // Run simulates a seed, prints a report.Run, and ends the process.
@@ -146,6 +145,7 @@ func (w *world) play(t testing.TB) {
 	w.note("", "PHASE calm")
 	w.disturbGently(schedule, calmTime)
 	w.note("", "PHASE storm")
+	go w.limitMemory()
 	w.disturb(schedule, stormTime, w.plan.faultGap)
 	if !w.leaveFaults(schedule) || !w.await(comesBack, "all nodes are ready after the faults", w.allReady) {
 		return
