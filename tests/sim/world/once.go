@@ -38,7 +38,9 @@ func (s *slot) do(args ...string) (reply any, answered bool) {
 			s.conn.close()
 			s.conn = plain{net: s.net, addr: s.anyMachine().at(respPort)}
 		}
-		if reply, answered = answerOf(s.conn.do(time.Second, request...)); !answered {
+		reply, answered = answerOf(s.conn.do(time.Second, request...))
+		answered = answered || s.plan.fillsMemory() && hadNoMemory(reply)
+		if !answered {
 			s.conn.close()
 			time.Sleep(upTo(2 * tickTime))
 		}
@@ -68,13 +70,24 @@ func answerOf(reply any, err error) (answer any, answered bool) {
 	return reply, err == nil && !refused
 }
 
+// hadNoMemory reports whether a reply is OOM, or that to a repetition after a lost OOM. Both are
+// final.
+func hadNoMemory(reply any) bool {
+	text, _ := reply.(harness.RedisError)
+	return strings.HasPrefix(string(text), "OOM ") || strings.Contains(string(text), "this number was settled")
+}
+
 // countOnce counts with slots of different paces. So some are used again only after several
 // elections.
 func countOnce(p *program) {
 	for i := range 6 {
 		s := &slot{program: p, id: "counter" + strconv.Itoa(i)}
+		refused := 0
 		p.repeat(250*time.Millisecond<<i, func() {
-			if reply, answered := s.do("INCR", s.id); answered && p.objects(onlyOnce, reply != int64(s.number), false) {
+			reply, answered := s.do("INCR", s.id)
+			if hadNoMemory(reply) {
+				refused++
+			} else if answered && p.objects(onlyOnce, reply != int64(s.number-refused), false) {
 				p.object(onlyOnce, "INCR number %d of %s has counted to %v", s.number, s.id, reply)
 			}
 		})
@@ -125,10 +138,10 @@ func workOnce(p *program) {
 		mu.Lock()
 		open[job] = true
 		mu.Unlock()
-		_, answered := s.do(strings.Fields(strings.Replace(jobQueues[rand.IntN(len(jobQueues))].push, "JOB", job, 1))...)
+		reply, answered := s.do(strings.Fields(strings.Replace(jobQueues[rand.IntN(len(jobQueues))].push, "JOB", job, 1))...)
 		mu.Lock()
 		defer mu.Unlock()
-		pushed[job] = answered
+		pushed[job] = answered && !hadNoMemory(reply)
 	})
 	for i, q := range jobQueues {
 		step(500*time.Millisecond, "worker"+strconv.Itoa(i), func(s *slot) { take(s, q.pops[rand.IntN(len(q.pops))]) })
