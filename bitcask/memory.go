@@ -3,8 +3,7 @@ package bitcask
 // IndexBytes returns the memory that the keys need for as long as they exist: in the keydir and in
 // their order, without garbage. It takes a look at each shard of the keydir.
 //
-// While the store is still sorting its keys, exact is false. The order is then assumed to take a
-// quarter as much as the keydir, as it does for keys that have most of their bytes in common.
+// While the store is still sorting its keys, the order is left out, and exact is false.
 func (s *Store) IndexBytes() (bytes int64, exact bool) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
@@ -16,7 +15,7 @@ func (s *Store) IndexBytes() (bytes int64, exact bool) {
 	case !s.opts.Ordered:
 		return bytes, true
 	case !o.isComplete():
-		return bytes + bytes/4, false
+		return bytes, false
 	}
 	return bytes + o.keys.NeededBytes() + o.queues.NeededBytes() + o.expiries.NeededBytes() + o.timers.NeededBytes(), true
 }

@@ -145,9 +145,9 @@ func (m *memoryGuard) Limit() int64 {
 	return m.lowestSet.Load()
 }
 
-// Used returns the size of this node's index. While the keys are being sorted, the order may turn
-// out to be as large as the keydir. Assuming that would refuse writes after each start, so Used does
-// so only once the keys have grown by a good part of the limit meanwhile.
+// Used returns the size of this node's index. While the keys are being sorted, the size of their
+// order is not known. A guess could refuse writes after each start. So Used leaves the order out,
+// unless the keys have grown by a good part of the limit meanwhile.
 func (m *memoryGuard) Used() int64 {
 	bytes, exact := m.group.store.IndexBytes()
 	if exact {
@@ -156,7 +156,7 @@ func (m *memoryGuard) Used() int64 {
 	}
 	m.unsortedBytes.CompareAndSwap(0, bytes)
 	if limit := m.Limit(); limit > 0 && bytes-m.unsortedBytes.Load() > limit/32 {
-		return 2 * bytes
+		return bytes + bytes/2
 	}
 	return bytes
 }
