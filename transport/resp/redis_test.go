@@ -121,7 +121,7 @@ func (p *pair) both(args ...string) (want, got string) {
 	for _, c := range []*client{p.theirs, p.ours} {
 		c.send(encode(args...))
 	}
-	return p.theirs.next(), p.ours.next()
+	return p.theirs.next(), strings.ReplaceAll(p.ours.next(), " (--max-value-bytes)", "") // Redis has no such setting
 }
 
 func (p *pair) compare(t *testing.T, args []string) (same bool) {
@@ -130,7 +130,6 @@ func (p *pair) compare(t *testing.T, args []string) (same bool) {
 		p.both("SCAN", "0", "COUNT", "1000") // Redis counts expired keys until somebody looks at them
 	}
 	want, got := p.both(args...)
-	got = strings.ReplaceAll(got, " (--max-value-bytes)", "") // Redis has no such setting
 	same = got == want || allowed(args, got, want)
 	switch name := strings.ToUpper(args[0]); {
 	case name == "MULTI" && len(args) == 1:
