@@ -54,7 +54,7 @@ func TestFlagWinsOverEnvironmentOverFile(t *testing.T) {
 func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 	values := map[string]string{
 		"bootstrap-expect": "5", "join": "a:1,b:2", "max-clients": "7", "client-memory": "256MiB", "script-time": "20ms", "script-memory": "2MiB", "stop-timeout": "3s", "log-level": "warn", "log-format": "json",
-		"max-value-bytes": "2MiB", "segment-bytes": "64MiB", "snapshot-bytes": "32MiB", "trailing-bytes": "8MiB",
+		"max-value-bytes": "2MiB", "max-memory": "3GiB", "segment-bytes": "64MiB", "snapshot-bytes": "32MiB", "trailing-bytes": "8MiB",
 		"id": "n7", "data": "/d", "non-voter": "true", "read-lease": "true", "insecure": "true", "reset-default-user": "true",
 		"etcd-progress-interval": "2s", "etcd-history": "5m0s", "etcd-max-request-bytes": "4MiB", "etcd-max-txn-ops": "500",
 		"voters": "7", "leader-wait": "forever", "single-redis": "true", "max-level": "0", "http-api": "off", "replace-after": "1m0s",
