@@ -11,7 +11,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// longKey takes about 2 KiB in the index.
+// longKey takes about 1 KiB in the index.
 func longKey(i int) string { return fmt.Sprintf("%d:%01000d", i, 0) }
 
 // fillMemory adds keys from a number on until one is refused, and returns the number of that one.
@@ -72,7 +72,7 @@ func TestDefaultLimitCountsOnceTheClusterHasBeenBelowIt(t *testing.T) {
 		n = c.mustStart("n1", n.peerAddr, 1)
 		c.awaitReady(n)
 	}
-	c.writeKeys(0, 40)
+	c.writeKeys(0, 80)
 	limit = MemoryLimit{Bytes: 50 << 10, Default: true}
 	log := c.keepLog()
 	restart()
@@ -82,9 +82,9 @@ func TestDefaultLimitCountsOnceTheClusterHasBeenBelowIt(t *testing.T) {
 		t.Errorf("no warning:\n%s", log)
 	}
 
-	must(t, errors.Join(n.group.Propose(t.Context(), 30, 1, func(tx *Tx, i int) { _ = tx.Delete([]byte(longKey(i))) })...))
+	must(t, errors.Join(n.group.Propose(t.Context(), 70, 1, func(tx *Tx, i int) { _ = tx.Delete([]byte(longKey(i))) })...))
 	c.awaitLimit(limit.Bytes)
-	next := c.fillMemory(40)
+	next := c.fillMemory(80)
 	time.Sleep(2 * memoryCheck)
 	limit.Bytes /= 4
 	restart()
