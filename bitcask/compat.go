@@ -63,12 +63,12 @@ func (w MergeWindow) validate() error {
 
 // Fold is Scan of all keys, with the expiry time of each in ms since 1970, or 0 for never.
 func (s *Store) Fold(fn func(key, value []byte, expireAt int64) error) error {
-	sc, err := s.beginScan()
+	sc, err := s.beginStringScan()
 	if err != nil {
 		return err
 	}
 	defer sc.end()
-	return sc.each(nil, isString, func([]byte, keydir.Item) {}, func(r *disk.Record) error { return fn(r.Key, r.Value, r.ExpireAt) })
+	return sc.eachString(nil, fn)
 }
 
 // Keys calls fn for every key that begins with prefix and was live when Keys was called, in no

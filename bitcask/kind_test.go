@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -45,6 +46,40 @@ func TestEmbeddedCallsDoNotTakeCollectionsForStrings(t *testing.T) {
 	m.Close()
 	if want := []string{"string", "string", "list", "string"}; !slices.Equal(seen, want) {
 		t.Errorf("Scan, Range and Walk gave %q, want %q", seen, want)
+	}
+}
+
+// nodeWriter is the tree.Store of a new tree.
+type nodeWriter struct {
+	tree.Store
+	t *testing.T
+	s *Store
+}
+
+func (w nodeWriter) Write(key, value []byte, kind keyspace.Kind) {
+	writeKind(w.t, w.s, string(key), string(value), 0, kind)
+}
+
+func TestScanRangeAndFoldShowALongBitmapAsItsValue(t *testing.T) {
+	o := tinyOptions(simdisk.NewMem())
+	o.Ordered = true
+	s := mustOpen(t, o)
+	want := strings.Repeat("v", tree.PieceBytes+1)
+	pieces := tree.Open(nodeWriter{t: t, s: s}, 0, nil)
+	tree.Cut(pieces, []byte(want))
+	writeKind(t, s, "bits", string(pieces.Save()), 0, keyspace.Pieces)
+
+	got := map[string]string{}
+	noteFor := func(call string) func(key, value []byte) error {
+		return func(_, value []byte) error { got[call] += string(value); return nil }
+	}
+	must(t, s.Scan(nil, noteFor("Scan")))
+	must(t, s.Range(nil, noteFor("Range")))
+	must(t, s.Fold(func(key, value []byte, _ int64) error { return noteFor("Fold")(key, value) }))
+	for _, call := range []string{"Scan", "Range", "Fold"} {
+		if got[call] != want {
+			t.Errorf("%s shows %d bytes: %.30q", call, len(got[call]), got[call])
+		}
 	}
 }
 

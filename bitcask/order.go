@@ -306,7 +306,7 @@ func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
 		if more = seen == rangeStep; more {
 			from = append(bytes.Clone(m.keys[seen-1]), 0)
 		}
-		if err := m.each(fn); err != nil {
+		if err := s.eachStringOf(m, fn); err != nil {
 			return err
 		}
 	}
@@ -326,14 +326,22 @@ func (s *Store) awaitOrders() bool {
 	}
 }
 
-// each passes the live keys of the moment and their values to fn, and closes the moment.
-func (m *Moment) each(fn func(key, value []byte) error) error {
+// eachStringOf passes the live strings of a moment to fn, and closes the moment. The moment lacks the
+// pieces of a long bitmap, so fn gets the present value of such a key.
+func (s *Store) eachStringOf(m *Moment, fn func(key, value []byte) error) error {
 	defer m.Close()
 	for i, key := range m.keys {
-		if it, _ := m.Item(i); it.liveString(m.Now) != nil {
+		it, _ := m.Item(i)
+		if it.liveString(m.Now) != nil {
 			continue
 		}
 		value, err := m.Read(i)
+		if it.Kind == keyspace.Pieces {
+			value, _, err = s.readString(key)
+		}
+		if errors.Is(err, ErrNotFound) || errors.Is(err, ErrCollection) {
+			continue
+		}
 		if err == nil {
 			err = fn(key, value)
 		}

@@ -28,10 +28,8 @@ func (s *Store) Scan(prefix []byte, fn func(key, value []byte) error) error {
 		return err
 	}
 	defer sc.end()
-	return sc.eachString(prefix, fn)
+	return sc.eachString(prefix, func(key, value []byte, _ int64) error { return fn(key, value) })
 }
-
-func isString(kind keyspace.Kind) bool { return kind == keyspace.String }
 
 // each calls the function note for every live key of a wanted kind that begins with prefix, in no
 // particular order. After that, it calls fn for their records, in the order of the records on disk.

@@ -168,7 +168,7 @@ func (s *Store) CheckCollections() (problems []string, err error) {
 	defer sc.end()
 	sc.now = math.MinInt64 // an expired head keeps its nodes until it is deleted
 	var check repair.Collections
-	if err := sc.each(nil, func(kind keyspace.Kind) bool { return !isString(kind) }, func([]byte, keydir.Item) {}, check.Add); err != nil {
+	if err := sc.each(nil, func(kind keyspace.Kind) bool { return kind != keyspace.String }, func([]byte, keydir.Item) {}, check.Add); err != nil {
 		return nil, err
 	}
 	return check.Problems(), nil
