@@ -77,6 +77,26 @@ func (r rule) isNew() bool {
 	return !known && r.what[0] != '@'
 }
 
+// firstGuardedLevel is the first feature level for whose commands NeedsLevel answers.
+const firstGuardedLevel = 5
+
+// NeedsLevel returns the command that a word of ACL SETUSER names, if nodes below the feature level of
+// that command do not know the name. Such a node would switch the user off. Otherwise it returns nil.
+func NeedsLevel(word string) *command.Spec {
+	if !strings.HasPrefix(word, "+") && !strings.HasPrefix(word, "-") {
+		return nil
+	}
+	name, _, _ := strings.Cut(word[1:], "|")
+	spec, found := command.Find([]byte(name))
+	if !found || spec.Level < firstGuardedLevel {
+		return nil
+	}
+	if _, knownBefore := lacking()[spec.Name]; knownBefore {
+		return nil
+	}
+	return spec
+}
+
 var errSubArgument = errors.New("Allowing first-arg of a subcommand is not supported") //nolint:staticcheck // Redis's text
 
 // check returns an error if the rule names nothing that a rule can name.

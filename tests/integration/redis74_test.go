@@ -87,6 +87,17 @@ func TestFunctionsAnswerAsBeforeUntilTheLevelHasRisen(t *testing.T) {
 		"MULTI", "OK", "SET k v", "QUEUED", "FUNCTION LIST", "QUEUED", "GET k", "QUEUED", "EXEC", "[OK [] v]")
 }
 
+// A node of 0.6 would switch that user off, also after a rollback.
+func TestRuleThatAnOldNodeCannotReadWaitsForTheLevel(t *testing.T) {
+	t.Parallel()
+	const refused = "ERR not applied: MSETEX needs feature level 5…"
+	old := harness.StartCluster(t, 1, "--max-level", "4").Nodes[0]
+	awaitReply(t, old, "INFO raft", "raft_feature_level:4")
+	talk(t, harness.DialRedis(t, old.Resp), "ACL SETUSER app on +@all -MSETEX", refused, "ACL SETUSER app +msetex|1", refused,
+		"ACL USERS", "[default]", "ACL SETUSER -msetex on ~msetex +@all -hsetex -xdelex", "OK")
+	talk(t, harness.DialRedis(t, harness.StartCluster(t, 1).Nodes[0].Resp), "ACL SETUSER app on +@all -msetex", "OK")
+}
+
 func TestImportCopiesLibraries(t *testing.T) {
 	t.Parallel()
 	addr := harness.StartRedis(t)

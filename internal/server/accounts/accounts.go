@@ -345,6 +345,20 @@ func (a *Accounts) tryChange(ctx context.Context, edit func(stored) (stored, err
 	return true, nil
 }
 
+// checkLevel refuses rules that some member may be unable to read.
+func (a *Accounts) checkLevel(ctx context.Context, rules []string) *command.Reply {
+	for _, rule := range rules {
+		spec := acl.NeedsLevel(rule)
+		if spec == nil {
+			continue
+		}
+		if err := a.node.NeedLevel(ctx, spec.Level); err != nil {
+			return command.LevelTooLow(spec, err.Error())
+		}
+	}
+	return nil
+}
+
 // Answer runs ACL, except WHOAMI and LOG, which the connection answers.
 func (a *Accounts) Answer(ctx context.Context, args [][]byte) command.Reply {
 	names := make([]string, len(args)-2)
@@ -355,6 +369,9 @@ func (a *Accounts) Answer(ctx context.Context, args [][]byte) command.Reply {
 	var err error
 	switch sub := strings.ToLower(string(args[1])); sub {
 	case "setuser":
+		if refused := a.checkLevel(ctx, names[1:]); refused != nil {
+			return *refused
+		}
 		err = a.change(ctx, func(users *acl.Users) (*acl.Users, error) { return users.Set(names[0], names[1:]) })
 	case "deluser":
 		err = a.change(ctx, func(users *acl.Users) (*acl.Users, error) {
