@@ -38,7 +38,7 @@ type Event struct {
 	Key  string
 	// Value is the new value of a string. It is nil for other types, and with WithoutValues. It is
 	// also nil for a bitmap of 64 KiB or more that has changed again; a later event has the value.
-	// The bitmaps of one revision have values only until these reach 64 MiB: Get the others.
+	// If one transaction changes more than 32 MiB of bitmaps, some may lack theirs: Get those.
 	Value []byte
 	// Revision is as in GetRevision. Many writes share a revision, so only a Cursor can resume a
 	// watch. It is 0 if a later event with the same revision changes the key again.

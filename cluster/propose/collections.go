@@ -38,6 +38,9 @@ func (tx *Tx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
 			tx.noteNew(key)
 		}
 	}
+	if kind == keyspace.Pieces {
+		tx.entry.noteBitmap(key, value)
+	}
 	tx.wrote = true
 	tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, expireAt: expireAt, kind: kind})
 	return nil

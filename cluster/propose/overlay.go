@@ -58,8 +58,9 @@ type entry struct {
 	// sentBytes is the size of the encoded entry; guarded by the proposer's mu.
 	sentBytes int
 	// index in the log; 0 until the entry is known to be committed.
-	index  atomic.Uint64
-	closed bool // no more operations are added
+	index   atomic.Uint64
+	closed  bool           // no more operations are added
+	bitmaps map[string]int // see noteBitmap
 	// largeSince is when the proposer began with the entry's large operation. It is zero if all
 	// operations are small.
 	largeSince time.Time

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // CheckLength returns the error of Put if no value may be this long.
@@ -39,4 +40,24 @@ func (tx *ReadTx) holdLaterMoment() error {
 	tx.ReleaseMoment()
 	tx.HoldMoment()
 	return command.ErrOvertaken
+}
+
+// entryBitmapBytes closes an entry. It is half of what the events of one entry may carry (package
+// feed), so that the last command has room too.
+const entryBitmapBytes = 32 << 20
+
+// noteBitmap is called with the new head of a string in pieces. A bit adds little to the entry, but
+// its event has the whole string. Watchers would get no values if too many shared an entry.
+func (e *entry) noteBitmap(key, head []byte) {
+	if e.bitmaps == nil {
+		e.bitmaps = map[string]int{}
+	}
+	e.bitmaps[string(key)], _ = tree.StringLen(head, keyspace.Pieces) // this node has just encoded it
+	total := 0
+	for _, length := range e.bitmaps {
+		total += length
+	}
+	if total >= entryBitmapBytes {
+		e.closed = true
+	}
 }

@@ -422,6 +422,23 @@ func TestJobThatFullDisksCannotKeepIsNotTaken(t *testing.T) {
 	})
 }
 
+func TestWatchersGetTheValuesOfManyLongBitmapsInAPipeline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const bitmaps = 12
+		r := newRig(t, 512<<10)
+		r.proposer.Propose(t.Context(), 1, 0, func(tx *propose.Tx, _ int) { _ = tx.Put(keyspace.Level, keyspace.FormatLevel(5), 0) })
+		var bits []string
+		for i := range bitmaps {
+			bits = append(bits, fmt.Sprintf("SETBIT b%d %d 1", i, 8<<23-1))
+		}
+		before := r.index
+		r.want(r.leader, strings.Join(bits, "; "), strings.Join(slices.Repeat([]string{"(integer) 0"}, bitmaps), "; "))
+		if entries := r.index - before; entries != 3 {
+			t.Errorf("96 MiB of bitmaps are in %d entries, and the events of one have room for 64 MiB", entries)
+		}
+	})
+}
+
 func TestFollowersPopsLeaveFullDisksTheirRoomForElections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, entryBytes = 300, 512 << 10
