@@ -8,6 +8,7 @@ package propose
 import (
 	"bytes"
 	"fmt"
+	"strings"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
@@ -164,12 +165,13 @@ func change(key string, before, after bool) int64 {
 func indexBytes(key string) int64 { return recordBytes + 2*int64(len(key)) }
 
 // alwaysFits reports whether the cluster needs a record in order to work. There are few of these,
-// but for receipts, which have a budget.
+// but for receipts, which have a budget. A record of trash soon frees more than it takes.
 func alwaysFits(key []byte) bool {
 	if !keyspace.Reserved(key) {
 		return false
 	}
 	return keyspace.IsReceipt(keyString(key)) || keyspace.IsSetting(key) ||
+		strings.HasPrefix(keyString(key), keyspace.TrashPrefix) ||
 		bytes.Equal(key, keyspace.LeaseClock) || bytes.Equal(key, keyspace.BelowLimit)
 }
 

@@ -66,6 +66,19 @@ func TestFullMemoryRefusesOnlyWhatAddsToTheIndex(t *testing.T) {
 	}
 }
 
+func TestLargeCollectionCanBeOverwrittenInFullMemory(t *testing.T) {
+	p, _, m := testProposerWithMemory(t, 0)
+	for _, key := range []string{"a", "b", "c"} {
+		pushJobs(t, p, key, 100)
+	}
+	m.limit.Store(1)
+	for _, text := range []string{"SET a 1", "RENAME a b", "DEL c; SET b 2"} {
+		if err := offer(p, text); err != nil {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
 func TestDeletionMakesRoomAtOnce(t *testing.T) {
 	p, r, m := testProposerWithMemory(t, 0)
 	must(t, offer(p, "MSET a 1 b 2 c 3 d 4"))
