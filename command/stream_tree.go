@@ -264,10 +264,14 @@ func (g *group) destroy() {
 	g.stream.items.Delete(g.stream.span(g.prefix()))
 }
 
+// consumersWhileFull is how many consumers a group may reach while the disks or the memory are full.
+// A new worker must be able to join then, but a program that leaks names must be stopped.
+const consumersWhileFull = 1000
+
 // saveIfChanged saves the stream. Consumers can go on with their work on a full disk.
 func (g *group) saveIfChanged() {
 	if g.changed {
-		g.stream.items.drains = true
+		g.stream.items.drains = !g.joined || g.countConsumers() <= consumersWhileFull
 		g.stream.save()
 	}
 	if g.joined {

@@ -79,6 +79,30 @@ func TestLargeCollectionCanBeOverwrittenInFullMemory(t *testing.T) {
 	}
 }
 
+func TestNewConsumersCannotFillTheMemory(t *testing.T) {
+	p, _, m := testProposerWithMemory(t, 0)
+	must(t, offer(p, "XADD s * f v"+strings.Repeat("; XADD s * f v", 200)))
+	create := callOf(0, "XGROUP", "CREATE", "s", "g", "0")
+	create.Spec, _ = create.Spec.Sub(create.Args)
+	must(t, offerOp(p, t, func(tx *Tx) { create.Run(tx, nil) }))
+	m.limit.Store(1)
+	join := func(from int) error {
+		var reads []string
+		for i := range 500 {
+			reads = append(reads, fmt.Sprintf("XREADGROUP GROUP g c%d STREAMS s 0", from+i))
+		}
+		return offer(p, strings.Join(reads, ";"))
+	}
+	must(t, join(0))
+	must(t, join(500))
+	if err := join(1000); !errors.Is(err, ErrNoMemory) {
+		t.Errorf("more than 1,000 consumers: %v", err)
+	}
+	if err := offer(p, "XREADGROUP GROUP g c0 STREAMS s >"); err != nil {
+		t.Errorf("a known consumer: %v", err)
+	}
+}
+
 func TestDeletionMakesRoomAtOnce(t *testing.T) {
 	p, r, m := testProposerWithMemory(t, 0)
 	must(t, offer(p, "MSET a 1 b 2 c 3 d 4"))
