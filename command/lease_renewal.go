@@ -125,7 +125,7 @@ type Rights interface {
 // As in etcd, one of its leases needs the right to each key. Other leases need that to one key,
 // because their owners let other users add keys, who must not end a lease in this way.
 func (c *Call) JudgeLease(ref LeaseRef, user Rights) Call {
-	return c.aboutLease(func(tx Tx) Reply {
+	return c.aboutLease(NeedsCaller, func(tx Tx) Reply {
 		if c.Spec.Is(Explicit) {
 			return c.judgeEtcdKeys(ref.describeEtcd(tx, true).KVs, user)
 		}
@@ -155,7 +155,7 @@ func (c *Call) judgeEtcdKeys(keys []mvcc.KeyValue, user Rights) Reply {
 // LeaseTime returns a read for this node's own store, about one of the call's leases. It passes the
 // lease's time to live to found, or 0.
 func (c *Call) LeaseTime(ref LeaseRef, found func(ttl time.Duration)) Call {
-	return c.aboutLease(func(tx Tx) Reply {
+	return c.aboutLease(0, func(tx Tx) Reply {
 		if c.Spec.Is(Explicit) {
 			found(time.Duration(ref.describeEtcd(tx, false).GrantedTTL) * time.Second)
 		} else {
@@ -166,8 +166,8 @@ func (c *Call) LeaseTime(ref LeaseRef, found func(ttl time.Duration)) Call {
 	})
 }
 
-func (c *Call) aboutLease(read func(tx Tx) Reply) Call {
-	spec := &Spec{Name: c.Spec.Name, Class: Read, Run: func(tx Tx, _ [][]byte) Reply { return read(tx) }}
+func (c *Call) aboutLease(traits Trait, read func(tx Tx) Reply) Call {
+	spec := &Spec{Name: c.Spec.Name, Class: Read, traits: traits, Run: func(tx Tx, _ [][]byte) Reply { return read(tx) }}
 	return Call{Spec: spec, Args: c.Args}
 }
 

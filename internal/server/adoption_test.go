@@ -16,47 +16,77 @@ import (
 // TestNodeServesThroughTheLeaderWhileItLoadsASnapshot sends commands from within a read of the
 // snapshot's hints. So a command that waited for the node's own keys would never be answered.
 func TestNodeServesThroughTheLeaderWhileItLoadsASnapshot(t *testing.T) {
-	change := func(cfg *Config) {
-		cfg.Limits.SnapshotBytes, cfg.Engine.OpenWorkers = 64<<10, 1
-		cfg.Etcd.Bind = strings.Replace(cfg.Resp.Bind, ":7379", ":2379", 1)
-	}
-	withRack(t, 3, change, func(r *rack) {
+	withRack(t, 3, earlySnapshots, func(r *rack) {
 		roles := r.roles()
-		leader, away := roles[0], roles[1]
-		lease := strings.TrimLeft(leader.do("LEASE GRANT 600000"), "+:")
-		r.kill(away)
-		for i := range 200 {
-			r.set("filler", fmt.Sprintf("%01000d", i))
-		}
-		leader.do("RPUSH jobs first")
-		time.Sleep(time.Second) // for a snapshot
-		r.kill(r.machines...)   // the others' caches still have the whole log
-		r.start(leader, roles[2])
-		r.set("filler", "last")
-
-		var loading sync.Once
-		served := make(chan struct{})
-		away.hook = func(op simdisk.Op) *simdisk.Fault {
-			if op.Kind != simdisk.OpRead || !strings.Contains(op.Name, "incoming") || away.node() == nil {
-				return nil
-			}
-			if store := away.node().Group().Store(); store.Adopting() && !store.InOrder() {
-				loading.Do(func() {
-					defer close(served)
-					serveWithoutKeys(r.t, away, lease)
-				})
-			}
-			return nil
-		}
-		away.start()
-		select {
-		case <-served:
-		case <-time.After(time.Minute):
-			r.t.Fatal("no snapshot came")
-		}
-		r.awaitWhole()
+		lease := strings.TrimLeft(roles[0].do("LEASE GRANT 600000"), "+:")
+		roles[0].do("RPUSH jobs first")
+		whileLoadingASnapshot(r, roles, func(away *rackMachine) { serveWithoutKeys(r.t, away, lease) })
 		r.mustHave("k", "value")
 	})
+}
+
+func TestLostRightEndsRenewalsAtANodeThatLoadsASnapshot(t *testing.T) {
+	withRack(t, 3, earlySnapshots, func(r *rack) {
+		roles := r.roles()
+		roles[0].do("ACL SETUSER app on >password ~* +@all")
+		holder := roles[0].dial("AUTH app password")
+		defer holder.Close()
+		lease := strings.TrimLeft(holder.send("LEASE GRANT 600000").next(), "+:")
+		holder.send("SET lock 1 LEASE " + lease).next()
+		roles[0].do("ACL SETUSER app resetkeys ~other")
+		time.Sleep(time.Second) // until all nodes know that
+
+		var renewer rackConn
+		whileLoadingASnapshot(r, roles, func(away *rackMachine) {
+			renewer = away.dial("AUTH app password").send("LEASE RENEW " + lease)
+			time.Sleep(100 * time.Millisecond)
+		})
+		defer renewer.Close()
+		if got := renewer.next(); !strings.HasPrefix(got, "-NOPERM") {
+			r.t.Errorf("the renewal gets %q", got)
+		}
+	})
+}
+
+func earlySnapshots(cfg *Config) {
+	cfg.Limits.SnapshotBytes, cfg.Engine.OpenWorkers = 64<<10, 1
+	cfg.Etcd.Bind = strings.Replace(cfg.Resp.Bind, ":7379", ":2379", 1)
+}
+
+// whileLoadingASnapshot makes the first follower adopt a snapshot, and calls during from within a
+// read of its hints.
+func whileLoadingASnapshot(r *rack, roles []*rackMachine, during func(away *rackMachine)) {
+	leader, away := roles[0], roles[1]
+	r.kill(away)
+	for i := range 200 {
+		r.set("filler", fmt.Sprintf("%01000d", i))
+	}
+	time.Sleep(time.Second) // for a snapshot
+	r.kill(r.machines...)   // the others' caches still have the whole log
+	r.start(leader, roles[2])
+	r.set("filler", "last")
+
+	var loading sync.Once
+	served := make(chan struct{})
+	away.hook = func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind != simdisk.OpRead || !strings.Contains(op.Name, "incoming") || away.node() == nil {
+			return nil
+		}
+		if store := away.node().Group().Store(); store.Adopting() && !store.InOrder() {
+			loading.Do(func() {
+				defer close(served)
+				during(away)
+			})
+		}
+		return nil
+	}
+	away.start()
+	select {
+	case <-served:
+	case <-time.After(time.Minute):
+		r.t.Fatal("no snapshot came")
+	}
+	r.awaitWhole()
 }
 
 func serveWithoutKeys(t *testing.T, m *rackMachine, lease string) {

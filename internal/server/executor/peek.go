@@ -9,9 +9,10 @@ import (
 
 // Peek evaluates a read on this node's store, however old that is. It asks no other node. Commands
 // that wait use it to see whether an attempt is worth a log entry. While the node adopts a snapshot,
-// Peek fails as it does while the keys are being sorted, which comes next.
+// Peek fails as it does while the keys are being sorted, which comes next. Only a read that judges
+// a user's rights waits, because its caller can neither allow nor refuse without the answer.
 func (e *Executor) Peek(call command.Call) command.Reply {
-	if e.adopting() {
+	if e.adopting() && !call.Spec.Is(command.NeedsCaller) {
 		return command.NotApplied(command.ErrUnordered.Error())
 	}
 	return e.local.evaluate(e.local.reader(e.local.group.ReadTx()), &call)
