@@ -16,10 +16,11 @@ import (
 )
 
 const (
-	// A flight may take usualTimes as long as a small one on an idle way, and Margin more. With a
-	// smaller factor, the window would not grow where syncs or round trips take most of the time.
+	// A flight may take usualTimes as long as a small one on an idle way. With a smaller factor, the
+	// window would not grow where syncs or round trips take most of the time.
 	usualTimes = 3
-	Margin     = 100 * time.Millisecond
+	// Margin is added to that, for the time that the bytes themselves take.
+	Margin = 100 * time.Millisecond
 
 	// quietTime is a little longer than nodes remember a slow round trip.
 	quietTime = 4 * time.Second
