@@ -212,7 +212,7 @@ func TestSemanticsAgreeWithRedis(t *testing.T) {
 				in := opInput{args: commands[i], call: call, ret: ret}
 				var next []groupState
 				for _, st := range possible {
-					next = append(next, sem.step(st, in, got.reply)...)
+					next = append(next, sem.step(st, in, shortened(got.reply))...)
 				}
 				if len(next) == 0 {
 					t.Fatalf("%s: %s after %v", k.name, describeOperation(in, got.reply), possible)
