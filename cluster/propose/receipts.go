@@ -21,10 +21,9 @@ func (tx *Tx) Receipt(t receipt.Ticket) (r receipt.Receipt, replyBytes int, err 
 	_, found := tx.Lookup(t.Key)
 	kind := keyspace.ReceiptKind(t.Key)
 	usedUp := kind == keyspace.ClientReceipts && tx.budgetUsedUp(!found)
-	if replyBytes = receipt.MaxReplyBytes; usedUp {
+	replyBytes = tx.replyRoom()
+	if usedUp {
 		replyBytes = receipt.SmallReplyBytes
-	} else if tx.full != bitcask.HasRoom {
-		replyBytes = receipt.FullReplyBytes
 	}
 	if found {
 		if highest := tx.overlay.ledger.highest[string(t.Key)]; highest != nil && *highest < t.Number {
@@ -45,6 +44,17 @@ func (tx *Tx) Receipt(t receipt.Ticket) (r receipt.Receipt, replyBytes int, err 
 	return r, replyBytes, nil
 }
 
+// replyRoom returns how long a reply may be that the disks are to keep.
+func (tx *Tx) replyRoom() int {
+	l := &tx.overlay.ledger
+	if tx.full == bitcask.HasRoom {
+		l.longBytes = 0
+		return receipt.MaxReplyBytes
+	}
+	left := min(receipt.FullLongBytes-l.longBytes, receipt.FullLongReplyBytes)
+	return max(left, receipt.FullReplyBytes)
+}
+
 // expiryStep rounds the expiry of receipts up, in ms. A busy slot then keeps its place in the order
 // of expiry times, and the sweep deletes many receipts in one entry.
 const expiryStep = 10_000
@@ -54,6 +64,9 @@ func (tx *Tx) PutReceipt(key []byte, r receipt.Receipt) {
 	value, life := r.Encode(), receipt.NodeLife
 	l := &tx.overlay.ledger
 	l.note(key, r.Number)
+	if tx.full != bitcask.HasRoom && len(value) > receipt.FullReplyBytes {
+		l.longBytes += len(value)
+	}
 	if keyspace.ReceiptKind(key) == keyspace.ClientReceipts {
 		life = receipt.ClientLife
 		if old, found := tx.Lookup(key); found {
@@ -104,6 +117,8 @@ type ledger struct {
 	// highest has, for some slots, a number that the slot's receipt does not exceed. That saves a
 	// read from the disk for each new write, about 7 % of the leader's time for a SET of the SDK.
 	highest map[string]*uint64
+
+	longBytes int // of long receipts, since the disks have become full
 
 	// The receipts of clients. Those that expire stay in these sums until the next count.
 	slots, bytes int

@@ -40,6 +40,10 @@ const (
 	// replies would soon use up the room for deletes and renewals, and so cost locks: a script may
 	// free nothing, and a store without a sealed segment has no room for a merge.
 	FullReplyBytes = 4 << 10
+	// A few longer replies are kept all the same, so that workers can begin to drain a queue: each
+	// of up to FullLongReplyBytes, until they have taken FullLongBytes together.
+	FullLongReplyBytes = 128 << 10
+	FullLongBytes      = 1 << 20
 	// SmallReplyBytes replaces both while the budget is used up.
 	SmallReplyBytes = 128
 

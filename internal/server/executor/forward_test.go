@@ -410,9 +410,18 @@ func TestJobTakenFromFullDisksOutlivesItsAnswer(t *testing.T) {
 func TestJobThatFullDisksCannotKeepIsNotTaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 512<<10)
-		job := strings.Repeat("j", 5<<10)
+		job := strings.Repeat("j", 120<<10)
+		for i := range 8 {
+			r.want(r.leader, fmt.Sprintf("SET early%d %s", i, job), "OK")
+		}
 		r.want(r.leader, "SET job "+job, "OK")
 		r.fullness.Store(int32(bitcask.RoomForDeletes))
+		for i := range 8 { // these fit into FullLongBytes
+			if i == 7 {
+				r.loseAnswer(nil)
+			}
+			r.want(r.follower, fmt.Sprint("GETDEL early", i), `"`+job+`"`)
+		}
 		r.want(r.follower, "GETDEL job", "TRYAGAIN")
 		r.ticket("worker", 1, "GETDEL job", "TRYAGAIN")
 		r.want(r.follower, "GETEX job", `"`+job+`"`) // it changes nothing

@@ -42,9 +42,9 @@ type receivedMessage struct {
 const (
 	// maxReceiptBytes ends a message. Each of its log entries has the whole receipt again.
 	maxReceiptBytes = 1 << 20
-	// On full disks, a message ends when its receipt is as large as so many of the longest replies.
-	// A larger one could take the room that is kept for elections.
-	longestReplies = 64
+	// fullReceiptBytes replaces it on full disks. A larger receipt could take the room that is kept
+	// for elections.
+	fullReceiptBytes = 256 << 10
 	// keptReadBytes limits the reply to a read that is kept because a write follows it. Pipelines
 	// would otherwise copy all that they read into the log.
 	keptReadBytes = 4 << 10
@@ -121,7 +121,7 @@ func (c *receivedMessage) evaluate(tx Tx, i int) {
 	}
 	// One client with slow commands or long replies ends the message, and the others' commands come
 	// again with the next one.
-	c.stopped = c.stopped || c.keptBytes >= min(maxReceiptBytes, longestReplies*c.replyBytes) || c.allBytes >= batchBytes || i > 0 && time.Since(c.began) > maxRunTime
+	c.stopped = c.stopped || c.keptBytes >= c.receiptRoom() || c.allBytes >= batchBytes || i > 0 && time.Since(c.began) > maxRunTime
 	r, j := &c.runs[c.at], i-c.starts[c.at]
 	if c.stopped {
 		r.end = min(r.end, j)
@@ -130,6 +130,14 @@ func (c *receivedMessage) evaluate(tx Tx, i int) {
 	if j < r.end && r.replies[j].Size() > c.replyBytes && !r.calls[j].IsOnce() { // ONCE has judged its own reply
 		receipt.NoteUnkept(tx)
 	}
+}
+
+// receiptRoom returns the size of the receipt at which the message ends.
+func (c *receivedMessage) receiptRoom() int {
+	if c.replyBytes < receipt.MaxReplyBytes {
+		return fullReceiptBytes
+	}
+	return maxReceiptBytes
 }
 
 // open reads the receipt. It is read again for each log entry, because the sender may have settled

@@ -88,7 +88,7 @@ var clientChanges = []change{
 	}},
 	// A job that is popped from full disks is lost with its leader.
 	{"full-disks-keep-no-job", "internal/server/executor TestJobTakenFromFullDisksOutlivesItsAnswer", `GETDEL`, edits{
-		{"cluster/propose/receipts.go", `receipt.FullReplyBytes`, `receipt.SmallReplyBytes`},
+		{"cluster/propose/receipts.go", `return max(left, receipt.FullReplyBytes)`, `return min(left, receipt.SmallReplyBytes)`},
 	}},
 	// etcd's Go client gets an event again after the node of its watch has stopped or was removed.
 	{"watch-ends-without-a-notice", "internal/server TestWatchOfANodeThatLeavesRepeatsNoEvent", `resumes with`, edits{
@@ -100,6 +100,6 @@ var clientChanges = []change{
 	}},
 	// The receipt of a follower takes the room that full disks keep for elections.
 	{"followers-receipt-grows-on-full-disks", "internal/server/executor TestFollowersPopsLeaveFullDisksTheirRoomForElections", `entry \d+ has`, edits{
-		{"internal/server/executor/received.go", `min(maxReceiptBytes, longestReplies*c.replyBytes)`, `maxReceiptBytes`},
+		{"internal/server/executor/received.go", `return fullReceiptBytes`, `return maxReceiptBytes`},
 	}},
 }
