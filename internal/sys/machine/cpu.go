@@ -1,3 +1,5 @@
+//go:build unix
+
 package machine
 
 import "golang.org/x/sys/unix"
