@@ -14,7 +14,7 @@ type KeyCount struct {
 }
 
 // CountKeys counts the keys at one moment.
-func (s *Store) CountKeys() KeyCount {
+func (s *Store) CountKeys() (c KeyCount) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
 	return s.countKeysLocked()
