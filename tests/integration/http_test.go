@@ -69,14 +69,14 @@ func TestExportIsTheInverseOfImport(t *testing.T) {
 		raftcask export deep/odd --prefix odd/ 2>&1 || echo "exit $?"
 		find deep -type f | wc -l
 		raftcask export odd.json --prefix odd/ 2>&1 || echo "exit $?"
-		{ echo '[{"key":"first","value":""},'; printf '{"key":"big","value":"'; head -c 9000000 /dev/zero | base64 -w0; echo '"}]'; } > big.json
+		{ echo '[{"key":"first","value":""},'; printf '{"key":"big","value":"'; head -c 17000000 /dev/zero | base64 -w0; echo '"}]'; } > big.json
 		raftcask import big.json 2>&1 || echo "exit $?"`)
 	if o.Code != 0 {
 		t.Fatal(o)
 	}
 	wantInOrder(t, o.Stdout, "exported 1102 keys", "is not empty", "exit 1", "imported 1102 keys",
 		"not exported: odd/../../escaped", "not exported: odd/a/b", "it holds a list", "exported 2 keys", "6 problems", "exit 1\n2\n",
-		"exported 6 keys", "2 problems", "exit 1", `line 2, column 1: the value of "big" has 9000000 bytes`, "exit 1")
+		"exported 6 keys", "2 problems", "exit 1", `line 2, column 1: the value of "big" has 17000000 bytes`, "exit 1")
 	if found := n.Ask("EXISTS", "first"); found != int64(0) {
 		t.Errorf("a key of the refused file exists: %v", found)
 	}
