@@ -21,6 +21,28 @@ const endless = "redis.call('INCR', KEYS[1]) while true do end"
 // untilGo writes a key, and then runs until the channel "go" has a subscriber.
 const untilGo = "local n = redis.call('INCR', KEYS[1]) while redis.call('PUBSUB', 'NUMSUB', 'go')[2] == 0 do end return n"
 
+// sendUntilHeld repeats a write until the leader's long command holds it, and returns how often it
+// has passed before. INFO shows a long command shortly before that has read its keys.
+func sendUntilHeld(t *testing.T, leader *harness.Node, conn *harness.Redis, line string) (passed int) {
+	t.Helper()
+	sendLine(t, conn, line)
+	harness.Eventually(t, time.Minute, line+" is held", func() error {
+		info := fmt.Sprint(leader.Ask("INFO", "long"))
+		if strings.Contains(info, "long_command_held_clients:1") {
+			return conn.SetDeadline(time.Now().Add(time.Minute))
+		}
+		if err := conn.SetReadDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
+			return err
+		}
+		if _, err := conn.Receive(); err == nil {
+			passed++
+			sendLine(t, conn, line)
+		}
+		return fmt.Errorf("it has passed %d times: %s", passed, info)
+	})
+	return passed
+}
+
 func TestEndlessScriptHoldsOnlyItsKeysUntilItIsKilled(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--script-time", "10m")
@@ -34,15 +56,18 @@ func TestEndlessScriptHoldsOnlyItsKeysUntilItIsKilled(t *testing.T) {
 		}
 		awaitReply(t, leader, "INFO long", `long_command_keys:"`+key+`"`)
 		awaitReply(t, leader, "INFO long", "long_command_client:127.")
-		sendLine(t, held, "INCRBY "+key+" 10")
-		awaitReply(t, leader, "INFO long", "long_command_held_clients:1")
+		passed := sendUntilHeld(t, leader, held, "INCRBY "+key+" 10")
+		before := "<nil>"
+		if passed > 0 {
+			before = fmt.Sprint(10 * passed)
+		}
 		awaitReply(t, leader, "INFO long", "long_command_held:"+held.LocalAddr().String()+"=INCRBY")
 		for _, n := range c.Nodes {
-			talk(t, harness.DialRedis(t, n.Resp), "SET other v", "OK", "GET "+key, "<nil>", "EVAL return(1) 0", "1")
+			talk(t, harness.DialRedis(t, n.Resp), "SET other v", "OK", "GET "+key, before, "EVAL return(1) 0", "1")
 		}
 		talk(t, harness.DialRedis(t, follower.Resp), "SCRIPT KILL", "OK")
 		talk(t, script, "", "ERR not applied: the script was killed…")
-		talk(t, held, "", "10")
+		talk(t, held, "", fmt.Sprint(10*passed+10))
 	}
 }
 
@@ -57,7 +82,7 @@ func TestInfoKeepsTheKeysOfALongCommandFromUsersWhoLackThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitReply(t, n, "INFO long", `long_command_keys:"secret"`)
-	sendLine(t, harness.DialRedis(t, n.Resp), "INCR secret")
+	sendUntilHeld(t, n, harness.DialRedis(t, n.Resp), "INCR secret")
 	awaitReply(t, n, "INFO long", `long_command_held_keys:"secret"`)
 	if got := fmt.Sprint(monitor.Do("INFO")); !strings.Contains(got, "long_command_keys:(redacted)\r\nlong_command_ms:") || strings.Contains(got, `"secret"`) {
 		t.Errorf("a user without keys gets %s", got)
