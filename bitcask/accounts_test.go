@@ -16,8 +16,8 @@ import (
 // checkAccounts compares the counters of each segment with the keydir and the files.
 func checkAccounts(t *testing.T, s *Store) {
 	t.Helper()
-	s.merging.Lock()
-	defer s.merging.Unlock()
+	s.merges.lock.Lock()
+	defer s.merges.lock.Unlock()
 	s.appender.mu.Lock()
 	defer s.appender.mu.Unlock()
 	type account struct{ liveBytes, liveRecords, tombstoneBytes int64 }
@@ -28,7 +28,7 @@ func checkAccounts(t *testing.T, s *Store) {
 		a.liveRecords++
 		want[it.Segment] = a
 	})
-	for id, seg := range s.liveSegments() {
+	for id, seg := range s.visible.liveSegments() {
 		a := want[id]
 		must(t, seg.Scan(func(_ *disk.Frame, p *disk.Entry) error {
 			for i := range p.Records {
@@ -106,13 +106,13 @@ func TestMergedSegmentIsNotMergedAgain(t *testing.T) {
 	for i := range 400 {
 		must(t, s.Put(fmt.Append(nil, "key", i%100), make([]byte, 100)))
 	}
-	must(t, s.buildHints(s.ctx))
+	must(t, s.merges.buildHints(s.ctx))
 	merges := 0
-	for inputs := s.pickMerge(); len(inputs) > 0; inputs = s.pickMerge() {
+	for inputs := s.merges.pick(); len(inputs) > 0; inputs = s.merges.pick() {
 		if merges++; merges > 50 {
 			t.Fatal("the same segments are merged again and again")
 		}
-		must(t, s.mergeSegments(t.Context(), inputs))
+		must(t, s.merges.mergeSegments(t.Context(), inputs))
 	}
 	if merges == 0 {
 		t.Fatal("nothing was merged")

@@ -10,6 +10,8 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -30,10 +32,10 @@ type Staging struct {
 // header has arrived, Receive calls accept with what the sender saved with the checkpoint. An error
 // from accept ends Receive. The store stays as it is until Adopt.
 func (s *Store) Receive(r io.Reader, accept func(info []byte) error) (*Staging, error) {
-	if err := s.writable(); err != nil {
+	if err := s.health.writable(); err != nil {
 		return nil, err
 	}
-	id, err := s.newSegmentID()
+	id, err := s.files.newSegmentID()
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +68,7 @@ func (st *Staging) read(r io.Reader, accept func(info []byte) error) error {
 	}
 	for i := range st.checkpoint.Segments {
 		m := &st.checkpoint.Segments[i]
-		if m.ID, err = st.store.newSegmentID(); err != nil { // from here on the segment has an id of this store
+		if m.ID, err = st.store.files.newSegmentID(); err != nil { // from here on the segment has an id of this store
 			return err
 		}
 		if err := st.readFile(r, disk.SegmentName(st.dir, m.ID), m.Size); err != nil {
@@ -164,7 +166,7 @@ func (st *Staging) Info() []byte { return st.checkpoint.Info }
 func (st *Staging) Abort() {
 	st.closeHints()
 	for _, seg := range st.segments { // a failed Adopt may have moved their files out of the staging directory
-		seg.retired.Store(st.store.poison.Load() == nil) // if the store is poisoned, the manifest may name the segment
+		seg.retired.Store(st.store.health.poison.Load() == nil) // if the store is poisoned, the manifest may name the segment
 		seg.release(st.store.fs, st.store.path)
 	}
 	st.segments = nil
@@ -192,23 +194,24 @@ func (s *Store) Adopt(st *Staging, as CheckpointInfo) error {
 	if st.segments == nil {
 		return errors.New("bitcask: adopt: the received checkpoint was deleted")
 	}
-	s.replacing.Store(true) // long before reads have to wait, so that those under way can end
-	defer s.replacing.Store(false)
+	s.visible.replacing.Store(true) // long before reads have to wait, so that those under way can end
+	defer s.visible.replacing.Store(false)
 	if err := st.checkReadable(); err != nil {
 		return fmt.Errorf("bitcask: adopt: %w", err)
 	}
 	s.foreground.RLock() // Close waits until the old contents are gone
 	defer s.foreground.RUnlock()
-	unused, err := s.replaceContents(st, as)
-	s.readers.wait() // gets may still be reading the old contents
-	s.releaseEach(unused)
+	job := adoption{store: s, staging: st}
+	unused, err := job.replaceContents(as)
+	s.visible.readers.wait() // gets may still be reading the old contents
+	s.files.releaseEach(unused)
 	if err != nil {
 		return fmt.Errorf("bitcask: adopt: %w", err)
 	}
 	st.closeHints()
 	st.segments = nil
 	_ = disk.RemoveStaging(s.fs, st.dir) // it is empty by now; if this fails, the next Open removes it
-	s.wake.Notify()
+	s.merges.wake.Notify()
 	return nil
 }
 
@@ -226,10 +229,17 @@ func (st *Staging) checkReadable() error {
 	return nil
 }
 
+// adoption is one call of Adopt, which replaces the contents of a store with those of a staging.
+type adoption struct {
+	store   *Store
+	staging *Staging
+}
+
 // replaceContents returns the segments that the caller must release, also after an error.
-func (s *Store) replaceContents(st *Staging, as CheckpointInfo) (unused []*segment, err error) {
-	s.takeMerging()
-	defer s.merging.Unlock()
+func (a adoption) replaceContents(as CheckpointInfo) (unused []*segment, err error) {
+	s, st := a.store, a.staging
+	s.merges.lock.preempt()
+	defer s.merges.lock.Unlock()
 	s.appender.mu.Lock()
 	defer s.appender.mu.Unlock()
 	s.committer.mu.Lock()
@@ -239,25 +249,25 @@ func (s *Store) replaceContents(st *Staging, as CheckpointInfo) (unused []*segme
 	if as.Index > meta.AppliedIndex {
 		meta.AppliedIndex, meta.AppliedTerm = as.Index, as.Term
 	}
-	if err := s.writable(); err != nil {
+	if err := s.health.writable(); err != nil {
 		return nil, err
 	}
 	if applied, _ := s.Applied(); meta.AppliedIndex < applied {
 		return nil, fmt.Errorf("the checkpoint ends at index %d, the store is at %d already", meta.AppliedIndex, applied)
 	}
 	if err := st.moveFiles(); err != nil {
-		return nil, s.failWrite(err)
+		return nil, s.health.failWrite(err)
 	}
-	active, err := s.beginSegment(disk.LogSegment)
+	active, err := s.files.beginSegment(disk.LogSegment)
 	if err != nil {
-		return nil, s.failWrite(err)
+		return nil, s.health.failWrite(err)
 	}
 	point := commitPoint{index: meta.AppliedIndex, term: meta.AppliedTerm, cleared: meta.Cleared, time: meta.Time}
 	s.files.mu.Lock()
 	defer s.files.mu.Unlock()
 	s.files.beforeAdopt.Store(new(s.files.manifest.Checkpoints))
 	defer s.files.beforeAdopt.Store(nil)
-	err = s.editLocked(func(m *disk.Manifest) {
+	err = s.files.editLocked(func(m *disk.Manifest) {
 		m.AppliedIndex, m.AppliedTerm, m.Cleared, m.Time = point.index, point.term, point.cleared, point.time
 		m.Forgotten = point.index
 		m.Segments = append(slices.Clone(meta.Segments), disk.SegmentMeta{ID: active.ID, UID: active.UID, Kind: disk.LogSegment, Synced: disk.SegmentHeaderBytes})
@@ -265,44 +275,55 @@ func (s *Store) replaceContents(st *Staging, as CheckpointInfo) (unused []*segme
 		m.Checkpoints = []disk.Checkpoint{meta}
 	})
 	if err != nil {
-		active.retired.Store(s.poison.Load() == nil)
+		active.retired.Store(s.health.poison.Load() == nil)
 		active.release(s.fs, s.path)
 		return nil, err
 	}
-	return s.switchTo(st, active, point)
+	return a.switchTo(active, point)
 }
 
 // errAdopting cancels work on contents that are about to be replaced. It is not a failure.
 var errAdopting = errors.New("other contents are being adopted")
 
-// takeMerging locks the mutex merges.merging for Adopt. It cancels long work that holds the mutex
-// (see holdMerging). Adopt replaces the contents anyway, and a replica does not vote while it
-// waits.
-func (s *Store) takeMerging() {
-	s.adopting.Add(1)
-	defer s.adopting.Add(-1)
-	s.adoptsNext.Lock()
-	defer s.adoptsNext.Unlock()
-	if end := s.giveWay.Load(); end != nil {
-		(*end)(errAdopting)
-	}
-	s.merging.Lock()
+// mergeLock allows one job at a time to work on whole segments: a merge, the making of a hint, or
+// Adopt. The rules for dropping tombstones assume that only one merge runs at a time. Short jobs
+// call Lock, and long ones hold, so that Adopt need not wait for them.
+type mergeLock struct {
+	sync.Mutex
+	giveWay  atomic.Pointer[context.CancelCauseFunc] // cancels the last job that has called hold
+	adopting atomic.Int32                            // number of Adopt calls that wait for the lock
+	// adoptsNext is locked while Adopt waits. Otherwise a job that has given way could take the
+	// lock again and again, before Adopt gets to run.
+	adoptsNext sync.Mutex
 }
 
-// holdMerging locks the mutex merges.merging for long work. The caller must call release. When
-// Adopt needs the mutex, the returned context ends with errAdopting.
-func (s *Store) holdMerging(ctx context.Context) (_ context.Context, release func()) {
-	s.adoptsNext.Lock()
-	s.adoptsNext.Unlock() //nolint:staticcheck // only the wait matters
-	s.merging.Lock()
+// preempt takes the lock for Adopt, and cancels a long job that holds it. Adopt replaces the
+// contents anyway, and a replica does not vote while it waits.
+func (l *mergeLock) preempt() {
+	l.adopting.Add(1)
+	defer l.adopting.Add(-1)
+	l.adoptsNext.Lock()
+	defer l.adoptsNext.Unlock()
+	if end := l.giveWay.Load(); end != nil {
+		(*end)(errAdopting)
+	}
+	l.Lock()
+}
+
+// hold takes the lock for a long job. The caller must call release. When Adopt needs the lock, the
+// returned context ends with errAdopting.
+func (l *mergeLock) hold(ctx context.Context) (_ context.Context, release func()) {
+	l.adoptsNext.Lock()
+	l.adoptsNext.Unlock() //nolint:staticcheck // only the wait matters
+	l.Lock()
 	ctx, end := context.WithCancelCause(ctx)
-	s.giveWay.Store(&end)
-	if s.adopting.Load() > 0 {
+	l.giveWay.Store(&end)
+	if l.adopting.Load() > 0 {
 		end(errAdopting)
 	}
 	return ctx, func() {
 		end(nil)
-		s.merging.Unlock()
+		l.Unlock()
 	}
 }
 
@@ -326,40 +347,37 @@ func (st *Staging) moveFiles() error {
 
 // switchTo makes the adopted contents visible and returns the old ones. The manifest already names
 // the new ones.
-func (s *Store) switchTo(st *Staging, active *segment, point commitPoint) (unused []*segment, err error) {
-	s.beginInterim()
-	err = s.loadAdopted(st)
+func (a adoption) switchTo(active *segment, point commitPoint) (unused []*segment, err error) {
+	s, st := a.store, a.staging
+	a.beginInterim()
+	err = a.loadKeys()
 
 	s.files.beforeAdopt.Store(nil) // from here on, Checkpoints waits until all is replaced
-	s.log.mu.Lock()
-	s.log.first, s.log.last, s.log.places = 0, point.index, nil
-	s.log.forgotten.Store(point.index)
-	s.log.generation.Add(1)
-	s.log.mu.Unlock()
+	s.log.restartAfter(point.index)
 	s.committer.queue.Lock()
 	s.committer.pending = nil
 	s.committer.queue.Unlock()
 
 	s.visible.Lock()
-	s.replacing.Store(false) // before anybody can see the new applied index
+	s.visible.replacing.Store(false) // before anybody can see the new applied index
 	for _, seg := range s.visible.segments {
 		seg.retired.Store(true)
 		unused = append(unused, seg)
 	}
 	if err == nil {
-		s.beginOrdersLocked()
+		s.visible.beginOrdersLocked()
 		s.visible.segments = maps.Clone(st.segments)
 		s.visible.segments[active.ID] = active
-		s.publishLocked()
+		s.visible.publishLocked()
 		s.committer.point.Store(point) // last, because a reader that sees the new applied index must also find the new contents
 	} else {
-		s.poison.Store(&err)
+		s.health.poison.Store(&err)
 		s.visible.segments = nil
-		s.publishLocked()
+		s.visible.publishLocked()
 	}
 	close(s.visible.interim.over)
 	s.visible.interim = nil
-	s.batches.Add(1)
+	s.visible.batches.Add(1)
 	s.visible.Unlock()
 	if err != nil {
 		return append(unused, active), err
@@ -371,19 +389,20 @@ func (s *Store) switchTo(st *Staging, active *segment, point commitPoint) (unuse
 		seg.acquire()
 		pins[id] = seg
 	}
-	return append(unused, s.replacePinsLocked(pins)...), nil
+	return append(unused, s.files.replacePinsLocked(pins)...), nil
 }
 
 // viewsTimeout limits how long Adopt waits for the readers of the old keydir.
 const viewsTimeout = 10 * time.Second
 
 // beginInterim replaces the keydir and the orders with empty ones, and frees the old ones.
-func (s *Store) beginInterim() {
+func (a adoption) beginInterim() {
+	s := a.store
 	s.visible.Lock()
-	s.batches.Add(1) // gets take the lock, and so find the interim
-	s.detachPinsLocked()
+	s.visible.batches.Add(1) // gets take the lock, and so find the interim
+	s.visible.detachPinsLocked()
 	keys, orders := s.visible.keys, s.visible.orders
-	s.visible.interim = s.newInterimLocked()
+	s.visible.interim = s.visible.newInterimLocked()
 	s.visible.keys, s.visible.orders = keydir.New(s.opts.HashSeed), orders.successor()
 	s.visible.Unlock()
 	keys.Close()
@@ -397,8 +416,9 @@ func (s *Store) beginInterim() {
 	}
 }
 
-// loadAdopted fills the keydir with the staging's keys, during an interim.
-func (s *Store) loadAdopted(st *Staging) error {
+// loadKeys fills the keydir with the staging's keys, during an interim.
+func (a adoption) loadKeys() error {
+	s, st := a.store, a.staging
 	keys, c := s.visible.keys, &st.checkpoint
 	l := &loader{store: s, keys: keys, segments: st.segments, hints: st.hints, point: commitPoint{index: c.AppliedIndex, cleared: c.Cleared}}
 	err := l.loadKeys()

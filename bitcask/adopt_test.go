@@ -145,11 +145,11 @@ func TestAppliedSnapshotIsVisible(t *testing.T) {
 		commit(t, from, dataEntry(i, 1, 1, "k", "v"))
 		in, err := receive(t, to, streamOf(t, from))
 		must(t, err)
-		before, seen := to.published.Load(), make(chan *shown)
+		before, seen := to.visible.published.Load(), make(chan *shown)
 		go func() {
 			for {
 				applied, _ := to.Applied()
-				if now := to.published.Load(); applied == i {
+				if now := to.visible.published.Load(); applied == i {
 					seen <- now
 					return
 				}
@@ -174,7 +174,7 @@ func TestSnapshotDoesNotWaitForMerges(t *testing.T) {
 	must(t, err)
 	merged := make(chan error, 1)
 	go func() { merged <- to.Merge(t.Context()) }()
-	for to.giveWay.Load() == nil {
+	for to.merges.lock.giveWay.Load() == nil {
 		time.Sleep(time.Millisecond)
 	}
 	must(t, to.Adopt(in, CheckpointInfo{Name: "snapshot"}))
@@ -199,18 +199,18 @@ func FuzzStream(f *testing.F) {
 func TestAdoptionIsNotPassedByAMergeThatHasGivenWay(t *testing.T) {
 	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	for range 100 {
-		ctx, release := s.holdMerging(t.Context())
+		ctx, release := s.merges.lock.hold(t.Context())
 		adopted := false // guarded by merging
 		go func() {
-			s.takeMerging()
+			s.merges.lock.preempt()
 			adopted = true
-			s.merging.Unlock()
+			s.merges.lock.Unlock()
 		}()
-		for <-ctx.Done(); s.adoptsNext.TryLock(); runtime.Gosched() {
-			s.adoptsNext.Unlock()
+		for <-ctx.Done(); s.merges.lock.adoptsNext.TryLock(); runtime.Gosched() {
+			s.merges.lock.adoptsNext.Unlock()
 		}
 		release()
-		_, release = s.holdMerging(t.Context())
+		_, release = s.merges.lock.hold(t.Context())
 		passed := !adopted
 		if release(); passed {
 			t.Fatal("the merge has begun again before the adoption")
@@ -224,7 +224,7 @@ func adoptWhileWatching(t *testing.T, onLoad func(s *Store, old *keydir.Keydir) 
 	var old *keydir.Keydir
 	mem := simdisk.NewMem()
 	s = mustOpen(t, replicatedOptions(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
-		if old != nil && s.batches.Load()&1 == 1 && op.Kind == simdisk.OpRead && strings.Contains(op.Name, disk.StagingPrefix) {
+		if old != nil && s.visible.batches.Load()&1 == 1 && op.Kind == simdisk.OpRead && strings.Contains(op.Name, disk.StagingPrefix) {
 			return onLoad(s, old)
 		}
 		return nil
@@ -315,7 +315,7 @@ func TestSettingsAndCountsDoNotWaitForAnAdoption(t *testing.T) {
 			synctest.Wait()
 		}
 		o := replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
-			if s != nil && s.batches.Load()&1 == 1 && strings.Contains(op.Name, disk.StagingPrefix) {
+			if s != nil && s.visible.batches.Load()&1 == 1 && strings.Contains(op.Name, disk.StagingPrefix) {
 				loading.Do(onLoad)
 			}
 			return nil

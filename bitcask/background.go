@@ -17,41 +17,36 @@ type background struct {
 	ctx     context.Context // ends at Close
 	stop    context.CancelFunc
 	workers sync.WaitGroup
-	wake    wait.Signal // for maintain, which finds out by itself what to do
 	syncNow wait.Signal // for writeBehind
-	noteNow wait.Signal // for noteCommits
-	sortNow wait.Signal // for sortKeys
-	swept   atomic.Bool // sweepExpired has looked at all keys at least once
-	unpaced atomic.Bool // catchUp is running, so merges and hints have no speed limit
 	// foreground is read-locked during the calls that Close must wait for: Merge, TruncateAfter,
-	// Checkpoint.Save and Adopt. Lock it before merges.merging.
+	// Checkpoint.Save and Adopt. Lock it before merges.lock.
 	foreground sync.RWMutex
 }
 
 func newBackground() background {
 	ctx, stop := context.WithCancel(context.Background())
-	return background{ctx: ctx, stop: stop, wake: wait.NewSignal(), syncNow: wait.NewSignal(), noteNow: wait.NewSignal(), sortNow: wait.NewSignal()}
+	return background{ctx: ctx, stop: stop, syncNow: wait.NewSignal()}
 }
 
 // start runs the background goroutines; Close waits for them.
 func (s *Store) start() {
 	if !s.opts.Merge.Disabled {
-		s.workers.Go(s.maintain)
+		s.workers.Go(s.merges.maintain)
 		if !s.opts.Replicated {
-			s.workers.Go(s.sweepExpired)
+			s.workers.Go(s.sweeper.run)
 		}
 	}
 	if s.opts.Durability != Always {
 		s.workers.Go(s.writeBehind)
 	}
 	if s.opts.Replicated && !s.opts.noCommitNotes {
-		s.workers.Go(s.noteCommits)
+		s.workers.Go(func() { s.files.noteCommits(s.ctx) })
 	}
 	if s.opts.Ordered {
-		s.workers.Go(s.sortKeys)
+		s.workers.Go(func() { s.visible.sortKeys(s.ctx) })
 	}
 	if !s.opts.Scrub.Disabled {
-		s.workers.Go(s.scrubEvery)
+		s.workers.Go(s.scrubber.run)
 	}
 }
 
@@ -87,7 +82,7 @@ func (s *Store) inForeground(ctx context.Context, work func(context.Context) err
 	stop := context.AfterFunc(s.ctx, cancel)
 	defer stop()
 	err := work(ctx)
-	if err != nil && s.closing.Load() {
+	if err != nil && s.health.closing.Load() {
 		return ErrClosed
 	}
 	return err
@@ -107,46 +102,46 @@ const (
 
 // noteCommits calls noteCommit when the store has been idle for restsAfter. It runs until Close,
 // which writes the manifest itself.
-func (s *Store) noteCommits() {
+func (f *fileSet) noteCommits(ctx context.Context) {
 	for {
 		select {
-		case <-s.ctx.Done():
+		case <-ctx.Done():
 			return
-		case <-s.noteNow:
+		case <-f.noteNow:
 		}
 		for before := uint64(0); ; {
-			index, _ := s.Applied()
+			index := f.point.Load().index
 			if index == before {
 				break
 			}
 			before = index
-			if !wait.For(s.ctx, restsAfter) {
+			if !wait.For(ctx, restsAfter) {
 				return
 			}
 		}
-		if err := s.noteCommit(); err != nil {
-			s.logger.Warn("cannot record in the manifest how far the log is committed: a backup of the files may lack the last write", "dir", s.path, "error", err)
-			if !wait.For(s.ctx, noteRetry) {
+		if err := f.noteCommit(); err != nil {
+			f.logger.Warn("cannot record in the manifest how far the log is committed: a backup of the files may lack the last write", "dir", f.path, "error", err)
+			if !wait.For(ctx, noteRetry) {
 				return
 			}
-			s.noteNow.Notify()
+			f.noteNow.Notify()
 		}
 	}
 }
 
 // noteCommit records in the manifest how far the log is committed.
-func (s *Store) noteCommit() error {
-	s.files.mu.Lock()
-	defer s.files.mu.Unlock()
-	if index, _ := s.Applied(); index == s.files.manifest.AppliedIndex || s.poison.Load() != nil {
+func (f *fileSet) noteCommit() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.point.Load().index == f.manifest.AppliedIndex || f.health.poison.Load() != nil {
 		return nil
 	}
-	err := s.writeEdit(func(*disk.Manifest) {})
+	err := f.writeEdit(func(*disk.Manifest) {})
 	if disk.IsNoSpace(err) {
 		return err // without failWrite: no write was refused, so the store need not make room
 	}
 	if err != nil {
-		return s.failWrite(err)
+		return f.health.failWrite(err)
 	}
 	return nil
 }
@@ -162,12 +157,19 @@ const (
 	sweepRest = 10 * time.Millisecond
 )
 
-// sweepExpired deletes expired keys until Close. It does not run in a replicated store, where the
-// leader deletes expired keys through the log.
-func (s *Store) sweepExpired() {
+// sweeper deletes the expired keys of an embedded store.
+type sweeper struct {
+	store *Store
+	swept atomic.Bool // run has looked at all keys at least once
+}
+
+// run deletes expired keys until Close. It does not run in a replicated store, where the leader
+// deletes expired keys through the log.
+func (sw *sweeper) run() {
+	s := sw.store
 	for wait.For(s.ctx, sweepPause) {
-		err := s.deleteExpired(s.ctx, sweepRest)
-		s.swept.Store(s.swept.Load() || err == nil)
+		err := sw.deleteExpired(s.ctx, sweepRest)
+		sw.swept.Store(sw.swept.Load() || err == nil)
 		if err != nil && s.ctx.Err() == nil {
 			s.logger.Warn("expired keys stay for now", "dir", s.path, "error", err)
 		}
@@ -175,7 +177,8 @@ func (s *Store) sweepExpired() {
 }
 
 // deleteExpired deletes all expired keys, so that merges can free their space.
-func (s *Store) deleteExpired(ctx context.Context, rest time.Duration) error {
+func (sw *sweeper) deleteExpired(ctx context.Context, rest time.Duration) error {
+	s := sw.store
 	if s.opts.Replicated || s.Stats().Expiring == 0 {
 		return nil
 	}
@@ -187,7 +190,7 @@ func (s *Store) deleteExpired(ctx context.Context, rest time.Duration) error {
 				found = append(found, bytes.Clone(key))
 			}
 		})
-		if err := s.deleteIfExpired(found); err != nil || cursor == 0 {
+		if err := sw.deleteIfExpired(found); err != nil || cursor == 0 {
 			return err
 		}
 		if len(found) < sweepKeys/10 {
@@ -199,7 +202,8 @@ func (s *Store) deleteExpired(ctx context.Context, rest time.Duration) error {
 
 // deleteIfExpired deletes those of the keys that have expired. It blocks writers meanwhile, so that
 // it cannot delete a value that was put after the check.
-func (s *Store) deleteIfExpired(keys [][]byte) error {
+func (sw *sweeper) deleteIfExpired(keys [][]byte) error {
+	s := sw.store
 	if len(keys) == 0 {
 		return nil
 	}
@@ -225,7 +229,7 @@ func (s *Store) deleteIfExpired(keys [][]byte) error {
 	if err != nil {
 		return err
 	}
-	if s.unpaced.Load() { // Open or Close is waiting, and a delete that gets lost is only done again
+	if s.merges.unpaced.Load() { // Open or Close is waiting, and a delete that gets lost is only done again
 		return s.commitOwn(index)
 	}
 	return s.commitAll()
@@ -234,7 +238,7 @@ func (s *Store) deleteIfExpired(keys [][]byte) error {
 // commitAll makes all appended entries visible. With Durability Always, it syncs them first. The
 // caller holds appender.mu.
 func (s *Store) commitAll() error {
-	if applied, _ := s.Applied(); applied == s.lastLocked() {
+	if applied, _ := s.Applied(); applied == s.log.lastLocked() {
 		return nil
 	}
 	if s.opts.Durability == Always {
@@ -242,5 +246,5 @@ func (s *Store) commitAll() error {
 			return err
 		}
 	}
-	return s.commitOwn(s.lastLocked())
+	return s.commitOwn(s.log.lastLocked())
 }

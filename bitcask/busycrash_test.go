@@ -56,7 +56,7 @@ func TestManifestWrittenWhileASegmentBeginsPromisesNothingOfIt(t *testing.T) {
 	fs := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
 		if cutting && op.Kind == simdisk.OpTruncate {
 			cutting = false
-			must(t, s.edit(func(*disk.Manifest) {})) // as at the end of a merge
+			must(t, s.files.edit(func(*disk.Manifest) {})) // as at the end of a merge
 			killed = mem.KillClone()
 		}
 		return nil

@@ -24,32 +24,33 @@ const (
 )
 
 func (s *Store) catchesUp() bool {
-	return !s.opts.Replicated && !s.opts.Merge.Disabled && !s.readOnly()
+	return !s.opts.Replicated && !s.opts.Merge.Disabled && !s.readOnly
 }
 
 // catchUp does overdue work at full speed, while no background work runs. It returns only the error
 // of a failed sync, because all other errors leave the store as it was.
-func (s *Store) catchUp(hints bool) error {
+func (m *merges) catchUp(hints bool) error {
+	s := m.store
 	if s.Poisoned() != nil {
 		return nil
 	}
-	s.unpaced.Store(true)
-	defer s.unpaced.Store(false)
+	m.unpaced.Store(true)
+	defer m.unpaced.Store(false)
 	ctx, left := context.Background(), catchUpSegments*s.opts.SegmentBytes
 	var err error
-	if !s.swept.Load() {
-		err = s.deleteExpired(ctx, 0)
+	if !s.sweeper.swept.Load() {
+		err = s.sweeper.deleteExpired(ctx, 0)
 	}
 	if err == nil {
-		left, err = s.mergeOverdue(ctx, left)
+		left, err = m.mergeOverdue(ctx, left)
 	}
-	if s.full.Load() && s.Poisoned() == nil {
-		_, err = s.makeRoom(ctx, worthOnFullDisk)
+	if s.health.full.Load() && s.Poisoned() == nil {
+		_, err = m.makeRoom(ctx, worthOnFullDisk)
 	} else if err == nil && hints {
-		err = s.hintOverdue(ctx, left)
+		err = m.hintOverdue(ctx, left)
 	}
 	if err == nil {
-		err = s.keepReserve()
+		err = s.reserves.keep()
 	}
 	if err != nil {
 		s.logger.Warn("overdue maintenance failed", "dir", s.path, "error", err)
@@ -59,48 +60,48 @@ func (s *Store) catchUp(hints bool) error {
 
 // overdue reports whether the store has more garbage than live records. A merge then writes less
 // than it frees. The frames of live records do not count as garbage.
-func (s *Store) overdue() bool {
-	o := s.occupancy()
-	return o.dead+o.tombstones >= o.live && o.size-o.live >= max(s.opts.SegmentBytes/overdueShare, smallestBytes)
+func (m *merges) overdue() bool {
+	o := m.store.space.occupancy()
+	return o.dead+o.tombstones >= o.live && o.size-o.live >= max(m.store.opts.SegmentBytes/overdueShare, smallestBytes)
 }
 
 // mergeOverdue merges until nothing is overdue, or it has read the bytes that are left. It returns
 // how many are left then.
-func (s *Store) mergeOverdue(ctx context.Context, left int64) (int64, error) {
-	for left > 0 && s.overdue() && s.opts.Merge.Window.contains(s.opts.Now()) {
-		if err := s.sealIfMostlyDead(); err != nil {
+func (m *merges) mergeOverdue(ctx context.Context, left int64) (int64, error) {
+	for left > 0 && m.overdue() && m.store.opts.Merge.Window.contains(m.store.opts.Now()) {
+		if err := m.sealIfMostlyDead(); err != nil {
 			return left, err
 		}
-		inputs, n := s.pickMergeOf(true), 0
+		inputs, n := m.pickOf(true), 0
 		for ; n < len(inputs) && left > 0; n++ {
 			left -= inputs[n].Size.Load()
 		}
 		if n == 0 {
 			break
 		}
-		if err := s.mergeSegments(ctx, inputs[:n]); err != nil && !isLeftOut(err) {
+		if err := m.mergeSegments(ctx, inputs[:n]); err != nil && !isLeftOut(err) {
 			return left, err
 		}
 	}
 	return left, nil
 }
 
-func (s *Store) sealIfMostlyDead() error {
-	for _, seg := range s.liveSegments() {
+func (m *merges) sealIfMostlyDead() error {
+	for _, seg := range m.store.visible.liveSegments() {
 		if seg.active.Load() && seg.deadBytes()+seg.tombstoneBytes.Load() > seg.liveBytes.Load() {
-			return s.seal(map[uint32]*segment{seg.ID: seg})
+			return m.store.seal(map[uint32]*segment{seg.ID: seg})
 		}
 	}
 	return nil
 }
 
 // hintOverdue makes missing hints until it has read the bytes that are left.
-func (s *Store) hintOverdue(ctx context.Context, left int64) (leftOut error) {
-	for _, seg := range disk.ByID(s.liveSegments()) {
+func (m *merges) hintOverdue(ctx context.Context, left int64) (leftOut error) {
+	for _, seg := range disk.ByID(m.store.visible.liveSegments()) {
 		if left <= 0 {
 			break
 		}
-		made, err := s.hintFor(ctx, seg)
+		made, err := m.hintFor(ctx, seg)
 		if leftOut = errors.Join(leftOut, err); err != nil && !isLeftOut(err) {
 			break
 		}

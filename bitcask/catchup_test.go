@@ -180,7 +180,7 @@ func TestPowerLossWhileCloseMergesLosesNothing(t *testing.T) {
 		var s *Store
 		var closing atomic.Bool
 		s = mustOpen(t, briefOptions(simdisk.NewFaulty(mem, func(simdisk.Op) *simdisk.Fault {
-			if closing.Load() && s.unpaced.Load() {
+			if closing.Load() && s.merges.unpaced.Load() {
 				crashes = append(crashes, mem.CrashClone(rng))
 			}
 			return nil
@@ -207,7 +207,7 @@ func TestBusyWriterDoesNotKeepCloseMerging(t *testing.T) {
 		var closing atomic.Bool
 		var last error
 		s = mustOpen(t, briefOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
-			if op.Kind == simdisk.OpRead && closing.Load() && s.unpaced.Load() {
+			if op.Kind == simdisk.OpRead && closing.Load() && s.merges.unpaced.Load() {
 				for range 20 {
 					last = s.Put([]byte("busy"), make([]byte, 1000))
 				}

@@ -93,9 +93,9 @@ func (c *Checkpoint) Save(name string, info []byte) error {
 	}
 	meta := c.meta
 	meta.Name, meta.Info = name, slices.Clone(info)
-	return s.inReserve(func() error {
+	return s.reserves.borrowFor(func() error {
 		before, err := c.saveAs(meta)
-		s.releaseEach(before)
+		s.files.releaseEach(before)
 		return err
 	})
 }
@@ -111,8 +111,8 @@ func (c *Checkpoint) saveAs(meta disk.Checkpoint) (before []*segment, err error)
 			return nil, fmt.Errorf("bitcask: save checkpoint %q at index %d: %q at index %d is newer", meta.Name, meta.AppliedIndex, old.Name, old.AppliedIndex)
 		}
 	}
-	if err := s.editLocked(func(m *disk.Manifest) { m.Checkpoints = []disk.Checkpoint{meta} }); err != nil {
-		if s.poison.Load() != nil { // the new manifest may be on disk: keep what it names
+	if err := s.files.editLocked(func(m *disk.Manifest) { m.Checkpoints = []disk.Checkpoint{meta} }); err != nil {
+		if s.health.poison.Load() != nil { // the new manifest may be on disk: keep what it names
 			for _, seg := range c.segments {
 				seg.retired.Store(false)
 			}
@@ -125,16 +125,16 @@ func (c *Checkpoint) saveAs(meta disk.Checkpoint) (before []*segment, err error)
 		seg.retired.Store(false) // a merge may have retired it since the checkpoint was taken, but now the manifest names it again
 		pins[seg.ID] = seg
 	}
-	return s.replacePinsLocked(pins), nil
+	return s.files.replacePinsLocked(pins), nil
 }
 
 // checkpointKeeps reports whether the saved checkpoint keeps space that makeRoom could free: a
 // segment that is no longer live, or the segment seg, which makeRoom would merge.
-func (s *Store) checkpointKeeps(seg *segment) bool {
-	s.files.mu.Lock()
-	defer s.files.mu.Unlock()
-	live := s.liveSegments()
-	for id, pinned := range s.files.pinned {
+func (f *fileSet) checkpointKeeps(seg *segment) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	live := f.visible.liveSegments()
+	for id, pinned := range f.pinned {
 		if pinned == seg || live[id] == nil {
 			return true
 		}
@@ -144,37 +144,37 @@ func (s *Store) checkpointKeeps(seg *segment) bool {
 
 // emptyCheckpoint releases the segments of the saved checkpoint. A node always has one, and merges
 // free no room while the checkpoint keeps the segments that they replaced.
-func (s *Store) emptyCheckpoint() error {
-	s.files.mu.Lock()
-	err := s.editLocked(func(m *disk.Manifest) {
+func (f *fileSet) emptyCheckpoint() error {
+	f.mu.Lock()
+	err := f.editLocked(func(m *disk.Manifest) {
 		for i := range m.Checkpoints {
 			m.Checkpoints[i].Segments, m.Checkpoints[i].Emptied = nil, true
 		}
 	})
 	var before []*segment
 	if err == nil {
-		before = s.replacePinsLocked(map[uint32]*segment{})
+		before = f.replacePinsLocked(map[uint32]*segment{})
 	}
-	s.files.mu.Unlock()
-	s.releaseEach(before)
+	f.mu.Unlock()
+	f.releaseEach(before)
 	return err
 }
 
 // replacePinsLocked replaces the segments that the saved checkpoint keeps. It returns the previous
 // ones, which the caller must release. The release removes those that the manifest no longer names.
-func (s *Store) replacePinsLocked(pins map[uint32]*segment) (before []*segment) {
-	live := s.liveSegments()
-	for id, seg := range s.files.pinned {
+func (f *fileSet) replacePinsLocked(pins map[uint32]*segment) (before []*segment) {
+	live := f.visible.liveSegments()
+	for id, seg := range f.pinned {
 		if pins[id] == nil && live[id] == nil {
 			seg.retired.Store(true)
 		}
 		before = append(before, seg)
 	}
-	s.files.setPinnedLocked(pins)
+	f.setPinnedLocked(pins)
 	return before
 }
 
-func (f *fileState) setPinnedLocked(pins map[uint32]*segment) {
+func (f *fileSet) setPinnedLocked(pins map[uint32]*segment) {
 	f.pins.Lock()
 	defer f.pins.Unlock()
 	f.pinned = pins
@@ -199,7 +199,7 @@ func infosOf(saved []disk.Checkpoint) (list []CheckpointInfo) {
 
 // OpenCheckpoint returns the saved checkpoint of that name. The caller must release it.
 func (s *Store) OpenCheckpoint(name string) (*Checkpoint, error) {
-	if s.closed.Load() {
+	if s.health.closed.Load() {
 		return nil, ErrClosed
 	}
 	s.files.mu.Lock()
@@ -240,7 +240,7 @@ func (s *Store) Backup(ctx context.Context, dst string) (BackupReport, error) {
 	if err := c.sync(); err != nil {
 		return BackupReport{}, err
 	}
-	source := &backup.Source{Path: s.path, StoreID: s.storeID(), Meta: c.meta}
+	source := &backup.Source{Path: s.path, StoreID: s.files.storeID(), Meta: c.meta}
 	for _, seg := range c.segments {
 		source.Files = append(source.Files, seg.Segment)
 	}
@@ -268,18 +268,18 @@ func Restore(ctx context.Context, src, dst string, options *Options) (BackupRepo
 
 // ID returns the id of the store, which its copies and backups share. Restore gives the new store
 // an id of its own.
-func (s *Store) ID() string { return s.storeID().String() }
+func (s *Store) ID() string { return s.files.storeID().String() }
 
 // Renew gives a copied store an id of its own. Call it before you write to the copy. With the old
 // id, a backup of the copy could replace a newer backup of the original.
 func (s *Store) Renew() error {
-	return s.edit(func(m *disk.Manifest) { m.StoreID = disk.NewUID() })
+	return s.files.edit(func(m *disk.Manifest) { m.StoreID = disk.NewUID() })
 }
 
-func (s *Store) storeID() disk.UID {
-	s.files.mu.Lock()
-	defer s.files.mu.Unlock()
-	return s.files.manifest.StoreID
+func (f *fileSet) storeID() disk.UID {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.manifest.StoreID
 }
 
 // A checkpoint is sent as one stream:

@@ -83,14 +83,14 @@ func (c *committer) recycleLocked(p *pendingEntry) {
 func (s *Store) Commit(index uint64) error {
 	s.committer.mu.Lock()
 	defer s.committer.mu.Unlock()
-	if s.closed.Load() {
+	if s.health.closed.Load() {
 		return ErrClosed
 	}
-	if s.readOnly() {
+	if s.readOnly {
 		return ErrReadOnly
 	}
 	err := s.commitLocked(index)
-	s.noteNow.Notify()
+	s.files.noteNow.Notify()
 	return err
 }
 
@@ -115,13 +115,13 @@ func (s *Store) apply(p *pendingEntry) {
 	s.visible.Lock()
 	batch := len(p.Records) > 1
 	if batch {
-		s.batches.Add(1)
+		s.visible.batches.Add(1)
 	}
 	if keys := s.visible.keys; len(p.Records) >= manyRecords {
 		keys.DelayCompaction()
 		defer keys.Compact() // when readers no longer wait
 	}
-	s.flushLocked(p)
+	s.visible.flushLocked(p)
 	for i := range p.Records {
 		if batch && i%keydir.PrefetchKeys == 0 {
 			next := p.Records[i:]
@@ -130,12 +130,12 @@ func (s *Store) apply(p *pendingEntry) {
 		r := &p.Records[i]
 		switch {
 		case r.Flags&disk.FlagClear != 0:
-			s.clearKeys()
+			s.visible.clearLocked()
 			point.cleared = p.Index
 		case r.Flags&disk.FlagDelete != 0:
 			if old, existed := s.visible.keys.Delete(r.Key); existed {
-				s.keepForPinsLocked(r.Key, old)
-				s.markDead(old)
+				s.visible.keepForPinsLocked(r.Key, old)
+				s.visible.markDeadLocked(old)
 				s.visible.orders.note(s.visible.keys, r.Key, &old, nil)
 			}
 			p.segment.tombstoneBytes.Add(int64(r.Size))
@@ -145,8 +145,8 @@ func (s *Store) apply(p *pendingEntry) {
 				Version:  r.Version, ExpireAt: r.ExpireAt, Kind: r.Flags.Kind(),
 			}
 			if old, replaced := s.visible.keys.Put(r.Key, it); replaced {
-				s.keepForPinsLocked(r.Key, old)
-				s.markDead(old)
+				s.visible.keepForPinsLocked(r.Key, old)
+				s.visible.markDeadLocked(old)
 				s.visible.orders.note(s.visible.keys, r.Key, &old, &it)
 			} else {
 				s.visible.orders.note(s.visible.keys, r.Key, nil, &it)
@@ -157,26 +157,26 @@ func (s *Store) apply(p *pendingEntry) {
 	}
 	s.committer.point.Store(point)
 	if batch {
-		s.batches.Add(1)
+		s.visible.batches.Add(1)
 	}
 	s.visible.Unlock()
 }
 
-func (s *Store) clearKeys() {
-	s.detachPinsLocked()
-	s.visible.keys.Clear()
-	s.visible.orders.clear()
-	for _, seg := range s.visible.segments {
+func (v *liveData) clearLocked() {
+	v.detachPinsLocked()
+	v.keys.Clear()
+	v.orders.clear()
+	for _, seg := range v.segments {
 		seg.liveBytes.Store(0)
 		seg.liveRecords.Store(0)
 		seg.tombstoneBytes.Store(0) // after a clear, older tombstones are not needed
 	}
 }
 
-// markDead subtracts a record from the live ones of its segment, because the keydir no longer
+// markDeadLocked subtracts a record from the live ones of its segment, because the keydir no longer
 // points to it.
-func (s *Store) markDead(old keydir.Item) {
-	if seg := s.visible.segments[old.Segment]; seg != nil {
+func (v *liveData) markDeadLocked(old keydir.Item) {
+	if seg := v.segments[old.Segment]; seg != nil {
 		seg.addLive(-int64(old.Size))
 	}
 }
@@ -204,7 +204,7 @@ func (s *Store) TruncateAfter(index uint64) error {
 	defer s.foreground.RUnlock()
 	dropped, err := s.truncateAfter(index)
 	if len(dropped) > 0 {
-		s.retire(dropped)
+		s.files.retire(dropped)
 	}
 	return err
 }
@@ -216,13 +216,13 @@ func (s *Store) truncateAfter(index uint64) (dropped []*segment, err error) {
 	defer s.appender.mu.Unlock()
 	s.committer.mu.Lock()
 	defer s.committer.mu.Unlock()
-	if err := s.writable(); err != nil {
+	if err := s.health.writable(); err != nil {
 		return nil, err
 	}
 	if applied, _ := s.Applied(); index < applied {
 		return nil, fmt.Errorf("bitcask: truncate after %d: entries up to %d are committed", index, applied)
 	}
-	seg, at, ok := s.frameAfter(index)
+	seg, at, ok := s.log.frameAfter(index)
 	if !ok {
 		return nil, nil // nothing above index
 	}
@@ -231,7 +231,7 @@ func (s *Store) truncateAfter(index uint64) (dropped []*segment, err error) {
 		return nil, fmt.Errorf("truncate after %d: %w", index, err)
 	}
 	dropped, err = s.cutLog(seg, at, index)
-	if errors.Is(err, ErrNoSpace) && s.spendLogReserve(0) {
+	if errors.Is(err, ErrNoSpace) && s.reserves.spendLog(&s.appender, 0) {
 		dropped, err = s.cutLog(seg, at, index)
 	}
 	if err != nil {
@@ -241,10 +241,9 @@ func (s *Store) truncateAfter(index uint64) (dropped []*segment, err error) {
 }
 
 // frameAfter finds the first entry above index.
-func (s *Store) frameAfter(index uint64) (*segment, disk.Place, bool) {
-	s.log.mu.RLock()
-	defer s.log.mu.RUnlock()
-	l := &s.log
+func (l *logIndex) frameAfter(index uint64) (*segment, disk.Place, bool) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
 	if l.first == 0 || index >= l.last {
 		return nil, disk.Place{}, false
 	}
@@ -262,7 +261,7 @@ func (s *Store) cutLog(seg *segment, at disk.Place, index uint64) (dropped []*se
 	a := &s.appender
 	end := int64(at.Offset) * disk.FrameAlign
 	gone := map[uint32]*segment{}
-	for id, other := range s.liveSegments() {
+	for id, other := range s.visible.liveSegments() {
 		if other.Kind == disk.LogSegment && (other.last == 0 || other.last > index) {
 			gone[id] = other
 		}
@@ -290,8 +289,13 @@ func (s *Store) cutLog(seg *segment, at disk.Place, index uint64) (dropped []*se
 func (s *Store) dropAbove(index uint64, cut *segment, end int64) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
-	l := &s.log
 	cut.Size.Store(end)
+	s.log.dropAboveLocked(index)
+	s.committer.dropAbove(index)
+}
+
+// dropAboveLocked removes the entries above index from the log and from the ranges of its segments.
+func (l *logIndex) dropAboveLocked(index uint64) {
 	l.generation.Add(1)
 	for n := len(l.places) - 1; n >= 0 && l.places[n].first+uint64(len(l.places[n].places)) > index+1; n-- {
 		sp := &l.places[n]
@@ -311,7 +315,6 @@ func (s *Store) dropAbove(index uint64, cut *segment, end int64) {
 	if index < l.first {
 		l.first, l.places = 0, nil
 	}
-	s.committer.dropAbove(index)
 }
 
 func (c *committer) dropAbove(index uint64) {

@@ -105,7 +105,7 @@ func (s *Store) PutFrom(key []byte, r io.Reader, size int64, ttl time.Duration) 
 	if s.opts.Replicated {
 		return ErrReplicated
 	}
-	if err := errors.Join(checkKey(key), s.writable()); err != nil {
+	if err := errors.Join(checkKey(key), s.health.writable()); err != nil {
 		return err
 	}
 	if limit := s.opts.MaxValueBytes; size < 0 || size > int64(limit) {
@@ -194,14 +194,14 @@ type ScrubStats struct {
 // checks the hints, and makes damaged ones again. Reads, writes and merges continue.
 func (s *Store) Scrub(ctx context.Context) (report ScrubReport, err error) {
 	err = s.inForeground(ctx, func(ctx context.Context) error {
-		if s.closed.Load() {
+		if s.health.closed.Load() {
 			return ErrClosed
 		}
-		if report, err = s.scrubPass(func(int64) error { return context.Cause(ctx) }); err != nil {
+		if report, err = s.scrubber.pass(func(int64) error { return context.Cause(ctx) }); err != nil {
 			return err
 		}
-		for _, seg := range disk.ByID(s.liveSegments()) {
-			if err := s.scrubHint(seg, &report); err != nil {
+		for _, seg := range disk.ByID(s.visible.liveSegments()) {
+			if err := s.scrubber.checkHint(seg, &report); err != nil {
 				return err
 			}
 		}
@@ -210,11 +210,12 @@ func (s *Store) Scrub(ctx context.Context) (report ScrubReport, err error) {
 	return report, err
 }
 
-// scrubHint checks the hint of an undamaged segment, and adds what it finds to the report.
-func (s *Store) scrubHint(seg *segment, report *ScrubReport) error {
-	s.merging.Lock() // so nobody else writes the hint, or removes the segment
-	defer s.merging.Unlock()
-	if !seg.hinted.Load() || s.liveSegments()[seg.ID] != seg || len(seg.foundDamage()) > 0 {
+// checkHint checks the hint of an undamaged segment, and adds what it finds to the report.
+func (sc *scrubber) checkHint(seg *segment, report *ScrubReport) error {
+	s := sc.store
+	s.merges.lock.Lock() // so nobody else writes the hint, or removes the segment
+	defer s.merges.lock.Unlock()
+	if !seg.hinted.Load() || s.visible.liveSegments()[seg.ID] != seg || len(seg.foundDamage()) > 0 {
 		return nil
 	}
 	cause := disk.CheckHint(s.fs, s.path, seg.Segment, nil, false)
@@ -222,18 +223,18 @@ func (s *Store) scrubHint(seg *segment, report *ScrubReport) error {
 		return nil
 	}
 	damage := disk.DamageOf(disk.HintName(s.path, seg.ID), cause)
-	if s.readOnly() {
+	if s.readOnly {
 		report.Damage = append(report.Damage, damage)
 		return nil
 	}
-	if err := s.writable(); err != nil {
+	if err := s.health.writable(); err != nil {
 		return err
 	}
-	if err := s.buildHint(seg, nil); err != nil {
-		return s.failWrite(fmt.Errorf("write a hint: %w", err))
+	if err := s.merges.buildHint(seg, nil); err != nil {
+		return s.health.failWrite(fmt.Errorf("write a hint: %w", err))
 	}
 	report.RebuiltHints = append(report.RebuiltHints, damage)
-	s.syncs.rebuiltHints.Add(1)
+	sc.rebuiltHints.Add(1)
 	return nil
 }
 
@@ -241,8 +242,8 @@ func (s *Store) scrubHint(seg *segment, report *ScrubReport) error {
 func (s *Store) completeStats(st *Stats) {
 	st.AppliedIndex, _ = s.Applied()
 	st.Poisoned = s.Poisoned() != nil
-	st.Scrub = ScrubStats{Passes: st.ScrubPasses, Bytes: s.syncs.scrubbedBytes.Load(), RebuiltHints: s.syncs.rebuiltHints.Load(), Damage: st.Damage}
-	if ended := s.syncs.lastScrub.Load(); ended != nil {
+	st.Scrub = ScrubStats{Passes: st.ScrubPasses, Bytes: s.scrubber.readBytes.Load(), RebuiltHints: s.scrubber.rebuiltHints.Load(), Damage: st.Damage}
+	if ended := s.scrubber.lastPass.Load(); ended != nil {
 		st.Scrub.LastPass = *ended
 	}
 }

@@ -80,7 +80,7 @@ func TestScrubMakesAMissingHintAgain(t *testing.T) {
 	for i := range 100 {
 		must(t, s.Put(fmt.Append(nil, i), []byte("value")))
 	}
-	must(t, s.buildHints(t.Context()))
+	must(t, s.merges.buildHints(t.Context()))
 	must(t, fs.Remove(disk.HintName("db", 1)))
 	for _, want := range []int{1, 0} {
 		report, err := s.Scrub(t.Context())

@@ -102,17 +102,17 @@ func randomChange(rng *rand.Rand, n int) []change {
 // same keys.
 func mergeSome(s *Store, rng *rand.Rand) error {
 	if rng.IntN(2) == 0 { // not always, because urgent merges do not wait for hints
-		if err := s.buildHints(s.ctx); err != nil {
+		if err := s.merges.buildHints(s.ctx); err != nil {
 			return err
 		}
 	}
 	var inputs []*segment
-	for _, seg := range s.mergeables() {
+	for _, seg := range s.merges.mergeables() {
 		if rng.IntN(2) == 0 {
 			inputs = append(inputs, seg)
 		}
 	}
-	return s.mergeSegments(context.Background(), inputs)
+	return s.merges.mergeSegments(context.Background(), inputs)
 }
 
 func saveCheckpoint(s *Store, n int) error {

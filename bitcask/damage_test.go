@@ -32,7 +32,7 @@ func smallStore(t *testing.T) (*simdisk.Mem, map[string]string) {
 			must(t, s.Merge(t.Context()))
 		}
 	}
-	must(t, s.buildHints(s.ctx))
+	must(t, s.merges.buildHints(s.ctx))
 	must(t, s.Close())
 	return fs, h.acked
 }
@@ -116,7 +116,7 @@ func everyFrameStore(t *testing.T) (*simdisk.Mem, map[string]string) {
 	add(KindData, "", put("d"))
 	merge := seal(t, s)
 	s.ForgetBefore(index + 1)
-	must(t, s.mergeSegments(t.Context(), []*segment{merge}))
+	must(t, s.merges.mergeSegments(t.Context(), []*segment{merge}))
 	add(5, "ext", func(*Batch) {})
 	add(KindData, "ext", put("e"))
 	seal(t, s)

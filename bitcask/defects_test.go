@@ -152,7 +152,7 @@ func TestMergeNeverTakesASegmentThatIsJustBeginning(t *testing.T) {
 	s := mustOpen(t, o)
 	beside(t, func() error { return s.Put([]byte("k"), make([]byte, 1500)) })
 	for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); {
-		list := s.mergeables()
+		list := s.merges.mergeables()
 		s.appender.mu.Lock()
 		active := s.appender.active
 		s.appender.mu.Unlock()
@@ -160,7 +160,7 @@ func TestMergeNeverTakesASegmentThatIsJustBeginning(t *testing.T) {
 			t.Fatal("a merge would take the active segment")
 		}
 		if len(list) > 100 {
-			must(t, s.mergeSegments(t.Context(), list))
+			must(t, s.merges.mergeSegments(t.Context(), list))
 		}
 	}
 }

@@ -149,21 +149,21 @@ func mergeAroundUnreadable(t *testing.T, merge func(s *Store) error) {
 	if left := s.Stats().Segments; left > 4 {
 		t.Errorf("one segment cannot be read, and %d are left", left)
 	}
-	for _, seg := range disk.ByID(s.liveSegments()) {
+	for _, seg := range disk.ByID(s.visible.liveSegments()) {
 		if seg.ID != 1 && !seg.active.Load() && !seg.hinted.Load() {
 			t.Errorf("%s has no hint", seg.Name)
 		}
 	}
 	reads = 0
-	must(t, s.maintainOnce())
+	must(t, s.merges.maintainOnce())
 	if reads > 0 {
 		t.Errorf("it was tried again at once, %d times", reads)
 	}
 	bad.Store(false)
 	check()
 	s.ReadAgain()
-	must(t, s.maintainOnce())
-	if s.liveSegments()[1] != nil {
+	must(t, s.merges.maintainOnce())
+	if s.visible.liveSegments()[1] != nil {
 		t.Error("it can be read again, and was not merged")
 	}
 	check()
@@ -179,11 +179,11 @@ func TestFailedWriteOfAMergeBlamesNoSegment(t *testing.T) {
 			must(t, s.Put(fmt.Append(nil, "k", n%5), []byte(strings.Repeat("v", 100))))
 		}
 		bad.Store(true)
-		if err := s.maintainOnce(); !errors.Is(err, cause) {
+		if err := s.merges.maintainOnce(); !errors.Is(err, cause) {
 			t.Fatalf("a merge that cannot write gave %v", err)
 		}
 		bad.Store(false)
-		must(t, s.maintainOnce())
+		must(t, s.merges.maintainOnce())
 		if st := s.Stats(); st.Merges == 0 || st.Segments > 4 {
 			t.Fatalf("%v: writes work again, and after %d merges %d segments are left", cause, st.Merges, st.Segments)
 		}
@@ -281,14 +281,14 @@ func TestStoreOpensAfterACheckpointFailed(t *testing.T) {
 		}
 		c, err := s.Checkpoint()
 		must(t, err)
-		reader := s.readers.enter() // the merge waits for this reader before it removes anything
+		reader := s.visible.readers.enter() // the merge waits for this reader before it removes anything
 		merged := make(chan error, 1)
 		go func() { merged <- s.Merge(t.Context()) }()
 		if !merging {
 			reader.leave()
 			must(t, <-merged)
 		}
-		for s.liveSegments()[c.segments[0].ID] != nil {
+		for s.visible.liveSegments()[c.segments[0].ID] != nil {
 			if !merging || len(merged) > 0 {
 				t.Fatal("the merge replaced nothing")
 			}
@@ -376,7 +376,7 @@ func TestWriteOnADiskWithoutInodesSurvivesAPowerLoss(t *testing.T) {
 			return &simdisk.Fault{Err: syscall.EIO}
 		})))
 		if hasReserve {
-			must(t, s.sizeReserve(reserveName, 1<<20))
+			must(t, s.reserves.resize(reserveName, 1<<20))
 		}
 		failing = true
 		for err := error(nil); err == nil; { // until a segment is full

@@ -24,15 +24,15 @@ func expiryOf(it keydir.Item) int64 {
 
 // flushLocked applies the markers of an entry. It comes before the entry's records, which are as
 // new as the markers wherever they stand.
-func (s *Store) flushLocked(p *pendingEntry) {
+func (v *liveData) flushLocked(p *pendingEntry) {
 	for i := range p.Records {
 		r := &p.Records[i]
 		scope, marker := keyspace.ScopeOfMarker(r.Key)
-		if !marker || r.Flags&disk.FlagDelete != 0 || !s.hasLocked(keyspace.Level) {
+		if !marker || r.Flags&disk.FlagDelete != 0 || !v.hasLocked(keyspace.Level) {
 			continue
 		}
-		s.visible.keys.Flush(scope, r.Version)
-		if o := s.visible.orders; o != nil {
+		v.keys.Flush(scope, r.Version)
+		if o := v.orders; o != nil {
 			for _, span := range scope.Spans() {
 				o.keys.RemoveRange(span.From, span.To)
 				o.queues.RemoveRange(span.From, span.To)

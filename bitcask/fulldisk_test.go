@@ -36,8 +36,8 @@ func someSealed(t *testing.T, s *Store) {
 	for n := range 40 {
 		must(t, s.Put(fmt.Append(nil, "k", n%7), make([]byte, 200)))
 	}
-	must(t, s.buildHints(s.ctx))
-	must(t, s.keepReserve())
+	must(t, s.merges.buildHints(s.ctx))
+	must(t, s.reserves.keep())
 }
 
 // TestMergeRunsOnAFullDisk: most of the data is dead, and only a merge can free its space. The
@@ -51,20 +51,20 @@ func TestMergeRunsOnAFullDisk(t *testing.T) {
 			for round := range 8 {
 				wantContents(t, s, want)
 				select {
-				case <-s.wake: // a notification from before the disk was full
+				case <-s.merges.wake: // a notification from before the disk was full
 				default:
 				}
-				if err := s.Put([]byte("k0"), make([]byte, 400)); !errors.Is(err, ErrNoSpace) || len(s.wake) == 0 || !s.Stats().DiskFull {
-					t.Errorf("a write on the full disk: %v; background merges were told of it: %v, Stats: %v", err, len(s.wake) > 0, s.Stats().DiskFull)
+				if err := s.Put([]byte("k0"), make([]byte, 400)); !errors.Is(err, ErrNoSpace) || len(s.merges.wake) == 0 || !s.Stats().DiskFull {
+					t.Errorf("a write on the full disk: %v; background merges were told of it: %v, Stats: %v", err, len(s.merges.wake) > 0, s.Stats().DiskFull)
 				}
-				used := fs.Used() - s.spare.log
+				used := fs.Used() - s.reserves.logBytes
 				must(t, merge(s))
-				if left := fs.Used() - s.spare.bytes - s.spare.log; left > used/4 {
+				if left := fs.Used() - s.reserves.mergeBytes - s.reserves.logBytes; left > used/4 {
 					t.Errorf("round %d: the merge left %d of %d bytes", round, left, used)
 				}
 				must(t, s.Put([]byte("k0"), []byte("there is room")))
-				if st := s.Stats(); st.DiskFull || s.spare.lent.Load() {
-					t.Errorf("after the merge: disk full %v, reserve lent %v", st.DiskFull, s.spare.lent.Load())
+				if st := s.Stats(); st.DiskFull || s.reserves.lent.Load() {
+					t.Errorf("after the merge: disk full %v, reserve lent %v", st.DiskFull, s.reserves.lent.Load())
 				}
 				want = fillDisk(t, s, 200)
 			}
@@ -117,20 +117,20 @@ func TestWritesDoNotEatTheReserve(t *testing.T) {
 	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	someSealed(t, s)
-	s.lendReserve()
-	fs.SetLimit(fs.Used() + s.spare.bytes/2)
+	s.reserves.lend()
+	fs.SetLimit(fs.Used() + s.reserves.mergeBytes/2)
 	for range 2 {
 		if err := s.Put([]byte("k"), []byte("v")); !errors.Is(err, ErrNoSpace) {
 			t.Fatalf("a write while the reserve is lent: %v", err)
 		}
-		if s.spare.users > 0 {
-			s.returnReserve() // there is no room for it
+		if s.reserves.users > 0 {
+			s.reserves.endLoan() // there is no room for it
 		}
 	}
 	fs.SetLimit(0)
 	must(t, s.Put([]byte("k"), []byte("v")))
-	if size, err := fileSize(fs, filepath.Join("db", reserveName)); err != nil || size != s.spare.bytes || size == 0 {
-		t.Fatalf("the reserve has %d bytes, %v; should have %d", size, err, s.spare.bytes)
+	if size, err := fileSize(fs, filepath.Join("db", reserveName)); err != nil || size != s.reserves.mergeBytes || size == 0 {
+		t.Fatalf("the reserve has %d bytes, %v; should have %d", size, err, s.reserves.mergeBytes)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestStoreOpensOnAFullDisk(t *testing.T) {
 		for n := range 40 {
 			must(t, write(n))
 		}
-		must(t, s.buildHints(s.ctx))
+		must(t, s.merges.buildHints(s.ctx))
 		must(t, s.Merge(t.Context()))
 		want := contents(t, s)
 		fs = fs.KillClone()
@@ -167,8 +167,8 @@ func TestStoreOpensOnAFullDisk(t *testing.T) {
 		}
 		fs.SetLimit(0)
 		must(t, write(41))
-		must(t, s.buildHints(s.ctx))
-		for _, seg := range s.liveSegments() {
+		must(t, s.merges.buildHints(s.ctx))
+		for _, seg := range s.visible.liveSegments() {
 			if !seg.active.Load() && !seg.hinted.Load() {
 				t.Errorf("segment %d has no hint although there is room", seg.ID)
 			}
@@ -217,7 +217,7 @@ func TestFullDiskWithoutAReserveTakesTheRoomOfItsHints(t *testing.T) {
 	var err error
 	for n := 0; err == nil; n++ {
 		if err = s.Put(fmt.Append(nil, "key ", n%500), nil); n == 5000 {
-			must(t, errors.Join(s.buildHints(s.ctx), s.sizeReserve(reserveName, 0))) // as after a power loss
+			must(t, errors.Join(s.merges.buildHints(s.ctx), s.reserves.resize(reserveName, 0))) // as after a power loss
 			fs.SetLimit(fs.Used())
 		}
 	}
@@ -248,15 +248,15 @@ func TestFullDiskRecoversAlthoughASnapshotHoldsItsFiles(t *testing.T) {
 	mem := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(mem))
 	fillReplicated(t, s, 200, 0)
-	must(t, s.buildHints(s.ctx))
-	must(t, s.keepReserve())
+	must(t, s.merges.buildHints(s.ctx))
+	must(t, s.reserves.keep())
 	mem.SetLimit(mem.Used() + 40_000)
 	index := fillReplicatedDisk(t, s, 200)
 	mem.SetLimit(mem.Used()) // no sector is left
 	must(t, saveCheckpoint(s, 1))
 	s.ForgetBefore(index + 1)
 	for range 3 {
-		must(t, s.maintainOnce())
+		must(t, s.merges.maintainOnce())
 		if s.Fullness() != HasRoom {
 			t.Fatal("merges made no room")
 		}
@@ -271,7 +271,7 @@ func TestFullDiskRecoversAlthoughASnapshotHoldsItsFiles(t *testing.T) {
 	if _, err := s.OpenCheckpoint("1"); !errors.Is(err, ErrNotFound) {
 		t.Errorf("a follower is given an emptied snapshot: %v", err)
 	}
-	must(t, s.maintainOnce())
+	must(t, s.merges.maintainOnce())
 	must(t, s.Close())
 	s = mustOpen(t, replicatedOptions(mem))
 	must(t, saveCheckpoint(s, 2))
@@ -294,8 +294,8 @@ func TestDeletesOnAFullDiskLeaveRoomForElections(t *testing.T) {
 		index++
 		commit(t, s, dataEntry(index, 1, 1, "k", ""))
 	}
-	if s.spare.log < electionBytes/2 {
-		t.Errorf("deletes have left %d of %d bytes", s.spare.log, electionBytes)
+	if s.reserves.logBytes < electionBytes/2 {
+		t.Errorf("deletes have left %d of %d bytes", s.reserves.logBytes, electionBytes)
 	}
 }
 
@@ -304,7 +304,7 @@ func TestWritesGoOnBetweenTheMergesOfAFullDisk(t *testing.T) {
 	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	fillUp(t, s, fs, 100_000)
-	more, err := s.maintainNext()
+	more, err := s.merges.maintainNext()
 	must(t, err)
 	must(t, s.Put([]byte("k"), []byte("there is room")))
 	if st := s.Stats(); !more || st.Merges != 1 || st.DeadBytes < 50_000 {
@@ -326,13 +326,13 @@ func TestFullDiskMergesNothingThatGrows(t *testing.T) {
 			b.Reset(0, 0)
 		}
 	}
-	must(t, s.buildHints(s.ctx))
+	must(t, s.merges.buildHints(s.ctx))
 	before := s.Stats().DiskBytes
-	s.full.Store(true)
-	if haste := s.mergeHaste(); haste != maxMergeHaste {
+	s.health.full.Store(true)
+	if haste := s.merges.haste(); haste != maxMergeHaste {
 		t.Errorf("on a full disk merges are in haste %g", haste)
 	}
-	must(t, s.maintainOnce())
+	must(t, s.merges.maintainOnce())
 	if after := s.Stats().DiskBytes; after > before {
 		t.Errorf("merges that should make room took %d bytes", after-before)
 	}
@@ -345,16 +345,16 @@ func TestFullDiskRecoversAfterAKillDuringItsMerge(t *testing.T) {
 	fs := simdisk.NewMem()
 	s := mustOpen(t, tinyOptions(fs))
 	fillUp(t, s, fs, 40_000)
-	s.lendReserve()
+	s.reserves.lend()
 	killed := fs.KillClone()
-	killed.SetLimit(fs.Used() + s.spare.bytes)
-	s.returnReserve()
+	killed.SetLimit(fs.Used() + s.reserves.mergeBytes)
+	s.reserves.endLoan()
 	s = mustOpen(t, tinyOptions(killed))
 	if !s.Stats().DiskFull {
 		t.Error("after the restart Stats does not say that the disk is full")
 	}
 	fillDisk(t, s, 200) // writes must leave the reserve alone
-	must(t, s.maintainOnce())
+	must(t, s.merges.maintainOnce())
 	must(t, s.Put([]byte("k"), []byte("there is room")))
 }
 
@@ -365,9 +365,9 @@ func TestEntryThatArrivesBeforeTheMergeOfItsSegmentStays(t *testing.T) {
 	must(t, s.Append([]Entry{dataEntry(1, 1, 1, "k", "old"), dataEntry(2, 1, 1, "k", "new")}))
 	must(t, s.Commit(2))
 	s.ForgetBefore(3)
-	chosen := s.emptiest(worthOnFullDisk)
+	chosen := s.merges.emptiest(worthOnFullDisk)
 	must(t, s.Append([]Entry{dataEntry(3, 1, 1, "late", "v")}))
-	must(t, s.mergeAlone(t.Context(), chosen))
+	must(t, s.merges.mergeAlone(t.Context(), chosen))
 	if _, err := s.Entry(3); err != nil {
 		t.Fatalf("the merge took an entry that was not committed: %v", err)
 	}
@@ -388,5 +388,5 @@ func fillUp(t *testing.T, s *Store, disk *simdisk.Mem, room int64) map[string]st
 // bothMerges are the two ways to start a merge.
 var bothMerges = map[string]func(s *Store) error{
 	"asked for":         func(s *Store) error { return s.Merge(context.Background()) },
-	"in the background": (*Store).maintainOnce,
+	"in the background": func(s *Store) error { return s.merges.maintainOnce() },
 }

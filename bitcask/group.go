@@ -105,9 +105,9 @@ func (s *Store) writeInGroup(w *writer, data []byte) error {
 // lead writes the batches of a group, and gives each member its result.
 func (s *Store) lead(members []*writer) {
 	s.appender.mu.Lock()
-	before := s.lastLocked()
+	before := s.log.lastLocked()
 	s.appendGroup(members)
-	last := s.lastLocked()
+	last := s.log.lastLocked()
 	if last == before {
 		s.appender.mu.Unlock()
 		return
@@ -126,7 +126,7 @@ func (s *Store) lead(members []*writer) {
 // appendGroup appends an entry for each member, or sets the member's error. The caller holds
 // appender.mu.
 func (s *Store) appendGroup(members []*writer) {
-	g, before := &s.writers, s.lastLocked()
+	g, before := &s.writers, s.log.lastLocked()
 	g.entries = g.entries[:0]
 	for i, w := range members {
 		g.entries = append(g.entries, Entry{Index: before + 1 + uint64(i), Kind: KindData, Data: w.data})
@@ -135,7 +135,7 @@ func (s *Store) appendGroup(members []*writer) {
 	clear(g.entries)
 	// A batch that is too large for the disk must not fail the small ones beside it.
 	alone := errors.Is(err, ErrNoSpace) && len(members) > 1
-	for _, w := range members[s.lastLocked()-before:] {
+	for _, w := range members[s.log.lastLocked()-before:] {
 		if w.err = err; alone {
 			_, w.err = s.appendOwn(w.data)
 		}

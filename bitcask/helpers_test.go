@@ -46,7 +46,7 @@ func mustOpen(t *testing.T, o *Options) *Store {
 	s, err := Open("db", o)
 	must(t, err)
 	t.Cleanup(func() {
-		if !s.closed.Load() {
+		if !s.health.closed.Load() {
 			must(t, s.Close())
 		}
 	})

@@ -17,56 +17,56 @@ type KeyCount struct {
 func (s *Store) CountKeys() (c KeyCount) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
-	return s.countKeysLocked()
+	return s.visible.countKeysLocked()
 }
 
-func (s *Store) countKeysLocked() (c KeyCount) {
-	if in := s.visible.interim; in != nil {
+func (v *liveData) countKeysLocked() (count KeyCount) {
+	if in := v.interim; in != nil {
 		return in.visible
 	}
-	if s.visible.segments == nil {
-		return c
+	if v.segments == nil {
+		return count
 	}
-	all := s.visible.keys.Counts()
-	c.Hidden, c.Strays = keyspace.Split(all.Reserved, s.hasLocked)
-	census := s.censusLocked()
+	all := v.keys.Counts()
+	count.Hidden, count.Strays = keyspace.Split(all.Reserved, v.hasLocked)
+	census := v.censusLocked()
 	for _, db := range census.Databases[1:] {
-		c.Hidden -= db.Keys
+		count.Hidden -= db.Keys
 	}
-	c.Visible = all.Keys - c.Hidden
+	count.Visible = all.Keys - count.Hidden
 	if census.Stale > 0 { // the stale keys of database 0 do not look hidden
-		c.Visible = 0
+		count.Visible = 0
 		for _, db := range census.Databases {
-			c.Visible += db.Keys
+			count.Visible += db.Keys
 		}
-		c.Hidden = all.Keys - c.Visible
+		count.Hidden = all.Keys - count.Visible
 	}
-	return c
+	return count
 }
 
 // Census counts the keys of each database, and the parts of collections, at one moment.
 func (s *Store) Census() keyspace.Census {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
-	return s.censusLocked()
+	return s.visible.censusLocked()
 }
 
-func (s *Store) censusLocked() keyspace.Census {
-	if in := s.visible.interim; in != nil {
+func (v *liveData) censusLocked() keyspace.Census {
+	if in := v.interim; in != nil {
 		return in.census
 	}
-	c := s.visible.keys.Census()
-	if !keyspace.RuleOf(s.hasLocked).Whole { // then what looks like a key of a database is a stray
-		all := s.visible.keys.Counts()
-		_, strays := keyspace.Split(all.Reserved, s.hasLocked)
-		c.Databases[0].Keys += strays
-		c.Databases[0].Expiring = all.Expiring
-		clear(c.Databases[1:])
+	census := v.keys.Census()
+	if !keyspace.RuleOf(v.hasLocked).Whole { // then what looks like a key of a database is a stray
+		all := v.keys.Counts()
+		_, strays := keyspace.Split(all.Reserved, v.hasLocked)
+		census.Databases[0].Keys += strays
+		census.Databases[0].Expiring = all.Expiring
+		clear(census.Databases[1:])
 	}
-	return c
+	return census
 }
 
-func (s *Store) hasLocked(key []byte) bool {
-	_, found := s.visible.keys.Get(key)
+func (v *liveData) hasLocked(key []byte) bool {
+	_, found := v.keys.Get(key)
 	return found
 }

@@ -26,12 +26,12 @@ var describingKeys = slices.Concat(keyspace.Settings, [][]byte{keyspace.EtcdStat
 
 // Adopting reports whether Adopt is at work. Reads of keys may have to wait then, except for the
 // settings of a node's cluster. Stats, Len and the other counts do not wait.
-func (s *Store) Adopting() bool { return s.replacing.Load() }
+func (s *Store) Adopting() bool { return s.visible.replacing.Load() }
 
-func (s *Store) newInterimLocked() *interim {
-	in := &interim{counts: s.countsLocked(), visible: s.countKeysLocked(), census: s.censusLocked(), over: make(chan struct{})}
+func (v *liveData) newInterimLocked() *interim {
+	in := &interim{counts: v.countsLocked(), visible: v.countKeysLocked(), census: v.censusLocked(), over: make(chan struct{})}
 	in.described.keys = describingKeys
-	in.described.look(s.visible.keys.Get, s.visible.segments)
+	in.described.look(v.keys.Get, v.segments)
 	return in
 }
 
@@ -45,26 +45,26 @@ func (in *interim) find(key []byte) (place momentPlace, known bool) {
 }
 
 // rlockKeys read-locks visible for a caller that needs the keydir, after any interim.
-func (s *Store) rlockKeys() {
-	s.visible.RLock()
-	s.awaitKeysLocked()
+func (v *liveData) rlockKeys() {
+	v.RLock()
+	v.awaitKeysLocked()
 }
 
 // awaitKeysLocked returns when there is no interim. The caller has read-locked visible, which is
 // unlocked during the wait.
-func (s *Store) awaitKeysLocked() {
-	for s.visible.interim != nil {
-		over := s.visible.interim.over
-		s.visible.RUnlock()
+func (v *liveData) awaitKeysLocked() {
+	for v.interim != nil {
+		over := v.interim.over
+		v.RUnlock()
 		<-over
-		s.visible.RLock()
+		v.RLock()
 	}
 }
 
 // countsLocked counts the keys, also during an interim.
-func (s *Store) countsLocked() keydir.Counts {
-	if in := s.visible.interim; in != nil {
+func (v *liveData) countsLocked() keydir.Counts {
+	if in := v.interim; in != nil {
 		return in.counts
 	}
-	return s.visible.keys.Counts()
+	return v.keys.Counts()
 }

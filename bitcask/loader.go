@@ -120,7 +120,7 @@ func (l *loader) survey(seg *segment) error {
 		seg.last, crc, synced = f.Index, f.CRC, max(synced, int64(f.Synced))
 		l.found(f.Index, f.Term)
 		committed := f.Committed(s.opts.Replicated)
-		if !s.opts.Replicated && !s.readOnly() {
+		if !s.opts.Replicated && !s.readOnly {
 			committed = f.Index // the store will append after this entry, so the entry counts as committed
 		}
 		l.point.index = max(l.point.index, committed)

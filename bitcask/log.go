@@ -63,13 +63,10 @@ type appender struct {
 	buf       []byte
 	run       [maxIdle]*pendingEntry // room for the entries whose frames are in buf
 	window    window
-	// syncing allows only one sync of the active file at a time. If two ran at the same time and
-	// failed, the kernel would report the failure to only one of them.
-	syncing sync.Mutex
 	// The size of the active segment when syncSoon last asked for a sync, and when watchSpace last
 	// checked the occupancy.
 	asked, watched int64
-	reservedTo     int64 // the size of the active segment at which reserveAhead looks again
+	reservedTo     int64 // the size of the active segment at which reserves.growAhead looks again
 
 	unconfirmed bool // the disk was too full for confirmManifest during Open
 	abandoned   bool // Open found entries that were written after the last Close
@@ -78,6 +75,9 @@ type appender struct {
 // logIndex finds log entries on disk. Only a replicated store records their places, because nobody
 // asks other stores for entries.
 type logIndex struct {
+	*config
+	point *sharedPoint
+
 	mu        sync.RWMutex
 	places    []segmentPlaces // ascending
 	first     uint64          // index of the first entry; 0 when the log is empty
@@ -120,31 +120,31 @@ func (s *Store) appendEntries(entries []Entry, sync bool) error {
 	}
 	s.appender.mu.Lock()
 	defer s.appender.mu.Unlock()
-	before := s.lastLocked()
-	err := s.roomForWrites()
+	before := s.log.lastLocked()
+	err := s.reserves.roomForWrites()
 	if err == nil {
 		err = s.appendLocked(entries, sync)
 	}
-	s.makeRoomAfter(err)
+	s.merges.makeRoomAfter(err)
 	if errors.Is(err, ErrNoSpace) {
-		err = s.appendInReserve(entries[s.lastLocked()-before:], sync, err)
+		err = s.appendInReserve(entries[s.log.lastLocked()-before:], sync, err)
 	}
-	if after := s.lastLocked(); err != nil && after != before {
+	if after := s.log.lastLocked(); err != nil && after != before {
 		return fmt.Errorf("%w: of entries %d to %d, only those up to %d are in the log: %w", ErrIncomplete, entries[0].Index, entries[len(entries)-1].Index, after, err)
 	}
 	return err
 }
 
 // makeRoomAfter wakes the background merges if err says that the disk is full.
-func (s *Store) makeRoomAfter(err error) {
+func (m *merges) makeRoomAfter(err error) {
 	if errors.Is(err, ErrNoSpace) {
-		s.wake.Notify()
+		m.wake.Notify()
 	}
 }
 
 // appendLocked writes entries without asking roomForWrites. The caller holds appender.mu.
 func (s *Store) appendLocked(entries []Entry, sync bool) error {
-	if err := s.checkSequence(entries); err != nil {
+	if err := s.log.checkSequence(entries); err != nil {
 		return err
 	}
 	a := &s.appender
@@ -202,10 +202,10 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 }
 
 // checkSequence refuses entries that would leave a gap in the log, or that it already has (I4).
-func (s *Store) checkSequence(entries []Entry) error {
-	s.log.mu.RLock()
-	defer s.log.mu.RUnlock()
-	last := s.lastLocked()
+func (l *logIndex) checkSequence(entries []Entry) error {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	last := l.lastLocked()
 	for i := range entries {
 		if entries[i].Index != last+1 {
 			return fmt.Errorf("bitcask: append: entry %d does not follow %d", entries[i].Index, last)
@@ -235,7 +235,7 @@ func (s *Store) flush(run []*pendingEntry, crc uint32, sync bool) error {
 		// The failed write may have put whole frames into the file, although os.File reports no bytes
 		// then. undoWrite has cut them off, but only a sync makes sure that a power loss cannot bring
 		// them back.
-		return cmp.Or(s.syncSegment(a.active, math.MaxInt64), err)
+		return cmp.Or(s.syncer.syncSegment(a.active, math.MaxInt64), err)
 	}
 	a.active.Size.Store(end)
 	a.crc = crc
@@ -248,7 +248,7 @@ func (s *Store) flush(run []*pendingEntry, crc uint32, sync bool) error {
 	s.enter(run)
 	s.syncSoon()
 	s.watchSpace()
-	s.succeedWrite()
+	s.reserves.resumeWrites()
 	return nil
 }
 
@@ -258,7 +258,7 @@ func (s *Store) reserve(end int64) error {
 	if end <= a.allocated {
 		return nil
 	}
-	want := max(end, min(a.allocated+preallocateBytes, s.volume.segmentBytes.Load()))
+	want := max(end, min(a.allocated+preallocateBytes, s.space.segmentBytes.Load()))
 	err := a.active.File.Preallocate(want)
 	if disk.IsNoSpace(err) && want > end {
 		want = end // there is no room for more, but perhaps for this write
@@ -278,37 +278,47 @@ func (s *Store) undoWrite(end int64, cause error) error {
 	a.buf = a.buf[:0]
 	if err := a.cut(end); err != nil {
 		// Poison the store: after a restart, it would not find frames that follow the partial one.
-		return s.failWrite(&disk.SyncError{Err: fmt.Errorf("%w; the partial write could not be removed either: %w", cause, err)})
+		return s.health.failWrite(&disk.SyncError{Err: fmt.Errorf("%w; the partial write could not be removed either: %w", cause, err)})
 	}
 	a.allocated = end
-	return s.failWrite(cause)
+	return s.health.failWrite(cause)
 }
 
 func (s *Store) syncActiveLocked() error {
-	return s.syncSegment(s.appender.active, s.appender.active.Size.Load())
+	return s.syncer.syncSegment(s.appender.active, s.appender.active.Size.Load())
+}
+
+// syncer makes the segments of the log durable, and measures how long that takes.
+type syncer struct {
+	health *health
+
+	// mu allows only one sync of the active file at a time. If two ran at the same time and failed,
+	// the kernel would report the failure to only one of them.
+	mu    sync.Mutex
+	times syncStats
 }
 
 // syncSegment makes a segment durable up to the offset end, or further if more was written.
 // Concurrent callers share a sync.
-func (s *Store) syncSegment(seg *segment, end int64) error {
-	s.appender.syncing.Lock()
-	defer s.appender.syncing.Unlock()
+func (y *syncer) syncSegment(seg *segment, end int64) error {
+	y.mu.Lock()
+	defer y.mu.Unlock()
 	if seg.synced.Load() >= end {
 		return nil
 	}
-	if cause := s.poison.Load(); cause != nil {
+	if cause := y.health.poison.Load(); cause != nil {
 		return *cause
 	}
-	if err := s.rewrite(seg, seg.synced.Load(), seg.inherited.Load()); err != nil {
-		return s.failWrite(err) // a copy-on-write file system needs room even for overwriting
+	if err := rewrite(seg, seg.synced.Load(), seg.inherited.Load()); err != nil {
+		return y.health.failWrite(err) // a copy-on-write file system needs room even for overwriting
 	}
 	seg.inherited.Store(0)
 	size := seg.Size.Load()
 	began := time.Now()
 	if err := seg.File.Sync(); err != nil {
-		return s.failWrite(&disk.SyncError{Err: fmt.Errorf("sync segment %d: %w", seg.ID, err)})
+		return y.health.failWrite(&disk.SyncError{Err: fmt.Errorf("sync segment %d: %w", seg.ID, err)})
 	}
-	s.syncs.observe(time.Since(began))
+	y.times.observe(time.Since(began))
 	seg.synced.Store(size)
 	return nil
 }
@@ -317,32 +327,37 @@ func (s *Store) syncSegment(seg *segment, end int64) error {
 func (s *Store) enter(run []*pendingEntry) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
+	s.log.addLocked(run)
+	s.committer.queue.Lock()
+	defer s.committer.queue.Unlock()
+	s.committer.pending = append(s.committer.pending, run...)
+}
+
+// addLocked adds written entries to the end of the log.
+func (l *logIndex) addLocked(run []*pendingEntry) {
 	for _, p := range run {
 		seg := p.segment
 		if seg.first == 0 {
 			seg.first = p.Index
 		}
 		seg.last = p.Index
-		if s.log.first == 0 {
-			s.log.first = p.Index
+		if l.first == 0 {
+			l.first = p.Index
 		}
-		s.log.last = p.Index
-		if s.opts.Replicated {
-			s.addPlaceLocked(seg, p.Index, disk.Place{Offset: uint32(p.Start / disk.FrameAlign), Prev: p.Prev})
+		l.last = p.Index
+		if l.opts.Replicated {
+			l.addPlaceLocked(seg, p.Index, disk.Place{Offset: uint32(p.Start / disk.FrameAlign), Prev: p.Prev})
 		}
 	}
-	s.committer.queue.Lock()
-	defer s.committer.queue.Unlock()
-	s.committer.pending = append(s.committer.pending, run...)
 }
 
-func (s *Store) addPlaceLocked(seg *segment, index uint64, at disk.Place) {
-	n := len(s.log.places)
-	if n == 0 || s.log.places[n-1].segment != seg {
-		s.log.places = append(s.log.places, segmentPlaces{segment: seg, first: index})
+func (l *logIndex) addPlaceLocked(seg *segment, index uint64, at disk.Place) {
+	n := len(l.places)
+	if n == 0 || l.places[n-1].segment != seg {
+		l.places = append(l.places, segmentPlaces{segment: seg, first: index})
 		n++
 	}
-	sp := &s.log.places[n-1]
+	sp := &l.places[n-1]
 	sp.places = append(sp.places, at)
 }
 
@@ -354,7 +369,7 @@ const slowSync = 100 * time.Millisecond
 // cluster's locks. So the segment may grow by half of SegmentBytes, in the hope that the disk
 // recovers meanwhile.
 func (s *Store) sealsLater(size int64) bool {
-	return s.opts.Replicated && time.Duration(s.syncs.last.Load()) >= slowSync && size <= min(s.appender.sealAt+s.opts.SegmentBytes/2, maxSegmentBytes)
+	return s.opts.Replicated && time.Duration(s.syncer.times.last.Load()) >= slowSync && size <= min(s.appender.sealAt+s.opts.SegmentBytes/2, maxSegmentBytes)
 }
 
 // rotate seals the active segment and begins the next. The old segment and its name are durable
@@ -364,9 +379,9 @@ func (s *Store) rotate() error {
 	old := a.active
 	a.allocated = old.Size.Load() // set this first: Truncate can shorten the file and still return an error
 	if err := a.cut(a.allocated); err != nil {
-		return s.failWrite(fmt.Errorf("seal segment %d: %w", old.ID, err))
+		return s.health.failWrite(fmt.Errorf("seal segment %d: %w", old.ID, err))
 	}
-	if err := s.syncSegment(old, math.MaxInt64); err != nil { // MaxInt64 forces a sync, which makes the truncation durable
+	if err := s.syncer.syncSegment(old, math.MaxInt64); err != nil { // MaxInt64 forces a sync, which makes the truncation durable
 		return err
 	}
 	next, err := s.goOnAfter(describe(old), nil)
@@ -374,18 +389,18 @@ func (s *Store) rotate() error {
 		return err
 	}
 	a.begin(next)
-	s.wake.Notify()
+	s.merges.wake.Notify()
 	return nil
 }
 
 // goOnAfter creates the next active segment. The same edit of the manifest names the new segment,
 // records where the sealed one ends, and drops the segments in the map gone.
 func (s *Store) goOnAfter(sealed disk.SegmentMeta, gone map[uint32]*segment) (next *segment, err error) {
-	next, err = s.beginSegment(disk.LogSegment)
+	next, err = s.files.beginSegment(disk.LogSegment)
 	if err != nil {
-		return nil, s.failWrite(err)
+		return nil, s.health.failWrite(err)
 	}
-	err = s.edit(func(m *disk.Manifest) {
+	err = s.files.edit(func(m *disk.Manifest) {
 		for i := range m.Segments {
 			if m.Segments[i].ID == sealed.ID {
 				m.Segments[i] = sealed
@@ -396,12 +411,12 @@ func (s *Store) goOnAfter(sealed disk.SegmentMeta, gone map[uint32]*segment) (ne
 		m.Active = next.ID
 	})
 	if err != nil {
-		next.retired.Store(s.poison.Load() == nil) // keep the file if the store is poisoned, because the manifest may name it
+		next.retired.Store(s.health.poison.Load() == nil) // keep the file if the store is poisoned, because the manifest may name it
 		next.release(s.fs, s.path)
 		return nil, err
 	}
 	next.MapBytes = s.opts.SegmentBytes
-	s.setSegments(func(set map[uint32]*segment) {
+	s.visible.setSegments(func(set map[uint32]*segment) {
 		maps.DeleteFunc(set, func(id uint32, _ *segment) bool { return gone[id] != nil })
 		set[next.ID] = next
 	})
@@ -429,7 +444,7 @@ func describe(seg *segment) disk.SegmentMeta {
 // It does not block writers.
 func (s *Store) Sync() error {
 	s.appender.mu.Lock()
-	if err := s.writable(); err != nil {
+	if err := s.health.writable(); err != nil {
 		s.appender.mu.Unlock()
 		return err
 	}
@@ -443,7 +458,7 @@ func (s *Store) unlockAndSync() error {
 	seg.acquire()
 	s.appender.mu.Unlock()
 	defer seg.release(s.fs, s.path)
-	return s.syncSegment(seg, end)
+	return s.syncer.syncSegment(seg, end)
 }
 
 // maxUnsyncedBytes is how much is written to the active segment before syncSoon asks for a sync,
@@ -475,7 +490,7 @@ func (s *Store) LastIndex() uint64 {
 	if s.log.first == 0 {
 		return 0
 	}
-	return s.lastLocked()
+	return s.log.lastLocked()
 }
 
 // Uncommitted counts the entries at the end of the log that are not known to be committed, up to
@@ -494,7 +509,7 @@ func (s *Store) Uncommitted() uint64 {
 
 // lastLocked returns the index of the newest entry, even if the log no longer has that entry. The
 // caller holds log.mu or appender.mu.
-func (s *Store) lastLocked() uint64 { return max(s.log.last, s.committer.point.Load().index) }
+func (l *logIndex) lastLocked() uint64 { return max(l.last, l.point.Load().index) }
 
 // LogGeneration changes whenever the newest entries are dropped, or the whole log is replaced. A
 // cache of entries is valid for one generation.
@@ -502,7 +517,10 @@ func (s *Store) LogGeneration() uint64 { return s.log.generation.Load() }
 
 // Entry reads an entry of the log. It returns ErrNoEntry if the log does not have it.
 func (s *Store) Entry(index uint64) (Entry, error) {
-	seg, at, end, err := s.locate(index)
+	if s.health.closed.Load() {
+		return Entry{}, ErrClosed
+	}
+	seg, at, end, err := s.log.locate(index)
 	if err != nil {
 		return Entry{}, err
 	}
@@ -523,13 +541,9 @@ func (s *Store) Entry(index uint64) (Entry, error) {
 
 // locate finds an entry, and takes a reference on its segment. The result end is the offset where
 // the entry's frame ends.
-func (s *Store) locate(index uint64) (seg *segment, at disk.Place, end int64, err error) {
-	if s.closed.Load() {
-		return nil, disk.Place{}, 0, ErrClosed
-	}
-	s.log.mu.RLock()
-	defer s.log.mu.RUnlock()
-	l := &s.log
+func (l *logIndex) locate(index uint64) (seg *segment, at disk.Place, end int64, err error) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
 	if l.first == 0 || index < l.first || index > l.last {
 		return nil, disk.Place{}, 0, fmt.Errorf("%w: %d", ErrNoEntry, index)
 	}
@@ -556,10 +570,10 @@ func (s *Store) ForgetBefore(index uint64) {
 	}
 	s.log.mu.Lock()
 	if index > 0 {
-		s.forgetLocked(index - 1)
+		s.log.forgetLocked(index - 1)
 	}
 	s.log.mu.Unlock()
-	s.wake.Notify()
+	s.merges.wake.Notify()
 }
 
 // SkipTo makes the log continue after the given index. The log must be empty. The next entry begins
@@ -567,7 +581,7 @@ func (s *Store) ForgetBefore(index uint64) {
 func (s *Store) SkipTo(index uint64) error {
 	s.appender.mu.Lock()
 	defer s.appender.mu.Unlock()
-	if err := s.writable(); err != nil {
+	if err := s.health.writable(); err != nil {
 		return err
 	}
 	point := s.committer.point.Load()
@@ -583,7 +597,7 @@ func (s *Store) SkipTo(index uint64) error {
 	defer s.committer.mu.Unlock()
 	s.files.mu.Lock() // until the log has skipped the entries, because another edit would undo this one
 	defer s.files.mu.Unlock()
-	if err := s.editLocked(func(m *disk.Manifest) { m.AppliedIndex, m.Forgotten = index, index }); err != nil {
+	if err := s.files.editLocked(func(m *disk.Manifest) { m.AppliedIndex, m.Forgotten = index, index }); err != nil {
 		return fmt.Errorf("bitcask: skip to entry %d: %w", index, err)
 	}
 	point.index = index
@@ -595,8 +609,7 @@ func (s *Store) SkipTo(index uint64) error {
 	return nil
 }
 
-func (s *Store) forgetLocked(last uint64) {
-	l := &s.log
+func (l *logIndex) forgetLocked(last uint64) {
 	l.forgotten.Store(max(l.forgotten.Load(), last))
 	for len(l.places) > 0 && l.places[0].first+uint64(len(l.places[0].places)) <= last+1 {
 		l.places = l.places[1:]
@@ -608,4 +621,13 @@ func (s *Store) forgetLocked(last uint64) {
 	default:
 		l.first = last + 1
 	}
+}
+
+// restartAfter drops all entries. The next entry follows the given index.
+func (l *logIndex) restartAfter(index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.first, l.last, l.places = 0, index, nil
+	l.forgotten.Store(index)
+	l.generation.Add(1)
 }

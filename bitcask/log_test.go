@@ -20,8 +20,8 @@ func TestWriteDuringASyncIsSyncedByTheNext(t *testing.T) {
 		if !writing || op.Kind != simdisk.OpSync {
 			return nil
 		}
-		if s.appender.syncing.TryLock() {
-			s.appender.syncing.Unlock()
+		if s.syncer.mu.TryLock() {
+			s.syncer.mu.Unlock()
 			t.Error("another sync could begin")
 		}
 		if syncs++; syncs == 1 {
@@ -86,7 +86,7 @@ func TestPowerLossLeavesTheOldOrTheNewContents(t *testing.T) {
 	b.Clear()
 	must(t, b.Put([]byte("k"), []byte("new"), 0))
 	must(t, s.Write(&b))
-	must(t, s.emptyCheckpoint())
+	must(t, s.files.emptyCheckpoint())
 	for range 20 {
 		value, err := mustOpen(t, tinyOptions(mem.CrashClone(rng))).Get([]byte("k"))
 		if got := string(value); got != "old" && got != "new" {
@@ -105,7 +105,7 @@ func TestWhatTheSearchForExpiredKeysShowsIsOnDisk(t *testing.T) {
 	s.appender.mu.Lock()
 	_, err := s.appendOwn(put.Bytes())
 	s.appender.mu.Unlock()
-	must(t, errors.Join(err, s.deleteIfExpired([][]byte{[]byte("expired")})))
+	must(t, errors.Join(err, s.sweeper.deleteIfExpired([][]byte{[]byte("expired")})))
 	wantValue(t, s, "k", "v")
 	for range 20 {
 		wantValue(t, mustOpen(t, tinyOptions(mem.CrashClone(rng))), "k", "v")
@@ -119,9 +119,9 @@ func TestSearchForExpiredKeysSyncsNothing(t *testing.T) {
 	o.Durability, o.Now = Never, func() time.Time { return now }
 	s := mustOpen(t, o)
 	must(t, s.PutWithTTL([]byte("k"), []byte("v"), time.Second))
-	must(t, s.deleteIfExpired([][]byte{[]byte("k")})) // the search saw an older value
+	must(t, s.sweeper.deleteIfExpired([][]byte{[]byte("k")})) // the search saw an older value
 	for want := 1; want >= 0; want-- {
-		must(t, s.deleteExpired(t.Context(), 0))
+		must(t, s.sweeper.deleteExpired(t.Context(), 0))
 		if st := s.Stats(); st.Keys != want || st.Syncs.Count > 0 {
 			t.Errorf("%d keys are left, want %d; there were %d syncs", st.Keys, want, st.Syncs.Count)
 		}

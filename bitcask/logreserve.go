@@ -19,45 +19,44 @@ const logReserveName = "RESERVE-LOG"
 // part, but less than half.
 const electionBytes = 3 * mib / 2
 
-// refillLogReserve restores the log's reserve, or as much of it as there is room for. It returns an
-// error if there is no room for all of it. The caller holds spare.mu.
-func (s *Store) refillLogReserve() (err error) {
-	r, want := &s.spare, int64(0)
-	if s.opts.Replicated {
-		want = 2*max(int64(s.opts.MaxValueBytes), 4*mib) + 2*mib // two of the largest writes may be in flight
-	} else if r.bytes > 0 { // without a merge, deletes free nothing
-		want = r.bytes/16 + 2*s.slack()
+// refillLogLocked restores the log's reserve, or as much of it as there is room for. It returns an
+// error if there is no room for all of it.
+func (r *reserves) refillLogLocked() (err error) {
+	var want int64
+	if r.opts.Replicated {
+		want = 2*max(int64(r.opts.MaxValueBytes), 4*mib) + 2*mib // two of the largest writes may be in flight
+	} else if r.mergeBytes > 0 { // without a merge, deletes free nothing
+		want = r.mergeBytes/16 + 2*r.space.slack()
 	}
-	if r.log == want {
+	if r.logBytes == want {
 		return nil
 	}
 	for bytes := want; ; bytes /= 2 {
-		failed := s.sizeReserve(logReserveName, bytes)
+		failed := r.resize(logReserveName, bytes)
 		err = cmp.Or(err, failed)
 		if failed == nil {
-			r.log = bytes
+			r.logBytes = bytes
 		}
-		if bytes/2 <= max(r.log, s.slack()) {
+		if bytes/2 <= max(r.logBytes, r.space.slack()) {
 			return err
 		}
 	}
 }
 
-// spendLogReserve shrinks the log's reserve to make room for the given number of log bytes, a new
-// segment, and the manifest that names the segment. It returns false if it cannot make that room.
-// The caller holds appender.mu.
-func (s *Store) spendLogReserve(bytes int64) bool {
-	r, a := &s.spare, &s.appender
+// spendLog shrinks the log's reserve to make room for the given number of log bytes, a new segment,
+// and the manifest that names the segment. It returns false if it cannot make that room. The caller
+// holds appender.mu.
+func (r *reserves) spendLog(a *appender, bytes int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	manifest, _ := fileSize(s.fs, filepath.Join(s.path, disk.ManifestName))
-	left := r.log - bytes - manifest - s.slack()
-	if left < 0 || s.sizeReserve(logReserveName, left) != nil {
+	manifest, _ := fileSize(r.fs, filepath.Join(r.path, disk.ManifestName))
+	left := r.logBytes - bytes - manifest - r.space.slack()
+	if left < 0 || r.resize(logReserveName, left) != nil {
 		return false
 	}
-	r.log = left
-	s.full.Store(true)
-	more := a.allocated + bytes + s.slack()/2
+	r.logBytes = left
+	r.health.full.Store(true)
+	more := a.allocated + bytes + r.space.slack()/2
 	if a.active.File.Preallocate(more) == nil { // now, before another program takes the room
 		a.allocated = more
 	}
@@ -74,10 +73,10 @@ func (s *Store) appendInReserve(entries []Entry, sync bool, full error) error {
 	}
 	a := &s.appender
 	fits := a.active.Size.Load()+bytes <= min(a.allocated, a.sealAt)
-	if fits && s.spare.lent.Load() { // the entries fit into allocated space, so they take no room from merges
+	if fits && s.reserves.lent.Load() { // the entries fit into allocated space, so they take no room from merges
 		return s.appendLocked(entries, sync)
 	}
-	if !s.spendLogReserve(bytes) {
+	if !s.reserves.spendLog(a, bytes) {
 		return full
 	}
 	return s.appendLocked(entries, sync)
@@ -99,16 +98,21 @@ const (
 // Fullness tells a leader which writes it may propose. It also lets writes resume when there is
 // room again.
 func (s *Store) Fullness() Fullness {
-	if s.full.Load() && s.roomForWrites() == nil {
-		s.succeedWrite()
+	if s.health.full.Load() && s.reserves.roomForWrites() == nil {
+		s.reserves.resumeWrites()
 	}
-	if !s.full.Load() {
+	if !s.health.full.Load() {
 		return HasRoom
 	}
-	s.spare.mu.Lock()
-	defer s.spare.mu.Unlock()
-	if s.spare.log > electionBytes {
+	if s.reserves.haveRoomForDeletes() {
 		return RoomForDeletes
 	}
 	return Full
+}
+
+// haveRoomForDeletes reports whether more of the log's reserve is left than elections need.
+func (r *reserves) haveRoomForDeletes() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.logBytes > electionBytes
 }

@@ -18,11 +18,11 @@ func TestLogLeavesMergesTheirRoomOnAFullDisk(t *testing.T) {
 	o.SegmentBytes = mib
 	s := mustOpen(t, o)
 	fillReplicated(t, s, 200, 0)
-	must(t, s.seal(s.liveSegments()))
-	must(t, s.keepReserve())
+	must(t, s.seal(s.visible.liveSegments()))
+	must(t, s.reserves.keep())
 	limit := mem.Used()
 	mem.SetLimit(limit)
-	s.lendReserve()
+	s.reserves.lend()
 	room := limit - mem.Used()
 	for index := uint64(201); index <= 1200; index++ {
 		must(t, s.Append([]Entry{dataEntry(index, 1, 1, "k", "v")}))
@@ -105,27 +105,27 @@ func TestLogOfALargeStoreGoesOnOnAFullDisk(t *testing.T) {
 func TestEntryThatTheLogHasIsRefusedOnAFullDisk(t *testing.T) {
 	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
 	fillReplicated(t, s, 20, 1)
-	s.lendReserve()
+	s.reserves.lend()
 	if err := s.Append([]Entry{dataEntry(21, 2, 2, "k", "another")}); err == nil {
 		t.Error("a second entry 21 is stored")
 	}
-	s.returnReserve()
+	s.reserves.endLoan()
 	must(t, s.Close())
 }
 
 // TestMergeThatFindsNoRoomUsesTheReserve: a leader asks for the store's Fullness before each write.
-// Before this was fixed, that cleared s.full, which a merge had set when it found no room. So the
-// merge started again and again without the reserve.
+// Before this was fixed, that cleared s.health.full, which a merge had set when it found no room.
+// So the merge started again and again without the reserve.
 func TestMergeThatFindsNoRoomUsesTheReserve(t *testing.T) {
 	mem := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(mem))
 	fillReplicated(t, s, 200, 0)
 	s.ForgetBefore(201)
-	must(t, s.buildHints(s.ctx))
-	must(t, s.keepReserve())
+	must(t, s.merges.buildHints(s.ctx))
+	must(t, s.reserves.keep())
 	mem.SetLimit(mem.Used())
 	for range 10 {
-		_, err := s.maintainNext()
+		_, err := s.merges.maintainNext()
 		must(t, err)
 		s.Fullness()
 	}
@@ -156,12 +156,12 @@ func TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom(t *testing.T) {
 		put(key, "") // now a twentieth of each segment is dead
 	}
 	s.ForgetBefore(index + 1)
-	must(t, s.maintainOnce())
+	must(t, s.merges.maintainOnce())
 	mem.SetLimit(mem.Used())
 	for s.Fullness() != Full {
 		put(int(index), strings.Repeat("v", 4000)) // uses up the reserve, and adds no dead bytes
 	}
-	err := s.maintainOnce() // there may be no room for hints
+	err := s.merges.maintainOnce() // there may be no room for hints
 	if s.Fullness() == Full {
 		t.Errorf("deletes are still refused after %d merges; error %v", s.Stats().Merges, err)
 	}

@@ -87,7 +87,7 @@ func (r *replica) step(n int) {
 	case lot < 83:
 		r.do("merge some", func() error { return mergeSome(r.s, rng) })
 	case lot < 85:
-		r.do("make hints", func() error { return r.s.buildHints(r.s.ctx) })
+		r.do("make hints", func() error { return r.s.merges.buildHints(r.s.ctx) })
 	case lot < 89:
 		r.saved[strconv.Itoa(n)] = applied
 		r.do(fmt.Sprint("save a checkpoint at ", applied), func() error { return saveCheckpoint(r.s, n) })

@@ -7,57 +7,60 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// The type merges makes sure that only one job at a time works on whole segments.
+// merges does the work on whole segments, one job at a time: it merges them, makes their hints, and
+// frees room on a full disk.
 type merges struct {
-	// merging is locked during a merge, while a hint is made, and while Adopt replaces the
-	// contents. The rules for dropping tombstones assume that only one merge runs at a time.
-	merging sync.Mutex
-	// giveWay cancels the work that holds the mutex merging, so that Adopt need not wait for it
-	// (holdMerging).
-	giveWay  atomic.Pointer[context.CancelCauseFunc]
-	adopting atomic.Int32 // number of Adopt calls that wait for the mutex merging
-	// adoptsNext is locked while Adopt waits for the mutex merging. Otherwise work that has given
-	// way could take that mutex again and again, before Adopt gets to run.
-	adoptsNext sync.Mutex
+	store *Store
+	wake  wait.Signal // for maintain, which finds out by itself what to do
+
+	makingRoom wait.Mutex // held during makeRoom, so that one merge has all of the reserve
+	lock       mergeLock
+	unpaced    atomic.Bool // catchUp is running, so merges and hints have no speed limit
+
+	// For Stats.
+	count        atomic.Uint64
+	writtenBytes atomic.Int64
 }
 
 // maintain makes hints and runs merges, one job at a time.
-func (s *Store) maintain() {
+func (m *merges) maintain() {
+	s := m.store
 	retry := time.NewTimer(0)
 	defer retry.Stop()
 	for {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-s.wake:
+		case <-m.wake:
 		case <-retry.C:
 			s.ReadAgain()
 		}
-		if err := s.maintainOnce(); err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrNoSpace) { // failWrite has logged that
+		if err := m.maintainOnce(); err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrNoSpace) { // failWrite has logged that
 			s.logger.Error("background maintenance failed", "dir", s.path, "error", err)
 		}
 		retry.Reset(time.Minute) // some work arises without a signal, such as a second try after an error
 	}
 }
 
-func (s *Store) maintainOnce() error {
+func (m *merges) maintainOnce() error {
+	s := m.store
 	var leftOut, noReserve error
-	for s.ctx.Err() == nil && s.poison.Load() == nil {
-		more, err := s.maintainNext()
+	for s.ctx.Err() == nil && s.health.poison.Load() == nil {
+		more, err := m.maintainNext()
 		switch {
 		case isLeftOut(err):
 			leftOut = errors.Join(leftOut, err)
 		case err != nil:
 			return errors.Join(leftOut, err)
 		}
-		noReserve = s.keepReserve() // in every round, because under load this loop may not end
+		noReserve = s.reserves.keep() // in every round, because under load this loop may not end
 		if !more {
 			break
 		}
@@ -71,10 +74,8 @@ const worthOnFullDisk = 10
 
 // worthNow is worthOnFullDisk, or 0 if a replica has no room left for deletes. Then no segment can
 // get more dead bytes, so the disk would stay full for ever.
-func (s *Store) worthNow() int64 {
-	s.spare.mu.Lock()
-	defer s.spare.mu.Unlock()
-	if s.opts.Replicated && s.spare.log <= electionBytes {
+func (m *merges) worthNow() int64 {
+	if m.store.opts.Replicated && !m.store.reserves.haveRoomForDeletes() {
 		return 0
 	}
 	return worthOnFullDisk
@@ -83,21 +84,22 @@ func (s *Store) worthNow() int64 {
 // maintainNext makes one hint or does one merge, and reports whether there was anything to do.
 // Hints come first, because the next Open needs them. But merges come first while they cannot keep
 // up: the segments that they remove need no hints.
-func (s *Store) maintainNext() (more bool, err error) {
-	full := s.full.Load()
+func (m *merges) maintainNext() (more bool, err error) {
+	s := m.store
+	full := s.health.full.Load()
 	if full {
-		if more, err := s.makeRoom(s.ctx, s.worthNow()); more || err != nil {
+		if more, err := m.makeRoom(s.ctx, m.worthNow()); more || err != nil {
 			return more, err
 		}
 	}
-	steps := []func() (bool, error){s.hintNext, s.mergeNext}
-	if s.mergeHaste() > 1 {
+	steps := []func() (bool, error){m.hintNext, m.mergeNext}
+	if m.haste() > 1 {
 		slices.Reverse(steps)
 	}
 	for _, step := range steps {
 		more, err := step()
 		if errors.Is(err, ErrNoSpace) && !full {
-			return s.makeRoom(s.ctx, worthOnFullDisk)
+			return m.makeRoom(s.ctx, worthOnFullDisk)
 		}
 		if more || err != nil {
 			return more, err
@@ -106,24 +108,25 @@ func (s *Store) maintainNext() (more bool, err error) {
 	return false, nil
 }
 
-func (s *Store) mergeNext() (more bool, err error) {
+func (m *merges) mergeNext() (more bool, err error) {
+	s := m.store
 	if !s.opts.Merge.Window.contains(s.opts.Now()) {
 		return false, nil // maintain looks again in a minute
 	}
-	inputs := s.pickMerge()
+	inputs := m.pick()
 	if len(inputs) == 0 {
 		return false, nil
 	}
-	err = s.mergeSegments(s.ctx, inputs)
+	err = m.mergeSegments(s.ctx, inputs)
 	return true, err
 }
 
 // buildHints makes the missing hints of segments that are sealed and committed. It leaves out
 // segments that cannot be read, and reports them at the end.
-func (s *Store) buildHints(ctx context.Context) error {
+func (m *merges) buildHints(ctx context.Context) error {
 	var leftOut error
-	for _, seg := range disk.ByID(s.liveSegments()) {
-		if _, err := s.hintFor(ctx, seg); isLeftOut(err) {
+	for _, seg := range disk.ByID(m.store.visible.liveSegments()) {
+		if _, err := m.hintFor(ctx, seg); isLeftOut(err) {
 			leftOut = errors.Join(leftOut, err)
 		} else if err != nil {
 			return errors.Join(leftOut, err)
@@ -133,9 +136,9 @@ func (s *Store) buildHints(ctx context.Context) error {
 }
 
 // hintNext makes one missing hint, beginning with the oldest segment.
-func (s *Store) hintNext() (made bool, err error) {
-	for _, seg := range disk.ByID(s.liveSegments()) {
-		if made, err := s.hintFor(s.ctx, seg); made || err != nil {
+func (m *merges) hintNext() (made bool, err error) {
+	for _, seg := range disk.ByID(m.store.visible.liveSegments()) {
+		if made, err := m.hintFor(m.store.ctx, seg); made || err != nil {
 			return made, err
 		}
 	}
@@ -144,33 +147,35 @@ func (s *Store) hintNext() (made bool, err error) {
 
 // hintFor makes the hint of a segment if it needs one. If the segment cannot be read, hintFor
 // returns a leftOutError.
-func (s *Store) hintFor(ctx context.Context, seg *segment) (made bool, err error) {
-	if seg.hinted.Load() || seg.leftOut() || !s.committed(seg) {
+func (m *merges) hintFor(ctx context.Context, seg *segment) (made bool, err error) {
+	s := m.store
+	if seg.hinted.Load() || seg.leftOut() || !s.log.committed(seg) {
 		return false, nil
 	}
-	ctx, release := s.holdMerging(ctx) // so nobody else writes a hint, and neither a merge nor Adopt removes the segment
+	ctx, release := m.lock.hold(ctx) // so nobody else writes a hint, and neither a merge nor Adopt removes the segment
 	defer release()
-	if seg.hinted.Load() || s.liveSegments()[seg.ID] != seg {
+	if seg.hinted.Load() || s.visible.liveSegments()[seg.ID] != seg {
 		return false, nil
 	}
-	if err := s.writable(); err != nil {
+	if err := s.health.writable(); err != nil {
 		return false, err
 	}
-	budget := newPace(s.hintRate)
-	err = seg.leaveOut(s.buildHint(seg, func(f *disk.Frame) error { return budget.spend(ctx, f.Size()) }))
+	budget := newPace(m.hintRate)
+	err = seg.leaveOut(m.buildHint(seg, func(f *disk.Frame) error { return budget.spend(ctx, f.Size()) }))
 	switch {
 	case errors.Is(err, errAdopting):
 		return true, nil
 	case isLeftOut(err):
 		return true, err
 	case err != nil:
-		return false, s.failWrite(fmt.Errorf("write a hint: %w", err))
+		return false, s.health.failWrite(fmt.Errorf("write a hint: %w", err))
 	}
 	return true, nil
 }
 
 // buildHint scans a sealed and fully committed segment, and writes its hint.
-func (s *Store) buildHint(seg *segment, onRead func(f *disk.Frame) error) error {
+func (m *merges) buildHint(seg *segment, onRead func(f *disk.Frame) error) error {
+	s := m.store
 	if err := disk.WriteHint(s.fs, s.path, seg.Segment, onRead); err != nil {
 		return err
 	}
@@ -182,51 +187,53 @@ func (s *Store) buildHint(seg *segment, onRead func(f *disk.Frame) error) error 
 }
 
 // committed reports whether seg is sealed and all its entries are committed.
-func (s *Store) committed(seg *segment) bool {
-	s.log.mu.RLock()
-	defer s.log.mu.RUnlock()
-	return !seg.active.Load() && s.committedLocked(seg)
+func (l *logIndex) committed(seg *segment) bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return !seg.active.Load() && l.committedLocked(seg)
 }
 
 // committedLocked is like committed, for a segment that is known to be sealed. The caller holds
 // log.mu.
-func (s *Store) committedLocked(seg *segment) bool {
-	return seg.Kind == disk.MergedSegment || seg.last <= s.committer.point.Load().index
+func (l *logIndex) committedLocked(seg *segment) bool {
+	return seg.Kind == disk.MergedSegment || seg.last <= l.point.Load().index
 }
 
 // mergeables returns the segments that may be rewritten, oldest first. They are sealed, committed,
 // and no longer needed as log.
-func (s *Store) mergeables() []*segment {
+func (m *merges) mergeables() []*segment {
+	s := m.store
 	s.log.mu.RLock()
 	defer s.log.mu.RUnlock()
-	return slices.DeleteFunc(disk.ByID(s.liveSegments()), func(seg *segment) bool {
-		return seg.active.Load() || !s.mergeableLocked(seg)
+	return slices.DeleteFunc(disk.ByID(s.visible.liveSegments()), func(seg *segment) bool {
+		return seg.active.Load() || !s.log.mergeableLocked(seg)
 	})
 }
 
 // mergeableLocked reports whether a segment may be rewritten once it is sealed. The caller holds
 // log.mu.
-func (s *Store) mergeableLocked(seg *segment) bool {
-	return !seg.leftOut() && s.committedLocked(seg) &&
-		(seg.Kind == disk.MergedSegment || !s.opts.Replicated || seg.last <= s.log.forgotten.Load())
+func (l *logIndex) mergeableLocked(seg *segment) bool {
+	return !seg.leftOut() && l.committedLocked(seg) &&
+		(seg.Kind == disk.MergedSegment || !l.opts.Replicated || seg.last <= l.forgotten.Load())
 }
 
-// pickMerge chooses the inputs of the next background merge, or none if no segment passes a
-// trigger. The live records of the inputs fit one output segment.
-func (s *Store) pickMerge() []*segment { return s.pickMergeOf(false) }
+// pick chooses the inputs of the next background merge, or none if no segment passes a trigger. The
+// live records of the inputs fit one output segment.
+func (m *merges) pick() []*segment { return m.pickOf(false) }
 
-// pickMergeOf is pickMerge. If the store is overdue (catchup.go), no segment need pass a trigger.
-func (s *Store) pickMergeOf(overdue bool) []*segment {
-	policy, o := &s.opts.Merge, s.occupancy()
-	target := s.segmentTarget(o)
-	smallBytes := min(s.volume.segmentBytes.Load()/16, target/4) // so that four small segments fit one output, and a full segment never counts as small
+// pickOf is pick. If the store is overdue (catchup.go), no segment need pass a trigger.
+func (m *merges) pickOf(overdue bool) []*segment {
+	s := m.store
+	policy, o := &s.opts.Merge, s.space.occupancy()
+	target := s.space.segmentTarget(o)
+	smallBytes := min(s.space.segmentBytes.Load()/16, target/4) // so that four small segments fit one output, and a full segment never counts as small
 	triggered, threshold := false, policy.FragmentationThreshold
 	if overdue {
 		triggered, threshold = true, min(threshold, overduePercent)
-	} else if s.debt(o) >= 1 {
+	} else if s.space.debt(o) >= 1 {
 		triggered, threshold = true, min(threshold, int(100*o.due/o.mergeable)) // at most the average share of dead bytes, so that some segments qualify
 	}
-	segments, limits := s.mergeables(), s.tombstoneLimits()
+	segments, limits := m.mergeables(), m.tombstoneLimits()
 	if seg := limits.blockerDue(segments, o); seg != nil {
 		return []*segment{seg}
 	}
@@ -280,15 +287,15 @@ func (c *mergeCandidate) percent() int       { return int(c.dead * 100 / max(1, 
 func (s *Store) Merge(ctx context.Context) error {
 	return s.inForeground(ctx, func(ctx context.Context) error {
 		s.ReadAgain()
-		if err := s.deleteExpired(ctx, 0); err != nil && !errors.Is(err, ErrNoSpace) {
+		if err := s.sweeper.deleteExpired(ctx, 0); err != nil && !errors.Is(err, ErrNoSpace) {
 			return err
 		}
 		var leftOut error
-		for old, more := s.liveSegments(), true; more; {
+		for old, more := s.visible.liveSegments(), true; more; {
 			var err error
-			more, err = s.mergeDead(ctx, old)
+			more, err = s.merges.mergeDead(ctx, old)
 			if full := err; errors.Is(full, ErrNoSpace) {
-				if more, err = s.makeRoom(ctx, 0); !more {
+				if more, err = s.merges.makeRoom(ctx, 0); !more {
 					err = full
 				}
 			}
@@ -299,14 +306,14 @@ func (s *Store) Merge(ctx context.Context) error {
 		}
 		// A background merge may still have the reserve, and the caller's next write would be
 		// refused.
-		s.spare.making.Lock()
-		defer s.spare.making.Unlock()
+		s.merges.makingRoom.Lock()
+		defer s.merges.makingRoom.Unlock()
 		// Make the missing hints only after all merges. On a full disk makeRoom drops hints to free
 		// room. If the hints were made again immediately, they would fill that room, and Merge
 		// would never end.
-		err := s.buildHints(ctx)
+		err := s.merges.buildHints(ctx)
 		if err == nil {
-			err = s.keepReserve()
+			err = s.reserves.keep()
 		}
 		return errors.Join(leftOut, err)
 	})
@@ -314,14 +321,15 @@ func (s *Store) Merge(ctx context.Context) error {
 
 // mergeDead merges segments from the map old that hold dead bytes or tombstones. It begins with the
 // oldest, and takes as many as fit one output segment. It returns false if there are none.
-func (s *Store) mergeDead(ctx context.Context, old map[uint32]*segment) (more bool, err error) {
+func (m *merges) mergeDead(ctx context.Context, old map[uint32]*segment) (more bool, err error) {
+	s := m.store
 	if err := s.seal(old); err != nil {
 		return false, err
 	}
 	var inputs []*segment
 	var live int64
-	target := s.segmentTarget(s.occupancy())
-	for _, seg := range s.mergeables() {
+	target := s.space.segmentTarget(s.space.occupancy())
+	for _, seg := range m.mergeables() {
 		if old[seg.ID] != seg || seg.deadBytes()+seg.tombstoneBytes.Load() == 0 {
 			continue
 		}
@@ -334,14 +342,14 @@ func (s *Store) mergeDead(ctx context.Context, old map[uint32]*segment) (more bo
 	if len(inputs) == 0 {
 		return false, nil
 	}
-	return true, s.mergeSegments(ctx, inputs)
+	return true, m.mergeSegments(ctx, inputs)
 }
 
 // seal begins a new active segment, unless the present one is empty or is not in the map old.
 func (s *Store) seal(old map[uint32]*segment) error {
 	s.appender.mu.Lock()
 	defer s.appender.mu.Unlock()
-	if err := s.writable(); err != nil {
+	if err := s.health.writable(); err != nil {
 		return err
 	}
 	if active := s.appender.active; old[active.ID] != active || active.Size.Load() == disk.SegmentHeaderBytes {
@@ -366,12 +374,13 @@ type tombstoneLimits struct {
 	blocker        *segment // the segment with the lowest cleanUpTo
 }
 
-func (s *Store) tombstoneLimits() *tombstoneLimits {
+func (m *merges) tombstoneLimits() *tombstoneLimits {
+	s := m.store
 	l := &tombstoneLimits{store: s, lowest: math.MaxUint64, second: math.MaxUint64}
 	now, _ := s.Applied()
 	s.log.mu.RLock()
 	defer s.log.mu.RUnlock()
-	for _, seg := range s.liveSegments() {
+	for _, seg := range s.visible.liveSegments() {
 		if seg.active.Load() {
 			continue // its records are newer than the tombstones in sealed segments
 		}
@@ -427,7 +436,7 @@ func (l *tombstoneLimits) blockerDue(mergeables []*segment, o occupancy) *segmen
 		}
 	}
 	s := l.store
-	if kept < max(o.live/tombstonesOfLive, s.volume.segmentBytes.Load()/tombstonesOfSegment) || kept < int64(s.Len())*tombstoneBytesPerKey {
+	if kept < max(o.live/tombstonesOfLive, s.space.segmentBytes.Load()/tombstonesOfSegment) || kept < int64(s.Len())*tombstoneBytesPerKey {
 		return nil
 	}
 	return l.blocker

@@ -91,7 +91,7 @@ func TestCheckpointSavedWhileTheStoreClosesIsNotWrittenOverItsNextOwner(t *testi
 		case !armed.Load():
 		case op.Kind == simdisk.OpSync && !syncHeld.Swap(true):
 			close(syncing)
-			for !s.closed.Load() {
+			for !s.health.closed.Load() {
 				time.Sleep(time.Millisecond)
 			}
 		case op.Kind == simdisk.OpCreate && filepath.Base(op.Name) == disk.ManifestName+".tmp" && manifests.Add(1) == 2:
@@ -150,9 +150,9 @@ func TestValueIsThereBeforeAndAfterACrashDuringItsReplacement(t *testing.T) {
 	options.SegmentBytes = 64 << 20
 	s = mustOpen(t, options)
 	must(t, s.Append([]Entry{dataEntry(1, 1, 1, "other", "v")}))
-	must(t, s.seal(s.liveSegments()))
+	must(t, s.seal(s.visible.liveSegments()))
 	must(t, s.Append([]Entry{dataEntry(2, 1, 1, "k", "old")}))
-	must(t, s.seal(s.liveSegments()))
+	must(t, s.seal(s.visible.liveSegments()))
 	must(t, s.Commit(2))
 	s.ForgetBefore(3)
 	var large Batch
@@ -162,8 +162,8 @@ func TestValueIsThereBeforeAndAfterACrashDuringItsReplacement(t *testing.T) {
 		must(t, large.Put(fmt.Append(nil, i), nil, 0))
 	}
 	must(t, s.Append([]Entry{{Index: 3, Term: 1, Kind: KindData, Data: large.Detach()}}))
-	inputs = s.mergeables()
-	must(t, s.mergeSegments(t.Context(), inputs))
+	inputs = s.merges.mergeables()
+	must(t, s.merges.mergeSegments(t.Context(), inputs))
 	must(t, <-committed)
 
 	after := mustOpen(t, replicatedOptions(killed))

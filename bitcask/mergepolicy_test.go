@@ -62,14 +62,14 @@ func TestMergesHurryWhenGarbageComesFaster(t *testing.T) {
 		must(t, s.Put(fmt.Append(nil, "k", n), make([]byte, 1000)))
 	}
 	seal(t, s)
-	last := s.mergeHaste()
+	last := s.merges.haste()
 	if last != 1 {
 		t.Fatalf("a store without garbage is merged in haste %g", last)
 	}
 	for n := range 300 {
 		must(t, s.Put(fmt.Append(nil, "k", n%200), make([]byte, 1000)))
-		must(t, s.buildHints(s.ctx))
-		st, haste := s.Stats(), s.mergeHaste()
+		must(t, s.merges.buildHints(s.ctx))
+		st, haste := s.Stats(), s.merges.haste()
 		if haste < last || haste > maxMergeHaste || (st.DeadBytes < st.LiveBytes/2 && haste != 1) {
 			t.Fatalf("with %d bytes dead and %d alive the haste goes from %g to %g", st.DeadBytes, st.LiveBytes, last, haste)
 		}

@@ -54,13 +54,14 @@ const (
 // steps matters: sync the output, its hint, the directory and the log; write the manifest; update
 // the keydir. The log must be synced, because the merge drops records whose newer values may be
 // there. The inputs are removed when nobody reads them any more. After an error, they stay (I7).
-func (s *Store) mergeSegments(ctx context.Context, inputs []*segment) (err error) {
-	ctx, release := s.holdMerging(ctx)
+func (m *merges) mergeSegments(ctx context.Context, inputs []*segment) (err error) {
+	s := m.store
+	ctx, release := m.lock.hold(ctx)
 	defer release()
-	m := &merger{store: s, ctx: ctx, inputs: inputs, isIn: map[uint32]bool{}, oldestElse: math.MaxUint64}
-	m.began, _ = s.Applied()
-	m.budget = newPace(s.mergeRate)
-	set := s.liveSegments()
+	job := &merger{store: s, ctx: ctx, inputs: inputs, isIn: map[uint32]bool{}, oldestElse: math.MaxUint64}
+	job.began, _ = s.Applied()
+	job.budget = newPace(m.rate)
+	set := s.visible.liveSegments()
 	for _, seg := range inputs {
 		if set[seg.ID] != seg {
 			return nil // Adopt or another merge has replaced the inputs
@@ -68,26 +69,26 @@ func (s *Store) mergeSegments(ctx context.Context, inputs []*segment) (err error
 		if seg.active.Load() {
 			return fmt.Errorf("merge: segment %d is the active one", seg.ID)
 		}
-		m.isIn[seg.ID] = true
+		job.isIn[seg.ID] = true
 	}
 	s.log.mu.RLock()
 	for _, seg := range set {
-		if !m.isIn[seg.ID] && !seg.active.Load() { // everything in the active segment is newer
-			m.oldestElse = min(m.oldestElse, max(1, seg.cleanUpTo(m.began)))
+		if !job.isIn[seg.ID] && !seg.active.Load() { // everything in the active segment is newer
+			job.oldestElse = min(job.oldestElse, max(1, seg.cleanUpTo(job.began)))
 		}
 	}
 	s.log.mu.RUnlock()
-	if err := m.copyLive(); err != nil {
-		m.abort()
+	if err := job.copyLive(); err != nil {
+		job.abort()
 		if errors.Is(err, errAdopting) {
 			return nil
 		}
-		return s.failWrite(fmt.Errorf("merge: %w", err))
+		return s.health.failWrite(fmt.Errorf("merge: %w", err))
 	}
-	if err := m.install(); err != nil {
+	if err := job.install(); err != nil {
 		return fmt.Errorf("merge: %w", err)
 	}
-	s.syncs.merges.Add(1)
+	m.count.Add(1)
 	return nil
 }
 
@@ -122,7 +123,7 @@ func (m *merger) finishOutput() error {
 	if err := m.store.fs.SyncDir(m.store.path); err != nil {
 		return &disk.SyncError{Err: fmt.Errorf("sync the directory of segment %d: %w", m.out.ID, err)}
 	}
-	m.store.syncs.mergedBytes.Add(size)
+	m.store.merges.writtenBytes.Add(size)
 	return nil
 }
 
@@ -203,7 +204,7 @@ func (m *merger) note(mv move) {
 
 func (m *merger) begin() error {
 	s := m.store
-	out, err := s.beginSegment(disk.MergedSegment)
+	out, err := s.files.beginSegment(disk.MergedSegment)
 	if err != nil {
 		return err
 	}
@@ -235,7 +236,7 @@ func (m *merger) flushFrame() error {
 // install replaces the inputs with the output in the manifest, the keydir and the live set.
 func (m *merger) install() error {
 	s := m.store
-	err := s.edit(func(ed *disk.Manifest) {
+	err := s.files.edit(func(ed *disk.Manifest) {
 		ed.Segments = slices.DeleteFunc(ed.Segments, func(sm disk.SegmentMeta) bool { return m.isIn[sm.ID] })
 		if m.out != nil {
 			ed.Segments = append(ed.Segments, describe(m.out))
@@ -243,12 +244,12 @@ func (m *merger) install() error {
 	})
 	if err != nil {
 		if m.out != nil {
-			m.out.retired.Store(s.poison.Load() == nil) // if the store is poisoned, the manifest may name the output
+			m.out.retired.Store(s.health.poison.Load() == nil) // if the store is poisoned, the manifest may name the output
 		}
 		m.abort()
 		return err
 	}
-	rate := s.mergeRate() // keep the present rate: it would fall now, because the inputs no longer count as debt
+	rate := s.merges.rate() // keep the present rate: it would fall now, because the inputs no longer count as debt
 	m.budget.rate = func() float64 { return rate }
 	for _, seg := range m.inputs {
 		seg.installing.Store(true)
@@ -257,40 +258,40 @@ func (m *merger) install() error {
 		m.out.installing.Store(true)
 		defer m.out.installing.Store(false)
 		m.out.retired.Store(false)
-		s.setSegments(func(set map[uint32]*segment) { set[m.out.ID] = m.out })
+		s.visible.setSegments(func(set map[uint32]*segment) { set[m.out.ID] = m.out })
 		if m.out.last < s.committer.point.Load().cleared {
 			m.out.tombstoneBytes.Store(0) // the store was cleared during the merge
 		}
 		m.moveKeys()
 	}
-	s.setSegments(func(set map[uint32]*segment) {
+	s.visible.setSegments(func(set map[uint32]*segment) {
 		for id := range m.isIn {
 			delete(set, id)
 		}
 	})
-	s.retire(m.inputs)
+	s.files.retire(m.inputs)
 	return nil
 }
 
 // retire drops the live set's references to segments that the manifest no longer lists as live.
 // Saved checkpoints may still name them.
-func (s *Store) retire(segments []*segment) {
-	s.readers.wait() // a get that began earlier may still read from one of the segments
-	s.files.mu.Lock()
+func (f *fileSet) retire(segments []*segment) {
+	f.visible.readers.wait() // a get that began earlier may still read from one of the segments
+	f.mu.Lock()
 	for _, seg := range segments {
-		if s.files.pinned[seg.ID] != seg {
-			seg.retired.Store(s.poison.Load() == nil) // if the store is poisoned, the manifest may still name the segment
+		if f.pinned[seg.ID] != seg {
+			seg.retired.Store(f.health.poison.Load() == nil) // if the store is poisoned, the manifest may still name the segment
 		}
 	}
-	s.files.mu.Unlock()
-	s.releaseEach(segments)
+	f.mu.Unlock()
+	f.releaseEach(segments)
 }
 
 // releaseEach drops references. Call it without a lock that writers need: removing a file of some
 // hundred megabytes takes tens of milliseconds.
-func (s *Store) releaseEach(segments []*segment) {
+func (f *fileSet) releaseEach(segments []*segment) {
 	for _, seg := range segments {
-		seg.release(s.fs, s.path)
+		seg.release(f.fs, f.path)
 	}
 }
 

@@ -161,7 +161,7 @@ func (m *metaStore) upsets(t *testing.T, n int) {
 			// If background work deleted an expired key after the copy was made, the store would
 			// refuse the copy as too old. So delete all expired keys first. The clock stands still
 			// here, so no others expire.
-			if err = m.s.deleteExpired(context.Background(), 0); err == nil {
+			if err = m.s.sweeper.deleteExpired(context.Background(), 0); err == nil {
 				err = adoptCopy(m.s, n)
 			}
 		case 2: // a kill

@@ -2,6 +2,7 @@ package bitcask
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -135,21 +136,21 @@ func (o *orders) successor() *orders {
 }
 
 // beginOrdersLocked begins to fill the empty orders of a new keydir, if the store keeps any.
-func (s *Store) beginOrdersLocked() {
-	if !s.opts.Ordered {
+func (v *liveData) beginOrdersLocked() {
+	if !v.opts.Ordered {
 		return
 	}
-	if s.visible.orders == nil {
-		s.visible.orders = &orders{complete: make(chan struct{})}
+	if v.orders == nil {
+		v.orders = &orders{complete: make(chan struct{})}
 	}
-	o := s.visible.orders
-	o.keys.Source, o.queues.Source = sourceOf(s.visible.keys), sourceOf(s.visible.keys)
-	if s.visible.keys.Len() == 0 {
+	o := v.orders
+	o.keys.Source, o.queues.Source = sourceOf(v.keys), sourceOf(v.keys)
+	if v.keys.Len() == 0 {
 		close(o.complete)
 		return
 	}
-	o.sorter = &sorter{orders: o}
-	s.sortNow.Notify()
+	o.sorter = &sorter{visible: v, orders: o}
+	v.sortNow.Notify()
 }
 
 // sourceOf lets an order leave the ends of long keys to the keydir.
@@ -200,7 +201,7 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index}
 	for more := true; more; {
 		more = false
-		s.ascend(setOf(s.visible.orders), from, func(key []byte, it keydir.Item) bool {
+		s.visible.ascend(setOf(s.visible.orders), from, func(key []byte, it keydir.Item) bool {
 			if it.Stale { // a timer, which no span of its flush has taken out
 				return true
 			}
@@ -213,7 +214,7 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 			return !step.Stop && !more
 		})
 	}
-	s.hold(m)
+	s.visible.hold(m)
 	return m, nil
 }
 
@@ -223,9 +224,9 @@ const cutKeyBytes = 192
 
 // ascend is set.Ascend with the item of each key. Once the walk has turned out to be long, it
 // prefetches the keydir's memory for several keys at a time. The caller holds visible.
-func (s *Store) ascend(set *order.Set, from []byte, fn func(key []byte, it keydir.Item) bool) {
+func (v *liveData) ascend(set *order.Set, from []byte, fn func(key []byte, it keydir.Item) bool) {
 	var (
-		keys    = s.visible.keys
+		keys    = v.keys
 		names   []byte // the collected keys, one after the other
 		whole   []byte // the last key that was cut
 		ends    [keydir.PrefetchKeys + 1]int
@@ -282,7 +283,7 @@ const rangeStep = 512
 // Range takes time only for the keys that it finds. Unlike Scan, it does not show one moment: a key
 // that is written meanwhile may have its old or its new value. fn may call the store.
 func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
-	if !s.opts.Ordered || s.readOnly() {
+	if !s.opts.Ordered || s.readOnly {
 		return fmt.Errorf("%w: use Open with Options.Ordered", ErrUnordered)
 	}
 	for from, more := prefix, true; more; {
@@ -295,7 +296,7 @@ func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
 			return Step{Take: true, Stop: seen == rangeStep}
 		})
 		if errors.Is(err, ErrUnordered) {
-			if s.awaitOrders() {
+			if s.visible.awaitOrders(s.ctx) {
 				continue
 			}
 			err = ErrClosed
@@ -313,15 +314,15 @@ func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
 	return nil
 }
 
-// awaitOrders returns true when the keys are sorted, or false when Close has begun.
-func (s *Store) awaitOrders() bool {
-	s.visible.RLock()
-	complete := s.visible.orders.complete
-	s.visible.RUnlock()
+// awaitOrders returns true when the keys are sorted, or false when ctx ends.
+func (v *liveData) awaitOrders(ctx context.Context) bool {
+	v.RLock()
+	complete := v.orders.complete
+	v.RUnlock()
 	select {
 	case <-complete:
 		return true
-	case <-s.ctx.Done():
+	case <-ctx.Done():
 		return false
 	}
 }
@@ -356,26 +357,26 @@ func (s *Store) eachStringOf(m *Moment, fn func(key, value []byte) error) error 
 // keys, or when they have a MiB together. It takes time only for the keys that it finds. It
 // leaves out the timers of a node's leases.
 func (s *Store) ExpiredKeys(now int64, limit int) (keys [][]byte, err error) {
-	return s.expiredIn(func(o *orders) *order.Set { return &o.expiries }, now, limit)
+	return s.visible.expiredIn(func(o *orders) *order.Set { return &o.expiries }, now, limit)
 }
 
 // ExpiredTimers is ExpiredKeys for the timers of a node's leases.
 func (s *Store) ExpiredTimers(now int64, limit int) (keys [][]byte, err error) {
-	return s.expiredIn(func(o *orders) *order.Set { return &o.timers }, now, limit)
+	return s.visible.expiredIn(func(o *orders) *order.Set { return &o.timers }, now, limit)
 }
 
-func (s *Store) expiredIn(set func(*orders) *order.Set, now int64, limit int) (keys [][]byte, err error) {
-	s.visible.RLock()
-	defer s.visible.RUnlock()
-	if !s.visible.orders.isComplete() {
+func (v *liveData) expiredIn(set func(*orders) *order.Set, now int64, limit int) (keys [][]byte, err error) {
+	v.RLock()
+	defer v.RUnlock()
+	if !v.orders.isComplete() {
 		return nil, ErrUnordered
 	}
 	last, room := newExpiryItem(now, 1<<64-1), 1<<20
-	set(s.visible.orders).Ascend(nil, func(item []byte) bool {
+	set(v.orders).Ascend(nil, func(item []byte) bool {
 		if bytes.Compare(item, last[:]) > 0 {
 			return false
 		}
-		s.visible.keys.WithHash(binary.BigEndian.Uint64(item[6:]), func(key []byte, it keydir.Item) {
+		v.keys.WithHash(binary.BigEndian.Uint64(item[6:]), func(key []byte, it keydir.Item) {
 			if (Item{ExpireAt: it.ExpireAt}).Expired(now) {
 				keys, room = append(keys, bytes.Clone(key)), room-len(key)
 			}

@@ -19,8 +19,8 @@ func TestAppendOnAFullDiskTellsWhatStayed(t *testing.T) {
 	s := mustOpen(t, options)
 	value := string(make([]byte, 40<<10)) // a segment has room for only one such value
 	must(t, s.Append([]Entry{dataEntry(1, 1, 1, "a", value)}))
-	must(t, s.sizeReserve(logReserveName, 0)) // as if it had been used up
-	s.spare.log = 0
+	must(t, s.reserves.resize(logReserveName, 0)) // as if it had been used up
+	s.reserves.logBytes = 0
 
 	three := []Entry{dataEntry(2, 1, 1, "b", value), dataEntry(3, 1, 1, "c", value), dataEntry(4, 1, 1, "d", value)}
 	var err error
@@ -83,8 +83,8 @@ func TestCloseDuringMergeLeavesTheDirectoryAlone(t *testing.T) {
 		if op.Kind != simdisk.OpCreate || s == nil {
 			return nil
 		}
-		if s.merging.TryLock() {
-			s.merging.Unlock()
+		if s.merges.lock.TryLock() {
+			s.merges.lock.Unlock()
 			return nil
 		}
 		once.Do(func() { // the output of the merge

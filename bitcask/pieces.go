@@ -39,7 +39,7 @@ type stringScan struct {
 }
 
 func (s *Store) beginStringScan() (stringScan, error) {
-	s.rlockKeys()
+	s.visible.rlockKeys()
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
 		return stringScan{}, ErrClosed

@@ -38,25 +38,25 @@ type pins struct {
 
 // Pin returns the present moment. The caller must close it.
 func (s *Store) Pin() *Pin {
-	s.rlockKeys()
+	s.visible.rlockKeys()
 	defer s.visible.RUnlock()
 	p := &Pin{Now: s.Now(), Index: s.committer.point.Load().index, store: s, flushes: s.visible.keys.Flushes()}
-	s.pins.mu.Lock()
-	defer s.pins.mu.Unlock()
-	s.pins.open = append(s.pins.open, p)
+	s.visible.pins.mu.Lock()
+	defer s.visible.pins.mu.Unlock()
+	s.visible.pins.open = append(s.visible.pins.open, p)
 	return p
 }
 
 // keepForPinsLocked notes the item that a key had before the present commit.
-func (s *Store) keepForPinsLocked(key []byte, old keydir.Item) {
-	for _, p := range s.pins.open {
+func (v *liveData) keepForPinsLocked(key []byte, old keydir.Item) {
+	for _, p := range v.pins.open {
 		if old.Version > p.Index {
 			continue
 		}
 		if p.old == nil {
 			p.old = map[string]momentPlace{}
 		}
-		seg := s.visible.segments[old.Segment]
+		seg := v.segments[old.Segment]
 		seg.acquire()
 		p.old[string(key)] = momentPlace{old, seg}
 	}
@@ -64,11 +64,11 @@ func (s *Store) keepForPinsLocked(key []byte, old keydir.Item) {
 
 // detachPinsLocked must be called before the keydir drops all keys. The views cost writers nothing,
 // because the keydir does not change that memory again.
-func (s *Store) detachPinsLocked() {
-	for _, p := range s.pins.open {
-		p.rest = s.beginScanLocked()
+func (v *liveData) detachPinsLocked() {
+	for _, p := range v.pins.open {
+		p.rest = p.store.beginScanLocked()
 	}
-	s.pins.open = nil
+	v.pins.open = nil
 }
 
 // findLocked returns where the value of a key was. The segment is nil if there was none.
@@ -106,7 +106,7 @@ func (p *Pin) Lookup(key []byte) (Item, bool) {
 // Read is Store.Read at the moment of the pin.
 func (p *Pin) Read(key []byte, maxBytes int) ([]byte, Item, error) {
 	s := p.store
-	l := s.readers.enter() // keeps a segment open that a merge replaces meanwhile
+	l := s.visible.readers.enter() // keeps a segment open that a merge replaces meanwhile
 	defer l.leave()
 	s.visible.RLock()
 	place, closed := p.findLocked(key), s.visible.segments == nil
@@ -132,11 +132,11 @@ func (p *Pin) Read(key []byte, maxBytes int) ([]byte, Item, error) {
 func (p *Pin) Close() {
 	s := p.store
 	s.visible.RLock()
-	s.pins.mu.Lock()
-	if i := slices.Index(s.pins.open, p); i >= 0 {
-		s.pins.open = slices.Delete(s.pins.open, i, i+1)
+	s.visible.pins.mu.Lock()
+	if i := slices.Index(s.visible.pins.open, p); i >= 0 {
+		s.visible.pins.open = slices.Delete(s.visible.pins.open, i, i+1)
 	}
-	s.pins.mu.Unlock()
+	s.visible.pins.mu.Unlock()
 	s.visible.RUnlock()
 	for _, place := range p.old {
 		place.segment.release(s.fs, s.path)

@@ -46,7 +46,7 @@ func TestPinShowsOneMomentWhateverHappens(t *testing.T) {
 	for pin := range open {
 		pin.Close()
 	}
-	for _, seg := range s.liveSegments() {
+	for _, seg := range s.visible.liveSegments() {
 		if refs := seg.refs.Load(); refs > 2 { // the live set, and the adopted checkpoint
 			t.Errorf("segment %d has %d references after all pins were closed", seg.ID, refs)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Item is what the keydir knows about the value of a key.
@@ -23,21 +24,22 @@ type Item struct {
 	Kind keyspace.Kind
 }
 
-// liveData is what readers see.
+// liveData is what readers see, with the lock that guards it. Commit holds the lock while it makes
+// an entry visible, so a reader with the lock sees all of it or nothing (I3).
 type liveData struct {
-	// visible is the current contents, with the lock that guards them. Commit holds the lock while
-	// it makes an entry visible, so a reader with the lock sees all of it or nothing (I3).
-	visible struct {
-		sync.RWMutex
-		keys     *keydir.Keydir
-		orders   *orders             // nil without Options.Ordered
-		segments map[uint32]*segment // the live set; replaced, never changed
-		interim  *interim            // nil unless Adopt is loading keys; see rlockKeys
-	}
-	// published is a copy of visible for gets, which take no lock.
+	*config
+	sortNow wait.Signal // for sortKeys
+
+	sync.RWMutex
+	keys     *keydir.Keydir
+	orders   *orders             // nil without Options.Ordered
+	segments map[uint32]*segment // the live set; replaced, never changed
+	interim  *interim            // nil unless Adopt is loading keys; see rlockKeys
+
+	// published is a copy of keys and segments for gets, which take no lock.
 	published atomic.Pointer[shown]
 	// batches is odd while an entry with several records becomes visible, and during an interim. It
-	// changes only while visible is locked.
+	// changes only under the lock.
 	batches   atomic.Uint64
 	replacing atomic.Bool // see Adopting
 	readers   readers
@@ -47,8 +49,8 @@ type liveData struct {
 // GetInto appends the value of key to buf and returns the extended slice. If buf has room, reading
 // a small value allocates no memory. After an error it returns buf unchanged.
 func (s *Store) GetInto(key, buf []byte) ([]byte, error) {
-	l := s.readers.enter()
-	value, it, err := s.read(key, buf, math.MaxInt)
+	l := s.visible.readers.enter()
+	value, it, err := s.visible.read(key, buf, math.MaxInt)
 	l.leave() // readString may wait for somebody who waits for the lanes
 	if it.Kind == keyspace.Pieces {
 		value, it, err = s.readString(key)
@@ -80,9 +82,9 @@ func (it Item) Expired(now int64) bool { return it.ExpireAt != 0 && it.ExpireAt 
 // Lookup returns what the keydir knows about a key, without a read from disk. It returns expired
 // keys too.
 func (s *Store) Lookup(key []byte) (Item, bool) {
-	l := s.readers.enter()
+	l := s.visible.readers.enter()
 	defer l.leave()
-	it, seg, err := s.find(key, false)
+	it, seg, err := s.visible.find(key, false)
 	if err != nil {
 		return Item{}, false
 	}
@@ -99,14 +101,14 @@ func itemOf(seg *segment, key []byte, it keydir.Item) Item {
 // value is longer than maxBytes, Read returns only its Item, and ErrTooLarge. For a damaged record
 // it returns ErrCorrupt.
 func (s *Store) Read(key []byte, maxBytes int) ([]byte, Item, error) {
-	l := s.readers.enter()
+	l := s.visible.readers.enter()
 	defer l.leave()
-	return s.read(key, nil, maxBytes)
+	return s.visible.read(key, nil, maxBytes)
 }
 
 // read appends the value to buf. The caller has entered a lane (see readers).
-func (s *Store) read(key, buf []byte, maxBytes int) ([]byte, Item, error) {
-	found, seg, err := s.find(key, true)
+func (v *liveData) read(key, buf []byte, maxBytes int) ([]byte, Item, error) {
+	found, seg, err := v.find(key, true)
 	if err != nil {
 		return buf, Item{}, err
 	}
@@ -122,15 +124,15 @@ func (s *Store) read(key, buf []byte, maxBytes int) ([]byte, Item, error) {
 // until the caller leaves the lane. If Commit makes an entry with several records visible
 // meanwhile, find waits until it is done, and looks again (I3). If willRead is true, it prefetches
 // the record.
-func (s *Store) find(key []byte, willRead bool) (keydir.Item, *segment, error) {
-	batches := s.batches.Load()
-	it, seg, err := s.look(key, willRead)
-	if batches&1 == 0 && s.batches.Load() == batches {
+func (v *liveData) find(key []byte, willRead bool) (keydir.Item, *segment, error) {
+	batches := v.batches.Load()
+	it, seg, err := v.look(key, willRead)
+	if batches&1 == 0 && v.batches.Load() == batches {
 		return it, seg, err
 	}
-	s.visible.RLock()
-	defer s.visible.RUnlock()
-	if in := s.visible.interim; in != nil {
+	v.RLock()
+	defer v.RUnlock()
+	if in := v.interim; in != nil {
 		place, known := in.find(key)
 		switch {
 		case place.segment != nil:
@@ -138,29 +140,29 @@ func (s *Store) find(key []byte, willRead bool) (keydir.Item, *segment, error) {
 		case known:
 			return keydir.Item{}, nil, ErrNotFound
 		}
-		s.awaitKeysLocked()
+		v.awaitKeysLocked()
 	}
-	return s.look(key, willRead)
+	return v.look(key, willRead)
 }
 
-func (s *Store) look(key []byte, willRead bool) (keydir.Item, *segment, error) {
+func (v *liveData) look(key []byte, willRead bool) (keydir.Item, *segment, error) {
 	for {
-		c := s.published.Load()
-		if c.segments == nil {
+		now := v.published.Load()
+		if now.segments == nil {
 			return keydir.Item{}, nil, ErrClosed
 		}
 		var ahead func(segment, offset uint32)
 		if willRead {
-			ahead = c.prefetch
+			ahead = now.prefetch
 		}
-		it, ok := c.keys.GetAhead(key, ahead)
+		it, ok := now.keys.GetAhead(key, ahead)
 		if !ok {
 			return it, nil, ErrNotFound
 		}
-		// The segment may be newer than c, so load the published set again. If the segment is
-		// missing there, it was removed since the lookup, and the key is elsewhere now: look the
-		// key up again.
-		if seg := s.published.Load().segments[it.Segment]; seg != nil {
+		// The segment may be newer than the set above, so load the published set again. If the
+		// segment is missing there, it was removed since the lookup, and the key is elsewhere now:
+		// look the key up again.
+		if seg := v.published.Load().segments[it.Segment]; seg != nil {
 			return it, seg, nil
 		}
 	}
@@ -173,7 +175,7 @@ func (s *Store) Len() int {
 	if s.visible.segments == nil {
 		return 0
 	}
-	return s.countsLocked().Keys
+	return s.visible.countsLocked().Keys
 }
 
 // ScanKeys walks the keys in the order of their hashes. Begin with cursor 0. Each call passes about
@@ -181,7 +183,7 @@ func (s *Store) Len() int {
 // whole walk is passed to fn at least once. The key is valid only during fn, which must not call
 // the store. Expired keys are included.
 func (s *Store) ScanKeys(cursor uint64, count int, fn func(key []byte, it Item)) (next uint64) {
-	s.rlockKeys()
+	s.visible.rlockKeys()
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
 		return 0
@@ -211,8 +213,8 @@ func (c *shown) prefetch(segment, offset uint32) {
 
 // publishLocked shows the contents of visible to all gets that begin from now on. Earlier gets may
 // still read the previous contents: call readers.wait before you close those.
-func (s *Store) publishLocked() {
-	s.published.Store(&shown{keys: s.visible.keys, segments: s.visible.segments})
+func (v *liveData) publishLocked() {
+	v.published.Store(&shown{keys: v.keys, segments: v.segments})
 }
 
 // readerLanes is the number of lanes. More lanes make it less likely that readers on different

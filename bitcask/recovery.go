@@ -40,7 +40,7 @@ func (s *Store) confirmManifest() error {
 	defer s.files.mu.Unlock()
 	err := disk.ConfirmManifest(s.fs, s.path, &s.files.manifest, logReserveName, reserveName)
 	if s.appender.unconfirmed = err != nil; err != nil {
-		return s.failWrite(err)
+		return s.health.failWrite(err)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (s *Store) load() error {
 		}
 		s.visible.segments[seg.ID] = seg
 	}
-	if err := s.pinCheckpoints(m.Checkpoints); err != nil {
+	if err := s.files.pinCheckpoints(m.Checkpoints); err != nil {
 		return err
 	}
 	if !s.appender.unconfirmed { // otherwise a power loss could bring back a manifest that names these files
@@ -118,22 +118,22 @@ func (s *Store) load() error {
 }
 
 // pinCheckpoints takes a reference on every segment that a checkpoint names.
-func (s *Store) pinCheckpoints(checkpoints []disk.Checkpoint) error {
+func (f *fileSet) pinCheckpoints(checkpoints []disk.Checkpoint) error {
 	for _, c := range checkpoints {
 		for _, sm := range c.Segments {
-			if s.files.pinned[sm.ID] != nil {
+			if f.pinned[sm.ID] != nil {
 				continue
 			}
-			seg := s.visible.segments[sm.ID]
+			seg := f.visible.segments[sm.ID]
 			if seg != nil {
 				seg.acquire()
 			} else {
 				var err error
-				if seg, err = openSegment(s.fs, s.path, sm); err != nil {
+				if seg, err = openSegment(f.fs, f.path, sm); err != nil {
 					return fmt.Errorf("checkpoint %q: %w", c.Name, err)
 				}
 			}
-			s.files.pinned[sm.ID] = seg
+			f.pinned[sm.ID] = seg
 		}
 	}
 	return nil
@@ -155,7 +155,7 @@ func (s *Store) syncRecovered() error {
 	}
 	a.abandoned = s.files.manifest.SyncedUpTo(a.active.ID) < end
 	a.active.inherited.Store(end)
-	err := s.syncSegment(a.active, math.MaxInt64) // MaxInt64 forces a sync, which makes the truncation durable
+	err := s.syncer.syncSegment(a.active, math.MaxInt64) // MaxInt64 forces a sync, which makes the truncation durable
 	if errors.Is(err, ErrNoSpace) && !s.opts.Replicated {
 		// The next write tries again. But a replica must not open, because it could acknowledge
 		// these entries before its next write.
@@ -167,7 +167,7 @@ func (s *Store) syncRecovered() error {
 // rewrite overwrites a part of a segment with the same bytes. If a sync failed before the restart,
 // some pages may read correctly without being on disk. The kernel considers these pages clean, so
 // the next sync would skip them (fsyncgate).
-func (s *Store) rewrite(seg *segment, from, to int64) error {
+func rewrite(seg *segment, from, to int64) error {
 	buf := make([]byte, min(mib, max(0, to-from)))
 	for at := from; at < to; at += int64(len(buf)) {
 		b := buf[:min(int64(len(buf)), to-at)]

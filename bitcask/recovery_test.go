@@ -16,7 +16,7 @@ func TestLogWithoutItsLastCommittedEntryIsRefused(t *testing.T) {
 	fs := simdisk.NewMem()
 	s := mustOpen(t, replicatedOptions(fs))
 	fillReplicated(t, s, 4, 0)
-	must(t, s.edit(func(m *disk.Manifest) { m.AppliedIndex = 5 }))
+	must(t, s.files.edit(func(m *disk.Manifest) { m.AppliedIndex = 5 }))
 	killed := fs.KillClone()
 	if _, err := Open("db", replicatedOptions(killed)); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("entry 5 was committed and is not there: %v", err)

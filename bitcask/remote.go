@@ -28,13 +28,13 @@ func (c *Checkpoint) Describe() ([]byte, error) {
 	if err := c.sync(); err != nil {
 		return nil, err
 	}
-	return backup.Describe(c.store.storeID(), c.meta)
+	return backup.Describe(c.store.files.storeID(), c.meta)
 }
 
 // sync comes before every backup. In a store that does not sync every write, the newest writes may
 // be in memory only. After a power loss, they would be in the backup but not in the store.
 func (c *Checkpoint) sync() error {
-	if c.store.readOnly() {
+	if c.store.readOnly {
 		return nil
 	}
 	return c.store.Sync()

@@ -241,7 +241,7 @@ func TestBackupFitsAgainAfterTheDataHasShrunk(t *testing.T) {
 		c, err := s.Checkpoint()
 		must(t, err)
 		defer c.Release()
-		_, err = backup.Make(t.Context(), fs, "backup", &backup.Source{StoreID: s.storeID(), Meta: c.meta, Files: filesOf(c)})
+		_, err = backup.Make(t.Context(), fs, "backup", &backup.Source{StoreID: s.files.storeID(), Meta: c.meta, Files: filesOf(c)})
 		return err
 	}
 	if err := backUp(); !disk.IsNoSpace(err) {

@@ -299,7 +299,7 @@ func TestWriteForgottenBeforeItsCommitStaysReadable(t *testing.T) {
 	s := mustOpen(t, o)
 	fillReplicated(t, s, 10, 50)
 	s.ForgetBefore(51)
-	must(t, s.maintainOnce())
+	must(t, s.merges.maintainOnce())
 	must(t, s.Merge(t.Context()))
 	must(t, s.Commit(60))
 	for i := 44; i <= 60; i++ {
@@ -394,7 +394,7 @@ func TestCutSegmentNeverLooksCommittedWithWhatWasCutOff(t *testing.T) {
 		stop := beside(t, func() error {
 			s.log.mu.RLock()
 			defer s.log.mu.RUnlock()
-			if s.committedLocked(seg) && seg.Size.Load() != end {
+			if s.log.committedLocked(seg) && seg.Size.Load() != end {
 				return errors.New("the segment counts as committed, and still has the entry that was cut off")
 			}
 			return nil

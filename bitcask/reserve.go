@@ -13,7 +13,6 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
-	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // A merge needs room before it frees any, so it would fail on a full disk. Therefore the store
@@ -26,39 +25,42 @@ const reserveName = "RESERVE"
 // the reserve is checked again, and the rounding of the file system.
 const reserveSlack = 64 << 10
 
-// spareRoom is the disk space that is kept aside: the reserve for merges and the one for the log.
-type spareRoom struct {
-	making wait.Mutex // held during makeRoom, so that one merge has all of the reserve
+// reserves owns the disk space that is kept aside: the reserve for merges and the one for the log.
+type reserves struct {
+	*config
+	health  *health
+	visible *liveData
+	space   *space
 
-	mu    sync.Mutex
-	log   int64 // size of the log's reserve (logreserve.go)
-	bytes int64 // size of the merge reserve; while merges use it, the size to restore
-	users int   // number of merges that are using the merge reserve
-	lent  atomic.Bool
+	mu         sync.Mutex
+	logBytes   int64       // size of the log's reserve (space_logreserve.go)
+	mergeBytes int64       // size of the merge reserve; while merges use it, the size to restore
+	users      int         // number of merges that are using the merge reserve
+	lent       atomic.Bool // the merge reserve is not restored yet; changes only under mu
 }
 
-// findReserve looks at the reserves when the store is opened. If the file of the merge reserve is
-// empty, the last process ended while merges were using that reserve. Then writes are refused until
-// it is restored.
-func (s *Store) findReserve() {
-	_, s.spare.log, _ = s.reserveSize(logReserveName) // 0 if it is missing
-	size, reserved, err := s.reserveSize(reserveName)
-	s.spare.bytes = reserved // 0 if the file is missing; keepReserve then makes it
-	s.fitVolume()
-	want, wantErr := s.reserveWanted()
+// find looks at the reserves when the store is opened. If the file of the merge reserve is empty,
+// the last process ended while merges were using that reserve. Then writes are refused until it is
+// restored.
+func (r *reserves) find() {
+	_, r.logBytes, _ = r.measure(logReserveName) // 0 if it is missing
+	size, reserved, err := r.measure(reserveName)
+	r.mergeBytes = reserved // 0 if the file is missing; keep then makes it
+	r.space.fitVolume(r.mergeBytes)
+	want, wantErr := r.wanted()
 	if err == nil && wantErr == nil && size == 0 && want > 0 {
-		s.spare.bytes = want
-		s.spare.lent.Store(true)
-		s.full.Store(true)
+		r.mergeBytes = want
+		r.lent.Store(true)
+		r.health.full.Store(true)
 		return
 	}
-	_ = s.failWrite(s.refillLogReserve()) // if there is no room for it, the disk counts as full
+	_ = r.health.failWrite(r.refillLogLocked()) // if there is no room for it, the disk counts as full
 }
 
-// reserveSize returns the size of a reserve file, and how much disk space it really has. A copy of
-// the directory, for example, may have holes in its place.
-func (s *Store) reserveSize(name string) (size, reserved int64, err error) {
-	f, err := s.fs.OpenRead(filepath.Join(s.path, name))
+// measure returns the size of a reserve file, and how much disk space it really has. A copy of the
+// directory, for example, may have holes in its place.
+func (r *reserves) measure(name string) (size, reserved int64, err error) {
+	f, err := r.fs.OpenRead(filepath.Join(r.path, name))
 	if err != nil {
 		return 0, 0, err
 	}
@@ -68,11 +70,10 @@ func (s *Store) reserveSize(name string) (size, reserved int64, err error) {
 	return size, reserved, errors.Join(err, f.Close())
 }
 
-// keepReserve adjusts the merge reserve to the size that reserveWanted returns. If there is no room
-// for that, the file stays as it is.
-func (s *Store) keepReserve() error {
-	r := &s.spare
-	want, err := s.reserveWanted()
+// keep adjusts the merge reserve to the size that wanted returns. If there is no room for that, the
+// file stays as it is.
+func (r *reserves) keep() error {
+	want, err := r.wanted()
 	if err != nil {
 		return err
 	}
@@ -82,59 +83,59 @@ func (s *Store) keepReserve() error {
 	case r.users > 0:
 		return nil
 	case r.lent.Load():
-		s.takeBackLocked()
+		r.takeBackLocked()
 		return nil
-	case want <= r.bytes && r.bytes <= want+want/4:
+	case want <= r.mergeBytes && r.mergeBytes <= want+want/4:
 		return nil
 	}
-	err = s.sizeReserve(reserveName, want)
+	err = r.resize(reserveName, want)
 	if disk.IsNoSpace(err) {
 		return nil // the old reserve is still there
 	}
 	if err == nil {
-		r.bytes = want
-		_ = s.refillLogReserve() // in an embedded store it follows this one; a write finds out if it is short
+		r.mergeBytes = want
+		_ = r.refillLogLocked() // in an embedded store it follows this one; a write finds out if it is short
 	}
 	return err
 }
 
-// reserveWanted returns how much room a merge of one segment can need, including the hint and the
+// wanted returns how much room a merge of one segment can need, including the hint and the
 // manifest.
-func (s *Store) reserveWanted() (int64, error) { return s.reserveUpTo(math.MaxInt64) }
+func (r *reserves) wanted() (int64, error) { return r.wantedUpTo(math.MaxInt64) }
 
-// reserveUpTo is reserveWanted with a limit on the room for records.
-func (s *Store) reserveUpTo(limit int64) (int64, error) {
+// wantedUpTo is wanted with a limit on the room for records.
+func (r *reserves) wantedUpTo(limit int64) (int64, error) {
 	var sealed, largest int64
-	for _, seg := range s.liveSegments() {
+	for _, seg := range r.visible.liveSegments() {
 		size := seg.Size.Load()
 		switch {
 		case !seg.active.Load():
 			sealed += size
-		case s.volume.tight.Load(): // it may fill the volume, so count it as after its next step
-			size = max(size, min(size+s.stepBytes(), s.volume.segmentBytes.Load()))
+		case r.space.tight.Load(): // it may fill the volume, so count it as after its next step
+			size = max(size, min(size+r.space.stepBytes(), r.space.segmentBytes.Load()))
 			sealed += size
 		}
 		largest = max(largest, size) // on a full disk the active segment is sealed and merged too
 	}
-	if sealed == 0 || s.opts.Merge.ReserveBytes < 0 {
+	if sealed == 0 || r.opts.Merge.ReserveBytes < 0 {
 		return 0, nil
 	}
-	manifest, err := fileSize(s.fs, filepath.Join(s.path, disk.ManifestName))
+	manifest, err := fileSize(r.fs, filepath.Join(r.path, disk.ManifestName))
 	if err != nil {
 		return 0, fmt.Errorf("bitcask: look at the manifest: %w", err)
 	}
-	slack := s.slack()
+	slack := r.space.slack()
 	manifest += slack - manifest%slack // rounded up, so that the reserve need not grow with each new segment
-	return min(sealed, 2*largest, s.opts.Merge.ReserveBytes, limit) + manifest + slack, nil
+	return min(sealed, 2*largest, r.opts.Merge.ReserveBytes, limit) + manifest + slack, nil
 }
 
-// sizeReserve sets the size of a reserve file. The file need not be durable: if it is missing after
-// a power loss, it is made again.
-func (s *Store) sizeReserve(name string, bytes int64) error {
-	name = filepath.Join(s.path, name)
-	f, err := s.fs.Open(name)
+// resize sets the size of a reserve file. The file need not be durable: if it is missing after a
+// power loss, it is made again.
+func (r *reserves) resize(name string, bytes int64) error {
+	name = filepath.Join(r.path, name)
+	f, err := r.fs.Open(name)
 	if errors.Is(err, iofs.ErrNotExist) && bytes > 0 {
-		f, err = s.fs.Create(name)
+		f, err = r.fs.Create(name)
 	}
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil
@@ -158,82 +159,78 @@ func (s *Store) sizeReserve(name string, bytes int64) error {
 	return nil
 }
 
-// lendReserve frees the room of the reserve for a merge.
-func (s *Store) lendReserve() {
-	r := &s.spare
+// lend frees the room of the reserve for a merge.
+func (r *reserves) lend() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.users++
 	r.lent.Store(true) // first, so that no write takes the room
-	if err := s.sizeReserve(reserveName, 0); err != nil {
-		s.logger.Warn("cannot free the reserve: merging with the room that is left", "dir", s.path, "error", err)
+	if err := r.resize(reserveName, 0); err != nil {
+		r.logger.Warn("cannot free the reserve: merging with the room that is left", "dir", r.path, "error", err)
 	}
 }
 
-func (s *Store) returnReserve() {
-	r := &s.spare
+// endLoan follows each lend. The last one restores the reserve.
+func (r *reserves) endLoan() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.users--
 	if r.users == 0 {
-		s.takeBackLocked()
+		r.takeBackLocked()
 	}
 }
 
 // takeBackLocked restores the reserve if there is room for it.
-func (s *Store) takeBackLocked() bool {
-	r := &s.spare
-	want, err := s.reserveWanted()
+func (r *reserves) takeBackLocked() bool {
+	want, err := r.wanted()
 	if err != nil {
 		return false
 	}
-	bytes := min(r.bytes, want) // a merge may have reduced what the next one needs
-	if err := s.sizeReserve(reserveName, bytes); err != nil {
+	bytes := min(r.mergeBytes, want) // a merge may have reduced what the next one needs
+	if err := r.resize(reserveName, bytes); err != nil {
 		return false
 	}
-	r.bytes = bytes
+	r.mergeBytes = bytes
 	r.lent.Store(false)
 	return true
 }
 
-// settleForLess makes the reserve smaller until there is room for it. It is called when merges
-// cannot free more.
-func (s *Store) settleForLess() {
-	r := &s.spare
+// shrinkToFit makes the reserve smaller until there is room for it. It is called when merges cannot
+// free more.
+func (r *reserves) shrinkToFit() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for r.users == 0 && r.lent.Load() && !s.takeBackLocked() && r.bytes > 0 {
-		r.bytes /= 2
+	for r.users == 0 && r.lent.Load() && !r.takeBackLocked() && r.mergeBytes > 0 {
+		r.mergeBytes /= 2
 	}
 }
 
 // roomForWrites returns an error if the store takes no writes, or if merges need all the room. If
 // there is enough room again, it restores the reserve, and writes continue.
-func (s *Store) roomForWrites() error {
-	if err := s.writable(); err != nil {
+func (r *reserves) roomForWrites() error {
+	if err := r.health.writable(); err != nil {
 		return err
 	}
-	r := &s.spare
 	if !r.lent.Load() {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.lent.Load() && (r.users > 0 || !s.takeBackLocked()) {
+	if r.lent.Load() && (r.users > 0 || !r.takeBackLocked()) {
 		return fmt.Errorf("%w: what is left is kept for merges; nothing was applied", ErrNoSpace)
 	}
 	return nil
 }
 
-// inReserve runs a step that needs room before it frees any. If the disk is full, inReserve empties
+// borrowFor runs a step that needs room before it frees any. If the disk is full, borrowFor empties
 // the reserve and runs the step again. Writes are refused meanwhile.
-func (s *Store) inReserve(step func() error) error {
+func (r *reserves) borrowFor(step func() error) error {
 	err := step()
 	if !errors.Is(err, ErrNoSpace) {
 		return err
 	}
-	s.lendReserve()
-	defer s.returnReserve()
+	r.lend()
+	defer r.endLoan()
 	return step()
 }
 
@@ -241,38 +238,40 @@ func (s *Store) inReserve(step func() error) error {
 // them. Otherwise it merges one segment: of those that are at least minDeadPercent dead, the one
 // with the fewest live bytes. It returns false if it could do neither. It does only one of these,
 // so that writes continue as soon as there is room.
-func (s *Store) makeRoom(ctx context.Context, minDeadPercent int64) (made bool, err error) {
-	s.spare.making.Lock()
-	defer s.spare.making.Unlock()
-	return s.makeRoomLocked(ctx, minDeadPercent)
+func (m *merges) makeRoom(ctx context.Context, minDeadPercent int64) (made bool, err error) {
+	m.makingRoom.Lock()
+	defer m.makingRoom.Unlock()
+	return m.makeRoomLocked(ctx, minDeadPercent)
 }
 
-// makeRoomLocked is makeRoom for a caller that holds spare.making.
-func (s *Store) makeRoomLocked(ctx context.Context, minDeadPercent int64) (made bool, err error) {
-	seg := s.emptiest(minDeadPercent)
+// makeRoomLocked is makeRoom for a caller that holds makingRoom.
+func (m *merges) makeRoomLocked(ctx context.Context, minDeadPercent int64) (made bool, err error) {
+	s := m.store
+	seg := m.emptiest(minDeadPercent)
 	switch {
-	case s.checkpointKeeps(seg):
-		err = s.inReserve(s.emptyCheckpoint)
+	case s.files.checkpointKeeps(seg):
+		err = s.reserves.borrowFor(s.files.emptyCheckpoint)
 	case seg != nil:
-		err = s.inReserve(func() error { return s.mergeAlone(ctx, seg) })
+		err = s.reserves.borrowFor(func() error { return m.mergeAlone(ctx, seg) })
 	default:
-		s.settleForLess()
+		s.reserves.shrinkToFit()
 		return false, nil
 	}
-	if errors.Is(err, ErrNoSpace) && s.dropHints() {
+	if errors.Is(err, ErrNoSpace) && m.dropHints() {
 		return true, nil
 	}
 	if err == nil {
-		s.succeedWrite() // if this is not enough, the next write will fail again
+		s.reserves.resumeWrites() // if this is not enough, the next write will fail again
 	}
 	return true, err
 }
 
 // dropHints removes all hints. They are made again when there is room.
-func (s *Store) dropHints() (dropped bool) {
-	s.merging.Lock()
-	defer s.merging.Unlock()
-	for _, seg := range s.liveSegments() {
+func (m *merges) dropHints() (dropped bool) {
+	s := m.store
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	for _, seg := range s.visible.liveSegments() {
 		if seg.hinted.Swap(false) {
 			_ = s.fs.Remove(disk.HintName(s.path, seg.ID)) // if this fails, the hint is still valid
 			dropped = true
@@ -285,10 +284,11 @@ func (s *Store) dropHints() (dropped bool) {
 // minDeadPercent dead, or nil if there are none. One of them can be the active segment, which
 // mergeAlone seals. Segments that free next to nothing come last: each delete makes a new one, and
 // its merge may take more room than it frees.
-func (s *Store) emptiest(minDeadPercent int64) (found *segment) {
-	limits := s.tombstoneLimits()
+func (m *merges) emptiest(minDeadPercent int64) (found *segment) {
+	s := m.store
+	limits := m.tombstoneLimits()
 	s.log.mu.RLock()
-	segments := slices.DeleteFunc(disk.ByID(s.liveSegments()), func(seg *segment) bool { return !s.mergeableLocked(seg) })
+	segments := slices.DeleteFunc(disk.ByID(s.visible.liveSegments()), func(seg *segment) bool { return !s.log.mergeableLocked(seg) })
 	s.log.mu.RUnlock()
 	gains, most := make([]int64, len(segments)), int64(0)
 	for i, seg := range segments {
@@ -308,12 +308,12 @@ func (s *Store) emptiest(minDeadPercent int64) (found *segment) {
 }
 
 // mergeAlone merges one segment, which may be the active one.
-func (s *Store) mergeAlone(ctx context.Context, seg *segment) error {
-	if err := s.seal(map[uint32]*segment{seg.ID: seg}); err != nil {
+func (m *merges) mergeAlone(ctx context.Context, seg *segment) error {
+	if err := m.store.seal(map[uint32]*segment{seg.ID: seg}); err != nil {
 		return err
 	}
-	if !slices.Contains(s.mergeables(), seg) {
+	if !slices.Contains(m.mergeables(), seg) {
 		return nil // it was active, and got an entry that is uncommitted or still needed as log
 	}
-	return s.mergeSegments(ctx, []*segment{seg})
+	return m.mergeSegments(ctx, []*segment{seg})
 }

@@ -16,7 +16,7 @@ func seal(t *testing.T, s *Store) *segment {
 	sealed := s.appender.active
 	err := s.rotate()
 	s.appender.mu.Unlock()
-	must(t, errors.Join(err, s.buildHints(s.ctx)))
+	must(t, errors.Join(err, s.merges.buildHints(s.ctx)))
 	return sealed
 }
 
@@ -31,7 +31,7 @@ func TestDeletedKeyStaysDeletedAfterPartialMerge(t *testing.T) {
 	seal(t, s)
 	must(t, s.Delete([]byte("k")))
 	tombstone := seal(t, s)
-	must(t, s.mergeSegments(context.Background(), []*segment{tombstone}))
+	must(t, s.merges.mergeSegments(context.Background(), []*segment{tombstone}))
 	must(t, s.Close())
 	s = mustOpen(t, tinyOptions(fs))
 	if v, err := s.Get([]byte("k")); !errors.Is(err, ErrNotFound) {
@@ -54,7 +54,7 @@ func TestOldValueGoesWhenTheNewOneIsOnDisk(t *testing.T) {
 	must(t, s.Put([]byte("k"), []byte("old")))
 	sealed := seal(t, s)
 	for value, step := range map[string]func() error{
-		"merged": func() error { return s.mergeSegments(t.Context(), []*segment{sealed}) },
+		"merged": func() error { return s.merges.mergeSegments(t.Context(), []*segment{sealed}) },
 		"saved":  func() error { return saveCheckpoint(s, 1) },
 	} {
 		must(t, errors.Join(s.Put([]byte("k"), []byte(value)), step()))
@@ -106,7 +106,7 @@ func TestWriteDuringMergeWins(t *testing.T) {
 	must(t, s.Delete([]byte("dead")))
 	sealed := seal(t, s)
 	merging = true
-	must(t, s.mergeSegments(t.Context(), []*segment{sealed}))
+	must(t, s.merges.mergeSegments(t.Context(), []*segment{sealed}))
 	for range 2 {
 		wantContents(t, s, map[string]string{"put": "new", "kept": "old"})
 		must(t, s.Close())

@@ -113,7 +113,7 @@ func TestOverwrittenKeysTakeNoMemoryAfterAStart(t *testing.T) {
 		must(t, s.Write(&b))
 	}
 	serving := s.Stats().KeydirBytes
-	must(t, s.hintOverdue(t.Context(), 1<<40))
+	must(t, s.merges.hintOverdue(t.Context(), 1<<40))
 	must(t, s.Close())
 	if started := mustOpen(t, o).Stats().KeydirBytes; started > 4*serving {
 		t.Errorf("the keydir had %d bytes, and has %d after a start", serving, started)
@@ -136,7 +136,7 @@ func TestMergeHoldsNoSecondCopyOfTheKeys(t *testing.T) {
 	input := s.appender.active
 	must(t, s.seal(map[uint32]*segment{input.ID: input}))
 	before := heap()
-	m := &merger{store: s, ctx: t.Context(), inputs: []*segment{input}, budget: newPace(s.mergeRate)}
+	m := &merger{store: s, ctx: t.Context(), inputs: []*segment{input}, budget: newPace(s.merges.rate)}
 	must(t, m.copyLive())
 	if held := heap() - before; held > keys*1000/4 {
 		t.Errorf("a merge of 16 MB of keys holds %d bytes", held)

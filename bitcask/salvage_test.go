@@ -92,7 +92,7 @@ func TestSalvageOfADamagedMiddle(t *testing.T) {
 		t.Fatal("the test needs all of it in one segment")
 	}
 	fill(3)
-	must(t, s.buildHints(s.ctx))
+	must(t, s.merges.buildHints(s.ctx))
 	must(t, s.Close())
 	for _, offset := range at {
 		flip(t, fs, damaged.Name, offset+disk.FrameHeaderBytes+disk.BatchHeaderBytes+14)
@@ -162,7 +162,7 @@ func TestSalvageWithoutFiles(t *testing.T) {
 	for i := range 60 {
 		must(t, s.Put(fmt.Append(nil, "k", i), make([]byte, 100)))
 	}
-	must(t, s.buildHints(s.ctx))
+	must(t, s.merges.buildHints(s.ctx))
 	must(t, s.Close())
 	segment := disk.SegmentName("db", 2)
 	for what, take := range map[string]func(fs *simdisk.Mem) error{

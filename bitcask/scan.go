@@ -76,7 +76,7 @@ type scanPlace struct {
 func (p *scanPlace) end() int64 { return int64(p.Offset) + int64(p.Size) }
 
 func (s *Store) beginScan() (*scan, error) {
-	s.rlockKeys() // so no entry is half visible in the view
+	s.visible.rlockKeys() // so no entry is half visible in the view
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
 		return nil, ErrClosed
@@ -251,7 +251,7 @@ func (s *Store) At(keys [][]byte) (*Moment, error) {
 	if len(keys) > maxLockedKeys {
 		return s.viewAt(keys)
 	}
-	s.rlockKeys()
+	s.visible.rlockKeys()
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
 		return nil, ErrClosed
@@ -261,12 +261,12 @@ func (s *Store) At(keys [][]byte) (*Moment, error) {
 		s.visible.keys.Prefetch(len(some), func(i int) []byte { return some[i] })
 	}
 	m.look(s.visible.keys.Get, s.visible.segments)
-	s.hold(m)
+	s.visible.hold(m)
 	return m, nil
 }
 
 // hold keeps the segments of a moment until it is closed. The caller must hold visible.
-func (s *Store) hold(m *Moment) {
+func (v *liveData) hold(m *Moment) {
 	for i := range m.places {
 		if seg := m.places[i].segment; seg != nil {
 			seg.acquire()
@@ -275,7 +275,7 @@ func (s *Store) hold(m *Moment) {
 	m.release = func() {
 		for i := range m.places {
 			if seg := m.places[i].segment; seg != nil {
-				seg.release(s.fs, s.path)
+				seg.release(v.fs, v.path)
 			}
 		}
 	}

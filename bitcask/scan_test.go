@@ -119,7 +119,7 @@ func TestScanThatPanicsFreezesNothing(t *testing.T) {
 	}()
 	must(t, s.Merge(t.Context()))
 	wantContents(t, s, want)
-	for id, seg := range s.liveSegments() {
+	for id, seg := range s.visible.liveSegments() {
 		if refs := seg.refs.Load(); refs != 1 {
 			t.Errorf("segment %d is referenced %d times", id, refs)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -34,14 +35,25 @@ const (
 	firstScrubAfter = 10 * time.Minute
 )
 
-// scrubEvery runs the passes.
-func (s *Store) scrubEvery() {
+// scrubber runs the passes of the scrub, and counts them for Stats.
+type scrubber struct {
+	store *Store
+
+	passes       atomic.Uint64
+	readBytes    atomic.Int64
+	rebuiltHints atomic.Uint64
+	lastPass     atomic.Pointer[time.Time] // when it ended
+}
+
+// run starts a pass at each interval, until Close.
+func (sc *scrubber) run() {
+	s := sc.store
 	policy := &s.opts.Scrub
 	pause := min(firstScrubAfter, policy.Interval)
 	for wait.For(s.ctx, pause) {
 		began := time.Now()
 		budget := newPace(func() float64 { return float64(policy.BytesPerSecond) })
-		_, err := s.scrubPass(func(n int64) error { return budget.spend(s.ctx, n) })
+		_, err := sc.pass(func(n int64) error { return budget.spend(s.ctx, n) })
 		if err != nil && s.ctx.Err() == nil {
 			s.logger.Error("scrub failed", "dir", s.path, "error", err)
 		}
@@ -49,13 +61,14 @@ func (s *Store) scrubEvery() {
 	}
 }
 
-// scrubPass reads every sealed segment, including those of saved checkpoints, and checks every CRC.
-// If a segment is damaged, scrubPass logs the file and the offset. The segment stays, but is no
-// longer merged. Its other values are still served. Hints need no scrub: if Open finds a damaged
-// one, it reads the segment instead.
-func (s *Store) scrubPass(spend func(int64) error) (report ScrubReport, err error) {
-	segments := s.holdSealed()
-	defer s.releaseEach(segments)
+// pass reads every sealed segment, including those of saved checkpoints, and checks every CRC. If a
+// segment is damaged, pass logs the file and the offset. The segment stays, but is no longer
+// merged. Its other values are still served. Hints need no scrub: if Open finds a damaged one, it
+// reads the segment instead.
+func (sc *scrubber) pass(spend func(int64) error) (report ScrubReport, err error) {
+	s := sc.store
+	segments := s.files.holdSealed()
+	defer s.files.releaseEach(segments)
 	for _, seg := range segments {
 		damage, err := scrubSegment(seg, spend)
 		if err != nil {
@@ -68,10 +81,10 @@ func (s *Store) scrubPass(spend func(int64) error) (report ScrubReport, err erro
 		report.Segments++
 		report.Bytes += seg.Size.Load()
 		report.Damage = append(report.Damage, damage...)
-		s.syncs.scrubbedBytes.Add(seg.Size.Load())
+		sc.readBytes.Add(seg.Size.Load())
 	}
-	s.syncs.lastScrub.Store(new(time.Now()))
-	s.syncs.scrubPasses.Add(1)
+	sc.lastPass.Store(new(time.Now()))
+	sc.passes.Add(1)
 	return report, nil
 }
 
@@ -86,7 +99,7 @@ func (s *Store) ReadAgain() (recovered bool) {
 	}
 	s.visible.RUnlock()
 	s.files.mu.Unlock()
-	defer s.releaseEach(segments)
+	defer s.files.releaseEach(segments)
 	recovered = true
 	for _, seg := range segments {
 		recovered = seg.ReadAgain() && recovered
@@ -96,17 +109,17 @@ func (s *Store) ReadAgain() (recovered bool) {
 
 // holdSealed takes a reference on every sealed and committed segment. The other segments may still
 // change.
-func (s *Store) holdSealed() []*segment {
-	s.files.mu.Lock()
-	defer s.files.mu.Unlock()
-	s.log.mu.RLock()
-	defer s.log.mu.RUnlock()
-	s.visible.RLock()
-	defer s.visible.RUnlock()
+func (f *fileSet) holdSealed() []*segment {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.log.mu.RLock()
+	defer f.log.mu.RUnlock()
+	f.visible.RLock()
+	defer f.visible.RUnlock()
 	sealed := map[uint32]*segment{}
-	maps.Copy(sealed, s.files.pinned)
-	for id, seg := range s.visible.segments {
-		if id != s.files.manifest.Active && s.committedLocked(seg) {
+	maps.Copy(sealed, f.pinned)
+	for id, seg := range f.visible.segments {
+		if id != f.manifest.Active && f.log.committedLocked(seg) {
 			sealed[id] = seg
 		} else {
 			delete(sealed, id)

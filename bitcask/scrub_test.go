@@ -87,8 +87,8 @@ func TestScrubFindsAnyFlippedByte(t *testing.T) {
 	rng := seeded(t)
 	fs, want := smallStore(t)
 	s := mustOpen(t, tinyOptions(fs))
-	for _, seg := range disk.ByID(s.liveSegments()) {
-		if !s.committed(seg) {
+	for _, seg := range disk.ByID(s.visible.liveSegments()) {
+		if !s.log.committed(seg) {
 			continue
 		}
 		for at := rng.Int64N(3); at < seg.Size.Load(); at += 1 + rng.Int64N(6) {
@@ -124,7 +124,7 @@ func TestScrubReadsWhatOnlyACheckpointKeeps(t *testing.T) {
 	}
 	var name string
 	for id := range s.files.pinned {
-		if s.liveSegments()[id] == nil {
+		if s.visible.liveSegments()[id] == nil {
 			name = disk.SegmentName("db", id)
 		}
 	}
@@ -145,10 +145,10 @@ func TestScrubKeepsItsBudget(t *testing.T) {
 		for i := range 70 {
 			must(t, s.Put(fmt.Append(nil, "k", i), make([]byte, 64<<10)))
 		}
-		must(t, s.buildHints(s.ctx))
+		must(t, s.merges.buildHints(s.ctx))
 		sealed := int64(0)
-		for _, seg := range s.liveSegments() {
-			if s.committed(seg) {
+		for _, seg := range s.visible.liveSegments() {
+			if s.log.committed(seg) {
 				sealed += seg.Size.Load()
 			}
 		}
@@ -185,8 +185,8 @@ func TestUnreadableSectorIsDamageAndNotTheEnd(t *testing.T) {
 	for i := range 200 {
 		must(t, s.Put(fmt.Append(nil, "k", i), make([]byte, 500)))
 	}
-	must(t, s.buildHints(s.ctx))
-	seg := disk.ByID(s.liveSegments())[0]
+	must(t, s.merges.buildHints(s.ctx))
+	seg := disk.ByID(s.visible.liveSegments())[0]
 	bad := int64(20 << 10)
 	seg.File = &badSector{File: seg.File, at: bad}
 	damage := scrubbed(t, s)

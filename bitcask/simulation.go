@@ -31,7 +31,7 @@ func (s *Store) Records(fn func(c Change, version uint64)) (index uint64, err er
 // Sealed returns the sizes of the sealed and committed segments by their paths, as the manifest has
 // them.
 func (s *Store) Sealed() (sizes map[string]int64, err error) {
-	if s.closed.Load() {
+	if s.health.closed.Load() {
 		return nil, ErrClosed
 	}
 	applied, _ := s.Applied()

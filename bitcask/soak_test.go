@@ -185,7 +185,7 @@ func (m *machine) do(what string, step func() error) outcome {
 	err := step()
 	switch {
 	case m.after != nil:
-	case m.failing > 0 && m.s.writable() == nil && errors.Is(err, ErrNoSpace): // the process goes on
+	case m.failing > 0 && m.s.health.writable() == nil && errors.Is(err, ErrNoSpace): // the process goes on
 		m.note("  %v", err)
 		return refused
 	case err != nil && m.failed && !errors.Is(err, ErrCorrupt): // the process ends, like a real node
@@ -209,7 +209,7 @@ func (m *machine) do(what string, step func() error) outcome {
 
 // abandon releases the memory of a store whose machine has crashed.
 func abandon(s *Store) {
-	s.closed.Store(true)
+	s.health.closed.Store(true)
 	s.stop()
 	s.workers.Wait()
 	s.releaseAll()

@@ -1,6 +1,8 @@
 package bitcask
 
 import (
+	"context"
+
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/bitcask/internal/order"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -18,8 +20,9 @@ const (
 // sorter completes the orders from the keydir, in rounds. A round collects a part of the keys, sorts
 // them, and inserts them. Only the goroutine of sortKeys uses a sorter.
 type sorter struct {
-	orders *orders
-	cursor uint64 // where it goes on in the keydir
+	visible *liveData
+	orders  *orders
+	cursor  uint64 // where it goes on in the keydir
 
 	keys, queues, expiries, timers *order.Batch // of this round
 	wanted                         int          // how many more keys this round collects
@@ -27,47 +30,47 @@ type sorter struct {
 
 // sortKeys completes the orders after Open and after each Adopt. It runs in the background, so that
 // gets and writes need not wait for it.
-func (s *Store) sortKeys() {
+func (v *liveData) sortKeys(ctx context.Context) {
 	for {
 		select {
-		case <-s.ctx.Done():
+		case <-ctx.Done():
 			return
-		case <-s.sortNow:
+		case <-v.sortNow:
 		}
-		s.visible.RLock()
-		t := s.visible.orders.sorter
-		s.visible.RUnlock()
+		v.RLock()
+		t := v.orders.sorter
+		v.RUnlock()
 		for more := t != nil; more; {
-			more = s.sortRound(t)
+			more = t.round(ctx)
 		}
 	}
 }
 
-// sortRound reports whether another round must follow.
-func (s *Store) sortRound(t *sorter) (more bool) {
-	if !s.inSteps(t, t.begin) || !s.inSteps(t, t.collect) {
+// round sorts a part of the keys, and reports whether another round must follow.
+func (t *sorter) round(ctx context.Context) (more bool) {
+	if !t.inSteps(ctx, t.begin) || !t.inSteps(ctx, t.collect) {
 		return false
 	}
 	for _, b := range t.batches() {
 		b.Sort()
-		if !s.inSteps(t, func(*keydir.Keydir) bool { return b.Insert(sortStep) }) {
+		if !t.inSteps(ctx, func(*keydir.Keydir) bool { return b.Insert(sortStep) }) {
 			return false
 		}
 	}
 	if t.cursor == 0 {
-		s.inSteps(t, t.finish)
+		t.inSteps(ctx, t.finish)
 	}
 	return t.cursor != 0
 }
 
 // inSteps calls step until it returns false. Commits wait during each call. inSteps returns false if
 // the store is closed meanwhile, or has got another keydir, which has a sorter of its own.
-func (s *Store) inSteps(t *sorter, step func(*keydir.Keydir) (more bool)) (done bool) {
+func (t *sorter) inSteps(ctx context.Context, step func(*keydir.Keydir) (more bool)) (done bool) {
 	for valid := true; valid && !done; {
-		s.visible.RLock()
-		valid = s.visible.orders.sorter == t && s.ctx.Err() == nil
-		done = valid && !step(s.visible.keys)
-		s.visible.RUnlock()
+		t.visible.RLock()
+		valid = t.visible.orders.sorter == t && ctx.Err() == nil
+		done = valid && !step(t.visible.keys)
+		t.visible.RUnlock()
 	}
 	return done
 }

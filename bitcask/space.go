@@ -30,10 +30,10 @@ type occupancy struct {
 const entryOverhead = disk.FrameHeaderBytes + disk.BatchHeaderBytes + disk.FrameAlign/2
 
 // occupancy adds up the live segments. It takes a few nanoseconds per segment.
-func (s *Store) occupancy() (o occupancy) {
-	s.log.mu.RLock()
-	defer s.log.mu.RUnlock()
-	for _, seg := range s.liveSegments() {
+func (sp *space) occupancy() (o occupancy) {
+	sp.log.mu.RLock()
+	defer sp.log.mu.RUnlock()
+	for _, seg := range sp.visible.liveSegments() {
 		o.live += seg.liveBytes.Load()
 		if seg.installing.Load() {
 			continue // a merge is about to remove it or to fill it with live records
@@ -46,7 +46,7 @@ func (s *Store) occupancy() (o occupancy) {
 		o.dead += records
 		o.size += seg.Size.Load()
 		o.tombstones += seg.tombstoneBytes.Load()
-		if !seg.active.Load() && s.mergeableLocked(seg) {
+		if !seg.active.Load() && sp.log.mergeableLocked(seg) {
 			o.mergeable += seg.Size.Load()
 			o.due += dead
 		}
@@ -66,9 +66,9 @@ const (
 )
 
 // segmentTarget returns the best size for new segments while much is dead.
-func (s *Store) segmentTarget(o occupancy) int64 {
-	limit := s.volume.segmentBytes.Load()
-	if s.opts.Merge.Disabled {
+func (sp *space) segmentTarget(o occupancy) int64 {
+	limit := sp.segmentBytes.Load()
+	if sp.opts.Merge.Disabled {
 		return limit
 	}
 	return min(limit, max(o.live/segmentsOfLive, limit/smallestShare, smallestBytes))
@@ -79,8 +79,8 @@ func (s *Store) segmentTarget(o occupancy) int64 {
 const spaceTrigger = 50
 
 // debt returns how much merges could remove, as a multiple of spaceTrigger.
-func (s *Store) debt(o occupancy) float64 {
-	whole := max(o.live, s.volume.segmentBytes.Load()) // one segment of garbage is not much, however little is alive
+func (sp *space) debt(o occupancy) float64 {
+	whole := max(o.live, sp.segmentBytes.Load()) // one segment of garbage is not much, however little is alive
 	return 100 * float64(o.due) / float64(whole) / spaceTrigger
 }
 
@@ -97,29 +97,30 @@ const (
 	looksPerSegment = 256
 )
 
-// mergeHaste returns how many times faster than Merge.BytesPerSecond merges run. It is 1 below
+// haste returns how many times faster than Merge.BytesPerSecond merges run. It is 1 below
 // spaceTrigger and grows to maxMergeHaste above it, so that the speed limit does not let the disk
 // fill up. It is also maxMergeHaste on a full disk, where writes are refused until merges have
 // freed room.
-func (s *Store) mergeHaste() float64 {
-	if s.unpaced.Load() {
+func (m *merges) haste() float64 {
+	s := m.store
+	if m.unpaced.Load() {
 		return unpacedHaste
 	}
-	if s.full.Load() {
+	if s.health.full.Load() {
 		return maxMergeHaste
 	}
-	over := (s.debt(s.occupancy()) - 1) / (fullHasteDebt - 1)
+	over := (s.space.debt(s.space.occupancy()) - 1) / (fullHasteDebt - 1)
 	return 1 + (maxMergeHaste-1)*min(max(0, over), 1)
 }
 
-// mergeRate returns how many bytes merges may read per second.
-func (s *Store) mergeRate() float64 { return s.mergeHaste() * float64(s.opts.Merge.BytesPerSecond) }
+// rate returns how many bytes merges may read per second.
+func (m *merges) rate() float64 { return m.haste() * float64(m.store.opts.Merge.BytesPerSecond) }
 
 // hintRate returns how many bytes may be read per second to make hints. Hints get a higher rate
 // than merges: each segment is read only once for its hint, and without the hint, the next Open
 // must read the whole segment.
-func (s *Store) hintRate() float64 {
-	return max(hintHaste, s.mergeHaste()) * float64(s.opts.Merge.BytesPerSecond)
+func (m *merges) hintRate() float64 {
+	return max(hintHaste, m.haste()) * float64(m.store.opts.Merge.BytesPerSecond)
 }
 
 // watchSpace calls chooseSealSize from time to time. The caller holds appender.mu.
@@ -127,7 +128,7 @@ func (s *Store) watchSpace() {
 	a := &s.appender
 	size := a.active.Size.Load()
 	written := size - a.watched
-	if written < s.volume.segmentBytes.Load()/looksPerSegment {
+	if written < s.space.segmentBytes.Load()/looksPerSegment {
 		return
 	}
 	a.watched = size
@@ -137,10 +138,10 @@ func (s *Store) watchSpace() {
 // chooseSealSize decides by the occupancy at which size the active segment is sealed. The caller
 // holds appender.mu, or has the store to itself.
 func (s *Store) chooseSealSize() {
-	a, o := &s.appender, s.occupancy()
-	a.sealAt = s.volume.segmentBytes.Load()
+	a, o := &s.appender, s.space.occupancy()
+	a.sealAt = s.space.segmentBytes.Load()
 	if 4*o.dead >= o.live {
-		a.sealAt = s.segmentTarget(o)
+		a.sealAt = s.space.segmentTarget(o)
 	}
 }
 

@@ -40,7 +40,7 @@ func TestSmallStoreIsNotMostlyOneActiveSegment(t *testing.T) {
 	}
 	churn(t, s, rand.New(rand.NewPCG(1, 1)), keys, 3*keys)
 	live, small := s.Stats().LiveBytes, 0
-	for _, seg := range s.liveSegments() {
+	for _, seg := range s.visible.liveSegments() {
 		if seg.ID <= 3 {
 			continue
 		}
@@ -69,12 +69,12 @@ func TestGarbageThatIsSpreadThinIsMergedToo(t *testing.T) {
 			break
 		}
 	}
-	must(t, s.maintainOnce())
-	debt := s.debt(s.occupancy())
+	must(t, s.merges.maintainOnce())
+	debt := s.space.debt(s.space.occupancy())
 	if st := s.Stats(); debt >= 1 || st.Merges == 0 || st.Merges > 20 {
 		t.Fatalf("after %d merges %d bytes are dead and %d alive", st.Merges, st.DeadBytes, st.LiveBytes)
 	}
-	if again := s.pickMerge(); again != nil {
+	if again := s.merges.pick(); again != nil {
 		t.Fatalf("%d segments are merged again with debt %.2f", len(again), debt)
 	}
 }
@@ -88,19 +88,19 @@ func TestMergeInHasteNeedsNoHints(t *testing.T) {
 	fillKeys(t, s, 200)
 	churn(t, s, rand.New(rand.NewPCG(3, 3)), 200, 600)
 	hinted := func() (n int) {
-		for _, seg := range s.liveSegments() {
+		for _, seg := range s.visible.liveSegments() {
 			if seg.hinted.Load() {
 				n++
 			}
 		}
 		return n
 	}
-	more, err := s.maintainNext()
+	more, err := s.merges.maintainNext()
 	must(t, err)
 	if merges := s.Stats().Merges; !more || merges != 1 || hinted() != 1 {
 		t.Fatalf("the first thing to do was no merge: %d merges, %d hints", merges, hinted())
 	}
-	must(t, s.maintainOnce())
+	must(t, s.merges.maintainOnce())
 	if n := hinted(); n != s.Stats().Segments-1 {
 		t.Fatalf("%d of %d segments have a hint at the end", n, s.Stats().Segments)
 	}
@@ -132,11 +132,11 @@ func TestTrickleIntoASmallStoreDoesNotRewriteIt(t *testing.T) {
 	rng := rand.New(rand.NewPCG(4, 4))
 	fillKeys(t, s, keys)
 	churn(t, s, rng, keys, 10*keys)
-	must(t, s.maintainOnce())
+	must(t, s.merges.maintainOnce())
 	before := s.Stats()
 	for range puts {
 		churn(t, s, rng, keys, 1)
-		must(t, s.maintainOnce())
+		must(t, s.merges.maintainOnce())
 	}
 	after := s.Stats()
 	if merged := after.MergedBytes - before.MergedBytes; merged > 3*puts*1000 {
@@ -169,8 +169,8 @@ func TestKeysThatComeAndGoLeaveNothingBehind(t *testing.T) {
 		must(t, b.Put([]byte("stays7"), make([]byte, 100), 0)) // one dead record in a segment that is alive
 		must(t, s.Write(&b))
 		now = now.Add(time.Minute)
-		must(t, s.deleteExpired(t.Context(), 0))
-		must(t, s.maintainOnce())
+		must(t, s.sweeper.deleteExpired(t.Context(), 0))
+		must(t, s.merges.maintainOnce())
 	}
 	if st := s.Stats(); st.Keys != 100 || st.TombstoneBytes > 60_000 || st.DiskBytes > 150_000 {
 		t.Errorf("%d keys, and deletes of others take %d of %d bytes", st.Keys, st.TombstoneBytes, st.DiskBytes)

@@ -55,14 +55,6 @@ type syncStats struct {
 	nanos   atomic.Int64
 	last    atomic.Int64 // ns
 	buckets [len(SyncBuckets)]atomic.Uint64
-
-	merges      atomic.Uint64
-	mergedBytes atomic.Int64
-	scrubPasses atomic.Uint64
-
-	scrubbedBytes atomic.Int64
-	rebuiltHints  atomic.Uint64
-	lastScrub     atomic.Pointer[time.Time]
 }
 
 func (h *syncStats) observe(d time.Duration) {
@@ -88,8 +80,8 @@ func (h *syncStats) snapshot() SyncHistogram {
 // Stats returns figures about the store. It does not wait for the disk.
 func (s *Store) Stats() Stats {
 	st := Stats{
-		Syncs: s.syncs.snapshot(), Merges: s.syncs.merges.Load(), MergedBytes: s.syncs.mergedBytes.Load(),
-		DiskFull: s.full.Load(), ScrubPasses: s.syncs.scrubPasses.Load(),
+		Syncs: s.syncer.times.snapshot(), Merges: s.merges.count.Load(), MergedBytes: s.merges.writtenBytes.Load(),
+		DiskFull: s.health.full.Load(), ScrubPasses: s.scrubber.passes.Load(),
 	}
 	s.committer.queue.Lock()
 	st.Pending = len(s.committer.pending)
@@ -98,7 +90,7 @@ func (s *Store) Stats() Stats {
 	pinned := s.files.pinned
 	s.files.pins.Unlock()
 	for id, seg := range pinned {
-		if s.liveSegments()[id] == nil {
+		if s.visible.liveSegments()[id] == nil {
 			st.PinnedBytes += seg.Size.Load()
 			st.Damage = append(st.Damage, seg.foundDamage()...)
 		}
@@ -113,27 +105,27 @@ func (s *Store) Stats() Stats {
 		st.DeadBytes += seg.deadBytes()
 	}
 	if keys := s.visible.keys; s.visible.segments != nil {
-		all := s.countsLocked()
+		all := s.visible.countsLocked()
 		st.Keys, st.Expiring, st.KeydirBytes = all.Keys, all.Expiring, keys.Bytes()
 	}
 	if o := s.visible.orders; o.isComplete() {
 		st.OrderBytes = o.keys.Bytes() + o.queues.Bytes() + o.expiries.Bytes() + o.timers.Bytes()
 	}
 	s.visible.RUnlock()
-	st.LogBytes, st.LogEntries, st.LogFirst = s.logSize()
+	st.LogBytes, st.LogEntries, st.LogFirst = s.log.size()
 	s.completeStats(&st)
 	return st
 }
 
-func (s *Store) logSize() (bytes int64, entries, first uint64) {
-	s.log.mu.RLock()
-	defer s.log.mu.RUnlock()
-	first = s.log.first
+func (l *logIndex) size() (bytes int64, entries, first uint64) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	first = l.first
 	if first == 0 {
 		return 0, 0, 0
 	}
-	last := s.lastLocked()
-	return s.logBytesLocked(first, last), last - first + 1, first
+	last := l.lastLocked()
+	return l.bytesLocked(first, last), last - first + 1, first
 }
 
 // LogBytes returns the size of the entries with the indexes first to last. It counts only those
@@ -141,12 +133,12 @@ func (s *Store) logSize() (bytes int64, entries, first uint64) {
 func (s *Store) LogBytes(first, last uint64) int64 {
 	s.log.mu.RLock()
 	defer s.log.mu.RUnlock()
-	return s.logBytesLocked(max(first, s.log.first), last)
+	return s.log.bytesLocked(max(first, s.log.first), last)
 }
 
-func (s *Store) logBytesLocked(first, last uint64) (bytes int64) {
-	for i := range s.log.places {
-		sp := &s.log.places[i]
+func (l *logIndex) bytesLocked(first, last uint64) (bytes int64) {
+	for i := range l.places {
+		sp := &l.places[i]
 		next := sp.first + uint64(len(sp.places)) // the first entry of the next segment
 		if first >= next || last < max(first, sp.first) {
 			continue

@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Store is an open Bitcask. Its methods are safe for concurrent use.
@@ -21,29 +22,41 @@ import (
 // Backup and Close, and perhaps Len and Stats. The methods on entries, indexes, checkpoints and
 // moments are for replicated stores.
 type Store struct {
-	// Lock order: spare.making, merging, appender.mu, committer.mu, spare.mu, files.mu, log.mu,
-	// visible. Never take an earlier lock while holding a later one. No other lock is taken while
-	// writers.mu is held.
+	// Lock order: merges.makingRoom, merges.lock, appender.mu, committer.mu, reserves.mu, files.mu,
+	// log.mu, visible. Never take an earlier lock while holding a later one. No other lock is taken
+	// while writers.mu is held.
 
-	path   string
-	opts   Options
-	fs     vfs.FS
-	lock   io.Closer
-	logger *slog.Logger
+	config
+	lock io.Closer
 
-	writers    writers   // calls of Put, Delete and Write (group.go)
-	appender   appender  // the end of the log (log.go)
-	committer  committer // what is on disk and not visible yet (commit.go)
-	log        logIndex  // where each entry is (log.go)
-	files      fileState // what the manifest names (segment.go)
-	spare      spareRoom // disk space kept aside (reserve.go)
-	volume     volume    // how much room there is (volume.go)
-	liveData             // what readers see (read.go)
-	merges               // work on whole segments, one job at a time (merge.go)
-	health               // whether the store takes writes (errors.go)
-	background           // goroutines (background.go)
+	// The write path. Store's own methods drive it.
+	writers   writers   // calls of Put, Delete and Write (write_group.go)
+	appender  appender  // the end of the log (log.go)
+	committer committer // what is on disk and not visible yet (log_commit.go)
 
-	syncs syncStats
+	// The state. Each part points only to parts above it, and to the commit point.
+	health   health   // whether the store takes writes (health.go)
+	syncer   syncer   // syncs of the log (log_sync.go)
+	log      logIndex // where each entry is (log_index.go)
+	visible  liveData // what readers see (visible.go)
+	files    fileSet  // what the manifest names (files.go)
+	space    space    // how much room the store takes, and how much there is (space.go)
+	reserves reserves // disk space kept aside (space_reserve.go)
+
+	// The maintenance. These parts use the whole store.
+	merges     merges   // merges and hints (merge.go)
+	scrubber   scrubber // the search for damage (scrub.go)
+	sweeper    sweeper  // the deletion of expired keys (expiry.go)
+	background          // their goroutines (background.go)
+}
+
+// config is what all parts of a store share. It never changes.
+type config struct {
+	path     string
+	opts     Options
+	fs       vfs.FS
+	logger   *slog.Logger
+	readOnly bool // the store is from OpenReadOnly
 }
 
 // Open opens the store in dir. It creates one if dir is empty or missing. If another Store has the
@@ -79,12 +92,12 @@ func Open(dir string, options *Options) (_ *Store, err error) {
 		}
 		return nil, fmt.Errorf("bitcask: open %s: %w", dir, err)
 	}
-	s.findReserve()
-	s.publishLocked() // without the lock, because no other goroutine uses the store yet
-	s.beginOrdersLocked()
+	s.reserves.find()
+	s.visible.publishLocked() // without the lock, because no other goroutine uses the store yet
+	s.visible.beginOrdersLocked()
 	s.appender.active.MapBytes = opts.SegmentBytes
 	if s.catchesUp() && s.appender.abandoned {
-		if err := s.catchUp(false); err != nil { // hints would cost this call as much as they save the next
+		if err := s.merges.catchUp(false); err != nil { // hints would cost this call as much as they save the next
 			return nil, fmt.Errorf("bitcask: open %s: %w", dir, err)
 		}
 	}
@@ -130,22 +143,22 @@ func (s *Store) Delete(key []byte) error {
 // only for moments does not grow. It also makes missing hints. For both together, it reads at most
 // about three times Options.SegmentBytes.
 func (s *Store) Close() error {
-	if s.closing.Swap(true) {
+	if s.health.closing.Swap(true) {
 		return ErrClosed
 	}
-	s.closed.Store(!s.catchesUp())
+	s.health.closed.Store(!s.catchesUp())
 	s.stop()
 	s.workers.Wait()
 	s.foreground.Lock()
 	defer s.foreground.Unlock()
-	if s.readOnly() {
+	if s.readOnly {
 		s.releaseAll()
 		return nil
 	}
 	var err error
 	if s.catchesUp() {
-		err = s.catchUp(true)
-		s.closed.Store(true)
+		err = s.merges.catchUp(true)
+		s.health.closed.Store(true)
 	}
 	s.appender.mu.Lock()
 	defer s.appender.mu.Unlock()
@@ -156,11 +169,26 @@ func (s *Store) Close() error {
 
 // newStore returns a store without contents, for Open and OpenReadOnly.
 func newStore(dir string, opts Options) *Store {
-	s := &Store{path: dir, opts: opts, fs: opts.FS, logger: opts.Logger, background: newBackground()}
+	s := &Store{
+		config:     config{path: dir, opts: opts, fs: opts.FS, logger: opts.Logger, readOnly: disk.IsReadOnly(opts.FS)},
+		background: newBackground(),
+	}
+	cfg, point := &s.config, &s.committer.point
 	s.appender.sealAt = opts.SegmentBytes
-	s.volume.segmentBytes.Store(opts.SegmentBytes)
-	s.visible.keys = keydir.New(opts.HashSeed)
-	s.visible.segments = map[uint32]*segment{}
+	s.health = health{config: cfg}
+	s.syncer = syncer{health: &s.health}
+	s.log = logIndex{config: cfg, point: point}
+	s.visible = liveData{config: cfg, keys: keydir.New(opts.HashSeed), segments: map[uint32]*segment{}, sortNow: wait.NewSignal()}
+	s.files = fileSet{
+		config: cfg, point: point, health: &s.health, syncer: &s.syncer, log: &s.log, visible: &s.visible,
+		noteNow: wait.NewSignal(),
+	}
+	s.space = space{config: cfg, log: &s.log, visible: &s.visible}
+	s.space.segmentBytes.Store(opts.SegmentBytes)
+	s.reserves = reserves{config: cfg, health: &s.health, visible: &s.visible, space: &s.space}
+	s.merges = merges{store: s, wake: wait.NewSignal()}
+	s.scrubber = scrubber{store: s}
+	s.sweeper = sweeper{store: s}
 	return s
 }
 
@@ -194,7 +222,7 @@ func (s *Store) finishActive() error {
 	if err := s.syncActiveLocked(); err != nil {
 		return fmt.Errorf("bitcask: close: %w", err)
 	}
-	if err := s.edit(func(*disk.Manifest) {}); err != nil && !disk.IsNoSpace(err) {
+	if err := s.files.edit(func(*disk.Manifest) {}); err != nil && !disk.IsNoSpace(err) {
 		return fmt.Errorf("bitcask: close: %w", err)
 	}
 	return nil
@@ -207,9 +235,9 @@ func (s *Store) releaseAll() {
 	live := s.visible.segments
 	s.visible.segments = nil
 	s.visible.orders.clear()
-	s.publishLocked()
+	s.visible.publishLocked()
 	s.visible.Unlock()
-	s.readers.wait()
+	s.visible.readers.wait()
 	s.files.mu.Lock()
 	pinned := s.files.pinned
 	s.files.setPinnedLocked(nil)

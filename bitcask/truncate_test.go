@@ -98,7 +98,7 @@ func TestLogSkipsEntries(t *testing.T) {
 // entries. Before this was fixed, a crash could undo the skip.
 func TestSkippedEntriesStaySkipped(t *testing.T) {
 	s := mustOpen(t, replicatedOptions(simdisk.NewMem()))
-	end := beside(t, func() error { return s.edit(func(*disk.Manifest) {}) }) // as at the end of a merge
+	end := beside(t, func() error { return s.files.edit(func(*disk.Manifest) {}) }) // as at the end of a merge
 	defer end()
 	for i := range uint64(2000) {
 		must(t, s.SkipTo(i))

@@ -61,8 +61,8 @@ func TestVerifyFindsAHintThatDoesNotFitItsSegment(t *testing.T) {
 	for i := range 20 {
 		must(t, s.Put([]byte{byte(i)}, make([]byte, 200)))
 	}
-	must(t, s.buildHints(s.ctx))
-	seg := disk.ByID(s.liveSegments())[0]
+	must(t, s.merges.buildHints(s.ctx))
+	seg := disk.ByID(s.visible.liveSegments())[0]
 	w, err := disk.NewHintWriter(fs, "db", seg.Segment)
 	must(t, err)
 	must(t, w.AddKey(&disk.Change{Offset: 64, Size: 20, Version: 1, Key: []byte("wrong")}))

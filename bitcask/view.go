@@ -38,8 +38,6 @@ func OpenReadOnly(dir string, options *Options) (s *Store, err error) {
 	return s, nil
 }
 
-func (s *Store) readOnly() bool { return disk.IsReadOnly(s.fs) }
-
 // openView creates a Store with a loaded keydir, without changing any file.
 func openView(dir string, opts Options) (_ *Store, err error) {
 	set, err := disk.OpenWhole(opts.FS, dir, func(m *disk.Manifest) ([]disk.SegmentMeta, error) {
@@ -67,7 +65,7 @@ func openView(dir string, opts Options) (_ *Store, err error) {
 	if err := s.loadStore(); err != nil {
 		return nil, err
 	}
-	s.publishLocked() // without the lock, because no other goroutine uses the store yet
+	s.visible.publishLocked() // without the lock, because no other goroutine uses the store yet
 	// The view may have read bytes that the writer has not synced yet. Sync them, so that a power
 	// loss cannot undo what the view shows.
 	if err := s.appender.active.File.Sync(); err != nil && !vfs.CannotSync(err) {

@@ -25,68 +25,72 @@ const (
 	leastFittedBytes = 16 << 10
 )
 
-// volume is what the store has last found out about its volume.
-type volume struct {
+// space measures the store and its volume, and derives the size of segments from them.
+type space struct {
+	*config
+	log     *logIndex
+	visible *liveData
+
+	// What fitVolume has last found out.
 	segmentBytes atomic.Int64 // Options.SegmentBytes, or less on a small volume
-	tight        atomic.Bool
+	tight        atomic.Bool  // see tightSegments
 }
 
-// fitVolume looks at the free space, which other programs change too. The caller holds spare.mu, or
-// has the store to itself.
-func (s *Store) fitVolume() {
-	if s.opts.Replicated {
+// fitVolume looks at the free space, which other programs change too. The caller holds reserves.mu,
+// or has the store to itself.
+func (sp *space) fitVolume(reservedBytes int64) {
+	if sp.opts.Replicated {
 		return
 	}
-	limit := s.opts.SegmentBytes
-	free, known := vfs.Free(s.fs, s.path)
+	limit := sp.opts.SegmentBytes
+	free, known := vfs.Free(sp.fs, sp.path)
 	if known {
-		room := free + s.occupancy().size + s.spare.bytes
+		room := free + sp.occupancy().size + reservedBytes
 		limit = min(limit, max(room/segmentsOfRoom, leastFittedBytes))
 	}
-	s.volume.segmentBytes.Store(limit)
-	s.volume.tight.Store(known && free < tightSegments*s.opts.SegmentBytes)
+	sp.segmentBytes.Store(limit)
+	sp.tight.Store(known && free < tightSegments*sp.opts.SegmentBytes)
 }
 
 // stepBytes is by how much the active segment grows at a time.
-func (s *Store) stepBytes() int64 { return min(preallocateBytes, s.volume.segmentBytes.Load()) }
+func (sp *space) stepBytes() int64 { return min(preallocateBytes, sp.segmentBytes.Load()) }
 
 // slack is reserveSlack, or less on a volume of under a MiB.
-func (s *Store) slack() int64 {
-	if fitted := s.volume.segmentBytes.Load(); fitted < s.opts.SegmentBytes {
+func (sp *space) slack() int64 {
+	if fitted := sp.segmentBytes.Load(); fitted < sp.opts.SegmentBytes {
 		return min(fitted, reserveSlack)
 	}
 	return reserveSlack
 }
 
-// reserveAhead returns ErrNoSpace if the volume has no room for the reserves that the next step of
-// the active segment needs. Background work would make them too late for a fast writer. The caller
+// growAhead returns ErrNoSpace if the volume has no room for the reserves that the next step of the
+// active segment needs. Background work would make them too late for a fast writer. The caller
 // holds appender.mu.
-func (s *Store) reserveAhead() error {
-	a, r := &s.appender, &s.spare
+func (r *reserves) growAhead(a *appender) error {
 	size := a.active.Size.Load()
-	if size < a.reservedTo && !s.full.Load() {
+	if size < a.reservedTo && !r.health.full.Load() {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s.fitVolume()
-	a.reservedTo, a.sealAt = 0, min(a.sealAt, s.volume.segmentBytes.Load())
-	if s.volume.tight.Load() && !r.lent.Load() {
+	r.space.fitVolume(r.mergeBytes)
+	a.reservedTo, a.sealAt = 0, min(a.sealAt, r.space.segmentBytes.Load())
+	if r.space.tight.Load() && !r.lent.Load() {
 		// An older segment may be too large for the volume. It must not keep the puts out.
-		want, err := s.reserveUpTo(2 * s.volume.segmentBytes.Load())
-		if err == nil && want > r.bytes {
-			if err = s.sizeReserve(reserveName, want); err == nil {
-				r.bytes = want
+		want, err := r.wantedUpTo(2 * r.space.segmentBytes.Load())
+		if err == nil && want > r.mergeBytes {
+			if err = r.resize(reserveName, want); err == nil {
+				r.mergeBytes = want
 			}
 		}
 		if err == nil {
-			err = s.refillLogReserve()
+			err = r.refillLogLocked()
 		}
 		if disk.IsNoSpace(err) { // no other trouble with a reserve is a reason to refuse a write
-			return s.failWrite(err)
+			return r.health.failWrite(err)
 		}
 	}
-	a.reservedTo = size + s.stepBytes()
+	a.reservedTo = size + r.space.stepBytes()
 	return nil
 }
 
@@ -102,14 +106,14 @@ func onlyDeletes(entries ...Entry) bool {
 
 // mergeFor repeats a write of deletes that has used up their reserve. Before each further try it
 // merges a segment, in which the earlier deletes have left garbage.
-func (s *Store) mergeFor(write func() error) error {
-	return s.inForeground(context.Background(), func(ctx context.Context) error {
-		s.spare.making.Lock() // otherwise background merges could have the room at each try
-		defer s.spare.making.Unlock()
+func (m *merges) mergeFor(write func() error) error {
+	return m.store.inForeground(context.Background(), func(ctx context.Context) error {
+		m.makingRoom.Lock() // otherwise background merges could have the room at each try
+		defer m.makingRoom.Unlock()
 		err := write()
 		// Each segment may need one merge to drop its dead records, and one to drop its tombstones.
-		for tries, more := 2*len(s.liveSegments())+2, true; errors.Is(err, ErrNoSpace) && more && tries > 0; tries-- {
-			if more, err = s.makeRoomLocked(ctx, 0); err == nil || isLeftOut(err) || errors.Is(err, ErrNoSpace) {
+		for tries, more := 2*len(m.store.visible.liveSegments())+2, true; errors.Is(err, ErrNoSpace) && more && tries > 0; tries-- {
+			if more, err = m.makeRoomLocked(ctx, 0); err == nil || isLeftOut(err) || errors.Is(err, ErrNoSpace) {
 				err = write()
 			}
 		}

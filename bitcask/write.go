@@ -24,7 +24,7 @@ func (s *Store) put(key, value []byte, expireAt int64) error {
 		return err // checked early, before the value is copied
 	}
 	if s.opts.Durability != Always { // during a sync, the memory would leave the cache again
-		s.published.Load().keys.PrefetchSlots(key)
+		s.visible.published.Load().keys.PrefetchSlots(key)
 	}
 	w := s.writers.take()
 	if err := w.own.Put(key, value, expireAt); err != nil {
@@ -58,7 +58,7 @@ func (s *Store) write(w *writer, b *Batch) error {
 	if s.opts.Replicated {
 		return ErrReplicated
 	}
-	if s.closing.Load() { // new garbage would keep Close merging
+	if s.health.closing.Load() { // new garbage would keep Close merging
 		return ErrClosed
 	}
 	if term, _ := BatchTerm(b.buf); term != 0 {
@@ -72,7 +72,7 @@ func (s *Store) write(w *writer, b *Batch) error {
 	}
 	err := s.writeChecked(w, b)
 	if err != nil && errors.Is(err, ErrNoSpace) && !s.opts.Merge.Disabled && onlyDeletes(Entry{Data: b.Bytes()}) {
-		return s.mergeFor(func() error { return s.writeChecked(w, b) })
+		return s.merges.mergeFor(func() error { return s.writeChecked(w, b) })
 	}
 	return err
 }
@@ -93,23 +93,23 @@ func (s *Store) writeChecked(w *writer, b *Batch) error {
 // appendOwn appends an encoded batch to a store that numbers its own entries. The caller holds
 // appender.mu.
 func (s *Store) appendOwn(data []byte) (index uint64, err error) {
-	index = s.lastLocked() + 1
+	index = s.log.lastLocked() + 1
 	return index, s.appendOwnEntries([]Entry{{Index: index, Kind: KindData, Data: data}})
 }
 
 func (s *Store) appendOwnEntries(entries []Entry) error {
-	before := s.lastLocked()
-	err := s.roomForWrites()
+	before := s.log.lastLocked()
+	err := s.reserves.roomForWrites()
 	if err == nil {
-		if err = s.reserveAhead(); err == nil || onlyDeletes(entries...) {
+		if err = s.reserves.growAhead(&s.appender); err == nil || onlyDeletes(entries...) {
 			err = s.appendLocked(entries, false)
 		}
 	}
 	if err == nil {
 		return nil
 	}
-	s.makeRoomAfter(err)
-	if rest := entries[s.lastLocked()-before:]; errors.Is(err, ErrNoSpace) && onlyDeletes(rest...) {
+	s.merges.makeRoomAfter(err)
+	if rest := entries[s.log.lastLocked()-before:]; errors.Is(err, ErrNoSpace) && onlyDeletes(rest...) {
 		return s.appendInReserve(rest, false, err)
 	}
 	return err
