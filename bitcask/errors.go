@@ -2,8 +2,6 @@ package bitcask
 
 import (
 	"errors"
-	"fmt"
-	"sync/atomic"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 )
@@ -53,68 +51,3 @@ type CorruptError = disk.CorruptError
 
 // Damage is a place in a file whose bytes are wrong or cannot be read.
 type Damage = disk.Damage
-
-// health says whether the store takes writes.
-type health struct {
-	*config
-
-	poison atomic.Pointer[error] // the error of the failed sync
-	full   atomic.Bool           // a write found no space, or used a reserve; reserves.resumeWrites resets it
-	// closing is set when Close begins, and closed when it has done the overdue work (catchup.go).
-	closing, closed atomic.Bool
-}
-
-// Poisoned returns the error of a failed sync, or of an Adopt that has lost the keydir, or nil. The
-// sync may have been one in the background, so that no caller has got this error yet.
-func (s *Store) Poisoned() error {
-	if cause := s.health.poison.Load(); cause != nil {
-		return *cause
-	}
-	return nil
-}
-
-// writable returns the reason why the store takes no writes now, or nil.
-func (h *health) writable() error {
-	if h.closed.Load() {
-		return ErrClosed
-	}
-	if h.readOnly {
-		return ErrReadOnly
-	}
-	if cause := h.poison.Load(); cause != nil {
-		return *cause
-	}
-	return nil
-}
-
-// failWrite decides what a failed disk operation means for the store. After a failed sync it
-// poisons the store: the kernel may have dropped the unwritten pages, and the next fsync would
-// report success although their data is lost (PostgreSQL's fsyncgate; Rebello et al., ATC'20).
-func (h *health) failWrite(err error) error {
-	if _, ok := errors.AsType[*disk.SyncError](err); ok {
-		poisoned := fmt.Errorf("%w: %w; restart the process to find out what is on disk", ErrPoisoned, err)
-		if h.poison.CompareAndSwap(nil, &poisoned) {
-			h.logger.Error("a sync failed: no more writes", "dir", h.path, "error", err)
-		}
-		return poisoned
-	}
-	if disk.IsNoSpace(err) {
-		if !h.full.Swap(true) {
-			h.logger.Warn("disk full: refusing writes until there is room", "dir", h.path, "error", err)
-		}
-		return fmt.Errorf("%w: %w; nothing was applied", ErrNoSpace, err)
-	}
-	return err
-}
-
-// resumeWrites lets writes resume after the disk was full, if there is room for the reserves too.
-func (r *reserves) resumeWrites() {
-	if !r.health.full.Load() {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.lent.Load() && !disk.IsNoSpace(r.refillLogLocked()) && r.health.full.Swap(false) {
-		r.logger.Info("there is room again: writes resume", "dir", r.path)
-	}
-}

@@ -7,9 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sort"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -52,8 +50,8 @@ func (e *Entry) Check() error {
 }
 
 // appender owns the active segment. mu allows one writer at a time. Sync and the leader of a group
-// (group.go) unlock mu before they sync. Append need not, because Raft appends from one goroutine
-// only.
+// (write_group.go) unlock mu before they sync. Append need not, because Raft appends from one
+// goroutine only.
 type appender struct {
 	mu        sync.Mutex
 	active    *segment
@@ -70,28 +68,6 @@ type appender struct {
 
 	unconfirmed bool // the disk was too full for confirmManifest during Open
 	abandoned   bool // Open found entries that were written after the last Close
-}
-
-// logIndex finds log entries on disk. Only a replicated store records their places, because nobody
-// asks other stores for entries.
-type logIndex struct {
-	*config
-	point *sharedPoint
-
-	mu        sync.RWMutex
-	places    []segmentPlaces // ascending
-	first     uint64          // index of the first entry; 0 when the log is empty
-	last      uint64          // index of the last entry; keeps its value when ForgetBefore empties the log
-	forgotten atomic.Uint64   // entries up to this index are no longer needed as log
-	// generation grows when entries are dropped or replaced. Entries that a caller has cached are
-	// then stale.
-	generation atomic.Uint64
-}
-
-type segmentPlaces struct {
-	segment *segment
-	first   uint64 // index of places[0]
-	places  []disk.Place
 }
 
 // preallocateBytes is how much space is allocated in one step. A write inside the allocated part
@@ -133,13 +109,6 @@ func (s *Store) appendEntries(entries []Entry, sync bool) error {
 		return fmt.Errorf("%w: of entries %d to %d, only those up to %d are in the log: %w", ErrIncomplete, entries[0].Index, entries[len(entries)-1].Index, after, err)
 	}
 	return err
-}
-
-// makeRoomAfter wakes the background merges if err says that the disk is full.
-func (m *merges) makeRoomAfter(err error) {
-	if errors.Is(err, ErrNoSpace) {
-		m.wake.Notify()
-	}
 }
 
 // appendLocked writes entries without asking roomForWrites. The caller holds appender.mu.
@@ -197,20 +166,6 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 	}
 	if cap(a.buf) > maxWriteBytes {
 		a.buf = nil // free the memory of a large value
-	}
-	return nil
-}
-
-// checkSequence refuses entries that would leave a gap in the log, or that it already has (I4).
-func (l *logIndex) checkSequence(entries []Entry) error {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	last := l.lastLocked()
-	for i := range entries {
-		if entries[i].Index != last+1 {
-			return fmt.Errorf("bitcask: append: entry %d does not follow %d", entries[i].Index, last)
-		}
-		last++
 	}
 	return nil
 }
@@ -284,45 +239,6 @@ func (s *Store) undoWrite(end int64, cause error) error {
 	return s.health.failWrite(cause)
 }
 
-func (s *Store) syncActiveLocked() error {
-	return s.syncer.syncSegment(s.appender.active, s.appender.active.Size.Load())
-}
-
-// syncer makes the segments of the log durable, and measures how long that takes.
-type syncer struct {
-	health *health
-
-	// mu allows only one sync of the active file at a time. If two ran at the same time and failed,
-	// the kernel would report the failure to only one of them.
-	mu    sync.Mutex
-	times syncStats
-}
-
-// syncSegment makes a segment durable up to the offset end, or further if more was written.
-// Concurrent callers share a sync.
-func (y *syncer) syncSegment(seg *segment, end int64) error {
-	y.mu.Lock()
-	defer y.mu.Unlock()
-	if seg.synced.Load() >= end {
-		return nil
-	}
-	if cause := y.health.poison.Load(); cause != nil {
-		return *cause
-	}
-	if err := rewrite(seg, seg.synced.Load(), seg.inherited.Load()); err != nil {
-		return y.health.failWrite(err) // a copy-on-write file system needs room even for overwriting
-	}
-	seg.inherited.Store(0)
-	size := seg.Size.Load()
-	began := time.Now()
-	if err := seg.File.Sync(); err != nil {
-		return y.health.failWrite(&disk.SyncError{Err: fmt.Errorf("sync segment %d: %w", seg.ID, err)})
-	}
-	y.times.observe(time.Since(began))
-	seg.synced.Store(size)
-	return nil
-}
-
 // enter makes written entries part of the log.
 func (s *Store) enter(run []*pendingEntry) {
 	s.log.mu.Lock()
@@ -331,34 +247,6 @@ func (s *Store) enter(run []*pendingEntry) {
 	s.committer.queue.Lock()
 	defer s.committer.queue.Unlock()
 	s.committer.pending = append(s.committer.pending, run...)
-}
-
-// addLocked adds written entries to the end of the log.
-func (l *logIndex) addLocked(run []*pendingEntry) {
-	for _, p := range run {
-		seg := p.segment
-		if seg.first == 0 {
-			seg.first = p.Index
-		}
-		seg.last = p.Index
-		if l.first == 0 {
-			l.first = p.Index
-		}
-		l.last = p.Index
-		if l.opts.Replicated {
-			l.addPlaceLocked(seg, p.Index, disk.Place{Offset: uint32(p.Start / disk.FrameAlign), Prev: p.Prev})
-		}
-	}
-}
-
-func (l *logIndex) addPlaceLocked(seg *segment, index uint64, at disk.Place) {
-	n := len(l.places)
-	if n == 0 || l.places[n-1].segment != seg {
-		l.places = append(l.places, segmentPlaces{segment: seg, first: index})
-		n++
-	}
-	sp := &l.places[n-1]
-	sp.places = append(sp.places, at)
 }
 
 // slowSync is the time from which on a sync is slow.
@@ -370,6 +258,19 @@ const slowSync = 100 * time.Millisecond
 // recovers meanwhile.
 func (s *Store) sealsLater(size int64) bool {
 	return s.opts.Replicated && time.Duration(s.syncer.times.last.Load()) >= slowSync && size <= min(s.appender.sealAt+s.opts.SegmentBytes/2, maxSegmentBytes)
+}
+
+// seal begins a new active segment, unless the present one is empty or is not in the map old.
+func (s *Store) seal(old map[uint32]*segment) error {
+	s.appender.mu.Lock()
+	defer s.appender.mu.Unlock()
+	if err := s.health.writable(); err != nil {
+		return err
+	}
+	if active := s.appender.active; old[active.ID] != active || active.Size.Load() == disk.SegmentHeaderBytes {
+		return nil
+	}
+	return s.rotate()
 }
 
 // rotate seals the active segment and begins the next. The old segment and its name are durable
@@ -440,42 +341,6 @@ func describe(seg *segment) disk.SegmentMeta {
 	return disk.SegmentMeta{ID: seg.ID, UID: seg.UID, Kind: seg.Kind, Size: seg.Size.Load(), First: seg.first, Last: seg.last}
 }
 
-// Sync makes everything durable that was written before the call, whatever Options.Durability says.
-// It does not block writers.
-func (s *Store) Sync() error {
-	s.appender.mu.Lock()
-	if err := s.health.writable(); err != nil {
-		s.appender.mu.Unlock()
-		return err
-	}
-	return s.unlockAndSync()
-}
-
-// unlockAndSync unlocks the appender, and then syncs everything that was appended before the call.
-func (s *Store) unlockAndSync() error {
-	seg := s.appender.active
-	end := seg.Size.Load()
-	seg.acquire()
-	s.appender.mu.Unlock()
-	defer seg.release(s.fs, s.path)
-	return s.syncer.syncSegment(seg, end)
-}
-
-// maxUnsyncedBytes is how much is written to the active segment before syncSoon asks for a sync,
-// even with Durability Never. Otherwise, writers would wait long for the sync at the next rotation.
-const maxUnsyncedBytes = 16 * mib
-
-// syncSoon asks for a sync in the background when much is unsynced.
-func (s *Store) syncSoon() {
-	a := &s.appender
-	size := a.active.Size.Load()
-	if s.opts.Durability == Always || size-a.asked < maxUnsyncedBytes {
-		return
-	}
-	a.asked = size
-	s.syncNow.Notify()
-}
-
 // FirstIndex returns the index of the first entry in the log, 0 if the log is empty.
 func (s *Store) FirstIndex() uint64 {
 	s.log.mu.RLock()
@@ -507,10 +372,6 @@ func (s *Store) Uncommitted() uint64 {
 	return max(uint64(n), max(s.committer.unloaded, committed)-committed)
 }
 
-// lastLocked returns the index of the newest entry, even if the log no longer has that entry. The
-// caller holds log.mu or appender.mu.
-func (l *logIndex) lastLocked() uint64 { return max(l.last, l.point.Load().index) }
-
 // LogGeneration changes whenever the newest entries are dropped, or the whole log is replaced. A
 // cache of entries is valid for one generation.
 func (s *Store) LogGeneration() uint64 { return s.log.generation.Load() }
@@ -537,28 +398,6 @@ func (s *Store) Entry(index uint64) (Entry, error) {
 		return Entry{}, &CorruptError{File: seg.Name, Offset: offset, Reason: fmt.Sprintf("it holds entry %d, not %d", f.Index, index)}
 	}
 	return Entry{Index: f.Index, Term: f.Term, Kind: f.Kind, Data: f.Data, Ext: f.Ext}, nil
-}
-
-// locate finds an entry, and takes a reference on its segment. The result end is the offset where
-// the entry's frame ends.
-func (l *logIndex) locate(index uint64) (seg *segment, at disk.Place, end int64, err error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.first == 0 || index < l.first || index > l.last {
-		return nil, disk.Place{}, 0, fmt.Errorf("%w: %d", ErrNoEntry, index)
-	}
-	n := sort.Search(len(l.places), func(i int) bool { return l.places[i].first > index }) - 1
-	if n < 0 || index-l.places[n].first >= uint64(len(l.places[n].places)) {
-		return nil, disk.Place{}, 0, fmt.Errorf("%w: %d", ErrNoEntry, index)
-	}
-	sp := &l.places[n]
-	i := index - sp.first
-	end = sp.segment.Size.Load()
-	if i+1 < uint64(len(sp.places)) {
-		end = int64(sp.places[i+1].Offset) * disk.FrameAlign
-	}
-	sp.segment.acquire()
-	return sp.segment, sp.places[i], end, nil
 }
 
 // ForgetBefore declares that entries below the given index are no longer needed as log. Merges may
@@ -607,27 +446,4 @@ func (s *Store) SkipTo(index uint64) error {
 	s.log.last = index
 	s.log.forgotten.Store(index)
 	return nil
-}
-
-func (l *logIndex) forgetLocked(last uint64) {
-	l.forgotten.Store(max(l.forgotten.Load(), last))
-	for len(l.places) > 0 && l.places[0].first+uint64(len(l.places[0].places)) <= last+1 {
-		l.places = l.places[1:]
-	}
-	switch {
-	case l.first == 0 || last < l.first:
-	case last >= l.last:
-		l.first, l.places = 0, nil
-	default:
-		l.first = last + 1
-	}
-}
-
-// restartAfter drops all entries. The next entry follows the given index.
-func (l *logIndex) restartAfter(index uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.first, l.last, l.places = 0, index, nil
-	l.forgotten.Store(index)
-	l.generation.Add(1)
 }

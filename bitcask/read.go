@@ -11,7 +11,6 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Item is what the keydir knows about the value of a key.
@@ -22,28 +21,6 @@ type Item struct {
 	// Kind is 0 for a string. Only the stores of nodes have other kinds: the parts of collections,
 	// and of long bitmaps. ValueLen is then the length of that part, not of the whole.
 	Kind keyspace.Kind
-}
-
-// liveData is what readers see, with the lock that guards it. Commit holds the lock while it makes
-// an entry visible, so a reader with the lock sees all of it or nothing (I3).
-type liveData struct {
-	*config
-	sortNow wait.Signal // for sortKeys
-
-	sync.RWMutex
-	keys     *keydir.Keydir
-	orders   *orders             // nil without Options.Ordered
-	segments map[uint32]*segment // the live set; replaced, never changed
-	interim  *interim            // nil unless Adopt is loading keys; see rlockKeys
-
-	// published is a copy of keys and segments for gets, which take no lock.
-	published atomic.Pointer[shown]
-	// batches is odd while an entry with several records becomes visible, and during an interim. It
-	// changes only under the lock.
-	batches   atomic.Uint64
-	replacing atomic.Bool // see Adopting
-	readers   readers
-	pins      pins
 }
 
 // GetInto appends the value of key to buf and returns the extended slice. If buf has room, reading
@@ -209,12 +186,6 @@ func (c *shown) prefetch(segment, offset uint32) {
 	if seg := c.segments[segment]; seg != nil {
 		seg.Prefetch(offset)
 	}
-}
-
-// publishLocked shows the contents of visible to all gets that begin from now on. Earlier gets may
-// still read the previous contents: call readers.wait before you close those.
-func (v *liveData) publishLocked() {
-	v.published.Store(&shown{keys: v.keys, segments: v.segments})
 }
 
 // readerLanes is the number of lanes. More lanes make it less likely that readers on different

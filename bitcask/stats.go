@@ -117,37 +117,10 @@ func (s *Store) Stats() Stats {
 	return st
 }
 
-func (l *logIndex) size() (bytes int64, entries, first uint64) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	first = l.first
-	if first == 0 {
-		return 0, 0, 0
-	}
-	last := l.lastLocked()
-	return l.bytesLocked(first, last), last - first + 1, first
-}
-
 // LogBytes returns the size of the entries with the indexes first to last. It counts only those
 // that the log still has.
 func (s *Store) LogBytes(first, last uint64) int64 {
 	s.log.mu.RLock()
 	defer s.log.mu.RUnlock()
 	return s.log.bytesLocked(max(first, s.log.first), last)
-}
-
-func (l *logIndex) bytesLocked(first, last uint64) (bytes int64) {
-	for i := range l.places {
-		sp := &l.places[i]
-		next := sp.first + uint64(len(sp.places)) // the first entry of the next segment
-		if first >= next || last < max(first, sp.first) {
-			continue
-		}
-		end := sp.segment.Size.Load()
-		if last+1 < next {
-			end = int64(sp.places[last+1-sp.first].Offset) * disk.FrameAlign
-		}
-		bytes += end - int64(sp.places[max(first, sp.first)-sp.first].Offset)*disk.FrameAlign
-	}
-	return bytes
 }

@@ -63,8 +63,8 @@ type config struct {
 // directory open, Open returns ErrLocked. If Open finds damage that no crash can have caused, it
 // returns ErrCorrupt and changes no segment of the store.
 //
-// Open reads the manifest, which names the files (recovery.go), and fills the keydir from the hints
-// and the newest segment (loader.go).
+// Open reads the manifest, which names the files (open_recovery.go), and fills the keydir from the
+// hints and the newest segment (open_loader.go).
 func Open(dir string, options *Options) (_ *Store, err error) {
 	opts, err := options.withDefaults()
 	if err != nil {
@@ -109,7 +109,8 @@ func Open(dir string, options *Options) (_ *Store, err error) {
 // Put sets key to value, without an expiry. When it returns, the write is as durable as
 // Options.Durability says. Put copies both slices.
 //
-// The write goes to the end of the log (write.go, log.go), and then becomes visible (commit.go).
+// The write goes to the end of the log (write.go, log.go), and then becomes visible
+// (log_commit.go).
 func (s *Store) Put(key, value []byte) error { return s.put(key, value, 0) }
 
 // Get returns a copy of the value of key, or ErrNotFound if the key has no value or has expired.

@@ -45,7 +45,7 @@ func (s *Store) checkValue(bytes int) error {
 // (see Batch.Reset) is refused, because this store has no terms.
 //
 // Write appends the batch to the log, syncs, and then commits. Concurrent writers share one write
-// and one sync (group.go).
+// and one sync (write_group.go).
 func (s *Store) Write(b *Batch) error {
 	if b.Len() == 0 {
 		return nil
@@ -115,11 +115,35 @@ func (s *Store) appendOwnEntries(entries []Entry) error {
 	return err
 }
 
+// onlyDeletes reports whether entries set no key.
+func onlyDeletes(entries ...Entry) bool {
+	only := true
+	for i := range entries {
+		err := disk.EachRecord(entries[i].Data, func(_ int, r disk.Record) { only = only && r.Flags&(disk.FlagDelete|disk.FlagClear) != 0 })
+		only = only && err == nil
+	}
+	return only
+}
+
 // commitOwn makes the entries up to index visible in a store that numbers its own entries.
 func (s *Store) commitOwn(index uint64) error {
 	s.committer.mu.Lock()
 	defer s.committer.mu.Unlock()
 	return s.commitLocked(index)
+}
+
+// commitAll makes all appended entries visible. With Durability Always, it syncs them first. The
+// caller holds appender.mu.
+func (s *Store) commitAll() error {
+	if applied, _ := s.Applied(); applied == s.log.lastLocked() {
+		return nil
+	}
+	if s.opts.Durability == Always {
+		if err := s.syncActiveLocked(); err != nil {
+			return err
+		}
+	}
+	return s.commitOwn(s.log.lastLocked())
 }
 
 // MaxKeyBytes is 64 KiB - 1: a record keeps the key's length in a uint16.

@@ -117,28 +117,6 @@ func (s *Store) load() error {
 	return s.syncRecovered()
 }
 
-// pinCheckpoints takes a reference on every segment that a checkpoint names.
-func (f *fileSet) pinCheckpoints(checkpoints []disk.Checkpoint) error {
-	for _, c := range checkpoints {
-		for _, sm := range c.Segments {
-			if f.pinned[sm.ID] != nil {
-				continue
-			}
-			seg := f.visible.segments[sm.ID]
-			if seg != nil {
-				seg.acquire()
-			} else {
-				var err error
-				if seg, err = openSegment(f.fs, f.path, sm); err != nil {
-					return fmt.Errorf("checkpoint %q: %w", c.Name, err)
-				}
-			}
-			f.pinned[sm.ID] = seg
-		}
-	}
-	return nil
-}
-
 // syncRecovered cuts off the torn tail of the active segment (internal/disk/torntail.go), and syncs
 // the rest: what a killed process wrote may be in the page cache only.
 func (s *Store) syncRecovered() error {
@@ -162,21 +140,4 @@ func (s *Store) syncRecovered() error {
 		return nil
 	}
 	return err
-}
-
-// rewrite overwrites a part of a segment with the same bytes. If a sync failed before the restart,
-// some pages may read correctly without being on disk. The kernel considers these pages clean, so
-// the next sync would skip them (fsyncgate).
-func rewrite(seg *segment, from, to int64) error {
-	buf := make([]byte, min(mib, max(0, to-from)))
-	for at := from; at < to; at += int64(len(buf)) {
-		b := buf[:min(int64(len(buf)), to-at)]
-		if _, err := seg.ReadAt(b, at); err != nil {
-			return err
-		}
-		if _, err := seg.File.WriteAt(b, at); err != nil {
-			return fmt.Errorf("write %s at offset %d: %w", seg.Name, at, err)
-		}
-	}
-	return nil
 }

@@ -1,19 +1,15 @@
 package bitcask
 
 import (
-	"context"
-	"errors"
-	"sync/atomic"
-
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // An embedded store that has filled its volume must be able to free itself. That takes room for the
-// deletes (logreserve.go), and for the merge of one segment (reserve.go). So segments are small
-// compared with the room that the store can get, and on a volume that is nearly full, puts go on
-// only when both reserves are there. A node fits its sizes to its volume itself, and its leader
-// decides which writes there is room for.
+// deletes (space_logreserve.go), and for the merge of one segment (space_reserve.go). So segments
+// are small compared with the room that the store can get, and on a volume that is nearly full,
+// puts go on only when both reserves are there. A node fits its sizes to its volume itself, and its
+// leader decides which writes there is room for.
 
 const (
 	// segmentsOfRoom: a segment takes at most this share of the store's size and the free space
@@ -24,17 +20,6 @@ const (
 	// leastFittedBytes is the size of segments on the smallest volumes: four pages.
 	leastFittedBytes = 16 << 10
 )
-
-// space measures the store and its volume, and derives the size of segments from them.
-type space struct {
-	*config
-	log     *logIndex
-	visible *liveData
-
-	// What fitVolume has last found out.
-	segmentBytes atomic.Int64 // Options.SegmentBytes, or less on a small volume
-	tight        atomic.Bool  // see tightSegments
-}
 
 // fitVolume looks at the free space, which other programs change too. The caller holds reserves.mu,
 // or has the store to itself.
@@ -92,31 +77,4 @@ func (r *reserves) growAhead(a *appender) error {
 	}
 	a.reservedTo = size + r.space.stepBytes()
 	return nil
-}
-
-// onlyDeletes reports whether entries set no key.
-func onlyDeletes(entries ...Entry) bool {
-	only := true
-	for i := range entries {
-		err := disk.EachRecord(entries[i].Data, func(_ int, r disk.Record) { only = only && r.Flags&(disk.FlagDelete|disk.FlagClear) != 0 })
-		only = only && err == nil
-	}
-	return only
-}
-
-// mergeFor repeats a write of deletes that has used up their reserve. Before each further try it
-// merges a segment, in which the earlier deletes have left garbage.
-func (m *merges) mergeFor(write func() error) error {
-	return m.store.inForeground(context.Background(), func(ctx context.Context) error {
-		m.makingRoom.Lock() // otherwise background merges could have the room at each try
-		defer m.makingRoom.Unlock()
-		err := write()
-		// Each segment may need one merge to drop its dead records, and one to drop its tombstones.
-		for tries, more := 2*len(m.store.visible.liveSegments())+2, true; errors.Is(err, ErrNoSpace) && more && tries > 0; tries-- {
-			if more, err = m.makeRoomLocked(ctx, 0); err == nil || isLeftOut(err) || errors.Is(err, ErrNoSpace) {
-				err = write()
-			}
-		}
-		return err
-	})
 }

@@ -1,13 +1,11 @@
 package bitcask
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	iofs "io/fs"
 	"math"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -222,6 +220,18 @@ func (r *reserves) roomForWrites() error {
 	return nil
 }
 
+// resumeWrites lets writes resume after the disk was full, if there is room for the reserves too.
+func (r *reserves) resumeWrites() {
+	if !r.health.full.Load() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.lent.Load() && !disk.IsNoSpace(r.refillLogLocked()) && r.health.full.Swap(false) {
+		r.logger.Info("there is room again: writes resume", "dir", r.path)
+	}
+}
+
 // borrowFor runs a step that needs room before it frees any. If the disk is full, borrowFor empties
 // the reserve and runs the step again. Writes are refused meanwhile.
 func (r *reserves) borrowFor(step func() error) error {
@@ -232,88 +242,4 @@ func (r *reserves) borrowFor(step func() error) error {
 	r.lend()
 	defer r.endLoan()
 	return step()
-}
-
-// makeRoom frees room on a full disk. If the saved checkpoint keeps old files, makeRoom deletes
-// them. Otherwise it merges one segment: of those that are at least minDeadPercent dead, the one
-// with the fewest live bytes. It returns false if it could do neither. It does only one of these,
-// so that writes continue as soon as there is room.
-func (m *merges) makeRoom(ctx context.Context, minDeadPercent int64) (made bool, err error) {
-	m.makingRoom.Lock()
-	defer m.makingRoom.Unlock()
-	return m.makeRoomLocked(ctx, minDeadPercent)
-}
-
-// makeRoomLocked is makeRoom for a caller that holds makingRoom.
-func (m *merges) makeRoomLocked(ctx context.Context, minDeadPercent int64) (made bool, err error) {
-	s := m.store
-	seg := m.emptiest(minDeadPercent)
-	switch {
-	case s.files.checkpointKeeps(seg):
-		err = s.reserves.borrowFor(s.files.emptyCheckpoint)
-	case seg != nil:
-		err = s.reserves.borrowFor(func() error { return m.mergeAlone(ctx, seg) })
-	default:
-		s.reserves.shrinkToFit()
-		return false, nil
-	}
-	if errors.Is(err, ErrNoSpace) && m.dropHints() {
-		return true, nil
-	}
-	if err == nil {
-		s.reserves.resumeWrites() // if this is not enough, the next write will fail again
-	}
-	return true, err
-}
-
-// dropHints removes all hints. They are made again when there is room.
-func (m *merges) dropHints() (dropped bool) {
-	s := m.store
-	m.lock.Lock()
-	defer m.lock.Unlock()
-	for _, seg := range s.visible.liveSegments() {
-		if seg.hinted.Swap(false) {
-			_ = s.fs.Remove(disk.HintName(s.path, seg.ID)) // if this fails, the hint is still valid
-			dropped = true
-		}
-	}
-	return dropped
-}
-
-// emptiest returns the segment with the fewest live bytes among those that are at least
-// minDeadPercent dead, or nil if there are none. One of them can be the active segment, which
-// mergeAlone seals. Segments that free next to nothing come last: each delete makes a new one, and
-// its merge may take more room than it frees.
-func (m *merges) emptiest(minDeadPercent int64) (found *segment) {
-	s := m.store
-	limits := m.tombstoneLimits()
-	s.log.mu.RLock()
-	segments := slices.DeleteFunc(disk.ByID(s.visible.liveSegments()), func(seg *segment) bool { return !s.log.mergeableLocked(seg) })
-	s.log.mu.RUnlock()
-	gains, most := make([]int64, len(segments)), int64(0)
-	for i, seg := range segments {
-		if dead := seg.deadBytes() + limits.droppable(seg); dead*100 >= minDeadPercent*(seg.Size.Load()-disk.SegmentHeaderBytes) {
-			gains[i], most = dead, max(most, dead)
-		}
-	}
-	for i, seg := range segments {
-		if gains[i] == 0 || gains[i] < min(most/4, reserveSlack) {
-			continue
-		}
-		if found == nil || seg.liveBytes.Load() < found.liveBytes.Load() {
-			found = seg
-		}
-	}
-	return found
-}
-
-// mergeAlone merges one segment, which may be the active one.
-func (m *merges) mergeAlone(ctx context.Context, seg *segment) error {
-	if err := m.store.seal(map[uint32]*segment{seg.ID: seg}); err != nil {
-		return err
-	}
-	if !slices.Contains(m.mergeables(), seg) {
-		return nil // it was active, and got an entry that is uncommitted or still needed as log
-	}
-	return m.mergeSegments(ctx, []*segment{seg})
 }

@@ -273,28 +273,6 @@ func (m *merger) install() error {
 	return nil
 }
 
-// retire drops the live set's references to segments that the manifest no longer lists as live.
-// Saved checkpoints may still name them.
-func (f *fileSet) retire(segments []*segment) {
-	f.visible.readers.wait() // a get that began earlier may still read from one of the segments
-	f.mu.Lock()
-	for _, seg := range segments {
-		if f.pinned[seg.ID] != seg {
-			seg.retired.Store(f.health.poison.Load() == nil) // if the store is poisoned, the manifest may still name the segment
-		}
-	}
-	f.mu.Unlock()
-	f.releaseEach(segments)
-}
-
-// releaseEach drops references. Call it without a lock that writers need: removing a file of some
-// hundred megabytes takes tens of milliseconds.
-func (f *fileSet) releaseEach(segments []*segment) {
-	for _, seg := range segments {
-		seg.release(f.fs, f.path)
-	}
-}
-
 // moveKeys makes the keydir point to the copies. If a key was written meanwhile, it keeps its newer
 // record, and the copy is dead.
 func (m *merger) moveKeys() {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"sync"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -162,25 +161,6 @@ func (s *Store) apply(p *pendingEntry) {
 	s.visible.Unlock()
 }
 
-func (v *liveData) clearLocked() {
-	v.detachPinsLocked()
-	v.keys.Clear()
-	v.orders.clear()
-	for _, seg := range v.segments {
-		seg.liveBytes.Store(0)
-		seg.liveRecords.Store(0)
-		seg.tombstoneBytes.Store(0) // after a clear, older tombstones are not needed
-	}
-}
-
-// markDeadLocked subtracts a record from the live ones of its segment, because the keydir no longer
-// points to it.
-func (v *liveData) markDeadLocked(old keydir.Item) {
-	if seg := v.segments[old.Segment]; seg != nil {
-		seg.addLive(-int64(old.Size))
-	}
-}
-
 func (seg *segment) addLive(bytes int64) {
 	seg.liveBytes.Add(bytes)
 	if bytes < 0 {
@@ -240,19 +220,6 @@ func (s *Store) truncateAfter(index uint64) (dropped []*segment, err error) {
 	return dropped, nil
 }
 
-// frameAfter finds the first entry above index.
-func (l *logIndex) frameAfter(index uint64) (*segment, disk.Place, bool) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.first == 0 || index >= l.last {
-		return nil, disk.Place{}, false
-	}
-	next := max(index+1, l.first)
-	n := sort.Search(len(l.places), func(i int) bool { return l.places[i].first > next }) - 1
-	sp := &l.places[n]
-	return sp.segment, sp.places[next-sp.first], true
-}
-
 // cutLog ends the log after the given index, and begins a new active segment. The first dropped
 // frame is in seg, at the given place. The new manifest says that seg ends there, and no longer
 // names the later segments. The dropped frames stay in the file: if cutLog removed them, a crash
@@ -292,29 +259,6 @@ func (s *Store) dropAbove(index uint64, cut *segment, end int64) {
 	cut.Size.Store(end)
 	s.log.dropAboveLocked(index)
 	s.committer.dropAbove(index)
-}
-
-// dropAboveLocked removes the entries above index from the log and from the ranges of its segments.
-func (l *logIndex) dropAboveLocked(index uint64) {
-	l.generation.Add(1)
-	for n := len(l.places) - 1; n >= 0 && l.places[n].first+uint64(len(l.places[n].places)) > index+1; n-- {
-		sp := &l.places[n]
-		seg := sp.segment
-		if sp.first > index {
-			l.places = l.places[:n]
-		} else {
-			sp.places = sp.places[:index+1-sp.first]
-		}
-		if seg.first > index {
-			seg.first, seg.last = 0, 0
-		} else { // the segment still has earlier entries, even if ForgetBefore has removed their places
-			seg.last = index
-		}
-	}
-	l.last = index
-	if index < l.first {
-		l.first, l.places = 0, nil
-	}
 }
 
 func (c *committer) dropAbove(index uint64) {

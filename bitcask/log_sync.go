@@ -1,0 +1,124 @@
+package bitcask
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask/internal/disk"
+)
+
+// syncer makes the segments of the log durable, and measures how long that takes.
+type syncer struct {
+	health *health
+
+	// mu allows only one sync of the active file at a time. If two ran at the same time and failed,
+	// the kernel would report the failure to only one of them.
+	mu    sync.Mutex
+	times syncStats
+}
+
+// syncSegment makes a segment durable up to the offset end, or further if more was written.
+// Concurrent callers share a sync.
+func (y *syncer) syncSegment(seg *segment, end int64) error {
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	if seg.synced.Load() >= end {
+		return nil
+	}
+	if cause := y.health.poison.Load(); cause != nil {
+		return *cause
+	}
+	if err := rewrite(seg, seg.synced.Load(), seg.inherited.Load()); err != nil {
+		return y.health.failWrite(err) // a copy-on-write file system needs room even for overwriting
+	}
+	seg.inherited.Store(0)
+	size := seg.Size.Load()
+	began := time.Now()
+	if err := seg.File.Sync(); err != nil {
+		return y.health.failWrite(&disk.SyncError{Err: fmt.Errorf("sync segment %d: %w", seg.ID, err)})
+	}
+	y.times.observe(time.Since(began))
+	seg.synced.Store(size)
+	return nil
+}
+
+// rewrite overwrites a part of a segment with the same bytes. If a sync failed before the restart,
+// some pages may read correctly without being on disk. The kernel considers these pages clean, so
+// the next sync would skip them (fsyncgate).
+func rewrite(seg *segment, from, to int64) error {
+	buf := make([]byte, min(mib, max(0, to-from)))
+	for at := from; at < to; at += int64(len(buf)) {
+		b := buf[:min(int64(len(buf)), to-at)]
+		if _, err := seg.ReadAt(b, at); err != nil {
+			return err
+		}
+		if _, err := seg.File.WriteAt(b, at); err != nil {
+			return fmt.Errorf("write %s at offset %d: %w", seg.Name, at, err)
+		}
+	}
+	return nil
+}
+
+// Sync makes everything durable that was written before the call, whatever Options.Durability says.
+// It does not block writers.
+func (s *Store) Sync() error {
+	s.appender.mu.Lock()
+	if err := s.health.writable(); err != nil {
+		s.appender.mu.Unlock()
+		return err
+	}
+	return s.unlockAndSync()
+}
+
+// unlockAndSync unlocks the appender, and then syncs everything that was appended before the call.
+func (s *Store) unlockAndSync() error {
+	seg := s.appender.active
+	end := seg.Size.Load()
+	seg.acquire()
+	s.appender.mu.Unlock()
+	defer seg.release(s.fs, s.path)
+	return s.syncer.syncSegment(seg, end)
+}
+
+func (s *Store) syncActiveLocked() error {
+	return s.syncer.syncSegment(s.appender.active, s.appender.active.Size.Load())
+}
+
+// maxUnsyncedBytes is how much is written to the active segment before syncSoon asks for a sync,
+// even with Durability Never. Otherwise, writers would wait long for the sync at the next rotation.
+const maxUnsyncedBytes = 16 * mib
+
+// syncSoon asks for a sync in the background when much is unsynced.
+func (s *Store) syncSoon() {
+	a := &s.appender
+	size := a.active.Size.Load()
+	if s.opts.Durability == Always || size-a.asked < maxUnsyncedBytes {
+		return
+	}
+	a.asked = size
+	s.syncNow.Notify()
+}
+
+// writeBehind syncs for writers that do not wait for a sync. It syncs at each interval, and when
+// many bytes are unsynced.
+func (s *Store) writeBehind() {
+	var interval <-chan time.Time
+	if s.opts.Durability == Interval {
+		ticker := time.NewTicker(s.opts.SyncInterval)
+		defer ticker.Stop()
+		interval = ticker.C
+	}
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-interval:
+		case <-s.syncNow:
+		}
+		if err := s.Sync(); err != nil && !errors.Is(err, ErrClosed) {
+			s.logger.Error("background sync failed", "dir", s.path, "error", err)
+		}
+	}
+}
