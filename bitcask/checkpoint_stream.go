@@ -93,7 +93,9 @@ func readStreamHeader(r io.Reader) (*streamHeader, error) {
 	for i, m := range h.Checkpoint.Segments {
 		// A segment can be larger than maxSegmentBytes, because a merge can make a full segment of
 		// small records 1.5 times as large. But its offsets must fit a uint32.
-		if m.Size < disk.SegmentHeaderBytes || m.Size > math.MaxUint32 || h.HintBytes[i] < 0 || (m.Kind != disk.LogSegment && m.Kind != disk.MergedSegment) {
+		fits := disk.SegmentHeaderBytes <= m.Size && m.Size <= math.MaxUint32
+		known := m.Kind == disk.LogSegment || m.Kind == disk.MergedSegment
+		if !fits || !known || h.HintBytes[i] < 0 {
 			return nil, fmt.Errorf("the stream's header has a segment of kind %d, %d bytes and %d of hint", m.Kind, m.Size, h.HintBytes[i])
 		}
 	}

@@ -55,7 +55,8 @@ func (w MergeWindow) contains(now time.Time) bool {
 
 func (w MergeWindow) validate() error {
 	const day = 24 * time.Hour
-	if w.From < 0 || w.From >= day || w.To < 0 || w.To > day || w.From == w.To && w.From != 0 {
+	empty := w.From == w.To && w.From != 0
+	if empty || w.From < 0 || w.From >= day || w.To < 0 || w.To > day {
 		return fmt.Errorf("bitcask: option Merge.Window: from %s to %s is no part of a day", w.From, w.To)
 	}
 	return nil

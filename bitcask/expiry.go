@@ -32,8 +32,9 @@ func (sw *sweeper) run() {
 	s := sw.store
 	for wait.For(s.ctx, sweepPause) {
 		err := sw.deleteExpired(s.ctx, sweepRest)
-		sw.swept.Store(sw.swept.Load() || err == nil)
-		if err != nil && s.ctx.Err() == nil {
+		if err == nil {
+			sw.swept.Store(true)
+		} else if s.ctx.Err() == nil {
 			s.logger.Warn("expired keys stay for now", "dir", s.path, "error", err)
 		}
 	}

@@ -48,13 +48,15 @@ func (h *health) writable() error {
 func (h *health) failWrite(err error) error {
 	if _, ok := errors.AsType[*disk.SyncError](err); ok {
 		poisoned := fmt.Errorf("%w: %w; restart the process to find out what is on disk", ErrPoisoned, err)
-		if h.poison.CompareAndSwap(nil, &poisoned) {
+		first := h.poison.CompareAndSwap(nil, &poisoned)
+		if first {
 			h.logger.Error("a sync failed: no more writes", "dir", h.path, "error", err)
 		}
 		return poisoned
 	}
 	if disk.IsNoSpace(err) {
-		if !h.full.Swap(true) {
+		wasFull := h.full.Swap(true)
+		if !wasFull {
 			h.logger.Warn("disk full: refusing writes until there is room", "dir", h.path, "error", err)
 		}
 		return fmt.Errorf("%w: %w; nothing was applied", ErrNoSpace, err)

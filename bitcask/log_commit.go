@@ -211,8 +211,11 @@ func (s *Store) truncateAfter(index uint64) (dropped []*segment, err error) {
 		return nil, fmt.Errorf("truncate after %d: %w", index, err)
 	}
 	dropped, err = s.cutLog(seg, at, index)
-	if errors.Is(err, ErrNoSpace) && s.reserves.spendLog(&s.appender, 0) {
-		dropped, err = s.cutLog(seg, at, index)
+	if errors.Is(err, ErrNoSpace) {
+		spent := s.reserves.spendLog(&s.appender, 0)
+		if spent {
+			dropped, err = s.cutLog(seg, at, index)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("truncate after %d: %w", index, err)

@@ -174,8 +174,10 @@ func (l *logIndex) committedLocked(seg *segment) bool {
 // mergeableLocked reports whether a segment may be rewritten once it is sealed. The caller holds
 // log.mu.
 func (l *logIndex) mergeableLocked(seg *segment) bool {
-	return !seg.leftOut() && l.committedLocked(seg) &&
-		(seg.Kind == disk.MergedSegment || !l.opts.Replicated || seg.last <= l.forgotten.Load())
+	if seg.leftOut() || !l.committedLocked(seg) {
+		return false
+	}
+	return seg.Kind == disk.MergedSegment || !l.opts.Replicated || seg.last <= l.forgotten.Load()
 }
 
 func (l *logIndex) size() (bytes int64, entries, first uint64) {

@@ -47,7 +47,8 @@ func (c *sharedPoint) Store(p commitPoint) {
 	c.stores.Add(1)
 	c.index.Store(p.index)
 	c.end.Store(p.end)
-	if old.index, old.end = p.index, p.end; old != p { // rare in an embedded store
+	old.index, old.end = p.index, p.end
+	if old != p { // rare in an embedded store
 		c.term.Store(p.term)
 		c.cleared.Store(p.cleared)
 		c.time.Store(p.time)

@@ -39,8 +39,11 @@ type window struct {
 // writeActive writes appender.buf at the end of the log, into space that is allocated.
 func (s *Store) writeActive(at int64) error {
 	a := &s.appender
-	if s.opts.MapWrites && s.opts.Durability != Always && a.store(at, min(windowBytes, s.opts.SegmentBytes)) {
-		return nil
+	if s.opts.MapWrites && s.opts.Durability != Always {
+		stored := a.store(at, min(windowBytes, s.opts.SegmentBytes))
+		if stored {
+			return nil
+		}
 	}
 	_, err := a.active.File.WriteAt(a.buf, at)
 	return err
@@ -77,7 +80,8 @@ func (w *window) move(file vfs.File, from, to int64) (err error) {
 	if _, err := file.WriteAt(zeroWindow[:to-from], from); err != nil {
 		return err
 	}
-	if w.mapped, err = windower.Window(from, to); err == nil {
+	w.mapped, err = windower.Window(from, to)
+	if err == nil {
 		w.end = to
 	}
 	return err

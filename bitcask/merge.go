@@ -39,7 +39,8 @@ func (m *merges) maintain() {
 		case <-retry.C:
 			s.ReadAgain()
 		}
-		if err := m.maintainOnce(); err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrNoSpace) { // failWrite has logged that
+		err := m.maintainOnce()
+		if err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrNoSpace) { // failWrite has logged a full disk
 			s.logger.Error("background maintenance failed", "dir", s.path, "error", err)
 		}
 		retry.Reset(time.Minute) // some work arises without a signal, such as a second try after an error
@@ -119,8 +120,10 @@ func (s *Store) Merge(ctx context.Context) error {
 		for old, more := s.visible.liveSegments(), true; more; {
 			var err error
 			more, err = s.merges.mergeDead(ctx, old)
-			if full := err; errors.Is(full, ErrNoSpace) {
-				if more, err = s.merges.makeRoom(ctx, 0); !more {
+			if errors.Is(err, ErrNoSpace) {
+				full := err
+				more, err = s.merges.makeRoom(ctx, 0)
+				if !more {
 					err = full
 				}
 			}

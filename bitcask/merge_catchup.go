@@ -102,7 +102,8 @@ func (m *merges) hintOverdue(ctx context.Context, left int64) (leftOut error) {
 			break
 		}
 		made, err := m.hintFor(ctx, seg)
-		if leftOut = errors.Join(leftOut, err); err != nil && !isLeftOut(err) {
+		leftOut = errors.Join(leftOut, err)
+		if err != nil && !isLeftOut(err) {
 			break
 		}
 		if made {

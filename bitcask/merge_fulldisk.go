@@ -51,8 +51,11 @@ func (m *merges) makeRoomLocked(ctx context.Context, minDeadPercent int64) (made
 		s.reserves.shrinkToFit()
 		return false, nil
 	}
-	if errors.Is(err, ErrNoSpace) && m.dropHints() {
-		return true, nil
+	if errors.Is(err, ErrNoSpace) {
+		dropped := m.dropHints()
+		if dropped {
+			return true, nil
+		}
 	}
 	if err == nil {
 		s.reserves.resumeWrites() // if this is not enough, the next write will fail again
@@ -106,8 +109,10 @@ func (m *merges) mergeFor(write func() error) error {
 		defer m.makingRoom.Unlock()
 		err := write()
 		// Each segment may need one merge to drop its dead records, and one to drop its tombstones.
-		for tries, more := 2*len(m.store.visible.liveSegments())+2, true; errors.Is(err, ErrNoSpace) && more && tries > 0; tries-- {
-			if more, err = m.makeRoomLocked(ctx, 0); err == nil || isLeftOut(err) || errors.Is(err, ErrNoSpace) {
+		tries := 2*len(m.store.visible.liveSegments()) + 2
+		for more := true; more && tries > 0 && errors.Is(err, ErrNoSpace); tries-- {
+			more, err = m.makeRoomLocked(ctx, 0)
+			if err == nil || isLeftOut(err) || errors.Is(err, ErrNoSpace) {
 				err = write()
 			}
 		}

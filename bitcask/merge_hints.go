@@ -13,7 +13,8 @@ import (
 func (m *merges) buildHints(ctx context.Context) error {
 	var leftOut error
 	for _, seg := range disk.ByID(m.store.visible.liveSegments()) {
-		if _, err := m.hintFor(ctx, seg); isLeftOut(err) {
+		_, err := m.hintFor(ctx, seg)
+		if isLeftOut(err) {
 			leftOut = errors.Join(leftOut, err)
 		} else if err != nil {
 			return errors.Join(leftOut, err)
@@ -79,7 +80,8 @@ func (m *merges) dropHints() (dropped bool) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	for _, seg := range s.visible.liveSegments() {
-		if seg.hinted.Swap(false) {
+		hinted := seg.hinted.Swap(false)
+		if hinted {
 			_ = s.fs.Remove(disk.HintName(s.path, seg.ID)) // if this fails, the hint is still valid
 			dropped = true
 		}

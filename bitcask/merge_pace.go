@@ -76,7 +76,8 @@ func (p *pace) spend(ctx context.Context, n int64) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if p.unpaid += n; p.unpaid < p.step {
+	p.unpaid += n
+	if p.unpaid < p.step {
 		return nil
 	}
 	rate := p.rate()

@@ -24,8 +24,10 @@ func (s *Store) recover() error {
 	// A process that was killed before it synced the directory can leave a manifest that is visible
 	// but not durable. Everything that is written or removed from here on relies on that manifest.
 	s.files.manifest = *m
-	if err := s.confirmManifest(); err != nil && (s.opts.Replicated || !errors.Is(err, ErrNoSpace)) {
-		return err // otherwise the next write tries again, as in syncRecovered
+	err = s.confirmManifest()
+	postponed := errors.Is(err, ErrNoSpace) && !s.opts.Replicated // the next write tries again, as in syncRecovered
+	if err != nil && !postponed {
+		return err
 	}
 	if err := disk.SyncParents(s.fs, s.path); err != nil { // the name of the directory may not be durable either
 		return err
@@ -39,7 +41,8 @@ func (s *Store) confirmManifest() error {
 	s.files.mu.Lock()
 	defer s.files.mu.Unlock()
 	err := disk.ConfirmManifest(s.fs, s.path, &s.files.manifest, logReserveName, reserveName)
-	if s.appender.unconfirmed = err != nil; err != nil {
+	s.appender.unconfirmed = err != nil
+	if err != nil {
 		return s.health.failWrite(err)
 	}
 	return nil

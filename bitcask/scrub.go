@@ -102,7 +102,8 @@ func (s *Store) ReadAgain() (recovered bool) {
 	defer s.files.releaseEach(segments)
 	recovered = true
 	for _, seg := range segments {
-		recovered = seg.ReadAgain() && recovered
+		readable := seg.ReadAgain()
+		recovered = recovered && readable
 	}
 	return recovered
 }
@@ -134,9 +135,10 @@ func (f *fileSet) holdSealed() []*segment {
 
 // scrubSegment reads a whole segment, including its header. Damage is no error.
 func scrubSegment(seg *segment, spend func(int64) error) (damage []Damage, err error) {
-	if err := seg.CheckHeader(); err != nil && !errors.Is(err, ErrCorrupt) {
-		return nil, err
-	} else if err != nil {
+	if err := seg.CheckHeader(); err != nil {
+		if !errors.Is(err, ErrCorrupt) {
+			return nil, err
+		}
 		d := disk.DamageOf(seg.Name, err)
 		d.Bytes = disk.SegmentHeaderBytes
 		damage = append(damage, d)

@@ -51,13 +51,16 @@ func (r *reserves) spendLog(a *appender, bytes int64) bool {
 	defer r.mu.Unlock()
 	manifest, _ := fileSize(r.fs, filepath.Join(r.path, disk.ManifestName))
 	left := r.logBytes - bytes - manifest - r.space.slack()
-	if left < 0 || r.resize(logReserveName, left) != nil {
+	if left < 0 {
+		return false
+	}
+	if err := r.resize(logReserveName, left); err != nil {
 		return false
 	}
 	r.logBytes = left
 	r.health.full.Store(true)
 	more := a.allocated + bytes + r.space.slack()/2
-	if a.active.File.Preallocate(more) == nil { // now, before another program takes the room
+	if err := a.active.File.Preallocate(more); err == nil { // now, before another program takes the room
 		a.allocated = more
 	}
 	return true
@@ -76,7 +79,8 @@ func (s *Store) appendInReserve(entries []Entry, sync bool, full error) error {
 	if fits && s.reserves.lent.Load() { // the entries fit into allocated space, so they take no room from merges
 		return s.appendLocked(entries, sync)
 	}
-	if !s.reserves.spendLog(a, bytes) {
+	spent := s.reserves.spendLog(a, bytes)
+	if !spent {
 		return full
 	}
 	return s.appendLocked(entries, sync)
@@ -98,8 +102,10 @@ const (
 // Fullness tells a leader which writes it may propose. It also lets writes resume when there is
 // room again.
 func (s *Store) Fullness() Fullness {
-	if s.health.full.Load() && s.reserves.roomForWrites() == nil {
-		s.reserves.resumeWrites()
+	if s.health.full.Load() {
+		if err := s.reserves.roomForWrites(); err == nil {
+			s.reserves.resumeWrites()
+		}
 	}
 	if !s.health.full.Load() {
 		return HasRoom

@@ -62,7 +62,8 @@ func (r *reserves) measure(name string) (size, reserved int64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	if size, err = f.Size(); err == nil {
+	size, err = f.Size()
+	if err == nil {
 		reserved, err = vfs.Reserved(f)
 	}
 	return size, reserved, errors.Join(err, f.Close())
@@ -151,7 +152,8 @@ func (r *reserves) resize(name string, bytes int64) error {
 	if err == nil && size < bytes {
 		err = vfs.Reserve(f, bytes)
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return fmt.Errorf("bitcask: size the reserve to %d bytes: %w", bytes, err)
 	}
 	return nil
@@ -198,7 +200,11 @@ func (r *reserves) takeBackLocked() bool {
 func (r *reserves) shrinkToFit() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for r.users == 0 && r.lent.Load() && !r.takeBackLocked() && r.mergeBytes > 0 {
+	for r.users == 0 && r.lent.Load() {
+		restored := r.takeBackLocked()
+		if restored || r.mergeBytes <= 0 {
+			return
+		}
 		r.mergeBytes /= 2
 	}
 }
@@ -214,7 +220,10 @@ func (r *reserves) roomForWrites() error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.lent.Load() && (r.users > 0 || !r.takeBackLocked()) {
+	if r.lent.Load() && r.users == 0 {
+		r.takeBackLocked()
+	}
+	if r.lent.Load() {
 		return fmt.Errorf("%w: what is left is kept for merges; nothing was applied", ErrNoSpace)
 	}
 	return nil
@@ -227,7 +236,14 @@ func (r *reserves) resumeWrites() {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.lent.Load() && !disk.IsNoSpace(r.refillLogLocked()) && r.health.full.Swap(false) {
+	if r.lent.Load() {
+		return
+	}
+	if err := r.refillLogLocked(); disk.IsNoSpace(err) {
+		return
+	}
+	wasFull := r.health.full.Swap(false)
+	if wasFull {
 		r.logger.Info("there is room again: writes resume", "dir", r.path)
 	}
 }

@@ -64,7 +64,8 @@ func (r *reserves) growAhead(a *appender) error {
 		// An older segment may be too large for the volume. It must not keep the puts out.
 		want, err := r.wantedUpTo(2 * r.space.segmentBytes.Load())
 		if err == nil && want > r.mergeBytes {
-			if err = r.resize(reserveName, want); err == nil {
+			err = r.resize(reserveName, want)
+			if err == nil {
 				r.mergeBytes = want
 			}
 		}

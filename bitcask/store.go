@@ -144,7 +144,8 @@ func (s *Store) Delete(key []byte) error {
 // only for moments does not grow. It also makes missing hints. For both together, it reads at most
 // about three times Options.SegmentBytes.
 func (s *Store) Close() error {
-	if s.health.closing.Swap(true) {
+	again := s.health.closing.Swap(true)
+	if again {
 		return ErrClosed
 	}
 	s.health.closed.Store(!s.catchesUp())

@@ -261,12 +261,14 @@ func (v *liveData) ascend(set *order.Set, from []byte, fn func(key []byte, it ke
 		n, names = 0, names[:0]
 	}
 	set.AscendStored(from, func(next []byte, tag order.Tag) bool {
-		if seen++; seen <= keydir.PrefetchKeys {
+		seen++
+		if seen <= keydir.PrefetchKeys {
 			return visit(next, tag)
 		}
 		names, tags[n] = append(names, next...), tag
 		n++
-		if ends[n] = len(names); n == keydir.PrefetchKeys {
+		ends[n] = len(names)
+		if n == keydir.PrefetchKeys {
 			pass()
 		}
 		return more
@@ -304,7 +306,8 @@ func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
 		if err != nil {
 			return err
 		}
-		if more = seen == rangeStep; more {
+		more = seen == rangeStep
+		if more {
 			from = append(bytes.Clone(m.keys[seen-1]), 0)
 		}
 		if err := s.eachStringOf(m, fn); err != nil {

@@ -48,12 +48,16 @@ func (v *liveData) sortKeys(ctx context.Context) {
 
 // round sorts a part of the keys, and reports whether another round must follow.
 func (t *sorter) round(ctx context.Context) (more bool) {
-	if !t.inSteps(ctx, t.begin) || !t.inSteps(ctx, t.collect) {
-		return false
+	for _, step := range []func(*keydir.Keydir) bool{t.begin, t.collect} {
+		done := t.inSteps(ctx, step)
+		if !done {
+			return false
+		}
 	}
 	for _, b := range t.batches() {
 		b.Sort()
-		if !t.inSteps(ctx, func(*keydir.Keydir) bool { return b.Insert(sortStep) }) {
+		done := t.inSteps(ctx, func(*keydir.Keydir) bool { return b.Insert(sortStep) })
+		if !done {
 			return false
 		}
 	}
@@ -69,7 +73,9 @@ func (t *sorter) inSteps(ctx context.Context, step func(*keydir.Keydir) (more bo
 	for valid := true; valid && !done; {
 		t.visible.RLock()
 		valid = t.visible.orders.sorter == t && ctx.Err() == nil
-		done = valid && !step(t.visible.keys)
+		if valid {
+			done = !step(t.visible.keys)
+		}
 		t.visible.RUnlock()
 	}
 	return done
@@ -89,7 +95,8 @@ func (t *sorter) begin(keys *keydir.Keydir) (more bool) {
 // collect puts the next keys into the batches of those sets to which orders.note would add them.
 func (t *sorter) collect(keys *keydir.Keydir) (more bool) {
 	t.cursor = keys.Scan(t.cursor, sortStep, func(key []byte, it keydir.Item) {
-		if t.wanted--; it.Kind == keyspace.Node {
+		t.wanted--
+		if it.Kind == keyspace.Node {
 			return
 		}
 		if !it.Stale {

@@ -101,7 +101,8 @@ func (s *Store) appendOwnEntries(entries []Entry) error {
 	before := s.log.lastLocked()
 	err := s.reserves.roomForWrites()
 	if err == nil {
-		if err = s.reserves.growAhead(&s.appender); err == nil || onlyDeletes(entries...) {
+		err = s.reserves.growAhead(&s.appender)
+		if err == nil || onlyDeletes(entries...) {
 			err = s.appendLocked(entries, false)
 		}
 	}

@@ -64,7 +64,8 @@ func (g *writers) release(w *writer, err error) error {
 	if err != nil {
 		return err
 	}
-	if w.data = nil; cap(w.own.buf) > maxIdleBytes {
+	w.data = nil
+	if cap(w.own.buf) > maxIdleBytes {
 		w.own = Batch{}
 	}
 	g.mu.Lock()
@@ -96,7 +97,8 @@ func (s *Store) writeInGroup(w *writer, data []byte) error {
 		}
 		clear(g.members)
 	}
-	if g.inside--; g.inside == 0 && len(g.waiting) > 0 {
+	g.inside--
+	if g.inside == 0 && len(g.waiting) > 0 {
 		g.waiting[0].wake.Signal() // it leads, unless a writer that arrives now is quicker
 	}
 	return w.err
@@ -136,7 +138,8 @@ func (s *Store) appendGroup(members []*writer) {
 	// A batch that is too large for the disk must not fail the small ones beside it.
 	alone := errors.Is(err, ErrNoSpace) && len(members) > 1
 	for _, w := range members[s.log.lastLocked()-before:] {
-		if w.err = err; alone {
+		w.err = err
+		if alone {
 			_, w.err = s.appendOwn(w.data)
 		}
 	}

@@ -155,7 +155,9 @@ func (l *LogStore) CheckEntries(prevTerm uint64, entries []*raft.Log) error {
 			continue // raft reads this entry too, and handles the error
 		}
 		sum := l.digest(&own)
-		if own.Term == log.Term && sum != 0 && sum != digestOf(log) || own.Term != log.Term && log.Index <= applied {
+		otherContents := own.Term == log.Term && sum != 0 && sum != digestOf(log)
+		replacesApplied := own.Term != log.Term && log.Index <= applied
+		if otherContents || replacesApplied {
 			return &DivergedError{log.Index, own.Term}
 		}
 	}

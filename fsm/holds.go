@@ -61,7 +61,8 @@ func (h *holds) limit(last uint64, logBytes int64) uint64 {
 	defer h.mu.Unlock()
 	now := h.now()
 	for k := range h.held {
-		if logBytes > k.bytes || !k.until.IsZero() && now.After(k.until) {
+		expired := !k.until.IsZero() && now.After(k.until)
+		if expired || logBytes > k.bytes {
 			delete(h.held, k)
 			continue
 		}

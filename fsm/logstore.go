@@ -248,7 +248,8 @@ func (l *LogStore) find(index, term uint64) (held bool, err error) {
 // restart, it needs them before it can commit anything.
 func (l *LogStore) SkipSnapshot(req *raft.AppendEntriesRequest) error {
 	first := l.store.FirstIndex()
-	if len(req.Entries) == 0 || first == 1 || first != 0 && req.PrevLogEntry >= first {
+	afterFirst := first != 0 && req.PrevLogEntry >= first
+	if len(req.Entries) == 0 || first == 1 || afterFirst {
 		return nil
 	}
 	end := l.saved()
@@ -260,7 +261,8 @@ func (l *LogStore) SkipSnapshot(req *raft.AppendEntriesRequest) error {
 	if own := l.Point(last.Index).Term; own != 0 && own != last.Term {
 		return &DivergedError{last.Index, own}
 	}
-	hasEnd := req.LeaderCommitIndex >= end.Index || last.Index == end.Index && last.Term == end.Term
+	sendsEnd := last.Index == end.Index && last.Term == end.Term
+	hasEnd := sendsEnd || req.LeaderCommitIndex >= end.Index
 	if !hasEnd && (last.Index == end.Index || last.Term >= req.Term) {
 		return fmt.Errorf("fsm: the leader sends entries from %d on, but has not committed entry %d, the last one of this node's snapshot", req.Entries[0].Index, end.Index)
 	}

@@ -55,8 +55,10 @@ func (l *LogStore) terms(upTo uint64) []termStart {
 		if err == nil {
 			return list[max(0, len(list)-keptTerms):]
 		}
-		if now := l.saved(); now == nil || saved != nil && now.ID == saved.ID { // there is no newer snapshot, so trying again would not help
-			return nil
+		now := l.saved()
+		newer := now != nil && (saved == nil || now.ID != saved.ID)
+		if !newer {
+			return nil // only a newer snapshot could help
 		}
 	}
 }

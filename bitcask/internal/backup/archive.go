@@ -40,7 +40,8 @@ func writeArchive(ctx context.Context, w io.Writer, source *Source) (Report, err
 	m := manifestOf(source.StoreID, meta, active.ID, active.UID)
 	m.Checkpoints = []disk.Checkpoint{meta}
 	manifest, err := disk.EncodeManifest(m)
-	if err = errors.Join(err, m.Validate()); err != nil {
+	err = errors.Join(err, m.Validate())
+	if err != nil {
 		return Report{}, err
 	}
 	out := tar.NewWriter(w)
@@ -96,10 +97,12 @@ func addSegment(out *tar.Writer, seg *disk.Segment, step func(n int64) error) er
 			window, start = window[:copy(window, window[keep-start:])], keep
 			window = slices.Grow(window, int(n))[:len(window)+int(n)]
 			fresh := window[end-start:]
-			if _, failed = seg.ReadAt(fresh, end); failed == nil {
+			_, failed = seg.ReadAt(fresh, end)
+			if failed == nil {
 				_, failed = out.Write(fresh)
 			}
-			if end += n; failed == nil {
+			end += n
+			if failed == nil {
 				failed = step(end)
 			}
 		}
@@ -151,7 +154,8 @@ type archiveReader struct {
 
 func (a *archiveReader) manifest() (*disk.Manifest, error) {
 	h, err := a.header()
-	if errors.Is(err, disk.ErrCorrupt) || err == nil && (h.Name != disk.ManifestName || h.Size > maxManifestBytes) {
+	otherFile := err == nil && (h.Name != disk.ManifestName || h.Size > maxManifestBytes)
+	if otherFile || errors.Is(err, disk.ErrCorrupt) {
 		return nil, fmt.Errorf("%w: this is not the beginning of an archive of a backup (if it is compressed, decompress it first)", disk.ErrNoBackup)
 	}
 	if err != nil {

@@ -245,7 +245,13 @@ func (b *backup) continues(c *disk.Checkpoint) bool {
 			_ = seg.File.Close() // the file was only read
 		}
 	}
-	return own.Term == c.AppliedTerm && (copied == nil || bytes.Equal(copied.Data, own.Data) && bytes.Equal(copied.Ext, own.Ext))
+	if own.Term != c.AppliedTerm {
+		return false
+	}
+	if copied == nil {
+		return true
+	}
+	return bytes.Equal(copied.Data, own.Data) && bytes.Equal(copied.Ext, own.Ext)
 }
 
 func mayHold(sm *disk.SegmentMeta, index uint64) bool {

@@ -245,7 +245,8 @@ func changeName(fs vfs.FS, dir string, spares []string) error {
 		return errors.Join(f.Close(), fs.Remove(tmp))
 	}
 	for _, spare := range spares {
-		if spare = filepath.Join(dir, spare); fs.Rename(spare, tmp) == nil {
+		spare = filepath.Join(dir, spare)
+		if err := fs.Rename(spare, tmp); err == nil {
 			return fs.Rename(tmp, spare)
 		}
 	}

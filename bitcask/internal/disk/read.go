@@ -36,7 +36,8 @@ func (s *Segment) ReadAt(p []byte, offset int64) (int, error) {
 	}
 	err = readError(s.Name, offset, err)
 	// Beyond Size, another process may have shortened the file.
-	if errors.Is(err, vfs.ErrUnreadable) || errors.Is(err, errTooShort) && offset+int64(len(p)) <= s.Size.Load() {
+	endsEarly := errors.Is(err, errTooShort) && offset+int64(len(p)) <= s.Size.Load()
+	if endsEarly || errors.Is(err, vfs.ErrUnreadable) {
 		s.failed.CompareAndSwap(nil, &failedRead{DamageOf(s.Name, err), len(p)})
 	}
 	return n, err

@@ -47,7 +47,13 @@ func (f Flags) Kind() keyspace.Kind { return keyspace.Kind(f >> 4) }
 // Known reports whether any version writes these flags.
 func (f Flags) Known() bool {
 	kind := f.Kind()
-	return kind == keyspace.String || f&(FlagDelete|FlagClear) == 0 && (kind.Collection() || kind == keyspace.Trash || kind == keyspace.Node)
+	if kind == keyspace.String {
+		return true
+	}
+	if f&(FlagDelete|FlagClear) != 0 {
+		return false
+	}
+	return kind.Collection() || kind == keyspace.Trash || kind == keyspace.Node
 }
 
 // Castagnoli is the table of every CRC on disk.

@@ -20,7 +20,8 @@ func (w *Walker) endsAt(offset int64) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if w.Limit = min(w.Limit, size); offset < w.Synced {
+		w.Limit = min(w.Limit, size)
+		if offset < w.Synced {
 			return false, nil
 		}
 		promised, err := w.Seg.promiseBeyond(offset, w.Limit)

@@ -213,7 +213,8 @@ func (w *Walker) readable(f *Frame) *Entry {
 	for off < len(f.Data) {
 		r, err := ParseRecord(f.Data[off:])
 		if err != nil {
-			if off = recordAfter(f.Data, off); off < 0 {
+			off = recordAfter(f.Data, off)
+			if off < 0 {
 				break
 			}
 			continue

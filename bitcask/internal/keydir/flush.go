@@ -77,7 +77,8 @@ func (f *flushes) count(key []byte, it *Item, delta int) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stale[db].Keys += delta; it.ExpireAt != 0 {
+	f.stale[db].Keys += delta
+	if it.ExpireAt != 0 {
 		f.stale[db].Expiring += delta
 	}
 }

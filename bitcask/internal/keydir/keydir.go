@@ -222,7 +222,8 @@ func (s *shard) updateLocked(d *Keydir, h uint64, key []byte, it, old *Item, onl
 	if existed {
 		s.load(i, old)
 	}
-	if s.closed || onlyNewer && existed && it.Version < old.Version {
+	outdated := onlyNewer && existed && it.Version < old.Version
+	if s.closed || outdated {
 		return existed, false
 	}
 	if existed {
@@ -369,7 +370,8 @@ func (d *Keydir) clear(closing bool) {
 		if h == nil {
 			continue
 		}
-		if h.refs--; h.refs == 0 {
+		h.refs--
+		if h.refs == 0 {
 			unused = append(unused, h)
 		}
 	}

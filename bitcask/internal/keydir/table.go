@@ -52,7 +52,8 @@ func (t table) firstHash(i int) uint64 {
 
 // next is the slot after i. The first slot follows the last.
 func (t table) next(i int) int {
-	if i++; i < len(t) {
+	i++
+	if i < len(t) {
 		return i
 	}
 	return 0

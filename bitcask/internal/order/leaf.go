@@ -89,7 +89,7 @@ func (l *leaf) searchFrom(p place, key []byte) place {
 				p.covered = true
 				return p
 			}
-			if n == len(tail) || n < len(rest) && rest[n] > tail[n] {
+			if n == len(tail) || (n < len(rest) && rest[n] > tail[n]) {
 				p.after, p.found = shared+n, n == len(tail) && n == len(rest)
 				return p
 			}

@@ -416,7 +416,7 @@ func changesCollection(r disk.Change) bool {
 
 func (sv *Salvager) noteEnd(index, term uint64) {
 	r := &sv.Report
-	if term > r.LastTerm || term == r.LastTerm && index > r.Last {
+	if term > r.LastTerm || (term == r.LastTerm && index > r.Last) {
 		r.Last, r.LastTerm = index, term
 	}
 }
