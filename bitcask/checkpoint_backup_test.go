@@ -438,7 +438,7 @@ func TestBackupIsNotReplacedByAStoreThatWasSetBack(t *testing.T) {
 	must(t, add("store", 6, 10, 1))
 	for term, dir := range map[uint64]string{1: "copy 1", 2: "copy 2"} {
 		if err := add(dir, 6, 20, term); !errors.Is(err, ErrNotEmpty) {
-			t.Errorf("the backup of a store that was set back, and goes on in term %d: %v", term, err)
+			t.Errorf("the backup of a store that was rolled back, and goes on in term %d: %v", term, err)
 		}
 	}
 	must(t, add("store", 11, 12, 3))

@@ -35,7 +35,7 @@ func (sw *sweeper) run() {
 		if err == nil {
 			sw.swept.Store(true)
 		} else if s.ctx.Err() == nil {
-			s.logger.Warn("expired keys stay for now", "dir", s.path, "error", err)
+			s.logger.Warn("expired keys stay for now: cannot delete them; reads do not return them, but they still take space", "dir", s.path, "error", err)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (h *health) failWrite(err error) error {
 		poisoned := fmt.Errorf("%w: %w; restart the process to find out what is on disk", ErrPoisoned, err)
 		first := h.poison.CompareAndSwap(nil, &poisoned)
 		if first {
-			h.logger.Error("a sync failed: no more writes", "dir", h.path, "error", err)
+			h.logger.Error("a sync failed: no more writes until a restart; check the disk", "dir", h.path, "error", err)
 		}
 		return poisoned
 	}

@@ -118,7 +118,7 @@ func (s *Store) writeBehind() {
 		case <-s.syncNow:
 		}
 		if err := s.Sync(); err != nil && !errors.Is(err, ErrClosed) {
-			s.logger.Error("background sync failed", "dir", s.path, "error", err)
+			s.logger.Error("background sync failed: the latest writes may not be on disk", "dir", s.path, "error", err)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (m *merges) maintain() {
 		}
 		err := m.maintainOnce()
 		if err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrNoSpace) { // failWrite has logged a full disk
-			s.logger.Error("background maintenance failed", "dir", s.path, "error", err)
+			s.logger.Error("background maintenance failed: cannot merge segments, write a hint file or keep disk space in reserve", "dir", s.path, "error", err)
 		}
 		retry.Reset(time.Minute) // some work arises without a signal, such as a second try after an error
 	}

@@ -53,7 +53,7 @@ func (m *merges) catchUp(hints bool) error {
 		err = s.reserves.keep()
 	}
 	if err != nil {
-		s.logger.Warn("overdue maintenance failed", "dir", s.path, "error", err)
+		s.logger.Warn("overdue maintenance failed: cannot merge, write hint files or delete expired keys while the store opens or closes", "dir", s.path, "error", err)
 	}
 	return s.Poisoned()
 }

@@ -219,7 +219,7 @@ func (l *loader) readHint(b *keyBatch, seg *segment, h *disk.HintReader) error {
 		}
 	})
 	if err != nil {
-		l.store.logger.Warn("a hint is damaged: reading its segment instead", "error", err)
+		l.store.logger.Warn("a hint is damaged: reading its segment instead; a hint is only a list of the segment's keys", "error", err)
 		seg.hinted.Store(false) // so the hint is made again in the background
 		return l.readSegment(b, seg)
 	}

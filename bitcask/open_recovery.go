@@ -107,7 +107,7 @@ func (s *Store) load() error {
 	if !s.appender.unconfirmed { // otherwise a power loss could bring back a manifest that names these files
 		removed, err := disk.RemoveUnnamed(s.fs, s.path, m, "")
 		if len(removed) > 0 {
-			s.logger.Info("removed files that the manifest does not name", "dir", s.path, "files", removed)
+			s.logger.Info("removed files that the manifest does not name: they are left over from interrupted work, and are not part of the store", "dir", s.path, "files", removed)
 		}
 		if err != nil {
 			return err

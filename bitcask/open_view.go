@@ -28,7 +28,7 @@ func OpenReadOnly(dir string, options *Options) (s *Store, err error) {
 		return nil, err
 	}
 	opts.FS = disk.ReadOnly(opts.FS)
-	err = disk.UntilSettled(func() error {
+	err = disk.UntilStable(func() error {
 		s, err = openView(dir, opts)
 		return err
 	})

@@ -55,7 +55,7 @@ func (sc *scrubber) run() {
 		budget := newPace(func() float64 { return float64(policy.BytesPerSecond) })
 		_, err := sc.pass(func(n int64) error { return budget.spend(s.ctx, n) })
 		if err != nil && s.ctx.Err() == nil {
-			s.logger.Error("scrub failed", "dir", s.path, "error", err)
+			s.logger.Error("scrub failed: the search for damaged segments begins again at the next interval", "dir", s.path, "error", err)
 		}
 		pause = max(0, policy.Interval-time.Since(began))
 	}
@@ -75,7 +75,7 @@ func (sc *scrubber) pass(spend func(int64) error) (report ScrubReport, err error
 			return report, err
 		}
 		for _, d := range damage {
-			s.logger.Error("damage on disk: the file is kept", "file", d.File, "offset", d.Offset, "bytes", d.Bytes, "reason", d.Reason)
+			s.logger.Error("damage on disk: the file is kept, and is no longer merged; its undamaged values can still be read", "file", d.File, "offset", d.Offset, "bytes", d.Bytes, "reason", d.Reason)
 		}
 		seg.noteDamage(damage)
 		report.Segments++

@@ -166,7 +166,7 @@ func (r *reserves) lend() {
 	r.users++
 	r.lent.Store(true) // first, so that no write takes the room
 	if err := r.resize(reserveName, 0); err != nil {
-		r.logger.Warn("cannot free the reserve: merging with the room that is left", "dir", r.path, "error", err)
+		r.logger.Warn("cannot free the reserve: merging with the room that is left; the disk is full, and the file RESERVE keeps its space", "dir", r.path, "error", err)
 	}
 }
 

@@ -117,6 +117,6 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 	}
 	f.OnAdopt()
 	f.OnApplied()
-	f.logger.Info("adopted a snapshot", "index", f.AppliedIndex(), "keys", f.store.Len())
+	f.logger.Info("adopted a snapshot: a copy of the leader's data has replaced the data of this node", "index", f.AppliedIndex(), "keys", f.store.Len())
 	return nil
 }

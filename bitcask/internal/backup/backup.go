@@ -222,7 +222,8 @@ func (b *backup) readOld() error {
 
 // continues reports whether the source has the last entry of the backup. It also returns true if
 // the source has already dropped that part of its log. It compares the data of the entries too: a
-// store that was set back to an older state can write another entry with the same index and term.
+// store that was rolled back to an older state can write another entry with the same index and
+// term.
 func (b *backup) continues(c *disk.Checkpoint) bool {
 	var own, copied *disk.Frame
 	for i, sm := range b.source.Meta.Segments {

@@ -12,19 +12,19 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
-// SettleTries limits how often a directory is read again because another process changes it.
-const SettleTries = 100
+// MaxRereads limits how often a directory is read again because another process changes it.
+const MaxRereads = 100
 
-// UntilSettled calls look, which reads a directory that another process may be changing. If the
+// UntilStable calls look, which reads a directory that another process may be changing. If the
 // other process truncates the log meanwhile, look may report damage that does not exist. So
-// UntilSettled calls look again, until there is no damage, or two calls in a row report the same
+// UntilStable calls look again, until there is no damage, or two calls in a row report the same
 // damage.
-func UntilSettled(look func() error) error {
+func UntilStable(look func() error) error {
 	var before *CorruptError
 	for try := 1; ; try++ {
 		err := look()
 		var damage *CorruptError
-		if !errors.As(err, &damage) || try == SettleTries || (before != nil && before.Error() == damage.Error()) {
+		if !errors.As(err, &damage) || try == MaxRereads || (before != nil && before.Error() == damage.Error()) {
 			return err
 		}
 		before = damage

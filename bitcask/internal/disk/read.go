@@ -26,11 +26,11 @@ func (s *Segment) ReadAt(p []byte, offset int64) (int, error) {
 		n, err := s.File.ReadAt(p, offset)
 		return n, readError(s.Name, offset, err)
 	}
-	patience := vfs.ReadPatience
+	retryFor := vfs.ReadPatience
 	if _, known := s.Unreadable(); known {
-		patience = 0
+		retryFor = 0
 	}
-	n, err := vfs.ReadAt(s.File, p, offset, patience)
+	n, err := vfs.ReadAt(s.File, p, offset, retryFor)
 	if err == nil {
 		return n, nil
 	}

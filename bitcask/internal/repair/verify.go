@@ -68,7 +68,7 @@ func (v *verifier) verify(seg *disk.Segment) error {
 	// Another process may have truncated its log while we were reading. So read again until two
 	// reads in a row find the same damage.
 	var before []disk.Damage
-	for try := 0; active && try < disk.SettleTries && !slices.Equal(v.damage, before); try++ {
+	for try := 0; active && try < disk.MaxRereads && !slices.Equal(v.damage, before); try++ {
 		before = v.damage
 		m, err := disk.ReadManifest(v.fs, v.dir)
 		if err != nil {
