@@ -200,7 +200,7 @@ func (s *Store) flush(run []*pendingEntry, crc uint32, sync bool) error {
 			return err
 		}
 	}
-	s.enter(run)
+	s.log.enter(run, &s.committer)
 	s.syncSoon()
 	s.watchSpace()
 	s.reserves.resumeWrites()
@@ -237,16 +237,6 @@ func (s *Store) undoWrite(end int64, cause error) error {
 	}
 	a.allocated = end
 	return s.health.failWrite(cause)
-}
-
-// enter makes written entries part of the log.
-func (s *Store) enter(run []*pendingEntry) {
-	s.log.mu.Lock()
-	defer s.log.mu.Unlock()
-	s.log.addLocked(run)
-	s.committer.queue.Lock()
-	defer s.committer.queue.Unlock()
-	s.committer.pending = append(s.committer.pending, run...)
 }
 
 // slowSync is the time from which on a sync is slow.

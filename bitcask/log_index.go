@@ -49,8 +49,10 @@ func (l *logIndex) checkSequence(entries []Entry) error {
 	return nil
 }
 
-// addLocked adds written entries to the end of the log.
-func (l *logIndex) addLocked(run []*pendingEntry) {
+// enter makes written entries part of the log, and queues them for the committer.
+func (l *logIndex) enter(run []*pendingEntry, c *committer) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, p := range run {
 		seg := p.segment
 		if seg.first == 0 {
@@ -65,6 +67,9 @@ func (l *logIndex) addLocked(run []*pendingEntry) {
 			l.addPlaceLocked(seg, p.Index, disk.Place{Offset: uint32(p.Start / disk.FrameAlign), Prev: p.Prev})
 		}
 	}
+	c.queue.Lock()
+	defer c.queue.Unlock()
+	c.pending = append(c.pending, run...)
 }
 
 func (l *logIndex) addPlaceLocked(seg *segment, index uint64, at disk.Place) {
