@@ -67,7 +67,7 @@ func TestOneProgramSendsAndShowsEverything(t *testing.T) {
 	if got := run(fill.String(), "do"); got[0] != '0' {
 		t.Fatal(got[max(len(got)-200, 0):])
 	}
-	for kind := range lengthCommands {
+	for _, kind := range []string{"list", "hash", "set", "zset", "stream"} {
 		lines, different := strings.Split(strings.TrimSpace(run("", "get", kind)[2:]), "\n"), map[string]bool{}
 		for _, line := range lines {
 			different[line] = true

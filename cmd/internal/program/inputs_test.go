@@ -36,22 +36,6 @@ func startServe(t *testing.T, dir string, more ...string) (p *process, port int)
 	return p, port
 }
 
-func TestSettingsAsPeopleWriteThem(t *testing.T) {
-	t.Setenv("HOME", "/home/a")
-	const file = "---\ndata: ~/d\nread-lease: yes\ninsecure: off\nmax-value-bytes: 16mb\nlog-level: WARN\n" +
-		"peer-addr: &own 127.0.0.2\ngossip-addr: *own\nresp-advertise: db\njoin: >\n  a,\n  b:1\n---\n"
-	o, err := serveFlags(t, nil, map[string]string{"RAFTCASK_ID": "n1\n", "RAFTCASK_JOIN": "", "RAFTCASK_VOTERS": ""}, file)
-	got := fmt.Sprintln(err, o.ID, o.DataDir, o.ReadLease, o.Access.AlsoOpen, o.Engine.MaxValueBytes, o.logLevel, o.Peer.Bind, o.Gossip.Bind, o.Resp.Advertise, o.Join, o.Voters)
-	if want := "<nil> n1 /home/a/d true false 16777216 warn 127.0.0.2:9379 127.0.0.2:10379 db:0 [a:10379 b:1] 5\n"; got != want {
-		t.Errorf("got  %swant %s", got, want)
-	}
-	for _, file := range []string{"join: []", "join:", `join: ""`} {
-		if o, err := serveFlags(t, nil, nil, file); err != nil || len(o.Join) != 0 || o.BootstrapExpect != 1 {
-			t.Errorf("%s: got %v, %v", file, o.Join, err)
-		}
-	}
-}
-
 func TestCheckFindsMistakesAndChangesNothing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new")
 	config := func(text string) []string { return []string{"--config", fileWith(t, text)} }

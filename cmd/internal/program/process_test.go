@@ -233,7 +233,7 @@ func TestClientCommands(t *testing.T) {
 	if code, _, stderr := raftcask(t, "", "set", long, "v", "--addr", addr); code != cli.ExitFailed || !strings.Contains(stderr, "65535") || strings.Count(stderr, "\n") != 1 {
 		t.Errorf("a key that is too long: exit code %d, %.200q", code, stderr)
 	}
-	if code, _, stderr := raftcask(t, strings.Repeat("v", 16*mib+1), "set", "k", "-", "--addr", addr); code != cli.ExitFailed || !strings.Contains(stderr, "too long") {
+	if code, _, stderr := raftcask(t, strings.Repeat("v", 16<<20+1), "set", "k", "-", "--addr", addr); code != cli.ExitFailed || !strings.Contains(stderr, "too long") {
 		t.Errorf("a value that is too long: exit code %d, %.200q", code, stderr)
 	}
 }

@@ -6,10 +6,10 @@
 //	raftcask set greeting hello                   a client
 //	raftcask cluster status
 //
-// This package has a file for each subcommand that runs a node or talks to one. Larger subcommands
-// have packages of their own: dev (a cluster on this machine), cask (a store's files), bulk (import
-// and verify), shell (do), backup and bench. All subcommands share package cli, and follow four
-// rules:
+// This package only lists the subcommands. Below it are serve (one node), kv (get, set, del, list and
+// watch) and admin (cluster and doctor). Beside it are dev (a cluster on this machine), cask (a
+// store's files), bulk (import, export and verify), shell (do), locked (lock), backup and bench. All
+// subcommands share package cli, and follow four rules:
 //
 //   - Results go to stdout, everything else to stderr, so that output can be piped.
 //   - The exit code is 0 for done, 1 for refused or failed, 2 for a mistake in the command line or
@@ -37,6 +37,9 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/dev"
 	"github.com/raftcask/raftcask/cmd/internal/locked"
+	"github.com/raftcask/raftcask/cmd/internal/program/admin"
+	"github.com/raftcask/raftcask/cmd/internal/program/kv"
+	"github.com/raftcask/raftcask/cmd/internal/program/serve"
 	"github.com/raftcask/raftcask/cmd/internal/shell"
 )
 
@@ -67,15 +70,15 @@ func newRoot() *cobra.Command {
 An OK means that a majority of the nodes has the write on disk.`,
 			Version: versionText(), // for --version and -v
 		},
-		newServe(), dev.New(),
-		newGet(), newSet(), newDel(), newList(), newWatch(), shell.New(),
+		serve.New(programVersion()), dev.New(),
+		kv.NewGet(), kv.NewSet(), kv.NewDel(), kv.NewList(), kv.NewWatch(), shell.New(),
 		locked.New(),
-		newCluster(), newHealth(), newDoctor(),
+		admin.NewCluster(), serve.NewHealth(), admin.NewDoctor(),
 		bulk.NewImport(), bulk.NewExport(), bulk.NewVerify(),
 		backup.New(), backup.NewInspect(), backup.NewRestore(),
 		bench.New(),
 		cask.New(), cask.NewRecover(),
-		newSecret(),
+		serve.NewSecret(),
 		newVersion(),
 	)
 	root.SetVersionTemplate("raftcask {{.Version}}\n")

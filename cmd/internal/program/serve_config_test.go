@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -24,20 +23,6 @@ func TestCheckShowsWhereARelativeDataDirectoryIs(t *testing.T) {
 	_, stdout, stderr := raftcask(t, "", "serve", "--check", "--config", fileWith(t, "data: ../n1"))
 	if want := `data: "` + filepath.Join(filepath.Dir(dir), "n1") + `"`; !strings.Contains(stdout, want) {
 		t.Errorf("want %s in %s%s", want, stdout, stderr)
-	}
-}
-
-func TestRedisPortInJoinGetsAWarning(t *testing.T) {
-	o, err := serveFlags(t, nil, nil, "join: [127.0.0.1:7379, 127.0.0.1:10380]")
-	if err != nil || len(o.warnings) != 1 || !strings.Contains(o.warnings[0], "7379 is this node's Redis port") {
-		t.Errorf("%q, %v", o.warnings, err)
-	}
-}
-
-func TestConfigurationTakesDaysAndTheLevelWarning(t *testing.T) {
-	o, err := serveFlags(t, nil, nil, "replace-after: 1d\nlog-level: warning")
-	if err != nil || o.Timing.Replace != 24*time.Hour || o.logLevel != "warn" {
-		t.Errorf("%v, %s, %v", o.Timing.Replace, o.logLevel, err)
 	}
 }
 

@@ -1,4 +1,4 @@
-package program
+package kv
 
 import (
 	"bufio"
@@ -17,7 +17,8 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
-func newList() *cobra.Command {
+// NewList returns the command "list".
+func NewList() *cobra.Command {
 	var (
 		c      = cli.Connection{OnKeys: true}
 		o      client.RangeOptions

@@ -1,4 +1,4 @@
-package program
+package kv
 
 import (
 	"bufio"
@@ -28,7 +28,8 @@ type watcher struct {
 	existing, noValues bool
 }
 
-func newWatch() *cobra.Command {
+// NewWatch returns the command "watch".
+func NewWatch() *cobra.Command {
 	w := watcher{Connection: cli.Connection{OnKeys: true}}
 	cmd := w.Command(true, "watch [PREFIX...]", "Print the changes of keys as they happen",
 		`Print each change of the keys that begin with a prefix, once and in order, until

@@ -1,4 +1,4 @@
-package program
+package kv
 
 import (
 	"errors"
@@ -15,9 +15,10 @@ import (
 )
 
 // maxStdinBytes is 64 MiB: no cluster can be configured to accept a longer value.
-const maxStdinBytes = 64 * mib
+const maxStdinBytes = 64 << 20
 
-func newSet() *cobra.Command {
+// NewSet returns the command "set".
+func NewSet() *cobra.Command {
 	c := cli.Connection{OnKeys: true}
 	var ttl time.Duration
 	var ifAbsent, ifPresent bool

@@ -1,4 +1,7 @@
-package program
+// Package admin has the subcommands that look at a cluster and change its membership: "cluster"
+// with its own subcommands, and "doctor". Each sends the command RAFTCASK to a node, and prints the
+// answer.
+package admin
 
 import (
 	"context"
@@ -12,7 +15,8 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
-func newCluster() *cobra.Command {
+// NewCluster returns the command "cluster".
+func NewCluster() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "cluster",
 		Short: "Look at a cluster, and change who is in it",

@@ -1,17 +1,21 @@
-package program
+package serve
 
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/internal/cask"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
@@ -71,7 +75,7 @@ func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 		value, ok := values[f.Name]
 		if !ok { // all flags without an entry in values are addresses
 			port++
-			value = loopback(port)
+			value = fmt.Sprintf("127.0.0.1:%d", port)
 		}
 		for _, where := range []string{"file", "environment"} {
 			flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
@@ -219,11 +223,13 @@ func TestCommandAfterARecoveryFoundsNoSecondCluster(t *testing.T) {
 	}
 	check := func(args ...string) {
 		t.Helper()
-		code, out, stderr := raftcask(t, "", append([]string{"recover"}, args...)...)
-		_, command, found := strings.Cut(out, "raftcask serve ")
+		var out, stderr strings.Builder
+		root := cli.Group(&cobra.Command{Use: "raftcask"}, cask.NewRecover())
+		code := cli.Run(t.Context(), root, append([]string{"recover"}, args...), strings.NewReader(""), &out, &stderr)
+		_, command, found := strings.Cut(out.String(), "raftcask serve ")
 		command, _, _ = strings.Cut(command, ",")
 		if code != cli.ExitDone || !found {
-			t.Fatalf("exit code %d, %s%s", code, out, stderr)
+			t.Fatalf("exit code %d, %s%s", code, &out, &stderr)
 		}
 		o, err := serveFlags(t, strings.Fields(command), nil, "")
 		if err != nil || o.BootstrapExpect != 0 {
@@ -240,4 +246,34 @@ func TestCommandAfterARecoveryFoundsNoSecondCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("--yes", dir)
+}
+
+func TestSettingsAsPeopleWriteThem(t *testing.T) {
+	t.Setenv("HOME", "/home/a")
+	const file = "---\ndata: ~/d\nread-lease: yes\ninsecure: off\nmax-value-bytes: 16mb\nlog-level: WARN\n" +
+		"peer-addr: &own 127.0.0.2\ngossip-addr: *own\nresp-advertise: db\njoin: >\n  a,\n  b:1\n---\n"
+	o, err := serveFlags(t, nil, map[string]string{"RAFTCASK_ID": "n1\n", "RAFTCASK_JOIN": "", "RAFTCASK_VOTERS": ""}, file)
+	got := fmt.Sprintln(err, o.ID, o.DataDir, o.ReadLease, o.Access.AlsoOpen, o.Engine.MaxValueBytes, o.logLevel, o.Peer.Bind, o.Gossip.Bind, o.Resp.Advertise, o.Join, o.Voters)
+	if want := "<nil> n1 /home/a/d true false 16777216 warn 127.0.0.2:9379 127.0.0.2:10379 db:0 [a:10379 b:1] 5\n"; got != want {
+		t.Errorf("got  %swant %s", got, want)
+	}
+	for _, file := range []string{"join: []", "join:", `join: ""`} {
+		if o, err := serveFlags(t, nil, nil, file); err != nil || len(o.Join) != 0 || o.BootstrapExpect != 1 {
+			t.Errorf("%s: got %v, %v", file, o.Join, err)
+		}
+	}
+}
+
+func TestRedisPortInJoinGetsAWarning(t *testing.T) {
+	o, err := serveFlags(t, nil, nil, "join: [127.0.0.1:7379, 127.0.0.1:10380]")
+	if err != nil || len(o.warnings) != 1 || !strings.Contains(o.warnings[0], "7379 is this node's Redis port") {
+		t.Errorf("%q, %v", o.warnings, err)
+	}
+}
+
+func TestConfigurationTakesDaysAndTheLevelWarning(t *testing.T) {
+	o, err := serveFlags(t, nil, nil, "replace-after: 1d\nlog-level: warning")
+	if err != nil || o.Timing.Replace != 24*time.Hour || o.logLevel != "warn" {
+		t.Errorf("%v, %s, %v", o.Timing.Replace, o.logLevel, err)
+	}
 }

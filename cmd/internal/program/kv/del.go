@@ -1,4 +1,4 @@
-package program
+package kv
 
 import (
 	"context"
@@ -12,7 +12,8 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
-func newDel() *cobra.Command {
+// NewDel returns the command "del".
+func NewDel() *cobra.Command {
 	c := cli.Connection{OnKeys: true}
 	var revision ifRevision
 	prefix := false

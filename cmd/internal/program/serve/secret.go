@@ -1,4 +1,4 @@
-package program
+package serve
 
 import (
 	"fmt"
@@ -10,7 +10,8 @@ import (
 	"github.com/raftcask/raftcask/transport"
 )
 
-func newSecret() *cobra.Command {
+// NewSecret returns the command "secret".
+func NewSecret() *cobra.Command {
 	data := ""
 	cmd := &cobra.Command{
 		Use:   "secret",

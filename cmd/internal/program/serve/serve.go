@@ -1,4 +1,6 @@
-package program
+// Package serve has the subcommands that work with the settings of one node: "serve" runs the node,
+// "health" probes it, and "secret" makes its secret. The node itself is internal/server.
+package serve
 
 import (
 	"context"
@@ -48,7 +50,8 @@ const (
 // answer can still learn the outcome.
 const maxScriptTime = 10 * time.Minute
 
-func newServe() *cobra.Command {
+// New returns the command "serve". The node reports the given version.
+func New(version string) *cobra.Command {
 	var o serveOptions
 	cmd := &cobra.Command{
 		Use:   "serve",
@@ -88,6 +91,7 @@ RAFTCASK_PASSWORD. As long as there is no password, nodes refuse clients on othe
 			if o.check {
 				return runCheck(cmd.Context(), o, cmd.Flags(), cmd.OutOrStdout())
 			}
+			o.Version = version
 			return runServe(cmd.Context(), o)
 		}),
 	}
@@ -335,7 +339,7 @@ func runCheck(ctx context.Context, o serveOptions, flags *pflag.FlagSet, stdout 
 // runServe runs a node until ctx ends.
 func runServe(ctx context.Context, o serveOptions) error {
 	logger := o.Logger
-	o.Version, o.Engine.Now = programVersion(), clock
+	o.Engine.Now = clock
 	go server.KeepHeapLimited(ctx)
 	node, err := server.Start(ctx, o.Config)
 	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) { // told to stop while it waited for its name or network

@@ -1,4 +1,4 @@
-package program
+package admin
 
 import (
 	"context"
@@ -114,4 +114,15 @@ func replaceNode(ctx context.Context, sdk *client.Client, old, next string, limi
 			return r, fmt.Errorf("%s has not replaced %s yet: %s; repeat the command to continue", next, old, said)
 		}
 	}
+}
+
+// completeNodes lets a shell complete the names of nodes.
+func completeNodes(c *cli.Connection) cobra.CompletionFunc {
+	return c.Complete(func(ctx context.Context, sdk *client.Client, _ string) (names []string) {
+		answer, _ := askMembers(ctx, sdk) // after an error, nothing is offered
+		for _, m := range answer.Members.Members {
+			names = append(names, m.ID)
+		}
+		return names
+	})
 }

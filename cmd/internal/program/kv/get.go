@@ -1,4 +1,4 @@
-package program
+package kv
 
 import (
 	"bufio"
@@ -16,7 +16,8 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
-func newGet() *cobra.Command {
+// NewGet returns the command "get".
+func NewGet() *cobra.Command {
 	c := cli.Connection{OnKeys: true}
 	withRevision := false
 	cmd := c.Command(true, "get KEY", "Print the value of a key",

@@ -1,4 +1,4 @@
-package program
+package serve
 
 import (
 	"context"
@@ -29,7 +29,8 @@ type healthOptions struct {
 	timeout      time.Duration
 }
 
-func newHealth() *cobra.Command {
+// NewHealth returns the command "health".
+func NewHealth() *cobra.Command {
 	o := healthOptions{timeout: 3 * time.Second}
 	cmd := &cobra.Command{
 		Use:   "health",

@@ -1,4 +1,4 @@
-package program
+package admin
 
 import (
 	"context"
@@ -13,7 +13,8 @@ import (
 	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 )
 
-func newDoctor() *cobra.Command {
+// NewDoctor returns the command "doctor".
+func NewDoctor() *cobra.Command {
 	var c cli.Connection
 	return c.Command(true, "doctor", "Check every node of a cluster, and say what to do",
 		`Check every node of a cluster, and say what to do about each finding: majority,

@@ -1,6 +1,6 @@
 //go:build !faults
 
-package program
+package serve
 
 import "time"
 
