@@ -17,7 +17,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	"github.com/raftcask/raftcask/cmd/internal/fromredis"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -70,7 +70,7 @@ func (k *keysFlags) check(f *pflag.FlagSet) error {
 // routes returns the source and the target of each database. A database in the address must be the
 // only target: the user may mean it as the source or as the target, and a guess could overwrite
 // keys.
-func (k *keysFlags) routes(c *cli.Connection) (routes []fromredis.Route, _ error) {
+func (k *keysFlags) routes(c *cli.Connection) (routes []redismove.Route, _ error) {
 	inAddr, named := c.DatabaseInAddr()
 	from := k.from
 	for db := 0; k.all && db < keyspace.Databases; db++ {
@@ -83,7 +83,7 @@ func (k *keysFlags) routes(c *cli.Connection) (routes []fromredis.Route, _ error
 		from = []int{inAddr}
 	}
 	for i, db := range from {
-		route := fromredis.Route{From: db, To: db}
+		route := redismove.Route{From: db, To: db}
 		if len(k.to) > 0 {
 			route.To = k.to[i]
 		}
@@ -92,7 +92,7 @@ func (k *keysFlags) routes(c *cli.Connection) (routes []fromredis.Route, _ error
 			return nil, cli.Usagef("restore: the address names database %d, but keys would go into database %d, so nothing was written: "+
 				"leave the number out of the address, and name the source with --db and the target with --to-db", inAddr, route.To)
 		case slices.Contains(routes, route):
-		case slices.ContainsFunc(routes, func(r fromredis.Route) bool { return r.To == route.To }):
+		case slices.ContainsFunc(routes, func(r redismove.Route) bool { return r.To == route.To }):
 			return nil, cli.Usagef("restore: two databases would go into database %d", route.To)
 		default:
 			routes = append(routes, route)
@@ -135,7 +135,7 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string,
 		return err
 	}
 	defer func() { _ = store.Close() }() // it was only read
-	from := fromredis.Selection{Keys: k.keys, Prefixes: k.prefixes, Routes: routes, All: k.all, Merge: k.merge, DryRun: k.dryRun}
+	from := redismove.Selection{Keys: k.keys, Prefixes: k.prefixes, Routes: routes, All: k.all, Merge: k.merge, DryRun: k.dryRun}
 	from.Ask = func(db int, args []any) client.Result {
 		reply := evaluate(store, db, args)
 		if reply.IsErr() {
@@ -151,7 +151,7 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string,
 	if len(k.keys)+len(k.prefixes) == 0 {
 		from.Prefixes = []string{""}
 	}
-	return fromredis.FromBackup(cmd, from, fromredis.Target{Connection: c, Prefix: k.toPrefix, Keep: !k.replace})
+	return redismove.FromBackup(cmd, from, redismove.Target{Connection: c, Prefix: k.toPrefix, Keep: !k.replace})
 }
 
 // evaluate runs a read on a store.

@@ -1,7 +1,7 @@
 // Package bulk is "raftcask import", "export" and "verify". import stores the files of a directory
 // tree as keys and values, or the keys in one file, which is called a dump here. export is its
 // inverse. verify compares the files with the values in the store. A running Redis is left to
-// package fromredis.
+// package redismove.
 //
 // A dump is refused where its meaning would be a guess: a table without a header, a nested map, an
 // encoding other than UTF-8 and UTF-16.
@@ -28,7 +28,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/frometcd"
-	"github.com/raftcask/raftcask/cmd/internal/fromredis"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 )
 
 // maxValueBytes is the largest value that any cluster can be configured to accept. All files in
@@ -48,7 +48,7 @@ type options struct {
 	pause   time.Duration
 	workers int
 	exclude *cli.Exclusions
-	redis   fromredis.Flags
+	redis   redismove.Flags
 }
 
 func (o *options) register(cmd *cobra.Command) {
@@ -71,10 +71,10 @@ func (o *options) register(cmd *cobra.Command) {
 	f.Lookup("patience").Hidden = true
 	connect := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		if info, err := os.Stat(args[0]); o.format != "" && (err == nil && info.IsDir() || fromredis.IsURL(args[0]) || frometcd.Is(args[0])) {
+		if info, err := os.Stat(args[0]); o.format != "" && (err == nil && info.IsDir() || redismove.IsURL(args[0]) || frometcd.Is(args[0])) {
 			return cli.Usagef("%s: --format is for a file of keys, not for a directory, a server or a snapshot", cmd.Name())
 		}
-		if !fromredis.IsURL(args[0]) && !frometcd.Is(args[0]) {
+		if !redismove.IsURL(args[0]) && !frometcd.Is(args[0]) {
 			if err := refuseAddress(cmd.Name(), args[0], "redis://, rediss://, etcd:// or etcds://"); err != nil {
 				return err
 			}
@@ -94,12 +94,12 @@ func (o *options) registerExclude(cmd *cobra.Command) {
 }
 
 // target is the cluster for a source that is a Redis server. only may name one node.
-func (o *options) target(only string) fromredis.Target {
-	return fromredis.Target{Connection: &o.Connection, Prefix: o.prefix, Workers: o.workers, Only: only, Exclude: o.exclude}
+func (o *options) target(only string) redismove.Target {
+	return redismove.Target{Connection: &o.Connection, Prefix: o.prefix, Workers: o.workers, Only: only, Exclude: o.exclude}
 }
 
-func (o *options) moving() fromredis.Moving {
-	return fromredis.Moving{Follow: o.follow, Replace: o.replace, Pause: o.pause}
+func (o *options) moving() redismove.Moving {
+	return redismove.Moving{Follow: o.follow, Replace: o.replace, Pause: o.pause}
 }
 
 // summary is the result of import, or of verify through one node.

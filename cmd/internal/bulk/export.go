@@ -14,7 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	"github.com/raftcask/raftcask/cmd/internal/fromredis"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 )
 
 // NewExport is the subcommand export.
@@ -47,11 +47,11 @@ It gets all databases, with all types, expiry times and libraries; or only one d
 the URL ends in its number. Stop the writers first, or use --follow as for import. Exit code
 0 means that the server is equal to the cluster.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
-			if fromredis.IsURL(args[0]) {
+			if redismove.IsURL(args[0]) {
 				if format != "" || prefixes != nil {
 					return cli.Usagef("export: --format and --prefix are not for a Redis server")
 				}
-				return fromredis.Export(cmd, &o.redis, args[0], o.target(""), o.moving())
+				return redismove.Export(cmd, &o.redis, args[0], o.target(""), o.moving())
 			}
 			if o.follow || o.replace || o.exclude.Any() {
 				return cli.Usagef("export: --follow, --replace and --exclude are for a Redis server")

@@ -10,7 +10,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/frometcd"
-	"github.com/raftcask/raftcask/cmd/internal/fromredis"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 )
 
 var errEtcdInDatabase = cli.Usagef("the keys of etcd's API are in no database: name none with --db or in --addr")
@@ -57,8 +57,8 @@ With --follow, the writers of Redis go on until the command says "ready". Stop t
 and press Enter. Exit code 0 means that the cluster is equal, and that nobody has written
 during the cut-over.`,
 		RunE: o.Run(func(cmd *cobra.Command, sdk *client.Client, args []string) error {
-			if o.follow && fromredis.IsURL(args[0]) {
-				return fromredis.Follow(cmd, &o.redis, args[0], o.target(""), o.moving())
+			if o.follow && redismove.IsURL(args[0]) {
+				return redismove.Follow(cmd, &o.redis, args[0], o.target(""), o.moving())
 			}
 			if o.replace || o.pause != 0 {
 				return cli.Usagef("import: --replace and --pause-source are for a Redis server, with --follow")
@@ -75,8 +75,8 @@ during the cut-over.`,
 				}
 				return frometcd.Import(cmd, &etcd, args[0], &o.Connection)
 			}
-			if fromredis.IsURL(args[0]) {
-				return fromredis.Import(cmd, &o.redis, args[0], o.target(""))
+			if redismove.IsURL(args[0]) {
+				return redismove.Import(cmd, &o.redis, args[0], o.target(""))
 			}
 			if isDump(args[0]) {
 				return o.importDump(cmd, sdk, args[0])

@@ -17,7 +17,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	"github.com/raftcask/raftcask/cmd/internal/fromredis"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 )
 
 // maxDumpBytes limits an unpacked dump, because all of it is checked in memory before the first write.
@@ -39,7 +39,7 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 	defer file.close()
 	switch {
 	case file.rdb != nil:
-		return fromredis.ImportFile(cmd, file.rdb, o.target(""))
+		return redismove.ImportFile(cmd, file.rdb, o.target(""))
 	case o.format == "" && isUsers(file.text):
 		return o.importUsers(cmd, sdk, source, file.text)
 	}

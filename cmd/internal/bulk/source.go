@@ -14,7 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/compressed"
-	"github.com/raftcask/raftcask/cmd/internal/fromredis"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 	"github.com/raftcask/raftcask/internal/data/rdb"
 )
 
@@ -23,7 +23,7 @@ const signatureBytes = 10
 
 // sourceFile is an RDB file, which stays on disk, or else text.
 type sourceFile struct {
-	rdb  *fromredis.File
+	rdb  *redismove.File
 	text []byte
 
 	given, copied *os.File // nil if there is none
@@ -75,7 +75,7 @@ func (s *sourceFile) read(ctx context.Context, from io.Reader, format string) er
 	}
 	size, err := file.Seek(0, io.SeekEnd)
 	if err == nil {
-		s.rdb, err = fromredis.CheckFile(ctx, file, size)
+		s.rdb, err = redismove.CheckFile(ctx, file, size)
 	}
 	return err
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/frometcd"
-	"github.com/raftcask/raftcask/cmd/internal/fromredis"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 )
 
 // NewVerify is the subcommand verify.
@@ -80,7 +80,7 @@ over, unless --all-nodes is given.`,
 func (o *options) fileVerifier(cmd *cobra.Command, source string, file *sourceFile, exact bool) (func(addr string) error, error) {
 	switch {
 	case file.rdb != nil:
-		return func(addr string) error { return fromredis.VerifyFile(cmd, file.rdb, o.target(addr), exact) }, nil
+		return func(addr string) error { return redismove.VerifyFile(cmd, file.rdb, o.target(addr), exact) }, nil
 	case o.format == "" && isUsers(file.text):
 		return nil, errors.New(`it has users, and verify compares keys; "raftcask do ACL LIST" shows the users`)
 	}
@@ -113,8 +113,8 @@ func running(ctx context.Context, addrs []string, stderr io.Writer) []string {
 }
 
 func verifyThrough(cmd *cobra.Command, addr, dir string, o options, exact bool) error {
-	if fromredis.IsURL(dir) {
-		return fromredis.Verify(cmd, &o.redis, dir, o.target(addr), exact)
+	if redismove.IsURL(dir) {
+		return redismove.Verify(cmd, &o.redis, dir, o.target(addr), exact)
 	}
 	sdk, err := o.Dial(addr)
 	if err != nil {

@@ -16,8 +16,8 @@ var streamChanges = []change{
 		{"internal/data/rdb/collection.go", `if n > uint64(d.maxBytes-d.unpacked) {`, `if false {`},
 	}},
 	// A collection that leaves Redis while it is copied arrives as its first part.
-	{"import-publishes-a-part", "cmd/internal/fromredis TestPartOfAKeyNeverPassesForTheWhole", `the source has lost the key`, edits{
-		{"cmd/internal/fromredis/import.go", `case err != nil || kind == k.kind:`, `case err != nil || kind != nil:`},
+	{"import-publishes-a-part", "cmd/internal/redismove TestPartOfAKeyNeverPassesForTheWhole", `the source has lost the key`, edits{
+		{"cmd/internal/redismove/import.go", `case err != nil || kind == k.kind:`, `case err != nil || kind != nil:`},
 	}},
 	// A blocking pop of the SDK hangs up when its context ends, and the element is lost.
 	{"pop-hangs-up", "client TestPopReturnsWhatTheNodeTookAfterTheContextEnded", `context canceled`, edits{

@@ -1,0 +1,307 @@
+package redismove
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+)
+
+const (
+	// maxDumpBytes limits the keys that move in one piece, by the memory that they take in Redis.
+	// Neither side serves anybody else while it builds or stores a payload.
+	maxDumpBytes = 1 << 20
+	// abandonedAfter is how long a temporary key outlives an import that was interrupted.
+	abandonedAfter = time.Hour
+	// draftInfix stands between the name of a key and a random text in the name of that temporary
+	// key.
+	draftInfix = ":raftcask-import:"
+)
+
+// Import copies the keys of the Redis server at url into the cluster.
+func Import(cmd *cobra.Command, flags *Flags, url string, target Target) error {
+	j, err := begin(cmd, flags, url, target, Summary{did: "imported"})
+	if err != nil {
+		return err
+	}
+	err = j.nameAbsentCommands(cmd.Context())
+	if err == nil {
+		err = j.eachLibrary(cmd.Context(), j.importLibrary)
+	}
+	if err == nil {
+		err = j.eachBatch(importBatch)
+	}
+	return j.end(err, func() cli.Result { return j.sum })
+}
+
+func importBatch(ctx context.Context, p *pair, keys []*key) error {
+	var rest []*key
+	if err := repeated(ctx, func() (err error) { rest, err = p.restore(ctx, keys); return err }); err != nil {
+		return err
+	}
+	p.done.Add(int64(len(keys) - len(rest)))
+	for _, k := range rest {
+		if err := p.conclude(k, p.copyPages(ctx, k)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restore copies the keys that DUMP and RESTORE can move, and returns the others.
+func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error) {
+	var small, sent []*key
+	var dumps, restores []command
+	for _, k := range keys {
+		if k.bytes > maxDumpBytes {
+			rest = append(rest, k)
+		} else {
+			small, dumps = append(small, k), append(dumps, command{"DUMP", k.name})
+		}
+	}
+	payloads, err := p.from(ctx, dumps...)
+	if err != nil {
+		return nil, err
+	}
+	sameTime := sync.OnceValue(func() bool { return p.clocksAgree(ctx) })
+	for i, k := range small {
+		payload := text(payloads[i].Value) // after a refusal, the key is copied in pages
+		if k.form = formOf(payload); payload == "" || k.expired() || len(payload) > batchBytes || k.kind == "hash" && k.isNewForm() && !sameTime() {
+			rest = append(rest, k)
+		} else {
+			restore := command{"RESTORE", k.stored, k.ttl(), payload}
+			if !p.target.Keep {
+				restore = append(restore, "REPLACE")
+			}
+			sent, restores = append(sent, k), append(restores, restore)
+		}
+	}
+	answers, err := p.apart(ctx, restores...)
+	for i, a := range answers {
+		if a.Err != nil {
+			rest = append(rest, sent[i])
+		}
+	}
+	return rest, err
+}
+
+// ttl returns the milliseconds that the key has left, at least 1; or 0 if it does not expire.
+func (k *key) ttl() int64 {
+	if k.expires.IsZero() {
+		return 0
+	}
+	return max(k.expires.UnixMilli()-time.Now().UnixMilli(), 1)
+}
+
+func (k *key) expired() bool { return !k.expires.IsZero() && time.Now().After(k.expires) }
+
+// copyPages copies a key with the ordinary commands of its type.
+func (p *pair) copyPages(ctx context.Context, k *key) error {
+	d := &draft{to: p.together, name: k.stored + draftInfix + rand.Text()}
+	try := func() error { return p.copyThrough(ctx, k, d) }
+	err := repeated(ctx, try)
+	if isProblem(err) && p.fieldsMayExpire(k) { // the draft ends if all fields in it expire early
+		err = repeated(ctx, try)
+	}
+	return err
+}
+
+// copyThrough makes one try. It first deletes what an earlier one has left in the draft.
+func (p *pair) copyThrough(ctx context.Context, k *key, d *draft) (err error) {
+	if k.kind == "string" {
+		return p.copyString(ctx, k)
+	}
+	if err := p.checkForm(ctx, k); err != nil {
+		return err
+	}
+	if d.begun {
+		if _, err := p.to.one(ctx, "DEL", d.name); err != nil {
+			return err
+		}
+		d.begun = false
+	}
+	if k.kind == "stream" {
+		err = p.copyStream(ctx, k, d)
+	} else {
+		err = p.eachPage(ctx, k, func(page []member) error {
+			times, err := p.fieldTimes(ctx, k, page)
+			if err != nil {
+				return err
+			}
+			return d.write(ctx, append([]command{addCommand(k.kind, d.name, page)}, expireCommands(d.name, page, times)...)...)
+		})
+	}
+	if err == nil {
+		err = d.publish(ctx, k, p.target.Keep)
+	}
+	if isProblem(err) && p.hasEnded(ctx, k) {
+		err = errGone
+	}
+	if err != nil && d.begun && (isProblem(err) || errors.Is(err, errGone) || errors.Is(err, errExists)) {
+		_, _ = p.to.one(ctx, "DEL", d.name) // otherwise it expires
+	}
+	return err
+}
+
+func (p *pair) copyString(ctx context.Context, k *key) error {
+	value, err := p.from.one(ctx, "GET", k.name)
+	switch {
+	case err != nil:
+		return err
+	case value == nil || k.expired():
+		return errGone
+	}
+	set := command{"SET", k.stored, value}
+	if !k.expires.IsZero() {
+		set = append(set, "PX", k.ttl())
+	}
+	if p.target.Keep {
+		set = append(set, "NX")
+	}
+	answer, err := p.to.one(ctx, set...)
+	if err == nil && answer == nil {
+		return errExists
+	}
+	return err
+}
+
+// eachPage passes the members of a key to visit, in pages that are not empty.
+func (p *pair) eachPage(ctx context.Context, k *key, visit func([]member) error) error {
+	return p.eachPageOf(ctx, newPager(k), visit)
+}
+
+// eachPageOf is eachPage from a position on.
+func (p *pair) eachPageOf(ctx context.Context, pages *pager, visit func([]member) error) error {
+	k := pages.key
+	for !pages.done {
+		answer, err := p.from.one(ctx, pages.next(k.name)...)
+		if err != nil {
+			return err
+		}
+		for rest := pages.take(answer); len(rest) > 0; { // Redis may give far more than it was asked for
+			n, bytes := 1, rest[0].bytes()
+			for ; n < min(len(rest), maxPageMembers) && bytes+rest[n].bytes() <= pageBytes; n++ {
+				bytes += rest[n].bytes()
+			}
+			if err := visit(rest[:n]); err != nil {
+				return err
+			}
+			p.members.Add(int64(n))
+			rest = rest[n:]
+		}
+	}
+	// A key that goes away ends its pages early, and a part must not pass for the whole.
+	kind, err := p.from.one(ctx, "TYPE", k.name)
+	switch {
+	case err != nil || kind == k.kind:
+		return err
+	case kind == "none":
+		return errGone
+	}
+	return errChanged
+}
+
+const errChanged = problem("it has changed in the source meanwhile")
+
+// formOf returns the first byte of a payload, which is the type of its value in an RDB file.
+func formOf(payload string) string { return strings.Clone(payload[:min(len(payload), 1)]) }
+
+// isNewForm reports whether Redis 7.2 lacks the form of a key. All later forms of lists, hashes and
+// sets that we know are for members that expire.
+func (k *key) isNewForm() bool {
+	const lastKnown = 21
+	return k.form != "" && k.form[0] > lastKnown
+}
+
+// checkForm refuses a collection that may have more than its pages show, as a set of Valkey has
+// whose members expire. fieldTimes looks at hashes.
+func (p *pair) checkForm(ctx context.Context, k *key) error {
+	if k.kind == "hash" || k.kind == "stream" {
+		return nil
+	}
+	if k.form == "" && k.kind == "set" && p.volatileKeys > 0 {
+		payload, err := p.from.one(ctx, "DUMP", k.name)
+		if err != nil {
+			return fmt.Errorf("find out whether its members expire: %w", err)
+		}
+		k.form = formOf(text(payload))
+	}
+	if k.isNewForm() {
+		return problem("it has a form that raftcask does not know, perhaps with members that expire")
+	}
+	return nil
+}
+
+func addCommand(kind, name string, page []member) command {
+	c := command{types[kind].add, name}
+	for _, m := range page {
+		switch kind {
+		case "hash":
+			c = append(c, m[0], m[1])
+		case "zset":
+			c = append(c, m[1], m[0])
+		default:
+			c = append(c, m[0])
+		}
+	}
+	return c
+}
+
+// draft is the temporary key in which a collection grows.
+type draft struct {
+	to    server
+	name  string
+	begun bool
+}
+
+// write runs commands on the draft, and puts off its expiry.
+func (d *draft) write(ctx context.Context, commands ...command) error {
+	renew := command{"PEXPIRE", d.name, abandonedAfter.Milliseconds()}
+	for part := range slices.Chunk(commands, maxPageMembers) {
+		existed := d.begun
+		d.begun = true
+		answers, err := d.to.all(ctx, slices.Concat([]command{renew}, part, []command{renew})...)
+		if err != nil {
+			return err
+		}
+		if existed && number(answers[0]) == 0 {
+			return problem("its temporary key in the cluster has expired, or somebody has deleted it")
+		}
+	}
+	return nil
+}
+
+// publish gives the draft the expiry and the name of the key. With keep, it replaces no key.
+func (d *draft) publish(ctx context.Context, k *key, keep bool) error {
+	switch {
+	case k.expired():
+		return errGone
+	case !d.begun: // the source has shown no member, although it has the key
+		return errChanged
+	}
+	expire := command{"PERSIST", d.name}
+	if !k.expires.IsZero() {
+		expire = command{"PEXPIRE", d.name, k.ttl()}
+	}
+	_, err := d.to.one(ctx, expire...) // not in one pipeline: if this fails, the draft must keep its name
+	if err != nil {
+		return err
+	}
+	rename := "RENAME"
+	if keep {
+		rename = "RENAMENX"
+	}
+	answer, err := d.to.one(ctx, rename, d.name, k.stored)
+	if answer == int64(0) {
+		return errExists
+	}
+	return err
+}

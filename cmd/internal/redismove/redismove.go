@@ -1,0 +1,347 @@
+// Package redismove moves keys from Redis to a cluster, and back. It is "raftcask import" and
+// "raftcask verify" with a running Redis or its RDB file as the source. move.go builds
+// "import --follow" and the way back, "export", from their parts. backup.go uses the same parts to
+// restore single keys from a backup.
+//
+// import and verify scan each database of the source, and work on several batches at a time. They
+// only read the source, and see no single moment of it: a key that changes meanwhile may be copied
+// in any state, or in a mixture of states if it is large.
+//
+// import moves a small key with DUMP and RESTORE. It copies all others a page at a time into a
+// temporary key, which it renames at the end. That also serves if one side refuses DUMP or RESTORE,
+// as some hosted services do, or if a later Redis has a new form of payload. Either way a key is
+// replaced in one step, so an import can be interrupted and repeated.
+//
+// Neither reports a success on doubt. They refuse a server that says that its data may be old or
+// incomplete, and look again at the end (state.go). What a server does not tell counts as a
+// problem. Of a Redis Cluster, they read every shard (node.go). If a server has Sentinels, these say
+// who the master is (installation.go).
+//
+// verify reads the same pages from the source, and looks each member up in the cluster. Together
+// with equal lengths, that shows equal contents, whatever order each side has.
+package redismove
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/input"
+)
+
+const (
+	scanCount  = 256     // keys of a batch
+	batchBytes = 4 << 20 // a worker holds about this much of the source's values, or one value
+	// memberBytes is the guess for a member of a collection, if the source refuses MEMORY USAGE.
+	memberBytes = 4 << 10
+)
+
+// Target is the cluster, and how to work on it.
+type Target struct {
+	*cli.Connection
+	Prefix  string // stands before each key
+	Workers int
+	Only    string // if not empty, the one node to talk to
+	Keep    bool   // keys that the cluster has are left as they are
+	// Exclude has the keys that are neither copied nor compared, by their names in the source.
+	Exclude *cli.Exclusions
+
+	intoZero bool // --db 0 was given: otherwise a Database of 0 lets each database keep its number
+
+	redis *redis.Options // in an export, the server that takes the place of the cluster
+}
+
+// Summary is the result of import, or of verify through one node.
+type Summary struct {
+	did      string
+	Addr     string  `json:"addr,omitempty"` // the node that verify has read from
+	Keys     int64   `json:"keys"`           // imported, or identical
+	Seconds  float64 `json:"seconds"`
+	Problems int64   `json:"problems"` // stderr has a line for each
+	Gone     int64   `json:"gone"`     // keys that expired or were deleted in the source meanwhile
+	Complete bool    `json:"complete"` // every key was examined
+}
+
+// WriteText is part of cli.Result.
+func (s Summary) WriteText(w io.Writer) error {
+	_, err := fmt.Fprintf(w, "%s %s, in %.1f seconds; %s, %s went away meanwhile\n",
+		s.did, cli.Counted(s.Keys, "key"), s.Seconds, cli.Counted(s.Problems, "problem"), cli.Counted(s.Gone, "key"))
+	return err
+}
+
+// problem is what is wrong with one key. It does not end the command.
+type problem string
+
+func (p problem) Error() string { return string(p) }
+
+// errGone means that a key is no longer in the source.
+var errGone = errors.New("the key is gone")
+
+// job is an import, or a verify through one node.
+type job struct {
+	cmd    *cobra.Command
+	source *source
+	target Target
+	sum    Summary
+	began  time.Time
+	shown  *cli.Progress
+	moves  bool // it is part of a move, in which nothing may expire earlier than in the source
+
+	done, problems, gone atomic.Int64
+	members              atomic.Int64 // of the keys that take several steps
+}
+
+// begin connects to the source. The caller must call end after the work.
+func begin(cmd *cobra.Command, flags *Flags, url string, target Target, sum Summary) (*job, error) {
+	source, err := flags.connect(cmd.Context(), url, target)
+	if err != nil {
+		return nil, err
+	}
+	target.chooseDatabase(cmd, source.options.DB)
+	j := &job{cmd: cmd, source: source, target: target, sum: sum, began: time.Now()}
+	var total int64
+	for _, n := range source.nodes {
+		for _, db := range n.databases {
+			total += db.keys
+		}
+	}
+	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
+		return fmt.Sprintf("%s %d of about %d keys; %d members read in pages", sum.did, j.done.Load(), total, j.members.Load())
+	})
+	if source.options.Addr != source.given {
+		j.shown.Say("%s is not the master: reading its master %s", source.given, source.options.Addr)
+	}
+	if len(source.nodes) > 1 {
+		j.shown.Say("%s belongs to a Redis Cluster: reading all of its %d shards", source.options.Addr, len(source.nodes))
+	}
+	for _, doubt := range source.doubts {
+		j.problems.Add(1)
+		j.shown.Say("%v", doubt)
+	}
+	return j, nil
+}
+
+// end checks the source again, and prints the summary. err is why the work ended early.
+func (j *job) end(err error, result func() cli.Result) error {
+	for i := 0; i < len(j.source.nodes) && err == nil; i++ {
+		n := j.source.nodes[i]
+		if doubt := n.confirm(j.cmd.Context(), j.source.named); doubt != nil {
+			err = n.wrap(doubt)
+		}
+	}
+	if err == nil && j.source.confirm != nil {
+		err = j.source.confirm(j.cmd.Context())
+	}
+	j.shown.Stop()
+	j.sum.Keys, j.sum.Problems, j.sum.Gone = j.done.Load(), j.problems.Load(), j.gone.Load()
+	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil && j.source.doubts == nil
+	if printErr := j.target.Print(j.cmd.OutOrStdout(), result()); printErr != nil {
+		return printErr
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("%s stopped before the end; run it again: %w", j.cmd.Name(), err)
+	case j.sum.Problems > 0:
+		return cli.ErrReported
+	}
+	return nil
+}
+
+// pair is one database on both sides.
+type pair struct {
+	*job
+	database
+	from, to server
+	sdk      *client.Client // behind to, if that is the cluster
+	// outcome, if it is set, gets the keys that are gone or have a problem, and nothing is printed.
+	outcome func(*key, error)
+}
+
+// eachBatch passes all keys of the source to work, in batches of about batchBytes.
+func (j *job) eachBatch(work func(context.Context, *pair, []*key) error) error {
+	for _, n := range j.source.nodes {
+		group, ctx := errgroup.WithContext(j.cmd.Context())
+		done := make(chan struct{})
+		if n.first.isReplica() {
+			group.Go(func() error { return n.watch(ctx, done) })
+		}
+		group.Go(func() (err error) {
+			defer close(done)
+			for i := 0; i < len(n.databases) && err == nil; i++ {
+				err = j.scanDatabase(ctx, n, n.databases[i], work)
+			}
+			return err
+		})
+		if err := group.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (j *job) scanDatabase(ctx context.Context, n *node, db *database, work func(context.Context, *pair, []*key) error) error {
+	if db.number >= input.Databases && j.target.Database == 0 && !j.target.intoZero {
+		j.problems.Add(1)
+		j.shown.Say("left out: the %s of database %d: a cluster has the databases 0 to %d", cli.Counted(db.keys, "key"), db.number, input.Databases-1)
+		db.listed = db.keys // they are named already
+		return nil
+	}
+	from := n.open(db.number)
+	defer func() { _ = from.Close() }() // everything was answered
+	p := &pair{job: j, database: *db, from: redisServer(from)}
+	closeTarget, err := p.openTarget(db.number)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = closeTarget() }()
+	db.listed, err = p.scanSource(ctx, work)
+	return err
+}
+
+func (p *pair) scanSource(ctx context.Context, work func(context.Context, *pair, []*key) error) (listed int64, err error) {
+	workers, ctx := errgroup.WithContext(ctx)
+	workers.SetLimit(p.target.Workers)
+	err = p.from.scan(ctx, "*", func(names []string) error {
+		listed += int64(len(names))
+		names = slices.DeleteFunc(names, p.target.Exclude.Match)
+		workers.Go(func() error {
+			keys, err := p.describe(ctx, names)
+			for len(keys) > 0 && err == nil {
+				n := fitting(keys)
+				err, keys = work(ctx, p, keys[:n]), keys[n:]
+			}
+			return err
+		})
+		return nil
+	})
+	return listed, cmp.Or(workers.Wait(), err)
+}
+
+// fitting returns how many of the keys, at least one, make a batch.
+func fitting(keys []*key) int {
+	n, bytes := 1, keys[0].bytes
+	for ; n < len(keys) && bytes+keys[n].bytes <= batchBytes; n++ {
+		bytes += keys[n].bytes
+	}
+	return n
+}
+
+// key is a key of the source.
+type key struct {
+	name    string
+	stored  string // its name in the cluster
+	kind    string // as TYPE says
+	expires time.Time
+	doubt   time.Duration // by how much earlier the key may expire: the time that the question took
+	bytes   int64         // an estimate; batchBytes if the source gives none
+	form    string        // the first byte of its payload of DUMP, if that was read
+}
+
+// describe returns the keys that exist and have one of our types.
+func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
+	var commands []command
+	for _, name := range names {
+		commands = append(commands, command{"TYPE", name}, command{"PTTL", name}, command{"MEMORY", "USAGE", name})
+	}
+	asked := time.Now()
+	answers, err := p.from(ctx, commands...)
+	if err != nil {
+		return nil, err
+	}
+	var keys []*key
+	for i, name := range names {
+		kind, ttl, usage := answers[3*i], answers[3*i+1], answers[3*i+2]
+		k := &key{name: name, stored: p.target.Prefix + name, kind: text(kind.Value), expires: expiry(ttl.Value), bytes: number(usage.Value)}
+		k.doubt = time.Since(asked)
+		_, hasTTL := ttl.Value.(int64)
+		switch _, known := types[k.kind]; {
+		case kind.Err != nil || ttl.Err != nil:
+			err = p.conclude(k, errors.Join(kind.Err, ttl.Err))
+		case !hasTTL:
+			err = p.conclude(k, problem("the answer to PTTL is no number"))
+		case k.kind == "none" || number(ttl.Value) == -2:
+			err = p.conclude(k, errGone)
+		case !known:
+			err = p.conclude(k, problem("raftcask does not have the type "+strconv.Quote(k.kind)))
+		default:
+			keys = append(keys, k)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return keys, p.guessSizes(ctx, keys)
+}
+
+// guessSizes gives a size to the keys for which MEMORY USAGE has given none, by their lengths.
+func (p *pair) guessSizes(ctx context.Context, keys []*key) error {
+	var unknown []*key
+	var commands []command
+	for _, k := range keys {
+		if k.bytes <= 0 {
+			unknown, commands = append(unknown, k), append(commands, command{types[k.kind].length, k.name})
+		}
+	}
+	lengths, err := p.from(ctx, commands...)
+	for i, length := range lengths {
+		switch k := unknown[i]; {
+		case length.Err != nil: // the key is copied in pages, which needs no size
+			k.bytes = batchBytes
+		case k.kind == "string":
+			k.bytes = number(length.Value)
+		default:
+			k.bytes = (1 + number(length.Value)) * memberBytes
+		}
+	}
+	return err
+}
+
+// expiry converts an answer to PTTL to a time on this machine, so that the clocks of the two sides
+// need not agree. The zero time is never.
+func expiry(ttl any) time.Time {
+	ms := number(ttl)
+	if ms < 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(time.Now().UnixMilli() + ms) // a Duration holds only 292 years
+}
+
+// conclude counts a key, and names it if it has a problem. It returns err if the command cannot go
+// on.
+func (p *pair) conclude(k *key, err error) error {
+	switch {
+	case err == nil:
+		p.done.Add(1)
+	case p.outcome != nil && (errors.Is(err, errGone) || isProblem(err)):
+		p.outcome(k, err)
+	case errors.Is(err, errGone):
+		p.gone.Add(1)
+	case !isProblem(err):
+		return err
+	default:
+		p.problems.Add(1)
+		p.shown.Say("database %d, key %q: %v", p.number, k.name, err)
+	}
+	return nil
+}
+
+// isProblem reports whether an error concerns only one key: both sides work, and accept the login.
+func isProblem(err error) bool {
+	if refusal, ok := errors.AsType[*client.ServerError](err); ok {
+		return refusal.Code() != "WRONGPASS" && refusal.Code() != "NOAUTH"
+	}
+	_, ok := errors.AsType[problem](err)
+	return ok
+}

@@ -1,0 +1,139 @@
+package redismove
+
+// This file sends commands to the cluster. A busy leader may refuse a command in the middle of a
+// pipeline and carry out later ones. The SDK does not repeat it then, because that would change the
+// order. So a caller says what it needs: its writes are independent, or they belong together.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+)
+
+// openTarget connects the pair to the database that gets the keys of the source's database.
+func (p *pair) openTarget(database int) (closeTarget func() error, err error) {
+	if p.target.redis != nil {
+		options := *p.target.redis
+		options.DB = p.target.databaseFor(database)
+		c := redis.NewClient(&options)
+		p.to = redisServer(c)
+		return c.Close, nil
+	}
+	if p.sdk, err = p.target.dial(database); err != nil {
+		return nil, err
+	}
+	p.to = clusterServer(p.sdk)
+	return p.sdk.Close, nil
+}
+
+// chooseDatabase decides what a Database of 0 means for the database that the URL of Redis names.
+func (t *Target) chooseDatabase(cmd *cobra.Command, inURL int) {
+	if inURL != 0 && t.Database == 0 {
+		t.intoZero = cmd.Flags().Changed("db")
+		if _, named := t.DatabaseInAddr(); named && !t.intoZero {
+			cli.Say(cmd.ErrOrStderr(), "warning: database %d keeps its number, although the cluster's address ends in /0; --db 0 chooses database 0", inURL)
+		}
+	}
+}
+
+// dial connects to the database that gets the keys of the source's database.
+func (t Target) dial(database int) (*client.Client, error) {
+	connection := *t.Connection
+	connection.Database = t.databaseFor(database)
+	return connection.Dial(t.Only)
+}
+
+// databaseFor returns the database of the cluster that goes with one of Redis.
+func (t Target) databaseFor(database int) int {
+	if t.intoZero {
+		return 0
+	}
+	return cmp.Or(t.Database, database)
+}
+
+// clusterServer repeats the reads that were not answered, but no write out of its order.
+func clusterServer(sdk *client.Client) server { return resending(sdk, client.ErrUnavailable) }
+
+// resending returns a server that sends the commands again whose errors are of the given kinds. It
+// gives up when none of them gets through: the SDK has then tried for all of its timeout.
+func resending(sdk *client.Client, kinds ...error) server {
+	return func(ctx context.Context, commands ...command) ([]client.Result, error) {
+		answers, open := make([]client.Result, len(commands)), make([]int, len(commands))
+		for i := range open {
+			open[i] = i
+		}
+		for len(open) > 0 {
+			var batch client.Batch
+			for _, i := range open {
+				batch.Do(commands[i]...)
+			}
+			results, err := sdk.Run(ctx, &batch)
+			if results == nil {
+				return nil, err
+			}
+			var again []int
+			for n, result := range results {
+				switch answers[open[n]] = result; {
+				case result.Err == nil || isProblem(result.Err):
+				case slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(result.Err, kind) }):
+					again = append(again, open[n])
+				default:
+					return nil, result.Err
+				}
+			}
+			if len(again) == len(open) {
+				return nil, err
+			}
+			open = again
+		}
+		return answers, nil
+	}
+}
+
+// apart sends writes whose order does not matter, and that do no harm if they are applied twice.
+func (p *pair) apart(ctx context.Context, commands ...command) ([]client.Result, error) {
+	if p.sdk == nil {
+		return p.to(ctx, commands...)
+	}
+	return resending(p.sdk, client.ErrUnavailable, client.ErrNotApplied, client.ErrOutcomeUnknown)(ctx, commands...)
+}
+
+// together sends writes that must keep their order. They make a transaction, which the SDK repeats
+// as a whole.
+func (p *pair) together(ctx context.Context, commands ...command) ([]client.Result, error) {
+	if p.sdk == nil {
+		return p.to(ctx, commands...)
+	}
+	answers, err := p.sdk.Transact(ctx, func(_ *client.Snapshot, batch *client.Batch) error {
+		for _, args := range commands {
+			batch.Do(args...)
+		}
+		return nil
+	})
+	if refusal, ok := errors.AsType[*client.ServerError](err); answers == nil && ok && refusal.Code() == "NOPERM" {
+		return p.to(ctx, commands...) // the user may lack only MULTI
+	}
+	if answers == nil {
+		return nil, err
+	}
+	return answers, nil
+}
+
+// repeated runs a step again if one of its writes was not applied, or may not have been. Replacing
+// a key twice does no harm.
+func repeated(ctx context.Context, step func() error) error {
+	for tries := 1; ; tries++ {
+		err := step()
+		refused := errors.Is(err, client.ErrNotApplied) && !errors.Is(err, context.DeadlineExceeded)
+		if !refused && !errors.Is(err, client.ErrOutcomeUnknown) || ctx.Err() != nil || tries == 3 {
+			return err
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package redismove
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/client"
+	redis "github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/transport/resp"
+)
+
+// busyLeader refuses every seventh command, and carries out those after it.
+type busyLeader struct {
+	resp.Backend // nil: the methods that the test needs are below
+	data         *side
+	users        *acl.Users
+	calls        atomic.Int64
+}
+
+func (b *busyLeader) Exec(_ context.Context, calls []redis.Call) (replies []redis.Reply) {
+	for _, call := range calls {
+		if b.calls.Add(1)%7 == 0 {
+			replies = append(replies, redis.Err("TRYAGAIN not applied: the leader is busy"))
+		} else {
+			replies = append(replies, b.data.Run(call.Spec, call.Args))
+		}
+	}
+	return replies
+}
+
+func (b *busyLeader) Users() *acl.Users             { return b.users }
+func (*busyLeader) UsersKnown(context.Context) bool { return true }
+func (*busyLeader) Role() string                    { return "master" }
+func (b *busyLeader) Login(_ context.Context, _ net.Addr, user, _ string) *acl.User {
+	return b.users.Find(user)
+}
+
+func (*busyLeader) Server(_ context.Context, call redis.Call) redis.Reply {
+	if call.Spec.Name == "role" {
+		return describe.RoleMaster(0, nil)
+	}
+	return describe.Info(call.Args, nil)
+}
+
+func TestImportGoesOnWhenABusyLeaderRefusesSomeWrites(t *testing.T) {
+	from, leader := newSide(), &busyLeader{data: newSide(), users: acl.New("")}
+	node, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}, leader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = node.Serve() }() // ends with Close
+	defer node.Close()
+	sdk, err := client.New(client.Options{Addrs: []string{node.Addr().String()}, Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sdk.Close()
+	var keys []*key
+	for name := range 100 {
+		k := &key{name: string(rune('A' + name)), kind: "string"}
+		k.stored, keys = k.name, append(keys, k)
+		from.do("SET", k.name, name)
+	}
+	p := &pair{job: &job{}, from: from.serve, to: clusterServer(sdk), sdk: sdk}
+	if err := importBatch(t.Context(), p, keys); err != nil || leader.data.do("DBSIZE").Value != int64(len(keys)) {
+		t.Fatalf("%v; the cluster has %v keys", err, leader.data.do("DBSIZE").Value)
+	}
+	if err := new(verifier).compareBatch(t.Context(), p, keys); err != nil || p.done.Load() != 2*int64(len(keys)) {
+		t.Errorf("verify: %v", err)
+	}
+}
