@@ -30,14 +30,16 @@ func (s *socket) readMore() error {
 	if last := len(a.chunks) - 1; last >= 0 && len(a.chunks[last]) < cap(a.chunks[last]) {
 		chunk := a.chunks[last]
 		n, err := s.Conn.Read(chunk[len(chunk):cap(chunk)])
-		a.chunks[last], a.bytes = chunk[:len(chunk)+n], a.bytes+n
+		a.chunks[last] = chunk[:len(chunk)+n]
+		a.bytes += n
 		a.renewals.search(a.chunks[last][len(chunk):], s.client.HeldBack)
 		return err
 	}
 	n, err := s.Conn.Read(a.first[:])
 	if n > 0 {
 		chunk := append(make([]byte, 0, min(max(a.bytes, minChunkBytes), maxChunkBytes)), a.first[0])
-		a.chunks, a.bytes = append(a.chunks, chunk), a.bytes+1
+		a.chunks = append(a.chunks, chunk)
+		a.bytes++
 		s.client.Memory.Take(int64(cap(chunk)))
 		a.renewals.search(chunk, s.client.HeldBack)
 	}
@@ -52,9 +54,13 @@ func (s *socket) Read(p []byte) (int, error) {
 	}
 	n := copy(p, a.chunks[0])
 	freed := n
-	if a.chunks[0], a.bytes = a.chunks[0][n:], a.bytes-n; len(a.chunks[0]) == 0 {
+	a.chunks[0] = a.chunks[0][n:]
+	a.bytes -= n
+	if len(a.chunks[0]) == 0 {
 		freed += cap(a.chunks[0])
-		if a.chunks[0], a.chunks = nil, a.chunks[1:]; a.bytes == 0 {
+		a.chunks[0] = nil
+		a.chunks = a.chunks[1:]
+		if a.bytes == 0 {
 			a.chunks = nil
 		}
 	}
@@ -78,10 +84,15 @@ func (s *socket) readAhead(delay time.Duration, heard func(end error)) (stop fun
 				case <-stopped:
 				case <-time.After(roomPause):
 				}
-			} else if err := s.readMore(); !errors.Is(err, os.ErrDeadlineExceeded) {
-				if heard(err); err != nil {
-					return
-				}
+				continue
+			}
+			err := s.readMore()
+			if errors.Is(err, os.ErrDeadlineExceeded) {
+				continue
+			}
+			heard(err)
+			if err != nil {
+				return
 			}
 		}
 	})

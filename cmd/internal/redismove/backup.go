@@ -210,7 +210,8 @@ func backupServer(ask func(db int, args []any) client.Result, db int) server {
 	return func(_ context.Context, commands ...command) ([]client.Result, error) {
 		answers := make([]client.Result, len(commands))
 		for i, args := range commands {
-			if answers[i] = ask(db, args); answers[i].Err != nil {
+			answers[i] = ask(db, args)
+			if answers[i].Err != nil {
 				answers[i].Err = problem("the backup refuses " + text(args[0]) + ": " + answers[i].Err.Error())
 			}
 		}
@@ -271,7 +272,8 @@ func (r *restorer) copyBatch(ctx context.Context, keys []*key) error {
 	for i := 0; i < len(keys) && err == nil; i++ {
 		var failed error
 		if k := keys[i]; slices.Contains(rest, k) {
-			if failed = r.copyPages(ctx, k); k.kind != "string" {
+			failed = r.copyPages(ctx, k)
+			if k.kind != "string" {
 				r.drafted[k.stored] = true
 			}
 		}

@@ -64,7 +64,8 @@ func (r *restorer) note(k *key, action, detail string) {
 	case actionKept:
 		r.result.Kept++
 	case actionRestored, actionReplaced:
-		if r.result.Keys++; !r.DryRun {
+		r.result.Keys++
+		if !r.DryRun {
 			return
 		}
 	}

@@ -100,7 +100,8 @@ func (c *changes) receive(ctx context.Context, prefix string) error {
 		case string(kind) == "invalidate" && at(reply, 1) == nil:
 			return errors.New("it has flushed a database, or lost track")
 		case string(kind) == "invalidate":
-			if !c.add(list(at(reply, 1)), prefix) {
+			added := c.add(list(at(reply, 1)), prefix)
+			if !added {
 				return errors.New("its keys change faster than they can be copied")
 			}
 		case string(kind) == "message", reply == "PONG":

@@ -319,13 +319,18 @@ func (s *session) copyLibraries(ctx context.Context) error {
 	s.job.problems.Store(0)
 	err = s.job.eachLibrary(ctx, func(ctx context.Context, to server, name, code string) error {
 		old := ours[name]
-		if delete(ours, name); old == code {
+		delete(ours, name)
+		if old == code {
 			return nil
 		}
 		return s.job.importLibrary(ctx, to, name, code)
 	})
-	if err != nil || s.job.problems.Swap(0) > 0 || !s.whole() { // conclude finds the problems again
+	if err != nil {
 		return err
+	}
+	problems := s.job.problems.Swap(0) // conclude finds them again
+	if problems > 0 || !s.whole() {
+		return nil
 	}
 	for name := range ours {
 		if _, err := s.home.to.one(ctx, "FUNCTION", "DELETE", name); err != nil {

@@ -86,8 +86,12 @@ func (p *pair) lingering(ctx context.Context, stored []string) (rest []string, e
 // sameButForFields reports whether a hash differs only in fields that are expiring.
 func (p *pair) sameButForFields(ctx context.Context, k *key) (bool, error) {
 	head, err := p.to.all(ctx, command{"TYPE", k.stored}, command{"PTTL", k.stored})
-	if err != nil || head[0] != "none" && (head[0] != "hash" || p.compareExpiry(k, head[1]) != nil) {
+	switch {
+	case err != nil:
 		return false, unlessProblem(err)
+	case head[0] == "none":
+	case head[0] != "hash" || p.compareExpiry(k, head[1]) != nil:
+		return false, nil
 	}
 	theirs, ours := hashAt{p.from, k.name}, hashAt{p.to, k.stored}
 	if same, err := theirs.isIn(ctx, ours, expiryGrace); !same {

@@ -74,7 +74,12 @@ func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error
 	sameTime := sync.OnceValue(func() bool { return p.clocksAgree(ctx) })
 	for i, k := range small {
 		payload := text(payloads[i].Value) // after a refusal, the key is copied in pages
-		if k.form = formOf(payload); payload == "" || k.expired() || len(payload) > batchBytes || k.kind == "hash" && k.isNewForm() && !sameTime() {
+		k.form = formOf(payload)
+		inPages := payload == "" || k.expired() || len(payload) > batchBytes
+		if !inPages && k.kind == "hash" && k.isNewForm() {
+			inPages = !sameTime() // the first call asks both servers
+		}
+		if inPages {
 			rest = append(rest, k)
 		} else {
 			restore := command{"RESTORE", k.stored, k.ttl(), payload}

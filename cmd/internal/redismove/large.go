@@ -134,7 +134,7 @@ func (l *largeKeys) next(ctx context.Context, p *pair, at place, k *largeKey) bo
 	l.mu.Lock()
 	changed, rested := !k.changed.IsZero(), l.hurried() || time.Now().After(k.due)
 	whole, short := rested && (changed || k.owed), changed && (k.kind == "list" || k.kind == "stream")
-	leaves := rested && !whole || l.mu.err != nil
+	leaves := (rested && !whole) || l.mu.err != nil
 	if leaves {
 		delete(l.mu.keys, at)
 	}

@@ -86,7 +86,8 @@ func (m *merger) countLive(ctx context.Context) error {
 // add writes those members of a page that the cluster's key lacks.
 func (m *merger) add(ctx context.Context, page []member) error {
 	page, err := m.lacking(ctx, page)
-	if m.added += int64(len(page)); err != nil || len(page) == 0 || m.DryRun {
+	m.added += int64(len(page))
+	if err != nil || len(page) == 0 || m.DryRun {
 		return err
 	}
 	var commands []command
@@ -146,7 +147,8 @@ func (m *merger) addFields(ctx context.Context, page []member) error {
 		_, err = m.to.all(ctx, adds...)
 		return err
 	}
-	if _, err = m.to.one(ctx, script...); refusedWith(err, "NOPERM") {
+	_, err = m.to.one(ctx, script...)
+	if refusedWith(err, "NOPERM") {
 		// The user may run no scripts. A transaction gives a time even to a field that a client has
 		// just set.
 		_, err = server(m.together).all(ctx, append(adds, expires...)...)

@@ -144,11 +144,13 @@ func (m *move) sessions(ctx context.Context) (problems int64, err error) {
 		if !m.Follow || s.cutting { // a stopped application must not wait for a comparison of all keys
 			return 0, fmt.Errorf("no cut-over: %w; go on using the source, and run the command again", err)
 		}
-		if m.dialog.Behind(); !s.compared {
+		m.dialog.Behind()
+		if !s.compared {
 			m.skip++
 		}
 		why := fmt.Sprintf("not ready (%v); all keys will be compared again", err)
-		if m.show(func() string { return why }); why != said || s.compared {
+		m.show(func() string { return why })
+		if why != said || s.compared {
 			m.shown.Say("%s", why)
 			said = why
 		}

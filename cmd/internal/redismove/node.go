@@ -121,7 +121,8 @@ func (s *source) addNode(ctx context.Context, options redis.Options) (*node, err
 		err = n.findDatabases(ctx, c, s.named)
 	}
 	if err == nil && n.first.isShard() {
-		if n.layout, err = readLayout(ctx, c); isProblem(err) {
+		n.layout, err = readLayout(ctx, c)
+		if isProblem(err) {
 			s.doubt(n, "it is one shard of a Redis Cluster, whose other keys may be left out: %v", err)
 			err = nil
 		}
@@ -143,7 +144,8 @@ func (n *node) examine(ctx context.Context, c *redis.Client) (err error) {
 	if err := n.first.check(); err != nil || !n.first.isReplica() || n.first["slave_repl_offset"] == "" {
 		return err
 	}
-	if n.first, err = awaitMaster(ctx, c, n.first); err == nil {
+	n.first, err = awaitMaster(ctx, c, n.first)
+	if err == nil {
 		n.link, err = linkID(ctx, c)
 	}
 	return err

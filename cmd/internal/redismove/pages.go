@@ -65,7 +65,8 @@ func (p *pager) next(name string) command {
 // take returns the members in the answer to next, and moves on. A scan may repeat members.
 func (p *pager) take(answer any) []member {
 	page := members(p.kind, answer)
-	switch p.done = len(page) < p.count; p.kind {
+	p.done = len(page) < p.count
+	switch p.kind {
 	case "string":
 		p.done = true
 	case "list":

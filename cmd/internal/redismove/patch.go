@@ -130,7 +130,7 @@ func (p *pair) patchMembers(ctx context.Context, k *key) (timed bool, err error)
 		return timed, err
 	}
 	// The target now has all members, so it has no others if the lengths are equal.
-	if same, err := p.sameLength(ctx, k); same && !timed || err != nil {
+	if same, err := p.sameLength(ctx, k); (same && !timed) || err != nil {
 		return timed, err
 	}
 	return timed, p.dropMembers(ctx, k)
@@ -156,7 +156,7 @@ func (p *pair) dropMembers(ctx context.Context, k *key) error {
 			theirs, err := p.from.one(ctx, withNames(command{types[k.kind].lookUp, k.name}, page)...)
 			remove := command{types[k.kind].remove, k.stored}
 			for i, m := range page {
-				if got := at(theirs, i); got == nil || k.kind == "set" && number(got) == 0 {
+				if got := at(theirs, i); got == nil || (k.kind == "set" && number(got) == 0) {
 					remove = append(remove, m[0])
 				}
 			}
@@ -224,7 +224,8 @@ func (p *pair) mendStream(ctx context.Context, k *key, onlyEnds bool) error {
 	if err := p.write(ctx, commands...); err != nil || commands == nil {
 		return err
 	}
-	if ours, err = readStream(ctx, p.to, k.stored); err != nil || theirs.differences(&ours) == "" {
+	ours, err = readStream(ctx, p.to, k.stored)
+	if err != nil || theirs.differences(&ours) == "" {
 		return err
 	}
 	now, err := readStream(ctx, p.from, k.name)
@@ -242,12 +243,14 @@ func (p *pair) mendStream(ctx context.Context, k *key, onlyEnds bool) error {
 func (p *pair) mendEntries(ctx context.Context, pages *pager, last, ourLast string) error {
 	k, from, done := pages.key, "", false
 	err := p.eachPageOf(ctx, pages, func(page []member) error {
-		if page = slices.DeleteFunc(page, func(m member) bool { return compareIDs(m[0], last) > 0 }); len(page) == 0 {
+		page = slices.DeleteFunc(page, func(m member) bool { return compareIDs(m[0], last) > 0 })
+		if len(page) == 0 {
 			return nil
 		}
 		upTo := page[len(page)-1][0]
 		lacking, err := p.dropEntries(ctx, k, cmp.Or(from, page[0][0]), upTo, page)
-		if from, done = afterID(upTo); err != nil || len(lacking) == 0 {
+		from, done = afterID(upTo)
+		if err != nil || len(lacking) == 0 {
 			return err
 		}
 		if compareIDs(lacking[0][0], ourLast) <= 0 {
@@ -273,9 +276,13 @@ func (p *pair) dropEntries(ctx context.Context, k *key, from, upTo string, page 
 		answer, err := p.to.one(ctx, "XRANGE", k.stored, pages.cursor, upTo, "COUNT", pages.count)
 		remove := command{"XDEL", k.stored}
 		for _, m := range pages.take(answer) {
-			if theirs, found := lacking[m[0]]; !found {
+			theirs, found := lacking[m[0]]
+			if !found {
 				remove = append(remove, m[0])
-			} else if delete(lacking, m[0]); !slices.Equal(m, theirs) {
+				continue
+			}
+			delete(lacking, m[0])
+			if !slices.Equal(m, theirs) {
 				return nil, errRebuild
 			}
 		}

@@ -54,7 +54,8 @@ func (p *pair) findEnds(ctx context.Context, k *key) (starts map[listEnd]start, 
 		for margin := firstMargin; margin < length/2 && err == nil; margin *= growth {
 			var ours []string
 			var theirs []any
-			if ours, err = end.read(ctx, p.to, k.stored, margin, margin); len(ours) == 0 {
+			ours, err = end.read(ctx, p.to, k.stored, margin, margin)
+			if len(ours) == 0 {
 				break
 			}
 			theirs, err = p.from.all(ctx, command{"LPOS", k.name, ours[0], "RANK", rank, "COUNT", 2, "MAXLEN", growth * margin}, command{"LLEN", k.name})
@@ -87,7 +88,8 @@ func (p *pair) findMiddle(ctx context.Context, k *key) (starts map[listEnd]start
 		theirs, err = locate(ctx, p.from, k.name, element, ours.index)
 	}
 	if errors.Is(err, errChanged) {
-		if element, theirs, err = middleOf(ctx, p.from, k.name); err == nil {
+		element, theirs, err = middleOf(ctx, p.from, k.name)
+		if err == nil {
 			ours, err = position{0, 1}, p.write(ctx, command{"DEL", k.stored}, command{"RPUSH", k.stored, element})
 		}
 	}

@@ -195,7 +195,8 @@ func (s *session) drop(ctx context.Context, p *pair, what task, names []string) 
 	}
 	del := command{"DEL"}
 	for _, name := range names {
-		if del = append(del, s.target.Prefix+name); what == compareKey && s.compared {
+		del = append(del, s.target.Prefix+name)
+		if what == compareKey && s.compared {
 			s.undone.add(name)
 		}
 	}
@@ -246,7 +247,10 @@ func (b *setbacks) note(at place, err error) {
 		return
 	}
 	f := cmp.Or(b.failed[at], &setback{})
-	if f.err, f.tries, b.failed[at] = err, f.tries+1, f; f.tries < maxTries {
+	f.err = err
+	f.tries++
+	b.failed[at] = f
+	if f.tries < maxTries {
 		b.again.add(copyKey, at)
 	}
 }

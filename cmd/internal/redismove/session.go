@@ -139,7 +139,8 @@ func (s *session) work(ctx context.Context, empty bool) error {
 	if err == nil {
 		err = s.sweep(ctx, "checked in the target", dropIfGone, s.targetPages(ctx))
 	}
-	if s.compared = err == nil; err == nil {
+	s.compared = err == nil
+	if err == nil {
 		err = s.follow(ctx)
 	}
 	if err != nil {
@@ -238,7 +239,8 @@ func (s *session) sweep(ctx context.Context, did string, what task, pages iter.S
 			return err
 		}
 		page = slices.DeleteFunc(page, s.isExcluded)
-		if work.add(what, page...); len(work) < s.target.Workers*scanCount {
+		work.add(what, page...)
+		if len(work) < s.target.Workers*scanCount {
 			continue
 		}
 		listed := len(work)
@@ -265,7 +267,8 @@ func scanPages(ctx context.Context, side server, db int, prefix string, yield fu
 	err := side.scan(ctx, literal.Replace(prefix)+"*", func(names []string) error {
 		var page []place
 		for _, name := range names {
-			if name = strings.TrimPrefix(name, prefix); name != markName {
+			name = strings.TrimPrefix(name, prefix)
+			if name != markName {
 				page = append(page, place{db, name})
 			}
 		}
@@ -300,8 +303,10 @@ func (s *session) sourcePages(ctx context.Context) iter.Seq2[[]place, error] {
 				p, err := s.pairAt(n, db.number)
 				if err != nil {
 					yield(nil, err)
+					return
 				}
-				if err != nil || !scanPages(ctx, p.from, db.number, "", counting) {
+				more := scanPages(ctx, p.from, db.number, "", counting)
+				if !more {
 					return
 				}
 			}
@@ -314,7 +319,12 @@ func (s *session) targetPages(ctx context.Context) iter.Seq2[[]place, error] {
 		databases, err := s.targetDatabases(ctx)
 		for i := 0; i < len(databases) && err == nil; i++ {
 			var p *pair
-			if p, err = s.pairAt(s.source.nodes[0], databases[i].number); err == nil && !scanPages(ctx, p.to, p.number, s.target.Prefix, yield) {
+			p, err = s.pairAt(s.source.nodes[0], databases[i].number)
+			if err != nil {
+				break
+			}
+			more := scanPages(ctx, p.to, p.number, s.target.Prefix, yield)
+			if !more {
 				return
 			}
 		}
@@ -456,7 +466,8 @@ func (s *session) collect(ctx context.Context, work tasks, all bool) error {
 	if name, found := s.undone.unexplained(theirs); found && err == nil {
 		s.shown.Say("warning: somebody writes to the target, for instance the key %.100q. Until the cut-over, such writes are undone", name)
 	}
-	if s.setbacks.takeInto(work); err != nil || len(work)+len(theirs)+len(ours) == 0 {
+	s.setbacks.takeInto(work)
+	if err != nil || len(work)+len(theirs)+len(ours) == 0 {
 		return err
 	}
 	numbers, err := s.usedDatabases(ctx) // after the names, so that it finds the database of each

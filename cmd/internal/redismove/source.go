@@ -241,7 +241,8 @@ func (s server) all(ctx context.Context, commands ...command) ([]any, error) {
 	}
 	values := make([]any, len(answers))
 	for i, a := range answers {
-		if values[i] = a.Value; a.Err != nil {
+		values[i] = a.Value
+		if a.Err != nil {
 			return nil, a.Err
 		}
 	}
@@ -271,7 +272,8 @@ func (s server) scan(ctx context.Context, pattern string, visit func(names []str
 				return err
 			}
 		}
-		if cursor = text(at(page, 0)); cursor == "0" {
+		cursor = text(at(page, 0))
+		if cursor == "0" {
 			return nil
 		}
 	}

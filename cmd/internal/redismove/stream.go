@@ -161,7 +161,8 @@ func (c *streamCopy) add(page []member) (commands []command) {
 func (c *streamCopy) addStandIns(upTo string) (commands []command) {
 	for ; len(c.pending) > 0 && (upTo == "" || compareIDs(c.pending[0], upTo) <= 0); c.pending = c.pending[1:] {
 		if id := c.pending[0]; id != upTo {
-			if commands = append(commands, command{"XADD", c.name, id, "", ""}); c.entries > 0 {
+			commands = append(commands, command{"XADD", c.name, id, "", ""})
+			if c.entries > 0 {
 				c.removals = append(c.removals, command{"XDEL", c.name, id})
 			}
 		}

@@ -80,7 +80,8 @@ func resending(sdk *client.Client, kinds ...error) server {
 			}
 			var again []int
 			for n, result := range results {
-				switch answers[open[n]] = result; {
+				answers[open[n]] = result
+				switch {
 				case result.Err == nil || isProblem(result.Err):
 				case slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(result.Err, kind) }):
 					again = append(again, open[n])
@@ -132,7 +133,8 @@ func repeated(ctx context.Context, step func() error) error {
 	for tries := 1; ; tries++ {
 		err := step()
 		refused := errors.Is(err, client.ErrNotApplied) && !errors.Is(err, context.DeadlineExceeded)
-		if !refused && !errors.Is(err, client.ErrOutcomeUnknown) || ctx.Err() != nil || tries == 3 {
+		repeatable := refused || errors.Is(err, client.ErrOutcomeUnknown)
+		if !repeatable || ctx.Err() != nil || tries == 3 {
 			return err
 		}
 	}

@@ -40,7 +40,8 @@ func Verify(cmd *cobra.Command, flags *Flags, url string, target Target, exact b
 		return err
 	}
 	var v verifier
-	if err = j.eachLibrary(cmd.Context(), v.compareLibrary); err == nil {
+	err = j.eachLibrary(cmd.Context(), v.compareLibrary)
+	if err == nil {
 		err = j.eachBatch(v.compareBatch)
 	}
 	first, last := 0, input.Databases-1
@@ -170,7 +171,8 @@ func (v *verifier) comparePages(ctx context.Context, p *pair, keys []*pager) (op
 	}
 	pages := make([][]member, len(keys))
 	for i, k := range keys {
-		if pages[i] = k.take(answers[i].Value); types[k.kind].lookUp != "" { // the page may be empty, but not the command
+		pages[i] = k.take(answers[i].Value)
+		if types[k.kind].lookUp != "" { // the page may be empty, but not the command
 			here[i] = append(withNames(command{types[k.kind].lookUp, k.stored}, pages[i]), "")
 		}
 		p.members.Add(int64(len(pages[i])))

@@ -37,7 +37,10 @@ type scope struct {
 var sessionScope = scope{name: string(keyspace.LeaseCount)}
 
 func (s scope) has(key string) bool {
-	return key == s.name || s.prefix && strings.HasPrefix(key, s.name) && key != sessionScope.name
+	if key == s.name {
+		return true
+	}
+	return s.prefix && strings.HasPrefix(key, s.name) && key != sessionScope.name
 }
 
 // queryID stands for a scope, whose name may be long.
@@ -100,8 +103,11 @@ func (x *indexes) of(ctx context.Context, f *feed.Feed, v *view, seen uint64) ui
 	case v.isKey() && (seen <= v.newest || seen > v.revision):
 		x.forget(id, v.hash)
 		return v.newest
-	case v.newest > v.revision || f.Await(ctx, v.revision) != nil:
-		return max(v.revision, 1) // the keys have changed during the read, or the request has ended
+	case v.newest > v.revision: // the keys have changed during the read
+		return max(v.revision, 1)
+	}
+	if err := f.Await(ctx, v.revision); err != nil { // the request has ended
+		return max(v.revision, 1)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -113,7 +119,7 @@ func (x *indexes) of(ctx context.Context, f *feed.Feed, v *view, seen uint64) ui
 	g := x.revise(before, v)
 	index := g.indexFor(seen)
 	if g.upTo >= before.upTo { // otherwise a later read has overtaken this one
-		if x.young == nil || !known && len(x.young) >= maxQueries {
+		if x.young == nil || (!known && len(x.young) >= maxQueries) {
 			x.young, x.old = map[queryID]given{}, x.young
 		}
 		x.young[id] = g
@@ -138,8 +144,10 @@ func (x *indexes) revise(before given, v *view) given {
 	floor := min(x.recent.floor, v.revision)
 	changed := max(v.newest, x.recent.last(v.scope, v.newest, v.revision))
 	g := given{hash: v.hash, since: max(changed, floor, 1), upTo: max(v.revision, 1)}
+	// A later read has overtaken this one, and what it has found does not hold for this one.
+	overtaken := before.upTo > g.upTo && (before.hash != v.hash || before.since > g.upTo)
 	switch {
-	case before.indexes == nil, before.upTo > g.upTo && (before.hash != v.hash || before.since > g.upTo), changed > before.upTo:
+	case before.indexes == nil || overtaken || changed > before.upTo:
 		g.indexes = []uint64{g.since}
 	case before.hash != v.hash:
 		// The change is older than floor. Or a key has expired, and the log does not say so yet.
@@ -207,7 +215,8 @@ func (r *recent) catchUp(f *feed.Feed, to uint64) {
 		if err != nil { // the log was cut here, or cannot be read; either way nothing older is known
 			break
 		}
-		if read += len(e.Data); e.Flush || e.Flushed&1 != 0 { // of database 0
+		read += len(e.Data)
+		if e.Flush || e.Flushed&1 != 0 { // of database 0
 			found = append(found, change{index: at})
 			kept += change{}.bytes()
 		}
@@ -222,10 +231,14 @@ func (r *recent) catchUp(f *feed.Feed, to uint64) {
 		*r = recent{floor: at}
 	}
 	slices.Reverse(found)
-	r.changes, r.bytes, r.upTo = append(r.changes, found...), r.bytes+kept, to
+	r.changes = append(r.changes, found...)
+	r.bytes += kept
+	r.upTo = to
 	if r.bytes > maxRecentBytes {
-		for ; r.bytes > maxRecentBytes/2; r.changes = r.changes[1:] {
-			r.floor, r.bytes = r.changes[0].index, r.bytes-r.changes[0].bytes()
+		for r.bytes > maxRecentBytes/2 {
+			r.floor = r.changes[0].index
+			r.bytes -= r.changes[0].bytes()
+			r.changes = r.changes[1:]
 		}
 		r.changes = slices.Clone(r.changes)
 	}

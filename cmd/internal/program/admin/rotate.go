@@ -51,7 +51,10 @@ for. You can stop and repeat the command.`,
 				if err := askJSON(cmd.Context(), sdk, &r, request...); err != nil {
 					return err
 				}
-				if r.Done || !wait.For(ctx, replacePause) {
+				if r.Done {
+					break
+				}
+				if !wait.For(ctx, replacePause) {
 					break
 				}
 			}

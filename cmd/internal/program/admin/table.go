@@ -47,7 +47,8 @@ func (t *clusterTable) print(w io.Writer, notes []string) error {
 	text := t.layOut(1, columns, 2)
 	if tooWide(text) {
 		figures := columns - t.addresses
-		if text = t.layOut(1, figures, 2); tooWide(text) {
+		text = t.layOut(1, figures, 2)
+		if tooWide(text) {
 			text = t.layOut(1, figures, 1)
 		}
 		for i := figures; i < columns; i++ {

@@ -62,7 +62,8 @@ func deletePrefixes(ctx context.Context, sdk *client.Client, prefixes []string) 
 	}
 	for _, prefix := range prefixes {
 		for n := int64(1); n > 0; total += n {
-			if n, err = sdk.DeletePrefix(ctx, prefix, most); err != nil && total > 0 {
+			n, err = sdk.DeletePrefix(ctx, prefix, most)
+			if err != nil && total > 0 {
 				return total, fmt.Errorf("after %d keys were deleted: %w", total, err)
 			} else if err != nil {
 				return 0, err

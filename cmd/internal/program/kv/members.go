@@ -61,7 +61,8 @@ func readPage(ctx context.Context, sdk *client.Client, key, kind, cursor string)
 	}
 	switch {
 	case kind == "set" || kind == "hash":
-		if next = fmt.Sprint(items[0]); next == "0" {
+		next = fmt.Sprint(items[0])
+		if next == "0" {
 			next = ""
 		}
 		items, _ = items[len(items)-1].([]any)

@@ -87,7 +87,9 @@ func (w *watcher) run(cmd *cobra.Command, sdk *client.Client, prefixes []string)
 		case first || changes.Reset || len(changes.Events) > 0:
 			w.runCommand(cmd, changes)
 		}
-		if events, first = events+len(changes.Events), false; err != nil || w.count > 0 && events >= w.count {
+		events += len(changes.Events)
+		first = false
+		if err != nil || (w.count > 0 && events >= w.count) {
 			return err
 		}
 	}

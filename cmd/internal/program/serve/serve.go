@@ -248,12 +248,15 @@ func (o *serveOptions) warnf(format string, args ...any) {
 func (o *serveOptions) readPassword() error {
 	source := o.password.Source()
 	password, err := input.ReadPassword(o.password.Path, os.Getenv(cli.PasswordVariable))
+	mayStore := func() bool {
+		return o.ResetDefaultUser || (o.BootstrapExpect > 0 && !server.HasIdentity(o.DataDir))
+	}
 	switch {
 	case err != nil:
 		return cli.Usagef("%s: %v", source, err)
 	case password.Text == "" && o.ResetDefaultUser:
 		return cli.Usagef("--reset-default-user: needs the new password, in --password-file")
-	case password.Flaw != nil && (o.ResetDefaultUser || o.BootstrapExpect > 0 && !server.HasIdentity(o.DataDir)):
+	case password.Flaw != nil && mayStore():
 		return cli.Usagef("%s: %v: leave nothing in it but the password", source, password.Flaw)
 	case password.Flaw != nil:
 		o.warnf("%s: %v", source, password.Flaw)
