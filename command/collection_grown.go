@@ -23,9 +23,9 @@ type grownCollections struct {
 }
 
 type growth struct {
-	bytes   int
-	from    int  // the length after the first addition
-	settled bool // the tree is new, or too large to move
+	bytes        int
+	from         int  // the length after the first addition
+	staysInPlace bool // the tree is new, or too large to move
 }
 
 // noteAdded is called before a collection is saved.
@@ -41,14 +41,14 @@ func (c *collection) noteAdded() {
 	key := string(keyspace.InDatabase(databaseOf(c.tx), c.key))
 	g := b.grown.byKey[key]
 	if g == nil {
-		g = &growth{from: c.Len(), settled: !c.exists}
+		g = &growth{from: c.Len(), staysInPlace: !c.exists}
 		b.grown.byKey[key] = g
 	}
-	if g.settled {
+	if g.staysInPlace {
 		return
 	}
 	if g.bytes += c.Growth(); g.bytes >= moveAfterBytes {
-		if g.settled = true; g.bytes/max(c.Len()-g.from, 1) <= mostMovedBytes/max(c.Len(), 1) {
+		if g.staysInPlace = true; g.bytes/max(c.Len()-g.from, 1) <= mostMovedBytes/max(c.Len(), 1) {
 			b.grown.due = append(b.grown.due, c)
 		}
 	}

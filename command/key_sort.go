@@ -215,7 +215,7 @@ func (o sortOptions) weigh(tx Tx, member []byte) (order uint64, text []byte) {
 		}
 		return members.Sortable(number), nil
 	}
-	var start [8]byte // settles most comparisons without a look at the text
+	var start [8]byte // decides most comparisons without a look at the text
 	copy(start[:], weight)
 	switch order = binary.BigEndian.Uint64(start[:]); {
 	case o.by == nil:

@@ -156,7 +156,7 @@ func TestSilentPeerIsGivenUp(t *testing.T) {
 		for range 4 { // the peer must be given up after deadAfter, even if new calls are sent meanwhile
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			if _, err := c.call(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("a call of short patience: %v", err)
+				t.Errorf("a call with a short timeout: %v", err)
 			}
 			cancel()
 		}
@@ -215,7 +215,7 @@ func TestSlowHandlerIsNotSilence(t *testing.T) {
 // If a handler returns an error only because its context has ended, the caller must not get this
 // error as the answer.
 func TestHandlerThatWasStoppedGivesNoAnswer(t *testing.T) {
-	for what, patience := range map[string]time.Duration{"the caller's patience": time.Millisecond, "the peer": 0} {
+	for what, callTimeout := range map[string]time.Duration{"the caller's timeout": time.Millisecond, "the peer": 0} {
 		synctest.Test(t, func(t *testing.T) {
 			p := pipePeer(t)
 			ours, theirs := net.Pipe()
@@ -227,10 +227,10 @@ func TestHandlerThatWasStoppedGivesNoAnswer(t *testing.T) {
 			if got, err := readFrame(theirs, &head, 100); err != nil || got.id != probeID {
 				t.Fatalf("instead of the time it says %+v, %v", got, err)
 			}
-			if _, err := theirs.Write(appendFrame(nil, frame{id: 1, time: patience})); err != nil {
+			if _, err := theirs.Write(appendFrame(nil, frame{id: 1, time: callTimeout})); err != nil {
 				t.Fatal(err)
 			}
-			if patience == 0 {
+			if callTimeout == 0 {
 				time.AfterFunc(time.Millisecond, p.cancel)
 			}
 			must(t, theirs.SetReadDeadline(time.Now().Add(time.Second)))
@@ -245,10 +245,10 @@ func TestHandlerThatWasStoppedGivesNoAnswer(t *testing.T) {
 // A caller who was told that the outcome is unknown checks what happened to the request, and goes
 // on. After that, the request must not be handled.
 func TestRequestThatArrivesLateIsNotHandled(t *testing.T) {
-	const patience = time.Second
+	const callTimeout = time.Second
 	for delay, notSent := range map[time.Duration]bool{
-		patience * 95 / 100:  true, // the refusal reaches a caller who still waits
-		patience * 105 / 100: false,
+		callTimeout * 95 / 100:  true, // the refusal reaches a caller who still waits
+		callTimeout * 105 / 100: false,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := pipePeer(t)
@@ -261,7 +261,7 @@ func TestRequestThatArrivesLateIsNotHandled(t *testing.T) {
 			})
 			time.Sleep(time.Hour) // meanwhile, probes keep telling the caller the time
 			line.delay.Store(int64(delay))
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 			defer cancel()
 			if _, err := c.call(ctx, nil); err == nil || errors.Is(err, ErrNotSent) != notSent {
 				t.Errorf("delayed by %v: %v", delay, err)

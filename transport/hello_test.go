@@ -115,7 +115,7 @@ func TestClusterIDIsAskedForEachConnection(t *testing.T) {
 	})
 }
 
-func TestStrangersGetNoAnswer(t *testing.T) {
+func TestUnauthenticatedClientsGetNoAnswer(t *testing.T) {
 	p := serveAll(t, "n1")
 	for name, bytes := range map[string]string{
 		"http":    "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n",
@@ -135,7 +135,7 @@ func TestStrangersGetNoAnswer(t *testing.T) {
 		}
 	}
 	if _, err := newPeer(t, "n2").Call(short(t), addressOf(p), KindConfirm, 0, nil); err != nil {
-		t.Errorf("a node after the strangers: %v", err)
+		t.Errorf("a node after the unauthenticated clients: %v", err)
 	}
 }
 
@@ -215,7 +215,8 @@ func TestRefusedPeerIsNotLoggedAsTheNode(t *testing.T) {
 	}
 }
 
-// A stranger who connects and sends single bytes is disconnected after handshakeTimeout.
+// An unauthenticated client that connects and sends single bytes is disconnected after
+// handshakeTimeout.
 func TestSlowHandshakeIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := pipePeer(t)
@@ -238,8 +239,9 @@ func TestSlowHandshakeIsCutOff(t *testing.T) {
 	})
 }
 
-// TestSilentStrangerIsCutOff: with TLS, the time limit must also hold before the hello.
-func TestSilentStrangerIsCutOff(t *testing.T) {
+// TestSilentUnauthenticatedClientIsCutOff: with TLS, the time limit must also hold before the
+// hello.
+func TestSilentUnauthenticatedClientIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, credentials := pipePeer(t), new(Credentials)
 		credentials.must(t, NewSecret())
@@ -281,26 +283,26 @@ func TestConnectionOutlivesItsHandshake(t *testing.T) {
 	})
 }
 
-// TestSilentStrangersKeepNoNodeOut: a node connects while silent strangers have taken all places
-// for handshakes.
-func TestSilentStrangersKeepNoNodeOut(t *testing.T) {
+// TestSilentUnauthenticatedClientsKeepNoNodeOut: a node connects while silent unauthenticated
+// clients have taken all places for handshakes.
+func TestSilentUnauthenticatedClientsKeepNoNodeOut(t *testing.T) {
 	checkLeaks(t)
 	p := listenPeer(t, "n1")
 	p.Handle(KindConfirm, echo)
-	p.mostStrangers = 2
+	p.maxHandshakes = 2
 	servePeer(t, p)
 	silent := []net.Conn{dialRaw(t, p), dialRaw(t, p)}
 	left := func() int {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return len(p.strangers)
+		return len(p.handshaking)
 	}
 	waitFor(t, "both places taken", func() bool { return left() == 2 })
 	if _, err := newPeer(t, "n2").Call(short(t), addressOf(p), KindConfirm, 0, nil); err != nil {
 		t.Error(err)
 	}
 	if n := left(); n != 1 {
-		t.Errorf("%d strangers are left, want 1", n)
+		t.Errorf("%d connections in their handshake are left, want 1", n)
 	}
 	for _, conn := range silent {
 		_ = conn.Close()

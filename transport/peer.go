@@ -52,7 +52,7 @@
 //
 // Anybody who can reach the port may send anything. So lengths are checked before memory is
 // allocated, and the handshake has a deadline. Without TLS the package cannot tell nodes from
-// strangers.
+// other programs.
 package transport
 
 import (
@@ -127,7 +127,7 @@ type Peer struct {
 	listener net.Listener
 	names    *network.Names // dials
 	tls      *tls.Config    // nil: plain TCP
-	refusals *slog.Logger   // limited, because strangers cause these lines
+	refusals *slog.Logger   // limited, because unauthenticated clients cause these lines
 
 	ctx     context.Context // Close ends it while holding mu
 	cancel  context.CancelFunc
@@ -136,8 +136,8 @@ type Peer struct {
 	mu sync.Mutex
 	// mu guards the following fields. It is never held during a network call.
 	conns         map[*ownedConn]struct{} // all connections that Close must close
-	strangers     map[*ownedConn]struct{} // accepted connections that are in their handshake
-	mostStrangers int                     // maxHandshakes; tests change it
+	handshaking   map[*ownedConn]struct{} // accepted connections that are in their handshake
+	maxHandshakes int                     // the constant maxHandshakes; tests change it
 	handlers      map[Kind]Handler
 	streams       map[uint32]*StreamLayer
 	links         map[linkKey]*link
@@ -151,8 +151,8 @@ func ListenPeer(cfg PeerConfig) (*Peer, error) {
 		cfg:           cfg,
 		refusals:      logging.Limit(cmp.Or(cfg.Logger, slog.Default())),
 		conns:         make(map[*ownedConn]struct{}),
-		strangers:     make(map[*ownedConn]struct{}),
-		mostStrangers: maxHandshakes,
+		handshaking:   make(map[*ownedConn]struct{}),
+		maxHandshakes: maxHandshakes,
 		handlers:      make(map[Kind]Handler),
 		streams:       make(map[uint32]*StreamLayer),
 		links:         make(map[linkKey]*link),
@@ -234,13 +234,13 @@ func (p *Peer) admit(raw net.Conn) {
 func (p *Peer) greet(conn *ownedConn) (slow *ownedConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.strangers) >= p.mostStrangers {
-		for slow = range p.strangers { // in random order
+	if len(p.handshaking) >= p.maxHandshakes {
+		for slow = range p.handshaking { // in random order
 			break
 		}
-		delete(p.strangers, slow)
+		delete(p.handshaking, slow)
 	}
-	p.strangers[conn] = struct{}{}
+	p.handshaking[conn] = struct{}{}
 	return slow
 }
 
@@ -254,10 +254,10 @@ func (p *Peer) receive(owned *ownedConn) {
 		hello, route, err = p.acceptHello(conn)
 	}
 	p.mu.Lock()
-	delete(p.strangers, owned)
+	delete(p.handshaking, owned)
 	p.mu.Unlock()
 	if err != nil {
-		closeQuietly(owned) // without the closing message of TLS, which could block on a stranger who does not read
+		closeQuietly(owned) // without the closing message of TLS, which could block if the other side does not read
 		return
 	}
 	owned.countFor(hello.NodeID)

@@ -31,12 +31,12 @@ func TestWithdrawnSecretEndsConnections(t *testing.T) {
 		return echo(ctx, from, req)
 	})
 	servePeer(t, server)
-	member, stranger := newPeer(t, "n2", with(theirs)), newPeer(t, "n3", bySecret(t, old))
+	member, outsider := newPeer(t, "n2", with(theirs)), newPeer(t, "n3", bySecret(t, old))
 	call := func(p *Peer, req string) error {
 		_, err := p.Call(short(t), addressOf(server), KindForward, 0, []byte(req))
 		return err
 	}
-	must(t, errors.Join(call(member, "x"), call(stranger, "x")))
+	must(t, errors.Join(call(member, "x"), call(outsider, "x")))
 	slow := make(chan error)
 	go func() { slow <- call(member, "slow") }()
 	<-begun
@@ -57,7 +57,7 @@ func TestWithdrawnSecretEndsConnections(t *testing.T) {
 
 	mine.must(t, next)
 	server.closeWithdrawn(mine.now.Load())
-	if err := call(stranger, "x"); err == nil {
+	if err := call(outsider, "x"); err == nil {
 		t.Error("the old secret still counts on a connection that it has opened")
 	}
 	if err := call(member, "x"); err != nil {

@@ -21,9 +21,9 @@ import (
 
 const (
 	copyLimit = 10 * time.Minute
-	// settleTime lets the nodes save what they remember of the last write. Then quietTime begins.
-	settleTime = 10 * time.Second
-	quietTime  = 20 * time.Second
+	// saveTime lets the nodes save what they remember of the last write. Then quietTime begins.
+	saveTime  = 10 * time.Second
+	quietTime = 20 * time.Second
 )
 
 // healing compares the two ways in which a node gets all data.
@@ -48,7 +48,7 @@ func compareHealing(ctx context.Context, c *cluster, o options, conditions strin
 	}()
 	idle, join, heal := &run{name: "neither"}, &run{name: "a new node joins"}, &run{name: "a damaged node heals"}
 	syscall.Sync()
-	time.Sleep(settleTime)
+	time.Sleep(saveTime)
 	before := h.bytesWritten()
 	time.Sleep(quietTime)
 	written := h.bytesWritten() - before
@@ -138,7 +138,7 @@ type nodeStatus struct {
 
 // await waits for a node's row in the cluster's status.
 func (h *healing) await(ctx context.Context, node *rig.Process, name string, ok func(nodeStatus) bool) error {
-	asker, err := client.New(client.Options{Addrs: h.addrs}) // the writers must not wait behind its questions
+	asker, err := client.New(client.Options{Addrs: h.addrs}) // the writers must not wait behind its requests
 	if err != nil {
 		return err
 	}

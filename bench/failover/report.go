@@ -37,7 +37,7 @@ func (r *report) markdown() string {
 		fmt.Fprintf(&b, "- sdk: the same nodes. Each writer has a Go SDK, which writes to the leader, and %d further clients hold a lock of %v each.\n", lockCount, lockTTL)
 	}
 	if v, ok := r.versions["etcd"]; ok {
-		fmt.Fprintf(&b, "- etcd: `%s`, with its own client, which gives up a write after %v and sends the next. These are its errors.\n", v, etcdPatience)
+		fmt.Fprintf(&b, "- etcd: `%s`, with its own client, which gives up a write after %v and sends the next. These are its errors.\n", v, etcdWriteTimeout)
 	}
 	if v, ok := r.versions["redis"]; ok {
 		fmt.Fprintf(&b, "- Redis: `%s`, with two replicas, and three Sentinels that wait %v (their default is 30 s). go-redis asks the Sentinels.\n", v, downAfter)

@@ -111,9 +111,9 @@ func redisWriter(c *redis.Client) writer {
 	return writer{func(ctx context.Context, key, value string) error { return c.Set(ctx, key, value, 0).Err() }, c.Close}
 }
 
-// etcdPatience is how long a client of etcd waits before it sends the next write. etcd keeps a
+// etcdWriteTimeout is how long a client of etcd waits before it sends the next write. etcd keeps a
 // write that it has passed to a dead leader waiting for 7 s, long after the election.
-const etcdPatience = 100 * time.Millisecond
+const etcdWriteTimeout = 100 * time.Millisecond
 
 type etcdSystem struct {
 	bin string
@@ -172,7 +172,7 @@ func dialEtcd(n *node) (*etcd.Client, error) {
 func (s *etcdSystem) connect(n *node) (writer, error) {
 	c, err := dialEtcd(n)
 	return writer{func(ctx context.Context, key, value string) error {
-		ctx, cancel := context.WithTimeout(ctx, etcdPatience)
+		ctx, cancel := context.WithTimeout(ctx, etcdWriteTimeout)
 		defer cancel()
 		_, err := c.Put(ctx, key, value)
 		return err

@@ -68,7 +68,7 @@ func passing(ctx context.Context, dir string, l passingLoad, o options) (_ *pass
 		}
 	}
 	f := &passings{load: l}
-	if err := w.settle(ctx, o.length/4); err != nil {
+	if err := w.awaitIdle(ctx, o.length/4); err != nil {
 		return nil, err
 	}
 	f.living = footprintOf(dir)
@@ -79,7 +79,7 @@ func passing(ctx context.Context, dir string, l passingLoad, o options) (_ *pass
 		}
 	}
 	f.seconds = time.Since(began).Seconds()
-	if err := w.settle(ctx, o.length/4); err != nil {
+	if err := w.awaitIdle(ctx, o.length/4); err != nil {
 		return nil, err
 	}
 	f.after, f.tombstones = footprintOf(dir), float64(s.Stats().TombstoneBytes)/(1<<20)
@@ -157,8 +157,8 @@ func (w *passingWriter) snapshot() error {
 	return err
 }
 
-// settle waits until background work has nothing left to do.
-func (w *passingWriter) settle(ctx context.Context, pause time.Duration) error {
+// awaitIdle waits until background work has nothing left to do.
+func (w *passingWriter) awaitIdle(ctx context.Context, pause time.Duration) error {
 	before := bitcask.Stats{Merges: ^uint64(0)}
 	for quiet := 0; quiet < 3; {
 		if w.load.replicated {

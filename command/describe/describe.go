@@ -1,4 +1,4 @@
-// Package describe answers questions about commands and nodes, not about data: COMMAND from the
+// Package describe answers requests about commands and nodes, not about data: COMMAND from the
 // table of package command (describe.go, syntax.go), and INFO, CONFIG and ROLE from what a node
 // reports (node.go).
 package describe

@@ -48,9 +48,9 @@ func (b *Batch) add(call command.Call, c *Client, checked *acl.Users) {
 // lacks that level has to ask the leader.
 const levelWait = time.Second
 
-// levelQuestions is what a client has learned about the feature level since the last Look. Commands
+// knownLevel is what a client has learned about the feature level since the last Look. Commands
 // that are in a batch already wait meanwhile, so one refusal serves the whole pipeline.
-type levelQuestions struct {
+type knownLevel struct {
 	took    time.Duration
 	level   int
 	silent  bool  // the refusal says only that no leader has answered

@@ -14,7 +14,7 @@ package dispatch
 //	 reply
 //
 // A command that takes nothing, such as XREAD, always makes an attempt in place of the look. In any
-// state a question to the leader may fail. That begins an outage, and the command asks again until
+// state a request to the leader may fail. That begins an outage, and the command asks again until
 // feed.Outage says to give up. A client that is not Quick gets nil at its timeout even then.
 //
 // An attempt is an ordinary command, which the leader evaluates. So this node's data, which may be

@@ -88,10 +88,10 @@ func TestLongOutageEndsWaitsWithoutAnErrorForWorkers(t *testing.T) {
 		first, sdk, last := connect(t, d).begin("BLPOP q 0"), quick(connect(t, d)).begin("BLPOP q 0"), connect(t, d).begin("BLPOP q 0")
 		watch := connect(t, d).begin("CHANGES BLOCK 0 KEY q")
 		f.loseLeader()
-		if sdk.gets(tryAgain, 3*feed.MaxAge+feed.Patience); sdk.Interrupted() {
+		if sdk.gets(tryAgain, 3*feed.MaxAge+feed.CutOffTimeout); sdk.Interrupted() {
 			t.Error("the SDK must get its refusal")
 		}
-		last.waitsFor(testWait - 3*feed.MaxAge - feed.Patience)
+		last.waitsFor(testWait - 3*feed.MaxAge - feed.CutOffTimeout)
 		for _, p := range []pending{first, last, watch} {
 			if p.gets(tryAgain, 4*feed.MaxAge); !p.Interrupted() {
 				t.Errorf("%s would get an error reply", p.line)

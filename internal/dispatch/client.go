@@ -82,7 +82,7 @@ type Client struct {
 	broken      bool
 	interrupted bool // see Interrupted
 	watched     bool // see watchClient
-	levels      levelQuestions
+	levels      knownLevel
 	reached     int // the cluster has this feature level at least
 }
 

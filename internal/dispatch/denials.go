@@ -34,7 +34,7 @@ const (
 	maxDenials = 128 // acllog-max-len of Redis
 	// If the same refusal happens again within sameDenial, its entry only counts up, as in Redis.
 	sameDenial     = time.Minute
-	maxDeniedBytes = 256 // limits an object and a user's name, because strangers choose both
+	maxDeniedBytes = 256 // limits an object and a user's name, because anybody may choose both
 	shownDenials   = 10
 )
 

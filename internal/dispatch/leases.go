@@ -45,7 +45,7 @@ func (c *Client) noteRenewal(r *command.Reply) {
 	}
 }
 
-// usersKnownSoon is Backend.UsersKnown with hurriedWait. The question goes on afterwards, so the
+// usersKnownSoon is Backend.UsersKnown with hurriedWait. The request goes on afterwards, so the
 // answer of a distant leader serves the client's next try.
 func (c *Client) usersKnownSoon() bool {
 	known := make(chan bool, 1)

@@ -10,9 +10,10 @@ import (
 	"github.com/raftcask/raftcask/command/acl"
 )
 
-// loginPatience is how long a login waits until this node's users are up to date. If they still are
-// not, the login is checked against the users that the node knows, and is valid until they change.
-const loginPatience = 500 * time.Millisecond
+// usersSyncTimeout is how long a login waits until this node's users are up to date. If they still
+// are not, the login is checked against the users that the node knows, and is valid until they
+// change.
+const usersSyncTimeout = 500 * time.Millisecond
 
 // login says which user a connection acts for.
 type login struct {
@@ -34,7 +35,7 @@ type login struct {
 // Look applies a change of the users to this client. It is fast. A front end calls it whenever it
 // has waited: for a request, or for the client to read.
 func (c *Client) Look() {
-	c.levels = levelQuestions{}
+	c.levels = knownLevel{}
 	w := &c.who
 	w.waited = false
 	if users := c.d.backend.Users(); users != w.users {
@@ -69,8 +70,10 @@ func (c *Client) become(name string) {
 // User returns the user's name for replies and the log.
 func (c *Client) User() string { return cmp.Or(c.who.name, acl.Default) }
 
-// Stranger reports whether the client acts for no user, and since when.
-func (c *Client) Stranger() (since time.Time, stranger bool) { return c.who.since, c.who.user == nil }
+// Unauthenticated reports whether the client acts for no user, and since when.
+func (c *Client) Unauthenticated() (since time.Time, unauthenticated bool) {
+	return c.who.since, c.who.user == nil
+}
 
 // Void reports whether the login has ended because the users have changed. Admit then refuses every
 // command, so the front end must disconnect the client.
@@ -191,7 +194,7 @@ func (c *Client) stillChecked(checked *acl.Users) bool {
 // shows the parameter by as the command. The client's earlier commands must have run.
 func (c *Client) Login(by, user, password string) *command.Reply {
 	arrived := time.Now()
-	ctx, cancel := context.WithTimeout(c.ctx, loginPatience)
+	ctx, cancel := context.WithTimeout(c.ctx, usersSyncTimeout)
 	sure := c.d.backend.UsersKnown(ctx)
 	cancel()
 	accepted := c.d.backend.Login(c.ctx, c.from.Addr, user, password)

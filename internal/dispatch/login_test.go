@@ -16,8 +16,8 @@ const (
 	learned = "(error) TRYAGAIN not applied: the users or their permissions have just changed"
 )
 
-// TestStrangerRunsNoCommand tries every row of the table.
-func TestStrangerRunsNoCommand(t *testing.T) {
+// TestUnauthenticatedClientRunsNoCommand tries every row of the table.
+func TestUnauthenticatedClientRunsNoCommand(t *testing.T) {
 	c := connect(t, newDispatcher(Config{}, newFake("secret")))
 	for _, spec := range command.All() {
 		for _, row := range append([]*command.Spec{spec}, spec.Subs...) {

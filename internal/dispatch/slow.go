@@ -59,7 +59,8 @@ func (l *slowLog) look(c *Client, calls []command.Call, took time.Duration) {
 	if least < 0 || took.Microseconds() < least {
 		return
 	}
-	// These wait on purpose. Strangers could also push all other entries out with wrong passwords.
+	// These wait on purpose. Unauthenticated clients could also push all other entries out with
+	// wrong passwords.
 	if spec := calls[0].Spec; least > 0 && (waits(spec) || logsIn(spec)) {
 		return
 	}

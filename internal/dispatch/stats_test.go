@@ -92,7 +92,7 @@ func TestEachOutcomeAndErrorIsCounted(t *testing.T) {
 	}
 }
 
-// TestACLLogIsBounded: strangers can add entries to it, and must not fill the memory.
+// TestACLLogIsBounded: unauthenticated clients can add entries to it, and must not fill the memory.
 func TestACLLogIsBounded(t *testing.T) {
 	var d denials
 	now := time.Now()

@@ -61,7 +61,7 @@ func (c *call) users(own func(auth acl.Etcd, user string) bool) (auth acl.Etcd, 
 }
 
 func (c *call) authStatus(*pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	header := c.header(0) // for a stranger
+	header := c.header(0) // for an unauthenticated client
 	if c.learnUsers() == nil {
 		header = c.localHeader()
 	}

@@ -214,13 +214,13 @@ func (s *Server) Close() error {
 	err := s.listener.Close()
 	_, _ = s.toGRPC.Close(), s.toHTTP.Close() // they never fail
 
-	patience, cancel := context.WithTimeout(context.Background(), closeTime)
+	grace, cancel := context.WithTimeout(context.Background(), closeTime)
 	defer cancel()
-	stop := context.AfterFunc(patience, s.disconnectAll)
+	stop := context.AfterFunc(grace, s.disconnectAll)
 	defer stop()
 	var both sync.WaitGroup
 	both.Go(s.grpc.GracefulStop)
-	_ = s.http.Shutdown(patience) // disconnectAll ends what is left
+	_ = s.http.Shutdown(grace) // disconnectAll ends what is left
 	both.Wait()
 	s.disconnectAll()
 	s.cancel()

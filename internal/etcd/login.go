@@ -90,7 +90,7 @@ func (c *call) logIn() error {
 			return errorOf(refused)
 		}
 	}
-	if err := c.refuseStranger(); err != nil {
+	if err := c.refuseUnauthenticated(); err != nil {
 		return err
 	}
 	s.stale = false
@@ -99,13 +99,13 @@ func (c *call) logIn() error {
 	return nil
 }
 
-// refuseStranger returns an error unless the session acts for a user.
-func (c *call) refuseStranger() error {
+// refuseUnauthenticated returns an error unless the session acts for a user.
+func (c *call) refuseUnauthenticated() error {
 	client := c.session.client
-	_, stranger := client.Stranger()
+	_, unauthenticated := client.Unauthenticated()
 	named, _ := client.HasUser(c.conn.name)
 	switch auth := client.Etcd(); {
-	case !stranger && !auth.ShutsOut(client.User()):
+	case !unauthenticated && !auth.ShutsOut(client.User()):
 		return nil
 	case named && c.conn.name != acl.Default && !auth.Ignores(c.conn.name):
 		return rpctypes.ErrGRPCPermissionDenied

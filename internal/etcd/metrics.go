@@ -160,7 +160,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 		labels := prometheus.Labels{"To": hex(peer.ID)}
 		add(counter, "network_peer_sent_bytes_total", "Bytes sent to a node.", labels, float64(peer.SentBytes))
 		add(counter, "network_peer_received_bytes_total", "Bytes received from a node.", prometheus.Labels{"From": hex(peer.ID)}, float64(peer.ReceivedBytes))
-		add(counter, "network_peer_sent_failures_total", "Questions about its state that a node has not answered.", labels, float64(peer.Unanswered))
+		add(counter, "network_peer_sent_failures_total", "Requests for its state that a node has not answered.", labels, float64(peer.Unanswered))
 		histogram("network_peer_round_trip_time_seconds", "Time of a heartbeat to a node, while this one has led.", labels, peer.RoundTrips)
 	}
 }

@@ -122,7 +122,7 @@ func (s *stream) close() {
 // watchPreparer returns what runs beside the stream for each request. A watch without a start
 // begins after all acknowledged writes. If no leader tells which those are, it begins after the
 // revisions that this node has told anybody. Watches that follow each other within freshTime share
-// a question.
+// a request.
 func (c *call) watchPreparer() func(*pb.WatchRequest) {
 	const freshTime = 2 * time.Millisecond
 	var answered time.Time

@@ -14,18 +14,18 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
-// auditPatience is how long a command waits for its line in the audit log. So the line is normally
-// in the file before the command runs. If the file hangs, commands go on: an operator must be able
-// to remove a node or a user even then. Their lines wait in a queue, and go to the log when the
-// queue is full.
-const auditPatience = 100 * time.Millisecond
+// auditFlushTimeout is how long a command waits for its line in the audit log. So the line is
+// normally in the file before the command runs. If the file hangs, commands go on: an operator must
+// be able to remove a node or a user even then. Their lines wait in a queue, and go to the log when
+// the queue is full.
+const auditFlushTimeout = 100 * time.Millisecond
 
 // auditFile is a file that grows by one line for each event. The file is opened again for each
 // event, because a program that rotates logs may move it away.
 type auditFile struct {
 	path    string
 	log     *slog.Logger // receives what cannot be written to the file
-	limited *slog.Logger // the same for failed logins, which strangers can cause
+	limited *slog.Logger // the same for failed logins, which unauthenticated clients can cause
 	queue   *logging.Queue
 }
 
@@ -65,7 +65,7 @@ func (a *auditFile) Write(line []byte) (int, error) {
 	if !a.queue.Add(line) {
 		a.divert(line, errors.New("the file has hung for too long"))
 	}
-	a.queue.Flush(auditPatience)
+	a.queue.Flush(auditFlushTimeout)
 	return len(line), nil
 }
 

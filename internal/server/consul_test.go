@@ -150,15 +150,15 @@ func clientThatSendsTooMuchReadsWhy(a *api) {
 
 // TestToolsStartWithTheUserOfTheManual also shows what a client without a login learns.
 func TestToolsStartWithTheUserOfTheManual(t *testing.T) {
-	stranger := startAPI(t)
-	stranger.until("the node to be ready", func() bool { return stranger.do("GET /readyz", "").status == nethttp.StatusOK })
-	stranger.redis("ACL", "SETUSER", "app", "on", ">pw", "+@read", "+@write", "~app/*")
-	stranger.redis("ACL", "SETUSER", "default", ">other")
-	stranger.want("GET /v1/status/leader", "", `200 "0.0.0.0:0"`)
-	stranger.want("GET /v1/status/peers", "", `200 ["0.0.0.0:0"]`)
-	stranger.want("GET /v1/agent/self", "", "403 …")
+	anonymous := startAPI(t)
+	anonymous.until("the node to be ready", func() bool { return anonymous.do("GET /readyz", "").status == nethttp.StatusOK })
+	anonymous.redis("ACL", "SETUSER", "app", "on", ">pw", "+@read", "+@write", "~app/*")
+	anonymous.redis("ACL", "SETUSER", "default", ">other")
+	anonymous.want("GET /v1/status/leader", "", `200 "0.0.0.0:0"`)
+	anonymous.want("GET /v1/status/peers", "", `200 ["0.0.0.0:0"]`)
+	anonymous.want("GET /v1/agent/self", "", "403 …")
 
-	a := *stranger
+	a := *anonymous
 	a.token = "app:pw"
 	a.want("GET /v1/status/leader", "", `200 "`+a.s.peer.Addr().String()+`"`)
 	a.want("GET /v1/status/peers", "", `200 ["`+a.s.peer.Addr().String()+`"]`)

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A question returns the value that it has got, or "closed" if the client's library would ask
+// A request returns the value that it has got, or "closed" if the client's library would ask
 // another node by itself.
-var questionsBesideDamage = map[string]func(h *holding, m *rackMachine) string{
+var requestsBesideDamage = map[string]func(h *holding, m *rackMachine) string{
 	"Consul's get": func(h *holding, m *rackMachine) string {
 		_, body := h.http(m, "GET", "/v1/kv/precious?raw", "", "")
 		return body
@@ -63,7 +63,7 @@ func changesOfThePast(options string) func(h *holding, m *rackMachine) string {
 }
 
 func TestDamageReachesNoClientOfAnyPort(t *testing.T) {
-	for name, ask := range questionsBesideDamage {
+	for name, ask := range requestsBesideDamage {
 		for role, where := range []string{"leader", "follower"} {
 			if role > 0 && slices.Contains(leftToTheLeader, name) {
 				continue

@@ -94,7 +94,7 @@ func TestSubscriberOfADistantNodeOutlivesAnOutage(t *testing.T) {
 	})
 }
 
-// The first slow sync interrupts the heartbeats, which makes the followers patient. The second one
+// The first slow sync interrupts the heartbeats, which raises the election timeout. The second one
 // ends the leadership.
 func TestLeaderThatStepsDownOverItsDiskIsReplacedAtOnce(t *testing.T) {
 	withHolding(t, func(h *holding) {

@@ -143,7 +143,8 @@ func (c *etcdCluster) Serves(ctx context.Context) bool {
 }
 
 const (
-	// The nodes are asked at most once in membersAge, because strangers may ask for them.
+	// The nodes are asked at most once in membersAge, because unauthenticated clients may ask for
+	// them.
 	membersAge  = 250 * time.Millisecond
 	membersTime = time.Second
 )

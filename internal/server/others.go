@@ -35,7 +35,7 @@ func (s *Server) otherNodes(level int) (addrs []string) {
 // otherPorts implements resp.Others.
 type otherPorts struct{ server *Server }
 
-func (o otherPorts) Ask(ctx context.Context, question []byte) [][]byte {
+func (o otherPorts) Ask(ctx context.Context, request []byte) [][]byte {
 	ctx, cancel := context.WithTimeout(ctx, clientsWait)
 	defer cancel()
 	addrs := o.server.otherNodes(clientsLevel)
@@ -43,7 +43,7 @@ func (o otherPorts) Ask(ctx context.Context, question []byte) [][]byte {
 	var calls sync.WaitGroup
 	for i, addr := range addrs {
 		calls.Go(func() {
-			if answer, err := o.server.peer.Call(ctx, addr, transport.KindClients, groupID, question); err == nil {
+			if answer, err := o.server.peer.Call(ctx, addr, transport.KindClients, groupID, request); err == nil {
 				answers[i] = answer
 			}
 		})
@@ -52,6 +52,6 @@ func (o otherPorts) Ask(ctx context.Context, question []byte) [][]byte {
 	return slices.DeleteFunc(answers, func(answer []byte) bool { return answer == nil })
 }
 
-func (s *Server) tellClients(ctx context.Context, _ transport.Hello, question []byte) ([]byte, error) {
-	return s.resp.AnswerOther(ctx, question)
+func (s *Server) tellClients(ctx context.Context, _ transport.Hello, request []byte) ([]byte, error) {
+	return s.resp.AnswerOther(ctx, request)
 }

@@ -37,8 +37,8 @@ func (s *Server) serveProfile(w nethttp.ResponseWriter, r *nethttp.Request) {
 			return
 		}
 	}
-	_, stranger := client.Stranger()
-	if _, open := client.HasUser(client.User()); open && !stranger && mayBeRebound(r) {
+	_, unauthenticated := client.Unauthenticated()
+	if _, open := client.HasUser(client.User()); open && !unauthenticated && mayBeRebound(r) {
 		nethttp.Error(w, "without a password, name the node by its IP address or as localhost", nethttp.StatusForbidden)
 		return
 	}

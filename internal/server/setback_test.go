@@ -75,19 +75,19 @@ func TestNodeThatWasSetBackBesideALeaderComesBackAsANewOne(t *testing.T) {
 func TestCandidateCarriesTheMarksBetweenItsVoters(t *testing.T) {
 	withRack(t, 5, nil, func(r *rack) {
 		roles := r.roles()
-		restored, witness, candidate := roles[2], roles[3], roles[4]
+		restored, observer, candidate := roles[2], roles[3], roles[4]
 		snapshot := restored.disk.KillClone()
 		r.kill(candidate)
-		r.net.Cut(roles[0].ip, witness.ip) // it gets no entries, but still hears the followers
+		r.net.Cut(roles[0].ip, observer.ip) // it gets no entries, but still hears the followers
 		r.work()
-		r.kill(witness)
+		r.kill(observer)
 		r.set("order", "paid")
 		r.kill(r.machines...)
 		restored.disk = snapshot
-		r.net.Cut(restored.ip, witness.ip)
-		r.net.Cut(witness.ip, restored.ip)
-		r.start(restored, witness, candidate)
-		r.mustNotLead(restored, witness, candidate)
+		r.net.Cut(restored.ip, observer.ip)
+		r.net.Cut(observer.ip, restored.ip)
+		r.start(restored, observer, candidate)
+		r.mustNotLead(restored, observer, candidate)
 	})
 }
 
@@ -268,7 +268,7 @@ func TestNodeThatKnowsItWasSetBackDoesNotLeadAlone(t *testing.T) {
 	withRack(t, 1, nil, func(r *rack) {
 		first := r.machines[0]
 		snapshot := first.disk.KillClone()
-		witness, away := r.add(), r.add()
+		observer, away := r.add(), r.add()
 		r.awaitWhole()
 		r.set("order", "paid")
 		r.work()
@@ -276,13 +276,13 @@ func TestNodeThatKnowsItWasSetBackDoesNotLeadAlone(t *testing.T) {
 		first.disk = snapshot
 		r.start(first)
 		r.awaitDisk(first, first, "waits for "+away.name)
-		r.kill(witness)
+		r.kill(observer)
 		r.mustNotLead(first)
 		r.kill(first)
 		r.start(first)
 		time.Sleep(time.Second)
 		r.mustNotLead(first)
-		r.start(witness, away)
+		r.start(observer, away)
 		r.awaitWhole()
 		r.mustHave("order", "paid")
 	})

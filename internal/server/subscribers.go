@@ -14,11 +14,11 @@ const subscribersLevel = 2
 // countSubscribers keeps the counts of the other nodes' subscribers until ctx ends.
 func (s *Server) countSubscribers(ctx context.Context) {
 	others := func() []string { return s.otherNodes(subscribersLevel) }
-	s.dispatcher.Hub().CountOthers(ctx, others, func(ctx context.Context, addr string, question []byte) ([]byte, error) {
-		return s.peer.Call(ctx, addr, transport.KindSubscribers, groupID, question)
+	s.dispatcher.Hub().CountOthers(ctx, others, func(ctx context.Context, addr string, request []byte) ([]byte, error) {
+		return s.peer.Call(ctx, addr, transport.KindSubscribers, groupID, request)
 	})
 }
 
-func (s *Server) tellSubscribers(ctx context.Context, from transport.Hello, question []byte) ([]byte, error) {
-	return s.dispatcher.Hub().TellCounts(ctx, from.NodeID, question)
+func (s *Server) tellSubscribers(ctx context.Context, from transport.Hello, request []byte) ([]byte, error) {
+	return s.dispatcher.Hub().TellCounts(ctx, from.NodeID, request)
 }

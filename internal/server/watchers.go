@@ -26,7 +26,7 @@ func (s *Server) mayWatch(r *nethttp.Request) bool {
 	defer client.Close()
 	client.Quick = true
 	client.Look()
-	if _, stranger := client.Stranger(); !stranger {
+	if _, unauthenticated := client.Unauthenticated(); !unauthenticated {
 		return true // "default" needs no password, and the node lets everybody in
 	}
 	name, password, given := r.BasicAuth()

@@ -94,12 +94,12 @@ func (v *Request) logIn() *refusal {
 		}
 	}
 	c.changed = false
-	_, stranger := c.client.Stranger()
+	_, unauthenticated := c.client.Unauthenticated()
 	_, open := c.client.HasUser(c.client.User())
 	switch {
-	case stranger && !open:
+	case unauthenticated && !open:
 		return &refusal{http.StatusUnauthorized, "Permission denied: log in, with the token user:password or with Basic authentication"}
-	case stranger, open && !who.local && !who.certified && !c.router.cfg.Open:
+	case unauthenticated, open && !who.local && !who.certified && !c.router.cfg.Open:
 		return errRemote
 	case open && c.router.mayBeRebound(v.R):
 		return errHost

@@ -18,7 +18,7 @@
 //     credentials by themselves, so this does not depend on the login.
 //   - The client has logged in, and the dispatcher judges each of its commands.
 //   - If its user needs no password, the client runs on this machine or has a certificate, and it
-//     calls the node by a name that no stranger controls. Otherwise any site could point its own
+//     calls the node by a name that no outsider controls. Otherwise any site could point its own
 //     name at the node, and the browser would take the node for a part of that site. A browser
 //     must also say that a page of the node has sent the request.
 //
@@ -83,8 +83,8 @@ type route struct {
 	prefix string
 	handle func(*Request)
 	public http.Handler
-	// stranger, if not nil, answers a GET that is not admitted.
-	stranger http.HandlerFunc
+	// fallback, if not nil, answers a GET that is not admitted.
+	fallback http.HandlerFunc
 }
 
 // New returns a router without routes.
@@ -101,10 +101,10 @@ func (rt *Router) Handle(prefix string, handler func(*Request)) {
 	rt.routes = append(rt.routes, route{prefix: prefix, handle: handler})
 }
 
-// HandleOr is Handle, but a GET that is not admitted goes to stranger, which must tell no more than
+// HandleOr is Handle, but a GET that is not admitted goes to fallback, which must tell no more than
 // the probes do.
-func (rt *Router) HandleOr(prefix string, handler func(*Request), stranger http.HandlerFunc) {
-	rt.routes = append(rt.routes, route{prefix: prefix, handle: handler, stranger: stranger})
+func (rt *Router) HandleOr(prefix string, handler func(*Request), fallback http.HandlerFunc) {
+	rt.routes = append(rt.routes, route{prefix: prefix, handle: handler, fallback: fallback})
 }
 
 // Public adds a route for files that are the same in every cluster. It needs no login.
@@ -164,8 +164,8 @@ func (v *Request) serve(route *route) {
 		defer v.end()
 		v.begin()
 		route.handle(v)
-	case route.stranger != nil && (v.R.Method == http.MethodGet || v.R.Method == http.MethodHead):
-		route.stranger(v.W, v.R)
+	case route.fallback != nil && (v.R.Method == http.MethodGet || v.R.Method == http.MethodHead):
+		route.fallback(v.W, v.R)
 	default:
 		v.turnAway(refused)
 	}

@@ -26,7 +26,7 @@ func TestImportKeepsRevisionsVersionsAndLeases(t *testing.T) {
 	revision := must(source.Delete(ctx, "key0"))(t).Header.Revision
 	run := func(command string, code int, want string) {
 		t.Helper()
-		r := harness.RunCLI(t, patience, command, "etcd://"+source.Endpoints()[0], "--addr", n.Resp)
+		r := harness.RunCLI(t, testTimeout, command, "etcd://"+source.Endpoints()[0], "--addr", n.Resp)
 		if r.Code != code || !strings.Contains(r.Stdout+r.Stderr, want) {
 			t.Fatalf("%v\nwant exit code %d and %q", r, code, want)
 		}
@@ -110,8 +110,8 @@ func TestSnapshotGoesToARealEtcdAndBack(t *testing.T) {
 
 	for file, source := range map[string]*clientv3.Client{file: ours, saveSnapshot(t, theirs): theirs} {
 		n := start(t, 1).Nodes[0]
-		harness.MustCLI(t, patience, "import", file, "--addr", n.Resp)
-		harness.MustCLI(t, patience, "verify", file, "--addr", n.Resp, "--exact")
+		harness.MustCLI(t, testTimeout, "import", file, "--addr", n.Resp)
+		harness.MustCLI(t, testTimeout, "verify", file, "--addr", n.Resp, "--exact")
 		sameKeys(t, "after the import", connect(t, n), source)
 	}
 }

@@ -21,11 +21,11 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-// patience ends a test that hangs.
-const patience = 3 * time.Minute
+// testTimeout ends a test that hangs.
+const testTimeout = 3 * time.Minute
 
 func testContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -46,7 +46,7 @@ func launch(c *harness.Cluster) {
 	c.StartAll()
 	c.WaitReady()
 	for _, n := range c.Nodes {
-		harness.Eventually(c.T, patience, "feature level 4", func() error {
+		harness.Eventually(c.T, testTimeout, "feature level 4", func() error {
 			if level, _ := n.Metric("raftcask_feature_level"); level < 4 {
 				return os.ErrNotExist
 			}
@@ -151,7 +151,7 @@ func startMember(t *testing.T, program, name, data, peer, cluster string) (strin
 func awaitEtcd(t *testing.T, addr string) *clientv3.Client {
 	t.Helper()
 	client := dial(t, clientv3.Config{Endpoints: []string{addr}})
-	harness.Eventually(t, patience, "etcd serves", func() error {
+	harness.Eventually(t, testTimeout, "etcd serves", func() error {
 		_, err := client.Get(testContext(t), "key")
 		return err
 	})

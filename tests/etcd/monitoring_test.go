@@ -31,7 +31,7 @@ func TestAlertsForEtcdWork(t *testing.T) {
 	t.Cleanup(func() { _ = process.Kill() })
 	await := func(query string) {
 		t.Helper()
-		harness.Eventually(t, patience, query, func() error {
+		harness.Eventually(t, testTimeout, query, func() error {
 			response, err := http.Get("http://" + addr + "/api/v1/query?query=" + url.QueryEscape(query))
 			if err != nil {
 				return err

@@ -61,7 +61,7 @@ func (m *mover) awaitReady() {
 
 func (m *mover) await(text string) {
 	m.t.Helper()
-	harness.Eventually(m.t, patience, "the move says "+text, func() error {
+	harness.Eventually(m.t, testTimeout, "the move says "+text, func() error {
 		if running := m.Running(); strings.Contains(m.said(), text) {
 			return nil
 		} else if !running {
@@ -75,7 +75,7 @@ func (m *mover) await(text string) {
 func (m *mover) cutOver(code int, want ...string) {
 	m.t.Helper()
 	_, _ = fmt.Fprintln(m.in) // the command may have ended
-	got := must(m.Wait(patience))(m.t)
+	got := must(m.Wait(testTimeout))(m.t)
 	if got != code || slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(m.said(), text) }) {
 		m.t.Fatalf("exit code %d, want %d and %q:\n%s", got, code, want, m.said())
 	}
@@ -154,7 +154,7 @@ func writeAtRandom(t *testing.T, c *clientv3.Client, rng *rand.Rand) (more func(
 	return func() {
 		t.Helper()
 		want := done.Load() + 100
-		harness.Eventually(t, patience, "further writes", func() error {
+		harness.Eventually(t, testTimeout, "further writes", func() error {
 			if done.Load() < want {
 				return os.ErrNotExist
 			}
@@ -198,7 +198,7 @@ func TestMoveUnderRandomWritesAndFaultsKeepsKeysLeasesAndHistory(t *testing.T) {
 
 	ours := connect(t, c.Others(leader)...)
 	sameKeys(t, "after the move", ours, source)
-	harness.MustCLI(t, patience, "verify", url, "--exact", "--addr", c.Others(leader)[0].Resp)
+	harness.MustCLI(t, testTimeout, "verify", url, "--exact", "--addr", c.Others(leader)[0].Resp)
 	if got, want := must(ours.Leases(ctx))(t).Leases, must(source.Leases(ctx))(t).Leases; len(got) != len(want) {
 		t.Errorf("leases %v, want %v", got, want)
 	}
@@ -419,7 +419,7 @@ func TestMoveLeavesOutWhatIsExcludedOrWasTooLarge(t *testing.T) {
 	if m.cutOver(0, "imported 4 keys"); strings.Contains(m.said(), "begins again") {
 		t.Errorf("the move has emptied the cluster:\n%s", m.said())
 	}
-	harness.MustCLI(t, patience, "verify", url, "--exact", "--exclude", "events/*", "--addr", c.AddrList())
+	harness.MustCLI(t, testTimeout, "verify", url, "--exact", "--exclude", "events/*", "--addr", c.AddrList())
 	ours := connect(t, c.Nodes[0])
 	if _, err := ours.Get(ctx, "late", clientv3.WithRev(hidden)); !errors.Is(err, rpctypes.ErrCompacted) {
 		t.Errorf("a read of the value that was too large: %v", err)
@@ -479,11 +479,11 @@ func TestImportedLeaseWaitsForItsHolderAndVerifyAllowsForExpiry(t *testing.T) {
 	must(source.Put(ctx, "lock", "", clientv3.WithLease(lease)))(t)
 	verify := func(c *harness.Cluster, code int, want string) {
 		t.Helper()
-		if r := harness.RunCLI(t, patience, "verify", url, "--exact", "--addr", c.AddrList()); r.Code != code || !strings.Contains(r.Stdout+r.Stderr, want) {
+		if r := harness.RunCLI(t, testTimeout, "verify", url, "--exact", "--addr", c.AddrList()); r.Code != code || !strings.Contains(r.Stdout+r.Stderr, want) {
 			t.Fatalf("%v\nwant exit code %d and %q", r, code, want)
 		}
 	}
-	harness.MustCLI(t, patience, "import", url, "--addr", patient.AddrList(), "--etcd-lease-grace", "1h")
+	harness.MustCLI(t, testTimeout, "import", url, "--addr", patient.AddrList(), "--etcd-lease-grace", "1h")
 	startMove(t, url, hasty, "--etcd-lease-grace", "6s").cutOver(0)
 	if r := <-connect(t, hasty.Nodes[0]).Watch(ctx, "lock", clientv3.WithRev(3)); len(r.Events) != 1 {
 		t.Fatalf("a lock without a holder has not ended after the grace: %v", r.Err())

@@ -166,7 +166,7 @@ func TestRangeBeyondTheBudgetIsRefusedButStreams(t *testing.T) {
 
 func awaitVersions(t *testing.T, n *harness.Node, want float64) {
 	t.Helper()
-	harness.Eventually(t, patience, "the sweep", func() error {
+	harness.Eventually(t, testTimeout, "the sweep", func() error {
 		if got, _ := n.Metric("raftcask_etcd_versions"); got != want {
 			return fmt.Errorf("%v versions, want %v", got, want)
 		}
@@ -209,7 +209,7 @@ func TestFullDiskGivesSpaceBack(t *testing.T) {
 		t.Fatalf("only %d keys were there", deleted)
 	}
 	for i := range 50 {
-		harness.Eventually(t, patience, "there is room again", func() error { _, err := c.Put(ctx, fmt.Sprint("next/", i), value); return err })
+		harness.Eventually(t, testTimeout, "there is room again", func() error { _, err := c.Put(ctx, fmt.Sprint("next/", i), value); return err })
 	}
 }
 
@@ -230,12 +230,12 @@ func restoreTwice(t *testing.T, kept []string) {
 	for _, value := range kept {
 		must(c.Put(ctx, "key", value))(t)
 	}
-	harness.MustCLI(t, patience, "backup", "--addr", n.Resp, backup)
+	harness.MustCLI(t, testTimeout, "backup", "--addr", n.Resp, backup)
 	for range 2 { // the second restore must also be above the first
 		seen := must(c.Put(ctx, "key", "lost"))(t).Header.Revision
 		n.Stop()
 		n.RemoveData()
-		harness.MustCLI(t, patience, "restore", backup, n.Data, "--id", n.ID)
+		harness.MustCLI(t, testTimeout, "restore", backup, n.Data, "--id", n.ID)
 		n.Start()
 		n.WaitReady()
 		c = connect(t, n)

@@ -25,7 +25,7 @@ func TestQuietWatchesAndCampaignsOutliveTheHistoryAndARestart(t *testing.T) {
 	}
 	go func() { won <- standby.Campaign(ctx, "second") }()
 	await := func(what string, holds func() bool) {
-		harness.Eventually(t, patience, what, func() error { return map[bool]error{false: os.ErrNotExist}[holds()] })
+		harness.Eventually(t, testTimeout, what, func() error { return map[bool]error{false: os.ErrNotExist}[holds()] })
 	}
 	await("the standby waits", func() bool { return must(c.Get(ctx, "service/", clientv3.WithPrefix()))(t).Count == 2 })
 

@@ -29,7 +29,7 @@ func enableLogins(t *testing.T, anybody *clientv3.Client, users ...string) (as f
 	}
 }
 
-func TestStrangerCannotEndALockByAddingAKeyToItsLease(t *testing.T) {
+func TestOtherUserCannotEndALockByAddingAKeyToItsLease(t *testing.T) {
 	t.Parallel()
 	ctx, as := testContext(t), enableLogins(t, connect(t, start(t, 1).Nodes...), "alice", "bob")
 	alice, bob := as("alice"), as("bob")
@@ -76,7 +76,7 @@ func TestWhoeverMayWriteItsKeysMayUseALease(t *testing.T) {
 		lease := must(root.Grant(ctx, 1000))(t).ID
 		must(alice.Put(ctx, "alice/alive", "", clientv3.WithLease(lease)))(t)
 		revoked, err := bob.Revoke(ctx, lease)
-		wantError(t, "a stranger's revocation", rpctypes.ErrPermissionDenied, revoked, err)
+		wantError(t, "another user's revocation", rpctypes.ErrPermissionDenied, revoked, err)
 		if r := must(alice.KeepAliveOnce(ctx, lease))(t); r.TTL != 1000 {
 			t.Errorf("the renewal: %v", r)
 		}

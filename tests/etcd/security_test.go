@@ -107,7 +107,7 @@ func TestCertificateNamesTheUser(t *testing.T) {
 		return dial(t, clientv3.Config{Endpoints: []string{addr}, TLS: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{cert}}})
 	}
 	apiserver := as("apiserver")
-	harness.Eventually(t, patience, "the node serves", func() error { _, err := apiserver.Put(ctx, "/registry/pod", "v"); return err })
+	harness.Eventually(t, testTimeout, "the node serves", func() error { _, err := apiserver.Put(ctx, "/registry/pod", "v"); return err })
 	r, err := apiserver.Get(ctx, "/other")
 	wantError(t, "another range", rpctypes.ErrPermissionDenied, r, err)
 	for _, name := range []string{"default", "nobody"} {

@@ -29,7 +29,7 @@ import (
 
 func awaitKeys(t *testing.T, c *clientv3.Client, prefix string, want int64) {
 	t.Helper()
-	harness.Eventually(t, patience, "the keys of "+prefix, func() error {
+	harness.Eventually(t, testTimeout, "the keys of "+prefix, func() error {
 		r, err := c.Get(testContext(t), prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err == nil && r.Count != want {
 			err = fmt.Errorf("%d keys, want %d", r.Count, want)
@@ -112,7 +112,7 @@ func TestRepeatedLockCallThatIsGivenUpDoesNotUnlock(t *testing.T) {
 		t.Fatal(err)
 	}
 	slow.Resume()
-	harness.Eventually(t, patience, "the canceled call has ended", func() error {
+	harness.Eventually(t, testTimeout, "the canceled call has ended", func() error {
 		response := must(http.Get("http://" + endpoints(slow)[0] + "/metrics"))(t)
 		defer response.Body.Close()
 		if !regexp.MustCompile(`grpc_server_handled_total\{.*grpc_method="Lock".*\} 1\n`).Match(must(io.ReadAll(response.Body))(t)) {
@@ -247,7 +247,7 @@ func TestProxyCarriesGRPCAndJSONOnOneConnection(t *testing.T) {
 	proxy.StartTLS()
 	t.Cleanup(proxy.Close)
 	c := dial(t, clientv3.Config{Endpoints: []string{proxy.URL}, TLS: &tls.Config{RootCAs: proxy.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs}})
-	harness.Eventually(t, patience, "the node serves", func() error { _, err := c.Put(ctx, "k", strings.Repeat("v", 1<<20)); return err })
+	harness.Eventually(t, testTimeout, "the node serves", func() error { _, err := c.Put(ctx, "k", strings.Repeat("v", 1<<20)); return err })
 	events := c.Watch(ctx, "k", clientv3.WithCreatedNotify(), clientv3.WithPrevKV())
 	<-events
 	answer := must(proxy.Client().Post(proxy.URL+"/v3/kv/put", "application/json", strings.NewReader(`{"key":"aw==","value":"dg=="}`)))(t)

@@ -45,7 +45,7 @@ func TestWatchAtACutOffNodeMissesAndRepeatsNothing(t *testing.T) {
 	if r := <-needy; !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
 		t.Errorf("a watch that requires a leader: %+v", r)
 	}
-	harness.Eventually(t, patience, "a serializable read that requires a leader is refused", func() error {
+	harness.Eventually(t, testTimeout, "a serializable read that requires a leader is refused", func() error {
 		if _, err := alone.Get(clientv3.WithRequireLeader(ctx), "key", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrNoLeader) {
 			return fmt.Errorf("got %w", err)
 		}

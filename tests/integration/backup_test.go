@@ -30,12 +30,12 @@ func TestBackupBecomesAClusterAgain(t *testing.T) {
 	restored.Start()
 	restored.WaitReady()
 	fresh := harness.NewNode(t, c.Dir, "r2", "--join", restored.Gossip)
-	stranger := c.Nodes[1]
-	stranger.Flags = []string{"--join", restored.Gossip}
+	outsider := c.Nodes[1]
+	outsider.Flags = []string{"--join", restored.Gossip}
 	c.Nodes = append(c.Nodes, restored, fresh)
 	fresh.Start()
 	fresh.WaitReady()
-	stranger.Start()
+	outsider.Start()
 	awaitMembers(t, restored, "r1", "r2")
 	c.MustWrite("after", 1, restored, fresh)
 	restored.Kill()
@@ -44,7 +44,7 @@ func TestBackupBecomesAClusterAgain(t *testing.T) {
 	fresh.WaitReady()
 	c.MustHave("k", 50, restored, fresh)
 	c.MustHave("after", 1, restored, fresh)
-	if err := stranger.Ready(); err == nil {
+	if err := outsider.Ready(); err == nil {
 		t.Error("a node of the lost cluster says that it serves")
 	}
 }

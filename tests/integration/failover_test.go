@@ -187,21 +187,21 @@ func TestClientsFindTheNextLeader(t *testing.T) {
 }
 
 // checkTopology asks a node as clients of Redis Sentinel and Redis Cluster do, and checks that it
-// names the leader. Other questions are tested by the libraries above.
+// names the leader. Other requests are tested by the libraries above.
 func checkTopology(c *harness.Cluster, n *harness.Node) error {
 	_, port, _ := strings.Cut(c.Leader().Resp, ":")
 	id := fmt.Sprint(n.Ask("CLUSTER", "MYID"))
-	for question, want := range map[string][]string{
+	for request, want := range map[string][]string{
 		"SENTINEL MASTER mymaster":   {"flags master", "port " + port},
 		"SENTINEL REPLICAS mymaster": {"flags slave"},
 		"SENTINEL CKQUORUM mymaster": {"OK 3 usable Sentinels"},
 		"CLUSTER NODES":              {"myself,", id},
 		"CLUSTER INFO":               {"cluster_state:ok\r\n"},
 	} {
-		got := fmt.Sprint(n.Ask(strings.Fields(question)...))
+		got := fmt.Sprint(n.Ask(strings.Fields(request)...))
 		for _, text := range want {
 			if !strings.Contains(got, text) {
-				return fmt.Errorf("%s: %q is not in %s", question, text, got)
+				return fmt.Errorf("%s: %q is not in %s", request, text, got)
 			}
 		}
 	}

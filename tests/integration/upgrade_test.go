@@ -144,12 +144,12 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	n.WaitReady()
 	c.MustHave("k", 20, n)
 
-	stranger := harness.NewNode(t, c.Dir, "n4", "--join", n.Gossip)
-	stranger.Program = old
-	c.Nodes = append(c.Nodes, stranger) // so that it ends with the test
-	stranger.Start()
-	stranger.AwaitLog("has agreed to feature level 5, and this node supports only level 0")
-	if id := stranger.ClusterIDOnDisk(); id != "" {
+	newcomer := harness.NewNode(t, c.Dir, "n4", "--join", n.Gossip)
+	newcomer.Program = old
+	c.Nodes = append(c.Nodes, newcomer) // so that it ends with the test
+	newcomer.Start()
+	newcomer.AwaitLog("has agreed to feature level 5, and this node supports only level 0")
+	if id := newcomer.ClusterIDOnDisk(); id != "" {
 		t.Errorf("the old version has joined cluster %s", id)
 	}
 }

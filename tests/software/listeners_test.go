@@ -22,7 +22,7 @@ var listeners = []software{
 }
 
 func useRueidis(ctx context.Context, addrs []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	for _, mode := range [][]string{nil, {"PREFIX", "cached", "BCAST"}} {
 		if err := useTrackedCache(ctx, addrs, mode); err != nil {
@@ -91,7 +91,7 @@ func useRueidisLock(ctx context.Context, addrs []string) error {
 
 // watchKeyspace follows a prefix by its keyspace events, as configuration stores for Redis do.
 func watchKeyspace(ctx context.Context, addrs []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	watcher, writer := goredis.NewClient(&goredis.Options{Addr: addrs[1]}), goredis.NewClient(&goredis.Options{Addr: addrs[2]})
 	defer func() { _, _ = watcher.Close(), writer.Close() }()

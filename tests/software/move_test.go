@@ -59,7 +59,7 @@ func startRedis(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test has killed it
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	client := connect(t, addr)
 	if err := poll(ctx, func() error { return client.Ping(ctx).Err() }); err != nil {
@@ -78,7 +78,7 @@ type runningMove struct {
 
 func startMove(t *testing.T, binary string, args ...string) *runningMove {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*testTimeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, binary, args...)
 	input, err1 := cmd.StdinPipe()

@@ -52,7 +52,7 @@ func findRoles(t *testing.T, addrs []string) (leader, follower *goredis.Client) 
 	for _, addr := range addrs {
 		clients = append(clients, connect(t, addr))
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := poll(ctx, func() error {
 		i := slices.IndexFunc(clients, func(c *goredis.Client) bool {
@@ -211,7 +211,7 @@ func (r *queueRun) finish() error {
 
 // await waits until the worker has done the jobs.
 func (r *queueRun) await(jobs []string) error {
-	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), testTimeout)
 	defer cancel()
 	left := slices.Clone(jobs)
 	return poll(ctx, func() error {
@@ -230,7 +230,7 @@ func TestRedisBenchmarkRunsItsDefaultTests(t *testing.T) {
 	t.Parallel()
 	_, follower := findRoles(t, startCluster(t))
 	host, port, _ := net.SplitHostPort(follower.Options().Addr) // never fails
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	var out []byte
 	if err := poll(ctx, func() (err error) { // it ends at the first error, also in an election

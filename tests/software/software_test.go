@@ -73,8 +73,8 @@ func TestSoftware(t *testing.T) {
 	}
 }
 
-// patience is how long a test waits for a program.
-const patience = time.Minute
+// testTimeout is how long a test waits for a program.
+const testTimeout = time.Minute
 
 // test runs the software, and returns its version.
 func (s *software) test(t *testing.T, addrs []string) string {
@@ -100,7 +100,7 @@ func awaitNode(t *testing.T, addr string) {
 	t.Helper()
 	client := goredis.NewClient(&goredis.Options{Addr: addr})
 	defer func() { _ = client.Close() }()
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(50 * time.Millisecond) {
 		err := client.HTTL(t.Context(), "none", "field").Err()
 		if err == nil {
 			return

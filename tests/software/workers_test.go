@@ -177,7 +177,7 @@ func (f *fleet) signal(pid int, signal syscall.Signal) {
 }
 
 func (f *fleet) poll(check func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(f.t.Context(), testTimeout)
 	defer cancel()
 	return poll(ctx, func() error { return check(ctx) })
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestProbesAndStrangersDoNotFillTheLog(t *testing.T) {
+func TestProbesAndUnauthenticatedClientsDoNotFillTheLog(t *testing.T) {
 	var out strings.Builder
 	log := newErrorLog(slog.New(slog.NewTextHandler(&out, nil)))
 	for port := range 50 {
@@ -21,11 +21,11 @@ func TestProbesAndStrangersDoNotFillTheLog(t *testing.T) {
 }
 
 func TestVerboseListsTheCheck(t *testing.T) {
-	s := start(t, Config{Ready: check(errors.New("no leader")), Trusted: func(r *nethttp.Request) bool { return !r.URL.Query().Has("stranger") }})
+	s := start(t, Config{Ready: check(errors.New("no leader")), Trusted: func(r *nethttp.Request) bool { return !r.URL.Query().Has("untrusted") }})
 	for path, want := range map[string]string{
-		"/livez?verbose":           "ok      node\nok\n",
-		"/readyz?verbose":          "failed  node: no leader\nnode: no leader\n",
-		"/readyz?verbose&stranger": "failed  node\nnot ok: to see the reason, log in, or ask from the node's own machine\n",
+		"/livez?verbose":            "ok      node\nok\n",
+		"/readyz?verbose":           "failed  node: no leader\nnode: no leader\n",
+		"/readyz?verbose&untrusted": "failed  node\nnot ok: to see the reason, log in, or ask from the node's own machine\n",
 	} {
 		if _, _, body := request(t, s, nethttp.MethodGet, path); body != want {
 			t.Errorf("%s: got %q, want %q", path, body, want)

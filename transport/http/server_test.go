@@ -96,8 +96,9 @@ func TestHealthSaysWhyNot(t *testing.T) {
 	}
 }
 
-// TestStrangersLearnOnlyTheStatus: they learn neither why the node is not ready, nor its metrics.
-func TestStrangersLearnOnlyTheStatus(t *testing.T) {
+// TestUnauthenticatedClientsLearnOnlyTheStatus: they learn neither why the node is not ready, nor
+// its metrics.
+func TestUnauthenticatedClientsLearnOnlyTheStatus(t *testing.T) {
 	s := start(t, Config{
 		Ready:   check(errors.New("the disk is full")),
 		Trusted: func(*nethttp.Request) bool { return false },
@@ -266,9 +267,9 @@ func TestCrowdOfUsersWaitsForItsLogins(t *testing.T) {
 	}
 }
 
-// TestRequestEndsWithItsConnection: strangers sent requests with a password, and less data than
-// they had announced. Newer connections replaced theirs. Before this was fixed, their requests
-// still waited for the check of the password, and took more and more memory.
+// TestRequestEndsWithItsConnection: unauthenticated clients sent requests with a password, and less
+// data than they had announced. Newer connections replaced theirs. Before this was fixed, their
+// requests still waited for the check of the password, and took more and more memory.
 func TestRequestEndsWithItsConnection(t *testing.T) {
 	begun, ended := make(chan struct{}, 1), make(chan struct{}, 1)
 	_, addr := serveLimited(t, 4, func(_ nethttp.ResponseWriter, r *nethttp.Request) {
@@ -290,9 +291,9 @@ func TestRequestEndsWithItsConnection(t *testing.T) {
 	}
 }
 
-// TestProbeIsAnsweredBesideRequestsThatTakeLong: strangers' slow requests had taken all places, and
-// a probe had just connected. Before this was fixed, the next connection of a stranger took the
-// place of the probe.
+// TestProbeIsAnsweredBesideRequestsThatTakeLong: unauthenticated clients' slow requests had taken
+// all places, and a probe had just connected. Before this was fixed, the next connection of an
+// unauthenticated client took the place of the probe.
 func TestProbeIsAnsweredBesideRequestsThatTakeLong(t *testing.T) {
 	l := limit(nil, 3)
 	for range 3 {
@@ -302,14 +303,14 @@ func TestProbeIsAnsweredBesideRequestsThatTakeLong(t *testing.T) {
 	}
 	probe, _ := net.Pipe()
 	l.enter(probe, false)
-	stranger, _ := net.Pipe()
-	if l.enter(stranger, false) == probe {
+	unauthenticated, _ := net.Pipe()
+	if l.enter(unauthenticated, false) == probe {
 		t.Error("the probe has lost its place before it could ask")
 	}
 	l.changed(probe, nethttp.StateActive)
 	for range 2 {
-		stranger, _ := net.Pipe()
-		if l.enter(stranger, false) == probe {
+		unauthenticated, _ := net.Pipe()
+		if l.enter(unauthenticated, false) == probe {
 			t.Error("the probe asks, and lost its place to one who says nothing")
 		}
 	}

@@ -119,7 +119,7 @@ func (s *socket) resume(stopped <-chan struct{}) bool {
 		return false
 	default:
 	}
-	s.patient = true
+	s.undisturbed = true
 	_ = s.SetReadDeadline(time.Time{}) // the read fails too
 	return true
 }
@@ -148,7 +148,7 @@ const stallTime = 100 * time.Millisecond
 // reply, so both sides would wait for each other if nobody read.
 func (c *session) stalled(alive func()) (over func()) {
 	c.inlet.Taken()
-	if c.stranger.Load() {
+	if c.unauthenticated.Load() {
 		return func() {}
 	}
 	return c.conn.readAhead(stallTime, func(error) { alive() })

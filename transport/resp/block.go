@@ -11,7 +11,7 @@ import (
 
 // await runs a command that may wait. The commands after it stay in the parser meanwhile.
 func (c *session) await(r dispatch.Request) {
-	c.settle()
+	c.finishBatch()
 	// A client that is slow to read must not hold up the waiters behind it.
 	if c.quit || c.out.Flush() != nil {
 		c.quit = true

@@ -192,7 +192,7 @@ func (c *session) clientReply(mode []byte) command.Reply {
 	if !on && !off && !skip {
 		return errSyntax
 	}
-	c.settle() // the old mode applies to the commands before this one
+	c.finishBatch() // the old mode applies to the commands before this one
 	switch {
 	case on:
 		c.mute, c.skip = false, 0

@@ -208,7 +208,7 @@ func TestRedisCLI(t *testing.T) {
 		{"help unsubscribe", "", "[channel [channel ...]]"},
 		{"help copy", "", "source destination [DB destination-db] [REPLACE]"},
 	} {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		cmd := exec.CommandContext(ctx, cli, append([]string{"-p", port}, strings.Fields(c.args)...)...)
 		cmd.Stdin = strings.NewReader(c.input)
 		out, _ := cmd.CombinedOutput() // the exit code says nothing that the output does not

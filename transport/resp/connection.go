@@ -78,11 +78,11 @@ func (c *session) connection(r dispatch.Request) {
 	case "ping":
 		c.reply(ping(args, c.listener.Subscribed() && c.profile.proto == 2))
 	case "readonly", "readwrite":
-		c.settle() // the old mode applies to the commands before this one
+		c.finishBatch() // the old mode applies to the commands before this one
 		c.mode.ReadHere = spec.Name == "readonly"
 		c.reply(command.OK())
 	case "raftcask|readmode":
-		c.settle()
+		c.finishBatch()
 		c.reply(c.readMode(args))
 	case "asking":
 		c.reply(command.OK())
@@ -96,7 +96,7 @@ func (c *session) connection(r dispatch.Request) {
 	case "select":
 		c.reply(c.selectDB(args[1]))
 	case "reset":
-		c.settle() // the commands before this one run in the old mode
+		c.finishBatch() // the commands before this one run in the old mode
 		c.tx = transaction{}
 		c.mode = dispatch.Mode{}
 		c.nowhere, c.mute, c.skip = false, false, 0
@@ -175,10 +175,10 @@ func (c *session) hello(args [][]byte) {
 	}
 	name, named, user, bad := helloOptions(args)
 	if bad == nil && user != nil {
-		c.settle() // as for AUTH
+		c.finishBatch() // as for AUTH
 		bad = c.client.Login(string(args[0]), string(user[0]), string(user[1]))
 	}
-	if _, stranger := c.client.Stranger(); bad == nil && stranger {
+	if _, unauthenticated := c.client.Unauthenticated(); bad == nil && unauthenticated {
 		bad = &errHelloNoAuth
 	}
 	if bad != nil {
@@ -275,7 +275,7 @@ func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply
 	case "client|kill":
 		return c.srv.clientKill(c, spec, args)
 	case "client|unblock":
-		c.settle() // the client's earlier commands come first
+		c.finishBatch() // the client's earlier commands come first
 		return c.srv.clientUnblock(c, spec, args)
 	case "client|reply":
 		return c.clientReply(args[2])

@@ -42,7 +42,7 @@ func TestKilledClientsAreGone(t *testing.T) {
 // TestPausedClientsWait: clients wait until the pause is over. A pause of writes does not delay
 // reads.
 func TestPausedClientsWait(t *testing.T) {
-	srv := startHolding(t, Config{}, newFake(), patience)
+	srv := startHolding(t, Config{}, newFake(), testTimeout)
 	c, other := dial(t, srv), dial(t, srv)
 	id := other.id()
 	c.ask("CLIENT PAUSE 1000000 WRITE", "+OK\r\n")
@@ -82,7 +82,7 @@ func TestClientThatIsClosedLeavesNoWriteBehind(t *testing.T) {
 		close(running)
 		select {
 		case <-ctx.Done():
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 		}
 		ended <- context.Cause(ctx)
 	}
@@ -136,13 +136,13 @@ func TestPauseLeavesAWriteNoMoreTime(t *testing.T) {
 	fake := newFake()
 	var end time.Time
 	fake.before = func(ctx context.Context, _ []command.Call) { end, _ = ctx.Deadline() }
-	srv := startHolding(t, Config{}, fake, patience)
+	srv := startHolding(t, Config{}, fake, testTimeout)
 	c := dial(t, srv)
 	c.ask("CLIENT PAUSE 50", "+OK\r\n")
 	before := time.Now()
 	c.send(encode("SET", "k", "v"))
 	c.expect("+OK\r\n")
-	if left := end.Sub(before); left <= 0 || left > patience {
+	if left := end.Sub(before); left <= 0 || left > testTimeout {
 		t.Errorf("it had %v", left)
 	}
 }

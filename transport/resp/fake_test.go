@@ -22,9 +22,9 @@ import (
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
-// patience is how long a test waits for something that must happen. Only a test that fails waits
+// testTimeout is how long a test waits for something that must happen. Only a test that fails waits
 // this long.
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 // fakeBackend runs commands on a map. If the field before is set, Exec calls that function first.
 type fakeBackend struct {
@@ -160,16 +160,16 @@ func dial(t testing.TB, srv *Server) *client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	return &client{t: t, conn: conn.(*net.TCPConn), in: bufio.NewReader(conn)}
 }
 
-// send gives the request and its reply their own patience.
+// send gives the request and its reply their own timeout.
 func (c *client) send(s string) {
 	c.t.Helper()
-	_ = c.conn.SetDeadline(time.Now().Add(patience)) // if it fails, so does the write
+	_ = c.conn.SetDeadline(time.Now().Add(testTimeout)) // if it fails, so does the write
 	if _, err := io.WriteString(c.conn, s); err != nil {
 		c.t.Fatalf("send: %v", err)
 	}

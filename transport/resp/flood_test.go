@@ -13,7 +13,7 @@ func TestClientThatAlwaysHasMessagesIsStillHeard(t *testing.T) {
 	defer ours.Close()
 	go func() { _, _ = theirs.Write([]byte("x")) }() // it ends when the pipe is closed
 	s := &socket{Conn: ours}
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); {
 		s.nudge()
 		if err := s.readUntil(time.Time{}, false); err != nil {
 			t.Fatal(err)

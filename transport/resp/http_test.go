@@ -24,8 +24,9 @@ func TestBrowserCannotSendCommands(t *testing.T) {
 	}
 }
 
-// TestStrangersDoNotFillTheLog: a mistake is logged a few times, and a probe of the port never.
-func TestStrangersDoNotFillTheLog(t *testing.T) {
+// TestUnauthenticatedClientsDoNotFillTheLog: a mistake is logged a few times, and a probe of the
+// port never.
+func TestUnauthenticatedClientsDoNotFillTheLog(t *testing.T) {
 	https := httptest.NewTLSServer(nil)
 	secure := &tls.Config{Certificates: https.TLS.Certificates}
 	https.Close()

@@ -16,31 +16,31 @@ import (
 // These constants limit what a client can cost before it has logged in. Package wire has more such
 // limits.
 const (
-	strangerTime = 10 * time.Second
-	maxStrangers = 1000 // at a time; tests change Server.maxStrangers
+	loginTimeout       = 10 * time.Second
+	maxUnauthenticated = 1000 // at a time; tests change Server.maxUnauthenticated
 )
 
 // userChanged applies a change of the client's user to the connection.
 func (c *session) userChanged() {
-	_, stranger := c.client.Stranger()
-	c.parser.Stranger = stranger
-	if !stranger && c.stranger.Load() {
+	_, unauthenticated := c.client.Unauthenticated()
+	c.parser.Unauthenticated = unauthenticated
+	if !unauthenticated && c.unauthenticated.Load() {
 		c.srv.logins.Note()
 	}
-	c.setStranger(stranger)
+	c.setUnauthenticated(unauthenticated)
 	if c.recheck = true; c.listener.Follows() {
 		c.conn.nudge()
 	}
 	c.profile.change(func(info *clientInfo) { info.user = c.client.User() })
 }
 
-func (c *session) setStranger(yes bool) {
+func (c *session) setUnauthenticated(yes bool) {
 	switch {
-	case c.stranger.Swap(yes) == yes:
+	case c.unauthenticated.Swap(yes) == yes:
 	case yes:
-		c.srv.strangers.Add(1)
+		c.srv.unauthenticated.Add(1)
 	default:
-		c.srv.strangers.Add(-1)
+		c.srv.unauthenticated.Add(-1)
 	}
 }
 
@@ -51,14 +51,14 @@ func (c *session) handshake() error {
 	if !ok {
 		return nil
 	}
-	err := c.conn.readUntil(time.Now().Add(strangerTime), false)
+	err := c.conn.readUntil(time.Now().Add(loginTimeout), false)
 	if err == nil {
 		err = secure.HandshakeContext(c.srv.ctx)
 	}
 	if err != nil {
 		// A probe of the port, or a server that closes, is no mistake with TLS.
 		if _, lost := errors.AsType[*net.OpError](err); !c.srv.closed() && !errors.Is(err, io.EOF) && (!lost || isAlert(err)) {
-			c.srv.strangerLog.Warn("the TLS handshake with a Redis client has failed", "client", c.conn.RemoteAddr(), "error", err)
+			c.srv.limitedLog.Warn("the TLS handshake with a Redis client has failed", "client", c.conn.RemoteAddr(), "error", err)
 		}
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 			_, _ = io.WriteString(plain.Conn, "-ERR this port needs TLS\r\n") // the SDK knows these words
@@ -97,7 +97,7 @@ var (
 func (c *session) auth(args [][]byte) command.Reply {
 	user, password := []byte(acl.Default), args[len(args)-1]
 	if _, open := c.client.HasUser(acl.Default); open && len(args) == 2 { // a new node may lack the password
-		c.settle()
+		c.finishBatch()
 		if refused := c.client.AwaitUsers(); refused != nil {
 			return *refused
 		}
@@ -110,7 +110,7 @@ func (c *session) auth(args [][]byte) command.Reply {
 	case open:
 		return errNoPassword
 	}
-	c.settle() // the commands before this one run, or are refused, with the rights of the previous user
+	c.finishBatch() // the commands before this one run, or are refused, with the rights of the previous user
 	if refused := c.client.Login(string(args[0]), string(user), string(password)); refused != nil {
 		return *refused
 	}

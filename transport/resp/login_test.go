@@ -212,10 +212,10 @@ type farAway struct{ net.Conn }
 func (farAway) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 2), Port: 1} }
 func (farAway) LocalAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 2} }
 
-func TestStrangerMustLogInSoon(t *testing.T) {
+func TestUnauthenticatedClientMustLogInSoon(t *testing.T) {
 	srv := start(t, Config{}, newWithUsers("secret"))
 	srv.mu.Lock()
-	srv.strangerTime = time.Millisecond
+	srv.loginTimeout = time.Millisecond
 	srv.mu.Unlock()
 	dial(t, srv).expectEnd()
 }
@@ -226,7 +226,7 @@ func TestPortTellsWhoIsOnThisMachine(t *testing.T) {
 	dial(t, srv).ask("PING", "+PONG\r\n")
 	remote := newSession(srv, farAway{}, 0)
 	defer remote.client.Close()
-	if _, stranger := remote.client.Stranger(); !stranger {
+	if _, unauthenticated := remote.client.Unauthenticated(); !unauthenticated {
 		t.Error("a client on another machine gets in")
 	}
 }
@@ -330,8 +330,8 @@ func TestSameUsersAsRedis(t *testing.T) {
 	}
 }
 
-// FuzzStranger: whatever a client sends before it has logged in, it reaches no data.
-func FuzzStranger(f *testing.F) {
+// FuzzUnauthenticatedClient: whatever a client sends before it has logged in, it reaches no data.
+func FuzzUnauthenticatedClient(f *testing.F) {
 	for _, seed := range []string{
 		encode("GET", "k"), encode("AUTH", "x") + encode("SET", "k", "v"), encode("HELLO", "3", "AUTH", "default", "x", "SETNAME", "me"), "RESET\r\nmulti\r\nexec\r\n",
 		encode("CLIENT", "CAPA", "farewell"), "*11\r\n", "*1\r\n$16385\r\n", "QUIT\r\n",
@@ -354,17 +354,17 @@ func FuzzStranger(f *testing.F) {
 		_, _ = far.Write(input)                             // fails if the server has closed the connection
 		_ = far.Close()                                     // never fails
 		ends.Wait()
-		if _, stranger := c.client.Stranger(); len(b.takeRuns()) > 0 || !stranger {
+		if _, unauthenticated := c.client.Unauthenticated(); len(b.takeRuns()) > 0 || !unauthenticated {
 			t.Errorf("%q gets in", input)
 		}
 	})
 }
 
-// TestStrangersAreFew: each of them takes memory.
-func TestStrangersAreFew(t *testing.T) {
+// TestUnauthenticatedClientsAreFew: each of them takes memory.
+func TestUnauthenticatedClientsAreFew(t *testing.T) {
 	srv := start(t, Config{}, newWithUsers("secret"))
 	srv.mu.Lock()
-	srv.maxStrangers = 3
+	srv.maxUnauthenticated = 3
 	srv.mu.Unlock()
 	user := dial(t, srv)
 	user.ask("AUTH secret", "+OK\r\n")
@@ -372,7 +372,7 @@ func TestStrangersAreFew(t *testing.T) {
 		dial(t, srv).ask("PING", noAuth)
 	}
 	if n := srv.Clients(); n != 4 {
-		t.Errorf("%d clients, want 3 strangers and the user", n)
+		t.Errorf("%d clients, want 3 unauthenticated ones and the user", n)
 	}
 	user.ask("PING", "+PONG\r\n")
 }
@@ -380,7 +380,7 @@ func TestStrangersAreFew(t *testing.T) {
 func TestCrowdOfUsersWaitsForItsLogins(t *testing.T) {
 	srv := start(t, Config{}, newWithUsers("secret"))
 	srv.mu.Lock()
-	srv.maxStrangers = 3
+	srv.maxUnauthenticated = 3
 	srv.mu.Unlock()
 	var logins []func()
 	for range 30 {
@@ -406,17 +406,17 @@ func (b waiting) Login(ctx context.Context, _ net.Addr, _, _ string) *acl.User {
 }
 
 // TestLoginEndsWithItsConnection: passwords are checked one after another. Before this was fixed,
-// the logins of strangers still waited after newer connections had replaced theirs, and took more
-// and more memory.
+// the logins of unauthenticated clients still waited after newer connections had replaced theirs,
+// and took more and more memory.
 func TestLoginEndsWithItsConnection(t *testing.T) {
 	b := waiting{newWithUsers("secret"), make(chan struct{}, 1), make(chan struct{}, 1)}
 	srv := start(t, Config{DrainTimeout: time.Millisecond}, b)
 	srv.mu.Lock()
-	srv.maxStrangers = 1
+	srv.maxUnauthenticated = 1
 	srv.mu.Unlock()
 	dial(t, srv).send(encode("AUTH", "guess"))
 	<-b.begun
-	dial(t, srv) // takes the place of the stranger
+	dial(t, srv) // takes the place of the unauthenticated client
 	select {
 	case <-b.ended:
 	case <-time.After(20 * time.Second):
@@ -443,9 +443,9 @@ func TestSilenceTakesNoPlace(t *testing.T) {
 	}
 }
 
-// TestStrangersKeepNobodyOut: before this was fixed, strangers took all places, for ten seconds
-// each, and users had to wait.
-func TestStrangersKeepNobodyOut(t *testing.T) {
+// TestUnauthenticatedClientsKeepNobodyOut: before this was fixed, unauthenticated clients took all
+// places, for ten seconds each, and users had to wait.
+func TestUnauthenticatedClientsKeepNobodyOut(t *testing.T) {
 	srv := start(t, Config{MaxClients: 3}, newWithUsers("secret"))
 	user := dial(t, srv)
 	user.ask("AUTH secret", "+OK\r\n")

@@ -94,7 +94,7 @@ func TestArgumentsThatWaitForATurnAreCounted(t *testing.T) {
 
 // TestLinesThatWaitForAMonitorAreCounted: the monitor's session is busy, and renders none of them.
 func TestLinesThatWaitForAMonitorAreCounted(t *testing.T) {
-	srv := startHolding(t, Config{ClientMemory: 2 << 20}, newFake(), patience)
+	srv := startHolding(t, Config{ClientMemory: 2 << 20}, newFake(), testTimeout)
 	monitor, other := dial(t, srv), dial(t, srv)
 	monitor.send("CLIENT PAUSE 100000 WRITE\r\nSET k v\r\nMONITOR\r\n")
 	eventually(t, "it waits", func() bool {

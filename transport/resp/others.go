@@ -12,9 +12,9 @@ import (
 
 // Others are the other nodes of a cluster.
 type Others interface {
-	// Ask passes a question to Server.AnswerOther on each node, and returns the answers that come in
+	// Ask passes a request to Server.AnswerOther on each node, and returns the answers that come in
 	// time.
-	Ask(ctx context.Context, question []byte) (answers [][]byte)
+	Ask(ctx context.Context, request []byte) (answers [][]byte)
 }
 
 // askOthers returns the replies of the other nodes to the command that the client has sent. The
@@ -24,7 +24,7 @@ func (c *session) askOthers(spec *command.Spec, args [][]byte) (replies []comman
 	if others == nil {
 		return nil
 	}
-	c.settle() // the client's earlier commands must not wait for a node that is silent
+	c.finishBatch() // the client's earlier commands must not wait for a node that is silent
 	c.inlet.Taken()
 	for _, answer := range others.Ask(c.client.Context(), command.AppendCalls(nil, []command.Call{{Spec: spec, Args: args}})) {
 		if parsed, err := command.ParseReplies(answer); err == nil && len(parsed) == 1 && !parsed[0].IsErr() {
@@ -44,11 +44,11 @@ func sum(replies []command.Reply) (n int64) {
 	return n
 }
 
-// AnswerOther answers a question that Config.Others of another node has sent.
-func (s *Server) AnswerOther(_ context.Context, question []byte) ([]byte, error) {
-	calls, err := command.ParseCalls(question, len(question))
+// AnswerOther answers a request that Config.Others of another node has sent.
+func (s *Server) AnswerOther(_ context.Context, request []byte) ([]byte, error) {
+	calls, err := command.ParseCalls(request, len(request))
 	if err != nil || len(calls) != 1 {
-		return nil, errors.Join(errors.New("not a question about clients"), err)
+		return nil, errors.Join(errors.New("not a request about clients"), err)
 	}
 	var reply command.Reply
 	switch spec, args := calls[0].Spec, calls[0].Args; spec.Name {
@@ -59,7 +59,7 @@ func (s *Server) AnswerOther(_ context.Context, question []byte) ([]byte, error)
 	case "client|unblock":
 		reply = s.clientUnblock(nil, spec, args)
 	default:
-		return nil, errors.New("not a question about clients: " + spec.Name)
+		return nil, errors.New("not a request about clients: " + spec.Name)
 	}
 	return command.AppendReplies(nil, []command.Reply{reply}), nil
 }

@@ -19,7 +19,7 @@ func (c *session) capabilities(names [][]byte) {
 	for _, name := range names {
 		switch {
 		case command.IsWord(name, "REDIRECT"):
-			c.settle() // the commands before this one are not redirected
+			c.finishBatch() // the commands before this one are not redirected
 			c.mode.Redirect = true
 		case command.IsWord(name, "FAREWELL"):
 			c.wantsFarewell = true

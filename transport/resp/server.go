@@ -35,7 +35,7 @@ type Server struct {
 
 	intake *rawtcp.Intake // see session.keepOrder
 
-	strangerLog *slog.Logger // for the lines that anybody who reaches the port can cause
+	limitedLog *slog.Logger // for the lines that anybody who reaches the port can cause
 
 	maxClients atomic.Int64
 
@@ -47,7 +47,7 @@ type Server struct {
 	shut         context.CancelFunc
 	running      sync.WaitGroup // sessions, refusals and watch
 	leaveTime    time.Duration  // the constant leaveTime; tests change it
-	strangerTime time.Duration  // the constant strangerTime; tests change it
+	loginTimeout time.Duration  // the constant loginTimeout; tests change it
 	sparedBytes  int            // see wire.Writer.Spared
 	refusing     chan struct{}  // one element for each running goroutine of refuse
 
@@ -55,9 +55,9 @@ type Server struct {
 	sessions map[int64]*session
 	lastID   int64
 
-	strangers    atomic.Int64 // clients that have not logged in
-	maxStrangers int64
-	logins       flow.Logins
+	unauthenticated    atomic.Int64 // clients that have not logged in
+	maxUnauthenticated int64
+	logins             flow.Logins
 
 	accepted, rejected, commands, bytesIn, bytesOut atomic.Uint64
 	perSecond                                       atomic.Int64 // of commands
@@ -109,8 +109,8 @@ const maxRefusals = 64
 
 func newServer(cfg Config, d *dispatch.Dispatcher, ln net.Listener) *Server {
 	s := &Server{
-		cfg: cfg, dispatcher: d, ln: ln, intake: rawtcp.NewIntake(), strangerLog: logging.Limit(cfg.Logger),
-		leaveTime: leaveTime, strangerTime: strangerTime, maxStrangers: maxStrangers,
+		cfg: cfg, dispatcher: d, ln: ln, intake: rawtcp.NewIntake(), limitedLog: logging.Limit(cfg.Logger),
+		leaveTime: leaveTime, loginTimeout: loginTimeout, maxUnauthenticated: maxUnauthenticated,
 		refusing: make(chan struct{}, maxRefusals),
 		sessions: map[int64]*session{}, lastID: randomID(),
 	}
@@ -122,8 +122,9 @@ func newServer(cfg Config, d *dispatch.Dispatcher, ln net.Listener) *Server {
 
 // randomID returns where the ids of a server's clients begin. Behind a load balancer, a client sends
 // the id of one connection through another, perhaps to another node or after a restart. It must not
-// name a stranger there. Two servers that have had a million clients each share an id with a chance
-// of one in two billion. Ids stay below 2^53, so that Lua and JavaScript keep all their digits.
+// name another client there. Two servers that have had a million clients each share an id with a
+// chance of one in two billion. Ids stay below 2^53, so that Lua and JavaScript keep all their
+// digits.
 func randomID() int64 { return rand.Int64N(1 << 52) } //nolint:gosec // an id is no secret
 
 // Addr returns the address on which the server listens.
@@ -201,7 +202,7 @@ func (s *Server) acceptFrom(ln net.Listener) error {
 		if !passing(err) {
 			return fmt.Errorf("accept Redis clients: %w", err)
 		}
-		s.strangerLog.Warn("cannot accept a Redis client, trying again", "error", err, "after", backOff)
+		s.limitedLog.Warn("cannot accept a Redis client, trying again", "error", err, "after", backOff)
 		if !wait.For(s.open, backOff) {
 			return nil
 		}
@@ -213,7 +214,7 @@ func (s *Server) acceptFrom(ln net.Listener) error {
 func (s *Server) pendingLogins() (n, limit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return int(s.strangers.Load()), int(s.maxStrangers)
+	return int(s.unauthenticated.Load()), int(s.maxUnauthenticated)
 }
 
 // passing reports whether accepting may succeed later.
@@ -243,7 +244,7 @@ func (s *Server) accept(conn net.Conn) {
 		return
 	}
 	full := int64(len(s.sessions)) >= s.maxClients.Load()
-	if (full || s.strangers.Load() >= s.maxStrangers) && !s.makeRoom() && full {
+	if (full || s.unauthenticated.Load() >= s.maxUnauthenticated) && !s.makeRoom() && full {
 		s.rejected.Add(1)
 		s.refuse(conn)
 		return
@@ -263,12 +264,12 @@ func (s *Server) accept(conn net.Conn) {
 // mu.
 func (s *Server) makeRoom() bool {
 	for _, c := range s.sessions { // in random order
-		if !c.stranger.Load() {
+		if !c.unauthenticated.Load() {
 			continue
 		}
 		s.rejected.Add(1)
 		delete(s.sessions, c.id)
-		c.setStranger(false)
+		c.setUnauthenticated(false)
 		c.client.CutOff()
 		return true
 	}
@@ -310,7 +311,7 @@ func (s *Server) keepFilesFree() {
 	idle := s.list()
 	slices.SortStableFunc(idle, func(a, b *session) int { return cmp.Compare(a.lastActive.Load(), b.lastActive.Load()) })
 	idle = idle[:min(need, len(idle))]
-	s.strangerLog.Warn("Redis clients are closed because the process has few file descriptors left: raise its limit (ulimit -n)",
+	s.limitedLog.Warn("Redis clients are closed because the process has few file descriptors left: raise its limit (ulimit -n)",
 		"clients", len(idle), "limit", fdlimit.Max())
 	for _, c := range idle {
 		c.client.CutOff()
@@ -341,7 +342,7 @@ func (s *Server) forget(c *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.sessions, c.id)
-	c.setStranger(false)
+	c.setUnauthenticated(false)
 }
 
 // list returns the sessions in the order in which they connected.

@@ -74,11 +74,11 @@ type session struct {
 	// independent: after a refusal, the client does not send the whole pipeline again; see exec.
 	independent bool
 
-	stranger   atomic.Bool                  // the client has not logged in; shared
-	lastActive atomic.Int64                 // Unix ms; shared
-	lastSpec   atomic.Pointer[command.Spec] // shared
-	profile    profile                      // shared
-	listener   *pubsub.Listener             // shared
+	unauthenticated atomic.Bool                  // the client has not logged in; shared
+	lastActive      atomic.Int64                 // Unix ms; shared
+	lastSpec        atomic.Pointer[command.Spec] // shared
+	profile         profile                      // shared
+	listener        *pubsub.Listener             // shared
 }
 
 // batch has the commands that were parsed and not answered yet.
@@ -139,7 +139,7 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 	c.lastActive.Store(c.created.UnixMilli())
 	c.client.Look()
 	if c.inlet = srv.intake.Add(c.conn.transport()); secure {
-		c.setStranger(true) // until the TLS handshake has succeeded
+		c.setUnauthenticated(true) // until the TLS handshake has succeeded
 	} else {
 		c.inlet.Expect()
 	}
@@ -164,10 +164,10 @@ func (c *session) run() {
 	}
 	switch {
 	case c.failed != nil:
-		c.srv.strangerLog.Info("a Redis client broke the protocol", "client", c.conn.RemoteAddr(), "error", err)
+		c.srv.limitedLog.Info("a Redis client broke the protocol", "client", c.conn.RemoteAddr(), "error", err)
 		linger(c.srv.open, c.conn.Conn, time.Now().Add(lingerTime))
 	case err != nil:
-		c.srv.strangerLog.Debug("a Redis client was lost", "client", c.conn.RemoteAddr(), "error", err)
+		c.srv.limitedLog.Debug("a Redis client was lost", "client", c.conn.RemoteAddr(), "error", err)
 	case !c.leaveBy.IsZero():
 		linger(c.srv.ctx, c.conn.Conn, c.leaveBy)
 	case c.quit:
@@ -239,8 +239,8 @@ func (c *session) readRest() int {
 // to wait.
 func (c *session) read() (int, error) {
 	for {
-		if since, stranger := c.client.Stranger(); stranger && time.Since(since) >= c.srv.strangerTime {
-			return 0, errStranger
+		if since, unauthenticated := c.client.Unauthenticated(); unauthenticated && time.Since(since) >= c.srv.loginTimeout {
+			return 0, errLoginTimeout
 		}
 		c.weigh(0)
 		if err := c.arm(c.parser.Large()); err != nil {
@@ -264,15 +264,15 @@ func (c *session) read() (int, error) {
 	}
 }
 
-var errStranger = errors.New("the client has not logged in")
+var errLoginTimeout = errors.New("the client has not logged in")
 
 // arm sets or removes the deadline of the next read. A read has a deadline only if the client still
 // has to log in, or if an idle session could release memory (the parameter on).
 func (c *session) arm(on bool) error {
 	var deadline time.Time
-	switch since, stranger := c.client.Stranger(); {
-	case stranger:
-		deadline = since.Add(c.srv.strangerTime)
+	switch since, unauthenticated := c.client.Unauthenticated(); {
+	case unauthenticated:
+		deadline = since.Add(c.srv.loginTimeout)
 	case on:
 		deadline = time.Now().Add(idleTime)
 	case !c.conn.armed && !c.srv.closed():
@@ -302,11 +302,11 @@ func (c *session) answer() {
 			c.endCaching(args[0])
 		}
 		if c.batch.full() {
-			c.settle()
+			c.finishBatch()
 		}
 	}
 	c.inlet.Taken()
-	c.settle()
+	c.finishBatch()
 	c.afterWrites()
 	c.afterSubscribing()
 }
@@ -352,7 +352,7 @@ func (c *session) command(args [][]byte) {
 	switch {
 	case refused == nil:
 	case bytes.HasPrefix(args[0], []byte("\x16\x03")): // the first record of a TLS handshake
-		c.srv.strangerLog.Warn("a Redis client speaks TLS, and this port has none (--tls-cert)", "client", c.conn.RemoteAddr())
+		c.srv.limitedLog.Warn("a Redis client speaks TLS, and this port has none (--tls-cert)", "client", c.conn.RemoteAddr())
 		c.refuse(command.Err("ERR this port has no TLS"))
 		return
 	case isHTTP(args[0]):
@@ -415,7 +415,7 @@ func (c *session) route(r dispatch.Request) {
 		c.client.Own(r, func() { answer(c, r) })
 		return
 	}
-	c.settle() // the commands before this one must run first
+	c.finishBatch() // the commands before this one must run first
 	if c.dropped {
 		return
 	}
@@ -451,9 +451,9 @@ func (c *session) replyIn(r command.Reply, proto int) {
 	c.weigh(0)
 }
 
-// settle runs the calls of the batch and renders all replies in order. If the backend runs only the
-// first calls, settle flushes their replies, and then runs the other calls.
-func (c *session) settle() {
+// finishBatch runs the calls of the batch and renders all replies in order. If the backend runs
+// only the first calls, finishBatch flushes their replies, and then runs the other calls.
+func (c *session) finishBatch() {
 	if len(c.batch.order) == 0 {
 		return
 	}

@@ -19,14 +19,14 @@ type socket struct {
 	armed  bool    // a read deadline is set; owned by the session
 	ahead  backlog // owned by the session, or by the goroutine of readAhead
 
-	mu        sync.Mutex      // guards the fields below
-	closing   bool            // wake was called: readUntil returns errClosing
-	listening bool            // the session reads while a command waits
-	news      bool            // nudge was called since the last takeMessages
-	patient   bool            // nudge must not interrupt the present read
-	skipped   int             // how many reads in a row were left out because of news
-	unheard   []command.Reply // lines of MONITOR that the session has not rendered yet
-	bytes     int             // memory of these lines
+	mu          sync.Mutex      // guards the fields below
+	closing     bool            // wake was called: readUntil returns errClosing
+	listening   bool            // the session reads while a command waits
+	news        bool            // nudge was called since the last takeMessages
+	undisturbed bool            // nudge must not interrupt the present read
+	skipped     int             // how many reads in a row were left out because of news
+	unheard     []command.Reply // lines of MONITOR that the session has not rendered yet
+	bytes       int             // memory of these lines
 }
 
 var errClosing = errors.New("the server is closing")
@@ -47,14 +47,14 @@ func (s *socket) readUntil(deadline time.Time, refusing bool) error {
 	if s.closing {
 		return errClosing
 	}
-	s.patient = refusing && !deadline.IsZero()
+	s.undisturbed = refusing && !deadline.IsZero()
 	switch {
-	case !s.news || s.patient:
+	case !s.news || s.undisturbed:
 		s.skipped = 0
 	case s.skipped < maxSkipped:
 		deadline, s.skipped = past, s.skipped+1
 	default:
-		deadline, s.skipped, s.patient = time.Now().Add(pollTime), 0, true
+		deadline, s.skipped, s.undisturbed = time.Now().Add(pollTime), 0, true
 	}
 	s.armed = !deadline.IsZero()
 	return s.SetReadDeadline(deadline)
@@ -76,7 +76,7 @@ func (s *socket) nudge() {
 }
 
 func (s *socket) nudgeLocked() {
-	if s.news = true; !s.patient && !s.closing {
+	if s.news = true; !s.undisturbed && !s.closing {
 		_ = s.SetReadDeadline(past) // fails only on a closed connection
 	}
 }

@@ -94,7 +94,7 @@ func (c *session) endArrival() {
 func (c *session) subscribe(r dispatch.Request) {
 	name := r.Spec().Name
 	kind := kindOf(name)
-	c.settle() // an earlier PUBLISH must not reach this subscription
+	c.finishBatch() // an earlier PUBLISH must not reach this subscription
 	var counts []int
 	refused := c.listen(r, func(channel []byte, _ bool) {
 		delete(c.unconfirmed(kind), string(channel))
@@ -160,7 +160,7 @@ func (c *session) unsubscribe(r dispatch.Request) {
 	if channels == nil {
 		channels = slices.DeleteFunc(c.listener.Subscriptions(kind), func(channel string) bool { return ahead[channel] })
 	}
-	c.settle()
+	c.finishBatch()
 	if c.listener.Count(kind) > 0 && c.listener.Follows() {
 		_ = c.sync() // at worst, the subscription ends a moment earlier than the client has asked
 	}
@@ -219,7 +219,7 @@ func (c *session) subscriptions(kind pubsub.Kind) int {
 func (c *session) confirm(name string, channel command.Reply, count int) {
 	c.reply(push(name, channel, command.Int(int64(count))))
 	if c.batch.full() && c.listening.headStart == nil { // the commands take any number of channels
-		c.settle()
+		c.finishBatch()
 	}
 }
 

@@ -51,7 +51,7 @@ func (c *session) clientTracking(r dispatch.Request) command.Reply {
 	case bad != "":
 		return command.Err("ERR " + bad)
 	case command.IsWord(args[2], "OFF"):
-		c.settle()
+		c.finishBatch()
 		c.afterWrites()
 		c.stopTracking()
 		return command.OK()
@@ -61,7 +61,7 @@ func (c *session) clientTracking(r dispatch.Request) command.Reply {
 	if bad := joinOptions(&options, c.listener.Tracking()); bad != "" {
 		return command.Err("ERR " + bad)
 	}
-	c.settle() // the old options apply to the commands before this one
+	c.finishBatch() // the old options apply to the commands before this one
 	if !c.client.MaySee(options.Prefixes) {
 		return command.Err("NOPERM No permissions to access all keys with a prefix")
 	}

@@ -113,7 +113,7 @@ func (c *session) queue(r dispatch.Request) {
 func (c *session) transact(r dispatch.Request) {
 	spec := r.Spec()
 	if c.tx.watches() {
-		c.settle() // earlier reads must run while keys are still watched, or they could be stale
+		c.finishBatch() // earlier reads must run while keys are still watched, or they could be stale
 	}
 	switch {
 	case spec.Name == "multi" && c.tx.open:
@@ -146,7 +146,7 @@ func (c *session) transact(r dispatch.Request) {
 // watch asks the leader for the state of keys. If a key is watched already, the older state counts.
 func (c *session) watch(r dispatch.Request) {
 	keys := r.Args()[1:]
-	c.settle() // the commands before this one must run first
+	c.finishBatch() // the commands before this one must run first
 	blind := c.tx.blind
 	c.tx.blind = true
 	var call dispatch.Batch
@@ -212,7 +212,7 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 		c.batch.added(tx.bytes)
 		return
 	}
-	c.settle()
+	c.finishBatch()
 	c.listenAhead(exec, tx.queued)
 	defer c.endHeadStart()
 	reply := command.Array()

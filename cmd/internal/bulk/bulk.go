@@ -66,8 +66,8 @@ func (o *options) register(cmd *cobra.Command) {
 
 	// --patience limits all attempts together, as --timeout does. It wins, because commands that
 	// have both mean a single attempt by --timeout.
-	var patience time.Duration
-	f.Var(cli.Duration(&patience), "patience", "deprecated: use --timeout")
+	var oldTimeout time.Duration
+	f.Var(cli.Duration(&oldTimeout), "patience", "deprecated: use --timeout")
 	f.Lookup("patience").Hidden = true
 	connect := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
@@ -83,7 +83,7 @@ func (o *options) register(cmd *cobra.Command) {
 			}
 		}
 		err := connect(cmd, args)
-		o.Timeout = cmp.Or(patience, o.Timeout)
+		o.Timeout = cmp.Or(oldTimeout, o.Timeout)
 		return err
 	}
 }

@@ -22,7 +22,7 @@ func (m *move) cutOver(ctx context.Context) (err error) {
 	if m.stopped, err = m.poll(ctx); err != nil {
 		return err
 	}
-	leases, err := m.settle(ctx, time.Now().Add(quietTime))
+	leases, err := m.readLeasesWhenQuiet(ctx, time.Now().Add(quietTime))
 	if err != nil {
 		return err
 	}
@@ -50,9 +50,9 @@ func (m *move) cutOver(ctx context.Context) (err error) {
 	return nil
 }
 
-// settle reads the leases and stores the events until both are of one revision, and the quiet time
-// is over. Leases go on ending in etcd. It returns a grant for each.
-func (m *move) settle(ctx context.Context, quiet time.Time) (leases map[int64]mvcc.Request, err error) {
+// readLeasesWhenQuiet reads the leases and stores the events until both are of one revision, and
+// the quiet time is over. Leases go on ending in etcd. It returns a grant for each.
+func (m *move) readLeasesWhenQuiet(ctx context.Context, quiet time.Time) (leases map[int64]mvcc.Request, err error) {
 	for before := m.stopped; ; {
 		over := !time.Now().Before(quiet)
 		if leases, err = m.readLeases(ctx, leases); err != nil {

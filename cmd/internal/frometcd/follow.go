@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// pollTime is the time between two questions for etcd's revision, which also test the link.
+	// pollTime is the time between two requests for etcd's revision, which also test the link.
 	pollTime = 250 * time.Millisecond
 	// storePause lets many changes share one write to the cluster, which may use etcd's disks.
 	storePause = 25 * time.Millisecond

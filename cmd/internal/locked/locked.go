@@ -27,7 +27,7 @@ const killAfter = time.Second
 // New returns the command.
 func New() *cobra.Command {
 	c := cli.Connection{OnKeys: true}
-	patience := time.Duration(-1) // for ever
+	lockTimeout := time.Duration(-1) // for ever
 	ttl := 10 * time.Second
 	cmd := c.Command(false, "lock NAME -- COMMAND...", "Run a command while holding a lock",
 		`Wait for a lock, run a command, and release the lock when the command ends. The
@@ -41,7 +41,7 @@ gets SIGTERM, and SIGKILL a second later, and the exit code is 1.`,
 			if _, err := exec.LookPath(args[1]); err != nil {
 				return cli.Usagef("lock: %v", err)
 			}
-			l, err := acquire(cmd.Context(), sdk, args[0], ttl, patience, cmd.ErrOrStderr())
+			l, err := acquire(cmd.Context(), sdk, args[0], ttl, lockTimeout, cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -61,7 +61,7 @@ gets SIGTERM, and SIGKILL a second later, and the exit code is 1.`,
 		return nil
 	}
 	cmd.Flags().Var(cli.Duration(&ttl), "ttl", "how long the lock stays taken if this process dies")
-	cmd.Flags().Var(waitFlag{cli.Duration(&patience), &patience}, "wait", "give up after this time, with exit code 1; 0: at once if the lock is taken (default: wait for ever)")
+	cmd.Flags().Var(waitFlag{cli.Duration(&lockTimeout), &lockTimeout}, "wait", "give up after this time, with exit code 1; 0: at once if the lock is taken (default: wait for ever)")
 	return cmd
 }
 
@@ -81,15 +81,15 @@ func (w waitFlag) Set(text string) error {
 	return w.Value.Set(text)
 }
 
-func acquire(ctx context.Context, sdk *client.Client, name string, ttl, patience time.Duration, stderr io.Writer) (*lock.Lock, error) {
-	if patience > 0 {
+func acquire(ctx context.Context, sdk *client.Client, name string, ttl, lockTimeout time.Duration, stderr io.Writer) (*lock.Lock, error) {
+	if lockTimeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, patience)
+		ctx, cancel = context.WithTimeout(ctx, lockTimeout)
 		defer cancel()
 	}
 	l, err := lock.TryAcquire(ctx, sdk, name, ttl)
 	if errors.Is(err, lock.ErrTaken) {
-		if patience == 0 {
+		if lockTimeout == 0 {
 			return nil, fmt.Errorf("the lock %q is taken, so the command did not run", name)
 		}
 		if cli.IsTerminal(stderr) { // cron would send the line as a mail
@@ -98,7 +98,7 @@ func acquire(ctx context.Context, sdk *client.Client, name string, ttl, patience
 		l, err = lock.Acquire(ctx, sdk, name, ttl)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return nil, fmt.Errorf("the lock %q was not free within %v, so the command did not run", name, patience)
+		return nil, fmt.Errorf("the lock %q was not free within %v, so the command did not run", name, lockTimeout)
 	}
 	return l, err
 }

@@ -174,7 +174,7 @@ func TestDevRestartsANode(t *testing.T) {
 		return err == nil && strings.TrimSpace(string(pid)) != strconv.Itoa(victim)
 	})
 	eventually(t, "n3 serves", func() bool {
-		s, err := (&cli.Connection{Timeout: patience}).Dial(loopback(ports[2]))
+		s, err := (&cli.Connection{Timeout: testTimeout}).Dial(loopback(ports[2]))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
-// patience is how long a test waits for something that takes well under a second.
-const patience = rig.Patience
+// testTimeout is how long a test waits for something that takes well under a second.
+const testTimeout = rig.Patience
 
 // eventually waits until the function ok returns true.
 var eventually = rig.Holds

@@ -142,7 +142,7 @@ func TestClusterThatStoredAMisreadPasswordStaysReachable(t *testing.T) {
 func TestMistakeWithTLSEndsACommandAndNamesTheFlag(t *testing.T) {
 	ca, other := certtest.Authority(t), certtest.Authority(t)
 	good, expired := ca.Issue(t, "localhost", -time.Hour, certtest.Year), ca.Issue(t, "localhost", -time.Hour, -time.Minute)
-	stranger := other.Issue(t, "app", -time.Hour, certtest.Year)
+	foreign := other.Issue(t, "app", -time.Hour, certtest.Year)
 	plain := closedPort(t)
 	node, port := startServe(t, t.TempDir(), "--tls-cert", good.Cert, "--tls-key", good.Key, "--tls-client-ca", ca.Cert, "--plain-addr", plain)
 	old, oldPort := startServe(t, t.TempDir(), "--tls-cert", expired.Cert, "--tls-key", expired.Key)
@@ -157,7 +157,7 @@ func TestMistakeWithTLSEndsACommandAndNamesTheFlag(t *testing.T) {
 		{[]string{"--addr", addr + "," + closedPort(t), "--tls-ca", other.Cert}, "certificate with --tls-ca"},
 		{[]string{"--addr", loopback(port), "--tls-ca", ca.Cert}, "--resp-advertise"},
 		{[]string{"--addr", addr, "--tls-ca", ca.Cert}, "needs a client certificate"},
-		{[]string{"--addr", addr, "--tls-ca", ca.Cert, "--tls-cert", stranger.Cert, "--tls-key", stranger.Key}, "needs a client certificate"},
+		{[]string{"--addr", addr, "--tls-ca", ca.Cert, "--tls-cert", foreign.Cert, "--tls-key", foreign.Key}, "needs a client certificate"},
 		{[]string{"--addr", addr, "--tls-ca", ca.Cert, "--tls-cert", expired.Cert, "--tls-key", expired.Key}, "(--tls-cert) has expired"},
 		{[]string{"--addr", fmt.Sprint("localhost:", oldPort), "--tls-ca", ca.Cert}, "renew the certificate"},
 	} {

@@ -72,7 +72,7 @@ func startCommand(t *testing.T, ready string, cmd *exec.Cmd) *process {
 		p.signal(syscall.SIGTERM) // dev removes its temporary directory
 		select {
 		case <-p.done:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("the process does not stop")
 			p.signal(syscall.SIGKILL)
 			<-p.done
@@ -98,7 +98,7 @@ func (p *process) exit(t *testing.T) int {
 	select {
 	case <-p.done:
 		return p.cmd.ProcessState.ExitCode()
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the process does not end")
 		return 0
 	}

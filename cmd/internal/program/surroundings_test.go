@@ -54,8 +54,8 @@ func TestNodeStartsServesAndStopsWhileNobodyReadsItsOutput(t *testing.T) {
 			if err := errors.Join(err, cmd.Start()); err != nil {
 				t.Fatal(err)
 			}
-			defer time.AfterFunc(patience, func() { _ = cmd.Process.Kill() }).Stop()
-			if code, _, stderr := raftcask(t, "", "set", "a", "b", "--addr", loopback(port), "--timeout", patience.String()); code != cli.ExitDone {
+			defer time.AfterFunc(testTimeout, func() { _ = cmd.Process.Kill() }).Stop()
+			if code, _, stderr := raftcask(t, "", "set", "a", "b", "--addr", loopback(port), "--timeout", testTimeout.String()); code != cli.ExitDone {
 				t.Error(stderr)
 			}
 			if err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()); err != nil {

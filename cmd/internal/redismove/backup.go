@@ -247,7 +247,7 @@ func (r *restorer) bringBack(ctx context.Context, keys []*key) error {
 		case exists[i].Err != nil && (r.DryRun || r.Merge):
 			err = r.conclude(k, exists[i].Err)
 		case live && r.target.Keep:
-			err = r.settle(ctx, k, errExists)
+			err = r.finishCopy(ctx, k, errExists)
 		case flags != "0" && r.route.To != 0:
 			err = r.conclude(k, problem("it has flags of Consul's API, which exist only in database 0: use --to-prefix instead"))
 		case r.DryRun && live:
@@ -255,7 +255,7 @@ func (r *restorer) bringBack(ctx context.Context, keys []*key) error {
 		case r.DryRun:
 			r.note(k, actionRestored, "")
 		case flags != "0":
-			err = r.settle(ctx, k, r.copyWithFlags(ctx, k, flags))
+			err = r.finishCopy(ctx, k, r.copyWithFlags(ctx, k, flags))
 		default:
 			plain = append(plain, k)
 		}
@@ -277,14 +277,14 @@ func (r *restorer) copyBatch(ctx context.Context, keys []*key) error {
 				r.drafted[k.stored] = true
 			}
 		}
-		err = r.settle(ctx, keys[i], failed)
+		err = r.finishCopy(ctx, keys[i], failed)
 	}
 	return err
 }
 
-// settle notes how the copy of a key has ended. A client may create the key at any time, so each
-// way to copy can end in errExists.
-func (r *restorer) settle(ctx context.Context, k *key, err error) error {
+// finishCopy notes how the copy of a key has ended. A client may create the key at any time, so
+// each way to copy can end in errExists.
+func (r *restorer) finishCopy(ctx context.Context, k *key, err error) error {
 	switch {
 	case err == nil:
 		r.note(k, actionRestored, "")

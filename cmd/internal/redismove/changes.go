@@ -30,13 +30,13 @@ const (
 
 // changes collects the names of the keys that have changed. A server does not tell their database.
 type changes struct {
-	conn     *client.Conn
-	patience time.Duration
-	excluded *cli.Exclusions
-	channel  string        // for the barrier, if the server is raftcask
-	answered chan struct{} // a PING or a message has come back
-	ended    chan struct{} // changes may have been missed, because of err
-	err      error
+	conn         *client.Conn
+	replyTimeout time.Duration
+	excluded     *cli.Exclusions
+	channel      string        // for the barrier, if the server is raftcask
+	answered     chan struct{} // a PING or a message has come back
+	ended        chan struct{} // changes may have been missed, because of err
+	err          error
 
 	mu struct {
 		sync.Mutex
@@ -53,7 +53,7 @@ func track(ctx context.Context, server client.Options, prefix string, excluded *
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", strings.Join(server.Addrs, ","), err)
 	}
-	c := &changes{conn: conn, patience: server.Timeout, excluded: excluded, answered: make(chan struct{}, 1), ended: make(chan struct{})}
+	c := &changes{conn: conn, replyTimeout: server.Timeout, excluded: excluded, answered: make(chan struct{}, 1), ended: make(chan struct{})}
 	c.mu.names = map[string]bool{}
 	if err := c.begin(limited, prefix); err != nil {
 		_ = conn.Close() // err is the error that matters
@@ -154,8 +154,8 @@ func (c *changes) ask(ctx context.Context, words []string) error {
 		return nil
 	case <-c.ended:
 		return c.err
-	case <-time.After(c.patience):
-		return fmt.Errorf("%s has not answered for %v", c.conn.Addr(), c.patience)
+	case <-time.After(c.replyTimeout):
+		return fmt.Errorf("%s has not answered for %v", c.conn.Addr(), c.replyTimeout)
 	}
 }
 

@@ -140,7 +140,7 @@ func (s *session) unpause(ctx context.Context) {
 // copyRest copies and compares all that has changed until now.
 func (s *session) copyRest(ctx context.Context) error {
 	work := tasks{}
-	s.setbacks.repeatAll()
+	s.failures.repeatAll()
 	if err := s.collect(ctx, work, true); err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (s *session) copyRest(ctx context.Context) error {
 		}
 		s.large.running.Wait()
 		work = tasks{}
-		s.setbacks.takeInto(work)
+		s.failures.takeInto(work)
 		err = cmp.Or(s.large.failure(), s.readDatabases(ctx))
 	}
 	if err != nil {
@@ -198,7 +198,7 @@ func (s *session) checkUntouched(ctx context.Context) error {
 		return nil
 	}
 	names, err := s.ours.take(ctx, true)
-	if err != nil || len(names) == 0 || len(s.setbacks.lasting()) > 0 { // conclude names those
+	if err != nil || len(names) == 0 || len(s.failures.lasting()) > 0 { // conclude names those
 		return err
 	}
 	return s.checkExpired(ctx, slices.Collect(maps.Keys(names)), true)
@@ -280,7 +280,7 @@ func (s *session) conclude(ctx context.Context) error {
 		return err
 	}
 	s.problems.Store(s.job.problems.Load())
-	for at, err := range s.setbacks.lasting() {
+	for at, err := range s.failures.lasting() {
 		s.problems.Add(1)
 		s.shown.Say("database %d, key %q: %v", at.db, at.name, err)
 	}

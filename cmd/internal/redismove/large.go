@@ -38,12 +38,12 @@ func (s *session) patchLarge(ctx context.Context, p *pair, at place, onlyEnds bo
 	switch {
 	case errors.Is(err, errOutdated):
 	case errors.Is(err, errGone), err == nil && kind == "":
-		s.setbacks.repeat(at)
+		s.failures.repeat(at)
 		return "", nil
 	case unlessProblem(err) != nil:
 		return "", err
 	case !onlyEnds:
-		s.setbacks.note(at, err)
+		s.failures.note(at, err)
 	}
 	return kind, nil
 }
@@ -51,7 +51,7 @@ func (s *session) patchLarge(ctx context.Context, p *pair, at place, onlyEnds bo
 // largeKeys has the large keys that have changed lately.
 type largeKeys struct {
 	patch   func(_ context.Context, _ *pair, _ place, onlyEnds bool) (kind string, err error)
-	turns   chan struct{} // has an element for each key that is being patched
+	slots   chan struct{} // a semaphore, with an element for each key that is being patched
 	hurry   chan struct{} // closed at the cut-over: no key rests any more
 	running sync.WaitGroup
 
@@ -73,7 +73,7 @@ type largeKey struct {
 }
 
 func newLargeKeys(workers int, patch func(context.Context, *pair, place, bool) (string, error)) *largeKeys {
-	l := &largeKeys{patch: patch, turns: make(chan struct{}, workers), hurry: make(chan struct{})}
+	l := &largeKeys{patch: patch, slots: make(chan struct{}, workers), hurry: make(chan struct{})}
 	l.mu.keys = map[place]*largeKey{}
 	return l
 }
@@ -146,13 +146,13 @@ func (l *largeKeys) next(ctx context.Context, p *pair, at place, k *largeKey) bo
 }
 
 func (l *largeKeys) turn(ctx context.Context, p *pair, at place, k *largeKey, onlyEnds bool) {
-	l.turns <- struct{}{} // the other turns end with ctx
+	l.slots <- struct{}{} // the other turns end with ctx
 	l.mu.Lock()
 	k.copying, k.changed = k.changed, time.Time{}
 	l.mu.Unlock()
 	began := time.Now()
 	kind, err := l.patch(ctx, p, at, onlyEnds)
-	<-l.turns
+	<-l.slots
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k.copying, k.visited, k.kind, k.owed, l.mu.err = time.Time{}, true, kind, onlyEnds, cmp.Or(l.mu.err, err)

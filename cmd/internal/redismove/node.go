@@ -25,7 +25,7 @@ type node struct {
 	databases []*database // those with keys, or the named one
 	layout    layout      // of its Redis Cluster, if it is a shard and tells it
 
-	control *redis.Client // in a move, for questions about the server
+	control *redis.Client // in a move, for requests about the server
 }
 
 func (n *node) open(database int) *redis.Client {

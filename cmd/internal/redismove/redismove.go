@@ -244,7 +244,7 @@ type key struct {
 	stored  string // its name in the cluster
 	kind    string // as TYPE says
 	expires time.Time
-	doubt   time.Duration // by how much earlier the key may expire: the time that the question took
+	doubt   time.Duration // by how much earlier the key may expire: the time that the request took
 	bytes   int64         // an estimate; batchBytes if the source gives none
 	form    string        // the first byte of its payload of DUMP, if that was read
 }

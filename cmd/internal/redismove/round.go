@@ -60,7 +60,7 @@ func (s *session) round(ctx context.Context, work tasks) error {
 	}); err != nil {
 		return err
 	}
-	return cmp.Or(s.large.failure(), s.setbacks.report(s.shown, s.wasReady))
+	return cmp.Or(s.large.failure(), s.failures.report(s.shown, s.wasReady))
 }
 
 // inBatches passes the keys of one server and database that have the same task to several workers.
@@ -120,7 +120,7 @@ func (s *session) update(ctx context.Context, p *pair, what task, places []place
 	}
 	for _, at := range places {
 		if !slices.Contains(large, at) {
-			s.setbacks.note(at, failed[at.name])
+			s.failures.note(at, failed[at.name])
 		}
 	}
 	if err != nil {
@@ -187,7 +187,7 @@ func (p pair) compareWith(ctx context.Context, v *verifier, keys []*key, found f
 func (s *session) drop(ctx context.Context, p *pair, what task, names []string) error {
 	for _, name := range names {
 		s.streams.forget(place{p.number, name})
-		s.setbacks.note(place{p.number, name}, nil)
+		s.failures.note(place{p.number, name}, nil)
 	}
 	names, err := p.to.having(ctx, s.target.Prefix, names, true)
 	if err != nil || len(names) == 0 {
@@ -221,15 +221,15 @@ func (s server) having(ctx context.Context, prefix string, names []string, has b
 	return found, err
 }
 
-// setbacks has the keys whose last copy has failed. A key that changes while it is read may fail in
+// failures has the keys whose last copy has failed. A key that changes while it is read may fail in
 // any way, so a failure counts only if it comes again.
-type setbacks struct {
+type failures struct {
 	mu     sync.Mutex
-	failed map[place]*setback
+	failed map[place]*failedCopy
 	again  tasks // for the next round
 }
 
-type setback struct {
+type failedCopy struct {
 	err   error
 	tries int
 	said  bool
@@ -239,14 +239,14 @@ type setback struct {
 const maxTries = 3
 
 // note records the outcome of a copy.
-func (b *setbacks) note(at place, err error) {
+func (b *failures) note(at place, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err == nil {
 		delete(b.failed, at)
 		return
 	}
-	f := cmp.Or(b.failed[at], &setback{})
+	f := cmp.Or(b.failed[at], &failedCopy{})
 	f.err = err
 	f.tries++
 	b.failed[at] = f
@@ -255,14 +255,14 @@ func (b *setbacks) note(at place, err error) {
 	}
 }
 
-func (b *setbacks) repeat(at place) {
+func (b *failures) repeat(at place) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.again.add(copyKey, at)
 }
 
 // repeatAll gives each key that has failed all of its tries again.
-func (b *setbacks) repeatAll() {
+func (b *failures) repeatAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for at, f := range b.failed {
@@ -270,7 +270,7 @@ func (b *setbacks) repeatAll() {
 	}
 }
 
-func (b *setbacks) takeInto(work tasks) {
+func (b *failures) takeInto(work tasks) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	maps.Copy(work, b.again)
@@ -278,7 +278,7 @@ func (b *setbacks) takeInto(work tasks) {
 }
 
 // undecided reports whether a key has failed, and has not yet had its tries and its warning.
-func (b *setbacks) undecided() bool {
+func (b *failures) undecided() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, f := range b.failed {
@@ -290,7 +290,7 @@ func (b *setbacks) undecided() bool {
 }
 
 // warned counts the keys that report has named, and that still fail.
-func (b *setbacks) warned() (n int) {
+func (b *failures) warned() (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, f := range b.failed {
@@ -302,7 +302,7 @@ func (b *setbacks) warned() (n int) {
 }
 
 // lasting returns the keys that have had all their tries.
-func (b *setbacks) lasting() map[place]error {
+func (b *failures) lasting() map[place]error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	keys := map[place]error{}
@@ -317,11 +317,11 @@ func (b *setbacks) lasting() map[place]error {
 // report warns once of each key that cannot be copied, so that the user learns of it before the
 // application is stopped. Too many end the move. If it has been ready, they end only the session:
 // then something has changed, such as the user's rights, and may be changed back.
-func (b *setbacks) report(shown *cli.Progress, wasReady bool) error {
+func (b *failures) report(shown *cli.Progress, wasReady bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	failing := maps.Clone(b.failed)
-	maps.DeleteFunc(failing, func(_ place, f *setback) bool { return f.tries < maxTries || errors.Is(f.err, errChanged) })
+	maps.DeleteFunc(failing, func(_ place, f *failedCopy) bool { return f.tries < maxTries || errors.Is(f.err, errChanged) })
 	for at, f := range failing {
 		switch {
 		case len(failing) > maxFailing && wasReady:

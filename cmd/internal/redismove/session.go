@@ -43,7 +43,7 @@ type session struct {
 	ours     *changes   // of the target; nil during the first copy, and if untracked
 	streams  streams
 	large    *largeKeys
-	setbacks setbacks
+	failures failures
 	undone   undone
 	usage    usage
 	expired  int64 // the keys and fields that have expired in the source, at the last check
@@ -69,7 +69,7 @@ type place struct {
 
 func newSession(m *move) *session {
 	s := &session{move: m, pairs: map[route]*pair{}, streams: streams{seed: maphash.MakeSeed(), prints: map[place]uint64{}}}
-	s.setbacks.failed, s.setbacks.again = map[place]*setback{}, tasks{}
+	s.failures.failed, s.failures.again = map[place]*failedCopy{}, tasks{}
 	s.large = newLargeKeys(m.target.Workers, s.patchLarge)
 	s.caughtUp.Store(time.Now().UnixMilli())
 	return s
@@ -383,7 +383,7 @@ func (s *session) follow(ctx context.Context) error {
 		if !s.Follow {
 			return nil
 		}
-		if s.large.unvisited(swept)+s.large.unvisited(time.Now().Add(-readyLag)) == 0 && !s.setbacks.undecided() && time.Since(began) <= readyLag {
+		if s.large.unvisited(swept)+s.large.unvisited(time.Now().Add(-readyLag)) == 0 && !s.failures.undecided() && time.Since(began) <= readyLag {
 			s.sayReady()
 		}
 		select {
@@ -397,7 +397,7 @@ func (s *session) follow(ctx context.Context) error {
 }
 
 func (s *session) sayReady() {
-	if failing := s.setbacks.warned(); failing > 0 && !s.wasReady {
+	if failing := s.failures.warned(); failing > 0 && !s.wasReady {
 		s.shown.Say("warning: %s cannot be copied, so the cut-over will exit with 1; --exclude leaves keys out", cli.Counted(failing, "key"))
 	}
 	s.wasReady = true
@@ -410,7 +410,7 @@ func (s *session) lag() string {
 	if keys, lag := s.large.behind(); keys > 0 {
 		line += fmt.Sprintf(", and %.2f s for %s", lag.Seconds(), cli.Counted(keys, "large key"))
 	}
-	if failing := s.setbacks.warned(); failing > 0 {
+	if failing := s.failures.warned(); failing > 0 {
 		line += fmt.Sprintf("; %s cannot be copied", cli.Counted(failing, "key"))
 	}
 	return line
@@ -466,7 +466,7 @@ func (s *session) collect(ctx context.Context, work tasks, all bool) error {
 	if name, found := s.undone.unexplained(theirs); found && err == nil {
 		s.shown.Say("warning: somebody writes to the target, for instance the key %.100q. Until the cut-over, such writes are undone", name)
 	}
-	s.setbacks.takeInto(work)
+	s.failures.takeInto(work)
 	if err != nil || len(work)+len(theirs)+len(ours) == 0 {
 		return err
 	}

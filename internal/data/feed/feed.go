@@ -86,7 +86,7 @@ type Feed struct {
 
 	toMatch, toFreshen wait.Signal // the first waiter has come
 	waiters            waiters
-	unanswered         atomic.Bool // the last question of keepFresh has failed
+	unanswered         atomic.Bool // the last request of keepFresh has failed
 
 	events, tooOld, cutOff atomic.Uint64
 }

@@ -125,7 +125,7 @@ func TestReadersGetExactlyTheirChanges(t *testing.T) {
 	var readers sync.WaitGroup
 	for range 30 {
 		keys, prefixes, count := words(2), words(2), 1+rng.IntN(5)
-		patience := []time.Duration{time.Microsecond, time.Hour}[rng.IntN(2)]
+		timeout := []time.Duration{time.Microsecond, time.Hour}[rng.IntN(2)]
 		readers.Go(func() {
 			var want, got []string
 			for i, entry := range log {
@@ -141,7 +141,7 @@ func TestReadersGetExactlyTheirChanges(t *testing.T) {
 				w := n.Watch(filter, at, func() { close(woken) })
 				select {
 				case <-woken:
-				case <-time.After(patience):
+				case <-time.After(timeout):
 				}
 				quiet, hit, err := w.Stop()
 				if at = quiet; !hit && err == nil {

@@ -11,9 +11,9 @@ const (
 	// MaxAge is how long a node may go without knowing that it has all acknowledged writes, and
 	// still say that nothing has changed. Most elections take less. Feed.Slack is added to it.
 	MaxAge = 2 * time.Second
-	// freshEvery is the pause between two questions to the leader, and the time for one.
+	// freshEvery is the pause between two requests to the leader, and the time for one.
 	freshEvery = 500 * time.Millisecond
-	// retryPause is the pause after a question that got no answer.
+	// retryPause is the pause after a request that got no answer.
 	retryPause = 50 * time.Millisecond
 	// linger is how long the feed stays in use after its last waiter. Readers come back at once.
 	linger = 2 * time.Second
@@ -90,8 +90,9 @@ func (f *Feed) keepFresh(ctx context.Context) {
 	}
 }
 
-// Patience is how long a reader goes on after ErrCutOff, at least. An election is over long before.
-const Patience = 3 * time.Second
+// CutOffTimeout is how long a reader goes on after ErrCutOff, at least. An election is over long
+// before.
+const CutOffTimeout = 3 * time.Second
 
 // Outage is the time for which a reader has not reached the cluster. It has the rule for when the
 // reader gives up. The zero value means that all is well.
@@ -112,5 +113,5 @@ func (o *Outage) Begun() bool { return !o.since.IsZero() }
 
 // TooLong reports whether a reader must give up whose client waits that long for a leader.
 func (o *Outage) TooLong(leaderWait time.Duration) bool {
-	return o.Begun() && time.Since(o.since) > max(Patience, leaderWait)
+	return o.Begun() && time.Since(o.since) > max(CutOffTimeout, leaderWait)
 }

@@ -39,9 +39,9 @@ func (s *store) scan(sc *scan) {
 		s.pass(sc, s.head(sc.Key))
 		return
 	}
-	settled := s.settled(sc.revision)
+	safeIndex := s.safeIndex(sc.revision)
 	for from := sc.Key; from != nil && sc.next == nil && !sc.enough(sc.count); {
-		if from = s.walkHeads(sc, from, settled); sc.paged && sc.next == nil && sc.walked >= pageKeys {
+		if from = s.walkHeads(sc, from, safeIndex); sc.paged && sc.next == nil && sc.walked >= pageKeys {
 			sc.next = from
 		}
 	}
@@ -49,8 +49,8 @@ func (s *store) scan(sc *scan) {
 
 func (sc *scan) enough(count int64) bool { return sc.uncounted && count >= sc.want }
 
-// settled returns a log index: a head that was written by then is not newer than the revision.
-func (s *store) settled(revision int64) uint64 {
+// safeIndex returns a log index: a head that was written by then is not newer than the revision.
+func (s *store) safeIndex(revision int64) uint64 {
 	switch {
 	case revision == s.Revision && s.writing:
 		return math.MaxUint64
@@ -64,7 +64,7 @@ func (s *store) settled(revision int64) uint64 {
 }
 
 // walkHeads takes one step of a scan. It returns the key at which the next step begins, or nil.
-func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
+func (s *store) walkHeads(sc *scan, from []byte, safeIndex uint64) (next []byte) {
 	var keys [][]byte
 	seen, live, known, counted := 0, 0, sc.count, int64(0) // known keys certainly precede the present one
 	records, err := s.records.Walk([]byte(headPrefix), headKey(from), func(name []byte, index uint64, size int) (take, stop bool) {
@@ -80,7 +80,7 @@ func (s *store) walkHeads(sc *scan, from []byte, settled uint64) (next []byte) {
 			live++
 		}
 		switch {
-		case index > settled:
+		case index > safeIndex:
 		case deletedHead(size):
 			return false, false
 		case s.deletion != nil && s.deletion.Has(key): // only its head tells whether it is doomed

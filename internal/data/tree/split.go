@@ -50,13 +50,13 @@ func (t *Tree) insert(item Item) {
 		if at.i == 0 {
 			slices.Reverse(pieces)
 		}
-		t.settle(pieces, where)
+		t.rebalance(pieces, where)
 		return
 	}
 	t.touch(leaf)
 	leaf.items = slices.Insert(leaf.items, at.i, item)
 	leaf.size += size
-	t.settle(t.splitLeaf(leaf), where)
+	t.rebalance(t.splitLeaf(leaf), where)
 }
 
 // replace sets the value of the item at t.path.
@@ -74,7 +74,7 @@ func (t *Tree) replace(value []byte) {
 		t.charge(change)
 	}
 	t.touch(leaf)
-	t.settle(t.splitLeaf(leaf), inside)
+	t.rebalance(t.splitLeaf(leaf), inside)
 }
 
 func (t *Tree) edge() edge {
@@ -160,8 +160,9 @@ func orWhole(pieces []*node, whole *node) []*node {
 	return pieces
 }
 
-// settle updates the nodes above the leaf at t.path. If the leaf was split, pieces take its place.
-func (t *Tree) settle(pieces []*node, where edge) {
+// rebalance updates the nodes above the leaf at t.path. If the leaf was split, pieces take its
+// place.
+func (t *Tree) rebalance(pieces []*node, where edge) {
 	for depth := len(t.path) - 2; depth >= 0; depth-- {
 		n, i := t.path[depth].node, t.path[depth].i
 		t.touch(n)

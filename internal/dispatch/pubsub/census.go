@@ -1,14 +1,14 @@
 package pubsub
 
 // PUBLISH and PUBSUB count the subscribers of all nodes. So each node keeps the others' counts in
-// memory. It always has one question open at each of them, which is answered when a count changes:
+// memory. It always has one request open at each of them, which is answered when a count changes:
 //
-//	question:  token of the last answer, 8 bytes; 0 at the beginning
+//	request:   token of the last answer, 8 bytes; 0 at the beginning
 //	answer:    token, 8 bytes | 1 if it begins a new list, or 0 | notes (package note)
 //	note:      Kind: that of the subscription, Name: the channel or pattern, Number: its subscribers
 //
-// The next question confirms an answer. After any other token, the list begins again. When a
-// question fails, the node forgets the other node's counts, so those of a dead node vanish with its
+// The next request confirms an answer. After any other token, the list begins again. When a
+// request fails, the node forgets the other node's counts, so those of a dead node vanish with its
 // connections.
 
 import (
@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// openTime is how long a question stays open if nothing changes. A node that has not asked for
+	// openTime is how long a request stays open if nothing changes. A node that has not asked for
 	// that long is forgotten.
 	openTime = 10 * time.Second
 	// spreadTime is how long a subscription waits until the other nodes count it.
@@ -62,7 +62,7 @@ type asker struct {
 	unsent      map[topicID]struct{}
 	sent, known uint64    // census.changes as of the last complete answer, and of the last confirmed one
 	late        bool      // it has let a subscription wait in vain, and has not caught up since
-	asked       time.Time // its last question
+	asked       time.Time // its last request
 	news        wait.Signal
 }
 
@@ -86,16 +86,16 @@ func (c *census) confirmLocked() {
 	}
 }
 
-// TellCounts answers the question of another node; see CountOthers.
-func (h *Hub) TellCounts(ctx context.Context, node string, question []byte) ([]byte, error) {
-	if len(question) != tokenBytes {
+// TellCounts answers the request of another node; see CountOthers.
+func (h *Hub) TellCounts(ctx context.Context, node string, request []byte) ([]byte, error) {
+	if len(request) != tokenBytes {
 		return nil, errMalformedCounts
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := &h.census
 	a, begins := c.askers[node], byte(0)
-	if a == nil || a.token != binary.BigEndian.Uint64(question) {
+	if a == nil || a.token != binary.BigEndian.Uint64(request) {
 		a, begins = &asker{unsent: map[topicID]struct{}{}, news: wait.NewSignal()}, 1
 		for kind, topics := range h.channels.topics {
 			for name := range topics {
@@ -169,8 +169,8 @@ func (h *Hub) Spread(ctx context.Context) {
 	}
 }
 
-// Ask passes a question to TellCounts of the node with an address.
-type Ask func(ctx context.Context, addr string, question []byte) (answer []byte, err error)
+// Ask passes a request to TellCounts of the node with an address.
+type Ask func(ctx context.Context, addr string, request []byte) (answer []byte, err error)
 
 // CountOthers keeps the counts of other nodes until ctx ends. The function nodes returns their
 // present addresses.

@@ -22,9 +22,9 @@ func TestOtherNodesCountASubscriptionOnceItHasSpread(t *testing.T) {
 		var broken, hangs atomic.Bool
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go there.CountOthers(ctx, func() []string { return []string{"here"} }, func(ctx context.Context, _ string, question []byte) ([]byte, error) {
+		go there.CountOthers(ctx, func() []string { return []string{"here"} }, func(ctx context.Context, _ string, request []byte) ([]byte, error) {
 			time.Sleep(time.Millisecond)
-			answer, err := here.TellCounts(ctx, "there", question)
+			answer, err := here.TellCounts(ctx, "there", request)
 			for hangs.Load() {
 				time.Sleep(time.Millisecond)
 			}

@@ -210,7 +210,7 @@ func (h *Hub) follow(ctx context.Context, f Feed, at uint64) {
 // retryPause keeps the hub from spinning while the feed fails at once.
 const retryPause = 50 * time.Millisecond
 
-// askTime limits the wait for one question to the cluster during an outage. The question goes on, so
+// askTime limits the wait for one request to the cluster during an outage. The request goes on, so
 // the answer of a distant leader shows in the age of the data.
 const askTime = 250 * time.Millisecond
 
@@ -243,8 +243,8 @@ const (
 )
 
 // limitStaleness invalidates all caches whenever this node's data may be too old. The feed's
-// patience grows while disks are slow or hang. That delays a subscriber's messages, but a cache
-// would serve wrong values meanwhile.
+// cut-off timeout grows while disks are slow or hang. That delays a subscriber's messages, but a
+// cache would serve wrong values meanwhile.
 func (h *Hub) limitStaleness(ctx context.Context, f Feed) {
 	for emptied, wasOld := time.Now(), false; wait.Tick(ctx, cacheLook); {
 		age, known := f.Age()

@@ -257,8 +257,8 @@ func TestNobodyIsLeftWithAGap(t *testing.T) {
 		cut   bool
 	}{
 		"the log has lost entries": {&feed.TooOldError{Oldest: 9}, time.Second, true},
-		"the node is cut off":      {feed.ErrCutOff, feed.Patience + time.Second, true},
-		"an election is slow":      {feed.ErrCutOff, feed.Patience / 2, false},
+		"the node is cut off":      {feed.ErrCutOff, feed.CutOffTimeout + time.Second, true},
+		"an election is slow":      {feed.ErrCutOff, feed.CutOffTimeout / 2, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withHub(t, func(t *testing.T, f *fakeFeed, connect func() *conn) {

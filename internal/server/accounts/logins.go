@@ -22,8 +22,8 @@ type logins struct {
 	failed prometheus.Counter
 	key    [32]byte // HMAC key for the sums in the map accepted, which reveal nothing without this key
 
-	// This mutex lets the node check one password at a time, so that strangers keep at most one
-	// core busy. A login locks it last, after it has waited for its turn.
+	// This mutex lets the node check one password at a time, so that unauthenticated clients keep
+	// at most one core busy. A login locks it last, after it has waited for its turn.
 	checking sync.Mutex
 
 	mu       sync.Mutex // guards the fields below

@@ -72,9 +72,9 @@ func TestGuessesFromOneNetworkDelayNobodyElse(t *testing.T) {
 	}
 }
 
-// TestLostClientWaitsForNoTurn: a stranger can guess on thousands of connections per second, and
-// close them. Before this was fixed, the node kept the state of each connection until it had
-// checked the password, which takes 20 ms.
+// TestLostClientWaitsForNoTurn: an unauthenticated client can guess on thousands of connections per
+// second, and close them. Before this was fixed, the node kept the state of each connection until
+// it had checked the password, which takes 20 ms.
 func TestLostClientWaitsForNoTurn(t *testing.T) {
 	var l logins
 	l.init(prometheus.NewRegistry())

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Turns limits long computations. A write passes through a dozen goroutines, and each may wait up
-// to 10 ms until Go's scheduler interrupts a long computation. So a few long reads could make all
-// writes a hundred times slower.
+// Turns is a semaphore for long computations. A write passes through a dozen goroutines, and each
+// may wait up to 10 ms until Go's scheduler interrupts a long computation. So a few long reads
+// could make all writes a hundred times slower.
 //
 // A long computation must hold a place while it runs. There is one place for every two processors,
 // and at least one. While other computations wait for a place, each place stays empty half of the

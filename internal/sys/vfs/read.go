@@ -23,10 +23,10 @@ const (
 	quickTries = 4
 )
 
-// ReadAt is r.ReadAt, but repeats a read that fails, for as long as patience says.
-func ReadAt(r io.ReaderAt, p []byte, offset int64, patience time.Duration) (int, error) {
+// ReadAt is r.ReadAt, but repeats a read that fails, until retryTimeout has passed.
+func ReadAt(r io.ReaderAt, p []byte, offset int64, retryTimeout time.Duration) (int, error) {
 	failed := func(err error) bool { return !errors.Is(err, io.EOF) && !errors.Is(err, fs.ErrClosed) }
-	return repeat(patience, failed, func() (int, error) { return r.ReadAt(p, offset) })
+	return repeat(retryTimeout, failed, func() (int, error) { return r.ReadAt(p, offset) })
 }
 
 // Look repeats an operation that only reads metadata, such as Open, List or Size, while it fails
@@ -35,7 +35,7 @@ func Look[T any](do func() (T, error)) (T, error) {
 	return repeat(ReadPatience, func(err error) bool { return errors.Is(err, syscall.EIO) }, do)
 }
 
-func repeat[T any](patience time.Duration, failed func(error) bool, do func() (T, error)) (T, error) {
+func repeat[T any](retryTimeout time.Duration, failed func(error) bool, do func() (T, error)) (T, error) {
 	result, err := do()
 	if err == nil {
 		return result, nil
@@ -44,10 +44,10 @@ func repeat[T any](patience time.Duration, failed func(error) bool, do func() (T
 	for tries := 1; err != nil && failed(err); tries++ {
 		if tries >= quickTries {
 			waited := time.Since(began)
-			if waited >= patience {
+			if waited >= retryTimeout {
 				return result, lasting(err)
 			}
-			time.Sleep(min(waited+time.Millisecond, patience-waited)) // the pauses double
+			time.Sleep(min(waited+time.Millisecond, retryTimeout-waited)) // the pauses double
 		}
 		result, err = do()
 	}
@@ -69,18 +69,18 @@ func ReadFile(fsys FS, name string) (data []byte, err error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }() // nothing was written
-	if data, err = io.ReadAll(&patientReader{file: f}); err != nil {
+	if data, err = io.ReadAll(&retryingReader{file: f}); err != nil {
 		return nil, err
 	}
 	return data, nil
 }
 
-type patientReader struct {
+type retryingReader struct {
 	file   File
 	offset int64
 }
 
-func (r *patientReader) Read(p []byte) (int, error) {
+func (r *retryingReader) Read(p []byte) (int, error) {
 	n, err := ReadAt(r.file, p, r.offset, ReadPatience)
 	r.offset += int64(n)
 	return n, err

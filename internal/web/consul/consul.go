@@ -114,8 +114,8 @@ func Mount(rt *web.Router, cfg Config) {
 		}
 	}
 	rt.Handle("/v1/", handle)
-	rt.HandleOr(leaderPath, handle, cfg.statusForStrangers)
-	rt.HandleOr(peersPath, handle, cfg.statusForStrangers)
+	rt.HandleOr(leaderPath, handle, cfg.statusWithoutLogin)
+	rt.HandleOr(peersPath, handle, cfg.statusWithoutLogin)
 }
 
 // request is a request that has a route. Its methods that return false have sent the answer.
@@ -289,7 +289,7 @@ func (r *request) sleep(d time.Duration) bool {
 // cluster has no leader. Consul does the same, so its clients expect to notice nothing of an election.
 func (r *request) run(args ...[]byte) (reply command.Reply, ok bool) {
 	reply, ok = r.try(args...)
-	return reply, r.settle(&reply, ok)
+	return reply, r.sendIfError(&reply, ok)
 }
 
 // try is run, but leaves an error to the caller.
@@ -298,8 +298,8 @@ func (r *request) try(args ...[]byte) (reply command.Reply, ok bool) {
 	return reply, !reply.IsErr() && r.Hold(dispatch.Footprint(&reply))
 }
 
-// settle sends a reply if it is an error, and returns ok.
-func (r *request) settle(reply *command.Reply, ok bool) bool {
+// sendIfError sends a reply if it is an error, and returns ok.
+func (r *request) sendIfError(reply *command.Reply, ok bool) bool {
 	if reply.IsErr() {
 		r.refuse(reply)
 	}
@@ -334,7 +334,7 @@ const (
 // read is run for a command that reads. It tells the client how old the data may be.
 func (r *request) read(args ...[]byte) (reply command.Reply, ok bool) {
 	reply, ok = r.tryRead(args...)
-	return reply, r.settle(&reply, ok)
+	return reply, r.sendIfError(&reply, ok)
 }
 
 // tryRead is read, but leaves an error to the caller.

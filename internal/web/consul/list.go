@@ -37,7 +37,7 @@ func (r *request) listEntries() {
 			}
 			return nil
 		}
-		if !r.settle(&reply, ok) {
+		if !r.sendIfError(&reply, ok) {
 			return nil
 		}
 		outcome := command.ParseConsulOutcome(&reply)

@@ -32,16 +32,16 @@ func newAnswer(v *view, leftOut int, encode func() *web.Shared) *answer {
 	return &answer{view: v, leftOut: leftOut, encoded: sync.OnceValue(encode)}
 }
 
-// question has all that an answer depends on, besides the data.
-type question struct {
+// readKey has all that an answer depends on, besides the data.
+type readKey struct {
 	path, separator                   string
 	keys, recurse, raw, pretty, stale bool
 	maxAge                            time.Duration
 }
 
-func (r *request) question() question {
+func (r *request) readKey() readKey {
 	has := r.query.Has
-	return question{r.R.URL.Path, r.query.Get("separator"), has("keys"), has("recurse"), has("raw"), has("pretty"), r.mode.Stale, r.maxAge}
+	return readKey{r.R.URL.Path, r.query.Get("separator"), has("keys"), has("recurse"), has("raw"), has("pretty"), r.mode.Stale, r.maxAge}
 }
 
 // sharedRead is one read for all queries that have arrived before it begins. So it is linearizable
@@ -54,25 +54,25 @@ type sharedRead struct {
 	refusal *command.Reply
 }
 
-// sharedReads has the latest read of each question, while that lasts.
+// sharedReads has the latest read for each readKey, while that lasts.
 type sharedReads struct {
 	mu     sync.Mutex
-	latest map[question]*sharedRead
+	latest map[readKey]*sharedRead
 }
 
 // slowRead is how long a read waits for the one before it, which may be held for a leader.
 const slowRead = 100 * time.Millisecond
 
-// join returns the next read of a question. If own is true, the caller must run it, and call end.
+// join returns the next read for q. If own is true, the caller must run it, and call end.
 // It should wait for the read before it, unless that is nil.
-func (all *sharedReads) join(q question) (next, before *sharedRead, own bool) {
+func (all *sharedReads) join(q readKey) (next, before *sharedRead, own bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if before = all.latest[q]; before != nil && !before.begun {
 		return before, nil, false
 	}
 	if all.latest == nil {
-		all.latest = map[question]*sharedRead{}
+		all.latest = map[readKey]*sharedRead{}
 	}
 	all.latest[q] = &sharedRead{done: make(chan struct{})}
 	return all.latest[q], before, true
@@ -84,7 +84,7 @@ func (all *sharedReads) begin(read *sharedRead) {
 	read.begun = true
 }
 
-func (all *sharedReads) end(q question, read *sharedRead) {
+func (all *sharedReads) end(q readKey, read *sharedRead) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if close(read.done); all.latest[q] == read {
@@ -95,7 +95,7 @@ func (all *sharedReads) end(q question, read *sharedRead) {
 // share returns the result of read, or that of an equal query. After nil, it has sent an error.
 func (r *request) share(read func() *answer) *answer {
 	for {
-		q := r.question()
+		q := r.readKey()
 		shared, before, own := r.reads.join(q)
 		if own {
 			r.readFor(q, shared, before, read)
@@ -120,7 +120,7 @@ func (r *request) share(read func() *answer) *answer {
 	}
 }
 
-func (r *request) readFor(q question, shared, before *sharedRead, read func() *answer) {
+func (r *request) readFor(q readKey, shared, before *sharedRead, read func() *answer) {
 	defer r.reads.end(q, shared)
 	if before != nil {
 		select {

@@ -14,9 +14,9 @@ const (
 	leaderPath = "/v1/status/leader"
 	peersPath  = "/v1/status/peers"
 
-	// hiddenAddr is what a stranger gets in place of the address of a node.
+	// hiddenAddr is what an unauthenticated client gets in place of the address of a node.
 	hiddenAddr = "0.0.0.0:0"
-	// readyTimeout limits the check for a stranger, as it does that of a probe.
+	// readyTimeout limits the check for an unauthenticated client, as it does that of a probe.
 	readyTimeout = 2 * time.Second
 )
 
@@ -35,9 +35,9 @@ func (r *request) peers() {
 	r.send(http.StatusOK, append([]string{}, peers...))
 }
 
-// statusForStrangers answers clients that have not logged in, as Consul does. They learn what
+// statusWithoutLogin answers clients that have not logged in, as Consul does. They learn what
 // /readyz tells them too: whether this node is ready.
-func (cfg *Config) statusForStrangers(w http.ResponseWriter, r *http.Request) {
+func (cfg *Config) statusWithoutLogin(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
 	defer cancel()
 	leader, peers := "", []string{}

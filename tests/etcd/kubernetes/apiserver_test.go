@@ -81,7 +81,7 @@ func startWithAPIServer(t *testing.T) (*harness.Cluster, *apiServer) {
 
 // leaderOf reads the metrics, because the harness has no TLS.
 func leaderOf(t *testing.T, c *harness.Cluster, client *http.Client) (leader *harness.Node) {
-	harness.Eventually(t, patience, "a node leads", func() error {
+	harness.Eventually(t, testTimeout, "a node leads", func() error {
 		for _, n := range c.Nodes {
 			if response, err := client.Get("https://" + n.HTTP + "/metrics"); err == nil {
 				text, _ := io.ReadAll(response.Body)
@@ -129,7 +129,7 @@ func startAPIServer(t *testing.T, authority, own certtest.Pair, etcd []string) *
 	roots.AddCert(authority.Parsed)
 	cert, err := tls.LoadX509KeyPair(user.Cert, user.Key)
 	check(t, err)
-	api.client = &http.Client{Timeout: patience, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "localhost", Certificates: []tls.Certificate{cert}}}}
+	api.client = &http.Client{Timeout: testTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "localhost", Certificates: []tls.Certificate{cert}}}}
 	api.expect(http.MethodGet, "/readyz", "", http.StatusOK)
 	api.expect(http.MethodGet, "/api/v1/namespaces/default", "", http.StatusOK)
 	return api
@@ -159,7 +159,7 @@ func (a *apiServer) send(method, path, body string) (*http.Response, error) {
 // expect repeats a request until it gets one of some statuses, and returns the body.
 func (a *apiServer) expect(method, path, body string, statuses ...int) (answer string) {
 	a.t.Helper()
-	harness.Eventually(a.t, patience, method+" "+path, func() error {
+	harness.Eventually(a.t, testTimeout, method+" "+path, func() error {
 		response, err := a.send(method, path, body)
 		if err != nil {
 			return err

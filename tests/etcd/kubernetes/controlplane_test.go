@@ -99,7 +99,7 @@ func TestDeploymentRollsOutWhileNodesFail(t *testing.T) {
 // restart starts a node, and waits until it is ready. The harness has no TLS.
 func restart(t *testing.T, api *apiServer, n *harness.Node) {
 	n.Start()
-	harness.Eventually(t, patience, n.ID+" is ready", func() error {
+	harness.Eventually(t, testTimeout, n.ID+" is ready", func() error {
 		response, err := api.client.Get("https://" + n.HTTP + "/readyz")
 		if err != nil {
 			return err
@@ -214,7 +214,7 @@ func (p *controlPlane) runPods(ctx context.Context) {
 // await waits for a condition. A program that loses its leadership exits, and so fails the test.
 func (p *controlPlane) await(what string, ok func() error) {
 	p.t.Helper()
-	harness.Eventually(p.t, patience, what, func() error {
+	harness.Eventually(p.t, testTimeout, what, func() error {
 		for name, process := range p.programs {
 			if !process.Running() {
 				p.t.Fatalf("%s has ended:\n%s", name, process.Tail())

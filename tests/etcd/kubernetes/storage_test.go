@@ -36,7 +36,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-const patience = 5 * time.Minute
+const testTimeout = 5 * time.Minute
 
 type test func(context.Context, *testing.T, *store)
 
@@ -177,7 +177,7 @@ func newStore(t *testing.T) *store {
 	client, err := etcdk8s.New(clientv3.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
 	check(t, err)
 	t.Cleanup(func() { _ = client.Close() })
-	harness.Eventually(t, patience, "the node serves", func() error { _, err := client.KV.Get(t.Context(), "key"); return err })
+	harness.Eventually(t, testTimeout, "the node serves", func() error { _, err := client.KV.Get(t.Context(), "key"); return err })
 	s := &store{client: client.Client, prefix: k8s.NewPrefixTransformer([]byte("test!"), false)}
 	s.transformer.Store(new(value.Transformer(s.prefix)))
 	s.recorder = k8s.NewKubernetesRecorder(client.Kubernetes)
@@ -255,7 +255,7 @@ func (s *store) compact(ctx context.Context, t *testing.T, version string) {
 	check(t, err)
 	_, _, _, err = etcd3.Compact(ctx, s.client, 0, revision)
 	check(t, err)
-	harness.Eventually(t, patience, "the store knows of the compaction", func() error {
+	harness.Eventually(t, testTimeout, "the store knows of the compaction", func() error {
 		if s.CompactRevision() != revision {
 			return errors.New("not yet")
 		}

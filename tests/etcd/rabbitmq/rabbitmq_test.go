@@ -19,8 +19,8 @@ import (
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 const (
-	server   = "/usr/lib/rabbitmq/bin/rabbitmq-server" // Debian's wrapper would change the user
-	patience = 5 * time.Minute
+	server      = "/usr/lib/rabbitmq/bin/rabbitmq-server" // Debian's wrapper would change the user
+	testTimeout = 5 * time.Minute
 )
 
 func TestRabbitMQFormsItsCluster(t *testing.T) {
@@ -71,7 +71,7 @@ func startRabbit(t *testing.T, name, etcd, epmd string, lines ...string) {
 		"RABBITMQ_ALLOW_INPUT=", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-setcookie test +S 1 +sbwt none -kernel inet_dist_use_interface {127,0,0,1}",
 	}
 	run(t, cmd)
-	harness.Eventually(t, patience, "RabbitMQ's node "+name, func() error {
+	harness.Eventually(t, testTimeout, "RabbitMQ's node "+name, func() error {
 		text, err := os.ReadFile(log)
 		for _, line := range lines {
 			if err == nil && !strings.Contains(string(text), line) {

@@ -35,7 +35,7 @@ import (
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 const (
-	patience = 3 * time.Minute
+	testTimeout = 3 * time.Minute
 	// A round has a cluster of its own, because the model's search grows with each failed request.
 	faultsPerRound = 3
 	// requestsPerStep must succeed between two faults.
@@ -71,7 +71,7 @@ func runRound(t *testing.T, rng *rand.Rand) {
 	c.StartAll()
 	c.WaitReady()
 	observer := r.connect(r.addrs...)
-	harness.Eventually(t, patience, "the cluster serves", func() error { _, err := observer.Get(t.Context(), "/key/0"); return err })
+	harness.Eventually(t, testTimeout, "the cluster serves", func() error { _, err := observer.Get(t.Context(), "/key/0"); return err })
 	watching, stopWatching := context.WithCancel(t.Context())
 	working, stopWorking := context.WithCancel(watching)
 	var watchers, workers sync.WaitGroup
@@ -93,7 +93,7 @@ func runRound(t *testing.T, rng *rand.Rand) {
 	stopWorking()
 	workers.Wait()
 	last := r.connect(r.addrs...)
-	harness.Eventually(t, patience, "the last write is seen", func() error {
+	harness.Eventually(t, testTimeout, "the last write is seen", func() error {
 		put, err := last.Put(t.Context(), "/key/0", r.value())
 		for err == nil && r.observed.Load() < put.Header.Revision && watching.Err() == nil && !t.Failed() {
 			time.Sleep(10 * time.Millisecond)
@@ -149,7 +149,7 @@ func (r *round) value() string { return fmt.Sprint(r.values.Add(1)) }
 
 func (r *round) awaitProgress() {
 	goal := r.succeeded.Load() + requestsPerStep
-	harness.Eventually(r.t, patience, "requests succeed", func() error {
+	harness.Eventually(r.t, testTimeout, "requests succeed", func() error {
 		if left := goal - r.succeeded.Load(); left > 0 {
 			return fmt.Errorf("%d are missing", left)
 		}
@@ -254,7 +254,7 @@ func (r *round) judge() {
 	reports := r.clients.Reports()
 	log := zaptest.NewLogger(r.t, zaptest.Level(zap.WarnLevel))
 	writes := persisted(reports)
-	result := validate.ValidateAndReturnVisualize(log, validate.Config{ExpectRevisionUnique: false}, reports, writes, patience)
+	result := validate.ValidateAndReturnVisualize(log, validate.Config{ExpectRevisionUnique: false}, reports, writes, testTimeout)
 	if err := result.Error(); err != nil || len(writes) == 0 {
 		r.t.Fatalf("etcd's model, after %d writes: %v", len(writes), err)
 	}

@@ -60,11 +60,11 @@ var healChanges = []change{
 	}},
 	// One failed read counts as damage.
 	{"read-is-not-repeated", "bitcask TestReadErrorThatPassesHarmsNobody", `the error is`, edits{
-		{"internal/sys/vfs/read.go", `if waited >= patience {`, `if waited >= 0 {`},
+		{"internal/sys/vfs/read.go", `if waited >= retryTimeout {`, `if waited >= 0 {`},
 	}},
 	// A manifest that fails at another byte each time seems to change, so the node never heals.
 	{"failed-read-gives-a-part", "internal/server TestOnlyALastingReadErrorAtTheStartIsHealed", `MANIFEST1h`, edits{
-		{"internal/sys/vfs/read.go", `&patientReader{file: f}); err != nil {`, `&patientReader{file: f}); err != nil { return data, err } else if false {`},
+		{"internal/sys/vfs/read.go", `&retryingReader{file: f}); err != nil {`, `&retryingReader{file: f}); err != nil { return data, err } else if false {`},
 	}},
 	// A file that stays unreadable is no damage.
 	{"unreadable-is-no-damage", "internal/server TestReadErrorReachesNoClient", `the client gets`, edits{

@@ -32,7 +32,7 @@ var heldChanges = []change{
 	}},
 	// A client that writes a long pipeline before it reads waits for the node, and the node for it.
 	{"long-pipeline-hangs", "transport/resp TestPipelineThatIsWrittenBeforeAnythingIsReadGetsAllReplies", `send: .*timeout`, edits{
-		{"transport/resp/ahead.go", `if c.stranger.Load() {`, `if true {`},
+		{"transport/resp/ahead.go", `if c.unauthenticated.Load() {`, `if true {`},
 	}},
 	// A subscriber that works on one message for a minute loses the others.
 	{"busy-client-is-closed", "transport/resp/internal/wire TestBusyClientIsClosedOnlyIfMuchWaitsForIt", `after five minutes`, edits{

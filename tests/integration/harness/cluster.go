@@ -189,11 +189,11 @@ func (c *Cluster) Members() (m Membership, err error) {
 }
 
 // look runs a subcommand of "raftcask cluster" and decodes its JSON.
-func look(t testing.TB, question, addr string, answer any) error {
+func look(t testing.TB, subcommand, addr string, answer any) error {
 	t.Helper()
-	o := RunCLI(t, time.Minute, "cluster", question, "--output", "json", "--addr", addr)
+	o := RunCLI(t, time.Minute, "cluster", subcommand, "--output", "json", "--addr", addr)
 	if err := json.Unmarshal([]byte(o.Stdout), answer); err != nil { // the exit code does not help: it is also 1 while the cluster takes no writes
-		return fmt.Errorf("raftcask cluster %s: %w: %v", question, err, o)
+		return fmt.Errorf("raftcask cluster %s: %w: %v", subcommand, err, o)
 	}
 	return nil
 }

@@ -31,8 +31,8 @@ func TestMain(m *testing.M) {
 // here is the directory of this package.
 var here string
 
-// patience is how long the page may take to show something.
-const patience = time.Minute
+// testTimeout is how long the page may take to show something.
+const testTimeout = time.Minute
 
 // tab is a browser with one page.
 type tab struct {
@@ -46,7 +46,7 @@ func startBrowser(t *testing.T) *tab {
 	t.Helper()
 	harness.Need(t, "chromium", "--version")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.NoSandbox, // the tests run as root
-		chromedp.DisableGPU, chromedp.WSURLReadTimeout(patience), chromedp.Flag("hide-scrollbars", true), chromedp.Flag("font-render-hinting", "none"),
+		chromedp.DisableGPU, chromedp.WSURLReadTimeout(testTimeout), chromedp.Flag("hide-scrollbars", true), chromedp.Flag("font-render-hinting", "none"),
 		chromedp.Flag("disable-lcd-text", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("host-resolver-rules", "MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
 	allocator, stopBrowser := chromedp.NewExecAllocator(context.Background(), options...)
@@ -86,7 +86,7 @@ func openBrowser(t *testing.T) *tab {
 
 func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	ctx, cancel := context.WithTimeout(b.ctx, testTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
 		b.t.Fatalf("%v; the page shows:\n%s", err, b.text("body"))
@@ -117,7 +117,7 @@ var pageChanged = regexp.MustCompile(`target navigated|context was destroyed|Can
 // one answers.
 func (b *tab) eval(expression string) string {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	ctx, cancel := context.WithTimeout(b.ctx, testTimeout)
 	defer cancel()
 	for {
 		text, err := chromedp.Run(ctx, chromedp.Evaluate[string]("(async () => String(await ("+expression+")))()", chromedp.EvalAwaitPromise))
@@ -144,7 +144,7 @@ func (b *tab) text(selector string) string {
 // sees waits until the elements that match a selector show all of these texts.
 func (b *tab) sees(selector string, texts ...string) {
 	b.t.Helper()
-	harness.Eventually(b.t, patience, selector, func() error {
+	harness.Eventually(b.t, testTimeout, selector, func() error {
 		got := b.text(selector)
 		for _, want := range texts {
 			if !strings.Contains(got, want) {
@@ -158,7 +158,7 @@ func (b *tab) sees(selector string, texts ...string) {
 // holds waits until an expression is true.
 func (b *tab) holds(expression string) {
 	b.t.Helper()
-	harness.Eventually(b.t, patience, expression, func() error {
+	harness.Eventually(b.t, testTimeout, expression, func() error {
 		if got := b.eval(expression); got != "true" {
 			return fmt.Errorf("it is %s; the page shows:\n%s", got, b.text("body"))
 		}
@@ -179,7 +179,7 @@ func (b *tab) click(selector, text string) {
 	// The page may move between the look and the click. Such a click is swallowed, and repeated.
 	guard := "window.missed = false, addEventListener('click', (event) => { if (!event.target.closest(" + quote(selector) + ")?.innerText.includes(" + quote(text) +
 		")) { window.missed = true; event.preventDefault(); event.stopPropagation() } }, {capture: true, once: true})"
-	harness.Eventually(b.t, patience, "click on "+selector+" "+text, func() error {
+	harness.Eventually(b.t, testTimeout, "click on "+selector+" "+text, func() error {
 		at := b.eval("(e => { if (!e) return ''; e.scrollIntoView({block: 'nearest'}); const r = e.getBoundingClientRect(); " +
 			"return (r.x + r.width / 2) + ' ' + (r.y + r.height / 2) })(" + find + ")")
 		var x, y float64
@@ -217,7 +217,7 @@ func (b *tab) fits() {
 // run runs a command on a node, and returns its reply, which must be no error.
 func run(t *testing.T, n *harness.Node, args ...string) (reply any) {
 	t.Helper()
-	harness.Eventually(t, patience, args[0], func() error {
+	harness.Eventually(t, testTimeout, args[0], func() error {
 		reply = n.Ask(args...)
 		err, _ := reply.(error)
 		return err

@@ -26,7 +26,7 @@ func TestOpenPageTellsTheTruthThroughFailures(t *testing.T) {
 	b.sees(card(leader), "leader", "Safe to stop, one node at a time")
 
 	t.Log("the charts count the clients of other nodes")
-	harness.Eventually(t, patience, "writes in the chart", func() error {
+	harness.Eventually(t, testTimeout, "writes in the chart", func() error {
 		c.MustWrite("k", 20, third)
 		if got := b.text(".row:first-child strong"); got == "0" || got == "–" {
 			return fmt.Errorf("it shows %s", got)
@@ -112,7 +112,7 @@ func TestNodeStartedWithoutMajorityShowsKeysOfUnknownAge(t *testing.T) {
 	}
 	own.Start()
 	b := openBrowser(t)
-	harness.Eventually(t, patience, "the node answers", func() error {
+	harness.Eventually(t, testTimeout, "the node answers", func() error {
 		response, err := http.Get("http://" + own.HTTP + "/ui/")
 		if err != nil {
 			return err
@@ -152,7 +152,7 @@ func TestChangesOfTheMembershipShowTheirResultFirst(t *testing.T) {
 	b.sees("[data-when=Afterwards]", "2 of 3", "1 node")
 	b.click("#confirm", "")
 	b.sees("dialog", "handed leadership to "+next.ID)
-	c.AwaitNextLeader(own, patience)
+	c.AwaitNextLeader(own, testTimeout)
 
 	b.open(own, "/node?id="+old.ID)
 	b.click("#replace", "")

@@ -40,7 +40,7 @@ func startProgram(t *testing.T, n *harness.Node, args ...string) *harness.CLI {
 func enqueueJobs(t *testing.T, n *harness.Node) {
 	t.Helper()
 	for _, p := range []*harness.CLI{startProgram(t, n, "ruby", "shop.rb"), startProgram(t, n, "/usr/bin/python3", "reports.py")} {
-		if result, err := p.Finish(4 * patience); err != nil || result.Code != 0 {
+		if result, err := p.Finish(4 * testTimeout); err != nil || result.Code != 0 {
 			t.Fatalf("%v: %+v", err, result)
 		}
 	}
@@ -263,14 +263,14 @@ func findingsOfDoctor(t *testing.T, b *tab, n *harness.Node) {
 	b.sees("#checks .action", "No backup is known", "raftcask backup DEST")
 	b.click("#checks summary", "")
 	b.sees("#checks", "The user default has no password", "Clocks")
-	harness.MustCLI(t, patience, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", n.Resp)
+	harness.MustCLI(t, testTimeout, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", n.Resp)
 	b.sees("#checks .ok", "The last one was made")
 }
 
 func keysOfEtcd(t *testing.T, b *tab, n *harness.Node, addr string) {
 	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 	body := fmt.Sprintf(`{"key":%q,"value":%q}`, encode("/registry/<b>pod</b>"), encode(`{"<b>":1}`))
-	harness.Eventually(t, patience, "a put through etcd's API", func() error {
+	harness.Eventually(t, testTimeout, "a put through etcd's API", func() error {
 		response, err := http.Post("http://"+addr+"/v3/kv/put", "application/json", strings.NewReader(body))
 		if err == nil && (response.Body.Close() != nil || response.StatusCode != http.StatusOK) {
 			err = errors.New(response.Status)

@@ -217,7 +217,7 @@ func TestPicture(t *testing.T) {
 	awaitLevel(t, n)
 	startShop(t, n)
 	runIn(t, n, 4, "FLUSHDB") // RQ's queue would not fit
-	harness.MustCLI(t, patience, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", n.Resp)
+	harness.MustCLI(t, testTimeout, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", n.Resp)
 	b.open(n, "/queues")
 	harness.Sleep(t.Context(), 75*time.Second) // time itself is what the picture shows
 	b.sees("#queues", "Sidekiq", "Celery")

@@ -69,7 +69,7 @@ func TestPageOfAnotherSiteLearnsAndChangesNothing(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "node.test"} {
 		node := "http://" + host + ":" + port
 		b.do(chromedp.Navigate(node + "/"))
-		harness.Eventually(t, patience, "the browser to go on to the console", func() error {
+		harness.Eventually(t, testTimeout, "the browser to go on to the console", func() error {
 			// Unlike b.holds, this survives an evaluation that the change of page interrupts.
 			path, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("location.pathname"))
 			if err == nil && path != "/ui/" {

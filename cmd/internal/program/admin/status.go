@@ -107,12 +107,12 @@ func (s statusResult) versions() string {
 	return text
 }
 
-// newView returns a command that prints the answer to a question about the cluster. The command
+// newView returns a command that prints the answer to a subcommand of RAFTCASK. The command
 // fails if writes are impossible.
-func newView(question, short, long string, answer cli.Result, verdict *cluster.Verdict) *cobra.Command {
+func newView(name, short, long string, answer cli.Result, verdict *cluster.Verdict) *cobra.Command {
 	var c cli.Connection
-	return c.Command(true, question, short, long, func(cmd *cobra.Command, sdk *client.Client, _ []string) error {
-		if err := askJSON(cmd.Context(), sdk, answer, strings.ToUpper(question)); err != nil {
+	return c.Command(true, name, short, long, func(cmd *cobra.Command, sdk *client.Client, _ []string) error {
+		if err := askJSON(cmd.Context(), sdk, answer, strings.ToUpper(name)); err != nil {
 			return err
 		}
 		if err := c.Print(cmd.OutOrStdout(), answer); err != nil {

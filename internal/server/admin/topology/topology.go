@@ -107,7 +107,7 @@ func (s *Finder) findLeader(ctx context.Context) (id, addr string, ok bool) {
 }
 
 // confirms reports whether a majority confirms this leader. A distant leader answers late, and a
-// frozen one never, so the question lasts for as long as this node follows that leader.
+// frozen one never, so the request lasts for as long as this node follows that leader.
 func (s *Finder) confirms(ctx context.Context, leader string) bool {
 	follows := func() bool {
 		id, _, _, _ := s.Node.Group().Leader()

@@ -31,7 +31,7 @@ type note struct {
 	Size int64  `json:",omitempty"` // size of the whole file before the change
 	Cut  bool   `json:",omitempty"` // the change was a truncation to the size Off
 
-	Until uint64 `json:",omitempty"` // for a sync: the newest note that it settles; for a failed change: the note of that change
+	Until uint64 `json:",omitempty"` // for a sync: the newest note that it resolves; for a failed change: the note of that change
 }
 
 const (
@@ -56,8 +56,8 @@ func (n *note) name() string {
 	return n.Path
 }
 
-// settledBy reports whether the note s says that the change of n is durable or has failed.
-func (n *note) settledBy(s note) bool {
+// resolvedBy reports whether the note s says that the change of n is durable or has failed.
+func (n *note) resolvedBy(s note) bool {
 	if n.Seq > s.Until {
 		return false
 	}
@@ -124,24 +124,24 @@ func readNotes(dir string) ([]note, error) {
 		if err := json.Unmarshal(line, &n); err != nil {
 			return nil, fmt.Errorf("note %.80q: %w", line, err)
 		}
-		if live = settle(live, n); n.Until == 0 {
+		if live = dropResolved(live, n); n.Until == 0 {
 			live = append(live, n)
 		}
 	}
 }
 
-// settle returns the notes that are still needed after the new note n.
-func settle(live []note, n note) []note {
+// dropResolved returns the notes that are still needed after the new note n.
+func dropResolved(live []note, n note) []note {
 	if n.Until == 0 {
 		return live
 	}
 	var gone []string // directories whose removal is durable; notes about what was in them are dropped
 	live = slices.DeleteFunc(live, func(l note) bool {
-		settled := l.settledBy(n)
-		if settled && l.Kind == noteRemoveDir && n.Kind == noteDirSynced {
+		resolved := l.resolvedBy(n)
+		if resolved && l.Kind == noteRemoveDir && n.Kind == noteDirSynced {
 			gone = append(gone, filepath.Clean(l.Path)+string(filepath.Separator))
 		}
-		return settled
+		return resolved
 	})
 	return slices.DeleteFunc(live, func(l note) bool {
 		return slices.ContainsFunc(gone, func(dir string) bool { return strings.HasPrefix(l.name(), dir) })
@@ -155,15 +155,15 @@ func (f *noteFile) add(n note) (uint64, error) {
 	return n.Seq, f.write(n)
 }
 
-func (f *noteFile) void(seq uint64) error { return f.settle(note{Kind: noteVoid, Until: seq}) }
+func (f *noteFile) void(seq uint64) error { return f.resolve(note{Kind: noteVoid, Until: seq}) }
 
-// settle drops the notes that are not needed after the new note n. It empties the file when no
+// resolve drops the notes that are not needed after the new note n. It empties the file when no
 // notes are left.
-func (f *noteFile) settle(n note) error {
+func (f *noteFile) resolve(n note) error {
 	if n.Until == 0 {
 		return nil // there was no change before the sync
 	}
-	f.live = settle(f.live, n)
+	f.live = dropResolved(f.live, n)
 	if len(f.live) > 0 {
 		return f.write(n)
 	}

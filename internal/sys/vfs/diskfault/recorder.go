@@ -159,7 +159,7 @@ func (r *recorder) SyncDir(dir string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.notes.settle(note{Kind: noteDirSynced, Path: filepath.Clean(dir), Until: until})
+	return r.notes.resolve(note{Kind: noteDirSynced, Path: filepath.Clean(dir), Until: until})
 }
 
 // recordedFile notes what it overwrites.
@@ -235,7 +235,7 @@ func (f *recordedFile) Sync() error {
 	}
 	f.r.mu.Lock()
 	defer f.r.mu.Unlock()
-	return f.r.notes.settle(note{Kind: noteSynced, File: f.id, Until: until})
+	return f.r.notes.resolve(note{Kind: noteSynced, File: f.id, Until: until})
 }
 
 func (f *recordedFile) Close() error {

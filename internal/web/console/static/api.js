@@ -88,12 +88,12 @@ export async function openSession() {
   Object.assign(session, { node, user, prefixes, may: Object.fromEntries(Object.keys(asked).map((name, i) => [name, may[i]])) });
 }
 
-/** @typedef {{signal?: AbortSignal, timeoutMS?: number}} Patience */
+/** @typedef {{signal?: AbortSignal, timeoutMS?: number}} RequestOptions */
 
 /**
  * @param {string} route
  * @param {object} [body]
- * @param {Patience} patience
+ * @param {RequestOptions} requestOptions
  * @returns {Promise<any>}
  */
 export async function request(route, body, { signal, timeoutMS = 12000 } = {}) {
@@ -130,12 +130,12 @@ export async function request(route, body, { signal, timeoutMS = 12000 } = {}) {
  * Runs commands in order, and asks whether the user may run others. An error reply becomes a
  * Failure among the replies.
  * @param {{run?: Command[], may?: Command[], cut?: number, db?: number, stale?: boolean}} what
- * @param {Patience} [patience]
+ * @param {RequestOptions} [requestOptions]
  * @returns {Promise<{replies: any[], tookUS: number[], may: boolean[], ageMS: number}>}
  */
-export async function send({ run = [], may = [], cut = 0, db = 0, stale = false }, patience) {
+export async function send({ run = [], may = [], cut = 0, db = 0, stale = false }, requestOptions) {
   const select = db === 0 ? [] : [['SELECT', db]]; // if it fails, so do the commands after it
-  const answer = await request('commands', { run: [...select, ...run].map((c) => c.map(String)), may: may.map((c) => c.map(String)), cut, stale }, patience);
+  const answer = await request('commands', { run: [...select, ...run].map((c) => c.map(String)), may: may.map((c) => c.map(String)), cut, stale }, requestOptions);
   /** @type {any[]} */
   const replies = (answer.replies || []).slice(select.length);
   return {
@@ -158,10 +158,10 @@ export function must(reply) {
 /**
  * Runs one command, and throws if it fails.
  * @param {Command} command
- * @param {Patience} [patience]
+ * @param {RequestOptions} [requestOptions]
  */
-export async function call(command, patience) {
-  return must((await send({ run: [command] }, patience)).replies[0]);
+export async function call(command, requestOptions) {
+  return must((await send({ run: [command] }, requestOptions)).replies[0]);
 }
 
 /**

@@ -137,15 +137,15 @@ export async function watchCluster(signal, changed) {
   }
 }
 
-/** @param {import('./api.js').Patience} patience */
-async function look(patience) {
+/** @param {import('./api.js').RequestOptions} requestOptions */
+async function look(requestOptions) {
   if (!session.may.overview) {
-    await request('session', undefined, patience); // only to notice if the node is gone
+    await request('session', undefined, requestOptions); // only to notice if the node is gone
     return;
   }
   const before = state.latest;
   /** @type {Overview} */
-  const o = json(await call(['RAFTCASK', 'OVERVIEW', before ? before.at : 0], patience));
+  const o = json(await call(['RAFTCASK', 'OVERVIEW', before ? before.at : 0], requestOptions));
   if (o.at === 0) return; // the node has only just started
   // Behind a load balancer, or after the clock was set back, the answer does not continue the last one.
   if (before && (o.node !== before.node || o.at < before.at)) {

@@ -35,10 +35,10 @@ const (
 	directStep = 64 << 10
 	// partArgs is how many arguments of a long command Next reads before it returns Part.
 	partArgs = 4096
-	// strangerArgs and strangerArgBytes limit the commands of a client that has not logged in, as
-	// in Redis.
-	strangerArgs     = 10
-	strangerArgBytes = 16 << 10
+	// unauthenticatedArgs and unauthenticatedArgBytes limit the commands of a client that has not
+	// logged in, as in Redis.
+	unauthenticatedArgs     = 10
+	unauthenticatedArgBytes = 16 << 10
 	// minChunk and maxChunk limit one allocation for the bytes of small arguments.
 	minChunk = 2 << 10
 	maxChunk = 32 << 10
@@ -62,10 +62,10 @@ const (
 //
 // An error of Next is the text of a protocol error. The caller must then close the connection.
 type Parser struct {
-	argBytes     int  // a longer argument is skipped, and the command refused
-	hardArgBytes int  // a longer argument is a protocol error
-	commandBytes int  // the limit for all arguments of a command, with overhead; a larger command is refused
-	Stranger     bool // the client has not logged in
+	argBytes        int  // a longer argument is skipped, and the command refused
+	hardArgBytes    int  // a longer argument is a protocol error
+	commandBytes    int  // the limit for all arguments of a command, with overhead; a larger command is refused
+	Unauthenticated bool // the client has not logged in
 
 	buf   []byte
 	r, w  int // buf[r:w] is unread
@@ -202,7 +202,7 @@ func (p *Parser) Next() (Event, error) {
 		if n > maxArgs {
 			return More, errors.New("invalid multibulk length")
 		}
-		if p.Stranger && n > strangerArgs {
+		if p.Unauthenticated && n > unauthenticatedArgs {
 			return More, errors.New("unauthenticated multibulk length")
 		}
 		if n > 0 { // Redis ignores *0 and *-1
@@ -295,7 +295,7 @@ func (p *Parser) header() (found bool, err error) {
 	if n < 0 || n > int64(p.hardArgBytes) {
 		return false, errors.New("invalid bulk length")
 	}
-	if p.Stranger && n > strangerArgBytes {
+	if p.Unauthenticated && n > unauthenticatedArgBytes {
 		return false, errors.New("unauthenticated bulk length")
 	}
 	p.bulk = int(n)
