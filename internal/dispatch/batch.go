@@ -307,7 +307,7 @@ func (c *Client) submit(calls []command.Call, run func() []command.Reply) (repli
 	}()
 	replies = run()
 	if len(replies) == 0 || len(replies) > len(calls) { // nobody can tell which reply belongs to which call
-		c.d.cfg.Logger.Error("the backend gave a wrong number of replies", "calls", len(calls), "replies", len(replies))
+		c.d.cfg.Logger.Error("internal error: a batch of commands got a wrong number of replies, so its client is told that the outcomes are unknown; please report this", "calls", len(calls), "replies", len(replies))
 		replies = unanswered(len(calls))
 	}
 	return replies

@@ -229,7 +229,7 @@ func (t *tail) follow(ctx context.Context, log *feed.Feed) {
 		}
 		applied := log.Applied()
 		if err := t.catchUp(); err != nil {
-			t.log.Warn("the events of etcd's keys cannot be read", "error", err)
+			t.log.Warn("cannot read the changes of etcd's keys, so watches are delayed; trying again", "error", err)
 			wait.For(ctx, retryPause)
 			continue
 		}

@@ -33,7 +33,7 @@ func (s *Server) warn() {
 		}
 	}
 	if s.cfg.Access.AlsoOpen {
-		s.log.Warn("this node lets in whoever reaches its ports (--insecure)")
+		s.log.Warn("--insecure: this node accepts nodes that lack the secret, and clients from other machines while there is no password")
 	}
 }
 

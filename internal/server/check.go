@@ -28,7 +28,7 @@ func Check(ctx context.Context, cfg Config) error {
 	s.warn()
 	for _, name := range cfg.ownNames() {
 		if err := name.usable(ctx); err != nil {
-			s.log.Warn("the node would wait until the name in "+name.flag+" stands for this machine", "error", err)
+			s.log.Warn("the node would wait until the name in "+name.flag+" resolves to an address of this machine", "error", err)
 		}
 	}
 	peers, peersErr := secrets.Check(cfg.Access, s.log)

@@ -78,7 +78,7 @@ func (t *clientTLS) latest() *tls.Config {
 		t.warned = ""
 	} else if err.Error() != t.warned {
 		t.warned = err.Error()
-		t.log.Warn("clients still get the earlier certificate", "error", err)
+		t.log.Warn("cannot load the changed TLS files, so clients still get the previous certificate", "error", err)
 	}
 	return t.current
 }
@@ -114,10 +114,10 @@ func (t *clientTLS) readLocked() error {
 		next.ClientAuth, next.ClientCAs = tls.RequireAndVerifyClientCert, certs.Pool(authorities)
 	}
 	for _, text := range unused { // only now: a wrong file is read again at each connection
-		t.log.Warn("a part of a file is left out", "detail", text)
+		t.log.Warn("a part of a certificate or key file is ignored", "detail", text)
 	}
 	if t.current != nil {
-		t.log.Info("clients get the changed certificate from now on")
+		t.log.Info("reloaded the TLS files: new connections of clients use them")
 	}
 	t.current, t.chain, t.authorities, t.fingerprint = next, certs.Chain(pair), authorities, fingerprint
 	return nil

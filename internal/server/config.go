@@ -193,7 +193,7 @@ func awaitNames(ctx context.Context, log *slog.Logger, names []ownName) error {
 		var said time.Time
 		for err := name.usable(ctx); err != nil; err = name.usable(ctx) {
 			if time.Since(said) > time.Minute && ctx.Err() == nil {
-				log.Warn("waiting until the name in "+name.flag+" stands for this machine", "name", name.host, "error", err)
+				log.Warn("waiting until the name in "+name.flag+" resolves to an address of this machine", "name", name.host, "error", err)
 				said = time.Now()
 			}
 			if !wait.For(ctx, networkPause) {

@@ -74,7 +74,7 @@ func (v *supervisor) run(ctx context.Context) error {
 		err, v.stopped = s.stop(limit), true
 		cancel()
 		if err != nil {
-			s.log.Info("not all parts of the node were closed in good order", "error", err)
+			s.log.Info("the node did not shut down cleanly before its internal restart; it restarts anyway", "error", err)
 		}
 		if s, err = open(ctx, v.cfg, s, *why); err != nil {
 			return err
@@ -100,7 +100,7 @@ func (s *Server) await(ctx context.Context) (*restart, error) {
 	}
 	switch fault := datadir.FaultOf(err); {
 	case s.guard.Replaced() && !s.cfg.ManualRepair && len(s.cfg.Join) > 0:
-		s.log.Warn("another directory is in the place of the data directory; the node starts anew from that one", "dir", s.cfg.DataDir)
+		s.log.Warn("the data directory was replaced while the node ran; the node restarts with the new directory", "dir", s.cfg.DataDir)
 		return &restart{}, nil
 	case fault != "" && s.node.Load().CanHeal(fault) == nil:
 		return &restart{damage: err}, nil
@@ -132,7 +132,7 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 				last.log.Warn("the files in the data directory may have changed; the node opens them again", "dir", cfg.DataDir)
 				why, cfg.BootstrapExpect = restart{}, 0
 			case err != nil:
-				last.log.Error("this node does not heal by itself", "reason", err)
+				last.log.Error("this node cannot use its data directory and does not heal by itself, so it stops", "reason", err)
 				return nil, explain(cfg, why.damage)
 			default:
 				why = restart{healing: &healing}

@@ -51,7 +51,7 @@ func (s *Server) fitVolume() {
 	if limits.SnapshotBytes == 0 || limits.SnapshotBytes == DefaultSnapshotBytes {
 		limits.SnapshotBytes, limits.TrailingBytes = most, min(limits.TrailingBytes, most/2)
 	}
-	s.log.Info("the sizes follow the small volume", "volume", bytesize.Human(size),
+	s.log.Info("the data volume is small, so the defaults of --segment-bytes and --snapshot-bytes are lowered", "volume", bytesize.Human(size),
 		"segment_bytes", bytesize.Human(engine.SegmentBytes), "snapshot_bytes", bytesize.Human(limits.SnapshotBytes))
 	// The log's reserve holds two of the largest values. Merges need a reserve of two segments, and
 	// the active segment cannot be merged.

@@ -186,7 +186,7 @@ func TestInterruptedBackupLeavesTheLastOneWhole(t *testing.T) {
 				t.Fatal(err)
 			}
 			release()
-			n.AwaitLog("a backup ends unfinished")
+			n.AwaitLog("a backup was aborted")
 		} else {
 			n.Kill()
 			release()

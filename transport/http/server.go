@@ -166,7 +166,7 @@ func (s *Server) Close() error {
 	defer cancel()
 	err := s.server.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		s.logger.Warn("HTTP requests were cut off", "after", closeGrace)
+		s.logger.Warn("closing the HTTP port: aborted the requests that were still running", "after", closeGrace)
 		err = s.server.Close()
 	}
 	// If Serve was never called, the http.Server has not closed the listener.

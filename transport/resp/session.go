@@ -164,7 +164,7 @@ func (c *session) run() {
 	}
 	switch {
 	case c.failed != nil:
-		c.srv.limitedLog.Info("a Redis client broke the protocol", "client", c.conn.RemoteAddr(), "error", err)
+		c.srv.limitedLog.Info("a Redis client sent invalid RESP, so its connection is closed", "client", c.conn.RemoteAddr(), "error", err)
 		linger(c.srv.open, c.conn.Conn, time.Now().Add(lingerTime))
 	case err != nil:
 		c.srv.limitedLog.Debug("a Redis client was lost", "client", c.conn.RemoteAddr(), "error", err)

@@ -318,6 +318,6 @@ func (h *Hub) dropLocked(counter *uint64, why error, which func(*Listener) bool)
 		l.dropLocked(counter)
 	}
 	if dropped := *counter - before; dropped > 0 {
-		h.cfg.Logger.Warn("subscribers and tracking clients are disconnected, because they could miss something", "clients", dropped, "reason", why)
+		h.cfg.Logger.Warn("subscribers and tracking clients are disconnected, because they could miss messages or invalidations", "clients", dropped, "reason", why)
 	}
 }

@@ -104,12 +104,12 @@ func (a *Accounts) load() *acl.Users {
 	switch {
 	case err == nil:
 	case next.users != nil:
-		a.log.Error("a user cannot log in at this node", "error", err)
+		a.log.Error("this node cannot parse the ACL rules of a user, so that user cannot log in here", "error", err)
 	case first:
-		a.log.Error("the users cannot be read, so nobody can log in: start one node with --reset-default-user", "error", err)
+		a.log.Error("the stored ACL users cannot be read, so nobody can log in: start one node with --reset-default-user", "error", err)
 		next.users = new(acl.Users)
 	default:
-		a.log.Error("the users cannot be read, the previous ones stay in effect", "error", err)
+		a.log.Error("the stored ACL users cannot be read, so this node keeps the ones that it had", "error", err)
 		next.users = last.exact
 	}
 	next.exact = next.users
@@ -298,7 +298,7 @@ func (a *Accounts) catchUp(ctx context.Context, changed bool) {
 		err = a.node.Freshen(ctx)
 	}
 	if err != nil && changed {
-		a.log.Warn("the users were changed, and this node does not know of it yet", "error", err)
+		a.log.Warn("a change of the ACL users is committed, but this node lags and still uses the old users", "error", err)
 	}
 }
 
@@ -331,7 +331,7 @@ func (a *Accounts) tryChange(ctx context.Context, edit func(stored) (stored, err
 	}
 	reply := a.exec(ctx, []command.Call{command.TransactionCall(watched, writes)})[0]
 	if after.rescued != nil && (reply.Kind() == command.KindArray || reply.Outcome() == command.OutcomeUnknown) {
-		a.log.Warn("the key for the users has a value that is no list of users: it is moved to another key", "key", rescue, "bytes", len(after.rescued))
+		a.log.Warn("the reserved key for the ACL users held other data, which is moved to a new key", "key", rescue, "bytes", len(after.rescued))
 	}
 	switch {
 	case reply.IsErr():

@@ -200,7 +200,7 @@ func (k *Keeper) watch(conn Connection, b *backup) {
 		}
 		b.mu.Lock()
 		if reason := k.reasonToEndLocked(b, closed); reason != "" {
-			k.Log.Warn("a backup ends unfinished", "reason", reason)
+			k.Log.Warn("a backup was aborted before it was complete", "reason", reason)
 			k.releaseLocked(b, errors.New("the node has ended the backup: "+reason))
 		}
 		b.mu.Unlock()
