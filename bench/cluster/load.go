@@ -5,11 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // key returns the i-th key, which has 16 bytes.
@@ -119,32 +120,14 @@ func (c *conn) receive() (string, error) {
 			return "", err
 		}
 	}
-	line, err := c.r.ReadString('\n')
-	if err != nil {
+	reply, _, err := rig.ReadHead(c.r)
+	switch {
+	case err != nil:
 		return "", err
+	case reply.Kind() == '-':
+		return "", errors.New(reply.Text)
+	case reply.Line == "$-1":
+		return "", nil
 	}
-	line = strings.TrimRight(line, "\r\n")
-	if line == "" {
-		return "", errors.New("empty reply")
-	}
-	switch line[0] {
-	case '+', ':', '*':
-		return line[1:], nil
-	case '-':
-		return "", errors.New(line[1:])
-	case '$':
-		size, err := strconv.Atoi(line[1:])
-		if size == -1 {
-			return "", nil
-		}
-		if err != nil || size < 0 || size > 1<<20 {
-			return "", fmt.Errorf("bulk reply of length %s", line[1:])
-		}
-		bulk := make([]byte, size+2)
-		if _, err := io.ReadFull(c.r, bulk); err != nil {
-			return "", err
-		}
-		return string(bulk[:size]), nil
-	}
-	return "", fmt.Errorf("reply %q", line)
+	return reply.Text, nil
 }

@@ -1,5 +1,5 @@
-// Package rig is how tests and benchmarks start servers, and wait for a condition. No product
-// package imports it.
+// Package rig is how tests and benchmarks start servers, wait for a condition, and read replies in
+// RESP. No product package imports it.
 //
 //	node, err := rig.StartLogged(exec.Command(bin, "serve"), logPath)
 //	err = node.Await(ctx, time.Minute, func() error { return ping(addr) })

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // caller is one connection to the Redis port.
@@ -43,29 +43,27 @@ func (c *caller) send(lines ...string) *caller {
 // reply returns the next reply as text, "nil", "closed", or "silent" after a minute.
 func (c *caller) reply() string {
 	_ = c.conn.SetReadDeadline(time.Now().Add(time.Minute))
-	line, err := c.in.ReadString('\n')
+	reply, err := rig.ReadReply(c.in)
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 		return "silent"
 	} else if err != nil {
 		return "closed"
 	}
-	text := strings.TrimSpace(line[1:])
-	switch n, _ := strconv.Atoi(text); {
-	case line[0] != '*' && line[0] != '$':
-		return text
-	case n < 0:
+	return bracketed(reply)
+}
+
+func bracketed(reply rig.Reply) string {
+	switch {
+	case reply.IsNil():
 		return "nil"
-	case line[0] == '$':
-		value := make([]byte, n+2)
-		_, _ = io.ReadFull(c.in, value) // a short value differs from the one that is wanted
-		return string(value[:n])
-	default:
-		elements := make([]string, n)
-		for i := range elements {
-			elements[i] = c.reply()
-		}
-		return fmt.Sprint(elements)
+	case !reply.IsAggregate():
+		return reply.Text
 	}
+	var elements []string
+	for _, element := range reply.Elements {
+		elements = append(elements, bracketed(element))
+	}
+	return fmt.Sprint(elements)
 }
 
 // gets reads a reply, which must begin with want.

@@ -16,7 +16,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,6 +26,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -291,7 +291,7 @@ func (r *rack) awaitDisk(asked, of *rackMachine, text string) {
 	})
 }
 
-// do sends one inline command. The result is the reply's last line, or "closed".
+// do sends one inline command. The result is the reply's last element, or "closed".
 func (m *rackMachine) do(line string) string {
 	conn, err := m.rack.client.Dial(context.Background(), m.ip.String()+":7379")
 	if err != nil {
@@ -302,19 +302,17 @@ func (m *rackMachine) do(line string) string {
 	if _, err := io.WriteString(conn, line+"\r\n"); err != nil {
 		return "closed"
 	}
-	in, reply := bufio.NewReader(conn), ""
-	for left := 1; left > 0; left-- {
-		if reply, err = in.ReadString('\n'); err != nil {
-			return "closed"
-		}
-		reply = strings.TrimSpace(reply)
-		if n, err := strconv.Atoi(reply[1:]); err == nil && reply[0] == '*' {
-			left += n
-		} else if err == nil && reply[0] == '$' && n >= 0 {
-			left++
-		}
+	reply, err := rig.ReadReply(bufio.NewReader(conn))
+	if err != nil {
+		return "closed"
 	}
-	return reply
+	for len(reply.Elements) > 0 {
+		reply = reply.Elements[len(reply.Elements)-1]
+	}
+	if reply.IsString() {
+		return strings.TrimSpace(reply.Text)
+	}
+	return reply.Line
 }
 
 func (r *rack) set(key, value string) {

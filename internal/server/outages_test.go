@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // What clients get from a node that has lost touch with its cluster, and when.
@@ -42,25 +44,25 @@ func (c rackConn) send(line string) rackConn {
 // next returns the elements of the next reply, separated by spaces, or the error of the connection.
 func (c rackConn) next() string {
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute)) // fails only if the read does
-	line, err := c.in.ReadString('\n')
+	reply, err := rig.ReadReply(c.in)
 	if err != nil {
 		return err.Error()
 	}
-	line = strings.TrimSpace(line)
-	n, _ := strconv.Atoi(line[1:])
+	return flattened(reply)
+}
+
+func flattened(reply rig.Reply) string {
 	switch {
-	case line[0] == '$' && n >= 0:
-		text := make([]byte, n+2)
-		_, _ = io.ReadFull(c.in, text) // the next read fails too
-		return string(text[:n])
-	case line[0] == '%':
-		n *= 2
-	case line[0] != '*' && line[0] != '>':
-		return line
+	case reply.IsString():
+		return reply.Text
+	case reply.Line == "*-1":
+		return ""
+	case !reply.IsAggregate():
+		return reply.Line
 	}
 	var elements []string
-	for range n {
-		elements = append(elements, c.next())
+	for _, element := range reply.Elements {
+		elements = append(elements, flattened(element))
 	}
 	return strings.Join(elements, " ")
 }

@@ -3,7 +3,6 @@ package integration
 import (
 	"bufio"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -43,29 +43,25 @@ func (c *rawConn) send(args ...string) {
 // frame returns the next reply or message, or the error in its place.
 func (c *rawConn) frame() string {
 	_ = c.SetDeadline(time.Now().Add(harness.ReplyTimeout))
-	line, err := c.in.ReadString('\n')
+	reply, err := rig.ReadReply(c.in)
 	if err != nil {
 		return "lost: " + err.Error()
 	}
-	line = strings.TrimSpace(line)
-	n, _ := strconv.Atoi(line[1:])
-	switch line[0] {
-	case '$', '=':
-		if n >= 0 {
-			data := make([]byte, n+2)
-			_, _ = io.ReadFull(c.in, data) // the next read fails too
-			return strconv.Quote(string(data[:n]))
+	return frameText(reply)
+}
+
+func frameText(reply rig.Reply) string {
+	switch {
+	case reply.IsString():
+		return strconv.Quote(reply.Text)
+	case reply.IsAggregate() || reply.Line == "*-1":
+		parts := []string{reply.Line}
+		for _, element := range reply.Elements {
+			parts = append(parts, frameText(element))
 		}
-	case '%':
-		n *= 2
-		fallthrough
-	case '*', '>', '~':
-		for range n {
-			line += " " + c.frame()
-		}
-		return "[" + line + "]"
+		return "[" + strings.Join(parts, " ") + "]"
 	}
-	return line
+	return reply.Line
 }
 
 // run takes steps such as "a PUBLISH news hello", where a is a connection, and @b stands for the id

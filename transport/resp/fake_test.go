@@ -212,36 +212,8 @@ func (c *client) next() string {
 }
 
 func readRaw(in *bufio.Reader) (string, error) {
-	line, err := in.ReadString('\n')
-	if err != nil {
-		return line, err
-	}
-	n := 0
-	if _, err := fmt.Sscanf(line[1:], "%d", &n); err != nil && strings.ContainsRune("$=*~%", rune(line[0])) {
-		return line, err
-	}
-	switch line[0] {
-	case '$', '=':
-		if n < 0 {
-			return line, nil
-		}
-		body := make([]byte, n+2)
-		_, err := io.ReadFull(in, body)
-		return line + string(body), err
-	case '%':
-		n *= 2
-	case '*', '~':
-	default:
-		return line, nil
-	}
-	whole := []byte(line)
-	for range n {
-		elem, err := readRaw(in)
-		if whole = append(whole, elem...); err != nil {
-			return string(whole), err
-		}
-	}
-	return string(whole), nil
+	reply, err := rig.ReadReply(in)
+	return reply.Raw(), err
 }
 
 // bulk is a bulk string of RESP.

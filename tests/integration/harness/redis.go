@@ -2,15 +2,15 @@ package harness
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // Redis is a connection that speaks RESP2 by hand: it sends exactly the bytes that a test wants and
@@ -92,57 +92,37 @@ func Encode(args ...string) []byte {
 
 // Receive reads one reply.
 func (c *Redis) Receive() (any, error) {
-	line, err := c.r.ReadString('\n')
+	reply, err := rig.ReadReply(c.r)
 	if err != nil {
 		return nil, err
 	}
-	line, ok := strings.CutSuffix(line, "\r\n")
-	if !ok || line == "" {
-		return nil, fmt.Errorf("reply %q", line)
+	return valueOf(reply)
+}
+
+// valueOf converts a reply in RESP2. The kinds that only RESP3 has are errors.
+func valueOf(reply rig.Reply) (value any, err error) {
+	if reply.Line == "$-1" || reply.Line == "*-1" {
+		return nil, nil
 	}
-	text := line[1:]
-	switch line[0] {
+	switch reply.Kind() {
 	case '+':
-		return SimpleString(text), nil
+		return SimpleString(reply.Text), nil
 	case '-':
-		return RedisError(text), nil
+		return RedisError(reply.Text), nil
 	case ':':
-		return strconv.ParseInt(text, 10, 64)
+		return strconv.ParseInt(reply.Text, 10, 64)
 	case '$':
-		return c.bulk(text)
+		return reply.Text, nil
 	case '*':
-		return c.array(text)
-	}
-	return nil, fmt.Errorf("reply %q", line)
-}
-
-func (c *Redis) bulk(size string) (any, error) {
-	n, err := strconv.Atoi(size)
-	if err != nil || n < 0 {
-		return nil, err
-	}
-	b := make([]byte, n+2)
-	if _, err := io.ReadFull(c.r, b); err != nil {
-		return nil, err
-	}
-	if string(b[n:]) != "\r\n" {
-		return nil, errors.New("bulk string without its end")
-	}
-	return string(b[:n]), nil
-}
-
-func (c *Redis) array(size string) (any, error) {
-	n, err := strconv.Atoi(size)
-	if err != nil || n < 0 {
-		return nil, err
-	}
-	items := make([]any, n)
-	for i := range items {
-		if items[i], err = c.Receive(); err != nil {
-			return nil, err
+		items := make([]any, len(reply.Elements))
+		for i, element := range reply.Elements {
+			if items[i], err = valueOf(element); err != nil {
+				return nil, err
+			}
 		}
+		return items, nil
 	}
-	return items, nil
+	return nil, fmt.Errorf("reply %q", reply.Line)
 }
 
 // Ask sends one command on its own connection. It returns the reply, or the error if there was no
