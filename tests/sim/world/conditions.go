@@ -20,10 +20,10 @@ import (
 const (
 	tickTime = 100 * time.Millisecond
 	// witnessPause is the mean time between two writes of a witness. A write that takes longer than
-	// witnessPatience shows an outage. So an outage seems up to half a second shorter than it is.
-	// A distance adds to both (plan.patience).
-	witnessPause    = 250 * time.Millisecond
-	witnessPatience = 200 * time.Millisecond
+	// witnessLimit shows an outage. So an outage seems up to half a second shorter than it is.
+	// A distance adds to both (plan.writeLimit).
+	witnessPause = 250 * time.Millisecond
+	witnessLimit = 200 * time.Millisecond
 )
 
 // nodes is a set of machines, with a bit for each index.
@@ -72,9 +72,9 @@ func (w *world) startWitnesses() {
 	}
 }
 
-func (x *witness) serves(patience time.Duration) bool {
+func (x *witness) serves(limit time.Duration) bool {
 	since := x.waiting.Load()
-	return !x.failed.Load() && (since == nil || time.Since(*since) < patience)
+	return !x.failed.Load() && (since == nil || time.Since(*since) < limit)
 }
 
 // sample is the state of the cluster at one tick.
@@ -106,7 +106,7 @@ func (w *world) sample() {
 		if m.noteProgress(); m.witness.rebooted.Load() {
 			rebooted++
 		}
-		if m.witness.serves(w.plan.patience()) {
+		if m.witness.serves(w.plan.writeLimit()) {
 			s.serving |= m.only()
 		}
 		if p := m.process.Load(); m.marks.faults.Load() > 0 || p != nil && p.hurt() {

@@ -61,13 +61,13 @@ func (u *keyUsers) visit() {
 	for beats := 5 + rand.IntN(20); beats > 0 && !u.ending.Load(); beats-- {
 		time.Sleep(time.Until(time.Now().Truncate(beat).Add(beat)) + upTo(2*u.plan.syncTime))
 		for range rand.IntN(5) {
-			began, patience := time.Now(), 2*time.Second
+			began, timeout := time.Now(), 2*time.Second
 			if oneIn(4) { // the node gives up first
-				patience = u.plan.leaderWait + 5*time.Second
+				timeout = u.plan.leaderWait + 5*time.Second
 			} else if oneIn(12) { // the client leaves while its call runs
-				patience = upTo(4 * u.plan.syncTime)
+				timeout = upTo(4 * u.plan.syncTime)
 			}
-			if within(patience, func(ctx context.Context) error { return u.act(ctx, c) }) != nil && time.Since(began) >= time.Second {
+			if within(timeout, func(ctx context.Context) error { return u.act(ctx, c) }) != nil && time.Since(began) >= time.Second {
 				return
 			}
 		}

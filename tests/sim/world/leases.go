@@ -49,7 +49,7 @@ func (w *world) mostLeaseTime(since time.Time) (passed time.Duration) {
 // in which a node has served its witness, and writes have not stalled. It also returns the grace
 // that the lease may get now.
 func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
-	unnoticed := witnessPause*6/5 + w.plan.patience() + tickTime // of an outage
+	unnoticed := witnessPause*6/5 + w.plan.writeLimit() + tickTime // of an outage
 	serving, recent := time.Duration(0), w.samplesSince(since.Add(-leaseGrace))
 	samples := w.samplesSince(since)
 	for i, s := range samples {
@@ -66,7 +66,7 @@ func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
 }
 
 // stalled reports whether a sample lies in a time longer than countedStall in which no entry was
-// applied. Between distant nodes, a witness is too patient to notice that.
+// applied. Between distant nodes, a witness waits too long to notice that.
 func stalled(samples []sample, i int) bool {
 	byApplied := func(s sample, applied uint64) int { return cmp.Compare(s.applied, applied) }
 	first, _ := slices.BinarySearchFunc(samples, samples[i].applied, byApplied)
@@ -215,7 +215,7 @@ func abandonLeases(p *program) {
 		if rand.IntN(3) == 0 {
 			time.Sleep(upTo(l.ttl / 2))
 			sent := time.Now()
-			if alive, err := ask(l.renew); err != nil || !alive || time.Since(sent) > p.plan.patience() {
+			if alive, err := ask(l.renew); err != nil || !alive || time.Since(sent) > p.plan.writeLimit() {
 				p.excused(deadHolder) // a late copy of the renewal may still come
 				return
 			}

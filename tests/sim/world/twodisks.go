@@ -17,8 +17,8 @@ import (
 
 var namesACommand = newJudge("names a command", "A healing that cannot go on names the command that ends its wait.")
 
-// operatorsPatience is how long the operator lets a wait with a command last.
-const operatorsPatience = 20 * time.Second
+// operatorWait is how long the operator lets a wait with a command last.
+const operatorWait = 20 * time.Second
 
 func (m *machine) mayShareDamage() bool {
 	return m.isSoonReplaced() && !slices.ContainsFunc(m.w.machines, func(m *machine) bool { return !m.mayBeDamaged() })
@@ -52,7 +52,7 @@ func twoBadDisks(m *machine) {
 		m.down(false)()
 	}
 	for began := time.Now(); was != nil && m.stillHas(path, was); time.Sleep(time.Second) {
-		advised := time.Since(began) > operatorsPatience && m.w.advice(false) != ""
+		advised := time.Since(began) > operatorWait && m.w.advice(false) != ""
 		if advised {
 			m.w.judged(namesACommand)
 		}

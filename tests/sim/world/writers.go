@@ -97,7 +97,7 @@ func writeWithSDK(p *program) {
 		began := time.Now()
 		_, err := db.Incr(context.Background(), "written")
 		took := time.Since(began)
-		if took < p.plan.patience() {
+		if took < p.plan.writeLimit() {
 			return
 		}
 		p.say("INCR took %v: %v", took.Round(time.Millisecond), err)

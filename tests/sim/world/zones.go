@@ -65,9 +65,9 @@ func (w *world) placeMachines() {
 	}
 }
 
-// patience is how long the write of a witness may take without an outage. Through a follower it
+// writeLimit is how long the write of a witness may take without an outage. Through a follower it
 // needs two round trips, and it may wait for a third one behind a large entry.
-func (p *plan) patience() time.Duration { return witnessPatience + 3*p.trip }
+func (p *plan) writeLimit() time.Duration { return witnessLimit + 3*p.trip }
 
 // shortTTL is the shortest time to live that a holder can keep in this run.
 func (p *plan) shortTTL() time.Duration {
