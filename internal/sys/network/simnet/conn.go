@@ -28,6 +28,7 @@ type conn struct {
 	peer          *conn
 	local, remote netip.AddrPort
 	dialed        bool
+	via           netip.AddrPort // the remote address as the process knows it; see Net.Name
 
 	link      *link     // from the peer to this end
 	arriving  []segment // in the order of their times
@@ -55,7 +56,7 @@ type segment struct {
 
 func newConn(p *Process, local, remote netip.AddrPort, in *link) *conn {
 	c := &conn{
-		process: p, local: local, remote: remote, link: in, reader: make(chan struct{}, 1), writer: make(chan struct{}, 1),
+		process: p, local: local, remote: remote, via: remote, link: in, reader: make(chan struct{}, 1), writer: make(chan struct{}, 1),
 		readable: time.NewTimer(time.Hour), writable: time.NewTimer(time.Hour),
 	}
 	c.readable.Stop()
@@ -65,7 +66,7 @@ func newConn(p *Process, local, remote netip.AddrPort, in *link) *conn {
 
 func (c *conn) mu() *sync.Mutex      { return &c.process.net.mu }
 func (c *conn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.local) }
-func (c *conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
+func (c *conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.via) }
 
 func (c *conn) opError(op string, err error) error {
 	if err == io.EOF { //nolint:errorlint // it is never wrapped
@@ -87,7 +88,7 @@ func earlier(a, b time.Time) time.Time {
 
 // arrivalLocked returns when the next segment can be read, or zero if that is not known.
 func (c *conn) arrivalLocked() time.Time {
-	if len(c.arriving) == 0 || c.link.cuts > 0 {
+	if len(c.arriving) == 0 || c.link.cuts > 0 || c.link.dropsLocked(c.arriving[0].data) {
 		return time.Time{}
 	}
 	if due := c.arriving[0].due; due.After(c.notBefore) {

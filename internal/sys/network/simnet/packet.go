@@ -69,7 +69,8 @@ func (s *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	if n.Sent != nil {
 		n.Sent(s.addr, to, b)
 	}
-	if l := n.linkLocked(s.addr.Addr(), to.Addr()); l.cuts == 0 && l.refusals == 0 && l.blocked[to.Port()] == 0 && n.rng.IntN(1000) >= lostPackets {
+	l := n.linkLocked(s.addr.Addr(), to.Addr())
+	if l.cuts == 0 && !l.dropsLocked(b) && l.refusals == 0 && l.blocked[to.Port()] == 0 && n.rng.IntN(1000) >= lostPackets {
 		sent := packet{s.addr, bytes.Clone(b)}
 		time.AfterFunc(n.latencyLocked(l), func() { n.deliver(to, sent) })
 	}

@@ -137,7 +137,7 @@ func (p *Process) DialContext(ctx context.Context, _, addr string) (net.Conn, er
 
 // Dial implements network.Network.
 func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	to, err := netip.ParseAddrPort(addr)
+	to, err := p.resolve(ctx, addr)
 	for pause := p.roundTrip(to.Addr()); err == nil; pause = synPause {
 		timer := time.NewTimer(pause)
 		select {
@@ -158,14 +158,16 @@ func (p *Process) roundTrip(to netip.Addr) time.Duration {
 	n := p.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	to = n.names.route(to)
 	return n.latencyLocked(n.linkLocked(p.addr, to)) + n.latencyLocked(n.linkLocked(to, p.addr))
 }
 
 // connect returns neither a connection nor an error if nobody answers.
-func (p *Process) connect(to netip.AddrPort) (*conn, error) {
+func (p *Process) connect(via netip.AddrPort) (*conn, error) {
 	n := p.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	to := netip.AddrPortFrom(n.names.route(via.Addr()), via.Port())
 	out, back, other := n.linkLocked(p.addr, to.Addr()), n.linkLocked(to.Addr(), p.addr), n.computers[to.Addr()]
 	switch {
 	case p.dead:
@@ -183,7 +185,7 @@ func (p *Process) connect(to netip.AddrPort) (*conn, error) {
 	}
 	own := p.freePortLocked()
 	near, far := newConn(p, own, to, back), newConn(other.process, to, own, out)
-	near.peer, far.peer, near.dialed = far, near, true
+	near.peer, far.peer, near.dialed, near.via = far, near, true, via
 	n.conns = append(n.conns, near, far)
 	l.waiting <- far
 	return near, nil

@@ -31,6 +31,7 @@ type Net struct {
 	computers map[netip.Addr]*computer
 	links     map[[2]netip.Addr]*link
 	conns     []*conn // those that are not closed
+	names     names
 }
 
 // computer has one address, and runs one process at a time.
@@ -43,9 +44,10 @@ type computer struct {
 // link carries what one address sends to another.
 type link struct {
 	cuts, refusals int // how many faults do that
+	narrowings     int // how many faults drop large packets
 	cutSince       time.Time
 	delay          time.Duration
-	bytesPerSecond int            // 0: only each connection is limited, by byteTime
+	limits         []int          // bytes a second; without any, only byteTime limits each connection
 	busyUntil      time.Time      // when it has sent all that waits
 	blocked        map[uint16]int // by port
 }
@@ -56,6 +58,8 @@ const (
 	byteTime = 8 * time.Nanosecond
 	// resendTime is the longest time after the end of a cut until a connection sends again.
 	resendTime = 200 * time.Millisecond
+	// smallBytes is the largest write that passes DropLarge.
+	smallBytes = 1200
 )
 
 // New returns a network whose delays and losses follow from the seed.
@@ -70,6 +74,12 @@ func (n *Net) Cut(from, to netip.Addr) (heal func()) {
 			l.cutSince = time.Now()
 		}
 	})
+}
+
+// DropLarge does what a path with too small an MTU does. A connection hangs from its first large
+// write on, in this direction, and large UDP packets get lost. All else passes.
+func (n *Net) DropLarge(from, to netip.Addr) (heal func()) {
+	return n.change(from, to, func(l *link, by int) { l.narrowings += by })
 }
 
 // Refuse does what a firewall does that rejects: it resets the connections that one address has
@@ -91,9 +101,15 @@ func (n *Net) Delay(from, to netip.Addr, delay time.Duration) (heal func()) {
 }
 
 // Limit gives the link from one address to another a bandwidth. All its connections share one queue
-// without a limit, as in a router with large buffers. Only one limit at a time may be set.
+// without a limit, as in a router with large buffers. Of several limits, the lowest counts.
 func (n *Net) Limit(from, to netip.Addr, bytesPerSecond int) (heal func()) {
-	return n.change(from, to, func(l *link, by int) { l.bytesPerSecond += by * bytesPerSecond })
+	return n.change(from, to, func(l *link, by int) {
+		if by > 0 {
+			l.limits = append(l.limits, bytesPerSecond)
+		} else if i := slices.Index(l.limits, bytesPerSecond); i >= 0 {
+			l.limits = slices.Delete(l.limits, i, i+1)
+		}
+	})
 }
 
 // Reset breaks the connections that one address has opened to another.
@@ -145,12 +161,14 @@ func (n *Net) latencyLocked(l *link) time.Duration {
 	return l.delay + minLatency + n.upToLocked(latencySpread)
 }
 
+func (l *link) dropsLocked(data []byte) bool { return l.narrowings > 0 && len(data) > smallBytes }
+
 // occupyLocked puts bytes into the queue of a link, and returns how long it takes to send them.
 func (l *link) occupyLocked(bytes int) time.Duration {
-	if l.bytesPerSecond == 0 {
+	if len(l.limits) == 0 {
 		return 0
 	}
-	queued := max(time.Until(l.busyUntil), 0) + time.Duration(bytes)*time.Second/time.Duration(l.bytesPerSecond)
+	queued := max(time.Until(l.busyUntil), 0) + time.Duration(bytes)*time.Second/time.Duration(slices.Min(l.limits))
 	l.busyUntil = time.Now().Add(queued)
 	return queued
 }

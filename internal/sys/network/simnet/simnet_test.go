@@ -150,3 +150,45 @@ func TestBlockedPortTakesNoPacketAndNoConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestLargeWriteHangsItsConnection(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		heal := p.DropLarge(here, there)
+		for _, bytes := range []int{1, smallBytes + 1, 1} {
+			_, err := p.near.Write(make([]byte, bytes))
+			want(t, "write", err, nil)
+		}
+		want(t, "read before the large write", read(p.far, time.Second), nil)
+		want(t, "read behind it", read(p.far, time.Second), os.ErrDeadlineExceeded)
+		want(t, "another connection", dial(p.client), nil)
+		heal()
+		want(t, "read after the fault", read(p.far, time.Second), nil)
+	})
+}
+
+func TestNameNeedsItsServerAndLeavesItsOldAddress(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		dialAt := func(addr string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			return p.client.Dial(ctx, addr)
+		}
+		p.Name("there.test", there)
+		first, err := dialAt("there.test:7")
+		if err != nil {
+			t.Fatal(err)
+		}
+		heal := p.DelayNames(Silent)
+		_, err = dialAt("there.test:7")
+		want(t, "the name, without its server", err, context.DeadlineExceeded)
+		_, err = dialAt(first.RemoteAddr().String())
+		want(t, "its address", err, nil)
+		heal()
+		p.Name("there.test", there)
+		want(t, "the old connection", read(first, time.Second), syscall.ECONNRESET)
+		_, err = dialAt(first.RemoteAddr().String())
+		want(t, "the old address", err, context.DeadlineExceeded)
+		_, err = dialAt("there.test:7")
+		want(t, "the new address", err, nil)
+	})
+}
