@@ -46,14 +46,14 @@ func (w *world) mostLeaseTime(since time.Time) (passed time.Duration) {
 }
 
 // leastLeaseTime returns how much of a lease's time has passed since a moment, at least: the time
-// in which a node has served its witness, and writes have not stalled. It also returns the grace
-// that the lease may get now.
+// in which a node has served its witness, writes have not stalled, and nobody was elected. It also
+// returns the grace that the lease may get now.
 func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
 	unnoticed := witnessPause*6/5 + w.plan.writeLimit() + tickTime // of an outage
 	serving, recent := time.Duration(0), w.samplesSince(since.Add(-leaseGrace))
 	samples := w.samplesSince(since)
 	for i, s := range samples {
-		if serving += tickTime; s.serving == 0 {
+		if serving += tickTime; s.serving == 0 || i > 0 && s.term != samples[i-1].term {
 			serving = 0
 		} else if serving > unnoticed && !stalled(samples, i) {
 			passed += tickTime
