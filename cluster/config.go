@@ -34,6 +34,15 @@ type Peers interface {
 	Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error)
 }
 
+// ReportPeers is a Peers that has a second connection for control messages with large answers, such
+// as a node's status. Where a link loses large packets, only that connection hangs, and the nodes
+// can still find out who should lead.
+type ReportPeers interface {
+	Peers
+	// CallReport is Call on the channel Control.
+	CallReport(ctx context.Context, addr string, req []byte) ([]byte, error)
+}
+
 // Config has the settings of a node. Open copies it and fills the zero fields, but leaves most
 // checks to the caller.
 type Config struct {
@@ -125,10 +134,10 @@ type Timing struct {
 	// Write is the time-out of an operation whose context has no earlier deadline; default 1.5 s.
 	// Group.Slack is added to it, and to most other times here.
 	Write time.Duration
-	// StallLeader is how long a disk operation may take before a leader stops its heartbeats, so
-	// that another node takes over; default 2 s, and more if the others are slow too. After
-	// StallLimit the process ends; default 10 s. A leader also stops its heartbeats when evaluating
-	// one write takes half of StallLimit.
+	// StallLeader is how long a disk operation or a commit may take before a leader stops its
+	// heartbeats, so that another node takes over; default 2 s, and more if the others are slow too.
+	// After a disk operation of StallLimit the process ends; default 10 s.
+	// A leader also stops its heartbeats when evaluating one write takes half of StallLimit.
 	StallLeader, StallLimit time.Duration
 	// Reconcile is the time between two checks of the membership by the leader; default 1 s.
 	Reconcile time.Duration

@@ -39,6 +39,9 @@ type envelope struct {
 
 func carriesMarks(op string) bool { return op == opState || op == opStatus }
 
+// isReport reports whether the answer to an operation may exceed one packet.
+func isReport(op string) bool { return op == opStatus || op == opHealth || op == opTrace }
+
 // exchange is a request and the place for its answer, for code that handles all types alike.
 type exchange struct {
 	op      string
@@ -125,7 +128,11 @@ func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x e
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	sent := time.Now()
-	data, err = n.cfg.Peers.Call(ctx, addr, Control, data)
+	if apart, ok := n.cfg.Peers.(ReportPeers); ok && isReport(x.op) {
+		data, err = apart.CallReport(ctx, addr, data)
+	} else {
+		data, err = n.cfg.Peers.Call(ctx, addr, Control, data)
+	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", x.op, err) // the error contains addr
 	}

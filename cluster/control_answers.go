@@ -41,12 +41,13 @@ func (n *Node) accepted() answerHead { return answerHead{ClusterID: n.ClusterID(
 
 func (n *Node) report() nodeReport {
 	return nodeReport{
-		Marks:     n.witness.tell(),
-		Syncs:     n.group.watch.Syncs(),
-		Sidelined: n.group.takesPart() != nil,
-		Fullness:  n.group.store.Fullness(),
-		Backlog:   n.group.ownBacklog(),
-		Memory:    n.group.memory.own(),
+		delayReport: n.group.judge.report(),
+		Marks:       n.witness.tell(),
+		Syncs:       n.group.watch.Syncs(),
+		Sidelined:   n.group.takesPart() != nil,
+		Fullness:    n.group.store.Fullness(),
+		Backlog:     n.group.ownBacklog(),
+		Memory:      n.group.memory.own(),
 	}
 }
 
@@ -85,14 +86,14 @@ func (healthRequest) answer(ctx context.Context, n *Node, _ string, a *healthAns
 	return nil
 }
 
-func (reachRequest) answer(ctx context.Context, n *Node, _ string, a *reachAnswer) error {
+func (req reachRequest) answer(ctx context.Context, n *Node, from string, a *reachAnswer) error {
 	s := n.group.instance()
 	if s == nil {
 		return errRestart
 	}
 	a.answerHead = n.accepted()
 	a.Impaired = s.failover.cannotLead()
-	a.Reached = s.reachedVoters(ctx)
+	s.tryLinks(ctx, from, req.Bytes, a)
 	return nil
 }
 

@@ -58,6 +58,7 @@ type (
 
 	// nodeReport is what the sender learns from both of these answers (Node.learnFrom).
 	nodeReport struct {
+		delayReport
 		Fullness  bitcask.Fullness   `json:"fullness,omitempty"`
 		Memory    MemoryLimit        `json:"memory,omitzero"`
 		Syncs     saferaft.SyncTimes `json:"syncs,omitzero"`
@@ -73,12 +74,16 @@ type (
 		Health *Health `json:"health,omitempty"` // nil if the node does not lead
 	}
 
-	// reachRequest asks a voter which other voters it can call.
-	reachRequest struct{}
-	reachAnswer  struct {
+	// reachRequest asks a node to try its links to the voters.
+	reachRequest struct {
+		Bytes int64 `json:"bytes,omitempty"` // the load for which Times is wanted
+	}
+	reachAnswer struct {
 		answerHead
-		Impaired string   `json:"impaired,omitempty"` // why the node cannot lead
-		Reached  []string `json:"reached,omitempty"`
+		Impaired string                   `json:"impaired,omitempty"` // why the node cannot lead
+		Reached  []string                 `json:"reached,omitempty"`
+		Times    map[string]time.Duration `json:"times,omitempty"`  // for each of Reached; 0.6 tells none
+		Choked   []string                 `json:"choked,omitempty"` // these get small messages, but no large ones
 	}
 )
 

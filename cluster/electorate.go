@@ -297,7 +297,7 @@ func (m *membership) nextSteps(ctx context.Context, s *raftInstance, c *census) 
 			standbys = append(standbys, member.ID)
 		}
 	}
-	now, reach := s.examineReach(ctx, standbys...)
+	now, reach := s.examineReach(ctx, 0, standbys...)
 	for i, member := range members {
 		if !member.Voter && reach.objection(now, member.ID) != "" {
 			members[i].State = placement.Unwell

@@ -242,16 +242,10 @@ func (f *failover) readyLocked(term uint64) bool {
 // cannotLead returns why this node would not take over now, or "".
 func (f *failover) cannotLead() string {
 	s := f.instance
-	if err := s.group.watch.Stalled(); err != nil {
-		return err.Error()
-	}
 	if s.raft.State() != raft.Follower {
 		return "it is no follower" // a candidate ignores the order to take over until its time-out
 	}
-	if s.group.speeds().muchSlower(s.group.nodeID) {
-		return "its disk is much slower than those of a majority"
-	}
-	return s.group.impaired()
+	return cmp.Or(s.group.judge.objection(), s.group.impaired())
 }
 
 func (f *failover) self() candidate {

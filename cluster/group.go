@@ -46,6 +46,7 @@ type Group struct {
 	feed     *feed.Feed
 	reads    *reads
 	memory   *memoryGuard
+	judge    *judge
 
 	counters  Counters
 	voter     *confirm.Voter
@@ -74,15 +75,16 @@ type Group struct {
 
 // groupParts are provided by the node.
 type groupParts struct {
-	dir      string // the group's directory
-	nodeID   string
-	identity *datadir.IdentityStore
-	addrs    *gossip.Book
-	witness  *witness
-	peers    *peerTimes
-	fatal    func(error)
-	send     sender
-	elected  wait.Signal // wakes the membership loop, for example when this node begins to lead; may be nil
+	dir        string // the group's directory
+	nodeID     string
+	identity   *datadir.IdentityStore
+	addrs      *gossip.Book
+	witness    *witness
+	peers      *peerTimes
+	fatal      func(error)
+	send       sender
+	sendWithin func(timeout time.Duration) sender
+	elected    wait.Signal // wakes the membership loop, for example when this node begins to lead; may be nil
 }
 
 // openGroup opens the stores, checks that they belong together, and starts raft. After an error, it
@@ -94,7 +96,9 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
-	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLeader, cfg.Timing.StallLimit, g.fatal)
+	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLimit, g.fatal)
+	g.judge = &judge{group: g}
+	g.watch.OnSync = g.judge.noteSync
 	g.patience = saferaft.NewPatience(cfg.Timing.Heartbeat)
 	g.reads = newReads(g)
 	g.feed = feed.New(feedLog{g}, g.reads)
@@ -403,8 +407,8 @@ type ReadTx = propose.ReadTx
 func (g *Group) ReadTx() *ReadTx { return propose.NewReadTx(g.watched) }
 
 // IsLeader reports whether this node leads and is ready to serve. Another node may take over at any
-// moment. While this node's disk hangs, IsLeader returns false, although raft still believes that
-// it leads: the node sends no heartbeats, so another one takes over.
+// moment. While this node has stopped its heartbeats so that another one takes over, IsLeader
+// returns false, although raft may still believe that it leads.
 func (g *Group) IsLeader() bool {
 	s := g.instance()
 	if s == nil || g.watch.Stalled() != nil {

@@ -11,19 +11,25 @@ import (
 // No move that the cluster makes by choice may make it worse: a hand-over to the preferred zone or
 // to a faster node, or the move of a vote. The leader's own view is not enough for that, because a
 // link between two other nodes may be down. So each such move first asks the node that gains.
+// Package tenure has the same condition for the heir of a slow leader.
 
 // reaches is what some nodes have said about the voters that they can call.
 type reaches map[string]reply[reachAnswer]
 
-// examineReach is examine, and asks some nodes at the same time whom they reach.
-func (s *raftInstance) examineReach(ctx context.Context, ids ...string) (*census, reaches) {
-	examined := make(chan *census, 1)
-	go func() { examined <- s.examine(ctx) }() // is awaited below
+// examineReach is examine. It then asks some of the nodes that have answered to try their links
+// with so many bytes.
+func (s *raftInstance) examineReach(ctx context.Context, bytes int64, ids ...string) (*census, reaches) {
+	g := s.group
+	c := s.examine(ctx)
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
+		_, answers := c.answers[id]
+		return !answers
+	})
 	all := reaches{}
-	for r := range askAll(ctx, s.group.send, ids, reachRequest{}) {
+	for r := range askAll(ctx, g.sendWithin(controlTimeout+3*g.probeLimit()), ids, reachRequest{Bytes: bytes}) {
 		all[r.id] = r
 	}
-	return <-examined, all
+	return c, all
 }
 
 // objection returns why a node must not get the leadership or a vote by choice, or "". It must reach

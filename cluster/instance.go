@@ -121,8 +121,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.worker.Go(func() { s.transport.WatchCrash(s.ctx, r, s.failover.possible) })
 	s.worker.Go(s.failover.run)
 	s.worker.Go(s.watchDisks)
-	s.worker.Go(s.watchCallers)
-	s.worker.Go(s.watchPace)
+	s.worker.Go(s.watchProgress)
 	s.worker.Go(s.watchProposer)
 	return s, nil
 }

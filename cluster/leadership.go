@@ -99,19 +99,19 @@ const stuckLooks = 50
 func (s *raftInstance) watchProposer() {
 	g := s.group
 	limit := g.cfg.Timing.StallLimit / 2
-	defer g.watch.SetStuck(nil)
+	defer g.judge.setStuck(nil)
 	var last uint64
 	looks := 0
 	for wait.Tick(s.ctx, max(limit/stuckLooks, time.Millisecond)) {
 		steps, evaluating := s.proposer.Progress()
 		if !evaluating || steps != last {
 			if looks >= stuckLooks {
-				g.watch.SetStuck(nil)
+				g.judge.setStuck(nil)
 				g.log.Info("the evaluation of writes continues")
 			}
 			last, looks = steps, 0
 		} else if looks++; looks == stuckLooks {
-			g.watch.SetStuck(fmt.Errorf("the evaluation of a write has been stuck for more than %s", limit))
+			g.judge.setStuck(fmt.Errorf("the evaluation of a write has been stuck for more than %s", limit))
 			g.log.Error("the evaluation of a write is stuck; this node does not lead until it ends; restart the node if this lasts", "for", limit)
 		}
 	}

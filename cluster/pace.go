@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -15,8 +13,7 @@ import (
 //
 //   - Whoever waits for a commit waits longer, by the slack.
 //   - Elections get the time that their syncs and round trips need (saferaft.Patience).
-//   - A leader is judged against the others. It hands over if a majority without it is much faster,
-//     and it stops its heartbeats only if its disk hangs while theirs do not (saferaft.DiskWatch).
+//   - A leader is judged against the others (judge.go).
 //
 // No guarantee of safety depends on any of this.
 
@@ -31,13 +28,6 @@ const (
 	// An elected leader dials the voters, and commits its first entry. A follower then dials the
 	// leader, and its write is committed. With TLS, that takes so many round trips.
 	tripsToServe = 12
-	// A node is much slower if its syncs take slowerFactor times as long as a commit without it
-	// would, and slowerBy more. A smaller gain is not worth the pause of a transfer.
-	slowerFactor = 4
-	slowerBy     = 25 * time.Millisecond
-	// A leader hands over when it has been much slower for slowerTime, and for slowerSyncs syncs.
-	slowerTime  = 3 * time.Second
-	slowerSyncs = 2
 )
 
 // Slack returns how much longer than usual to wait for a commit, because the disks of the leader or
@@ -78,14 +68,13 @@ func (g *Group) speeds() speeds {
 			continue
 		}
 		if p.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk
-			p.syncs.Usual = v.of[v.self].syncs.Usual
+			p.syncs.Usual, p.delays.SlowSyncs = v.of[v.self].syncs.Usual, g.judge.report().SlowSyncs
 		}
 		v.of[id] = p
 	}
 	return v
 }
 
-func longestSync(p peerTime) time.Duration   { return p.syncs.Longest }
 func usualSync(p peerTime) time.Duration     { return p.syncs.Usual }
 func roundTrip(p peerTime) time.Duration     { return p.roundTrip }
 func longestAnswer(p peerTime) time.Duration { return p.syncs.Longest + p.roundTrip }
@@ -123,22 +112,6 @@ func (g *Group) usualCommit() time.Duration {
 	return max(v.of[v.self].syncs.Usual, followers)
 }
 
-// muchSlower reports whether a majority would commit much faster without a node as its leader.
-func (v speeds) muchSlower(id string) bool {
-	others, enough := v.slowestOf(v.quorum(), id, usualAnswer)
-	return enough && v.of[id].syncs.Usual > slowerFactor*others+slowerBy
-}
-
-// fastest returns the other voter with the fastest disk.
-func (v speeds) fastest() (best string) {
-	for _, id := range v.voters {
-		if p, heard := v.of[id]; heard && id != v.self && (best == "" || usualAnswer(p) < usualAnswer(v.of[best])) {
-			best = id
-		}
-	}
-	return best
-}
-
 // farthest returns the longest round trip to a voter.
 func (g *Group) farthest() time.Duration { return time.Duration(g.trip.Load()) }
 
@@ -152,6 +125,7 @@ func (g *Group) followPace() {
 		slack.trip = g.farthest()
 		g.slack.Store(int64(slack.follow(g.slackFor(v.commit(leader)), leader == "" && inTouch)))
 		g.paceElections(v)
+		g.judge.look(v, leader)
 		g.followDistance(v, leader)
 		g.followLeader(v, leader)
 	})
@@ -177,11 +151,6 @@ func (h *heldSlack) follow(measured time.Duration, electing bool) time.Duration 
 }
 
 func (g *Group) paceElections(v speeds) {
-	others, enough := v.slowestOf(v.quorum(), v.self, longestSync)
-	if !enough {
-		others = wait.Forever
-	}
-	g.watch.SetOthers(others)
 	voters, _ := v.slowestOf(v.quorum()-1, v.self, usualSync)
 	trip, _ := v.slowestOf(len(v.voters), v.self, roundTrip)
 	g.trip.Store(int64(trip))
@@ -199,56 +168,4 @@ func (g *Group) transferTime() time.Duration {
 // stores its term and its vote before that, with two syncs each.
 func (g *Group) takeOverTime(id string) time.Duration {
 	return g.cfg.Timing.Heartbeat + g.slackFor(longestAnswer(g.speeds().of[id])*3/2)
-}
-
-// watchPace hands the leadership over while this node's disk is much slower than those of a
-// majority.
-func (s *raftInstance) watchPace() {
-	g := s.group
-	var since time.Time // when this leader was first seen to be much slower
-	var then saferaft.SyncTimes
-	for wait.Tick(s.ctx, reachLook) {
-		if _, leads := s.leading(); !leads {
-			since = time.Time{}
-			continue
-		}
-		v := g.speeds()
-		switch own := v.of[v.self].syncs; {
-		case !v.muchSlower(v.self):
-			since = time.Time{}
-		case since.IsZero():
-			since, then = time.Now(), own
-		case time.Since(since) >= slowerTime && own.Count >= then.Count+slowerSyncs:
-			since = time.Time{}
-			s.yieldToFaster(v)
-		}
-	}
-}
-
-func (s *raftInstance) yieldToFaster(v speeds) {
-	g := s.group
-	others, _ := s.voters()
-	c, reach := s.examineReach(s.ctx, others...)
-	own := v.of[v.self].syncs.Usual
-	for _, id := range c.voters(v.self) {
-		if c.unfit(id) != "" {
-			delete(v.of, id)
-		}
-	}
-	if !v.muchSlower(v.self) {
-		return
-	}
-	for _, id := range others {
-		if reach.objection(c, id) != "" {
-			delete(v.of, id)
-		}
-	}
-	heir := v.fastest()
-	if heir == "" || own <= slowerFactor*v.of[heir].syncs.Usual {
-		return
-	}
-	g.log.Warn("this leader's disk is much slower than those of a majority, so it hands over", "sync", own.Round(time.Millisecond), "to", datadir.NameOf(heir))
-	if err := g.Transfer(s.ctx, heir); err != nil {
-		g.log.Debug("nobody else leads yet", "error", err)
-	}
 }

@@ -17,26 +17,20 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-func TestLeaderIsJudgedAgainstAMajority(t *testing.T) {
+func TestCommitWaitsForTheLeaderAndTheFastestMajority(t *testing.T) {
 	const ms, silent = time.Millisecond, -1
 	for _, c := range []struct {
-		name       string
-		syncs      []time.Duration // the leader's first
-		trip       time.Duration
-		commit     time.Duration
-		muchSlower bool
+		name         string
+		syncs        []time.Duration // the leader's first
+		trip, commit time.Duration
 	}{
-		{"fast disks", []time.Duration{ms, ms, ms}, 0, ms, false},
-		{"a slow leader", []time.Duration{1500 * ms, ms, ms}, 0, 1500 * ms, true},
-		{"a small gain", []time.Duration{20 * ms, ms, ms}, 0, 20 * ms, false},
-		{"all are slow", []time.Duration{1500 * ms, 1400 * ms, 1600 * ms}, 0, 1500 * ms, false},
-		{"only a minority is fast", []time.Duration{1500 * ms, ms, 1500 * ms}, 0, 1500 * ms, false},
-		{"the other fast node is down", []time.Duration{1500 * ms, ms, silent}, 0, 1500 * ms, false},
-		{"one slow follower", []time.Duration{ms, ms, 1500 * ms}, 0, ms, false},
-		{"slow followers", []time.Duration{ms, 900 * ms, 1500 * ms}, 0, 900 * ms, false},
-		{"three of five are fast", []time.Duration{1500 * ms, ms, 1500 * ms, ms, ms}, 0, 1500 * ms, true},
-		{"the distance costs more", []time.Duration{200 * ms, ms, ms}, 300 * ms, 301 * ms, false},
-		{"an only voter", []time.Duration{1500 * ms}, 0, 1500 * ms, false},
+		{"fast disks", []time.Duration{ms, ms, ms}, 0, ms},
+		{"a slow leader", []time.Duration{1500 * ms, ms, ms}, 0, 1500 * ms},
+		{"one slow follower", []time.Duration{ms, ms, 1500 * ms}, 0, ms},
+		{"slow followers", []time.Duration{ms, 900 * ms, 1500 * ms}, 0, 900 * ms},
+		{"the fast follower is down", []time.Duration{ms, 900 * ms, silent}, 0, 900 * ms},
+		{"the distance costs more", []time.Duration{200 * ms, ms, ms}, 300 * ms, 301 * ms},
+		{"an only voter", []time.Duration{1500 * ms}, 0, 1500 * ms},
 	} {
 		v := speeds{self: "0", of: map[string]peerTime{}}
 		for i, sync := range c.syncs {
@@ -45,8 +39,8 @@ func TestLeaderIsJudgedAgainstAMajority(t *testing.T) {
 				v.of[id] = peerTime{roundTrip: c.trip * time.Duration(min(i, 1)), syncs: saferaft.SyncTimes{Longest: sync, Usual: sync}}
 			}
 		}
-		if commit, slower := v.commit("0"), v.muchSlower("0"); commit != c.commit || slower != c.muchSlower {
-			t.Errorf("%s: a commit takes %v, want %v; the leader is much slower: %t", c.name, commit, c.commit, slower)
+		if commit := v.commit("0"); commit != c.commit {
+			t.Errorf("%s: a commit takes %v, want %v", c.name, commit, c.commit)
 		}
 	}
 }
@@ -69,10 +63,10 @@ func TestLeaderStaysBesideOlderNodesThatAreAsSlow(t *testing.T) {
 	}
 	var disks faultyDisks
 	var change atomic.Pointer[func(string, answerFields)]
-	change.Store(new(func(_ string, a answerFields) { delete(a, "syncs") }))
+	change.Store(new(func(_ string, a answerFields) { delete(a, "syncs"); delete(a, "slow_syncs") }))
 	c, leader, _, _ := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Peers = answers{cfg.Peers, &change} })
 	disks.slowDown(100*time.Millisecond, c.running()...)
-	for began := time.Now(); time.Since(began) < 2*slowerTime; {
+	for began := time.Now(); time.Since(began) < 6*time.Second; {
 		if err := tryPut(leader, "k", "v"); err != nil {
 			t.Fatalf("the leader has handed over after %s: %v", time.Since(began), err)
 		}

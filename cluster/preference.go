@@ -101,8 +101,8 @@ func (m *membership) followPreference(ctx context.Context, s *raftInstance) erro
 // wouldStay reports whether a voter could take over now, and would have no reason to hand over
 // again.
 func (m *membership) wouldStay(ctx context.Context, s *raftInstance, id string) bool {
-	c, reach := s.examineReach(ctx, id)
-	if c.problem(id, m.cfg.Limits.CatchUpEntries) != "" || c.answers[id].Disk.Troubled() || m.group.speeds().muchSlower(id) {
+	c, reach := s.examineReach(ctx, 0, id)
+	if c.problem(id, m.cfg.Limits.CatchUpEntries) != "" || c.answers[id].Disk.Troubled() {
 		return false
 	}
 	a := reach[id].answer

@@ -6,22 +6,22 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/internal/sys/wait"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 )
 
 // Raft needs only the leader's connections to its followers. But these call the leader to forward
 // writes and to get a read index. A firewall that works one way, or a wrong --peer-advertise, would
-// leave a leader in office that serves nobody else. So a leader that no majority has called for a
-// while asks the voters whom they reach, and hands over to one that reaches a majority.
-//
-// The old leader does not come back: it hears nothing, so its log falls behind.
+// leave a leader in office that serves nobody else. And a link may carry small messages, but no
+// entries. So nodes note who calls them, and can be asked to try their own links.
 
 const (
-	// uncalledTime is the silence after which the leader asks. Each node calls it once a second.
+	// uncalledTime is how long a call counts. Each node calls the leader once a second.
 	uncalledTime = 1500 * time.Millisecond
-	// reachLook is the time between two looks, and also the time that a voter has for its calls.
-	reachLook = 500 * time.Millisecond
+	// A voter has callTime for a small call, and probeTime for each probe, beyond the round trips.
+	callTime  = 500 * time.Millisecond
+	probeTime = time.Second
+	// probeTrips is enough for a new connection with TLS, and for TCP's slow start.
+	probeTrips = 8
 )
 
 // callers knows when other nodes last sent this one a control message.
@@ -61,8 +61,8 @@ func (c *callers) endWait(id string) {
 	delete(c.awaited, id)
 }
 
-// count returns how many of the voters have called lately. A new voter counts as if it had.
-func (c *callers) count(voters []string) (n int) {
+// lately returns the voters that have called lately. A new voter counts as if it had.
+func (c *callers) lately(voters []string) (called []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := make(map[string]time.Time, len(voters))
@@ -71,50 +71,77 @@ func (c *callers) count(voters []string) (n int) {
 		if !known {
 			at = time.Now()
 		}
-		if last[id] = at; time.Since(at) < uncalledTime {
-			n++
+		last[id] = at
+		if time.Since(at) < uncalledTime {
+			called = append(called, id)
 		}
 	}
 	c.last = last
-	return n
+	return called
 }
 
-// watchCallers hands the leadership over while no majority can call this node.
-func (s *raftInstance) watchCallers() {
-	g := s.group
-	for wait.Tick(s.ctx, reachLook) {
-		var others []string
-		if _, leads := s.leading(); leads {
-			others, _ = s.voters()
-		}
-		quorum := quorumOf(len(others) + 1)
-		if 1+s.callers.count(others) >= quorum {
-			continue
-		}
-		successor := ""
-		for r := range askAll(s.ctx, g.send, others, reachRequest{}) {
-			if r.err == nil && r.answer.Impaired == "" && 1+len(r.answer.Reached) >= quorum && !slices.Contains(r.answer.Reached, g.nodeID) {
-				successor = r.id
-			}
-		}
-		if successor != "" && 1+s.callers.count(others) < quorum { // the question has made them call
-			g.log.Warn("most voters cannot connect to this leader, so it hands over; check --peer-advertise and the firewalls", "to", datadir.NameOf(successor))
-			if err := g.Transfer(s.ctx, successor); err != nil {
-				g.log.Debug("nobody else leads yet", "error", err)
-			}
-		}
-	}
-}
+// forget makes all voters new ones.
+func (c *callers) forget() { c.lately(nil) }
 
-// reachedVoters calls the other voters, and returns those that answer.
-func (s *raftInstance) reachedVoters(ctx context.Context) (reached []string) {
-	ctx, cancel := context.WithTimeout(ctx, reachLook)
+// tryLinks calls the other voters, and probes those that answer. The asking node gets the smallest
+// probe, because its links may be busy.
+func (s *raftInstance) tryLinks(ctx context.Context, asking string, bytes int64, a *reachAnswer) {
+	ctx, cancel := context.WithTimeout(ctx, callTime+s.group.farthest())
 	defer cancel()
 	others, _ := s.voters()
+	var mu sync.Mutex // guards a
+	var probes sync.WaitGroup
+	a.Times = map[string]time.Duration{}
 	for r := range askAll(ctx, s.group.send, others, stateRequest{}) {
-		if r.err == nil {
-			reached = append(reached, r.id)
+		if r.err != nil {
+			continue
 		}
+		size := bytes
+		if r.id == asking {
+			size = 0
+		}
+		probes.Go(func() {
+			took, err := s.probe(r.id, size)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				a.Choked = append(a.Choked, r.id)
+				return
+			}
+			a.Reached, a.Times[r.id] = append(a.Reached, r.id), took
+		})
 	}
-	return reached
+	probes.Wait()
+	slices.Sort(a.Reached)
+}
+
+// probe returns how long so many bytes take to a node. It tries twice, because a pause of either
+// process may end one try. Below saferaft.ProbeLevel, it returns the round trip.
+func (s *raftInstance) probe(id string, bytes int64) (time.Duration, error) {
+	g := s.group
+	if g.Level() < saferaft.ProbeLevel {
+		p, _ := g.peers.get(id)
+		return p.roundTrip, nil
+	}
+	took, err := s.transport.Probe(id, bytes, g.probeLimit())
+	if err != nil {
+		return s.transport.Probe(id, bytes, g.probeLimit())
+	}
+	return took, nil
+}
+
+func (g *Group) probeLimit() time.Duration { return probeTime + probeTrips*g.farthest() }
+
+// links returns the time to each voter that the node has reached. An earlier release tells none,
+// and gets the given one.
+func (a *reachAnswer) links(usual time.Duration) map[string]time.Duration {
+	all := map[string]time.Duration{}
+	for _, id := range a.Reached {
+		took, told := a.Times[id]
+		if !told {
+			took = usual
+		}
+		all[id] = took
+	}
+	return all
 }

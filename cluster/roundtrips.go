@@ -42,6 +42,7 @@ type peerTime struct {
 	syncs     saferaft.SyncTimes // zero from an earlier release
 	sidelined bool               // it answers, but takes no part in majorities, or has no room for writes
 	backlog   time.Duration      // see Group.Backlog; 0 unless the node leads
+	delays    delayReport
 	heard     time.Time
 }
 
@@ -60,6 +61,7 @@ func (p *peerTimes) note(id string, took time.Duration, report *nodeReport) {
 		h = p.addLocked(id)
 	}
 	h.heard, h.syncs, h.backlog = time.Now(), report.Syncs, report.Backlog
+	h.delays = report.delayReport
 	h.sidelined = report.Sidelined || report.Fullness != bitcask.HasRoom
 	if h.heard.Sub(h.second) >= time.Second {
 		h.second, h.quickest = h.heard, append(lastOf(h.quickest, tripSeconds-1), took)

@@ -308,7 +308,7 @@ func (n *Node) Ready() error {
 	if s == nil {
 		return errRestart
 	}
-	if err := n.group.watch.Stuck(); err != nil {
+	if err := n.group.watch.Stalled(); err != nil {
 		return err
 	}
 	if _, ok := s.leading(); ok {
@@ -328,5 +328,8 @@ func (n *Node) Live() error {
 	if err := n.fatal.Load(); err != nil {
 		return *err
 	}
-	return n.group.watch.Stalled()
+	if err := n.group.watch.Stalled(); !errors.Is(err, errSteppedAside) {
+		return err
+	}
+	return nil
 }

@@ -105,7 +105,7 @@ func TestSlowReadsAreNotTakenForAStuckProposer(t *testing.T) {
 		for range 40 {
 			time.Sleep(50 * time.Millisecond) // the disk
 			_, _, _, _ = tx.Get([]byte("k"))
-			if err := n.group.watch.Stuck(); err != nil {
+			if err := n.group.watch.Stalled(); err != nil {
 				t.Error(err)
 				return
 			}

@@ -33,10 +33,21 @@ var (
 // which Call opens when there is none. The caller may reuse req when Call has returned. For errors,
 // see Outcomes in the package comment.
 func (p *Peer) Call(ctx context.Context, addr string, kind Kind, group uint32, req []byte) ([]byte, error) {
+	return p.call(ctx, linkKey{addr: addr, kind: kind, group: group}, req)
+}
+
+// CallApart is Call on a second connection. It is for calls with large answers, which must not hold
+// up the others if a link is slow or loses large packets.
+func (p *Peer) CallApart(ctx context.Context, addr string, kind Kind, group uint32, req []byte) ([]byte, error) {
+	return p.call(ctx, linkKey{addr: addr, kind: kind, group: group, apart: true}, req)
+}
+
+func (p *Peer) call(ctx context.Context, key linkKey, req []byte) ([]byte, error) {
+	addr, kind := key.addr, key.kind
 	if len(req) > p.cfg.MaxMessageBytes {
 		return nil, notSent(fmt.Errorf("%s call to %s: request of %d bytes, at most %d are allowed", kind, addr, len(req), p.cfg.MaxMessageBytes))
 	}
-	l, err := p.link(linkKey{addr: addr, kind: kind, group: group})
+	l, err := p.link(key)
 	if err != nil {
 		return nil, notSent(fmt.Errorf("%s call to %s: %w", kind, addr, err))
 	}

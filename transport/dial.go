@@ -98,6 +98,7 @@ type linkKey struct {
 	addr  string
 	kind  Kind
 	group uint32
+	apart bool // see CallApart
 }
 
 // link holds the connection for one linkKey, and dials if there is none.

@@ -156,7 +156,7 @@ func (c Computer) openOffline(dir string, lock func(fs vfs.FS, dir string) (io.C
 	if o.store, err = bitcask.Open(storeDir(dir), &bitcask.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		return nil, fmt.Errorf("open the data: %w", err)
 	}
-	if o.stable, err = votes.OpenOn(&c.Host, filepath.Join(group, "raft.db"), saferaft.NewDiskWatch(time.Minute, time.Minute, stop), stop); err != nil {
+	if o.stable, err = votes.OpenOn(&c.Host, filepath.Join(group, "raft.db"), saferaft.NewDiskWatch(time.Minute, stop), stop); err != nil {
 		return nil, fmt.Errorf("open raft's term and vote: %w", err)
 	}
 	if !id.Recovering { // an unfinished recovery may have left the old store's id in raft.db (see renewStore)

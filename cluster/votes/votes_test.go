@@ -20,7 +20,7 @@ import (
 )
 
 func noWatch() *saferaft.DiskWatch {
-	return saferaft.NewDiskWatch(time.Hour, time.Hour, func(error) {})
+	return saferaft.NewDiskWatch(time.Hour, func(error) {})
 }
 
 func testStable(t *testing.T, path string) *Store {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -50,8 +51,27 @@ func (g clusterGroup) ProposeLong(ctx context.Context, op executor.Long) error {
 
 func (g clusterGroup) ReadTx() executor.ReadTx { return g.Group.ReadTx() }
 
+// forwarder adapts the peer port to the executor, and tells the cluster when the leader is silent.
+type forwarder struct {
+	port  *transport.Peer
+	group *cluster.Group
+}
+
+func (f forwarder) Call(ctx context.Context, addr string, kind transport.Kind, group uint32, req []byte) ([]byte, error) {
+	answer, err := f.port.Call(ctx, addr, kind, group, req)
+	if err != nil && !errors.Is(err, context.Canceled) {
+		f.group.NoteUnanswered()
+	}
+	return answer, err
+}
+
 // peers adapts the peer port to the cluster.
 type peers struct{ port *transport.Peer }
+
+// CallReport implements cluster.ReportPeers.
+func (p peers) CallReport(ctx context.Context, addr string, req []byte) ([]byte, error) {
+	return p.port.CallApart(ctx, addr, transport.KindControl, groupID, req)
+}
 
 func (p peers) Call(ctx context.Context, addr string, ch cluster.Channel, req []byte) ([]byte, error) {
 	switch ch {

@@ -16,22 +16,23 @@ import (
 // ErrStalled means that a disk operation takes too long.
 var ErrStalled = errors.New("cluster: disk stalled")
 
-// DiskWatch notices disk operations that hang. In raft, a leader whose disk hangs still sends
-// heartbeats, and so keeps a leadership that it cannot use (hashicorp/raft#503, #614). Here its
-// messages stop after a first limit (transport.go), and another node takes over. That limit grows
-// with the syncs of the others, because it helps nobody to replace a slow leader by a slow one.
-// After a second limit the process ends, because a hanging write cannot be canceled.
+// DiskWatch times the operations of the disk. In raft, a leader whose disk hangs still sends
+// heartbeats, and so keeps a leadership that it cannot use (hashicorp/raft#503, #614). Here the
+// owner judges the times, and can stop the node's messages (SetStalled). After a limit the process
+// ends, because a hanging write cannot be canceled.
 //
 // An append that begins several segments needs dozens of syncs. On a slow disk that may take longer
-// than the second limit, so this one counts from the disk's last answer.
+// than the limit, so the limit counts from the disk's last answer.
 //
 // Time during which this process was paused or the machine was suspended does not count, because
 // that is not the disk's fault.
 type DiskWatch struct {
-	leaderLimit, limit time.Duration
-	onFatal            func(error)
-	stuck              atomic.Pointer[error]
-	others             atomic.Int64 // see SetOthers
+	// OnSync gets the time of each sync. It may be replaced before the first operation.
+	OnSync func(took time.Duration)
+
+	limit   time.Duration
+	onFatal func(error)
+	stalled atomic.Pointer[error]
 
 	mu       sync.Mutex
 	now      time.Duration // the time that Run has counted, without pauses
@@ -71,9 +72,9 @@ type diskOp struct {
 	since time.Duration
 }
 
-// NewDiskWatch returns a watch with the two limits. onFatal ends the process.
-func NewDiskWatch(leaderLimit, limit time.Duration, onFatal func(error)) *DiskWatch {
-	return &DiskWatch{leaderLimit: leaderLimit, limit: limit, onFatal: onFatal, running: map[uint64]diskOp{}}
+// NewDiskWatch returns a watch that calls onFatal after the limit. onFatal ends the process.
+func NewDiskWatch(limit time.Duration, onFatal func(error)) *DiskWatch {
+	return &DiskWatch{OnSync: func(time.Duration) {}, limit: limit, onFatal: onFatal, running: map[uint64]diskOp{}}
 }
 
 // Begin records the start of an operation. The caller calls done when the operation has ended.
@@ -88,20 +89,28 @@ func (w *DiskWatch) BeginSyncs(what string, n int) (done func()) {
 	id := w.next
 	w.running[id] = diskOp{what, w.now}
 	return func() {
-		took := time.Since(began)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if n > 0 {
-			w.recent[w.syncs%recentSyncs] = measuredSync{min(took, w.now-w.running[id].since+w.look()) / time.Duration(n), w.now}
-			w.syncs++
+		if took := w.end(id, time.Since(began), n); n > 0 {
+			w.OnSync(took)
 		}
-		delete(w.running, id)
 	}
+}
+
+// end records the end of an operation with n syncs, and returns the time of each.
+func (w *DiskWatch) end(id uint64, took time.Duration, n int) time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if n > 0 {
+		took = min(took, w.now-w.running[id].since+w.look()) / time.Duration(n)
+		w.recent[w.syncs%recentSyncs] = measuredSync{took, w.now}
+		w.syncs++
+	}
+	delete(w.running, id)
+	return took
 }
 
 // Syncs returns the times of this node's syncs.
 func (w *DiskWatch) Syncs() SyncTimes {
-	_, longest := w.oldest()
+	_, longest := w.Oldest()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.syncs == 0 {
@@ -118,20 +127,6 @@ func (w *DiskWatch) Syncs() SyncTimes {
 	usual := min(w.recent[(w.syncs-1)%recentSyncs].took, known[len(known)/2])
 	return SyncTimes{Longest: max(longest, usual), Usual: usual, Count: w.syncs}
 }
-
-// lastSync returns how long the last sync took, or 0 if there was none within syncMemory.
-func (w *DiskWatch) lastSync() time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if s := w.recent[(w.syncs+recentSyncs-1)%recentSyncs]; w.now-s.ended < syncMemory {
-		return s.took
-	}
-	return 0
-}
-
-// SetOthers tells how long the syncs of a majority without this node take. That is wait.Forever if
-// no such majority answers.
-func (w *DiskWatch) SetOthers(sync time.Duration) { w.others.Store(int64(min(sync, w.limit))) }
 
 // Listen returns fs, and takes each of its operations on a directory for an answer of the disk. An
 // operation that needs several syncs has such an answer between any two of them.
@@ -169,8 +164,8 @@ func (w *DiskWatch) silence() time.Duration {
 	return w.now - w.answered
 }
 
-// oldest returns the operation that has been running for the longest time.
-func (w *DiskWatch) oldest() (what string, age time.Duration) {
+// Oldest returns the operation that has been running for the longest time.
+func (w *DiskWatch) Oldest() (what string, age time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, op := range w.running {
@@ -181,32 +176,14 @@ func (w *DiskWatch) oldest() (what string, age time.Duration) {
 	return what, age
 }
 
-// SetStuck gives a reason other than the disk why this node could not use a leadership; nil takes
-// it back. The node behaves as after the first limit, but the process does not end.
-func (w *DiskWatch) SetStuck(reason error) { w.stuck.Store(&reason) }
+// SetStalled says why this node must send no heartbeats or entries, and ask for no votes. nil takes
+// that back.
+func (w *DiskWatch) SetStalled(reason error) { w.stalled.Store(&reason) }
 
-// Stuck returns the argument of the last call of SetStuck.
-func (w *DiskWatch) Stuck() error {
-	if reason := w.stuck.Load(); reason != nil {
-		return *reason
-	}
-	return nil
-}
-
-// Stalled returns ErrStalled while an operation takes longer than leaderLimit and the slowest
-// append of the others. It also returns the error of Stuck.
+// Stalled returns the argument of the last call of SetStalled.
 func (w *DiskWatch) Stalled() error {
-	if err := w.Stuck(); err != nil {
-		return err
-	}
-	limit := w.leaderLimit + syncsPerAppend*time.Duration(w.others.Load())
-	if w.lastSync() > limit {
-		// Otherwise each sync would end just before the others elect a leader, and the next one
-		// would stop the heartbeats again.
-		limit = w.leaderLimit / 8
-	}
-	if what, age := w.oldest(); age > limit {
-		return fmt.Errorf("%w: %s has been running for %s", ErrStalled, what, age.Round(time.Millisecond))
+	if reason := w.stalled.Load(); reason != nil {
+		return *reason
 	}
 	return nil
 }
@@ -218,7 +195,7 @@ func (w *DiskWatch) Run(ctx context.Context) {
 		now := time.Now()
 		w.pass(now.Sub(looked))
 		looked = now
-		if what, age := w.oldest(); min(age, w.silence()) > w.limit {
+		if what, age := w.Oldest(); min(age, w.silence()) > w.limit {
 			w.onFatal(fmt.Errorf("%w: %s has been running for %s, the limit is %s; the disk does not answer", ErrStalled, what, age.Round(time.Millisecond), w.limit))
 			return
 		}
@@ -226,7 +203,9 @@ func (w *DiskWatch) Run(ctx context.Context) {
 }
 
 // look is the time between two checks.
-func (w *DiskWatch) look() time.Duration { return max(w.leaderLimit/20, time.Millisecond) }
+func (w *DiskWatch) look() time.Duration {
+	return min(max(w.limit/100, time.Millisecond), 100*time.Millisecond)
+}
 
 // pass adds the time since the last check. If that is long, this process was paused, so only a part
 // of the time counts.

@@ -12,7 +12,7 @@
 //	Stream       raft's connections, which end with the transport
 //	Log          a leader's sync runs while the followers store the entry; a failed sync ends the
 //	             process
-//	DiskWatch    a leader whose disk hangs stops leading (#503, #614)
+//	DiskWatch    times the disk, and stops the messages of a leader that must go (#503, #614)
 //	Patience     longer time-outs on a busy machine
 //	NewLogger    raft's messages, without the repeated ones
 //

@@ -17,7 +17,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
-func noWatch() *DiskWatch { return NewDiskWatch(time.Hour, time.Hour, func(error) {}) }
+func noWatch() *DiskWatch { return NewDiskWatch(time.Hour, func(error) {}) }
 
 func TestFailedAppendIsFatalButForAFullDisk(t *testing.T) {
 	for _, c := range []struct {
@@ -66,12 +66,12 @@ func TestFirstEntryIsRemembered(t *testing.T) {
 // TestPausedNodeDoesNotBlameItsDisk: before this was fixed, a node that was paused for twelve
 // seconds in the middle of a write ended with "the disk does not answer".
 func TestPausedNodeDoesNotBlameItsDisk(t *testing.T) {
-	w := NewDiskWatch(2*time.Second, 10*time.Second, func(error) {})
+	w := NewDiskWatch(10*time.Second, func(error) {})
 	done := w.Begin("a write of the log")
 	defer done()
 	w.pass(100 * time.Millisecond)
 	w.pass(12 * time.Second)
-	if what, age := w.oldest(); age < 100*time.Millisecond || age > time.Second {
+	if what, age := w.Oldest(); age < 100*time.Millisecond || age > time.Second {
 		t.Errorf("%s is said to have been running for %s, and for 12 s the process was paused", what, age)
 	}
 }
@@ -79,14 +79,14 @@ func TestPausedNodeDoesNotBlameItsDisk(t *testing.T) {
 func TestNodeWithASlowDiskOutlivesAnAppendOfManySyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ended atomic.Bool
-		watch := NewDiskWatch(2*time.Second, 10*time.Second, func(error) { ended.Store(true) })
+		watch := NewDiskWatch(10*time.Second, func(error) { ended.Store(true) })
 		go watch.Run(t.Context())
 		defer watch.Begin("append to the log")()
 		disk := watch.Listen(simdisk.NewMem())
 		for range 5 {
 			time.Sleep(9 * time.Second)
-			if err := disk.SyncDir("/"); err != nil || ended.Load() || watch.Stalled() == nil {
-				t.Fatalf("the node has ended: %v; it may lead: %v; the sync: %v", ended.Load(), watch.Stalled() == nil, err)
+			if err := disk.SyncDir("/"); err != nil || ended.Load() {
+				t.Fatalf("the node has ended: %v; the sync: %v", ended.Load(), err)
 			}
 		}
 		if time.Sleep(11 * time.Second); !ended.Load() {
@@ -98,20 +98,14 @@ func TestNodeWithASlowDiskOutlivesAnAppendOfManySyncs(t *testing.T) {
 func TestStalledDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fatal atomic.Pointer[error]
-		watch := NewDiskWatch(2*time.Second, 10*time.Second, func(err error) { fatal.Store(&err) })
+		watch := NewDiskWatch(10*time.Second, func(err error) { fatal.Store(&err) })
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan struct{})
 		go func() { watch.Run(ctx); close(done) }()
 		stored := watch.Begin("append to the log")
 
-		time.Sleep(time.Second)
-		if err := watch.Stalled(); err != nil {
-			t.Errorf("after 1 s: %v", err)
-		}
-		time.Sleep(1500 * time.Millisecond)
-		if err := watch.Stalled(); !errors.Is(err, ErrStalled) {
-			t.Errorf("after 2.5 s: %v, want errDiskStalled", err)
-		}
+		time.Sleep(2500 * time.Millisecond)
+		watch.SetStalled(ErrStalled)
 		// A leader with a stalled disk sends no heartbeats, and cannot win an election.
 		trans := &Transport{watch: watch, logs: noReplicas{}}
 		if err := trans.AppendEntries("x", "x", &raft.AppendEntriesRequest{}, nil); !errors.Is(err, ErrStalled) {
@@ -128,9 +122,6 @@ func TestStalledDisk(t *testing.T) {
 			t.Error("after 11.5 s the process still runs")
 		}
 		stored()
-		if err := watch.Stalled(); err != nil {
-			t.Errorf("the disk answers again: %v", err)
-		}
 		cancel()
 		<-done
 	})

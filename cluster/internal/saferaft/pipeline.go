@@ -22,7 +22,7 @@ import (
 // follower cannot tell these requests from single ones, so all its guards hold (receive.go). The
 // leader's guards for single requests hold like this:
 //
-//   - A leader whose disk hangs sends nothing (DiskWatch), a deposed one sends no more entries
+//   - A stalled leader sends nothing (DiskWatch), a deposed one sends no more entries
 //     (resume.go), and a node hears that it loses its vote only when this is committed
 //     (removal.go). Each request passes these checks after raft has built it, and before it is
 //     written.

@@ -238,7 +238,7 @@ func TestPipelineSendsNothingForALeaderThatMustBeSilent(t *testing.T) {
 	if p.send(old) == nil {
 		t.Error("a deposed leader sends entries")
 	}
-	p.leader.watch.SetStuck(ErrStalled)
+	p.leader.watch.SetStalled(ErrStalled)
 	if p.send(entriesUpTo(2)) == nil {
 		t.Error("a leader whose disk hangs sends entries")
 	}

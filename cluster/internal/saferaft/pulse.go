@@ -18,6 +18,7 @@ type pulse struct {
 	mu      sync.Mutex
 	pending *heartbeat // the heartbeat that is not answered yet, or nil
 	heard   time.Time  // time of the last positive answer
+	asked   time.Time  // when the heartbeat with that answer was sent
 	// answered is closed at the next answer, positive or negative; nil if nobody waits for it.
 	answered chan struct{}
 }
@@ -89,7 +90,7 @@ func (p *pulse) send(call func(h *heartbeat)) *heartbeat {
 		defer p.mu.Unlock()
 		p.pending = nil
 		if h.err == nil && h.resp.Success {
-			p.heard = time.Now()
+			p.heard, p.asked = time.Now(), h.sent
 		}
 		if h.err == nil && p.answered != nil {
 			close(p.answered)
@@ -104,6 +105,15 @@ func (p *pulse) silence() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Since(p.heard)
+}
+
+// AnswersHeartbeats reports whether a node has answered a heartbeat that was sent within the last
+// election timeout. So the node lives, and no queue has built up on the link.
+func (t *Transport) AnswersHeartbeats(id string) bool {
+	p := t.pulses.get(raft.ServerID(id))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Since(p.asked) < t.patience.usual
 }
 
 // Holding reports whether a request to a node has failed, and sendEntries waits for the node.

@@ -72,7 +72,7 @@ func (p *pulse) next() <-chan struct{} {
 // a firewall restarted. So askVote immediately tries again. Otherwise the election would lack that
 // vote. It also asks again if a slow disk needs longer for the vote than a request may take.
 //
-// A node whose disk hangs asks for no votes, because it could not commit anything.
+// A stalled node asks for no votes, because it could not commit anything.
 func (t *Transport) askVote(term *uint64, ask func() error) error {
 	if err := t.watch.Stalled(); err != nil {
 		return err

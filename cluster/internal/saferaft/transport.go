@@ -133,8 +133,8 @@ func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *P
 	return t
 }
 
-// AppendEntries sends entries and heartbeats. A leader whose disk hangs sends neither, so that the
-// others elect a leader that can write.
+// AppendEntries sends entries and heartbeats. A stalled leader sends neither, so that the others
+// elect one that can write.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if err := t.watch.Stalled(); err != nil {
 		return err

@@ -74,7 +74,7 @@ func (t *Transport) callWire(id raft.ServerID, req *raft.AppendEntriesRequest, r
 		reused := w != nil
 		if !reused {
 			var err error
-			if w, err = t.dialWire(id); err != nil {
+			if w, err = t.dialWire(id, dialTimeout); err != nil {
 				return err
 			}
 			if !t.logs.Leads(req.Term) { // late entries would cost the chosen candidate this node's vote
@@ -94,8 +94,8 @@ func (t *Transport) callWire(id raft.ServerID, req *raft.AppendEntriesRequest, r
 	}
 }
 
-func (t *Transport) dialWire(id raft.ServerID) (*wire, error) {
-	conn, err := t.stream.Dial(raft.ServerAddress(id), dialTimeout)
+func (t *Transport) dialWire(id raft.ServerID, timeout time.Duration) (*wire, error) {
+	conn, err := t.stream.Dial(raft.ServerAddress(id), timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (t *Transport) dialAhead(id raft.ServerID) {
 	go func() { // ends after dialTimeout at the latest
 		w := t.wires.take(id)
 		if w == nil {
-			w, _ = t.dialWire(id) // the first request dials again
+			w, _ = t.dialWire(id, dialTimeout) // the first request dials again
 		}
 		if w != nil {
 			t.wires.put(id, w)
@@ -214,10 +214,15 @@ func (t *Transport) serveWire(in *bufio.Reader, out *bufio.Writer) error {
 		if err != nil {
 			return err
 		}
-		if t.logs.Far(string(req.ID)) {
+		switch {
+		case isProbe(req):
+			err = writeAnswer(out, raft.RPCResponse{})
+		case t.logs.Far(string(req.ID)):
 			return t.serveAhead(req, in, out)
+		default:
+			err = t.answer(req, 1, answers, out)
 		}
-		if err := t.answer(req, 1, answers, out); err != nil {
+		if err != nil {
 			return err
 		}
 	}

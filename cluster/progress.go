@@ -1,0 +1,223 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/tenure"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// A leader measures how long its entries wait, and asks the rule (package tenure) twice. First it
+// assumes that the links between the other voters are perfect, which costs no message. If it would
+// have to go then, it lets the voters try their links with its own load, and asks again.
+
+// trialPause is the time between the end of one trial and the next.
+const trialPause = 2 * time.Second
+
+// progress watches one term of a leader. Only watchProgress uses it.
+type progress struct {
+	instance *raftInstance
+	term     uint64
+
+	// The entry whose commit is being timed. index is 0 if none waits.
+	index uint64
+	since time.Time
+
+	load   int64 // the most bytes that have waited at once, within tenure.Memory
+	loadAt time.Time
+
+	nextTrial time.Time
+	failed    bool // the hand-over after the last trial has failed
+	// links has each voter's last answer in a trial. On a bad network, some answers get lost.
+	links map[string]triedLinks
+}
+
+type triedLinks struct {
+	reachAnswer
+	at time.Time
+}
+
+// watchProgress makes this node give up the leadership if a majority would do much better without
+// it. That includes a new leader that cannot commit its first entry.
+func (s *raftInstance) watchProgress() {
+	var p progress
+	for wait.Tick(s.ctx, paceLook) {
+		term := s.raft.CurrentTerm()
+		if s.raft.State() != raft.Leader || s.group.watch.Stalled() != nil {
+			p = progress{}
+			continue
+		}
+		if p.term != term {
+			p = progress{instance: s, term: term, links: map[string]triedLinks{}}
+			s.callers.forget()
+		}
+		p.look()
+	}
+}
+
+func (p *progress) look() {
+	if p.index != 0 && p.committed() >= p.index {
+		p.instance.group.judge.noteWait(p.waited())
+		p.index = 0
+	}
+	if p.index == 0 {
+		p.timeNext()
+	}
+	if time.Now().Before(p.nextTrial) {
+		return
+	}
+	leader := p.instance.group.judge.recurring()
+	if tenure.Judge(p.suspicion(leader)).Cause == tenure.None {
+		p.failed = false
+		return
+	}
+	verdict := tenure.Judge(p.trial(leader))
+	if p.leads() {
+		p.carryOut(verdict)
+	}
+	p.nextTrial = time.Now().Add(trialPause)
+	if p.committed() >= p.index {
+		p.index = 0 // nobody has seen when that was
+	}
+}
+
+func (p *progress) leads() bool {
+	s := p.instance
+	return s.ctx.Err() == nil && s.raft.State() == raft.Leader && s.raft.CurrentTerm() == p.term
+}
+
+// committed includes what an earlier process has applied, which raft does not know after a start.
+func (p *progress) committed() uint64 {
+	return max(p.instance.raft.CommitIndex(), p.instance.group.AppliedIndex())
+}
+
+// timeNext begins to time the last entry, if that is not committed.
+func (p *progress) timeNext() {
+	committed, last := p.committed(), p.instance.raft.LastIndex()
+	if last <= committed {
+		return
+	}
+	bytes := p.instance.group.store.LogBytes(committed+1, last)
+	p.index, p.since = last, time.Now()
+	if bytes >= p.load || p.since.Sub(p.loadAt) > tenure.Memory {
+		p.load, p.loadAt = bytes, p.since
+	}
+}
+
+// waited returns how long the timed entry has waited, less the time that any write of its size may
+// take.
+func (p *progress) waited() time.Duration {
+	return max(time.Since(p.since)-time.Duration(p.load>>20)*TimePerMiB, 0)
+}
+
+// suspicion is the case by what this leader knows without asking.
+func (p *progress) suspicion(leader tenure.Leader) tenure.Case {
+	s := p.instance
+	if p.index != 0 && p.committed() < p.index {
+		leader.Wait = p.waited()
+	}
+	v := s.group.speeds()
+	c := s.group.judge.caseOf(leader, v)
+	complaint := slices.ContainsFunc(v.voters, func(id string) bool { return v.of[id].delays.Unanswered })
+	others, _ := s.voters()
+	called := s.callers.lately(others)
+	for i := range c.Others {
+		c.Others[i].CutOff = complaint || !slices.Contains(called, c.Others[i].ID)
+	}
+	for _, id := range others {
+		if last, _ := s.group.peers.get(id); time.Since(last.heard) >= heardLately && s.transport.AnswersHeartbeats(id) {
+			c.Others = append(c.Others, tenure.Voter{ID: id, Unheard: true})
+		}
+	}
+	return c
+}
+
+// trial is the case after the voters have tried their links.
+func (p *progress) trial(leader tenure.Leader) tenure.Case {
+	s := p.instance
+	others, _ := s.voters()
+	census, reach := s.examineReach(s.ctx, p.load, others...)
+	behind := p.catchingUp(census, others)
+	c := p.suspicion(leader)
+	known := c.Others
+	called := s.callers.lately(others) // the question has made them call
+	c.Others = nil
+	for _, id := range others {
+		i := slices.IndexFunc(known, func(v tenure.Voter) bool { return v.ID == id })
+		if i < 0 || slices.Contains(behind, id) {
+			continue
+		}
+		v := known[i]
+		r, asked := reach[id]
+		answered := asked && r.err == nil
+		switch last := p.links[id]; {
+		case answered:
+			p.links[id] = triedLinks{r.answer, time.Now()}
+			v.Unheard, v.Links, v.CannotLead = false, r.answer.links(v.Trip), r.answer.Impaired != ""
+			silent := !slices.Contains(r.answer.Reached, c.Leader.ID) && !slices.Contains(called, id)
+			v.CutOff = silent || slices.Contains(r.answer.Choked, c.Leader.ID)
+		case !s.transport.AnswersHeartbeats(id):
+			continue
+		case time.Since(last.at) < tenure.Memory:
+			v.Unheard, v.Links, v.CutOff = true, last.links(v.Trip), false
+		default:
+			v.Unheard, v.CutOff = true, false
+		}
+		c.Others = append(c.Others, v)
+	}
+	return c
+}
+
+// catchingUp returns the voters that are far behind although this leader's link to them is sound.
+// The next leader would have to wait for them too.
+func (p *progress) catchingUp(c *census, voters []string) (behind []string) {
+	for _, id := range voters {
+		if _, answers := c.answers[id]; !answers || !c.lags(id, readyLag) {
+			continue
+		}
+		if _, err := p.instance.probe(id, 0); err == nil {
+			behind = append(behind, id)
+		}
+	}
+	return behind
+}
+
+// explanations has the log line for each cause that a trial can find.
+var explanations = map[tenure.Cause]string{
+	tenure.NoCommits:   "this leader commits nothing although a majority is well, so it lets them elect another; check its network, also for a wrong MTU",
+	tenure.Unreachable: "most voters cannot connect to this leader, so it hands over; check --peer-advertise, the firewalls and the MTU",
+	tenure.SlowDisk:    "this leader's disk is much slower than those of a majority, so it hands over",
+	tenure.SlowCommits: "this leader commits much more slowly than a majority could, so it hands over; check its network and its processor",
+}
+
+// carryOut hands over. If that fails twice in a row, or there is no heir, it stops the heartbeats.
+func (p *progress) carryOut(verdict tenure.Verdict) {
+	g := p.instance.group
+	failedBefore := p.failed
+	p.failed = false
+	if verdict.Cause == tenure.None {
+		return
+	}
+	if verdict.Heir == "" {
+		g.log.Warn(explanations[verdict.Cause], "waited", time.Since(p.since).Round(time.Millisecond))
+		g.judge.stepAside()
+	} else {
+		g.log.Warn(explanations[verdict.Cause], "to", datadir.NameOf(verdict.Heir), "sync", g.watch.Syncs().Longest.Round(time.Millisecond))
+		err := g.Transfer(p.instance.ctx, verdict.Heir)
+		p.failed = err != nil && p.leads()
+	}
+	if p.failed && !failedBefore {
+		return
+	}
+	if p.failed {
+		g.log.Warn("the hand-over has failed again, so this leader lets the others elect another")
+		g.judge.stepAside()
+	}
+	if verdict.Cause != tenure.SlowDisk { // the measured syncs speak for themselves
+		g.judge.takeBlame()
+	}
+}
