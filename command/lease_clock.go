@@ -13,8 +13,9 @@ package command
 // which it sent its last renewal gives up before its lease ends.
 //
 // Where every commit is slow, ticks are far apart. The record then has the time of a commit, and
-// the lease clock runs at half speed. That needs feature level 4, because all leaders must count
-// alike.
+// the lease clock follows for four commits longer. A renewal is slow too, so each lease gets two
+// commits of grace. That needs feature level 5, because all leaders must count alike. At level 4
+// such a clock runs at half speed.
 //
 // Below feature level 2 there is no record, and the lease clock is the cluster's clock.
 
@@ -37,6 +38,8 @@ const (
 	// outageMillis: if two ticks are further apart, writes have failed meanwhile. Nobody knows when
 	// that began, so none of the time counts.
 	outageMillis = 2000
+	// slowCommitMillis is the longest commit for which maxTickMillis has room.
+	slowCommitMillis = 50
 	// graceLookMillis is the time between two looks at a lease that lives on its grace.
 	graceLookMillis = 100
 )
@@ -47,6 +50,7 @@ type leaseClock struct {
 	behind int64 // how far the lease clock was behind the cluster's clock then
 	spared int64 // the last tick at which the leader spared leases, by the lease clock
 	commit int64 // how long commits usually took then, if they were slow; otherwise 0
+	halved bool  // the record has a commit, and is of feature level 4
 }
 
 // readLeaseClock returns false if the clock has never ticked.
@@ -56,8 +60,10 @@ func readLeaseClock(tx Tx) (c leaseClock, found bool) {
 		return leaseClock{ticked: tx.Now()}, false
 	}
 	d := decoder{rest: value}
-	if c = (leaseClock{ticked: d.varint(), behind: d.varint(), spared: d.varint()}); len(d.rest) > 0 {
+	c = leaseClock{ticked: d.varint(), behind: d.varint(), spared: d.varint()}
+	if len(d.rest) > 0 {
 		c.commit = d.varint()
+		c.halved = len(d.rest) == 0 // level 5 adds a byte
 	}
 	if d.err != nil {
 		must(fmt.Errorf("the record of the lease clock: %w", d.err))
@@ -71,7 +77,11 @@ func (c leaseClock) at(now int64) int64 {
 	if passed < 0 || c.outage(now) {
 		passed = 0
 	}
-	return c.ticked - c.behind + max(min(passed, maxTickMillis), min(passed/2, 2*c.commit))
+	counted := min(passed, maxTickMillis+4*c.commit)
+	if c.halved {
+		counted = max(min(passed, maxTickMillis), min(passed/2, 2*c.commit))
+	}
+	return c.ticked - c.behind + counted
 }
 
 // outage reports whether a tick is overdue. A tick may wait for two commits, and so may the ends of
@@ -101,8 +111,12 @@ func TickSlowLeaseClock(tx Tx, spares bool, commit time.Duration) (err error) {
 		c.spared = c.at(now)
 	}
 	record := binary.AppendVarint(binary.AppendVarint(nil, now), now-c.at(now))
-	if record = binary.AppendVarint(record, c.spared); 2*commit.Milliseconds() > maxTickMillis && levelOf(tx) >= 4 {
-		record = binary.AppendVarint(record, commit.Milliseconds())
+	record = binary.AppendVarint(record, c.spared)
+	switch ms := commit.Milliseconds(); {
+	case ms > slowCommitMillis && levelOf(tx) >= 5:
+		record = append(binary.AppendVarint(record, ms), 0)
+	case 2*ms > maxTickMillis && levelOf(tx) >= 4:
+		record = binary.AppendVarint(record, ms)
 	}
 	return tx.Put(keyspace.LeaseClock, record, 0)
 }
@@ -152,6 +166,9 @@ func timerDue(tx Tx, id []byte, deadline int64, grace time.Duration) bool {
 	deadline = max(deadline, renewedUntil(tx, id))
 	if grace >= time.Second { // as after an election: the last leader may have spared this lease
 		deadline = max(deadline, c.spared)
+	}
+	if !c.halved {
+		grace = max(grace, time.Duration(2*c.commit)*time.Millisecond)
 	}
 	left := deadline - c.at(tx.Now())
 	switch {
