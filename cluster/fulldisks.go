@@ -13,7 +13,7 @@ import (
 // would step down. If the followers could not store it, the write would stay in flight, and reads
 // would wait for its outcome. So the leader refuses writes while its own disk is full, or while no
 // majority has room. Each node's engine keeps room for elections, and for entries that arrive
-// before the leader knows that the disk is full (bitcask/logreserve.go).
+// before the leader knows that the disk is full (bitcask/space_logreserve.go).
 
 const (
 	// diskCheck is how often a leader asks the other voters whether their disks are full. While any

@@ -8,11 +8,11 @@ var diskChanges = []change{
 	}},
 	// The members of a group are told that their writes are durable although the sync has failed.
 	{"group-ignores-its-sync", "bitcask TestFailedSyncFailsItsWholeGroup", `put \d: <nil>`, edits{
-		{"bitcask/group.go", `if w.err == nil {`, `if w == members[0] {`},
+		{"bitcask/write_group.go", `if w.err == nil {`, `if w == members[0] {`},
 	}},
 	// A put whose copy into the mapped window has failed counts as written.
 	{"window-ignores-a-fault", "bitcask TestPutsGoOnWhenTheWindowFails", `frame header checksum`, edits{
-		{"bitcask/window.go", `return err == nil`, `return true`},
+		{"bitcask/log_window.go", `return err == nil`, `return true`},
 	}},
 	// Without a free inode, Open takes the manifest for durable.
 	{"manifest-without-inodes", "bitcask TestWriteOnADiskWithoutInodesSurvivesAPowerLoss", `should be "the restart"`, edits{
@@ -24,7 +24,7 @@ var diskChanges = []change{
 	}},
 	// A full disk whose keys have all expired stays full.
 	{"expired-keys-fill-the-disk", "bitcask TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom", `deletes are still refused`, edits{
-		{"bitcask/merge.go", `s.makeRoom(s.ctx, s.worthNow())`, `s.makeRoom(s.ctx, worthOnFullDisk)`},
+		{"bitcask/merge.go", `m.makeRoom(s.ctx, m.worthNow())`, `m.makeRoom(s.ctx, worthOnFullDisk)`},
 	}},
 	// After a failed sync of a merge, a node counts as healthy until the next write.
 	{"failed-sync-in-the-background", "cluster TestFailedSyncInTheBackgroundEndsAQuietNode", `goes on`, edits{
@@ -37,7 +37,7 @@ var diskChanges = []change{
 	}},
 	// Entries are acknowledged when they are written, and are never synced.
 	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{
-		{"bitcask/log.go", `if err := seg.File.Sync(); err != nil {`, `if err := error(nil); err != nil {`},
+		{"bitcask/log_sync.go", `if err := seg.File.Sync(); err != nil {`, `if err := error(nil); err != nil {`},
 	}},
 	// The directory is not synced after the manifest was replaced or a segment was created.
 	{"no-directory-sync", "bitcask TestCrashSoak", `soak_test.go.*(missing|does not exist|no such file|acknowledged|corrupt)`, edits{

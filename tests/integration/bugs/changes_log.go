@@ -10,7 +10,7 @@ var logChanges = []change{
 	}},
 	// The log takes an entry that does not follow its last one.
 	{"log-with-a-gap", "bitcask TestNothingIsMissingBehindASnapshot", `entry 13 was taken after a snapshot`, edits{
-		{"bitcask/log.go", `if entries[i].Index != last+1 {`, `if i > 0 && entries[i].Index != last+1 {`},
+		{"bitcask/log_index.go", `if entries[i].Index != last+1 {`, `if i > 0 && entries[i].Index != last+1 {`},
 	}},
 	// The log does not know the last entry of its snapshot, and refuses the entries after it when a
 	// leader sends them again (hashicorp/raft#205).
@@ -19,7 +19,7 @@ var logChanges = []change{
 	}},
 	// A follower does not look into its snapshot for the entry before the first one of its log.
 	{"log-begins-unknown", "fsm TestFollowerTakesTheLogFromItsFirstEntryAfterALaterSnapshot", `the log was refused from where it begins`, edits{
-		{"fsm/logstore.go", `first == 1 || first != 0 && req.PrevLogEntry >= first {`, `first != 0 && req.PrevLogEntry+1 >= first {`},
+		{"fsm/logstore.go", `first == 1 || afterFirst {`, `afterFirst || first != 0 && req.PrevLogEntry+1 >= first {`},
 	}},
 	// A snapshot replaces a log that has the snapshot's last entry and later ones that were
 	// acknowledged.
@@ -32,14 +32,14 @@ var logChanges = []change{
 	}},
 	// A snapshot is adopted without looking at the checksums of what arrived.
 	{"unverified-snapshot", "bitcask TestBrokenStreamLeavesTheStoreAlone", `a stream broken at byte`, edits{
-		{"bitcask/adopt.go", `got != want {`, `false {`},
+		{"bitcask/checkpoint_receive.go", `got != want {`, `false {`},
 		{"bitcask/internal/disk/frame.go", `if got := chainCRC(r.CRC, b); got != f.CRC {`, `if got := chainCRC(r.CRC, b); false {`},
 		{"bitcask/internal/disk/record.go", `binary.LittleEndian.Uint32(b); got != want {`, `binary.LittleEndian.Uint32(b); false {`},
 	}},
 	// The old files are removed before the manifest names the files of a received snapshot (rqlite
 	// #2747, #2759).
 	{"half-adopted", "bitcask TestAdoptionSurvivesAPowerLossAtAnyStep", `it cannot be opened|the store holds`, edits{
-		{"bitcask/adopt.go", `if err := st.moveFiles(); err != nil {`, `for _, seg := range s.liveSegments() {
+		{"bitcask/checkpoint_adopt.go", `if err := st.moveFiles(); err != nil {`, `for _, seg := range s.visible.liveSegments() {
 			_ = s.fs.Remove(seg.Name)
 		}
 		if err := st.moveFiles(); err != nil {`},
@@ -50,7 +50,7 @@ var logChanges = []change{
 	}},
 	// On a full disk the saved snapshot keeps the files that merges have replaced.
 	{"snapshot-keeps-a-full-disk", "bitcask TestFullDiskRecoversAlthoughASnapshotHoldsItsFiles", `merges made no room`, edits{
-		{"bitcask/reserve.go", `case s.checkpointKeeps(seg):`, `case false:`},
+		{"bitcask/merge_fulldisk.go", `case s.files.checkpointKeeps(seg):`, `case false:`},
 	}},
 	// On a full disk no snapshot is taken, so the log cannot be truncated.
 	{"log-keeps-a-full-disk", "cluster TestFullDisksNeedNobody", `not within 1m0s: `, edits{

@@ -32,7 +32,7 @@ var sizeChanges = []change{
 	}},
 	// Flushed keys come back when a node restarts, or gets a snapshot.
 	{"restart-forgets-a-flush", "bitcask TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
-		{"bitcask/loader.go", `defer l.keys.LoadFlushes()`, ``},
+		{"bitcask/open_loader.go", `defer l.keys.LoadFlushes()`, ``},
 	}},
 	// A DELPREFIX that has deleted keys says that nothing was applied.
 	{"half-a-delprefix-is-not-applied", "internal/dispatch TestDelPrefixInStepsTellsItsTrueOutcome", `UNKNOWN DELPREFIX`, edits{
@@ -52,7 +52,7 @@ var sizeChanges = []change{
 	}},
 	// A walk shows the timers of leases that a flush has deleted.
 	{"walk-shows-flushed-timers", "bitcask TestWalkShowsNoTimerOfAFlushedLease", `shows the timers`, edits{
-		{"bitcask/order.go", `if it.Stale {`, `if false {`},
+		{"bitcask/visible_order.go", `if it.Stale {`, `if false {`},
 	}},
 	// A continuous backup gives up entries that a node has which is down for a moment.
 	{"gap-beside-a-silent-node", "cmd/internal/backup TestBackupHasNoGapIfTheNodeWithItsEntriesIsBrieflyDown", `GAP`, edits{
