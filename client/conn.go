@@ -55,16 +55,16 @@ const discarded = "EXECABORT Transaction discarded, "
 // call is one try: requests that are written together. After the method send, the connection owns
 // the call until it closes the channel done, or until the caller calls abandon.
 type call struct {
-	requests []request
-	outcomes []outcome
-	patience time.Duration // how long the node may be silent before the client considers it hung; 0 if the call may take long
-	reads    bool          // all requests are reads, so another node can answer them if this one hangs
-	movable  bool          // each request is a read or has a receipt, so it need not wait behind another call
-	renews   bool          // it is a renewal, which may be repeated
-	waits    bool          // it is a blocking command, whose silence means nothing
-	overdue  int           // how often it has had no answer in time; each time doubles the next
-	expected int           // number of answers
-	done     chan struct{} // closed when all answers are there, or none will come
+	requests     []request
+	outcomes     []outcome
+	silenceLimit time.Duration // how long the node may be silent before the client considers it hung; 0 if the call may take long
+	reads        bool          // all requests are reads, so another node can answer them if this one hangs
+	movable      bool          // each request is a read or has a receipt, so it need not wait behind another call
+	renews       bool          // it is a renewal, which may be repeated
+	waits        bool          // it is a blocking command, whose silence means nothing
+	overdue      int           // how often it has had no answer in time; each time doubles the next
+	expected     int           // number of answers
+	done         chan struct{} // closed when all answers are there, or none will come
 
 	// Guarded by conn.mu.
 	got   int       // number of answers so far
@@ -243,7 +243,7 @@ func (c *conn) take(buf *[]byte) (bool, error) {
 	*buf = b
 	if !c.watched && len(c.flying) > 0 {
 		c.watched = true
-		c.watchAfter(c.patience())
+		c.watchAfter(c.suspicionTime())
 	}
 	return true, nil
 }
@@ -361,14 +361,14 @@ func (c *conn) discard() {
 // core.suspicion.
 const suspicion = 300 * time.Millisecond
 
-func (c *conn) patience() time.Duration {
+func (c *conn) suspicionTime() time.Duration {
 	return min(c.node.core.suspicion, c.node.core.opts.AttemptTimeout)
 }
 
-// patienceAt returns how long a node may be silent during a try. The first try has number 1. The
+// silenceLimitAt returns how long a node may be silent during a try. The first try has number 1. The
 // time doubles with each further try.
-func (c *conn) patienceAt(try int) time.Duration {
-	return min(c.patience()<<min(try-1, 8), c.node.core.opts.AttemptTimeout)
+func (c *conn) silenceLimitAt(try int) time.Duration {
+	return min(c.suspicionTime()<<min(try-1, 8), c.node.core.opts.AttemptTimeout)
 }
 
 // timePerMiB is how much longer a node may take for each MiB of a write.
@@ -412,8 +412,8 @@ func (c *conn) watch() {
 		c.end(fmt.Errorf("no answer within %v", limit), false)
 		return
 	}
-	late := silence >= c.patience()
-	suspect := late && front.patience > 0 && now.Sub(c.suspected) >= c.patience()
+	late := silence >= c.suspicionTime()
+	suspect := late && front.silenceLimit > 0 && now.Sub(c.suspected) >= c.suspicionTime()
 	if suspect {
 		c.suspected = now
 	}
@@ -423,8 +423,8 @@ func (c *conn) watch() {
 	looks := late && !front.reads && !front.waits && !front.left
 	switch {
 	case !late:
-		next = min(next, c.patience()-silence)
-	case looks && silence < c.patience()+succession:
+		next = min(next, c.suspicionTime()-silence)
+	case looks && silence < c.suspicionTime()+succession:
 		next = min(next, discoverSoon)
 	}
 	c.watchAfter(next)
@@ -451,26 +451,26 @@ func (c *conn) quiet(call *call, now time.Time) time.Duration {
 func (c *conn) leaveForLeaderLocked(now, deposed time.Time, silent bool) {
 	for _, call := range c.flying {
 		outdated := !call.reads && !call.waits && !call.sent.After(deposed)
-		if !call.left && (call.movable || call.renews) && (outdated || silent && c.quiet(call, now) >= c.patience()) {
+		if !call.left && (call.movable || call.renews) && (outdated || silent && c.quiet(call, now) >= c.suspicionTime()) {
 			call.leave(c.node.because(errReplaced))
 			close(call.done)
 		}
 	}
 }
 
-// leaveLateLocked ends the calls whose patience is over, except for the oldest write. It returns
+// leaveLateLocked ends the calls whose silenceLimit is over, except for the oldest write. It returns
 // when to look again.
 func (c *conn) leaveLateLocked(now time.Time) (next time.Duration) {
-	next, front := c.patience(), c.flying[0]
+	next, front := c.suspicionTime(), c.flying[0]
 	for _, call := range c.flying {
-		if call.left || call.patience == 0 || !call.reads && (!call.movable || call == front) {
+		if call.left || call.silenceLimit == 0 || !call.reads && (!call.movable || call == front) {
 			continue
 		}
-		if rest := call.patience - c.quiet(call, now); rest > 0 {
+		if rest := call.silenceLimit - c.quiet(call, now); rest > 0 {
 			next = min(next, rest)
 			continue
 		}
-		call.leave(c.node.because(fmt.Errorf("no answer within %v", call.patience)))
+		call.leave(c.node.because(fmt.Errorf("no answer within %v", call.silenceLimit)))
 		close(call.done)
 	}
 	return next

@@ -100,9 +100,9 @@ func (o *operation) pause(d time.Duration, changed <-chan struct{}) error {
 
 // exchange sends requests on a connection and waits for the outcomes. It returns an error if a
 // request was not answered.
-func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, patience time.Duration) error {
+func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, silenceLimit time.Duration) error {
 	call := &call{
-		requests: requests, outcomes: outcomes, expected: len(requests), patience: patience,
+		requests: requests, outcomes: outcomes, expected: len(requests), silenceLimit: silenceLimit,
 		reads: !slices.ContainsFunc(requests, request.writes), done: make(chan struct{}),
 	}
 	last := &requests[len(requests)-1]
@@ -111,7 +111,7 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, pa
 	switch {
 	case call.renews:
 		call.overdue = 2 // its spares deal with a silent node, and on slow disks a new try only comes later
-	case !call.reads || patience == 0:
+	case !call.reads || silenceLimit == 0:
 		call.overdue = o.overdue // a long read starts anew with each try, and so does the wait for slow disks
 	}
 	if err := c.send(call); err != nil {
@@ -204,13 +204,13 @@ func (o *operation) try(requests []request, outcomes []outcome, e *effort) bool 
 			fill(fresh, outcome{fate: notApplied, err: err})
 		}
 	} else {
-		var patience time.Duration
+		var silenceLimit time.Duration
 		if way.quick {
-			patience = c.patienceAt(e.attempts)
+			silenceLimit = c.silenceLimitAt(e.attempts)
 		}
 		e.node = c.node.addr
 		o.core.receipts.stamp(requests) // only now, because the first connection tells the feature level
-		err = o.exchange(c, requests, fresh, patience)
+		err = o.exchange(c, requests, fresh, silenceLimit)
 		noteEmptyWaits(requests, fresh)
 		o.core.nodes.giveBack(c, way, err == nil)
 		o.core.nodes.report(c.node, fresh)

@@ -43,7 +43,7 @@ func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
 		o := w.client.operate(ctx)
 		switch _, limited := ctx.Deadline(); {
 		case limited:
-		case w.patient():
+		case w.persists():
 			o.deadline, o.expired = time.Now().Add(time.Hour), nil // the connection notices a node that hangs
 		default:
 			o.deadline = began.Add(w.client.opts.Timeout)
@@ -54,7 +54,7 @@ func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
 			last = now
 		}
 		o.end()
-		over = e.ended != nil || last.fate == answered || last.fate == refused || !w.patient() && w.client.nodes.useless()
+		over = e.ended != nil || last.fate == answered || last.fate == refused || !w.persists() && w.client.nodes.useless()
 	}
 	e.elapsed = time.Since(began)
 	events, err := w.conclude(&r, &last, &e)
@@ -62,8 +62,8 @@ func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
 	return events, err
 }
 
-// patient reports whether the watch outlasts an outage.
-func (w *watch) patient() bool { return w.outlasts() && !w.brief }
+// persists reports whether the watch outlasts an outage.
+func (w *watch) persists() bool { return w.outlasts() && !w.brief }
 
 func (w *watch) outlasts() bool { return w.answered || w.lasts && w.client.nodes.hasMet() }
 
@@ -193,7 +193,7 @@ func (w *watch) conclude(r *request, last *outcome, e *effort) ([]Event, error) 
 	switch {
 	case last.fate == refused && (errors.Is(last.err, ErrTooOld) || errors.Is(last.err, ErrOtherCluster)):
 		return nil, last.err
-	case e.ended != nil && w.patient():
+	case e.ended != nil && w.persists():
 		return nil, e.ended
 	}
 	result := conclude(r, last, e)

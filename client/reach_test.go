@@ -112,13 +112,13 @@ func TestHungLeaderCostsNoMoreThanTheElection(t *testing.T) {
 		begin := time.Now()
 		const election = 700 * time.Millisecond
 		defer time.AfterFunc(election, nodes[1].lead).Stop()
-		const patience = 100 * time.Millisecond
+		const timeout = 100 * time.Millisecond
 		var lost atomic.Int64
 		var callers sync.WaitGroup
 		for range 8 {
 			callers.Go(func() {
 				for {
-					ctx, cancel := context.WithTimeout(t.Context(), patience)
+					ctx, cancel := context.WithTimeout(t.Context(), timeout)
 					_, err := c.Incr(ctx, "n")
 					cancel()
 					if err == nil {
@@ -134,7 +134,7 @@ func TestHungLeaderCostsNoMoreThanTheElection(t *testing.T) {
 		if took := time.Since(begin); took > election+2*discoverSoon {
 			t.Errorf("writes went on after %v; the election took %v", took, election)
 		}
-		if most := int64(8 * (suspicion/patience + 1)); lost.Load() > most {
+		if most := int64(8 * (suspicion/timeout + 1)); lost.Load() > most {
 			t.Errorf("%d writes have an unknown outcome, want %d at most: those before the node was found to hang", lost.Load(), most)
 		}
 		if nodes[1].count("INCR") != 8 || nodes[2].count("INCR") != 0 {

@@ -530,7 +530,7 @@ func (t *topology) ask(n *node, c *conn) {
 	defer o.end()
 	var answer [1]outcome
 	begin := time.Now()
-	err := o.exchange(c, []request{newRequest("INFO", "raft")}, answer[:], c.patience())
+	err := o.exchange(c, []request{newRequest("INFO", "raft")}, answer[:], c.suspicionTime())
 	n.noteRoundTrip(time.Since(begin))
 	t.mu.Lock()
 	defer t.mu.Unlock()

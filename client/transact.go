@@ -115,7 +115,7 @@ func (s *Snapshot) send(requests ...request) []outcome {
 	}
 	s.open = true
 	outcomes := make([]outcome, len(requests))
-	s.vain = s.o.exchange(s.conn, requests, outcomes, s.conn.patienceAt(s.try))
+	s.vain = s.o.exchange(s.conn, requests, outcomes, s.conn.silenceLimitAt(s.try))
 	for i := range outcomes {
 		if s.vain == nil && outcomes[i].fate != answered && outcomes[i].fate != refused {
 			s.vain = outcomes[i].err

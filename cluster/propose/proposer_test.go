@@ -402,7 +402,7 @@ func TestReadWaitsForEachUnknownWrite(t *testing.T) {
 		p, r := testProposer(t, nil)
 		r.setHold(true)
 		hasty := make(chan []error, 1)
-		patient := do(p, func(*Tx, int) {
+		waiting := do(p, func(*Tx, int) {
 			go func() {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 				defer cancel()
@@ -421,7 +421,7 @@ func TestReadWaitsForEachUnknownWrite(t *testing.T) {
 			t.Error("a read goes ahead, and the write may still be applied")
 		}
 		r.release(nil)
-		if err := errors.Join(<-patient, p.Settle(context.Background())); err != nil {
+		if err := errors.Join(<-waiting, p.Settle(context.Background())); err != nil {
 			t.Error(err)
 		}
 	})

@@ -15,9 +15,9 @@ var errLate = errors.New("no renewal was acknowledged in time")
 const (
 	// retryPause is the time between a renewal that has failed and the next one.
 	retryPause = 50 * time.Millisecond
-	// leastPatience is the shortest time before a spare renewal. The Client has noticed a silent node
+	// leastSpareDelay is the shortest time before a spare renewal. The Client has noticed a silent node
 	// by then, so no spare goes there.
-	leastPatience = 350 * time.Millisecond
+	leastSpareDelay = 350 * time.Millisecond
 )
 
 // Kind tells the Client how to send a request.
@@ -50,14 +50,14 @@ func End(sent time.Time, ttl time.Duration) time.Time { return sent.Add(ttl - tt
 // with the end that End has returned, and returns the last one. The function passes reports whether
 // another try can help after an error. The error is nil if ctx has ended.
 //
-// After each patience without an answer, Keep sends a spare, so calls of renew overlap. The disks
-// may only be slow, so it gives a try up only when a later one has succeeded.
+// After each sixth of ttl without an answer, Keep sends a spare, so calls of renew overlap. The
+// disks may only be slow, so it gives a try up only when a later one has succeeded.
 func Keep(ctx context.Context, until time.Time, ttl time.Duration, renew func(context.Context) error, passes func(error) bool) (time.Time, error) {
 	t := tries{renew: renew, results: make(chan *try)}
 	defer t.running.Wait()
 	all, cancel := context.WithCancel(ctx)
 	defer cancel()
-	patience := max(ttl/6, leastPatience)
+	spareDelay := max(ttl/6, leastSpareDelay)
 	for next := until.Add(-2 * ttl / 3); ; {
 		select {
 		case <-ctx.Done():
@@ -67,7 +67,7 @@ func Keep(ctx context.Context, until time.Time, ttl time.Duration, renew func(co
 				return until, errLate
 			}
 			t.begin(all)
-			next = time.Now().Add(patience)
+			next = time.Now().Add(spareDelay)
 		case r := <-t.results:
 			switch wanted := t.end(r); {
 			case !wanted || r.err != nil && ctx.Err() != nil:

@@ -94,7 +94,7 @@ const (
 func run(ctx context.Context, sdk *client.Client, o options, stdout, stderr io.Writer) (err error) {
 	// Requests that have begun are answered, and the keys are deleted, even if the user interrupts
 	// the command.
-	patient := context.WithoutCancel(ctx)
+	uncanceled := context.WithoutCancel(ctx)
 	value := make([]byte, o.sizeBytes)
 	_, _ = rand.Read(value) // never fails
 	keys := make([]string, max(1, min(mostKeys, mostBytes/max(o.sizeBytes, 1))))
@@ -103,11 +103,11 @@ func run(ctx context.Context, sdk *client.Client, o options, stdout, stderr io.W
 	}
 
 	defer func() {
-		err = errors.Join(err, remove(patient, sdk, keys))
+		err = errors.Join(err, remove(uncanceled, sdk, keys))
 	}()
 	// Every key has a value before the measurement starts. So a read finds something, and a write
 	// replaces something.
-	if err := each(ctx, keys, func(key string) error { return sdk.Set(patient, key, value) }); err != nil {
+	if err := each(ctx, keys, func(key string) error { return sdk.Set(uncanceled, key, value) }); err != nil {
 		return fmt.Errorf("write the keys to measure with: %w", err)
 	}
 
@@ -116,9 +116,9 @@ func run(ctx context.Context, sdk *client.Client, o options, stdout, stderr io.W
 	shown := cli.ShowProgress(stderr, func() string { return m.progress(begin, o.duration) })
 	l := load{keys: keys, sets: sharesOfSets[o.requests], meter: m, do: func(key string, set bool) error {
 		if set {
-			return sdk.Set(patient, key, value)
+			return sdk.Set(uncanceled, key, value)
 		}
-		_, err := sdk.Get(patient, key)
+		_, err := sdk.Get(uncanceled, key)
 		return err
 	}}
 	notSent := 0

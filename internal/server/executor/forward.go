@@ -384,7 +384,7 @@ func (f *forwarder) settle(t *message, cause error) {
 	if t.kind == askRenewable {
 		req = append(req, 1)
 	}
-	patient := true
+	hasReceipt := true
 	for pause := time.Duration(0); ; {
 		if t.slow != nil {
 			t.slow()
@@ -392,7 +392,7 @@ func (f *forwarder) settle(t *message, cause error) {
 		now, until := time.Now(), time.Time{} // when the next client's time is over
 		t.finish(func(_ int, p *batch) bool {
 			end := p.deadline
-			if patient && p.ctx.Err() == nil && p.budget.Deadline().After(end) {
+			if hasReceipt && p.ctx.Err() == nil && p.budget.Deadline().After(end) {
 				end = p.budget.Deadline()
 			}
 			if now.Before(end) && f.ctx.Err() == nil {
@@ -412,7 +412,7 @@ func (f *forwarder) settle(t *message, cause error) {
 		if err == nil && answer[0] == statusDone && t.deliver(answer[1:], false) {
 			f.counters.Settled.Add(1)
 		} else {
-			patient = patient && (err != nil || answer[0] != statusNoReceipt)
+			hasReceipt = hasReceipt && (err != nil || answer[0] != statusNoReceipt)
 			pause = wait.RetryPause(pause, now.Sub(t.departed))
 			wait.For(ctx, pause)
 		}

@@ -126,13 +126,15 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 		Deadline: limit.TryDeadline(), Patience: limit.OutcomeTimeout(),
 	})
 	replies, refused, why = r.outcome(errs)
-	if why == runHeld {
+	switch why {
+	case runHeld:
 		limit.beforeHold()
-	}
-	if why == runHeld && !l.holdClient(ctx, r.heldBy, limit.Client, calls[r.end]) {
-		return replies, false, runDone
-	}
-	if why == runHeld || why == runSlow {
+		ended := l.holdClient(ctx, r.heldBy, limit.Client, calls[r.end])
+		if !ended {
+			return replies, false, runDone
+		}
+		limit.Renew()
+	case runSlow:
 		limit.Renew()
 	}
 	return replies, refused, why
@@ -179,7 +181,8 @@ func (r *run) evaluate(tx Tx, i int) {
 		r.end = i
 		return
 	}
-	if r.tx, r.at = tx, i; r.attempt == nil {
+	r.tx, r.at = tx, i
+	if r.attempt == nil {
 		r.attempt = r.execute
 	}
 	switch v := tx.Attempt(r.attempt); {
@@ -199,13 +202,19 @@ func (r *run) evaluate(tx Tx, i int) {
 // execute runs the present command, unless it reads too much.
 func (r *run) execute() {
 	tx, call, reply := r.tx, &r.calls[r.at], &r.replies[r.at]
+	if r.long.all && call.Spec.Class == command.Write {
+		takenBack := tx.Spend(math.MaxInt32 / 2)
+		if takenBack {
+			return
+		}
+	}
 	switch {
-	case r.long.all && call.Spec.Class == command.Write && tx.Spend(math.MaxInt32/2):
 	case readsMuch(tx, *call):
 		r.why = runHeavy
 	case mayReadNodes(call.Spec):
 		ration := &rationed{WholeTx: tx}
-		if *reply = call.Run(ration, r.scripts); ration.exceeded {
+		*reply = call.Run(ration, r.scripts)
+		if ration.exceeded {
 			r.why = runHeavy
 		}
 	case r.large != nil && tx.Timing() == command.Long:
@@ -254,7 +263,8 @@ func readsMuch(tx command.Tx, call command.Call) bool {
 	}
 	keys := 0
 	for range call.Spec.KeysOf(call.Args) {
-		if keys++; keys > heavyKeys {
+		keys++
+		if keys > heavyKeys {
 			return true
 		}
 	}
@@ -264,7 +274,8 @@ func readsMuch(tx command.Tx, call command.Call) bool {
 	bytes := 0
 	for i := range call.Spec.KeysOf(call.Args) {
 		meta, _ := tx.Lookup(keyspace.InDatabase(call.DB, call.Args[i]))
-		if bytes += meta.ValueLen; bytes > heavyBytes || meta.Kind == keyspace.Pieces {
+		bytes += meta.ValueLen
+		if bytes > heavyBytes || meta.Kind == keyspace.Pieces {
 			return true
 		}
 	}
