@@ -18,7 +18,7 @@ func testWindow(t *testing.T) {
 		f    Flight
 		want int
 	}{
-		{"a small entry meets a pause", Flight{Bytes: 100, Took: time.Second}, firstBytes},
+		{"a small entry meets a pause", Flight{Bytes: 100, Took: time.Second, Usual: time.Nanosecond}, firstBytes},
 		{"a fast way", Flight{Bytes: 128 << 10, Took: ms}, 8 << 20},
 		{"a flight that is just in time", Flight{Bytes: 128 << 10, Took: 100 * ms}, 8 << 20},
 		{"the way has become slow", Flight{Bytes: 2 << 20, Took: 400 * ms}, 1 << 20},
@@ -38,6 +38,37 @@ func testWindow(t *testing.T) {
 	if near, far := w.TimeFor(4<<20), w.TimeFor(8<<20); near != 0 || far != 8*time.Second {
 		t.Errorf("a window takes %v, and two take %v", near, far)
 	}
+}
+
+func TestWindowOpensIfItsFirstAnswerComesAmongOthers(t *testing.T) {
+	w := NewWindow(8 << 20)
+	w.Note(Flight{Bytes: 128 << 10, Took: 200 * ms, Usual: 100 * ms})
+	w.Note(Flight{Bytes: 256 << 10, Took: 400 * ms}) // for a moment, nobody knows the usual time
+	if got := w.Bytes(); got != 256<<10 {
+		t.Errorf("the window has %d bytes", got)
+	}
+}
+
+func TestQueueAtTheReceiverPutsNoBurstOnTheLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const bytes = 64 << 10
+		g, never := NewGate(8<<20), time.Now().Add(time.Hour)
+		first := g.Enter(t.Context(), never, bytes)
+		time.Sleep(2 * time.Second)
+		first.Arrive(ms, time.Minute)
+		began, left := time.Now(), make(chan time.Duration)
+		for range 5 {
+			go func() {
+				g.Enter(t.Context(), never, bytes)
+				left <- time.Since(began)
+			}()
+		}
+		for i, want := range []time.Duration{0, 0, time.Second, 2 * time.Second, 3 * time.Second} {
+			if got := <-left; got != want {
+				t.Errorf("message %d has left after %v, want %v", i, got, want)
+			}
+		}
+	})
 }
 
 func TestSmallMessagePassesLargeOnesThatWait(t *testing.T) {

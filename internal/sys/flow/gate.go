@@ -7,18 +7,25 @@ import (
 	"time"
 )
 
-// SmallBytes is the largest message of the first lane.
+// SmallBytes is the largest message that delays no other one noticeably.
 const SmallBytes = 4 << 10
 
 // laneBytes has the largest message of each lane but the last.
-var laneBytes = [...]int{SmallBytes, 64 << 10, 1 << 20}
+var laneBytes = [...]int{512, SmallBytes, 64 << 10, 1 << 20}
 
 // leastMessages may always be in flight in a lane. One is received while the other is worked on.
 const leastMessages = 2
 
+// timerSlack is how much a paced lane may catch up, because timers fire late.
+const timerSlack = 10 * time.Millisecond
+
 // Gate lets messages leave as its Window allows. Messages of similar size share a lane, and leave
 // it in order. Each lane may fill the window, so small messages never wait for large ones, and
 // large ones are never kept out by small ones. The window is measured on all lanes together.
+//
+// If the receiver has a long queue, the window holds that queue too, and far more than the link
+// does. A burst would then make heartbeats wait on the link. So large messages are paced: they
+// leave evenly, at twice the rate at which they are answered.
 type Gate struct {
 	mu     sync.Mutex
 	window *Window
@@ -29,6 +36,10 @@ type Gate struct {
 type lane struct {
 	bytes, messages int       // in flight
 	waiting         list.List // of *Pass
+
+	perSecond float64     // the pace in bytes; 0 if there is none
+	next      time.Time   // when the pace lets the next message leave
+	timer     *time.Timer // admits it then; nil before the first use
 }
 
 // Pass is the right of one message to be in flight. Gate.mu guards its fields.
@@ -37,6 +48,7 @@ type Pass struct {
 	lane   *lane
 	bytes  int
 	ahead  int           // see Flight.Bytes
+	inLane int           // the part of ahead that was in its own lane
 	left   time.Time     // zero while it waits, and after its end
 	opened chan struct{} // closed when it may leave; nil if it has not waited
 }
@@ -60,6 +72,7 @@ func (g *Gate) Enter(ctx context.Context, deadline time.Time, bytes int) *Pass {
 	}
 	p.opened = make(chan struct{})
 	place := p.lane.waiting.PushBack(p)
+	g.awaitPaceLocked(p.lane)
 	g.mu.Unlock()
 
 	ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -87,7 +100,12 @@ func (p *Pass) Arrive(usual, queued time.Duration) {
 	if p.left.IsZero() {
 		return
 	}
-	g.window.Note(Flight{Bytes: p.ahead, Alone: p.ahead == p.bytes, Took: time.Since(p.left), Usual: usual, Queued: queued})
+	took := time.Since(p.left)
+	g.window.Note(Flight{Bytes: p.ahead, Alone: p.ahead == p.bytes, Took: took, Usual: usual, Queued: queued})
+	p.lane.perSecond = 0
+	if queued > Margin && p.bytes > SmallBytes {
+		p.lane.perSecond = 2 * float64(p.inLane) / max(took, time.Microsecond).Seconds()
+	}
 	g.endLocked(p)
 }
 
@@ -99,14 +117,25 @@ func (p *Pass) Cancel() {
 }
 
 func (g *Gate) hasRoomLocked(l *lane) bool {
-	return l.messages < leastMessages || l.bytes < g.window.Bytes()
+	if l.messages < leastMessages {
+		return true
+	}
+	due := l.perSecond == 0 || !time.Now().Before(l.next)
+	return due && l.bytes < g.window.Bytes()
 }
 
 func (g *Gate) admitLocked(p *Pass) {
 	g.bytes += p.bytes
 	p.lane.bytes += p.bytes
 	p.lane.messages++
-	p.ahead, p.left = g.bytes, time.Now()
+	p.ahead, p.inLane, p.left = g.bytes, p.lane.bytes, time.Now()
+	if l := p.lane; l.perSecond > 0 {
+		from := p.left
+		if l.next.Before(from) && from.Sub(l.next) < timerSlack {
+			from = l.next
+		}
+		l.next = from.Add(time.Duration(float64(p.bytes) / l.perSecond * float64(time.Second)))
+	}
 }
 
 // endLocked frees the room of a pass that is in flight, and admits those that wait: twice its
@@ -120,11 +149,32 @@ func (g *Gate) endLocked(p *Pass) {
 	g.bytes -= p.bytes
 	p.lane.bytes -= p.bytes
 	p.lane.messages--
-	l := p.lane
-	for freed := 2 * p.bytes; freed > 0 && l.waiting.Len() > 0 && g.hasRoomLocked(l); {
+	g.admitWaitingLocked(p.lane, 2*p.bytes)
+}
+
+// admitWaitingLocked admits messages while there is room, until they have so many bytes.
+func (g *Gate) admitWaitingLocked(l *lane, bytes int) {
+	for bytes > 0 && l.waiting.Len() > 0 && g.hasRoomLocked(l) {
 		next, _ := l.waiting.Remove(l.waiting.Front()).(*Pass)
 		g.admitLocked(next)
 		close(next.opened)
-		freed -= next.bytes
+		bytes -= next.bytes
 	}
+	g.awaitPaceLocked(l)
+}
+
+// awaitPaceLocked sets the timer, if only the pace keeps a message waiting.
+func (g *Gate) awaitPaceLocked(l *lane) {
+	if l.perSecond == 0 || l.waiting.Len() == 0 || l.bytes >= g.window.Bytes() {
+		return
+	}
+	if l.timer != nil {
+		l.timer.Reset(time.Until(l.next))
+		return
+	}
+	l.timer = time.AfterFunc(time.Until(l.next), func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.admitWaitingLocked(l, LeastBytes)
+	})
 }

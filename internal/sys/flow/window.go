@@ -40,7 +40,7 @@ type Flight struct {
 	Alone bool
 	// Took is the time until its answer.
 	Took time.Duration
-	// Usual is how long a small message takes, by other measurements.
+	// Usual is how long a small message takes, by other measurements; 0 if that is unknown.
 	Usual time.Duration
 	// Queued is how long the receiver may keep it in a queue of its own, where others can still
 	// overtake it. That time is no sign of a slow way.
@@ -106,7 +106,9 @@ func (w *Window) follow(f Flight) {
 		w.busyAt = now
 	}
 	quiet := now.Sub(w.busyAt) > quietTime
-	if quiet || f.Usual < w.usual {
+	switch {
+	case f.Usual == 0:
+	case quiet, w.usual == 0, f.Usual < w.usual:
 		w.usual = f.Usual
 	}
 }
