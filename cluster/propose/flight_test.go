@@ -13,6 +13,23 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
+func TestBulkWriterWaitsInAFullQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := testProposer(t, func(o *Options) { o.QueueBytes = 1000 })
+		must(t, p.Pause(t.Context()))
+		first := doSized(p, 1, 900, put("k", "1"))
+		synctest.Wait()
+		bulk := Proposal{N: 1, Bytes: 900, Eval: put("k", "2"), Patience: time.Minute, Deadline: time.Now().Add(time.Second)}
+		if errs := p.Offer(t.Context(), bulk); !errors.Is(errors.Join(errs...), errQueuedTooLong) || p.opts.Counters.Overloaded.Load() != 1 {
+			t.Errorf("a write whose turn never came got %v, and %d refusals were counted", errs, p.opts.Counters.Overloaded.Load())
+		}
+		time.AfterFunc(time.Second, p.Resume)
+		bulk.Deadline = time.Time{}
+		must(t, errors.Join(p.Offer(t.Context(), bulk)...))
+		mustAll(t, first)
+	})
+}
+
 func TestSmallWriteEntersAFullQueueAndGoesFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const queueBytes, bulkBytes = 64 << 20, 256<<10 - effectOverhead

@@ -23,7 +23,8 @@ type Proposal struct {
 	// zero.
 	Deadline time.Time
 	// Patience is how long the caller waits for operations that are proposed, if that is longer.
-	// A deposed leader learns their outcome from the next one.
+	// A deposed leader learns their outcome from the next one. A caller with Patience answers for
+	// the memory of its operations, and may wait in a full queue.
 	Patience time.Duration
 	// Renews says that the operations only renew leases or locks, which are worthless when late. They
 	// go before all that waits, also in a full queue. No Attempt takes them back as slow, and they
@@ -65,7 +66,7 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 		deadline = o.Deadline
 	}
 	r := newRequest(o.N, o.Bytes+int64(o.N)*effectOverhead, deadline, o.Eval)
-	r.awaitUntil, r.renews = now.Add(o.Patience), o.Renews
+	r.awaitUntil, r.awaited, r.renews = now.Add(o.Patience), o.Patience > 0, o.Renews
 	if err := p.queue.add(r); err != nil {
 		if errors.Is(err, ErrOverloaded) {
 			p.opts.Counters.Overloaded.Add(1)
@@ -85,6 +86,9 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 			return r.errs
 		}
 		<-r.done
+	}
+	if r.errs != nil && errors.Is(r.errs[o.N-1], errQueuedTooLong) {
+		p.opts.Counters.Overloaded.Add(1)
 	}
 	return r.errs
 }

@@ -112,7 +112,8 @@ type Options struct {
 	// Gap returns the time after which an entry may follow those in flight in spite of InFlight, or
 	// 0 if none may (overlap.go); optional.
 	Gap func() time.Duration
-	// QueueBytes limits the operations that wait. Further ones get ErrOverloaded.
+	// QueueBytes limits the operations that wait. Further ones get ErrOverloaded, unless they have
+	// Proposal.Patience.
 	QueueBytes    int64
 	MaxValueBytes int
 	// Memory limits the index (memory.go); optional.

@@ -8,8 +8,10 @@ import (
 	"time"
 )
 
-// requestQueue holds the requests that wait for the proposer, up to a number of bytes. It also
-// knows every request that is not complete, so that each ends in time.
+// requestQueue holds the requests that wait for the proposer, up to a number of bytes. The
+// writes of clients enter a full queue too: they would keep their memory wherever they waited, and
+// only here is the order fair. The queue also knows every request that is not complete, so that
+// each ends in time.
 type requestQueue struct {
 	limit int64
 	large int          // in bytes; requests with larger operations may use only half of limit
@@ -39,7 +41,7 @@ func (q *requestQueue) add(r *request) error {
 	if r.hint > q.large {
 		limit /= 2
 	}
-	exempt := r.renews || r.bytes <= q.limit/smallRequests
+	exempt := r.renews || r.awaited || r.bytes <= q.limit/smallRequests
 	if waiting := q.bytes.Load(); waiting > 0 && waiting+r.bytes > limit && !exempt {
 		return fmt.Errorf("%w: %d KiB of writes are waiting already", ErrOverloaded, waiting>>10)
 	}

@@ -22,6 +22,7 @@ type request struct {
 	// awaitUntil is how long the caller waits for operations in flight, if that is after deadline.
 	awaitUntil time.Time
 	renews     bool // see Proposal.Renews
+	awaited    bool // see Proposal.Patience
 	eval       func(tx *Tx, i int)
 	done       chan struct{} // closed when every operation has its outcome
 

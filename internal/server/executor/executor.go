@@ -204,7 +204,9 @@ func (e *Executor) Try(ctx context.Context, calls []command.Call, budget *wait.B
 }
 
 func (e *Executor) try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
-	limit := beginTry(calls, budget, e.remote.slackFor(budget))
+	backlog := e.remote.backlogFor(budget)
+	limit := beginTry(calls, budget, e.remote.slack()+backlog)
+	budget.Overtime(backlog)
 	if budget.IsShort() && command.OnlyRenew(calls) {
 		var stop func()
 		ctx, stop = limit.extend(ctx, e.remote.slack)
@@ -330,12 +332,16 @@ func inRuns(calls []command.Call, all, maxBytes int, limit *try, run func(left [
 // executed.
 func (e *Executor) notTakenReply() command.Reply {
 	if e.local.group.IsLeader() {
-		return command.NotApplied("the command waited too long: the disks or the network are slow")
+		return waitedTooLong()
 	}
 	if id, _, addr, ok := e.remote.group.Leader(); ok && id != e.remote.self {
 		return command.NotApplied("the leader " + datadir.NameOf(id) + " (" + addr + ") could not be reached")
 	}
 	return command.NoLeader()
+}
+
+func waitedTooLong() command.Reply {
+	return command.NotApplied("the command waited too long: the disks or the network are slow")
 }
 
 // errorReply returns the reply for an operation that ended with an error.

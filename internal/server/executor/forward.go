@@ -65,8 +65,9 @@ const (
 	messageBytes = 256 << 10
 	// maxSlots limits the messages that are on their way, and so the receipts of this node.
 	maxSlots = 1024
-	// mostFlightBytes limits the window of the gate. The leader's queue takes no more.
-	mostFlightBytes = 64 << 20
+	// mostFlightBytes limits the window of the gate. It is twice the leader's own, and bounds the
+	// memory that this node's writes take while they wait in the leader's queue.
+	mostFlightBytes = 16 << 20
 )
 
 // batch is one run of one client.
@@ -123,7 +124,7 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 	for {
 		p := &batch{ctx: ctx, calls: calls, bytes: size, level2: level2, done: make(chan struct{}, 1)}
 		if !renews && !f.awaitRoom(p, limit) {
-			return nil, false
+			return noRoomReplies(ctx, calls), false
 		}
 		p.deadline, p.budget = within(ctx, limit.TryDeadline()), *limit.Budget
 		f.post(p, alone || time.Until(p.deadline) < sharedTime || f.isBulk(p))
@@ -152,7 +153,11 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 
 // awaitRoom waits at the gate, and reports whether the batch may leave. Its try begins then.
 func (f *forwarder) awaitRoom(p *batch, limit *try) bool {
-	p.pass = f.gate.Enter(p.ctx, limit.LastStart(), p.bytes)
+	var backlog time.Duration
+	if p.bytes > flow.SmallBytes {
+		backlog = f.remote.backlogTime() / 2 // without the room for errors: it decides on a refusal
+	}
+	p.pass = f.gate.Enter(p.ctx, limit.LastStart(backlog), p.bytes)
 	if p.pass == nil {
 		return false
 	}
@@ -160,6 +165,14 @@ func (f *forwarder) awaitRoom(p *batch, limit *try) bool {
 		limit.RestartTry(int64(p.bytes), f.remote.slackFor(limit.Budget))
 	}
 	return true
+}
+
+// noRoomReplies returns the replies to a batch that has waited at the gate in vain.
+func noRoomReplies(ctx context.Context, calls []command.Call) []command.Reply {
+	if ctx.Err() != nil {
+		return nil
+	}
+	return fill(nil, len(calls), waitedTooLong())
 }
 
 // isBulk reports whether a batch would delay the others in a message. Under overload, a message
@@ -194,7 +207,7 @@ func (f *forwarder) watchLeader(t *message) func() {
 
 // leaveGate frees the room of a message's batches, when the leader has answered or their time is
 // over. Any other end tells nothing about the link.
-func (f *forwarder) leaveGate(t *message, err error) {
+func (f *forwarder) leaveGate(t *message, answer []byte, err error) {
 	var usual time.Duration
 	if load := f.remote.load; load != nil {
 		usual = load.ForwardTime()
@@ -203,12 +216,25 @@ func (f *forwarder) leaveGate(t *message, err error) {
 	for _, p := range t.members {
 		switch {
 		case p.pass == nil:
-		case err == nil || errors.Is(err, context.DeadlineExceeded):
+		case errors.Is(err, context.DeadlineExceeded):
 			p.pass.Arrive(usual, queued)
-		default:
+		case err != nil:
 			p.pass.Cancel()
+		case p.bytes > flow.SmallBytes && p.pass.Waited() && t.isRefusal(answer): // refusals come at any rate
+			p.pass.Cancel()
+		default:
+			p.pass.Arrive(usual, queued)
 		}
 	}
+}
+
+// isRefusal reports whether the leader has refused the first command of the message.
+func (t *message) isRefusal(answer []byte) bool {
+	if answer[0] != statusDone {
+		return answer[0] == statusNotLeader
+	}
+	results, err := parseResults(answer[1:], t.batches)
+	return err == nil && len(results[0]) > 0 && command.IsNotApplied(&results[0][0])
 }
 
 // await returns true when the batch is done, and false if its client has left. If the context ends
@@ -351,7 +377,7 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	f.counters.Batches.Add(uint64(len(t.batches)))
 	t.sentAt = f.local.group.ReadTx().Now()
 	answer, err := f.remote.ask(ctx, encodeWrites(t.kind, t.ticket, t.batches, bytes), f.watchLeader(&t))
-	f.leaveGate(&t, err)
+	f.leaveGate(&t, answer, err)
 	_, refused := errors.AsType[*transport.RemoteError](err)
 	notSent := errors.Is(err, transport.ErrNotSent)
 	if err == nil && answer[0] == statusRunning && len(t.members) == 1 {
@@ -392,8 +418,8 @@ func (f *forwarder) settle(t *message, cause error) {
 		now, until := time.Now(), time.Time{} // when the next client's time is over
 		t.finish(func(_ int, p *batch) bool {
 			end := p.deadline
-			if hasReceipt && p.ctx.Err() == nil && p.budget.Deadline().After(end) {
-				end = p.budget.Deadline()
+			if hasReceipt && p.ctx.Err() == nil && p.budget.OutcomeDeadline().After(end) {
+				end = p.budget.OutcomeDeadline()
 			}
 			if now.Before(end) && f.ctx.Err() == nil {
 				if until.IsZero() || end.Before(until) {

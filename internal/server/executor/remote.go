@@ -47,11 +47,14 @@ type remote struct {
 }
 
 // slackFor returns the slack for a try. A short budget is a renewal's, which passes the backlog.
-func (r remote) slackFor(budget *wait.Budget) time.Duration {
+func (r remote) slackFor(budget *wait.Budget) time.Duration { return r.slack() + r.backlogFor(budget) }
+
+// backlogFor returns how long a command with this budget may wait behind the leader's backlog.
+func (r remote) backlogFor(budget *wait.Budget) time.Duration {
 	if budget.IsShort() {
-		return r.slack()
+		return 0
 	}
-	return r.slack() + r.backlogTime()
+	return r.backlogTime()
 }
 
 func (r remote) backlogTime() time.Duration {

@@ -24,6 +24,9 @@ const (
 	answerTime = TryTime - QueueTime
 	// renewalTime is how much longer than other tries that of a short budget's renewal may last.
 	renewalTime = 7 * time.Second
+	// mostOvertime is how far overload may move the end of a try beyond the Deadline, and the wait
+	// for its outcome beyond that.
+	mostOvertime = 3 * time.Second
 	// slackInterval is the time between two looks at the slack, once a renewal is late.
 	slackInterval = 50 * time.Millisecond
 )
@@ -46,7 +49,8 @@ const (
 // Deadline. Each MiB adds 0.1 s to both. The slack is the time that slow disks and distant nodes
 // need beyond that (cluster.Group.Slack), and is usually 0. Under overload, twice the leader's
 // backlog is added to it (BacklogTime), and a follower begins the try only when its link has room.
-// All times begin again after a wait for a long command (Renew).
+// Such a try may end 3 s after the Deadline. A write that gets its turn at the last moment has up to
+// 3 s more for its outcome (Overtime). All times begin again after a wait for a long command (Renew).
 //
 // No write is begun after TryDeadline. So a client that gets UNKNOWN can read whether its write was
 // applied.
@@ -62,6 +66,7 @@ type Budget struct {
 	tryEnd    time.Time
 	tryLength time.Duration // 0 if tryEnd is another node's, and cannot be renewed
 	outlasts  bool          // the outcome is awaited until tryEnd, also beyond the Deadline
+	overtime  time.Duration // see Overtime
 }
 
 // NewBudget returns the budget of a command. It has the time of an Election at least.
@@ -92,7 +97,7 @@ func Forwarded(ctx context.Context) *Budget {
 	return b
 }
 
-// Deadline returns when the client stops waiting for a leader, and for the outcome of a write.
+// Deadline returns when the client stops waiting for a leader, and usually for the outcome of a write.
 func (b *Budget) Deadline() time.Time { return b.start.Add(b.length) }
 
 // Length returns the time from the arrival, or from the last Renew, to the Deadline.
@@ -119,7 +124,10 @@ func (b *Budget) HoldTime(held, taken bool) time.Duration {
 // BeginTry sets the TryDeadline for commands of this size. All tries during one election share it,
 // because a client that is not held must have its answer by then. The slack counts only as far as
 // the budget goes.
-func (b *Budget) BeginTry(bytes int64, slack time.Duration) {
+func (b *Budget) BeginTry(bytes int64, slack time.Duration) { b.beginTry(bytes, slack, 0) }
+
+// beginTry is BeginTry for a slack that counts until some time beyond the Deadline.
+func (b *Budget) beginTry(bytes int64, slack, beyond time.Duration) {
 	began := b.start
 	if now := time.Now(); now.Sub(began) >= Election {
 		began = now
@@ -128,37 +136,52 @@ func (b *Budget) BeginTry(bytes int64, slack time.Duration) {
 		b.follow(slack)
 	}
 	length := TryTime + SizeTime(bytes)
-	length += max(min(slack, b.Deadline().Sub(began)-length), 0)
+	length += max(min(slack, b.Deadline().Sub(began)+beyond-length), 0)
 	b.tryEnd, b.tryLength, b.outlasts = began.Add(length), length, false
 }
 
-// LastStart returns until when a try may wait for room on the link to the leader.
-func (b *Budget) LastStart() time.Time {
+// LastStart returns until when a try may wait for room on the link to the leader. There it
+// may have to wait for the given time again, for which up to half of the budget is kept.
+func (b *Budget) LastStart(queued time.Duration) time.Time {
 	if b.tryLength == 0 {
 		return b.tryEnd
 	}
-	return b.Deadline()
+	return b.Deadline().Add(-min(max(queued-mostOvertime, 0), b.length/2))
 }
 
 // RestartTry is BeginTry for a try that has waited for room. Nothing of it may be under way.
 func (b *Budget) RestartTry(bytes int64, slack time.Duration) {
-	if b.tryLength > 0 {
+	switch {
+	case b.tryLength == 0:
+	case b.IsShort():
 		b.BeginTry(bytes, slack)
+	default:
+		b.beginTry(bytes, slack, mostOvertime)
+		b.Overtime(max(b.Spent(), slack))
 	}
 }
 
 // TryDeadline returns the time after which no node begins a write of this try.
 func (b *Budget) TryDeadline() time.Time { return b.tryEnd }
 
+// Overtime lets the outcome of this try come later than the Deadline, because writes wait so long
+// for their turn. In a queue that is longer than the budget, every write gets its turn at the last
+// moment, and would end as UNKNOWN.
+func (b *Budget) Overtime(queued time.Duration) { b.overtime = min(queued, mostOvertime) }
+
+// OutcomeDeadline returns when the client stops waiting for the outcome of a write that was begun.
+func (b *Budget) OutcomeDeadline() time.Time {
+	deadline := b.Deadline()
+	outlasts := b.outlasts || b.overtime > 0
+	if outlasts && b.tryEnd.After(deadline) {
+		deadline = b.tryEnd
+	}
+	return deadline.Add(b.overtime)
+}
+
 // OutcomeTimeout returns how long the leader waits, from now, for the outcome of a write that it
 // has proposed in time.
-func (b *Budget) OutcomeTimeout() time.Duration {
-	timeout := time.Until(b.Deadline())
-	if b.outlasts {
-		return max(timeout, time.Until(b.tryEnd))
-	}
-	return timeout
-}
+func (b *Budget) OutcomeTimeout() time.Duration { return time.Until(b.OutcomeDeadline()) }
 
 // Renew starts all times again, because the wait for a long command does not count. No write of the
 // command may be under way.
