@@ -67,12 +67,20 @@
 // nobody else used the cluster meanwhile. Eval runs a script on the leader. A Batch only saves
 // round trips. The package lock has locks and leader election.
 //
+// # Overload
+//
+// A Client sends only as many writes as the cluster answers in a short time. The others wait in the
+// Client. One whose turn does not come while there is still time for an answer returns a
+// *NotAppliedError, a little before its deadline. Reads and renewals never wait there, and small
+// writes do not wait for large ones.
+//
 // # Connections
 //
 // A Client is safe for concurrent use. All goroutines share two connections to each node, one for
 // reads and one for writes. A command that may take long, such as KEYS or a large Batch, has a
 // connection for itself. A write that has no answer for 300 ms keeps its connection, and the writes
-// behind it move to a new one. The renewals of locks and leases share a third connection.
+// behind it move to a new one. The renewals of locks and leases share a third connection, and
+// writes of more than 4 KiB a fourth.
 //
 // Dial makes a single connection to a single node, for subscriptions and the like.
 //
@@ -125,6 +133,7 @@ type Options struct {
 	Timeout time.Duration
 	// AttemptTimeout limits one try: how long a node may take to answer. Default 3 s. Each MiB that
 	// is sent adds 100 ms, and a write whose answer was late gets twice the time with its next try.
+	// A write also gets twice the time that the last one of its kind, small or large, has taken.
 	// A node gives up a write after about 2 s, or later if its disks are slow, and answers UNKNOWN.
 	// If the client gives up first, a slow write may still be applied afterwards. A longer
 	// AttemptTimeout delays the next try if a node hangs.
@@ -237,6 +246,8 @@ type core struct {
 
 	receipts receipts
 
+	smallWrites, largeWrites *outflow
+
 	fallback atomic.Bool // Options.FallbackPassword has worked last, and is tried first
 
 	timers    sync.Pool // of *time.Timer
@@ -257,7 +268,7 @@ func New(opts Options) (*Client, error) {
 	if err := opts.fill(); err != nil {
 		return nil, err
 	}
-	c := &core{opts: opts, suspicion: suspicion}
+	c := &core{opts: opts, suspicion: suspicion, smallWrites: newOutflow(), largeWrites: newOutflow()}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.nodes = newTopology(c)
 	return &Client{core: c}, nil

@@ -58,6 +58,7 @@ type call struct {
 	requests     []request
 	outcomes     []outcome
 	silenceLimit time.Duration // how long the node may be silent before the client considers it hung; 0 if the call may take long
+	delay        time.Duration // how much longer than that, and than AttemptTimeout, the cluster's load may keep the node silent
 	reads        bool          // all requests are reads, so another node can answer them if this one hangs
 	movable      bool          // each request is a read or has a receipt, so it need not wait behind another call
 	renews       bool          // it is a renewal, which may be repeated
@@ -403,7 +404,8 @@ func (c *conn) watch() {
 		c.active.Store(int64(now.Sub(c.opened)))
 	}
 	front := c.flying[0]
-	limit, silence := c.node.core.opts.AttemptTimeout<<min(front.overdue, 8)+time.Duration(front.bytes>>20)*timePerMiB, c.quiet(front, now)
+	limit := c.node.core.opts.AttemptTimeout<<min(front.overdue, 8) + time.Duration(front.bytes>>20)*timePerMiB + front.delay
+	silence := c.quiet(front, now)
 	if silence >= limit {
 		if !front.left { // a caller that has left reads this without the lock
 			front.stuck = true
@@ -413,12 +415,16 @@ func (c *conn) watch() {
 		return
 	}
 	late := silence >= c.suspicionTime()
-	suspect := late && front.silenceLimit > 0 && now.Sub(c.suspected) >= c.suspicionTime()
+	untilSuspect := c.suspicionTime() + front.delay - silence
+	suspect := untilSuspect <= 0 && front.silenceLimit > 0 && now.Sub(c.suspected) >= c.suspicionTime()
 	if suspect {
 		c.suspected = now
 	}
 	c.leaveForLeaderLocked(now, deposed, elsewhere && (suspect || c.node.silent.Load()))
 	next := min(limit-silence, c.leaveLateLocked(now))
+	if untilSuspect > 0 {
+		next = min(next, untilSuspect)
+	}
 	// The other nodes tell whether a late write waits for a leader that is gone.
 	looks := late && !front.reads && !front.waits && !front.left
 	switch {
@@ -466,11 +472,11 @@ func (c *conn) leaveLateLocked(now time.Time) (next time.Duration) {
 		if call.left || call.silenceLimit == 0 || !call.reads && (!call.movable || call == front) {
 			continue
 		}
-		if rest := call.silenceLimit - c.quiet(call, now); rest > 0 {
+		if rest := call.silenceLimit + call.delay - c.quiet(call, now); rest > 0 {
 			next = min(next, rest)
 			continue
 		}
-		call.leave(c.node.because(fmt.Errorf("no answer within %v", call.silenceLimit)))
+		call.leave(c.node.because(fmt.Errorf("no answer within %v", call.silenceLimit+call.delay)))
 		close(call.done)
 	}
 	return next

@@ -32,14 +32,8 @@ func (n *node) countRenewal(w way, delta int32) {
 // likely to work.
 func (t *topology) lendOwn(o *operation, n *node, w way) (*conn, error) {
 	if !w.waits { // otherwise idle workers could take all places
-		select {
-		case n.own[w.lane] <- struct{}{}:
-		case <-o.expired:
-			return nil, n.because(o.over())
-		case <-o.ctx.Done():
-			return nil, n.because(o.over())
-		case <-t.core.ctx.Done():
-			return nil, ErrClosed
+		if err := o.awaitPlace(n, w.lane); err != nil {
+			return nil, err
 		}
 	}
 	for {
@@ -53,6 +47,30 @@ func (t *topology) lendOwn(o *operation, n *node, w way) (*conn, error) {
 			return nil, n.because(err)
 		}
 	}
+}
+
+// awaitPlace takes one of the PoolSize places at a node. A write gives up in time, as in awaitRoom.
+func (o *operation) awaitPlace(n *node, l lane) error {
+	select {
+	case n.own[l] <- struct{}{}:
+		return nil
+	default:
+	}
+	var late <-chan time.Time
+	if l.writes() {
+		late = time.After(time.Until(o.lastStart()))
+	}
+	select {
+	case n.own[l] <- struct{}{}:
+		return nil
+	case <-late:
+		return n.because(o.giveUp())
+	case <-o.expired:
+	case <-o.ctx.Done():
+	case <-o.core.ctx.Done():
+		return ErrClosed
+	}
+	return n.because(o.over())
 }
 
 // giveBack takes a connection back from a caller of lend. The parameter clean says that the next

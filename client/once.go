@@ -162,6 +162,8 @@ func (o *operation) settle(requests []request, outcomes []outcome, sent time.Tim
 	if open == nil {
 		return nil
 	}
+	o.settling = true
+	defer func() { o.settling = false }()
 	var e effort
 	for begin := time.Now(); len(open) > 0 && time.Since(begin) < settleTime; {
 		if err := o.again(e.attempts); err != nil {

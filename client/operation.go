@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client/internal/renewal"
+	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
 const (
@@ -27,6 +28,9 @@ type operation struct {
 	// before them. The command may be a long one, or wait for one.
 	overdue int
 	tried   map[*node]int32 // how often a spare renewal has gone to each node
+	// gaveUp says that the cluster is too busy for another try in the time that is left.
+	gaveUp   bool
+	settling bool // the present try asks for the outcome of an earlier one
 }
 
 // operate begins an operation, which gets Options.Timeout if ctx has no deadline. Operations reuse
@@ -98,11 +102,18 @@ func (o *operation) pause(d time.Duration, changed <-chan struct{}) error {
 	return o.over()
 }
 
+// limits has the time limits of one try, beside AttemptTimeout and the end of the operation.
+type limits struct {
+	silence  time.Duration // see call.silenceLimit
+	delay    time.Duration // see call.delay
+	settleAt time.Time     // when writes with receipts stop waiting for their answers; zero: never
+}
+
 // exchange sends requests on a connection and waits for the outcomes. It returns an error if a
 // request was not answered.
-func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, silenceLimit time.Duration) error {
+func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, l limits) error {
 	call := &call{
-		requests: requests, outcomes: outcomes, expected: len(requests), silenceLimit: silenceLimit,
+		requests: requests, outcomes: outcomes, expected: len(requests), silenceLimit: l.silence, delay: l.delay,
 		reads: !slices.ContainsFunc(requests, request.writes), done: make(chan struct{}),
 	}
 	last := &requests[len(requests)-1]
@@ -111,7 +122,7 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, si
 	switch {
 	case call.renews:
 		call.overdue = 2 // its spares deal with a silent node, and on slow disks a new try only comes later
-	case !call.reads || silenceLimit == 0:
+	case !call.reads || l.silence == 0:
 		call.overdue = o.overdue // a long read starts anew with each try, and so does the wait for slow disks
 	}
 	if err := c.send(call); err != nil {
@@ -119,9 +130,17 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, si
 		fill(outcomes, outcome{fate: notApplied, err: err})
 		return err
 	}
+	var late <-chan time.Time
+	if call.movable && !l.settleAt.IsZero() {
+		timer := time.NewTimer(time.Until(l.settleAt))
+		defer timer.Stop()
+		late = timer.C
+	}
 	var ended error
 	select {
 	case <-call.done:
+	case <-late:
+		ended = o.giveUp()
 	case <-o.expired:
 		ended = context.DeadlineExceeded
 	case <-o.ctx.Done():
@@ -176,6 +195,10 @@ func (o *operation) run(requests []request, outcomes []outcome) (e effort) {
 			break
 		}
 		from = unsettled(requests, outcomes)
+		if from < len(requests) && o.gaveUp {
+			e.ended = context.DeadlineExceeded
+			break
+		}
 		if from < len(requests) && o.core.nodes.useless() {
 			break
 		}
@@ -194,33 +217,58 @@ func (o *operation) tooLate(requests []request, slowest time.Duration) bool {
 // try sends the requests to one node once, and reports whether the node answered.
 func (o *operation) try(requests []request, outcomes []outcome, e *effort) bool {
 	fresh := make([]outcome, len(requests))
-	way := route(requests)
-	way.quick = way.quick && (o.overdue == 0 || way.lane == readLane) // or else it holds others up again
-	c, err := o.core.nodes.lend(o, way)
-	if err != nil {
-		if login, ok := errors.AsType[loginError](err); ok {
-			fill(fresh, outcome{fate: refused, err: login.errorReply})
-		} else {
-			fill(fresh, outcome{fate: notApplied, err: err})
-		}
-	} else {
-		var silenceLimit time.Duration
-		if way.quick {
-			silenceLimit = c.silenceLimitAt(e.attempts)
-		}
-		e.node = c.node.addr
-		o.core.receipts.stamp(requests) // only now, because the first connection tells the feature level
-		err = o.exchange(c, requests, fresh, silenceLimit)
-		noteEmptyWaits(requests, fresh)
-		o.core.nodes.giveBack(c, way, err == nil)
-		o.core.nodes.report(c.node, fresh)
-	}
+	err := o.send(requests, fresh, e)
 	for i := range fresh {
 		o.core.receipts.noteRefusal(&requests[i], &fresh[i])
 		fresh[i].follow(&outcomes[i], !requests[i].read)
 		outcomes[i] = fresh[i]
 	}
 	return err == nil
+}
+
+// send waits for room and for a connection, and then for the outcomes. It returns an error if a
+// request was not answered.
+func (o *operation) send(requests []request, outcomes []outcome, e *effort) error {
+	way := route(requests)
+	f, err := o.awaitRoom(way)
+	if err != nil {
+		fill(outcomes, outcome{fate: notApplied, err: err})
+		return err
+	}
+	way.quick = way.quick && (o.overdue == 0 || way.lane == readLane) // or else it holds others up again
+	c, err := o.core.nodes.lend(o, way)
+	if err != nil {
+		f.cancel()
+		if login, ok := errors.AsType[loginError](err); ok {
+			fill(outcomes, outcome{fate: refused, err: login.errorReply})
+		} else {
+			fill(outcomes, outcome{fate: notApplied, err: err})
+		}
+		return err
+	}
+	l := limits{delay: f.delay}
+	switch {
+	case f.pass != nil && way.large(): // it may wait in the leader's queue, so silence is no sign of a fault
+		l.settleAt = o.settleAt()
+	case way.quick && !o.gaveUp: // otherwise there is no time to ask another node
+		l.silence = c.silenceLimitAt(e.attempts)
+	}
+	e.node = c.node.addr
+	o.core.receipts.stamp(requests) // only now, because the first connection tells the feature level
+	var sent time.Time
+	if f.pass != nil {
+		sent = time.Now()
+	}
+	err = o.exchange(c, requests, outcomes, l)
+	if err == nil && outcomes[len(outcomes)-1].fate == answered {
+		f.arrive(sent, o.core.opts.AttemptTimeout)
+	} else {
+		f.cancel()
+	}
+	noteEmptyWaits(requests, outcomes)
+	o.core.nodes.giveBack(c, way, err == nil)
+	o.core.nodes.report(c.node, outcomes)
+	return err
 }
 
 // follow keeps what earlier tries have shown about a request: that a write may have been applied,
@@ -248,7 +296,11 @@ type way struct {
 	quick  bool // the requests can share a connection; otherwise they need one of their own
 	waits  bool // that connection does not count against PoolSize
 	spare  bool // a renewal beside one that has no answer yet
+	bytes  int  // about the size of the requests
 }
+
+// large reports whether the requests would delay small ones on the same connection.
+func (w way) large() bool { return w.bytes > flow.SmallBytes }
 
 const (
 	maxShared      = 1000    // a call with more requests gets a connection of its own
@@ -273,6 +325,10 @@ func route(requests []request) way {
 		}
 	}
 	w.quick = w.quick && len(requests) <= maxShared && bytes <= maxSharedBytes
+	w.bytes = bytes + len(requests)*requestBytes
+	if w.lane == writeLane && w.quick && w.large() {
+		w.lane = bulkLane
+	}
 	return w
 }
 

@@ -112,7 +112,7 @@ func (w *watch) try(o *operation, r request, e *effort) outcome {
 	}
 	n, got := w.conn.node, make([]outcome, 1)
 	e.node = n.addr
-	err := o.exchange(w.conn, []request{r}, got, 0)
+	err := o.exchange(w.conn, []request{r}, got, limits{})
 	t.report(n, got)
 	if got[0].fate == refused && code(got[0].err.Error()) == "TOOOLD" { // another node may have a longer log
 		got[0] = outcome{fate: notApplied, err: fmt.Errorf("%w: %w", ErrTooOld, n.because(got[0].err))}

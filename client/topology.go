@@ -34,15 +34,19 @@ const (
 
 // lane selects one of the shared connections to a node. Writes wait for disks. They have a lane of
 // their own, so that reads need not wait behind them. Renewals have one too, because a write may
-// wait for a long command.
+// wait for a long command. Large writes have one, so that small ones can overtake them.
 type lane int
 
 const (
 	readLane lane = iota
 	writeLane
 	renewalLane
+	bulkLane
 	lanes
 )
+
+// writes reports whether the lane is for writes other than renewals.
+func (l lane) writes() bool { return l == writeLane || l == bulkLane }
 
 // node is one address of the cluster, with the connections to it. topology.mu guards the second
 // group of fields.
@@ -118,7 +122,7 @@ func newTopology(c *core) *topology {
 func (t *topology) addLocked(addr string) {
 	if _, ok := t.nodes[addr]; !ok && len(t.nodes) < maxNodes {
 		calls, renewals := make(chan struct{}, t.core.opts.PoolSize), make(chan struct{}, t.core.opts.PoolSize)
-		t.nodes[addr] = &node{core: t.core, addr: addr, own: [lanes]chan struct{}{readLane: calls, writeLane: calls, renewalLane: renewals}}
+		t.nodes[addr] = &node{core: t.core, addr: addr, own: [lanes]chan struct{}{readLane: calls, writeLane: calls, bulkLane: calls, renewalLane: renewals}}
 		t.order = append(t.order, addr)
 	}
 }
@@ -192,7 +196,7 @@ func (t *topology) pickLocked(o *operation, w way, begin time.Time) (*conn, erro
 			return nil, nil
 		}
 	}
-	if l == writeLane && t.leader == "" && t.lost != "" && now.Sub(t.lostAt) < succession {
+	if l.writes() && t.leader == "" && t.lost != "" && now.Sub(t.lostAt) < succession {
 		return nil, nil
 	}
 	var doubtful *conn
@@ -246,8 +250,14 @@ func (n *node) ready(l lane) *conn {
 	if c := n.lanes[l]; c != nil && !c.dead.Load() && !n.silent.Load() {
 		return c
 	}
-	if l == renewalLane && n.failure != nil { // the node may have too many clients for another connection
+	if n.failure == nil {
+		return nil
+	}
+	switch l { // the node may have too many clients for another connection
+	case renewalLane:
 		return cmp.Or(n.ready(writeLane), n.ready(readLane))
+	case bulkLane:
+		return n.ready(writeLane)
 	}
 	return nil
 }
@@ -530,7 +540,7 @@ func (t *topology) ask(n *node, c *conn) {
 	defer o.end()
 	var answer [1]outcome
 	begin := time.Now()
-	err := o.exchange(c, []request{newRequest("INFO", "raft")}, answer[:], c.suspicionTime())
+	err := o.exchange(c, []request{newRequest("INFO", "raft")}, answer[:], limits{silence: c.suspicionTime()})
 	n.noteRoundTrip(time.Since(begin))
 	t.mu.Lock()
 	defer t.mu.Unlock()

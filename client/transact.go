@@ -38,7 +38,11 @@ const theTransaction = "the transaction" // for errors
 func (o *operation) transact(fn func(*Snapshot, *Batch) error, e *effort) ([]Result, error) {
 	var vain error // why the previous try has to be repeated
 	for {
-		if over := o.again(e.attempts); over != nil {
+		over := context.DeadlineExceeded
+		if !o.gaveUp {
+			over = o.again(e.attempts)
+		}
+		if over != nil {
 			if e.ended = over; vain != nil && !errors.Is(vain, over) {
 				e.ended = fmt.Errorf("%w (%w)", vain, over)
 			}
@@ -115,7 +119,7 @@ func (s *Snapshot) send(requests ...request) []outcome {
 	}
 	s.open = true
 	outcomes := make([]outcome, len(requests))
-	s.vain = s.o.exchange(s.conn, requests, outcomes, s.conn.silenceLimitAt(s.try))
+	s.vain = s.o.exchange(s.conn, requests, outcomes, limits{silence: s.conn.silenceLimitAt(s.try)})
 	for i := range outcomes {
 		if s.vain == nil && outcomes[i].fate != answered && outcomes[i].fate != refused {
 			s.vain = outcomes[i].err
@@ -168,7 +172,7 @@ func (s *Snapshot) commit(commands []request) ([]Result, error) {
 		s.o.core.receipts.stamp(last)
 		defer s.o.core.receipts.release(last)
 	}
-	err := s.o.exchange(s.conn, requests, outcomes, 0)
+	err := s.o.exchange(s.conn, requests, outcomes, limits{})
 	exec := &outcomes[len(commands)]
 	s.open = err != nil || exec.fate == refused // if the user may not use EXEC, the transaction stays open
 	s.o.core.nodes.report(s.conn.node, outcomes[len(commands):])

@@ -4,14 +4,19 @@ package server
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/client/lock"
 )
 
 // writer repeats one SET on one connection.
@@ -60,6 +65,19 @@ func (w *writer) median() time.Duration {
 	return slices.Sorted(slices.Values(w.times))[len(w.times)/2]
 }
 
+func forBulk(cfg *Config) { cfg.Engine.SegmentBytes, cfg.MaxClients = 8<<20, 1000 }
+
+// narrowLinks gives the links between the nodes a round trip and a bandwidth.
+func (r *rack) narrowLinks(trip time.Duration, bytesPerSecond int) {
+	r.moveApart(trip)
+	for _, from := range r.machines {
+		for _, to := range r.machines {
+			r.net.Limit(from.ip, to.ip, bytesPerSecond)
+		}
+	}
+	time.Sleep(5 * time.Second)
+}
+
 func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
 	const (
 		linkBytes = 625_000 // a second
@@ -76,14 +94,8 @@ func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
 		"close together": {[]int{0, 1, 2}, 18, 128 << 10, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRack(t, 3, func(cfg *Config) { cfg.Engine.SegmentBytes = 8 << 20 }, func(r *rack) {
-				r.moveApart(c.trip)
-				for _, from := range r.machines {
-					for _, to := range r.machines {
-						r.net.Limit(from.ip, to.ip, linkBytes)
-					}
-				}
-				time.Sleep(5 * time.Second)
+			withRack(t, 3, forBulk, func(r *rack) {
+				r.narrowLinks(c.trip, linkBytes)
 				roles, began := r.roles(), time.Now()
 				term := roles[0].node().Group().LeaderTerm()
 				bulk, small := make([]writer, c.writers), new(writer)
@@ -129,4 +141,180 @@ func TestFollowerWithSlowerSyncsKeepsUp(t *testing.T) {
 			t.Errorf("after %d entries a second, the follower lacks %d", perSecond, behind)
 		}
 	})
+}
+
+// The values that wait need longer than --leader-wait, so each gets its turn at the last moment.
+func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes some seconds")
+	}
+	for name, c := range map[string]struct {
+		at                        []int // indexes of rack.roles
+		writers, bytes, linkBytes int
+		mayRefuse                 bool
+	}{
+		"at the leader":         {[]int{0}, 400, 64 << 10, 1_000_000, true},
+		"at a follower":         {[]int{1}, 400, 64 << 10, 1_000_000, true},
+		"at all nodes":          {[]int{0, 1, 2}, 400, 64 << 10, 1_000_000, true},
+		"most at a follower":    {[]int{0, 1, 1, 1, 1, 1, 1, 1}, 200, 64 << 10, 1_000_000, true},
+		"large values, in time": {[]int{0, 1, 2}, 18, 1_000_000, 2_500_000, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, forBulk, func(r *rack) {
+				r.narrowLinks(40*time.Millisecond, c.linkBytes)
+				roles, began := r.roles(), time.Now()
+				term := roles[0].node().Group().LeaderTerm()
+				bulk := make([]writer, c.writers)
+				var all sync.WaitGroup
+				for i := range bulk {
+					all.Go(func() {
+						bulk[i].run(roles[c.at[i%len(c.at)]], fmt.Sprint("bulk", i), c.bytes, 0, began.Add(20*time.Second))
+					})
+				}
+				all.Wait()
+				written, errs := 0, map[string]int{}
+				for _, w := range bulk {
+					written += len(w.times) * c.bytes
+					for _, text := range w.errors {
+						errs[text]++
+					}
+				}
+				for text, n := range errs {
+					if !c.mayRefuse || !strings.HasPrefix(text, "-TRYAGAIN not applied") {
+						t.Errorf("%d writes got %s", n, text)
+					}
+				}
+				share := float64(written) / time.Since(began).Seconds() / float64(c.linkBytes)
+				t.Logf("%.0f %% of the link is useful; %v", 100*share, errs)
+				if share < 0.8 || roles[0].node().Group().LeaderTerm() != term {
+					t.Error("the cluster has lost its rate, or its leader")
+				}
+			})
+		})
+	}
+}
+
+// openLoop sends writes through the SDK when they are due, whether or not earlier ones have ended.
+type openLoop struct {
+	mu      sync.Mutex
+	stored  int
+	refused []string // keys
+	others  []error
+}
+
+func (l *openLoop) run(r *rack, clients []*client.Client, bytes, perSecond int, length time.Duration) {
+	value := noise(bytes)
+	var all sync.WaitGroup
+	defer all.Wait()
+	for i := range perSecond * int(length/time.Second) {
+		time.Sleep(time.Second / time.Duration(perSecond))
+		all.Go(func() {
+			key := fmt.Sprint("bulk", i)
+			err := clients[i%len(clients)].Set(r.t.Context(), key, value)
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			switch {
+			case err == nil:
+				l.stored++
+			case errors.Is(err, client.ErrNotApplied):
+				l.refused = append(l.refused, key)
+			default:
+				l.others = append(l.others, err)
+			}
+		})
+	}
+}
+
+// sdks returns clients with the default options. The caller must close them.
+func (r *rack) sdks(n int) (clients []*client.Client) {
+	for range n {
+		db, err := client.New(client.Options{Addrs: []string{r.leader().ip.String()}, Dialer: r.client.DialContext})
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		clients = append(clients, db)
+	}
+	return clients
+}
+
+// useBeside holds a lock, and writes and reads a small value until a time. It returns the longest
+// times of a write and of a read.
+func useBeside(t *testing.T, db *client.Client, held *lock.Lock, until time.Time) (write, read time.Duration) {
+	for ; time.Now().Before(until); time.Sleep(200 * time.Millisecond) {
+		began := time.Now()
+		setErr := db.Set(t.Context(), "small", []byte("x"))
+		written := time.Now()
+		_, getErr := db.Get(t.Context(), "small")
+		if err := errors.Join(setErr, getErr); err != nil {
+			t.Errorf("beside the bulk writes: %v", err)
+		}
+		write, read = max(write, written.Sub(began)), max(read, time.Since(written))
+	}
+	if err := errors.Join(held.Context().Err(), held.Release()); err != nil {
+		t.Errorf("the lock is lost: %v", err)
+	}
+	return write, read
+}
+
+func TestSDKAtThreeTimesTheCapacityKeepsItsRateAndKnowsEachOutcome(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes some seconds")
+	}
+	const length = 14 * time.Second
+	for name, c := range map[string]struct {
+		clients, bytes, linkBytes int
+		ownLink                   bool // the narrow link is that of the clients
+	}{
+		"one client":            {1, 16 << 10, 625_000, false},
+		"large values":          {1, 256 << 10, 1_000_000, false},
+		"small values":          {1, 2 << 10, 625_000, false},
+		"many clients":          {40, 64 << 10, 625_000, false},
+		"the client's own link": {1, 16 << 10, 625_000, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, forBulk, func(r *rack) {
+				if c.ownLink {
+					r.narrowLinks(40*time.Millisecond, 100*c.linkBytes)
+					for _, m := range r.machines {
+						r.net.Limit(netip.MustParseAddr("10.0.1.1"), m.ip, c.linkBytes)
+					}
+				} else {
+					r.narrowLinks(40*time.Millisecond, c.linkBytes)
+				}
+				clients, term := r.sdks(c.clients), r.leader().node().Group().LeaderTerm()
+				for _, db := range clients {
+					defer db.Close()
+				}
+				held, err := lock.Acquire(r.t.Context(), clients[0], "lock", 3*time.Second)
+				if err != nil {
+					t.Fatal(err)
+				}
+				began := time.Now()
+				var write, read time.Duration
+				var beside sync.WaitGroup
+				beside.Go(func() { write, read = useBeside(r.t, clients[0], held, began.Add(length)) })
+				var load openLoop
+				load.run(r, clients, c.bytes, 3*c.linkBytes/c.bytes, length)
+				share := float64(load.stored*c.bytes) / time.Since(began).Seconds() / float64(c.linkBytes)
+				beside.Wait()
+
+				t.Logf("%.0f %% of the link is useful; %d refused; a small write takes at most %v, a read %v", 100*share, len(load.refused), write, read)
+				if len(load.others) > 0 {
+					t.Errorf("%d writes have no certain outcome, the first: %v", len(load.others), load.others[0])
+				}
+				if share < 0.8 || len(load.refused) == 0 || r.leader().node().Group().LeaderTerm() != term {
+					t.Error("the cluster has lost its rate or its leader, or was not overloaded")
+				}
+				if max(write, read) > 2*time.Second {
+					t.Error("the bulk writes hold up small writes or reads")
+				}
+				time.Sleep(defaultLeaderWait)
+				for _, key := range load.refused {
+					if _, _, found, _ := r.leader().node().Group().ReadTx().Get([]byte(key)); found {
+						t.Fatalf("%s was refused, and is applied", key)
+					}
+				}
+			})
+		})
+	}
 }
