@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // workload is one line of the table.
@@ -115,7 +116,7 @@ func parts(o options) []part {
 		{workloads: slices.Concat(sets, gets, others, plain(transaction, 64), plain("eval", 64))},
 		{note: "raftcask with leases", settings: []string{"RAFTCASK_READ_LEASE=true"}, workloads: gets},
 	}
-	if o.syncDelay > 0 { // the last part, because slowSyncs cannot be undone
+	if o.syncDelay > 0 { // the last part, because SlowSyncs cannot be undone
 		list = append(list, part{note: fmt.Sprintf("each sync %v longer", o.syncDelay), syncDelay: o.syncDelay, workloads: sets})
 	}
 	for i, p := range list {
@@ -143,7 +144,7 @@ func compare(ctx context.Context, o options, stdout io.Writer) error {
 		fmt.Fprintln(stdout, "load average before:", r.machine.Load)
 		for i, p := range parts(o) {
 			if p.syncDelay > 0 {
-				if err := slowSyncs(p.syncDelay); err != nil {
+				if err := testbed.SlowSyncs(testbed.Always(p.syncDelay)); err != nil {
 					return err
 				}
 			}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/chart"
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // Five nodes with this share leave more than a core to the load generator. The short period keeps a
@@ -44,18 +45,18 @@ func (b boxes) command(program string, args ...string) *exec.Cmd {
 
 // raftcask starts a cluster of n voters.
 func (b boxes) raftcask(ctx context.Context, bin string, n, port int) (running, error) {
-	if err := wantFree(port, n); err != nil {
+	if err := testbed.WantFree(port, n); err != nil {
 		return nil, err
 	}
 	c := &boxedRaftcask{raftcaskServer: raftcaskServer{bin: bin}}
 	var gossip []string
 	for i := range n {
-		c.addrs, gossip = append(c.addrs, loopback(port+i)), append(gossip, loopback(port+3000+i))
+		c.addrs, gossip = append(c.addrs, testbed.Loopback(port+i)), append(gossip, testbed.Loopback(port+3000+i))
 	}
 	for i := range n {
 		dir, voters := filepath.Join(b.dir, "n"+strconv.Itoa(i+1)), strconv.Itoa(n)
 		s, err := start(dir, b.command(bin, "serve", "--id", filepath.Base(dir), "--data", filepath.Join(dir, "data"),
-			"--resp-addr", c.addrs[i], "--http-addr", loopback(port+1000+i), "--peer-addr", loopback(port+2000+i), "--gossip-addr", gossip[i],
+			"--resp-addr", c.addrs[i], "--http-addr", testbed.Loopback(port+1000+i), "--peer-addr", testbed.Loopback(port+2000+i), "--gossip-addr", gossip[i],
 			"--bootstrap-expect", voters, "--voters", voters, "--join", strings.Join(gossip, ",")))
 		if err != nil {
 			return nil, errors.Join(err, c.stop())

@@ -14,6 +14,7 @@ import (
 	etcd "go.etcd.io/etcd/client/v3"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/client"
 )
 
@@ -56,11 +57,11 @@ func besideEtcd(ctx context.Context, o options, dir string, ours watchedRaftcask
 		return err
 	}
 	var theirs watchedEtcd
-	if theirs.leader, err = dialEtcd(leader); err != nil {
+	if theirs.leader, err = testbed.DialEtcd(leader); err != nil {
 		return err
 	}
 	defer func() { _ = theirs.leader.Close() }() // all requests were answered
-	if theirs.follower, err = dialEtcd(follower(server.addresses(), leader)); err != nil {
+	if theirs.follower, err = testbed.DialEtcd(follower(server.addresses(), leader)); err != nil {
 		return err
 	}
 	defer func() { _ = theirs.follower.Close() }() // all watches have ended

@@ -13,6 +13,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	etcd "go.etcd.io/etcd/client/v3"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // The last part of -greedy wakes a crowd of waiting clients with one write.
@@ -68,7 +70,7 @@ func crowds() []crowd {
 }
 
 func (g *gathering) dial(port int) (*conn, error) {
-	c, err := dial(g.ctx, loopback(port))
+	c, err := dial(g.ctx, testbed.Loopback(port))
 	if err == nil {
 		g.closers = append(g.closers, c)
 	}
@@ -116,7 +118,7 @@ func (g *gathering) query(node int, prefix string) (func() error, error) {
 
 func (g *gathering) watch(node, i int) (_ func() error, err error) {
 	if i/len(g.etcd)%streamsPerConn == 0 {
-		if g.etcd[node], err = dialEtcd(loopback(g.port + 4000 + node)); err != nil {
+		if g.etcd[node], err = testbed.DialEtcd(testbed.Loopback(g.port + 4000 + node)); err != nil {
 			return nil, err
 		}
 		g.closers = append(g.closers, g.etcd[node])

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 const (
@@ -61,21 +61,20 @@ func measureDistance(ctx context.Context, o options, w io.Writer) error {
 }
 
 func measureAtTrip(ctx context.Context, o options, dir string, trip time.Duration, w io.Writer) (err error) {
-	network := newRelays(trip / 2)
-	defer network.close()
-	ours, err := startFarRaftcask(o, filepath.Join(dir, "raftcask"), network)
+	link := testbed.Link{Trip: trip}
+	ours, err := testbed.StartRaftcask(o.raftcask, filepath.Join(dir, "raftcask"), o.port, link)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, ours.stop()) }()
-	theirs, err := startFarEtcd(ctx, o, filepath.Join(dir, "etcd"), network)
+	defer ours.Close()
+	theirs, err := testbed.StartEtcd(o.etcd, filepath.Join(dir, "etcd"), o.port+100, link)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, theirs.stop()) }()
+	defer theirs.Close()
 	var systems [2]farCluster
 	defer func() { systems[0].close(); systems[1].close() }()
-	for i, nodes := range []*etcdServer{ours, theirs} {
+	for i, nodes := range []*testbed.Cluster{ours, theirs} {
 		if systems[i], err = dialFar(ctx, nodes); err != nil {
 			return err
 		}
@@ -154,16 +153,16 @@ type farCluster struct{ leader, follower *etcd.Client }
 
 // dialFar waits until each node takes writes, and writes the key that the reads ask for. The
 // caller must close the result, also after an error.
-func dialFar(ctx context.Context, nodes *etcdServer) (c farCluster, err error) {
-	err = nodes.nodes[0].Await(ctx, readyTimeout, func() error {
+func dialFar(ctx context.Context, nodes *testbed.Cluster) (c farCluster, err error) {
+	err = nodes.Nodes[0].Await(ctx, readyTimeout, func() error {
 		c.close()
-		leader, err := nodes.leader(ctx)
+		leader, err := testbed.Leader(ctx, nodes.EtcdAddrs())
 		if err != nil {
 			return err
 		}
 		var errs [4]error
-		c.leader, errs[0] = dialEtcd(leader)
-		c.follower, errs[1] = dialEtcd(follower(nodes.addresses(), leader))
+		c.leader, errs[0] = testbed.DialEtcd(leader)
+		c.follower, errs[1] = testbed.DialEtcd(follower(nodes.EtcdAddrs(), leader))
 		for i, client := range []*etcd.Client{c.leader, c.follower} {
 			if client != nil {
 				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -186,50 +185,4 @@ func (c farCluster) close() {
 			_ = client.Close() // all requests were answered
 		}
 	}
-}
-
-// startFarRaftcask runs three nodes that reach each other through relays. The result has the
-// addresses of their ports for etcd's API.
-func startFarRaftcask(o options, dir string, network *relays) (*etcdServer, error) {
-	const resp, web, peer, relayed, gossip, api, ports = 0, 3, 6, 9, 12, 15, 18
-	if err := wantFree(o.port, ports); err != nil {
-		return nil, err
-	}
-	at := func(kind, i int) string { return loopback(o.port + kind + i) }
-	nodes := &etcdServer{}
-	for i := range 3 {
-		if err := network.add(at(relayed, i), at(peer, i)); err != nil {
-			return nil, errors.Join(err, nodes.stop())
-		}
-		name := fmt.Sprint("n", i+1)
-		s, err := start(filepath.Join(dir, name), exec.Command(o.raftcask, "serve", "--id", name, "--data", filepath.Join(dir, name, "data"),
-			"--resp-addr", at(resp, i), "--http-addr", at(web, i), "--etcd-addr", at(api, i),
-			"--peer-addr", at(peer, i), "--peer-advertise", at(relayed, i), "--gossip-addr", at(gossip, i),
-			"--bootstrap-expect", "3", "--join", at(gossip, 0)+","+at(gossip, 1)+","+at(gossip, 2)))
-		if err != nil {
-			return nil, errors.Join(err, nodes.stop())
-		}
-		s.addr, nodes.nodes = at(api, i), append(nodes.nodes, s)
-	}
-	return nodes, nil
-}
-
-// startFarEtcd is startEtcd with relays, which its nodes advertise in place of their own ports.
-func startFarEtcd(ctx context.Context, o options, dir string, network *relays) (*etcdServer, error) {
-	port := o.port + 100
-	var pairs []string
-	for i := range 3 {
-		own, relayed := loopback(port+10+i), loopback(port+20+i)
-		if err := network.add(relayed, own); err != nil {
-			return nil, err
-		}
-		pairs = append(pairs, own, relayed)
-	}
-	return startEtcdNodes(ctx, dir, 3, port, func(args ...string) *exec.Cmd {
-		for _, flag := range []string{"--initial-advertise-peer-urls", "--initial-cluster"} {
-			value := &args[slices.Index(args, flag)+1]
-			*value = strings.NewReplacer(pairs...).Replace(*value)
-		}
-		return exec.Command(o.etcd, args...)
-	})
 }

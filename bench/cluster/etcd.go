@@ -12,7 +12,8 @@ import (
 	"time"
 
 	etcd "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // etcdServer is a cluster of three etcd processes.
@@ -28,24 +29,21 @@ func startEtcd(ctx context.Context, bin, dir string, port int) (*etcdServer, err
 // startEtcdNodes runs n nodes. They listen for clients from port on, and for each other from
 // port+10 on.
 func startEtcdNodes(ctx context.Context, dir string, n, port int, command func(args ...string) *exec.Cmd) (*etcdServer, error) {
-	if err := errors.Join(wantFree(port, n), wantFree(port+10, n)); err != nil {
+	if err := errors.Join(testbed.WantFree(port, n), testbed.WantFree(port+10, n)); err != nil {
 		return nil, err
 	}
-	url := func(port int) string { return "http://" + loopback(port) }
-	var all []string
+	peers := make([]string, n)
 	for i := range n {
-		all = append(all, fmt.Sprintf("e%d=%s", i+1, url(port+10+i)))
+		peers[i] = testbed.Loopback(port + 10 + i)
 	}
 	e := &etcdServer{}
 	for i := range n {
-		name, client, peer := "e"+strconv.Itoa(i+1), url(port+i), url(port+10+i)
-		s, err := start(filepath.Join(dir, name), command("--name", name, "--data-dir", filepath.Join(dir, name, "data"),
-			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(all, ",")))
+		own := filepath.Join(dir, "e"+strconv.Itoa(i+1))
+		s, err := start(own, command(testbed.EtcdArgs(own, i, testbed.Loopback(port+i), peers[i], peers)...))
 		if err != nil {
 			return nil, errors.Join(err, e.stop())
 		}
-		s.addr = loopback(port + i)
+		s.addr = testbed.Loopback(port + i)
 		e.nodes = append(e.nodes, s)
 	}
 	for _, s := range e.nodes {
@@ -72,31 +70,11 @@ func (e *etcdServer) stop() error { return stopAll(e.nodes) }
 
 // leader returns the client address of the node that leads.
 func (e *etcdServer) leader(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	for _, s := range e.nodes {
-		c, err := dialEtcd(s.addr)
-		if err != nil {
-			return "", err
-		}
-		status, err := c.Status(ctx, s.addr)
-		_ = c.Close() // all requests were answered
-		if err != nil {
-			return "", err
-		}
-		if status.Leader == status.Header.MemberId {
-			return s.addr, nil
-		}
-	}
-	return "", errors.New("etcd has no leader")
-}
-
-func dialEtcd(addr string) (*etcd.Client, error) {
-	return etcd.New(etcd.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
+	return testbed.Leader(ctx, e.addresses())
 }
 
 func loadEtcd(ctx context.Context, addr string) error {
-	c, err := dialEtcd(addr)
+	c, err := testbed.DialEtcd(addr)
 	if err != nil {
 		return err
 	}
@@ -118,7 +96,7 @@ func loadEtcd(ctx context.Context, addr string) error {
 // verifyEtcd checks that etcd has keyCount keys. It does not check the length of the values:
 // etcdDriver does that when it reads them.
 func verifyEtcd(ctx context.Context, addr string) error {
-	c, err := dialEtcd(addr)
+	c, err := testbed.DialEtcd(addr)
 	if err != nil {
 		return err
 	}
@@ -137,7 +115,7 @@ type etcdDriver struct {
 }
 
 func connectEtcd(_ context.Context, addr, value string) (driver, error) {
-	c, err := dialEtcd(addr)
+	c, err := testbed.DialEtcd(addr)
 	return etcdDriver{c, value}, err
 }
 

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // measureHTTP compares the HTTP API with the Redis port.
@@ -20,7 +22,7 @@ func measureHTTP(ctx context.Context, o options, w io.Writer) error {
 		if err := load(ctx, leader); err != nil {
 			return err
 		}
-		addr, value := loopback(o.port+1000+slices.Index(ours.addrs, leader)), strings.Repeat("x", valueBytes)
+		addr, value := testbed.Loopback(o.port+1000+slices.Index(ours.addrs, leader)), strings.Repeat("x", valueBytes)
 		for _, kind := range []struct{ method, command, body string }{{"PUT", "SET", value}, {"GET", "GET", ""}} {
 			r, err := inTurn(o.rounds, func() (float64, error) {
 				return rate(64, o.round, func() (requester, io.Closer, error) {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // contender is a system that runs beside the others.
@@ -50,7 +52,7 @@ func measureJobs(ctx context.Context, o options, w io.Writer) error {
 		if err := runTrials(ctx, o, list, fast, "", w); err != nil || o.syncDelay == 0 {
 			return err
 		}
-		if err := slowSyncs(o.syncDelay); err != nil {
+		if err := testbed.SlowSyncs(testbed.Always(o.syncDelay)); err != nil {
 			return err
 		}
 		slow := slices.Concat(scriptTrials(ctx, o, 1, 16, 64), independentTrials(ctx, o))

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -95,7 +95,7 @@ func startRaftcask(ctx context.Context, bin, dir string, port int, env ...string
 
 // startDev is startRaftcask with further flags.
 func startDev(ctx context.Context, bin, dir string, port int, env []string, flags ...string) (*raftcaskServer, error) {
-	if err := wantFree(port, 3); err != nil {
+	if err := testbed.WantFree(port, 3); err != nil {
 		return nil, err
 	}
 	data := filepath.Join(dir, "data")
@@ -107,7 +107,7 @@ func startDev(ctx context.Context, bin, dir string, port int, env []string, flag
 	}
 	r := &raftcaskServer{server: s, bin: bin, dir: data}
 	for i := range 3 {
-		r.addrs = append(r.addrs, loopback(port+i))
+		r.addrs = append(r.addrs, testbed.Loopback(port+i))
 	}
 	err = s.await(ctx, "raftcask dev", func() bool { return strings.Contains("\n"+s.Output(), "\nready") })
 	for _, addr := range r.addrs {
@@ -182,7 +182,7 @@ func startRedis(ctx context.Context, dir string, port int, settings ...string) (
 
 // startLikeRedis is startRedis for any program that takes the settings of Redis.
 func startLikeRedis(ctx context.Context, bin, dir string, port int, settings ...string) (*server, error) {
-	if err := wantFree(port, 1); err != nil {
+	if err := testbed.WantFree(port, 1); err != nil {
 		return nil, err
 	}
 	args := []string{"--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", ""}
@@ -190,7 +190,7 @@ func startLikeRedis(ctx context.Context, bin, dir string, port int, settings ...
 	if err != nil {
 		return nil, err
 	}
-	s.addr = loopback(port)
+	s.addr = testbed.Loopback(port)
 	err = s.await(ctx, bin, func() bool {
 		return answersAt(ctx, s.addr, s.PID()) && reports(ctx, s.addr, "\nloading:0")
 	})
@@ -200,25 +200,8 @@ func startLikeRedis(ctx context.Context, bin, dir string, port int, settings ...
 	return s, nil
 }
 
-// wantFree fails if one of n ports, from the first on, is taken. Otherwise a server that cannot
-// listen would seem ready, and the benchmark would write to somebody else's.
-func wantFree(first, n int) error {
-	for port := first; port < first+n; port++ {
-		l, err := net.Listen("tcp", loopback(port))
-		if err != nil {
-			return fmt.Errorf("%w; choose other ports with -port", err)
-		}
-		if err := l.Close(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // answersAt reports whether the process with this id serves the Redis protocol at an address.
-// Another one may have taken the port after wantFree.
+// Another one may have taken the port after WantFree.
 func answersAt(ctx context.Context, addr string, pid int) bool {
 	return reports(ctx, addr, fmt.Sprintf("\nprocess_id:%d\r", pid))
 }
-
-func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }

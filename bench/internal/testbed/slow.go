@@ -1,4 +1,4 @@
-package main
+package testbed
 
 import (
 	"errors"
@@ -10,11 +10,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slowSyncs makes every fsync and fdatasync take longer, in this process and in those that it
+// Delay returns how much longer a sync of a thread takes.
+type Delay func(thread int) time.Duration
+
+// Always is the same Delay for all threads.
+func Always(delay time.Duration) Delay { return func(int) time.Duration { return delay } }
+
+// SlowSyncs makes every fsync and fdatasync take longer, in this process and in those that it
 // starts from now on. A laptop's disk then behaves like a volume in a cloud. A seccomp filter holds
 // back each of these calls until this process lets the call continue. This works for any program,
-// and without root. The delay cannot be removed again.
-func slowSyncs(delay time.Duration) error {
+// and without root. The filter cannot be removed again, and costs some time even without a delay.
+func SlowSyncs(delay Delay) error {
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the system call
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FSYNC, Jt: 2},
@@ -43,8 +49,9 @@ func slowSyncs(delay time.Duration) error {
 
 // heldCall is struct seccomp_notif of the kernel, and release is struct seccomp_notif_resp.
 type heldCall struct {
-	id uint64
-	_  [72]byte // the calling process, and its system call
+	id     uint64
+	thread uint32
+	_      [68]byte // flags, and the system call
 }
 
 type release struct {
@@ -53,7 +60,7 @@ type release struct {
 	flags uint32
 }
 
-func delaySyncs(listener uintptr, delay time.Duration) {
+func delaySyncs(listener uintptr, delay Delay) {
 	for {
 		var call heldCall
 		_, _, errno := unix.Syscall(unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&call)))
@@ -64,7 +71,7 @@ func delaySyncs(listener uintptr, delay time.Duration) {
 			panic(fmt.Sprintf("slow syncs: %v", errno)) // otherwise the servers would wait forever
 		}
 		go func() {
-			pause := unix.NsecToTimespec(delay.Nanoseconds())
+			pause := unix.NsecToTimespec(delay(int(call.thread)).Nanoseconds())
 			_ = unix.Nanosleep(&pause, nil) // time.Sleep can take a millisecond longer
 			answer := release{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 			// This fails if the caller was killed in the meantime, which does no harm.

@@ -1,4 +1,4 @@
-package main
+package testbed
 
 import (
 	"os"
@@ -20,7 +20,7 @@ func TestSlowSyncsReachOtherPrograms(t *testing.T) {
 		}
 		return
 	}
-	if err := slowSyncs(delay); err != nil {
+	if err := SlowSyncs(Always(delay)); err != nil {
 		t.Fatal(err)
 	}
 	for _, call := range []string{"fsync", "fdatasync"} {
