@@ -50,11 +50,13 @@ ETCD          ?= $(BIN)/etcd-$(ETCD_VERSION)
 # VALKEY is the path of a valkey-server 9. With it, bench-collections and bench-jobs also measure beside
 # a Valkey with two replicas whose clients send WAITAOF.
 VALKEY        ?=
+# make bench-conditions compares with this release, unless BEFORE names a binary.
+RELEASE_0_6   := d3d3d3e4adc9217bcf8912555219f10d6e17eacc
 SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-conditions bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 # Without cgo, as in a release: otherwise every package that imports net would be compiled twice.
 quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others docs lint sim: export CGO_ENABLED = 0
@@ -206,6 +208,16 @@ bench-http: build ## the HTTP API beside the Redis port; writes bench/results/ht
 
 bench-distance: build $(ETCD) ## latencies with 40 ms and 2 ms between the nodes, beside etcd; writes bench/results/distance.md (about 3 minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -distance -seconds 2 -etcd $(abspath $(ETCD))
+
+$(BIN)/raftcask-0.6:
+	rm -rf $@-source && mkdir -p $@-source
+	git archive $(RELEASE_0_6) | tar -x -C $@-source
+	CGO_ENABLED=0 go build -C $@-source -buildvcs=false -trimpath -ldflags "-s -w -X main.version=0.6.0" -o $(abspath $@) ./cmd/raftcask
+	rm -rf $@-source
+
+bench-conditions: build $(ETCD) $(or $(BEFORE),$(BIN)/raftcask-0.6) ## slow disks, slow links and heavy loads, beside etcd and release 0.6 or BEFORE (ONLY: a regexp for the cells; CONDITIONS: its flags); writes bench/results/conditions.md (about 8 minutes)
+	cd bench && go run ./conditions -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) -before $(abspath $(or $(BEFORE),$(BIN)/raftcask-0.6)) \
+	  -dir $(DATA) $(if $(ONLY),-only '$(ONLY)') $(CONDITIONS)
 
 bench-greedy: build ## small writes beside ten clients that take all they can get, beside long commands, and 10,000 woken clients; writes bench/results/greedy.md (about five minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -greedy -seconds 5 -rounds 1
