@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/certs"
@@ -21,23 +22,38 @@ type ClientTLS struct {
 
 // clientTLS has the contents of the files, as they were last read.
 type clientTLS struct {
-	files ClientTLS
-	log   *slog.Logger
+	files         ClientTLS
+	log           *slog.Logger
+	fingerprintOf func(paths ...string) certs.Fingerprint
 
-	mu                 sync.Mutex // guards the fields below
-	current            *tls.Config
-	chain, authorities []*x509.Certificate // those in current
-	fingerprint        certs.Fingerprint   // of the files from which current was made
-	warned             string              // why the changed files cannot be used, if the log says so already
+	current atomic.Pointer[loadedTLS]
+
+	mu      sync.Mutex    // guards the next two fields
+	reading chan struct{} // closed when the files have been read again; nil while nobody reads them
+	began   time.Time
+
+	warned string // why the changed files cannot be used, if the log says so already; only the reader uses it
 }
+
+// loadedTLS is one state of the files.
+type loadedTLS struct {
+	config             *tls.Config
+	chain, authorities []*x509.Certificate // those in config
+	fingerprint        certs.Fingerprint
+}
+
+// fileWait is how long clients wait for the files. After a failover all clients connect anew, and a
+// network file system may have failed together with the leader.
+const fileWait = 250 * time.Millisecond
 
 // open reads the files for the first time. It returns nil if there are none.
 func (c ClientTLS) open(log *slog.Logger) (*clientTLS, error) {
 	if c == (ClientTLS{}) {
 		return nil, nil
 	}
-	t := &clientTLS{files: c, log: log}
-	return t, t.readLocked()
+	t := &clientTLS{files: c, log: log, fingerprintOf: certs.FingerprintOf}
+	t.current.Store(new(loadedTLS))
+	return t, t.read()
 }
 
 // config returns the configuration for listeners, nil without TLS. At each connection, it looks for
@@ -70,37 +86,54 @@ func certificateOptional(c *tls.Config) *tls.Config {
 	}}
 }
 
-// latest reads the files again if they have changed.
+// latest reads the files again if they have changed. If that takes long, it returns their last
+// state.
 func (t *clientTLS) latest() *tls.Config {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	if err := t.readLocked(); err == nil {
+	if t.reading == nil {
+		t.reading, t.began = make(chan struct{}), time.Now()
+		go t.reload() // nobody waits for its end, because a read that hangs cannot be interrupted
+	}
+	read, left := t.reading, fileWait-time.Since(t.began)
+	t.mu.Unlock()
+	select {
+	case <-read:
+	case <-time.After(left):
+	}
+	return t.current.Load().config
+}
+
+func (t *clientTLS) reload() {
+	if err := t.read(); err == nil {
 		t.warned = ""
 	} else if err.Error() != t.warned {
 		t.warned = err.Error()
 		t.log.Warn("cannot load the changed TLS files, so clients still get the previous certificate", "error", err)
 	}
-	return t.current
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	close(t.reading)
+	t.reading = nil
 }
 
 // certificates returns those that are in use.
 func (t *clientTLS) certificates() (chain, authorities []*x509.Certificate) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.chain, t.authorities
+	now := t.current.Load()
+	return now.chain, now.authorities
 }
 
-// readLocked changes nothing if a file is wrong.
-func (t *clientTLS) readLocked() error {
-	fingerprint := certs.FingerprintOf(t.files.Cert, t.files.Key, t.files.CA)
-	if t.current != nil && fingerprint == t.fingerprint {
+// read changes nothing if a file is wrong.
+func (t *clientTLS) read() error {
+	fingerprint := t.fingerprintOf(t.files.Cert, t.files.Key, t.files.CA)
+	old := t.current.Load()
+	if old.config != nil && fingerprint == old.fingerprint {
 		return nil
 	}
 	var unused []string
 	note := func(text string) { unused = append(unused, text) }
 	pair, err := certs.LoadPair(t.files.Cert, t.files.Key, note)
 	if err == nil {
-		err = certs.CheckRenewal(t.chain, certs.Chain(pair), time.Now())
+		err = certs.CheckRenewal(old.chain, certs.Chain(pair), time.Now())
 	}
 	if err != nil {
 		return fmt.Errorf("--tls-cert, --tls-key: %w", err)
@@ -116,9 +149,9 @@ func (t *clientTLS) readLocked() error {
 	for _, text := range unused { // only now: a wrong file is read again at each connection
 		t.log.Warn("a part of a certificate or key file is ignored", "detail", text)
 	}
-	if t.current != nil {
+	if old.config != nil {
 		t.log.Info("reloaded the TLS files: new connections of clients use them")
 	}
-	t.current, t.chain, t.authorities, t.fingerprint = next, certs.Chain(pair), authorities, fingerprint
+	t.current.Store(&loadedTLS{next, certs.Chain(pair), authorities, fingerprint})
 	return nil
 }
