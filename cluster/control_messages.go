@@ -8,7 +8,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
-	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -59,12 +59,12 @@ type (
 	// nodeReport is what the sender learns from both of these answers (Node.learnFrom).
 	nodeReport struct {
 		delayReport
-		Fullness  bitcask.Fullness   `json:"fullness,omitempty"`
-		Memory    MemoryLimit        `json:"memory,omitzero"`
-		Syncs     saferaft.SyncTimes `json:"syncs,omitzero"`
-		Marks     *datadir.Marks     `json:"marks,omitempty"`
-		Sidelined bool               `json:"sidelined,omitempty"` // the node takes no part in any majority
-		Backlog   time.Duration      `json:"backlog,omitempty"`   // of a leader; see Group.Backlog
+		Fullness  bitcask.Fullness  `json:"fullness,omitempty"`
+		Memory    MemoryLimit       `json:"memory,omitzero"`
+		Syncs     disklog.SyncTimes `json:"syncs,omitzero"`
+		Marks     *datadir.Marks    `json:"marks,omitempty"`
+		Sidelined bool              `json:"sidelined,omitempty"` // the node takes no part in any majority
+		Backlog   time.Duration     `json:"backlog,omitempty"`   // of a leader; see Group.Backlog
 	}
 
 	// healthRequest asks the leader how many nodes the cluster can lose.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -89,7 +89,7 @@ func (g *Group) canLack(index uint64, damage error) bool {
 
 // raftLog is the log as raft sees it.
 type raftLog struct {
-	*saferaft.Log
+	*disklog.Log
 	instance *raftInstance
 }
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
-	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/cluster/propose"
 )
 
@@ -22,7 +22,7 @@ var (
 
 	ErrNotConfirmed = confirm.ErrNotConfirmed
 	ErrClosed       = confirm.ErrClosed
-	ErrStalled      = saferaft.ErrStalled
+	ErrStalled      = disklog.ErrStalled
 	ErrIdentity     = datadir.ErrRefused
 	ErrConfig       = datadir.ErrConfig
 )

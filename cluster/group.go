@@ -20,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
@@ -40,7 +41,7 @@ type Group struct {
 	store    *bitcask.Store
 	watched  *watchedStore // the store, wrapped to record damage that reads find
 	stable   *votes.Store
-	logs     *saferaft.Log
+	logs     *disklog.Log
 	watch    *saferaft.DiskWatch
 	patience *saferaft.Patience
 	feed     *feed.Feed
@@ -176,7 +177,7 @@ func (g *Group) openLog() error {
 	started := func() error {
 		return g.identity.Update(func(id *datadir.Identity) error { id.Started = true; return nil })
 	}
-	g.logs = saferaft.NewLog(logs, g.watch, started, g.needsOthers)
+	g.logs = disklog.NewLog(logs, g.watch.Watch, started, g.needsOthers)
 	hasData, err := datadir.CheckStart(g.identity, g.store, g.stable, logs)
 	if err == nil && hasData {
 		err = g.logs.NoteFirst()
@@ -494,7 +495,7 @@ func (g *Group) bootstrap(ctx context.Context, members []datadir.Founder) error 
 }
 
 // hasEntry answers another node's call of replicas.Holds. After a yes, the other node relies on
-// this node to keep the entry. So this node first waits until its log is synced (saferaft.Log).
+// this node to keep the entry. So this node first waits until its log is synced (disklog.Log).
 func (g *Group) hasEntry(index, term uint64) bool {
 	return g.logs.Settle() == nil && g.logs.Holds(index, term)
 }

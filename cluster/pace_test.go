@@ -11,7 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -36,7 +36,7 @@ func TestCommitWaitsForTheLeaderAndTheFastestMajority(t *testing.T) {
 		for i, sync := range c.syncs {
 			id := strconv.Itoa(i)
 			if v.voters = append(v.voters, id); sync != silent {
-				v.of[id] = peerTime{roundTrip: c.trip * time.Duration(min(i, 1)), syncs: saferaft.SyncTimes{Longest: sync, Usual: sync}}
+				v.of[id] = peerTime{roundTrip: c.trip * time.Duration(min(i, 1)), syncs: disklog.SyncTimes{Longest: sync, Usual: sync}}
 			}
 		}
 		if commit := v.commit("0"); commit != c.commit {

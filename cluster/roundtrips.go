@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 )
 
 // Each node asks every other one for its state once a second. The quickest of these calls tell the
@@ -39,9 +39,9 @@ type peerTimes struct {
 // peerTime is the speed of one node.
 type peerTime struct {
 	roundTrip time.Duration
-	syncs     saferaft.SyncTimes // zero from an earlier release
-	sidelined bool               // it answers, but takes no part in majorities, or has no room for writes
-	backlog   time.Duration      // see Group.Backlog; 0 unless the node leads
+	syncs     disklog.SyncTimes // zero from an earlier release
+	sidelined bool              // it answers, but takes no part in majorities, or has no room for writes
+	backlog   time.Duration     // see Group.Backlog; 0 unless the node leads
 	delays    delayReport
 	heard     time.Time
 }

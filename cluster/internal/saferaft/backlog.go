@@ -5,6 +5,8 @@ import (
 	"bytes"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
 )
 
 // Many small entries leave during one round trip to a distant follower, or during one sync of a
@@ -14,7 +16,7 @@ import (
 
 const (
 	// These limit what a follower stores with one sync.
-	extendedEntries = maxWireEntries
+	extendedEntries = codec.MaxEntries
 	extendedBytes   = 4 << 20
 	// aheadRequests is how many requests a follower reads ahead. The leader limits their bytes.
 	aheadRequests = 64
@@ -64,7 +66,7 @@ func (t *Transport) serveAhead(first *raft.AppendEntriesRequest, in *bufio.Reade
 	var readErr error
 	go func() { // ends with the connection, which is closed when serveAhead has returned
 		defer close(arrived)
-		for req := first; readErr == nil; req, readErr = readRequest(in, maxWireEntryBytes) {
+		for req := first; readErr == nil; req, readErr = codec.ReadRequest(in, codec.MaxEntryBytes) {
 			unanswered.Add(1)
 			arrived <- req
 		}

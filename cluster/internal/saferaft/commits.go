@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -158,7 +159,7 @@ func (to *teller) send(target raft.ServerAddress, req *raft.AppendEntriesRequest
 	if !t.logs.Leads(req.Term) || t.watch.Stalled() != nil {
 		return
 	}
-	if to.wire != nil && t.far(to.id) && writeRequest(to.wire.out, req) == nil {
+	if to.wire != nil && t.far(to.id) && codec.WriteRequest(to.wire.out, req) == nil {
 		return
 	}
 	to.hangUp()

@@ -23,9 +23,9 @@ func BenchmarkSnapshotOnTheWire(b *testing.B) {
 		name string
 		data []byte
 	}{
-		{"random", snapshotLike(rng, size, 0)},
-		{"json", snapshotLike(rng, size, 1)},
-		{"half", snapshotLike(rng, size, 0.15)},
+		{"random", clustertest.SnapshotLike(rng, size, 0)},
+		{"json", clustertest.SnapshotLike(rng, size, 1)},
+		{"half", clustertest.SnapshotLike(rng, size, 0.15)},
 	}
 	for _, network := range []struct {
 		name string

@@ -10,11 +10,11 @@
 //	             form or in parts, a follower whose answer is not needed rests, and requests to one
 //	             that is far away overlap
 //	Stream       raft's connections, which end with the transport
-//	Log          a leader's sync runs while the followers store the entry; a failed sync ends the
-//	             process
-//	DiskWatch    times the disk, and stops the messages of a leader that must go (#503, #614)
+//	DiskWatch    a leader that must go sends nothing (#503, #614)
 //	Patience     longer time-outs on a busy machine
 //	NewLogger    raft's messages, without the repeated ones
+//
+// Package disklog has the log, and package codec the forms of messages.
 //
 // The owner of a raft.Raft creates these parts and passes them to raft.NewRaft. The parts get
 // information about the cluster through the interfaces Replicas and Addresses.

@@ -48,7 +48,7 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 		return
 	}
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if ok && time.Since(t.taken.Get()) < t.watch.longestRequest() && t.logs.Follows(string(req.ID), req.Term) {
+	if ok && time.Since(t.taken.Get()) < t.watch.LongestRequest() && t.logs.Follows(string(req.ID), req.Term) {
 		t.Heard.SetNow()
 		rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
 		return

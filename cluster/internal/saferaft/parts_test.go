@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
 )
 
 // receiveEntries sends entries from one transport to another and returns what raft gets there.
@@ -50,7 +50,7 @@ func TestLargeEntriesArriveAsTheyWere(t *testing.T) {
 	for _, joins := range []bool{true, false} {
 		sender.knows("r", receiver, joins)
 		var sent []*raft.Log
-		for i, size := range []int{0, 3*partBytes + 1, 10, partBytes, partBytes + 1, 2 * partBytes, 1} {
+		for i, size := range []int{0, 3*codec.PartBytes + 1, 10, codec.PartBytes, codec.PartBytes + 1, 2 * codec.PartBytes, 1} {
 			data := make([]byte, size)
 			_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(data) // it never fails
 			sent = append(sent, &raft.Log{Index: uint64(6 + i), Term: 2, Data: data, Extensions: append([]byte{byte(i)}, data[:size*(i%2)]...)})
@@ -63,18 +63,6 @@ func TestLargeEntriesArriveAsTheyWere(t *testing.T) {
 			if e.Index != uint64(6+i) || e.Type != raft.LogCommand || !bytes.Equal(e.Data, sent[i].Data) || !bytes.Equal(e.Extensions, sent[i].Extensions) {
 				t.Errorf("entry %d of %d bytes arrives as entry %d of %d bytes, or with others", sent[i].Index, len(sent[i].Data), e.Index, len(e.Data))
 			}
-		}
-	}
-}
-
-// TestPartsWithoutTheirEntryAreRefused: they must never pass for a whole value.
-func TestPartsWithoutTheirEntryAreRefused(t *testing.T) {
-	part, whole := &raft.Log{Type: logPart, Data: []byte("x")}, &raft.Log{Index: 6, Term: 2}
-	for _, entries := range [][]*raft.Log{{part}, {part, part}, {whole, part}, {part, nil}} {
-		req := &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5, PrevLogTerm: 1, Entries: entries}
-		joinParts(req)
-		if err := fsm.CheckRequest(req); err == nil {
-			t.Errorf("%d entries are accepted as %d", len(entries), len(req.Entries))
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/cluster/internal/trace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -26,7 +28,7 @@ import (
 //     (resume.go), and a node hears that it loses its vote only when this is committed
 //     (removal.go). Each request passes these checks after raft has built it, and before it is
 //     written.
-//   - raft gets a yes only when the leader has synced the entries too (overlap.go). Each request
+//   - raft gets a yes only when the leader has synced the entries too (disklog.Log). Each request
 //     has its own mark. One goroutine gives raft the answers, in order.
 //   - The term in each answer is checked before raft sees it.
 //   - A follower whose last answer was not needed rests (rest.go). Here the sender pauses after a
@@ -76,7 +78,7 @@ type flight struct {
 	resp  *raft.AppendEntriesResponse
 	start time.Time
 	mark  uint64 // covers the entries in req
-	took  stopwatch
+	took  disklog.Stopwatch
 }
 
 func (f *flight) Error() error                          { return nil }
@@ -121,8 +123,8 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	if err := t.prepare(p.id, req); err != nil {
 		return nil, err
 	}
-	f := &flight{req: req, resp: resp, start: time.Now(), mark: t.log.Mark(), took: t.log.stopwatch()}
-	if err := writeRequest(p.wire.out, req); err != nil {
+	f := &flight{req: req, resp: resp, start: time.Now(), mark: t.log.Mark(), took: t.log.Stopwatch()}
+	if err := codec.WriteRequest(p.wire.out, req); err != nil {
 		return nil, err
 	}
 	p.bytes.Add(int64(sizeOf(req.Entries)))
@@ -185,7 +187,7 @@ func (p *pipeline) receive(f *flight) error {
 		return err
 	}
 	var resp raft.AppendEntriesResponse
-	refusal, err := readAnswer(p.wire.in, &resp)
+	refusal, err := codec.ReadAnswer(p.wire.in, &resp)
 	if err := errors.Join(err, refusal, t.logs.CheckTerm(resp.Term)); err != nil {
 		return err
 	}
@@ -199,7 +201,7 @@ func (p *pipeline) receive(f *flight) error {
 		return nil
 	}
 	p.resting.Store(&resting)
-	f.took.note(trace.Replicate, p.id, f.req.Entries)
+	f.took.Note(trace.Replicate, p.id, f.req.Entries)
 	return t.log.Await(f.mark)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -50,7 +51,7 @@ func newFarPair(t *testing.T) *farPair {
 	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, FS: simdisk.NewMem(), Logger: clustertest.Quiet()})
 	must(t, err)
 	t.Cleanup(func() { _ = store.Close() })
-	p.leader.log = NewLog(fsm.NewLogStore(store), noWatch(), func() error { return nil }, func() bool { return true })
+	p.leader.log = disklog.NewLog(fsm.NewLogStore(store), noWatch().Watch, func() error { return nil }, func() bool { return true })
 	sent := p.leader.sendAside(entriesUpTo(1))
 	p.accept()
 	must(t, <-sent)
@@ -238,7 +239,7 @@ func TestPipelineSendsNothingForALeaderThatMustBeSilent(t *testing.T) {
 	if p.send(old) == nil {
 		t.Error("a deposed leader sends entries")
 	}
-	p.leader.watch.SetStalled(ErrStalled)
+	p.leader.watch.SetStalled(disklog.ErrStalled)
 	if p.send(entriesUpTo(2)) == nil {
 		t.Error("a leader whose disk hangs sends entries")
 	}

@@ -55,7 +55,7 @@ func TestHeartbeatsWaitForRaftOnDoubt(t *testing.T) {
 	mustWait("another", followedTerm)
 	mustWait("leader", followedTerm-1)
 	mustWait("leader", followedTerm+1)
-	receiver.watch.limit = 0 // from now on, raft counts as hanging
+	receiver.taken.at.Store(new(time.Time)) // from now on, raft counts as hanging
 	mustWait("leader", followedTerm)
 	taken.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 	if err := <-busy; err != nil {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
 )
 
 // snapshotIdle is how long a leader may send nothing in the middle of a snapshot. raft reads the
@@ -49,7 +51,7 @@ func (t *Transport) admit(rpc raft.RPC) {
 		t.wrapSnapshot(&rpc)
 	}
 	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-		joinParts(req)
+		codec.JoinParts(req)
 		t.Committed.Store(max(t.Committed.Load(), req.LeaderCommitIndex))
 	}
 	if err := t.logs.CheckRequest(rpc.Command); err != nil {
@@ -121,7 +123,7 @@ func boundCommit(req *raft.AppendEntriesRequest) {
 
 func (t *Transport) wrapSnapshot(rpc *raft.RPC) {
 	rpc.Reader = &idleReader{src: rpc.Reader, idle: t.snapshotIdle, drop: t.stream.dropAccepted}
-	decompress(rpc)
+	codec.Decompress(rpc)
 	rpc.Reader = &incomingSnapshot{src: rpc.Reader, drop: t.stream.dropAccepted, alive: t.taken.SetNow}
 }
 

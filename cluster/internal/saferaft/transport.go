@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/cluster/internal/trace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -35,7 +37,7 @@ type Transport struct {
 	addrs  Addresses
 	sent   *SnapshotBytes
 	logs   Replicas
-	log    *Log
+	log    *disklog.Log
 
 	snapshotIdle time.Duration
 	restTime     time.Duration
@@ -106,15 +108,20 @@ type Replicas interface {
 type Addresses interface {
 	// DialAddr returns the address for dialing a node: id@host:port, so that no other node answers.
 	DialAddr(id string) (string, error)
-	// JoinsParts reports whether a node understands entries that come in parts (parts.go).
+	// JoinsParts reports whether a node understands entries that come in parts (package codec).
 	JoinsParts(id string) bool
 }
 
 // SnapshotBytes counts what was sent of snapshots, before and after compression.
 type SnapshotBytes struct{ Raw, Wire atomic.Uint64 }
 
+func (b *SnapshotBytes) add(raw, wire int) {
+	b.Raw.Add(uint64(raw))
+	b.Wire.Add(uint64(wire))
+}
+
 // NewTransport returns the transport for raft.NewRaft. Then call Serve, and in the end Close.
-func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *Patience, log hclog.Logger, sent *SnapshotBytes, logs Replicas, own *Log) *Transport {
+func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *Patience, log hclog.Logger, sent *SnapshotBytes, logs Replicas, own *disklog.Log) *Transport {
 	t := &Transport{
 		watch: watch, patience: patience, stream: stream, addrs: addrs, sent: sent, logs: logs, log: own, snapshotIdle: snapshotIdle, pulses: pulses{of: map[raft.ServerID]*pulse{}},
 		sending: make(chan struct{}, 1), incoming: make(chan raft.RPC), closing: make(chan struct{}), Lost: wait.NewSignal(),
@@ -144,7 +151,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		send = t.sendHeartbeat
 	}
 	mark := t.log.Mark() // covers the entries in req
-	took := t.log.stopwatch()
+	took := t.log.Stopwatch()
 	if err := send(id, target, req, resp); err != nil {
 		return err
 	}
@@ -155,14 +162,14 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	if err := t.logs.CheckTerm(resp.Term); err != nil || len(req.Entries) == 0 || !resp.Success {
 		return err
 	}
-	took.note(trace.Replicate, id, req.Entries)
+	took.Note(trace.Replicate, id, req.Entries)
 	if resting != nil {
 		t.rest(resting)
 	}
 	return t.log.Await(mark) // raft may commit the entries when this returns, so they must be on this node's disk too
 }
 
-// InstallSnapshot sends a snapshot, compressed where that is faster (compress.go). Two kinds of
+// InstallSnapshot sends a snapshot, compressed where that is faster (package codec). Two kinds of
 // nodes get none:
 //
 //   - A node that already has the snapshot's last entry. If its disk is full, it refuses new
@@ -187,7 +194,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	case <-t.closing:
 		return net.ErrClosed
 	}
-	err := t.NetworkTransport.InstallSnapshot(id, target, compress(req), resp, newCompressor(data, t.sent))
+	err := t.NetworkTransport.InstallSnapshot(id, target, codec.Compress(req), resp, codec.NewCompressor(data, t.sent.add))
 	if err != nil && t.DamagedSnapshot != nil && strings.Contains(err.Error(), bitcask.ErrCorrupt.Error()) { // raft sends errors as text
 		t.DamagedSnapshot()
 	}

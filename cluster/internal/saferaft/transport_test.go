@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 )
 
 var header = raft.RPCHeader{ProtocolVersion: 3, Addr: []byte("x")}
@@ -47,7 +48,7 @@ func testTransport(t *testing.T) *Transport {
 
 func transportOver(layer raft.StreamLayer) *Transport {
 	addrs := &book{nodes: map[string]string{}, joins: map[string]bool{}}
-	transport := NewTransport(NewStream(layer, "self", addrs), addrs, noWatch(), NewPatience(500*time.Millisecond), NewLogger(clustertest.Quiet(), "raft"), &SnapshotBytes{}, noReplicas{}, new(Log))
+	transport := NewTransport(NewStream(layer, "self", addrs), addrs, noWatch(), NewPatience(500*time.Millisecond), NewLogger(clustertest.Quiet(), "raft"), &SnapshotBytes{}, noReplicas{}, new(disklog.Log))
 	transport.receiving.Go(transport.receive)
 	return transport
 }

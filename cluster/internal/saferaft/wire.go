@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
 )
 
 // raft's transport encodes a request by reflection, and hands it from the connection's goroutine to
 // another one. For entries, which are nearly all requests, this transport has connections of its
-// own, with a binary form (wireformat.go). Their goroutines give the requests to raft directly.
+// own, with a binary form (package codec). Their goroutines give the requests to raft directly.
 // Heartbeats, votes and snapshots stay with raft's transport.
 //
 // The feature level decides, and not what a node says by gossip: below WireLevel, any member may
@@ -60,7 +62,7 @@ func (t *Transport) call(id raft.ServerID, target raft.ServerAddress, req *raft.
 		return t.callWire(id, req, resp)
 	}
 	if t.addrs.JoinsParts(string(id)) {
-		req = inParts(req)
+		req = codec.InParts(req)
 	}
 	return t.NetworkTransport.AppendEntries(id, target, req, resp)
 }
@@ -121,20 +123,20 @@ func (t *Transport) dialAhead(id raft.ServerID) {
 
 // exchange sends a request and reads the answer. After a refusal, the connection is still usable.
 func (w *wire) exchange(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (refusal, err error) {
-	if err := writeRequest(w.out, req); err != nil {
+	if err := codec.WriteRequest(w.out, req); err != nil {
 		return nil, err
 	}
 	w.used = time.Now()
 	if err := w.SetReadDeadline(w.used.Add(rpcTimeout)); err != nil {
 		return nil, err
 	}
-	return readAnswer(w.in, resp)
+	return codec.ReadAnswer(w.in, resp)
 }
 
 // ignoreAnswers reads answers, and closes the connection when they stop.
 func (w *wire) ignoreAnswers() {
 	for w.SetReadDeadline(time.Now().Add(rpcTimeout)) == nil {
-		if _, err := readAnswer(w.in, new(raft.AppendEntriesResponse)); err != nil {
+		if _, err := codec.ReadAnswer(w.in, new(raft.AppendEntriesResponse)); err != nil {
 			break
 		}
 	}
@@ -199,7 +201,7 @@ func (c *acceptedConn) Read(p []byte) (int, error) {
 	if c.begun || n == 0 {
 		return n, err
 	}
-	if c.begun = true; p[0] != wireMark {
+	if c.begun = true; p[0] != codec.Mark {
 		return n, err
 	}
 	in := io.MultiReader(bytes.NewReader(p[:n]), c.Conn)
@@ -210,13 +212,13 @@ func (c *acceptedConn) Read(p []byte) (int, error) {
 func (t *Transport) serveWire(in *bufio.Reader, out *bufio.Writer) error {
 	answers := make(chan raft.RPCResponse, 1)
 	for {
-		req, err := readRequest(in, maxWireEntryBytes)
+		req, err := codec.ReadRequest(in, codec.MaxEntryBytes)
 		if err != nil {
 			return err
 		}
 		switch {
 		case isProbe(req):
-			err = writeAnswer(out, raft.RPCResponse{})
+			err = codec.WriteAnswer(out, raft.RPCResponse{})
 		case t.logs.Far(string(req.ID)):
 			return t.serveAhead(req, in, out)
 		default:
@@ -234,7 +236,7 @@ func (t *Transport) answer(req *raft.AppendEntriesRequest, n int, answers chan r
 	select {
 	case answer := <-answers:
 		for range n {
-			if err := writeAnswer(out, answer); err != nil {
+			if err := codec.WriteAnswer(out, answer); err != nil {
 				return err
 			}
 		}

@@ -54,7 +54,7 @@ var diskChanges = []change{
 	}},
 	// A deposed leader tells the next leader that it has entries that are not on its disk yet.
 	{"deposed-leader-claims-too-much", "cluster TestDeposedLeaderClaimsOnlyWhatItHasSynced", `can still lose`, edits{
-		{"cluster/internal/saferaft/overlap.go", `return l.Await(l.Mark())`, `return nil`},
+		{"cluster/internal/saferaft/disklog/log.go", `return l.Await(l.Mark())`, `return nil`},
 	}},
 	// The only voter of a cluster acknowledges writes that are not on its disk yet.
 	{"only-voter-syncs-late", "cluster TestOnlyVoterSyncsFirst", `the only voter can still lose it`, edits{
@@ -62,7 +62,7 @@ var diskChanges = []change{
 	}},
 	// A leader commits a smaller configuration that is not on its own disk yet.
 	{"shrinks-before-the-sync", "cluster TestOnlyVoterSyncsFirst", `while the cluster shrinks to a voter that can still lose it`, edits{
-		{"cluster/internal/saferaft/overlap.go", `entries[0].Type != raft.LogConfiguration && `, ``},
+		{"cluster/internal/saferaft/disklog/log.go", `entries[0].Type != raft.LogConfiguration && `, ``},
 	}},
 	// A power cut takes a directory that a killed first start has made, with all that was written since.
 	{"parents-stay-unsynced", "internal/server TestNodeThatWasKilledInItsFirstStartKeepsItsWritesAfterAPowerCut", `the write is lost|never: `, edits{

@@ -124,6 +124,6 @@ var raftChanges = []change{
 	}},
 	// A large entry travels in one piece, which raft copies again and again while it reads it.
 	{"large-entries-in-one-piece", "cluster/internal/saferaft TestLargeValueCostsFollowersNoMoreThanItsSize", `took [0-9]+ times its size in memory`, edits{
-		{"cluster/internal/saferaft/parts.go", `if parts == 0 {`, `if parts >= 0 {`},
+		{"cluster/internal/saferaft/codec/parts.go", `if parts == 0 {`, `if parts >= 0 {`},
 	}},
 }

@@ -5,7 +5,7 @@ package main
 var judgedChanges = []change{
 	// The leader takes a sync to cover what was written while it ran.
 	{"sync-covers-later-writes", simulation, `on the disks|same after a crash`, edits{
-		{"cluster/internal/saferaft/overlap.go", `l.synced = covers`, `l.synced = max(covers, l.written)`},
+		{"cluster/internal/saferaft/disklog/log.go", `l.synced = covers`, `l.synced = max(covers, l.written)`},
 	}},
 	// A node forgets its vote when it restarts.
 	{"vote-forgotten", simulation, `vote|one leader`, edits{

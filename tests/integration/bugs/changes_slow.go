@@ -20,7 +20,7 @@ var slowChanges = []change{
 	}},
 	// A slow leader is replaced by one that is as slow.
 	{"leader-judged-alone", "cluster/internal/saferaft TestLeaderStaysIfTheOthersAreAsSlow", `may not lead`, edits{
-		{"cluster/internal/saferaft/diskwatch.go", ` + syncsPerAppend*time.Duration(w.others.Load())`, ``},
+		{"cluster/internal/saferaft/disklog/watch.go", ` + syncsPerAppend*time.Duration(w.others.Load())`, ``},
 	}},
 	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{

@@ -1,4 +1,4 @@
-package saferaft
+package disklog
 
 import (
 	"sync/atomic"
@@ -12,7 +12,7 @@ import (
 func TestNodeOutlivesANewSegmentAtSyncsOfFourSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ended atomic.Bool
-		watch := NewDiskWatch(10*time.Second, func(error) { ended.Store(true) })
+		watch := NewWatch(10*time.Second, func(error) { ended.Store(true) })
 		go watch.Run(t.Context())
 		defer watch.Begin("append to the log")()
 		disk := watch.Listen(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
@@ -34,7 +34,7 @@ func TestNodeOutlivesANewSegmentAtSyncsOfFourSeconds(t *testing.T) {
 func TestOneSlowSyncMakesNoSlowDisk(t *testing.T) {
 	const ms = time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
-		watch := NewDiskWatch(10*time.Second, func(error) {})
+		watch := NewWatch(10*time.Second, func(error) {})
 		go watch.Run(t.Context())
 		for i, step := range []struct{ took, usual, longest time.Duration }{
 			{ms, ms, ms}, {ms, ms, ms}, {ms, ms, ms},
@@ -52,7 +52,7 @@ func TestOneSlowSyncMakesNoSlowDisk(t *testing.T) {
 
 func TestIdleNodeForgetsASyncThatHungLongAgo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		watch := NewDiskWatch(10*time.Second, func(error) {})
+		watch := NewWatch(10*time.Second, func(error) {})
 		go watch.Run(t.Context())
 		for _, took := range []time.Duration{time.Millisecond, time.Millisecond, 2200 * time.Millisecond} {
 			done := watch.BeginSyncs("sync the log", 1)
@@ -61,6 +61,38 @@ func TestIdleNodeForgetsASyncThatHungLongAgo(t *testing.T) {
 		}
 		if time.Sleep(time.Minute); watch.Syncs().Longest != time.Millisecond {
 			t.Errorf("the others would wait longer for a leader whose disk hangs: %+v", watch.Syncs())
+		}
+	})
+}
+
+// TestPausedNodeDoesNotBlameItsDisk: before this was fixed, a node that was paused for twelve
+// seconds in the middle of a write ended with "the disk does not answer".
+func TestPausedNodeDoesNotBlameItsDisk(t *testing.T) {
+	w := NewWatch(10*time.Second, func(error) {})
+	done := w.Begin("a write of the log")
+	defer done()
+	w.pass(100 * time.Millisecond)
+	w.pass(12 * time.Second)
+	if what, age := w.Oldest(); age < 100*time.Millisecond || age > time.Second {
+		t.Errorf("%s is said to have been running for %s, and for 12 s the process was paused", what, age)
+	}
+}
+
+func TestNodeWithASlowDiskOutlivesAnAppendOfManySyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ended atomic.Bool
+		watch := NewWatch(10*time.Second, func(error) { ended.Store(true) })
+		go watch.Run(t.Context())
+		defer watch.Begin("append to the log")()
+		disk := watch.Listen(simdisk.NewMem())
+		for range 5 {
+			time.Sleep(9 * time.Second)
+			if err := disk.SyncDir("/"); err != nil || ended.Load() {
+				t.Fatalf("the node has ended: %v; the sync: %v", ended.Load(), err)
+			}
+		}
+		if time.Sleep(11 * time.Second); !ended.Load() {
+			t.Error("the disk hangs, and the node still runs")
 		}
 	})
 }

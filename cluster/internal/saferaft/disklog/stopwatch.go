@@ -1,4 +1,4 @@
-package saferaft
+package disklog
 
 import (
 	"time"
@@ -8,28 +8,29 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/trace"
 )
 
-// stopwatch measures one step for the trace that runs. The zero value measures nothing.
-type stopwatch struct {
+// Stopwatch measures one step for the trace that runs. The zero value measures nothing.
+type Stopwatch struct {
 	trace *trace.Trace
 	begin time.Time
 }
 
-func (l *Log) stopwatch() stopwatch {
+// Stopwatch begins to measure a step.
+func (l *Log) Stopwatch() Stopwatch {
 	if t := l.Traces.Running(); t != nil {
-		return stopwatch{t, time.Now()}
+		return Stopwatch{t, time.Now()}
 	}
-	return stopwatch{}
+	return Stopwatch{}
 }
 
-// note records a step that some entries have just completed.
-func (w stopwatch) note(kind trace.Kind, peer raft.ServerID, entries []*raft.Log) {
+// Note records a step that some entries have just completed.
+func (w Stopwatch) Note(kind trace.Kind, peer raft.ServerID, entries []*raft.Log) {
 	if w.trace != nil && len(entries) > 0 {
 		w.trace.Add(trace.Span{Kind: kind, Peer: string(peer), First: entries[0].Index, Last: entries[len(entries)-1].Index, Begin: w.begin})
 	}
 }
 
 // noteSync records a sync that has made the log durable up to an index.
-func (w stopwatch) noteSync(last uint64) {
+func (w Stopwatch) noteSync(last uint64) {
 	if w.trace != nil {
 		w.trace.Add(trace.Span{Kind: trace.Sync, Last: last, Begin: w.begin})
 	}

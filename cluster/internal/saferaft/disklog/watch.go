@@ -1,4 +1,4 @@
-package saferaft
+package disklog
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -16,23 +15,20 @@ import (
 // ErrStalled means that a disk operation takes too long.
 var ErrStalled = errors.New("cluster: disk stalled")
 
-// DiskWatch times the operations of the disk. In raft, a leader whose disk hangs still sends
-// heartbeats, and so keeps a leadership that it cannot use (hashicorp/raft#503, #614). Here the
-// owner judges the times, and can stop the node's messages (SetStalled). After a limit the process
-// ends, because a hanging write cannot be canceled.
+// Watch times the operations of the disk. If one exceeds a limit, the process ends, because a
+// hanging write cannot be canceled.
 //
 // An append that begins several segments needs dozens of syncs. On a slow disk that may take longer
 // than the limit, so the limit counts from the disk's last answer.
 //
 // Time during which this process was paused or the machine was suspended does not count, because
 // that is not the disk's fault.
-type DiskWatch struct {
+type Watch struct {
 	// OnSync gets the time of each sync. It may be replaced before the first operation.
 	OnSync func(took time.Duration)
 
 	limit   time.Duration
 	onFatal func(error)
-	stalled atomic.Pointer[error]
 
 	mu       sync.Mutex
 	now      time.Duration // the time that Run has counted, without pauses
@@ -44,7 +40,7 @@ type DiskWatch struct {
 }
 
 const (
-	// recentSyncs is how many syncs a DiskWatch remembers.
+	// recentSyncs is how many syncs a Watch remembers.
 	recentSyncs = 5
 	// syncMemory is how long a single slow sync counts. In an idle cluster, no others push it out.
 	syncMemory = 30 * time.Second
@@ -64,7 +60,7 @@ type SyncTimes struct {
 	Count uint64 `json:"count,omitempty"`
 }
 
-// measuredSync says how long a sync took, and when it ended by DiskWatch.now.
+// measuredSync says how long a sync took, and when it ended by Watch.now.
 type measuredSync struct{ took, ended time.Duration }
 
 type diskOp struct {
@@ -72,16 +68,16 @@ type diskOp struct {
 	since time.Duration
 }
 
-// NewDiskWatch returns a watch that calls onFatal after the limit. onFatal ends the process.
-func NewDiskWatch(limit time.Duration, onFatal func(error)) *DiskWatch {
-	return &DiskWatch{OnSync: func(time.Duration) {}, limit: limit, onFatal: onFatal, running: map[uint64]diskOp{}}
+// NewWatch returns a watch that calls onFatal after the limit. onFatal ends the process.
+func NewWatch(limit time.Duration, onFatal func(error)) *Watch {
+	return &Watch{OnSync: func(time.Duration) {}, limit: limit, onFatal: onFatal, running: map[uint64]diskOp{}}
 }
 
 // Begin records the start of an operation. The caller calls done when the operation has ended.
-func (w *DiskWatch) Begin(what string) (done func()) { return w.BeginSyncs(what, 0) }
+func (w *Watch) Begin(what string) (done func()) { return w.BeginSyncs(what, 0) }
 
 // BeginSyncs is Begin for an operation that usually needs n syncs, and measures them.
-func (w *DiskWatch) BeginSyncs(what string, n int) (done func()) {
+func (w *Watch) BeginSyncs(what string, n int) (done func()) {
 	began := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -96,7 +92,7 @@ func (w *DiskWatch) BeginSyncs(what string, n int) (done func()) {
 }
 
 // end records the end of an operation with n syncs, and returns the time of each.
-func (w *DiskWatch) end(id uint64, took time.Duration, n int) time.Duration {
+func (w *Watch) end(id uint64, took time.Duration, n int) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if n > 0 {
@@ -109,7 +105,7 @@ func (w *DiskWatch) end(id uint64, took time.Duration, n int) time.Duration {
 }
 
 // Syncs returns the times of this node's syncs.
-func (w *DiskWatch) Syncs() SyncTimes {
+func (w *Watch) Syncs() SyncTimes {
 	_, longest := w.Oldest()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -130,11 +126,11 @@ func (w *DiskWatch) Syncs() SyncTimes {
 
 // Listen returns fs, and takes each of its operations on a directory for an answer of the disk. An
 // operation that needs several syncs has such an answer between any two of them.
-func (w *DiskWatch) Listen(fs vfs.FS) vfs.FS { return listenedFS{fs, w} }
+func (w *Watch) Listen(fs vfs.FS) vfs.FS { return listenedFS{fs, w} }
 
 type listenedFS struct {
 	vfs.FS
-	watch *DiskWatch
+	watch *Watch
 }
 
 func (l listenedFS) Create(name string) (vfs.File, error) {
@@ -148,24 +144,24 @@ func (l listenedFS) SyncDir(dir string) error {
 	return l.FS.SyncDir(dir)
 }
 
-func (w *DiskWatch) answer() {
+func (w *Watch) answer() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.answered = w.now
 }
 
-// longestRequest returns how long raft may be busy with one request.
-func (w *DiskWatch) longestRequest() time.Duration { return w.limit + syncsPerAppend*w.Syncs().Usual }
+// LongestRequest returns how long raft may be busy with one request.
+func (w *Watch) LongestRequest() time.Duration { return w.limit + syncsPerAppend*w.Syncs().Usual }
 
 // silence returns the time since the disk's last answer.
-func (w *DiskWatch) silence() time.Duration {
+func (w *Watch) silence() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.now - w.answered
 }
 
 // Oldest returns the operation that has been running for the longest time.
-func (w *DiskWatch) Oldest() (what string, age time.Duration) {
+func (w *Watch) Oldest() (what string, age time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, op := range w.running {
@@ -176,20 +172,8 @@ func (w *DiskWatch) Oldest() (what string, age time.Duration) {
 	return what, age
 }
 
-// SetStalled says why this node must send no heartbeats or entries, and ask for no votes. nil takes
-// that back.
-func (w *DiskWatch) SetStalled(reason error) { w.stalled.Store(&reason) }
-
-// Stalled returns the argument of the last call of SetStalled.
-func (w *DiskWatch) Stalled() error {
-	if reason := w.stalled.Load(); reason != nil {
-		return *reason
-	}
-	return nil
-}
-
 // Run ends the process when an operation exceeds the limit.
-func (w *DiskWatch) Run(ctx context.Context) {
+func (w *Watch) Run(ctx context.Context) {
 	looked := time.Now()
 	for wait.Tick(ctx, w.look()) {
 		now := time.Now()
@@ -203,13 +187,13 @@ func (w *DiskWatch) Run(ctx context.Context) {
 }
 
 // look is the time between two checks.
-func (w *DiskWatch) look() time.Duration {
+func (w *Watch) look() time.Duration {
 	return min(max(w.limit/100, time.Millisecond), 100*time.Millisecond)
 }
 
 // pass adds the time since the last check. If that is long, this process was paused, so only a part
 // of the time counts.
-func (w *DiskWatch) pass(elapsed time.Duration) {
+func (w *Watch) pass(elapsed time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.now += min(elapsed, w.limit/20)

@@ -1,4 +1,4 @@
-package saferaft
+package codec
 
 import (
 	"github.com/hashicorp/raft"
@@ -12,20 +12,20 @@ import (
 // is read in one step. The receiver joins them before raft sees them. If raft sets MaxInitLen in
 // its codec one day, entries need no parts any more.
 
-// partBytes is the most that go-msgpack v2.1.5 reads in one step.
-const partBytes = 256 << 10
+// PartBytes is the most that go-msgpack v2.1.5 reads in one step.
+const PartBytes = 256 << 10
 
 // logPart is the type of an entry that only holds a part of a large entry's data or extension. The
 // parts precede the large entry, which holds the rest. A part has no index, so a node that does not
 // know the type refuses the request. Extensions are large only from feature level 1 on.
 const logPart = ^raft.LogType(0)
 
-// inParts returns the request with its large entries split into parts. It does not modify req,
+// InParts returns the request with its large entries split into parts. It does not modify req,
 // because raft still uses it.
-func inParts(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+func InParts(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	parts := 0
 	for _, e := range req.Entries {
-		parts += len(e.Data)/partBytes + len(e.Extensions)/partBytes
+		parts += len(e.Data)/PartBytes + len(e.Extensions)/PartBytes
 	}
 	if parts == 0 {
 		return req
@@ -34,22 +34,22 @@ func inParts(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	split.Entries = make([]*raft.Log, 0, len(req.Entries)+parts)
 	for _, e := range req.Entries {
 		last := *e
-		for len(last.Data) > partBytes {
-			split.Entries = append(split.Entries, &raft.Log{Type: logPart, Data: last.Data[:partBytes]})
-			last.Data = last.Data[partBytes:]
+		for len(last.Data) > PartBytes {
+			split.Entries = append(split.Entries, &raft.Log{Type: logPart, Data: last.Data[:PartBytes]})
+			last.Data = last.Data[PartBytes:]
 		}
-		for len(last.Extensions) > partBytes {
-			split.Entries = append(split.Entries, &raft.Log{Type: logPart, Extensions: last.Extensions[:partBytes]})
-			last.Extensions = last.Extensions[partBytes:]
+		for len(last.Extensions) > PartBytes {
+			split.Entries = append(split.Entries, &raft.Log{Type: logPart, Extensions: last.Extensions[:PartBytes]})
+			last.Extensions = last.Extensions[PartBytes:]
 		}
 		split.Entries = append(split.Entries, &last)
 	}
 	return &split
 }
 
-// joinParts undoes inParts. Parts that belong to no entry stay in the request, so the request is
+// JoinParts undoes InParts. Parts that belong to no entry stay in the request, so the request is
 // refused.
-func joinParts(req *raft.AppendEntriesRequest) {
+func JoinParts(req *raft.AppendEntriesRequest) {
 	whole := req.Entries[:0]
 	first := 0 // index of the entry's first part
 	for i, e := range req.Entries {

@@ -1,4 +1,4 @@
-package saferaft
+package codec
 
 import (
 	"bufio"
@@ -24,23 +24,23 @@ import (
 //
 // An entry's AppendedAt is left out, because the log does not store it.
 const (
-	// wireMark is none of the types with which raft's transport begins a request.
-	wireMark = 0xEE
+	// Mark is none of the types with which raft's transport begins a request.
+	Mark = 0xEE
 
 	flagSuccess        = 1 << 0
 	flagNoRetryBackoff = 1 << 1
 	flagRefused        = 1 << 2
 
-	maxWireEntries    = 1024      // the most that raft can be told to send
-	maxWireEntryBytes = 128 << 20 // for data or extensions; the engine stores 80 MiB in one entry
-	maxWireTextBytes  = 4 << 10   // for an id or a refusal
+	MaxEntries    = 1024      // the most that raft can be told to send
+	MaxEntryBytes = 128 << 20 // for data or extensions; the engine stores 80 MiB in one entry
+	maxTextBytes  = 4 << 10   // for an id or a refusal
 )
 
-var errWireFormat = errors.New("malformed AppendEntries")
+var errMalformed = errors.New("malformed AppendEntries")
 
-// writeRequest sends a request.
-func writeRequest(w *bufio.Writer, req *raft.AppendEntriesRequest) error {
-	_ = w.WriteByte(wireMark) // Flush returns the first error
+// WriteRequest sends a request.
+func WriteRequest(w *bufio.Writer, req *raft.AppendEntriesRequest) error {
+	_ = w.WriteByte(Mark) // Flush returns the first error
 	writeNumbers(w, uint64(req.ProtocolVersion), req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex, uint64(len(req.Entries)))
 	writeFields(w, req.ID, req.Addr, req.Leader) //nolint:staticcheck // raft still sets Leader
 	for _, e := range req.Entries {
@@ -50,21 +50,21 @@ func writeRequest(w *bufio.Writer, req *raft.AppendEntriesRequest) error {
 	return w.Flush()
 }
 
-// readRequest reads a request. It returns io.EOF only if the connection ends before the first byte.
-func readRequest(in *bufio.Reader, maxEntryBytes uint64) (*raft.AppendEntriesRequest, error) {
+// ReadRequest reads a request. It returns io.EOF only if the connection ends before the first byte.
+func ReadRequest(in *bufio.Reader, maxEntryBytes uint64) (*raft.AppendEntriesRequest, error) {
 	mark, err := in.ReadByte()
 	if err != nil {
 		return nil, err
 	}
-	if mark != wireMark {
-		return nil, fmt.Errorf("%w: it begins with %#x", errWireFormat, mark)
+	if mark != Mark {
+		return nil, fmt.Errorf("%w: it begins with %#x", errMalformed, mark)
 	}
-	r, req := wireReader{in: in}, new(raft.AppendEntriesRequest)
+	r, req := fieldReader{in: in}, new(raft.AppendEntriesRequest)
 	req.ProtocolVersion = raft.ProtocolVersion(r.upTo(math.MaxUint8))
 	req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex = r.number(), r.number(), r.number(), r.number()
-	entries := r.upTo(maxWireEntries)
-	req.ID, req.Addr = r.field(maxWireTextBytes), r.field(maxWireTextBytes)
-	req.Leader = r.field(maxWireTextBytes) //nolint:staticcheck // raft still sets Leader
+	entries := r.upTo(MaxEntries)
+	req.ID, req.Addr = r.field(maxTextBytes), r.field(maxTextBytes)
+	req.Leader = r.field(maxTextBytes) //nolint:staticcheck // raft still sets Leader
 	for ; entries > 0 && r.err == nil; entries-- {
 		req.Entries = append(req.Entries, &raft.Log{
 			Index: r.number(), Term: r.number(), Type: raft.LogType(r.upTo(math.MaxUint8)),
@@ -77,8 +77,8 @@ func readRequest(in *bufio.Reader, maxEntryBytes uint64) (*raft.AppendEntriesReq
 	return req, nil
 }
 
-// writeAnswer sends raft's answer, or a refusal.
-func writeAnswer(w *bufio.Writer, answer raft.RPCResponse) error {
+// WriteAnswer sends raft's answer, or a refusal.
+func WriteAnswer(w *bufio.Writer, answer raft.RPCResponse) error {
 	var term, last, flags uint64
 	var refusal []byte
 	if answer.Error != nil {
@@ -93,14 +93,14 @@ func writeAnswer(w *bufio.Writer, answer raft.RPCResponse) error {
 		}
 	}
 	writeNumbers(w, term, last, flags)
-	writeFields(w, refusal[:min(len(refusal), maxWireTextBytes)])
+	writeFields(w, refusal[:min(len(refusal), maxTextBytes)])
 	return w.Flush()
 }
 
-// readAnswer reads an answer. It sets resp only if both results are nil.
-func readAnswer(in *bufio.Reader, resp *raft.AppendEntriesResponse) (refusal, err error) {
-	r := wireReader{in: in}
-	term, last, flags, text := r.number(), r.number(), r.upTo(flagRefused), r.field(maxWireTextBytes)
+// ReadAnswer reads an answer. It sets resp only if both results are nil.
+func ReadAnswer(in *bufio.Reader, resp *raft.AppendEntriesResponse) (refusal, err error) {
+	r := fieldReader{in: in}
+	term, last, flags, text := r.number(), r.number(), r.upTo(flagRefused), r.field(maxTextBytes)
 	switch {
 	case r.err != nil:
 		return nil, r.err
@@ -123,27 +123,27 @@ func writeNumbers(w *bufio.Writer, numbers ...uint64) {
 func writeFields(w *bufio.Writer, fields ...[]byte) {
 	for _, field := range fields {
 		writeNumbers(w, uint64(len(field)))
-		for piece := range slices.Chunk(field, partBytes) {
+		for piece := range slices.Chunk(field, PartBytes) {
 			_, _ = w.Write(piece) // Flush returns the first error
 		}
 	}
 }
 
-// wireReader reads the parts of one message. After an error, it returns zero values.
-type wireReader struct {
+// fieldReader reads the parts of one message. After an error, it returns zero values.
+type fieldReader struct {
 	in  *bufio.Reader
 	err error
 }
 
-func (r *wireReader) number() uint64 { return r.upTo(math.MaxUint64) }
+func (r *fieldReader) number() uint64 { return r.upTo(math.MaxUint64) }
 
-func (r *wireReader) upTo(limit uint64) uint64 {
+func (r *fieldReader) upTo(limit uint64) uint64 {
 	if r.err != nil {
 		return 0
 	}
 	n, err := binary.ReadUvarint(r.in)
 	if err == nil && n > limit {
-		err = fmt.Errorf("%w: it has %d where the limit is %d", errWireFormat, n, limit)
+		err = fmt.Errorf("%w: it has %d where the limit is %d", errMalformed, n, limit)
 	}
 	if err != nil {
 		r.fail(err)
@@ -153,7 +153,7 @@ func (r *wireReader) upTo(limit uint64) uint64 {
 }
 
 // field gives each field memory of its own, because the log's cache keeps entries one by one.
-func (r *wireReader) field(maxBytes uint64) []byte {
+func (r *fieldReader) field(maxBytes uint64) []byte {
 	size := int(r.upTo(maxBytes))
 	if size == 0 {
 		return nil
@@ -166,7 +166,7 @@ func (r *wireReader) field(maxBytes uint64) []byte {
 	return field
 }
 
-func (r *wireReader) fail(err error) {
+func (r *fieldReader) fail(err error) {
 	if r.err = err; errors.Is(err, io.EOF) {
 		r.err = io.ErrUnexpectedEOF
 	}

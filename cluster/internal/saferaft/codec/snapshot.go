@@ -1,4 +1,4 @@
-package saferaft
+package codec
 
 import (
 	"bytes"
@@ -42,12 +42,12 @@ const (
 	compressedMark = "raftcask-zstd\x00"
 )
 
-// compressor sends a snapshot. It compresses a block if that takes less time than it saves on the
+// Compressor sends a snapshot. It compresses a block if that takes less time than it saves on the
 // network, judged by the speed of the last blocks. Only one goroutine uses it.
-type compressor struct {
+type Compressor struct {
 	src     io.Reader
 	encoder *zstd.Encoder
-	sent    *SnapshotBytes
+	count   func(raw, wire int) // gets the size of each block, before and after compression
 
 	block, packed []byte // the current block with its header: as it was read, and compressed
 	skip          int    // blocks to send before compression is tried again
@@ -67,10 +67,10 @@ func (p *pace) add(d time.Duration, bytes int) {
 
 func (p *pace) perByte() float64 { return p.seconds / max(p.bytes, 1) }
 
-func newCompressor(src io.Reader, sent *SnapshotBytes) *compressor {
+func NewCompressor(src io.Reader, count func(raw, wire int)) *Compressor {
 	// NewWriter and NewReader fail only if an option is invalid.
 	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
-	return &compressor{src: src, encoder: encoder, sent: sent, block: make([]byte, blockHead+blockBytes), packed: make([]byte, blockHead)}
+	return &Compressor{src: src, encoder: encoder, count: count, block: make([]byte, blockHead+blockBytes), packed: make([]byte, blockHead)}
 }
 
 // compressedBound returns how many bytes a snapshot of this size can take on the wire at most.
@@ -79,11 +79,11 @@ func compressedBound(size int64) int64 {
 }
 
 // Read exists only because raft needs an io.Reader. raft calls WriteTo, through io.Copy.
-func (s *compressor) Read([]byte) (int, error) {
+func (s *Compressor) Read([]byte) (int, error) {
 	return 0, errors.New("a compressed snapshot is sent by WriteTo")
 }
 
-func (s *compressor) WriteTo(w io.Writer) (total int64, err error) {
+func (s *Compressor) WriteTo(w io.Writer) (total int64, err error) {
 	for {
 		n, err := io.ReadFull(s.src, s.block[blockHead:])
 		if errors.Is(err, io.EOF) {
@@ -102,13 +102,12 @@ func (s *compressor) WriteTo(w io.Writer) (total int64, err error) {
 			}
 		}
 		s.sending.add(time.Since(start), len(out))
-		s.sent.Raw.Add(uint64(n))
-		s.sent.Wire.Add(uint64(len(out)))
+		s.count(n, len(out))
 	}
 }
 
 // pack returns a block in the form in which it is sent.
-func (s *compressor) pack(block []byte) []byte {
+func (s *Compressor) pack(block []byte) []byte {
 	size := len(block) - blockHead
 	binary.LittleEndian.PutUint32(block, uint32(size))
 	if s.skip > 0 {
@@ -191,16 +190,16 @@ func (u *decompressor) fill() error {
 	return nil
 }
 
-// compress returns the request for sending a snapshot compressed.
-func compress(req *raft.InstallSnapshotRequest) *raft.InstallSnapshotRequest {
+// Compress returns the request for sending a snapshot compressed.
+func Compress(req *raft.InstallSnapshotRequest) *raft.InstallSnapshotRequest {
 	compressed := *req
 	compressed.Peers = binary.LittleEndian.AppendUint64([]byte(compressedMark), uint64(req.Size))
 	compressed.Size = compressedBound(req.Size)
 	return &compressed
 }
 
-// decompress reverses compress for a request that has arrived.
-func decompress(rpc *raft.RPC) {
+// Decompress reverses Compress for a request that has arrived.
+func Decompress(rpc *raft.RPC) {
 	req, ok := rpc.Command.(*raft.InstallSnapshotRequest)
 	if !ok {
 		return

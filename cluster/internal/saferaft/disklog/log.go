@@ -1,4 +1,4 @@
-package saferaft
+package disklog
 
 import (
 	"errors"
@@ -50,7 +50,7 @@ import (
 // entry back out of the log, raft steps down, and reads continue.
 type Log struct {
 	*fsm.LogStore
-	watch *DiskWatch
+	watch *Watch
 	// first() records that the log has had an entry. It is called once, after the first entry is
 	// stored. If the process crashes in between, the next process finds the entry, and makes the
 	// call.
@@ -75,7 +75,7 @@ type Log struct {
 }
 
 // NewLog returns a Log that keeps its entries in the given LogStore.
-func NewLog(logs *fsm.LogStore, watch *DiskWatch, first func() error, needsOthers func() bool) *Log {
+func NewLog(logs *fsm.LogStore, watch *Watch, first func() error, needsOthers func() bool) *Log {
 	l := &Log{LogStore: logs, watch: watch, first: first, needsOthers: needsOthers, syncLog: logs.Sync}
 	l.ended.L = &l.mu
 	return l
@@ -127,9 +127,9 @@ func (l *Log) check(err error, step string) error {
 }
 
 func (l *Log) store(entries []*raft.Log) error {
-	took := l.stopwatch()
+	took := l.Stopwatch()
 	if !l.mayOverlap(entries) {
-		defer took.note(trace.Store, "", entries)
+		defer took.Note(trace.Store, "", entries)
 		done := l.watch.BeginSyncs("append to the log", 1)
 		defer done()
 		return l.LogStore.StoreLogs(entries)
@@ -137,7 +137,7 @@ func (l *Log) store(entries []*raft.Log) error {
 	done := l.watch.Begin("append to the log")
 	err := l.WriteLogs(entries)
 	done()
-	took.note(trace.Append, "", entries)
+	took.Note(trace.Append, "", entries)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last = entries[len(entries)-1].Index
@@ -174,7 +174,7 @@ func (l *Log) run() {
 		covers, last, syncLog := l.written, l.last, l.syncLog
 		l.mu.Unlock()
 		done := l.watch.BeginSyncs("sync the log", 1)
-		took := l.stopwatch()
+		took := l.Stopwatch()
 		err := syncLog() // LogStore ends the process if this fails
 		took.noteSync(last)
 		done()
