@@ -96,7 +96,7 @@ func TestRemovedNodeSaysSoAndItsDirectoryIsRefused(t *testing.T) {
 	if now := c.leader().group.term(); now != term {
 		t.Errorf("term %d after the removal, was %d: the removed node disturbs", now, term)
 	}
-	if err := gone.group.restart(errors.New("stuck")); err != nil { // as the watchdog may do at the same time
+	if err := gone.group.supervisor.restart(errors.New("stuck")); err != nil { // as the watchdog may do at the same time
 		t.Error(err)
 	}
 	if s := gone.group.instance(); s != nil {

@@ -11,22 +11,22 @@ type forwarding struct{ usual, backlog atomic.Int64 }
 // Backlog returns how long a large write waits in the leader's queue now. It is 0 unless
 // clients write more than the disks and links carry. A follower learns it once a second.
 func (g *Group) Backlog() time.Duration {
-	return max(g.ownBacklog(), time.Duration(g.forwarding.backlog.Load()))
+	return max(g.pace.ownBacklog(), time.Duration(g.pace.forwarding.backlog.Load()))
 }
 
 // ownBacklog is 0 unless this node leads.
-func (g *Group) ownBacklog() time.Duration {
-	if s := g.instance(); s != nil {
+func (p *pace) ownBacklog() time.Duration {
+	if s := p.group.instance(); s != nil {
 		return s.proposer.Backlog()
 	}
 	return 0
 }
 
 // ForwardTime estimates how long a small write takes that this node passes on to the leader.
-func (g *Group) ForwardTime() time.Duration { return time.Duration(g.forwarding.usual.Load()) }
+func (g *Group) ForwardTime() time.Duration { return time.Duration(g.pace.forwarding.usual.Load()) }
 
 // followLeader takes over what the leader has last told.
-func (g *Group) followLeader(v speeds, leader string) {
-	g.forwarding.backlog.Store(int64(v.of[leader].backlog))
-	g.forwarding.usual.Store(int64(v.commit(leader) + v.of[leader].roundTrip))
+func (p *pace) followLeader(v speeds, leader string) {
+	p.forwarding.backlog.Store(int64(v.of[leader].backlog))
+	p.forwarding.usual.Store(int64(v.commit(leader) + v.of[leader].roundTrip))
 }

@@ -44,9 +44,9 @@ func (n *Node) report() nodeReport {
 		delayReport: n.group.judge.report(),
 		Marks:       n.witness.tell(),
 		Syncs:       n.group.watch.Syncs(),
-		Sidelined:   n.group.takesPart() != nil,
+		Sidelined:   n.group.quarantine.takesPart() != nil,
 		Fullness:    n.group.store.Fullness(),
-		Backlog:     n.group.ownBacklog(),
+		Backlog:     n.group.pace.ownBacklog(),
 		Memory:      n.group.memory.own(),
 	}
 }
@@ -188,7 +188,7 @@ func (req memberRequest) answer(_ context.Context, n *Node, _ string, a *answerH
 		if s == nil || n.Removed() {
 			return errRestart // this node does not know who is a member
 		}
-		if n.group.includes(req.Index, req.Point) == triage.More {
+		if n.group.divergence.includes(req.Index, req.Point) == triage.More {
 			return errors.New("the other node has committed entries that this one lacks")
 		}
 		if _, isMember := findServer(s.servers(), req.Node); !isMember {
@@ -215,7 +215,7 @@ func (req twinRequest) answer(ctx context.Context, n *Node, _ string, a *twinAns
 
 func (req compareRequest) answer(_ context.Context, n *Node, _ string, a *compareAnswer) error {
 	return n.answerLocally(&a.answerHead, func() error {
-		a.Point = n.group.comparePoint(req)
+		a.Point = n.group.divergence.comparePoint(req)
 		return nil
 	})
 }

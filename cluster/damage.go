@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // A node whose data is damaged must heal (heal.go) or stop, because the cluster counts on the
@@ -21,6 +23,14 @@ import (
 // A node records its damage before it asks the others about theirs. So if two nodes find damage at
 // the same moment, at least one of them learns of the other's, and stays.
 
+// damage knows whether this node's data is damaged.
+type damage struct {
+	group    *Group
+	first    atomic.Pointer[error] // the first damage that was found
+	stranded atomic.Bool           // no intact voter could take over at the last check
+	suspect  wait.Signal           // another node has found damage in this node's snapshot
+}
+
 // watchedStore records damage that reads find. Damage that is found while the store is opened,
 // truncated or merged is handled elsewhere.
 type watchedStore struct {
@@ -30,60 +40,60 @@ type watchedStore struct {
 
 // Damaged implements propose.DamageWatcher.
 func (w *watchedStore) Damaged(err error) (elsewhere bool) {
-	w.group.noteDamage(err)
+	w.group.damage.note(err)
 	others, _ := votersOf(w.group.servers(), w.group.nodeID)
-	return len(others) > 0 && !w.group.stranded.Load()
+	return len(others) > 0 && !w.group.damage.stranded.Load()
 }
 
 func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
 	value, item, err := w.Store.Read(key, maxBytes)
 	if err != nil && errors.Is(err, bitcask.ErrCorrupt) {
-		w.group.noteDamage(err)
+		w.group.damage.note(err)
 	}
 	return value, item, err
 }
 
-// noteDamage keeps the first damage.
-func (g *Group) noteDamage(err error) {
-	if g.damage.CompareAndSwap(nil, &err) {
-		g.log.Error("stored data is damaged; this node serves its intact data until the other nodes can go on without it", "error", err)
-		g.elected.Notify()
+// note keeps the first damage.
+func (d *damage) note(err error) {
+	if d.first.CompareAndSwap(nil, &err) {
+		d.group.log.Error("stored data is damaged; this node serves its intact data until the other nodes can go on without it", "error", err)
+		d.group.elected.Notify()
 	}
 }
 
-// foundDamage returns the first damage, or nil.
-func (g *Group) foundDamage() error {
-	if found := g.store.Stats().Damage; len(found) > 0 {
-		g.noteDamage(found[0].Err())
+// found returns the first damage, or nil.
+func (d *damage) found() error {
+	if found := d.group.store.Stats().Damage; len(found) > 0 {
+		d.note(found[0].Err())
 	}
-	if err := g.damage.Load(); err != nil {
+	if err := d.first.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-// forgetPassedDamage takes back the report of a place that can be read again. Storage that all
+// forgetPassed takes back the report of a place that can be read again. Storage that all
 // nodes share may fail for all at once, and then no intact node would be left to heal them.
-func (g *Group) forgetPassedDamage() {
-	if err := g.damage.Load(); err != nil && errors.Is(*err, vfs.ErrUnreadable) && g.store.ReadAgain() {
-		g.damage.Store(nil)
-		g.stranded.Store(false)
-		g.log.Warn("the disk can be read again, so its data no longer counts as damaged")
+func (d *damage) forgetPassed() {
+	if err := d.first.Load(); err != nil && errors.Is(*err, vfs.ErrUnreadable) && d.group.store.ReadAgain() {
+		d.first.Store(nil)
+		d.stranded.Store(false)
+		d.group.log.Warn("the disk can be read again, so its data no longer counts as damaged")
 	}
 }
 
 // canLack reports whether the node can continue without a damaged log entry. It can if it has
 // applied the entry, because then only other nodes need it. While raft is starting, the answer is
 // yes: raft itself refuses to start without the entry.
-func (g *Group) canLack(index uint64, damage error) bool {
-	s := g.instance()
+func (d *damage) canLack(index uint64, damage error) bool {
+	s := d.group.instance()
 	if s == nil {
 		return true
 	}
 	if index > s.raft.AppliedIndex() {
 		return false
 	}
-	g.noteDamage(damage)
+	d.note(damage)
 	return true
 }
 
@@ -107,17 +117,18 @@ func (l raftLog) GetLog(index uint64, out *raft.Log) error {
 
 // verifySnapshots reads the saved snapshot whenever another node has found damage in it. Otherwise
 // this leader would send the same damage for ever. But the damage may be on the other node's disk.
-func (g *Group) verifySnapshots() {
+func (d *damage) verifySnapshots() {
+	g := d.group
 	for {
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-g.suspect:
+		case <-d.suspect:
 		}
 		for _, saved := range g.store.Checkpoints() {
 			if checkpoint, err := g.store.OpenCheckpoint(saved.Name); err == nil {
 				if err := checkpoint.Verify(g.ctx); errors.Is(err, bitcask.ErrCorrupt) {
-					g.noteDamage(err)
+					d.note(err)
 				}
 				checkpoint.Release()
 			}
@@ -127,13 +138,13 @@ func (g *Group) verifySnapshots() {
 
 // impaired returns why other nodes must not rely on this node's disk, or "".
 func (g *Group) impaired() string {
-	if err := g.takesPart(); err != nil {
+	if err := g.quarantine.takesPart(); err != nil {
 		return err.Error()
 	}
-	if err := g.foundDamage(); err != nil {
+	if err := g.damage.found(); err != nil {
 		return faultText(datadir.Damaged, err.Error())
 	}
-	if g.diverged.Load() != nil {
+	if g.divergence.found.Load() != nil {
 		return "its log differs from that of another node"
 	}
 	if g.store.Fullness() != bitcask.HasRoom {
@@ -145,8 +156,8 @@ func (g *Group) impaired() string {
 // stopIfDamaged heals or stops this node if its data is damaged and a majority of the voters is
 // intact without it. Before that, it lets an intact node take over the leadership.
 func (n *Node) stopIfDamaged(ctx context.Context) {
-	n.group.forgetPassedDamage()
-	damage := n.group.foundDamage()
+	n.group.damage.forgetPassed()
+	damage := n.group.damage.found()
 	s := n.group.instance()
 	if damage == nil || s == nil {
 		return
@@ -161,7 +172,7 @@ func (n *Node) stopIfDamaged(ctx context.Context) {
 	// and the other node's disk may be full.
 	needed := n.looked.Swap(s.raft.AppliedIndex())
 	intact := c.intact(needed)
-	n.group.stranded.Store(len(intact) == 0)
+	n.group.damage.stranded.Store(len(intact) == 0)
 	if n.group.IsLeader() && len(intact) > 0 {
 		if err := n.group.Transfer(ctx, intact[0]); err != nil {
 			n.log.Warn("leadership was not handed to a node without damage", "to", intact[0], "error", err)
@@ -172,11 +183,11 @@ func (n *Node) stopIfDamaged(ctx context.Context) {
 			return
 		}
 	}
-	if needed == 0 || n.group.diverged.Load() != nil {
+	if needed == 0 || n.group.divergence.found.Load() != nil {
 		return
 	}
 	n.askToHeal(ctx, datadir.Damaged, damage.Error(), min(needed, n.group.AppliedIndex()))
-	if n.CanHeal(datadir.Damaged) == nil || n.group.takesPart() != nil {
+	if n.CanHeal(datadir.Damaged) == nil || n.group.quarantine.takesPart() != nil {
 		return
 	}
 	if self.Suffrage != raft.Voter || len(intact) >= quorumOf(len(c.voters(""))) {

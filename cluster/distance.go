@@ -36,22 +36,22 @@ type gaps struct{ writes, reads atomic.Int64 }
 
 // Gap returns the time after which the next writes may follow those that are not answered yet. It
 // is 0 if the leader and a majority are so close that they should wait for the answer.
-func (g *Group) Gap() time.Duration { return time.Duration(g.gaps.writes.Load()) }
+func (g *Group) Gap() time.Duration { return time.Duration(g.pace.gaps.writes.Load()) }
 
 // readGap is Gap for the questions of reads.
-func (g *Group) readGap() time.Duration { return time.Duration(g.gaps.reads.Load()) }
+func (p *pace) readGap() time.Duration { return time.Duration(p.gaps.reads.Load()) }
 
 // followDistance sets the gaps by the round trip to the leader, or to the nearest majority.
-func (g *Group) followDistance(v speeds, leader string) {
+func (p *pace) followDistance(v speeds, leader string) {
 	trip, _ := v.slowestOf(v.quorum(), "", roundTrip)
 	sync, _ := v.slowestOf(v.quorum(), "", usualSync)
 	trip = max(trip, v.of[leader].roundTrip)
-	g.gaps.reads.Store(int64(gapFor(trip, 0)))
+	p.gaps.reads.Store(int64(gapFor(trip, 0)))
 	gap := gapFor(trip, sync)
-	if gap > 0 && g.Level() < saferaft.WireLevel { // the transport has no pipeline
+	if gap > 0 && p.group.Level() < saferaft.WireLevel { // the transport has no pipeline
 		gap = 0
 	}
-	g.gaps.writes.Store(int64(gap))
+	p.gaps.writes.Store(int64(gap))
 }
 
 // Far implements saferaft.Replicas. It leaves the syncs out, because their times change often, and

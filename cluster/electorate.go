@@ -186,8 +186,8 @@ func (m *membership) tellRemoved(ctx context.Context, s *raftInstance, id string
 	if _, isMember := findServer(s.servers(), id); isMember {
 		return fmt.Errorf("%s was not removed after all", id)
 	}
-	if m.group.outdatedBy(ctx, id, min(applied, s.raft.CommitIndex())) {
-		m.group.stopAsCopy(id)
+	if m.group.divergence.outdatedBy(ctx, id, min(applied, s.raft.CommitIndex())) {
+		m.group.divergence.stopAsCopy(id)
 		return nil
 	}
 	var req request[answerHead] = removedRequest{ClusterID: m.group.clusterID()}

@@ -50,7 +50,7 @@ func TestWriteInDoubtOutlivesARestartOfRaft(t *testing.T) {
 	c.isolate(old, true)
 	outcome := putAndWait(old, "k")
 	c.writeWithout(old, "other", "v")
-	if err := old.group.restart(errors.New("stuck")); err != nil {
+	if err := old.group.supervisor.restart(errors.New("stuck")); err != nil {
 		t.Fatal(err)
 	}
 	c.isolate(old, false)

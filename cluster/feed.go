@@ -35,7 +35,7 @@ func (l feedLog) Entry(index uint64) (*feed.Entry, error) {
 	stored, err := l.logs.AppliedEntry(index)
 	if err != nil {
 		if errors.Is(err, bitcask.ErrCorrupt) {
-			l.noteDamage(err)
+			l.damage.note(err)
 		}
 		return nil, err
 	}

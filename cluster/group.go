@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,31 +46,22 @@ type Group struct {
 	feed     *feed.Feed
 	reads    *reads
 	memory   *memoryGuard
-	judge    *judge
 
 	counters  Counters
 	voter     *confirm.Voter
-	damage    atomic.Pointer[error] // the first damage that was found
-	diverged  atomic.Pointer[fsm.DivergedError]
-	stranded  atomic.Bool  // this node has damage, and no intact voter could take over at the last check
 	lastLevel atomic.Int32 // see Level
-	suspect   wait.Signal  // another node has found damage in this node's snapshot
 
-	sidelined   atomic.Pointer[sideline]      // why this node takes no part (setback.go)
-	lastServers atomic.Pointer[[]raft.Server] // the configuration when raft was paused
+	// Each of these parts owns the state of one concern.
+	supervisor supervisor
+	pace       pace
+	judge      judge
+	damage     damage
+	divergence divergence
+	quarantine quarantine
 
 	ctx     context.Context // ends at close
 	cancel  context.CancelFunc
 	workers sync.WaitGroup
-
-	slack, trip atomic.Int64 // see Slack and farthest
-	forwarding  forwarding
-	gaps        gaps
-
-	lifecycle wait.Mutex // serializes restart, retire and close
-	closed    bool
-	retired   bool // the node is no member any more
-	current   atomic.Pointer[raftInstance]
 }
 
 // groupParts are provided by the node.
@@ -93,17 +83,19 @@ type groupParts struct {
 func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g := &Group{
 		id: defaultGroup, groupParts: parts, cfg: cfg, log: cfg.Logger.With("group", defaultGroup),
-		steady: clock.NewSteadyOn(cfg.Host.SinceBoot), suspect: wait.NewSignal(),
+		steady: clock.NewSteadyOn(cfg.Host.SinceBoot),
 	}
+	g.supervisor.group, g.pace.group, g.judge.group = g, g, g
+	g.damage.group, g.divergence.group, g.quarantine.group = g, g, g
+	g.damage.suspect = wait.NewSignal()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
 	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLimit, g.fatal)
-	g.judge = &judge{group: g}
 	g.watch.OnSync = g.judge.noteSync
 	g.patience = saferaft.NewPatience(cfg.Timing.Heartbeat)
 	g.reads = newReads(g)
 	g.feed = feed.New(feedLog{g}, g.reads)
-	g.feed.Slack = g.readersSlack
+	g.feed.Slack = g.pace.readersSlack
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, g.release())
@@ -116,24 +108,24 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		return nil, err
 	}
 	if evidence := g.identity.Get().SetBack; evidence != "" {
-		g.sidelined.Store(&sideline{fault: datadir.SetBack, detail: evidence, since: time.Now()})
+		g.quarantine.cause.Store(&sideline{fault: datadir.SetBack, detail: evidence, since: time.Now()})
 	}
 	g.witness.open(g)
 	g.memory = newMemoryGuard(g)
-	s, err := g.newInstance()
+	s, err := g.supervisor.newInstance()
 	if err != nil {
 		return nil, err
 	}
-	g.current.Store(s)
+	g.supervisor.current.Store(s)
 	g.workers.Go(func() { g.watch.Run(g.ctx) })
 	g.workers.Go(func() { g.feed.Run(g.ctx) })
 	g.reads.start()
-	g.workers.Go(g.followPace)
+	g.workers.Go(g.pace.run)
 	g.workers.Go(g.memory.run)
-	g.workers.Go(g.snapshotByBytes)
+	g.workers.Go((&snapshotter{group: g}).run)
 	g.workers.Go(g.keepTime)
-	g.workers.Go(g.watchdog)
-	g.workers.Go(g.verifySnapshots)
+	g.workers.Go(g.supervisor.watchdog)
+	g.workers.Go(g.damage.verifySnapshots)
 	g.workers.Go(func() { every(g.ctx, marksPause, g.witness.save) })
 	return g, nil
 }
@@ -173,7 +165,7 @@ func (g *Group) openStores() (err error) {
 // openLog opens raft's log, and checks that the group's files belong together.
 func (g *Group) openLog() error {
 	logs := fsm.NewLogStore(g.store)
-	logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed, g.noteDiverged, g.canLack
+	logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed, g.divergence.note, g.damage.canLack
 	started := func() error {
 		return g.identity.Update(func(id *datadir.Identity) error { id.Started = true; return nil })
 	}
@@ -214,19 +206,15 @@ func (g *Group) release() error {
 // close stops raft and closes the stores. If handOver is set, it first tries to transfer the
 // leadership.
 func (g *Group) close(ctx context.Context, handOver bool) error {
-	g.lifecycle.Lock()
-	if g.closed {
-		g.lifecycle.Unlock()
-		return ErrClosed
+	s, err := g.supervisor.shut()
+	if err != nil {
+		return err
 	}
-	g.closed = true // from now on, restart returns ErrClosed
-	s := g.current.Load()
-	g.lifecycle.Unlock()
 	if handOver {
 		g.HandOver(ctx)
 	}
 	g.cancel()
-	g.current.Store(nil)
+	g.supervisor.current.Store(nil)
 	if s != nil {
 		s.stop()
 	}
@@ -250,49 +238,8 @@ func (g *Group) HandOver(ctx context.Context) {
 	}
 }
 
-// retire stops raft for good. Otherwise a node that is no longer a member would ask for votes for
-// ever.
-func (g *Group) retire() {
-	g.lifecycle.Lock()
-	defer g.lifecycle.Unlock()
-	g.retired = true
-	if g.closed {
-		return // close stops raft
-	}
-	if s := g.current.Swap(nil); s != nil {
-		g.log.Info("stopping raft: this node is no member any more")
-		s.stop()
-	}
-}
-
-// restart stops raft and starts a new one on the same stores. This helps when raft is in a state
-// that it cannot leave by itself.
-func (g *Group) restart(reason error) error {
-	g.lifecycle.Lock()
-	defer g.lifecycle.Unlock()
-	if g.closed {
-		return ErrClosed
-	}
-	if g.retired {
-		return nil
-	}
-	g.log.Warn("restarting raft in the process", "reason", reason)
-	g.counters.Restarts.Add(1)
-	if old := g.current.Swap(nil); old != nil {
-		old.makeWay()
-	}
-	s, err := g.newInstance()
-	if err != nil {
-		err = fmt.Errorf("restart raft: %w", err)
-		g.fatal(err) // the group cannot work without raft
-		return err
-	}
-	g.current.Store(s)
-	return nil
-}
-
 // instance returns the current instance, or nil if raft is not running.
-func (g *Group) instance() *raftInstance { return g.current.Load() }
+func (g *Group) instance() *raftInstance { return g.supervisor.current.Load() }
 
 // Propose evaluates n operations in order on the leader. The argument bytes is the approximate size
 // of their keys and values. This size counts towards the limit of the queue. Large operations get
@@ -465,33 +412,9 @@ func (g *Group) Transfer(ctx context.Context, id string) error {
 	if s == nil {
 		return g.notLeader()
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.transferTime())
+	ctx, cancel := context.WithTimeout(ctx, g.pace.transferTime())
 	defer cancel()
 	return s.transfer(ctx, id)
-}
-
-// bootstrap gives raft its first configuration. If raft has one already, nothing changes.
-func (g *Group) bootstrap(ctx context.Context, members []datadir.Founder) error {
-	s := g.instance()
-	if s == nil {
-		return ErrClosed
-	}
-	var conf raft.Configuration
-	for _, m := range members {
-		server := saferaft.Voter(m.ID)
-		if set := g.identity.Get().Prepared; set != nil && slices.Contains(set.Standbys, m.ID) {
-			server.Suffrage = raft.Nonvoter
-		}
-		conf.Servers = append(conf.Servers, server)
-	}
-	if _, votes := votersOf(conf.Servers, g.nodeID); !votes {
-		return nil // raft lets only voters bootstrap; the leader sends this node the configuration
-	}
-	err := errorOf(ctx, s.raft.BootstrapCluster(conf))
-	if errors.Is(err, raft.ErrCantBootstrap) {
-		return nil
-	}
-	return err
 }
 
 // hasEntry answers another node's call of replicas.Holds. After a yes, the other node relies on

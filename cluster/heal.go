@@ -108,7 +108,7 @@ const healedShown = datadir.DamageMemory
 // diskState returns nil if nothing has happened to the directory.
 func (n *Node) diskState() *DiskState {
 	g, id, step := n.group, n.identity.Get(), n.step.Load()
-	side, damage, h := g.sidelined.Load(), g.damage.Load(), id.Healing
+	side, damage, h := g.quarantine.cause.Load(), g.damage.first.Load(), id.Healing
 	switch {
 	case id.Removed:
 		return nil
@@ -116,7 +116,7 @@ func (n *Node) diskState() *DiskState {
 		return waiting(side, step)
 	case damage != nil:
 		return waiting(&sideline{fault: datadir.Damaged, detail: (*damage).Error()}, step)
-	case step != nil && g.onProbation():
+	case step != nil && g.quarantine.onProbation():
 		return waiting(&sideline{fault: datadir.SetBack, detail: "no leader was elected since"}, step)
 	case h == nil:
 		return n.claim.Load()
@@ -182,7 +182,7 @@ func (n *Node) others() []string {
 // tend takes the next step for this node's directory. Only the membership loop calls it.
 func (n *Node) tend(ctx context.Context) {
 	g := n.group
-	side := g.sidelined.Load()
+	side := g.quarantine.cause.Load()
 	if side == nil {
 		n.settleDivergence(ctx)
 		n.stopIfDamaged(ctx)
@@ -190,7 +190,7 @@ func (n *Node) tend(ctx context.Context) {
 		n.endHealing(ctx)
 		return
 	}
-	if g.pause(); side.fault != datadir.LastCopy {
+	if g.supervisor.pause(); side.fault != datadir.LastCopy {
 		n.askToHeal(ctx, side.fault, side.detail, g.AppliedIndex())
 	}
 }
@@ -241,7 +241,7 @@ func (n *Node) askToHeal(ctx context.Context, fault datadir.Fault, detail string
 	d := n.decide(ctx, triage.Case{Node: triage.Member{Fault: fault}}, index, point)
 	switch d.Action {
 	case triage.Keep:
-		n.group.noteLastCopy(fmt.Sprintf("the cluster's log may lack its entry %d of term %d, and %s", index, point.Term, faultText(fault, detail)))
+		n.group.quarantine.noteLastCopy(fmt.Sprintf("the cluster's log may lack its entry %d of term %d, and %s", index, point.Term, faultText(fault, detail)))
 	case triage.Resume:
 		n.resume(d.pardon)
 	case triage.Heal:
@@ -322,7 +322,7 @@ func (n *Node) endHealing(ctx context.Context) {
 		return
 	}
 	err := n.identity.Update(func(id *datadir.Identity) error { id.LastCopy = false; return nil })
-	if h := id.Healing; copying && err == nil && n.group.includes(h.Had.Index, h.Had.Point) == triage.More {
+	if h := id.Healing; copying && err == nil && n.group.divergence.includes(h.Had.Index, h.Had.Point) == triage.More {
 		err = n.identity.KeepOldFiles() // the other nodes were set back after the leader had agreed
 	}
 	if copying && err == nil {

@@ -60,7 +60,7 @@ func TestVoteEndsTheFollowersWordForItsLeader(t *testing.T) {
 	if err := confirms(); !errors.Is(err, ErrNotLeader) || follows("old", 6) {
 		t.Errorf("a read of the old leader is confirmed with %v after the vote for a new one", err)
 	}
-	if err := voter.group.restart(errors.New("test")); err != nil || voter.group.term() != 7 {
+	if err := voter.group.supervisor.restart(errors.New("test")); err != nil || voter.group.term() != 7 {
 		t.Errorf("it has voted in term 7, and starts again in term %d: %v", voter.group.term(), err)
 	}
 }

@@ -26,7 +26,7 @@ func (s *raftInstance) examineReach(ctx context.Context, bytes int64, ids ...str
 		return !answers
 	})
 	all := reaches{}
-	for r := range askAll(ctx, g.sendWithin(controlTimeout+3*g.probeLimit()), ids, reachRequest{Bytes: bytes}) {
+	for r := range askAll(ctx, g.sendWithin(controlTimeout+3*g.pace.probeLimit()), ids, reachRequest{Bytes: bytes}) {
 		all[r.id] = r
 	}
 	return c, all

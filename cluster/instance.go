@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/propose"
@@ -64,8 +63,9 @@ const (
 	shutdownGrace = 500 * time.Millisecond
 )
 
-func (g *Group) newInstance() (*raftInstance, error) {
-	if err := g.resumeBootstrap(); err != nil {
+func (u *supervisor) newInstance() (*raftInstance, error) {
+	g := u.group
+	if err := u.resumeBootstrap(); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	s := &raftInstance{
@@ -75,7 +75,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	log := saferaft.NewLogger(g.log, "raft")
 	machine := fsm.New(g.store, g.log)
-	machine.OnFatal, machine.OnClusterID = g.fatal, g.checkCluster
+	machine.OnFatal, machine.OnClusterID = g.fatal, g.divergence.checkCluster
 	machine.OnCommit = func(logs []*raft.Log) {
 		if now := g.instance(); now != nil {
 			now.proposer.NoteCommitted(logs)
@@ -91,10 +91,10 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	}
 	notify := make(chan bool, notifyBuffer)
 	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.patience, log, &g.counters.Sent, replicas{g}, g.logs)
-	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.mayVoteFor, g.suspect.Notify
+	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.witness.mayVoteFor, g.damage.suspect.Notify
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
-		r, err = raft.NewRaft(g.raftConfig(notify, saferaft.NewLeaseLogger(log, g.patience)), machine, raftLog{g.logs, s}, g.stable, s.snapshots, s.transport)
+		r, err = raft.NewRaft(u.raftConfig(notify, saferaft.NewLeaseLogger(log, g.patience)), machine, raftLog{g.logs, s}, g.stable, s.snapshots, s.transport)
 		return err
 	})
 	if err != nil {
@@ -105,10 +105,10 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.raft = r
 	s.serving.Store(true)
 	s.transport.Serve(r, raft.ServerID(g.nodeID), s.awaitRestart)
-	s.proposer = propose.New(r, awakeStore{g.watched, s}, g.proposerOptions())
+	s.proposer = propose.New(r, awakeStore{g.watched, s}, u.proposerOptions())
 	s.rounds = confirm.New(confirm.Options{
 		Group: g.id, Leading: s.leading, Voters: s.voters, Call: g.callConfirm, Heartbeat: g.cfg.Timing.Heartbeat,
-		Leases: g.cfg.ReadLease, Clock: g.steady, Stalled: g.watch.Stalled, Stats: &g.counters.Stats, Gap: g.readGap,
+		Leases: g.cfg.ReadLease, Clock: g.steady, Stalled: g.watch.Stalled, Stats: &g.counters.Stats, Gap: g.pace.readGap,
 	})
 	stored := s.proposer.NoteStored
 	g.logs.OnStored.Store(&stored)
@@ -129,7 +129,8 @@ func (g *Group) newInstance() (*raftInstance, error) {
 // resumeBootstrap lets raft bootstrap again if a crash or a full disk interrupted the bootstrap:
 // raft had stored its first term, but no entry. raft refuses to bootstrap when it has a term, so
 // resumeBootstrap sets the term back to 0. This is safe, because nobody votes in term 1.
-func (g *Group) resumeBootstrap() error {
+func (u *supervisor) resumeBootstrap() error {
+	g := u.group
 	if applied, _ := g.store.Applied(); applied > 0 || g.store.LastIndex() > 0 || g.stable.Term() != 1 {
 		return nil
 	}
@@ -137,18 +138,19 @@ func (g *Group) resumeBootstrap() error {
 	return g.stable.SetTerm(0)
 }
 
-func (g *Group) proposerOptions() propose.Options {
+func (u *supervisor) proposerOptions() propose.Options {
+	g := u.group
 	return propose.Options{
 		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, Gap: g.Gap, QueueBytes: maxQueueBytes,
 		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Fate: g.fate, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
-		Compute: g.cfg.Host.Compute, Slack: g.Slack, UsualCommit: g.usualCommit, Memory: g.memory,
+		Compute: g.cfg.Host.Compute, Slack: g.Slack, UsualCommit: g.pace.usualCommit, Memory: g.memory,
 	}
 }
 
-func (g *Group) raftConfig(notify chan<- bool, log hclog.Logger) *raft.Config {
-	t := &g.cfg.Timing
+func (u *supervisor) raftConfig(notify chan<- bool, log hclog.Logger) *raft.Config {
+	t := &u.group.cfg.Timing
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(g.nodeID)
+	c.LocalID = raft.ServerID(u.group.nodeID)
 	c.HeartbeatTimeout, c.ElectionTimeout = t.Heartbeat, t.Heartbeat
 	c.LeaderLeaseTimeout = t.Heartbeat
 	c.CommitTimeout = max(min(commitTimeout, t.Heartbeat/5), time.Millisecond) // see saferaft.Transport.OutOfTouch
@@ -163,17 +165,6 @@ func (g *Group) raftConfig(notify chan<- bool, log hclog.Logger) *raft.Config {
 	c.SnapshotThreshold = math.MaxUint64
 	c.SnapshotInterval = time.Hour
 	return c
-}
-
-// checkCluster stops this node if an entry of the current term names another cluster. Older entries
-// can name the cluster from which this one was recovered.
-func (g *Group) checkCluster(index, term uint64, clusterID string) {
-	own := g.clusterID()
-	if g.stable.Term() != term || clusterID == own || own == "" {
-		return
-	}
-	g.fatal(fmt.Errorf("%w: entry %d of the log is of cluster %s, but this node belongs to cluster %s: it was given the data or the peers of another cluster; %s",
-		ErrIdentity, index, clusterID, own, datadir.RejoinAdvice))
 }
 
 // stop ends the instance. Every waiting caller gets an answer.
@@ -264,29 +255,6 @@ func errorOf(ctx context.Context, f raft.Future) error {
 }
 
 var errRestart = errors.New("raft must be restarted")
-
-// watchdog restarts raft, but not the process, when raft is stuck (awaitRestart). It stops the node
-// if a sync in the background has failed, because the node would count as healthy until the next
-// write.
-func (g *Group) watchdog() {
-	every(g.ctx, g.cfg.Timing.Heartbeat/5, func() {
-		if err := g.store.Poisoned(); err != nil {
-			g.logFailed(err)
-			return
-		}
-		s := g.instance()
-		if s == nil {
-			return
-		}
-		stuck := s.stuck.Load()
-		if stuck == nil {
-			return
-		}
-		if err := g.restart(*stuck); err != nil && g.ctx.Err() == nil {
-			g.log.Error("raft could not be restarted", "error", err)
-		}
-	})
-}
 
 // awaitRestart lets the watchdog restart raft. Until then it blocks raft's main goroutine, which
 // has wrong assumptions about the log (fsm.LogStore.OnCut, hashicorp/raft#697) or must not be a

@@ -155,7 +155,7 @@ func (j *judge) stepAside() {
 func (j *judge) fallSilentLocked() {
 	g := j.group
 	j.silence = errSteppedAside
-	j.silentTo = time.Now().Add(max(silentTimeouts*g.cfg.Timing.Heartbeat, wait.Election) + tripsToServe*g.farthest())
+	j.silentTo = time.Now().Add(max(silentTimeouts*g.cfg.Timing.Heartbeat, wait.Election) + tripsToServe*g.pace.farthest())
 }
 
 func (j *judge) takeBlame() {
@@ -180,7 +180,7 @@ func (j *judge) objection() string {
 	if blamed {
 		return "it has got too little done as the last leader"
 	}
-	v := g.speeds()
+	v := g.pace.speeds()
 	if tenure.Judge(j.caseOf(tenure.Leader{Syncs: max(syncs, v.of[v.self].syncs.Usual)}, v)).Cause != tenure.None {
 		return "its disk is much slower than those of a majority"
 	}

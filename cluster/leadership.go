@@ -62,7 +62,7 @@ func (s *raftInstance) establish(ctx context.Context) {
 		err = s.meetOthers(ctx)
 	}
 	if err == nil {
-		err = s.group.takesPart() // an only voter needs nobody's vote
+		err = s.group.quarantine.takesPart() // an only voter needs nobody's vote
 	}
 	if err != nil {
 		if ctx.Err() == nil {
@@ -82,7 +82,7 @@ func (s *raftInstance) establish(ctx context.Context) {
 
 // first(ctx, term) proposes the first entry of a new leader, and waits until the entry is applied.
 // The entry names the cluster, so every replica can check that it replicates the right log
-// (Group.checkCluster). When the entry is applied, everything before it is, too.
+// (divergence.checkCluster). When the entry is applied, everything before it is, too.
 func (s *raftInstance) first(ctx context.Context, term uint64) error {
 	return errorOf(ctx, s.raft.ApplyLog(fsm.ClusterEntry(term, s.group.clusterID()), 0))
 }
@@ -150,7 +150,7 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 		return err
 	}
 	g := s.group
-	search, stop := context.WithTimeout(ctx, g.cfg.Timing.Heartbeat+max(g.Slack(), 2*g.farthest())) // not longer, because writes wait meanwhile
+	search, stop := context.WithTimeout(ctx, g.cfg.Timing.Heartbeat+max(g.Slack(), 2*g.pace.farthest())) // not longer, because writes wait meanwhile
 	defer stop()
 	replaced := func() bool {
 		now, leads := s.leading()
@@ -163,7 +163,7 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 	if replaced() { // another election would only cost the new leader its place
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.takeOverTime(to))
+	ctx, cancel := context.WithTimeout(ctx, g.pace.takeOverTime(to))
 	defer cancel()
 	s.rounds.ReleaseVoters(ctx, term)
 	answer := make(chan error, 1)

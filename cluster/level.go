@@ -46,7 +46,7 @@ type levels struct {
 func (g *Group) Level() int {
 	value, err := g.store.Get(keyspace.Level)
 	if errors.Is(err, bitcask.ErrCorrupt) {
-		g.noteDamage(err)
+		g.damage.note(err)
 		return int(g.lastLevel.Load())
 	}
 	level := keyspace.ParseLevel(value)

@@ -40,7 +40,7 @@ import (
 // candidate then carries the marks from one to the other.
 //
 // A machine may also be set back to a release that knows no marks. Such a node cannot judge itself,
-// so those that remember it do (witness.judgeRelease, Group.mayVoteFor).
+// so those that remember it do (witness.judgeRelease, witness.mayVoteFor).
 //
 // What is left. No other node of a majority may have saved a mark from after the copy. Then their
 // directories are those of a history in which the node has merely stopped when the copy was made,
@@ -119,16 +119,16 @@ func (w *witness) hear(from string, theirs *datadir.Marks) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, mark := range theirs.Of {
-		if id != g.nodeID && g.knows(servers, id) {
+		if id != g.nodeID && w.knows(servers, id) {
 			w.marks[id] = w.marks[id].Max(mark)
 		}
 	}
 }
 
 // knows reports whether a node is a member, or has been seen lately.
-func (g *Group) knows(servers []raft.Server, id string) bool {
+func (w *witness) knows(servers []raft.Server, id string) bool {
 	_, isMember := findServer(servers, id)
-	return isMember || g.addrs.Get(id).ID != ""
+	return isMember || w.group.Load().addrs.Get(id).ID != ""
 }
 
 // judge compares this node's log with the mark that somebody remembers of it.
@@ -137,7 +137,7 @@ func (w *witness) judge(g *Group, theirs *datadir.Marks, by string) {
 	if remembered.Compare(own) <= 0 {
 		return
 	}
-	g.noteSetBack(remembered.Term, fmt.Sprintf("%s remembers that it had committed %s, but its log ends with %s", by, remembered, own),
+	g.quarantine.noteRollback(remembered.Term, fmt.Sprintf("%s remembers that it had committed %s, but its log ends with %s", by, remembered, own),
 		slices.Sorted(maps.Keys(theirs.Of)))
 }
 
@@ -169,7 +169,7 @@ func (w *witness) save() {
 		return // a cluster of one has nobody to remember
 	}
 	w.mu.Lock()
-	maps.DeleteFunc(w.marks, func(id string, _ datadir.Mark) bool { return !g.knows(servers, id) })
+	maps.DeleteFunc(w.marks, func(id string, _ datadir.Mark) bool { return !w.knows(servers, id) })
 	w.mu.Unlock()
 	now := w.tell()
 	if now == nil {
@@ -206,15 +206,16 @@ func (g *Group) meet(ctx context.Context, id string) error {
 	if err == nil && a.Sidelined {
 		err = fmt.Errorf("%s takes no part in the cluster: %s", datadir.NameOf(id), a.Impaired)
 	}
-	return cmp.Or(err, g.takesPart())
+	return cmp.Or(err, g.quarantine.takesPart())
 }
 
 // mayVoteFor reports whether a candidate with this last entry may get this node's vote, as far as
 // the marks are concerned. The candidate has opened the connection, and an earlier release does
 // that without Meet. A log that ends before its mark may still be that of a node with a pardon.
-func (g *Group) mayVoteFor(candidate string, lastIndex, lastTerm uint64) bool {
+func (w *witness) mayVoteFor(candidate string, lastIndex, lastTerm uint64) bool {
+	g := w.group.Load()
 	last := datadir.Mark{Term: lastTerm, Index: lastIndex}
-	return last.Compare(g.witness.of(candidate)) >= 0 || g.meet(g.ctx, candidate) == nil
+	return last.Compare(w.of(candidate)) >= 0 || g.meet(g.ctx, candidate) == nil
 }
 
 // tally has the voters whose votes this node has counted in its last election.

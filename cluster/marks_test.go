@@ -22,7 +22,7 @@ func TestVoteOfANodeThatALaterVoterExposesWinsNoElection(t *testing.T) {
 	for _, id := range []string{"candidate", "restored", "witness", "down", "away"} {
 		servers = append(servers, saferaft.Voter(id))
 	}
-	g.lastServers.Store(&servers)
+	g.supervisor.lastServers.Store(&servers)
 	s := &raftInstance{group: g, ctx: t.Context(), transport: &saferaft.Transport{}}
 	if !s.countVote("restored", 7) {
 		t.Fatal("the first vote does not count")

@@ -148,7 +148,7 @@ func (n *Node) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
 		self: n.ID(), zone: n.cfg.Zone, expect: n.cfg.BootstrapExpect, identity: n.identity,
 		unseen:  func() int { return len(n.gossip.Silent(n.cfg.Join)) },
-		members: n.addrs.Alive, met: n.addrs.InCluster, send: n.send, found: n.group.bootstrap, log: n.log,
+		members: n.addrs.Alive, met: n.addrs.InCluster, send: n.send, found: n.group.supervisor.bootstrap, log: n.log,
 	}
 }
 
@@ -173,7 +173,7 @@ func (n *Node) HandleConfirm(_ context.Context, _ string, req []byte) ([]byte, e
 	if s == nil {
 		return nil, errRestart
 	}
-	if err := n.group.takesPart(); err != nil {
+	if err := n.group.quarantine.takesPart(); err != nil {
 		return nil, err
 	}
 	return n.group.voter.Answer(req, s.raft.CurrentTerm(), n.group.stable.Term)
@@ -221,7 +221,7 @@ func (n *Node) membershipLoop() {
 		}
 		n.tell()
 		if n.Removed() {
-			n.group.retire()
+			n.group.supervisor.retire()
 			member = false
 		}
 		if member {
@@ -256,7 +256,7 @@ const seedPatience = 30 * time.Second
 // found (as in "to found a cluster") takes the next step towards membership in a cluster. It
 // returns true when no further step is needed.
 func (n *Node) found() bool {
-	if n.group.takesPart() != nil {
+	if n.group.quarantine.takesPart() != nil {
 		return n.ClusterID() != "" // a node that was set back founds nothing
 	}
 	if n.cfg.BootstrapExpect > 0 && len(n.cfg.Join) > 0 && !n.gossip.Tried() {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -30,22 +31,30 @@ const (
 	tripsToServe = 12
 )
 
+// pace turns the measured times into the limits of all who wait. Only run writes its fields.
+type pace struct {
+	group       *Group
+	slack, trip atomic.Int64 // see Group.Slack and farthest
+	forwarding  forwarding
+	gaps        gaps
+}
+
 // Slack returns how much longer than usual to wait for a commit, because the disks of the leader or
 // of a majority are slow, or because the nodes are far apart. It is 0 if a commit takes less than a
 // quarter of Timing.Heartbeat, and on a node that is cut off. It grows while a sync is running.
-func (g *Group) Slack() time.Duration { return time.Duration(g.slack.Load()) }
+func (g *Group) Slack() time.Duration { return time.Duration(g.pace.slack.Load()) }
 
 // readersSlack is Slack for those who wait for changes. At a leader whose disk hangs, the slack
 // grows faster than time passes. But another node takes over, and the readers should go there.
-func (g *Group) readersSlack() time.Duration {
-	if slack := g.Slack(); slack > 0 && g.watch.Stalled() == nil {
+func (p *pace) readersSlack() time.Duration {
+	if slack := p.group.Slack(); slack > 0 && p.group.watch.Stalled() == nil {
 		return slack
 	}
 	return 0
 }
 
-func (g *Group) slackFor(commit time.Duration) time.Duration {
-	return max(commitsPerWrite*commit-g.cfg.Timing.Heartbeat, 0)
+func (p *pace) slackFor(commit time.Duration) time.Duration {
+	return max(commitsPerWrite*commit-p.group.cfg.Timing.Heartbeat, 0)
 }
 
 // speeds has the voters that take part and have answered lately, and this node even if it has no
@@ -56,21 +65,22 @@ type speeds struct {
 	of     map[string]peerTime
 }
 
-func (g *Group) speeds() speeds {
+func (p *pace) speeds() speeds {
+	g := p.group
 	v := speeds{self: g.nodeID, of: map[string]peerTime{g.nodeID: {syncs: g.watch.Syncs()}}}
 	if s := g.instance(); s != nil {
 		v.voters, _ = votersOf(s.servers(), "")
 	}
 	leader, _, _, _ := g.Leader()
 	for _, id := range v.voters {
-		p, known := g.peers.get(id)
-		if !known || id == v.self || p.sidelined && id != leader || time.Since(p.heard) >= heardLately {
+		peer, known := g.peers.get(id)
+		if !known || id == v.self || peer.sidelined && id != leader || time.Since(peer.heard) >= heardLately {
 			continue
 		}
-		if p.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk
-			p.syncs.Usual, p.delays.SlowSyncs = v.of[v.self].syncs.Usual, g.judge.report().SlowSyncs
+		if peer.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk
+			peer.syncs.Usual, peer.delays.SlowSyncs = v.of[v.self].syncs.Usual, g.judge.report().SlowSyncs
 		}
-		v.of[id] = p
+		v.of[id] = peer
 	}
 	return v
 }
@@ -106,28 +116,29 @@ func (v speeds) commit(leader string) time.Duration {
 }
 
 // usualCommit returns how long most of this leader's recent entries have taken.
-func (g *Group) usualCommit() time.Duration {
-	v := g.speeds()
+func (p *pace) usualCommit() time.Duration {
+	v := p.speeds()
 	followers, _ := v.slowestOf(v.quorum()-1, v.self, usualAnswer)
 	return max(v.of[v.self].syncs.Usual, followers)
 }
 
 // farthest returns the longest round trip to a voter.
-func (g *Group) farthest() time.Duration { return time.Duration(g.trip.Load()) }
+func (p *pace) farthest() time.Duration { return time.Duration(p.trip.Load()) }
 
-// followPace passes the measured values on to all who wait, until the group ends.
-func (g *Group) followPace() {
+// run passes the measured values on to all who wait, until the group ends.
+func (p *pace) run() {
+	g := p.group
 	var slack heldSlack
 	every(g.ctx, paceLook, func() {
-		v := g.speeds()
+		v := p.speeds()
 		leader, _, _, _ := g.Leader()
 		_, inTouch := v.slowestOf(v.quorum(), "", roundTrip)
-		slack.trip = g.farthest()
-		g.slack.Store(int64(slack.follow(g.slackFor(v.commit(leader)), leader == "" && inTouch)))
-		g.paceElections(v)
+		slack.trip = p.farthest()
+		p.slack.Store(int64(slack.follow(p.slackFor(v.commit(leader)), leader == "" && inTouch)))
+		p.followElections(v)
 		g.judge.look(v, leader)
-		g.followDistance(v, leader)
-		g.followLeader(v, leader)
+		p.followDistance(v, leader)
+		p.followLeader(v, leader)
 	})
 }
 
@@ -150,22 +161,22 @@ func (h *heldSlack) follow(measured time.Duration, electing bool) time.Duration 
 	return h.slack
 }
 
-func (g *Group) paceElections(v speeds) {
+func (p *pace) followElections(v speeds) {
 	voters, _ := v.slowestOf(v.quorum()-1, v.self, usualSync)
 	trip, _ := v.slowestOf(len(v.voters), v.self, roundTrip)
-	g.trip.Store(int64(trip))
-	g.patience.SetPace(max(voters, v.of[v.self].syncs.Usual), trip)
+	p.trip.Store(int64(trip))
+	p.group.patience.SetPace(max(voters, v.of[v.self].syncs.Usual), trip)
 }
 
 // transferTime limits a whole transfer of the leadership. Writes wait only for a part of that time.
-func (g *Group) transferTime() time.Duration {
-	v := g.speeds()
+func (p *pace) transferTime() time.Duration {
+	v := p.speeds()
 	slowest, _ := v.slowestOf(len(v.voters), "", longestAnswer)
-	return g.cfg.Timing.Transfer + 3*g.slackFor(slowest)
+	return p.group.cfg.Timing.Transfer + 3*p.slackFor(slowest)
 }
 
 // takeOverTime is how long a voter may need from the order to take over until it asks for votes. It
 // stores its term and its vote before that, with two syncs each.
-func (g *Group) takeOverTime(id string) time.Duration {
-	return g.cfg.Timing.Heartbeat + g.slackFor(longestAnswer(g.speeds().of[id])*3/2)
+func (p *pace) takeOverTime(id string) time.Duration {
+	return p.group.cfg.Timing.Heartbeat + p.slackFor(longestAnswer(p.speeds().of[id])*3/2)
 }

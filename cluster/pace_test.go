@@ -79,7 +79,7 @@ func TestWritesWaitForASlowVoterWhileTheFastOneIsSidelined(t *testing.T) {
 	}
 	var disks faultyDisks
 	_, leader, slow, fast := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Timing.Write = 500 * time.Millisecond })
-	fast.group.sidelined.Store(&sideline{fault: datadir.LastCopy, since: time.Now()})
+	fast.group.quarantine.cause.Store(&sideline{fault: datadir.LastCopy, since: time.Now()})
 	disks.slowDown(time.Second, slow)
 	_ = tryPut(leader, "k", "1") // nobody has measured a slow sync yet
 	time.Sleep(heardLately)

@@ -120,7 +120,7 @@ func (p *progress) suspicion(leader tenure.Leader) tenure.Case {
 	if p.index != 0 && p.committed() < p.index {
 		leader.Wait = p.waited()
 	}
-	v := s.group.speeds()
+	v := s.group.pace.speeds()
 	c := s.group.judge.caseOf(leader, v)
 	complaint := slices.ContainsFunc(v.voters, func(id string) bool { return v.of[id].delays.Unanswered })
 	others, _ := s.voters()

@@ -86,7 +86,7 @@ func (c *callers) forget() { c.lately(nil) }
 // tryLinks calls the other voters, and probes those that answer. The asking node gets the smallest
 // probe, because its links may be busy.
 func (s *raftInstance) tryLinks(ctx context.Context, asking string, bytes int64, a *reachAnswer) {
-	ctx, cancel := context.WithTimeout(ctx, callTime+s.group.farthest())
+	ctx, cancel := context.WithTimeout(ctx, callTime+s.group.pace.farthest())
 	defer cancel()
 	others, _ := s.voters()
 	var mu sync.Mutex // guards a
@@ -123,14 +123,14 @@ func (s *raftInstance) probe(id string, bytes int64) (time.Duration, error) {
 		p, _ := g.peers.get(id)
 		return p.roundTrip, nil
 	}
-	took, err := s.transport.Probe(id, bytes, g.probeLimit())
+	took, err := s.transport.Probe(id, bytes, g.pace.probeLimit())
 	if err != nil {
-		return s.transport.Probe(id, bytes, g.probeLimit())
+		return s.transport.Probe(id, bytes, g.pace.probeLimit())
 	}
 	return took, nil
 }
 
-func (g *Group) probeLimit() time.Duration { return probeTime + probeTrips*g.farthest() }
+func (p *pace) probeLimit() time.Duration { return probeTime + probeTrips*p.farthest() }
 
 // links returns the time to each voter that the node has reached. An earlier release tells none,
 // and gets the given one.

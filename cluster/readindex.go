@@ -73,7 +73,7 @@ func (n *Node) ReadHere(ctx context.Context) (*ReadTx, error) { return n.group.r
 
 func (r *reads) here(ctx context.Context) (*ReadTx, error) {
 	g := r.group
-	if g.damage.Load() != nil || g.diverged.Load() != nil || g.store.Adopting() {
+	if g.damage.first.Load() != nil || g.divergence.found.Load() != nil || g.store.Adopting() {
 		return nil, errLags
 	}
 	if !r.answers.Load() { // no read waits for a leader that has not answered the last question
@@ -107,7 +107,7 @@ func (r *reads) tripToLeader() time.Duration {
 
 // askForReads asks the leader for everybody who waits in ReadHere.
 func (r *reads) askForReads() (readIndex, error) {
-	ctx, cancel := context.WithTimeout(r.group.ctx, indexTimeout+2*r.group.farthest())
+	ctx, cancel := context.WithTimeout(r.group.ctx, indexTimeout+2*r.group.pace.farthest())
 	defer cancel()
 	// To hear of each commit at once costs the leader a message, so only a node whose reads would
 	// wait for commits asks for that.

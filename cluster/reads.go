@@ -39,7 +39,7 @@ func newReads(g *Group) *reads {
 // start starts the goroutines that ask. They end with the group.
 func (r *reads) start() {
 	g := r.group
-	g.workers.Go(func() { r.forReads.Run(g.ctx, g.readGap, r.askForReads) })
+	g.workers.Go(func() { r.forReads.Run(g.ctx, g.pace.readGap, r.askForReads) })
 	g.workers.Go(func() { r.forAge.Run(g.ctx, nil, func() (struct{}, error) { return struct{}{}, r.refresh() }) })
 }
 

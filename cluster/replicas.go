@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -34,7 +35,7 @@ func (r replicas) CheckTerm(term uint64) error {
 // CheckRequest checks a request from another node. It removes entries that a snapshot has already
 // brought.
 func (r replicas) CheckRequest(command any) error {
-	if err := r.takesPart(); err != nil {
+	if err := r.quarantine.takesPart(); err != nil {
 		return err
 	}
 	switch req := command.(type) {
@@ -45,7 +46,7 @@ func (r replicas) CheckRequest(command any) error {
 		if err := fsm.CheckRequest(req); err != nil {
 			return err
 		}
-		return r.checkEntries(req)
+		return r.divergence.checkEntries(req)
 	case *raft.RequestVoteRequest:
 		return r.CheckTerm(max(req.Term, req.LastLogTerm))
 	case *raft.RequestPreVoteRequest:
@@ -115,7 +116,7 @@ func (r replicas) Holds(id string, index, term uint64) (held bool, now uint64) {
 // MayElect implements saferaft.Replicas. It checks last whether this node has promised to elect
 // nobody, because the node may give that promise while it waits for the answers of the others.
 func (r replicas) MayElect(lastIndex, lastTerm uint64) bool {
-	return !r.othersHaveMore(lastIndex, lastTerm) && r.mayElect(datadir.Mark{Term: lastTerm, Index: lastIndex}) && !r.voter.Promised()
+	return !r.othersHaveMore(lastIndex, lastTerm) && r.quarantine.mayElect(datadir.Mark{Term: lastTerm, Index: lastIndex}) && !r.voter.Promised()
 }
 
 // MayLose implements saferaft.Replicas.
@@ -136,4 +137,38 @@ func (r replicas) OtherVoters() []string {
 	}
 	others, _ := s.voters()
 	return others
+}
+
+// othersHaveMore reports whether another voter could lead, and has a later log than the candidate.
+// It asks only if this node has just started.
+func (r replicas) othersHaveMore(lastIndex, lastTerm uint64) bool {
+	g := r.Group
+	s := g.instance()
+	if s == nil {
+		return true // raft is starting, and the candidate will ask again
+	}
+	if g.counters.Elected.Load() > 0 || s.caughtUp() {
+		return false
+	}
+	others, _ := s.voters()
+	for _, m := range g.addrs.Alive() { // an old copy does not know who votes now
+		if !slices.Contains(others, m.ID) {
+			others = append(others, m.ID)
+		}
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, g.cfg.Timing.Heartbeat/4+g.pace.farthest())
+	defer cancel()
+	more := false
+	for a := range askAll(ctx, g.send, others, exceedsRequest{Index: lastIndex, Term: lastTerm}) {
+		if a.err != nil || !a.answer.OK || a.answer.ClusterID != g.clusterID() {
+			continue
+		}
+		if s.waitsFor(a.id, datadir.Mark{Term: lastTerm, Index: lastIndex}) {
+			more = true
+		}
+	}
+	if more {
+		g.log.Info("no vote for a candidate: another node has a later log", "last_entry", lastIndex, "term", lastTerm)
+	}
+	return more || s.ctx.Err() != nil // if the instance has ended, some answers may be missing
 }

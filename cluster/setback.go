@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,6 +30,12 @@ import (
 //     forgotten to have deposed, is of a lower term. A candidate that was set back too has
 //     forgotten the votes that it got.
 
+// quarantine knows whether this node may take part in its cluster.
+type quarantine struct {
+	group *Group
+	cause atomic.Pointer[sideline] // nil while the node takes part
+}
+
 // sideline is why a node takes no part in its cluster.
 type sideline struct {
 	fault     datadir.Fault // SetBack or LastCopy
@@ -39,25 +45,26 @@ type sideline struct {
 }
 
 // takesPart returns an error if this node is sidelined.
-func (g *Group) takesPart() error {
-	if side := g.sidelined.Load(); side != nil {
+func (q *quarantine) takesPart() error {
+	if side := q.cause.Load(); side != nil {
 		return errors.New(faultText(side.fault, side.detail))
 	}
 	return nil
 }
 
-// noteSetBack sidelines this node, unless it was pardoned for the given term. The membership loop
+// noteRollback sidelines this node, unless it was pardoned for the given term. The membership loop
 // stops raft. Until then the transport refuses all requests and counts no votes.
 //
 // The witnesses are saved with the verdict, because the directory may not know them as members.
-func (g *Group) noteSetBack(term uint64, evidence string, witnesses []string) {
-	if g.sidelined.Load() != nil { // first: a pardon is saved before this is cleared
+func (q *quarantine) noteRollback(term uint64, evidence string, witnesses []string) {
+	g := q.group
+	if q.cause.Load() != nil { // first: a pardon is saved before this is cleared
 		return
 	}
 	if pardon := g.identity.Get().Pardon; pardon != nil && term < pardon.Term {
 		return
 	}
-	if !g.sidelined.CompareAndSwap(nil, &sideline{datadir.SetBack, evidence, time.Now(), witnesses}) {
+	if !q.cause.CompareAndSwap(nil, &sideline{datadir.SetBack, evidence, time.Now(), witnesses}) {
 		return
 	}
 	g.log.Error("the data directory was set back to an earlier state; this node takes no part in the cluster until it has the present data", "evidence", evidence)
@@ -68,8 +75,9 @@ func (g *Group) noteSetBack(term uint64, evidence string, witnesses []string) {
 }
 
 // noteLastCopy sidelines this node for as long as it runs.
-func (g *Group) noteLastCopy(evidence string) {
-	g.sidelined.Store(&sideline{fault: datadir.LastCopy, detail: evidence, since: time.Now()})
+func (q *quarantine) noteLastCopy(evidence string) {
+	g := q.group
+	q.cause.Store(&sideline{fault: datadir.LastCopy, detail: evidence, since: time.Now()})
 	g.log.Error("ACKNOWLEDGED WRITES MAY BE LOST: this node has committed entries that the cluster lacks, because other data directories were set back; "+
 		"it keeps them, and takes no part in the cluster", "evidence", evidence, "advice", triage.LastCopyAdvice)
 	if err := g.identity.Update(func(id *datadir.Identity) error { id.LastCopy = true; return nil }); err != nil {
@@ -79,51 +87,12 @@ func (g *Group) noteLastCopy(evidence string) {
 }
 
 // mayElect reports whether this node's past lets it help to elect a candidate with this last entry.
-func (g *Group) mayElect(last datadir.Mark) bool {
-	if g.takesPart() != nil {
+func (q *quarantine) mayElect(last datadir.Mark) bool {
+	if q.takesPart() != nil {
 		return false
 	}
-	pardon := g.identity.Get().Pardon
+	pardon := q.group.identity.Get().Pardon
 	return pardon == nil || last.Compare(pardon.Floor) >= 0
-}
-
-// pause stops raft until resume.
-func (g *Group) pause() {
-	g.lifecycle.Lock()
-	defer g.lifecycle.Unlock()
-	g.pauseLocked()
-}
-
-func (g *Group) pauseLocked() {
-	if s := g.current.Load(); s != nil && !g.closed {
-		g.lastServers.Store(new(s.servers()))
-		g.current.Store(nil)
-		s.stop()
-	}
-}
-
-// resume saves a pardon, and starts raft in its term.
-func (g *Group) resume(pardon *datadir.Pardon) error {
-	g.lifecycle.Lock()
-	defer g.lifecycle.Unlock()
-	if g.closed || g.retired {
-		return ErrClosed
-	}
-	g.pauseLocked()
-	if err := g.stable.SetTerm(max(pardon.Term, g.stable.Term())); err != nil {
-		return err
-	}
-	if err := g.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Pardon = "", pardon; return nil }); err != nil {
-		return err
-	}
-	s, err := g.newInstance()
-	if err != nil {
-		g.fatal(fmt.Errorf("restart raft: %w", err)) // the group cannot work without raft
-		return err
-	}
-	g.current.Store(s)
-	g.sidelined.Store(nil)
-	return nil
 }
 
 // servers returns the latest configuration, also while raft is paused.
@@ -131,7 +100,7 @@ func (g *Group) servers() []raft.Server {
 	if s := g.instance(); s != nil {
 		return s.servers()
 	}
-	if last := g.lastServers.Load(); last != nil {
+	if last := g.supervisor.lastServers.Load(); last != nil {
 		return *last
 	}
 	return nil
@@ -139,7 +108,7 @@ func (g *Group) servers() []raft.Server {
 
 // resume lets this node vote again.
 func (n *Node) resume(pardon datadir.Pardon) {
-	if err := n.group.resume(&pardon); err != nil {
+	if err := n.group.supervisor.resume(&pardon); err != nil {
 		n.noteStep(triage.Step{Reason: "its own disk: " + err.Error()})
 		return
 	}
@@ -150,15 +119,15 @@ func (n *Node) resume(pardon datadir.Pardon) {
 
 // onProbation reports whether this node has a pardon, and no leader has brought it up to date
 // since.
-func (g *Group) onProbation() bool {
-	pardon := g.identity.Get().Pardon
-	return pardon != nil && g.mark().Term < pardon.Term
+func (q *quarantine) onProbation() bool {
+	pardon := q.group.identity.Get().Pardon
+	return pardon != nil && q.group.mark().Term < pardon.Term
 }
 
 // reviewPardon asks again while no leader was elected since the pardon. The node with the most
 // advanced log may be gone, or may have been set back again.
 func (n *Node) reviewPardon(ctx context.Context) {
-	if _, _, _, led := n.group.Leader(); led || !n.group.onProbation() {
+	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation() {
 		return
 	}
 	old, d := n.identity.Get().Pardon, n.survey(ctx, triage.Case{Node: triage.Member{ID: n.ID(), Fault: datadir.SetBack}})
@@ -180,7 +149,7 @@ func (n *Node) outdated(from string, req outdatedRequest, a *answerHead) error {
 		a.refuse("it belongs to cluster %q", id.ClusterID)
 		return nil
 	}
-	n.group.noteSetBack(^uint64(0), req.Reason, []string{from})
+	n.group.quarantine.noteRollback(^uint64(0), req.Reason, []string{from})
 	// With the cluster id, the node would take part. So one write saves both.
 	return n.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID == "" {

@@ -12,57 +12,50 @@ const (
 	snapshotRetry = 5 * time.Second // pause after a failed snapshot
 )
 
-// snapshotByBytes takes a snapshot whenever the log has grown by a number of bytes. raft's own
-// trigger counts entries, but an entry may hold one operation or 512 KiB of them. On a full disk,
-// snapshotByBytes takes a snapshot immediately and keeps less of the log, because merges cannot
-// free what the log still needs. It also replaces a snapshot that keeps many merged segments on
-// disk, because the log of a quiet node may not grow for a long time.
-func (g *Group) snapshotByBytes() {
-	var left int64 // bytes of log that the last snapshot left behind
-	var notBefore time.Time
-	every(g.ctx, snapshotCheck, func() {
-		limits := &g.cfg.Limits
-		stats := g.store.Stats()
-		due := max(limits.SnapshotBytes, left+(limits.SnapshotBytes-limits.TrailingBytes)/2)
-		left = min(left, stats.LogBytes)
-		// lost is true if the files of a snapshot were given up on a full disk, and the disk has
-		// room again. No follower could get that snapshot, so another one is due.
-		lost := !stats.DiskFull && slices.ContainsFunc(g.store.Checkpoints(), func(c bitcask.CheckpointInfo) bool { return c.Emptied })
-		pinning := !stats.DiskFull && stats.PinnedBytes > max(limits.SnapshotBytes/16, stats.LiveBytes/4)
-		s := g.instance()
-		trailing := limits.TrailingBytes
-		switch {
-		case s == nil || time.Now().Before(notBefore):
-			return
-		case lost:
-		case s.raft.AppliedIndex() < g.AppliedIndex(): // after a restart, raft still has to apply a part of the log
-			return
-		case stats.DiskFull:
-			trailing = min(trailing, stats.LogBytes/4) // not 0: followers that lack entries may have no room for a snapshot
-		case stats.LogBytes < due && !pinning:
-			return
-		}
-		taken, err := s.snapshots.Take(lost || pinning)
-		if err != nil {
-			notBefore = time.Now().Add(snapshotRetry)
-			g.log.Info("no snapshot yet", "log_bytes", stats.LogBytes, "error", err)
-		}
-		if err == nil && taken {
-			g.counters.Snapshots.Add(1)
-			g.compact(s, trailing)
-			left = g.store.Stats().LogBytes
-		}
-	})
+// snapshotter takes a snapshot whenever the log has grown by a number of bytes. raft's own trigger
+// counts entries, but an entry may hold one operation or 512 KiB of them. On a full disk, it takes
+// a snapshot immediately and keeps less of the log, because merges cannot free what the log still
+// needs. It also replaces a snapshot that keeps many merged segments on disk, because the log of a
+// quiet node may not grow for a long time.
+type snapshotter struct {
+	group     *Group
+	left      int64 // bytes of log that the last snapshot left behind
+	notBefore time.Time
 }
 
-// compact drops entries that the snapshot covers. It keeps about the last keepBytes of the log, and
-// what raft still has to apply after a restart. It does nothing while raft is being restarted.
-func (g *Group) compact(s *raftInstance, keepBytes int64) {
-	if !g.lifecycle.TryLock() {
+func (t *snapshotter) run() { every(t.group.ctx, snapshotCheck, t.look) }
+
+func (t *snapshotter) look() {
+	g := t.group
+	limits := &g.cfg.Limits
+	stats := g.store.Stats()
+	due := max(limits.SnapshotBytes, t.left+(limits.SnapshotBytes-limits.TrailingBytes)/2)
+	t.left = min(t.left, stats.LogBytes)
+	// lost is true if the files of a snapshot were given up on a full disk, and the disk has
+	// room again. No follower could get that snapshot, so another one is due.
+	lost := !stats.DiskFull && slices.ContainsFunc(g.store.Checkpoints(), func(c bitcask.CheckpointInfo) bool { return c.Emptied })
+	pinning := !stats.DiskFull && stats.PinnedBytes > max(limits.SnapshotBytes/16, stats.LiveBytes/4)
+	s := g.instance()
+	trailing := limits.TrailingBytes
+	switch {
+	case s == nil || time.Now().Before(t.notBefore):
+		return
+	case lost:
+	case s.raft.AppliedIndex() < g.AppliedIndex(): // after a restart, raft still has to apply a part of the log
+		return
+	case stats.DiskFull:
+		trailing = min(trailing, stats.LogBytes/4) // not 0: followers that lack entries may have no room for a snapshot
+	case stats.LogBytes < due && !pinning:
 		return
 	}
-	defer g.lifecycle.Unlock()
-	if g.instance() == s {
-		g.logs.Compact(s.raft.AppliedIndex(), keepBytes)
+	taken, err := s.snapshots.Take(lost || pinning)
+	if err != nil {
+		t.notBefore = time.Now().Add(snapshotRetry)
+		g.log.Info("no snapshot yet", "log_bytes", stats.LogBytes, "error", err)
+	}
+	if err == nil && taken {
+		g.counters.Snapshots.Add(1)
+		g.supervisor.compact(s, trailing)
+		t.left = g.store.Stats().LogBytes
 	}
 }

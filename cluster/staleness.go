@@ -53,7 +53,7 @@ func (n *Node) CheckStale() error {
 	if n.Removed() || n.ClusterID() == "" || n.group.AppliedIndex() == 0 {
 		return errNothingToRead
 	}
-	return n.group.takesPart()
+	return n.group.quarantine.takesPart()
 }
 
 // Age implements feed.Marks.

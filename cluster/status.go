@@ -299,7 +299,7 @@ func (n *Node) Ready() error {
 		return errors.New(refusal)
 	case id.ClusterID == "":
 		return errors.New("the node is in no cluster yet")
-	case n.group.takesPart() != nil:
+	case n.group.quarantine.takesPart() != nil:
 		if disk := n.diskState(); disk != nil {
 			return errors.New(disk.String())
 		}

@@ -56,7 +56,7 @@ func (m *membership) answerHeal(ctx context.Context, id string, req *healArgs) *
 	}
 	old, bytes := string(member.ID), m.group.store.Stats().DiskBytes
 	state, answers := c.answers[old]
-	t := triage.Case{Node: triage.Member{ID: old, Writes: m.group.includes(req.Index, req.Point)}, Members: m.describe(c, req.Index), Leader: m.self}
+	t := triage.Case{Node: triage.Member{ID: old, Writes: m.group.divergence.includes(req.Index, req.Point)}, Members: m.describe(c, req.Index), Leader: m.self}
 	switch {
 	case t.Node.Writes == triage.More:
 	case !found:

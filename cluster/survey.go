@@ -24,11 +24,11 @@ type logReport struct {
 	Voters []string `json:"voters"`
 	// Earlier has the voters of the last committed configuration, if there is a later one.
 	Earlier  []string `json:"earlier,omitempty"`
-	Pardoned bool     `json:"pardoned,omitempty"` // see Group.onProbation
+	Pardoned bool     `json:"pardoned,omitempty"` // see quarantine.onProbation
 
 	// Release 0.5 sends none of these.
 	Members   []string  `json:"members,omitempty"`   // of the latest configuration
-	Witnesses []string  `json:"witnesses,omitempty"` // see Group.noteSetBack
+	Witnesses []string  `json:"witnesses,omitempty"` // see quarantine.noteRollback
 	Applied   uint64    `json:"applied,omitempty"`
 	Point     fsm.Point `json:"point,omitzero"` // of the entry Applied
 	Manual    bool      `json:"manual,omitempty"`
@@ -37,12 +37,12 @@ type logReport struct {
 // reportLog returns nil if the log cannot be read.
 func (g *Group) reportLog() *logReport {
 	applied, servers := g.mark(), g.servers()
-	r := &logReport{End: applied, Term: g.stable.Term(), Pardoned: g.onProbation(), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
+	r := &logReport{End: applied, Term: g.stable.Term(), Pardoned: g.quarantine.onProbation(), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
 	r.Voters, _ = votersOf(servers, "")
 	for _, server := range servers {
 		r.Members = append(r.Members, string(server.ID))
 	}
-	if side := g.sidelined.Load(); side != nil {
+	if side := g.quarantine.cause.Load(); side != nil {
 		r.Witnesses = slices.Concat(side.witnesses, g.identity.Get().Witnesses) // they may not be saved yet
 	} else if r.Pardoned {
 		r.Witnesses = g.identity.Get().Witnesses

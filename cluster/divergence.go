@@ -1,0 +1,184 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/triage"
+	"github.com/raftcask/raftcask/fsm"
+)
+
+// If a node starts from an old copy of its directory, two logs can differ in entries that should be
+// equal (fsm/digest.go). A node that notices a difference asks all voters what they have at that
+// entry. A node that differs from a majority stops. A follower accepts nothing from a leader whose
+// log differs, so such a leader cannot commit anything.
+
+// divergence knows whether this node's log differs from another one.
+type divergence struct {
+	group *Group
+	found atomic.Pointer[fsm.DivergedError]
+}
+
+// checkEntries checks a request from a leader before raft sees it.
+func (v *divergence) checkEntries(req *raft.AppendEntriesRequest) error {
+	g := v.group
+	if saferaft.IsHeartbeat(req) {
+		return nil
+	}
+	if err := g.logs.Settle(); err != nil { // the leader will count this node's yes, so the log must be on disk
+		return err
+	}
+	err := g.logs.SkipSnapshot(req)
+	if err == nil {
+		err = g.logs.CheckEntries(req.PrevLogTerm, req.Entries)
+	}
+	var diverged *fsm.DivergedError
+	if !errors.As(err, &diverged) {
+		return err
+	}
+	if req.Term < g.stable.Term() {
+		return nil // raft refuses a deposed leader
+	}
+	v.note(diverged)
+	return err
+}
+
+func (v *divergence) note(d *fsm.DivergedError) {
+	if v.found.CompareAndSwap(nil, d) {
+		v.group.log.Error("the logs of two nodes differ; the nodes are finding out which log is wrong", "up_to_entry", d.Index, "term", d.Term)
+	}
+}
+
+// comparePoint answers another node that compares its log with this one's. If the two differ, this
+// node asks the voters too (settleDivergence).
+func (v *divergence) comparePoint(req compareRequest) fsm.Point {
+	own := v.group.logs.Point(req.Index)
+	if same, known := own.Compare(req.Point); known && !same {
+		v.note(&fsm.DivergedError{Index: req.Index, Term: own.Term})
+	}
+	return own
+}
+
+// includes says whether this node has committed everything that another node has. The arguments
+// describe the last entry that the other node has committed.
+func (v *divergence) includes(index uint64, theirs fsm.Point) triage.Comparison {
+	if own := v.group.logs.Point(index); own.Committed {
+		return contains(own, index, theirs)
+	}
+	return triage.More
+}
+
+// contains compares two logs at an entry that the second one has committed.
+func contains(first fsm.Point, index uint64, second fsm.Point) triage.Comparison {
+	switch same, known := first.Compare(second); {
+	case index == 0 || known && same:
+		return triage.Contained
+	case known:
+		return triage.More
+	}
+	return triage.Unknown
+}
+
+// settleDivergence stops this node if its log differs from that of a majority of the voters.
+func (n *Node) settleDivergence(ctx context.Context) {
+	d, s := n.group.divergence.found.Load(), n.group.instance()
+	if d == nil || s == nil {
+		return
+	}
+	own := n.group.logs.Point(d.Index)
+	if own.Term != d.Term { // another leader's entries have replaced the one that differed
+		n.group.divergence.found.CompareAndSwap(d, nil)
+		return
+	}
+	others, voter := s.voters()
+	leader, _, _, led := n.group.Leader()
+	if led && leader != n.ID() && !slices.Contains(others, leader) && n.group.divergence.outdatedBy(ctx, leader, d.Index) {
+		n.group.divergence.stopAsCopy(leader)
+		return
+	}
+	alike, different, voters := 0, 0, len(others)
+	if voter {
+		alike, voters = 1, voters+1
+	}
+	for r := range askAll(ctx, n.send, others, compareRequest{Index: d.Index, Point: own}) {
+		switch same, known := own.Compare(r.answer.Point); {
+		case !known:
+		case same:
+			alike++
+		default:
+			different++
+		}
+	}
+	switch {
+	case different > voters/2 && n.cfg.OnHeal != nil && n.identity.Get().Format >= healingLevel:
+		// The node stays, so that the status and the metrics of the whole cluster show it.
+		n.group.quarantine.noteLastCopy(fmt.Sprintf("its log differs from that of most others, up to entry %d of term %d", d.Index, d.Term))
+	case different > voters/2:
+		n.stop(fmt.Errorf("%w: the log of this node differs from that of most others, up to entry %d of term %d: "+
+			"some data directory is an old copy, or a disk has lost what it had. "+
+			"It may hold acknowledged writes that the others lack. %s and --join, and run \"raftcask cluster remove %s\" to let it take its old place",
+			ErrIdentity, d.Index, d.Term, triage.LastCopyAdvice, datadir.NameOf(n.ID())))
+	case alike > voters/2:
+		n.group.divergence.found.CompareAndSwap(d, nil) // this node agrees with the majority, so its log is right
+	}
+}
+
+// outdatedBy reports whether this node has lost entries that another one has. That is certain if
+// their logs differ at an entry, and this node was the only voter in the last configuration that
+// both have. The next entries could not be committed without this node, so it must have had them.
+// This happens when the directory of a cluster's first node is replaced by a copy from the time
+// when that node was alone.
+func (v *divergence) outdatedBy(ctx context.Context, id string, index uint64) bool {
+	g := v.group
+	compare := func(index uint64) (same, known bool) {
+		own := g.logs.Point(index)
+		a, err := ask(ctx, g.send, id, compareRequest{Index: index, Point: own})
+		if err != nil {
+			return false, false
+		}
+		return own.Compare(a.Point)
+	}
+	if index == 0 {
+		return false
+	}
+	same, known := compare(index)
+	for known && !same {
+		members, before, err := g.logs.LastConfiguration(index - 1)
+		if err != nil || before == 0 {
+			return false
+		}
+		index = before
+		if same, known = compare(index); known && same {
+			others, self := votersOf(members.Servers, g.nodeID)
+			return self && len(others) == 0
+		}
+	}
+	return false
+}
+
+// stopAsCopy stops this node because another one has entries that were committed after this node's
+// directory was copied.
+func (v *divergence) stopAsCopy(id string) {
+	v.group.fatal(fmt.Errorf("%w: %s is an old copy: %s, of the same cluster, has committed entries that are not in it. "+
+		"It may hold writes that were acknowledged since it was put back. %s and --join; if the other nodes have no leader, see \"raftcask recover --help\"",
+		ErrIdentity, v.group.cfg.Dir, datadir.NameOf(id), triage.LastCopyAdvice))
+}
+
+// checkCluster stops this node if an entry of the current term names another cluster. Older entries
+// can name the cluster from which this one was recovered.
+func (v *divergence) checkCluster(index, term uint64, clusterID string) {
+	g := v.group
+	own := g.clusterID()
+	if g.stable.Term() != term || clusterID == own || own == "" {
+		return
+	}
+	g.fatal(fmt.Errorf("%w: entry %d of the log is of cluster %s, but this node belongs to cluster %s: it was given the data or the peers of another cluster; %s",
+		ErrIdentity, index, clusterID, own, datadir.RejoinAdvice))
+}
