@@ -127,7 +127,7 @@ type Timing struct {
 	// Heartbeat is how long a follower waits for a message from its leader, and a candidate for
 	// votes; default 500 ms. A silent leader is replaced after 1.1 times Heartbeat (below feature
 	// level 2: 1.1 to 1.4 times), and a candidate tries again after 1 to 2 times Heartbeat. On a
-	// busy machine both take up to four times as long (saferaft.Patience). With a shorter time, a
+	// busy machine both take up to four times as long (saferaft.Timeouts). With a shorter time, a
 	// silent leader is replaced sooner, but short pauses of a process cause needless elections.
 	// From level 2 on, nobody waits for a leader that has crashed (failover.go).
 	Heartbeat time.Duration

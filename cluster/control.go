@@ -119,7 +119,7 @@ func (n *Node) sendToAddr(ctx context.Context, addr string, x exchange) error {
 func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x exchange) error {
 	head := envelope{Op: x.op, From: n.ID()}
 	if carriesMarks(x.op) {
-		head.Marks = n.witness.tell()
+		head.Marks = n.watermarks.tell()
 	}
 	data, err := encodeRequest(head, x.request)
 	if err != nil {
@@ -150,20 +150,20 @@ func (n *Node) learnFrom(from string, x exchange, took time.Duration) {
 	switch a := x.answer.(type) {
 	case *stateAnswer:
 		report = &a.nodeReport
-		n.witness.hear(from, a.Marks)
-		if disk := n.witness.judgeRelease(from, a.MaxLevel); disk != nil && a.Disk == nil {
-			a.Sidelined, a.Disk, a.Impaired = true, disk, faultText(disk.Fault, disk.Detail)
+		n.watermarks.hear(from, a.Marks)
+		if disk := n.watermarks.judgeRelease(from, a.MaxLevel); disk != nil && a.Disk == nil {
+			a.Quarantined, a.Disk, a.Impaired = true, disk, faultText(disk.Fault, disk.Detail)
 		}
 	case *statusAnswer:
 		report = &a.nodeReport
-		n.witness.hear(from, a.Marks)
-		if disk := n.witness.judgeRelease(from, a.MaxLevel); disk != nil && a.Status != nil {
-			a.Sidelined, a.Status.Ready, a.Status.Disk, a.Status.Problem = true, false, disk, disk.String()
+		n.watermarks.hear(from, a.Marks)
+		if disk := n.watermarks.judgeRelease(from, a.MaxLevel); disk != nil && a.Status != nil {
+			a.Quarantined, a.Status.Ready, a.Status.Disk, a.Status.Problem = true, false, disk, disk.String()
 		}
 	default:
 		return
 	}
-	if from != n.ID() && !report.Sidelined { // a node that waits to be healed tells no limit
+	if from != n.ID() && !report.Quarantined { // a node that waits to be healed tells no limit
 		n.group.memory.note(from, report.Memory)
 	}
 	if req, ok := x.request.(stateRequest); ok && req.Time != 0 {
@@ -220,7 +220,7 @@ func (n *Node) hearMarks(from string, marks *datadir.Marks) {
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	if !n.closed.Load() {
-		n.witness.hear(from, marks)
+		n.watermarks.hear(from, marks)
 	}
 }
 

@@ -42,9 +42,9 @@ func (n *Node) accepted() answerHead { return answerHead{ClusterID: n.ClusterID(
 func (n *Node) report() nodeReport {
 	return nodeReport{
 		delayReport: n.group.judge.report(),
-		Marks:       n.witness.tell(),
+		Marks:       n.watermarks.tell(),
 		Syncs:       n.group.watch.Syncs(),
-		Sidelined:   n.group.quarantine.takesPart() != nil,
+		Quarantined: n.group.quarantine.takesPart() != nil,
 		Fullness:    n.group.store.Fullness(),
 		Backlog:     n.group.pace.ownBacklog(),
 		Memory:      n.group.memory.own(),
@@ -273,7 +273,7 @@ func (n *Node) welcomed(from string, req welcomeRequest, a *answerHead) error {
 			a.refuse("it takes part in founding cluster %s", id.Prepared.ClusterID)
 		default:
 			id.ClusterID = req.ClusterID
-			n.log.Info("welcomed into a cluster", "cluster_id", req.ClusterID, "by", from)
+			n.log.Info("joined a cluster: its leader has accepted this node, and sends it the data", "cluster_id", req.ClusterID, "by", from)
 		}
 		if a.OK {
 			id.Format = max(id.Format, req.Level)

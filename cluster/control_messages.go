@@ -59,12 +59,12 @@ type (
 	// nodeReport is what the sender learns from both of these answers (Node.learnFrom).
 	nodeReport struct {
 		delayReport
-		Fullness  bitcask.Fullness  `json:"fullness,omitempty"`
-		Memory    MemoryLimit       `json:"memory,omitzero"`
-		Syncs     disklog.SyncTimes `json:"syncs,omitzero"`
-		Marks     *datadir.Marks    `json:"marks,omitempty"`
-		Sidelined bool              `json:"sidelined,omitempty"` // the node takes no part in any majority
-		Backlog   time.Duration     `json:"backlog,omitempty"`   // of a leader; see Group.Backlog
+		Fullness    bitcask.Fullness  `json:"fullness,omitempty"`
+		Memory      MemoryLimit       `json:"memory,omitzero"`
+		Syncs       disklog.SyncTimes `json:"syncs,omitzero"`
+		Marks       *datadir.Marks    `json:"marks,omitempty"`
+		Quarantined bool              `json:"sidelined,omitempty"` // the node takes no part in any majority
+		Backlog     time.Duration     `json:"backlog,omitempty"`   // of a leader; see Group.Backlog
 	}
 
 	// healthRequest asks the leader how many nodes the cluster can lose.
@@ -213,10 +213,10 @@ type (
 	logRequest struct{}
 	logAnswer  struct {
 		answerHead
-		Impaired  string     `json:"impaired,omitempty"`
-		Sidelined bool       `json:"sidelined,omitempty"` // only a Patient says so
-		Disk      *DiskState `json:"disk,omitempty"`
-		Log       *logReport `json:"log,omitempty"` // nil if the log cannot be read
+		Impaired    string     `json:"impaired,omitempty"`
+		Quarantined bool       `json:"sidelined,omitempty"` // only a Patient says so
+		Disk        *DiskState `json:"disk,omitempty"`
+		Log         *logReport `json:"log,omitempty"` // nil if the log cannot be read
 	}
 
 	// outdatedRequest tells a node that its directory is from an earlier life of the node. It needs

@@ -87,7 +87,7 @@ const callAwaited = 5 * time.Second
 // waitsFor reports whether a voter with a later log still counts against a candidate. It always
 // does if it has applied an entry that the candidate lacks: only a rollback lets that candidate win.
 func (s *raftInstance) waitsFor(voter string, candidate datadir.Mark) bool {
-	return s.callers.await(voter) < callAwaited || s.group.witness.of(voter).Compare(candidate) > 0
+	return s.callers.await(voter) < callAwaited || s.group.watermarks.of(voter).Compare(candidate) > 0
 }
 
 // caughtUp reports whether raft has committed everything that a leader has reported as committed.

@@ -79,7 +79,7 @@ func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
 // holdEntry holds back the requests to a node that contain the entry with the given index. Requests
 // that end before this entry are lost. All other requests arrive.
 func (n *testNode) holdEntry(t *testing.T, to *testNode, index uint64) (deliver func(raft.RPC) (any, error), held chan raft.RPC) {
-	in, out := stranger(t), stranger(t)
+	in, out := rawTransport(t), rawTransport(t)
 	n.conns.redirect(to.peerAddr, string(in.LocalAddr()))
 	held = make(chan raft.RPC, 10)
 	deliver = func(rpc raft.RPC) (any, error) {

@@ -32,7 +32,7 @@ func (v *divergence) checkEntries(req *raft.AppendEntriesRequest) error {
 	if saferaft.IsHeartbeat(req) {
 		return nil
 	}
-	if err := g.logs.Settle(); err != nil { // the leader will count this node's yes, so the log must be on disk
+	if err := g.logs.Flush(); err != nil { // the leader will count this node's yes, so the log must be on disk
 		return err
 	}
 	err := g.logs.SkipSnapshot(req)
@@ -57,7 +57,7 @@ func (v *divergence) note(d *fsm.DivergedError) {
 }
 
 // comparePoint answers another node that compares its log with this one's. If the two differ, this
-// node asks the voters too (settleDivergence).
+// node asks the voters too (resolveDivergence).
 func (v *divergence) comparePoint(req compareRequest) fsm.Point {
 	own := v.group.logs.Point(req.Index)
 	if same, known := own.Compare(req.Point); known && !same {
@@ -86,8 +86,8 @@ func contains(first fsm.Point, index uint64, second fsm.Point) triage.Comparison
 	return triage.Unknown
 }
 
-// settleDivergence stops this node if its log differs from that of a majority of the voters.
-func (n *Node) settleDivergence(ctx context.Context) {
+// resolveDivergence stops this node if its log differs from that of a majority of the voters.
+func (n *Node) resolveDivergence(ctx context.Context) {
 	d, s := n.group.divergence.found.Load(), n.group.instance()
 	if d == nil || s == nil {
 		return

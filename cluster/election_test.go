@@ -87,7 +87,7 @@ func encodeVoters(ids ...string) []byte {
 // playVoters returns a transport that gets all that the node sends to "leader", "b", "c" and "d".
 // With the function setVoters, "leader" changes the voters in term 6.
 func (n *testNode) playVoters(t *testing.T) (others *raft.NetworkTransport, setVoters func(ids ...string)) {
-	others = stranger(t)
+	others = rawTransport(t)
 	addr := string(others.LocalAddr())
 	n.conns.redirect(addr, addr)
 	for _, id := range []string{"leader", "b", "c", "d"} {
@@ -125,7 +125,7 @@ func TestDeposedLeadersSnapshotMakesNoSecondLeader(t *testing.T) {
 		req, data := leader.newestSnapshot(t)
 		req.Term = term
 		req.Configuration = encodeVoters(behind.ID())
-		return stranger(t).InstallSnapshot("r", behind.raftAddr(), req, &raft.InstallSnapshotResponse{}, data)
+		return rawTransport(t).InstallSnapshot("r", behind.raftAddr(), req, &raft.InstallSnapshotResponse{}, data)
 	}
 	term := leader.group.term()
 	if send(term-1) == nil {

@@ -71,7 +71,7 @@ func (m *membership) reconcile(ctx context.Context) {
 	note := func(member string, err error) {
 		if err != nil && ctx.Err() == nil && m.problems[member] != err.Error() {
 			m.problems[member] = err.Error()
-			m.log.Info("membership is not as it should be yet", "member", member, "error", err)
+			m.log.Info("the leader cannot yet add, remove or change the vote of this member; it keeps trying", "member", member, "error", err)
 		}
 	}
 	alive := m.group.addrs.Alive()
@@ -89,7 +89,7 @@ func (m *membership) reconcile(ctx context.Context) {
 		if _, isMember := findServer(servers, node.ID); !isMember {
 			note(node.ID, m.welcome(ctx, s, servers, node))
 		} else if node.ClusterID == "" {
-			note(node.ID, m.questionAmnesia(ctx, node))
+			note(node.ID, m.checkAmnesia(ctx, node))
 		}
 	}
 	note(m.self, m.dropNamesake(ctx, s))
@@ -139,7 +139,7 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 	if m.granted == datadir.NameOf(node.ID) {
 		m.granted = "" // from now on the node itself says that it heals
 	}
-	m.log.Info("adding a node", "member", node.ID, "peer_addr", node.PeerAddr)
+	m.log.Info("adding a node: it joins as a standby, and gets the data", "member", node.ID, "peer_addr", node.PeerAddr)
 	return s.change(ctx, func() raft.IndexFuture {
 		return s.raft.AddNonvoter(raft.ServerID(node.ID), raft.ServerAddress(node.ID), 0, changeTimeout)
 	})
@@ -198,10 +198,10 @@ func (m *membership) tellRemoved(ctx context.Context, s *raftInstance, id string
 	return err
 }
 
-// questionAmnesia checks a member that says it is in no cluster. Either it is about to learn that
+// checkAmnesia checks a member that says it is in no cluster. Either it is about to learn that
 // its cluster was founded, or its directory is a copy from before it joined. Such a copy must
 // heal, because it has forgotten the node's votes.
-func (m *membership) questionAmnesia(ctx context.Context, node gossip.Member) error {
+func (m *membership) checkAmnesia(ctx context.Context, node gossip.Member) error {
 	a, err := ask(ctx, m.group.send, node.ID, stateRequest{})
 	if err != nil || a.ClusterID != "" || (a.Prepared != nil && a.Prepared.ClusterID == m.group.clusterID()) {
 		return err
@@ -407,9 +407,9 @@ func (m *membership) steadyTime() time.Duration { return 5 * m.cfg.Timing.Stable
 
 // electorate describes the members for the decision who votes.
 func (m *membership) electorate(c *census) (members []placement.Member) {
-	patience := m.cfg.Timing.Replace
+	timeout := m.cfg.Timing.Replace
 	if len(c.voters(""))%2 == 0 {
-		patience = m.cfg.Timing.Stable
+		timeout = m.cfg.Timing.Stable
 	}
 	for _, server := range c.servers {
 		id := string(server.ID)
@@ -422,7 +422,7 @@ func (m *membership) electorate(c *census) (members []placement.Member) {
 			member.State = placement.Steady
 		case is.well && (member.Voter || lasted >= m.cfg.Timing.Stable):
 			member.State = placement.Well
-		case !is.well && !member.Leads && lasted >= patience && (!c.stores(id) || c.commits(c.voters(id))):
+		case !is.well && !member.Leads && lasted >= timeout && (!c.stores(id) || c.commits(c.voters(id))):
 			member.State = placement.Lost
 		default:
 			member.State = placement.Unwell

@@ -187,7 +187,7 @@ func (f *failover) ask(self candidate, term uint64, voters []string, needed int)
 
 // resign tells the voters that this node has stepped down in a term without a successor. Its last
 // heartbeats were probably late, so they would wait up to four time-outs for the next one
-// (saferaft.Patience). The question ends that patience. It names no log, so it outranks nobody.
+// (saferaft.Timeouts). The request shortens that wait. It names no log, so it outranks nobody.
 func (f *failover) resign(ctx context.Context, term uint64) {
 	s := f.instance
 	if !f.possible() || s.raft.CurrentTerm() != term {

@@ -112,7 +112,7 @@ func (s *raftInstance) compareDisks(others []string) (fullest bitcask.Fullness, 
 			return bitcask.HasRoom, ""
 		}
 		a := r.answer
-		if r.err != nil || a.Sidelined {
+		if r.err != nil || a.Quarantined {
 			continue
 		}
 		all = append(all, a.Fullness)

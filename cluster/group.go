@@ -42,7 +42,7 @@ type Group struct {
 	stable   *votes.Store
 	logs     *disklog.Log
 	watch    *saferaft.DiskWatch
-	patience *saferaft.Patience
+	timeouts *saferaft.Timeouts
 	feed     *feed.Feed
 	reads    *reads
 	memory   *memoryGuard
@@ -70,7 +70,7 @@ type groupParts struct {
 	nodeID     string
 	identity   *datadir.IdentityStore
 	addrs      *gossip.Book
-	witness    *witness
+	watermarks *watermarks
 	peers      *peerTimes
 	fatal      func(error)
 	send       sender
@@ -92,7 +92,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
 	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLimit, g.fatal)
 	g.watch.OnSync = g.judge.noteSync
-	g.patience = saferaft.NewPatience(cfg.Timing.Heartbeat)
+	g.timeouts = saferaft.NewTimeouts(cfg.Timing.Heartbeat)
 	g.reads = newReads(g)
 	g.feed = feed.New(feedLog{g}, g.reads)
 	g.feed.Slack = g.pace.readersSlack
@@ -108,9 +108,9 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		return nil, err
 	}
 	if evidence := g.identity.Get().SetBack; evidence != "" {
-		g.quarantine.cause.Store(&sideline{fault: datadir.SetBack, detail: evidence, since: time.Now()})
+		g.quarantine.cause.Store(&quarantineCause{fault: datadir.SetBack, detail: evidence, since: time.Now()})
 	}
-	g.witness.open(g)
+	g.watermarks.open(g)
 	g.memory = newMemoryGuard(g)
 	s, err := g.supervisor.newInstance()
 	if err != nil {
@@ -126,7 +126,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.workers.Go(g.keepTime)
 	g.workers.Go(g.supervisor.watchdog)
 	g.workers.Go(g.damage.verifySnapshots)
-	g.workers.Go(func() { every(g.ctx, marksPause, g.witness.save) })
+	g.workers.Go(func() { every(g.ctx, marksPause, g.watermarks.save) })
 	return g, nil
 }
 
@@ -195,7 +195,7 @@ func (g *Group) release() error {
 		errs = append(errs, g.stable.Close())
 	}
 	if g.logs != nil {
-		_ = g.logs.Settle() // if the sync fails, the process ends
+		_ = g.logs.Flush() // if the sync fails, the process ends
 	}
 	if g.store != nil {
 		errs = append(errs, g.store.Close())
@@ -420,7 +420,7 @@ func (g *Group) Transfer(ctx context.Context, id string) error {
 // hasEntry answers another node's call of replicas.Holds. After a yes, the other node relies on
 // this node to keep the entry. So this node first waits until its log is synced (disklog.Log).
 func (g *Group) hasEntry(index, term uint64) bool {
-	return g.logs.Settle() == nil && g.logs.Holds(index, term)
+	return g.logs.Flush() == nil && g.logs.Holds(index, term)
 }
 
 func (g *Group) clusterID() string { return g.identity.Get().ClusterID }

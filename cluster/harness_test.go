@@ -87,9 +87,9 @@ func newTestCluster(t testing.TB, change func(cfg *Config)) *testCluster {
 	return c
 }
 
-// stranger returns a transport that sends raft's messages to id@host:port without any of our
+// rawTransport returns a transport that sends raft's messages to id@host:port without any of our
 // checks.
-func stranger(t testing.TB) *raft.NetworkTransport {
+func rawTransport(t testing.TB) *raft.NetworkTransport {
 	t.Helper()
 	trans := raft.NewNetworkTransport(clustertest.NewTCPLayer(t, "127.0.0.1:0"), 3, 10*time.Second, io.Discard)
 	t.Cleanup(func() {
@@ -111,14 +111,14 @@ func (n *testNode) raftAddr() raft.ServerAddress {
 func (n *testNode) hearFrom(t *testing.T, leader string, term uint64) {
 	t.Helper()
 	req := raft.AppendEntriesRequest{RPCHeader: headerOf(leader), Term: term}
-	must(t, stranger(t).AppendEntries("r", n.raftAddr(), &req, &raft.AppendEntriesResponse{}))
+	must(t, rawTransport(t).AppendEntries("r", n.raftAddr(), &req, &raft.AppendEntriesResponse{}))
 }
 
 // voteFor asks a node for its vote on behalf of a candidate.
 func (n *testNode) voteFor(t *testing.T, candidate string, term uint64) (granted bool) {
 	t.Helper()
 	req, vote := raft.RequestVoteRequest{RPCHeader: headerOf(candidate), Term: term, LeadershipTransfer: true}, raft.RequestVoteResponse{}
-	must(t, stranger(t).RequestVote("r", n.raftAddr(), &req, &vote))
+	must(t, rawTransport(t).RequestVote("r", n.raftAddr(), &req, &vote))
 	return vote.Granted
 }
 
@@ -126,7 +126,7 @@ func (n *testNode) voteFor(t *testing.T, candidate string, term uint64) (granted
 func (n *testNode) stand(t testing.TB) {
 	t.Helper()
 	req := raft.TimeoutNowRequest{RPCHeader: headerOf("x")}
-	_ = stranger(t).TimeoutNow("r", n.raftAddr(), &req, &raft.TimeoutNowResponse{}) // a node without a vote does not answer
+	_ = rawTransport(t).TimeoutNow("r", n.raftAddr(), &req, &raft.TimeoutNowResponse{}) // a node without a vote does not answer
 }
 
 // start starts a node, which may have been in the cluster before. If peerAddr is empty, a free port

@@ -77,7 +77,7 @@ func (d *DiskState) String() string {
 }
 
 // waiting describes a fault whose healing has not begun. The step may be nil.
-func waiting(side *sideline, step *triage.Step) *DiskState {
+func waiting(side *quarantineCause, step *triage.Step) *DiskState {
 	if step == nil || side.fault == datadir.LastCopy {
 		step = new(triage.Decide(triage.Case{Node: triage.Member{Fault: side.fault}}))
 	}
@@ -115,9 +115,9 @@ func (n *Node) diskState() *DiskState {
 	case side != nil:
 		return waiting(side, step)
 	case damage != nil:
-		return waiting(&sideline{fault: datadir.Damaged, detail: (*damage).Error()}, step)
+		return waiting(&quarantineCause{fault: datadir.Damaged, detail: (*damage).Error()}, step)
 	case step != nil && g.quarantine.onProbation():
-		return waiting(&sideline{fault: datadir.SetBack, detail: "no leader was elected since"}, step)
+		return waiting(&quarantineCause{fault: datadir.SetBack, detail: "no leader was elected since"}, step)
 	case h == nil:
 		return n.claim.Load()
 	case h.Ended.IsZero():
@@ -184,9 +184,9 @@ func (n *Node) tend(ctx context.Context) {
 	g := n.group
 	side := g.quarantine.cause.Load()
 	if side == nil {
-		n.settleDivergence(ctx)
+		n.resolveDivergence(ctx)
 		n.stopIfDamaged(ctx)
-		n.reviewPardon(ctx)
+		n.reviewReadmission(ctx)
 		n.endHealing(ctx)
 		return
 	}
@@ -331,6 +331,6 @@ func (n *Node) endHealing(ctx context.Context) {
 		}
 	}
 	if err != nil {
-		n.log.Warn("cannot end the healing yet", "error", err)
+		n.log.Warn("cannot end the healing yet: this node has all data, but cannot record that; trying again", "error", err)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// initPatience is how long Init waits for the founding and the first election.
-const initPatience = 3 * time.Second
+// initTimeout is how long Init waits for the founding and the first election.
+const initTimeout = 3 * time.Second
 
 // Init founds a cluster of all new nodes that this one has met, unless there is a cluster already.
 // It needs at least the given number of nodes; 0 means two or more. While the result is not Done,
@@ -100,7 +100,7 @@ func (n *Node) whyNotFresh() string {
 // awaitFounding waits a short time until the cluster exists and has a leader.
 func (n *Node) awaitFounding(ctx context.Context, set *datadir.Founders) AdminResult {
 	n.wake.Notify()
-	ctx, cancel := context.WithTimeout(ctx, initPatience)
+	ctx, cancel := context.WithTimeout(ctx, initTimeout)
 	defer cancel()
 	for n.identity.Get().Prepared == set && n.Ready() != nil && ctx.Err() == nil {
 		wait.For(ctx, adminPause)
@@ -113,7 +113,7 @@ func (n *Node) awaitFounding(ctx context.Context, set *datadir.Founders) AdminRe
 		}
 		return AdminResult{Done: true, Message: fmt.Sprintf("founded cluster %s of %s", id.ClusterID, strings.Join(names, ", "))}
 	case id.Prepared != set:
-		wait.For(ctx, rand.N(initPatience/2)) // otherwise the callers would ask again together, for ever
+		wait.For(ctx, rand.N(initTimeout/2)) // otherwise the callers would ask again together, for ever
 		return AdminResult{Message: errOtherFounding.Error()}
 	}
 	return AdminResult{Message: "the founding has begun, and waits for " + n.waitingFor()}

@@ -87,14 +87,14 @@ func (u *supervisor) newInstance() (*raftInstance, error) {
 	g.logs.OnCut = s.awaitRestart
 	s.snapshots = fsm.NewSnapshotStore(g.logs.LogStore)
 	if err := s.snapshots.SpareReplay(saferaft.MaxAppendEntries); err != nil {
-		g.log.Info("no snapshot before the start", "error", err)
+		g.log.Info("no snapshot before the start: taking one has failed, so the start reads more of the log", "error", err)
 	}
 	notify := make(chan bool, notifyBuffer)
-	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.patience, log, &g.counters.Sent, replicas{g}, g.logs)
-	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.witness.mayVoteFor, g.damage.suspect.Notify
+	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.timeouts, log, &g.counters.Sent, replicas{g}, g.logs)
+	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.watermarks.mayVoteFor, g.damage.suspect.Notify
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
-		r, err = raft.NewRaft(u.raftConfig(notify, saferaft.NewLeaseLogger(log, g.patience)), machine, raftLog{g.logs, s}, g.stable, s.snapshots, s.transport)
+		r, err = raft.NewRaft(u.raftConfig(notify, saferaft.NewLeaseLogger(log, g.timeouts)), machine, raftLog{g.logs, s}, g.stable, s.snapshots, s.transport)
 		return err
 	})
 	if err != nil {

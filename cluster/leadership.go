@@ -45,7 +45,7 @@ func (s *raftInstance) monitor(notify <-chan bool) {
 // when leadership is gained, to clear what an earlier leadership left.
 func (s *raftInstance) lose() {
 	if s.readyTerm.Swap(0) != 0 {
-		s.group.log.Info("leadership ended")
+		s.group.log.Info("leadership ended: this node no longer leads, and passes commands on to the next leader")
 	}
 	s.proposer.SetTerm(0)
 }
@@ -66,7 +66,7 @@ func (s *raftInstance) establish(ctx context.Context) {
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			s.group.log.Info("leadership was not established", "term", term, "error", err)
+			s.group.log.Info("leadership was not established: this node was elected, but could not begin to serve", "term", term, "error", err)
 		}
 		return
 	}
@@ -77,7 +77,7 @@ func (s *raftInstance) establish(ctx context.Context) {
 	s.readyTerm.Store(term)
 	s.group.counters.Elected.Add(1)
 	s.group.elected.Notify()
-	s.group.log.Info("leading", "term", term, "took", time.Since(start).Round(time.Millisecond))
+	s.group.log.Info("leading", "detail", "this node is the leader, and serves", "term", term, "took", time.Since(start).Round(time.Millisecond))
 }
 
 // first(ctx, term) proposes the first entry of a new leader, and waits until the entry is applied.

@@ -107,7 +107,7 @@ func (l *levels) raise(ctx context.Context) {
 	}
 	now := &levelObstacle{term, err.Error()}
 	if before := l.obstacle.Swap(now); ctx.Err() == nil && (before == nil || *before != *now) {
-		l.log.Info("the feature level waits", "level", l.group.Level(), "reason", err)
+		l.log.Info("the feature level waits: it rises once every member answers and supports it", "level", l.group.Level(), "reason", err)
 	}
 }
 

@@ -40,7 +40,7 @@ import (
 // candidate then carries the marks from one to the other.
 //
 // A machine may also be set back to a release that knows no marks. Such a node cannot judge itself,
-// so those that remember it do (witness.judgeRelease, witness.mayVoteFor).
+// so those that remember it do (watermarks.judgeRelease, watermarks.mayVoteFor).
 //
 // What is left. No other node of a majority may have saved a mark from after the copy. Then their
 // directories are those of a history in which the node has merely stopped when the copy was made,
@@ -56,9 +56,9 @@ const (
 	freshMarks = 3 * time.Second
 )
 
-// witness has the marks that this node remembers.
-type witness struct {
-	// group is nil until the log is open. Until then the witness says and hears nothing.
+// watermarks has the marks that this node remembers.
+type watermarks struct {
+	// group is nil until the log is open. Until then no marks are told or heard.
 	group atomic.Pointer[Group]
 	found datadir.Mark // the end of the log when this process started; set before group
 	saved datadir.Marks
@@ -68,7 +68,7 @@ type witness struct {
 }
 
 // open reads the saved marks. It is called before raft starts.
-func (w *witness) open(g *Group) {
+func (w *watermarks) open(g *Group) {
 	index, term := g.logEnd()
 	w.found, w.marks = g.mark().Max(datadir.Mark{Term: term, Index: index}), map[string]datadir.Mark{}
 	saved, err := datadir.ReadMarks(g.cfg.Host.Disk(), g.cfg.Dir)
@@ -91,7 +91,7 @@ func (g *Group) mark() datadir.Mark {
 }
 
 // tell returns all marks, or nil if the cluster uses none.
-func (w *witness) tell() *datadir.Marks {
+func (w *watermarks) tell() *datadir.Marks {
 	g := w.group.Load()
 	if g == nil {
 		return nil
@@ -109,7 +109,7 @@ func (w *witness) tell() *datadir.Marks {
 
 // hear takes in the marks of another node. It does so at any feature level, because this node's
 // directory may be from before the level rose.
-func (w *witness) hear(from string, theirs *datadir.Marks) {
+func (w *watermarks) hear(from string, theirs *datadir.Marks) {
 	g := w.group.Load()
 	if g == nil || theirs == nil || theirs.ClusterID != g.clusterID() {
 		return
@@ -126,13 +126,13 @@ func (w *witness) hear(from string, theirs *datadir.Marks) {
 }
 
 // knows reports whether a node is a member, or has been seen lately.
-func (w *witness) knows(servers []raft.Server, id string) bool {
+func (w *watermarks) knows(servers []raft.Server, id string) bool {
 	_, isMember := findServer(servers, id)
 	return isMember || w.group.Load().addrs.Get(id).ID != ""
 }
 
 // judge compares this node's log with the mark that somebody remembers of it.
-func (w *witness) judge(g *Group, theirs *datadir.Marks, by string) {
+func (w *watermarks) judge(g *Group, theirs *datadir.Marks, by string) {
 	own, remembered := w.found.Max(g.mark()), theirs.Of[g.nodeID]
 	if remembered.Compare(own) <= 0 {
 		return
@@ -142,7 +142,7 @@ func (w *witness) judge(g *Group, theirs *datadir.Marks, by string) {
 }
 
 // of returns the zero Mark if this node remembers none of the other one.
-func (w *witness) of(id string) datadir.Mark {
+func (w *watermarks) of(id string) datadir.Mark {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.marks[id]
@@ -151,7 +151,7 @@ func (w *witness) of(id string) datadir.Mark {
 // judgeRelease returns the fault of a node whose directory is from before healingLevel, or nil. The
 // node cannot know that fault itself. A node tells marks only after it has promised that level, and
 // from then on it supports the level.
-func (w *witness) judgeRelease(id string, maxLevel int) *DiskState {
+func (w *watermarks) judgeRelease(id string, maxLevel int) *DiskState {
 	if maxLevel >= healingLevel || w.of(id) == (datadir.Mark{}) {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (w *witness) judgeRelease(id string, maxLevel int) *DiskState {
 }
 
 // save writes the marks if they have changed. Only one goroutine at a time may call it.
-func (w *witness) save() {
+func (w *watermarks) save() {
 	g := w.group.Load()
 	servers := g.servers()
 	if len(servers) == 0 || len(servers) == 1 && w.saved.ClusterID == "" {
@@ -203,7 +203,7 @@ func (n *Node) Meet(ctx context.Context, id string) error {
 
 func (g *Group) meet(ctx context.Context, id string) error {
 	a, err := ask(ctx, g.send, id, stateRequest{})
-	if err == nil && a.Sidelined {
+	if err == nil && a.Quarantined {
 		err = fmt.Errorf("%s takes no part in the cluster: %s", datadir.NameOf(id), a.Impaired)
 	}
 	return cmp.Or(err, g.quarantine.takesPart())
@@ -211,8 +211,8 @@ func (g *Group) meet(ctx context.Context, id string) error {
 
 // mayVoteFor reports whether a candidate with this last entry may get this node's vote, as far as
 // the marks are concerned. The candidate has opened the connection, and an earlier release does
-// that without Meet. A log that ends before its mark may still be that of a node with a pardon.
-func (w *witness) mayVoteFor(candidate string, lastIndex, lastTerm uint64) bool {
+// that without Meet. A log that ends before its mark may still be that of a node with a readmission.
+func (w *watermarks) mayVoteFor(candidate string, lastIndex, lastTerm uint64) bool {
 	g := w.group.Load()
 	last := datadir.Mark{Term: lastTerm, Index: lastIndex}
 	return last.Compare(w.of(candidate)) >= 0 || g.meet(g.ctx, candidate) == nil

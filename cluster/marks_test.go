@@ -15,7 +15,7 @@ func TestVoteOfANodeThatALaterVoterExposesWinsNoElection(t *testing.T) {
 	g := &Group{cfg: Config{MaxLevel: healingLevel}}
 	g.send = func(_ context.Context, id string, x exchange) error {
 		carried = carried || id == "witness"
-		x.answer.(*stateAnswer).Sidelined = id == "restored" && carried
+		x.answer.(*stateAnswer).Quarantined = id == "restored" && carried
 		return nil
 	}
 	var servers []raft.Server
@@ -39,7 +39,7 @@ func TestVoteOfANodeThatALaterVoterExposesWinsNoElection(t *testing.T) {
 func TestVoteOverAnOldConnectionDoesNotCountUnchecked(t *testing.T) {
 	g := &Group{cfg: Config{MaxLevel: healingLevel}}
 	g.send = func(_ context.Context, id string, x exchange) error {
-		x.answer.(*stateAnswer).Sidelined = id == "restored"
+		x.answer.(*stateAnswer).Quarantined = id == "restored"
 		return nil
 	}
 	s := &raftInstance{group: g, ctx: t.Context(), transport: &saferaft.Transport{}}

@@ -25,20 +25,20 @@ const foundingPause = 200 * time.Millisecond
 
 // Node is this process's node in a cluster. Its methods are safe for concurrent use.
 type Node struct {
-	cfg      Config
-	log      *slog.Logger
-	run      string // identifies this process; later processes have greater values
-	opened   time.Time
-	identity *datadir.IdentityStore
-	group    *Group
-	members  *membership
-	levels   *levels
-	gossip   *gossip.Gossip
-	boot     *bootstrapper
-	addrs    *gossip.Book
-	witness  witness
-	peers    peerTimes
-	fatal    atomic.Pointer[error] // the first error after which the node must stop
+	cfg        Config
+	log        *slog.Logger
+	run        string // identifies this process; later processes have greater values
+	opened     time.Time
+	identity   *datadir.IdentityStore
+	group      *Group
+	members    *membership
+	levels     *levels
+	gossip     *gossip.Gossip
+	boot       *bootstrapper
+	addrs      *gossip.Book
+	watermarks watermarks
+	peers      peerTimes
+	fatal      atomic.Pointer[error] // the first error after which the node must stop
 
 	wake    wait.Signal // there is work for the membership loop
 	cancel  context.CancelFunc
@@ -125,7 +125,7 @@ func openNode(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.group, err = openGroup(n.cfg, groupParts{
-		dir: datadir.Group(cfg.Dir), nodeID: n.ID(), witness: &n.witness, peers: &n.peers,
+		dir: datadir.Group(cfg.Dir), nodeID: n.ID(), watermarks: &n.watermarks, peers: &n.peers,
 		identity: n.identity, addrs: n.addrs, fatal: n.stop, send: n.send, sendWithin: n.sendWithin, elected: n.wake,
 	})
 	if err != nil {
@@ -249,9 +249,9 @@ func (n *Node) saveAddresses() {
 	}
 }
 
-// seedPatience is how long a new node waits for the last few nodes in --join before it founds a
+// seedTimeout is how long a new node waits for the last few nodes in --join before it founds a
 // cluster without them. They may be in a cluster, and still read their data.
-const seedPatience = 30 * time.Second
+const seedTimeout = 30 * time.Second
 
 // found (as in "to found a cluster") takes the next step towards membership in a cluster. It
 // returns true when no further step is needed.
@@ -262,12 +262,12 @@ func (n *Node) found() bool {
 	if n.cfg.BootstrapExpect > 0 && len(n.cfg.Join) > 0 && !n.gossip.Tried() {
 		return false // first ask the seeds: one of them may be in a cluster
 	}
-	if id := n.identity.Get(); id.ClusterID == "" && id.Prepared == nil && len(n.addrs.Alive())+1 < len(n.cfg.Join) && time.Since(n.opened) < seedPatience {
+	if id := n.identity.Get(); id.ClusterID == "" && id.Prepared == nil && len(n.addrs.Alive())+1 < len(n.cfg.Join) && time.Since(n.opened) < seedTimeout {
 		return false
 	}
 	done, err := n.boot.step(n.ctx)
 	if err != nil && n.ctx.Err() == nil {
-		n.log.Info("no cluster yet", "error", err)
+		n.log.Info("no cluster yet: creating one with the other new nodes has failed; trying again", "error", err)
 	}
 	return done && err == nil
 }

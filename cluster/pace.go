@@ -13,7 +13,7 @@ import (
 // round trips, from their answers (roundtrips.go). Three things follow from these values:
 //
 //   - Whoever waits for a commit waits longer, by the slack.
-//   - Elections get the time that their syncs and round trips need (saferaft.Patience).
+//   - Elections get the time that their syncs and round trips need (saferaft.Timeouts).
 //   - A leader is judged against the others (judge.go).
 //
 // No guarantee of safety depends on any of this.
@@ -74,7 +74,7 @@ func (p *pace) speeds() speeds {
 	leader, _, _, _ := g.Leader()
 	for _, id := range v.voters {
 		peer, known := g.peers.get(id)
-		if !known || id == v.self || peer.sidelined && id != leader || time.Since(peer.heard) >= heardLately {
+		if !known || id == v.self || peer.quarantined && id != leader || time.Since(peer.heard) >= heardLately {
 			continue
 		}
 		if peer.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk
@@ -165,7 +165,7 @@ func (p *pace) followElections(v speeds) {
 	voters, _ := v.slowestOf(v.quorum()-1, v.self, usualSync)
 	trip, _ := v.slowestOf(len(v.voters), v.self, roundTrip)
 	p.trip.Store(int64(trip))
-	p.group.patience.SetPace(max(voters, v.of[v.self].syncs.Usual), trip)
+	p.group.timeouts.SetPace(max(voters, v.of[v.self].syncs.Usual), trip)
 }
 
 // transferTime limits a whole transfer of the leadership. Writes wait only for a part of that time.

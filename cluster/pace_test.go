@@ -73,13 +73,13 @@ func TestLeaderStaysBesideOlderNodesThatAreAsSlow(t *testing.T) {
 	}
 }
 
-func TestWritesWaitForASlowVoterWhileTheFastOneIsSidelined(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestWritesWaitForASlowVoterWhileTheFastOneIsSidelined) {
+func TestWritesWaitForASlowVoterWhileTheFastOneIsQuarantined(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestWritesWaitForASlowVoterWhileTheFastOneIsQuarantined) {
 		return
 	}
 	var disks faultyDisks
 	_, leader, slow, fast := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Timing.Write = 500 * time.Millisecond })
-	fast.group.quarantine.cause.Store(&sideline{fault: datadir.LastCopy, since: time.Now()})
+	fast.group.quarantine.cause.Store(&quarantineCause{fault: datadir.LastCopy, since: time.Now()})
 	disks.slowDown(time.Second, slow)
 	_ = tryPut(leader, "k", "1") // nobody has measured a slow sync yet
 	time.Sleep(heardLately)

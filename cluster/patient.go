@@ -59,7 +59,7 @@ func (p *Patient) ClusterID() string { return p.node.ClusterID() }
 
 // State says what has happened, and what the healing waits for.
 func (p *Patient) State() *DiskState {
-	side := &sideline{fault: p.fault, detail: p.detail, since: p.node.opened}
+	side := &quarantineCause{fault: p.fault, detail: p.detail, since: p.node.opened}
 	if p.node.identity.Get().LastCopy {
 		side.fault, side.detail = datadir.LastCopy, "it had committed entries that the cluster lacks, and "+faultText(p.fault, p.detail)
 	}
@@ -109,12 +109,12 @@ func (p *Patient) HandleControl(_ context.Context, from string, data []byte) ([]
 	n, disk := p.node, p.State()
 	id := n.identity.Get()
 	head := answerHead{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, MaxLevel: max(n.cfg.MaxLevel, id.Format)}
-	report, impaired := nodeReport{Sidelined: true}, faultText(disk.Fault, disk.Detail)
+	report, impaired := nodeReport{Quarantined: true}, faultText(disk.Fault, disk.Detail)
 	switch req.Op {
 	case opState:
 		return json.Marshal(stateAnswer{answerHead: head, nodeReport: report, Impaired: impaired, Disk: disk})
 	case opLog:
-		return json.Marshal(logAnswer{answerHead: head, Sidelined: true, Impaired: impaired, Disk: disk})
+		return json.Marshal(logAnswer{answerHead: head, Quarantined: true, Impaired: impaired, Disk: disk})
 	case opStatus:
 		return json.Marshal(statusAnswer{answerHead: head, nodeReport: report, Status: &Status{
 			ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,

@@ -79,11 +79,11 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 
 	// Its own connections begin without Meet, and the node that remembers may have the shorter log.
 	ahead := datadir.Mark{Term: 900, Index: mark.Index + 10}
-	away.witness.hear("n2", &datadir.Marks{ClusterID: away.ClusterID(), Of: map[string]datadir.Mark{restored.ID(): ahead}})
+	away.watermarks.hear("n2", &datadir.Marks{ClusterID: away.ClusterID(), Of: map[string]datadir.Mark{restored.ID(): ahead}})
 	ask := func(candidate string, term uint64) bool {
 		req := raft.RequestVoteRequest{RPCHeader: headerOf(candidate), Term: term, LastLogIndex: ahead.Index - 1, LastLogTerm: ahead.Term, LeadershipTransfer: true}
 		var vote raft.RequestVoteResponse
-		must(t, stranger(t).RequestVote("r", away.raftAddr(), &req, &vote))
+		must(t, rawTransport(t).RequestVote("r", away.raftAddr(), &req, &vote))
 		return vote.Granted
 	}
 	if ask(restored.ID(), 1000) {

@@ -38,12 +38,12 @@ type peerTimes struct {
 
 // peerTime is the speed of one node.
 type peerTime struct {
-	roundTrip time.Duration
-	syncs     disklog.SyncTimes // zero from an earlier release
-	sidelined bool              // it answers, but takes no part in majorities, or has no room for writes
-	backlog   time.Duration     // see Group.Backlog; 0 unless the node leads
-	delays    delayReport
-	heard     time.Time
+	roundTrip   time.Duration
+	syncs       disklog.SyncTimes // zero from an earlier release
+	quarantined bool              // it answers, but takes no part in majorities, or has no room for writes
+	backlog     time.Duration     // see Group.Backlog; 0 unless the node leads
+	delays      delayReport
+	heard       time.Time
 }
 
 type peerHistory struct {
@@ -62,7 +62,7 @@ func (p *peerTimes) note(id string, took time.Duration, report *nodeReport) {
 	}
 	h.heard, h.syncs, h.backlog = time.Now(), report.Syncs, report.Backlog
 	h.delays = report.delayReport
-	h.sidelined = report.Sidelined || report.Fullness != bitcask.HasRoom
+	h.quarantined = report.Quarantined || report.Fullness != bitcask.HasRoom
 	if h.heard.Sub(h.second) >= time.Second {
 		h.second, h.quickest = h.heard, append(lastOf(h.quickest, tripSeconds-1), took)
 	}

@@ -13,11 +13,11 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 )
 
-// A node that was set back (marks.go) is sidelined: its raft stops, and it only answers questions.
+// A node that was set back (marks.go) is quarantined: its raft stops, and it only answers questions.
 // Usually the others have a healthy majority, and it comes back under a new id (heal.go).
 //
 // If too few voters are left for that, the cluster waits. There is one way out without a person,
-// the pardon, by which a cluster comes back from snapshots of all its volumes. The node asks every
+// readmission (datadir.Pardon), by which a cluster comes back from snapshots of all its volumes. The node asks every
 // member that anybody remembers (survey.go). If all of them answer, and the most advanced log of a
 // voter contains all other logs, the node goes on under its old id, on two conditions:
 //
@@ -33,18 +33,18 @@ import (
 // quarantine knows whether this node may take part in its cluster.
 type quarantine struct {
 	group *Group
-	cause atomic.Pointer[sideline] // nil while the node takes part
+	cause atomic.Pointer[quarantineCause] // nil while the node takes part
 }
 
-// sideline is why a node takes no part in its cluster.
-type sideline struct {
+// quarantineCause is why a node takes no part in its cluster.
+type quarantineCause struct {
 	fault     datadir.Fault // SetBack or LastCopy
 	detail    string
 	since     time.Time
-	witnesses []string // see noteSetBack
+	witnesses []string // see noteRollback
 }
 
-// takesPart returns an error if this node is sidelined.
+// takesPart returns an error if this node is quarantined.
 func (q *quarantine) takesPart() error {
 	if side := q.cause.Load(); side != nil {
 		return errors.New(faultText(side.fault, side.detail))
@@ -52,19 +52,19 @@ func (q *quarantine) takesPart() error {
 	return nil
 }
 
-// noteRollback sidelines this node, unless it was pardoned for the given term. The membership loop
+// noteRollback quarantines this node, unless it was pardoned for the given term. The membership loop
 // stops raft. Until then the transport refuses all requests and counts no votes.
 //
 // The witnesses are saved with the verdict, because the directory may not know them as members.
 func (q *quarantine) noteRollback(term uint64, evidence string, witnesses []string) {
 	g := q.group
-	if q.cause.Load() != nil { // first: a pardon is saved before this is cleared
+	if q.cause.Load() != nil { // first: a readmission is saved before this is cleared
 		return
 	}
 	if pardon := g.identity.Get().Pardon; pardon != nil && term < pardon.Term {
 		return
 	}
-	if !q.cause.CompareAndSwap(nil, &sideline{datadir.SetBack, evidence, time.Now(), witnesses}) {
+	if !q.cause.CompareAndSwap(nil, &quarantineCause{datadir.SetBack, evidence, time.Now(), witnesses}) {
 		return
 	}
 	g.log.Error("the data directory was set back to an earlier state; this node takes no part in the cluster until it has the present data", "evidence", evidence)
@@ -74,10 +74,10 @@ func (q *quarantine) noteRollback(term uint64, evidence string, witnesses []stri
 	g.elected.Notify()
 }
 
-// noteLastCopy sidelines this node for as long as it runs.
+// noteLastCopy quarantines this node for as long as it runs.
 func (q *quarantine) noteLastCopy(evidence string) {
 	g := q.group
-	q.cause.Store(&sideline{fault: datadir.LastCopy, detail: evidence, since: time.Now()})
+	q.cause.Store(&quarantineCause{fault: datadir.LastCopy, detail: evidence, since: time.Now()})
 	g.log.Error("ACKNOWLEDGED WRITES MAY BE LOST: this node has committed entries that the cluster lacks, because other data directories were set back; "+
 		"it keeps them, and takes no part in the cluster", "evidence", evidence, "advice", triage.LastCopyAdvice)
 	if err := g.identity.Update(func(id *datadir.Identity) error { id.LastCopy = true; return nil }); err != nil {
@@ -117,16 +117,16 @@ func (n *Node) resume(pardon datadir.Pardon) {
 		"writes that only the lost states of the directories had are gone", "log_ends_with", pardon.Floor.String())
 }
 
-// onProbation reports whether this node has a pardon, and no leader has brought it up to date
+// onProbation reports whether this node has a readmission, and no leader has brought it up to date
 // since.
 func (q *quarantine) onProbation() bool {
 	pardon := q.group.identity.Get().Pardon
 	return pardon != nil && q.group.mark().Term < pardon.Term
 }
 
-// reviewPardon asks again while no leader was elected since the pardon. The node with the most
+// reviewReadmission asks again while no leader was elected since the readmission. The node with the most
 // advanced log may be gone, or may have been set back again.
-func (n *Node) reviewPardon(ctx context.Context) {
+func (n *Node) reviewReadmission(ctx context.Context) {
 	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation() {
 		return
 	}

@@ -51,7 +51,7 @@ func (t *snapshotter) look() {
 	taken, err := s.snapshots.Take(lost || pinning)
 	if err != nil {
 		t.notBefore = time.Now().Add(snapshotRetry)
-		g.log.Info("no snapshot yet", "log_bytes", stats.LogBytes, "error", err)
+		g.log.Info("no snapshot yet: taking one has failed, so the log grows until the next try", "log_bytes", stats.LogBytes, "error", err)
 	}
 	if err == nil && taken {
 		g.counters.Snapshots.Add(1)

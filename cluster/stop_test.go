@@ -115,7 +115,7 @@ type slowLink struct {
 }
 
 func (n *testNode) delayMessagesTo(t *testing.T, to *testNode) *slowLink {
-	link, in, out := new(slowLink), stranger(t), stranger(t)
+	link, in, out := new(slowLink), rawTransport(t), rawTransport(t)
 	in.SetHeartbeatHandler(func(raft.RPC) {})
 	n.conns.redirect(to.peerAddr, string(in.LocalAddr()))
 	go func() {

@@ -122,7 +122,7 @@ func (m *membership) succeeds(ctx context.Context, node gossip.Member, a *stateA
 		return &datadir.Healing{Fault: datadir.Empty, Replaces: old, Bytes: m.group.store.Stats().DiskBytes}, nil
 	}
 	step := triage.Decide(triage.Case{Node: triage.Member{ID: old, Replaced: true}, Late: m.replaceAfter()})
-	return nil, waiting(&sideline{fault: datadir.Empty, since: m.claims[node.ID]}, &step)
+	return nil, waiting(&quarantineCause{fault: datadir.Empty, since: m.claims[node.ID]}, &step)
 }
 
 func (m *membership) silent(ctx context.Context, id string) bool {

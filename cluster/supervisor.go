@@ -64,7 +64,7 @@ func (u *supervisor) restart(reason error) error {
 	if u.retired {
 		return nil
 	}
-	g.log.Warn("restarting raft in the process", "reason", reason)
+	g.log.Warn("restarting raft in the process: no data is lost, and clients see a short delay", "reason", reason)
 	g.counters.Restarts.Add(1)
 	if old := u.current.Swap(nil); old != nil {
 		old.makeWay()
@@ -94,7 +94,7 @@ func (u *supervisor) pauseLocked() {
 	}
 }
 
-// resume saves a pardon, and starts raft in its term.
+// resume saves a readmission, and starts raft in its term.
 func (u *supervisor) resume(pardon *datadir.Pardon) error {
 	g := u.group
 	u.mu.Lock()

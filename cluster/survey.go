@@ -60,7 +60,7 @@ func (g *Group) reportLog() *logReport {
 			r.Earlier, _ = votersOf(committed.Servers, "")
 		}
 	}
-	if marks := g.witness.tell(); marks != nil {
+	if marks := g.watermarks.tell(); marks != nil {
 		for _, mark := range marks.Of {
 			r.Term = max(r.Term, mark.Term)
 		}

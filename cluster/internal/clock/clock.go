@@ -46,11 +46,11 @@ const (
 	tolerance = time.Second
 	// mostDoubt is the highest Clock.Doubt. Keys may live that much too long.
 	mostDoubt = time.Hour
-	// patience is how long a majority of the wall clocks must disagree with the cluster's clock
-	// before Wrong reports it. An only voter waits for patienceAlone: no other clock confirms its
+	// disagreeTime is how long a majority of the wall clocks must disagree with the cluster's clock
+	// before Wrong reports it. An only voter waits for disagreeAlone: no other clock confirms its
 	// own, and somebody may set it right again. A leader that is far behind its followers gets
-	// the same patience (Follow).
-	patience, patienceAlone = 3 * time.Second, 10 * time.Minute
+	// the same time (Follow).
+	disagreeTime, disagreeAlone = 3 * time.Second, 10 * time.Minute
 	// trusted is how long a node knows the time after it was told. Monotonic clocks are exact to a
 	// thousandth, so the error stays below the tolerance.
 	trusted = 10 * time.Minute
@@ -209,7 +209,7 @@ func (c *Clock) Follow(leader int64) {
 	switch {
 	case behind > 0:
 		c.forward(behind)
-	case c.ahead != 0 && steady-c.ahead >= patience:
+	case c.ahead != 0 && steady-c.ahead >= disagreeTime:
 		c.line.Store(&timeline{from: steady, time: leader})
 		c.ahead = 0
 	default:
@@ -295,7 +295,7 @@ func (c *Clock) heed(wall, own int64, steady time.Duration, voters int) {
 		c.drift(behind, slewNear)
 	case c.apart == 0, max(jump, -jump) > int64(tolerance):
 		c.apart = steady
-	case steady-c.apart >= patienceAlone, voters > 1 && steady-c.apart >= patience:
+	case steady-c.apart >= disagreeAlone, voters > 1 && steady-c.apart >= disagreeTime:
 		c.wrong = behind
 	}
 }

@@ -168,7 +168,7 @@ func TestGrownClusterThatRestartsEndsNoKeyEarly(t *testing.T) {
 	for _, n := range s.nodes[1:] {
 		n.ahead = time.Hour // the simulation's true time is that of the first node
 	}
-	s.pass(patience + 2*time.Second)
+	s.pass(disagreeTime + 2*time.Second)
 	s.wantTimeOfDay(time.Hour)
 	s.restart(s.nodes...)
 	s.lead(s.nodes[1])
@@ -181,12 +181,12 @@ func TestAloneNodeEndsNoKeyEarlyOrLate(t *testing.T) {
 	n := s.nodes[0]
 	for _, ahead := range []time.Duration{time.Hour, 0, -time.Hour, 0} {
 		n.ahead = ahead
-		s.pass(patienceAlone - time.Minute)
+		s.pass(disagreeAlone - time.Minute)
 		s.wantTimeOfDay(0)
 	}
 	for _, ahead := range []time.Duration{time.Hour, -time.Hour} {
 		n.ahead = ahead
-		s.pass(patienceAlone + time.Minute)
+		s.pass(disagreeAlone + time.Minute)
 		s.wantTimeOfDay(ahead)
 		s.right = s.right.Add(24 * time.Hour) // the machine is off for a day
 		s.restart(n)
@@ -194,7 +194,7 @@ func TestAloneNodeEndsNoKeyEarlyOrLate(t *testing.T) {
 	}
 	s.right, n.uptime, n.ahead = s.right.Add(time.Hour), n.uptime+time.Hour, 0 // only the process is stopped, and the clock is set
 	s.lead(n)
-	s.pass(patienceAlone + time.Minute)
+	s.pass(disagreeAlone + time.Minute)
 	s.wantTimeOfDay(0)
 }
 
@@ -211,7 +211,7 @@ func TestJumpOfTheWallClockIsNotFollowedAtOnce(t *testing.T) {
 	s := newClockSim(t, 1)
 	for _, ahead := range []time.Duration{-time.Minute, time.Hour} {
 		s.leader.ahead = ahead
-		s.pass(patienceAlone - time.Minute)
+		s.pass(disagreeAlone - time.Minute)
 	}
 	s.wantTimeOfDay(0)
 }
@@ -255,7 +255,7 @@ func TestSuspendedMachines(t *testing.T) {
 
 	s.right = s.right.Add(8 * time.Hour) // all machines were suspended
 	s.allowed = 9 * time.Hour
-	s.pass(patienceAlone + time.Minute)
+	s.pass(disagreeAlone + time.Minute)
 	s.wantTimeOfDay(0)
 }
 

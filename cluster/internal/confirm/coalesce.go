@@ -10,8 +10,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// maxQuestions limits the questions that are under way. Only nodes that do not answer reach it.
-const maxQuestions = 32
+// maxRequests limits the questions that are under way. Only nodes that do not answer reach it.
+const maxRequests = 32
 
 // Coalescer lets many callers share the answer to one question. An answer serves everybody who was
 // waiting when the question was asked, and nobody who came later.
@@ -74,7 +74,7 @@ func (c *Coalescer[T]) Wait(ctx context.Context) (answer T, err error) {
 func (c *Coalescer[T]) Run(ctx context.Context, gap func() time.Duration, ask func() (T, error)) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	slots := make(chan struct{}, maxQuestions)
+	slots := make(chan struct{}, maxRequests)
 	for {
 		select {
 		case <-ctx.Done():

@@ -52,8 +52,8 @@ func TestQuestionsToSilentNodesDoNotPileUp(t *testing.T) {
 			c.Ask()
 			time.Sleep(100 * time.Microsecond)
 		}
-		if asked.Load() != maxQuestions {
-			t.Errorf("%d questions are under way, want %d", asked.Load(), maxQuestions)
+		if asked.Load() != maxRequests {
+			t.Errorf("%d questions are under way, want %d", asked.Load(), maxRequests)
 		}
 	})
 }

@@ -51,7 +51,7 @@ func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64
 	id, answers := p.id.Add(1), make(chan answer, len(voters))
 	ask := func(some []string) {
 		for _, v := range some {
-			p.asks.Go(func() { answers <- p.question(ctx, v, id, term, promise) })
+			p.asks.Go(func() { answers <- p.askAndPromise(ctx, v, id, term, promise) })
 		}
 	}
 	first, rest := p.split(voters, needed)
@@ -102,8 +102,8 @@ func (p *poll) split(voters []string, needed int) (first, rest []string) {
 	return first, rest
 }
 
-// question asks a voter only for its term if no promise is wanted, or if the voter gives none.
-func (p *poll) question(ctx context.Context, voter string, id, term uint64, promise time.Duration) answer {
+// askAndPromise asks a voter only for its term if no promise is wanted, or if the voter gives none.
+func (p *poll) askAndPromise(ctx context.Context, voter string, id, term uint64, promise time.Duration) answer {
 	if promise > 0 && p.askVoter(ctx, voter, encodeLease(p.group, id, term, promise), id, term) == nil {
 		return answer{voter: voter, promised: true}
 	}

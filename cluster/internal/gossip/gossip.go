@@ -64,12 +64,12 @@ type Gossip struct {
 	Changed   wait.Signal // the address book has changed
 	Conflicts chan Member // nodes that gossip has found at two addresses; each Member has the second one
 
-	cancel    context.CancelFunc
-	joiner    sync.WaitGroup
-	unknown   []string                 // the names that could not be resolved; only the joiner uses it
-	answered  atomic.Pointer[[]string] // the addresses that answered the last attempt to join; nil before the first one
-	strangers atomic.Bool              // the last attempt to join met a node of another cluster
-	warned    atomic.Bool              // the operator was told that a seed has another secret or another cluster
+	cancel   context.CancelFunc
+	joiner   sync.WaitGroup
+	unknown  []string                 // the names that could not be resolved; only the joiner uses it
+	answered atomic.Pointer[[]string] // the addresses that answered the last attempt to join; nil before the first one
+	foreign  atomic.Bool              // the last attempt to join met a node of another cluster
+	warned   atomic.Bool              // the operator was told that a seed has another secret or another cluster
 }
 
 // Options are those fields of cluster.Config that gossip needs.
@@ -288,7 +288,7 @@ func (g *Gossip) join(ctx context.Context, seeds []string) {
 
 // joinEach tries each address, and notes which ones answer.
 func (g *Gossip) joinEach(ctx context.Context, addrs []string) {
-	g.strangers.Store(false)
+	g.foreign.Store(false)
 	var answered []string
 	var errs error
 	for _, addr := range addrs {
@@ -352,7 +352,7 @@ func (g *Gossip) noteJoinFailed(seeds []string, err error) {
 			"\"raftcask secret --data DIR\" on the machine of a member prints the right secret", "seeds", seeds)
 		return
 	}
-	if g.strangers.Load() && !g.warned.Swap(true) {
+	if g.foreign.Load() && !g.warned.Swap(true) {
 		g.log.Warn("a seed belongs to another cluster and is left alone; check --join and --data", "seeds", seeds, "error", err)
 		return
 	}
@@ -417,7 +417,7 @@ func (g delegate) NotifyAlive(n *memberlist.Node) error {
 		return err
 	}
 	if own := *g.clusterID.Load(); own != "" && m.ClusterID != "" && own != m.ClusterID {
-		g.strangers.Store(true)
+		g.foreign.Store(true)
 		g.book.setCluster(m.ID, m.ClusterID)
 		return fmt.Errorf("it belongs to cluster %s, this node to %s", m.ClusterID, own)
 	}

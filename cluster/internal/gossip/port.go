@@ -26,7 +26,7 @@ const (
 
 // port is memberlist's own transport, with limits for connections. memberlist accepts any number of
 // connections, and reads up to 20 MiB from each before it knows whether the other side has the
-// secret. So without limits, strangers could use up the memory of a healthy node, and the file
+// secret. So without limits, anybody could use up the memory of a healthy node, and the file
 // descriptors that its engine needs.
 type port struct {
 	transport

@@ -126,11 +126,11 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 				to.send(target, &req)
 			}
 		case <-l.wake:
-			index, patient := t.commits.untold(l)
+			index, mayWait := t.commits.untold(l)
 			if index == 0 {
 				continue
 			}
-			if patient {
+			if mayWait {
 				select {
 				case <-t.closing:
 					return
@@ -179,7 +179,7 @@ func (to *teller) hangUp() {
 }
 
 // untold returns the last committed entry that a listener has, or 0 if it knows of that commit.
-func (c *commits) untold(l *listener) (index uint64, patient bool) {
+func (c *commits) untold(l *listener) (index uint64, mayWait bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if index = min(c.index.Load(), l.has.PrevLogEntry); index <= l.told {

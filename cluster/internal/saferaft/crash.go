@@ -81,7 +81,7 @@ func (t *Transport) WatchCrash(ctx context.Context, r *raft.Raft, wanted func() 
 // refuses reports whether nobody listens at a node's address.
 func (t *Transport) refuses(ctx context.Context, id raft.ServerID) bool {
 	for try := range probeTries {
-		conn, err := t.stream.Dial(raft.ServerAddress(id), probeTimeout+t.patience.roundTrip())
+		conn, err := t.stream.Dial(raft.ServerAddress(id), probeTimeout+t.timeouts.roundTrip())
 		switch {
 		case err == nil:
 			_ = conn.Close() // it was never used

@@ -11,7 +11,7 @@
 //	             that is far away overlap
 //	Stream       raft's connections, which end with the transport
 //	DiskWatch    a leader that must go sends nothing (#503, #614)
-//	Patience     longer time-outs on a busy machine
+//	Timeouts     longer time-outs on a busy machine
 //	NewLogger    raft's messages, without the repeated ones
 //
 // Package disklog has the log, and package codec the forms of messages.

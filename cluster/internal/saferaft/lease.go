@@ -18,12 +18,12 @@ import (
 // cluster of three or more still has a majority.
 type leaseLogger struct {
 	hclog.Logger
-	patience *Patience
+	timeouts *Timeouts
 }
 
 // NewLeaseLogger returns the logger for raft.Config.
-func NewLeaseLogger(log hclog.Logger, patience *Patience) hclog.Logger {
-	return leaseLogger{log, patience}
+func NewLeaseLogger(log hclog.Logger, timeouts *Timeouts) hclog.Logger {
+	return leaseLogger{log, timeouts}
 }
 
 const (
@@ -46,7 +46,7 @@ func (l leaseLogger) Debug(msg string, args ...any) {
 }
 
 func (l leaseLogger) wait(msg string) {
-	if msg == notHeard && l.patience.justWoke() {
+	if msg == notHeard && l.timeouts.justWoke() {
 		time.Sleep(answerTime)
 	}
 }
@@ -54,9 +54,9 @@ func (l leaseLogger) wait(msg string) {
 // RequestPreVote implements raft.WithPreVote. If this process has just woken up, RequestPreVote
 // first gives the leader time for a heartbeat, which ends the candidacy.
 func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.patience.justWoke() {
+	if t.timeouts.justWoke() {
 		select {
-		case <-time.After(t.patience.usual / 4): // a leader's heartbeats are usual/10 to usual/5 apart
+		case <-time.After(t.timeouts.usual / 4): // a leader's heartbeats are usual/10 to usual/5 apart
 		case <-t.closing:
 		}
 	}

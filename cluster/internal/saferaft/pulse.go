@@ -8,9 +8,9 @@ import (
 )
 
 // raft's lease is how long a leader continues without hearing from a majority. Every answered
-// heartbeat renews the lease. Its length cannot be changed while raft runs. If this node's patience
+// heartbeat renews the lease. Its length cannot be changed while raft runs. If this node's timeout
 // is longer than the lease, the transport makes up the difference. For example, with a lease of
-// half a second and a patience of two seconds, the transport tells raft that a node has answered if
+// half a second and a timeout of two seconds, the transport tells raft that a node has answered if
 // the node's last real answer is less than 1.5 seconds old.
 
 // pulse is what a leader knows about another node's answers to heartbeats.
@@ -62,10 +62,10 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, r
 	h := p.send(func(h *heartbeat) {
 		h.err = t.NetworkTransport.AppendEntries(id, target, req, &h.resp)
 		if h.err == nil {
-			t.patience.Note(time.Since(h.sent))
+			t.timeouts.Note(time.Since(h.sent))
 		}
 	})
-	if p.silence() < t.patience.extra() {
+	if p.silence() < t.timeouts.extra() {
 		resp.Term, resp.Success = req.Term, true
 		return nil
 	}
@@ -113,7 +113,7 @@ func (t *Transport) AnswersHeartbeats(id string) bool {
 	p := t.pulses.get(raft.ServerID(id))
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return time.Since(p.asked) < t.patience.usual
+	return time.Since(p.asked) < t.timeouts.usual
 }
 
 // Holding reports whether a request to a node has failed, and sendEntries waits for the node.

@@ -79,7 +79,7 @@ func (t *Transport) askVote(term *uint64, ask func() error) error {
 	}
 	began := time.Now()
 	err := ask()
-	for tries := 0; err != nil && tries < connPool && time.Since(began) < t.patience.usual+t.patience.election(); tries++ {
+	for tries := 0; err != nil && tries < connPool && time.Since(began) < t.timeouts.usual+t.timeouts.election(); tries++ {
 		err = ask()
 	}
 	if err != nil {

@@ -107,21 +107,21 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 			log.Warn("raft refused a change of its configuration", "error", err)
 		}
 	}
-	watch := silence{heartbeat: t.patience.usual, looked: time.Now()}
+	watch := silence{heartbeat: t.timeouts.usual, looked: time.Now()}
 	var last time.Time // the contact at the previous check
 	var lastTerm uint64
 	for pause := silenceLook; wait.For(ctx, pause); {
 		contact, term, state := t.lastContact(r), r.CurrentTerm(), r.State()
-		calm := state == raft.Leader || state == raft.Follower && time.Since(contact) < t.patience.usual/4
-		pause = untilLook(calm && t.patience.usual >= 10*calmLook)
-		t.patience.Tick(pause)
+		calm := state == raft.Leader || state == raft.Follower && time.Since(contact) < t.timeouts.usual/4
+		pause = untilLook(calm && t.timeouts.usual >= 10*calmLook)
+		t.timeouts.Tick(pause)
 		if term == lastTerm && contact.After(last) {
-			t.patience.Note(watch.looked.Sub(last)) // the leader was silent for at least this long
+			t.timeouts.Note(watch.looked.Sub(last)) // the leader was silent for at least this long
 		}
 		last, lastTerm = contact, term
-		timeout, delay, slow := t.heartbeatTimeout(state, contact), time.Duration(0), t.patience.election()
+		timeout, delay, slow := t.heartbeatTimeout(state, contact), time.Duration(0), t.timeouts.election()
 		if state == raft.Follower && votersAgree() {
-			delay = t.patience.usual/2 + slow + watch.spare(timeout, contact)
+			delay = t.timeouts.usual/2 + slow + watch.spare(timeout, contact)
 		}
 		if timeout != watch.heartbeat || delay != watch.delay || slow != election {
 			if slow != election && state == raft.Candidate {
@@ -141,7 +141,7 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 		}
 		// A node that has just woken up listens first, as it does before a pre-vote (lease.go).
 		_, leader := r.LeaderWithID()
-		if delay > 0 && watch.lost() && !watch.mayBeElection(leader, slow) && !t.patience.justWoke() && t.Loss(r) == nil {
+		if delay > 0 && watch.lost() && !watch.mayBeElection(leader, slow) && !t.timeouts.justWoke() && t.Loss(r) == nil {
 			t.noteLoss(&Loss{Leader: string(leader), Evidence: "it is silent", contact: contact})
 		}
 	}
@@ -154,7 +154,7 @@ func (t *Transport) OutOfTouch(state raft.RaftState, slack time.Duration) string
 	last := t.Replicated.Get()
 	silence := time.Since(last)
 	switch {
-	case state == raft.Leader || silence < 2*t.patience.usual+slack:
+	case state == raft.Leader || silence < 2*t.timeouts.usual+slack:
 		return ""
 	case last.IsZero():
 		return "it has got no entries from a leader yet"
@@ -166,10 +166,10 @@ func (t *Transport) OutOfTouch(state raft.RaftState, slack time.Duration) string
 func (t *Transport) heartbeatTimeout(state raft.RaftState, contact time.Time) time.Duration {
 	switch {
 	case state == raft.Leader:
-		return t.patience.usual // a leader sends five to ten heartbeats in that time
+		return t.timeouts.usual // a leader sends five to ten heartbeats in that time
 	case state == raft.Follower && t.Asked.Get().After(contact):
 		// Another node misses the leader too, and needs this node's vote.
-		return t.patience.usual
+		return t.timeouts.usual
 	}
-	return t.patience.Now()
+	return t.timeouts.Now()
 }

@@ -58,8 +58,8 @@ func TestOwnPauseIsNotTheLeadersSilence(t *testing.T) {
 // cluster without a leader for seconds.
 func TestPatientFollowerListensToTheOthers(t *testing.T) {
 	const usual = 500 * time.Millisecond
-	trans := &Transport{patience: NewPatience(usual)}
-	trans.patience.Note(time.Second)
+	trans := &Transport{timeouts: NewTimeouts(usual)}
+	trans.timeouts.Note(time.Second)
 	silent := time.Now()
 	if got := trans.heartbeatTimeout(raft.Follower, silent); got <= usual {
 		t.Errorf("it waits for %s on a busy machine", got)
@@ -99,16 +99,16 @@ func TestPatientFollowerThatIsAskedLeavesTheVotersTimeToAgree(t *testing.T) {
 }
 
 func TestFarVoterLeavesItsCandidateTheTimeToWin(t *testing.T) {
-	patience := NewPatience(500 * time.Millisecond)
-	second := silence{heartbeat: patience.usual, lasted: time.Second}
-	if second.mayBeElection("", patience.election()) {
+	timeouts := NewTimeouts(500 * time.Millisecond)
+	second := silence{heartbeat: timeouts.usual, lasted: time.Second}
+	if second.mayBeElection("", timeouts.election()) {
 		t.Error("a voter waits for a candidate that is near")
 	}
-	patience.SetPace(time.Millisecond, 300*time.Millisecond)
-	if !second.mayBeElection("", patience.election()) {
+	timeouts.SetPace(time.Millisecond, 300*time.Millisecond)
+	if !second.mayBeElection("", timeouts.election()) {
 		t.Error("a voter gives up its candidate before that has counted the vote")
 	}
-	if second.mayBeElection("leader", patience.election()) {
+	if second.mayBeElection("leader", timeouts.election()) {
 		t.Error("a follower waits longer for a leader that is silent")
 	}
 }

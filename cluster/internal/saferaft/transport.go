@@ -68,7 +68,7 @@ type Transport struct {
 	GiveVote        func(candidate string, lastIndex, lastTerm uint64) bool
 	DamagedSnapshot func()
 
-	patience *Patience
+	timeouts *Timeouts
 	pulses   pulses
 	commits  commits
 	wires    wires
@@ -121,9 +121,9 @@ func (b *SnapshotBytes) add(raw, wire int) {
 }
 
 // NewTransport returns the transport for raft.NewRaft. Then call Serve, and in the end Close.
-func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, patience *Patience, log hclog.Logger, sent *SnapshotBytes, logs Replicas, own *disklog.Log) *Transport {
+func NewTransport(stream *Stream, addrs Addresses, watch *DiskWatch, timeouts *Timeouts, log hclog.Logger, sent *SnapshotBytes, logs Replicas, own *disklog.Log) *Transport {
 	t := &Transport{
-		watch: watch, patience: patience, stream: stream, addrs: addrs, sent: sent, logs: logs, log: own, snapshotIdle: snapshotIdle, pulses: pulses{of: map[raft.ServerID]*pulse{}},
+		watch: watch, timeouts: timeouts, stream: stream, addrs: addrs, sent: sent, logs: logs, log: own, snapshotIdle: snapshotIdle, pulses: pulses{of: map[raft.ServerID]*pulse{}},
 		sending: make(chan struct{}, 1), incoming: make(chan raft.RPC), closing: make(chan struct{}), Lost: wait.NewSignal(),
 		restTime: restTime, turn: make(chan struct{}, 1), wires: wires{idle: map[raft.ServerID][]*wire{}},
 	}

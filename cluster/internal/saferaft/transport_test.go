@@ -48,7 +48,7 @@ func testTransport(t *testing.T) *Transport {
 
 func transportOver(layer raft.StreamLayer) *Transport {
 	addrs := &book{nodes: map[string]string{}, joins: map[string]bool{}}
-	transport := NewTransport(NewStream(layer, "self", addrs), addrs, noWatch(), NewPatience(500*time.Millisecond), NewLogger(clustertest.Quiet(), "raft"), &SnapshotBytes{}, noReplicas{}, new(disklog.Log))
+	transport := NewTransport(NewStream(layer, "self", addrs), addrs, noWatch(), NewTimeouts(500*time.Millisecond), NewLogger(clustertest.Quiet(), "raft"), &SnapshotBytes{}, noReplicas{}, new(disklog.Log))
 	transport.receiving.Go(transport.receive)
 	return transport
 }

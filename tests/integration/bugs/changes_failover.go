@@ -12,7 +12,7 @@ var failoverChanges = []change{
 	}},
 	// After a rollback, the majority elects a node that is known to lack a committed entry.
 	{"applied-write-is-outvoted", "internal/server TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied", `leads without an acknowledged write`, edits{
-		{"cluster/copies.go", ` || s.group.witness.of(voter).Compare(candidate) > 0`, ``},
+		{"cluster/copies.go", ` || s.group.watermarks.of(voter).Compare(candidate) > 0`, ``},
 	}},
 	// An outage uses up the time in which the voter with the longest log must call.
 	{"outage-counts-against-the-longest-log", "internal/server TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection", `leads without an acknowledged write`, edits{
@@ -84,6 +84,6 @@ var failoverChanges = []change{
 	}},
 	// Inits at several distant nodes stay in step, and withdraw for ever.
 	{"inits-stay-in-step", "internal/server TestInitsAtDistantNodesAtOnceEnd", `has no cluster`, edits{
-		{"cluster/init.go", `rand.N(initPatience/2)`, `0*rand.N(initPatience)`},
+		{"cluster/init.go", `rand.N(initTimeout/2)`, `0*rand.N(initTimeout)`},
 	}},
 }

@@ -22,12 +22,12 @@ var leaderChanges = []change{
 	}},
 	// After a pause, a node decides that the others are gone before it has read their messages.
 	{"pauses-cost-the-leader", "tests/integration TestPausedMachineKeepsItsLeader", `pauses, and [0-9]+ elections`, edits{
-		{"cluster/internal/saferaft/patience.go", `return !p.due.IsZero() &&`, `return false &&`},
+		{"cluster/internal/saferaft/timeouts.go", `return !p.due.IsZero() &&`, `return false &&`},
 	}},
 	// A leader steps down after half a second without an answer, even if answers have been slow
 	// recently.
 	{"fixed-lease", "cluster/internal/saferaft TestLateAnswersKeepAPatientLeader", `i/o timeout`, edits{
-		{"cluster/internal/saferaft/patience.go", `return p.Now() - p.usual`, `return 0`},
+		{"cluster/internal/saferaft/timeouts.go", `return p.Now() - p.usual`, `return 0`},
 	}},
 	// A voter votes for another node although it has promised the leader not to.
 	{"votes-in-spite-of-a-promise", "cluster TestLeaseEndsBeforeAnotherLeaderWrites", `the old one reads by its lease`, edits{

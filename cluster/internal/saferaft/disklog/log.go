@@ -205,5 +205,5 @@ func (l *Log) Await(mark uint64) error {
 	return l.failed
 }
 
-// Settle waits until everything that was written before the call is durable.
-func (l *Log) Settle() error { return l.Await(l.Mark()) }
+// Flush waits until everything that was written before the call is durable.
+func (l *Log) Flush() error { return l.Await(l.Mark()) }

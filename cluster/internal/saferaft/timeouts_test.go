@@ -11,20 +11,20 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
-// TestPatienceFollowsTheDelays: on a busy machine half a second of silence says little, and on an
+// TestTimeoutsFollowTheDelays: on a busy machine half a second of silence says little, and on an
 // idle one it is enough.
-func TestPatienceFollowsTheDelays(t *testing.T) {
+func TestTimeoutsFollowTheDelays(t *testing.T) {
 	const usual = 500 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
-		p := NewPatience(usual)
+		p := NewTimeouts(usual)
 		for _, c := range []struct{ wait, delay, want time.Duration }{
 			{0, 100 * time.Millisecond, usual}, // as on an idle machine
 			{0, 200 * time.Millisecond, 800 * time.Millisecond},
-			{0, time.Second, patienceLimit * usual},
-			{patiencePeriod, 10 * time.Millisecond, patienceLimit * usual}, // the delay of a second still counts
-			{patiencePeriod + 1, 10 * time.Millisecond, usual},
+			{0, time.Second, maxTimeoutFactor * usual},
+			{delayPeriod, 10 * time.Millisecond, maxTimeoutFactor * usual}, // the delay of a second still counts
+			{delayPeriod + 1, 10 * time.Millisecond, usual},
 			{0, time.Minute, usual}, // a delay this long is a pause, and does not count
-			{0, time.Second, patienceLimit * usual},
+			{0, time.Second, maxTimeoutFactor * usual},
 			{time.Hour, 0, usual},
 		} {
 			time.Sleep(c.wait)
@@ -37,7 +37,7 @@ func TestPatienceFollowsTheDelays(t *testing.T) {
 }
 
 // TestLateAnswersKeepAPatientLeader: while a busy follower is late, the transport tells raft that
-// the follower has answered, but not for longer than the leader's patience.
+// the follower has answered, but not for longer than the leader's timeouts.
 func TestLateAnswersKeepAPatientLeader(t *testing.T) {
 	if clustertest.RanInVirtualTime(t, TestLateAnswersKeepAPatientLeader) {
 		return
@@ -66,7 +66,7 @@ func TestLateAnswersKeepAPatientLeader(t *testing.T) {
 	}
 	mustWait("though the follower was never heard")
 	mustWait("on an idle machine")
-	sender.patience.Note(time.Second)
+	sender.timeouts.Note(time.Second)
 	if err := <-beat(); err != nil { // nobody has answered yet
 		t.Error(err)
 	}
@@ -78,7 +78,7 @@ func TestLateAnswersKeepAPatientLeader(t *testing.T) {
 		if p.pending != nil {
 			return errors.New("the answer has not arrived")
 		}
-		p.heard = p.heard.Add(-patienceLimit * sender.patience.usual)
+		p.heard = p.heard.Add(-maxTimeoutFactor * sender.timeouts.usual)
 		return nil
 	})
 	yes = false

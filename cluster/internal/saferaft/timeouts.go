@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// Patience is how long this node waits for a sign of life: a follower for its leader, a leader for
+// Timeouts says how long this node waits for a sign of life: a follower for its leader, a leader for
 // a majority, a candidate for votes. Normally that is Timing.Heartbeat. But on a busy machine, or
 // beside processes that keep the disk busy, half a second of silence means little, and an election
-// only adds to the load. So if signs of life were late recently, this node waits patienceFactor
+// only adds to the load. So if signs of life were late recently, this node waits delayFactor
 // times as long as the longest delay, whatever caused it.
 //
 // The price: on a busy machine, it takes longer to replace a dead leader.
-type Patience struct {
+type Timeouts struct {
 	mu      sync.Mutex
 	usual   time.Duration
 	longest [2]time.Duration // the longest delay of the current period, and of the previous one
@@ -24,23 +24,23 @@ type Patience struct {
 }
 
 const (
-	patiencePeriod = 20 * time.Second
-	patienceFactor = 4 // a node waits this many times as long as the longest recent delay
-	patienceLimit  = 4 // the longest patience, as a multiple of the usual one
+	delayPeriod      = 20 * time.Second
+	delayFactor      = 4 // a node waits this many times as long as the longest recent delay
+	maxTimeoutFactor = 4 // the longest timeout, as a multiple of the usual one
 	// asleep: if a timer is later than this, the process was paused or got no CPU.
 	asleep = 100 * time.Millisecond
 )
 
-// NewPatience returns a Patience. The argument is how long a node waits if no sign of life was late
+// NewTimeouts returns the timeouts of one node. The argument is how long a node waits if no sign of life was late
 // recently.
-func NewPatience(usual time.Duration) *Patience { return &Patience{usual: usual} }
+func NewTimeouts(usual time.Duration) *Timeouts { return &Timeouts{usual: usual} }
 
 // Note records how long a sign of life took. A delay that is longer than any node would wait is
 // ignored: the other node was paused or cut off, which says nothing about later delays.
-func (p *Patience) Note(delay time.Duration) {
+func (p *Timeouts) Note(delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if delay > patienceLimit*p.usual {
+	if delay > maxTimeoutFactor*p.usual {
 		return
 	}
 	p.turnLocked()
@@ -48,16 +48,16 @@ func (p *Patience) Note(delay time.Duration) {
 }
 
 // Now returns how long to wait for a sign of life.
-func (p *Patience) Now() time.Duration {
+func (p *Timeouts) Now() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.turnLocked()
-	return min(max(patienceFactor*max(p.longest[0], p.longest[1]), p.usual), patienceLimit*p.usual)
+	return min(max(delayFactor*max(p.longest[0], p.longest[1]), p.usual), maxTimeoutFactor*p.usual)
 }
 
 // SetPace tells how long a sync and a round trip usually take among the nodes that an election
 // needs.
-func (p *Patience) SetPace(sync, trip time.Duration) {
+func (p *Timeouts) SetPace(sync, trip time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sync, p.trip = sync, trip
@@ -66,21 +66,21 @@ func (p *Patience) SetPace(sync, trip time.Duration) {
 // election returns how much longer than usual an election may take. The candidate stores its term
 // and its vote, with two syncs each, and then a voter does the same. A new connection, the pre-vote
 // and the vote need five round trips. A candidate that gave up earlier could never win.
-func (p *Patience) election() time.Duration {
+func (p *Timeouts) election() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return max(9*p.sync+5*p.trip-p.usual/2, 0).Truncate(p.usual / 5) // each change restarts raft's timers
 }
 
 // roundTrip returns the round trip of SetPace.
-func (p *Patience) roundTrip() time.Duration {
+func (p *Timeouts) roundTrip() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.trip
 }
 
 // Tick records how late this call is. The next call should come after the time next.
-func (p *Patience) Tick(next time.Duration) {
+func (p *Timeouts) Tick(next time.Duration) {
 	p.mu.Lock()
 	now := time.Now()
 	late := now.Sub(p.due)
@@ -93,20 +93,20 @@ func (p *Patience) Tick(next time.Duration) {
 }
 
 // justWoke reports whether this process was paused until a moment ago.
-func (p *Patience) justWoke() bool {
+func (p *Timeouts) justWoke() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !p.due.IsZero() && (time.Since(p.due) > asleep || time.Since(p.woke) < asleep)
 }
 
 // extra is how much longer than usual this node waits, because the machine is busy.
-func (p *Patience) extra() time.Duration { return p.Now() - p.usual }
+func (p *Timeouts) extra() time.Duration { return p.Now() - p.usual }
 
-func (p *Patience) turnLocked() {
+func (p *Timeouts) turnLocked() {
 	switch age := time.Since(p.began); {
-	case age > 2*patiencePeriod:
+	case age > 2*delayPeriod:
 		p.longest, p.began = [2]time.Duration{}, time.Now()
-	case age > patiencePeriod:
+	case age > delayPeriod:
 		p.longest, p.began = [2]time.Duration{0, p.longest[0]}, time.Now()
 	}
 }
