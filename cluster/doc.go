@@ -36,7 +36,7 @@
 //
 //	Node          gossip joiner, membership loop
 //	Group         stall watch, sync of the log, snapshot trigger, comparison of clocks, watchdog,
-//	              questions for read indexes (reads.go), saving of marks, check of snapshots
+//	              questions for read indexes (read.go), saving of marks, check of snapshots
 //	raftInstance  one run of raft: leadership monitor, watches for silence, crashes and full
 //	              disks, failover, proposer, completer, deadline sweeper, expiry sweep, round runner
 package cluster

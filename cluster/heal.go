@@ -15,7 +15,7 @@ import (
 
 // Three faults get one cure. A node whose directory is damaged, set back or empty comes back as a
 // new node under its old name, and gets the data as a standby does. This file has the node's part,
-// and succession.go the leader's.
+// and member_succession.go the leader's.
 //
 //  1. The node asks the leader (opHeal). The leader agrees only if it is intact, has all that the
 //     node has committed, and can commit without it (package triage). Until then no file changes.

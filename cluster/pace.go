@@ -10,11 +10,11 @@ import (
 
 // Slow is not broken. The fixed time limits fit a disk that syncs within milliseconds, and nodes
 // that are close together. Each node measures its syncs, and learns those of the others, and the
-// round trips, from their answers (roundtrips.go). Three things follow from these values:
+// round trips, from their answers (pace_roundtrips.go). Three things follow from these values:
 //
 //   - Whoever waits for a commit waits longer, by the slack.
 //   - Elections get the time that their syncs and round trips need (saferaft.Timeouts).
-//   - A leader is judged against the others (judge.go).
+//   - A leader is judged against the others (leader_judge.go).
 //
 // No guarantee of safety depends on any of this.
 

@@ -16,7 +16,7 @@ type Node interface {
 	NoteStaleRead()
 	Freshen(ctx context.Context) error
 	CheckStale() error
-	// ReadHere reads this node's own data linearizably; cluster/readindex.go says how.
+	// ReadHere reads this node's own data linearizably; cluster/read_index.go says how.
 	ReadHere(ctx context.Context) (*cluster.ReadTx, error)
 }
 

@@ -8,11 +8,11 @@ var failoverChanges = []change{
 	}},
 	// After a restart, the majority waits for ever for a node that cannot ask for votes.
 	{"longest-log-is-awaited-for-ever", "internal/server TestMajorityServesAfterARestartBesideALongerLogThatCannotCall", `the majority does not serve`, edits{
-		{"cluster/copies.go", `s.callers.await(voter) < callAwaited`, `true`},
+		{"cluster/heal_copies.go", `s.callers.await(voter) < callAwaited`, `true`},
 	}},
 	// After a rollback, the majority elects a node that is known to lack a committed entry.
 	{"applied-write-is-outvoted", "internal/server TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied", `leads without an acknowledged write`, edits{
-		{"cluster/copies.go", ` || s.group.watermarks.of(voter).Compare(candidate) > 0`, ``},
+		{"cluster/heal_copies.go", ` || s.group.watermarks.of(voter).Compare(candidate) > 0`, ``},
 	}},
 	// An outage uses up the time in which the voter with the longest log must call.
 	{"outage-counts-against-the-longest-log", "internal/server TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection", `leads without an acknowledged write`, edits{
@@ -20,7 +20,7 @@ var failoverChanges = []change{
 	}},
 	// One node behind a firewall deposes a healthy leader.
 	{"failover-without-majority", "cluster TestNodeThatAloneCannotReachTheLeaderDeposesNobody", `although a majority has the leader`, edits{
-		{"cluster/failover.go", `return votes >= quorum`, `return true`},
+		{"cluster/leader_failover.go", `return votes >= quorum`, `return true`},
 	}},
 	// Any connection that ends counts as a crash of the leader.
 	{"closed-connection-is-a-crash", "cluster TestNodeThatAloneCannotReachTheLeaderDeposesNobody", `although a majority has the leader`, edits{
@@ -32,15 +32,15 @@ var failoverChanges = []change{
 	}},
 	// An election begins while the voters must still withhold their votes, and fails.
 	{"failover-ignores-promises", "cluster TestFailoverWaitsForReadLeases", `reads by its lease`, edits{
-		{"cluster/failover.go", `|| s.group.voter.Promised()`, ``},
+		{"cluster/leader_failover.go", `|| s.group.voter.Promised()`, ``},
 	}},
 	// A voter stands that cannot win.
 	{"shorter-log-stands", "cluster TestLongestLogTakesOver", `elections, want 1|nobody else leads`, edits{
-		{"cluster/failover.go", `return cmp.Or(cmp.Compare(c.term, other.term), cmp.Compare(c.index, other.index))`, `return 0`},
+		{"cluster/leader_failover.go", `return cmp.Or(cmp.Compare(c.term, other.term), cmp.Compare(c.index, other.index))`, `return 0`},
 	}},
 	// Two of five voters stand in one term, and split the votes.
 	{"second-candidate-stands", "cluster TestNoSecondCandidateInATerm", `a second voter stands`, edits{
-		{"cluster/failover.go", `if r.answer.Electing {`, `if false {`},
+		{"cluster/leader_failover.go", `if r.answer.Electing {`, `if false {`},
 	}},
 	// A voter tells where its log ends while it is storing the dead leader's last entries.
 	{"agrees-during-a-request", "cluster/internal/saferaft TestTransportIsNotIdleDuringARequest", `is not answered yet`, edits{
@@ -56,7 +56,7 @@ var failoverChanges = []change{
 	}},
 	// Nodes of release 0.3 get a question that they do not know.
 	{"failover-below-its-level", "cluster TestLowerLevelFailsOverByTimeout", `asked each other`, edits{
-		{"cluster/failover.go", `s.group.Level() < failoverLevel`, `s.group.Level() < 0`},
+		{"cluster/leader_failover.go", `s.group.Level() < failoverLevel`, `s.group.Level() < 0`},
 	}},
 	// A patient follower that is asked about the leader begins raft's own election, and the votes split.
 	{"question-splits-the-votes", "cluster/internal/saferaft TestPatientFollowerThatIsAskedLeavesTheVotersTimeToAgree", `time-out is over: true`, edits{
@@ -76,7 +76,7 @@ var failoverChanges = []change{
 	}},
 	// The voters stay patient with a leader that has stepped down.
 	{"leader-resigns-in-silence", "internal/server TestLeaderThatStepsDownOverItsDiskIsReplacedAtOnce", `nobody has led for`, edits{
-		{"cluster/failover.go", `!f.possible() || s.raft.CurrentTerm() != term`, `true`},
+		{"cluster/leader_failover.go", `!f.possible() || s.raft.CurrentTerm() != term`, `true`},
 	}},
 	// A renewal gives up while a distant leader takes over.
 	{"slack-ends-before-the-dials", "cluster TestRenewalThatWaitedForASlowLeaderOutlastsTheDialsOfADistantOne", `the slack is gone`, edits{
@@ -84,6 +84,6 @@ var failoverChanges = []change{
 	}},
 	// Inits at several distant nodes stay in step, and withdraw for ever.
 	{"inits-stay-in-step", "internal/server TestInitsAtDistantNodesAtOnceEnd", `has no cluster`, edits{
-		{"cluster/init.go", `rand.N(initTimeout/2)`, `0*rand.N(initTimeout)`},
+		{"cluster/member_init.go", `rand.N(initTimeout/2)`, `0*rand.N(initTimeout)`},
 	}},
 }

@@ -32,7 +32,7 @@ var followerChanges = []change{
 	}},
 	// A follower reads before it has applied the read index.
 	{"follower-reads-behind", "internal/server TestFollowerThatLagsLeavesReadsToTheLeader", `cannot apply the last write`, edits{
-		{"cluster/readindex.go", `applied < point.index {`, `false {`},
+		{"cluster/read_index.go", `applied < point.index {`, `false {`},
 	}},
 	// A follower that has caught up shows data to a user who has just lost the right to it.
 	{"read-by-old-users", "internal/dispatch TestReadIsJudgedByTheUsersThatItsDataHas", `want \(error\) TRYAGAIN`, edits{
@@ -40,7 +40,7 @@ var followerChanges = []change{
 	}},
 	// A leader answers a read before it has applied a write that a follower has shown.
 	{"leader-reads-behind", "cluster TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows", `would answer with the old value`, edits{
-		{"cluster/feed.go", `if index <= g.AppliedIndex() {`, `if true {`},
+		{"cluster/group_feed.go", `if index <= g.AppliedIndex() {`, `if true {`},
 	}},
 	// A read takes the answer to a question that had left before the read began.
 	{"answer-to-an-earlier-question", "cluster/internal/confirm TestReadIsServedByARoundThatBeganAfterIt", `a round that had begun before it`, edits{
@@ -50,7 +50,7 @@ var followerChanges = []change{
 	}},
 	// A leader that is cut off names a read index without asking the majority.
 	{"read-index-unconfirmed", "cluster TestLeaderThatIsCutOffKnowsNoAge", `would be told`, edits{
-		{"cluster/reads.go", `held == nil || !held() {`, `held == nil && false {`},
+		{"cluster/read.go", `held == nil || !held() {`, `held == nil && false {`},
 	}},
 	// A follower that has helped to elect the next leader reads by the word of the deposed one.
 	{"claim-of-any-term", "cluster/internal/confirm TestClaimHoldsOnlyWithTheLeadersTermAndVoters", `a later term: `, edits{
@@ -66,7 +66,7 @@ var followerChanges = []change{
 	}},
 	// A follower and a leader that are cut off from the majority together answer reads.
 	{"read-without-quorum", "cluster TestReadOnAFollowerNeedsAMajorityButNoRound", `two of five`, edits{
-		{"cluster/readindex.go", `|| missed == nil {`, `|| missed == nil || true {`},
+		{"cluster/read_index.go", `|| missed == nil {`, `|| missed == nil || true {`},
 	}},
 	// Reads fail while the voter that was the quickest is silent, although a majority would answer.
 	{"only-the-quickest-are-asked", "cluster/internal/confirm TestLostVoterDelaysOneReadALittle", `not confirmed|the first read took`, edits{
@@ -98,7 +98,7 @@ var followerChanges = []change{
 	}},
 	// A deposed leader acknowledges a write although another entry has taken its place.
 	{"fate-of-another-entry", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with <nil>`, edits{
-		{"cluster/fate.go", `return log.Term == term &&`, `return true ||`},
+		{"cluster/group_fate.go", `return log.Term == term &&`, `return true ||`},
 	}},
 	// A deposed leader does not look for its writes in the next leader's log.
 	{"fate-stays-unknown", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with .*outcome unknown`, edits{
@@ -106,7 +106,7 @@ var followerChanges = []change{
 	}},
 	// A write whose entry ends a snapshot counts as dropped, and runs again.
 	{"fate-at-the-end-of-a-snapshot", "cluster TestWriteAtTheEndOfASnapshotIsNotReportedAsDropped", `is reported as dropped`, edits{
-		{"cluster/fate.go", `log.Type != raft.LogCommand`, `false`},
+		{"cluster/group_fate.go", `log.Type != raft.LogCommand`, `false`},
 	}},
 	// Clients that a long reply has pushed out of a shared message queue up behind the next one.
 	{"long-replies-crowd-out", "internal/server/executor TestClientsWithLongRepliesCrowdNobodyOut", `could not be reached`, edits{

@@ -4,11 +4,11 @@ package main
 var healChanges = []change{
 	// No node believes that it was set back.
 	{"rollback-goes-unnoticed", "internal/server TestNodeThatWasSetBackLosesNoWrite", `leads without an acknowledged write`, edits{
-		{"cluster/marks.go", `if remembered.Compare(own) <= 0 {`, `if true {`},
+		{"cluster/heal_watermarks.go", `if remembered.Compare(own) <= 0 {`, `if true {`},
 	}},
 	// Marks are not saved, so a restart forgets them.
 	{"marks-in-memory-only", "internal/server TestNodeThatWasSetBackLosesNoWrite", `leads without an acknowledged write`, edits{
-		{"cluster/marks.go", `if reflect.DeepEqual(now, &w.saved) {`, `if reflect.DeepEqual(now, now) {`},
+		{"cluster/heal_watermarks.go", `if reflect.DeepEqual(now, &w.saved) {`, `if reflect.DeepEqual(now, now) {`},
 	}},
 	// A connection is used before the two nodes have compared their marks.
 	{"connection-before-marks", "transport TestConnectionIsNotUsedBeforeTheNodesHaveMet", `was used`, edits{
@@ -16,11 +16,11 @@ var healChanges = []change{
 	}},
 	// A pardoned node votes for any log.
 	{"pardon-without-floor", "internal/server TestPardonedNodeElectsNoOlderLog", `leads without an acknowledged write`, edits{
-		{"cluster/setback.go", `return pardon == nil || last.Compare(pardon.Floor) >= 0`, `return pardon == nil || true`},
+		{"cluster/heal_quarantine.go", `return pardon == nil || last.Compare(pardon.Floor) >= 0`, `return pardon == nil || true`},
 	}},
 	// A node is pardoned although a voter that may have newer data is down.
 	{"pardon-without-all-voters", "internal/server TestRestoreWaitsForAStandbyThatMayHaveMore", `leads without an acknowledged write`, edits{
-		{"cluster/survey.go", `if !answered && !slices.Contains(best.Members, id) && slices.ContainsFunc(best.Members, heir) {`, `if !answered && !heir("") {`},
+		{"cluster/heal_survey.go", `if !answered && !slices.Contains(best.Members, id) && slices.ContainsFunc(best.Members, heir) {`, `if !answered && !heir("") {`},
 	}},
 	// A node gives up its data although the others are no healthy majority.
 	{"heals-without-majority", "internal/server TestHealingWaitsForAHealthyMajority", `never: |has given up its data`, edits{
@@ -28,7 +28,7 @@ var healChanges = []change{
 	}},
 	// A directory that was set back chooses its own quorum.
 	{"verdict-without-witnesses", "internal/server TestNodeThatKnowsItWasSetBackDoesNotLeadAlone", `leads without an acknowledged write`, edits{
-		{"cluster/survey.go", `, a.Log.Members, a.Log.Witnesses)`, `, a.Log.Members)`},
+		{"cluster/heal_survey.go", `, a.Log.Members, a.Log.Witnesses)`, `, a.Log.Members)`},
 	}},
 	// The cluster goes on although a member has more than the chosen log.
 	{"pardon-despite-a-longer-log", "cluster/internal/triage TestEveryCombination", `a write may be lost`, edits{
@@ -36,7 +36,7 @@ var healChanges = []change{
 	}},
 	// A store that could not be compared is deleted.
 	{"deletion-on-doubt", "internal/server TestStoreThatCannotBeComparedIsKept", `deleted on doubt`, edits{
-		{"cluster/patient.go", `d.KeepFiles || own.Index == 0`, `false`},
+		{"cluster/heal_patient.go", `d.KeepFiles || own.Index == 0`, `false`},
 	}},
 	// A node whose snapshot is from when it was the only voter goes on, and elects itself.
 	{"pardon-for-an-only-voter", "internal/server TestSnapshotFromBeforeTheClusterGrewLeadsNowhere", `never: all nodes are whole`, edits{
@@ -56,7 +56,7 @@ var healChanges = []change{
 	}},
 	// The leader answers with the error of its own damaged disk.
 	{"damage-reaches-clients", "internal/server TestDamageReachesNoClient", `the client gets`, edits{
-		{"cluster/damage.go", `return len(others) > 0 && !w.group.damage.stranded.Load()`, `return len(others) < 0`},
+		{"cluster/heal_damage.go", `return len(others) > 0 && !w.group.damage.stranded.Load()`, `return len(others) < 0`},
 	}},
 	// One failed read counts as damage.
 	{"read-is-not-repeated", "bitcask TestReadErrorThatPassesHarmsNobody", `the error is`, edits{
@@ -80,23 +80,23 @@ var healChanges = []change{
 	}},
 	// A candidate counts votes of nodes that have not heard each other's marks.
 	{"votes-without-marks", "cluster TestVoteOfANodeThatALaterVoterExposesWinsNoElection", `it is elected with the vote`, edits{
-		{"cluster/marks.go", `if time.Since(s.transport.Replicated.Get()) < freshMarks {`, `if true {`},
+		{"cluster/heal_watermarks.go", `if time.Since(s.transport.Replicated.Get()) < freshMarks {`, `if true {`},
 	}},
 	// A virtual machine that was set back with its memory votes over a connection that was idle.
 	{"vote-over-an-idle-connection", "cluster TestVoteOverAnOldConnectionDoesNotCountUnchecked", `counts the vote of a node that was set back`, edits{
-		{"cluster/marks.go", `return g.meet(s.ctx, voter) == nil`, `return true`},
+		{"cluster/heal_watermarks.go", `return g.meet(s.ctx, voter) == nil`, `return true`},
 	}},
 	// A machine that was set back to a release without marks is used like any other.
 	{"earlier-release-is-believed", "cluster TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite", `a connection to it would be used`, edits{
-		{"cluster/marks.go", `if maxLevel >= healingLevel ||`, `if true ||`},
+		{"cluster/heal_watermarks.go", `if maxLevel >= healingLevel ||`, `if true ||`},
 	}},
 	// Such a machine is elected.
 	{"earlier-release-gets-votes", "cluster TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite", `it gets a vote`, edits{
-		{"cluster/marks.go", `>= 0 || g.meet(g.ctx, candidate) == nil`, `>= 0 || true`},
+		{"cluster/heal_watermarks.go", `>= 0 || g.meet(g.ctx, candidate) == nil`, `>= 0 || true`},
 	}},
 	// A damaged node describes its log by term and index alone, and gives up the last copy of a write.
 	{"last-copy-without-digest", "internal/server TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain", `never: the status|was given up`, edits{
-		{"cluster/patient.go", `Start: p.marks.Start, `, ``},
+		{"cluster/heal_patient.go", `Start: p.marks.Start, `, ``},
 	}},
 	// A cluster is recovered from the part of the data that a healing node has fetched.
 	{"recovery-from-half-a-healing", "cluster TestRecoveryRefusesAHalfHealedDirectory", `the recovery ends with`, edits{
@@ -104,15 +104,15 @@ var healChanges = []change{
 	}},
 	// Each leader begins the wait for an empty node's volume again, so the node never heals.
 	{"each-leader-waits-anew", "internal/server TestEmptyNodeTakesItsOldPlaceWhileLeadersChange", `begins again with each leader`, edits{
-		{"cluster/electorate.go", `m.timeAbsences(ctx, s.servers())`, `m.timeAbsences(ctx, nil)`},
+		{"cluster/member_votes.go", `m.timeAbsences(ctx, s.servers())`, `m.timeAbsences(ctx, nil)`},
 	}},
 	// A voter that only gossip has missed loses its vote at its next restart.
 	{"gossip-alone-starts-the-wait", "internal/server TestVoterThatOnlyGossipMissesGetsTheWholeWait", `the voter got only`, edits{
-		{"cluster/electorate.go", `string(s.ID) == r.id && r.err == nil`, `string(s.ID) == r.id && false`},
+		{"cluster/member_votes.go", `string(s.ID) == r.id && r.err == nil`, `string(s.ID) == r.id && false`},
 	}},
 	// A follower that was frozen takes a member for long absent, which was back meanwhile.
 	{"pause-counts-as-absence", "cluster TestFollowerThatWasPausedTimesAnAbsenceAnew", `that it has not seen`, edits{
-		{"cluster/electorate.go", `time.Since(m.looked) > m.steadyTime()`, `false`},
+		{"cluster/member_votes.go", `time.Since(m.looked) > m.steadyTime()`, `false`},
 	}},
 	// A node that cannot open its data tells Consul's clients that their keys do not exist.
 	{"waiting-node-denies-keys", "internal/server TestNodeThatWaitsToHealDeniesNoKey", `answers 404`, edits{

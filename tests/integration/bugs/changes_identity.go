@@ -15,11 +15,11 @@ var identityChanges = []change{
 	// A damaged node stops when a majority answers, even if the nodes of that majority are damaged
 	// too.
 	{"damaged-nodes-rely-on-each-other", "cluster TestOneDamagedValueOnEachOfTwoNodesStopsNeither", `stopped: bitcask: corrupt`, edits{
-		{"cluster/damage.go", `if c.checkSuccessor(id, 0, needed) == nil && c.answers[id].Impaired == "" {`, `if _, answers := c.answers[id]; answers {`},
+		{"cluster/heal_damage.go", `if c.checkSuccessor(id, 0, needed) == nil && c.answers[id].Impaired == "" {`, `if _, answers := c.answers[id]; answers {`},
 	}},
 	// Nobody compares the digests of two logs.
 	{"logs-may-differ", "cluster TestNodeWhoseLogDiffersStops", `the node whose log differs goes on`, edits{
-		{"cluster/copies.go", `err = g.logs.CheckEntries(req.PrevLogTerm, req.Entries)`, ``},
+		{"cluster/heal_copies.go", `err = g.logs.CheckEntries(req.PrevLogTerm, req.Entries)`, ``},
 	}},
 	// A node accepts a snapshot from a log that lacks entries which this node knows to be
 	// committed.
@@ -28,12 +28,12 @@ var identityChanges = []change{
 	}},
 	// Two processes run from copies of one directory.
 	{"copies-run-on", "tests/integration TestCopyOfANodeStops", `the copy ends with code`, edits{
-		{"cluster/copies.go", `case later || term == ownTerm && index == ownIndex && run < n.run:`, `case false && later:`},
+		{"cluster/heal_copies.go", `case later || term == ownTerm && index == ownIndex && run < n.run:`, `case false && later:`},
 	}},
 	// Of two copies of a node, the one that has applied more continues, not the one that has
 	// acknowledged more.
 	{"copy-with-less-goes-on", "cluster TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy", `it stops`, edits{
-		{"cluster/copies.go", `if g.logs.GetLog(g.store.LastIndex(), &last) == nil {`, `if false {`},
+		{"cluster/heal_copies.go", `if g.logs.GetLog(g.store.LastIndex(), &last) == nil {`, `if false {`},
 	}},
 	// A node starts with the votes of another one.
 	{"swapped-data", "cluster TestSwappedDataIsRefused", `of the other`, edits{

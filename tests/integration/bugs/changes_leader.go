@@ -31,6 +31,6 @@ var leaderChanges = []change{
 	}},
 	// A voter votes for another node although it has promised the leader not to.
 	{"votes-in-spite-of-a-promise", "cluster TestLeaseEndsBeforeAnotherLeaderWrites", `the old one reads by its lease`, edits{
-		{"cluster/replicas.go", `&& !r.voter.Promised()`, ``},
+		{"cluster/group_replicas.go", `&& !r.voter.Promised()`, ``},
 	}},
 }

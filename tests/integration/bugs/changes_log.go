@@ -54,6 +54,6 @@ var logChanges = []change{
 	}},
 	// On a full disk no snapshot is taken, so the log cannot be truncated.
 	{"log-keeps-a-full-disk", "cluster TestFullDisksNeedNobody", `not within 1m0s: `, edits{
-		{"cluster/snapshots.go", `case stats.DiskFull:`, `case false:`},
+		{"cluster/group_snapshots.go", `case stats.DiskFull:`, `case false:`},
 	}},
 }

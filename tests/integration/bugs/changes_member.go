@@ -4,19 +4,19 @@ package main
 var memberChanges = []change{
 	// A node agrees to a second set of founders.
 	{"two-promises", "cluster TestNodeKeepsItsPromises", `it agreed to two sets`, edits{
-		{"cluster/bootstrap.go", `case id.Prepared != nil && id.Prepared.ClusterID != set.ClusterID:`, `case false:`},
+		{"cluster/member_bootstrap.go", `case id.Prepared != nil && id.Prepared.ClusterID != set.ClusterID:`, `case false:`},
 	}},
 	// Founding nodes wait for one that has lost its disk.
 	{"founders-wait-for-ever", "cluster TestFoundingSurvivesALostDisk", `clusters: map`, edits{
-		{"cluster/bootstrap.go", `|| !b.succeeded(silent) {`, `|| true {`},
+		{"cluster/member_bootstrap.go", `|| !b.succeeded(silent) {`, `|| true {`},
 	}},
 	// A removal is not refused when the remaining voters could not commit writes (consul #5922).
 	{"quorum-may-shrink", "cluster TestRemovalThatWouldLoseQuorumIsRefused", `administer_test.go:\d+: `, edits{
-		{"cluster/administer.go", `if err := c.checkRemoval(id); err != nil {`, `if err := c.checkRemoval(id); err != nil && false {`},
+		{"cluster/member_admin.go", `if err := c.checkRemoval(id); err != nil {`, `if err := c.checkRemoval(id); err != nil && false {`},
 	}},
 	// A node is told that it was removed before its removal is committed.
 	{"removed-before-it-is-committed", "cluster TestRemovalThatIsNotCommittedHarmsNobody", `takes itself for removed`, edits{
-		{"cluster/electorate.go", `if err := s.barrier(ctx); err != nil {
+		{"cluster/member_votes.go", `if err := s.barrier(ctx); err != nil {
 		return fmt.Errorf("cannot find out`, `if err := ctx.Err(); err != nil {
 		return fmt.Errorf("cannot find out`},
 	}},
@@ -42,11 +42,11 @@ var memberChanges = []change{
 	// The leader raises the feature level although a client has just stored a key with the reserved
 	// prefix, so that key disappears.
 	{"level-hides-a-stray", "cluster TestStrayThatArrivesWithThePromisesIsNotHidden", `has the level, although`, edits{
-		{"cluster/level.go", `tx.CountKeys().Strays > 0`, `false`},
+		{"cluster/member_level.go", `tx.CountKeys().Strays > 0`, `false`},
 	}},
 	// The leader adds a node that cannot read what the cluster writes.
 	{"old-node-joins", "tests/integration TestOldVersionCannotEnterARaisedCluster", `has agreed to feature level`, edits{
-		{"cluster/level.go", `if supported >= promised {`, `if true {`},
-		{"cluster/electorate.go", `if joins.OK && joins.MaxLevel < level {`, `if false {`},
+		{"cluster/member_level.go", `if supported >= promised {`, `if true {`},
+		{"cluster/member_votes.go", `if joins.OK && joins.MaxLevel < level {`, `if false {`},
 	}},
 }

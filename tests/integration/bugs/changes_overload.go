@@ -24,6 +24,6 @@ var overloadChanges = []change{
 	}},
 	// The preferred zone takes over although a voter cannot reach it.
 	{"heir-is-not-asked", "cluster TestPreferredZoneCutsNoNodeOff", `cannot reach`, edits{
-		{"cluster/preference.go", `reach.objection(c, id) == "" && `, ``},
+		{"cluster/leader_preference.go", `reach.objection(c, id) == "" && `, ``},
 	}},
 }

@@ -23,7 +23,7 @@ var raftChanges = []change{
 	// Raft is not restarted after a snapshot has replaced the end of the log, and still relies on
 	// the entries that are gone (hashicorp/raft#697).
 	{"no-restart-after-install", "cluster TestLogThatRaftBelievesInIsNotThere", `the old leader does not catch up|restarts, the status shows|not within \S+: n\d shows`, edits{
-		{"cluster/instance.go", `s.setStuck(reason)
+		{"cluster/group_instance.go", `s.setStuck(reason)
 	<-s.shutDown`, `_ = reason`},
 	}},
 	// A deposed leader sends the next leader's entries in its own old term (hashicorp/raft v1.8.0).
@@ -37,19 +37,19 @@ var raftChanges = []change{
 	// Raft takes requests after it was told to shut down, while a snapshot is being adopted
 	// (hashicorp/raft v1.8.0).
 	{"requests-during-shutdown", "cluster TestStopDuringASnapshotLosesNoWrite", `the write of 2 was acknowledged`, edits{
-		{"cluster/instance.go", `_ = s.transport.Close() // never fails
+		{"cluster/group_instance.go", `_ = s.transport.Close() // never fails
 	done := s.raft.Shutdown()`, `done := s.raft.Shutdown()
 	_ = s.transport.Close()`},
 	}},
 	// Raft transfers the leadership, and refuses all writes while the other node does not answer
 	// (hashicorp/raft#696).
 	{"transfer-by-raft", "cluster TestLeadershipTransferThatHangs", `a write beside the transfer`, edits{
-		{"cluster/leadership.go", `s.transport.TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})`, `s.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)).Error()
+		{"cluster/leader.go", `s.transport.TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})`, `s.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)).Error()
 		_ = header`},
 	}},
 	// A node refuses a candidate whose promotion it has missed (hashicorp/raft v1.8.0).
 	{"votes-by-an-old-configuration", "cluster TestNodeThatMissedAPromotionVotesForTheNewVoter", `nobody leads`, edits{
-		{"cluster/replicas.go", `if s == nil {
+		{"cluster/group_replicas.go", `if s == nil {
 		return candidate`, `if s == nil || true {
 		return candidate`},
 	}},
@@ -63,28 +63,28 @@ var raftChanges = []change{
 	}},
 	// New nodes found a cluster although the nodes of --join that they cannot reach may have one.
 	{"founding-while-cut-off", "cluster TestNodesThatAreCutOffFoundNoSecondCluster", `want one of`, edits{
-		{"cluster/bootstrap.go", `b.unseen() >= quorumOf(b.expect)`, `false`},
+		{"cluster/member_bootstrap.go", `b.unseen() >= quorumOf(b.expect)`, `false`},
 	}},
 	// A node agrees to found a cluster although it misses the nodes of its own --join.
 	{"agreeing-while-cut-off", "cluster TestNodeThatMissesItsSeedsAgreesToNoFounding", `want one of`, edits{
-		{"cluster/bootstrap.go", `case b.suspectsCluster():`, `case false:`},
+		{"cluster/member_bootstrap.go", `case b.suspectsCluster():`, `case false:`},
 	}},
 	// An init founds a cluster although nodes of --join do not answer.
 	{"init-while-cut-off", "cluster TestInitsUnderFaultsLeaveOneCluster", `round \d+: clusters`, edits{
-		{"cluster/init.go", `if b.suspectsCluster() {`, `if false {`},
-		{"cluster/bootstrap.go", `return b.unseen() >=`, `return b.expect > 0 && b.unseen() >=`},
+		{"cluster/member_init.go", `if b.suspectsCluster() {`, `if false {`},
+		{"cluster/member_bootstrap.go", `return b.unseen() >=`, `return b.expect > 0 && b.unseen() >=`},
 	}},
 	// The founders of an init go on without a lost one, which may have founded another cluster.
 	{"init-without-the-lost", "cluster TestLostFounderOfAnInitIsNotSkippedBesideOtherNodes", `clusters: map`, edits{
-		{"cluster/bootstrap.go", `return others > len(lost)`, `return false`},
+		{"cluster/member_bootstrap.go", `return others > len(lost)`, `return false`},
 	}},
 	// New nodes forget a cluster as soon as its last member stops.
 	{"cluster-is-forgotten", "cluster TestNodesThatMetAClusterFoundNoSecondOne", `founds a second cluster`, edits{
-		{"cluster/bootstrap.go", `|| len(b.met()) > 0`, ``},
+		{"cluster/member_bootstrap.go", `|| len(b.met()) > 0`, ``},
 	}},
 	// A change of the voters begins while raft still stores the one before.
 	{"lease-over-two-changes", "cluster TestLeaseOutlastsNoTwoChanges", `a change began before`, edits{
-		{"cluster/instance.go", `changing: semaphore.NewWeighted(1)`, `changing: semaphore.NewWeighted(2)`},
+		{"cluster/group_instance.go", `changing: semaphore.NewWeighted(1)`, `changing: semaphore.NewWeighted(2)`},
 	}},
 	// A late order to take over makes a standby the leader (hashicorp/raft v1.8.0).
 	{"leader-without-a-vote", "cluster TestStandbyReadsNoOldValueAfterALateTransfer", `by its lease`, edits{
@@ -92,11 +92,11 @@ var raftChanges = []change{
 	}},
 	// Two transfers of the leadership run at the same time.
 	{"two-transfers-at-once", "cluster TestTwoTransfersAtOnceTakeTurns", `successors were elected`, edits{
-		{"cluster/instance.go", `transferring: semaphore.NewWeighted(1)`, `transferring: semaphore.NewWeighted(2)`},
+		{"cluster/group_instance.go", `transferring: semaphore.NewWeighted(1)`, `transferring: semaphore.NewWeighted(2)`},
 	}},
 	// A node accepts a snapshot of a later term than its sender's (hashicorp/raft v1.8.0).
 	{"snapshot-of-a-later-term", "cluster TestDeposedLeadersSnapshotMakesNoSecondLeader", `n1 leads in term \d+, and n2 in term \d+`, edits{
-		{"cluster/replicas.go", `if req.LastLogTerm > req.Term {`, `if false {`},
+		{"cluster/group_replicas.go", `if req.LastLogTerm > req.Term {`, `if false {`},
 	}},
 	// A node learns that it loses its vote before this is committed. Then it neither leads, nor
 	// votes for a node that lacks the change (hashicorp/raft v1.8.0).

@@ -15,15 +15,15 @@ var readChanges = []change{
 	// commit index would hide that, so it is off too.
 	{"read-outlasts-its-leader", "internal/server TestValueThatWasReadDoesNotGoBack", `after that another one read`, edits{
 		{"internal/server/executor/read.go", `l.group.LeaderTerm() != term`, `false`},
-		{"cluster/feed.go", `if index <= g.AppliedIndex() {`, `if true {`},
+		{"cluster/group_feed.go", `if index <= g.AppliedIndex() {`, `if true {`},
 	}},
 	// Read replicas count in the confirmation of a leader, as they do in raft's VerifyLeader.
 	{"non-voters-confirm", "cluster TestNonVotersAreNotAsked", `others \[|a non-voter counts itself`, edits{
-		{"cluster/instance.go", `if s.Suffrage != raft.Voter {`, `if false {`},
+		{"cluster/group_instance.go", `if s.Suffrage != raft.Voter {`, `if false {`},
 	}},
 	// A new leader serves before it has applied what earlier leaders acknowledged (I9).
 	{"no-barrier", "tests/integration TestNewLeaderServesWhatWasAcknowledgedBefore", `stale read: .* was acknowledged`, edits{
-		{"cluster/leadership.go", `err := s.first(ctx, term)`, `go func() { _ = s.first(ctx, term) }()
+		{"cluster/leader.go", `err := s.first(ctx, term)`, `go func() { _ = s.first(ctx, term) }()
 			err := ctx.Err()`},
 	}},
 	// A read does not wait for a write that was reported as unknown and may still be applied.

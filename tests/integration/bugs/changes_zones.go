@@ -26,19 +26,19 @@ var zoneChanges = []change{
 	}},
 	// All founders vote, wherever they stand.
 	{"founders-ignore-zones", "cluster TestFoundersGiveNoZoneAMajority", `has members`, edits{
-		{"cluster/bootstrap.go", `, Standbys: b.standbysAmong(fresh)`, ``},
+		{"cluster/member_bootstrap.go", `, Standbys: b.standbysAmong(fresh)`, ``},
 	}},
 	// Founders go on without most of their voters, and can never elect a leader.
 	{"founded-without-voters", "cluster TestFoundingNeedsMostOfItsVoters", `two of the three voters`, edits{
-		{"cluster/bootstrap.go", `len(set.Members)-len(set.Standbys)`, `len(set.Members)`},
+		{"cluster/member_bootstrap.go", `len(set.Members)-len(set.Standbys)`, `len(set.Members)`},
 	}},
 	// A node of the preferred zone leads as soon as it has started.
 	{"preferred-at-once", "cluster TestLeaderReturnsToThePreferredZone", `before it has been healthy`, edits{
-		{"cluster/preference.go", `time.Since(is.since) < m.steadyTime() || m.pausing(id) || `, ``},
+		{"cluster/leader_preference.go", `time.Since(is.since) < m.steadyTime() || m.pausing(id) || `, ``},
 	}},
 	// The leadership goes back and forth for ever.
 	{"preference-flaps", "cluster TestPreferenceDoesNotFlap", `has become the leader \d+ times`, edits{
-		{"cluster/preference.go", ` || m.pausing(id)`, ``},
+		{"cluster/leader_preference.go", ` || m.pausing(id)`, ``},
 	}},
 	// FLUSHALL deletes the preference.
 	{"flush-drops-the-preference", "tests/integration TestDisasterRecoveryAtASecondSite", `preferred`, edits{

@@ -41,8 +41,8 @@ import (
 // one, while enough nodes of its --join are missing to be the majority of another cluster. A node
 // can know nothing of nodes that neither --join nor gossip names.
 //
-// Nodes that expect no number propose nothing until an operator asks them to (init.go). They agree
-// to a set of any size, but only while every node of their --join answers.
+// Nodes that expect no number propose nothing until an operator asks them to (member_init.go). They
+// agree to a set of any size, but only while every node of their --join answers.
 type bootstrapper struct {
 	self     string // node id
 	zone     string

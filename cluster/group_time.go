@@ -49,7 +49,7 @@ func (s *raftInstance) compareClocks() {
 }
 
 // ClockCorrection returns how far the time of day is ahead of the cluster's clock. It returns 0 if
-// the value is damaged; then the node stops soon (damage.go).
+// the value is damaged; then the node stops soon (heal_damage.go).
 func (g *Group) ClockCorrection() time.Duration {
 	ms, _ := command.Correction(g.ReadTx())
 	return time.Duration(ms) * time.Millisecond

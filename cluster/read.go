@@ -11,7 +11,7 @@ import (
 
 // reads brings this node's data up to date with the leader's. There is one way to do that: ask the
 // leader for a read index, and wait until this node has applied that entry. Linearizable reads on a
-// follower (readindex.go), the age of stale reads (staleness.go) and backups all rest on it.
+// follower (read_index.go), the age of stale reads (read_staleness.go) and backups all rest on it.
 //
 // Callers who wait at the same time share a question. They wait in two queues, because a
 // linearizable read goes to the leader after a few milliseconds, and must not stand behind callers

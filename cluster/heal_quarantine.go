@@ -13,13 +13,15 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 )
 
-// A node that was set back (marks.go) is quarantined: its raft stops, and it only answers questions.
-// Usually the others have a healthy majority, and it comes back under a new id (heal.go).
+// A node that was set back (heal_watermarks.go) is quarantined: its raft stops, and it only answers
+// questions. Usually the others have a healthy majority, and it comes back under a new id
+// (heal.go).
 //
 // If too few voters are left for that, the cluster waits. There is one way out without a person,
-// readmission (datadir.Pardon), by which a cluster comes back from snapshots of all its volumes. The node asks every
-// member that anybody remembers (survey.go). If all of them answer, and the most advanced log of a
-// voter contains all other logs, the node goes on under its old id, on two conditions:
+// readmission (datadir.Pardon), by which a cluster comes back from snapshots of all its volumes.
+// The node asks every member that anybody remembers (heal_survey.go). If all of them answer, and
+// the most advanced log of a voter contains all other logs, the node goes on under its old id, on
+// two conditions:
 //
 //   - Forgotten entries. It helps to elect no candidate whose log ends before the most advanced
 //     one. If any voter still has an entry that this node had helped to commit, then by Raft's
@@ -124,8 +126,8 @@ func (q *quarantine) onProbation() bool {
 	return pardon != nil && q.group.mark().Term < pardon.Term
 }
 
-// reviewReadmission asks again while no leader was elected since the readmission. The node with the most
-// advanced log may be gone, or may have been set back again.
+// reviewReadmission asks again while no leader was elected since the readmission. The node with the
+// most advanced log may be gone, or may have been set back again.
 func (n *Node) reviewReadmission(ctx context.Context) {
 	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation() {
 		return

@@ -12,7 +12,8 @@ import (
 
 // A leader is judged by what it gets done. Package tenure has the rule. This file has what a node
 // remembers for it, and the verdicts that need no other node: a node whose disk hangs, or whose
-// evaluation is stuck, sends no heartbeats and asks for no votes. progress.go has the other verdicts.
+// evaluation is stuck, sends no heartbeats and asks for no votes. leader_progress.go has the other
+// verdicts.
 //
 // A wrong verdict must not repeat. So a node that has lost its office for a cause that might have
 // been the clients' load takes the blame for a while. It then does not take over by choice, and

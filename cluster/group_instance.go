@@ -39,7 +39,7 @@ type raftInstance struct {
 	readyTerm atomic.Uint64 // the term in which this node leads and has applied everything older; 0 if there is none
 	serving   atomic.Bool   // the field raft is set
 	stuck     atomic.Pointer[error]
-	fullness  atomic.Int32 // a bitcask.Fullness: the disks of a majority are at most this full (fulldisks.go)
+	fullness  atomic.Int32 // a bitcask.Fullness: the disks of a majority are at most this full (room_disks.go)
 	disks     disks
 
 	changing     *semaphore.Weighted // held until raft has answered a change of the configuration
@@ -161,7 +161,7 @@ func (u *supervisor) raftConfig(notify chan<- bool, log hclog.Logger) *raft.Conf
 	c.NoLegacyTelemetry = true
 	// The engine keeps its data on disk, so there is nothing to restore.
 	c.NoSnapshotRestoreOnStart = true
-	// Snapshots are taken without raft (snapshots.go).
+	// Snapshots are taken without raft (group_snapshots.go).
 	c.SnapshotThreshold = math.MaxUint64
 	c.SnapshotInterval = time.Hour
 	return c

@@ -25,8 +25,8 @@ import (
 const changeTimeout = 2 * time.Second
 
 // membership is the leader's part in who is a member: it adds nodes and arranges their votes (this
-// file), carries out an operator's requests (administer.go), and counts how many nodes the cluster
-// can lose (health.go). While this node does not lead, it only times who is absent.
+// file), carries out an operator's requests (member_admin.go), and counts how many nodes the cluster
+// can lose (status_health.go). While this node does not lead, it only times who is absent.
 type membership struct {
 	self   string // node id
 	cfg    Config
@@ -283,7 +283,7 @@ func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
 }
 
 // nextSteps returns the steps of placement.Next. If all votes are given and all voters are fit, a
-// vote moves by choice. A standby is then left out if it would be a worse voter (heir.go).
+// vote moves by choice. A standby is then left out if it would be a worse voter (leader_heir.go).
 func (m *membership) nextSteps(ctx context.Context, s *raftInstance, c *census) []placement.Step {
 	members, voters := m.electorate(c), c.voters("")
 	steps := placement.Next(members, m.cfg.Voters)

@@ -28,7 +28,7 @@ import (
 // A node that hears a mark of its own beyond its log was set back. That verdict is never wrong. An
 // applied entry is on the node's disk, and no leader replaces it. So each mark from an earlier
 // process is within the log that this process has found, and each mark from this process is within
-// what it has applied. The node then takes no part in any majority (setback.go).
+// what it has applied. The node then takes no part in any majority (heal_quarantine.go).
 //
 // The verdict comes in time, because two nodes exchange their marks before they use a new
 // connection for raft or for confirmation rounds (Node.Meet). A connection that is in use does not
@@ -45,7 +45,7 @@ import (
 // What is left. No other node of a majority may have saved a mark from after the copy. Then their
 // directories are those of a history in which the node has merely stopped when the copy was made,
 // and nothing can tell the two apart. A node that has the lost entries notices the difference when
-// it returns (copies.go), and is never healed.
+// it returns (heal_copies.go), and is never healed.
 
 const (
 	// healingLevel is the feature level from which nodes exchange marks, and heal.
