@@ -20,12 +20,25 @@
 // the leader asks the voters for their terms, and a majority must still be in the leader's term
 // (package confirm). The node must still lead in that term when the read ends (Group.LeaderTerm).
 //
+// # Files
+//
+//	node, config, control*  the node, its settings, and its messages to the others
+//	group*                  one Raft group: its stores, the instances of raft, snapshots and time
+//	leader*                 taking office, handing over, failover, and judging the leader
+//	pace*                   measured times, and the limits that follow from them
+//	read*                   linearizable and stale reads at followers
+//	room*                   full disks and full memory
+//	member*                 founding a cluster, who votes, zones, feature levels
+//	heal*                   damage, rollbacks and copies of a data directory
+//	status*                 what operators see
+//
 // # Packages
 //
 //	propose            turns operations into Raft entries
 //	datadir            the files of a node, its identity, and the checks when it starts
 //	votes              stores Raft's term and vote
 //	internal/saferaft  guards hashicorp/raft against its open bugs
+//	internal/tenure    decides whether a leader that answers must go nevertheless
 //	internal/confirm   lets a leader make sure that it still leads, before it answers a read
 //	internal/clock     the time by which keys expire
 //	internal/gossip    how nodes find each other
@@ -35,8 +48,8 @@
 // Close stops the goroutines of each owner, and waits for them:
 //
 //	Node          gossip joiner, membership loop
-//	Group         stall watch, sync of the log, snapshot trigger, comparison of clocks, watchdog,
-//	              questions for read indexes (read.go), saving of marks, check of snapshots
-//	raftInstance  one run of raft: leadership monitor, watches for silence, crashes and full
+//	Group         watch on the disk, pace and judge, sync of the log, snapshotter, comparison of
+//	              clocks, watchdog, requests for read indexes, saving of marks, check of snapshots
+//	raftInstance  one run of raft: leadership monitor, watches for silence, crashes, progress and full
 //	              disks, failover, proposer, completer, deadline sweeper, expiry sweep, round runner
 package cluster

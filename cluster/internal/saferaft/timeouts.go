@@ -31,8 +31,8 @@ const (
 	asleep = 100 * time.Millisecond
 )
 
-// NewTimeouts returns the timeouts of one node. The argument is how long a node waits if no sign of life was late
-// recently.
+// NewTimeouts returns the timeouts of one node. The argument is how long a node waits if no sign of
+// life was late recently.
 func NewTimeouts(usual time.Duration) *Timeouts { return &Timeouts{usual: usual} }
 
 // Note records how long a sign of life took. A delay that is longer than any node would wait is

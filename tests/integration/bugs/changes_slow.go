@@ -1,6 +1,8 @@
 package main
 
-// Slow disks.
+const tenure = "cluster/internal/tenure/tenure.go"
+
+// Slow disks, and leaders that get little done.
 var slowChanges = []change{
 	// Nobody gets a lock while the node of the first waiter catches up.
 	{"queue-waits-for-a-lagging-node", "internal/server TestLockPassesToAWaiterWhoseNodeLags", `has passed after`, edits{
@@ -16,11 +18,23 @@ var slowChanges = []change{
 	}},
 	// A slow leader stays, and everybody waits for its disk.
 	{"slow-leader-stays", simulation, `slow leader hands over`, edits{
-		{"cluster/pace.go", `return enough && v.of[id]`, `return false && enough && v.of[id]`},
+		{tenure, `found && l.Syncs >`, `false && found && l.Syncs >`},
 	}},
 	// A slow leader is replaced by one that is as slow.
-	{"leader-judged-alone", "cluster/internal/saferaft TestLeaderStaysIfTheOthersAreAsSlow", `may not lead`, edits{
-		{"cluster/internal/saferaft/disklog/watch.go", ` + syncsPerAppend*time.Duration(w.others.Load())`, ``},
+	{"leader-judged-alone", "cluster/internal/tenure TestVerdicts", `all disks hang`, edits{
+		{tenure, `l.Hang > c.Stall+stallFactor*took`, `l.Hang > c.Stall+0*took`},
+	}},
+	// A leader whose link loses large packets stays, and nothing is committed.
+	{"leader-without-commits-stays", "internal/server TestLeaderWithABadNetworkIsReplaced", `still in office`, edits{
+		{tenure, `found && l.Wait >`, `false && found && l.Wait >`},
+	}},
+	// Leaders take turns, although all links are as bad.
+	{"links-are-not-tried", "internal/server TestLeaderStaysIfNoOtherWouldDoBetter", `elections`, edits{
+		{"cluster/leader_progress.go", `p.trial(leader)`, `p.suspicion(leader)`},
+	}},
+	// On slow disks, a dead holder's lease lasts twice as long.
+	{"lease-clock-loses-on-slow-disks", "internal/server TestLeaseEndsOnTimeOnSlowDisks", `has ended after`, edits{
+		{"command/lease_clock.go", `maxTickMillis+4*c.commit`, `maxTickMillis`},
 	}},
 	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{

@@ -134,7 +134,7 @@ func (l *Log) store(entries []*raft.Log) error {
 		defer done()
 		return l.LogStore.StoreLogs(entries)
 	}
-	done := l.watch.Begin("append to the log")
+	done := l.watch.BeginWrite("append to the log")
 	err := l.WriteLogs(entries)
 	done()
 	took.Note(trace.Append, "", entries)

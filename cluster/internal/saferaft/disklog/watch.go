@@ -91,6 +91,24 @@ func (w *Watch) BeginSyncs(what string, n int) (done func()) {
 	}
 }
 
+// BeginWrite is Begin for an operation that usually needs no sync. It may still wait for one, as when
+// it begins a segment. OnSync is told of such a wait.
+func (w *Watch) BeginWrite(what string) (done func()) {
+	since, end := w.counted(), w.Begin(what)
+	return func() {
+		end()
+		if took := w.counted() - since; took > 2*w.look() {
+			w.OnSync(took)
+		}
+	}
+}
+
+func (w *Watch) counted() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.now
+}
+
 // end records the end of an operation with n syncs, and returns the time of each.
 func (w *Watch) end(id uint64, took time.Duration, n int) time.Duration {
 	w.mu.Lock()
