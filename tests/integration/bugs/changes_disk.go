@@ -28,12 +28,12 @@ var diskChanges = []change{
 	}},
 	// After a failed sync of a merge, a node counts as healthy until the next write.
 	{"failed-sync-in-the-background", "cluster TestFailedSyncInTheBackgroundEndsAQuietNode", `goes on`, edits{
-		{"cluster/group_instance.go", `g.logFailed(err)`, ``},
+		{"cluster/group_supervisor.go", `g.logFailed(err)`, ``},
 	}},
 	// A node goes on after a failed fsync (fsyncgate).
 	{"failed-sync-goes-on", "tests/integration TestFailedSyncEndsItsNode", `a sync of which failed`, edits{
 		{"cluster/group.go", `logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed,`, `logs.OnDiverged, logs.CanLack =`},
-		{"cluster/group_instance.go", `g.logFailed(err)`, ``},
+		{"cluster/group_supervisor.go", `g.logFailed(err)`, ``},
 	}},
 	// Entries are acknowledged when they are written, and are never synced.
 	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{

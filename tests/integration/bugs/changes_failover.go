@@ -52,7 +52,7 @@ var failoverChanges = []change{
 	}},
 	// A node that restarts raft tells its clients at once that their outcome is unknown.
 	{"restart-gives-up-on-writes", "cluster TestWriteInDoubtOutlivesARestartOfRaft", `the write ended with`, edits{
-		{"cluster/group.go", `old.makeWay()`, `old.stop()`},
+		{"cluster/group_supervisor.go", `old.makeWay()`, `old.stop()`},
 	}},
 	// Nodes of release 0.3 get a question that they do not know.
 	{"failover-below-its-level", "cluster TestLowerLevelFailsOverByTimeout", `asked each other`, edits{

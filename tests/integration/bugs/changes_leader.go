@@ -18,7 +18,7 @@ var leaderChanges = []change{
 	// A busy follower answers heartbeats for as long as it is busy, even those of leaders that it
 	// does not follow.
 	{"any-leader-is-answered", "cluster/internal/saferaft TestHeartbeatsWaitForRaftOnDoubt", `was answered while raft was busy`, edits{
-		{"cluster/internal/saferaft/heartbeat.go", `if ok && time.Since(t.taken.Get()) < t.watch.longestRequest() && t.logs.Follows(string(req.ID), req.Term) {`, `if ok {`},
+		{"cluster/internal/saferaft/heartbeat.go", `if ok && time.Since(t.taken.Get()) < t.watch.LongestRequest() && t.logs.Follows(string(req.ID), req.Term) {`, `if ok {`},
 	}},
 	// After a pause, a node decides that the others are gone before it has read their messages.
 	{"pauses-cost-the-leader", "tests/integration TestPausedMachineKeepsItsLeader", `pauses, and [0-9]+ elections`, edits{
