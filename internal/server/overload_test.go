@@ -8,12 +8,16 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/client/lock"
@@ -192,6 +196,57 @@ func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestClientsOfEtcdAndConsulBeyondTheCapacityGetNoUnknown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes some seconds")
+	}
+	const writers, bytes, linkBytes = 300, 64 << 10, 1_000_000
+	change := func(cfg *Config) {
+		forBulk(cfg)
+		cfg.HTTPAPI, cfg.Etcd.Bind, cfg.ClientMemory = "open", strings.Replace(cfg.Resp.Bind, ":7379", ":11379", 1), 1<<30
+	}
+	withRack(t, 3, change, func(r *rack) {
+		r.narrowLinks(40*time.Millisecond, linkBytes)
+		h, value := &holding{rack: r, ctx: r.t.Context()}, noise(bytes)
+		term, began := r.leader().node().Group().LeaderTerm(), time.Now()
+		var stored, refused atomic.Int64
+		var all sync.WaitGroup
+		for _, m := range r.machines {
+			conn := h.etcd(m)
+			defer conn.Close()
+			for i := range writers / len(r.machines) {
+				all.Go(func() {
+					for key := fmt.Sprint(m.name, i); time.Since(began) < 20*time.Second; {
+						var ok, certain bool
+						var answer any
+						if i%2 == 0 {
+							code, text := h.http(m, http.MethodPut, "/v1/kv/"+key, string(value), "")
+							ok, certain, answer = code == http.StatusOK, strings.Contains(text, "not applied"), text
+						} else {
+							_, err := pb.NewKVClient(conn).Put(h.ctx, &pb.PutRequest{Key: []byte(key), Value: value})
+							ok, certain, answer = err == nil, strings.Contains(fmt.Sprint(err), "not applied"), err
+						}
+						switch {
+						case ok:
+							stored.Add(bytes)
+						case certain:
+							refused.Add(1)
+						default:
+							t.Errorf("%s: %v", key, answer)
+						}
+					}
+				})
+			}
+		}
+		all.Wait()
+		share := float64(stored.Load()) / time.Since(began).Seconds() / linkBytes
+		t.Logf("%.0f %% of the link is useful; %d refused", 100*share, refused.Load())
+		if share < 0.8 || refused.Load() == 0 || r.leader().node().Group().LeaderTerm() != term {
+			t.Error("the cluster has lost its rate or its leader, or was not overloaded")
+		}
+	})
 }
 
 // openLoop sends writes through the SDK when they are due, whether or not earlier ones have ended.
