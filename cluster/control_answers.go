@@ -311,7 +311,8 @@ func (n *Node) doubtRemoval(ctx context.Context) string {
 		default:
 			balance--
 		}
-		if left--; -balance > left {
+		left--
+		if -balance > left {
 			break // the other answers cannot change the result
 		}
 	}

@@ -374,7 +374,8 @@ func (g *Group) Leader() (id, dialAddr, respAddr string, ok bool) {
 		return "", "", "", false
 	}
 	_, leader := s.raft.LeaderWithID()
-	if id = cmp.Or(string(leader), s.transport.Calling()); id == "" {
+	id = cmp.Or(string(leader), s.transport.Calling())
+	if id == "" {
 		return "", "", "", false
 	}
 	if id == g.nodeID {

@@ -140,10 +140,11 @@ func (s *raftInstance) askClocks(ctx context.Context, timeout time.Duration, eno
 			} else if r.Wall != 0 {
 				r.Wall -= correction * int64(time.Millisecond)
 			}
-			if ok && (voter || unknown && r.Cluster != 0) {
+			if ok && (voter || (unknown && r.Cluster != 0)) {
 				mu.Lock()
 				defer mu.Unlock()
-				if readings = append(readings, r); len(readings) == enough {
+				readings = append(readings, r)
+				if len(readings) == enough {
 					cancel()
 				}
 			}

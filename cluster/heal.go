@@ -139,7 +139,7 @@ func (n *Node) diskState() *DiskState {
 // noteStep records the last decision about this node, and logs it if it is news.
 func (n *Node) noteStep(step triage.Step) {
 	switch before := n.step.Swap(&step); {
-	case before != nil && *before == step || n.ctx.Err() != nil:
+	case (before != nil && *before == step) || n.ctx.Err() != nil:
 	case step.Action == triage.Wait:
 		n.log.Warn("the healing of this node waits", "for", step.Reason)
 	case step.Action != triage.Heal:
@@ -190,7 +190,8 @@ func (n *Node) tend(ctx context.Context) {
 		n.endHealing(ctx)
 		return
 	}
-	if g.supervisor.pause(); side.fault != datadir.LastCopy {
+	g.supervisor.pause()
+	if side.fault != datadir.LastCopy {
 		n.askToHeal(ctx, side.fault, side.detail, g.AppliedIndex())
 	}
 }
@@ -275,7 +276,7 @@ func (n *Node) decide(ctx context.Context, c triage.Case, index uint64, point fs
 			return decision{Step: a.step(), leader: *a, had: datadir.Committed{Index: index, Point: point}}
 		}
 	}
-	if id.LastCopy || id.Format < healingLevel && c.Node.Fault != datadir.SetBack { // the others may not know opLog
+	if id.LastCopy || (id.Format < healingLevel && c.Node.Fault != datadir.SetBack) { // the others may not know opLog
 		return decision{Step: triage.Decide(c)}
 	}
 	return n.survey(ctx, c)
@@ -313,7 +314,7 @@ func (n *Node) askLeaderToHeal(ctx context.Context, index uint64, point fsm.Poin
 func (n *Node) endHealing(ctx context.Context) {
 	id := n.identity.Get()
 	copying := id.Healing != nil && id.Healing.Ended.IsZero()
-	if !copying && !id.LastCopy || !id.Joined || n.group.impaired() != "" {
+	if (!copying && !id.LastCopy) || !id.Joined || n.group.impaired() != "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)

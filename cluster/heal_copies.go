@@ -52,10 +52,11 @@ func (n *Node) meetTwin(ctx context.Context, addr, own string) {
 // restored machine may be wrong.
 func (n *Node) yieldTo(run string, index, term uint64, where string) {
 	ownIndex, ownTerm := n.group.logEnd()
-	later := term > ownTerm || term == ownTerm && index > ownIndex
+	order := datadir.Mark{Term: term, Index: index}.Compare(datadir.Mark{Term: ownTerm, Index: ownIndex})
+	startedFirst := order == 0 && run < n.run
 	switch {
 	case run == n.run || run == "":
-	case later || term == ownTerm && index == ownIndex && run < n.run:
+	case order > 0 || startedFirst:
 		n.stop(fmt.Errorf("%w: another process (%s) runs as node %s, from a copy of %s, and has all that this one has; "+
 			"move this directory away, and start this node with --join, an empty one and an id of its own", ErrIdentity, where, datadir.NameOf(n.ID()), n.cfg.Dir))
 	default:
@@ -105,7 +106,8 @@ func (g *Group) exceeds(index, term uint64) bool {
 	}
 	_, votes := s.voters()
 	ownIndex, ownTerm := g.logEnd()
-	return votes && (ownTerm > term || ownTerm == term && ownIndex > index)
+	own := datadir.Mark{Term: ownTerm, Index: ownIndex}
+	return votes && own.Compare(datadir.Mark{Term: term, Index: index}) > 0
 }
 
 // A cluster can grow from one node. If that node later starts from an old copy of its directory, it

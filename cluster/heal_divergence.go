@@ -78,7 +78,7 @@ func (v *divergence) includes(index uint64, theirs fsm.Point) triage.Comparison 
 // contains compares two logs at an entry that the second one has committed.
 func contains(first fsm.Point, index uint64, second fsm.Point) triage.Comparison {
 	switch same, known := first.Compare(second); {
-	case index == 0 || known && same:
+	case index == 0 || (known && same):
 		return triage.Contained
 	case known:
 		return triage.More
@@ -155,7 +155,8 @@ func (v *divergence) outdatedBy(ctx context.Context, id string, index uint64) bo
 			return false
 		}
 		index = before
-		if same, known = compare(index); known && same {
+		same, known = compare(index)
+		if known && same {
 			others, self := votersOf(members.Servers, g.nodeID)
 			return self && len(others) == 0
 		}

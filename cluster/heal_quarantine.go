@@ -137,7 +137,8 @@ func (n *Node) reviewReadmission(ctx context.Context) {
 		n.noteStep(d.Step)
 		return
 	}
-	if n.step.Store(nil); d.pardon.Floor.Compare(old.Floor) < 0 {
+	n.step.Store(nil)
+	if d.pardon.Floor.Compare(old.Floor) < 0 {
 		lower := &datadir.Pardon{Floor: d.pardon.Floor, Term: old.Term}
 		_ = n.identity.Update(func(id *datadir.Identity) error { id.Pardon = lower; return nil }) // the next round tries again
 	}

@@ -52,7 +52,8 @@ func (g *Group) reportLog() *logReport {
 		if g.logs.GetLog(index, &entry) != nil {
 			return nil
 		}
-		if r.End = r.End.Max(datadir.Mark{Term: entry.Term, Index: index}); entry.Type == raft.LogConfiguration {
+		r.End = r.End.Max(datadir.Mark{Term: entry.Term, Index: index})
+		if entry.Type == raft.LogConfiguration {
 			committed, _, err := g.logs.LastConfiguration(applied.Index)
 			if err != nil {
 				return nil
@@ -112,7 +113,8 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 			disk = a.Disk
 		}
 		m := describe(n.addrs, id, answered, disk)
-		if m.Voter = slices.Contains(best.Voters, id); answered && a.Log != nil {
+		m.Voter = slices.Contains(best.Voters, id)
+		if answered && a.Log != nil {
 			m.Manual, m.Votes = a.Log.Manual, !a.Log.Pardoned && (m.Fault == "" || m.Fault == datadir.Damaged)
 			m.Writes = n.compareLogs(ctx, chosen, best, a.Log)
 			m.Alone = slices.Equal(a.Log.Voters, []string{id}) && a.Log.End != best.End
@@ -120,7 +122,8 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 				m.Fault = datadir.SetBack
 			}
 		}
-		if c.Members = append(c.Members, m); id == n.ID() {
+		c.Members = append(c.Members, m)
+		if id == n.ID() {
 			c.Node.Voter, c.Node.Alone = m.Voter, m.Alone
 		}
 	}

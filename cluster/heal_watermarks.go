@@ -165,7 +165,7 @@ func (w *watermarks) judgeRelease(id string, maxLevel int) *DiskState {
 func (w *watermarks) save() {
 	g := w.group.Load()
 	servers := g.servers()
-	if len(servers) == 0 || len(servers) == 1 && w.saved.ClusterID == "" {
+	if len(servers) == 0 || (len(servers) == 1 && w.saved.ClusterID == "") {
 		return // a cluster of one has nobody to remember
 	}
 	w.mu.Lock()
@@ -178,7 +178,7 @@ func (w *watermarks) save() {
 	now.Voters, _ = votersOf(servers, "")
 	now.Of[g.nodeID] = now.Of[g.nodeID].Max(w.saved.Of[g.nodeID]) // after a restart, entries are applied again
 	now.Start = w.saved.Start
-	if own, before := now.Of[g.nodeID], w.saved.Of[g.nodeID]; own.Term != before.Term || now.Start == 0 && own != before {
+	if own, before := now.Of[g.nodeID], w.saved.Of[g.nodeID]; own.Term != before.Term || (now.Start == 0 && own != before) {
 		now.Start = g.logs.Point(own.Index).Start // this reads the log
 	}
 	if reflect.DeepEqual(now, &w.saved) {

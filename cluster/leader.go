@@ -32,7 +32,8 @@ func (s *raftInstance) monitor(notify <-chan bool) {
 			led := s.readyTerm.Load()
 			s.lose()
 			ctx, stop := context.WithCancel(s.ctx)
-			if cancel = stop; leads {
+			cancel = stop
+			if leads {
 				work.Go(func() { s.establish(ctx) }) // raft blocks when nobody reads its notifications
 			} else {
 				work.Go(func() { s.failover.resign(ctx, led) })
@@ -110,7 +111,10 @@ func (s *raftInstance) watchProposer() {
 				g.log.Info("the evaluation of writes continues")
 			}
 			last, looks = steps, 0
-		} else if looks++; looks == stuckLooks {
+			continue
+		}
+		looks++
+		if looks == stuckLooks {
 			g.judge.setStuck(fmt.Errorf("the evaluation of a write has been stuck for more than %s", limit))
 			g.log.Error("the evaluation of a write is stuck; this node does not lead until it ends; restart the node if this lasts", "for", limit)
 		}

@@ -178,7 +178,8 @@ func (f *failover) ask(self candidate, term uint64, voters []string, needed int)
 		if r.answer.OK {
 			agreed = append(agreed, r)
 		}
-		if needed--; needed == 0 {
+		needed--
+		if needed == 0 {
 			late.Reset(lastAnswersTime)
 		}
 	}

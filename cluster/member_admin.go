@@ -71,7 +71,7 @@ var errNotMember = fmt.Errorf("%w: there is no such member", ErrNotApplied)
 func (n *Node) Administer(ctx context.Context, req AdminRequest) (AdminResult, error) {
 	for {
 		result, err := n.administerOnce(ctx, req)
-		if err == nil || !errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrNoLeader) {
+		if err == nil || (!errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrNoLeader)) {
 			return result, err
 		}
 		select {
@@ -487,7 +487,7 @@ func (m *membership) newcomer(servers []raft.Server, name string) (found gossip.
 		if datadir.NameOf(node.ID) != name {
 			continue
 		}
-		if _, isMember := findServer(servers, node.ID); !ok || found.Removed || !isMember && !node.Removed {
+		if _, isMember := findServer(servers, node.ID); !ok || found.Removed || (!isMember && !node.Removed) {
 			found, ok = node, true
 		}
 	}

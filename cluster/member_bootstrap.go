@@ -281,7 +281,7 @@ func (b *bootstrapper) rivaled(set *datadir.Founders, lost []string) bool {
 			return true
 		}
 		succeeds := slices.ContainsFunc(lost, func(id string) bool { return datadir.NameOf(id) == datadir.NameOf(m.ID) })
-		if (m.Expect == len(set.Members) || m.Expect == b.expect && !m.NonVoter) && !set.Has(m.ID) && !succeeds {
+		if (m.Expect == len(set.Members) || (m.Expect == b.expect && !m.NonVoter)) && !set.Has(m.ID) && !succeeds {
 			others++
 		}
 	}
@@ -330,7 +330,7 @@ func (b *bootstrapper) prepare(set *datadir.Founders, a *prepareAnswer) error {
 // reject promises never to agree to a set. If this node has already agreed, it refuses.
 func (b *bootstrapper) reject(clusterID string, a *answerHead) error {
 	return b.identity.Update(func(id *datadir.Identity) error {
-		if clusterID == "" || id.ClusterID == clusterID || id.Prepared != nil && id.Prepared.ClusterID == clusterID {
+		if clusterID == "" || id.ClusterID == clusterID || (id.Prepared != nil && id.Prepared.ClusterID == clusterID) {
 			a.refuse("it has agreed to cluster %s", clusterID)
 			return nil
 		}

@@ -90,7 +90,7 @@ func (m *membership) describe(c *census, index uint64) (members []triage.Member)
 		a, answers := c.answers[id]
 		member := describe(m.group.addrs, id, answers, a.Disk)
 		member.Voter, member.Replica, member.Votes = server.Suffrage == raft.Voter, m.group.neverVotes(id), c.stores(id) && a.LastIndex >= index
-		member.Healing = member.Healing || datadir.NameOf(id) == m.granted && time.Since(m.grantedAt) < grantTime
+		member.Healing = member.Healing || (datadir.NameOf(id) == m.granted && time.Since(m.grantedAt) < grantTime)
 		members = append(members, member)
 	}
 	return members
@@ -154,7 +154,8 @@ func (m *membership) dropNamesake(ctx context.Context, s *raftInstance) error {
 		}
 		drop := servers[at].ID
 		if !m.silent(ctx, string(drop)) {
-			if drop = newer.ID; newer.Suffrage == raft.Voter {
+			drop = newer.ID
+			if newer.Suffrage == raft.Voter {
 				continue // the operator must choose
 			}
 		}

@@ -118,7 +118,8 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 	var healing *datadir.Healing
 	if other, taken := serverNamed(servers, datadir.NameOf(node.ID)); taken {
 		var waits *DiskState
-		if healing, waits = m.succeeds(ctx, node, &a, string(other.ID)); healing == nil {
+		healing, waits = m.succeeds(ctx, node, &a, string(other.ID))
+		if healing == nil {
 			return m.refuseName(ctx, node, waits)
 		}
 	}

@@ -215,7 +215,8 @@ func (n *Node) membershipLoop() {
 		}
 		n.saveAddresses()
 		if !member && !n.Removed() {
-			if member = n.found(); !member {
+			member = n.found()
+			if !member {
 				n.sayWaiting()
 			}
 		}

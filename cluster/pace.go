@@ -74,7 +74,7 @@ func (p *pace) speeds() speeds {
 	leader, _, _, _ := g.Leader()
 	for _, id := range v.voters {
 		peer, known := g.peers.get(id)
-		if !known || id == v.self || peer.quarantined && id != leader || time.Since(peer.heard) >= heardLately {
+		if !known || id == v.self || (peer.quarantined && id != leader) || time.Since(peer.heard) >= heardLately {
 			continue
 		}
 		if peer.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk

@@ -142,10 +142,12 @@ func (n *Node) status() Status {
 	if err := n.Ready(); err != nil {
 		st.Problem = err.Error()
 	}
-	if st.Ready = st.Problem == ""; st.Ready {
+	st.Ready = st.Problem == ""
+	if st.Ready {
 		st.Problem = n.group.impaired()
 	}
-	if st.Disk = n.diskState(); st.Disk.Troubled() {
+	st.Disk = n.diskState()
+	if st.Disk.Troubled() {
 		st.Problem = st.Disk.String()
 	}
 	leader, _, _, _ := n.group.Leader()

@@ -211,7 +211,7 @@ func (c *census) unfit(id string) string { return c.problem(id, readyLag) }
 func (c *census) stores(id string) bool {
 	a := c.answers[id]
 	damaged := a.Disk.Troubled() && a.Disk.Fault == datadir.Damaged && a.Disk.Stage != StageCopying
-	return c.unfit(id) == "" || damaged && !a.Quarantined && a.Fullness == bitcask.HasRoom && !c.lags(id, readyLag)
+	return c.unfit(id) == "" || (damaged && !a.Quarantined && a.Fullness == bitcask.HasRoom && !c.lags(id, readyLag))
 }
 
 // commits reports whether a cluster with these voters could commit now.
@@ -256,7 +256,7 @@ func (c *census) health() Health {
 		}
 		needed := m.Voter && m.Problem == ""
 		_, runs := c.answers[id]
-		m.MayStop = runs && (tolerance > 0 || tolerance == 0 && !needed)
+		m.MayStop = runs && (tolerance > 0 || (tolerance == 0 && !needed))
 		h.Nodes = append(h.Nodes, m)
 	}
 	slices.SortFunc(h.Nodes, func(a, b NodeHealth) int { return strings.Compare(a.ID, b.ID) })

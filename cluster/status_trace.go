@@ -122,7 +122,8 @@ func withMembers(r trace.Report, leader string, servers []raft.Server) trace.Rep
 	r.Leader, r.Quorum = datadir.NameOf(leader), quorumOf(len(others)+1)
 	for i := range r.Steps {
 		step := &r.Steps[i]
-		if step.Voter = slices.Contains(others, step.Node); step.Node == "" {
+		step.Voter = slices.Contains(others, step.Node)
+		if step.Node == "" {
 			step.Node, step.Voter = leader, votes
 		}
 	}
@@ -141,7 +142,8 @@ func traced(t *trace.Trace, eval func(tx *Tx, i int)) (wrapped func(tx *Tx, i in
 	var index func() uint64
 	wrapped = func(tx *Tx, i int) {
 		before := tx.Changes(t.Key)
-		if eval(tx, i); before == nil && index == nil {
+		eval(tx, i)
+		if before == nil && index == nil {
 			index, w.Evaluated = tx.Changes(t.Key), time.Now()
 		}
 	}

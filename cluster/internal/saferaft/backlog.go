@@ -87,7 +87,8 @@ func (t *Transport) serveAhead(first *raft.AppendEntriesRequest, in *bufio.Reade
 			}()
 			return err
 		}
-		if req = next; req == nil {
+		req = next
+		if req == nil {
 			req = <-arrived
 		}
 	}
@@ -98,7 +99,8 @@ func (t *Transport) serveAhead(first *raft.AppendEntriesRequest, in *bufio.Reade
 // that makes, and the next one if it has taken one too many.
 func join(req *raft.AppendEntriesRequest, arrived <-chan *raft.AppendEntriesRequest) (requests int, next *raft.AppendEntriesRequest) {
 	for requests = 1; len(arrived) > 0 && len(req.Entries) < extendedEntries && sizeOf(req.Entries) < extendedBytes; requests++ {
-		if next = <-arrived; !continues(req, next) {
+		next = <-arrived
+		if !continues(req, next) {
 			return requests, next
 		}
 		req.Entries = append(req.Entries, next.Entries...)

@@ -166,7 +166,8 @@ func (to *teller) send(target raft.ServerAddress, req *raft.AppendEntriesRequest
 	if t.call(to.id, target, req, new(raft.AppendEntriesResponse)) != nil || !t.far(to.id) {
 		return
 	}
-	if to.wire = t.wires.take(to.id); to.wire != nil {
+	to.wire = t.wires.take(to.id)
+	if to.wire != nil {
 		go to.wire.ignoreAnswers() // ends with the connection
 	}
 }
@@ -182,7 +183,8 @@ func (to *teller) hangUp() {
 func (c *commits) untold(l *listener) (index uint64, mayWait bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if index = min(c.index.Load(), l.has.PrevLogEntry); index <= l.told {
+	index = min(c.index.Load(), l.has.PrevLogEntry)
+	if index <= l.told {
 		return 0, false
 	}
 	return index, time.Now().After(l.until)
@@ -194,7 +196,8 @@ func (c *commits) next(l *listener, index uint64) (req raft.AppendEntriesRequest
 	defer c.mu.Unlock()
 	req = l.has
 	req.LeaderCommitIndex = min(c.index.Load(), req.PrevLogEntry)
-	if news = min(index, req.LeaderCommitIndex) > l.told; news {
+	news = min(index, req.LeaderCommitIndex) > l.told
+	if news {
 		l.told = req.LeaderCommitIndex
 	}
 	return req, l.target, news
@@ -203,7 +206,8 @@ func (c *commits) next(l *listener, index uint64) (req raft.AppendEntriesRequest
 func (c *commits) dropIfOver(id raft.ServerID, l *listener) (over bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if over = !l.busy && time.Now().After(l.until); over {
+	over = !l.busy && time.Now().After(l.until)
+	if over {
 		delete(c.listeners, id)
 	}
 	l.busy = false

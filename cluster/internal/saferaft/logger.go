@@ -46,7 +46,7 @@ func slogLevel(level hclog.Level, msg string) slog.Level {
 
 func (a *slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to := slogLevel(level, msg)
-	if !a.log.Enabled(context.Background(), to) || to == slog.LevelWarn && !a.isNew(msg) {
+	if !a.log.Enabled(context.Background(), to) || (to == slog.LevelWarn && !a.isNew(msg)) {
 		return
 	}
 	for i := 1; i < len(args); i += 2 {

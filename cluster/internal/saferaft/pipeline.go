@@ -191,7 +191,8 @@ func (p *pipeline) receive(f *flight) error {
 	if err := errors.Join(err, refusal, t.logs.CheckTerm(resp.Term)); err != nil {
 		return err
 	}
-	if *f.resp = resp; !resp.Success || resp.Term > f.req.Term {
+	*f.resp = resp
+	if !resp.Success || resp.Term > f.req.Term {
 		return errNotAccepted
 	}
 	p.bytes.Add(-int64(sizeOf(f.req.Entries)))

@@ -112,7 +112,7 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 	var lastTerm uint64
 	for pause := silenceLook; wait.For(ctx, pause); {
 		contact, term, state := t.lastContact(r), r.CurrentTerm(), r.State()
-		calm := state == raft.Leader || state == raft.Follower && time.Since(contact) < t.timeouts.usual/4
+		calm := state == raft.Leader || (state == raft.Follower && time.Since(contact) < t.timeouts.usual/4)
 		pause = untilLook(calm && t.timeouts.usual >= 10*calmLook)
 		t.timeouts.Tick(pause)
 		if term == lastTerm && contact.After(last) {

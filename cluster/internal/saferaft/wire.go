@@ -201,7 +201,8 @@ func (c *acceptedConn) Read(p []byte) (int, error) {
 	if c.begun || n == 0 {
 		return n, err
 	}
-	if c.begun = true; p[0] != codec.Mark {
+	c.begun = true
+	if p[0] != codec.Mark {
 		return n, err
 	}
 	in := io.MultiReader(bytes.NewReader(p[:n]), c.Conn)

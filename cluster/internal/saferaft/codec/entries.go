@@ -167,7 +167,8 @@ func (r *fieldReader) field(maxBytes uint64) []byte {
 }
 
 func (r *fieldReader) fail(err error) {
-	if r.err = err; errors.Is(err, io.EOF) {
+	r.err = err
+	if errors.Is(err, io.EOF) {
 		r.err = io.ErrUnexpectedEOF
 	}
 }

@@ -179,7 +179,8 @@ func (l *Log) run() {
 		took.noteSync(last)
 		done()
 		l.mu.Lock()
-		if l.failed = err; err == nil {
+		l.failed = err
+		if err == nil {
 			l.synced = covers
 		}
 		l.ended.Broadcast()
