@@ -85,6 +85,22 @@ func (g *Group) Terms() (term, voteTerm uint64) {
 	return g.stable.Term(), voteTerm
 }
 
+// LeaseLeft returns for how long this node may still answer reads alone, and in which term.
+func (g *Group) LeaseLeft() (left time.Duration, term uint64) {
+	if s := g.instance(); s != nil {
+		if term, leads := s.leading(); leads {
+			return s.rounds.Left(term), term
+		}
+	}
+	return 0, 0
+}
+
+// PromiseLeft returns for how long this node will still elect nobody.
+func (g *Group) PromiseLeft() time.Duration { return g.voter.Left() }
+
+// UsualCommit returns how long this leader takes its commits to be.
+func (g *Group) UsualCommit() time.Duration { return g.pace.usualCommit() }
+
 // RestartRaft makes the watchdog restart raft.
 func (g *Group) RestartRaft() {
 	if s := g.instance(); s != nil {

@@ -86,7 +86,10 @@ const (
 
 // seldomJudges get about one case in a run, and only in some runs. In judgesTime, they would often
 // have too few by chance.
-var seldomJudges = []string{"SDK fails over", "new cluster", "outlives a zone", "slow disks elect", "slow leader hands over", "unknown is final", "votes spread"}
+var seldomJudges = []string{
+	"SDK fails over", "calm elects nobody", "follower keeps up", "new cluster", "outlives a zone", "overload slows nobody else",
+	"preferred zone leads", "promise kept", "slow disks elect", "slow leader hands over", "unknown is final", "votes spread", "writes go on",
+}
 
 // demanded returns how many cases a judge must have judged by now.
 func (t *totals) demanded(judge string) int {

@@ -49,4 +49,21 @@ var judgedChanges = []change{
 	{"field-expiry-not-logged", simulation, `stays expired`, edits{
 		{"command/hash_expire.go", `if h.Died() > 0 && (only == nil`, `if false && (only == nil`},
 	}},
+	// A read lease outlasts the promises of the voters.
+	{"read-lease-from-rounds-end", simulation, `promise kept`, edits{
+		{"cluster/internal/confirm/rounds.go", `r.lease.extend(term, lease)`, `r.lease.extend(term, leaseRequest{r.lease.now(), lease.ended})`},
+	}},
+	// Two voters of the preferred zone pass the leadership to and fro.
+	{"preferred-leader-hands-over", simulation, `calm elects nobody`, edits{
+		{"cluster/leader_preference.go", `if zone == "" || zone == m.cfg.Zone {`, `if zone == "" {`},
+		{"cluster/leader_preference.go", `if !isVoter(server) || !is.well`, `if id == m.self || !isVoter(server) || !is.well`},
+	}},
+	// Where commits are slow, the lease clock runs ahead, so an outage counts against a lease.
+	{"slow-lease-clock-gains", simulation, `dead holder`, edits{
+		{"command/lease_clock.go", `min(passed, maxTickMillis+4*c.commit)`, `max(min(passed, maxTickMillis), 4*min(passed, c.commit))`},
+	}},
+	// An election waits for the name server.
+	{"names-are-not-remembered", simulation, `writes go on`, edits{
+		{"internal/sys/network/names.go", `if addrs == nil {`, `if true {`},
+	}},
 }

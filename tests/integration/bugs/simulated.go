@@ -35,6 +35,9 @@ var alsoSimulated = map[string]string{
 	"refused-without-a-leader": `worker goes on`,
 	// Leases.
 	"renewal-is-an-ordinary-write": `holder`,
+	// Overload.
+	"window-ignores-the-link": `overload slows nobody else`,
+	"slow-follower-crawls":    `follower keeps up`,
 }
 
 // simulatedChanges returns a change for each entry of alsoSimulated.

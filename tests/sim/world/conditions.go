@@ -86,12 +86,14 @@ type sample struct {
 	// timeInDoubt: keys may live too long, as the guarantees say. The machines of a majority have
 	// restarted while a wall clock was wrong, and it is still wrong.
 	timeInDoubt   bool
-	applied, term uint64 // of the highest entry that any node has applied
+	applied, term uint64        // of the highest entry that any node has applied
+	commit        time.Duration // the longest usual commit of a leader, since the last tick
 }
 
 // samples has one sample for each tick.
 type samples struct {
 	began, ended atomic.Int32
+	commit       atomic.Int64
 
 	mu         sync.Mutex
 	all        []sample
@@ -100,6 +102,7 @@ type samples struct {
 
 func (w *world) sample() {
 	s := sample{at: time.Now(), began: int(w.samples.began.Swap(0)), ended: int(w.samples.ended.Swap(0))}
+	s.commit = time.Duration(w.samples.commit.Swap(0))
 	s.paused = s.at.UnixNano() < w.pausedUntil.Load()
 	rebooted := 0
 	for _, m := range w.machines {

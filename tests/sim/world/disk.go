@@ -36,6 +36,9 @@ type drive struct {
 	damages   atomic.Int32 // how often a file was damaged
 	reads     badReads
 	segments  moments // when each segment was created
+
+	bytesPerSecond atomic.Int64 // 0 for any number
+	busyUntil      atomic.Int64 // when it has stored all that was written, ns since 1970
 	// trap is called before each operation, until it returns true.
 	trap atomic.Pointer[func(*process, simdisk.Op) bool]
 }
@@ -75,6 +78,9 @@ func (p *process) onDisk(op simdisk.Op) *simdisk.Fault {
 	p.w.trace(op.Len<<8|int(op.Kind), []byte(op.Name))
 	if trap := d.trap.Load(); trap != nil && (*trap)(p, op) {
 		d.trap.CompareAndSwap(trap, nil)
+	}
+	if rate := d.bytesPerSecond.Load(); rate > 0 && (op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpStore) {
+		d.busyUntil.Store(max(d.busyUntil.Load(), time.Now().UnixNano()) + int64(op.Len)*int64(time.Second)/rate)
 	}
 	switch op.Kind {
 	case simdisk.OpSync, simdisk.OpSyncDir:
@@ -129,7 +135,7 @@ func (p *process) waitForSync() {
 		return // the clock would stand still, because the node holds mutexes
 	}
 	began := time.Now()
-	time.Sleep(upTo(p.w.plan.syncTime))
+	time.Sleep(max(time.Until(time.Unix(0, p.drive.busyUntil.Load())), 0) + upTo(p.w.plan.syncTime))
 	for time.Since(began) < time.Duration(p.drive.slow.Load()) {
 		if time.Since(began) > 5*time.Second {
 			p.hung.Store(time.Now().UnixNano())

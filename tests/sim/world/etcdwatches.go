@@ -18,12 +18,12 @@ import (
 // teach lets the ledger learn the events from one node, for a while. It leaves a quiet node soon,
 // because a compaction would take the events that the ledger lacks.
 func (u *keyUsers) teach() {
-	const quietTime = 2500 * time.Millisecond
+	const silence = 2500 * time.Millisecond
 	c := dialGRPC(u.anyMachine(), u.desk.Dial)
 	defer c.close()
 	ctx, cancel := context.WithTimeout(context.Background(), upTo(time.Minute))
 	defer cancel()
-	quiet := time.AfterFunc(quietTime, cancel)
+	quiet := time.AfterFunc(silence, cancel)
 	defer quiet.Stop()
 	stream, err := pb.NewWatchClient(c).Watch(ctx)
 	if err != nil {
@@ -32,7 +32,7 @@ func (u *keyUsers) teach() {
 	request := &pb.WatchCreateRequest{Key: []byte(keyPrefix), RangeEnd: []byte(keysEnd), PrevKv: true}
 	w := u.ledger.Teach(c.to.index+1, request)
 	for r, err := firstOf(stream, creation(request)); err == nil; r, err = stream.Recv() {
-		quiet.Reset(quietTime)
+		quiet.Reset(silence)
 		if w.Got(r); !r.Canceled {
 			continue
 		}

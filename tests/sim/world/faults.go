@@ -23,6 +23,7 @@ type fault struct {
 	sick       bool // the node may stop by itself
 	reboots    bool // the machine loses its uptime
 	spreads    bool // it hits other machines too, so it cannot last beside a healthy majority
+	names      bool // it needs nodes with host names
 	needsExact bool // needs the changed runtime
 }
 
@@ -70,9 +71,13 @@ var faults = []fault{
 		return m.toOthers(func(other *machine) func() { return m.w.net.Delay(m.addr, other.addr, delay) })
 	}},
 	{name: "clients cut off", strike: cutClients},
+	{name: largePackets, peers: true, strike: dropLarge},
+	{name: noNames, names: true, spreads: true, strike: loseNameServer},
+	{name: newAddress, names: true, strike: moveName},
 
 	{name: "slow disk", needsExact: true, strike: func(m *machine) func() { return m.slowDisk(upTo(30 * time.Millisecond << rand.IntN(7))) }},
 	{name: "hanging disk", sick: true, needsExact: true, strike: func(m *machine) func() { return m.slowDisk(time.Hour) }},
+	{name: stutter, needsExact: true, strike: stutterDisk},
 	{name: "full disk", sick: true, strike: fillDisk},
 	{name: "no space now and then", sick: true, strike: func(m *machine) func() {
 		m.w.compacted.Store(true)
@@ -102,6 +107,10 @@ var faults = []fault{
 
 	{name: lostZone, silent: true, reboots: true, spreads: true, strike: cutPowerOfZone},
 	{name: isolatedZone, spreads: true, strike: isolateZone},
+}
+
+func faultNamed(name string) fault {
+	return faults[slices.IndexFunc(faults, func(f fault) bool { return f.name == name })]
 }
 
 // activeFaults are the faults that have begun and not ended.

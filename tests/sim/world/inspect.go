@@ -15,6 +15,9 @@ type groupHooks interface {
 	CheckLog(from uint64) (last uint64, err error)
 	Alarm() string
 	Terms() (term, voteTerm uint64)
+	LeaseLeft() (left time.Duration, term uint64)
+	PromiseLeft() time.Duration
+	UsualCommit() time.Duration
 	RestartRaft()
 	Snapshot(trailing uint64)
 	TellToLead(id string)
@@ -59,6 +62,7 @@ type inspection struct {
 	logged  uint64            // the last entry that was checked
 	counted map[string]uint64 // by rare state
 	level   int
+	lease   leaseWatch
 }
 
 // inspect looks at the node until it stops. It freezes and dies with the node, so it may wait for
@@ -79,6 +83,11 @@ func (p *process) inspect() {
 			p.leads.Store(node.Group().LeaderTerm())
 			if node != last.node {
 				last = inspection{node: node, counted: map[string]uint64{}}
+			}
+			hooks := hooksOf[groupHooks](node.Group())
+			p.checkReadLease(hooks, &last.lease)
+			if p.leads.Load() > 0 {
+				p.w.samples.commit.Store(max(p.w.samples.commit.Load(), int64(hooks.UsualCommit())))
 			}
 			if ticks++; ticks%3 == 1 {
 				p.look(&last)

@@ -27,6 +27,7 @@ var (
 	oneLeader      = newJudge("one leader", linearizable)
 	oneVote        = newJudge("one vote", linearizable)
 	keepsItsVote   = newJudge("keeps its vote", linearizable)
+	promiseKept    = newJudge("promise kept", "With `--read-lease`, the other nodes promise the leader, for 0.4 s at a time, to elect nobody else.")
 	wholeLog       = newJudge("whole log", durable)
 	onDisks        = newJudge("on the disks", durable)
 	keepsItsID     = newJudge("keeps its id", "A node is quarantined or healed only if its directory is damaged, rolled back or empty.")
@@ -53,7 +54,8 @@ var (
 var (
 	comesBack      = newJudge("comes back", "When all faults have ended, every node serves again.")
 	staysUp        = newJudge("stays up", "A node with a sound disk and its own data directory does not exit by itself.")
-	majorityServes = newJudge("majority serves", "A healthy majority serves, whatever the other nodes do.")
+	majorityServes = newJudge("majority serves", healthyMajority)
+	writesGoOn     = newJudge("writes go on", healthyMajority)
 	sdkHolder      = newJudge("SDK holder", livingHolder)
 	etcdHolder     = newJudge("etcd holder", livingHolder)
 	consulHolder   = newJudge("Consul holder", livingHolder)
@@ -67,6 +69,8 @@ var (
 	ownWrites      = newJudge("own writes", "At one node, a client never reads older data than it has seen there.")
 	sdkFailsOver   = newJudge("SDK fails over", "The SDK fails over as fast as a plain client.")
 )
+
+const healthyMajority = "A healthy majority serves, whatever the other nodes do."
 
 const livingHolder = "A client that keeps renewing keeps its lock or lease while it can reach a node of the majority."
 

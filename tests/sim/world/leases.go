@@ -23,14 +23,29 @@ import (
 const (
 	countedStall = 400 * time.Millisecond // of a stall, this much may count
 	leaseGrace   = 2 * time.Second        // a lease that is due after a stall or an election gets this much more
+	// Where commits are slow, more of a stall counts, and each lease has a grace.
+	stallCommits, graceCommits = 4, 2
 )
+
+// commitBefore returns the longest usual commit in the seconds before a moment. The last tick of the
+// lease clock may have gone by that.
+func (w *world) commitBefore(t time.Time) (longest time.Duration) {
+	for _, s := range w.samplesSince(t.Add(-5 * time.Second)) {
+		if s.at.After(t) {
+			break
+		}
+		longest = max(longest, s.commit)
+	}
+	return longest
+}
 
 // mostLeaseTime returns how much of a lease's time has passed since a moment, at most: all time
 // that is near an entry that was applied.
 func (w *world) mostLeaseTime(since time.Time) (passed time.Duration) {
-	const near = countedStall + tickTime
-	counted, samples := since, w.samplesSince(since.Add(-near-tickTime))
+	nearTo := func(t time.Time) time.Duration { return countedStall + tickTime + stallCommits*w.commitBefore(t) }
+	counted, samples := since, w.samplesSince(since.Add(-nearTo(since)-tickTime))
 	count := func(applied time.Time) {
+		near := nearTo(applied)
 		from, to := max(applied.Add(-near).Sub(counted), 0), min(applied.Add(near).Sub(counted), time.Since(counted))
 		if to > from {
 			passed, counted = passed+to-from, counted.Add(to)
@@ -59,10 +74,11 @@ func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
 			passed += tickTime
 		}
 	}
+	grace = countedStall + graceCommits*w.commitBefore(time.Now())
 	if slices.ContainsFunc(recent, func(s sample) bool { return s.serving == 0 || s.faulty != 0 || s.began > 0 || s.term != recent[0].term }) {
-		return passed, leaseGrace + countedStall
+		grace += leaseGrace
 	}
-	return passed, countedStall
+	return passed, grace
 }
 
 // stalled reports whether a sample lies in a time longer than countedStall in which no entry was

@@ -26,6 +26,8 @@ const (
 	respPort, httpPort, peerPort, gossipPort, etcdPort = 7379, 8379, 9379, 10379, 11379
 
 	dataDir = "/data"
+
+	shippedLeaderWait = 15 * time.Second
 )
 
 // machine is a computer with a disk and a clock. It starts its node again whenever that has ended,
@@ -66,6 +68,7 @@ type settings struct {
 	founders, maxLevel int
 	join               []string
 	secret             string
+	shipped            bool // the sizes of the log and --leader-wait are not those of the plan
 }
 
 func newMachine(w *world, index int) *machine {
@@ -76,6 +79,7 @@ func newMachine(w *world, index int) *machine {
 	if w.plan.upgrade {
 		m.settings.maxLevel--
 	}
+	w.net.Name(m.hostName(), m.addr)
 	m.holds.Store(1) // until the operator starts it
 	m.ahead.Store(int64(upTo(200 * time.Millisecond)))
 	return m
@@ -168,6 +172,12 @@ func (p *process) configLocked() server.Config {
 	cfg.Engine = bitcask.Options{
 		MaxValueBytes: 1 << 20, SegmentBytes: 128 << 10, Scrub: bitcask.ScrubPolicy{Disabled: plan.care.scrub == 0, Interval: plan.care.scrub},
 		Now: func() time.Time { return time.Now().Add(time.Duration(p.ahead.Load())) },
+	}
+	if p.settings.shipped {
+		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes, cfg.Engine.SegmentBytes, cfg.LeaderWait = 0, 0, 8<<20, shippedLeaderWait
+	}
+	if plan.hostNames {
+		cfg.Peer.Advertise = fmt.Sprint(p.hostName(), ":", peerPort)
 	}
 	disk := simdisk.NewFaulty(p.files, p.onDisk)
 	cfg.Host = host.Host{

@@ -19,6 +19,7 @@ type plan struct {
 	byInit                     bool // the operator creates the cluster, not --bootstrap-expect
 	upgrade                    bool // the nodes begin one feature level below the highest
 	secret, readLease          bool
+	hostNames                  bool // the nodes advertise names for their peer ports
 	loseLeaders, slowReads     bool
 	leaderWait, replaceAfter   time.Duration
 	snapshotBytes              int64
@@ -32,6 +33,8 @@ type plan struct {
 	programs []kind
 	traffic  []string
 	care     care
+	trials   trials
+	capacity capacity
 	layout
 }
 
@@ -58,6 +61,7 @@ func newPlan(seed uint64) plan {
 	p.programs = subset(seed, kinds, 40, func(k kind) string { return k.name })
 	p.traffic = subset(seed, workload.Kinds(), 15, func(name string) string { return name })
 	p.care, p.layout = newCare(seed), newLayout(seed, p.voters+p.standbys+p.replicas)
+	p.trials, p.capacity = newTrials(&p), newCapacity(seed)
 	p.complete()
 	return p
 }
@@ -84,6 +88,7 @@ func (p *plan) complete() {
 	if p.zones != "" {
 		p.faults = append(p.faults, slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !ofZones(f) })...)
 	}
+	p.faults = slices.DeleteFunc(p.faults, func(f fault) bool { return !p.allows(f) })
 	if len(p.faults) == 0 {
 		p.faults = faults[:1]
 	}
@@ -104,6 +109,12 @@ func (p *plan) complete() {
 	}
 }
 
+// allows reports whether the nodes have what a fault is about. They probe their links with large
+// packets only from feature level 5 on.
+func (p *plan) allows(f fault) bool {
+	return (p.hostNames || !f.names) && (!p.upgrade || f.name != largePackets)
+}
+
 // timeMayBeLost reports whether the time may come into doubt (see sample). Package workload cannot
 // excuse that.
 func (p *plan) timeMayBeLost() bool {
@@ -118,12 +129,15 @@ func (p *plan) String() string {
 	for _, option := range []struct {
 		on   bool
 		name string
-	}{{p.upgrade, "upgrade"}, {p.secret, "secret"}, {p.readLease, "read leases"}, {p.slowReads, "slow reads"}, {p.hiccups > 0, "late packets"}} {
+	}{
+		{p.upgrade, "upgrade"}, {p.secret, "secret"}, {p.readLease, "read leases"},
+		{p.hostNames, "host names"}, {p.slowReads, "slow reads"}, {p.hiccups > 0, "late packets"},
+	} {
 		if option.on {
 			b.WriteString(", " + option.name)
 		}
 	}
-	b.WriteString(", " + p.layout.String() + ", " + p.care.String() + "; programs:")
+	fmt.Fprintf(&b, ", %v, %v, %v, %v; programs:", p.layout, p.capacity, p.trials, p.care)
 	for _, k := range p.programs {
 		fmt.Fprintf(&b, " %q", k.name)
 	}

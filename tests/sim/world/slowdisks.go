@@ -5,22 +5,16 @@ package world
 // become slow at once and stay so.
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	consul "github.com/hashicorp/consul/api"
-
-	"github.com/raftcask/raftcask/client/lock"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/sim/goruntime"
 )
@@ -53,12 +47,9 @@ func newSlowness(p *plan) slowness {
 
 // slowPhase is the state of the phase.
 type slowPhase struct {
-	*program
+	*trial
 	slowness
-	ttl     time.Duration
-	over    context.Context
-	running sync.WaitGroup
-	began   atomic.Int64 // when the disks became slow, ns since 1970; 0 before
+	began atomic.Int64 // when the disks became slow, ns since 1970; 0 before
 }
 
 // slowDisks reports whether the run can go on.
@@ -67,21 +58,18 @@ func (w *world) slowDisks() bool {
 	if plan.sync == 0 {
 		return true
 	}
-	addr := netip.AddrFrom4([4]byte{127, 0, 3, 1})
-	over, end := context.WithCancel(context.Background())
-	defer end()
-	s := &slowPhase{program: &program{world: w, name: "slow disks", addr: addr, net: w.net.Start(addr)}, slowness: plan, over: over}
-	s.ttl = max(4*s.sync+time.Second-1, 10*time.Second).Truncate(time.Second)
+	ttl := max(4*plan.sync+time.Second-1, 10*time.Second).Truncate(time.Second)
+	s := &slowPhase{trial: w.newTrial("slow disks", ttl), slowness: plan}
 	if !w.await(comesBack, "all nodes are ready before their disks become slow", w.allReady) {
 		return false
 	}
 	for _, m := range w.machines {
 		s.running.Go(func() { s.write(m) })
-		s.hold("Consul's client at "+m.name, func() (<-chan error, error) { return s.holdSession(m) })
-		s.hold("a plain client at "+m.name, func() (<-chan error, error) { return s.holdPlainly(m) })
+		s.hold("Consul's client at "+m.name, func() (<-chan error, error) { return s.holdSession(m) }, s.judgeHolder)
+		s.hold("a plain client at "+m.name, func() (<-chan error, error) { return s.holdPlainly(m) }, s.judgeHolder)
 	}
-	s.hold("the SDK", s.holdLock)
-	s.hold("etcd's client", s.holdLease)
+	s.hold("the SDK", s.holdLock, s.judgeHolder)
+	s.hold("etcd's client", s.holdLease, s.judgeHolder)
 	time.Sleep(s.ttl + upTo(s.ttl))
 
 	leader, term := w.leader(), w.progress.term.Load()
@@ -97,8 +85,10 @@ func (w *world) slowDisks() bool {
 		time.Sleep(2 * s.ttl)
 	}
 	s.judgeLeader(leader, term)
-	end()
-	s.running.Wait()
+	s.end()
+	if s.all {
+		s.die() // in an idle cluster, the ticks of the lease clock wait for no other write
+	}
 	if s.all && w.plan.voters >= 3 {
 		s.elect()
 	}
@@ -115,20 +105,43 @@ func (s *slowPhase) excused() bool {
 	})
 }
 
-// die leaves a lease without a holder. Slow syncs are no outage, so the lease must end, at half
-// speed and with its grace. Below feature level 4 it takes longer.
+// die leaves a lease without a holder, and watches it until its end. Its time must never run faster
+// than a clock. Slow syncs are no outage, so it must end a few commits after its time. Below
+// feature level 5 that takes longer.
 func (s *slowPhase) die() {
-	c := plain{net: s.net, addr: s.machines[0].at(respPort)}
+	c := plain{net: s.net, addr: s.anyMachine().at(respPort)}
 	defer c.close()
-	reply, _ := c.do(time.Minute, "LEASE", "GRANT", strconv.FormatInt(s.ttl.Milliseconds(), 10))
-	id, granted := reply.(string)
-	if time.Sleep(2*(s.ttl+2*time.Second) + 12*s.sync); !granted {
+	grant := c.exchange(time.Minute, "LEASE", "GRANT", strconv.FormatInt(s.ttl.Milliseconds(), 10))
+	id, granted := grant.reply.(string)
+	limit := s.ttl + leaseGrace + time.Second + 7*(s.sync+s.plan.trip)
+	for ; granted; time.Sleep(2 * tickTime) {
+		info := c.exchange(time.Minute, "LEASE", "INFO", id)
+		remaining, known := remainingOf(info.reply)
+		passed := time.Since(grant.began)
+		if known && s.objects(deadHolder, remaining+passed < s.ttl-countedStall, false) {
+			s.object(deadHolder, "at syncs of %v, a lease of %v has %v left after %v", s.sync, s.ttl, remaining, passed)
+			return
+		}
+		ended, late := strings.HasPrefix(fmt.Sprint(info.reply), "NOLEASE"), info.began.Sub(grant.began) > grant.took+limit
+		if !ended && !late {
+			continue
+		}
+		s.say("%v after the grant of %v, LEASE INFO got %v", info.began.Sub(grant.began)-grant.took, s.ttl, info)
+		if s.objects(deadHolder, known && !ended, s.excused() || s.plan.upgrade) {
+			s.object(deadHolder, "a lease of %v has not ended within %v at syncs of %v", s.ttl, limit, s.sync)
+		}
 		return
 	}
-	reply, _ = c.do(time.Minute, "LEASE", "RENEW", id)
-	if s.objects(deadHolder, reply == s.ttl.Milliseconds(), s.excused() || s.plan.upgrade) {
-		s.object(deadHolder, "a lease of %v has not ended at syncs of %v", s.ttl, s.sync)
+}
+
+// remainingOf reads a reply to LEASE INFO.
+func remainingOf(reply any) (remaining time.Duration, known bool) {
+	fields, _ := reply.([]any)
+	if i := slices.Index(fields, any("remaining")); i >= 0 {
+		millis, known := fields[i+1].(int64)
+		return time.Duration(millis) * time.Millisecond, known
 	}
+	return 0, strings.HasPrefix(fmt.Sprint(reply), "NOLEASE")
 }
 
 func (s *slowPhase) judgeLeader(leader *machine, term uint64) {
@@ -180,76 +193,8 @@ func (s *slowPhase) write(m *machine) {
 	}
 }
 
-// hold starts a holder. Its channel says why it has given up.
-func (s *slowPhase) hold(who string, begin func() (<-chan error, error)) {
-	lost, err := begin()
-	if err != nil {
-		s.say("%s gets no lock: %v", who, err)
-		return
+func (s *slowPhase) judgeHolder(who string, cause error) {
+	if s.objects(slowKeepsLocks, cause != nil, s.excused()) {
+		s.object(slowKeepsLocks, "%s has lost its lock of %v at syncs of %v: %v", who, s.ttl, s.sync, cause)
 	}
-	s.running.Go(func() {
-		var cause error
-		select {
-		case cause = <-lost:
-		case <-s.over.Done():
-		}
-		if s.objects(slowKeepsLocks, cause != nil && s.over.Err() == nil, s.excused()) {
-			s.object(slowKeepsLocks, "%s has lost its lock of %v at syncs of %v: %v", who, s.ttl, s.sync, cause)
-		}
-	})
-}
-
-func (s *slowPhase) holdLock() (<-chan error, error) {
-	db := s.newSDK()
-	context.AfterFunc(s.over, func() { _ = db.Close() })
-	l, err := lock.Acquire(context.Background(), db, "slow/lock", s.ttl)
-	if err != nil {
-		return nil, err
-	}
-	lost := make(chan error, 1)
-	context.AfterFunc(l.Context(), func() { lost <- context.Cause(l.Context()) })
-	return lost, nil
-}
-
-func (s *slowPhase) holdLease() (<-chan error, error) {
-	c := newEtcd(s.net, s.addrs(etcdPort)...)
-	context.AfterFunc(s.over, func() { _ = c.Close() })
-	lost := make(chan error, 1)
-	return lost, keepAlive(s.over, c, s.ttl, func(err error) { lost <- err })
-}
-
-func (s *slowPhase) holdSession(m *machine) (<-chan error, error) {
-	sessions := s.newConsul(m, time.Minute).Session()
-	id, _, err := sessions.Create(&consul.SessionEntry{TTL: s.ttl.String()}, nil)
-	if err != nil {
-		return nil, err
-	}
-	lost := make(chan error, 1)
-	go func() {
-		lost <- fmt.Errorf("RenewPeriodic: %w", sessions.RenewPeriodic(s.ttl.String(), id, nil, s.over.Done()))
-	}()
-	return lost, nil
-}
-
-// holdPlainly stays at its node, and gives up only when it is told that its lease has ended.
-func (s *slowPhase) holdPlainly(m *machine) (<-chan error, error) {
-	c := plain{net: s.net, addr: m.at(respPort)}
-	reply, err := c.do(time.Minute, "LEASE", "GRANT", strconv.FormatInt(s.ttl.Milliseconds(), 10))
-	id, granted := reply.(string)
-	if !granted {
-		c.close()
-		return nil, errors.Join(err, fmt.Errorf("LEASE GRANT: %v", reply))
-	}
-	lost := make(chan error, 1)
-	go func() {
-		defer c.close()
-		for ; s.over.Err() == nil; time.Sleep(s.ttl / 3) {
-			reply, _ := c.do(time.Minute, "LEASE", "RENEW", id)
-			if text, refused := reply.(harness.RedisError); refused && strings.HasPrefix(string(text), "NOLEASE") {
-				lost <- errors.New(string(text))
-				return
-			}
-		}
-	}()
-	return lost, nil
 }

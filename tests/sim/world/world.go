@@ -6,12 +6,12 @@
 // and a subset of the faults (faults.go), of the operator's commands (operator.go), of the programs
 // (program.go) and of package workload's traffic. A run has these phases:
 //
-//  1. The cluster is created. In some runs, disks then stay slow for a while (slowdisks.go).
+//  1. The cluster is created. Most runs then have trials, in which one thing goes wrong (trials.go).
 //  2. Calm: the programs and the operator work, and faults come one at a time.
 //  3. Storm: faults overlap, and each one ends by itself.
 //  4. Lasting faults: a majority becomes healthy, and the other nodes' faults stay (lasting.go).
 //  5. All faults end. Some runs then lose leader after leader, or a whole zone (zones.go).
-//  6. The cluster comes to rest, and package workload checks it.
+//  6. The cluster comes to rest, and package workload checks it. Its leader must then stay (calm.go).
 //  7. Some runs do chores with large data (chores.go). Most lose the cluster for good, and the
 //     operator makes a new one (disaster.go).
 //
@@ -78,6 +78,7 @@ type world struct {
 	history        history
 	backups        backups
 	memory         memory
+	trialsBegun    byte
 }
 
 // Run simulates a seed, prints a report.Run, and ends the process.
@@ -122,11 +123,12 @@ func newWorld(seed uint64) *world {
 		w.machines = append(w.machines, newMachine(w, i))
 	}
 	w.placeMachines()
+	w.limit(w.plan.capacity)
 	return w
 }
 
 func (w *world) play(t testing.TB) {
-	if !w.create() || !w.slowDisks() || !w.tryOut() {
+	if !w.create() || !w.runTrials() || !w.tryOut() {
 		return
 	}
 	w.startWitnesses()
@@ -169,6 +171,9 @@ func (w *world) play(t testing.TB) {
 	w.checked(result.Operations)
 	for _, err := range result.Violations {
 		w.violate(rightAnswers, "", "%v", err)
+	}
+	if !w.judgeCalm() {
+		return
 	}
 	w.over.Store(true)
 	w.endWithDisaster()

@@ -140,7 +140,7 @@ func (w *world) loseZone() bool {
 	}
 	w.note("", "PHASE lost zone")
 	name := []string{lostZone, isolatedZone}[rand.IntN(2)]
-	w.inject(faults[slices.IndexFunc(faults, func(f fault) bool { return f.name == name })], m, 0)
+	w.inject(faultNamed(name), m, 0)
 	served := !slices.ContainsFunc(w.machines, func(other *machine) bool {
 		goal := other.witness.acked.Load() + 3
 		return other.zone() != m.zone() && !w.await(outlivesZone, "writes without zone "+m.zone(), func() error {
