@@ -28,7 +28,7 @@ var identityChanges = []change{
 	}},
 	// Two processes run from copies of one directory.
 	{"copies-run-on", "tests/integration TestCopyOfANodeStops", `the copy ends with code`, edits{
-		{"cluster/heal_copies.go", `case order > 0 || startedFirst:`, `case false && later:`},
+		{"cluster/heal_copies.go", `case order > 0 || startedFirst:`, `case false && order > 0 && startedFirst:`},
 	}},
 	// Of two copies of a node, the one that has applied more continues, not the one that has
 	// acknowledged more.
