@@ -55,7 +55,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(counter, "entries_total", "Log entries proposed.", group, float64(counters.Entries.Load()))
 	add(counter, "entry_bytes_total", "Bytes of log entries proposed.", group, float64(counters.EntryBytes.Load()))
 	add(gauge, "proposer_queue_bytes", "Bytes of writes that wait for the proposer.", group, float64(node.Group().QueueBytes()))
-	add(counter, "overloaded_total", "Operations refused because the proposer's queue was full.", group, float64(counters.Overloaded.Load()))
+	add(counter, "overloaded_total", "Operations refused because the proposer's queue was full, or their time ended in it.", group, float64(counters.Overloaded.Load()))
 	long := s.Long()
 	add(counter, "long_commands_total", "Commands, transactions and scripts that were too slow for the proposer, and ran beside it.", group, float64(counters.LongCommands.Load()))
 	add(gauge, "long_command_seconds", "How long the present long command has been running; 0: there is none. INFO long names it.", group, long.Running.Seconds())
