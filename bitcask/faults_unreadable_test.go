@@ -15,7 +15,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
-const passing = vfs.ReadPatience * 9 / 10
+const passing = vfs.ReadRetryTime * 9 / 10
 
 // everyReader has each way in which an open store reads its segments.
 var everyReader = map[string]func(t *testing.T, s *Store) error{
@@ -112,7 +112,7 @@ func TestBadSectorHoldsUpOnlyItsFirstReader(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if took := time.Since(began); took != vfs.ReadPatience {
+		if took := time.Since(began); took != vfs.ReadRetryTime {
 			t.Errorf("ten gets took %s", took)
 		}
 		bad.Store(false)

@@ -56,20 +56,20 @@ func (c *Client) holdTime() time.Duration {
 // electionTime is the holdTime of a client that is not held.
 func (c *Client) electionTime() time.Duration { return c.budget.HoldTime(false, !c.untaken) }
 
-// hold asks a question again and again, until it returns true. It gives up, and returns false, when
+// hold calls try again and again, until it returns true. It gives up, and returns false, when
 // LeaderWait has passed since the command arrived, when the client leaves, and when the front end
-// stops. The context of the question ends then too.
-func (c *Client) hold(arrived time.Time, question func(ctx context.Context) bool) bool {
+// stops. The context of try ends then too.
+func (c *Client) hold(arrived time.Time, try func(ctx context.Context) bool) bool {
 	c.arrive(arrived, Mode{})
 	if !c.heldBack.open { // a login, for example, has no other end
 		defer c.endHeldBack()
 	}
-	return c.awaitLeader(c.holdTime, 0, question)
+	return c.awaitLeader(c.holdTime, 0, try)
 }
 
 // awaitLeader is the only place where a client's command waits for a leader. It calls try until
 // that returns true, or until holdTime is spent. When unwatched is spent, the wait also ends if the
-// client leaves. The context of try is only for questions, never for a write.
+// client leaves. The context of try is only for reads, never for a write.
 func (c *Client) awaitLeader(holdTime func() time.Duration, unwatched time.Duration, try func(ctx context.Context) bool) bool {
 	if c.budget.Spent() >= holdTime() {
 		return false
@@ -85,10 +85,11 @@ func (c *Client) awaitLeader(holdTime func() time.Duration, unwatched time.Durat
 	}()
 	var stopWatching func()
 	beginWatch := func() (begun bool) {
-		if begun = stopWatching == nil && c.budget.Spent() >= unwatched; begun {
-			stopWatching = c.watchClient()
+		if stopWatching != nil || c.budget.Spent() < unwatched {
+			return false
 		}
-		return begun
+		stopWatching = c.watchClient()
+		return true
 	}
 	beginWatch()
 	began := time.Now()
@@ -101,7 +102,8 @@ func (c *Client) awaitLeader(holdTime func() time.Duration, unwatched time.Durat
 		c.slept += time.Since(began)
 	}()
 	return c.budget.Retry(c.ctx, holdTime, func() bool {
-		if beginWatch() {
+		begun := beginWatch()
+		if begun {
 			return false // during the next pause, the front end can notice that the client has left
 		}
 		ctx, cancel := context.WithDeadline(open, c.budget.Deadline())
@@ -167,11 +169,15 @@ func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []com
 	var before uint64   // the leader's term before the last attempt; 0 if there was none
 	var since time.Time // when that term was first seen
 	c.awaitLeader(holdTime, unwatched, func(ctx context.Context) bool {
-		// In an election and at a slow leader, the question would only delay the attempt.
+		// In an election and at a slow leader, asking for the term would only delay the attempt.
 		if c.budget.Spent() >= c.electionTime() && replies[0].Cause() != command.CauseSlow {
 			term := c.leaderTerm(ctx)
-			if ctx.Err() != nil || term != 0 && term == before && !passes(&replies[0]) && time.Since(since) >= c.electionTime() {
+			if ctx.Err() != nil {
 				return true
+			}
+			sameLeader := term != 0 && term == before
+			if sameLeader && !passes(&replies[0]) && time.Since(since) >= c.electionTime() {
+				return true // the refusal is final
 			}
 			if term != before {
 				before, since = term, time.Now()
@@ -184,8 +190,8 @@ func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []com
 	return replies
 }
 
-// untakenQuestion limits the question between two attempts that no leader has taken.
-const untakenQuestion = 500 * time.Millisecond
+// leaderTermTimeout limits leaderTerm between two attempts that no leader has taken.
+const leaderTermTimeout = 500 * time.Millisecond
 
 // leaderTerm is Backend.LeaderTerm for repeat. That also waits until this node has caught up, which
 // on a slow disk takes much longer than to pass a write on to the next leader.
@@ -193,7 +199,7 @@ func (c *Client) leaderTerm(ctx context.Context) uint64 {
 	if !c.untaken {
 		return c.d.backend.LeaderTerm(ctx)
 	}
-	ctx, cancel := context.WithTimeout(ctx, untakenQuestion)
+	ctx, cancel := context.WithTimeout(ctx, leaderTermTimeout)
 	defer cancel()
 	return c.d.backend.LeaderTerm(ctx)
 }
@@ -221,7 +227,8 @@ func passes(r *command.Reply) bool {
 
 // keepsUser is stillChecked for a client that has waited. If it returns true, it updates checked.
 func (c *Client) keepsUser(checked **acl.Users) bool {
-	if c.Look(); !c.stillChecked(*checked) {
+	c.Look()
+	if !c.stillChecked(*checked) {
 		return false
 	}
 	*checked = c.who.users
@@ -231,7 +238,11 @@ func (c *Client) keepsUser(checked **acl.Users) bool {
 // holdCutOff waits for the cluster if err says that the node is cut off. It returns nil if the node
 // has caught up, and otherwise err.
 func (c *Client) holdCutOff(f *feed.Feed, err error) error {
-	if errors.Is(err, feed.ErrCutOff) && c.hold(time.Now(), func(ctx context.Context) bool { return f.Freshen(ctx) == nil }) {
+	if !errors.Is(err, feed.ErrCutOff) {
+		return err
+	}
+	caughtUp := c.hold(time.Now(), func(ctx context.Context) bool { return f.Freshen(ctx) == nil })
+	if caughtUp {
 		return nil
 	}
 	return err
@@ -244,5 +255,6 @@ func (c *Client) Interrupted() bool { return c.interrupted }
 
 // endWait notes the reply to a command that waits, for Interrupted.
 func (c *Client) endWait(r *command.Reply) {
-	c.interrupted = !c.Quick && (mayPass(r) || r.Outcome() == command.OutcomeUnknown && !c.broken)
+	unknown := r.Outcome() == command.OutcomeUnknown && !c.broken
+	c.interrupted = !c.Quick && (mayPass(r) || unknown)
 }

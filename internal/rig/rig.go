@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Patience is how long a test waits for what takes a moment on a quiet machine.
-const Patience = time.Minute
+// TestTimeout is how long a test waits for what takes a moment on a quiet machine.
+const TestTimeout = time.Minute
 
 // Until calls ok again and again until it returns nil. After the limit, or when ctx ends, it
 // returns the last error. The pauses grow with the time that has passed, from 1 to 50 ms.
@@ -31,15 +31,15 @@ func Until(ctx context.Context, limit time.Duration, ok func() error) error {
 	}
 }
 
-// Eventually fails the test unless ok returns nil within Patience.
+// Eventually fails the test unless ok returns nil within TestTimeout.
 func Eventually(t testing.TB, ok func() error) {
 	t.Helper()
-	if err := Until(context.Background(), Patience, ok); err != nil {
+	if err := Until(context.Background(), TestTimeout, ok); err != nil {
 		t.Fatalf("%v", err)
 	}
 }
 
-// Holds fails the test unless the condition becomes true within Patience.
+// Holds fails the test unless the condition becomes true within TestTimeout.
 func Holds(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	Eventually(t, func() error {

@@ -112,7 +112,7 @@ func TestSnapshotsOfAllVolumesComeBackWithTheNewest(t *testing.T) {
 	})
 }
 
-func TestPardonedNodeElectsNoOlderLog(t *testing.T) {
+func TestReadmittedNodeElectsNoOlderLog(t *testing.T) {
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		newest, restored := roles[0], roles[1:]
@@ -125,7 +125,7 @@ func TestPardonedNodeElectsNoOlderLog(t *testing.T) {
 		r.start(newest)
 		time.Sleep(time.Second)
 		r.start(restored...)
-		r.await("both are pardoned", func() bool { return strings.Count(r.log.String(), "but all members answer") == 2 })
+		r.await("both are readmitted", func() bool { return strings.Count(r.log.String(), "but all members answer") == 2 })
 		r.kill(newest)
 		r.mustNotLead(restored...)
 		newest.change = nil

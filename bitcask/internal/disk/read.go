@@ -26,7 +26,7 @@ func (s *Segment) ReadAt(p []byte, offset int64) (int, error) {
 		n, err := s.File.ReadAt(p, offset)
 		return n, readError(s.Name, offset, err)
 	}
-	retryFor := vfs.ReadPatience
+	retryFor := vfs.ReadRetryTime
 	if _, known := s.Unreadable(); known {
 		retryFor = 0
 	}

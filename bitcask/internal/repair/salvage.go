@@ -255,7 +255,7 @@ func openUnnamed(fs vfs.FS, dir string, id uint32) (*disk.Segment, *disk.Damage)
 	size, err := vfs.Look(file.Size)
 	var header [disk.SegmentHeaderBytes]byte
 	if err == nil {
-		_, err = vfs.ReadAt(file, header[:], 0, vfs.ReadPatience)
+		_, err = vfs.ReadAt(file, header[:], 0, vfs.ReadRetryTime)
 	}
 	seg := &disk.Segment{ID: id, Name: name, File: file}
 	if err == nil {

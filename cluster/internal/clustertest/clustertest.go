@@ -62,7 +62,7 @@ func (w *testWriter) Write(p []byte) (int, error) {
 // the test fails. A limit below a minute counts as a minute.
 func Until(t testing.TB, limit time.Duration, ok func() error) {
 	t.Helper()
-	if err := rig.Until(context.Background(), max(limit, rig.Patience), ok); err != nil {
+	if err := rig.Until(context.Background(), max(limit, rig.TestTimeout), ok); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // testTimeout is how long a test waits for something that takes well under a second.
-const testTimeout = rig.Patience
+const testTimeout = rig.TestTimeout
 
 // eventually waits until the function ok returns true.
 var eventually = rig.Holds

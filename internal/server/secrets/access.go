@@ -58,7 +58,7 @@ func (a *Access) apply(to *transport.Credentials, secrets []transport.Secret, lo
 		return fmt.Errorf("--peer-cert, --peer-key, --peer-ca: %w", err)
 	}
 	for _, text := range to.Unused() {
-		log.Warn("a part of a file is left out", "detail", text)
+		log.Warn("a part of a certificate or key file is ignored", "detail", text)
 	}
 	return err
 }

@@ -16,9 +16,9 @@ import (
 var ErrUnreadable = errors.New("it cannot be read")
 
 const (
-	// ReadPatience is how long a read is repeated. It is short enough that a command which waits
+	// ReadRetryTime is how long a read is repeated. It is short enough that a command which waits
 	// for the read can still be answered by another node.
-	ReadPatience = time.Second
+	ReadRetryTime = time.Second
 	// quickTries are made without a pause, however long they take.
 	quickTries = 4
 )
@@ -32,7 +32,7 @@ func ReadAt(r io.ReaderAt, p []byte, offset int64, retryTimeout time.Duration) (
 // Look repeats an operation that only reads metadata, such as Open, List or Size, while it fails
 // with EIO.
 func Look[T any](do func() (T, error)) (T, error) {
-	return repeat(ReadPatience, func(err error) bool { return errors.Is(err, syscall.EIO) }, do)
+	return repeat(ReadRetryTime, func(err error) bool { return errors.Is(err, syscall.EIO) }, do)
 }
 
 func repeat[T any](retryTimeout time.Duration, failed func(error) bool, do func() (T, error)) (T, error) {
@@ -81,7 +81,7 @@ type retryingReader struct {
 }
 
 func (r *retryingReader) Read(p []byte) (int, error) {
-	n, err := ReadAt(r.file, p, r.offset, ReadPatience)
+	n, err := ReadAt(r.file, p, r.offset, ReadRetryTime)
 	r.offset += int64(n)
 	return n, err
 }

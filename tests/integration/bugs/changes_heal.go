@@ -15,7 +15,7 @@ var healChanges = []change{
 		{"transport/dial.go", `if err == nil && p.cfg.Meet != nil && (`, `if false && p.cfg.Meet != nil && (`},
 	}},
 	// A pardoned node votes for any log.
-	{"pardon-without-floor", "internal/server TestPardonedNodeElectsNoOlderLog", `leads without an acknowledged write`, edits{
+	{"pardon-without-floor", "internal/server TestReadmittedNodeElectsNoOlderLog", `leads without an acknowledged write`, edits{
 		{"cluster/heal_quarantine.go", `return pardon == nil || last.Compare(pardon.Floor) >= 0`, `return pardon == nil || true`},
 	}},
 	// A node is pardoned although a voter that may have newer data is down.

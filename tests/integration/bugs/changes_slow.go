@@ -10,7 +10,7 @@ var slowChanges = []change{
 	}},
 	// A write that was held waits for its node's slow disk, although the leader could take it.
 	{"held-write-waits-for-its-disk", "internal/dispatch TestHeldWriteGoesToTheNextLeaderBeforeItsSlowNodeHasCaughtUp", `INCR n`, edits{
-		{"internal/dispatch/hold.go", `context.WithTimeout(ctx, untakenQuestion)`, `context.WithTimeout(ctx, time.Hour)`},
+		{"internal/dispatch/hold.go", `context.WithTimeout(ctx, leaderTermTimeout)`, `context.WithTimeout(ctx, time.Hour)`},
 	}},
 	// Time limits are those of a fast disk, so renewals are refused.
 	{"limits-ignore-slow-disks", simulation, `slow disks keep locks|slow disks answer`, edits{

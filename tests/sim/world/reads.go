@@ -33,8 +33,8 @@ func (b *badReads) forget(path string) {
 func (p *process) onRead(op simdisk.Op) *simdisk.Fault {
 	b, now := &p.drive.reads, time.Now()
 	// Between two outages, each repeated read gets through.
-	if b.flaky.Load() > 0 && now.Add(-2*vfs.ReadPatience).UnixNano() > b.outageEnds.Load() && rand.IntN(20) == 0 {
-		b.outageEnds.Store(now.Add(1 + upTo(vfs.ReadPatience/2>>rand.IntN(8))).UnixNano())
+	if b.flaky.Load() > 0 && now.Add(-2*vfs.ReadRetryTime).UnixNano() > b.outageEnds.Load() && rand.IntN(20) == 0 {
+		b.outageEnds.Store(now.Add(1 + upTo(vfs.ReadRetryTime/2>>rand.IntN(8))).UnixNano())
 		p.w.reach(readFailed)
 	}
 	if file := b.file.Load(); file != nil && *file == op.Name {
