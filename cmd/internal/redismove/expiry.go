@@ -91,7 +91,7 @@ func (p *pair) sameButForFields(ctx context.Context, k *key) (bool, error) {
 		return false, unlessProblem(err)
 	case head[0] == "none":
 	case head[0] != "hash" || p.compareExpiry(k, head[1]) != nil:
-		return false, nil
+		return false, nil //nolint:nilerr // that error describes a difference, which is the answer
 	}
 	theirs, ours := hashAt{p.from, k.name}, hashAt{p.to, k.stored}
 	if same, err := theirs.isIn(ctx, ours, expiryGrace); !same {

@@ -67,6 +67,7 @@ func (p *pace) add(d time.Duration, bytes int) {
 
 func (p *pace) perByte() float64 { return p.seconds / max(p.bytes, 1) }
 
+// NewCompressor returns the compressed stream of src, and tells count the size of each block.
 func NewCompressor(src io.Reader, count func(raw, wire int)) *Compressor {
 	// NewWriter and NewReader fail only if an option is invalid.
 	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
@@ -83,6 +84,7 @@ func (s *Compressor) Read([]byte) (int, error) {
 	return 0, errors.New("a compressed snapshot is sent by WriteTo")
 }
 
+// WriteTo implements io.WriterTo. It times the writes, to learn whether compression pays.
 func (s *Compressor) WriteTo(w io.Writer) (total int64, err error) {
 	for {
 		n, err := io.ReadFull(s.src, s.block[blockHead:])
