@@ -41,19 +41,31 @@ type judge struct {
 	syncs      tenure.Delays
 	waits      tenure.Delays // pauses of the process, and commits while this node leads
 	stuck      error         // see watchProposer
-	unanswered time.Time     // see Group.NoteUnanswered
+	unanswered time.Time     // see Node.NoteUnanswered
 	silence    error         // why this leader has stopped its heartbeats
 	silentTo   time.Time
 	blame      time.Duration // the length of the last blame
 	blamedTo   time.Time
 }
 
+// NoteForwarded records that a message with commands has arrived from another node. If large ones
+// arrive, its link to this node is at worst busy.
+func (n *Node) NoteForwarded(from string, bytes int) {
+	if bytes <= jumboFrameBytes {
+		return
+	}
+	if s := n.group.instance(); s != nil {
+		s.callers.noteLarge(from)
+	}
+}
+
 // NoteUnanswered records that the leader has not answered a command that this node passed on. The
 // leader learns of that, and checks whether a majority can reach it.
-func (g *Group) NoteUnanswered() {
-	g.judge.mu.Lock()
-	defer g.judge.mu.Unlock()
-	g.judge.unanswered = time.Now()
+func (n *Node) NoteUnanswered() {
+	j := &n.group.judge
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.unanswered = time.Now()
 }
 
 func (j *judge) noteSync(took time.Duration) {
@@ -76,16 +88,20 @@ func (j *judge) setStuck(reason error) {
 
 // delayReport is what a node tells the others about its delays.
 type delayReport struct {
-	SlowSyncs  time.Duration `json:"slow_syncs,omitempty"` // tenure.Voter.Syncs
-	Delay      time.Duration `json:"delay,omitempty"`      // tenure.Voter.Delay
-	Unanswered bool          `json:"unanswered,omitempty"` // see Group.NoteUnanswered
+	SlowSyncs    time.Duration `json:"slow_syncs,omitempty"`    // tenure.Voter.Syncs
+	EarlierSyncs time.Duration `json:"earlier_syncs,omitempty"` // tenure.Voter.EarlierSyncs
+	Delay        time.Duration `json:"delay,omitempty"`         // tenure.Voter.Delay
+	Unanswered   bool          `json:"unanswered,omitempty"`    // see Node.NoteUnanswered
 }
 
 func (j *judge) report() delayReport {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	now := time.Now()
-	r := delayReport{SlowSyncs: j.syncs.Often(now), Delay: j.waits.Often(now), Unanswered: now.Sub(j.unanswered) < heardLately}
+	r := delayReport{
+		SlowSyncs: j.syncs.Often(now), EarlierSyncs: j.syncs.Sometimes(now), Delay: j.waits.Often(now),
+		Unanswered: now.Sub(j.unanswered) < heardLately,
+	}
 	if now.Before(j.blamedTo) {
 		r.Delay = max(r.Delay, tenure.CommitMargin)
 	}
@@ -97,7 +113,7 @@ func (j *judge) recurring() tenure.Leader {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	now := time.Now()
-	return tenure.Leader{Syncs: j.syncs.Recurring(now), Waits: j.waits.Recurring(now)}
+	return tenure.Leader{Syncs: j.syncs.Recurring(now), SteadySyncs: j.syncs.Steady(now), Waits: j.waits.Recurring(now)}
 }
 
 // caseOf compares a leader with the voters by their last answers.
@@ -107,7 +123,8 @@ func (j *judge) caseOf(leader tenure.Leader, v speeds) tenure.Case {
 	for _, id := range v.voters {
 		if p, heard := v.of[id]; heard && id != v.self {
 			c.Others = append(c.Others, tenure.Voter{
-				ID: id, Trip: p.roundTrip, LongestSync: p.syncs.Longest, Syncs: max(p.syncs.Usual, p.delays.SlowSyncs), Delay: p.delays.Delay,
+				ID: id, Trip: p.roundTrip, LongestSync: p.syncs.Longest, Syncs: max(p.syncs.Usual, p.delays.SlowSyncs),
+				EarlierSyncs: p.delays.EarlierSyncs, Delay: p.delays.Delay,
 			})
 		}
 	}
@@ -169,8 +186,8 @@ func (j *judge) takeBlame() {
 	j.blamedTo = time.Now().Add(j.blame)
 }
 
-// objection returns why this node would not keep the office of the leader, or "".
-func (j *judge) objection() string {
+// reluctance returns why this node would not keep the office of the leader, or "".
+func (j *judge) reluctance() string {
 	g := j.group
 	if err := g.watch.Stalled(); err != nil {
 		return err.Error()
@@ -182,7 +199,7 @@ func (j *judge) objection() string {
 		return "it has got too little done as the last leader"
 	}
 	v := g.pace.speeds()
-	if tenure.Judge(j.caseOf(tenure.Leader{Syncs: max(syncs, v.of[v.self].syncs.Usual)}, v)).Cause != tenure.None {
+	if tenure.Judge(j.caseOf(tenure.Leader{Syncs: syncs, SteadySyncs: v.of[v.self].syncs.Usual}, v)).Cause != tenure.None {
 		return "its disk is much slower than those of a majority"
 	}
 	return ""

@@ -7,13 +7,16 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/internal/tenure"
+	"github.com/raftcask/raftcask/internal/sys/flow"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // A leader measures how long its entries wait, and asks the rule (package tenure) twice. First it
-// assumes that the links between the other voters are perfect, which costs no message. If it would
-// have to go then, it lets the voters try their links with its own load, and asks again.
+// assumes that the links between the other voters are perfect, which costs no message (suspicion).
+// If it would have to go then, it lets the voters try their links with its own load (trial), and
+// asks again.
 
 // trialPause is the time between the end of one trial and the next.
 const trialPause = 2 * time.Second
@@ -29,9 +32,13 @@ type progress struct {
 
 	load   int64 // the most bytes that have waited at once, within tenure.Memory
 	loadAt time.Time
+	// congestedAt is when an entry last waited for longer than the disks and the distance explain.
+	congestedAt time.Time
 
-	nextTrial time.Time
-	failed    bool // the hand-over after the last trial has failed
+	tried      tenure.Case // the result of the last trial
+	triedIndex uint64      // the entry that waited then
+	nextTrial  time.Time
+	failed     bool // the hand-over after the last trial has failed
 	// links has each voter's last answer in a trial. On a bad network, some answers get lost.
 	links map[string]triedLinks
 }
@@ -60,6 +67,7 @@ func (s *raftInstance) watchProgress() {
 }
 
 func (p *progress) look() {
+	p.noteCongestion()
 	if p.index != 0 && p.committed() >= p.index {
 		p.instance.group.judge.noteWait(p.waited())
 		p.index = 0
@@ -68,6 +76,7 @@ func (p *progress) look() {
 		p.timeNext()
 	}
 	if time.Now().Before(p.nextTrial) {
+		p.reconsider()
 		return
 	}
 	leader := p.instance.group.judge.recurring()
@@ -75,7 +84,8 @@ func (p *progress) look() {
 		p.failed = false
 		return
 	}
-	verdict := tenure.Judge(p.trial(leader))
+	p.tried, p.triedIndex = p.trial(leader), p.index
+	verdict := tenure.Judge(p.tried)
 	if p.leads() {
 		p.carryOut(verdict)
 	}
@@ -83,6 +93,30 @@ func (p *progress) look() {
 	if p.committed() >= p.index {
 		p.index = 0 // nobody has seen when that was
 	}
+}
+
+// reconsider judges by the last trial while the same entry goes on waiting. Between distant nodes,
+// another trial would take seconds.
+func (p *progress) reconsider() {
+	if p.index != p.triedIndex || p.tried.Leader.Wait == 0 {
+		return
+	}
+	p.tried.Leader.Wait = p.waited()
+	if verdict := tenure.Judge(p.tried); verdict.Cause == tenure.NoCommits {
+		p.carryOut(verdict)
+	}
+}
+
+func (p *progress) noteCongestion() {
+	if p.index != 0 && time.Since(p.since) > tenure.CommitMargin/2+2*p.instance.group.pace.usualCommit() {
+		p.congestedAt = time.Now()
+	}
+}
+
+// choked reports whether only small messages of a voter reach this leader. A probe may also fail
+// because its answer waits behind this leader's own entries.
+func (p *progress) choked(a *reachAnswer, began time.Time) bool {
+	return slices.Contains(a.Choked, p.instance.group.nodeID) && began.Sub(p.congestedAt) > trialPause
 }
 
 func (p *progress) leads() bool {
@@ -120,13 +154,20 @@ func (p *progress) suspicion(leader tenure.Leader) tenure.Case {
 	if p.index != 0 && p.committed() < p.index {
 		leader.Wait = p.waited()
 	}
+	if s.group.Level() < saferaft.ProbeLevel { // nobody can tell what the others' links would carry
+		leader.Waits = 0
+		if p.load > flow.LeastBytes {
+			leader.Wait = 0
+		}
+	}
 	v := s.group.pace.speeds()
 	c := s.group.judge.caseOf(leader, v)
 	complaint := slices.ContainsFunc(v.voters, func(id string) bool { return v.of[id].delays.Unanswered })
 	others, _ := s.voters()
-	called := s.callers.lately(others)
+	called := s.callers.since(time.Now().Add(-uncalledTime), others)
 	for i := range c.Others {
-		c.Others[i].CutOff = complaint || !slices.Contains(called, c.Others[i].ID)
+		id := c.Others[i].ID
+		c.Others[i].CutOff = (complaint || !slices.Contains(called, id)) && !s.callers.sendsMuch(id)
 	}
 	for _, id := range others {
 		if last, _ := s.group.peers.get(id); time.Since(last.heard) >= heardLately && s.transport.AnswersHeartbeats(id) {
@@ -140,11 +181,15 @@ func (p *progress) suspicion(leader tenure.Leader) tenure.Case {
 func (p *progress) trial(leader tenure.Leader) tenure.Case {
 	s := p.instance
 	others, _ := s.voters()
+	began := time.Now()
 	census, reach := s.examineReach(s.ctx, p.load, others...)
 	behind := p.catchingUp(census, others)
+	if p.committed() < p.index {
+		p.noteCongestion()
+	}
 	c := p.suspicion(leader)
 	known := c.Others
-	called := s.callers.lately(others) // the question has made them call
+	called := s.callers.since(began.Add(-uncalledTime), others) // the trial has made them call
 	c.Others = nil
 	for _, id := range others {
 		i := slices.IndexFunc(known, func(v tenure.Voter) bool { return v.ID == id })
@@ -159,7 +204,7 @@ func (p *progress) trial(leader tenure.Leader) tenure.Case {
 			p.links[id] = triedLinks{r.answer, time.Now()}
 			v.Unheard, v.Links, v.CannotLead = false, r.answer.links(v.Trip), r.answer.Impaired != ""
 			silent := !slices.Contains(r.answer.Reached, c.Leader.ID) && !slices.Contains(called, id)
-			v.CutOff = silent || slices.Contains(r.answer.Choked, c.Leader.ID)
+			v.CutOff = (silent || p.choked(&r.answer, began)) && !s.callers.sendsMuch(id)
 		case !s.transport.AnswersHeartbeats(id):
 			continue
 		case time.Since(last.at) < tenure.Memory:

@@ -17,6 +17,10 @@ import (
 const (
 	// uncalledTime is how long a call counts. Each node calls the leader once a second.
 	uncalledTime = 1500 * time.Millisecond
+	// largeCallTime is the same for a message of more than jumboFrameBytes, which is several packets
+	// on any link.
+	largeCallTime   = 4 * time.Second
+	jumboFrameBytes = 9 << 10
 	// A voter has callTime for a small call, and probeTime for each probe, beyond the round trips.
 	callTime  = 500 * time.Millisecond
 	probeTime = time.Second
@@ -29,6 +33,26 @@ type callers struct {
 	mu      sync.Mutex
 	last    map[string]time.Time // has the voters of the last look
 	awaited map[string]time.Time // see await
+	large   map[string]time.Time // when a large message last came from each voter
+}
+
+func (c *callers) noteLarge(id string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.large == nil {
+		c.large = map[string]time.Time{}
+	}
+	if _, votes := c.last[id]; votes {
+		c.large[id] = time.Now()
+	}
+}
+
+// sendsMuch reports whether a large message has come from a voter lately. Its calls and probes may
+// then wait behind its own messages.
+func (c *callers) sendsMuch(id string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.large[id]) < largeCallTime
 }
 
 func (c *callers) note(id string) {
@@ -61,8 +85,8 @@ func (c *callers) endWait(id string) {
 	delete(c.awaited, id)
 }
 
-// lately returns the voters that have called lately. A new voter counts as if it had.
-func (c *callers) lately(voters []string) (called []string) {
+// since returns the voters that have called after a time. A new voter counts as if it had.
+func (c *callers) since(after time.Time, voters []string) (called []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := make(map[string]time.Time, len(voters))
@@ -72,7 +96,7 @@ func (c *callers) lately(voters []string) (called []string) {
 			at = time.Now()
 		}
 		last[id] = at
-		if time.Since(at) < uncalledTime {
+		if at.After(after) {
 			called = append(called, id)
 		}
 	}
@@ -81,7 +105,7 @@ func (c *callers) lately(voters []string) (called []string) {
 }
 
 // forget makes all voters new ones.
-func (c *callers) forget() { c.lately(nil) }
+func (c *callers) forget() { c.since(time.Time{}, nil) }
 
 // tryLinks calls the other voters, and probes those that answer. The asking node gets the smallest
 // probe, because its links may be busy.

@@ -78,7 +78,8 @@ func (p *pace) speeds() speeds {
 			continue
 		}
 		if peer.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk
-			peer.syncs.Usual, peer.delays.SlowSyncs = v.of[v.self].syncs.Usual, g.judge.report().SlowSyncs
+			peer.syncs.Usual, peer.delays = v.of[v.self].syncs.Usual, g.judge.report()
+			peer.delays.Unanswered = false
 		}
 		v.of[id] = peer
 	}
@@ -88,7 +89,10 @@ func (p *pace) speeds() speeds {
 func usualSync(p peerTime) time.Duration     { return p.syncs.Usual }
 func roundTrip(p peerTime) time.Duration     { return p.roundTrip }
 func longestAnswer(p peerTime) time.Duration { return p.syncs.Longest + p.roundTrip }
-func usualAnswer(p peerTime) time.Duration   { return p.syncs.Usual + p.roundTrip }
+func slowAnswer(p peerTime) time.Duration {
+	return max(p.syncs.Usual, p.delays.SlowSyncs) + p.roundTrip
+}
+func usualAnswer(p peerTime) time.Duration { return p.syncs.Usual + p.roundTrip }
 
 // slowestOf returns the highest time among the n fastest voters, not counting one. enough is false
 // if fewer have answered.
@@ -120,6 +124,13 @@ func (p *pace) usualCommit() time.Duration {
 	v := p.speeds()
 	followers, _ := v.slowestOf(v.quorum()-1, v.self, usualAnswer)
 	return max(v.of[v.self].syncs.Usual, followers)
+}
+
+// slowCommit is usualCommit for disks that are slow only now and then.
+func (p *pace) slowCommit() time.Duration {
+	v := p.speeds()
+	followers, _ := v.slowestOf(v.quorum()-1, v.self, slowAnswer)
+	return max(v.of[v.self].syncs.Usual, p.group.judge.report().SlowSyncs, followers)
 }
 
 // farthest returns the longest round trip to a voter.

@@ -12,10 +12,10 @@ package command
 // The lease clock never gains on the cluster's clock. So a holder that counts from the moment at
 // which it sent its last renewal gives up before its lease ends.
 //
-// Where every commit is slow, ticks are far apart. The record then has the time of a commit, and
-// the lease clock follows for four commits longer. A renewal is slow too, so each lease gets two
-// commits of grace. That needs feature level 5, because all leaders must count alike. At level 4
-// such a clock runs at half speed.
+// Where commits are slow, ticks are far apart. The record then has the time of a commit, and the
+// lease clock follows for two commits longer. A renewal is slow too, so each lease gets two commits
+// of grace. That needs feature level 5, because all leaders must count alike. At level 4 such a
+// clock runs at half speed.
 //
 // Below feature level 2 there is no record, and the lease clock is the cluster's clock.
 
@@ -77,7 +77,9 @@ func (c leaseClock) at(now int64) int64 {
 	if passed < 0 || c.outage(now) {
 		passed = 0
 	}
-	counted := min(passed, maxTickMillis+4*c.commit)
+	// The later a tick is, the more it looks like a stall, of which only maxTickMillis count.
+	onTime := maxTickMillis + 2*c.commit
+	counted := min(passed, max(2*onTime-passed, maxTickMillis))
 	if c.halved {
 		counted = max(min(passed, maxTickMillis), min(passed/2, 2*c.commit))
 	}
@@ -112,10 +114,12 @@ func TickSlowLeaseClock(tx Tx, spares bool, commit time.Duration) (err error) {
 	}
 	record := binary.AppendVarint(binary.AppendVarint(nil, now), now-c.at(now))
 	record = binary.AppendVarint(record, c.spared)
+	// The time of a commit falls slowly, so that the grace outlasts the last slow renewals.
+	slow := max(commit.Milliseconds(), c.commit-(now-c.ticked)/4)
 	switch ms := commit.Milliseconds(); {
-	case ms > slowCommitMillis && levelOf(tx) >= 5:
-		record = append(binary.AppendVarint(record, ms), 0)
-	case 2*ms > maxTickMillis && levelOf(tx) >= 4:
+	case slow > slowCommitMillis && levelOf(tx) >= 5:
+		record = append(binary.AppendVarint(record, slow), 0)
+	case 2*ms > maxTickMillis && levelOf(tx) == 4:
 		record = binary.AppendVarint(record, ms)
 	}
 	return tx.Put(keyspace.LeaseClock, record, 0)

@@ -47,7 +47,11 @@ func (p *Proposer) endLeases(ctx context.Context, timers [][]byte, ticks *tickDe
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	before := *ticks
-	if p.gap() > 0 {
+	slow := p.slowCommit() > ticks.slack
+	if slow { // the tick shares the entry, and comes no later than two commits after the last one
+		ticks.due = time.Now()
+	}
+	if slow || p.gap() > 0 {
 		beside.Go(func() { p.tickLeaseClock(ctx, ticks) })
 	}
 	return p.deleteExpired(ctx, timers, before)
@@ -70,7 +74,7 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 		return true
 	}
 	began, spares := time.Now(), p.long.spared.prune()
-	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickSlowLeaseClock(tx, spares, p.usualCommit())) }) != nil {
+	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickSlowLeaseClock(tx, spares, p.slowCommit())) }) != nil {
 		return false
 	}
 	now := time.Now()
@@ -88,6 +92,13 @@ func (p *Proposer) usualCommit() time.Duration {
 		return 0
 	}
 	return p.opts.UsualCommit()
+}
+
+func (p *Proposer) slowCommit() time.Duration {
+	if p.opts.SlowCommit == nil {
+		return p.usualCommit()
+	}
+	return p.opts.SlowCommit()
 }
 
 // tickDelays knows how late the ticks of the lease clock have been. A renewal may have been as late.

@@ -103,6 +103,8 @@ type Options struct {
 	Slack func() time.Duration
 	// UsualCommit returns how long most of the recent commits have taken; optional.
 	UsualCommit func() time.Duration
+	// SlowCommit is the same for the slower entries, if they recur. It may be nil.
+	SlowCommit func() time.Duration
 	// EntryBytes is the size at which an entry gets no more operations. A write that is larger than
 	// this gets an entry of its own.
 	EntryBytes int

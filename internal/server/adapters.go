@@ -53,14 +53,14 @@ func (g clusterGroup) ReadTx() executor.ReadTx { return g.Group.ReadTx() }
 
 // forwarder adapts the peer port to the executor, and tells the cluster when the leader is silent.
 type forwarder struct {
-	port  *transport.Peer
-	group *cluster.Group
+	port *transport.Peer
+	node *cluster.Node
 }
 
 func (f forwarder) Call(ctx context.Context, addr string, kind transport.Kind, group uint32, req []byte) ([]byte, error) {
 	answer, err := f.port.Call(ctx, addr, kind, group, req)
 	if err != nil && !errors.Is(err, context.Canceled) {
-		f.group.NoteUnanswered()
+		f.node.NoteUnanswered()
 	}
 	return answer, err
 }

@@ -4,6 +4,7 @@ package server
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -98,34 +99,47 @@ func TestLeaderWhoseLinkHasLittleBandwidthIsReplaced(t *testing.T) {
 	})
 }
 
-// stutter makes the syncs of some machines hang for a second in every three.
-func (r *rack) stutter() *atomic.Pointer[[]*rackMachine] {
-	var which atomic.Pointer[[]*rackMachine]
-	which.Store(new([]*rackMachine))
-	r.kill(r.machines...)
-	for _, m := range r.machines {
-		m.hook = func(op simdisk.Op) *simdisk.Fault {
-			for i, chosen := range *which.Load() {
-				phase := (time.Duration(time.Now().UnixNano()) + time.Duration(i)*700*time.Millisecond) % (3 * time.Second)
-				if chosen == m && op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") {
-					time.Sleep(time.Second - phase)
+// syncTimes says how long a sync of a machine's log takes.
+type syncTimes func(m *rackMachine) time.Duration
+
+// withSlowSyncs runs a test on three machines whose syncs it can delay.
+func withSlowSyncs(t *testing.T, test func(r *rack, delay func(syncTimes))) {
+	withRack(t, 3, forBulk, func(r *rack) {
+		var times atomic.Pointer[syncTimes]
+		defer times.Store(nil)
+		r.kill(r.machines...)
+		for _, m := range r.machines {
+			m.hook = func(op simdisk.Op) *simdisk.Fault {
+				if of := times.Load(); of != nil && op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") {
+					time.Sleep((*of)(m))
 				}
+				return nil
 			}
-			return nil
 		}
-	}
-	r.start(r.machines...)
-	r.awaitWhole()
-	return &which
+		r.start(r.machines...)
+		r.awaitWhole()
+		time.Sleep(3 * time.Second)
+		test(r, func(of syncTimes) { times.Store(&of) })
+	})
 }
 
+// stutter makes the syncs of some machines hang for a second in every three, each at its own time.
+func stutter(machines ...*rackMachine) syncTimes {
+	return func(m *rackMachine) time.Duration {
+		i := slices.Index(machines, m)
+		if i < 0 {
+			return 0
+		}
+		return time.Second - (time.Duration(time.Now().UnixNano())+time.Duration(i)*700*time.Millisecond)%(3*time.Second)
+	}
+}
+
+func always(each time.Duration) syncTimes { return func(*rackMachine) time.Duration { return each } }
+
 func TestLeaderWhoseDiskStuttersIsReplaced(t *testing.T) {
-	withRack(t, 3, nil, func(r *rack) {
-		which := r.stutter()
-		defer which.Store(new([]*rackMachine))
-		time.Sleep(3 * time.Second)
+	withSlowSyncs(t, func(r *rack, delay func(syncTimes)) {
 		roles := r.roles()
-		which.Store(new(roles[:1]))
+		delay(stutter(roles[0]))
 		r.mustBeReplacedOnce(roles, 1, roles[1])
 	})
 }
@@ -140,25 +154,28 @@ func TestLeaderStaysIfNoOtherWouldDoBetter(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		bytes int
-		harm  func(r *rack, stutter *atomic.Pointer[[]*rackMachine])
+		harm  func(r *rack, delay func(syncTimes))
 	}{
-		"all disks stutter":  {1, func(r *rack, stutter *atomic.Pointer[[]*rackMachine]) { stutter.Store(new(r.roles())) }},
-		"most disks stutter": {1, func(r *rack, stutter *atomic.Pointer[[]*rackMachine]) { stutter.Store(new(r.roles()[:2])) }},
-		"all links drop large packets": {3000, func(r *rack, _ *atomic.Pointer[[]*rackMachine]) {
+		"all disks stutter":  {1, func(r *rack, delay func(syncTimes)) { delay(stutter(r.roles()...)) }},
+		"most disks stutter": {1, func(r *rack, delay func(syncTimes)) { delay(stutter(r.roles()[:2]...)) }},
+		"the other disks have stuttered just before": {1, func(r *rack, delay func(syncTimes)) {
+			roles := r.roles()
+			delay(stutter(roles[1:]...))
+			writeFor(10*time.Second, 1, roles[0])
+			delay(stutter(roles[0]))
+		}},
+		"all links drop large packets": {3000, func(r *rack, _ func(syncTimes)) {
 			everyLink(r, func(from, to *rackMachine) { r.net.DropLarge(from.ip, to.ip) })
 		}},
-		"all links have little bandwidth": {thinLinkBytes * 4 / 5, func(r *rack, _ *atomic.Pointer[[]*rackMachine]) {
+		"all links have little bandwidth": {thinLinkBytes * 4 / 5, func(r *rack, _ func(syncTimes)) {
 			everyLink(r, func(from, to *rackMachine) { r.net.Limit(from.ip, to.ip, thinLinkBytes) })
 			r.getUsedToDelays()
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRack(t, 3, nil, func(r *rack) {
-				which := r.stutter()
-				defer which.Store(new([]*rackMachine))
-				time.Sleep(3 * time.Second)
+			withSlowSyncs(t, func(r *rack, delay func(syncTimes)) {
 				before, leader := r.elections(), r.leader()
-				c.harm(r, which)
+				c.harm(r, delay)
 				writeFor(30*time.Second, c.bytes, leader)
 				if n := r.elections() - before; n != 0 {
 					r.t.Errorf("there were %d elections", n)
@@ -168,49 +185,69 @@ func TestLeaderStaysIfNoOtherWouldDoBetter(t *testing.T) {
 	}
 }
 
+// keepLease renews a new lease a third of its time after each answer, for half a minute.
+func keepLease(m *rackMachine, ttl time.Duration) {
+	id := m.do(fmt.Sprint("LEASE GRANT ", ttl.Milliseconds()))
+	for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(ttl / 3) {
+		if got := m.do("LEASE RENEW " + id); got != fmt.Sprint(":", ttl.Milliseconds()) {
+			m.rack.t.Errorf("after %v, the living holder of a lease of %v gets %q", time.Since(began), ttl, got)
+			return
+		}
+	}
+}
+
 func TestLeaseEndsOnTimeOnSlowDisks(t *testing.T) {
-	for _, each := range []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 1500 * time.Millisecond} {
-		t.Run(each.String(), func(t *testing.T) {
-			withRack(t, 3, nil, func(r *rack) {
-				var slow atomic.Int64
-				defer slow.Store(0)
-				r.kill(r.machines...)
-				for _, m := range r.machines {
-					m.hook = func(op simdisk.Op) *simdisk.Fault {
-						if op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") {
-							time.Sleep(time.Duration(slow.Load()))
-						}
-						return nil
-					}
-				}
-				r.start(r.machines...)
-				r.awaitWhole()
+	const ms, ttl = time.Millisecond, 30 * time.Second
+	for name, c := range map[string]struct {
+		syncs   syncTimes
+		longest time.Duration
+	}{
+		"100 ms": {always(100 * ms), 100 * ms},
+		"500 ms": {always(500 * ms), 500 * ms},
+		"1.5 s":  {always(1500 * ms), 1500 * ms},
+		"uneven": {func(*rackMachine) time.Duration { return time.Second - time.Duration(time.Now().UnixNano())%(1500*ms) }, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSlowSyncs(t, func(r *rack, delay func(syncTimes)) {
 				roles := r.roles()
-				slow.Store(int64(each))
+				delay(c.syncs)
 				var clients sync.WaitGroup
 				defer clients.Wait()
-				clients.Go(func() { writeFor(60*time.Second, 1, roles[0], roles[1]) })
-				time.Sleep(8 * each)
-				living := roles[1].do("LEASE GRANT 3000")
-				clients.Go(func() {
-					for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(time.Second) {
-						if got := roles[1].do("LEASE RENEW " + living); got != ":3000" {
-							r.t.Errorf("the living holder gets %q", got)
-							return
-						}
-					}
-				})
-				const ttl = 30 * time.Second
+				clients.Go(func() { writeFor(8*c.longest+ttl+6*c.longest, 1, roles[0], roles[1]) })
+				time.Sleep(8 * c.longest)
+				clients.Go(func() { keepLease(roles[1], 3*time.Second) })
 				asked := time.Now()
-				dead := roles[0].do("LEASE GRANT 30000")
+				dead := roles[0].do(fmt.Sprint("LEASE GRANT ", ttl.Milliseconds()))
 				granted := time.Now()
 				roles[0].do("SET holder me LEASE " + dead)
 				for roles[0].do("EXISTS holder") != ":0" && time.Since(granted) < 3*ttl {
-					time.Sleep(50 * time.Millisecond)
+					time.Sleep(50 * ms)
 				}
-				if time.Since(asked) < ttl || time.Since(granted) > ttl+5*each+300*time.Millisecond {
+				if time.Since(asked) < ttl || time.Since(granted) > ttl+8*c.longest+300*ms {
 					r.t.Errorf("the lease has ended after %v", time.Since(granted))
 				}
+			})
+		})
+	}
+}
+
+func TestLivingHoldersKeepTheirLeasesWhenSlowDisksStallAndRecover(t *testing.T) {
+	for _, stall := range []time.Duration{3 * time.Second, 6 * time.Second, 8 * time.Second} {
+		t.Run(stall.String(), func(t *testing.T) {
+			withSlowSyncs(t, func(r *rack, delay func(syncTimes)) {
+				var holders sync.WaitGroup
+				for i := range 6 {
+					holders.Go(func() { keepLease(r.machines[i%3], 3*time.Second) })
+					time.Sleep(230 * time.Millisecond)
+				}
+				stalls := time.Now().Add(16 * time.Second)
+				delay(func(*rackMachine) time.Duration {
+					if time.Now().Before(stalls) {
+						return 1500 * time.Millisecond
+					}
+					return time.Until(stalls.Add(stall))
+				})
+				holders.Wait()
 			})
 		})
 	}

@@ -350,7 +350,7 @@ func (s *Server) openData() {
 	s.backend.Accounts = accounts.New(s.cfg.Password, exec, node, s.registry, s.log)
 	s.backend.Accounts.Patience = s.cfg.LeaderWait
 	s.backend.Executor = executor.New(executor.Config{
-		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: forwarder{s.peer, node.Group()}, Slack: node.Group().Slack, Load: node.Group(),
+		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: forwarder{s.peer, node}, Slack: node.Group().Slack, Load: node.Group(),
 		Scripts: s.scripts, Turns: s.turns, ReplyBytes: replyBytes(s.cfg.ClientMemory), Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
 		Gap: node.Group().Gap,
 	})
@@ -388,7 +388,10 @@ func (s *Server) handlePeers() {
 	s.peer.Handle(transport.KindControl, func(ctx context.Context, from transport.Hello, req []byte) ([]byte, error) {
 		return node.HandleControl(ctx, from.NodeID, req)
 	})
-	s.peer.Handle(transport.KindForward, s.backend.ServeForward)
+	s.peer.Handle(transport.KindForward, func(ctx context.Context, from transport.Hello, req []byte) ([]byte, error) {
+		s.backend.node.NoteForwarded(from.NodeID, len(req))
+		return s.backend.ServeForward(ctx, from, req)
+	})
 	s.peer.Handle(transport.KindSecret, s.backend.Secrets.Serve)
 	s.peer.Handle(transport.KindSubscribers, s.tellSubscribers)
 	s.peer.Handle(transport.KindClients, s.tellClients)

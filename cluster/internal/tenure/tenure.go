@@ -39,6 +39,8 @@ type Leader struct {
 	// Syncs is how long its syncs take again and again (Delays.Recurring), and Waits the same for
 	// its commits.
 	Syncs, Waits time.Duration
+	// SteadySyncs is how long its syncs take most of the time (Delays.Steady).
+	SteadySyncs time.Duration
 }
 
 // Voter says what another voter could do.
@@ -48,6 +50,8 @@ type Voter struct {
 	Trip time.Duration
 	// LongestSync is the longest of its recent syncs, and Syncs how long they often take.
 	LongestSync, Syncs time.Duration
+	// EarlierSyncs is Syncs over a longer time (Delays.Sometimes).
+	EarlierSyncs time.Duration
 	// Delay is what it may add to a commit for other reasons, such as pauses of its process.
 	Delay time.Duration
 	// Links has the voters that it reaches, with the time in which it gets the leader's present load
@@ -111,7 +115,10 @@ func Judge(c Case) Verdict {
 	if heir, _, found := c.best(willingAndCutOff, usualCommit); found && c.callers() < c.Quorum {
 		return Verdict{Unreachable, heir}
 	}
-	if heir, took, found := c.best(c.connectsAll, usualSync); found && l.Syncs > slowFactor*took+diskMargin {
+	if heir, took, found := c.best(c.connectsAll, earlierSync); found && l.Syncs > slowFactor*took+diskMargin {
+		return Verdict{SlowDisk, heir}
+	}
+	if heir, took, found := c.best(c.connectsAll, usualSync); found && l.SteadySyncs > slowFactor*took+diskMargin {
 		return Verdict{SlowDisk, heir}
 	}
 	if heir, took, found := c.best(c.connectsOthers, usualCommit); found && l.Waits > slowFactor*took+CommitMargin {
@@ -133,8 +140,13 @@ func usualSync(candidate, v Voter) (time.Duration, bool) {
 	return v.Syncs + v.Trip, !v.Unheard
 }
 
+func earlierSync(candidate, v Voter) (time.Duration, bool) {
+	v.Syncs = max(v.Syncs, v.EarlierSyncs)
+	return usualSync(candidate, v)
+}
+
 func usualCommit(candidate, v Voter) (time.Duration, bool) {
-	return max(v.Syncs, v.Delay) + candidate.Links[v.ID], !v.Unheard
+	return max(v.Syncs, v.EarlierSyncs, v.Delay) + candidate.Links[v.ID], !v.Unheard
 }
 
 // worstCommit also counts on voters that are not heard. They live, so the leader's own links are

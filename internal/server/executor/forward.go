@@ -212,7 +212,9 @@ func (f *forwarder) leaveGate(t *message, answer []byte, err error) {
 	if load := f.remote.load; load != nil {
 		usual = load.ForwardTime()
 	}
-	queued := f.remote.backlogTime() + flow.Margin // the leader's own window takes that margin too
+	// Without the room for errors: whatever the leader does not queue would wait on the link. Its own
+	// window takes the margin too.
+	queued := f.remote.backlogTime()/2 + flow.Margin
 	for _, p := range t.members {
 		switch {
 		case p.pass == nil:

@@ -19,6 +19,7 @@ var slowChanges = []change{
 	// A slow leader stays, and everybody waits for its disk.
 	{"slow-leader-stays", simulation, `slow leader hands over`, edits{
 		{tenure, `found && l.Syncs >`, `false && found && l.Syncs >`},
+		{tenure, `found && l.SteadySyncs >`, `false && found && l.SteadySyncs >`},
 	}},
 	// A slow leader is replaced by one that is as slow.
 	{"leader-judged-alone", "cluster/internal/tenure TestVerdicts", `all disks hang`, edits{
@@ -34,7 +35,7 @@ var slowChanges = []change{
 	}},
 	// On slow disks, a dead holder's lease lasts twice as long.
 	{"lease-clock-loses-on-slow-disks", "internal/server TestLeaseEndsOnTimeOnSlowDisks", `has ended after`, edits{
-		{"command/lease_clock.go", `maxTickMillis+4*c.commit`, `maxTickMillis`},
+		{"command/lease_clock.go", `maxTickMillis + 2*c.commit`, `int64(maxTickMillis)`},
 	}},
 	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{
