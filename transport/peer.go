@@ -163,7 +163,7 @@ func ListenPeer(cfg PeerConfig) (*Peer, error) {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	sockets := network.OrMachine(cfg.Network, keepAlive)
-	p.names = network.NewNames(sockets, network.LookupIP, func(fn func(context.Context)) { p.start(func() { fn(p.ctx) }) })
+	p.names = network.NewNames(sockets, network.LookupOf(sockets), func(fn func(context.Context)) { p.start(func() { fn(p.ctx) }) })
 
 	listener, err := sockets.Listen(p.ctx, cfg.Addr)
 	if err != nil {

@@ -26,6 +26,16 @@ func LookupIP(ctx context.Context, host string) ([]netip.Addr, error) {
 	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 }
 
+// LookupOf returns the Lookup of a network that has a name server of its own, and otherwise LookupIP.
+func LookupOf(n Network) Lookup {
+	if own, ok := n.(interface {
+		LookupIP(ctx context.Context, host string) ([]netip.Addr, error)
+	}); ok {
+		return own.LookupIP
+	}
+	return LookupIP
+}
+
 // Names dials host names without waiting for a name server, which may fail together with the
 // machine of a leader. Only the first dial of a name waits. Later ones use the addresses that the
 // name had, and look it up meanwhile. If it has moved, they begin again. An old address may have

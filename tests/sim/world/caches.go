@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -19,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -356,29 +356,25 @@ func (c *pushConn) next() (reply any, isReply bool, err error) {
 
 // read returns a list, nil, or a string, which may be the text of a number.
 func (c *pushConn) read() (any, error) {
-	line, err := c.in.ReadString('\n')
+	reply, err := rig.ReadReply(c.in)
 	if err != nil {
 		return nil, err
 	}
-	kind, text := line[0], strings.TrimSpace(line[1:])
-	n, _ := strconv.Atoi(text) // only lengths matter
+	return plainValue(reply)
+}
+
+func plainValue(reply rig.Reply) (value any, err error) {
 	switch {
-	case kind == '-':
-		return nil, harness.RedisError(text)
-	case kind == '_' || n < 0 && kind != ':':
+	case reply.Kind() == '-':
+		return nil, harness.RedisError(reply.Text)
+	case reply.IsNil():
 		return nil, nil
-	case kind == '$':
-		data := make([]byte, n+2)
-		_, err := io.ReadFull(c.in, data)
-		return string(data[:n]), err
-	case kind == '%':
-		n *= 2
-	case kind != '*' && kind != '>':
-		return text, nil
+	case !reply.IsAggregate():
+		return reply.Text, nil
 	}
-	list := make([]any, n)
-	for i := 0; i < n && err == nil; i++ {
-		list[i], err = c.read()
+	list := make([]any, len(reply.Elements))
+	for i := 0; i < len(list) && err == nil; i++ {
+		list[i], err = plainValue(reply.Elements[i])
 	}
 	return list, err
 }

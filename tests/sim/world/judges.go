@@ -83,6 +83,14 @@ var (
 	newCluster       = newJudge("new cluster", "After a restore or a disaster recovery, the new cluster serves exactly the data of the backup, or of the newest directory that survived.")
 )
 
+// The judges of overload, and of a cluster without faults.
+var (
+	othersGoOn = newJudge("overload slows nobody else", "Overload slows those who cause it. It ends no lock, and causes no election and no `UNKNOWN`.")
+	keepsUp    = newJudge("follower keeps up", "A follower keeps up if its link and disk have the bandwidth, however long a sync takes.")
+	zoneLeads  = newJudge("preferred zone leads", "a healthy voter of the preferred zone leads in the end")
+	staysCalm  = newJudge("calm elects nobody", "Without faults, the leader stays")
+)
+
 // The judges of zones.
 var (
 	votesSpread  = newJudge("votes spread", zonePromise)

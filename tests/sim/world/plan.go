@@ -53,6 +53,7 @@ func newPlan(seed uint64) plan {
 		pace:          oneOf(rng, 200*time.Millisecond, 600*time.Millisecond),
 	}
 	p.slowReads = chance(4) && goruntime.Exact()
+	p.hostNames = rand.New(rand.NewPCG(seed, hashOf("host names"))).IntN(3) == 0
 	if p.voters == 5 {
 		p.standbys = min(p.standbys, 1-p.replicas)
 	}

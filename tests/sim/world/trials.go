@@ -23,14 +23,6 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/goruntime"
 )
 
-// The judges of overload, and of a cluster without faults.
-var (
-	othersGoOn = newJudge("overload slows nobody else", "Overload slows those who cause it. It ends no lock, and causes no election and no `UNKNOWN`.")
-	keepsUp    = newJudge("follower keeps up", "A follower keeps up if its link and disk have the bandwidth, however long a sync takes.")
-	zoneLeads  = newJudge("preferred zone leads", "a healthy voter of the preferred zone leads in the end")
-	staysCalm  = newJudge("calm elects nobody", "Without faults, the leader stays")
-)
-
 // trials is the part of a plan that names its trials. It has a generator of its own.
 type trials struct {
 	halfFailure  string // the name of a fault; empty for none
