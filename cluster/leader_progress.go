@@ -32,8 +32,6 @@ type progress struct {
 
 	load   int64 // the most bytes that have waited at once, within tenure.Memory
 	loadAt time.Time
-	// congestedAt is when an entry last waited for longer than the disks and the distance explain.
-	congestedAt time.Time
 
 	tried      tenure.Case // the result of the last trial
 	triedIndex uint64      // the entry that waited then
@@ -67,7 +65,6 @@ func (s *raftInstance) watchProgress() {
 }
 
 func (p *progress) look() {
-	p.noteCongestion()
 	if p.index != 0 && p.committed() >= p.index {
 		p.instance.group.judge.noteWait(p.waited())
 		p.index = 0
@@ -107,16 +104,18 @@ func (p *progress) reconsider() {
 	}
 }
 
-func (p *progress) noteCongestion() {
-	if p.index != 0 && time.Since(p.since) > tenure.CommitMargin/2+2*p.instance.group.pace.usualCommit() {
-		p.congestedAt = time.Now()
+// choked reports whether only the small messages of a voter reach this leader. If the leader is
+// busy, a probe may also fail because its answer waits behind entries.
+func (p *progress) choked(id string, a *reachAnswer, busy bool) bool {
+	s := p.instance
+	if !slices.Contains(a.Choked, s.group.nodeID) {
+		return false
 	}
-}
-
-// choked reports whether only small messages of a voter reach this leader. A probe may also fail
-// because its answer waits behind this leader's own entries.
-func (p *progress) choked(a *reachAnswer, began time.Time) bool {
-	return slices.Contains(a.Choked, p.instance.group.nodeID) && began.Sub(p.congestedAt) > trialPause
+	if !busy {
+		return true
+	}
+	_, err := s.transport.Probe(id, 0, s.group.pace.probeLimit()/4)
+	return err == nil
 }
 
 func (p *progress) leads() bool {
@@ -181,12 +180,10 @@ func (p *progress) suspicion(leader tenure.Leader) tenure.Case {
 func (p *progress) trial(leader tenure.Leader) tenure.Case {
 	s := p.instance
 	others, _ := s.voters()
-	began := time.Now()
+	began, proposed := time.Now(), s.group.counters.EntryBytes.Load()
 	census, reach := s.examineReach(s.ctx, p.load, others...)
 	behind := p.catchingUp(census, others)
-	if p.committed() < p.index {
-		p.noteCongestion()
-	}
+	busy := s.group.counters.EntryBytes.Load()-proposed > jumboFrameBytes || (p.index != 0 && p.load > jumboFrameBytes)
 	c := p.suspicion(leader)
 	known := c.Others
 	called := s.callers.since(began.Add(-uncalledTime), others) // the trial has made them call
@@ -204,7 +201,7 @@ func (p *progress) trial(leader tenure.Leader) tenure.Case {
 			p.links[id] = triedLinks{r.answer, time.Now()}
 			v.Unheard, v.Links, v.CannotLead = false, r.answer.links(v.Trip), r.answer.Impaired != ""
 			silent := !slices.Contains(r.answer.Reached, c.Leader.ID) && !slices.Contains(called, id)
-			v.CutOff = (silent || p.choked(&r.answer, began)) && !s.callers.sendsMuch(id)
+			v.CutOff = (silent || p.choked(id, &r.answer, busy)) && !s.callers.sendsMuch(id)
 		case !s.transport.AnswersHeartbeats(id):
 			continue
 		case time.Since(last.at) < tenure.Memory:
