@@ -60,3 +60,25 @@ func (r replicas) Far(id string) bool {
 	p, _ := r.peers.get(id)
 	return p.roundTrip >= farTrip
 }
+
+// A node that is behind gets what a fast disk writes in the time of one of its syncs, within these
+// limits. Both ends hold that in memory, so it is also at most a sixteenth of their --max-memory.
+const (
+	leastSyncBytes, mostSyncBytes = 4 * mib, 64 * mib
+	fastDiskBytesPerSecond        = 512 * mib
+)
+
+// SyncBytes implements saferaft.Replicas.
+func (r replicas) SyncBytes(id string) int {
+	peer, _ := r.peers.get(id)
+	if id == r.nodeID {
+		peer.syncs = r.watch.Syncs()
+	}
+	bytes := min(int64(peer.syncs.Usual.Seconds()*fastDiskBytesPerSecond), mostSyncBytes)
+	for _, limit := range []MemoryLimit{r.memory.own(), r.memory.of(id)} {
+		if limit.Bytes > 0 {
+			bytes = min(bytes, limit.Bytes/16)
+		}
+	}
+	return int(max(bytes, leastSyncBytes))
+}

@@ -166,10 +166,13 @@ func (m *memoryGuard) recorded() bool {
 	return found
 }
 
-func (m *memoryGuard) own() MemoryLimit {
+func (m *memoryGuard) own() MemoryLimit { return m.of(m.group.nodeID) }
+
+// of returns the last limit that a node has told.
+func (m *memoryGuard) of(id string) MemoryLimit {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.limits[m.group.nodeID]
+	return m.limits[id]
 }
 
 // note records the limit of a node.

@@ -15,9 +15,8 @@ import (
 // steps longer. Each result is a request that raft could have sent with other settings.
 
 const (
-	// These limit what a follower stores with one sync.
+	// extendedEntries and Replicas.SyncBytes limit what a follower stores with one sync.
 	extendedEntries = codec.MaxEntries
-	extendedBytes   = 4 << 20
 	// aheadRequests is how many requests a follower reads ahead. The leader limits their bytes.
 	aheadRequests = 64
 )
@@ -28,11 +27,12 @@ const (
 //
 // Only committed entries are added. They never change, and are on this node's disk. A later entry
 // may be in the log while raft is still storing it.
-func (t *Transport) extend(req *raft.AppendEntriesRequest) {
+func (t *Transport) extend(id raft.ServerID, req *raft.AppendEntriesRequest) {
 	if len(req.Entries) < MaxAppendEntries {
 		return
 	}
-	for size := sizeOf(req.Entries); size < extendedBytes && len(req.Entries) < extendedEntries; {
+	most := t.logs.SyncBytes(string(id))
+	for size := sizeOf(req.Entries); size < most && len(req.Entries) < extendedEntries; {
 		next, e := req.Entries[len(req.Entries)-1].Index+1, new(raft.Log)
 		if next > req.LeaderCommitIndex || t.log.GetLog(next, e) != nil { // raft will meet that error too
 			return
@@ -73,7 +73,7 @@ func (t *Transport) serveAhead(first *raft.AppendEntriesRequest, in *bufio.Reade
 	}()
 	answers := make(chan raft.RPCResponse, 1)
 	for req := <-arrived; req != nil; {
-		requests, next := join(req, arrived)
+		requests, next := join(req, arrived, t.logs.SyncBytes(t.stream.self))
 		err := t.answer(req, requests, answers, out)
 		unanswered.Add(-int32(requests))
 		if err != nil {
@@ -97,8 +97,8 @@ func (t *Transport) serveAhead(first *raft.AppendEntriesRequest, in *bufio.Reade
 
 // join adds to req the requests that have arrived and continue it. It returns how many requests
 // that makes, and the next one if it has taken one too many.
-func join(req *raft.AppendEntriesRequest, arrived <-chan *raft.AppendEntriesRequest) (requests int, next *raft.AppendEntriesRequest) {
-	for requests = 1; len(arrived) > 0 && len(req.Entries) < extendedEntries && sizeOf(req.Entries) < extendedBytes; requests++ {
+func join(req *raft.AppendEntriesRequest, arrived <-chan *raft.AppendEntriesRequest, mostBytes int) (requests int, next *raft.AppendEntriesRequest) {
+	for requests = 1; len(arrived) > 0 && len(req.Entries) < extendedEntries && sizeOf(req.Entries) < mostBytes; requests++ {
 		next = <-arrived
 		if !continues(req, next) {
 			return requests, next

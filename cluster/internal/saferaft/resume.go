@@ -48,7 +48,7 @@ func (t *Transport) sendEntries(id raft.ServerID, target raft.ServerAddress, req
 
 // prepare completes a request that raft has built, and returns nil when it may be sent.
 func (t *Transport) prepare(id raft.ServerID, req *raft.AppendEntriesRequest) error {
-	t.extend(req)
+	t.extend(id, req)
 	// A deposed leader may build one more request in its old term, from the next leader's log and
 	// commit index. The receiver would commit entries that a late request of that term can replace.
 	if !t.logs.Leads(req.Term) {

@@ -102,6 +102,8 @@ type Replicas interface {
 	Level() int
 	// Far reports whether the round trip to a node is so long that requests should overlap.
 	Far(id string) bool
+	// SyncBytes returns how much a node that is behind should store with one sync.
+	SyncBytes(id string) int
 }
 
 // Addresses knows where the other nodes are.

@@ -74,6 +74,8 @@ func (noReplicas) OtherVoters() []string { return []string{"r"} }
 
 func (noReplicas) Level() int { return 0 }
 
+func (noReplicas) SyncBytes(string) int { return 4 << 20 }
+
 func (noReplicas) Far(string) bool { return false }
 
 func (noReplicas) KnownVoter(candidate []byte) []byte { return candidate }
