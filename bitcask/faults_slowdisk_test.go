@@ -1,12 +1,17 @@
 package bitcask
 
 import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -59,5 +64,63 @@ func TestStatsDoNotWaitForTheManifest(t *testing.T) {
 	must(t, c.Save("snapshot", nil))
 	if store.Store(nil); looks == 0 {
 		t.Error("the manifest was not synced")
+	}
+}
+
+// largeAppend returns the options and the entries of an append that needs several writes.
+func largeAppend(fs vfs.FS) (*Options, []Entry) {
+	o := replicatedOptions(fs)
+	o.SegmentBytes, o.MaxValueBytes = 64*mib, 2*mib
+	var entries []Entry
+	for i := range uint64(14) {
+		entries = append(entries, dataEntry(i+1, 1, 1, fmt.Sprint("key", i), strings.Repeat("v", mib)))
+	}
+	return o, entries
+}
+
+// Otherwise a follower with slow syncs could never catch up with fast writers.
+func TestLargeAppendNeedsOneSync(t *testing.T) {
+	var syncs atomic.Int32
+	o, entries := largeAppend(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") {
+			syncs.Add(1)
+		}
+		return nil
+	}))
+	s := mustOpen(t, o)
+	syncs.Store(0)
+	must(t, s.Append(entries))
+	if n := syncs.Load(); n != 1 || s.LastIndex() != 14 {
+		t.Errorf("%d entries have needed %d syncs", s.LastIndex(), n)
+	}
+}
+
+func TestEntriesThatALargeAppendLeavesOnAFullDiskAreDurable(t *testing.T) {
+	for _, failing := range []simdisk.OpKind{simdisk.OpWrite, simdisk.OpPreallocate} {
+		mem, writes := simdisk.NewMem(), -1000
+		o, entries := largeAppend(simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
+			if !strings.HasSuffix(op.Name, ".seg") {
+				return nil
+			}
+			if op.Kind == failing && writes >= 2 {
+				return &simdisk.Fault{Err: syscall.ENOSPC}
+			}
+			if op.Kind == simdisk.OpWrite {
+				writes++
+			}
+			return nil
+		}))
+		for i := range uint64(6) { // beyond the first allocation
+			entries = append(entries, dataEntry(i+15, 1, 1, "key", strings.Repeat("v", mib)))
+		}
+		s := mustOpen(t, o)
+		writes = 0
+		if err := s.Append(entries); !errors.Is(err, ErrIncomplete) || !errors.Is(err, ErrNoSpace) {
+			t.Fatalf("the append has ended with %v", err)
+		}
+		o, _ = largeAppend(mem.CrashClone(rand.New(rand.NewPCG(1, 1))))
+		if kept := mustOpen(t, o).LastIndex(); kept != s.LastIndex() {
+			t.Errorf("the log had %d entries, and after a power cut %d", s.LastIndex(), kept)
+		}
 	}
 }

@@ -128,32 +128,38 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 		}
 	}
 	a.buf = a.buf[:0]
-	run := a.run[:0] // the entries whose frames are in a.buf
+	run := a.run[:0] // the entries that are not in the log yet
+	written := 0     // so many of them are in the file; the frames of the others are in a.buf
 	crc := a.crc
 	for i := range entries {
 		e := &entries[i]
 		if e.Kind > MaxKind || len(e.Data)+len(e.Ext) > disk.MaxFrameBytes {
-			return fmt.Errorf("%w: entry %d of kind %d has %d bytes", ErrTooLarge, e.Index, e.Kind, len(e.Data)+len(e.Ext))
+			err := fmt.Errorf("%w: entry %d of kind %d has %d bytes", ErrTooLarge, e.Index, e.Kind, len(e.Data)+len(e.Ext))
+			return s.keepWritten(run[:written], sync, err)
 		}
 		need := disk.FrameBytes(len(e.Data) + len(e.Ext))
 		at := a.active.Size.Load() + int64(len(a.buf))
 		rotate := at+need > a.sealAt && !s.sealsLater(at+need) && at > disk.SegmentHeaderBytes
-		if rotate || (len(run) > 0 && int64(len(a.buf))+need > maxWriteBytes) {
-			if err := s.flush(run, crc, sync); err != nil {
+		switch {
+		case rotate:
+			if err := s.flush(run, written, crc, sync); err != nil {
 				return err
 			}
-			run = run[:0]
-			if rotate {
-				if err := s.rotate(); err != nil {
-					return err
-				}
+			run, written = run[:0], 0
+			if err := s.rotate(); err != nil {
+				return err
 			}
 			at, crc = a.active.Size.Load(), a.crc
+		case len(a.buf) > 0 && int64(len(a.buf))+need > maxWriteBytes: // one sync will cover all writes
+			if err := s.writeFrames(crc); err != nil {
+				return s.keepWritten(run[:written], sync, err)
+			}
+			written = len(run)
 		}
 		p := s.committer.newEntry()
 		p.segment = a.active
 		if err := p.Parse(at, e.Index, e.Term, e.Kind, e.Data); err != nil {
-			return fmt.Errorf("append entry %d: %w", e.Index, err)
+			return s.keepWritten(run[:written], sync, fmt.Errorf("append entry %d: %w", e.Index, err))
 		}
 		h := disk.FrameHeader{Index: e.Index, Term: e.Term, Kind: e.Kind, Count: p.Count, Applied: s.committer.point.Load().index, Synced: uint64(a.active.synced.Load())}
 		a.buf = disk.AppendFrame(buffer.Grow(a.buf, int(need)), &h, a.active.Seed, at, crc, e.Data, e.Ext)
@@ -161,7 +167,7 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 		crc = h.CRC
 		run = append(run, p)
 	}
-	if err := s.flush(run, crc, sync); err != nil {
+	if err := s.flush(run, written, crc, sync); err != nil {
 		return err
 	}
 	if cap(a.buf) > maxWriteBytes {
@@ -170,13 +176,45 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 	return nil
 }
 
-// flush writes the frames in appender.buf, syncs them if sync is true, and adds them to the log. If
-// the write fails, the segment ends where it did before.
-func (s *Store) flush(run []*pendingEntry, crc uint32, sync bool) error {
-	a := &s.appender
+// flush writes the frames in appender.buf, syncs if sync is true, and adds the entries of run to
+// the log. The first ones of these are written already.
+func (s *Store) flush(run []*pendingEntry, written int, crc uint32, sync bool) error {
 	if len(run) == 0 {
 		return nil
 	}
+	if err := s.writeFrames(crc); err != nil {
+		return s.keepWritten(run[:written], sync, err)
+	}
+	if sync {
+		if err := s.syncActiveLocked(); err != nil {
+			return err
+		}
+	}
+	s.log.enter(run, &s.committer)
+	s.syncSoon()
+	s.watchSpace()
+	s.reserves.resumeWrites()
+	return nil
+}
+
+// keepWritten adds the entries to the log that an append had written before it failed, because the
+// next frame will follow them. It returns the cause of the failure.
+func (s *Store) keepWritten(run []*pendingEntry, sync bool, cause error) error {
+	if len(run) == 0 {
+		return cause
+	}
+	if sync {
+		if err := s.syncActiveLocked(); err != nil {
+			return err
+		}
+	}
+	s.log.enter(run, &s.committer)
+	return cause
+}
+
+// writeFrames writes the frames in appender.buf. If that fails, the segment ends where it did before.
+func (s *Store) writeFrames(crc uint32) error {
+	a := &s.appender
 	start := a.active.Size.Load()
 	end := start + int64(len(a.buf))
 	if err := s.reserve(end); err != nil {
@@ -195,15 +233,6 @@ func (s *Store) flush(run []*pendingEntry, crc uint32, sync bool) error {
 	a.active.Size.Store(end)
 	a.crc = crc
 	a.buf = a.buf[:0]
-	if sync {
-		if err := s.syncActiveLocked(); err != nil {
-			return err
-		}
-	}
-	s.log.enter(run, &s.committer)
-	s.syncSoon()
-	s.watchSpace()
-	s.reserves.resumeWrites()
 	return nil
 }
 
