@@ -98,8 +98,8 @@ func (g *Group) LeaseLeft() (left time.Duration, term uint64) {
 // PromiseLeft returns for how long this node will still elect nobody.
 func (g *Group) PromiseLeft() time.Duration { return g.voter.Left() }
 
-// UsualCommit returns how long this leader takes its commits to be.
-func (g *Group) UsualCommit() time.Duration { return g.pace.usualCommit() }
+// SlowCommit returns how long this leader takes its commits to be, for the lease clock.
+func (g *Group) SlowCommit() time.Duration { return g.pace.slowCommit() }
 
 // RestartRaft makes the watchdog restart raft.
 func (g *Group) RestartRaft() {

@@ -17,7 +17,7 @@ type groupHooks interface {
 	Terms() (term, voteTerm uint64)
 	LeaseLeft() (left time.Duration, term uint64)
 	PromiseLeft() time.Duration
-	UsualCommit() time.Duration
+	SlowCommit() time.Duration
 	RestartRaft()
 	Snapshot(trailing uint64)
 	TellToLead(id string)
@@ -87,7 +87,7 @@ func (p *process) inspect() {
 			hooks := hooksOf[groupHooks](node.Group())
 			p.checkReadLease(hooks, &last.lease)
 			if p.leads.Load() > 0 {
-				p.w.samples.commit.Store(max(p.w.samples.commit.Load(), int64(hooks.UsualCommit())))
+				p.w.samples.commit.Store(max(p.w.samples.commit.Load(), int64(hooks.SlowCommit())))
 			}
 			if ticks++; ticks%3 == 1 {
 				p.look(&last)

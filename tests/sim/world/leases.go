@@ -24,17 +24,17 @@ const (
 	countedStall = 400 * time.Millisecond // of a stall, this much may count
 	leaseGrace   = 2 * time.Second        // a lease that is due after a stall or an election gets this much more
 	// Where commits are slow, more of a stall counts, and each lease has a grace.
-	stallCommits, graceCommits = 4, 2
+	stallCommits, graceCommits = 2, 2
 )
 
-// commitBefore returns the longest usual commit in the seconds before a moment. The last tick of the
-// lease clock may have gone by that.
+// commitBefore returns the time of a commit by which the lease clock may go at a moment. That time
+// falls by a quarter of the time that passes, after the few seconds in which a tick takes it over.
 func (w *world) commitBefore(t time.Time) (longest time.Duration) {
-	for _, s := range w.samplesSince(t.Add(-5 * time.Second)) {
+	for _, s := range w.samplesSince(t.Add(-time.Minute)) {
 		if s.at.After(t) {
 			break
 		}
-		longest = max(longest, s.commit)
+		longest = max(longest, s.commit-max(t.Sub(s.at)-5*time.Second, 0)/4)
 	}
 	return longest
 }
