@@ -87,6 +87,13 @@ func (c cell) measure(ctx context.Context, o options, disks *slowDisks) (all res
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	var trials [len(systemNames)]trial
+	defer func() {
+		for i := range trials {
+			if started := trials[i].cluster; started != nil {
+				started.Close()
+			}
+		}
+	}()
 	for i, bin := range []string{o.Bin, o.etcd, o.before} {
 		t, own, port := &trials[i], filepath.Join(dir, systemNames[i]), o.port+i*testbed.Ports
 		t.cell = c
@@ -98,7 +105,6 @@ func (c cell) measure(ctx context.Context, o options, disks *slowDisks) (all res
 		if err != nil {
 			return all, err
 		}
-		defer t.cluster.Close()
 	}
 	var running sync.WaitGroup
 	for i := range trials {

@@ -207,7 +207,8 @@ func takeLock(ctx context.Context, c client) (renewal, error) {
 func (t *trial) holdLock(ctx context.Context, c client, renew renewal) {
 	renewed := time.Now()
 	for pause := lockTime / 3; wait.For(ctx, pause); {
-		sent, err := time.Now(), error(nil)
+		sent := time.Now()
+		var err error
 		if renew == nil {
 			renew, err = takeLock(ctx, c)
 		} else {

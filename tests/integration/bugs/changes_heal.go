@@ -92,7 +92,7 @@ var healChanges = []change{
 	}},
 	// Such a machine is elected.
 	{"earlier-release-gets-votes", "cluster TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite", `it gets a vote`, edits{
-		{"cluster/heal_watermarks.go", `>= 0 || g.meet(g.ctx, candidate) == nil`, `>= 0 || true`},
+		{"cluster/heal_watermarks.go", `g.meet(g.ctx, candidate) == nil`, `g != nil`},
 	}},
 	// A damaged node describes its log by term and index alone, and gives up the last copy of a write.
 	{"last-copy-without-digest", "internal/server TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain", `never: the status|was given up`, edits{

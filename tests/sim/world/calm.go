@@ -15,7 +15,7 @@ import (
 const quietTime = 15 * time.Second
 
 // preferZone is a trial. It most often prefers the zone with the most voters, so that the leader has
-// a neighbour. The preference stays. It reports whether the run can go on.
+// a neighbor. The preference stays. It reports whether the run can go on.
 func (w *world) preferZone() bool {
 	if w.plan.zones == "" || w.plan.voters < 3 {
 		return true

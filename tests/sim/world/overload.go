@@ -75,7 +75,8 @@ const (
 func (w *world) writeInBulk() bool {
 	rate := 500_000 + rand.IntN(300_000)
 	c := []capacity{{link: rate}, {link: rate}, {link: rate}, {disk: rate}}[rand.IntN(4)]
-	defer w.limit(c)()
+	heal := w.limit(c)
+	defer heal()
 	leader := w.awaitRest("the bulk writers")
 	if leader == nil {
 		return false
