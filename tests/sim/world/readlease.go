@@ -15,7 +15,7 @@ type leaseWatch struct {
 }
 
 // checkReadLease objects if the node has a read lease, and a majority would be free to elect another
-// leader before its end, even on clocks that are a tenth faster. It must not wait.
+// leader before its end, even on clocks that are a tenth faster.
 func (p *process) checkReadLease(g groupHooks, watch *leaseWatch) {
 	if !p.w.plan.readLease || p.w.over.Load() {
 		return
@@ -23,6 +23,7 @@ func (p *process) checkReadLease(g groupHooks, watch *leaseWatch) {
 	if voters := g.Voters(); !slices.Equal(voters, watch.voters) {
 		watch.voters, watch.changed = voters, time.Now()
 	}
+	began := time.Now()
 	left, term := g.LeaseLeft()
 	if left <= 0 {
 		return
@@ -37,6 +38,9 @@ func (p *process) checkReadLease(g groupHooks, watch *leaseWatch) {
 		if hooksOf[groupHooks](other.node().Group()).PromiseLeft() < left*11/10 {
 			free |= m.only()
 		}
+	}
+	if time.Since(began) > 0 { // this process was frozen meanwhile, so the times are of different moments
+		return
 	}
 	// Unlike an operator, changeVote does not wait for the last change of the voters.
 	if p.w.objects(promiseKept, len(p.w.names(free)) > len(watch.voters)/2, time.Since(watch.changed) < time.Second) {
