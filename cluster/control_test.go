@@ -12,7 +12,7 @@ const (
 	wireMarks = `{"cluster_id":"c","of":{"n1":{"term":1,"index":2}}}`
 	wirePoint = `{"term":1,"digest":2}`
 	wireHead  = `"cluster_id":"c","prepared":` + wireSet + `,"removed":true,"joined":true,"ok":true,"reason":"r","max_level":4`
-	wireNode  = `,"fullness":1,"syncs":{"count":1},"marks":` + wireMarks + `,"quarantined":true`
+	wireNode  = `,"fullness":1,"syncs":{"count":1},"marks":` + wireMarks + `,"sidelined":true`
 )
 
 // releasedMessages has the fields that release 0.6 sends with each operation, and with its answer.
@@ -36,7 +36,7 @@ var releasedMessages = map[string]struct{ request, answer string }{
 	"promise":     {`,"level":4`, ``},
 	"twin":        {`,"addr":"a:1"`, `,"last_index":1,"run":"r","term":2`},
 	"compare":     {`,"index":1,"point":` + wirePoint, `,"point":` + wirePoint},
-	"log":         {``, `,"impaired":"i","quarantined":true,"disk":` + wireDisk + `,"log":` + zeroJSON[logReport]()},
+	"log":         {``, `,"impaired":"i","sidelined":true,"disk":` + wireDisk + `,"log":` + zeroJSON[logReport]()},
 	"outdated":    {`,"cluster_id":"c","reason":"r"`, ``},
 	"heal":        {`,"heal":{"index":1,"point":` + wirePoint + `,"peer_addr":"a:1","free_bytes":2}`, `,"heal":{"replaces":"n2"}`},
 	"admin":       {`,"admin":{"op":"remove","node":"n2"}`, `,"admin":` + zeroJSON[packedResult]()},
