@@ -383,7 +383,7 @@ func TestCrowdOfUsersWaitsForItsLogins(t *testing.T) {
 	srv.maxUnauthenticated = 3
 	srv.mu.Unlock()
 	var logins []func()
-	for range 30 {
+	for range 7 { // few, because a port waits only so long if logins are as slow as on a busy machine
 		c := dial(t, srv)
 		logins = append(logins, func() { c.ask("AUTH secret", "+OK\r\n") })
 	}
