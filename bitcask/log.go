@@ -212,7 +212,8 @@ func (s *Store) keepWritten(run []*pendingEntry, sync bool, cause error) error {
 	return cause
 }
 
-// writeFrames writes the frames in appender.buf. If that fails, the segment ends where it did before.
+// writeFrames writes the frames in appender.buf. If that fails, the segment ends where it did
+// before.
 func (s *Store) writeFrames(crc uint32) error {
 	a := &s.appender
 	start := a.active.Size.Load()

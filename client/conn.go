@@ -366,8 +366,8 @@ func (c *conn) suspicionTime() time.Duration {
 	return min(c.node.core.suspicion, c.node.core.opts.AttemptTimeout)
 }
 
-// silenceLimitAt returns how long a node may be silent during a try. The first try has number 1. The
-// time doubles with each further try.
+// silenceLimitAt returns how long a node may be silent during a try. The first try has number 1.
+// The time doubles with each further try.
 func (c *conn) silenceLimitAt(try int) time.Duration {
 	return min(c.suspicionTime()<<min(try-1, 8), c.node.core.opts.AttemptTimeout)
 }
@@ -464,8 +464,8 @@ func (c *conn) leaveForLeaderLocked(now, deposed time.Time, silent bool) {
 	}
 }
 
-// leaveLateLocked ends the calls whose silenceLimit is over, except for the oldest write. It returns
-// when to look again.
+// leaveLateLocked ends the calls whose silenceLimit is over, except for the oldest write. It
+// returns when to look again.
 func (c *conn) leaveLateLocked(now time.Time) (next time.Duration) {
 	next, front := c.suspicionTime(), c.flying[0]
 	for _, call := range c.flying {

@@ -47,8 +47,8 @@ func (f *outflow) delay() time.Duration {
 	return 2 * took
 }
 
-// outflowFor returns the outflow of the requests that take a way, or nil if they need none. PoolSize
-// bounds the small writes that have connections of their own.
+// outflowFor returns the outflow of the requests that take a way, or nil if they need none.
+// PoolSize bounds the small writes that have connections of their own.
 func (c *core) outflowFor(w way) *outflow {
 	switch {
 	case w.lane == readLane, w.lane == renewalLane, w.waits:

@@ -78,15 +78,16 @@ func (g *Group) logEnd() (index, term uint64) {
 // a node that has just started asks the others before it helps to elect a leader. If another voter
 // has a later log than the candidate, this node does not vote for the candidate. The node stops
 // asking once it has everything that a leader has reported as committed. It does not wait long for
-// the answers, because some nodes may be down. A voter that answers, but never calls, counts as down
-// too: it cannot ask for votes, so the others would wait for it for ever.
+// the answers, because some nodes may be down. A voter that answers, but never calls, counts as
+// down too: it cannot ask for votes, so the others would wait for it for ever.
 
 // callAwaited is how long a voter with a later log has to call this node. A server asks for the
 // ClusterStatus once a second, which calls all nodes, and notices those that do not answer.
 const callAwaited = 5 * time.Second
 
 // waitsFor reports whether a voter with a later log still counts against a candidate. It always
-// does if it has applied an entry that the candidate lacks: only a rollback lets that candidate win.
+// does if it has applied an entry that the candidate lacks: only a rollback lets that candidate
+// win.
 func (s *raftInstance) waitsFor(voter string, candidate datadir.Mark) bool {
 	return s.callers.await(voter) < callAwaited || s.group.watermarks.of(voter).Compare(candidate) > 0
 }

@@ -54,8 +54,8 @@ func (q *quarantine) takesPart() error {
 	return nil
 }
 
-// noteRollback quarantines this node, unless it was pardoned for the given term. The membership loop
-// stops raft. Until then the transport refuses all requests and counts no votes.
+// noteRollback quarantines this node, unless it was pardoned for the given term. The membership
+// loop stops raft. Until then the transport refuses all requests and counts no votes.
 //
 // The witnesses are saved with the verdict, because the directory may not know them as members.
 func (q *quarantine) noteRollback(term uint64, evidence string, witnesses []string) {

@@ -211,7 +211,8 @@ func (g *Group) meet(ctx context.Context, id string) error {
 
 // mayVoteFor reports whether a candidate with this last entry may get this node's vote, as far as
 // the marks are concerned. The candidate has opened the connection, and an earlier release does
-// that without Meet. A log that ends before its mark may still be that of a node with a readmission.
+// that without Meet. A log that ends before its mark may still be that of a node with a
+// readmission.
 func (w *watermarks) mayVoteFor(candidate string, lastIndex, lastTerm uint64) bool {
 	g := w.group.Load()
 	last := datadir.Mark{Term: lastTerm, Index: lastIndex}

@@ -25,8 +25,8 @@ import (
 const changeTimeout = 2 * time.Second
 
 // membership is the leader's part in who is a member: it adds nodes and arranges their votes (this
-// file), carries out an operator's requests (member_admin.go), and counts how many nodes the cluster
-// can lose (status_health.go). While this node does not lead, it only times who is absent.
+// file), carries out an operator's requests (member_admin.go), and counts how many nodes the
+// cluster can lose (status_health.go). While this node does not lead, it only times who is absent.
 type membership struct {
 	self   string // node id
 	cfg    Config

@@ -72,7 +72,8 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	return o, nil
 }
 
-// measure runs all cells. A system that does not start in one of them fails the run only at the end.
+// measure runs all cells. A system that does not start in one of them fails the run only at the
+// end.
 func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	logging.Disable() // go-redis would report each connection to a node that was killed
 	for _, bin := range []string{o.Bin, o.etcd, o.before} {

@@ -166,9 +166,9 @@ func (t *trial) startLoad(ctx context.Context, clients []client) {
 	}
 }
 
-// probe sends a request after each probeInterval until ctx ends, whether or not the earlier ones have
-// their answers. It returns the p99 of their times. A request that still waits at the end counts
-// with the time that it has waited.
+// probe sends a request after each probeInterval until ctx ends, whether or not the earlier ones
+// have their answers. It returns the p99 of their times. A request that still waits at the end
+// counts with the time that it has waited.
 func (t *trial) probe(ctx context.Context, request func() error) time.Duration {
 	type sent struct {
 		at   time.Time
@@ -202,8 +202,8 @@ func takeLock(ctx context.Context, c client) (renewal, error) {
 	return c.lock(ctx, "lock:"+rand.Text())
 }
 
-// holdLock renews a lock three times in each lockTime. The lock is lost if no renewal succeeds before
-// it would end, because its holder must stop then. holdLock then takes another one.
+// holdLock renews a lock three times in each lockTime. The lock is lost if no renewal succeeds
+// before it would end, because its holder must stop then. holdLock then takes another one.
 func (t *trial) holdLock(ctx context.Context, c client, renew renewal) {
 	renewed := time.Now()
 	for pause := lockTime / 3; wait.For(ctx, pause); {

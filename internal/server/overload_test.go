@@ -357,7 +357,8 @@ func TestSDKAtThreeTimesTheCapacityKeepsItsRateAndKnowsEachOutcome(t *testing.T)
 				if len(load.others) > 0 {
 					t.Errorf("%d writes have no certain outcome, the first: %v", len(load.others), load.others[0])
 				}
-				// A node runs one batch of a connection at a time, so one client's capacity is 80 to 90 % of the link.
+				// A node runs one batch of a connection at a time, so one client's capacity is 80 to 90 % of
+				// the link.
 				if share < 0.7 || len(load.refused) == 0 || r.leader().node().Group().LeaderTerm() != term {
 					t.Error("the cluster has lost its rate or its leader, or was not overloaded")
 				}

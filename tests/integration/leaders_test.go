@@ -51,8 +51,8 @@ func TestPausedLeaderServesNoStaleRead(t *testing.T) {
 // TestPausedMachineKeepsItsLeader stops all nodes for a moment, as when a laptop sleeps or a
 // virtual machine moves. Before this was fixed, nodes began an election after such a pause: each
 // saw that it had not heard from the others for too long, and did not give them a moment to send
-// again. That moment is 100 ms, and a busy machine may not run a follower so soon. So the test wants
-// two pauses in a row without an election, and gives up at the third election.
+// again. That moment is 100 ms, and a busy machine may not run a follower so soon. So the test
+// wants two pauses in a row without an election, and gives up at the third election.
 func TestPausedMachineKeepsItsLeader(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	term := statusTerm(t, c, c.Leader())

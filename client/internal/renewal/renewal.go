@@ -15,8 +15,8 @@ var errLate = errors.New("no renewal was acknowledged in time")
 const (
 	// retryPause is the time between a renewal that has failed and the next one.
 	retryPause = 50 * time.Millisecond
-	// leastSpareDelay is the shortest time before a spare renewal. The Client has noticed a silent node
-	// by then, so no spare goes there.
+	// leastSpareDelay is the shortest time before a spare renewal. The Client has noticed a silent
+	// node by then, so no spare goes there.
 	leastSpareDelay = 350 * time.Millisecond
 )
 

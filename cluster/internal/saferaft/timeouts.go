@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Timeouts says how long this node waits for a sign of life: a follower for its leader, a leader for
-// a majority, a candidate for votes. Normally that is Timing.Heartbeat. But on a busy machine, or
-// beside processes that keep the disk busy, half a second of silence means little, and an election
-// only adds to the load. So if signs of life were late recently, this node waits delayFactor
-// times as long as the longest delay, whatever caused it.
+// Timeouts says how long this node waits for a sign of life: a follower for its leader, a leader
+// for a majority, a candidate for votes. Normally that is Timing.Heartbeat. But on a busy machine,
+// or beside processes that keep the disk busy, half a second of silence means little, and an
+// election only adds to the load. So if signs of life were late recently, this node waits
+// delayFactor times as long as the longest delay, whatever caused it.
 //
 // The price: on a busy machine, it takes longer to replace a dead leader.
 type Timeouts struct {

@@ -1,6 +1,6 @@
 // Package tenure decides whether a leader keeps its office. Raft replaces only a leader that is
-// silent. This package also replaces one that answers, but gets much less done than a majority would
-// without it.
+// silent. This package also replaces one that answers, but gets much less done than a majority
+// would without it.
 //
 //	verdict := tenure.Judge(tenure.Case{Leader: self, Others: voters, Quorum: 2, Stall: 2 * time.Second})
 //	if verdict.Cause != tenure.None { … } // hand over to verdict.Heir, or stop the heartbeats

@@ -6,10 +6,10 @@
 //	raftcask set greeting hello                   a client
 //	raftcask cluster status
 //
-// This package only lists the subcommands. Below it are serve (one node), kv (get, set, del, list and
-// watch) and admin (cluster and doctor). Beside it are dev (a cluster on this machine), cask (a
-// store's files), bulk (import, export and verify), shell (do), locked (lock), backup and bench. All
-// subcommands share package cli, and follow four rules:
+// This package only lists the subcommands. Below it are serve (one node), kv (get, set, del, list
+// and watch) and admin (cluster and doctor). Beside it are dev (a cluster on this machine), cask (a
+// store's files), bulk (import, export and verify), shell (do), locked (lock), backup and bench.
+// All subcommands share package cli, and follow four rules:
 //
 //   - Results go to stdout, everything else to stderr, so that output can be piped.
 //   - The exit code is 0 for done, 1 for refused or failed, 2 for a mistake in the command line or

@@ -26,7 +26,8 @@ func LookupIP(ctx context.Context, host string) ([]netip.Addr, error) {
 	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 }
 
-// LookupOf returns the Lookup of a network that has a name server of its own, and otherwise LookupIP.
+// LookupOf returns the Lookup of a network that has a name server of its own, and otherwise
+// LookupIP.
 func LookupOf(n Network) Lookup {
 	if own, ok := n.(interface {
 		LookupIP(ctx context.Context, host string) ([]netip.Addr, error)

@@ -49,8 +49,9 @@ const (
 // Deadline. Each MiB adds 0.1 s to both. The slack is the time that slow disks and distant nodes
 // need beyond that (cluster.Group.Slack), and is usually 0. Under overload, twice the leader's
 // backlog is added to it (BacklogTime), and a follower begins the try only when its link has room.
-// Such a try may end 3 s after the Deadline. A write that gets its turn at the last moment has up to
-// 3 s more for its outcome (Overtime). All times begin again after a wait for a long command (Renew).
+// Such a try may end 3 s after the Deadline. A write that gets its turn at the last moment has up
+// to 3 s more for its outcome (Overtime). All times begin again after a wait for a long command
+// (Renew).
 //
 // No write is begun after TryDeadline. So a client that gets UNKNOWN can read whether its write was
 // applied.
@@ -97,7 +98,8 @@ func Forwarded(ctx context.Context) *Budget {
 	return b
 }
 
-// Deadline returns when the client stops waiting for a leader, and usually for the outcome of a write.
+// Deadline returns when the client stops waiting for a leader, and usually for the outcome of a
+// write.
 func (b *Budget) Deadline() time.Time { return b.start.Add(b.length) }
 
 // Length returns the time from the arrival, or from the last Renew, to the Deadline.

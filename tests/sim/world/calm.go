@@ -14,8 +14,8 @@ import (
 // quietTime is longer than a leader waits before any move that it makes by choice.
 const quietTime = 15 * time.Second
 
-// preferZone is a trial. It most often prefers the zone with the most voters, so that the leader has
-// a neighbor. The preference stays. It reports whether the run can go on.
+// preferZone is a trial. It most often prefers the zone with the most voters, so that the leader
+// has a neighbor. The preference stays. It reports whether the run can go on.
 func (w *world) preferZone() bool {
 	if w.plan.zones == "" || w.plan.voters < 3 {
 		return true

@@ -59,7 +59,8 @@ func (w *world) overload() bool {
 	return restart(true) && (!plan.slowFollower || w.slowFollower()) && (!plan.bulk || w.writeInBulk()) && restart(false)
 }
 
-// skipSuspicions spares the checks of the disks for a while. Under load, each would read a long log.
+// skipSuspicions spares the checks of the disks for a while. Under load, each would read a long
+// log.
 func (w *world) skipSuspicions(while time.Duration) {
 	w.progress.suspected.Store(time.Now().Add(while).UnixNano())
 }

@@ -1,7 +1,8 @@
 package world
 
-// A read lease that outlasts its promises gives a stale read only if an election, a write and a read
-// all fit into the difference. No run would meet that. So the judge compares the times themselves.
+// A read lease that outlasts its promises gives a stale read only if an election, a write and a
+// read all fit into the difference. No run would meet that. So the judge compares the times
+// themselves.
 
 import (
 	"slices"
@@ -14,8 +15,8 @@ type leaseWatch struct {
 	changed time.Time
 }
 
-// checkReadLease objects if the node has a read lease, and a majority would be free to elect another
-// leader before its end, even on clocks that are a tenth faster.
+// checkReadLease objects if the node has a read lease, and a majority would be free to elect
+// another leader before its end, even on clocks that are a tenth faster.
 func (p *process) checkReadLease(g groupHooks, watch *leaseWatch) {
 	if !p.w.plan.readLease || p.w.over.Load() {
 		return

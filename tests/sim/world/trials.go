@@ -211,7 +211,8 @@ func (w *world) votersOf(m *machine) (voters nodes) {
 	return voters
 }
 
-// restTime is enough for each node to call each other one, and to measure its syncs and round trips.
+// restTime is enough for each node to call each other one, and to measure its syncs and round
+// trips.
 const restTime = 4 * time.Second
 
 // awaitRest returns the leader once all nodes are ready and no vote has to move. It returns nil if

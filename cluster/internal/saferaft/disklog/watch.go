@@ -91,8 +91,8 @@ func (w *Watch) BeginSyncs(what string, n int) (done func()) {
 	}
 }
 
-// BeginWrite is Begin for an operation that usually needs no sync. It may still wait for one, as when
-// it begins a segment. OnSync is told of such a wait.
+// BeginWrite is Begin for an operation that usually needs no sync. It may still wait for one, as
+// when it begins a segment. OnSync is told of such a wait.
 func (w *Watch) BeginWrite(what string) (done func()) {
 	since, end := w.counted(), w.Begin(what)
 	return func() {
