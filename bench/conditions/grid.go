@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
 	"sync"
 	"time"
@@ -65,8 +64,7 @@ func grid() (cells []cell) {
 
 func (c cell) String() string { return c.disk.name + ", " + c.link.name + ", " + c.load.name }
 
-// systemNames has the systems in the order of all results. raftcask goes first, when the other two
-// still take a little of the processors.
+// systemNames has the systems in the order of all results.
 var systemNames = [...]string{"raftcask", "etcd", "before"}
 
 type results [len(systemNames)]result
@@ -74,55 +72,49 @@ type results [len(systemNames)]result
 // etcdQuota keeps etcd from refusing bulk writes on fast disks, after its default of 2 GiB.
 const etcdQuota = "--quota-backend-bytes=8589934592"
 
-// measure starts the three systems together, which saves time, and measures one after another.
+// measure gives each system the machine for itself, if it needs the processors. If all three
+// started together, the first to be measured would lose about a twentieth of its rate.
 func (c cell) measure(ctx context.Context, o options, disks *slowDisks) (all results, err error) {
 	if c.disk.follower > 0 {
 		if err := disks.enable(); err != nil {
 			return all, err
 		}
 	}
+	var errs [len(systemNames)]error
+	var running sync.WaitGroup
+	for i := range systemNames {
+		if c.needsLittleProcessor() {
+			running.Go(func() { all[i], errs[i] = c.measureSystem(ctx, o, disks, i, time.Duration(len(all))*o.length) })
+			continue
+		}
+		all[i], errs[i] = c.measureSystem(ctx, o, disks, i, o.length)
+	}
+	running.Wait()
+	return all, errors.Join(errors.Join(errs[:]...), ctx.Err())
+}
+
+// measureSystem measures a new cluster of the system that has the given index in systemNames.
+func (c cell) measureSystem(ctx context.Context, o options, disks *slowDisks, system int, length time.Duration) (r result, err error) {
 	dir, err := os.MkdirTemp(o.Dir, "tmp-")
 	if err != nil {
-		return all, err
+		return r, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	var trials [len(systemNames)]trial
-	defer func() {
-		for i := range trials {
-			if started := trials[i].cluster; started != nil {
-				started.Close()
-			}
-		}
-	}()
-	for i, bin := range []string{o.Bin, o.etcd, o.before} {
-		t, own, port := &trials[i], filepath.Join(dir, systemNames[i]), o.port+i*testbed.Ports
-		t.cell = c
-		if systemNames[i] == "etcd" {
-			t.cluster, err = testbed.StartEtcd(bin, own, port, c.link.Link, etcdQuota)
-		} else {
-			t.cluster, err = testbed.StartRaftcask(bin, own, port, c.link.Link)
-		}
-		if err != nil {
-			return all, err
-		}
+	bin, port := []string{o.Bin, o.etcd, o.before}[system], o.port+system*testbed.Ports
+	t := trial{cell: c}
+	if systemNames[system] == "etcd" {
+		t.cluster, err = testbed.StartEtcd(bin, dir, port, c.link.Link, etcdQuota)
+	} else {
+		t.cluster, err = testbed.StartRaftcask(bin, dir, port, c.link.Link)
 	}
-	var running sync.WaitGroup
-	for i := range trials {
-		running.Go(func() { all[i].failure = trials[i].prepare(ctx, disks) })
+	if err != nil {
+		return r, err
 	}
-	running.Wait()
-	for i := range trials {
-		switch {
-		case all[i].failure != nil:
-			trials[i].cluster.Close()
-		case c.needsLittleProcessor():
-			running.Go(func() { all[i] = trials[i].run(ctx, time.Duration(len(trials))*o.length) })
-		default:
-			all[i] = trials[i].run(ctx, o.length)
-		}
+	defer t.cluster.Close()
+	if r.failure = t.prepare(ctx, disks); r.failure != nil {
+		return r, nil //nolint:nilerr // the page shows the failure, and the other cells go on
 	}
-	running.Wait()
-	return all, ctx.Err()
+	return t.run(ctx, length), nil
 }
 
 // needsLittleProcessor reports whether the systems can be measured at the same time, and so for
