@@ -20,6 +20,9 @@ const (
 	// until its deadline. The probes also keep the peerClock accurate.
 	probeEvery = 500 * time.Millisecond
 	deadAfter  = 2 * time.Second
+
+	// A frame is never split, so a request of more than apartBytes would hold up all that follow it.
+	apartBytes = 64 << 10
 )
 
 var (
@@ -30,10 +33,10 @@ var (
 
 // Call sends a request to the node at addr (id@host:port), and returns the answer of that node's
 // handler for this kind of call. Calls with the same address, kind and group share one connection,
-// which Call opens when there is none. The caller may reuse req when Call has returned. For errors,
-// see Outcomes in the package comment.
+// which Call opens when there is none. Large requests take the one of CallApart. The caller may
+// reuse req when Call has returned. For errors, see Outcomes in the package comment.
 func (p *Peer) Call(ctx context.Context, addr string, kind Kind, group uint32, req []byte) ([]byte, error) {
-	return p.call(ctx, linkKey{addr: addr, kind: kind, group: group}, req)
+	return p.call(ctx, linkKey{addr: addr, kind: kind, group: group, apart: len(req) > apartBytes}, req)
 }
 
 // CallApart is Call on a second connection. It is for calls with large answers, which must not hold

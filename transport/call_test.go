@@ -344,3 +344,28 @@ func TestAnswerThatTakesAllItsTimeArrives(t *testing.T) {
 		}
 	})
 }
+
+func TestLongRequestOnASlowLinkArrivesAndHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const linkBytes, seconds = 1 << 20, 8
+		links, ip := simnet.New(1), netip.MustParseAddr("127.0.0.1")
+		machine := links.Start(ip)
+		links.Limit(ip, ip, linkBytes)
+		server, caller := serving(t, KindForward, func(context.Context, Hello, []byte) ([]byte, error) {
+			return nil, nil
+		}, func(cfg *PeerConfig) { cfg.Network = machine })
+		var long sync.WaitGroup
+		defer long.Wait()
+		long.Go(func() {
+			if _, err := caller.Call(t.Context(), addressOf(server), KindForward, 0, make([]byte, seconds*linkBytes)); err != nil {
+				t.Errorf("the long request: %v", err)
+			}
+		})
+		time.Sleep(time.Second)
+		began := time.Now()
+		_, err := caller.Call(t.Context(), addressOf(server), KindForward, 0, nil)
+		if took := time.Since(began); err != nil || took > seconds*time.Second*3/4 {
+			t.Errorf("the short request took %v: %v", took, err)
+		}
+	})
+}

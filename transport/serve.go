@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,6 +32,7 @@ type callServer struct {
 	out      *outbox
 	slots    chan struct{} // one token per request that is being handled
 	handlers sync.WaitGroup
+	replied  atomic.Int64 // the time in the last reply
 }
 
 // serveCalls answers the calls of one connection until it breaks or the Peer closes. It returns
@@ -65,7 +67,7 @@ func (s *callServer) read(ctx context.Context) error {
 	if err := s.reply(ctx, frame{id: probeID}); err != nil {
 		return err
 	}
-	r := bufio.NewReaderSize(s.conn, readBufferBytes)
+	r := bufio.NewReaderSize(&answering{server: s, ctx: ctx}, readBufferBytes)
 	var head [frameHeadBytes]byte
 	for {
 		f, err := readFrame(r, &head, s.maxBytes)
@@ -87,9 +89,27 @@ func (s *callServer) read(ctx context.Context) error {
 	}
 }
 
+// answering reads from the connection, and sends a probe if bytes arrive and no reply has left for
+// a while. On a slow link, the caller's own probes wait behind its long request, and it would give
+// the connection up.
+type answering struct {
+	server *callServer
+	ctx    context.Context
+}
+
+func (a *answering) Read(b []byte) (int, error) {
+	s := a.server
+	n, err := s.conn.Read(b)
+	if err == nil && time.Since(s.accepted)-time.Duration(s.replied.Load()) > 2*probeEvery {
+		err = s.reply(a.ctx, frame{id: probeID})
+	}
+	return n, err
+}
+
 // reply queues a frame for the caller. It fails only if the connection is gone.
 func (s *callServer) reply(ctx context.Context, f frame) error {
 	f.time = time.Since(s.accepted)
+	s.replied.Store(int64(f.time))
 	return s.out.push(ctx.Done(), f)
 }
 

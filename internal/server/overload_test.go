@@ -131,6 +131,23 @@ func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
 	}
 }
 
+// Each value needs three seconds to reach the leader, which is longer than a usual try.
+func TestLargestValuesPassAFollowerOnASlowLink(t *testing.T) {
+	change := func(cfg *Config) { cfg.Engine.SegmentBytes, cfg.Engine.MaxValueBytes = 32<<20, 8<<20 }
+	withRack(t, 3, change, func(r *rack) {
+		r.narrowLinks(40*time.Millisecond, 2_500_000)
+		follower, until := r.roles()[1], time.Now().Add(20*time.Second)
+		var bulk, small writer
+		var both sync.WaitGroup
+		both.Go(func() { bulk.run(follower, "bulk", 8_000_000, 0, until) })
+		both.Go(func() { small.run(follower, "small", 1, 200*time.Millisecond, until) })
+		both.Wait()
+		if errs := slices.Concat(bulk.errors, small.errors); len(errs) > 0 || len(bulk.times) < 2 || small.median() > time.Second {
+			t.Errorf("large values took %v, and a small write %v; errors: %q", bulk.times, small.median(), errs)
+		}
+	})
+}
+
 func TestFollowerWithSlowerSyncsKeepsUp(t *testing.T) {
 	withRack(t, 3, nil, func(r *rack) {
 		slow := r.slowSegments(100 * time.Millisecond)
@@ -149,9 +166,6 @@ func TestFollowerWithSlowerSyncsKeepsUp(t *testing.T) {
 
 // The values that wait need longer than --leader-wait, so each gets its turn at the last moment.
 func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
 	for name, c := range map[string]struct {
 		at                        []int // indexes of rack.roles
 		writers, bytes, linkBytes int
@@ -199,9 +213,6 @@ func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
 }
 
 func TestClientsOfEtcdAndConsulBeyondTheCapacityGetNoUnknown(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
 	const writers, bytes, linkBytes = 300, 64 << 10, 1_000_000
 	change := func(cfg *Config) {
 		forBulk(cfg)
@@ -312,9 +323,6 @@ func useBeside(t *testing.T, db *client.Client, held *lock.Lock, until time.Time
 }
 
 func TestSDKAtThreeTimesTheCapacityKeepsItsRateAndKnowsEachOutcome(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
 	const length = 14 * time.Second
 	for name, c := range map[string]struct {
 		clients, bytes, linkBytes int

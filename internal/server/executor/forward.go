@@ -161,8 +161,12 @@ func (f *forwarder) awaitRoom(p *batch, limit *try) bool {
 	if p.pass == nil {
 		return false
 	}
-	if p.pass.Waited() {
-		limit.RestartTry(int64(p.bytes), f.remote.slackFor(limit.Budget))
+	var travel time.Duration
+	if p.bytes > flow.LeastBytes {
+		travel = p.pass.TravelTime()
+	}
+	if p.pass.Waited() || travel > 0 {
+		limit.RestartTry(int64(p.bytes), f.remote.slackFor(limit.Budget)+travel)
 	}
 	return true
 }

@@ -92,6 +92,10 @@ func (g *Gate) Enter(ctx context.Context, deadline time.Time, bytes int) *Pass {
 // Waited reports whether Enter has waited.
 func (p *Pass) Waited() bool { return p.opened != nil }
 
+// TravelTime estimates how long the message and those ahead of it take. It is 0 if they fit into
+// the window, which a lane may exceed by its least messages.
+func (p *Pass) TravelTime() time.Duration { return p.gate.window.TimeFor(int64(p.ahead)) }
+
 // Arrive ends the pass of a message that has its answer. The arguments are as in Flight.
 func (p *Pass) Arrive(usual, queued time.Duration) {
 	g := p.gate
