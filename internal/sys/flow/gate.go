@@ -108,7 +108,8 @@ func (p *Pass) Arrive(usual, queued time.Duration) {
 	g.window.Note(Flight{Bytes: p.ahead, Alone: p.ahead == p.bytes, Took: took, Usual: usual, Queued: queued})
 	p.lane.perSecond = 0
 	if queued > Margin && p.bytes > SmallBytes {
-		p.lane.perSecond = 2 * float64(p.inLane) / max(took, time.Microsecond).Seconds()
+		flying := max(p.inLane, p.lane.bytes) // by inLane alone, the pace would double only in two flights
+		p.lane.perSecond = 2 * float64(flying) / max(took, time.Microsecond).Seconds()
 	}
 	g.endLocked(p)
 }
