@@ -55,7 +55,7 @@ func (t *trial) prepare(ctx context.Context, disks *slowDisks) error {
 	defer cancel()
 	err := t.cluster.Nodes[0].Await(starting, startTimeout, func() error {
 		for _, n := range t.cluster.Nodes {
-			if err := writeOnce(starting, n); err != nil {
+			if err := useOnce(starting, n); err != nil {
 				return err
 			}
 		}
@@ -77,7 +77,8 @@ func (t *trial) prepare(ctx context.Context, disks *slowDisks) error {
 	return nil
 }
 
-func writeOnce(ctx context.Context, n *testbed.Node) error {
+// useOnce makes a node open its connections to the others, which is not to be measured.
+func useOnce(ctx context.Context, n *testbed.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	if err := listens(n); err != nil {
@@ -87,7 +88,7 @@ func writeOnce(ctx context.Context, n *testbed.Node) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.write(ctx, []string{readKey}, "x"), c.Close())
+	return errors.Join(c.write(ctx, []string{readKey}, "x"), c.read(ctx, readKey), c.Close())
 }
 
 // run measures under the load, kills a node while the load goes on, and ends the cluster.
