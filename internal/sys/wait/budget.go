@@ -49,9 +49,9 @@ const (
 // Deadline. Each MiB adds 0.1 s to both. The slack is the time that slow disks and distant nodes
 // need beyond that (cluster.Group.Slack), and is usually 0. Under overload, twice the leader's
 // backlog is added to it (BacklogTime), and a follower begins the try only when its link has room.
-// Such a try may end 3 s after the Deadline. A write that gets its turn at the last moment has up
-// to 3 s more for its outcome (Overtime). All times begin again after a wait for a long command
-// (Renew).
+// A large write also gets the time that this link needs for it. Such a try may end 3 s after the
+// Deadline. A write that gets its turn at the last moment has up to 3 s more for its outcome
+// (Overtime). All times begin again after a wait for a long command (Renew).
 //
 // No write is begun after TryDeadline. So a client that gets UNKNOWN can read whether its write was
 // applied.
@@ -151,7 +151,8 @@ func (b *Budget) LastStart(queued time.Duration) time.Time {
 	return b.Deadline().Add(-min(max(queued-mostOvertime, 0), b.length/2))
 }
 
-// RestartTry is BeginTry for a try that has waited for room. Nothing of it may be under way.
+// RestartTry is BeginTry for a try that has waited for room, or whose link is slow. Nothing of it
+// may be under way.
 func (b *Budget) RestartTry(bytes int64, slack time.Duration) {
 	switch {
 	case b.tryLength == 0:

@@ -10,6 +10,18 @@ var overloadChanges = []change{
 	{"window-ignores-the-link", "internal/server TestBulkWritersOnASlowLinkSlowOnlyThemselves", `overload_test.go:\d+: (the|\d+ writes)`, edits{
 		{"internal/sys/flow/window.go", `return int(w.bytes.Load())`, `return w.mostBytes`},
 	}},
+	// A follower's renewals wait behind its large values.
+	{"large-request-holds-up-others", "transport TestLongRequestOnASlowLinkArrivesAndHoldsUpNoOther", `the short request`, edits{
+		{"transport/call.go", `len(req) > apartBytes`, `false`},
+	}},
+	// A follower gives up the connection on which its large value is still arriving.
+	{"large-request-looks-like-silence", "transport TestLongRequestOnASlowLinkArrivesAndHoldsUpNoOther", `the long request`, edits{
+		{"transport/serve.go", `if err == nil && time.Since(s.accepted)`, `if false && time.Since(s.accepted)`},
+	}},
+	// A large value reaches the leader after its deadline, in every try.
+	{"large-request-is-always-late", "internal/server TestLargestValuesPassAFollowerOnASlowLink", `large values took`, edits{
+		{"internal/server/executor/forward.go", `travel = p.pass.TravelTime()`, `travel = 0`},
+	}},
 	// Small writes wait in the leader's queue.
 	{"queue-is-not-fair", "cluster/propose TestSmallWriteEntersAFullQueueAndGoesFirst", `the order begins with`, edits{
 		{"cluster/propose/proposer.go", `b.small.sortByPlace()`, ``},
