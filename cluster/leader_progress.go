@@ -105,17 +105,14 @@ func (p *progress) reconsider() {
 }
 
 // choked reports whether only the small messages of a voter reach this leader. If the leader is
-// busy, a probe may also fail because its answer waits behind entries.
-func (p *progress) choked(id string, a *reachAnswer, busy bool) bool {
+// busy, a probe may also fail because its answer waits behind entries. But then the heartbeats since
+// the trial began have waited too.
+func (p *progress) choked(id string, a *reachAnswer, busy bool, began time.Time) bool {
 	s := p.instance
 	if !slices.Contains(a.Choked, s.group.nodeID) {
 		return false
 	}
-	if !busy {
-		return true
-	}
-	_, err := s.transport.Probe(id, 0, s.group.pace.probeLimit()/4)
-	return err == nil
+	return !busy || s.transport.PromptSince(id, began)
 }
 
 func (p *progress) leads() bool {
@@ -201,7 +198,7 @@ func (p *progress) trial(leader tenure.Leader) tenure.Case {
 			p.links[id] = triedLinks{r.answer, time.Now()}
 			v.Unheard, v.Links, v.CannotLead = false, r.answer.links(v.Trip), r.answer.Impaired != ""
 			silent := !slices.Contains(r.answer.Reached, c.Leader.ID) && !slices.Contains(called, id)
-			v.CutOff = (silent || p.choked(id, &r.answer, busy)) && !s.callers.sendsMuch(id)
+			v.CutOff = (silent || p.choked(id, &r.answer, busy, began)) && !s.callers.sendsMuch(id)
 		case !s.transport.AnswersHeartbeats(id):
 			continue
 		case time.Since(last.at) < tenure.Memory:

@@ -345,27 +345,42 @@ func TestAnswerThatTakesAllItsTimeArrives(t *testing.T) {
 	})
 }
 
-func TestLongRequestOnASlowLinkArrivesAndHoldsUpNoOther(t *testing.T) {
+// overSlowLink returns a function that sends a request of a size over a link with a bandwidth.
+func overSlowLink(t *testing.T, bytesPerSecond int) (call func(bytes int) error) {
+	links := simnet.New(1)
+	from, to := netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("127.0.0.1")
+	links.Limit(from, to, bytesPerSecond)
+	on := func(ip netip.Addr) func(*PeerConfig) {
+		return func(cfg *PeerConfig) { cfg.Network, cfg.Addr = links.Start(ip), ip.String()+":0" }
+	}
+	server, caller := listenPeer(t, "n1", on(to)), newPeer(t, "n2", on(from))
+	server.Handle(KindForward, func(context.Context, Hello, []byte) ([]byte, error) { return nil, nil })
+	servePeer(t, server)
+	return func(bytes int) error {
+		_, err := caller.Call(t.Context(), addressOf(server), KindForward, 0, make([]byte, bytes))
+		return err
+	}
+}
+
+func TestLongRequestOnASlowLinkHoldsUpNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const linkBytes, seconds = 1 << 20, 8
-		links, ip := simnet.New(1), netip.MustParseAddr("127.0.0.1")
-		machine := links.Start(ip)
-		links.Limit(ip, ip, linkBytes)
-		server, caller := serving(t, KindForward, func(context.Context, Hello, []byte) ([]byte, error) {
-			return nil, nil
-		}, func(cfg *PeerConfig) { cfg.Network = machine })
-		var long sync.WaitGroup
-		defer long.Wait()
-		long.Go(func() {
-			if _, err := caller.Call(t.Context(), addressOf(server), KindForward, 0, make([]byte, seconds*linkBytes)); err != nil {
-				t.Errorf("the long request: %v", err)
-			}
-		})
+		call, long := overSlowLink(t, 1<<20), make(chan error)
+		go func() { long <- call(8 << 20) }()
 		time.Sleep(time.Second)
 		began := time.Now()
-		_, err := caller.Call(t.Context(), addressOf(server), KindForward, 0, nil)
-		if took := time.Since(began); err != nil || took > seconds*time.Second*3/4 {
+		err := call(1)
+		if took := time.Since(began); err != nil || took > 4*time.Second {
 			t.Errorf("the short request took %v: %v", took, err)
+		}
+		must(t, <-long)
+	})
+}
+
+func TestLongRequestOnASlowLinkKeepsItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// The socket takes it at once, and then the link needs four seconds.
+		if err := overSlowLink(t, 256<<10)(1 << 20); err != nil {
+			t.Errorf("the long request: %v", err)
 		}
 	})
 }

@@ -80,6 +80,18 @@ func TestLeaderWithABadNetworkIsReplaced(t *testing.T) {
 	}
 }
 
+// With TLS, such a leader can open no connection either. Its own clients notice nothing.
+func TestBusyLeaderThatGetsNoLargePacketsIsReplaced(t *testing.T) {
+	withSecret(t, 3, func(r *rack) {
+		time.Sleep(3 * time.Second)
+		roles := r.roles()
+		for _, other := range roles[1:] {
+			r.net.DropLarge(other.ip, roles[0].ip)
+		}
+		r.mustBeReplacedOnce(roles, 3000, roles...)
+	})
+}
+
 // thinLinkBytes is what a thin link carries in a second.
 const thinLinkBytes = 50_000
 

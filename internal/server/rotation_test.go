@@ -13,13 +13,7 @@ import (
 // A dial takes four round trips, which is more than a read waits for its confirmation.
 func TestSecretOfDistantNodesChangesWithoutATrace(t *testing.T) {
 	const roundTrip = 300 * time.Millisecond
-	access := Access{Secret: transport.NewSecret().Text(), AlsoOpen: true}
-	withRack(t, 3, func(cfg *Config) { cfg.Access = access }, func(r *rack) {
-		r.kill(r.machines...)
-		r.client.Kill()
-		access.AlsoOpen, r.client = false, r.net.Start(netip.MustParseAddr("127.0.0.1"))
-		r.start(r.machines...)
-		r.awaitWhole()
+	withSecret(t, 3, func(r *rack) {
 		r.moveApart(roundTrip)
 		for _, m := range r.machines {
 			m.do("GET first") // opens the connections for reads
@@ -50,5 +44,18 @@ func TestSecretOfDistantNodesChangesWithoutATrace(t *testing.T) {
 		if now := roles[0].node().Group().LeaderTerm(); now != term {
 			r.t.Errorf("the leader of term %d now leads in term %d", term, now)
 		}
+	})
+}
+
+// withSecret is withRack for nodes that talk to each other only through TLS.
+func withSecret(t *testing.T, nodes int, test func(r *rack)) {
+	access := Access{Secret: transport.NewSecret().Text(), AlsoOpen: true}
+	withRack(t, nodes, func(cfg *Config) { cfg.Access = access }, func(r *rack) {
+		r.kill(r.machines...)
+		r.client.Kill()
+		access.AlsoOpen, r.client = false, r.net.Start(netip.MustParseAddr("127.0.0.1"))
+		r.start(r.machines...)
+		r.awaitWhole()
+		test(r)
 	})
 }

@@ -68,6 +68,7 @@ var keptSeeds = map[string]uint64{
 	"a slow leader delays its distant successor":        864413552160,
 	"a job from a full disk is lost with its leader":    864413552442,
 	"a judge misses the stalls of a distant leader":     261652002019,
+	"a busy leader that gets no large packets stays":    616567816238,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

@@ -19,6 +19,7 @@ type pulse struct {
 	pending *heartbeat // the heartbeat that is not answered yet, or nil
 	heard   time.Time  // time of the last positive answer
 	asked   time.Time  // when the heartbeat with that answer was sent
+	late    time.Time  // the end of the last heartbeat that has failed, or was not prompt
 	// answered is closed at the next answer, positive or negative; nil if nobody waits for it.
 	answered chan struct{}
 }
@@ -59,7 +60,7 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, r
 		return raft.ErrNotLeader
 	}
 	p := t.pulses.get(id)
-	h := p.send(func(h *heartbeat) {
+	h := p.send(t.promptTime(), func(h *heartbeat) {
 		h.err = t.NetworkTransport.AppendEntries(id, target, req, &h.resp)
 		if h.err == nil {
 			t.timeouts.Note(time.Since(h.sent))
@@ -76,7 +77,7 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, r
 
 // send sends a heartbeat and returns it. If an earlier heartbeat is not answered yet, send returns
 // that one instead.
-func (p *pulse) send(call func(h *heartbeat)) *heartbeat {
+func (p *pulse) send(promptTime time.Duration, call func(h *heartbeat)) *heartbeat {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.pending != nil {
@@ -89,6 +90,9 @@ func (p *pulse) send(call func(h *heartbeat)) *heartbeat {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.pending = nil
+		if h.err != nil || time.Since(h.sent) > promptTime {
+			p.late = time.Now()
+		}
 		if h.err == nil && h.resp.Success {
 			p.heard, p.asked = time.Now(), h.sent
 		}
@@ -115,6 +119,19 @@ func (t *Transport) AnswersHeartbeats(id string) bool {
 	defer p.mu.Unlock()
 	return time.Since(p.asked) < t.timeouts.usual
 }
+
+// PromptSince reports whether a node has answered every heartbeat since a time without a noticeable
+// wait. So nothing else has waited on the link to it either.
+func (t *Transport) PromptSince(id string, since time.Time) bool {
+	promptTime, p := t.promptTime(), t.pulses.get(raft.ServerID(id))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	overdue := p.pending != nil && time.Since(p.pending.sent) > promptTime
+	return !overdue && p.late.Before(since) && p.heard.After(since)
+}
+
+// promptTime is more than a busy raft keeps a heartbeat waiting (heartbeatWait).
+func (t *Transport) promptTime() time.Duration { return t.timeouts.usual/4 + t.timeouts.roundTrip() }
 
 // Holding reports whether a request to a node has failed, and sendEntries waits for the node.
 func (t *Transport) Holding(id raft.ServerID) bool {

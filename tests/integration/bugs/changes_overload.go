@@ -11,11 +11,11 @@ var overloadChanges = []change{
 		{"internal/sys/flow/window.go", `return int(w.bytes.Load())`, `return w.mostBytes`},
 	}},
 	// A follower's renewals wait behind its large values.
-	{"large-request-holds-up-others", "transport TestLongRequestOnASlowLinkArrivesAndHoldsUpNoOther", `the short request`, edits{
+	{"large-request-holds-up-others", "transport TestLongRequestOnASlowLinkHoldsUpNoOther", `the short request`, edits{
 		{"transport/call.go", `len(req) > apartBytes`, `false`},
 	}},
 	// A follower gives up the connection on which its large value is still arriving.
-	{"large-request-looks-like-silence", "transport TestLongRequestOnASlowLinkArrivesAndHoldsUpNoOther", `the long request`, edits{
+	{"large-request-looks-like-silence", "transport TestLongRequestOnASlowLinkKeepsItsConnection", `the long request`, edits{
 		{"transport/serve.go", `if err == nil && time.Since(s.accepted)`, `if false && time.Since(s.accepted)`},
 	}},
 	// A large value reaches the leader after its deadline, in every try.
@@ -33,6 +33,10 @@ var overloadChanges = []change{
 	// A job that full disks cannot keep is taken, and lost with the leader.
 	{"full-disks-give-up-a-job", "internal/server/executor TestJobThatFullDisksCannotKeepIsNotTaken", `GETDEL`, edits{
 		{"cluster/propose/receipts.go", `tx.full != bitcask.HasRoom && tx.overlay.mark() > 0`, `false`},
+	}},
+	// A leader whose own clients write stays, although no follower gets a write through to it.
+	{"busy-leader-is-excused", "internal/server TestBusyLeaderThatGetsNoLargePacketsIsReplaced", `still in office`, edits{
+		{"cluster/leader_progress.go", `s.transport.PromptSince(id, began)`, `false`},
 	}},
 	// The preferred zone takes over although a voter cannot reach it.
 	{"heir-is-not-asked", "cluster TestPreferredZoneCutsNoNodeOff", `cannot reach`, edits{
