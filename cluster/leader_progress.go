@@ -233,7 +233,8 @@ var explanations = map[tenure.Cause]string{
 	tenure.SlowCommits: "this leader commits much more slowly than a majority could, so it hands over; check its network and its processor",
 }
 
-// carryOut hands over. If that fails twice in a row, or there is no heir, it stops the heartbeats.
+// carryOut hands over. If that fails twice in a row, or there is no heir, it stops the heartbeats. A
+// leader that no majority can call tries only once, because it serves nobody else meanwhile.
 func (p *progress) carryOut(verdict tenure.Verdict) {
 	g := p.instance.group
 	failedBefore := p.failed
@@ -249,11 +250,11 @@ func (p *progress) carryOut(verdict tenure.Verdict) {
 		err := g.Transfer(p.instance.ctx, verdict.Heir)
 		p.failed = err != nil && p.leads()
 	}
-	if p.failed && !failedBefore {
+	if p.failed && !failedBefore && verdict.Cause != tenure.Unreachable {
 		return
 	}
 	if p.failed {
-		g.log.Warn("the hand-over has failed again, so this leader lets the others elect another")
+		g.log.Warn("the hand-over has failed, so this leader lets the others elect another")
 		g.judge.stepAside()
 	}
 	if verdict.Cause != tenure.SlowDisk { // the measured syncs speak for themselves

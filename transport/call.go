@@ -107,9 +107,9 @@ type callResult struct {
 }
 
 // newCallConn starts the goroutines of a connection after its handshake.
-func (p *Peer) newCallConn(conn net.Conn, closer io.Closer) (*callConn, bool) {
+func (p *Peer) newCallConn(conn net.Conn, closer io.Closer, kind Kind) (*callConn, bool) {
 	c := &callConn{
-		conn: conn, closer: closer, maxBytes: p.cfg.MaxMessageBytes, out: newOutbox(),
+		conn: conn, closer: closer, maxBytes: p.cfg.MaxMessageBytes, out: newOutbox(kind),
 		greeted: make(chan struct{}), done: make(chan struct{}), pending: make(map[uint64]chan callResult),
 	}
 	run := func(loop func() error) func() { return func() { c.fail(loop()) } }

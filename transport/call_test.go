@@ -252,7 +252,7 @@ func TestRequestsBeingHandledAreBounded(t *testing.T) {
 // TestLateRequestTakesNoPlace: a request that arrives after its deadline must free its slot.
 // Otherwise a thousand of them would block the connection.
 func TestLateRequestTakesNoPlace(t *testing.T) {
-	s := callServer{accepted: time.Now(), out: newOutbox(), slots: make(chan struct{}, 1)}
+	s := callServer{accepted: time.Now(), out: newOutbox(KindForward), slots: make(chan struct{}, 1)}
 	s.slots <- struct{}{}
 	s.handle(t.Context(), frame{id: 1, time: 1})
 	if len(s.slots) > 0 {
@@ -345,21 +345,41 @@ func TestAnswerThatTakesAllItsTimeArrives(t *testing.T) {
 	})
 }
 
-// overSlowLink returns a function that sends a request of a size over a link with a bandwidth.
-func overSlowLink(t *testing.T, bytesPerSecond int) (call func(bytes int) error) {
+// overLink returns a function that sends a request of a size from one machine to another. change
+// gets the link in that direction.
+func overLink(t *testing.T, kind Kind, change func(n *simnet.Net, from, to netip.Addr)) (call func(bytes int) error) {
 	links := simnet.New(1)
 	from, to := netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("127.0.0.1")
-	links.Limit(from, to, bytesPerSecond)
+	change(links, from, to)
 	on := func(ip netip.Addr) func(*PeerConfig) {
 		return func(cfg *PeerConfig) { cfg.Network, cfg.Addr = links.Start(ip), ip.String()+":0" }
 	}
 	server, caller := listenPeer(t, "n1", on(to)), newPeer(t, "n2", on(from))
-	server.Handle(KindForward, func(context.Context, Hello, []byte) ([]byte, error) { return nil, nil })
+	server.Handle(kind, func(context.Context, Hello, []byte) ([]byte, error) { return nil, nil })
 	servePeer(t, server)
 	return func(bytes int) error {
-		_, err := caller.Call(t.Context(), addressOf(server), KindForward, 0, make([]byte, bytes))
+		_, err := caller.Call(t.Context(), addressOf(server), kind, 0, make([]byte, bytes))
 		return err
 	}
+}
+
+func overSlowLink(t *testing.T, bytesPerSecond int) (call func(bytes int) error) {
+	return overLink(t, KindForward, func(n *simnet.Net, from, to netip.Addr) { n.Limit(from, to, bytesPerSecond) })
+}
+
+func TestSimultaneousControlCallsPassALinkThatLosesLargePackets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		call := overLink(t, KindControl, func(n *simnet.Net, from, to netip.Addr) { n.DropLarge(from, to) })
+		var calls sync.WaitGroup
+		for range 100 {
+			calls.Go(func() {
+				if err := call(700); err != nil {
+					t.Errorf("a small call: %v", err)
+				}
+			})
+		}
+		calls.Wait()
+	})
 }
 
 func TestLongRequestOnASlowLinkHoldsUpNoOther(t *testing.T) {

@@ -21,7 +21,7 @@ func pipePeer(t *testing.T) *Peer {
 }
 
 func pipeConn(t *testing.T, p *Peer, conn net.Conn) *callConn {
-	c, ok := p.newCallConn(conn, conn)
+	c, ok := p.newCallConn(conn, conn, KindForward)
 	if !ok {
 		t.Fatal("no connection")
 	}
@@ -191,7 +191,7 @@ func TestOwnPauseMakesNoOutcomeUnknown(t *testing.T) {
 func TestPeerThatReadsNothingIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, _ := net.Pipe()
-		o := newOutbox()
+		o := newOutbox(KindForward)
 		must(t, o.push(nil, frame{id: 1}))
 		if err := o.run(ours, func() {}); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("got %v", err)

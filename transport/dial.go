@@ -214,7 +214,7 @@ func (l *link) dial(dialing chan struct{}) {
 	var conn *callConn
 	if err == nil {
 		var ok bool
-		if conn, ok = l.peer.newCallConn(raw, owned); !ok {
+		if conn, ok = l.peer.newCallConn(raw, owned, l.key.kind); !ok {
 			conn, err = nil, notSent(net.ErrClosed)
 		}
 	}

@@ -29,7 +29,8 @@ const (
 // outbox queues the frames of many goroutines. The frames that arrive during a Write are sent
 // together with the next Write, so many small frames need few system calls.
 type outbox struct {
-	wake wait.Signal // there is a frame in the queue, or the outbox was closed
+	wake       wait.Signal // there is a frame in the queue, or the outbox was closed
+	shareBytes int         // frames share a Write up to this size
 
 	mu sync.Mutex
 	// mu guards the following fields. The writer also holds mu while it encodes frames, so a caller
@@ -40,7 +41,15 @@ type outbox struct {
 	closed bool
 }
 
-func newOutbox() *outbox { return &outbox{wake: wait.NewSignal()} }
+// newOutbox returns the outbox of a connection of a kind. Control messages share no Write: where a
+// link loses large packets, two of them would hang the connection by which the nodes find that out.
+func newOutbox(kind Kind) *outbox {
+	o := &outbox{wake: wait.NewSignal()}
+	if kind != KindControl {
+		o.shareBytes = writeBytes
+	}
+	return o
+}
 
 // push queues a frame. If the queue is full, push waits for room. It returns errOutboxFull if the
 // channel done is closed first, and errConnDead if the outbox is closed.
@@ -141,7 +150,7 @@ func (o *outbox) take(buf []byte) ([]byte, bool) {
 		return buf, false
 	}
 	n := 0
-	for n < len(o.queue) && (n == 0 || len(buf)+frameHeadBytes+len(o.queue[n].payload) <= writeBytes) {
+	for n < len(o.queue) && (n == 0 || len(buf)+frameHeadBytes+len(o.queue[n].payload) <= o.shareBytes) {
 		buf = appendFrame(buf, o.queue[n])
 		n++
 	}

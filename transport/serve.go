@@ -40,7 +40,7 @@ type callServer struct {
 func (p *Peer) serveCalls(conn net.Conn, closer io.Closer, from Hello, handler Handler) {
 	s := &callServer{
 		conn: conn, closer: closer, from: from, handler: handler, accepted: time.Now(), maxBytes: p.cfg.MaxMessageBytes,
-		out: newOutbox(), slots: make(chan struct{}, maxInFlight),
+		out: newOutbox(from.Kind), slots: make(chan struct{}, maxInFlight),
 	}
 	ctx, cancel := context.WithCancel(p.ctx)
 	written := make(chan struct{})

@@ -92,6 +92,25 @@ func TestBusyLeaderThatGetsNoLargePacketsIsReplaced(t *testing.T) {
 	})
 }
 
+func TestDistantLeaderWhoseHandOverHangsIsReplaced(t *testing.T) {
+	withSecret(t, 3, func(r *rack) {
+		r.moveApart(150 * time.Millisecond)
+		time.Sleep(5 * time.Second)
+		roles := r.roles()
+		writeFor(time.Second, 1, roles...)
+		for _, other := range roles[1:] {
+			r.net.DropLarge(roles[0].ip, other.ip)
+		}
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		clients.Go(func() { writeFor(10*time.Second, 3000, roles[1:]...) })
+		time.Sleep(10 * time.Second)
+		if roles[0].node().Group().IsLeader() {
+			r.t.Error("the leader is still in office after 10 s")
+		}
+	})
+}
+
 // thinLinkBytes is what a thin link carries in a second.
 const thinLinkBytes = 50_000
 

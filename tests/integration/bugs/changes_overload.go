@@ -38,6 +38,14 @@ var overloadChanges = []change{
 	{"busy-leader-is-excused", "internal/server TestBusyLeaderThatGetsNoLargePacketsIsReplaced", `still in office`, edits{
 		{"cluster/leader_progress.go", `s.transport.PromptSince(id, began)`, `false`},
 	}},
+	// The messages by which the nodes would find a bad link hang on it.
+	{"control-messages-share-a-packet", "transport TestSimultaneousControlCallsPassALinkThatLosesLargePackets", `a small call`, edits{
+		{"transport/outbox.go", `kind != KindControl`, `true`},
+	}},
+	// A leader that serves nobody else tries another hand-over.
+	{"hand-over-is-repeated", "internal/server TestDistantLeaderWhoseHandOverHangsIsReplaced", `still in office`, edits{
+		{"cluster/leader_progress.go", ` && verdict.Cause != tenure.Unreachable`, ``},
+	}},
 	// The preferred zone takes over although a voter cannot reach it.
 	{"heir-is-not-asked", "cluster TestPreferredZoneCutsNoNodeOff", `cannot reach`, edits{
 		{"cluster/leader_preference.go", `reach.objection(c, id) == "" && `, ``},
