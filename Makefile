@@ -159,8 +159,8 @@ lint: lint-console ## golangci-lint, pinned and installed when missing; tsc and 
 	  GOBIN=$(CURDIR)/$(BIN) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION); \
 	  mv $(BIN)/golangci-lint $(BIN)/golangci-lint-$(LINT_VERSION); }
 	$(LINT) run ./...
-	go vet -tags faults ./cmd/internal/program/serve ./internal/sys/vfs # files that only the integration tests build
-	go vet -tags simulation ./bitcask ./cluster ./cmd/simulation ./internal/server # files that only the simulation builds
+	$(LINT) run --tests=false --build-tags faults ./cmd/internal/program/serve ./internal/sys/vfs # files that only the integration tests build
+	$(LINT) run --tests=false --build-tags simulation ./bitcask ./cluster ./cluster/internal/confirm ./cmd/simulation ./internal/server # files that only the simulation builds
 	go run ./tests/typecheck linux/386 ./... # an int has 32 bits there
 	go run ./tests/typecheck windows/amd64 ./bitcask/...
 	cd bench && $(LINT) run --config ../.golangci.yml ./...
