@@ -112,7 +112,7 @@ func (c cell) measureSystem(ctx context.Context, o options, disks *slowDisks, sy
 	}
 	defer t.cluster.Close()
 	if r.failure = t.prepare(ctx, disks); r.failure != nil {
-		return r, nil //nolint:nilerr // the page shows the failure, and the other cells go on
+		return r, nil // the page shows the failure, and the other cells go on
 	}
 	return t.run(ctx, length), nil
 }
