@@ -363,10 +363,6 @@ func overLink(t *testing.T, kind Kind, change func(n *simnet.Net, from, to netip
 	}
 }
 
-func overSlowLink(t *testing.T, bytesPerSecond int) (call func(bytes int) error) {
-	return overLink(t, KindForward, func(n *simnet.Net, from, to netip.Addr) { n.Limit(from, to, bytesPerSecond) })
-}
-
 func TestSimultaneousControlCallsPassALinkThatLosesLargePackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		call := overLink(t, KindControl, func(n *simnet.Net, from, to netip.Addr) { n.DropLarge(from, to) })
@@ -384,7 +380,8 @@ func TestSimultaneousControlCallsPassALinkThatLosesLargePackets(t *testing.T) {
 
 func TestLongRequestOnASlowLinkHoldsUpNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		call, long := overSlowLink(t, 1<<20), make(chan error)
+		call := overLink(t, KindForward, func(n *simnet.Net, from, to netip.Addr) { n.Limit(from, to, 1<<20) })
+		long := make(chan error)
 		go func() { long <- call(8 << 20) }()
 		time.Sleep(time.Second)
 		began := time.Now()
@@ -393,14 +390,5 @@ func TestLongRequestOnASlowLinkHoldsUpNoOther(t *testing.T) {
 			t.Errorf("the short request took %v: %v", took, err)
 		}
 		must(t, <-long)
-	})
-}
-
-func TestLongRequestOnASlowLinkKeepsItsConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		// The socket takes it at once, and then the link needs four seconds.
-		if err := overSlowLink(t, 256<<10)(1 << 20); err != nil {
-			t.Errorf("the long request: %v", err)
-		}
 	})
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -299,5 +300,34 @@ func TestManySmallFramesAreOneWrite(t *testing.T) {
 				t.Errorf("write %d has %d bytes, want %d: %v", i, n, want, err)
 			}
 		}
+	})
+}
+
+// tricklingConn takes all that is sent at once, as a socket does, and yields 64 KiB a second.
+type tricklingConn struct {
+	net.Conn
+	buffered *bufio.Reader
+}
+
+func (c tricklingConn) Read(b []byte) (int, error) {
+	time.Sleep(time.Second / 16)
+	return c.buffered.Read(b[:min(len(b), 4<<10)])
+}
+
+func TestLongRequestOnASlowLinkKeepsItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := pipePeer(t)
+		ours, theirs := net.Pipe()
+		p.start(func() {
+			p.serveCalls(tricklingConn{theirs, bufio.NewReaderSize(theirs, 1<<20)}, theirs, Hello{}, echo)
+		})
+		c := pipeConn(t, p, ours)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := c.call(ctx, make([]byte, 256<<10)); err != nil {
+			t.Errorf("the long request: %v", err)
+		}
+		c.fail(nil)
+		p.running.Wait()
 	})
 }
