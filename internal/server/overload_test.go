@@ -148,6 +148,20 @@ func TestLargestValuesPassAFollowerOnASlowLink(t *testing.T) {
 	})
 }
 
+// A follower compares its users with the leader's every few seconds, which takes a read.
+func TestNoWriteAtADistantFollowerWaitsForItsUsers(t *testing.T) {
+	const trip = 200 * time.Millisecond
+	withRack(t, 3, nil, func(r *rack) {
+		r.moveApart(trip)
+		follower := r.roles()[1]
+		writeFor(10*time.Second, 1, follower) // until the nodes know their distance
+		w := writeFor(15*time.Second, 1, follower)[0]
+		if longest := slices.Max(w.times); longest > 2*trip+trip/2 {
+			t.Errorf("a write took %v", longest)
+		}
+	})
+}
+
 func TestFollowerWithSlowerSyncsKeepsUp(t *testing.T) {
 	withRack(t, 3, nil, func(r *rack) {
 		slow := r.slowSegments(100 * time.Millisecond)

@@ -93,7 +93,7 @@ type Server struct {
 	vitals  atomic.Pointer[vitals.Vitals] // the last measurement
 
 	secrets   *secrets.Keeper
-	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders and StoreFirst
+	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders, KeepKnown and StoreFirst
 	stopCount context.CancelFunc // ends countSubscribers, which clients need until they have left
 
 	clientTLS  *clientTLS // nil without TLS
@@ -192,6 +192,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	s.serving.Go(func() { s.backend.Topology.AnnounceLeaders(watching, s.resp.Announce) })
 	noPassword := func() bool { return s.backend.Users().Find(acl.Default).Open() }
 	s.serving.Go(func() { s.watchVitals(watching, inUse, clientsWanted, noPassword) })
+	s.serving.Go(func() { s.backend.KeepKnown(watching) })
 	if s.cfg.Password != "" {
 		s.serving.Go(func() { s.backend.StoreFirst(watching, s.cfg.ResetDefaultUser) })
 	}

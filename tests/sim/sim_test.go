@@ -69,6 +69,7 @@ var keptSeeds = map[string]uint64{
 	"a job from a full disk is lost with its leader":    864413552442,
 	"a judge misses the stalls of a distant leader":     261652002019,
 	"a busy leader that gets no large packets stays":    616567816238,
+	"a follower's small write waits for its users":      371735296913,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

@@ -42,6 +42,7 @@ type Accounts struct {
 	logins   logins
 
 	known   atomic.Pointer[time.Time] // when this node last had the same users as the leader; nil: not since its start
+	aging   wait.Signal               // a command has relied on a comparison that is older than renewAfter
 	current atomic.Pointer[storedUsers]
 	checked atomic.Uint64 // current is up to date if this is the store's last applied entry
 	mu      sync.Mutex    // held while a new version is read
@@ -58,7 +59,7 @@ type storedUsers struct {
 // New returns the users of a node. Until the cluster has stored its users, there is only the user
 // "default", with the given password. The function exec does what Executor.Exec does.
 func New(password string, exec func(context.Context, []command.Call) []command.Reply, node *cluster.Node, registry prometheus.Registerer, log *slog.Logger) *Accounts {
-	a := &Accounts{exec: exec, node: node, initial: acl.New(password), password: password, log: log}
+	a := &Accounts{exec: exec, node: node, initial: acl.New(password), password: password, log: log, aging: wait.NewSignal()}
 	a.logins.init(registry)
 	return a
 }
@@ -148,6 +149,8 @@ const (
 	// again. Normally a change arrives within milliseconds. But a follower whose disk is full
 	// receives no changes, although it still reaches the leader.
 	knownFor = 5 * time.Second
+	// renewAfter leaves the next comparison time for several round trips on a busy link.
+	renewAfter = knownFor / 3
 )
 
 // Known reports whether this node had the same users as the leader at least once since its start.
@@ -157,7 +160,17 @@ func (a *Accounts) Known() bool { return a.known.Load() != nil }
 // knownFor. UsersKnown returns false if the wait takes too long. On a removed node it returns true,
 // because such a node refuses all commands on data anyway.
 func (a *Accounts) UsersKnown(ctx context.Context) bool {
-	if at := a.known.Load(); at != nil && a.stillKnown(time.Since(*at)) || a.node.Removed() {
+	if at := a.known.Load(); at != nil {
+		age := time.Since(*at)
+		if age <= renewAfter {
+			return true
+		}
+		if a.stillKnown(age) {
+			a.aging.Notify()
+			return true
+		}
+	}
+	if a.node.Removed() {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, executor.LeaderWait+a.slack())
@@ -170,6 +183,25 @@ func (a *Accounts) UsersKnown(ctx context.Context) bool {
 		}
 		if !wait.For(ctx, learnPause) {
 			return false
+		}
+	}
+}
+
+// KeepKnown compares the users ahead of time while clients send commands, until ctx ends. Otherwise
+// all commands at a follower would wait for a read once in each knownFor.
+func (a *Accounts) KeepKnown(ctx context.Context) {
+	for wait.For(ctx, learnPause) {
+		select {
+		case <-a.aging:
+		case <-ctx.Done():
+			return
+		}
+		last, now := a.known.Load(), time.Now()
+		if now.Sub(*last) <= renewAfter {
+			continue
+		}
+		if a.node.Group().IsLeader() || a.sameAsLeader(ctx) {
+			a.known.CompareAndSwap(last, &now) // a failed login may have raised a doubt meanwhile
 		}
 	}
 }

@@ -22,6 +22,10 @@ var overloadChanges = []change{
 	{"large-request-is-always-late", "internal/server TestLargestValuesPassAFollowerOnASlowLink", `large values took`, edits{
 		{"internal/server/executor/forward.go", `travel = p.pass.TravelTime()`, `travel = 0`},
 	}},
+	// Every few seconds, all commands at a follower wait for a read.
+	{"users-are-compared-too-late", "internal/server TestNoWriteAtADistantFollowerWaitsForItsUsers", `a write took`, edits{
+		{"internal/server/accounts/accounts.go", `a.aging.Notify()`, ``},
+	}},
 	// Small writes wait in the leader's queue.
 	{"queue-is-not-fair", "cluster/propose TestSmallWriteEntersAFullQueueAndGoesFirst", `the order begins with`, edits{
 		{"cluster/propose/proposer.go", `b.small.sortByPlace()`, ``},
