@@ -72,17 +72,37 @@ type results [len(systemNames)]result
 // etcdQuota keeps etcd from refusing bulk writes on fast disks, after its default of 2 GiB.
 const etcdQuota = "--quota-backend-bytes=8589934592"
 
-// measure gives each system the machine for itself, if it needs the processors. If all three
-// started together, the first to be measured would lose about a twentieth of its rate.
+// measure takes several rounds, because the p99 of a single one varies by more than half.
 func (c cell) measure(ctx context.Context, o options, disks *slowDisks) (all results, err error) {
 	if c.disk.follower > 0 {
 		if err := disks.enable(); err != nil {
 			return all, err
 		}
 	}
+	var bySystem [len(systemNames)][]result
+	for round := range o.rounds {
+		measured, err := c.measureRound(ctx, o, disks, round)
+		if err != nil {
+			return all, err
+		}
+		for i, r := range measured {
+			bySystem[i] = append(bySystem[i], r)
+		}
+	}
+	for i, rounds := range bySystem {
+		all[i] = summary(rounds)
+	}
+	return all, nil
+}
+
+// measureRound gives each system the machine for itself, if it needs the processors. If all three
+// started together, the first to be measured would lose about a twentieth of its rate. Each round
+// begins with another system.
+func (c cell) measureRound(ctx context.Context, o options, disks *slowDisks, round int) (all results, err error) {
 	var errs [len(systemNames)]error
 	var running sync.WaitGroup
-	for i := range systemNames {
+	for turn := range systemNames {
+		i := (round + turn) % len(systemNames)
 		if c.needsLittleProcessor() {
 			running.Go(func() { all[i], errs[i] = c.measureSystem(ctx, o, disks, i, time.Duration(len(all))*o.length) })
 			continue

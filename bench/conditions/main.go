@@ -4,8 +4,9 @@
 //	make bench-conditions                                # from the root of the repository
 //	make bench-conditions ONLY='20 Mbit/s, bulk'         # only the cells that match
 //	make bench-conditions CONDITIONS='-seconds 20'       # longer than the default
+//	make bench-conditions CONDITIONS='-rounds 1'         # a first look, in a third of the time
 //
-// Each cell has new clusters, so that no backlog reaches the next one. grid.go has the cells,
+// Each round has new clusters, so that no backlog reaches the next one. grid.go has the cells,
 // trial.go measures one system in one cell, clients.go has its requests, and report.go the page.
 package main
 
@@ -32,6 +33,7 @@ type options struct {
 	etcd, before string // paths of the binaries
 	port         int
 	length       time.Duration // of a load
+	rounds       int
 	cells        []cell
 	whole        bool // no cell is left out
 }
@@ -48,7 +50,8 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	f.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
 	f.StringVar(&o.before, "before", "../bin/raftcask-0.6", "the binary of an earlier release")
 	f.IntVar(&o.port, "port", 17379, "the first of the ports that the nodes take")
-	seconds := f.Float64("seconds", 4, "how long each load lasts; bulk writers on a slow link get three times as long")
+	f.IntVar(&o.rounds, "rounds", 3, "how often each cell is measured; the median counts")
+	seconds := f.Float64("seconds", 3, "how long each load lasts; bulk writers on a slow link get three times as long")
 	f.Func("only", "measure only the cells whose name matches this `regexp`, and write no file", func(s string) error {
 		only, err := regexp.Compile(s)
 		if err != nil {
@@ -64,8 +67,8 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
-	if f.NArg() > 0 || *seconds <= 0 {
-		fmt.Fprintln(stderr, "bench: no arguments are taken, and -seconds must be positive")
+	if f.NArg() > 0 || *seconds <= 0 || o.rounds <= 0 {
+		fmt.Fprintln(stderr, "bench: no arguments are taken, and -seconds and -rounds must be positive")
 		return o, errors.New("bad arguments")
 	}
 	o.length = time.Duration(*seconds * float64(time.Second))

@@ -25,6 +25,22 @@ func TestRowMarksWhereRaftcaskIsMoreThanAFifthBehind(t *testing.T) {
 	}
 }
 
+func TestOneBadRoundMovesNoMedianButItsErrorsShow(t *testing.T) {
+	rounds := []result{
+		{bytesPerSecond: 1, write: 900, read: 800, pause: 700, errors: 2, lostLocks: 1},
+		{bytesPerSecond: 12, write: 10, read: 20, pause: 30},
+		{bytesPerSecond: 10, write: 12, read: 22, pause: 32, errors: 1},
+	}
+	want := result{bytesPerSecond: 10, write: 12, read: 22, pause: 32, errors: 3, lostLocks: 1}
+	if got := summary(rounds); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	rounds[1].failure = errors.New("no leader")
+	if got := summary(rounds); !errors.Is(got.failure, rounds[1].failure) {
+		t.Errorf("a round has failed, but the summary says %v", got.failure)
+	}
+}
+
 // stuck answers nothing.
 type stuck struct{ client }
 
@@ -51,7 +67,7 @@ func TestStuckSystemEndsInTimeAndShowsInTheFigures(t *testing.T) {
 }
 
 func TestMistakesOnTheCommandLineExitWith2(t *testing.T) {
-	for _, line := range []string{"-only nothing", "-only (", "-seconds 0", "more"} {
+	for _, line := range []string{"-only nothing", "-only (", "-seconds 0", "-rounds 0", "more"} {
 		if code := run(strings.Fields(line), io.Discard, io.Discard); code != 2 {
 			t.Errorf("%s: exit code %d", line, code)
 		}

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,11 +32,35 @@ var columns = []column{
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
+// summary has the median of each rate and time. Errors and lost locks add up, and a round that
+// failed fails all, so that a median hides none of them.
+func summary(rounds []result) (s result) {
+	for _, r := range rounds {
+		s.failure = errors.Join(s.failure, r.failure)
+		s.errors += r.errors
+		s.lostLocks += r.lostLocks
+	}
+	s.bytesPerSecond = median(rounds, func(r result) float64 { return r.bytesPerSecond })
+	s.write = median(rounds, func(r result) time.Duration { return r.write })
+	s.read = median(rounds, func(r result) time.Duration { return r.read })
+	s.pause = median(rounds, func(r result) time.Duration { return r.pause })
+	return s
+}
+
+func median[T float64 | time.Duration](rounds []result, of func(result) T) T {
+	figures := make([]T, len(rounds))
+	for i, r := range rounds {
+		figures[i] = of(r)
+	}
+	slices.Sort(figures)
+	return (figures[(len(figures)-1)/2] + figures[len(figures)/2]) / 2
+}
+
 // heading returns the page up to the first row.
 func heading(ctx context.Context, o options) string {
 	about := machine.Describe(ctx, o.Dir)
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Slow disks, slow links and heavy loads\n\n- Command: `conditions -seconds %v`. Each figure is one run, on a new cluster of three nodes.\n", o.length.Seconds())
+	fmt.Fprintf(&b, "# Slow disks, slow links and heavy loads\n\n- Command: `conditions -seconds %v -rounds %d`. Each round has a new cluster of three nodes. Rates and times are medians of the rounds; errors and lost locks are sums.\n", o.length.Seconds(), o.rounds)
 	fmt.Fprintf(&b, "- raftcask: commit %s. Before: `%s`. %s, with a quota of 8 GiB.\n", about.Commit, machine.Output(ctx, o.before, "version"), machine.Output(ctx, o.etcd, "--version"))
 	fmt.Fprintf(&b, "- Machine: %s, %s, %s; load average before: %s. All nodes and the load share its disk and %d cores.\n", about.CPU, about.Kernel, about.Disk, about.Load, runtime.NumCPU())
 	fmt.Fprintf(&b, `- Each load has 64 writers: of 256 bytes, of 128 KiB (bulk), or of 100 values of 256 bytes (pipelines; transactions in etcd). raftcask's client is go-redis, and etcd's is its own. Only acknowledged values are useful.
