@@ -91,6 +91,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	fmt.Fprint(stdout, page)
 	var disks slowDisks
 	var failures []error
+	firstErrors := ""
 	for _, c := range o.cells {
 		results, err := c.measure(ctx, o, &disks)
 		if err != nil {
@@ -100,10 +101,18 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 			if r.failure != nil {
 				failures = append(failures, fmt.Errorf("%v: %s: %w", c, systemNames[i], r.failure))
 			}
+			if r.firstError != nil {
+				firstErrors += fmt.Sprintf("- %v: %s: %q\n", c, systemNames[i], r.firstError)
+			}
 		}
 		line := row(c, results)
 		page += line
 		fmt.Fprint(stdout, line)
+	}
+	if firstErrors != "" {
+		list := "\nThe first error of each system that had some:\n\n" + firstErrors
+		page += list
+		fmt.Fprint(stdout, list)
 	}
 	if o.whole {
 		failures = append(failures, os.WriteFile(o.Out, []byte(page), 0o644))

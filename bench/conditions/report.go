@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,7 @@ func summary(rounds []result) (s result) {
 	for _, r := range rounds {
 		s.failure = errors.Join(s.failure, r.failure)
 		s.errors += r.errors
+		s.firstError = cmp.Or(s.firstError, r.firstError)
 		s.lostLocks += r.lostLocks
 	}
 	s.bytesPerSecond = median(rounds, func(r result) float64 { return r.bytesPerSecond })

@@ -38,6 +38,7 @@ type trial struct {
 	running           sync.WaitGroup
 	written           atomic.Int64 // bytes of the load's values
 	errors, lostLocks atomic.Int64
+	firstError        atomic.Pointer[error]
 }
 
 // result has the figures of a trial.
@@ -46,6 +47,7 @@ type result struct {
 	bytesPerSecond    float64
 	write, read       time.Duration // the p99
 	lostLocks, errors int64
+	firstError        error
 	pause             time.Duration // at most longestPause
 }
 
@@ -132,6 +134,9 @@ func (t *trial) run(ctx context.Context, length time.Duration) (r result) {
 	probes.Wait()
 	r.bytesPerSecond = float64(t.written.Load()) / length.Seconds()
 	r.errors, r.lostLocks = t.errors.Load(), t.lostLocks.Load()
+	if first := t.firstError.Load(); first != nil {
+		r.firstError = *first
+	}
 
 	victim, survivor := 0, 1
 	if t.cell.disk.follower > t.cell.disk.others { // the majority then needs the slow follower
@@ -139,6 +144,11 @@ func (t *trial) run(ctx context.Context, length time.Duration) (r result) {
 	}
 	r.pause = t.pauseAfterKill(ctx, t.nodes[victim], own[survivor])
 	return r
+}
+
+func (t *trial) countError(err error) {
+	t.errors.Add(1)
+	t.firstError.CompareAndSwap(nil, &err)
 }
 
 func smallWrite(ctx context.Context, c client) error { return c.write(ctx, []string{"small"}, "x") }
@@ -156,11 +166,12 @@ func (t *trial) startLoad(ctx context.Context, clients []client) {
 		}
 		t.running.Go(func() {
 			for ctx.Err() == nil {
-				if clients[w%len(clients)].write(ctx, keys, value) == nil {
+				err := clients[w%len(clients)].write(ctx, keys, value)
+				if err == nil {
 					t.written.Add(int64(l.values * l.bytes))
 					continue
 				}
-				t.errors.Add(1)
+				t.countError(err)
 				wait.For(ctx, errorPause)
 			}
 		})
@@ -180,8 +191,8 @@ func (t *trial) probe(ctx context.Context, request func() error) time.Duration {
 		s := &sent{at: time.Now()}
 		all = append(all, s)
 		t.running.Go(func() {
-			if request() != nil {
-				t.errors.Add(1)
+			if err := request(); err != nil {
+				t.countError(err)
 			}
 			s.took.Store(int64(max(time.Since(s.at), 1)))
 		})
@@ -231,8 +242,9 @@ func (t *trial) renewBefore(ctx context.Context, renew renewal, end time.Time) e
 	ctx, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	err := renew(ctx)
-	if err != nil && time.Now().Before(end) && ctx.Err() == nil {
-		t.errors.Add(1)
+	deadline, _ := ctx.Deadline() // the end of the lock or of the load; a socket can notice it before ctx does
+	if err != nil && time.Now().Before(deadline) && ctx.Err() == nil {
+		t.countError(err)
 	}
 	return err
 }

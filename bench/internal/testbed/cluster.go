@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -91,7 +92,13 @@ func EtcdArgs(dir string, i int, client, peer string, advertised []string) []str
 	}
 }
 
+// starting lets one cluster start at a time. Until a new process runs its program, it shares all
+// sockets of this one, and would keep a port that WantFree has just tried.
+var starting sync.Mutex
+
 func start(bin, dir string, port int, link Link, args func(c *Cluster, n *Node, i int, dir string) []string) (_ *Cluster, err error) {
+	starting.Lock()
+	defer starting.Unlock()
 	if err := WantFree(port, Ports); err != nil {
 		return nil, err
 	}
