@@ -2,7 +2,7 @@ package cluster
 
 // All nodes hold the same keys, so all would run out of memory together. The leader therefore
 // compares its own index with the lowest limit among the voters, and refuses what would add to it
-// (propose/memory.go). That is no fault of a node, and nobody hands over for it.
+// (propose/tx_memory.go). That is no fault of a node, and nobody hands over for it.
 //
 // A limit that the operator has set always counts. A default counts only once the cluster has been
 // below it, so that an upgrade refuses nothing that the release before took. The record

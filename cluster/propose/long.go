@@ -4,8 +4,8 @@ package propose
 // overlay of its own. One runs at a time. cluster/DESIGN.md has the reasons.
 //
 //  1. An operation in the proposer begins it, and fixes its time.
-//  2. It runs. Each key that it reads is frozen: nobody else writes it (frozen.go).
-//  3. The leaves of its new collections go ahead in small entries (staging.go).
+//  2. It runs. Each key that it reads is frozen: nobody else writes it (long_frozen.go).
+//  3. The leaves of its new collections go ahead in small entries (long_staging.go).
 //  4. One entry has the rest, and makes all of it visible. That entry is in flight alone, and
 //     nothing is evaluated until it is applied. So the proposer's overlay needs none of its effects.
 //

@@ -17,14 +17,13 @@
 //     breaks this rule only while it transfers the leadership. So the Group does not use raft's own
 //     transfer (session.transfer).
 //
-// Files: offer.go takes operations, queue.go and request.go hold what waits, proposer.go builds
-// entries, fill.go, pace.go and overlap.go say when the next one is due, flight.go bounds the bytes
-// in flight and keeps the queue fair, overlay.go has the effects that are not applied yet,
-// tx.go is what an operation sees, readtx.go what a read sees,
-// lastwrites.go serves WATCH, expiry.go deletes expired keys, errors.go has the outcomes,
-// progress.go shows whether evaluation advances, notes.go adds messages and events, writes.go keeps
-// each write for watchers. attempt.go takes a slow command back, and long.go runs it beside the
-// others, with frozen.go and staging.go. memory.go refuses what the index has no room for.
+// proposer.go builds the entries, and errors.go has the outcomes. The other files form families:
+//
+//	queue*.go    taking operations, and holding those that wait
+//	entry_*.go   when the next entry leaves, how many bytes are in flight, and what became of them
+//	tx*.go       what an operation or a read sees and changes, and the effects not yet applied
+//	long*.go     taking a slow command back, and running it beside the others
+//	expiry*.go   ending keys, fields and leases
 package propose
 
 import (
@@ -112,13 +111,13 @@ type Options struct {
 	// the next one must be full.
 	InFlight int
 	// Gap returns the time after which an entry may follow those in flight in spite of InFlight, or
-	// 0 if none may (overlap.go); optional.
+	// 0 if none may (entry_overlap.go); optional.
 	Gap func() time.Duration
 	// QueueBytes limits the operations that wait. Further ones get ErrOverloaded, unless they have
 	// Proposal.Patience.
 	QueueBytes    int64
 	MaxValueBytes int
-	// Memory limits the index (memory.go); optional.
+	// Memory limits the index (tx_memory.go); optional.
 	Memory Memory
 	// Doubt returns how far the right time may be ahead of the engine's.
 	Doubt func() time.Duration

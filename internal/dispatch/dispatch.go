@@ -30,10 +30,19 @@
 // # Without a leader
 //
 // The commands of a client are held, for Config.LeaderWait at most. Those of a Quick client wait
-// only for an election (hold.go). Neither a front end nor the backend needs a loop of its own.
+// only for an election (run_hold.go). Neither a front end nor the backend needs a loop of its own.
 //
 // The package starts one goroutine for its Hub, and up to two for each command that is held. A
 // Client belongs to one goroutine, except where a method says otherwise.
+//
+// # Files
+//
+//	client*.go    one login: its database, its memory, and pauses
+//	access_*.go   logins, rights, and the logs of who did what
+//	run_*.go      running commands: in batches, without a leader, at most once, in steps
+//	wait*.go      commands that wait for a change
+//	leases*.go    what a node does about renewals before it passes them on
+//	stats*.go     statistics, the slow log and MONITOR
 package dispatch
 
 import (

@@ -9,7 +9,7 @@
 //     be refused if it is still on its way. The sender may send it again with the next number.
 //
 // Clients do this with ONCE (command/call_once.go). A node does it for the writes that it forwards
-// (internal/server/executor). The proposer keeps the receipts (cluster/propose/receipts.go).
+// (internal/server/executor). The proposer keeps the receipts (cluster/propose/tx_receipts.go).
 //
 // A receipt is the value of a hidden key:
 //

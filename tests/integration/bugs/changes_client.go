@@ -12,7 +12,7 @@ var clientChanges = []change{
 	}},
 	// A node that lacks a leader keeps each renewal for long, and the holder runs out of time.
 	{"lost-node-keeps-holders", "internal/server TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce", `the second renewal`, edits{
-		{"internal/dispatch/hold.go", `c.hurried = c.d.lacksLeader()`, ``},
+		{"internal/dispatch/run_hold.go", `c.hurried = c.d.lacksLeader()`, ``},
 	}},
 	// A renewal waits for the slow disk of a deposed leader, while its lease ends at the next one.
 	{"renewal-stays-at-a-deposed-leader", "internal/server TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader", `the renewal .* got`, edits{
@@ -54,11 +54,11 @@ var clientChanges = []change{
 	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
-		{"internal/dispatch/login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},
+		{"internal/dispatch/access_login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},
 	}},
 	// A script may do more than the user who runs it.
 	{"scripts-may-do-everything", "tests/integration TestUsersCountOnAllNodes", `script with another key`, edits{
-		{"internal/dispatch/login.go", `Limited: limited`, `Limited: limited && false`},
+		{"internal/dispatch/access_login.go", `Limited: limited`, `Limited: limited && false`},
 	}},
 	// FLUSHALL deletes the users too, and with them all passwords.
 	{"flushall-deletes-users", "tests/integration TestUsersCountOnAllNodes", `after a restart`, edits{
@@ -72,7 +72,7 @@ var clientChanges = []change{
 	}},
 	// A node that lags refuses the password of a new user.
 	{"new-users-are-strangers", "internal/server TestNewUserLogsInAtANodeThatLags", `WRONGPASS.*want ".OK"`, edits{
-		{"internal/dispatch/login.go", `if accepted == nil && sure {`, `if false {`},
+		{"internal/dispatch/access_login.go", `if accepted == nil && sure {`, `if false {`},
 	}},
 	// A distant node that lags never learns that its users are up to date, and refuses commands.
 	{"users-are-compared-in-a-fixed-time", "internal/server TestSessionIsRenewedAtADistantNodeThatLags", `the renewal got`, edits{
@@ -88,7 +88,7 @@ var clientChanges = []change{
 	}},
 	// A job that is popped from full disks is lost with its leader.
 	{"full-disks-keep-no-job", "internal/server/executor TestJobTakenFromFullDisksOutlivesItsAnswer", `GETDEL`, edits{
-		{"cluster/propose/receipts.go", `return max(left, receipt.FullReplyBytes)`, `return min(left, receipt.SmallReplyBytes)`},
+		{"cluster/propose/tx_receipts.go", `return max(left, receipt.FullReplyBytes)`, `return min(left, receipt.SmallReplyBytes)`},
 	}},
 	// etcd's Go client gets an event again after the node of its watch has stopped or was removed.
 	{"watch-ends-without-a-notice", "internal/server TestWatchOfANodeThatLeavesRepeatsNoEvent", `resumes with`, edits{

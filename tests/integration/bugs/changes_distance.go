@@ -3,7 +3,7 @@ package main
 const (
 	pipeline = "cluster/internal/saferaft/pipeline.go"
 	backlog  = "cluster/internal/saferaft/backlog.go"
-	overlap  = "cluster/propose/overlap.go"
+	overlap  = "cluster/propose/entry_overlap.go"
 )
 
 // Requests that overlap, between nodes that are far apart.
@@ -74,7 +74,7 @@ var distanceChanges = []change{
 	}},
 	// The lease clock loses a part of each round trip, so a dead holder's lock ends late.
 	{"far-ticks-wait-for-ends", "cluster/propose TestDeadHoldersLockEndsOnTimeBetweenFarNodes", `has ended after`, edits{
-		{"cluster/propose/leases.go", `beside.Go(func() { p.tickLeaseClock(ctx, ticks) })`, ``},
+		{"cluster/propose/expiry_leases.go", `beside.Go(func() { p.tickLeaseClock(ctx, ticks) })`, ``},
 	}},
 	// Large entries pile up on a slow network.
 	{"far-entries-of-any-size", "cluster/propose TestFewLargeEntriesOverlap", `large entries are in flight`, edits{

@@ -4,19 +4,19 @@ package main
 var feedChanges = []change{
 	// FLUSHALL shares an entry with earlier writes, so watchers never hear of these.
 	{"flush-swallows-writes", "cluster/propose TestEveryWriteStaysInTheLog", `the log has .*, want \[a=0\]\[flush\]`, edits{
-		{"cluster/propose/request.go", `tx.cleared && used`, `tx.cleared && used && false`},
+		{"cluster/propose/queue_request.go", `tx.cleared && used`, `tx.cleared && used && false`},
 	}},
 	// The nodes of a collection that is deleted or replaced stay for ever.
 	{"nodes-without-a-head", "cluster/propose TestOneHeadReachesEachNodeAfterAnyCommands", `<nil> \[`, edits{
-		{"cluster/propose/collections.go", `if kind&keyspace.HasNodes == 0 {`, `if true {`},
+		{"cluster/propose/tx_collections.go", `if kind&keyspace.HasNodes == 0 {`, `if true {`},
 	}},
 	// A read of a collection sees some nodes before a write, and some after it.
 	{"collection-at-two-moments", "cluster/propose TestReadOfACollectionSeesOneMoment", `the read answered`, edits{
-		{"cluster/propose/readtx.go", `tx.pin = tx.store.Pin(); tx.pin != nil`, `false`},
+		{"cluster/propose/tx_read.go", `tx.pin = tx.store.Pin(); tx.pin != nil`, `false`},
 	}},
 	// A new leader ends leases that their holders could not renew during the election.
 	{"leases-end-with-an-election", "cluster/propose TestLeaseEndsInOneEntryAndNotRightAfterAnElection", `before its holder could renew it`, edits{
-		{"cluster/propose/leases.go", `if fresh {`, `if fresh && false {`},
+		{"cluster/propose/expiry_leases.go", `if fresh {`, `if fresh && false {`},
 	}},
 	// A page of another site reads and writes through its visitor's browser.
 	{"other-sites-get-in", "internal/web TestWhoGetsIn", `a page of another site: 200`, edits{

@@ -12,19 +12,19 @@ var followerChanges = []change{
 	}},
 	// The leader remembers a slot's first number, and takes later receipts for missing.
 	{"ledger-hides-a-receipt", "internal/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
-		{"cluster/propose/receipts.go", `*highest = max(*highest, number)`, `_ = number`},
+		{"cluster/propose/tx_receipts.go", `*highest = max(*highest, number)`, `_ = number`},
 	}},
 	// Only a message's last entry has the receipt, although its first one may be committed alone.
 	{"receipt-in-last-entry", "internal/server/executor TestForwardedWritesCountExactly", `client \d, `, edits{
-		{"cluster/propose/request.go", `tx.seal()`, `if r.evaluated == r.end { tx.seal() }; tx.witness = nil`},
+		{"cluster/propose/queue_request.go", `tx.seal()`, `if r.evaluated == r.end { tx.seal() }; tx.witness = nil`},
 	}},
 	// FLUSHALL deletes the receipts, so a repeated write runs again.
 	{"flush-drops-receipts", "internal/server/executor TestFlushKeepsReceipts", `want \(integer\) 2`, edits{
-		{"cluster/propose/receipts.go", `_, leveled := tx.Lookup(keyspace.Level); !leveled`, `true`},
+		{"cluster/propose/tx_receipts.go", `_, leveled := tx.Lookup(keyspace.Level); !leveled`, `true`},
 	}},
 	// A receipt for which FLUSHALL had no room looks like a write that never ran.
 	{"dropped-receipt-proves", "internal/server/executor TestFullDisksTakeDeletesAndFlushWithReceipts", `want NORECEIPT`, edits{
-		{"cluster/propose/receipts.go", `tx.Lookup([]byte(kind)); dropped`, `tx.Lookup([]byte(kind)); dropped && false`},
+		{"cluster/propose/tx_receipts.go", `tx.Lookup([]byte(kind)); dropped`, `tx.Lookup([]byte(kind)); dropped && false`},
 	}},
 	// A follower reports an expired key as missing, and no entry deletes the key.
 	{"follower-expires-alone", "internal/server/executor TestExpiredKeyIsLeftToTheLeader", `slower clock`, edits{
@@ -36,7 +36,7 @@ var followerChanges = []change{
 	}},
 	// A follower that has caught up shows data to a user who has just lost the right to it.
 	{"read-by-old-users", "internal/dispatch TestReadIsJudgedByTheUsersThatItsDataHas", `want \(error\) TRYAGAIN`, edits{
-		{"internal/dispatch/batch.go", `&& !c.mayStill(calls)`, `&& false`},
+		{"internal/dispatch/run_batch.go", `&& !c.mayStill(calls)`, `&& false`},
 	}},
 	// A leader answers a read before it has applied a write that a follower has shown.
 	{"leader-reads-behind", "cluster TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows", `would answer with the old value`, edits{
@@ -90,7 +90,7 @@ var followerChanges = []change{
 	}},
 	// A follower whose clock is behind shows a key that has expired at the leader.
 	{"follower-keeps-its-own-time", "internal/server/executor TestExpiredKeyIsLeftToTheLeader", `got "v"; "v"; "v"`, edits{
-		{"cluster/propose/readtx.go", `tx.now = max(tx.now, now)`, ``},
+		{"cluster/propose/tx_read.go", `tx.now = max(tx.now, now)`, ``},
 	}},
 	// A follower answers reads below feature level 1, where the leader's own reads may lag.
 	{"follower-reads-below-the-level", "tests/integration TestBelowTheLevelFollowersForwardAsBefore", `[1-9]\d* reads on the follower`, edits{
@@ -102,7 +102,7 @@ var followerChanges = []change{
 	}},
 	// A deposed leader does not look for its writes in the next leader's log.
 	{"fate-stays-unknown", "cluster TestDeposedLeaderLearnsThatItsWriteWasDropped", `the write ended with .*outcome unknown`, edits{
-		{"cluster/propose/doubt.go", `p.opts.Fate == nil`, `true`},
+		{"cluster/propose/entry_doubt.go", `p.opts.Fate == nil`, `true`},
 	}},
 	// A write whose entry ends a snapshot counts as dropped, and runs again.
 	{"fate-at-the-end-of-a-snapshot", "cluster TestWriteAtTheEndOfASnapshotIsNotReportedAsDropped", `is reported as dropped`, edits{

@@ -72,7 +72,7 @@ var healChanges = []change{
 	}},
 	// A watcher gets an error reply from a node whose log is damaged.
 	{"damage-reaches-watchers", "internal/server TestDamageReachesNoClientOfAnyPort", `the client gets`, edits{
-		{"internal/dispatch/changes.go", `c.interrupted = !c.Quick`, ``},
+		{"internal/dispatch/wait_changes.go", `c.interrupted = !c.Quick`, ``},
 	}},
 	// A leader sends a damaged snapshot for ever.
 	{"damaged-snapshot-for-ever", "internal/server TestDamageThatOnlyTheHealingFindsIsHealedToo", `never: all nodes are whole`, edits{

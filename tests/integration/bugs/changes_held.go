@@ -4,23 +4,23 @@ package main
 var heldChanges = []change{
 	// An election reaches programs as an error reply.
 	{"refused-without-a-leader", "internal/dispatch TestCommandsWaitForALeader", `must wait, and got`, edits{
-		{"internal/dispatch/hold.go", `if quick || d.cfg.LeaderWait == 0 ||`, `if true ||`},
+		{"internal/dispatch/run_hold.go", `if quick || d.cfg.LeaderWait == 0 ||`, `if true ||`},
 	}},
 	// A write that may have been applied is sent again.
 	{"unknown-is-held", "internal/dispatch TestOnlyRefusalsThatPassAreHeld", `want \(error\) UNKNOWN|attempts, want 1`, edits{
-		{"internal/dispatch/hold.go", `r.IsErr() && command.IsNotApplied(r) &&`, `r.IsErr() &&`},
+		{"internal/dispatch/run_hold.go", `r.IsErr() && command.IsNotApplied(r) &&`, `r.IsErr() &&`},
 	}},
 	// The commands before a refused one run again with it.
 	{"held-pipeline-runs-twice", "internal/dispatch TestHeldPipelineRunsEachCommandOnceAndInOrder", `the replies are`, edits{
-		{"internal/dispatch/hold.go", `if mayPass(&replies[0]) {`, `if true {`},
+		{"internal/dispatch/run_hold.go", `if mayPass(&replies[0]) {`, `if true {`},
 	}},
 	// A client gives up and sends its write again, and the held one is applied too.
 	{"held-write-outlives-its-client", "internal/dispatch TestHeldWriteOfAClientThatHasLeftIsDropped", `want \(integer\) 1`, edits{
-		{"internal/dispatch/hold.go", `stopWatching = c.watchClient()`, `stopWatching = func() {}`},
+		{"internal/dispatch/run_hold.go", `stopWatching = c.watchClient()`, `stopWatching = func() {}`},
 	}},
 	// A held command runs although its user has lost the right meanwhile.
 	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsJudgedByTheUsersAfterTheElection", `got OK`, edits{
-		{"internal/dispatch/login.go", ` && was.String() == now.String()`, ``},
+		{"internal/dispatch/access_login.go", ` && was.String() == now.String()`, ``},
 	}},
 	// A node that stops ends workers with an error reply (Celery 7946).
 	{"stop-ends-workers", "transport/resp TestStoppingServerClosesWithoutAnErrorReply", `want the end`, edits{

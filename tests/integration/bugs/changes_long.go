@@ -4,23 +4,23 @@ package main
 var longChanges = []change{
 	// A slow command stays in the proposer, and all writes wait for it.
 	{"slow-commands-stay-in-the-proposer", "cluster/propose TestShortCommandCannotStopAllWritesForHours", `Slow:false`, edits{
-		{"cluster/propose/attempt.go", `return now.After(a.stopAt) || a.steps > a.maxSteps`, `return false`},
+		{"cluster/propose/long_attempt.go", `return now.After(a.stopAt) || a.steps > a.maxSteps`, `return false`},
 	}},
 	// Others write a key that the long command has read.
 	{"keys-are-not-frozen", "cluster/propose TestLongCommandLosesNoUpdate", `early is "1"`, edits{
-		{"cluster/propose/frozen.go", `held = held || f.has(key, tx)`, `held = false`},
+		{"cluster/propose/long_frozen.go", `held = held || f.has(key, tx)`, `held = false`},
 	}},
 	// The long command reads a key whose last write is still in flight.
 	{"long-command-reads-past-a-write", "cluster/propose TestLongCommandLosesNoUpdate", `late is "1"`, edits{
-		{"cluster/propose/frozen.go", `seq := f.pending[hash]`, `seq := uint64(0)`},
+		{"cluster/propose/long_frozen.go", `seq := f.pending[hash]`, `seq := uint64(0)`},
 	}},
 	// Others create keys in a range that the long command has walked.
 	{"ranges-are-not-frozen", "cluster/propose TestLongCommandHoldsOnlyThoseWhoWriteItsKeys", `beside DELPREFIX p: <nil>`, edits{
-		{"cluster/propose/walk.go", `tx.own.long.freezePrefix(prefix)`, ``},
+		{"cluster/propose/tx_walk.go", `tx.own.long.freezePrefix(prefix)`, ``},
 	}},
 	// A flush passes a long command, which then writes heads without their nodes.
 	{"flush-passes-a-long-command", "cluster/propose TestLongCommandHoldsOnlyThoseWhoWriteItsKeys", `FLUSHALL beside`, edits{
-		{"cluster/propose/frozen.go", `held := tx.cleared || f.scope == scopeAll`, `held := f.scope == scopeAll`},
+		{"cluster/propose/long_frozen.go", `held := tx.cleared || f.scope == scopeAll`, `held := f.scope == scopeAll`},
 	}},
 	// Writes fail, or miss its effects, while the last entry of a long command is applied.
 	{"slow-apply-fails-others", "cluster/propose TestSlowLastEntryOfALongCommandFailsNobody", `its time was over`, edits{
@@ -36,15 +36,15 @@ var longChanges = []change{
 	}},
 	// A follower's next message on a slot does not end the long command that it has given up.
 	{"settled-long-command-goes-on", "cluster/propose TestLongCommandEndsWithoutATrace", `settled: its keys are still frozen`, edits{
-		{"cluster/propose/frozen.go", `l.abortLocked(errSettled)`, ``},
+		{"cluster/propose/long_frozen.go", `l.abortLocked(errSettled)`, ``},
 	}},
 	// A long command that uses one lease keeps all others from ending.
 	{"long-command-stops-the-lease-clock", "cluster/propose TestDeadHoldersLeaseEndsOnTimeBesideALongCommand", `a dead holder keeps its lock`, edits{
-		{"cluster/propose/frozen.go", `ticks && f.leveled()`, `ticks && false`},
+		{"cluster/propose/long_frozen.go", `ticks && f.leveled()`, `ticks && false`},
 	}},
 	// A lease ends while its renewal waits for a long command.
 	{"held-renewal-is-too-late", "cluster/propose TestDeadHoldersLeaseEndsOnTimeBesideALongCommand", `renewed in time has ended`, edits{
-		{"cluster/propose/frozen.go", `l.spared.add(l.id, tx.renewals)`, ``},
+		{"cluster/propose/long_frozen.go", `l.spared.add(l.id, tx.renewals)`, ``},
 	}},
 	// The next leader ends the leases that the last one has spared.
 	{"next-leader-ends-spared-leases", "cluster/propose TestRenewalThatALongCommandHoldsOutlastsTheLeader", `sent in time got`, edits{
@@ -56,15 +56,15 @@ var longChanges = []change{
 	}},
 	// Frozen keys that have expired keep the sweep from all others.
 	{"frozen-keys-block-the-sweep", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `keep the sweep from another`, edits{
-		{"cluster/propose/frozen.go", `return len(l.frozen.unswept)`, `return 0`},
+		{"cluster/propose/long_frozen.go", `return len(l.frozen.unswept)`, `return 0`},
 	}},
 	// The leaves of an old tree go ahead, and after a failure the collector deletes their successors.
 	{"old-trees-are-staged", "cluster/propose TestLargeResultGoesAheadAndNeverLeaks", `several parents|is missing`, edits{
-		{"cluster/propose/staging.go", `&& !oldTrees[id]`, ``},
+		{"cluster/propose/long_staging.go", `&& !oldTrees[id]`, ``},
 	}},
 	// The collector deletes leaves that have gone ahead.
 	{"staged-leaves-are-collected", "cluster/propose TestCollectorLeavesStagedLeavesAlone", `is missing`, edits{
-		{"cluster/propose/staging.go", `if l.freeze(key); l.failed() != nil {`, `if l.failed() != nil {`},
+		{"cluster/propose/long_staging.go", `if l.freeze(key); l.failed() != nil {`, `if l.failed() != nil {`},
 	}},
 	// Each long command of a follower keeps a slot, until no other write can leave.
 	{"long-commands-take-all-slots", "internal/server/executor TestManyLongCommandsOfAFollowerStopNobody", `got TRYAGAIN`, edits{

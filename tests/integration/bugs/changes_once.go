@@ -4,11 +4,11 @@ package main
 var onceChanges = []change{
 	// A wait that ends with nothing leaves its number open, so a late copy takes the next job.
 	{"empty-wait-leaves-its-number-open", "internal/server TestLateCopyChangesNothingAfterAnyAnswer", `a late copy of .* BRPOP`, edits{
-		{"internal/dispatch/block.go", `c.settleNumbers(calls, replies, mode)`, ``},
+		{"internal/dispatch/wait_block.go", `c.settleNumbers(calls, replies, mode)`, ``},
 	}},
 	// The same for a command that does not wait: XREADGROUP without BLOCK, and one beyond a limit.
 	{"refusal-leaves-its-number-open", "internal/server TestLateCopyChangesNothingAfterAnyAnswer", `a late copy of .* EVAL`, edits{
-		{"internal/dispatch/batch.go", `c.settleNumbers(calls, replies, mode)`, ``},
+		{"internal/dispatch/run_batch.go", `c.settleNumbers(calls, replies, mode)`, ``},
 	}},
 	// The same after CLIENT UNBLOCK with ERROR.
 	{"unblocked-wait-leaves-its-number-open", "internal/server TestUnblockedWorkerLeavesNoCopyThatTakesAJob", `got \[jobs job\]`, edits{
@@ -16,18 +16,18 @@ var onceChanges = []change{
 	}},
 	// A wait answers nil although no leader has settled its number.
 	{"nil-without-a-settlement", "internal/server TestWaitThatEndsWithoutALeaderGetsNoNilBeforeItsNumberIsSettled", `got nil, want closed`, edits{
-		{"internal/dispatch/once.go", `case isNil(&answer):`, `case isNil(&answer) || answer.IsErr():`},
+		{"internal/dispatch/run_once.go", `case isNil(&answer):`, `case isNil(&answer) || answer.IsErr():`},
 	}},
 	// A wait answers nil although another copy has taken a job for it.
 	{"settlement-drops-the-job", "internal/server TestWorkerGetsTheJobThatItsAbandonedCopyHasTaken", `got nil, want \[jobs job\]`, edits{
-		{"internal/dispatch/once.go", `return answer.Elems()[0]`, `return reply`},
+		{"internal/dispatch/run_once.go", `return answer.Elems()[0]`, `return reply`},
 	}},
 	// A copy goes on waiting until the cluster has forgotten that its number was settled.
 	{"copy-outwaits-its-receipt", "internal/server TestCopyThatWaitsForEverTakesNoJobWhenItsSlotIsForgotten", `LLEN jobs: got 0`, edits{
-		{"internal/dispatch/block.go", `case b.spent():`, `case false:`},
+		{"internal/dispatch/wait_block.go", `case b.spent():`, `case false:`},
 	}},
 	// A key that has changed its type during the wait costs the worker its number.
 	{"other-type-gets-the-receipt", "internal/server TestWorkerGetsItsJobAlthoughAnotherKeyHasChangedItsType", `got WRONGTYPE`, edits{
-		{"internal/dispatch/block.go", `call, _ := b.withoutOtherTypes()`, `call := b.r.call`},
+		{"internal/dispatch/wait_block.go", `call, _ := b.withoutOtherTypes()`, `call := b.r.call`},
 	}},
 }

@@ -36,7 +36,7 @@ var overloadChanges = []change{
 	}},
 	// A job that full disks cannot keep is taken, and lost with the leader.
 	{"full-disks-give-up-a-job", "internal/server/executor TestJobThatFullDisksCannotKeepIsNotTaken", `GETDEL`, edits{
-		{"cluster/propose/receipts.go", `tx.full != bitcask.HasRoom && tx.overlay.mark() > 0`, `false`},
+		{"cluster/propose/tx_receipts.go", `tx.full != bitcask.HasRoom && tx.overlay.mark() > 0`, `false`},
 	}},
 	// A leader whose own clients write stays, although no follower gets a write through to it.
 	{"busy-leader-is-excused", "internal/server TestBusyLeaderThatGetsNoLargePacketsIsReplaced", `still in office`, edits{

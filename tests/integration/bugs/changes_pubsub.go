@@ -4,11 +4,11 @@ package main
 var pubsubChanges = []change{
 	// A message of a script or transaction that was not applied is delivered all the same.
 	{"notes-outlive-rollback", "cluster/propose TestNotesShareTheFateOfTheirWrites", `Try takes its own back`, edits{
-		{"cluster/propose/overlay.go", `in.notes = in.notes[:u.notes]`, ``},
+		{"cluster/propose/tx_overlay.go", `in.notes = in.notes[:u.notes]`, ``},
 	}},
 	// A NOLOOP client does not hear of another's write that shares an entry with its own.
 	{"noloop-hides-others", "cluster/propose TestClientWithNoLoopHearsOfAnotherClientsWrite", `the key has one writer`, edits{
-		{"cluster/propose/notes.go", `seen && before != writer || ef.expired`, `seen && before != writer && false || ef.expired`},
+		{"cluster/propose/tx_notes.go", `seen && before != writer || ef.expired`, `seen && before != writer && false || ef.expired`},
 	}},
 	// Listeners stay connected although entries have left the log before the hub has read them.
 	{"silent-gap", "internal/dispatch/pubsub TestNobodyIsLeftWithAGap", `wrong listeners are disconnected`, edits{

@@ -36,7 +36,7 @@ var readChanges = []change{
 	}},
 	// MGET reads one key after the other, and may show half of an MSET.
 	{"half-an-mset", simulation, `explains every answer`, edits{
-		{"cluster/propose/readtx.go", `total := 0`, `if true {
+		{"cluster/propose/tx_read.go", `total := 0`, `if true {
 		return command.GetEach(tx, keys, maxBytes)
 	}
 	total := 0`},

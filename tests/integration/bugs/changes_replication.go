@@ -20,6 +20,6 @@ var replicationChanges = []change{
 	}},
 	// Each entry waits for clients that do not write again.
 	{"entries-wait-in-vain", "cluster/propose TestIndependentClientsDoNotWait", `have waited for others`, edits{
-		{"cluster/propose/fill.go", `case f.skip > 0:`, `case false:`},
+		{"cluster/propose/entry_fill.go", `case f.skip > 0:`, `case false:`},
 	}},
 }

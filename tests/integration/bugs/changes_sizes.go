@@ -8,11 +8,11 @@ var sizeChanges = []change{
 	}},
 	// A lease ends although the cluster has just become unable to take its renewal.
 	{"lease-ends-without-a-tick", "cluster/propose TestRenewalThatIsHeldUpIsNotTooLate", `sent in time got`, edits{
-		{"cluster/propose/leases.go", `len(timers) > 0 && now.Before(ticks.due)`, `false`},
+		{"cluster/propose/expiry_leases.go", `len(timers) > 0 && now.Before(ticks.due)`, `false`},
 	}},
 	// A lease ends before the renewals that were held up have come again.
 	{"no-grace-after-a-stall", "cluster/propose TestRenewalThatIsHeldUpIsNotTooLate", `sent in time got`, edits{
-		{"cluster/propose/leases.go", `delay, _ := ticks.worst(time.Now())`, `delay := time.Duration(0)`},
+		{"cluster/propose/expiry_leases.go", `delay, _ := ticks.worst(time.Now())`, `delay := time.Duration(0)`},
 	}},
 	// Each election spares all leases again, so a dead holder keeps its lock.
 	{"elections-keep-dead-leases", "cluster/propose TestDeadHoldersLockComesFreeInARestlessCluster", `still taken`, edits{
@@ -20,15 +20,15 @@ var sizeChanges = []change{
 	}},
 	// A write that follows FLUSHDB at once sees the flushed keys.
 	{"pending-flush-is-not-seen", "cluster/propose TestFlushedDatabaseBehavesLikeAnEmptyOne", `in database`, edits{
-		{"cluster/propose/flush.go", `return ok && o.flushing(scope)`, `return ok && o.flushing(scope) && false`},
+		{"cluster/propose/tx_flush.go", `return ok && o.flushing(scope)`, `return ok && o.flushing(scope) && false`},
 	}},
 	// A key that is written in the entry of the marker, before FLUSHDB, survives.
 	{"flush-spares-pending-keys", "cluster/propose TestFlushedDatabaseBehavesLikeAnEmptyOne", `in database`, edits{
-		{"cluster/propose/flush.go", `ok && s == scope {`, `ok && s == scope && false {`},
+		{"cluster/propose/tx_flush.go", `ok && s == scope {`, `ok && s == scope && false {`},
 	}},
 	// The sweep removes the marker of a later flush, whose keys then come back after a restart.
 	{"sweep-removes-a-newer-marker", "cluster/propose TestFlushDuringTheSweepBringsNoKeyBack", `would come back`, edits{
-		{"cluster/propose/flush.go", `found && m.Version == versions[scope]`, `found && m.Version >= versions[scope]`},
+		{"cluster/propose/tx_flush.go", `found && m.Version == versions[scope]`, `found && m.Version >= versions[scope]`},
 	}},
 	// Flushed keys come back when a node restarts, or gets a snapshot.
 	{"restart-forgets-a-flush", "bitcask TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
@@ -36,7 +36,7 @@ var sizeChanges = []change{
 	}},
 	// A DELPREFIX that has deleted keys says that nothing was applied.
 	{"half-a-delprefix-is-not-applied", "internal/dispatch TestDelPrefixInStepsTellsItsTrueOutcome", `UNKNOWN DELPREFIX`, edits{
-		{"internal/dispatch/steps.go", `reply.IsErr() && deleted == 0`, `reply.IsErr() && deleted >= 0`},
+		{"internal/dispatch/run_steps.go", `reply.IsErr() && deleted == 0`, `reply.IsErr() && deleted >= 0`},
 	}},
 	// Flushed keys come back in a salvaged store.
 	{"salvage-forgets-a-flush", "bitcask TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{

@@ -10,7 +10,7 @@ var slowChanges = []change{
 	}},
 	// A write that was held waits for its node's slow disk, although the leader could take it.
 	{"held-write-waits-for-its-disk", "internal/dispatch TestHeldWriteGoesToTheNextLeaderBeforeItsSlowNodeHasCaughtUp", `INCR n`, edits{
-		{"internal/dispatch/hold.go", `context.WithTimeout(ctx, leaderTermTimeout)`, `context.WithTimeout(ctx, time.Hour)`},
+		{"internal/dispatch/run_hold.go", `context.WithTimeout(ctx, leaderTermTimeout)`, `context.WithTimeout(ctx, time.Hour)`},
 	}},
 	// Time limits are those of a fast disk, so renewals are refused.
 	{"limits-ignore-slow-disks", simulation, `slow disks keep locks|slow disks answer`, edits{
@@ -51,10 +51,10 @@ var slowChanges = []change{
 	}},
 	// When the disks of distant nodes become slow, a renewal waits for three syncs.
 	{"renewal-waits-for-the-overlap", "cluster/propose TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow", `before the renewal`, edits{
-		{"cluster/propose/overlap.go", `return p.renewalJoinsLocked()`, `return false`},
+		{"cluster/propose/entry_overlap.go", `return p.renewalJoinsLocked()`, `return false`},
 	}},
 	// On slow disks, many renewals keep a queue of entries in flight, and each takes four syncs.
 	{"renewals-overlap-for-ever", "cluster/propose TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight", `five syncs`, edits{
-		{"cluster/propose/overlap.go", ` && p.departures.joined < maxJoining`, ``},
+		{"cluster/propose/entry_overlap.go", ` && p.departures.joined < maxJoining`, ``},
 	}},
 }

@@ -30,7 +30,7 @@ func (e *effect) bytes() int { return effectOverhead + len(e.key) + len(e.value)
 const effectOverhead = 20
 
 // entry is a Raft entry that is being built or in flight. It has the effects of its writes in
-// order; see writes.go.
+// order; see entry_writes.go.
 type entry struct {
 	term, epoch uint64 // in which it is evaluated
 	seq         uint64 // counts the entries that the proposer builds, from 1
@@ -39,9 +39,9 @@ type entry struct {
 	effects []effect
 	// clears: the entry begins by deleting everything.
 	clears  bool
-	sweeps  bool   // the entry only removes stale records; see flush.go
+	sweeps  bool   // the entry only removes stale records; see tx_flush.go
 	size    int    // bytes, roughly
-	notes   []byte // the entry's extension; see notes.go
+	notes   []byte // the entry's extension; see tx_notes.go
 	writers bool   // an effect may have a writer
 	spans   []span
 	ops     int

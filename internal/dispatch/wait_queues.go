@@ -1,6 +1,6 @@
 package dispatch
 
-// This file keeps the waiting commands of one node in order; block.go has what each of them does.
+// This file keeps the waiting commands of one node in order. wait_block.go has what each does.
 
 import (
 	"container/list"
