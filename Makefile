@@ -102,7 +102,7 @@ compile:
 test: programs ## the short tests, with real clusters; they need only Go (a few minutes on 2 cores)
 	RAFTCASK_BUILT=$(BUILT) go test -short -vet=off -count=1 -p 4 -timeout 20m ./tests/integration ./cluster ./...
 
-test-all: test ## all tests, also with the race detector; they need root and the tools of make deps (about 25 minutes on 2 cores)
+test-all: test ## all tests, also with the race detector; they need root and the tools of make deps (25 to 40 minutes on 2 cores)
 	@$(MAKE) --no-print-directory test-long
 
 # What make test leaves out. The scenarios, and the tests of Kubernetes and of other software, mostly wait, so several
@@ -215,7 +215,7 @@ $(BIN)/raftcask-0.6:
 	CGO_ENABLED=0 go build -C $@-source -buildvcs=false -trimpath -ldflags "-s -w -X main.version=0.6.0" -o $(abspath $@) ./cmd/raftcask
 	rm -rf $@-source
 
-bench-conditions: build $(ETCD) $(or $(BEFORE),$(BIN)/raftcask-0.6) ## slow disks, slow links and heavy loads, beside etcd and release 0.6 or BEFORE (ONLY: a regexp for the cells; CONDITIONS: its flags); writes bench/results/conditions.md (about 8 minutes)
+bench-conditions: build $(ETCD) $(or $(BEFORE),$(BIN)/raftcask-0.6) ## slow disks, slow links and heavy loads, beside etcd and release 0.6 or BEFORE (ONLY: a regexp for the cells; CONDITIONS: its flags); writes bench/results/conditions.md (about 25 minutes)
 	cd bench && go run ./conditions -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) -before $(abspath $(or $(BEFORE),$(BIN)/raftcask-0.6)) \
 	  -dir $(DATA) $(if $(ONLY),-only '$(ONLY)') $(CONDITIONS)
 
