@@ -240,8 +240,9 @@ bench-heal: build ## a damaged node with 2 GiB heals, beside a new node that joi
 bench-move: build deps ## a Redis with a million keys moves in while it is written to, and a smaller one back out (MOVE: its flags); writes bench/results/move.md (about 5 minutes)
 	cd bench && go run ./move -raftcask ../$(BIN)/raftcask $(MOVE)
 
-bench-sizes: build ## one node with 1, 10 and 100 million keys; writes bench/results/sizes.md (about 10 minutes, 7 GiB of memory, 10 GiB of disk)
+bench-sizes: build ## one node with 1, 10 and 100 million keys, and with random ones; writes bench/results/sizes*.md (about 12 minutes, 7 GiB of memory, 10 GiB of disk)
 	cd bench && go run ./sizes -raftcask ../$(BIN)/raftcask
+	cd bench && go run ./sizes -raftcask ../$(BIN)/raftcask -random 208 -keys 1000000,10000000 -out results/sizes-random.md
 
 bench-failover: build $(ETCD) ## for how long nobody can write when the leader fails, beside etcd and Redis (FAILOVER: its flags); writes bench/results/failover.md (about 20 minutes)
 	cd bench && go run ./failover -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) $(FAILOVER)
