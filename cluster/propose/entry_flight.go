@@ -16,6 +16,9 @@ import (
 // turns out to be full.
 const mostFlightBytes = 8 << 20
 
+// commonDiskRate is what a volume in a cloud writes in a second; see sharesSync.
+const commonDiskRate = 128 << 20
+
 // Backlog estimates how long a large write that arrives now waits in the queue. It is 0 unless
 // more waits than fits into the window.
 func (p *Proposer) Backlog() time.Duration { return p.window.TimeFor(p.queue.bytes.Load()) }
@@ -30,6 +33,15 @@ func (p *Proposer) entryRoom() int { return min(p.opts.EntryBytes, p.window.Byte
 func (p *Proposer) takes(e *entry, r *request) bool {
 	room := p.entryRoom()
 	return room == p.opts.EntryBytes || e.ops == 0 || r.missed || int64(e.bytes())+r.bytes <= int64(room)
+}
+
+// sharesSync reports whether a full entry may follow more than Options.InFlight others, which have
+// so many bytes. Slow syncs would otherwise limit the rate, however much the disks can write. But
+// more than a common disk writes during one commit would only delay the small writes. Where commits
+// are so slow that they need slack, the room is kept for renewals (renewalJoinsLocked).
+func (p *Proposer) sharesSync(flying int) bool {
+	duringCommit := int(time.Duration(p.usual.Load()).Seconds() * commonDiskRate)
+	return flying < min(duringCommit, p.window.Bytes()/2) && p.slack() == 0
 }
 
 func (p *Proposer) flightBytesLocked() (bytes int) {
@@ -47,7 +59,9 @@ func (p *Proposer) noteFlight(f *proposal) {
 	}
 	p.usualAt = f.sent
 	alone := f.aheadBytes == f.entry.sentBytes
-	p.window.Note(flow.Flight{Bytes: f.aheadBytes, Alone: alone, Took: took, Usual: p.usualCommit()})
+	usual := p.usualCommit()
+	p.usual.Store(int64(usual))
+	p.window.Note(flow.Flight{Bytes: f.aheadBytes, Alone: alone, Took: took, Usual: usual})
 }
 
 // usualInterval is the time between two measurements of small entries.

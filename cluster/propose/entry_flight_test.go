@@ -102,3 +102,46 @@ func TestMediumValueIsNotRefusedBesideATrickleOfSmallWrites(t *testing.T) {
 		})
 	}
 }
+
+func TestSlowSyncsDoNotThrottleBulkWriters(t *testing.T) {
+	const entryBytes, valueBytes = 512 << 10, 256 << 10 // two values do not fit into one entry
+	for name, c := range map[string]struct {
+		commit, slack time.Duration
+		window, want  int
+	}{
+		"fast syncs":       {commit: time.Millisecond, window: mostFlightBytes, want: 2},
+		"syncs of 15 ms":   {commit: 15 * time.Millisecond, window: mostFlightBytes, want: 8},
+		"syncs of 100 ms":  {commit: 100 * time.Millisecond, window: mostFlightBytes, want: 16},
+		"a slow link":      {commit: 100 * time.Millisecond, window: 2 * entryBytes, want: 2},
+		"syncs with slack": {commit: time.Second, slack: time.Second, window: mostFlightBytes, want: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p, r := testProposer(t, func(o *Options) {
+					o.EntryBytes, o.InFlight, o.QueueBytes = entryBytes, 2, 64<<20
+					o.UsualCommit = func() time.Duration { return c.commit }
+					o.Slack = func() time.Duration { return c.slack }
+				})
+				p.window.Note(flow.Flight{Bytes: c.window, Took: flow.Margin})
+				mustAll(t, do(p, put("first", "x")))
+				r.setHold(true)
+				must(t, p.Pause(t.Context()))
+				var results []chan error
+				for i := range 64 {
+					results = append(results, doSized(p, 1, valueBytes, put(fmt.Sprint(i), strings.Repeat("x", valueBytes))))
+				}
+				synctest.Wait()
+				p.Resume()
+				for range maxOverlapping {
+					synctest.Wait()
+					p.NoteStored()
+				}
+				if inFlight := r.count() - 1; inFlight != c.want {
+					t.Errorf("%d entries are in flight, want %d", inFlight, c.want)
+				}
+				r.release(nil)
+				mustAll(t, results...)
+			})
+		})
+	}
+}

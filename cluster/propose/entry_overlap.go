@@ -30,7 +30,7 @@ func (p *Proposer) gap() time.Duration {
 type departures struct {
 	next  time.Time   // zero if entries do not overlap
 	timer *time.Timer // wakes the proposer then; nil before the first use
-	// joined counts the entries that have followed two others without a gap. An entry with a gap, or
+	// joined counts the entries that have followed two others for a renewal. An entry with a gap, or
 	// one that is alone in flight, sets it back.
 	joined int
 }
@@ -41,7 +41,7 @@ func (p *Proposer) departLocked(e *entry, bytes int) {
 	e.sentBytes, d.next = bytes, time.Time{}
 	if gap > 0 || len(p.inFlight) == 1 {
 		d.joined = 0
-	} else if len(p.inFlight) > 2 {
+	} else if len(p.inFlight) > 2 && p.slack() > 0 {
 		d.joined++
 	}
 	if gap == 0 {
@@ -63,6 +63,9 @@ func (p *Proposer) overlapsLocked(full bool) bool {
 	case len(p.inFlight) >= maxOverlapping:
 		return false
 	case next.IsZero():
+		if full && p.sharesSync(p.flightBytesLocked()) {
+			return true
+		}
 		return p.renewalJoinsLocked()
 	}
 	return full || !time.Now().Before(next)

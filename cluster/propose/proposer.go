@@ -59,7 +59,8 @@ type Proposer struct {
 	queue requestQueue
 
 	window   *flow.Window
-	usualAt  time.Time // see noteFlight; only complete uses it
+	usualAt  time.Time    // see noteFlight; only complete uses it
+	usual    atomic.Int64 // Options.UsualCommit at that time
 	fill     filler
 	progress progress
 	long     longCommands
@@ -108,7 +109,7 @@ type Options struct {
 	// this gets an entry of its own.
 	EntryBytes int
 	// InFlight is how many entries may be proposed and not yet answered. While one is in flight,
-	// the next one must be full.
+	// the next one must be full. Slow syncs allow more full ones (sharesSync).
 	InFlight int
 	// Gap returns the time after which an entry may follow those in flight in spite of InFlight, or
 	// 0 if none may (entry_overlap.go); optional.
@@ -296,7 +297,7 @@ func (p *Proposer) roomLocked(b *builder) bool {
 	if full && len(p.inFlight) < p.opts.InFlight {
 		return open || p.window.Wide()
 	}
-	if p.departures.next.IsZero() { // only a renewal may follow, and slow disks are no slow link
+	if p.departures.next.IsZero() { // slow disks are no slow link, so the window must not hold up a renewal
 		open = flying < mostFlightBytes
 	}
 	return open && p.overlapsLocked(full)

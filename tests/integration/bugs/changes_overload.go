@@ -6,6 +6,10 @@ var overloadChanges = []change{
 	{"slow-follower-crawls", "internal/server TestFollowerWithSlowerSyncsKeepsUp", `the follower lacks`, edits{
 		{backlog, `len(req.Entries) < MaxAppendEntries {`, `true {`},
 	}},
+	// Each sync stores half a megabyte, however long it takes.
+	{"slow-syncs-throttle-bulk-writers", "cluster/propose TestSlowSyncsDoNotThrottleBulkWriters", `entries are in flight`, edits{
+		{overlap, `full && p.sharesSync(p.flightBytesLocked())`, `false`},
+	}},
 	// Small writes wait in the socket, behind all that the bulk writers have sent.
 	{"window-ignores-the-link", "internal/server TestBulkWritersOnASlowLinkSlowOnlyThemselves", `overload_test.go:\d+: (the|\d+ writes)`, edits{
 		{"internal/sys/flow/window.go", `return int(w.bytes.Load())`, `return w.mostBytes`},
