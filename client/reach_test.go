@@ -176,6 +176,7 @@ func findAll(t *testing.T, c *Client, nodes []*fakeNode) {
 	waitFor(t, "the leader to be found, and the others", func() bool {
 		return c.leader() == nodes[0].addr && c.Stats().Connections >= len(nodes)
 	})
+	synctest.Wait() // a connection counts before its node has told its zone
 }
 
 func (s *store) leads(f *fakeNode) bool {
