@@ -331,3 +331,14 @@ func TestLongRequestOnASlowLinkKeepsItsConnection(t *testing.T) {
 		p.running.Wait()
 	})
 }
+
+func TestSmallFramesKeepNoLargeOneOut(t *testing.T) {
+	o := newOutbox(KindForward)
+	noWait := make(chan struct{})
+	close(noWait)
+	must(t, o.push(noWait, frame{id: 1}))
+	must(t, o.push(noWait, frame{id: 2, payload: make([]byte, 2*outboxBytes)}))
+	if err := o.push(noWait, frame{id: 3}); !errors.Is(err, errOutboxFull) {
+		t.Errorf("a full outbox answered %v", err)
+	}
+}

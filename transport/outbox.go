@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// outboxBytes limits the queue of frames. An empty queue accepts one frame of any size.
+	// outboxBytes is the size at which the queue of frames is full. Until then it accepts a frame of
+	// any size, or a stream of small frames would keep a large one out for ever.
 	outboxBytes = 4 << 20
 
 	// writeBytes is the size of one Write: large enough to make system calls rare, small enough to
@@ -61,7 +62,7 @@ func (o *outbox) push(done <-chan struct{}, f frame) error {
 			o.mu.Unlock()
 			return errConnDead
 		}
-		if len(o.queue) == 0 || o.bytes+size <= outboxBytes {
+		if o.bytes < outboxBytes {
 			o.queue = append(o.queue, f)
 			o.bytes += size
 			o.mu.Unlock()
