@@ -30,7 +30,8 @@ type operation struct {
 	tried   map[*node]int32 // how often a spare renewal has gone to each node
 	// gaveUp says that the cluster is too busy for another try in the time that is left.
 	gaveUp   bool
-	settling bool // the present try asks for the outcome of an earlier one
+	settling bool      // the present try asks for the outcome of an earlier one
+	queuedAt time.Time // when its first try came to an outflow
 }
 
 // operate begins an operation, which gets Options.Timeout if ctx has no deadline. Operations reuse

@@ -82,7 +82,10 @@ func (o *operation) awaitRoom(w way) (flight, error) {
 	if w.large() && o.overdue > 0 && o.settleAt().IsZero() {
 		return f, o.giveUp() // this try would be late too, and leave no time to ask for its outcome
 	}
-	f.pass = f.outflow.gate.Enter(o.ctx, o.lastStart(), w.bytes)
+	if o.queuedAt.IsZero() {
+		o.queuedAt = time.Now()
+	}
+	f.pass = f.outflow.gate.Enter(o.ctx, o.queuedAt, o.lastStart(), w.bytes)
 	if f.pass == nil {
 		return f, o.giveUp()
 	}

@@ -1,16 +1,13 @@
 package propose
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
 // What is proposed can no longer be overtaken. So only as many bytes are in flight as a majority
-// stores in a short time (flow.Window). All else waits in the queue. There the requests share the
-// bytes equally, so that small ones go first, and large ones still get their turn.
+// stores in a short time (flow.Window). All else waits in the queue (queue_order.go).
 
 // mostFlightBytes limits the window. So much must fit into the reserve of a follower whose disk
 // turns out to be full.
@@ -28,11 +25,10 @@ func (p *Proposer) Backlog() time.Duration { return p.window.TimeFor(p.queue.byt
 func (p *Proposer) entryRoom() int { return min(p.opts.EntryBytes, p.window.Bytes()/2) }
 
 // takes reports whether the window leaves an entry the room for a request. It never splits one,
-// because a run of commands ends when it has taken long. A request that has missed the last entry
-// needs no room, or a renewal at the start of each entry would keep it out.
+// because a run of commands ends when it has taken long. An urgent request needs no room.
 func (p *Proposer) takes(e *entry, r *request) bool {
 	room := p.entryRoom()
-	return room == p.opts.EntryBytes || e.ops == 0 || r.missed || int64(e.bytes())+r.bytes <= int64(room)
+	return room == p.opts.EntryBytes || e.ops == 0 || r.urgent() || int64(e.bytes())+r.bytes <= int64(room)
 }
 
 // sharesSync reports whether a full entry may follow more than Options.InFlight others, which have
@@ -66,44 +62,3 @@ func (p *Proposer) noteFlight(f *proposal) {
 
 // usualInterval is the time between two measurements of small entries.
 const usualInterval = 100 * time.Millisecond
-
-// shares orders requests by when they would end if all that wait got bytes at the same rate. This
-// is weighted fair queuing. A request is overtaken only until each other one has had as much.
-type shares struct {
-	served int64 // the bytes that a request would have got if it had always waited
-}
-
-// place gives a request its place in the order, unless it has one.
-func (s *shares) place(r *request) {
-	if r.place == 0 {
-		r.place = s.served + r.bytes
-	}
-}
-
-// serve notes that the first of the waiting requests is evaluated.
-func (s *shares) serve(w *waiting) { s.served += max(w.head.bytes/int64(w.requests), 1) }
-
-// rank is the key for sortByPlace. A request that has missed the last entry follows the renewals.
-// Otherwise each new small write would go before it, and leave it too little room again.
-func (r *request) rank() int64 {
-	switch {
-	case r.renews:
-		return -2
-	case r.missed:
-		return -1
-	}
-	return r.place
-}
-
-// sortByPlace orders the requests.
-func (w *waiting) sortByPlace() {
-	all := make([]*request, 0, w.requests)
-	for r := w.head; r != nil; r = r.queued {
-		all = append(all, r)
-	}
-	slices.SortStableFunc(all, func(a, b *request) int { return cmp.Compare(a.rank(), b.rank()) })
-	*w = waiting{}
-	for _, r := range all {
-		w.add(r)
-	}
-}

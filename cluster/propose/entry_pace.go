@@ -1,6 +1,10 @@
 package propose
 
-import "time"
+import (
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
 
 const (
 	// smallPerLarge: for each small write that the last large write held up, this many small writes
@@ -50,8 +54,8 @@ func (p *pace) small(ops int) {
 }
 
 // due reports whether a large write may have the next entry.
-func (p *pace) due(large *waiting) bool {
-	if large.head == nil {
+func (p *pace) due(w *waiting) bool {
+	if w.largeRequests == 0 {
 		return false
 	}
 	now := time.Now()
@@ -60,7 +64,7 @@ func (p *pace) due(large *waiting) bool {
 	}
 	// All waiting large writes should end within four fifths of their time-out. If the log is too
 	// slow for that, small writes still get half of the time.
-	allowed := (p.timeout + time.Duration(large.head.bytes>>20)*TimePerMiB) * 4 / 5
-	pause := min(allowed/time.Duration(large.ops)-p.took, longestPause*p.took)
+	allowed := (p.timeout + wait.SizeTime(w.largeBytes/int64(w.largeRequests))) * 4 / 5
+	pause := min(allowed/time.Duration(w.largeOps)-p.took, longestPause*p.took)
 	return now.Sub(p.ended) >= max(pause, p.took)
 }

@@ -75,7 +75,7 @@ func TestFewSmallWritesMeetALargeOne(t *testing.T) {
 // how long the earlier write takes.
 func afterLarge(took, timeout time.Duration) (p *pace, next *waiting) {
 	p, next = &pace{timeout: timeout}, &waiting{}
-	next.add(newRequest(1, 7<<20, time.Now().Add(time.Minute), nil))
+	next.add(&request{n: 1, bytes: 7 << 20, large: true})
 	began := time.Now()
 	time.Sleep(took)
 	p.applied(&entry{largeSince: began})

@@ -152,11 +152,9 @@ type proposal struct {
 type builder struct {
 	overlay *overlay
 	batch   bitcask.Batch
-	small   waiting // requests that were taken from the queue, and are not completely evaluated
-	large   waiting // the same, for requests whose operations fill an entry each
-	turn    bool    // the next entry is for the requests in large, if they are due
+	waiting waiting // requests that were taken from the queue, and are not completely evaluated
+	order   order
 	pace    pace
-	shares  shares // of the requests in small
 	entry   *entry
 	long    *long  // instead of entry: its last entry is to be proposed
 	seq     uint64 // of the last entry
@@ -167,7 +165,7 @@ type builder struct {
 // New returns a proposer that evaluates nothing before SetTerm.
 func New(r Raft, store Engine, opts Options) *Proposer {
 	return &Proposer{
-		raft: r, store: whole(store), opts: opts, queue: requestQueue{limit: opts.QueueBytes, large: opts.EntryBytes, open: map[*request]struct{}{}},
+		raft: r, store: whole(store), opts: opts, queue: requestQueue{limit: opts.QueueBytes, open: map[*request]struct{}{}},
 		window:   flow.NewWindow(mostFlightBytes),
 		long:     longCommands{turn: make(chan struct{}, 1)},
 		wake:     wait.NewSignal(),
@@ -209,7 +207,7 @@ func (p *Proposer) SetTerm(term uint64) {
 // run evaluates operations and proposes entries until the proposer is closed.
 func (p *Proposer) run() {
 	defer close(p.proposed)
-	b := &builder{overlay: p.newOverlay(), pace: pace{timeout: p.opts.Timeout}}
+	b := &builder{overlay: p.newOverlay(), order: order{entryBytes: int64(p.opts.EntryBytes)}, pace: pace{timeout: p.opts.Timeout}}
 	for p.await(b) {
 		if b.long != nil {
 			p.submitLong(b)
@@ -257,7 +255,7 @@ func (p *Proposer) await(b *builder) bool {
 		}
 		ready := p.epoch == b.epoch && p.term != 0 && !p.paused && !p.storing && p.roomLocked(b) && !p.stillLocked()
 		p.idle.Store(ready) // first, because a caller who queues a request after the next line must wake this goroutine
-		if ready && (b.small.head != nil || !p.queue.empty() && p.fill.done() || b.pace.due(&b.large)) {
+		if ready && (b.waiting.hasSmall() || !p.queue.empty() && p.fill.done() || b.pace.due(&b.waiting)) {
 			p.idle.Store(false)
 			p.fill.end()
 			b.seq++
@@ -288,8 +286,8 @@ func (p *Proposer) roomLocked(b *builder) bool {
 		return true
 	}
 	waiting := p.queue.bytes.Load()
-	if !b.pace.due(&b.large) {
-		waiting -= b.large.bytes
+	if !b.pace.due(&b.waiting) {
+		waiting -= b.waiting.largeBytes
 	}
 	full := waiting >= int64(p.entryRoom())
 	flying := p.flightBytesLocked()
@@ -305,15 +303,14 @@ func (p *Proposer) roomLocked(b *builder) bool {
 
 // prune drops requests that have ended, so that they don't count as waiting.
 func (p *Proposer) prune(b *builder) {
-	small, large := b.small, b.large
-	b.small, b.large = waiting{}, waiting{}
-	p.sort(b, small.head)
-	p.sort(b, large.head)
+	first := b.waiting.head
+	b.waiting = waiting{}
+	p.sort(b, first)
 	p.sort(b, p.queue.take())
 }
 
-// sort adds the requests of a linked list, which begins with r, to b.small or b.large. It leaves
-// out requests that have ended.
+// sort adds the requests of a linked list, which begins with r, to b.waiting. It leaves out
+// requests that have ended.
 func (p *Proposer) sort(b *builder, r *request) {
 	for r != nil {
 		next := r.queued
@@ -321,24 +318,22 @@ func (p *Proposer) sort(b *builder, r *request) {
 		case r.ended():
 			p.queue.left(r)
 		case r.renews:
-			b.small.push(r)
-		case r.hint > p.opts.EntryBytes:
-			b.large.add(r)
+			b.waiting.push(r)
 		default:
-			b.shares.place(r)
-			b.small.add(r)
+			b.order.place(r)
+			b.waiting.add(r)
 		}
 		r = next
 	}
 }
 
-// build evaluates what is waiting, until the entry is full. An entry has either small operations or
-// one large one, which takes much longer. The two kinds take turns, so that a small write waits for
-// one large write at most. If only large writes wait, and none is due yet, build evaluates nothing.
+// build evaluates what is waiting, until the entry is full. If only large writes wait, and none is
+// due yet, build evaluates nothing.
 func (p *Proposer) build(b *builder) {
 	p.sort(b, p.queue.take())
-	if b.small.bytes > int64(p.entryRoom()) {
-		b.small.sortByPlace()
+	largeDue := b.pace.due(&b.waiting)
+	if b.waiting.bytes > int64(p.entryRoom()) {
+		b.order.arrange(&b.waiting, largeDue)
 	}
 	tx := &Tx{store: p.store, overlay: b.overlay, entry: b.entry, maxValue: p.opts.MaxValueBytes, full: p.store.Fullness(), counters: p.opts.Counters}
 	tx.progress, tx.closeAt, tx.compute = &p.progress, time.Now().Add(entryTime), p.opts.Compute
@@ -349,44 +344,45 @@ func (p *Proposer) build(b *builder) {
 	p.tick(b, tx)
 	p.limitMemory(tx)
 	tx.loadEvents()
-	turn := &b.small
-	if (b.turn || b.small.head == nil) && b.pace.due(&b.large) {
-		turn = &b.large
-		b.entry.largeSince = time.Now()
-	}
-	b.turn = turn == &b.small
-	if b.small.head != nil {
+	if b.waiting.hasSmall() {
 		b.pace.smallAt = time.Now()
 	}
 	for {
-		if turn.head == nil {
-			if turn == &b.small {
-				p.sort(b, p.queue.take())
-			}
-			if turn.head == nil {
+		if b.waiting.head == nil {
+			p.sort(b, p.queue.take())
+			if b.waiting.head == nil {
 				return
 			}
 			p.tick(b, tx) // take the time again: before this request arrived, its client may have seen a key expire
 		}
-		r := turn.head
-		if !p.takes(b.entry, r) {
-			r.missed = true
+		r := b.waiting.head
+		if r.large && !largeDue {
 			return
 		}
 		ops := b.entry.ops
-		p.queue.evaluating.Store(r)
-		unfinished := p.inTime(r, b.entry) && !r.evaluate(tx, p.opts.EntryBytes)
-		p.queue.evaluating.Store(nil)
-		if unfinished {
-			r.missed = b.entry.ops == ops
+		complete := p.takes(b.entry, r) && p.evaluate(r, tx)
+		if !complete {
+			// After a large write, the order decides anew. So a small one waits for one of them at most.
+			r.missed = b.entry.ops == ops && b.entry.largeSince.IsZero()
 			return
 		}
-		if turn == &b.small {
-			b.shares.serve(turn)
-		}
-		turn.drop()
+		b.order.serve(&b.waiting)
+		b.waiting.drop()
 		p.queue.left(r)
 	}
+}
+
+// evaluate runs operations of a request, and reports whether none is left to run.
+func (p *Proposer) evaluate(r *request, tx *Tx) (complete bool) {
+	p.queue.evaluating.Store(r)
+	defer p.queue.evaluating.Store(nil)
+	if !p.inTime(r, tx.entry) {
+		return true
+	}
+	if r.large && tx.entry.ops == 0 {
+		tx.entry.largeSince = time.Now()
+	}
+	return r.evaluate(tx, p.opts.EntryBytes)
 }
 
 // inTime reports whether a request may still be evaluated, and notes its deadline on the entry. If

@@ -13,8 +13,7 @@ import (
 // only here is the order fair. The queue also knows every request that is not complete, so that
 // each ends in time.
 type requestQueue struct {
-	limit int64
-	large int          // in bytes; requests with larger operations may use only half of limit
+	limit int64        // large requests may use only half of it
 	bytes atomic.Int64 // total size of the requests that are not completely evaluated
 
 	renewals   atomic.Int64            // how many of these requests renew
@@ -38,7 +37,7 @@ func (q *requestQueue) add(r *request) error {
 		return fmt.Errorf("%w: the node is closing", ErrNotLeader)
 	}
 	limit := q.limit
-	if r.hint > q.large {
+	if r.large {
 		limit /= 2
 	}
 	exempt := r.renews || r.awaited || r.bytes <= q.limit/smallRequests
@@ -170,15 +169,30 @@ func (q *requestQueue) close() {
 type waiting struct {
 	head, tail *request
 	requests   int
-	ops        int
 	bytes      int64
+
+	// The part of the large requests.
+	largeRequests, largeOps int
+	largeBytes              int64
+}
+
+// hasSmall reports whether a request waits that is not large.
+func (w *waiting) hasSmall() bool { return w.requests > w.largeRequests }
+
+// count adds a request to the sums n times.
+func (w *waiting) count(r *request, n int) {
+	w.requests += n
+	w.bytes += int64(n) * r.bytes
+	if r.large {
+		w.largeRequests += n
+		w.largeOps += n * r.n
+		w.largeBytes += int64(n) * r.bytes
+	}
 }
 
 func (w *waiting) add(r *request) {
 	r.queued = nil
-	w.requests++
-	w.ops += r.n
-	w.bytes += r.bytes
+	w.count(r, 1)
 	if w.tail == nil {
 		w.head = r
 	} else {
@@ -189,19 +203,18 @@ func (w *waiting) add(r *request) {
 
 // push is add at the front.
 func (w *waiting) push(r *request) {
-	rest := *w
-	*w = waiting{requests: rest.requests, ops: rest.ops, bytes: rest.bytes}
-	if w.add(r); rest.head != nil {
-		r.queued, w.tail = rest.head, rest.tail
+	w.count(r, 1)
+	r.queued = w.head
+	w.head = r
+	if w.tail == nil {
+		w.tail = r
 	}
 }
 
 // drop removes the first request.
 func (w *waiting) drop() {
 	r := w.head
-	w.requests--
-	w.ops -= r.n
-	w.bytes -= r.bytes
+	w.count(r, -1)
 	w.head, r.queued = r.queued, nil
 	if w.head == nil {
 		w.tail = nil

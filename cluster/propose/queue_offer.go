@@ -67,6 +67,8 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 	}
 	r := newRequest(o.N, o.Bytes+int64(o.N)*effectOverhead, deadline, o.Eval)
 	r.awaitUntil, r.awaited, r.renews = now.Add(o.Patience), o.Patience > 0, o.Renews
+	r.large = r.hint > p.opts.EntryBytes && !r.renews
+	r.arrived = wait.Arrival(ctx, now)
 	if err := p.queue.add(r); err != nil {
 		if errors.Is(err, ErrOverloaded) {
 			p.opts.Counters.Overloaded.Add(1)

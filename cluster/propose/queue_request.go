@@ -21,13 +21,19 @@ type request struct {
 	deadline time.Time
 	// awaitUntil is how long the caller waits for operations in flight, if that is after deadline.
 	awaitUntil time.Time
-	renews     bool // see Proposal.Renews
-	awaited    bool // see Proposal.Patience
+	renews     bool      // see Proposal.Renews
+	awaited    bool      // see Proposal.Patience
+	large      bool      // each operation fills an entry; see pace
+	arrived    time.Time // of its first try
 	eval       func(tx *Tx, i int)
 	done       chan struct{} // closed when every operation has its outcome
 
-	place  int64    // see shares; belongs to the proposer
-	missed bool     // it was next, but did not fit into the last entry; belongs to the proposer
+	// These belong to the proposer; see order.
+	place     int64
+	missed    bool // it was next, but did not fit into the last entry
+	overtakes bool // it goes before an older request
+	arranged  bool
+
 	queued *request // next in the list; belongs to the owner of the list
 
 	mu        sync.Mutex

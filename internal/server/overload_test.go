@@ -397,3 +397,56 @@ func TestSDKAtThreeTimesTheCapacityKeepsItsRateAndKnowsEachOutcome(t *testing.T)
 		})
 	}
 }
+
+// repeatSet is writer.run through the SDK.
+func (w *writer) repeatSet(r *rack, db *client.Client, key string, bytes int, pause time.Duration, until time.Time) {
+	value := noise(bytes)
+	for time.Now().Before(until) {
+		began := time.Now()
+		if err := db.Set(r.t.Context(), key, value); err != nil {
+			w.errors = append(w.errors, err.Error())
+		} else {
+			w.times = append(w.times, time.Since(began))
+		}
+		time.Sleep(pause)
+	}
+}
+
+func TestLargerWriteGetsItsTurnBesideManySmallerOnes(t *testing.T) {
+	const writers, linkBytes, longest = 200, 1_250_000, 3 * time.Second
+	for name, c := range map[string]struct {
+		at, bytes int // at is an index of rack.roles
+		sdk       bool
+	}{
+		"at the leader":   {0, 4000, false},
+		"at a follower":   {1, 4000, false},
+		"through the SDK": {0, 5000, true}, // so that all writes share the gate for large ones
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, forBulk, func(r *rack) {
+				r.narrowLinks(2*time.Millisecond, linkBytes)
+				at, until := r.roles()[c.at], time.Now().Add(8*time.Second)
+				write := func(w *writer, key string, bytes int, pause time.Duration) { w.run(at, key, bytes, pause, until) }
+				if c.sdk {
+					db := r.sdks(1)[0]
+					defer db.Close()
+					write = func(w *writer, key string, bytes int, pause time.Duration) { w.repeatSet(r, db, key, bytes, pause, until) }
+				}
+				all := make([]writer, writers+2)
+				var running sync.WaitGroup
+				for i := range writers {
+					running.Go(func() { write(&all[i], fmt.Sprint("event", i), c.bytes, 0) })
+				}
+				time.Sleep(2 * time.Second)
+				running.Go(func() { write(&all[writers], "medium", 100_000, time.Second) })
+				running.Go(func() { write(&all[writers+1], "large", 400_000, time.Second) })
+				running.Wait()
+				for i, w := range all {
+					if len(w.errors) > 0 || slices.Max(w.times) > longest {
+						t.Fatalf("the writes of client %d took %v; errors: %q", i, w.times, w.errors)
+					}
+				}
+			})
+		})
+	}
+}

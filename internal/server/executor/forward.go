@@ -157,7 +157,7 @@ func (f *forwarder) awaitRoom(p *batch, limit *try) bool {
 	if p.bytes > flow.SmallBytes {
 		backlog = f.remote.backlogTime() / 2 // without the room for errors: it decides on a refusal
 	}
-	p.pass = f.gate.Enter(p.ctx, limit.LastStart(backlog), p.bytes)
+	p.pass = f.gate.Enter(p.ctx, limit.Arrival(), limit.LastStart(backlog), p.bytes)
 	if p.pass == nil {
 		return false
 	}

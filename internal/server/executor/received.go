@@ -52,7 +52,7 @@ const (
 
 // serveWrites answers askWrites and askRenewable. A sender that cannot renew its deadline gets long
 // commands only within that deadline.
-func (l local) serveWrites(ctx context.Context, req []byte, renewable bool) ([]byte, error) {
+func (l local) serveWrites(ctx context.Context, req []byte, renewable bool, kept *places) ([]byte, error) {
 	ticket, batches, err := parseWrites(req)
 	if err != nil {
 		return nil, err
@@ -65,12 +65,17 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool) ([]b
 			return nil, errors.New("forwarded batch: it is not one run")
 		}
 		batches[i] = calls[:l.beforeUnordered(calls)]
+		ctx = kept.resume(ctx, calls[0])
 	}
+	arrived := wait.Arrival(ctx, time.Now())
 	for {
 		c, bytes := l.receive(ctx, ticket, batches, renewable)
 		renews := len(batches) == 1 && command.OnlyRenew(batches[0])
 		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, Patience: wait.Forwarded(ctx).OutcomeTimeout(), Renews: renews})
 		answer, r := c.answer(errs), &c.runs[0]
+		if errs != nil {
+			c.keepPlaces(kept, arrived)
+		}
 		// In a shared message, a batch that cannot begin is left out, and comes again alone.
 		if len(batches) > 1 || r.end > 0 || answer[0] != statusDone {
 			return answer, nil
@@ -224,6 +229,15 @@ func (c *receivedMessage) answer(errs []error) []byte {
 		}
 	}
 	return appendResults(c.status(), results, c.runs[0].large)
+}
+
+// keepPlaces is for the batches whose turn has not come. The caller must have called answer.
+func (c *receivedMessage) keepPlaces(kept *places, arrived time.Time) {
+	for i := range c.runs {
+		if r := &c.runs[i]; len(r.calls) > 0 {
+			kept.keep(r.calls[0], &r.replies[0], arrived)
+		}
+	}
 }
 
 // status returns what precedes the results in the answer.

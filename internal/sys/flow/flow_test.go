@@ -53,13 +53,13 @@ func TestQueueAtTheReceiverPutsNoBurstOnTheLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const bytes = 64 << 10
 		g, never := NewGate(8<<20), time.Now().Add(time.Hour)
-		first := g.Enter(t.Context(), never, bytes)
+		first := g.Enter(t.Context(), time.Now(), never, bytes)
 		time.Sleep(2 * time.Second)
 		first.Arrive(ms, time.Minute)
 		began, left := time.Now(), make(chan time.Duration)
 		for range 5 {
 			go func() {
-				g.Enter(t.Context(), never, bytes)
+				g.Enter(t.Context(), time.Now(), never, bytes)
 				left <- time.Since(began)
 			}()
 		}
@@ -74,19 +74,19 @@ func TestQueueAtTheReceiverPutsNoBurstOnTheLink(t *testing.T) {
 func TestSmallMessagePassesLargeOnesThatWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, never := NewGate(8<<20), time.Now().Add(time.Hour)
-		first, second := g.Enter(t.Context(), never, 2<<20), g.Enter(t.Context(), never, 2<<20)
-		if g.Enter(t.Context(), time.Now().Add(time.Second), 2<<20) != nil {
+		first, second := g.Enter(t.Context(), time.Now(), never, 2<<20), g.Enter(t.Context(), time.Now(), never, 2<<20)
+		if g.Enter(t.Context(), time.Now(), time.Now().Add(time.Second), 2<<20) != nil {
 			t.Fatal("a third large message has left")
 		}
 		left := make(chan int, 2)
 		for i := range 2 {
 			go func() {
-				g.Enter(t.Context(), never, 2<<20)
+				g.Enter(t.Context(), time.Now(), never, 2<<20)
 				left <- i
 			}()
 			synctest.Wait()
 		}
-		if g.Enter(t.Context(), never, 10).Waited() {
+		if g.Enter(t.Context(), time.Now(), never, 10).Waited() {
 			t.Error("a small message has waited")
 		}
 		for want, pass := range []*Pass{first, second} {
@@ -117,6 +117,32 @@ func TestPortWaitsForUsersAndNotForSilentConnections(t *testing.T) {
 		}
 		if took := awaitRoom(5) + awaitRoom(10); took != mostLoginWait {
 			t.Errorf("the next crowd gets %v", took)
+		}
+	})
+}
+
+func TestMessageThatIsTriedAgainKeepsItsPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const bytes = 2 << 20
+		g, first := NewGate(bytes), time.Now()
+		never := first.Add(time.Hour)
+		flying := g.Enter(t.Context(), first, never, bytes)
+		g.Enter(t.Context(), first, never, bytes)
+		left := make(chan string, 3)
+		enter := func(name string, since time.Time) {
+			go func() {
+				pass := g.Enter(t.Context(), since, never, bytes)
+				left <- name
+				pass.Cancel()
+			}()
+			time.Sleep(time.Second)
+		}
+		enter("older", first.Add(-time.Second))
+		enter("newer", time.Now())
+		enter("again", first)
+		flying.Cancel()
+		if order := <-left + " " + <-left + " " + <-left; order != "older again newer" {
+			t.Errorf("the messages have left in the order %s", order)
 		}
 	})
 }

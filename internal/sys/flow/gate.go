@@ -19,9 +19,10 @@ const leastMessages = 2
 // timerSlack is how much a paced lane may catch up, because timers fire late.
 const timerSlack = 10 * time.Millisecond
 
-// Gate lets messages leave as its Window allows. Messages of similar size share a lane, and leave
-// it in order. Each lane may fill the window, so small messages never wait for large ones, and
-// large ones are never kept out by small ones. The window is measured on all lanes together.
+// Gate lets messages leave as its Window allows. Messages of similar size share a lane, and the
+// oldest leaves it first. Each lane may fill the window, so small messages never wait for large
+// ones, and large ones are never kept out by small ones. The window is measured on all lanes
+// together.
 //
 // If the receiver has a long queue, the window holds that queue too, and far more than the link
 // does. A burst would then make heartbeats wait on the link. So large messages are paced: they
@@ -47,6 +48,7 @@ type Pass struct {
 	gate   *Gate
 	lane   *lane
 	bytes  int
+	since  time.Time     // see Enter
 	ahead  int           // see Flight.Bytes
 	inLane int           // the part of ahead that was in its own lane
 	left   time.Time     // zero while it waits, and after its end
@@ -57,13 +59,14 @@ type Pass struct {
 func NewGate(mostBytes int) *Gate { return &Gate{window: NewWindow(mostBytes)} }
 
 // Enter waits until a message may leave. It returns nil if ctx ends or the deadline passes first.
-// Otherwise the caller must end the pass, by Arrive or Cancel.
-func (g *Gate) Enter(ctx context.Context, deadline time.Time, bytes int) *Pass {
+// Otherwise the caller must end the pass, by Arrive or Cancel. since is when the message was first
+// tried, so that another try keeps its place.
+func (g *Gate) Enter(ctx context.Context, since, deadline time.Time, bytes int) *Pass {
 	i := 0
 	for i < len(laneBytes) && bytes > laneBytes[i] {
 		i++
 	}
-	p := &Pass{gate: g, lane: &g.lanes[i], bytes: bytes}
+	p := &Pass{gate: g, lane: &g.lanes[i], bytes: bytes, since: since}
 	g.mu.Lock()
 	if p.lane.waiting.Len() == 0 && g.hasRoomLocked(p.lane) {
 		g.admitLocked(p)
@@ -71,7 +74,7 @@ func (g *Gate) Enter(ctx context.Context, deadline time.Time, bytes int) *Pass {
 		return p
 	}
 	p.opened = make(chan struct{})
-	place := p.lane.waiting.PushBack(p)
+	place := p.lane.insert(p)
 	g.awaitPaceLocked(p.lane)
 	g.mu.Unlock()
 
@@ -87,6 +90,16 @@ func (g *Gate) Enter(ctx context.Context, deadline time.Time, bytes int) *Pass {
 	p.lane.waiting.Remove(place)
 	g.endLocked(p) // it may have been admitted meanwhile
 	return nil
+}
+
+// insert adds a pass behind all that are at least as old.
+func (l *lane) insert(p *Pass) *list.Element {
+	for e := l.waiting.Back(); e != nil; e = e.Prev() {
+		if other, _ := e.Value.(*Pass); !other.since.After(p.since) {
+			return l.waiting.InsertAfter(p, e)
+		}
+	}
+	return l.waiting.PushFront(p)
 }
 
 // Waited reports whether Enter has waited.

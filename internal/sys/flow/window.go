@@ -5,7 +5,7 @@
 // front. A Window measures how much that is. The leader's proposer has one for its log entries. A
 // Gate is a Window with a queue, for callers that send on their own goroutines:
 //
-//	pass := gate.Enter(ctx, deadline, bytes)
+//	pass := gate.Enter(ctx, since, deadline, bytes)
 //	answer := send(message)
 //	pass.Arrive(usual, 0)
 package flow

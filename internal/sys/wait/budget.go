@@ -105,6 +105,9 @@ func (b *Budget) Deadline() time.Time { return b.start.Add(b.length) }
 // Length returns the time from the arrival, or from the last Renew, to the Deadline.
 func (b *Budget) Length() time.Duration { return b.length }
 
+// Arrival returns when the command has arrived, or the time of the last Renew.
+func (b *Budget) Arrival() time.Time { return b.start }
+
 // Spent returns the time since the arrival, or since Renew.
 func (b *Budget) Spent() time.Duration { return time.Since(b.start) }
 

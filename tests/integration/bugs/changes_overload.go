@@ -31,8 +31,14 @@ var overloadChanges = []change{
 		{"internal/server/accounts/accounts.go", `a.aging.Notify()`, ``},
 	}},
 	// Small writes wait in the leader's queue.
+	{"age-does-not-count", "internal/server TestLargerWriteGetsItsTurnBesideManySmallerOnes", `the writes of client`, edits{
+		{"cluster/propose/queue_order.go", `plan.overtaken >= plan.cost(oldest)`, `false`},
+	}},
+	{"second-try-loses-its-place", "internal/server/executor TestWriteThatIsTriedAgainKeepsItsPlace", `later writes went first`, edits{
+		{"cluster/propose/queue_offer.go", `wait.Arrival(ctx, now)`, `now`},
+	}},
 	{"queue-is-not-fair", "cluster/propose TestSmallWriteEntersAFullQueueAndGoesFirst", `the order begins with`, edits{
-		{"cluster/propose/proposer.go", `b.small.sortByPlace()`, ``},
+		{"cluster/propose/proposer.go", `b.order.arrange(&b.waiting, largeDue)`, ``},
 	}},
 	// Users who connect at the same time throw each other out.
 	{"crowd-is-thrown-out", "transport/resp TestCrowdOfUsersWaitsForItsLogins", `login_test.go`, edits{

@@ -1,0 +1,22 @@
+package wait
+
+import (
+	"context"
+	"time"
+)
+
+type arrivalKey struct{}
+
+// WithArrival returns a context for a write that is tried again. In the leader's queue, it is as old
+// as its first try.
+func WithArrival(ctx context.Context, first time.Time) context.Context {
+	return context.WithValue(ctx, arrivalKey{}, first)
+}
+
+// Arrival returns the time of WithArrival, or now if ctx has none.
+func Arrival(ctx context.Context, now time.Time) time.Time {
+	if first, ok := ctx.Value(arrivalKey{}).(time.Time); ok {
+		return first
+	}
+	return now
+}
