@@ -172,7 +172,7 @@ func (a adoption) switchTo(active *segment, point commitPoint) (unused []*segmen
 		return append(unused, active), err
 	}
 	s.appender.begin(active)
-	s.appender.active.MapBytes = s.opts.SegmentBytes
+	active.MapBytes = s.opts.SegmentBytes
 	pins := make(map[uint32]*segment, len(st.segments))
 	for id, seg := range st.segments {
 		seg.acquire()

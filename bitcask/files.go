@@ -33,6 +33,8 @@ type fileSet struct {
 	// beforeAdopt has the saved checkpoints while Adopt holds mu and the store still shows its old
 	// contents. Otherwise it is nil.
 	beforeAdopt atomic.Pointer[[]disk.Checkpoint]
+	// unconfirmed is set if the disk was too full for confirmManifest during Open.
+	unconfirmed atomic.Bool
 }
 
 // edit changes the manifest and writes it. Each edit also records the present state of the log: the

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Entry is one entry of the log. The caller (Raft) chooses Index and Term. Each index is one higher
@@ -49,25 +50,38 @@ func (e *Entry) Check() error {
 	return nil
 }
 
-// appender owns the active segment. mu allows one writer at a time. Sync and the leader of a group
-// (write_group.go) unlock mu before they sync. Append need not, because Raft appends from one
-// goroutine only.
+// appender owns the end of the log: the active segment, and the frames on their way into it. It
+// knows neither the manifest nor the index of the log. Store tells those what the appender has done.
+//
+// The caller of each method holds mu, or has the store to itself. So there is one writer at a time.
+// Sync and the leader of a group (write_group.go) unlock mu before they sync. Append need not,
+// because Raft appends from one goroutine only.
 type appender struct {
+	*config
+	point    *sharedPoint
+	health   *health
+	syncer   *syncer
+	space    *space
+	reserves *reserves
+	syncNow  wait.Signal // wakes writeBehind
+
 	mu        sync.Mutex
 	active    *segment
-	crc       uint32 // CRC of the last frame; the CRC of the next frame depends on it
+	crc       uint32 // CRC of the last frame in the file; the CRC of the next frame depends on it
 	allocated int64  // the active file's length
 	sealAt    int64  // size at which the active segment is sealed; see watchSpace
-	buf       []byte
-	run       [maxIdle]*pendingEntry // room for the entries whose frames are in buf
 	window    window
 	// The size of the active segment when syncSoon last asked for a sync, and when watchSpace last
 	// checked the occupancy.
 	asked, watched int64
-	reservedTo     int64 // the size of the active segment at which reserves.growAhead looks again
+	reservedTo     int64 // the size of the active segment at which growReserves looks again
 
-	unconfirmed bool // the disk was too full for confirmManifest during Open
-	abandoned   bool // Open found entries that were written after the last Close
+	// The run: the entries that were added since beginRun.
+	run     []*pendingEntry
+	written int                    // so many of them are in the file
+	buf     []byte                 // the frames of the others
+	runCRC  uint32                 // CRC of the last frame, in buf or in the file
+	room    [maxIdle]*pendingEntry // saves the allocation of run
 }
 
 // preallocateBytes is how much space is allocated in one step. A write inside the allocated part
@@ -116,141 +130,172 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 	if err := s.log.checkSequence(entries); err != nil {
 		return err
 	}
+	if s.files.unconfirmed.Load() {
+		if err := s.files.confirmManifest(); err != nil {
+			return err
+		}
+	}
 	a := &s.appender
-	if a.unconfirmed {
-		if err := s.confirmManifest(); err != nil {
-			return err
-		}
+	if err := a.syncInherited(); err != nil {
+		return err
 	}
-	if a.active.inherited.Load() > 0 { // the disk was too full for rewrite during Open
-		if err := s.syncActiveLocked(); err != nil {
-			return err
-		}
-	}
-	a.buf = a.buf[:0]
-	run := a.run[:0] // the entries that are not in the log yet
-	written := 0     // so many of them are in the file; the frames of the others are in a.buf
-	crc := a.crc
+	a.beginRun()
 	for i := range entries {
 		e := &entries[i]
 		if e.Kind > MaxKind || len(e.Data)+len(e.Ext) > disk.MaxFrameBytes {
 			err := fmt.Errorf("%w: entry %d of kind %d has %d bytes", ErrTooLarge, e.Index, e.Kind, len(e.Data)+len(e.Ext))
-			return s.keepWritten(run[:written], sync, err)
+			return s.keepWritten(sync, err)
 		}
 		need := disk.FrameBytes(len(e.Data) + len(e.Ext))
-		at := a.active.Size.Load() + int64(len(a.buf))
-		rotate := at+need > a.sealAt && !s.sealsLater(at+need) && at > disk.SegmentHeaderBytes
 		switch {
-		case rotate:
-			if err := s.flush(run, written, crc, sync); err != nil {
+		case a.mustRotate(need):
+			if err := s.flush(sync); err != nil {
 				return err
 			}
-			run, written = run[:0], 0
 			if err := s.rotate(); err != nil {
 				return err
 			}
-			at, crc = a.active.Size.Load(), a.crc
-		case len(a.buf) > 0 && int64(len(a.buf))+need > maxWriteBytes: // one sync will cover all writes
-			if err := s.writeFrames(crc); err != nil {
-				return s.keepWritten(run[:written], sync, err)
+			a.beginRun()
+		case a.mustWrite(need): // one sync will cover all writes
+			if err := a.writeFrames(); err != nil {
+				return s.keepWritten(sync, err)
 			}
-			written = len(run)
 		}
-		p := s.committer.newEntry()
-		p.segment = a.active
-		if err := p.Parse(at, e.Index, e.Term, e.Kind, e.Data); err != nil {
-			return s.keepWritten(run[:written], sync, fmt.Errorf("append entry %d: %w", e.Index, err))
+		if err := a.add(e, need, s.committer.newEntry()); err != nil {
+			return s.keepWritten(sync, err)
 		}
-		h := disk.FrameHeader{Index: e.Index, Term: e.Term, Kind: e.Kind, Count: p.Count, Applied: s.committer.point.Load().index, Synced: uint64(a.active.synced.Load())}
-		a.buf = disk.AppendFrame(buffer.Grow(a.buf, int(need)), &h, a.active.Seed, at, crc, e.Data, e.Ext)
-		p.Prev, p.End = crc, at+need
-		crc = h.CRC
-		run = append(run, p)
 	}
-	if err := s.flush(run, written, crc, sync); err != nil {
+	if err := s.flush(sync); err != nil {
 		return err
 	}
-	if cap(a.buf) > maxWriteBytes {
-		a.buf = nil // free the memory of a large value
-	}
+	a.freeLargeBuffer()
 	return nil
 }
 
-// flush writes the frames in appender.buf, syncs if sync is true, and adds the entries of run to
-// the log. The first ones of these are written already.
-func (s *Store) flush(run []*pendingEntry, written int, crc uint32, sync bool) error {
-	if len(run) == 0 {
+// flush writes the rest of the appender's run, syncs if sync is true, and adds the run to the log.
+func (s *Store) flush(sync bool) error {
+	a := &s.appender
+	if !a.hasRun() {
 		return nil
 	}
-	if err := s.writeFrames(crc); err != nil {
-		return s.keepWritten(run[:written], sync, err)
+	if err := a.writeFrames(); err != nil {
+		return s.keepWritten(sync, err)
 	}
 	if sync {
-		if err := s.syncActiveLocked(); err != nil {
+		if err := a.sync(); err != nil {
 			return err
 		}
 	}
-	s.log.enter(run, &s.committer)
-	s.syncSoon()
-	s.watchSpace()
+	s.log.enter(a.writtenEntries(), &s.committer)
+	a.syncSoon()
+	a.watchSpace()
 	s.reserves.resumeWrites()
 	return nil
 }
 
 // keepWritten adds the entries to the log that an append had written before it failed, because the
 // next frame will follow them. It returns the cause of the failure.
-func (s *Store) keepWritten(run []*pendingEntry, sync bool, cause error) error {
-	if len(run) == 0 {
+func (s *Store) keepWritten(sync bool, cause error) error {
+	written := s.appender.writtenEntries()
+	if len(written) == 0 {
 		return cause
 	}
 	if sync {
-		if err := s.syncActiveLocked(); err != nil {
+		if err := s.appender.sync(); err != nil {
 			return err
 		}
 	}
-	s.log.enter(run, &s.committer)
+	s.log.enter(written, &s.committer)
 	return cause
 }
 
-// writeFrames writes the frames in appender.buf. If that fails, the segment ends where it did
-// before.
-func (s *Store) writeFrames(crc uint32) error {
-	a := &s.appender
+// beginRun forgets the last run, and the frames of it that were not written.
+func (a *appender) beginRun() {
+	a.run = a.room[:0]
+	a.written = 0
+	a.buf = a.buf[:0]
+	a.runCRC = a.crc
+}
+
+func (a *appender) hasRun() bool { return len(a.run) > 0 }
+
+// writtenEntries returns the entries of the run that are in the file. The result is valid until the
+// next beginRun.
+func (a *appender) writtenEntries() []*pendingEntry { return a.run[:a.written] }
+
+// nextOffset returns where the next frame of the run begins.
+func (a *appender) nextOffset() int64 { return a.active.Size.Load() + int64(len(a.buf)) }
+
+// mustRotate reports whether a frame of the given size belongs into a new segment.
+func (a *appender) mustRotate(need int64) bool {
+	at := a.nextOffset()
+	return at+need > a.sealAt && !a.sealsLater(at+need) && at > disk.SegmentHeaderBytes
+}
+
+// mustWrite reports whether buf must be written before it takes a frame of the given size.
+func (a *appender) mustWrite(need int64) bool {
+	return len(a.buf) > 0 && int64(len(a.buf))+need > maxWriteBytes
+}
+
+// add puts an entry, whose frame has need bytes, at the end of the run. It describes the entry in p.
+func (a *appender) add(e *Entry, need int64, p *pendingEntry) error {
+	at := a.nextOffset()
+	p.segment = a.active
+	if err := p.Parse(at, e.Index, e.Term, e.Kind, e.Data); err != nil {
+		return fmt.Errorf("append entry %d: %w", e.Index, err)
+	}
+	h := disk.FrameHeader{Index: e.Index, Term: e.Term, Kind: e.Kind, Count: p.Count, Applied: a.point.Load().index, Synced: uint64(a.active.synced.Load())}
+	a.buf = disk.AppendFrame(buffer.Grow(a.buf, int(need)), &h, a.active.Seed, at, a.runCRC, e.Data, e.Ext)
+	p.Prev, p.End = a.runCRC, at+need
+	a.runCRC = h.CRC
+	a.run = append(a.run, p)
+	return nil
+}
+
+// freeLargeBuffer frees the memory that a large value has needed.
+func (a *appender) freeLargeBuffer() {
+	if cap(a.buf) > maxWriteBytes {
+		a.buf = nil
+	}
+}
+
+// writeFrames writes the frames in buf. If that fails, the segment ends where it did before.
+func (a *appender) writeFrames() error {
 	start := a.active.Size.Load()
 	end := start + int64(len(a.buf))
-	if err := s.reserve(end); err != nil {
+	if err := a.allocate(end); err != nil {
 		return err
 	}
-	if err := s.writeActive(start); err != nil {
-		err = s.undoWrite(start, fmt.Errorf("write segment %d at %d: %w", a.active.ID, start, err))
+	if err := a.writeActive(start); err != nil {
+		err = a.undoWrite(start, fmt.Errorf("write segment %d at %d: %w", a.active.ID, start, err))
 		if !errors.Is(err, ErrNoSpace) {
 			return err
 		}
 		// The failed write may have put whole frames into the file, although os.File reports no bytes
 		// then. undoWrite has cut them off, but only a sync makes sure that a power loss cannot bring
 		// them back.
-		return cmp.Or(s.syncer.syncSegment(a.active, math.MaxInt64), err)
+		return cmp.Or(a.syncer.syncSegment(a.active, math.MaxInt64), err)
 	}
 	a.active.Size.Store(end)
-	a.crc = crc
+	a.crc = a.runCRC
+	a.written = len(a.run)
 	a.buf = a.buf[:0]
 	return nil
 }
 
-// reserve allocates space in the active file up to the offset end, and some more for later writes.
-func (s *Store) reserve(end int64) error {
-	a := &s.appender
+// allocate allocates space in the active file up to the offset end, and some more for later writes.
+func (a *appender) allocate(end int64) error {
 	if end <= a.allocated {
 		return nil
 	}
-	want := max(end, min(a.allocated+preallocateBytes, s.space.segmentBytes.Load()))
+	want := max(end, min(a.allocated+preallocateBytes, a.space.segmentBytes.Load()))
 	err := a.active.File.Preallocate(want)
 	if disk.IsNoSpace(err) && want > end {
 		want = end // there is no room for more, but perhaps for this write
 		err = a.active.File.Preallocate(want)
 	}
 	if err != nil {
-		return s.undoWrite(a.allocated, fmt.Errorf("allocate %d bytes for segment %d: %w", want, a.active.ID, err))
+		return a.undoWrite(a.allocated, fmt.Errorf("allocate %d bytes for segment %d: %w", want, a.active.ID, err))
 	}
 	a.allocated = want
 	return nil
@@ -258,15 +303,14 @@ func (s *Store) reserve(end int64) error {
 
 // undoWrite cuts off what a failed write has left, because the next frame must follow the last good
 // one.
-func (s *Store) undoWrite(end int64, cause error) error {
-	a := &s.appender
+func (a *appender) undoWrite(end int64, cause error) error {
 	a.buf = a.buf[:0]
 	if err := a.cut(end); err != nil {
 		// Poison the store: after a restart, it would not find frames that follow the partial one.
-		return s.health.failWrite(&disk.SyncError{Err: fmt.Errorf("%w; the partial write could not be removed either: %w", cause, err)})
+		return a.health.failWrite(&disk.SyncError{Err: fmt.Errorf("%w; the partial write could not be removed either: %w", cause, err)})
 	}
 	a.allocated = end
-	return s.health.failWrite(cause)
+	return a.health.failWrite(cause)
 }
 
 // slowSync is the time from which on a sync is slow.
@@ -276,8 +320,8 @@ const slowSync = 100 * time.Millisecond
 // rotation needs five syncs, and on a throttled disk these would hold up the renewals of a
 // cluster's locks. So the segment may grow by half of SegmentBytes, in the hope that the disk
 // recovers meanwhile.
-func (s *Store) sealsLater(size int64) bool {
-	return s.opts.Replicated && time.Duration(s.syncer.times.last.Load()) >= slowSync && size <= min(s.appender.sealAt+s.opts.SegmentBytes/2, maxSegmentBytes)
+func (a *appender) sealsLater(size int64) bool {
+	return a.opts.Replicated && time.Duration(a.syncer.times.last.Load()) >= slowSync && size <= min(a.sealAt+a.opts.SegmentBytes/2, maxSegmentBytes)
 }
 
 // seal begins a new active segment, unless the present one is empty or is not in the map old.
@@ -287,7 +331,7 @@ func (s *Store) seal(old map[uint32]*segment) error {
 	if err := s.health.writable(); err != nil {
 		return err
 	}
-	if active := s.appender.active; old[active.ID] != active || active.Size.Load() == disk.SegmentHeaderBytes {
+	if !s.appender.writesToOneOf(old) || s.appender.isEmpty() {
 		return nil
 	}
 	return s.rotate()
@@ -296,23 +340,41 @@ func (s *Store) seal(old map[uint32]*segment) error {
 // rotate seals the active segment and begins the next. The old segment and its name are durable
 // before the new one receives a byte, so what survives a crash is a prefix of the log (I2).
 func (s *Store) rotate() error {
-	a := &s.appender
-	old := a.active
-	a.allocated = old.Size.Load() // set this first: Truncate can shorten the file and still return an error
-	if err := a.cut(a.allocated); err != nil {
-		return s.health.failWrite(fmt.Errorf("seal segment %d: %w", old.ID, err))
-	}
-	if err := s.syncer.syncSegment(old, math.MaxInt64); err != nil { // MaxInt64 forces a sync, which makes the truncation durable
-		return err
-	}
-	next, err := s.goOnAfter(describe(old), nil)
+	sealed, err := s.appender.seal()
 	if err != nil {
 		return err
 	}
-	a.begin(next)
+	next, err := s.goOnAfter(sealed, nil)
+	if err != nil {
+		return err
+	}
+	s.appender.begin(next)
 	s.merges.wake.Notify()
 	return nil
 }
+
+// isEmpty reports whether the active segment has no frame.
+func (a *appender) isEmpty() bool { return a.active.Size.Load() == disk.SegmentHeaderBytes }
+
+// writesToOneOf reports whether the active segment is in a set.
+func (a *appender) writesToOneOf(set map[uint32]*segment) bool { return set[a.active.ID] == a.active }
+
+// seal makes the active segment durable at its final length. It returns what the manifest must say
+// about the segment. Until begin is called, the segment can still grow.
+func (a *appender) seal() (disk.SegmentMeta, error) {
+	a.allocated = a.active.Size.Load() // set this first: Truncate can shorten the file and still return an error
+	if err := a.cut(a.allocated); err != nil {
+		return disk.SegmentMeta{}, a.health.failWrite(fmt.Errorf("seal segment %d: %w", a.active.ID, err))
+	}
+	if err := a.syncer.syncSegment(a.active, math.MaxInt64); err != nil { // MaxInt64 forces a sync, which makes the truncation durable
+		return disk.SegmentMeta{}, err
+	}
+	return describe(a.active), nil
+}
+
+// freeUnused frees the allocated space after the last frame, if it can. The caller then begins
+// another segment.
+func (a *appender) freeUnused() { _ = a.active.File.Truncate(a.active.Size.Load()) }
 
 // goOnAfter creates the next active segment. The same edit of the manifest names the new segment,
 // records where the sealed one ends, and drops the segments in the map gone.
@@ -354,6 +416,15 @@ func (a *appender) begin(seg *segment) {
 	seg.active.Store(true)
 	a.active, a.crc, a.allocated = seg, seg.Seed, disk.SegmentHeaderBytes
 	a.asked, a.watched, a.reservedTo = 0, 0, 0
+}
+
+// resume makes a segment that Open has read the active one. crc is that of its last frame, and
+// fileBytes the length of its file.
+func (a *appender) resume(seg *segment, crc uint32, fileBytes int64) {
+	a.begin(seg)
+	a.crc = crc
+	a.allocated = fileBytes
+	a.watched = seg.Size.Load()
 }
 
 // describe returns what the manifest says about a sealed segment.
@@ -447,7 +518,7 @@ func (s *Store) SkipTo(index uint64) error {
 	if first := s.FirstIndex(); first != 0 || index < point.index {
 		return fmt.Errorf("bitcask: skip to entry %d: the log begins at %d, and %d is applied", index, first, point.index)
 	}
-	if s.appender.active.Size.Load() > disk.SegmentHeaderBytes {
+	if !s.appender.isEmpty() {
 		if err := s.rotate(); err != nil {
 			return fmt.Errorf("bitcask: skip to entry %d: %w", index, err)
 		}

@@ -207,12 +207,12 @@ func (s *Store) truncateAfter(index uint64) (dropped []*segment, err error) {
 		return nil, nil // nothing above index
 	}
 	// The manifest will say that the entries up to index are synced, so sync them first.
-	if err := s.syncActiveLocked(); err != nil {
+	if err := s.appender.sync(); err != nil {
 		return nil, fmt.Errorf("truncate after %d: %w", index, err)
 	}
 	dropped, err = s.cutLog(seg, at, index)
 	if errors.Is(err, ErrNoSpace) {
-		spent := s.reserves.spendLog(&s.appender, 0)
+		spent := s.appender.spendReserve(0)
 		if spent {
 			dropped, err = s.cutLog(seg, at, index)
 		}
@@ -228,7 +228,6 @@ func (s *Store) truncateAfter(index uint64) (dropped []*segment, err error) {
 // names the later segments. The dropped frames stay in the file: if cutLog removed them, a crash
 // could leave only some of them, which Open would take for damage.
 func (s *Store) cutLog(seg *segment, at disk.Place, index uint64) (dropped []*segment, err error) {
-	a := &s.appender
 	end := int64(at.Offset) * disk.FrameAlign
 	gone := map[uint32]*segment{}
 	for id, other := range s.visible.liveSegments() {
@@ -245,11 +244,9 @@ func (s *Store) cutLog(seg *segment, at disk.Place, index uint64) (dropped []*se
 	if err != nil {
 		return nil, err
 	}
-	// Free the preallocated space after the last frame. The dropped frames stay, because somebody
-	// may still be reading them.
-	_ = a.active.File.Truncate(a.active.Size.Load())
+	s.appender.freeUnused() // the dropped frames stay, because somebody may still be reading them
 	s.dropAbove(index, seg, end)
-	a.begin(next)
+	s.appender.begin(next)
 	return slices.Collect(maps.Values(gone)), nil
 }
 

@@ -69,21 +69,29 @@ func (s *Store) Sync() error {
 		s.appender.mu.Unlock()
 		return err
 	}
-	return s.unlockAndSync()
+	return s.appender.unlockAndSync()
 }
 
-// unlockAndSync unlocks the appender, and then syncs everything that was appended before the call.
-func (s *Store) unlockAndSync() error {
-	seg := s.appender.active
+// unlockAndSync unlocks mu, and then syncs everything that was appended before the call.
+func (a *appender) unlockAndSync() error {
+	seg := a.active
 	end := seg.Size.Load()
 	seg.acquire()
-	s.appender.mu.Unlock()
-	defer seg.release(s.fs, s.path)
-	return s.syncer.syncSegment(seg, end)
+	a.mu.Unlock()
+	defer seg.release(a.fs, a.path)
+	return a.syncer.syncSegment(seg, end)
 }
 
-func (s *Store) syncActiveLocked() error {
-	return s.syncer.syncSegment(s.appender.active, s.appender.active.Size.Load())
+// sync makes all frames durable that are in the file.
+func (a *appender) sync() error { return a.syncer.syncSegment(a.active, a.active.Size.Load()) }
+
+// syncInherited syncs what an earlier process wrote, if the disk was too full for rewrite during
+// Open.
+func (a *appender) syncInherited() error {
+	if a.active.inherited.Load() == 0 {
+		return nil
+	}
+	return a.sync()
 }
 
 // maxUnsyncedBytes is how much is written to the active segment before syncSoon asks for a sync,
@@ -91,14 +99,13 @@ func (s *Store) syncActiveLocked() error {
 const maxUnsyncedBytes = 16 * mib
 
 // syncSoon asks for a sync in the background when much is unsynced.
-func (s *Store) syncSoon() {
-	a := &s.appender
+func (a *appender) syncSoon() {
 	size := a.active.Size.Load()
-	if s.opts.Durability == Always || size-a.asked < maxUnsyncedBytes {
+	if a.opts.Durability == Always || size-a.asked < maxUnsyncedBytes {
 		return
 	}
 	a.asked = size
-	s.syncNow.Notify()
+	a.syncNow.Notify()
 }
 
 // writeBehind syncs for writers that do not wait for a sync. It syncs at each interval, and when

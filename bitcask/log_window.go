@@ -36,11 +36,10 @@ type window struct {
 	failed bool       // the rest of this segment is written by system calls
 }
 
-// writeActive writes appender.buf at the end of the log, into space that is allocated.
-func (s *Store) writeActive(at int64) error {
-	a := &s.appender
-	if s.opts.MapWrites && s.opts.Durability != Always {
-		stored := a.store(at, min(windowBytes, s.opts.SegmentBytes))
+// writeActive writes buf at the end of the log, into space that is allocated.
+func (a *appender) writeActive(at int64) error {
+	if a.opts.MapWrites && a.opts.Durability != Always {
+		stored := a.store(at, min(windowBytes, a.opts.SegmentBytes))
 		if stored {
 			return nil
 		}

@@ -138,9 +138,7 @@ func (l *loader) survey(seg *segment) error {
 	}
 	seg.Size.Store(end)
 	seg.synced.Store(min(synced, end))
-	a := &s.appender
-	a.begin(seg)
-	a.crc, a.allocated, a.watched = crc, w.Limit, end
+	s.appender.resume(seg, crc, w.Limit)
 	return nil
 }
 

@@ -24,7 +24,7 @@ func (s *Store) recover() error {
 	// A process that was killed before it synced the directory can leave a manifest that is visible
 	// but not durable. Everything that is written or removed from here on relies on that manifest.
 	s.files.manifest = *m
-	err = s.confirmManifest()
+	err = s.files.confirmManifest()
 	postponed := errors.Is(err, ErrNoSpace) && !s.opts.Replicated // the next write tries again, as in syncRecovered
 	if err != nil && !postponed {
 		return err
@@ -37,13 +37,13 @@ func (s *Store) recover() error {
 
 // confirmManifest makes sure that the manifest is durable. Nothing may be appended before it has
 // succeeded.
-func (s *Store) confirmManifest() error {
-	s.files.mu.Lock()
-	defer s.files.mu.Unlock()
-	err := disk.ConfirmManifest(s.fs, s.path, &s.files.manifest, logReserveName, reserveName)
-	s.appender.unconfirmed = err != nil
+func (f *fileSet) confirmManifest() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	err := disk.ConfirmManifest(f.fs, f.path, &f.manifest, logReserveName, reserveName)
+	f.unconfirmed.Store(err != nil)
 	if err != nil {
-		return s.health.failWrite(err)
+		return f.health.failWrite(err)
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (s *Store) load() error {
 	if err := s.files.pinCheckpoints(m.Checkpoints); err != nil {
 		return err
 	}
-	if !s.appender.unconfirmed { // otherwise a power loss could bring back a manifest that names these files
+	if !s.files.unconfirmed.Load() { // otherwise a power loss could bring back a manifest that names these files
 		removed, err := disk.RemoveUnnamed(s.fs, s.path, m, "")
 		if len(removed) > 0 {
 			s.logger.Info("removed files that the manifest does not name: they are left over from interrupted work, and are not part of the store", "dir", s.path, "files", removed)
@@ -117,27 +117,25 @@ func (s *Store) load() error {
 	if err := s.loadStore(); err != nil {
 		return err
 	}
-	return s.syncRecovered()
+	return s.appender.syncRecovered()
 }
 
 // syncRecovered cuts off the torn tail of the active segment (internal/disk/torntail.go), and syncs
 // the rest: what a killed process wrote may be in the page cache only.
-func (s *Store) syncRecovered() error {
-	a := &s.appender
+func (a *appender) syncRecovered() error {
 	end := a.active.Size.Load()
 	if a.allocated > end {
 		if torn := disk.LastByte(a.active.File, end, a.allocated); torn > end {
-			s.logger.Info("cutting off what an interrupted write left", "file", a.active.Name, "offset", end, "bytes", torn-end)
+			a.logger.Info("cutting off what an interrupted write left", "file", a.active.Name, "offset", end, "bytes", torn-end)
 		}
 		if err := a.active.File.Truncate(end); err != nil {
 			return fmt.Errorf("cut segment %d at %d: %w", a.active.ID, end, err)
 		}
 		a.allocated = end
 	}
-	a.abandoned = s.files.manifest.SyncedUpTo(a.active.ID) < end
 	a.active.inherited.Store(end)
-	err := s.syncer.syncSegment(a.active, math.MaxInt64) // MaxInt64 forces a sync, which makes the truncation durable
-	if errors.Is(err, ErrNoSpace) && !s.opts.Replicated {
+	err := a.syncer.syncSegment(a.active, math.MaxInt64) // MaxInt64 forces a sync, which makes the truncation durable
+	if errors.Is(err, ErrNoSpace) && !a.opts.Replicated {
 		// The next write tries again. But a replica must not open, because it could acknowledge
 		// these entries before its next write.
 		return nil

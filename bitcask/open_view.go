@@ -68,8 +68,9 @@ func openView(dir string, opts Options) (_ *Store, err error) {
 	s.visible.publishLocked() // without the lock, because no other goroutine uses the store yet
 	// The view may have read bytes that the writer has not synced yet. Sync them, so that a power
 	// loss cannot undo what the view shows.
-	if err := s.appender.active.File.Sync(); err != nil && !vfs.CannotSync(err) {
-		return nil, fmt.Errorf("sync %s: %w", s.appender.active.Name, err)
+	active := s.visible.segments[m.Active]
+	if err := active.File.Sync(); err != nil && !vfs.CannotSync(err) {
+		return nil, fmt.Errorf("sync %s: %w", active.Name, err)
 	}
 	return s, nil
 }

@@ -95,24 +95,22 @@ func (sp *space) debt(o occupancy) float64 {
 // looksPerSegment is how often the store checks the occupancy while a segment fills up.
 const looksPerSegment = 256
 
-// watchSpace calls chooseSealSize from time to time. The caller holds appender.mu.
-func (s *Store) watchSpace() {
-	a := &s.appender
+// watchSpace calls chooseSealSize from time to time.
+func (a *appender) watchSpace() {
 	size := a.active.Size.Load()
 	written := size - a.watched
-	if written < s.space.segmentBytes.Load()/looksPerSegment {
+	if written < a.space.segmentBytes.Load()/looksPerSegment {
 		return
 	}
 	a.watched = size
-	s.chooseSealSize()
+	a.chooseSealSize()
 }
 
-// chooseSealSize decides by the occupancy at which size the active segment is sealed. The caller
-// holds appender.mu, or has the store to itself.
-func (s *Store) chooseSealSize() {
-	a, o := &s.appender, s.space.occupancy()
-	a.sealAt = s.space.segmentBytes.Load()
+// chooseSealSize decides by the occupancy at which size the active segment is sealed.
+func (a *appender) chooseSealSize() {
+	o := a.space.occupancy()
+	a.sealAt = a.space.segmentBytes.Load()
 	if 4*o.dead >= o.live {
-		a.sealAt = s.space.segmentTarget(o)
+		a.sealAt = a.space.segmentTarget(o)
 	}
 }

@@ -44,9 +44,9 @@ func (r *reserves) refillLogLocked() (err error) {
 }
 
 // spendLog shrinks the log's reserve to make room for the given number of log bytes, a new segment,
-// and the manifest that names the segment. It returns false if it cannot make that room. The caller
-// holds appender.mu.
-func (r *reserves) spendLog(a *appender, bytes int64) bool {
+// and the manifest that names the segment. It returns false if it cannot make that room. Otherwise
+// it calls allocate with the log's share, while no reserve can take the room back.
+func (r *reserves) spendLog(bytes int64, allocate func(bytes int64)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	manifest, _ := fileSize(r.fs, filepath.Join(r.path, disk.ManifestName))
@@ -59,11 +59,23 @@ func (r *reserves) spendLog(a *appender, bytes int64) bool {
 	}
 	r.logBytes = left
 	r.health.full.Store(true)
-	more := a.allocated + bytes + r.space.slack()/2
-	if err := a.active.File.Preallocate(more); err == nil { // now, before another program takes the room
-		a.allocated = more
-	}
+	allocate(bytes + r.space.slack()/2)
 	return true
+}
+
+// spendReserve takes room for so many bytes from the log's reserve, and reports whether there was
+// enough. It allocates the room at once, before another program takes it.
+func (a *appender) spendReserve(bytes int64) bool {
+	return a.reserves.spendLog(bytes, func(more int64) {
+		if err := a.active.File.Preallocate(a.allocated + more); err == nil {
+			a.allocated += more
+		}
+	})
+}
+
+// hasAllocated reports whether so many bytes fit into allocated space of the active segment.
+func (a *appender) hasAllocated(bytes int64) bool {
+	return a.active.Size.Load()+bytes <= min(a.allocated, a.sealAt)
 }
 
 // appendInReserve appends entries that the disk had no room for, at the expense of the log's
@@ -74,12 +86,10 @@ func (s *Store) appendInReserve(entries []Entry, sync bool, full error) error {
 	for i := range entries {
 		bytes += disk.FrameBytes(len(entries[i].Data) + len(entries[i].Ext))
 	}
-	a := &s.appender
-	fits := a.active.Size.Load()+bytes <= min(a.allocated, a.sealAt)
-	if fits && s.reserves.lent.Load() { // the entries fit into allocated space, so they take no room from merges
+	if s.appender.hasAllocated(bytes) && s.reserves.lent.Load() { // then the entries take no room from merges
 		return s.appendLocked(entries, sync)
 	}
-	spent := s.reserves.spendLog(a, bytes)
+	spent := s.appender.spendReserve(bytes)
 	if !spent {
 		return full
 	}

@@ -48,34 +48,45 @@ func (sp *space) slack() int64 {
 	return reserveSlack
 }
 
-// growAhead returns ErrNoSpace if the volume has no room for the reserves that the next step of the
-// active segment needs. Background work would make them too late for a fast writer. The caller
-// holds appender.mu.
-func (r *reserves) growAhead(a *appender) error {
+// growReserves calls growAhead once for each step of the active segment, and before each write while
+// the disk is full. Background work would make the reserves too late for a fast writer.
+func (a *appender) growReserves() error {
 	size := a.active.Size.Load()
-	if size < a.reservedTo && !r.health.full.Load() {
+	if size < a.reservedTo && !a.health.full.Load() {
 		return nil
 	}
+	err := a.reserves.growAhead()
+	a.sealAt = min(a.sealAt, a.space.segmentBytes.Load())
+	if err != nil {
+		a.reservedTo = 0
+		return err
+	}
+	a.reservedTo = size + a.space.stepBytes()
+	return nil
+}
+
+// growAhead returns ErrNoSpace if the volume has no room for the reserves that the next step of the
+// active segment needs.
+func (r *reserves) growAhead() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.space.fitVolume(r.mergeBytes)
-	a.reservedTo, a.sealAt = 0, min(a.sealAt, r.space.segmentBytes.Load())
-	if r.space.tight.Load() && !r.lent.Load() {
-		// An older segment may be too large for the volume. It must not keep the puts out.
-		want, err := r.wantedUpTo(2 * r.space.segmentBytes.Load())
-		if err == nil && want > r.mergeBytes {
-			err = r.resize(reserveName, want)
-			if err == nil {
-				r.mergeBytes = want
-			}
-		}
+	if !r.space.tight.Load() || r.lent.Load() {
+		return nil
+	}
+	// An older segment may be too large for the volume. It must not keep the puts out.
+	want, err := r.wantedUpTo(2 * r.space.segmentBytes.Load())
+	if err == nil && want > r.mergeBytes {
+		err = r.resize(reserveName, want)
 		if err == nil {
-			err = r.refillLogLocked()
-		}
-		if disk.IsNoSpace(err) { // no other trouble with a reserve is a reason to refuse a write
-			return r.health.failWrite(err)
+			r.mergeBytes = want
 		}
 	}
-	a.reservedTo = size + r.space.stepBytes()
+	if err == nil {
+		err = r.refillLogLocked()
+	}
+	if disk.IsNoSpace(err) { // no other trouble with a reserve is a reason to refuse a write
+		return r.health.failWrite(err)
+	}
 	return nil
 }

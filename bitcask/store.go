@@ -92,16 +92,18 @@ func Open(dir string, options *Options) (_ *Store, err error) {
 		}
 		return nil, fmt.Errorf("bitcask: open %s: %w", dir, err)
 	}
+	active := s.visible.segments[s.files.manifest.Active]
+	abandoned := s.files.manifest.SyncedUpTo(active.ID) < active.Size.Load() // written after the last Close
 	s.reserves.find()
 	s.visible.publishLocked() // without the lock, because no other goroutine uses the store yet
 	s.visible.beginOrdersLocked()
-	s.appender.active.MapBytes = opts.SegmentBytes
-	if s.catchesUp() && s.appender.abandoned {
+	active.MapBytes = opts.SegmentBytes
+	if s.catchesUp() && abandoned {
 		if err := s.merges.catchUp(false); err != nil { // hints would cost this call as much as they save the next
 			return nil, fmt.Errorf("bitcask: open %s: %w", dir, err)
 		}
 	}
-	s.chooseSealSize()
+	s.appender.chooseSealSize()
 	s.start()
 	return s, nil
 }
@@ -176,7 +178,6 @@ func newStore(dir string, opts Options) *Store {
 		background: newBackground(),
 	}
 	cfg, point := &s.config, &s.committer.point
-	s.appender.sealAt = opts.SegmentBytes
 	s.health = health{config: cfg}
 	s.syncer = syncer{health: &s.health}
 	s.log = logIndex{config: cfg, point: point}
@@ -188,6 +189,10 @@ func newStore(dir string, opts Options) *Store {
 	s.space = space{config: cfg, log: &s.log, visible: &s.visible}
 	s.space.segmentBytes.Store(opts.SegmentBytes)
 	s.reserves = reserves{config: cfg, health: &s.health, visible: &s.visible, space: &s.space}
+	s.appender = appender{
+		config: cfg, point: point, health: &s.health, syncer: &s.syncer, space: &s.space, reserves: &s.reserves,
+		syncNow: s.syncNow, sealAt: opts.SegmentBytes,
+	}
 	s.merges = merges{store: s, wake: wait.NewSignal()}
 	s.scrubber = scrubber{store: s}
 	s.sweeper = sweeper{store: s}
@@ -211,17 +216,13 @@ func (s *Store) takeLock() error {
 // records the synced length in the manifest, so that the next Open takes a bad frame for damage,
 // not for a torn write.
 func (s *Store) finishActive() error {
-	active := s.appender.active
 	if cause := s.Poisoned(); cause != nil {
-		if s.opts.Durability != Always && active.synced.Load() < active.Size.Load() {
+		if s.opts.Durability != Always && !s.appender.isSynced() {
 			return fmt.Errorf("bitcask: close: the last writes may be lost: %w", cause)
 		}
 		return nil // all writes that have succeeded are durable
 	}
-	if err := s.appender.cut(active.Size.Load()); err != nil {
-		return fmt.Errorf("bitcask: close: cut segment %d: %w", active.ID, err)
-	}
-	if err := s.syncActiveLocked(); err != nil {
+	if err := s.appender.finish(); err != nil {
 		return fmt.Errorf("bitcask: close: %w", err)
 	}
 	if err := s.files.edit(func(*disk.Manifest) {}); err != nil && !disk.IsNoSpace(err) {
@@ -230,9 +231,22 @@ func (s *Store) finishActive() error {
 	return nil
 }
 
+func (a *appender) isSynced() bool { return a.active.synced.Load() >= a.active.Size.Load() }
+
+// finish cuts off the allocated rest of the active segment, and syncs its frames.
+func (a *appender) finish() error {
+	if err := a.cut(a.active.Size.Load()); err != nil {
+		return fmt.Errorf("cut segment %d: %w", a.active.ID, err)
+	}
+	return a.sync()
+}
+
+// release unmaps the window. The segment belongs to the live set.
+func (a *appender) release() { a.window.close() }
+
 // releaseAll releases the segments and the keydir.
 func (s *Store) releaseAll() {
-	s.appender.window.close()
+	s.appender.release()
 	s.visible.Lock()
 	live := s.visible.segments
 	s.visible.segments = nil

@@ -101,7 +101,7 @@ func (s *Store) appendOwnEntries(entries []Entry) error {
 	before := s.log.lastLocked()
 	err := s.reserves.roomForWrites()
 	if err == nil {
-		err = s.reserves.growAhead(&s.appender)
+		err = s.appender.growReserves()
 		if err == nil || onlyDeletes(entries...) {
 			err = s.appendLocked(entries, false)
 		}
@@ -140,7 +140,7 @@ func (s *Store) commitAll() error {
 		return nil
 	}
 	if s.opts.Durability == Always {
-		if err := s.syncActiveLocked(); err != nil {
+		if err := s.appender.sync(); err != nil {
 			return err
 		}
 	}

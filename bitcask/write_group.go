@@ -114,7 +114,7 @@ func (s *Store) lead(members []*writer) {
 		s.appender.mu.Unlock()
 		return
 	}
-	err := s.unlockAndSync()
+	err := s.appender.unlockAndSync()
 	if err == nil {
 		err = s.commitOwn(last)
 	}
