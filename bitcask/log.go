@@ -1,18 +1,12 @@
 package bitcask
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/internal/sys/buffer"
-	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Entry is one entry of the log. The caller (Raft) chooses Index and Term. Each index is one higher
@@ -49,49 +43,6 @@ func (e *Entry) Check() error {
 	}
 	return nil
 }
-
-// appender owns the end of the log: the active segment, and the frames on their way into it. It
-// knows neither the manifest nor the index of the log. Store tells those what the appender has done.
-//
-// The caller of each method holds mu, or has the store to itself. So there is one writer at a time.
-// Sync and the leader of a group (write_group.go) unlock mu before they sync. Append need not,
-// because Raft appends from one goroutine only.
-type appender struct {
-	*config
-	point    *sharedPoint
-	health   *health
-	syncer   *syncer
-	space    *space
-	reserves *reserves
-	syncNow  wait.Signal // wakes writeBehind
-
-	mu        sync.Mutex
-	active    *segment
-	crc       uint32 // CRC of the last frame in the file; the CRC of the next frame depends on it
-	allocated int64  // the active file's length
-	sealAt    int64  // size at which the active segment is sealed; see watchSpace
-	window    window
-	// The size of the active segment when syncSoon last asked for a sync, and when watchSpace last
-	// checked the occupancy.
-	asked, watched int64
-	reservedTo     int64 // the size of the active segment at which growReserves looks again
-
-	// The run: the entries that were added since beginRun.
-	run     []*pendingEntry
-	written int                    // so many of them are in the file
-	buf     []byte                 // the frames of the others
-	runCRC  uint32                 // CRC of the last frame, in buf or in the file
-	room    [maxIdle]*pendingEntry // saves the allocation of run
-}
-
-// preallocateBytes is how much space is allocated in one step. A write inside the allocated part
-// does not change the file's size, which makes fdatasync cheaper (measured: 0.20 ms instead of 0.24
-// ms). The step is small enough that a new store takes little disk space.
-const preallocateBytes = 16 * mib
-
-// maxWriteBytes limits how many bytes of frames are collected for one write. A larger frame is
-// written alone.
-const maxWriteBytes = 4 * mib
 
 // Append writes entries to the log and returns when they are durable. They stay invisible until
 // Commit. The first index must follow the last one in the log, or the applied one if the log is
@@ -209,121 +160,6 @@ func (s *Store) keepWritten(sync bool, cause error) error {
 	return cause
 }
 
-// beginRun forgets the last run, and the frames of it that were not written.
-func (a *appender) beginRun() {
-	a.run = a.room[:0]
-	a.written = 0
-	a.buf = a.buf[:0]
-	a.runCRC = a.crc
-}
-
-func (a *appender) hasRun() bool { return len(a.run) > 0 }
-
-// writtenEntries returns the entries of the run that are in the file. The result is valid until the
-// next beginRun.
-func (a *appender) writtenEntries() []*pendingEntry { return a.run[:a.written] }
-
-// nextOffset returns where the next frame of the run begins.
-func (a *appender) nextOffset() int64 { return a.active.Size.Load() + int64(len(a.buf)) }
-
-// mustRotate reports whether a frame of the given size belongs into a new segment.
-func (a *appender) mustRotate(need int64) bool {
-	at := a.nextOffset()
-	return at+need > a.sealAt && !a.sealsLater(at+need) && at > disk.SegmentHeaderBytes
-}
-
-// mustWrite reports whether buf must be written before it takes a frame of the given size.
-func (a *appender) mustWrite(need int64) bool {
-	return len(a.buf) > 0 && int64(len(a.buf))+need > maxWriteBytes
-}
-
-// add puts an entry, whose frame has need bytes, at the end of the run. It describes the entry in p.
-func (a *appender) add(e *Entry, need int64, p *pendingEntry) error {
-	at := a.nextOffset()
-	p.segment = a.active
-	if err := p.Parse(at, e.Index, e.Term, e.Kind, e.Data); err != nil {
-		return fmt.Errorf("append entry %d: %w", e.Index, err)
-	}
-	h := disk.FrameHeader{Index: e.Index, Term: e.Term, Kind: e.Kind, Count: p.Count, Applied: a.point.Load().index, Synced: uint64(a.active.synced.Load())}
-	a.buf = disk.AppendFrame(buffer.Grow(a.buf, int(need)), &h, a.active.Seed, at, a.runCRC, e.Data, e.Ext)
-	p.Prev, p.End = a.runCRC, at+need
-	a.runCRC = h.CRC
-	a.run = append(a.run, p)
-	return nil
-}
-
-// freeLargeBuffer frees the memory that a large value has needed.
-func (a *appender) freeLargeBuffer() {
-	if cap(a.buf) > maxWriteBytes {
-		a.buf = nil
-	}
-}
-
-// writeFrames writes the frames in buf. If that fails, the segment ends where it did before.
-func (a *appender) writeFrames() error {
-	start := a.active.Size.Load()
-	end := start + int64(len(a.buf))
-	if err := a.allocate(end); err != nil {
-		return err
-	}
-	if err := a.writeActive(start); err != nil {
-		err = a.undoWrite(start, fmt.Errorf("write segment %d at %d: %w", a.active.ID, start, err))
-		if !errors.Is(err, ErrNoSpace) {
-			return err
-		}
-		// The failed write may have put whole frames into the file, although os.File reports no bytes
-		// then. undoWrite has cut them off, but only a sync makes sure that a power loss cannot bring
-		// them back.
-		return cmp.Or(a.syncer.syncSegment(a.active, math.MaxInt64), err)
-	}
-	a.active.Size.Store(end)
-	a.crc = a.runCRC
-	a.written = len(a.run)
-	a.buf = a.buf[:0]
-	return nil
-}
-
-// allocate allocates space in the active file up to the offset end, and some more for later writes.
-func (a *appender) allocate(end int64) error {
-	if end <= a.allocated {
-		return nil
-	}
-	want := max(end, min(a.allocated+preallocateBytes, a.space.segmentBytes.Load()))
-	err := a.active.File.Preallocate(want)
-	if disk.IsNoSpace(err) && want > end {
-		want = end // there is no room for more, but perhaps for this write
-		err = a.active.File.Preallocate(want)
-	}
-	if err != nil {
-		return a.undoWrite(a.allocated, fmt.Errorf("allocate %d bytes for segment %d: %w", want, a.active.ID, err))
-	}
-	a.allocated = want
-	return nil
-}
-
-// undoWrite cuts off what a failed write has left, because the next frame must follow the last good
-// one.
-func (a *appender) undoWrite(end int64, cause error) error {
-	a.buf = a.buf[:0]
-	if err := a.cut(end); err != nil {
-		// Poison the store: after a restart, it would not find frames that follow the partial one.
-		return a.health.failWrite(&disk.SyncError{Err: fmt.Errorf("%w; the partial write could not be removed either: %w", cause, err)})
-	}
-	a.allocated = end
-	return a.health.failWrite(cause)
-}
-
-// slowSync is the time from which on a sync is slow.
-const slowSync = 100 * time.Millisecond
-
-// sealsLater reports whether the active segment should grow to a size although it is full. A
-// rotation needs five syncs, and on a throttled disk these would hold up the renewals of a
-// cluster's locks. So the segment may grow by half of SegmentBytes, in the hope that the disk
-// recovers meanwhile.
-func (a *appender) sealsLater(size int64) bool {
-	return a.opts.Replicated && time.Duration(a.syncer.times.last.Load()) >= slowSync && size <= min(a.sealAt+a.opts.SegmentBytes/2, maxSegmentBytes)
-}
-
 // seal begins a new active segment, unless the present one is empty or is not in the map old.
 func (s *Store) seal(old map[uint32]*segment) error {
 	s.appender.mu.Lock()
@@ -353,29 +189,6 @@ func (s *Store) rotate() error {
 	return nil
 }
 
-// isEmpty reports whether the active segment has no frame.
-func (a *appender) isEmpty() bool { return a.active.Size.Load() == disk.SegmentHeaderBytes }
-
-// writesToOneOf reports whether the active segment is in a set.
-func (a *appender) writesToOneOf(set map[uint32]*segment) bool { return set[a.active.ID] == a.active }
-
-// seal makes the active segment durable at its final length. It returns what the manifest must say
-// about the segment. Until begin is called, the segment can still grow.
-func (a *appender) seal() (disk.SegmentMeta, error) {
-	a.allocated = a.active.Size.Load() // set this first: Truncate can shorten the file and still return an error
-	if err := a.cut(a.allocated); err != nil {
-		return disk.SegmentMeta{}, a.health.failWrite(fmt.Errorf("seal segment %d: %w", a.active.ID, err))
-	}
-	if err := a.syncer.syncSegment(a.active, math.MaxInt64); err != nil { // MaxInt64 forces a sync, which makes the truncation durable
-		return disk.SegmentMeta{}, err
-	}
-	return describe(a.active), nil
-}
-
-// freeUnused frees the allocated space after the last frame, if it can. The caller then begins
-// another segment.
-func (a *appender) freeUnused() { _ = a.active.File.Truncate(a.active.Size.Load()) }
-
 // goOnAfter creates the next active segment. The same edit of the manifest names the new segment,
 // records where the sealed one ends, and drops the segments in the map gone.
 func (s *Store) goOnAfter(sealed disk.SegmentMeta, gone map[uint32]*segment) (next *segment, err error) {
@@ -404,27 +217,6 @@ func (s *Store) goOnAfter(sealed disk.SegmentMeta, gone map[uint32]*segment) (ne
 		set[next.ID] = next
 	})
 	return next, nil
-}
-
-// begin makes a segment the active one.
-func (a *appender) begin(seg *segment) {
-	if old := a.active; old != nil {
-		old.active.Store(false)
-	}
-	a.window.close()
-	a.window.failed = false
-	seg.active.Store(true)
-	a.active, a.crc, a.allocated = seg, seg.Seed, disk.SegmentHeaderBytes
-	a.asked, a.watched, a.reservedTo = 0, 0, 0
-}
-
-// resume makes a segment that Open has read the active one. crc is that of its last frame, and
-// fileBytes the length of its file.
-func (a *appender) resume(seg *segment, crc uint32, fileBytes int64) {
-	a.begin(seg)
-	a.crc = crc
-	a.allocated = fileBytes
-	a.watched = seg.Size.Load()
 }
 
 // describe returns what the manifest says about a sealed segment.

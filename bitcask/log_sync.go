@@ -72,42 +72,6 @@ func (s *Store) Sync() error {
 	return s.appender.unlockAndSync()
 }
 
-// unlockAndSync unlocks mu, and then syncs everything that was appended before the call.
-func (a *appender) unlockAndSync() error {
-	seg := a.active
-	end := seg.Size.Load()
-	seg.acquire()
-	a.mu.Unlock()
-	defer seg.release(a.fs, a.path)
-	return a.syncer.syncSegment(seg, end)
-}
-
-// sync makes all frames durable that are in the file.
-func (a *appender) sync() error { return a.syncer.syncSegment(a.active, a.active.Size.Load()) }
-
-// syncInherited syncs what an earlier process wrote, if the disk was too full for rewrite during
-// Open.
-func (a *appender) syncInherited() error {
-	if a.active.inherited.Load() == 0 {
-		return nil
-	}
-	return a.sync()
-}
-
-// maxUnsyncedBytes is how much is written to the active segment before syncSoon asks for a sync,
-// even with Durability Never. Otherwise, writers would wait long for the sync at the next rotation.
-const maxUnsyncedBytes = 16 * mib
-
-// syncSoon asks for a sync in the background when much is unsynced.
-func (a *appender) syncSoon() {
-	size := a.active.Size.Load()
-	if a.opts.Durability == Always || size-a.asked < maxUnsyncedBytes {
-		return
-	}
-	a.asked = size
-	a.syncNow.Notify()
-}
-
 // writeBehind syncs for writers that do not wait for a sync. It syncs at each interval, and when
 // many bytes are unsynced.
 func (s *Store) writeBehind() {

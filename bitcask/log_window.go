@@ -92,9 +92,3 @@ func (w *window) close() {
 	}
 	w.mapped, w.end = nil, 0
 }
-
-// cut makes the active file end at an offset.
-func (a *appender) cut(end int64) error {
-	a.window.close() // pages beyond the end would fault
-	return a.active.File.Truncate(end)
-}

@@ -3,7 +3,6 @@ package bitcask
 import (
 	"errors"
 	"fmt"
-	"math"
 	"path/filepath"
 	"strings"
 
@@ -118,27 +117,4 @@ func (s *Store) load() error {
 		return err
 	}
 	return s.appender.syncRecovered()
-}
-
-// syncRecovered cuts off the torn tail of the active segment (internal/disk/torntail.go), and syncs
-// the rest: what a killed process wrote may be in the page cache only.
-func (a *appender) syncRecovered() error {
-	end := a.active.Size.Load()
-	if a.allocated > end {
-		if torn := disk.LastByte(a.active.File, end, a.allocated); torn > end {
-			a.logger.Info("cutting off what an interrupted write left", "file", a.active.Name, "offset", end, "bytes", torn-end)
-		}
-		if err := a.active.File.Truncate(end); err != nil {
-			return fmt.Errorf("cut segment %d at %d: %w", a.active.ID, end, err)
-		}
-		a.allocated = end
-	}
-	a.active.inherited.Store(end)
-	err := a.syncer.syncSegment(a.active, math.MaxInt64) // MaxInt64 forces a sync, which makes the truncation durable
-	if errors.Is(err, ErrNoSpace) && !a.opts.Replicated {
-		// The next write tries again. But a replica must not open, because it could acknowledge
-		// these entries before its next write.
-		return nil
-	}
-	return err
 }

@@ -91,26 +91,3 @@ func (sp *space) debt(o occupancy) float64 {
 	whole := max(o.live, sp.segmentBytes.Load()) // one segment of garbage is not much, however little is alive
 	return 100 * float64(o.due) / float64(whole) / spaceTrigger
 }
-
-// looksPerSegment is how often the store checks the occupancy while a segment fills up.
-const looksPerSegment = 256
-
-// watchSpace calls chooseSealSize from time to time.
-func (a *appender) watchSpace() {
-	size := a.active.Size.Load()
-	written := size - a.watched
-	if written < a.space.segmentBytes.Load()/looksPerSegment {
-		return
-	}
-	a.watched = size
-	a.chooseSealSize()
-}
-
-// chooseSealSize decides by the occupancy at which size the active segment is sealed.
-func (a *appender) chooseSealSize() {
-	o := a.space.occupancy()
-	a.sealAt = a.space.segmentBytes.Load()
-	if 4*o.dead >= o.live {
-		a.sealAt = a.space.segmentTarget(o)
-	}
-}

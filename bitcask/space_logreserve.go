@@ -63,21 +63,6 @@ func (r *reserves) spendLog(bytes int64, allocate func(bytes int64)) bool {
 	return true
 }
 
-// spendReserve takes room for so many bytes from the log's reserve, and reports whether there was
-// enough. It allocates the room at once, before another program takes it.
-func (a *appender) spendReserve(bytes int64) bool {
-	return a.reserves.spendLog(bytes, func(more int64) {
-		if err := a.active.File.Preallocate(a.allocated + more); err == nil {
-			a.allocated += more
-		}
-	})
-}
-
-// hasAllocated reports whether so many bytes fit into allocated space of the active segment.
-func (a *appender) hasAllocated(bytes int64) bool {
-	return a.active.Size.Load()+bytes <= min(a.allocated, a.sealAt)
-}
-
 // appendInReserve appends entries that the disk had no room for, at the expense of the log's
 // reserve. If that reserve is too small, it returns the error of the first attempt, which the
 // caller passes. The caller holds appender.mu.

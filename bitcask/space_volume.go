@@ -48,23 +48,6 @@ func (sp *space) slack() int64 {
 	return reserveSlack
 }
 
-// growReserves calls growAhead once for each step of the active segment, and before each write while
-// the disk is full. Background work would make the reserves too late for a fast writer.
-func (a *appender) growReserves() error {
-	size := a.active.Size.Load()
-	if size < a.reservedTo && !a.health.full.Load() {
-		return nil
-	}
-	err := a.reserves.growAhead()
-	a.sealAt = min(a.sealAt, a.space.segmentBytes.Load())
-	if err != nil {
-		a.reservedTo = 0
-		return err
-	}
-	a.reservedTo = size + a.space.stepBytes()
-	return nil
-}
-
 // growAhead returns ErrNoSpace if the volume has no room for the reserves that the next step of the
 // active segment needs.
 func (r *reserves) growAhead() error {

@@ -31,7 +31,7 @@ type Store struct {
 
 	// The write path. Store's own methods drive it.
 	writers   writers   // calls of Put, Delete and Write (write_group.go)
-	appender  appender  // the end of the log (log.go)
+	appender  appender  // the end of the log (log_append.go)
 	committer committer // what is on disk and not visible yet (log_commit.go)
 
 	// The state. Each part points only to parts above it, and to the commit point.
@@ -230,19 +230,6 @@ func (s *Store) finishActive() error {
 	}
 	return nil
 }
-
-func (a *appender) isSynced() bool { return a.active.synced.Load() >= a.active.Size.Load() }
-
-// finish cuts off the allocated rest of the active segment, and syncs its frames.
-func (a *appender) finish() error {
-	if err := a.cut(a.active.Size.Load()); err != nil {
-		return fmt.Errorf("cut segment %d: %w", a.active.ID, err)
-	}
-	return a.sync()
-}
-
-// release unmaps the window. The segment belongs to the live set.
-func (a *appender) release() { a.window.close() }
 
 // releaseAll releases the segments and the keydir.
 func (s *Store) releaseAll() {

@@ -47,7 +47,7 @@ var slowChanges = []change{
 	}},
 	// A segment is sealed on a throttled disk, and all writes wait for five more syncs.
 	{"slow-disk-rotates", "bitcask TestThrottledDiskPutsOffTheNextSegment", `took`, edits{
-		{"bitcask/log.go", ` && !a.sealsLater(at+need)`, ``},
+		{"bitcask/log_append.go", ` && !a.sealsLater(at+need)`, ``},
 	}},
 	// When the disks of distant nodes become slow, a renewal waits for three syncs.
 	{"renewal-waits-for-the-overlap", "cluster/propose TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow", `before the renewal`, edits{
