@@ -33,9 +33,14 @@ func (c *session) leave() error {
 		c.out.Reply(&farewell, c.proto)
 		return nil
 	}
-	// Some libraries send a whole pipeline again if a reply is missing. So the session reads to the
-	// end of a pipeline that has begun, unless that takes too long.
-	for end := time.Now().Add(drainTime); !c.quit && c.failed == nil && time.Now().Before(end); {
+	return c.finishPipeline()
+}
+
+// finishPipeline reads to the end of a pipeline that has begun, unless that takes too long. Some
+// libraries send a whole pipeline again if a reply is missing.
+func (c *session) finishPipeline() error {
+	end := time.Now().Add(drainTime)
+	for !c.quit && c.failed == nil && time.Now().Before(end) {
 		deadline := time.Now().Add(restTime)
 		if c.parser.Midway() {
 			deadline = end
@@ -59,17 +64,28 @@ func (c *session) setLeaveBy() {
 	c.leaveBy = time.Now().Add(max(c.srv.leaveTime-idle, c.srv.leaveTime/10))
 }
 
-// drops reports whether a reply must not be sent. A plain client gets a closed connection in place
-// of a refusal that only a new connection can cure: the server closes, or the login has ended. It
-// also gets one in place of UNKNOWN from a server that closes, because no reply means the same.
-func (c *session) drops(r *command.Reply) bool {
-	switch {
-	case !r.IsErr() || c.dropped || c.client.Quick:
-	case command.IsNotApplied(r) && (c.srv.closed() || c.client.Void() && c.client.LeaderWait() > 0),
-		r.Outcome() == command.OutcomeUnknown && c.srv.closed() && c.client.LeaderWait() > 0:
+// dropInsteadOf drops the connection if the client is better off without this reply. The caller
+// must not send the reply if c.dropped is set afterwards.
+func (c *session) dropInsteadOf(r *command.Reply) {
+	if r.IsErr() && !c.dropped && c.prefersCloseTo(r) {
 		c.drop()
 	}
-	return c.dropped
+}
+
+// prefersCloseTo reports whether a closed connection serves the client better than an error reply.
+func (c *session) prefersCloseTo(r *command.Reply) bool {
+	refused := command.IsNotApplied(r)
+	switch {
+	case c.client.Quick: // it can try another node
+		return false
+	case refused && c.srv.closed(): // only a new connection cures this
+		return true
+	case refused && c.client.Void(): // the login has ended, and a new connection logs in again
+		return c.client.LeaderWait() > 0
+	case r.Outcome() == command.OutcomeUnknown && c.srv.closed(): // no reply means the same
+		return c.client.LeaderWait() > 0
+	}
+	return false
 }
 
 // drop ends the connection after the replies that are rendered already. No later command runs.

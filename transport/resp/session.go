@@ -468,7 +468,8 @@ func (c *session) finishBatch() {
 	}
 	for _, d := range c.batch.order {
 		if d != nil {
-			if c.drops(&d.reply) {
+			c.dropInsteadOf(&d.reply)
+			if c.dropped {
 				break
 			}
 			if d.proto != 0 {
@@ -485,7 +486,8 @@ func (c *session) finishBatch() {
 			c.lookAgain()
 			run()
 		}
-		if c.drops(&replies[0]) {
+		c.dropInsteadOf(&replies[0])
+		if c.dropped {
 			break
 		}
 		c.say(&replies[0])

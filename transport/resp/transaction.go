@@ -223,7 +223,9 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 			return
 		}
 		call.Ticket(exec)
-		if reply = c.exec(&call)[0]; c.drops(&reply) {
+		reply = c.exec(&call)[0]
+		c.dropInsteadOf(&reply)
+		if c.dropped {
 			return
 		}
 	}
