@@ -75,7 +75,7 @@ type groupParts struct {
 	fatal      func(error)
 	send       sender
 	sendWithin func(timeout time.Duration) sender
-	elected    wait.Signal // wakes the membership loop, for example when this node begins to lead; may be nil
+	wake       wait.Signal // wakes the membership loop; may be nil
 }
 
 // openGroup opens the stores, checks that they belong together, and starts raft. After an error, it
@@ -86,7 +86,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		steady: clock.NewSteadyOn(cfg.Host.SinceBoot),
 	}
 	g.supervisor.group, g.pace.group, g.judge.group = g, g, g
-	g.damage.group, g.divergence.group, g.quarantine.group = g, g, g
+	g.damage.group, g.divergence.group = g, g
 	g.damage.suspect = wait.NewSignal()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
@@ -107,9 +107,8 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	if err := g.openLog(); err != nil {
 		return nil, err
 	}
-	if evidence := g.identity.Get().SetBack; evidence != "" {
-		g.quarantine.cause.Store(&quarantineCause{fault: datadir.SetBack, detail: evidence, since: time.Now()})
-	}
+	g.quarantine = quarantine{identity: g.identity, stable: g.stable, log: g.log, wake: g.wake}
+	g.quarantine.load()
 	g.watermarks.open(g)
 	g.memory = newMemoryGuard(g)
 	s, err := g.supervisor.newInstance()

@@ -103,10 +103,7 @@ func (u *supervisor) resume(pardon *datadir.Pardon) error {
 		return ErrClosed
 	}
 	u.pauseLocked()
-	if err := g.stable.SetTerm(max(pardon.Term, g.stable.Term())); err != nil {
-		return err
-	}
-	if err := g.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Pardon = "", pardon; return nil }); err != nil {
+	if err := g.quarantine.saveReadmission(pardon); err != nil {
 		return err
 	}
 	s, err := u.newInstance()
@@ -115,7 +112,7 @@ func (u *supervisor) resume(pardon *datadir.Pardon) error {
 		return err
 	}
 	u.current.Store(s)
-	g.quarantine.cause.Store(nil)
+	g.quarantine.lift()
 	return nil
 }
 

@@ -57,7 +57,7 @@ func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, err
 func (d *damage) note(err error) {
 	if d.first.CompareAndSwap(nil, &err) {
 		d.group.log.Error("stored data is damaged; this node serves its intact data until the other nodes can go on without it", "error", err)
-		d.group.elected.Notify()
+		d.group.wake.Notify()
 	}
 }
 

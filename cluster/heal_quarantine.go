@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
+	"github.com/raftcask/raftcask/cluster/votes"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // A node that was set back (heal_watermarks.go) is quarantined: its raft stops, and it only answers
@@ -32,9 +35,13 @@ import (
 //     forgotten to have deposed, is of a lower term. A candidate that was set back too has
 //     forgotten the votes that it got.
 
-// quarantine knows whether this node may take part in its cluster.
+// quarantine knows whether this node may take part in its cluster, and saves that.
 type quarantine struct {
-	group *Group
+	identity *datadir.IdentityStore
+	stable   *votes.Store
+	log      *slog.Logger
+	wake     wait.Signal // wakes the membership loop, which stops raft
+
 	cause atomic.Pointer[quarantineCause] // nil while the node takes part
 }
 
@@ -45,6 +52,16 @@ type quarantineCause struct {
 	since     time.Time
 	witnesses []string // see noteRollback
 }
+
+// load continues the quarantine that an earlier process has saved.
+func (q *quarantine) load() {
+	if evidence := q.identity.Get().SetBack; evidence != "" {
+		q.cause.Store(&quarantineCause{fault: datadir.SetBack, detail: evidence, since: time.Now()})
+	}
+}
+
+// why returns the cause of the quarantine, or nil if this node takes part.
+func (q *quarantine) why() *quarantineCause { return q.cause.Load() }
 
 // takesPart returns an error if this node is quarantined.
 func (q *quarantine) takesPart() error {
@@ -59,41 +76,52 @@ func (q *quarantine) takesPart() error {
 //
 // The witnesses are saved with the verdict, because the directory may not know them as members.
 func (q *quarantine) noteRollback(term uint64, evidence string, witnesses []string) {
-	g := q.group
 	if q.cause.Load() != nil { // first: a readmission is saved before this is cleared
 		return
 	}
-	if pardon := g.identity.Get().Pardon; pardon != nil && term < pardon.Term {
+	if pardon := q.identity.Get().Pardon; pardon != nil && term < pardon.Term {
 		return
 	}
-	if !q.cause.CompareAndSwap(nil, &quarantineCause{datadir.SetBack, evidence, time.Now(), witnesses}) {
+	first := q.cause.CompareAndSwap(nil, &quarantineCause{datadir.SetBack, evidence, time.Now(), witnesses})
+	if !first {
 		return
 	}
-	g.log.Error("the data directory was set back to an earlier state; this node takes no part in the cluster until it has the present data", "evidence", evidence)
-	if err := g.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Witnesses = evidence, witnesses; return nil }); err != nil {
-		g.log.Warn("cannot save that the data directory was set back", "error", err)
+	q.log.Error("the data directory was set back to an earlier state; this node takes no part in the cluster until it has the present data", "evidence", evidence)
+	if err := q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Witnesses = evidence, witnesses; return nil }); err != nil {
+		q.log.Warn("cannot save that the data directory was set back", "error", err)
 	}
-	g.elected.Notify()
+	q.wake.Notify()
 }
 
 // noteLastCopy quarantines this node for as long as it runs.
 func (q *quarantine) noteLastCopy(evidence string) {
-	g := q.group
 	q.cause.Store(&quarantineCause{fault: datadir.LastCopy, detail: evidence, since: time.Now()})
-	g.log.Error("ACKNOWLEDGED WRITES MAY BE LOST: this node has committed entries that the cluster lacks, because other data directories were set back; "+
+	q.log.Error("ACKNOWLEDGED WRITES MAY BE LOST: this node has committed entries that the cluster lacks, because other data directories were set back; "+
 		"it keeps them, and takes no part in the cluster", "evidence", evidence, "advice", triage.LastCopyAdvice)
-	if err := g.identity.Update(func(id *datadir.Identity) error { id.LastCopy = true; return nil }); err != nil {
-		g.log.Warn("cannot save that the data directory must be kept", "error", err)
+	if err := q.identity.Update(func(id *datadir.Identity) error { id.LastCopy = true; return nil }); err != nil {
+		q.log.Warn("cannot save that the data directory must be kept", "error", err)
 	}
-	g.elected.Notify()
+	q.wake.Notify()
 }
+
+// saveReadmission moves this node to the term of a readmission, and saves the readmission. raft must
+// not run meanwhile. The quarantine lasts until lift.
+func (q *quarantine) saveReadmission(pardon *datadir.Pardon) error {
+	if err := q.stable.SetTerm(max(pardon.Term, q.stable.Term())); err != nil {
+		return err
+	}
+	return q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Pardon = "", pardon; return nil })
+}
+
+// lift ends the quarantine.
+func (q *quarantine) lift() { q.cause.Store(nil) }
 
 // mayElect reports whether this node's past lets it help to elect a candidate with this last entry.
 func (q *quarantine) mayElect(last datadir.Mark) bool {
 	if q.takesPart() != nil {
 		return false
 	}
-	pardon := q.group.identity.Get().Pardon
+	pardon := q.identity.Get().Pardon
 	return pardon == nil || last.Compare(pardon.Floor) >= 0
 }
 
@@ -120,16 +148,16 @@ func (n *Node) resume(pardon datadir.Pardon) {
 }
 
 // onProbation reports whether this node has a readmission, and no leader has brought it up to date
-// since.
-func (q *quarantine) onProbation() bool {
-	pardon := q.group.identity.Get().Pardon
-	return pardon != nil && q.group.mark().Term < pardon.Term
+// since. The argument is the node's last applied entry.
+func (q *quarantine) onProbation(applied datadir.Mark) bool {
+	pardon := q.identity.Get().Pardon
+	return pardon != nil && applied.Term < pardon.Term
 }
 
 // reviewReadmission asks again while no leader was elected since the readmission. The node with the
 // most advanced log may be gone, or may have been set back again.
 func (n *Node) reviewReadmission(ctx context.Context) {
-	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation() {
+	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation(n.group.mark()) {
 		return
 	}
 	old, d := n.identity.Get().Pardon, n.survey(ctx, triage.Case{Node: triage.Member{ID: n.ID(), Fault: datadir.SetBack}})

@@ -37,12 +37,12 @@ type logReport struct {
 // reportLog returns nil if the log cannot be read.
 func (g *Group) reportLog() *logReport {
 	applied, servers := g.mark(), g.servers()
-	r := &logReport{End: applied, Term: g.stable.Term(), Pardoned: g.quarantine.onProbation(), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
+	r := &logReport{End: applied, Term: g.stable.Term(), Pardoned: g.quarantine.onProbation(applied), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
 	r.Voters, _ = votersOf(servers, "")
 	for _, server := range servers {
 		r.Members = append(r.Members, string(server.ID))
 	}
-	if side := g.quarantine.cause.Load(); side != nil {
+	if side := g.quarantine.why(); side != nil {
 		r.Witnesses = slices.Concat(side.witnesses, g.identity.Get().Witnesses) // they may not be saved yet
 	} else if r.Pardoned {
 		r.Witnesses = g.identity.Get().Witnesses

@@ -77,7 +77,7 @@ func (s *raftInstance) establish(ctx context.Context) {
 	s.proposer.SetTerm(term)
 	s.readyTerm.Store(term)
 	s.group.counters.Elected.Add(1)
-	s.group.elected.Notify()
+	s.group.wake.Notify()
 	s.group.log.Info("leading", "detail", "this node is the leader, and serves", "term", term, "took", time.Since(start).Round(time.Millisecond))
 }
 

@@ -126,7 +126,7 @@ func openNode(cfg Config) (*Node, error) {
 	}
 	n.group, err = openGroup(n.cfg, groupParts{
 		dir: datadir.Group(cfg.Dir), nodeID: n.ID(), watermarks: &n.watermarks, peers: &n.peers,
-		identity: n.identity, addrs: n.addrs, fatal: n.stop, send: n.send, sendWithin: n.sendWithin, elected: n.wake,
+		identity: n.identity, addrs: n.addrs, fatal: n.stop, send: n.send, sendWithin: n.sendWithin, wake: n.wake,
 	})
 	if err != nil {
 		n.cancel()

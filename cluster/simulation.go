@@ -70,7 +70,7 @@ func (g *Group) CheckLog(from uint64) (last uint64, err error) {
 
 // Alarm returns what the node believes to be wrong with its data directory, or "".
 func (g *Group) Alarm() string {
-	if side := g.quarantine.cause.Load(); side != nil {
+	if side := g.quarantine.why(); side != nil {
 		return faultText(side.fault, side.detail)
 	}
 	if damage := g.damage.first.Load(); damage != nil {
