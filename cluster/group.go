@@ -86,7 +86,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		steady: clock.NewSteadyOn(cfg.Host.SinceBoot),
 	}
 	g.supervisor.group, g.pace.group, g.judge.group = g, g, g
-	g.damage.group, g.divergence.group = g, g
+	g.damage.group = g
 	g.damage.suspect = wait.NewSignal()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
@@ -169,6 +169,7 @@ func (g *Group) openLog() error {
 		return g.identity.Update(func(id *datadir.Identity) error { id.Started = true; return nil })
 	}
 	g.logs = disklog.NewLog(logs, g.watch.Watch, started, g.needsOthers)
+	g.divergence = divergence{self: g.nodeID, logs: g.logs, stable: g.stable, send: g.send, log: g.log}
 	hasData, err := datadir.CheckStart(g.identity, g.store, g.stable, logs)
 	if err == nil && hasData {
 		err = g.logs.NoteFirst()

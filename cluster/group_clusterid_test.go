@@ -26,9 +26,9 @@ func TestLogNamesItsCluster(t *testing.T) {
 		t.Errorf("%d entries name the cluster, and there are %d keys", names, keys)
 	}
 	term := n.group.term()
-	n.group.divergence.checkCluster(7, term-1, "another")
-	n.group.divergence.checkCluster(7, term, n.ClusterID())
+	n.group.checkCluster(7, term-1, "another")
+	n.group.checkCluster(7, term, n.ClusterID())
 	mustRun(t, n)
-	n.group.divergence.checkCluster(7, term, "another")
+	n.group.checkCluster(7, term, "another")
 	n.awaitEnd(t, ErrIdentity)
 }

@@ -75,7 +75,7 @@ func (u *supervisor) newInstance() (*raftInstance, error) {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	log := saferaft.NewLogger(g.log, "raft")
 	machine := fsm.New(g.store, g.log)
-	machine.OnFatal, machine.OnClusterID = g.fatal, g.divergence.checkCluster
+	machine.OnFatal, machine.OnClusterID = g.fatal, g.checkCluster
 	machine.OnCommit = func(logs []*raft.Log) {
 		if now := g.instance(); now != nil {
 			now.proposer.NoteCommitted(logs)

@@ -133,7 +133,7 @@ func (s *raftInstance) meetOthers(ctx context.Context) error {
 			continue
 		}
 		if g.divergence.outdatedBy(ctx, r.id, min(r.answer.Applied, s.raft.CommitIndex())) {
-			g.divergence.stopAsCopy(r.id)
+			g.fatal(oldCopyError(g.cfg.Dir, r.id))
 			return ErrIdentity
 		}
 	}

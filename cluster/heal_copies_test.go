@@ -115,7 +115,7 @@ func TestOnlyTheNodeThatDiffersStops(t *testing.T) {
 	odd = c.mustStart(odd.id, odd.peerAddr, 3)
 	first := c.mustStart(restored[0].id, restored[0].peerAddr, 3)
 	clustertest.While(t, "nobody has noticed that the logs differ", func() bool {
-		return first.group.divergence.found.Load() == nil && first.fatal.Load() == nil
+		return first.group.divergence.found() == nil && first.fatal.Load() == nil
 	})
 	second := c.mustStart(restored[1].id, restored[1].peerAddr, 3)
 	c.awaitStop(odd)

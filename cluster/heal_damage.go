@@ -144,7 +144,7 @@ func (g *Group) impaired() string {
 	if err := g.damage.found(); err != nil {
 		return faultText(datadir.Damaged, err.Error())
 	}
-	if g.divergence.found.Load() != nil {
+	if g.divergence.found() != nil {
 		return "its log differs from that of another node"
 	}
 	if g.store.Fullness() != bitcask.HasRoom {
@@ -183,7 +183,7 @@ func (n *Node) stopIfDamaged(ctx context.Context) {
 			return
 		}
 	}
-	if needed == 0 || n.group.divergence.found.Load() != nil {
+	if needed == 0 || n.group.divergence.found() != nil {
 		return
 	}
 	n.askToHeal(ctx, datadir.Damaged, damage.Error(), min(needed, n.group.AppliedIndex()))

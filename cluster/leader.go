@@ -83,7 +83,7 @@ func (s *raftInstance) establish(ctx context.Context) {
 
 // first(ctx, term) proposes the first entry of a new leader, and waits until the entry is applied.
 // The entry names the cluster, so every replica can check that it replicates the right log
-// (divergence.checkCluster). When the entry is applied, everything before it is, too.
+// (Group.checkCluster). When the entry is applied, everything before it is, too.
 func (s *raftInstance) first(ctx context.Context, term uint64) error {
 	return errorOf(ctx, s.raft.ApplyLog(fsm.ClusterEntry(term, s.group.clusterID()), 0))
 }

@@ -188,7 +188,7 @@ func (m *membership) tellRemoved(ctx context.Context, s *raftInstance, id string
 		return fmt.Errorf("%s was not removed after all", id)
 	}
 	if m.group.divergence.outdatedBy(ctx, id, min(applied, s.raft.CommitIndex())) {
-		m.group.divergence.stopAsCopy(id)
+		m.group.fatal(oldCopyError(m.group.cfg.Dir, id))
 		return nil
 	}
 	var req request[answerHead] = removedRequest{ClusterID: m.group.clusterID()}

@@ -19,7 +19,7 @@ var identityChanges = []change{
 	}},
 	// Nobody compares the digests of two logs.
 	{"logs-may-differ", "cluster TestNodeWhoseLogDiffersStops", `the node whose log differs goes on`, edits{
-		{"cluster/heal_divergence.go", `err = g.logs.CheckEntries(req.PrevLogTerm, req.Entries)`, ``},
+		{"cluster/heal_divergence.go", `err = v.logs.CheckEntries(req.PrevLogTerm, req.Entries)`, ``},
 	}},
 	// A node accepts a snapshot from a log that lacks entries which this node knows to be
 	// committed.
