@@ -86,8 +86,6 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		steady: clock.NewSteadyOn(cfg.Host.SinceBoot),
 	}
 	g.supervisor.group, g.pace.group, g.judge.group = g, g, g
-	g.damage.group = g
-	g.damage.suspect = wait.NewSignal()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
 	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLimit, g.fatal)
@@ -104,6 +102,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	if err := g.openStores(); err != nil {
 		return nil, err
 	}
+	g.damage = damage{store: g.store, log: g.log, wake: g.wake, suspect: wait.NewSignal()}
 	if err := g.openLog(); err != nil {
 		return nil, err
 	}
@@ -124,7 +123,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.workers.Go((&snapshotter{group: g}).run)
 	g.workers.Go(g.keepTime)
 	g.workers.Go(g.supervisor.watchdog)
-	g.workers.Go(g.damage.verifySnapshots)
+	g.workers.Go(func() { g.damage.verifySnapshots(g.ctx) })
 	g.workers.Go(func() { every(g.ctx, marksPause, g.watermarks.save) })
 	return g, nil
 }
@@ -164,7 +163,7 @@ func (g *Group) openStores() (err error) {
 // openLog opens raft's log, and checks that the group's files belong together.
 func (g *Group) openLog() error {
 	logs := fsm.NewLogStore(g.store)
-	logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed, g.divergence.note, g.damage.canLack
+	logs.OnFatal, logs.OnDiverged, logs.CanLack = g.logFailed, g.divergence.note, g.entryDamaged
 	started := func() error {
 		return g.identity.Update(func(id *datadir.Identity) error { id.Started = true; return nil })
 	}

@@ -91,7 +91,7 @@ func (u *supervisor) newInstance() (*raftInstance, error) {
 	}
 	notify := make(chan bool, notifyBuffer)
 	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.timeouts, log, &g.counters.Sent, replicas{g}, g.logs)
-	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.watermarks.mayVoteFor, g.damage.suspect.Notify
+	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.watermarks.mayVoteFor, g.damage.suspectSnapshot
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
 		r, err = raft.NewRaft(u.raftConfig(notify, saferaft.NewLeaseLogger(log, g.timeouts)), machine, raftLog{g.logs, s}, g.stable, s.snapshots, s.transport)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"runtime"
 	"sync/atomic"
 
@@ -23,12 +24,15 @@ import (
 // A node records its damage before it asks the others about theirs. So if two nodes find damage at
 // the same moment, at least one of them learns of the other's, and stays.
 
-// damage knows whether this node's data is damaged.
+// damage knows whether this node's data is damaged. Whoever meets damage calls note.
 type damage struct {
-	group    *Group
-	first    atomic.Pointer[error] // the first damage that was found
+	store *bitcask.Store
+	log   *slog.Logger
+	wake  wait.Signal // wakes the membership loop, which calls stopIfDamaged
+
+	first    atomic.Pointer[error] // the first damage that was noted
 	stranded atomic.Bool           // no intact voter could take over at the last check
-	suspect  wait.Signal           // another node has found damage in this node's snapshot
+	suspect  wait.Signal           // see suspectSnapshot
 }
 
 // watchedStore records damage that reads find. Damage that is found while the store is opened,
@@ -42,7 +46,7 @@ type watchedStore struct {
 func (w *watchedStore) Damaged(err error) (elsewhere bool) {
 	w.group.damage.note(err)
 	others, _ := votersOf(w.group.servers(), w.group.nodeID)
-	return len(others) > 0 && !w.group.damage.stranded.Load()
+	return len(others) > 0 && !w.group.damage.isStranded()
 }
 
 func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
@@ -55,45 +59,60 @@ func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, err
 
 // note keeps the first damage.
 func (d *damage) note(err error) {
-	if d.first.CompareAndSwap(nil, &err) {
-		d.group.log.Error("stored data is damaged; this node serves its intact data until the other nodes can go on without it", "error", err)
-		d.group.wake.Notify()
+	isNew := d.first.CompareAndSwap(nil, &err)
+	if isNew {
+		d.log.Error("stored data is damaged; this node serves its intact data until the other nodes can go on without it", "error", err)
+		d.wake.Notify()
 	}
 }
 
-// found returns the first damage, or nil.
-func (d *damage) found() error {
-	if found := d.group.store.Stats().Damage; len(found) > 0 {
-		d.note(found[0].Err())
+// collect notes damage that the store has met by itself, in a merge or a scrub. The store lists such
+// damage, but tells nobody.
+func (d *damage) collect() {
+	if listed := d.store.Stats().Damage; len(listed) > 0 {
+		d.note(listed[0].Err())
 	}
+}
+
+// found returns the first damage that was noted, or nil.
+func (d *damage) found() error {
 	if err := d.first.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-// forgetPassed takes back the report of a place that can be read again. Storage that all
-// nodes share may fail for all at once, and then no intact node would be left to heal them.
+// setStranded records whether this node has nobody to leave its commands to: no voter is intact.
+func (d *damage) setStranded(stranded bool) { d.stranded.Store(stranded) }
+
+func (d *damage) isStranded() bool { return d.stranded.Load() }
+
+// forgetPassed takes back the report of a place that can be read again. Storage that all nodes share
+// may fail for all at once, and then no intact node would be left to heal them.
 func (d *damage) forgetPassed() {
-	if err := d.first.Load(); err != nil && errors.Is(*err, vfs.ErrUnreadable) && d.group.store.ReadAgain() {
+	if !errors.Is(d.found(), vfs.ErrUnreadable) {
+		return
+	}
+	readable := d.store.ReadAgain()
+	if readable {
 		d.first.Store(nil)
 		d.stranded.Store(false)
-		d.group.log.Warn("the disk can be read again, so its data no longer counts as damaged")
+		d.log.Warn("the disk can be read again, so its data no longer counts as damaged")
 	}
 }
 
-// canLack reports whether the node can continue without a damaged log entry. It can if it has
-// applied the entry, because then only other nodes need it. While raft is starting, the answer is
-// yes: raft itself refuses to start without the entry.
-func (d *damage) canLack(index uint64, damage error) bool {
-	s := d.group.instance()
+// entryDamaged is told of a damaged log entry, and decides whether the node can go on without it.
+// The node can if it has applied the entry, because then only other nodes need it. While raft is
+// starting, the answer is yes: raft itself refuses to start without the entry.
+func (g *Group) entryDamaged(index uint64, err error) (goOn bool) {
+	s := g.instance()
 	if s == nil {
 		return true
 	}
 	if index > s.raft.AppliedIndex() {
 		return false
 	}
-	d.note(damage)
+	g.damage.note(err)
 	return true
 }
 
@@ -115,32 +134,42 @@ func (l raftLog) GetLog(index uint64, out *raft.Log) error {
 	return err
 }
 
-// verifySnapshots reads the saved snapshot whenever another node has found damage in it. Otherwise
-// this leader would send the same damage for ever. But the damage may be on the other node's disk.
-func (d *damage) verifySnapshots() {
-	g := d.group
+// suspectSnapshot records that another node has found damage in a snapshot from this one.
+func (d *damage) suspectSnapshot() { d.suspect.Notify() }
+
+// verifySnapshots reads the saved snapshots after each call of suspectSnapshot, until ctx ends.
+// Otherwise this leader would send the same damage for ever. But the damage may be on the other
+// node's disk.
+func (d *damage) verifySnapshots(ctx context.Context) {
 	for {
 		select {
-		case <-g.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-d.suspect:
 		}
-		for _, saved := range g.store.Checkpoints() {
-			if checkpoint, err := g.store.OpenCheckpoint(saved.Name); err == nil {
-				if err := checkpoint.Verify(g.ctx); errors.Is(err, bitcask.ErrCorrupt) {
-					d.note(err)
-				}
-				checkpoint.Release()
-			}
+		for _, saved := range d.store.Checkpoints() {
+			d.verifySnapshot(ctx, saved.Name)
 		}
 	}
 }
 
-// impaired returns why other nodes must not rely on this node's disk, or "".
+func (d *damage) verifySnapshot(ctx context.Context, name string) {
+	checkpoint, err := d.store.OpenCheckpoint(name)
+	if err != nil {
+		return // a newer snapshot may have replaced it
+	}
+	defer checkpoint.Release()
+	if err := checkpoint.Verify(ctx); errors.Is(err, bitcask.ErrCorrupt) {
+		d.note(err)
+	}
+}
+
+// impaired checks this node's disk, and returns why other nodes must not rely on it, or "".
 func (g *Group) impaired() string {
 	if err := g.quarantine.takesPart(); err != nil {
 		return err.Error()
 	}
+	g.damage.collect()
 	if err := g.damage.found(); err != nil {
 		return faultText(datadir.Damaged, err.Error())
 	}
@@ -156,9 +185,11 @@ func (g *Group) impaired() string {
 // stopIfDamaged heals or stops this node if its data is damaged and a majority of the voters is
 // intact without it. Before that, it lets an intact node take over the leadership.
 func (n *Node) stopIfDamaged(ctx context.Context) {
-	n.group.damage.forgetPassed()
-	damage := n.group.damage.found()
-	s := n.group.instance()
+	g := n.group
+	g.damage.forgetPassed()
+	g.damage.collect()
+	damage := g.damage.found()
+	s := g.instance()
 	if damage == nil || s == nil {
 		return
 	}
@@ -172,22 +203,22 @@ func (n *Node) stopIfDamaged(ctx context.Context) {
 	// and the other node's disk may be full.
 	needed := n.looked.Swap(s.raft.AppliedIndex())
 	intact := c.intact(needed)
-	n.group.damage.stranded.Store(len(intact) == 0)
-	if n.group.IsLeader() && len(intact) > 0 {
-		if err := n.group.Transfer(ctx, intact[0]); err != nil {
-			n.log.Warn("leadership was not handed to a node without damage", "to", intact[0], "error", err)
-		} else {
+	g.damage.setStranded(len(intact) == 0)
+	if g.IsLeader() && len(intact) > 0 {
+		err := g.Transfer(ctx, intact[0])
+		if err == nil {
 			// Healing closes the connections, so first let the new leader answer the commands that
 			// wait.
 			n.looked.Store(0)
 			return
 		}
+		n.log.Warn("leadership was not handed to a node without damage", "to", intact[0], "error", err)
 	}
-	if needed == 0 || n.group.divergence.found() != nil {
+	if needed == 0 || g.divergence.found() != nil {
 		return
 	}
-	n.askToHeal(ctx, datadir.Damaged, damage.Error(), min(needed, n.group.AppliedIndex()))
-	if n.CanHeal(datadir.Damaged) == nil || n.group.quarantine.takesPart() != nil {
+	n.askToHeal(ctx, datadir.Damaged, damage.Error(), min(needed, g.AppliedIndex()))
+	if n.CanHeal(datadir.Damaged) == nil || g.quarantine.takesPart() != nil {
 		return
 	}
 	if self.Suffrage != raft.Voter || len(intact) >= quorumOf(len(c.voters(""))) {

@@ -48,7 +48,7 @@ func TestNodeWithDamageStopsUnlessItIsNeeded(t *testing.T) {
 	c.kill(away)
 	spoilKey(t, leader, "broken", "a value that the disk spoils")
 	mustGoOn(t, leader)
-	if leader.group.damage.canLack(leader.group.store.LastIndex()+1, bitcask.ErrCorrupt) {
+	if leader.group.entryDamaged(leader.group.store.LastIndex()+1, bitcask.ErrCorrupt) {
 		t.Error("it would go on without an entry that it has not applied")
 	}
 	if leader.group.exceeds(0, 0) {

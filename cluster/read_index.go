@@ -73,7 +73,7 @@ func (n *Node) ReadHere(ctx context.Context) (*ReadTx, error) { return n.group.r
 
 func (r *reads) here(ctx context.Context) (*ReadTx, error) {
 	g := r.group
-	if g.damage.first.Load() != nil || g.divergence.found() != nil || g.store.Adopting() {
+	if g.damage.found() != nil || g.divergence.found() != nil || g.store.Adopting() {
 		return nil, errLags
 	}
 	if !r.answers.Load() { // no read waits for a leader that has not answered the last question

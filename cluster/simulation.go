@@ -73,8 +73,8 @@ func (g *Group) Alarm() string {
 	if side := g.quarantine.why(); side != nil {
 		return faultText(side.fault, side.detail)
 	}
-	if damage := g.damage.first.Load(); damage != nil {
-		return (*damage).Error()
+	if damage := g.damage.found(); damage != nil {
+		return damage.Error()
 	}
 	return ""
 }
