@@ -46,7 +46,7 @@ func (n *Node) report() nodeReport {
 		Syncs:       n.group.watch.Syncs(),
 		Quarantined: n.group.quarantine.takesPart() != nil,
 		Fullness:    n.group.store.Fullness(),
-		Backlog:     n.group.pace.ownBacklog(),
+		Backlog:     n.group.ownBacklog(),
 		Memory:      n.group.memory.own(),
 	}
 }

@@ -85,7 +85,8 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		id: defaultGroup, groupParts: parts, cfg: cfg, log: cfg.Logger.With("group", defaultGroup),
 		steady: clock.NewSteadyOn(cfg.Host.SinceBoot),
 	}
-	g.supervisor.group, g.pace.group, g.judge.group = g, g, g
+	g.supervisor.group, g.judge.group = g, g
+	g.pace = pace{heartbeat: cfg.Timing.Heartbeat, transfer: cfg.Timing.Transfer}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
 	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLimit, g.fatal)
@@ -93,7 +94,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.timeouts = saferaft.NewTimeouts(cfg.Timing.Heartbeat)
 	g.reads = newReads(g)
 	g.feed = feed.New(feedLog{g}, g.reads)
-	g.feed.Slack = g.pace.readersSlack
+	g.feed.Slack = g.readersSlack
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, g.release())
@@ -118,7 +119,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.workers.Go(func() { g.watch.Run(g.ctx) })
 	g.workers.Go(func() { g.feed.Run(g.ctx) })
 	g.reads.start()
-	g.workers.Go(g.pace.run)
+	g.workers.Go(g.keepPace)
 	g.workers.Go(g.memory.run)
 	g.workers.Go((&snapshotter{group: g}).run)
 	g.workers.Go(g.keepTime)
@@ -412,7 +413,7 @@ func (g *Group) Transfer(ctx context.Context, id string) error {
 	if s == nil {
 		return g.notLeader()
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.pace.transferTime())
+	ctx, cancel := context.WithTimeout(ctx, g.pace.transferTime(g.speeds()))
 	defer cancel()
 	return s.transfer(ctx, id)
 }

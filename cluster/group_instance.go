@@ -143,7 +143,7 @@ func (u *supervisor) proposerOptions() propose.Options {
 	return propose.Options{
 		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, Gap: g.Gap, QueueBytes: maxQueueBytes,
 		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Fate: g.fate, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
-		Compute: g.cfg.Host.Compute, Slack: g.Slack, UsualCommit: g.pace.usualCommit, SlowCommit: g.pace.slowCommit, Memory: g.memory,
+		Compute: g.cfg.Host.Compute, Slack: g.Slack, UsualCommit: g.usualCommit, SlowCommit: g.slowCommit, Memory: g.memory,
 	}
 }
 

@@ -167,7 +167,7 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 	if replaced() { // another election would only cost the new leader its place
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.pace.takeOverTime(to))
+	ctx, cancel := context.WithTimeout(ctx, g.pace.takeOverTime(g.speeds(), to))
 	defer cancel()
 	s.rounds.ReleaseVoters(ctx, term)
 	answer := make(chan error, 1)

@@ -198,7 +198,7 @@ func (j *judge) reluctance() string {
 	if blamed {
 		return "it has got too little done as the last leader"
 	}
-	v := g.pace.speeds()
+	v := g.speeds()
 	if tenure.Judge(j.caseOf(tenure.Leader{Syncs: syncs, SteadySyncs: v.of[v.self].syncs.Usual}, v)).Cause != tenure.None {
 		return "its disk is much slower than those of a majority"
 	}

@@ -253,7 +253,7 @@ func (m *membership) transferTo(ctx context.Context, s *raftInstance, id string)
 
 // handTo transfers the leadership, and returns when this node follows another one.
 func (m *membership) handTo(ctx context.Context, s *raftInstance, id string) error {
-	limit, cancel := context.WithTimeout(ctx, m.group.pace.transferTime())
+	limit, cancel := context.WithTimeout(ctx, m.group.pace.transferTime(m.group.speeds()))
 	defer cancel()
 	if err := s.transfer(limit, id); errors.Is(err, ErrUnknown) {
 		return fmt.Errorf("%w; look at \"raftcask cluster status\" before you try again", err)

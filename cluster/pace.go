@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -31,9 +32,12 @@ const (
 	tripsToServe = 12
 )
 
-// pace turns the measured times into the limits of all who wait. Only run writes its fields.
+// pace turns the measured times into the limits of all who wait. It gets them as values (speeds).
+// Only Group.keepPace calls the methods that change it.
 type pace struct {
-	group       *Group
+	heartbeat, transfer time.Duration // from Timing
+
+	held        heldSlack
 	slack, trip atomic.Int64 // see Group.Slack and farthest
 	forwarding  forwarding
 	gaps        gaps
@@ -46,15 +50,15 @@ func (g *Group) Slack() time.Duration { return time.Duration(g.pace.slack.Load()
 
 // readersSlack is Slack for those who wait for changes. At a leader whose disk hangs, the slack
 // grows faster than time passes. But another node takes over, and the readers should go there.
-func (p *pace) readersSlack() time.Duration {
-	if slack := p.group.Slack(); slack > 0 && p.group.watch.Stalled() == nil {
+func (g *Group) readersSlack() time.Duration {
+	if slack := g.Slack(); slack > 0 && g.watch.Stalled() == nil {
 		return slack
 	}
 	return 0
 }
 
 func (p *pace) slackFor(commit time.Duration) time.Duration {
-	return max(commitsPerWrite*commit-p.group.cfg.Timing.Heartbeat, 0)
+	return max(commitsPerWrite*commit-p.heartbeat, 0)
 }
 
 // speeds has the voters that take part and have answered lately, and this node even if it has no
@@ -65,8 +69,8 @@ type speeds struct {
 	of     map[string]peerTime
 }
 
-func (p *pace) speeds() speeds {
-	g := p.group
+// speeds gathers what this node has measured and heard.
+func (g *Group) speeds() speeds {
 	v := speeds{self: g.nodeID, of: map[string]peerTime{g.nodeID: {syncs: g.watch.Syncs()}}}
 	if s := g.instance(); s != nil {
 		v.voters, _ = votersOf(s.servers(), "")
@@ -120,37 +124,46 @@ func (v speeds) commit(leader string) time.Duration {
 }
 
 // usualCommit returns how long most of this leader's recent entries have taken.
-func (p *pace) usualCommit() time.Duration {
-	v := p.speeds()
+func (g *Group) usualCommit() time.Duration {
+	v := g.speeds()
 	followers, _ := v.slowestOf(v.quorum()-1, v.self, usualAnswer)
 	return max(v.of[v.self].syncs.Usual, followers)
 }
 
 // slowCommit is usualCommit for disks that are slow only now and then.
-func (p *pace) slowCommit() time.Duration {
-	v := p.speeds()
+func (g *Group) slowCommit() time.Duration {
+	v := g.speeds()
 	followers, _ := v.slowestOf(v.quorum()-1, v.self, slowAnswer)
-	return max(v.of[v.self].syncs.Usual, p.group.judge.report().SlowSyncs, followers)
+	return max(v.of[v.self].syncs.Usual, g.judge.report().SlowSyncs, followers)
 }
 
 // farthest returns the longest round trip to a voter.
 func (p *pace) farthest() time.Duration { return time.Duration(p.trip.Load()) }
 
-// run passes the measured values on to all who wait, until the group ends.
-func (p *pace) run() {
-	g := p.group
-	var slack heldSlack
+// keepPace passes the measured values on to all who wait, until the group ends.
+func (g *Group) keepPace() {
 	every(g.ctx, paceLook, func() {
-		v := p.speeds()
+		v := g.speeds()
 		leader, _, _, _ := g.Leader()
-		_, inTouch := v.slowestOf(v.quorum(), "", roundTrip)
-		slack.trip = p.farthest()
-		p.slack.Store(int64(slack.follow(p.slackFor(v.commit(leader)), leader == "" && inTouch)))
-		p.followElections(v)
+		g.pace.followCommits(v, leader)
+		g.pace.followTrips(v)
+		g.timeouts.SetPace(v.electionSync(), g.pace.farthest())
 		g.judge.look(v, leader)
-		p.followDistance(v, leader)
-		p.followLeader(v, leader)
+		reads, writes := v.gaps(leader)
+		if writes > 0 && g.Level() < keyspace.LevelBinaryEntries { // the transport has no pipeline
+			writes = 0
+		}
+		g.pace.setGaps(reads, writes)
+		g.pace.followLeader(v, leader)
 	})
+}
+
+// followCommits sets the slack.
+func (p *pace) followCommits(v speeds, leader string) {
+	_, inTouch := v.slowestOf(v.quorum(), "", roundTrip)
+	p.held.trip = p.farthest()
+	slack := p.held.follow(p.slackFor(v.commit(leader)), leader == "" && inTouch)
+	p.slack.Store(int64(slack))
 }
 
 // heldSlack lets the slack fall late. Whoever has waited for a slow leader needs time to reach the
@@ -172,22 +185,26 @@ func (h *heldSlack) follow(measured time.Duration, electing bool) time.Duration 
 	return h.slack
 }
 
-func (p *pace) followElections(v speeds) {
-	voters, _ := v.slowestOf(v.quorum()-1, v.self, usualSync)
+// followTrips sets what farthest returns.
+func (p *pace) followTrips(v speeds) {
 	trip, _ := v.slowestOf(len(v.voters), v.self, roundTrip)
 	p.trip.Store(int64(trip))
-	p.group.timeouts.SetPace(max(voters, v.of[v.self].syncs.Usual), trip)
+}
+
+// electionSync returns how long a sync takes in the fastest majority that could elect this node.
+func (v speeds) electionSync() time.Duration {
+	voters, _ := v.slowestOf(v.quorum()-1, v.self, usualSync)
+	return max(voters, v.of[v.self].syncs.Usual)
 }
 
 // transferTime limits a whole transfer of the leadership. Writes wait only for a part of that time.
-func (p *pace) transferTime() time.Duration {
-	v := p.speeds()
+func (p *pace) transferTime(v speeds) time.Duration {
 	slowest, _ := v.slowestOf(len(v.voters), "", longestAnswer)
-	return p.group.cfg.Timing.Transfer + 3*p.slackFor(slowest)
+	return p.transfer + 3*p.slackFor(slowest)
 }
 
 // takeOverTime is how long a voter may need from the order to take over until it asks for votes. It
 // stores its term and its vote before that, with two syncs each.
-func (p *pace) takeOverTime(id string) time.Duration {
-	return p.group.cfg.Timing.Heartbeat + p.slackFor(longestAnswer(p.speeds().of[id])*3/2)
+func (p *pace) takeOverTime(v speeds, id string) time.Duration {
+	return p.heartbeat + p.slackFor(longestAnswer(v.of[id])*3/2)
 }

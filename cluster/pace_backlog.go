@@ -11,12 +11,12 @@ type forwarding struct{ usual, backlog atomic.Int64 }
 // Backlog returns how long a large write waits in the leader's queue now. It is 0 unless
 // clients write more than the disks and links carry. A follower learns it once a second.
 func (g *Group) Backlog() time.Duration {
-	return max(g.pace.ownBacklog(), time.Duration(g.pace.forwarding.backlog.Load()))
+	return max(g.ownBacklog(), time.Duration(g.pace.forwarding.backlog.Load()))
 }
 
 // ownBacklog is 0 unless this node leads.
-func (p *pace) ownBacklog() time.Duration {
-	if s := p.group.instance(); s != nil {
+func (g *Group) ownBacklog() time.Duration {
+	if s := g.instance(); s != nil {
 		return s.proposer.Backlog()
 	}
 	return 0

@@ -197,7 +197,7 @@ func TestWriteIsRefusedIfTheOnlyFollowerLeftIsFull(t *testing.T) {
 	}
 	// A slow follower beside it would get no time.
 	clustertest.Until(t, time.Minute, func() error {
-		if _, counts := leader.group.pace.speeds().of[others[1].group.nodeID]; counts {
+		if _, counts := leader.group.speeds().of[others[1].group.nodeID]; counts {
 			return errors.New("the full follower counts as a fast one")
 		}
 		return nil

@@ -99,7 +99,7 @@ func (g *Group) LeaseLeft() (left time.Duration, term uint64) {
 func (g *Group) PromiseLeft() time.Duration { return g.voter.Left() }
 
 // SlowCommit returns how long this leader takes its commits to be, for the lease clock.
-func (g *Group) SlowCommit() time.Duration { return g.pace.slowCommit() }
+func (g *Group) SlowCommit() time.Duration { return g.slowCommit() }
 
 // RestartRaft makes the watchdog restart raft.
 func (g *Group) RestartRaft() {

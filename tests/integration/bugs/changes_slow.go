@@ -14,7 +14,7 @@ var slowChanges = []change{
 	}},
 	// Time limits are those of a fast disk, so renewals are refused.
 	{"limits-ignore-slow-disks", simulation, `slow disks keep locks|slow disks answer`, edits{
-		{"cluster/pace.go", `max(commitsPerWrite*commit-p.group.cfg.Timing.Heartbeat, 0)`, `0 * commit`},
+		{"cluster/pace.go", `max(commitsPerWrite*commit-p.heartbeat, 0)`, `0 * commit`},
 	}},
 	// A slow leader stays, and everybody waits for its disk.
 	{"slow-leader-stays", simulation, `slow leader hands over`, edits{
@@ -39,7 +39,7 @@ var slowChanges = []change{
 	}},
 	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{
-		{"cluster/pace.go", ` && p.group.watch.Stalled() == nil`, ``},
+		{"cluster/pace.go", ` && g.watch.Stalled() == nil`, ``},
 	}},
 	// Renewals that have waited for a slow leader are refused just before the next one leads.
 	{"slack-falls-early", "cluster TestRenewalThatWaitedForASlowLeaderOutlastsASplitVote", `slack is gone`, edits{
