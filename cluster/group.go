@@ -51,7 +51,8 @@ type Group struct {
 	voter     *confirm.Voter
 	lastLevel atomic.Int32 // see Level
 
-	// Each of these parts owns the state of one concern.
+	// Each of these parts owns the state of one concern. The group gives it values, and acts on what
+	// it decides.
 	supervisor supervisor
 	pace       pace
 	judge      judge
@@ -85,7 +86,8 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		id: defaultGroup, groupParts: parts, cfg: cfg, log: cfg.Logger.With("group", defaultGroup),
 		steady: clock.NewSteadyOn(cfg.Host.SinceBoot),
 	}
-	g.supervisor.group, g.judge.group = g, g
+	g.supervisor = supervisor{start: g.newInstance, fatal: g.fatal, log: g.log, restarts: &g.counters.Restarts}
+	g.judge.group = g
 	g.pace = pace{heartbeat: cfg.Timing.Heartbeat, transfer: cfg.Timing.Transfer}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
@@ -111,11 +113,9 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.quarantine.load()
 	g.watermarks.open(g)
 	g.memory = newMemoryGuard(g)
-	s, err := g.supervisor.newInstance()
-	if err != nil {
+	if err := g.supervisor.open(); err != nil {
 		return nil, err
 	}
-	g.supervisor.current.Store(s)
 	g.workers.Go(func() { g.watch.Run(g.ctx) })
 	g.workers.Go(func() { g.feed.Run(g.ctx) })
 	g.reads.start()
@@ -123,7 +123,7 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 	g.workers.Go(g.memory.run)
 	g.workers.Go((&snapshotter{group: g}).run)
 	g.workers.Go(g.keepTime)
-	g.workers.Go(g.supervisor.watchdog)
+	g.workers.Go(g.watchdog)
 	g.workers.Go(func() { g.damage.verifySnapshots(g.ctx) })
 	g.workers.Go(func() { every(g.ctx, marksPause, g.watermarks.save) })
 	return g, nil
@@ -206,18 +206,14 @@ func (g *Group) release() error {
 // close stops raft and closes the stores. If handOver is set, it first tries to transfer the
 // leadership.
 func (g *Group) close(ctx context.Context, handOver bool) error {
-	s, err := g.supervisor.shut()
-	if err != nil {
+	if err := g.supervisor.shut(); err != nil {
 		return err
 	}
 	if handOver {
 		g.HandOver(ctx)
 	}
 	g.cancel()
-	g.supervisor.current.Store(nil)
-	if s != nil {
-		s.stop()
-	}
+	g.supervisor.stop()
 	return g.release()
 }
 
@@ -239,7 +235,7 @@ func (g *Group) HandOver(ctx context.Context) {
 }
 
 // instance returns the current instance, or nil if raft is not running.
-func (g *Group) instance() *raftInstance { return g.supervisor.current.Load() }
+func (g *Group) instance() *raftInstance { return g.supervisor.instance() }
 
 // Propose evaluates n operations in order on the leader. The argument bytes is the approximate size
 // of their keys and values. This size counts towards the limit of the queue. Large operations get

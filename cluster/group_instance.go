@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -13,9 +14,11 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/propose"
+	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -63,9 +66,9 @@ const (
 	shutdownGrace = 500 * time.Millisecond
 )
 
-func (u *supervisor) newInstance() (*raftInstance, error) {
-	g := u.group
-	if err := u.resumeBootstrap(); err != nil {
+// newInstance starts raft, and all that depends on it. Only the supervisor calls it.
+func (g *Group) newInstance() (*raftInstance, error) {
+	if err := resumeBootstrap(g.store, g.stable, g.log); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	s := &raftInstance{
@@ -94,7 +97,7 @@ func (u *supervisor) newInstance() (*raftInstance, error) {
 	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.watermarks.mayVoteFor, g.damage.suspectSnapshot
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
-		r, err = raft.NewRaft(u.raftConfig(notify, saferaft.NewLeaseLogger(log, g.timeouts)), machine, raftLog{g.logs, s}, g.stable, s.snapshots, s.transport)
+		r, err = raft.NewRaft(raftConfig(g.nodeID, g.cfg.Timing.Heartbeat, notify, saferaft.NewLeaseLogger(log, g.timeouts)), machine, raftLog{g.logs, s}, g.stable, s.snapshots, s.transport)
 		return err
 	})
 	if err != nil {
@@ -105,7 +108,7 @@ func (u *supervisor) newInstance() (*raftInstance, error) {
 	s.raft = r
 	s.serving.Store(true)
 	s.transport.Serve(r, raft.ServerID(g.nodeID), s.awaitRestart)
-	s.proposer = propose.New(r, awakeStore{g.watched, s}, u.proposerOptions())
+	s.proposer = propose.New(r, awakeStore{g.watched, s}, g.proposerOptions())
 	s.rounds = confirm.New(confirm.Options{
 		Group: g.id, Leading: s.leading, Voters: s.voters, Call: g.callConfirm, Heartbeat: g.cfg.Timing.Heartbeat,
 		Leases: g.cfg.ReadLease, Clock: g.steady, Stalled: g.watch.Stalled, Stats: &g.counters.Stats, Gap: g.pace.readGap,
@@ -129,17 +132,15 @@ func (u *supervisor) newInstance() (*raftInstance, error) {
 // resumeBootstrap lets raft bootstrap again if a crash or a full disk interrupted the bootstrap:
 // raft had stored its first term, but no entry. raft refuses to bootstrap when it has a term, so
 // resumeBootstrap sets the term back to 0. This is safe, because nobody votes in term 1.
-func (u *supervisor) resumeBootstrap() error {
-	g := u.group
-	if applied, _ := g.store.Applied(); applied > 0 || g.store.LastIndex() > 0 || g.stable.Term() != 1 {
+func resumeBootstrap(store *bitcask.Store, stable *votes.Store, log *slog.Logger) error {
+	if applied, _ := store.Applied(); applied > 0 || store.LastIndex() > 0 || stable.Term() != 1 {
 		return nil
 	}
-	g.log.Info("resuming a bootstrap that was interrupted")
-	return g.stable.SetTerm(0)
+	log.Info("resuming a bootstrap that was interrupted")
+	return stable.SetTerm(0)
 }
 
-func (u *supervisor) proposerOptions() propose.Options {
-	g := u.group
+func (g *Group) proposerOptions() propose.Options {
 	return propose.Options{
 		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, Gap: g.Gap, QueueBytes: maxQueueBytes,
 		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Fate: g.fate, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
@@ -147,13 +148,12 @@ func (u *supervisor) proposerOptions() propose.Options {
 	}
 }
 
-func (u *supervisor) raftConfig(notify chan<- bool, log hclog.Logger) *raft.Config {
-	t := &u.group.cfg.Timing
+func raftConfig(id string, heartbeat time.Duration, notify chan<- bool, log hclog.Logger) *raft.Config {
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(u.group.nodeID)
-	c.HeartbeatTimeout, c.ElectionTimeout = t.Heartbeat, t.Heartbeat
-	c.LeaderLeaseTimeout = t.Heartbeat
-	c.CommitTimeout = max(min(commitTimeout, t.Heartbeat/5), time.Millisecond) // see saferaft.Transport.OutOfTouch
+	c.LocalID = raft.ServerID(id)
+	c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, heartbeat
+	c.LeaderLeaseTimeout = heartbeat
+	c.CommitTimeout = max(min(commitTimeout, heartbeat/5), time.Millisecond) // see saferaft.Transport.OutOfTouch
 	c.MaxAppendEntries = saferaft.MaxAppendEntries
 	c.ShutdownOnRemove = false
 	c.NotifyCh = notify

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 
@@ -16,7 +17,10 @@ import (
 
 // supervisor starts and stops the instances of raft. At most one runs at a time.
 type supervisor struct {
-	group *Group
+	start    func() (*raftInstance, error) // starts an instance on the group's stores
+	fatal    func(error)                   // the group cannot work without raft
+	log      *slog.Logger
+	restarts *atomic.Uint64 // Counters.Restarts
 
 	current     atomic.Pointer[raftInstance]  // nil while raft does not run
 	lastServers atomic.Pointer[[]raft.Server] // the configuration when raft was paused
@@ -26,15 +30,35 @@ type supervisor struct {
 	retired bool // the node is no member any more
 }
 
-// shut makes all later starts fail with ErrClosed. It returns the instance that still runs, if any.
-func (u *supervisor) shut() (*raftInstance, error) {
+// open starts the first instance. No other method may run meanwhile.
+func (u *supervisor) open() error {
+	s, err := u.start()
+	if err != nil {
+		return err
+	}
+	u.current.Store(s)
+	return nil
+}
+
+// instance returns the current instance, or nil if raft is not running.
+func (u *supervisor) instance() *raftInstance { return u.current.Load() }
+
+// shut makes all later starts fail with ErrClosed. An instance that runs goes on until stop.
+func (u *supervisor) shut() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.closed {
-		return nil, ErrClosed
+		return ErrClosed
 	}
 	u.closed = true
-	return u.current.Load(), nil
+	return nil
+}
+
+// stop ends the last instance. Call it after shut, when no other method changes the instance.
+func (u *supervisor) stop() {
+	if s := u.current.Swap(nil); s != nil {
+		s.stop()
+	}
 }
 
 // retire stops raft for good. Otherwise a node that is no longer a member would ask for votes for
@@ -44,10 +68,10 @@ func (u *supervisor) retire() {
 	defer u.mu.Unlock()
 	u.retired = true
 	if u.closed {
-		return // close stops raft
+		return // stop is called next
 	}
 	if s := u.current.Swap(nil); s != nil {
-		u.group.log.Info("stopping raft: this node is no member any more")
+		u.log.Info("stopping raft: this node is no member any more")
 		s.stop()
 	}
 }
@@ -55,7 +79,6 @@ func (u *supervisor) retire() {
 // restart stops raft and starts a new one on the same stores. This helps when raft is in a state
 // that it cannot leave by itself.
 func (u *supervisor) restart(reason error) error {
-	g := u.group
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.closed {
@@ -64,15 +87,15 @@ func (u *supervisor) restart(reason error) error {
 	if u.retired {
 		return nil
 	}
-	g.log.Warn("restarting raft in the process: no data is lost, and clients see a short delay", "reason", reason)
-	g.counters.Restarts.Add(1)
+	u.log.Warn("restarting raft in the process: no data is lost, and clients see a short delay", "reason", reason)
+	u.restarts.Add(1)
 	if old := u.current.Swap(nil); old != nil {
 		old.makeWay()
 	}
-	s, err := u.newInstance()
+	s, err := u.start()
 	if err != nil {
 		err = fmt.Errorf("restart raft: %w", err)
-		g.fatal(err) // the group cannot work without raft
+		u.fatal(err)
 		return err
 	}
 	u.current.Store(s)
@@ -94,45 +117,43 @@ func (u *supervisor) pauseLocked() {
 	}
 }
 
-// resume saves a readmission, and starts raft in its term.
-func (u *supervisor) resume(pardon *datadir.Pardon) error {
-	g := u.group
+// resume starts raft again. First it calls prepare, while raft does not run.
+func (u *supervisor) resume(prepare func() error) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.closed || u.retired {
 		return ErrClosed
 	}
 	u.pauseLocked()
-	if err := g.quarantine.saveReadmission(pardon); err != nil {
+	if err := prepare(); err != nil {
 		return err
 	}
-	s, err := u.newInstance()
+	s, err := u.start()
 	if err != nil {
-		g.fatal(fmt.Errorf("restart raft: %w", err)) // the group cannot work without raft
+		u.fatal(fmt.Errorf("restart raft: %w", err))
 		return err
 	}
 	u.current.Store(s)
-	g.quarantine.lift()
 	return nil
 }
 
-// compact drops entries that the snapshot covers. It keeps about the last keepBytes of the log, and
-// what raft still has to apply after a restart. It does nothing while raft is being restarted.
-func (u *supervisor) compact(s *raftInstance, keepBytes int64) {
-	if !u.mu.TryLock() {
+// whileRunning calls fn if s is the current instance, and lets no other one start until fn returns.
+// It does nothing while raft is being restarted.
+func (u *supervisor) whileRunning(s *raftInstance, fn func()) {
+	locked := u.mu.TryLock()
+	if !locked {
 		return
 	}
 	defer u.mu.Unlock()
-	if u.group.instance() == s {
-		u.group.logs.Compact(s.raft.AppliedIndex(), keepBytes)
+	if u.instance() == s {
+		fn()
 	}
 }
 
 // watchdog restarts raft, but not the process, when raft is stuck (awaitRestart). It stops the node
 // if a sync in the background has failed, because the node would count as healthy until the next
 // write.
-func (u *supervisor) watchdog() {
-	g := u.group
+func (g *Group) watchdog() {
 	every(g.ctx, g.cfg.Timing.Heartbeat/5, func() {
 		if err := g.store.Poisoned(); err != nil {
 			g.logFailed(err)
@@ -146,15 +167,14 @@ func (u *supervisor) watchdog() {
 		if stuck == nil {
 			return
 		}
-		if err := u.restart(*stuck); err != nil && g.ctx.Err() == nil {
+		if err := g.supervisor.restart(*stuck); err != nil && g.ctx.Err() == nil {
 			g.log.Error("raft could not be restarted", "error", err)
 		}
 	})
 }
 
 // bootstrap gives raft its first configuration. If raft has one already, nothing changes.
-func (u *supervisor) bootstrap(ctx context.Context, members []datadir.Founder) error {
-	g := u.group
+func (g *Group) bootstrap(ctx context.Context, members []datadir.Founder) error {
 	s := g.instance()
 	if s == nil {
 		return ErrClosed

@@ -126,22 +126,28 @@ func (q *quarantine) mayElect(last datadir.Mark) bool {
 }
 
 // servers returns the latest configuration, also while raft is paused.
-func (g *Group) servers() []raft.Server {
-	if s := g.instance(); s != nil {
+func (u *supervisor) servers() []raft.Server {
+	if s := u.instance(); s != nil {
 		return s.servers()
 	}
-	if last := g.supervisor.lastServers.Load(); last != nil {
+	if last := u.lastServers.Load(); last != nil {
 		return *last
 	}
 	return nil
 }
 
+// servers returns the latest configuration, also while raft is paused.
+func (g *Group) servers() []raft.Server { return g.supervisor.servers() }
+
 // resume lets this node vote again.
 func (n *Node) resume(pardon datadir.Pardon) {
-	if err := n.group.supervisor.resume(&pardon); err != nil {
+	g := n.group
+	err := g.supervisor.resume(func() error { return g.quarantine.saveReadmission(&pardon) })
+	if err != nil {
 		n.noteStep(triage.Step{Reason: "its own disk: " + err.Error()})
 		return
 	}
+	g.quarantine.lift()
 	n.step.Store(nil)
 	n.log.Warn("too few voters have a sound data directory, but all members answer: the cluster goes on with the log that contains all others; "+
 		"writes that only the lost states of the directories had are gone", "log_ends_with", pardon.Floor.String())

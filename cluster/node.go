@@ -148,7 +148,7 @@ func (n *Node) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
 		self: n.ID(), zone: n.cfg.Zone, expect: n.cfg.BootstrapExpect, identity: n.identity,
 		unseen:  func() int { return len(n.gossip.Silent(n.cfg.Join)) },
-		members: n.addrs.Alive, met: n.addrs.InCluster, send: n.send, found: n.group.supervisor.bootstrap, log: n.log,
+		members: n.addrs.Alive, met: n.addrs.InCluster, send: n.send, found: n.group.bootstrap, log: n.log,
 	}
 }
 
