@@ -237,6 +237,9 @@ func (g *Group) HandOver(ctx context.Context) {
 // instance returns the current instance, or nil if raft is not running.
 func (g *Group) instance() *raftInstance { return g.supervisor.instance() }
 
+// servers returns the latest configuration, also while raft is paused.
+func (g *Group) servers() []raft.Server { return g.supervisor.servers() }
+
 // Propose evaluates n operations in order on the leader. The argument bytes is the approximate size
 // of their keys and values. This size counts towards the limit of the queue. Large operations get
 // an entry each. Propose returns when the entries of the operations are committed and applied here.

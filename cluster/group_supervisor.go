@@ -43,6 +43,17 @@ func (u *supervisor) open() error {
 // instance returns the current instance, or nil if raft is not running.
 func (u *supervisor) instance() *raftInstance { return u.current.Load() }
 
+// servers returns the latest configuration, also while raft is paused.
+func (u *supervisor) servers() []raft.Server {
+	if s := u.instance(); s != nil {
+		return s.servers()
+	}
+	if last := u.lastServers.Load(); last != nil {
+		return *last
+	}
+	return nil
+}
+
 // shut makes all later starts fail with ErrClosed. An instance that runs goes on until stop.
 func (u *supervisor) shut() error {
 	u.mu.Lock()

@@ -4,14 +4,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"runtime"
 	"sync/atomic"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/raftcask/raftcask/bitcask"
-	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -33,28 +28,6 @@ type damage struct {
 	first    atomic.Pointer[error] // the first damage that was noted
 	stranded atomic.Bool           // no intact voter could take over at the last check
 	suspect  wait.Signal           // see suspectSnapshot
-}
-
-// watchedStore records damage that reads find. Damage that is found while the store is opened,
-// truncated or merged is handled elsewhere.
-type watchedStore struct {
-	*bitcask.Store
-	group *Group
-}
-
-// Damaged implements propose.DamageWatcher.
-func (w *watchedStore) Damaged(err error) (elsewhere bool) {
-	w.group.damage.note(err)
-	others, _ := votersOf(w.group.servers(), w.group.nodeID)
-	return len(others) > 0 && !w.group.damage.isStranded()
-}
-
-func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
-	value, item, err := w.Store.Read(key, maxBytes)
-	if err != nil && errors.Is(err, bitcask.ErrCorrupt) {
-		w.group.damage.note(err)
-	}
-	return value, item, err
 }
 
 // note keeps the first damage.
@@ -101,39 +74,6 @@ func (d *damage) forgetPassed() {
 	}
 }
 
-// entryDamaged is told of a damaged log entry, and decides whether the node can go on without it.
-// The node can if it has applied the entry, because then only other nodes need it. While raft is
-// starting, the answer is yes: raft itself refuses to start without the entry.
-func (g *Group) entryDamaged(index uint64, err error) (goOn bool) {
-	s := g.instance()
-	if s == nil {
-		return true
-	}
-	if index > s.raft.AppliedIndex() {
-		return false
-	}
-	g.damage.note(err)
-	return true
-}
-
-// raftLog is the log as raft sees it.
-type raftLog struct {
-	*disklog.Log
-	instance *raftInstance
-}
-
-// GetLog never returns with damage that the node cannot lack, because raft would panic. The node
-// has called OnFatal by then, and its owner may heal it in this process.
-func (l raftLog) GetLog(index uint64, out *raft.Log) error {
-	err := l.Log.GetLog(index, out)
-	if s := l.instance; errors.Is(err, bitcask.ErrCorrupt) && s.serving.Load() && index > s.raft.AppliedIndex() {
-		s.group.fatal(err)
-		<-s.shutDown
-		runtime.Goexit() // this is one of raft's goroutines, and its deferred calls tell raft of its end
-	}
-	return err
-}
-
 // suspectSnapshot records that another node has found damage in a snapshot from this one.
 func (d *damage) suspectSnapshot() { d.suspect.Notify() }
 
@@ -162,78 +102,4 @@ func (d *damage) verifySnapshot(ctx context.Context, name string) {
 	if err := checkpoint.Verify(ctx); errors.Is(err, bitcask.ErrCorrupt) {
 		d.note(err)
 	}
-}
-
-// impaired checks this node's disk, and returns why other nodes must not rely on it, or "".
-func (g *Group) impaired() string {
-	if err := g.quarantine.takesPart(); err != nil {
-		return err.Error()
-	}
-	g.damage.collect()
-	if err := g.damage.found(); err != nil {
-		return faultText(datadir.Damaged, err.Error())
-	}
-	if g.divergence.found() != nil {
-		return "its log differs from that of another node"
-	}
-	if g.store.Fullness() != bitcask.HasRoom {
-		return "its disk is full"
-	}
-	return ""
-}
-
-// stopIfDamaged heals or stops this node if its data is damaged and a majority of the voters is
-// intact without it. Before that, it lets an intact node take over the leadership.
-func (n *Node) stopIfDamaged(ctx context.Context) {
-	g := n.group
-	g.damage.forgetPassed()
-	g.damage.collect()
-	damage := g.damage.found()
-	s := g.instance()
-	if damage == nil || s == nil {
-		return
-	}
-	c := s.examine(ctx)
-	self, isMember := findServer(c.servers, n.ID())
-	if !isMember {
-		return
-	}
-	// The others must have applied what this node had applied at the previous check. A node that
-	// still lacks some of these entries may never get them: this node cannot send damaged entries,
-	// and the other node's disk may be full.
-	needed := n.looked.Swap(s.raft.AppliedIndex())
-	intact := c.intact(needed)
-	g.damage.setStranded(len(intact) == 0)
-	if g.IsLeader() && len(intact) > 0 {
-		err := g.Transfer(ctx, intact[0])
-		if err == nil {
-			// Healing closes the connections, so first let the new leader answer the commands that
-			// wait.
-			n.looked.Store(0)
-			return
-		}
-		n.log.Warn("leadership was not handed to a node without damage", "to", intact[0], "error", err)
-	}
-	if needed == 0 || g.divergence.found() != nil {
-		return
-	}
-	n.askToHeal(ctx, datadir.Damaged, damage.Error(), min(needed, g.AppliedIndex()))
-	if n.CanHeal(datadir.Damaged) == nil || g.quarantine.takesPart() != nil {
-		return
-	}
-	if self.Suffrage != raft.Voter || len(intact) >= quorumOf(len(c.voters(""))) {
-		n.stop(damage)
-	}
-}
-
-// intact returns the other voters that answer, have applied all entries up to the given index, and
-// have a reliable disk.
-func (c *census) intact(needed uint64) []string {
-	var ids []string
-	for _, id := range c.voters(c.self) {
-		if c.checkSuccessor(id, 0, needed) == nil && c.answers[id].Impaired == "" {
-			ids = append(ids, id)
-		}
-	}
-	return ids
 }

@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/cluster/votes"
@@ -125,19 +123,12 @@ func (q *quarantine) mayElect(last datadir.Mark) bool {
 	return pardon == nil || last.Compare(pardon.Floor) >= 0
 }
 
-// servers returns the latest configuration, also while raft is paused.
-func (u *supervisor) servers() []raft.Server {
-	if s := u.instance(); s != nil {
-		return s.servers()
-	}
-	if last := u.lastServers.Load(); last != nil {
-		return *last
-	}
-	return nil
+// onProbation reports whether this node has a readmission, and no leader has brought it up to date
+// since. The argument is the node's last applied entry.
+func (q *quarantine) onProbation(applied datadir.Mark) bool {
+	pardon := q.identity.Get().Pardon
+	return pardon != nil && applied.Term < pardon.Term
 }
-
-// servers returns the latest configuration, also while raft is paused.
-func (g *Group) servers() []raft.Server { return g.supervisor.servers() }
 
 // resume lets this node vote again.
 func (n *Node) resume(pardon datadir.Pardon) {
@@ -151,13 +142,6 @@ func (n *Node) resume(pardon datadir.Pardon) {
 	n.step.Store(nil)
 	n.log.Warn("too few voters have a sound data directory, but all members answer: the cluster goes on with the log that contains all others; "+
 		"writes that only the lost states of the directories had are gone", "log_ends_with", pardon.Floor.String())
-}
-
-// onProbation reports whether this node has a readmission, and no leader has brought it up to date
-// since. The argument is the node's last applied entry.
-func (q *quarantine) onProbation(applied datadir.Mark) bool {
-	pardon := q.identity.Get().Pardon
-	return pardon != nil && applied.Term < pardon.Term
 }
 
 // reviewReadmission asks again while no leader was elected since the readmission. The node with the

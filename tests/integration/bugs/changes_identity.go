@@ -15,7 +15,7 @@ var identityChanges = []change{
 	// A damaged node stops when a majority answers, even if the nodes of that majority are damaged
 	// too.
 	{"damaged-nodes-rely-on-each-other", "cluster TestOneDamagedValueOnEachOfTwoNodesStopsNeither", `stopped: bitcask: corrupt`, edits{
-		{"cluster/heal_damage.go", `if c.checkSuccessor(id, 0, needed) == nil && c.answers[id].Impaired == "" {`, `if _, answers := c.answers[id]; answers {`},
+		{"cluster/heal.go", `if c.checkSuccessor(id, 0, needed) == nil && c.answers[id].Impaired == "" {`, `if _, answers := c.answers[id]; answers {`},
 	}},
 	// Nobody compares the digests of two logs.
 	{"logs-may-differ", "cluster TestNodeWhoseLogDiffersStops", `the node whose log differs goes on`, edits{
