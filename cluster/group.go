@@ -51,8 +51,7 @@ type Group struct {
 	voter     *confirm.Voter
 	lastLevel atomic.Int32 // see Level
 
-	// Each of these parts owns the state of one concern. The group gives it values, and acts on what
-	// it decides.
+	// Each of these parts owns the state of one concern (DESIGN.md).
 	supervisor supervisor
 	pace       pace
 	judge      judge
