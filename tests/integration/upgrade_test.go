@@ -328,6 +328,11 @@ func TestRollingUpgradeFromZonesAndBack(t *testing.T) {
 	upgradeAndGoBack(t, "0.6", 4)
 }
 
+// TestRollingUpgradeFromBitmapsAndBack is the same for release 0.7, which has feature level 5.
+func TestRollingUpgradeFromBitmapsAndBack(t *testing.T) {
+	upgradeAndGoBack(t, "0.7", 5)
+}
+
 func TestMoveThatLeavesKeysOutAsksAnOldClusterToUpgrade(t *testing.T) {
 	t.Parallel()
 	etcd, c := harness.FreeAddr(t), harness.NewCluster(t, 1)

@@ -30,6 +30,7 @@ import (
 //	backup.tar      from release 0.3 on: the same moment as an archive
 //	continuous      from release 0.3 on: a continuous backup that has all writes
 //	zoned           from release 0.6 on: a second cluster, killed during an import
+//	limited         from release 0.7 on: a third cluster, of one node with little memory
 //	close, crash    embedded stores; the second was not closed
 //	stored.json     what was written to them
 
@@ -44,6 +45,7 @@ type stored struct {
 	LevelTwo                  *levelTwo   // nil before release 0.4
 	LevelThree                *levelThree // nil before release 0.5
 	LevelFour                 *levelFour  // nil before release 0.6
+	LevelFive                 *levelFive  // nil before release 0.7
 }
 
 // contents has a line for each key: the key, and a summary of the value and the expiry time.
@@ -175,6 +177,9 @@ func wantWhole(t *testing.T, n *node, want *stored, keys contents) {
 		if time.Now().UnixMilli() < want.LevelOne.Ends { // after that, the leases may have ended
 			want.LevelThree.wantRenewals(t, n)
 		}
+	}
+	if want.LevelFive != nil {
+		want.LevelFive.want(t, n)
 	}
 	if want.Password != "" {
 		must(t, c.Do(ctx, "AUTH", "reader", want.Password).Err())

@@ -125,6 +125,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	s.storeLevelOne(t, nodes[0])
 	s.storeLevelTwo(t, nodes[0])
 	s.storeLevelFour(t, p, nodes[0], home) // before a field of level 3 begins to expire
+	s.storeLevelFive(t, p, nodes[0], home)
 	s.storeLevelThree(t, nodes[0])
 	eventually(t, func() error {
 		send(randomWrites(rng, 20))
