@@ -18,7 +18,7 @@ import (
 // typed sets the group and the feature level of the rows of one type.
 func typed(group string, rows ...*Spec) []*Spec {
 	for _, s := range rows {
-		s.Group, s.Level = group, 1
+		s.Group, s.Level = group, keyspace.LevelCollections
 	}
 	return rows
 }

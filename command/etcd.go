@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
 
@@ -23,7 +24,7 @@ var etcdRows = []*Spec{
 		etcdRow("compact", 3, Write, write, "revision", "Drop the history of etcd's keys before a revision.", Audited),
 		etcdRow("import", 3, Write, grow, "id", "Begin an import from etcd; \"raftcask import\" sends it.", Audited, Walks),
 		row("etcd|auth", -4, Server, admin, noKeys, "generic", "7.4.0", "ALL|ETCD change [argument ...]", "Change the users and roles of etcd's API; etcdctl sends it.", nil,
-			Explicit, Audited, Passwords, Administration, NotInTransaction, level(3), differs("Redis lacks this command.")),
+			Explicit, Audited, Passwords, Administration, NotInTransaction, level(keyspace.LevelEtcdUsers), differs("Redis lacks this command.")),
 		etcdRow("info", 2, Read, read, "", "Tell the revision of etcd's keys, and count them."),
 		etcdRow("get", 3, Read, read, "key", "Read one of etcd's keys, with its revisions."),
 		etcdRow("keys", -3, ReadAll, read, "prefix [AFTER key] [COUNT count]", "List etcd's keys that begin with a prefix, in order.", Walks))),
@@ -31,7 +32,7 @@ var etcdRows = []*Spec{
 
 func etcdRow(name string, arity int, class Class, flags, syntax, summary string, options ...option) *Spec {
 	s := row("etcd|"+name, arity, class, flags+" noscript admin", noKeys, "generic", "7.4.0", syntax, summary, nil, append(options,
-		Explicit, NotInTransaction, ownRecords, level(2), differs("Redis lacks this command."),
+		Explicit, NotInTransaction, ownRecords, level(keyspace.LevelEtcd), differs("Redis lacks this command."),
 		secretAfter{"READ", "SCAN", "WRITE", "PRUNE", "GET", "KEYS", "AFTER"})...)
 	s.Run = func(tx Tx, args [][]byte) Reply { return runEtcd(tx, s, args) }
 	return s

@@ -1,11 +1,15 @@
 package command
 
+import (
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
+
 // changesRows has CHANGES. It reads the log and not the keys, so the dispatcher answers it.
 var changesRows = []*Spec{
 	row("changes", -1, Server, "readonly noscript blocking", []keyRange{{next: nextWatched}}, "generic", "7.4.0",
 		"[AFTER cursor] [BLOCK ms] [COUNT count] [NOVALUES] [KEY key ...] [PREFIX prefix ...]",
 		"Return the changes of keys after a cursor, and the next cursor. Repeat KEY or PREFIX for each key or prefix.", nil,
-		NotInTransaction, level(1), in("read"), in("blocking"), differs("Redis lacks this command.")),
+		NotInTransaction, level(keyspace.LevelRanges), in("read"), in("blocking"), differs("Redis lacks this command.")),
 }
 
 // nextWatched implements keyRange.next for CHANGES.

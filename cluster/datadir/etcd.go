@@ -16,7 +16,7 @@ import (
 // may have seen revisions that the new cluster lacks. It returns the index of the last entry.
 func (o *offline) raiseEtcdRevision(index, term uint64) (uint64, error) {
 	state, err := o.store.Get(keyspace.EtcdState)
-	if errors.Is(err, bitcask.ErrNotFound) || LevelOf(o.store) < 2 {
+	if errors.Is(err, bitcask.ErrNotFound) || LevelOf(o.store) < keyspace.LevelEtcd {
 		return index, nil
 	}
 	if err == nil {
