@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -29,6 +30,7 @@ var update = flag.Bool("update", false, "write what the commands answer into tes
 //	level 1        sets the feature level
 //	select 1       chooses the database
 //	> SET k "a b"  a command; a word in double quotes is a Go string
+//	! GEOADD …     a command that must be unknown, or refused for the feature level
 //
 // The lines below a command are its reply, as redis-cli would show it, and its effects, each after
 // a "~".
@@ -44,7 +46,7 @@ func TestGoldenScripts(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := newScript(t).replay(want)
-			if *update {
+			if *update && !t.Failed() {
 				if err := os.WriteFile(file, got, 0o644); err != nil {
 					t.Fatal(err)
 				}
@@ -111,8 +113,10 @@ func (s *script) replay(text []byte) []byte {
 				s.t.Fatalf("%s: %v", line, err)
 			}
 			s.clock = s.clock.Add(d)
-		case verb == ">":
-			fmt.Fprintf(&s.out, "%s\n%s\n", line, s.run(words(s.t, rest)))
+		case verb == ">" || verb == "!":
+			reply := s.run(words(s.t, rest))
+			s.checkReached(line, reply)
+			fmt.Fprintf(&s.out, "%s\n%s\n", line, reply)
 			for _, effect := range s.mem.Effects() {
 				fmt.Fprintf(&s.out, "~ %s\n", effect)
 			}
@@ -123,6 +127,20 @@ func (s *script) replay(text []byte) []byte {
 		fmt.Fprintln(&s.out, line)
 	}
 	return s.out.Bytes()
+}
+
+// unreached matches the replies to a command whose code has not run.
+var unreached = regexp.MustCompile(`^ERR (unknown (sub)?command|not applied: .* needs feature level)`)
+
+// checkReached keeps -update from recording a refusal as the reply of a new command.
+func (s *script) checkReached(line string, reply command.Reply) {
+	refused, wanted := reply.IsErr() && unreached.MatchString(reply.Text()), line[0] == '!'
+	if refused && !wanted {
+		s.t.Errorf(`%s: %s. Add a line such as "level %d" above it, or begin it with "!" if it must be refused`, line, reply.Text(), keyspace.KnownLevel)
+	}
+	if wanted && !refused {
+		s.t.Errorf("%s: got %s, want a refusal", line, reply)
+	}
 }
 
 func (s *script) number(text string) int64 {
