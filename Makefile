@@ -51,7 +51,7 @@ ETCD          ?= $(BIN)/etcd-$(ETCD_VERSION)
 # a Valkey with two replicas whose clients send WAITAOF.
 VALKEY        ?=
 # make bench-conditions compares with this release, unless BEFORE names a binary.
-RELEASE_0_6   := d3d3d3e4adc9217bcf8912555219f10d6e17eacc
+RELEASE_0_7   := 9e6b70bcbd5f44e7f7adc7e6fac6b33df6a11e95
 SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
@@ -150,7 +150,8 @@ test-etcd: ## RabbitMQ (needs rabbitmq-server), Kubernetes's storage tests, its 
 manifests: ## make deploy/kubernetes from the Helm chart
 	cd tests/kubernetes && go test -short -vet=off -count=1 . -write
 
-docs: ## make docs/reference from the code
+docs: ## make docs/reference, and the SDK's list of reads, from the code
+	go test -vet=off -count=1 ./client -run TestReadsAreThoseOfTheServersTable -update
 	go test -vet=off -count=1 ./cmd/internal/reference -run TestPagesAgree -update
 
 lint: lint-console ## golangci-lint, pinned and installed when missing; tsc and eslint for the console
@@ -209,14 +210,14 @@ bench-http: build ## the HTTP API beside the Redis port; writes bench/results/ht
 bench-distance: build $(ETCD) ## latencies with 40 ms and 2 ms between the nodes, beside etcd; writes bench/results/distance.md (about 3 minutes)
 	cd bench && go run ./cluster -raftcask ../$(BIN)/raftcask -distance -seconds 2 -etcd $(abspath $(ETCD))
 
-$(BIN)/raftcask-0.6:
+$(BIN)/raftcask-0.7:
 	rm -rf $@-source && mkdir -p $@-source
-	git archive $(RELEASE_0_6) | tar -x -C $@-source
-	CGO_ENABLED=0 go build -C $@-source -buildvcs=false -trimpath -ldflags "-s -w -X main.version=0.6.0" -o $(abspath $@) ./cmd/raftcask
+	git archive $(RELEASE_0_7) | tar -x -C $@-source
+	CGO_ENABLED=0 go build -C $@-source -buildvcs=false -trimpath -ldflags "-s -w -X main.version=0.7.0" -o $(abspath $@) ./cmd/raftcask
 	rm -rf $@-source
 
-bench-conditions: build $(ETCD) $(or $(BEFORE),$(BIN)/raftcask-0.6) ## slow disks, slow links and heavy loads, beside etcd and release 0.6 or BEFORE (ONLY: a regexp for the cells; CONDITIONS: its flags); writes bench/results/conditions.md (about 25 minutes)
-	cd bench && go run ./conditions -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) -before $(abspath $(or $(BEFORE),$(BIN)/raftcask-0.6)) \
+bench-conditions: build $(ETCD) $(or $(BEFORE),$(BIN)/raftcask-0.7) ## slow disks, slow links and heavy loads, beside etcd and release 0.7 or BEFORE (ONLY: a regexp for the cells; CONDITIONS: its flags); writes bench/results/conditions.md (about 25 minutes)
+	cd bench && go run ./conditions -raftcask ../$(BIN)/raftcask -etcd $(abspath $(ETCD)) -before $(abspath $(or $(BEFORE),$(BIN)/raftcask-0.7)) \
 	  -dir $(DATA) $(if $(ONLY),-only '$(ONLY)') $(CONDITIONS)
 
 bench-greedy: build ## small writes beside ten clients that take all they can get, beside long commands, and 10,000 woken clients; writes bench/results/greedy.md (about five minutes)

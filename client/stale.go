@@ -14,7 +14,7 @@ const AnyAge time.Duration = 0
 // most maxAge old: a node with older data catches up first, or asks the leader. With AnyAge, reads
 // work even while there is no leader.
 //
-// Stale applies to Get, GetRange, MGet, StrLen, Exists, TTL, Len and the reads of collections, but
+// Stale applies to Get, GetRange, MGet, StrLen, Exists, TTL, Len and the other reads of values, but
 // not in a Batch that also writes. Other methods, such as GetRevision and Scan, ignore it.
 //
 //	local := c.With(client.Stale(2 * time.Second))
@@ -39,8 +39,7 @@ func (o StaleOption) Tell(fn func(age time.Duration, known bool)) StaleOption {
 func (o StaleOption) applyCall(s *settings) { s.stale = &o }
 
 // readsKeys has the commands that may be answered with stale data.
-var readsKeys = set("DBSIZE EXISTS EXPIRETIME GET GETRANGE KEYS MGET PEXPIRETIME PTTL RANDOMKEY STRLEN " +
-	"SUBSTR TOUCH TTL TYPE " + smallCollectionReads + " " + largeCollectionReads)
+var readsKeys = set(staleReads)
 
 // bound returns maxAge as an argument of RAFTCASK READ.
 func (o *StaleOption) bound() string {

@@ -323,7 +323,7 @@ func TestSameUsersAsRedis(t *testing.T) {
 			}
 		}
 		for _, name := range strings.Split(got, "\r\n") {
-			if strings.Contains(name, "|") && !strings.HasPrefix(name, "raftcask") && !strings.HasPrefix(name, "sentinel") && !strings.HasPrefix(name, "consul") && !strings.HasPrefix(name, "etcd") && !slices.Contains(newSubcommands, name) && !strings.Contains(want, name+"\r\n") {
+			if strings.Contains(name, "|") && !strings.HasPrefix(name, "raftcask") && !strings.HasPrefix(name, "sentinel") && !strings.HasPrefix(name, "consul") && !strings.HasPrefix(name, "etcd") && !slices.Contains(newCommands, name) && !strings.Contains(want, name+"\r\n") {
 				t.Errorf("%s is not of @%s in Redis", name, c)
 			}
 		}

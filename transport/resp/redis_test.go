@@ -233,18 +233,17 @@ func (f fixedAddr) Addr() net.Addr {
 	return addr
 }
 
-// newCommands and newSubcommands are unknown to the Redis 7.0 of Debian.
-var (
-	newCommands = []string{
-		"changes", "consul", "delex", "delifeq", "delprefix", "etcd", "getrev", "lease", "once", "range", "waitaof",
-		"hexpire", "hexpireat", "hexpiretime", "hpersist", "hpexpire", "hpexpireat", "hpexpiretime", "hpttl", "httl",
-		"hgetdel", "hgetex", "hsetex", "msetex", "xackdel", "xdelex",
+// newCommands has the commands and subcommands that the Redis 7.0 of Debian lacks, by their rows.
+var newCommands = func() (names []string) {
+	for _, top := range command.All() {
+		for _, s := range append([]*command.Spec{top}, top.Subs...) {
+			if s.Since > "7.1" {
+				names = append(names, s.Name)
+			}
+		}
 	}
-	newSubcommands = []string{
-		"client|capa", "client|no-touch", "client|setinfo", "cluster|myshardid",
-		"lease|grant", "lease|help", "lease|info", "lease|list", "lease|renew", "lease|revoke",
-	}
-)
+	return names
+}()
 
 // TestSameTableAsRedis compares arity, flags and key positions with COMMAND INFO of the real
 // server.
