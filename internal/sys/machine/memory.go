@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"path"
 	"slices"
@@ -38,11 +39,40 @@ func FreeMemory(root string) (lowest int64) {
 	return lowest
 }
 
+// SpareMemory is FreeMemory less a reserve for the program's code, the kernel's buffers and bursts
+// of garbage: an eighth of each limit, and 256 MiB at most. It is negative if the reserve is in use,
+// and has no limit if the system tells none.
+func SpareMemory(root string) int64 {
+	lowest := int64(math.MaxInt64)
+	for _, b := range bounds(root) {
+		lowest = min(lowest, b.limit-b.used()-min(b.limit/8, 256<<20))
+	}
+	return lowest
+}
+
 // bound is one limit of the process's memory.
 type bound struct {
 	limit int64
 	used  func() int64 // by all processes that share the limit
 }
+
+// controlGroups says where each version of control groups has its figures. A container sees no group
+// above its own, but version 1 tells their lowest limit. Beyond memory.high, the kernel slows a
+// process down so much that it is as good as dead.
+var controlGroups = []struct {
+	label, mount      string
+	limits            []figure
+	anonymous, shared string // in memory.stat
+}{
+	{":memory:", "sys/fs/cgroup/memory", []figure{{"memory.limit_in_bytes", ""}, {"memory.stat", "hierarchical_memory_limit "}}, "\ntotal_rss ", "\ntotal_shmem "},
+	{"0::", "sys/fs/cgroup", []figure{{"memory.max", ""}, {"memory.high", ""}}, "anon ", "\nshmem "},
+}
+
+// figure is the number that follows a label in a file.
+type figure struct{ file, label string }
+
+// noLimit is below the number by which version 1 says that it has none.
+const noLimit = 1 << 62
 
 // bounds returns the limits that are set.
 func bounds(root string) []bound {
@@ -54,24 +84,23 @@ func bounds(root string) []bound {
 		{numberIn(path.Join(root, "proc/self/limits"), "Max address space"), func() int64 { return kib("proc/self/status", "VmSize:") }},
 	}
 	own, _ := os.ReadFile(path.Join(root, "proc/self/cgroup"))
-	for _, version := range []struct{ label, mount, limit, anonymous, shared string }{
-		{":memory:", "sys/fs/cgroup/memory", "memory.limit_in_bytes", "\ntotal_rss ", "\ntotal_shmem "},
-		{"0::", "sys/fs/cgroup", "memory.max", "anon ", "\nshmem "},
-	} {
+	for _, version := range controlGroups {
 		_, group, _ := strings.Cut(string(own), version.label)
 		group, _, _ = strings.Cut(group, "\n")
 		for dir := path.Join("/", group); ; dir = path.Dir(dir) { // the groups above this one may also have limits
 			stat := path.Join(root, version.mount, dir, "memory.stat")
-			all = append(all, bound{numberIn(path.Join(root, version.mount, dir, version.limit), ""), func() int64 {
-				// The group's figures lag, and some sandboxes lack them.
+			used := func() int64 { // the group's figures lag, and some sandboxes lack them
 				return max(numberIn(stat, version.anonymous)+numberIn(stat, version.shared), kib("proc/self/status", "RssAnon:"))
-			}})
+			}
+			for _, limit := range version.limits {
+				all = append(all, bound{numberIn(path.Join(root, version.mount, dir, limit.file), limit.label), used})
+			}
 			if dir == "/" {
 				break
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(b bound) bool { return b.limit <= 0 })
+	return slices.DeleteFunc(all, func(b bound) bool { return b.limit <= 0 || b.limit >= noLimit })
 }
 
 // numberIn returns the number that follows label in a file. It returns 0 if the file says "max", or
