@@ -22,7 +22,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 var transactionRows = []*Spec{
@@ -169,6 +172,9 @@ func runTransaction(tx Tx, scripts Interpreter, args [][]byte) Reply {
 			return NilArray()
 		}
 	}
+	if !slices.ContainsFunc(calls, mayFill) {
+		claimOf(tx).Raise(headroom.Tolerated)
+	}
 	replies := make([]Reply, len(calls))
 	b := boundTransaction(tx)
 	tx.Try(func() (keep bool) {
@@ -186,6 +192,9 @@ func runTransaction(tx Tx, scripts Interpreter, args [][]byte) Reply {
 	}
 	return Array(replies...)
 }
+
+// mayFill reports whether Redis would refuse a call, or might, at its limit on memory.
+func mayFill(c Call) bool { return c.Spec.Class == Write && !c.Spec.Is(takenWhenFull) }
 
 const (
 	// untimedTransactionTime limits a transaction on a Tx of another program, which may hold up
@@ -318,10 +327,19 @@ func (b *Bounded) Scan(cursor uint64, count int, fn func(key []byte, m Meta)) (n
 	return b.Tx.Scan(cursor, count, fn)
 }
 
+// checkReplies refuses the transaction unless its replies may have n bytes.
+func (b *Bounded) checkReplies(n int) {
+	if !claimOf(b.Tx).Fits(n) {
+		b.refuse("could not be finished: %v", headroom.ErrShort)
+	} else if limit := (room{tx: b.Tx}); !limit.fits(n) {
+		b.refuse("answers more than %d bytes", limit.limit)
+	}
+}
+
 func (b *Bounded) addReply(r *Reply) {
 	n := r.Size()
-	if limit := (room{tx: b.Tx}); b.replied > 0 && !limit.fits(b.replied+n) {
-		b.refuse("answers more than %d bytes", limit.limit)
+	if b.replied > 0 && b.replied+n > smallReplyBytes {
+		b.checkReplies(b.replied + n)
 	}
 	b.replied += n
 	b.checkTime()

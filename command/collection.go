@@ -10,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 var errWrongType = Err("WRONGTYPE Operation against a key holding the wrong kind of value")
@@ -27,6 +28,7 @@ type collection struct {
 	kind     keyspace.Kind // without HasNodes
 	replaces bool
 	reads    int // of nodes
+	items    int // that it had when it was opened
 }
 
 // openCollection returns the collection under a key, or an empty one if the key is missing. A
@@ -42,7 +44,7 @@ func openCollection(tx Tx, key []byte, kind keyspace.Kind) *collection {
 	}
 	head, meta, found := fetchAny(tx, key)
 	c := newCollection(tx, key, kind, head)
-	c.exists, c.expireAt = found, meta.ExpireAt
+	c.exists, c.expireAt, c.items = found, meta.ExpireAt, c.Len()
 	return c
 }
 
@@ -72,6 +74,9 @@ func (c *collection) save() {
 	}
 	if !empty && !c.drains && (c.Grew() || !c.exists) {
 		noteGrowth(c.tx)
+	}
+	if c.Len() < c.items {
+		claimOf(c.tx).Raise(headroom.Tolerated)
 	}
 	c.noteAdded()
 	head, kind := c.Save(), c.kind
@@ -194,12 +199,13 @@ func replySize(tx Tx) (add func(n int)) {
 
 // stored is replySize for a result that may be stored, and so may be larger than a reply.
 func stored(tx Tx) func(n int) {
-	whole, size := Whole(tx), 0
+	whole, claim, size := Whole(tx), claimOf(tx), 0
 	return func(n int) {
 		const overhead = 16
 		spend(whole, n)
 		if size += n + overhead; size > tree.MaxWriteBytes {
 			panic(*refuse("the result would take more than %d bytes", tree.MaxWriteBytes))
 		}
+		needMemory(claim.Fits(size))
 	}
 }

@@ -39,6 +39,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 // Class says who answers a command, and which data it uses.
@@ -194,6 +195,9 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	}()
 	if len(c.Args) > manyArgs && c.ticket == nil && c.writer == 0 {
 		spendSteps(tx, len(c.Args)) // a million members are added without a call of tx
+	}
+	if c.Spec.Is(takenWhenFull) && whole.Bounds() == nil {
+		claimOf(tx).Raise(headroom.Tolerated)
 	}
 	switch {
 	case c.ticket != nil:

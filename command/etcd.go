@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 var etcdRows = []*Spec{
@@ -132,6 +133,9 @@ func runEtcd(tx Tx, s *Spec, args [][]byte) Reply {
 	if r.Verb.Is(mvcc.NeedsUser) {
 		user = callerOf(args).User
 	}
+	if r.Verb == mvcc.Sweep {
+		claimOf(tx).Raise(headroom.Collector)
+	}
 	result, err := mvcc.Run(etcdRecords{tx}, r, user)
 	must(err)
 	switch s.Name {
@@ -196,6 +200,7 @@ func (r etcdRecords) Applied() uint64             { return r.tx.Index() }
 func (r etcdRecords) Put(key, value []byte) error { return r.tx.Put(key, value, 0) }
 func (r etcdRecords) Delete(key []byte) error     { return r.tx.Delete(key) }
 func (r etcdRecords) StopTimer(id []byte) error   { return stopTimer(r.tx, id) }
+func (r etcdRecords) Crowded() bool               { return claimOf(r.tx).Crowded() }
 func (r etcdRecords) Now() int64                  { return leaseNow(r.tx) }
 
 func (r etcdRecords) StartTimer(id []byte, millis int64) int64 { return startTimer(r.tx, id, millis) }

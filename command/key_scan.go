@@ -79,7 +79,7 @@ func runScan(tx Tx, args [][]byte) Reply {
 	inOrder := cursor == 0 && (len(o.prefix) > 0 || fewAmongMany(tx, most)) && w.withPrefix(o.prefix, most, maxScanBytes)
 	for left := o.count; !inOrder && left > 0 && len(w.found.packed) < maxScanBytes && w.foreign < maxScanForeign; {
 		left -= w.next(left)
-		if w.cursor == 0 {
+		if w.cursor == 0 || len(w.found.packed) > smallReplyBytes && !claimOf(tx).Offers(len(w.found.packed)) {
 			break
 		}
 	}
@@ -189,6 +189,7 @@ func (w *walk) withPrefix(prefix []byte, maxKeys, maxBytes int) (done bool) {
 			w.found = Strings{}
 			return false
 		}
+		needMemory(claimOf(w.tx).Fits(len(w.found.packed)))
 	}
 	return true
 }
@@ -316,6 +317,7 @@ func runGetKeysInSlot(tx Tx, args [][]byte) Reply {
 	if limit > 0 {
 		eachInSlot(tx, int(slot), func(key []byte) bool {
 			found.Add(key)
+			needMemory(claimOf(tx).Fits(len(found.packed)))
 			return found.n < limit && len(found.packed) < maxReplyBytes
 		})
 	}

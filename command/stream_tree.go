@@ -264,7 +264,7 @@ func (g *group) destroy() {
 	g.stream.items.Delete(g.stream.span(g.prefix()))
 }
 
-// consumersWhileFull is how many consumers a group may reach while the disks or the memory are full.
+// consumersWhileFull is how many consumers a group may reach while the disks are full.
 // A new worker must be able to join then, but a program that leaks names must be stopped.
 const consumersWhileFull = 1000
 

@@ -56,10 +56,10 @@ func get(tx Tx, key []byte) Reply {
 }
 
 func runMGet(tx Tx, args [][]byte) Reply {
-	values, err := tx.GetAll(args[1:], maxReplyBytes)
+	values, err := fetchAll(tx, args[1:], maxReplyBytes)
 	r := room{tx: tx}
 	if errors.Is(err, ErrTooMuch) && r.fits(maxReplyBytes+1) {
-		values, err = tx.GetAll(args[1:], r.limit)
+		values, err = fetchAll(tx, args[1:], r.limit)
 	}
 	if errors.Is(err, ErrTooMuch) {
 		return Err(fmt.Sprintf("ERR the values are longer than %d bytes together: ask for fewer keys at a time", r.limit))

@@ -201,7 +201,7 @@ func runBitOp(tx Tx, args [][]byte) Reply {
 	if anyCollection(tx, args[3:]) {
 		return errWrongType
 	}
-	sources, err := tx.GetAll(args[3:], maxReplyBytes)
+	sources, err := fetchAll(tx, args[3:], maxReplyBytes)
 	if errors.Is(err, ErrTooMuch) {
 		return *refuse("the values are longer than %d bytes together", maxReplyBytes)
 	}

@@ -30,7 +30,7 @@ func mergeSketch(s *hll.Sketch, value []byte) {
 
 // mergeSketches adds the values of keys to s, as they are at one moment.
 func mergeSketches(tx Tx, s *hll.Sketch, keys [][]byte) {
-	stored, err := tx.GetAll(keys, maxReplyBytes)
+	stored, err := fetchAll(tx, keys, maxReplyBytes)
 	if errors.Is(err, ErrTooMuch) {
 		panic(*refuse("the values are longer than %d bytes together", maxReplyBytes))
 	}

@@ -13,6 +13,9 @@ var lcsRows = []*Spec{
 // LCS. Two values of 4 KiB take about 50 ms.
 const maxLCSCells = 16 << 20
 
+// rowBytes is what the table of LCS takes for each byte of the second value.
+const rowBytes = 8
+
 // lcsOptions are the arguments of LCS after the keys.
 type lcsOptions struct {
 	length, index, matchLen bool
@@ -55,6 +58,7 @@ func runLCS(tx Tx, args [][]byte) Reply {
 		return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 	}
 	spendSteps(tx, len(values[0])*len(values[1])/256)
+	needMemory(claimOf(tx).Take(rowBytes * len(values[1])))
 	text, matches := commonSubsequence(values[0], values[1])
 	switch {
 	case o.length:

@@ -36,6 +36,9 @@ func row(name string, arity int, class Class, flags string, keys []keyRange, gro
 		Group: group, Since: since, Syntax: syntax, Summary: summary, Run: run,
 	}
 	s.setKeys(keys)
+	if class == Write && !s.has("denyoom") && !s.has("no_mandatory_keys") {
+		s.traits |= takenWhenFull
+	}
 	for _, o := range options {
 		o.apply(s)
 	}

@@ -54,6 +54,9 @@ const (
 	ownRecords
 	// cutsStrings means that the command keeps a long string in pieces.
 	cutsStrings
+	// takenWhenFull means that Redis runs the command at its limit on memory: it writes, runs no code
+	// of a client, and lacks the flag denyoom.
+	takenWhenFull
 )
 
 func (t Trait) apply(s *Spec) { s.traits |= t }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -135,6 +136,7 @@ func (p *Proposer) ProposeLong(ctx context.Context, op Long) error {
 		return err
 	}
 	tx, store := p.evaluateLong(l)
+	defer tx.claim.End()
 	if err := l.failed(); err != nil {
 		return err
 	}
@@ -278,7 +280,8 @@ func (p *Proposer) admitLongLocked(l *long) bool {
 func (p *Proposer) submitLong(b *builder) {
 	l, own := b.long, &b.overlay.ledger
 	b.long = nil
-	own.highest = nil // the entry may have receipts
+	b.overlay.credit.bytes = 0 // the entry may have taken that room
+	own.highest = nil          // the entry may have receipts
 	own.slots, own.bytes = own.slots+l.added.slots, own.bytes+l.added.bytes
 	p.send(l.entry, l.data)
 }
@@ -326,6 +329,9 @@ func (p *Proposer) endLong(l *long) {
 
 // AwaitLong returns true when the long command with an id has ended, and false if ctx ends first.
 func (p *Proposer) AwaitLong(ctx context.Context, id uint64) bool {
+	if id == headroom.AwaitsRoom {
+		return wait.For(ctx, roomPause)
+	}
 	l := p.long.running.Load()
 	if l == nil || l.id != id {
 		return true

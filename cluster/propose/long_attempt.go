@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 const (
@@ -35,8 +36,8 @@ const (
 type AttemptResult struct {
 	// Slow: the command must run again, with ProposeLong.
 	Slow bool
-	// HeldBy is the id of a long command whose key the command would write. The command must be
-	// proposed again after AwaitLong.
+	// HeldBy is the id of a long command whose key the command would write, or stands for garbage
+	// that fills the memory. The command must be proposed again after AwaitLong.
 	HeldBy uint64
 	// Damaged: the command has met damage, and must be sent to the next leader.
 	Damaged bool
@@ -45,6 +46,7 @@ type AttemptResult struct {
 // attempt is the state of Tx.Attempt.
 type attempt struct {
 	active, stopped           bool
+	firstBytes                int // of the entry, before the attempt
 	steps, nextLook, maxSteps int64
 	stopAt                    time.Time
 	later                     []func()
@@ -57,16 +59,25 @@ var errInterrupted = command.Err("ERR not applied: the command was interrupted")
 // tx panic with a command.Reply. In a long command, the result is always zero.
 func (tx *Tx) Attempt(fn func()) (v AttemptResult) {
 	a := &tx.attempt
-	*a = attempt{active: true, nextLook: freeSteps}
+	*a = attempt{active: true, nextLook: freeSteps, firstBytes: tx.entry.bytes()}
+	first := len(tx.entry.effects)
+	tx.attempted = true
 	tx.interruptibly(fn)
 	a.active = false
-	switch {
-	case tx.own != nil:
+	if tx.lacksHeadroom() {
+		a.stopped = true
+	}
+	if tx.own != nil {
 		return v
+	}
+	tx.claim.End()
+	switch {
 	case errors.Is(tx.refusal, errDamaged):
 		v.Damaged = true
 	case a.stopped:
 		v.Slow, tx.entry.closed = true, true
+	case tx.err == nil && tx.refusal == nil && errors.Is(tx.takeMemory(first), errAwaitsRoom):
+		v.HeldBy = headroom.AwaitsRoom
 	case !tx.admit():
 		v.HeldBy = tx.beside.id
 	default:
@@ -117,6 +128,9 @@ func (tx *Tx) mustStop() bool {
 	if tx.compute != nil {
 		tx.compute()
 	}
+	if tx.lacksHeadroom() {
+		return true
+	}
 	if tx.own != nil {
 		if tx.entry.bytes() > tree.MaxWriteBytes {
 			tx.own.long.abort(fmt.Errorf("%w: the command changes more than %d bytes", ErrLimit, tree.MaxWriteBytes))
@@ -135,6 +149,28 @@ func (tx *Tx) mustStop() bool {
 		a.stopAt, a.maxSteps = now.Add(time.Duration(factor)*attemptTime), factor*attemptSteps
 	}
 	return now.After(a.stopAt) || a.steps > a.maxSteps
+}
+
+// lacksHeadroom reports whether the node has too little memory for the command. That aborts a long
+// command. Any other is taken back, and gets its second chance as a long one.
+func (tx *Tx) lacksHeadroom() bool {
+	// One value has the room that its client's request had. Leaves that go ahead are not copied.
+	written := min(tx.entry.bytes()-tx.attempt.firstBytes, mostEntryBytes)
+	if tx.claim.Fits(written - tx.maxValue) {
+		return false
+	}
+	if tx.own != nil {
+		tx.own.long.abort(fmt.Errorf("%w: %w", ErrLimit, headroom.ErrShort))
+	}
+	return true
+}
+
+// took counts the memory of a value that the command has read or made. It may interrupt the command.
+func (tx *Tx) took(bytes int) {
+	if !tx.claim.Took(bytes) && tx.attempt.active {
+		tx.attempt.stopped = true
+		panic(errInterrupted)
+	}
 }
 
 // step is Spend for the methods of tx.

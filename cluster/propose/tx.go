@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 // PendingVersion is the version of a key whose last write has no index yet. It is higher than any
@@ -59,13 +60,20 @@ type Tx struct {
 	counters   *Counters
 	fieldRoom  *int // see sweepFields; nil in a command
 
-	memory memoryCheck
-	stages bool // this operation has leaves of a long command, which has passed takeMemory
+	memory    memoryCheck
+	stages    bool // this operation has leaves of a long command, which has passed takeMemory
+	attempted bool // this operation is a client's command
+	claim     headroom.Claim
+	holder    // of claim
 }
+
+// holder keeps the name of the embedded field unexported.
+type holder = headroom.Holder
 
 // beginOp forgets the last operation.
 func (tx *Tx) beginOp() {
 	tx.before, tx.stages = original{}, false
+	tx.attempted, tx.memory.judged, tx.claim.Rank = false, false, headroom.Ordinary
 	tx.err, tx.refusal, tx.scanned, tx.renewals, tx.floor = nil, nil, nil, nil, 0
 	tx.grows, tx.cleared, tx.wrote, tx.admitted, tx.expiring = false, false, false, false, false
 }
@@ -99,6 +107,7 @@ func (tx *Tx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error)
 	}
 	value, it, err := tx.store.Read(key, math.MaxInt)
 	tx.progress.advance()
+	tx.took(len(value))
 	tx.step(len(value) / stepBytes)
 	switch {
 	case errors.Is(err, bitcask.ErrNotFound):
@@ -114,13 +123,17 @@ func (tx *Tx) Get(key []byte) (value []byte, m command.Meta, ok bool, err error)
 
 // noteDamage refuses the operation if a read has met damage, and an intact node will take over.
 func (tx *Tx) noteDamage(err error) {
-	store := tx.store
-	if tx.own != nil {
-		store = tx.own.engine
-	}
-	if leftToOthers(store, err) {
+	if leftToOthers(tx.engine(), err) {
 		tx.refusal = errDamaged
 	}
+}
+
+// engine returns the store, in which a read freezes no key.
+func (tx *Tx) engine() WholeEngine {
+	if tx.own != nil {
+		return tx.own.engine
+	}
+	return tx.store
 }
 
 // pending returns what the overlay has for a key. If known is false, the engine must be asked.
@@ -172,6 +185,7 @@ func (tx *Tx) Put(key, value []byte, expireAt int64) error {
 	if len(value) > tx.maxValue {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, len(value), tx.maxValue))
 	}
+	tx.took(len(value))
 	// The lookup deletes an expired key, so that the new one does not inherit its attributes.
 	old, found := tx.Lookup(key)
 	if found {

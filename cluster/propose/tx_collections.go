@@ -33,6 +33,7 @@ func (tx *Tx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
 	if len(value) > maxRecordBytes {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, len(value), maxRecordBytes))
 	}
+	tx.took(len(value))
 	if kind.Collection() {
 		if _, found := tx.Lookup(key); !found {
 			tx.noteNew(key)

@@ -1,21 +1,33 @@
 package propose
 
 // Every record has a place in the index of each node, whatever it holds: a key, a node of a
-// collection, a version of one of etcd's keys, a lease. So one rule keeps the memory from running
-// out. At the limit, an operation is refused if a full disk would refuse it too, and if it leaves
-// more in the index than it has found there. Overwrites go on, because values are on disk.
+// collection, a version of one of etcd's keys, a lease. So an operation is judged by what it adds
+// to the index (tx_growth.go). Overwrites add nothing, because values are on disk.
+//
+//   - Up to the limit, everything goes on.
+//   - Up to a second limit, a quarter higher, so does what may be a step towards room: what Redis
+//     takes at its limit, what also takes something out, and what a full disk takes.
+//   - Beyond that, only what adds nothing goes on.
+//
+// A command that does not fit waits while garbage is being collected, and is refused otherwise.
 
 import (
-	"bytes"
+	"errors"
 	"fmt"
-	"strings"
+	"math"
+	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 // ErrNoMemory wraps ErrNotApplied. The operation would add to an index that has reached its limit.
 var ErrNoMemory = fmt.Errorf("%w: the keys fill the memory", ErrNotApplied)
+
+// errAwaitsRoom holds a command as a long command would. AwaitLong only pauses for it.
+var errAwaitsRoom error = heldError(headroom.AwaitsRoom)
 
 // Memory tells a proposer how large the index is, and how large it may become.
 type Memory interface {
@@ -26,9 +38,6 @@ type Memory interface {
 }
 
 const (
-	// recordBytes is about what a record takes in the index, besides its key. The index has the key
-	// twice at most.
-	recordBytes = 64
 	// maxCredit is how much the operations may add before the index is measured again. With less
 	// room than minCredit, it is measured for each entry.
 	minCredit, maxCredit = 1 << 20, 4 << 20
@@ -36,10 +45,18 @@ const (
 	nearLimit = 16 << 20
 	// The operation that reaches the limit may exceed it by 1/overshootShare.
 	overshootShare = 16
+	// The second limit is higher by 1/marginShare, and by leastMargin at least: the tests of client
+	// libraries set a limit of one byte.
+	marginShare = 4
+	leastMargin = 256 << 10
 	// At the limit, clients get a slot for receipts for each bytesPerSlot of the limit. Their
 	// receipts then take less than a tenth of it. They get at least minSlots.
 	bytesPerSlot = 4 << 10
 	minSlots     = 1000
+	// Commands wait for garbage until it has made no room for garbageTime. Compacting etcd's history
+	// takes 1.5 s to begin. They try again after each roomPause.
+	garbageTime = 5 * time.Second
+	roomPause   = 100 * time.Millisecond
 )
 
 // credit is how much a leader may write before it takes a closer look. Every effect counts against
@@ -49,16 +66,26 @@ type credit struct {
 	limit int64 // under which it was given
 }
 
+// shortage is a time in which commands wait for garbage.
+type shortage struct {
+	since, last time.Time // when the room last grew, and when a command last came
+	room        int64     // the most so far
+}
+
 // memoryCheck is what the transaction of one entry knows of the memory.
 type memoryCheck struct {
 	Memory
 	limit    int64 // 0: none
 	measured bool
 	room     int64 // below the limit, after the operations so far; valid if measured
+
+	judged  bool // takeMemory has judged the present operation
+	verdict error
 }
 
-// limitMemory gives a new transaction the present limit.
+// limitMemory gives a new transaction the present limit, and a claim for its commands.
 func (p *Proposer) limitMemory(tx *Tx) {
+	tx.claim.NearLimit, tx.holder = tx.crowded, headroom.Hold(&tx.claim)
 	if m := p.opts.Memory; m != nil {
 		tx.memory = memoryCheck{Memory: m, limit: m.Limit()}
 	}
@@ -67,36 +94,130 @@ func (p *Proposer) limitMemory(tx *Tx) {
 	}
 }
 
-// takeMemory accounts for the operation's effects, which begin at an index of the entry, or returns
-// ErrNoMemory. Far from the limit, it only adds up the lengths of their keys.
+// crowded reports whether one large command could fill the index.
+func (tx *Tx) crowded() bool {
+	m := &tx.memory
+	return m.limit > 0 && m.limit-m.Used() < min(m.limit/2, maxCredit)
+}
+
+// takeMemory accounts for the operation's effects, which begin at an index of the entry. It returns
+// ErrNoMemory or errAwaitsRoom if they do not fit. Further calls return the same.
 func (tx *Tx) takeMemory(first int) error {
-	m, credit := &tx.memory, &tx.overlay.credit
-	if m.limit == 0 || tx.entry.clears || tx.stages {
+	m := &tx.memory
+	if m.limit == 0 {
 		return nil
 	}
+	if tx.stages {
+		tx.overlay.credit.bytes, m.measured = 0, false
+		return nil
+	}
+	if m.judged {
+		return m.verdict
+	}
+	m.judged, m.verdict = true, tx.fitIndex(first)
+	for tx.own != nil && errors.Is(m.verdict, errAwaitsRoom) { // running it again would cost more
+		time.Sleep(roomPause)
+		m.measured, m.verdict = false, ErrNoMemory
+		if tx.own.long.failed() == nil {
+			m.verdict = tx.fitIndex(first)
+		}
+	}
+	return m.verdict
+}
+
+// fitIndex is takeMemory. Far from the limit, it only adds up the lengths of the keys.
+func (tx *Tx) fitIndex(first int) error {
+	m, credit := &tx.memory, &tx.overlay.credit
 	for i := first; i < len(tx.entry.effects); i++ {
-		credit.bytes -= indexBytes(tx.entry.effects[i].key)
+		e := &tx.entry.effects[i]
+		credit.bytes -= e.presence().bytes(e.key)
 	}
 	if credit.bytes > 0 {
 		m.measured = false
 		return nil
 	}
-	if !tx.grows && !m.measured {
+	if tx.unrefusable() && !m.measured {
 		return nil
 	}
-	growth := tx.growth()
-	if !m.measured {
-		tx.measureRoom(growth)
+	g := tx.growth()
+	if !m.measured || tx.cleared {
+		tx.measureRoom(g.bytes)
 	}
-	tooMuch := m.room <= 0 || growth > m.room+m.limit/overshootShare
-	if tx.grows && growth > 0 && tooMuch {
-		return ErrNoMemory
+	if err := tx.judge(&g); err != nil {
+		return err
 	}
-	m.room -= growth
+	if g.trash != "" {
+		tx.overlay.lastTrash = g.trash
+	}
+	m.room -= g.bytes
 	if m.room >= minCredit {
 		credit.bytes = min(m.room, maxCredit)
 	}
 	return nil
+}
+
+// unrefusable reports whether the operation is the node's own work to make room.
+func (tx *Tx) unrefusable() bool {
+	return tx.claim.Rank == headroom.Collector || !tx.attempted && !tx.grows
+}
+
+// judge returns nil if the operation may add to the index.
+func (tx *Tx) judge(g *growth) error {
+	m := &tx.memory
+	if g.bytes <= 0 || tx.unrefusable() {
+		return nil
+	}
+	if m.room > 0 && g.bytes <= m.room+m.limit/overshootShare {
+		tx.overlay.shortage = shortage{}
+		return nil
+	}
+	tolerated := tx.claim.Rank == headroom.Tolerated || g.deletesKey || g.records <= 0 || !tx.grows
+	if tolerated && g.bytes <= m.room+max(m.limit/marginShare, leastMargin) {
+		return nil
+	}
+	if tx.cleared && tx.entry.clears && g.bytes <= m.Used() { // FLUSHALL puts the scripts again
+		return nil
+	}
+	if tx.awaitsRoom() {
+		return errAwaitsRoom
+	}
+	if g.bytes <= g.tombstones { // they are the next garbage
+		return nil
+	}
+	return ErrNoMemory
+}
+
+// awaitsRoom reports whether a command that does not fit should wait.
+func (tx *Tx) awaitsRoom() bool {
+	s, now := &tx.overlay.shortage, time.Now()
+	if !tx.attempted || !tx.hasGarbage() {
+		*s = shortage{}
+		return false
+	}
+	if now.Sub(s.last) > garbageTime || tx.memory.room > s.room {
+		s.since, s.room = now, tx.memory.room
+	}
+	s.last = now
+	return now.Sub(s.since) < garbageTime
+}
+
+// hasGarbage reports whether the leader is about to delete records by itself: the nodes of dead
+// collections, flushed or expired keys, or the history of etcd's keys.
+func (tx *Tx) hasGarbage() bool {
+	o, store := tx.overlay, tx.engine()
+	if _, pending := o.keys[o.lastTrash]; pending || store.Census().Trash > 0 {
+		return true
+	}
+	for scope := range keyspace.Scopes {
+		if _, flushed := store.Lookup(scope.Marker()); flushed || o.flushing(scope) && !tx.cleared {
+			return true
+		}
+	}
+	if expired, _ := store.ExpiredKeys(tx.now, 1); len(expired) > 0 { // none while the keys are being sorted
+		return true
+	}
+	state, _, err := store.Read(keyspace.EtcdState, math.MaxInt)
+	return err == nil && mvcc.HasHistory(state)
 }
 
 // measureRoom finds the room that there was before the operation, whose growth is given.
@@ -111,68 +232,8 @@ func (tx *Tx) measureRoom(growth int64) {
 	}
 	m.room += growth // the overlay has the operation too
 	for key, p := range tx.overlay.keys {
-		m.room -= change(key, tx.stored(key), !p.entry.effects[p.i].deleted)
+		m.room -= change(key, tx.stored(key), p.entry.effects[p.i].presence())
 	}
-}
-
-// growth returns about how many bytes the operation adds to the index. Deletions count negatively.
-func (tx *Tx) growth() (sum int64) {
-	o, effects := tx.overlay, tx.entry.effects
-	existed := map[string]bool{} // before the operation, so the earliest step on a key decides
-	for i, added := len(o.undo)-1, len(effects); i >= 0; i-- {
-		switch u := &o.undo[i]; u.kind {
-		case undoChange:
-			existed[u.old.key] = !u.old.deleted
-		case undoAdd:
-			for range 1 + u.more {
-				added--
-				existed[effects[added].key] = tx.stored(effects[added].key)
-			}
-			if u.at.entry != nil {
-				existed[effects[added].key] = !u.at.entry.effects[u.at.i].deleted
-			}
-		case undoClear, undoNote:
-		}
-	}
-	for key, before := range existed {
-		p := o.keys[key]
-		sum += change(key, before, !p.entry.effects[p.i].deleted)
-	}
-	return sum
-}
-
-// stored reports whether the engine has a record, even an expired one. It freezes no key.
-func (tx *Tx) stored(key string) bool {
-	store := tx.store
-	if tx.own != nil {
-		store = tx.own.engine
-	}
-	_, found := store.Lookup([]byte(key))
-	return found && tx.overlay.cleared == nil
-}
-
-// change returns how the index changes if a record comes or goes.
-func change(key string, before, after bool) int64 {
-	switch {
-	case before == after || alwaysFits([]byte(key)):
-		return 0
-	case after:
-		return indexBytes(key)
-	}
-	return -indexBytes(key)
-}
-
-func indexBytes(key string) int64 { return recordBytes + 2*int64(len(key)) }
-
-// alwaysFits reports whether the cluster needs a record in order to work. There are few of these,
-// but for receipts, which have a budget. A record of trash soon frees more than it takes.
-func alwaysFits(key []byte) bool {
-	if !keyspace.Reserved(key) {
-		return false
-	}
-	return keyspace.IsReceipt(keyString(key)) || keyspace.IsSetting(key) ||
-		strings.HasPrefix(keyString(key), keyspace.TrashPrefix) ||
-		bytes.Equal(key, keyspace.LeaseClock) || bytes.Equal(key, keyspace.BelowLimit)
 }
 
 // hasSlot reports whether the clients, who have some slots for receipts, may get another one.

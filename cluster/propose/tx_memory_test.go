@@ -1,11 +1,14 @@
 package propose
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -35,35 +38,150 @@ func testProposerWithMemory(t *testing.T, limit int64) (*Proposer, *fakeRaft, *t
 	return p, r, m
 }
 
-func TestFullMemoryRefusesOnlyWhatAddsToTheIndex(t *testing.T) {
-	p, _, m := testProposerWithMemory(t, 0)
-	pushJobs(t, p, "jobs", 100)
-	pushJobs(t, p, "old", 100)
-	must(t, offer(p, "MSET a 1 b 2 c 3; HSET hash f 1"))
+// attemptLines runs commands as one command of a client, such as a script. If that has to wait, it
+// returns errAwaitsRoom.
+func attemptLines(p *Proposer, text string) error {
+	var result AttemptResult
+	errs := p.Offer(context.Background(), Proposal{N: 1, Eval: func(tx *Tx, _ int) {
+		result = tx.Attempt(func() { lines(text)(tx) })
+	}})
+	switch {
+	case result.HeldBy != 0:
+		return heldError(result.HeldBy)
+	case result.Slow:
+		return <-doLong(p, 1, func(tx *Tx, _ int) { tx.Attempt(func() { lines(text)(tx) }) })
+	}
+	return errors.Join(errs...)
+}
+
+// fillPastTheSecondLimit adds keys, and then sets a limit that is far below them.
+func fillPastTheSecondLimit(t *testing.T, p *Proposer, m *testMemory) {
+	for i := 0; m.Used() < 2*leastMargin; i++ {
+		must(t, offer(p, fmt.Sprintf("SET %d%s v", i, strings.Repeat("k", 20_000))))
+	}
 	m.limit.Store(1)
+}
+
+func TestFullMemoryRefusesOnlyWhatAddsToTheIndex(t *testing.T) {
 	job := strings.Repeat("j", 600)
-	for _, text := range []string{
+	refused := []string{
 		"SET new 1", "MSET a 5 new 1", "SET a 5; INCR new", "SADD set m", "RPUSH jobs " + job + " " + job + " " + job,
-		"COPY jobs copy", "RENAME a longer", "DEL a; MSET x 1 y 2", "SET new 1; DEL new; SET new 2",
-	} {
-		if err := offer(p, text); !errors.Is(err, ErrNoMemory) {
-			t.Errorf("%.30s: %v", text, err)
+		"COPY jobs copy",
+	}
+	tolerated := []string{
+		"RENAME a longer", "EXPIRE b 100", "SET c 4 PX 100000", "SMOVE pair single a", "XREADGROUP GROUP g c STREAMS s >",
+		"SET x 1; SET y 2; DEL d",
+	}
+	always := []string{
+		"SET b " + job, "HSET hash f 22", "LPOP jobs 50", "DEL old", "RENAME e z", "DEL z; SET e 1", "SET new 1; DEL new",
+		"XTRIM s MAXLEN 1", "FLUSHDB", "FLUSHALL",
+	}
+	for _, second := range []bool{false, true} {
+		p, _, m := testProposerWithMemory(t, 0)
+		pushJobs(t, p, "jobs", 100)
+		pushJobs(t, p, "old", 100)
+		mustAll(t, do(p, put(string(keyspace.Level), "4")))
+		must(t, offer(p, "MSET a 1 b 2 c 3 d 4 e 5; HSET hash f 1; SADD pair a b"+strings.Repeat("; XADD s * f v", 200)))
+		create := callOf(0, "XGROUP", "CREATE", "s", "g", "0")
+		create.Spec, _ = create.Spec.Sub(create.Args)
+		must(t, offerOp(p, t, func(tx *Tx) { create.Run(tx, nil) }))
+		want := func(outcome error, texts []string) {
+			for _, text := range texts {
+				if err := attemptLines(p, text); !errors.Is(err, outcome) {
+					t.Errorf("%.30s (at the second limit: %v): %v, want %v", text, second, err, outcome)
+				}
+			}
 		}
-		if err := <-doLong(p, 1, func(tx *Tx, _ int) { lines(text)(tx) }); !errors.Is(err, ErrNoMemory) {
-			t.Errorf("%.30s, as a long command: %v", text, err)
+		m.limit.Store(m.Used())
+		if second {
+			m.limit.Store(0)
+			fillPastTheSecondLimit(t, p, m)
+			want(ErrNoMemory, tolerated)
+		}
+		want(ErrNoMemory, refused)
+		for _, text := range refused {
+			if err := <-doLong(p, 1, func(tx *Tx, _ int) { lines(text)(tx) }); !errors.Is(err, ErrNoMemory) {
+				t.Errorf("%.30s, as a long command: %v", text, err)
+			}
+		}
+		if got := mustSend(t, p, "GET", "a"); string(got.Bytes()) != "1" {
+			t.Errorf("a refused command has changed a key to %v", got)
+		}
+		if !second {
+			want(nil, tolerated)
+		}
+		want(nil, always)
+	}
+}
+
+func TestExpiryTimesCannotOutgrowTheSecondLimit(t *testing.T) {
+	const limit = 2 << 20
+	p, _, m := testProposerWithMemory(t, limit)
+	each := func(format string) (rounds int) {
+		for ; ; rounds++ {
+			var commands []string
+			for i := range 50 {
+				commands = append(commands, fmt.Sprintf(format, rounds, i, rounds*7919+i))
+			}
+			if attemptLines(p, strings.Join(commands, ";")) != nil || rounds == 5000 {
+				return rounds
+			}
 		}
 	}
-	if got := mustSend(t, p, "GET", "a"); string(got.Bytes()) != "1" {
-		t.Errorf("a refused command has changed a key to %v", got)
+	written, expiring := each("SET %x:%x:%x v"), each("EXPIRE %x:%x:%x 1000")
+	if used := m.Used(); expiring == 0 || expiring >= written || used > limit*13/10 {
+		t.Errorf("%d of %d rounds of keys have got an expiry time, and the index has %d bytes", expiring, written, used)
 	}
-	for _, text := range []string{
-		"SET a " + job, "INCR b", "EXPIRE b 100", "SET c 4 PX 100000", "HSET hash f 22", "LPOP jobs 50", "DEL old",
-		"RENAME a z", "DEL z; SET a 1", "SET new 1; DEL new", "FLUSHALL",
-	} {
-		if err := offer(p, text); err != nil {
-			t.Errorf("%.30s: %v", text, err)
+}
+
+func TestKeysAfterAFlushCannotJumpOverTheLimit(t *testing.T) {
+	p, _, _ := testProposerWithMemory(t, 1<<20)
+	text := "FLUSHALL"
+	for i := range 100 {
+		text += fmt.Sprintf("; SET %d%s v", i, strings.Repeat("k", 20_000))
+	}
+	if err := attemptLines(p, text); !errors.Is(err, ErrNoMemory) {
+		t.Errorf("2 MB of keys after FLUSHALL: %v", err)
+	}
+}
+
+func TestWriteWaitsWhileGarbageCanMakeRoom(t *testing.T) {
+	for name, garbage := range map[string]string{"a dead collection": "DEL jobs", "an expired key": "PEXPIRE jobs 1"} {
+		synctest.Test(t, func(t *testing.T) {
+			p, r, m := testProposerWithMemory(t, 0)
+			pushJobs(t, p, "jobs", 2000)
+			m.limit.Store(m.Used() * 9 / 10)
+			must(t, attemptLines(p, garbage))
+			time.Sleep(time.Second)
+			if err := attemptLines(p, "SET new 1"); !errors.Is(err, errAwaitsRoom) {
+				t.Fatalf("beside %s: %v", name, err)
+			}
+			must(t, attemptLines(p, "EXISTS jobs"))
+			long := beginPaused(p, lines("SET long 1"), nil)
+			close(long.resume)
+			time.Sleep(time.Second)
+			collectAll(t, p, r.store)
+			must(t, errors.Join(<-long.result, attemptLines(p, "SET new 1")))
+		})
+	}
+}
+
+func TestGarbageThatStaysDoesNotHoldWritesForEver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _, m := testProposerWithMemory(t, 0)
+		pushJobs(t, p, "jobs", 2000)
+		m.limit.Store(m.Used() * 9 / 10)
+		must(t, attemptLines(p, "DEL jobs")) // and nobody collects it
+		began := time.Now()
+		err := attemptLines(p, "SET new 1")
+		for errors.Is(err, errAwaitsRoom) && time.Since(began) < time.Minute {
+			p.AwaitLong(t.Context(), HeldBy(err))
+			err = attemptLines(p, "SET new 1")
 		}
-	}
+		if waited := time.Since(began); !errors.Is(err, ErrNoMemory) || waited < garbageTime || waited > garbageTime+time.Second {
+			t.Errorf("after %v: %v", waited, err)
+		}
+	})
 }
 
 func TestLargeCollectionCanBeOverwrittenInFullMemory(t *testing.T) {
@@ -79,28 +197,25 @@ func TestLargeCollectionCanBeOverwrittenInFullMemory(t *testing.T) {
 	}
 }
 
-func TestNewConsumersCannotFillTheMemory(t *testing.T) {
-	p, _, m := testProposerWithMemory(t, 0)
-	must(t, offer(p, "XADD s * f v"+strings.Repeat("; XADD s * f v", 200)))
+func TestUnacknowledgedEntriesEndAtTheSecondLimit(t *testing.T) {
+	const limit = 1 << 20
+	p, _, m := testProposerWithMemory(t, limit)
+	must(t, offer(p, "XADD s 1-0 f v"))
 	create := callOf(0, "XGROUP", "CREATE", "s", "g", "0")
 	create.Spec, _ = create.Spec.Sub(create.Args)
 	must(t, offerOp(p, t, func(tx *Tx) { create.Run(tx, nil) }))
-	m.limit.Store(1)
-	join := func(from int) error {
-		var reads []string
-		for i := range 500 {
-			reads = append(reads, fmt.Sprintf("XREADGROUP GROUP g c%d STREAMS s 0", from+i))
-		}
-		return offer(p, strings.Join(reads, ";"))
+	must(t, attemptLines(p, strings.Repeat("XADD s * f v; ", 20_000)+"XLEN s"))
+	for i := 0; attemptLines(p, fmt.Sprintf("SET %d%s v", i, strings.Repeat("k", 5000))) == nil; i++ {
 	}
-	must(t, join(0))
-	must(t, join(500))
-	if err := join(1000); !errors.Is(err, ErrNoMemory) {
-		t.Errorf("more than 1,000 consumers: %v", err)
+	var err error
+	reads := 0
+	for ; err == nil && reads < 10_000; reads++ {
+		err = attemptLines(p, fmt.Sprintf("XREADGROUP GROUP g %d%s COUNT 20 STREAMS s >", reads, strings.Repeat("c", 1000)))
 	}
-	if err := offer(p, "XREADGROUP GROUP g c0 STREAMS s >"); err != nil {
-		t.Errorf("a known consumer: %v", err)
+	if used := m.Used(); !errors.Is(err, ErrNoMemory) || used < limit*12/10 || used > limit*13/10 {
+		t.Errorf("after %d reads, the index has %d bytes: %v", reads, used, err)
 	}
+	must(t, attemptLines(p, "XACK s g 1-0"))
 }
 
 func TestDeletionMakesRoomAtOnce(t *testing.T) {
@@ -142,6 +257,17 @@ func TestOneLargeCommandCannotJumpOverTheLimit(t *testing.T) {
 		t.Errorf("20,000 keys at once: %v", err)
 	}
 	must(t, offer(p, "SET small 1"))
+}
+
+func TestSmallWriteNoticesThatALongCommandHasFilledTheMemory(t *testing.T) {
+	p, _, m := testProposerWithMemory(t, 2<<20)
+	must(t, offer(p, "SET small 1"))
+	for i := 0; m.Used() < m.Limit(); i++ {
+		must(t, <-doLong(p, 1, put(fmt.Sprint(i, strings.Repeat("k", 30_000)), "")))
+	}
+	if err := offer(p, "SET new 1"); !errors.Is(err, ErrNoMemory) {
+		t.Errorf("a new key in a full memory: %v", err)
+	}
 }
 
 func TestIndexIsSeldomMeasuredFarFromItsLimit(t *testing.T) {

@@ -103,7 +103,9 @@ type overlay struct {
 	writer     uint64 // of the next effects
 	lastWrites lastWrites
 	ledger     ledger
-	credit     credit     // see takeMemory
+	credit     credit // see takeMemory
+	shortage   shortage
+	lastTrash  string     // the key of the last record of trash that was written near the limit on memory
 	dropped    []dropped  // oldest first
 	nodes      tree.Cache // of collections; it is here because it has the same goroutine
 }

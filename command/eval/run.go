@@ -1,12 +1,14 @@
 package eval
 
 import (
+	"slices"
 	"time"
 
 	lua "github.com/yuin/gopher-lua"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval/internal/sandbox"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 // scriptHost is a sandbox with the library "redis".
@@ -30,6 +32,8 @@ type run struct {
 	meter  sandbox.Meter
 	limits *Limits
 	tx     command.WholeTx
+	claim  *headroom.Claim
+	wrote  bool // the script has called a command that writes
 	caller command.Caller
 	db     int  // SELECT changes it until the script ends
 	resp3  bool // the script has called redis.setresp(3)
@@ -52,6 +56,16 @@ type ranCall struct {
 func (r *run) reply(n int) {
 	r.meter.Grow(r.replied, n)
 	r.replied += n
+	r.meter.Need(r.claim.Fits(r.replied))
+}
+
+// noteWrite is called before each command that writes. At its limit on memory, Redis judges a script
+// by the first of these, unless the script has the flag allow-oom.
+func (r *run) noteWrite(spec *command.Spec) {
+	if !r.wrote && (r.allowOOM || !slices.Contains(spec.Flags, "denyoom")) {
+		r.claim.Raise(headroom.Tolerated)
+	}
+	r.wrote = true
 }
 
 // noteRan reports a command to Limits.Ran, but not twice if the script is evaluated again.

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
@@ -16,7 +17,8 @@ import (
 // before the server runs more commands of it. When all of it is taken, the client that holds
 // most is closed.
 type budget struct {
-	limit  atomic.Int64
+	limit  atomic.Int64 // as the operator has set it
+	cap    atomic.Int64 // see CapMemory; 0 if there is none
 	taken  atomic.Int64
 	exceed func() // called without locks when more than limit is taken
 
@@ -24,6 +26,15 @@ type budget struct {
 	evicted atomic.Uint64
 	log     *slog.Logger
 }
+
+// most returns how much the clients may hold now.
+func (b *budget) most() int64 {
+	limit := b.limit.Load()
+	return min(limit, cmp.Or(b.cap.Load(), limit))
+}
+
+// CapMemory lowers Config.ClientMemory to what the node can spare, until the next call.
+func (d *Dispatcher) CapMemory(bytes int64) { d.memory.cap.Store(bytes) }
 
 // Account is one client's part of the budget. Its methods are safe for concurrent use.
 type Account struct {
@@ -40,17 +51,17 @@ type Account struct {
 // Take adds n bytes, or gives them back if n is negative. It may cut off clients, this one
 // included.
 func (a *Account) Take(n int64) {
-	if a.change(n) > a.budget.limit.Load() && n > 0 {
+	if a.change(n) > a.budget.most() && n > 0 {
 		a.budget.exceed()
 	}
 }
 
 // Scarce reports whether clients must read their replies before more is queued for them.
-func (a *Account) Scarce() bool { return a.budget.taken.Load() > a.budget.limit.Load()/2 }
+func (a *Account) Scarce() bool { return a.budget.taken.Load() > a.budget.most()/2 }
 
 // HasRoom reports whether the client may take n bytes that it could do without. An eighth of the
 // budget stays for what the clients need.
-func (a *Account) HasRoom(n int64) bool { return a.budget.taken.Load()+n <= a.budget.limit.Load()/8*7 }
+func (a *Account) HasRoom(n int64) bool { return a.budget.taken.Load()+n <= a.budget.most()/8*7 }
 
 func (a *Account) change(n int64) (taken int64) {
 	a.mu.Lock()
@@ -96,7 +107,7 @@ func (a *Account) Held() int64 {
 func (d *Dispatcher) closeLargest() {
 	d.memory.relief.Lock()
 	defer d.memory.relief.Unlock()
-	for d.memory.taken.Load() > d.memory.limit.Load() {
+	for d.memory.taken.Load() > d.memory.most() {
 		var largest *Client
 		most := int64(0)
 		for _, c := range d.list() {
@@ -113,8 +124,8 @@ func (d *Dispatcher) closeLargest() {
 		}
 		bytes := largest.Memory.Held()
 		if largest.Memory.close() {
-			d.memory.log.Warn("a Redis client is closed: all clients together hold more memory than --client-memory allows, and this one holds most",
-				"client", largest.from.Addr, "bytes", bytes, "limit", d.memory.limit.Load())
+			d.memory.log.Warn("a Redis client is closed: all clients together hold more memory than --client-memory allows or the keys leave, and this one holds most",
+				"client", largest.from.Addr, "bytes", bytes, "limit", d.memory.most())
 			d.memory.evicted.Add(1)
 			largest.CutOff()
 		}

@@ -15,6 +15,8 @@ const (
 	// With less than smallMemory, clients get the least that --client-memory allows.
 	smallMemory       = 512 << 20
 	smallClientMemory = 64 << 20
+	// leastClientMemory stays for the clients however much the index takes.
+	leastClientMemory = 24 << 20
 
 	scriptShare     = 8
 	maxScriptMemory = 1 << 30
@@ -52,7 +54,7 @@ func replyBytes(clientMemory int64) int { return int(min(clientMemory/4*3, maxRe
 // warnAboutMemory logs budgets that the process cannot afford.
 func (s *Server) warnAboutMemory() {
 	limit := memoryLimit("/")
-	if index := s.cfg.Limits.Memory.Bytes; limit > 0 && index > limit/4*3 {
+	if index := s.cfg.Limits.Memory.Bytes; limit > 0 && index+index/4 > limit/8*7 { // the second limit is a quarter higher
 		s.log.Warn("--max-memory takes most of the memory that this process may use, so the node may be killed before it refuses keys: lower it, or raise the limit",
 			"max_memory", index, "limit", limit)
 	}

@@ -6,23 +6,32 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-const (
-	// baseMemory is about what a busy node needs besides its index, however small that is.
-	baseMemory = 76 << 20
-	// heapCheck is the time between two corrections of Go's soft limit.
-	heapCheck = 250 * time.Millisecond
-)
+// heapCheck is the time between two corrections of Go's soft limit.
+const heapCheck = 250 * time.Millisecond
 
-// DefaultMaxMemory is the default limit for the index: half of the memory that this process may
-// use, but so that baseMemory remains. It is 0, no limit, if the system does not tell its memory.
-func DefaultMaxMemory() int64 { return indexLimit(memoryLimit("/")) }
+// DefaultMaxMemory is the default limit for the index, by the memory that this process may use now.
+func DefaultMaxMemory() int64 { return headroom.IndexLimit(memoryLimit("/")) }
 
-func indexLimit(memory int64) int64 {
-	return max(min(memory/2, memory-baseMemory), memory/8)
+// commandMemory returns the budget of commands. A simulated computer has none: its nodes share the
+// memory of one process.
+func (s *Server) commandMemory() *headroom.Budget {
+	if s.cfg.Host.Usage != nil {
+		return nil
+	}
+	return headroom.NewBudget(func() int64 { return machine.SpareMemory("/") }, debug.FreeOSMemory)
+}
+
+// fitClients limits what the clients may hold to what the index leaves of the memory. They always
+// have room for a few of the longest values.
+func (s *Server) fitClients(index, memory int64) {
+	if memory > 0 {
+		s.dispatcher.CapMemory(max(headroom.Beside(index, memory), 3*int64(s.cfg.Engine.MaxValueBytes), leastClientMemory))
+	}
 }
 
 // LimitHeap makes Go collect garbage before the process reaches the limit of its container or
@@ -31,11 +40,14 @@ func indexLimit(memory int64) int64 {
 func LimitHeap() { limitHeap(memoryLimit("/")) }
 
 // KeepHeapLimited is LimitHeap until ctx ends. The index is outside the heap, so the heap gets less
-// as the index grows.
+// as the index grows. The limit of a container can change too.
 func KeepHeapLimited(ctx context.Context) {
-	memory := memoryLimit("/")
+	memory, readAt := memoryLimit("/"), time.Now()
 	limitHeap(memory)
 	for wait.Tick(ctx, heapCheck) {
+		if time.Since(readAt) >= measureEvery {
+			memory, readAt = memoryLimit("/"), time.Now()
+		}
 		limitHeap(memory)
 	}
 }

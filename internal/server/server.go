@@ -352,7 +352,7 @@ func (s *Server) openData() {
 	s.backend.Accounts.Patience = s.cfg.LeaderWait
 	s.backend.Executor = executor.New(executor.Config{
 		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: forwarder{s.peer, node}, Slack: node.Group().Slack, Load: node.Group(),
-		Scripts: s.scripts, Turns: s.turns, ReplyBytes: replyBytes(s.cfg.ClientMemory), Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
+		Scripts: s.scripts, Turns: s.turns, ReplyBytes: replyBytes(s.cfg.ClientMemory), Memory: s.commandMemory(), Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
 		Gap: node.Group().Gap,
 	})
 }

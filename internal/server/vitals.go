@@ -36,6 +36,7 @@ func (s *Server) watchVitals(ctx context.Context, inUse certificates, clientsWan
 	for {
 		group, clients := s.node.Load().Group(), s.resp.Stats()
 		disk, memory, files := s.usage()
+		s.fitClients(group.Memory().IndexBytes, memory.Limit)
 		engine := group.Store().Stats()
 		syncs := engine.Syncs
 		v := &vitals.Vitals{

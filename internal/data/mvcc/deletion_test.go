@@ -128,3 +128,75 @@ func TestHeldRevisionOutlivesACompaction(t *testing.T) {
 		t.Errorf("after the hold: %v, %+v", err, m.state(t))
 	}
 }
+
+func TestDeletionInAFullMemoryFreesItWithoutAFurtherWrite(t *testing.T) {
+	const keys = 5 * sweepVersions
+	m := atLevel(3)
+	for i := range keys {
+		m.run(t, put(fmt.Sprint("key", i), ""))
+	}
+	m.crowded = true
+	full, most := len(m.values), 0
+	sweep := func() {
+		for m.state(t).NeedsSweep() {
+			m.run(t, Request{Verb: Sweep})
+			most = max(most, len(m.values))
+		}
+	}
+	deleted := m.run(t, Request{Verb: Delete, Span: All()}).Revision
+	m.run(t, Request{Verb: Compact, Revision: deleted})
+	sweep()
+	if most > full+2*sweepVersions {
+		t.Errorf("the deletion of %d records has needed %d", full, most)
+	}
+	if events, err := ReadEvents(m, Place{Revision: deleted}); err != nil || len(events.List) != keys {
+		t.Errorf("a watch from the compacted revision gets %d events, want %d: %v", len(events.List), keys, err)
+	}
+	for range 2 { // the second time finds nothing to pass
+		m.run(t, Request{Verb: Sweep, Revision: m.state(t).Revision})
+		sweep()
+	}
+	if state := m.state(t); len(m.values) != 2 || state.Versions != 0 || state.Revision != deleted+1 {
+		t.Errorf("%d records are left, want the level and the state: %+v", len(m.values), state)
+	}
+	if events, _ := ReadEvents(m, Place{Revision: deleted + 1}); events.Compacted != 0 {
+		t.Errorf("a watch that has seen the deletion is ended: %+v", events)
+	}
+}
+
+// TestSweepBesideABurialLeavesOnlyLiveKeys writes, compacts and sweeps in any order during a deletion.
+func TestSweepBesideABurialLeavesOnlyLiveKeys(t *testing.T) {
+	const keys = 3 * sweepVersions
+	for seed := range uint64(4) {
+		random, m, live := rand.New(rand.NewPCG(seed, 1)), atLevel(3), map[string]bool{}
+		anyKey := func() string { return fmt.Sprint("key", random.IntN(keys)) }
+		for range 2 * keys {
+			m.run(t, put(anyKey(), "old"))
+		}
+		m.crowded = true
+		m.run(t, Request{Verb: Delete, Span: All()})
+		for m.state(t).Deleting() != 0 {
+			switch key, state := anyKey(), m.state(t); random.IntN(4) {
+			case 0:
+				m.run(t, put(key, "new"))
+				live[key] = true
+			case 1:
+				m.run(t, Request{Verb: Delete, Span: Span{Key: []byte(key)}})
+				delete(live, key)
+			case 2:
+				if state.Revision > state.Compacted {
+					m.run(t, Request{Verb: Compact, Revision: state.Revision})
+				}
+			default:
+				m.run(t, Request{Verb: Sweep})
+			}
+			if got := m.run(t, Request{Span: All(), Query: Query{CountOnly: true}}).Count; got != int64(len(live)) {
+				t.Fatalf("seed %d: %d keys, want %d", seed, got, len(live))
+			}
+		}
+		m.compact(t, m.run(t, put("last", "")).Revision)
+		if state := m.state(t); len(m.values) != 2*len(live)+4 || state.Versions != state.Keys {
+			t.Errorf("seed %d: %d records for %d keys: %+v", seed, len(m.values), len(live)+1, state)
+		}
+	}
+}

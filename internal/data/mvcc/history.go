@@ -1,6 +1,9 @@
 package mvcc
 
-import "errors"
+import (
+	"cmp"
+	"errors"
+)
 
 // Event is a put, or a deletion if its Version is 0.
 type Event struct {
@@ -101,7 +104,26 @@ const (
 	sweepBytes    = 1 << 20
 )
 
-func (s *store) runSweep(*Request, string) Result { return Result{More: s.sweep()} }
+func (s *store) runSweep(r *Request, _ string) Result {
+	if r.Revision != 0 {
+		s.compactPast(r.Revision)
+		return Result{}
+	}
+	return Result{More: s.sweep()}
+}
+
+// compactPast compacts at a new revision without events, if the given one is newest and compacted.
+// A watch that begins at a compacted revision must see its deletions, so only a later compaction
+// frees them. In a full memory, no client can make the revision for that.
+func (s *store) compactPast(revision int64) {
+	if revision != s.Revision || revision != s.Compacted || s.deletion != nil {
+		return
+	}
+	if _, hasEvents := s.version(position{revision: revision}); hasEvents {
+		s.Revision++
+		s.compact(s.Revision)
+	}
+}
 
 // sweep takes one step through the versions up to the compaction revision, and deletes what each
 // has replaced. Doomed keys come first. It reports whether there is more to do now.
@@ -109,6 +131,8 @@ func (s *store) sweep() (more bool) {
 	switch {
 	case !s.NeedsSweep():
 		return false
+	case s.deletion != nil && s.sweepsAlong():
+		return s.buryAndSweep()
 	case s.deletion != nil:
 		return s.buryNext()
 	}
@@ -120,6 +144,32 @@ func (s *store) sweep() (more bool) {
 	if s.swept, s.changed = next, true; next == (position{}) && held <= s.Compacted {
 		s.swept = position{revision: held}
 	}
+	s.dropReplaced(versions)
+	return next != position{}
+}
+
+// sweepsAlong reports whether the sweep must keep up with the burial of doomed keys, and may. Each
+// of these takes one more record until the sweep reaches it.
+func (s *store) sweepsAlong() bool {
+	revision := s.deletion.revision
+	return revision <= s.Compacted && s.swept != position{} && revision < s.held() && s.records.Crowded()
+}
+
+// buryAndSweep sweeps up to the versions that the deletion has not stored yet. Once it is there, it
+// buries further keys.
+func (s *store) buryAndSweep() (more bool) {
+	end := s.deletion.position
+	if !s.swept.before(end) {
+		return s.buryNext()
+	}
+	versions, next := s.walkVersions(s.swept, end.revision)
+	s.swept, s.changed = cmp.Or(next, end), true
+	s.dropReplaced(versions)
+	return true
+}
+
+// dropReplaced deletes what versions have replaced, and the deletions that no watch can see any more.
+func (s *store) dropReplaced(versions []version) {
 	for i := range versions {
 		v := &versions[i]
 		if s.horizon = max(s.horizon, v.Mod); v.links[0].revision < s.Compacted {
@@ -131,7 +181,6 @@ func (s *store) sweep() (more bool) {
 			}
 		}
 	}
-	return next != position{}
 }
 
 // walkVersions reads the first versions from a position up to a revision. It returns where to go

@@ -64,6 +64,8 @@ type Records interface {
 	RenewedUntil(id []byte) int64
 	// Now returns the time by which deadlines count, in milliseconds.
 	Now() int64
+	// Crowded reports whether the memory has room for few more records.
+	Crowded() bool
 }
 
 // Error is the refusal of a request, which had no effect.

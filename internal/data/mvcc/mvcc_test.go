@@ -14,6 +14,7 @@ import (
 
 // memory is Records in a map. Each request is an entry of its own.
 type memory struct {
+	crowded bool
 	values  map[string][]byte
 	indexes map[string]uint64
 	index   uint64
@@ -69,6 +70,7 @@ func (m *memory) StopTimer([]byte) error                  { return nil }
 func (m *memory) Renew([]byte, int64) bool                { return false }
 func (m *memory) RenewedUntil([]byte) int64               { return 0 }
 func (m *memory) Now() int64                              { return 0 }
+func (m *memory) Crowded() bool                           { return m.crowded }
 func (m *memory) Applied() uint64                         { return m.index }
 
 func (m *memory) run(t *testing.T, r Request) Result {

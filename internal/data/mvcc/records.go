@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"encoding/binary"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -117,6 +118,10 @@ func (s *State) jump(revision int64) {
 
 // position names a version. The zero value names none.
 type position struct{ revision, number int64 }
+
+func (p position) before(other position) bool {
+	return p.revision < other.revision || p.revision == other.revision && p.number < other.number
+}
 
 func (p position) key() []byte {
 	key := append(make([]byte, 0, len(versionPrefix)+12), versionPrefix...)
@@ -241,6 +246,20 @@ func (s *store) head(key []byte) version {
 		}
 	}
 	return version{KeyValue: KeyValue{Key: key}}
+}
+
+// IsTombstone reports whether a record is the version that a deletion leaves.
+func IsTombstone(key string, value []byte) bool {
+	return strings.HasPrefix(key, versionPrefix) && len(value) > 0 && value[0] == 0
+}
+
+// IsUpkeep reports whether a record is one of the two that compactions and snapshots need.
+func IsUpkeep(key []byte) bool { return bytes.Equal(key, stateKey) || bytes.Equal(key, holdsKey) }
+
+// HasHistory reports whether a compaction could free records, given the record keyspace.EtcdState.
+func HasHistory(state []byte) bool {
+	s, err := decodeState(state)
+	return err == nil && s.Versions > s.Keys && s.Import == 0
 }
 
 // TakesRoom reports whether a record that is put holds more of the clients' data. A full disk must

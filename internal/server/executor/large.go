@@ -12,13 +12,15 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/transport"
 )
 
-// largeReplies lets one read at a time build such a reply. Nobody counts its memory until then.
+// largeReplies lets one read at a time build such a reply, so that several don't refuse each other.
 type largeReplies struct {
 	bytes    int // see Config.ReplyBytes
 	building chan struct{}
+	budget   *headroom.Budget // for results of any size; may be nil
 	// inParts reports whether followers can fetch an answer that does not fit into one message.
 	inParts func() bool
 
@@ -44,6 +46,14 @@ func (r *reader) endBuilding() {
 		r.building = false
 		<-r.large.building
 	}
+}
+
+// memory returns nil if the node knows no limit of its memory.
+func (l *largeReplies) memory() *headroom.Budget {
+	if l == nil {
+		return nil
+	}
+	return l.budget
 }
 
 // roomy is the transaction of a long command, of which one runs at a time anyway.

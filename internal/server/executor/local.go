@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
@@ -202,6 +203,7 @@ func (r *run) evaluate(tx Tx, i int) {
 // execute runs the present command, unless it reads too much.
 func (r *run) execute() {
 	tx, call, reply := r.tx, &r.calls[r.at], &r.replies[r.at]
+	headroom.Of[command.Tx](tx).Begin(r.large.memory())
 	if r.long.all && call.Spec.Class == command.Write {
 		takenBack := tx.Spend(math.MaxInt32 / 2)
 		if takenBack {

@@ -8,6 +8,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
@@ -24,19 +25,25 @@ type reader struct {
 
 	large    *largeReplies
 	building bool // the command has the place of large
+	claim    headroom.Claim
+	headroom.Holder
 }
 
 // Now implements command.Tx.
 func (r *reader) Now() int64 { return cmp.Or(r.fieldsAt, r.ReadTx.Now()) }
 
 func (l local) reader(tx ReadTx) *reader {
-	return &reader{ReadTx: tx, turn: l.turns.Turn(), large: l.large}
+	r := &reader{ReadTx: tx, turn: l.turns.Turn(), large: l.large}
+	r.Holder = headroom.Hold(&r.claim)
+	return r
 }
 
 // evaluate runs a command that reads.
 func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	defer r.turn.End()
 	defer r.endBuilding()
+	r.claim.Begin(l.large.memory())
+	defer r.claim.End()
 	r.began, r.bytes = time.Time{}, 0
 	if call.Spec.Is(command.Computes) {
 		r.turn.Take()
@@ -44,6 +51,9 @@ func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	reply := call.Run(r, l.scripts)
 	if r.sawDamage() { // a script may have caught the error
 		return command.NotApplied("this node's data is damaged; ask another node")
+	}
+	if r.claim.Refused() { // the command may have taken the failed read for damage
+		return command.Err("ERR not applied: " + headroom.ErrShort.Error())
 	}
 	return reply
 }
@@ -61,7 +71,10 @@ func (r *reader) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	value, meta, ok, err := r.ReadTx.GetUpTo(key, largeValue)
 	if errors.Is(err, command.ErrTooMuch) {
 		r.turn.Take()
-		return r.ReadTx.Get(key)
+		value, meta, ok, err = r.ReadTx.Get(key)
+	}
+	if !r.claim.Took(len(value)) {
+		return nil, command.Meta{}, false, headroom.ErrShort
 	}
 	if meta.Kind != keyspace.String {
 		if r.bytes += len(value) + recordCost; r.bytes > heavyBytes {
@@ -87,6 +100,9 @@ type rationed struct {
 	bytes    int
 	exceeded bool
 }
+
+// Unwrap lets commands find what command.WholeTx lacks.
+func (r *rationed) Unwrap() command.Tx { return r.WholeTx }
 
 func (r *rationed) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if meta, _ := r.Lookup(key); meta.Kind != keyspace.String || r.bytes > 0 {
@@ -114,6 +130,27 @@ func (r *reader) Count(keys [][]byte) (int, error) {
 		r.turn.Take()
 	}
 	return r.ReadTx.Count(keys)
+}
+
+// Walk implements command.Walker. It ends before it takes values for which the node has no memory.
+func (r *reader) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
+	size, largest := 0, 0
+	revision, values, err = r.ReadTx.Walk(prefix, from, func(key []byte, m command.Meta) command.Step {
+		step := visit(key, m)
+		if !step.Take {
+			return step
+		}
+		size += m.ValueLen
+		largest = max(largest, m.ValueLen)
+		if !r.claim.Expects(size - largest) { // one value always fits
+			return command.Step{Stop: true}
+		}
+		return step
+	})
+	if r.claim.Refused() {
+		return 0, nil, headroom.ErrShort
+	}
+	return revision, values, err
 }
 
 // Scan implements command.Tx. Commands call it for a few keys at a time.

@@ -1,0 +1,170 @@
+package headroom
+
+import (
+	"errors"
+	"math"
+)
+
+// AwaitsRoom stands in place of the id of a long command, for a command that waits until garbage is
+// collected.
+const AwaitsRoom uint64 = math.MaxUint64
+
+// ErrShort is the reason for which a command is refused if its claim fails.
+var ErrShort = errors.New("the node has too little free memory for this command: ask for a part at a time, as with SCAN, or give the node more memory")
+
+// Claim is what one command may take of its node's memory. It belongs to the command's goroutine.
+// A nil Claim, or one without a budget, grants everything.
+type Claim struct {
+	// Rank says how far the command may fill the index.
+	Rank Rank
+	// NearLimit reports whether the index is almost full. It may be nil.
+	NearLimit func() bool
+
+	budget  *Budget
+	held    int64 // of the budget
+	size    int64 // the largest result so far
+	covered int64 // the result may reach this size without another look at the budget
+	taken   int64 // since the last look
+	refused bool
+}
+
+// Rank says how far a command may fill the index.
+type Rank uint8
+
+// The ranks.
+const (
+	Ordinary  Rank = iota // up to the limit
+	Tolerated             // up to the second limit, because it may be a step towards room
+	Collector             // it collects garbage, so nothing may hold it up
+)
+
+const (
+	// stepBytes is how much a command may take between two looks at the budget.
+	stepBytes = 1 << 20
+	// A result needs memory for itself, and for two copies: one while it grows or is encoded, and one
+	// on its way to a client or a node.
+	copies = 3
+)
+
+// Begin starts the claim of a command. The claim of the command before must have ended.
+func (c *Claim) Begin(b *Budget) {
+	if c != nil {
+		*c = Claim{NearLimit: c.NearLimit, budget: b}
+	}
+}
+
+// End gives back what the command has claimed. What it has built is in use or garbage by then, and
+// the budget sees both.
+func (c *Claim) End() {
+	if c == nil {
+		return
+	}
+	if c.held > 0 {
+		c.budget.exchange(c.held, 0)
+	}
+	c.budget, c.held, c.refused = nil, 0, false
+}
+
+// Raise gives the command at least this rank.
+func (c *Claim) Raise(rank Rank) {
+	if c != nil {
+		c.Rank = max(c.Rank, rank)
+	}
+}
+
+// Crowded reports whether the index is almost full.
+func (c *Claim) Crowded() bool { return c != nil && c.NearLimit != nil && c.NearLimit() }
+
+// Refused reports whether the budget has refused the command. It must then end without an effect.
+func (c *Claim) Refused() bool { return c != nil && c.refused }
+
+// Expects reports whether the command may build a result of so many bytes.
+func (c *Claim) Expects(bytes int) bool {
+	if c == nil || c.budget == nil {
+		return true
+	}
+	if n := int64(bytes); n > stepBytes && n > c.covered {
+		c.covered = n + max(n/8, stepBytes)
+		c.ask(0)
+	}
+	return !c.refused
+}
+
+// Fits is Expects for a result that grows to this size now.
+func (c *Claim) Fits(bytes int) bool {
+	fits := c.Expects(bytes)
+	if c != nil {
+		c.size = max(c.size, int64(bytes))
+	}
+	return fits
+}
+
+// Offers is Fits for a command that can do with the result that it has. It is not refused.
+func (c *Claim) Offers(bytes int) bool {
+	if c == nil || c.refused {
+		return c == nil
+	}
+	if !c.Fits(bytes) {
+		c.refused, c.covered = false, 0
+		return false
+	}
+	return true
+}
+
+// Take reports whether the command may allocate so many bytes for its work.
+func (c *Claim) Take(bytes int) bool {
+	if c == nil || c.budget == nil {
+		return true
+	}
+	c.taken += int64(bytes)
+	if c.taken > stepBytes {
+		c.ask(int64(bytes))
+	}
+	return !c.refused
+}
+
+// Took is Take for bytes that the command has allocated already. They count only at the next call,
+// so a command that reads one value is never refused.
+func (c *Claim) Took(bytes int) bool {
+	fits := c.Take(0)
+	if c != nil {
+		c.taken += int64(bytes)
+	}
+	return fits
+}
+
+// ask claims what the result still needs, and some more bytes.
+func (c *Claim) ask(more int64) {
+	if c.refused {
+		return
+	}
+	wanted := max(copies*c.covered-c.size, 0) + more + stepBytes
+	granted := c.budget.exchange(c.held, wanted)
+	c.held, c.taken, c.refused = 0, 0, !granted
+	if granted {
+		c.held = wanted
+	}
+}
+
+// Holder lets Of find the claim of a transaction that embeds it. It has no exported method, so it
+// adds nothing to a released type.
+type Holder struct{ claim *Claim }
+
+// Hold returns the Holder of a claim.
+func Hold(c *Claim) Holder { return Holder{c} }
+
+func (h Holder) heldClaim() *Claim { return h.claim }
+
+// Of returns the claim of a transaction, or of the one that it wraps, or nil.
+func Of[Tx any](tx Tx) *Claim {
+	for {
+		if holder, ok := any(tx).(interface{ heldClaim() *Claim }); ok {
+			return holder.heldClaim()
+		}
+		wrapper, wraps := any(tx).(interface{ Unwrap() Tx })
+		if !wraps {
+			return nil
+		}
+		tx = wrapper.Unwrap()
+	}
+}
