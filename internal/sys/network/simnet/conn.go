@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// windowBytes is how much a connection takes that its other end has not read.
-const windowBytes = 1 << 20
+// A connection takes so many bytes that its other end has not read; see link.windowLocked.
+const windowBytes, shapedWindowBytes = 1 << 20, 64 << 10
 
 var (
 	errRefused  = os.NewSyscallError("connect", syscall.ECONNREFUSED)
@@ -137,7 +137,7 @@ func (c *conn) armLocked() {
 		set(c.readable, earlier(c.readBy, earlier(c.arrivalLocked(), c.timeoutLocked())), false)
 	}
 	if c.writing {
-		set(c.writable, earlier(c.writeBy, c.brokenLocked()), c.peer.unread < windowBytes)
+		set(c.writable, earlier(c.writeBy, c.brokenLocked()), c.peer.unread < c.peer.link.windowLocked())
 	}
 }
 
@@ -211,10 +211,10 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, nil
 		case reached(c.brokenLocked()):
 			return n, c.opError("write", errPipe)
-		case peer.unread >= windowBytes:
+		case peer.unread >= peer.link.windowLocked():
 			c.waitLocked(&c.writing, c.writable)
 		default:
-			part := b[n:min(len(b), n+windowBytes-peer.unread)]
+			part := b[n:min(len(b), n+peer.link.windowLocked()-peer.unread)]
 			c.sendLocked(part)
 			n += len(part)
 		}

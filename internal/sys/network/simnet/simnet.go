@@ -48,7 +48,8 @@ type link struct {
 	cutSince       time.Time
 	delay          time.Duration
 	limits         []int          // bytes a second; without any, only byteTime limits each connection
-	busyUntil      time.Time      // when it has sent all that waits
+	busyUntil      time.Time      // when it would have sent all that waits, without a burst
+	burst          int            // see Shape
 	blocked        map[uint16]int // by port
 }
 
@@ -112,6 +113,17 @@ func (n *Net) Limit(from, to netip.Addr, bytesPerSecond int) (heal func()) {
 	})
 }
 
+// Shape is Limit for a token bucket, as in `tc tbf`: an idle link lets a burst pass at once. Its
+// queue is short, so each connection has only shapedWindowBytes under way.
+func (n *Net) Shape(from, to netip.Addr, bytesPerSecond, burstBytes int) (heal func()) {
+	unlimit := n.Limit(from, to, bytesPerSecond)
+	unshape := n.change(from, to, func(l *link, by int) { l.burst += by * burstBytes })
+	return func() {
+		unshape()
+		unlimit()
+	}
+}
+
 // Reset breaks the connections that one address has opened to another.
 func (n *Net) Reset(from, to netip.Addr) {
 	n.mu.Lock()
@@ -168,9 +180,18 @@ func (l *link) occupyLocked(bytes int) time.Duration {
 	if len(l.limits) == 0 {
 		return 0
 	}
-	queued := max(time.Until(l.busyUntil), 0) + time.Duration(bytes)*time.Second/time.Duration(slices.Min(l.limits))
+	rate := time.Duration(slices.Min(l.limits))
+	queued := max(time.Until(l.busyUntil), 0) + time.Duration(bytes)*time.Second/rate
 	l.busyUntil = time.Now().Add(queued)
-	return queued
+	return max(queued-time.Duration(l.burst)*time.Second/rate, 0)
+}
+
+// windowLocked returns how much a connection on this link takes that its other end has not read.
+func (l *link) windowLocked() int {
+	if l.burst > 0 {
+		return shapedWindowBytes
+	}
+	return windowBytes
 }
 
 func (n *Net) upToLocked(most time.Duration) time.Duration {

@@ -192,3 +192,25 @@ func TestNameNeedsItsServerAndLeavesItsOldAddress(t *testing.T) {
 		want(t, "the new address", err, nil)
 	})
 }
+
+func TestShapedLinkLetsABurstPassWhenItIsIdle(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		const rate, burst = 1 << 20, 2 << 20
+		p.Shape(here, there, rate, burst)
+		for _, step := range []struct {
+			idle  time.Duration
+			bytes int64
+			want  time.Duration
+		}{{0, burst, 0}, {0, rate, time.Second}, {time.Minute, burst + 3*rate, 3 * time.Second}} {
+			time.Sleep(step.idle)
+			began := time.Now()
+			go func() { _, _ = p.near.Write(make([]byte, step.bytes)) }()
+			if _, err := io.CopyN(io.Discard, p.far, step.bytes); err != nil {
+				t.Fatal(err)
+			}
+			if took := time.Since(began); (took - step.want).Abs() > 100*time.Millisecond {
+				t.Errorf("%+v took %v", step, took)
+			}
+		}
+	})
+}
