@@ -93,7 +93,7 @@ func (req reachRequest) answer(ctx context.Context, n *Node, from string, a *rea
 	}
 	a.answerHead = n.accepted()
 	a.Impaired = s.failover.cannotLead()
-	s.tryLinks(ctx, from, req.Bytes, a)
+	s.tryLinks(ctx, from, req, a)
 	return nil
 }
 

@@ -77,6 +77,8 @@ type (
 	// reachRequest asks a node to try its links to the voters.
 	reachRequest struct {
 		Bytes int64 `json:"bytes,omitempty"` // the load for which Times is wanted
+		// Sustained asks for probes that outlast a burst. 0.7 sends short ones.
+		Sustained bool `json:"sustained,omitempty"`
 	}
 	reachAnswer struct {
 		answerHead
@@ -84,6 +86,8 @@ type (
 		Reached  []string                 `json:"reached,omitempty"`
 		Times    map[string]time.Duration `json:"times,omitempty"`  // for each of Reached; 0.6 tells none
 		Choked   []string                 `json:"choked,omitempty"` // these get small messages, but no large ones
+		// Receiving says that bytes of the leader's entries are arriving. 0.7 never says so.
+		Receiving bool `json:"receiving,omitempty"`
 	}
 )
 

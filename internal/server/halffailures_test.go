@@ -130,6 +130,50 @@ func TestLeaderWhoseLinkHasLittleBandwidthIsReplaced(t *testing.T) {
 	})
 }
 
+// Shaped links carry shapedBytes in a second, after a burst that is larger than a short probe.
+const shapedBytes, burstBytes = 1_000_000, 1 << 20
+
+func forLargeValues(cfg *Config) { cfg.Engine.SegmentBytes, cfg.Engine.MaxValueBytes = 32<<20, 8<<20 }
+
+// shapeLinksFrom shapes the links from some machines to all others.
+func (r *rack) shapeLinksFrom(machines ...*rackMachine) {
+	time.Sleep(3 * time.Second)
+	for _, from := range machines {
+		for _, to := range r.machines {
+			r.net.Shape(from.ip, to.ip, shapedBytes, burstBytes)
+		}
+	}
+}
+
+func TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny(t *testing.T) {
+	for name, bytes := range map[string]int{"values of 8 MB": 8_000_000, "values that fit into the burst": 900_000} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, forLargeValues, func(r *rack) {
+				r.shapeLinksFrom(r.machines...)
+				before := r.elections()
+				w := writeFor(15*time.Second, bytes, r.leader())[0]
+				if n := r.elections() - before; n != 0 || len(w.errors) > 0 {
+					t.Errorf("there were %d elections; errors: %q", n, w.errors)
+				}
+			})
+		})
+	}
+}
+
+func TestLeaderWhoseBytesArriveFarMoreSlowlyThanOthersWouldIsReplaced(t *testing.T) {
+	withRack(t, 3, forLargeValues, func(r *rack) {
+		leader := r.leader()
+		r.shapeLinksFrom(leader)
+		var client sync.WaitGroup
+		defer client.Wait()
+		client.Go(func() { writeFor(time.Second, 8_000_000, leader) })
+		time.Sleep(6 * time.Second)
+		if leader.node().Group().IsLeader() {
+			t.Error("the leader is still in office")
+		}
+	})
+}
+
 // syncTimes says how long a sync of a machine's log takes.
 type syncTimes func(m *rackMachine) time.Duration
 

@@ -52,6 +52,7 @@ type Transport struct {
 	calling    atomic.Pointer[string] // see Calling
 	Heard      moment                 // when the transport last answered a heartbeat from the leader in place of raft
 	Replicated moment                 // when raft last accepted entries or a new commit index
+	Receiving  moment                 // when bytes of entries last arrived, also in the middle of a request
 	Asked      moment                 // when another node last asked whether it would get this node's vote
 
 	// Committed is the highest commit index that a leader has told this node.

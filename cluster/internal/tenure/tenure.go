@@ -59,6 +59,8 @@ type Voter struct {
 	Links map[string]time.Duration
 	// Unheard means that it answers heartbeats promptly, and nothing else.
 	Unheard bool
+	// Receiving means that bytes of the leader's entries are arriving.
+	Receiving bool
 	// CutOff means that its calls do not reach the leader.
 	CutOff bool
 	// CannotLead means that it would store entries, but refuses to take over.
@@ -68,16 +70,21 @@ type Voter struct {
 // Cause is why a leader must go.
 type Cause uint8
 
-// The causes. A leader with one of the first three cannot hand over, because that needs a commit.
+// The causes. A leader with one of the first four cannot hand over, because that needs a commit.
 const (
 	None        Cause = iota
 	Stuck             // the evaluation of a write does not end
 	DiskHangs         // an operation of its disk does not end
-	NoCommits         // an entry is not committed
+	NoCommits         // an entry is not committed, and its bytes do not arrive
+	SlowLinks         // they arrive, but far more slowly than the others would carry them
 	Unreachable       // no majority can call it
 	SlowDisk          // its syncs are slow, steadily or in bursts
 	SlowCommits       // its commits are slow for another reason, steadily or in bursts
 )
+
+// RestsOnRates reports whether a leader makes progress, and must go only because the others' links
+// seem faster. A probe that fits into their burst is no proof of that.
+func (c Cause) RestsOnRates() bool { return c == SlowLinks || c == SlowCommits }
 
 // Verdict is the result of Judge. A leader that must go hands over to Heir. If Heir is empty, it
 // stops its heartbeats.
@@ -109,8 +116,12 @@ func Judge(c Case) Verdict {
 	if _, took, found := c.best(heard, longestSync); found && l.Hang > c.Stall+stallFactor*took {
 		return Verdict{Cause: DiskHangs}
 	}
-	if _, took, found := c.best(anybody, worstCommit); found && l.Wait > c.Stall+stallFactor*took {
-		return Verdict{Cause: NoCommits}
+	cause, eligible := NoCommits, anybody
+	if c.advances() {
+		cause, eligible = SlowLinks, heard
+	}
+	if _, took, found := c.best(eligible, worstCommit); found && l.Wait > c.Stall+stallFactor*took {
+		return Verdict{Cause: cause}
 	}
 	if heir, _, found := c.best(willingAndCutOff, usualCommit); found && c.callers() < c.Quorum {
 		return Verdict{Unreachable, heir}
@@ -190,6 +201,17 @@ func (c Case) commit(candidate Voter, of cost) (took time.Duration, possible boo
 	}
 	slices.Sort(times)
 	return max(own, times[c.Quorum-1]), true
+}
+
+// advances reports whether the leader's bytes are arriving at a majority, including itself.
+func (c Case) advances() bool {
+	n := 1
+	for _, v := range c.Others {
+		if v.Receiving {
+			n++
+		}
+	}
+	return n >= c.Quorum
 }
 
 // callers returns how many voters can call the leader, including itself.

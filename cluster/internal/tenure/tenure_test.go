@@ -254,3 +254,20 @@ func TestDelaysRecurSteadilyOrInBursts(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaderWhoseBytesArriveAtAMajorityIsJudgedByRates(t *testing.T) {
+	for _, c := range []struct {
+		receiving int
+		links     time.Duration
+		want      Cause
+	}{{0, 0, NoCommits}, {1, 0, NoCommits}, {2, 0, SlowLinks}, {4, time.Second, SlowLinks}, {4, 2 * time.Second, None}} {
+		all := Case{Leader: Leader{ID: "0", Wait: 10 * time.Second}, Quorum: 3, Stall: stall}
+		links := map[string]time.Duration{"1": c.links, "2": c.links, "3": c.links, "4": c.links}
+		for i := range 4 {
+			all.Others = append(all.Others, Voter{ID: fmt.Sprint(i + 1), Links: links, Receiving: i < c.receiving})
+		}
+		if got := Judge(all).Cause; got != c.want || got.RestsOnRates() != (got == SlowLinks) {
+			t.Errorf("%+v: got cause %d", c, got)
+		}
+	}
+}

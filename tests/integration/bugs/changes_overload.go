@@ -48,6 +48,14 @@ var overloadChanges = []change{
 	{"full-disks-give-up-a-job", "internal/server/executor TestJobThatFullDisksCannotKeepIsNotTaken", `GETDEL`, edits{
 		{"cluster/propose/tx_receipts.go", `tx.full != bitcask.HasRoom && tx.overlay.mark() > 0`, `false`},
 	}},
+	// The others' links seem infinitely fast, because the probe fits into their burst.
+	{"probe-fits-into-the-burst", "internal/server TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny", `elections`, edits{
+		{"cluster/leader_progress.go", `Sustained: true`, `Sustained: false`},
+	}},
+	// An entry counts as stalled while its bytes are flowing.
+	{"arriving-bytes-are-no-progress", "internal/server TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny", `elections`, edits{
+		{"cluster/leader_progress.go", `v.Receiving = r.answer.Receiving`, ``},
+	}},
 	// A leader whose own clients write stays, although no follower gets a write through to it.
 	{"busy-leader-is-excused", "internal/server TestBusyLeaderThatGetsNoLargePacketsIsReplaced", `still in office`, edits{
 		{"cluster/leader_progress.go", `s.transport.PromptSince(id, began)`, `false`},
