@@ -136,11 +136,11 @@ const shapedBytes, burstBytes = 1_000_000, 1 << 20
 func forLargeValues(cfg *Config) { cfg.Engine.SegmentBytes, cfg.Engine.MaxValueBytes = 32<<20, 8<<20 }
 
 // shapeLinksFrom shapes the links from some machines to all others.
-func (r *rack) shapeLinksFrom(machines ...*rackMachine) {
+func (r *rack) shapeLinksFrom(bytesPerSecond int, machines ...*rackMachine) {
 	time.Sleep(3 * time.Second)
 	for _, from := range machines {
 		for _, to := range r.machines {
-			r.net.Shape(from.ip, to.ip, shapedBytes, burstBytes)
+			r.net.Shape(from.ip, to.ip, bytesPerSecond, burstBytes)
 		}
 	}
 }
@@ -149,7 +149,7 @@ func TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny(t *testing.T) {
 	for name, bytes := range map[string]int{"values of 8 MB": 8_000_000, "values that fit into the burst": 900_000} {
 		t.Run(name, func(t *testing.T) {
 			withRack(t, 3, forLargeValues, func(r *rack) {
-				r.shapeLinksFrom(r.machines...)
+				r.shapeLinksFrom(shapedBytes, r.machines...)
 				before := r.elections()
 				w := writeFor(15*time.Second, bytes, r.leader())[0]
 				if n := r.elections() - before; n != 0 || len(w.errors) > 0 {
@@ -160,16 +160,38 @@ func TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny(t *testing.T) {
 	}
 }
 
+func TestValueThatNeedsHalfAMinuteOnEveryLinkIsStored(t *testing.T) {
+	change := func(cfg *Config) {
+		forLargeValues(cfg)
+		cfg.LeaderWait = time.Minute
+	}
+	withRack(t, 3, change, func(r *rack) {
+		r.shapeLinksFrom(shapedBytes/4, r.machines...)
+		before, roles := r.elections(), r.roles()
+		var client sync.WaitGroup
+		defer client.Wait()
+		client.Go(func() {
+			if w := writeFor(time.Second, 8_000_000, roles[0])[0]; len(w.errors) > 0 || r.elections() != before {
+				r.t.Errorf("there were %d elections; errors: %q", r.elections()-before, w.errors)
+			}
+		})
+		time.Sleep(20 * time.Second)
+		if h, err := roles[0].node().Health(r.t.Context()); err != nil || strings.Contains(h.String(), "no entries") {
+			r.t.Errorf("while the value is on its way: %v, %v", &h, err)
+		}
+	})
+}
+
 func TestLeaderWhoseBytesArriveFarMoreSlowlyThanOthersWouldIsReplaced(t *testing.T) {
 	withRack(t, 3, forLargeValues, func(r *rack) {
 		leader := r.leader()
-		r.shapeLinksFrom(leader)
+		r.shapeLinksFrom(shapedBytes, leader)
 		var client sync.WaitGroup
 		defer client.Wait()
 		client.Go(func() { writeFor(time.Second, 8_000_000, leader) })
 		time.Sleep(6 * time.Second)
 		if leader.node().Group().IsLeader() {
-			t.Error("the leader is still in office")
+			r.t.Error("the leader is still in office")
 		}
 	})
 }

@@ -152,6 +152,9 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 // count, because the transport also answers them while raft is busy (heartbeat.go).
 func (t *Transport) OutOfTouch(state raft.RaftState, slack time.Duration) string {
 	last := t.Replicated.Get()
+	if arriving := t.Receiving.Get(); arriving.After(last) { // a large entry is on its way
+		last = arriving
+	}
 	silence := time.Since(last)
 	switch {
 	case state == raft.Leader || silence < 2*t.timeouts.usual+slack:

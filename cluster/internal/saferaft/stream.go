@@ -2,6 +2,7 @@ package saferaft
 
 import (
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,14 +139,24 @@ func (c *streamConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// stepBytes is how much a connection must take within rpcTimeout.
+const stepBytes = 256 << 10
+
 // Write implements net.Conn. raft allows time for a snapshot in proportion to its size, hours for a
-// large one. If the other node vanished, replication would wait that long. So each write has a
-// deadline of its own.
-func (c *streamConn) Write(p []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(rpcTimeout)); err != nil {
-		return 0, err
+// large one. If the other node vanished, replication would wait that long. And a large entry on a
+// slow link would miss any fixed deadline at each try. So each step has a deadline of its own.
+func (c *streamConn) Write(p []byte) (written int, err error) {
+	for step := range slices.Chunk(p, stepBytes) {
+		if err := c.SetWriteDeadline(time.Now().Add(rpcTimeout)); err != nil {
+			return written, err
+		}
+		n, err := c.Conn.Write(step)
+		written += n
+		if err != nil {
+			return written, err
+		}
 	}
-	return c.Conn.Write(p)
+	return written, nil
 }
 
 func (c *streamConn) Close() error {

@@ -56,6 +56,10 @@ var overloadChanges = []change{
 	{"arriving-bytes-are-no-progress", "internal/server TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny", `elections`, edits{
 		{"cluster/leader_progress.go", `v.Receiving = r.answer.Receiving`, ``},
 	}},
+	// An entry that needs more than ten seconds begins again and again.
+	{"large-entry-has-a-fixed-time", "internal/server TestValueThatNeedsHalfAMinuteOnEveryLinkIsStored", `errors: .*UNKNOWN`, edits{
+		{"cluster/internal/saferaft/stream.go", `stepBytes = 256 << 10`, `stepBytes = 256 << 20`},
+	}},
 	// A leader whose own clients write stays, although no follower gets a write through to it.
 	{"busy-leader-is-excused", "internal/server TestBusyLeaderThatGetsNoLargePacketsIsReplaced", `still in office`, edits{
 		{"cluster/leader_progress.go", `s.transport.PromptSince(id, began)`, `false`},
