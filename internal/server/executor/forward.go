@@ -541,34 +541,3 @@ func (f *forwarder) freeSlot(t *message) {
 		<-f.slots
 	}
 }
-
-var errNewLeader = errors.New("another node has begun to lead")
-
-// ask sends a request to the leader, and returns an answer that is not empty. A leader that is
-// paused or cut off breaks no connection, so ask gives up when another node leads. While it waits
-// for long, it calls slow, which may be nil.
-func (r remote) ask(ctx context.Context, req []byte, slow func()) ([]byte, error) {
-	id, addr, _, ok := r.group.Leader()
-	if !ok || id == r.self {
-		return nil, transport.ErrNotSent
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	watch := time.AfterFunc(slowMessage, func() { // its goroutine ends with ctx
-		for ctx.Err() == nil {
-			if slow != nil {
-				slow()
-			}
-			if now, _, _, ok := r.group.Leader(); ok && now != id {
-				cancel(errNewLeader)
-			}
-			wait.For(ctx, slowMessage)
-		}
-	})
-	defer watch.Stop()
-	answer, err := r.call(ctx, addr, req)
-	if err == nil && len(answer) == 0 {
-		err = errMalformed
-	}
-	return answer, err
-}
