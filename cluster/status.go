@@ -70,6 +70,9 @@ type Status struct {
 	LevelWaits string `json:"level_waits,omitempty"`
 	// LastBackup is when the last verified backup through this node ended.
 	LastBackup time.Time `json:"last_backup,omitzero"`
+	// BackupLagMS is the time since a continuous backup through this node last had every write; 0 if
+	// there is none. The lowest of all nodes is that of the cluster.
+	BackupLagMS int64 `json:"backup_lag_ms,omitempty"`
 	// Vitals is nil if the node does not answer, or if it or the node that asked it is of a release
 	// without vitals.
 	Vitals *vitals.Vitals `json:"vitals,omitempty"`
@@ -135,7 +138,7 @@ func (n *Node) status() Status {
 		EtcdURL: n.cfg.EtcdURL, Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
 		Level: n.group.Level(), MaxLevel: n.levels.supported(), LevelWaits: n.levels.waitsFor(), LastBackup: lastbackup.Time(n.cfg.Dir),
 	}
-	st.Memory = n.group.Memory()
+	st.Memory, st.BackupLagMS = n.group.Memory(), lastbackup.Lag(n.cfg.Dir).Milliseconds()
 	if n.cfg.Vitals != nil {
 		st.Vitals = n.cfg.Vitals()
 	}

@@ -148,3 +148,10 @@ groups:
         annotations:
           summary: No node's data was backed up for two days.
           runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskbackuptooold
+      - alert: RaftcaskBackupBehind
+        expr: min by (job) (raftcask_backup_lag_seconds >= 0) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The continuous backup lacks the writes of the last five minutes or more.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcaskbackupbehind

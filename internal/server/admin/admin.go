@@ -38,7 +38,7 @@ type Commands struct {
 	MaxValueBytes int
 	Stopping      func() bool // reports whether the node has begun to stop
 
-	following sync.Map    // the connections that have sent RAFTCASK BACKUP-FOLLOW
+	following sync.Map    // the connections that have sent RAFTCASK BACKUP-FOLLOW; true after BACKUP-DONE
 	profiling atomic.Bool // a profile is being made
 }
 

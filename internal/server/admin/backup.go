@@ -49,5 +49,9 @@ func (s *Commands) backupRead(ctx context.Context, args [][]byte) command.Reply 
 }
 
 func (s *Commands) backupDone(ctx context.Context, _ [][]byte) (any, error) {
-	return struct{}{}, s.Backups.Done(dispatch.Gone(ctx))
+	conn := dispatch.Gone(ctx)
+	if !s.Backups.Holds(conn) && (s.following.CompareAndSwap(conn, false, true) || s.following.CompareAndSwap(conn, true, true)) {
+		return struct{}{}, nil // the log that this connection follows has a whole copy to begin from
+	}
+	return struct{}{}, s.Backups.Done(conn)
 }

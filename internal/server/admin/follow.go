@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/command"
@@ -22,7 +24,7 @@ func (s *Commands) backupFollow(ctx context.Context, _ [][]byte) (any, error) {
 		return nil, replyError{command.NotApplied(err.Error())}
 	}
 	conn := dispatch.Gone(ctx)
-	if _, known := s.following.LoadOrStore(conn, true); !known {
+	if _, known := s.following.LoadOrStore(conn, false); !known {
 		go func() { // ends with the connection
 			<-conn
 			s.following.Delete(conn)
@@ -40,10 +42,11 @@ func (s *Commands) backupLog(ctx context.Context, args [][]byte) command.Reply {
 	if !isIndex || !isTerm {
 		return command.Err("ERR the index and the term must be whole numbers")
 	}
-	if _, ok := s.following.Load(dispatch.Gone(ctx)); !ok {
+	restorable, ok := s.following.Load(dispatch.Gone(ctx))
+	if !ok {
 		return command.Err("ERR no backup follows the log on this connection: begin with RAFTCASK BACKUP-FOLLOW")
 	}
-	records, err := s.readLog(ctx, after, term)
+	records, oldest, err := s.readLog(ctx, after, term)
 	old, tooOld := errors.AsType[*feed.TooOldError](err)
 	switch {
 	case tooOld:
@@ -53,12 +56,20 @@ func (s *Commands) backupLog(ctx context.Context, args [][]byte) command.Reply {
 	case err != nil:
 		return command.NotApplied(err.Error())
 	}
+	switch {
+	case restorable != true:
+	case len(records) == 0:
+		s.Backups.Stored(0)
+	case oldest != 0:
+		s.Backups.Stored(s.Node.Group().Now().Sub(time.UnixMilli(oldest)))
+	}
 	return command.Bulk(records)
 }
 
 var errOtherLog = errors.New("the cluster has no entry")
 
-func (s *Commands) readLog(ctx context.Context, after, term uint64) (records []byte, err error) {
+// readLog also returns the time of the first record that has one, in Unix ms, or 0.
+func (s *Commands) readLog(ctx context.Context, after, term uint64) (records []byte, oldest int64, err error) {
 	group := s.Node.Group()
 	f := group.Feed()
 	switch applied := f.Applied(); {
@@ -68,14 +79,14 @@ func (s *Commands) readLog(ctx context.Context, after, term uint64) (records []b
 		err = f.Current(ctx)
 	}
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	end, correction := f.Applied(), group.ClockCorrection().Milliseconds()
 	if after > end {
-		return nil, errOtherLog
+		return nil, 0, errOtherLog
 	}
 	if e, err := f.Entry(after); err == nil && term != 0 && e.Term != term {
-		return nil, errOtherLog
+		return nil, 0, errOtherLog
 	}
 	for ; after < end && len(records) < maxLogBytes; after++ {
 		e, err := f.Entry(after + 1)
@@ -83,13 +94,13 @@ func (s *Commands) readLog(ctx context.Context, after, term uint64) (records []b
 			if len(records) > 0 {
 				break // the next call meets the error again
 			}
-			return nil, err
+			return nil, 0, err
 		}
 		r := entrylog.Record{Index: e.Index, Term: e.Term, Data: e.Data}
 		if e.Time != 0 {
 			r.Time = e.Time + correction
 		}
-		records = entrylog.Append(records, r)
+		records, oldest = entrylog.Append(records, r), cmp.Or(oldest, r.Time)
 	}
-	return records, nil
+	return records, oldest, nil
 }

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -37,6 +38,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "filesystem_free_bytes", "Free bytes where the data is.", nil, float64(disk.Free))
 	add(gauge, "filesystem_size_bytes", "Size of the file system where the data is.", nil, float64(disk.Size))
 	add(gauge, "last_backup_timestamp_seconds", "When the last verified backup of this node ended; 0: never. For a cluster, take the maximum.", nil, float64(max(status.LastBackup.Unix(), 0)))
+	add(gauge, "backup_lag_seconds", "Time since a continuous backup through this node last had stored every write; -1: there is none. For a cluster, take the lowest that is not -1.", nil, cmp.Or(float64(status.BackupLagMS)/1000, -1))
 	add(gauge, "writes_possible", "1 if this node reaches a leader that has a majority for writes.", group, Truth(latest.Writes))
 	add(gauge, "failure_tolerance", "How many more nodes may fail before writes stop.", group, float64(latest.CanLose))
 	add(gauge, "critical_zones", "Zones whose loss would stop all writes now (--zone).", group, float64(len(latest.CriticalZones)))

@@ -7,6 +7,9 @@
 //	RAFTCASK BACKUP-READ … WITHINDEX             → the bytes, and the index of the last applied entry
 //	RAFTCASK BACKUP-DONE                         → the backup counts as the node's last one
 //
+// A continuous backup asks for the next entries only when it has stored the earlier ones. So once it
+// has sent BACKUP-DONE on the connection that follows the log, its requests show its lag (lag.go).
+//
 // A checkpoint keeps the files that merges have replaced, so none is held without a limit. Each has
 // a goroutine that releases it when the connection closes, when the client stalls or is too slow,
 // or when the store needs the space. Nothing here reaches the log or another version's node, so it
@@ -63,7 +66,8 @@ type Keeper struct {
 
 	mu      sync.Mutex
 	backups map[Connection]*backup
-	running int // backups that hold a checkpoint, or wait for one
+	running int       // backups that hold a checkpoint, or wait for one
+	stored  time.Time // the moment that Stored has recorded last
 }
 
 // backup is the latest backup of a connection.

@@ -15,6 +15,7 @@ import (
 const (
 	maxElections = 3 // in the last five to ten minutes
 	maxBackupAge = 2 * day
+	maxBackupLag = 5 * time.Minute
 )
 
 func (e *exam) majority() string {
@@ -201,6 +202,26 @@ func (e *exam) security() string {
 }
 
 func (e *exam) backup() string {
+	text := e.lastBackup()
+	var lag time.Duration
+	for _, n := range e.nodes {
+		if own := time.Duration(n.BackupLagMS) * time.Millisecond; own > 0 && (lag == 0 || own < lag) {
+			lag = own
+		}
+	}
+	behind := fmt.Sprintf("the continuous backup is %s behind", span(lag))
+	switch {
+	case lag > maxBackupLag && len(e.measured) < len(e.nodes):
+		e.add(Unknown, "", behind+"; a node that was not checked may know better", "")
+	case lag > maxBackupLag:
+		e.add(Action, "", behind, `Start "raftcask backup --follow" again, or read in its log why it cannot store the writes.`)
+	case lag > 0 && text != "":
+		return text + "; " + behind
+	}
+	return text
+}
+
+func (e *exam) lastBackup() string {
 	var last time.Time
 	var from string
 	for _, n := range e.nodes {

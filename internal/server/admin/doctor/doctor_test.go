@@ -132,6 +132,8 @@ func TestFindings(t *testing.T) {
 		{"no TLS", all(func(n *node) { n.Vitals.TLS = false }), []string{"note security [n1 n2 n3] clients send passwords"}},
 		{"one node has a backup", and(noBackup, n2(func(n *node) { n.LastBackup = now })), nil},
 		{"an old backup", all(func(n *node) { n.LastBackup = now.Add(-3 * day) }), []string{"action backup [] the last one was made 3 days ago"}},
+		{"a continuous backup has stopped", n2(func(n *node) { n.BackupLagMS = 3_600_000 }), []string{"action backup [] the continuous backup is "}},
+		{"a continuous backup has changed its node", and(all(func(n *node) { n.BackupLagMS = 3_600_000 }), n2(func(n *node) { n.BackupLagMS = 900 })), nil},
 		{"no backup", noBackup, []string{"action backup [] no backup is known"}},
 		{"raftcask dev", and(noBackup, all(func(n *node) { n.Vitals.Dev, n.Vitals.Founds = true, true })), nil},
 		{"no backup and no keys", and(noBackup, all(func(n *node) { n.Keys = 0 })), []string{"note backup [] no backup is known"}},
