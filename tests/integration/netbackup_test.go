@@ -212,7 +212,7 @@ func TestBackupAndRestoreReportNoFalseSuccess(t *testing.T) {
 			t.Errorf("%s: %v; want exit code %d and %q", script, o, code, want)
 		}
 	}
-	check("raftcask backup s3://bucket/x", 2, "not a URL")
+	check("raftcask backup gs://bucket/x", 2, "not a URL")
 	check("raftcask backup x.tar", 2, "raftcask backup - > x.tar")
 	check("raftcask backup - | true", 1, "broken pipe")
 	check("touch file; raftcask backup - 1< file", 1, "incomplete")
@@ -244,8 +244,8 @@ func TestBackupOfAMixedClusterOpensUnderTheLastRelease(t *testing.T) {
 	c.MustHave("k", 20, startRestored(t, c, dir, "r1", old))
 }
 
-// TestCommandsOfTheBackupPage runs them in order. Functions stand in for aws and kubectl. The
-// section that flushes the cluster has a test of its own.
+// TestCommandsOfTheBackupPage runs them in order. A function stands in for kubectl. The sections
+// that flush the cluster or need a bucket have tests of their own.
 func TestCommandsOfTheBackupPage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("makes and restores several backups")
@@ -258,12 +258,10 @@ func TestCommandsOfTheBackupPage(t *testing.T) {
 	survivor.Stop()
 	script := `mv ` + survivor.Data + ` survivor
 kubectl() { [ "$4" = /raftcask ] && raftcask "${@:5}"; }
-aws() {
-	if [ "$2" = mv ]; then mv "bucket-${3##*/}" "bucket-${4##*/}"
-	elif [ "$3" = - ]; then cat > "bucket-${4##*/}"
-	else cat "bucket-${3##*/}"; fi
-}
-` + strings.Replace(harness.PageCommands(t, "backup.md"), harness.PageCommands(t, "backup.md#Point-in-time recovery"), "", 1)
+` + harness.PageCommands(t, "backup.md")
+	for _, section := range []string{"Point-in-time recovery", "Back up to S3, encrypted"} {
+		script = strings.Replace(script, harness.PageCommands(t, "backup.md#"+section), "", 1)
+	}
 	places := []string{"host1:7379", c.Nodes[0].Resp, "host2:7379", c.Nodes[1].Resp, "host3:7379", c.Nodes[2].Resp}
 	for _, port := range []string{"7400", "8400", "9400", "10400"} {
 		places = append(places, "127.0.0.1:"+port, harness.FreeAddr(t))

@@ -1,6 +1,7 @@
 // Package backup has the subcommands backup, inspect and restore.
 //
 //	raftcask backup /backups/prod --addr host1:7379     a directory; the next run copies what is new
+//	raftcask backup s3://backups/prod --encrypt-to age1…
 //	raftcask backup - | gzip > prod.tar.gz              one archive
 //	raftcask restore /backups/prod /var/lib/raftcask --id n1
 //
@@ -11,6 +12,10 @@
 // With --follow it also copies the log (follow.go) into a continuous backup (continuous.go), from
 // which restore replays it (replay.go). inspect.go shows what a backup holds, and keys.go brings
 // keys back into a running cluster.
+//
+// A bucket always holds a continuous backup, with or without a log. It is a second destination for
+// the same follower (destination.go), and is read as a directory (mount.go). Package bucket has its
+// format, s3 its requests, and seal the encryption.
 package backup
 
 import (
@@ -32,6 +37,8 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/backup/s3"
+	"github.com/raftcask/raftcask/cmd/internal/backup/seal"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -45,8 +52,9 @@ var errInterrupted = errors.New("interrupted")
 
 // New is the subcommand backup.
 func New() *cobra.Command {
-	c := &cli.Connection{Timeout: 30 * time.Second}
-	follow, fullSpeed, keep := false, false, 7*24*time.Hour
+	c := &cli.Connection{Timeout: defaultTimeout}
+	j := &job{Connection: c}
+	var encryptTo []string
 	cmd := &cobra.Command{
 		Use:   "backup DEST",
 		Short: "Back up a running cluster, through any node",
@@ -58,77 +66,143 @@ is copied, and the older backup stays whole until the new one is complete. Of
 several addresses, the one of the last run is tried first: through another node,
 everything is copied again.
 
+DEST may be s3://BUCKET/PREFIX. A bucket holds all backups of the time that --keep
+gives, and only what is new is uploaded.
+
 With - as DEST, a tar archive goes to standard output, and the result to standard
-error. "raftcask restore" takes both forms.
+error. "raftcask restore" takes all three forms. With --encrypt-to, a bucket or an
+archive can be read only with the private key.
 
 While the cluster takes writes, the backup rests for most of the time, so that
 writers hardly notice it. With --full-speed it does not.
 
 With --follow, the command goes on until it is interrupted, and copies every write
 as it happens. "raftcask restore --until" can then restore any moment. DEST must
-be a directory of its own; the next run with --follow goes on in it.`,
+be a bucket, or a directory of its own; the next run with --follow goes on in it.` + bucketHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if slices.Contains([]string{"list", "ls", "show", "info", "status", "verify", "inspect", "restore"}, args[0]) {
 				cli.Say(cmd.ErrOrStderr(), `this makes a backup in the directory %q; "raftcask inspect BACKUP" shows what one holds`, args[0])
 			}
-			switch {
-			case follow:
-				return runFollow(cmd, c, args[0], keep, fullSpeed)
-			case cmd.Flags().Changed("keep"):
-				return cli.Usagef("backup: --keep needs --follow")
-			case IsContinuous(cli.ComputerOf(cmd.Context()), args[0]):
-				return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", args[0])
+			var err error
+			if j.to, err = seal.ParseRecipients(encryptTo); err != nil {
+				return cli.Usagef("--encrypt-to: %v", err)
 			}
-			return run(cmd, c, args[0], fullSpeed)
+			j.dest = args[0]
+			return j.run(cmd)
 		},
 	}
 	c.Register(cmd, true)
-	cmd.Flags().BoolVar(&follow, "follow", false, "keep the backup current, and keep its earlier states")
-	cmd.Flags().BoolVar(&fullSpeed, "full-speed", false, "do not yield to writers")
-	cmd.Flags().Var(cli.Duration(&keep), "keep", "with --follow: how far back a restore must reach; what is older is removed")
+	j.register(cmd)
+	cmd.Flags().BoolVar(&j.follow, "follow", false, "keep the backup current, and keep its earlier states")
+	cmd.Flags().BoolVar(&j.fullSpeed, "full-speed", false, "do not yield to writers")
+	j.keep = defaultKeep
+	cmd.Flags().Var(cli.Duration(&j.keep), "keep", "with --follow or a bucket: how far back a restore must reach; what is older is removed. A bucket remembers it")
+	cmd.Flags().StringArrayVar(&encryptTo, "encrypt-to", nil, "encrypt to this public `key` of age, or to those in a file; may be repeated")
 	return cmd
 }
 
-func runFollow(cmd *cobra.Command, c *cli.Connection, dest string, keep time.Duration, fullSpeed bool) error {
-	if dest == stream {
-		return cli.Usagef("backup: --follow needs a directory")
+// job is one run of the subcommand backup.
+type job struct {
+	*cli.Connection
+	access
+	dest              string
+	follow, fullSpeed bool
+	keep              time.Duration // 0 while it runs without --keep
+	to                *seal.Recipients
+}
+
+func (j *job) run(cmd *cobra.Command) error {
+	on, isBucket := cli.ComputerOf(cmd.Context()), s3.IsAddress(j.dest)
+	if !cmd.Flags().Changed("keep") {
+		j.keep = 0
 	}
-	on := cli.ComputerOf(cmd.Context())
-	if err := checkDest(on, dest, nil); err != nil {
+	switch {
+	case j.follow && j.dest == stream:
+		return cli.Usagef("backup: --follow needs a directory or a bucket")
+	case j.keep != 0 && !j.follow && !isBucket:
+		return cli.Usagef("backup: --keep needs --follow, or a bucket")
+	case j.to.Fingerprint() != "" && !isBucket && j.dest != stream:
+		return cli.Usagef("backup: --encrypt-to needs a bucket, or - for an archive; a directory is not encrypted")
+	case !j.follow && !isBucket && IsContinuous(on, j.dest):
+		return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", j.dest)
+	}
+	if err := checkDest(on, j.dest, cmd.OutOrStdout()); err != nil {
 		return err
 	}
-	options, err := c.Options()
+	options, err := j.Options()
 	if err != nil {
 		return err
 	}
-	f := &follower{on: on, dir: dest, keep: keep, fullSpeed: fullSpeed, options: options, output: c.Output, stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
-	if err := f.run(cmd.Context()); err != nil {
-		return fmt.Errorf("back up into %s: %w", dest, err)
+	switch {
+	case j.follow:
+		if err := j.runFollow(cmd, options); err != nil {
+			return fmt.Errorf("back up into %s: %w", j.dest, err)
+		}
+		return nil
+	case isBucket:
+		return j.runIntoBucket(cmd, options)
+	case j.dest == stream:
+		return j.runOnce(cmd, options, func(ctx context.Context, s *source) (result, error) { return s.archive(ctx, cmd.OutOrStdout(), j.to) })
+	}
+	options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackupOn(on.Disk(), j.dest).Addr)
+	return j.runOnce(cmd, options, func(ctx context.Context, s *source) (result, error) { return s.copyInto(ctx, j.dest) })
+}
+
+func (j *job) runFollow(cmd *cobra.Command, options client.Options) error {
+	f := &follower{name: j.dest, fullSpeed: j.fullSpeed, options: options, output: j.Output, stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
+	var err error
+	if s3.IsAddress(j.dest) {
+		f.dest, err = j.openBucket(cmd, &f.options)
+	} else {
+		d := &directory{on: cli.ComputerOf(cmd.Context()), dir: j.dest, keep: j.keep}
+		f.dest, err = d, d.open(f.stderr)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.run(cmd.Context()), f.dest.close(cmd.Context()))
+}
+
+func (j *job) runIntoBucket(cmd *cobra.Command, options client.Options) error {
+	b, err := j.openBucket(cmd, &options)
+	if err != nil {
+		return fmt.Errorf("no backup was made: %w", err)
+	}
+	defer func() { _ = b.close(cmd.Context()) }() // it returns no error
+	if err := j.runOnce(cmd, options, b.backUpOnce); err != nil {
+		return err
+	}
+	if err := b.prune(cmd.Context()); err != nil {
+		return fmt.Errorf("the backup is complete, but what is too old was not removed: %w", err)
 	}
 	return nil
 }
 
-func run(cmd *cobra.Command, c *cli.Connection, dest string, fullSpeed bool) error {
-	ctx, stdout, stderr := cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr()
-	on := cli.ComputerOf(ctx)
-	if err := checkDest(on, dest, stdout); err != nil {
-		return err
-	}
-	options, err := c.Options()
+// openBucket also puts the node of the last whole copy first, because the bucket has its files.
+func (j *job) openBucket(cmd *cobra.Command, options *client.Options) (*inBucket, error) {
+	store, err := j.open(cmd, j.dest)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if dest != stream {
-		options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackupOn(on.Disk(), dest).Addr)
+	b, err := openBucket(cmd.Context(), store, j.to, j.keep, j.follow)
+	if err == nil {
+		options.Addrs = withFirst(options.Addrs, b.writer.LastNode(cmd.Context()))
 	}
+	return b, err
+}
+
+// runOnce makes one backup with save, through the first node that lets it succeed.
+func (j *job) runOnce(cmd *cobra.Command, options client.Options, save func(context.Context, *source) (result, error)) (err error) {
+	ctx, dest, stdout, stderr := cmd.Context(), j.dest, cmd.OutOrStdout(), cmd.ErrOrStderr()
 	var s *source
-	var report bitcask.BackupReport
+	var r result
 	for {
 		if s, err = beginAtAny(ctx, &options); err != nil {
 			return fmt.Errorf("no backup was made: %w", err)
 		}
 		cli.Say(stderr, "backing up node %s at %s", s.Node, s.addr)
-		report, err = s.copyTo(ctx, dest, fullSpeed, stdout, stderr)
+		s.fullSpeed, s.stderr = j.fullSpeed, stderr
+		r, err = save(ctx, s)
 		options.Addrs = slices.DeleteFunc(slices.Clone(options.Addrs), func(addr string) bool { return addr == s.addr })
 		// An archive cannot begin again, because its first bytes have gone out.
 		if !s.isToBlame(err) || dest == stream || len(options.Addrs) == 0 || ctx.Err() != nil {
@@ -157,12 +231,13 @@ func run(cmd *cobra.Command, c *cli.Connection, dest string, fullSpeed bool) err
 	}
 	if dest == stream {
 		stdout = stderr
-	} else if on.IsReal() {
+	} else if cli.ComputerOf(ctx).IsReal() && !s3.IsAddress(dest) {
 		if file := vfs.Exposed(dest, ".seg"); file != "" {
 			cli.Say(stderr, "other users of this machine can read %s: run chmod -R go= %s", file, paths.ShellWord(dest))
 		}
 	}
-	return c.Print(stdout, result{Dest: dest, Node: s.Node, ClusterID: s.ClusterID, BackupReport: report})
+	r.Dest = dest
+	return j.Print(stdout, r)
 }
 
 // checkDest refuses a DEST whose author cannot have meant what would happen.
@@ -173,8 +248,11 @@ func checkDest(on *cli.Computer, dest string, stdout io.Writer) error {
 		}
 		return nil
 	}
+	if s3.IsAddress(dest) {
+		return checkBucket(dest)
+	}
 	if err := paths.CheckLocal("DEST", dest); err != nil {
-		return cli.Usagef(`%v; "raftcask backup -" writes an archive that you can pipe anywhere`, err)
+		return cli.Usagef(`%v; a bucket is s3://BUCKET/PREFIX, and "raftcask backup -" writes an archive that you can pipe anywhere`, err)
 	}
 	isDir, err := on.IsDir(dest)
 	switch {
@@ -200,6 +278,8 @@ func withFirst(addrs []string, first string) []string {
 type source struct {
 	*conn      `json:"-"`
 	addr       string
+	fullSpeed  bool
+	stderr     io.Writer       // for the progress
 	failed     bool            // a read has failed
 	Node       string          `json:"node"`
 	ClusterID  string          `json:"cluster_id"`
@@ -268,9 +348,13 @@ func advice(err error) string {
 	return ""
 }
 
-// copyTo makes the backup, and shows its progress.
-func (s *source) copyTo(ctx context.Context, dest string, fullSpeed bool, stdout, stderr io.Writer) (bitcask.BackupReport, error) {
-	s.withIndex = s.TellsIndex && !fullSpeed
+func (s *source) copyInto(ctx context.Context, dir string) (result, error) {
+	return s.copy(ctx, func(remote *bitcask.RemoteCheckpoint) (bitcask.BackupReport, error) { return remote.Backup(ctx, dir) })
+}
+
+// copy makes the backup with save, and shows its progress.
+func (s *source) copy(ctx context.Context, save func(*bitcask.RemoteCheckpoint) (bitcask.BackupReport, error)) (result, error) {
+	s.withIndex = s.TellsIndex && !s.fullSpeed
 	var done, total atomic.Int64
 	remote := &bitcask.RemoteCheckpoint{
 		Origin: bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr}, Description: s.Checkpoint, FS: cli.ComputerOf(ctx).FS,
@@ -285,23 +369,34 @@ func (s *source) copyTo(ctx context.Context, dest string, fullSpeed bool, stdout
 			s.yielder.rest(ctx)
 		},
 	}
-	progress := cli.ShowProgress(stderr, func() string {
+	progress := cli.ShowProgress(s.stderr, func() string {
 		return fmt.Sprintf("%s of %s (%d%%)", cli.HumanSize(done.Load()), cli.HumanSize(total.Load()), 100*done.Load()/max(total.Load(), 1))
 	})
 	defer progress.Stop()
-	if dest != stream {
-		return remote.Backup(ctx, dest)
-	}
+	report, err := save(remote)
+	return result{Node: s.Node, ClusterID: s.ClusterID, BackupReport: report}, err
+}
+
+// archive writes the backup as one stream. With keys, that is compressed and encrypted.
+func (s *source) archive(ctx context.Context, stdout io.Writer, to *seal.Recipients) (r result, err error) {
 	if _, isFile := stdout.(*os.File); isFile { // a closed pipe would end the process without a word
 		broken := make(chan os.Signal, 1)
 		signal.Notify(broken, syscall.SIGPIPE)
 		defer signal.Stop(broken)
 	}
-	report, err := remote.Archive(ctx, interruptible{ctx, stdout.Write})
+	write := func(w io.Writer) (err error) {
+		r, err = s.copy(ctx, func(remote *bitcask.RemoteCheckpoint) (bitcask.BackupReport, error) { return remote.Archive(ctx, w) })
+		return err
+	}
+	if out := (interruptible{ctx, stdout.Write}); to.Fingerprint() == "" {
+		err = write(out)
+	} else {
+		err = to.Stream(out, write)
+	}
 	if err == nil {
 		err = syncIfFile(stdout)
 	}
-	return report, err
+	return r, err
 }
 
 // syncIfFile makes an archive durable. Some file systems report a full disk only now.
@@ -355,6 +450,7 @@ type result struct {
 	Node      string `json:"node"`
 	ClusterID string `json:"cluster_id"`
 	bitcask.BackupReport
+	UploadedBytes int64 `json:"uploaded_bytes,omitempty"` // to a bucket, after compression
 }
 
 func (r result) WriteText(w io.Writer) error {
@@ -362,7 +458,11 @@ func (r result) WriteText(w io.Writer) error {
 	if dest == stream {
 		dest = "standard output"
 	}
-	_, err := fmt.Fprintf(w, "backed up cluster %s to %s\nup to entry %d: %s verified, %s copied from node %s\n",
-		r.ClusterID, dest, r.Index, cli.HumanSize(r.Bytes), cli.HumanSize(r.CopiedBytes), r.Node)
+	copied := cli.HumanSize(r.CopiedBytes) + " copied"
+	if r.UploadedBytes > 0 {
+		copied = cli.HumanSize(r.UploadedBytes) + " uploaded"
+	}
+	_, err := fmt.Fprintf(w, "backed up cluster %s to %s\nup to entry %d: %s verified, %s from node %s\n",
+		r.ClusterID, dest, r.Index, cli.HumanSize(r.Bytes), copied, r.Node)
 	return err
 }

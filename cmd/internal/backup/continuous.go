@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -43,6 +44,7 @@ type continuous struct {
 	cluster string // "" if the directory is no continuous backup
 	bases   []base
 	logs    []logFile
+	damaged []base // a restore begins with an earlier one
 }
 
 type base struct {
@@ -122,6 +124,9 @@ func (h *continuous) scan(l logFile, fn func(entrylog.Record) error) (size int64
 		if err == nil && r.Index != index {
 			err = entrylog.ErrDamaged
 		}
+		if _, mounted := f.(mountedFile); err != nil && mounted { // the error names the object
+			return size, fmt.Errorf("entry %d: %w", index, err)
+		}
 		if err != nil {
 			return size, fmt.Errorf("entry %d in %s: %w", index, h.path(l.name()), err)
 		}
@@ -132,13 +137,35 @@ func (h *continuous) scan(l logFile, fn func(entrylog.Record) error) (size int64
 	}
 }
 
+// baseFor returns the position of the last base before a moment, or -1.
+func (h *continuous) baseFor(until target) int {
+	i := len(h.bases) - 1
+	for i >= 0 && (h.bases[i].index > until.index || h.bases[i].millis > until.millis || slices.Contains(h.damaged, h.bases[i])) {
+		i--
+	}
+	return i
+}
+
+// expired returns how many bases are needed only for moments before a time.
+func expired(bases []base, before time.Time) (n int) {
+	for n+1 < len(bases) && bases[n+1].millis <= before.UnixMilli() {
+		n++
+	}
+	return n
+}
+
+// isDamage reports whether a log file cannot be read on because of what is stored.
+func isDamage(err error) bool {
+	return errors.Is(err, entrylog.ErrDamaged) || errors.Is(err, bucket.ErrDamaged)
+}
+
 // prune removes what is needed only for moments before a time.
 func (h *continuous) prune(before time.Time) error {
 	fs := h.fs
 	if err := vfs.RemoveAll(fs, h.path(oldBase)); err != nil {
 		return err
 	}
-	for ; len(h.bases) > 1 && h.bases[1].millis <= before.UnixMilli(); h.bases = h.bases[1:] {
+	for n := expired(h.bases, before); n > 0; n, h.bases = n-1, h.bases[1:] {
 		// The base goes first and as a whole, so that no base lacks files or its log.
 		if err := errors.Join(fs.Rename(h.path(h.bases[0].name()), h.path(oldBase)), fs.SyncDir(h.dir)); err != nil {
 			return err

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"io"
 	"math/rand/v2"
 	"os"
 	"reflect"
@@ -72,8 +73,8 @@ func TestBackupThatGoesOnAfterAKillOutlivesAPowerCut(t *testing.T) {
 		w.begin(10), w.close(), disk.MkdirAll(h.path(base{10, 1000}.name()))); err != nil {
 		t.Fatal(err)
 	}
-	f := follower{on: &on, dir: h.dir}
-	if _, err := f.open(); err != nil {
+	d := directory{on: &on, dir: h.dir}
+	if err := d.open(io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	for seed := range uint64(20) {

@@ -7,16 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -35,10 +34,9 @@ const (
 // follower is one run of "backup --follow". One goroutine copies the log, and another one makes
 // the bases.
 type follower struct {
-	on             *cli.Computer
-	dir            string
-	keep           time.Duration
-	fullSpeed      bool // for the bases; the copy of the log never yields, so that it keeps up
+	dest           destination
+	name           string // of dest
+	fullSpeed      bool   // for the bases; the copy of the log never yields, so that it keeps up
 	options        client.Options
 	output         cli.Output
 	stdout, stderr io.Writer
@@ -46,8 +44,10 @@ type follower struct {
 
 	cluster string // set before the first signal in begun
 	begun   wait.Signal
-	log     logWriter
-	reached bool // a node has answered in this run
+	// based is the index of the base from which the log's end could last be restored, plus one.
+	based   atomic.Uint64
+	start   uint64 // the entry after which this run has last begun the log; 0 if it has only gone on
+	reached bool   // a node has answered in this run
 }
 
 // localError is a failure that no other node and no later try can mend.
@@ -66,11 +66,7 @@ func isLocal(err error) bool { return errors.As(err, new(localError)) }
 
 // run follows the cluster until ctx ends.
 func (f *follower) run(ctx context.Context) (err error) {
-	lock, err := f.open()
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.log.close(), lock.Close()) }()
+	f.begun = wait.NewSignal()
 	working, stop := context.WithCancel(ctx)
 	var bases sync.WaitGroup
 	var baseErr error
@@ -84,51 +80,20 @@ func (f *follower) run(ctx context.Context) (err error) {
 	if err = errors.Join(err, baseErr); err != nil {
 		return err
 	}
-	h, err := readContinuous(f.on, f.dir)
-	if err == nil && !h.restorable() {
+	_, restorable, err := f.dest.newest()
+	if err == nil && !restorable {
 		err = fmt.Errorf("%w before the first whole copy was complete; the next run goes on with it", errInterrupted)
 	}
 	if err == nil {
-		cli.Say(f.stderr, "the backup ends with entry %d", f.log.index)
+		cli.Say(f.stderr, "the backup ends with entry %d", f.index())
 	}
 	return err
 }
 
-// open locks the directory, and finds the end of its log.
-func (f *follower) open() (io.Closer, error) {
-	fs := f.on.Disk()
-	if err := vfs.MakeDir(fs, f.dir); err != nil {
-		return nil, err
-	}
-	names, err := vfs.Contents(fs, f.dir)
-	if err != nil {
-		return nil, err
-	}
-	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != markerFile+".tmp" }); i >= 0 && !IsContinuous(f.on, f.dir) {
-		return nil, fmt.Errorf("it is not empty (there is %s), and --follow needs a directory of its own", names[i])
-	}
-	lock, err := fs.Lock((&continuous{dir: f.dir}).path(lockFile), "raftcask backup --follow")
-	if err != nil {
-		return nil, err
-	}
-	var damage error
-	if f.log.continuous, err = readContinuous(f.on, f.dir); err == nil {
-		f.cluster, f.begun = f.log.continuous.cluster, wait.NewSignal()
-		damage, err = f.log.resume()
-	}
-	if err == nil && f.cluster != "" { // the last run may have left names that are not durable yet
-		err = f.log.continuous.mark(f.cluster)
-	}
-	if err == nil {
-		err = vfs.SyncName(fs, f.dir)
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.log.close(), lock.Close())
-	}
-	if damage != nil {
-		cli.Say(f.stderr, "%v; the log is copied again from there", damage)
-	}
-	return lock, nil
+// index returns the last entry that is stored.
+func (f *follower) index() uint64 {
+	index, _, _ := f.dest.end()
+	return index
 }
 
 // greeting is the reply to RAFTCASK BACKUP-FOLLOW.
@@ -150,7 +115,7 @@ func (f *follower) greet(c *conn) (g greeting, err error) {
 	case json.Unmarshal(reply, &g) != nil || g.ClusterID == "":
 		return g, errProtocol
 	case f.cluster != "" && g.ClusterID != f.cluster:
-		return g, refusal(fmt.Sprintf("the directory holds the backup of another cluster, %q (a restored cluster is a new one); back up into another directory", f.cluster))
+		return g, refusal(fmt.Sprintf("the node belongs to another cluster than %q, which this run has followed (a restored cluster is a new one)", f.cluster))
 	}
 	return g, nil
 }
@@ -170,7 +135,7 @@ func (f *follower) copyLog(ctx context.Context) error {
 	var missed time.Time // since when some node has lacked the next entry
 	for lost := false; ; {
 		var reasons []string
-		before, tooOld, passing, refused := f.log.index, 0, false, 0
+		before, tooOld, passing, refused := f.index(), 0, false, 0
 		for _, addr := range f.options.Addrs {
 			err := f.copyFrom(ctx, late, addr, &lost)
 			if err == nil || isLocal(err) {
@@ -184,7 +149,7 @@ func (f *follower) copyLog(ctx context.Context) error {
 			}
 		}
 		why := strings.Join(reasons, "; ")
-		if tooOld == 0 || f.log.index != before {
+		if tooOld == 0 || f.index() != before {
 			missed = time.Time{}
 		} else if missed.IsZero() {
 			missed = time.Now()
@@ -197,7 +162,7 @@ func (f *follower) copyLog(ctx context.Context) error {
 			cli.Say(f.stderr, "the last writes may be missing: %s", why)
 			return nil
 		case !lost && why != said:
-			cli.Say(f.stderr, "no node serves the log after entry %d; still trying: %s", f.log.index, why)
+			cli.Say(f.stderr, "no node serves the log after entry %d; still trying: %s", f.index(), why)
 			said = why
 		}
 		wait.For(ctx, retryPause)
@@ -217,16 +182,31 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 	if err != nil {
 		return err
 	}
-	if *lost {
-		cli.Say(f.stderr, "GAP: the entries after %d have left the nodes' logs, so no moment between that entry and the next whole copy can be restored", f.log.index)
+	if f.cluster == "" {
+		if err := f.dest.join(late, g); err != nil {
+			return err
+		}
+		f.cluster = g.ClusterID
 	}
-	if *lost || f.log.file == nil {
-		if err := f.beginLog(g); err != nil {
+	if *lost {
+		cli.Say(f.stderr, "GAP: the entries after %d have left the nodes' logs, so no moment between that entry and the next whole copy can be restored", f.index())
+	}
+	if _, _, begun := f.dest.end(); *lost || !begun {
+		if err := f.dest.begin(late, g.Index); err != nil {
 			return local(err)
 		}
-		*lost = false
+		*lost, f.start = false, g.Index
 	}
-	for first := true; ctx.Err() == nil; first = false {
+	for first, counted := true, false; ctx.Err() == nil; first = false {
+		if !counted && f.based.Load() > f.start {
+			// From now on, the node takes each request as proof that the entries before it can be restored.
+			// A node of release 0.7 refuses this.
+			if _, err := c.call("RAFTCASK", "BACKUP-DONE"); err != nil && !isRefusal(err, "") {
+				return err
+			}
+			counted = true
+		}
+		began := time.Now()
 		size, err := f.pull(c)
 		if err != nil {
 			return err
@@ -234,49 +214,46 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 		if first {
 			f.reached = true
 			f.begun.Notify()
-			cli.Say(f.stderr, "following node %s at %s, from entry %d on", g.Node, addr, f.log.index)
+			cli.Say(f.stderr, "following node %s at %s, from entry %d on", g.Node, addr, f.index())
 		}
-		if size < readBytes {
+		switch {
+		case size == 0:
 			wait.For(ctx, pollPause)
+		case size < readBytes:
+			wait.For(ctx, max(pollPause, f.dest.pause()-time.Since(began)))
 		}
 	}
-	for g, err = f.greet(c); err == nil && f.log.index < g.Index; {
+	for g, err = f.greet(c); err == nil && f.index() < g.Index; {
 		_, err = f.pull(c)
 	}
 	return err
 }
 
-func (f *follower) beginLog(g greeting) error {
-	if f.cluster == "" {
-		if err := f.log.continuous.mark(g.ClusterID); err != nil {
-			return err
-		}
-		f.cluster = g.ClusterID
-	}
-	return f.log.begin(g.Index)
-}
-
 // pull copies the next entries, and returns their size.
 func (f *follower) pull(c *conn) (size int, err error) {
-	records, err := c.call("RAFTCASK", "BACKUP-LOG", fmt.Sprint(f.log.index), fmt.Sprint(f.log.term))
+	index, term, _ := f.dest.end()
+	records, err := c.call("RAFTCASK", "BACKUP-LOG", fmt.Sprint(index), fmt.Sprint(term))
 	if err != nil || len(records) == 0 {
 		return 0, err
 	}
-	reply, last := bytes.NewBuffer(records), entrylog.Record{Index: f.log.index}
+	reply, last := bytes.NewBuffer(records), entrylog.Record{Index: index}
 	f.flushes.found = nil
 	for reply.Len() > 0 {
 		r, err := entrylog.Read(reply)
 		if err != nil || r.Index != last.Index+1 {
 			return 0, fmt.Errorf("entry %d has arrived damaged", last.Index+1)
 		}
-		last = r
 		f.flushes.look(r)
+		last = entrylog.Record{Index: r.Index, Term: r.Term, Time: max(r.Time, last.Time)}
 	}
-	if err := f.log.write(records, last); err != nil {
+	if err := f.dest.write(c.ctx, records, last); err != nil {
+		if c.ctx.Err() != nil {
+			return 0, errors.New("the store has not taken them in time")
+		}
 		return 0, local(err)
 	}
 	for _, flush := range f.flushes.found {
-		cli.Say(f.stderr, "%s; to undo that: raftcask restore %s DIR --until %d", flush, paths.ShellWord(f.dir), flush.Revision-1)
+		cli.Say(f.stderr, "%s; to undo that: raftcask restore %s DIR --until %d", flush, paths.ShellWord(f.name), flush.Revision-1)
 	}
 	return len(records), nil
 }
@@ -308,21 +285,24 @@ func (f *follower) makeBases(ctx context.Context) error {
 }
 
 func (f *follower) tend(ctx context.Context) error {
-	h, err := readContinuous(f.on, f.dir)
-	if err == nil {
-		err = h.prune(time.Now().Add(-f.keep))
+	if err := f.prune(ctx); err != nil {
+		return err
 	}
-	if err != nil {
-		return local(err)
-	}
-	if h.restorable() && time.Since(time.UnixMilli(h.bases[len(h.bases)-1].millis)) < baseEvery {
-		return nil
+	newest, restorable, err := f.newest()
+	if err != nil || restorable && time.Since(time.UnixMilli(newest.millis)) < baseEvery {
+		return err
 	}
 	var errs []error
 	refused := 0
 	for _, addr := range f.options.Addrs {
-		err := f.makeBase(ctx, h, addr)
-		if err == nil || isLocal(err) {
+		err := f.makeBase(ctx, addr)
+		if err == nil {
+			if _, _, err := f.newest(); err != nil {
+				return err
+			}
+			return f.prune(ctx)
+		}
+		if isLocal(err) {
 			return err
 		}
 		if errs = append(errs, fmt.Errorf("%s: %w", addr, err)); isRefusal(err, "NOPERM") {
@@ -336,7 +316,26 @@ func (f *follower) tend(ctx context.Context) error {
 	return err
 }
 
-func (f *follower) makeBase(ctx context.Context, h *continuous, addr string) error {
+// newest is destination.newest. It also tells the other goroutine when the log is of use.
+func (f *follower) newest() (_ base, restorable bool, _ error) {
+	b, restorable, err := f.dest.newest()
+	if restorable {
+		f.based.Store(b.index + 1)
+	}
+	return b, restorable, local(err)
+}
+
+// prune only reports a failure that leaves the backup able to go on.
+func (f *follower) prune(ctx context.Context) error {
+	err := f.dest.prune(ctx)
+	if err == nil || isLocal(err) || ctx.Err() != nil {
+		return err
+	}
+	cli.Say(f.stderr, "what is too old was not removed: %v", err)
+	return nil
+}
+
+func (f *follower) makeBase(ctx context.Context, addr string) error {
 	s, err := begin(ctx, addr, &f.options)
 	if err != nil {
 		return err
@@ -346,13 +345,10 @@ func (f *follower) makeBase(ctx context.Context, h *continuous, addr string) err
 	if err != nil {
 		return err
 	}
-	report, err := s.copyTo(ctx, h.path(newBase), f.fullSpeed, nil, f.stderr)
+	s.fullSpeed, s.stderr = f.fullSpeed, f.stderr
+	made, err := f.dest.addBase(ctx, s, g.Millis)
 	if s.isToBlame(err) {
 		return err
-	}
-	made := h.path(base{report.Index, g.Millis}.name())
-	if err == nil {
-		err = errors.Join(h.fs.Rename(h.path(newBase), made), h.fs.SyncDir(h.dir))
 	}
 	if err != nil {
 		return local(err)
@@ -360,5 +356,5 @@ func (f *follower) makeBase(ctx context.Context, h *continuous, addr string) err
 	if _, err := s.call("RAFTCASK", "BACKUP-DONE"); err != nil {
 		cli.Say(f.stderr, "the whole copy is complete, but the node's metrics won't show its age: %v", err)
 	}
-	return local(f.output.Print(f.stdout, result{Dest: made, Node: s.Node, ClusterID: s.ClusterID, BackupReport: report}))
+	return local(f.output.Print(f.stdout, made))
 }

@@ -33,7 +33,7 @@ func (d *followed) must(err error) {
 }
 
 // run is one run of --follow. It returns the error of work.
-func (d *followed) run(work func(f *follower) error) error {
+func (d *followed) run(work func(f *directory) error) error {
 	on := new(cli.Computer)
 	on.FS = simdisk.NewFaulty(d.disk, func(op simdisk.Op) *simdisk.Fault {
 		if d.fail == nil || !d.fail(op) {
@@ -44,21 +44,24 @@ func (d *followed) run(work func(f *follower) error) error {
 		}
 		return &simdisk.Fault{Err: syscall.EIO}
 	})
-	f := &follower{on: on, dir: "/backup", stderr: io.Discard}
-	lock, err := f.open()
-	d.must(err)
-	err = work(f)
-	d.must(errors.Join(f.log.close(), lock.Close()))
+	f := &directory{on: on, dir: "/backup"}
+	d.must(f.open(io.Discard))
+	err := work(f)
+	d.must(f.close(d.t.Context()))
 	return err
 }
 
+func beginLog(f *directory) error {
+	return errors.Join(f.join(context.Background(), greeting{ClusterID: "id"}), f.log.begin(1))
+}
+
 // addBase gives a whole copy its name, as makeBase does.
-func addBase(f *follower) error {
+func addBase(f *directory) error {
 	h := f.log.continuous
 	return errors.Join(h.fs.MkdirAll(h.path(base{1, 1000}.name())), h.fs.SyncDir(h.dir))
 }
 
-func appendEntries(f *follower, n int) error {
+func appendEntries(f *directory, n int) error {
 	var records []byte
 	last := entrylog.Record{Index: f.log.index, Term: 1, Time: 2000}
 	for range n {
@@ -71,15 +74,15 @@ func appendEntries(f *follower, n int) error {
 func TestBackupThatGoesOnAfterAFailedSyncOutlivesAPowerCut(t *testing.T) {
 	for _, failing := range []simdisk.OpKind{simdisk.OpSyncDir, simdisk.OpSync} {
 		d := &followed{t: t, disk: simdisk.NewMem()}
-		err := d.run(func(f *follower) error {
-			d.must(f.beginLog(greeting{ClusterID: "id", Index: 1}))
+		err := d.run(func(f *directory) error {
+			d.must(beginLog(f))
 			d.fail = func(op simdisk.Op) bool { return op.Kind == failing }
 			return errors.Join(addBase(f), appendEntries(f, 300))
 		})
 		if !errors.Is(err, syscall.EIO) {
 			t.Fatalf("the first run ends with %v", err)
 		}
-		d.must(d.run(func(f *follower) error { return appendEntries(f, 1000) }))
+		d.must(d.run(func(f *directory) error { return appendEntries(f, 1000) }))
 
 		var on cli.Computer
 		on.FS = d.disk.CrashClone(nil)
@@ -96,8 +99,8 @@ func TestBackupThatGoesOnAfterAFailedSyncOutlivesAPowerCut(t *testing.T) {
 
 func TestBackupGoesOnWhereItWasAfterAFailedLookAtItsMarker(t *testing.T) {
 	d := &followed{t: t, disk: simdisk.NewMem()}
-	d.must(d.run(func(f *follower) error {
-		return errors.Join(f.beginLog(greeting{ClusterID: "id", Index: 1}), addBase(f), appendEntries(f, 10))
+	d.must(d.run(func(f *directory) error {
+		return errors.Join(beginLog(f), addBase(f), appendEntries(f, 10))
 	}))
 	looks := 0
 	d.fail = func(op simdisk.Op) bool {
@@ -106,7 +109,7 @@ func TestBackupGoesOnWhereItWasAfterAFailedLookAtItsMarker(t *testing.T) {
 		}
 		return looks == 2
 	}
-	d.must(d.run(func(f *follower) error {
+	d.must(d.run(func(f *directory) error {
 		if d.fail != nil || f.cluster != "id" || f.log.index != 11 {
 			t.Errorf("after %d looks, the run goes on with cluster %q after entry %d", looks, f.cluster, f.log.index)
 		}
@@ -154,13 +157,13 @@ func TestBackupHasNoGapIfTheNodeWithItsEntriesIsBrieflyDown(t *testing.T) {
 				go serveLog(far, map[string]uint64{"long:1": 1, "short:1": 15}[addr])
 				return near, nil
 			}
-			d.must(d.run(func(f *follower) error {
-				d.must(errors.Join(f.beginLog(greeting{ClusterID: "id", Index: 1}), appendEntries(f, 10)))
+			d.must(d.run(func(f *directory) error {
+				d.must(errors.Join(beginLog(f), appendEntries(f, 10)))
 				var said strings.Builder
-				f.stderr, f.options = &said, client.Options{Addrs: []string{"long:1", "short:1"}, Timeout: 10 * time.Second, Dialer: dial}
+				run := &follower{dest: f, stderr: &said, options: client.Options{Addrs: []string{"long:1", "short:1"}, Timeout: 10 * time.Second, Dialer: dial}}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				err := f.copyLog(ctx)
+				err := run.copyLog(ctx)
 				if strings.Contains(said.String(), "GAP") != wantGap || f.log.index != 20 {
 					t.Errorf("with a node down for %s, the backup ends with entry %d, and says:\n%s", down, f.log.index, &said)
 				}

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/internal/backup/s3"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/compressed"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
@@ -22,18 +22,22 @@ import (
 // NewInspect is the subcommand inspect.
 func NewInspect() *cobra.Command {
 	var output cli.Output
+	var src origin
 	cmd := &cobra.Command{
 		Use:   "inspect BACKUP",
 		Short: "Show which moments a backup holds, and check it",
 		Long: `Show what a backup holds: its first and last moment, the gaps between them, the
 entries that have deleted all keys, a database or a thousand keys at once, and the
 keys of its last whole copy. Every checksum is verified, and damage makes the exit
-code 1. BACKUP is what "raftcask restore" takes; an archive is unpacked in TMPDIR.`,
+code 1. BACKUP is what "raftcask restore" takes; an archive is unpacked in TMPDIR.
+Without --identity, an encrypted bucket shows its moments and its damage, but not
+its keys or flushes.` + bucketHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkSource(args[0], cmd.InOrStdin()); err != nil {
+			src.name = args[0]
+			if err := src.check(cmd); err != nil {
 				return err
 			}
-			c, err := inspect(cmd, args[0])
+			c, err := inspect(cmd, src)
 			if err != nil {
 				return fmt.Errorf("inspect %s: %w", args[0], err)
 			}
@@ -44,6 +48,7 @@ code 1. BACKUP is what "raftcask restore" takes; an archive is unpacked in TMPDI
 		},
 	}
 	output.Register(cmd)
+	src.register(cmd)
 	return cmd
 }
 
@@ -56,6 +61,10 @@ type contents struct {
 	Copies  int         `json:"whole_copies"`
 	Keys    map[int]int `json:"keys"` // of each database, in the last whole copy
 	Damage  []string    `json:"damage"`
+	// Sealed says that Flushes and Keys are not known, for lack of the private key.
+	Sealed bool `json:"sealed,omitempty"`
+	// Others are the addresses of other clusters' backups in the bucket.
+	Others []string `json:"other_clusters,omitempty"`
 }
 
 type span struct {
@@ -70,13 +79,16 @@ type point struct {
 
 func (p point) String() string { return fmt.Sprintf("revision %d at %s", p.Revision, p.Time) }
 
-func inspect(cmd *cobra.Command, src string) (c contents, err error) {
-	ctx := cmd.Context()
+func inspect(cmd *cobra.Command, from origin) (c contents, err error) {
+	if s3.IsAddress(from.name) {
+		return inspectBucket(cmd, from)
+	}
+	ctx, src := cmd.Context(), from.name
 	on := cli.ComputerOf(ctx)
 	if IsContinuous(on, src) {
 		h, err := readContinuous(on, src)
 		if err == nil {
-			c, err = h.survey(ctx)
+			c, err = h.survey(ctx, h.scan)
 		}
 		for i := 0; err == nil && i < len(h.bases); i++ {
 			_, err = c.addCopy(ctx, h.path(h.bases[i].name()))
@@ -89,7 +101,7 @@ func inspect(cmd *cobra.Command, src string) (c contents, err error) {
 			return c, err
 		}
 		defer func() { _ = os.RemoveAll(dir) }() // it is a copy
-		if err := withArchive(cmd, src, func(archive io.Reader) error {
+		if err := withArchive(cmd, from, func(archive io.Reader) error {
 			_, err := bitcask.RestoreArchive(ctx, archive, dir, quiet(ctx))
 			return err
 		}); err != nil {
@@ -105,22 +117,53 @@ func inspect(cmd *cobra.Command, src string) (c contents, err error) {
 	return c, err
 }
 
+// inspectBucket reads each object once, however many whole copies share it.
+func inspectBucket(cmd *cobra.Command, src origin) (c contents, err error) {
+	m, err := mountBucket(cmd, src, latest, true)
+	if err != nil {
+		return c, err
+	}
+	defer func() { err = m.close(err) }()
+	ctx, h := m.context(), m.backup
+	whole, damage, err := m.reader.Check(ctx)
+	if err != nil {
+		return c, err
+	}
+	h.bases = basesOf(whole)
+	scan, sealed := h.scan, src.identities.Empty() && m.reader.Encrypted(ctx)
+	if sealed {
+		scan = m.skim
+	}
+	if c, err = h.survey(ctx, scan); err != nil {
+		return c, err
+	}
+	c.Copies, c.Sealed, c.Others, c.Damage = len(m.reader.Bases), sealed, m.others, slices.Concat(c.Damage, damage, m.reader.Holes())
+	if !sealed && len(h.bases) > 0 {
+		_, err = c.countKeys(ctx, h.path(h.bases[len(h.bases)-1].name()))
+	}
+	return c, err
+}
+
 func quiet(ctx context.Context) *bitcask.Options {
 	return &bitcask.Options{FS: cli.ComputerOf(ctx).FS, Logger: slog.New(slog.DiscardHandler)}
 }
 
 // withArchive calls read with the unpacked archive in a file or on standard input.
-func withArchive(cmd *cobra.Command, src string, read func(io.Reader) error) error {
+func withArchive(cmd *cobra.Command, src origin, read func(io.Reader) error) error {
 	in := cmd.InOrStdin()
-	if src != stream {
-		f, err := os.Open(src)
+	if src.name != stream {
+		f, err := os.Open(src.name)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = f.Close() }() // the file was only read
 		in = f
 	}
-	archive, err := compressed.Open(interruptible{cmd.Context(), in.Read})
+	in, err := src.identities.Decrypt(interruptible{cmd.Context(), in.Read})
+	if err != nil {
+		return err
+	}
+	archive, err := compressed.Open(in)
 	if err != nil {
 		return err
 	}
@@ -139,7 +182,16 @@ func (c *contents) addCopy(ctx context.Context, dir string) (point, error) {
 	if c.Copies++; len(report.Damage) > 0 {
 		return point{}, nil
 	}
-	store, err := bitcask.OpenReadOnly(dir, quiet(ctx))
+	return c.countKeys(ctx, dir)
+}
+
+// countKeys counts the keys of a whole copy, and returns its moment.
+func (c *contents) countKeys(ctx context.Context, dir string) (point, error) {
+	options := quiet(ctx)
+	if _, mounted := options.FS.(*mount); mounted {
+		options.OpenWorkers = 1 // a mount reads ahead for one file at a time
+	}
+	store, err := bitcask.OpenReadOnly(dir, options)
 	if err != nil {
 		return point{}, err
 	}
@@ -154,7 +206,7 @@ func (c *contents) addCopy(ctx context.Context, dir string) (point, error) {
 }
 
 // survey reads the whole log, and returns the spans, the flushes and the log's damage.
-func (h *continuous) survey(ctx context.Context) (contents, error) {
+func (h *continuous) survey(ctx context.Context, scan func(logFile, func(entrylog.Record) error) (int64, error)) (contents, error) {
 	c := contents{ClusterID: h.cluster, Spans: []span{}, Damage: []string{}}
 	bases, flushes := h.bases, flushFinder{found: []flush{}}
 	// reach lets the bases up to an index begin spans.
@@ -166,7 +218,7 @@ func (h *continuous) survey(ctx context.Context) (contents, error) {
 		}
 	}
 	for _, l := range h.logs {
-		_, err := h.scan(l, func(r entrylog.Record) error {
+		_, err := scan(l, func(r entrylog.Record) error {
 			reach(r.Index - 1)
 			if n := len(c.Spans); n > 0 && c.Spans[n-1].Last.Revision == r.Index-1 {
 				last := &c.Spans[n-1].Last
@@ -175,7 +227,7 @@ func (h *continuous) survey(ctx context.Context) (contents, error) {
 			flushes.look(r)
 			return ctx.Err()
 		})
-		if errors.Is(err, entrylog.ErrDamaged) {
+		if isDamage(err) {
 			c.Damage = append(c.Damage, err.Error())
 		} else if err != nil {
 			return c, err
@@ -222,6 +274,12 @@ func (c contents) WriteText(w io.Writer) error {
 	}
 	for _, db := range slices.Sorted(maps.Keys(c.Keys)) {
 		fmt.Fprintf(&b, "keys     %d in database %d, in the last whole copy\n", c.Keys[db], db)
+	}
+	if c.Sealed {
+		fmt.Fprintln(&b, "keys     encrypted: --identity shows their number, and the flushes")
+	}
+	for _, other := range c.Others {
+		fmt.Fprintf(&b, "earlier  %s\n", other)
 	}
 	for _, damage := range c.Damage {
 		fmt.Fprintf(&b, "DAMAGE   %s\n", damage)

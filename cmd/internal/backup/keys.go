@@ -103,11 +103,11 @@ func (k *keysFlags) routes(c *cli.Connection) (routes []redismove.Route, _ error
 
 // bringBack restores the backup into a temporary directory, and copies the keys from there as an
 // import from Redis would.
-func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string, until target) error {
+func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin, until target) error {
 	if err := k.check(cmd.Flags()); err != nil {
 		return err
 	}
-	if err := checkSource(src, cmd.InOrStdin()); err != nil {
+	if err := src.check(cmd); err != nil {
 		return err
 	}
 	routes, err := k.routes(c)
@@ -120,7 +120,7 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src string,
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // it is a copy
 	if _, err := restoreFrom(cmd, src, dir, "", until); err != nil {
-		return fmt.Errorf("nothing was brought back from %s: %w", src, err)
+		return fmt.Errorf("nothing was brought back from %s: %w", src.name, err)
 	}
 	var then atomic.Bool
 	options := quiet(cmd.Context())

@@ -14,23 +14,17 @@ import (
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 )
 
-// restoreContinuous restores the last base before a moment, and replays the log up to that moment.
-func restoreContinuous(ctx context.Context, src, dir, id string, until target, stderr io.Writer) (*datadir.Recovery, error) {
+// restore restores the last base before a moment, and replays the log up to that moment. The
+// computer in ctx must have the backup's files.
+func (h *continuous) restore(ctx context.Context, dir, id string, until target, stderr io.Writer) (*datadir.Recovery, error) {
 	on := cli.ComputerOf(ctx)
-	h, err := readContinuous(on, src)
-	if err != nil {
-		return nil, err
-	}
 	if len(h.bases) == 0 {
 		return nil, errors.New("its first whole copy is not complete")
 	}
 	if until = until.within(h); until.number != 0 {
 		cli.Say(stderr, "%d is taken for the Unix time %s", until.number, moment(until.millis))
 	}
-	i := len(h.bases) - 1
-	for i >= 0 && (h.bases[i].index > until.index || h.bases[i].millis > until.millis) {
-		i--
-	}
+	i := h.baseFor(until)
 	if i < 0 {
 		return nil, fmt.Errorf("the backup begins later, with revision %d at %s", h.bases[0].index, moment(h.bases[0].millis))
 	}
@@ -47,7 +41,7 @@ func restoreContinuous(ctx context.Context, src, dir, id string, until target, s
 		cli.Say(stderr, "the data is that of revision %d, at %s%s", r.index, moment(r.millis), note)
 		if n := len(r.flushes.found); n > 0 {
 			last := r.flushes.found[n-1]
-			cli.Say(stderr, `that is after %s; "raftcask inspect %s" shows the moments before`, last, paths.ShellWord(src))
+			cli.Say(stderr, `that is after %s; "raftcask inspect %s" shows the moments before`, last, paths.ShellWord(h.dir))
 		}
 	}
 	return recovery, err
@@ -72,7 +66,9 @@ type replay struct {
 var errArrived = errors.New("the replay has arrived")
 
 func (r *replay) run(h *continuous) error {
-	if r.arrived = r.index == r.until.index; r.arrived {
+	// Without a log, a time selects the last whole copy before it.
+	byTime := len(h.logs) == 0 && r.until.index == latest.index && r.index < h.bases[len(h.bases)-1].index
+	if r.arrived = r.index == r.until.index || byTime; r.arrived {
 		return nil
 	}
 	for i, l := range h.logs {
@@ -86,17 +82,17 @@ func (r *replay) run(h *continuous) error {
 		case errors.Is(err, errArrived):
 			r.arrived = true
 			return r.apply()
-		case errors.Is(err, entrylog.ErrDamaged):
+		case isDamage(err):
 			return fmt.Errorf("%w; %s", err, r.advice())
 		case err != nil:
 			return err
 		}
 	}
 	switch {
-	case r.until.index != latest.index:
-		return fmt.Errorf("the backup ends before revision %d; %s", r.until.index, r.advice())
 	case r.index < h.bases[len(h.bases)-1].index:
 		return fmt.Errorf("the backup lacks the entries after %d; %s", r.index, r.advice())
+	case r.until.index != latest.index:
+		return fmt.Errorf("the backup ends before revision %d; %s", r.until.index, r.advice())
 	}
 	return r.apply()
 }
@@ -104,7 +100,7 @@ func (r *replay) run(h *continuous) error {
 // advice names a moment that the backup has. It names none that follows a flush, because the flush
 // may be why somebody restores.
 func (r *replay) advice() string {
-	c, _ := r.backup.survey(r.ctx) // after an error it has what came before
+	c, _ := r.backup.survey(r.ctx, r.backup.scan) // after an error it has what came before
 	before := slices.DeleteFunc(c.Flushes, func(f flush) bool { return f.Revision > r.index })
 	switch {
 	case len(before) == 1 && before[0].Restorable:

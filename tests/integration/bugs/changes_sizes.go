@@ -60,7 +60,7 @@ var sizeChanges = []change{
 	}},
 	// A continuous backup relies on a whole copy whose name a killed run has not synced.
 	{"backup-trusts-unsynced-names", "cmd/internal/backup TestBackupThatGoesOnAfterAKillOutlivesAPowerCut", `nothing can be restored`, edits{
-		{"cmd/internal/backup/follow.go", `err == nil && f.cluster != "" {`, `false {`},
+		{"cmd/internal/backup/destination.go", `err == nil && d.cluster != "" {`, `false {`},
 	}},
 	// A continuous backup appends behind entries that a failed sync has left only in the cache.
 	{"backup-appends-behind-a-hole", "cmd/internal/backup TestBackupThatGoesOnAfterAFailedSyncOutlivesAPowerCut", `a checksum is wrong`, edits{

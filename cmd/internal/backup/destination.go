@@ -1,0 +1,250 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
+	"github.com/raftcask/raftcask/cmd/internal/backup/s3"
+	"github.com/raftcask/raftcask/cmd/internal/backup/seal"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/data/entrylog"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+)
+
+// destination is where a follower keeps a continuous backup: a directory or a bucket. One goroutine
+// writes the log, and another one calls the methods from prune on. Both begin after join.
+type destination interface {
+	// join accepts the cluster, or returns a refusal.
+	join(ctx context.Context, g greeting) error
+	// end returns the last entry that is stored, and its term or 0.
+	end() (index, term uint64, begun bool)
+	// begin starts the log after an entry, whatever came before.
+	begin(ctx context.Context, after uint64) error
+	// write stores records. The last of them is given, with the latest time of all.
+	write(ctx context.Context, records []byte, last entrylog.Record) error
+	// pause is the time from one write to the next, unless the log has fallen behind.
+	pause() time.Duration
+
+	// prune removes what is older than the retention.
+	prune(ctx context.Context) error
+	// newest returns the last base, and whether the end of the log can be restored from it.
+	newest() (_ base, restorable bool, _ error)
+	// addBase makes a whole copy, in which no entry is later than millis.
+	addBase(ctx context.Context, s *source, millis int64) (result, error)
+	close(ctx context.Context) error
+}
+
+// defaultKeep is the retention without --keep.
+const defaultKeep = 7 * 24 * time.Hour
+
+// directory is the destination on a disk.
+type directory struct {
+	on      *cli.Computer
+	dir     string
+	keep    time.Duration
+	lock    io.Closer
+	cluster string
+	log     logWriter
+}
+
+// open locks the directory, and finds the end of its log.
+func (d *directory) open(stderr io.Writer) error {
+	fs := d.on.Disk()
+	if err := vfs.MakeDir(fs, d.dir); err != nil {
+		return err
+	}
+	names, err := vfs.Contents(fs, d.dir)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(names, func(name string) bool { return name != lockFile && name != markerFile+".tmp" }); i >= 0 && !IsContinuous(d.on, d.dir) {
+		return fmt.Errorf("it is not empty (there is %s), and --follow needs a directory of its own", names[i])
+	}
+	if d.lock, err = fs.Lock((&continuous{dir: d.dir}).path(lockFile), "raftcask backup --follow"); err != nil {
+		return err
+	}
+	var damage error
+	if d.log.continuous, err = readContinuous(d.on, d.dir); err == nil {
+		d.cluster = d.log.continuous.cluster
+		damage, err = d.log.resume()
+	}
+	if err == nil && d.cluster != "" { // the last run may have left names that are not durable yet
+		err = d.log.continuous.mark(d.cluster)
+	}
+	if err == nil {
+		err = vfs.SyncName(fs, d.dir)
+	}
+	if err != nil {
+		return errors.Join(err, d.log.close(), d.lock.Close())
+	}
+	if damage != nil {
+		cli.Say(stderr, "%v; the log is copied again from there", damage)
+	}
+	return nil
+}
+
+func (d *directory) join(_ context.Context, g greeting) error {
+	switch d.cluster {
+	case "":
+		d.cluster = g.ClusterID
+		return local(d.log.continuous.mark(g.ClusterID))
+	case g.ClusterID:
+		return nil
+	}
+	return refusal(fmt.Sprintf("the directory holds the backup of another cluster, %q (a restored cluster is a new one); back up into another directory", d.cluster))
+}
+
+func (d *directory) end() (index, term uint64, begun bool) {
+	return d.log.index, d.log.term, d.log.name != logFile{}
+}
+
+func (d *directory) begin(_ context.Context, after uint64) error { return d.log.begin(after) }
+
+func (d *directory) write(_ context.Context, records []byte, last entrylog.Record) error {
+	return d.log.write(records, last)
+}
+
+func (d *directory) pause() time.Duration { return pollPause }
+
+func (d *directory) prune(context.Context) error {
+	h, err := readContinuous(d.on, d.dir)
+	if err == nil {
+		err = h.prune(time.Now().Add(-cmp.Or(d.keep, defaultKeep)))
+	}
+	return local(err)
+}
+
+func (d *directory) newest() (_ base, restorable bool, _ error) {
+	h, err := readContinuous(d.on, d.dir)
+	if err != nil || !h.restorable() {
+		return base{}, false, err
+	}
+	return h.bases[len(h.bases)-1], true, nil
+}
+
+func (d *directory) addBase(ctx context.Context, s *source, millis int64) (result, error) {
+	h := &continuous{fs: d.on.Disk(), dir: d.dir}
+	r, err := s.copyInto(ctx, h.path(newBase))
+	if err != nil {
+		return r, err
+	}
+	r.Dest = h.path(base{r.Index, millis}.name())
+	return r, errors.Join(h.fs.Rename(h.path(newBase), r.Dest), h.fs.SyncDir(h.dir))
+}
+
+func (d *directory) close(context.Context) error { return errors.Join(d.log.close(), d.lock.Close()) }
+
+// inBucket is the destination in a bucket. A backup without --follow is one base in it.
+type inBucket struct {
+	store  *s3.Store
+	writer *bucket.Writer
+	keep   time.Duration // 0: as before
+	follow bool
+}
+
+const (
+	// bucketPause makes about one object a second, because stores charge for each request.
+	bucketPause = time.Second
+	// bucketGCPercent keeps the process small. Its heap is a few large buffers without pointers, so a
+	// collection costs little.
+	bucketGCPercent = 40
+)
+
+func openBucket(ctx context.Context, store *s3.Store, to *seal.Recipients, keep time.Duration, follow bool) (*inBucket, error) {
+	debug.SetGCPercent(bucketGCPercent)
+	writer, err := bucket.NewWriter(ctx, store, to)
+	return &inBucket{store, writer, keep, follow}, err
+}
+
+func (b *inBucket) join(ctx context.Context, g greeting) error {
+	err := b.writer.Join(ctx, g.ClusterID, g.Index, b.keep)
+	if errors.Is(err, bucket.ErrOtherCluster) {
+		return refusal(err.Error())
+	}
+	if err == nil && b.follow {
+		b.store.WaitOutOutages()
+		err = b.writer.ResumeLog(ctx)
+	}
+	return local(err)
+}
+
+func (b *inBucket) end() (index, term uint64, begun bool) {
+	l, begun := b.writer.End()
+	return l.Last, l.Term, begun
+}
+
+func (b *inBucket) begin(ctx context.Context, after uint64) error {
+	return b.writer.AddLog(ctx, bucket.Log{Start: after, First: after + 1, Last: after}, nil)
+}
+
+func (b *inBucket) write(ctx context.Context, records []byte, last entrylog.Record) error {
+	before, _ := b.writer.End()
+	return b.writer.AddLog(ctx, bucket.Log{Start: before.Start, First: before.Last + 1, Last: last.Index, Term: last.Term, Millis: last.Time}, records)
+}
+
+func (b *inBucket) pause() time.Duration { return bucketPause }
+
+func (b *inBucket) prune(ctx context.Context) error {
+	keep := cmp.Or(b.writer.Keep(), defaultKeep)
+	err := b.writer.Prune(ctx, expired(basesOf(b.writer.Bases()), time.Now().Add(-keep)))
+	if errors.Is(err, s3.ErrLocked) {
+		return local(err)
+	}
+	return err
+}
+
+// newest counts no base with other keys, so that the present keys soon suffice for a restore.
+func (b *inBucket) newest() (_ base, restorable bool, _ error) {
+	bases := basesOf(b.writer.Bases())
+	l, begun := b.writer.End()
+	if len(bases) == 0 {
+		return base{}, false, nil
+	}
+	last := bases[len(bases)-1]
+	return last, begun && last.index >= l.Start && !b.writer.HasNewKeys(), nil
+}
+
+func (b *inBucket) addBase(ctx context.Context, s *source, millis int64) (r result, err error) {
+	index, _ := s.moment()
+	upload, err := b.writer.AddBase(ctx, bucket.Base{Index: index, Millis: millis}, s.addr, func(w io.Writer) (err error) {
+		r, err = s.copy(ctx, func(remote *bitcask.RemoteCheckpoint) (bitcask.BackupReport, error) { return remote.Archive(ctx, w) })
+		return err
+	})
+	r.Dest, r.CopiedSegments, r.CopiedBytes, r.UploadedBytes = b.writer.Address(), upload.Segments, upload.Bytes, upload.StoredBytes
+	return r, err
+}
+
+// backUpOnce adds a base without a log.
+func (b *inBucket) backUpOnce(ctx context.Context, s *source) (result, error) {
+	index, millis := s.moment()
+	if err := b.join(ctx, greeting{ClusterID: s.ClusterID, Index: index}); err != nil {
+		return result{}, err
+	}
+	return b.addBase(ctx, s, max(millis, time.Now().UnixMilli()))
+}
+
+func (b *inBucket) close(ctx context.Context) error {
+	_ = b.writer.Close(ctx) // the next run takes over a lock that has stayed
+	return nil
+}
+
+// moment returns the last entry of the checkpoint, and its time.
+func (s *source) moment() (index uint64, millis int64) {
+	var d struct {
+		Checkpoint struct {
+			Index uint64 `json:"applied_index"`
+			Time  int64  `json:"time"`
+		} `json:"checkpoint"`
+	}
+	_ = json.Unmarshal(s.Checkpoint, &d) // the engine refuses what cannot be read
+	return d.Checkpoint.Index, d.Checkpoint.Time
+}
