@@ -16,8 +16,13 @@ rpm:
 contents:
   - {src: raftcask, dst: /usr/bin/raftcask, file_info: {mode: 0755}}
   - {src: raftcask.service, dst: /usr/lib/systemd/system/raftcask.service}
+  - {src: raftcask-backup.service, dst: /usr/lib/systemd/system/raftcask-backup.service}
+  - {src: raftcask-backup.timer, dst: /usr/lib/systemd/system/raftcask-backup.timer}
+  - {src: raftcask-backup-follow.service, dst: /usr/lib/systemd/system/raftcask-backup-follow.service}
+  - {src: raftcask-restore.service, dst: /usr/lib/systemd/system/raftcask-restore.service}
   - {type: dir, dst: /etc/raftcask, file_info: {mode: 0755}}
   - {src: raftcask.yaml, dst: /etc/raftcask/raftcask.yaml, type: config|noreplace}
+  - {src: raftcask-backup.env, dst: /etc/raftcask/backup.env, type: config|noreplace, file_info: {mode: 0600}}
   - {src: raftcask.1.gz, dst: /usr/share/man/man1/raftcask.1.gz}
   - {src: completions/raftcask.bash, dst: /usr/share/bash-completion/completions/raftcask}
   - {src: completions/raftcask.fish, dst: /usr/share/fish/vendor_completions.d/raftcask.fish}

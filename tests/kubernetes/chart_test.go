@@ -79,6 +79,8 @@ type objects struct {
 	budget   policy.PodDisruptionBudget
 	job      batch.Job
 	backup   batch.CronJob
+	follower apps.Deployment
+	claim    core.PersistentVolumeClaim
 }
 
 // decode is as strict as the API server: a field that is unknown, repeated, or of the wrong type or
@@ -98,11 +100,13 @@ func decode(t testing.TB, manifests string) *objects {
 		switch head.APIVersion + " " + head.Kind {
 		case "apps/v1 StatefulSet":
 			into = &o.nodes
+		case "apps/v1 Deployment":
+			into = &o.follower
 		case "v1 Service":
 			o.services = append(o.services, new(core.Service))
 			into = o.services[len(o.services)-1]
 		case "v1 PersistentVolumeClaim":
-			into = new(core.PersistentVolumeClaim)
+			into = &o.claim
 		case "policy/v1 PodDisruptionBudget":
 			into = &o.budget
 		case "batch/v1 Job":
@@ -189,10 +193,43 @@ func TestValuesReachThePods(t *testing.T) {
 }
 
 func TestMistakesInValuesAreRefused(t *testing.T) {
-	for _, values := range []string{"replica: 5", "replicas: 0", "tls: {enabled: true}", "etcd: true", "antiAffinity: hard", "settings: {bootstrap-expect: 3}"} {
+	for _, values := range []string{"replica: 5", "replicas: 0", "tls: {enabled: true}", "etcd: true", "antiAffinity: hard", "settings: {bootstrap-expect: 3}",
+		"backup: {claimName: copies, encryptTo: [age1a]}", bucketValues + ", claimName: copies}", "restore: {enabled: true}",
+		`backup: {bucket: "s3://b", encryptTo: [AGE-SECRET-KEY-1A]}`,
+	} {
 		if _, err := render("raftcask", values); err == nil {
 			t.Errorf("%s was accepted", values)
 		}
+	}
+}
+
+const bucketValues = `backup: {bucket: "s3://backups/prod", encryptTo: [age1a, age1b], keep: 30d, secretName: aws, serviceAccountName: role`
+
+func TestChartBacksUpToABucketAndRestoresFromIt(t *testing.T) {
+	check := func(pod core.PodSpec, want ...string) {
+		t.Helper()
+		c := pod.Containers[0]
+		args := slices.DeleteFunc(c.Args, func(arg string) bool { return strings.HasPrefix(arg, "--addr=raftcask-0.") })
+		if !slices.Equal(args, want) || c.EnvFrom[0].SecretRef.Name != "aws" || pod.ServiceAccountName != "role" || len(c.VolumeMounts) != len(pod.Volumes) {
+			t.Errorf("want %q in %+v", want, pod)
+		}
+	}
+	backup := []string{"backup", "s3://backups/prod", "--keep=30d", "--encrypt-to=age1a", "--encrypt-to=age1b"}
+	check(install(t, "raftcask", bucketValues+"}").backup.Spec.JobTemplate.Spec.Template.Spec, backup...)
+
+	o := install(t, "raftcask", bucketValues+", continuous: true, instanceRole: true}")
+	check(o.follower.Spec.Template.Spec, append(backup, "--follow", "--s3-instance-role")...)
+	if o.backup.Name != "" || o.follower.Spec.Strategy.Type != apps.RecreateDeploymentStrategyType {
+		t.Error("there can be two writers")
+	}
+
+	o = install(t, "raftcask", bucketValues+", continuous: true}\nrestore: {enabled: true, identitySecretName: key, until: 2026-03-14 10:26}")
+	check(o.job.Spec.Template.Spec, "restore", "s3://backups/prod", "/data/raftcask", "--id=raftcask-0", "--until=2026-03-14 10:26", "--identity=/etc/raftcask-identity/key.txt")
+	if *o.nodes.Spec.Replicas != 0 || o.follower.Name != "" {
+		t.Error("other pods run beside the restore")
+	}
+	if o.claim.Name != o.nodes.Spec.VolumeClaimTemplates[0].Name+"-"+o.nodes.Name+"-0" || o.claim.Annotations["helm.sh/resource-policy"] != "keep" {
+		t.Errorf("the first node does not get the claim %+v", o.claim.ObjectMeta)
 	}
 }
 

@@ -56,7 +56,22 @@ init:
   enabled: true
 
 backup:
-  # An existing PersistentVolumeClaim. With it, a CronJob keeps a backup there up to date.
+  # s3://BUCKET/PREFIX. With it, a CronJob makes backups there.
+  bucket: ""
+  # A Deployment copies every write to the bucket, in the place of the CronJob.
+  continuous: false
+  # Public keys of age. Without any, the bucket's backups are not encrypted.
+  encryptTo: []
+  # How far back a restore from the bucket must reach, such as 30d. The default is the bucket's last value, at first 7d.
+  keep: ""
+  # An existing Secret with AWS's variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL.
+  secretName: ""
+  # An existing ServiceAccount, for a web identity.
+  serviceAccountName: ""
+  # Ask the cloud's metadata service for credentials: the role of the machine, or EKS Pod Identity.
+  instanceRole: false
+
+  # Instead of a bucket: an existing PersistentVolumeClaim. With it, a CronJob keeps a backup there up to date.
   claimName: ""
   # A directory takes the backups of one cluster. A restored cluster is a new one, so give it another directory.
   directory: raftcask
@@ -65,3 +80,11 @@ backup:
     requests:
       cpu: 100m
       memory: 256Mi
+
+restore:
+  # No node runs, and a Job fills the first node's volume from backup.bucket. Turn it off when the Job is complete.
+  enabled: false
+  # An existing Secret with the key key.txt, the private key of an encrypted backup.
+  identitySecretName: ""
+  # A revision or a time, as text. The default is the end of the backup.
+  until: ""

@@ -1,7 +1,16 @@
-{{- if .Values.backup.claimName -}}
-# Brings the backup in the directory {{ .Values.backup.directory }} of the claim's volume up to date.
-apiVersion: batch/v1
-kind: CronJob
+{{- $backup := .Values.backup }}
+{{- if and $backup.bucket $backup.claimName }}
+{{- fail "backup.bucket and backup.claimName exclude each other" }}
+{{- end }}
+{{- if and (not $backup.bucket) (or $backup.continuous $backup.encryptTo (.Values.restore).enabled) }}
+{{- fail "backup.continuous, backup.encryptTo and restore.enabled need backup.bucket" }}
+{{- end }}
+{{- if and (or $backup.bucket $backup.claimName) (not (.Values.restore).enabled) -}}
+{{- if $backup.claimName -}}
+# Brings the backup in the directory {{ $backup.directory }} of the claim's volume up to date.
+{{ end -}}
+apiVersion: {{ if $backup.continuous }}apps/v1{{ else }}batch/v1{{ end }}
+kind: {{ if $backup.continuous }}Deployment{{ else }}CronJob{{ end }}
 metadata:
   name: {{ include "raftcask.name" . }}-backup
   namespace: {{ quote .Release.Namespace }}
@@ -9,34 +18,23 @@ metadata:
     {{- include "raftcask.labels" . | nindent 4 }}
     app.kubernetes.io/component: backup
 spec:
-  schedule: {{ quote .Values.backup.schedule }}
+  {{- if $backup.continuous }}
+  replicas: 1
+  strategy:
+    type: Recreate # the bucket refuses a second writer
+  selector:
+    matchLabels:
+      {{- include "raftcask.labels" . | nindent 6 }}
+      app.kubernetes.io/component: backup
+  template:
+    {{- include "raftcask.backupPod" . | nindent 4 }}
+  {{- else }}
+  schedule: {{ quote $backup.schedule }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
       backoffLimit: 2
       template:
-        metadata:
-          labels:
-            {{- include "raftcask.labels" . | nindent 12 }}
-            app.kubernetes.io/component: backup
-        spec:
-          {{- include "raftcask.pod" . | nindent 10 }}
-          restartPolicy: Never
-          containers:
-            - name: backup
-              {{- include "raftcask.container" . | nindent 14 }}
-              args:
-                - backup
-                - /backup/{{ .Values.backup.directory }}
-                - --addr={{ include "raftcask.firstPods" (list . 7379) }}
-              resources:
-                {{- toYaml .Values.backup.resources | nindent 16 }}
-              volumeMounts:
-                - {name: backup, mountPath: /backup}
-                - {name: credentials, mountPath: /etc/raftcask, readOnly: true}
-          volumes:
-            - name: backup
-              persistentVolumeClaim:
-                claimName: {{ quote .Values.backup.claimName }}
-            {{- include "raftcask.credentials" (list . false) | nindent 12 }}
+        {{- include "raftcask.backupPod" . | nindent 8 }}
+  {{- end }}
 {{- end }}

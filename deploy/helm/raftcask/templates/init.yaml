@@ -28,7 +28,7 @@ spec:
 This is no hook: "helm install --wait" runs hooks when the pods are ready, and the pods wait for this Job. A Job's pod
 cannot be changed, so other values give a Job of another name.
 */}}
-{{- if .Values.init.enabled }}
+{{- if and .Values.init.enabled (not (.Values.restore).enabled) }}
 {{- $pod := include "raftcask.initPod" . -}}
 # Founds the cluster. If a cluster exists, it changes nothing.
 apiVersion: batch/v1

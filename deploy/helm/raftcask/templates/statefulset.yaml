@@ -9,7 +9,7 @@ metadata:
   labels:
     {{- include "raftcask.nodeLabels" . | nindent 4 }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ if (.Values.restore).enabled }}0{{ else }}{{ .Values.replicas }}{{ end }}
   serviceName: {{ $name }}-nodes
   podManagementPolicy: Parallel # no node is ready before a majority runs
   selector:

@@ -1,0 +1,64 @@
+{{/* What a pod needs to reach the bucket. */}}
+{{- define "raftcask.bucketPod" -}}
+{{- include "raftcask.pod" . }}
+{{- with .Values.backup.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{/* What its container needs. It ends inside the list args. */}}
+{{- define "raftcask.bucketContainer" -}}
+{{- include "raftcask.container" . }}
+{{- with .Values.backup.secretName }}
+envFrom:
+  - secretRef:
+      name: {{ quote . }}
+{{- end }}
+args:
+{{- end }}
+
+{{/* The pod that makes backups, to the bucket or to the claim. */}}
+{{- define "raftcask.backupPod" -}}
+{{- $backup := .Values.backup -}}
+metadata:
+  labels:
+    {{- include "raftcask.labels" . | nindent 4 }}
+    app.kubernetes.io/component: backup
+spec:
+  {{- include "raftcask.bucketPod" . | nindent 2 }}
+  restartPolicy: {{ if $backup.continuous }}Always{{ else }}Never{{ end }}
+  containers:
+    - name: backup
+      {{- include "raftcask.bucketContainer" . | nindent 6 }}
+        - backup
+        - {{ if $backup.bucket }}{{ quote $backup.bucket }}{{ else }}/backup/{{ $backup.directory }}{{ end }}
+        - --addr={{ include "raftcask.firstPods" (list . 7379) }}
+        {{- if $backup.bucket }}
+        {{- with $backup.keep }}
+        - --keep={{ . }}
+        {{- end }}
+        {{- range $backup.encryptTo }}
+        - --encrypt-to={{ . }}
+        {{- end }}
+        {{- if $backup.continuous }}
+        - --follow
+        {{- end }}
+        {{- if $backup.instanceRole }}
+        - --s3-instance-role
+        {{- end }}
+        {{- end }}
+      resources:
+        {{- toYaml $backup.resources | nindent 8 }}
+      volumeMounts:
+        {{- if $backup.claimName }}
+        - {name: backup, mountPath: /backup}
+        {{- end }}
+        - {name: credentials, mountPath: /etc/raftcask, readOnly: true}
+  volumes:
+    {{- with $backup.claimName }}
+    - name: backup
+      persistentVolumeClaim:
+        claimName: {{ quote . }}
+    {{- end }}
+    {{- include "raftcask.credentials" (list . false) | nindent 4 }}
+{{- end }}
