@@ -232,8 +232,9 @@ bench-embedded: ## the engine beside other embedded stores; writes bench/results
 bench-merge: ## gets, puts and disk space beside merges; writes bench/results/merge.md (about 10 minutes)
 	cd bench && go run ./merge
 
-bench-backup: build ## a backup of 2 GiB over the network beside a local one; writes bench/results/backup.md (about 4 minutes, 10 GiB of disk)
+bench-backup: build ## a backup of 2 GiB over the network beside a local one, and an encrypted bucket beside a directory; writes bench/results/backup.md and bucket.md (about 12 minutes, 25 GiB of disk)
 	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask
+	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask -bucket -mib 1024 -rounds 3 -out results/bucket.md
 
 bench-heal: build ## a damaged node with 2 GiB heals, beside a new node that joins; writes bench/results/heal.md (about 3 minutes, 10 GiB of disk)
 	cd bench && go run ./backup -heal -out results/heal.md -raftcask ../$(BIN)/raftcask

@@ -35,16 +35,22 @@ type cluster struct {
 	dev      *rig.Process
 	addrs    []string
 	sdk      *client.Client
+	distinct bool     // all values differ, so that no compression gains anything
+	env      []string // of the commands that are measured; nil: that of this process
 
 	followerAddr, followerDir, followerPID string
 }
 
 func startCluster(ctx context.Context, o options, dir string) (*cluster, error) {
-	dev, err := rig.StartLogged(exec.Command(o.Bin, "dev", "--dir", filepath.Join(dir, "nodes"), "--resp-port", strconv.Itoa(o.port)), filepath.Join(dir, "dev.log"))
+	nodes := 3
+	if o.bucket {
+		nodes = 1
+	}
+	dev, err := rig.StartLogged(exec.Command(o.Bin, "dev", "--nodes", strconv.Itoa(nodes), "--dir", filepath.Join(dir, "nodes"), "--resp-port", strconv.Itoa(o.port)), filepath.Join(dir, "dev.log"))
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{bin: o.Bin, dir: dir, dev: dev}
+	c := &cluster{bin: o.Bin, dir: dir, dev: dev, addrs: make([]string, nodes), distinct: o.bucket}
 	err = dev.Await(ctx, time.Minute, func() error {
 		if !strings.Contains("\n"+dev.Output(), "\nready") {
 			return errors.New("raftcask dev is not ready: are its ports free?")
@@ -60,13 +66,12 @@ func startCluster(ctx context.Context, o options, dir string) (*cluster, error) 
 	return c, nil
 }
 
-// connect opens the SDK, and finds a follower.
+// connect opens the SDK, and finds a follower, or the only node.
 func (c *cluster) connect(ctx context.Context, port int, dir string) (err error) {
-	addrs := make([]string, 3)
+	addrs := c.addrs
 	for i := range addrs {
 		addrs[i] = fmt.Sprint("127.0.0.1:", port+i)
 	}
-	c.addrs = addrs
 	if c.sdk, err = client.New(client.Options{Addrs: addrs, Timeout: time.Minute}); err != nil {
 		return err
 	}
@@ -75,7 +80,7 @@ func (c *cluster) connect(ctx context.Context, port int, dir string) (err error)
 		return fmt.Errorf("raftcask cluster status: %w", err)
 	}
 	follower := 0
-	if strings.Contains(string(status), `"leader": "n1"`) {
+	if len(addrs) > 1 && strings.Contains(string(status), `"leader": "n1"`) {
 		follower = 1
 	}
 	c.followerAddr, c.followerDir = addrs[follower], filepath.Join(dir, "nodes", fmt.Sprint("n", follower+1))
@@ -91,7 +96,8 @@ func (c *cluster) stop() (err error) {
 	return errors.Join(err, c.dev.Stop(time.Minute))
 }
 
-func (c *cluster) fill(ctx context.Context, mib int) error {
+// fill writes the keys with the numbers from first up to end.
+func (c *cluster) fill(ctx context.Context, first, end int) error {
 	const loaders = 1 << 20 / valueBytes * 4
 	value := make([]byte, valueBytes)
 	_, _ = rand.Read(value) // never fails
@@ -99,7 +105,11 @@ func (c *cluster) fill(ctx context.Context, mib int) error {
 	errs := make([]error, loaders)
 	for w := range loaders {
 		all.Go(func() {
-			for i := w; i < mib<<20/valueBytes && errs[w] == nil; i += loaders {
+			value := slices.Clone(value)
+			for i := first + w; i < end && errs[w] == nil; i += loaders {
+				if c.distinct {
+					_, _ = rand.Read(value) // never fails
+				}
 				errs[w] = c.sdk.Set(ctx, fmt.Sprint("data:", i), value)
 			}
 		})
@@ -121,7 +131,11 @@ func (c *cluster) measure(ctx context.Context, r *run, dest string) error {
 		cmd = exec.CommandContext(ctx, "sleep", fmt.Sprint(idleTime.Seconds()))
 	}
 	var stderr strings.Builder
-	cmd.Stdout, cmd.Stderr = io.Discard, &stderr
+	r.stdout.Reset()
+	cmd.Stdout, cmd.Stderr, cmd.Env = io.Discard, &stderr, c.env
+	if slices.Contains(r.args, "json") {
+		cmd.Stdout = &r.stdout
+	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -137,6 +151,7 @@ func (c *cluster) measure(ctx context.Context, r *run, dest string) error {
 	if err := c.timeBesideWriters(ctx, r, cmd.Wait); err != nil {
 		return fmt.Errorf("%w: %s", err, &stderr)
 	}
+	r.cpu += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	return nil
 }
 

@@ -4,10 +4,11 @@
 //	go run ./backup -raftcask ../bin/raftcask -mib 2048
 //
 // With -heal it measures the other two ways to copy all data: a damaged node heals, and a new node
-// joins.
+// joins. With -bucket it measures an encrypted bucket beside a directory, on one node.
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,8 @@ import (
 type options struct {
 	program.Subject
 	mib, port, rounds int
-	heal              bool
+	heal, bucket      bool
+	largeMiB          int
 }
 
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
@@ -36,6 +38,8 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	f.IntVar(&o.port, "port", 18379, "RESP port of the first node")
 	f.IntVar(&o.rounds, "rounds", 2, "how often each backup runs")
 	f.BoolVar(&o.heal, "heal", false, "measure a node that heals, beside a new node that joins")
+	f.BoolVar(&o.bucket, "bucket", false, "measure an encrypted bucket, beside a directory")
+	f.IntVar(&o.largeMiB, "large-mib", 10240, "with -bucket: size of the data at which the memory is measured again")
 	if err = f.Parse(args); err == nil && (o.mib < 1 || o.rounds < 1 || f.NArg() > 0) {
 		err = errors.New("-mib and -rounds must be positive, and there are no other arguments")
 		fmt.Fprintln(stderr, err)
@@ -55,12 +59,15 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.stop()) }()
-	if err := c.fill(ctx, o.mib); err != nil {
+	if err := c.fill(ctx, 0, o.mib<<20/valueBytes); err != nil {
 		return err
 	}
 	compare, target := compareBackups, "bench-backup"
 	if o.heal {
 		compare, target = compareHealing, "bench-heal"
+	}
+	if o.bucket {
+		compare = compareBucket
 	}
 	text, err := compare(ctx, c, o, fmt.Sprintf("`make %s` (`-mib %d`), commit %s; %s; %s; disk %s; load before the run %s.",
 		target, o.mib, host.Commit, host.CPU, host.Kernel, host.Disk, host.Load))
@@ -122,7 +129,8 @@ type run struct {
 	keepDest bool     // the backup of the run before stays
 	alone    bool     // nobody writes meanwhile
 
-	took               time.Duration // of all rounds
+	took, cpu          time.Duration // of all rounds
+	stdout             bytes.Buffer  // of the last round, if it is JSON
 	writes             []time.Duration
 	clientKiB, nodeKiB int
 }
