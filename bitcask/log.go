@@ -87,8 +87,10 @@ func (s *Store) appendLocked(entries []Entry, sync bool) error {
 		}
 	}
 	a := &s.appender
-	if err := a.syncInherited(); err != nil {
-		return err
+	if a.hasInherited() {
+		if err := a.sync(); err != nil {
+			return err
+		}
 	}
 	a.beginRun()
 	for i := range entries {

@@ -230,14 +230,9 @@ func (a *appender) cut(end int64) error {
 // sync makes all frames durable that are in the file.
 func (a *appender) sync() error { return a.syncer.syncSegment(a.active, a.active.Size.Load()) }
 
-// syncInherited syncs what an earlier process wrote, if the disk was too full for rewrite during
-// Open.
-func (a *appender) syncInherited() error {
-	if a.active.inherited.Load() == 0 {
-		return nil
-	}
-	return a.sync()
-}
+// hasInherited reports whether frames of an earlier process still wait for a sync, because the disk
+// was too full for rewrite during Open.
+func (a *appender) hasInherited() bool { return a.active.inherited.Load() > 0 }
 
 // unlockAndSync unlocks mu, and then syncs everything that was appended before the call.
 func (a *appender) unlockAndSync() error {
