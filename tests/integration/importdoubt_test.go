@@ -92,7 +92,7 @@ func TestImportTrustsAReplicaOnlyWhileItFollowsItsMaster(t *testing.T) {
 	pauser := harness.DialRedis(t, to.Resp)
 	mustAll(t, pauser, "CLIENT PAUSE 600000 WRITE")
 	running := harness.StartCLI(t, "import", replica.url(), "--addr", to.Resp, "--timeout", "2m")
-	replica.await(t, "INFO commandstats", "cmdstat_dump")
+	replica.await(t, "INFO commandstats", "cmdstat_get:")
 	mustAll(t, master.Redis, "CONFIG SET requirepass changed", "CLIENT KILL TYPE replica", "SET balance new")
 	replica.await(t, "INFO replication", "master_link_status:down")
 	mustAll(t, pauser, "CLIENT UNPAUSE")
@@ -148,7 +148,7 @@ func TestImportSaysWhatAServerDoesNotTell(t *testing.T) {
 	to, source := startWithAPI(t, 1).Nodes[0], startSource(t, "--rename-command", "MEMORY", "")
 	mustAll(t, source.Redis, "SET text v", "HSET hash f v")
 	wantExit(t, to, 0, "imported 2 keys", "import", source.url())
-	source.await(t, "INFO commandstats", "cmdstat_dump:calls=2,")
+	source.await(t, "INFO commandstats", "cmdstat_dump:calls=1,")
 
 	mustAll(t, source.Redis, "ACL SETUSER app -info -dbsize")
 	wantExit(t, to, 1, "does not list its databases", "import", source.url())

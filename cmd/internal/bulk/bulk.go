@@ -186,17 +186,16 @@ func (j *job) each(work func(context.Context, file, []byte) error) error {
 	for _, f := range j.files {
 		working.Go(func() error {
 			size, err := f.size()
+			var data []byte
+			if err == nil {
+				if err := memory.Acquire(ctx, size); err != nil {
+					return err // ctx has ended
+				}
+				defer memory.Release(size)
+				data, err = os.ReadFile(f.path)
+			}
 			if err != nil {
 				j.report(err) // err contains the path
-				return nil
-			}
-			if err := memory.Acquire(ctx, size); err != nil {
-				return err // ctx has ended
-			}
-			defer memory.Release(size)
-			data, err := os.ReadFile(f.path)
-			if err != nil {
-				j.report(err)
 				return nil
 			}
 			if err := work(ctx, f, data); isProblem(err) {

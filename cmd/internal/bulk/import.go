@@ -37,7 +37,7 @@ chooses another. All of the file is checked before the first write. Flags are ke
 Collections, and keys that have a lease or a session, are skipped with a warning.
 
 An RDB file of Redis or Valkey is imported with all databases, types, expiry times and
-functions. A file of users, such as users.acl, creates or replaces these users.
+functions. A file with users, such as users.acl or redis.conf, creates or replaces them.
 
 A URL etcd://user:password@host:port, or etcds:// for TLS, names a running etcd. Its keys
 are copied at one revision, with versions and leases, to the keys of etcd's API, of which
@@ -76,7 +76,7 @@ during the cut-over.`,
 				return frometcd.Import(cmd, &etcd, args[0], &o.Connection)
 			}
 			if redismove.IsURL(args[0]) {
-				return redismove.Import(cmd, &o.redis, args[0], o.target(""))
+				return redismove.Import(cmd, redismove.Server{Flags: &o.redis, URL: args[0]}, o.target(""))
 			}
 			if isDump(args[0]) {
 				return o.importDump(cmd, sdk, args[0])

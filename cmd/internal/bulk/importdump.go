@@ -39,7 +39,7 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 	defer file.close()
 	switch {
 	case file.rdb != nil:
-		return redismove.ImportFile(cmd, file.rdb, o.target(""))
+		return redismove.Import(cmd, file.rdb, o.target(""))
 	case o.format == "" && isUsers(file.text):
 		return o.importUsers(cmd, sdk, source, file.text)
 	}
@@ -165,27 +165,28 @@ func (j *job) storePair(ctx context.Context, p pair, flags bool) error {
 	if flags && len(p.key) <= maxFlaggedKeyBytes {
 		args = []any{"CONSUL", "WRITE", "set", p.key, p.value, p.flags, 0, ""}
 	}
-	_, err := j.sdk.Do(ctx, args...)
-	if errors.Is(err, client.ErrOutcomeUnknown) && ctx.Err() == nil { // the same value twice does no harm
-		j.unknown.Add(1)
-		_, err = j.sdk.Do(ctx, args...)
-	}
+	_, err := j.write(ctx, args...)
 	return j.count(err, "not imported", p.key, len(p.value))
 }
 
 // storeEmpty creates a key with the empty value. The file may only lack the value, so a key that has
 // one keeps it.
 func (j *job) storeEmpty(ctx context.Context, p pair) error {
-	args := []any{"SET", p.key, "", "NX", "GET"}
-	old, err := j.sdk.Do(ctx, args...)
-	if errors.Is(err, client.ErrOutcomeUnknown) && ctx.Err() == nil { // twice does no harm
-		j.unknown.Add(1)
-		old, err = j.sdk.Do(ctx, args...)
-	}
+	old, err := j.write(ctx, "SET", p.key, "", "NX", "GET")
 	if err == nil && old != nil && old != "" {
 		err = problem("it has a value here, and the file has none: delete the key first if it is to be empty")
 	}
 	return j.count(err, "not imported", p.key, 0)
+}
+
+// write repeats a command whose outcome is unknown. It must do no harm if it is applied twice.
+func (j *job) write(ctx context.Context, args ...any) (any, error) {
+	answer, err := j.sdk.Do(ctx, args...)
+	if errors.Is(err, client.ErrOutcomeUnknown) && ctx.Err() == nil {
+		j.unknown.Add(1)
+		return j.sdk.Do(ctx, args...)
+	}
+	return answer, err
 }
 
 // count notes what became of a key, and returns err if the command cannot go on.

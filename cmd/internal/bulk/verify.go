@@ -80,7 +80,7 @@ over, unless --all-nodes is given.`,
 func (o *options) fileVerifier(cmd *cobra.Command, source string, file *sourceFile, exact bool) (func(addr string) error, error) {
 	switch {
 	case file.rdb != nil:
-		return func(addr string) error { return redismove.VerifyFile(cmd, file.rdb, o.target(addr), exact) }, nil
+		return func(addr string) error { return redismove.Verify(cmd, file.rdb, o.target(addr), exact) }, nil
 	case o.format == "" && isUsers(file.text):
 		return nil, errors.New(`it has users, and verify compares keys; "raftcask do ACL LIST" shows the users`)
 	}
@@ -114,7 +114,7 @@ func running(ctx context.Context, addrs []string, stderr io.Writer) []string {
 
 func verifyThrough(cmd *cobra.Command, addr, dir string, o options, exact bool) error {
 	if redismove.IsURL(dir) {
-		return redismove.Verify(cmd, &o.redis, dir, o.target(addr), exact)
+		return redismove.Verify(cmd, redismove.Server{Flags: &o.redis, URL: dir}, o.target(addr), exact)
 	}
 	sdk, err := o.Dial(addr)
 	if err != nil {
@@ -126,11 +126,7 @@ func verifyThrough(cmd *cobra.Command, addr, dir string, o options, exact bool) 
 		return err
 	}
 	if err = j.each(j.compare); err == nil && exact {
-		known := make(map[string]bool, len(j.files))
-		for _, f := range j.files {
-			known[f.key] = true
-		}
-		err = j.findExtra(o.prefix, known)
+		err = findExtra(j, o.prefix, j.files, func(f file) string { return f.key })
 	}
 	return j.end(err, func() cli.Result { return j.verified() })
 }
@@ -157,11 +153,7 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d dump, exact bool
 		return j.count(err, "not compared", p.key, len(p.value))
 	})
 	if err == nil && exact {
-		known := make(map[string]bool, len(d.pairs))
-		for _, p := range d.pairs {
-			known[p.key] = true
-		}
-		err = j.findExtra(o.prefix, known)
+		err = findExtra(j, o.prefix, d.pairs, func(p pair) string { return p.key })
 	}
 	return j.end(err, func() cli.Result { return verifiedKeys{j.verified(), j.sum.Files, d.format} })
 }
@@ -225,8 +217,12 @@ func (j *job) compare(ctx context.Context, f file, want []byte) error {
 // literal makes a pattern of SCAN that matches only the text itself.
 var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`)
 
-// findExtra reports the keys that begin with prefix and are not known.
-func (j *job) findExtra(prefix string, known map[string]bool) error {
+// findExtra reports the keys that begin with prefix and that the source lacks.
+func findExtra[T any](j *job, prefix string, source []T, keyOf func(T) string) error {
+	known := make(map[string]bool, len(source))
+	for _, item := range source {
+		known[keyOf(item)] = true
+	}
 	for key, err := range j.sdk.Scan(j.cmd.Context(), literal.Replace(prefix)+"*") {
 		if err != nil {
 			return fmt.Errorf("list the keys: %w", err)

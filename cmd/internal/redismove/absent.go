@@ -1,6 +1,7 @@
 package redismove
 
-// This file names the commands that the programs use, and that the target lacks.
+// This file names the commands that the programs use, and that the target lacks. It also
+// warns of a target that they will take for a Redis Cluster.
 
 import (
 	"context"
@@ -106,23 +107,31 @@ func (s server) commandStats(ctx context.Context) (state, error) {
 	return parseState(text(info)), unlessProblem(err)
 }
 
-// nameAbsentCommands is the look of an import that does not follow.
-func (j *job) nameAbsentCommands(ctx context.Context) error {
+// advise is the look of an import that does not follow.
+func (j serverReader) advise(ctx context.Context) error {
 	var stats []state
 	for _, n := range j.source.nodes {
-		c := n.open(0)
-		s, err := redisServer(c).commandStats(ctx)
-		_ = c.Close() // everything was answered
+		s, err := briefly(n.options).commandStats(ctx)
 		if err != nil {
 			return err
 		}
 		stats = append(stats, s)
 	}
-	p := &pair{job: j}
-	closeTarget, err := p.openTarget(0)
-	if err != nil {
-		return err
+	return j.inTarget(0, func(p *pair) error {
+		info, err := p.to.one(ctx, "INFO")
+		if unlessProblem(err) != nil {
+			return err
+		}
+		j.warnOfClusterMode(parseState(text(info)))
+		return new(absentees).look(ctx, p, stats)
+	})
+}
+
+// warnOfClusterMode warns if programs that know a single Redis will find a Redis Cluster.
+func (j *job) warnOfClusterMode(target state) {
+	source := j.source.nodes[0].first
+	if target["cluster_enabled"] == "1" && source["cluster_enabled"] != "1" && !source.isShard() {
+		j.shown.Say("warning: the source is a single Redis, but the target appears as a Redis Cluster, so some libraries " +
+			"will look for their keys under other names; start all nodes with --single-redis to prevent that")
 	}
-	defer func() { _ = closeTarget() }() // everything was answered
-	return new(absentees).look(ctx, p, stats)
 }

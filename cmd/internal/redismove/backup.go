@@ -49,7 +49,8 @@ func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 	var err error
 	found, matched := map[string]bool{}, map[string]bool{}
 	for i := 0; i < len(from.Routes) && err == nil; i++ {
-		err = (&restorer{Selection: from, route: from.Routes[i], result: result}).run(cmd.Context(), j, found, matched)
+		r := &restorer{Selection: from, route: from.Routes[i], result: result}
+		err = j.inTarget(r.route.To, func(p *pair) error { return r.run(cmd.Context(), p, found, matched) })
 	}
 	for _, name := range from.Keys {
 		switch {
@@ -95,7 +96,7 @@ func (s *Selection) hadKey(name string) bool {
 func (s *Selection) hadAny(ctx context.Context) bool {
 	for _, route := range s.Routes {
 		for _, prefix := range s.Prefixes {
-			err := backupServer(s.AskThen, route.From).scan(ctx, globSpecials.Replace(prefix)+"*", func([]string) error { return errExists })
+			err := backupServer(s.AskThen, route.From).scan(ctx, literal.Replace(prefix)+"*", func([]string) error { return errExists })
 			if errors.Is(err, errExists) {
 				return true
 			}
@@ -125,8 +126,6 @@ func (s *Selection) sources() string {
 	return "these databases"
 }
 
-var globSpecials = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
-
 // restorer brings the keys of one database back. It works on one key or batch at a time.
 type restorer struct {
 	Selection
@@ -140,13 +139,9 @@ type restorer struct {
 
 // run notes in found which of the keys that were named the database has, and in matched which
 // prefixes.
-func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bool) error {
-	sdk, err := j.target.dial(r.route.To)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = sdk.Close() }() // everything was answered
-	r.pair = &pair{job: j, database: database{number: r.route.From}, from: backupServer(r.Ask, r.route.From), to: clusterServer(sdk), sdk: sdk}
+func (r *restorer) run(ctx context.Context, p *pair, found, matched map[string]bool) (err error) {
+	r.pair = p
+	r.number, r.from = r.route.From, backupServer(r.Ask, r.route.From)
 	r.drafted = map[string]bool{}
 	seen, before := map[string]bool{}, r.result.Keys
 	defer func() {
@@ -188,7 +183,7 @@ func (r *restorer) run(ctx context.Context, j *job, found, matched map[string]bo
 	}
 	for _, prefix := range r.Prefixes {
 		if err == nil {
-			err = r.from.scan(ctx, globSpecials.Replace(prefix)+"*", func(names []string) error {
+			err = r.from.scan(ctx, literal.Replace(prefix)+"*", func(names []string) error {
 				matched[prefix] = matched[prefix] || len(names) > 0
 				return work(names)
 			})

@@ -88,27 +88,21 @@ func (s *session) checkExcluded(ctx context.Context, areCopies bool) error {
 	if !s.target.Exclude.Any() {
 		return nil
 	}
-	for page, err := range s.targetPages(ctx) {
-		if err != nil {
-			return err
-		}
+	return s.targetPages(ctx, func(page []place) error {
 		page = slices.DeleteFunc(page, func(at place) bool { return !s.isExcluded(at) })
 		if len(page) == 0 {
-			continue
+			return nil
 		}
 		if !areCopies {
 			s.shown.Say("warning: the target has keys that --exclude matches, such as %.100q; they are left as they are", s.target.Prefix+page[0].name)
-			return nil
+			return errEnough
 		}
 		p, err := s.pairAt(s.source.nodes[0], page[0].db)
 		if err != nil {
 			return err
 		}
-		if err := s.drop(ctx, p, dropIfGone, namesOf(page)); err != nil {
-			return err
-		}
-	}
-	return nil
+		return s.drop(ctx, p, dropIfGone, namesOf(page))
+	})
 }
 
 // checkUnmarked refuses a source that is the target of a move: it may lack any key. That includes
@@ -143,24 +137,17 @@ func (s *session) checkLoss(ctx context.Context) error {
 		return err
 	}
 	if s.target.Exclude.Any() { // the move leaves those keys alone
-		included, err := s.countIncluded(ctx)
+		var included int64
+		err := s.targetPages(ctx, func(page []place) error {
+			included += int64(len(slices.DeleteFunc(page, s.isExcluded)))
+			return nil
+		})
 		ours = min(ours, included)
 		if err != nil || !lostMost(ours, s.keys) {
 			return err
 		}
 	}
 	return lossError(ours, s.keys)
-}
-
-// countIncluded counts the keys of the target that --exclude does not match.
-func (s *session) countIncluded(ctx context.Context) (keys int64, _ error) {
-	for page, err := range s.targetPages(ctx) {
-		if err != nil {
-			return 0, err
-		}
-		keys += int64(len(slices.DeleteFunc(page, s.isExcluded)))
-	}
-	return keys, nil
 }
 
 func lostMost(before, now int64) bool { return 2*now < before }
@@ -173,7 +160,8 @@ func lossError(before, now int64) error {
 // checkTarget refuses a target that the move could not fill, or not watch.
 func (s *session) checkTarget(ctx context.Context) error {
 	info, err := s.home.to.one(ctx, "INFO")
-	switch now := parseState(text(info)); {
+	now := parseState(text(info))
+	switch {
 	case err != nil:
 		return err
 	case now.isShard():
@@ -181,6 +169,7 @@ func (s *session) checkTarget(ctx context.Context) error {
 	case now.isReplica():
 		return errors.New("the target is a replica; name its master")
 	}
+	s.job.warnOfClusterMode(now)
 	if !s.Follow {
 		return nil
 	}
@@ -192,18 +181,17 @@ func (s *session) checkTarget(ctx context.Context) error {
 }
 
 // findData names a key or a library of the target that the move would replace or delete.
-func (s *session) findData(ctx context.Context) (string, error) {
-	for page, err := range s.targetPages(ctx) {
-		if err != nil {
-			return "", err
-		}
+func (s *session) findData(ctx context.Context) (found string, _ error) {
+	err := s.targetPages(ctx, func(page []place) error {
 		page = slices.DeleteFunc(page, s.isExcluded)
-		if len(page) > 0 {
-			return fmt.Sprintf("the key %.100q in database %d", s.target.Prefix+page[0].name, s.target.databaseFor(page[0].db)), nil
+		if len(page) == 0 {
+			return nil
 		}
-	}
-	if !s.whole() {
-		return "", nil
+		found = fmt.Sprintf("the key %.100q in database %d", s.target.Prefix+page[0].name, s.target.databaseFor(page[0].db))
+		return errEnough
+	})
+	if err != nil || found != "" || !s.whole() {
+		return found, err
 	}
 	codes, err := s.home.to.libraries(ctx)
 	for name := range codes {

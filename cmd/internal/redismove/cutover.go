@@ -282,7 +282,7 @@ func (s *session) conclude(ctx context.Context) error {
 	s.problems.Store(s.job.problems.Load())
 	for at, err := range s.failures.lasting() {
 		s.problems.Add(1)
-		s.shown.Say("database %d, key %q: %v", at.db, at.name, err)
+		s.shown.Say("database %d, key %.1000q: %v", at.db, at.name, err)
 	}
 	if s.problems.Load() > 0 || s.target.Prefix != "" || s.target.Exclude.Any() {
 		return nil

@@ -4,7 +4,6 @@ package redismove
 // at the same instant, so for a moment only one of them has it.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -47,8 +46,7 @@ func (p *pair) hasEnded(ctx context.Context, k *key) bool {
 }
 
 func (p *pair) fieldsMayExpire(k *key) bool {
-	counted := p.volatileHashes+p.volatileKeys > 0
-	return k.kind == "hash" && cmp.Or(counted, k.isNewForm())
+	return k.kind == "hash" && (p.volatileHashes+p.volatileKeys > 0 || k.isNewForm())
 }
 
 // endsWithin reports whether an answer to PTTL or HPTTL says that the key or field has ended, or

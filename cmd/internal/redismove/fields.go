@@ -3,9 +3,9 @@ package redismove
 // This file copies and compares the times at which the fields of a hash expire.
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,22 +19,24 @@ const fieldLasts, fieldGone = -1, -2
 const maxClockDifference = time.Second
 
 // clocksAgree reports whether a payload of DUMP, which has the times of fields as Unix times, means
-// the same on both sides. A backup has the cluster's own clock.
+// the same on both sides. A file and a backup count by the cluster's own clock.
 func (p *pair) clocksAgree(ctx context.Context) bool {
 	if p.source == nil {
 		return true
 	}
-	var ahead [2]time.Duration // of this machine
-	for i, side := range []server{p.from, p.to} {
-		answer, err := side.one(ctx, "TIME")
-		seconds, bad := strconv.ParseInt(text(at(answer, 0)), 10, 64)
-		if err != nil || bad != nil {
-			return false
-		}
-		micros, _ := strconv.ParseInt(text(at(answer, 1)), 10, 64) // at worst it is a second off
-		ahead[i] = time.Until(time.UnixMicro(seconds*1e6 + micros))
+	theirs, err := p.from.clockAhead(ctx)
+	ours, ourErr := p.to.clockAhead(ctx)
+	return err == nil && ourErr == nil && (theirs-ours).Abs() < maxClockDifference
+}
+
+// clockAhead returns how far a server's clock is ahead of this machine's.
+func (s server) clockAhead(ctx context.Context) (time.Duration, error) {
+	answer, err := s.one(ctx, "TIME")
+	seconds := numeral(at(answer, 0))
+	if seconds == 0 {
+		return 0, cmp.Or(err, error(problem("the answer to TIME is no time")))
 	}
-	return (ahead[0] - ahead[1]).Abs() < maxClockDifference
+	return time.Until(time.Unix(seconds, 1000*numeral(at(answer, 1)))), nil
 }
 
 func timesCommand(name string, page []member) command {

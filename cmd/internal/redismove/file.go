@@ -1,17 +1,17 @@
 package redismove
 
-// This file has what import and verify share when their source is an RDB file. Both read the file
-// twice: once to check all of it, and once to pass batches of keys to the workers.
+// This file makes an RDB file the source of import and verify. Both read it twice: once to check
+// all of it, and once to pass batches of keys to the workers, which ask a fileServer for them.
 
 import (
 	"bytes"
 	"cmp"
 	"context"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -52,89 +52,50 @@ func (f *File) total() (keys int64) {
 	return keys
 }
 
-// fileJob is an import of a file, or a verify through one node.
-type fileJob struct {
-	*job
-	file *File
-	// aheadMillis is how far the cluster's clock is ahead of this machine's. The file has Unix
-	// times, and the cluster decides which of them have passed.
-	aheadMillis int64
-}
-
-// beginFile prints the warnings about a file. The caller must call end after the work.
-func beginFile(cmd *cobra.Command, file *File, target Target, sum Summary) (*fileJob, error) {
+// begin is part of Source. It prints the warnings about the file.
+func (f *File) begin(cmd *cobra.Command, target Target, sum Summary) (*job, error) {
 	target.intoZero = target.Database == 0 && cmd.Flags().Changed("db")
-	j := &fileJob{job: &job{cmd: cmd, source: new(source), target: target, sum: sum, began: time.Now()}, file: file}
-	if j.intoOneDatabase() && len(file.keys) > 1 {
-		return nil, cli.Usagef("--db or --addr names a database, but the file has %d; without one, each keeps its number", len(file.keys))
+	if target.isOneDatabase() && len(f.keys) > 1 {
+		return nil, cli.Usagef("--db or --addr names a database, but the file has %d; without one, each keeps its number", len(f.keys))
 	}
-	if err := j.readClock(cmd.Context()); err != nil {
+	sum.ofFile = true
+	j := &job{cmd: cmd, target: target, sum: sum, began: time.Now()}
+	from := &fileReader{job: j, file: f}
+	err := j.inTarget(0, func(p *pair) error {
+		ahead, err := p.to.clockAhead(cmd.Context())
+		from.clock = fileClock(ahead)
+		return unlessProblem(err) // if the user may not ask, this machine's clock counts
+	})
+	if err != nil {
 		return nil, err
 	}
-	total := file.total()
+	j.reader = from
+	total := f.total()
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
 		return fmt.Sprintf("%s %d of %d keys; %d members read in pages", sum.did, j.done.Load(), total, j.members.Load())
 	})
-	for _, warning := range file.Warnings {
+	for _, warning := range f.Warnings {
 		j.shown.Say("warning: %s", warning)
-	}
-	for _, number := range slices.Sorted(maps.Keys(file.keys)) {
-		if !j.hasRoomFor(number) {
-			j.problems.Add(1)
-			j.shown.Say("left out: the %s of database %d: a cluster has the databases 0 to %d", cli.Counted(file.keys[number], "key"), number, input.Databases-1)
-		}
 	}
 	return j, nil
 }
 
-func (j *fileJob) intoOneDatabase() bool { return j.target.Database != 0 || j.target.intoZero }
-
-func (j *fileJob) hasRoomFor(database int) bool {
-	return j.target.databaseFor(database) < input.Databases
+// fileReader is the reader of a job whose source is a file.
+type fileReader struct {
+	*job
+	file  *File
+	clock fileClock
 }
 
-// readClock leaves this machine's clock in place if the user may not ask for the cluster's.
-func (j *fileJob) readClock(ctx context.Context) error {
-	sdk, err := j.target.dial(0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = sdk.Close() }() // everything was answered
-	answer, err := clusterServer(sdk).one(ctx, "TIME")
-	if err != nil {
-		return unlessProblem(err)
-	}
-	seconds, _ := strconv.ParseInt(text(at(answer, 0)), 10, 64) // a node has written both
-	micros, _ := strconv.ParseInt(text(at(answer, 1)), 10, 64)
-	j.aheadMillis = time.Until(time.Unix(seconds, 1000*micros)).Milliseconds()
-	return nil
-}
+func (r *fileReader) advise(context.Context) error  { return nil }
+func (r *fileReader) confirm(context.Context) error { return nil }
 
-// local converts a time in the file to one on this machine. The zero time is never.
-func (j *fileJob) local(unixMillis int64) time.Time {
-	if unixMillis == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(unixMillis).Add(-time.Duration(j.aheadMillis) * time.Millisecond)
-}
-
-// passesWithin reports whether a time in the file has passed, or will within d.
-func (j *fileJob) passesWithin(unixMillis int64, d time.Duration) bool {
-	return unixMillis != 0 && time.Until(j.local(unixMillis)) <= d
-}
-
-// goneWithin reports whether a key, or else its last field, has expired or will within d.
-func (j *fileJob) goneWithin(k *rdb.Key, d time.Duration) bool {
-	return j.passesWithin(k.ExpireAt, d) || j.passesWithin(k.FieldsEndAt, d)
-}
-
-// eachLibrary passes the libraries of the file to work, and names those that have a problem.
-func (j *fileJob) eachLibrary(work func(ctx context.Context, to server, name, code string) error) error {
+func (r *fileReader) libraries(context.Context) (map[string]string, error) {
 	codes := map[string]string{}
-	for i, code := range j.file.Libraries {
+	for i, code := range r.file.Libraries {
 		codes[cmp.Or(libraryName(code), fmt.Sprint("number ", i+1))] = string(code)
 	}
-	return j.eachLibraryOf(j.cmd.Context(), codes, work)
+	return codes, nil
 }
 
 // libraryName finds the name in a first line such as "#!lua name=mylib".
@@ -149,33 +110,30 @@ func libraryName(code []byte) string {
 	return ""
 }
 
-// fileKey is a key of the file, with a type that the cluster has.
-type fileKey struct {
-	*key
-	value *rdb.Key
-}
-
-var kindOfType = map[rdb.Type]string{
-	rdb.TypeString: "string", rdb.TypeList: "list", rdb.TypeSet: "set",
-	rdb.TypeHash: "hash", rdb.TypeSortedSet: "zset", rdb.TypeStream: "stream",
-}
-
 // fileBatch is keys of one database.
 type fileBatch struct {
-	*pair
-	keys  []fileKey
-	bytes int64 // about what a worker holds of them at a time
+	pair   *pair
+	keys   []*key
+	server fileServer
+	bytes  int64 // about what a worker holds of them at a time
 }
 
-// eachBatch passes the keys that have not expired to work.
-func (j *fileJob) eachBatch(work func(context.Context, *pair, []fileKey) error) error {
-	pairs, closePairs, err := j.openPairs()
-	defer closePairs()
-	if err != nil {
-		return err
+// eachBatch leaves out the keys that have expired.
+func (r *fileReader) eachBatch(work batchWork) error {
+	pairs := map[int]*pair{}
+	for _, number := range slices.Sorted(maps.Keys(r.file.keys)) {
+		if r.leavesOut(number, r.file.keys[number]) {
+			continue
+		}
+		pairs[number] = &pair{job: r.job, database: database{number: number, volatileHashes: 1}} // any hash may be one
+		closeTarget, err := pairs[number].openTarget(number)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = closeTarget() }() // everything was answered
 	}
-	workers, ctx := errgroup.WithContext(j.cmd.Context())
-	workers.SetLimit(j.target.Workers)
+	workers, ctx := errgroup.WithContext(r.cmd.Context())
+	workers.SetLimit(r.target.Workers)
 	memory := semaphore.NewWeighted(rdb.MaxStringBytes)
 	start := func(b fileBatch) error {
 		weight := min(b.bytes, rdb.MaxStringBytes)
@@ -184,24 +142,28 @@ func (j *fileJob) eachBatch(work func(context.Context, *pair, []fileKey) error) 
 		}
 		workers.Go(func() error {
 			defer memory.Release(weight)
-			return work(ctx, b.pair, b.keys)
+			defer b.server.close()
+			p := *b.pair
+			p.from = b.server.serve
+			return work(ctx, &p, b.keys)
 		})
 		return nil
 	}
 	var open fileBatch
-	_, err = j.file.Scan(func(value *rdb.Key) error {
+	_, err := r.file.Scan(func(value *rdb.Key) error {
 		p := pairs[value.Database]
-		k, wanted := j.admit(p, value)
-		if !wanted {
+		k := r.admit(p, value)
+		if k == nil {
 			return ctx.Err()
 		}
-		if p != open.pair || len(open.keys) == scanCount || open.bytes+k.bytes > maxDumpBytes {
+		if p != open.pair || len(open.keys) == scanCount || open.bytes+k.bytes > maxDumpBytes || open.server[k.name] != nil {
 			if err := start(open); err != nil {
 				return err
 			}
-			open = fileBatch{pair: p}
+			open = fileBatch{pair: p, server: fileServer{}}
 		}
 		open.keys, open.bytes = append(open.keys, k), open.bytes+k.bytes
+		open.server[k.name] = &fileKey{Key: value, clock: r.clock, stop: func() {}}
 		return nil
 	})
 	if err == nil {
@@ -210,94 +172,64 @@ func (j *fileJob) eachBatch(work func(context.Context, *pair, []fileKey) error) 
 	return cmp.Or(workers.Wait(), err)
 }
 
-// openPairs connects to each database that gets keys. The caller must call closeAll in any case.
-func (j *fileJob) openPairs() (pairs map[int]*pair, closeAll func(), err error) {
-	pairs = map[int]*pair{}
-	closeAll = func() {
-		for _, p := range pairs {
-			_ = p.sdk.Close() // everything was answered
-		}
+// admit is describe for a file. It returns nil for a key that is left out. p is nil if the key's
+// whole database is.
+func (r *fileReader) admit(p *pair, value *rdb.Key) *key {
+	k := &key{name: value.Name, stored: r.target.Prefix + value.Name, kind: kindOfType[value.Type], bytes: value.Size}
+	if value.ExpireAt != 0 {
+		k.expireAt, k.expires = value.ExpireAt, time.UnixMilli(value.ExpireAt).Add(-time.Duration(r.clock))
 	}
-	for number := range j.file.keys {
-		if !j.hasRoomFor(number) {
-			continue
-		}
-		p := &pair{job: j.job, database: database{number: number}}
-		if _, err := p.openTarget(number); err != nil {
-			return nil, closeAll, err
-		}
-		pairs[number] = p
-	}
-	return pairs, closeAll, nil
-}
-
-// admit counts or names a key that is left out. p is nil if its whole database is.
-func (j *fileJob) admit(p *pair, value *rdb.Key) (_ fileKey, wanted bool) {
-	k := &key{name: value.Name, stored: j.target.Prefix + value.Name, kind: kindOfType[value.Type], expires: j.local(value.ExpireAt)}
-	switch {
-	case p == nil, j.target.Exclude.Match(value.Name):
-	case j.goneWithin(value, 0):
-		j.gone.Add(1)
-	case value.Unsupported != "":
-		_ = p.conclude(k, problem(value.Unsupported)) // a problem ends nothing
-	default:
-		wanted = true
-	}
-	k.bytes = value.Size
 	if value.Type != rdb.TypeString { // it is read in pages
 		k.bytes = min(value.Size, batchBytes)
 	}
 	k.bytes += int64(len(k.stored))
-	return fileKey{k, value}, wanted
-}
-
-// filePage is some members of a key that is no stream.
-type filePage struct {
-	members []member
-	times   []int64 // of each member, as in the file
-	bytes   int
-}
-
-// eachPage passes the members of a key to visit, but for the fields that have expired.
-func (j *fileJob) eachPage(k fileKey, visit func(filePage) error) error {
-	var page filePage
-	err := k.value.Each(func(m rdb.Member) error {
-		if j.passesWithin(m.ExpireAt, 0) {
-			return nil
-		}
-		one := member{string(m.Name)}
-		switch k.value.Type {
-		case rdb.TypeHash:
-			one = append(one, string(m.Value))
-		case rdb.TypeSortedSet:
-			one = append(one, strconv.FormatFloat(m.Score, 'g', -1, 64))
-		}
-		if len(page.members) == maxPageMembers || page.isFullWithout(one) {
-			if err := visit(page); err != nil {
-				return err
-			}
-			j.members.Add(int64(len(page.members)))
-			page = filePage{}
-		}
-		page = filePage{append(page.members, one), append(page.times, m.ExpireAt), page.bytes + one.bytes()}
-		return nil
-	})
-	if err != nil || len(page.members) == 0 {
-		return err
+	switch {
+	case p == nil, r.target.Exclude.Match(value.Name):
+	case r.clock.hasEnded(value):
+		r.gone.Add(1)
+	case value.Unsupported != "":
+		_ = p.conclude(k, problem(value.Unsupported)) // a problem ends nothing
+	default:
+		return k
 	}
-	return visit(page)
+	return nil
 }
 
-func (p *filePage) isFullWithout(m member) bool {
-	return len(p.members) > 0 && p.bytes+m.bytes() > pageBytes
-}
+// maxKnownNames bounds the memory of eachDatabase, which takes 8 bytes for each name.
+const maxKnownNames = 4 << 20
 
-// fileSummary is a Summary in which the keys that are gone have expired.
-type fileSummary Summary
-
-// WriteText is part of cli.Result.
-func (s fileSummary) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s %s, in %.1f seconds; %s, %s had expired\n",
-		s.did, cli.Counted(s.Keys, "key"), s.Seconds, cli.Counted(s.Problems, "problem"), cli.Counted(s.Gone, "key"))
-	return err
+// eachDatabase knows the file's keys by their hashes. If there are too many, it takes one share of
+// them at a time, and the keys of the other shares count as found.
+func (r *fileReader) eachDatabase(ctx context.Context, visit func(int, finder) error) error {
+	first, last := 0, input.Databases-1
+	if r.target.isOneDatabase() {
+		first, last = r.target.Database, r.target.Database
+	}
+	seed, total := maphash.MakeSeed(), r.file.total()
+	shares := uint64(total/maxKnownNames + 1)
+	for share := range shares {
+		known := make([]uint64, 0, min(total, maxKnownNames))
+		_, err := r.file.Scan(func(k *rdb.Key) error {
+			hash := maphash.Comparable(seed, place{r.target.databaseFor(k.Database), k.Name})
+			if hash%shares == share && !r.clock.hasEnded(k) {
+				known = append(known, hash)
+			}
+			return ctx.Err()
+		})
+		slices.Sort(known)
+		for number := first; number <= last && err == nil; number++ {
+			err = visit(number, func(names []string, found []bool) error {
+				for i, name := range names {
+					hash := maphash.Comparable(seed, place{number, name})
+					_, isKnown := slices.BinarySearch(known, hash)
+					found[i] = isKnown || hash%shares != share
+				}
+				return nil
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

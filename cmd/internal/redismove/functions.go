@@ -22,14 +22,11 @@ func (s server) libraries(ctx context.Context, options ...any) (map[string]strin
 	return codes, err
 }
 
-// sourceLibraries returns the libraries of all servers of the source. In a Redis Cluster, each
-// shard has its own copy.
-func (j *job) sourceLibraries(ctx context.Context) (map[string]string, error) {
+// libraries asks all servers of the source. In a Redis Cluster, each shard has its own copy.
+func (j serverReader) libraries(ctx context.Context) (map[string]string, error) {
 	all := map[string]string{}
 	for _, n := range j.source.nodes {
-		c := n.open(0)
-		codes, err := redisServer(c).libraries(ctx)
-		_ = c.Close() // everything was answered
+		codes, err := briefly(n.options).libraries(ctx)
 		switch {
 		case isProblem(err) && n.first[refusedInfo] == "" && n.first.number("number_of_libraries") == 0:
 		case isProblem(err):
@@ -51,34 +48,22 @@ func (j *job) sourceLibraries(ctx context.Context) (map[string]string, error) {
 
 // eachLibrary passes the libraries of the source to work, and names those that have a problem.
 func (j *job) eachLibrary(ctx context.Context, work func(ctx context.Context, to server, name, code string) error) error {
-	codes, err := j.sourceLibraries(ctx)
-	if err != nil {
+	codes, err := j.reader.libraries(ctx)
+	if err != nil || len(codes) == 0 {
 		return err
 	}
-	return j.eachLibraryOf(ctx, codes, work)
-}
-
-// eachLibraryOf is eachLibrary for the given code, by name.
-func (j *job) eachLibraryOf(ctx context.Context, codes map[string]string, work func(ctx context.Context, to server, name, code string) error) error {
-	if len(codes) == 0 {
-		return nil
-	}
-	p := &pair{job: j}
-	closeTarget, err := p.openTarget(0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = closeTarget() }() // everything was answered
-	for _, name := range slices.Sorted(maps.Keys(codes)) {
-		switch err := work(ctx, p.to, name, codes[name]); {
-		case isProblem(err):
-			j.problems.Add(1)
-			j.shown.Say("library %q: %v", name, err)
-		case err != nil:
-			return fmt.Errorf("library %q: %w", name, err)
+	return j.inTarget(0, func(p *pair) error {
+		for _, name := range slices.Sorted(maps.Keys(codes)) {
+			switch err := work(ctx, p.to, name, codes[name]); {
+			case isProblem(err):
+				j.problems.Add(1)
+				j.shown.Say("library %q: %v", name, err)
+			case err != nil:
+				return fmt.Errorf("library %q: %w", name, err)
+			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 func (j *job) importLibrary(ctx context.Context, to server, name, code string) error {

@@ -26,18 +26,18 @@ const (
 	draftInfix = ":raftcask-import:"
 )
 
-// Import copies the keys of the Redis server at url into the cluster.
-func Import(cmd *cobra.Command, flags *Flags, url string, target Target) error {
-	j, err := begin(cmd, flags, url, target, Summary{did: "imported"})
+// Import copies the keys and the libraries of a source into the cluster.
+func Import(cmd *cobra.Command, from Source, target Target) error {
+	j, err := from.begin(cmd, target, Summary{did: "imported"})
 	if err != nil {
 		return err
 	}
-	err = j.nameAbsentCommands(cmd.Context())
+	err = j.reader.advise(cmd.Context())
 	if err == nil {
 		err = j.eachLibrary(cmd.Context(), j.importLibrary)
 	}
 	if err == nil {
-		err = j.eachBatch(importBatch)
+		err = j.reader.eachBatch(importBatch)
 	}
 	return j.end(err, func() cli.Result { return j.sum })
 }
@@ -56,46 +56,72 @@ func importBatch(ctx context.Context, p *pair, keys []*key) error {
 	return nil
 }
 
-// restore copies the keys that DUMP and RESTORE can move, and returns the others.
+// restore copies the keys that one command can write, and returns the others.
 func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error) {
 	var small, sent []*key
-	var dumps, restores []command
+	var reads, writes []command
 	for _, k := range keys {
-		if k.bytes > maxDumpBytes {
+		switch {
+		case k.bytes > maxDumpBytes:
 			rest = append(rest, k)
-		} else {
-			small, dumps = append(small, k), append(dumps, command{"DUMP", k.name})
+		case k.kind == "string":
+			small, reads = append(small, k), append(reads, command{"GET", k.name})
+		default:
+			small, reads = append(small, k), append(reads, command{"DUMP", k.name})
 		}
 	}
-	payloads, err := p.from(ctx, dumps...)
+	values, err := p.from(ctx, reads...)
 	if err != nil {
 		return nil, err
 	}
 	sameTime := sync.OnceValue(func() bool { return p.clocksAgree(ctx) })
 	for i, k := range small {
-		payload := text(payloads[i].Value) // after a refusal, the key is copied in pages
-		k.form = formOf(payload)
-		inPages := payload == "" || k.expired() || len(payload) > batchBytes
+		value, found := values[i].Value.(string) // after a refusal, the key is copied in pages
+		inPages := !found || k.expired() || len(value) > batchBytes
+		if k.kind != "string" {
+			k.form = formOf(value)
+			inPages = inPages || value == ""
+		}
 		if !inPages && k.kind == "hash" && k.isNewForm() {
 			inPages = !sameTime() // the first call asks both servers
 		}
 		if inPages {
 			rest = append(rest, k)
 		} else {
-			restore := command{"RESTORE", k.stored, k.ttl(), payload}
-			if !p.target.Keep {
-				restore = append(restore, "REPLACE")
-			}
-			sent, restores = append(sent, k), append(restores, restore)
+			sent, writes = append(sent, k), append(writes, p.writeCommand(k, value))
 		}
 	}
-	answers, err := p.apart(ctx, restores...)
+	answers, err := p.apart(ctx, writes...)
 	for i, a := range answers {
-		if a.Err != nil {
+		if a.Err != nil || a.Value == nil { // SET NX has found the key
 			rest = append(rest, sent[i])
 		}
 	}
 	return rest, err
+}
+
+// writeCommand returns the command that writes a string's value, or a collection's payload.
+func (p *pair) writeCommand(k *key, value string) command {
+	if k.kind != "string" {
+		restore := command{"RESTORE", k.stored, k.ttl(), value}
+		if k.expireAt != 0 {
+			restore = command{"RESTORE", k.stored, k.expireAt, value, "ABSTTL"}
+		}
+		if !p.target.Keep {
+			restore = append(restore, "REPLACE")
+		}
+		return restore
+	}
+	set := command{"SET", k.stored, value}
+	if k.expireAt != 0 {
+		set = append(set, "PXAT", k.expireAt)
+	} else if !k.expires.IsZero() {
+		set = append(set, "PX", k.ttl())
+	}
+	if p.target.Keep {
+		set = append(set, "NX")
+	}
+	return set
 }
 
 // ttl returns the milliseconds that the key has left, at least 1; or 0 if it does not expire.
@@ -136,7 +162,7 @@ func (p *pair) copyThrough(ctx context.Context, k *key, d *draft) (err error) {
 	if k.kind == "stream" {
 		err = p.copyStream(ctx, k, d)
 	} else {
-		err = p.eachPage(ctx, k, func(page []member) error {
+		err = p.eachPage(ctx, newPager(k), func(page []member) error {
 			times, err := p.fieldTimes(ctx, k, page)
 			if err != nil {
 				return err
@@ -164,27 +190,15 @@ func (p *pair) copyString(ctx context.Context, k *key) error {
 	case value == nil || k.expired():
 		return errGone
 	}
-	set := command{"SET", k.stored, value}
-	if !k.expires.IsZero() {
-		set = append(set, "PX", k.ttl())
-	}
-	if p.target.Keep {
-		set = append(set, "NX")
-	}
-	answer, err := p.to.one(ctx, set...)
+	answer, err := p.to.one(ctx, p.writeCommand(k, text(value))...)
 	if err == nil && answer == nil {
 		return errExists
 	}
 	return err
 }
 
-// eachPage passes the members of a key to visit, in pages that are not empty.
-func (p *pair) eachPage(ctx context.Context, k *key, visit func([]member) error) error {
-	return p.eachPageOf(ctx, newPager(k), visit)
-}
-
-// eachPageOf is eachPage from a position on.
-func (p *pair) eachPageOf(ctx context.Context, pages *pager, visit func([]member) error) error {
+// eachPage passes the members of a key to visit, from a position on, in pages that are not empty.
+func (p *pair) eachPage(ctx context.Context, pages *pager, visit func([]member) error) error {
 	k := pages.key
 	for !pages.done {
 		answer, err := p.from.one(ctx, pages.next(k.name)...)

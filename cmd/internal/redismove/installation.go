@@ -24,6 +24,8 @@ import (
 const (
 	// hastyTimeout limits a request to a server that may be lost, such as a Sentinel.
 	hastyTimeout = 3 * time.Second
+	// briefTimeout is how long a cut-over waits for a Sentinel that was silent before it.
+	briefTimeout = 250 * time.Millisecond
 	// verdictTimeout is how long the Sentinels may take to name a master.
 	verdictTimeout = 15 * time.Second
 	// recentTime is how long a replica that has left may be the next master.
@@ -76,6 +78,10 @@ func probe(ctx context.Context, options redis.Options) (state, error) {
 // but that it has Sentinels which cannot be asked.
 func (in *installation) examine(ctx context.Context, s *source) (state, error) {
 	g := &sentinels{name: in.flags.masterName}
+	if slices.Contains(s.sentinels.addrs, s.options.Addr) { // the URL's scheme and login are for Redis
+		now := state{"redis_mode": "sentinel"}
+		return now, in.findSentinels(ctx, s, g, now)
+	}
 	now, err := probe(ctx, s.options)
 	if refusesLogin(err) { // a Sentinel has other users
 		hello, _ := g.at(s, s.options.Addr).one(ctx, "HELLO", 2) // err is the error that matters
@@ -85,7 +91,7 @@ func (in *installation) examine(ctx context.Context, s *source) (state, error) {
 	}
 	if now.isSentinel() {
 		g.learn(s.options.Addr)
-	} else if err != nil && len(in.flags.sentinels) == 0 {
+	} else if err != nil && len(s.sentinels.addrs) == 0 {
 		return nil, err
 	}
 	found := in.findSentinels(ctx, s, g, now)
@@ -97,7 +103,7 @@ func (in *installation) examine(ctx context.Context, s *source) (state, error) {
 
 // findSentinels completes g, and keeps it if the server of s has Sentinels.
 func (in *installation) findSentinels(ctx context.Context, s *source, g *sentinels, now state) error {
-	g.learn(in.flags.sentinels...)
+	g.learn(s.sentinels.addrs...)
 	switch named := len(g.known()) > 0; {
 	case named && g.name == "":
 		if err := g.findName(ctx, s, now); err != nil {
@@ -136,7 +142,7 @@ func (in *installation) findReadable(ctx context.Context, s *source) (master *so
 	case !now.isReplica():
 		return s, in.followSentinels(ctx, s)
 	}
-	master = &source{options: s.options, password: s.password, sentinelPassword: s.sentinelPassword}
+	master = &source{options: s.options, password: s.password, sentinels: s.sentinels}
 	now, err = master.findMaster(ctx)
 	if err != nil {
 		return nil, err
@@ -170,7 +176,7 @@ func (in *installation) findMaster(ctx context.Context, s *source) error {
 // be the only one that leads there from this machine.
 func (in *installation) followSentinels(ctx context.Context, s *source) error {
 	return awaitVerdict(ctx, func() error {
-		v, err := in.sentinels.ask(ctx, s)
+		v, err := in.sentinels.ask(ctx, s, false)
 		if err != nil {
 			return err
 		}
@@ -261,8 +267,10 @@ func (in *installation) confirm(ctx context.Context, s *source) error {
 	}
 	var v verdict
 	var deposed error
+	hurried := true // a second try may need the silent ones for a majority
 	err := awaitVerdict(ctx, func() (err error) {
-		v, err = in.sentinels.ask(ctx, s)
+		v, err = in.sentinels.ask(ctx, s, hurried)
+		hurried = false
 		if err == nil {
 			err = v.check(in.addr, in.last)
 		}
@@ -304,7 +312,7 @@ func (in *installation) checkPeers(ctx context.Context, s *source) error {
 // passes other trouble to warn, once until the trouble is over.
 func watchSentinels(ctx context.Context, g *sentinels, s *source, master state, warn func(error)) error {
 	for warned := false; wait.For(ctx, checkPause); {
-		v, err := g.ask(ctx, s)
+		v, err := g.ask(ctx, s, false)
 		silent := err != nil && ctx.Err() == nil
 		if err == nil {
 			err = v.check(s.options.Addr, master)

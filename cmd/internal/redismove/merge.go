@@ -35,10 +35,9 @@ func (r *restorer) merge(ctx context.Context, k *key) error {
 	}
 	if err == nil && k.kind == "stream" {
 		m.stream, err = readStream(ctx, r.from, k.name)
-		m.pending = m.stream.pendingIDs()
 	}
 	if err == nil {
-		err = r.eachPage(ctx, k, func(page []member) error { return m.add(ctx, page) })
+		err = r.eachPage(ctx, newPager(k), func(page []member) error { return m.add(ctx, page) })
 	}
 	if err == nil && !r.DryRun {
 		err = m.addGroups(ctx)
@@ -55,7 +54,6 @@ type merger struct {
 	key            *key
 	live           map[[sha256.Size]byte]int // of a list or a stream: how often the cluster has each content
 	stream         streamState               // in the backup
-	pending        []string                  // the ids that are pending there
 	added, present int64
 }
 
@@ -98,11 +96,7 @@ func (m *merger) add(ctx context.Context, page []member) error {
 		commands = append(commands, slices.Insert(add, 2, any("NX")))
 	case "stream": // the old ids are below the new ones, where no entry can be added
 		for _, entry := range page {
-			add := command{"XADD", m.key.stored, "*"}
-			for _, word := range entry[1:] {
-				add = append(add, word)
-			}
-			commands = append(commands, add)
+			commands = append(commands, entryCommand(m.key.stored, append(member{"*"}, entry[1:]...)))
 		}
 		_, err = server(m.together).all(ctx, commands...) // an entry that was refused alone would come too late
 		return err
@@ -192,8 +186,10 @@ func (m *merger) lacking(ctx context.Context, page []member) (lacking []member, 
 // acknowledged reports whether the backup's stream has groups, and all of them are done with an
 // entry.
 func (m *merger) acknowledged(id string) bool {
-	_, pending := slices.BinarySearchFunc(m.pending, id, compareIDs)
-	return len(m.stream.groups) > 0 && !pending && !slices.ContainsFunc(m.stream.groups, func(g group) bool { return compareIDs(id, g.last) > 0 })
+	return len(m.stream.groups) > 0 && !slices.ContainsFunc(m.stream.groups, func(g group) bool {
+		_, isPending := slices.BinarySearchFunc(g.pending, id, func(p pending, id string) int { return compareIDs(p.id, id) })
+		return isPending || compareIDs(id, g.last) > 0
+	})
 }
 
 // addGroups creates the groups that the cluster's stream lacks. They read it from its beginning.

@@ -173,6 +173,7 @@ func (m *move) renewLogin() {
 	fresh, err := f.parse(m.url)
 	if err == nil {
 		m.server.options.Password, m.server.options.TLSConfig = fresh.options.Password, fresh.options.TLSConfig
+		m.server.sentinels = fresh.sentinels
 	}
 }
 

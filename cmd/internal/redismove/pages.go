@@ -65,7 +65,11 @@ func (p *pager) next(name string) command {
 // take returns the members in the answer to next, and moves on. A scan may repeat members.
 func (p *pager) take(answer any) []member {
 	page := members(p.kind, answer)
-	p.done = len(page) < p.count
+	bytes := 1
+	for _, m := range page {
+		bytes += m.bytes()
+	}
+	p.done = len(page) < p.count && bytes <= pageBytes // a file ends its pages at that size
 	switch p.kind {
 	case "string":
 		p.done = true
@@ -78,10 +82,6 @@ func (p *pager) take(answer any) []member {
 	default:
 		p.cursor = text(at(answer, 0))
 		p.done = p.cursor == "0"
-	}
-	bytes := 1
-	for _, m := range page {
-		bytes += m.bytes()
 	}
 	p.count = int(min(max(int64(p.count)*pageBytes/int64(bytes), 1), int64(4*p.count), maxPageMembers))
 	return page

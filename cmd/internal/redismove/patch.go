@@ -103,7 +103,7 @@ func (p *pair) patchString(ctx context.Context, k *key) error {
 // patchMembers patches a hash, a set or a sorted set. It reports whether a field may expire.
 func (p *pair) patchMembers(ctx context.Context, k *key) (timed bool, err error) {
 	timed = k.kind == "hash" && p.volatileKeys > 0 // Valkey counts expired fields that it does not show
-	err = p.eachPage(ctx, k, func(page []member) error {
+	err = p.eachPage(ctx, newPager(k), func(page []member) error {
 		asked := time.Now()
 		times, err := p.fieldTimes(ctx, k, page)
 		if err != nil {
@@ -242,7 +242,7 @@ func (p *pair) mendStream(ctx context.Context, k *key, onlyEnds bool) error {
 // can only add entries after the id ourLast.
 func (p *pair) mendEntries(ctx context.Context, pages *pager, last, ourLast string) error {
 	k, from, done := pages.key, "", false
-	err := p.eachPageOf(ctx, pages, func(page []member) error {
+	err := p.eachPage(ctx, pages, func(page []member) error {
 		page = slices.DeleteFunc(page, func(m member) bool { return compareIDs(m[0], last) > 0 })
 		if len(page) == 0 {
 			return nil
@@ -256,7 +256,11 @@ func (p *pair) mendEntries(ctx context.Context, pages *pager, last, ourLast stri
 		if compareIDs(lacking[0][0], ourLast) <= 0 {
 			return errRebuild
 		}
-		return p.write(ctx, (&streamCopy{draft: &draft{name: k.stored}}).add(lacking)...)
+		var commands []command
+		for _, entry := range lacking {
+			commands = append(commands, entryCommand(k.stored, entry))
+		}
+		return p.write(ctx, commands...)
 	})
 	if err == nil && from != "" && !done {
 		_, err = p.dropEntries(ctx, k, from, "+", nil)
@@ -303,11 +307,12 @@ func (s *streamState) groupChanges(stream string, ours *streamState) (commands [
 		old[g.name] = g
 	}
 	for _, g := range s.groups {
-		if before, found := old[g.name]; found {
-			commands = append(commands, g.changesFrom(stream, before)...)
-		} else {
-			commands = append(commands, g.commands(stream)...)
+		before, found := old[g.name]
+		if !found {
+			commands = append(commands, g.creation(stream)...)
+			before = group{last: g.last, consumers: g.consumers}
 		}
+		commands = append(commands, g.changesFrom(stream, before)...)
 		delete(old, g.name)
 	}
 	for name := range old {
@@ -318,7 +323,7 @@ func (s *streamState) groupChanges(stream string, ours *streamState) (commands [
 
 func (g *group) changesFrom(stream string, old group) (commands []command) {
 	if g.last != old.last {
-		commands = append(commands, command{"XGROUP", "SETID", stream, g.name, g.last, "ENTRIESREAD", g.read})
+		commands = append(commands, g.position("SETID", stream))
 	}
 	consumers, stale := map[string]bool{}, map[string]pending{}
 	for _, name := range old.consumers {

@@ -1,16 +1,17 @@
 // Package redismove moves keys from Redis to a cluster, and back. It is "raftcask import" and
 // "raftcask verify" with a running Redis or its RDB file as the source. move.go builds
 // "import --follow" and the way back, "export", from their parts. backup.go uses the same parts to
-// restore single keys from a backup.
+// restore single keys from a backup. A file and a backup answer Redis's commands as a server would,
+// so the same code copies and compares the keys of all three.
 //
 // import and verify scan each database of the source, and work on several batches at a time. They
 // only read the source, and see no single moment of it: a key that changes meanwhile may be copied
 // in any state, or in a mixture of states if it is large.
 //
-// import moves a small key with DUMP and RESTORE. It copies all others a page at a time into a
-// temporary key, which it renames at the end. That also serves if one side refuses DUMP or RESTORE,
-// as some hosted services do, or if a later Redis has a new form of payload. Either way a key is
-// replaced in one step, so an import can be interrupted and repeated.
+// import moves a string with GET and SET, and a small collection with DUMP and RESTORE. It copies
+// all others a page at a time into a temporary key, which it renames at the end. That also serves
+// if one side refuses DUMP or RESTORE, as some hosted services do, or if a later Redis has a new
+// form of payload. Either way a key is replaced in one step, so an import can be repeated.
 //
 // Neither reports a success on doubt. They refuse a server that says that its data may be old or
 // incomplete, and look again at the end (state.go). What a server does not tell counts as a
@@ -66,6 +67,7 @@ type Target struct {
 // Summary is the result of import, or of verify through one node.
 type Summary struct {
 	did      string
+	ofFile   bool
 	Addr     string  `json:"addr,omitempty"` // the node that verify has read from
 	Keys     int64   `json:"keys"`           // imported, or identical
 	Seconds  float64 `json:"seconds"`
@@ -76,8 +78,12 @@ type Summary struct {
 
 // WriteText is part of cli.Result.
 func (s Summary) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s %s, in %.1f seconds; %s, %s went away meanwhile\n",
-		s.did, cli.Counted(s.Keys, "key"), s.Seconds, cli.Counted(s.Problems, "problem"), cli.Counted(s.Gone, "key"))
+	gone := "went away meanwhile"
+	if s.ofFile {
+		gone = "had expired"
+	}
+	_, err := fmt.Fprintf(w, "%s %s, in %.1f seconds; %s, %s %s\n",
+		s.did, cli.Counted(s.Keys, "key"), s.Seconds, cli.Counted(s.Problems, "problem"), cli.Counted(s.Gone, "key"), gone)
 	return err
 }
 
@@ -89,10 +95,37 @@ func (p problem) Error() string { return string(p) }
 // errGone means that a key is no longer in the source.
 var errGone = errors.New("the key is gone")
 
+// Source is what import and verify read: a Server, or a *File.
+type Source interface {
+	// begin opens the source. The caller must call the job's end after the work.
+	begin(cmd *cobra.Command, target Target, sum Summary) (*job, error)
+}
+
+// reader is what differs between a job on a server and one on a file.
+type reader interface {
+	// advise warns of what the programs that use the source will miss in the target.
+	advise(context.Context) error
+	// libraries returns the code of the libraries by their names.
+	libraries(context.Context) (map[string]string, error)
+	// eachBatch passes all keys to several workers.
+	eachBatch(batchWork) error
+	// eachDatabase passes on each database that the job covers, even if it has no keys.
+	eachDatabase(_ context.Context, visit func(number int, has finder) error) error
+	// confirm returns an error if the work may have missed keys, or read old ones.
+	confirm(context.Context) error
+}
+
+// batchWork copies or compares keys that have about batchBytes together.
+type batchWork func(context.Context, *pair, []*key) error
+
+// finder sets found[i] if the source has the key names[i].
+type finder func(names []string, found []bool) error
+
 // job is an import, or a verify through one node.
 type job struct {
 	cmd    *cobra.Command
-	source *source
+	reader reader
+	source *source // nil for a file and for a backup
 	target Target
 	sum    Summary
 	began  time.Time
@@ -103,14 +136,20 @@ type job struct {
 	members              atomic.Int64 // of the keys that take several steps
 }
 
-// begin connects to the source. The caller must call end after the work.
-func begin(cmd *cobra.Command, flags *Flags, url string, target Target, sum Summary) (*job, error) {
-	source, err := flags.connect(cmd.Context(), url, target)
+// Server is a running Redis.
+type Server struct {
+	Flags *Flags
+	URL   string
+}
+
+func (s Server) begin(cmd *cobra.Command, target Target, sum Summary) (*job, error) {
+	source, err := s.Flags.connect(cmd.Context(), s.URL, target)
 	if err != nil {
 		return nil, err
 	}
 	target.chooseDatabase(cmd, source.options.DB)
 	j := &job{cmd: cmd, source: source, target: target, sum: sum, began: time.Now()}
+	j.reader = serverReader{j}
 	var total int64
 	for _, n := range source.nodes {
 		for _, db := range n.databases {
@@ -135,18 +174,12 @@ func begin(cmd *cobra.Command, flags *Flags, url string, target Target, sum Summ
 
 // end checks the source again, and prints the summary. err is why the work ended early.
 func (j *job) end(err error, result func() cli.Result) error {
-	for i := 0; i < len(j.source.nodes) && err == nil; i++ {
-		n := j.source.nodes[i]
-		if doubt := n.confirm(j.cmd.Context(), j.source.named); doubt != nil {
-			err = n.wrap(doubt)
-		}
-	}
-	if err == nil && j.source.confirm != nil {
-		err = j.source.confirm(j.cmd.Context())
+	if err == nil {
+		err = j.reader.confirm(j.cmd.Context())
 	}
 	j.shown.Stop()
 	j.sum.Keys, j.sum.Problems, j.sum.Gone = j.done.Load(), j.problems.Load(), j.gone.Load()
-	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil && j.source.doubts == nil
+	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil && (j.source == nil || j.source.doubts == nil)
 	if printErr := j.target.Print(j.cmd.OutOrStdout(), result()); printErr != nil {
 		return printErr
 	}
@@ -169,8 +202,22 @@ type pair struct {
 	outcome func(*key, error)
 }
 
-// eachBatch passes all keys of the source to work, in batches of about batchBytes.
-func (j *job) eachBatch(work func(context.Context, *pair, []*key) error) error {
+// serverReader is the reader of a job whose source is a server.
+type serverReader struct{ *job }
+
+func (j serverReader) confirm(ctx context.Context) error {
+	for _, n := range j.source.nodes {
+		if doubt := n.confirm(ctx, j.source.named); doubt != nil {
+			return n.wrap(doubt)
+		}
+	}
+	if j.source.confirm == nil {
+		return nil
+	}
+	return j.source.confirm(ctx)
+}
+
+func (j serverReader) eachBatch(work batchWork) error {
 	for _, n := range j.source.nodes {
 		group, ctx := errgroup.WithContext(j.cmd.Context())
 		done := make(chan struct{})
@@ -191,26 +238,31 @@ func (j *job) eachBatch(work func(context.Context, *pair, []*key) error) error {
 	return nil
 }
 
-func (j *job) scanDatabase(ctx context.Context, n *node, db *database, work func(context.Context, *pair, []*key) error) error {
-	if db.number >= input.Databases && j.target.Database == 0 && !j.target.intoZero {
-		j.problems.Add(1)
-		j.shown.Say("left out: the %s of database %d: a cluster has the databases 0 to %d", cli.Counted(db.keys, "key"), db.number, input.Databases-1)
+func (j *job) scanDatabase(ctx context.Context, n *node, db *database, work batchWork) error {
+	if j.leavesOut(db.number, db.keys) {
 		db.listed = db.keys // they are named already
 		return nil
 	}
 	from := n.open(db.number)
 	defer func() { _ = from.Close() }() // everything was answered
-	p := &pair{job: j, database: *db, from: redisServer(from)}
-	closeTarget, err := p.openTarget(db.number)
-	if err != nil {
+	return j.inTarget(db.number, func(p *pair) (err error) {
+		p.database, p.from = *db, redisServer(from)
+		db.listed, err = p.scanSource(ctx, work)
 		return err
-	}
-	defer func() { _ = closeTarget() }()
-	db.listed, err = p.scanSource(ctx, work)
-	return err
+	})
 }
 
-func (p *pair) scanSource(ctx context.Context, work func(context.Context, *pair, []*key) error) (listed int64, err error) {
+// leavesOut reports whether the cluster has no place for a database, and counts that as a problem.
+func (j *job) leavesOut(database int, keys int64) bool {
+	if j.target.databaseFor(database) < input.Databases {
+		return false
+	}
+	j.problems.Add(1)
+	j.shown.Say("left out: the %s of database %d: a cluster has the databases 0 to %d", cli.Counted(keys, "key"), database, input.Databases-1)
+	return true
+}
+
+func (p *pair) scanSource(ctx context.Context, work batchWork) (listed int64, err error) {
 	workers, ctx := errgroup.WithContext(ctx)
 	workers.SetLimit(p.target.Workers)
 	err = p.from.scan(ctx, "*", func(names []string) error {
@@ -247,6 +299,8 @@ type key struct {
 	doubt   time.Duration // by how much earlier the key may expire: the time that the request took
 	bytes   int64         // an estimate; batchBytes if the source gives none
 	form    string        // the first byte of its payload of DUMP, if that was read
+
+	expireAt int64 // of a file's key: expires, as a Unix time in milliseconds on the cluster's clock
 }
 
 // describe returns the keys that exist and have one of our types.
@@ -332,7 +386,7 @@ func (p *pair) conclude(k *key, err error) error {
 		return err
 	default:
 		p.problems.Add(1)
-		p.shown.Say("database %d, key %q: %v", p.number, k.name, err)
+		p.shown.Say("database %d, key %.1000q: %v", p.number, k.name, err)
 	}
 	return nil
 }

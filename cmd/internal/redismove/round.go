@@ -277,28 +277,19 @@ func (b *failures) takeInto(work tasks) {
 	b.again = tasks{}
 }
 
-// undecided reports whether a key has failed, and has not yet had its tries and its warning.
-func (b *failures) undecided() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, f := range b.failed {
-		if !f.said && !errors.Is(f.err, errChanged) {
-			return true
-		}
-	}
-	return false
-}
-
-// warned counts the keys that report has named, and that still fail.
-func (b *failures) warned() (n int) {
+// counts returns how many keys have failed and not yet had their tries and their warning, and how
+// many still fail after report has named them.
+func (b *failures) counts() (undecided, warned int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, f := range b.failed {
 		if f.said {
-			n++
+			warned++
+		} else if !errors.Is(f.err, errChanged) {
+			undecided++
 		}
 	}
-	return n
+	return undecided, warned
 }
 
 // lasting returns the keys that have had all their tries.

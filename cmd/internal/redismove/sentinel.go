@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -44,6 +45,7 @@ type login struct{ user, password string }
 type sentinels struct {
 	name     string       // of the master
 	accepted atomic.Int64 // the index of the login that has worked last
+	silent   sync.Map     // tells for an address whether the last request to it has failed
 
 	mu    sync.Mutex
 	addrs []string
@@ -70,7 +72,7 @@ func isWatched(ctx context.Context, options redis.Options, now state) (bool, err
 	if now["pubsub_channels"] == "0" || now.isRaftcask() || now.isShard() {
 		return false, nil
 	}
-	answers, err := askOnce(ctx, options, command{"PUBSUB", "NUMSUB", helloChannel}, command{"CLIENT", "LIST", "TYPE", "pubsub"})
+	answers, err := briefly(options)(ctx, command{"PUBSUB", "NUMSUB", helloChannel}, command{"CLIENT", "LIST", "TYPE", "pubsub"})
 	switch {
 	case err != nil:
 		return false, err
@@ -84,12 +86,15 @@ func isWatched(ctx context.Context, options redis.Options, now state) (bool, err
 	return false, fmt.Errorf("it does not tell whether Sentinels watch it: %w; %s", answers[1].Err, nameTheSentinels)
 }
 
-// askOnce sends commands on a connection of their own.
-func askOnce(ctx context.Context, options redis.Options, commands ...command) ([]client.Result, error) {
+// briefly returns a server that opens a connection for each request.
+func briefly(options redis.Options) server {
 	options.DB = 0
-	c := redis.NewClient(&options)
-	defer func() { _ = c.Close() }() // everything was answered
-	return redisServer(c)(ctx, commands...)
+	return func(ctx context.Context, commands ...command) ([]client.Result, error) {
+		c := redis.NewClient(&options)
+		defer func() { _ = c.Close() }()                         // everything was answered
+		defer context.AfterFunc(ctx, func() { _ = c.Close() })() // go-redis would wait for its timeout
+		return redisServer(c)(ctx, commands...)
+	}
 }
 
 // listen reads the announcements on a server until one leads to a Sentinel that answers.
@@ -148,26 +153,38 @@ func (g *sentinels) known() []string {
 // send runs commands on one Sentinel. A Sentinel has users of its own, but often it takes no
 // password, or that of its servers.
 func (g *sentinels) send(ctx context.Context, s *source, addr string, commands ...command) (answers []client.Result, err error) {
-	options := hasty(s.optionsFor(addr))
+	template := source{options: s.options}
+	template.options.TLSConfig = s.sentinels.tls
+	options := hasty(template.optionsFor(addr))
 	options.CredentialsProvider = nil
 	password := s.password.latest()
 	logins := []login{{}, {"", password}, {options.Username, password}}
-	if own := s.sentinelPassword.latest(); own != "" {
+	if own := s.sentinels.password.latest(); s.sentinels.user != "" {
+		logins = []login{{s.sentinels.user, cmp.Or(own, password, "none")}} // any will do for a user with nopass
+	} else if own != "" {
 		logins = []login{{"", own}, {options.Username, own}}
 	}
 	first := int(g.accepted.Load())
+	var refusal error
 	for i := range logins {
 		n := (first + i) % len(logins)
 		options.Username, options.Password = logins[n].user, logins[n].password
-		answers, err = askOnce(ctx, options, commands...)
-		if err == nil {
+		answers, err = briefly(options)(ctx, commands...)
+		switch {
+		case refusesLogin(err):
+			refusal = cmp.Or(refusal, err)
+		case err != nil && s.sentinels.scheme == "" && !errors.Is(err, syscall.ECONNREFUSED):
+			return nil, fmt.Errorf("%w (if only one of Redis and the Sentinels has TLS, give --redis-sentinel a URL with redis:// or rediss://)", err)
+		case err != nil:
+			return nil, err
+		case strings.Contains(fmt.Sprint(answers[len(answers)-1].Err), "NOPERM"): // default may be on, without rights
+			refusal = failureAt(addr, answers[len(answers)-1].Err)
+		default:
 			g.accepted.Store(int64(n))
-		}
-		if !refusesLogin(err) {
-			return answers, err
+			return answers, nil
 		}
 	}
-	return nil, fmt.Errorf("%w (--redis-sentinel-password-file gives the Sentinels' password)", err)
+	return nil, fmt.Errorf("%w (--redis-sentinel USER@HOST:PORT names the Sentinels' user, and --redis-sentinel-password-file gives their password)", refusal)
 }
 
 func refusesLogin(err error) bool {
@@ -246,15 +263,25 @@ func (g *sentinels) askOne(ctx context.Context, s *source, addr string) (opinion
 }
 
 // ask asks all Sentinels, including those that it learns of from the answers. It must not stop at
-// a majority: SENTINEL FAILOVER needs no votes, so at first only one Sentinel knows of it.
-func (g *sentinels) ask(ctx context.Context, s *source) (verdict, error) {
+// a majority: SENTINEL FAILOVER needs no votes, so at first only one Sentinel knows of it. If
+// hurried, it waits only briefly for those that were silent the last time.
+func (g *sentinels) ask(ctx context.Context, s *source, hurried bool) (verdict, error) {
 	byID := map[string]opinion{} // a Sentinel may have several addresses
 	var silent error
 	for addrs := g.known(); len(addrs) > 0; {
 		opinions, failures := make([]opinion, len(addrs)), make([]error, len(addrs))
 		var asking sync.WaitGroup
 		for i, addr := range addrs {
-			asking.Go(func() { opinions[i], failures[i] = g.askOne(ctx, s, addr) })
+			limit := verdictTimeout
+			if wasSilent, _ := g.silent.Load(addr); hurried && wasSilent == true {
+				limit = briefTimeout
+			}
+			asking.Go(func() {
+				limited, cancel := context.WithTimeout(ctx, limit)
+				defer cancel()
+				opinions[i], failures[i] = g.askOne(limited, s, addr)
+				g.silent.Store(addr, failures[i] != nil && ctx.Err() == nil)
+			})
 		}
 		asking.Wait()
 		silent, addrs = cmp.Or(silent, cmp.Or(failures...)), nil

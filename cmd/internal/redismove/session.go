@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -128,16 +127,16 @@ func (s *session) run(ctx context.Context) error {
 func (s *session) work(ctx context.Context, empty bool) error {
 	err := s.copyLibraries(ctx)
 	if err == nil && empty {
-		err = s.sweep(ctx, "copied", copyKey, s.sourcePages(ctx))
+		err = s.sweep(ctx, "copied", copyKey, s.sourcePages)
 	}
 	if err == nil {
 		err = s.listenToTarget(ctx)
 	}
 	if err == nil {
-		err = s.sweep(ctx, "compared", compareKey, s.sourcePages(ctx))
+		err = s.sweep(ctx, "compared", compareKey, s.sourcePages)
 	}
 	if err == nil {
-		err = s.sweep(ctx, "checked in the target", dropIfGone, s.targetPages(ctx))
+		err = s.sweep(ctx, "checked in the target", dropIfGone, s.targetPages)
 	}
 	s.compared = err == nil
 	if err == nil {
@@ -162,6 +161,7 @@ func (s *session) open(ctx context.Context) (empty bool, err error) {
 		}
 	}
 	s.job = &job{cmd: s.cmd, source: s.source, target: s.target, shown: s.shown, sum: Summary{did: s.did}, moves: true}
+	s.job.reader = serverReader{s.job}
 	for _, n := range s.source.nodes {
 		c, err := s.listen(track(ctx, pinned(n.options), "", s.target.Exclude))
 		if err != nil {
@@ -229,19 +229,16 @@ func (s *session) pairAt(n *node, db int) (*pair, error) {
 
 // sweep does one thing to all keys of some pages, in the same rounds as the changes. So no two
 // writes of a key overtake each other, and the names of the changes do not pile up.
-func (s *session) sweep(ctx context.Context, did string, what task, pages iter.Seq2[[]place, error]) error {
+func (s *session) sweep(ctx context.Context, did string, what task, pages func(context.Context, func([]place) error) error) error {
 	var done atomic.Int64
 	total := s.keys
 	s.show(func() string { return fmt.Sprintf("%d of about %d keys %s", done.Load(), total, did) })
 	work := tasks{}
-	for page, err := range pages {
-		if err != nil {
-			return err
-		}
+	err := pages(ctx, func(page []place) error {
 		page = slices.DeleteFunc(page, s.isExcluded)
 		work.add(what, page...)
 		if len(work) < s.target.Workers*scanCount {
-			continue
+			return nil
 		}
 		listed := len(work)
 		for first := true; first || s.large.unvisited(time.Now()) > maxUnvisited; first, work = false, (tasks{}) {
@@ -253,6 +250,10 @@ func (s *session) sweep(ctx context.Context, did string, what task, pages iter.S
 			}
 		}
 		done.Add(int64(listed))
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	return s.step(ctx, work)
 }
@@ -262,9 +263,9 @@ func (s *session) isExcluded(at place) bool { return s.target.Exclude.Match(at.n
 // errEnough ends a scan early.
 var errEnough = errors.New("no more keys are needed")
 
-// scanPages yields the keys of one database with a prefix, and reports whether to go on.
-func scanPages(ctx context.Context, side server, db int, prefix string, yield func([]place, error) bool) bool {
-	err := side.scan(ctx, literal.Replace(prefix)+"*", func(names []string) error {
+// scanPages passes the keys of one database with a prefix to visit.
+func scanPages(ctx context.Context, side server, db int, prefix string, visit func([]place) error) error {
+	return side.scan(ctx, literal.Replace(prefix)+"*", func(names []string) error {
 		var page []place
 		for _, name := range names {
 			name = strings.TrimPrefix(name, prefix)
@@ -272,66 +273,48 @@ func scanPages(ctx context.Context, side server, db int, prefix string, yield fu
 				page = append(page, place{db, name})
 			}
 		}
-		if !yield(page, nil) {
-			return errEnough
-		}
-		return nil
+		return visit(page)
 	})
-	if err != nil && !errors.Is(err, errEnough) {
-		yield(nil, err)
-	}
-	return err == nil
 }
 
-func (s *session) sourcePages(ctx context.Context) iter.Seq2[[]place, error] {
-	return func(yield func([]place, error) bool) {
-		if err := s.readDatabases(ctx); err != nil {
-			yield(nil, err)
-			return
-		}
-		s.excluded = 0
-		counting := func(page []place, err error) bool {
-			for _, at := range page {
-				if s.isExcluded(at) {
-					s.excluded++
-				}
-			}
-			return yield(page, err)
-		}
-		for _, n := range s.source.nodes {
-			for _, db := range n.databases {
-				p, err := s.pairAt(n, db.number)
-				if err != nil {
-					yield(nil, err)
-					return
-				}
-				more := scanPages(ctx, p.from, db.number, "", counting)
-				if !more {
-					return
-				}
-			}
-		}
+func (s *session) sourcePages(ctx context.Context, visit func([]place) error) error {
+	if err := s.readDatabases(ctx); err != nil {
+		return err
 	}
-}
-
-func (s *session) targetPages(ctx context.Context) iter.Seq2[[]place, error] {
-	return func(yield func([]place, error) bool) {
-		databases, err := s.targetDatabases(ctx)
-		for i := 0; i < len(databases) && err == nil; i++ {
-			var p *pair
-			p, err = s.pairAt(s.source.nodes[0], databases[i].number)
+	s.excluded = 0
+	counting := func(page []place) error {
+		included := slices.DeleteFunc(page, s.isExcluded)
+		s.excluded += int64(len(page) - len(included))
+		return visit(included)
+	}
+	for _, n := range s.source.nodes {
+		for _, db := range n.databases {
+			p, err := s.pairAt(n, db.number)
+			if err == nil {
+				err = scanPages(ctx, p.from, db.number, "", counting)
+			}
 			if err != nil {
-				break
+				return err
 			}
-			more := scanPages(ctx, p.to, p.number, s.target.Prefix, yield)
-			if !more {
-				return
-			}
-		}
-		if err != nil {
-			yield(nil, err)
 		}
 	}
+	return nil
+}
+
+// targetPages ends without an error if visit returns errEnough.
+func (s *session) targetPages(ctx context.Context, visit func([]place) error) error {
+	databases, err := s.targetDatabases(ctx)
+	for i := 0; i < len(databases) && err == nil; i++ {
+		var p *pair
+		p, err = s.pairAt(s.source.nodes[0], databases[i].number)
+		if err == nil {
+			err = scanPages(ctx, p.to, p.number, s.target.Prefix, visit)
+		}
+	}
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
 }
 
 // readDatabases finds out in which databases the servers of the source have keys now.
@@ -383,7 +366,8 @@ func (s *session) follow(ctx context.Context) error {
 		if !s.Follow {
 			return nil
 		}
-		if s.large.unvisited(swept)+s.large.unvisited(time.Now().Add(-readyLag)) == 0 && !s.failures.undecided() && time.Since(began) <= readyLag {
+		undecided, _ := s.failures.counts()
+		if s.large.unvisited(swept)+s.large.unvisited(time.Now().Add(-readyLag)) == 0 && undecided == 0 && time.Since(began) <= readyLag {
 			s.sayReady()
 		}
 		select {
@@ -397,7 +381,7 @@ func (s *session) follow(ctx context.Context) error {
 }
 
 func (s *session) sayReady() {
-	if failing := s.failures.warned(); failing > 0 && !s.wasReady {
+	if _, failing := s.failures.counts(); failing > 0 && !s.wasReady {
 		s.shown.Say("warning: %s cannot be copied, so the cut-over will exit with 1; --exclude leaves keys out", cli.Counted(failing, "key"))
 	}
 	s.wasReady = true
@@ -410,7 +394,7 @@ func (s *session) lag() string {
 	if keys, lag := s.large.behind(); keys > 0 {
 		line += fmt.Sprintf(", and %.2f s for %s", lag.Seconds(), cli.Counted(keys, "large key"))
 	}
-	if failing := s.failures.warned(); failing > 0 {
+	if _, failing := s.failures.counts(); failing > 0 {
 		line += fmt.Sprintf("; %s cannot be copied", cli.Counted(failing, "key"))
 	}
 	return line

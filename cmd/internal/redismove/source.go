@@ -5,6 +5,7 @@ package redismove
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -31,8 +32,8 @@ func IsURL(arg string) bool {
 type Flags struct {
 	password, ca, cert, key string
 
-	sentinels                    []string
-	noSentinels                  bool // they are not asked
+	sentinels                    []string // as typed
+	noSentinels                  bool     // they are not asked
 	masterName, sentinelPassword string
 }
 
@@ -42,23 +43,46 @@ func (f *Flags) Register(set *pflag.FlagSet) {
 	set.Var(cli.Path(&f.ca), "redis-tls-ca", "`file` with the authority that signed the certificate of the Redis server (default: those of the system)")
 	set.Var(cli.Path(&f.cert), "redis-tls-cert", "`file` with a client certificate for the Redis server")
 	set.Var(cli.Path(&f.key), "redis-tls-key", "`file` with its key")
-	set.Func("redis-sentinel", "`addresses` of the Redis server's Sentinels, with commas between them; or none, to ask no Sentinel (default: those that announce themselves)", f.addSentinels)
+	set.Func("redis-sentinel", "`addresses` of the Redis server's Sentinels, with commas between them, each as host:port or as a redis:// or rediss:// URL with the Sentinels' user; or none, to ask no Sentinel (default: those that announce themselves)", f.addSentinels)
 	set.Var(cli.Path(&f.sentinelPassword), "redis-sentinel-password-file", "`file` with the password of the Sentinels (default: none, or that of the Redis server)")
 	set.Var(cli.Name(&f.masterName), "redis-master-name", "`name` of the master, if the URL names a Sentinel that has several")
 }
 
+// addSentinels refuses nothing, because the error would repeat the text, and so a password.
 func (f *Flags) addSentinels(text string) error {
 	if text == "none" {
 		f.noSentinels = true
-		return nil
+	} else {
+		f.sentinels = append(f.sentinels, strings.Split(text, ",")...)
 	}
-	for addr := range strings.SplitSeq(text, ",") {
-		u, err := url.Parse("//" + strings.TrimSpace(addr))
-		if err != nil || u.Hostname() == "" || u.Host != strings.TrimSpace(addr) {
-			return errors.New("a Sentinel's address must be host:port")
+	return nil
+}
+
+// sentinelAccess is what the user has said about the Sentinels. They share a login and a scheme.
+type sentinelAccess struct {
+	addrs        []string
+	scheme, user string // "" if they are not given
+	password     renewable
+	tls          *tls.Config
+}
+
+// add reads [redis[s]://][user[:password]@]host[:port].
+func (a *sentinelAccess) add(text string) error {
+	if !strings.Contains(text, "://") {
+		text = "//" + text
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Hostname() == "" || strings.Trim(u.Path, "/")+u.RawQuery+u.Fragment != "" || u.Scheme != "" && !IsURL(text) {
+		return errors.New("a Sentinel's address must be host:port, redis://user:password@host:port, or the same with rediss://")
+	}
+	password, _ := u.User.Password()
+	for shared, given := range map[*string]string{&a.scheme: u.Scheme, &a.user: u.User.Username(), &a.password.first: password} {
+		if given != "" && *shared != "" && given != *shared {
+			return errors.New("all Sentinels must have the same scheme and login")
 		}
-		f.sentinels = append(f.sentinels, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "26379")))
+		*shared = cmp.Or(given, *shared)
 	}
+	a.addrs = append(a.addrs, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "26379")))
 	return nil
 }
 
@@ -69,8 +93,9 @@ type source struct {
 	nodes   []*node
 	doubts  []error // why the nodes may not have all keys, or old ones
 
-	password, sentinelPassword renewable
-	given                      string // the address in the URL, once connect has looked for the master
+	password  renewable
+	sentinels sentinelAccess
+	given     string // the address in the URL, once connect has looked for the master
 	// confirm returns an error if the master has been replaced since connect.
 	confirm func(context.Context) error
 }
@@ -114,20 +139,43 @@ func (f *Flags) parse(text string) (*source, error) {
 	s.options.Password, s.password = password.Text, renewable{f.password, password.Text}
 	user, latest := s.options.Username, s.password.latest
 	s.options.CredentialsProvider = func() (string, string) { return user, latest() }
+	for _, addr := range f.sentinels {
+		if err := s.sentinels.add(strings.TrimSpace(addr)); err != nil {
+			return nil, cli.Usagef("--redis-sentinel: %v", err)
+		}
+	}
 	if f.sentinelPassword != "" {
 		password, err := input.ReadPassword(f.sentinelPassword, "")
 		if err != nil {
 			return nil, cli.Usagef("--redis-sentinel-password-file: %v", err)
 		}
-		s.sentinelPassword = renewable{f.sentinelPassword, password.Text}
+		s.sentinels.password = renewable{f.sentinelPassword, password.Text}
 	}
-	if u.Scheme == "rediss" || f.ca != "" || f.cert != "" || f.key != "" {
-		if s.options.TLSConfig, err = client.LoadTLS(f.ca, f.cert, f.key); err != nil {
-			return nil, cli.Usagef("--redis-tls-ca, --redis-tls-cert, --redis-tls-key: %v", err)
-		}
-		s.options.TLSConfig.ServerName = u.Hostname()
+	return s, f.loadTLS(s, u)
+}
+
+// loadTLS decides who is reached with TLS. The files ask for it too, unless they may be meant for
+// the Sentinels alone.
+func (f *Flags) loadTLS(s *source, u *url.URL) error {
+	scheme := s.sentinels.scheme
+	if u.Scheme != "rediss" && scheme != "rediss" && f.ca+f.cert+f.key == "" {
+		return nil
 	}
-	return s, nil
+	config, err := client.LoadTLS(f.ca, f.cert, f.key)
+	if err != nil {
+		return cli.Usagef("--redis-tls-ca, --redis-tls-cert, --redis-tls-key: %v", err)
+	}
+	config.ServerName = u.Hostname()
+	if u.Scheme == "rediss" || scheme != "rediss" {
+		s.options.TLSConfig = config
+	}
+	if scheme != "redis" {
+		s.sentinels.tls = config.Clone()
+	}
+	if scheme == "rediss" {
+		s.sentinels.tls.ServerName, _, _ = net.SplitHostPort(s.sentinels.addrs[0]) // JoinHostPort has made it
+	}
+	return nil
 }
 
 // connect finds out which servers and databases the source has.

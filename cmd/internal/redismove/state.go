@@ -80,10 +80,12 @@ func readState(ctx context.Context, c *redis.Client) (state, error) {
 // reads are up to date.
 func (s state) isRaftcask() bool { return s["raftcask_version"] != "" }
 
-func (s state) isReplica() bool { return s["role"] != "master" && s["role"] != "" && !s.isRaftcask() }
+func (s state) isReplica() bool {
+	return s["role"] != "master" && s["role"] != "" && !s.isRaftcask() && !s.isSentinel()
+}
 
 func (s state) isSentinel() bool {
-	return s["redis_mode"] == "sentinel" || s["server_mode"] == "sentinel"
+	return s["redis_mode"] == "sentinel" || s["server_mode"] == "sentinel" || s["role"] == "sentinel"
 }
 
 func (s state) isShard() bool {

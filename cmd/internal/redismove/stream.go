@@ -25,7 +25,8 @@ type group struct {
 	name, last string
 	read       int64 // -1 if unknown
 	consumers  []string
-	pending    []pending
+	pending    []pending // those that have been read
+	unread     string    // the id at which to read on; "" after the last pending entry
 }
 
 type pending struct {
@@ -34,8 +35,20 @@ type pending struct {
 	deliveries int64
 }
 
-// readStream reads the state of a stream. Redis 6 lacks the counters.
-func readStream(ctx context.Context, s server, name string) (state streamState, err error) {
+// readStream is readGroups with all pending entries.
+func readStream(ctx context.Context, s server, name string) (streamState, error) {
+	state, err := readGroups(ctx, s, name)
+	for i := range state.groups {
+		for g := &state.groups[i]; g.unread != "" && err == nil; {
+			err = g.readPending(ctx, s, name)
+		}
+	}
+	return state, err
+}
+
+// readGroups reads the state of a stream, but no pending entry: there may be millions. Redis 6
+// lacks the counters.
+func readGroups(ctx context.Context, s server, name string) (state streamState, err error) {
 	answers, err := s.all(ctx, command{"XINFO", "STREAM", name}, command{"XINFO", "GROUPS", name})
 	if err != nil {
 		return state, err
@@ -46,38 +59,43 @@ func readStream(ctx context.Context, s server, name string) (state streamState, 
 	state.added = max(number(info["entries-added"]), number(info["length"]))
 	for _, item := range list(answers[1]) {
 		info := fields(item)
-		g := group{name: text(info["name"]), last: text(info["last-delivered-id"]), read: -1}
+		g := group{name: text(info["name"]), last: text(info["last-delivered-id"]), read: -1, unread: "-"}
 		if info["entries-read"] != nil {
 			g.read = number(info["entries-read"])
 		}
-		if err := g.readMembers(ctx, s, name); err != nil {
+		consumers, err := s.one(ctx, "XINFO", "CONSUMERS", name, g.name)
+		if err != nil {
 			return state, err
+		}
+		for _, c := range list(consumers) {
+			g.consumers = append(g.consumers, text(fields(c)["name"]))
 		}
 		state.groups = append(state.groups, g)
 	}
 	return state, nil
 }
 
-func (g *group) readMembers(ctx context.Context, s server, stream string) error {
-	consumers, err := s.one(ctx, "XINFO", "CONSUMERS", stream, g.name)
-	if err != nil {
+// readPending appends a page of pending entries, if there are more.
+func (g *group) readPending(ctx context.Context, s server, stream string) error {
+	if g.unread == "" {
+		return nil
+	}
+	page, err := s.one(ctx, "XPENDING", stream, g.name, g.unread, "+", maxPageMembers)
+	for _, p := range list(page) {
+		g.addPending(p)
+	}
+	g.unread = ""
+	if len(list(page)) < maxPageMembers {
 		return err
 	}
-	for _, c := range list(consumers) {
-		g.consumers = append(g.consumers, text(fields(c)["name"]))
-	}
-	for from, done := "-", false; !done; {
-		page, err := s.one(ctx, "XPENDING", stream, g.name, from, "+", maxPageMembers)
-		for _, p := range list(page) {
-			g.addPending(p)
-		}
-		if len(list(page)) < maxPageMembers {
-			return err
-		}
-		from, done = afterID(g.pending[len(g.pending)-1].id)
+	if next, highest := afterID(g.pending[len(g.pending)-1].id); !highest {
+		g.unread = next
 	}
 	return nil
 }
+
+// ownerOfReleased holds the entries that were given back with XNACK, until a worker claims them.
+const ownerOfReleased = "raftcask:released"
 
 // releasedAt is when an entry that XNACK has given back counts as delivered: so long ago that every
 // claim takes it. In Redis, such an entry has no owner.
@@ -96,88 +114,116 @@ func (g *group) addPending(entry any) {
 	g.pending = append(g.pending, p)
 }
 
-// copyStream copies a stream with its groups. An entry may be pending although it has been removed,
-// but XCLAIM takes only entries that exist. So such entries get a stand-in until the groups are
-// copied.
+// copyStream copies a stream. The groups come first, so that each entry can be claimed as soon as
+// it is added.
 func (p *pair) copyStream(ctx context.Context, k *key, d *draft) error {
-	state, err := readStream(ctx, p.from, k.name)
-	if err == nil { // only these two make an empty stream without a group
-		err = d.write(ctx, command{"XADD", d.name, "MAXLEN", 0, "0-1", "", ""}, command{"XSETID", d.name, "0-0"})
+	state, err := readGroups(ctx, p.from, k.name)
+	if err != nil {
+		return err
+	}
+	c := &streamCopy{draft: d, from: p.from, source: k.name, groups: state.groups}
+	c.queued = []command{{"XADD", d.name, "MAXLEN", 0, "0-1", "", ""}, {"XSETID", d.name, "0-0"}} // an empty stream
+	for _, g := range state.groups {
+		c.queued = append(c.queued, g.creation(d.name)...)
+	}
+	err = p.eachPage(ctx, newPager(k), func(page []member) error {
+		for _, entry := range page {
+			if err := c.addRemoved(ctx, func(id string) bool { return compareIDs(id, entry[0]) < 0 }); err != nil {
+				return err
+			}
+			c.add(entry)
+			c.entries++
+		}
+		state.last = slices.MaxFunc([]string{state.last, page[len(page)-1][0]}, compareIDs) // the stream may grow meanwhile
+		return c.flush(ctx)
+	})
+	if err == nil {
+		err = c.addRemoved(ctx, func(id string) bool { return compareIDs(id, state.last) <= 0 })
 	}
 	if err != nil {
 		return err
 	}
-	c := streamCopy{draft: d, pending: state.pendingIDs()}
-	if err := p.eachPage(ctx, k, func(page []member) error { return d.write(ctx, c.add(page)...) }); err != nil {
-		return err
+	c.queued = append(c.queued, command{"XSETID", d.name, state.last, "ENTRIESADDED", max(state.added, c.entries), "MAXDELETEDID", state.maxDeleted})
+	for _, g := range state.groups { // a server may have limited the count to the entries of the empty stream
+		c.queued = append(c.queued, g.position("SETID", d.name))
 	}
-	commands := c.addStandIns("")
-	for _, g := range state.groups {
-		commands = append(commands, g.commands(d.name)...)
-	}
-	commands = append(commands, c.removals...)
-	if compareIDs(c.last, state.last) > 0 { // the stream has grown meanwhile
-		state.last = c.last
-	}
-	return d.write(ctx, append(commands,
-		command{"XTRIM", d.name, "MAXLEN", c.entries},
-		command{"XSETID", d.name, state.last, "ENTRIESADDED", max(state.added, c.entries), "MAXDELETEDID", state.maxDeleted})...)
+	return c.flush(ctx)
 }
 
-// pendingIDs returns the ids that are pending in any group, in order.
-func (s *streamState) pendingIDs() (ids []string) {
-	for _, g := range s.groups {
-		for _, p := range g.pending {
-			ids = append(ids, p.id)
-		}
-	}
-	slices.SortFunc(ids, compareIDs)
-	return slices.Compact(ids)
-}
-
-// streamCopy merges the entries of a stream with the stand-ins.
+// streamCopy merges the entries of a stream with the pending entries of its groups.
 type streamCopy struct {
 	*draft
-	pending  []string // the ids that have not come yet
-	entries  int64    // without stand-ins
-	last     string
-	removals []command // of the stand-ins that XTRIM does not reach
+	from    server
+	source  string // the stream's name there
+	groups  []group
+	entries int64 // without stand-ins
+	queued  []command
 }
 
-func (c *streamCopy) add(page []member) (commands []command) {
-	for _, entry := range page {
-		commands = append(commands, c.addStandIns(entry[0])...)
-		add := command{"XADD", c.name}
-		for _, s := range entry {
-			add = append(add, s)
+func (c *streamCopy) flush(ctx context.Context) error {
+	commands := c.queued
+	c.queued = nil
+	return c.write(ctx, commands...)
+}
+
+// add adds an entry, and claims it in the groups whose next pending entry it is.
+func (c *streamCopy) add(entry member) {
+	c.queued = append(c.queued, entryCommand(c.name, entry))
+	for i := range c.groups {
+		if g := &c.groups[i]; len(g.pending) > 0 && g.pending[0].id == entry[0] {
+			c.queued, g.pending = append(c.queued, g.pending[0].claim(c.name, g.name)), g.pending[1:]
 		}
-		commands = append(commands, add)
-		c.entries, c.last = c.entries+1, entry[0]
 	}
-	return commands
 }
 
-// addStandIns deals with the pending ids up to an entry's id, or with all if the id is empty.
-func (c *streamCopy) addStandIns(upTo string) (commands []command) {
-	for ; len(c.pending) > 0 && (upTo == "" || compareIDs(c.pending[0], upTo) <= 0); c.pending = c.pending[1:] {
-		if id := c.pending[0]; id != upTo {
-			commands = append(commands, command{"XADD", c.name, id, "", ""})
-			if c.entries > 0 {
-				c.removals = append(c.removals, command{"XDEL", c.name, id})
+// addRemoved copies the next pending entries while isRemoved is true of them. XCLAIM takes only
+// entries that exist, so each has a stand-in meanwhile.
+func (c *streamCopy) addRemoved(ctx context.Context, isRemoved func(id string) bool) (err error) {
+	for err == nil {
+		var next []string
+		for i := 0; i < len(c.groups) && err == nil; i++ {
+			g := &c.groups[i]
+			if len(g.pending) == 0 {
+				err = g.readPending(ctx, c.from, c.source)
+			}
+			if len(g.pending) > 0 && isRemoved(g.pending[0].id) {
+				next = append(next, g.pending[0].id)
 			}
 		}
+		if err != nil || next == nil {
+			break
+		}
+		id := slices.MinFunc(next, compareIDs)
+		c.add(member{id, "", ""})
+		removal := command{"XDEL", c.name, id}
+		if c.entries == 0 { // XDEL leaves a trace that XSETID cannot set back to 0-0
+			removal = command{"XTRIM", c.name, "MAXLEN", 0}
+		}
+		c.queued = append(c.queued, removal)
+		if len(c.queued) >= maxPageMembers {
+			err = c.flush(ctx)
+		}
 	}
-	return commands
+	return err
 }
 
-// commands returns what creates the group in a stream.
-func (g *group) commands(stream string) []command {
-	commands := []command{{"XGROUP", "CREATE", stream, g.name, g.last, "ENTRIESREAD", g.read}}
+func entryCommand(stream string, entry member) command {
+	add := command{"XADD", stream}
+	for _, word := range entry {
+		add = append(add, word)
+	}
+	return add
+}
+
+func (g *group) position(verb, stream string) command {
+	return command{"XGROUP", verb, stream, g.name, g.last, "ENTRIESREAD", g.read}
+}
+
+// creation returns the commands that create the group and its consumers in a stream.
+func (g *group) creation(stream string) []command {
+	commands := []command{g.position("CREATE", stream)}
 	for _, name := range g.consumers {
 		commands = append(commands, command{"XGROUP", "CREATECONSUMER", stream, g.name, name})
-	}
-	for _, p := range g.pending {
-		commands = append(commands, p.claim(stream, g.name))
 	}
 	return commands
 }
@@ -201,11 +247,15 @@ func (s *streamState) differences(ours *streamState) string {
 			return fmt.Sprintf("group %q is at %s in Redis, and at %s here", g.name, g.last, other.last)
 		case !slices.Equal(g.consumers, other.consumers):
 			return fmt.Sprintf("group %q has other consumers", g.name)
-		case !slices.EqualFunc(g.pending, other.pending, func(a, b pending) bool { return a.id == b.id && a.owner == b.owner && a.deliveries == b.deliveries }):
+		case !slices.EqualFunc(g.pending, other.pending, samePending):
 			return fmt.Sprintf("group %q has other pending entries", g.name)
 		}
 	}
 	return ""
+}
+
+func samePending(a, b pending) bool {
+	return a.id == b.id && a.owner == b.owner && a.deliveries == b.deliveries
 }
 
 func splitID(id string) (ms, seq uint64) {

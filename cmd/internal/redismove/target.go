@@ -5,9 +5,9 @@ package redismove
 // order. So a caller says what it needs: its writes are independent, or they belong together.
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/redis/go-redis/v9"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/data/rdb"
 )
 
 // openTarget connects the pair to the database that gets the keys of the source's database.
@@ -31,6 +32,17 @@ func (p *pair) openTarget(database int) (closeTarget func() error, err error) {
 	}
 	p.to = clusterServer(p.sdk)
 	return p.sdk.Close, nil
+}
+
+// inTarget calls work with a pair that has only its target, and closes that afterwards.
+func (j *job) inTarget(number int, work func(*pair) error) error {
+	p := &pair{job: j, database: database{number: number}}
+	closeTarget, err := p.openTarget(number)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = closeTarget() }() // everything was answered
+	return work(p)
 }
 
 // chooseDatabase decides what a Database of 0 means for the database that the URL of Redis names.
@@ -50,12 +62,15 @@ func (t Target) dial(database int) (*client.Client, error) {
 	return connection.Dial(t.Only)
 }
 
+// isOneDatabase reports whether the user has named a database of the cluster.
+func (t Target) isOneDatabase() bool { return t.Database != 0 || t.intoZero }
+
 // databaseFor returns the database of the cluster that goes with one of Redis.
 func (t Target) databaseFor(database int) int {
-	if t.intoZero {
-		return 0
+	if t.isOneDatabase() {
+		return t.Database
 	}
-	return cmp.Or(t.Database, database)
+	return database
 }
 
 // clusterServer repeats the reads that were not answered, but no write out of its order.
@@ -65,9 +80,12 @@ func clusterServer(sdk *client.Client) server { return resending(sdk, client.Err
 // gives up when none of them gets through: the SDK has then tried for all of its timeout.
 func resending(sdk *client.Client, kinds ...error) server {
 	return func(ctx context.Context, commands ...command) ([]client.Result, error) {
-		answers, open := make([]client.Result, len(commands)), make([]int, len(commands))
-		for i := range open {
-			open[i] = i
+		answers, open := make([]client.Result, len(commands)), make([]int, 0, len(commands))
+		for i, c := range commands {
+			answers[i].Err = checkSize(c)
+			if answers[i].Err == nil {
+				open = append(open, i)
+			}
 		}
 		for len(open) > 0 {
 			var batch client.Batch
@@ -98,6 +116,21 @@ func resending(sdk *client.Client, kinds ...error) server {
 	}
 }
 
+// checkSize returns a problem for a command at which a node would close the connection. That would
+// look like a lost answer, and be repeated in vain.
+func checkSize(c command) error {
+	const maxArguments = 1 << 20
+	if len(c) > maxArguments {
+		return problem(fmt.Sprintf("it needs a command of %d arguments, and no cluster takes more than %d", len(c), maxArguments))
+	}
+	for _, arg := range c {
+		if n := len(text(arg)); n > rdb.MaxStringBytes {
+			return problem(rdb.TooLong(uint64(n)).Error())
+		}
+	}
+	return nil
+}
+
 // apart sends writes whose order does not matter, and that do no harm if they are applied twice.
 func (p *pair) apart(ctx context.Context, commands ...command) ([]client.Result, error) {
 	if p.sdk == nil {
@@ -114,6 +147,9 @@ func (p *pair) together(ctx context.Context, commands ...command) ([]client.Resu
 	}
 	answers, err := p.sdk.Transact(ctx, func(_ *client.Snapshot, batch *client.Batch) error {
 		for _, args := range commands {
+			if err := checkSize(args); err != nil {
+				return err
+			}
 			batch.Do(args...)
 		}
 		return nil

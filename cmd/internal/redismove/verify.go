@@ -1,6 +1,7 @@
 package redismove
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,24 +33,22 @@ type verifier struct {
 	strict                    bool // what is about to expire counts as a difference too
 }
 
-// Verify compares the keys of the Redis server at url with those of the cluster. If exact is set,
-// it also reports the keys that only the cluster has.
-func Verify(cmd *cobra.Command, flags *Flags, url string, target Target, exact bool) error {
-	j, err := begin(cmd, flags, url, target, Summary{did: "identical through " + target.Only + ":", Addr: target.Only})
+// Verify compares the keys of a source with those of the cluster. If exact is set, it also reports
+// the keys that only the cluster has.
+func Verify(cmd *cobra.Command, from Source, target Target, exact bool) error {
+	j, err := from.begin(cmd, target, Summary{did: "identical through " + target.Only + ":", Addr: target.Only})
 	if err != nil {
 		return err
 	}
 	var v verifier
 	err = j.eachLibrary(cmd.Context(), v.compareLibrary)
 	if err == nil {
-		err = j.eachBatch(v.compareBatch)
+		err = j.reader.eachBatch(v.compareBatch)
 	}
-	first, last := 0, input.Databases-1
-	if j.source.named {
-		first, last = j.source.options.DB, j.source.options.DB
-	}
-	for number := first; exact && err == nil && number <= last; number++ {
-		err = v.findExtra(j, number)
+	if err == nil && exact {
+		err = j.reader.eachDatabase(cmd.Context(), func(number int, has finder) error {
+			return j.inTarget(number, func(p *pair) error { return v.findExtra(cmd.Context(), p, has) })
+		})
 	}
 	return j.end(err, func() cli.Result {
 		result := Verified{Summary: j.sum, Missing: v.missing.Load(), Different: v.different.Load(), Extra: v.extra.Load()}
@@ -163,7 +162,7 @@ func when(t time.Time) string {
 func (v *verifier) comparePages(ctx context.Context, p *pair, keys []*pager) (open []*pager, err error) {
 	there, here := make([]command, len(keys)), make([]command, len(keys))
 	for i, k := range keys {
-		there[i], here[i] = k.next(k.name), k.next(k.stored)
+		there[i] = k.next(k.name)
 	}
 	answers, err := p.from(ctx, there...)
 	if err != nil {
@@ -171,7 +170,12 @@ func (v *verifier) comparePages(ctx context.Context, p *pair, keys []*pager) (op
 	}
 	pages := make([][]member, len(keys))
 	for i, k := range keys {
+		same := *k
 		pages[i] = k.take(answers[i].Value)
+		if !k.done {
+			same.count = len(pages[i])
+		}
+		here[i] = same.next(k.stored)
 		if types[k.kind].lookUp != "" { // the page may be empty, but not the command
 			here[i] = append(withNames(command{types[k.kind].lookUp, k.stored}, pages[i]), "")
 		}
@@ -252,12 +256,18 @@ func sameScore(a, b any) bool {
 	return okX && okY && x == y
 }
 
+// compareGroups holds one page of each side's pending entries, and keeps the first that differs.
 func compareGroups(ctx context.Context, p *pair, k *key) error {
-	want, err := readStream(ctx, p.from, k.name)
-	if err != nil {
-		return err
+	want, err := readGroups(ctx, p.from, k.name)
+	got, ourErr := readGroups(ctx, p.to, k.stored)
+	err = cmp.Or(err, ourErr)
+	for i := range min(len(want.groups), len(got.groups)) {
+		theirs, ours := &want.groups[i], &got.groups[i]
+		for err == nil && theirs.unread+ours.unread != "" && slices.EqualFunc(theirs.pending, ours.pending, samePending) {
+			theirs.pending, ours.pending = nil, nil
+			err = cmp.Or(theirs.readPending(ctx, p.from, k.name), ours.readPending(ctx, p.to, k.stored))
+		}
 	}
-	got, err := readStream(ctx, p.to, k.stored)
 	if err != nil {
 		return err
 	}
@@ -271,37 +281,18 @@ func compareGroups(ctx context.Context, p *pair, k *key) error {
 var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`)
 
 // findExtra reports the keys that begin with the prefix, and that the source lacks.
-func (v *verifier) findExtra(j *job, number int) error {
-	sdk, err := j.target.dial(number)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = sdk.Close() }() // everything was answered
-	sources := map[*node]*redis.Client{}
-	for _, n := range j.source.nodes {
-		if n.database(number) != nil { // otherwise the server may not even have the database
-			sources[n] = n.open(number)
-		}
-	}
-	defer func() {
-		for _, c := range sources {
-			_ = c.Close() // everything was answered
-		}
-	}()
-	ctx, p := j.cmd.Context(), &pair{job: j, database: database{number: number}, to: clusterServer(sdk)}
-	return p.to.scan(ctx, literal.Replace(j.target.Prefix)+"*", func(stored []string) error {
+func (v *verifier) findExtra(ctx context.Context, p *pair, has finder) error {
+	return p.to.scan(ctx, literal.Replace(p.target.Prefix)+"*", func(stored []string) error {
 		names, found := make([]string, len(stored)), make([]bool, len(stored))
 		for i, name := range stored {
-			names[i] = strings.TrimPrefix(name, j.target.Prefix)
+			names[i] = strings.TrimPrefix(name, p.target.Prefix)
 		}
-		for n, c := range sources {
-			if err := n.has(ctx, c, names, found); err != nil {
-				return err
-			}
+		if err := has(names, found); err != nil {
+			return err
 		}
 		var extra []string
 		for i, name := range stored {
-			if !found[i] && !j.target.Exclude.Match(names[i]) {
+			if !found[i] && !p.target.Exclude.Match(names[i]) {
 				extra = append(extra, name)
 			}
 		}
@@ -312,4 +303,31 @@ func (v *verifier) findExtra(j *job, number int) error {
 		}
 		return err
 	})
+}
+
+func (j serverReader) eachDatabase(ctx context.Context, visit func(int, finder) error) (err error) {
+	first, last := 0, input.Databases-1
+	if j.source.named {
+		first, last = j.source.options.DB, j.source.options.DB
+	}
+	for number := first; number <= last && err == nil; number++ {
+		sources := map[*node]*redis.Client{}
+		for _, n := range j.source.nodes {
+			if n.database(number) != nil { // otherwise the server may not even have the database
+				sources[n] = n.open(number)
+			}
+		}
+		err = visit(number, func(names []string, found []bool) error {
+			for n, c := range sources {
+				if err := n.has(ctx, c, names, found); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		for _, c := range sources {
+			_ = c.Close() // everything was answered
+		}
+	}
+	return err
 }

@@ -44,43 +44,36 @@ type form struct {
 	read func(*decoder)
 }
 
+var knownForms = [256]*form{
+	dumpedString: {TypeString, nil},
+	1:            {TypeList, (*decoder).plain},
+	2:            {TypeSet, (*decoder).plain},
+	3:            {TypeSortedSet, func(d *decoder) { d.scored(d.textScore) }},
+	4:            {TypeHash, (*decoder).plain},
+	5:            {TypeSortedSet, func(d *decoder) { d.scored(d.binaryScore) }},
+	10:           {TypeList, (*decoder).ziplist},
+	11:           {TypeSet, (*decoder).intset},
+	12:           {TypeSortedSet, (*decoder).ziplist},
+	13:           {TypeHash, (*decoder).ziplist},
+	14:           {TypeList, (*decoder).quicklist1},
+	15:           {TypeStream, func(d *decoder) { d.stream(1) }},
+	16:           {TypeHash, (*decoder).listpack},
+	17:           {TypeSortedSet, (*decoder).listpack},
+	18:           {TypeList, (*decoder).quicklist2},
+	19:           {TypeStream, func(d *decoder) { d.stream(2) }},
+	20:           {TypeSet, (*decoder).listpack},
+	21:           {TypeStream, func(d *decoder) { d.stream(3) }},
+	timedHash:    {TypeHash, (*decoder).timedFields},
+	25:           {TypeHash, (*decoder).timedListpack},
+}
+
 func formOf(first byte) (form, error) {
+	if f := knownForms[first]; f != nil {
+		return *f, nil
+	}
 	switch first {
-	case dumpedString:
-		return form{TypeString, nil}, nil
-	case 1, 2, 4:
-		return form{Type(first), (*decoder).plain}, nil
-	case 3:
-		return form{TypeSortedSet, func(d *decoder) { d.scored(d.textScore) }}, nil
-	case 5:
-		return form{TypeSortedSet, func(d *decoder) { d.scored(d.binaryScore) }}, nil
-	case 10:
-		return form{TypeList, (*decoder).ziplist}, nil
-	case 11:
-		return form{TypeSet, (*decoder).intset}, nil
-	case 12:
-		return form{TypeSortedSet, (*decoder).ziplist}, nil
-	case 13:
-		return form{TypeHash, (*decoder).ziplist}, nil
-	case 14:
-		return form{TypeList, (*decoder).quicklist1}, nil
-	case 16:
-		return form{TypeHash, (*decoder).listpack}, nil
-	case 17:
-		return form{TypeSortedSet, (*decoder).listpack}, nil
-	case 18:
-		return form{TypeList, (*decoder).quicklist2}, nil
-	case 20:
-		return form{TypeSet, (*decoder).listpack}, nil
-	case 15, 19, 21:
-		version := map[byte]int{15: 1, 19: 2, 21: 3}[first]
-		return form{TypeStream, func(d *decoder) { d.stream(version) }}, nil
 	case 6, 7:
 		return form{}, UnsupportedError("a value of a module")
-	case timedHash:
-		return form{TypeHash, (*decoder).timedFields}, nil
-	case 25:
-		return form{TypeHash, (*decoder).timedListpack}, nil
 	case 22, 23:
 		return form{}, UnsupportedError("a hash with fields that expire, in the form of Valkey or of a prerelease of Redis,")
 	case 26, 27:
@@ -243,9 +236,11 @@ func (d *decoder) string() []byte {
 	case encodedLZF:
 		d.byte()
 		packedBytes, n := d.length(), d.length()
-		packed := d.take(packedBytes)
 		check(n <= packedBytes*lzfRatio)
-		d.checkLength(n)
+		if d.passesOver(n, packedBytes) {
+			return nil
+		}
+		packed := d.take(packedBytes)
 		if n > uint64(d.maxBytes-d.unpacked) {
 			panic(failure{ErrTooLarge})
 		}
@@ -254,7 +249,11 @@ func (d *decoder) string() []byte {
 		check(err == nil)
 		return b
 	}
-	return d.take(d.length())
+	n := d.length()
+	if d.passesOver(n, n) {
+		return nil
+	}
+	return d.take(n)
 }
 
 func decimal(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
@@ -298,9 +297,11 @@ func (d *decoder) timedFields() {
 
 func (d *decoder) timedListpack() {
 	d.take(8)
-	for p := openListpack(d.string()); p.more(); {
-		d.field(p.string(), p.string(), uint64(p.number()))
-	}
+	d.unpack(func(b []byte) {
+		for p := openListpack(b); p.more(); {
+			d.field(p.string(), p.string(), uint64(p.number()))
+		}
+	})
 }
 
 func (d *decoder) visit(name, value []byte, score float64) {
@@ -344,8 +345,8 @@ func parseScore(text []byte) float64 {
 	return score
 }
 
-func (d *decoder) ziplist()  { d.members(openZiplist(d.string())) }
-func (d *decoder) listpack() { d.members(openListpack(d.string())) }
+func (d *decoder) ziplist()  { d.unpack(func(b []byte) { d.members(openZiplist(b)) }) }
+func (d *decoder) listpack() { d.unpack(func(b []byte) { d.members(openListpack(b)) }) }
 
 func (d *decoder) members(p *packed) {
 	for p.more() {
@@ -355,12 +356,14 @@ func (d *decoder) members(p *packed) {
 
 // intset reads width(4) count(4), and count little-endian numbers of that width.
 func (d *decoder) intset() {
-	r := reader(d.string())
-	width, count := r.unsigned(4), r.unsigned(4)
-	check((width == 2 || width == 4 || width == 8) && uint64(len(r)) == width*count)
-	for range count {
-		d.visit(decimal(r.signed(width)), nil, 0)
-	}
+	d.unpack(func(b []byte) {
+		r := reader(b)
+		width, count := r.unsigned(4), r.unsigned(4)
+		check((width == 2 || width == 4 || width == 8) && uint64(len(r)) == width*count)
+		for range count {
+			d.visit(decimal(r.signed(width)), nil, 0)
+		}
+	})
 }
 
 func (d *decoder) quicklist1() {

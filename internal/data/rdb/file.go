@@ -78,11 +78,13 @@ type Rest struct {
 // The memory grows with the longest string, and with the consumers of one stream.
 func (f *File) Scan(visit func(*Key) error) (Rest, error) {
 	s := &scanner{decoder: f.at(0), templates: map[uint64][][]byte{}}
+	s.scanning = true
 	if err := attempt(s.readSignature); err != nil {
 		return Rest{}, s.place(err)
 	}
 	for !s.ended {
 		s.begin, s.key = s.offset(), nil
+		s.flaw, s.mended = nil, false
 		if err := attempt(s.record); err != nil {
 			return Rest{}, s.place(err)
 		}
@@ -106,6 +108,7 @@ type scanner struct {
 	sharedBytes int
 	rest        Rest
 	ended       bool
+	suspect     string // names the first key that is not consistent
 
 	begin   int64 // of the present record
 	key     *Key  // of the present record, once its name is known
@@ -184,6 +187,7 @@ func (s *scanner) record() {
 func (s *scanner) shared() []byte {
 	const sliceBytes = 24
 	b := s.string()
+	must(s.flaw)
 	s.sharedBytes += len(b) + sliceBytes
 	if s.sharedBytes > maxSharedBytes {
 		must(fmt.Errorf("the libraries and templates of the file have more than %d bytes", maxSharedBytes))
@@ -236,7 +240,7 @@ func (s *scanner) readEnd() {
 	case want == 0:
 		s.warn("the file has no checksum, so damage may go unnoticed")
 	case want != s.file.sum(covered):
-		must(errors.New("the checksum is wrong: the file is damaged somewhere before it"))
+		must(fmt.Errorf("the checksum is wrong: the file is damaged somewhere before it%s", s.suspect))
 	}
 	const markBytes = 40
 	left := s.file.size - s.offset()
@@ -295,24 +299,14 @@ func (d *decoder) skipModuleData() {
 	}
 }
 
-// skipString passes over a string of any length, and returns that length. It unpacks the string to
-// check it, unless it is longer than MaxStringBytes.
+// skipString passes over a string, and returns its length. It unpacks the string to check it.
 func (d *decoder) skipString() uint64 {
-	switch d.peek() {
-	case encodedInt8, encodedInt16, encodedInt32:
+	if d.peek() >= encodedInt8 {
 		return uint64(len(d.string()))
-	case encodedLZF:
-		d.byte()
-		packedBytes, n := d.length(), d.length()
-		if n > MaxStringBytes {
-			d.skip(packedBytes, 1)
-			return n
-		}
-		_, err := unpackLZF(d.take(packedBytes), int(n))
-		must(err)
-		return n
 	}
 	n := d.length()
-	d.skip(n, 1)
+	if !d.passesOver(n, n) {
+		d.skip(n, 1)
+	}
 	return n
 }

@@ -74,9 +74,12 @@ func describe(data []byte) string {
 		if k.Unsupported != "" {
 			return nil
 		}
+		for group := range k.groups {
+			words = append(words, fmt.Sprint(k.ReadPending(group).Next(9)))
+		}
 		return k.Each(func(m Member) error {
 			if k.Type == TypeStream {
-				words = append(words, fmt.Sprintf("%v%s%v", m.ID, m.Fields, m.Deliveries))
+				words = append(words, fmt.Sprintf("%v%s", m.ID, m.Fields))
 			} else {
 				words = append(words, string(m.Name)+"="+string(m.Value))
 			}
@@ -96,19 +99,19 @@ func laterForms() map[string][]byte {
 	group := "\x01g\x07\x01\x02" + "\x02" + raw(5, 0) + moment(1) + "\x01" + raw(6, 0) + moment(0) + "\x02" +
 		"\x01\x01c" + moment(1) + moment(1) + "\x01" + raw(5, 0) + "\x01" + raw(6, 0)
 	return map[string][]byte{
-		"k: a=1 b=x l: a=y b=z": fileOf(redis, template, "\x1e\x01k", listpackOf(5, 1, "x"), "\x20\x01l\x05\x01y\x01z"),
-		`type "array" k: v=`:    fileOf(redis, "\x1c\x01a\x02\x01\x07\x00\x00\x01x\x09\x01", moment(3), text),
-		"[{0 {{5 0} 0 1 1}}] {6 0}[][{0 {{6 0} -1 0 2}}] {7 1}": fileOf(redis, "\x1b\x01s", someEntries, "\x05\x00\x06\x00\x03\x01", group, "\x01\x01\x00\x00\x00"),
-		"k: v= what modules have attached":                      fileOf(redis, "\xf3\x01name\x02\x05\x00", text),
-		"k: v= what the module AAAAAAAAA keeps":                 fileOf(redis, "\xf7\x01\x02\x02\x05\x01x\x00", text),
-		"k: v= the file is from one shard":                      fileOf(redis, "\xf4\x01\x01\x00", text),
-		"k: v= the file is the base of an append-only file":     fileOf(redis, "\xfa\x08aof-base\xc0\x01", text),
-		"k: v= the file has no checksum":                        []byte(redis + text + "\xff\x00\x00\x00\x00\x00\x00\x00\x00"),
-		"k: v=":                                                 append(fileOf(redis, text), strings.Repeat("a1", 20)...),
-		"14 more bytes follow the end":                          append(fileOf(redis, text), "*1\r\n$4\r\nPING\r\n"...),
-		"its type 24 is unknown":                                fileOf("VALKEY081\x18\x01k"),
-		"taking over slots":                                     fileOf("VALKEY080\xf3"),
-		"before 2.6":                                            []byte("REDIS0003\xff"),
+		"k: a=1 b=x l: a=y b=z":                             fileOf(redis, template, "\x1e\x01k", listpackOf(5, 1, "x"), "\x20\x01l\x05\x01y\x01z"),
+		`type "array" k: v=`:                                fileOf(redis, "\x1c\x01a\x02\x01\x07\x00\x00\x01x\x09\x01", moment(3), text),
+		"[{{5 0} 0 1 1} {{6 0} -1 0 2}] <nil> {5 0}":        fileOf(redis, "\x1b\x01s", someEntries, "\x05\x00\x06\x00\x03\x01", group, "\x01\x01\x00\x00\x00"),
+		"k: v= what modules have attached":                  fileOf(redis, "\xf3\x01name\x02\x05\x00", text),
+		"k: v= what the module AAAAAAAAA keeps":             fileOf(redis, "\xf7\x01\x02\x02\x05\x01x\x00", text),
+		"k: v= the file is from one shard":                  fileOf(redis, "\xf4\x01\x01\x00", text),
+		"k: v= the file is the base of an append-only file": fileOf(redis, "\xfa\x08aof-base\xc0\x01", text),
+		"k: v= the file has no checksum":                    []byte(redis + text + "\xff\x00\x00\x00\x00\x00\x00\x00\x00"),
+		"k: v=":                                             append(fileOf(redis, text), strings.Repeat("a1", 20)...),
+		"14 more bytes follow the end":                      append(fileOf(redis, text), "*1\r\n$4\r\nPING\r\n"...),
+		"its type 24 is unknown":                            fileOf("VALKEY081\x18\x01k"),
+		"taking over slots":                                 fileOf("VALKEY080\xf3"),
+		"before 2.6":                                        []byte("REDIS0003\xff"),
 	}
 }
 
@@ -140,9 +143,15 @@ func TestHugeCollectionTakesLittleMemory(t *testing.T) {
 		data := fileOf("REDIS0010", string(payload[:1]), "\x01k", string(payload[1:len(payload)-dumpFooter]))
 		before, seen := liveBytes(), 0
 		_, err := scan(data, func(k *Key) error {
+			var pending *PendingReader
+			if k.Type == TypeStream {
+				pending = k.ReadPending(0)
+			}
 			return k.Each(func(m Member) error {
-				if k.Type == TypeStream && m.Deliveries[0].Consumer != seen%2 {
-					return fmt.Errorf("entry %v: %v", m.ID, m.Deliveries)
+				if pending != nil {
+					if next, err := pending.Next(1); len(next) != 1 || next[0].ID != m.ID || next[0].Consumer != seen%2 {
+						return fmt.Errorf("entry %v: %v, %w", m.ID, next, err)
+					}
 				}
 				seen++
 				if seen == n-1 && liveBytes()-before > 2<<20 {
@@ -199,9 +208,7 @@ func FuzzFile(f *testing.F) {
 			}
 			var want, got []string
 			err := k.Each(func(m Member) error {
-				if k.Type != TypeStream || m.Fields != nil {
-					want = append(want, show(m))
-				}
+				want = append(want, show(m))
 				return nil
 			})
 			if err != nil {
@@ -226,4 +233,37 @@ func FuzzFile(f *testing.F) {
 			t.Errorf("no place: %v", err)
 		}
 	})
+}
+
+func TestOneBadKeyLeavesTheRestOfTheFileReadable(t *testing.T) {
+	const tooLong = "it has a string of 67108865 bytes"
+	huge := string(appendString(nil, make([]byte, MaxStringBytes+1)))
+	compressed := "\xc3" + string(appendLength(appendLength(nil, 1<<20), MaxStringBytes+1)) + strings.Repeat("x", 1<<20)
+	entries, _ := strings.CutSuffix(someEntries, "\x02\x07\x01")
+	for _, c := range []struct{ record, value, want string }{
+		{"\x04\x01b\x01\x01f", huge, tooLong},
+		{"\x04\x01b\x01\x01f", compressed, tooLong},
+		{"\x00\x01b", compressed, tooLong},
+		{"\x12\x01b\x01\x02", compressed, tooLong},
+		{"\x0f\x01b\x01\x10" + raw(5, 0), compressed + "\x01\x05\x00\x00", tooLong},
+		{"\x10\x01b", listpackOf("a field without a value"), "b:its value is not consistent"},
+		{"\x0f\x01b", entries + "\x09\x07\x01\x00", "counters do not match its 2 entries"},
+		{"\x0f\x01b", entries + "\x02\x06\x00\x00", "counters do not match its 2 entries"},
+	} {
+		data := fileOf("REDIS0010", c.record, c.value, "\x00\x01k\x01v")
+		if got := describe(data); !strings.Contains(got, c.want) || !strings.Contains(got, " k: v=") {
+			t.Errorf("%q: %s, want %s", c.record, got, c.want)
+		}
+		_, err := scan(data, func(k *Key) error {
+			if k.Type != TypeStream || k.Unsupported != "" {
+				return nil
+			}
+			payload, _ := k.Payload() // Read refuses a missing one
+			_, err := Read(payload, 1<<20, Visitor{})
+			return err
+		})
+		if err != nil {
+			t.Errorf("%q: RESTORE would refuse the stream: %v", c.record, err)
+		}
+	}
 }

@@ -11,8 +11,11 @@ package rdb
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -27,7 +30,7 @@ type Key struct {
 	Database int
 	Name     string
 	ExpireAt int64
-	// Unsupported says why the value cannot be read. If it is set, the fields below are not.
+	// Unsupported says why the value cannot be read. If it is set, the fields below mean nothing.
 	Unsupported string
 
 	Type Type
@@ -35,18 +38,17 @@ type Key struct {
 	Size int64
 	// Len counts the bytes of a string, or the members or entries of a collection.
 	Len int64
-	// FieldsEndAt is when the last field of a hash expires.
-	FieldsEndAt int64
+	// FieldsBeginAt and FieldsEndAt are when the first and the last field of a hash expire.
+	FieldsBeginAt, FieldsEndAt int64
 	// Stream has the groups of a stream, without their pending entries.
 	Stream *Stream
 
 	file        *File
 	form        byte
 	read        func(*decoder)
-	foreign     bool // RESTORE does not take the form
+	foreign     bool // RESTORE does not take the value as it is
 	offset, end int64
 	kept        []byte // the bytes from offset to end, if they are few
-	earliest    int64  // of the times of fields
 	groups      []pendingLists
 }
 
@@ -63,6 +65,13 @@ func (s *scanner) readKey(code byte) {
 	k.offset = s.offset()
 	before := s.reader
 	s.readValue(k)
+	if errors.Is(s.flaw, ErrFormat) {
+		s.flaw = errors.New("its value is not consistent; try to import it from a running server")
+		s.suspect = cmp.Or(s.suspect, fmt.Sprintf(", perhaps in the key %.100q at byte %d", k.Name, s.begin))
+	}
+	if s.flaw != nil {
+		k.Unsupported, k.FieldsEndAt = s.flaw.Error(), 0
+	}
 	k.end = s.offset()
 	if n := k.end - k.offset; n <= min(maxKeptBytes, int64(len(before))) {
 		k.kept = bytes.Clone(before[:n])
@@ -106,12 +115,8 @@ func (s *scanner) readValue(k *Key) {
 		s.skipArray()
 		k.Unsupported = `raftcask does not have the type "array"`
 	case k.Type == TypeString:
-		n := s.skipString()
-		if n > MaxStringBytes {
-			k.Unsupported = fmt.Sprintf("it has %d bytes, and no cluster takes more than %d", n, MaxStringBytes)
-			return
-		}
-		k.Size, k.Len = int64(n), int64(n)
+		k.Size = int64(s.skipString())
+		k.Len = k.Size
 	default:
 		s.readCollection(k)
 	}
@@ -128,14 +133,21 @@ func (s *scanner) readCollection(k *Key) {
 			switch {
 			case at == 0:
 				lasting = true
-			case k.earliest == 0, at < k.earliest:
-				k.earliest = at
+			case k.FieldsBeginAt == 0, at < k.FieldsBeginAt:
+				k.FieldsBeginAt = at
 			}
 		},
 		Stream: func(state *Stream) { k.Stream = state },
 	}
 	k.read(s.decoder)
+	if s.flaw != nil {
+		return
+	}
 	k.Size, k.groups = int64(s.size), s.groups
+	if s.mended {
+		k.foreign = true
+		s.warn(fmt.Sprintf("database %d, key %.100q: the stream's counters do not match its %d entries, so they are corrected", k.Database, k.Name, k.Len))
+	}
 	if s.producers > 0 {
 		s.warn("streams forget which messages their producers have sent (IDMP)")
 	}
@@ -145,9 +157,9 @@ func (s *scanner) readCollection(k *Key) {
 	case k.Type != TypeStream && k.Len == 0: // Redis passes over it too
 		k.ExpireAt = 1
 	}
-	for _, r := range s.file.readGroups(k.groups) {
-		for !r.ended {
-			r.advance()
+	for group := range k.groups {
+		for r := k.ReadPending(group); s.flaw == nil && (r.owners == nil || r.all.left > 0); {
+			_, s.flaw = r.Next(1024)
 		}
 	}
 }
@@ -165,9 +177,11 @@ func (d *decoder) valkeyFields() {
 }
 
 func (d *decoder) packedTemplate(templates map[uint64][][]byte) {
-	p := openListpack(d.string())
-	d.fillTemplate(templates[uint64(p.number())], p.string)
-	check(!p.more())
+	d.unpack(func(b []byte) {
+		p := openListpack(b)
+		d.fillTemplate(templates[uint64(p.number())], p.string)
+		check(!p.more())
+	})
 }
 
 func (d *decoder) fillTemplate(fields [][]byte, value func() []byte) {
@@ -203,9 +217,8 @@ type Member struct {
 	Score       float64 // in a sorted set
 	ExpireAt    int64   // in a hash
 
-	ID         ID
-	Fields     [][]byte // as for Visitor.Entry; nil if the entry was removed, but is still pending
-	Deliveries []Delivery
+	ID     ID
+	Fields [][]byte // as for Visitor.Entry
 }
 
 // Each reads the value, and passes its members to visit, until that returns an error.
@@ -222,7 +235,8 @@ func (k *Key) Each(visit func(Member) error) error {
 		case TypeString:
 			yield(Member{Name: d.string()})
 		case TypeStream:
-			d.eachEntry(k.file.readGroups(k.groups), yield)
+			d.Entry = func(id ID, fields [][]byte) { yield(Member{ID: id, Fields: fields}) }
+			d.allEntries()
 		case TypeHash:
 			d.Field = func(name, value []byte, at int64) { yield(Member{Name: name, Value: value, ExpireAt: at}) }
 			k.read(d)
@@ -239,20 +253,6 @@ func (k *Key) Each(visit func(Member) error) error {
 
 func (k *Key) unreadable(err error) error {
 	return fmt.Errorf("byte %d, key %.100q cannot be read a second time: %w", k.offset, k.Name, err)
-}
-
-// eachEntry merges the entries of a stream with the pending ones.
-func (d *decoder) eachEntry(groups groupReaders, yield func(Member)) {
-	d.Entry = func(id ID, fields [][]byte) {
-		for removed, found := groups.lowest(); found && removed.compare(id) < 0; removed, found = groups.lowest() {
-			yield(Member{ID: removed, Deliveries: groups.take(removed)})
-		}
-		yield(Member{ID: id, Fields: fields, Deliveries: groups.take(id)})
-	}
-	d.allEntries()
-	for removed, found := groups.lowest(); found; removed, found = groups.lowest() {
-		yield(Member{ID: removed, Deliveries: groups.take(removed)})
-	}
 }
 
 // Payload returns the value in a form that RESTORE takes. The caller must have checked Size. There
@@ -278,8 +278,8 @@ func (k *Key) Payload() (payload []byte, err error) {
 
 func (k *Key) hashPayload() ([]byte, error) {
 	w := NewWriter(TypeHash, uint64(k.Len))
-	if k.earliest != 0 {
-		w = NewTimedWriter(uint64(k.Len), k.earliest)
+	if k.FieldsBeginAt != 0 {
+		w = NewTimedWriter(uint64(k.Len), k.FieldsBeginAt)
 	}
 	err := k.Each(func(m Member) error {
 		w.Field(m.Name, m.Value, m.ExpireAt)
@@ -296,14 +296,11 @@ func (k *Key) streamPayload() ([]byte, error) {
 	state := *k.Stream
 	state.Groups = slices.Clone(state.Groups)
 	err := k.Each(func(m Member) error {
-		if m.Fields != nil {
-			w.Entry(m.ID, m.Fields)
-		}
-		for _, delivery := range m.Deliveries {
-			g := &state.Groups[delivery.Group]
-			g.Pending = append(g.Pending, delivery.Pending)
-		}
+		w.Entry(m.ID, m.Fields)
 		return nil
 	})
+	for i := 0; i < len(state.Groups) && err == nil; i++ {
+		state.Groups[i].Pending, err = k.ReadPending(i).Next(math.MaxInt)
+	}
 	return w.Payload(&state), err
 }

@@ -2,7 +2,7 @@ package rdb
 
 // This file reads the pending entries of a stream in a file. There may be millions, so they stay
 // on disk. A group has one list of them, and each consumer has a list of the ids that it owns. All
-// these lists rise, as the entries do, so they are read side by side.
+// these lists rise, so they are read side by side.
 
 // listAt is a list in a file.
 type listAt struct {
@@ -28,16 +28,20 @@ func (d *decoder) placePending(g *Group, version int) {
 		d.size += itemBytes
 	}
 	for range d.partCount() {
-		g.Consumers = append(g.Consumers, d.consumer(version))
-		n := d.length()
-		lists.owned = append(lists.owned, listAt{d.offset(), n})
+		c, n := d.consumer(version), d.length()
+		if d.flaw == nil {
+			g.Consumers = append(g.Consumers, c)
+			lists.owned = append(lists.owned, listAt{d.offset(), n})
+		}
 		d.skip(n, rawIDBytes)
 	}
 	if version >= 5 {
 		lists.released = d.length()
 		d.skip(lists.released, rawIDBytes)
 	}
-	d.groups = append(d.groups, lists)
+	if d.flaw == nil {
+		d.groups = append(d.groups, lists)
+	}
 }
 
 // listReader is a place in a list.
@@ -46,48 +50,56 @@ type listReader struct {
 	left uint64
 }
 
-// groupReader yields the pending entries of one group, with their owners.
-type groupReader struct {
+// PendingReader reads the pending entries of one group in order, with their owners.
+type PendingReader struct {
+	file     *File
+	lists    pendingLists
 	all      listReader
 	owned    []listReader
-	owners   map[ID]int // the consumers, by the next id that each one owns
-	released uint64     // how many entries without an owner are still to come
-
-	next  Pending
-	ended bool // next is not valid
+	owners   map[ID]int // the consumers, by the next id that each one owns; nil until Next
+	previous ID
 }
 
-func (f *File) readGroup(lists pendingLists) *groupReader {
-	r := &groupReader{all: listReader{f.at(lists.all.offset), lists.all.length}, owners: map[ID]int{}, released: lists.released}
-	for consumer, list := range lists.owned {
-		r.owned = append(r.owned, listReader{f.at(list.offset), list.length})
-		r.advanceConsumer(consumer)
-	}
-	r.advance()
-	return r
+// ReadPending reads nothing yet. group is an index in Stream.Groups.
+func (k *Key) ReadPending(group int) *PendingReader {
+	lists := k.groups[group]
+	return &PendingReader{file: k.file, lists: lists, all: listReader{k.file.at(lists.all.offset), lists.all.length}}
 }
 
-func (r *groupReader) advance() {
-	if r.all.left == 0 {
-		check(len(r.owners) == 0 && r.released == 0)
-		r.ended = true
-		return
-	}
-	r.all.left--
+// Next returns count entries, or fewer at the end.
+func (r *PendingReader) Next(count int) (page []Pending, err error) {
+	err = attempt(func() {
+		if r.owners == nil {
+			r.owners = map[ID]int{}
+			for consumer, list := range r.lists.owned {
+				r.owned = append(r.owned, listReader{r.file.at(list.offset), list.length})
+				r.advanceConsumer(consumer)
+			}
+		}
+		for ; r.all.left > 0 && len(page) < count; r.all.left-- {
+			page = append(page, r.next())
+		}
+		check(r.all.left > 0 || len(r.owners) == 0 && r.lists.released == 0)
+	})
+	return page, err
+}
+
+func (r *PendingReader) next() Pending {
 	p := r.all.pending()
-	check(r.next.ID.compare(p.ID) < 0)
+	check(r.previous.compare(p.ID) < 0)
+	r.previous = p.ID
 	if consumer, owned := r.owners[p.ID]; owned {
 		p.Consumer = consumer
 		delete(r.owners, p.ID)
 		r.advanceConsumer(consumer)
 	} else {
-		check(r.released > 0)
-		r.released--
+		check(r.lists.released > 0)
+		r.lists.released--
 	}
-	r.next = p
+	return p
 }
 
-func (r *groupReader) advanceConsumer(consumer int) {
+func (r *PendingReader) advanceConsumer(consumer int) {
 	list := &r.owned[consumer]
 	if list.left == 0 {
 		return
@@ -97,44 +109,4 @@ func (r *groupReader) advanceConsumer(consumer int) {
 	_, twice := r.owners[id]
 	check(!twice)
 	r.owners[id] = consumer
-}
-
-// Delivery says that an entry is pending in a group.
-type Delivery struct {
-	Group int // index in Stream.Groups
-	Pending
-}
-
-// groupReaders are those of all groups of a stream.
-type groupReaders []*groupReader
-
-func (f *File) readGroups(groups []pendingLists) (all groupReaders) {
-	for _, lists := range groups {
-		all = append(all, f.readGroup(lists))
-	}
-	return all
-}
-
-// lowest returns the next id that is pending in any group.
-func (all groupReaders) lowest() (id ID, found bool) {
-	for _, r := range all {
-		if r.ended {
-			continue
-		}
-		if !found || r.next.ID.compare(id) < 0 {
-			id, found = r.next.ID, true
-		}
-	}
-	return id, found
-}
-
-// take returns the deliveries of an entry. The caller must have taken those of all lower ids.
-func (all groupReaders) take(id ID) (deliveries []Delivery) {
-	for group, r := range all {
-		if !r.ended && r.next.ID == id {
-			deliveries = append(deliveries, Delivery{group, r.next})
-			r.advance()
-		}
-	}
-	return deliveries
 }

@@ -23,7 +23,6 @@ import (
 	"hash/crc64"
 	"math"
 	"math/bits"
-	"strconv"
 )
 
 const (
@@ -82,74 +81,21 @@ func Parse(payload []byte) (d String, err error) {
 	case payload[0] != dumpedString:
 		return d, ErrType
 	}
-	p := dumpParser{rest: payload[1:n]}
-	switch first := p.rest[0]; first {
-	case encodedInt8, encodedInt16, encodedInt32:
-		b := p.take(1 + 1<<(first-encodedInt8))
-		if p.failed {
-			break
+	r := decoder{reader: payload[1:n]}
+	err = attempt(func() {
+		if r.peek() == encodedLZF {
+			r.byte()
+			packedBytes, length := r.length(), r.length()
+			check(length <= math.MaxUint32)
+			d = String{Len: int(min(length, math.MaxInt)), bytes: r.take(packedBytes), lzf: true}
+		} else {
+			d.bytes = r.string()
+			d.Len = len(d.bytes)
 		}
-		var wide [4]byte
-		size := copy(wide[5-len(b):], b[1:])
-		n := int32(binary.LittleEndian.Uint32(wide[:])) >> (32 - 8*size)
-		d.bytes = strconv.AppendInt(nil, int64(n), 10)
-		d.Len = len(d.bytes)
-	case encodedLZF:
-		p.take(1)
-		packed := p.length()
-		d = String{Len: p.length(), lzf: true}
-		d.bytes = p.take(packed)
-	default:
-		d.Len = p.length()
-		d.bytes = p.take(d.Len)
-	}
-	// Redis ignores bytes after the string. In a later version, they could change its meaning.
-	if p.failed || len(p.rest) > 0 && binary.LittleEndian.Uint16(payload[n:]) > maxDumpVersion {
-		return d, ErrFormat
-	}
-	return d, nil
-}
-
-type dumpParser struct {
-	rest   []byte
-	failed bool
-}
-
-// take returns the next n bytes, or nil if there are fewer.
-func (p *dumpParser) take(n int) []byte {
-	if n < 0 || n > len(p.rest) {
-		p.failed, p.rest = true, nil
-		return nil
-	}
-	taken := p.rest[:n]
-	p.rest = p.rest[n:]
-	return taken
-}
-
-// length reads a length. It returns -1 for an impossible one.
-func (p *dumpParser) length() int {
-	b := p.take(1)
-	if b == nil {
-		return -1
-	}
-	switch first := b[0]; {
-	case first < 0x40:
-		return int(first)
-	case first < 0x80:
-		if b = p.take(1); b != nil {
-			return int(first&0x3f)<<8 | int(b[0])
-		}
-	case first == 0x80:
-		if b = p.take(4); b != nil {
-			return int(binary.BigEndian.Uint32(b))
-		}
-	case first == 0x81:
-		if b = p.take(8); b != nil && binary.BigEndian.Uint64(b) < math.MaxInt32 {
-			return int(binary.BigEndian.Uint64(b))
-		}
-	}
-	p.failed = true
-	return -1
+		// Redis ignores bytes after the string. In a later version, they could change its meaning.
+		check(len(r.reader) == 0 || binary.LittleEndian.Uint16(payload[n:]) <= maxDumpVersion)
+	})
+	return d, err
 }
 
 // Unpack returns the string. The caller must have checked Len.

@@ -46,7 +46,7 @@ type Group struct {
 	Last      ID
 	Read      int64 // -1 if unknown
 	Consumers []Consumer
-	Pending   []Pending // in order; in a file, they come with the entries instead (Key.Each)
+	Pending   []Pending // in order; in a file, Key.ReadPending has them instead
 }
 
 // Consumer is a member of a group. Times are in Unix milliseconds; Active is -1 for never.
@@ -84,9 +84,12 @@ func (d *decoder) counter() int64 {
 
 func (d *decoder) stream(version int) {
 	entries, first, top := d.allEntries()
-	check(d.counter() == entries)
+	d.mend(d.length() == uint64(entries))
 	s := Stream{Last: d.id(), Added: entries}
-	check(top.compare(s.Last) <= 0)
+	if top.compare(s.Last) > 0 {
+		d.mend(false)
+		s.Last = top
+	}
 	if version >= 2 {
 		d.id() // of the first entry
 		s.MaxDeleted, s.Added = d.id(), d.counter()
@@ -103,7 +106,9 @@ func (d *decoder) stream(version int) {
 		case g.Last == first:
 			g.Read = 1
 		}
-		s.Groups = append(s.Groups, g)
+		if d.flaw == nil {
+			s.Groups = append(s.Groups, g)
+		}
 	}
 	if version >= 4 {
 		d.skipProducers()
@@ -118,7 +123,7 @@ func (d *decoder) allEntries() (entries int64, first, top ID) {
 	for range d.length() {
 		base := reader(d.string())
 		check(len(base) == rawIDBytes)
-		entries += d.entries(base.rawID(), openListpack(d.string()), &first, &top)
+		d.unpack(func(b []byte) { entries += d.entries(base.rawID(), openListpack(b), &first, &top) })
 	}
 	return entries, first, top
 }
@@ -177,15 +182,16 @@ func (d *decoder) entries(base ID, p *packed, first, top *ID) int64 {
 			d.Entry(id, fields)
 		}
 	}
-	check(foundLive == live && foundDeleted == deleted)
-	return live
+	d.mend(foundLive == live && foundDeleted == deleted)
+	return foundLive
 }
 
 func (d *decoder) group(version int) Group {
 	g := Group{Name: d.count(d.string()), Last: d.id(), Read: -1}
 	if version >= 2 {
 		g.Read = int64(d.length())
-		check(g.Read >= -1)
+		d.mend(g.Read >= -1)
+		g.Read = max(g.Read, -1)
 	}
 	if d.file != nil {
 		d.placePending(&g, version)

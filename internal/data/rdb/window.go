@@ -4,6 +4,7 @@ package rdb
 // here fill the window before they call those of reader. For a payload, there is nothing to fill.
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -28,8 +29,11 @@ type window struct {
 	file     *File // nil in a payload
 	end      int64
 	lastSize int64
+	scanning bool // this is the first reading, which looks for flaws
 
-	// These are of the stream that was read last.
+	// These are of the key that was read last.
+	flaw      error // why its value cannot be taken, although the file goes on behind it
+	mended    bool  // a counter of the stream is wrong, and the entries count instead
 	groups    []pendingLists
 	parts     uint64 // groups and consumers
 	producers uint64
@@ -50,7 +54,9 @@ func (d *decoder) fill(n uint64) {
 	if n > uint64(d.file.size-from) {
 		must(errCut)
 	}
-	d.checkLength(n)
+	if n > MaxStringBytes {
+		must(TooLong(n))
+	}
 	d.lastSize = min(max(2*d.lastSize, firstWindowBytes), maxWindowBytes)
 	buffer := make([]byte, min(max(int64(n), d.lastSize), d.file.size-from))
 	d.file.read(buffer, from)
@@ -68,10 +74,38 @@ func (f *File) read(buffer []byte, from int64) {
 	}
 }
 
-func (d *decoder) checkLength(n uint64) {
-	if n > MaxStringBytes && d.file != nil {
-		must(fmt.Errorf("it has a string of %d bytes, and the limit is %d", n, MaxStringBytes))
+// TooLong returns the error for a string of n bytes, which is more than MaxStringBytes.
+func TooLong(n uint64) error {
+	return fmt.Errorf("it has a string of %d bytes, and no cluster takes more than %d", n, MaxStringBytes)
+}
+
+// passesOver reports whether a string of n bytes is too long. If so, it skips the bytes that store
+// the string, and notes a flaw.
+func (d *decoder) passesOver(n, storedBytes uint64) bool {
+	if n <= MaxStringBytes || d.file == nil {
+		return false
 	}
+	d.skip(storedBytes, 1)
+	d.flaw = cmp.Or(d.flaw, TooLong(n))
+	return true
+}
+
+// unpack reads a string that holds several members, and passes it to decode. In a file, a failure
+// of decode is only a flaw: the string's end is known, and Redis loads it without looking inside.
+func (d *decoder) unpack(decode func([]byte)) {
+	b := d.string()
+	switch {
+	case !d.scanning:
+		decode(b)
+	case d.flaw == nil:
+		d.flaw = attempt(func() { decode(b) })
+	}
+}
+
+// mend is check for the counters of a stream, which Redis loads from a file as they are.
+func (d *decoder) mend(ok bool) {
+	check(ok || d.file != nil)
+	d.mended = d.mended || !ok
 }
 
 // fieldCount reads how many fields an entry of a stream has.
@@ -86,8 +120,8 @@ func (d *decoder) fieldCount(p *packed) int64 {
 // partCount reads how many groups or consumers of a stream follow.
 func (d *decoder) partCount() uint64 {
 	n := d.length()
-	if n > maxStreamParts-d.parts && d.file != nil {
-		must(fmt.Errorf("it has more than %d groups and consumers", maxStreamParts))
+	if n > maxStreamParts-d.parts && d.file != nil && d.flaw == nil {
+		d.flaw = fmt.Errorf("it has more than %d groups and consumers", maxStreamParts)
 	}
 	d.parts += n
 	return n
