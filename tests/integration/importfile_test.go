@@ -233,7 +233,7 @@ func TestUsersOfRedisCanLogInAfterTheImport(t *testing.T) {
 	}
 
 	out = harness.MustCLI(t, time.Minute, "import", n.write("users.acl", []byte(users)), "--addr", address)
-	wantInOrder(t, out.Stderr+out.Stdout, "+json.get", `allchannels gives: "shop"`, "line 1 is left out", "imported 1 user")
+	wantInOrder(t, out.Stderr+out.Stdout, "+json.get", "line 1 is left out", `allchannels gives: "shop"`, "imported 1 user")
 	n.redis = harness.DialRedis(t, n.addr)
 	for _, step := range [][2]string{{"GET shop:a", "NOAUTH"}, {"AUTH shop any", "WRONGPASS"}, {"AUTH shop example", "OK"}, {"GET shop:a", "<nil>"}, {"GET other", "NOPERM"}} {
 		if got := n.do(step[0]); !strings.HasPrefix(got, step[1]) {
@@ -243,6 +243,15 @@ func TestUsersOfRedisCanLogInAfterTheImport(t *testing.T) {
 
 	mustSay(t, 0, "imported 2 users", "import", n.write("off.acl", []byte("user default off\nuser ops on >ops ~* +@all\n")), "--addr", address)
 	mustSay(t, 0, "PONG", "do", "PING", "--addr", "redis://ops:ops@"+n.addr)
+}
+
+func TestImportedUserCannotListKeysThroughRange(t *testing.T) {
+	t.Parallel()
+	n := startFileTarget(t)
+	n.run(0, "-range", "import", n.write("settings", []byte("port 6379\nUSER\tweb on \">two words\" ~* &* +@read -keys -scan -@json\n")))
+	if got := n.do("SET a 1", `AUTH web "two words"`, "GET a") + n.do("RANGE a"); !strings.HasPrefix(got, "1NOPERM") {
+		t.Errorf("GET and RANGE: %s", got)
+	}
 }
 
 func TestImportOfUsersDoesNotGiveEverybodyTheRightsThatWereTakenAway(t *testing.T) {

@@ -3,6 +3,8 @@ package bulk
 // This file recognizes what people give to import by mistake, and says what to do with it.
 
 import (
+	"bytes"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -10,7 +12,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/raftcask/raftcask/cmd/internal/compressed"
 	"github.com/raftcask/raftcask/internal/data/rdb"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 const (
@@ -20,7 +24,7 @@ const (
 	useConsul  = `start Consul on it, and import the output of "consul kv export"`
 )
 
-var aofHead = regexp.MustCompile(`^(#TS:\d+\r\n)?\*\d+\r?\n\$\d+\r?\n|^file \S+ seq \d+ type [bih]`)
+var aofHead = regexp.MustCompile(`^(#TS:\d+\r\n)?\*\d+\r?\n\$\d+\r?\n|^(#.*\n)*file .+ seq \d+ type [bih]`)
 
 // foreignFile says what a file is, by its first unpacked bytes. It returns "" if it does not know.
 func foreignFile(head string) string {
@@ -58,7 +62,7 @@ var foreignTexts = []struct {
 	{regexp.MustCompile("^```"), "it is Markdown: remove the lines with ```"},
 	{regexp.MustCompile(`^((//|/\*|#).*\n\s*)+[\[{]\s*["{]`), "it begins with a comment, and JSON has none: remove it"},
 	{regexp.MustCompile(`^(reset\n|(set|del|expired)\t)`), `it is the text of "raftcask watch": give that --output json`},
-	{regexp.MustCompile(`(?m)^(port \d+|bind [\d.:*-]+.*|(aclfile|requirepass|dbfilename) \S+)$`), `it has the settings of Redis; "grep ^user FILE | raftcask import -" imports the users in it`},
+	{regexp.MustCompile(`(?m)^(port \d+|bind [\d.:*-]+.*|(aclfile|dbfilename) \S+)$`), `it has the settings of Redis, and no users; if it names an aclfile, import that`},
 	{regexp.MustCompile(`^ ?1\) "user `), `it has users as redis-cli shows them: pipe "redis-cli ACL LIST" into "raftcask import -"`},
 	{regexp.MustCompile(`^(#.*\n|\n)*(---|%YAML|(- )?[\w./"'-]+:( |\n))`), `it is YAML: convert it to a JSON map, as "yq -o json" does; a node's settings go to "raftcask serve --config"`},
 	{regexp.MustCompile(`^([#;].*\n|\n|\[[\w. -]+\]\n)*(export )?[\w./-]+ ?=`), "it has lines of the form name=value, whose quoting differs between programs: convert it to a JSON map or to CSV"},
@@ -87,20 +91,48 @@ func foreignDirectory(dir string) string {
 		return `this is the data directory of a node: run "raftcask serve --data" on it, and "raftcask import redis://HOST:PORT" copies its keys`
 	case strings.HasPrefix(head("MANIFEST"), "raftcask manifest "), strings.HasPrefix(head("HISTORY"), "raftcask history "):
 		return useRestore
-	case has("appendonly.aof"), has("appendonly.aof.manifest"), has("appendonlydir/appendonly.aof.manifest"):
-		return "this is the data directory of Redis: " + useRedis
-	case rdb.IsFile([]byte(head("dump.rdb"))):
-		return "this is the data directory of Redis: import its file dump.rdb"
 	case has("member/snap/db"):
 		return "this is the data directory of etcd: " + useEtcd
 	case has("node-id") && has("raft"):
 		return "this is the data directory of Consul: " + useConsul
 	}
-	entries, _ := os.ReadDir(dir) // walk reports the error
-	if i := slices.IndexFunc(entries, func(e os.DirEntry) bool { return filepath.Ext(e.Name()) == ".seg" }); i >= 0 && strings.HasPrefix(head(entries[i].Name()), "RCASKSEG") {
-		return `this is a backup or a store without its MANIFEST: "raftcask cask salvage" saves what it has`
-	}
 	return ""
+}
+
+// redisName matches the name of a file of Redis, also in the index of an archive.
+var redisName = regexp.MustCompile(`\.(rdb|aof)\b`)
+
+// foreignContents judges a file of a tree by its first unpacked bytes. data says what to do with its
+// directory, if the file has the data of a database. users reports whether it has users of Redis.
+func foreignContents(path string) (data string, users bool) {
+	const judgedBytes, tarBlock = 256 << 10, 512 // redis.conf has 110 KiB with all its comments
+	file, err := os.Open(path)
+	if err != nil {
+		return "", false // whoever reads the whole file reports its errors
+	}
+	defer func() { _ = file.Close() }() // nothing was written
+	unpacked, err := compressed.Open(file)
+	name := printable(filepath.Base(path))
+	if err != nil && redisName.MatchString(name+" "+headOf(path)) {
+		return fmt.Sprintf("%s seems to have data of Redis: %v", name, err), false
+	} else if err != nil {
+		return "", false
+	}
+	head, _ := io.ReadAll(io.LimitReader(unpacked, judgedBytes))
+	isTar := bytes.HasPrefix(head[min(257, len(head)):], []byte("ustar"))
+	for at := 0; at == 0 || isTar && at < len(head); at += tarBlock {
+		switch {
+		case rdb.IsFile(head[at:]) && isTar:
+			return name + " is an archive with an RDB file: unpack it, and import that file", false
+		case rdb.IsFile(head[at:]):
+			return "this is a data directory of Redis: import each RDB file by itself, such as " + name + "; if it has append-only files, " + useRedis, false
+		case aofHead.Match(head[at:]):
+			return "this is a data directory of Redis, with the append-only file " + name + ": " + useRedis, false
+		case bytes.HasPrefix(head, []byte("RCASKSEG")) && filepath.Ext(path) == ".seg":
+			return `this is a backup or a store without its MANIFEST: "raftcask cask salvage" saves what it has`, false
+		}
+	}
+	return "", hasUserLine(input.Decode(head))
 }
 
 // headOf returns the first bytes of a regular file, or "".

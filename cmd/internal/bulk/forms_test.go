@@ -152,7 +152,7 @@ func TestOtherFilesAreNamedAsWhatTheyAre(t *testing.T) {
 		`{"error":"no leader"}`:       "error message",
 		whole[:len(whole)-4]:          "cannot be read to its end",
 		"\xff\xfea\x00\n\x00\x3d\xd8": "line 2 has half of a character",
-		"port 6379\nuser a on\n":      "grep ^user",
+		"port 6379\naclfile a\n":      "import that",
 		"a,1\nb,2\n":                  "a header such as key,value",
 		"key,value\na,Caf\xe9\n":      "line 2, column 6: this is not UTF-8",
 		"key,value\na,1\n\nb,1,5\n":   `line 4, column 1: the cell "5" is in no column`,

@@ -33,7 +33,7 @@ type tree struct {
 	follow     bool   // follow links that stay below root
 	files      []file
 	skipped    []string // a path and the reason, for each entry that is neither a file nor a directory
-	unreadable []error  // for each directory that cannot be listed, or is the data of a database
+	unreadable []error  // for each directory that cannot be listed, and for the data and users of databases
 }
 
 // readTree lists the regular files under dir. The key of a file is the prefix, followed by the path
@@ -49,11 +49,10 @@ func readTree(dir, prefix string, follow bool) (*tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	if what := foreignDirectory(dir); what != "" {
+	t := &tree{root: dir, follow: follow}
+	if what := t.walk([]string{dir}, prefix); what != "" {
 		return nil, fmt.Errorf("%s: %s", printable(dir), what)
 	}
-	t := &tree{root: dir, follow: follow}
-	t.walk([]string{dir}, prefix)
 	return t, nil
 }
 
@@ -66,11 +65,15 @@ func resolve(path string) (string, error) {
 }
 
 // walk adds the contents of the last directory in trail. The others are those that led to it.
+// If the directory has the data of a database, walk adds no file, and says what it is.
 //
 // Kubernetes mounts a ConfigMap or a Secret as links into the link "..data", which leads to a
 // directory "..DATE". Its user sees only the former, so walk follows them, and hides the rest.
-func (t *tree) walk(trail []string, prefix string) {
-	dir := trail[len(trail)-1]
+func (t *tree) walk(trail []string, prefix string) (foreign string) {
+	dir, before := trail[len(trail)-1], len(t.files)
+	if what := foreignDirectory(dir); what != "" {
+		return what
+	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.unreadable = append(t.unreadable, err)
@@ -93,22 +96,36 @@ func (t *tree) walk(trail []string, prefix string) {
 			reason = "it belongs to version control or a file manager"
 		case reason != "":
 		case kind.IsRegular():
-			t.files = append(t.files, file{path, prefix + entry.Name()})
+			if what := t.add(name, file{path, prefix + entry.Name()}); what != "" {
+				t.files = t.files[:before]
+				return what
+			}
 		case !kind.IsDir():
 			reason = "not a regular file"
 		case slices.Contains(trail, path):
 			reason = "a link that leads in a circle"
 		default:
-			if what := foreignDirectory(path); what != "" {
+			if what := t.walk(append(trail, path), prefix+entry.Name()+"/"); what != "" {
 				t.unreadable = append(t.unreadable, fmt.Errorf("left out: %s: %s", printable(name), what))
-				continue
 			}
-			t.walk(append(trail, path), prefix+entry.Name()+"/")
 		}
 		if reason != "" {
 			t.skipped = append(t.skipped, printable(name)+": "+reason)
 		}
 	}
+	return ""
+}
+
+// add takes a file unless it has users, or the data of a database. It says what such data is.
+func (t *tree) add(name string, f file) (foreign string) {
+	foreign, hasUsers := foreignContents(f.path)
+	if hasUsers {
+		const hint = `import that file by itself; "raftcask set KEY - < FILE" stores it as a value`
+		t.unreadable = append(t.unreadable, fmt.Errorf("left out: %s: it has users of Redis: %s", printable(name), hint))
+	} else {
+		t.files = append(t.files, f)
+	}
+	return foreign
 }
 
 // target returns what a link leads to, or the reason not to follow it.

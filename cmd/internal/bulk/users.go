@@ -1,6 +1,6 @@
 package bulk
 
-// This file imports a file of users, as ACL SAVE writes it and ACL LIST prints it.
+// This file imports the users of Redis. users_file.go reads them, and users_own.go limits them.
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -23,24 +23,11 @@ import (
 // maxUsersBytes is more than all users of a cluster may take.
 const maxUsersBytes = 4 << 20
 
-// usersBeginning has no tab, which would make the line one of "raftcask list --values".
-var usersBeginning = regexp.MustCompile(`^(\s|#.*\n)*user +[^\s,;|]+( [^\t\n]*)?\t*(\n|$)`)
-
-// isUsers reports whether a file has users, and no table below a title such as "user settings".
-func isUsers(data []byte) bool {
-	text := input.Decode(data[:min(len(data), maxUsersBytes)])
-	if !usersBeginning.MatchString(text) {
-		return false
-	}
-	_, isTable := findHeader(text, csvSeparators)
-	return !isTable
-}
-
 // userLine is one user of a file.
 type userLine struct {
 	number int
 	name   string
-	rules  []string // they begin with reset, so that the user has no other rights afterwards
+	rules  []string // after add, they begin with reset, so that the user has no other rights afterwards
 	open   bool     // everybody may log in
 }
 
@@ -49,68 +36,46 @@ type usersFile struct {
 	users       []userLine
 	warnings    []string
 	channelless []string // users who may log in, and have no rule about channels
-}
+	isOurs      bool     // raftcask has listed the users, so their categories are meant as they are here
 
-// parseUsers checks all of a file, as a node would check each user. Its error names every line that
-// is wrong, and never has a password.
-func parseUsers(data []byte) (f usersFile, _ error) {
-	if len(data) > maxUsersBytes {
-		return f, fmt.Errorf("a file of users has at most %s", cli.FormatSize(maxUsersBytes))
-	}
-	var wrong []string
-	lineOf := map[string]int{}
-	for i, line := range strings.Split(input.Decode(data), "\n") {
-		words := strings.FieldsFunc(strings.Trim(line, " \t\ufeff"), func(r rune) bool { return r == ' ' })
-		var err error
-		switch {
-		case len(words) == 0 || words[0][0] == '#':
-		case len(words) < 2 || words[0] != "user":
-			err = errors.New(`it does not begin with "user" and a name`)
-		case lineOf[words[1]] != 0:
-			err = fmt.Errorf("user %.100q is at line %d too", words[1], lineOf[words[1]])
-		default:
-			lineOf[words[1]] = i + 1
-			err = f.add(userLine{number: i + 1, name: words[1]}, words[2:])
-		}
-		if err != nil {
-			wrong = append(wrong, fmt.Sprintf("line %d: %v", i+1, err))
-		}
-		if len(wrong) == maxWarnings {
-			break
-		}
-	}
-	if f.channelless != nil {
-		f.warnings = append(f.warnings, fmt.Sprintf("these users have no rule about channels, so they get none; in Redis 6 they had all, which allchannels gives: %.1000q", strings.Join(f.channelless, " ")))
-	}
-	if wrong != nil {
-		return f, errors.New(strings.Join(wrong, "; "))
-	}
-	return f, nil
+	// These come from the other lines of redis.conf.
+	hasSettings, allChannels bool
+	requirePass              userLine
+	renamed                  []string // a rule that denies each such command
 }
 
 // add leaves out the rules that have no meaning here, if the user gets no more rights by that.
-func (f *usersFile) add(u userLine, rules []string) error {
+func (f *usersFile) add(u userLine) error {
 	var unknown []string
-	u.rules = []string{"reset"}
+	rules := slices.Concat([]string{"reset"}, u.rules, f.renamed)
+	u.rules = nil
 	for _, rule := range rules {
 		switch {
-		case rule == "alldbs": // of Valkey; here every user has all databases
-		case rule[0] == '+' && !isRule(rule):
+		case rule == "" || strings.EqualFold(rule, "alldbs"): // of Valkey; here every user has all databases
+		case strings.EqualFold(rule, "reset") && f.allChannels:
+			u.rules = append(u.rules, rule, "allchannels")
+		case (rule[0] == '+' || rule[0] == '-') && !isRule("+"+rule[1:]):
 			unknown = append(unknown, rule)
 		default:
 			u.rules = append(u.rules, rule)
 		}
 	}
-	if unknown != nil {
-		f.warnings = append(f.warnings, fmt.Sprintf("line %d: user %.100q: left out, because raftcask lacks the commands: %.1000q", u.number, u.name, strings.Join(unknown, " ")))
-	}
 	checked, err := acl.New("").Set(u.name, withoutPasswords(u.rules))
 	if err != nil {
 		return fmt.Errorf("user %.100q: %w", u.name, explainRules(u.rules, err))
 	}
-	u.open = checked.Find(u.name).Open()
+	if unknown != nil {
+		f.warnings = append(f.warnings, fmt.Sprintf("line %d: user %.100q: left out, because raftcask lacks the commands: %.1000q", u.number, u.name, strings.Join(unknown, " ")))
+	}
+	user := checked.Find(u.name)
+	if names := detours(u.name, strings.Split(user.String(), " ")[2:]); names != nil && !f.isOurs {
+		denials := "-" + strings.Join(names, " -")
+		u.rules = append(u.rules, strings.Fields(denials)...)
+		f.warnings = append(f.warnings, fmt.Sprintf("line %d: user %.100q: added, because these commands do what the user must not do in Redis: %s", u.number, u.name, denials))
+	}
+	u.open = user.Open()
 	f.users = append(f.users, u)
-	if checked.Find(u.name).On() && !slices.ContainsFunc(rules, isAboutChannels) {
+	if user.On() && !slices.ContainsFunc(u.rules, isAboutChannels) {
 		f.channelless = append(f.channelless, u.name)
 	}
 	return nil
@@ -143,20 +108,16 @@ func explainRules(rules []string, err error) error {
 		case strings.HasPrefix(rule, "db="), rule == "resetdbs":
 			return errors.New("a user cannot be limited to some databases")
 		case !strings.ContainsAny(rule[:1], "+-~%&(<!") && !isRule(rule):
-			return fmt.Errorf("the word after %s is no rule of ACL SETUSER, nor a valid hash (quotes have no meaning)", describeRule(rules[i-1], i == 1))
+			before := fmt.Sprintf("%.100q", rules[i-1])
+			if i == 1 {
+				before = "the name"
+			} else if strings.ContainsAny(rules[i-1][:1], "><#!") {
+				before = "a password"
+			}
+			return fmt.Errorf("the word after %s is no rule of ACL SETUSER, nor a valid hash (in an ACL file, quotes have no meaning)", before)
 		}
 	}
 	return err
-}
-
-func describeRule(rule string, isReset bool) string {
-	switch {
-	case isReset:
-		return "the name"
-	case strings.ContainsAny(rule[:1], "><#!"):
-		return "a password"
-	}
-	return fmt.Sprintf("%.100q", rule)
 }
 
 // importUsers creates or replaces the users of a file, and deletes none.
@@ -164,7 +125,10 @@ func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source str
 	if o.prefix != "" || cmd.Flags().Changed("db") {
 		return cli.Usagef("import: %s has users, to which --prefix and --db do not apply", sourceName(source))
 	}
-	f, err := parseUsers(data)
+	if len(data) > maxUsersBytes {
+		return fmt.Errorf("no user is imported from %s: a file of users has at most %s", sourceName(source), cli.FormatSize(maxUsersBytes))
+	}
+	f, err := readUsers(input.Decode(data), strings.ToLower(filepath.Base(source)))
 	if err == nil {
 		err = f.arrange(cmd.Context(), sdk)
 	}
@@ -172,6 +136,12 @@ func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source str
 		return fmt.Errorf("no user is imported from %s: %w", sourceName(source), err)
 	}
 	cli.Say(cmd.ErrOrStderr(), "%s is read as the users of Redis", sourceName(source))
+	if f.hasSettings {
+		f.warnings = append(f.warnings, "the other settings in the file are left out")
+	}
+	if f.channelless != nil {
+		f.warnings = append(f.warnings, fmt.Sprintf("these users have no rule about channels, so they get none; in Redis 6 they had all, which allchannels gives: %.1000q", strings.Join(f.channelless, " ")))
+	}
 	for _, warning := range f.warnings {
 		cli.Say(cmd.ErrOrStderr(), "warning: %s", warning)
 	}

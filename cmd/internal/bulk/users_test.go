@@ -1,0 +1,104 @@
+package bulk
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+)
+
+func TestUsersAreReadAsRedisReadsTheirKindOfFile(t *testing.T) {
+	for _, c := range []struct{ name, text, want string }{
+		{"users.acl", `user a on >"pw"`, `a: reset|on|>"pw";`},
+		{"redis.conf", `user a on >"pw"`, `a: reset|on|>pw;`},
+		{"-", `user a on >"pw"`, "ends in .conf or .acl"},
+		{"-", `user a on >p"w`, `a: reset|on|>p"w;`},
+		{"-", `user a on ">p w\x21" ""`, `a: reset|on|>p w!;`},
+		{"-", "USER\ta\ton\t>pw", `a: reset|on|>pw;`},
+		{"-", "port 6379\n  user a on >'pw'\nsave \"\"", `a: reset|on|>pw;`},
+		{"-", "user a on\nusr b on", `line 2: it does not begin with "user"`},
+		{"-", "port 1\nuser a on \">pw", "line 2: its quotes do not match"},
+		{"-", "requirepass \"p w\"", "default: reset|on|>p w|~*|&*|+@all;"},
+		{"-", "user default off\nrequirepass pw", "default: reset|off;"},
+		{"-", "requirepass pw\naclfile /etc/users.acl", `the users are in "/etc/users.acl"`},
+		{"-", "user a on +get +swapdb\nacl-pubsub-default allchannels\nrename-command SWAPDB \"\"", "a: reset|allchannels|on|+get|+swapdb|-SWAPDB;"},
+		{"-", "user a on +get -@json -vadd -json.set -cluster|slot-stats", "a: reset|on|+get;"},
+		{"-", "user a on +@all -select|1", "Unknown command"},
+	} {
+		f, err := readUsers(c.text, c.name)
+		got := fmt.Sprint(err)
+		for i := 0; i < len(f.users) && err == nil; i++ {
+			got += fmt.Sprintf("%s: %s;", f.users[i].name, strings.Join(f.users[i].rules, "|"))
+		}
+		if !isUsers([]byte(c.text)) || !strings.Contains(got, c.want) {
+			t.Errorf("%s with %q: %s, want %s", c.name, c.text, got, c.want)
+		}
+	}
+	for _, text := range []string{"user\talice\n", "user\tI am on holiday\n", "key,value\nacl,\"\nuser a on >pw\n\"\n"} {
+		if isUsers([]byte(text)) {
+			t.Errorf("%q is taken for users", text)
+		}
+	}
+}
+
+func TestWhatRedisDeniesStaysDeniedThroughOwnCommands(t *testing.T) {
+	for _, c := range []struct{ rules, denied, allowed string }{
+		{"+@all", "", "range delprefix changes raftcask|leave"},
+		{"+@read -keys -scan -randomkey", "range changes consul|read", "getrev consul|get"},
+		{"+@read -@dangerous", "", "range"},
+		{"+@all -@string", "range consul|get consul|write", "raftcask|leave"},
+		{"+@all -FLUSHALL", "delprefix consul|prune", "range consul|write"},
+		{"+@all -del", "delprefix delex consul|write lease|revoke", "range"},
+		{"+@all -shutdown", "raftcask|leave raftcask|remove", "raftcask|backup raftcask|read"},
+		{"+@all -sync -psync", "raftcask|backup raftcask|backup-follow", "raftcask|leave"},
+		{"+@all -scan +scan", "", "range"},
+		{"+@all -scan +range", "changes", "range"},
+		{"+@all -scan #pbkdf2$" + strings.Repeat("A", 22) + "$" + strings.Repeat("A", 43), "", "range"},
+	} {
+		f, err := readUsers("user a on ~* "+c.rules, "-")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name := range strings.FieldsSeq(c.denied + " " + c.allowed) {
+			want := slices.Contains(strings.Fields(c.denied), name)
+			if slices.Contains(f.users[0].rules, "-"+name) != want || want && !strings.Contains(fmt.Sprint(f.warnings), "-"+name) {
+				t.Errorf("%s: want %s denied: %v; got %q and %q", c.rules, name, want, f.users[0].rules, f.warnings)
+			}
+		}
+	}
+	for _, c := range counterparts {
+		for name := range strings.FieldsSeq(c.ours + " " + c.needs + " " + c.like + " " + likeSteering) {
+			if !isRule("-" + name) {
+				t.Errorf("no rule can name %s", name)
+			}
+		}
+	}
+}
+
+func TestFilesOfRedisInAFolderAreKnownByTheirBytes(t *testing.T) {
+	const snapshot, log = "REDIS0011\xfa", "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"
+	for what, files := range map[string]map[string]string{
+		"shards":     {"a.txt": "text", "backup-0001": snapshot},
+		"compressed": {"days/monday": string(packed(snapshot, ".zst"))},
+		"archive":    {"backup": string(packed(tarOf("data")[:512]+snapshot, ".gz"))},
+		"xz":         {"dump.rdb.xz": "\xfd7zXZ\x00"},
+		"log":        {"shop.1.incr": "", "shop.2.incr": log},
+		"manifest":   {"shop": "file \"my shop.1.base.rdb\" seq 1 type b\n"},
+		"users":      {"people": "user app on >secret ~* +@all\n"},
+		"settings":   {"settings": strings.Repeat("# a comment\n", 9000) + "requirepass secret\n"},
+	} {
+		c := newCluster(t)
+		for _, verb := range []string{"import", "verify"} {
+			code, _, stderr := c.output(t.Context(), verb, writeFiles(t, files))
+			if code != cli.ExitFailed || c.Len() != 0 || !strings.Contains(stderr, "Redis") && !strings.Contains(stderr, "RDB") {
+				t.Errorf("%s of %s: exit code %d, %q, %s", verb, what, code, c.keys(), stderr)
+			}
+		}
+	}
+	c, files := newCluster(t), map[string]string{"dump.rdb": "text", "nginx.conf": "user www www;\n", "notes": "user guide\nuser logs on\nrequirepass is a setting\n"}
+	if code, _, stderr := c.output(t.Context(), "import", writeFiles(t, files)); code != cli.ExitDone || c.Len() != 3 {
+		t.Errorf("other files: exit code %d, %q, %s", code, c.keys(), stderr)
+	}
+}
