@@ -53,8 +53,8 @@ func TestMoveSaysBeforeReadyThatTheTargetAppearsAsARedisCluster(t *testing.T) {
 func TestHugeFieldIsNamedAndStopsNoImport(t *testing.T) {
 	t.Parallel()
 	n, source := startFileTarget(t), harness.StartRedis(t)
-	const fill = `redis.call('HSET', 'huge', 'f', string.rep(string.rep('x', 1024), 65 * 1024)) return redis.call('SET', 'small', 1)`
-	if got := fmt.Sprint(harness.Ask(source, "EVAL", fill, "0"), harness.Ask(source, "SAVE")); !strings.HasPrefix(got, "OK") {
+	huge := strings.Repeat("x", 65<<20)
+	if got := fmt.Sprint(harness.Ask(source, "HSET", "huge", "f", huge), harness.Ask(source, "SET", "small", "1"), harness.Ask(source, "SAVE")); got != "1OKOK" {
 		t.Fatal(got)
 	}
 	path := filepath.Join(fmt.Sprint(harness.Ask(source, "CONFIG", "GET", "dir").([]any)[1]), "dump.rdb")
