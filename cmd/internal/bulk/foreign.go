@@ -128,6 +128,8 @@ func foreignContents(path string) (data string, users bool) {
 			return "this is a data directory of Redis: import each RDB file by itself, such as " + name + "; if it has append-only files, " + useRedis, false
 		case aofHead.Match(head[at:]):
 			return "this is a data directory of Redis, with the append-only file " + name + ": " + useRedis, false
+		case !isTar && redisName.MatchString(strings.TrimSuffix(name, filepath.Ext(name))) && bytes.IndexByte(head, 0) >= 0:
+			return name + " seems to have data of Redis, packed or encrypted: unpack it, and import that file", false
 		case bytes.HasPrefix(head, []byte("RCASKSEG")) && filepath.Ext(path) == ".seg":
 			return `this is a backup or a store without its MANIFEST: "raftcask cask salvage" saves what it has`, false
 		}

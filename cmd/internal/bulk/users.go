@@ -54,7 +54,7 @@ func (f *usersFile) add(u userLine) error {
 		case rule == "" || strings.EqualFold(rule, "alldbs"): // of Valkey; here every user has all databases
 		case strings.EqualFold(rule, "reset") && f.allChannels:
 			u.rules = append(u.rules, rule, "allchannels")
-		case (rule[0] == '+' || rule[0] == '-') && !isRule("+"+rule[1:]):
+		case (rule[0] == '+' || denial.MatchString(rule)) && !isRule("+"+rule[1:]):
 			unknown = append(unknown, rule)
 		default:
 			u.rules = append(u.rules, rule)

@@ -21,6 +21,8 @@ var (
 	usersBeginning = regexp.MustCompile(`^(\s|#.*\n)*user +[^\s,;|]+( [^\t\n]*)?\t*(\n|$)`)
 	userDirective  = regexp.MustCompile(`(?i)^(user\s+\S+\s|requirepass +(\S+|["'].+["'])$)`)
 	ruleForm       = regexp.MustCompile(`(?i)^["']?(on|off|nopass|reset\w*|all(keys|channels|commands)|[-+>~&%#]\S+)["']?$`)
+	// denial matches only a plain name: with a stray character, a rule may mean a command of ours.
+	denial = regexp.MustCompile(`^-@?\w+([.|_-]\w+)*$`)
 	// redisSetting matches a line by which redis.conf and sentinel.conf are known.
 	redisSetting = regexp.MustCompile(`(?im)^[ \t]*((port|tls-port|databases|maxmemory)[ \t]+\d+\w*|(appendonly|protected-mode|daemonize)[ \t]+(yes|no)|` +
 		`(bind|dir|save|include|loglevel|aclfile|requirepass|dbfilename|acl-pubsub-default|rename-command|sentinel) .+)[ \t]*$`)
@@ -133,8 +135,8 @@ func splitLine(line string, asSettings bool) (words []string, _ error) {
 		return slices.DeleteFunc(words, func(word string) bool { return word == "" }), nil
 	}
 	parts, ok := input.SplitWords([]byte(line))
-	if !ok || len(parts) == 0 {
-		return nil, errors.New("its quotes do not match")
+	if !ok || len(parts) == 0 || strings.Contains(line, "\x00") { // Redis would ignore the rules after it
+		return nil, errors.New("its quotes do not match, or it has a zero byte")
 	}
 	for _, part := range parts {
 		words = append(words, string(part))

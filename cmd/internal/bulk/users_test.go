@@ -25,6 +25,8 @@ func TestUsersAreReadAsRedisReadsTheirKindOfFile(t *testing.T) {
 		{"-", "requirepass pw\naclfile /etc/users.acl", `the users are in "/etc/users.acl"`},
 		{"-", "user a on +get +swapdb\nacl-pubsub-default allchannels\nrename-command SWAPDB \"\"", "a: reset|allchannels|on|+get|+swapdb|-SWAPDB;"},
 		{"-", "user a on +get -@json -vadd -json.set -cluster|slot-stats", "a: reset|on|+get;"},
+		{"-", "user a on +@all -scan, -keys", "Unknown command"},
+		{"-", "user a on +@all -scan\x00 -keys", "line 1"},
 		{"-", "user a on +@all -select|1", "Unknown command"},
 	} {
 		f, err := readUsers(c.text, c.name)
@@ -84,6 +86,7 @@ func TestFilesOfRedisInAFolderAreKnownByTheirBytes(t *testing.T) {
 		"compressed": {"days/monday": string(packed(snapshot, ".zst"))},
 		"archive":    {"backup": string(packed(tarOf("data")[:512]+snapshot, ".gz"))},
 		"xz":         {"dump.rdb.xz": "\xfd7zXZ\x00"},
+		"encrypted":  {"dump.rdb.gpg": "\x85\x01\x00"},
 		"log":        {"shop.1.incr": "", "shop.2.incr": log},
 		"manifest":   {"shop": "file \"my shop.1.base.rdb\" seq 1 type b\n"},
 		"users":      {"people": "user app on >secret ~* +@all\n"},
