@@ -69,7 +69,7 @@ func readUsers(text, name string) (usersFile, error) {
 	switch {
 	case settingsErr != nil, asSettings.hasSettings:
 	case err != nil:
-		return asSettings, nil
+		return asSettings, settingsErr
 	case !strings.Contains(name, ".acl") && !slices.EqualFunc(asACL.users, asSettings.users, sameUser):
 		err = errors.New("it has quotes or tabs, which redis.conf and an ACL file read differently: give a file whose name ends in .conf or .acl")
 	}

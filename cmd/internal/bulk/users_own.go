@@ -62,11 +62,8 @@ func detours(user string, rules []string) (names []string) {
 			continue
 		}
 		for name := range strings.FieldsSeq(c.ours) {
-			byCategory := strings.HasPrefix(decidingRule(rules, name), "+@")
-			if name == "etcd|auth" && user != acl.Default { // no category allows it to others
-				byCategory = false
-			}
-			if byCategory && !slices.Contains(names, name) {
+			explicit := name == "etcd|auth" && user != acl.Default // no category allows it to such a user
+			if strings.HasPrefix(decidingRule(rules, name), "+@") && !explicit && !slices.Contains(names, name) {
 				names = append(names, name)
 			}
 		}

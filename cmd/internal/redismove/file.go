@@ -120,6 +120,8 @@ type fileBatch struct {
 
 // eachBatch leaves out the keys that have expired.
 func (r *fileReader) eachBatch(work batchWork) error {
+	var targets closers
+	defer targets.close()
 	pairs := map[int]*pair{}
 	for _, number := range slices.Sorted(maps.Keys(r.file.keys)) {
 		if r.leavesOut(number, r.file.keys[number]) {
@@ -130,7 +132,7 @@ func (r *fileReader) eachBatch(work batchWork) error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = closeTarget() }() // everything was answered
+		targets.add(closeTarget)
 	}
 	workers, ctx := errgroup.WithContext(r.cmd.Context())
 	workers.SetLimit(r.target.Workers)

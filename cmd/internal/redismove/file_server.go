@@ -60,6 +60,7 @@ var kindOfType = map[rdb.Type]string{
 }
 
 func (k *fileKey) answer(c command) (answer any, err error) {
+	numberAt := func(i int) int { n, _ := c[i].(int); return n }
 	switch kind := kindOfType[k.Type]; c[0] {
 	case "TYPE":
 		if k.clock.hasEnded(k.Key) {
@@ -75,11 +76,11 @@ func (k *fileKey) answer(c command) (answer any, err error) {
 	case types[kind].length:
 		return k.length()
 	case "LRANGE":
-		return k.page(c[2] == 0, c[3].(int)-c[2].(int)+1)
+		return k.page(c[2] == 0, numberAt(3)-numberAt(2)+1)
 	case "XRANGE":
-		return k.page(c[2] == "0", c[5].(int))
+		return k.page(c[2] == "0", numberAt(5))
 	case "HSCAN", "SSCAN", "ZSCAN":
-		page, err := k.page(c[2] == "0", c[4].(int))
+		page, err := k.page(c[2] == "0", numberAt(4))
 		if k.next == nil {
 			return []any{"0", page}, err
 		}
@@ -93,7 +94,7 @@ func (k *fileKey) answer(c command) (answer any, err error) {
 	case "XINFO":
 		return k.describeStream(c), nil
 	case "XPENDING":
-		return k.pendingPage(k.groupAt(c[2]), c[3] == "-", c[5].(int))
+		return k.pendingPage(k.groupAt(c[2]), c[3] == "-", numberAt(5))
 	}
 	return nil, fmt.Errorf("BUG: a file does not answer %v", c[0])
 }

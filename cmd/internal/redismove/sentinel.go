@@ -92,7 +92,8 @@ func briefly(options redis.Options) server {
 	return func(ctx context.Context, commands ...command) ([]client.Result, error) {
 		c := redis.NewClient(&options)
 		defer func() { _ = c.Close() }()                         // everything was answered
-		defer context.AfterFunc(ctx, func() { _ = c.Close() })() // go-redis would wait for its timeout
+		stop := context.AfterFunc(ctx, func() { _ = c.Close() }) // go-redis would wait for its timeout
+		defer stop()
 		return redisServer(c)(ctx, commands...)
 	}
 }

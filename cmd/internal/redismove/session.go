@@ -74,7 +74,7 @@ func newSession(m *move) *session {
 	return s
 }
 
-// closers closes the connections of a session. Any goroutine may use it.
+// closers closes connections together. Any goroutine may use it.
 type closers struct {
 	mu  sync.Mutex
 	all []func() error
