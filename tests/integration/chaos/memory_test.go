@@ -42,6 +42,9 @@ func TestFullContainersRefuseKeysAndGoOn(t *testing.T) {
 	newKey := strings.Repeat("k", 2000)
 	for _, node := range nodes[:2] { // the leader and a follower
 		checkRefusals(t, node, newKey)
+		if reply, refused := harness.Ask(node.RespAddr(), "KEYS", "*").(harness.RedisError); !refused || !strings.Contains(string(reply), "too little free memory") {
+			t.Errorf("KEYS at %s: %q", node.id, reply)
+		}
 	}
 	want("v", "GET", batches[0][0])
 	want("OK", "SET", batches[0][0], "another value")
