@@ -80,7 +80,7 @@ type founding struct {
 
 // endWithDisaster is the last phase. All nodes must be ready, and the programs told to stop.
 func (w *world) endWithDisaster() {
-	if w.plan.care.chores && !w.doChores() {
+	if w.plan.care.chores && !w.doChores() || !w.workOffBacklog() {
 		return
 	}
 	w.endBackups()
