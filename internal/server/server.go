@@ -184,7 +184,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	watching, s.stopWatch = context.WithCancel(context.Background())
 	counting, s.stopCount = context.WithCancel(context.Background())
 	s.serving.Go(func() { s.countSubscribers(counting) })
-	s.serving.Go(func() { s.secrets.Watch(watching, s.log) })
+	s.serving.Go(func() { s.secrets.Watch(watching, s.log, func() bool { return len(s.view.Peers()) > 0 }) })
 	s.serving.Go(func() { s.watchDirectory(watching) })
 	inUse := certificates{s.clientTLS, s.secrets.Credentials(), s.advertised.resp, s.cfg.HTTP.Advertise}
 	s.registry.MustRegister(inUse)

@@ -1,5 +1,5 @@
 // Package secrets has what the nodes of a cluster recognize each other by. A Keeper reads this
-// node's secret and certificates, and reads them again when they change (access.go). A Rotator
+// node's secret and certificates, and looks out for changes of their files (access.go). A Rotator
 // gives all nodes a new secret while the cluster runs (rotation.go).
 package secrets
 
@@ -23,7 +23,8 @@ import (
 // Access says how the nodes of a cluster recognize each other. With the zero value they trust
 // everybody who reaches them.
 type Access struct {
-	// SecretFile names the file with the cluster's secret. The node reads it again when it changes.
+	// SecretFile names the file with the cluster's secret. A change of it counts only until the node
+	// has met another one.
 	SecretFile string
 	// Secret has the text of such a file, for a node without one.
 	Secret string
@@ -93,6 +94,7 @@ type Keeper struct {
 	given   transport.Secret          // the secret in the configuration
 	secrets []transport.Secret        // the secrets that this node accepts; it uses the first
 	rotated *secretRing               // nil: the secret in the configuration is in use
+	proven  bool                      // the secret in use is the cluster's, so no file replaces it
 	pki     certs.Fingerprint         // of the files of the PKI that are in use
 }
 
@@ -107,8 +109,8 @@ func Open(a Access, fs vfs.FS, dir string, log *slog.Logger) (*Keeper, error) {
 		return nil, err
 	}
 	if current.rotated != nil {
-		log.Warn("the cluster has changed its secret, and the configuration of this node has the old one, which is not used: "+
-			"\"raftcask secret --data DIR\" prints the new one", "file", filepath.Join(dir, SecretFile))
+		log.Warn("the secret in the configuration is not the cluster's, and is not used: "+
+			"\"raftcask secret --data DIR\" prints the right one", "file", filepath.Join(dir, SecretFile))
 	}
 	return current, nil
 }
@@ -132,6 +134,14 @@ func (a *Keeper) readLocked() (changed bool, err error) {
 		return false, err
 	}
 	a.given = given
+	if rotated == nil && a.proven && given != a.secrets[0] {
+		// The new secret would cut this node off, now or at its next start.
+		rotated, secrets = &secretRing{Secrets: []string{a.secrets[0].Text()}}, a.secrets[:1]
+		if err := rotated.write(a.fs, a.dir); err != nil {
+			return false, fmt.Errorf("keep the cluster's secret: %w", err)
+		}
+	}
+	a.proven = a.proven || rotated != nil
 	if rotated == nil {
 		secrets = []transport.Secret{given}
 	} else if len(secrets) == 1 && secrets[0] == given { // the configuration has the new secret now, so delete the copy
@@ -218,21 +228,25 @@ func (a *Keeper) GossipKeys() [][]byte {
 	return a.credentials.GossipKeys()
 }
 
-// Watch reads changed files again until ctx ends.
-func (a *Keeper) Watch(ctx context.Context, log *slog.Logger) {
+// Watch reads changed files again until ctx ends. The function met reports whether another node has
+// answered this one. Until then, the operator may correct a wrong secret.
+func (a *Keeper) Watch(ctx context.Context, log *slog.Logger, met func() bool) {
 	if a.credentials == nil {
 		return
 	}
 	var last string
 	given, _ := a.configured()
 	for wait.For(ctx, accessCheck) {
+		if !a.from.AlsoOpen && met() {
+			a.prove()
+		}
 		changed, err := a.Read()
 		if changed {
 			log.Info("new connections between nodes use the changed secret or certificate")
 		}
 		now, used := a.configured()
 		if !used && now != given {
-			log.Warn("the changed secret in the configuration is not used, because the cluster has given its nodes another one: "+
+			log.Warn("the changed secret in the configuration is not used, because the other nodes would not accept it: "+
 				"use \"raftcask cluster rotate-secret\" to change the secret", "file", filepath.Join(a.dir, SecretFile))
 		}
 		given = now
@@ -244,6 +258,12 @@ func (a *Keeper) Watch(ctx context.Context, log *slog.Logger) {
 			last = err.Error()
 		}
 	}
+}
+
+func (a *Keeper) prove() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.proven = true
 }
 
 // configured returns the secret in the configuration, and whether it is in use.

@@ -115,7 +115,7 @@ func TestChangeIsNotDoneWhileNobodyKnowsTheMembers(t *testing.T) {
 
 // TestChangedConfigurationIsNotIgnoredInSilence: an operator replaces a leaked secret in the files
 // of all nodes. But the nodes got the leaked secret by an earlier change, not from the files, and
-// go on using it. Before this was fixed, they logged nothing about this.
+// go on using it.
 func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -136,7 +136,7 @@ func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go a.Watch(ctx, log)
+		go a.Watch(ctx, log, func() bool { return true })
 		for step := 1; step <= 3; step++ {
 			ring := ringAt(step, []string{old, leaked})
 			if err := a.turn(&ring); err != nil {
@@ -154,5 +154,64 @@ func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 		if n := strings.Count(said.String(), "is not used"); n != 1 {
 			t.Errorf("it says so %d times: %s", n, &said)
 		}
+	})
+}
+
+func TestEditedSecretFileCutsNoNodeOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		access := Access{SecretFile: filepath.Join(dir, "configured")}
+		typo, right, edited, next := transport.NewSecret().Text(), transport.NewSecret().Text(), transport.NewSecret().Text(), transport.NewSecret().Text()
+		var said bytes.Buffer
+		log := slog.New(slog.NewTextHandler(&said, nil))
+		configure := func(secret string) {
+			t.Helper()
+			if err := os.WriteFile(access.SecretFile, []byte(secret), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2*accessCheck + time.Millisecond)
+			synctest.Wait()
+		}
+		open := func() *Keeper {
+			t.Helper()
+			a, err := Open(access, vfs.OS(), dir, log)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return a
+		}
+		wantInUse := func(when string, a *Keeper, secret string) {
+			t.Helper()
+			if got := a.ring().Secrets; len(got) != 1 || got[0] != secret {
+				t.Errorf("%s, the node has another secret", when)
+			}
+		}
+		configure(typo)
+		a := open()
+		go a.Watch(t.Context(), log, func() bool { return a.ring().Secrets[0] != typo })
+		configure(right)
+		wantInUse("after a wrong secret was corrected", a, right)
+
+		configure(edited)
+		wantInUse("after an edit", a, right)
+		if !strings.Contains(said.String(), "rotate-secret") {
+			t.Errorf("the log names no procedure: %s", &said)
+		}
+		wantInUse("after an edit and a restart", open(), right)
+
+		configure(right)
+		for step := 1; step <= 3; step++ {
+			ring := ringAt(step, []string{right, next})
+			if err := a.turn(&ring); err != nil {
+				t.Fatal(err)
+			}
+		}
+		configure(next)
+		if _, err := os.Stat(filepath.Join(dir, SecretFile)); err == nil {
+			t.Error("the data directory keeps a secret that the configuration has")
+		}
+		configure(right)
+		wantInUse("after the withdrawn secret was put back", a, next)
+		wantInUse("after that and a restart", open(), next)
 	})
 }
