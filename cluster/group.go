@@ -86,11 +86,11 @@ func openGroup(cfg Config, parts groupParts) (_ *Group, err error) {
 		steady: clock.NewSteadyOn(cfg.Host.SinceBoot),
 	}
 	g.supervisor = supervisor{start: g.newInstance, fatal: g.fatal, log: g.log, restarts: &g.counters.Restarts}
-	g.judge.group = g
 	g.pace = pace{heartbeat: cfg.Timing.Heartbeat, transfer: cfg.Timing.Transfer}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.voter = confirm.NewVoter(g.id, cfg.ReadLease, cfg.Timing.Heartbeat, g.steady)
 	g.watch = saferaft.NewDiskWatch(cfg.Timing.StallLimit, g.fatal)
+	g.judge = judge{timing: &g.cfg.Timing, watch: g.watch}
 	g.watch.OnSync = g.judge.noteSync
 	g.timeouts = saferaft.NewTimeouts(cfg.Timing.Heartbeat)
 	g.reads = newReads(g)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/internal/tenure"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -34,8 +35,9 @@ var errSteppedAside = errors.New("this node has stopped leading, because a major
 
 // judge has what this node knows about its own delays. It outlives restarts of raft.
 type judge struct {
-	group  *Group
-	looked time.Time // only look uses it
+	timing *Timing
+	watch  *saferaft.DiskWatch // is told of each verdict while mu is held, so that the latest one stands
+	looked time.Time           // only look uses it
 
 	mu         sync.Mutex
 	syncs      tenure.Delays
@@ -119,7 +121,7 @@ func (j *judge) recurring() tenure.Leader {
 // caseOf compares a leader with the voters by their last answers.
 func (j *judge) caseOf(leader tenure.Leader, v speeds) tenure.Case {
 	leader.ID = v.self
-	c := tenure.Case{Leader: leader, Quorum: v.quorum(), Stall: j.group.cfg.Timing.StallLeader}
+	c := tenure.Case{Leader: leader, Quorum: v.quorum(), Stall: j.timing.StallLeader}
 	for _, id := range v.voters {
 		if p, heard := v.of[id]; heard && id != v.self {
 			c.Others = append(c.Others, tenure.Voter{
@@ -133,9 +135,8 @@ func (j *judge) caseOf(leader tenure.Leader, v speeds) tenure.Case {
 
 // look decides whether this node may send heartbeats and ask for votes. It is called once in each
 // paceLook, and never waits for the disk.
-func (j *judge) look(v speeds, leader string) {
-	g := j.group
-	operation, age := g.watch.Oldest()
+func (j *judge) look(v speeds, leader string, farthest time.Duration) {
+	operation, age := j.watch.Oldest()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	now := time.Now()
@@ -150,7 +151,7 @@ func (j *judge) look(v speeds, leader string) {
 	case tenure.DiskHangs:
 		reason = fmt.Errorf("%w: %s has been running for %s", ErrStalled, operation, age.Round(time.Millisecond))
 		if leader == v.self && j.silence == nil {
-			j.fallSilentLocked()
+			j.fallSilentLocked(farthest)
 		}
 	default:
 		replaced := leader != "" && leader != v.self
@@ -159,21 +160,21 @@ func (j *judge) look(v speeds, leader string) {
 		}
 		reason = j.silence
 	}
-	g.watch.SetStalled(reason)
+	j.watch.SetStalled(reason)
 }
 
-// stepAside stops this leader's heartbeats, so that the others elect another one.
-func (j *judge) stepAside() {
+// stepAside stops this leader's heartbeats, so that the others elect another one. farthest is the
+// longest round trip to a voter.
+func (j *judge) stepAside(farthest time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.fallSilentLocked()
-	j.group.watch.SetStalled(j.silence)
+	j.fallSilentLocked(farthest)
+	j.watch.SetStalled(j.silence)
 }
 
-func (j *judge) fallSilentLocked() {
-	g := j.group
+func (j *judge) fallSilentLocked(farthest time.Duration) {
 	j.silence = errSteppedAside
-	j.silentTo = time.Now().Add(max(silentTimeouts*g.cfg.Timing.Heartbeat, wait.Election) + tripsToServe*g.pace.farthest())
+	j.silentTo = time.Now().Add(max(silentTimeouts*j.timing.Heartbeat, wait.Election) + tripsToServe*farthest)
 }
 
 func (j *judge) takeBlame() {
@@ -187,9 +188,8 @@ func (j *judge) takeBlame() {
 }
 
 // reluctance returns why this node would not keep the office of the leader, or "".
-func (j *judge) reluctance() string {
-	g := j.group
-	if err := g.watch.Stalled(); err != nil {
+func (j *judge) reluctance(v speeds) string {
+	if err := j.watch.Stalled(); err != nil {
 		return err.Error()
 	}
 	j.mu.Lock()
@@ -198,7 +198,6 @@ func (j *judge) reluctance() string {
 	if blamed {
 		return "it has got too little done as the last leader"
 	}
-	v := g.speeds()
 	if tenure.Judge(j.caseOf(tenure.Leader{Syncs: syncs, SteadySyncs: v.of[v.self].syncs.Usual}, v)).Cause != tenure.None {
 		return "its disk is much slower than those of a majority"
 	}

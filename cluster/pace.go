@@ -148,7 +148,7 @@ func (g *Group) keepPace() {
 		g.pace.followCommits(v, leader)
 		g.pace.followTrips(v)
 		g.timeouts.SetPace(v.electionSync(), g.pace.farthest())
-		g.judge.look(v, leader)
+		g.judge.look(v, leader, g.pace.farthest())
 		reads, writes := v.gaps(leader)
 		if writes > 0 && g.Level() < keyspace.LevelBinaryEntries { // the transport has no pipeline
 			writes = 0
