@@ -137,7 +137,7 @@ func (c *callConn) call(ctx context.Context, req []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := frame{id: id, payload: req}
+	f := frame{id: id, status: ageOf(ctx), payload: req}
 	if limited {
 		f.time = clock.deadline(deadline)
 	}

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // pipePeer returns a Peer without a listener, for connections that are pipes.
@@ -341,4 +343,19 @@ func TestSmallFramesKeepNoLargeOneOut(t *testing.T) {
 	if err := o.push(noWait, frame{id: 3}); !errors.Is(err, errOutboxFull) {
 		t.Errorf("a full outbox answered %v", err)
 	}
+}
+
+func TestHandlerLearnsHowLongItsCallerHasWaited(t *testing.T) {
+	overPipe(t, func(t *testing.T, c *callConn, theirs net.Conn) {
+		go pipePeer(t).serveCalls(theirs, theirs, Hello{NodeID: "n2"}, func(ctx context.Context, _ Hello, _ []byte) ([]byte, error) {
+			return []byte(time.Since(wait.Arrival(ctx, time.Now())).String()), nil
+		})
+		for waited, want := range map[time.Duration]string{0: "0s", 1250 * time.Millisecond: "1.2s", time.Hour: "25.5s"} {
+			answer, err := c.call(wait.WithArrival(t.Context(), time.Now().Add(-waited)), nil)
+			if err != nil || string(answer) != want {
+				t.Errorf("after %v: got %q, %v", waited, answer, err)
+			}
+		}
+		c.fail(nil)
+	})
 }

@@ -1,11 +1,15 @@
 package transport
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (
@@ -13,6 +17,8 @@ const (
 	frameFixedBytes = 8 + 8 + 1 // id, time and status; the length counts them and the payload
 
 	probeID = 0 // ids of calls begin at 1
+
+	ageUnit = 100 * time.Millisecond
 )
 
 // Statuses of replies.
@@ -28,9 +34,17 @@ type frame struct {
 	id uint64
 	// time is on the clock of the accepting node (see peerClock). In a request it is the deadline,
 	// 0 for none. In a reply it is the time when the reply was queued.
-	time    time.Duration
-	status  byte // of a reply
+	time time.Duration
+	// status is that of a reply. In a request it is the age, in ageUnits: how long the caller has
+	// waited with it (wait.Arrival). Releases up to 0.7 send 0 there, and ignore it.
+	status  byte
 	payload []byte
+}
+
+// ageOf returns the status of a request that is sent with ctx.
+func ageOf(ctx context.Context) byte {
+	now := time.Now()
+	return byte(min(max(now.Sub(wait.Arrival(ctx, now))/ageUnit, 0), math.MaxUint8))
 }
 
 func appendFrame(dst []byte, f frame) []byte {

@@ -21,7 +21,7 @@
 // In the hello, cluster id, caller and peer each begin with one byte for their length. The layout
 // of the answer is the same in every version, so that an older or newer node can be told why it is
 // refused. Frames carry calls. A reply has the id of its request. A frame with id 0 is a probe,
-// which the accepting node returns immediately.
+// which the accepting node returns immediately. The status of a request is its age (frame.go).
 //
 // The time in a frame is in ns since the connection was accepted. In a request it is the deadline
 // (0: none), in a reply the present time. The accepting node sends a probe first, which tells the

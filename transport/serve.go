@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (
@@ -127,6 +129,9 @@ func (s *callServer) handle(ctx context.Context, f frame) {
 		return
 	}
 
+	if f.status != 0 {
+		callCtx = wait.WithArrival(callCtx, time.Now().Add(-time.Duration(f.status)*ageUnit))
+	}
 	answer := frame{id: f.id, status: statusOK}
 	payload, err := s.handler(callCtx, s.from, f.payload)
 	if ctx.Err() != nil || (err != nil && callCtx.Err() != nil) {

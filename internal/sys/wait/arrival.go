@@ -7,8 +7,8 @@ import (
 
 type arrivalKey struct{}
 
-// WithArrival returns a context for a write that is tried again. In the leader's queue, it is as old
-// as its first try.
+// WithArrival returns a context for a write that has waited already: at a follower, or in an
+// earlier try. That time counts towards its age in the leader's queue.
 func WithArrival(ctx context.Context, first time.Time) context.Context {
 	return context.WithValue(ctx, arrivalKey{}, first)
 }
