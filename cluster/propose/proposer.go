@@ -514,7 +514,8 @@ func (p *Proposer) expire() {
 		case <-p.stop:
 			return
 		case now := <-timer.C:
-			timer.Reset(wait.UntilTick(period))
+			tick := wait.UntilTick(period)
+			timer.Reset(tick)
 			if still.grace(max(p.opts.Timeout/3, stillTime)) {
 				continue
 			}
@@ -523,7 +524,10 @@ func (p *Proposer) expire() {
 			if held {
 				reason = ErrHeld
 			}
-			p.queue.endOverdue(now, reason, exempt)
+			next := p.queue.endOverdue(now, tick, reason, exempt)
+			if next < tick { // a command's latest time waits for no tick
+				timer.Reset(max(next, period/10)) // each look walks all requests
+			}
 			if p.queue.bytes.Load() > 0 {
 				p.pruning.Store(true)
 				p.wake.Notify()

@@ -129,11 +129,17 @@ func (q *requestQueue) refuseAll(reason error) {
 // endOverdue refuses what is not evaluated of the requests whose deadline has passed. It ends those
 // whose callers wait no longer for operations in flight. It leaves the request that is being
 // evaluated to a later call, so that a stuck operation holds up no other. exempt may be nil.
-func (q *requestQueue) endOverdue(now time.Time, reason error, exempt *request) {
-	for _, r := range q.outstanding(now) {
+//
+// It returns the time until the next caller waits no longer, but ahead at most.
+func (q *requestQueue) endOverdue(now time.Time, ahead time.Duration, reason error, exempt *request) (next time.Duration) {
+	next = ahead
+	for _, r := range q.outstanding(now.Add(ahead)) {
 		switch {
 		case r == exempt || r == q.evaluating.Load():
+		case now.Before(r.deadline):
+			next = min(next, max(r.deadline.Sub(now), r.awaitUntil.Sub(now)))
 		case now.Before(r.awaitUntil):
+			next = min(next, r.awaitUntil.Sub(now))
 			if r.refuse(reason) {
 				q.finish(r)
 			}
@@ -141,6 +147,7 @@ func (q *requestQueue) endOverdue(now time.Time, reason error, exempt *request) 
 			q.finish(r)
 		}
 	}
+	return next
 }
 
 // abandonAll ends all requests. Nothing may be evaluated any more.

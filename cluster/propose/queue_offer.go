@@ -107,7 +107,7 @@ func (p *Proposer) noteAbandoned(r *request) {
 }
 
 // queueDeadline returns when the leader refuses operations of this size that arrive now, if they are
-// still in its queue. wait.Budget has the whole time line.
+// still in its queue.
 func (p *Proposer) queueDeadline(now time.Time, bytes int64) time.Time {
 	return now.Add(p.opts.Timeout + p.slack() + wait.SizeTime(bytes) + wait.BacklogTime(p.Backlog()))
 }

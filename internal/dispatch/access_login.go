@@ -134,9 +134,9 @@ func logsIn(spec *command.Spec) bool { return slices.Contains(spec.Flags, "no_au
 
 // knowUsers waits a short time until this node's users are up to date. If they are still out of
 // date, or if the client's user has changed since the command was checked, it returns a reply that
-// refuses the command.
+// refuses the command. The caller must have called arrive.
 func (c *Client) knowUsers(checked *acl.Users) *command.Reply {
-	if !c.d.backend.UsersKnown(c.port) {
+	if !c.usersKnown(c.port) {
 		return new(command.NoLeader())
 	}
 	c.Look()
@@ -153,8 +153,10 @@ func (c *Client) AwaitUsers() *command.Reply {
 	if c.who.waited || c.LeaderWait() == 0 {
 		return nil
 	}
-	arrived := time.Now()
-	sure := c.d.backend.UsersKnown(c.ctx) || c.hold(arrived, c.d.backend.UsersKnown)
+	arrived := time.Now().Add(-c.waitedEarly)
+	c.arrive(arrived, nil, Mode{})
+	sure := c.usersKnown(c.ctx) || c.hold(arrived, c.d.backend.UsersKnown)
+	c.waitedEarly = time.Since(arrived)
 	if !sure && c.closing() {
 		return &errStopping
 	}

@@ -16,7 +16,7 @@ type Backend interface {
 	Basic
 	// Try is Exec that does not wait for a leader. If no leader has taken the first command, taken is
 	// false, and all commands get the refusal. If the leader is lost later, Try returns the replies
-	// so far. It renews the budget after it has waited for a long command.
+	// so far. It extends the budget by the time with a long command.
 	Try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool)
 	// Peek evaluates a read on this node's store, however old that is. It asks no other node.
 	Peek(call command.Call) command.Reply

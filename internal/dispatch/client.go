@@ -70,6 +70,9 @@ type Client struct {
 	untaken  bool        // no leader has taken their last try
 	hurried  bool        // they have Mode.Within, and the node lacks a leader
 	heldBack heldBack
+	// waitedEarly is how long the commands that have not run yet have waited for the feature level and
+	// the users. It counts towards their budget.
+	waitedEarly time.Duration
 
 	woken wait.Signal   // see Wake
 	slept time.Duration // in Sleep and in hold, all together
@@ -246,6 +249,7 @@ func (c *Client) Do(mode Mode, args [][]byte) (reply command.Reply) {
 // Replied counts a reply for INFO errorstats. A front end calls it for each reply, because it makes
 // some errors itself.
 func (c *Client) Replied(r *command.Reply) {
+	c.waitedEarly = 0
 	if r.IsErr() {
 		c.d.stats.failed(r)
 	}

@@ -70,6 +70,8 @@ type Config struct {
 	ClientMemory int64
 	// LeaderWait is how long commands are held while the cluster has no leader; 0 holds none.
 	LeaderWait time.Duration
+	// Slack is cluster.Group.Slack. It may be nil.
+	Slack func() time.Duration
 	// OutOfTouch reports whether no leader has answered the node for longer than an election takes.
 	// Commands with Mode.Within are then refused quickly. It may be nil.
 	OutOfTouch func() bool
@@ -89,6 +91,7 @@ type Dispatcher struct {
 	cfg          Config
 	backend      Backend
 	failedLogins *slog.Logger
+	ended        context.Context // for asking the backend without a wait
 
 	memory   budget
 	denials  denials
@@ -114,6 +117,9 @@ func New(cfg Config, b Backend) *Dispatcher {
 	cfg.Audit, cfg.HoldTime = cmp.Or(cfg.Audit, cfg.Logger), cmp.Or(cfg.HoldTime, holdTime)
 	cfg.ClientMemory, cfg.LeaderWait = cmp.Or(cfg.ClientMemory, 256<<20), min(cfg.LeaderWait, wait.Forever)
 	d := &Dispatcher{cfg: cfg, backend: b, failedLogins: cfg.Audit, stats: newStatistics(), clients: map[*Client]struct{}{}}
+	ended, end := context.WithCancel(context.Background())
+	end()
+	d.ended = ended
 	if cfg.Audit == cfg.Logger {
 		d.failedLogins = logging.Limit(cfg.Logger)
 	}

@@ -17,7 +17,7 @@ const longestRenewalWait = 7 * time.Second
 
 // RenewalMode is for a renewal whose client may know other nodes. Libraries renew after a third or
 // a half of the time to live. A node that gives up after another quarter leaves them time to move.
-// It waits longer while the cluster is slow (wait.NewShortBudget). ttl is 0 if it is not known.
+// It waits longer while the cluster is slow (wait.Budget.Short). ttl is 0 if it is not known.
 func RenewalMode(ttl time.Duration) Mode { return Mode{Within: min(max(ttl/4, 1), longestRenewalWait)} }
 
 // A node that lacks a leader gives a renewal one try, and does not hold it. The client may have

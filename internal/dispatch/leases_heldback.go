@@ -107,7 +107,7 @@ func (c *Client) renewHeldBack(ctx context.Context, news wait.Signal) {
 	for ctx.Err() == nil {
 		pause := time.Second
 		if calls := c.heldBackCalls(); len(calls) > 0 {
-			replies, _ := c.d.backend.Try(ctx, calls, new(wait.NewBudget(time.Now(), 0, wait.Nobody{})))
+			replies, _ := c.d.backend.Try(ctx, calls, new(wait.NewBudget(time.Now(), 0, 0, wait.Nobody{})))
 			for i := range replies {
 				if ttl := time.Duration(replies[i].Int()) * time.Millisecond; ttl > 0 {
 					pause = min(pause, ttl/3)

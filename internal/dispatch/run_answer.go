@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -30,8 +31,8 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 		return c.submit(calls, func() []command.Reply { return []command.Reply{c.answer(r)} })
 	}
 	var replies []command.Reply
+	c.arrive(begin.Add(-c.waitedEarly), calls, Mode{})
 	if held(spec) {
-		c.arrive(begin, Mode{})
 		replies = c.holdCalls(calls, &r.checked, attempt)
 	} else {
 		replies = attempt()
@@ -130,6 +131,11 @@ func (c *Client) askNode(r Request) command.Reply {
 	ctx := c.port // a change of the cluster goes on if its client is cut off
 	if waits(r.call.Spec) {
 		ctx = c.ctx
+	}
+	if held(r.call.Spec) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, c.budget.Deadline())
+		defer cancel()
 	}
 	reply := c.d.backend.Server(ctx, r.call)
 	if _, reads := r.call.Spec.Inner(r.call.Args); reads {

@@ -66,18 +66,21 @@ func (c *Client) needLevel(level int) error {
 	if q.refusal != nil && level >= q.level {
 		return q.refusal
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, levelWait)
-	defer cancel()
 	begin := time.Now()
+	arrived := begin.Add(-c.waitedEarly)
+	c.arrive(arrived, nil, Mode{})
+	ctx, cancel := context.WithTimeout(c.ctx, min(levelWait, time.Until(c.budget.Deadline())))
+	defer cancel()
 	err := c.d.backend.NeedLevel(ctx, level)
 	silent := err != nil && ctx.Err() != nil
 	if silent {
-		c.hold(begin, func(ctx context.Context) bool {
+		c.hold(arrived, func(ctx context.Context) bool {
 			err = c.d.backend.NeedLevel(ctx, level)
 			silent = err != nil && ctx.Err() != nil
 			return true
 		})
 	}
+	c.waitedEarly = time.Since(arrived)
 	if c.LeaderWait() == 0 { // a client that is held is watched instead
 		q.took += time.Since(begin)
 	}
@@ -213,7 +216,8 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 		c.Look() // the users may have changed during the pause
 	}
 	begin, slept, receivers := time.Now(), c.slept, c.beforePublishing(calls)
-	c.arrive(begin, mode)
+	c.arrive(begin.Add(-c.waitedEarly), calls, mode)
+	c.waitedEarly = 0
 	replies := c.holdCalls(calls, &b.checked, func() []command.Reply {
 		return c.submit(calls, func() []command.Reply { return c.runCalls(ctx, calls[:len(calls):len(calls)], b.checked, mode) })
 	})
@@ -241,8 +245,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 func (c *Client) runCalls(ctx context.Context, calls []command.Call, checked *acl.Users, mode Mode) []command.Reply {
 	if c.untaken = false; mode.Stale && onlyReads(calls) {
 		if c.stillChecked(checked) {
-			var replies []command.Reply
-			replies, c.age, c.ageKnown = c.d.backend.ExecStale(ctx, calls, mode.MaxAge)
+			replies := c.execStale(ctx, calls, mode.MaxAge)
 			if c.Look(); c.stillChecked(checked) { // the node may have caught up for these reads
 				return replies
 			}
@@ -264,6 +267,18 @@ func (c *Client) runCalls(ctx context.Context, calls []command.Call, checked *ac
 	if c.untaken = !taken; taken && c.d.backend.Users() != checked && onlyReads(calls) && !c.mayStill(calls) {
 		return slices.Repeat([]command.Reply{errNewUsers}, len(calls))
 	}
+	return replies
+}
+
+// execStale is Backend.ExecStale within the budget. The backend gives the calls as much time of its
+// own, so only those that have waited need a context.
+func (c *Client) execStale(ctx context.Context, calls []command.Call, maxAge time.Duration) (replies []command.Reply) {
+	if c.budget.Spent() > time.Millisecond {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, c.budget.Deadline())
+		defer cancel()
+	}
+	replies, c.age, c.ageKnown = c.d.backend.ExecStale(ctx, calls, maxAge)
 	return replies
 }
 

@@ -34,33 +34,71 @@ func (d *Dispatcher) leaderWait(quick bool) time.Duration {
 func (c *Client) Removed() bool { return c.d.backend.Removed() }
 
 // arrive gives the commands that have arrived at a time their budget.
-func (c *Client) arrive(at time.Time, mode Mode) {
-	c.untaken, c.hurried = false, false
+func (c *Client) arrive(at time.Time, calls []command.Call, mode Mode) {
+	var bytes int64
+	for i := range calls {
+		for _, arg := range calls[i].Args {
+			bytes += int64(len(arg))
+		}
+	}
+	c.budget = wait.NewBudget(at, c.d.cfg.LeaderWait, bytes, waitingClient{c})
+	c.untaken = false
+	c.hurried = false
 	if mode.Within <= 0 {
-		c.budget = wait.NewBudget(at, c.d.cfg.LeaderWait, waitingClient{c})
 		return
 	}
-	c.budget = wait.NewShortBudget(at, mode.Within, c.d.cfg.LeaderWait, waitingClient{c})
 	c.hurried = c.d.lacksLeader()
+	if c.d.cfg.LeaderWait > 0 {
+		c.budget.Short = max(mode.Within, wait.Election)
+	}
 }
 
 // holdTime returns how much of their budget the client's commands may spend in hold.
 func (c *Client) holdTime() time.Duration {
-	if c.hurried && c.untaken {
+	switch {
+	case c.hurried && c.untaken:
 		return 0
+	case c.LeaderWait() == 0 || c.closing():
+		return c.electionTime()
 	}
-	held := c.LeaderWait() > 0 && !c.closing()
-	return c.budget.HoldTime(held, !c.untaken)
+	held := max(c.LeaderWait(), wait.Election)
+	if c.budget.Short > 0 {
+		return min(held, c.budget.Short+c.d.slack())
+	}
+	return held
 }
 
-// electionTime is the holdTime of a client that is not held.
-func (c *Client) electionTime() time.Duration { return c.budget.HoldTime(false, !c.untaken) }
+func (d *Dispatcher) slack() time.Duration {
+	if d.cfg.Slack == nil {
+		return 0
+	}
+	return d.cfg.Slack()
+}
+
+// electionTime is the holdTime of a client that is not held. It waits only for an election, and
+// only if no leader has taken its last try.
+func (c *Client) electionTime() time.Duration {
+	if c.untaken {
+		return wait.Election
+	}
+	return 0
+}
+
+// usersKnown is Backend.UsersKnown within the budget. Only a wait costs a context.
+func (c *Client) usersKnown(ctx context.Context) bool {
+	if c.d.backend.UsersKnown(c.d.ended) {
+		return true
+	}
+	ctx, cancel := context.WithDeadline(ctx, c.budget.Deadline())
+	defer cancel()
+	return c.d.backend.UsersKnown(ctx)
+}
 
 // hold calls try again and again, until it returns true. It gives up, and returns false, when
 // LeaderWait has passed since the command arrived, when the client leaves, and when the front end
 // stops. The context of try ends then too.
 func (c *Client) hold(arrived time.Time, try func(ctx context.Context) bool) bool {
-	c.arrive(arrived, Mode{})
+	c.arrive(arrived, nil, Mode{})
 	if !c.heldBack.open { // a login, for example, has no other end
 		defer c.endHeldBack()
 	}
@@ -106,7 +144,7 @@ func (c *Client) awaitLeader(holdTime func() time.Duration, unwatched time.Durat
 		if begun {
 			return false // during the next pause, the front end can notice that the client has left
 		}
-		ctx, cancel := context.WithDeadline(open, c.budget.Deadline())
+		ctx, cancel := context.WithDeadline(open, c.budget.Arrival().Add(holdTime()))
 		defer cancel()
 		return try(ctx)
 	})
@@ -184,7 +222,11 @@ func (c *Client) repeat(calls []command.Call, checked **acl.Users, replies []com
 			}
 		}
 		same := c.keepsUser(checked)
-		replies = attempt()
+		again := attempt()
+		if again[0].Outcome() == command.OutcomeNoLeader && !time.Now().Before(c.budget.Deadline()) {
+			return true // it has only had no time to find the leader, so the last refusal says more
+		}
+		replies = again
 		return !same || !mayPass(&replies[0])
 	})
 	return replies

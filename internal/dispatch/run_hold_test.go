@@ -275,3 +275,13 @@ func TestRightThatANodeHasMissedCausesNoNOPERM(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitForTheFeatureLevelCountsTowardsTheLatestTime(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.empty = true
+		f.refuse = func(command.Call) *command.Reply { return new(command.NotApplied("the command waited too long")) }
+		f.loseLeader()
+		time.AfterFunc(testWait/2, f.elect)
+		connect(t, d).begin("LPUSH l a").gets(tryAgain, testWait+time.Millisecond)
+	})
+}

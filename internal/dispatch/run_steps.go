@@ -69,7 +69,7 @@ func (c *Client) runStep(call command.Call, checked **acl.Users, mode Mode) comm
 	case !c.keepsUser(checked):
 		return errNewUsers
 	}
-	c.arrive(time.Now(), mode)
+	c.arrive(time.Now(), calls, mode)
 	return c.holdCalls(calls, checked, func() []command.Reply {
 		return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, *checked, mode) })
 	})[0]

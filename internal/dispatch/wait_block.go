@@ -64,6 +64,7 @@ func (c *Client) Await(r Request, mode Mode) command.Reply {
 	calls, begin, spent, slept := batch.calls, time.Now(), c.spent, c.slept
 	r.call = calls[0] // with what Add has noted about the client
 	replies := c.submit(calls, func() []command.Reply { return []command.Reply{c.await(r, mode)} })
+	c.arrive(time.Now(), calls, mode) // the time in which it has blocked does not count
 	c.settleNumbers(calls, replies, mode)
 	took := time.Since(begin)
 	c.spent = spent + took
@@ -359,7 +360,7 @@ func (b *blocked) run(call command.Call) command.Reply {
 	attempt := func() []command.Reply {
 		return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, b.r.checked, b.mode) })
 	}
-	c.arrive(time.Now(), b.mode)
+	c.arrive(time.Now(), calls, b.mode)
 	replies := attempt()
 	if c.untaken { // a longer outage is for retryAfter, which knows the command's timeout
 		replies = c.repeat(calls, &b.r.checked, replies, c.electionTime, attempt)

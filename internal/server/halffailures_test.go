@@ -201,7 +201,12 @@ type syncTimes func(m *rackMachine) time.Duration
 
 // withSlowSyncs runs a test on three machines whose syncs it can delay.
 func withSlowSyncs(t *testing.T, test func(r *rack, delay func(syncTimes))) {
-	withRack(t, 3, forBulk, func(r *rack) {
+	withSlowSyncsAnd(t, forBulk, test)
+}
+
+// withSlowSyncsAnd is withSlowSyncs with other settings.
+func withSlowSyncsAnd(t *testing.T, change func(*Config), test func(r *rack, delay func(syncTimes))) {
+	withRack(t, 3, change, func(r *rack) {
 		var times atomic.Pointer[syncTimes]
 		defer times.Store(nil)
 		r.kill(r.machines...)

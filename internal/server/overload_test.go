@@ -21,12 +21,14 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/client/lock"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // writer repeats one SET on one connection.
 type writer struct {
-	times  []time.Duration
-	errors []string
+	times   []time.Duration
+	errors  []string
+	longest time.Duration // also of the refusals
 }
 
 func (w *writer) run(m *rackMachine, key string, bytes int, pause time.Duration, until time.Time) {
@@ -46,6 +48,7 @@ func (w *writer) run(m *rackMachine, key string, bytes int, pause time.Duration,
 			w.errors = append(w.errors, err.Error())
 			return
 		}
+		w.longest = max(w.longest, time.Since(began))
 		if reply == "+OK\r\n" {
 			w.times = append(w.times, time.Since(began))
 		} else {
@@ -205,11 +208,16 @@ func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
 				}
 				all.Wait()
 				written, errs := 0, map[string]int{}
+				var longest time.Duration
 				for _, w := range bulk {
 					written += len(w.times) * c.bytes
+					longest = max(longest, w.longest)
 					for _, text := range w.errors {
 						errs[text]++
 					}
+				}
+				if longest > defaultLeaderWait+wait.Overtime+100*time.Millisecond {
+					t.Errorf("a reply came after %v", longest)
 				}
 				for text, n := range errs {
 					if !c.mayRefuse || !strings.HasPrefix(text, "-TRYAGAIN not applied") {
@@ -217,7 +225,7 @@ func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
 					}
 				}
 				share := float64(written) / time.Since(began).Seconds() / float64(c.linkBytes)
-				t.Logf("%.0f %% of the link is useful; %v", 100*share, errs)
+				t.Logf("%.0f %% of the link is useful; the longest wait is %v; %v", 100*share, longest, errs)
 				if share < 0.8 || roles[0].node().Group().LeaderTerm() != term {
 					t.Error("the cluster has lost its rate, or its leader")
 				}
@@ -430,7 +438,9 @@ func TestLargerWriteGetsItsTurnBesideManySmallerOnes(t *testing.T) {
 				if c.sdk {
 					db := r.sdks(1)[0]
 					defer db.Close()
-					write = func(w *writer, key string, bytes int, pause time.Duration) { w.repeatSet(r, db, key, bytes, pause, until) }
+					write = func(w *writer, key string, bytes int, pause time.Duration) {
+						w.repeatSet(r, db, key, bytes, pause, until)
+					}
 				}
 				all := make([]writer, writers+2)
 				var running sync.WaitGroup

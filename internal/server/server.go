@@ -217,6 +217,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	secure := s.clientTLS.config(s.turns.Pace)
 	s.dispatcher = dispatch.New(dispatch.Config{
 		LeaderWait: s.cfg.LeaderWait, OutOfTouch: func() bool { return s.view.OutOfTouch(time.Now()) },
+		Slack:     func() time.Duration { return s.backend.node.Group().Slack() },
 		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit, Turns: s.turns,
 	}, &s.backend)
 	s.resp, err = resp.ListenWith(resp.Config{
@@ -351,7 +352,7 @@ func (s *Server) openData() {
 	s.backend.Accounts = accounts.New(s.cfg.Password, exec, node, s.registry, s.log)
 	s.backend.Accounts.Patience = s.cfg.LeaderWait
 	s.backend.Executor = executor.New(executor.Config{
-		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: forwarder{s.peer, node}, Slack: node.Group().Slack, Load: node.Group(),
+		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: forwarder{s.peer, node}, Load: node.Group(),
 		Scripts: s.scripts, Turns: s.turns, ReplyBytes: replyBytes(s.cfg.ClientMemory), Memory: s.commandMemory(), Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
 		Gap: node.Group().Gap,
 	})

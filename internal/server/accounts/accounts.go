@@ -177,7 +177,7 @@ func (a *Accounts) UsersKnown(ctx context.Context) bool {
 	defer cancel()
 	for {
 		now := time.Now()
-		if a.node.Group().IsLeader() || a.sameAsLeader(ctx) {
+		if a.node.Group().IsLeader() || ctx.Err() == nil && a.sameAsLeader(ctx) {
 			a.known.Store(&now)
 			return true
 		}

@@ -205,7 +205,7 @@ func (p *fakePeers) Call(ctx context.Context, _ string, _ transport.Kind, _ uint
 func newTestExecutor(g *fakeGroup, peers Peers) *Executor {
 	return &Executor{
 		local:  local{long: newLongCommands(0), group: g},
-		remote: remote{group: g, peers: peers},
+		remote: remote{group: g, peers: peers, load: noLoad{}},
 	}
 }
 
@@ -675,7 +675,7 @@ func TestBudgetGrowsWithTheBatch(t *testing.T) {
 	spec, _ := command.Find([]byte("set"))
 	arrived := time.Now().Add(time.Hour)
 	length := func(batch []command.Call) time.Duration {
-		return beginTry(batch, new(wait.NewBudget(arrived, 0, wait.Nobody{})), 0).TryDeadline().Sub(arrived)
+		return beginTry(batch, new(wait.NewBudget(arrived, 0, batchSize(batch), wait.Nobody{})), noLoad{}).end.Sub(arrived)
 	}
 	small, large := length(calls(t, "SET a 1")), length([]command.Call{{Spec: spec, Args: [][]byte{nil, nil, make([]byte, 8<<20)}}})
 	if small != RequestBudget || small >= 2*time.Second || large <= small {
@@ -793,7 +793,7 @@ func TestRefusedPipelineWithARangeCountsNothing(t *testing.T) {
 		}
 		return nil
 	}
-	e := &Executor{local: local{long: newLongCommands(0), group: sortingGroup{g}}}
+	e := &Executor{local: local{long: newLongCommands(0), group: sortingGroup{g}}, remote: remote{load: noLoad{}}}
 	got := e.Exec(t.Context(), calls(t, "SET a 1; RANGE a; INCR n"))
 	if want := "TRYAGAIN; TRYAGAIN; TRYAGAIN"; script(got) != want || len(g.data) > 0 {
 		t.Errorf("got %s, want %s; the data is %v", script(got), want, g.data)

@@ -40,6 +40,8 @@ type forwarder struct {
 	slots   chan struct{} // one token for each slot in use
 	gate    *flow.Gate    // keeps the bytes on the way to the leader few enough to arrive in time
 
+	crowdedAt atomic.Pointer[time.Time] // when a wait at the gate has last ended
+
 	mu        sync.Mutex
 	closed    bool
 	waiting   []*batch
@@ -63,6 +65,10 @@ const (
 	// A shared message takes no further batch when it has this many commands or bytes.
 	messageCalls = 4096
 	messageBytes = 256 << 10
+	// A message with more than agedBytes tells the leader how long it has waited. The gate lets only
+	// two or three of them leave at once, so this node's clients would wait four times as long as the
+	// leader's. Smaller ones must queue there like new writes, because the gate's pace relies on that.
+	agedBytes = 512 << 10
 	// maxSlots limits the messages that are on their way, and so the receipts of this node.
 	maxSlots = 1024
 	// mostFlightBytes limits the window of the gate. It is twice the leader's own, and bounds the
@@ -76,7 +82,9 @@ type batch struct {
 	calls    []command.Call
 	bytes    int
 	deadline time.Time // of this try
-	budget   wait.Budget
+	answerBy time.Time // see try
+	arrival  time.Time // of its commands
+	client   wait.Client
 	level2   bool       // the leader knows askRenewable
 	pass     *flow.Pass // nil for renewals, which wait at no gate
 
@@ -88,6 +96,7 @@ type batch struct {
 	leftOut bool   // nothing has run, perhaps because of other clients in the message
 	held    bool   // nothing has run, because of a long command
 	heldBy  uint64 // its id
+	settled bool   // the leader has told its replies only when asked again
 	renewed bool   // its first command was long, and deadline has moved
 }
 
@@ -95,6 +104,10 @@ type batch struct {
 func (p *batch) renewable() bool {
 	return p.ctx.Err() == nil || errors.Is(context.Cause(p.ctx), command.ErrGone)
 }
+
+// cameLate reports whether a large batch has not run although the leader answers. Its bytes have
+// needed longer than the try had, and the next try knows the link better.
+func (p *batch) cameLate() bool { return p.settled && len(p.replies) == 0 && p.bytes > flow.LeastBytes }
 
 func newForwarder(r remote, l local, counters *Counters, gap func() time.Duration) *forwarder {
 	f := &forwarder{remote: r, local: l, counters: counters, gap: gap, gate: flow.NewGate(mostFlightBytes), slots: make(chan struct{}, maxSlots), questions: map[uint64]*question{}}
@@ -115,20 +128,19 @@ func (f *forwarder) close() {
 // what the run adds to the log. If plain is true, the leader can keep no receipt, and nothing has
 // run.
 func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, limit *try, level2 bool) (replies []command.Reply, plain bool) {
-	size := 0
-	for i := range calls {
-		size += callBytes(calls[i])
-	}
+	size := int(batchSize(calls))
 	renews := command.OnlyRenew(calls)
 	alone := renews || len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes || slices.ContainsFunc(calls, mayBeSlow)
 	for {
-		p := &batch{ctx: ctx, calls: calls, bytes: size, level2: level2, done: make(chan struct{}, 1)}
+		p := &batch{ctx: ctx, calls: calls, bytes: size, client: limit.Client, level2: level2, done: make(chan struct{}, 1)}
 		if !renews && !f.awaitRoom(p, limit) {
 			return noRoomReplies(ctx, calls), false
 		}
-		p.deadline, p.budget = within(ctx, limit.TryDeadline()), *limit.Budget
+		p.deadline = within(ctx, limit.TryDeadline())
+		p.arrival = limit.Arrival()
+		p.answerBy = within(ctx, limit.answerBy)
 		f.post(p, alone || time.Until(p.deadline) < sharedTime || f.isBulk(p))
-		answered := p.await(limit.Client)
+		answered := p.await()
 		if p.pass != nil {
 			p.pass.Cancel()
 		}
@@ -144,6 +156,9 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 		if p.held || p.renewed {
 			limit.Renew()
 		}
+		if p.cameLate() {
+			return fill(nil, len(calls), waitedTooLong()), false
+		}
 		if !p.leftOut && !p.held {
 			return p.replies, p.plain
 		}
@@ -155,9 +170,12 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 func (f *forwarder) awaitRoom(p *batch, limit *try) bool {
 	var backlog time.Duration
 	if p.bytes > flow.SmallBytes {
-		backlog = f.remote.backlogTime() / 2 // without the room for errors: it decides on a refusal
+		backlog = f.remote.load.Backlog()
 	}
-	p.pass = f.gate.Enter(p.ctx, limit.Arrival(), limit.LastStart(backlog), p.bytes)
+	p.pass = f.gate.Enter(p.ctx, limit.Arrival(), limit.lastDeparture(backlog), p.bytes)
+	if p.pass == nil || p.pass.Waited() {
+		f.crowdedAt.Store(new(time.Now()))
+	}
 	if p.pass == nil {
 		return false
 	}
@@ -165,10 +183,21 @@ func (f *forwarder) awaitRoom(p *batch, limit *try) bool {
 	if p.bytes > flow.LeastBytes {
 		travel = p.pass.TravelTime()
 	}
-	if p.pass.Waited() || travel > 0 {
-		limit.RestartTry(int64(p.bytes), f.remote.slackFor(limit.Budget)+travel)
+	if p.pass.Waited() || travel > 0 || p.bytes > flow.SmallBytes && f.wasCrowded() {
+		limit.restart(f.remote.load, travel)
+	}
+	if limit.isTooLate() {
+		p.pass.Cancel()
+		return false
 	}
 	return true
+}
+
+// wasCrowded reports whether a batch has lately had to wait at the gate. Those that have given up
+// there come again together, and fill the link before any of them waits.
+func (f *forwarder) wasCrowded() bool {
+	at := f.crowdedAt.Load()
+	return at != nil && time.Since(*at) < wait.Overtime
 }
 
 // noRoomReplies returns the replies to a batch that has waited at the gate in vain.
@@ -186,7 +215,7 @@ func (f *forwarder) isBulk(p *batch) bool {
 		return false
 	}
 	waited := p.pass != nil && p.pass.Waited()
-	return waited || f.remote.backlogTime() > 0
+	return waited || f.remote.load.Backlog() > 0
 }
 
 // watchLeader returns the function that ask calls while a message takes long. Besides calling
@@ -212,13 +241,9 @@ func (f *forwarder) watchLeader(t *message) func() {
 // leaveGate frees the room of a message's batches, when the leader has answered or their time is
 // over. Any other end tells nothing about the link.
 func (f *forwarder) leaveGate(t *message, answer []byte, err error) {
-	var usual time.Duration
-	if load := f.remote.load; load != nil {
-		usual = load.ForwardTime()
-	}
-	// Without the room for errors: whatever the leader does not queue would wait on the link. Its own
-	// window takes the margin too.
-	queued := f.remote.backlogTime()/2 + flow.Margin
+	usual := f.remote.load.ForwardTime()
+	// Whatever the leader does not queue would wait on the link. Its own window takes the margin too.
+	queued := f.remote.load.Backlog() + flow.Margin
 	for _, p := range t.members {
 		switch {
 		case p.pass == nil:
@@ -246,7 +271,7 @@ func (t *message) isRefusal(answer []byte) bool {
 // await returns true when the batch is done, and false if its client has left. If the context ends
 // for another reason, await goes on: the client must not get UNKNOWN while the write can still be
 // applied.
-func (p *batch) await(client wait.Client) bool {
+func (p *batch) await() bool {
 	stop := func() {}
 	defer func() { stop() }()
 	for ended := p.ctx.Done(); ; {
@@ -255,7 +280,7 @@ func (p *batch) await(client wait.Client) bool {
 			if !long {
 				return true
 			}
-			stop = client.ReadAhead()
+			stop = p.client.ReadAhead()
 		case <-ended:
 			if errors.Is(context.Cause(p.ctx), command.ErrGone) {
 				return false
@@ -382,6 +407,9 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	f.counters.Messages.Add(1)
 	f.counters.Batches.Add(uint64(len(t.batches)))
 	t.sentAt = f.local.group.ReadTx().Now()
+	if bytes > agedBytes {
+		ctx = wait.WithArrival(ctx, t.members[0].arrival)
+	}
 	answer, err := f.remote.ask(ctx, encodeWrites(t.kind, t.ticket, t.batches, bytes), f.watchLeader(&t))
 	f.leaveGate(&t, answer, err)
 	_, refused := errors.AsType[*transport.RemoteError](err)
@@ -424,8 +452,8 @@ func (f *forwarder) settle(t *message, cause error) {
 		now, until := time.Now(), time.Time{} // when the next client's time is over
 		t.finish(func(_ int, p *batch) bool {
 			end := p.deadline
-			if hasReceipt && p.ctx.Err() == nil && p.budget.OutcomeDeadline().After(end) {
-				end = p.budget.OutcomeDeadline()
+			if hasReceipt && p.ctx.Err() == nil && p.answerBy.After(end) {
+				end = p.answerBy
 			}
 			if now.Before(end) && f.ctx.Err() == nil {
 				if until.IsZero() || end.Before(until) {
@@ -439,9 +467,9 @@ func (f *forwarder) settle(t *message, cause error) {
 		if until.IsZero() {
 			return
 		}
-		ctx, cancel := context.WithTimeout(f.ctx, min(until.Sub(now), RequestBudget+f.remote.slack()))
+		ctx, cancel := context.WithTimeout(f.ctx, min(until.Sub(now), RequestBudget+f.remote.load.Slack()))
 		answer, err := f.askSettle(ctx, req)
-		if err == nil && answer[0] == statusDone && t.deliver(answer[1:], false) {
+		if err == nil && answer[0] == statusDone && t.deliverSettled(answer[1:]) {
 			f.counters.Settled.Add(1)
 		} else {
 			hasReceipt = hasReceipt && (err != nil || answer[0] != statusNoReceipt)
@@ -470,6 +498,16 @@ func (t *message) deliver(b []byte, crowded bool) bool {
 		})
 	}
 	return err == nil
+}
+
+// deliverSettled is deliver for the answer to askSettle.
+func (t *message) deliverSettled(b []byte) bool {
+	for _, p := range t.members {
+		if p != nil {
+			p.settled = true
+		}
+	}
+	return t.deliver(b, false)
 }
 
 // deliverHeld is deliver for what follows statusHeld.

@@ -361,7 +361,7 @@ func TestUnknownComesOnlyWhenNoLeaderCanTell(t *testing.T) {
 		r.network = func(context.Context, []byte, func() ([]byte, error)) ([]byte, error) { return nil, errBroken }
 		begin := time.Now()
 		r.want(r.follower, "GET n; INCR n; GET n", "ERR; UNKNOWN; TRYAGAIN")
-		if took := time.Since(begin); took != RequestBudget {
+		if took := time.Since(begin); took != RequestBudget+wait.OutcomeTime {
 			t.Errorf("UNKNOWN came after %v, while the leader may execute the write for %v", took, RequestBudget)
 		}
 	})
@@ -530,6 +530,7 @@ func FuzzMessages(f *testing.F) {
 // backlogged is the Load of a leader with a backlog.
 type backlogged time.Duration
 
+func (backlogged) Slack() time.Duration       { return 0 }
 func (b backlogged) Backlog() time.Duration   { return time.Duration(b) }
 func (backlogged) ForwardTime() time.Duration { return 0 }
 
@@ -545,7 +546,7 @@ func TestWriteWithoutALeaderIsRefusedAtOnceBehindAFullLink(t *testing.T) {
 		}
 		set := calls(t, "SET k "+strings.Repeat("x", 100<<10))
 		try := func() (taken bool) {
-			budget := wait.NewBudget(time.Now(), 15*time.Second, wait.Nobody{})
+			budget := wait.NewBudget(time.Now(), 15*time.Second, 0, wait.Nobody{})
 			_, taken = follower.Try(t.Context(), set, &budget)
 			return taken
 		}

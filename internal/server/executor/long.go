@@ -170,7 +170,7 @@ type forwardedLong struct {
 
 // startLong runs the only command of a message beside the proposer, and answers for now.
 func (l local) startLong(ctx context.Context, m *receivedMessage) []byte {
-	key, deadline := ticketKey{string(m.ticket.Key), m.ticket.Number}, wait.Forwarded(ctx).TryDeadline()
+	key, deadline := ticketKey{string(m.ticket.Key), m.ticket.Number}, forwardedEnd(ctx)
 	f := &forwardedLong{call: newLongCall(m.runs[0].calls[0], ""), done: make(chan struct{})}
 	f.deadline.Store(&deadline)
 	l.long.mu.Lock()
@@ -196,7 +196,7 @@ func (l local) serveRenew(ctx context.Context, req []byte) ([]byte, error) {
 	if fs.err != nil {
 		return nil, fs.err
 	}
-	key, deadline, client := ticketKey{string(ticket.Key), ticket.Number}, wait.Forwarded(ctx).TryDeadline(), string(fs.rest)
+	key, deadline, client := ticketKey{string(ticket.Key), ticket.Number}, forwardedEnd(ctx), string(fs.rest)
 	l.long.mu.Lock()
 	f := l.long.forwarded[key]
 	if f != nil {

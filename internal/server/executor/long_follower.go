@@ -18,15 +18,16 @@ import (
 func (f *forwarder) renew(t *message) (answer []byte, err error) {
 	f.freeSlot(t)
 	p := t.members[0]
-	req := append(appendTicket([]byte{askRenew}, t.ticket), p.budget.Client.Addr()...)
+	req := append(appendTicket([]byte{askRenew}, t.ticket), p.client.Addr()...)
+	left := p.answerBy.Sub(t.departed) // the time with a long command does not count
 	p.done <- struct{}{}
 	for {
 		if !p.renewable() {
 			return nil, p.ctx.Err()
 		}
 		t.departed = time.Now()
-		p.budget.Renew()
-		p.deadline, p.renewed = within(p.ctx, t.departed.Add(RequestBudget+f.remote.slack())), true
+		p.answerBy = t.departed.Add(left)
+		p.deadline, p.renewed = within(p.ctx, t.departed.Add(RequestBudget+f.remote.load.Slack())), true
 		ctx, cancel := context.WithDeadline(f.ctx, p.deadline)
 		answer, err = f.remote.ask(ctx, req, nil)
 		cancel()

@@ -265,6 +265,6 @@ func (namedClient) Addr() string { return "10.0.0.1:5" }
 
 // tryFor makes one try for a client with a budget.
 func tryFor(t *testing.T, e *Executor, length time.Duration, batch []command.Call) []command.Reply {
-	replies, _ := e.Try(t.Context(), batch, new(wait.NewBudget(time.Now(), length, namedClient{})))
+	replies, _ := e.Try(t.Context(), batch, new(wait.NewBudget(time.Now(), length, 0, namedClient{})))
 	return replies
 }

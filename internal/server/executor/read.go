@@ -11,7 +11,6 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // read evaluates a run of reads on the store, until there are maxBytes of replies. If this node has
@@ -133,7 +132,7 @@ func (l local) serveReads(ctx context.Context, req []byte) ([]byte, error) {
 		return nil, errMalformed
 	}
 	status := []byte{statusDone}
-	limit := onlyTry(wait.Forwarded(ctx).TryDeadline())
+	limit := onlyTry(forwardedEnd(ctx))
 	limit.held = func(id uint64) { status = binary.AppendUvarint([]byte{statusHeld}, id) }
 	replies := l.run(ctx, calls, batchBytes, limit)
 	return appendReplies(status, replies, l.large), nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
@@ -40,34 +39,7 @@ type remote struct {
 	group   Group
 	groupID uint32
 	peers   Peers
-	// extra is Config.Slack. A function itself would break the programs that compare an Executor.
-	extra *func() time.Duration
-	load  Load // may be nil
-}
-
-// slackFor returns the slack for a try. A short budget is a renewal's, which passes the backlog.
-func (r remote) slackFor(budget *wait.Budget) time.Duration { return r.slack() + r.backlogFor(budget) }
-
-// backlogFor returns how long a command with this budget may wait behind the leader's backlog.
-func (r remote) backlogFor(budget *wait.Budget) time.Duration {
-	if budget.IsShort() {
-		return 0
-	}
-	return r.backlogTime()
-}
-
-func (r remote) backlogTime() time.Duration {
-	if r.load == nil {
-		return 0
-	}
-	return wait.BacklogTime(r.load.Backlog())
-}
-
-func (r remote) slack() time.Duration {
-	if r.extra == nil || *r.extra == nil {
-		return 0
-	}
-	return (*r.extra)()
+	load    Load
 }
 
 // run sends calls to the leader, until there are maxBytes of replies. Like local.run, it may return
@@ -106,31 +78,20 @@ func forwardable(calls []command.Call) int {
 	return len(calls)
 }
 
+// send passes one request to the leader at addr, and returns the replies to a prefix.
 func (r remote) send(ctx context.Context, addr string, calls []command.Call) []command.Reply {
-	var answer []byte
-	var err error
-	if req := command.AppendCalls(nil, calls); first(calls, command.Write) == len(calls) {
-		answer, err = r.ask(ctx, req, nil) // the next leader can answer reads as well
-	} else {
-		answer, err = r.call(ctx, addr, req)
-	}
+	answer, err := r.exchange(ctx, addr, calls)
 	if errors.Is(err, transport.ErrNotSent) {
 		return nil
 	}
 	if refusal, ok := errors.AsType[*transport.RemoteError](err); ok {
 		// ServeForward returns an error only before it executes anything.
-		return slices.Repeat([]command.Reply{command.Err("ERR not applied: the leader refused it: " + refusal.Text)}, len(calls))
+		return fill(nil, len(calls), command.Err("ERR not applied: the leader refused it: "+refusal.Text))
 	}
 	if err != nil {
 		replies := brokenReplies(calls, err)
 		if len(replies) > 0 {
-			// Until the deadline of ctx, the leader may still execute the request. A client that
-			// gets UNKNOWN reads the key to see whether its write was applied, so it must not get
-			// UNKNOWN earlier. When this node stops, ctx ends before its deadline.
-			<-ctx.Done()
-			if deadline, _ := ctx.Deadline(); !errors.Is(context.Cause(ctx), command.ErrGone) { // Attempt has set a deadline
-				time.Sleep(time.Until(deadline))
-			}
+			outwait(ctx)
 		}
 		return replies
 	}
@@ -142,6 +103,28 @@ func (r remote) send(ctx context.Context, addr string, calls []command.Call) []c
 		return brokenReplies(calls, fmt.Errorf("the leader's answer cannot be read: %w", err))
 	}
 	return replies
+}
+
+// exchange sends calls, and returns the answer. Only reads give up when another node leads, because
+// that one can answer them as well.
+func (r remote) exchange(ctx context.Context, addr string, calls []command.Call) ([]byte, error) {
+	req := command.AppendCalls(nil, calls)
+	if first(calls, command.Write) < len(calls) {
+		return r.call(ctx, addr, req)
+	}
+	return r.ask(ctx, req, nil)
+}
+
+// outwait returns at the deadline of ctx, or when the client has left. Until then, the leader may
+// still execute a request that it has not answered. A client that gets UNKNOWN reads the key to see
+// whether its write was applied, so it must not get UNKNOWN earlier.
+func outwait(ctx context.Context) {
+	<-ctx.Done()
+	if errors.Is(context.Cause(ctx), command.ErrGone) {
+		return
+	}
+	deadline, _ := ctx.Deadline()    // sendPlain has set one
+	time.Sleep(time.Until(deadline)) // when this node stops, ctx ends before its deadline
 }
 
 var errNewLeader = errors.New("another node has begun to lead")

@@ -10,8 +10,14 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// successorInterval is the time between two checks whether another node leads.
-const successorInterval = 50 * time.Millisecond
+const (
+	// successorInterval is the time between two checks whether another node leads.
+	successorInterval = 50 * time.Millisecond
+	// renewalTime is how much longer than other tries that of a renewal with a short budget may last.
+	renewalTime = 7 * time.Second
+	// slackInterval is the time between two looks at the slack, once such a renewal is late.
+	slackInterval = 50 * time.Millisecond
+)
 
 var errDeposed = errors.New("another node leads")
 
@@ -36,7 +42,7 @@ func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budg
 	}
 	stop := budget.Client.Watch()
 	defer stop()
-	holdTime := budget.Spent() + wait.Election + e.remote.slack() // the leader is known, so longer refusals are final
+	holdTime := budget.Spent() + wait.Election + e.remote.load.Slack() // the leader is known, so longer refusals are final
 	refused := func(r command.Reply) bool { return command.IsNotApplied(&r) }
 	budget.Retry(ctx, func() time.Duration { return holdTime }, func() bool {
 		again, _ := e.try(ctx, calls, budget)
@@ -47,4 +53,31 @@ func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budg
 		return true
 	})
 	return replies, true
+}
+
+// watchRenewal is for a renewal with a short budget. If the disks become slow during its try, there
+// is no time for another one. So the try gets a late end, and the returned context ends when
+// Budget.Short and the slack of that moment are spent. The renewal may be applied after that, which
+// harms nobody.
+func (t *try) watchRenewal(ctx context.Context, load Load) (_ context.Context, stop func()) {
+	ctx, giveUp := context.WithCancelCause(ctx)
+	watched, stay := context.WithCancel(ctx)
+	due := t.Arrival().Add(t.Short)
+	late := time.AfterFunc(min(time.Until(t.end), wait.TryTime), func() { // its goroutine ends with watched
+		for watched.Err() == nil {
+			left := time.Until(due) + load.Slack()
+			if left <= 0 {
+				giveUp(command.ErrGone)
+				return
+			}
+			wait.For(watched, min(slackInterval, left))
+		}
+	})
+	t.stay = stay
+	t.end = earlier(t.end.Add(renewalTime), t.Deadline())
+	t.answerBy = t.end
+	return ctx, func() {
+		giveUp(nil)
+		late.Stop()
+	}
 }

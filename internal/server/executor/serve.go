@@ -8,7 +8,6 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
-	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -46,7 +45,7 @@ func (e *Executor) serveForward(ctx context.Context, req []byte) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
-	return appendReplies(nil, e.local.run(ctx, calls, batchBytes, onlyTry(wait.Forwarded(ctx).TryDeadline())), e.local.large), nil
+	return appendReplies(nil, e.local.run(ctx, calls, batchBytes, onlyTry(forwardedEnd(ctx))), e.local.large), nil
 }
 
 // kindOf returns the first byte of a request.

@@ -29,8 +29,9 @@ const FreshenBudget = 500 * time.Millisecond
 // ExecStale does what Exec does, and age is 0. Otherwise age is the highest possible age of the
 // data, rounded up to whole milliseconds.
 func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge time.Duration) (replies []command.Reply, age time.Duration, known bool) {
+	arrival := time.Now()
 	if e.node == nil || e.node.CheckStale() != nil || e.local.beforeUnordered(calls) < len(calls) || !e.freshEnough(ctx, maxAge) {
-		return e.askLeader(ctx, calls), 0, true
+		return e.askLeader(ctx, calls, arrival), 0, true
 	}
 	begin := time.Now()
 	e.node.NoteStaleRead()
@@ -44,25 +45,28 @@ func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge t
 	}
 	age = (age + time.Since(begin) + time.Millisecond - 1).Truncate(time.Millisecond)
 	if tx.sawDamage() || maxAge >= 0 && age > maxAge { // the data may have become too old while it was read
-		return e.askLeader(ctx, calls), 0, true
+		return e.askLeader(ctx, calls, arrival), 0, true
 	}
 	return replies, age, known
 }
 
 // askLeader passes stale reads to Exec. This node has already checked them against its own list of
 // users. If that list was out of date, askLeader refuses the reads.
-func (e *Executor) askLeader(ctx context.Context, calls []command.Call) []command.Reply {
+func (e *Executor) askLeader(ctx context.Context, calls []command.Call, arrival time.Time) []command.Reply {
+	budget := e.newBudget(calls, arrival)
 	if e.accounts == nil {
-		return e.Exec(ctx, calls)
+		return e.exec(ctx, calls, budget)
 	}
 	users := e.accounts.Users()
-	if !e.accounts.UsersKnown(ctx) {
+	limited, cancel := context.WithDeadline(ctx, budget.Deadline())
+	defer cancel()
+	if !e.accounts.UsersKnown(limited) {
 		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls))
 	}
 	if e.accounts.Users() != users {
 		return slices.Repeat([]command.Reply{command.NotApplied("the users or their permissions have just changed")}, len(calls))
 	}
-	return e.Exec(ctx, calls)
+	return e.exec(ctx, calls, budget)
 }
 
 func (e *Executor) freshEnough(ctx context.Context, maxAge time.Duration) bool {

@@ -8,42 +8,113 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// try is one try of a batch. Its time limits are all in the Budget.
+const (
+	// answerTime is left for the leader's answer to reach a follower before its try ends.
+	answerTime = wait.TryTime - wait.QueueTime
+	// longestRead is more than the group's own limits let a read wait, while there is no slack.
+	longestRead = 10 * time.Second
+)
+
+// try is one try of a batch. It ends after wait.TryTime, and the time that its size, slow disks,
+// distant nodes and the leader's backlog need beyond that. Only under overload does it outlast the
+// Deadline, by half of the wait.Overtime. The other half is for its outcome.
+//
+// No node begins a write of a try after its end. So a client that gets UNKNOWN, which comes no
+// earlier, can read whether its write was applied.
 type try struct {
 	*wait.Budget
-	// strict: reads must keep the TryDeadline too. The first run needs no context for that, because
-	// the group limits the time of each operation.
+	began    time.Time // zero if the end is another's, and cannot be moved
+	end      time.Time
+	answerBy time.Time // until when the outcome of a write is awaited
+	bytes    int64
+	writes   bool // the batch has writes that do not only renew
+
+	// strict: reads must end with the try too. The first run only keeps the Deadline.
 	strict bool
+	// roomy: the group's own limits end a read before the Deadline, so it needs no context.
+	roomy bool
 	// held, if it is not nil, is called where a read would wait for the long command with an id. The
 	// batch ends there.
 	held func(id uint64)
-	// stay, if it is not nil, keeps extend from ending the try.
+	// stay, if it is not nil, keeps watchRenewal from ending the try.
 	stay func()
 }
 
 // beginTry returns a try that begins now.
-func beginTry(calls []command.Call, budget *wait.Budget, slack time.Duration) try {
-	bytes := 0
-	for i := range calls {
-		bytes += callBytes(calls[i])
-	}
-	budget.BeginTry(int64(bytes), slack)
-	return try{Budget: budget}
+func beginTry(calls []command.Call, budget *wait.Budget, load Load) try {
+	t := try{Budget: budget, bytes: batchSize(calls)}
+	t.writes = first(calls, command.Write) < len(calls) && !command.OnlyRenew(calls)
+	t.begin(load, 0, 0)
+	return t
 }
 
 // onlyTry returns the try of a batch that gets no other one.
-func onlyTry(deadline time.Time) *try { return &try{Budget: wait.OneTry(deadline)} }
+func onlyTry(deadline time.Time) *try {
+	return &try{Budget: new(wait.NewBudget(time.Now(), 0, 0, wait.Nobody{})), end: deadline, roomy: true}
+}
 
-// extend is Budget.ExtendTry. The returned context ends when the client gives up.
-func (t *try) extend(ctx context.Context, slack func() time.Duration) (_ context.Context, stop func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	watched, stay := context.WithCancel(ctx)
-	t.stay = stay
-	end := t.ExtendTry(watched, slack, func() { cancel(command.ErrGone) })
-	return ctx, func() {
-		cancel(nil)
-		end()
+// begin sets the times of a try of which nothing is under way. travel is how long its bytes need to
+// the leader, and waited how long the command has waited for that link.
+func (t *try) begin(load Load, travel, waited time.Duration) {
+	now, slack, queued := time.Now(), load.Slack(), travel
+	t.began = now
+	if now.Sub(t.Arrival()) < wait.Election { // a client that is not held must have its answer soon after
+		t.began = t.Arrival()
 	}
+	if t.Short == 0 { // a renewal passes the backlog
+		queued += wait.BacklogTime(load.Backlog())
+	}
+	overtime := min(max(queued, waited), wait.Overtime)
+	t.answerBy = t.Deadline().Add(overtime)
+	last := t.Deadline()
+	if t.writes {
+		last = t.answerBy.Add(-max(overtime/2, wait.OutcomeTime))
+	}
+	t.end = earlier(t.began.Add(wait.TryTime+wait.SizeTime(t.bytes)+slack+queued), last)
+	if t.Short > 0 {
+		t.answerBy = t.end
+	}
+	t.roomy = slack == 0 && t.Deadline().Sub(now) > longestRead
+}
+
+// lastDeparture returns until when a batch may wait for room on the link to the leader. Afterwards it
+// may have to wait behind the leader's backlog, for which up to half of the budget is kept.
+func (t *try) lastDeparture(backlog time.Duration) time.Time {
+	if t.began.IsZero() {
+		return t.end
+	}
+	kept := min(max(backlog-wait.Overtime/2, 0), t.Length()/2)
+	return t.Deadline().Add(-kept)
+}
+
+// restart is begin for a try whose link is crowded or slow.
+func (t *try) restart(load Load, travel time.Duration) {
+	if !t.began.IsZero() {
+		t.begin(load, travel, t.Spent())
+	}
+}
+
+// isTooLate reports whether the budget had no room for this try and its outcome.
+func (t *try) isTooLate() bool { return !t.began.Before(t.end) }
+
+// TryDeadline returns the time after which no node begins a write of this try.
+func (t *try) TryDeadline() time.Time { return t.end }
+
+// OutcomeTimeout returns how long the leader waits, from now, for the outcome of a write that it
+// has proposed in time.
+func (t *try) OutcomeTimeout() time.Duration { return time.Until(t.answerBy) }
+
+// Renew gives the command back the time of this try, which it has spent with a long command. No
+// write of the command may be under way.
+func (t *try) Renew() {
+	if t.began.IsZero() {
+		return
+	}
+	spent := time.Since(t.began)
+	t.Extend(spent)
+	t.began = t.began.Add(spent)
+	t.end = t.end.Add(spent)
+	t.answerBy = t.answerBy.Add(spent)
 }
 
 // beforeHold is called before the batch waits for a long command. That time does not count.
@@ -55,16 +126,41 @@ func (t *try) beforeHold() {
 
 // forReads returns the context for a run of reads.
 func (t *try) forReads(ctx context.Context) (context.Context, context.CancelFunc) {
-	if !t.strict {
+	switch {
+	case t.strict:
+		return context.WithDeadline(ctx, t.end)
+	case t.roomy:
 		return ctx, func() {}
 	}
-	return context.WithDeadline(ctx, t.TryDeadline())
+	return context.WithDeadline(ctx, t.Deadline())
+}
+
+// forwardedEnd returns the end of a try that another node has passed on. It is a little earlier than
+// the sender's own.
+func forwardedEnd(ctx context.Context) time.Time {
+	if deadline, ok := ctx.Deadline(); ok {
+		return deadline
+	}
+	return time.Now().Add(wait.TryTime)
+}
+
+// forwardedPatience returns how long the leader waits for the outcome of such a try. The sender gets
+// an answer in time, even if that is UNKNOWN.
+func forwardedPatience(ctx context.Context) time.Duration {
+	return time.Until(forwardedEnd(ctx)) - answerTime
 }
 
 // within returns a deadline, or that of ctx if it is earlier.
 func within(ctx context.Context, deadline time.Time) time.Time {
-	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
-		return callers
+	if callers, ok := ctx.Deadline(); ok {
+		return earlier(callers, deadline)
 	}
 	return deadline
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
 }

@@ -54,7 +54,7 @@ var clientChanges = []change{
 	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
-		{"internal/dispatch/access_login.go", `if !c.d.backend.UsersKnown(c.port) {`, `if false {`},
+		{"internal/dispatch/access_login.go", `if !c.usersKnown(c.port) {`, `if false {`},
 	}},
 	// A script may do more than the user who runs it.
 	{"scripts-may-do-everything", "tests/integration TestUsersCountOnAllNodes", `script with another key`, edits{

@@ -60,6 +60,10 @@ var overloadChanges = []change{
 	{"large-entry-has-a-fixed-time", "internal/server TestValueThatNeedsHalfAMinuteOnEveryLinkIsStored", `errors: .*UNKNOWN`, edits{
 		{"cluster/internal/saferaft/stream.go", `stepBytes = 256 << 10`, `stepBytes = 256 << 20`},
 	}},
+	// A refusal comes up to 1.2 s after --leader-wait.
+	{"users-are-awaited-beyond-the-deadline", "internal/server TestEveryCommandHasItsReplyByItsLatestTime", `CLUSTERDOWN.* after`, edits{
+		{"internal/dispatch/run_hold.go", `context.WithDeadline(ctx, c.budget.Deadline())`, `context.WithCancel(ctx)`},
+	}},
 	// A leader whose own clients write stays, although no follower gets a write through to it.
 	{"busy-leader-is-excused", "internal/server TestBusyLeaderThatGetsNoLargePacketsIsReplaced", `still in office`, edits{
 		{"cluster/leader_progress.go", `s.transport.PromptSince(id, began)`, `false`},
