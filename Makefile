@@ -234,7 +234,7 @@ bench-merge: ## gets, puts and disk space beside merges; writes bench/results/me
 
 bench-backup: build ## a backup of 2 GiB over the network beside a local one, and an encrypted bucket beside a directory; writes bench/results/backup.md and bucket.md (about 12 minutes, 25 GiB of disk)
 	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask
-	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask -bucket -mib 1024 -rounds 3 -out results/bucket.md
+	cd bench && go run ./backup -raftcask ../$(BIN)/raftcask -bucket -mib 1024 -out results/bucket.md
 
 bench-heal: build ## a damaged node with 2 GiB heals, beside a new node that joins; writes bench/results/heal.md (about 3 minutes, 10 GiB of disk)
 	cd bench && go run ./backup -heal -out results/heal.md -raftcask ../$(BIN)/raftcask
