@@ -120,6 +120,9 @@ func (b *bucketTest) awaitLag(what string, want func(lag float64) bool) {
 // awaitStored waits until the nodes say that the backup has all writes up to now.
 func (b *bucketTest) awaitStored() {
 	b.t.Helper()
+	for _, n := range b.c.Nodes { // a node tells the lag behind its own log
+		b.c.WaitCaughtUp(n, time.Minute)
+	}
 	began := time.Now()
 	var asked time.Duration // before the lags are read, so that a slow answer cannot satisfy the test
 	b.awaitLag("the backup catches up", func(lag float64) bool {

@@ -46,6 +46,7 @@ func (s *Commands) backupLog(ctx context.Context, args [][]byte) command.Reply {
 	if !ok {
 		return command.Err("ERR no backup follows the log on this connection: begin with RAFTCASK BACKUP-FOLLOW")
 	}
+	asked := time.Now()
 	records, oldest, err := s.readLog(ctx, after, term)
 	old, tooOld := errors.AsType[*feed.TooOldError](err)
 	switch {
@@ -59,9 +60,9 @@ func (s *Commands) backupLog(ctx context.Context, args [][]byte) command.Reply {
 	switch {
 	case restorable != true:
 	case len(records) == 0:
-		s.Backups.Stored(0)
+		s.Backups.Stored(asked)
 	case oldest != 0:
-		s.Backups.Stored(s.Node.Group().Now().Sub(time.UnixMilli(oldest)))
+		s.Backups.Stored(asked.Add(-max(s.Node.Group().Now().Sub(time.UnixMilli(oldest)), 0)))
 	}
 	return command.Bulk(records)
 }

@@ -52,6 +52,17 @@ type holder struct {
 // Lock takes the lock. It takes over at once from a dead process of this machine, and from any
 // other holder after lockExpiry.
 func (s *Store) Lock(ctx context.Context) (*Lock, error) {
+	l, err := s.tryLock(ctx)
+	if errors.Is(err, ErrLocked) { // the last write of a dead holder may have come in between
+		l, err = s.tryLock(ctx)
+	}
+	if err == nil {
+		s.lock.Store(l)
+	}
+	return l, err
+}
+
+func (s *Store) tryLock(ctx context.Context) (*Lock, error) {
 	host, _ := os.Hostname() // without a name, every holder counts as one on another machine
 	l := &Lock{store: s, own: holder{Host: host, PID: os.Getpid(), Token: rand.Text()}}
 	other, age, err := l.read(ctx)
@@ -64,7 +75,6 @@ func (s *Store) Lock(ctx context.Context) (*Lock, error) {
 	if err := l.renewLocked(ctx); err != nil {
 		return nil, err
 	}
-	s.lock.Store(l)
 	return l, l.Confirm(ctx)
 }
 

@@ -12,10 +12,9 @@ import (
 // storedStep is how much later a moment must be than the recorded one to replace it.
 const storedStep = 500 * time.Millisecond
 
-// Stored records that a continuous backup has all writes but those of the last lag. Of several such
-// backups, the most current one counts.
-func (k *Keeper) Stored(lag time.Duration) {
-	upTo := time.Now().Add(-max(lag, 0))
+// Stored records that a continuous backup has all writes before a moment. Of several such backups,
+// the most current one counts.
+func (k *Keeper) Stored(upTo time.Time) {
 	k.mu.Lock()
 	later := upTo.Sub(k.stored) >= storedStep
 	if later {
