@@ -58,7 +58,7 @@ var overloadChanges = []change{
 	}},
 	// An entry that needs more than ten seconds begins again and again.
 	{"large-entry-has-a-fixed-time", "internal/server TestValueThatNeedsHalfAMinuteOnEveryLinkIsStored", `errors: .*UNKNOWN`, edits{
-		{"cluster/internal/saferaft/stream.go", `stepBytes = 256 << 10`, `stepBytes = 256 << 20`},
+		{"cluster/internal/saferaft/stream.go", `slices.Chunk(p, stepBytes)`, `slices.Chunk(p, 1<<30)`},
 	}},
 	// A refusal comes up to 1.2 s after --leader-wait.
 	{"users-are-awaited-beyond-the-deadline", "internal/server TestEveryCommandHasItsReplyByItsLatestTime", `CLUSTERDOWN.* after`, edits{
