@@ -67,6 +67,13 @@ func Inspect(dir string) (*Recovery, error) { return Computer{}.Inspect(dir) }
 // machine. The simulation has others.
 type Computer struct{ Host host.Host }
 
+// isReal reports whether data directories are on this machine's disks. A file system that only adds
+// a backup in a bucket to them has the method OnMachine.
+func (c Computer) isReal() bool {
+	_, overlay := c.Host.FS.(interface{ OnMachine() })
+	return c.Host.FS == nil || overlay
+}
+
 // Inspect is the function Inspect on this computer.
 func (c Computer) Inspect(dir string) (*Recovery, error) {
 	o, err := c.openOffline(dir, LockOn)
@@ -119,7 +126,7 @@ type offline struct {
 
 func (c Computer) openOffline(dir string, lock func(fs vfs.FS, dir string) (io.Closer, error)) (_ *offline, err error) {
 	fs := c.Host.Disk()
-	o := &offline{fs: fs, real: c.Host.FS == nil, dir: dir}
+	o := &offline{fs: fs, real: c.isReal(), dir: dir}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, o.close())

@@ -80,7 +80,7 @@ func (c Computer) restore(dir, nodeID string, fill func(fs vfs.FS, to string) er
 
 // watchLock returns a function that reports whether dir still has its present lock file.
 func (c Computer) watchLock(dir string) (same func() bool, err error) {
-	if c.Host.FS != nil {
+	if !c.isReal() {
 		return func() bool { return true }, nil // only real files have an identity
 	}
 	held, err := os.Stat(filepath.Join(dir, dirLock))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -431,7 +432,12 @@ func TestRestoreGoesAroundADamagedCopyOnlyAlongTheLog(t *testing.T) {
 	}
 	damageLast()
 	restore := []string{"restore", inBucket, "--identity", first, "--identity", b.secret}
-	b.MustSay(0, "holds 2 keys", append(restore, filepath.Join(b.c.Dir, "around"))...)
+	around := filepath.Join(b.c.Dir, "around")
+	b.must(errors.Join(os.Mkdir(around, 0o700), os.Chown(around, 65532, 65532)))
+	b.MustSay(0, "holds 2 keys", append(restore, around)...)
+	if o := bash(t, b.c, "find around -user root"); o.Stdout != "" {
+		t.Errorf("the directory's owner has not got:\n%s", o.Stdout)
+	}
 	n.Ask("SET", "not in the log", "v")
 	b.MustSay(1, "the backup is complete, but", b.backupArgs()...)
 	damageLast()
@@ -476,6 +482,7 @@ func TestLagOfABackupCountsOnlyWhatIsStored(t *testing.T) {
 	n.WaitReady()
 	b.awaitLag("a restarted node remembers the backup", func(lag float64) bool { return lag > 1 })
 	mustSay(t, 0, "backup_lag_ms", "cluster", "status", "--output", "json", "--addr", n.Resp)
+	mustSay(t, 0, "the continuous backup is", "cluster", "status", "--addr", n.Resp)
 	if got := b.restore().Ask("GET", "k"); got != "v" {
 		t.Errorf("the backup had caught up, and has %v", got)
 	}

@@ -166,6 +166,9 @@ func (m *mount) List(dir string) (names []string, _ error) {
 	return names, err
 }
 
+// OnMachine tells package datadir that the data directory has real files, with owners.
+func (*mount) OnMachine() {}
+
 // Free implements vfs.Spacer.
 func (m *mount) Free(dir string) (bytes int64, known bool) { return vfs.Free(m.FS, dir) }
 

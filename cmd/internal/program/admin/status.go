@@ -28,7 +28,7 @@ cluster takes no writes.`, &status, &status.Verdict)
 type statusResult struct{ cluster.ClusterStatus }
 
 func (s statusResult) WriteText(w io.Writer) error {
-	if err := printHead(w, s.ClusterID, s.Leader, withZones(s.Summary, s.Zones)+"\n"+s.versions()); err != nil {
+	if err := printHead(w, s.ClusterID, s.Leader, withZones(s.Summary, s.Zones)+"\n"+s.versions()+s.backupLag()); err != nil {
 		return err
 	}
 	t := table(1, "NODE", "ROLE", "TERM", "APPLIED", "BEHIND", "LAST CONTACT", "KEYS", "DISK", "RESP")
@@ -85,6 +85,20 @@ func withZones(summary string, zones cluster.Zones) string {
 		return summary
 	}
 	return summary + "\n" + cluster.ZoneWarning(zones.CriticalZones)
+}
+
+// backupLag returns a line about the continuous backup, or "" if there is none.
+func (s statusResult) backupLag() string {
+	var lag time.Duration
+	for _, n := range s.Nodes {
+		if own := time.Duration(n.BackupLagMS) * time.Millisecond; own > 0 && (lag == 0 || own < lag) {
+			lag = own
+		}
+	}
+	if lag == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\nthe continuous backup is %v behind", lag.Round(time.Second))
 }
 
 // versions says which feature level the cluster has, and which versions its nodes run.
