@@ -1,8 +1,12 @@
 package server
 
 import (
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
@@ -23,5 +27,32 @@ func TestHeapGetsWhatTheIndexLeaves(t *testing.T) {
 		if got := heapLimit(1000, offHeap); got != want {
 			t.Errorf("beside %d bytes, the heap gets %d, want %d", offHeap, got, want)
 		}
+	}
+}
+
+// The history of a key is garbage, but a hold keeps the sweep from it.
+func TestWriteThatWaitsForRoomIsAnsweredInTime(t *testing.T) {
+	const leaderWait = 3 * time.Second
+	for role := range 2 {
+		withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = leaderWait }, func(r *rack) {
+			leader := r.leader()
+			etcd := func(request mvcc.Request) {
+				args := command.EtcdArgs(&request)
+				spec, _ := command.Find(args[0])
+				spec, _ = spec.Sub(args)
+				if reply := leader.server.Load().backend.Exec(r.t.Context(), []command.Call{{Spec: spec, Args: args}})[0]; reply.IsErr() {
+					r.t.Fatal(reply)
+				}
+			}
+			etcd(mvcc.Request{Verb: mvcc.Put, Span: mvcc.Span{Key: []byte("key")}})
+			etcd(mvcc.Request{Verb: mvcc.Hold, Lease: 1, Revision: 2})
+			etcd(mvcc.Request{Verb: mvcc.Put, Span: mvcc.Span{Key: []byte("key")}})
+			leader.node().Group().SetMaxMemory(1)
+			began := time.Now()
+			reply := r.roles()[role].do("SET new 1")
+			if took := time.Since(began); !strings.Contains(reply, "OOM") || took < leaderWait/2 || took > leaderWait {
+				r.t.Errorf("at node %d, after %v: %s", role, took, reply)
+			}
+		})
 	}
 }

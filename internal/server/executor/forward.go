@@ -153,8 +153,11 @@ func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64,
 		if p.held && !f.awaitLong(ctx, p.heldBy, limit.Client, calls[0]) {
 			return nil, false
 		}
-		if p.held || p.renewed {
+		if p.renewed {
 			limit.Renew()
+		}
+		if p.held && !limit.afterHold(p.heldBy) {
+			return []command.Reply{command.OutOfMemory()}, false
 		}
 		if p.cameLate() {
 			return fill(nil, len(calls), waitedTooLong()), false

@@ -134,7 +134,9 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 		if !ended {
 			return replies, false, runDone
 		}
-		limit.Renew()
+		if !limit.afterHold(r.heldBy) {
+			replies = append(replies, command.OutOfMemory())
+		}
 	case runSlow:
 		limit.Renew()
 	}

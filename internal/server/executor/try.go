@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -115,6 +116,21 @@ func (t *try) Renew() {
 	t.began = t.began.Add(spent)
 	t.end = t.end.Add(spent)
 	t.answerBy = t.answerBy.Add(spent)
+}
+
+// afterHold is called when the wait for the long command with an id has ended. A wait for room in
+// the memory counts against the budget, so afterHold reports whether time is left for the write.
+func (t *try) afterHold(id uint64) (goOn bool) {
+	if id != headroom.AwaitsRoom {
+		t.Renew()
+		return true
+	}
+	if !t.began.IsZero() {
+		length := t.end.Sub(t.began)
+		t.began = time.Now()
+		t.end = earlier(t.began.Add(length), t.Deadline().Add(-wait.OutcomeTime))
+	}
+	return time.Until(t.end) > answerTime
 }
 
 // beforeHold is called before the batch waits for a long command. That time does not count.
