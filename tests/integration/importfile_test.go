@@ -177,6 +177,11 @@ func TestVerifyFindsEachDifferenceFromAFile(t *testing.T) {
 	}
 }
 
+func TestImportOfAFileWarnsThatTheTargetAppearsAsARedisCluster(t *testing.T) {
+	t.Parallel()
+	startFileTarget(t).run(0, "start all nodes with --single-redis", "import", recordedFiles+"redis-6.0.rdb")
+}
+
 func TestDamagedFileWritesNothing(t *testing.T) {
 	t.Parallel()
 	n, whole := startFileTarget(t), mustRead(t, recordedFiles+"redis-7.0.rdb")

@@ -107,10 +107,10 @@ func (s server) commandStats(ctx context.Context) (state, error) {
 	return parseState(text(info)), unlessProblem(err)
 }
 
-// advise is the look of an import that does not follow.
-func (j serverReader) advise(ctx context.Context) error {
+// advise is the look of an import that does not follow. A file does not tell what its server has run.
+func (j *job) advise(ctx context.Context) error {
 	var stats []state
-	for _, n := range j.source.nodes {
+	for _, n := range j.nodes() {
 		s, err := briefly(n.options).commandStats(ctx)
 		if err != nil {
 			return err
@@ -129,9 +129,9 @@ func (j serverReader) advise(ctx context.Context) error {
 
 // warnOfClusterMode warns if programs that know a single Redis will find a Redis Cluster.
 func (j *job) warnOfClusterMode(target state) {
-	source := j.source.nodes[0].first
-	if target["cluster_enabled"] == "1" && source["cluster_enabled"] != "1" && !source.isShard() {
-		j.shown.Say("warning: the source is a single Redis, but the target appears as a Redis Cluster, so some libraries " +
+	isClustered := func(n *node) bool { return n.first["cluster_enabled"] == "1" || n.first.isShard() }
+	if target["cluster_enabled"] == "1" && !slices.ContainsFunc(j.nodes(), isClustered) {
+		j.shown.Say("warning: the target appears as a Redis Cluster, so some libraries that have used a single Redis " +
 			"will look for their keys under other names; start all nodes with --single-redis to prevent that")
 	}
 }

@@ -87,7 +87,6 @@ type fileReader struct {
 	clock fileClock
 }
 
-func (r *fileReader) advise(context.Context) error  { return nil }
 func (r *fileReader) confirm(context.Context) error { return nil }
 
 func (r *fileReader) libraries(context.Context) (map[string]string, error) {

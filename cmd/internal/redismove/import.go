@@ -32,7 +32,7 @@ func Import(cmd *cobra.Command, from Source, target Target) error {
 	if err != nil {
 		return err
 	}
-	err = j.reader.advise(cmd.Context())
+	err = j.advise(cmd.Context())
 	if err == nil {
 		err = j.eachLibrary(cmd.Context(), j.importLibrary)
 	}

@@ -103,8 +103,6 @@ type Source interface {
 
 // reader is what differs between a job on a server and one on a file.
 type reader interface {
-	// advise warns of what the programs that use the source will miss in the target.
-	advise(context.Context) error
 	// libraries returns the code of the libraries by their names.
 	libraries(context.Context) (map[string]string, error)
 	// eachBatch passes all keys to several workers.
@@ -134,6 +132,14 @@ type job struct {
 
 	done, problems, gone atomic.Int64
 	members              atomic.Int64 // of the keys that take several steps
+}
+
+// nodes returns the servers of the source. A file and a backup have none.
+func (j *job) nodes() []*node {
+	if j.source == nil {
+		return nil
+	}
+	return j.source.nodes
 }
 
 // Server is a running Redis.
@@ -339,12 +345,14 @@ func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 	return keys, p.guessSizes(ctx, keys)
 }
 
-// guessSizes gives a size to the keys for which MEMORY USAGE has given none, by their lengths.
+// guessSizes gives a size to the keys for which MEMORY USAGE has given none, by their lengths. It
+// does so for all strings of raftcask, which does not store the zeros of a long bitmap.
 func (p *pair) guessSizes(ctx context.Context, keys []*key) error {
+	isOurs := p.source == nil || p.source.nodes[0].first.isRaftcask()
 	var unknown []*key
 	var commands []command
 	for _, k := range keys {
-		if k.bytes <= 0 {
+		if k.bytes <= 0 || isOurs && k.kind == "string" {
 			unknown, commands = append(unknown, k), append(commands, command{types[k.kind].length, k.name})
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -73,5 +74,22 @@ func TestImportGoesOnWhenABusyLeaderRefusesSomeWrites(t *testing.T) {
 	}
 	if err := new(verifier).compareBatch(t.Context(), p, keys); err != nil || p.done.Load() != 2*int64(len(keys)) {
 		t.Errorf("verify: %v", err)
+	}
+}
+
+func TestBatchHoldsOneLongBitmapAlthoughItTakesLittleMemoryInTheSource(t *testing.T) {
+	from := newSide()
+	from.do("SETBIT", "a", 8*batchBytes-1, 1)
+	from.do("SETBIT", "b", 8*batchBytes-1, 1)
+	from.play = func(line string) (client.Result, bool) {
+		return client.Result{Value: int64(4000)}, strings.Contains(line, "USAGE")
+	}
+	cluster := &source{nodes: []*node{{first: state{"raftcask_version": "1"}}}}
+	for name, s := range map[string]*source{"a cluster": cluster, "a backup": nil} {
+		p := &pair{job: &job{source: s}, from: from.serve}
+		keys, err := p.describe(t.Context(), []string{"a", "b"})
+		if err != nil || len(keys) != 2 || keys[0].bytes != batchBytes || fitting(keys) != 1 {
+			t.Errorf("%s: %v; the first key is %+v", name, err, keys[0])
+		}
 	}
 }
