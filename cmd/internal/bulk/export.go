@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -106,19 +105,6 @@ func outermost(prefixes []string) (outer []string) {
 	return outer
 }
 
-// pagesOf yields the pages of one prefix after the other.
-func (j *job) pagesOf(ctx context.Context, prefixes []string) iter.Seq2[client.Page, error] {
-	return func(yield func(client.Page, error) bool) {
-		for _, prefix := range prefixes {
-			for page, err := range j.sdk.Pages(ctx, prefix, client.RangeOptions{}) {
-				if (err != nil || len(page.Entries) > 0) && !yield(page, err) {
-					return
-				}
-			}
-		}
-	}
-}
-
 // stored is a key of any type, which is "none" if the key was deleted meanwhile.
 type stored struct {
 	pair
@@ -134,27 +120,28 @@ func (j *job) export(ctx context.Context, prefixes []string, read func(context.C
 			j.shown.Say("warning: the time to live or the lease of %s is not exported: after an import, such a key stays for ever", cli.Counted(temporary, "key"))
 		}
 	}()
-	for page, err := range j.pagesOf(ctx, prefixes) {
-		if err != nil {
-			return err
+	write := func(key stored) error {
+		if key.kind != "string" {
+			return problem("it holds a " + key.kind)
 		}
-		keys, err := read(ctx, page.Entries)
-		if err != nil {
-			return err
+		err := to.add(key.pair)
+		if err == nil && key.temporary {
+			temporary++
 		}
-		for _, key := range keys {
-			p := key.pair
-			switch {
-			case key.kind == "none":
-				continue
-			case key.kind != "string":
-				err = problem("it holds a " + key.kind)
-			default:
-				if err = to.add(p); err == nil && p.temporary {
-					temporary++
+		return err
+	}
+	for _, prefix := range prefixes {
+		for page, err := range j.sdk.Pages(ctx, prefix, client.RangeOptions{}) {
+			var keys []stored
+			if err == nil && len(page.Entries) > 0 {
+				keys, err = read(ctx, page.Entries)
+			}
+			for i := 0; i < len(keys) && err == nil; i++ {
+				if key := keys[i]; key.kind != "none" {
+					err = j.count(write(key), "not exported", key.key, len(key.value))
 				}
 			}
-			if err := j.count(err, "not exported", p.key, len(p.value)); err != nil {
+			if err != nil {
 				return err
 			}
 		}

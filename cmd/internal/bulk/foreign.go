@@ -3,8 +3,10 @@ package bulk
 // This file recognizes what people give to import by mistake, and says what to do with it.
 
 import (
+	"archive/tar"
+	"archive/zip"
+	"bufio"
 	"bytes"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -24,7 +26,13 @@ const (
 	useConsul  = `start Consul on it, and import the output of "consul kv export"`
 )
 
-var aofHead = regexp.MustCompile(`^(#TS:\d+\r\n)?\*\d+\r?\n\$\d+\r?\n|^(#.*\n)*file .+ seq \d+ type [bih]`)
+var (
+	aofHead    = regexp.MustCompile(`^(#TS:\d+\r\n)?\*\d+\r?\n\$\d+\r?\n|^(#.*\n)*file .+ seq \d+ type [bih]`)
+	backupHead = regexp.MustCompile(`^(RCASKSEG|raftcask (manifest|history) )`)
+	backupName = regexp.MustCompile(`^(MANIFEST|HISTORY|.*\.seg)$`)
+	redisName  = regexp.MustCompile(`\.(rdb|aof)($|\.|[-_]\d)`)
+	shownUsers = regexp.MustCompile(`^ *1\) "user `)
+)
 
 // foreignFile says what a file is, by its first unpacked bytes. It returns "" if it does not know.
 func foreignFile(head string) string {
@@ -63,7 +71,7 @@ var foreignTexts = []struct {
 	{regexp.MustCompile(`^((//|/\*|#).*\n\s*)+[\[{]\s*["{]`), "it begins with a comment, and JSON has none: remove it"},
 	{regexp.MustCompile(`^(reset\n|(set|del|expired)\t)`), `it is the text of "raftcask watch": give that --output json`},
 	{regexp.MustCompile(`(?m)^(port \d+|bind [\d.:*-]+.*|(aclfile|dbfilename) \S+)$`), `it has the settings of Redis, and no users; if it names an aclfile, import that`},
-	{regexp.MustCompile(`^ ?1\) "user `), `it has users as redis-cli shows them: pipe "redis-cli ACL LIST" into "raftcask import -"`},
+	{shownUsers, `it has users as redis-cli shows them: pipe "redis-cli ACL LIST" into "raftcask import -"`},
 	{regexp.MustCompile(`^(#.*\n|\n)*(---|%YAML|(- )?[\w./"'-]+:( |\n))`), `it is YAML: convert it to a JSON map, as "yq -o json" does; a node's settings go to "raftcask serve --config"`},
 	{regexp.MustCompile(`^([#;].*\n|\n|\[[\w. -]+\]\n)*(export )?[\w./-]+ ?=`), "it has lines of the form name=value, whose quoting differs between programs: convert it to a JSON map or to CSV"},
 	{regexp.MustCompile(`^\[\s*"`), `it is a list of names without values; GET /v1/kv/ has the values with ?recurse`},
@@ -81,7 +89,6 @@ func foreignText(text string) string {
 
 // foreignDirectory says which database keeps its data in dir. It returns "" for other directories.
 func foreignDirectory(dir string) string {
-	head := func(name string) string { return headOf(filepath.Join(dir, filepath.FromSlash(name))) }
 	has := func(name string) bool {
 		_, err := os.Lstat(filepath.Join(dir, filepath.FromSlash(name)))
 		return err == nil
@@ -89,8 +96,6 @@ func foreignDirectory(dir string) string {
 	switch {
 	case has("identity.json") && has("groups/0000"):
 		return `this is the data directory of a node: run "raftcask serve --data" on it, and "raftcask import redis://HOST:PORT" copies its keys`
-	case strings.HasPrefix(head("MANIFEST"), "raftcask manifest "), strings.HasPrefix(head("HISTORY"), "raftcask history "):
-		return useRestore
 	case has("member/snap/db"):
 		return "this is the data directory of etcd: " + useEtcd
 	case has("node-id") && has("raft"):
@@ -99,56 +104,59 @@ func foreignDirectory(dir string) string {
 	return ""
 }
 
-// redisName matches the name of a file of Redis, also in the index of an archive.
-var redisName = regexp.MustCompile(`\.(rdb|aof)\b`)
-
-// foreignContents judges a file of a tree by its first unpacked bytes. data says what to do with its
-// directory, if the file has the data of a database. users reports whether it has users of Redis.
-func foreignContents(path string) (data string, users bool) {
-	const judgedBytes, tarBlock = 256 << 10, 512 // redis.conf has 110 KiB with all its comments
-	file, err := os.Open(path)
-	if err != nil {
-		return "", false // whoever reads the whole file reports its errors
-	}
-	defer func() { _ = file.Close() }() // nothing was written
-	unpacked, err := compressed.Open(file)
-	name := printable(filepath.Base(path))
-	if err != nil && redisName.MatchString(name+" "+headOf(path)) {
-		return fmt.Sprintf("%s seems to have data of Redis: %v", name, err), false
-	} else if err != nil {
-		return "", false
-	}
-	head, _ := io.ReadAll(io.LimitReader(unpacked, judgedBytes))
-	isTar := bytes.HasPrefix(head[min(257, len(head)):], []byte("ustar"))
-	for at := 0; at == 0 || isTar && at < len(head); at += tarBlock {
-		switch {
-		case rdb.IsFile(head[at:]) && isTar:
-			return name + " is an archive with an RDB file: unpack it, and import that file", false
-		case rdb.IsFile(head[at:]):
-			return "this is a data directory of Redis: import each RDB file by itself, such as " + name + "; if it has append-only files, " + useRedis, false
-		case aofHead.Match(head[at:]):
-			return "this is a data directory of Redis, with the append-only file " + name + ": " + useRedis, false
-		case !isTar && redisName.MatchString(strings.TrimSuffix(name, filepath.Ext(name))) && bytes.IndexByte(head, 0) >= 0:
-			return name + " seems to have data of Redis, packed or encrypted: unpack it, and import that file", false
-		case bytes.HasPrefix(head, []byte("RCASKSEG")) && filepath.Ext(path) == ".seg":
-			return `this is a backup or a store without its MANIFEST: "raftcask cask salvage" saves what it has`, false
-		}
-	}
-	return "", hasUserLine(input.Decode(head))
+// inspection judges one file of a tree by its bytes, and those of the archives in it.
+type inspection struct {
+	hasUsers bool     // of Redis
+	spent    [4]int64 // the unpacked bytes, by the depth of nesting; it reads maxValueBytes at each
 }
 
-// headOf returns the first bytes of a regular file, or "".
-func headOf(path string) string {
-	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() { // a pipe would block
+// file says what to do with the directory of a file, if the file has the data of a database.
+// Whoever stores the file reports the errors of reading it.
+func (in *inspection) file(name string, from io.Reader, depth int) string {
+	if depth == len(in.spent) || in.spent[depth] == maxValueBytes {
 		return ""
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return ""
+	buffered := bufio.NewReader(from)
+	unpacked, unknownPacking := compressed.Open(buffered)
+	if unknownPacking != nil {
+		unpacked = buffered // Open has only peeked
 	}
-	defer func() { _ = file.Close() }()              // nothing was written
-	head, _ := io.ReadAll(io.LimitReader(file, 512)) // whoever reads the whole file reports the error
-	return string(head)
+	data, err := io.ReadAll(io.LimitReader(unpacked, maxValueBytes-in.spent[depth]))
+	in.spent[depth] += int64(len(data))
+	isOpaque := err != nil || unknownPacking != nil
+	hasSuffix := redisName.MatchString(strings.TrimSuffix(name, filepath.Ext(name)))
+	switch {
+	case rdb.IsFile(data):
+		return "this is a data directory of Redis: import each RDB file by itself, such as " + printable(name) + "; if it has append-only files, " + useRedis
+	case aofHead.Match(data):
+		return "this is a data directory of Redis, with the append-only file " + printable(name) + ": " + useRedis
+	case depth == 0 && backupName.MatchString(name) && backupHead.Match(data):
+		return useRestore + `; if its MANIFEST is lost, "raftcask cask salvage" saves what it has`
+	case in.archiveHasData(data, depth+1):
+		return printable(name) + " is an archive with data of Redis: unpack it, and import its RDB file"
+	case isOpaque && redisName.MatchString(name), hasSuffix && bytes.IndexByte(data, 0) >= 0:
+		return printable(name) + " seems to have data of Redis, packed or encrypted: unpack it, and import that file"
+	}
+	in.hasUsers = in.hasUsers || shownUsers.Match(data) || hasUserLine(input.Decode(data))
+	return ""
+}
+
+// archiveHasData inspects the members of data, if that is a tar or a zip archive.
+func (in *inspection) archiveHasData(data []byte, depth int) bool {
+	members := tar.NewReader(bytes.NewReader(data))
+	for header, err := members.Next(); err == nil; header, err = members.Next() {
+		if in.file(header.Name, members, depth) != "" {
+			return true
+		}
+	}
+	archive, err := zip.NewReader(bytes.NewReader(data), int64(len(data)))
+	return err == nil && slices.ContainsFunc(archive.File, func(member *zip.File) bool {
+		contents, err := member.Open() // it holds nothing but memory
+		if err != nil {
+			return redisName.MatchString(member.Name)
+		}
+		return in.file(member.Name, contents, depth) != ""
+	})
 }
 
 // isClutter reports whether a file or directory was put there by version control or a file manager.

@@ -2,7 +2,6 @@ package bulk
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -104,12 +103,7 @@ type imported struct {
 }
 
 func (j *job) store(ctx context.Context, f file, data []byte) error {
-	err := j.sdk.Set(ctx, f.key, data)
-	if errors.Is(err, client.ErrOutcomeUnknown) && ctx.Err() == nil {
-		j.unknown.Add(1)
-		err = j.sdk.With(client.RetryUnknown()).Set(ctx, f.key, data)
-	}
-	if err != nil {
+	if _, err := j.write(ctx, "SET", f.key, data); err != nil {
 		return fmt.Errorf("not imported: %s: %w", printable(f.path), err)
 	}
 	return nil

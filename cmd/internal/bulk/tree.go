@@ -39,12 +39,9 @@ type tree struct {
 // readTree lists the regular files under dir. The key of a file is the prefix, followed by the path
 // below dir, with slashes on every system.
 func readTree(dir, prefix string, follow bool) (*tree, error) {
-	info, err := os.Stat(dir)
-	if err == nil && !info.IsDir() {
-		err = fmt.Errorf("%s is not a directory", dir)
-	}
+	dir, err := filepath.Abs(dir)
 	if err == nil {
-		dir, err = resolve(dir) // dir itself may be a link
+		dir, err = filepath.EvalSymlinks(dir) // dir itself may be a link
 	}
 	if err != nil {
 		return nil, err
@@ -54,14 +51,6 @@ func readTree(dir, prefix string, follow bool) (*tree, error) {
 		return nil, fmt.Errorf("%s: %s", printable(dir), what)
 	}
 	return t, nil
-}
-
-func resolve(path string) (string, error) {
-	path, err := filepath.Abs(path)
-	if err != nil {
-		return "", err
-	}
-	return filepath.EvalSymlinks(path)
 }
 
 // walk adds the contents of the last directory in trail. The others are those that led to it.
@@ -118,8 +107,12 @@ func (t *tree) walk(trail []string, prefix string) (foreign string) {
 
 // add takes a file unless it has users, or the data of a database. It says what such data is.
 func (t *tree) add(name string, f file) (foreign string) {
-	foreign, hasUsers := foreignContents(f.path)
-	if hasUsers {
+	var found inspection
+	if contents, err := os.Open(f.path); err == nil {
+		foreign = found.file(filepath.Base(name), contents, 0)
+		_ = contents.Close() // nothing was written
+	}
+	if found.hasUsers {
 		const hint = `import that file by itself; "raftcask set KEY - < FILE" stores it as a value`
 		t.unreadable = append(t.unreadable, fmt.Errorf("left out: %s: it has users of Redis: %s", printable(name), hint))
 	} else {

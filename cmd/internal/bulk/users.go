@@ -36,7 +36,6 @@ type usersFile struct {
 	users       []userLine
 	warnings    []string
 	channelless []string // users who may log in, and have no rule about channels
-	isOurs      bool     // raftcask has listed the users, so their categories are meant as they are here
 
 	// These come from the other lines of redis.conf.
 	hasSettings, allChannels bool
@@ -68,7 +67,9 @@ func (f *usersFile) add(u userLine) error {
 		f.warnings = append(f.warnings, fmt.Sprintf("line %d: user %.100q: left out, because raftcask lacks the commands: %.1000q", u.number, u.name, strings.Join(unknown, " ")))
 	}
 	user := checked.Find(u.name)
-	if names := detours(u.name, strings.Split(user.String(), " ")[2:]); names != nil && !f.isOurs {
+	// Only raftcask lists such a hash, and then the categories are meant as they are here.
+	isOurs := slices.ContainsFunc(u.rules, func(rule string) bool { return strings.HasPrefix(rule, "#pbkdf2$") })
+	if names := detours(u.name, strings.Split(user.String(), " ")[2:]); names != nil && !isOurs {
 		denials := "-" + strings.Join(names, " -")
 		u.rules = append(u.rules, strings.Fields(denials)...)
 		f.warnings = append(f.warnings, fmt.Sprintf("line %d: user %.100q: added, because these commands do what the user must not do in Redis: %s", u.number, u.name, denials))

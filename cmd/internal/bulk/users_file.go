@@ -20,9 +20,11 @@ var (
 	// usersBeginning has no tab, which would make the line one of "raftcask list --values".
 	usersBeginning = regexp.MustCompile(`^(\s|#.*\n)*user +[^\s,;|]+( [^\t\n]*)?\t*(\n|$)`)
 	userDirective  = regexp.MustCompile(`(?i)^(user\s+\S+\s|requirepass +(\S+|["'].+["'])$)`)
-	ruleForm       = regexp.MustCompile(`(?i)^["']?(on|off|nopass|reset\w*|all(keys|channels|commands)|[-+>~&%#]\S+)["']?$`)
+	// A grant is a rule that prose and numbers do not look like. ruleForm matches the others too.
+	grant    = regexp.MustCompile(`(?i)^["'(]?(nopass|all(keys|channels|commands)|reset(pass|keys|channels)|[-+]@\w|\+[a-z]|[>~&]\S|%[rw]+~|#\S{64})`)
+	ruleForm = regexp.MustCompile(`(?i)^["']?(on|off|no(pass|commands)|reset\w*|all(keys|channels|commands)|\S*sanitize-payload|[-+>~&%#(]\S+)["']?$`)
 	// denial matches only a plain name: with a stray character, a rule may mean a command of ours.
-	denial = regexp.MustCompile(`^-@?\w+([.|_-]\w+)*$`)
+	denial = regexp.MustCompile(`^-(@?\w+([.|_-]\w+)*|host:)$`)
 	// redisSetting matches a line by which redis.conf and sentinel.conf are known.
 	redisSetting = regexp.MustCompile(`(?im)^[ \t]*((port|tls-port|databases|maxmemory)[ \t]+\d+\w*|(appendonly|protected-mode|daemonize)[ \t]+(yes|no)|` +
 		`(bind|dir|save|include|loglevel|aclfile|requirepass|dbfilename|acl-pubsub-default|rename-command|sentinel) .+)[ \t]*$`)
@@ -39,7 +41,7 @@ func isUsers(data []byte) bool {
 }
 
 // hasUserLine reports whether any line gives a user rules, or the default user a password. A line
-// of prose such as "user logs on" does not count.
+// of prose such as "user logs on and off" does not count.
 func hasUserLine(text string) bool {
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
@@ -50,7 +52,10 @@ func hasUserLine(text string) bool {
 		if strings.EqualFold(words[0], "requirepass") {
 			return true
 		}
-		if len(words) > 2 && ruleForm.MatchString(words[2]) && (words[1] == acl.Default || slices.ContainsFunc(words[3:], ruleForm.MatchString)) {
+		if len(words) < 3 || !ruleForm.MatchString(words[2]) {
+			continue
+		}
+		if words[1] == acl.Default || slices.ContainsFunc(words[3:], ruleForm.MatchString) && slices.ContainsFunc(words[2:], grant.MatchString) {
 			return true
 		}
 	}
@@ -99,7 +104,6 @@ func parseUsers(text string, asSettings bool) (f usersFile, _ error) {
 	if f.requirePass.rules != nil && !slices.ContainsFunc(lines, func(u userLine) bool { return u.name == acl.Default }) {
 		lines = append(lines, f.requirePass)
 	}
-	f.isOurs = strings.Contains(text, " #pbkdf2$")
 	lineOf := map[string]int{}
 	for _, u := range lines {
 		if first := lineOf[u.name]; first != 0 {
@@ -162,7 +166,9 @@ func (f *usersFile) noteSetting(line int, words []string) error {
 	case "rename-command":
 		f.renamed = append(f.renamed, "-"+words[1])
 	case "aclfile":
-		return fmt.Errorf("the users are in %.200q: import that file", words[1])
+		if words[1] != "" {
+			return fmt.Errorf("the users are in %.200q: import that file", words[1])
+		}
 	case "include":
 		f.warnings = append(f.warnings, fmt.Sprintf("line %d: %.200q is not read; if it has users, import it too", line, words[1]))
 	}

@@ -1,7 +1,10 @@
 package bulk
 
 import (
+	"archive/tar"
+	"archive/zip"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -25,6 +28,9 @@ func TestUsersAreReadAsRedisReadsTheirKindOfFile(t *testing.T) {
 		{"-", "requirepass pw\naclfile /etc/users.acl", `the users are in "/etc/users.acl"`},
 		{"-", "user a on +get +swapdb\nacl-pubsub-default allchannels\nrename-command SWAPDB \"\"", "a: reset|allchannels|on|+get|+swapdb|-SWAPDB;"},
 		{"-", "user a on +get -@json -vadd -json.set -cluster|slot-stats", "a: reset|on|+get;"},
+		{"-", "user a on +get -host: -post", "a: reset|on|+get;"},
+		{"-", "port 1\naclfile \"\"\nuser a sanitize-payload on >pw", "a: reset|sanitize-payload|on|>pw;"},
+		{"-", "port 1\nuser a nocommands on >pw", "a: reset|nocommands|on|>pw;"},
 		{"-", "user a on +@all -scan, -keys", "Unknown command"},
 		{"-", "user a on +@all -scan\x00 -keys", "line 1"},
 		{"-", "user a on +@all -select|1", "Unknown command"},
@@ -38,7 +44,7 @@ func TestUsersAreReadAsRedisReadsTheirKindOfFile(t *testing.T) {
 			t.Errorf("%s with %q: %s, want %s", c.name, c.text, got, c.want)
 		}
 	}
-	for _, text := range []string{"user\talice\n", "user\tI am on holiday\n", "key,value\nacl,\"\nuser a on >pw\n\"\n"} {
+	for _, text := range []string{"user\talice\n", "user\tI am on holiday\n", "user\tbob -5 +3\n", "user\talice on and off\n", "key,value\nacl,\"\nuser a on >pw\n\"\n"} {
 		if isUsers([]byte(text)) {
 			t.Errorf("%q is taken for users", text)
 		}
@@ -70,6 +76,10 @@ func TestWhatRedisDeniesStaysDeniedThroughOwnCommands(t *testing.T) {
 			}
 		}
 	}
+	f, err := readUsers("user ours on #pbkdf2$"+strings.Repeat("A", 22)+"$"+strings.Repeat("A", 43)+"\nuser a on >pw ~* +@all -scan", "-")
+	if err != nil || !slices.Contains(f.users[1].rules, "-range") {
+		t.Errorf("a user of Redis beside one of raftcask: %v, %v", f.users, err)
+	}
 	for _, c := range counterparts {
 		for name := range strings.FieldsSeq(c.ours + " " + c.needs + " " + c.like + " " + likeSteering) {
 			if !isRule("-" + name) {
@@ -79,18 +89,42 @@ func TestWhatRedisDeniesStaysDeniedThroughOwnCommands(t *testing.T) {
 	}
 }
 
+// archived returns a tar or a zip archive. members has a name and a text for each file.
+func archived(kind string, members ...string) string {
+	var b strings.Builder // it takes everything
+	tarred, zipped := tar.NewWriter(&b), zip.NewWriter(&b)
+	for member := range slices.Chunk(members, 2) {
+		var w io.Writer = tarred
+		if kind == "zip" {
+			w, _ = zipped.Create(member[0])
+		} else {
+			_ = tarred.WriteHeader(&tar.Header{Name: member[0], Size: int64(len(member[1]))})
+		}
+		_, _ = io.WriteString(w, member[1])
+	}
+	_ = map[string]io.Closer{"tar": tarred, "zip": zipped}[kind].Close()
+	return b.String()
+}
+
 func TestFilesOfRedisInAFolderAreKnownByTheirBytes(t *testing.T) {
 	const snapshot, log = "REDIS0011\xfa", "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"
+	const users = "user app on >secret ~* +@all\n"
+	long := strings.Repeat("# a comment\n", 30_000)
 	for what, files := range map[string]map[string]string{
 		"shards":     {"a.txt": "text", "backup-0001": snapshot},
 		"compressed": {"days/monday": string(packed(snapshot, ".zst"))},
-		"archive":    {"backup": string(packed(tarOf("data")[:512]+snapshot, ".gz"))},
+		"archive":    {"backup": string(packed(archived("tar", "long", long, "data", snapshot), ".gz"))},
+		"zip":        {"backup": archived("zip", "long", long, "data", snapshot)},
+		"nested":     {"backup": archived("tar", "a", archived("zip", "b", string(packed(log, ".gz"))))},
+		"tar, users": {"backup": archived("tar", "people", users)},
+		"shown":      {"people": `1) "user default on nopass ~* +@all"`},
+		"selector":   {"people": "user app (~a* +get) on >secret"},
 		"xz":         {"dump.rdb.xz": "\xfd7zXZ\x00"},
 		"encrypted":  {"dump.rdb.gpg": "\x85\x01\x00"},
 		"log":        {"shop.1.incr": "", "shop.2.incr": log},
 		"manifest":   {"shop": "file \"my shop.1.base.rdb\" seq 1 type b\n"},
-		"users":      {"people": "user app on >secret ~* +@all\n"},
-		"settings":   {"settings": strings.Repeat("# a comment\n", 9000) + "requirepass secret\n"},
+		"users":      {"people": users},
+		"settings":   {"settings": long + "requirepass secret\n"},
 	} {
 		c := newCluster(t)
 		for _, verb := range []string{"import", "verify"} {
@@ -100,8 +134,12 @@ func TestFilesOfRedisInAFolderAreKnownByTheirBytes(t *testing.T) {
 			}
 		}
 	}
-	c, files := newCluster(t), map[string]string{"dump.rdb": "text", "nginx.conf": "user www www;\n", "notes": "user guide\nuser logs on\nrequirepass is a setting\n"}
-	if code, _, stderr := c.output(t.Context(), "import", writeFiles(t, files)); code != cli.ExitDone || c.Len() != 3 {
+	c, files := newCluster(t), map[string]string{
+		"dump.rdb": "text", "nginx.conf": "user www www;\n", "the.rdb-format.pdf": "%PDF\x00",
+		"notes":      "user guide\nuser logs on and off\nUser clicks on Reset\nrequirepass is a setting\n",
+		"office.zip": archived("zip", "types.rdb", "UNOIDL\x00"),
+	}
+	if code, _, stderr := c.output(t.Context(), "import", writeFiles(t, files)); code != cli.ExitDone || c.Len() != len(files) {
 		t.Errorf("other files: exit code %d, %q, %s", code, c.keys(), stderr)
 	}
 }
