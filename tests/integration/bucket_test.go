@@ -444,6 +444,19 @@ func TestRestoreGoesAroundADamagedCopyOnlyAlongTheLog(t *testing.T) {
 	b.MustSay(1, "the backup is damaged", append(restore, b.unused)...)
 }
 
+func TestNewKeyAloneRestoresAClusterThatHasBeenIdle(t *testing.T) {
+	b := startBucketTest(t, 1)
+	run := b.StartCLI(b.backupArgs("--follow")...)
+	b.awaitStored()
+	b.c.Nodes[0].Ask("SET", "logged", "with the old key")
+	b.awaitStored()
+	b.stop(run)
+	b.public, b.secret = b.newKey()
+	b.backUp()
+	b.MustSay(0, "holds 1 key", "restore", inBucket, filepath.Join(b.c.Dir, "latest"), "--identity", b.secret)
+	b.MustSay(0, "holds 1 key", "restore", inBucket, filepath.Join(b.c.Dir, "until"), "--identity", b.secret, "--until", time.Now().Add(time.Hour).Format(time.RFC3339))
+}
+
 func TestLagOfABackupCountsOnlyWhatIsStored(t *testing.T) {
 	b := startBucketTest(t, 1)
 	n := b.c.Nodes[0]
