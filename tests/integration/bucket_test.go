@@ -457,6 +457,14 @@ func TestNewKeyAloneRestoresAClusterThatHasBeenIdle(t *testing.T) {
 	b.MustSay(0, "holds 1 key", "restore", inBucket, filepath.Join(b.c.Dir, "until"), "--identity", b.secret, "--until", time.Now().Add(time.Hour).Format(time.RFC3339))
 }
 
+func TestFolderOfAClusterTakesNoBackupInTheClear(t *testing.T) {
+	b := startBucketTest(t, 1)
+	b.backUp()
+	folder := inBucket + "/" + filepath.Base(filepath.Dir(b.Objects("prod/*/base-*")[0]))
+	b.MustSay(1, "leave the last part of the address out", "backup", folder, "--addr", b.c.AddrList())
+	b.MustSay(0, "encrypted: --identity", "inspect", folder)
+}
+
 func TestLagOfABackupCountsOnlyWhatIsStored(t *testing.T) {
 	b := startBucketTest(t, 1)
 	n := b.c.Nodes[0]

@@ -48,7 +48,7 @@ func NewWriter(ctx context.Context, store *s3.Store, to *seal.Recipients) (_ *Wr
 		return nil, err
 	}
 	if w.marker, err = readMarker(ctx, store); err == nil {
-		err = w.checkEncryption()
+		err = cmp.Or(w.checkEncryption(), w.checkPrefix(ctx))
 	}
 	if err != nil {
 		_ = w.Close(ctx) // the first error is the one to report
@@ -62,6 +62,16 @@ func (w *Writer) checkEncryption() error {
 		return errors.New("the backup there is encrypted, and is never continued without encryption: give --encrypt-to")
 	}
 	return nil
+}
+
+// checkPrefix refuses the place of a cluster. A backup there would not know of the lock and the
+// encryption above it, and would hide the cluster's own backups.
+func (w *Writer) checkPrefix(ctx context.Context) error {
+	bases, err := w.place.bases(ctx)
+	if len(bases) > 0 {
+		return errors.New("this is the folder of one cluster's backups: leave the last part of the address out")
+	}
+	return err
 }
 
 // Close releases the lock.
