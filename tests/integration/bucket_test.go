@@ -465,6 +465,18 @@ func TestFolderOfAClusterTakesNoBackupInTheClear(t *testing.T) {
 	b.MustSay(0, "encrypted: --identity", "inspect", folder)
 }
 
+func TestRestoreSaysThatTheLatestClusterHasNoWholeCopy(t *testing.T) {
+	b := startBucketTest(t, 1)
+	b.backUp()
+	earlier := b.Objects("prod/*/base-*")[0]
+	b.MustSay(0, "backed up", "backup", inBucket, "--addr", b.restore().Resp, "--encrypt-to", b.public)
+	latest := slices.DeleteFunc(b.Objects("prod/*/base-*"), func(name string) bool { return name == earlier })[0]
+	b.must(os.Remove(latest))
+	want := filepath.Base(filepath.Dir(latest)) + " has no whole copy"
+	b.MustSay(0, want, "inspect", inBucket)
+	b.MustSay(0, want, "restore", inBucket, filepath.Join(b.c.Dir, "earlier"), "--identity", b.secret)
+}
+
 func TestLagOfABackupCountsOnlyWhatIsStored(t *testing.T) {
 	b := startBucketTest(t, 1)
 	n := b.c.Nodes[0]

@@ -47,6 +47,10 @@ func mountBucket(cmd *cobra.Command, src origin, until target, whole bool) (*mou
 	}
 	var m *mount
 	for _, r := range readers {
+		if len(r.Bases) == 0 {
+			cli.Say(cmd.ErrOrStderr(), "%s has no whole copy, so none of that cluster's writes can be restored", r.Address())
+			continue
+		}
 		from := uint64(0)
 		if !whole {
 			from = r.Bases[len(r.Bases)-1].Index
@@ -59,7 +63,7 @@ func mountBucket(cmd *cobra.Command, src origin, until target, whole bool) (*mou
 		}
 	}
 	for _, r := range readers {
-		if r != m.reader {
+		if r != m.reader && len(r.Bases) > 0 {
 			m.others = append(m.others, r.Address())
 		}
 	}

@@ -42,8 +42,8 @@ type download struct {
 	err  error
 }
 
-// Readers returns a Reader for each cluster that has a whole copy, the latest first. Their Logs are
-// not listed yet. The store's address may also be that of one cluster's place.
+// Readers returns a Reader for each cluster, the latest first. At least one has a whole copy. Their
+// Logs are not listed yet. The store's address may also be that of one cluster's place.
 func Readers(ctx context.Context, store *s3.Store, with *seal.Identities) (readers []*Reader, err error) {
 	m, err := readMarker(ctx, store)
 	if err != nil {
@@ -60,9 +60,8 @@ func Readers(ctx context.Context, store *s3.Store, with *seal.Identities) (reade
 			return nil, err
 		}
 	}
-	readers = slices.DeleteFunc(readers, func(r *Reader) bool { return len(r.Bases) == 0 })
 	switch {
-	case len(readers) > 0:
+	case slices.ContainsFunc(readers, func(r *Reader) bool { return len(r.Bases) > 0 }):
 		return readers, nil
 	case len(m.Clusters) > 0:
 		return nil, errors.New("its first whole copy is not complete")
