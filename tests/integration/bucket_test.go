@@ -477,6 +477,24 @@ func TestRestoreSaysThatTheLatestClusterHasNoWholeCopy(t *testing.T) {
 	b.MustSay(0, want, "restore", inBucket, filepath.Join(b.c.Dir, "earlier"), "--identity", b.secret)
 }
 
+func TestPruningSparesThePiecesOfAWriterThatHasTakenOver(t *testing.T) {
+	b := startBucketTest(t, 1)
+	b.backUp()
+	piece := filepath.Join(filepath.Dir(b.Objects("prod/*/data/*")[0]), "0000000000000001-0000000000-0000000000000001-1-1-00000000.zst.age")
+	b.Break(func(w http.ResponseWriter, r *http.Request, server http.Handler) {
+		if strings.HasSuffix(r.URL.Query().Get("prefix"), "/log/") { // pruning has begun
+			lock := filepath.Join(b.Dir, "prod", "raftcask.lock")
+			if err := errors.Join(os.WriteFile(lock, []byte(`{"token":"other"}`), 0o600), os.WriteFile(piece, []byte("x"), 0o600)); err != nil {
+				t.Error(err)
+			}
+		}
+		server.ServeHTTP(w, r)
+	})
+	b.MustSay(1, "has taken the lock", b.backupArgs()...)
+	_, err := os.Stat(piece)
+	b.must(err)
+}
+
 func TestLagOfABackupCountsOnlyWhatIsStored(t *testing.T) {
 	b := startBucketTest(t, 1)
 	n := b.c.Nodes[0]

@@ -254,11 +254,23 @@ func (w *Writer) prunePieces(ctx context.Context) error {
 		}
 	}
 	return w.deleteAll(ctx, func(ctx context.Context, remove func(Object)) error {
-		return w.pieces(ctx, func(_ position, o Object, _ s3.Object) {
+		var litter []Object
+		err := w.pieces(ctx, func(_ position, o Object, _ s3.Object) {
 			if !needed[o.name] {
-				remove(o)
+				litter = append(litter, o)
 			}
 		})
+		if err != nil {
+			return err
+		}
+		// If another writer has taken over, the listing may have the pieces of its unfinished copy.
+		if err := w.lock.Confirm(ctx); err != nil {
+			return err
+		}
+		for _, o := range litter {
+			remove(o)
+		}
+		return nil
 	})
 }
 
