@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -30,8 +32,9 @@ var ErrLocked = errors.New("another backup writes there")
 // Lock is a lease on the prefix: an object that names its holder, and that only conditional writes
 // replace. A store without those still refuses a second writer, unless both begin at once.
 type Lock struct {
-	store *Store
-	own   holder
+	store  *Store
+	own    holder
+	unbind func()
 
 	// mu is held during a renewal, because nobody may write before that has succeeded.
 	mu            sync.Mutex
@@ -72,10 +75,14 @@ func (s *Store) tryLock(ctx context.Context) (*Lock, error) {
 	if other.Token != "" && age < lockExpiry && !l.own.outlives(other) {
 		return nil, fmt.Errorf("%w: process %d on %s; if that has died, its lock ends in %v", ErrLocked, other.PID, other.Host, lockExpiry-age)
 	}
-	if err := l.renewLocked(ctx); err != nil {
-		return nil, err
+	l.unbind, _ = l.own.bind() // the token is new
+	if err = l.renewLocked(ctx); err == nil {
+		err = l.Confirm(ctx)
 	}
-	return l, l.Confirm(ctx)
+	if err != nil {
+		l.unbind()
+	}
+	return l, err
 }
 
 // outlives reports whether other was a process of this machine that has ended. In a container that
@@ -84,7 +91,22 @@ func (h holder) outlives(other holder) bool {
 	if h.Host == "" || other.Host != h.Host || other.PID <= 0 {
 		return false
 	}
-	return other.PID == h.PID || errors.Is(syscall.Kill(other.PID, 0), syscall.ESRCH)
+	unbind, alive := other.bind()
+	unbind()
+	return !alive && (other.PID == h.PID || errors.Is(syscall.Kill(other.PID, 0), syscall.ESRCH))
+}
+
+// bind takes the token as the name of an abstract socket, which Linux frees when the process ends.
+// Containers in the machine's network share its host name and these names, but not its process ids.
+func (h holder) bind() (unbind func(), inUse bool) {
+	if runtime.GOOS != "linux" {
+		return func() {}, false
+	}
+	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: "@raftcask-backup-" + h.Token})
+	if err != nil {
+		return func() {}, errors.Is(err, syscall.EADDRINUSE)
+	}
+	return func() { _ = socket.Close() }, false // nothing was sent
 }
 
 // Hold renews the lock if that is due. Each write does so. Call it at least once a minute.
@@ -116,6 +138,7 @@ func (l *Lock) Confirm(ctx context.Context) error {
 func (l *Lock) Release(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
+	defer l.unbind()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.confirmLocked(ctx); err != nil {

@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -201,6 +202,25 @@ func TestStoreWithItsOwnAuthorityIsTrustedOnlyWithTheBundle(t *testing.T) {
 	setFile(t, "AWS_CA_BUNDLE", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
 	m.change(func() { m.wantsMD5 = true })
 	must(t, write(t, false))
+}
+
+// Two containers in the machine's network have its name, and each has a process with the id 1.
+func TestLivingWriterWithTheSameHostAndProcessIDKeepsTheLock(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has such containers")
+	}
+	startMock(t)
+	setKey(t, "hidden-1")
+	s, err := open(false)
+	must(t, err)
+	first, err := s.Lock(t.Context())
+	must(t, err)
+	_, err = s.Lock(t.Context())
+	wantError(t, err, "another backup writes there")
+
+	first.unbind() // as its death would
+	_, err = s.Lock(t.Context())
+	must(t, err)
 }
 
 func TestOnlyOneWriterHasTheLock(t *testing.T) {
