@@ -75,8 +75,8 @@ func (c *collection) save() {
 	if !empty && !c.drains && (c.Grew() || !c.exists) {
 		noteGrowth(c.tx)
 	}
-	if c.Len() < c.items {
-		claimOf(c.tx).Raise(headroom.Tolerated)
+	if c.drains || c.Len() < c.items {
+		claimOf(c.tx).Raise(headroom.Consumer)
 	}
 	c.noteAdded()
 	head, kind := c.Save(), c.kind

@@ -75,7 +75,7 @@ func fetchAll(tx Tx, keys [][]byte, maxBytes int) ([][]byte, error) {
 		if most >= maxBytes || !errors.Is(err, ErrTooMuch) {
 			return values, err
 		}
-		most = min(max(most+most/2, storedBytes(tx, keys)), maxBytes)
+		most = min(max(most+most/4, storedBytes(tx, keys)), maxBytes)
 		needMemory(claimOf(tx).Expects(most))
 	}
 }

@@ -64,6 +64,7 @@ type Proposer struct {
 	fill     filler
 	progress progress
 	long     longCommands
+	lowWater lowWater
 
 	wake wait.Signal // something that run waits for may have changed
 	// idle: run waits for operations, so callers have to wake it. At other times run looks at the

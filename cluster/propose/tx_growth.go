@@ -16,6 +16,8 @@ const (
 	recordBytes = 64
 	// expiryBytes is the same for an expiry time, with which the index has the key once more.
 	expiryBytes = 24
+	// versionBytes is the same for a version of one of etcd's keys, with its key.
+	versionBytes = recordBytes + 2*24
 )
 
 // presence is what the index has of a key.

@@ -6,7 +6,9 @@ package propose
 //
 //   - Up to the limit, everything goes on.
 //   - Up to a second limit, a quarter higher, so does what may be a step towards room: what Redis
-//     takes at its limit, what also takes something out, and what a full disk takes.
+//     takes at its limit, and what a full disk takes.
+//   - A little more is kept for consumers, which take something out or are handed a job. They get
+//     that much even if the limit was lowered far below the index.
 //   - Beyond that, only what adds nothing goes on.
 //
 // A command that does not fit waits while garbage is being collected, and is refused otherwise.
@@ -15,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -28,6 +31,9 @@ var ErrNoMemory = fmt.Errorf("%w: the keys fill the memory", ErrNotApplied)
 
 // errAwaitsRoom holds a command as a long command would. AwaitLong only pauses for it.
 var errAwaitsRoom error = heldError(headroom.AwaitsRoom)
+
+// errFreesLater refuses a long command that would hold up the collection that it waits for.
+var errFreesLater = fmt.Errorf("%w: the memory is full until etcd's history is compacted", ErrNotApplied)
 
 // Memory tells a proposer how large the index is, and how large it may become.
 type Memory interface {
@@ -49,6 +55,8 @@ const (
 	// libraries set a limit of one byte.
 	marginShare = 4
 	leastMargin = 256 << 10
+	// Consumers get 1/consumerShare of that margin more.
+	consumerShare = 6
 	// At the limit, clients get a slot for receipts for each bytesPerSlot of the limit. Their
 	// receipts then take less than a tenth of it. They get at least minSlots.
 	bytesPerSlot = 4 << 10
@@ -72,12 +80,30 @@ type shortage struct {
 	room        int64     // the most so far
 }
 
+// lowWater is the smallest size that the index has had under a limit that is far below it. Long
+// commands share it with the proposer.
+type lowWater struct {
+	mu           sync.Mutex
+	limit, bytes int64
+}
+
+// note returns the smallest size so far.
+func (w *lowWater) note(limit, bytes int64) int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if limit != w.limit || bytes < w.bytes {
+		w.limit, w.bytes = limit, bytes
+	}
+	return w.bytes
+}
+
 // memoryCheck is what the transaction of one entry knows of the memory.
 type memoryCheck struct {
 	Memory
 	limit    int64 // 0: none
 	measured bool
 	room     int64 // below the limit, after the operations so far; valid if measured
+	lowWater *lowWater
 
 	judged  bool // takeMemory has judged the present operation
 	verdict error
@@ -86,8 +112,11 @@ type memoryCheck struct {
 // limitMemory gives a new transaction the present limit, and a claim for its commands.
 func (p *Proposer) limitMemory(tx *Tx) {
 	tx.claim.NearLimit, tx.holder = tx.crowded, headroom.Hold(&tx.claim)
+	if tx.own != nil { // a long command holds up no other, so it may wait for memory
+		tx.claim.Pause = func() {}
+	}
 	if m := p.opts.Memory; m != nil {
-		tx.memory = memoryCheck{Memory: m, limit: m.Limit()}
+		tx.memory = memoryCheck{Memory: m, limit: m.Limit(), lowWater: &p.lowWater}
 	}
 	if c := &tx.overlay.credit; c.limit != tx.memory.limit {
 		*c = credit{limit: tx.memory.limit}
@@ -116,6 +145,10 @@ func (tx *Tx) takeMemory(first int) error {
 	}
 	m.judged, m.verdict = true, tx.fitIndex(first)
 	for tx.own != nil && errors.Is(m.verdict, errAwaitsRoom) { // running it again would cost more
+		if _, frozen := tx.overlay.keys[string(keyspace.EtcdState)]; frozen {
+			m.verdict = errFreesLater
+			break
+		}
 		time.Sleep(roomPause)
 		m.measured, m.verdict = false, ErrNoMemory
 		if tx.own.long.failed() == nil {
@@ -171,14 +204,19 @@ func (tx *Tx) judge(g *growth) error {
 		tx.overlay.shortage = shortage{}
 		return nil
 	}
-	tolerated := tx.claim.Rank == headroom.Tolerated || g.deletesKey || g.records <= 0 || !tx.grows
-	if tolerated && g.bytes <= m.room+max(m.limit/marginShare, leastMargin) {
+	tolerated := tx.claim.Rank == headroom.Tolerated || g.records <= 0 || !tx.grows
+	if tolerated && g.bytes <= m.room+m.margin() {
+		return nil
+	}
+	consumes := tx.claim.Rank == headroom.Consumer || g.deletesKey
+	if consumes && g.bytes <= m.consumerRoom() {
 		return nil
 	}
 	if tx.cleared && tx.entry.clears && g.bytes <= m.Used() { // FLUSHALL puts the scripts again
 		return nil
 	}
-	if tx.awaitsRoom() {
+	if tx.awaitsRoom(g.bytes) {
+		tx.claim.Shortage.Note()
 		return errAwaitsRoom
 	}
 	if g.bytes <= g.tombstones { // they are the next garbage
@@ -187,10 +225,22 @@ func (tx *Tx) judge(g *growth) error {
 	return ErrNoMemory
 }
 
-// awaitsRoom reports whether a command that does not fit should wait.
-func (tx *Tx) awaitsRoom() bool {
+// margin returns how far the second limit is above the first.
+func (m *memoryCheck) margin() int64 { return max(m.limit/marginShare, leastMargin) }
+
+// consumerRoom returns how much a consumer may add.
+func (m *memoryCheck) consumerRoom() int64 {
+	used, from, reserve := m.limit-m.room, m.limit+m.margin(), m.margin()/consumerShare
+	if used > from+reserve+reserve/8 { // no write takes the index that far
+		from = m.lowWater.note(m.limit, used)
+	}
+	return from + reserve - used
+}
+
+// awaitsRoom reports whether a command should wait, because so many bytes do not fit.
+func (tx *Tx) awaitsRoom(bytes int64) bool {
 	s, now := &tx.overlay.shortage, time.Now()
-	if !tx.attempted || !tx.hasGarbage() {
+	if !tx.attempted || !tx.hasGarbage(bytes) {
 		*s = shortage{}
 		return false
 	}
@@ -202,8 +252,9 @@ func (tx *Tx) awaitsRoom() bool {
 }
 
 // hasGarbage reports whether the leader is about to delete records by itself: the nodes of dead
-// collections, flushed or expired keys, or the history of etcd's keys.
-func (tx *Tx) hasGarbage() bool {
+// collections, flushed or expired keys, or the history of etcd's keys. It gives up that history
+// in a memory that is not full only if so many bytes then fit.
+func (tx *Tx) hasGarbage(bytes int64) bool {
 	o, store := tx.overlay, tx.engine()
 	if _, pending := o.keys[o.lastTrash]; pending || store.Census().Trash > 0 {
 		return true
@@ -217,7 +268,11 @@ func (tx *Tx) hasGarbage() bool {
 		return true
 	}
 	state, _, err := store.Read(keyspace.EtcdState, math.MaxInt)
-	return err == nil && mvcc.HasHistory(state)
+	if err != nil {
+		return false
+	}
+	history := mvcc.History(state) * versionBytes
+	return history > 0 && (tx.memory.room <= 0 || bytes <= tx.memory.room+history)
 }
 
 // measureRoom finds the room that there was before the operation, whose growth is given.

@@ -69,10 +69,10 @@ func TestFullMemoryRefusesOnlyWhatAddsToTheIndex(t *testing.T) {
 		"COPY jobs copy",
 	}
 	tolerated := []string{
-		"RENAME a longer", "EXPIRE b 100", "SET c 4 PX 100000", "SMOVE pair single a", "XREADGROUP GROUP g c STREAMS s >",
-		"SET x 1; SET y 2; DEL d",
+		"EXPIRE b 100", "SET c 4 PX 100000", "PERSIST nothing; SET w 1",
 	}
 	always := []string{
+		"RENAME a longer", "SMOVE pair single a", "XREADGROUP GROUP g c STREAMS s >", "SET x 1; SET y 2; DEL d",
 		"SET b " + job, "HSET hash f 22", "LPOP jobs 50", "DEL old", "RENAME e z", "DEL z; SET e 1", "SET new 1; DEL new",
 		"XTRIM s MAXLEN 1", "FLUSHDB", "FLUSHALL",
 	}
@@ -131,6 +131,19 @@ func TestExpiryTimesCannotOutgrowTheSecondLimit(t *testing.T) {
 	written, expiring := each("SET %x:%x:%x v"), each("EXPIRE %x:%x:%x 1000")
 	if used := m.Used(); expiring == 0 || expiring >= written || used > limit*13/10 {
 		t.Errorf("%d of %d rounds of keys have got an expiry time, and the index has %d bytes", expiring, written, used)
+	}
+}
+
+func TestConsumersGetALittleRoomWhateverHasFilledTheMemory(t *testing.T) {
+	p, _, m := testProposerWithMemory(t, 0)
+	pushJobs(t, p, "jobs", 1000)
+	fillPastTheSecondLimit(t, p, m)
+	before, taken := m.Used(), 0
+	for taken < 1000 && attemptLines(p, fmt.Sprintf("LPOP jobs; SET %d%s v", taken, strings.Repeat("l", 1000))) == nil {
+		taken++
+	}
+	if grown := m.Used() - before; taken == 0 || grown > leastMargin/consumerShare {
+		t.Errorf("%d jobs were taken, and their locks have %d bytes", taken, grown)
 	}
 }
 

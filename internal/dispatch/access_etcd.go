@@ -18,7 +18,7 @@ func (c *Client) Audit(call string) {
 }
 
 // Limit returns how many bytes all clients may hold together.
-func (a *Account) Limit() int64 { return a.budget.limit.Load() }
+func (a *Account) Limit() int64 { return a.budget.most() }
 
 // Left returns how many bytes clients can still take before one of them is closed.
 func (a *Account) Left() int64 { return a.Limit() - a.budget.taken.Load() }

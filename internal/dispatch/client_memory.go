@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
 // budget is the memory that the clients of a node may hold together: incomplete commands,
@@ -20,7 +21,9 @@ type budget struct {
 	limit  atomic.Int64 // as the operator has set it
 	cap    atomic.Int64 // see CapMemory; 0 if there is none
 	taken  atomic.Int64
-	exceed func() // called without locks when more than limit is taken
+	node   *headroom.Budget // nil if the node knows no limit of its memory
+	least  int64            // what the clients may hold however short the node is
+	exceed func()           // called without locks when more than limit is taken
 
 	relief  sync.Mutex // held while closeLargest runs
 	evicted atomic.Uint64
@@ -51,8 +54,13 @@ type Account struct {
 // Take adds n bytes, or gives them back if n is negative. It may cut off clients, this one
 // included.
 func (a *Account) Take(n int64) {
-	if a.change(n) > a.budget.most() && n > 0 {
-		a.budget.exceed()
+	b := a.budget
+	if a.change(n) > b.most() && n > 0 {
+		b.exceed()
+	}
+	if n >= headroom.LargeBytes && !a.Closed() && !b.node.Absorb() {
+		b.cap.Store(max(b.taken.Load()/4*3, b.least))
+		b.exceed()
 	}
 }
 

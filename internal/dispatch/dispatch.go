@@ -53,7 +53,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 	"github.com/raftcask/raftcask/internal/sys/turns"
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -68,6 +70,8 @@ type Config struct {
 	MaxValueBytes int
 	// ClientMemory is how many bytes all clients may hold together; default 256 MiB.
 	ClientMemory int64
+	// Memory is what the node has to spare; optional.
+	Memory *headroom.Budget
 	// LeaderWait is how long commands are held while the cluster has no leader; 0 holds none.
 	LeaderWait time.Duration
 	// Slack is cluster.Group.Slack. It may be nil.
@@ -125,6 +129,7 @@ func New(cfg Config, b Backend) *Dispatcher {
 	}
 	d.memory.exceed, d.memory.log = d.closeLargest, logging.Limit(cfg.Logger)
 	d.memory.limit.Store(cfg.ClientMemory)
+	d.memory.node, d.memory.least = cfg.Memory, 2*int64(cmp.Or(cfg.MaxValueBytes, command.DefaultMaxValueBytes))
 	d.slow.init()
 	d.hub = d.newHub()
 	return d

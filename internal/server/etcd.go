@@ -44,7 +44,9 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 		Keep: cfg.History, Write: write, Serves: cfg.Bind != "", Logger: s.log,
 		ReadTx: func() command.Tx { return group().ReadTx() },
 		Leads:  func() bool { return group().IsLeader() },
-		Full:   func() bool { return group().Store().Fullness() != bitcask.HasRoom || group().Memory().Full },
+		Full: func() bool {
+			return group().Store().Fullness() != bitcask.HasRoom || group().Memory().Full || s.backend.AwaitsRoom()
+		},
 	})
 	if cfg.Bind == "" {
 		return nil

@@ -17,20 +17,20 @@ const heapCheck = 250 * time.Millisecond
 // DefaultMaxMemory is the default limit for the index, by the memory that this process may use now.
 func DefaultMaxMemory() int64 { return headroom.IndexLimit(memoryLimit("/")) }
 
-// commandMemory returns the budget of commands. A simulated computer has none: its nodes share the
-// memory of one process.
-func (s *Server) commandMemory() *headroom.Budget {
+// newHeadroom returns the budget of commands and clients. A simulated computer has none: its nodes
+// share the memory of one process.
+func (s *Server) newHeadroom() *headroom.Budget {
 	if s.cfg.Host.Usage != nil {
 		return nil
 	}
 	return headroom.NewBudget(func() int64 { return machine.SpareMemory("/") }, debug.FreeOSMemory)
 }
 
-// fitClients limits what the clients may hold to what the index leaves of the memory. They always
-// have room for a few of the longest values.
+// fitClients limits what the clients may hold to half of what the index leaves of the memory. The
+// other half is for their commands. They always have room for a few of the longest values.
 func (s *Server) fitClients(index, memory int64) {
 	if memory > 0 {
-		s.dispatcher.CapMemory(max(headroom.Beside(index, memory), 3*int64(s.cfg.Engine.MaxValueBytes), leastClientMemory))
+		s.dispatcher.CapMemory(max(headroom.Beside(index, memory)/2, 3*int64(s.cfg.Engine.MaxValueBytes), leastClientMemory))
 	}
 }
 

@@ -59,6 +59,7 @@ import (
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/metrics"
 	"github.com/raftcask/raftcask/internal/server/secrets"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/turns"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -80,6 +81,7 @@ type Server struct {
 	registry *prometheus.Registry
 	backend  backend      // complete when the node is open
 	turns    *turns.Turns // limits how many long commands run at the same time
+	headroom *headroom.Budget
 
 	dispatcher *dispatch.Dispatcher // the only way from the ports of clients to backend
 
@@ -154,6 +156,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	clientsWanted := s.cfg.MaxClients
 	s.limitClients()
 	s.fitVolume()
+	s.headroom = s.newHeadroom()
 	// Then come the ports, so that a taken port is noticed before the node appears in a cluster.
 	// Connections wait in the backlog until they are served.
 	if err := s.listen(ctx); err != nil {
@@ -218,7 +221,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	s.dispatcher = dispatch.New(dispatch.Config{
 		LeaderWait: s.cfg.LeaderWait, OutOfTouch: func() bool { return s.view.OutOfTouch(time.Now()) },
 		Slack:     func() time.Duration { return s.backend.node.Group().Slack() },
-		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Logger: s.log, Audit: audit, Turns: s.turns,
+		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Memory: s.headroom, Logger: s.log, Audit: audit, Turns: s.turns,
 	}, &s.backend)
 	s.resp, err = resp.ListenWith(resp.Config{
 		Network: s.cfg.Host.Network, Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, Logger: s.log,
@@ -353,7 +356,7 @@ func (s *Server) openData() {
 	s.backend.Accounts.Patience = s.cfg.LeaderWait
 	s.backend.Executor = executor.New(executor.Config{
 		Self: s.nodeID, Node: node, Group: clusterGroup{node.Group()}, GroupID: groupID, Peers: forwarder{s.peer, node}, Load: node.Group(),
-		Scripts: s.scripts, Turns: s.turns, ReplyBytes: replyBytes(s.cfg.ClientMemory), Memory: s.commandMemory(), Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
+		Scripts: s.scripts, Turns: s.turns, ReplyBytes: replyBytes(s.cfg.ClientMemory), Memory: s.headroom, Accounts: s.backend.Accounts, OwnBudget: s.cfg.LeaderWait,
 		Gap: node.Group().Gap,
 	})
 }

@@ -200,3 +200,24 @@ func TestSweepBesideABurialLeavesOnlyLiveKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestStalledSnapshotLetsNoDeletionOutgrowAFullMemory(t *testing.T) {
+	m := atLevel(3)
+	for i := range 4 * sweepVersions {
+		m.run(t, put(fmt.Sprint("key", i), ""))
+	}
+	m.crowded = true
+	m.run(t, Request{Verb: Hold, Lease: 1, Revision: m.state(t).Revision})
+	deleted := m.run(t, Request{Verb: Delete, Span: All()}).Revision
+	before := len(m.values)
+	if m.compact(t, deleted); len(m.values) != before {
+		t.Errorf("beside the hold, %d records have become %d", before, len(m.values))
+	}
+	m.run(t, Request{Verb: Hold, Lease: 1})
+	for m.state(t).NeedsSweep() {
+		m.run(t, Request{Verb: Sweep})
+	}
+	if events, _ := ReadEvents(m, Place{Revision: deleted}); len(events.List) != 4*sweepVersions {
+		t.Errorf("%d events after the hold", len(events.List))
+	}
+}

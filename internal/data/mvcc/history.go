@@ -131,7 +131,7 @@ func (s *store) sweep() (more bool) {
 	switch {
 	case !s.NeedsSweep():
 		return false
-	case s.deletion != nil && s.sweepsAlong():
+	case s.deletion != nil && s.mustKeepUp():
 		return s.buryAndSweep()
 	case s.deletion != nil:
 		return s.buryNext()
@@ -148,18 +148,20 @@ func (s *store) sweep() (more bool) {
 	return next != position{}
 }
 
-// sweepsAlong reports whether the sweep must keep up with the burial of doomed keys, and may. Each
-// of these takes one more record until the sweep reaches it.
-func (s *store) sweepsAlong() bool {
-	revision := s.deletion.revision
-	return revision <= s.Compacted && s.swept != position{} && revision < s.held() && s.records.Crowded()
+// mustKeepUp reports whether the sweep must keep up with the burial of doomed keys. Each of these
+// takes one more record until the sweep reaches it.
+func (s *store) mustKeepUp() bool {
+	return s.deletion.revision <= s.Compacted && s.swept != position{} && s.records.Crowded()
 }
 
 // buryAndSweep sweeps up to the versions that the deletion has not stored yet. Once it is there, it
 // buries further keys.
 func (s *store) buryAndSweep() (more bool) {
-	end := s.deletion.position
-	if !s.swept.before(end) {
+	end, held := s.deletion.position, s.held()
+	if held < end.revision { // reads see no doomed key, so the burial can wait for the end of the hold
+		return false
+	}
+	if held == end.revision || !s.swept.before(end) { // a read at that revision may wait for the burial
 		return s.buryNext()
 	}
 	versions, next := s.walkVersions(s.swept, end.revision)

@@ -256,10 +256,13 @@ func IsTombstone(key string, value []byte) bool {
 // IsUpkeep reports whether a record is one of the two that compactions and snapshots need.
 func IsUpkeep(key []byte) bool { return bytes.Equal(key, stateKey) || bytes.Equal(key, holdsKey) }
 
-// HasHistory reports whether a compaction could free records, given the record keyspace.EtcdState.
-func HasHistory(state []byte) bool {
+// History returns how many versions a compaction could free, given the record keyspace.EtcdState.
+func History(state []byte) int64 {
 	s, err := decodeState(state)
-	return err == nil && s.Versions > s.Keys && s.Import == 0
+	if err != nil || s.Import != 0 {
+		return 0
+	}
+	return s.Versions - s.Keys
 }
 
 // TakesRoom reports whether a record that is put holds more of the clients' data. A full disk must

@@ -205,7 +205,10 @@ func (r *run) evaluate(tx Tx, i int) {
 // execute runs the present command, unless it reads too much.
 func (r *run) execute() {
 	tx, call, reply := r.tx, &r.calls[r.at], &r.replies[r.at]
-	headroom.Of[command.Tx](tx).Begin(r.large.memory())
+	if claim := headroom.Of[command.Tx](tx); claim != nil {
+		claim.Shortage = &r.long.shortage
+		claim.Begin(r.large.memory())
+	}
 	if r.long.all && call.Spec.Class == command.Write {
 		takenBack := tx.Spend(math.MaxInt32 / 2)
 		if takenBack {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -40,6 +41,7 @@ type longCommands struct {
 	queued, waiting atomic.Int64
 	held            atomic.Uint64
 	waiters         waiters // those that are held
+	shortage        headroom.Shortage
 
 	mu        sync.Mutex
 	forwarded map[ticketKey]*forwardedLong
@@ -83,6 +85,9 @@ func (e *Executor) LongCommand() (s LongCommand) {
 	s.Waiters = l.waiters.first()
 	return s
 }
+
+// AwaitsRoom reports whether writes wait until garbage leaves the index.
+func (e *Executor) AwaitsRoom() bool { return e.local.long.shortage.Lasts() }
 
 func newLongCall(call command.Call, client string) *longCall {
 	const maxKeys = 8

@@ -34,7 +34,7 @@ func (r *reader) Now() int64 { return cmp.Or(r.fieldsAt, r.ReadTx.Now()) }
 
 func (l local) reader(tx ReadTx) *reader {
 	r := &reader{ReadTx: tx, turn: l.turns.Turn(), large: l.large}
-	r.Holder = headroom.Hold(&r.claim)
+	r.Holder, r.claim.Pause = headroom.Hold(&r.claim), r.turn.End
 	return r
 }
 
@@ -42,6 +42,7 @@ func (l local) reader(tx ReadTx) *reader {
 func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	defer r.turn.End()
 	defer r.endBuilding()
+	l.large.memory().BeforeRead()
 	r.claim.Begin(l.large.memory())
 	defer r.claim.End()
 	r.began, r.bytes = time.Time{}, 0
@@ -55,6 +56,7 @@ func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	if r.claim.Refused() { // the command may have taken the failed read for damage
 		return command.Err("ERR not applied: " + headroom.ErrShort.Error())
 	}
+	l.large.memory().AfterRead(reply.Size())
 	return reply
 }
 
@@ -134,6 +136,9 @@ func (r *reader) Count(keys [][]byte) (int, error) {
 
 // Walk implements command.Walker. It ends before it takes values for which the node has no memory.
 func (r *reader) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
+	pause := r.claim.Pause
+	r.claim.Pause = nil // commits wait during a walk
+	defer func() { r.claim.Pause = pause }()
 	size, largest := 0, 0
 	revision, values, err = r.ReadTx.Walk(prefix, from, func(key []byte, m command.Meta) command.Step {
 		step := visit(key, m)
@@ -147,6 +152,7 @@ func (r *reader) Walk(prefix, from []byte, visit func(key []byte, m command.Meta
 		}
 		return step
 	})
+	r.claim.Took(size)
 	if r.claim.Refused() {
 		return 0, nil, headroom.ErrShort
 	}

@@ -8,23 +8,29 @@
 //
 // The budget keeps no account of what the index, the clients and the caches hold. It asks the
 // system, so nothing can be forgotten. A command claims only what it will need besides that: room
-// for its result to grow, and to be copied. Most commands stay below a megabyte, and never ask.
+// for its result to grow, and to be copied. Most commands stay small, and never ask.
 package headroom
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// Budget is the memory that the commands of one node may still take. It is safe for concurrent use.
+// Budget is the memory that the commands and the clients of one node may still take. It is safe for
+// concurrent use.
 type Budget struct {
-	spare   func() int64
-	collect func()
+	spare      func() int64
+	collect    func()
+	line       chan struct{} // holds a token while a command that waits is the next
+	unabsorbed atomic.Bool   // a large reply was built
 
-	mu       sync.Mutex // held during a collection, so that those who are short of memory share one
-	claimed  int64
-	measured int64 // the last result of spare
-	at       time.Time
+	mu          sync.Mutex // held during a collection, so that nobody allocates much meanwhile
+	claimed     int64
+	measured    int64 // the last result of spare
+	measuredAt  time.Time
+	collectedAt time.Time
+	releasedAt  time.Time // when a command last ended that had a claim
 }
 
 const (
@@ -33,41 +39,129 @@ const (
 	fillRate = 8 << 10
 	// leastGain must be left after a collection, or the next megabyte would cause another one.
 	leastGain = 4 << 20
+	// A command waits while others have claims, or had some within drainTime, in which their replies
+	// are sent. It looks again after each waitPause. It gives up after it has been the next for
+	// nextTime, or has stood in line for lineTime.
+	drainTime = 300 * time.Millisecond
+	waitPause = 2 * time.Millisecond
+	nextTime  = time.Second
+	lineTime  = 10 * time.Second
+	// collectPause lies between two collections for commands that can wait.
+	collectPause = 50 * time.Millisecond
 )
 
 // NewBudget returns a budget. The function spare tells how much more memory the process may take
 // now, and collect frees its garbage.
 func NewBudget(spare func() int64, collect func()) *Budget {
-	return &Budget{spare: spare, collect: collect}
+	return &Budget{spare: spare, collect: collect, line: make(chan struct{}, 1)}
 }
 
-// exchange gives held bytes back, and claims wanted bytes if there is room for them.
-func (b *Budget) exchange(held, wanted int64) (granted bool) {
+// LargeBytes is the size from which a request or a reply is worth a call of Absorb.
+const LargeBytes = 32 << 10
+
+// Absorb is called when a client has taken much memory. If none is to spare then, it collects the
+// garbage before it returns, so clients cannot outrun the collector. It reports whether any is to
+// spare afterwards. A nil Budget always has some.
+func (b *Budget) Absorb() bool {
+	if b == nil {
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	defer b.unabsorbed.Store(false) // until then, reads queue up here
+	return b.hasLocked(0, 0)
+}
+
+// BeforeRead is Absorb for the replies since the last call. A crowd of reads makes garbage faster
+// than Go collects it. A read that waited after its work would hold its reply meanwhile.
+func (b *Budget) BeforeRead() {
+	if b != nil && b.unabsorbed.Load() {
+		b.Absorb()
+	}
+}
+
+// AfterRead tells the size of a reply.
+func (b *Budget) AfterRead(bytes int) {
+	if b != nil && bytes >= LargeBytes {
+		b.unabsorbed.Store(true)
+	}
+}
+
+// exchange gives held bytes back, and claims wanted bytes if there is room for them. If pause is not
+// nil, exchange may call it, and then wait in line for other commands.
+func (b *Budget) exchange(held, wanted int64, pause func()) (granted, hadTurn bool) {
+	granted, busy := b.try(held, wanted, pause != nil)
+	if granted || !busy {
+		return granted, true
+	}
+	pause()
+	tooLong := time.NewTimer(lineTime)
+	defer tooLong.Stop()
+	select {
+	case b.line <- struct{}{}:
+		defer func() { <-b.line }()
+	case <-tooLong.C:
+		return false, false
+	}
+	for end := time.Now().Add(nextTime); ; time.Sleep(waitPause) {
+		granted, busy = b.try(0, wanted, time.Now().Before(end))
+		if granted || !busy {
+			return granted, true
+		}
+	}
+}
+
+// try is exchange without a wait. If the caller is patient, busy says whether a wait may help.
+func (b *Budget) try(held, wanted int64, patient bool) (granted, busy bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.claimed -= held
-	if wanted > 0 && !b.hasLocked(b.claimed+wanted) {
-		return false
+	busy = patient && (b.claimed > 0 || time.Since(b.releasedAt) < drainTime)
+	pause := time.Duration(0)
+	if busy {
+		pause = collectPause
+	}
+	if !b.hasLocked(b.claimed+wanted, pause) {
+		return false, busy
 	}
 	b.claimed += wanted
-	return true
+	return true, false
 }
 
-func (b *Budget) hasLocked(bytes int64) bool {
-	age := min(time.Since(b.at), time.Hour)
-	if b.measured-age.Microseconds()*fillRate >= bytes {
+func (b *Budget) overdraw(bytes int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.claimed += bytes
+}
+
+func (b *Budget) release(held int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.claimed -= held
+	b.releasedAt = time.Now()
+}
+
+// hasLocked reports whether so many bytes are to spare. If it must, it collects the garbage, unless
+// that was done less than a pause ago.
+func (b *Budget) hasLocked(bytes int64, pause time.Duration) bool {
+	age := min(time.Since(b.measuredAt), time.Hour)
+	if b.measured-age.Microseconds()*fillRate > bytes {
 		return true
 	}
 	b.measureLocked()
-	if b.measured >= bytes {
+	if b.measured > bytes {
 		return true
 	}
+	if time.Since(b.collectedAt) < pause {
+		return false
+	}
 	b.collect()
+	b.collectedAt = time.Now()
 	b.measureLocked()
 	return b.measured >= bytes+leastGain
 }
 
 func (b *Budget) measureLocked() {
-	b.at = time.Now()
+	b.measuredAt = time.Now()
 	b.measured = b.spare()
 }

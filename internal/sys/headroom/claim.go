@@ -1,13 +1,6 @@
 package headroom
 
-import (
-	"errors"
-	"math"
-)
-
-// AwaitsRoom stands in place of the id of a long command, for a command that waits until garbage is
-// collected.
-const AwaitsRoom uint64 = math.MaxUint64
+import "errors"
 
 // ErrShort is the reason for which a command is refused if its claim fails.
 var ErrShort = errors.New("the node has too little free memory for this command: ask for a part at a time, as with SCAN, or give the node more memory")
@@ -19,6 +12,11 @@ type Claim struct {
 	Rank Rank
 	// NearLimit reports whether the index is almost full. It may be nil.
 	NearLimit func() bool
+	// Pause is called before the command waits for the memory of other commands. If it is nil, the
+	// command must not wait.
+	Pause func()
+	// Shortage is told when the command waits for room in the index. It may be nil.
+	Shortage *Shortage
 
 	budget  *Budget
 	held    int64 // of the budget
@@ -35,12 +33,15 @@ type Rank uint8
 const (
 	Ordinary  Rank = iota // up to the limit
 	Tolerated             // up to the second limit, because it may be a step towards room
+	Consumer              // a little further, because it works off what fills the index
 	Collector             // it collects garbage, so nothing may hold it up
 )
 
 const (
 	// stepBytes is how much a command may take between two looks at the budget.
 	stepBytes = 1 << 20
+	// crowdBytes is how much it may take before it waits for others.
+	crowdBytes = 64 << 10
 	// A result needs memory for itself, and for two copies: one while it grows or is encoded, and one
 	// on its way to a client or a node.
 	copies = 3
@@ -49,7 +50,7 @@ const (
 // Begin starts the claim of a command. The claim of the command before must have ended.
 func (c *Claim) Begin(b *Budget) {
 	if c != nil {
-		*c = Claim{NearLimit: c.NearLimit, budget: b}
+		*c = Claim{NearLimit: c.NearLimit, Pause: c.Pause, Shortage: c.Shortage, budget: b}
 	}
 }
 
@@ -60,7 +61,7 @@ func (c *Claim) End() {
 		return
 	}
 	if c.held > 0 {
-		c.budget.exchange(c.held, 0)
+		c.budget.release(c.held)
 	}
 	c.budget, c.held, c.refused = nil, 0, false
 }
@@ -84,7 +85,7 @@ func (c *Claim) Expects(bytes int) bool {
 		return true
 	}
 	if n := int64(bytes); n > stepBytes && n > c.covered {
-		c.covered = n + max(n/8, stepBytes)
+		c.covered = n + n/8
 		c.ask(0)
 	}
 	return !c.refused
@@ -117,10 +118,27 @@ func (c *Claim) Take(bytes int) bool {
 		return true
 	}
 	c.taken += int64(bytes)
-	if c.taken > stepBytes {
+	switch {
+	case c.taken > stepBytes:
 		c.ask(int64(bytes))
+	case c.taken > crowdBytes && c.held == 0 && c.Pause != nil && !c.refused:
+		c.queue()
 	}
 	return !c.refused
+}
+
+// queue waits for the memory of a step, so that a crowd of commands cannot all take theirs at once.
+// When it is the command's turn, it goes on even without that memory.
+func (c *Claim) queue() {
+	granted, hadTurn := c.budget.exchange(0, copies*stepBytes, c.Pause)
+	if !hadTurn {
+		c.refused = true
+		return
+	}
+	if !granted { // the others must wait for this command all the same
+		c.budget.overdraw(copies * stepBytes)
+	}
+	c.held = copies * stepBytes
 }
 
 // Took is Take for bytes that the command has allocated already. They count only at the next call,
@@ -135,11 +153,11 @@ func (c *Claim) Took(bytes int) bool {
 
 // ask claims what the result still needs, and some more bytes.
 func (c *Claim) ask(more int64) {
-	if c.refused {
+	if c.refused || c.Rank == Collector {
 		return
 	}
-	wanted := max(copies*c.covered-c.size, 0) + more + stepBytes
-	granted := c.budget.exchange(c.held, wanted)
+	wanted := max(copies*c.covered-c.size+more, stepBytes)
+	granted, _ := c.budget.exchange(c.held, wanted, c.Pause)
 	c.held, c.taken, c.refused = 0, 0, !granted
 	if granted {
 		c.held = wanted

@@ -1,6 +1,8 @@
 package headroom
 
 import (
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,6 +65,62 @@ func TestCommandsDoNotClaimTheSameMemory(t *testing.T) {
 	}
 	if third.End(); b.claimed != 0 {
 		t.Errorf("%d bytes stay claimed", b.claimed)
+	}
+}
+
+func TestCrowdOfCommandsTakesTurnsInsteadOfBeingRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget(func() int64 { return 20 * mib }, func() {})
+		var crowd sync.WaitGroup
+		for i := range 200 {
+			crowd.Go(func() {
+				c := &Claim{Pause: func() {}}
+				c.Begin(b)
+				defer c.End()
+				if !c.Expects(2 * mib) {
+					t.Errorf("command %d is refused", i)
+				}
+				time.Sleep(10 * time.Millisecond)
+			})
+		}
+		crowd.Wait()
+	})
+}
+
+func TestSmallerReadsTakeTurnsWithoutAnyRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget(func() int64 { return -mib }, func() {})
+		var crowd sync.WaitGroup
+		var building atomic.Int32
+		for i := range 20 {
+			time.Sleep(time.Millisecond)
+			crowd.Go(func() {
+				c := &Claim{Pause: func() {}}
+				c.Begin(b)
+				defer c.End()
+				if !c.Take(mib/2) && i < 5 {
+					t.Errorf("command %d is refused", i)
+				}
+				if !c.Refused() && building.Add(1) > 1 {
+					t.Errorf("command %d builds beside another one", i)
+				}
+				time.Sleep(10 * time.Millisecond)
+				if !c.Refused() {
+					building.Add(-1)
+				}
+			})
+		}
+		crowd.Wait()
+	})
+}
+
+func TestClientsCannotOutrunTheCollector(t *testing.T) {
+	p := &process{spare: -mib, garbage: 20 * mib}
+	if !p.budget().Absorb() || p.collections != 1 {
+		t.Errorf("nothing to spare, after %d collections", p.collections)
+	}
+	if p.spare = -mib; p.budget().Absorb() {
+		t.Error("memory that is in use counts as spare")
 	}
 }
 
