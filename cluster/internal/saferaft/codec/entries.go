@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -119,13 +118,10 @@ func writeNumbers(w *bufio.Writer, numbers ...uint64) {
 	_, _ = w.Write(b) // Flush returns the first error
 }
 
-// writeFields writes a large field in pieces, because each write must end within rpcTimeout.
 func writeFields(w *bufio.Writer, fields ...[]byte) {
 	for _, field := range fields {
 		writeNumbers(w, uint64(len(field)))
-		for piece := range slices.Chunk(field, PartBytes) {
-			_, _ = w.Write(piece) // Flush returns the first error
-		}
+		_, _ = w.Write(field) // Flush returns the first error
 	}
 }
 
