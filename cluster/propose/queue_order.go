@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
 // order decides which of the waiting requests go next. One rule serves all sizes:
@@ -20,10 +22,15 @@ type order struct {
 	overtaken  int64 // the bytes that have passed the oldest request
 }
 
-// place gives a request its place among the equal shares, unless it has one.
+// place gives a request its place among the equal shares. A value that needs an entry of its own
+// stays behind later small writes, even if its share is served. Many get that far together while
+// large writes pause, and a small write would wait for all of them.
 func (o *order) place(r *request) {
 	if r.place == 0 {
 		r.place = o.served + r.bytes
+	}
+	if int64(r.hint) > o.entryBytes/2 {
+		r.place = max(r.place, o.served+flow.SmallBytes)
 	}
 }
 
@@ -36,6 +43,7 @@ func (o *order) arrange(w *waiting, largeDue bool) {
 			continue
 		}
 		r.arranged = false
+		o.place(r)
 		byShare = append(byShare, r)
 	}
 	byAge := slices.Clone(byShare)
@@ -67,9 +75,11 @@ func (o *order) serve(w *waiting) {
 	o.count(w.head)
 }
 
+// count adds a request that is served to o.overtaken, or subtracts it. It counts by its cost either
+// way, or one large write would let several older ones go before a small write.
 func (o *order) count(r *request) {
 	if r.overtakes {
-		o.overtaken += r.bytes
+		o.overtaken += o.cost(r)
 		return
 	}
 	o.overtaken = max(o.overtaken-o.cost(r), 0)

@@ -460,3 +460,22 @@ func TestLargerWriteGetsItsTurnBesideManySmallerOnes(t *testing.T) {
 		})
 	}
 }
+
+func TestSmallWriteWaitsForOneLargeValueAtMost(t *testing.T) {
+	const largeBytes, linkBytes = 3_000_000, 5_000_000
+	const oneValue = time.Second * largeBytes / linkBytes
+	withRack(t, 3, forLargeValues, func(r *rack) {
+		r.narrowLinks(10*time.Millisecond, linkBytes)
+		leader, until := r.leader(), time.Now().Add(10*time.Second)
+		var all sync.WaitGroup
+		for i, bytes := range append(slices.Repeat([]int{400_000}, 40), largeBytes, largeBytes, largeBytes) {
+			all.Go(func() { new(writer).run(leader, fmt.Sprint("bulk", i), bytes, 0, until) })
+		}
+		var small writer
+		small.run(leader, "small", 1, 50*time.Millisecond, until)
+		all.Wait()
+		if len(small.errors) > 0 || small.longest > 2*oneValue {
+			t.Errorf("a small write took %v; errors: %q", small.longest, small.errors)
+		}
+	})
+}

@@ -37,6 +37,9 @@ var overloadChanges = []change{
 	{"second-try-loses-its-place", "internal/server/executor TestWriteThatIsTriedAgainKeepsItsPlace", `later writes went first`, edits{
 		{"cluster/propose/queue_offer.go", `wait.Arrival(ctx, now)`, `now`},
 	}},
+	{"served-bulk-goes-first", "internal/server TestSmallWriteWaitsForOneLargeValueAtMost", `a small write took`, edits{
+		{"cluster/propose/queue_order.go", `int64(r.hint) > o.entryBytes/2`, `false`},
+	}},
 	{"queue-is-not-fair", "cluster/propose TestSmallWriteEntersAFullQueueAndGoesFirst", `the order begins with`, edits{
 		{"cluster/propose/proposer.go", `b.order.arrange(&b.waiting, largeDue)`, ``},
 	}},
