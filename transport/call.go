@@ -28,7 +28,6 @@ const (
 var (
 	errSilent   = fmt.Errorf("nothing was received for %v", deadAfter)
 	errConnDead = errors.New("the connection was closed")
-	errLate     = errors.New("the request arrived after its deadline")
 )
 
 // Call sends a request to the node at addr (id@host:port), and returns the answer of that node's
@@ -212,7 +211,7 @@ func (c *callConn) read() error {
 		case statusError:
 			result <- callResult{err: &RemoteError{Text: string(f.payload)}}
 		case statusLate:
-			result <- callResult{err: notSent(errLate)}
+			result <- callResult{err: notSent(wait.ErrLate)}
 		default:
 			result <- callResult{err: fmt.Errorf("the request was handled, but its answer was lost, the outcome is unknown: %s", f.payload)}
 		}

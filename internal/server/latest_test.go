@@ -51,3 +51,23 @@ func TestEveryCommandHasItsReplyByItsLatestTime(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeWriteOutlastsAnElectionWithoutLeaderWait(t *testing.T) {
+	const bytes = 200_000
+	withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = 0 }, func(r *rack) {
+		roles := r.roles()
+		writeFor(time.Millisecond, bytes, roles[1]) // opens the connection for large requests
+		for _, follower := range roles[1:] {
+			r.net.Cut(roles[0].ip, follower.ip)
+		}
+		var client sync.WaitGroup
+		defer client.Wait()
+		client.Go(func() {
+			if w := writeFor(time.Millisecond, bytes, roles[1])[0]; len(w.errors) > 0 {
+				r.t.Errorf("the write got %q", w.errors)
+			}
+		})
+		time.Sleep(20 * time.Millisecond)
+		r.kill(roles[0])
+	})
+}

@@ -96,7 +96,7 @@ type batch struct {
 	leftOut bool   // nothing has run, perhaps because of other clients in the message
 	held    bool   // nothing has run, because of a long command
 	heldBy  uint64 // its id
-	settled bool   // the leader has told its replies only when asked again
+	late    bool   // the leader has answered that its try was over
 	renewed bool   // its first command was long, and deadline has moved
 }
 
@@ -107,7 +107,7 @@ func (p *batch) renewable() bool {
 
 // cameLate reports whether a large batch has not run although the leader answers. Its bytes have
 // needed longer than the try had, and the next try knows the link better.
-func (p *batch) cameLate() bool { return p.settled && len(p.replies) == 0 && p.bytes > flow.LeastBytes }
+func (p *batch) cameLate() bool { return p.late && len(p.replies) == 0 && p.bytes > flow.LeastBytes }
 
 func newForwarder(r remote, l local, counters *Counters, gap func() time.Duration) *forwarder {
 	f := &forwarder{remote: r, local: l, counters: counters, gap: gap, gate: flow.NewGate(mostFlightBytes), slots: make(chan struct{}, maxSlots), questions: map[uint64]*question{}}
@@ -250,7 +250,7 @@ func (f *forwarder) leaveGate(t *message, answer []byte, err error) {
 	for _, p := range t.members {
 		switch {
 		case p.pass == nil:
-		case errors.Is(err, context.DeadlineExceeded):
+		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, wait.ErrLate):
 			p.pass.Arrive(usual, queued)
 		case err != nil:
 			p.pass.Cancel()
@@ -416,7 +416,7 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	answer, err := f.remote.ask(ctx, encodeWrites(t.kind, t.ticket, t.batches, bytes), f.watchLeader(&t))
 	f.leaveGate(&t, answer, err)
 	_, refused := errors.AsType[*transport.RemoteError](err)
-	notSent := errors.Is(err, transport.ErrNotSent)
+	notSent, late := errors.Is(err, transport.ErrNotSent), errors.Is(err, wait.ErrLate)
 	if err == nil && answer[0] == statusRunning && len(t.members) == 1 {
 		if slow != nil {
 			slow()
@@ -424,6 +424,8 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 		answer, err = f.renew(&t)
 	}
 	switch {
+	case late:
+		t.finish(func(_ int, p *batch) bool { p.late = true; return true })
 	case notSent, err == nil && answer[0] == statusNotLeader:
 	case err == nil && answer[0] == statusHeld && t.deliverHeld(answer[1:]):
 	case refused, err == nil && answer[0] == statusNoReceipt:
@@ -503,11 +505,12 @@ func (t *message) deliver(b []byte, crowded bool) bool {
 	return err == nil
 }
 
-// deliverSettled is deliver for the answer to askSettle.
+// deliverSettled is deliver for the answer to askSettle. Before the end of a try, the reason for that
+// question was a lost leader or connection, and not the time.
 func (t *message) deliverSettled(b []byte) bool {
 	for _, p := range t.members {
 		if p != nil {
-			p.settled = true
+			p.late = !time.Now().Before(p.deadline)
 		}
 	}
 	return t.deliver(b, false)

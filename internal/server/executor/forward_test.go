@@ -563,3 +563,22 @@ func TestWriteWithoutALeaderIsRefusedAtOnceBehindAFullLink(t *testing.T) {
 		}
 	})
 }
+
+func TestLargeWriteThatArrivesLateDoesNotCallItsLeaderUnreachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 512<<10)
+		r.network = func(context.Context, []byte, func() ([]byte, error)) ([]byte, error) {
+			time.Sleep(time.Second)
+			return nil, errors.Join(transport.ErrNotSent, wait.ErrLate)
+		}
+		replies := r.follower.Exec(t.Context(), calls(t, "SET k "+strings.Repeat("x", 1<<20)))
+		if replies[0].Cause() != command.CauseSlow {
+			t.Errorf("the write got %s", script(replies))
+		}
+		pass := r.follower.forwarder.gate.Enter(t.Context(), time.Now(), time.Now(), 1<<20)
+		defer pass.Cancel()
+		if got := pass.TravelTime(); got.Round(10*time.Millisecond) != time.Second {
+			t.Errorf("the next try expects the link to take %v", got)
+		}
+	})
+}

@@ -2,8 +2,12 @@ package wait
 
 import (
 	"context"
+	"errors"
 	"time"
 )
+
+// ErrLate says that another node has got a request too late to begin it.
+var ErrLate = errors.New("the request arrived after its deadline")
 
 type arrivalKey struct{}
 

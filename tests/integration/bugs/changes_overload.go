@@ -63,6 +63,14 @@ var overloadChanges = []change{
 	{"large-entry-has-a-fixed-time", "internal/server TestValueThatNeedsHalfAMinuteOnEveryLinkIsStored", `errors: .*UNKNOWN`, edits{
 		{"cluster/internal/saferaft/stream.go", `slices.Chunk(p, stepBytes)`, `slices.Chunk(p, 1<<30)`},
 	}},
+	// A large write takes the loss of its leader for a slow link.
+	{"election-counts-as-slow-link", "internal/server TestLargeWriteOutlastsAnElectionWithoutLeaderWait", `waited too long`, edits{
+		{"internal/server/executor/forward.go", `!time.Now().Before(p.deadline)`, `true`},
+	}},
+	// It takes a slow link for the loss of its leader.
+	{"late-counts-as-unreachable", "internal/server/executor TestLargeWriteThatArrivesLateDoesNotCallItsLeaderUnreachable", `the write got`, edits{
+		{"internal/server/executor/forward.go", `case late:`, `case late && false:`},
+	}},
 	// A refusal comes up to 1.2 s after --leader-wait.
 	{"users-are-awaited-beyond-the-deadline", "internal/server TestEveryCommandHasItsReplyByItsLatestTime", `CLUSTERDOWN.* after`, edits{
 		{"internal/dispatch/run_hold.go", `context.WithDeadline(ctx, c.budget.Deadline())`, `context.WithCancel(ctx)`},
