@@ -218,7 +218,8 @@ func TestUnacknowledgedEntriesEndAtTheSecondLimit(t *testing.T) {
 	create.Spec, _ = create.Spec.Sub(create.Args)
 	must(t, offerOp(p, t, func(tx *Tx) { create.Run(tx, nil) }))
 	must(t, attemptLines(p, strings.Repeat("XADD s * f v; ", 20_000)+"XLEN s"))
-	for i := 0; attemptLines(p, fmt.Sprintf("SET %d%s v", i, strings.Repeat("k", 5000))) == nil; i++ {
+	for i := 0; m.Used() < limit; i++ {
+		must(t, attemptLines(p, fmt.Sprintf("SET %d%s v", i, strings.Repeat("k", 5000))))
 	}
 	var err error
 	reads := 0

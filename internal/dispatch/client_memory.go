@@ -58,7 +58,7 @@ func (a *Account) Take(n int64) {
 	if a.change(n) > b.most() && n > 0 {
 		b.exceed()
 	}
-	if n >= headroom.LargeBytes && !a.Closed() && !b.node.Absorb() {
+	if n >= headroom.LargeBytes && !a.Closed() && !b.node.Absorb(n) {
 		b.cap.Store(max(b.taken.Load()/4*3, b.least))
 		b.exceed()
 	}

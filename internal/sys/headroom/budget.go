@@ -23,7 +23,7 @@ type Budget struct {
 	spare      func() int64
 	collect    func()
 	line       chan struct{} // holds a token while a command that waits is the next
-	unabsorbed atomic.Bool   // a large reply was built
+	unabsorbed atomic.Int64  // bytes of requests and replies since Absorb last looked
 
 	mu          sync.Mutex // held during a collection, so that nobody allocates much meanwhile
 	claimed     int64
@@ -59,40 +59,80 @@ func NewBudget(spare func() int64, collect func()) *Budget {
 // LargeBytes is the size from which a request or a reply is worth a call of Absorb.
 const LargeBytes = 32 << 10
 
-// Absorb is called when a client has taken much memory. If none is to spare then, it collects the
-// garbage before it returns, so clients cannot outrun the collector. It reports whether any is to
-// spare afterwards. A nil Budget always has some.
-func (b *Budget) Absorb() bool {
-	if b == nil {
+// Absorb is called when a client has taken so many bytes. If no memory is to spare after a megabyte of
+// these, it collects the garbage before it returns, so clients cannot outrun the collector. It
+// returns false if that was in vain. A nil Budget does nothing.
+func (b *Budget) Absorb(bytes int64) bool {
+	if b == nil || b.unabsorbed.Add(bytes) < stepBytes {
 		return true
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	defer b.unabsorbed.Store(false) // until then, reads queue up here
+	if b.unabsorbed.Load() < stepBytes { // another caller has just looked
+		return true
+	}
+	defer b.unabsorbed.Store(0) // until then, others queue up here
 	return b.hasLocked(0, 0)
 }
 
 // BeforeRead is Absorb for the replies since the last call. A crowd of reads makes garbage faster
 // than Go collects it. A read that waited after its work would hold its reply meanwhile.
 func (b *Budget) BeforeRead() {
-	if b != nil && b.unabsorbed.Load() {
-		b.Absorb()
+	if b != nil && b.unabsorbed.Load() >= stepBytes {
+		b.Absorb(0)
 	}
 }
 
 // AfterRead tells the size of a reply.
 func (b *Budget) AfterRead(bytes int) {
 	if b != nil && bytes >= LargeBytes {
-		b.unabsorbed.Store(true)
+		b.unabsorbed.Add(int64(bytes))
 	}
 }
 
 // exchange gives held bytes back, and claims wanted bytes if there is room for them. If pause is not
-// nil, exchange may call it, and then wait in line for other commands.
-func (b *Budget) exchange(held, wanted int64, pause func()) (granted, hadTurn bool) {
-	granted, busy := b.try(held, wanted, pause != nil)
-	if granted || !busy {
-		return granted, true
+// nil, exchange may call it, and then wait for other commands.
+func (b *Budget) exchange(held, wanted int64, pause func()) (granted bool) {
+	b.mu.Lock()
+	b.claimed -= held
+	b.mu.Unlock()
+	b.await(pause, func(patient bool) (done bool) {
+		busy := patient && (b.claimed > 0 || time.Since(b.releasedAt) < drainTime)
+		rest := time.Duration(0)
+		if busy {
+			rest = collectPause
+		}
+		granted = b.hasLocked(b.claimed+wanted, rest)
+		if granted {
+			b.claimed += wanted
+		}
+		return granted || !busy
+	})
+	return granted
+}
+
+// takeTurn claims so many bytes when there is room for them, or else when no other command has a
+// claim. It returns false if the line was too long.
+func (b *Budget) takeTurn(wanted int64, pause func()) bool {
+	return b.await(pause, func(patient bool) (done bool) {
+		done = b.claimed == 0 || !patient || b.hasLocked(b.claimed+wanted, collectPause)
+		if done {
+			b.claimed += wanted
+		}
+		return done
+	})
+}
+
+// await calls try with mu held until that is done: once at once, and then as the next in line. try
+// must be done if it may not be patient. await returns false if the line was too long.
+func (b *Budget) await(pause func(), try func(patient bool) (done bool)) bool {
+	locked := func(patient bool) bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return try(patient)
+	}
+	if locked(pause != nil) {
+		return true
 	}
 	pause()
 	tooLong := time.NewTimer(lineTime)
@@ -101,37 +141,12 @@ func (b *Budget) exchange(held, wanted int64, pause func()) (granted, hadTurn bo
 	case b.line <- struct{}{}:
 		defer func() { <-b.line }()
 	case <-tooLong.C:
-		return false, false
+		return false
 	}
-	for end := time.Now().Add(nextTime); ; time.Sleep(waitPause) {
-		granted, busy = b.try(0, wanted, time.Now().Before(end))
-		if granted || !busy {
-			return granted, true
-		}
+	for end := time.Now().Add(nextTime); !locked(time.Now().Before(end)); {
+		time.Sleep(waitPause)
 	}
-}
-
-// try is exchange without a wait. If the caller is patient, busy says whether a wait may help.
-func (b *Budget) try(held, wanted int64, patient bool) (granted, busy bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.claimed -= held
-	busy = patient && (b.claimed > 0 || time.Since(b.releasedAt) < drainTime)
-	pause := time.Duration(0)
-	if busy {
-		pause = collectPause
-	}
-	if !b.hasLocked(b.claimed+wanted, pause) {
-		return false, busy
-	}
-	b.claimed += wanted
-	return true, false
-}
-
-func (b *Budget) overdraw(bytes int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.claimed += bytes
+	return true
 }
 
 func (b *Budget) release(held int64) {

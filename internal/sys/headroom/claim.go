@@ -121,24 +121,19 @@ func (c *Claim) Take(bytes int) bool {
 	switch {
 	case c.taken > stepBytes:
 		c.ask(int64(bytes))
-	case c.taken > crowdBytes && c.held == 0 && c.Pause != nil && !c.refused:
+	case c.taken > crowdBytes && c.held == 0 && c.Pause != nil && !c.refused && c.Rank != Collector:
 		c.queue()
 	}
 	return !c.refused
 }
 
-// queue waits for the memory of a step, so that a crowd of commands cannot all take theirs at once.
-// When it is the command's turn, it goes on even without that memory.
+// queue claims the memory of a step, so that a crowd of commands cannot all take theirs at once.
+// One at a time goes on even without that memory.
 func (c *Claim) queue() {
-	granted, hadTurn := c.budget.exchange(0, copies*stepBytes, c.Pause)
-	if !hadTurn {
-		c.refused = true
-		return
+	c.refused = !c.budget.takeTurn(copies*stepBytes, c.Pause)
+	if !c.refused {
+		c.held = copies * stepBytes
 	}
-	if !granted { // the others must wait for this command all the same
-		c.budget.overdraw(copies * stepBytes)
-	}
-	c.held = copies * stepBytes
 }
 
 // Took is Take for bytes that the command has allocated already. They count only at the next call,
@@ -157,7 +152,7 @@ func (c *Claim) ask(more int64) {
 		return
 	}
 	wanted := max(copies*c.covered-c.size+more, stepBytes)
-	granted, _ := c.budget.exchange(c.held, wanted, c.Pause)
+	granted := c.budget.exchange(c.held, wanted, c.Pause)
 	c.held, c.taken, c.refused = 0, 0, !granted
 	if granted {
 		c.held = wanted

@@ -98,16 +98,11 @@ func TestSmallerReadsTakeTurnsWithoutAnyRoom(t *testing.T) {
 				c := &Claim{Pause: func() {}}
 				c.Begin(b)
 				defer c.End()
-				if !c.Take(mib/2) && i < 5 {
-					t.Errorf("command %d is refused", i)
-				}
-				if !c.Refused() && building.Add(1) > 1 {
-					t.Errorf("command %d builds beside another one", i)
+				if !c.Take(mib/2) || building.Add(1) > 1 {
+					t.Errorf("command %d is refused, or builds beside another one", i)
 				}
 				time.Sleep(10 * time.Millisecond)
-				if !c.Refused() {
-					building.Add(-1)
-				}
+				building.Add(-1)
 			})
 		}
 		crowd.Wait()
@@ -116,11 +111,26 @@ func TestSmallerReadsTakeTurnsWithoutAnyRoom(t *testing.T) {
 
 func TestClientsCannotOutrunTheCollector(t *testing.T) {
 	p := &process{spare: -mib, garbage: 20 * mib}
-	if !p.budget().Absorb() || p.collections != 1 {
+	if !p.budget().Absorb(mib) || p.collections != 1 {
 		t.Errorf("nothing to spare, after %d collections", p.collections)
 	}
-	if p.spare = -mib; p.budget().Absorb() {
+	if p.spare = -mib; p.budget().Absorb(mib) {
 		t.Error("memory that is in use counts as spare")
+	}
+}
+
+func TestShortMachineCostsNoCollectionForEachRequest(t *testing.T) {
+	p := &process{spare: -mib}
+	b := p.budget()
+	for range 64 {
+		b.Absorb(LargeBytes)
+		c := &Claim{Pause: func() {}}
+		c.Begin(b)
+		c.Take(mib / 4)
+		c.End()
+	}
+	if p.collections != 2 {
+		t.Errorf("%d collections for 2 MiB of requests", p.collections)
 	}
 }
 
