@@ -37,15 +37,15 @@ type etcdParts struct {
 const recordRoom = 256
 
 // listenEtcd opens the port for etcd's API, if it is asked for. write runs the commands that
-// compact.
-func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []command.Call) []command.Reply) (err error) {
+// compact, and awaitsRoom says whether other writes wait for that.
+func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []command.Call) []command.Reply, awaitsRoom func() bool) (err error) {
 	cfg, group := s.cfg.Etcd, func() *cluster.Group { return s.node.Load().Group() }
 	s.etcd.history = history.New(history.Config{
 		Keep: cfg.History, Write: write, Serves: cfg.Bind != "", Logger: s.log,
 		ReadTx: func() command.Tx { return group().ReadTx() },
 		Leads:  func() bool { return group().IsLeader() },
 		Full: func() bool {
-			return group().Store().Fullness() != bitcask.HasRoom || group().Memory().Full || s.backend.AwaitsRoom()
+			return group().Store().Fullness() != bitcask.HasRoom || group().Memory().Full || awaitsRoom()
 		},
 	})
 	if cfg.Bind == "" {

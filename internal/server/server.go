@@ -163,7 +163,8 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 		return err
 	}
 	exec := func(ctx context.Context, calls []command.Call) []command.Reply { return s.backend.Exec(ctx, calls) }
-	if err := s.listenEtcd(ctx, exec); err != nil {
+	awaitsRoom := func() bool { return s.backend.AwaitsRoom() } // the executor does not exist yet
+	if err := s.listenEtcd(ctx, exec, awaitsRoom); err != nil {
 		return err
 	}
 	if err := s.openNode(ctx); err != nil {
