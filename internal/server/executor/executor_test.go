@@ -204,6 +204,7 @@ func (p *fakePeers) Call(ctx context.Context, _ string, _ transport.Kind, _ uint
 
 func newTestExecutor(g *fakeGroup, peers Peers) *Executor {
 	return &Executor{
+		places: new(places),
 		local:  local{long: newLongCommands(0), group: g},
 		remote: remote{group: g, peers: peers, load: noLoad{}},
 	}
@@ -793,7 +794,7 @@ func TestRefusedPipelineWithARangeCountsNothing(t *testing.T) {
 		}
 		return nil
 	}
-	e := &Executor{local: local{long: newLongCommands(0), group: sortingGroup{g}}, remote: remote{load: noLoad{}}}
+	e := &Executor{places: new(places), local: local{long: newLongCommands(0), group: sortingGroup{g}}, remote: remote{load: noLoad{}}}
 	got := e.Exec(t.Context(), calls(t, "SET a 1; RANGE a; INCR n"))
 	if want := "TRYAGAIN; TRYAGAIN; TRYAGAIN"; script(got) != want || len(g.data) > 0 {
 		t.Errorf("got %s, want %s; the data is %v", script(got), want, g.data)

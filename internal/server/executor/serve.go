@@ -33,7 +33,7 @@ func (e *Executor) serveForward(ctx context.Context, req []byte) ([]byte, error)
 	}
 	switch kindOf(req) {
 	case askWrites, askRenewable:
-		return e.local.serveWrites(ctx, req[1:], req[0] == askRenewable, &e.places)
+		return e.local.serveWrites(ctx, req[1:], req[0] == askRenewable, e.places)
 	case askAwait:
 		return e.local.serveAwait(ctx, req[1:])
 	case askReads:
