@@ -3,10 +3,15 @@
 A primary of Patroni, at its default settings, renews its lock until its input ends. See
 workers_test.go.
 """
+import logging
 import select
 import sys
 
 from patroni.dcs.consul import Consul
+
+# The test shows this log if Patroni gives up. It has each failed try.
+logging.basicConfig(format="%(asctime)s %(message)s")
+logging.getLogger("patroni.utils").setLevel(logging.DEBUG)
 
 
 def member(name):
