@@ -67,7 +67,7 @@ var keptSeeds = map[string]uint64{
 	"a distant node that lags refuses a renewal":        864413552051,
 	"a slow leader delays its distant successor":        864413552160,
 	"a job from a full disk is lost with its leader":    864413552442,
-	"a judge misses the stalls of a distant leader":     261652002019,
+	"a judge misses the stalls of a distant leader":     261652002019, // also: a central leader that gets no large packets stays
 	"a busy leader that gets no large packets stays":    616567816238,
 	"a follower's small write waits for its users":      371735296913,
 }
