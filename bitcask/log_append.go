@@ -14,7 +14,8 @@ import (
 )
 
 // appender owns the end of the log: the active segment, and the frames on their way into it. It
-// knows neither the manifest nor the index of the log. Store tells those what the appender has done.
+// knows neither the manifest nor the index of the log. Store tells those what the appender has
+// done.
 //
 // The caller of each method holds mu, or has the store to itself. So there is one writer at a time.
 // Sync and the leader of a group (write_group.go) unlock mu before they sync. Append need not,
@@ -145,7 +146,8 @@ func (a *appender) mustWrite(need int64) bool {
 	return len(a.buf) > 0 && int64(len(a.buf))+need > maxWriteBytes
 }
 
-// add puts an entry, whose frame has need bytes, at the end of the run. It describes the entry in p.
+// add puts an entry, whose frame has need bytes, at the end of the run. It describes the entry in
+// p.
 func (a *appender) add(e *Entry, need int64, p *pendingEntry) error {
 	at := a.nextOffset()
 	p.segment = a.active
@@ -179,9 +181,9 @@ func (a *appender) writeFrames() error {
 		if !errors.Is(err, ErrNoSpace) {
 			return err
 		}
-		// The failed write may have put whole frames into the file, although os.File reports no bytes
-		// then. undoWrite has cut them off, but only a sync makes sure that a power loss cannot bring
-		// them back.
+		// The failed write may have put whole frames into the file, although os.File reports no
+		// bytes then. undoWrite has cut them off, but only a sync makes sure that a power loss
+		// cannot bring them back.
 		return cmp.Or(a.syncer.syncSegment(a.active, math.MaxInt64), err)
 	}
 	a.active.Size.Store(end)
@@ -283,8 +285,8 @@ func (a *appender) chooseSealSize() {
 	}
 }
 
-// growReserves calls growAhead once for each step of the active segment, and before each write while
-// the disk is full. Background work would make the reserves too late for a fast writer.
+// growReserves calls growAhead once for each step of the active segment, and before each write
+// while the disk is full. Background work would make the reserves too late for a fast writer.
 func (a *appender) growReserves() error {
 	size := a.active.Size.Load()
 	if size < a.reservedTo && !a.health.full.Load() {

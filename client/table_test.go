@@ -25,8 +25,8 @@ func rows() map[string]*command.Spec {
 
 var update = flag.Bool("update", false, "write request_reads.go")
 
-// TestReadsAreThoseOfTheServersTable also writes the list, because the SDK imports no package of the
-// server.
+// TestReadsAreThoseOfTheServersTable also writes the list, because the SDK imports no package of
+// the server.
 func TestReadsAreThoseOfTheServersTable(t *testing.T) {
 	var reads, stale []string
 	table := rows()

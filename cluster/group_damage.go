@@ -10,8 +10,8 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 )
 
-// Commands and raft read the store through the types in this file, which report the damage that they
-// meet. heal_damage.go says what follows.
+// Commands and raft read the store through the types in this file, which report the damage that
+// they meet. heal_damage.go says what follows.
 
 // watchedStore records damage that reads find. Damage that is found while the store is opened,
 // truncated or merged is handled elsewhere.

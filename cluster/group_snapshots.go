@@ -55,7 +55,8 @@ func (t *snapshotter) look() {
 	}
 	if err == nil && taken {
 		g.counters.Snapshots.Add(1)
-		// Drop entries that the snapshot covers, but keep what raft still has to apply after a restart.
+		// Drop entries that the snapshot covers, but keep what raft still has to apply after a
+		// restart.
 		g.supervisor.whileRunning(s, func() { g.logs.Compact(s.raft.AppliedIndex(), trailing) })
 		t.left = g.store.Stats().LogBytes
 	}

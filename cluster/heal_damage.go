@@ -39,8 +39,8 @@ func (d *damage) note(err error) {
 	}
 }
 
-// collect notes damage that the store has met by itself, in a merge or a scrub. The store lists such
-// damage, but tells nobody.
+// collect notes damage that the store has met by itself, in a merge or a scrub. The store lists
+// such damage, but tells nobody.
 func (d *damage) collect() {
 	if listed := d.store.Stats().Damage; len(listed) > 0 {
 		d.note(listed[0].Err())
@@ -60,8 +60,8 @@ func (d *damage) setStranded(stranded bool) { d.stranded.Store(stranded) }
 
 func (d *damage) isStranded() bool { return d.stranded.Load() }
 
-// forgetPassed takes back the report of a place that can be read again. Storage that all nodes share
-// may fail for all at once, and then no intact node would be left to heal them.
+// forgetPassed takes back the report of a place that can be read again. Storage that all nodes
+// share may fail for all at once, and then no intact node would be left to heal them.
 func (d *damage) forgetPassed() {
 	if !errors.Is(d.found(), vfs.ErrUnreadable) {
 		return

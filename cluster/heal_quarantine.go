@@ -102,8 +102,8 @@ func (q *quarantine) noteLastCopy(evidence string) {
 	q.wake.Notify()
 }
 
-// saveReadmission moves this node to the term of a readmission, and saves the readmission. raft must
-// not run meanwhile. The quarantine lasts until lift.
+// saveReadmission moves this node to the term of a readmission, and saves the readmission. raft
+// must not run meanwhile. The quarantine lasts until lift.
 func (q *quarantine) saveReadmission(pardon *datadir.Pardon) error {
 	if err := q.stable.SetTerm(max(pardon.Term, q.stable.Term())); err != nil {
 		return err

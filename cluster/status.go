@@ -70,8 +70,8 @@ type Status struct {
 	LevelWaits string `json:"level_waits,omitempty"`
 	// LastBackup is when the last verified backup through this node ended.
 	LastBackup time.Time `json:"last_backup,omitzero"`
-	// BackupLagMS is the time since a continuous backup through this node last had every write; 0 if
-	// there is none. The lowest of all nodes is that of the cluster.
+	// BackupLagMS is the time since a continuous backup through this node last had every write; 0
+	// if there is none. The lowest of all nodes is that of the cluster.
 	BackupLagMS int64 `json:"backup_lag_ms,omitempty"`
 	// Vitals is nil if the node does not answer, or if it or the node that asked it is of a release
 	// without vitals.

@@ -265,8 +265,8 @@ func (g *group) destroy() {
 }
 
 // consumersWhileFull is how many consumers a group may reach while the disks are full, or
-// the memory is at its second limit. A new worker must be able to join then, but a program that leaks
-// names must be stopped.
+// the memory is at its second limit. A new worker must be able to join then, but a program that
+// leaks names must be stopped.
 const consumersWhileFull = 1000
 
 // saveIfChanged saves the stream. Consumers can go on with their work on a full disk.

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// outboxBytes is the size at which the queue of frames is full. Until then it accepts a frame of
-	// any size, or a stream of small frames would keep a large one out for ever.
+	// outboxBytes is the size at which the queue of frames is full. Until then it accepts a frame
+	// of any size, or a stream of small frames would keep a large one out for ever.
 	outboxBytes = 4 << 20
 
 	// writeBytes is the size of one Write: large enough to make system calls rare, small enough to

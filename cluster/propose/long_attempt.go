@@ -165,7 +165,8 @@ func (tx *Tx) lacksHeadroom() bool {
 	return true
 }
 
-// took counts the memory of a value that the command has read or made. It may interrupt the command.
+// took counts the memory of a value that the command has read or made. It may interrupt the
+// command.
 func (tx *Tx) took(bytes int) {
 	if !tx.claim.Took(bytes) && tx.attempt.active {
 		tx.attempt.stopped = true

@@ -363,7 +363,8 @@ func (p *Proposer) build(b *builder) {
 		ops := b.entry.ops
 		complete := p.takes(b.entry, r) && p.evaluate(r, tx)
 		if !complete {
-			// After a large write, the order decides anew. So a small one waits for one of them at most.
+			// After a large write, the order decides anew. So a small one waits for one of them at
+			// most.
 			r.missed = b.entry.ops == ops && b.entry.largeSince.IsZero()
 			return
 		}

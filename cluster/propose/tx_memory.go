@@ -61,8 +61,8 @@ const (
 	// receipts then take less than a tenth of it. They get at least minSlots.
 	bytesPerSlot = 4 << 10
 	minSlots     = 1000
-	// Commands wait for garbage until it has made no room for garbageTime. Compacting etcd's history
-	// takes 1.5 s to begin. They try again after each roomPause.
+	// Commands wait for garbage until it has made no room for garbageTime. Compacting etcd's
+	// history takes 1.5 s to begin. They try again after each roomPause.
 	garbageTime = 5 * time.Second
 	roomPause   = 100 * time.Millisecond
 )

@@ -59,8 +59,8 @@ func (r *run) reply(n int) {
 	r.meter.Need(r.claim.Fits(r.replied))
 }
 
-// noteWrite is called before each command that writes. At its limit on memory, Redis judges a script
-// by the first of these, unless the script has the flag allow-oom.
+// noteWrite is called before each command that writes. At its limit on memory, Redis judges a
+// script by the first of these, unless the script has the flag allow-oom.
 func (r *run) noteWrite(spec *command.Spec) {
 	if !r.wrote && (r.allowOOM || !slices.Contains(spec.Flags, "denyoom")) {
 		r.claim.Raise(headroom.Tolerated)

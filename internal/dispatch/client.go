@@ -70,8 +70,8 @@ type Client struct {
 	untaken  bool        // no leader has taken their last try
 	hurried  bool        // they have Mode.Within, and the node lacks a leader
 	heldBack heldBack
-	// waitedEarly is how long the commands that have not run yet have waited for the feature level and
-	// the users. It counts towards their budget.
+	// waitedEarly is how long the commands that have not run yet have waited for the feature level
+	// and the users. It counts towards their budget.
 	waitedEarly time.Duration
 
 	woken wait.Signal   // see Wake

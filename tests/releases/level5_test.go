@@ -31,7 +31,8 @@ const (
 	// Its node has limitedMemory, and limitedKeys keys of 60 KB take more than half of its limit.
 	limitedMemory = 64 << 20
 	limitedKeys   = 90
-	// Its import has an event at keptRevision, has reached leftOutUntil, and cuts the history there.
+	// Its import has an event at keptRevision, has reached leftOutUntil, and cuts the history
+	// there.
 	keptRevision, leftOutUntil = importBase + 3, importBase + 5
 )
 
@@ -80,8 +81,8 @@ func wantRecord(n *node, key []byte, kind keyspace.Kind) error {
 	return nil
 }
 
-// withMemory returns a program that finds the given limit in its control group. It needs unshare, so
-// only the recording of a release may use it.
+// withMemory returns a program that finds the given limit in its control group. It needs unshare,
+// so only the recording of a release may use it.
 func (p program) withMemory(t *testing.T, bytes int) program {
 	dir := t.TempDir()
 	script := fmt.Sprintf("#!/bin/sh\nGOMEMLIMIT=off exec unshare -rm sh -c 'mount --bind \"$0\" /sys/fs/cgroup && exec \"$@\"' %s %s \"$@\"\n", dir, p)

@@ -22,8 +22,8 @@ const (
 	ballastKeys = 200
 )
 
-// TestQueuesDoAsWellAsOnRedisInAFullMemory starts each worker when its backlog has filled the memory.
-// The page on queues has the results.
+// TestQueuesDoAsWellAsOnRedisInAFullMemory starts each worker when its backlog has filled the
+// memory. The page on queues has the results.
 func TestQueuesDoAsWellAsOnRedisInAFullMemory(t *testing.T) {
 	t.Parallel()
 	ours, theirs := newFullStore(t, startCluster(t)), newFullStore(t, []string{startRedis(t)})

@@ -154,8 +154,8 @@ type inBucket struct {
 const (
 	// bucketPause makes about one object a second, because stores charge for each request.
 	bucketPause = time.Second
-	// bucketGCPercent keeps the process small. Its heap is a few large buffers without pointers, so a
-	// collection costs little.
+	// bucketGCPercent keeps the process small. Its heap is a few large buffers without pointers, so
+	// a collection costs little.
 	bucketGCPercent = 40
 )
 

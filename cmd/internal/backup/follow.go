@@ -199,8 +199,8 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 	}
 	for first, counted := true, false; ctx.Err() == nil; first = false {
 		if !counted && f.based.Load() > f.start {
-			// From now on, the node takes each request as proof that the entries before it can be restored.
-			// A node of release 0.7 refuses this.
+			// From now on, the node takes each request as proof that the entries before it can be
+			// restored. A node of release 0.7 refuses this.
 			if _, err := c.call("RAFTCASK", "BACKUP-DONE"); err != nil && !isRefusal(err, "") {
 				return err
 			}

@@ -87,7 +87,8 @@ func newMount(r *bucket.Reader) *mount {
 		}
 		m.logs[path], size = append(m.logs[path], l), size+l.Object.Length
 	}
-	// An empty last file lets a replay from a later base skip the log, which may need an earlier key.
+	// An empty last file lets a replay from a later base skip the log, which may need an earlier
+	// key.
 	if n := len(r.Logs); n > 0 && r.Logs[n-1].First <= r.Logs[n-1].Last {
 		file := logFile{r.Logs[n-1].Start, r.Logs[n-1].Last + 1}
 		h.logs, m.logs[h.path(file.name())] = append(h.logs, file), nil

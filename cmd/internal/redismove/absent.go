@@ -107,7 +107,8 @@ func (s server) commandStats(ctx context.Context) (state, error) {
 	return parseState(text(info)), unlessProblem(err)
 }
 
-// advise is the look of an import that does not follow. A file does not tell what its server has run.
+// advise is the look of an import that does not follow. A file does not tell what its server has
+// run.
 func (j *job) advise(ctx context.Context) error {
 	var stats []state
 	for _, n := range j.nodes() {

@@ -164,7 +164,8 @@ func TestDeletionInAFullMemoryFreesItWithoutAFurtherWrite(t *testing.T) {
 	}
 }
 
-// TestSweepBesideABurialLeavesOnlyLiveKeys writes, compacts and sweeps in any order during a deletion.
+// TestSweepBesideABurialLeavesOnlyLiveKeys writes, compacts and sweeps in any order during a
+// deletion.
 func TestSweepBesideABurialLeavesOnlyLiveKeys(t *testing.T) {
 	const keys = 3 * sweepVersions
 	for seed := range uint64(4) {

@@ -170,7 +170,8 @@ func (s *store) buryAndSweep() (more bool) {
 	return true
 }
 
-// dropReplaced deletes what versions have replaced, and the deletions that no watch can see any more.
+// dropReplaced deletes what versions have replaced, and the deletions that no watch can see any
+// more.
 func (s *store) dropReplaced(versions []version) {
 	for i := range versions {
 		v := &versions[i]

@@ -65,9 +65,10 @@ const (
 	// A shared message takes no further batch when it has this many commands or bytes.
 	messageCalls = 4096
 	messageBytes = 256 << 10
-	// A message with more than agedBytes tells the leader how long it has waited. The gate lets only
-	// two or three of them leave at once, so this node's clients would wait four times as long as the
-	// leader's. Smaller ones must queue there like new writes, because the gate's pace relies on that.
+	// A message with more than agedBytes tells the leader how long it has waited. The gate lets
+	// only two or three of them leave at once, so this node's clients would wait four times as long
+	// as the leader's. Smaller ones must queue there like new writes, because the gate's pace
+	// relies on that.
 	agedBytes = 512 << 10
 	// maxSlots limits the messages that are on their way, and so the receipts of this node.
 	maxSlots = 1024
@@ -245,7 +246,8 @@ func (f *forwarder) watchLeader(t *message) func() {
 // over. Any other end tells nothing about the link.
 func (f *forwarder) leaveGate(t *message, answer []byte, err error) {
 	usual := f.remote.load.ForwardTime()
-	// Whatever the leader does not queue would wait on the link. Its own window takes the margin too.
+	// Whatever the leader does not queue would wait on the link. Its own window takes the margin
+	// too.
 	queued := f.remote.load.Backlog() + flow.Margin
 	for _, p := range t.members {
 		switch {
@@ -505,8 +507,8 @@ func (t *message) deliver(b []byte, crowded bool) bool {
 	return err == nil
 }
 
-// deliverSettled is deliver for the answer to askSettle. Before the end of a try, the reason for that
-// question was a lost leader or connection, and not the time.
+// deliverSettled is deliver for the answer to askSettle. Before the end of a try, the reason for
+// that question was a lost leader or connection, and not the time.
 func (t *message) deliverSettled(b []byte) bool {
 	for _, p := range t.members {
 		if p != nil {

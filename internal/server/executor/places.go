@@ -18,9 +18,9 @@ const (
 )
 
 // places lets a write keep its age when it comes again, after it has waited in vain in the leader's
-// queue. The next try may come from the dispatcher, from a follower of any release, or from the SDK,
-// and no message says that it is one. So the leader recognizes a write by its look. A mistake only
-// lets another write go earlier. The zero value is empty.
+// queue. The next try may come from the dispatcher, from a follower of any release, or from the
+// SDK, and no message says that it is one. So the leader recognizes a write by its look. A mistake
+// only lets another write go earlier. The zero value is empty.
 type places struct {
 	any atomic.Bool // arrivals is not empty
 

@@ -13,7 +13,8 @@ import (
 const (
 	// successorInterval is the time between two checks whether another node leads.
 	successorInterval = 50 * time.Millisecond
-	// renewalTime is how much longer than other tries that of a renewal with a short budget may last.
+	// renewalTime is how much longer than other tries that of a renewal with a short budget may
+	// last.
 	renewalTime = 7 * time.Second
 	// slackInterval is the time between two looks at the slack, once such a renewal is late.
 	slackInterval = 50 * time.Millisecond

@@ -78,8 +78,8 @@ func (t *try) begin(load Load, travel, waited time.Duration) {
 	t.roomy = slack == 0 && t.Deadline().Sub(now) > longestRead
 }
 
-// lastDeparture returns until when a batch may wait for room on the link to the leader. Afterwards it
-// may have to wait behind the leader's backlog, for which up to half of the budget is kept.
+// lastDeparture returns until when a batch may wait for room on the link to the leader. Afterwards
+// it may have to wait behind the leader's backlog, for which up to half of the budget is kept.
 func (t *try) lastDeparture(backlog time.Duration) time.Time {
 	if t.began.IsZero() {
 		return t.end
@@ -151,8 +151,8 @@ func (t *try) forReads(ctx context.Context) (context.Context, context.CancelFunc
 	return context.WithDeadline(ctx, t.Deadline())
 }
 
-// forwardedEnd returns the end of a try that another node has passed on. It is a little earlier than
-// the sender's own.
+// forwardedEnd returns the end of a try that another node has passed on. It is a little earlier
+// than the sender's own.
 func forwardedEnd(ctx context.Context) time.Time {
 	if deadline, ok := ctx.Deadline(); ok {
 		return deadline
@@ -160,8 +160,8 @@ func forwardedEnd(ctx context.Context) time.Time {
 	return time.Now().Add(wait.TryTime)
 }
 
-// forwardedPatience returns how long the leader waits for the outcome of such a try. The sender gets
-// an answer in time, even if that is UNKNOWN.
+// forwardedPatience returns how long the leader waits for the outcome of such a try. The sender
+// gets an answer in time, even if that is UNKNOWN.
 func forwardedPatience(ctx context.Context) time.Duration {
 	return time.Until(forwardedEnd(ctx)) - answerTime
 }

@@ -23,8 +23,8 @@ import (
 // Access says how the nodes of a cluster recognize each other. With the zero value they trust
 // everybody who reaches them.
 type Access struct {
-	// SecretFile names the file with the cluster's secret. A change of it counts only until the node
-	// has met another one.
+	// SecretFile names the file with the cluster's secret. A change of it counts only until the
+	// node has met another one.
 	SecretFile string
 	// Secret has the text of such a file, for a node without one.
 	Secret string

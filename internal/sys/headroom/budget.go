@@ -34,14 +34,14 @@ type Budget struct {
 }
 
 const (
-	// fillRate is more bytes than a process can fill in a microsecond. A measurement loses its worth
-	// at that rate, so a node with much memory seldom measures.
+	// fillRate is more bytes than a process can fill in a microsecond. A measurement loses its
+	// worth at that rate, so a node with much memory seldom measures.
 	fillRate = 8 << 10
 	// leastGain must be left after a collection, or the next megabyte would cause another one.
 	leastGain = 4 << 20
-	// A command waits while others have claims, or had some within drainTime, in which their replies
-	// are sent. It looks again after each waitPause. It gives up after it has been the next for
-	// nextTime, or has stood in line for lineTime.
+	// A command waits while others have claims, or had some within drainTime, in which their
+	// replies are sent. It looks again after each waitPause. It gives up after it has been the next
+	// for nextTime, or has stood in line for lineTime.
 	drainTime = 300 * time.Millisecond
 	waitPause = 2 * time.Millisecond
 	nextTime  = time.Second
@@ -59,8 +59,8 @@ func NewBudget(spare func() int64, collect func()) *Budget {
 // LargeBytes is the size from which a request or a reply is worth a call of Absorb.
 const LargeBytes = 32 << 10
 
-// Absorb is called when a client has taken so many bytes. If no memory is to spare after a megabyte of
-// these, it collects the garbage before it returns, so clients cannot outrun the collector. It
+// Absorb is called when a client has taken so many bytes. If no memory is to spare after a megabyte
+// of these, it collects the garbage before it returns, so clients cannot outrun the collector. It
 // returns false if that was in vain. A nil Budget does nothing.
 func (b *Budget) Absorb(bytes int64) bool {
 	if b == nil || b.unabsorbed.Add(bytes) < stepBytes {
@@ -90,8 +90,8 @@ func (b *Budget) AfterRead(bytes int) {
 	}
 }
 
-// exchange gives held bytes back, and claims wanted bytes if there is room for them. If pause is not
-// nil, exchange may call it, and then wait for other commands.
+// exchange gives held bytes back, and claims wanted bytes if there is room for them. If pause is
+// not nil, exchange may call it, and then wait for other commands.
 func (b *Budget) exchange(held, wanted int64, pause func()) (granted bool) {
 	b.mu.Lock()
 	b.claimed -= held

@@ -42,8 +42,8 @@ const (
 	stepBytes = 1 << 20
 	// crowdBytes is how much it may take before it waits for others.
 	crowdBytes = 64 << 10
-	// A result needs memory for itself, and for two copies: one while it grows or is encoded, and one
-	// on its way to a client or a node.
+	// A result needs memory for itself, and for two copies: one while it grows or is encoded, and
+	// one on its way to a client or a node.
 	copies = 3
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// AwaitsRoom stands in place of the id of a long command, for a command that waits until garbage has
-// left the index.
+// AwaitsRoom stands in place of the id of a long command, for a command that waits until garbage
+// has left the index.
 const AwaitsRoom uint64 = math.MaxUint64
 
 // Shortage tells those who can remove garbage that commands wait for it.

@@ -16,8 +16,8 @@ const followedFile = "continuous-backup"
 // copy is then too high as well, and shows the trouble.
 const forgetAfter = 2 * 24 * time.Hour
 
-// RecordStored notes that a continuous backup has all writes up to a moment. It does not sync: after
-// a power cut, the lag only looks higher.
+// RecordStored notes that a continuous backup has all writes up to a moment. It does not sync:
+// after a power cut, the lag only looks higher.
 func RecordStored(dir string, upTo time.Time) error {
 	name := filepath.Join(dir, followedFile)
 	err := os.Chtimes(name, upTo, upTo)

@@ -40,8 +40,8 @@ func FreeMemory(root string) (lowest int64) {
 }
 
 // SpareMemory is FreeMemory less a reserve for the program's code, the kernel's buffers and bursts
-// of garbage: an eighth of each limit, and 256 MiB at most. It is negative if the reserve is in use,
-// and has no limit if the system tells none.
+// of garbage: an eighth of each limit, and 256 MiB at most. It is negative if the reserve is in
+// use, and has no limit if the system tells none.
 func SpareMemory(root string) int64 {
 	lowest := int64(math.MaxInt64)
 	for _, b := range bounds(root) {
@@ -56,9 +56,9 @@ type bound struct {
 	used  func() int64 // by all processes that share the limit
 }
 
-// controlGroups says where each version of control groups has its figures. A container sees no group
-// above its own, but version 1 tells their lowest limit. Beyond memory.high, the kernel slows a
-// process down so much that it is as good as dead.
+// controlGroups says where each version of control groups has its figures. A container sees no
+// group above its own, but version 1 tells their lowest limit. Beyond memory.high, the kernel slows
+// a process down so much that it is as good as dead.
 var controlGroups = []struct {
 	label, mount      string
 	limits            []figure

@@ -22,17 +22,18 @@ const (
 	OutcomeTime = 200 * time.Millisecond
 	// LeastTime is the earliest Deadline. It leaves room for one try.
 	LeastTime = TryTime + OutcomeTime
-	// Overtime is how long after the Deadline the latest time is. In a queue that is longer than the
-	// budget, every write gets its turn at the last moment, and needs this time for its outcome.
+	// Overtime is how long after the Deadline the latest time is. In a queue that is longer than
+	// the budget, every write gets its turn at the last moment, and needs this time for its
+	// outcome.
 	Overtime = 3 * time.Second
 	// TimePerMiB is how much longer a budget, QueueTime and TryTime are for each MiB.
 	TimePerMiB = 100 * time.Millisecond
 )
 
 // Budget is the time of a command. It is fixed when the command arrives, and only a long command
-// moves it (Extend). Its Deadline is --leader-wait later, but LeastTime at least, and TimePerMiB more
-// for each MiB. By then the client has its reply, the last refusal, or UNKNOWN. Only the last try of
-// a write under overload may use the Overtime too. That is the command's latest time.
+// moves it (Extend). Its Deadline is --leader-wait later, but LeastTime at least, and TimePerMiB
+// more for each MiB. By then the client has its reply, the last refusal, or UNKNOWN. Only the last
+// try of a write under overload may use the Overtime too. That is the command's latest time.
 //
 // Within the budget, the executor makes one try after another, each at the node that leads at that
 // moment, and the dispatcher holds the command between two tries. Slow disks and overload make a

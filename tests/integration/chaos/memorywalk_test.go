@@ -88,8 +88,8 @@ const (
 	largeMemberBytes = 40_000
 )
 
-// store makes a key of a group of commands. Its first member is "1". A string cannot be that large, so
-// commands on strings name it many times.
+// store makes a key of a group of commands. Its first member is "1". A string cannot be that large,
+// so commands on strings name it many times.
 func store(t *testing.T, c *harness.Redis, kind, key string, members, memberBytes int) {
 	t.Helper()
 	do := func(args ...string) {

@@ -5,12 +5,12 @@
 //	raftcask.lock                                    while a Writer runs (package s3)
 //	CLUSTER/data/FILE-OFFSET-CONTENT-*               a piece of a file of a whole copy
 //	CLUSTER/base-INDEX-TIME-*                        the index of a whole copy: its files' pieces
-//	CLUSTER/log/LAST-FIRST-START-TERM-TIME-*         the entries from FIRST to LAST (package entrylog)
+//	CLUSTER/log/LAST-FIRST-START-TERM-TIME-*         entries from FIRST to LAST (package entrylog)
 //
-// The * is LENGTH-SIZE-CRC.zst, with .age after it if the object is encrypted (package seal). LENGTH
-// is that of the contents; SIZE and CRC (CRC-32C) describe the object. Pieces and the log are
-// encrypted, and names and indexes are not. So a process without the private key can go on, prune,
-// and check for damage.
+// The * is LENGTH-SIZE-CRC.zst, with .age after it if the object is encrypted (package seal).
+// LENGTH is that of the contents; SIZE and CRC (CRC-32C) describe the object. Pieces and the log
+// are encrypted, and names and indexes are not. So a process without the private key can go on,
+// prune, and check for damage.
 //
 // An index is written after its pieces and removed before them, so every whole copy in a listing is
 // complete. Whole copies share the pieces that they have in common. Log objects with the same START

@@ -222,7 +222,8 @@ func (r *Reader) Holes() (damage []string) {
 	return damage
 }
 
-// Verify compares objects with the checksums in their names, and returns the damage of each, or nil.
+// Verify compares objects with the checksums in their names, and returns the damage of each, or
+// nil.
 func (r *Reader) Verify(ctx context.Context, objects []Object) (faults []error, _ error) {
 	faults = make([]error, len(objects))
 	group, ctx := errgroup.WithContext(ctx)

@@ -7,8 +7,9 @@
 //	RAFTCASK BACKUP-READ … WITHINDEX             → the bytes, and the index of the last applied entry
 //	RAFTCASK BACKUP-DONE                         → the backup counts as the node's last one
 //
-// A continuous backup asks for the next entries only when it has stored the earlier ones. So once it
-// has sent BACKUP-DONE on the connection that follows the log, its requests show its lag (lag.go).
+// A continuous backup asks for the next entries only when it has stored the earlier ones. So once
+// it has sent BACKUP-DONE on the connection that follows the log, its requests show its lag
+// (lag.go).
 //
 // A checkpoint keeps the files that merges have replaced, so none is held without a limit. Each has
 // a goroutine that releases it when the connection closes, when the client stalls or is too slow,
