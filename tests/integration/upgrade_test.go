@@ -92,7 +92,7 @@ func TestRollingUpgradeLosesNoCall(t *testing.T) {
 		}
 	}
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 5")
+	awaitStatus(t, last, "feature level 6")
 	if reply := last.Ask("DELPREFIX", "nothing"); reply != int64(0) {
 		t.Errorf("a new command: %v", reply)
 	}
@@ -124,7 +124,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	c.MustWrite("k", 20, c.Nodes...)
 	n := c.Follower()
-	awaitStatus(t, n, "feature level 5")
+	awaitStatus(t, n, "feature level 6")
 	n.Stop()
 	before := filesOf(t, n.Data)
 	n.Program = old
@@ -148,7 +148,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	newcomer.Program = old
 	c.Nodes = append(c.Nodes, newcomer) // so that it ends with the test
 	newcomer.Start()
-	newcomer.AwaitLog("has agreed to feature level 5, and this node supports only level 0")
+	newcomer.AwaitLog("has agreed to feature level 6, and this node supports only level 0")
 	if id := newcomer.ClusterIDOnDisk(); id != "" {
 		t.Errorf("the old version has joined cluster %s", id)
 	}
@@ -196,7 +196,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 	expect(fmt.Sprintf("[1 [%s] %[1]s [0 [%[1]s]]]", key), all...)
 	expect("[1 OK]", []string{"GET", key}, []string{"RENAME", key, "mine"})
 
-	awaitStatus(t, n, "feature level 5")
+	awaitStatus(t, n, "feature level 6")
 	expect("[1 [mine] mine [0 [mine]]]", all...)
 	for _, args := range [][]string{{"GET", key}, {"SET", key, "2"}, {"RENAME", "mine", key}, {"EVAL", "return redis.call('set', ARGV[1], 2)", "0", key}} {
 		if reply := fmt.Sprint(n.Ask(args...)); !strings.Contains(reply, "this key is reserved") {
@@ -204,7 +204,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 		}
 	}
 	expect("[OK 0 [] <nil> [0 []]]", append([][]string{{"FLUSHALL"}}, all...)...)
-	awaitStatus(t, n, "feature level 5")
+	awaitStatus(t, n, "feature level 6")
 	if digest := fmt.Sprint(c.Leader().Ask("RAFTCASK", "DIGEST")); !strings.Contains(digest, `"keys":0`) {
 		t.Errorf("the digest counts hidden keys: %s", digest)
 	}
@@ -253,7 +253,7 @@ func TestRollingUpgradeFromCollections(t *testing.T) {
 		awaitStatus(t, first, "the next level waits: n3 supports only level 1")
 	}
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 5")
+	awaitStatus(t, last, "feature level 6")
 	useLevelOne()
 	last.Ask("LEASE", "REVOKE", lease)
 	load.WaitForProgress(t, 200)
@@ -310,7 +310,7 @@ func TestRollingUpgradeFromEtcdsAPIAndBack(t *testing.T) {
 	}
 	awaitStatus(t, first, "the next level waits: n3 supports only level 2")
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 5")
+	awaitStatus(t, last, "feature level 6")
 	useLevelTwo()
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
