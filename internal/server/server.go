@@ -16,11 +16,11 @@
 // # Goroutines
 //
 // Server owns the three goroutines that accept connections, one that tells subscribers about a new
-// leader, one that counts the subscribers of other nodes, one that measures the vitals, three that
-// watch the secrets, the certificates and the data directory, and one that starts all parts anew
-// when the node heals (heal.go). If a password is configured, one more goroutine stores it in a new
-// cluster. The ports and package view own the goroutines that they start. Stop ends them all, and
-// waits for them.
+// leader, one that counts the subscribers of other nodes, one that measures the vitals, four that
+// watch the secrets, the certificates, the data directory and the membership, and one that starts
+// all parts anew when the node heals (heal.go). If a password is configured, one more goroutine
+// stores it in a new cluster. The ports and package view own the goroutines that they start. Stop
+// ends them all, and waits for them.
 //
 // # Errors
 //
@@ -64,6 +64,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/turns"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+	"github.com/raftcask/raftcask/internal/web"
 	"github.com/raftcask/raftcask/transport"
 	"github.com/raftcask/raftcask/transport/http"
 	"github.com/raftcask/raftcask/transport/resp"
@@ -89,6 +91,7 @@ type Server struct {
 	node    atomic.Pointer[cluster.Node] // nil until the node is open; the peer port may read it earlier
 	resp    *resp.Server
 	http    *http.Server
+	routes  *web.Router // nil without the HTTP API
 	etcd    etcdParts
 	view    *view.View
 	scripts *eval.Engine
@@ -103,6 +106,7 @@ type Server struct {
 	guard      *datadir.Guard
 	advertised struct{ resp, http, peer string }
 
+	closing  sync.Once // see closeClients
 	stopping atomic.Bool
 	serving  sync.WaitGroup  // the goroutines that accept connections
 	fatal    chan error      // capacity 1, because only the first error matters
@@ -201,6 +205,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 		s.serving.Go(func() { s.backend.StoreFirst(watching, s.cfg.ResetDefaultUser) })
 	}
 	s.serveEtcd(watching)
+	s.serving.Go(func() { s.watchRemoval(watching) })
 	s.warn()
 	return nil
 }
@@ -236,6 +241,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	if err != nil {
 		return &portError{"RESP", "--resp-addr", s.cfg.Resp.Bind, err}
 	}
+	s.routes = s.openRoutes()
 	s.http, err = http.New(http.Config{
 		Network:  s.cfg.Host.Network,
 		Addr:     s.cfg.HTTP.Bind,
@@ -244,7 +250,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 		Live:     func(context.Context) error { return s.node.Load().Live() },
 		Ready:    s.ready,
 		Profiles: s.serveProfile,
-		Door:     s.openRoutes(),
+		Door:     s.routes,
 		Gatherer: s.registry, Logger: s.log,
 	})
 	if err != nil {
@@ -446,10 +452,44 @@ func (s *Server) onFatal(err error) {
 	}
 }
 
-// leftLinger is how long a node that has left its cluster still answers its clients. The answers
-// send them to other nodes. If the node closed a connection immediately, the outcome of a write
-// that is on its way would be unknown.
+// leftLinger is how long a node that is no member any more keeps its ports open. If it closed them
+// immediately, the outcome of a command that is on its way, such as the removal, would be unknown.
 const leftLinger = time.Second
+
+// watchRemoval sends the clients of a removed node elsewhere. Libraries keep a connection after an
+// error reply, and load balancers keep a node whose port is open. The probes and the metrics stay,
+// because they tell the operator what has happened.
+func (s *Server) watchRemoval(ctx context.Context) {
+	for !s.node.Load().Removed() {
+		if !wait.Tick(ctx, guardPause) {
+			return
+		}
+	}
+	if !wait.For(ctx, leftLinger) {
+		return
+	}
+	if s.routes != nil {
+		s.routes.Close()
+	}
+	if err := s.closeClients(); err != nil {
+		s.log.Warn("cannot close the ports for clients", "error", err)
+	}
+}
+
+// closeClients closes the ports of Redis and etcd. The connections finish their current commands,
+// for which they need the node. A second call waits for the first.
+func (s *Server) closeClients() (err error) {
+	s.closing.Do(func() {
+		if s.etcd.port != nil {
+			err = s.etcd.port.Close()
+		}
+		if s.resp != nil {
+			err = errors.Join(err, s.resp.Close())
+			s.dispatcher.Hub().Wait()
+		}
+	})
+	return err
+}
 
 // Wait returns nil when ctx ends or the node has left its cluster. If Wait returns an error, the
 // process must exit without calling Stop.
@@ -487,14 +527,7 @@ func (s *Server) release(ctx context.Context) error {
 	if s.stopWatch != nil {
 		s.stopWatch()
 	}
-	// The client connections finish their current commands, for which they need the node.
-	if s.etcd.port != nil {
-		errs = append(errs, s.etcd.port.Close())
-	}
-	if s.resp != nil {
-		errs = append(errs, s.resp.Close())
-		s.dispatcher.Hub().Wait()
-	}
+	errs = append(errs, s.closeClients())
 	if s.stopCount != nil {
 		s.stopCount()
 	}

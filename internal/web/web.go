@@ -112,6 +112,9 @@ func (rt *Router) Public(prefix string, handler http.Handler) {
 	rt.routes = append(rt.routes, route{prefix: prefix, public: handler})
 }
 
+// AfterClose calls fn in a goroutine of its own after Close.
+func (rt *Router) AfterClose(fn func()) { context.AfterFunc(rt.closing, fn) }
+
 // Serves reports whether a route matches the path.
 func (rt *Router) Serves(path string) bool { return rt.find(path) != nil }
 

@@ -124,8 +124,8 @@ func TestOperatorsMistakesAreRefused(t *testing.T) {
 	if err := gone.Ready(); err == nil {
 		t.Error("/readyz of the removed node says that it serves")
 	}
-	harness.Eventually(t, time.Minute, "a read at the removed node says why it fails", func() error {
-		if got := fmt.Sprint(gone.Ask("GET", "k")); !strings.Contains(got, "was removed from its cluster") {
+	harness.Eventually(t, time.Minute, "the removed node closes its port for clients", func() error {
+		if got := fmt.Sprint(gone.Ask("PING")); !strings.Contains(got, "connection refused") {
 			return errors.New(got)
 		}
 		return nil

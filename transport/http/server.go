@@ -145,6 +145,8 @@ func (s *Server) mount(d *web.Router, limited *crowd) {
 		return d.Connect(limited.began(ctx, conn), below, func() bool { return limited.adopt(below) })
 	}
 	s.server.RegisterOnShutdown(d.Close)
+	// A removed node closes only the router. Its clients must connect anew to reach another node.
+	d.AfterClose(func() { s.server.SetKeepAlivesEnabled(false) })
 }
 
 // Addr returns the address of the listener, with the port that was picked.

@@ -78,7 +78,7 @@ func (c *session) prefersCloseTo(r *command.Reply) bool {
 	switch {
 	case c.client.Quick: // it can try another node
 		return false
-	case refused && c.srv.closed(): // only a new connection cures this
+	case refused && (c.srv.closed() || c.client.Removed()): // only a new connection cures this
 		return true
 	case refused && c.client.Void(): // the login has ended, and a new connection logs in again
 		return c.client.LeaderWait() > 0
