@@ -98,6 +98,8 @@ func (e *UnavailableError) Error() string {
 	switch {
 	case errors.Is(e.Cause, errProtocol):
 		advice = "; connect to the address that the nodes have as --resp-addr"
+	case strings.Contains(fmt.Sprint(e.Cause), full):
+		advice = "; the node is full (--max-clients): an administrator still gets in with \"raftcask do CLIENT LIST\""
 	case errors.Is(e.Cause, ErrClosed), errors.Is(e.Cause, context.Canceled), isTLS(e.Cause):
 		advice = ""
 	}

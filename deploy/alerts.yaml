@@ -97,6 +97,13 @@ groups:
         annotations:
           summary: The cluster lacks acknowledged writes that only {{ $labels.member }} has. Keep its data directory.
           runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcasklastcopy
+      - alert: RaftcaskTooManyClients
+        expr: raftcask_connected_clients / raftcask_max_clients > 0.8 or raftcask_etcd_connections / raftcask_max_clients > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The clients of {{ $labels.instance }} take more than 80 % of --max-clients. A full node refuses all but administrators.
+          runbook_url: https://github.com/raftcask/raftcask/blob/main/docs/monitoring.md#raftcasktoomanyclients
       - alert: RaftcaskLeaderChanges
         expr: sum by (job) (increase(raftcask_elections_won_total[15m])) > 3
         labels: {severity: warning}

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"time"
@@ -203,6 +204,12 @@ func (c *Client) Admit(args [][]byte) (Request, *command.Reply) {
 func (c *Client) May(args [][]byte) bool {
 	spec, ok := command.Find(args[0])
 	return ok && spec.AcceptsArgs(len(args)) && !c.who.void && c.who.user != nil && c.who.user.Check(spec, args) == nil
+}
+
+// Administers reports whether the client's user may see the cluster's state or close connections.
+// A full port keeps some room for such clients.
+func (c *Client) Administers() bool {
+	return c.May(bytes.Fields([]byte("raftcask status"))) || c.May(bytes.Fields([]byte("client kill id 1")))
 }
 
 // Readmit judges a request again, by the users that Look has seen last. If the client may no longer

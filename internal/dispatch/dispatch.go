@@ -49,6 +49,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,6 +75,8 @@ type Config struct {
 	Memory *headroom.Budget
 	// LeaderWait is how long commands are held while the cluster has no leader; 0 holds none.
 	LeaderWait time.Duration
+	// IdleTimeout is the first value of Dispatcher.IdleTimeout.
+	IdleTimeout time.Duration
 	// Slack is cluster.Group.Slack. It may be nil.
 	Slack func() time.Duration
 	// OutOfTouch reports whether no leader has answered the node for longer than an election takes.
@@ -106,6 +109,7 @@ type Dispatcher struct {
 	hub      *pubsub.Hub
 	waiting  waitQueues
 	keepers  keepers
+	timeout  atomic.Int64 // see IdleTimeout; in seconds
 	blocked  atomic.Int64 // clients that wait in a command or are held
 
 	lastRequest atomic.Pointer[string] // the latest command about the cluster's nodes, for Client.repeats
@@ -121,6 +125,7 @@ func New(cfg Config, b Backend) *Dispatcher {
 	cfg.Audit, cfg.HoldTime = cmp.Or(cfg.Audit, cfg.Logger), cmp.Or(cfg.HoldTime, holdTime)
 	cfg.ClientMemory, cfg.LeaderWait = cmp.Or(cfg.ClientMemory, 256<<20), min(cfg.LeaderWait, wait.Forever)
 	d := &Dispatcher{cfg: cfg, backend: b, failedLogins: cfg.Audit, stats: newStatistics(), clients: map[*Client]struct{}{}}
+	d.timeout.Store(int64(min(math.Ceil(cfg.IdleTimeout.Seconds()), maxTimeout)))
 	ended, end := context.WithCancel(context.Background())
 	end()
 	d.ended = ended

@@ -58,9 +58,11 @@ const (
 )
 
 var (
-	errMemory    = status.Error(codes.ResourceExhausted, "raftcask: the clients of this node would hold more memory than --client-memory allows; use a limit, or RangeStream")
-	errStreams   = status.Error(codes.ResourceExhausted, "raftcask: this node has no room for further streams and watches in --client-memory")
-	errCrowded   = status.Error(codes.Unavailable, "raftcask: other clients have filled --client-memory of this node; try another one")
+	errMemory  = status.Error(codes.ResourceExhausted, "raftcask: the clients of this node would hold more memory than --client-memory allows; use a limit, or RangeStream")
+	errStreams = status.Error(codes.ResourceExhausted, "raftcask: this node has no room for further streams and watches in --client-memory")
+	errCrowded = status.Error(codes.Unavailable, "raftcask: other clients have filled --client-memory of this node; try another one")
+	// errFull has the words after which etcd's library sends even a write to another node.
+	errFull      = status.Error(codes.Unavailable, "there is no connection available")
 	errNoRequest = status.Error(codes.InvalidArgument, "raftcask: the call has no request")
 )
 
@@ -134,6 +136,10 @@ func (c *call) run() (err error) {
 	if !m.is(public) {
 		if err := c.logIn(); err != nil {
 			return err
+		}
+		if client := c.session.client; c.conn.isSpare() && !client.Administers() && !client.Etcd().IsRoot(client.User()) {
+			c.server.log.Warn("a client of etcd's API is refused: the port has too many (--max-clients, or the limit of open files)", "client", c.conn.socket.RemoteAddr())
+			return errFull
 		}
 	}
 	if m.is(aboutNode) && !c.may(&mvcc.Request{Verb: mvcc.Status}) {

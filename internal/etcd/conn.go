@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,7 @@ type conn struct {
 	// owner runs no command. It has the memory of the connection, which is closed if it takes most.
 	owner    *dispatch.Client
 	loggedIn atomic.Bool
+	spare    atomic.Bool // it is in Server.spare
 
 	// open sets these.
 	first     []byte // was read to tell the protocols apart
@@ -58,32 +60,74 @@ func withProtocols(c *tls.Config) *tls.Config {
 	return c
 }
 
+// spareConns is how many connections a full port keeps for administrators.
+const spareConns = 8
+
 // admit returns nil, and closes the socket, if there is no room for it. The oldest connection that
-// has never logged in makes room.
+// has never logged in makes room. Without one, the new connection is a spare one. Programs may log
+// in as administrators too, so it then replaces the oldest spare one if need be.
 func (s *Server) admit(socket net.Conn) *conn {
 	c := &conn{server: s, socket: rawtcp.Wrap(socket), accepted: time.Now()}
 	c.owner = s.cfg.Dispatcher.NewClient(s.ctx, dispatch.Origin{Addr: socket.RemoteAddr(), Port: port, Disconnect: c.disconnect})
 	s.mu.Lock()
 	var surplus *conn
-	if len(s.conns) >= s.cfg.MaxConns || fdlimit.Left(socket) < fdlimit.Reserve() {
+	switch {
+	case fdlimit.Left(socket) < fdlimit.Reserve()/2:
 		surplus = c
-		for other := range s.conns {
-			if !other.loggedIn.Load() && other.accepted.Before(surplus.accepted) {
-				surplus = other
-			}
-		}
+	case !s.hasRoomLocked(socket):
+		surplus = s.makeRoomLocked(c)
 	}
 	s.conns[c] = struct{}{}
 	s.mu.Unlock()
 	s.metrics.conns.Inc()
 	if surplus != nil {
 		s.log.Warn("a client of etcd's API is closed: the port has too many (--max-clients, or the limit of open files)", "client", surplus.socket.RemoteAddr())
-		_ = surplus.Close() // it has no calls
+		_ = surplus.Close() // its library connects again
 	}
 	if surplus == c {
 		return nil
 	}
 	return c
+}
+
+func (s *Server) hasRoomLocked(socket net.Conn) bool {
+	return len(s.conns)-len(s.spare) < s.cfg.MaxConns && fdlimit.Left(socket) >= fdlimit.Reserve()
+}
+
+// makeRoomLocked returns the connection that must be closed for c, if any.
+func (s *Server) makeRoomLocked(c *conn) (surplus *conn) {
+	for other := range s.conns {
+		if !other.loggedIn.Load() && !other.spare.Load() && (surplus == nil || other.accepted.Before(surplus.accepted)) {
+			surplus = other
+		}
+	}
+	if surplus != nil {
+		return surplus
+	}
+	c.spare.Store(true)
+	if s.spare = append(s.spare, c); len(s.spare) > spareConns {
+		return s.spare[0]
+	}
+	return nil
+}
+
+// isSpare reports whether only administrators may use the connection. It becomes an ordinary one
+// when the port has room.
+func (c *conn) isSpare() bool {
+	if !c.spare.Load() {
+		return false
+	}
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	if c.server.hasRoomLocked(c.socket) {
+		c.unspareLocked()
+	}
+	return c.spare.Load()
+}
+
+func (c *conn) unspareLocked() {
+	c.spare.Store(false)
+	c.server.spare = slices.DeleteFunc(c.server.spare, func(other *conn) bool { return other == c })
 }
 
 const (
@@ -216,6 +260,7 @@ func (c *conn) Close() error {
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
 	delete(c.server.conns, c)
+	c.unspareLocked()
 	c.server.metrics.conns.Dec()
 	return nil
 }

@@ -127,6 +127,7 @@ type Server struct {
 
 	mu     sync.Mutex
 	conns  map[*conn]struct{} // guarded by mu
+	spare  []*conn            // those of conns beyond MaxConns, the oldest first; guarded by mu
 	closed bool               // guarded by mu
 }
 

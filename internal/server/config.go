@@ -64,6 +64,8 @@ type Config struct {
 	// MaxClients limits the clients of the RESP port, and separately those of the HTTP API. Each
 	// one costs two buffers and a goroutine.
 	MaxClients int
+	// IdleTimeout is the time after which the RESP port closes an idle client. Zero closes none.
+	IdleTimeout time.Duration
 	// ClientMemory is how many bytes all clients may hold together; see DefaultClientMemory.
 	ClientMemory int64
 	// LeaderWait is how long the commands of plain clients are held while the cluster has no leader.

@@ -2,16 +2,24 @@ package server
 
 import (
 	"bufio"
+	"context"
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
+	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -93,5 +101,106 @@ func TestRemovedNodeSendsItsClientsElsewhere(t *testing.T) {
 			t.Errorf("/readyz answers %d", status)
 		}
 		m.stop()
+	})
+}
+
+func TestTimeoutClosesOnlyIdleClients(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		m := h.roles()[1]
+		idle, busy, subscriber, worker, monitor := h.keep(m, ":7379"), h.keep(m, ":7379"), h.keep(m, ":7379"), h.keep(m, ":7379"), h.keep(m, ":7379")
+		subscriber.do("SUBSCRIBE news")
+		monitor.do("MONITOR")
+		_, _ = io.WriteString(worker, "BLPOP jobs 0\r\n")
+		if time.Sleep(time.Minute); idle.closed() {
+			t.Error("a client is closed without a timeout")
+		}
+		busy.do("CONFIG SET timeout 5")
+		for range 5 {
+			time.Sleep(4 * time.Second)
+			if got := busy.do("PING"); got != "+PONG" {
+				t.Fatalf("the busy client gets %s", got)
+			}
+		}
+		busy.do("RPUSH jobs 1")
+		time.Sleep(3 * time.Second) // the worker's time begins with its reply
+		if got := []bool{idle.closed(), subscriber.closed(), worker.closed(), monitor.closed()}; !slices.Equal(got, []bool{true, false, false, false}) {
+			t.Errorf("closed, of the idle client, the subscriber, the worker and the monitor: %v", got)
+		}
+		if time.Sleep(4 * time.Second); !worker.closed() {
+			t.Error("the worker stays after its wait")
+		}
+	})
+}
+
+func TestAdministratorGetsIntoAFullRedisPort(t *testing.T) {
+	const full = "-ERR max number of clients reached"
+	withHolding(t, func(h *holding) {
+		m := h.leader()
+		m.do("ACL SETUSER app on >secret ~* +@all -@dangerous")
+		for range 200 { // with all rights, so they fill the reserve too
+			h.keep(m, ":7379").do("INFO server")
+		}
+		app, silent := h.keep(m, ":7379"), h.keep(m, ":7379")
+		app.do("AUTH app secret")
+		for who, got := range map[string]string{"a user": app.do("CLIENT ID"), "a write": m.do("SET k v"), "a library": m.do("HELLO 3"), "a check": m.do("PING")} {
+			if got != full {
+				t.Errorf("%s gets %s", who, got)
+			}
+		}
+		if reply, _ := rig.ReadReply(silent.in); reply.Line != full {
+			t.Errorf("a silent client gets %q", reply.Line)
+		}
+
+		cli, err := client.New(client.Options{Addrs: []string{m.ip.String()}, Dialer: h.client.DialContext, ClientName: "raftcask-cli"})
+		h.must(err)
+		defer cli.Close()
+		_, err = cli.Do(h.ctx, "RAFTCASK", "STATUS")
+		h.must(err)
+
+		admin := h.keep(m, ":7379")
+		admin.do("CLIENT LIST")
+		for range 100 {
+			time.Sleep(time.Millisecond)
+			h.keep(m, ":7379")
+		}
+		if got := admin.do("CONFIG SET maxclients 500") + admin.do("SET k v"); got != "+OK+OK" {
+			t.Errorf("after a flood, the administrator gets %s", got)
+		}
+	})
+}
+
+func TestAdministratorGetsIntoFullPortsOfEtcdAndHTTP(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		m := h.leader()
+		m.do("ACL SETUSER app on >secret +@all -@dangerous +etcd ~*")
+		put := func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("k")})
+			return err
+		}
+		first := h.etcd(m)
+		h.must(put(h.ctx, first))
+		for range 120 {
+			h.must(put(h.ctx, h.etcd(m)))
+			h.keep(m, ":8379").get("/v1/kv/first")
+		}
+		if _, open := h.http(m, "GET", "/metrics", "", ""); !strings.Contains(open, "\nraftcask_etcd_connections 108\n") {
+			t.Error("the port for etcd's API has not 100 connections and 8 spare ones")
+		}
+		conn := h.etcd(m)
+		login, err := pb.NewAuthClient(conn).Authenticate(h.ctx, &pb.AuthenticateRequest{Name: "app", Password: "secret"})
+		h.must(err)
+		app := metadata.AppendToOutgoingContext(h.ctx, rpctypes.TokenFieldNameGRPC, login.Token)
+		if err := put(app, conn); status.Code(err) != codes.Unavailable {
+			t.Errorf("a user of the full port gets %v", err)
+		}
+		h.must(first.Close())
+		time.Sleep(time.Second)
+		h.must(put(app, conn))
+
+		for path, want := range map[string]int{"/v1/kv/first": http.StatusTooManyRequests, "/ui/api/clients": http.StatusOK, "/ui/api/clients?token=app:secret": http.StatusTooManyRequests} {
+			if got := h.keep(m, ":8379").get(path); got != want {
+				t.Errorf("%s answers %d, want %d", path, got, want)
+			}
+		}
 	})
 }

@@ -225,7 +225,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	}
 	secure := s.clientTLS.config(s.turns.Pace)
 	s.dispatcher = dispatch.New(dispatch.Config{
-		LeaderWait: s.cfg.LeaderWait, OutOfTouch: func() bool { return s.view.OutOfTouch(time.Now()) },
+		LeaderWait: s.cfg.LeaderWait, IdleTimeout: s.cfg.IdleTimeout, OutOfTouch: func() bool { return s.view.OutOfTouch(time.Now()) },
 		Slack:     func() time.Duration { return s.backend.node.Group().Slack() },
 		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Memory: s.headroom, Logger: s.log, Audit: audit, Turns: s.turns,
 	}, &s.backend)

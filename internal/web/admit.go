@@ -72,8 +72,11 @@ func (v *Request) admit() *refusal {
 	v.Client.Quick = !strings.HasPrefix(r.URL.Path, "/v1/") // the console must show the trouble, not wait
 	refused := v.logIn()
 	if refused == nil && !c.countLocked() {
-		refused = errCrowded
+		// An administrator still gets the console, on a connection that the port may replace.
 		v.W.Header().Set("Connection", "close")
+		if !strings.HasPrefix(r.URL.Path, "/ui/") || !c.client.Administers() {
+			refused = errCrowded
+		}
 	}
 	if refused != nil {
 		c.logOutLocked()

@@ -185,6 +185,10 @@ func (c *session) hello(args [][]byte) {
 		c.reply(*bad)
 		return
 	}
+	if c.reserved.Load() && (name != commandLine || !c.client.Administers()) {
+		c.turnAway()
+		return
+	}
 	c.profile.change(func(info *clientInfo) {
 		info.proto = proto
 		if named {

@@ -20,7 +20,7 @@ var past = time.Unix(1, 0)
 // gets this answer, or any later command on the connection.
 var farewell = command.Farewell()
 
-// leave ends the connection when the server closes.
+// leave ends the connection when the server closes, or when the client has been idle for too long.
 //
 // A plain client gets the replies to all that has arrived, as from a Redis that stops. Libraries
 // connect again when a connection is closed, but many programs exit after an error reply.
@@ -33,7 +33,12 @@ func (c *session) leave() error {
 		c.out.Reply(&farewell, c.proto)
 		return nil
 	}
-	return c.finishPipeline()
+	err := c.finishPipeline()
+	if c.silentInReserve() && !c.quit {
+		c.turnAway()
+		c.finishBatch()
+	}
+	return err
 }
 
 // finishPipeline reads to the end of a pipeline that has begun, unless that takes too long. Some

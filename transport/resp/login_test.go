@@ -456,7 +456,9 @@ func TestUnauthenticatedClientsKeepNobodyOut(t *testing.T) {
 	another.ask("AUTH secret", "+OK\r\n")
 	user.ask("PING", "+PONG\r\n")
 	dial(t, srv).ask("AUTH secret", "+OK\r\n")
-	dial(t, srv).expect("-ERR max number of clients reached\r\n") // no user loses his place
+	late := dial(t, srv)
+	late.ask("AUTH secret", "+OK\r\n")
+	late.ask("GET k", "-ERR max number of clients reached\r\n") // no user loses his place
 }
 
 // TestRevokedPasswordRunsNothingSentAtOnce: the node learns that the password was revoked while it

@@ -25,7 +25,8 @@
 // disconnected. If a client leaves MaxPendingBytes of replies unread, the server runs no more
 // commands of it, but goes on reading them (ahead.go); see also WriteTimeout. All clients share one
 // memory budget (session.weigh). A client that has not logged in may send only short commands, and
-// is disconnected after 10 s (login.go). A panic closes only the connection on which it happened.
+// is disconnected after 10 s (login.go). A full server still lets administrators in (reserve.go). A
+// panic closes only the connection on which it happened.
 //
 // Begin with server.go, which accepts connections, and session.go, which answers commands. Package
 // wire reads and writes the protocol.

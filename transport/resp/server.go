@@ -45,14 +45,14 @@ type Server struct {
 
 	open         context.Context // ends when Close begins
 	shut         context.CancelFunc
-	running      sync.WaitGroup // sessions, refusals and watch
+	running      sync.WaitGroup // sessions and watch
 	leaveTime    time.Duration  // the constant leaveTime; tests change it
 	loginTimeout time.Duration  // the constant loginTimeout; tests change it
 	sparedBytes  int            // see wire.Writer.Spared
-	refusing     chan struct{}  // one element for each running goroutine of refuse
 
 	mu       sync.Mutex // guards what follows
 	sessions map[int64]*session
+	reserve  map[int64]*session // those of sessions that are beyond maxClients
 	lastID   int64
 
 	unauthenticated    atomic.Int64 // clients that have not logged in
@@ -103,16 +103,11 @@ func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
 	return s, nil
 }
 
-// maxRefusals is how many refused clients are told the reason at the same time. Further clients are
-// just disconnected.
-const maxRefusals = 64
-
 func newServer(cfg Config, d *dispatch.Dispatcher, ln net.Listener) *Server {
 	s := &Server{
 		cfg: cfg, dispatcher: d, ln: ln, intake: rawtcp.NewIntake(), limitedLog: logging.Limit(cfg.Logger),
 		leaveTime: leaveTime, loginTimeout: loginTimeout, maxUnauthenticated: maxUnauthenticated,
-		refusing: make(chan struct{}, maxRefusals),
-		sessions: map[int64]*session{}, lastID: randomID(),
+		sessions: map[int64]*session{}, reserve: map[int64]*session{}, lastID: randomID(),
 	}
 	s.maxClients.Store(int64(cfg.MaxClients))
 	s.ctx, s.cut = context.WithCancel(context.Background())
@@ -130,11 +125,12 @@ func randomID() int64 { return rand.Int64N(1 << 52) } //nolint:gosec // an id is
 // Addr returns the address on which the server listens.
 func (s *Server) Addr() net.Addr { return s.ln.Addr() }
 
-// Clients returns the number of connections.
+// Clients returns the number of connections, apart from those that a full server keeps for
+// administrators.
 func (s *Server) Clients() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.sessions)
+	return len(s.sessions) - len(s.reserve)
 }
 
 // Stats returns the current counters.
@@ -238,20 +234,23 @@ func (s *Server) accept(conn net.Conn) {
 		_ = conn.Close() // the connection was never used
 		return
 	}
-	if fdlimit.Left(conn) < fdlimit.Reserve() {
+	left := fdlimit.Left(conn)
+	if left < fdlimit.Reserve()/2 {
 		s.rejected.Add(1)
 		_ = conn.Close() // immediately, because telling the client would keep its descriptor for a while
 		return
 	}
-	full := int64(len(s.sessions)) >= s.maxClients.Load()
-	if (full || s.unauthenticated.Load() >= s.maxUnauthenticated) && !s.makeRoom() && full {
-		s.rejected.Add(1)
-		s.refuse(conn)
-		return
+	scarce := left < fdlimit.Reserve()
+	if !scarce && (s.fullLocked() || s.unauthenticated.Load() >= s.maxUnauthenticated) {
+		s.makeRoom()
 	}
-	s.accepted.Add(1)
 	s.lastID++
 	c := newSession(s, conn, s.lastID)
+	if scarce || s.fullLocked() {
+		s.reserveLocked(c)
+	} else {
+		s.accepted.Add(1)
+	}
 	s.sessions[c.id] = c
 	s.running.Go(func() {
 		defer s.forget(c)
@@ -262,25 +261,29 @@ func (s *Server) accept(conn net.Conn) {
 // makeRoom cuts off a random client that has not logged in, so that such clients cannot keep users
 // out. The oldest one would be a bad choice, because it may be about to log in. The caller holds
 // mu.
-func (s *Server) makeRoom() bool {
+func (s *Server) makeRoom() {
 	for _, c := range s.sessions { // in random order
-		if !c.unauthenticated.Load() {
-			continue
+		if c.unauthenticated.Load() && !c.reserved.Load() {
+			s.evictLocked(c)
+			return
 		}
-		s.rejected.Add(1)
-		delete(s.sessions, c.id)
-		c.setUnauthenticated(false)
-		c.client.CutOff()
-		return true
 	}
-	return false
+}
+
+// evictLocked frees the place of a session at once.
+func (s *Server) evictLocked(c *session) {
+	s.rejected.Add(1)
+	delete(s.sessions, c.id)
+	delete(s.reserve, c.id)
+	c.setUnauthenticated(false)
+	c.client.CutOff()
 }
 
 // filesEvery is how often the free descriptors are checked. On a fast disk, the store may need a
 // new segment every few milliseconds.
 const filesEvery = 100 * time.Millisecond
 
-// watch keeps descriptors free, and counts the commands of each second.
+// watch keeps descriptors free, ends idle sessions, and counts the commands of each second.
 func (s *Server) watch() {
 	files, seconds := time.NewTicker(filesEvery), time.NewTicker(time.Second)
 	defer files.Stop()
@@ -296,6 +299,7 @@ func (s *Server) watch() {
 			now := s.commands.Load()
 			s.perSecond.Store(int64(now - before))
 			before = now
+			s.nudgeIdle()
 		}
 	}
 }
@@ -318,30 +322,11 @@ func (s *Server) keepFilesFree() {
 	}
 }
 
-// refuse tells a client that too many are connected. It does not wait for the client.
-func (s *Server) refuse(conn net.Conn) {
-	select {
-	case s.refusing <- struct{}{}:
-	default:
-		_ = conn.Close() // the connection was never used
-		return
-	}
-	s.running.Go(func() {
-		defer func() { <-s.refusing }()
-		defer func() { _ = conn.Close() }() // nothing is lost by an error
-		if err := conn.SetWriteDeadline(time.Now().Add(lingerTime)); err != nil {
-			return
-		}
-		if _, err := conn.Write([]byte("-ERR max number of clients reached\r\n")); err == nil {
-			linger(s.open, conn, time.Now().Add(lingerTime))
-		}
-	})
-}
-
 func (s *Server) forget(c *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.sessions, c.id)
+	delete(s.reserve, c.id)
 	c.setUnauthenticated(false)
 }
 

@@ -75,6 +75,8 @@ type session struct {
 	independent bool
 
 	unauthenticated atomic.Bool                  // the client has not logged in; shared
+	reserved        atomic.Bool                  // the session is in Server.reserve; shared
+	administered    atomic.Bool                  // it has run an administrator's command there; shared
 	lastActive      atomic.Int64                 // Unix ms; shared
 	lastSpec        atomic.Pointer[command.Spec] // shared
 	profile         profile                      // shared
@@ -251,6 +253,9 @@ func (c *session) read() (int, error) {
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
+		if c.mustLeave() {
+			return 0, errClosing
+		}
 		c.srv.dispatcher.Pace()
 		if told, err := c.tell(); told || err != nil {
 			if err != nil {
@@ -364,6 +369,10 @@ func (c *session) command(args [][]byte) {
 		return
 	default:
 		c.refuse(*refused)
+		return
+	}
+	if !c.hasPlaceFor(r.Spec()) {
+		c.turnAway()
 		return
 	}
 	c.keepOrder(r)

@@ -106,6 +106,7 @@ var await = rig.Eventually
 // effective says what the settings of CONFIG SET do that have an effect.
 var effective = map[string]string{
 	"maxclients":              "The same as `--max-clients`.",
+	"timeout":                 "The same as `--idle-timeout`, in seconds.",
 	"maxmemory":               "The same as `--max-memory`.",
 	"maxmemory-clients":       "The same as `--client-memory`.",
 	"notify-keyspace-events":  "Which [keyspace events](../pubsub.md#keyspace-events) there are. The cluster stores it, for all nodes and beyond restarts.",

@@ -37,6 +37,9 @@ func (s statusResult) WriteText(w io.Writer) error {
 		notes = note(notes, n.ID, n.Problem)
 		aboutMemory, _ := n.Memory.Warning(n.Role)
 		notes = note(notes, n.ID, aboutMemory)
+		if v := n.Vitals; v != nil && v.Clients.Percent() >= 100 {
+			notes = note(notes, n.ID, fmt.Sprintf("is full, and refuses all but administrators: it has %d clients (--max-clients); see CLIENT LIST, and --idle-timeout", v.Clients.Used))
+		}
 		if n.Insecure {
 			notes = note(notes, n.ID, "lets in whoever reaches its ports (--insecure)")
 		}

@@ -24,6 +24,17 @@ tests:
       - {eval_time: 8m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: []}
       - {eval_time: 12m, expr: 'count by (alertname) (ALERTS)', exp_samples: [{labels: '{alertname="RaftcaskMemoryFullSoon"}', value: 1}]}
       - {eval_time: 16m, expr: *critical, exp_samples: [{labels: '{alertname="RaftcaskMemoryFull"}', value: 1}]}
+  - name: connections leak, on the Redis port of one node and on etcd's port of another
+    interval: 1m
+    input_series:
+      - {series: 'raftcask_connected_clients{instance="n1"}', values: 10x4 90x9}
+      - {series: 'raftcask_max_clients{instance="n1"}', values: 100x14}
+      - {series: 'raftcask_connected_clients{instance="n2"}', values: 10x14}
+      - {series: 'raftcask_etcd_connections{instance="n2"}', values: 10x4 90x9}
+      - {series: 'raftcask_max_clients{instance="n2"}', values: 100x14}
+    promql_expr_test:
+      - {eval_time: 4m, expr: &crowded 'count(ALERTS{alertname="RaftcaskTooManyClients",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 8m, expr: *crowded, exp_samples: [{labels: '{}', value: 2}]}
   - name: a certificate has 14 days and 5 minutes left, and the clock is set wrong later
     interval: 1m
     input_series:

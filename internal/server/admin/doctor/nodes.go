@@ -126,7 +126,7 @@ func (e *exam) files() string {
 }
 
 func (e *exam) clients() string {
-	const raise = "Raise --max-clients, or find who leaks connections with CLIENT LIST."
+	const raise = "Raise --max-clients, or find who leaks connections with CLIENT LIST. --idle-timeout closes idle ones."
 	for _, n := range e.measured {
 		if rejected := n.Vitals.Recent.RejectedClients; rejected > 0 {
 			e.add(Action, n.ID, plural(rejected, "connection")+" refused in the last minutes", raise)

@@ -27,7 +27,6 @@ func (s *Reporter) Settings() []describe.Param {
 		setting.Fixed("proto-max-bulk-len", strconv.Itoa(s.MaxValueBytes), "the limit for values is set when the node starts"),
 		setting.Fixed("save", "", "there are no RDB files, and "+durable),
 		setting.Fixed("tcp-keepalive", "300", "the probes of connections cannot be changed"),
-		setting.Fixed("timeout", "0", "idle clients are not disconnected"),
 	}
 	return slices.Concat(immutable.Lines, fixed, s.Port.Settings(), []describe.Param{s.maxMemory()}, s.inertSettings())
 }
