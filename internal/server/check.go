@@ -17,6 +17,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/server/secrets"
+	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
 // Check returns the mistakes in cfg and its files that would keep a node from starting or from
@@ -34,6 +35,11 @@ func Check(ctx context.Context, cfg Config) error {
 	peers, peersErr := secrets.Check(cfg.Access, s.log)
 	clients, clientsErr := cfg.ClientTLS.open(s.log)
 	errs := []error{peersErr, clientsErr, checkData(cfg), checkAuditLog(cfg.AuditLog, cfg.DataDir)}
+	if addr := cfg.ClientTLS.PlainAddr; network.IsUnix(addr) {
+		if err := network.CheckUnix(addr); err != nil {
+			s.log.Warn("--plain-addr would fail, unless the service has another user or makes the directory", "error", err)
+		}
+	}
 	if peersErr != nil || clientsErr != nil {
 		return errors.Join(errs...)
 	}

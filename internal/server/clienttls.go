@@ -17,7 +17,7 @@ import (
 type ClientTLS struct {
 	Cert, Key string
 	CA        string // if set, clients must show a certificate from this authority
-	PlainAddr string // where Redis clients connect without TLS; empty: nowhere
+	PlainAddr string // where Redis clients connect without TLS, perhaps a Unix socket; empty: nowhere
 }
 
 // clientTLS has the contents of the files, as they were last read.
@@ -48,7 +48,7 @@ const fileWait = 250 * time.Millisecond
 
 // open reads the files for the first time. It returns nil if there are none.
 func (c ClientTLS) open(log *slog.Logger) (*clientTLS, error) {
-	if c == (ClientTLS{}) {
+	if c == (ClientTLS{PlainAddr: c.PlainAddr}) {
 		return nil, nil
 	}
 	t := &clientTLS{files: c, log: log, fingerprintOf: certs.FingerprintOf}

@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -160,7 +161,9 @@ func (c *Config) ownNames() (names []ownName) {
 		}
 	}
 	add("--resp-addr", c.Resp.Bind, true)
-	add("--plain-addr", c.ClientTLS.PlainAddr, true)
+	if !network.IsUnix(c.ClientTLS.PlainAddr) {
+		add("--plain-addr", c.ClientTLS.PlainAddr, true)
+	}
 	add("--etcd-addr", c.Etcd.Bind, true)
 	add("--http-addr", c.HTTP.Bind, true)
 	add("--peer-addr", c.Peer.Bind, true)

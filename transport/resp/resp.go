@@ -64,7 +64,7 @@ type Config struct {
 
 	// TLS of the port. Nil: none.
 	TLS *tls.Config
-	// PlainAddr is a second address, without TLS. Empty: there is none.
+	// PlainAddr is a second address, without TLS: host:port, or unix:///PATH. Empty: there is none.
 	PlainAddr string
 
 	// LocalOnly rejects clients on other machines while the user "default" needs no password.

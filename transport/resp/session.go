@@ -40,7 +40,7 @@ type session struct {
 	conn    socket // shared
 	id      int64
 	created time.Time
-	plain   bool // the client came through Config.PlainAddr
+	plain   bool // the client came through Config.PlainAddr, and the other address has TLS
 
 	inlet   *rawtcp.Inlet // see keepOrder
 	client  *dispatch.Client
@@ -121,8 +121,9 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 		parser:  wire.NewParser(srv.cfg.MaxValueBytes, srv.cfg.MaxCommandBytes),
 		profile: profile{clientInfo: clientInfo{proto: 2}},
 	}
+	local := conn.LocalAddr().Network() == "unix" || Local(conn.RemoteAddr().String(), conn.LocalAddr().String())
 	from := dispatch.Origin{
-		Addr: conn.RemoteAddr(), Local: Local(conn.RemoteAddr().String(), conn.LocalAddr().String()), Certified: secure && srv.cfg.Certified,
+		Addr: conn.RemoteAddr(), Local: local, Certified: secure && srv.cfg.Certified,
 		Closing: srv.open.Done(), Disconnect: c.conn.disconnect, Refuses: c.refuses, Changed: c.userChanged,
 		Sleep: c.sleep, Interrupt: c.conn.interrupt, Watch: c.watchHeld, ReadAhead: c.readBeside, FindRenewals: c.findRenewals,
 		Describe: func() (string, bool) {

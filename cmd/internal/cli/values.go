@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/sys/bytesize"
 	"github.com/raftcask/raftcask/internal/sys/input"
+	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
 // value is a flag that checks its text when it is set. So a mistake is reported with the name of
@@ -51,6 +52,21 @@ func portOf(addr string) string {
 
 // OptionalHostPort is an address to listen on, or empty.
 func OptionalHostPort(text *string) pflag.Value { return optionalHostPort(text, "") }
+
+// HostPortOrSocket is OptionalHostPort, or a Unix socket.
+func HostPortOrSocket(text *string) pflag.Value {
+	return value[string]{text, "address", func(text string) (string, error) {
+		if text = input.Trim(text); strings.HasPrefix(text, "/") {
+			text = "unix://" + text
+		}
+		if network.IsUnix(text) {
+			_, _, err := network.ParseUnix(text)
+			return text, err
+		}
+		err := OptionalHostPort(&text).Set(text)
+		return text, err
+	}, asItIs}
+}
 
 // Advertised is an address to tell others, or empty. A host alone gets port 0, which stands for
 // the port on which the node listens.

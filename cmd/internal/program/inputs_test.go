@@ -3,6 +3,7 @@ package program
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -182,5 +183,33 @@ func TestMistakeWithTLSEndsACommandAndNamesTheFlag(t *testing.T) {
 	metrics, _ := io.ReadAll(answer.Body)
 	if want := fmt.Sprintf("raftcask_certificate_expiry_timestamp_seconds{setting=\"tls-cert\"} %g\n", float64(good.Parsed.NotAfter.Unix())); !strings.Contains(string(metrics), want) {
 		t.Errorf("the metrics lack %s", want)
+	}
+}
+
+func TestUnixSocketHasTheUsualLogin(t *testing.T) {
+	dir, err := os.MkdirTemp("", "") // t.TempDir is too long on some systems
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	path := filepath.Join(dir, "redis.sock")
+	node, _ := startServe(t, t.TempDir(), "--plain-addr", "unix://"+path)
+	send := func(commands string) string {
+		conn, err := net.Dial("unix", path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_, _ = io.WriteString(conn, commands+"\r\nQUIT\r\n") // the replies tell
+		replies, _ := io.ReadAll(conn)
+		return string(replies)
+	}
+	eventually(t, "a local client sets the password", func() bool { return strings.HasPrefix(send("ACL SETUSER default >secret"), "+OK") })
+	if got := send("SET k v\r\nAUTH secret\r\nSET k v\r\nCLIENT INFO"); !strings.HasPrefix(got, "-NOAUTH Authentication required.\r\n+OK\r\n+OK\r\n") || !strings.Contains(got, " addr="+path+":0 ") {
+		t.Errorf("the replies are %q", got)
+	}
+	node.stop(t)
+	if _, err := os.Lstat(path); err == nil {
+		t.Error("the socket stays after a stop")
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // Network opens ports and connections. Addresses are host:port.
 type Network interface {
-	// Listen opens a TCP port.
+	// Listen opens a TCP port. The network of this machine also opens Unix sockets; see ParseUnix.
 	Listen(ctx context.Context, addr string) (net.Listener, error)
 	// ListenPacket opens a UDP port.
 	ListenPacket(ctx context.Context, addr string) (net.PacketConn, error)
@@ -31,6 +31,9 @@ func OrMachine(n Network, keepAlive net.KeepAliveConfig) Network {
 type machine struct{ keepAlive net.KeepAliveConfig }
 
 func (m machine) Listen(ctx context.Context, addr string) (net.Listener, error) {
+	if IsUnix(addr) {
+		return listenUnix(ctx, addr)
+	}
 	return (&net.ListenConfig{KeepAliveConfig: m.keepAlive}).Listen(ctx, "tcp", addr)
 }
 
