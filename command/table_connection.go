@@ -4,7 +4,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-const ownClients = differs("Without ID or --single-redis, it covers the connections of one node.")
+const ownClients = differs("Without ID or --redis-mode single, it covers the connections of one node.")
 
 // connectionRows are the commands that the client connection answers. Their code needs the state of
 // the connection, so it is not in this package.

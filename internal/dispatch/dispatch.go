@@ -77,6 +77,8 @@ type Config struct {
 	LeaderWait time.Duration
 	// IdleTimeout is the first value of Dispatcher.IdleTimeout.
 	IdleTimeout time.Duration
+	// NoCluster makes the node hide that it could be taken for a Redis Cluster.
+	NoCluster bool
 	// Slack is cluster.Group.Slack. It may be nil.
 	Slack func() time.Duration
 	// OutOfTouch reports whether no leader has answered the node for longer than an election takes.

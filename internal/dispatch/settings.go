@@ -34,3 +34,6 @@ const maxTimeout = math.MaxInt32
 func (d *Dispatcher) IdleTimeout() time.Duration {
 	return time.Duration(d.timeout.Load()) * time.Second
 }
+
+// NoCluster returns Config.NoCluster.
+func (d *Dispatcher) NoCluster() bool { return d.cfg.NoCluster }

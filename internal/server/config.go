@@ -76,6 +76,8 @@ type Config struct {
 	ManualRepair bool
 	// SingleRedis makes the node answer as one Redis without replicas and cluster support does.
 	SingleRedis bool
+	// NoCluster makes it answer as a Redis with Sentinels and without cluster support does.
+	NoCluster bool
 
 	// AuditLog names the file that records, in JSON lines, who has changed what, and which logins
 	// have failed. If AuditLog is empty, Logger gets these events.

@@ -204,3 +204,18 @@ func TestAdministratorGetsIntoFullPortsOfEtcdAndHTTP(t *testing.T) {
 		}
 	})
 }
+
+// With one address, rueidis asks for CLUSTER SLOTS. If that works, it panics at an MGET across slots.
+func TestSentinelModeIsNotTakenForARedisCluster(t *testing.T) {
+	withRack(t, 3, func(cfg *Config) { cfg.NoCluster = true }, func(r *rack) {
+		roles := r.roles()
+		for line, want := range map[string]string{
+			"CLUSTER SLOTS": "-ERR This instance has cluster support disabled", "INFO cluster": "cluster_enabled:0",
+			"INFO replication": "role:slave", "SENTINEL get-master-addr-by-name mymaster": "7379",
+		} {
+			if got := roles[1].do(line); !strings.Contains(got, want) {
+				t.Errorf("%s: %s", line, got)
+			}
+		}
+	})
+}

@@ -225,9 +225,10 @@ func (s *Server) listen(ctx context.Context) (err error) {
 	}
 	secure := s.clientTLS.config(s.turns.Pace)
 	s.dispatcher = dispatch.New(dispatch.Config{
-		LeaderWait: s.cfg.LeaderWait, IdleTimeout: s.cfg.IdleTimeout, OutOfTouch: func() bool { return s.view.OutOfTouch(time.Now()) },
-		Slack:     func() time.Duration { return s.backend.node.Group().Slack() },
-		LocalOnly: !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Memory: s.headroom, Logger: s.log, Audit: audit, Turns: s.turns,
+		LeaderWait: s.cfg.LeaderWait, IdleTimeout: s.cfg.IdleTimeout, NoCluster: s.cfg.NoCluster,
+		OutOfTouch: func() bool { return s.view.OutOfTouch(time.Now()) },
+		Slack:      func() time.Duration { return s.backend.node.Group().Slack() },
+		LocalOnly:  !s.cfg.Access.AlsoOpen, MaxValueBytes: s.cfg.Engine.MaxValueBytes, ClientMemory: s.cfg.ClientMemory, Memory: s.headroom, Logger: s.log, Audit: audit, Turns: s.turns,
 	}, &s.backend)
 	s.resp, err = resp.ListenWith(resp.Config{
 		Network: s.cfg.Host.Network, Addr: s.cfg.Resp.Bind, TLS: secure, MaxClients: s.cfg.MaxClients, Logger: s.log,
@@ -383,7 +384,7 @@ func (s *Server) openAdmin() {
 			Node: node, View: s.view, Port: s.resp, Hub: s.dispatcher.Hub(), GroupID: groupID,
 			Name: s.cfg.ID, Version: s.cfg.Version, Zone: s.cfg.Zone, RespAddr: s.advertised.resp, DataDir: s.cfg.DataDir,
 			MaxValueBytes: s.cfg.Engine.MaxValueBytes, Started: s.started, FirstIndex: node.Group().AppliedIndex(),
-			SingleRedis: s.cfg.SingleRedis, AwaitedKeys: s.dispatcher.AwaitedKeys,
+			SingleRedis: s.cfg.SingleRedis, NoCluster: s.cfg.NoCluster, AwaitedKeys: s.dispatcher.AwaitedKeys,
 			Long:      s.backend.LongCommand,
 			Scripts:   func() int { return s.scripts.Loaded(node.Group().ReadTx()) },
 			Libraries: func() (int, int) { return s.scripts.Libraries(node.Group().ReadTx()) },

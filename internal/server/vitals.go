@@ -82,7 +82,14 @@ func (s *Server) usage() (disk, memory, files vitals.Use) {
 // behaves differently after an election, or clients cannot fail over.
 func (s *Server) sharedSettings() map[string]string {
 	given := map[bool]string{true: "set", false: "not set"}
+	mode := "cluster"
+	if s.cfg.SingleRedis {
+		mode = "single"
+	} else if s.cfg.NoCluster {
+		mode = "sentinel"
+	}
 	return map[string]string{
+		"redis-mode":      mode,
 		"max-value-bytes": fmt.Sprint(s.cfg.Engine.MaxValueBytes),
 		"read-lease":      given[s.cfg.ReadLease],
 		"manual-repair":   given[s.cfg.ManualRepair],

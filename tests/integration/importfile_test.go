@@ -179,7 +179,7 @@ func TestVerifyFindsEachDifferenceFromAFile(t *testing.T) {
 
 func TestImportOfAFileWarnsThatTheTargetAppearsAsARedisCluster(t *testing.T) {
 	t.Parallel()
-	startFileTarget(t).run(0, "start all nodes with --single-redis", "import", recordedFiles+"redis-6.0.rdb")
+	startFileTarget(t).run(0, "start all nodes with --redis-mode sentinel", "import", recordedFiles+"redis-6.0.rdb")
 }
 
 func TestDamagedFileWritesNothing(t *testing.T) {

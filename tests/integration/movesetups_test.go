@@ -32,7 +32,7 @@ func TestSentinelsWorkAsTheyAreSetUp(t *testing.T) {
 		harness.StartCommand(t, exec.Command("redis-server", file, "--sentinel"))
 		master.await(t, "PUBSUB CHANNELS", "__sentinel__:hello")
 		args := strings.Fields(strings.ReplaceAll(c.args, "ADDR", addr))
-		n.run(0, "--single-redis", append([]string{"import"}, args...)...)
+		n.run(0, "--redis-mode sentinel", append([]string{"import"}, args...)...)
 		n.run(0, "1 key", append([]string{"verify", "--exact"}, args...)...)
 		mustAll(t, master.Redis, "DEL jobs")
 		n.run(0, "exported 1 key", append([]string{"export"}, args...)...)
@@ -45,7 +45,7 @@ func TestMoveSaysBeforeReadyThatTheTargetAppearsAsARedisCluster(t *testing.T) {
 	n, source := startFileTarget(t), startSource(t)
 	harness.StartMove(t, "import", source.url(), "--addr", n.addr).Expect("appears as a Redis Cluster", moveReady)
 	out := harness.MustCLI(t, time.Minute, "import", "redis://"+startFileTarget(t).addr, "--addr", n.addr)
-	if strings.Contains(out.Stderr, "--single-redis") {
+	if strings.Contains(out.Stderr, "--redis-mode") {
 		t.Errorf("from a source that appears as a cluster too: %v", out)
 	}
 }

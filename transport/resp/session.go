@@ -400,8 +400,8 @@ func (c *session) refuses(spec *command.Spec) *command.Reply {
 		// In RESP2 a client could not distinguish the command's reply from a message.
 		return new(command.Err("ERR Can't execute '" + spec.Name +
 			"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"))
-	case c.srv.cfg.SingleRedis:
-		return singleRefuses(spec)
+	case c.srv.cfg.SingleRedis || c.srv.dispatcher.NoCluster():
+		return c.srv.lacks(spec)
 	}
 	return nil
 }

@@ -1,6 +1,6 @@
 package resp
 
-// This file has the port's part of Config.SingleRedis.
+// This file has the port's part of --redis-mode single and sentinel.
 
 import (
 	"strings"
@@ -13,12 +13,12 @@ var (
 	errNoSentinel = command.UnknownCommand([][]byte{[]byte("sentinel")})
 )
 
-// singleRefuses returns the reply to a command that a single Redis lacks, or nil.
-func singleRefuses(spec *command.Spec) *command.Reply {
-	switch container, _, _ := strings.Cut(spec.Name, "|"); container {
-	case "cluster":
+// lacks returns the reply to a command that a Redis without cluster support lacks, or nil.
+func (s *Server) lacks(spec *command.Spec) *command.Reply {
+	switch container, _, _ := strings.Cut(spec.Name, "|"); {
+	case container == "cluster":
 		return &errNoCluster
-	case "sentinel":
+	case container == "sentinel" && s.cfg.SingleRedis:
 		return &errNoSentinel
 	}
 	return nil

@@ -133,6 +133,6 @@ func (j *job) warnOfClusterMode(target state) {
 	isClustered := func(n *node) bool { return n.first["cluster_enabled"] == "1" || n.first.isShard() }
 	if target["cluster_enabled"] == "1" && !slices.ContainsFunc(j.nodes(), isClustered) {
 		j.shown.Say("warning: the target appears as a Redis Cluster, so some libraries that have used a single Redis " +
-			"will look for their keys under other names; start all nodes with --single-redis to prevent that")
+			"will look for their keys under other names; start all nodes with --redis-mode sentinel to prevent that")
 	}
 }

@@ -45,6 +45,7 @@ type Reporter struct {
 	FirstIndex    uint64 // what the node had applied at its start
 	// SingleRedis makes the node report itself as a master without replicas and cluster support.
 	SingleRedis bool
+	NoCluster   bool // it reports no cluster support
 	// AwaitedKeys counts the keys for which clients wait.
 	AwaitedKeys func() int
 	// Scripts counts the scripts that SCRIPT LOAD has stored.
@@ -80,7 +81,7 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 	status := node.Status(ctx)
 	stats, census := node.Group().Store().Stats(), node.Group().Store().Census()
 	clusterEnabled := "1" // redis-py's cluster client requires it
-	if s.SingleRedis {
+	if s.SingleRedis || s.NoCluster {
 		clusterEnabled = "0"
 	}
 	sections := []describe.Section{
