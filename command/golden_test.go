@@ -130,7 +130,7 @@ func (s *script) replay(text []byte) []byte {
 }
 
 // unreached matches the replies to a command whose code has not run.
-var unreached = regexp.MustCompile(`^ERR (unknown (sub)?command|not applied: .* needs feature level)`)
+var unreached = regexp.MustCompile(`^ERR (unknown (sub)?command|[A-Z -]+ is not supported: |not applied: .* needs feature level)`)
 
 // checkReached keeps -update from recording a refusal as the reply of a new command.
 func (s *script) checkReached(line string, reply command.Reply) {

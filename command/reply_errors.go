@@ -74,8 +74,13 @@ const (
 )
 
 // UnknownCommand is the reply to a name that is not in the table. As in Redis, it quotes the
-// arguments, so that the client's log shows the cause.
+// arguments, so that the client's log shows the cause. A command of Redis gets its reason instead.
 func UnknownCommand(args [][]byte) Reply {
+	if name := string(args[0][:min(len(args[0]), maxQuoted)]); !strings.Contains(name, "|") {
+		if refusal, ok := refuseAbsent(name); ok {
+			return refusal
+		}
+	}
 	var quoted strings.Builder
 	for _, arg := range args[1:] {
 		if quoted.Len() >= maxQuoted {
@@ -88,6 +93,9 @@ func UnknownCommand(args [][]byte) Reply {
 
 // UnknownSubcommand is the reply to an unknown subcommand of a command such as CLIENT or CONFIG.
 func UnknownSubcommand(container string, sub []byte) Reply {
+	if refusal, ok := refuseAbsent(container + "|" + string(sub[:min(len(sub), maxQuoted)])); ok {
+		return refusal
+	}
 	return Err(fmt.Sprintf("ERR unknown subcommand '%s'. Try %s HELP.", quote(sub, maxQuoted), strings.ToUpper(container)))
 }
 

@@ -3,9 +3,11 @@ package server
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -216,6 +218,25 @@ func TestSentinelModeIsNotTakenForARedisCluster(t *testing.T) {
 			if got := roles[1].do(line); !strings.Contains(got, want) {
 				t.Errorf("%s: %s", line, got)
 			}
+		}
+	})
+}
+
+func TestMemoryStatsAndDoctorAnswer(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		h.set("second", "2")
+		stats, err := h.sdk().Do(h.ctx, "MEMORY", "STATS")
+		if text := fmt.Sprint(stats); err != nil || !regexp.MustCompile(`keys.count.2\b`).MatchString(text) {
+			t.Errorf("MEMORY STATS: %s, %v", text, err)
+		}
+		m := h.leader()
+		if got := m.do("MEMORY DOCTOR"); !strings.HasPrefix(got, "No problem") {
+			t.Errorf("MEMORY DOCTOR: %s", got)
+		}
+		m.do("CONFIG SET maxmemory 1")
+		h.await("MEMORY DOCTOR warns", func() bool { return strings.Contains(m.do("MEMORY DOCTOR"), "writes that add keys are refused") })
+		if got := m.do(`EVAL "return redis.call('swapdb', 0, 1)" 0`); !strings.Contains(got, "SWAPDB is not supported") {
+			t.Errorf("a script gets %s", got)
 		}
 	})
 }

@@ -82,21 +82,9 @@ func spelled(name string) string { return strings.ToUpper(strings.ReplaceAll(nam
 const sinceRecorded = "client|no-touch client|setinfo cluster|myshardid waitaof " +
 	"hexpire hexpireat hexpiretime hpersist hpexpire hpexpireat hpexpiretime hpttl httl"
 
-// absent has the commands of Redis 7.4 that raftcask lacks, with the reason.
-var absent = []struct{ names, reason string }{
-	{"bgrewriteaof bgsave lastsave save", "Every write is on disk before its reply. For a copy, use [`raftcask backup`](../backup.md)."},
-	{"acl|load acl|save config|rewrite", "[Users](../users.md) are replicated, and a node never writes its [settings](settings.md)."},
-	{"failover psync replconf replicaof slaveof sync", "Raft replicates; see [Membership](../membership.md)."},
-	{"cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover " +
-		"cluster|flushslots cluster|forget cluster|links cluster|meet cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch " +
-		"cluster|setslot migrate restore-asking", "There is one shard, so no slot moves."},
-	{"swapdb", "Leases, watches and the HTTP API are bound to database 0."},
-	{"module", "There are no modules."},
-	{"object|freq object|idletime", "Nothing is evicted, so reads leave no trace."},
-	{"debug latency|doctor latency|graph lolwut memory|doctor memory|malloc-stats memory|purge memory|stats pfdebug pfselftest script|debug",
-		"They show or test the insides of Redis. See [Monitoring](../monitoring.md)."},
-	{"shutdown", "A node stops at SIGTERM."},
-}
+// ofSentinel has the subcommands that only a Sentinel lists, and that no node has.
+const ofSentinel = "sentinel|config sentinel|debug sentinel|failover sentinel|flushconfig sentinel|info-cache sentinel|is-master-down-by-addr " +
+	"sentinel|monitor sentinel|pending-scripts sentinel|remove sentinel|reset sentinel|set sentinel|simulate-failure"
 
 // exists reports whether the table has a command or a subcommand.
 func exists(name string) bool {
@@ -106,28 +94,36 @@ func exists(name string) bool {
 }
 
 // absentCommands returns the list of absent commands. It fails unless each command of Redis 7.4
-// either exists or is in that list.
+// either exists or is refused with a reason.
 func absentCommands() (string, error) {
 	golden, err := os.ReadFile(root + "/command/testdata/redis.golden")
-	redis := strings.Fields(sinceRecorded)
+	redis := strings.Fields(sinceRecorded + " " + ofSentinel)
 	for line := range strings.Lines(string(golden)) {
 		redis = append(redis, strings.Fields(line)[0])
 	}
-	table, listed := head("Commands", "Why"), map[string]bool{}
-	for _, group := range absent {
-		var names []string
-		for name := range strings.FieldsSeq(group.names) {
-			if exists(name) || !slices.Contains(redis, name) {
-				err = errors.Join(err, fmt.Errorf("%s is listed as absent, but it exists, or Redis lacks it too", name))
-			}
-			listed[name], names = true, append(names, spelled(name))
+	slices.Sort(redis)
+	var reasons []string
+	names := map[string][]string{} // by reason
+	for _, name := range slices.DeleteFunc(slices.Compact(redis), exists) {
+		container, sub, isSub := strings.Cut(name, "|")
+		refusal := command.UnknownCommand([][]byte{[]byte(container)})
+		if exists(container) {
+			refusal = command.UnknownSubcommand(container, []byte(sub))
+		} else if isSub {
+			continue
 		}
-		table += row(strings.Join(names, ", "), group.reason)
+		reason, ok := strings.CutPrefix(refusal.Text(), "ERR "+spelled(name)+" is not supported: ")
+		if !ok || !strings.Contains(reason, "; ") {
+			err = errors.Join(err, fmt.Errorf("%s of Redis 7.4 is refused without a reason and an alternative: %s", name, refusal.Text()))
+		}
+		if names[reason] == nil {
+			reasons = append(reasons, reason)
+		}
+		names[reason] = append(names[reason], spelled(name))
 	}
-	for _, name := range redis {
-		if container, _, _ := strings.Cut(name, "|"); !exists(name) && !listed[name] && !listed[container] {
-			err = errors.Join(err, fmt.Errorf("%s of Redis 7.4 is missing, and the variable absent gives no reason", name))
-		}
+	table := head("Commands", "Why, and what to use instead")
+	for _, reason := range reasons {
+		table += row(strings.Join(names[reason], ", "), sentence(reason))
 	}
 	return table, err
 }

@@ -51,6 +51,8 @@ func (s *Commands) Server(ctx context.Context, call command.Call) command.Reply 
 		return s.Topology.Sentinel(ctx, call)
 	case "info":
 		return s.Info.Info(ctx, call.Args)
+	case "memory":
+		return s.Info.Memory(ctx, call.Spec.Name)
 	case "role":
 		return s.Info.Role()
 	case "config":
