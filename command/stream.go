@@ -15,8 +15,8 @@ import (
 const trimsRoughly = differs("With ~, it removes entries in steps of 100, or fewer if they are long; the steps may end elsewhere than those of Redis.")
 
 var streamRows = slices.Concat(streamReadRows, streamGroupRows, streamInfoRows, streamDeleteRows, []*Spec{
-	row("xadd", -5, Write, growFast, oneKey(updates|creates), "stream", "5.0.0", "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Append an entry to a stream.", runXAdd, level(keyspace.LevelCollections), trimsRoughly),
-	row("xtrim", -4, Write, write, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key MAXLEN|MINID [=|~] threshold [LIMIT count]", "Remove the oldest entries of a stream.", runXTrim, level(keyspace.LevelCollections), trimsRoughly),
+	row("xadd", -5, Write, growFast, oneKey(updates|creates), "stream", "5.0.0", "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Append an entry to a stream.", runXAdd, level(keyspace.LevelCollections), trimsRoughly),
+	row("xtrim", -4, Write, write, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", "Remove the oldest entries of a stream.", runXTrim, level(keyspace.LevelCollections), trimsRoughly),
 	row("xdel", -3, Write, writeFast, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key id [id ...]", "Remove entries from a stream.", runXDel, level(keyspace.LevelCollections)),
 	row("xsetid", -3, Write, growFast, oneKey(updates), "stream", "5.0.0", "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "Set the last id and the counters of a stream.", runXSetID, level(keyspace.LevelCollections)),
 	row("xlen", 2, Read, readFast, oneKey(looks), "stream", "5.0.0", "key", "Count the entries of a stream.", runXLen, level(keyspace.LevelCollections)),
@@ -31,6 +31,7 @@ type xaddOptions struct {
 	minID          streamID
 	roughly        bool
 	limit          int64 // of the entries to remove; 0 is none
+	references     references
 
 	mustExist       bool
 	id              streamID
@@ -43,10 +44,12 @@ const packEntries, packBytes, defaultTrimLimit = 100, 4096, 10_000
 
 // parseXAddOptions also returns the arguments after the id, which only XADD has.
 func parseXAddOptions(args [][]byte, adds bool) (o xaddOptions, fields [][]byte) {
-	limited := false
+	limited, chosen := false, false
 options:
 	for rest := args[2:]; len(rest) > 0; rest = rest[1:] {
 		switch word := rest[0]; {
+		case !chosen && parseReferences(word) >= 0:
+			o.references, chosen = parseReferences(word), true
 		case (IsWord(word, "MAXLEN") || IsWord(word, "MINID")) && len(rest) > 1:
 			rest = o.parseThreshold(rest)
 		case IsWord(word, "LIMIT") && len(rest) > 1:
@@ -168,7 +171,13 @@ func (s *stream) trim(o *xaddOptions) int64 {
 	if n <= 0 {
 		return 0
 	}
-	s.removeOldest(n)
+	switch o.references {
+	case onlyAcknowledged:
+		return s.removeAcknowledged(n, o)
+	case deleteReferences:
+		s.releaseOldest(n)
+	}
+	s.removeRun(0, n)
 	return n
 }
 

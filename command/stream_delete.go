@@ -1,6 +1,7 @@
 package command
 
-// This file has XDELEX and XACKDEL, which remove entries with regard to the consumer groups.
+// This file removes entries with regard to the consumer groups: for XDELEX and XACKDEL, and for the
+// trimming of XADD and XTRIM.
 
 import (
 	"slices"
@@ -16,7 +17,7 @@ var streamDeleteRows = []*Spec{
 }
 
 // references says how a deletion treats the groups that still need an entry.
-type references uint8
+type references int
 
 const (
 	keepReferences   references = iota // KEEPREF: the entry stays pending in them
@@ -24,7 +25,10 @@ const (
 	onlyAcknowledged                   // ACKED: it is not deleted
 )
 
-var referenceWords = []string{"KEEPREF", "DELREF", "ACKED"}
+// parseReferences returns -1 if the argument is none of the three words.
+func parseReferences(arg []byte) references {
+	return references(slices.IndexFunc([]string{"KEEPREF", "DELREF", "ACKED"}, func(word string) bool { return IsWord(arg, word) }))
+}
 
 // The answers for one id.
 const (
@@ -48,10 +52,10 @@ type entryDeletion struct {
 func parseDeletion(s *stream, args [][]byte) *entryDeletion {
 	d, chosen := &entryDeletion{stream: s}, false
 	for len(args) > 0 {
-		option := slices.IndexFunc(referenceWords, func(word string) bool { return IsWord(args[0], word) })
+		option := parseReferences(args[0])
 		switch {
 		case option >= 0 && !chosen:
-			d.references, chosen, args = references(option), true, args[1:]
+			d.references, chosen, args = option, true, args[1:]
 		case IsWord(args[0], "IDS") && len(args) > 1:
 			n := atLeast(1, args[1], "Number of IDs must be a positive integer")
 			if n > int64(len(args)-2) {
@@ -152,4 +156,53 @@ func (d *entryDeletion) release(g *group, id streamID) (wasPending bool) {
 		d.released = true
 	}
 	return wasPending
+}
+
+// releaseOldest ends the pending state of the n oldest entries, in all groups.
+func (s *stream) releaseOldest(n int64) {
+	first, last := s.idAt(0), s.idAt(n-1)
+	for _, g := range slices.Collect(s.groups()) {
+		for from, more := first, true; more; {
+			spendSteps(s.tx, 1)
+			p, found := firstItem(g.allPending(from, last))
+			if !found {
+				break
+			}
+			if _, exists := s.entry(p.id); exists {
+				g.release(p)
+			}
+			from, more = p.id.next()
+		}
+	}
+}
+
+// removeAcknowledged removes up to n of the oldest entries that no group needs, and returns their
+// number. It takes time for each pending entry that it passes, but not for those that it removes.
+func (s *stream) removeAcknowledged(n int64, o *xaddOptions) (removed int64) {
+	groups, end := slices.Collect(s.groups()), s.length // only the entries before end may go
+	if o.byID {
+		end = s.entriesBefore(o.minID)
+	}
+	for _, g := range groups {
+		if undelivered, exists := g.last.next(); exists {
+			end = min(end, s.entriesBefore(undelivered))
+		}
+	}
+	for kept := int64(0); removed < n && kept+removed < end; {
+		spendSteps(s.tx, 1+len(groups))
+		run := min(n, end-kept) - removed
+		first := s.idAt(kept)
+		for _, g := range groups {
+			if p, found := firstItem(g.allPending(first, maxStreamID)); found {
+				run = min(run, s.entriesBefore(p.id)-kept)
+			}
+		}
+		if run == 0 {
+			kept++
+			continue
+		}
+		s.removeRun(kept, run)
+		removed += run
+	}
+	return removed
 }

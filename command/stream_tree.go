@@ -126,6 +126,9 @@ func (s *stream) entryAt(rank int) (streamEntry, bool) {
 	return streamEntry{idAtEnd(item.Key), item.Value}, true
 }
 
+// idAt returns the id of the entry that has n older ones.
+func (s *stream) idAt(n int64) streamID { return idAtEnd(s.items.At(s.oldestRank() + int(n)).Key) }
+
 func (s *stream) oldestRank() int { return s.items.Len() - int(s.length) }
 
 // entriesBefore counts the entries with a lower id.
@@ -167,8 +170,13 @@ func (s *stream) removeEntry(id streamID) bool {
 	return found
 }
 
-func (s *stream) removeOldest(n int64) {
-	s.items.Delete(s.oldestRank(), s.oldestRank()+int(n))
+// removeRun removes n entries that follow the oldest kept ones.
+func (s *stream) removeRun(kept, n int64) {
+	from := s.oldestRank() + int(kept)
+	if kept > 0 && s.maxDeleted.less(s.idAt(kept+n-1)) {
+		s.maxDeleted = s.idAt(kept + n - 1) // the lag of a group must allow for the gap
+	}
+	s.items.Delete(from, from+int(n))
 	s.length -= n
 }
 
