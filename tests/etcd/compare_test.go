@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -28,8 +30,104 @@ import (
 // responses, errors and events.
 func TestRandomRequestsGetEtcdsAnswers(t *testing.T) {
 	t.Parallel()
+	compareRandomRequests(t, startEtcd(t), newEtcd{})
+}
+
+// TestRandomRequestsGetTheAnswersOfAnOlderEtcd does the same with Debian's etcd, for which many
+// programs were written.
+func TestRandomRequestsGetTheAnswersOfAnOlderEtcd(t *testing.T) {
+	t.Parallel()
+	peer := "http://" + harness.FreeAddr(t)
+	addr, _ := startMember(t, must(exec.LookPath("etcd"))(t), "default", filepath.Join(t.TempDir(), "data"), peer, "default="+peer)
+	compareRandomRequests(t, awaitEtcd(t, addr), oldEtcd{})
+}
+
+// differences are those that are intended, because etcd's versions do not agree with each other.
+type differences interface {
+	skips(method string, request proto.Message) bool
+	// erase removes what may differ from a response of either side.
+	erase(request, response proto.Message)
+	// anyError reports whether the sides may name different faults of a request that both refuse.
+	anyError(request proto.Message) bool
+}
+
+type newEtcd struct{}
+
+func (newEtcd) skips(string, proto.Message) bool { return false }
+func (newEtcd) anyError(proto.Message) bool      { return false }
+
+// erase removes the leases from lists without values. etcd 3.7 mostly leaves them out, but programs
+// of older versions need them.
+func (newEtcd) erase(request, response proto.Message) {
+	eachRange(request, response, func(r *pb.RangeRequest, response *pb.RangeResponse) {
+		for _, kv := range response.GetKvs() {
+			if r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE {
+				kv.Lease = 0
+			}
+		}
+	})
+}
+
+type oldEtcd struct{}
+
+func (oldEtcd) skips(method string, request proto.Message) bool {
+	switch r := request.(type) {
+	case *pb.AuthRoleGrantPermissionRequest: // it accepts ranges that have no keys, so they grant nothing
+		key, end := string(r.Perm.Key), string(r.Perm.RangeEnd)
+		return key == "" || key == end
+	case *pb.AuthRoleGetRequest: // it does not show that root may do everything
+		return r.Role == "root"
+	case *pb.HashKVRequest: // it refuses the revision of the last compaction
+		return r.Revision != 0
+	}
+	return method == "KV/RangeStream" || method == "Auth/AuthStatus" // it lacks these
+}
+
+// anyError is true where a request can have several faults, which old versions check in another order.
+func (oldEtcd) anyError(request proto.Message) bool {
+	put, isPut := request.(*pb.PutRequest)
+	_, isTxn := request.(*pb.TxnRequest)
+	return isTxn || isPut && put.IgnoreValue && put.Lease != 0
+}
+
+// erase removes a field that old versions lack. Keys that a sort finds equal have no promised order,
+// so only the field by which they are sorted stays.
+func (oldEtcd) erase(request, response proto.Message) {
+	if hash, ok := response.(*pb.HashKVResponse); ok {
+		hash.HashRevision = 0
+	}
+	eachRange(request, response, func(r *pb.RangeRequest, response *pb.RangeResponse) {
+		for i, kv := range response.GetKvs() {
+			response.Kvs[i] = map[pb.RangeRequest_SortTarget]*mvccpb.KeyValue{
+				pb.RangeRequest_KEY: kv, pb.RangeRequest_VERSION: {Version: kv.Version}, pb.RangeRequest_VALUE: {Value: kv.Value},
+				pb.RangeRequest_CREATE: {CreateRevision: kv.CreateRevision}, pb.RangeRequest_MOD: {ModRevision: kv.ModRevision},
+			}[r.SortTarget]
+		}
+	})
+}
+
+// eachRange visits the ranges that a request has run, also those in transactions.
+func eachRange(request, response proto.Message, visit func(*pb.RangeRequest, *pb.RangeResponse)) {
+	switch r := request.(type) {
+	case *pb.RangeRequest:
+		visit(r, response.(*pb.RangeResponse)) //nolint:errcheck // a panic fails the test
+	case *pb.TxnRequest:
+		txn, ops := response.(*pb.TxnResponse), r.GetFailure() //nolint:errcheck // a panic fails the test
+		if txn.GetSucceeded() {
+			ops = r.GetSuccess()
+		}
+		for i, answer := range txn.GetResponses() {
+			if inner := ops[i].GetRequestRange(); inner != nil {
+				visit(inner, answer.GetResponseRange())
+			}
+			eachRange(ops[i].GetRequestTxn(), answer.GetResponseTxn(), visit)
+		}
+	}
+}
+
+func compareRandomRequests(t *testing.T, theirs *clientv3.Client, intended differences) {
 	ctx, g := testContext(t), &generator{Rand: harness.NewRand(t), revision: 1}
-	theirs, ours := startEtcd(t), connect(t, start(t, 3).Follower())
+	ours := connect(t, start(t, 3).Follower())
 	var watches [][2]clientv3.WatchChan
 	failed := 0
 	for i := range 1500 {
@@ -39,11 +137,19 @@ func TestRandomRequestsGetEtcdsAnswers(t *testing.T) {
 			watches = append(watches, [2]clientv3.WatchChan{theirs.Watch(ctx, "a", opts...), ours.Watch(ctx, "a", opts...)})
 		}
 		method, request, empty := g.request()
+		if intended.skips(method, request) {
+			continue
+		}
 		if _, compacts := request.(*pb.CompactionRequest); compacts { // it would race with the watches
 			compareEvents(t, ctx, theirs, ours, watches)
 		}
 		want, wantErr := invoke(ctx, theirs, method, request, empty)
 		got, err := invoke(ctx, ours, method, request, empty)
+		intended.erase(request, want)
+		intended.erase(request, got)
+		if err != nil && wantErr != nil && intended.anyError(request) {
+			wantErr = err
+		}
 		if fmt.Sprint(err) != fmt.Sprint(wantErr) || !proto.Equal(got, want) {
 			t.Fatalf("request %d, %s %v:\nraftcask: %v, %v\netcd:     %v, %v", i, method, request, got, err, want, wantErr)
 		}

@@ -258,12 +258,10 @@ func (q *Query) sortVersions(found []version) {
 	}
 }
 
-// strip applies KeysOnly. etcd then leaves the lease out too, unless it has read the values.
+// strip applies KeysOnly. The lease stays, as in etcd before 3.7: Vitess knows a held lock by it.
 func (q *Query) strip(kv *KeyValue) {
 	if q.KeysOnly {
-		if kv.Value = nil; q.SortBy != ByValue {
-			kv.Lease = 0
-		}
+		kv.Value = nil
 	}
 }
 

@@ -152,9 +152,7 @@ func (e *evaluation) read(r *pb.RangeRequest) *pb.RangeResponse {
 	for _, kv := range keys {
 		if r.KeysOnly {
 			kv = proto.CloneOf(kv)
-			if kv.Value = nil; r.SortTarget != pb.RangeRequest_VALUE { // etcd has the lease only where it has the value
-				kv.Lease = 0
-			}
+			kv.Value = nil
 		}
 		out.Kvs = append(out.Kvs, kv)
 	}
