@@ -16,7 +16,8 @@ type Backend interface {
 	Basic
 	// Try is Exec that does not wait for a leader. If no leader has taken the first command, taken is
 	// false, and all commands get the refusal. If the leader is lost later, Try returns the replies
-	// so far. It extends the budget by the time with a long command.
+	// so far. It extends the budget by the time with a long command. No command runs after one
+	// whose reply command.NeedsSteps.
 	Try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool)
 	// Peek evaluates a read on this node's store, however old that is. It asks no other node.
 	Peek(call command.Call) command.Reply
@@ -74,7 +75,7 @@ func Adapt(b Basic) Backend { return adapted{b} }
 type adapted struct{ Basic }
 
 func (a adapted) Try(ctx context.Context, calls []command.Call, _ *wait.Budget) ([]command.Reply, bool) {
-	return a.Exec(ctx, calls), true
+	return a.Exec(ctx, untilSteps(calls)), true
 }
 
 func (a adapted) Peek(call command.Call) command.Reply {

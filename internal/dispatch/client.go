@@ -57,6 +57,9 @@ type Client struct {
 	// Quick says that the client can try another node. Without a leader, its commands are refused
 	// instead of held.
 	Quick bool
+	// Pipelined says that the front end calls ForgetAnswers before it admits commands that it has
+	// just read. Commands about the node then share what they ask other nodes.
+	Pipelined bool
 
 	d    *Dispatcher
 	from Origin
@@ -71,6 +74,7 @@ type Client struct {
 	untaken  bool        // no leader has taken their last try
 	hurried  bool        // they have Mode.Within, and the node lacks a leader
 	heldBack heldBack
+	answers  wait.Answers // nil until a command asks
 	// waitedEarly is how long the commands that have not run yet have waited for the feature level
 	// and the users. It counts towards their budget.
 	waitedEarly time.Duration

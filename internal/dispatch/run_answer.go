@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Answer runs a command that is not about data: the backend answers those about the node, and the
@@ -71,6 +72,7 @@ func (c *Client) answer(r Request) command.Reply {
 	spec, args := r.call.Spec, r.call.Args
 	switch spec.Name {
 	case "changes":
+		c.ForgetAnswers()
 		return c.changes(r)
 	case "acl|whoami":
 		return command.BulkString(c.User())
@@ -137,7 +139,13 @@ func (c *Client) askNode(r Request) command.Reply {
 		ctx, cancel = context.WithDeadline(ctx, c.budget.Deadline())
 		defer cancel()
 	}
-	reply := c.d.backend.Server(ctx, r.call)
+	switch {
+	case !c.Pipelined || waits(r.call.Spec) || r.call.Spec.Is(command.Audited):
+		c.ForgetAnswers()
+	case c.answers == nil:
+		c.answers = wait.Answers{}
+	}
+	reply := c.d.backend.Server(wait.WithAnswers(ctx, c.answers), r.call)
 	if _, reads := r.call.Spec.Inner(r.call.Args); reads {
 		if c.Look(); !c.stillChecked(r.checked) { // as for other stale reads; see runCalls
 			return errNewUsers
@@ -145,6 +153,10 @@ func (c *Client) askNode(r Request) command.Reply {
 	}
 	return reply
 }
+
+// ForgetAnswers makes the next commands ask other nodes again. The client calls it itself for a
+// command that waits, or that may see or make a change.
+func (c *Client) ForgetAnswers() { c.answers = nil }
 
 func waits(spec *command.Spec) bool { return slices.Contains(spec.Flags, "blocking") }
 

@@ -199,7 +199,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 	if b.client != c {
 		panic("BUG: the batch is not of this client")
 	}
-	ctx, calls := c.ctx, untilSteps(b.calls)
+	ctx, calls := c.ctx, b.calls
 	c.lastBatch = len(calls)
 	c.heldBack.batch = b.calls
 	defer c.endHeldBack()
@@ -243,6 +243,7 @@ func (c *Client) Run(b *Batch, mode Mode) []command.Reply {
 
 // runCalls passes calls to the backend in the given mode.
 func (c *Client) runCalls(ctx context.Context, calls []command.Call, checked *acl.Users, mode Mode) []command.Reply {
+	c.ForgetAnswers()
 	if c.untaken = false; mode.Stale && onlyReads(calls) {
 		if c.stillChecked(checked) {
 			replies := c.execStale(ctx, calls, mode.MaxAge)

@@ -56,6 +56,7 @@ func (r *Request) Blocks() bool { return r.call.Wait() != nil }
 func (c *Client) Await(r Request, mode Mode) command.Reply {
 	defer c.endHeldBack()
 	c.interrupted = false
+	c.ForgetAnswers()
 	var batch Batch
 	if refused := c.Add(&batch, r); refused != nil {
 		c.interrupted = c.levels.silent && !c.Quick

@@ -88,12 +88,16 @@ type batch struct {
 	calls dispatch.Batch
 	order []*direct // the replies in order; nil stands for the backend's reply to the next call
 	bytes int       // memory that the arguments of calls, and the replies in order, take
+
+	writes bool // one of the calls may write
 }
 
 func (b *batch) full() bool { return len(b.order) >= maxBatch || b.bytes >= maxBatchBytes }
 
 // added notes that a call with so many bytes was added to calls.
-func (b *batch) added(bytes int) { b.order, b.bytes = append(b.order, nil), b.bytes+bytes }
+func (b *batch) added(bytes int, writes bool) {
+	b.order, b.bytes, b.writes = append(b.order, nil), b.bytes+bytes, b.writes || writes
+}
 
 func (b *batch) clear() {
 	clear(b.order)
@@ -112,6 +116,8 @@ func argBytes(args [][]byte) (n int) {
 type direct struct {
 	reply command.Reply
 	proto int // the version of the protocol from this reply on; 0 changes nothing
+	// watch, if it is not nil, is a WATCH among the calls. Its reply comes from that of the backend.
+	watch *dispatch.Request
 }
 
 func newSession(srv *Server, conn net.Conn, id int64) *session {
@@ -134,6 +140,7 @@ func newSession(srv *Server, conn net.Conn, id int64) *session {
 		from.PlainAddr = conn.LocalAddr().String()
 	}
 	c.client = srv.dispatcher.NewClient(srv.ctx, from)
+	c.client.Pipelined = true
 	c.conn.client = c.client
 	c.listener = srv.dispatcher.Hub().NewListener(owner{&c.conn})
 	c.listener.Unlisted = c.plain
@@ -225,6 +232,7 @@ func (c *session) take(n int) {
 	c.lastActive.Store(time.Now().UnixMilli())
 	c.srv.bytesIn.Add(uint64(n))
 	c.client.Look()
+	c.client.ForgetAnswers()
 	c.answer()
 }
 
@@ -365,6 +373,7 @@ func (c *session) command(args [][]byte) {
 		c.failed = errHTTP
 		return
 	case command.IsWord(args[0], "EXEC") && len(args) > 1: // such an EXEC also ends the transaction
+		c.finishBatch()
 		c.tx = transaction{}
 		c.reply(command.Err("EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command"))
 		return
@@ -379,7 +388,7 @@ func (c *session) command(args [][]byte) {
 	c.keepOrder(r)
 	defer c.endArrival()
 	c.lastSpec.Store(r.Spec())
-	c.listening.synced = c.listening.synced && subscribes(r.Spec().Name)
+	c.listening.synced = c.listening.synced && r.Spec().Class == command.Connection
 	if c.tx.open && !r.Spec().Is(command.NotQueued) {
 		c.queue(r)
 		return
@@ -414,11 +423,15 @@ func (c *session) route(r dispatch.Request) {
 		return
 	}
 	if spec.Class.Data() {
+		writes := spec.Class == command.Write
+		if writes && c.tx.asking > 0 { // see watch
+			c.finishBatch()
+		}
 		if refused := c.client.Add(&c.batch.calls, r); refused != nil {
 			c.reply(*refused)
 			return
 		}
-		c.batch.added(argBytes(r.Args()))
+		c.batch.added(argBytes(r.Args()), writes)
 		return
 	}
 	if answer := ownCommand(spec); answer != nil {
@@ -456,7 +469,7 @@ func (c *session) reply(r command.Reply) { c.replyIn(r, 0) }
 
 // replyIn adds a reply, and changes the version of the protocol from that reply on.
 func (c *session) replyIn(r command.Reply, proto int) {
-	c.batch.order = append(c.batch.order, &direct{r, proto})
+	c.batch.order = append(c.batch.order, &direct{reply: r, proto: proto})
 	c.batch.bytes += dispatch.Footprint(&r)
 	c.weigh(0)
 }
@@ -477,7 +490,7 @@ func (c *session) finishBatch() {
 		run()
 	}
 	for _, d := range c.batch.order {
-		if d != nil {
+		if d != nil && d.watch == nil {
 			c.dropInsteadOf(&d.reply)
 			if c.dropped {
 				break
@@ -495,6 +508,9 @@ func (c *session) finishBatch() {
 			}
 			c.lookAgain()
 			run()
+		}
+		if d != nil {
+			replies[0] = c.noteWatched(d.watch, replies[0])
 		}
 		c.dropInsteadOf(&replies[0])
 		if c.dropped {

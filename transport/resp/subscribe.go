@@ -34,6 +34,16 @@ func (o owner) Hold(bytes int64) bool {
 // syncTime limits the wait for what other nodes have acknowledged.
 const syncTime = 500 * time.Millisecond
 
+// catchUp waits until the listener has everything that was acknowledged before the present command
+// was sent. Commands that have arrived together share one round trip for that. It does not report
+// a failure, after which the client hears from a moment earlier than it has asked for.
+func (c *session) catchUp() {
+	if !c.listening.synced {
+		_ = c.sync()
+		c.listening.synced = true
+	}
+}
+
 // sync waits until the listener has everything that was acknowledged so far.
 func (c *session) sync() error {
 	ctx, cancel := context.WithTimeout(c.client.Context(), syncTime)
@@ -44,7 +54,7 @@ func (c *session) sync() error {
 // listening is what a session that subscribes remembers between commands.
 type listening struct {
 	// synced says that the node has caught up with the leader since the commands in the buffer
-	// arrived, and that only subscriptions have followed.
+	// arrived, and that only commands about the connection have followed.
 	synced    bool
 	changed   bool       // other nodes may not count the subscriptions yet
 	ordered   bool       // subscriptions that reached the node before these commands have arrived
@@ -123,10 +133,7 @@ func (c *session) listen(r dispatch.Request, done func(channel []byte, added boo
 		return new(command.Err("ERR " + err.Error()))
 	}
 	if c.arrive(r) {
-		// Without this, the client may get messages from a moment before it subscribed. That is
-		// better than an error, after which most libraries never subscribe again.
-		_ = c.sync()
-		c.listening.synced = true
+		c.catchUp()     // after an error, most libraries would never subscribe again
 		c.client.Look() // the user may have got channels through another node just now
 	}
 	c.listening.changed = true
@@ -162,7 +169,7 @@ func (c *session) unsubscribe(r dispatch.Request) {
 	}
 	c.finishBatch()
 	if c.listener.Count(kind) > 0 && c.listener.Follows() {
-		_ = c.sync() // at worst, the subscription ends a moment earlier than the client has asked
+		c.catchUp()
 	}
 	// The rights are checked before the subscriptions end, because they decide about the messages.
 	if c.client.Look(); !c.keepsRights() {

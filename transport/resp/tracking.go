@@ -69,7 +69,7 @@ func (c *session) clientTracking(r dispatch.Request) command.Reply {
 		return *refused
 	}
 	if options.Broadcast {
-		_ = c.sync() // at worst, the client hears of earlier changes too
+		c.catchUp()
 	}
 	c.listener.StartTracking(options)
 	if c.client.Writer = 0; options.NoLoop {

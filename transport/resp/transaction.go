@@ -26,13 +26,14 @@ type transaction struct {
 	// after it, but to the connection only when the transaction has run.
 	db     int
 	blind  bool // a WATCH failed
+	asking int  // WATCH commands that wait in the batch
 	bytes  int  // bytes of queued and watched
 	copies int  // bytes of the keys of the map watched
 }
 
 // watches reports whether the connection watches keys. If it does, no read may be stale. A stale
 // read could return an older value than WATCH saw, and EXEC would still succeed.
-func (t *transaction) watches() bool { return t.watched != nil || t.blind }
+func (t *transaction) watches() bool { return t.watched != nil || t.blind || t.asking > 0 }
 
 // grow counts the memory of arguments that the transaction keeps. It returns false if they take
 // more than limit.
@@ -112,7 +113,7 @@ func (c *session) queue(r dispatch.Request) {
 // transact answers MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 func (c *session) transact(r dispatch.Request) {
 	spec := r.Spec()
-	if c.tx.watches() {
+	if c.tx.watches() && spec.Name != "watch" {
 		c.finishBatch() // earlier reads must run while keys are still watched, or they could be stale
 	}
 	switch {
@@ -144,29 +145,37 @@ func (c *session) transact(r dispatch.Request) {
 }
 
 // watch asks the leader for the state of keys. If a key is watched already, the older state counts.
+// WATCH shares a batch only with reads: beside writes, its index would not tell which of them it saw.
 func (c *session) watch(r dispatch.Request) {
-	keys := r.Args()[1:]
-	c.finishBatch() // the commands before this one must run first
-	blind := c.tx.blind
-	c.tx.blind = true
-	var call dispatch.Batch
-	if refused := c.client.AddWatch(&call, r); refused != nil {
+	if c.batch.writes || c.mode.Stale && !c.tx.watches() { // earlier reads may still be stale
+		c.finishBatch()
+	}
+	var refused *command.Reply
+	if c.tx.grow(r.Args()[1:], c.srv.cfg.MaxCommandBytes) {
+		refused = c.client.AddWatch(&c.batch.calls, r)
+	} else {
+		refused = new(tooLarge(c.srv.cfg.MaxCommandBytes))
+	}
+	if refused != nil {
+		c.tx.blind = true
 		c.reply(*refused)
 		return
 	}
-	if !c.tx.grow(keys, c.srv.cfg.MaxCommandBytes) {
-		c.reply(tooLarge(c.srv.cfg.MaxCommandBytes))
-		return
-	}
+	c.tx.asking++
+	c.batch.order = append(c.batch.order, &direct{watch: &r})
 	c.weigh(0)
-	reply := c.exec(&call)[0]
-	found, ok := command.ParseWatched(keys, &reply)
+}
+
+// noteWatched keeps what the backend has answered to a WATCH, and returns the reply for the client.
+func (c *session) noteWatched(r *dispatch.Request, reply command.Reply) command.Reply {
+	c.tx.asking--
+	found, ok := command.ParseWatched(r.Args()[1:], &reply)
 	if !ok {
-		c.reply(reply)
-		return
+		c.tx.blind = true
+		return reply
 	}
 	if c.tx.watched == nil {
-		c.tx.watched = make(map[string]command.Watched, len(keys))
+		c.tx.watched = make(map[string]command.Watched, len(found))
 	}
 	for _, w := range found {
 		w.Key = keyspace.InDatabase(r.DB(), w.Key)
@@ -176,8 +185,7 @@ func (c *session) watch(r dispatch.Request) {
 			c.tx.copies += len(w.Key)
 		}
 	}
-	c.tx.blind = blind
-	c.reply(command.OK())
+	return command.OK()
 }
 
 // execute answers EXEC.
@@ -209,7 +217,7 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 			return
 		}
 		c.batch.calls.Ticket(exec)
-		c.batch.added(tx.bytes)
+		c.batch.added(tx.bytes, true)
 		return
 	}
 	c.finishBatch()
@@ -224,6 +232,7 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 		}
 		call.Ticket(exec)
 		reply = c.exec(&call)[0]
+		c.listening.synced = false
 		c.dropInsteadOf(&reply)
 		if c.dropped {
 			return

@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/secrets"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // subcommand answers one subcommand of RAFTCASK.
@@ -124,11 +125,11 @@ func changeError(err error) error {
 }
 
 func (s *Commands) status(ctx context.Context, _ [][]byte) (any, error) {
-	return s.Node.ClusterStatus(ctx), nil
+	return wait.Shared(ctx, "status", func() any { return s.Node.ClusterStatus(ctx) }), nil
 }
 
 func (s *Commands) members(ctx context.Context, _ [][]byte) (any, error) {
-	return s.Node.Members(ctx), nil
+	return wait.Shared(ctx, "members", func() any { return s.Node.Members(ctx) }), nil
 }
 
 // digest returns a checksum of this node's own data.

@@ -180,7 +180,7 @@ func (r *run) evaluate(tx Tx, i int) {
 	} else if i > 0 && time.Since(r.began) > maxRunTime {
 		r.why = runYields
 	}
-	if r.why != runDone || r.room <= 0 {
+	if r.why != runDone || r.room <= 0 || needsSteps(r.replies[:i]) {
 		r.end = i
 		return
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/machine"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 
@@ -69,7 +70,7 @@ func (s *Reporter) Info(ctx context.Context, args [][]byte) command.Reply {
 	counts := describe.Info(args, []describe.Section{{Title: "Memory"}, {Title: "Keyspace"}}).Text() != ""
 	if _, _, _, led := s.Node.Group().Leader(); counts && led && !s.Node.Group().IsLeader() {
 		limited, cancel := context.WithTimeout(ctx, freshenTime)
-		_ = s.Node.Freshen(limited)
+		_ = wait.Shared(ctx, "counts", func() error { return s.Node.Freshen(limited) })
 		cancel()
 	}
 	return describe.Info(args, s.Sections(ctx))

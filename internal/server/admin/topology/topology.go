@@ -52,7 +52,11 @@ type Node struct {
 // A client that came through --plain-addr sees only this node, because the addresses of the others
 // require TLS.
 func (s *Finder) Nodes(ctx context.Context) (list []Node, ok bool) {
-	leader, _, ok := s.findLeader(ctx)
+	leader := wait.Shared(ctx, "leader", func() string {
+		id, _, _ := s.findLeader(ctx)
+		return id
+	})
+	ok = leader != ""
 	if addr := dispatch.PlainAddr(ctx); addr != "" {
 		host, port := SplitAddr(addr)
 		_, peerPort := SplitAddr(s.PeerAddr)
