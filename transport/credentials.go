@@ -67,6 +67,17 @@ func (c *Credentials) Use(secrets []Secret, pki *PKI) error {
 	return nil
 }
 
+// UseLoaded is Use for a PKI whose files the caller has read and judged. Only this module can call it.
+func (c *Credentials) UseLoaded(secrets []Secret, pki certs.Loaded) error {
+	p, err := proofOf(secrets)
+	if err != nil {
+		return err
+	}
+	p.take(pki)
+	c.now.Store(p)
+	return nil
+}
+
 func proofOf(secrets []Secret) (*proof, error) {
 	if len(secrets) == 0 {
 		return nil, errors.New("no secret")
@@ -90,16 +101,17 @@ func proofOf(secrets []Secret) (*proof, error) {
 }
 
 // load replaces the certificates that were made from secrets with those of a PKI.
-func (p *proof) load(pki *PKI) (err error) {
-	note := func(text string) { p.unused = append(p.unused, text) }
-	if p.own, err = certs.LoadPair(pki.Cert, pki.Key, note); err != nil {
-		return err
+func (p *proof) load(pki *PKI) error {
+	loaded, err := certs.Load(pki.Cert, pki.Key, pki.CA)
+	if err == nil {
+		p.take(loaded)
 	}
-	if p.authorities, err = certs.LoadAuthorities(pki.CA, note); err != nil {
-		return err
-	}
+	return err
+}
+
+func (p *proof) take(pki certs.Loaded) {
+	p.own, p.authorities, p.unused = pki.Pair, pki.Authorities, pki.Unused
 	p.chain, p.trusted, p.ageless = certs.Chain(p.own), certs.Pool(p.authorities), false
-	return nil
 }
 
 // Certificates returns the certificates of the PKI that are in use: this node's chain, and the

@@ -3,7 +3,9 @@ package server
 import (
 	"net"
 	"os"
+	"slices"
 
+	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/server/secrets"
 )
 
@@ -23,6 +25,22 @@ const SecretFile = secrets.SecretFile
 // RotatedSecret returns the secret that the node of a data directory has used since the last
 // rotation.
 func RotatedSecret(dir string) (string, error) { return secrets.RotatedSecret(dir) }
+
+// hasMet reports whether another node answers this one, and so accepts its secret or certificate.
+func (s *Server) hasMet() bool {
+	return slices.ContainsFunc(s.view.Latest().Nodes, func(n cluster.Status) bool {
+		return n.RaftID != s.nodeID && n.Role != cluster.RoleUnreachable
+	})
+}
+
+func (s *Server) otherPeerAddrs() (addrs []string) {
+	for _, member := range s.node.Load().Places() {
+		if member.RaftID != s.nodeID {
+			addrs = append(addrs, member.PeerAddr)
+		}
+	}
+	return addrs
+}
 
 // warn logs settings that let in more people, or take more memory, than the operator may expect.
 func (s *Server) warn() {

@@ -81,6 +81,12 @@ func TestRenewedCertificateIsNoticedHoweverItArrives(t *testing.T) {
 		current = next
 		expect(name, put(next.Key, key))
 	}
+	clients.reached.Store(&certificates{resp: "n1:7379"})
+	foreign := ca.Issue(t, "n2", -time.Hour, certtest.Year)
+	err := errors.Join(rename(foreign.Cert, cert), rename(foreign.Key, key))
+	if served := clients.latest(); err != nil || !served.Certificates[0].Leaf.Equal(current.Parsed) {
+		t.Errorf("clients get the certificate of another host (%v)", err)
+	}
 	early := ca.Issue(t, "n1", time.Hour, certtest.Year)
 	expect("not valid yet", errors.Join(rename(early.Cert, cert), rename(early.Key, key)))
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,12 +28,12 @@ type clientTLS struct {
 	fingerprintOf func(paths ...string) certs.Fingerprint
 
 	current atomic.Pointer[loadedTLS]
+	reached atomic.Pointer[certificates] // has the hosts that clients are told; nil until they are known
+	unused  atomic.Pointer[string]       // why the changed files cannot be used, or nil
 
 	mu      sync.Mutex    // guards the next two fields
 	reading chan struct{} // closed when the files have been read again; nil while nobody reads them
 	began   time.Time
-
-	warned string // why the changed files cannot be used, if the log says so already; only the reader uses it
 }
 
 // loadedTLS is one state of the files.
@@ -105,9 +106,8 @@ func (t *clientTLS) latest() *tls.Config {
 
 func (t *clientTLS) reload() {
 	if err := t.read(); err == nil {
-		t.warned = ""
-	} else if err.Error() != t.warned {
-		t.warned = err.Error()
+		t.unused.Store(nil)
+	} else if last := t.unused.Swap(new(err.Error())); last == nil || *last != err.Error() {
 		t.log.Warn("cannot load the changed TLS files, so clients still get the previous certificate", "error", err)
 	}
 	t.mu.Lock()
@@ -133,7 +133,7 @@ func (t *clientTLS) read() error {
 	note := func(text string) { unused = append(unused, text) }
 	pair, err := certs.LoadPair(t.files.Cert, t.files.Key, note)
 	if err == nil {
-		err = certs.CheckRenewal(old.chain, certs.Chain(pair), time.Now())
+		err = t.checkRenewal(old.chain, certs.Chain(pair))
 	}
 	if err != nil {
 		return fmt.Errorf("--tls-cert, --tls-key: %w", err)
@@ -144,6 +144,11 @@ func (t *clientTLS) read() error {
 		if authorities, err = certs.LoadAuthorities(t.files.CA, note); err != nil {
 			return fmt.Errorf("--tls-client-ca: %w", err)
 		}
+		if now := time.Now(); old.config != nil && certs.ValidityOfAny(old.authorities).Check(now) == nil {
+			if err := certs.ValidityOfAny(authorities).Check(now); err != nil {
+				return fmt.Errorf("--tls-client-ca: %w", err)
+			}
+		}
 		next.ClientAuth, next.ClientCAs = tls.RequireAndVerifyClientCert, certs.Pool(authorities)
 	}
 	for _, text := range unused { // only now: a wrong file is read again at each connection
@@ -151,7 +156,34 @@ func (t *clientTLS) read() error {
 	}
 	if old.config != nil {
 		t.log.Info("reloaded the TLS files: new connections of clients use them")
+		t.warnOfAuthorities(old, certs.Chain(pair), authorities)
 	}
 	t.current.Store(&loadedTLS{next, certs.Chain(pair), authorities, fingerprint})
 	return nil
+}
+
+// checkRenewal refuses a certificate that clients would refuse, while they accept the present one.
+func (t *clientTLS) checkRenewal(current, next []*x509.Certificate) error {
+	now, reached := time.Now(), t.reached.Load()
+	if err := certs.CheckRenewal(current, next, now); err != nil || reached == nil || certs.ValidityOf(current).Check(now) != nil {
+		return err
+	}
+	if flaws := reached.reviewForClients(next[0]); len(flaws) > len(reached.reviewForClients(current[0])) {
+		return fmt.Errorf("a restart would use it, but: %s", flaws[len(flaws)-1].text)
+	}
+	return nil
+}
+
+// warnOfAuthorities logs the changes of which only the operator knows whether the clients are ready.
+func (t *clientTLS) warnOfAuthorities(old *loadedTLS, chain, authorities []*x509.Certificate) {
+	for _, gone := range certs.Without(old.authorities, authorities) {
+		t.log.Warn("--tls-client-ca has lost an authority, so its clients are refused from now on: "+
+			"to change the authority, keep both in the file until all clients have new certificates", "authority", gone.Subject.String())
+	}
+	for _, added := range certs.Without(authorities, old.authorities) {
+		t.log.Warn("--tls-client-ca has another authority now, so its clients get in", "authority", added.Subject.String())
+	}
+	if was, is := old.chain[len(old.chain)-1], chain[len(chain)-1]; !slices.Equal(was.RawIssuer, is.RawIssuer) {
+		t.log.Warn("--tls-cert has another issuer now: clients that do not trust it fail; if so, put the old files back, and give the clients both authorities first", "issuer", is.Issuer.String())
+	}
 }

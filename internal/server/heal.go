@@ -142,6 +142,9 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 			cfg: cfg, log: cfg.Logger, started: time.Now(), turns: turns.New(runtime.GOMAXPROCS(0)),
 			fatal: make(chan error, 1), heal: make(chan datadir.Healing, 1),
 		}
+		if last != nil { // the files may have changed in a way that the running node has refused
+			s.secrets, s.clientTLS = last.secrets, last.clientTLS
+		}
 		err := s.start(ctx, why.healing)
 		if err == nil {
 			s.log.Info("node is up", "version", cfg.Version, "data", cfg.DataDir, "resp", s.advertised.resp, "http", s.advertised.http,

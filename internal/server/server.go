@@ -192,9 +192,12 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	watching, s.stopWatch = context.WithCancel(context.Background())
 	counting, s.stopCount = context.WithCancel(context.Background())
 	s.serving.Go(func() { s.countSubscribers(counting) })
-	s.serving.Go(func() { s.secrets.Watch(watching, s.log, func() bool { return len(s.view.Peers()) > 0 }) })
+	s.serving.Go(func() { s.secrets.Watch(watching, s.log, s.hasMet) })
 	s.serving.Go(func() { s.watchDirectory(watching) })
 	inUse := certificates{s.clientTLS, s.secrets.Credentials(), s.advertised.resp, s.cfg.HTTP.Advertise}
+	if s.clientTLS != nil {
+		s.clientTLS.reached.Store(&inUse)
+	}
 	s.registry.MustRegister(inUse)
 	s.serving.Go(func() { inUse.watch(watching, s.log) })
 	s.serving.Go(func() { s.backend.Topology.AnnounceLeaders(watching, s.resp.Announce) })
@@ -275,11 +278,15 @@ func (s *Server) peerConfig(clusterID func() string, meet func(context.Context, 
 
 // openFiles reads the secret and the certificates, and opens the audit log.
 func (s *Server) openFiles() (audit *slog.Logger, err error) {
-	if s.secrets, err = secrets.Open(s.cfg.Access, s.cfg.Host.Disk(), s.cfg.DataDir, s.log); err != nil {
+	if s.secrets != nil { // from before a restart within the process
+		s.secrets.Reopen(s.cfg.Host.Disk())
+	} else if s.secrets, err = secrets.Open(s.cfg.Access, s.cfg.Host.Disk(), s.cfg.DataDir, s.log); err != nil {
 		return nil, err
 	}
-	if s.clientTLS, err = s.cfg.ClientTLS.open(s.log); err != nil {
-		return nil, err
+	if s.clientTLS == nil {
+		if s.clientTLS, err = s.cfg.ClientTLS.open(s.log); err != nil {
+			return nil, err
+		}
 	}
 	audit, dropped, err := newAuditLog(s.cfg.AuditLog, s.log)
 	countDropped(s.registry, "audit", dropped)
@@ -347,6 +354,7 @@ func (s *Server) openNode(ctx context.Context) error {
 	s.node.Store(node)
 	s.backend.node = node
 	s.secrets.UseGossip(node.UseGossipKeys)
+	s.secrets.UseMembers(secrets.Members{Network: network.OrMachine(s.cfg.Host.Network, net.KeepAliveConfig{}), Addrs: s.otherPeerAddrs})
 	s.left = node.Left()
 	s.view = view.Watch(node, s.log, s.cfg.ID)
 	return nil

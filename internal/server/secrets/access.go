@@ -1,10 +1,11 @@
 // Package secrets has what the nodes of a cluster recognize each other by. A Keeper reads this
-// node's secret and certificates, and looks out for changes of their files (access.go). A Rotator
-// gives all nodes a new secret while the cluster runs (rotation.go).
+// node's secret and certificates, and looks out for changes of their files (access.go,
+// renewal.go). A Rotator gives all nodes a new secret while the cluster runs (rotation.go).
 package secrets
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -52,18 +53,6 @@ func (a *Access) secret() (given transport.Secret, err error) {
 	return given, nil
 }
 
-// apply gives credentials the secrets and the PKI.
-func (a *Access) apply(to *transport.Credentials, secrets []transport.Secret, log *slog.Logger) error {
-	err := to.Use(secrets, a.PKI)
-	if err != nil && a.PKI != nil {
-		return fmt.Errorf("--peer-cert, --peer-key, --peer-ca: %w", err)
-	}
-	for _, text := range to.Unused() {
-		log.Warn("a part of a certificate or key file is ignored", "detail", text)
-	}
-	return err
-}
-
 // Check reads the files as Open does, but leaves the data directory alone. The credentials are nil
 // without a secret.
 func Check(a Access, log *slog.Logger) (*transport.Credentials, error) {
@@ -75,7 +64,13 @@ func Check(a Access, log *slog.Logger) (*transport.Credentials, error) {
 		return nil, err
 	}
 	credentials := new(transport.Credentials)
-	return credentials, a.apply(credentials, []transport.Secret{given}, log)
+	if err := credentials.Use([]transport.Secret{given}, a.PKI); err != nil {
+		return credentials, fmt.Errorf("--peer-cert, --peer-key, --peer-ca: %w", err)
+	}
+	for _, text := range credentials.Unused() {
+		log.Warn("a part of a certificate or key file is ignored", "detail", text)
+	}
+	return credentials, nil
 }
 
 // accessCheck is the time between two checks of the files.
@@ -95,7 +90,14 @@ type Keeper struct {
 	secrets []transport.Secret        // the secrets that this node accepts; it uses the first
 	rotated *secretRing               // nil: the secret in the configuration is in use
 	proven  bool                      // the secret in use is the cluster's, so no file replaces it
-	pki     certs.Fingerprint         // of the files of the PKI that are in use
+	met     bool                      // another node has accepted this one
+	pki     certs.Loaded              // the certificates in use, if there is a PKI
+	unused  error                     // why the files are not in use, or nil
+
+	// Only one goroutine at a time may call Read or Watch, which use these.
+	members Members
+	files   certs.Fingerprint   // of the files of the PKI, when all of them were last taken
+	signers []*x509.Certificate // the authorities that have signed for this node
 }
 
 // Open reads the files for the first time.
@@ -115,14 +117,30 @@ func Open(a Access, fs vfs.FS, dir string, log *slog.Logger) (*Keeper, error) {
 	return current, nil
 }
 
-// Read reads the files. If one of them is wrong, nothing changes.
-func (a *Keeper) Read() (changed bool, err error) {
+// Reopen prepares for a restart within the process, perhaps with another data directory. The node
+// goes on with what it uses, whatever has become of the files.
+func (a *Keeper) Reopen(fs vfs.FS) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.readLocked()
+	if a.fs, a.gossip = fs, nil; a.credentials != nil {
+		_, _ = a.readLocked(false) // Watch reports the error
+	}
 }
 
-func (a *Keeper) readLocked() (changed bool, err error) {
+// Read reads the files, and takes what is safe. The error says what it has left.
+func (a *Keeper) Read() (changed bool, err error) { return a.read(context.Background()) }
+
+func (a *Keeper) read(ctx context.Context) (changed bool, err error) {
+	renewed, left := a.renew(ctx)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	changed, err = a.readLocked(false)
+	a.unused = errors.Join(err, left)
+	return changed || renewed, a.unused
+}
+
+// readLocked reads the secrets. The parameter turned says that a rotation has just written the ring.
+func (a *Keeper) readLocked(turned bool) (changed bool, err error) {
 	given := a.given
 	if a.secrets == nil || !input.OnlyOnce(a.from.SecretFile) {
 		if given, err = a.from.secret(); err != nil {
@@ -130,16 +148,22 @@ func (a *Keeper) readLocked() (changed bool, err error) {
 		}
 	}
 	rotated, secrets, err := readRing(a.fs, a.dir)
+	a.given = given
+	if a.proven && !turned && (a.met || rotated == nil && err == nil) {
+		stored := rotated
+		if stored == nil {
+			stored = &secretRing{Secrets: []string{given.Text()}}
+		}
+		// Any other secret would cut this node off, now or at its next start.
+		if own := a.ringLocked(); err != nil || !reflect.DeepEqual(stored, &own) {
+			rotated, secrets = &own, a.secrets
+			if err = own.write(a.fs, a.dir); err != nil {
+				return false, fmt.Errorf("keep the cluster's secret: %w", err)
+			}
+		}
+	}
 	if err != nil {
 		return false, err
-	}
-	a.given = given
-	if rotated == nil && a.proven && given != a.secrets[0] {
-		// The new secret would cut this node off, now or at its next start.
-		rotated, secrets = &secretRing{Secrets: []string{a.secrets[0].Text()}}, a.secrets[:1]
-		if err := rotated.write(a.fs, a.dir); err != nil {
-			return false, fmt.Errorf("keep the cluster's secret: %w", err)
-		}
 	}
 	a.proven = a.proven || rotated != nil
 	if rotated == nil {
@@ -150,17 +174,18 @@ func (a *Keeper) readLocked() (changed bool, err error) {
 			return false, err
 		}
 	}
-	var files certs.Fingerprint
-	if pki := a.from.PKI; pki != nil {
-		files = certs.FingerprintOf(pki.Cert, pki.Key, pki.CA)
-	}
-	if reflect.DeepEqual(secrets, a.secrets) && files == a.pki {
+	if reflect.DeepEqual(secrets, a.secrets) {
 		return false, nil
 	}
-	if err := a.from.apply(a.credentials, secrets, a.log); err != nil {
+	if a.from.PKI != nil {
+		err = a.credentials.UseLoaded(secrets, a.pki)
+	} else {
+		err = a.credentials.Use(secrets, nil)
+	}
+	if err != nil {
 		return false, err
 	}
-	a.secrets, a.rotated, a.pki = secrets, rotated, files
+	a.secrets, a.rotated = secrets, rotated
 	if a.gossip != nil {
 		err = a.gossip(a.credentials.GossipKeys())
 	}
@@ -213,7 +238,7 @@ func (a *Keeper) turn(next *secretRing) error {
 	if err := next.write(a.fs, a.dir); err != nil {
 		return fmt.Errorf("keep the new secret: %w", err)
 	}
-	_, err := a.readLocked()
+	_, err := a.readLocked(true)
 	return err
 }
 
@@ -240,7 +265,7 @@ func (a *Keeper) Watch(ctx context.Context, log *slog.Logger, met func() bool) {
 		if !a.from.AlsoOpen && met() {
 			a.prove()
 		}
-		changed, err := a.Read()
+		changed, err := a.read(ctx)
 		if changed {
 			log.Info("new connections between nodes use the changed secret or certificate")
 		}
@@ -250,7 +275,7 @@ func (a *Keeper) Watch(ctx context.Context, log *slog.Logger, met func() bool) {
 				"use \"raftcask cluster rotate-secret\" to change the secret", "file", filepath.Join(a.dir, SecretFile))
 		}
 		given = now
-		if err != nil && err.Error() != last {
+		if err != nil && err.Error() != last && ctx.Err() == nil {
 			log.Warn("the changed secret or certificate is not used", "error", err)
 		}
 		last = ""
@@ -263,7 +288,15 @@ func (a *Keeper) Watch(ctx context.Context, log *slog.Logger, met func() bool) {
 func (a *Keeper) prove() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.proven = true
+	a.proven, a.met = true, true
+}
+
+// Ignored reports whether the node ignores the secret in its configuration, and why it does not use
+// its files as they are.
+func (a *Keeper) Ignored() (secret bool, files error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.secrets != nil && a.given != a.secrets[0], a.unused
 }
 
 // configured returns the secret in the configuration, and whether it is in use.

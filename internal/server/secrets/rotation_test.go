@@ -213,5 +213,13 @@ func TestEditedSecretFileCutsNoNodeOff(t *testing.T) {
 		configure(right)
 		wantInUse("after the withdrawn secret was put back", a, next)
 		wantInUse("after that and a restart", open(), next)
+
+		old := secretRing{Secrets: []string{right}}
+		if err := old.write(vfs.OS(), dir); err != nil {
+			t.Fatal(err)
+		}
+		configure(right)
+		wantInUse("after an old secret.json was put back", a, next)
+		wantInUse("after that and another restart", open(), next)
 	})
 }

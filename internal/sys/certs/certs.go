@@ -76,6 +76,48 @@ func LoadAuthorities(path string, warn func(string)) ([]*x509.Certificate, error
 	return list, err
 }
 
+// Loaded is a certificate with its key, and the authorities that its owner trusts.
+type Loaded struct {
+	Pair        tls.Certificate
+	Authorities []*x509.Certificate
+	Unused      []string // a sentence for each part of the files that has no effect
+}
+
+// Load is LoadPair and LoadAuthorities.
+func Load(cert, key, authorities string) (l Loaded, err error) {
+	note := func(text string) { l.Unused = append(l.Unused, text) }
+	if l.Pair, err = LoadPair(cert, key, note); err != nil {
+		return l, err
+	}
+	l.Authorities, err = LoadAuthorities(authorities, note)
+	return l, err
+}
+
+// Has reports whether a list has a certificate with the same key as c. So an authority stays the
+// same when its certificate is renewed.
+func Has(list []*x509.Certificate, c *x509.Certificate) bool {
+	return c != nil && slices.ContainsFunc(list, func(other *x509.Certificate) bool {
+		return slices.Equal(other.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
+	})
+}
+
+// Without returns the certificates of a list that others does not have.
+func Without(list, others []*x509.Certificate) []*x509.Certificate {
+	return slices.DeleteFunc(slices.Clone(list), func(c *x509.Certificate) bool { return Has(others, c) })
+}
+
+// Signer returns the authority by which a chain is valid now, or nil.
+func Signer(chain, authorities []*x509.Certificate) *x509.Certificate {
+	if len(chain) == 0 {
+		return nil
+	}
+	paths, err := chain[0].Verify(x509.VerifyOptions{Roots: Pool(authorities), Intermediates: Pool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	if err != nil {
+		return nil
+	}
+	return paths[0][len(paths[0])-1]
+}
+
 // Pool returns a pool with the given certificates.
 func Pool(list []*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
